@@ -264,7 +264,7 @@ func acls(ctx context.Context, cl *kgo.Client) (all []acl.Binding, err error) {
 			})
 		}
 	}
-	slices.SortFunc(all, acl.Compare)
+	sortBy(all, acl.Compare)
 	return all, nil
 }
 

@@ -116,7 +116,7 @@ func (s *clusterState) readBrokers(ctx context.Context, cl *kgo.Client) error {
 		}
 		s.brokers = append(s.brokers, st)
 	}
-	slices.SortFunc(s.brokers, func(a, b brokerState) int { return cmp.Compare(a.ID, b.ID) })
+	sortBy(s.brokers, func(a, b brokerState) int { return cmp.Compare(a.ID, b.ID) })
 	return nil
 }
 
@@ -272,7 +272,7 @@ func (s *clusterState) readVoters(ctx context.Context, cl *kgo.Client) {
 		}
 		s.voters = append(s.voters, voterState{v.ReplicaID, role, end - v.LogEndOffset, silent})
 	}
-	slices.SortFunc(s.voters, func(a, b voterState) int { return cmp.Compare(a.ID, b.ID) })
+	sortBy(s.voters, func(a, b voterState) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // planner gives the state as controller.Plan wants it.

@@ -124,7 +124,7 @@ func describeConfigs(ctx context.Context, client *kgo.Client, of []entity, names
 		for i := range r.Configs {
 			items = append(items, newConfigItem(r.ResourceType, &r.Configs[i]))
 		}
-		slices.SortFunc(items, func(a, b configItem) int { return cmp.Compare(a.Name, b.Name) })
+		sortBy(items, func(a, b configItem) int { return cmp.Compare(a.Name, b.Name) })
 		if i := slices.Index(of, e); i >= 0 {
 			out[i] = items
 		}

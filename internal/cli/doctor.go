@@ -72,7 +72,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		}
 	}
 	found = append(found, machine...)
-	slices.SortStableFunc(found, func(a, b trouble) int { return strings.Compare(a.Level, b.Level) })
+	sortBy(found, func(a, b trouble) int { return strings.Compare(a.Level, b.Level) })
 	if len(found) == 0 && f.form.people() {
 		fmt.Fprintln(h.Out, "all is well")
 	} else if err := f.form.print(h.Out, found); err != nil {
@@ -157,7 +157,7 @@ func (s *session) disks(ctx context.Context) (found []trouble, err error) {
 			found = append(found, spaceTrouble(where, d.TotalBytes, d.UsableBytes)...)
 		}
 	})
-	slices.SortFunc(found, func(a, b trouble) int { return strings.Compare(a.What, b.What) })
+	sortBy(found, func(a, b trouble) int { return strings.Compare(a.What, b.What) })
 	return found, unshard(err)
 }
 

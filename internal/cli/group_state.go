@@ -58,7 +58,7 @@ func (c *cluster) listGroups(ctx context.Context) ([]listedGroup, error) {
 			groups = append(groups, listedGroup{g.Group, strings.ToLower(g.GroupType), g.ProtocolType, g.GroupState, shard.Meta.NodeID})
 		}
 	}
-	slices.SortFunc(groups, func(a, b listedGroup) int { return cmp.Compare(a.Group, b.Group) })
+	sortBy(groups, func(a, b listedGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return groups, errors.Join(errs...)
 }
 

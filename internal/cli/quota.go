@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -129,7 +128,7 @@ func quotas(ctx context.Context, adm *kadm.Client, parts kadm.ClientQuotaEntity)
 			items = append(items, newQuotaListed(d.Entity, v))
 		}
 	}
-	slices.SortFunc(items, func(a, b quotaListed) int { return a.compare(&b) })
+	sortBy(items, func(a, b quotaListed) int { return a.compare(&b) })
 	return items, nil
 }
 

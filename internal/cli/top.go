@@ -226,11 +226,11 @@ func (l *topLook) since(before *topLook) topView {
 	for i, n := range l.nodes {
 		v.Nodes = append(v.Nodes, n.since(before.nodes[i], g.over))
 	}
-	slices.SortStableFunc(v.Topics, func(a, b topTopic) int {
+	sortBy(v.Topics, func(a, b topTopic) int {
 		return cmp.Or(cmp.Compare(deref(b.Bytes), deref(a.Bytes)), cmp.Compare(deref(b.Records), deref(a.Records)), cmp.Compare(b.Size, a.Size))
 	})
-	slices.SortFunc(v.Brokers, func(a, b topBroker) int { return cmp.Compare(a.ID, b.ID) })
-	slices.SortStableFunc(v.Groups, func(a, b topGroup) int { return cmp.Compare(b.Lag, a.Lag) })
+	sortBy(v.Brokers, func(a, b topBroker) int { return cmp.Compare(a.ID, b.ID) })
+	sortBy(v.Groups, func(a, b topGroup) int { return cmp.Compare(b.Lag, a.Lag) })
 	return v
 }
 

@@ -95,7 +95,7 @@ func openProducers(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) 
 			}
 		}
 	}
-	slices.SortFunc(open, func(a, b openTxn) int { return a.less(&b) })
+	sortBy(open, func(a, b openTxn) int { return a.less(&b) })
 	return open, errors.Join(errs...)
 }
 
