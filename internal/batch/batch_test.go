@@ -286,6 +286,27 @@ func TestValidateAllocatesNothingPerRecord(t *testing.T) {
 	}
 }
 
+// Batches are rewritten in room that is used again, while earlier ones wait to be written.
+func TestARecompressedBatchHasBytesOfItsOwn(t *testing.T) {
+	c, rules := NewCodecs(), liberal
+	rules.KeepCodec = false
+	for rules.Compression = Gzip; rules.Compression < codecCount; rules.Compression++ {
+		var all []Batch
+		for records := 100; records > 90; records-- {
+			res, err := c.Validate(filled(t, None, records, 300), rules)
+			if err != nil {
+				t.Fatal(err)
+			}
+			all = append(all, res.Batch)
+		}
+		for i, b := range all {
+			if err := b.Check(); err != nil || int(b.Count()) != 100-i {
+				t.Errorf("%s: batch %d has %d records: %v", rules.Compression, i, b.Count(), err)
+			}
+		}
+	}
+}
+
 func TestVarintLimits(t *testing.T) {
 	for _, v := range []int64{0, -1, 1, 63, -64, 64, 8191, -8192, 8192, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64} {
 		b := appendVarint(nil, v)

@@ -58,10 +58,13 @@ type Codecs struct {
 	whole   int                               // records up to this size are parsed whole; smaller in tests
 	streams [codecCount]sync.Pool             // of *stream, by codec; None unused
 	sinks   [codecCount][levelCount]sync.Pool // of *sink, by codec and level slot
+	drafts  sync.Pool                         // of *[]byte, in which batches are rewritten
 }
 
 // NewCodecs returns codecs with empty pools.
-func NewCodecs() *Codecs { return &Codecs{whole: wholeRecord} }
+func NewCodecs() *Codecs {
+	return &Codecs{whole: wholeRecord, drafts: sync.Pool{New: func() any { return new([]byte) }}}
+}
 
 // open starts decompressing the body of a batch, at most limit bytes of it. The
 // stream must be closed.

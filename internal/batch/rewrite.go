@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"slices"
 )
 
 // rewrite copies a batch that validation has walked, with another codec, and with
@@ -20,7 +21,10 @@ func (c *Codecs) rewrite(b Batch, codec Codec, level, limit int, size int64) (Ba
 	case b.Codec() == None:
 		guess = size / 2
 	}
-	out := append(make([]byte, 0, HeaderSize+min(guess, int64(limit))), b[:HeaderSize]...)
+	// Compressors want room for their worst case, several times what they leave.
+	draft := c.drafts.Get().(*[]byte)
+	defer c.drafts.Put(draft)
+	out := append(reserve((*draft)[:0], HeaderSize+int(min(guess, int64(limit)))), b[:HeaderSize]...)
 	sink, err := c.openSink(out, codec, level, limit)
 	if err != nil {
 		return nil, err
@@ -39,8 +43,15 @@ func (c *Codecs) rewrite(b Batch, codec Codec, level, limit int, size int64) (Ba
 		return nil, fmt.Errorf("rewrite batch from %s to %s: %w", b.Codec(), codec, err)
 	}
 	Batch(res).seal()
-	return res, nil
+	if cap(res) > keptDraft {
+		return res, nil
+	}
+	*draft = res
+	return slices.Clone(res), nil
 }
+
+// keptDraft is up to how many bytes the room in which a batch was rewritten is used again.
+const keptDraft = 2 << 20
 
 func copyPlain(sink *sink, body []byte, count int32) error {
 	var scratch [prefixSize]byte
