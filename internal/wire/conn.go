@@ -35,6 +35,7 @@ type Conn struct {
 	srv      *Server
 	nc       net.Conn
 	sock     syscall.RawConn // of nc where it can be read and written by descriptor, else nil
+	cork     *cork           // below nc where that is TLS, else nil
 	id       uint64
 	host     string        // peer's host, key of the limit per address
 	done     chan struct{} // closed when the connection is
@@ -69,6 +70,9 @@ const (
 
 func newConn(s *Server, nc net.Conn, id uint64, host string) *Conn {
 	c := &Conn{srv: s, nc: nc, id: id, host: host, done: make(chan struct{})}
+	if tc, ok := nc.(*tls.Conn); ok {
+		c.cork, _ = tc.NetConn().(*cork)
+	}
 	c.wake.L = &c.mu
 	c.writeRun = c.write
 	c.maxFrame.Store(s.cfg.MaxFrame)

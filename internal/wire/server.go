@@ -295,7 +295,7 @@ func (s *Server) accept(nc net.Conn) {
 		return
 	}
 	if s.cfg.TLS != nil {
-		nc = tls.Server(nc, s.cfg.TLS)
+		nc = tls.Server(&cork{Conn: nc, pool: &s.pool}, s.cfg.TLS)
 	}
 	s.mu.Lock()
 	if s.closed {

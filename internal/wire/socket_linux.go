@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -79,6 +80,12 @@ func (w *writer) writeSocket(fd uintptr) bool {
 	return true
 }
 
+// longSend is from how many bytes on a sendfile may take long: who reads so much is behind, and
+// the bytes may be on the disk only. The thread that took the request is the one that watched all
+// sockets, and Go sets no other to that while it is in a system call, for up to 10 ms. To yield
+// first wakes one.
+const longSend = 256 << 10
+
 // sendFile sends a range of a file with sendfile: RawConn.Control holds the
 // file's descriptor open, and RawConn.Write within it waits for the socket. An
 // explicit offset leaves the file's position alone, which others share.
@@ -89,6 +96,9 @@ func (w *writer) sendFile(p *FilePart) error {
 		if file, err = p.File.SyscallConn(); err != nil {
 			return err
 		}
+	}
+	if p.N >= longSend {
+		runtime.Gosched()
 	}
 	w.off, w.left, w.err = p.Off, p.N, nil
 	if err := file.Control(w.controlFn); err != nil {

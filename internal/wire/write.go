@@ -276,7 +276,9 @@ func (w *writer) writeConn() {
 	}
 	for w.count > 0 {
 		p := w.iov[0]
-		n, err := w.c.nc.Write(p[:min(len(p), copyChunk)])
+		p = p[:min(len(p), copyChunk)]
+		w.c.cork.expect(len(p))
+		n, err := w.c.nc.Write(p)
 		if err != nil {
 			w.err = err
 			return
