@@ -86,6 +86,8 @@ func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra
 	if kind == load.Latency {
 		l.Batch, l.Rate, l.Record = 1, 1000, 100
 		f.IntVar(&l.Consumers, "consumers", l.Consumers, "`number` of consumers, each of which reads everything")
+	} else {
+		f.IntVar(&l.Transaction, "transaction", 0, "`records` that are committed together, with --client franz-go; 0 for no transactions")
 	}
 	f.Float64VarP(&l.Rate, "rate", "r", l.Rate, "`records` a second, of all connections together; 0 for as fast as answers come")
 	f.IntVarP(&l.Record, "record", "s", l.Record, "`bytes` of a record's value")

@@ -73,6 +73,7 @@ func newConsumer(l *Load, t *tally, at map[int32]int64, books *ledger) *consumer
 	c.req.SetVersion(fetchVersion)
 	c.resp.SetVersion(fetchVersion)
 	c.req.MaxWaitMillis, c.req.MinBytes, c.req.MaxBytes = 500, 1, 50<<20
+	c.req.SessionEpoch = 0 // asks for a session
 	t0 := kmsg.NewFetchRequestTopic()
 	t0.Topic = l.Topic
 	c.req.Topics = append(c.req.Topics, t0)

@@ -55,6 +55,10 @@ type Load struct {
 	// Rate is in records a second, of all connections together; 0 is as fast as answers come.
 	Rate float64 `json:"rate"`
 
+	// Transaction is how many records are committed together; 0 is none. Latency then ends
+	// with the commit. Only a real client that produces with acks=all has them.
+	Transaction int `json:"transaction_records,omitempty"`
+
 	Connections int `json:"connections"` // of producers; of consumers where nothing is written
 	Consumers   int `json:"consumers"`   // each of which reads all partitions, with Latency
 	Depth       int `json:"depth"`       // requests under way on a producer's connection
@@ -101,9 +105,16 @@ func (l *Load) check() error {
 		return errors.New("latency end to end is measured at a fixed rate: as fast as it goes, it is only the length of the queue")
 	case l.Client != Raw && l.Client != Real:
 		return fmt.Errorf("client %q: want %s or %s", l.Client, Raw, Real)
+	case l.Transaction < 0:
+		return fmt.Errorf("transactions of %d records: want 1 or more, or 0 for none", l.Transaction)
+	case l.Transaction > 0 && (l.Kind != Produce || l.Client != Real || !l.idempotent()):
+		return fmt.Errorf("transactions need the client %s, acks=all and a depth of at most 5", Real)
 	}
 	return nil
 }
+
+// idempotent tells whether a real client's producer can be that.
+func (l *Load) idempotent() bool { return l.Acks == -1 && l.Depth <= 5 }
 
 // records is how many records a batch has.
 func (l *Load) records() int {

@@ -22,9 +22,9 @@ import (
 const topic = "t"
 
 // cluster is a node with a topic of some partitions.
-func cluster(t *testing.T, partitions int32) (*load.Cluster, *kadm.Client) {
+func cluster(t *testing.T, partitions int32, node ...ottlatest.Option) (*load.Cluster, *kadm.Client) {
 	t.Helper()
-	n := ottlatest.NewCluster(t)
+	n := ottlatest.NewCluster(t, node...)
 	opts := []kgo.Opt{kgo.SeedBrokers(n.Bootstrap()...)}
 	client, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -101,6 +101,32 @@ func TestALoadWritesAndCountsWhatItSays(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestTransactionsAreCommittedAndTimedAsAWhole(t *testing.T) {
+	c, adm := cluster(t, 1)
+	l := brief(load.Produce)
+	l.Rate, l.Transaction, l.Connections = 40, 4, 2
+	if _, err := l.Run(t.Context(), c, load.Watch{}); err == nil || !strings.Contains(err.Error(), load.Real) {
+		t.Errorf("transactions of the raw client: %v", err)
+	}
+	l.Client = load.Real
+	if r := run(t, l, c); r.Latency.Count != 10 || r.Unanswered != 0 {
+		t.Errorf("%d latencies, %d without an answer; want one for each of 10 transactions", r.Latency.Count, r.Unanswered)
+	}
+	if got := written(t, adm); got < 48 || got > 50 { // each producer's last marker may be under way
+		t.Errorf("the log ends at %d, want 40 records and 10 markers", got)
+	}
+}
+
+// A broker without room for sessions is asked for all partitions each time.
+func TestConsumersDoWithoutASession(t *testing.T) {
+	c, adm := cluster(t, 3, ottlatest.Property("max.incremental.fetch.session.cache.slots", "0"))
+	l := brief(load.Latency)
+	l.Batch, l.Rate = 1, 100
+	if r := run(t, l, c); r.Latency.Count != written(t, adm) || r.Unanswered != 0 {
+		t.Errorf("%d of %d records were timed, %d never read", r.Latency.Count, written(t, adm), r.Unanswered)
 	}
 }
 

@@ -43,9 +43,17 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *tally) (*crew, error)
 	}
 	opts, oerr := l.producerOptions()
 	err = errors.Join(err, oerr)
+	write, rate := r.produce, l.Rate
+	if l.Transaction > 0 {
+		write, rate = r.transact, l.Rate/float64(l.Transaction)
+	}
 	for i := range producers {
-		schedule := t.clock(l.Rate, i, producers)
-		add(func(ctx context.Context, client *kgo.Client) error { return r.produce(ctx, client, schedule) }, opts...)
+		schedule := t.clock(rate, i, producers)
+		own := slices.Clip(opts)
+		if l.Transaction > 0 {
+			own = append(own, kgo.TransactionalID(fmt.Sprintf("%s-%s-%d", clientID, l.Topic, i)))
+		}
+		add(func(ctx context.Context, client *kgo.Client) error { return write(ctx, client, schedule) }, own...)
 	}
 	if err != nil {
 		for _, f := range w.close {
@@ -67,7 +75,7 @@ func (l *Load) producerOptions() ([]kgo.Opt, error) {
 		kgo.MaxBufferedRecords(max(1000, 2*l.Depth*l.records())),
 	}
 	acks := map[int16]kgo.Acks{-1: kgo.AllISRAcks(), 1: kgo.LeaderAck(), 0: kgo.NoAck()}[l.Acks]
-	if l.Acks != -1 || l.Depth > 5 { // what an idempotent producer may not have
+	if !l.idempotent() {
 		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks), kgo.MaxProduceRequestsInflightPerBroker(l.Depth))
 	}
 	return opts, nil
@@ -136,6 +144,37 @@ func (r *relay) produce(ctx context.Context, client *kgo.Client, schedule *clock
 		err = *p
 	}
 	return err
+}
+
+// transact commits one transaction after the other.
+func (r *relay) transact(ctx context.Context, client *kgo.Client, schedule *clock) error {
+	defer schedule.missed()
+	value := slices.Clone(newValues().next(r.l.Record))
+	records := make([]*kgo.Record, r.l.Transaction)
+	for {
+		due, ok := schedule.next(ctx)
+		if !ok {
+			return nil
+		}
+		for i := range records {
+			records[i] = &kgo.Record{Value: value}
+		}
+		err := client.BeginTransaction()
+		if err == nil {
+			err = client.ProduceSync(ctx, records...).FirstErr()
+		}
+		if err == nil {
+			err = client.EndTransaction(ctx, kgo.TryCommit)
+		}
+		switch {
+		case ctx.Err() != nil:
+			r.t.owe(due)
+			return nil
+		case err != nil:
+			return fmt.Errorf("a transaction: %w", err)
+		}
+		r.t.took(due, r.t.now())
+	}
 }
 
 // consume names its partitions only here: a client reads as soon as it knows them, and
