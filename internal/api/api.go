@@ -51,6 +51,7 @@ type Config struct {
 	NodeID     model.NodeID
 	ClusterID  model.ClusterID
 	Settings   *config.Config
+	Memory     config.Memory
 	Broker     *broker.Broker // nil on a node that is only a controller
 	Controller Controller
 
@@ -131,7 +132,7 @@ func NewServer(cfg Config) *Server {
 			}
 		}
 	}
-	s.sessions = newSessions(int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), s.random)
+	s.sessions = newSessions(int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), cfg.Memory.Sessions(), s.random)
 	s.produces.New = func() any { return newProduce(s) }
 	s.fetches.New = func() any { return newFetch(s) }
 	s.works.New = func() any { return new(work) }
@@ -171,14 +172,10 @@ const (
 	maxMetadataFetch = 64 << 10
 )
 
-// maxRequest is the largest request, in bytes, of those that kmsg decodes, and maxDecoded what
-// one may take then. The leader of a large group sends what each member is to do, a tool for
-// moving partitions all of them: megabytes that hardly grow. A hostile one could grow to 96
-// times its size.
-const (
-	maxRequest = 16 << 20
-	maxDecoded = 192 << 20
-)
+// maxRequest is the largest request, in bytes, of those that kmsg decodes. The leader of a large
+// group sends what each member is to do, a tool for moving partitions all of them: megabytes that
+// hardly grow. A hostile one could grow to 96 times its size, so decode has a bound of its own.
+const maxRequest = 16 << 20
 
 // MaxRequest is the largest frame accepted for a request, in bytes. Produce
 // requests are bounded by socket.request.max.bytes alone; the others decode into
@@ -262,8 +259,8 @@ func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, err
 	if !ok {
 		return nil, fmt.Errorf("%s version %d has a length that its bytes do not hold, or lacks a field", e.key.Name(), version)
 	}
-	if memory > maxDecoded {
-		return nil, fmt.Errorf("%s version %d of %d bytes may take %d once decoded, at most %d are allowed", e.key.Name(), version, len(body), memory, maxDecoded)
+	if most := s.cfg.Memory.Decoded(); memory > most {
+		return nil, fmt.Errorf("%s version %d of %d bytes may take %d once decoded, at most %d are allowed", e.key.Name(), version, len(body), memory, most)
 	}
 	if err := req.ReadFrom(body); err != nil {
 		return nil, fmt.Errorf("%s version %d cannot be decoded: %w", e.key.Name(), version, err)

@@ -44,11 +44,13 @@ type fetch struct {
 
 	session *session // nil without one
 	items   []fetchItem
-	byteCap int64 // MaxBytes, capped by the broker
+	named   map[partKey]int // places in items, for direct; empty outside of it
+	byteCap int64           // MaxBytes, capped by the broker
 
 	deadline time.Time
 	timer    *time.Timer // armed while parked
 	files    []wire.FilePart
+	inline   int64 // bytes of records in the answer itself
 
 	// turn counts who is done with a parking: the goroutine that parks, and the
 	// event that ends it. The second of them goes on with the request.
@@ -279,10 +281,13 @@ func (f *fetch) park(wait time.Duration) bool {
 // detach lets go of the request's body, so that a thousand waiting consumers hold
 // none of the memory that requests in work share.
 func (f *fetch) detach() {
+	own := "" // a topic's partitions stand together, and share it
 	for i := range f.items {
 		if it := &f.items[i]; it.sess == nil {
-			it.name = strings.Clone(it.name)
-			it.key.name = it.name
+			if it.name != own {
+				own = strings.Clone(it.name)
+			}
+			it.name, it.key.name = own, own
 		}
 	}
 	f.ask.drop()
@@ -379,7 +384,7 @@ func (f *fetch) release() {
 	f.files = f.files[:0]
 	f.ask.drop()
 	if cap(f.items) > keptPartitions {
-		f.items = nil
+		f.items, f.named = nil, nil
 	}
 	f.items, f.r, f.session, f.timer = f.items[:0], nil, nil, nil
 	f.work, f.rate, f.throttle = nil, bandwidth{}, 0

@@ -11,7 +11,7 @@ func TestIdleSessionsMakeRoomForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := sessionReader{t, newCache(10)}
 		large := r.do(ask(12, 0, 0, "a"), nil).session
-		r.cache.charge(large, maxSessions) // as if it had that many partitions
+		r.cache.charge(large, r.cache.memory) // as if it had that many partitions
 		if f := r.do(ask(12, 0, 0, "b"), nil); f.session != nil {
 			t.Fatal("a session beyond the bound, while the others are in use")
 		}

@@ -13,16 +13,20 @@ import (
 // pieces are read into the answer, which costs one system call less.
 const sendfileFrom = 64 << 10
 
-// sizeHint is about how long the answer gets, without what sendfile adds.
+// inlineMost is how many bytes of small pieces are read into one answer. The others stay in their
+// files until the socket takes them: a slow reader of many partitions would hold all of
+// fetch.max.bytes.
+const inlineMost = 1 << 20
+
+// sizeHint is about how long the answer gets, without what stays in files.
 func (f *fetch) sizeHint() int {
-	n := 64
+	small := 0
 	for i := range f.items {
-		n += 96
 		if f.items[i].got < sendfileFrom {
-			n += int(f.items[i].got)
+			small += int(f.items[i].got)
 		}
 	}
-	return n
+	return 64 + 96*len(f.items) + min(small, inlineMost)
 }
 
 // encode writes the answer (KAFKA-SCHEMAS: FetchResponse 4-18). Record data that
@@ -30,7 +34,7 @@ func (f *fetch) sizeHint() int {
 func (f *fetch) encode(b []byte, errCode int16, sessionID int32, img *image.Image) []byte {
 	v := f.r.Version
 	w := writer{b: b, flex: v >= 12}
-	f.files = f.files[:0]
+	f.files, f.inline = f.files[:0], 0
 	w.int32(int32(f.throttle.Milliseconds()))
 	if v >= 7 {
 		w.int16(errCode)
@@ -193,10 +197,11 @@ func (f *fetch) encodeRecords(w *writer, it *fetchItem) {
 		return
 	}
 	it.got = 0 // the chunk is taken care of below
-	if n >= sendfileFrom {
+	if n >= sendfileFrom || f.inline+n > inlineMost {
 		f.files = append(f.files, filePart(len(w.b), n, it.slice.Chunk))
 		return
 	}
+	f.inline += n
 	at := len(w.b)
 	w.grow(int(n))
 	if _, err := it.slice.Chunk.ReadAt(w.b[at:], 0); err != nil {

@@ -27,17 +27,15 @@ import (
 // slot, Kafka's min.incremental.fetch.session.eviction.ms.
 const idleEviction = 2 * time.Minute
 
-// maxSessions bounds the memory of all sessions, in bytes as partCost counts
-// them. Beyond it requests go without a session, as when all slots are taken: by
-// busy ones.
-const maxSessions = 128 << 20
-
 // partCost is about what a session holds for a partition, besides its name.
 const partCost = 300
 
 // sessions is the cache of fetch sessions.
 type sessions struct {
-	slots  int
+	slots int
+	// memory bounds all sessions, in bytes as partCost counts them. Beyond it requests go
+	// without a session, as when all slots are taken: by busy ones.
+	memory int64
 	random func() uint64
 
 	mu   sync.Mutex
@@ -73,8 +71,8 @@ type sessionPart struct {
 	known bool // the topic id led to a topic once
 }
 
-func newSessions(slots int, random func() uint64) *sessions {
-	return &sessions{slots: slots, random: random, byID: make(map[int32]*session), used: list.New()}
+func newSessions(slots int, memory int64, random func() uint64) *sessions {
+	return &sessions{slots: slots, memory: memory, random: random, byID: make(map[int32]*session), used: list.New()}
 }
 
 // count is how many sessions there are.
@@ -105,7 +103,7 @@ func (c *sessions) begin(f *fetch) error {
 				c.remove(s.id)
 			}
 		}
-		f.items = direct(f.items, q.parts)
+		f.direct()
 		return nil
 	}
 	s := c.touch(q.sessionID)
@@ -126,7 +124,7 @@ func (c *sessions) begin(f *fetch) error {
 	}
 	if len(s.parts) == 0 { // the last partition was forgotten: the session ends
 		c.remove(s.id)
-		f.items = direct(f.items[:0], q.parts)
+		f.direct()
 		return nil
 	}
 	f.session = s
@@ -134,32 +132,32 @@ func (c *sessions) begin(f *fetch) error {
 	return nil
 }
 
-// direct makes the items of a request without a session. A partition that is
-// named again counts once, as it was named last.
-func direct(items []fetchItem, parts []fetchPart) []fetchItem {
+// direct makes the items of a request without a session, as librdkafka's and sarama's all
+// are. A partition that is named again counts once, as it was named last.
+func (f *fetch) direct() {
 	const few = 8
-	var seen map[partKey]int
-	if len(parts) > few {
-		seen = make(map[partKey]int)
+	many := len(f.ask.parts) > few
+	if many && f.named == nil {
+		f.named = make(map[partKey]int)
 	}
-	for _, p := range parts {
-		it := fetchItem{key: p.key, name: p.key.name, want: p.read, max: int64(p.max)}
-		at, again := seen[p.key]
-		if seen == nil {
-			at = slices.IndexFunc(items, func(have fetchItem) bool { return have.key == p.key })
+	f.items = f.items[:0]
+	for _, p := range f.ask.parts {
+		at, again := f.named[p.key]
+		if !many {
+			at = slices.IndexFunc(f.items, func(have fetchItem) bool { return have.key == p.key })
 			again = at >= 0
 		}
-		switch {
-		case again:
-			items[at] = it
-		default:
-			if seen != nil {
-				seen[p.key] = len(items)
-			}
-			items = append(items, it)
+		it := fetchItem{key: p.key, name: p.key.name, want: p.read, max: int64(p.max)}
+		if again {
+			f.items[at] = it
+			continue
 		}
+		if many {
+			f.named[p.key] = len(f.items)
+		}
+		f.items = append(f.items, it)
 	}
-	return items
+	clear(f.named)
 }
 
 // charge books what a session's partitions take more, and tells whether there
@@ -175,9 +173,9 @@ func (c *sessions) charge(s *session, more int64) bool {
 	}
 	s.cost += more
 	c.held += more
-	for c.held > maxSessions && c.evictLocked() {
+	for c.held > c.memory && c.evictLocked() {
 	}
-	return more < 0 || c.held <= maxSessions
+	return more < 0 || c.held <= c.memory
 }
 
 // open makes a new session, nil if all slots are taken by busy ones.

@@ -18,7 +18,7 @@ type sessionReader struct {
 }
 
 func newCache(slots int) *sessions {
-	return newSessions(slots, rand.New(rand.NewPCG(1, 2)).Uint64)
+	return newSessions(slots, 128<<20, rand.New(rand.NewPCG(1, 2)).Uint64)
 }
 
 func ask(version int16, id, epoch int32, parts ...string) *fetch {

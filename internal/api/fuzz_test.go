@@ -456,7 +456,7 @@ type sessionModel struct {
 func TestSessionCacheAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		const slots = 3
-		cache := newSessions(slots, rand.New(rand.NewPCG(1, rapid.Uint64().Draw(r, "seed"))).Uint64)
+		cache := newSessions(slots, 128<<20, rand.New(rand.NewPCG(1, rapid.Uint64().Draw(r, "seed"))).Uint64)
 		model := map[int32]*sessionModel{}
 		ids := []int32{0, 99}
 		for range rapid.IntRange(1, 60).Draw(r, "requests") {

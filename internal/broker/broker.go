@@ -44,10 +44,11 @@ type Controller interface {
 	Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
-// Config is what a Broker is made of. All fields are required but Offline, Dial, Applied, Reconfigured, Progress and Metrics.
+// Config is what a Broker is made of. All fields are required but Memory, Offline, Dial, Applied, Reconfigured, Progress and Metrics.
 type Config struct {
 	NodeID     model.NodeID
 	Settings   *config.Config
+	Memory     config.Memory
 	Folders    []*storage.Folder // opened, in the order of log.dirs
 	Offline    []OfflineFolder   // those of log.dirs that could not be opened
 	Codecs     *batch.Codecs     // shared by the node

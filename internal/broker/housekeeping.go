@@ -132,7 +132,7 @@ func (b *Broker) cleanerConfig() storage.CleanerConfig {
 	s := b.Settings()
 	threads := int64(max(1, s.Int(config.LogCleanerThreads)))
 	return storage.CleanerConfig{
-		Memory:   max(s.Long(config.LogCleanerDedupeBufferSize)/threads, 1),
+		Memory:   max(b.cfg.Memory.Keys(s)/threads, 1),
 		Load:     s.Float(config.LogCleanerIOBufferLoadFactor),
 		IOBuffer: int(int64(s.Int(config.LogCleanerIOBufferSize)) / threads),
 		Pace:     b.pace,

@@ -51,6 +51,7 @@ func newServe(h Host) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			limitMemory(log)
 			return serve(cmd.Context(), h, s, log, quiet)
 		},
 	}

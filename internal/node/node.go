@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	mathrand "math/rand/v2"
 	"net"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,10 +54,11 @@ type Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 // Config is what a node is made of.
 type Config struct {
 	Settings *config.Config
-	FS       vfs.FS       // nil: the operating system's
-	Network  Network      // nil: the operating system's
-	Dial     Dial         // nil: the operating system's
-	Log      *slog.Logger // nil: none
+	FS       vfs.FS        // nil: the operating system's
+	Network  Network       // nil: the operating system's
+	Dial     Dial          // nil: the operating system's
+	Log      *slog.Logger  // nil: none
+	Memory   config.Memory // 0: what Go's memory limit is at the start
 	// Seed makes ids and choices repeatable in tests; 0 draws a random one.
 	Seed uint64
 	// Progress, if not nil, is told how many logs are open while the node starts.
@@ -116,7 +118,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.defaults()
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
-	n.budget = wire.NewBudget(requestBudget(s))
+	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
 	n.quotas = quota.NewMeters(clientRates(s))
 	for i := range n.limits {
 		n.limits[i] = wire.NewLimits(n.connectionLimits(s))
@@ -159,14 +161,6 @@ func (n *Node) steps() []func(context.Context) error {
 	return append(steps, n.serve) // clients, which wait in the sockets' backlog, are let in
 }
 
-// requestBudget is queued.max.request.bytes, 64 MiB where Kafka has no bound.
-func requestBudget(s *config.Config) int64 {
-	if n := s.Long(config.QueuedMaxRequestBytes); n > 0 {
-		return n
-	}
-	return 64 << 20
-}
-
 func (n *Node) defaults() {
 	if n.cfg.FS == nil {
 		n.cfg.FS = vfs.OS()
@@ -179,6 +173,9 @@ func (n *Node) defaults() {
 	}
 	if n.cfg.Log == nil {
 		n.cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	if n.cfg.Memory == 0 {
+		n.cfg.Memory = config.Memory(debug.SetMemoryLimit(-1)) // which only asks
 	}
 	n.loggers = newLoggers(n.cfg.Log.Handler())
 	n.files = vfs.Descriptors(n.cfg.FS)
@@ -222,6 +219,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.broker = broker.New(broker.Config{
 		NodeID:       s.NodeID(),
 		Settings:     s,
+		Memory:       n.cfg.Memory,
 		Folders:      n.folders,
 		Offline:      n.offline,
 		Codecs:       n.codecs,
@@ -304,6 +302,7 @@ func (n *Node) offerController() {
 // server makes a Server with what all have in common.
 func (n *Node) server(cfg api.Config) *api.Server {
 	cfg.NodeID, cfg.ClusterID, cfg.Settings = n.cfg.Settings.NodeID(), n.clusterID, n.cfg.Settings
+	cfg.Memory = n.cfg.Memory
 	cfg.Tokens = token.Secret(n.cfg.Settings.String(config.DelegationTokenSecretKey))
 	cfg.KRaft, cfg.Configs, cfg.Loggers = n.kraft, n.configs(), n.loggers
 	cfg.Rand, cfg.Metrics, cfg.Log = n.source(), n.metrics, n.log(apiLogger)
