@@ -47,7 +47,8 @@ type Conn struct {
 	phase    atomic.Uint32 // what the reader does, for the scan
 	progress atomic.Uint64 // grows with each step that counts as life
 
-	rd reader
+	rd   reader
+	cold bool // the last file was slow to send; belongs to the writer role
 
 	mu    sync.Mutex
 	wake  sync.Cond // on mu: the gate may be open, or the connection closed

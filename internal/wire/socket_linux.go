@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -80,11 +81,11 @@ func (w *writer) writeSocket(fd uintptr) bool {
 	return true
 }
 
-// longSend is from how many bytes on a sendfile may take long: who reads so much is behind, and
-// the bytes may be on the disk only. The thread that took the request is the one that watched all
-// sockets, and Go sets no other to that while it is in a system call, for up to 10 ms. To yield
-// first wakes one.
-const longSend = 256 << 10
+// slowSend is from when on a sendfile is taken to have waited for a disk, as the next one to the
+// same reader will. The thread that took the request is the one that watched all sockets, and Go
+// sets no other to that while it is in a system call, for up to 10 ms. To yield first wakes one;
+// to do it always would cost hot fetches a twentieth.
+const slowSend = 300 * time.Microsecond
 
 // sendFile sends a range of a file with sendfile: RawConn.Control holds the
 // file's descriptor open, and RawConn.Write within it waits for the socket. An
@@ -97,7 +98,8 @@ func (w *writer) sendFile(p *FilePart) error {
 			return err
 		}
 	}
-	if p.N >= longSend {
+	if w.c.cold {
+		w.c.cold = false
 		runtime.Gosched()
 	}
 	w.off, w.left, w.err = p.Off, p.N, nil
@@ -118,7 +120,9 @@ func (w *writer) controlFile(fd uintptr) {
 // sendSocket is called with the socket's descriptor.
 func (w *writer) sendSocket(fd uintptr) bool {
 	for w.left > 0 {
+		began := time.Now()
 		n, err := unix.Sendfile(int(fd), w.file, &w.off, int(min(w.left, sendChunk)))
+		w.c.cold = w.c.cold || time.Since(began) > slowSend
 		switch {
 		case err == syscall.EINTR:
 			continue
