@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/load"
 )
@@ -14,6 +16,10 @@ type scenario struct {
 	partitions int32            // with a connection each, if set says nothing else
 	synced     bool             // Ottla and the floor answer when a record is on disk
 	floor      bool             // there is one
+	codec      string           // the topic's compression.type; empty: the producer's
+	tls        bool
+	cold       bool // what is read is not in the page cache
+	lagging    bool // beside the load somebody reads another topic, which is cold
 	want       []want
 }
 
@@ -27,11 +33,41 @@ func (s *scenario) of(topic string) load.Load {
 	return l
 }
 
+// sides are Ottla, those that it is held against, and the floor.
 func (s *scenario) sides() []string {
-	if s.floor {
-		return []string{rig.Ottla, rig.Kafka, floor}
+	all := []string{rig.Ottla}
+	for _, other := range []string{rig.Kafka, rig.OneCore, rig.Before} {
+		if slices.ContainsFunc(s.want, func(w want) bool { return w.than == other }) {
+			all = append(all, other)
+		}
 	}
-	return []string{rig.Ottla, rig.Kafka}
+	if s.floor {
+		all = append(all, floor)
+	}
+	return all
+}
+
+// against is the scenario with each of its figures held against one other side.
+func (s *scenario) against(other string) scenario {
+	to := *s
+	to.floor, to.want = false, nil
+	for _, w := range s.want {
+		if w = (want{figure: w.figure, than: other}); !slices.Contains(to.want, w) {
+			to.want = append(to.want, w)
+		}
+	}
+	return to
+}
+
+// bounded tells whether the design wants something of the load.
+func (s *scenario) bounded() bool {
+	return slices.ContainsFunc(s.want, func(w want) bool { return w.least > 0 || w.most > 0 })
+}
+
+// onDisk tells whether the data must not be on a file system in memory. There each new small
+// file may have a page of 2 MB, to be filled with zeros.
+func (s *scenario) onDisk() bool {
+	return s.synced || s.cold || s.kind == load.Latency || s.partitions > 100
 }
 
 // want is a figure and its bounds: those of Ottla's ratio to another side, or with none
@@ -49,6 +85,7 @@ const (
 	perRequest = "broker CPU, µs per request"
 	median     = "p50, ms"
 	tail       = "p99, ms"
+	requests   = "requests a second"
 	memory     = "memory under load, MB"
 )
 
@@ -64,6 +101,8 @@ func figure(name string, r *load.Result) float64 {
 		return r.Latency.P50
 	case tail:
 		return r.Latency.P99
+	case requests:
+		return float64(r.Requests) / r.Seconds
 	case memory:
 		return float64(r.Brokers.Memory) / 1e6
 	}
@@ -76,7 +115,8 @@ var (
 	idleMemory = line{"start", want{"memory when idle, MB", "", 0, 30}}
 )
 
-var scenarios = []scenario{
+// targets are the loads of which the design wants something.
+var targets = []scenario{
 	{
 		name: "1mb", title: "produce, 1 MB batches", kind: load.Produce, partitions: 4, floor: true,
 		set:  func(l *load.Load) { l.Batch = 1 << 20 },
@@ -113,16 +153,6 @@ var scenarios = []scenario{
 	{
 		name: "synced", title: "produce, 64 KB batches, synced", kind: load.Produce, partitions: 4, floor: true, synced: true,
 		want: []want{{throughput, rig.Kafka, 1, 0}, {throughput, floor, 0.9, 0}}, // one of both
-	},
-	{
-		name: "100", title: "produce, 16 KB batches, 100 partitions", kind: load.Produce, partitions: 100,
-		set:  func(l *load.Load) { l.Batch, l.Connections = 16<<10, 4 },
-		want: []want{{throughput, rig.Kafka, 0, 0}, {perGB, rig.Kafka, 0, 0}},
-	},
-	{
-		name: "100-rate", title: "end to end, 100 partitions, 30 MB/s", kind: load.Latency, partitions: 100,
-		set:  func(l *load.Load) { l.Batch, l.Connections, l.Rate = 16<<10, 4, 30_000 },
-		want: []want{{median, rig.Kafka, 0, 0}, {tail, rig.Kafka, 0, 0}, {perGB, rig.Kafka, 0, 0}},
 	},
 	{
 		name: "500", title: "produce, 4 KB batches, 500 connections", kind: load.Produce, partitions: 6,

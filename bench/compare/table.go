@@ -50,7 +50,7 @@ func (t *table) take(s scenario, sides []*side) {
 	}
 }
 
-var names = map[string]string{rig.Ottla: "Ottla", rig.Kafka: "Apache Kafka", floor: "the floor"}
+var names = map[string]string{rig.Ottla: "Ottla", rig.Kafka: "Apache Kafka", rig.OneCore: "Ottla on one core", rig.Before: "the program before", floor: "the floor"}
 
 // ratio is the least, the median and the most of what is judged: of each turn Ottla's
 // figure by that of the other side.
@@ -143,15 +143,20 @@ func (b *bench) page() error {
 			ratios = append(ratios, b.table.ratio(l))
 		}
 	}
-	page := fmt.Sprintf("%s, %d cores, %s/%s, %s, Apache Kafka with -Xmx%s; `go run ./bench/compare %s`\n\n%s\n"+
+	page := fmt.Sprintf("%s; Apache Kafka with -Xmx%s\n\n%s\n"+
 		"Synced: Ottla and the floor have each record on disk before its ack, Apache Kafka has it in the page cache.\n\n"+
 		"![ratios](ratios.svg)\n",
-		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), b.rig.Heap, strings.Join(os.Args[1:], " "),
-		b.table.markdown())
+		b.origin(), b.rig.Heap, b.table.markdown())
 	if len(b.plots) > 0 {
 		page += "\nLatency by percentile, and throughput over time: " + strings.Join(b.plots, "; ") + ".\n"
 	}
 	return errors.Join(b.file("README.md", []byte(page)), b.file("ratios.svg", plot.Ranges("Ottla's figure by Apache Kafka's", ratios...)))
+}
+
+// origin says when, where and by which command a page was made.
+func (b *bench) origin() string {
+	return fmt.Sprintf("%s, %d cores, %s/%s, %s; `go run ./bench/compare %s`",
+		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), strings.Join(os.Args[1:], " "))
 }
 
 func (b *bench) file(name string, text []byte) error {

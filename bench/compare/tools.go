@@ -11,11 +11,11 @@ import (
 	"ottla.dev/ottla/bench/rig"
 )
 
-// tool is one of Apache Kafka's own programs for measuring, as its users know them. Most
-// of what it measures is itself: a client in Java, new each time, on the same two cores.
+// tool is one of Apache Kafka's own programs for measuring, as its users know them, or kcat. Most
+// of what it measures is itself: a client, new each time, on the same two cores.
 type tool struct {
 	title string // its script's name
-	class string
+	class string // empty: args is a line for the shell, and only the broker's CPU is measured
 	args  string // $broker is the address, $topic a topic with one partition
 	// said finds the figures in what the tool prints last, in the order of want.
 	said *regexp.Regexp
@@ -44,12 +44,14 @@ var tools = []tool{
 		said: regexp.MustCompile(`(?s)Avg latency: ([\d.]+) ms.*99th = (\d+)`),
 		want: []want{{"mean, ms", rig.Kafka, 0, 0}, {tail, rig.Kafka, 0, 0}},
 	},
+	{title: "kcat (librdkafka), writing 300,000 records of 1 KB", args: "yes $(printf %01024d 0) | head -n 300000 | kcat -P -b $broker -t $topic"},
+	{title: "kcat (librdkafka), reading them", args: "kcat -C -b $broker -t $topic -o -300000 -c 300000 -q -f ''"},
 }
 
 // measureTools runs each tool against both brokers in turns. Their first run is to warm
 // up, and fills the topic.
 func (b *bench) measureTools(ctx context.Context) error {
-	return b.with(ctx, scenario{name: "tools", partitions: 1}, func(sides []*side) error {
+	return b.with(ctx, scenario{name: "tools", partitions: 1}, []string{rig.Ottla, rig.Kafka}, func(sides []*side) error {
 		for _, tool := range tools {
 			for turn := range b.turns + 1 {
 				for _, side := range sides {
@@ -73,8 +75,12 @@ func (b *bench) measureTools(ctx context.Context) error {
 }
 
 func (b *bench) run(ctx context.Context, tool tool, addr string) ([]float64, error) {
+	line := strings.NewReplacer("$broker", addr, "$topic", topic).Replace(tool.args)
+	if tool.class == "" {
+		return nil, exec.CommandContext(ctx, "sh", "-c", line).Run()
+	}
 	args := []string{"-Xmx512m", "-cp", b.tools, "org.apache.kafka.tools." + tool.class}
-	args = append(args, strings.Fields(strings.NewReplacer("$broker", addr, "$topic", topic).Replace(tool.args))...)
+	args = append(args, strings.Fields(line)...)
 	text, err := exec.CommandContext(ctx, "java", args...).CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, text)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,13 +27,18 @@ func (b *bench) fill(ctx context.Context, dir string, write func(*kgo.Client) er
 	if err != nil {
 		return err
 	}
+	return errors.Join(writeTo(r, write), r.End(false))
+}
+
+// writeTo lends a client that writes to a broker.
+func writeTo(r *rig.Broker, write func(*kgo.Client) error) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerBatchMaxBytes(1_000_000), kgo.DisableIdempotentWrite(), kgo.MaxBufferedRecords(50_000))
-	if err == nil {
-		err = write(cl)
-		cl.Close()
+		kgo.ProducerBatchMaxBytes(1_000_000), kgo.DisableIdempotentWrite(), kgo.MaxBufferedRecords(50_000), kgo.MetadataMinAge(100*time.Millisecond))
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, r.End(false))
+	defer cl.Close()
+	return write(cl)
 }
 
 func create(ctx context.Context, cl *kgo.Client, topic string, parts int32, settings map[string]string) error {

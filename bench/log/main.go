@@ -4,7 +4,8 @@
 //
 // The one idea: both get the same bytes. A data folder is filled once, by Ottla,
 // and each run starts one of the two brokers on a copy of it, since either opens
-// the other's folder. The two take turns, so that a machine that slows down slows
+// the other's folder. (Many partitions each makes itself: that is measured too.)
+// The two take turns, so that a machine that slows down slows
 // both, and ratios are of runs that follow each other. Wall clock and the
 // process's CPU time are told apart: on a busy machine the second is the steadier.
 //

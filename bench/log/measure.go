@@ -13,8 +13,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"ottla.dev/ottla/bench/rig"
 )
 
 // recovery measures a start after a power failure that left no checkpoint, so that
@@ -180,83 +178,4 @@ func cleaned(data, topic string) error {
 		return errors.New("compaction has not ended")
 	}
 	return nil
-}
-
-// many measures the start of many partitions, and what they cost while idle.
-func (b *bench) many(ctx context.Context) error {
-	const topics = 20
-	filled := filepath.Join(b.rig.Dir, "many")
-	var names []string
-	err := b.fill(ctx, filled, func(cl *kgo.Client) error {
-		for i := range topics {
-			name := fmt.Sprint("many-", i)
-			names = append(names, name)
-			parts := b.partitions / topics
-			if err := create(ctx, cl, name, int32(parts), nil); err != nil {
-				return err
-			}
-			if err := produce(ctx, cl, name, int32(parts), int64(parts)*120, 100, func(int) []byte { return nil }); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	b.head(fmt.Sprintf("%d partitions with a record each", b.partitions))
-	var clean, unclean, idle [2]series
-	var memory [2]int64
-	for range b.pairs {
-		for i, kind := range b.sides() {
-			dir, err := b.copied(filled)
-			if err != nil {
-				return err
-			}
-			for _, dirty := range []bool{false, true} {
-				r, err := b.rig.Start(ctx, kind, dir)
-				if err != nil {
-					return err
-				}
-				res, err := serving(ctx, r, names...)
-				if err != nil {
-					return errors.Join(err, r.End(true))
-				}
-				if dirty {
-					unclean[i] = append(unclean[i], res)
-				} else {
-					clean[i] = append(clean[i], res)
-					idle[i] = append(idle[i], rest(ctx, r))
-					memory[i] = r.Resident()
-				}
-				if err := r.End(true); err != nil { // the next start is an unclean one
-					return err
-				}
-			}
-			if err := os.RemoveAll(dir); err != nil {
-				return err
-			}
-		}
-	}
-	b.row("clean start", 0, clean[0], clean[1])
-	b.row("after kill -9", 0, unclean[0], unclean[1])
-	for i, kind := range b.sides() {
-		fmt.Fprintf(b.out, "%s: %.2f s of CPU in ten idle seconds, %d MB resident\n", kind, idle[i].median().cpu.Seconds(), memory[i]/1e6)
-	}
-	b.out.Flush()
-	return os.RemoveAll(filled)
-}
-
-// rest lets a broker settle for ten seconds and measures the next ten.
-func rest(ctx context.Context, r *rig.Broker) result {
-	wait := func(d time.Duration) {
-		select {
-		case <-ctx.Done():
-		case <-time.After(d):
-		}
-	}
-	wait(10 * time.Second)
-	began, cpu := time.Now(), r.CPU()
-	wait(10 * time.Second)
-	return result{time.Since(began), r.CPU() - cpu}
 }

@@ -19,6 +19,9 @@ func serving(ctx context.Context, r *rig.Broker, topics ...string) (result, erro
 		return result{}, err
 	}
 	defer cl.Close()
+	if err := r.Poll(ctx, r.Accepts); err != nil { // or the client waits before it dials again
+		return result{}, err
+	}
 	err = r.Poll(ctx, func() error { return ends(ctx, cl, topics) })
 	return result{time.Since(r.Began), r.CPU()}, err
 }

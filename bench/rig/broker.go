@@ -18,8 +18,10 @@ import (
 
 // Kinds of brokers.
 const (
-	Ottla = "ottla"
-	Kafka = "kafka"
+	Ottla   = "ottla"
+	Kafka   = "kafka"
+	OneCore = "ottla-1" // Ottla with GOMAXPROCS=1
+	Before  = "before"  // another program of Ottla's
 )
 
 // Broker is one node, broker and controller: a folder, and the process on it, which may
@@ -63,7 +65,7 @@ func (g *Rig) StartAll(ctx context.Context, kind string, dirs []string, settings
 			"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
 			"listeners=PLAINTEXT://" + addrs[i] + ",CONTROLLER://" + addrs[len(dirs)+i], "controller.listener.names=CONTROLLER",
 			"log.dirs=" + b.Data, fmt.Sprint("offsets.topic.replication.factor=", len(dirs)), "log.retention.ms=-1",
-			"auto.create.topics.enable=false",
+			"auto.create.topics.enable=false", fmt.Sprint("transaction.state.log.replication.factor=", len(dirs)), "transaction.state.log.min.isr=1",
 			"log.flush.interval.messages=9223372036854775807", // Kafka's default, for both
 		}, settings...)
 		if err := g.prepare(ctx, kind, dir, b, lines); err != nil {
@@ -77,7 +79,7 @@ func (g *Rig) StartAll(ctx context.Context, kind string, dirs []string, settings
 		}
 	}
 	for _, b := range all {
-		if err := b.Poll(ctx, b.accepts); err != nil {
+		if err := b.Poll(ctx, b.Accepts); err != nil {
 			return nil, errors.Join(err, EndAll(all))
 		}
 	}
@@ -95,7 +97,7 @@ func (g *Rig) Serve(ctx context.Context, dir string, argv ...string) (*Broker, e
 	if err := b.Begin(ctx); err != nil {
 		return nil, err
 	}
-	return b, b.Poll(ctx, b.accepts)
+	return b, b.Poll(ctx, b.Accepts)
 }
 
 // prepare writes the properties of a node. Apache Kafka's folder is formatted if it has
@@ -106,6 +108,12 @@ func (g *Rig) prepare(ctx context.Context, kind, dir string, b *Broker, lines []
 		return err
 	}
 	b.argv = []string{g.Ottla, "serve", props, "--set", "ottla.http.listener="}
+	switch kind {
+	case OneCore:
+		b.argv = append([]string{"env", "GOMAXPROCS=1"}, b.argv...)
+	case Before:
+		b.argv[0] = g.Before
+	}
 	if kind != Kafka {
 		return nil
 	}
@@ -141,7 +149,8 @@ func (b *Broker) Begin(ctx context.Context) error {
 	return nil
 }
 
-func (b *Broker) accepts() error {
+// Accepts is nil if the clients' port takes a connection.
+func (b *Broker) Accepts() error {
 	c, err := net.DialTimeout("tcp", b.Addr, time.Second)
 	if err != nil {
 		return err
@@ -184,6 +193,12 @@ func (b *Broker) CPU() time.Duration {
 func (b *Broker) Resident() int64 {
 	u, _ := load.Processes(b.PID())
 	return u.Memory
+}
+
+// Files is how many descriptors the process has open, 0 where the host does not tell.
+func (b *Broker) Files() int {
+	all, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.PID()))
+	return len(all)
 }
 
 // OwnCPU is the CPU time of this process so far.

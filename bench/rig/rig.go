@@ -24,10 +24,11 @@ import (
 
 // Rig is where the brokers come from.
 type Rig struct {
-	Dir   string // of all data, below the folder that -dir names; removed at the end
-	Ottla string // the program
-	Jars  string // Apache Kafka's class path
-	Heap  string // of Apache Kafka, as -Xmx has it
+	Dir    string // of all data, below the folder that -dir names; removed at the end
+	Ottla  string // the program
+	Before string // the program of the kind Before
+	Jars   string // Apache Kafka's class path
+	Heap   string // of Apache Kafka, as -Xmx has it
 
 	name  string // of the program
 	built string // the folder of the program that was built; "" if one was given
@@ -51,6 +52,7 @@ func New(name string) *Rig {
 // Measurement is one of the things that a program measures.
 type Measurement struct {
 	Name string // of -what
+	Set  string // a name for it and others together; may be empty
 	Run  func(context.Context) error
 }
 
@@ -79,12 +81,14 @@ func (g *Rig) run(ctx context.Context, what []string, all []Measurement) error {
 	defer os.RemoveAll(g.Dir)
 	defer os.RemoveAll(g.built)
 	for _, name := range what {
-		i := slices.IndexFunc(all, func(m Measurement) bool { return m.Name == name })
-		if i < 0 {
+		named := slices.DeleteFunc(slices.Clone(all), func(m Measurement) bool { return m.Name != name && m.Set != name })
+		if name == "" || len(named) == 0 {
 			return fmt.Errorf("-what %s: there is no such measurement; -help names them", name)
 		}
-		if err := all[i].Run(ctx); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+		for _, m := range named {
+			if err := m.Run(ctx); err != nil {
+				return fmt.Errorf("%s: %w", m.Name, err)
+			}
 		}
 	}
 	return nil

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/bench/rig"
+	"ottla.dev/ottla/internal/load"
+)
+
+// lives are the runs of one broker with many partitions.
+type lives struct {
+	created, clean, unclean series
+	notes                   []string // of each run, what is no time
+}
+
+// many measures what many partitions cost: to make, to start with, to keep and to write among.
+func (b *bench) many(ctx context.Context) error {
+	topics := make([]string, 20)
+	for i := range topics {
+		topics[i] = fmt.Sprint("many-", i)
+	}
+	b.head(fmt.Sprintf("%d partitions with a record each", b.partitions))
+	var all [2]lives
+	for range b.pairs {
+		for i, kind := range b.sides() {
+			if err := b.live(ctx, kind, topics, &all[i]); err != nil {
+				return fmt.Errorf("%s: %w", kind, err)
+			}
+		}
+	}
+	b.row("created and written", 0, all[0].created, all[1].created)
+	b.row("clean start", 0, all[0].clean, all[1].clean)
+	b.row("after kill -9", 0, all[0].unclean, all[1].unclean)
+	for _, note := range append(all[0].notes, all[1].notes...) {
+		fmt.Fprintln(b.out, note)
+	}
+	return b.out.Flush()
+}
+
+// live takes a broker from an empty folder through a clean stop and a kill.
+func (b *bench) live(ctx context.Context, kind string, topics []string, to *lives) (err error) {
+	dir, err := os.MkdirTemp(b.rig.Dir, "many-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	r, err := b.rig.Start(ctx, kind, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.End(true)) }()
+	restart := func(kill bool, runs *series) error {
+		if err := r.End(kill); err != nil {
+			return err
+		}
+		if err := r.Begin(ctx); err != nil {
+			return err
+		}
+		res, err := serving(ctx, r, topics...)
+		*runs = append(*runs, res)
+		return err
+	}
+
+	began, cpu, parts := time.Now(), r.CPU(), int32(b.partitions/len(topics))
+	err = writeTo(r, func(cl *kgo.Client) error {
+		for _, name := range topics {
+			if err := create(ctx, cl, name, parts, nil); err != nil {
+				return err
+			}
+			if err := produce(ctx, cl, name, parts, int64(parts)*100, 100, func(int) []byte { return nil }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	to.created = append(to.created, result{time.Since(began), r.CPU() - cpu})
+	if err := restart(false, &to.clean); err != nil {
+		return err
+	}
+	idle := rest(ctx, r)
+	note := fmt.Sprintf("%s: %.2f s of CPU in ten idle seconds, %d MB resident, %d open files", kind, idle.cpu.Seconds(), r.Resident()/1e6, r.Files())
+	l := load.Defaults(load.Produce)
+	l.Topic, l.Batch, l.Record, l.Rate, l.Warm, l.Time = topics[0], 1, 100, 1000, 2*time.Second, 3*time.Second
+	wrote, err := l.Run(ctx, &load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(r.Addr)}}, load.Watch{})
+	if err != nil {
+		return err
+	}
+	to.notes = append(to.notes, fmt.Sprintf("%s; a produce takes %.2f ms, p99 %.2f ms", note, wrote.Latency.P50, wrote.Latency.P99))
+	return restart(true, &to.unclean)
+}
+
+// rest lets a broker settle for ten seconds and measures the next ten.
+func rest(ctx context.Context, r *rig.Broker) result {
+	wait := func(d time.Duration) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+	}
+	wait(10 * time.Second)
+	began, cpu := time.Now(), r.CPU()
+	wait(10 * time.Second)
+	return result{time.Since(began), r.CPU() - cpu}
+}
