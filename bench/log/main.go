@@ -4,10 +4,10 @@
 //
 // The one idea: both get the same bytes. A data folder is filled once, by Ottla,
 // and each run starts one of the two brokers on a copy of it, since either opens
-// the other's folder. (Many partitions each makes itself: that is measured too.)
-// The two take turns, so that a machine that slows down slows
-// both, and ratios are of runs that follow each other. Wall clock and the
-// process's CPU time are told apart: on a busy machine the second is the steadier.
+// the other's folder; only the many partitions each makes itself, which is measured
+// too. The two take turns, so that a machine that slows down slows both, and ratios
+// are of runs that follow each other. Wall clock and the process's CPU time are told
+// apart: on a busy machine the second is the steadier.
 //
 //	fill (Ottla) ─▶ folder ─┬─ copy ─▶ ottla ─▶ measure ─▶ kill
 //	                        └─ copy ─▶ kafka ─▶ measure ─▶ kill      × pairs

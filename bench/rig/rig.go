@@ -61,10 +61,14 @@ type Measurement struct {
 // returns when all is measured and cleaned up, and exits if that failed.
 func (g *Rig) Main(all ...Measurement) {
 	var names []string
+	usage := "what to measure"
 	for _, m := range all {
 		names = append(names, m.Name)
+		if m.Set != "" && !strings.Contains(usage, m.Set) {
+			usage += "; " + m.Set + " is several at once"
+		}
 	}
-	what := flag.String("what", strings.Join(names, ","), "what to measure")
+	what := flag.String("what", strings.Join(names, ","), usage)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

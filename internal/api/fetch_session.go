@@ -132,8 +132,8 @@ func (c *sessions) begin(f *fetch) error {
 	return nil
 }
 
-// direct makes the items of a request without a session, as librdkafka's and sarama's all
-// are. A partition that is named again counts once, as it was named last.
+// direct makes the items of a request without a session. A partition that is
+// named again counts once, as it was named last.
 func (f *fetch) direct() {
 	const few = 8
 	many := len(f.ask.parts) > few

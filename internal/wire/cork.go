@@ -13,7 +13,7 @@ const (
 )
 
 // cork is the connection below TLS. crypto/tls makes a system call for each record;
-// cork joins those of one write, which saves an eighth of what a fetch costs.
+// cork joins those of one write, which saves up to an eighth of what a fetch costs.
 //
 // It needs no flush: sealed records are longer than what is in them, so the bytes that were
 // announced have come with the write's last record at the latest. The socket is thus only
