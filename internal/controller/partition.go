@@ -138,7 +138,8 @@ func (g *change) record() *record.PartitionChangeRecord {
 }
 
 // completeReassignment drops the removing replicas once every adding one is in
-// sync and somebody of the target is.
+// sync and somebody of the target is. Where the replicas get fewer all of the target must be,
+// as in Apache Kafka 4.4: copies that are whole would be given up for ones that are not.
 func (g *change) completeReassignment() {
 	if len(g.adding) == 0 && len(g.removing) == 0 {
 		return
@@ -146,6 +147,9 @@ func (g *change) completeReassignment() {
 	target := without(g.replicas, g.removing...)
 	isr := without(g.isr, g.removing...)
 	if len(isr) == 0 || len(target) == 0 || !subset(g.adding, isr) {
+		return
+	}
+	if len(g.adding) < len(g.removing) && !subset(target, isr) {
 		return
 	}
 	dirs := make([]model.UUID, 0, len(target))

@@ -24,11 +24,12 @@ import (
 //	    (no leader, eligible leader replicas off)
 //	C5  epochs never fall; a change of the leader raises the leader epoch, every
 //	    change raises the partition epoch
-//	C6  a leader that was not in sync nor eligible before is "recovering"
+//	C6  a leader that was not in sync nor eligible before, nor is said to be in sync by
+//	    the leader in this very request, is "recovering"
 //	C7  there is no leader only if nobody may lead
 //	C8  replaying all records gives the same image
-//	C9  a reassignment ends once all that it adds are in sync; while it runs, its
-//	    lists are replicas and have no member in common
+//	C9  a reassignment ends once all that it adds are in sync, one to fewer replicas once
+//	    all that stay are; while it runs, its lists are replicas and have no member in common
 func TestWhateverHappensTheInvariantsHold(t *testing.T) {
 	t.Run("ELR", func(t *testing.T) {
 		rapid.Check(t, func(t *rapid.T) { history(t, Config{}) })
@@ -49,13 +50,20 @@ func history(t *rapid.T, cfg Config) {
 	for id := 1; id <= brokers; id++ {
 		w.play(t, fmt.Sprintf("register %d rack=r%d dir=%da dir=%db", id, id%2, id, id))
 	}
+	if rapid.Bool().Draw(t, "at work") { // from nothing few histories get as far as a reassignment's end
+		for id := 1; id <= brokers; id++ {
+			w.play(t, fmt.Sprintf("beat %d", id))
+		}
+		w.play(t, "create t0 partitions=3 rf=3")
+		w.play(t, "create t1 partitions=3 rf=3 config=min.insync.replicas:2")
+	}
 	broker := rapid.IntRange(1, brokers)
 	topic := rapid.IntRange(0, topics-1)
 	partition := func() string {
 		return fmt.Sprintf("t%d/%d", topic.Draw(t, "topic"), rapid.IntRange(0, 2).Draw(t, "partition"))
 	}
 	members := func() string {
-		return strings.Trim(strings.ReplaceAll(fmt.Sprint(rapid.SliceOfNDistinct(broker, 1, brokers, rapid.ID[int]).Draw(t, "members")), " ", ","), "[]")
+		return commas(rapid.SliceOfNDistinct(broker, 1, brokers, rapid.ID[int]).Draw(t, "members"))
 	}
 	ops := []func() string{
 		func() string { return fmt.Sprintf("beat %d", broker.Draw(t, "broker")) },
@@ -91,6 +99,15 @@ func history(t *rapid.T, cfg Config) {
 			}
 			return fmt.Sprintf("isr %d %s to=%s recovery=%d", leader, tp, members(), rapid.IntRange(0, 1).Draw(t, "recovery"))
 		},
+		func() string { // all followers that live have caught up
+			tp := partition()
+			p := w.partition(tp)
+			if p == nil || p.Leader == noLeader {
+				return "tick"
+			}
+			live := slices.DeleteFunc(slices.Clone(p.Replicas), func(r model.NodeID) bool { return !active(w.img, r) })
+			return fmt.Sprintf("isr %d %s to=%s", p.Leader, tp, commas(live))
+		},
 		func() string {
 			return fmt.Sprintf("elect type=%d %s", rapid.IntRange(0, 1).Draw(t, "type"), partition())
 		},
@@ -124,6 +141,19 @@ func history(t *rapid.T, cfg Config) {
 		checkImage(t, before, w.img, line+"\n"+out)
 	}
 	w.checkReplay(t) // C8
+}
+
+// commas writes a list as scripts have it.
+func commas[T any](list []T) string {
+	return strings.Trim(strings.ReplaceAll(fmt.Sprint(list), " ", ","), "[]")
+}
+
+// vouched are those that a leader says are in sync, if that is what a script's line does.
+func vouched(line string, leader model.NodeID) []model.NodeID {
+	if !strings.HasPrefix(line, fmt.Sprintf("isr %d ", leader)) {
+		return nil
+	}
+	return nodes(ints(strings.TrimPrefix(strings.Fields(line)[3], "to=")))
 }
 
 // partition finds "topic/number".
@@ -176,8 +206,12 @@ func checkImage(t *rapid.T, before, after *image.Image, what string) {
 			if !ok {
 				continue
 			}
+			awaited := p.Adding
+			if len(p.Adding) < len(p.Removing) {
+				awaited = without(p.Replicas, p.Removing...)
+			}
 			if strings.HasPrefix(what, "isr ") && p.PartitionEpoch != was.PartitionEpoch && len(p.Adding)+len(p.Removing) > 0 &&
-				subset(p.Adding, p.ISR) && len(without(p.ISR, p.Removing...)) > 0 {
+				subset(awaited, p.ISR) && len(without(p.ISR, p.Removing...)) > 0 {
 				fail("C9", "not ended; was %+v", *was)
 			}
 			changed := p.Leader != was.Leader
@@ -185,7 +219,8 @@ func checkImage(t *rapid.T, before, after *image.Image, what string) {
 				!slices.Equal(p.ISR, was.ISR) && p.PartitionEpoch == was.PartitionEpoch {
 				fail("C5", "was %+v", *was)
 			}
-			if changed && p.Leader != noLeader && p.RecoveryState != recovering && !slices.Contains(was.ISR, p.Leader) && !slices.Contains(was.ELR, p.Leader) {
+			complete := slices.Concat(was.ISR, was.ELR, vouched(what, was.Leader))
+			if changed && p.Leader != noLeader && p.RecoveryState != recovering && !slices.Contains(complete, p.Leader) {
 				fail("C6", "was %+v", *was)
 			}
 		}
