@@ -86,6 +86,8 @@ func (s *server) serve(conn net.Conn) error {
 	in := wire.NewFrameReader(conn, 1<<30)
 	var out []byte
 	var touched *log // and not synced
+	var from place
+	defer from.close()
 	for {
 		frame, err := in.Next()
 		if err != nil {
@@ -96,7 +98,7 @@ func (s *server) serve(conn net.Conn) error {
 		key, version := int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
 		correlation, body := frame[4:toClient], frame[toClient+2+int(binary.BigEndian.Uint16(frame[toClient:])):]
 		if key == int16(kmsg.Fetch) {
-			if err := s.fetch(conn, correlation, version, body); err != nil {
+			if err := s.fetch(conn, &from, correlation, version, body); err != nil {
 				return err
 			}
 			continue
@@ -234,7 +236,7 @@ func (l *log) wait(offset int64) {
 
 // fetch answers with whole batches from where the request says, by sendfile if they are
 // many bytes.
-func (s *server) fetch(conn net.Conn, correlation []byte, version int16, body []byte) error {
+func (s *server) fetch(conn net.Conn, from *place, correlation []byte, version int16, body []byte) error {
 	req := kmsg.FetchRequest{Version: version}
 	if err := req.UnsafeReadFrom(body); err != nil {
 		return err
@@ -266,14 +268,37 @@ func (s *server) fetch(conn net.Conn, correlation []byte, version int16, body []
 	if _, err := conn.Write(head); err != nil || n <= few {
 		return err
 	}
-	f, err := os.Open(l.file) // for a position of its own
-	if err != nil {
-		return err
+	return from.send(conn, l.file, at, n)
+}
+
+// place is where a connection reads: a file with a position of its own, so that who goes on
+// costs no call but sendfile. Logs that are read in large pieces are not written meanwhile.
+type place struct {
+	f  *os.File // nil before the first send
+	at int64
+}
+
+// send sends n bytes of a file from a position.
+func (p *place) send(conn net.Conn, file string, at, n int64) (err error) {
+	if p.f == nil || p.f.Name() != file {
+		p.close()
+		if p.f, err = os.Open(file); err != nil {
+			return err
+		}
 	}
-	defer f.Close()
-	if _, err := f.Seek(at, io.SeekStart); err != nil {
-		return err
+	if at != p.at {
+		if _, err := p.f.Seek(at, io.SeekStart); err != nil {
+			return err
+		}
 	}
-	_, err = io.CopyN(conn, f, n)
+	p.at = at + n
+	_, err = io.CopyN(conn, p.f, n)
 	return err
+}
+
+func (p *place) close() {
+	if p.f != nil {
+		_ = p.f.Close() // it was only read
+	}
+	*p = place{}
 }
