@@ -23,8 +23,9 @@ type handle struct {
 	files *files
 	slot  *atomic.Pointer[handle] // where users find it; nil if nowhere
 	state atomic.Int64
-	used  atomic.Bool // since the clock hand last came by
-	place int         // index in files.ring; guarded by files.mu
+	used  atomic.Bool  // since the clock hand last came by
+	found atomic.Int32 // of an index: the entry found last, where the next search begins
+	place int          // index in files.ring; guarded by files.mu
 }
 
 const (

@@ -47,6 +47,9 @@ const (
 
 	// spillBytes is how long a tail gets before it is written to the file.
 	spillBytes = 4 << 10
+
+	// searchBytes is how much of the file a search reads at once.
+	searchBytes = 1 << 10
 )
 
 // entries is the number of entries in the file and in the tail.
@@ -68,36 +71,36 @@ func (t *table) searchTail(size int, key func([]byte) int64, target int64) ([]by
 	return t.tail[(n-1)*size:][:size], true
 }
 
-// searchFile finds the last of the first n entries of a file whose key is at most
-// target, and copies it to entry. page is room to read many at a time: a system call
-// costs more than the entries around.
-func searchFile(f io.ReaderAt, n int, key func([]byte) int64, target int64, entry, page []byte) (bool, error) {
-	if n == 0 {
-		return false, nil
-	}
+// searchFile finds the last of the first n entries of a file whose key is at most target, copies
+// it to entry and gives its number, -1 if there is none. page is room to read some at a time: a
+// system call costs more than the entries around.
+//
+// The first page is the one around entry near. Positions, offsets and times mostly grow evenly,
+// so a page that misses tells where to look; where that fails a few times, the rest is halved.
+func searchFile(f io.ReaderAt, n, near int, key func([]byte) int64, target int64, entry, page []byte) (int, error) {
 	size := len(entry)
-	low, high := 0, n // it is not behind high, and not before low
-	for (high-low)*size > len(page) {
-		mid := low + (high-low)/2
-		if _, err := f.ReadAt(entry, int64(mid)*int64(size)); err != nil {
-			return false, err
+	low, high := 0, n // keys before low are at most target, those from high on are larger
+	for guesses := 3; low < high; guesses-- {
+		count := min(high-low, len(page)/size)
+		from := max(low, min(near-count/2, high-count))
+		if _, err := f.ReadAt(page[:count*size], int64(from)*int64(size)); err != nil {
+			return -1, err
 		}
-		if key(entry) > target {
-			high = mid
-		} else {
-			low = mid
+		i := sort.Search(count, func(i int) bool { return key(page[i*size:]) > target })
+		if i > 0 {
+			low = from + i
+			copy(entry, page[(i-1)*size:])
+		}
+		if i < count {
+			high = from + i
+		}
+		near = low + (high-low)/2
+		if first, last := float64(key(page)), float64(key(page[(count-1)*size:])); guesses > 0 && first < last {
+			steps := (float64(target) - first) / (last - first) * float64(count-1)
+			near = int(max(0, min(float64(from)+steps, float64(n))))
 		}
 	}
-	page = page[:(high-low)*size]
-	if _, err := f.ReadAt(page, int64(low)*int64(size)); err != nil {
-		return false, err
-	}
-	i := sort.Search(high-low, func(i int) bool { return key(page[i*size:]) > target })
-	if i == 0 {
-		return false, nil
-	}
-	copy(entry, page[(i-1)*size:])
-	return true, nil
+	return low - 1, nil
 }
 
 // lookup finds the last entry of one of s's tables whose key is at most target.
@@ -134,11 +137,12 @@ func (l *Log) lookup(s *segment, t *table, suffix string, size int, key func([]b
 	defer h.unpin()
 	page := l.disk.bufs.Get().(*[]byte)
 	defer l.disk.bufs.Put(page)
-	ok, err := searchFile(h.f, int(n), key, target, entry, *page)
+	at, err := searchFile(h.f, int(n), int(h.found.Load()), key, target, entry, (*page)[:searchBytes])
 	if err != nil {
 		return false, l.disk.readError(fmt.Errorf("reading %s: %w", h.f.Name(), err))
 	}
-	return ok, nil
+	h.found.Store(int32(at))
+	return at >= 0, nil
 }
 
 // count looks up how many entries the file has. Only tables of segments that

@@ -323,10 +323,12 @@ func (l *Log) scan(h *handle, pos, size int64, f func(b batch.Batch, pos int64) 
 	return r.scan(pos, size, f)
 }
 
-// scan is Log.scan; what it has read stays for the next one.
+// scan is Log.scan; what it has read stays for the next one. It reads ahead only behind a small
+// batch: the records of large ones would be copied for nothing, which costs more than the call.
 func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (more bool)) error {
-	for pos < size {
-		head, err := r.at(pos, batch.HeaderSize, size)
+	const glance, small = 256, 4 << 10 // bytes
+	for ahead := int64(glance); pos < size; {
+		head, err := r.at(pos, batch.HeaderSize, min(size, pos+ahead))
 		if err != nil {
 			return err
 		}
@@ -340,7 +342,10 @@ func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (mor
 		if !f(batch.Batch(head), pos) {
 			return nil
 		}
-		pos += int64(n)
+		pos, ahead = pos+int64(n), glance
+		if n < small {
+			ahead = scanBuffer
+		}
 	}
 	return nil
 }
