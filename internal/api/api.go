@@ -109,6 +109,7 @@ type Server struct {
 	failures *failures
 	produces sync.Pool      // of *produce
 	fetches  sync.Pool      // of *fetch
+	loans    sync.Pool      // of *loan
 	works    sync.Pool      // of *work
 	missing  rate.Sometimes // says that coordinators have no topic: clients ask ten times a second
 

@@ -198,7 +198,7 @@ func (f *fetch) encodeRecords(w *writer, it *fetchItem) {
 	}
 	it.got = 0 // the chunk is taken care of below
 	if n >= sendfileFrom || f.inline+n > inlineMost {
-		f.files = append(f.files, filePart(len(w.b), n, it.slice.Chunk))
+		f.files = append(f.files, f.s.lend(len(w.b), it.slice.Chunk))
 		return
 	}
 	f.inline += n
@@ -212,12 +212,33 @@ func (f *fetch) encodeRecords(w *writer, it *fetchItem) {
 	it.slice.Chunk.Close()
 }
 
-// filePart hands a chunk to wire, which closes it when its bytes are sent.
-func filePart(at int, n int64, chunk storage.Chunk) wire.FilePart {
+// loan is a chunk that wire has until its bytes are sent, which is longer than the fetch lives.
+// It is pooled.
+type loan struct {
+	chunk   storage.Chunk
+	release func() // closes the chunk and gives the loan back; made once
+}
+
+func newLoan(s *Server) *loan {
+	l := &loan{}
+	l.release = func() {
+		l.chunk.Close()
+		s.loans.Put(l)
+	}
+	return l
+}
+
+// lend makes of a chunk what goes into an answer at a position.
+func (s *Server) lend(at int, chunk storage.Chunk) wire.FilePart {
+	l, ok := s.loans.Get().(*loan)
+	if !ok {
+		l = newLoan(s)
+	}
+	l.chunk = chunk
 	file, off := chunk.File()
-	part := wire.FilePart{At: at, File: file, Off: off, N: n, Release: func() { chunk.Close() }}
+	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Release: l.release}
 	if file == nil {
-		part.Src, part.Off = &chunk, 0
+		part.Src, part.Off = &l.chunk, 0
 	}
 	return part
 }

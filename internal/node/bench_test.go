@@ -158,9 +158,9 @@ func produceFrame(size int) []byte {
 	return kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
 }
 
-func fetchFrame(id [16]byte, offset int64) []byte {
-	req := fetchRequest("t", id, offset)
-	req.Topics[0].Partitions[0].PartitionMaxBytes = 16 << 10 // below what goes by sendfile
+func fetchFrame(id [16]byte, most int32) []byte {
+	req := fetchRequest("t", id, 0)
+	req.Topics[0].Partitions[0].PartitionMaxBytes = most
 	req.SetVersion(13)
 	return kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
 }
@@ -188,7 +188,7 @@ func BenchmarkFetch(b *testing.B) {
 	if err := exchange(c, produceFrame(16<<10), 1, reply); err != nil {
 		b.Fatal(err)
 	}
-	frame := fetchFrame(id, 0)
+	frame := fetchFrame(id, 16<<10)
 	b.SetBytes(16 << 10 * window)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -230,21 +230,23 @@ func allocatesNothing(t *testing.T, c net.Conn, id [16]byte) {
 		t.Skip("the race detector empties pools")
 	}
 	reply := make([]byte, 4<<20)
-	for name, frame := range map[string][]byte{"produce": produceFrame(1 << 10), "fetch": fetchFrame(id, 0)} {
+	for _, load := range []struct {
+		name  string
+		frame []byte
+	}{
+		{"produce", produceFrame(1 << 10)},
+		{"fetch", fetchFrame(id, 16<<10)},
+		{"fetch of what stays in its file", fetchFrame(id, 80<<10)},
+	} {
 		run := func() {
-			if err := exchange(c, frame, 64*window, reply); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if name == "fetch" {
 			_ = c.SetDeadline(time.Now().Add(time.Minute))
-			if err := exchange(c, produceFrame(1<<10), 1, reply); err != nil {
+			if err := exchange(c, load.frame, 64*window, reply); err != nil {
 				t.Fatal(err)
 			}
 		}
 		run() // pools fill
 		if n := testing.AllocsPerRun(5, run) / (64 * window); n > 0.5 {
-			t.Errorf("%s: %.2f allocations a request, want none", name, n)
+			t.Errorf("%s: %.2f allocations a request, want none", load.name, n)
 		}
 	}
 }

@@ -258,7 +258,6 @@ func BenchmarkFileOut(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { file.Close() })
-	raw, _ := file.SyscallConn()
 	f := frame(1, 0, 1, "")
 	for _, mode := range []string{"floor", "sendfile", "copy"} {
 		b.Run(mode, func(b *testing.B) {
@@ -269,7 +268,7 @@ func BenchmarkFileOut(b *testing.B) {
 				s := serve(b, Config{Handler: handlerFunc(func(r *Request) {
 					p := FilePart{Src: file, Off: int64(r.CorrelationID%64) * size, N: size}
 					if mode == "sendfile" {
-						p.File, p.Raw = file, raw
+						p.File = file
 					}
 					r.Reply(r.Buffer(16), p)
 				})})

@@ -256,7 +256,6 @@ func waitFor(t testing.TB, what string, ok func() bool) {
 
 func TestAnswersAllocateNothing(t *testing.T) {
 	noise, file := noiseFile(t)
-	raw, _ := file.SyscallConn()
 	late := make(chan *Request, 1)
 	defer close(late)
 	go func() {
@@ -270,7 +269,7 @@ func TestAnswersAllocateNothing(t *testing.T) {
 	}{
 		{"bytes", echo},
 		{"file", func(r *Request) {
-			r.Reply(append(r.Buffer(100), noise[:100]...), FilePart{File: file, Raw: raw, N: 100 << 10})
+			r.Reply(append(r.Buffer(100), noise[:100]...), FilePart{File: file, N: 100 << 10})
 		}},
 		{"later", func(r *Request) { late <- r }},
 		{"small file", func(r *Request) { r.Reply(r.Buffer(100), FilePart{Src: file, N: 1000}) }},

@@ -3,7 +3,6 @@ package wire
 import (
 	"io"
 	"os"
-	"syscall"
 	"time"
 )
 
@@ -54,9 +53,6 @@ type FilePart struct {
 	// File, if not nil, holds the bytes. Its position is not used. It stays
 	// open until Release; a concurrent Close waits for the bytes on their way.
 	File *os.File
-	// Raw, if not nil, is File's SyscallConn: who answers from the same file
-	// often keeps it, as each call of SyscallConn allocates.
-	Raw syscall.RawConn
 	// Off and N are the range in bytes. A file that proves shorter closes the
 	// connection, whose peer was promised N bytes.
 	Off, N int64

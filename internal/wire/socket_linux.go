@@ -91,12 +91,9 @@ const slowSend = 300 * time.Microsecond
 // file's descriptor open, and RawConn.Write within it waits for the socket. An
 // explicit offset leaves the file's position alone, which others share.
 func (w *writer) sendFile(p *FilePart) error {
-	file := p.Raw
-	if file == nil {
-		var err error
-		if file, err = p.File.SyscallConn(); err != nil {
-			return err
-		}
+	file, err := p.File.SyscallConn()
+	if err != nil {
+		return err
 	}
 	if w.c.cold {
 		w.c.cold = false
