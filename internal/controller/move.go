@@ -57,13 +57,13 @@ func (m *moves) fail(id model.NodeID, dirs []model.UUID) {
 // appendTo emits the changes, ordered by topic id and partition. Only partitions
 // of the brokers concerned can change.
 func (m *moves) appendTo(recs []record.Metadata) []record.Metadata {
-	done := map[model.TopicIDPartition]bool{}
-	for _, id := range m.concerned() {
+	brokers := m.concerned()
+	for i, id := range brokers {
+		done := func(r model.NodeID) bool { return slices.Contains(brokers[:i], r) }
 		for tp, p := range m.img.PartitionsOn(id) {
-			if done[tp] || !m.touches(p) {
+			if slices.ContainsFunc(p.Replicas, done) || !m.touches(p) {
 				continue
 			}
-			done[tp] = true
 			t, _ := m.img.TopicByID(tp.ID)
 			if r := m.change(t, tp.Partition, p); r != nil {
 				recs = append(recs, r)

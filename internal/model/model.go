@@ -6,7 +6,10 @@
 // distinct so that the compiler refuses to mix them.
 package model
 
-import "fmt"
+import (
+	"fmt"
+	"strconv"
+)
 
 // NodeID names a node (broker, controller or both), Kafka's node.id. Valid ids are >= 0.
 type NodeID int32
@@ -46,7 +49,7 @@ type TopicPartition struct {
 }
 
 // String gives the name of the partition's folder: topic-partition.
-func (tp TopicPartition) String() string { return fmt.Sprintf("%s-%d", tp.Topic, tp.Partition) }
+func (tp TopicPartition) String() string { return tp.Topic + "-" + strconv.Itoa(int(tp.Partition)) }
 
 // TopicIDPartition names a partition by topic id; unlike a TopicPartition it
 // never means a later topic of the same name.

@@ -320,10 +320,12 @@ func checkRecords(recs []record.Metadata) error {
 	var b []byte
 	size := 0
 	for _, r := range recs {
-		if err := record.Check(r); err != nil {
-			return err
-		}
 		b = record.AppendFramed(b[:0], r, r.HighestVersion())
+		if len(b) > record.MaxString { // or none of its strings can be too long
+			if err := record.Check(r); err != nil {
+				return err
+			}
+		}
 		if size += len(b); size > maxResultBytes {
 			return fmt.Errorf("its records have more than %d bytes", maxResultBytes)
 		}

@@ -64,7 +64,8 @@ func sortedKeys(m map[model.TopicPartition]model.Offset) []model.TopicPartition 
 
 // parseOffsets reads a folder's checkpoint.
 func parseOffsets(text []byte) (map[model.TopicPartition]model.Offset, error) {
-	offsets := make(map[model.TopicPartition]model.Offset)
+	const mostGuessed = 1 << 16 // the text may be nonsense
+	offsets := make(map[model.TopicPartition]model.Offset, min(bytes.Count(text, []byte("\n")), mostGuessed))
 	topic := "" // one string for all lines of a topic, which mostly follow each other
 	err := parseLines(text, func(fields []string) error {
 		if len(fields) != 3 {

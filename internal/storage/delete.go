@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 
 	"ottla.dev/ottla/internal/model"
 )
@@ -114,19 +113,4 @@ func (f *Folder) setAside(tp model.TopicPartition, path, suffix string) (string,
 	// The checkpoints keep their lines of it until they are written next; a new
 	// log of this name has them rewritten first (D7).
 	return to, nil
-}
-
-// deleted lists folders that were deleted and are still there.
-func (f *Folder) deleted() []string {
-	entries, err := f.disk.fs.ReadDir(f.path)
-	if err != nil {
-		return nil
-	}
-	var names []string
-	for _, e := range entries {
-		if e.IsDir() && strings.HasSuffix(e.Name(), deleteSuffix) && strings.Contains(e.Name(), ".") {
-			names = append(names, filepath.Join(f.path, e.Name()))
-		}
-	}
-	return names
 }

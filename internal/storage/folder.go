@@ -80,7 +80,7 @@ type Folder struct {
 
 	copies  map[model.TopicPartition]*Log         // of logs of other folders, see future.go
 	found   map[model.TopicPartition]PartitionDir // copies that nobody has opened
-	useless []string                              // copies that nobody can go on with
+	useless []string                              // found at the start: deleted logs, copies that nobody can go on with
 
 	compacted bool // some log ever was: there is, or must be, a checkpoint of it
 
@@ -131,7 +131,6 @@ func OpenFolder(c FolderConfig) (*Folder, error) {
 	}
 	f := &Folder{
 		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot,
-		dirs: make(map[model.TopicPartition]*PartitionDir), logs: make(map[model.TopicPartition]*Log),
 		written: make(map[string][sha256.Size]byte),
 		copies:  make(map[model.TopicPartition]*Log), found: make(map[model.TopicPartition]PartitionDir),
 	}
@@ -142,7 +141,7 @@ func OpenFolder(c FolderConfig) (*Folder, error) {
 		FS: c.FS, Path: c.Path, Syncs: c.Syncs, Scans: c.Scans, Open: c.Open, Files: c.Files, Reserve: c.Reserve,
 		Codecs: c.Codecs, Metrics: c.Metrics, Log: c.Log, Now: c.Now, Failed: c.Failed, Mark: suspectFile,
 	})
-	for _, name := range append(f.deleted(), f.useless...) {
+	for _, name := range f.useless {
 		f.disk.unlinkFolder(0, name)
 	}
 	return f, nil
@@ -170,6 +169,8 @@ func (f *Folder) open(c FolderConfig) error {
 			return err
 		}
 	}
+	f.dirs = make(map[model.TopicPartition]*PartitionDir, len(entries))
+	f.logs = make(map[model.TopicPartition]*Log, len(entries))
 	for _, e := range entries {
 		if e.IsDir() {
 			f.note(c.FS, e.Name())
@@ -301,6 +302,7 @@ func (f *Folder) note(fsys vfs.FS, name string) {
 	if i := strings.LastIndexByte(name, '.'); i >= 0 && strings.HasSuffix(name, straySuffix) {
 		stem, stray = name[:i], true
 	} else if strings.HasSuffix(name, deleteSuffix) && i >= 0 {
+		f.useless = append(f.useless, path)
 		return
 	}
 	tp, ok := parsePartition(stem)
@@ -316,7 +318,7 @@ func (f *Folder) note(fsys vfs.FS, name string) {
 
 // readTopicID is the topic's id that a partition's folder has, zero if none can be read.
 func readTopicID(fsys vfs.FS, path string) (id model.UUID) {
-	if text, err := vfs.ReadFile(fsys, filepath.Join(path, topicFile), maxMeta); err == nil {
+	if text, err := vfs.ReadFile(fsys, path+"/"+topicFile, maxMeta); err == nil {
 		id, _ = parseTopicID(text)
 	}
 	return id

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -140,7 +139,7 @@ func (l *Log) names() (map[string]bool, error) {
 // openTopicID checks, or writes, partition.metadata; found is what it was found to say, zero
 // if it is still to be read.
 func (l *Log) openTopicID(names map[string]bool, found model.UUID) error {
-	name := filepath.Join(l.dir, topicFile)
+	name := l.dir + "/" + topicFile
 	if names[topicFile] {
 		id, unread := found, error(nil)
 		if found == model.ZeroUUID {
@@ -221,7 +220,7 @@ func (l *Log) loadEpochs(names map[string]bool) (whole bool, err error) {
 	if !names[epochFile] {
 		return true, nil
 	}
-	text, err := vfs.ReadFile(l.disk.fs, filepath.Join(l.dir, epochFile), maxCheckpoint)
+	text, err := vfs.ReadFile(l.disk.fs, l.dir+"/"+epochFile, maxCheckpoint)
 	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 		return false, err
 	}

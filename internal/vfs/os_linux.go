@@ -100,6 +100,7 @@ func (o *osFS) names(name string) (names []string, err error) {
 	defer unix.Close(fd)
 	p := o.smalls.Get().(*small)
 	defer o.smalls.Put(p)
+	names = make([]string, 0, 8) // of a log with one segment
 	for {
 		var n int
 		err = again(func() error {
