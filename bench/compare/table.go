@@ -155,8 +155,9 @@ func (b *bench) page() error {
 
 // origin says when, where and by which command a page was made.
 func (b *bench) origin() string {
-	return fmt.Sprintf("%s, %d cores, %s/%s, %s; `go run ./bench/compare %s`",
-		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), strings.Join(os.Args[1:], " "))
+	return fmt.Sprintf("%s, %d cores, %s/%s, %s, congestion control %s; `go run ./bench/compare %s`",
+		time.Now().Format(time.DateOnly), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(),
+		cmp.Or(congestion(), "unknown"), strings.Join(os.Args[1:], " "))
 }
 
 func (b *bench) file(name string, text []byte) error {

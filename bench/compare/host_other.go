@@ -8,3 +8,5 @@ import (
 )
 
 func evict(*os.File) error { return errors.New("cold reads are measured on Linux only") }
+
+func congestion() string { return "" }
