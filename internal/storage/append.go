@@ -452,7 +452,7 @@ func (l *Log) publish() (flushed, sync bool) {
 	}
 	l.done = append(l.done, w.done...)
 	l.noteOpen()
-	l.hintLocked(hint{end, s.size, s})
+	l.hintLocked(hint{offset: end, pos: s.size, s: s})
 	l.end.Store(int64(end))
 	strict := l.cfg.FlushMessages == 1
 	if !strict {

@@ -22,7 +22,7 @@ type Chunk struct {
 	s    *segment
 	off  int64
 	n    int64
-	next model.Offset // after its last batch
+	next model.Offset // after its last batch, and not after the one that follows
 	gen  uint32       // the log's when it was read
 	more bool         // see More
 }
@@ -74,6 +74,9 @@ type hint struct {
 	offset model.Offset
 	pos    int64
 	s      *segment
+
+	// last means that offset is the batch's last one, as the index has it; its first is not known.
+	last bool
 }
 
 // hints is a ring of the newest.
@@ -90,16 +93,21 @@ func (l *Log) hintLocked(h hint) {
 	l.hints.next = (l.hints.next + 1) % len(l.hints.at)
 }
 
-func (l *Log) findHintLocked(s *segment, offset model.Offset) (int64, bool) {
+// findHintLocked gives the hint of an offset, or else the nearest whose batch may hold it.
+func (l *Log) findHintLocked(s *segment, offset model.Offset) (near hint, ok bool) {
 	if l.hints == nil {
-		return 0, false
+		return hint{}, false
 	}
 	for i := range l.hints.at {
-		if h := &l.hints.at[i]; h.offset == offset && h.s == s {
-			return h.pos, true
+		switch h := &l.hints.at[i]; {
+		case h.s != s:
+		case !h.last && h.offset == offset:
+			return *h, true
+		case h.last && h.offset >= offset && (!ok || h.offset < near.offset):
+			near, ok = *h, true
 		}
 	}
-	return 0, false
+	return near, ok
 }
 
 // errMoved says that a truncation got in the way of a reader.
@@ -109,8 +117,9 @@ var errMoved = errors.New("log was truncated meanwhile")
 // at most limit, at most maxBytes of them; with minOne the first batch even if it
 // is larger. Kafka fills maxBytes with a part of the next batch, which readers
 // throw away and ask for again. A chunk is from one segment, so it may be shorter
-// than what there is. It is empty if from >= limit, or limit is inside of the batch; and
-// without minOne also while files are scarce.
+// than what there is, and a long one may leave out small batches that would just fit (cut).
+// It is empty if from >= limit, or limit is inside of the batch; and without minOne also while
+// files are scarce.
 //
 // Errors: *RangeError if from is outside of [start, end].
 func (l *Log) Read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk, error) {
@@ -215,60 +224,66 @@ func (l *Log) readSegment(v view, from, limit model.Offset, maxBytes int64, minO
 	if err != nil {
 		return Chunk{}, err
 	}
-	end, next := v.size, min(limit, v.next)
+	end := hint{offset: min(limit, v.next), pos: v.size, s: v.s}
 	if limit < v.next {
-		if end, err = l.locate(v, h, limit); err != nil {
+		if end.pos, err = l.locate(v, h, limit); err != nil {
 			return Chunk{}, err
 		}
 	}
-	more := end-pos > max(0, maxBytes)
+	more := end.pos-pos > max(0, maxBytes)
 	if more {
-		if end, next, err = l.cut(v.s, h, pos, end, maxBytes, minOne); err != nil {
+		if end, err = l.cut(v.s, h, pos, end.pos, maxBytes, minOne); err != nil {
 			return Chunk{}, err
 		}
 	}
-	if end <= pos {
+	if end.pos <= pos {
 		return Chunk{more: more}, nil
 	}
 	l.mu.Lock()         // the reader will come back for what follows
 	if l.gen == v.gen { // else the hint may be of what was truncated
-		l.hintLocked(hint{next, end, v.s})
+		l.hintLocked(end)
 	}
 	l.mu.Unlock()
-	return Chunk{h: h, s: v.s, off: pos, n: end - pos, next: next, gen: v.gen, more: more}, nil
+	return Chunk{h: h, s: v.s, off: pos, n: end.pos - pos, next: end.offset, gen: v.gen, more: more}, nil
 }
 
-// cut finds how many of the batches in [pos, size) fit into most bytes: where they end,
-// and the offset there. With minOne the first one fits.
-func (l *Log) cut(s *segment, h *handle, pos, size, most int64, minOne bool) (end int64, next model.Offset, err error) {
-	from, err := l.lookupPos(s, indexPos, pos+most)
-	if err != nil {
-		return 0, 0, err
+// longChunk is from how many bytes on a chunk's end is taken from the index alone. To read a
+// header that far ahead looks like random access to the kernel, which then stops reading ahead:
+// readers of what is not in the page cache had 0.6 of the speed.
+const longChunk = 128 << 10
+
+// cut finds where the batches in [pos, size) end that fit into most bytes. With minOne the first
+// one fits. A long chunk ends where the index has a batch begin, which leaves out about
+// index.interval.bytes at most.
+func (l *Log) cut(s *segment, h *handle, pos, size, most int64, minOne bool) (hint, error) {
+	end, err := l.lookupBatch(s, indexPos, pos+most)
+	if err != nil || end.pos-pos >= max(longChunk, most/2) {
+		return end, err
 	}
-	err = l.scan(h, max(pos, from), size, func(b batch.Batch, at int64) bool {
+	err = l.scan(h, max(pos, end.pos), size, func(b batch.Batch, at int64) bool {
 		after := at + batch.LengthEnd + int64(b.Length())
 		fits := after-pos <= most
 		if fits || minOne && at == pos {
-			end, next = after, b.NextOffset()
+			end = hint{offset: b.NextOffset(), pos: after, s: s}
 		} else {
-			end, next = at, b.BaseOffset()
+			end = hint{offset: b.BaseOffset(), pos: at, s: s}
 		}
 		return fits
 	})
-	return end, next, err
+	return end, err
 }
 
-// lookupPos is the position in the last entry of a segment's index whose key is at most
-// target, 0 if there is none.
-func (l *Log) lookupPos(s *segment, key func([]byte) int64, target int64) (int64, error) {
+// lookupBatch is the last entry of a segment's index whose key is at most target; its position
+// is 0 if there is none.
+func (l *Log) lookupBatch(s *segment, key func([]byte) int64, target int64) (hint, error) {
 	buf := l.disk.bufs.Get().(*[]byte)
 	defer l.disk.bufs.Put(buf)
 	e := (*buf)[:indexEntry]
 	ok, err := l.lookup(s, &s.index, indexSuffix, indexEntry, key, target, e)
 	if err != nil || !ok {
-		return 0, err
+		return hint{}, err
 	}
-	return indexPos(e), nil
+	return hint{offset: s.base + model.Offset(indexOffset(e)), pos: indexPos(e), s: s, last: true}, nil
 }
 
 // locate finds where the batch begins that holds offset, or the first one after
@@ -277,10 +292,7 @@ func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
 	if offset <= v.s.base {
 		return 0, nil
 	}
-	l.mu.Lock()
-	pos, ok := l.findHintLocked(v.s, offset)
-	l.mu.Unlock()
-	if ok && pos <= v.size {
+	if pos, ok := l.hinted(v, h, offset); ok {
 		return pos, nil
 	}
 	pos, err := l.indexed(v, offset)
@@ -298,10 +310,26 @@ func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
 	return at, err
 }
 
+// hinted is locate by the hints alone.
+func (l *Log) hinted(v view, h *handle, offset model.Offset) (pos int64, ok bool) {
+	l.mu.Lock()
+	near, found := l.findHintLocked(v.s, offset)
+	l.mu.Unlock()
+	if !found || !near.last {
+		return near.pos, found && near.pos <= v.size
+	}
+	err := l.scan(h, near.pos, v.size, func(b batch.Batch, _ int64) bool {
+		ok = b.BaseOffset() <= offset && offset <= b.LastOffset()
+		return false
+	})
+	return near.pos, ok && err == nil // what cannot be read may be no concern of this reader's
+}
+
 // indexed is a position from which to look for offset, by the index: that of a
 // batch that ends at offset or before it.
 func (l *Log) indexed(v view, offset model.Offset) (int64, error) {
-	pos, err := l.lookupPos(v.s, indexOffset, int64(offset-v.s.base))
+	entry, err := l.lookupBatch(v.s, indexOffset, int64(offset-v.s.base))
+	pos := entry.pos
 	if err != nil || pos >= 0 && pos <= v.size {
 		return pos, err
 	}

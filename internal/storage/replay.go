@@ -115,11 +115,11 @@ func (l *Log) recallFrom(s *segment, last int64, found map[int64]*producer) erro
 		return err
 	}
 	defer h.unpin()
-	pos, err := l.lookupPos(s, indexPos, max(0, s.size-last))
+	from, err := l.lookupBatch(s, indexPos, max(0, s.size-last))
 	if err != nil {
 		return err
 	}
-	return l.scan(h, pos, s.size, func(b batch.Batch, _ int64) bool {
+	return l.scan(h, from.pos, s.size, func(b batch.Batch, _ int64) bool {
 		by := b.Producer()
 		if is := l.producers.byID[by.ID]; is == nil || is.epoch != by.Epoch || b.Control() {
 			return true

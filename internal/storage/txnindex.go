@@ -127,7 +127,7 @@ func (l *Log) Aborted(from, to model.Offset) ([]AbortedTxn, error) {
 }
 
 // ReadCommitted is Read with the aborted transactions that have records in what it gives, for
-// readers that know of the log up to from.
+// readers that know of the log up to from. One that begins with the next batch may be among them.
 func (l *Log) ReadCommitted(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk, []AbortedTxn, error) {
 	for range maxRetries {
 		if next := l.next.Load(); next != nil {
