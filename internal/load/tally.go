@@ -165,7 +165,11 @@ func Processes(pids ...int) (sum Usage, err error) {
 		if err != nil {
 			return sum, fmt.Errorf("process %d: %w", pid, err)
 		}
-		sum.CPU += time.Duration(s.CPUTime() * float64(time.Second))
+		cpu, err := cpuTime(pid)
+		if err != nil {
+			return sum, fmt.Errorf("CPU time of process %d: %w", pid, err)
+		}
+		sum.CPU += cpu
 		sum.Memory += int64(s.ResidentMemory())
 	}
 	return sum, nil
