@@ -57,7 +57,7 @@ var uses = []struct {
 }{
 	{"collector", regexp.MustCompile(`^runtime\.(gcBgMarkWorker|mallocgc|bgsweep|bgscavenge)`)},
 	{"scheduler", regexp.MustCompile(`^runtime\.(mcall|schedule|wakep|newproc|sysmon|mstart|newstack)`)},
-	{"sendfile", regexp.MustCompile(`\.sendSocket$`)},
+	{"file to socket", regexp.MustCompile(`\.sendSocket$`)},
 	{"socket in", regexp.MustCompile(`\.readSocket$|^net\.\(\*conn\)\.Read$`)},
 	{"socket out", regexp.MustCompile(`\.writeSocket$|^net\.\(\*conn\)\.Write$`)},
 	{"files", regexp.MustCompile(`/internal/vfs\.|^os\.`)},
@@ -111,8 +111,8 @@ func (b *bench) profile(ctx context.Context, s scenario) (err error) {
 	})
 }
 
-// calls is how many system calls that read or write the side has made; sendfile counts as both.
-// 0 where the host does not tell.
+// calls is how many system calls that read or write the side has made; sendfile counts as both,
+// splice as neither. 0 where the host does not tell.
 func (d *side) calls() uint64 {
 	p, err := procfs.NewProc(d.server.PID())
 	if err != nil {
@@ -232,7 +232,7 @@ func (b *bench) profilePage() error {
 
 ## Where the CPU goes
 
-In percent, with the kernel's time counted for who called it. Reads and writes are system calls, sendfile two of them. End to end a
+In percent, with the kernel's time counted for who called it. Reads and writes are system calls, sendfile two of them, splice none. End to end a
 request is a batch that is written, with all fetches of it. The profiler itself is in these figures.
 
 %s

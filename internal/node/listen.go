@@ -78,9 +78,9 @@ func bindError(key, value string, err error) error {
 func (p *port) start(n *Node, h handler) {
 	p.handler = h
 	s := n.cfg.Settings
-	limits, connected := n.limits[0], n.connected
+	limits, connected, pipes := n.limits[0], n.connected, n.pipes()/max(1, len(s.BrokerListeners()))
 	if p.controller {
-		limits, connected = n.limits[1], nil
+		limits, connected, pipes = n.limits[1], nil, 0
 	}
 	cfg := wire.Config{
 		Listener:    p.socket,
@@ -89,6 +89,7 @@ func (p *port) start(n *Node, h handler) {
 		Metrics:     n.metrics,
 		MaxFrame:    s.Int(config.SocketRequestMaxBytes),
 		Budget:      n.budget,
+		Pipes:       pipes,
 		Own:         p.own,
 		Limits:      []*wire.Limits{limits},
 		Connected:   connected,
@@ -108,6 +109,10 @@ func (p *port) start(n *Node, h handler) {
 		}
 	}()
 }
+
+// pipes is how many the broker's listeners have together: an eighth of what Linux lets a user
+// have (fs.pipe-user-pages-soft), and fewer where descriptors are scarce.
+func (n *Node) pipes() int { return min(8, n.files/256) }
 
 // connected counts a connection to the broker from an address, and tells how long it is
 // to be kept waiting if that address has made too many.

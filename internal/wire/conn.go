@@ -48,7 +48,7 @@ type Conn struct {
 	progress atomic.Uint64 // grows with each step that counts as life
 
 	rd   reader
-	cold bool // the last file was slow to send; belongs to the writer role
+	cold int // how many of the next files are expected to be slow; belongs to the writer role
 
 	mu    sync.Mutex
 	wake  sync.Cond // on mu: the gate may be open, or the connection closed

@@ -46,8 +46,9 @@
 // work over all connections. It believes the length that a frame claims only while
 // it is less than half full; then large frames are booked in steps, as their bytes
 // arrive, into buffers that double. maxParkedBytes and Config.MaxParked the answers that
-// wait in one connection. File bytes go from file to socket by sendfile and are
-// never held. In steady state a request allocates nothing.
+// wait in one connection. File bytes go from file to socket by sendfile, or through
+// one of a few pipes (pipe_linux.go), and are never held.
+// In steady state a request allocates nothing.
 //
 // # Time
 //

@@ -283,7 +283,7 @@ func TestClosedConnectionsTellTheirHandlers(t *testing.T) {
 func TestAFileShorterThanPromisedClosesTheConnection(t *testing.T) {
 	_, file := noiseFile(t)
 	for _, n := range []int64{100, smallFile, 1 << 20} {
-		s := serve(t, Config{Handler: handlerFunc(func(r *Request) {
+		s := serve(t, Config{Pipes: 1, Handler: handlerFunc(func(r *Request) {
 			r.Reply(nil, FilePart{File: file, Off: 512<<10 - 50, N: n})
 		})})
 		c := dial(t, s)

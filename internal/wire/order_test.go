@@ -199,7 +199,7 @@ func TestAnswersOfAnyKindComeInOrder(t *testing.T) {
 		t.Run(fmt.Sprintf("tls=%v", secure), func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
 				s := newScript(rt, noise, file)
-				cfg := Config{Handler: s, MaxParked: rapid.IntRange(1, 30).Draw(rt, "parked")}
+				cfg := Config{Handler: s, MaxParked: rapid.IntRange(1, 30).Draw(rt, "parked"), Pipes: rapid.IntRange(0, 1).Draw(rt, "pipes")}
 				if secure {
 					cfg.TLS = serverTLS(t)
 				}
@@ -271,11 +271,12 @@ func TestAnswersAllocateNothing(t *testing.T) {
 		{"file", func(r *Request) {
 			r.Reply(append(r.Buffer(100), noise[:100]...), FilePart{File: file, N: 100 << 10})
 		}},
+		{"long file", func(r *Request) { r.Reply(r.Buffer(100), FilePart{File: file, N: 190 << 10}) }},
 		{"later", func(r *Request) { late <- r }},
 		{"small file", func(r *Request) { r.Reply(r.Buffer(100), FilePart{Src: file, N: 1000}) }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := dial(t, serve(t, Config{Budget: NewBudget(1 << 20), Handler: handlerFunc(tc.answer)}))
+			c := dial(t, serve(t, Config{Budget: NewBudget(1 << 20), Pipes: 1, Handler: handlerFunc(tc.answer)}))
 			f := frame(3, 0, 7, "body")
 			in := make([]byte, 200<<10)
 			once := func() {
@@ -301,7 +302,7 @@ func TestAnswersAllocateNothing(t *testing.T) {
 func TestASharedFileKeepsItsPosition(t *testing.T) {
 	noise, file := noiseFile(t)
 	const size = 300 << 10
-	s := serve(t, Config{Handler: handlerFunc(func(r *Request) {
+	s := serve(t, Config{Pipes: 2, Handler: handlerFunc(func(r *Request) {
 		r.Reply(nil, FilePart{File: file, Off: int64(r.CorrelationID), N: size})
 	})})
 	var wg sync.WaitGroup

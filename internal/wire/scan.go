@@ -47,10 +47,12 @@ func (s *Server) scanLoop() {
 				continue
 			}
 			last = now
+			s.pipes.sweep(false)
 			for _, c := range s.list() {
 				c.scan(now)
 			}
 		case <-s.gone:
+			s.pipes.sweep(true)
 			return
 		}
 	}

@@ -52,6 +52,9 @@ type Config struct {
 	// MaxParked bounds the requests of one connection that are started and whose
 	// answers are not written; 0 means 128.
 	MaxParked int
+	// Pipes is how many answers at a time may send their files through a pipe of 1 MiB and two
+	// descriptors, on Linux. Slow peers may hold them all; the others have sendfile.
+	Pipes int
 
 	// Own are the limits of this listener alone; nil for none.
 	Own *Limits
@@ -76,6 +79,7 @@ type Server struct {
 	stats *stats
 
 	pool     pool
+	pipes    pipes
 	requests sync.Pool // *Request
 	writers  sync.Pool // *writer
 

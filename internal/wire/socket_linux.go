@@ -81,13 +81,23 @@ func (w *writer) writeSocket(fd uintptr) bool {
 	return true
 }
 
-// slowSend is from when on a sendfile is taken to have waited for a disk, as the next one to the
-// same reader will. The thread that took the request is the one that watched all sockets, and Go
-// sets no other to that while it is in a system call, for up to 10 ms. To yield first wakes one;
-// to do it always would cost hot fetches a twentieth.
-const slowSend = 300 * time.Microsecond
+// slowSend is from when on a system call is taken to have waited for a disk, as one of the next
+// coldSends to the same reader will. The thread that took the request is the one that watched all
+// sockets, and Go sets no other to that while it is in a system call, for up to 10 ms. To yield
+// first wakes one; to do it always would cost hot fetches a twentieth.
+const (
+	slowSend  = 300 * time.Microsecond
+	coldSends = 8
+)
 
-// sendFile sends a range of a file with sendfile: RawConn.Control holds the
+// tookSince notes that a read of a file has ended.
+func (c *Conn) tookSince(began time.Time) {
+	if time.Since(began) > slowSend {
+		c.cold = coldSends
+	}
+}
+
+// sendFile sends a range of a file past the process: RawConn.Control holds the
 // file's descriptor open, and RawConn.Write within it waits for the socket. An
 // explicit offset leaves the file's position alone, which others share.
 func (w *writer) sendFile(p *FilePart) error {
@@ -95,11 +105,15 @@ func (w *writer) sendFile(p *FilePart) error {
 	if err != nil {
 		return err
 	}
-	if w.c.cold {
-		w.c.cold = false
+	if w.c.cold > 0 {
+		w.c.cold--
 		runtime.Gosched()
 	}
-	w.off, w.left, w.err = p.Off, p.N, nil
+	w.off, w.left, w.pipe, w.err = p.Off, p.N, nil, nil
+	if p.N >= longFile {
+		w.pipe = w.c.srv.pipes.get(w.c.srv.cfg.Pipes)
+		defer w.c.srv.pipes.put(w.pipe)
+	}
 	if err := file.Control(w.controlFn); err != nil {
 		return err
 	}
@@ -117,16 +131,14 @@ func (w *writer) controlFile(fd uintptr) {
 // sendSocket is called with the socket's descriptor.
 func (w *writer) sendSocket(fd uintptr) bool {
 	for w.left > 0 {
-		began := time.Now()
-		n, err := unix.Sendfile(int(fd), w.file, &w.off, int(min(w.left, sendChunk)))
-		w.c.cold = w.c.cold || time.Since(began) > slowSend
+		n, err := w.sendSome(fd)
 		switch {
 		case err == syscall.EINTR:
 			continue
 		case err == syscall.EAGAIN:
 			return false
 		case err != nil:
-			w.err = os.NewSyscallError("sendfile", err)
+			w.err = fmt.Errorf("wire: sending a file: %w", err)
 			return true
 		case n == 0:
 			w.err = fmt.Errorf("wire: file ends %d bytes before what the answer promised: %w", w.left, io.ErrUnexpectedEOF)
@@ -136,4 +148,18 @@ func (w *writer) sendSocket(fd uintptr) bool {
 		w.sent(n)
 	}
 	return true
+}
+
+// sendSome sends the next bytes of the file, none if it has ended.
+func (w *writer) sendSome(socket uintptr) (int, error) {
+	p, began, most := w.pipe, time.Now(), int(min(w.left, sendChunk))
+	if p != nil && p.has == 0 {
+		p.fill(w.file, &w.off, most)
+		w.c.tookSince(began)
+	}
+	if p != nil && p.has > 0 {
+		return p.drain(socket, w.left > int64(p.has))
+	}
+	defer w.c.tookSince(began)
+	return unix.Sendfile(int(socket), w.file, &w.off, most)
 }

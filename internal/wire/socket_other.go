@@ -16,3 +16,10 @@ func (w *writer) writeSocket(uintptr) bool { panic("BUG: wire: no descriptor her
 func (w *writer) sendFile(*FilePart) error { return errors.ErrUnsupported }
 func (w *writer) controlFile(uintptr)      {}
 func (w *writer) sendSocket(uintptr) bool  { return true }
+
+type (
+	pipe  struct{}
+	pipes struct{}
+)
+
+func (*pipes) sweep(bool) {}

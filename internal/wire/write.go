@@ -8,7 +8,7 @@ import (
 const (
 	maxBatch  = 64       // answers popped at once
 	maxVec    = 8        // buffers of one writev: unix.Writev allocates beyond
-	sendChunk = 1 << 20  // bytes of one sendfile or writev
+	sendChunk = 1 << 20  // bytes of one sendfile, and of a pipe
 	copyChunk = 64 << 10 // bytes read at once where sendfile cannot be used
 	smallFile = 64 << 10 // below, reading the file into memory beats sendfile
 	gatherMax = 4 << 10  // answers up to this size are copied together
@@ -30,6 +30,7 @@ type writer struct {
 
 	off, left int64 // of the file being sent
 	file      int   // its descriptor, only within controlFile
+	pipe      *pipe // through which it goes, only within sendFile; nil: by sendfile
 	err       error // outcome of the callbacks
 
 	writeFn   func(uintptr) bool // methods of this writer, made once

@@ -1,0 +1,86 @@
+package wire
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"os"
+	"testing"
+)
+
+const maxPipes = 2
+
+// longAnswers serves more of a file than pipe and sockets hold, from the position that a
+// request has as its correlation id. check reads such an answer.
+func longAnswers(t *testing.T) (s *Server, stop func(), check func(net.Conn)) {
+	noise, file := noiseFile(t)
+	all := bytes.Repeat(noise, 32)
+	if err := os.WriteFile(file.Name(), all, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, stop = start(t, Config{Pipes: maxPipes, Handler: handlerFunc(func(r *Request) {
+		_ = r.Conn().nc.(*net.TCPConn).SetWriteBuffer(200 << 10)
+		r.Reply(nil, FilePart{File: file, Off: int64(r.CorrelationID), N: int64(len(all[r.CorrelationID:]))})
+	})})
+	t.Cleanup(stop)
+	var probe pipes
+	defer probe.sweep(true)
+	a, b := probe.get(maxPipes), probe.get(maxPipes)
+	probe.put(a)
+	probe.put(b)
+	if b == nil {
+		t.Skip("this system gives no large pipes")
+	}
+	return s, stop, func(c net.Conn) {
+		t.Helper()
+		if at, got := answer(t, c); got != string(all[at:]) {
+			t.Fatalf("the answer from %d has other bytes than the file", at)
+		}
+	}
+}
+
+func askFrom(t *testing.T, s *Server, at int32) net.Conn {
+	c := dial(t, s)
+	send(t, c, frame(1, 0, at, ""))
+	return c
+}
+
+func (ps *pipes) counts() (lent, free int) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return ps.lent, len(ps.free)
+}
+
+func waitForLent(t *testing.T, s *Server, want int) {
+	t.Helper()
+	waitFor(t, "the pipes in use", func() bool { lent, _ := s.pipes.counts(); return lent == want })
+}
+
+func TestSlowPeersWithAllPipesHoldNobodyUp(t *testing.T) {
+	s, stop, check := longAnswers(t)
+	var slow []net.Conn
+	for i := range int32(maxPipes + 2) {
+		slow = append(slow, askFrom(t, s, i))
+	}
+	waitForLent(t, s, maxPipes)
+	check(askFrom(t, s, 4097))
+	waitForLent(t, s, maxPipes)
+	for _, c := range slow {
+		check(c)
+	}
+	stop()
+	if lent, free := s.pipes.counts(); lent+free > 0 {
+		t.Fatalf("%d pipes outlive their server", lent+free)
+	}
+}
+
+func TestWhatAPeerLeftInAPipeReachesNobodyElse(t *testing.T) {
+	s, _, check := longAnswers(t)
+	c := askFrom(t, s, 1)
+	if _, err := io.CopyN(io.Discard, c, 100); err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+	waitForLent(t, s, 0)
+	check(askFrom(t, s, 2))
+}
