@@ -76,6 +76,11 @@ type fetchItem struct {
 	answered bool         // stands in the answer
 }
 
+// ofTopic reports whether two items are of one topic.
+func (it *fetchItem) ofTopic(other *fetchItem) bool {
+	return it.key.id == other.key.id && it.name == other.name
+}
+
 func newFetch(s *Server) *fetch { return &fetch{s: s} }
 
 // start opens or continues the session, then looks for data.
@@ -115,14 +120,19 @@ func (f *fetch) resolve() {
 		f.session.mu.Lock()
 		defer f.session.mu.Unlock()
 	}
+	var topic *broker.Topic
+	var allowed bool
+	var err error
 	for i := range f.items {
 		it := &f.items[i]
-		it.where, it.err = nil, nil
-		if f.s.cfg.Authority != nil && !f.may(img, it) {
+		if i == 0 || !it.ofTopic(&f.items[i-1]) {
+			allowed = f.s.cfg.Authority == nil || f.may(img, it)
+			topic, err = f.s.topic(img, byID, it.name, it.key.id)
+		}
+		if !allowed {
 			it.err = denied(acl.Topic)
 			continue
 		}
-		topic, err := f.s.topic(img, byID, it.name, it.key.id)
 		if err != nil {
 			it.err = err
 			if it.sess != nil && it.sess.known { // it was deleted meanwhile
@@ -212,9 +222,12 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 	for i := range f.items {
 		it := &f.items[i]
 		it.got = 0
-		it.slice = broker.Slice{High: model.NoOffset, Stable: model.NoOffset, Start: model.NoOffset, Nearest: model.NoNode, Err: it.err}
 		if it.err != nil {
+			it.slice = broker.Slice{High: model.NoOffset, Stable: model.NoOffset, Start: model.NoOffset, Nearest: model.NoNode, Err: it.err}
 			urgent = true
+			continue
+		}
+		if it.want.Again && it.where.Still(&it.want, &it.slice) {
 			continue
 		}
 		it.want.MaxBytes = max(0, min(it.max, left))

@@ -55,6 +55,12 @@ func (q *fetchRequest) drop() {
 	}
 }
 
+// sign puts into the read of a partition who reads, and with which isolation: that is the
+// request's to say, also for what a session remembers.
+func (q *fetchRequest) sign(r *broker.Read) {
+	r.Replica, r.Broker, r.Committed, r.Anywhere = q.replica, q.broker, q.committed, q.anywhere
+}
+
 // parse reads the request in place (KAFKA-SCHEMAS: FetchRequest 4-18).
 func (f *fetch) parse(body []byte, version int16) bool {
 	r := reader{b: body, flex: version >= 12}
@@ -104,8 +110,7 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		}
 	})
 	for i := range q.parts {
-		r := &q.parts[i].read
-		r.Replica, r.Broker, r.Committed, r.Anywhere = q.replica, q.broker, q.committed, q.anywhere
+		q.sign(&q.parts[i].read)
 	}
 	return !r.bad
 }

@@ -79,7 +79,7 @@ func (f *fetch) encode(b []byte, errCode int16, sessionID int32, img *image.Imag
 func (f *fetch) sameTopic(i int) bool {
 	for j := i - 1; j >= 0; j-- {
 		if f.items[j].answered {
-			return f.items[j].key.id == f.items[i].key.id && f.items[j].name == f.items[i].name
+			return f.items[j].ofTopic(&f.items[i])
 		}
 	}
 	return false
@@ -93,7 +93,7 @@ func (f *fetch) topicRun(i int) (end, answered int) {
 		if !f.items[j].answered {
 			continue
 		}
-		if f.items[j].key.id != f.items[i].key.id || f.items[j].name != f.items[i].name {
+		if !f.items[j].ofTopic(&f.items[i]) {
 			break
 		}
 		answered++

@@ -97,7 +97,7 @@ func (c *sessions) begin(f *fetch) error {
 				defer s.mu.Unlock()
 				if c.charge(s, s.update(q)) {
 					f.session = s
-					f.items = s.items(f.items)
+					f.items = s.items(f.items, q)
 					return nil
 				}
 				c.remove(s.id)
@@ -128,7 +128,7 @@ func (c *sessions) begin(f *fetch) error {
 		return nil
 	}
 	f.session = s
-	f.items = s.items(f.items[:0])
+	f.items = s.items(f.items[:0], q)
 	return nil
 }
 
@@ -256,18 +256,17 @@ func (s *session) update(q *fetchRequest) (more int64) {
 			more -= partCost + int64(len(key.name))
 		}
 	}
-	for _, p := range s.parts { // isolation and replica are the request's, not the partition's
-		p.read.Committed, p.read.Replica, p.read.Broker, p.read.Anywhere = q.committed, q.replica, q.broker, q.anywhere
-	}
 	return more
 }
 
 // items lists the session's partitions in the order of service. The caller
 // holds s.mu.
-func (s *session) items(items []fetchItem) []fetchItem {
+func (s *session) items(items []fetchItem, q *fetchRequest) []fetchItem {
 	for e := s.order.Front(); e != nil; e = e.Next() {
-		p := e.Value.(*sessionPart)
-		items = append(items, fetchItem{key: p.key, name: p.key.name, want: p.read, max: int64(p.max), sess: p, told: p.high})
+		items = append(items, fetchItem{}) // and filled in place: it is large
+		it, p := &items[len(items)-1], e.Value.(*sessionPart)
+		it.key, it.name, it.want, it.max, it.sess, it.told = p.key, p.key.name, p.read, int64(p.max), p, p.high
+		q.sign(&it.want)
 	}
 	return items
 }

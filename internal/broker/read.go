@@ -114,6 +114,16 @@ func (p *Partition) Read(r Read) (s Slice) {
 	return s
 }
 
+// Still reports whether a read found nothing, at the end of a log that is stable up to there, and
+// would give the same again. It takes no lock: of a thousand partitions mostly one has woken a fetch.
+func (p *Partition) Still(r *Read, saw *Slice) bool {
+	if r.Offset != saw.End || r.Offset != saw.Stable || r.At != nil || p.role.Load() != saw.Role {
+		return false
+	}
+	l := p.Log()
+	return p.High() == saw.High && l.EndOffset() == saw.End && l.StartOffset() == saw.Start
+}
+
 // serve gives the role if this replica may answer the read.
 func (p *Partition) serve(r Read) (*Role, error) {
 	role, err := p.Lead(r.Epoch)
