@@ -132,7 +132,7 @@ var targets = []scenario{
 		want: []want{{perRequest, rig.Kafka, 0, 0.25}},
 	},
 	{
-		name: "lz4", title: "produce, 64 KB batches, lz4", kind: load.Produce, partitions: 4,
+		name: "lz4", title: "produce, 64 KB batches, lz4", kind: load.Produce, partitions: 4, floor: true,
 		set:  func(l *load.Load) { l.Compression = "lz4" },
 		want: []want{{perRequest, rig.Kafka, 0, 0.5}},
 	},

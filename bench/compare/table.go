@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -52,18 +53,26 @@ func (t *table) take(s scenario, sides []*side) {
 
 var names = map[string]string{rig.Ottla: "Ottla", rig.Kafka: "Apache Kafka", rig.OneCore: "Ottla on one core", rig.Before: "the program before", floor: "the floor"}
 
-// ratio is the least, the median and the most of what is judged: of each turn Ottla's
-// figure by that of the other side.
-func (t *table) ratio(l line) plot.Range {
+// manyTurns is from how many on their least and their most tell only of the machine's moods.
+const manyTurns = 30
+
+// ratio is the least, the median and the most of what is judged: of each turn a side's
+// figure by that of the line's other. Of many turns the range is that in which the true median
+// lies with 95 % confidence, by the sign test.
+func (t *table) ratio(l line, side string) plot.Range {
 	var all []float64
-	for i, own := range t.all[l][rig.Ottla] {
+	for i, own := range t.all[l][side] {
 		if l.than != "" {
 			own /= t.all[l][l.than][i]
 		}
 		all = append(all, own)
 	}
 	slices.Sort(all)
-	return plot.Range{Name: l.load + ": " + l.figure, Low: all[0], Mid: all[len(all)/2], High: all[len(all)-1]}
+	outside := 0 // at each end
+	if n := float64(len(all)); n >= manyTurns {
+		outside = int((n-1.96*math.Sqrt(n))/2) - 1
+	}
+	return plot.Range{Name: l.load + ": " + l.figure, Low: all[outside], Mid: all[len(all)/2], High: all[len(all)-1-outside]}
 }
 
 // markdown is the table for people.
@@ -79,7 +88,7 @@ func (t *table) markdown() string {
 			}
 			fmt.Fprintf(&b, " %s |", figure)
 		}
-		r, of := t.ratio(l), ""
+		r, of := t.ratio(l, rig.Ottla), ""
 		if l.than != "" {
 			of = " of " + names[l.than]
 		}
@@ -90,9 +99,16 @@ func (t *table) markdown() string {
 		case l.most > 0:
 			wanted, held = "≤ "+short(l.most), yes(r.Mid <= l.most)
 		}
-		fmt.Fprintf(&b, " %s (%s to %s)%s | %s | %s |\n", short(r.Mid), short(r.Low), short(r.High), of, wanted, held)
+		if held == yes(false) && l.than == rig.Kafka && len(t.all[l][floor]) > 0 { // could anybody?
+			held += "; the floor has " + spread(t.ratio(l, floor))
+		}
+		fmt.Fprintf(&b, " %s%s | %s | %s |\n", spread(r), of, wanted, held)
 	}
 	return b.String()
+}
+
+func spread(r plot.Range) string {
+	return fmt.Sprintf("%s (%s to %s)", short(r.Mid), short(r.Low), short(r.High))
 }
 
 // short has three digits that count.
@@ -140,13 +156,16 @@ func (b *bench) page() error {
 	var ratios []plot.Range
 	for _, l := range b.table.lines {
 		if l.than == rig.Kafka {
-			ratios = append(ratios, b.table.ratio(l))
+			ratios = append(ratios, b.table.ratio(l, rig.Ottla))
 		}
 	}
 	page := fmt.Sprintf("%s; Apache Kafka with -Xmx%s\n\n%s\n"+
-		"Synced: Ottla and the floor have each record on disk before its ack, Apache Kafka has it in the page cache.\n\n"+
+		"Synced: Ottla and the floor have each record on disk before its ack, Apache Kafka has it in the page cache. Of two bounds one is wanted.\n\n"+
 		"![ratios](ratios.svg)\n",
 		b.origin(), b.rig.Heap, b.table.markdown())
+	if b.turns >= manyTurns {
+		page += "\nThe range of a ratio is that in which its median lies with 95 % confidence.\n"
+	}
 	if len(b.plots) > 0 {
 		page += "\nLatency by percentile, and throughput over time: " + strings.Join(b.plots, "; ") + ".\n"
 	}

@@ -43,7 +43,10 @@ func (b *bench) many(ctx context.Context) error {
 	return b.out.Flush()
 }
 
-// live takes a broker from an empty folder through a clean stop and a kill.
+// restarts is how many clean stops follow each other: each adds to the metadata that the next start reads.
+const restarts = 4
+
+// live takes a broker from an empty folder through clean stops and a kill.
 func (b *bench) live(ctx context.Context, kind string, topics []string, to *lives) (err error) {
 	dir, err := os.MkdirTemp(b.rig.Dir, "many-")
 	if err != nil {
@@ -83,11 +86,16 @@ func (b *bench) live(ctx context.Context, kind string, topics []string, to *live
 		return err
 	}
 	to.created = append(to.created, result{time.Since(began), r.CPU() - cpu})
-	if err := restart(false, &to.clean); err != nil {
-		return err
+	var starts []time.Duration
+	for range restarts {
+		if err := restart(false, &to.clean); err != nil {
+			return err
+		}
+		starts = append(starts, to.clean[len(to.clean)-1].wall.Round(10*time.Millisecond))
 	}
 	idle := rest(ctx, r)
-	note := fmt.Sprintf("%s: %.2f s of CPU in ten idle seconds, %d MB resident, %d open files", kind, idle.cpu.Seconds(), r.Resident()/1e6, r.Files())
+	note := fmt.Sprintf("%s: clean starts %v, %.2f s of CPU in ten idle seconds, %d MB resident, %d open files",
+		kind, starts, idle.cpu.Seconds(), r.Resident()/1e6, r.Files())
 	l := load.Defaults(load.Produce)
 	l.Topic, l.Batch, l.Record, l.Rate, l.Warm, l.Time = topics[0], 1, 100, 1000, 2*time.Second, 3*time.Second
 	wrote, err := l.Run(ctx, &load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(r.Addr)}}, load.Watch{})
