@@ -24,33 +24,30 @@ type Aggregation[In, Acc, Out any] struct {
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late, and dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
-	return &aggregate[In, Acc, Out]{
+	a := &aggregate[In, Acc, Out]{
 		Aggregation: spec, env: env, out: newEmitter(env, out), watermark: Start,
-		cache: map[string]*group[Acc]{}, share: env.Budget.share(),
 		groups: newSchedule(env), sets: Sets{entries: newSchedule(env)},
 	}
+	a.cache = newCache(env, a.groups.Store, a.encode, a.decode)
+	return a
 }
 
 type aggregate[In, Acc, Out any] struct {
 	Aggregation[In, Acc, Out]
 	env       *Env
 	out       emitter[Out]
-	cache     map[string]*group[Acc]
-	share     *share
+	cache     *cache[group[Acc]]
 	groups    schedule // closing time, key → number of records, accumulator
 	sets      Sets
 	watermark int64
 	started   bool // a record has arrived, or the result of Empty was emitted
-	key, buf  []byte
+	key       []byte
 }
 
 type group[Acc any] struct {
 	acc     Acc
 	records uint64
 }
-
-// groupOverhead estimates the bytes of a group and its map entry.
-const groupOverhead = 96
 
 func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 	for _, c := range batch {
@@ -65,11 +62,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		a.groups.expect(closes)
 		a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
 		a.sets.group, a.sets.closes = a.key, closes
-		g := a.cache[string(a.key)]
-		var err error
-		if g == nil {
-			g, err = a.load(c.Value)
-		}
+		g, err := a.load(c.Value)
 		switch {
 		case err != nil:
 		case a.Closes == nil:
@@ -77,8 +70,8 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		default:
 			err = a.add(g, c)
 		}
-		if a.started = true; err == nil && a.share.full() {
-			err = a.writeBack()
+		if a.started = true; err == nil {
+			err = a.cache.trim()
 		}
 		if err != nil {
 			return err
@@ -87,48 +80,53 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 	return a.out.flush()
 }
 
-// load puts the group of a.key into the cache.
-func (a *aggregate[In, Acc, Out]) load(v In) (*group[Acc], error) {
-	key, g := string(a.key), new(group[Acc])
-	data, found, err := a.groups.Get(key)
-	if found {
-		g.records, data = uvarint(data)
-		g.acc, err = a.Codec.Decode(data)
-	} else {
-		g.acc = a.New(v)
-	}
-	if err != nil {
-		return nil, err
-	}
-	a.cache[key] = g
-	a.share.grow(groupOverhead + len(key) + a.Size(g.acc))
-	return g, nil
+func (a *aggregate[In, Acc, Out]) encode(dst []byte, g *group[Acc]) ([]byte, error) {
+	return a.Codec.Append(binary.AppendUvarint(dst, g.records), g.acc), nil
 }
 
-func (a *aggregate[In, Acc, Out]) add(g *group[Acc], c Change[In]) error {
-	if c.Retract {
-		g.records--
-	} else {
-		g.records++
+func (a *aggregate[In, Acc, Out]) decode(data string, g *group[Acc]) (size int, err error) {
+	g.records, data = uvarint(data)
+	if g.acc, err = a.Codec.Decode(data); err != nil {
+		return 0, err
 	}
-	grown, err := a.Add(g.acc, c, &a.sets)
-	a.share.grow(grown)
+	return a.Size(g.acc), nil
+}
+
+// load returns the group of a.key.
+func (a *aggregate[In, Acc, Out]) load(v In) (*cached[group[Acc]], error) {
+	g, err := a.cache.get(a.key)
+	if err == nil && !g.present {
+		g.value.acc = a.New(v)
+		a.cache.grow(g, a.Size(g.value.acc)-g.size)
+	}
+	return g, err
+}
+
+func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error {
+	if c.Retract {
+		g.value.records--
+	} else {
+		g.value.records++
+	}
+	grown, err := a.Add(g.value.acc, c, &a.sets)
+	a.cache.grow(g, grown)
+	a.cache.touch(g, g.value.records > 0)
 	return err
 }
 
 // update applies a change, and emits the difference between the old and the new result.
-func (a *aggregate[In, Acc, Out]) update(g *group[Acc], c Change[In]) error {
+func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) error {
 	var old, updated Out
-	had := g.records > 0 || a.Empty != nil && a.started
+	had := g.present || a.Empty != nil && a.started
 	if had {
-		old = a.Result(g.acc)
+		old = a.Result(g.value.acc)
 	}
 	if err := a.add(g, c); err != nil {
 		return err
 	}
-	has := g.records > 0 || a.Empty != nil
+	has := g.present || a.Empty != nil
 	if has {
-		updated = a.Result(g.acc)
+		updated = a.Result(g.value.acc)
 	}
 	if had && has && a.Equal(old, updated) {
 		return nil
@@ -139,24 +137,6 @@ func (a *aggregate[In, Acc, Out]) update(g *group[Acc], c Change[In]) error {
 		}
 	}
 	return a.out.add(updated, false, 0)
-}
-
-// writeBack moves the cached groups to the store.
-func (a *aggregate[In, Acc, Out]) writeBack() (err error) {
-	for key, g := range a.cache {
-		if delete(a.cache, key); g.records == 0 {
-			err = a.groups.Delete(key)
-		} else {
-			a.buf = a.Codec.Append(binary.AppendUvarint(a.buf[:0], g.records), g.acc)
-			err = a.groups.Put(key, string(a.buf))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	a.cache = map[string]*group[Acc]{}
-	a.share.release()
-	return nil
 }
 
 func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
@@ -183,7 +163,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		err = a.sets.entries.drain(a.watermark, func(string, string) error { return nil })
 	}
 	if err == nil {
-		err = a.writeBack()
+		err = a.cache.empty()
 	}
 	if err != nil {
 		return err

@@ -33,12 +33,12 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 	e := newEmitter(env, out)
 	left := &joinInput[L, R, Out]{
 		JoinSide: spec.Left, env: env, out: &e, combine: spec.Combine, lower: spec.Lower, upper: spec.Upper,
-		records: env.Open(), timers: newSchedule(env), watermark: Start,
+		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 	}
 	right := &joinInput[R, L, Out]{
 		JoinSide: spec.Right, env: env, out: &e, lower: negate(spec.Upper), upper: negate(spec.Lower),
 		combine: func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
-		records: env.Open(), timers: newSchedule(env), watermark: Start, other: left,
+		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
 	return left, right
@@ -58,7 +58,7 @@ type joinInput[T, Other, Out any] struct {
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
 	lower, upper int64    // of the other side's time − this side's time
-	records      Store    // key, time, sequence → whether it matched, record
+	records      timeline // key, time, sequence → whether it matched, record
 	timers       schedule // expiry, key in records
 	watermark    int64
 	sequence     uint64
@@ -96,8 +96,8 @@ func (j *joinInput[T, Other, Out]) add(v *T) error {
 	if t < j.watermark {
 		j.env.Late++
 	}
-	key, last := string(buf), bound(t, j.upper)
-	state, err := j.probe(v, timeKey(key, bound(t, j.lower)), after(timeKey(key, last)))
+	first, last := matchRange(t, j.lower, j.upper)
+	state, err := j.probe(v, string(buf), first, last)
 	if err != nil {
 		return err
 	}
@@ -119,9 +119,9 @@ func (j *joinInput[T, Other, Out]) add(v *T) error {
 }
 
 // probe joins v with a range of the other side's records.
-func (j *joinInput[T, Other, Out]) probe(v *T, from, to string) (state string, err error) {
+func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64) (state string, err error) {
 	state = unmatched
-	err = j.other.records.Scan(from, to, func(key, data string) (bool, error) {
+	err = j.other.records.between(joinKey, from, to, func(key, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(data[1:])
 		if err != nil {
 			return false, err

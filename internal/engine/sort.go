@@ -115,7 +115,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	if h == nil {
 		h = new(keyHeap)
 		s.best[string(buf[:split])] = h
-		s.share.grow(groupOverhead + split)
+		s.share.grow(cachedOverhead + split)
 	}
 	if int64(len(*h)) < max(s.Limit, 1) {
 		key := string(buf)

@@ -22,7 +22,7 @@ func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 			return nil
 		}
 		late := false
-		for start := floor(t-spec.Size, spec.Slide) + spec.Slide; start <= t; start += spec.Slide {
+		for start := firstWindow(t, spec.Size, spec.Slide); start <= t; start += spec.Slide {
 			if start+spec.Size <= h.watermark {
 				late = true
 			} else if err := emit(spec.Assign(v, start, start+spec.Size)); err != nil {
@@ -66,7 +66,7 @@ type Sessions[In, Out any] struct {
 func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[In] {
 	return &session[In, Out]{
 		Sessions: spec, env: env, out: newEmitter(env, out),
-		records: env.Open(), timers: newSchedule(env), watermark: Start,
+		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
 }
@@ -75,7 +75,7 @@ type session[In, Out any] struct {
 	Sessions[In, Out]
 	env       *Env
 	out       emitter[Out]
-	records   Store    // key, time, sequence → record
+	records   timeline // key, time, sequence → record
 	timers    schedule // time+Gap+1, key: a session that ends with this record closes
 	closed    Store    // key → the end of its last emitted session, for one more gap
 	expiry    schedule // end+Gap+1, key: of the entries in closed
@@ -113,8 +113,9 @@ func (s *session[In, Out]) add(v In, t int64) error {
 	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
 		return err
 	}
-	s.timers.expect(t + s.Gap + 1)
-	return s.timers.Put(timeKey("", t+s.Gap+1)+key, "")
+	closes := sessionCloses(t, s.Gap)
+	s.timers.expect(closes)
+	return s.timers.Put(timeKey("", closes)+key, "")
 }
 
 // late reports whether a record behind the watermark would change a session that may have been emitted.
@@ -159,7 +160,7 @@ func (s *session[In, Out]) forget(timer, _ string) error {
 
 // any reports whether a key has a record in [from, to].
 func (s *session[In, Out]) any(key string, from, to int64) (found bool, err error) {
-	err = s.records.Scan(timeKey(key, from), timeKey(key, to+1), func(string, string) (bool, error) {
+	err = s.records.between(key, from, to, func(string, string) (bool, error) {
 		found = true
 		return false, nil
 	})
@@ -205,7 +206,7 @@ func (s *session[In, Out]) closeAll() error {
 	first, last := End, End
 	err := s.records.Scan("", "", func(stored, _ string) (_ bool, err error) {
 		key, t := splitTimedKey(stored)
-		if last != End && (key != current || t-last > s.Gap) {
+		if last != End && (key != current || t >= sessionCloses(last, s.Gap)) {
 			err, first = s.emit(current, first, last), End
 		}
 		current, first, last = key, min(first, t), t
@@ -220,7 +221,7 @@ func (s *session[In, Out]) closeAll() error {
 // emit emits a key's records in [from, last] as one session.
 func (s *session[In, Out]) emit(key string, from, last int64) error {
 	first := End
-	return s.records.Scan(timeKey(key, from), timeKey(key, last+1), func(stored, data string) (bool, error) {
+	return s.records.between(key, from, last, func(stored, data string) (bool, error) {
 		_, t := splitTimedKey(stored)
 		first = min(first, t)
 		v, err := s.Codec.Decode(data)

@@ -1,0 +1,56 @@
+package engine
+
+// timeline is a store of entries in the order of their keys and times: the buffer of a join, or the
+// contents of sessions. A stored key is
+//
+//	segment (if there are segments) | key | time | suffix
+//
+// where the suffix distinguishes entries of equal key and time. With segments, entries expire by
+// range and need no timers, but a scan must be bounded in time.
+type timeline struct {
+	Store
+	width int64 // of a segment; 0 if there are none
+}
+
+// at returns the prefix of the entries of a key at a time.
+func (l timeline) at(key string, t int64) string {
+	if l.width == 0 {
+		return timeKey(key, t)
+	}
+	return timeKey(timeKey("", l.segment(t))+key, t)
+}
+
+// segment returns the last time of the segment that contains t.
+func (l timeline) segment(t int64) int64 { return saturate(floor(t, l.width), l.width-1) }
+
+// between calls f for the entries of a key with times in [from, to], in order, until f returns false
+// or an error.
+func (l timeline) between(key string, from, to int64, f func(stored, data string) (more bool, err error)) error {
+	if l.width == 0 {
+		return l.Scan(l.at(key, from), after(l.at(key, to)), f)
+	}
+	for more := from <= to; more; {
+		last := min(l.segment(from), to)
+		err := l.Scan(l.at(key, from), after(l.at(key, last)), func(stored, data string) (_ bool, err error) {
+			more, err = f(stored, data)
+			return more, err
+		})
+		if err != nil {
+			return err
+		}
+		from, more = last+1, more && last < to
+	}
+	return nil
+}
+
+// firstWindow returns the start of the earliest hopping window that contains t. The others follow at
+// intervals of slide, up to t.
+func firstWindow(t, size, slide int64) int64 { return floor(t-size, slide) + slide }
+
+// sessionCloses returns the earliest time that no longer extends a session whose last record has the
+// time last.
+func sessionCloses(last, gap int64) int64 { return saturate(last, gap+1) }
+
+// matchRange returns the times of the records that a record at t joins, given the bounds of the
+// difference.
+func matchRange(t, lower, upper int64) (from, to int64) { return bound(t, lower), bound(t, upper) }
