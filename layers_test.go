@@ -48,7 +48,9 @@ internal/tier
 internal/api/codec
 internal/api
 internal/client internal/admin internal/dump internal/cli/output
-internal/engine
+internal/engine/topology
+internal/engine internal/engine/task
+internal/engine/driver internal/engine/runtime
 internal/sql/...
 internal/httpauth internal/testbed
 internal/registry/... internal/console internal/plot
@@ -75,6 +77,7 @@ internal/controller internal/replication
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/value
+internal/engine/topology internal/engine/task internal/engine/driver
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
@@ -87,6 +90,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
+	"internal/engine/runtime " +
 	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... connect/... compat bench/..."
 
 var fences = []fence{

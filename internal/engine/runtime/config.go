@@ -1,0 +1,65 @@
+// Package runtime runs a topology on a Kafka cluster. Instances with the same application ID form a
+// consumer group, and share the tasks. Outputs, changelogs and input offsets are written in one
+// transaction, and only then does state reach the local Pebble database, so a crash costs at most the
+// tail of the changelogs.
+//
+// New returns an App, whose Run blocks; Status and the reads of local stores may be called
+// concurrently with it. Each worker is a goroutine with its own group member, transactional producer
+// and tasks. Several applications in a process can share one Storage and its memory budget.
+package runtime
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Config configures an instance of an application. Only ID and Client are required.
+type Config struct {
+	// ID names the application: it is the group ID, and the prefix of internal topics and transactional IDs.
+	ID string
+	// Client has the options to connect: seed brokers, TLS, SASL, and optionally compression.
+	Client []kgo.Opt
+	// Storage holds the local state. If it is nil, Run opens one from StateDir and Memory, and closes it.
+	Storage *Storage
+	// StateDir is the state directory. The default is ottla/streams/<ID> in the user's cache directory.
+	StateDir string
+	// Memory is the budget in bytes for caches, uncommitted writes and fetched records. The default is 64 MiB.
+	Memory int64
+	// Workers is the number of goroutines that process tasks. The default is 1.
+	Workers int
+	// AtLeastOnce turns transactions off.
+	AtLeastOnce bool
+	// CommitInterval is 100 ms by default, and 1 s with AtLeastOnce.
+	CommitInterval time.Duration
+	// SessionTimeout is how long the tasks of a crashed instance stay unassigned. The default is 10 s.
+	SessionTimeout time.Duration
+	// TransactionTimeout is 30 s by default.
+	TransactionTimeout time.Duration
+	// Standbys is the number of other instances that keep a copy of each task's stores.
+	Standbys int
+	// ReplicationFactor is that of internal topics. 0 means the broker's default.
+	ReplicationFactor int16
+	// Address is how other instances reach this one. The runtime only passes it on, in Owner.
+	Address string
+
+	// From skips the records of user topics with an earlier event time, except in tables.
+	From time.Time
+	// Until makes the run bounded. Records with this event time or a later one are skipped. Once the
+	// wall clock has passed Until, inputs end at their last stable offsets, all watermarks reach End,
+	// and Run returns nil when all tasks of all instances have committed that. The application then
+	// stays ended until it is reset.
+	Until time.Time
+	// ToEnd makes the run bounded like Until, but ends at the current last stable offsets and skips nothing.
+	ToEnd bool
+	// Idle is how long an input that is read to its end must be silent until it stops holding back the
+	// watermark. 0 means for ever. It needs Topology.Watermarks.
+	Idle time.Duration
+	// MaxTaskIdle is how long a task waits for an empty input that has no records on the broker either,
+	// before it processes its other inputs. If it is negative, a task never waits for an input.
+	MaxTaskIdle time.Duration
+
+	// Logger gets assignments, restore progress and retried errors. If it is nil, nothing is logged.
+	Logger *slog.Logger
+}

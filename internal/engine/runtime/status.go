@@ -1,0 +1,64 @@
+package runtime
+
+// A State is the phase of an instance or a task.
+type State string
+
+// The states.
+const (
+	Starting    State = "starting"
+	Rebalancing State = "rebalancing"
+	Restoring   State = "restoring"
+	Running     State = "running"
+	Standby     State = "standby" // tasks only
+	Finished    State = "finished"
+	Stopped     State = "stopped"
+	Failed      State = "failed"
+)
+
+// Status is a snapshot of one instance. The totals cover its active tasks.
+type Status struct {
+	State State
+	Tasks []TaskStatus
+	// Lag is the number of input offsets that have not been processed.
+	Lag int64
+	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it.
+	Watermark int64
+	Holder    Holder
+	// Processed, Late and Bad count the committed records since Run began.
+	Processed, Late, Bad int64
+	// Commits and Aborts count transactions.
+	Commits, Aborts int64
+	// StateBytes estimates the size of the application's local state on disk.
+	StateBytes int64
+	// LastBad is the cause of the last bad record. LastError is the last error, even if it was retried.
+	LastBad, LastError string
+}
+
+// TaskStatus is a snapshot of one task.
+type TaskStatus struct {
+	Subtopology int
+	Partition   int32
+	State       State
+	Lag         int64
+	// Restored and ToRestore are the changelog offsets that have been read, and that remain.
+	Restored, ToRestore   int64
+	StreamTime, Watermark int64 // topology.Start if there is none
+	Holder                Holder
+	// Late and Bad count records over the life of the application, on all instances.
+	Late, Bad int64
+}
+
+// A Holder is the partition of a user topic that holds a watermark back, even through repartition
+// topics. Topic is empty if there is none, as when time follows the wall clock.
+type Holder struct {
+	Topic     string
+	Partition int32
+}
+
+// An Owner is the instance that runs a task.
+type Owner struct {
+	Partition int32
+	Address   string   // its Config.Address
+	Local     bool     // it is this instance
+	Standbys  []string // the addresses of the instances with a standby
+}

@@ -1,0 +1,109 @@
+// Package topology is the contract between the front ends of stream processing (the streams DSL and
+// persistent SQL queries) and what runs them: package runtime on a cluster, and package driver in
+// memory. A front end describes its topics and stores as a Topology, and implements Task. It gets
+// its stores and outputs from a Context.
+//
+// The package is pure, and works on bytes. All times are milliseconds since the epoch. One goroutine
+// at a time drives a task, so a task needs no locks; different tasks may run concurrently.
+package topology
+
+import "math"
+
+// The first and the last watermark. No record follows End.
+const (
+	Start int64 = math.MinInt64
+	End   int64 = math.MaxInt64
+)
+
+// A Topology describes an application. It must not change once it is in use, and all instances of
+// the application must have the same one.
+type Topology struct {
+	Subtopologies []Subtopology
+	Repartitions  []Repartition
+	Globals       []Global
+	// Watermarks makes the runtime call Task.Advance as time passes, and send the watermarks of
+	// Context.Advance through repartition topics. Without it, the only watermark is the End of a
+	// bounded run.
+	Watermarks bool
+}
+
+// A Subtopology is the code between topics. It runs as one task for each partition number of its
+// inputs. Its index in Topology.Subtopologies is not stored, so it may change between runs.
+type Subtopology struct {
+	Inputs  []Input // at least one; a topic is the input of at most one sub-topology, and only once
+	Outputs []Output
+	Stores  []StoreSpec
+	// Copartitioned lists groups of indexes into Inputs that must have equal partition counts.
+	// Repartition topics without a fixed count adopt the count of their group.
+	Copartitioned [][]int
+	// Open creates a task, whose stores have been restored. After an aborted transaction the task is
+	// closed and opened again, so it must derive all its state from the Context.
+	Open func(Context) (Task, error)
+}
+
+// An Input is a topic that a sub-topology reads.
+type Input struct {
+	Topic    string // the name of a Repartition if Internal is set
+	Internal bool
+	// Time extracts the event time of a record. If it is nil, that is the record's timestamp. A
+	// negative time moves no clock, and the task decides what to do with the record.
+	Time func(*Record) int64
+	// Observed means that the task reports event times with Context.Observe, which saves decoding a
+	// record twice. Record.Time then only orders the inputs.
+	Observed bool
+	// Delay is how far the watermark of a user topic stays behind the highest event time.
+	Delay int64
+	// Table makes a run with a start time read this topic from its beginning all the same.
+	Table bool
+}
+
+// An Output is a topic that a sub-topology writes. A user topic must exist.
+type Output struct {
+	Topic    string // the name of a Repartition if Internal is set
+	Internal bool
+}
+
+// A Repartition is an internal topic between sub-topologies, which may form cycles. Records are
+// deleted from it once they have been processed.
+type Repartition struct {
+	Name string
+	// Partitions is the partition count. 0 means that of the topics it is co-partitioned with, or else
+	// the highest task count of the sub-topologies that write it.
+	Partitions int32
+	Configs    map[string]string // override the default topic configs
+}
+
+// A Global is a topic of which every instance holds all partitions in a store. It is loaded before
+// any task runs, and then follows the topic independently of the tasks' time.
+type Global struct {
+	Topic string
+	Store string
+	// Entry converts a record to an entry of the store; a nil value deletes the key, and a nil key skips
+	// the record. If Entry is nil, the record's key and value are stored. An error stops the application.
+	Entry func(*Record) (key, value []byte, err error)
+}
+
+// A StoreSpec describes a store of which each task of a sub-topology has its own part.
+type StoreSpec struct {
+	Name string // unique in the topology
+	// Unlogged stores have no changelog. They are empty whenever a task starts on an instance, and
+	// keep their committed entries when a transaction is aborted.
+	Unlogged bool
+	// Retention, if positive, is how long entries are needed after their time (for windows, size plus
+	// grace). The changelog is then "compact,delete", and retains records one day longer.
+	Retention int64
+	Configs   map[string]string // override the default configs of the changelog
+	// ChangelogKey and LocalKey append the changelog's key for a local key, and the reverse. Both are nil
+	// if the keys are the same. They may be called concurrently.
+	ChangelogKey func(dst, local []byte) []byte
+	LocalKey     func(dst, logged []byte) ([]byte, error)
+	// Expired, if not nil, appends the local key below which all entries have expired once the store has
+	// held an entry with the given time. It does the work of Store.Expire for restored stores and standbys.
+	Expired func(dst []byte, time int64) []byte
+}
+
+// ChangelogTopic returns the name of a store's changelog in the application id.
+func ChangelogTopic(id, store string) string { return id + "-" + store + "-changelog" }
+
+// RepartitionTopic returns the name of a repartition topic in the application id.
+func RepartitionTopic(id, name string) string { return id + "-" + name + "-repartition" }
