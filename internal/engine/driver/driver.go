@@ -1,0 +1,395 @@
+// Package driver runs a topology in memory, for tests: no broker, no disk, and a wall clock that moves
+// only on request. It uses the same task code as the runtime, so merging, watermarks, stores and
+// changelogs behave as on a cluster.
+//
+// Write appends to a topic, Commit processes everything and commits, and Read returns what has been
+// committed. A Driver is not safe for concurrent use. After an error it returns that error until Restart.
+package driver
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Config configures a Driver. The zero value is usable. Times are in milliseconds.
+type Config struct {
+	ID string // "app" by default
+	// Partitions has the partition counts of user topics; the others have DefaultPartitions, or 1.
+	Partitions        map[string]int32
+	DefaultPartitions int32
+	Batch             int   // the maximum size of a batch; topology.MaxBatch by default
+	CacheBytes        int64 // of each task; 16 MiB by default
+	Now               int64 // the initial wall time
+	// Idle, From and Until are as in the runtime's Config. 0 means none.
+	Idle, From, Until int64
+}
+
+// An Output is a record of a topic. Time and Timestamp are both its timestamp.
+type Output struct {
+	topology.Record
+	Partition int32
+}
+
+// A Driver runs all tasks of a topology.
+type Driver struct {
+	cfg     Config
+	layout  *topology.Layout
+	topics  []topic
+	tasks   []*running
+	globals []*memory
+	pending []pending // written by tasks since the last commit
+	now     int64
+	ending  bool
+	counts  task.Counts
+	err     error
+}
+
+type topic struct {
+	partitions [][]topology.Record
+	unread     []Output
+}
+
+type pending struct {
+	topic int
+	Output
+}
+
+type running struct {
+	*task.Task // nil while it is closed
+	sub        int
+	partition  int32
+	positions  []task.Position // committed
+	pushed     []int           // for each input, the next offset to push
+	stores     []*memory
+}
+
+// maxRounds bounds the commits of one call, in case a topology feeds itself without end.
+const maxRounds = 100_000
+
+// New opens the tasks of a topology.
+func New(t *topology.Topology, cfg Config) (*Driver, error) {
+	layout, err := topology.NewLayout(cmp.Or(cfg.ID, "app"), t)
+	if err != nil {
+		return nil, err
+	}
+	named := layout
+	layout, err = named.Resolve(func(name string) int32 {
+		if named.Topics[named.Index(name)].Role != topology.UserRole {
+			return 0
+		}
+		return cmp.Or(cfg.Partitions[name], cfg.DefaultPartitions, 1)
+	})
+	if err != nil {
+		return nil, err
+	}
+	d := &Driver{cfg: cfg, layout: layout, now: cfg.Now}
+	for _, t := range layout.Topics {
+		d.topics = append(d.topics, topic{partitions: make([][]topology.Record, t.Partitions)})
+	}
+	for range t.Globals {
+		d.globals = append(d.globals, &memory{})
+	}
+	for i, sub := range layout.Subs {
+		for p := range sub.Tasks {
+			d.tasks = append(d.tasks, &running{sub: i, partition: p, positions: make([]task.Position, len(sub.Inputs))})
+		}
+	}
+	if err := d.Restart(); err != nil {
+		d.Close()
+		return nil, err
+	}
+	return d, nil
+}
+
+// Layout returns the names and partition counts of the topics.
+func (d *Driver) Layout() *topology.Layout { return d.layout }
+
+// Now returns the wall time.
+func (d *Driver) Now() int64 { return d.now }
+
+// Close closes the tasks, without a commit.
+func (d *Driver) Close() {
+	for _, t := range d.tasks {
+		if t.Task != nil {
+			t.Close()
+			t.Task = nil
+		}
+	}
+	d.pending, d.err = nil, errors.New("the driver is closed")
+}
+
+// Restart simulates a crash and a start on another instance: uncommitted work is lost, stores are
+// rebuilt from their changelogs, and inputs are read again from the committed offsets.
+func (d *Driver) Restart() error {
+	d.Close()
+	d.err = nil
+	for _, t := range d.tasks {
+		if d.err = d.open(t); d.err != nil {
+			break
+		}
+	}
+	return d.err
+}
+
+func (d *Driver) open(t *running) (err error) {
+	cfg := task.Config{
+		Options: task.Options{
+			Batch: min(cmp.Or(d.cfg.Batch, topology.MaxBatch), topology.MaxBatch), Bounded: true,
+			From: d.cfg.From, Until: d.cfg.Until, Idle: d.cfg.Idle,
+			CacheBytes: func() int64 { return cmp.Or(d.cfg.CacheBytes, 16<<20) },
+		},
+		Layout: d.layout, Sub: t.sub, Partition: t.partition, Positions: t.positions, Sink: (*sink)(d),
+	}
+	t.stores, t.pushed = nil, nil
+	for i, changelog := range d.layout.Subs[t.sub].Changelogs {
+		m := &memory{}
+		t.stores, cfg.Bases = append(t.stores, m), append(cfg.Bases, m)
+		if changelog >= 0 {
+			spec := &d.layout.Topology.Subtopologies[t.sub].Stores[i]
+			if err := restore(spec, m, d.topics[changelog].partitions[t.partition]); err != nil {
+				return err
+			}
+		}
+	}
+	for _, g := range d.globals {
+		cfg.Globals = append(cfg.Globals, g)
+	}
+	for _, p := range t.positions {
+		t.pushed = append(t.pushed, int(p.Offset))
+	}
+	t.Task, err = task.Open(cfg, d.now)
+	return err
+}
+
+func restore(spec *topology.StoreSpec, m *memory, log []topology.Record) error {
+	var buf []byte
+	highest := int64(0)
+	for i := range log {
+		if err := task.Restore(spec, m, &log[i], &buf); err != nil {
+			return err
+		}
+		highest = max(highest, log[i].Timestamp)
+	}
+	if spec.Expired != nil {
+		if to := spec.Expired(nil, highest); len(to) > 0 {
+			return m.DeleteRange(nil, to)
+		}
+	}
+	return nil
+}
+
+// Write appends a record to a topic, in the partition of its key, with Time as its timestamp. Tasks see it
+// at the next Process or Commit; a global store has it at once.
+func (d *Driver) Write(topic string, r topology.Record) error {
+	partition := int32(0)
+	if i := d.layout.Index(topic); i >= 0 && r.Key != nil {
+		partition = topology.PartitionOf(r.Key, d.layout.Topics[i].Partitions)
+	}
+	return d.WriteTo(topic, partition, r)
+}
+
+// WriteTo is like Write, with a given partition.
+func (d *Driver) WriteTo(topic string, partition int32, r topology.Record) error {
+	i := d.layout.Index(topic)
+	switch {
+	case i < 0:
+		return fmt.Errorf("the topology does not use topic %q", topic)
+	case partition < 0 || partition >= d.layout.Topics[i].Partitions:
+		return fmt.Errorf("topic %q has no partition %d", topic, partition)
+	case d.ending:
+		return errors.New("the input has ended")
+	}
+	_, err := d.append(i, partition, clone(&r))
+	return err
+}
+
+func clone(r *topology.Record) topology.Record {
+	c := topology.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Time: r.Time, Timestamp: r.Time}
+	for _, h := range r.Headers {
+		c.Headers = append(c.Headers, topology.Header{Key: h.Key, Value: bytes.Clone(h.Value)})
+	}
+	return c
+}
+
+// append adds a record to a log and to the global stores of its topic, and returns it with its offset.
+func (d *Driver) append(topic int, partition int32, r topology.Record) (topology.Record, error) {
+	log := &d.topics[topic].partitions[partition]
+	r.Offset = int64(len(*log))
+	*log = append(*log, r)
+	for i, source := range d.layout.Globals {
+		if source == topic {
+			if err := task.Load(&d.layout.Topology.Globals[i], d.globals[i], &r); err != nil {
+				return r, err
+			}
+		}
+	}
+	return r, nil
+}
+
+type sink Driver
+
+func (s *sink) Write(topic int, partition int32, r *topology.Record) error {
+	s.pending = append(s.pending, pending{topic, Output{clone(r), partition}})
+	return nil
+}
+
+// Process lets the tasks process all committed records of their inputs, and does not commit. What they
+// write, also to repartition topics, stays invisible until the next commit.
+func (d *Driver) Process() error {
+	for _, t := range d.tasks {
+		if d.err == nil {
+			d.err = d.process(t)
+		}
+	}
+	return d.err
+}
+
+func (d *Driver) process(t *running) error {
+	for i, topic := range d.layout.Subs[t.sub].Inputs {
+		if t.partition >= d.layout.Topics[topic].Partitions {
+			continue
+		}
+		log := d.topics[topic].partitions[t.partition]
+		for ; t.pushed[i] < len(log); t.pushed[i]++ {
+			t.Push(i, &log[t.pushed[i]])
+		}
+		t.Fetched(i, int64(len(log)), true)
+		if d.ending && d.layout.Topics[topic].Role == topology.UserRole && t.End(i) < 0 {
+			t.SetEnd(i, int64(len(log)))
+		}
+	}
+	for {
+		if more, err := t.Step(d.now); !more || err != nil {
+			return err
+		}
+	}
+}
+
+// Commit processes and commits until no task has anything left to do, so records pass through all
+// repartition topics.
+func (d *Driver) Commit() error {
+	for range maxRounds {
+		if wrote, err := d.CommitOnce(); !wrote || err != nil {
+			return err
+		}
+	}
+	d.err = fmt.Errorf("the topology still writes records after %d commits; it feeds itself without end", maxRounds)
+	return d.err
+}
+
+// CommitOnce processes and commits once, and reports whether records were written.
+func (d *Driver) CommitOnce() (wrote bool, err error) {
+	if err := d.Process(); err != nil {
+		return false, err
+	}
+	wrote, d.err = d.commit()
+	return wrote, d.err
+}
+
+func (d *Driver) commit() (wrote bool, err error) {
+	positions := make([][]task.Position, len(d.tasks))
+	for i, t := range d.tasks {
+		if positions[i], err = t.Prepare(d.now); err != nil {
+			return false, err
+		}
+	}
+	for i, t := range d.tasks {
+		if positions[i] == nil {
+			continue
+		}
+		t.positions = positions[i]
+		for j, m := range t.stores {
+			if err := t.Store(j).Apply(m); err != nil {
+				return false, err
+			}
+		}
+		c := t.Committed()
+		d.counts = task.Counts{Processed: d.counts.Processed + c.Processed, Late: d.counts.Late + c.Late, Bad: d.counts.Bad + c.Bad}
+	}
+	written := d.pending
+	d.pending = nil
+	for _, p := range written {
+		r, loadErr := d.append(p.topic, p.Partition, p.Record)
+		if err = cmp.Or(err, loadErr); d.layout.Topics[p.topic].Role != topology.RepartitionRole || !task.IsMark(&r) {
+			d.topics[p.topic].unread = append(d.topics[p.topic].unread, Output{r, p.Partition})
+		}
+	}
+	return len(written) > 0, err
+}
+
+// AdvanceWallClock processes what has been written, moves the wall clock, ticks all tasks once, and commits.
+func (d *Driver) AdvanceWallClock(millis int64) error {
+	if err := d.Commit(); err != nil {
+		return err
+	}
+	d.now += millis
+	for _, t := range d.tasks {
+		if d.err = t.Tick(d.now); d.err != nil {
+			return d.err
+		}
+	}
+	return d.Commit()
+}
+
+// End ends the inputs as in a bounded run, so that all watermarks reach End, and commits.
+func (d *Driver) End() error {
+	if err := d.Commit(); err != nil {
+		return err
+	}
+	d.ending = true
+	if err := d.Commit(); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(d.tasks, func(t *running) bool { return !t.Ended() }); i >= 0 {
+		return fmt.Errorf("sub-topology %d does not end: a task in a cycle must pass End on with Context.Advance", d.tasks[i].sub)
+	}
+	return nil
+}
+
+// Read returns the records that tasks have committed to a topic since the last Read of it, in the order
+// in which they were written. Internal topics have their full names; watermark records are left out.
+func (d *Driver) Read(topic string) []Output {
+	i := d.layout.Index(topic)
+	if i < 0 {
+		return nil
+	}
+	unread := d.topics[i].unread
+	d.topics[i].unread = nil
+	return unread
+}
+
+// Store returns a partition of a store with the uncommitted writes, but without what the task has not
+// flushed from its caches. It is valid until Restart, and nil if there is no such store or partition.
+func (d *Driver) Store(name string, partition int32) topology.Store {
+	for i, g := range d.layout.Topology.Globals {
+		if g.Store == name {
+			return task.NewReader(name, d.globals[i])
+		}
+	}
+	sub, store, ok := d.layout.FindStore(name)
+	for _, t := range d.tasks {
+		if ok && t.sub == sub && t.partition == partition && t.Task != nil {
+			return t.Store(store)
+		}
+	}
+	return nil
+}
+
+// Counts returns the committed numbers of processed, late and bad records.
+func (d *Driver) Counts() task.Counts { return d.counts }
+
+// Status returns the status of a task, or the zero value if it is not open.
+func (d *Driver) Status(sub int, partition int32) task.Status {
+	for _, t := range d.tasks {
+		if t.sub == sub && t.partition == partition && t.Task != nil {
+			return t.Status()
+		}
+	}
+	return task.Status{}
+}

@@ -1,0 +1,93 @@
+package task
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// taskContext is the front end's view of a Task.
+type taskContext Task
+
+func (c *taskContext) Partition() int32            { return c.cfg.Partition }
+func (c *taskContext) InputTopic(input int) string { return c.inputs[input].topic.Name }
+func (c *taskContext) Partitions(output int) int32 { return c.outputs[output].partitions }
+func (c *taskContext) StreamTime() int64           { return c.state.streamTime }
+func (c *taskContext) Now() int64                  { return c.now }
+func (c *taskContext) Saved() []byte               { return c.state.saved }
+func (c *taskContext) CacheBytes() int64           { return c.cfg.CacheBytes() }
+func (c *taskContext) RequestCommit()              { c.wantCommit = true }
+
+func (c *taskContext) Store(name string) topology.Store {
+	for _, stores := range [][]*Store{c.stores, c.globals} {
+		for _, s := range stores {
+			if s.spec.Name == name {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+func (c *taskContext) Emit(output int, r *topology.Record) error { return c.EmitBy(output, r, r.Key) }
+
+func (c *taskContext) EmitBy(output int, r *topology.Record, partitionKey []byte) error {
+	n := c.outputs[output].partitions
+	if partitionKey == nil || n == 1 {
+		return c.EmitTo(output, r, c.cfg.Partition%n)
+	}
+	return c.EmitTo(output, r, topology.PartitionOf(partitionKey, n))
+}
+
+func (c *taskContext) EmitTo(output int, r *topology.Record, partition int32) error {
+	out := &c.outputs[output]
+	if partition < topology.AllPartitions || partition >= out.partitions {
+		return fmt.Errorf("topic %q has no partition %d", c.cfg.Layout.Topics[out.topic].Name, partition)
+	}
+	if r.Time < 0 {
+		return fmt.Errorf("negative timestamp %d in a record for topic %q", r.Time, c.cfg.Layout.Topics[out.topic].Name)
+	}
+	if out.writer >= 0 && IsMark(r) { // a header of the input must not pass for a watermark
+		r = &topology.Record{Value: r.Value, Time: r.Time}
+	}
+	c.changed = true
+	if partition != topology.AllPartitions {
+		return c.cfg.Sink.Write(out.topic, partition, r)
+	}
+	for p := range out.partitions {
+		if err := c.cfg.Sink.Write(out.topic, p, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *taskContext) Advance(output int, watermark int64) {
+	c.outputs[output].watermark = max(c.outputs[output].watermark, watermark)
+}
+
+func (c *taskContext) Observe(input int, time int64) {
+	c.inputs[input].highest = max(c.inputs[input].highest, time)
+}
+
+func (c *taskContext) Save(state []byte) error {
+	if len(state) > topology.MaxSaved {
+		return fmt.Errorf("the saved state of a task has %d bytes; the limit is %d", len(state), topology.MaxSaved)
+	}
+	if string(state) != string(c.state.saved) {
+		c.state.saved, c.changed = append([]byte(nil), state...), true
+	}
+	return nil
+}
+
+func (c *taskContext) Late(n int64) {
+	c.state.late += n
+	c.counts.Late += n
+	c.changed = c.changed || n != 0
+}
+
+func (c *taskContext) Bad(cause error) {
+	c.state.bad++
+	c.counts.Bad++
+	c.lastBad, c.changed = cause, true
+}

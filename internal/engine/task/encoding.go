@@ -1,0 +1,226 @@
+package task
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// The formats in this file are described in docs/formats/streams.md.
+const (
+	markVersion     = 1
+	metadataPrefix  = "ottla:"
+	metadataVersion = 1
+	// maxMetadata bytes fit into the default offset.metadata.max.bytes of 4,096 as base64.
+	maxMetadata = 3000
+	// maxSenders bounds what a corrupt record can make a task allocate.
+	maxSenders = 1 << 20
+)
+
+// state is what a task stores with each commit, apart from its inputs.
+type state struct {
+	streamTime int64
+	late, bad  int64
+	saved      []byte
+}
+
+// A decoder reads varints and strings. After the first failure it returns zeros.
+type decoder struct {
+	b      []byte
+	failed bool
+}
+
+func (d *decoder) int() int64 {
+	v, n := binary.Varint(d.b)
+	if n <= 0 {
+		d.b, d.failed = nil, true
+		return 0
+	}
+	d.b = d.b[n:]
+	return v
+}
+
+// count reads a number in [0, limit].
+func (d *decoder) count(limit int) int {
+	n := d.int()
+	if n < 0 || n > int64(limit) {
+		d.b, d.failed = nil, true
+		return 0
+	}
+	return int(n)
+}
+
+func (d *decoder) bytes() []byte {
+	n := d.count(maxSenders)
+	if n > len(d.b) {
+		d.b, d.failed, n = nil, true, 0
+	}
+	b := d.b[:n]
+	d.b = d.b[n:]
+	return b
+}
+
+func (d *decoder) holder() Holder { return Holder{string(d.bytes()), int32(d.int())} }
+
+func appendInts(b []byte, values ...int64) []byte {
+	for _, v := range values {
+		b = binary.AppendVarint(b, v)
+	}
+	return b
+}
+
+func appendHolder(b []byte, h Holder) []byte {
+	return appendInts(append(appendInts(b, int64(len(h.Topic))), h.Topic...), int64(h.Partition))
+}
+
+func flag(set bool) int64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+func encodeMark(writer, partition int, m mark) []byte {
+	return appendHolder(appendInts(nil, markVersion, int64(writer), int64(partition), m.time, flag(m.idle)), m.holder)
+}
+
+func decodeMark(value []byte) (writer, partition int, m mark, err error) {
+	d := decoder{b: value}
+	if v := d.int(); v != markVersion && !d.failed {
+		return 0, 0, m, fmt.Errorf("watermark record version %d is not supported; upgrade this instance", v)
+	}
+	writer, partition = d.count(maxSenders), d.count(maxSenders)
+	m = mark{d.int(), d.int() != 0, d.holder()}
+	if d.failed {
+		return 0, 0, m, errors.New("corrupt watermark record")
+	}
+	return writer, partition, m, nil
+}
+
+// The kinds of stored marks.
+const (
+	activeMark = iota
+	idleMark
+	startMark
+	endMark
+	markKinds
+)
+
+// encodeMetadata returns the offset metadata of an input. Only one input of a task has its state.
+func encodeMetadata(in *input, s *state) string {
+	b := appendInts(nil, metadataVersion, in.watermark, in.highest, in.end, flag(s != nil))
+	if s != nil {
+		b = append(appendInts(b, s.streamTime, s.late, s.bad, int64(len(s.saved))), s.saved...)
+	}
+	b = appendHolder(b, in.own.holder)
+	// If the marks do not fit, those of running tasks are left out, since they are sent again.
+	full := appendMarks(b, in.marks, true)
+	if len(full) > maxMetadata {
+		full = appendMarks(b, in.marks, false)
+	}
+	return metadataPrefix + base64.RawStdEncoding.EncodeToString(full)
+}
+
+// appendMarks appends each writer's marks as runs of equal ones, with times relative to the previous run.
+func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
+	kind := func(m mark) (kind, time int64) {
+		switch {
+		case m.time == topology.End:
+			return endMark, 0
+		case m.idle && (withTimes || m.time == topology.Start):
+			return idleMark, m.time
+		case m.time == topology.Start || !withTimes:
+			return startMark, 0
+		}
+		return activeMark, m.time
+	}
+	b = appendInts(b, int64(len(writers)))
+	previous := int64(0)
+	for _, marks := range writers {
+		b = appendInts(b, int64(len(marks)))
+		for len(marks) > 0 {
+			k, time := kind(marks[0])
+			n := 1
+			for ; n < len(marks); n++ {
+				if k2, time2 := kind(marks[n]); k2 != k || time2 != time {
+					break
+				}
+			}
+			if b = appendInts(b, int64(n)*markKinds+k); k <= idleMark {
+				b, previous = appendInts(b, time-previous), time
+			}
+			marks = marks[n:]
+		}
+	}
+	return b
+}
+
+// decodeMetadata sets the stored fields of in, and those of s if this input has them. Metadata that
+// another tool committed has no fields.
+func decodeMetadata(metadata string, in *input, s *state) error {
+	text, ours := strings.CutPrefix(metadata, metadataPrefix)
+	if !ours {
+		return nil
+	}
+	b, err := base64.RawStdEncoding.DecodeString(text)
+	d := decoder{b: b, failed: err != nil}
+	if v := d.int(); v != metadataVersion && !d.failed {
+		return fmt.Errorf("offset metadata version %d is not supported; upgrade this instance", v)
+	}
+	in.watermark, in.highest, in.end = d.int(), d.int(), d.int()
+	if d.int() != 0 {
+		*s = state{d.int(), d.int(), d.int(), d.bytes()}
+	}
+	holder := d.holder()
+	writers := d.marks()
+	if d.failed {
+		return errors.New("corrupt offset metadata")
+	}
+	if len(writers) == len(in.marks) && len(writers) > 0 { // otherwise the topology has changed
+		in.marks = writers
+		lowest := in.lowestMark()
+		for _, marks := range writers {
+			for i := range marks {
+				if marks[i] == lowest {
+					marks[i].holder = holder
+					return nil
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (d *decoder) marks() [][]mark {
+	writers, previous := make([][]mark, d.count(len(d.b))), int64(0)
+	for w := range writers {
+		for total := d.count(maxSenders); len(writers[w]) < total && !d.failed; {
+			run := d.count((total-len(writers[w])+1)*markKinds - 1)
+			m := mark{time: topology.Start, idle: run%markKinds == idleMark}
+			switch run % markKinds {
+			case activeMark, idleMark:
+				previous += d.int()
+				m.time = previous
+			case endMark:
+				m.time = topology.End
+			}
+			for range run / markKinds {
+				writers[w] = append(writers[w], m)
+			}
+		}
+	}
+	return writers
+}
+
+// HasEnded reports whether the offset metadata of an input shows that it has reached End.
+func HasEnded(metadata string) bool {
+	var in input
+	return decodeMetadata(metadata, &in, &state{}) == nil && in.watermark == topology.End
+}
+
+// IsMetadata reports whether a task committed this offset metadata.
+func IsMetadata(metadata string) bool { return strings.HasPrefix(metadata, metadataPrefix) }

@@ -1,0 +1,172 @@
+package task
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// An input is a task's partition of one input topic.
+type input struct {
+	spec     *topology.Input
+	topic    *topology.Topic
+	present  bool // the topic has a partition with the task's number
+	feedback bool
+
+	queue      []topology.Record
+	head       int
+	next       int64 // the offset after those that were pushed
+	committed  int64
+	end        int64 // of a bounded run; -1 until it is known
+	drained    bool  // the broker had nothing beyond next
+	emptySince int64
+	heard      int64 // the wall time of the last record
+
+	highest   int64    // event time
+	watermark int64    // as passed to the front end
+	marks     [][]mark // of a repartition topic: by writer and the writer's partition
+	own       mark     // the watermark by this input alone
+}
+
+func (t *Task) openInput(i int) error {
+	in, pos := &t.inputs[i], t.cfg.Positions[i]
+	*in = input{
+		spec: &t.spec.Inputs[i], topic: &t.cfg.Layout.Topics[t.layout.Inputs[i]], feedback: t.layout.Feedback[i],
+		next: pos.Offset, committed: pos.Offset, end: -1, emptySince: t.now, heard: t.now,
+		highest: topology.Start, watermark: topology.Start,
+	}
+	if in.present = t.cfg.Partition < in.topic.Partitions; !in.present {
+		if t.cfg.Bounded || t.cfg.Layout.Topology.Watermarks {
+			in.watermark = topology.End
+		}
+		in.own.time = topology.End
+		return nil
+	}
+	in.marks = make([][]mark, len(in.topic.Writers))
+	if err := decodeMetadata(pos.Metadata, in, &t.state); err != nil {
+		return fmt.Errorf("committed offset of topic %q, partition %d: %w", in.topic.Name, t.cfg.Partition, err)
+	}
+	for w, sub := range in.topic.Writers {
+		in.grow(w, int(t.cfg.Layout.Subs[sub].Tasks))
+	}
+	in.own = in.lowestMark()
+	if !t.cfg.Bounded {
+		if in.end = -1; in.watermark == topology.End {
+			return fmt.Errorf("application %[1]q has ended a bounded run and closed its windows; reset it (ottla streams reset %[1]s), or use another ID",
+				t.cfg.Layout.ID)
+		}
+	}
+	return nil
+}
+
+func (in *input) empty() bool { return in.head == len(in.queue) }
+
+// position returns the offset of the first record that has not been processed.
+func (in *input) position() int64 {
+	if in.empty() {
+		return in.next
+	}
+	return in.queue[in.head].Offset
+}
+
+// exhausted reports whether no more records will be pushed.
+func (in *input) exhausted() bool {
+	return !in.present || in.end >= 0 && in.next >= in.end || in.own.time == topology.End
+}
+
+// Position returns the offset of an input's first record that has not been processed.
+func (t *Task) Position(input int) int64 { return t.inputs[input].position() }
+
+// Buffered returns the number of records that an input holds.
+func (t *Task) Buffered(input int) int { return len(t.inputs[input].queue) - t.inputs[input].head }
+
+// End returns the offset at which a user input of a bounded run ends, or -1 if it has not been set.
+func (t *Task) End(input int) int64 { return t.inputs[input].end }
+
+// SetEnd sets the offset at which a user input ends. Records that have been pushed are still processed.
+func (t *Task) SetEnd(input int, offset int64) {
+	in := &t.inputs[input]
+	in.end, t.changed = max(offset, in.next), true
+}
+
+// Push adds a record with its Timestamp and Offset to an input. The task keeps the record's bytes.
+func (t *Task) Push(input int, r *topology.Record) {
+	in := &t.inputs[input]
+	if r.Offset < in.next || in.end >= 0 && r.Offset >= in.end {
+		return
+	}
+	in.next, in.drained = r.Offset+1, false
+	if in.head > 0 && len(in.queue) == cap(in.queue) {
+		n := copy(in.queue, in.queue[in.head:])
+		clear(in.queue[n:])
+		in.queue, in.head = in.queue[:n], 0
+	}
+	in.queue = append(in.queue, *r)
+	q := &in.queue[len(in.queue)-1]
+	q.Time = q.Timestamp
+	if in.isMark(q) {
+		q.Time = topology.Start
+		return
+	}
+	if in.spec.Time != nil {
+		q.Time = in.spec.Time(q)
+	}
+	if !in.spec.Internal && q.Time >= 0 && (q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
+		*q = topology.Record{}
+		in.queue = in.queue[:len(in.queue)-1]
+	}
+}
+
+// Fetched notes that all records of an input below the offset next have been pushed, and whether the
+// broker is known to have no more.
+func (t *Task) Fetched(input int, next int64, drained bool) {
+	in := &t.inputs[input]
+	if in.end >= 0 {
+		next = min(next, in.end)
+	}
+	in.next, in.drained = max(in.next, next), drained
+}
+
+// choose returns the input with the oldest first record, and how many of its records precede those of
+// the other inputs. A watermark record is a run of its own.
+func (t *Task) choose() (first, n int) {
+	first, second := -1, -1
+	headTime := func(i int) int64 { return t.inputs[i].queue[t.inputs[i].head].Time }
+	for i := range t.inputs {
+		switch in := &t.inputs[i]; {
+		case in.empty():
+			if t.waitsFor(in) {
+				return 0, 0
+			}
+		case first < 0 || headTime(i) < headTime(first):
+			first, second = i, first
+		case second < 0 || headTime(i) < headTime(second):
+			second = i
+		}
+	}
+	if first < 0 {
+		return 0, 0
+	}
+	in, limit := &t.inputs[first], topology.End
+	run := in.queue[in.head:min(len(in.queue), in.head+t.cfg.Batch)]
+	if in.isMark(&run[0]) {
+		return first, 1
+	}
+	if second >= 0 {
+		if limit = headTime(second); second < first {
+			limit-- // no overflow: the first record of the run is older
+		}
+	}
+	for n = 1; n < len(run) && run[n].Time <= limit && !in.isMark(&run[n]); {
+		n++
+	}
+	return first, n
+}
+
+// waitsFor reports whether an empty input keeps the task from processing its other inputs.
+func (t *Task) waitsFor(in *input) bool {
+	if t.cfg.MaxTaskIdle < 0 || in.exhausted() {
+		return false
+	}
+	return !in.drained || !in.feedback && t.now-in.emptySince < t.cfg.MaxTaskIdle
+}

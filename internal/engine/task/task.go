@@ -1,0 +1,259 @@
+// Package task holds what the runtime and the in-memory driver have in common: everything about one
+// task that needs no network, disk or clock. A Task buffers the records of its inputs, merges them by
+// time and passes them to the front end; it derives watermarks and sends them through repartition
+// topics; and it keeps store writes in memory until they are committed.
+//
+// The caller pushes records, calls Step and Tick, and commits with Prepare, Store.Apply and Committed.
+// After a failed commit it closes the task and opens a new one. One goroutine at a time uses a Task.
+package task
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// A Sink takes the records that a task writes, and copies them. topic is an index into Layout.Topics.
+type Sink interface {
+	Write(topic int, partition int32, r *topology.Record) error
+}
+
+// A Position is the committed offset of an input, with its metadata.
+type Position struct {
+	Offset   int64
+	Metadata string
+}
+
+// Options are the settings that all tasks of an application share. Times are in milliseconds.
+type Options struct {
+	Batch int // at most topology.MaxBatch
+	// Bounded means that the caller sets the end of each user input with SetEnd.
+	Bounded bool
+	// Records of user topics are skipped unless From ≤ time < Until. 0 means no bound.
+	From, Until int64
+	// Idle and MaxTaskIdle are as in the runtime's Config.
+	Idle, MaxTaskIdle int64
+	// IdleMarkInterval limits how often a watermark that follows the wall clock is sent.
+	IdleMarkInterval int64
+	CacheBytes       func() int64
+}
+
+// Config describes a task.
+type Config struct {
+	Options
+	Layout    *topology.Layout
+	Sub       int
+	Partition int32
+	Positions []Position // for each input
+	Bases     []Base     // for each store
+	Globals   []Base     // for each global store
+	Sink      Sink
+}
+
+// Counts are numbers of records.
+type Counts struct{ Processed, Late, Bad int64 }
+
+// A Task drives the front end's task for one partition of a sub-topology.
+type Task struct {
+	cfg     Config
+	spec    *topology.Subtopology
+	layout  *topology.SubLayout
+	front   topology.Task
+	inputs  []input
+	outputs []output
+	stores  []*Store
+	globals []*Store
+
+	now        int64
+	state      state  // stored with each commit
+	counts     Counts // since the last commit
+	lastBad    error
+	idle       bool // no input counts for the watermark
+	changed    bool // there is something to commit
+	wantCommit bool
+}
+
+// Open opens the front end's task at the wall time now.
+func Open(cfg Config, now int64) (*Task, error) {
+	top := cfg.Layout.Topology
+	t := &Task{cfg: cfg, spec: &top.Subtopologies[cfg.Sub], layout: &cfg.Layout.Subs[cfg.Sub], now: now}
+	t.state.streamTime = topology.Start
+	for i := range t.spec.Stores {
+		t.stores = append(t.stores, &Store{spec: &t.spec.Stores[i], base: cfg.Bases[i]})
+	}
+	for i, g := range top.Globals {
+		t.globals = append(t.globals, NewReader(g.Store, cfg.Globals[i]))
+	}
+	t.openOutputs()
+	t.inputs = make([]input, len(t.spec.Inputs))
+	for i := range t.inputs {
+		if err := t.openInput(i); err != nil {
+			return nil, err
+		}
+	}
+	front, err := t.spec.Open((*taskContext)(t))
+	if err != nil {
+		return nil, err
+	}
+	t.front = front
+	for i := range t.inputs {
+		if w := t.inputs[i].watermark; w != topology.Start {
+			if err := front.Advance(i, w); err != nil {
+				front.Close()
+				return nil, err
+			}
+		}
+	}
+	return t, nil
+}
+
+// Close closes the front end's task.
+func (t *Task) Close() { t.front.Close() }
+
+// Step processes one batch, or the watermarks that are next. It returns false if it has to wait for records.
+func (t *Task) Step(now int64) (bool, error) {
+	t.now = now
+	i, n := t.choose()
+	if n == 0 {
+		if t.cfg.Bounded {
+			return false, t.advance()
+		}
+		return false, nil
+	}
+	in := &t.inputs[i]
+	batch := in.queue[in.head : in.head+n]
+	in.head += n
+	t.changed = true
+	if in.isMark(&batch[0]) {
+		if err := in.receive(batch[0].Value); err != nil {
+			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w", in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
+		}
+	} else if err := t.process(i, batch); err != nil {
+		return false, err
+	}
+	clear(batch) // releases the fetched bytes
+	if in.head == len(in.queue) {
+		in.queue, in.head, in.emptySince = in.queue[:0], 0, now
+	}
+	return true, t.advance()
+}
+
+func (t *Task) process(i int, batch []topology.Record) error {
+	in, highest := &t.inputs[i], topology.Start
+	for j := range batch {
+		highest = max(highest, batch[j].Time)
+	}
+	if err := t.front.Process(i, batch); err != nil {
+		return err
+	}
+	if highest >= 0 {
+		t.state.streamTime = max(t.state.streamTime, highest)
+		if !in.spec.Observed {
+			in.highest = max(in.highest, highest)
+		}
+	}
+	in.heard = t.now
+	t.counts.Processed += int64(len(batch))
+	return nil
+}
+
+// Tick passes the wall time to the front end, and lets inputs become idle.
+func (t *Task) Tick(now int64) error {
+	t.now = now
+	if err := t.advance(); err != nil || t.Ended() {
+		return err
+	}
+	return t.front.Tick(now)
+}
+
+// Ended reports whether all inputs have reached End.
+func (t *Task) Ended() bool {
+	for i := range t.inputs {
+		if t.inputs[i].watermark != topology.End {
+			return false
+		}
+	}
+	return true
+}
+
+// DirtyBytes returns the memory that uncommitted store writes take.
+func (t *Task) DirtyBytes() (n int64) {
+	for _, s := range t.stores {
+		n += s.dirtyBytes()
+	}
+	return n
+}
+
+// WantsCommit reports whether the front end has requested a commit.
+func (t *Task) WantsCommit() bool { return t.wantCommit }
+
+// Store returns the store with an index of Subtopology.Stores.
+func (t *Task) Store(i int) *Store { return t.stores[i] }
+
+// Prepare flushes the front end, and writes the changelog records and watermarks to the sink. It returns
+// the position to commit for each input, or nil if the task has nothing to commit.
+func (t *Task) Prepare(now int64) ([]Position, error) {
+	t.now = now
+	if err := t.front.Flush(); err != nil {
+		return nil, err
+	}
+	t.wantCommit = false
+	for i, s := range t.stores {
+		if s.failed != nil {
+			return nil, s.failed
+		}
+		t.changed = t.changed || s.dirty()
+		if topic := t.layout.Changelogs[i]; topic >= 0 && s.dirty() {
+			if err := s.log(t.cfg.Sink, topic, t.cfg.Partition); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if err := t.sendMarks(); err != nil {
+		return nil, err
+	}
+	for i := range t.inputs {
+		t.changed = t.changed || t.inputs[i].position() != t.inputs[i].committed
+	}
+	if !t.changed {
+		return nil, nil
+	}
+	positions, shared := make([]Position, len(t.inputs)), &t.state
+	for i := range t.inputs {
+		if in := &t.inputs[i]; in.present {
+			positions[i], shared = Position{in.position(), encodeMetadata(in, shared)}, nil
+		}
+	}
+	return positions, nil
+}
+
+// Committed notes that the positions of Prepare have been committed. It returns the counts since the
+// previous commit.
+func (t *Task) Committed() Counts {
+	for i := range t.inputs {
+		t.inputs[i].committed = t.inputs[i].position()
+	}
+	counts := t.counts
+	t.counts, t.changed = Counts{}, false
+	return counts
+}
+
+// Status describes a task, including its uncommitted work.
+type Status struct {
+	StreamTime, Watermark int64
+	Holder                Holder
+	Late, Bad             int64 // over the life of the application
+	LastBad               error // since the task was opened
+}
+
+// Status returns the task's status.
+func (t *Task) Status() Status {
+	s := Status{StreamTime: t.state.streamTime, Watermark: topology.End, Late: t.state.late, Bad: t.state.bad, LastBad: t.lastBad}
+	for i := range t.inputs {
+		s.Watermark = min(s.Watermark, t.inputs[i].watermark)
+	}
+	if t.cfg.Layout.Topology.Watermarks {
+		s.Holder = t.holder()
+	}
+	return s
+}

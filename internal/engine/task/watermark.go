@@ -1,0 +1,209 @@
+package task
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// MarkHeader is the only header of a watermark record in a repartition topic. The record's key is null.
+const MarkHeader = "ottla.watermark"
+
+// A Holder is the partition that holds a watermark back. Topic is empty if there is none.
+type Holder struct {
+	Topic     string
+	Partition int32
+}
+
+// A mark is the progress of an input or of an upstream task.
+type mark struct {
+	time   int64
+	idle   bool
+	holder Holder
+}
+
+// counts reports whether a mark holds time back.
+func (m mark) counts() bool { return !m.idle && m.time != topology.End }
+
+// IsMark reports whether a record of a repartition topic is a watermark record.
+func IsMark(r *topology.Record) bool {
+	return r.Key == nil && len(r.Headers) == 1 && r.Headers[0].Key == MarkHeader
+}
+
+func (in *input) isMark(r *topology.Record) bool { return in.spec.Internal && IsMark(r) }
+
+// grow makes sure that a writer has the marks of n tasks.
+func (in *input) grow(writer, n int) {
+	for len(in.marks[writer]) < n {
+		in.marks[writer] = append(in.marks[writer], mark{time: topology.Start})
+	}
+}
+
+// receive applies a watermark record.
+func (in *input) receive(value []byte) error {
+	writer, partition, m, err := decodeMark(value)
+	if err != nil {
+		return err
+	}
+	if writer >= len(in.marks) {
+		return fmt.Errorf("watermark of writer %d, but the topology has %d; reset the application", writer, len(in.marks))
+	}
+	in.grow(writer, partition+1)
+	old := &in.marks[writer][partition]
+	m.time = max(m.time, old.time)
+	*old = m
+	in.own = in.lowestMark()
+	return nil
+}
+
+// lowestMark returns the lowest mark that counts or, if none does, the lowest of all.
+func (in *input) lowestMark() mark {
+	if !in.spec.Internal {
+		return mark{time: topology.Start}
+	}
+	lowest := mark{time: topology.End}
+	for _, marks := range in.marks {
+		for _, m := range marks {
+			if m.counts() && !lowest.counts() || m.counts() == lowest.counts() && m.time < lowest.time {
+				lowest = m
+			}
+		}
+	}
+	return lowest
+}
+
+func minus(t, d int64) int64 {
+	if t < topology.Start+d {
+		return topology.Start
+	}
+	return t - d
+}
+
+// userMark returns the progress of a user topic.
+func (t *Task) userMark(in *input) mark {
+	switch {
+	case in.empty() && in.exhausted():
+		return mark{time: topology.End}
+	case t.cfg.Idle > 0 && in.empty() && in.drained && t.now-in.heard >= t.cfg.Idle:
+		return mark{time: minus(max(in.highest, t.now), in.spec.Delay), idle: true}
+	}
+	return mark{time: min(minus(in.highest, in.spec.Delay), topology.End-1), holder: Holder{in.topic.Name, t.cfg.Partition}}
+}
+
+// advance passes the inputs' new watermarks to the front end. An idle input follows the inputs that
+// count, or the wall clock if none does. An input that the task itself feeds cannot keep it from being idle.
+func (t *Task) advance() error {
+	continuous := t.cfg.Layout.Topology.Watermarks
+	if !continuous && !t.cfg.Bounded {
+		return nil
+	}
+	floor, idle, external := topology.End, false, false
+	for i := range t.inputs {
+		in := &t.inputs[i]
+		if !in.spec.Internal {
+			in.own = t.userMark(in)
+		}
+		external = external || !in.feedback
+		if idle = idle || in.own.idle; in.own.counts() && !in.feedback {
+			floor = min(floor, in.own.time)
+		}
+	}
+	t.idle = idle && floor == topology.End && (external || !slices.ContainsFunc(t.inputs, func(in input) bool { return in.own.counts() }))
+	for i := range t.inputs {
+		in := &t.inputs[i]
+		w := in.own.time
+		if in.own.idle && w != topology.End {
+			w = min(w, floor)
+		}
+		if w <= in.watermark || !continuous && w != topology.End {
+			continue
+		}
+		in.watermark, t.changed = w, t.changed || w == topology.End
+		if err := t.front.Advance(i, w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// holder returns the partition with the lowest watermark among those that count.
+func (t *Task) holder() Holder {
+	var lowest *input
+	for i := range t.inputs {
+		if in := &t.inputs[i]; in.own.counts() && !in.feedback && (lowest == nil || in.own.time < lowest.own.time) {
+			lowest = in
+		}
+	}
+	switch {
+	case lowest == nil:
+		return Holder{}
+	case lowest.own.holder.Topic == "": // no upstream task has reported
+		return Holder{lowest.topic.Name, t.cfg.Partition}
+	}
+	return lowest.own.holder
+}
+
+// An output is a task's use of one output topic.
+type output struct {
+	topic      int
+	partitions int32
+	writer     int // the sub-topology's index among the writers; -1 for a user topic
+	watermark  int64
+	sent       mark
+	sentAt     int64
+	announced  bool // a mark has been sent since the task was opened
+}
+
+func (t *Task) openOutputs() {
+	for _, i := range t.layout.Outputs {
+		topic := &t.cfg.Layout.Topics[i]
+		t.outputs = append(t.outputs, output{
+			topic: i, partitions: topic.Partitions, writer: slices.Index(topic.Writers, t.cfg.Sub), watermark: topology.Start,
+		})
+	}
+}
+
+// sendMarks writes the watermarks that have changed to all partitions of their repartition topics.
+func (t *Task) sendMarks() error {
+	for i := range t.outputs {
+		out := &t.outputs[i]
+		if out.writer < 0 || slices.Index(t.layout.Outputs, out.topic) != i {
+			continue
+		}
+		m := t.outputMark(out.topic)
+		switch {
+		case m.time != topology.End && !t.cfg.Layout.Topology.Watermarks:
+			continue
+		case out.announced && m == out.sent:
+			continue
+		case out.announced && m.idle && out.sent.idle && t.now-out.sentAt < t.cfg.IdleMarkInterval:
+			continue
+		}
+		r := topology.Record{
+			Value:   encodeMark(out.writer, int(t.cfg.Partition), m),
+			Headers: []topology.Header{{Key: MarkHeader}}, Time: max(t.now, 0),
+		}
+		for p := range out.partitions {
+			if err := t.cfg.Sink.Write(out.topic, p, &r); err != nil {
+				return err
+			}
+		}
+		out.sent, out.sentAt, out.announced, t.changed = m, t.now, true, true
+	}
+	return nil
+}
+
+// outputMark returns the lowest watermark of the outputs to a topic.
+func (t *Task) outputMark(topic int) mark {
+	time := topology.End
+	for _, out := range t.outputs {
+		if out.topic == topic {
+			time = min(time, out.watermark)
+		}
+	}
+	if time == topology.End || t.Ended() {
+		return mark{time: topology.End}
+	}
+	return mark{time, t.idle, t.holder()}
+}

@@ -1,0 +1,157 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// A Role is what an application uses a topic for.
+type Role int
+
+// The roles. A user topic may be both an input and an output.
+const (
+	UserRole Role = iota
+	RepartitionRole
+	ChangelogRole
+)
+
+// A Topic is a topic that an application uses.
+type Topic struct {
+	Name       string
+	Role       Role
+	Partitions int32
+	Configs    map[string]string // of an internal topic
+	// Writers are the sub-topologies that write a repartition topic, ordered by their lowest input name,
+	// so that the order does not depend on that of the topology.
+	Writers []int
+}
+
+// A Layout is a topology with the names and partition counts of its topics.
+type Layout struct {
+	ID       string
+	Topology *Topology
+	Topics   []Topic
+	Subs     []SubLayout // parallel to Topology.Subtopologies
+	Globals  []int       // indexes into Topics, parallel to Topology.Globals
+}
+
+// A SubLayout has the topics of a sub-topology, as indexes into Layout.Topics.
+type SubLayout struct {
+	// Name identifies the sub-topology among instances: it is the lowest name of its input topics.
+	Name            string
+	Tasks           int32
+	Inputs, Outputs []int
+	Changelogs      []int  // -1 for an unlogged store
+	Feedback        []bool // for each input, whether the sub-topology's own output can reach it
+}
+
+// NewLayout validates a topology and names its topics. Resolve sets the partition counts.
+func NewLayout(id string, t *Topology) (*Layout, error) {
+	if err := validate(id, t); err != nil {
+		return nil, err
+	}
+	l := &Layout{ID: id, Topology: t, Subs: make([]SubLayout, len(t.Subtopologies))}
+	for _, r := range t.Repartitions {
+		configs := map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "segment.bytes": "52428800"}
+		l.addInternal(RepartitionTopic(id, r.Name), RepartitionRole, configs, r.Configs)
+	}
+	for i, sub := range t.Subtopologies {
+		s := &l.Subs[i]
+		for _, store := range sub.Stores {
+			s.Changelogs = append(s.Changelogs, l.addChangelog(store))
+		}
+		for _, in := range sub.Inputs {
+			topic := l.use(in.Topic, in.Internal)
+			s.Inputs = append(s.Inputs, topic)
+			if name := l.Topics[topic].Name; s.Name == "" || name < s.Name {
+				s.Name = name
+			}
+		}
+		for _, out := range sub.Outputs {
+			topic := l.use(out.Topic, out.Internal)
+			s.Outputs = append(s.Outputs, topic)
+			if w := &l.Topics[topic].Writers; out.Internal && !slices.Contains(*w, i) {
+				*w = append(*w, i)
+			}
+		}
+	}
+	for _, g := range t.Globals {
+		l.Globals = append(l.Globals, l.use(g.Topic, false))
+	}
+	for i, topic := range l.Topics {
+		if l.Index(topic.Name) != i {
+			return nil, fmt.Errorf("topic %q is used both as a user topic and as an internal topic", topic.Name)
+		}
+		if err := checkName("topic", topic.Name); err != nil {
+			return nil, err
+		}
+		slices.SortFunc(topic.Writers, func(a, b int) int { return cmp.Compare(l.Subs[a].Name, l.Subs[b].Name) })
+	}
+	for i := range l.Subs {
+		for _, topic := range l.Subs[i].Inputs {
+			l.Subs[i].Feedback = append(l.Subs[i].Feedback, l.feeds(i, topic, map[int]bool{}))
+		}
+	}
+	return l, nil
+}
+
+// Index returns the index of a topic in Topics, or -1.
+func (l *Layout) Index(name string) int {
+	return slices.IndexFunc(l.Topics, func(t Topic) bool { return t.Name == name })
+}
+
+// FindStore returns the sub-topology of a store that is not global, and its index there.
+func (l *Layout) FindStore(name string) (sub, store int, ok bool) {
+	for i, s := range l.Topology.Subtopologies {
+		if j := slices.IndexFunc(s.Stores, func(s StoreSpec) bool { return s.Name == name }); j >= 0 {
+			return i, j, true
+		}
+	}
+	return 0, 0, false
+}
+
+func (l *Layout) addInternal(name string, role Role, configs, overrides map[string]string) int {
+	configs["message.timestamp.type"] = "CreateTime"
+	maps.Copy(configs, overrides)
+	l.Topics = append(l.Topics, Topic{Name: name, Role: role, Configs: configs})
+	return len(l.Topics) - 1
+}
+
+func (l *Layout) addChangelog(store StoreSpec) int {
+	if store.Unlogged {
+		return -1
+	}
+	const day = 24 * 60 * 60 * 1000
+	configs := map[string]string{"cleanup.policy": "compact"}
+	if store.Retention > 0 && store.Retention < End-day {
+		configs["cleanup.policy"] = "compact,delete"
+		configs["retention.ms"] = strconv.FormatInt(store.Retention+day, 10)
+	}
+	return l.addInternal(ChangelogTopic(l.ID, store.Name), ChangelogRole, configs, store.Configs)
+}
+
+// use returns the index of an input or output, and adds a user topic that is new.
+func (l *Layout) use(name string, internal bool) int {
+	if internal {
+		return l.Index(RepartitionTopic(l.ID, name))
+	}
+	if i := l.Index(name); i >= 0 && l.Topics[i].Role == UserRole {
+		return i
+	}
+	l.Topics = append(l.Topics, Topic{Name: name})
+	return len(l.Topics) - 1
+}
+
+// feeds reports whether the output of a sub-topology can reach a topic through repartition topics.
+func (l *Layout) feeds(sub, topic int, seen map[int]bool) bool {
+	if seen[topic] {
+		return false
+	}
+	seen[topic] = true
+	return slices.ContainsFunc(l.Topics[topic].Writers, func(w int) bool {
+		return w == sub || slices.ContainsFunc(l.Subs[w].Inputs, func(in int) bool { return l.feeds(sub, in, seen) })
+	})
+}

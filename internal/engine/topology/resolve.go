@@ -1,0 +1,125 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// Resolve returns a copy of the layout with partition counts. existing returns the count of a topic,
+// or 0 if it does not exist. User topics must exist, and internal topics that exist must fit.
+func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
+	r := *l
+	r.Topics, r.Subs = slices.Clone(l.Topics), slices.Clone(l.Subs)
+	for i := range r.Topics {
+		t := &r.Topics[i]
+		if t.Partitions = 0; t.Role == UserRole {
+			if t.Partitions = existing(t.Name); t.Partitions == 0 {
+				return nil, fmt.Errorf("topic %q does not exist; create it first", t.Name)
+			}
+		}
+	}
+	for i, spec := range r.Topology.Repartitions {
+		r.Topics[i].Partitions = spec.Partitions
+	}
+	if err := r.resolveRepartitions(existing); err != nil {
+		return nil, err
+	}
+	for i := range r.Subs {
+		s := &r.Subs[i]
+		s.Tasks = r.tasks(i)
+		for _, topic := range s.Changelogs {
+			if topic >= 0 {
+				r.Topics[topic].Partitions = s.Tasks
+			}
+		}
+	}
+	for _, t := range r.Topics {
+		if n := existing(t.Name); n != 0 && n != t.Partitions {
+			return nil, fmt.Errorf("internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
+				"to other partitions; reset the application (ottla streams reset %s)", t.Name, n, t.Partitions, l.ID)
+		}
+	}
+	return &r, nil
+}
+
+// resolveRepartitions sets one open count at a time, and passes it on to co-partitioned topics.
+func (l *Layout) resolveRepartitions(existing func(string) int32) error {
+	for {
+		if err := l.copartition(); err != nil {
+			return err
+		}
+		best, bestRank, count := -1, 0, int32(0)
+		for i := range l.Topology.Repartitions {
+			if l.Topics[i].Partitions != 0 {
+				continue
+			}
+			// An existing topic keeps its count, so that a stateless upstream can grow. In a cycle, no topic
+			// has writers whose inputs are all known.
+			n, complete := l.upstreamTasks(i)
+			rank := 1
+			if have := existing(l.Topics[i].Name); have > 0 {
+				n, rank = have, 3
+			} else if complete {
+				rank = 2
+			}
+			if n > 0 && (rank > bestRank || rank == bestRank && n > count) {
+				best, bestRank, count = i, rank, n
+			}
+		}
+		if best < 0 {
+			break
+		}
+		l.Topics[best].Partitions = count
+	}
+	for i := range l.Topology.Repartitions {
+		if l.Topics[i].Partitions == 0 {
+			return fmt.Errorf("no user topic feeds the repartition topic %q", l.Topics[i].Name)
+		}
+	}
+	return nil
+}
+
+func (l *Layout) upstreamTasks(topic int) (n int32, complete bool) {
+	complete = true
+	for _, w := range l.Topics[topic].Writers {
+		n = max(n, l.tasks(w))
+		complete = complete && !slices.ContainsFunc(l.Subs[w].Inputs, func(in int) bool { return l.Topics[in].Partitions == 0 })
+	}
+	return n, complete
+}
+
+func (l *Layout) tasks(sub int) (n int32) {
+	for _, in := range l.Subs[sub].Inputs {
+		n = max(n, l.Topics[in].Partitions)
+	}
+	return n
+}
+
+// copartition passes the known counts on within their groups, which may overlap.
+func (l *Layout) copartition() error {
+	for changed := true; changed; {
+		changed = false
+		for i, sub := range l.Topology.Subtopologies {
+			for _, group := range sub.Copartitioned {
+				var known *Topic
+				for _, in := range group {
+					if t := &l.Topics[l.Subs[i].Inputs[in]]; t.Partitions != 0 {
+						known = cmp.Or(known, t)
+					}
+				}
+				for _, in := range group {
+					switch t := &l.Topics[l.Subs[i].Inputs[in]]; {
+					case known == nil:
+					case t.Partitions == 0:
+						t.Partitions, changed = known.Partitions, true
+					case t.Partitions != known.Partitions:
+						return fmt.Errorf("topics %q and %q are not co-partitioned: they have %d and %d partitions; repartition one of them",
+							known.Name, t.Name, known.Partitions, t.Partitions)
+					}
+				}
+			}
+		}
+	}
+	return nil
+}

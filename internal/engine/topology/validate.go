@@ -1,0 +1,91 @@
+package topology
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// checkName rejects a name that cannot be part of a topic name.
+func checkName(what, name string) error {
+	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	if name == "" || len(name) > 249 || strings.Trim(name, legal) != "" {
+		return fmt.Errorf("invalid %s name %q: use 1 to 249 letters, digits, '.', '_' and '-'", what, name)
+	}
+	return nil
+}
+
+// names is a set in which each name may be defined once.
+type names map[string]bool
+
+func (n names) define(what, name string) error {
+	if n[name] {
+		return fmt.Errorf("duplicate %s name %q", what, name)
+	}
+	n[name] = true
+	return checkName(what, name)
+}
+
+func validate(id string, t *Topology) error {
+	errs := []error{checkName("application", id)}
+	if len(t.Subtopologies)+len(t.Globals) == 0 {
+		errs = append(errs, errors.New("the topology reads no topic"))
+	}
+	repartitions, stores := names{}, names{}
+	for _, r := range t.Repartitions {
+		errs = append(errs, repartitions.define("repartition", r.Name))
+		if r.Partitions < 0 {
+			errs = append(errs, fmt.Errorf("repartition %q has a negative partition count", r.Name))
+		}
+	}
+	for _, g := range t.Globals {
+		errs = append(errs, stores.define("store", g.Store))
+	}
+	read, written := map[Output]bool{}, map[Output]bool{}
+	for i, sub := range t.Subtopologies {
+		errs = append(errs, validateSub(i, sub, stores))
+		for _, in := range sub.Inputs {
+			topic := Output{in.Topic, in.Internal}
+			if read[topic] {
+				errs = append(errs, fmt.Errorf("topic %q is an input more than once", in.Topic))
+			}
+			read[topic] = true
+			if in.Internal && !repartitions[in.Topic] {
+				errs = append(errs, fmt.Errorf("unknown repartition %q", in.Topic))
+			}
+		}
+		for _, out := range sub.Outputs {
+			written[out] = true
+			if out.Internal && !repartitions[out.Topic] {
+				errs = append(errs, fmt.Errorf("unknown repartition %q", out.Topic))
+			}
+		}
+	}
+	for _, r := range t.Repartitions {
+		if topic := (Output{r.Name, true}); !read[topic] || !written[topic] {
+			errs = append(errs, fmt.Errorf("repartition %q must be both written and read", r.Name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func validateSub(i int, sub Subtopology, stores names) error {
+	var errs []error
+	if len(sub.Inputs) == 0 || sub.Open == nil {
+		errs = append(errs, fmt.Errorf("sub-topology %d needs an input and an Open function", i))
+	}
+	for _, s := range sub.Stores {
+		errs = append(errs, stores.define("store", s.Name))
+		if (s.ChangelogKey == nil) != (s.LocalKey == nil) {
+			errs = append(errs, fmt.Errorf("store %q needs both ChangelogKey and LocalKey, or neither", s.Name))
+		}
+	}
+	for _, group := range sub.Copartitioned {
+		for _, in := range group {
+			if in < 0 || in >= len(sub.Inputs) {
+				errs = append(errs, fmt.Errorf("sub-topology %d has no input %d to co-partition", i, in))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
