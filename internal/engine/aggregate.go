@@ -1,6 +1,10 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+)
 
 // Aggregation describes how records are grouped, and folded into an accumulator of type Acc.
 type Aggregation[In, Acc, Out any] struct {
@@ -11,7 +15,9 @@ type Aggregation[In, Acc, Out any] struct {
 	// New returns the empty accumulator for the group of v.
 	New func(v In) Acc
 	// Add applies a change, and returns by how many bytes the accumulator grew.
-	Add    func(acc Acc, c Change[In], sets *Sets) (grown int, err error)
+	Add func(acc Acc, c Change[In], sets *Sets) (grown int, err error)
+	// Merge adds the accumulator of later records. It is nil if Add needs Sets.
+	Merge  func(into, from Acc)
 	Result func(Acc) Out
 	Equal  func(a, b Out) bool
 	Codec  Codec[Acc]
@@ -24,11 +30,17 @@ type Aggregation[In, Acc, Out any] struct {
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late, and dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
+	if env.Bounded && spec.Merge != nil {
+		return &merging[In, Acc, Out]{Aggregation: spec, out: newEmitter(env, out), table: newTable[Acc](env), partials: env.Open()}
+	}
 	a := &aggregate[In, Acc, Out]{
-		Aggregation: spec, env: env, out: newEmitter(env, out), watermark: Start,
+		Aggregation: spec, env: env, out: newEmitter(env, out), watermark: Start, latest: Start,
 		groups: newSchedule(env), sets: Sets{entries: newSchedule(env)},
 	}
 	a.cache = newCache(env, a.groups.Store, a.encode, a.decode)
+	env.keep(&a.started, &a.latest)
+	a.uncached = a.latest
+	env.OnFlush(a.cache.flush)
 	return a
 }
 
@@ -40,7 +52,9 @@ type aggregate[In, Acc, Out any] struct {
 	groups    schedule // closing time, key → number of records, accumulator
 	sets      Sets
 	watermark int64
-	started   bool // a record has arrived, or the result of Empty was emitted
+	started   int64 // 1 once a record has arrived, or the result of Empty was emitted
+	latest    int64 // the highest closing time so far
+	uncached  int64 // all groups that close later are in the cache
 	key       []byte
 }
 
@@ -60,9 +74,10 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			continue
 		}
 		a.groups.expect(closes)
+		a.latest = max(a.latest, closes)
 		a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
 		a.sets.group, a.sets.closes = a.key, closes
-		g, err := a.load(c.Value)
+		g, err := a.load(c.Value, closes)
 		switch {
 		case err != nil:
 		case a.Closes == nil:
@@ -70,8 +85,8 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		default:
 			err = a.add(g, c)
 		}
-		if a.started = true; err == nil {
-			err = a.cache.trim()
+		if a.started = 1; err == nil && a.cache.share.full() {
+			a.uncached, err = a.latest, a.cache.empty()
 		}
 		if err != nil {
 			return err
@@ -93,8 +108,12 @@ func (a *aggregate[In, Acc, Out]) decode(data string, g *group[Acc]) (size int, 
 }
 
 // load returns the group of a.key.
-func (a *aggregate[In, Acc, Out]) load(v In) (*cached[group[Acc]], error) {
-	g, err := a.cache.get(a.key)
+func (a *aggregate[In, Acc, Out]) load(v In, closes int64) (g *cached[group[Acc]], err error) {
+	if closes > a.uncached {
+		g = a.cache.getNew(a.key)
+	} else {
+		g, err = a.cache.get(a.key)
+	}
 	if err == nil && !g.present {
 		g.value.acc = a.New(v)
 		a.cache.grow(g, a.Size(g.value.acc)-g.size)
@@ -117,7 +136,7 @@ func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error
 // update applies a change, and emits the difference between the old and the new result.
 func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) error {
 	var old, updated Out
-	had := g.present || a.Empty != nil && a.started
+	had := g.present || a.Empty != nil && a.started == 1
 	if had {
 		old = a.Result(g.value.acc)
 	}
@@ -141,8 +160,8 @@ func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) er
 
 func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 	a.watermark = watermark
-	if a.Empty != nil && !a.started && (a.Closes == nil || watermark == End) {
-		a.started = true
+	if a.Empty != nil && a.started == 0 && (a.Closes == nil || watermark == End) {
+		a.started = 1
 		if err := a.out.add(a.Empty(), false, 0); err != nil {
 			return err
 		}
@@ -162,13 +181,23 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	} else {
 		err = a.sets.entries.drain(a.watermark, func(string, string) error { return nil })
 	}
-	if err == nil {
-		err = a.cache.empty()
-	}
 	if err != nil {
 		return err
 	}
-	return a.groups.drain(a.watermark, func(_, data string) error {
+	due, next := a.takeDue()
+	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
+	emitUpTo := func(key string) (cached bool, err error) {
+		for ; err == nil && len(due) > 0 && due[0].key <= key; due = due[1:] {
+			if cached = due[0].key == key; due[0].present {
+				err = a.out.add(a.Result(due[0].value.acc), false, due[0].size)
+			}
+		}
+		return cached, err
+	}
+	err = a.groups.drain(a.watermark, func(key, data string) error {
+		if cached, err := emitUpTo(key); cached || err != nil {
+			return err
+		}
 		_, data = uvarint(data)
 		acc, err := a.Codec.Decode(data)
 		if err != nil {
@@ -176,6 +205,27 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		}
 		return a.out.add(a.Result(acc), false, len(data))
 	})
+	if a.groups.expect(next); err == nil && len(due) > 0 {
+		_, err = emitUpTo(due[len(due)-1].key)
+	}
+	return err
+}
+
+// takeDue removes the final groups from the cache without storing them, and returns them in order.
+// It also returns the earliest closing time of the others.
+func (a *aggregate[In, Acc, Out]) takeDue() (due []*cached[group[Acc]], next int64) {
+	next = End
+	for key, g := range a.cache.entries {
+		if closes := readTime(key); closes > a.watermark {
+			next = min(next, closes)
+		} else {
+			due, g.dirty = append(due, g), false
+			a.cache.evict(key)
+		}
+	}
+	a.cache.dirty = slices.DeleteFunc(a.cache.dirty, func(g *cached[group[Acc]]) bool { return !g.dirty })
+	slices.SortFunc(due, func(x, y *cached[group[Acc]]) int { return strings.Compare(x.key, y.key) })
+	return due, next
 }
 
 // Sets are the ordered multisets of the group that is being updated, for state that grows with the

@@ -11,6 +11,9 @@ type Budget struct {
 // NewBudget returns a budget of limit bytes.
 func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
+// SetLimit changes the limit. A cache adapts when it next grows.
+func (b *Budget) SetLimit(limit int64) { b.limit = limit }
+
 // ForStores returns the number of bytes that the caches currently leave to the stores.
 func (b *Budget) ForStores() int64 { return b.limit - min(b.cached, b.limit/2) }
 

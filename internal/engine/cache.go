@@ -49,6 +49,17 @@ func (c *cache[V]) get(key []byte) (*cached[V], error) {
 	return e, nil
 }
 
+// getNew is get for a key that is in the store only if it is also in the cache.
+func (c *cache[V]) getNew(key []byte) *cached[V] {
+	e := c.entries[string(key)]
+	if e == nil {
+		e = &cached[V]{key: string(key)}
+		c.entries[e.key] = e
+		c.share.grow(cachedOverhead + len(key))
+	}
+	return e
+}
+
 // touch marks an entry as changed. The key is deleted unless present is set.
 func (c *cache[V]) touch(e *cached[V], present bool) {
 	if e.present = present; !e.dirty {

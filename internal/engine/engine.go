@@ -13,7 +13,7 @@
 // share one Budget.
 //
 // One goroutine drives all operators of a query. The output does not depend on the size of the
-// batches or of the budget.
+// batches or of the budget, except for the order in which partial aggregates are merged.
 package engine
 
 import (
@@ -54,15 +54,21 @@ type Codec[T any] interface {
 // Env is what the operators of a query share.
 type Env struct {
 	Budget *Budget
-	// Open returns a new, empty store.
+	// Open returns the next store, which is empty unless the stores are durable.
 	Open func() Store
 	// Batch is the maximum number of records in an emitted batch, except that a batch does not end
 	// between a retraction and its replacement.
 	Batch int
 	// Bounded promises that the only watermark is End, which saves the timers.
 	Bounded bool
+	// Durable means that the stores outlive the operators; see Flush. The order in which an operator
+	// opens its stores is then part of the stored format.
+	Durable bool
 	// Late counts the late records.
 	Late int64
+
+	flushes []func() error
+	failure error
 }
 
 // maxBatchBytes ends a batch of large records early.
@@ -166,7 +172,12 @@ type schedule struct {
 	next int64 // no entry is due before it
 }
 
-func newSchedule(env *Env) schedule { return schedule{env.Open(), End} }
+func newSchedule(env *Env) schedule {
+	if env.Durable { // it may have entries
+		return schedule{env.Open(), Start}
+	}
+	return schedule{env.Open(), End}
+}
 
 // expect must be called with the time of every entry that is added.
 func (s *schedule) expect(due int64) { s.next = min(s.next, due) }

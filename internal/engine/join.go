@@ -1,6 +1,10 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+)
 
 // JoinSide describes one input of a join.
 type JoinSide[T any] struct {
@@ -10,6 +14,8 @@ type JoinSide[T any] struct {
 	Codec Codec[T]
 	// Outer emits the records of this side that matched nothing.
 	Outer bool
+	// Retracts means that the side has retractions. That needs an inner join without time bounds.
+	Retracts bool
 }
 
 // Joining describes a join of the records with equal keys for which
@@ -23,7 +29,7 @@ type Joining[L, R, Out any] struct {
 	Combine func(left *L, right *R) (Out, bool)
 }
 
-// Join returns the two inputs of a symmetric join, which must have no retractions. A pair is emitted
+// Join returns the two inputs of a symmetric join. A pair is emitted
 // when its second record arrives. A record is stored until the watermark of the other input shows
 // that it can match no more, and is then emitted if it is an unmatched outer record. So once one
 // input has ended, the other needs no state.
@@ -41,6 +47,7 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
+	env.keep(&left.sequence, &right.sequence)
 	return left, right
 }
 
@@ -58,10 +65,10 @@ type joinInput[T, Other, Out any] struct {
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
 	lower, upper int64    // of the other side's time − this side's time
-	records      timeline // key, time, sequence → whether it matched, record
+	records      timeline // key, time, hash (if it Retracts), sequence → whether it matched, record
 	timers       schedule // expiry, key in records
 	watermark    int64
-	sequence     uint64
+	sequence     int64
 	buf          []byte
 }
 
@@ -81,23 +88,23 @@ func bound(t, d int64) int64 {
 
 func (j *joinInput[T, Other, Out]) Push(batch []Change[T]) error {
 	for i := range batch {
-		if err := j.add(&batch[i].Value); err != nil {
+		if err := j.add(&batch[i].Value, batch[i].Retract); err != nil {
 			return err
 		}
 	}
 	return j.out.flush()
 }
 
-func (j *joinInput[T, Other, Out]) add(v *T) error {
+func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	buf, t, ok := j.Key(j.buf[:0], *v)
 	if j.buf = buf; !ok {
 		return j.emitUnmatched(v, 0)
 	}
-	if t < j.watermark {
+	if t < j.watermark && j.upper != End {
 		j.env.Late++
 	}
 	first, last := matchRange(t, j.lower, j.upper)
-	state, err := j.probe(v, string(buf), first, last)
+	state, err := j.probe(v, string(buf), first, last, retract)
 	if err != nil {
 		return err
 	}
@@ -108,8 +115,14 @@ func (j *joinInput[T, Other, Out]) add(v *T) error {
 		}
 		return j.emitUnmatched(v, 0)
 	}
+	if j.buf = appendTime(j.buf, t); j.Retracts {
+		data := j.Codec.Append(nil, *v)
+		if j.buf = binary.BigEndian.AppendUint64(j.buf, xxh3.Hash(data)); retract {
+			return j.remove(string(j.buf), string(data))
+		}
+	}
 	j.sequence++
-	stored := string(binary.BigEndian.AppendUint64(appendTime(j.buf, t), j.sequence))
+	stored := string(binary.BigEndian.AppendUint64(j.buf, uint64(j.sequence)))
 	j.buf = j.Codec.Append(append(j.buf[:0], state...), *v)
 	if err := j.records.Put(stored, string(j.buf)); err != nil || j.env.Bounded || expires == End {
 		return err
@@ -118,8 +131,18 @@ func (j *joinInput[T, Other, Out]) add(v *T) error {
 	return j.timers.Put(timeKey("", expires)+stored, "")
 }
 
+// remove deletes one stored copy of a record.
+func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
+	return j.records.Scan(prefix, after(prefix), func(key, data string) (bool, error) {
+		if data[1:] != record {
+			return true, nil
+		}
+		return false, j.records.Delete(key)
+	})
+}
+
 // probe joins v with a range of the other side's records.
-func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64) (state string, err error) {
+func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, retract bool) (state string, err error) {
 	state = unmatched
 	err = j.other.records.between(joinKey, from, to, func(key, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(data[1:])
@@ -135,7 +158,7 @@ func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64) (
 				return false, err
 			}
 		}
-		return true, j.out.add(result, false, len(data))
+		return true, j.out.add(result, retract, len(data))
 	})
 	return state, err
 }

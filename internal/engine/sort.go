@@ -57,6 +57,7 @@ func (r *ranker) next(ranking Ranking, order string) int64 {
 // have no retractions.
 func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) Sink[T] {
 	s := &sorter[T]{Ordering: spec, env: env, closes: closes, out: newEmitter(env, out), records: newSchedule(env), watermark: Start}
+	env.keep(&s.sequence)
 	if spec.Limit != End && spec.Ranking != DenseRank {
 		s.best, s.share = map[string]*keyHeap{}, env.Budget.share()
 	}
@@ -74,7 +75,7 @@ type sorter[T any] struct {
 	best      map[string]*keyHeap
 	share     *share
 	watermark int64
-	sequence  uint64
+	sequence  int64
 	buf       []byte
 }
 
@@ -88,7 +89,7 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 		s.buf = s.Partition(appendTime(s.buf[:0], closes), c.Value)
 		split := len(s.buf)
 		s.sequence++
-		s.buf = binary.BigEndian.AppendUint64(s.Order(s.buf, c.Value), s.sequence)
+		s.buf = binary.BigEndian.AppendUint64(s.Order(s.buf, c.Value), uint64(s.sequence))
 		key, err := s.admit(s.buf, split)
 		if key != "" && err == nil {
 			s.records.expect(closes)

@@ -243,6 +243,37 @@ func (s *scratchStore) spill() error {
 	if err := s.purge(spilled); err != nil {
 		return err
 	}
+	return s.compact()
+}
+
+// load adds count entries with new keys in ascending order. A temporary store writes them straight to
+// a run.
+func load(store Store, count int, at func(i int) (key, value string)) error {
+	s, temporary := store.(*scratchStore)
+	for i := 0; !temporary && i < count; i++ {
+		if err := store.Put(at(i)); err != nil {
+			return err
+		}
+	}
+	if !temporary || count == 0 {
+		return nil
+	}
+	i := 0
+	err := s.replaceRuns(len(s.runs), 0, count, func() (e entry, ok bool, _ error) {
+		if ok = i < count; ok {
+			e.key, e.value = at(i)
+			i++
+		}
+		return e, ok, nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.compact()
+}
+
+// compact merges the newest runs as long as they have the same level.
+func (s *scratchStore) compact() error {
 	for len(s.runs) >= mergeWidth {
 		first := len(s.runs) - mergeWidth
 		level, count := s.runs[first].level, 0

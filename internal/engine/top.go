@@ -11,7 +11,9 @@ import (
 // retractions. A change of the result may take time in proportion to the limit. If retractions is false,
 // the input has none, and only the records within the limit are stored.
 func Top[T any](env *Env, spec Ordering[T], retractions bool, out Sink[T]) Sink[T] {
-	return &top[T]{Ordering: spec, out: newEmitter(env, out), records: env.Open(), retractions: retractions}
+	t := &top[T]{Ordering: spec, out: newEmitter(env, out), records: env.Open(), retractions: retractions}
+	env.keep(&t.sequence)
+	return t
 }
 
 type top[T any] struct {
@@ -21,7 +23,7 @@ type top[T any] struct {
 	// identity is the record itself if it may be retracted, and a sequence number otherwise.
 	records     Store
 	retractions bool
-	sequence    uint64
+	sequence    int64
 	buf         []byte
 
 	// The result of the last record's partition, as it was emitted.
@@ -76,7 +78,7 @@ func (t *top[T]) apply(c Change[T]) error {
 	if t.sequence++; t.retractions {
 		t.buf = t.Codec.Append(t.buf, c.Value)
 	} else {
-		t.buf = binary.BigEndian.AppendUint64(t.buf, t.sequence)
+		t.buf = binary.BigEndian.AppendUint64(t.buf, uint64(t.sequence))
 	}
 	key := string(t.buf)
 	if t.shiftsNoRank(key[:split]) {

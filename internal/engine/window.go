@@ -10,6 +10,8 @@ type Hopping[In, Out any] struct {
 	Time func(In) (int64, bool)
 	// Assign returns the record as a member of a window.
 	Assign func(v In, start, end int64) Out
+	// KeepLate leaves it to a later step to drop records of closed windows.
+	KeepLate bool
 }
 
 // Hop returns an operator that emits each record once for every window that contains it and is
@@ -23,7 +25,7 @@ func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 		}
 		late := false
 		for start := firstWindow(t, spec.Size, spec.Slide); start <= t; start += spec.Slide {
-			if start+spec.Size <= h.watermark {
+			if start+spec.Size <= h.watermark && !spec.KeepLate {
 				late = true
 			} else if err := emit(spec.Assign(v, start, start+spec.Size)); err != nil {
 				return err
@@ -64,11 +66,13 @@ type Sessions[In, Out any] struct {
 // the gap after its last record. A record is late, and dropped, if that is already true for the
 // session that it would be in, or for one that it would extend. The input must have no retractions.
 func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[In] {
-	return &session[In, Out]{
+	s := &session[In, Out]{
 		Sessions: spec, env: env, out: newEmitter(env, out),
 		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
+	env.keep(&s.sequence, &s.forgotten)
+	return s
 }
 
 type session[In, Out any] struct {
@@ -81,7 +85,7 @@ type session[In, Out any] struct {
 	expiry    schedule // end+Gap+1, key: of the entries in closed
 	forgotten int64    // the highest end that has expired
 	watermark int64
-	sequence  uint64
+	sequence  int64
 	buf       []byte
 }
 
@@ -108,7 +112,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 		}
 	}
 	s.sequence++
-	stored := string(binary.BigEndian.AppendUint64(appendTime(s.buf, t), s.sequence))
+	stored := string(binary.BigEndian.AppendUint64(appendTime(s.buf, t), uint64(s.sequence)))
 	s.buf = s.Codec.Append(s.buf[:0], v)
 	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
 		return err

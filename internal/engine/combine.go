@@ -1,0 +1,261 @@
+package engine
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// Combining describes how records are folded into partial results, which a later step merges.
+type Combining[In, Acc, Out any] struct {
+	Key func(dst []byte, v In) (key []byte, ok bool) // false drops the record
+	// Due returns the watermark before which a record must have been passed on. It may be nil.
+	Due func(In) int64
+	// Hold means that the output passes on no watermark before the next Flush, so nothing is due earlier.
+	Hold bool
+	// Ordered means that whether a record is late depends on the records before it, as in sessions.
+	Ordered bool
+	New     func(In) Acc
+	Add     func(Acc, In) (grown int, err error)
+	Size    func(Acc) int
+	Emit    func(acc Acc, emit func(Out) error) error
+}
+
+// Combine returns an operator that folds the records of each key in memory, and emits the partial
+// results when they are due, at each Flush, and when they exceed its share of the budget. It has no
+// store. A record that is already due is emitted alone, so that a later step can count it as late.
+// The input must have no retractions.
+func Combine[In, Acc, Out any](env *Env, spec Combining[In, Acc, Out], out Sink[Out]) Sink[In] {
+	c := &combiner[In, Acc, Out]{Combining: spec, out: newEmitter(env, out), table: newTable[Acc](env), watermark: Start, due: End}
+	c.emit = func(v Out) error { return c.out.add(v, false, 0) }
+	env.OnFlush(c.flush)
+	return c
+}
+
+type combiner[In, Acc, Out any] struct {
+	Combining[In, Acc, Out]
+	out            emitter[Out]
+	emit           func(Out) error
+	table          table[Acc]
+	watermark, due int64
+	key            []byte
+}
+
+func (c *combiner[In, Acc, Out]) Push(batch []Change[In]) error {
+	for i := range batch {
+		if err := c.add(batch[i].Value); err != nil {
+			return err
+		}
+	}
+	return c.out.flush()
+}
+
+func (c *combiner[In, Acc, Out]) add(v In) error {
+	var ok bool
+	if c.key, ok = c.Key(c.key[:0], v); !ok {
+		return nil
+	}
+	if c.Due != nil {
+		due := c.Due(v)
+		if due <= c.watermark {
+			return c.pass(v)
+		}
+		c.due = min(c.due, due)
+	}
+	acc, found := c.table.get(c.key)
+	if !found {
+		acc = c.New(v)
+		c.table.add(c.key, acc, c.Size(acc))
+	}
+	grown, err := c.Add(acc, v)
+	if c.table.share.grow(grown); err != nil || !c.table.share.full() {
+		return err
+	}
+	return c.flush()
+}
+
+// pass emits a record alone.
+func (c *combiner[In, Acc, Out]) pass(v In) error {
+	if c.Ordered && !c.Hold {
+		if err := c.flush(); err != nil {
+			return err
+		}
+	}
+	acc := c.New(v)
+	if _, err := c.Add(acc, v); err != nil {
+		return err
+	}
+	return c.Emit(acc, c.emit)
+}
+
+func (c *combiner[In, Acc, Out]) flush() error {
+	for _, e := range c.table.entries {
+		if err := c.Emit(e.acc, c.emit); err != nil {
+			return err
+		}
+	}
+	c.table.reset()
+	c.due = End
+	return c.out.flush()
+}
+
+func (c *combiner[In, Acc, Out]) Advance(watermark int64) error {
+	if c.watermark = watermark; watermark == End || watermark >= c.due && !c.Hold {
+		if err := c.flush(); err != nil {
+			return err
+		}
+	}
+	return c.out.advance(watermark)
+}
+
+// table holds accumulators in the order of their first records.
+type table[Acc any] struct {
+	index   map[string]Acc
+	entries []tableEntry[Acc]
+	share   *share
+}
+
+type tableEntry[Acc any] struct {
+	key string
+	acc Acc
+}
+
+// groupOverhead estimates the bytes of a group's entries in a map and a slice.
+const groupOverhead = 96
+
+func newTable[Acc any](env *Env) table[Acc] {
+	return table[Acc]{index: map[string]Acc{}, share: env.Budget.share()}
+}
+
+func (t *table[Acc]) get(key []byte) (Acc, bool) {
+	acc, found := t.index[string(key)]
+	return acc, found
+}
+
+func (t *table[Acc]) add(key []byte, acc Acc, size int) {
+	e := tableEntry[Acc]{string(key), acc}
+	t.index[e.key], t.entries = acc, append(t.entries, e)
+	t.share.grow(groupOverhead + len(key) + size)
+}
+
+// reset keeps the capacity unless most of it was unused.
+func (t *table[Acc]) reset() {
+	if len(t.entries) < cap(t.entries)/4 {
+		t.index, t.entries = map[string]Acc{}, nil
+	}
+	clear(t.index)
+	clear(t.entries)
+	t.entries = t.entries[:0]
+	t.share.release()
+}
+
+func (t *table[Acc]) sort() {
+	slices.SortFunc(t.entries, func(a, b tableEntry[Acc]) int { return strings.Compare(a.key, b.key) })
+}
+
+// merging is Aggregate for a bounded input and accumulators that can be merged. It never reads a
+// single group: when its table is full it stores the table as a sorted run of partial results, and
+// at the end it merges the runs.
+type merging[In, Acc, Out any] struct {
+	Aggregation[In, Acc, Out]
+	out      emitter[Out]
+	table    table[Acc]
+	partials Store // key, number of the run → accumulator
+	runs     uint32
+	ended    bool
+	key      []byte
+}
+
+const runNumberSize = 4
+
+func (m *merging[In, Acc, Out]) Push(batch []Change[In]) error {
+	for _, c := range batch {
+		m.key = m.Key(m.key[:0], c.Value)
+		acc, found := m.table.get(m.key)
+		if !found {
+			acc = m.New(c.Value)
+			m.table.add(m.key, acc, m.Size(acc))
+		}
+		grown, err := m.Add(acc, c, nil)
+		if m.table.share.grow(grown); err == nil && m.table.share.full() {
+			err = m.spill()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *merging[In, Acc, Out]) spill() error {
+	m.table.sort()
+	m.runs++
+	var buf []byte
+	err := load(m.partials, len(m.table.entries), func(i int) (key, value string) {
+		e := m.table.entries[i]
+		buf = m.Codec.Append(binary.BigEndian.AppendUint32(append(buf[:0], e.key...), m.runs), e.acc)
+		both := string(buf)
+		return both[:len(e.key)+runNumberSize], both[len(e.key)+runNumberSize:]
+	})
+	m.table.reset()
+	return err
+}
+
+func (m *merging[In, Acc, Out]) Advance(watermark int64) error {
+	if watermark == End && !m.ended {
+		m.ended = true
+		if err := m.finish(); err != nil {
+			return err
+		}
+	}
+	return m.out.advance(watermark)
+}
+
+// finish emits the groups in the order of their keys.
+func (m *merging[In, Acc, Out]) finish() error {
+	switch {
+	case m.runs > 0:
+		return m.mergeRuns()
+	case len(m.table.entries) == 0 && m.Empty != nil:
+		return m.out.add(m.Empty(), false, 0)
+	}
+	m.table.sort()
+	entries := m.table.entries
+	m.table.index, m.table.entries = nil, nil
+	defer m.table.share.release()
+	for i, e := range entries {
+		entries[i] = tableEntry[Acc]{}
+		if err := m.out.add(m.Result(e.acc), false, len(e.key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *merging[In, Acc, Out]) mergeRuns() error {
+	if err := m.spill(); err != nil {
+		return err
+	}
+	m.table.index, m.table.entries = nil, nil
+	defer m.partials.Clear()
+	var current tableEntry[Acc]
+	started := false
+	err := m.partials.Scan("", "", func(key, data string) (bool, error) {
+		acc, err := m.Codec.Decode(data)
+		switch key = key[:len(key)-runNumberSize]; {
+		case err != nil:
+		case started && key == current.key:
+			m.Merge(current.acc, acc)
+		default:
+			if started {
+				err = m.out.add(m.Result(current.acc), false, len(data))
+			}
+			current, started = tableEntry[Acc]{key, acc}, true
+		}
+		return true, err
+	})
+	if err != nil {
+		return err
+	}
+	return m.out.add(m.Result(current.acc), false, 0)
+}

@@ -1,0 +1,117 @@
+package engine
+
+import "encoding/binary"
+
+// Upserts describes a stream in which a record replaces the previous one of its key.
+type Upserts[T any] struct {
+	Key     func(dst []byte, v T) (key []byte, ok bool) // false drops the record
+	Deleted func(T) bool                                // the record only removes the previous one
+	Codec   Codec[T]
+}
+
+// Latest returns an operator whose result is the last record of each key. A bounded input is emitted
+// at its end, without retractions.
+func Latest[T any](env *Env, spec Upserts[T], out Sink[T]) Sink[T] {
+	return &latest[T]{Upserts: spec, bounded: env.Bounded, out: newEmitter(env, out), records: env.Open()}
+}
+
+type latest[T any] struct {
+	Upserts[T]
+	bounded bool
+	out     emitter[T]
+	records Store // key → record
+	buf     []byte
+}
+
+func (l *latest[T]) Push(batch []Change[T]) error {
+	for _, c := range batch {
+		if err := l.add(c.Value); err != nil {
+			return err
+		}
+	}
+	return l.out.flush()
+}
+
+func (l *latest[T]) add(v T) (err error) {
+	var ok, found bool
+	if l.buf, ok = l.Key(l.buf[:0], v); !ok {
+		return nil
+	}
+	key, old := string(l.buf), ""
+	if !l.bounded {
+		old, found, err = l.records.Get(key)
+	}
+	if found {
+		err = l.emit(old, true)
+	}
+	switch {
+	case err != nil:
+		return err
+	case l.Deleted(v):
+		return l.records.Delete(key)
+	}
+	l.buf = l.Codec.Append(l.buf[:0], v)
+	if err := l.records.Put(key, string(l.buf)); err != nil || l.bounded {
+		return err
+	}
+	return l.out.add(v, false, 0)
+}
+
+func (l *latest[T]) emit(data string, retract bool) error {
+	v, err := l.Codec.Decode(data)
+	if err != nil {
+		return err
+	}
+	return l.out.add(v, retract, len(data))
+}
+
+func (l *latest[T]) Advance(watermark int64) error {
+	if l.bounded && watermark == End {
+		if err := l.records.Scan("", "", func(_, data string) (bool, error) { return true, l.emit(data, false) }); err != nil {
+			return err
+		}
+		l.records.Clear()
+	}
+	return l.out.advance(watermark)
+}
+
+// Occurrences returns an operator that numbers the records of each key from 1. A retraction takes
+// back the highest number, so a key and a number identify a record of the result.
+func Occurrences[T any](env *Env, key func([]byte, T) []byte, number func(T, int64) T, out Sink[T]) Sink[T] {
+	return &occurrences[T]{key: key, number: number, counts: env.Open(), Sink: out}
+}
+
+type occurrences[T any] struct {
+	Sink[T]
+	key    func([]byte, T) []byte
+	number func(T, int64) T
+	counts Store
+	buf    []byte
+}
+
+func (o *occurrences[T]) Push(batch []Change[T]) error {
+	for i, c := range batch {
+		o.buf = o.key(o.buf[:0], c.Value)
+		key := string(o.buf)
+		data, _, err := o.counts.Get(key)
+		if err != nil {
+			return err
+		}
+		count, _ := uvarint(data)
+		if !c.Retract {
+			count++
+		}
+		if batch[i].Value = o.number(c.Value, int64(count)); c.Retract {
+			count = max(count, 1) - 1
+		}
+		if count == 0 {
+			err = o.counts.Delete(key)
+		} else {
+			err = o.counts.Put(key, string(binary.AppendUvarint(o.buf[:0], count)))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return o.Sink.Push(batch)
+}
