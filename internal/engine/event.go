@@ -1,0 +1,288 @@
+package engine
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Event is a keyed record for the operators with Kafka Streams' emission policy: they emit an update
+// for each input, and judge lateness by the highest time that has reached them, unless their Scope has
+// watermarks. They share the cache, the timeline, the schedule and the window rules with the operators
+// that emit by watermark.
+//
+// The key and the value are immutable once they have been emitted.
+type Event[K, V any] struct {
+	Key   K
+	Value V
+	// Old is the value that a change of a table replaces, or nil.
+	Old *V
+	Meta
+}
+
+// Meta is the part of an Event that does not depend on its types.
+type Meta struct {
+	Time int64
+	// RawKey and RawValue are the encoded key and value, or nil if they are not known.
+	RawKey, RawValue []byte
+	Headers          []topology.Header
+	// Source is the input record that caused the event, or nil if the passing of time did.
+	Source        *topology.Record
+	NullKey, Null bool
+	// Stale marks a change of a versioned table that is not the key's latest version.
+	Stale bool
+}
+
+// Derived returns the Meta of a new value for the same key.
+func (m Meta) Derived() Meta {
+	m.RawValue, m.Null = nil, false
+	return m
+}
+
+// Rekeyed returns the Meta of a new value for a new key.
+func (m Meta) Rekeyed() Meta { return Meta{Time: m.Time, Headers: m.Headers, Source: m.Source} }
+
+// Flow receives batches of events. It must not modify or retain a batch, or the bytes in its Meta. Its
+// error stops the task.
+type Flow[K, V any] func(batch []Event[K, V]) error
+
+// Outlet collects an operator's events into batches.
+type Outlet[K, V any] struct {
+	next  Flow[K, V]
+	limit int
+	batch []Event[K, V]
+	olds  []V
+}
+
+// NewOutlet returns an Outlet that writes to next, or discards its events if next is nil.
+func NewOutlet[K, V any](s *Scope, next Flow[K, V]) *Outlet[K, V] {
+	return &Outlet[K, V]{next: next, limit: s.env.Batch}
+}
+
+// Add emits an event.
+func (o *Outlet[K, V]) Add(e Event[K, V]) error {
+	if o.batch = append(o.batch, e); len(o.batch) < o.limit {
+		return nil
+	}
+	return o.Flush()
+}
+
+// Keep returns a pointer to v for the Old field of the next event.
+func (o *Outlet[K, V]) Keep(v V) *V {
+	o.olds = append(o.olds, v)
+	return &o.olds[len(o.olds)-1]
+}
+
+// Flush passes on the collected events.
+func (o *Outlet[K, V]) Flush() (err error) {
+	if len(o.batch) > 0 && o.next != nil {
+		err = o.next(o.batch)
+	}
+	clear(o.batch)
+	clear(o.olds)
+	o.batch, o.olds = o.batch[:0], o.olds[:0]
+	return err
+}
+
+// Each returns a Flow that calls f for each event, and then flushes o.
+func Each[K, V, K2, V2 any](o *Outlet[K2, V2], f func(*Event[K, V]) error) Flow[K, V] {
+	return func(batch []Event[K, V]) error {
+		for i := range batch {
+			if err := f(&batch[i]); err != nil {
+				return err
+			}
+		}
+		return o.Flush()
+	}
+}
+
+// Format converts keys or values to and from bytes.
+type Format[T any] struct {
+	Append func(dst []byte, v T) ([]byte, error)
+	Decode func(data []byte, v *T) error
+	// Mutable is set if copies of a T can share memory that can be modified.
+	Mutable bool
+}
+
+// Bytes returns raw if it is not nil, and otherwise encodes v into buf. The result is not nil.
+func (f *Format[T]) Bytes(buf *[]byte, raw []byte, v T) ([]byte, error) {
+	if raw != nil {
+		return raw, nil
+	}
+	data, err := f.Append((*buf)[:0], v)
+	if err != nil {
+		return nil, fmt.Errorf("cannot encode %T: %w", v, err)
+	}
+	if data == nil {
+		data = []byte{}
+	}
+	*buf = data
+	return data, nil
+}
+
+// Private returns a copy of v that its receiver may modify.
+func (f *Format[T]) Private(v T) (T, error) {
+	if !f.Mutable {
+		return v, nil
+	}
+	data, err := f.Bytes(new([]byte), nil, v)
+	if err != nil {
+		return v, err
+	}
+	return f.Parse(data)
+}
+
+// Parse decodes data.
+func (f *Format[T]) Parse(data []byte) (v T, err error) {
+	if err = f.Decode(data, &v); err != nil {
+		err = fmt.Errorf("cannot decode %T: %w", v, err)
+	}
+	return v, err
+}
+
+// ErrNullKey is the cause that is reported for a record that an operator skips because it needs a key.
+var ErrNullKey = errors.New("a record with a null key was skipped by a table, an aggregation or a join")
+
+// Policy holds the settings of a Scope.
+type Policy struct {
+	// Batch is the maximum number of events in a batch.
+	Batch int
+	// Watermarks makes time follow the calls of Advance only, and not the events.
+	Watermarks bool
+	// Replay logs the deletion of expired entries. Otherwise changelogs drop them by their timestamps,
+	// which is too early for old input.
+	Replay bool
+	// Fail handles the error of one record. If it returns nil, the record is skipped.
+	Fail func(source *topology.Record, cause error) error
+}
+
+// Scope is what the operators of a task share.
+type Scope struct {
+	Policy
+	Context topology.Context
+
+	env      Env
+	time     int64 // of the record that last changed a store; the timestamp of tombstones
+	saved    map[uint32]int64
+	counters map[uint32]*int64
+	flushers []func() error
+}
+
+// NewScope returns the scope of a task, with the counters of its last commit.
+func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
+	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
+	s.env = Env{Budget: NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
+	data := ctx.Saved()
+	if len(data) == 0 {
+		return s, nil
+	}
+	if data[0] != formatVersion {
+		return nil, errFormat
+	}
+	for data = data[1:]; len(data) > 0; {
+		v, n := binary.Varint(data[min(4, len(data)):])
+		if n <= 0 {
+			return nil, errFormat
+		}
+		s.saved[binary.BigEndian.Uint32(data)], data = v, data[4+n:]
+	}
+	return s, nil
+}
+
+// formatVersion is the first byte of the stored values whose layout is not that of Kafka Streams.
+const formatVersion = 1
+
+var errFormat = errors.New("unknown format of internal data: it is corrupt, or was written by another application or a newer version")
+
+// Counter returns a number that is stored with each commit under a name.
+func (s *Scope) Counter(name string, initial int64) *int64 {
+	id := crc32.ChecksumIEEE([]byte(name))
+	if s.counters[id] == nil {
+		if v, ok := s.saved[id]; ok {
+			initial = v
+		}
+		s.counters[id] = &initial
+	}
+	return s.counters[id]
+}
+
+// Pin fails if the windows of a store differ from those with which it was written.
+func (s *Scope) Pin(store string, shape ...int64) error {
+	sum := int64(crc32.ChecksumIEEE(fmt.Append(nil, shape)))
+	if *s.Counter(store+"/shape", sum) != sum {
+		return fmt.Errorf("the windows of %q differ from those of its stored state: give the step a new name, or reset the application", store)
+	}
+	return nil
+}
+
+// Flush writes the caches and the counters. It precedes each commit.
+func (s *Scope) Flush() error {
+	s.env.Budget.limit = 2 * s.Context.CacheBytes()
+	for _, flush := range s.flushers {
+		if err := flush(); err != nil {
+			return err
+		}
+	}
+	if len(s.counters) == 0 {
+		return nil
+	}
+	data := []byte{formatVersion}
+	for _, id := range slices.Sorted(maps.Keys(s.counters)) {
+		data = binary.AppendVarint(binary.BigEndian.AppendUint32(data, id), *s.counters[id])
+	}
+	if len(data) > topology.MaxSaved {
+		return fmt.Errorf("too many windows, joins and timers in one sub-topology (%d bytes of clocks, limit %d): split it with Repartition", len(data), topology.MaxSaved)
+	}
+	return s.Context.Save(data)
+}
+
+// StreamClock is the time by which one operator judges: the highest time that has reached it, or the
+// watermark.
+type StreamClock struct {
+	now        *int64
+	watermarks bool
+}
+
+// Clock returns the clock of an operator.
+func (s *Scope) Clock(name string) StreamClock {
+	return StreamClock{s.Counter(name+"/time", Start), s.Watermarks}
+}
+
+// Now returns the time, which is Start at first.
+func (c StreamClock) Now() int64 { return *c.now }
+
+// Observe notes the time of an event.
+func (c StreamClock) Observe(t int64) {
+	if !c.watermarks {
+		c.Advance(t)
+	}
+}
+
+// Advance notes a watermark.
+func (c StreamClock) Advance(watermark int64) { *c.now = max(*c.now, watermark) }
+
+// keyer encodes the keys of an operator's events.
+type keyer[K any] struct {
+	scope  *Scope
+	format Format[K]
+	buf    []byte
+}
+
+// of returns the bytes of an event's key, which are valid until the next call. If they are nil, the
+// event is skipped, and err is the result.
+func (k *keyer[K]) of(key K, m *Meta) (data []byte, err error) {
+	if m.NullKey {
+		k.scope.Context.Bad(ErrNullKey)
+		return nil, nil
+	}
+	k.scope.time = m.Time
+	if data, err = k.format.Bytes(&k.buf, m.RawKey, key); err != nil {
+		return nil, k.scope.Fail(m.Source, err)
+	}
+	return data, nil
+}

@@ -1,0 +1,314 @@
+package engine
+
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Sides selects the inputs of a join whose events have a result even without a match.
+type Sides struct{ Left, Right bool }
+
+// JoinWindow describes a join of the events for which -Before ≤ right time − left time ≤ After.
+type JoinWindow struct {
+	Name                 string
+	Before, After, Grace int64
+	Outer                Sides
+}
+
+// Delay returns how far the time of an unmatched event can be behind the time that emits it.
+func (w JoinWindow) Delay() int64 { return max(w.Before, w.After) + w.Grace + 1 }
+
+// retention is that of Kafka Streams, but long enough for the last millisecond of a one-sided window.
+func (w JoinWindow) retention() int64 { return max(w.Before+w.After+w.Grace, w.Delay()) }
+
+// names returns the stores of both sides, and that of the unmatched events, as Kafka Streams names them.
+func (w JoinWindow) names() (left, right, unmatched string) {
+	switch {
+	case w.Outer.Right:
+		return w.Name + "-outer-this-join-store", w.Name + "-outer-other-join-store", w.Name + "-outer-shared-join-store"
+	case w.Outer.Left:
+		return w.Name + "-this-join-store", w.Name + "-outer-other-join-store", w.Name + "-left-shared-join-store"
+	default:
+		return w.Name + "-this-join-store", w.Name + "-other-join-store", ""
+	}
+}
+
+// Stores returns the stores of the join.
+func (w JoinWindow) Stores(p Policy) []topology.StoreSpec {
+	left, right, unmatched := w.names()
+	stores := []topology.StoreSpec{
+		segmentedStore(left, p, w.Before+w.After, w.retention()), segmentedStore(right, p, w.Before+w.After, w.retention()),
+	}
+	if unmatched != "" {
+		stores = append(stores, topology.StoreSpec{Name: unmatched})
+	}
+	return stores
+}
+
+// StreamJoin joins two streams in a window.
+type StreamJoin[K, L, R, V any] struct {
+	JoinWindow
+	Keys  Format[K]
+	Lefts Format[L]
+	Rights Format[R]
+	// Combine returns a result. It may retain its arguments, of which that of a missing side is nil.
+	Combine func(*L, *R) V
+}
+
+// windowJoin is what the inputs of a StreamJoin share. An entry of unmatched is
+//
+//	last time that matches | side | key | time | sequence → formatVersion | value
+type windowJoin[K, V any] struct {
+	JoinWindow
+	scope     *Scope
+	clock     StreamClock
+	keys      keyer[K]
+	out       *Outlet[K, V]
+	unmatched *schedule // nil in an inner join
+	alone     [2]func(value []byte) (V, error)
+}
+
+// joinBuffer holds the events of one input.
+type joinBuffer[T any] struct {
+	store    *stamped
+	events   timeline
+	format   Format[T]
+	side     byte  // 1 for the left, which follows the right among unmatched events of equal time
+	lower    int64 // of the other side's time − this side's time
+	upper    int64
+	outer    bool
+	clock    StreamClock // of this side alone, by which its events expire
+	sequence *int64
+	buf      []byte
+}
+
+func newJoinBuffer[T any](s *Scope, w JoinWindow, name string, f Format[T]) *joinBuffer[T] {
+	b := &joinBuffer[T]{store: s.open(name), format: f, clock: s.Clock(name), sequence: s.Counter(name+"/sequence", 0)}
+	b.events = segmented(b.store, w.Before+w.After)
+	s.flushers = append(s.flushers, func() error { return b.store.expire(Add(b.clock.Now(), -w.retention())) })
+	return b
+}
+
+// JoinStreams returns the inputs of a join, and the function that passes it a watermark.
+func JoinStreams[K, L, R, V any](s *Scope, spec StreamJoin[K, L, R, V], next Flow[K, V]) (Flow[K, L], Flow[K, R], func(int64) error, error) {
+	leftName, rightName, unmatchedName := spec.names()
+	j := &windowJoin[K, V]{JoinWindow: spec.JoinWindow, scope: s, clock: s.Clock(spec.Name + "/join"), keys: keyer[K]{scope: s, format: spec.Keys}, out: NewOutlet(s, next)}
+	if unmatchedName != "" {
+		j.unmatched = s.schedule(unmatchedName)
+	}
+	left, right := newJoinBuffer(s, j.JoinWindow, leftName, spec.Lefts), newJoinBuffer(s, j.JoinWindow, rightName, spec.Rights)
+	left.side, left.lower, left.upper, left.outer = 1, -spec.Before, spec.After, spec.Outer.Left
+	right.side, right.lower, right.upper, right.outer = 0, -spec.After, spec.Before, spec.Outer.Right
+	advance := func(watermark int64) error {
+		j.clock.Advance(watermark)
+		left.clock.Advance(watermark)
+		right.clock.Advance(watermark)
+		if err := j.expire(); err != nil {
+			return err
+		}
+		return j.out.Flush()
+	}
+	flipped := func(r *R, l *L) V { return spec.Combine(l, r) }
+	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(leftName, left.events.width)
+}
+
+func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V) Flow[K, T] {
+	j.alone[this.side] = func(data []byte) (v V, err error) {
+		value, err := this.format.Parse(data)
+		if err != nil {
+			return v, err
+		}
+		return combine(&value, nil), nil
+	}
+	return Each(j.out, func(e *Event[K, T]) error {
+		j.clock.Observe(e.Time)
+		alone := func() error {
+			return j.out.Add(Event[K, V]{Key: e.Key, Value: combine(new(e.Value), nil), Meta: e.Derived()})
+		}
+		if e.NullKey && !e.Null && this.outer {
+			return alone()
+		}
+		key, err := j.keys.of(e.Key, &e.Meta)
+		if key == nil {
+			return err
+		}
+		if this.clock.Observe(e.Time); e.Null {
+			return nil
+		}
+		value, err := this.format.Bytes(&this.buf, e.RawValue, e.Value)
+		if err != nil {
+			return j.scope.Fail(e.Source, err)
+		}
+		if e.Time == j.clock.Now() {
+			err = j.expire()
+		} else if e.Time < Add(j.clock.Now(), -j.Grace) {
+			j.scope.Context.Late(1)
+		}
+		if err != nil {
+			return err
+		}
+		matched, err := probeBuffer(j, this, other, key, e, combine)
+		if err != nil {
+			return err
+		}
+		stored, err := this.put(key, value, e.Time)
+		switch last := saturate(e.Time, this.upper); {
+		case err != nil || matched || !this.outer:
+			return err
+		case last < j.clock.Now() && !j.scope.Watermarks, saturate(last, j.Grace) < j.clock.Now():
+			return alone()
+		}
+		id := this.unmatchedKey(stored)
+		j.unmatched.expect(readTime(id))
+		return j.unmatched.Put(id, timeKey("", e.Time)+string(rune(formatVersion))+string(value))
+	})
+}
+
+// put stores an event, and returns its key in the store.
+func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
+	*b.sequence = (*b.sequence + 1) & 0x7fffffff
+	stored := binary.BigEndian.AppendUint32([]byte(b.events.at(delimit(key), t)), uint32(*b.sequence))
+	return string(stored), b.store.store.Put(stored, value, t)
+}
+
+// unmatchedKey returns the key of a stored event among the unmatched ones.
+func (b *joinBuffer[T]) unmatchedKey(stored string) string {
+	last := saturate(readTime(stored[len(stored)-windowSuffix:]), b.upper)
+	return timeKey("", last) + string(rune(b.side)) + stored[timeSize+lengthSize:]
+}
+
+// probeBuffer emits the results of e with the events of the other side.
+func probeBuffer[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], key []byte, e *Event[K, T], combine func(*T, *O) V) (matched bool, err error) {
+	from, to := matchRange(e.Time, this.lower, this.upper)
+	from = max(from, 0, Add(other.clock.Now(), 1-j.retention()))
+	err = other.events.between(delimit(key), from, to, func(stored, data string) (bool, error) {
+		partner, err := unstamp(&other.format, other.store.name, data)
+		if err == nil && other.outer {
+			err = j.forget(other.unmatchedKey(stored))
+		}
+		if err != nil {
+			return false, err
+		}
+		result := Event[K, V]{Key: e.Key, Value: combine(new(e.Value), &partner.value), Meta: e.Derived()}
+		matched, result.Time = true, max(e.Time, partner.time)
+		return true, j.out.Add(result)
+	})
+	return matched, err
+}
+
+// forget removes an event from the unmatched ones.
+func (j *windowJoin[K, V]) forget(id string) error {
+	if _, found, err := j.unmatched.Get(id); err != nil || !found {
+		return err
+	}
+	return j.unmatched.Delete(id)
+}
+
+// expire emits the unmatched events whose windows have closed.
+func (j *windowJoin[K, V]) expire() error {
+	if j.unmatched == nil || j.clock.Now() == Start {
+		return nil
+	}
+	return j.unmatched.drain(Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
+		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix || id[timeSize] > 1 {
+			return errFormat
+		}
+		key, err := j.keys.format.Parse([]byte(id[timeSize+1 : len(id)-windowSuffix]))
+		if err != nil {
+			return err
+		}
+		value, err := j.alone[id[timeSize]]([]byte(data[timeSize+1:]))
+		if err != nil {
+			return err
+		}
+		return j.out.Add(Event[K, V]{Key: key, Value: value, Meta: Meta{Time: readTime(data)}})
+	})
+}
+
+// JoinLookup returns an operator that joins each event with the row of a table as of its time. key
+// returns the row's key, its encoded form or nil, and whether there is one. Tombstones are dropped.
+func JoinLookup[K, V, TK, R, Out any](s *Scope, key func(*Event[K, V]) (TK, []byte, bool), table Lookup[TK, R], left bool, combine func(V, *R) Out, next Flow[K, Out]) Flow[K, V] {
+	out := NewOutlet(s, next)
+	return Each(out, func(e *Event[K, V]) error {
+		if e.Null {
+			return nil
+		}
+		var match *R
+		if k, raw, ok := key(e); ok {
+			found, err := table(k, raw, e.Time)
+			if err != nil {
+				return err
+			}
+			match = found.pointer()
+		} else if !left {
+			s.Context.Bad(ErrNullKey)
+		}
+		if match == nil && !left {
+			return nil
+		}
+		return out.Add(Event[K, Out]{Key: e.Key, Value: combine(e.Value, match), Meta: e.Derived()})
+	})
+}
+
+func (f Found[V]) pointer() *V {
+	if !f.OK {
+		return nil
+	}
+	return new(f.Value)
+}
+
+// JoinChanges returns one input of a join of two tables. outer.Left refers to this input, and
+// outer.Right to the other table.
+func JoinChanges[K, T, O, V any](s *Scope, other Lookup[K, O], outer Sides, combine func(*T, *O) V, next Flow[K, V]) Flow[K, T] {
+	out := NewOutlet(s, next)
+	return Each(out, func(e *Event[K, T]) error {
+		if e.Stale {
+			return nil
+		}
+		found, err := other(e.Key, e.RawKey, End)
+		if err != nil || !found.OK && (!outer.Left || e.Null && e.Old == nil) {
+			return err
+		}
+		change, alone := Event[K, V]{Key: e.Key, Meta: e.Derived()}, found.OK && outer.Right
+		if found.OK {
+			change.Time = max(e.Time, found.Time)
+		}
+		switch {
+		case !e.Null:
+			change.Value = combine(new(e.Value), found.pointer())
+		case alone:
+			change.Value = combine(nil, found.pointer())
+		default:
+			change.Null = true
+		}
+		if e.Old != nil {
+			change.Old = out.Keep(combine(new(*e.Old), found.pointer()))
+		} else if alone {
+			change.Old = out.Keep(combine(nil, found.pointer()))
+		}
+		return out.Add(change)
+	})
+}
+
+// LookupJoin returns the Lookup of a join of two tables.
+func LookupJoin[K, L, R, V any](left Lookup[K, L], right Lookup[K, R], outer Sides, combine func(*L, *R) V) Lookup[K, V] {
+	return func(key K, raw []byte, _ int64) (Found[V], error) {
+		l, err := left(key, raw, End)
+		if err != nil {
+			return Found[V]{}, err
+		}
+		r, err := right(key, raw, End)
+		if err != nil || !(l.OK && (r.OK || outer.Left) || r.OK && outer.Right) {
+			return Found[V]{}, err
+		}
+		result := Found[V]{Value: combine(l.pointer(), r.pointer()), OK: true}
+		if l.OK {
+			result.Time = l.Time
+		}
+		if r.OK {
+			result.Time = max(result.Time, r.Time)
+		}
+		return result, nil
+	}
+}

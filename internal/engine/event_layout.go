@@ -1,0 +1,148 @@
+package engine
+
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// The stores of windows order their local keys for scans and expiry, and log them as Kafka Streams does:
+//
+//	            local key                                  changelog key
+//	hopping     start | key                                key | start | 0
+//	sliding     segment | length | key | start | 0         key | start | 0
+//	join        segment | length | key | time | sequence   key | time | sequence
+//	session     length | key | end | start                 key | end | start
+//
+// Times take eight bytes, lengths and sequence numbers four. Logged times are plain big-endian integers.
+
+const windowSuffix = timeSize + 4
+
+func appendPlainTime(dst, ordered []byte) []byte {
+	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^1<<63)
+}
+
+func plainTime(data []byte) int64 { return int64(binary.BigEndian.Uint64(data)) }
+
+// expiring completes the spec of a store whose local keys start with a time, and whose entries are
+// needed until the stream time is retention past that time.
+func expiring(spec topology.StoreSpec, p Policy, retention int64) topology.StoreSpec {
+	if p.Replay {
+		return spec
+	}
+	spec.Retention = max(retention, 1)
+	spec.Expired = func(dst []byte, t int64) []byte { return appendTime(dst, floor(max(saturate(t, -retention), 0), minSegment)) }
+	return spec
+}
+
+func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
+	return expiring(topology.StoreSpec{
+		Name: name,
+		ChangelogKey: func(dst, local []byte) []byte {
+			return append(appendPlainTime(append(dst, local[timeSize:]...), local), 0, 0, 0, 0)
+		},
+		LocalKey: func(dst, logged []byte) ([]byte, error) {
+			n := len(logged) - windowSuffix
+			if n < 0 {
+				return nil, errFormat
+			}
+			return append(appendTime(dst, plainTime(logged[n:])), logged[:n]...), nil
+		},
+	}, p, retention)
+}
+
+// segmented returns the timeline of a store whose scans cover about span milliseconds.
+func segmented(store Store, span int64) timeline { return timeline{Store: store, width: max(span, minSegment)} }
+
+func segmentedStore(name string, p Policy, span, retention int64) topology.StoreSpec {
+	layout := segmented(nil, span)
+	return expiring(topology.StoreSpec{
+		Name: name,
+		ChangelogKey: func(dst, local []byte) []byte {
+			n := len(local) - windowSuffix
+			return append(appendPlainTime(append(dst, local[timeSize+lengthSize:n]...), local[n:]), local[n+timeSize:]...)
+		},
+		LocalKey: func(dst, logged []byte) ([]byte, error) {
+			n := len(logged) - windowSuffix
+			if n < 0 {
+				return nil, errFormat
+			}
+			return append(append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...), logged[n+timeSize:]...), nil
+		},
+	}, p, retention)
+}
+
+func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
+	spec := expiring(topology.StoreSpec{
+		Name: name,
+		ChangelogKey: func(dst, local []byte) []byte {
+			n := len(local) - 2*timeSize
+			return appendPlainTime(appendPlainTime(append(dst, local[lengthSize:n]...), local[n:]), local[n+timeSize:])
+		},
+		LocalKey: func(dst, logged []byte) ([]byte, error) {
+			n := len(logged) - 2*timeSize
+			if n < 0 {
+				return nil, errFormat
+			}
+			return appendTime(appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:])), nil
+		},
+	}, p, retention)
+	spec.Expired = nil // timers delete the sessions
+	return spec
+}
+
+// TimersOf returns the name of the store with the timers of another store.
+func TimersOf(store string) string { return store + "-timers" }
+
+// committed lets the read-only parts of the operators scan a Reader.
+type committed struct {
+	Store
+	reader topology.Reader
+}
+
+func (c committed) Scan(from, to string, f func(key, value string) (bool, error)) error {
+	return c.reader.Scan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
+		return f(string(key), timeKey("", t)+string(value))
+	})
+}
+
+// Fetch calls f for the stored windows of a key whose starts are in [from, to], in order.
+func (w Windows) Fetch(r topology.Reader, key []byte, from, to int64, f func(start, end, time int64, value []byte) error) error {
+	if w.Kind == SessionWindows {
+		return timeline{Store: committed{reader: r}}.between(delimit(key), from, End, func(stored, data string) (bool, error) {
+			if start, end := sessionBounds(stored); start >= from && start <= to {
+				return true, f(start, end, end, []byte(data[timeSize:]))
+			}
+			return true, nil
+		})
+	}
+	// Keys start with the window or its segment. Seek from each one that exists to the next.
+	for next, more := from, true; more; {
+		var first int64
+		more = false
+		err := r.Scan(appendTime(nil, next), nil, func(stored, _ []byte, _ int64) (bool, error) {
+			first, more = readTime(string(stored)), true
+			return false, nil
+		})
+		if err != nil || !more {
+			return err
+		}
+		if w.Kind == SlidingWindows {
+			l := segmented(committed{reader: r}, 2*w.Size)
+			err = l.between(delimit(key), max(from, first-l.width+1), min(to, first), func(stored, data string) (bool, error) {
+				start := readTime(stored[len(stored)-windowSuffix:])
+				return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
+			})
+		} else if first <= to {
+			value, t, found, getErr := r.Get(append(appendTime(nil, first), key...))
+			if err = getErr; found {
+				err = f(first, first+w.Size, t, value)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		next, more = first+1, first < to
+	}
+	return nil
+}

@@ -1,0 +1,188 @@
+package engine
+
+import "slices"
+
+// slider aggregates in sliding windows (KIP-450). An event at t has a left window [t-Size, t], and a
+// right window [t+1, t+1+Size] once that contains an event. A new window gets its other events from
+// the aggregate of its neighbor. Events before Size share the left window [0, Size].
+type slider[K, W, V, A any] struct {
+	*windower[K, W, V, A]
+	store   *stamped
+	windows timeline
+	timers  Timers // of the windows that have not been emitted; unused without Finals
+
+	key   string // delimited, of the current event
+	found []slid
+}
+
+// slid is a stored window. The time of its entry is that of its latest event.
+type slid struct {
+	start int64
+	data  string
+}
+
+func (w slid) latest() int64 { return readTime(w.data) }
+
+const noSequence = "\x00\x00\x00\x00"
+
+func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
+	s := &slider[K, W, V, A]{windower: w, store: w.scope.open(w.Name)}
+	if s.windows = segmented(s.store, 2*w.Size); w.Finals != nil {
+		s.timers = NewTimers(w.scope, TimersOf(w.Name))
+	}
+	w.scope.flushers = append(w.scope.flushers, func() error { return s.store.expire(Add(w.clock.Now(), -w.retention())) })
+	return s
+}
+
+// closes returns the time that closes a window.
+func (s *slider[K, W, V, A]) closes(start int64) int64 { return saturate(start, s.Size+s.Grace+1) }
+
+func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
+	if s.closes(max(e.Time-s.Size, 0)) <= s.clock.Now() {
+		if s.scope.Context.Late(1); s.closes(e.Time) <= s.clock.Now() {
+			return nil
+		}
+	}
+	s.key, s.found = delimit(key), s.found[:0]
+	err := s.windows.between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
+		s.found = append(s.found, slid{readTime(stored[len(stored)-windowSuffix:]), data})
+		return true, nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case e.Time < s.Size:
+		return s.addEarly(e)
+	default:
+		return s.addRegular(e)
+	}
+}
+
+func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
+	var right, left slid // the last window that contains the event, and the last one that ends before it
+	previous, hasLeft := Start, false
+	for _, w := range slices.Backward(s.found) {
+		end := w.start + s.Size
+		if w.start > e.Time {
+			continue
+		}
+		if end < e.Time {
+			left, previous = w, w.latest()
+			break
+		}
+		if err := s.extend(e, w); err != nil {
+			return err
+		}
+		switch {
+		case end > e.Time && right.data == "":
+			right = w
+		case end == e.Time && w.latest() == e.Time: // an event at the same time made all windows
+			return nil
+		case end == e.Time:
+			hasLeft, previous = true, w.latest()
+		}
+	}
+	if err := s.addAfter(e, previous); err != nil {
+		return err
+	}
+	if !hasLeft {
+		if left.start = e.Time - s.Size; previous < left.start {
+			left.data = ""
+		}
+		if err := s.extend(e, left); err != nil {
+			return err
+		}
+	}
+	return s.addRight(e, right)
+}
+
+func (s *slider[K, W, V, A]) addEarly(e *Event[K, V]) error {
+	var shared, right slid
+	previous := Start
+	for _, w := range s.found {
+		switch {
+		case w.start == 0:
+			if shared, right = w, w; w.latest() < e.Time {
+				previous = w.latest()
+			}
+		case w.start <= e.Time:
+			if err := s.extend(e, w); err != nil {
+				return err
+			}
+			right = w
+		}
+	}
+	if err := s.addRight(e, right); err != nil {
+		return err
+	}
+	if err := s.addAfter(e, previous); err != nil {
+		return err
+	}
+	return s.extend(e, shared)
+}
+
+func (s *slider[K, W, V, A]) exists(start int64) bool {
+	return slices.ContainsFunc(s.found, func(w slid) bool { return w.start == start })
+}
+
+// addAfter creates the right window of the previous event, if e is its first event.
+func (s *slider[K, W, V, A]) addAfter(e *Event[K, V], previous int64) error {
+	if previous == Start || previous+1+s.Size < e.Time || s.exists(previous+1) {
+		return nil
+	}
+	return s.extend(e, slid{start: previous + 1})
+}
+
+// addRight creates the right window of e, if a window that contains e has later events.
+func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source slid) error {
+	if source.data == "" || source.latest() <= e.Time || s.exists(e.Time+1) {
+		return nil
+	}
+	r, err := unstamp(&s.Fold.Format, s.Name, source.data)
+	if err != nil {
+		return err
+	}
+	return s.put(e, e.Time+1, r)
+}
+
+// extend adds e to a window, which may be empty, unless that has closed.
+func (s *slider[K, W, V, A]) extend(e *Event[K, V], w slid) (err error) {
+	if s.closes(w.start) <= s.clock.Now() {
+		return nil
+	}
+	var r row[A]
+	if w.data != "" {
+		if r, err = unstamp(&s.Fold.Format, s.Name, w.data); err != nil {
+			return err
+		}
+	}
+	return s.put(e, w.start, row[A]{s.Fold.Add(r.value, w.data == "", e.Value), max(r.time, e.Time)})
+}
+
+func (s *slider[K, W, V, A]) put(e *Event[K, V], start int64, r row[A]) error {
+	err := write(s.store, &s.Fold.Format, s.windows.at(s.key, start)+noSequence, r)
+	if err == nil && s.Finals != nil && !s.exists(start) {
+		err = s.timers.Set(start, s.key[lengthSize:])
+	}
+	if err != nil {
+		return err
+	}
+	return s.update(e, start, start+s.Size, r.time, &r.value)
+}
+
+func (s *slider[K, W, V, A]) close() error {
+	if s.Finals == nil {
+		return nil
+	}
+	return s.timers.Fire(Add(s.clock.Now(), -s.closes(0)), func(start int64, rawKey string) error {
+		data, found, err := s.store.Get(s.windows.at(delimit([]byte(rawKey)), start) + noSequence)
+		if err != nil || !found {
+			return err
+		}
+		r, err := unstamp(&s.Fold.Format, s.Name, data)
+		if err != nil {
+			return err
+		}
+		return s.final(rawKey, start, start+s.Size, r)
+	})
+}

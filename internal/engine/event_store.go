@@ -1,0 +1,269 @@
+package engine
+
+import (
+	"encoding/binary"
+	"fmt"
+	"reflect"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// stamped adapts a store of a task to Store. Each value starts with the time of its entry.
+type stamped struct {
+	scope      *Scope
+	name       string
+	store      topology.Store
+	key, value []byte
+	// If sealed is set, Get finds no key above highest. A cache seals its store whenever it is empty:
+	// all keys that are added later stay in the cache, so new keys cost no lookup.
+	sealed  bool
+	highest string
+	expired string // no key below it remains
+	err     error  // of Clear
+}
+
+func (s *Scope) open(name string) *stamped {
+	store := &stamped{scope: s, name: name, store: s.Context.Store(name)}
+	s.flushers = append(s.flushers, func() error { return store.err })
+	return store
+}
+
+// schedule opens a store of timers.
+func (s *Scope) schedule(name string) *schedule { return &schedule{Store: s.open(name), next: Start} }
+
+func (s *stamped) stamp(value []byte, t int64) string {
+	s.value = append(appendTime(s.value[:0], t), value...)
+	return string(s.value)
+}
+
+func (s *stamped) Get(key string) (string, bool, error) {
+	if s.sealed && key > s.highest {
+		return "", false, nil
+	}
+	s.key = append(s.key[:0], key...)
+	value, t, found, err := s.store.Get(s.key)
+	if !found {
+		return "", false, err
+	}
+	return s.stamp(value, t), true, err
+}
+
+func (s *stamped) Put(key, value string) error {
+	s.key, s.value = append(s.key[:0], key...), append(s.value[:0], value[timeSize:]...)
+	return s.store.Put(s.key, s.value, readTime(value))
+}
+
+func (s *stamped) Delete(key string) error {
+	s.key = append(s.key[:0], key...)
+	return s.store.Delete(s.key, s.scope.time)
+}
+
+func (s *stamped) Scan(from, to string, f func(key, value string) (bool, error)) error {
+	return s.store.Scan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
+		return f(string(key), s.stamp(value, t))
+	})
+}
+
+func (s *stamped) Clear() {
+	if s.err == nil {
+		s.err = s.store.DeleteRange(nil, nil, s.scope.time)
+	}
+}
+
+func (s *stamped) seal() error {
+	s.sealed, s.highest = true, ""
+	return s.store.ReverseScan(nil, nil, func(key, _ []byte, _ int64) (bool, error) {
+		s.highest = string(key)
+		return false, nil
+	})
+}
+
+// minSegment is the least width of the ranges of time in which entries expire.
+const minSegment = 60_000
+
+// expire removes the entries whose keys start with a time before t, rounded down to a segment.
+func (s *stamped) expire(t int64) error {
+	if t <= 0 || t == End {
+		return nil
+	}
+	from, to := s.expired, timeKey("", floor(t, minSegment))
+	if to <= from {
+		return nil
+	}
+	if s.expired = to; s.scope.Replay {
+		return s.store.DeleteRange([]byte(from), []byte(to), s.scope.time)
+	}
+	return s.store.Expire([]byte(from), []byte(to))
+}
+
+// unstamp decodes a value of a stamped store.
+func unstamp[V any](f *Format[V], store, data string) (r row[V], err error) {
+	if r.value, err = f.Parse([]byte(data[timeSize:])); err != nil {
+		return r, fmt.Errorf("store %q: %w", store, err)
+	}
+	r.time = readTime(data)
+	return r, nil
+}
+
+// write encodes a value, and stores it without a cache.
+func write[V any](s *stamped, f *Format[V], key string, r row[V]) (err error) {
+	if s.value, err = f.Append(s.value[:0], r.value); err != nil {
+		return fmt.Errorf("store %q: cannot encode %T: %w", s.name, r.value, err)
+	}
+	s.key = append(s.key[:0], key...)
+	return s.store.Put(s.key, s.value, r.time)
+}
+
+// delimit returns a key with its length in front, so that it is no prefix of another.
+func delimit(key []byte) string {
+	var buf [64]byte
+	return string(append(binary.BigEndian.AppendUint32(buf[:0], uint32(len(key))), key...))
+}
+
+const lengthSize = 4
+
+// row is a value with the time of its last change.
+type row[V any] struct {
+	value V
+	time  int64
+}
+
+// Rows is a key-value store of a task, whose values stay decoded in a write-back cache.
+type Rows[V any] struct {
+	store  *stamped
+	cache  *cache[row[V]]
+	format Format[V]
+}
+
+// NewRows opens a store of the task.
+func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
+	r := &Rows[V]{store: s.open(name), format: f}
+	size := int(reflect.TypeFor[V]().Size())
+	r.cache = newCache(&s.env, r.store,
+		func(dst []byte, v *row[V]) ([]byte, error) {
+			data, err := f.Append(appendTime(dst, v.time), v.value)
+			if err != nil {
+				return nil, fmt.Errorf("store %q: cannot encode %T: %w", name, v.value, err)
+			}
+			return data, nil
+		},
+		func(data string, v *row[V]) (_ int, err error) {
+			*v, err = unstamp(&f, name, data)
+			return size + len(data), err
+		})
+	s.flushers = append(s.flushers, r.cache.flush)
+	return r
+}
+
+// entry returns the entry of a key, which is valid until the next call.
+func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
+	if !r.store.sealed || r.cache.share.full() {
+		if err := r.cache.empty(); err != nil {
+			return nil, err
+		}
+		if err := r.store.seal(); err != nil {
+			return nil, err
+		}
+	}
+	return r.cache.get(key)
+}
+
+// set changes an entry. size estimates the memory of the value until it is encoded.
+func (r *Rows[V]) set(e *cached[row[V]], v V, t int64, size int) {
+	e.value = row[V]{v, t}
+	if size > e.size {
+		r.cache.grow(e, size-e.size)
+	}
+	r.cache.touch(e, true)
+}
+
+func (r *Rows[V]) remove(e *cached[row[V]]) {
+	e.value = row[V]{}
+	r.cache.touch(e, false)
+}
+
+// Get returns a copy of a key's value that the caller may modify.
+func (r *Rows[V]) Get(key []byte) (v V, found bool, err error) {
+	e, err := r.entry(key)
+	if err != nil || !e.present {
+		return v, false, err
+	}
+	v, err = r.format.Private(e.value.value)
+	return v, err == nil, err
+}
+
+// Put sets the value of a key, which must not be modified afterwards.
+func (r *Rows[V]) Put(key []byte, v V, t int64) error {
+	e, err := r.entry(key)
+	if err == nil {
+		r.set(e, v, t, 0)
+	}
+	return err
+}
+
+// Delete removes a key.
+func (r *Rows[V]) Delete(key []byte, t int64) error {
+	e, err := r.entry(key)
+	if err == nil {
+		r.store.scope.time = t
+		r.remove(e)
+	}
+	return err
+}
+
+// Scan calls f for the keys in [from, to) in order. An empty to means no bound. f may change the store.
+func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more bool, err error)) error {
+	if err := r.cache.flush(); err != nil {
+		return err
+	}
+	return r.store.Scan(from, to, func(key, data string) (bool, error) {
+		v, err := unstamp(&r.format, r.store.name, data)
+		if err != nil {
+			return false, err
+		}
+		return f(key, v.value, v.time)
+	})
+}
+
+// Timers is a durable set of keys, each with a time at which it is due.
+type Timers struct{ schedule *schedule }
+
+// NewTimers opens a store of the task.
+func NewTimers(s *Scope, name string) Timers { return Timers{s.schedule(name)} }
+
+// Set adds a timer.
+func (t Timers) Set(due int64, key string) error {
+	t.schedule.expect(due)
+	return t.schedule.Put(timeKey("", due)+key, timeKey("", max(due, 0)))
+}
+
+// Cancel removes a timer.
+func (t Timers) Cancel(due int64, key string) error { return t.schedule.Delete(timeKey("", due) + key) }
+
+// Fire removes the timers that are due, and calls f for each in the order of their times and keys. f
+// must not change the timers.
+func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
+	if now == Start {
+		return nil
+	}
+	return t.schedule.drain(now, func(timer, _ string) error { return f(readTime(timer), timer[timeSize:]) })
+}
+
+// Pop removes and returns the first timer, if it is due.
+func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
+	s := t.schedule
+	if now < s.next || now == Start {
+		return 0, "", false, nil
+	}
+	from := timeKey("", s.next)
+	s.next = End
+	err = s.Scan(from, "", func(timer, _ string) (bool, error) {
+		due, key = readTime(timer), timer[timeSize:]
+		s.next, found = due, due <= now
+		return false, nil
+	})
+	if err == nil && found {
+		err = t.Cancel(due, key)
+	}
+	return due, key, found, err
+}

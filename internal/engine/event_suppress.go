@@ -1,0 +1,215 @@
+package engine
+
+import (
+	"encoding/binary"
+	"reflect"
+)
+
+// held is the pending change of a key: its latest value, and the value that was last emitted.
+type held[V any] struct {
+	value, old       V
+	hasValue, hasOld bool
+}
+
+// merge replaces the value with that of a change. first is set if nothing was pending.
+func (h *held[V]) merge(first, null bool, value V, old *V) {
+	if h.value, h.hasValue = value, !null; first && old != nil {
+		h.old, h.hasOld = *old, true
+	}
+}
+
+func release[K, V any](out *Outlet[K, V], key K, h held[V], t int64) error {
+	e := Event[K, V]{Key: key, Value: h.value, Meta: Meta{Time: t, Null: !h.hasValue}}
+	if h.hasOld {
+		e.Old = out.Keep(h.old)
+	}
+	return out.Add(e)
+}
+
+// heldFormat encodes formatVersion and both values, each after its length plus one, or 0 if it is absent.
+func heldFormat[V any](f Format[V]) Format[held[V]] {
+	var buf []byte
+	appendValue := func(dst []byte, exists bool, v V) ([]byte, error) {
+		if !exists {
+			return append(dst, 0), nil
+		}
+		data, err := f.Bytes(&buf, nil, v)
+		return append(binary.AppendUvarint(dst, uint64(len(data))+1), data...), err
+	}
+	decodeValue := func(data []byte, exists *bool, v *V) ([]byte, error) {
+		size, n := binary.Uvarint(data)
+		if n <= 0 || size > uint64(len(data)-n)+1 {
+			return nil, errFormat
+		}
+		if *exists = size > 0; !*exists {
+			return data[n:], nil
+		}
+		return data[n+int(size)-1:], f.Decode(data[n:n+int(size)-1], v)
+	}
+	return Format[held[V]]{
+		Append: func(dst []byte, h held[V]) ([]byte, error) {
+			dst, err := appendValue(append(dst, formatVersion), h.hasValue, h.value)
+			if err != nil {
+				return nil, err
+			}
+			return appendValue(dst, h.hasOld, h.old)
+		},
+		Decode: func(data []byte, h *held[V]) error {
+			if len(data) == 0 || data[0] != formatVersion {
+				return errFormat
+			}
+			data, err := decodeValue(data[1:], &h.hasValue, &h.value)
+			if err == nil {
+				_, err = decodeValue(data, &h.hasOld, &h.old)
+			}
+			return err
+		},
+	}
+}
+
+// Suppressor holds back the changes of each key for a time after the first, and then emits the last.
+type Suppressor[K, V any] struct {
+	scope  *Scope
+	rows   *Rows[held[V]]
+	timers Timers // by the time of the first change
+	keys   keyer[K]
+	clock  StreamClock
+	wait   int64
+}
+
+// NewSuppressor opens the stores name and TimersOf(name).
+func NewSuppressor[K, V any](s *Scope, name string, keys Format[K], values Format[V], wait int64) *Suppressor[K, V] {
+	return &Suppressor[K, V]{
+		scope: s, rows: NewRows(s, name, heldFormat(values)), timers: NewTimers(s, TimersOf(name)),
+		keys: keyer[K]{scope: s, format: keys}, clock: s.Clock(name), wait: wait,
+	}
+}
+
+// Operator returns the input, and the function that passes a watermark.
+func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) error) {
+	out := NewOutlet(p.scope, next)
+	fire := func() error {
+		return p.timers.Fire(Add(p.clock.Now(), -p.wait), func(_ int64, raw string) error {
+			key, err := p.keys.format.Parse([]byte(raw))
+			if err != nil {
+				return err
+			}
+			entry, err := p.rows.entry([]byte(raw))
+			if err != nil || !entry.present {
+				return err
+			}
+			pending := entry.value
+			p.rows.remove(entry)
+			return release(out, key, pending.value, pending.time)
+		})
+	}
+	push := Each(out, func(e *Event[K, V]) error {
+		key, err := p.keys.of(e.Key, &e.Meta)
+		if key == nil || e.Stale {
+			return err
+		}
+		entry, err := p.rows.entry(key)
+		if err == nil && !entry.present {
+			err = p.timers.Set(e.Time, entry.key)
+		}
+		if err != nil {
+			return err
+		}
+		pending := entry.value.value
+		pending.merge(!entry.present, e.Null, e.Value, e.Old)
+		p.rows.set(entry, pending, e.Time, 2*len(e.RawValue))
+		p.clock.Observe(e.Time)
+		return fire()
+	})
+	return push, func(watermark int64) error {
+		p.clock.Advance(watermark)
+		if err := fire(); err != nil {
+			return err
+		}
+		return out.Flush()
+	}
+}
+
+// Lookup returns the Lookup of the table as it has been emitted, given that of its input.
+func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
+	pending := LookupRows(p.rows, p.keys.format)
+	return func(key K, raw []byte, _ int64) (Found[V], error) {
+		found, err := pending(key, raw, End)
+		if err != nil || found.OK {
+			return Found[V]{Value: found.Value.old, OK: found.Value.hasOld}, err
+		}
+		return input(key, raw, End)
+	}
+}
+
+// Coalescer holds back the changes of each key until the next commit, and then emits the last. It
+// needs no store.
+type Coalescer[K, V any] struct {
+	scope   *Scope
+	keys    keyer[K]
+	share   *share
+	index   map[string]int // into pending
+	pending []coalesced[K, V]
+	emitted int // of pending
+}
+
+type coalesced[K, V any] struct {
+	key  K
+	time int64
+	held[V]
+}
+
+// NewCoalescer returns an empty Coalescer.
+func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
+	return &Coalescer[K, V]{scope: s, keys: keyer[K]{scope: s, format: keys}, share: s.env.Budget.share(), index: map[string]int{}}
+}
+
+// Operator returns the input, and the function that emits what is pending.
+func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
+	out, size := NewOutlet(c.scope, next), cachedOverhead+int(reflect.TypeFor[coalesced[K, V]]().Size())
+	flush := func() error {
+		for _, p := range c.pending {
+			c.emitted++
+			if err := release(out, p.key, p.held, p.time); err != nil {
+				return err
+			}
+		}
+		clear(c.pending)
+		clear(c.index)
+		c.pending, c.emitted = c.pending[:0], 0
+		c.share.release()
+		return out.Flush()
+	}
+	return Each(out, func(e *Event[K, V]) error {
+		key, err := c.keys.of(e.Key, &e.Meta)
+		if key == nil || e.Stale {
+			return err
+		}
+		i, known := c.index[string(key)]
+		if !known {
+			i, c.index[string(key)] = len(c.pending), len(c.pending)
+			c.pending = append(c.pending, coalesced[K, V]{key: e.Key})
+			c.share.grow(size + 2*len(key) + 2*len(e.RawValue))
+		}
+		c.pending[i].time = e.Time
+		if c.pending[i].merge(!known, e.Null, e.Value, e.Old); c.share.full() {
+			return flush()
+		}
+		return nil
+	}), flush
+}
+
+// Lookup returns the Lookup of the table as it has been emitted, given that of its input.
+func (c *Coalescer[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
+	var buf []byte
+	return func(key K, raw []byte, _ int64) (Found[V], error) {
+		raw, err := c.keys.format.Bytes(&buf, raw, key)
+		if err != nil {
+			return Found[V]{}, err
+		}
+		if i, known := c.index[string(raw)]; known && i >= c.emitted {
+			return Found[V]{Value: c.pending[i].old, OK: c.pending[i].hasOld}, nil
+		}
+		return input(key, raw, End)
+	}
+}

@@ -1,0 +1,284 @@
+package engine
+
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Found is the result of a Lookup.
+type Found[V any] struct {
+	Value V
+	Time  int64
+	OK    bool
+}
+
+// Lookup returns a table's row for a key, of which raw is the encoded form or nil. A versioned table
+// returns the row as of a time, and the latest one for End.
+type Lookup[K, V any] func(key K, raw []byte, asOf int64) (Found[V], error)
+
+// LookupRows returns the Lookup of a stored table.
+func LookupRows[K, V any](rows *Rows[V], keys Format[K]) Lookup[K, V] {
+	var buf []byte
+	return func(key K, raw []byte, _ int64) (Found[V], error) {
+		raw, err := keys.Bytes(&buf, raw, key)
+		if err != nil {
+			return Found[V]{}, err
+		}
+		e, err := rows.entry(raw)
+		if err != nil {
+			return Found[V]{}, err
+		}
+		return Found[V]{e.value.value, e.value.time, e.present}, nil
+	}
+}
+
+// Materialize returns an operator that stores the last value of each key, and emits the changes. If
+// quiet is set, it drops the tombstones of keys that have no row.
+func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, next Flow[K, V]) Flow[K, V] {
+	out, k := NewOutlet(s, next), keyer[K]{scope: s, format: keys}
+	return Each(out, func(e *Event[K, V]) error {
+		key, err := k.of(e.Key, &e.Meta)
+		if key == nil || e.Stale {
+			return err
+		}
+		entry, err := rows.entry(key)
+		if err != nil || quiet && e.Null && !entry.present {
+			return err
+		}
+		change := *e
+		if change.Old = nil; entry.present {
+			change.Old = out.Keep(entry.value.value)
+		}
+		if e.Null {
+			rows.remove(entry)
+		} else {
+			rows.set(entry, e.Value, e.Time, len(e.RawValue))
+		}
+		return out.Add(change)
+	})
+}
+
+// Fold describes an aggregation of values of type V into a value of type A.
+type Fold[V, A any] struct {
+	// Add returns the aggregate with v added. If first is set, there was none, and acc is the zero value.
+	Add func(acc A, first bool, v V) A
+	// Subtract returns the aggregate without v, for the changes of a table.
+	Subtract func(acc A, v V) A
+	// Merge combines the aggregates of two sessions.
+	Merge func(earlier, later A) A
+	// Tombstones makes hopping and session windows pass null values to Add, as zero values.
+	Tombstones bool
+	// Aliases is set if Add may return v, which other operators can see.
+	Aliases bool
+	Format  Format[A]
+}
+
+// AggregateByKey returns an operator that emits a key's aggregate after each event. If the fold has
+// Subtract, the events are changes of a table, whose Old values it subtracts first.
+func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold Fold[V, A], next Flow[K, A]) Flow[K, V] {
+	out, k := NewOutlet(s, next), keyer[K]{scope: s, format: keys}
+	return Each(out, func(e *Event[K, V]) error {
+		key, err := k.of(e.Key, &e.Meta)
+		if key == nil {
+			return err
+		}
+		entry, err := rows.entry(key)
+		if err != nil {
+			return err
+		}
+		subtract := fold.Subtract != nil && e.Old != nil && entry.present
+		if e.Null && !subtract {
+			return nil
+		}
+		change := Event[K, A]{Key: e.Key, Meta: e.Derived()}
+		if entry.present {
+			if change.Value, err = fold.Format.Private(entry.value.value); err != nil {
+				return err
+			}
+			change.Old, change.Time = out.Keep(entry.value.value), max(e.Time, entry.value.time)
+		}
+		if subtract {
+			change.Value = fold.Subtract(change.Value, *e.Old)
+		}
+		if !e.Null {
+			change.Value = fold.Add(change.Value, !entry.present, e.Value)
+		}
+		rows.set(entry, change.Value, change.Time, 0)
+		return out.Add(change)
+	})
+}
+
+// The last byte of a change of a regrouped table in its repartition topic, as in Kafka Streams.
+const (
+	onlyOld = iota
+	onlyNew
+	newAndOld // preceded by the length of the new value as a varint, the new value and the old value
+)
+
+// AppendChange encodes the new and the old value of an event, of which one must exist.
+func AppendChange[K, V any](dst []byte, f *Format[V], e *Event[K, V]) (_ []byte, err error) {
+	switch {
+	case e.Old == nil:
+		dst, err = f.Append(dst, e.Value)
+		return append(dst, onlyNew), err
+	case e.Null:
+		dst, err = f.Append(dst, *e.Old)
+		return append(dst, onlyOld), err
+	}
+	value, err := f.Append(nil, e.Value)
+	if err == nil {
+		dst, err = f.Append(append(binary.AppendVarint(dst, int64(len(value))), value...), *e.Old)
+	}
+	return append(dst, newAndOld), err
+}
+
+// DecodeChange is the reverse of AppendChange.
+func DecodeChange[K, V any](data []byte, f *Format[V], e *Event[K, V]) (err error) {
+	if len(data) == 0 {
+		return errFormat
+	}
+	data, kind := data[:len(data)-1], data[len(data)-1]
+	switch kind {
+	case onlyNew:
+		e.Value, err = f.Parse(data)
+		return err
+	case onlyOld:
+		e.Null = true
+	case newAndOld:
+		size, n := binary.Varint(data)
+		if n <= 0 || size < 0 || size > int64(len(data)-n) {
+			return errFormat
+		}
+		if e.Value, err = f.Parse(data[n : n+int(size)]); err != nil {
+			return err
+		}
+		data = data[n+int(size):]
+	default:
+		return errFormat
+	}
+	old, err := f.Parse(data)
+	e.Old = &old
+	return err
+}
+
+// Versions is a table that keeps the earlier values of its keys. An entry is
+//
+//	length | key | time → formatVersion | 0 for a tombstone, or 1 and the value
+type Versions[K, V any] struct {
+	scope     *Scope
+	store     topology.Store
+	keys      keyer[K]
+	values    Format[V]
+	retention int64
+	highest   *int64
+	buf       []byte
+}
+
+// NewVersions opens a store that keeps each value for retention after it was replaced.
+func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[V], retention int64) *Versions[K, V] {
+	return &Versions[K, V]{
+		scope: s, store: s.Context.Store(name), keys: keyer[K]{scope: s, format: keys}, values: values,
+		retention: retention, highest: s.Counter(name+"/time", Start),
+	}
+}
+
+// ReadVersion returns the last version of a key at or before a time. Its Time is set for a tombstone too.
+func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64) (found Found[V], err error) {
+	prefix := delimit(key)
+	found.Time = Start
+	err = r.ReverseScan([]byte(prefix), []byte(after(timeKey(prefix, asOf))), func(_, data []byte, t int64) (_ bool, err error) {
+		if len(data) < 2 || data[0] != formatVersion {
+			return false, errFormat
+		}
+		if found.Time, found.OK = t, data[1] == 1; found.OK {
+			found.Value, err = f.Parse(data[2:])
+		}
+		return false, err
+	})
+	return found, err
+}
+
+// ScanVersions calls f with the latest value of each key that has one, until f returns false.
+func ScanVersions(r topology.Reader, f topology.Visitor) error {
+	var last string
+	return r.ReverseScan(nil, nil, func(stored, data []byte, t int64) (bool, error) {
+		if len(stored) < lengthSize+timeSize || len(data) < 2 || data[0] != formatVersion {
+			return false, errFormat
+		}
+		key := stored[:len(stored)-timeSize]
+		if string(key) == last {
+			return true, nil
+		}
+		if last = string(key); data[1] == 0 {
+			return true, nil
+		}
+		return f(key[lengthSize:], data[2:], t)
+	})
+}
+
+// Lookup is the Lookup of the table. Before the retention period, only a key's latest version is found.
+func (v *Versions[K, V]) Lookup(key K, raw []byte, asOf int64) (Found[V], error) {
+	raw, err := v.keys.format.Bytes(&v.buf, raw, key)
+	if err != nil {
+		return Found[V]{}, err
+	}
+	if asOf >= Add(*v.highest, -v.retention) {
+		return ReadVersion(v.store, &v.values, raw, asOf)
+	}
+	found, err := ReadVersion(v.store, &v.values, raw, End)
+	found.OK = found.OK && found.Time <= asOf
+	return found, err
+}
+
+// Writer returns the operator that stores events and emits the changes. An event before the retention
+// period is late.
+func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
+	out := NewOutlet(v.scope, next)
+	var buf, data []byte
+	return Each(out, func(e *Event[K, V]) error {
+		key, err := v.keys.of(e.Key, &e.Meta)
+		if key == nil {
+			return err
+		}
+		if e.Time < Add(*v.highest, -v.retention) {
+			v.scope.Context.Late(1)
+			return nil
+		}
+		if data = append(data[:0], formatVersion, 0); !e.Null {
+			value, err := v.values.Bytes(&buf, e.RawValue, e.Value)
+			if err != nil {
+				return v.scope.Fail(e.Source, err)
+			}
+			data = append(append(data[:1], 1), value...)
+		}
+		latest, err := ReadVersion(v.store, &v.values, key, End)
+		if err != nil {
+			return err
+		}
+		change, prefix := *e, delimit(key)
+		if change.Old, change.Stale = nil, e.Time < latest.Time; latest.OK {
+			change.Old = out.Keep(latest.Value)
+		}
+		*v.highest = max(*v.highest, e.Time)
+		if err := v.store.Put([]byte(timeKey(prefix, e.Time)), data, e.Time); err != nil {
+			return err
+		}
+		if err := v.prune(prefix); err != nil {
+			return err
+		}
+		return out.Add(change)
+	})
+}
+
+// prune deletes the versions of a key that were replaced before the retention period.
+func (v *Versions[K, V]) prune(prefix string) error {
+	current := true
+	return v.store.ReverseScan([]byte(prefix), []byte(timeKey(prefix, *v.highest-v.retention)), func(stored, data []byte, _ int64) (bool, error) {
+		keep := current && len(data) > 1 && data[1] == 1
+		if current = false; keep {
+			return true, nil
+		}
+		return true, v.store.Delete(stored, *v.highest)
+	})
+}

@@ -1,0 +1,330 @@
+package engine
+
+import "ottla.dev/ottla/internal/engine/topology"
+
+// WindowKind is a way to assign events to windows.
+type WindowKind int
+
+// The kinds of windows.
+const (
+	HoppingWindows WindowKind = iota + 1 // [start, end), at the multiples of Slide
+	SlidingWindows                       // [start, end], wherever the set of events changes
+	SessionWindows                       // [first, last]; Size is the gap
+)
+
+// Windows describes the windows of an aggregation.
+type Windows struct {
+	Kind               WindowKind
+	Size, Slide, Grace int64
+	// Retain is how long a window stays in its store after it has closed.
+	Retain int64
+}
+
+// Delay returns how far the time of a window's final result can be behind the time that closes it.
+func (w Windows) Delay() int64 { return w.Size + w.Grace + 1 }
+
+// retention returns how long an entry is needed after the time in its key.
+func (w Windows) retention() int64 {
+	if w.Kind == SlidingWindows { // a new window starts with the aggregate of an earlier one
+		return 2*w.Size + w.Grace + 1 + w.Retain
+	}
+	return w.Size + w.Grace + w.Retain
+}
+
+// Stores returns the stores of an aggregation. final is set if it emits final results.
+func (w Windows) Stores(name string, p Policy, final bool) []topology.StoreSpec {
+	timers := topology.StoreSpec{Name: TimersOf(name)}
+	switch {
+	case w.Kind == HoppingWindows:
+		return []topology.StoreSpec{hoppingStore(name, p, w.retention())}
+	case w.Kind == SessionWindows:
+		return []topology.StoreSpec{sessionStore(name, p, w.retention()), timers}
+	case final:
+		return []topology.StoreSpec{segmentedStore(name, p, 2*w.Size, w.retention()), timers}
+	default:
+		return []topology.StoreSpec{segmentedStore(name, p, 2*w.Size, w.retention())}
+	}
+}
+
+// Windowing describes an aggregation by key and window. W is the type of a key with its window.
+type Windowing[K, W, V, A any] struct {
+	Windows
+	Name string
+	Keys Format[K]
+	Fold Fold[V, A]
+	Wrap func(key K, start, end int64) W
+	// Updates gets each change of a window, and Finals each window when it closes. Either may be nil.
+	Updates, Finals Flow[W, A]
+}
+
+// AggregateByWindow returns the operator's input, and the function that passes it a watermark. An
+// event is late if one of the windows that contain it has closed.
+func AggregateByWindow[K, W, V, A any](s *Scope, spec Windowing[K, W, V, A]) (Flow[K, V], func(int64) error, error) {
+	w := &windower[K, W, V, A]{
+		Windowing: spec, scope: s, clock: s.Clock(spec.Name), keys: keyer[K]{scope: s, format: spec.Keys},
+		updates: NewOutlet(s, spec.Updates), finals: NewOutlet(s, spec.Finals),
+	}
+	var op interface {
+		add(key []byte, e *Event[K, V]) error
+		close() error
+	}
+	switch spec.Kind {
+	case HoppingWindows:
+		op = newHopper(w)
+	case SlidingWindows:
+		op = newSlider(w)
+	default:
+		op = newSessioner(w)
+	}
+	tombstones := spec.Fold.Tombstones && spec.Kind != SlidingWindows
+	each := Each(w.updates, func(e *Event[K, V]) error {
+		key, err := w.keys.of(e.Key, &e.Meta)
+		if key == nil || e.Null && !tombstones {
+			return err
+		}
+		w.clock.Observe(e.Time)
+		if err := op.add(key, e); err != nil {
+			return err
+		}
+		return op.close()
+	})
+	push := func(batch []Event[K, V]) error {
+		if err := each(batch); err != nil {
+			return err
+		}
+		return w.finals.Flush()
+	}
+	advance := func(watermark int64) error {
+		w.clock.Advance(watermark)
+		if err := op.close(); err != nil {
+			return err
+		}
+		return w.finals.Flush()
+	}
+	return push, advance, s.Pin(spec.Name, int64(spec.Kind), spec.Size, spec.Slide)
+}
+
+// windower is what the operators of all kinds of windows have in common.
+type windower[K, W, V, A any] struct {
+	Windowing[K, W, V, A]
+	scope           *Scope
+	clock           StreamClock
+	keys            keyer[K]
+	updates, finals *Outlet[W, A]
+}
+
+// update emits a change that e caused. An absent value makes it a tombstone.
+func (w *windower[K, W, V, A]) update(e *Event[K, V], start, end, t int64, value *A) error {
+	if w.Updates == nil {
+		return nil
+	}
+	change := Event[W, A]{Key: w.Wrap(e.Key, start, end), Meta: Meta{Time: t, Headers: e.Headers, Source: e.Source, Null: value == nil}}
+	if value != nil {
+		change.Value = *value
+	}
+	return w.updates.Add(change)
+}
+
+// final emits the result of a window.
+func (w *windower[K, W, V, A]) final(rawKey string, start, end int64, r row[A]) error {
+	key, err := w.Keys.Parse([]byte(rawKey))
+	if err != nil {
+		return err
+	}
+	return w.finals.Add(Event[W, A]{Key: w.Wrap(key, start, end), Value: r.value, Meta: Meta{Time: r.time}})
+}
+
+// hopper aggregates in hopping and tumbling windows.
+type hopper[K, W, V, A any] struct {
+	*windower[K, W, V, A]
+	rows  *Rows[A]
+	open  *int64 // the windows that start before it have closed
+	swept int    // the size of the cache after closed windows were last evicted
+	key   []byte
+}
+
+func newHopper[K, W, V, A any](w *windower[K, W, V, A]) *hopper[K, W, V, A] {
+	h := &hopper[K, W, V, A]{windower: w, rows: NewRows(w.scope, w.Name, w.Fold.Format), open: w.scope.Counter(w.Name+"/open", 0)}
+	w.scope.flushers = append(w.scope.flushers, h.sweep)
+	return h
+}
+
+func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
+	first := max(firstWindow(e.Time, h.Size, h.Slide), 0)
+	if first < *h.open {
+		h.scope.Context.Late(1)
+	}
+	for start := max(first, *h.open); start <= e.Time; start += h.Slide {
+		h.key = append(appendTime(h.key[:0], start), key...)
+		entry, err := h.rows.entry(h.key)
+		if err != nil {
+			return err
+		}
+		acc, t := entry.value.value, max(e.Time, entry.value.time)
+		if entry.present && (h.Updates != nil || h.Fold.Aliases) {
+			if acc, err = h.Fold.Format.Private(acc); err != nil {
+				return err
+			}
+		}
+		acc = h.Fold.Add(acc, !entry.present, e.Value)
+		h.rows.set(entry, acc, t, 0)
+		if err := h.update(e, start, start+h.Size, t, &acc); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *hopper[K, W, V, A]) close() error {
+	now, from := h.clock.Now(), *h.open
+	if from == End || now < saturate(from, h.Size+h.Grace) {
+		return nil
+	}
+	if *h.open = End; now != End {
+		*h.open = firstWindow(now-h.Grace, h.Size, h.Slide)
+	}
+	if h.Finals == nil {
+		return nil
+	}
+	return h.rows.Scan(timeKey("", from), timeKey("", *h.open), func(stored string, acc A, t int64) (bool, error) {
+		start := readTime(stored)
+		return true, h.final(stored[timeSize:], start, start+h.Size, row[A]{acc, t})
+	})
+}
+
+// sweep follows a flush. It expires closed windows, and evicts them whenever the cache has doubled.
+func (h *hopper[K, W, V, A]) sweep() error {
+	if c := h.rows.cache; len(c.entries) > 2*h.swept {
+		for key := range c.entries {
+			if readTime(key) < *h.open {
+				c.evict(key)
+			}
+		}
+		h.swept = len(c.entries)
+	}
+	return h.rows.store.expire(Add(*h.open, -h.Retain))
+}
+
+// sessioner aggregates in session windows. Each session has one timer, whose key is the session's
+// changelog key followed by what is due.
+type sessioner[K, W, V, A any] struct {
+	*windower[K, W, V, A]
+	store    *stamped
+	sessions timeline
+	timers   Timers
+}
+
+// The last byte of a session's timer.
+const (
+	closeSession  = "\x00"
+	deleteSession = "\x01"
+)
+
+func newSessioner[K, W, V, A any](w *windower[K, W, V, A]) *sessioner[K, W, V, A] {
+	store := w.scope.open(w.Name)
+	return &sessioner[K, W, V, A]{windower: w, store: store, sessions: timeline{Store: store}, timers: NewTimers(w.scope, TimersOf(w.Name))}
+}
+
+func sessionBounds(stored string) (start, end int64) {
+	return readTime(stored[len(stored)-timeSize:]), readTime(stored[len(stored)-2*timeSize:])
+}
+
+// closes returns the time that closes a session.
+func (s *sessioner[K, W, V, A]) closes(end int64) int64 { return sessionCloses(end, s.Size+s.Grace) }
+
+func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
+	key, start, end := delimit(rawKey), e.Time, e.Time
+	var merged []entry
+	err := s.sessions.between(key, e.Time-s.Size, End, func(stored, data string) (bool, error) {
+		first, last := sessionBounds(stored)
+		if first >= sessionCloses(e.Time, s.Size) {
+			return false, nil
+		}
+		if s.closes(last) > s.clock.Now() {
+			merged, start, end = append(merged, entry{stored, cell{value: data}}), min(start, first), max(end, last)
+		}
+		return true, nil
+	})
+	if err != nil {
+		return err
+	}
+	if s.closes(end) <= s.clock.Now() {
+		s.scope.Context.Late(1)
+		return nil
+	}
+	var acc A
+	for i, old := range merged {
+		r, err := unstamp(&s.Fold.Format, s.Name, old.value)
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			r.value = s.Fold.Merge(acc, r.value)
+		}
+		if acc = r.value; start != end {
+			if err := s.retract(e, old.key); err != nil {
+				return err
+			}
+		}
+	}
+	acc = s.Fold.Add(acc, len(merged) == 0, e.Value)
+	stored := timeKey(s.sessions.at(key, end), start)
+	if err := write(s.store, &s.Fold.Format, stored, row[A]{acc, e.Time}); err != nil {
+		return err
+	}
+	if err := s.timers.Set(s.closes(end), stored[lengthSize:]+closeSession); err != nil {
+		return err
+	}
+	return s.update(e, start, end, end, &acc)
+}
+
+// retract removes a session that becomes part of another.
+func (s *sessioner[K, W, V, A]) retract(e *Event[K, V], stored string) error {
+	start, end := sessionBounds(stored)
+	if err := s.store.Delete(stored); err != nil {
+		return err
+	}
+	if err := s.timers.Cancel(s.closes(end), stored[lengthSize:]+closeSession); err != nil {
+		return err
+	}
+	return s.update(e, start, end, end, nil)
+}
+
+func (s *sessioner[K, W, V, A]) close() error {
+	now := s.clock.Now()
+	for {
+		due, timer, found, err := s.timers.Pop(now)
+		if err != nil || !found {
+			return err
+		}
+		id, action := timer[:len(timer)-1], timer[len(timer)-1:]
+		rawKey := id[:len(id)-2*timeSize]
+		stored := delimit([]byte(rawKey)) + id[len(rawKey):]
+		if action == closeSession && s.Finals != nil {
+			err = s.emit(rawKey, stored)
+		}
+		switch {
+		case err != nil || now == End: // the sessions stay readable
+		case action == closeSession && s.Retain > 0:
+			err = s.timers.Set(saturate(due, s.Retain), id+deleteSession)
+		default:
+			err = s.store.Delete(stored)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *sessioner[K, W, V, A]) emit(rawKey, stored string) error {
+	data, found, err := s.store.Get(stored)
+	if err != nil || !found {
+		return err
+	}
+	r, err := unstamp(&s.Fold.Format, s.Name, data)
+	if err != nil {
+		return err
+	}
+	start, end := sessionBounds(stored)
+	return s.final(rawKey, start, end, row[A]{r.value, end})
+}
