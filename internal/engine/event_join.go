@@ -2,6 +2,7 @@ package engine
 
 import (
 	"encoding/binary"
+	"errors"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -49,8 +50,8 @@ func (w JoinWindow) Stores(p Policy) []topology.StoreSpec {
 // StreamJoin joins two streams in a window.
 type StreamJoin[K, L, R, V any] struct {
 	JoinWindow
-	Keys  Format[K]
-	Lefts Format[L]
+	Keys   Format[K]
+	Lefts  Format[L]
 	Rights Format[R]
 	// Combine returns a result. It may retain its arguments, of which that of a missing side is nil.
 	Combine func(*L, *R) V
@@ -226,6 +227,9 @@ func (j *windowJoin[K, V]) expire() error {
 	})
 }
 
+// ErrBadRow marks the error of a Lookup that concerns one row only.
+var ErrBadRow = errors.New("invalid row")
+
 // JoinLookup returns an operator that joins each event with the row of a table as of its time. key
 // returns the row's key, its encoded form or nil, and whether there is one. Tombstones are dropped.
 func JoinLookup[K, V, TK, R, Out any](s *Scope, key func(*Event[K, V]) (TK, []byte, bool), table Lookup[TK, R], left bool, combine func(V, *R) Out, next Flow[K, Out]) Flow[K, V] {
@@ -237,6 +241,9 @@ func JoinLookup[K, V, TK, R, Out any](s *Scope, key func(*Event[K, V]) (TK, []by
 		var match *R
 		if k, raw, ok := key(e); ok {
 			found, err := table(k, raw, e.Time)
+			if errors.Is(err, ErrBadRow) {
+				return s.Fail(e.Source, err)
+			}
 			if err != nil {
 				return err
 			}

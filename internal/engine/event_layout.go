@@ -31,7 +31,9 @@ func expiring(spec topology.StoreSpec, p Policy, retention int64) topology.Store
 		return spec
 	}
 	spec.Retention = max(retention, 1)
-	spec.Expired = func(dst []byte, t int64) []byte { return appendTime(dst, floor(max(saturate(t, -retention), 0), minSegment)) }
+	spec.Expired = func(dst []byte, t int64) []byte {
+		return appendTime(dst, floor(max(saturate(t, -retention), 0), minSegment))
+	}
 	return spec
 }
 
@@ -52,7 +54,9 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 }
 
 // segmented returns the timeline of a store whose scans cover about span milliseconds.
-func segmented(store Store, span int64) timeline { return timeline{Store: store, width: max(span, minSegment)} }
+func segmented(store Store, span int64) timeline {
+	return timeline{Store: store, width: max(span, minSegment)}
+}
 
 func segmentedStore(name string, p Policy, span, retention int64) topology.StoreSpec {
 	layout := segmented(nil, span)

@@ -226,15 +226,18 @@ func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more b
 }
 
 // Timers is a durable set of keys, each with a time at which it is due.
-type Timers struct{ schedule *schedule }
+type Timers struct {
+	scope *Scope
+	schedule *schedule
+}
 
 // NewTimers opens a store of the task.
-func NewTimers(s *Scope, name string) Timers { return Timers{s.schedule(name)} }
+func NewTimers(s *Scope, name string) Timers { return Timers{s, s.schedule(name)} }
 
 // Set adds a timer.
 func (t Timers) Set(due int64, key string) error {
 	t.schedule.expect(due)
-	return t.schedule.Put(timeKey("", due)+key, timeKey("", max(due, 0)))
+	return t.schedule.Put(timeKey("", due)+key, timeKey("", t.scope.time))
 }
 
 // Cancel removes a timer.

@@ -1,0 +1,223 @@
+package streams
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// A Builder collects the steps of a program. It is not safe for concurrent use, and must not be changed
+// once an application has been created from it.
+type Builder graph.Builder
+
+// NewBuilder returns an empty builder.
+func NewBuilder() *Builder {
+	b := new(Builder)
+	b.OnError(Stop())
+	return b
+}
+
+func (b *Builder) graph() *graph.Builder { return (*graph.Builder)(b) }
+
+// Describe returns the sub-topologies, steps, topics and stores of the program as text, or the
+// program's errors. The text is for people, and its form may change.
+func (b *Builder) Describe() (string, error) { return b.graph().Describe() }
+
+// Diagram is like Describe, but returns a Mermaid flowchart.
+func (b *Builder) Diagram() (string, error) { return b.graph().Diagram() }
+
+// An ErrorPolicy decides what happens to a record that cannot be decoded or encoded, that has an invalid
+// time, or for which a step returns an error. Panics are not handled.
+type ErrorPolicy struct {
+	skip, letters bool
+	topic         string
+}
+
+// Stop returns the default policy: Run returns a [*RecordError], and commits nothing from that record on.
+func Stop() ErrorPolicy { return ErrorPolicy{} }
+
+// Skip returns the policy that drops the record at the step that failed, and counts it in [Status].
+func Skip() ErrorPolicy { return ErrorPolicy{skip: true} }
+
+// DeadLetters returns a policy like Skip that also writes the input record to a topic, in the same
+// transaction. The record keeps its key, value and headers, and gets the headers of KIP-1034:
+// __streams.errors.message, __streams.errors.topic, __streams.errors.partition and
+// __streams.errors.offset. The topic must exist.
+func DeadLetters(topic string) ErrorPolicy { return ErrorPolicy{skip: true, letters: true, topic: topic} }
+
+// OnError sets the error policy of all steps.
+func (b *Builder) OnError(p ErrorPolicy) {
+	if p.letters {
+		b.graph().CheckName("topic", p.topic)
+	}
+	b.graph().SetErrorHandler(graph.ErrorHandler{Topic: p.topic, Handle: p.handle})
+}
+
+// A RecordError is the failure of one record.
+type RecordError struct {
+	// Topic, Partition and Offset locate the input record. If the passing of time caused the failure,
+	// Topic is empty and Offset is -1.
+	Topic     string
+	Partition int32
+	Offset    int64
+	Err       error
+}
+
+func (e *RecordError) Error() string {
+	if e.Topic == "" {
+		return fmt.Sprintf("partition %d: %v", e.Partition, e.Err)
+	}
+	return fmt.Sprintf("topic %s, partition %d, offset %d: %v", e.Topic, e.Partition, e.Offset, e.Err)
+}
+
+func (e *RecordError) Unwrap() error { return e.Err }
+
+func (p ErrorPolicy) handle(t *graph.Task, source *topology.Record, cause error) error {
+	failure := &RecordError{Partition: t.Context.Partition(), Offset: -1, Err: cause}
+	letter := topology.Record{Time: t.Context.Now()}
+	if source != nil {
+		failure.Topic, failure.Offset = t.Topic(), source.Offset
+		letter.Key, letter.Value, letter.Headers = source.Key, source.Value, source.Headers
+	}
+	if !p.skip {
+		return failure
+	}
+	if t.Context.Bad(failure); !p.letters {
+		return nil
+	}
+	letter.Headers = slices.Concat(letter.Headers, []topology.Header{
+		{Key: "__streams.errors.message", Value: []byte(cause.Error())},
+		{Key: "__streams.errors.topic", Value: []byte(failure.Topic)},
+		{Key: "__streams.errors.partition", Value: strconv.AppendInt(nil, int64(failure.Partition), 10)},
+		{Key: "__streams.errors.offset", Value: strconv.AppendInt(nil, failure.Offset, 10)},
+	})
+	return t.Context.Emit(t.Output(topology.Output{Topic: p.topic}), &letter)
+}
+
+// fail passes the error of a step to the error policy.
+func fail(t *graph.Task, n *graph.Node, source *topology.Record, err error) error {
+	return t.Fail(source, fmt.Errorf("%s at %s: %w", n.Step, n.At, err))
+}
+
+// port is an output of a node. The raw bytes in its events, if any, are those of its serdes, which are
+// nil if they are not known.
+type port[K, V any] struct {
+	b       *Builder
+	node    *graph.Node
+	keys    Serde[K]
+	values  Serde[V]
+	rekeyed bool // the records may not be in the partitions of their keys
+	readers []func(*graph.Task) engine.Flow[K, V]
+}
+
+// flow returns the input of all readers of the port in a task, or nil if there are none.
+func (p *port[K, V]) flow(t *graph.Task) engine.Flow[K, V] {
+	return graph.Once(t, p, func() engine.Flow[K, V] {
+		var flows []engine.Flow[K, V]
+		for _, open := range p.readers {
+			if f := open(t); f != nil {
+				flows = append(flows, f)
+			}
+		}
+		switch len(flows) {
+		case 0:
+			return nil
+		case 1:
+			return flows[0]
+		}
+		return func(batch []engine.Event[K, V]) error {
+			for _, f := range flows {
+				if err := f(batch); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	})
+}
+
+func (p *port[K, V]) read(open func(*graph.Task) engine.Flow[K, V]) {
+	p.readers = append(p.readers, open)
+}
+
+// add adds a node that reads the port. functions are the arguments that must not be nil.
+func (p *port[K, V]) add(n graph.Node, functions ...any) *graph.Node {
+	for _, f := range functions {
+		if reflect.ValueOf(f).IsNil() {
+			p.b.graph().Errorf("%s: the function is nil", n.Step)
+		}
+	}
+	n.Parents = append([]*graph.Node{p.node}, n.Parents...)
+	return p.b.graph().Add(&n)
+}
+
+// withValues returns the port of a node that keeps the keys of in, and computes values.
+func withValues[V2, K, V any](in *port[K, V], n *graph.Node) *port[K, V2] {
+	return &port[K, V2]{b: in.b, node: n, keys: in.keys, values: inherit[V2](in.values), rekeyed: in.rekeyed}
+}
+
+// withKeys returns the port of a node that computes keys and values.
+func withKeys[K2, V2, K, V any](in *port[K, V], n *graph.Node) *port[K2, V2] {
+	return &port[K2, V2]{b: in.b, node: n, keys: inherit[K2](in.keys), values: inherit[V2](in.values), rekeyed: true}
+}
+
+// connect makes f the step between two ports, and returns the second.
+func connect[K, V, K2, V2 any](in *port[K, V], out *port[K2, V2], f func(*graph.Task, *engine.Event[K, V], *engine.Outlet[K2, V2]) error) *port[K2, V2] {
+	in.read(func(t *graph.Task) engine.Flow[K, V] {
+		o := engine.NewOutlet(t.Scope, out.flow(t))
+		return engine.Each(o, func(e *engine.Event[K, V]) error { return f(t, e, o) })
+	})
+	return out
+}
+
+// recode returns a port with the events of in and the given serdes.
+func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V] {
+	out := &port[K, V]{b: in.b, node: in.node, keys: keys, values: values, rekeyed: in.rekeyed}
+	keepKey, keepValue := in.keys == nil || sameSerde(in.keys, keys), in.values == nil || sameSerde(in.values, values)
+	if keepKey && keepValue {
+		in.read(out.flow)
+		return out
+	}
+	return connect(in, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+		bare := *e
+		if !keepKey {
+			bare.RawKey = nil
+		}
+		if !keepValue {
+			bare.RawValue = nil
+		}
+		return o.Add(bare)
+	})
+}
+
+// plainStores claims the names of key-value stores, and returns the function for Node.Stores.
+func plainStores(b *Builder, names ...string) func(engine.Policy) []topology.StoreSpec {
+	var specs []topology.StoreSpec
+	for _, name := range names {
+		specs = append(specs, topology.StoreSpec{Name: name})
+	}
+	return claimStores(b, func(engine.Policy) []topology.StoreSpec { return specs })
+}
+
+func claimStores(b *Builder, stores func(engine.Policy) []topology.StoreSpec) func(engine.Policy) []topology.StoreSpec {
+	for _, spec := range stores(engine.Policy{}) {
+		b.graph().Claim("store", spec.Name)
+	}
+	return stores
+}
+
+// millis returns a duration in milliseconds, and notes an error unless it is a whole number of at
+// least the given one.
+func millis(b *Builder, what string, d time.Duration, least int64) int64 {
+	if d%time.Millisecond != 0 || d.Milliseconds() < least {
+		b.graph().Errorf("invalid %s %v: it must be a whole number of milliseconds, and at least %d ms", what, d, least)
+		return least
+	}
+	return d.Milliseconds()
+}

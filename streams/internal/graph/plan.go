@@ -1,0 +1,183 @@
+package graph
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Options are the settings of a run that affect its topology.
+type Options struct {
+	Watermarks bool
+	// Bounded is set if the run has a start or an end.
+	Bounded bool
+	// Batch is the maximum number of records between two steps. 0 means topology.MaxBatch.
+	Batch int
+}
+
+// plan is a sub-topology with its nodes.
+type plan struct {
+	topology.Subtopology
+	nodes   []*Node
+	policy  engine.Policy
+	onError ErrorHandler
+}
+
+// Topology returns the topology of the program, and freezes the builder.
+func (b *Builder) Topology(o Options) (*topology.Topology, error) {
+	if err := b.Err(); err != nil {
+		return nil, err
+	}
+	if !b.frozen {
+		b.frozen = true
+	}
+	t := &topology.Topology{Repartitions: b.repartitions, Globals: b.globals, Watermarks: o.Watermarks}
+	for _, p := range b.plans(o) {
+		t.Subtopologies = append(t.Subtopologies, p.Subtopology)
+	}
+	return t, nil
+}
+
+// plans divides the nodes into connected components.
+func (b *Builder) plans(o Options) (plans []*plan) {
+	root := make([]int, len(b.nodes))
+	find := func(i int) int {
+		for root[i] != i {
+			i = root[i]
+		}
+		return i
+	}
+	users := map[string]*Node{}
+	for i, n := range b.nodes {
+		root[i] = i
+		linked, resources := slices.Concat(n.Parents, n.Reads), slices.Clone(n.Shares)
+		if n.Source != nil {
+			resources = append(resources, topicLabel(n.Source.Topic, n.Source.Internal))
+		}
+		for _, r := range resources {
+			if users[r] != nil {
+				linked = append(linked, users[r])
+			}
+			users[r] = n
+		}
+		for _, other := range linked {
+			x, y := find(i), find(other.id)
+			root[max(x, y)] = min(x, y)
+		}
+	}
+	byRoot := map[int]*plan{}
+	for i, n := range b.nodes {
+		if find(i) == i {
+			byRoot[i] = &plan{onError: b.onError}
+			plans = append(plans, byRoot[i])
+		}
+		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)
+	}
+	for _, p := range plans {
+		p.complete(o)
+	}
+	return plans
+}
+
+func (p *plan) complete(o Options) {
+	p.policy = engine.Policy{Batch: o.Batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
+	if o.Batch == 0 {
+		p.policy.Batch = topology.MaxBatch
+	}
+	if p.onError.Topic != "" {
+		p.addOutput(topology.Output{Topic: p.onError.Topic})
+	}
+	for _, n := range p.nodes {
+		if n.Source != nil {
+			if p.input(n) < 0 {
+				p.Inputs = append(p.Inputs, n.Source.Input)
+			}
+			in := &p.Inputs[p.input(n)]
+			in.Table = in.Table || n.Source.Table
+		}
+		if n.Sink != nil {
+			p.addOutput(*n.Sink)
+		}
+		if n.Stores != nil {
+			p.Stores = append(p.Stores, n.Stores(p.policy)...)
+		}
+		if n.Keyed {
+			if group := p.above(n, map[*Node]bool{}, nil); len(group) > 1 {
+				p.Copartitioned = append(p.Copartitioned, group)
+			}
+		}
+	}
+	// The runtime needs the time of a record in advance only to merge inputs and to bound a run.
+	if in := &p.Inputs[0]; len(p.Inputs) == 1 && in.Time != nil && !o.Bounded {
+		in.Time, in.Observed = nil, true
+	}
+	for i := range p.Inputs {
+		if p.converges(i) {
+			p.policy.Batch = 1
+		}
+	}
+	p.Open = p.open
+}
+
+func (p *plan) addOutput(o topology.Output) {
+	if !slices.Contains(p.Outputs, o) {
+		p.Outputs = append(p.Outputs, o)
+	}
+}
+
+// input returns the index of a source's topic among the inputs, or -1.
+func (p *plan) input(n *Node) int {
+	return slices.IndexFunc(p.Inputs, func(in topology.Input) bool {
+		return n.Source != nil && in.Topic == n.Source.Topic && in.Internal == n.Source.Internal
+	})
+}
+
+// above appends the inputs on which a node depends.
+func (p *plan) above(n *Node, seen map[*Node]bool, inputs []int) []int {
+	if seen[n] {
+		return inputs
+	}
+	seen[n] = true
+	if i := p.input(n); i >= 0 && !slices.Contains(inputs, i) {
+		inputs = append(inputs, i)
+	}
+	for _, other := range slices.Concat(n.Parents, n.Reads) {
+		inputs = p.above(other, seen, inputs)
+	}
+	return inputs
+}
+
+// converges reports whether two paths from an input reach the same node, store or topic. The order of
+// their records would then depend on the size of the batches, so the task needs batches of one.
+func (p *plan) converges(input int) bool {
+	reached, used := map[*Node]bool{}, map[string]bool{}
+	for _, n := range p.nodes {
+		paths := 0
+		for _, parent := range n.Parents {
+			if reached[parent] {
+				paths++
+			}
+		}
+		if p.input(n) == input {
+			paths++
+		}
+		if paths == 0 {
+			continue
+		}
+		if reached[n] = true; paths > 1 || slices.ContainsFunc(n.Reads, func(table *Node) bool { return reached[table] }) {
+			return true
+		}
+		resources := slices.Clone(n.Shares)
+		if n.Sink != nil {
+			resources = append(resources, topicLabel(n.Sink.Topic, n.Sink.Internal))
+		}
+		for _, r := range resources {
+			if used[r] {
+				return true
+			}
+			used[r] = true
+		}
+	}
+	return false
+}

@@ -1,0 +1,156 @@
+package graph
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// Task runs the nodes of a sub-topology for one partition number.
+type Task struct {
+	*engine.Scope
+	plan    *plan
+	sources [][]func([]topology.Record) error // by input
+	hooks   map[*Node]*Hooks
+	memo    map[any]any
+	inputs  []int64 // watermarks
+	current int     // the input whose batch is being processed
+	err     error   // of opening
+}
+
+// Hooks are the functions that a task calls for a node. Each may be nil.
+type Hooks struct {
+	Advance func(watermark int64) error
+	Tick    func(now int64) error
+	Flush   func() error
+	Close   func()
+
+	watermark int64 // of the node's input
+}
+
+func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
+	t := &Task{plan: p, sources: make([][]func([]topology.Record) error, len(p.Inputs)), hooks: map[*Node]*Hooks{}, memo: map[any]any{}}
+	t.inputs = slices.Repeat([]int64{topology.Start}, len(p.Inputs))
+	policy := p.policy
+	policy.Fail = func(source *topology.Record, cause error) error { return p.onError.Handle(t, source, cause) }
+	if t.Scope, err = engine.NewScope(ctx, policy); err != nil {
+		return nil, err
+	}
+	for _, n := range p.nodes {
+		t.hooks[n] = &Hooks{watermark: topology.Start}
+	}
+	for _, n := range p.nodes {
+		if i := p.input(n); i >= 0 {
+			t.sources[i] = append(t.sources[i], n.Source.Open(t))
+		}
+	}
+	if t.err != nil {
+		t.Close()
+		return nil, t.err
+	}
+	return t, nil
+}
+
+// Check makes the opening of the task fail if err is not nil.
+func (t *Task) Check(err error) { t.err = cmp.Or(t.err, err) }
+
+// Hooks returns the hooks of a node.
+func (t *Task) Hooks(n *Node) *Hooks { return t.hooks[n] }
+
+// Output returns the index of an output.
+func (t *Task) Output(o topology.Output) int { return slices.Index(t.plan.Outputs, o) }
+
+// Topic returns the topic of the record that is being processed.
+func (t *Task) Topic() string { return t.Context.InputTopic(t.current) }
+
+// Observe reports the event time of the record that is being processed.
+func (t *Task) Observe(time int64) {
+	if t.plan.Inputs[t.current].Observed {
+		t.Context.Observe(t.current, time)
+	}
+}
+
+// Once returns the task's value for a key, which create returns at the first call.
+func Once[T any](t *Task, key any, create func() T) T {
+	v, ok := t.memo[key]
+	if !ok {
+		v = create()
+		t.memo[key] = v
+	}
+	return v.(T)
+}
+
+func (t *Task) Process(input int, batch []topology.Record) error {
+	t.current = input
+	for part := range slices.Chunk(batch, t.Batch) {
+		for _, source := range t.sources[input] {
+			if err := source(part); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (t *Task) Advance(input int, watermark int64) error {
+	t.inputs[input] = watermark
+	outputs := slices.Repeat([]int64{topology.End}, len(t.plan.Outputs))
+	for _, n := range t.plan.nodes {
+		w, h := topology.End, t.hooks[n]
+		if n.Source != nil {
+			w = t.inputs[t.plan.input(n)]
+		}
+		for _, parent := range n.Parents {
+			w = min(w, engine.Add(t.hooks[parent].watermark, -parent.Delay))
+		}
+		if w > h.watermark {
+			if h.watermark = w; h.Advance != nil {
+				if err := h.Advance(w); err != nil {
+					return err
+				}
+			}
+		}
+		if n.Sink != nil {
+			i := t.Output(*n.Sink)
+			outputs[i] = min(outputs[i], w)
+		}
+	}
+	for i, w := range outputs {
+		if t.plan.Outputs[i].Internal && w != topology.Start {
+			t.Context.Advance(i, w)
+		}
+	}
+	return nil
+}
+
+func (t *Task) Tick(now int64) error {
+	for _, n := range t.plan.nodes {
+		if tick := t.hooks[n].Tick; tick != nil {
+			if err := tick(now); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (t *Task) Flush() error {
+	for _, n := range t.plan.nodes {
+		if flush := t.hooks[n].Flush; flush != nil {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return t.Scope.Flush()
+}
+
+func (t *Task) Close() {
+	for _, n := range t.plan.nodes {
+		if h := t.hooks[n]; h.Close != nil {
+			h.Close()
+		}
+	}
+}

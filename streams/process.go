@@ -1,0 +1,263 @@
+package streams
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// Process is the general step with state. It calls open whenever a task starts, which also happens after
+// an aborted transaction, and then passes the task's records to the function that open returns. One
+// goroutine at a time calls that function and the callbacks of timers.
+//
+// Only the contents of stores survive a restart. uses lists the stores and timers that open may open.
+// Processors that use the same [Store] share it. Process does not repartition its input, so call
+// [Stream.Repartition] after a step that computes keys.
+//
+// Errors go to the [ErrorPolicy]. Skipping a record does not take back what the function has forwarded or
+// stored for it.
+func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource) Stream[K2, V2] {
+	b, n := s.port.b, graph.Node{Step: "Process", Name: name}
+	b.graph().Claim("processor", name)
+	var own []string
+	for _, r := range uses {
+		if r == nil || r.declaration() == nil {
+			b.graph().Errorf("Process: a store was not created by NewStore or NewTimers")
+			continue
+		}
+		d := r.declaration()
+		if n.Shares = append(n.Shares, d.name); d.invalid {
+			b.graph().Errorf("store %q has a nil serde", d.name)
+		}
+		if d.exclusive || !b.graph().Declare(d) {
+			own = append(own, d.name)
+		}
+	}
+	n.Stores = plainStores(b, own...)
+	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open)}
+}
+
+func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error) *port[K2, V2] {
+	out := withKeys[K2, V2](in, n)
+	in.read(func(t *graph.Task) engine.Flow[K, V] {
+		c := &Context[K2, V2]{p: &processor{task: t, node: n}, out: engine.NewOutlet(t.Scope, out.flow(t))}
+		p := c.p
+		if p.flush = c.out.Flush; n.Name != "" {
+			p.start()
+		}
+		handle := open(c)
+		if p.opened = true; handle == nil {
+			t.Check(fmt.Errorf("%s: %s: open returned nil", n.At, n.Step))
+		}
+		t.Check(p.fatal)
+		return engine.Each(c.out, func(e *engine.Event[K, V]) error {
+			r := Record[K, V]{Key: e.Key, Value: e.Value, NullKey: e.NullKey, Tombstone: e.Null, Time: timeOf(e.Time)}
+			for _, h := range e.Headers {
+				r.Headers = append(r.Headers, Header{h.Key, slices.Clone(h.Value)})
+			}
+			if p.source, p.time = e.Source, e.Time; n.Name == "" {
+				return p.settle(handle(r))
+			}
+			p.clock.Observe(e.Time)
+			*p.highest = max(*p.highest, e.Time)
+			if err := p.settle(handle(r)); err != nil {
+				return err
+			}
+			return p.fire()
+		})
+	})
+	return out
+}
+
+// processor is the untyped part of a Context.
+type processor struct {
+	task    *graph.Task
+	node    *graph.Node
+	flush   func() error
+	clock   engine.StreamClock
+	highest *int64 // the highest time of a record or a finite watermark
+	source  *topology.Record
+	time    int64 // of the current record or timer
+	opened  bool
+	fatal   error // an error that no policy can skip
+
+	timers         []func(now int64) error
+	periodic, wall []*periodic
+	closers        []func()
+}
+
+type periodic struct {
+	interval, next int64
+	f              func(time.Time) error
+}
+
+// after returns the first multiple of the interval after now.
+func (s *periodic) after(now int64) int64 { return engine.Add(now-now%s.interval, s.interval) }
+
+func (p *processor) start() {
+	name := "processor " + p.node.Name
+	p.clock, p.highest = p.task.Clock(name), p.task.Counter(name+"/highest", engine.Start)
+	hooks := p.task.Hooks(p.node)
+	hooks.Advance = func(watermark int64) error {
+		if watermark <= p.clock.Now() {
+			return nil
+		}
+		if p.clock.Advance(watermark); watermark != engine.End {
+			*p.highest = max(*p.highest, watermark)
+		}
+		if err := p.fire(); err != nil {
+			return err
+		}
+		return p.flush()
+	}
+	hooks.Tick = func(now int64) error {
+		for _, s := range p.wall {
+			if now >= s.next && p.clock.Now() != engine.End {
+				s.next += s.after(now - s.next)
+				if err := p.call(now, s.f); err != nil {
+					return err
+				}
+			}
+		}
+		return p.flush()
+	}
+	hooks.Close = func() {
+		for _, f := range slices.Backward(p.closers) {
+			f()
+		}
+	}
+}
+
+// settle returns the error that stops the task after a function of the user has returned err.
+func (p *processor) settle(err error) error {
+	if p.fatal != nil || err == nil {
+		return p.fatal
+	}
+	return fail(p.task, p.node, p.source, err)
+}
+
+// check notes an error of a store.
+func (p *processor) check(err error) error {
+	p.fatal = cmp.Or(p.fatal, err)
+	return err
+}
+
+func (p *processor) call(now int64, f func(time.Time) error) error {
+	p.source, p.time = nil, now
+	return p.settle(f(timeOf(now)))
+}
+
+// streamTime returns the stream time, or at the end of a bounded run the last one.
+func (p *processor) streamTime() int64 { return min(p.clock.Now(), *p.highest) }
+
+// fire calls what is due by stream time.
+func (p *processor) fire() error {
+	now := p.clock.Now()
+	for _, timers := range p.timers {
+		if err := timers(now); err != nil {
+			return err
+		}
+	}
+	for _, s := range p.periodic {
+		if now >= s.next && p.streamTime() >= 0 {
+			s.next = s.after(p.streamTime())
+			if err := p.call(p.streamTime(), s.f); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (p *processor) newPeriodic(interval time.Duration, f func(time.Time) error) *periodic {
+	if interval < time.Millisecond || f == nil {
+		_ = p.check(fmt.Errorf("%s: invalid periodic call: it needs a function and an interval of at least 1 ms, not %v", graph.Caller(), interval))
+	}
+	return &periodic{interval: max(interval.Milliseconds(), 1), f: f}
+}
+
+// A Context connects a processor to its task. K and V are the types of the records that it forwards.
+type Context[K, V any] struct {
+	p   *processor
+	out *engine.Outlet[K, V]
+}
+
+// A Task is a [Context] of any types.
+type Task interface{ processor() *processor }
+
+func (c *Context[K, V]) processor() *processor { return c.p }
+
+// Forward emits a record, which must not be modified afterwards. If its Time is zero, it gets the time of
+// the current record or timer. Forward must not be called before open has returned.
+func (c *Context[K, V]) Forward(r Record[K, V]) {
+	p := c.p
+	if !p.opened {
+		_ = p.check(fmt.Errorf("%s: Forward was called while the processor was being opened", graph.Caller()))
+	}
+	if p.fatal != nil {
+		return
+	}
+	e := engine.Event[K, V]{Key: r.Key, Value: r.Value, Meta: engine.Meta{Time: p.time, Source: p.source, NullKey: r.NullKey, Null: r.Tombstone}}
+	if !r.Time.IsZero() {
+		e.Time = r.Time.UnixMilli()
+	}
+	if err := checkTime(e.Time); err != nil {
+		p.fatal = p.settle(err)
+		return
+	}
+	for _, h := range r.Headers {
+		e.Headers = append(e.Headers, topology.Header(h))
+	}
+	p.fatal = c.out.Add(e)
+}
+
+// Every calls f with the stream time after the first record, and whenever the stream time has reached
+// another multiple of interval since the epoch. Intervals without records cause no calls. At the end of a
+// bounded run, f is called once more.
+func (c *Context[K, V]) Every(interval time.Duration, f func(now time.Time) error) {
+	s := c.p.newPeriodic(interval, f)
+	if now := c.p.clock.Now(); now >= 0 {
+		s.next = s.after(c.p.streamTime())
+	}
+	c.p.periodic = append(c.p.periodic, s)
+}
+
+// EveryWallClock calls f with the wall time at intervals from now on, with a precision of about 100 ms.
+func (c *Context[K, V]) EveryWallClock(interval time.Duration, f func(now time.Time) error) {
+	s := c.p.newPeriodic(interval, f)
+	s.next = c.p.task.Context.Now() + s.interval
+	c.p.wall = append(c.p.wall, s)
+}
+
+// OnClose calls f when the task stops on this instance. f must not use the Context or a store.
+func (c *Context[K, V]) OnClose(f func()) { c.p.closers = append(c.p.closers, f) }
+
+// StreamTime returns the stream time of the processor, or the zero time if it has none yet.
+func (c *Context[K, V]) StreamTime() time.Time { return timeOrZero(c.p.streamTime()) }
+
+// Partition returns the partition number of the task.
+func (c *Context[K, V]) Partition() int32 { return c.p.task.Context.Partition() }
+
+// Source returns the topic and the offset of the input record that caused the current call. If the
+// passing of time caused it, they are "" and -1.
+func (c *Context[K, V]) Source() (topic string, offset int64) {
+	if c.p.source == nil {
+		return "", -1
+	}
+	return c.p.task.Topic(), c.p.source.Offset
+}
+
+// RequestCommit requests a commit soon after the current call.
+func (c *Context[K, V]) RequestCommit() { c.p.task.Context.RequestCommit() }
+
+func timeOrZero(ms int64) time.Time {
+	if ms == engine.Start || ms == engine.End {
+		return time.Time{}
+	}
+	return timeOf(ms)
+}

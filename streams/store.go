@@ -1,0 +1,200 @@
+package streams
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// A Resource is a [Store] or [Timers].
+type Resource interface{ declaration() *declaration }
+
+// declaration is the identity of a resource.
+type declaration struct {
+	name      string
+	exclusive bool // only one processor may use it
+	invalid   bool
+}
+
+// listedBy returns an error unless the processor was given the resource.
+func (d *declaration) listedBy(p *processor) error {
+	if d != nil && slices.Contains(p.node.Shares, d.name) {
+		return nil
+	}
+	return p.check(fmt.Errorf("%s: the store or timers must be among the last arguments of Process at %s", graph.Caller(), p.node.At))
+}
+
+// A Store declares a key-value store for [Process]. Each task has its own part of it. Writes are
+// committed together with the task's outputs.
+type Store[K, V any] struct {
+	d      *declaration
+	keys   Serde[K]
+	values Serde[V]
+}
+
+// NewStore returns a Store.
+func NewStore[K, V any](name string, key Serde[K], value Serde[V]) Store[K, V] {
+	return Store[K, V]{&declaration{name: name, invalid: key == nil || value == nil}, key, value}
+}
+
+func (s Store[K, V]) declaration() *declaration { return s.d }
+
+// Open returns the task's part of the store.
+func (s Store[K, V]) Open(t Task) *TaskStore[K, V] {
+	p := t.processor()
+	if s.d.listedBy(p) != nil {
+		return &TaskStore[K, V]{p: p}
+	}
+	values := formatOf(s.values)
+	rows := graph.Once(p.task, s.d, func() *engine.Rows[V] { return engine.NewRows(p.task.Scope, s.d.name, values) })
+	return &TaskStore[K, V]{p: p, rows: rows, keys: formatOf(s.keys), values: values}
+}
+
+// A TaskStore is one task's part of a [Store]. Values are copied in both directions. Keys are ordered by
+// their bytes. If the disk fails, the application stops regardless of the [ErrorPolicy].
+type TaskStore[K, V any] struct {
+	p      *processor
+	rows   *engine.Rows[V]
+	keys   engine.Format[K]
+	values engine.Format[V]
+	buf    []byte
+}
+
+func (s *TaskStore[K, V]) encode(key K) ([]byte, error) {
+	if s.p.fatal != nil {
+		return nil, s.p.fatal
+	}
+	return s.keys.Bytes(&s.buf, nil, key)
+}
+
+// Get returns the value of a key.
+func (s *TaskStore[K, V]) Get(key K) (value V, found bool, err error) {
+	raw, err := s.encode(key)
+	if err != nil {
+		return value, false, err
+	}
+	value, found, err = s.rows.Get(raw)
+	return value, found, s.p.check(err)
+}
+
+// Put sets the value of a key.
+func (s *TaskStore[K, V]) Put(key K, value V) error {
+	raw, err := s.encode(key)
+	if err == nil {
+		value, err = s.values.Private(value)
+	}
+	if err != nil {
+		return err
+	}
+	return s.p.check(s.rows.Put(raw, value, s.p.time))
+}
+
+// Delete removes a key.
+func (s *TaskStore[K, V]) Delete(key K) error {
+	raw, err := s.encode(key)
+	if err != nil {
+		return err
+	}
+	return s.p.check(s.rows.Delete(raw, s.p.time))
+}
+
+// Scan calls f for each key in order, until f returns false. f may change the store; the scan does not
+// reliably see such changes.
+func (s *TaskStore[K, V]) Scan(f func(K, V) bool) error { return s.scan("", f) }
+
+// ScanFrom is like Scan, but starts at the first key that is not before from.
+func (s *TaskStore[K, V]) ScanFrom(from K, f func(K, V) bool) error {
+	raw, err := s.encode(from)
+	if err != nil {
+		return err
+	}
+	return s.scan(string(raw), f)
+}
+
+func (s *TaskStore[K, V]) scan(from string, f func(K, V) bool) error {
+	if s.p.fatal != nil {
+		return s.p.fatal
+	}
+	return s.p.check(s.rows.Scan(from, "", func(raw string, v V, _ int64) (bool, error) {
+		key, err := s.keys.Parse([]byte(raw))
+		return err == nil && f(key, v), err
+	}))
+}
+
+// Timers declares durable timers for one [Process] step. A timer is a key and a time, and is due when the
+// stream time of the processor reaches that time.
+type Timers[K any] struct {
+	d    *declaration
+	keys Serde[K]
+}
+
+// NewTimers returns Timers that are kept in the store name.
+func NewTimers[K any](name string, key Serde[K]) Timers[K] {
+	return Timers[K]{&declaration{name: name, exclusive: true, invalid: key == nil}, key}
+}
+
+func (t Timers[K]) declaration() *declaration { return t.d }
+
+// Open returns the task's timers. It is called once for each task. fire is called for each timer that is
+// due, in the order of times and keys, after the record that moved the stream time. At the end of a
+// bounded run all timers fire, and new ones are ignored.
+func (t Timers[K]) Open(task Task, fire func(key K, at time.Time) error) *TaskTimers[K] {
+	p := task.processor()
+	if t.d.listedBy(p) != nil {
+		return &TaskTimers[K]{p: p}
+	}
+	timers := &TaskTimers[K]{p: p, keys: formatOf(t.keys), timers: engine.NewTimers(p.task.Scope, t.d.name)}
+	if graph.Once(p.task, t.d, func() any { return timers }) != any(timers) || fire == nil {
+		_ = p.check(fmt.Errorf("%s: timers %q must be opened once, with a function", graph.Caller(), t.d.name))
+	}
+	p.timers = append(p.timers, func(now int64) error {
+		for {
+			due, raw, found, err := timers.timers.Pop(now)
+			if err != nil || !found {
+				return err
+			}
+			key, err := timers.keys.Parse([]byte(raw))
+			if err == nil {
+				err = p.call(due, func(at time.Time) error { return fire(key, at) })
+			}
+			if err != nil {
+				return err
+			}
+		}
+	})
+	return timers
+}
+
+// TaskTimers is one task's part of [Timers].
+type TaskTimers[K any] struct {
+	p      *processor
+	keys   engine.Format[K]
+	timers engine.Timers
+	buf    []byte
+}
+
+// Set adds a timer. A key can have timers at several times.
+func (t *TaskTimers[K]) Set(key K, at time.Time) error {
+	if t.p.clock.Now() == engine.End {
+		return nil
+	}
+	return t.change(key, at, t.timers.Set)
+}
+
+// Cancel removes a timer, if it exists.
+func (t *TaskTimers[K]) Cancel(key K, at time.Time) error { return t.change(key, at, t.timers.Cancel) }
+
+func (t *TaskTimers[K]) change(key K, at time.Time, apply func(int64, string) error) error {
+	if err := cmp.Or(t.p.fatal, checkTime(at.UnixMilli())); err != nil {
+		return err
+	}
+	raw, err := t.keys.Bytes(&t.buf, nil, key)
+	if err != nil {
+		return err
+	}
+	return t.p.check(apply(at.UnixMilli(), string(raw)))
+}

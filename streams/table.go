@@ -1,0 +1,222 @@
+package streams
+
+import (
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// A Table has the latest value of each key. Each task has the rows of one partition. The zero value is
+// not usable.
+type Table[K, V any] struct {
+	port *port[K, V] // its key serde is known
+	// open returns the Lookup for keys in the port's serde.
+	open      func(*graph.Task) engine.Lookup[K, V]
+	store     string // empty if the rows are computed from those of other tables
+	versioned bool
+}
+
+// lookup returns the Lookup of the table in a task, for events with the given key serde.
+func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) engine.Lookup[K, V] {
+	find := t.open(task)
+	if sameSerde(keys, t.port.keys) {
+		return find
+	}
+	return func(key K, _ []byte, asOf int64) (engine.Found[V], error) { return find(key, nil, asOf) }
+}
+
+// TableOf returns the table of a topic. Its store has the name of the topic. A record replaces the row
+// of its key, whatever its time, and a tombstone deletes the row.
+func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
+	return materialize(source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name, false)
+}
+
+// VersionedTableOf is like [TableOf], but the table keeps each value for history after a later one has
+// replaced it. A join with a stream finds the value as of each record's time. A record that is older than
+// its key's latest one does not change joins with tables and aggregations, and one that is more than
+// history behind the table's stream time is late.
+func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Duration) Table[K, V] {
+	in := source(b, "From", topic.checked(b), topology.Input{Table: true}, nil)
+	out := withValues[V](in, in.add(graph.Node{Step: "VersionedTable", Name: topic.Name, Stores: plainStores(b, topic.Name)}))
+	retention := millis(b, "history", history, 0)
+	versions := func(t *graph.Task) *engine.Versions[K, V] {
+		return graph.Once(t, out.node, func() *engine.Versions[K, V] {
+			return engine.NewVersions(t.Scope, topic.Name, formatOf(in.keys), formatOf(in.values), retention)
+		})
+	}
+	in.read(func(t *graph.Task) engine.Flow[K, V] { return versions(t).Writer(out.flow(t)) })
+	return Table[K, V]{port: out, open: func(t *graph.Task) engine.Lookup[K, V] { return versions(t).Lookup }, store: topic.Name, versioned: true}
+}
+
+// ToTable returns the table with the latest value of each key of the stream, in the store name.
+func (s Stream[K, V]) ToTable(name string) Table[K, V] {
+	return materialize(partitioned(s.port, name, serdeOr(s.port.b, s.port.keys)), "Table", name, false)
+}
+
+// stored returns the table whose changes are the events of a port, and the function that opens its rows.
+func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Task) *engine.Rows[V]) {
+	out.values = serdeOr(out.b, out.values)
+	rows := func(t *graph.Task) *engine.Rows[V] {
+		return graph.Once(t, out.node, func() *engine.Rows[V] { return engine.NewRows(t.Scope, name, formatOf(out.values)) })
+	}
+	open := func(t *graph.Task) engine.Lookup[K, V] { return engine.LookupRows(rows(t), formatOf(out.keys)) }
+	return Table[K, V]{port: out, open: open, store: name}, rows
+}
+
+func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[K, V] {
+	table, rows := stored(withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})), name)
+	in.read(func(t *graph.Task) engine.Flow[K, V] {
+		return engine.Materialize(t.Scope, rows(t), formatOf(in.keys), quiet, table.port.flow(t))
+	})
+	return table
+}
+
+// Materialize returns the same table with its rows in the store name, so that [Table.Get] can read
+// them. The results of Filter, MapTableValues, Suppress, Coalesce and JoinTables have no store otherwise.
+func (t Table[K, V]) Materialize(name string) Table[K, V] { return materialize(t.port, "Materialize", name, false) }
+
+// Stream returns the changes of the table. A deleted row is a tombstone.
+func (t Table[K, V]) Stream() Stream[K, V] {
+	if !t.versioned {
+		return Stream[K, V]{t.port}
+	}
+	return Stream[K, V]{connect(t.port, withValues[V](t.port, t.port.node), func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+		change := *e
+		change.Stale = false
+		return o.Add(change)
+	})}
+}
+
+// Filter returns the table with the rows for which keep returns true.
+func (t Table[K, V]) Filter(keep func(K, V) bool) Table[K, V] {
+	out := withValues[V](t.port, t.port.add(graph.Node{Step: "Filter"}, keep))
+	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+		change := *e
+		if !e.Null && !keep(e.Key, e.Value) {
+			change = engine.Event[K, V]{Key: e.Key, Old: e.Old, Meta: e.Derived()}
+			change.Null = true
+		}
+		if e.Old != nil && !keep(e.Key, *e.Old) {
+			change.Old = nil
+		}
+		if change.Null && change.Old == nil && !t.versioned {
+			return nil
+		}
+		return o.Add(change)
+	})
+	return view(t, out, func(key K, v V) (V, bool) { return v, keep(key, v) })
+}
+
+// MapTableValues returns the table with the result of f for each value.
+func MapTableValues[K, V, V2 any](t Table[K, V], f func(V) V2) Table[K, V2] {
+	out := withValues[V2](t.port, t.port.add(graph.Node{Step: "MapTableValues"}, f))
+	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
+		change := engine.Event[K, V2]{Key: e.Key, Meta: e.Meta}
+		if !e.Null {
+			change.Value, change.RawValue = f(e.Value), nil
+		}
+		if e.Old != nil {
+			change.Old = o.Keep(f(*e.Old))
+		}
+		return o.Add(change)
+	})
+	return view(t, out, func(_ K, v V) (V2, bool) { return f(v), true })
+}
+
+// view returns a table whose rows are computed from those of t.
+func view[K, V, V2 any](t Table[K, V], out *port[K, V2], row func(K, V) (V2, bool)) Table[K, V2] {
+	return Table[K, V2]{port: out, versioned: t.versioned, open: func(task *graph.Task) engine.Lookup[K, V2] {
+		find := t.open(task)
+		return func(key K, raw []byte, asOf int64) (engine.Found[V2], error) {
+			found, err := find(key, raw, asOf)
+			if err != nil || !found.OK {
+				return engine.Found[V2]{}, err
+			}
+			v, ok := row(key, found.Value)
+			return engine.Found[V2]{Value: v, Time: found.Time, OK: ok}, nil
+		}
+	}}
+}
+
+// Suppress returns the table with fewer changes. It holds back the changes of a key until the stream
+// time is wait after the first of them, and then emits the last. The held changes are in the store
+// <name>-store, and have no headers.
+func (t Table[K, V]) Suppress(name string, wait time.Duration) Table[K, V] {
+	out, open := suppress(t.port, name, wait)
+	return Table[K, V]{port: out, open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) }}
+}
+
+func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (*port[K, V], func(*graph.Task) *engine.Suppressor[K, V]) {
+	store, ms, values := name+"-store", millis(in.b, "wait", wait, 0), serdeOr(in.b, in.values)
+	in.b.graph().CheckName("step", name)
+	out := withValues[V](in, in.add(graph.Node{Step: "Suppress", Name: name, Delay: ms, Stores: plainStores(in.b, store, engine.TimersOf(store))}))
+	open := func(t *graph.Task) *engine.Suppressor[K, V] {
+		return graph.Once(t, out.node, func() *engine.Suppressor[K, V] {
+			return engine.NewSuppressor(t.Scope, store, formatOf(in.keys), formatOf(values), ms)
+		})
+	}
+	in.read(func(t *graph.Task) (push engine.Flow[K, V]) {
+		push, t.Hooks(out.node).Advance = open(t).Operator(out.flow(t))
+		return push
+	})
+	return out, open
+}
+
+// Coalesce returns the table with at most one change of each key for each commit, as the record cache of
+// Kafka Streams does. It saves most of the work of later steps if keys change often. The final rows are
+// the same, but which of the earlier values appear depends on timing. The changes have no headers.
+func (t Table[K, V]) Coalesce() Table[K, V] {
+	out, open := coalesce(t.port)
+	return Table[K, V]{port: out, open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) }}
+}
+
+func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *engine.Coalescer[K, V]) {
+	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce"}))
+	open := func(t *graph.Task) *engine.Coalescer[K, V] {
+		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] { return engine.NewCoalescer(t.Scope, formatOf(in.keys)) })
+	}
+	in.read(func(t *graph.Task) engine.Flow[K, V] {
+		push, flush := open(t).Operator(out.flow(t))
+		t.Hooks(out.node).Flush = flush
+		t.Hooks(out.node).Advance = func(int64) error { return flush() } // or the changes would be late
+		return push
+	})
+	return out, open
+}
+
+// A GlobalTable is a table of which each instance has all rows. It is loaded before processing starts,
+// and then follows its topic regardless of time. It suits small tables that are looked up by any key.
+type GlobalTable[K, V any] struct {
+	b     *Builder
+	topic Topic[K, V]
+}
+
+// GlobalTableOf returns the global table of a topic. Its store has the name of the topic.
+func GlobalTableOf[K, V any](b *Builder, topic Topic[K, V]) GlobalTable[K, V] {
+	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: topic.Name})
+	return GlobalTable[K, V]{b, topic.checked(b)}
+}
+
+// lookup decodes a row at each use, so that an invalid one fails only the records that need it.
+func (g GlobalTable[K, V]) lookup(t *graph.Task) engine.Lookup[K, V] {
+	store, keys, values := t.Context.Store(g.topic.Name), formatOf(g.topic.Key), formatOf(g.topic.Value)
+	var buf []byte
+	return func(key K, _ []byte, _ int64) (found engine.Found[V], err error) {
+		raw, err := keys.Bytes(&buf, nil, key)
+		if err != nil {
+			return found, fmt.Errorf("%w in global table %s: %w", engine.ErrBadRow, g.topic.Name, err)
+		}
+		data, _, ok, err := store.Get(raw)
+		if err != nil || !ok {
+			return found, err
+		}
+		if found.Value, err = values.Parse(data); err != nil {
+			return found, fmt.Errorf("%w for key %v in global table %s: %w", engine.ErrBadRow, key, g.topic.Name, err)
+		}
+		found.OK = true
+		return found, nil
+	}
+}

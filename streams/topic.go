@@ -1,0 +1,199 @@
+package streams
+
+import (
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// A Topic is the name of a topic with the serdes of its records. The same value serves to read, write
+// and test it. The topic must exist when the application starts.
+type Topic[K, V any] struct {
+	Name  string
+	Key   Serde[K]
+	Value Serde[V]
+	// Time, if not nil, returns the time of a record that is read. Otherwise, and for a tombstone, the
+	// time is the record's timestamp.
+	Time func(K, V) time.Time
+}
+
+// NewTopic returns a Topic.
+func NewTopic[K, V any](name string, key Serde[K], value Serde[V]) Topic[K, V] {
+	return Topic[K, V]{Name: name, Key: key, Value: value}
+}
+
+// WithTime returns the topic with its Time set to f.
+func (t Topic[K, V]) WithTime(f func(K, V) time.Time) Topic[K, V] {
+	t.Time = f
+	return t
+}
+
+// checked notes the errors of the topic, and returns one that has serdes.
+func (t Topic[K, V]) checked(b *Builder) Topic[K, V] {
+	if b.graph().CheckName("topic", t.Name); t.Key == nil || t.Value == nil {
+		b.graph().Errorf("topic %q has a nil serde", t.Name)
+		t.Key, t.Value = JSON[K](), JSON[V]()
+	}
+	return t
+}
+
+// A Record is a record with all of its parts.
+type Record[K, V any] struct {
+	Key   K
+	Value V
+	// NullKey and Tombstone are set if the key or the value is null. The field is then the zero value.
+	NullKey, Tombstone bool
+	Time               time.Time
+	Headers            []Header
+}
+
+// A Header is a header of a record.
+type Header struct {
+	Key   string
+	Value []byte
+}
+
+// maxTime leaves room to add the durations of windows.
+const maxTime = 1 << 60
+
+func checkTime(ms int64) error {
+	if ms < 0 || ms > maxTime {
+		return fmt.Errorf("invalid record time %d: it must be from 0 to 2^60 milliseconds after 1970", ms)
+	}
+	return nil
+}
+
+// decode sets all fields of e, which is the zero value. If changes is set, the value is a change of a
+// regrouped table.
+func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *engine.Event[K, V]) error {
+	e.Meta = engine.Meta{Time: r.Timestamp, RawKey: r.Key, RawValue: r.Value, Headers: r.Headers, Source: r, NullKey: r.Key == nil, Null: r.Value == nil}
+	if !e.NullKey {
+		if err := t.Key.Decode(r.Key, &e.Key); err != nil {
+			return fmt.Errorf("cannot decode the key: %w", err)
+		}
+	}
+	var err error
+	if changes != nil {
+		e.RawValue, err = nil, engine.DecodeChange(r.Value, changes, e)
+	} else if !e.Null {
+		err = t.Value.Decode(r.Value, &e.Value)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot decode the value: %w", err)
+	}
+	if t.Time != nil && !e.Null {
+		e.Time = t.Time(e.Key, e.Value).UnixMilli()
+	}
+	return checkTime(e.Time)
+}
+
+// source adds a node that reads a topic.
+func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V]) *port[K, V] {
+	out := &port[K, V]{b: b, keys: topic.Key, values: topic.Value}
+	if in.Topic = topic.Name; topic.Time != nil {
+		in.Time = func(r *topology.Record) int64 {
+			var e engine.Event[K, V]
+			if topic.decode(r, nil, &e) != nil {
+				return -1
+			}
+			return e.Time
+		}
+	}
+	open := func(t *graph.Task) func([]topology.Record) error {
+		next := out.flow(t)
+		var batch []engine.Event[K, V]
+		emit := func() (err error) {
+			if next != nil && len(batch) > 0 {
+				err = next(batch)
+			}
+			clear(batch)
+			batch = batch[:0]
+			return err
+		}
+		return func(records []topology.Record) error {
+			for i := range records {
+				batch = append(batch, engine.Event[K, V]{})
+				e := &batch[len(batch)-1]
+				bad := topic.decode(&records[i], changes, e)
+				if bad == nil {
+					t.Observe(e.Time)
+					continue
+				}
+				batch = batch[:len(batch)-1]
+				if err := emit(); err != nil { // an earlier record may fail first
+					return err
+				}
+				if err := t.Fail(&records[i], bad); err != nil {
+					return err
+				}
+			}
+			return emit()
+		}
+	}
+	out.node = b.graph().Add(&graph.Node{Step: step, Source: &graph.Source{Input: in, Open: open}})
+	return out
+}
+
+// sink adds a node that writes a topic. If changes is set, it writes the changes of a table.
+func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, changes bool) {
+	output := topology.Output{Topic: topic.Name, Internal: internal}
+	n := in.add(graph.Node{Step: step, Sink: &output})
+	keys, values, suffix := formatOf(topic.Key), formatOf(topic.Value), suffixOf(topic.Key)
+	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) engine.Flow[K, V] {
+		index := t.Output(output)
+		var r topology.Record
+		var keyBuf, valueBuf []byte
+		return engine.Each(engine.NewOutlet[K, V](t.Scope, nil), func(e *engine.Event[K, V]) (err error) {
+			if r = (topology.Record{Headers: e.Headers, Time: e.Time}); !e.NullKey {
+				r.Key, err = keys.Bytes(&keyBuf, e.RawKey, e.Key)
+			}
+			switch {
+			case err != nil:
+			case changes:
+				valueBuf, err = engine.AppendChange(valueBuf[:0], &values, e)
+				r.Value = valueBuf
+			case !e.Null:
+				r.Value, err = values.Bytes(&valueBuf, e.RawValue, e.Value)
+			}
+			if err != nil {
+				return fail(t, n, e.Source, err)
+			}
+			if suffix > 0 && len(r.Key) >= suffix {
+				return t.Context.EmitBy(index, &r, r.Key[:len(r.Key)-suffix])
+			}
+			return t.Context.Emit(index, &r)
+		})
+	})
+}
+
+// repartition sends the events of a port through an internal topic.
+func repartition[K, V any](in *port[K, V], spec topology.Repartition, keys Serde[K], changes bool) *port[K, V] {
+	topic := NewTopic(spec.Name, keys, serdeOr(in.b, in.values))
+	in.b.graph().AddRepartition(spec)
+	sink(in, "Repartition", topic, true, changes)
+	var format *engine.Format[V]
+	if changes {
+		format = new(formatOf(topic.Value))
+	}
+	return source(in.b, "From", topic, topology.Input{Internal: true}, format)
+}
+
+// partitioned returns the events of a port in the partitions of their keys, with keys as its serde.
+func partitioned[K, V any](in *port[K, V], name string, keys Serde[K]) *port[K, V] {
+	if in.rekeyed {
+		return repartition(in, topology.Repartition{Name: name}, keys, false)
+	}
+	return recode(in, keys, in.values)
+}
+
+// keysOf returns the key serde for ports that must be co-partitioned: that of the first one that stays
+// where it is.
+func keysOf[K, L, R any](left *port[K, L], right *port[K, R]) Serde[K] {
+	if left.rekeyed && !right.rekeyed || left.keys == nil {
+		return serdeOr(left.b, right.keys)
+	}
+	return left.keys
+}
