@@ -122,7 +122,7 @@ var fences = []fence{
 	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd cmd/...", "command-line parsing belongs in the CLI"},
 	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd", "SQL is not part of the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
-	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest", "production code must not import the testing packages"},
+	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
 	{module + "/internal/leak", "", "only tests may import it"},
 	{module + "/internal/seed", "", "only tests may import it"},
 }

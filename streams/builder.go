@@ -49,7 +49,9 @@ func Skip() ErrorPolicy { return ErrorPolicy{skip: true} }
 // transaction. The record keeps its key, value and headers, and gets the headers of KIP-1034:
 // __streams.errors.message, __streams.errors.topic, __streams.errors.partition and
 // __streams.errors.offset. The topic must exist.
-func DeadLetters(topic string) ErrorPolicy { return ErrorPolicy{skip: true, letters: true, topic: topic} }
+func DeadLetters(topic string) ErrorPolicy {
+	return ErrorPolicy{skip: true, letters: true, topic: topic}
+}
 
 // OnError sets the error policy of all steps.
 func (b *Builder) OnError(p ErrorPolicy) {

@@ -80,7 +80,9 @@ func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[
 }
 
 // Count returns the number of records of each key.
-func (g Grouped[K, V]) Count(name string) Table[K, int64] { return aggregate(g.port, name, counting[V]()) }
+func (g Grouped[K, V]) Count(name string) Table[K, int64] {
+	return aggregate(g.port, name, counting[V]())
+}
 
 // Reduce returns the result of combining the values of each key in order, starting with the first.
 func (g Grouped[K, V]) Reduce(name string, reduce func(acc, value V) V) Table[K, V] {
@@ -144,7 +146,9 @@ func applying[A any]() folding[func(A) A, A] {
 }
 
 // Aggregate returns the aggregate of each key.
-func (c Cogrouped[K, A]) Aggregate(name string) Table[K, A] { return aggregate(c.merged(name), name, applying[A]()) }
+func (c Cogrouped[K, A]) Aggregate(name string) Table[K, A] {
+	return aggregate(c.merged(name), name, applying[A]())
+}
 
 // AggregateWindows returns the aggregate of each key and window.
 func (c Cogrouped[K, A]) AggregateWindows(name string, w Windows) WindowedTable[K, A] {

@@ -173,7 +173,9 @@ func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step
 	g.AddRepartition(topology.Repartition{Name: responses.Topic})
 
 	direct := withValues[V](left.port, left.port.add(graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions}, j.ForeignKey, given))
-	left.port.read(func(t *graph.Task) engine.Flow[K, L] { return j.Subscriber(t.Scope, t.Output(subscriptions), direct.flow(t)) })
+	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
+		return j.Subscriber(t.Scope, t.Output(subscriptions), direct.flow(t))
+	})
 
 	store := name + "-subscription-store"
 	responder := func(t *graph.Task) (func(*topology.Record) error, engine.Flow[F, R]) {

@@ -22,11 +22,11 @@ type Serde[T any] interface {
 // Serdes for basic types. Their formats are those of the serdes of Kafka's Java client: numbers are
 // big-endian, and strings are their bytes.
 const (
-	String  = stringSerde(0)  // a Serde[string]
-	Bytes   = bytesSerde(0)   // a Serde[[]byte]
+	String  = stringSerde(0)     // a Serde[string]
+	Bytes   = bytesSerde(0)      // a Serde[[]byte]
 	Int32   = intSerde[int32](4) // a Serde[int32]
 	Int64   = intSerde[int64](8) // a Serde[int64]
-	Float64 = floatSerde(0)   // a Serde[float64]
+	Float64 = floatSerde(0)      // a Serde[float64]
 )
 
 type stringSerde uint8
@@ -100,7 +100,9 @@ func WindowedKeys[K any](key Serde[K], size time.Duration) Serde[Windowed[K]] {
 
 // SessionKeys returns the serde of Kafka Streams for the keys of session windows: the key, the end and
 // the start. Records are partitioned by the key alone.
-func SessionKeys[K any](key Serde[K]) Serde[Windowed[K]] { return windowSerde[K]{key: key, session: true} }
+func SessionKeys[K any](key Serde[K]) Serde[Windowed[K]] {
+	return windowSerde[K]{key: key, session: true}
+}
 
 type windowSerde[K any] struct {
 	key     Serde[K]

@@ -121,7 +121,9 @@ func (t Table[K, V]) reading() reading[K, V] {
 
 // Get returns the row of a key. It looks in the partition that Kafka's default partitioner chooses, and
 // returns a [*NotLocalError] if another instance has that.
-func (t Table[K, V]) Get(s *State, key K) (value V, found bool, err error) { return t.reading().get(s, key) }
+func (t Table[K, V]) Get(s *State, key K) (value V, found bool, err error) {
+	return t.reading().get(s, key)
+}
 
 // Scan calls f for the rows in this instance's partitions, in no particular order, until f returns false.
 func (t Table[K, V]) Scan(s *State, f func(K, V) bool) error { return t.reading().scan(s, f) }
@@ -131,7 +133,9 @@ func (g GlobalTable[K, V]) reading() reading[K, V] {
 }
 
 // Get returns the row of a key.
-func (g GlobalTable[K, V]) Get(s *State, key K) (value V, found bool, err error) { return g.reading().get(s, key) }
+func (g GlobalTable[K, V]) Get(s *State, key K) (value V, found bool, err error) {
+	return g.reading().get(s, key)
+}
 
 // Scan calls f for all rows, until f returns false.
 func (g GlobalTable[K, V]) Scan(s *State, f func(K, V) bool) error { return g.reading().scan(s, f) }

@@ -19,7 +19,9 @@ func From[K, V any](b *Builder, topic Topic[K, V]) Stream[K, V] {
 
 // To writes the records to a topic, in the partitions that Kafka's default partitioner chooses for their
 // keys. A key or value that no step has changed is written as it was read, if the serdes are the same.
-func (s Stream[K, V]) To(topic Topic[K, V]) { sink(s.port, "To", topic.checked(s.port.b), false, false) }
+func (s Stream[K, V]) To(topic Topic[K, V]) {
+	sink(s.port, "To", topic.checked(s.port.b), false, false)
+}
 
 // Filter returns the records for which keep returns true, and all tombstones.
 func (s Stream[K, V]) Filter(keep func(K, V) bool) Stream[K, V] {

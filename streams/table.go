@@ -76,7 +76,9 @@ func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[
 
 // Materialize returns the same table with its rows in the store name, so that [Table.Get] can read
 // them. The results of Filter, MapTableValues, Suppress, Coalesce and JoinTables have no store otherwise.
-func (t Table[K, V]) Materialize(name string) Table[K, V] { return materialize(t.port, "Materialize", name, false) }
+func (t Table[K, V]) Materialize(name string) Table[K, V] {
+	return materialize(t.port, "Materialize", name, false)
+}
 
 // Stream returns the changes of the table. A deleted row is a tombstone.
 func (t Table[K, V]) Stream() Stream[K, V] {
@@ -176,7 +178,7 @@ func (t Table[K, V]) Coalesce() Table[K, V] {
 func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *engine.Coalescer[K, V]) {
 	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce"}))
 	open := func(t *graph.Task) *engine.Coalescer[K, V] {
-		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] { return engine.NewCoalescer(t.Scope, formatOf(in.keys)) })
+		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] { return engine.NewCoalescer[K, V](t.Scope, formatOf(in.keys)) })
 	}
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		push, flush := open(t).Operator(out.flow(t))

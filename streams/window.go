@@ -124,11 +124,11 @@ type WindowedTable[K, V any] struct {
 
 // windowStore is the aggregation from which a WindowedTable is derived.
 type windowStore[K, V any] struct {
-	name      string
-	windows   engine.Windows
-	keys      Serde[K]
-	updates   *port[Windowed[K], V]
-	finals    *port[Windowed[K], V] // nil until Final is called
+	name    string
+	windows engine.Windows
+	keys    Serde[K]
+	updates *port[Windowed[K], V]
+	finals  *port[Windowed[K], V] // nil until Final is called
 }
 
 func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows, f folding[V, A]) WindowedTable[K, A] {

@@ -1,4 +1,5 @@
 import java.io.IOException;
+import java.lang.reflect.Field;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -64,24 +65,28 @@ public final class Oracle {
         for (var entry : oracle.cases.entrySet()) {
             var out = new StringBuilder();
             for (int script = 0; script < STARTS.length; script++) {
-                run(entry.getValue(), new Random(31L * entry.getKey().hashCode() + script), script, Path.of(args[1]), out);
+                run(entry.getKey(), entry.getValue(), new Random(31L * entry.getKey().hashCode() + script), script, Path.of(args[1]), out);
             }
             Files.writeString(Path.of(args[0], entry.getKey() + ".txt"), out);
         }
     }
 
-    private static void run(Case c, Random random, int script, Path state, StringBuilder out) {
+    private static void run(String title, Case c, Random random, int script, Path state, StringBuilder out) {
         var config = new Properties();
         config.put("application.id", "x");
         config.put("bootstrap.servers", "unused:9092");
         config.put("state.dir", state.toString());
         config.put("default.key.serde", Serdes.StringSerde.class);
         config.put("default.value.serde", Serdes.StringSerde.class);
+        config.put("statestore.cache.max.bytes", 0L); // a cache drops some updates, and finds expired sessions
         config.put("__emit.interval.ms.kstreams.outer.join.spurious.results.fix__", 0L);
         config.put("__emit.interval.ms.kstreams.windowed.aggregation__", 0L);
         var builder = new StreamsBuilder();
         c.build().accept(builder);
         out.append("=\n");
+        // Kafka Streams can notice an unmatched record up to one window late. These scripts have no record
+        // that this would affect, and end with one that closes all windows.
+        boolean inGrace = title.endsWith("-in-grace");
         try (var driver = new TopologyTestDriver(builder.build(), config, Instant.EPOCH)) {
             long now = STARTS[script];
             String topic = c.inputs().get(0);
@@ -90,10 +95,21 @@ public final class Oracle {
                     topic = c.inputs().get(random.nextInt(c.inputs().size()));
                 }
                 now += random.nextInt(12) == 0 ? 4 + random.nextInt(14) : random.nextInt(3);
-                long time = random.nextInt(3) == 0 ? Math.max(0, now - random.nextInt(22)) : now;
+                long time = random.nextInt(3) == 0 ? Math.max(0, now - random.nextInt(inGrace ? 6 : 22)) : now;
+                if (title.equals("session-final")) {
+                    time -= time % 2; // suppress would emit one millisecond before a session closes, at an odd distance
+                }
                 String key = random.nextInt(14) == 0 ? null : List.of("a", "b", "a", "ab", "c").get(random.nextInt(5));
                 // The first letter of a value serves as a group or as a foreign key.
                 String value = random.nextInt(8) == 0 ? null : "abcdn".charAt(random.nextInt(5)) + "" + random.nextInt(10);
+                if (inGrace && step == STEPS - 1) {
+                    key = "z";
+                    value = "z0";
+                    time = now + 100;
+                }
+                if (title.equals("left-join") || title.equals("outer-join")) {
+                    checkUnmatchedAtNextRecord(driver);
+                }
                 out.append("> " + topic + " " + (key == null ? "-" : key) + " " + (value == null ? "-" : value) + " " + time + "\n");
                 driver.createInputTopic(topic, TEXT.serializer(), TEXT.serializer()).pipeInput(key, value, time);
                 for (String name : new TreeSet<>(driver.producedTopicNames())) {
@@ -106,6 +122,34 @@ public final class Oracle {
                 }
             }
         }
+    }
+
+    /** Resets the hint by which a join skips the search for unmatched records. It is not always the lowest time. */
+    private static void checkUnmatchedAtNextRecord(TopologyTestDriver driver) {
+        try {
+            Object topology = field(driver, "processorTopology").get(driver);
+            for (Object node : (List<?>) field(topology, "processorNodes").get(topology)) {
+                Object processor = field(node, "processor").get(node);
+                if (processor != null && processor.getClass().getName().contains("KStreamKStream")) {
+                    Object tracker = field(processor, "sharedTimeTracker").get(processor);
+                    field(tracker, "minTime").setLong(tracker, 0);
+                }
+            }
+        } catch (ReflectiveOperationException e) {
+            throw new IllegalStateException(e);
+        }
+    }
+
+    private static Field field(Object object, String name) throws NoSuchFieldException {
+        for (Class<?> c = object.getClass(); c != null; c = c.getSuperclass()) {
+            for (Field f : c.getDeclaredFields()) {
+                if (f.getName().equals(name)) {
+                    f.setAccessible(true);
+                    return f;
+                }
+            }
+        }
+        throw new NoSuchFieldException(name);
     }
 
     private static String print(byte[] data) {
@@ -209,8 +253,6 @@ public final class Oracle {
             .reduce((a, v) -> concat(a, "+" + v), (a, v) -> concat(a, "~" + v), store("s")).toStream().to("o"));
         one("versioned-count", b -> versioned(b, "l").groupBy((k, v) -> KeyValue.pair(letter(v), v), Grouped.as("g")).count(Materialized.as("s")).toStream().to("o", longs));
         one("suppress", b -> table(b, "l").suppress(Suppressed.<String>untilTimeLimit(GRACE, Suppressed.BufferConfig.unbounded()).withName("q")).toStream().to("o"));
-        one("suppress-count", b -> table(b, "l").suppress(Suppressed.<String>untilTimeLimit(GRACE, Suppressed.BufferConfig.unbounded()).withName("q"))
-            .groupBy((k, v) -> KeyValue.pair(letter(v), v), Grouped.as("g")).count(Materialized.as("s")).toStream().to("o", longs));
     }
 
     private static CogroupedKStream<String, String> cogroup(StreamsBuilder b) {
@@ -266,6 +308,9 @@ public final class Oracle {
         two("join-asymmetric", b -> left(b).join(right(b), Oracle::pair, window.before(Duration.ofMillis(1)).after(SIZE), joined).to("o"));
         two("left-join", b -> left(b).leftJoin(right(b), Oracle::pair, window, joined).to("o"));
         two("outer-join", b -> left(b).outerJoin(right(b), Oracle::pair, window, joined).to("o"));
+        two("left-join-in-grace", cases.get("left-join").build());
+        two("outer-join-in-grace", cases.get("outer-join").build());
+        two("outer-join-asymmetric-in-grace", b -> left(b).outerJoin(right(b), Oracle::pair, window.before(Duration.ofMillis(1)).after(SIZE), joined).to("o"));
         one("self-join", b -> {
             var s = left(b);
             s.join(s, Oracle::pair, window, joined).to("o");

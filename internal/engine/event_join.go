@@ -134,7 +134,8 @@ func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *j
 		if key == nil {
 			return err
 		}
-		if this.clock.Observe(e.Time); e.Null {
+		if e.Null {
+			*this.sequence++ // as in Kafka Streams
 			return nil
 		}
 		value, err := this.format.Bytes(&this.buf, e.RawValue, e.Value)
@@ -149,6 +150,7 @@ func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *j
 		if err != nil {
 			return err
 		}
+		this.clock.Observe(e.Time)
 		matched, err := probeBuffer(j, this, other, key, e, combine)
 		if err != nil {
 			return err
@@ -175,8 +177,8 @@ func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 
 // unmatchedKey returns the key of a stored event among the unmatched ones.
 func (b *joinBuffer[T]) unmatchedKey(stored string) string {
-	last := saturate(readTime(stored[len(stored)-windowSuffix:]), b.upper)
-	return timeKey("", last) + string(rune(b.side)) + stored[timeSize+lengthSize:]
+	id := appendTime(nil, saturate(readTime(stored[len(stored)-windowSuffix:]), b.upper))
+	return string(segmentedChangelogKey(append(id, b.side), []byte(stored)))
 }
 
 // probeBuffer emits the results of e with the events of the other side.

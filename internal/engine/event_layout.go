@@ -58,14 +58,16 @@ func segmented(store Store, span int64) timeline {
 	return timeline{Store: store, width: max(span, minSegment)}
 }
 
+func segmentedChangelogKey(dst, local []byte) []byte {
+	n := len(local) - windowSuffix
+	return append(appendPlainTime(append(dst, local[timeSize+lengthSize:n]...), local[n:]), local[n+timeSize:]...)
+}
+
 func segmentedStore(name string, p Policy, span, retention int64) topology.StoreSpec {
 	layout := segmented(nil, span)
 	return expiring(topology.StoreSpec{
-		Name: name,
-		ChangelogKey: func(dst, local []byte) []byte {
-			n := len(local) - windowSuffix
-			return append(appendPlainTime(append(dst, local[timeSize+lengthSize:n]...), local[n:]), local[n+timeSize:]...)
-		},
+		Name:         name,
+		ChangelogKey: segmentedChangelogKey,
 		LocalKey: func(dst, logged []byte) ([]byte, error) {
 			n := len(logged) - windowSuffix
 			if n < 0 {
@@ -76,21 +78,21 @@ func segmentedStore(name string, p Policy, span, retention int64) topology.Store
 	}, p, retention)
 }
 
+func sessionChangelogKey(dst, local []byte) []byte {
+	n := len(local) - 2*timeSize
+	return appendPlainTime(appendPlainTime(append(dst, local[lengthSize:n]...), local[n:]), local[n+timeSize:])
+}
+
+func sessionLocalKey(dst, logged []byte) ([]byte, error) {
+	n := len(logged) - 2*timeSize
+	if n < 0 {
+		return nil, errFormat
+	}
+	return appendTime(appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:])), nil
+}
+
 func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
-	spec := expiring(topology.StoreSpec{
-		Name: name,
-		ChangelogKey: func(dst, local []byte) []byte {
-			n := len(local) - 2*timeSize
-			return appendPlainTime(appendPlainTime(append(dst, local[lengthSize:n]...), local[n:]), local[n+timeSize:])
-		},
-		LocalKey: func(dst, logged []byte) ([]byte, error) {
-			n := len(logged) - 2*timeSize
-			if n < 0 {
-				return nil, errFormat
-			}
-			return appendTime(appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:])), nil
-		},
-	}, p, retention)
+	spec := expiring(topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}, p, retention)
 	spec.Expired = nil // timers delete the sessions
 	return spec
 }

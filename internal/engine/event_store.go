@@ -227,7 +227,7 @@ func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more b
 
 // Timers is a durable set of keys, each with a time at which it is due.
 type Timers struct {
-	scope *Scope
+	scope    *Scope
 	schedule *schedule
 }
 

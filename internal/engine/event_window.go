@@ -229,6 +229,10 @@ func sessionBounds(stored string) (start, end int64) {
 	return readTime(stored[len(stored)-timeSize:]), readTime(stored[len(stored)-2*timeSize:])
 }
 
+func closeTimer(stored string) string {
+	return string(sessionChangelogKey(nil, []byte(stored))) + closeSession
+}
+
 // closes returns the time that closes a session.
 func (s *sessioner[K, W, V, A]) closes(end int64) int64 { return sessionCloses(end, s.Size+s.Grace) }
 
@@ -272,7 +276,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	if err := write(s.store, &s.Fold.Format, stored, row[A]{acc, e.Time}); err != nil {
 		return err
 	}
-	if err := s.timers.Set(s.closes(end), stored[lengthSize:]+closeSession); err != nil {
+	if err := s.timers.Set(s.closes(end), closeTimer(stored)); err != nil {
 		return err
 	}
 	return s.update(e, start, end, end, &acc)
@@ -284,7 +288,7 @@ func (s *sessioner[K, W, V, A]) retract(e *Event[K, V], stored string) error {
 	if err := s.store.Delete(stored); err != nil {
 		return err
 	}
-	if err := s.timers.Cancel(s.closes(end), stored[lengthSize:]+closeSession); err != nil {
+	if err := s.timers.Cancel(s.closes(end), closeTimer(stored)); err != nil {
 		return err
 	}
 	return s.update(e, start, end, end, nil)
@@ -298,8 +302,11 @@ func (s *sessioner[K, W, V, A]) close() error {
 			return err
 		}
 		id, action := timer[:len(timer)-1], timer[len(timer)-1:]
-		rawKey := id[:len(id)-2*timeSize]
-		stored := delimit([]byte(rawKey)) + id[len(rawKey):]
+		local, err := sessionLocalKey(nil, []byte(id))
+		if err != nil {
+			return err
+		}
+		rawKey, stored := id[:len(id)-2*timeSize], string(local)
 		if action == closeSession && s.Finals != nil {
 			err = s.emit(rawKey, stored)
 		}

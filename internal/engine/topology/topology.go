@@ -7,7 +7,10 @@
 // at a time drives a task, so a task needs no locks; different tasks may run concurrently.
 package topology
 
-import "math"
+import (
+	"math"
+	"strings"
+)
 
 // The first and the last watermark. No record follows End.
 const (
@@ -105,5 +108,11 @@ type StoreSpec struct {
 // ChangelogTopic returns the name of a store's changelog in the application id.
 func ChangelogTopic(id, store string) string { return id + "-" + store + "-changelog" }
 
-// RepartitionTopic returns the name of a repartition topic in the application id.
-func RepartitionTopic(id, name string) string { return id + "-" + name + "-repartition" }
+// RepartitionTopic returns the name of a repartition topic in the application id. The topics of a
+// foreign-key join end in "-topic" instead, as in Kafka Streams.
+func RepartitionTopic(id, name string) string {
+	if strings.HasSuffix(name, "-subscription-registration") || strings.HasSuffix(name, "-subscription-response") {
+		return id + "-" + name + "-topic"
+	}
+	return id + "-" + name + "-repartition"
+}

@@ -1,0 +1,243 @@
+// Package streamstest runs a program of package streams in memory: with no broker, no disk, and a wall
+// clock that moves only on request. Tasks, stores and changelogs are those of a real run.
+//
+//	d := streamstest.New(t, b)
+//	streamstest.Write(d, lines, "", "to be or not to be")
+//	got := streamstest.ReadTable(d, counts) // map[be:2 not:1 or:1 to:2]
+//
+// Each write is processed and committed completely, through all repartition topics, before it returns.
+// The application ID is "app". A [Driver] is not safe for concurrent use.
+package streamstest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/streams"
+	"ottla.dev/ottla/streams/internal/graph"
+)
+
+// An Option configures a Driver.
+type Option func(*settings)
+
+type settings struct {
+	driver     driver.Config
+	watermarks bool
+}
+
+// Partitions sets the partition count of the named topics, or without names that of all others. The
+// default is 1, which hides mistakes in partitioning.
+func Partitions(count int, topics ...string) Option {
+	return func(s *settings) {
+		if len(topics) == 0 {
+			s.driver.DefaultPartitions = int32(count)
+		}
+		for _, topic := range topics {
+			s.driver.Partitions[topic] = int32(count)
+		}
+	}
+}
+
+// StartAt sets the initial wall time. The default is the start of the year 2000 in UTC.
+func StartAt(now time.Time) Option { return func(s *settings) { s.driver.Now = now.UnixMilli() } }
+
+// Watermarks sets [streams.Config.Watermarks], and [streams.Config.Idle] to idle.
+func Watermarks(idle time.Duration) Option {
+	return func(s *settings) { s.watermarks, s.driver.Idle = true, idle.Milliseconds() }
+}
+
+// BatchSize sets the maximum number of records that a step handles at once, from 1 to the default of 1,024.
+func BatchSize(records int) Option { return func(s *settings) { s.driver.Batch = records } }
+
+// A Driver runs a program.
+type Driver struct {
+	tb     testing.TB
+	driver *driver.Driver
+}
+
+// New starts a program, and stops it when the test ends. Errors of the program fail the test, here and in
+// the other functions. If tb is nil, as in an example, they cause a panic.
+func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
+	d := &Driver{tb: tb}
+	d.helper()()
+	s := settings{driver: driver.Config{
+		Partitions: map[string]int32{}, DefaultPartitions: 1, Batch: topology.MaxBatch, Now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
+	}}
+	for _, opt := range opts {
+		opt(&s)
+	}
+	fewest := s.driver.DefaultPartitions
+	for _, count := range s.driver.Partitions {
+		fewest = min(fewest, count)
+	}
+	if fewest < 1 || s.driver.Batch < 1 || s.driver.Batch > topology.MaxBatch {
+		d.check(fmt.Errorf("invalid option: partition counts must be positive, and the batch size from 1 to %d", topology.MaxBatch))
+	}
+	t, err := (*graph.Builder)(b).Topology(graph.Options{Watermarks: s.watermarks, Batch: s.driver.Batch})
+	d.check(err)
+	d.driver, err = driver.New(t, s.driver)
+	if d.check(err); tb != nil {
+		tb.Cleanup(d.driver.Close)
+	}
+	return d
+}
+
+// helper returns the function that marks its caller as a test helper.
+func (d *Driver) helper() func() {
+	if d.tb == nil {
+		return func() {}
+	}
+	return d.tb.Helper
+}
+
+func (d *Driver) check(err error) {
+	d.helper()()
+	if err != nil && d.tb == nil {
+		panic(err)
+	}
+	if err != nil {
+		d.tb.Fatal(err)
+	}
+}
+
+// Now returns the wall time.
+func (d *Driver) Now() time.Time { return time.UnixMilli(d.driver.Now()).UTC() }
+
+// Advance moves the wall clock forward. That changes the timestamps of later writes, and can fire
+// wall-clock callbacks and make partitions idle. It does not move the stream time otherwise.
+func (d *Driver) Advance(by time.Duration) {
+	d.helper()()
+	if by < 0 {
+		d.check(fmt.Errorf("the wall clock cannot move back by %v", -by))
+	}
+	d.check(d.driver.AdvanceWallClock(by.Milliseconds()))
+}
+
+// End ends the input as in a bounded run: all windows close, and all timers fire.
+func (d *Driver) End() {
+	d.helper()()
+	d.check(d.driver.End())
+}
+
+// Restart simulates a crash and a start on another instance: what is not in a store is lost, and the stores
+// are rebuilt from their changelogs.
+func (d *Driver) Restart() {
+	d.helper()()
+	d.check(d.driver.Restart())
+}
+
+// Late returns the number of late records, as [streams.Status] counts them.
+func (d *Driver) Late() int64 { return d.driver.Counts().Late }
+
+// Bad returns the number of skipped records, as [streams.Status] counts them.
+func (d *Driver) Bad() int64 { return d.driver.Counts().Bad }
+
+// State returns the state of all partitions.
+func (d *Driver) State() *streams.State { return (*streams.State)(graph.NewState(stores{d.driver})) }
+
+type stores struct{ driver *driver.Driver }
+
+func (s stores) Partitions(store string) (int32, error) {
+	sub, _, ok := s.driver.Layout().FindStore(store)
+	if !ok {
+		return 0, fmt.Errorf("the program has no store %q", store)
+	}
+	return s.driver.Layout().Subs[sub].Tasks, nil
+}
+
+func (s stores) Read(store string, partition int32, f func(topology.Reader) error) error {
+	reader := s.driver.Store(store, partition)
+	if reader == nil {
+		return fmt.Errorf("store %q is not open", store)
+	}
+	return f(reader)
+}
+
+// Write writes a record whose timestamp is the wall time.
+func Write[K, V any](d *Driver, topic streams.Topic[K, V], key K, value V) {
+	d.helper()()
+	WriteRecords(d, topic, streams.Record[K, V]{Key: key, Value: value})
+}
+
+// WriteAt writes a record with a timestamp.
+func WriteAt[K, V any](d *Driver, topic streams.Topic[K, V], key K, value V, at time.Time) {
+	d.helper()()
+	WriteRecords(d, topic, streams.Record[K, V]{Key: key, Value: value, Time: at})
+}
+
+// WriteRecords writes records, and commits once after all of them. A zero Time means the wall time. Records
+// with null keys go to partition 0. To write invalid data, use a Topic of the same name with other serdes.
+func WriteRecords[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams.Record[K, V]) {
+	d.helper()()
+	d.check(TryWrite(d, topic, records...))
+}
+
+// TryWrite is like [WriteRecords], but returns the error that stops the program. The driver is of no
+// further use after such an error.
+func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams.Record[K, V]) (err error) {
+	for _, r := range records {
+		raw := topology.Record{Time: d.driver.Now()}
+		if !r.Time.IsZero() {
+			raw.Time = r.Time.UnixMilli()
+		}
+		for _, h := range r.Headers {
+			raw.Headers = append(raw.Headers, topology.Header(h))
+		}
+		if !r.NullKey {
+			raw.Key, err = topic.Key.Append([]byte{}, r.Key)
+		}
+		if err == nil && !r.Tombstone {
+			raw.Value, err = topic.Value.Append([]byte{}, r.Value)
+		}
+		if err == nil {
+			err = d.driver.Write(topic.Name, raw)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return d.driver.Commit()
+}
+
+// Read returns the records that the program has written to a topic since the topic was last read, in
+// the order in which they were written. Their times are their timestamps, in UTC.
+func Read[K, V any](d *Driver, topic streams.Topic[K, V]) (records []streams.Record[K, V]) {
+	d.helper()()
+	if d.driver.Layout().Index(topic.Name) < 0 {
+		d.check(fmt.Errorf("the program does not use topic %q", topic.Name))
+	}
+	for _, raw := range d.driver.Read(topic.Name) {
+		r := streams.Record[K, V]{NullKey: raw.Key == nil, Tombstone: raw.Value == nil, Time: time.UnixMilli(raw.Time).UTC()}
+		for _, h := range raw.Headers {
+			r.Headers = append(r.Headers, streams.Header(h))
+		}
+		if !r.NullKey {
+			d.check(topic.Key.Decode(raw.Key, &r.Key))
+		}
+		if !r.Tombstone {
+			d.check(topic.Value.Decode(raw.Value, &r.Value))
+		}
+		records = append(records, r)
+	}
+	return records
+}
+
+// ReadTable is like [Read], but returns the last value of each key. It leaves out the keys whose last record
+// is a tombstone, and null keys.
+func ReadTable[K comparable, V any](d *Driver, topic streams.Topic[K, V]) map[K]V {
+	d.helper()()
+	table := map[K]V{}
+	for _, r := range Read(d, topic) {
+		switch {
+		case r.NullKey:
+		case r.Tombstone:
+			delete(table, r.Key)
+		default:
+			table[r.Key] = r.Value
+		}
+	}
+	return table
+}
