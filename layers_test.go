@@ -64,7 +64,7 @@ internal/sim
 .
 ottlatest
 streams/... connect/connectmain/...
-cmd/...
+cmd/... examples/...
 compat bench/... release
 `
 
@@ -91,7 +91,7 @@ type fence struct {
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
 	"internal/engine/runtime " +
-	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... connect/... compat bench/..."
+	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
 
 var fences = []fence{
 	{

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"bytes"
+	"reflect"
 	"slices"
 	"strconv"
 
@@ -53,7 +54,7 @@ func reducing[V any](serde Serde[V], reduce func(V, V) V) folding[V, V] {
 
 func aggregating[V, A any](serde Serde[V], add func(A, V) A) folding[V, A] {
 	return folding[V, A]{step: "Aggregate", serde: inherit[A](serde), functions: []any{add}, Fold: engine.Fold[V, A]{
-		Add: func(acc A, _ bool, v V) A { return add(acc, v) },
+		Add: func(acc A, _ bool, v V) A { return add(acc, v) }, Aliases: mutable(reflect.TypeFor[V]()),
 	}}
 }
 

@@ -148,7 +148,8 @@ func (p *processor) check(err error) error {
 }
 
 func (p *processor) call(now int64, f func(time.Time) error) error {
-	p.source, p.time = nil, now
+	// At the end of a bounded run a timer can be in the future, and brokers reject such timestamps.
+	p.source, p.time = nil, min(now, max(*p.highest, p.task.Context.Now()))
 	return p.settle(f(timeOf(now)))
 }
 

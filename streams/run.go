@@ -89,6 +89,7 @@ type App struct{ app *runtime.App }
 func New(b *Builder, cfg Config) (*App, error) {
 	t, err := b.graph().Topology(graph.Options{
 		Watermarks: cfg.Watermarks || cfg.Idle > 0, Bounded: cfg.ToEnd || !cfg.From.IsZero() || !cfg.Until.IsZero(),
+		From: max(cfg.From.UnixMilli(), 0),
 	})
 	if err != nil {
 		return nil, err

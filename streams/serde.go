@@ -160,7 +160,7 @@ func UseSerde[T any](b *Builder, serde Serde[T]) {
 		g.Errorf("UseSerde: call it once for %v, with a serde that is not nil, before the steps that use the type", t)
 		return
 	}
-	g.Values()[t] = serde
+	g.Values()[t] = identifiable(serde)
 }
 
 // serdeOr returns known, or if that is nil the builder's serde for T.
@@ -191,11 +191,23 @@ func inherit[T any](serde any) Serde[T] {
 	return s
 }
 
-// sameSerde reports whether two serdes are known to have the same format.
+// boxed gives an identity to a serde whose type cannot be compared.
+type boxed[T any] struct{ Serde[T] }
+
+func (b *boxed[T]) suffix() int { return suffixOf(b.Serde) }
+
+func identifiable[T any](serde Serde[T]) Serde[T] {
+	if reflect.ValueOf(serde).Comparable() {
+		return serde
+	}
+	return &boxed[T]{serde}
+}
+
+// sameSerde reports whether two serdes from identifiable are known to have the same format.
 func sameSerde[T any](a, b Serde[T]) bool {
 	_, jsonA := a.(*jsonSerde[T])
 	_, jsonB := b.(*jsonSerde[T])
-	return jsonA && jsonB || a != nil && reflect.ValueOf(a).Comparable() && a == b
+	return jsonA && jsonB || a == b
 }
 
 func formatOf[T any](serde Serde[T]) engine.Format[T] {
@@ -205,7 +217,7 @@ func formatOf[T any](serde Serde[T]) engine.Format[T] {
 // mutable reports whether copies of a value can share memory that can be modified.
 func mutable(t reflect.Type) bool {
 	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface:
+	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface, reflect.Func:
 		return true
 	case reflect.Array:
 		return mutable(t.Elem())

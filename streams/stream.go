@@ -92,9 +92,9 @@ func merge[K, V any](step string, ports []*port[K, V]) *port[K, V] {
 		n.Parents = append(n.Parents, p.node)
 	}
 	out := withValues[V](ports[0], ports[0].add(n))
-	for i, p := range ports {
+	for _, p := range ports {
 		// Equal keys with different bytes are in different partitions.
-		out.rekeyed = out.rekeyed || p.rekeyed || i > 0 && !sameSerde(p.keys, out.keys)
+		out.rekeyed = out.rekeyed || p.rekeyed || !sameSerde(p.keys, out.keys)
 		recode(p, out.keys, out.values).read(out.flow)
 	}
 	return out
@@ -192,7 +192,8 @@ func selectKey[K, V, K2 any](in *port[K, V], step string, f func(K, V) K2) *port
 	})
 }
 
-// FlatMap replaces each record with those that f passes to emit. It drops tombstones.
+// FlatMap replaces each record with those that f passes to emit, which must not be modified afterwards. It
+// drops tombstones.
 func FlatMap[K, V, K2, V2 any](s Stream[K, V], f func(key K, value V, emit func(K2, V2))) Stream[K2, V2] {
 	out := withKeys[K2, V2](s.port, s.port.add(graph.Node{Step: "FlatMap"}, f))
 	s.port.read(func(t *graph.Task) engine.Flow[K, V] {

@@ -37,6 +37,7 @@ func (t Topic[K, V]) checked(b *Builder) Topic[K, V] {
 		b.graph().Errorf("topic %q has a nil serde", t.Name)
 		t.Key, t.Value = JSON[K](), JSON[V]()
 	}
+	t.Key, t.Value = identifiable(t.Key), identifiable(t.Value)
 	return t
 }
 

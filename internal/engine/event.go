@@ -222,7 +222,7 @@ func (s *Scope) Pin(store string, shape ...int64) error {
 
 // Flush writes the caches and the counters. It precedes each commit.
 func (s *Scope) Flush() error {
-	s.env.Budget.limit = 2 * s.Context.CacheBytes()
+	s.env.Budget.SetLimit(2 * s.Context.CacheBytes())
 	for _, flush := range s.flushers {
 		if err := flush(); err != nil {
 			return err

@@ -133,12 +133,12 @@ type Rows[V any] struct {
 	store  *stamped
 	cache  *cache[row[V]]
 	format Format[V]
+	size   int // of a V itself
 }
 
 // NewRows opens a store of the task.
 func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
-	r := &Rows[V]{store: s.open(name), format: f}
-	size := int(reflect.TypeFor[V]().Size())
+	r := &Rows[V]{store: s.open(name), format: f, size: int(reflect.TypeFor[V]().Size())}
 	r.cache = newCache(&s.env, r.store,
 		func(dst []byte, v *row[V]) ([]byte, error) {
 			data, err := f.Append(appendTime(dst, v.time), v.value)
@@ -149,7 +149,7 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 		},
 		func(data string, v *row[V]) (_ int, err error) {
 			*v, err = unstamp(&f, name, data)
-			return size + len(data), err
+			return r.size + len(data), err
 		})
 	s.flushers = append(s.flushers, r.cache.flush)
 	return r
@@ -171,7 +171,7 @@ func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
 // set changes an entry. size estimates the memory of the value until it is encoded.
 func (r *Rows[V]) set(e *cached[row[V]], v V, t int64, size int) {
 	e.value = row[V]{v, t}
-	if size > e.size {
+	if size += r.size; size > e.size {
 		r.cache.grow(e, size-e.size)
 	}
 	r.cache.touch(e, true)

@@ -69,7 +69,7 @@ type Fold[V, A any] struct {
 	Merge func(earlier, later A) A
 	// Tombstones makes hopping and session windows pass null values to Add, as zero values.
 	Tombstones bool
-	// Aliases is set if Add may return v, which other operators can see.
+	// Aliases is set if the result of Add may share memory with v, which other windows and operators see.
 	Aliases bool
 	Format  Format[A]
 }

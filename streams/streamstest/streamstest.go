@@ -49,6 +49,12 @@ func Watermarks(idle time.Duration) Option {
 	return func(s *settings) { s.watermarks, s.driver.Idle = true, idle.Milliseconds() }
 }
 
+// Range sets [streams.Config.From] and [streams.Config.Until]. A zero time means no bound. The run ends
+// only with [Driver.End].
+func Range(from, until time.Time) Option {
+	return func(s *settings) { s.driver.From, s.driver.Until = max(from.UnixMilli(), 0), max(until.UnixMilli(), 0) }
+}
+
 // BatchSize sets the maximum number of records that a step handles at once, from 1 to the default of 1,024.
 func BatchSize(records int) Option { return func(s *settings) { s.driver.Batch = records } }
 
@@ -76,7 +82,9 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	if fewest < 1 || s.driver.Batch < 1 || s.driver.Batch > topology.MaxBatch {
 		d.check(fmt.Errorf("invalid option: partition counts must be positive, and the batch size from 1 to %d", topology.MaxBatch))
 	}
-	t, err := (*graph.Builder)(b).Topology(graph.Options{Watermarks: s.watermarks, Batch: s.driver.Batch})
+	t, err := (*graph.Builder)(b).Topology(graph.Options{
+		Watermarks: s.watermarks, Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From, Batch: s.driver.Batch,
+	})
 	d.check(err)
 	d.driver, err = driver.New(t, s.driver)
 	if d.check(err); tb != nil {

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -57,7 +58,7 @@ type Builder struct {
 	serdes       map[reflect.Type]any
 	onError      ErrorHandler
 	errs         []error
-	frozen       bool
+	frozen       atomic.Bool
 }
 
 // ErrorHandler is the error policy of a program.
@@ -87,7 +88,7 @@ func (b *Builder) Errorf(format string, args ...any) {
 }
 
 func (b *Builder) change() {
-	if b.frozen {
+	if b.frozen.Load() {
 		panic("streams: the Builder was changed after an application or a test driver was created from it")
 	}
 }
@@ -180,7 +181,16 @@ func (b *Builder) Err() error {
 	if len(b.errs) == 0 && len(b.nodes) == 0 {
 		return errors.New("empty topology: read a topic with From or TableOf")
 	}
-	return errors.Join(b.errs...)
+	if b.onError.Handle == nil {
+		return errors.New("the Builder was not created by NewBuilder")
+	}
+	errs := slices.Clone(b.errs)
+	for _, n := range b.nodes {
+		if n.Source != nil && !n.Source.Internal && n.Source.Topic != "" && n.Source.Topic == b.onError.Topic {
+			errs = append(errs, fmt.Errorf("%s: the dead letter topic %q is also an input, so a bad record would fail without end", n.At, b.onError.Topic))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // State reads the stores of a running program.

@@ -12,6 +12,8 @@ type Options struct {
 	Watermarks bool
 	// Bounded is set if the run has a start or an end.
 	Bounded bool
+	// From is the start of the run, or 0.
+	From int64
 	// Batch is the maximum number of records between two steps. 0 means topology.MaxBatch.
 	Batch int
 }
@@ -22,6 +24,7 @@ type plan struct {
 	nodes   []*Node
 	policy  engine.Policy
 	onError ErrorHandler
+	from    int64
 }
 
 // Topology returns the topology of the program, and freezes the builder.
@@ -29,9 +32,7 @@ func (b *Builder) Topology(o Options) (*topology.Topology, error) {
 	if err := b.Err(); err != nil {
 		return nil, err
 	}
-	if !b.frozen {
-		b.frozen = true
-	}
+	b.frozen.Store(true)
 	t := &topology.Topology{Repartitions: b.repartitions, Globals: b.globals, Watermarks: o.Watermarks}
 	for _, p := range b.plans(o) {
 		t.Subtopologies = append(t.Subtopologies, p.Subtopology)
@@ -69,7 +70,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 	byRoot := map[int]*plan{}
 	for i, n := range b.nodes {
 		if find(i) == i {
-			byRoot[i] = &plan{onError: b.onError}
+			byRoot[i] = &plan{onError: b.onError, from: o.From}
 			plans = append(plans, byRoot[i])
 		}
 		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)

@@ -43,7 +43,11 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 	}
 	for _, n := range p.nodes {
 		if i := p.input(n); i >= 0 {
-			t.sources[i] = append(t.sources[i], n.Source.Open(t))
+			source := n.Source.Open(t)
+			if p.from > 0 && p.Inputs[i].Table && !n.Source.Table {
+				source = since(p.from, source)
+			}
+			t.sources[i] = append(t.sources[i], source)
 		}
 	}
 	if t.err != nil {
@@ -51,6 +55,20 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 		return nil, t.err
 	}
 	return t, nil
+}
+
+// since skips the records before the start of a run, for a stream whose topic is also that of a table.
+func since(from int64, source func([]topology.Record) error) func([]topology.Record) error {
+	return func(batch []topology.Record) error {
+		for i, r := range batch {
+			if r.Time >= from || r.Time < 0 {
+				if err := source(batch[i : i+1]); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
 }
 
 // Check makes the opening of the task fail if err is not nil.
