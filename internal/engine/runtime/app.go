@@ -1,67 +1,215 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// ErrNotLocal is returned for a read of a partition of a store that this instance does not serve now.
-var ErrNotLocal = errors.New("the store's partition is not available on this instance")
-
-var errSkeleton = errors.New("running a topology on a cluster is not supported")
-
-// A Storage is a locked state directory with one Pebble database and one memory budget.
-type Storage struct{}
-
-// OpenStorage opens or creates a state directory. If memory is 0, the budget is 64 MiB.
-func OpenStorage(dir string, memory int64) (*Storage, error) { return nil, errSkeleton }
-
-// Close closes the storage, after all its applications have stopped.
-func (s *Storage) Close() error { return errSkeleton }
-
-// Remove deletes the local state of an application that is not running.
-func (s *Storage) Remove(id string) error { return errSkeleton }
+// setupTimeout is how long Run waits for the cluster at its start.
+const setupTimeout = 30 * time.Second
 
 // An App is one instance of an application.
-type App struct{}
+type App struct {
+	cfg           Config
+	layout        *topology.Layout
+	options       task.Options
+	log           *slog.Logger
+	codecs        *batch.Codecs
+	checkInterval time.Duration // of the topics
+	storage       *Storage      // set by Run
+	reads         sync.WaitGroup
+
+	mu       sync.Mutex
+	started  bool
+	current  *session
+	totals   Status // the counters, and the state while there is no session
+	reported time.Time
+}
 
 // New validates the topology and the configuration. It starts nothing.
-func New(t *topology.Topology, cfg Config) (*App, error) { return nil, errSkeleton }
+func New(t *topology.Topology, cfg Config) (*App, error) {
+	layout, err := topology.NewLayout(cfg.ID, t)
+	if err != nil {
+		return nil, err
+	}
+	if err := cfg.complete(); err != nil {
+		return nil, fmt.Errorf("invalid configuration: %w", err)
+	}
+	a := &App{
+		cfg: cfg, layout: layout, log: cfg.Logger.With("application", cfg.ID), codecs: batch.NewCodecs(), checkInterval: 3 * time.Second,
+		totals: Status{State: Starting},
+		options: task.Options{
+			Batch: topology.MaxBatch, Bounded: cfg.ToEnd || !cfg.Until.IsZero(), Idle: cfg.Idle.Milliseconds(),
+			MaxTaskIdle: cfg.MaxTaskIdle.Milliseconds(), IdleMarkInterval: 1000,
+		},
+	}
+	if cfg.MaxTaskIdle < 0 {
+		a.options.MaxTaskIdle = -1
+	}
+	if !cfg.From.IsZero() {
+		a.options.From = max(cfg.From.UnixMilli(), 0)
+	}
+	if !cfg.Until.IsZero() {
+		a.options.Until = cfg.Until.UnixMilli()
+	}
+	return a, nil
+}
+
+// complete checks the configuration, and sets the defaults.
+func (c *Config) complete() error {
+	if c.AtLeastOnce {
+		c.CommitInterval = cmp.Or(c.CommitInterval, time.Second)
+	}
+	c.CommitInterval = cmp.Or(c.CommitInterval, 100*time.Millisecond)
+	c.SessionTimeout, c.TransactionTimeout = cmp.Or(c.SessionTimeout, 10*time.Second), cmp.Or(c.TransactionTimeout, 30*time.Second)
+	c.Workers, c.ReplicationFactor = cmp.Or(c.Workers, 1), cmp.Or(c.ReplicationFactor, -1)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	switch {
+	case c.Workers < 0 || c.Standbys < 0 || c.Memory < 0 || c.ReplicationFactor < -1:
+		return errors.New("the numbers of workers, standbys, bytes of memory and replicas must not be negative")
+	case min(c.CommitInterval, c.SessionTimeout, c.TransactionTimeout, cmp.Or(c.Idle, time.Second)) < time.Millisecond:
+		return errors.New("the commit interval, the timeouts and the idle time must be at least 1 ms")
+	case !c.AtLeastOnce && c.CommitInterval >= c.TransactionTimeout:
+		return fmt.Errorf("the commit interval (%v) must be shorter than the transaction timeout (%v)", c.CommitInterval, c.TransactionTimeout)
+	case !c.Until.IsZero() && (c.Until.UnixMilli() <= 0 || !c.Until.After(c.From)):
+		return errors.New("the end time must be after the start time, and after 1970")
+	case c.ToEnd && !c.Until.IsZero():
+		return errors.New("a run ends either at a time or at the current end of its inputs, not at both")
+	}
+	return nil
+}
 
 // Run runs the instance, once. It returns nil after a last commit when ctx is canceled or a bounded
-// run has ended. It retries the failures of brokers, and returns those of tasks and of the setup.
-func (a *App) Run(ctx context.Context) error { return errSkeleton }
-
-// Status returns a snapshot of the instance.
-func (a *App) Status() Status { return Status{} }
-
-// Read calls f with the committed entries of one partition of a store, which must belong to a running
-// task of this instance, or with stale set to a standby. The partition of a global store is ignored.
-func (a *App) Read(store string, partition int32, stale bool, f func(topology.Reader) error) error {
-	return errSkeleton
+// run has ended. It retries the failures of brokers, and returns those of tasks and of the setup, which
+// include a cluster that cannot be reached for the first 30 seconds.
+func (a *App) Run(ctx context.Context) error {
+	a.mu.Lock()
+	again := a.started
+	a.started = true
+	a.mu.Unlock()
+	if again {
+		return errors.New("an instance can run only once")
+	}
+	err := a.runWithStorage(ctx)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case errors.Is(err, errFinished):
+		a.totals.State = Finished
+	case err == nil:
+		a.totals.State = Stopped
+	default:
+		a.totals.State, a.totals.LastError = Failed, err.Error()
+		return err
+	}
+	return nil
 }
 
-// Owners returns the owner of each partition of a store, as of the last rebalance. The partition of a
-// key is topology.PartitionOf(key, len(owners)).
-func (a *App) Owners(store string) ([]Owner, error) { return nil, errSkeleton }
-
-// A ResetPlan lists what a reset deletes.
-type ResetPlan struct {
-	ID     string
-	Group  bool     // the group exists; its offsets are deleted with it
-	Inputs []string // the user topics with committed offsets
-	Topics []string // the internal topics
+func (a *App) runWithStorage(ctx context.Context) (err error) {
+	if a.storage = a.cfg.Storage; a.storage == nil {
+		dir := a.cfg.StateDir
+		if dir == "" {
+			cache, err := os.UserCacheDir()
+			if err != nil {
+				return fmt.Errorf("no default state directory (%w); set one", err)
+			}
+			dir = filepath.Join(cache, "ottla", "streams", a.cfg.ID)
+		}
+		if a.storage, err = OpenStorage(dir, a.cfg.Memory); err != nil {
+			return err
+		}
+		defer func() {
+			if failed := a.storage.Close(); failed != nil && (err == nil || errors.Is(err, errFinished)) {
+				err = failed
+			}
+		}()
+	}
+	if err := a.storage.enter(a.cfg.ID); err != nil {
+		return err
+	}
+	defer a.storage.leave(a.cfg.ID)
+	defer a.reads.Wait()
+	a.options.CacheBytes = a.storage.cacheBytes
+	for first := true; ; first = false {
+		if err = a.runSession(ctx, first); !errors.Is(err, errReplan) {
+			return err
+		}
+		a.log.Info("restarting the workers, because the topics have changed")
+	}
 }
 
-// PlanReset finds the group and the internal topics of an application. It fails if instances are running.
-func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error) {
-	return ResetPlan{}, errSkeleton
+func (a *App) runSession(ctx context.Context, first bool) error {
+	c, err := a.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	setup := ctx
+	if first {
+		var cancel context.CancelFunc
+		setup, cancel = context.WithTimeout(ctx, setupTimeout)
+		defer cancel()
+	}
+	s := &session{App: a, claims: map[taskID]*claim{}}
+	if s.plan, err = makePlan(setup, c, a.layout, a.cfg.ReplicationFactor); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
+	if len(s.plan.Subs) > 0 {
+		s.joined = make([]bool, a.cfg.Workers)
+	}
+	a.setSession(s)
+	defer a.setSession(nil)
+	err = s.run(ctx, c)
+	if errors.Is(err, errFinished) && a.Status().Commits == 0 && len(s.plan.Subs) > 0 {
+		a.log.Warn("the bounded run has ended without this instance; to run it again, reset the application")
+	}
+	return err
 }
 
-// Reset deletes what the plan lists, so that the application starts from the beginning. Instances
-// discard their local state when they next run.
-func Reset(ctx context.Context, cl *kgo.Client, plan ResetPlan) error { return errSkeleton }
+func (a *App) setSession(s *session) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.current = s
+}
+
+func (a *App) dial(ctx context.Context) (*conn, error) {
+	var names []string
+	for _, t := range a.layout.Topics {
+		names = append(names, t.Name)
+	}
+	return dial(ctx, a.cfg.Client, names, a.report)
+}
+
+// report notes an error from which the instance recovers. It logs at most one each second.
+func (a *App) report(err error) {
+	a.mu.Lock()
+	a.totals.LastError = err.Error()
+	quiet := time.Since(a.reported) < time.Second
+	if !quiet {
+		a.reported = time.Now()
+	}
+	a.mu.Unlock()
+	if !quiet {
+		a.log.Warn("retrying after an error", "error", err)
+	}
+}
+
+func (a *App) count(update func(*Status)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	update(&a.totals)
+}

@@ -1,5 +1,12 @@
 package runtime
 
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
 // A State is the phase of an instance or a task.
 type State string
 
@@ -21,7 +28,8 @@ type Status struct {
 	Tasks []TaskStatus
 	// Lag is the number of input offsets that have not been processed.
 	Lag int64
-	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it.
+	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it. It is
+	// topology.Start if there is none.
 	Watermark int64
 	Holder    Holder
 	// Processed, Late and Bad count the committed records since Run began.
@@ -61,4 +69,56 @@ type Owner struct {
 	Address   string   // its Config.Address
 	Local     bool     // it is this instance
 	Standbys  []string // the addresses of the instances with a standby
+}
+
+func startingStatus(s *slot) TaskStatus {
+	return TaskStatus{Subtopology: s.sub, Partition: s.id.Partition, State: Starting, StreamTime: topology.Start, Watermark: topology.Start}
+}
+
+// Status returns a snapshot of the instance. The figures of tasks are up to 100 ms old.
+func (a *App) Status() Status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	status := a.totals
+	if status.Watermark = topology.Start; status.State == Finished {
+		status.Watermark = topology.End
+	}
+	if a.current == nil {
+		return status
+	}
+	status.State = a.current.state()
+	var active []TaskStatus
+	for _, c := range a.current.claims {
+		if status.Tasks = append(status.Tasks, c.status); !c.slot.standby {
+			active, status.Lag = append(active, c.status), status.Lag+c.status.Lag
+		}
+	}
+	order := func(x, y TaskStatus) int {
+		return cmp.Or(cmp.Compare(x.Subtopology, y.Subtopology), cmp.Compare(x.Partition, y.Partition))
+	}
+	slices.SortFunc(status.Tasks, order)
+	if len(active) > 0 {
+		lowest := slices.MinFunc(active, func(x, y TaskStatus) int { return cmp.Or(cmp.Compare(x.Watermark, y.Watermark), order(x, y)) })
+		status.Watermark, status.Holder = lowest.Watermark, lowest.Holder
+	}
+	return status
+}
+
+// state returns the state of the instance. The caller holds App.mu.
+func (s *session) state() State {
+	switch {
+	case len(s.globals) < len(s.plan.Globals):
+		return Restoring
+	case slices.Contains(s.joined, false):
+		return Rebalancing
+	}
+	for _, w := range s.shares {
+		for _, id := range w.Active {
+			c := s.claims[id]
+			if w.Instance == s.storage.instance && (c == nil || c.status.State != Running && c.status.State != Finished) {
+				return Restoring
+			}
+		}
+	}
+	return Running
 }

@@ -254,7 +254,8 @@ func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) er
 // dirtyBytes returns the memory that the uncommitted writes take.
 func (s *Store) dirtyBytes() int64 { return s.arena.used + int64(len(s.writes))*96 }
 
-func (s *Store) dirty() bool { return len(s.writes)+len(s.expired) > 0 }
+// Dirty reports whether the store has uncommitted writes.
+func (s *Store) Dirty() bool { return len(s.writes)+len(s.expired) > 0 }
 
 // log writes the changelog records of the uncommitted writes.
 func (s *Store) log(sink Sink, topic int, partition int32) error {

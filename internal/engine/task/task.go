@@ -202,8 +202,8 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 		if s.failed != nil {
 			return nil, s.failed
 		}
-		t.changed = t.changed || s.dirty()
-		if topic := t.layout.Changelogs[i]; topic >= 0 && s.dirty() {
+		t.changed = t.changed || s.Dirty()
+		if topic := t.layout.Changelogs[i]; topic >= 0 && s.Dirty() {
 			if err := s.log(t.cfg.Sink, topic, t.cfg.Partition); err != nil {
 				return nil, err
 			}

@@ -1,0 +1,158 @@
+package runtime
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// globalPartition is the partition number under which a global store is kept.
+const globalPartition = -1
+
+// A storeID names one partition of a store.
+type storeID struct {
+	app, name string
+	partition int32
+}
+
+func (id storeID) key() []byte {
+	return binary.BigEndian.AppendUint32(fmt.Appendf(nil, "%c%s\x00%s\x00", checkpointKey, id.app, id.name), uint32(id.partition))
+}
+
+// A checkpoint records what the entries of a local store correspond to. It is written with them.
+type checkpoint struct {
+	number  uint32   // the prefix of the entries' keys
+	topicID [16]byte // of the changelog
+	highest int64    // the highest time of an entry
+	saved   int64    // the wall time
+	offsets []int64  // the next offset of the changelog, or of each partition of a global topic; -1 if none was read
+}
+
+const checkpointSize = 4 + 16 + 8 + 8
+
+func (c *checkpoint) encode() []byte {
+	b := append(binary.BigEndian.AppendUint32(nil, c.number), c.topicID[:]...)
+	for _, v := range append([]int64{c.highest, c.saved}, c.offsets...) {
+		b = binary.BigEndian.AppendUint64(b, uint64(v))
+	}
+	return b
+}
+
+func (c *checkpoint) decode(b []byte) error {
+	if len(b) < checkpointSize || (len(b)-checkpointSize)%8 != 0 {
+		return errors.New("corrupt checkpoint; delete the directory, and the state is restored from the changelogs")
+	}
+	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
+	*c = checkpoint{number: binary.BigEndian.Uint32(b), topicID: [16]byte(b[4:]), highest: at(20), saved: at(28)}
+	for i := checkpointSize; i < len(b); i += 8 {
+		c.offsets = append(c.offsets, at(i))
+	}
+	return nil
+}
+
+// A logRange describes one partition of the topic from which a store is restored.
+type logRange struct{ start, end int64 }
+
+// outdated returns why the local entries cannot be brought up to date from a topic, or "" if they can.
+func (c *checkpoint) outdated(topic topicInfo, ranges []logRange, now int64) string {
+	if c.topicID != topic.id || len(c.offsets) > len(ranges) {
+		return "its topic has been recreated"
+	}
+	for i, offset := range c.offsets {
+		switch r := ranges[i]; {
+		case offset < 0:
+		case offset > r.end:
+			return "it is ahead of its topic"
+		case offset < r.start-1: // one offset is the marker of the last transaction
+			return "its topic has deleted records that it has not read"
+		case offset < r.end-1 && now-c.saved > topic.tombstoneRetention:
+			return "compaction may have removed tombstones that it has not read"
+		}
+	}
+	return ""
+}
+
+// load returns a store with its checkpoint. Its number is 0 if it does not exist.
+func (s *Storage) load(id storeID) (*localStore, error) {
+	store := &localStore{storage: s, id: id, entries: entries{reader: s.db}}
+	value, found, err := get(s.db, nil, id.key())
+	if found {
+		err = store.decode(value)
+		store.setNumber(store.number)
+	}
+	return store, s.explain(err)
+}
+
+// list returns all local stores of an application.
+func (s *Storage) list(app string) (stores []*localStore, err error) {
+	prefix := fmt.Appendf(nil, "%c%s\x00", checkpointKey, app)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: fmt.Appendf(nil, "%c%s\x01", checkpointKey, app)})
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		name, partition, _ := bytes.Cut(it.Key()[len(prefix):], []byte{0})
+		store := &localStore{storage: s, id: storeID{app, string(name), int32(binary.BigEndian.Uint32(partition))}}
+		err = store.decode(it.Value())
+		store.setNumber(store.number)
+		stores = append(stores, store)
+	}
+	return stores, s.explain(errors.Join(err, it.Close()))
+}
+
+// drop deletes the store.
+func (l *localStore) drop() error {
+	b := l.storage.db.NewBatch()
+	if err := errors.Join(b.DeleteRange(l.lower, l.upper, nil), b.Delete(l.id.key(), nil)); err != nil {
+		return err
+	}
+	return l.storage.commit(b)
+}
+
+// recreate makes the store empty, under a new number.
+func (l *localStore) recreate(topicID [16]byte) error {
+	if l.number != 0 {
+		if err := l.drop(); err != nil {
+			return err
+		}
+	}
+	s := l.storage
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.counter++
+	l.checkpoint = checkpoint{number: s.counter, topicID: topicID}
+	l.setNumber(s.counter)
+	b := s.db.NewBatch()
+	if err := errors.Join(b.Set([]byte{counterKey}, binary.BigEndian.AppendUint32(nil, s.counter), nil), l.save(b)); err != nil {
+		return err
+	}
+	return s.commit(b)
+}
+
+// save adds the checkpoint to a batch.
+func (l *localStore) save(b *pebble.Batch) error {
+	l.saved = time.Now().UnixMilli()
+	return b.Set(l.id.key(), l.encode(), nil)
+}
+
+// size estimates the bytes of the store. A small store may have no files yet, so its entries are added up.
+func (l *localStore) size() int64 {
+	const sample = 1000
+	onDisk, _ := l.storage.db.EstimateDiskUsage(l.lower, l.upper) // it is only a statistic
+	e, sum := newEntries(l.storage.db, l.number), 0
+	defer e.release()
+	c := e.Cursor(nil, nil, false)
+	for i := 0; i < sample && onDisk == 0; i++ {
+		key, value, _, ok := c.Next()
+		if !ok {
+			break
+		}
+		sum += len(key) + timeSize + len(value)
+	}
+	_ = c.Close()
+	return int64(onDisk) + int64(sum)
+}

@@ -1,0 +1,127 @@
+package runtime
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/engine/task"
+)
+
+// purgeInterval is how often processed records are deleted from repartition topics.
+const purgeInterval = 30 * time.Second
+
+func (w *worker) commitIsDue() bool {
+	dirty := int64(0)
+	for _, s := range w.slots {
+		if s.task != nil {
+			if dirty += s.task.DirtyBytes(); s.task.WantsCommit() {
+				return true
+			}
+		}
+	}
+	return dirty > w.storage.dirtyBytes() || !time.Now().Before(w.nextCommit)
+}
+
+// commit commits the outputs, changelog records and offsets of all tasks, and then updates the local stores.
+func (w *worker) commit() error {
+	defer func() { w.nextCommit = time.Now().Add(w.cfg.CommitInterval) }()
+	offsets, prepared := positions{}, map[*slot][]task.Position{}
+	for _, s := range w.slots {
+		if s.task == nil {
+			continue
+		}
+		positions, err := s.task.Prepare(time.Now().UnixMilli())
+		if err != nil {
+			return err
+		}
+		if positions == nil {
+			continue
+		}
+		prepared[s] = positions
+		for i, p := range w.plan.inputs(s.id) {
+			if p.topic != "" {
+				offsets[p] = positions[i]
+			}
+		}
+	}
+	if len(offsets) == 0 {
+		return nil
+	}
+	err := w.producer.flush()
+	switch {
+	case err != nil:
+	case w.producer.txn != nil:
+		err = w.member.commitTransaction(w.producer.txn, offsets)
+	default:
+		err = w.member.commitOffsets(offsets)
+	}
+	if err != nil {
+		return err
+	}
+	w.aborts = 0
+	w.count(func(s *Status) { s.Commits++ })
+	for s, positions := range prepared {
+		if err := w.committed(s, positions); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// committed writes a task's committed changes to its stores. Each store has its own checkpoint, so a
+// crash between two of them is harmless.
+func (w *worker) committed(s *slot, positions []task.Position) error {
+	for i, store := range s.stores {
+		if !s.task.Store(i).Dirty() {
+			continue
+		}
+		if topic := w.plan.Subs[s.sub].Changelogs[i]; topic >= 0 {
+			store.offsets[0] = max(store.offsets[0], w.producer.partition(topic, s.id.Partition).end)
+		}
+		if err := store.update(func() error { return s.task.Store(i).Apply(store) }); err != nil {
+			return err
+		}
+	}
+	for i, in := range w.plan.Topology.Subtopologies[s.sub].Inputs {
+		if in.Internal {
+			s.purge[i] = positions[i].Offset
+		}
+	}
+	counts, lastBad := s.task.Committed(), s.task.Status().LastBad
+	w.count(func(s *Status) {
+		s.Processed, s.Late, s.Bad = s.Processed+counts.Processed, s.Late+counts.Late, s.Bad+counts.Bad
+		if counts.Bad > 0 && lastBad != nil {
+			s.LastBad = lastBad.Error()
+		}
+	})
+	return nil
+}
+
+// purge returns a function that deletes the records that have been processed from repartition topics.
+func (w *worker) purge() func() {
+	offsets := kadm.Offsets{}
+	for _, s := range w.slots {
+		for i, offset := range s.purge {
+			if offset > 0 {
+				offsets.AddOffset(w.plan.inputs(s.id)[i].topic, s.id.Partition, offset, -1)
+				s.purge[i] = 0
+			}
+		}
+	}
+	return func() {
+		if len(offsets) == 0 {
+			return
+		}
+		ctx, cancel := context.WithTimeout(w.conn.ctx, purgeInterval)
+		defer cancel()
+		resp, err := kadm.NewClient(w.conn.cl).DeleteRecords(ctx, offsets)
+		if err == nil {
+			err = resp.Error()
+		}
+		if err != nil && w.conn.ctx.Err() == nil {
+			w.log.Warn("cannot delete the processed records of repartition topics", "error", err)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// runGlobals keeps the global stores up to date until ctx ends. It closes loaded once they have reached
+// the last stable offsets of their start.
+func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	l := newLoop(c)
+	defer l.close()
+	s.storage.workers.Add(1)
+	defer s.storage.workers.Add(-1)
+	f := &fetcher{loop: l, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
+	followers, err := s.followGlobals(ctx, f)
+	for logged := time.Now(); err == nil && ctx.Err() == nil; {
+		f.poll()
+		wait, done, left := time.Second, int64(0), int64(0)
+		for _, fo := range followers {
+			progress, err := fo.step(s.codecs)
+			if errors.As(err, new(abortError)) { // retention has overtaken the store
+				s.report(err)
+				return errReplan
+			} else if err = errors.Join(err, fo.store.touch(time.Now())); err != nil {
+				return err
+			}
+			if progress {
+				wait = 0
+			}
+			d, n := fo.progress()
+			done, left = done+d, left+n
+		}
+		if loaded != nil && left == 0 {
+			s.publishGlobals(followers)
+			close(loaded)
+			loaded = nil
+		} else if loaded != nil && time.Since(logged) > progressInterval {
+			s.log.Info("loading global stores", "offsets_read", done, "offsets_left", left)
+			logged = time.Now()
+		}
+		err = l.collect(wait, ctx.Done())
+	}
+	return err
+}
+
+func (s *session) followGlobals(ctx context.Context, f *fetcher) (followers []*follower, err error) {
+	for i, topic := range s.plan.Globals {
+		global, t := &s.plan.Topology.Globals[i], s.plan.Topics[topic]
+		ranges := make([]logRange, t.Partitions)
+		for p := range t.Partitions {
+			if ranges[p], err = f.loop.conn.listRange(ctx, partitionID{t.Name, p}, true); err != nil {
+				return nil, err
+			}
+		}
+		store, err := s.openStore(storeID{s.cfg.ID, global.Store, globalPartition}, topic, ranges)
+		if err != nil {
+			return nil, err
+		}
+		fo := s.follow(f, store, topic, ranges)
+		fo.apply = func(r *topology.Record) error { return task.Load(global, store, r) }
+		followers = append(followers, fo)
+	}
+	return followers, nil
+}
+
+func (s *session) publishGlobals(followers []*follower) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, fo := range followers {
+		s.globals = append(s.globals, fo.store.number)
+	}
+}

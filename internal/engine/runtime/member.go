@@ -1,0 +1,213 @@
+package runtime
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	protocolName     = "ottla-streams"
+	rebalanceTimeout = time.Minute
+)
+
+// A member is a worker's static membership in the classic consumer group protocol.
+type member struct {
+	coordinator
+	name           string // the group instance ID
+	sessionTimeout time.Duration
+	id             string
+	generation     int32 // 0 before the first
+	leads          bool
+}
+
+// lostMembership reports whether an error shows that the member's tasks may belong to others.
+func lostMembership(err error) bool {
+	return isAny(err, kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.RebalanceInProgress, kerr.GroupIDNotFound)
+}
+
+func (m *member) explain(err error) error {
+	switch {
+	case errors.Is(err, kerr.FencedInstanceID):
+		return fmt.Errorf("group %q: %w; a copy of this instance's state directory is in use, and each instance needs its own", m.key, err)
+	case errors.Is(err, kerr.InconsistentGroupProtocol):
+		return fmt.Errorf("group %q: %w; other consumers use this group, so choose another application ID", m.key, err)
+	}
+	return fmt.Errorf("group %q: %w", m.key, err)
+}
+
+// join takes part in rebalances until it has an assignment. continuous is false if the member has missed
+// a generation, in which another one may have run its tasks.
+func (m *member) join(ctx context.Context, s subscription) (a assignment, mine share, continuous bool, err error) {
+	continuous = true
+	for {
+		previous := m.generation
+		s.Nonce = rand.Text()
+		a, err = m.joinOnce(ctx, &s)
+		continuous = continuous && m.generation-previous <= 1
+		switch {
+		case isAny(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
+			m.id, continuous = "", false
+		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired):
+		case err != nil:
+			return a, mine, false, m.explain(err)
+		default:
+			// A static member that has restarted gets its old assignment without a rebalance. It requests one
+			// by joining again, because its address or its topology may have changed.
+			if i := slices.IndexFunc(a.Workers, func(w share) bool { return w.Nonce == s.Nonce }); i >= 0 {
+				return a, a.Workers[i], continuous, nil
+			}
+		}
+		if err := sleep(ctx, 5*time.Millisecond); err != nil {
+			return a, mine, false, err
+		}
+	}
+}
+
+func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, err error) {
+	metadata := kmsg.NewConsumerMemberMetadata()
+	for _, sub := range s.Subs {
+		metadata.Topics = append(metadata.Topics, slices.Sorted(maps.Keys(sub.Inputs))...)
+	}
+	if metadata.UserData, err = json.Marshal(s); err != nil {
+		return a, err
+	}
+	err = m.call(ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrJoinGroupRequest()
+		req.Group, req.MemberID, req.InstanceID, req.ProtocolType = m.key, m.id, &m.name, "consumer"
+		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(m.sessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
+		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocolName, Metadata: metadata.AppendTo(nil)}}
+		joined, err := send[*kmsg.JoinGroupResponse](ctx, node, req)
+		if err != nil {
+			return err
+		}
+		if err = kerr.ErrorForCode(joined.ErrorCode); err == nil || errors.Is(err, kerr.MemberIDRequired) {
+			m.id = joined.MemberID
+		}
+		if err != nil {
+			return err
+		}
+		m.generation, m.leads = joined.Generation, joined.LeaderID == joined.MemberID
+		if a, err = m.sync(ctx, node, s, joined); retriable(err) {
+			m.node.Store(nil)
+			return kerr.RebalanceInProgress // the caller counts the generations
+		}
+		return err
+	})
+	return a, err
+}
+
+func (m *member) sync(ctx context.Context, node *kgo.Broker, s *subscription, joined *kmsg.JoinGroupResponse) (a assignment, err error) {
+	req := kmsg.NewPtrSyncGroupRequest()
+	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
+	req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr(protocolName)
+	if m.leads && !joined.SkipAssignment && len(joined.Members) > 0 {
+		if req.GroupAssignment, err = lead(s, joined.Members); err != nil {
+			return a, err
+		}
+	}
+	resp, err := send[*kmsg.SyncGroupResponse](ctx, node, req)
+	if err != nil {
+		return a, err
+	}
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil || len(resp.MemberAssignment) == 0 {
+		return a, err
+	}
+	var assigned kmsg.ConsumerMemberAssignment
+	if err := cmp.Or(assigned.ReadFrom(resp.MemberAssignment), json.Unmarshal(assigned.UserData, &a)); err != nil {
+		return a, fmt.Errorf("invalid assignment: %w", err)
+	}
+	if a.Version != protocolVersion {
+		return a, fmt.Errorf("assignment version %d is not supported; upgrade this instance", a.Version)
+	}
+	return a, nil
+}
+
+// lead computes the assignment. Each member's part also lists its partitions, for the tools that show groups.
+func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.SyncGroupRequestGroupAssignment, error) {
+	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
+	subscriptions := make([]subscription, len(members))
+	for i, member := range members {
+		var metadata kmsg.ConsumerMemberMetadata
+		if err := cmp.Or(metadata.ReadFrom(member.ProtocolMetadata), json.Unmarshal(metadata.UserData, &subscriptions[i])); err != nil {
+			return nil, fmt.Errorf("invalid subscription of member %s: %w", member.MemberID, err)
+		}
+	}
+	a := balance(own, subscriptions)
+	data, err := json.Marshal(a)
+	var parts []kmsg.SyncGroupRequestGroupAssignment
+	for i, w := range a.Workers {
+		var partitions []partitionID
+		for _, sub := range subscriptions[i].Subs {
+			for topic, n := range sub.Inputs {
+				for _, t := range w.Active {
+					if t.Sub == sub.Name && t.Partition < n {
+						partitions = append(partitions, partitionID{topic, t.Partition})
+					}
+				}
+			}
+		}
+		assigned := kmsg.ConsumerMemberAssignment{UserData: data}
+		for topic, numbers := range byTopic(partitions) {
+			assigned.Topics = append(assigned.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: numbers})
+		}
+		parts = append(parts, kmsg.SyncGroupRequestGroupAssignment{MemberID: members[i].MemberID, MemberAssignment: assigned.AppendTo(nil)})
+	}
+	return parts, err
+}
+
+// heartbeats keeps the current generation alive until ctx ends. The first error reaches the loop through
+// signal. The heartbeats continue during a rebalance, while the worker finishes its commit.
+func (m *member) heartbeats(ctx context.Context, l *loop, signal func(error)) {
+	id, generation, interval := m.id, m.generation, min(m.sessionTimeout/10, time.Second)
+	l.background(func() func() error {
+		for signaled := false; sleep(ctx, interval) == nil; {
+			err := m.call(ctx, func(node *kgo.Broker) error {
+				req := kmsg.NewPtrHeartbeatRequest()
+				req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, generation, id, &m.name
+				resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, req)
+				if err != nil {
+					return err
+				}
+				return kerr.ErrorForCode(resp.ErrorCode)
+			})
+			if err != nil && !signaled {
+				signaled = true
+				l.background(func() func() error {
+					return func() error {
+						if ctx.Err() == nil {
+							signal(err)
+						}
+						return nil
+					}
+				})
+			}
+		}
+		return nil
+	})
+}
+
+// leave makes the group reassign the member's tasks at once. If that fails, the session times out.
+func (m *member) leave() {
+	ctx, cancel := context.WithTimeout(m.conn.ctx, 2*time.Second)
+	defer cancel()
+	_ = m.call(ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrLeaveGroupRequest()
+		req.Group, req.Members = m.key, []kmsg.LeaveGroupRequestMember{{MemberID: m.id, InstanceID: &m.name}}
+		resp, err := send[*kmsg.LeaveGroupResponse](ctx, node, req)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+}

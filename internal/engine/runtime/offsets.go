@@ -1,0 +1,119 @@
+package runtime
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/engine/task"
+)
+
+// positions are committed offsets, or offsets to commit.
+type positions map[partitionID]task.Position
+
+// byTopic returns the partition numbers of each topic.
+func byTopic(partitions []partitionID) map[string][]int32 {
+	topics := map[string][]int32{}
+	for _, p := range partitions {
+		topics[p.topic] = append(topics[p.topic], p.partition)
+	}
+	return topics
+}
+
+// fetchOffsets returns the committed offsets of a group. With stable set, it waits for the transactions
+// that are about to change them.
+func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitionID, stable bool) (positions, error) {
+	committed := positions{}
+	return committed, group.call(ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrOffsetFetchRequest()
+		req.Group, req.RequireStable = group.key, stable
+		for topic, numbers := range byTopic(partitions) {
+			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: topic, Partitions: numbers})
+		}
+		resp, err := send[*kmsg.OffsetFetchResponse](group.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		clear(committed)
+		err = kerr.ErrorForCode(resp.ErrorCode)
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				id := partitionID{t.Topic, p.Partition}
+				if err = worse(err, id.wrap(kerr.ErrorForCode(p.ErrorCode))); p.Offset >= 0 {
+					position := task.Position{Offset: p.Offset}
+					if p.Metadata != nil {
+						position.Metadata = *p.Metadata
+					}
+					committed[id] = position
+				}
+			}
+		}
+		return err
+	})
+}
+
+// commitOffsets commits offsets without a transaction.
+func (m *member) commitOffsets(offsets positions) error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
+	for id, position := range offsets {
+		i := slices.IndexFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return t.Topic == id.topic })
+		if i < 0 {
+			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: id.topic})
+		}
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset, p.Metadata = id.partition, position.Offset, &position.Metadata
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
+	}
+	return classify(m.call(m.conn.ctx, func(node *kgo.Broker) error {
+		resp, err := send[*kmsg.OffsetCommitResponse](m.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				err = worse(err, partitionID{t.Topic, p.Partition}.wrap(kerr.ErrorForCode(p.ErrorCode)))
+			}
+		}
+		return err
+	}))
+}
+
+// commitTransaction commits a transaction with offsets. The coordinator rejects them if the member has
+// lost its tasks, which is what fences an instance that was only paused.
+func (m *member) commitTransaction(t *transaction, offsets positions) error {
+	if err := t.addOffsets(m.key); err != nil {
+		return err
+	}
+	req := kmsg.NewPtrTxnOffsetCommitRequest()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.key, t.id.ID, t.id.Epoch
+	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
+	for id, position := range offsets {
+		i := slices.IndexFunc(req.Topics, func(t kmsg.TxnOffsetCommitRequestTopic) bool { return t.Topic == id.topic })
+		if i < 0 {
+			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: id.topic})
+		}
+		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset, p.Metadata = id.partition, position.Offset, &position.Metadata
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
+	}
+	err := m.call(m.conn.ctx, func(node *kgo.Broker) error {
+		resp, err := send[*kmsg.TxnOffsetCommitResponse](m.conn.ctx, node, req)
+		if err != nil {
+			return unrepeatable(err)
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				err = worse(err, partitionID{t.Topic, p.Partition}.wrap(kerr.ErrorForCode(p.ErrorCode)))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return classify(err)
+	}
+	return t.end(true)
+}

@@ -1,0 +1,90 @@
+package runtime
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// ErrNotLocal is returned for a read of a partition of a store that this instance does not serve now.
+var ErrNotLocal = errors.New("the store's partition is not available on this instance")
+
+func (a *App) globalIndex(store string) int {
+	return slices.IndexFunc(a.layout.Topology.Globals, func(g topology.Global) bool { return g.Store == store })
+}
+
+// Read calls f with a snapshot of the committed entries of one partition of a store, which must belong to
+// a running task of this instance, or with stale set to a standby or a task that is being restored. The
+// partition of a global store is ignored. The reader is for one goroutine, and valid until f returns.
+func (a *App) Read(store string, partition int32, stale bool, f func(topology.Reader) error) error {
+	snapshot, number, err := a.snapshot(store, partition, stale)
+	if err != nil {
+		return err
+	}
+	defer a.reads.Done()
+	defer snapshot.Close()
+	e := newEntries(snapshot, number)
+	defer e.release()
+	return f(task.NewReader(store, e))
+}
+
+func (a *App) snapshot(store string, partition int32, stale bool) (*pebble.Snapshot, uint32, error) {
+	sub, index, ok := a.layout.FindStore(store)
+	global := a.globalIndex(store)
+	if !ok && global < 0 {
+		return nil, 0, fmt.Errorf("unknown store %q", store)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var numbers []uint32
+	if s := a.current; s != nil && global >= 0 {
+		numbers, index = s.globals, global
+	} else if s != nil {
+		c := s.claims[taskID{a.layout.Subs[sub].Name, partition}]
+		if c != nil && (stale || c.status.State == Running || c.status.State == Finished) {
+			numbers = c.stores
+		}
+	}
+	if index >= len(numbers) {
+		return nil, 0, fmt.Errorf("store %q, partition %d: %w", store, partition, ErrNotLocal)
+	}
+	a.reads.Add(1)
+	return a.storage.db.NewSnapshot(), numbers[index], nil
+}
+
+// Owners returns the owner of each partition of a store, as of the last rebalance. The partition of a
+// key is topology.PartitionOf(key, len(owners)). A global store has one partition, which is local. Before
+// the instance has joined its group, the error is ErrNotLocal.
+func (a *App) Owners(store string) ([]Owner, error) {
+	if a.globalIndex(store) >= 0 {
+		return []Owner{{Address: a.cfg.Address, Local: true}}, nil
+	}
+	sub, _, ok := a.layout.FindStore(store)
+	if !ok {
+		return nil, fmt.Errorf("unknown store %q", store)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.current
+	if s == nil || s.shares == nil {
+		return nil, fmt.Errorf("store %q has no owners until the instance has joined its group: %w", store, ErrNotLocal)
+	}
+	owners := make([]Owner, s.plan.Subs[sub].Tasks)
+	for p := range owners {
+		id, o := taskID{s.plan.Subs[sub].Name, int32(p)}, &owners[p]
+		o.Partition = id.Partition
+		for _, w := range s.shares {
+			if slices.Contains(w.Active, id) {
+				o.Address, o.Local = w.Address, w.Instance == a.storage.instance
+			} else if slices.Contains(w.Standby, id) {
+				o.Standbys = append(o.Standbys, w.Address)
+			}
+		}
+	}
+	return owners, nil
+}

@@ -1,0 +1,122 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A ResetPlan lists what a reset deletes.
+type ResetPlan struct {
+	ID     string
+	Group  bool     // the group exists; its offsets are deleted with it
+	Inputs []string // the user topics with committed offsets
+	Topics []string // the internal topics
+	// Kept maps topics that are named like internal ones, but are not deleted, to the group with a longer
+	// ID that they may belong to.
+	Kept map[string]string
+}
+
+// ErrRunning means that an application cannot be reset, because its group has members.
+var ErrRunning = errors.New("the application is running")
+
+func errRunning(id string) error {
+	return fmt.Errorf("%w: group %q has members; stop all instances, and after a crash wait for the session timeout", ErrRunning, id)
+}
+
+// isInternal reports whether a topic is named like an internal topic of an application.
+func isInternal(id, topic string) bool {
+	name, ok := strings.CutPrefix(topic, id+"-")
+	return ok && (strings.HasSuffix(name, "-changelog") || strings.HasSuffix(name, "-repartition"))
+}
+
+// PlanReset finds the group and the internal topics of an application. It fails if instances are running.
+func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error) {
+	plan, adm := ResetPlan{ID: id}, kadm.NewClient(cl)
+	groups, err := adm.ListGroups(ctx)
+	if err != nil {
+		return plan, fmt.Errorf("cannot list the groups: %w", err)
+	}
+	offsets, err := adm.FetchOffsets(ctx, id)
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return plan, fmt.Errorf("cannot read the offsets of group %q: %w", id, err)
+	}
+	group, listed := groups[id]
+	if plan.Group = listed || len(offsets) > 0; listed && group.State != "Empty" && group.State != "Dead" {
+		return plan, errRunning(id)
+	}
+	topics, err := listTopics(ctx, cl)
+	if err != nil {
+		return plan, fmt.Errorf("cannot list the topics: %w", err)
+	}
+	for _, topic := range topics {
+		_, read := offsets[topic]
+		other := slices.IndexFunc(groups.Groups(), func(g string) bool { return len(g) > len(id) && isInternal(g, topic) })
+		switch {
+		case !isInternal(id, topic) || read && strings.HasSuffix(topic, "-changelog"):
+			if read {
+				plan.Inputs = append(plan.Inputs, topic)
+			}
+		case other >= 0 && !read:
+			if plan.Kept == nil {
+				plan.Kept = map[string]string{}
+			}
+			plan.Kept[topic] = groups.Groups()[other]
+		default:
+			plan.Topics = append(plan.Topics, topic)
+		}
+	}
+	return plan, nil
+}
+
+// Reset deletes what the plan lists, so that the application starts from the beginning. Instances
+// discard their local state when they next run. If it fails part way, it can be planned and run again.
+func Reset(ctx context.Context, cl *kgo.Client, plan ResetPlan) error {
+	adm := kadm.NewClient(cl)
+	if plan.Group { // first, because the coordinator rejects it if an instance has started meanwhile
+		resp, err := adm.DeleteGroup(ctx, plan.ID)
+		if err == nil {
+			err = resp.Err
+		}
+		if errors.Is(err, kerr.NonEmptyGroup) {
+			return errRunning(plan.ID)
+		} else if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			return fmt.Errorf("cannot delete group %q: %w", plan.ID, err)
+		}
+	}
+	if len(plan.Topics) == 0 {
+		return nil
+	}
+	deleted, err := adm.DeleteTopics(ctx, plan.Topics...)
+	if err != nil {
+		return fmt.Errorf("cannot delete the internal topics: %w", err)
+	}
+	for _, t := range deleted.Sorted() {
+		if t.Err != nil && !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+			err = errors.Join(err, fmt.Errorf("cannot delete topic %q: %w", t.Topic, t.Err))
+		}
+	}
+	return err
+}
+
+// listTopics returns the names of all topics. Unlike kadm, it never uses cached metadata.
+func listTopics(ctx context.Context, cl *kgo.Client) (names []string, err error) {
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range resp.Topics {
+		if t.Topic != nil {
+			names = append(names, *t.Topic)
+		}
+	}
+	slices.Sort(names)
+	return names, nil
+}

@@ -1,0 +1,257 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/engine/task"
+)
+
+const (
+	// shutdownGrace is how long the last commit may wait for the cluster.
+	shutdownGrace = 10 * time.Second
+	// retireDelay is how long the state of a task stays on an instance that no longer has the task.
+	retireDelay = 10 * time.Minute
+)
+
+// errFinished ends the session of a bounded run.
+var errFinished = errors.New("all tasks have ended")
+
+// A session is the part of a run during which the partition counts stay the same.
+type session struct {
+	*App
+	plan *plan
+
+	// The rest is guarded by App.mu.
+	claims  map[taskID]*claim
+	joined  []bool  // by worker
+	shares  []share // of the last assignment
+	globals []uint32
+}
+
+// A claim gives one slot the use of a task's local stores, and holds what it has published.
+type claim struct {
+	slot   *slot
+	status TaskStatus
+	stores []uint32
+}
+
+// run runs the workers and the global stores until ctx ends, or one of them or the monitor returns.
+func (s *session) run(parent context.Context, c *conn) error {
+	ctx, stop := context.WithCancelCause(parent)
+	defer stop(nil)
+	grace, cancel := context.WithCancel(context.WithoutCancel(parent))
+	defer cancel()
+	context.AfterFunc(ctx, func() {
+		if sleep(grace, shutdownGrace) == nil {
+			cancel()
+		}
+	})
+	var (
+		wg     sync.WaitGroup
+		once   sync.Once
+		failed error
+	)
+	start := func(f func() error) {
+		wg.Go(func() {
+			switch err := f(); {
+			case err == nil || isAny(err, errReplan, errFinished):
+				stop(err)
+			case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.As(err, new(abortError))):
+				if grace.Err() != nil || !errors.Is(err, context.Canceled) {
+					s.report(err) // nothing is lost
+				}
+			default:
+				once.Do(func() { failed = err })
+				stop(err)
+			}
+		})
+	}
+	loaded := make(chan struct{})
+	if len(s.plan.Globals) == 0 {
+		close(loaded)
+	} else {
+		start(func() error { return s.runGlobals(ctx, loaded) })
+	}
+	start(func() error { return s.monitor(ctx, c, loaded) })
+	select {
+	case <-ctx.Done():
+	case <-loaded:
+		for i := range s.joined {
+			start(func() error { return s.runWorker(ctx, grace, i) })
+		}
+	}
+	<-ctx.Done()
+	stopRequests := time.AfterFunc(time.Second, c.cancel) // of the monitor
+	defer stopRequests.Stop()
+	wg.Wait()
+	if failed == nil && parent.Err() == nil {
+		return context.Cause(ctx)
+	}
+	return failed
+}
+
+// monitor watches the topics and the end of a bounded run, and looks after the local state.
+func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) error {
+	group := &coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}
+	unclaimed, strikes, pause := map[storeID]time.Time{}, 0, s.checkInterval
+	if s.options.Bounded {
+		pause = min(pause, tickInterval)
+	}
+	for checked := time.Now(); sleep(ctx, pause) == nil; {
+		if s.options.Bounded && s.endedHere() && isClosed(loaded) {
+			if ended, err := s.ended(ctx, group); err != nil {
+				return err
+			} else if ended {
+				return errFinished
+			}
+		}
+		if time.Since(checked) < s.checkInterval {
+			continue
+		}
+		checked = time.Now()
+		if err := s.retire(unclaimed, checked); err != nil {
+			return err
+		}
+		if err := c.retry(ctx, c.refresh); err != nil {
+			return err
+		}
+		// One broker's metadata may lag, and an operator alters co-partitioned topics one after the other.
+		if err := s.plan.check(c); err == nil {
+			strikes = 0
+		} else if strikes++; strikes == 3 || errors.Is(err, errReplan) {
+			return err
+		}
+	}
+	return nil
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *session) endedHere() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.claims {
+		if c.status.State != Finished && !c.slot.standby {
+			return false
+		}
+	}
+	return true
+}
+
+// ended reports whether all tasks of the application have committed their end.
+func (s *session) ended(ctx context.Context, group *coordinator) (bool, error) {
+	var inputs []partitionID
+	for _, sub := range s.plan.Subs {
+		for _, topic := range sub.Inputs {
+			for p := range s.plan.Topics[topic].Partitions {
+				inputs = append(inputs, partitionID{s.plan.Topics[topic].Name, p})
+			}
+		}
+	}
+	if len(inputs) == 0 {
+		return true, nil
+	}
+	committed, err := fetchOffsets(ctx, group, inputs, false)
+	for _, p := range inputs {
+		if !task.HasEnded(committed[p].Metadata) {
+			return false, err
+		}
+	}
+	return true, err
+}
+
+// retire measures the local state, and deletes the stores that no task has used for retireDelay.
+func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
+	stores, err := s.storage.list(s.cfg.ID)
+	if err != nil {
+		return err
+	}
+	size := int64(0)
+	for _, store := range stores {
+		size += store.size()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.totals.StateBytes = size
+	for _, store := range stores {
+		switch since, known := unclaimed[store.id]; {
+		case s.state() != Running || s.uses(store.id):
+			delete(unclaimed, store.id)
+		case !known:
+			unclaimed[store.id] = now
+		case now.Sub(since) > retireDelay:
+			delete(unclaimed, store.id)
+			if err := store.drop(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *session) uses(id storeID) bool {
+	if id.partition == globalPartition {
+		return s.globalIndex(id.name) >= 0
+	}
+	sub, _, ok := s.plan.FindStore(id.name)
+	return ok && s.claims[taskID{s.plan.Subs[sub].Name, id.partition}] != nil
+}
+
+// claim waits until no other worker of the instance has the slot's task. It runs in the background.
+func (s *session) claim(sl *slot) error {
+	for {
+		s.mu.Lock()
+		free := s.claims[sl.id] == nil && sl.ctx.Err() == nil
+		if free {
+			s.claims[sl.id] = &claim{slot: sl, status: startingStatus(sl)}
+		}
+		s.mu.Unlock()
+		if free {
+			return nil
+		}
+		if err := sleep(sl.ctx, 5*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *session) unclaim(sl *slot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.claims[sl.id]; c != nil && c.slot == sl {
+		delete(s.claims, sl.id)
+	}
+}
+
+// setJoined notes a worker's assignment, or with nil that it is rebalancing.
+func (s *session) setJoined(worker int, shares []share) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.joined[worker] = shares != nil; shares != nil {
+		s.shares = shares
+	}
+}
+
+// publish makes the state of the worker's slots visible to Status and Read.
+func (w *worker) publish() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, s := range w.slots {
+		if c := w.claims[s.id]; c != nil && c.slot == s {
+			c.status, c.stores = w.statusOf(s), c.stores[:0]
+			for _, store := range s.stores {
+				c.stores = append(c.stores, store.number)
+			}
+		}
+	}
+}

@@ -1,0 +1,303 @@
+package runtime
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// progressInterval is how often a long restore is logged.
+const progressInterval = 5 * time.Second
+
+// A slot is a task on a worker. It is Starting while it is located in the background, then Restoring and
+// Running, or else a Standby. Only the worker's goroutine uses it.
+type slot struct {
+	id      taskID
+	sub     int
+	standby bool
+	state   State
+	ctx     context.Context // ends when the slot is closed
+	cancel  context.CancelFunc
+
+	location  location
+	stores    []*localStore
+	followers []*follower
+	restored  int64
+	logged    time.Time
+
+	task    *task.Task
+	feeds   []*feed // for each input; nil if it has no such partition, or has ended
+	globals []*entries
+	ending  bool    // the end offsets of a bounded run have been requested
+	purge   []int64 // for each input, the committed offset if records before it can be deleted
+}
+
+// open adds a slot. fresh is false if the worker has had the task until now.
+func (w *worker) open(id taskID, standby, fresh bool) {
+	s := &slot{id: id, sub: w.plan.sub(id), standby: standby, state: Starting, logged: time.Now()}
+	s.ctx, s.cancel = context.WithCancel(w.conn.ctx)
+	w.slots = append(w.slots, s)
+	w.loop.background(func() func() error {
+		err := w.claim(s)
+		var l location
+		if err == nil {
+			l, err = w.locate(s.ctx, id, standby)
+		}
+		return func() error {
+			if s.ctx.Err() != nil {
+				return nil
+			}
+			if s.location = l; err == nil {
+				err = w.openStores(s, fresh)
+			}
+			return err
+		}
+	})
+}
+
+// close removes a slot. Its committed state stays on disk.
+func (w *worker) close(s *slot) {
+	s.cancel()
+	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
+	if s.task != nil {
+		s.task.Close()
+		w.storage.tasks.Add(-1)
+	}
+	w.stopFollowing(s)
+	for _, fd := range s.feeds {
+		w.fetcher.close(fd)
+	}
+	s.release()
+	w.unclaim(s)
+}
+
+// release closes the iterators of the slot's stores.
+func (s *slot) release() {
+	for _, store := range s.stores {
+		store.release()
+	}
+	for _, g := range s.globals {
+		g.release()
+	}
+}
+
+func (w *worker) stopFollowing(s *slot) {
+	for _, fo := range s.followers {
+		w.fetcher.close(fo.feeds[0])
+	}
+	s.followers = nil
+}
+
+func (w *worker) openStores(s *slot, fresh bool) error {
+	for i, topic := range w.plan.Subs[s.sub].Changelogs {
+		spec := &w.plan.Topology.Subtopologies[s.sub].Stores[i]
+		id := storeID{w.cfg.ID, spec.Name, s.id.Partition}
+		if topic < 0 {
+			store, err := w.storage.load(id)
+			if err == nil && (fresh || store.number == 0) {
+				err = store.recreate([16]byte{})
+			}
+			if err != nil {
+				return err
+			}
+			s.stores = append(s.stores, store)
+			continue
+		}
+		store, err := w.openStore(id, topic, s.location.changelogs[i:i+1])
+		if err != nil {
+			return err
+		}
+		fo := w.follow(w.fetcher, store, topic, s.location.changelogs[i:i+1])
+		var buf []byte
+		fo.apply, fo.expired = func(r *topology.Record) error { return task.Restore(spec, store, r, &buf) }, spec.Expired
+		s.stores, s.followers = append(s.stores, store), append(s.followers, fo)
+	}
+	if s.state = Restoring; s.standby {
+		s.state = Standby
+	}
+	return nil
+}
+
+// work does a bounded amount of the slot's work, and reports whether there was any.
+func (w *worker) work(s *slot) (progress bool, err error) {
+	if s.task != nil {
+		return w.process(s)
+	}
+	for _, fo := range s.followers {
+		stepped, err := fo.step(w.codecs)
+		if err != nil {
+			return false, err
+		}
+		progress = progress || stepped
+	}
+	if s.state != Restoring {
+		return progress, nil
+	}
+	done, left := s.restoreProgress()
+	if left == 0 {
+		s.restored = done
+		return true, w.start(s)
+	}
+	if time.Since(s.logged) > progressInterval {
+		w.log.Info("restoring a task", "task", s.id.Sub, "partition", s.id.Partition, "offsets_read", done, "offsets_left", left)
+		s.logged = time.Now()
+	}
+	return progress, nil
+}
+
+func (s *slot) restoreProgress() (done, left int64) {
+	for _, fo := range s.followers {
+		d, n := fo.progress()
+		if s.standby {
+			n = max(n, fo.behind())
+		}
+		done, left = done+d, left+n
+	}
+	return done + s.restored, left
+}
+
+// checkOrigin rejects state without committed offsets, to which the input would be added a second time.
+func (w *worker) checkOrigin(s *slot) error {
+	if s.location.committed || w.cfg.AtLeastOnce { // without transactions, changelogs may precede the first offsets
+		return nil
+	}
+	for _, fo := range s.followers {
+		if empty, err := fo.store.isEmpty(); err != nil {
+			return err
+		} else if !empty {
+			return fmt.Errorf("store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
+				"been deleted; start again (ottla streams reset %[3]s), or set the offsets (ottla group reset %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID)
+		}
+	}
+	return nil
+}
+
+// start opens the task on its restored stores.
+func (w *worker) start(s *slot) (err error) {
+	if err := w.checkOrigin(s); err != nil {
+		return err
+	}
+	w.stopFollowing(s)
+	cfg := task.Config{Options: w.options, Layout: w.plan.Layout, Sub: s.sub, Partition: s.id.Partition, Positions: s.location.positions, Sink: w.producer}
+	for _, store := range s.stores {
+		store.findGaps, cfg.Bases = true, append(cfg.Bases, store)
+	}
+	for _, number := range w.globals {
+		g := newEntries(w.storage.db, number)
+		s.globals, cfg.Globals = append(s.globals, g), append(cfg.Globals, g)
+	}
+	w.storage.tasks.Add(1)
+	if s.task, err = task.Open(cfg, time.Now().UnixMilli()); err != nil {
+		w.storage.tasks.Add(-1)
+		return err
+	}
+	inputs := w.plan.inputs(s.id)
+	s.feeds, s.purge, s.state = make([]*feed, len(inputs)), make([]int64, len(inputs)), Running
+	for i, p := range inputs {
+		if p.topic != "" {
+			s.feeds[i] = w.fetcher.open(p, w.plan.info[w.plan.Subs[s.sub].Inputs[i]].id, s.location.positions[i].Offset)
+		}
+	}
+	if s.ending = w.endsAt(s.location.at); s.ending {
+		w.setEnds(s, s.location.stable)
+	}
+	w.log.Info("task is running", "task", s.id.Sub, "partition", s.id.Partition, "offsets_restored", s.restored)
+	w.publish()
+	return nil
+}
+
+// endsAt reports whether the inputs end at the last stable offsets of the given time.
+func (w *worker) endsAt(t time.Time) bool { return w.options.Bounded && !t.Before(w.cfg.Until) }
+
+func (w *worker) setEnds(s *slot, stable []int64) {
+	for i, in := range w.plan.Topology.Subtopologies[s.sub].Inputs {
+		if !in.Internal && s.feeds[i] != nil && s.task.End(i) < 0 {
+			s.task.SetEnd(i, stable[i])
+		}
+	}
+}
+
+// requestEnds sets the end offsets of a task that was running when the wall clock passed Until.
+func (w *worker) requestEnds(s *slot) {
+	s.ending = true
+	inputs := w.plan.inputs(s.id)
+	w.loop.background(func() func() error {
+		stable := make([]int64, len(inputs))
+		var err error
+		for i, p := range inputs {
+			if p.topic != "" && err == nil {
+				stable[i], err = w.conn.listOffset(s.ctx, p, latest, true)
+			}
+		}
+		return func() error {
+			if s.ctx.Err() != nil {
+				return nil
+			}
+			if err == nil {
+				w.setEnds(s, stable)
+			}
+			return err
+		}
+	})
+}
+
+// process moves fetched records into the task, and runs it until it needs more or a commit is due.
+func (w *worker) process(s *slot) (progress bool, err error) {
+	for i, fd := range s.feeds {
+		if fd == nil {
+			continue
+		}
+		if fd.err != nil {
+			return false, fd.err
+		}
+		for len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch {
+			if err := fd.read(w.codecs, func(r *topology.Record) error { s.task.Push(i, r); return nil }); err != nil {
+				return false, err
+			}
+			progress = true
+		}
+		s.task.Fetched(i, fd.position, fd.drained())
+		if end := s.task.End(i); end >= 0 && fd.position >= end {
+			w.fetcher.close(fd)
+			s.feeds[i] = nil
+		}
+	}
+	for now := time.Now(); ; now = time.Now() {
+		more, err := s.task.Step(now.UnixMilli())
+		if !more || err != nil {
+			return progress, err
+		}
+		if progress = true; now.After(w.nextCommit) || s.task.WantsCommit() || s.task.DirtyBytes() > w.storage.dirtyBytes() {
+			return true, nil
+		}
+	}
+}
+
+func (w *worker) statusOf(s *slot) TaskStatus {
+	status := startingStatus(s)
+	status.State = s.state
+	status.Restored, status.ToRestore = s.restoreProgress()
+	for i, position := range s.location.positions {
+		end := s.location.stable[i]
+		if s.task != nil {
+			if position.Offset = s.task.Position(i); s.task.End(i) >= 0 {
+				end = s.task.End(i)
+			} else if s.feeds[i] != nil {
+				end = max(end, s.feeds[i].stable)
+			}
+		}
+		status.Lag += max(end-position.Offset, 0)
+	}
+	if s.task != nil {
+		t := s.task.Status()
+		status.StreamTime, status.Watermark, status.Holder, status.Late, status.Bad = t.StreamTime, t.Watermark, Holder(t.Holder), t.Late, t.Bad
+		if s.task.Ended() {
+			status.State = Finished
+		}
+	}
+	return status
+}

@@ -1,0 +1,232 @@
+package runtime
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// The first byte of each key in Pebble; see docs/formats/streams.md.
+const (
+	versionKey    = 'v'
+	instanceKey   = 'i'
+	counterKey    = 'n'
+	checkpointKey = 'c'
+	dataKey       = 'd'
+)
+
+const (
+	storageVersion = "1"
+	defaultMemory  = 64 << 20
+	minMemory      = 1 << 20
+	// syncInterval bounds how much of the changelogs has to be read again after a crash.
+	syncInterval = time.Second
+)
+
+// A Storage is a locked state directory with one Pebble database and one memory budget. It is safe for
+// concurrent use.
+type Storage struct {
+	dir      string
+	db       *pebble.DB
+	lock     *pebble.Lock
+	instance string // identifies the directory, and with it the instance across restarts
+	memory   int64
+
+	tasks, workers atomic.Int64 // that share the budget
+	unsynced       atomic.Bool
+	failure        atomic.Pointer[error] // of a background write
+	stop, stopped  chan struct{}
+
+	mu      sync.Mutex
+	counter uint32 // the highest store number
+	running map[string]bool
+	closed  bool
+}
+
+// quiet is a logger for Pebble that prints nothing.
+type quiet struct{}
+
+func (quiet) Infof(string, ...any)  {}
+func (quiet) Errorf(string, ...any) {}
+
+// Fatalf must not return. Pebble calls it if it cannot write its log or its manifest.
+func (quiet) Fatalf(format string, args ...any) {
+	panic(fmt.Sprintf("cannot write the state directory: "+format, args...))
+}
+
+// OpenStorage opens or creates a state directory. If memory is 0, the budget is 64 MiB.
+func OpenStorage(dir string, memory int64) (*Storage, error) {
+	s := &Storage{dir: dir, memory: cmp.Or(memory, defaultMemory), running: map[string]bool{}}
+	if s.memory < minMemory {
+		return nil, fmt.Errorf("memory budget of %d bytes is too small; the minimum is 1 MiB", memory)
+	}
+	err := vfs.Default.MkdirAll(dir, 0o700)
+	if err != nil {
+		return nil, fmt.Errorf("cannot create the state directory: %w", err)
+	}
+	if s.lock, err = pebble.LockDirectory(dir, vfs.Default); err != nil {
+		return nil, fmt.Errorf("cannot lock the state directory %s (%w); each instance needs its own", dir, err)
+	}
+	if s.db, err = pebble.Open(dir, s.options()); err != nil {
+		return nil, errors.Join(s.explain(err), s.lock.Close())
+	}
+	if err := s.identify(); err != nil {
+		return nil, errors.Join(err, s.db.Close(), s.lock.Close())
+	}
+	s.stop, s.stopped = make(chan struct{}), make(chan struct{})
+	go s.syncLoop()
+	return s, nil
+}
+
+// options gives Pebble 3/8 of the budget. Its memtables count against its block cache.
+func (s *Storage) options() *pebble.Options {
+	o := &pebble.Options{
+		Lock: s.lock, Logger: quiet{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
+		CacheSize: s.memory * 3 / 8, MemTableSize: uint64(min(max(s.memory/16, 256<<10), 128<<20)),
+		MemTableStopWritesThreshold: 3, L0CompactionThreshold: 4, L0StopWritesThreshold: 24,
+		EventListener: &pebble.EventListener{
+			BackgroundError: func(err error) { s.failure.Store(&err) },
+			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
+		},
+	}
+	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels inherit it
+	return o
+}
+
+// explain adds the directory and the remedy to an error of Pebble.
+func (s *Storage) explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case pebble.IsCorruptionError(err):
+		return fmt.Errorf("corrupt state directory %s: %w; delete it, and the state is restored from the changelogs", s.dir, err)
+	}
+	return fmt.Errorf("state directory %s: %w", s.dir, err)
+}
+
+// get appends the value of a key to dst.
+func get(r pebble.Reader, dst, key []byte) ([]byte, bool, error) {
+	value, closer, err := r.Get(key)
+	if err != nil {
+		if errors.Is(err, pebble.ErrNotFound) {
+			err = nil
+		}
+		return dst, false, err
+	}
+	dst = append(dst, value...)
+	return dst, true, closer.Close()
+}
+
+// identify reads the directory's version, instance ID and counter, or writes them if it is new.
+func (s *Storage) identify() error {
+	version, found, err1 := get(s.db, nil, []byte{versionKey})
+	instance, _, err2 := get(s.db, nil, []byte{instanceKey})
+	counter, _, err3 := get(s.db, nil, []byte{counterKey})
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return s.explain(err)
+	}
+	if found {
+		if string(version) != storageVersion || len(counter) != 4 {
+			return fmt.Errorf("state directory %s has format version %q, which is not supported; upgrade, or delete the directory", s.dir, version)
+		}
+		s.instance, s.counter = string(instance), binary.BigEndian.Uint32(counter)
+		return nil
+	}
+	s.instance = rand.Text()
+	b := s.db.NewBatch()
+	return s.explain(errors.Join(
+		b.Set([]byte{versionKey}, []byte(storageVersion), nil), b.Set([]byte{instanceKey}, []byte(s.instance), nil),
+		b.Set([]byte{counterKey}, make([]byte, 4), nil), b.Commit(pebble.Sync), b.Close()))
+}
+
+// syncLoop syncs Pebble's log in the background. Commits do not wait for it, since the changelogs have their data.
+func (s *Storage) syncLoop() {
+	defer close(s.stopped)
+	ticker := time.NewTicker(syncInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-s.stop:
+			return
+		case <-ticker.C:
+		}
+		if s.unsynced.Swap(false) {
+			if err := s.db.LogData(nil, pebble.Sync); err != nil {
+				s.failure.Store(&err)
+			}
+		}
+	}
+}
+
+// commit applies a batch atomically, and closes it.
+func (s *Storage) commit(b *pebble.Batch) error {
+	if err := s.failure.Swap(nil); err != nil {
+		return s.explain(errors.Join(*err, b.Close()))
+	}
+	defer s.unsynced.Store(true)
+	return s.explain(errors.Join(b.Commit(pebble.NoSync), b.Close()))
+}
+
+// Close closes the storage, after all its applications have stopped.
+func (s *Storage) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id := range s.running {
+		return fmt.Errorf("cannot close the state directory %s: application %q is running", s.dir, id)
+	}
+	if s.closed {
+		return nil
+	}
+	s.closed = true
+	close(s.stop)
+	<-s.stopped
+	return s.explain(errors.Join(s.db.Close(), s.lock.Close()))
+}
+
+// enter reserves an application's part of the storage until leave.
+func (s *Storage) enter(id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed:
+		return fmt.Errorf("state directory %s is closed", s.dir)
+	case s.running[id]:
+		return fmt.Errorf("application %q is already running in the state directory %s", id, s.dir)
+	}
+	s.running[id] = true
+	return nil
+}
+
+func (s *Storage) leave(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.running, id)
+}
+
+// Remove deletes the local state of an application that is not running.
+func (s *Storage) Remove(id string) error {
+	if err := s.enter(id); err != nil {
+		return err
+	}
+	defer s.leave(id)
+	stores, err := s.list(id)
+	for _, store := range stores {
+		err = cmp.Or(err, store.drop())
+	}
+	return err
+}
+
+// The shares of the budget that Pebble leaves.
+func (s *Storage) cacheBytes() int64 { return s.memory / 4 / max(s.tasks.Load(), 1) }
+func (s *Storage) dirtyBytes() int64 { return s.memory / 8 / max(s.workers.Load(), 1) }
+func (s *Storage) fetchBytes() int64 { return s.memory * 3 / 16 / max(s.workers.Load(), 1) }
+func (s *Storage) sendBytes() int64  { return s.memory / 32 / max(s.workers.Load(), 1) }

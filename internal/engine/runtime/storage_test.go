@@ -1,0 +1,98 @@
+package runtime
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"ottla.dev/ottla/internal/engine/task"
+)
+
+// The store is used like a queue at times, so that scans find gaps.
+func TestLocalStoreMatchesAMap(t *testing.T) {
+	s, err := OpenStorage(t.TempDir(), 1<<20)
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	store, err := s.load(storeID{"app", "s", 0})
+	must(t, err)
+	must(t, store.recreate([16]byte{1}))
+	store.findGaps = true
+	rng, model, gaps := rand.New(rand.NewPCG(1, 2)), map[string]bool{}, 0
+	bound := func() []byte { return fmt.Appendf(nil, "%03d", rng.IntN(500))[:3*min(rng.IntN(4), 1)] }
+	for step := range 1500 {
+		from, to := bound(), bound()
+		inRange := func(k string, _ bool) bool { return k >= string(from) && (len(to) == 0 || k < string(to)) }
+		must(t, store.update(func() error {
+			switch rng.IntN(10) {
+			case 0:
+				maps.DeleteFunc(model, inRange)
+				return store.DeleteRange(from, to)
+			case 1, 2, 3:
+				for k := range model {
+					if inRange(k, true) {
+						delete(model, k)
+						must(t, store.Set([]byte(k), nil, 0))
+					}
+				}
+			default:
+				for range rng.IntN(2) * rng.IntN(60) {
+					k := bound()
+					model[string(k)] = true
+					must(t, store.Set(k, k, 7))
+				}
+			}
+			return nil
+		}))
+		for i := range 4 {
+			from, to = bound(), bound()
+			var got []string
+			reader, want := task.NewReader("s", store), slices.Sorted(maps.Keys(model))
+			want = slices.DeleteFunc(want, func(k string) bool { return !inRange(k, true) })
+			scan := reader.Scan
+			if i == 3 {
+				scan = reader.ReverseScan
+				slices.Reverse(want)
+			}
+			must(t, scan(from, to, func(k, v []byte, time int64) (bool, error) {
+				got = append(got, string(k))
+				return string(k) == string(v) && time == 7, nil
+			}))
+			if !slices.Equal(got, want) {
+				t.Fatalf("step %d, [%s, %s): %v, want %v", step, from, to, got, want)
+			}
+		}
+		gaps = max(gaps, store.nextGap)
+	}
+	if gaps == 0 {
+		t.Error("no scan found a gap")
+	}
+	must(t, s.Remove("app"))
+	if left, err := s.list("app"); err != nil || len(left) > 0 {
+		t.Errorf("%d stores after Remove, %v", len(left), err)
+	}
+}
+
+func TestCheckpointIsOutdated(t *testing.T) {
+	topic := topicInfo{id: [16]byte{1}, tombstoneRetention: 100}
+	for _, c := range []struct {
+		id       byte
+		log      logRange
+		age      int64
+		outdated bool
+	}{
+		{1, logRange{0, 50}, 0, false},
+		{2, logRange{0, 50}, 0, true},
+		{1, logRange{0, 9}, 0, true},
+		{1, logRange{11, 11}, 0, false},
+		{1, logRange{12, 50}, 0, true},
+		{1, logRange{0, 11}, 1000, false},
+		{1, logRange{0, 12}, 1000, true},
+	} {
+		cp := checkpoint{topicID: [16]byte{c.id}, offsets: []int64{10}}
+		if reason := cp.outdated(topic, []logRange{c.log}, c.age); (reason != "") != c.outdated {
+			t.Errorf("%+v: %q", c, reason)
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// A plan is a layout on a cluster. It does not change.
+type plan struct {
+	*topology.Layout
+	info []topicInfo // parallel to Topics
+}
+
+type topicInfo struct {
+	id                 [16]byte
+	maxBatch           int
+	tombstoneRetention int64
+}
+
+const dayMillis = 24 * 60 * 60 * 1000
+
+// sub returns the index of a task's sub-topology.
+func (p *plan) sub(t taskID) int {
+	return slices.IndexFunc(p.Subs, func(s topology.SubLayout) bool { return s.Name == t.Sub })
+}
+
+// inputs returns the input partitions of a task. The topic of one that does not exist is empty.
+func (p *plan) inputs(t taskID) []partitionID {
+	var inputs []partitionID
+	for _, i := range p.Subs[p.sub(t)].Inputs {
+		if inputs = append(inputs, partitionID{}); t.Partition < p.Topics[i].Partitions {
+			inputs[len(inputs)-1] = partitionID{p.Topics[i].Name, t.Partition}
+		}
+	}
+	return inputs
+}
+
+// resolve fits a layout to the topics as of the last refresh.
+func resolve(c *conn, l *topology.Layout) (*topology.Layout, error) {
+	return l.Resolve(func(topic string) int32 { return int32(len(c.topic(topic).leaders)) })
+}
+
+// makePlan checks the user topics, and creates and checks the internal ones.
+func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) (*plan, error) {
+	p, attempts := &plan{}, 0
+	err := c.retry(ctx, func() (err error) {
+		if err := c.refresh(); err != nil {
+			return err
+		}
+		if p.Layout, err = resolve(c, l); err != nil {
+			if attempts++; attempts < 8 { // for a quarter of a second, since the broker's metadata may lag
+				return transportError{err}
+			}
+			return err
+		}
+		missing := slices.DeleteFunc(slices.Clone(p.Topics), func(t topology.Topic) bool { return len(c.topic(t.Name).leaders) > 0 })
+		if len(missing) > 0 {
+			if err := createTopics(c, missing, replicas); err != nil {
+				return err
+			}
+			return fmt.Errorf("topic %q is being created: %w", missing[0].Name, kerr.UnknownTopicOrPartition)
+		}
+		return p.describe(c)
+	})
+	return p, err
+}
+
+// futureLimit rejects timestamps more than an hour ahead by default, in Kafka 4. Brokers before 3.6 lack it.
+const futureLimit = "message.timestamp.after.max.ms"
+
+func createTopics(c *conn, topics []topology.Topic, replicas int16) error {
+	err := createTopicsWith(c, topics, replicas, true)
+	if errors.Is(err, kerr.InvalidConfig) {
+		err = createTopicsWith(c, topics, replicas, false)
+	}
+	return err
+}
+
+func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime bool) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	for _, t := range topics {
+		topic := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: replicas}
+		for name, value := range t.Configs {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+		}
+		if _, set := t.Configs[futureLimit]; anyTime && !set {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: futureLimit, Value: kmsg.StringPtr("9223372036854775807")})
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := send[*kmsg.CreateTopicsResponse](c.ctx, c.cl, req)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		if failed := kerr.ErrorForCode(t.ErrorCode); failed != nil && !errors.Is(failed, kerr.TopicAlreadyExists) {
+			if t.ErrorMessage != nil {
+				failed = fmt.Errorf("%w (%s)", failed, *t.ErrorMessage)
+			}
+			err = worse(err, fmt.Errorf("cannot create topic %q: %w", t.Topic, failed))
+		}
+	}
+	return err
+}
+
+// describe reads the topics' configs. Without the right to do so, it assumes Kafka's defaults.
+func (p *plan) describe(c *conn) error {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	p.info = nil
+	for _, t := range p.Topics {
+		p.info = append(p.info, topicInfo{id: c.topic(t.Name).id, maxBatch: 1 << 20, tombstoneRetention: dayMillis})
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name,
+			ConfigNames: []string{"cleanup.policy", "retention.ms", "delete.retention.ms", "max.message.bytes", "message.timestamp.type"},
+		})
+	}
+	resp, err := send[*kmsg.DescribeConfigsResponse](c.ctx, c.cl, req)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.Resources {
+		i, err := p.Index(r.ResourceName), kerr.ErrorForCode(r.ErrorCode)
+		if i < 0 || errors.Is(err, kerr.TopicAuthorizationFailed) {
+			continue
+		} else if err != nil {
+			return fmt.Errorf("cannot describe topic %q: %w", r.ResourceName, err)
+		}
+		configs := map[string]string{}
+		for _, config := range r.Configs {
+			if config.Value != nil {
+				configs[config.Name] = *config.Value
+			}
+		}
+		if n, err := strconv.Atoi(configs["max.message.bytes"]); err == nil {
+			p.info[i].maxBatch = n
+		}
+		if n, err := strconv.ParseInt(configs["delete.retention.ms"], 10, 64); err == nil {
+			p.info[i].tombstoneRetention = n
+		}
+		if err := checkConfigs(&p.Topics[i], configs); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkConfigs rejects the configs of an internal topic with which it would lose records or their times.
+func checkConfigs(t *topology.Topic, actual map[string]string) error {
+	if t.Role == topology.UserRole {
+		return nil
+	}
+	has := func(configs map[string]string, policy string) bool {
+		return strings.Contains(configs["cleanup.policy"], policy)
+	}
+	retention, _ := strconv.ParseInt(actual["retention.ms"], 10, 64)
+	needed, _ := strconv.ParseInt(t.Configs["retention.ms"], 10, 64)
+	var wrong string
+	switch deletes := has(actual, "delete"); {
+	case has(actual, "compact") != has(t.Configs, "compact"), deletes && !has(t.Configs, "delete") && retention >= 0:
+		wrong = "cleanup.policy"
+	case deletes && t.Role == topology.ChangelogRole && retention >= 0 && retention < needed-dayMillis:
+		wrong = "retention.ms"
+	case actual["message.timestamp.type"] != t.Configs["message.timestamp.type"]:
+		wrong = "message.timestamp.type"
+	}
+	if _, known := actual[wrong]; !known {
+		return nil
+	}
+	return fmt.Errorf("internal topic %q has %s=%s, but the application needs %s; change the config, or reset the application",
+		t.Name, wrong, actual[wrong], t.Configs[wrong])
+}
+
+// errReplan ends a session, so that the next one starts from the cluster's current topics.
+var errReplan = errors.New("the topics have changed")
+
+// check compares the plan with the topics as of the last refresh.
+func (p *plan) check(c *conn) error {
+	for i, t := range p.Topics {
+		if now := c.topic(t.Name); len(now.leaders) == 0 || now.id != p.info[i].id {
+			return fmt.Errorf("topic %q was deleted while the application was running", t.Name)
+		}
+	}
+	now, err := resolve(c, p.Layout)
+	if err != nil {
+		return err
+	}
+	for i, t := range now.Topics {
+		if t.Partitions > p.Topics[i].Partitions {
+			return errReplan
+		}
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/model"
+)
+
+// A transaction is the state of one transactional ID. One goroutine at a time uses it.
+type transaction struct {
+	coordinator
+	timeout time.Duration
+	id      model.Producer
+	added   map[partitionID]bool
+	open    bool
+}
+
+func newTransaction(c *conn, id string, timeout time.Duration) *transaction {
+	return &transaction{coordinator: coordinator{conn: c, key: id, kind: transactionCoordinator}, timeout: timeout}
+}
+
+// classify marks the errors after which a new producer epoch, or a new group generation, can continue.
+func classify(err error) error {
+	if isAny(err, kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
+		kerr.TransactionAbortable, kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID, kerr.TransactionCoordinatorFenced,
+		kerr.UnknownServerError) || lostMembership(err) {
+		return abortError{err}
+	}
+	return err
+}
+
+// unrepeatable keeps a request without a response from being retried. If its first copy arrived late, it
+// would take effect in the next transaction; a new epoch rules that out.
+func unrepeatable(err error) error {
+	if err != nil {
+		return abortError{err}
+	}
+	return nil
+}
+
+// init fences all earlier producers with the ID. When it returns, their last transaction is complete.
+func (t *transaction) init() (model.Producer, error) { return t.initUntil(t.conn.ctx) }
+
+func (t *transaction) initUntil(ctx context.Context) (model.Producer, error) {
+	t.added, t.open = map[partitionID]bool{}, false
+	err := t.call(ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrInitProducerIDRequest()
+		req.TransactionalID, req.TransactionTimeoutMillis = &t.key, int32(t.timeout.Milliseconds())
+		resp, err := send[*kmsg.InitProducerIDResponse](t.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		t.id = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+	if err != nil {
+		err = fmt.Errorf("transactional ID %q: %w", t.key, err)
+	}
+	return t.id, err
+}
+
+func (t *transaction) addPartitions(flight []*shipment) error {
+	req := kmsg.NewPtrAddPartitionsToTxnRequest()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.key, t.id.ID, t.id.Epoch
+	for _, s := range flight {
+		if t.added[s.to.partitionID] {
+			continue
+		}
+		t.added[s.to.partitionID], t.open = true, true
+		i := slices.IndexFunc(req.Topics, func(rt kmsg.AddPartitionsToTxnRequestTopic) bool { return rt.Topic == s.to.topic })
+		if i < 0 {
+			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.to.topic})
+		}
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, s.to.partition)
+	}
+	if len(req.Topics) == 0 {
+		return nil
+	}
+	return classify(t.call(t.conn.ctx, func(node *kgo.Broker) error {
+		resp, err := send[*kmsg.AddPartitionsToTxnResponse](t.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		for _, topic := range resp.Topics {
+			for _, p := range topic.Partitions {
+				if p.ErrorCode != kerr.OperationNotAttempted.Code { // another partition has the cause
+					err = worse(err, partitionID{topic.Topic, p.Partition}.wrap(kerr.ErrorForCode(p.ErrorCode)))
+				}
+			}
+		}
+		return err
+	}))
+}
+
+// addOffsets makes the group's offsets part of the transaction.
+func (t *transaction) addOffsets(group string) error {
+	t.open = true
+	return classify(t.call(t.conn.ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrAddOffsetsToTxnRequest()
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = t.key, t.id.ID, t.id.Epoch, group
+		resp, err := send[*kmsg.AddOffsetsToTxnResponse](t.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	}))
+}
+
+// end commits or aborts the transaction. After an error its outcome is unknown until init.
+func (t *transaction) end(commit bool) error {
+	if !t.open {
+		return nil
+	}
+	clear(t.added)
+	t.open = false
+	return classify(t.call(t.conn.ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrEndTxnRequest()
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = t.key, t.id.ID, t.id.Epoch, commit
+		resp, err := send[*kmsg.EndTxnResponse](t.conn.ctx, node, req)
+		if err != nil {
+			return unrepeatable(err)
+		}
+		if err = kerr.ErrorForCode(resp.ErrorCode); errors.Is(err, kerr.RequestTimedOut) {
+			return unrepeatable(err)
+		}
+		return err
+	}))
+}

@@ -1,0 +1,292 @@
+package runtime
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+const tickInterval = 100 * time.Millisecond
+
+// A worker runs its share of the tasks in one goroutine, with its own connections.
+type worker struct {
+	*session
+	index    int
+	conn     *conn
+	loop     *loop
+	fetcher  *fetcher
+	producer *producer
+	member   *member
+
+	slots          []*slot
+	turn           int // the slot that works next
+	share          share
+	peers          []share
+	stopHeartbeats context.CancelFunc
+	signal         error // why the group must be joined again
+
+	nextTick, nextCommit, nextPurge time.Time
+	aborts                          int // since the last commit
+}
+
+// runWorker runs a worker until ctx ends. Requests may continue until grace ends.
+func (s *session) runWorker(ctx, grace context.Context, index int) error {
+	c, err := s.dial(grace)
+	if err != nil {
+		return err
+	}
+	name := fmt.Sprintf("%s-%s-%d", s.cfg.ID, s.storage.instance, index)
+	w := &worker{
+		session: s, index: index, conn: c, loop: newLoop(c), stopHeartbeats: func() {}, signal: kerr.RebalanceInProgress,
+		member:    &member{coordinator: coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}, name: name, sessionTimeout: s.cfg.SessionTimeout},
+		producer:  &producer{conn: c, plan: s.plan, codecs: s.codecs, codec: codecOf(c.cl), budget: s.storage.sendBytes},
+		nextPurge: time.Now().Add(purgeInterval),
+	}
+	w.fetcher = &fetcher{loop: w.loop, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
+	if !s.cfg.AtLeastOnce {
+		w.producer.txn = newTransaction(c, name, s.cfg.TransactionTimeout)
+	}
+	s.storage.workers.Add(1)
+	defer s.storage.workers.Add(-1)
+	defer w.shutDown()
+	if err := cmp.Or(c.retry(ctx, c.refresh), w.producer.init()); err != nil {
+		return err
+	}
+	return w.run(ctx)
+}
+
+func (w *worker) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		err := w.iterate(ctx)
+		if errors.As(err, new(abortError)) && ctx.Err() == nil {
+			err = w.recover(ctx, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := w.commit(); err != nil {
+		return fmt.Errorf("the last commit failed, so its input will be processed again: %w", err)
+	}
+	w.purge()()
+	return nil
+}
+
+// shutDown aborts what has not been committed, and leaves the group.
+func (w *worker) shutDown() {
+	// A timer ends the requests if the cluster cannot be reached.
+	timer := time.AfterFunc(shutdownGrace, w.conn.cancel)
+	defer timer.Stop()
+	w.stopHeartbeats()
+	w.closeAll()
+	if w.producer.land(); w.producer.txn != nil {
+		_ = w.producer.txn.end(false) // otherwise it times out
+	}
+	w.member.leave()
+	w.loop.close()
+}
+
+func (w *worker) closeAll() {
+	for len(w.slots) > 0 {
+		w.close(w.slots[0])
+	}
+}
+
+// iterate gives each slot one turn, and does what is due.
+func (w *worker) iterate(ctx context.Context) error {
+	if w.signal != nil {
+		return w.rebalance(ctx)
+	}
+	w.fetcher.poll()
+	progress, due := false, false
+	for range w.slots {
+		w.turn = (w.turn + 1) % len(w.slots)
+		worked, err := w.work(w.slots[w.turn])
+		if err = cmp.Or(err, w.producer.failed); err != nil {
+			return err
+		}
+		if progress = progress || worked; worked && w.commitIsDue() {
+			due = true
+			break
+		}
+	}
+	w.fetcher.poll()
+	if now := time.Now(); !now.Before(w.nextTick) {
+		if err := w.tick(now); err != nil {
+			return err
+		}
+	}
+	if due || w.commitIsDue() {
+		if err := w.commit(); err != nil {
+			return err
+		}
+	}
+	wait := min(time.Until(w.nextTick), time.Until(w.nextCommit))
+	if progress {
+		wait = 0
+	}
+	return w.loop.collect(wait, ctx.Done())
+}
+
+func (w *worker) tick(now time.Time) error {
+	w.nextTick = now.Add(tickInterval)
+	for _, s := range w.slots {
+		s.release()
+		for _, store := range s.stores {
+			if err := store.touch(now); err != nil {
+				return err
+			}
+		}
+		if s.task == nil {
+			continue
+		}
+		if !s.ending && w.endsAt(now) {
+			w.requestEnds(s)
+		}
+		if err := s.task.Tick(now.UnixMilli()); err != nil {
+			return err
+		}
+	}
+	if now.After(w.nextPurge) {
+		w.nextPurge = now.Add(purgeInterval)
+		purge := w.purge()
+		w.loop.background(func() func() error { purge(); return nil })
+	}
+	w.publish()
+	return nil
+}
+
+// recover continues after a failed transaction, whose outcome may be unknown. The new producer epoch
+// settles it, and the tasks then start again from whatever has been committed.
+func (w *worker) recover(ctx context.Context, cause error) error {
+	w.report(fmt.Errorf("transaction aborted: %w", cause))
+	w.count(func(s *Status) { s.Aborts++ })
+	w.closeAll()
+	if err := w.producer.init(); err != nil {
+		return err
+	}
+	if w.aborts++; w.aborts > 1 {
+		_ = sleep(ctx, min(time.Duration(w.aborts)*100*time.Millisecond, 5*time.Second))
+	}
+	if lostMembership(cause) {
+		w.signal = kerr.RebalanceInProgress
+	}
+	if w.signal == nil {
+		w.adopt(w.share, w.share)
+	}
+	return nil
+}
+
+// rebalance commits and joins the group. Since no member has uncommitted work or processes records until it
+// has its assignment, a task can move in one rebalance, and those that stay keep their caches and buffers.
+func (w *worker) rebalance(ctx context.Context) error {
+	switch cause := w.signal; {
+	case !lostMembership(cause):
+		return w.member.explain(cause)
+	case !errors.Is(cause, kerr.RebalanceInProgress):
+		return abortError{w.member.explain(cause)}
+	}
+	if err := w.commit(); err != nil {
+		return err
+	}
+	subscription, err := w.subscribe()
+	if err != nil {
+		return err
+	}
+	w.stopHeartbeats()
+	w.setJoined(w.index, nil)
+	a, mine, continuous, err := w.member.join(ctx, subscription)
+	if err != nil {
+		return err
+	}
+	var beating context.Context
+	beating, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
+	w.signal = nil
+	w.member.heartbeats(beating, w.loop, func(err error) { w.signal = err })
+	previous := w.share
+	if !continuous {
+		w.closeAll()
+		previous = share{}
+	}
+	w.adopt(previous, mine)
+	w.fenceDeparted(a.Workers)
+	w.setJoined(w.index, a.Workers)
+	w.log.Info("joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active, "standby", mine.Standby)
+	return nil
+}
+
+// adopt closes and opens slots to match a share.
+func (w *worker) adopt(previous, next share) {
+	tasks := func(standby bool) []taskID {
+		if standby {
+			return next.Standby
+		}
+		return next.Active
+	}
+	for _, s := range slices.Clone(w.slots) {
+		if !slices.Contains(tasks(s.standby), s.id) {
+			w.close(s)
+		}
+	}
+	for _, standby := range []bool{false, true} {
+		for _, id := range tasks(standby) {
+			if !slices.ContainsFunc(w.slots, func(s *slot) bool { return s.id == id }) {
+				w.open(id, standby, !slices.Contains(previous.Active, id))
+			}
+		}
+	}
+	w.share = next
+}
+
+// fenceDeparted makes the leader abort the transactions of the workers that have left the group. They
+// would otherwise block restores and all read-committed consumers until they time out.
+func (w *worker) fenceDeparted(peers []share) {
+	for _, old := range w.peers {
+		if !w.member.leads || w.cfg.AtLeastOnce || slices.ContainsFunc(peers, func(p share) bool { return p.Name == old.Name }) {
+			continue
+		}
+		w.loop.background(func() func() error {
+			ctx, cancel := context.WithTimeout(w.conn.ctx, w.cfg.TransactionTimeout)
+			defer cancel()
+			_, _ = newTransaction(w.conn, old.Name, w.cfg.TransactionTimeout).initUntil(ctx)
+			return nil
+		})
+	}
+	w.peers = peers
+}
+
+func (w *worker) subscribe() (subscription, error) {
+	s := subscription{
+		Version: protocolVersion, Name: w.member.name, Instance: w.storage.instance, Address: w.cfg.Address, Standbys: w.cfg.Standbys,
+		Generation: w.member.generation, Active: w.share.Active, Standby: w.share.Standby,
+	}
+	for _, sub := range w.plan.Subs {
+		info := subInfo{Name: sub.Name, Inputs: map[string]int32{}, Logged: slices.ContainsFunc(sub.Changelogs, func(t int) bool { return t >= 0 })}
+		for _, topic := range sub.Inputs {
+			info.Inputs[w.plan.Topics[topic].Name] = w.plan.Topics[topic].Partitions
+		}
+		s.Subs = append(s.Subs, info)
+	}
+	stores, err := w.storage.list(w.cfg.ID)
+	index := map[taskID]int{}
+	for _, store := range stores {
+		sub, i, ok := w.plan.FindStore(store.id.name)
+		if !ok || len(store.offsets) != 1 || store.offsets[0] <= 0 {
+			continue
+		}
+		if topic := w.plan.Subs[sub].Changelogs[i]; topic < 0 || w.plan.info[topic].id != store.topicID {
+			continue
+		}
+		id := taskID{w.plan.Subs[sub].Name, store.id.partition}
+		if _, ok := index[id]; !ok {
+			index[id], s.Local = len(s.Local), append(s.Local, localTask{taskID: id})
+		}
+		s.Local[index[id]].Offsets += store.offsets[0]
+	}
+	return s, err
+}
