@@ -59,7 +59,7 @@ internal/worker/...
 internal/load
 internal/node
 internal/cli
-internal/cli/services internal/cli/sqlcmd
+internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
 internal/sim
 .
 ottlatest
@@ -119,8 +119,9 @@ var fences = []fence{
 	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
-	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd cmd/...", "command-line parsing belongs in the CLI"},
+	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...", "command-line parsing belongs in the CLI"},
 	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd", "SQL is not part of the core build"},
+	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
 	{module + "/internal/leak", "", "only tests may import it"},

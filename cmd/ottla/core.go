@@ -17,3 +17,6 @@ func newServices() cli.Services { return nil }
 
 // sqlCommand returns nil: the core build has no SQL.
 func sqlCommand() func(cli.Host) *cobra.Command { return nil }
+
+// streamsCommand returns nil: the core build has no stream processing.
+func streamsCommand() func(cli.Host) *cobra.Command { return nil }

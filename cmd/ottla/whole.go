@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
+	"ottla.dev/ottla/internal/cli/streamscmd"
 	"ottla.dev/ottla/internal/schema"
 )
 
@@ -22,3 +23,6 @@ func newServices() cli.Services { return services.New(builtin.Plugins) }
 
 // sqlCommand returns the constructor of `ottla sql`.
 func sqlCommand() func(cli.Host) *cobra.Command { return sqlcmd.New }
+
+// streamsCommand returns the constructor of `ottla streams`.
+func streamsCommand() func(cli.Host) *cobra.Command { return streamscmd.New }

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
+	"ottla.dev/ottla/internal/cli/streamscmd"
 	"ottla.dev/ottla/internal/schema"
 )
 
@@ -39,5 +40,6 @@ func host(plugins connect.Plugins, args []string, stdin io.Reader, stdout, stder
 		Schemas:  map[string]cli.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf},
 		Services: services.New(func() connect.Plugins { return builtin.Plugins().With(plugins) }),
 		SQL:      sqlcmd.New,
+		Streams:  streamscmd.New,
 	}
 }

@@ -40,6 +40,8 @@ type Host struct {
 	Services Services
 	// SQL returns the command sql. It is nil in the core build.
 	SQL func(Host) *cobra.Command
+	// Streams returns the command streams. It is nil in the core build.
+	Streams func(Host) *cobra.Command
 }
 
 // ottla returns the program name to show in suggested commands.
@@ -135,7 +137,7 @@ func newRoot(h Host) *cobra.Command {
 		}
 	}
 	in(runGroup, newServe(h), newDev(h), newTLS(h))
-	in(useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h), newBench(h), newProfile(h))
+	in(useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h))
 	in(serviceGroup, serviceCommands(h)...)
 	in(diskGroup, newStorage(h), newDump(h), newLog(h))
 	root.AddCommand(newVersion(h), newMan(h))

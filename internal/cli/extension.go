@@ -21,7 +21,7 @@ import (
 	"ottla.dev/ottla/internal/textfile"
 )
 
-// This file is the interface to packages services and sqlcmd, which the core build does not link.
+// This file is the interface to packages services, sqlcmd and streamscmd, which the core build does not link.
 
 // Services adds Connect and the schema registry to the command line.
 type Services interface {
@@ -108,6 +108,18 @@ func sqlCommand(h Host) *cobra.Command {
 		Use: "sql", Short: "Not available in the core build", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
 			return errors.New("sql: this binary was built without SQL (-tags core); use the full build")
+		},
+	}
+}
+
+func streamsCommand(h Host) *cobra.Command {
+	if h.Streams != nil {
+		return h.Streams(h)
+	}
+	return &cobra.Command{
+		Use: "streams", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errors.New("streams: this binary was built without stream processing (-tags core); use the full build")
 		},
 	}
 }

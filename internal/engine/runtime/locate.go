@@ -78,7 +78,7 @@ func (w *worker) checkOffset(ctx context.Context, p partitionID, offset int64, r
 			return err
 		}
 	}
-	const remedy = "to continue, set the offset (ottla group reset %[3]s), or start again (ottla streams reset %[3]s)"
+	const remedy = "to continue, set the offset (ottla group reset-offsets %[3]s), or start again (ottla streams reset %[3]s)"
 	switch {
 	case offset < r.start:
 		return p.wrap(fmt.Errorf("committed offset %d is below the log start offset %d, so records were deleted before they were processed; "+

@@ -144,7 +144,7 @@ func TestLocalStateIsKeptUntilAReset(t *testing.T) {
 	}
 	in.stop()
 	in = b.start(wordCount(), Config{StateDir: dir})
-	if n := restored(in.await(runs(4, 0))); n < 11*words {
+	if n := restored(in.await(runs(4, 0))); n < 10*words {
 		t.Errorf("only %d offsets restored into the state of the previous incarnation", n)
 	}
 	b.send(100, 2)

@@ -170,7 +170,7 @@ func (w *worker) checkOrigin(s *slot) error {
 			return err
 		} else if !empty {
 			return fmt.Errorf("store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
-				"been deleted; start again (ottla streams reset %[3]s), or set the offsets (ottla group reset %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID)
+				"been deleted; start again (ottla streams reset %[3]s), or set the offsets (ottla group reset-offsets %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID)
 		}
 	}
 	return nil

@@ -65,6 +65,7 @@ func TestLocalStoreMatchesAMap(t *testing.T) {
 		}
 		gaps = max(gaps, store.nextGap)
 	}
+	store.release()
 	if gaps == 0 {
 		t.Error("no scan found a gap")
 	}

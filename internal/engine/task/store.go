@@ -195,7 +195,7 @@ func (s *Store) seek(r keyRange, after []byte, reverse bool) int32 {
 	return found
 }
 
-func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) error {
+func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err error) {
 	if len(to) > 0 && bytes.Compare(from, to) >= 0 {
 		return nil
 	}
@@ -212,11 +212,12 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) error {
 		from = to
 	}
 	c := s.base.Cursor(from, to, reverse)
-	err := s.merge(c, r, reverse, f)
-	if closeErr := c.Close(); err == nil {
-		err = closeErr
-	}
-	return err
+	defer func() { // also after a panic of the visitor, from which a reader's caller may recover
+		if closeErr := c.Close(); err == nil {
+			err = closeErr
+		}
+	}()
+	return s.merge(c, r, reverse, f)
 }
 
 // merge visits the entries of the cursor and the writes in r. A write hides the entry with its key.

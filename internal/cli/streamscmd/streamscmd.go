@@ -1,0 +1,100 @@
+// Package streamscmd implements the command `ottla streams`, which manages applications of the streams
+// library. Its subcommand reset previews and deletes an application's group and internal topics.
+//
+// It is separate from package cli, which receives it through cli.Host, so that the core build links
+// none of it.
+package streamscmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/engine/runtime"
+)
+
+const resetLong = `Resets a streams application, so that its next run processes its inputs from the beginning with
+empty state. It deletes the application's group, with the committed offsets, and its internal
+topics, ID-*-changelog and ID-*-repartition. Input and output topics stay as they are, so results
+are written a second time. Instances discard their local state when they next start.
+
+Without --execute, the command only prints what it would delete. The deletion cannot be undone.
+All instances must be stopped.`
+
+// New returns the command.
+func New(h cli.Host) *cobra.Command {
+	parent := cli.Group(&cobra.Command{Use: "streams", Short: "Manage stream processing applications"})
+	cmd := &cobra.Command{
+		Use: "reset ID", Short: "Reset an application to the beginning of its inputs", Long: resetLong,
+		Example: "  ottla streams reset turnover\n  ottla streams reset turnover --execute",
+		Args:    cli.Arguments(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	r := &reset{host: h, connection: cli.ConnectionFlags(cmd), format: cli.OutputFlag(cmd)}
+	cmd.Flags().BoolVar(&r.execute, "execute", false, "apply the plan instead of only printing it")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) }
+	parent.AddCommand(cmd)
+	return parent
+}
+
+type reset struct {
+	host       cli.Host
+	connection *cli.Connection
+	format     *output.Format
+	execute    bool
+}
+
+// A deletion is one row of the output.
+type deletion struct {
+	Type string `json:"type"`
+	Name string `json:"name"`
+}
+
+func (r *reset) run(ctx context.Context, id string) error {
+	if !output.IsPlainName(id) {
+		return cli.UsageErrorf("invalid application ID %q: expected letters, digits, '.', '_' and '-'", id)
+	}
+	cl, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, r.connection.Timeout())
+	defer cancel()
+	plan, err := runtime.PlanReset(ctx, cl, id)
+	if err != nil {
+		return r.connection.Explain(err)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
+		r.host.Warn("topic %s is not deleted, because it may belong to the application %s; if it does not, delete it with `%s topic delete`",
+			topic, plan.Kept[topic], r.host.Name())
+	}
+	var rows []deletion
+	if plan.Group {
+		rows = append(rows, deletion{"group", id})
+	}
+	for _, topic := range plan.Topics {
+		rows = append(rows, deletion{"topic", topic})
+	}
+	if len(rows) == 0 {
+		return fmt.Errorf("application %q not found: it has no group and no internal topics", id)
+	}
+	if r.execute {
+		if err := runtime.Reset(ctx, cl, plan); err != nil {
+			return r.connection.Explain(err)
+		}
+	}
+	err = r.format.Print(r.host.Out, rows)
+	if len(plan.Inputs) > 0 {
+		fmt.Fprintf(r.host.Err, "after the reset, the application reads from the beginning: %s\n", strings.Join(plan.Inputs, ", "))
+	}
+	if !r.execute {
+		r.host.PrintDryRun()
+	}
+	return err
+}
