@@ -91,6 +91,7 @@ type fence struct {
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
 	"internal/engine/runtime " +
+	"internal/sql/catalog internal/sql/session internal/sql/runner " +
 	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
 
 var fences = []fence{
@@ -120,7 +121,7 @@ var fences = []fence{
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...", "command-line parsing belongs in the CLI"},
-	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd", "SQL is not part of the core build"},
+	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd internal/cli/services", "SQL is not part of the core build"},
 	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/textfile"
 )
 
@@ -27,6 +28,8 @@ import (
 type Services interface {
 	// Commands returns the commands connect and registry.
 	Commands(h Host) []*cobra.Command
+	// SQLServe returns the subcommand serve of the command sql.
+	SQLServe(h Host) *cobra.Command
 	// Embed starts the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
@@ -48,6 +51,7 @@ type Node struct {
 	Referenced []string // the files that references in its properties have read
 	Addr       func(listener string) string
 	Log        *slog.Logger
+	Metrics    *metric.Registry
 }
 
 // Embedded are the services that run inside a node.
@@ -79,6 +83,9 @@ func (h Host) checkEmbedding(s *config.Config) error {
 		if s.Bool(key) && h.Services == nil {
 			return errCoreBuild(string(key))
 		}
+	}
+	if s.Bool(config.OttlaSQLEnable) && h.Services == nil {
+		return errors.New("ottla.sql.enable: this binary was built without SQL (-tags core); use the full build")
 	}
 	return nil
 }
@@ -236,8 +243,8 @@ func (c *Connection) Files() []string { return c.files }
 
 // Client returns a client of the cluster that can read the largest records. It connects on its first
 // request.
-func (c *Connection) Client() (*kgo.Client, error) {
-	return c.cluster.client(kgo.BrokerMaxReadBytes(2 * maxRequestBytes))
+func (c *Connection) Client(opts ...kgo.Opt) (*kgo.Client, error) {
+	return c.cluster.client(append([]kgo.Opt{kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}, opts...)...)
 }
 
 // Endpoint returns the Endpoint at url or, if that is empty, in an environment variable.

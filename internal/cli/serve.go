@@ -160,7 +160,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	var services Embedded
 	var failed error
 	if h.Services != nil {
-		self.Addr = n.Addr
+		self.Addr, self.Metrics = n.Addr, n.Metrics()
 		services, failed = h.Services.Embed(ctx, self)
 	}
 	if failed == nil {
@@ -176,7 +176,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), servicesCloseTimeout)
 		defer cancel()
 		if err := services.Close(stop); err != nil {
-			log.Warn("Connect or the schema registry did not stop cleanly", "error", err)
+			log.Warn("Connect, the schema registry or the SQL runner did not stop cleanly", "error", err)
 		}
 	}
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)

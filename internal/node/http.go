@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -84,6 +85,9 @@ func (h *httpServer) close() {
 type keepOpen struct{ net.Listener }
 
 func (keepOpen) Close() error { return nil }
+
+// Metrics returns the registry that /metrics serves, for services that run inside the node.
+func (n *Node) Metrics() *metric.Registry { return n.metrics }
 
 // HTTPAddr returns the address of the HTTP listener, or "" if it is disabled.
 func (n *Node) HTTPAddr() string {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/value"
@@ -17,6 +18,7 @@ type aggregate struct {
 	keys, calls []*expr
 	columns     []*column // of the keys, then of the calls
 	stars       []bool    // of DISTINCT: the keys that are whole records
+	state       *column   // if it is set, the input has the partial states of a combine
 
 	closing            closing
 	updating, retracts bool // results are emitted at once; the input has retractions
@@ -43,7 +45,13 @@ func (a *aggregate) bound(e *expr, _ bool) (int64, bool) {
 }
 
 func (a *aggregate) prune([]*column) []*column {
-	a.from = a.input.prune(withColumns(nil, slices.Concat(a.keys, a.calls, a.closing.exprs())...))
+	needed := withColumns(nil, slices.Concat(a.keys, a.closing.exprs())...)
+	if a.state != nil {
+		needed = append(needed, a.state)
+	} else {
+		needed = withColumns(needed, a.calls...)
+	}
+	a.from = a.input.prune(needed)
 	return a.columns
 }
 
@@ -67,26 +75,36 @@ func (a *aggregate) needsSet(call *expr) bool {
 }
 
 func (a *aggregate) start(r *run, out sink) {
-	c := r.compiler(a.from)
-	f := &aggregator{keys: c.all(a.keys), stars: a.stars, key: make(value.Row, len(a.keys)), problems: r.problems}
-	for _, e := range a.calls {
-		f.calls = append(f.calls, fold{expr: e, arg: c.compile(e.args[0]), filter: c.condition(conjuncts(e.args[1])...), set: a.needsSet(e)})
-	}
+	f := newAggregator(r, a.from, a.keys, a.stars, a.calls, a.needsSet)
 	spec := engine.Aggregation[value.Row, *accumulator, value.Row]{
-		Key: f.appendKey, New: f.new, Add: f.add, Result: f.result, Equal: slices.Equal[value.Row], Codec: f, Size: (*accumulator).size,
+		Key: f.appendKey, New: func(value.Row) *accumulator { return new(f.empty()) },
+		Add: f.add, Result: f.result, Equal: slices.Equal[value.Row], Codec: f, Size: (*accumulator).size,
+	}
+	if !slices.ContainsFunc(a.calls, a.needsSet) {
+		spec.Merge = func(into, from *accumulator) { f.merge(into, from.slots) }
+	}
+	if a.state != nil {
+		at, slots := slices.Index(a.from, a.state), make([]slot, len(a.calls))
+		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
+			if c.Value[at].S == "" {
+				return 0, nil
+			}
+			err := f.decodeSlots(c.Value[at].S, slots)
+			return f.merge(acc, slots), err
+		}
 	}
 	if !a.updating {
 		spec.Closes = a.closing.compile(a.from)
 	}
 	if len(a.keys) == 0 {
-		spec.Empty = func() value.Row { return f.result(f.new(nil)) }
+		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
 	}
-	a.input.start(r, engine.Aggregate(r.env, spec, out))
+	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))
 }
 
 // accumulator is the state of a group.
 type accumulator struct {
-	key   value.Row
+	key   string // the stored form of its values
 	slots []slot
 }
 
@@ -99,10 +117,7 @@ type slot struct {
 }
 
 func (a *accumulator) size() int {
-	n := 48 + 32*len(a.key) + 80*len(a.slots)
-	for _, v := range a.key {
-		n += len(v.S)
-	}
+	n := 48 + len(a.key) + 80*len(a.slots)
 	for i := range a.slots {
 		n += len(a.slots[i].extreme.S)
 	}
@@ -117,6 +132,17 @@ type aggregator struct {
 	problems        *problems
 	key             value.Row // of the last row, so that each key is computed once
 	member, payload []byte
+	rows            arena
+}
+
+// newAggregator returns an aggregator of rows with a layout. needsSet may be nil.
+func newAggregator(r *run, layout []*column, keys []*expr, stars []bool, calls []*expr, needsSet func(*expr) bool) *aggregator {
+	c := r.compiler(layout)
+	f := &aggregator{keys: c.all(keys), stars: stars, key: make(value.Row, len(keys)), problems: r.problems}
+	for _, e := range calls {
+		f.calls = append(f.calls, fold{expr: e, arg: c.compile(e.args[0]), filter: c.condition(conjuncts(e.args[1])...), set: needsSet != nil && needsSet(e)})
+	}
+	return f
 }
 
 type fold struct {
@@ -153,12 +179,19 @@ func appendRecordKey(dst []byte, record value.Value) []byte {
 	return append(dst, 0)
 }
 
-func (f *aggregator) new(value.Row) *accumulator {
-	acc := &accumulator{make(value.Row, len(f.key)), make([]slot, len(f.calls))}
-	for i, v := range f.key {
-		acc.key[i] = v.Clone()
+// empty returns the accumulator for the key of the last row.
+func (f *aggregator) empty() accumulator {
+	f.member = value.RowCodec{}.Append(f.member[:0], f.key)
+	return accumulator{string(f.member), make([]slot, len(f.calls))}
+}
+
+func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row {
+	for data := acc.key; data != ""; {
+		var v value.Value
+		v, data, _ = value.Decode(data) // it was checked when the accumulator was decoded
+		row = append(row, v)
 	}
-	return acc
+	return row
 }
 
 func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
@@ -229,6 +262,22 @@ func (f *aggregator) addValue(call *fold, s *slot, v value.Value, retract bool) 
 	}
 }
 
+// merge adds the slots of later rows, and returns by how many bytes the accumulator grew.
+func (f *aggregator) merge(acc *accumulator, from []slot) (grown int) {
+	for i := range from {
+		call, s, other := &f.calls[i], &acc.slots[i], &from[i]
+		if before := len(s.extreme.S); !other.extreme.IsNull() {
+			f.addValue(call, s, other.extreme, false)
+			grown += len(s.extreme.S) - before
+			continue
+		}
+		low, carry := bits.Add64(uint64(s.low), uint64(other.low), 0)
+		s.low, s.high = int64(low), s.high+other.high+int64(carry)
+		s.count, s.floats, s.intervals, s.floatSum = s.count+other.count, s.floats+other.floats, s.intervals+other.intervals, s.floatSum+other.floatSum
+	}
+	return grown
+}
+
 func (s *slot) sum(v value.Value, step int64) {
 	if v.Kind == value.Double {
 		if s.floats, s.floatSum = s.floats+step, s.floatSum+float64(step)*v.Float(); s.floats == 0 {
@@ -272,7 +321,7 @@ func (s *slot) total(average bool) (value.Value, error) {
 }
 
 func (f *aggregator) result(acc *accumulator) value.Row {
-	row := append(make(value.Row, 0, len(acc.key)+len(acc.slots)), acc.key...)
+	row := f.appendKeyValues(f.rows.new(len(f.keys) + len(acc.slots))[:0], acc)
 	for i := range acc.slots {
 		s := &acc.slots[i]
 		v := s.extreme
@@ -292,9 +341,12 @@ func (f *aggregator) result(acc *accumulator) value.Row {
 
 // Append stores the key, and what each call uses of its slot.
 func (f *aggregator) Append(dst []byte, acc *accumulator) []byte {
-	dst = value.RowCodec{}.Append(dst, acc.key)
-	for i, s := range acc.slots {
-		switch f.calls[i].op {
+	return f.appendSlots(append(dst, acc.key...), acc.slots)
+}
+
+func (f *aggregator) appendSlots(dst []byte, slots []slot) []byte {
+	for i := range slots {
+		switch s := &slots[i]; f.calls[i].op {
 		case "count":
 			dst = value.Append(dst, value.Int(s.count))
 		case "min", "max":
@@ -309,25 +361,33 @@ func (f *aggregator) Append(dst []byte, acc *accumulator) []byte {
 }
 
 func (f *aggregator) Decode(data string) (_ *accumulator, err error) {
+	rest := data
+	for i := 0; i < len(f.keys) && err == nil; i++ {
+		_, rest, err = value.Decode(rest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	acc := &accumulator{strings.Clone(data[:len(data)-len(rest)]), make([]slot, len(f.calls))}
+	return acc, f.decodeSlots(rest, acc.slots)
+}
+
+func (f *aggregator) decodeSlots(data string, slots []slot) (err error) {
 	next := func() (v value.Value) {
 		if err == nil {
 			v, data, err = value.Decode(data)
 		}
-		return v.Clone()
+		return v
 	}
-	acc := &accumulator{make(value.Row, len(f.keys)), make([]slot, len(f.calls))}
-	for i := range acc.key {
-		acc.key[i] = next()
-	}
-	for i := range acc.slots {
-		switch s := &acc.slots[i]; f.calls[i].op {
+	for i := range slots {
+		switch s := &slots[i]; f.calls[i].op {
 		case "count":
 			s.count = next().N
 		case "min", "max":
-			s.extreme = next()
+			s.extreme = next().Clone()
 		default:
 			*s = slot{count: next().N, floats: next().N, intervals: next().N, high: next().N, low: next().N, floatSum: math.Float64frombits(uint64(next().N))}
 		}
 	}
-	return acc, err
+	return err
 }

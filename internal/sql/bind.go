@@ -21,9 +21,13 @@ type binder struct {
 	source string
 	now    int64
 	topics func() ([]string, error)
-	nodes  int
-	terms  int
-	err    error
+	tables func() ([]Table, error)
+	whole  syntax.Span // of the query
+	// persistent means that runners will run the query.
+	persistent bool
+	nodes      int
+	terms      int
+	err        error
 }
 
 func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
@@ -31,6 +35,15 @@ func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
 		b.err = syntax.Errorf(b.source, at, format, a...)
 	}
 	return constant(value.Value{}, at)
+}
+
+// failLive rejects what only a query over history can do.
+func (b *binder) failLive(at syntax.Span, format string, a ...any) {
+	if b.persistent {
+		b.fail(at, "in a persistent query, "+format, a...)
+	} else {
+		b.fail(at, "with --follow, "+format, a...)
+	}
 }
 
 // spend counts the terms of expressions.

@@ -117,30 +117,44 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 	return b.apply(e.Text, e.Span, args...)
 }
 
-func (b *binder) cast(s scope, e *syntax.Expr) *expr {
-	var to string
-	switch name := strings.ToLower(e.Name.Text); name {
+// canonicalType returns the name of the cast to a type, or "".
+func canonicalType(name string) string {
+	switch strings.ToLower(name) {
 	case "bigint", "int", "integer", "smallint", "int2", "int4", "int8":
-		to = "bigint"
+		return "bigint"
 	case "double", "float", "float4", "float8", "real", "numeric", "decimal":
-		to = "double"
+		return "double"
 	case "text", "varchar":
-		to = "text"
+		return "text"
 	case "boolean", "bool":
-		to = "boolean"
+		return "boolean"
 	case "timestamp", "timestamptz":
-		to = "timestamp"
+		return "timestamp"
 	case "json", "jsonb":
-		to = "json"
+		return "json"
 	case "interval":
-		to = name
-	case "date":
-		return b.fail(e.Name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day", e.Name.Text)
-	default:
-		if e.Kind == syntax.Literal {
-			return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
-		}
-		return b.fail(e.Name.Span, "unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", e.Name.Text)
+		return "interval"
+	}
+	return ""
+}
+
+func (b *binder) typeNamed(name syntax.Name) string {
+	to := canonicalType(name.Text)
+	if strings.EqualFold(name.Text, "date") {
+		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day", name.Text)
+	} else if to == "" {
+		b.fail(name.Span, "unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", name.Text)
+	}
+	return to
+}
+
+func (b *binder) cast(s scope, e *syntax.Expr) *expr {
+	if e.Kind == syntax.Literal && canonicalType(e.Name.Text) == "" && !strings.EqualFold(e.Name.Text, "date") {
+		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
+	}
+	to := b.typeNamed(e.Name)
+	if to == "" {
+		return constant(value.Value{}, e.Span)
 	}
 	result := b.apply("::"+to, e.Span, b.expr(s, e.Args[0]))
 	if e.Kind == syntax.Literal && result.op != opConst {

@@ -56,19 +56,37 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		return p.node, relation{name: name.Text, outputs: b.rename(p.outputs, found[0].Columns)}
 	}
 	all, err := b.topics()
-	found := named(all, name, func(topic string) string { return topic })
-	switch {
-	case err != nil:
-		b.err = err
-	case len(found) == 0:
-		b.fail(name.Span, "unknown topic %q: it does not exist, or you are not authorized to describe it%s", name.Text, suggest(name.Text, all))
-	case len(found) > 1:
-		b.fail(name.Span, "ambiguous topic %q: write one of %s", name.Text, strings.Join(found, ", "))
-	default:
-		s := newScan(b.base(name.Span), found[0])
-		return s, relation{name: name.Text, scan: s, outputs: []output{{col: s.field(nil), star: true}}}
+	var tables []Table
+	if err == nil {
+		tables, err = b.tables()
 	}
-	return &single{}, relation{}
+	if b.err = cmp.Or(b.err, err); b.err != nil {
+		return &single{}, relation{}
+	}
+	for _, t := range tables {
+		if !slices.Contains(all, t.Name) && slices.Contains(all, t.Topic) {
+			all = append(slices.Clip(all), t.Name)
+		}
+	}
+	found := b.topicNamed(name, all)
+	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
+		return b.table(tables[i], name)
+	}
+	s := newScan(b.base(name.Span), found)
+	return s, relation{name: name.Text, scan: s, outputs: []output{{col: s.field(nil), star: true}}}
+}
+
+// topicNamed returns the one of all that a name means.
+func (b *binder) topicNamed(name syntax.Name, all []string) string {
+	switch found := named(all, name, func(topic string) string { return topic }); len(found) {
+	case 0:
+		b.fail(name.Span, "unknown topic %q: it does not exist, or you are not authorized to describe it%s", name.Text, suggest(name.Text, all))
+	case 1:
+		return found[0]
+	default:
+		b.fail(name.Span, "ambiguous topic %q: write one of %s", name.Text, strings.Join(found, ", "))
+	}
+	return ""
 }
 
 func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {

@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"unsafe"
@@ -19,20 +20,23 @@ type decoder struct {
 	others   []int // the indexes of the pseudo-columns and the whole record
 	parses   bool  // false if the query only wants the value as text
 	registry func([]byte) ([]byte, error)
+	upserts  bool
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
 	batch   []Change
 	bad     [badKinds]badRecords
+	failure error // of the registry
 }
 
 type fieldSlot struct {
-	index int // in the layout
-	name  string
-	exact bool
-	rest  []syntax.Name
-	match uint8 // in the current record
-	seen  bool  // in any record
+	index   int // in the layout
+	name    string
+	exact   bool
+	rest    []syntax.Name
+	match   uint8  // in the current record
+	matched string // the name there
+	seen    bool   // in any record
 }
 
 // advice returns a clause for the warning that no record had the field, or "".
@@ -57,6 +61,7 @@ const (
 	tombstone = iota
 	notObject
 	undecodable
+	viewChange // not a fault of the record: it is a change of a view, but is read as a row
 	badKinds
 )
 
@@ -67,11 +72,12 @@ type badRecords struct {
 	cause     error
 }
 
-func newDecoder(layout []*column, registry func([]byte) ([]byte, error)) *decoder {
-	d := &decoder{layout: layout, registry: registry}
+func newDecoder(s *scan, registry func([]byte) ([]byte, error)) *decoder {
+	layout := s.layout
+	d := &decoder{layout: layout, registry: registry, upserts: s.upserts}
 	for i, c := range layout {
 		if len(c.path) > 0 {
-			d.fields = append(d.fields, fieldSlot{index: i, name: c.path[0].Text, exact: c.path[0].Quoted, rest: c.path[1:]})
+			d.fields = append(d.fields, fieldSlot{index: i, name: c.path[0].Text, exact: c.path[0].Quoted, rest: c.path[1:], seen: c.optional})
 		} else {
 			d.others = append(d.others, i)
 		}
@@ -112,18 +118,27 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 		var decoded []byte
 		if decoded, err = d.registry(r.Value); err == nil {
 			text, typed = view(decoded), true
+		} else if IsTemporary(err) {
+			d.failure = err
 		}
 	}
 	switch {
 	case err != nil:
 		d.note(undecodable, r, err)
-	case !d.parses:
+	case !d.parses, r.Value == nil && d.upserts:
 	case r.Value == nil:
 		d.note(tombstone, r, nil)
 	default:
 		if isObject = d.extract(text, typed, row); !isObject {
 			clear(row)
 			d.note(notObject, r, nil)
+		}
+	}
+	for i := range r.Headers {
+		if h := &r.Headers[i]; h.Key == KindsHeader && isObject {
+			d.restoreKinds(view(h.Value), row)
+		} else if h.Key == viewHeader && !d.upserts {
+			d.note(viewChange, r, nil)
 		}
 	}
 	for _, i := range d.others {
@@ -136,6 +151,12 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 			row[i] = pseudoValue(name, r)
 		}
 	}
+}
+
+// IsTemporary reports whether an error of Options.Registry lies with the registry, and not with the record.
+func IsTemporary(err error) bool {
+	var e interface{ Temporary() bool }
+	return errors.As(err, &e) && e.Temporary()
 }
 
 // plainJSON converts typed JSON of any kind.
@@ -158,9 +179,9 @@ func (d *decoder) extract(text string, typed bool, row value.Row) bool {
 		for i := range d.fields {
 			switch f := &d.fields[i]; {
 			case name == f.name:
-				row[f.index], f.match = it.Value(), exactMatch
+				row[f.index], f.match, f.matched = it.Value(), exactMatch, name
 			case f.match != exactMatch && !f.exact && strings.EqualFold(name, f.name):
-				row[f.index], f.match = it.Value(), caseMatch
+				row[f.index], f.match, f.matched = it.Value(), caseMatch, name
 			}
 		}
 	}
@@ -184,6 +205,8 @@ func pseudoValue(name string, r *kgo.Record) value.Value {
 		return bytesValue(r.Key)
 	case "_value":
 		return bytesValue(r.Value)
+	case deletedColumn:
+		return value.Bool(r.Value == nil)
 	case "_partition":
 		return value.Int(int64(r.Partition))
 	case "_offset":

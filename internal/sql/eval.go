@@ -356,3 +356,12 @@ func rounded(ms float64, kind value.Kind) (value.Value, error) {
 	}
 	return v, nil
 }
+
+// isOperation reports whether compile knows an operator or function.
+func isOperation(op string) bool {
+	_, isFunction := lookup(op)
+	return isFunction || slices.Contains([]string{
+		"and", "or", "not", "is true", "is false", "is null", "=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
+		"+", "-", "*", "/", "%", "case", "coalesce",
+	}, op)
+}

@@ -13,9 +13,10 @@ type column struct {
 	owner int // the ID of that node
 
 	// The following are set for the columns of a scan.
-	scan   *scan
-	pseudo string        // the name of a pseudo-column
-	path   []syntax.Name // otherwise the path of a field; empty for the whole record
+	scan     *scan
+	pseudo   string        // the name of a pseudo-column
+	path     []syntax.Name // otherwise the path of a field; empty for the whole record
+	optional bool          // there is no warning if no record has the field
 }
 
 func (c *column) isField() bool { return c.scan != nil && c.pseudo == "" }

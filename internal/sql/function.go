@@ -63,6 +63,8 @@ func lookup(name string) (function, bool) {
 		}}, true
 	case "->", "->>", "[]":
 		return function{"aa", 0, subscript(name)}, true
+	case "key part":
+		return function{"tta", 0, keyPart}, true
 	case "::json":
 		return function{"a", 0, castToJSON}, true
 	}

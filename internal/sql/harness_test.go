@@ -35,9 +35,11 @@ var wallClock = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // setup is a way to run a query.
 type setup struct {
-	batch  int
-	memory int64
-	strict bool
+	batch   int
+	memory  int64
+	strict  bool
+	tables  []sql.Table
+	discard bool // the rows
 
 	// A live query gets the records after the first few (history) as new ones. Then all partitions
 	// become idle, unless stayBusy is set, and the query is canceled.
@@ -145,12 +147,16 @@ type result struct {
 	plan          []string
 	files, writes int
 	retracts      bool
+	columns       int
+	discard       bool
 }
 
 func (*result) Flush() error { return nil }
 
 func (r *result) Write(rows []sql.Change) error {
-	r.writes++
+	if r.writes++; r.discard {
+		return nil
+	}
 	for _, c := range rows {
 		row := make(value.Row, len(c.Value))
 		for i, v := range c.Value {
@@ -185,14 +191,15 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	}
 	ctx, cancel := context.WithCancel(tb.Context())
 	defer cancel()
-	r, open := new(result), 0
+	r, open := &result{discard: s.discard}, 0
 	if s.memory == 0 {
 		s.memory = 1 << 30
 	}
 	q, err := sql.Prepare(ctx, statements[0], sql.Options{
 		Source: &memorySource{setup: s, topics: data, cancel: cancel}, Now: wallClock, Strict: s.strict,
 		Follow: s.follow, Grace: s.grace, Idle: time.Minute, Memory: s.memory, Batch: s.batch,
-		Warn: func(w string) { r.warnings = append(r.warnings, w) },
+		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
+		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (engine.File, error) {
 			r.files, open = r.files+1, open+1
 			return &memoryFile{open: &open}, nil
@@ -202,7 +209,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 		return nil, err
 	}
 	defer q.Close()
-	r.plan, r.retracts = q.Explain(), q.Retracts
+	r.plan, r.retracts, r.columns = q.Explain(), q.Retracts, len(q.Columns)
 	if err = q.Run(ctx, r); s.follow && errors.Is(err, context.Canceled) {
 		err = nil
 	}

@@ -46,7 +46,7 @@ func newInput(r *run, s *scan, out sink) *input {
 	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
 	_, _, in.remaining = s.reader.Extent()
 	for range min(runtime.GOMAXPROCS(0), maxDecoders) {
-		in.decoders = append(in.decoders, newDecoder(s.layout, r.Registry))
+		in.decoders = append(in.decoders, newDecoder(s, r.Registry))
 	}
 	if s.time != nil {
 		in.clock = engine.NewClock(r.Grace.Milliseconds(), r.Idle.Milliseconds())
@@ -193,6 +193,10 @@ func (in *input) badRecordWarning(kind int) string {
 	if b.count == 0 {
 		return ""
 	}
+	if kind == viewChange {
+		return fmt.Sprintf("topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
+			"reading the view as a table needs Read on the topic _ottla_sql", in.topic)
+	}
 	what := [badKinds]string{"a null value (tombstone)", "a value that is not a JSON object", "a value that cannot be decoded with the schema registry"}[kind]
 	text := fmt.Sprintf("topic %s: %s %s, so all fields are NULL (for example partition %d, offset %d)",
 		in.topic, human.Count(b.count, "record has", "records have"), what, b.partition, b.offset)
@@ -209,6 +213,10 @@ func (in *input) warnings() (all []warning) {
 			all = append(all, warning{fmt.Sprint(in.topic, " ", kind), text})
 		}
 	}
+	return append(all, in.missingFields()...)
+}
+
+func (in *input) missingFields() (all []warning) {
 	for i, f := range in.decoders[0].fields {
 		if in.records > 0 && !slices.ContainsFunc(in.decoders, func(d *decoder) bool { return d.fields[i].seen }) {
 			subject := fmt.Sprintf("topic %s: no record had the field %s", in.topic, in.layout[f.index].name())

@@ -26,6 +26,8 @@ type join struct {
 	times        [2]*expr // nil without a time bound
 	lower, upper int64    // of times[right] − times[left]
 	windowed     bool     // the times are bounds of windows
+	unbounded    bool     // in a persistent query, rows are kept until they are retracted
+	retracts     [2]bool
 	lags         [2]int64
 	from         [2][]*column
 }
@@ -146,8 +148,18 @@ func (j *join) findInterval() {
 }
 
 func (j *join) follow(b *binder) bool {
-	if retracts := j.inputs[left].follow(b); j.inputs[right].follow(b) || retracts {
-		b.fail(j.span, "with --follow, a join of results that change is not supported; group by a window in each of them")
+	j.retracts = [2]bool{j.inputs[left].follow(b), j.inputs[right].follow(b)}
+	// State on disk allows an inner join on a key to keep its rows.
+	mayKeep := b.persistent && j.outer == [2]bool{} && len(j.equalities) > 0
+	switch {
+	case j.retracts == [2]bool{}:
+	case mayKeep:
+		j.times, j.lower, j.upper, j.unbounded = [2]*expr{}, engine.Start, engine.End, true
+		return true
+	case b.persistent:
+		b.failLive(j.span, "a join of results that change must be an inner join with an equality")
+	default:
+		b.failLive(j.span, "a join of results that change is not supported; group by a window in each of them, or create a materialized view")
 	}
 	bounded := func(times [2]*expr, claim bool) (ok bool) {
 		if j.lags[left], ok = j.inputs[left].bound(times[left], claim); ok {
@@ -161,8 +173,8 @@ func (j *join) follow(b *binder) bool {
 			return false
 		}
 	}
-	if j.times[left] == nil || !bounded(j.times, true) {
-		b.fail(j.span, "with --follow, a join needs a time bound, or its state would grow forever: join on window_end, "+
+	if j.unbounded = mayKeep && j.times[left] == nil; !j.unbounded && (j.times[left] == nil || !bounded(j.times, true)) {
+		b.failLive(j.span, "this join needs a time bound, or its state would grow forever: join on window_end, "+
 			"or add a condition such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '5 minutes'")
 	}
 	return false
@@ -195,6 +207,9 @@ func (j *join) describe(q *Query) (string, []node) {
 	if conds := slices.Concat(j.equalities, j.conds); len(conds) > 0 {
 		text += " on " + q.text(" AND ", conds)
 	}
+	if j.unbounded {
+		return text + q.state("the rows of both inputs", "", false), j.inputs[:]
+	}
 	held := "the rows of open windows"
 	if q.options.Follow && !j.windowed {
 		held = fmt.Sprintf("left rows for %s, right rows for %s", interval(max(j.upper, 0)), interval(max(-j.lower, 0)))
@@ -208,7 +223,7 @@ func (j *join) start(r *run, out sink) {
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 	var row value.Row // reused until a pair matches
-	leftSink, rightSink := engine.Join(r.env, engine.Joining[value.Row, value.Row, value.Row]{
+	leftSink, rightSink := engine.Join(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
 		Left: j.describeSide(r, left, classes[left]), Right: j.describeSide(r, right, classes[right]), Lower: j.lower, Upper: j.upper,
 		Combine: func(a, b *value.Row) (result value.Row, ok bool) {
 			if row == nil || a == nil || b == nil {
@@ -239,7 +254,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 		time = c.compile(j.times[side])
 	}
 	return engine.JoinSide[value.Row]{
-		Codec: value.RowCodec{Width: len(j.from[side])}, Outer: j.outer[side],
+		Codec: value.RowCodec{Width: len(j.from[side])}, Outer: j.outer[side], Retracts: j.retracts[side],
 		Key: func(dst []byte, row value.Row) ([]byte, int64, bool) {
 			for i, key := range keys {
 				v := key(row)

@@ -32,11 +32,14 @@ type node interface {
 	describe(q *Query) (string, []node)
 	// start builds the operators that write the node's rows to out.
 	start(r *run, out sink)
+	// stored returns the node's kind and what a stored plan keeps of it.
+	stored() (kind string, _ fields)
 }
 
 type base struct {
-	id   int
-	span syntax.Span
+	id    int
+	span  syntax.Span
+	store string // of a step with state in a persistent query
 }
 
 func (b *base) newColumn() *column { return &column{owner: b.id} }
@@ -195,9 +198,22 @@ func (m *mapper) Push(batch []Change) error {
 	return nil
 }
 
-// extended returns a new row with more columns.
-func extended(row value.Row, more ...value.Value) value.Row {
-	return append(append(make(value.Row, 0, len(row)+len(more)), row...), more...)
+// arena allocates rows in chunks. They are never reused.
+type arena []value.Value
+
+func (a *arena) new(width int) value.Row {
+	const chunk = 256
+	if len(*a) < width {
+		*a = make(arena, max(width, chunk))
+	}
+	row := (*a)[:width:width]
+	*a = (*a)[width:]
+	return row
+}
+
+// extend returns a new row with more columns.
+func (a *arena) extend(row value.Row, more ...value.Value) value.Row {
+	return append(append(a.new(len(row) + len(more))[:0], row...), more...)
 }
 
 type unnest struct {
@@ -235,11 +251,12 @@ func (u *unnest) describe(q *Query) (string, []node) {
 
 func (u *unnest) start(r *run, out sink) {
 	array := r.compiler(u.from).compile(u.array)
+	var rows arena
 	u.input.start(r, engine.FlatMap(r.env, func(row value.Row, emit func(value.Row) error) error {
 		empty := true
 		if v := array(row); v.Kind == value.Array {
 			for it := v.Items(); it.Next(); empty = false {
-				if err := emit(extended(row, it.Value())); err != nil {
+				if err := emit(rows.extend(row, it.Value())); err != nil {
 					return err
 				}
 			}
@@ -247,7 +264,7 @@ func (u *unnest) start(r *run, out sink) {
 			r.problems.report(u.array, errKind, isSkipped, v)
 		}
 		if empty && u.outer {
-			return emit(extended(row, value.Value{}))
+			return emit(rows.extend(row, value.Value{}))
 		}
 		return nil
 	}, r.interruptible(out)))
@@ -333,7 +350,7 @@ func (l *limit) push(conds []*expr) node {
 func (l *limit) follow(b *binder) bool {
 	retracts := l.input.follow(b)
 	if retracts && (!l.last || l.offset > 0) {
-		b.fail(l.span, "with --follow, this LIMIT or OFFSET needs ORDER BY, because the rows that it counts change")
+		b.failLive(l.span, "this LIMIT or OFFSET needs ORDER BY, because the rows that it counts change")
 	}
 	return retracts
 }

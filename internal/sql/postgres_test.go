@@ -3,6 +3,7 @@ package sql_test
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -143,10 +144,11 @@ func difference(got, want []string) string {
 
 func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 	conn := startPostgres(t)
-	compared, withRows, spilled := 0, 0, map[string]bool{}
+	compared, views, withRows, spilled := 0, 0, 0, map[string]bool{}
 	for _, s := range seed.Each(4) {
 		g, data := newGenerator(s)
 		load(t, conn, data)
+		faults := rand.New(rand.NewPCG(s, 1))
 		for i := range 12 * len(shapes) {
 			shape := shapes[i%len(shapes)]
 			ours, theirs := g.query(shape)
@@ -165,6 +167,11 @@ func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 			if compared, withRows = compared+1, withRows+min(len(want), 1); !shape.ordered {
 				slices.Sort(want)
 			}
+			if got, plan, ok := asView(t, data, ours, faults); ok {
+				if views++; !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+					t.Errorf("seed %d, as a view: %s\n%s\n%s", s, ours, plan, difference(got, slices.Sorted(slices.Values(want))))
+				}
+			}
 			for _, setup := range setups {
 				r, err := setup.run(t, data, ours)
 				if err != nil {
@@ -179,9 +186,9 @@ func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("compared %d queries, of which %d have rows", compared, withRows)
-	if withRows < compared*2/3 {
-		t.Errorf("only %d of %d queries have rows", withRows, compared)
+	t.Logf("compared %d queries, of which %d have rows and %d also ran as views", compared, withRows, views)
+	if withRows < compared*2/3 || views < compared/2 {
+		t.Errorf("of %d queries, only %d have rows and %d ran as views", compared, withRows, views)
 	}
 	for _, shape := range shapes {
 		if did, ran := spilled[shape.name]; ran && shape.stateful && !did {

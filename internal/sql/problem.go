@@ -21,6 +21,7 @@ var (
 
 	// These are not errors even in a strict query.
 	errIncomparable = errors.New("comparison of different kinds")
+	errNullKey      = errors.New("missing primary key")
 	errNullTime     = errors.New("missing time")
 	errTextOrder    = errors.New("times compared as text")
 	errIndex        = errors.New("array index below 1")
@@ -58,6 +59,7 @@ type problem struct {
 	outcome string
 	advice  string
 	count   int64
+	counted int64 // what a task has passed on
 }
 
 // report notes that e could not use the values, and returns NULL.
@@ -80,7 +82,7 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 			found.first += " (" + strings.Join(described, ", ") + ")"
 		}
 		p.byKey[key], p.all = found, append(p.all, found)
-		if p.strict && p.err == nil && !slices.Contains([]error{errIncomparable, errNullTime, errTextOrder, errIndex, errSeconds}, reason) {
+		if p.strict && p.err == nil && !slices.Contains([]error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}, reason) {
 			p.err = syntax.Errorf(p.source, e.span, "%s", found.first)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 // Options are the settings of a query.
 type Options struct {
 	Source Source
+	// Tables returns the materialized views and declared tables, given the topics. It may be nil.
+	Tables func(ctx context.Context, topics []string) ([]Table, error)
 	// Registry converts a value in the wire format of a schema registry to typed JSON (see
 	// value.Items). It must be safe for concurrent use, and may be nil.
 	Registry func([]byte) ([]byte, error)
@@ -44,22 +46,79 @@ type Query struct {
 	Columns []Column
 	// Retracts reports whether rows of the result may be retracted.
 	Retracts bool
+	// Target is the topic that the statement writes, or "".
+	Target string
+	// Persistent reports whether the query is for runners: Encode stores it, and Run is not for it.
+	Persistent bool
+	Settings   Settings // of a persistent query
 
-	options Options
-	source  string
-	root    node
-	scans   []*scan
+	statement syntax.Span
+	keyNames  []string // of the values that follow the columns in the rows of a view that changes
+	options   Options
+	source    string
+	root      node
+	scans     []*scan
 }
 
-// Prepare plans a statement and fixes the end of the history that it reads. The caller must close
-// the query. A fault in the statement is a *syntax.Error.
+// Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
+// caller must close the query. A fault in the statement is a *syntax.Error.
 func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
-	b := &binder{source: s.Source, now: o.Now.UnixMilli(), topics: sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })}
-	p := b.query(s.Query, nil)
+	q := &Query{options: o, source: s.Source, statement: s.Span, Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow}
+	q.options.Follow = o.Follow || q.Persistent
+	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
+	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
+	b.tables = sync.OnceValues(func() ([]Table, error) {
+		topics, err := b.topics()
+		if err != nil || o.Tables == nil {
+			return nil, err
+		}
+		return o.Tables(ctx, topics)
+	})
+	outputs := q.bind(b, s)
 	if b.err != nil {
 		return nil, b.err
 	}
-	q := &Query{options: o, source: s.Source}
+	walk(q.root, func(n node) {
+		if s, ok := n.(*scan); ok {
+			q.scans = append(q.scans, s)
+		}
+	})
+	if len(q.scans) > maxScans {
+		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics", maxScans)
+	}
+	for _, s := range q.scans {
+		if q.Persistent {
+			s.readAll()
+		}
+		reader, err := o.Source.Open(ctx, s.request(q.source, q.options.Follow))
+		if err != nil {
+			q.Close()
+			return nil, err
+		}
+		s.reader = reader
+	}
+	if q.finish(b, s, outputs); b.err != nil {
+		q.Close()
+		return nil, b.err
+	}
+	return q, nil
+}
+
+// bind runs the passes up to the one for live queries.
+func (q *Query) bind(b *binder, s syntax.Statement) []output {
+	p := b.query(s.Query, nil)
+	if s.Kind != syntax.SelectStatement && b.err == nil {
+		q.Target, q.Settings = s.Name.Text, b.settings(s.Options, q.options.Grace, q.options.Idle)
+		b.checkWritable(s, b.rename(p.outputs, s.Columns))
+	}
+	if s.Kind == syntax.Insert && b.err == nil {
+		var all []string
+		all, b.err = b.topics()
+		q.Target = b.topicNamed(s.Name, all)
+	}
+	if b.err != nil {
+		return nil
+	}
 	last := p.node
 	if projection, ok := last.(*project); ok {
 		last = projection.input
@@ -67,44 +126,36 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
-	q.root = p.node.push(nil)
-	if o.Follow {
+	if q.root = p.node.push(nil); q.options.Follow {
 		q.Retracts = q.root.follow(b)
 	}
-	if b.err != nil {
-		return nil, b.err
+	return p.outputs
+}
+
+// finish adds the steps for speed and for distribution, and fixes the layouts.
+func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
+	var exprs []*expr
+	for _, out := range outputs {
+		q.Columns, exprs = append(q.Columns, Column{out.name, out.star}), append(exprs, ref(out.col, b.whole))
+	}
+	if q.Persistent {
+		exprs = append(exprs, q.distribute(b, s, outputs)...)
+	} else {
+		walk(q.root, func(n node) {
+			if a, ok := n.(*aggregate); ok && !a.updating {
+				if w, ok := a.input.(*window); ok && (w.session || w.slide < w.size) {
+					b.usePanes(a)
+				}
+			}
+		})
 	}
 	// A column may be selected twice, but has only one place in a layout.
-	result := &project{base: b.base(s.Query.Span), input: q.root}
-	for _, out := range p.outputs {
-		q.Columns = append(q.Columns, Column{out.name, out.star})
-		result.columns, result.exprs = append(result.columns, result.newColumn()), append(result.exprs, ref(out.col, result.span))
+	result := &project{base: b.base(b.whole), input: q.root, exprs: exprs}
+	for range exprs {
+		result.columns = append(result.columns, result.newColumn())
 	}
 	q.root = result
 	q.root.prune(result.columns)
-	if q.scans = q.scansOf(q.root); len(q.scans) > maxScans {
-		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics", maxScans)
-	}
-	for _, s := range q.scans {
-		reader, err := o.Source.Open(ctx, s.request(q.source, o.Follow))
-		if err != nil {
-			q.Close()
-			return nil, err
-		}
-		s.reader = reader
-	}
-	return q, nil
-}
-
-func (q *Query) scansOf(n node) (all []*scan) {
-	if s, ok := n.(*scan); ok {
-		return []*scan{s}
-	}
-	_, inputs := n.describe(q)
-	for _, input := range inputs {
-		all = append(all, q.scansOf(input)...)
-	}
-	return all
 }
 
 // Close releases the readers.
@@ -128,7 +179,12 @@ func (q *Query) Explain() (lines []string) {
 			add(input, indent)
 		}
 	}
-	add(q.root, "")
+	if q.Target == "" {
+		add(q.root, "")
+	} else {
+		lines = []string{q.describeTarget()}
+		add(q.root, "  ")
+	}
 	return lines
 }
 

@@ -55,6 +55,7 @@ type run struct {
 	problems  *problems
 	inputs    []*input
 	singles   []sink
+	task      *task             // nil unless the query is persistent
 	summaries []func() []string // return the warnings of operators
 
 	shown, lateWarned time.Time
@@ -85,6 +86,14 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 }
 
 func (r *run) compiler(layout []*column) compiler { return compiler{layout, r.problems} }
+
+// stateOf returns the environment for the operator of a step with state, which must be built next.
+func (r *run) stateOf(step *base) *engine.Env {
+	if r.task != nil {
+		r.env.Open = r.task.opener(step.store)
+	}
+	return r.env
+}
 
 // Push receives the rows of the result.
 func (r *run) Push(rows []Change) error {

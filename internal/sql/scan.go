@@ -22,6 +22,7 @@ type scan struct {
 	since                   int64
 	time                    *expr // the watermark follows it; nil if nothing waits for one
 	layout                  []*column
+	upserts                 bool // tombstones delete rows
 	reader                  Reader
 }
 
@@ -103,6 +104,11 @@ func (s *scan) prune(needed []*column) []*column {
 	return s.layout
 }
 
+// readAll removes what push has narrowed, because a runner reads whole topics.
+func (s *scan) readAll() {
+	s.partitionConds, s.firstOffset, s.lastOffset, s.since = nil, 0, math.MaxInt64, -1
+}
+
 func (s *scan) request(source string, follow bool) Request {
 	// A partition for which a condition has a problem is read, so that the filter reports it.
 	found := &problems{source: source, byKey: map[problemKey]*problem{}}
@@ -136,7 +142,9 @@ func (s *scan) describe(q *Query) (string, []node) {
 	text := fmt.Sprintf("Scan %s: %s", s.topic, strings.Join(parts, ", "))
 	var names []string
 	for _, c := range s.layout {
-		names = append(names, c.name())
+		if c.pseudo != deletedColumn {
+			names = append(names, c.name())
+		}
 	}
 	if slices.Sort(names); len(names) > 0 {
 		text += "; columns: " + strings.Join(slices.Compact(names), ", ")
@@ -147,4 +155,10 @@ func (s *scan) describe(q *Query) (string, []node) {
 	return text, nil
 }
 
-func (s *scan) start(r *run, out sink) { r.inputs = append(r.inputs, newInput(r, s, out)) }
+func (s *scan) start(r *run, out sink) {
+	if r.task != nil {
+		r.task.readTopic(s, out)
+	} else {
+		r.inputs = append(r.inputs, newInput(r, s, out))
+	}
+}

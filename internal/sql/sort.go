@@ -54,9 +54,9 @@ func (s *sort) follow(b *binder) bool {
 	switch s.updating = len(s.closing) == 0; {
 	case !s.updating || s.limit != engine.End:
 	case s.rank == nil:
-		b.fail(s.span, "with --follow, ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
+		b.failLive(s.span, "ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
 	default:
-		b.fail(s.span, "with --follow, a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10")
+		b.failLive(s.span, "a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10")
 	}
 	return s.updating
 }
@@ -111,11 +111,11 @@ func (s *sort) start(r *run, out sink) {
 		spec.Number = func(row value.Row, rank int64) value.Row { return append(row, value.Int(rank)) }
 	}
 	if s.updating {
-		s.input.start(r, engine.Top(r.env, spec, s.retracts, out))
+		s.input.start(r, engine.Top(r.stateOf(&s.base), spec, s.retracts, out))
 		return
 	}
 	if s.byWindow { // Sort counts within each window
 		spec.Offset, out = 0, engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
 	}
-	s.input.start(r, engine.Sort(r.env, spec, s.closing.compile(s.from), out))
+	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(s.from), out))
 }

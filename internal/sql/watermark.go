@@ -21,25 +21,37 @@ type latestRecord struct {
 	suspect      int64 // the time of the last record if it was too far ahead; otherwise engine.Start
 }
 
-// observe passes the time of a record to the clock. One record from the far future would make all
-// others late, so such a time counts only if the next record of the partition confirms it.
+// trust returns the time that counts for a record, and whether the record is the first of a series that
+// is too far ahead. One record from the far future would make all others late, so such a time counts
+// only if the next record of the partition confirms it.
+func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
+	previous := l.suspect
+	if l.suspect = engine.Start; t <= max(now, l.time)+maxLead {
+		return t, false
+	}
+	if l.suspect = t; previous == engine.Start || t-previous > maxLead {
+		t = previous
+	}
+	return t, previous == engine.Start
+}
+
+func futureWarning(topic string, t int64, r *kgo.Record) string {
+	return fmt.Sprintf("topic %s: the time %s is more than a day in the future (partition %d, offset %d); a single such record does not advance the watermark",
+		topic, human.Time(t), r.Partition, r.Offset)
+}
+
+// observe passes the time of a record to the clock.
 func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 	latest := in.latest[r.Partition]
 	if latest == nil {
 		latest = &latestRecord{partition: r.Partition, time: engine.Start, suspect: engine.Start}
 		in.latest[r.Partition] = latest
 	}
-	previous := latest.suspect
-	latest.suspect = engine.Start
-	if t > max(now.UnixMilli(), latest.time)+maxLead {
-		if latest.suspect = t; previous == engine.Start && !in.distrusted {
-			in.distrusted = true
-			in.run.Warn(fmt.Sprintf("topic %s: the time %s is more than a day in the future (partition %d, offset %d); a single such record does not advance the watermark",
-				in.topic, human.Time(t), r.Partition, r.Offset))
-		}
-		if t-previous > maxLead || previous == engine.Start {
-			t = previous
-		}
+	given := t
+	t, suspect := latest.trust(t, now.UnixMilli())
+	if suspect && !in.distrusted {
+		in.distrusted = true
+		in.run.Warn(futureWarning(in.topic, given, r))
 	}
 	if t > latest.time {
 		latest.offset, latest.time = r.Offset, t

@@ -18,8 +18,9 @@ type window struct {
 	keys        []*expr // of a session
 	begin, end  *column
 
-	lag  int64 // of the time behind the input's watermark
-	from []*column
+	lag      int64 // of the time behind the input's watermark
+	keepLate bool  // a later step drops the rows of closed windows
+	from     []*column
 }
 
 func (w *window) push(conds []*expr) node {
@@ -34,7 +35,7 @@ func (w *window) follow(b *binder) bool {
 		w.lag, ok = w.input.bound(w.time, true)
 	}
 	if !ok {
-		b.fail(w.time.span, "with --follow, %s cannot be the time of a window, because it has no watermark: "+
+		b.failLive(w.time.span, "%s cannot be the time of a window, because it has no watermark: "+
 			"use a time from the topic's records, that of an interval join, or the window_end of another window", excerpt(b.source, w.time.span))
 	}
 	return false
@@ -68,45 +69,50 @@ func (w *window) describe(q *Query) (string, []node) {
 		text += " for each " + q.text(", ", w.keys)
 	}
 	if w.session {
-		text += q.state("all rows", "the rows of open sessions", true)
+		text += q.state("all its input", "the input of open sessions", true)
 	}
 	return text, []node{w.input}
 }
 
 func interval(ms int64) string { return string(value.AppendText(nil, value.Duration(ms))) }
 
-func (w *window) start(r *run, out sink) {
-	c := r.compiler(w.from)
-	timeOf := c.compile(w.time)
-	time := func(row value.Row) (int64, bool) {
+// windowTime returns the function for the time of a row, which reports false if it has none.
+func windowTime(r *run, layout []*column, e *expr) func(value.Row) (int64, bool) {
+	timeOf := r.compiler(layout).compile(e)
+	return func(row value.Row) (int64, bool) {
 		v := timeOf(row)
 		t, ok := value.Cast(v, value.Timestamp)
 		if v.IsNull() {
-			r.problems.report(w.time, errNullTime, rowSkipped)
+			r.problems.report(e, errNullTime, rowSkipped)
 		} else if !ok {
-			r.problems.report(w.time, errNoTime, rowSkipped, v)
+			r.problems.report(e, errNoTime, rowSkipped, v)
 		} else if v.IsNumber() && t.N >= 1e9 && t.N < 4e9 { // as seconds, the years 2001 to 2096
-			r.problems.report(w.time, errSeconds, isMilliseconds, v)
+			r.problems.report(e, errSeconds, isMilliseconds, v)
 		}
 		return t.N, ok
 	}
+}
+
+func (w *window) start(r *run, out sink) {
+	c, time := r.compiler(w.from), windowTime(r, w.from, w.time)
 	if w.slide > w.size {
 		text := fmt.Sprintf("the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; the order is HOP(table, time, slide, size)",
 			interval(w.slide), interval(w.size))
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
 	if w.session {
-		out = engine.Session(r.env, engine.Sessions[value.Row, value.Row]{
+		out = engine.Session(r.stateOf(&w.base), engine.Sessions[value.Row, value.Row]{
 			Gap: w.size, Key: c.key(w.keys), Time: time, Codec: value.RowCodec{Width: len(w.from), Spare: 2},
 			Assign: func(row value.Row, first, last int64) value.Row {
 				return append(row, value.Time(first), value.Time(last+w.size))
 			},
 		}, out)
 	} else {
+		var rows arena
 		out = engine.Hop(r.env, engine.Hopping[value.Row, value.Row]{
-			Size: w.size, Slide: w.slide, Time: time,
+			Size: w.size, Slide: w.slide, Time: time, KeepLate: w.keepLate,
 			Assign: func(row value.Row, start, end int64) value.Row {
-				return extended(row, value.Time(start), value.Time(end))
+				return rows.extend(row, value.Time(start), value.Time(end))
 			},
 		}, r.interruptible(out))
 	}

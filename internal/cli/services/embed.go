@@ -26,17 +26,20 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 	})}
 	files.add(n.Settings.Static())
 	files.addFile(n.Settings.String(config.OttlaRegistryConfig))
+	files.addFile(n.Settings.String(config.OttlaSQLConfig))
 	for _, service := range []struct {
 		kind
 		start starter
-	}{{registryKind(), startRegistry}, {workerKind(), s.startWorker}} {
+	}{{registryKind(), startRegistry}, {workerKind(), s.startWorker}, {sqlKind(), startSQL}} {
 		if !n.Settings.Bool(service.enable) {
 			continue
 		}
 		var started *server
 		props, err := service.embeddedProperties(n)
 		if err == nil {
-			started, err = service.start(ctx, props, launch{protected: files, log: n.Log.With("service", service.name), embedded: true})
+			started, err = service.start(ctx, props, launch{
+				protected: files, log: n.Log.With("service", service.name), embedded: true, metrics: n.Metrics, registry: nodeRegistry(n.Settings),
+			})
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", service.enable, err), running.Close(ctx))
@@ -58,7 +61,7 @@ func (e embedded) PrintWarnings(w io.Writer) {
 	}
 }
 
-// Close closes the worker first, because its converters may use the registry.
+// Close closes the registry last, because the others may use it.
 func (e embedded) Close(ctx context.Context) (err error) {
 	for _, s := range slices.Backward(e) {
 		err = errors.Join(err, s.close(ctx))
@@ -77,11 +80,17 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.IsSet(string(k.listener)) || props["listeners"] == "" {
+	if !k.metricsOnly && (s.IsSet(string(k.listener)) || props["listeners"] == "") {
 		props["listeners"] = s.String(k.listener)
 	}
 	if key := config.OttlaConnectAllowedPaths; k.name == "connect" && s.IsSet(string(key)) {
 		props[string(key)] = strings.Join(s.List(key), ",")
+	}
+	if key := config.OttlaSQLStateDir; k.name == "sql" && s.IsSet(string(key)) {
+		props[string(key)] = s.String(key)
+	}
+	if dir := props[string(config.OttlaSQLStateDir)]; dir != "" && slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return contains(logDir, dir) }) {
+		return nil, fmt.Errorf("%s must not be in a log directory, whose subdirectories are partitions", config.OttlaSQLStateDir)
 	}
 	resolved, err := props.resolved()
 	if err != nil {
@@ -93,7 +102,7 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 		if err := k.checkPrincipal(s, protocol, kafka); err != nil {
 			return nil, err
 		}
-		if err := k.requirePasswords(n, protocol, props); err != nil {
+		if err := k.requirePasswords(n, protocol, props); err != nil && !k.metricsOnly {
 			return nil, err
 		}
 	}

@@ -21,11 +21,12 @@ import (
 
 // kind describes how the worker and the registry differ in their listener's properties.
 type kind struct {
-	name         string // "connect" or "registry"
+	name         string // "connect", "registry" or "sql"
 	clientPrefix string // of the Kafka client properties
 	risk         string
 	need         func(*http.Request) httpauth.Permission
 	own          []string // properties under the prefix that only this kind has
+	metricsOnly  bool     // it has no REST interface, and a listener only for metrics outside a node
 
 	hostKey, portKey, port string // the older way to set the listener, and the default port
 	advertisedKey          string
@@ -37,13 +38,17 @@ type kind struct {
 
 func (k kind) prefix() string { return "ottla." + k.name + "." }
 
-// listen binds the listeners of a service. props are resolved.
-func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, error) {
-	known := slices.Concat(k.own, []string{
+// known returns the properties under the prefix.
+func (k kind) known() []string {
+	return slices.Concat(k.own, []string{
 		"allowed.hosts", "authentication", "authentication.bootstrap.servers", "authentication.cache.ms",
 		"authentication.sasl.mechanisms", "authentication.security.protocol",
 	})
-	if err := props.checkNames(k.prefix(), known); err != nil {
+}
+
+// listen binds the listeners of a service. props are resolved.
+func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, error) {
+	if err := props.checkNames(k.prefix(), k.known()); err != nil {
 		return nil, err
 	}
 	for _, name := range []string{"rest.servlet.initializor.classes", "resource.extension.class", "schema.registry.resource.extension.class"} {

@@ -23,7 +23,7 @@ const (
 	drainTimeout = 3 * time.Second // for running requests
 )
 
-// backend is a worker or a registry.
+// backend is a worker, a registry or a SQL runner.
 type backend interface {
 	Handler() http.Handler
 	Failed() <-chan error
@@ -33,7 +33,7 @@ type backend interface {
 // server is a backend with its listeners.
 type server struct {
 	kind    kind
-	http    *httpauth.Server
+	http    *httpauth.Server // nil for a SQL runner without a listener
 	backend backend
 }
 
@@ -41,7 +41,9 @@ type server struct {
 type launch struct {
 	protected protected
 	log       *slog.Logger
-	embedded  bool // open the backend in the background; see supervisor
+	embedded  bool             // open the backend in the background; see supervisor
+	metrics   *metric.Registry // of the node
+	registry  cli.Endpoint     // the default of a SQL runner
 }
 
 // opener opens a backend whose first listener is at url. waiting is that of attempt, or nil.
@@ -78,10 +80,14 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 
 // wait blocks until ctx ends or the server fails, and then closes the server.
 func (s *server) wait(ctx context.Context) (failed error) {
+	var listenerFailed <-chan error
+	if s.http != nil {
+		listenerFailed = s.http.Failed()
+	}
 	select {
 	case <-ctx.Done():
 	case failed = <-s.backend.Failed():
-	case failed = <-s.http.Failed():
+	case failed = <-listenerFailed:
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
@@ -92,18 +98,34 @@ func (s *server) wait(ctx context.Context) (failed error) {
 }
 
 func (s *server) close(ctx context.Context) error {
+	return errors.Join(s.closeListeners(ctx), s.backend.Close(ctx))
+}
+
+func (s *server) closeListeners(ctx context.Context) error {
+	if s.http == nil {
+		return nil
+	}
 	drain, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	return errors.Join(s.http.Close(drain), s.backend.Close(ctx))
+	return s.http.Close(drain)
 }
 
 // printAddresses prints the server's line of a startup summary.
 func (s *server) printAddresses(w io.Writer) {
-	fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, strings.Join(s.http.URLs(), ", "))
+	text := "runs persistent queries"
+	if s.http != nil && s.kind.metricsOnly {
+		text += "; metrics on " + strings.Join(s.http.URLs(), "/metrics, ") + "/metrics"
+	} else if s.http != nil {
+		text = strings.Join(s.http.URLs(), ", ")
+	}
+	fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text)
 }
 
 // printWarnings repeats the warnings in the log, because the log level may hide them there.
 func (s *server) printWarnings(w io.Writer) {
+	if s.http == nil {
+		return
+	}
 	for _, text := range s.http.Warnings() {
 		fmt.Fprintf(w, "\nWARNING: %s.\n", text)
 	}

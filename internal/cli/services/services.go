@@ -1,5 +1,6 @@
 // Package services implements the commands `ottla connect` and `ottla registry`: it runs a Connect
-// worker, a single connector or a schema registry, and is a client of Connect's REST interface.
+// worker, a single connector or a schema registry, and is a client of Connect's REST interface. It also
+// starts the runner of `ottla sql serve`, which is configured and embedded in a node in the same way.
 //
 // It is separate from package cli, which receives it through cli.Host, so that the core build links
 // none of it.

@@ -13,6 +13,9 @@ import (
 // maxColumns limits the columns of a table, which * adds as it finds fields.
 const maxColumns = 1600
 
+// maxRemembered limits the names that JSON output remembers for several *.
+const maxRemembered = 100_000
+
 // columns gives unique names to the columns of a result. Those of * appear with the rows.
 type columns struct {
 	selected []sql.Column
@@ -69,9 +72,11 @@ func (c *columns) field(selected int, name string) int {
 
 // fieldName returns the unique name of a record's field, and remembers it only if there are several *.
 func (c *columns) fieldName(selected int, record value.Value, name string) string {
-	if c.stars > 1 {
+	if _, known := c.fields[selected][name]; c.stars > 1 && (known || len(c.all) < maxRemembered) {
 		i := c.field(selected, name)
 		return c.all[i].name
+	} else if c.stars > 1 { // the names are data, such as IDs
+		return fmt.Sprintf("%s_%d", name, selected+1)
 	}
 	unique := name
 	for n, taken := 2, c.taken[name]; taken; n++ {

@@ -16,7 +16,8 @@ import (
 
 const keywords = `ALL AND AS ASC BETWEEN BY CASE CAST CROSS DESC DISTINCT ELSE END EXPLAIN FALSE FILTER FIRST FROM FULL GROUP HAVING HOP
 	ILIKE IN INNER INTERVAL IS JOIN LAST LEFT LIKE LIMIT NOT NULL NULLS OFFSET ON OR ORDER OVER PARTITION RIGHT SELECT SESSION THEN
-	TIMESTAMP TRUE TUMBLE UNION WHEN WHERE WITH unnest window_end window_start`
+	TIMESTAMP TRUE TUMBLE UNION WHEN WHERE WITH unnest window_end window_start
+	CREATE DROP INSERT INTO MATERIALIZED QUERIES QUERY SHOW TABLE VIEW`
 
 const (
 	completionTimeout = 2 * time.Second
@@ -35,13 +36,9 @@ type completer struct {
 
 func (c *completer) forget() { c.fields = nil }
 
-func (c *command) topics(ctx context.Context) (names []string, err error) {
-	err = c.withOptions(ctx, func(ctx context.Context, o sql.Options) (err error) {
-		names, err = o.Source.Topics(ctx)
-		return err
-	})
-	slices.Sort(names)
-	return names, err
+func (c *command) topics(ctx context.Context) ([]string, error) {
+	names, err := c.session().Names(ctx)
+	return names, c.connection.Explain(err)
 }
 
 func (c *completer) complete(line string, at int, key rune) (string, int, bool) {
@@ -90,7 +87,7 @@ func (c *completer) candidates(line, before string) (all []string) {
 		c.names, _ = c.topics(ctx)
 	}
 	words := strings.FieldsFunc(strings.ToLower(before), func(r rune) bool { return r == ' ' || r == '(' })
-	wantsTopic := len(words) > 0 && slices.Contains([]string{"from", "join", "tumble", "hop", "session"}, words[len(words)-1])
+	wantsTopic := len(words) > 0 && slices.Contains([]string{"from", "into", "join", "tumble", "hop", "session"}, words[len(words)-1])
 	if wantsTopic {
 		for _, topic := range c.names {
 			all = append(all, syntax.Quote(topic))
@@ -115,12 +112,15 @@ func (c *completer) sample(ctx context.Context, topic string) []string {
 			return err
 		}
 		o.Follow = false
-		q, err := sql.Prepare(ctx, statements[0], o)
-		if err != nil {
-			return err
-		}
-		defer q.Close()
-		return q.Run(ctx, &names)
+		_, err = c.session().Execute(ctx, statements[0], o, func(columns []sql.Column, _ bool) (sql.Output, error) {
+			for _, column := range columns {
+				if !column.Star {
+					names = append(names, syntax.Quote(column.Name))
+				}
+			}
+			return &names, nil
+		})
+		return err
 	})
 	return names
 }
@@ -132,7 +132,9 @@ func (*fieldNames) Flush() error { return nil }
 
 func (f *fieldNames) Write(rows []sql.Change) error {
 	for _, row := range rows {
-		f.add(row.Value[0])
+		for _, v := range row.Value {
+			f.add(v)
+		}
 	}
 	return nil
 }

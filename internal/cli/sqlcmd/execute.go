@@ -5,26 +5,31 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"runtime/debug"
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 const registryEnv = "OTTLA_REGISTRY_URL"
 
-// memoryOverhead is what a query needs in addition to its state: fetched records and the runtime.
-const memoryOverhead = 96 << 20
+// memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
+// for the program's own pages, fetched records, and garbage that has not been collected yet.
+func memoryLimits(total int64) (runtime, state int64) {
+	const program, working = 40e6, 88e6
+	return max(total-program, working), max(total/8, (total-program-working)/4*3)
+}
 
 func (c *command) executeAll(ctx context.Context, statements []syntax.Statement) error {
-	if os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
-		defer debug.SetMemoryLimit(debug.SetMemoryLimit(c.memory.bytes + memoryOverhead))
+	if limit, _ := memoryLimits(c.memory.bytes); os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 	}
 	for _, s := range statements {
 		err := c.execute(ctx, s)
@@ -32,6 +37,8 @@ func (c *command) executeAll(ctx context.Context, statements []syntax.Statement)
 		case err == nil:
 		case ctx.Err() == nil:
 			return err
+		case s.Kind != syntax.SelectStatement:
+			return fmt.Errorf("interrupted: %w", err)
 		case c.follow:
 			return nil
 		default:
@@ -41,54 +48,66 @@ func (c *command) executeAll(ctx context.Context, statements []syntax.Statement)
 	return nil
 }
 
-// withOptions calls f with the options of a query that has its own view of the cluster.
-func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.Options) error) error {
-	client, err := c.connection.Client()
-	if err != nil {
-		return err
+func (c *command) session() *session.Session {
+	return &session.Session{Connect: c.connection.Client, Timeout: c.connection.Timeout()}
+}
+
+// owner returns the SASL user name or, without one, the name of the local user.
+func (c *command) owner() string {
+	props := map[string]string{}
+	if c.connection.Apply(props, "") == nil {
+		if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && login.Options["username"] != "" {
+			return login.Options["username"]
+		}
 	}
-	defer client.Close()
+	return os.Getenv("USER")
+}
+
+// withOptions calls f with the options of a statement.
+func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.Options) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	err = f(ctx, sql.Options{
-		Source:   &kafka.Source{Client: client, Connect: c.connection.Client, Timeout: c.connection.Timeout()},
-		Registry: c.registryDecoder(ctx, fail),
-		Now:      time.Now(), Strict: c.strict, Follow: c.follow, Grace: c.grace, Idle: c.idle,
-		Memory: c.memory.bytes, TempFile: tempFile, Warn: func(string) {},
+	_, state := memoryLimits(c.memory.bytes)
+	err := f(ctx, sql.Options{
+		Registry: c.registryDecoder(ctx, fail), Strict: c.strict, Follow: c.follow, Grace: c.grace, Idle: c.idle, Memory: state, TempFile: tempFile,
 	})
-	if errors.Is(err, context.Canceled) {
-		return cmp.Or(context.Cause(ctx), err)
+	if cause := context.Cause(ctx); errors.Is(err, context.Canceled) && !errors.Is(cause, context.Canceled) {
+		return cmp.Or(cause, err)
 	}
 	return c.connection.Explain(err)
 }
 
 func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 	return c.withOptions(ctx, func(ctx context.Context, o sql.Options) error {
-		status := newStatusLine(c.host.Err)
-		defer status.clear()
-		var warnings []string // of a query over history, which follow its rows
-		o.Progress = func(s sql.Status) { status.show(s, c.follow) }
+		status, live, cluster := newStatusLine(c.host.Err), c.follow && s.Kind == syntax.SelectStatement, c.session()
+		if s.Kind != syntax.SelectStatement {
+			cluster.Owner = c.owner()
+		}
+		var warnings []string // which follow the rows, unless they may be a long way off
+		o.Progress = func(s sql.Status) { status.show(s, live) }
 		o.Warn = func(text string) {
-			if status.clear(); c.follow {
+			if status.clear(); live || s.Query == nil && s.Kind != syntax.ShowQueries {
 				c.host.Warn("%s", text)
 			} else {
 				warnings = append(warnings, text)
 			}
 		}
-		q, err := sql.Prepare(ctx, s, o)
-		if err != nil {
-			return err
+		var p *printer
+		done, err := cluster.Execute(ctx, s, o, func(columns []sql.Column, retracts bool) (_ sql.Output, err error) {
+			if s.Explain && c.format == textFormat {
+				return lines{c.host.Out}, nil
+			}
+			p, err = c.newPrinter(ctx, columns, retracts, live, status)
+			return p, err
+		})
+		if p != nil {
+			err = p.finish(err)
 		}
-		defer q.Close()
-		if s.Explain {
-			return c.explain(ctx, q, status)
+		if status.clear(); done != "" && c.format == textFormat {
+			_, err = fmt.Fprintln(c.host.Out, done)
+		} else if done != "" { // standard output has only rows
+			fmt.Fprintln(c.host.Err, done)
 		}
-		p, err := c.newPrinter(ctx, q.Columns, q.Retracts, status)
-		if err != nil {
-			return err
-		}
-		err = p.finish(q.Run(ctx, p))
-		status.clear()
 		for _, text := range warnings {
 			c.host.Warn("%s", text)
 		}
@@ -96,24 +115,18 @@ func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 	})
 }
 
-func (c *command) explain(ctx context.Context, q *sql.Query, status *statusLine) error {
-	if c.format == textFormat {
-		for _, line := range q.Explain() {
-			if _, err := fmt.Fprintln(c.host.Out, line); err != nil {
-				return err
-			}
+// lines prints the rows of EXPLAIN as they are.
+type lines struct{ io.Writer }
+
+func (lines) Flush() error { return nil }
+
+func (l lines) Write(rows []sql.Change) error {
+	for _, row := range rows {
+		if _, err := fmt.Fprintln(l.Writer, row.Value[0].S); err != nil {
+			return err
 		}
-		return nil
 	}
-	p, err := c.newPrinter(ctx, []sql.Column{{Name: "plan"}}, false, status)
-	if err != nil {
-		return err
-	}
-	var rows []sql.Change
-	for _, line := range q.Explain() {
-		rows = append(rows, sql.Change{Value: value.Row{value.String(line)}})
-	}
-	return p.finish(p.Write(rows))
+	return nil
 }
 
 // tempFile returns a file that has no name, so that it disappears however the process ends.
@@ -153,7 +166,7 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 		mu.Lock()
 		defer mu.Unlock()
 		decoded, err := decode(data)
-		for start := time.Now(); isTemporary(err) && ctx.Err() == nil; decoded, err = decode(data) {
+		for start := time.Now(); err != nil && sql.IsTemporary(err) && ctx.Err() == nil; decoded, err = decode(data) {
 			if time.Since(start) >= c.connection.Timeout() {
 				fail(fmt.Errorf("the schema registry is unavailable: %w", err))
 			}
@@ -167,12 +180,3 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 }
 
 const registryBackoff = 250 * time.Millisecond
-
-// isTemporary reports whether an error of a decoder lies with the registry, and not with the record.
-func isTemporary(err error) bool {
-	if err == nil {
-		return false
-	}
-	var e interface{ Temporary() bool }
-	return errors.As(err, &e) && e.Temporary()
-}

@@ -46,22 +46,22 @@ func (w clearing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *command) newPrinter(ctx context.Context, selected []sql.Column, retracts bool, status *statusLine) (*printer, error) {
+func (c *command) newPrinter(ctx context.Context, selected []sql.Column, retracts, follow bool, status *statusLine) (*printer, error) {
 	if retracts {
 		selected = slices.Concat([]sql.Column{{Name: "_op"}}, selected)
 	}
-	p := &printer{out: bufio.NewWriterSize(clearing{c.host.Out, status}, 64<<10), retracts: retracts, follow: c.follow}
+	p := &printer{out: bufio.NewWriterSize(clearing{c.host.Out, status}, 64<<10), retracts: retracts, follow: follow}
 	columns, terminal := newColumns(selected), terminalOf(c.host.Out) != nil
 	status.shared = terminal
 	switch {
 	case c.format == jsonFormat:
 		p.layout = &jsonLines{columns: columns, out: p.out}
-	case c.format == csvFormat && c.follow && columns.stars > 0:
+	case c.format == csvFormat && follow && columns.stars > 0:
 		return nil, errors.New("-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json")
 	case c.format == csvFormat:
 		p.layout = newCSV(ctx, columns, p.out, terminal)
 	case terminal:
-		p.layout = &table{columns: columns, out: p.out, counted: !c.follow}
+		p.layout = &table{columns: columns, out: p.out, counted: !follow}
 	default:
 		p.layout = &tabs{columns: columns, out: p.out}
 	}

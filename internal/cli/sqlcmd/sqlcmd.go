@@ -31,6 +31,10 @@ A query reads the committed records that exist when it starts, prints its result
 --follow it continues with new records: a window is printed once, when it closes, and a result
 that changes has the column _op, which is + for a new row and - for one that no longer holds.
 
+INSERT INTO topic SELECT … writes a result to a topic. CREATE MATERIALIZED VIEW name AS SELECT …
+keeps a topic up to date, for as long as ` + "`ottla sql serve`" + ` or a node with ottla.sql.enable=true
+runs. SHOW QUERIES lists such queries, and DROP MATERIALIZED VIEW removes one.
+
 Without a query, the command reads queries from standard input, with a prompt on a terminal.
 EXPLAIN before a query shows what it would read and what state it would keep.
 
@@ -39,7 +43,8 @@ expression cannot use makes it NULL, with a warning.`
 
 const examples = `  ottla sql "SELECT addr.city, count(*) AS n FROM orders WHERE total > 100 GROUP BY city ORDER BY n DESC LIMIT 10"
   ottla sql -o csv "SELECT * FROM orders WHERE _timestamp >= now() - INTERVAL '1 hour'"
-  ottla sql --follow "SELECT window_end, sum(total) FROM TUMBLE(orders, _timestamp, INTERVAL '1 minute') GROUP BY window_end"`
+  ottla sql --follow "SELECT window_end, sum(total) FROM TUMBLE(orders, _timestamp, INTERVAL '1 minute') GROUP BY window_end"
+  ottla sql "CREATE MATERIALIZED VIEW spent AS SELECT customer, sum(total) AS total FROM orders GROUP BY customer"`
 
 // command holds the flags.
 type command struct {
@@ -71,12 +76,15 @@ func New(h cli.Host) *cobra.Command {
 	c.connection = cli.ConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.VarP(&c.format, "output", "o", "output `format`: text (a table), json or csv")
-	flags.BoolVarP(&c.follow, "follow", "f", false, "continue with new records after the history")
+	flags.BoolVarP(&c.follow, "follow", "f", false, "continue with new records after the history; makes INSERT INTO a persistent query")
 	flags.BoolVar(&c.strict, "strict", false, "fail on a failed cast, overflow, division by zero or an argument of the wrong kind")
-	flags.Var(&c.memory, "memory", "`size` of the state in memory; the rest goes to temporary files in $TMPDIR")
+	flags.Var(&c.memory, "memory", "`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR")
 	flags.StringVar(&c.registry, "registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryEnv+")")
 	cli.DurationFlag(cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order")
 	cli.DurationFlag(cmd, &c.idle, "idle", "with --follow, the `time` after which a silent partition stops holding back windows; 0 for never")
+	if h.Services != nil {
+		cmd.AddCommand(h.Services.SQLServe(h))
+	}
 	return cmd
 }
 

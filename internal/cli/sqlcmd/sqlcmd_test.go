@@ -2,6 +2,7 @@ package sqlcmd_test
 
 import (
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -49,7 +51,7 @@ func check(t *testing.T, err error) {
 // environment returns the variables that point commands at a cluster and away from the user's files.
 func environment(t *testing.T, broker, registry string) []string {
 	home := t.TempDir()
-	return []string{"OTTLA_BOOTSTRAP_SERVER=" + broker, "OTTLA_REGISTRY_URL=" + registry, "HOME=" + home, "XDG_CONFIG_HOME=" + home}
+	return []string{"OTTLA_BOOTSTRAP_SERVER=" + broker, "OTTLA_REGISTRY_URL=" + registry, "HOME=" + home, "XDG_CONFIG_HOME=" + home, "XDG_CACHE_HOME=" + home}
 }
 
 // startRegistry serves two schemas, under the subjects and IDs 1 (Avro) and 2 (Protobuf). It fails for 3.
@@ -83,23 +85,57 @@ func startRegistry(t *testing.T) string {
 }
 
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	vars := append(environment(t, ottlatest.NewCluster(t).Bootstrap()[0], startRegistry(t)), "UNUSED="+unusedAddr(t))
-	testscript.Run(t, testscript.Params{Dir: "testdata", Setup: func(env *testscript.Env) error {
-		env.Vars = append(env.Vars, vars...)
+	testscript.Run(t, testscript.Params{Dir: "testdata", Cmds: map[string]func(*testscript.TestScript, bool, []string){"until": until, "scrape": scrape}, Setup: func(env *testscript.Env) error {
+		env.Vars = append(append(env.Vars, vars...), "BROKER="+unusedAddr(t), "CONTROLLER="+unusedAddr(t), "METRICS="+unusedAddr(t))
 		return nil
 	}})
 }
 
+// until implements `until PATTERN COMMAND…`, which repeats a command until its stdout matches.
+func until(ts *testscript.TestScript, _ bool, args []string) {
+	pattern := regexp.MustCompile("(?m)" + args[0])
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		if ts.Exec(args[1], args[2:]...) == nil && pattern.MatchString(ts.ReadFile("stdout")) {
+			return
+		}
+	}
+	ts.Fatalf("the output never matched %s", args[0])
+}
+
+// scrape implements `scrape ADDRESS`, which prints the metrics there.
+func scrape(ts *testscript.TestScript, _ bool, args []string) {
+	resp, err := http.Get("http://" + args[0] + "/metrics") //nolint:noctx // the script has no context
+	ts.Check(err)
+	defer resp.Body.Close()
+	_, err = io.Copy(ts.Stdout(), resp.Body)
+	ts.Check(err)
+}
+
 // In a console block of the page, $ starts a command, > continues it, and the rest is its output.
 func TestPageIsTrue(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile("../../../docs/users/sql.md")
 	check(t, err)
 	vars := environment(t, ottlatest.NewCluster(t).Bootstrap()[0], "http://"+unusedAddr(t))
+	runner := exec.CommandContext(t.Context(), "ottla", "sql", "serve")
+	runner.Env = append(os.Environ(), vars...)
+	check(t, runner.Start())
+	t.Cleanup(func() { _ = runner.Wait() }) // the context has killed it
 	expect := func(want string, command ...string) {
-		cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
-		cmd.Env = append(os.Environ(), vars...)
-		if got, err := cmd.CombinedOutput(); err != nil || string(got) != want {
-			t.Errorf("%s\n%v, printed\n%swant\n%s", command[len(command)-1], err, got, want)
+		text := command[len(command)-1]
+		waits := strings.Contains(text, "FROM spent") || strings.Contains(text, "SHOW QUERIES") // for the runner
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+			cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+			cmd.Env = runner.Env
+			got, err := cmd.CombinedOutput()
+			if err == nil && string(got) == want {
+				return
+			} else if !waits || time.Now().After(deadline) {
+				t.Errorf("%s\n%v, printed\n%swant\n%s", text, err, got, want)
+				return
+			}
 		}
 	}
 	commands := regexp.MustCompile("(?m)^\\$ (.*\n(?:> .*\n)*)((?:[^$`].*\n)*)").FindAllStringSubmatch(string(page), -1)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -31,6 +30,7 @@ const (
 type reader struct {
 	sql.Request
 	client       *kgo.Client
+	broker       func(id int32) kmsg.Requestor
 	timeout      time.Duration
 	decompressor kgo.Decompressor
 	topicID      [16]byte
@@ -45,6 +45,8 @@ type reader struct {
 	bytes      int // to request in a round, from all brokers together
 	missing    int // consecutive Metadata responses without the topic
 	warnings   []string
+	flights    []*flight // that have outlasted their round
+	lookup     *lookup
 }
 
 type partition struct {
@@ -55,6 +57,7 @@ type partition struct {
 	started           bool // a response has advanced next
 	failingSince      time.Time
 	warned            bool
+	flying            bool // a flight has it
 
 	// The result of the current round.
 	fetched           bool
@@ -88,27 +91,9 @@ func (r *reader) update(meta kmsg.MetadataResponseTopic) {
 	r.known, r.refreshed = max(r.known, len(meta.Partitions)), time.Now()
 }
 
-// refresh returns only errors that a retry cannot fix.
-func (r *reader) refresh(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.timeout)
-	defer cancel()
-	meta, err := describe(ctx, r.client, r.Topic)
-	switch {
-	case errors.Is(err, kerr.UnknownTopicOrPartition), err == nil && meta.TopicID != r.topicID:
-		// A broker that has just started may not know the topic yet.
-		if r.missing++; r.missing >= 4 {
-			return fmt.Errorf("topic %s was deleted while the query was running", r.Topic)
-		}
-	case err == nil:
-		r.missing = 0
-		r.update(meta)
-	}
-	return nil
-}
-
 func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
-	failing := slices.ContainsFunc(r.partitions, func(p *partition) bool { return p.err != nil })
-	if age := time.Since(r.refreshed); failing && age >= retryBackoff || r.Follow && age >= metadataAge {
+	failing := slices.ContainsFunc(r.partitions, func(p *partition) bool { return p.err != nil || p.flying })
+	if age := time.Since(r.refreshed); r.lookup != nil || failing && age >= retryBackoff || r.Follow && age >= metadataAge {
 		if err := r.refresh(ctx); err != nil {
 			return sql.Fetch{}, err
 		}
@@ -117,14 +102,16 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	r.fetchAll(ctx)
 	r.adjustBytes()
 	r.checkProgress()
-	responded := false
+	responded := len(r.flights) > 0 // the round has waited
 	for _, p := range r.partitions {
 		if ctx.Err() != nil {
 			return f, ctx.Err()
 		}
-		r.skipDeleted(ctx, p)
-		if err := r.checkPartition(p, f.Time); err != nil {
-			return f, err
+		if p.fetched {
+			r.skipDeleted(ctx, p)
+			if err := r.checkPartition(p, f.Time); err != nil {
+				return f, err
+			}
 		}
 		responded = responded || p.fetched && p.err == nil
 		f.Records, f.Remaining = append(f.Records, p.records...), f.Remaining+max(0, p.end-p.next)
@@ -154,7 +141,7 @@ func (r *reader) adjustBytes() {
 
 // checkProgress makes it an error that can be retried if a round brought nothing of the history.
 func (r *reader) checkProgress() {
-	if r.Follow || slices.ContainsFunc(r.partitions, func(p *partition) bool { return p.advanced }) {
+	if r.Follow || slices.ContainsFunc(r.partitions, func(p *partition) bool { return p.advanced || p.flying }) {
 		return
 	}
 	for _, p := range r.partitions {
@@ -194,32 +181,8 @@ func (a *allowance) Decompress(src []byte, codec kgo.CompressionCodecType) ([]by
 	return a.Decompressor.Decompress(src, codec)
 }
 
-func (r *reader) fetchAll(ctx context.Context) {
-	byLeader, wait := map[int32][]*partition{}, maxWait
-	r.round++
-	for i := range r.partitions {
-		p := r.partitions[(i+r.round)%len(r.partitions)] // a response has room for only the first few
-		if p.fetched, p.atEnd, p.err = r.Follow || p.next < p.end, false, nil; !p.fetched {
-			continue
-		}
-		if p.leader < 0 {
-			p.err = kerr.LeaderNotAvailable
-			continue
-		}
-		if byLeader[p.leader] = append(byLeader[p.leader], p); p.behind {
-			wait = 0 // a broker without records must not delay the others
-		}
-	}
-	var wg sync.WaitGroup
-	for leader, partitions := range byLeader {
-		wg.Go(func() { r.fetch(ctx, leader, partitions, wait, len(byLeader)) })
-	}
-	wg.Wait()
-}
-
 // fetch sets the result of the round in the partitions of one leader.
-func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, leaders int) {
-	bytes, memory := max(r.bytes/leaders, minFetchBytes), &allowance{Decompressor: r.decompressor, left: 2 * pollMemory / leaders}
+func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, bytes int, memory *allowance) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = int32(wait.Milliseconds()), 1, int32(bytes), -1, 1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.Topic, TopicID: r.topicID}}
@@ -229,7 +192,7 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partitio
 		rp.Partition, rp.FetchOffset, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = p.id, p.next, p.epoch, int32(bytes)
 		req.Topics[0].Partitions, byID[p.id], p.behind = append(req.Topics[0].Partitions, rp), p, false
 	}
-	broker := r.client.Broker(int(leader))
+	broker := r.broker(leader)
 	var resp *kmsg.FetchResponse
 	err := checkTruncation(ctx, broker, r.Topic, partitions)
 	if err == nil {

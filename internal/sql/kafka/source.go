@@ -58,7 +58,7 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	r := &reader{Request: req, timeout: s.Timeout, decompressor: kgo.DefaultDecompressor()}
 	meta, err := describe(ctx, s.Client, req.Topic)
 	if err != nil {
-		return nil, admin.TopicError(req.Topic, err)
+		return nil, explained{admin.TopicError(req.Topic, err), err}
 	}
 	r.topicID = meta.TopicID
 	r.update(meta)
@@ -69,8 +69,17 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	if r.client, err = s.Connect(); err != nil {
 		return nil, err
 	}
+	r.broker = func(id int32) kmsg.Requestor { return r.client.Broker(int(id)) }
 	return r, nil
 }
+
+// explained is an error with a better message than that of its cause.
+type explained struct {
+	error
+	cause error
+}
+
+func (e explained) Unwrap() error { return e.cause }
 
 // position sets the range of the history in each partition of r.
 func (s *Source) position(ctx context.Context, r *reader) (err error) {

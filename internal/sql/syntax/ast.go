@@ -69,13 +69,6 @@ type Name struct {
 	Quoted bool
 }
 
-// Statement is a query to run or to explain.
-type Statement struct {
-	Source  string // the whole text that the spans refer to
-	Query   *Query
-	Explain bool
-}
-
 // Query is a Select, a parenthesized query or a union, with the clauses that apply to its result.
 type Query struct {
 	Span

@@ -175,26 +175,6 @@ func (p *parser) columnNames() (names []Name) {
 	return names
 }
 
-const catalogHint = "`ottla topic list` shows the topics, and SELECT * FROM topic LIMIT 5 their fields"
-
-func (p *parser) statement() Statement {
-	s := Statement{Source: p.source, Explain: p.accept("explain")}
-	switch t := p.peek(); t.key {
-	case "create", "insert", "drop", "show", "update", "delete", "alter", "set", "describe", "analyze", "values", "copy", "truncate":
-		words := t.text
-		for i := 1; slices.Contains([]string{"materialized", "view", "table", "stream", "into", "queries"}, p.ahead(i).key); i++ {
-			words += " " + p.ahead(i).text
-		}
-		hint := ""
-		if t.key == "show" || t.key == "describe" {
-			hint = "; " + catalogHint
-		}
-		p.fail(t.Span, "%s is not supported: a statement is a SELECT, optionally after EXPLAIN%s", words, hint)
-	}
-	s.Query = p.query()
-	return s
-}
-
 func (p *parser) query() *Query {
 	defer p.restore(p.depth)
 	p.descend()

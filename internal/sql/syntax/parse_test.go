@@ -36,8 +36,11 @@ var faults = []struct{ text, word, message string }{
 	{"SELECT 1 WHERE a IN (SELECT 1)", "SELECT", "subquery in an expression is not supported"},
 	{"SELECT 1 WHERE EXISTS (SELECT 1)", "SELECT", "subquery in an expression is not supported"},
 	{"WITH RECURSIVE a AS (SELECT 1) SELECT 1", "RECURSIVE", "not supported"},
-	{"CREATE MATERIALIZED VIEW v AS SELECT 1", "CREATE", "CREATE MATERIALIZED VIEW is not supported"},
-	{"SELECT 1; INSERT INTO t SELECT 1", "INSERT", "INSERT INTO is not supported"},
+	{"CREATE OR REPLACE VIEW v AS SELECT 1", "CREATE", "CREATE OR REPLACE VIEW is not supported"},
+	{"CREATE MATERIALIZED VIEW v WITH (a = ) AS SELECT 1", ")", "expected a string or a number"},
+	{"CREATE TABLE t (a int PRIMARY KEY, PRIMARY KEY (a))", "PRIMARY", "only one PRIMARY KEY"},
+	{"DROP MATERIALIZED VIEW v CASCADE", "CASCADE", "not supported"},
+	{"SELECT 1; INSERT INTO t (a) VALUES (1)", "VALUES", "INSERT with VALUES is not supported"},
 }
 
 func TestErrorsMarkTheOffendingWord(t *testing.T) {

@@ -3,6 +3,7 @@ package value
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -173,4 +174,28 @@ func (c RowCodec) Decode(data string) (row Row, err error) {
 		row[i], data, err = Decode(data)
 	}
 	return row, err
+}
+
+// Canonical returns a value equal to v whose JSON is the same for all equal values.
+func Canonical(v Value) Value {
+	switch {
+	case v.Kind == Double && v.Float() == math.Trunc(v.Float()) && v.S == "":
+		if n, ok := toInt(v.Float()); ok {
+			return Int(n)
+		}
+		v.S = strconv.FormatFloat(v.Float(), 'f', 0, 64)
+	case v.Kind == Array:
+		var parts []string
+		for it := v.Items(); it.Next(); {
+			parts = append(parts, string(AppendJSON(nil, Canonical(it.Value()))))
+		}
+		v.S = "[" + strings.Join(parts, ",") + "]"
+	case v.Kind == Object:
+		members := map[string]string{}
+		for it := v.Items(); it.Next(); {
+			members[it.Name()] = string(AppendJSON(append(AppendQuoted(nil, it.Name()), ':'), Canonical(it.Value())))
+		}
+		v.S = "{" + strings.Join(slices.Sorted(maps.Values(members)), ",") + "}"
+	}
+	return v
 }

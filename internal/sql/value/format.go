@@ -49,6 +49,11 @@ func AppendJSON(dst []byte, v Value) []byte {
 // AppendQuoted appends s as a JSON string.
 func AppendQuoted(dst []byte, s string) []byte {
 	dst = append(dst, '"')
+	plain := 0
+	for plain < len(s) && s[plain]-' ' < 0x7f-' ' && s[plain] != '"' && s[plain] != '\\' {
+		plain++
+	}
+	dst, s = append(dst, s[:plain]...), s[plain:]
 	done := 0
 	for i, r := range s {
 		if r >= ' ' && r < 0x7f && r != '"' && r != '\\' || r >= 0x7f && !unicode.IsControl(r) {

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"math/bits"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -160,6 +161,9 @@ func skipString(s string, i int) (end int, plain bool) {
 		return -1, false
 	}
 	for plain, i = true, i+1; i < len(s); i++ {
+		if i = skipPlain(s, i); i == len(s) {
+			break
+		}
 		switch c := s[i]; {
 		case c-'#' < 0x80-'#' && c != '\\':
 		case c == '"':
@@ -178,6 +182,21 @@ func skipString(s string, i int) (end int, plain bool) {
 		}
 	}
 	return -1, false
+}
+
+// skipPlain skips ASCII other than control characters, quotes and backslashes, eight bytes at a time.
+// It may stop early within the last eight bytes.
+func skipPlain(s string, i int) int {
+	const ones, highs = 0x0101010101010101, 0x8080808080808080
+	for ; i+8 <= len(s); i += 8 {
+		b := s[i : i+8]
+		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 | uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
+		// A borrow can mark only bytes after the first special one.
+		if special := (w | (w - ' '*ones) | ((w ^ '"'*ones) - ones) | ((w ^ '\\'*ones) - ones)) & highs; special != 0 {
+			return i + bits.TrailingZeros64(special)/8
+		}
+	}
+	return i
 }
 
 // hexEscape returns the code of the escape \uXXXX at the start of s, or -1.
@@ -258,6 +277,9 @@ func fromJSON(raw string) Value {
 func ParseNumber(s string) (Value, bool) {
 	digits := strings.TrimPrefix(s, "-")
 	exact := ""
+	if n, ok := smallInteger(s); ok {
+		return Int(n), true
+	}
 	if skipDigits(digits, 0) == len(digits) {
 		if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 			return Int(n), true
@@ -268,6 +290,20 @@ func ParseNumber(s string) (Value, bool) {
 	v := Float(f)
 	v.S = exact
 	return v, err == nil
+}
+
+// smallInteger parses up to 18 digits, which always fit.
+func smallInteger(s string) (n int64, ok bool) {
+	if len(s) > 18 {
+		return 0, false
+	}
+	for i := range len(s) {
+		if !isDigit(s[i]) {
+			return 0, false
+		}
+		n = 10*n + int64(s[i]-'0')
+	}
+	return n, s != ""
 }
 
 // unquote resolves the escapes of a validated string. Invalid UTF-8 becomes U+FFFD.

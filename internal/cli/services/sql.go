@@ -1,0 +1,181 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const sqlLong = `Runs the materialized views and other persistent queries of a cluster until it receives SIGTERM or
+Ctrl-C. All runners of a cluster share the work, and take over from one that stops or crashes.
+
+Queries read and write topics with the runner's permissions. FILE has its client properties, such
+as bootstrap.servers and sasl.jaas.config, and its ottla.sql properties; --set overrides it.`
+
+func sqlKind() kind {
+	return kind{
+		name: "sql", own: []string{"memory.bytes", "state.dir", "threads"}, metricsOnly: true,
+		need: httpauth.RegistryPermission, risk: "read the names and metrics of the queries",
+		enable: config.OttlaSQLEnable, file: config.OttlaSQLConfig,
+	}
+}
+
+func (services) SQLServe(h cli.Host) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "serve [FILE]", Short: "Run persistent SQL queries", Long: sqlLong, Args: cli.Arguments(0, 1),
+		Example: "  ottla sql serve\n  ottla sql serve -b kafka1:9092 --state-dir /var/lib/ottla-sql --metrics 127.0.0.1:9465",
+	}
+	f := addServiceFlags(cmd, slog.LevelInfo)
+	flags := map[string]*string{
+		"ottla.sql.state.dir": cmd.Flags().String("state-dir", "", "`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)"),
+		"listeners":           cmd.Flags().String("metrics", "", "`host:port` on which to serve /metrics (default: none)"),
+		"schema.registry.url": cmd.Flags().String("registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)"),
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		for key, value := range flags {
+			if *value != "" {
+				f.set = append(f.set, key+"="+*value)
+			}
+		}
+		return sqlKind().serve(cmd.Context(), h, f, args, func(ctx context.Context, props properties, l launch) (*server, error) {
+			l.registry = f.Endpoint("", "OTTLA_REGISTRY_URL")
+			l.registry.CommandConfig = cmp.Or(l.registry.CommandConfig, strings.Join(args, ""))
+			return startSQL(ctx, props, l)
+		})
+	}
+	return cmd
+}
+
+// nodeRegistry returns the registry that a runner inside a node uses by default.
+func nodeRegistry(s *config.Config) cli.Endpoint {
+	e := cli.Endpoint{CommandConfig: s.String(config.OttlaSQLConfig), Timeout: 15 * time.Second}
+	if s.Bool(config.OttlaRegistryEnable) {
+		e.URL = s.String(config.OttlaRegistryListener)
+	}
+	return e
+}
+
+// sqlBackend is a runner. It has no REST interface, and retries all failures.
+type sqlBackend struct {
+	*runner.Runner
+	cancel context.CancelFunc
+}
+
+func (sqlBackend) Handler() http.Handler { return http.NotFoundHandler() }
+func (sqlBackend) Failed() <-chan error  { return nil }
+
+func (b sqlBackend) Close(ctx context.Context) error {
+	b.cancel()
+	return b.Runner.Close(ctx)
+}
+
+func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
+	props, err := raw.resolved()
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := runnerConfig(props)
+	if err != nil {
+		return nil, err
+	}
+	s := &server{kind: sqlKind()}
+	if cfg.Log, cfg.Metrics = l.log, l.metrics; props["listeners"] != "" && !l.embedded {
+		if s.http, err = s.kind.listen(props, l.log); err != nil {
+			return nil, err
+		}
+		cfg.Metrics = metric.New()
+		mux := http.NewServeMux()
+		mux.Handle("GET /metrics", cfg.Metrics.Handler())
+		s.http.Serve(mux)
+	} else if err := props.checkNames(s.kind.prefix(), s.kind.known()); err != nil {
+		return nil, err
+	}
+	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
+	cfg.Registry = lazyDecoder(requests, l.registry)
+	r, err := runner.Start(cfg)
+	if s.backend = (sqlBackend{r, cancel}); err != nil {
+		cancel()
+		return nil, errors.Join(err, s.closeListeners(ctx))
+	}
+	return s, nil
+}
+
+func runnerConfig(props properties) (cfg runner.Config, err error) {
+	number := func(key string, absent, least, most int64) int64 {
+		n, parseErr := strconv.ParseInt(cmp.Or(props[key], strconv.FormatInt(absent, 10)), 10, 64)
+		if parseErr != nil || n < least || n > most {
+			err = errors.Join(err, fmt.Errorf("invalid %s %q: expected an integer from %d to %d", key, props[key], least, most))
+		}
+		return n
+	}
+	cfg = runner.Config{
+		StateDir: props["ottla.sql.state.dir"], Memory: number("ottla.sql.memory.bytes", 128<<20, 8<<20, 1<<50), Workers: int(number("ottla.sql.threads", 1, 1, 256)),
+		CommitInterval: time.Duration(number("commit.interval.ms", 100, 1, 10_000)) * time.Millisecond,
+		SessionTimeout: time.Duration(number("session.timeout.ms", 10_000, 100, 3_600_000)) * time.Millisecond,
+	}
+	if err != nil {
+		return cfg, err
+	}
+	if cfg.StateDir == "" {
+		cfg.StateDir = filepath.Join(os.TempDir(), fmt.Sprint("ottla-sql-", os.Getuid()))
+		if cache, err := os.UserCacheDir(); err == nil {
+			cfg.StateDir = filepath.Join(cache, "ottla", "sql")
+		}
+	}
+	cfg.Client, err = client.Options(props, vfs.OS())
+	cfg.Client = append(cfg.Client, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")))
+	return cfg, err
+}
+
+// lazyDecoder connects to the registry when a value needs it. If a registry that was named is
+// unavailable, the query fails and is retried. Otherwise such a value may just be binary data.
+func lazyDecoder(ctx context.Context, e cli.Endpoint) func([]byte) ([]byte, error) {
+	var mu sync.Mutex
+	var decode func([]byte) ([]byte, error)
+	var err error
+	var tried time.Time
+	return func(data []byte) ([]byte, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if decode == nil && time.Since(tried) > retryAfter {
+			decode, err = newDecoder(ctx, e, true)
+			tried = time.Now()
+		}
+		switch {
+		case decode != nil:
+			return decode(data)
+		case e.URL != "" || ctx.Err() != nil:
+			return nil, unavailableError{err}
+		}
+		return nil, errors.New(err.Error()) // never temporary
+	}
+}
+
+// contains reports whether path is dir or lies below it, judging by their names.
+func contains(dir, path string) bool {
+	dir, _ = filepath.Abs(dir)
+	path, _ = filepath.Abs(path)
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rel)
+}

@@ -1,0 +1,138 @@
+// Package catalog has the two topics through which clients and runners of persistent queries
+// cooperate: the catalog of views, queries and tables, and the reports of the runners.
+// docs/formats/sql.md describes their records.
+//
+// There is no leader. Every reader folds the catalog's one partition into a Catalog, so all agree on
+// which of two entries with one name came first. Nothing here is safe for concurrent use.
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sql"
+)
+
+const (
+	// Topic is the catalog. It is also the prefix of all topics, groups and transactional IDs of queries.
+	Topic = "_ottla_sql"
+	// Version is that of the entries that this release writes.
+	Version = 1
+)
+
+// A Kind is the kind of an entry.
+type Kind string
+
+// The kinds of entries.
+const (
+	View   Kind = "view"
+	Insert Kind = "insert"
+	Table  Kind = "table" // it has no plan
+)
+
+// An Entry is a record of the catalog.
+type Entry struct {
+	Version int    `json:"version"`
+	Kind    Kind   `json:"kind"`
+	Name    string `json:"name"`
+	ID      string `json:"id"` // distinguishes entries that had the same name
+	Text    string `json:"text"`
+	Owner   string `json:"owner,omitempty"` // as its client reported it
+	Created int64  `json:"created_ms"`
+	// Dropping asks the runners to stop the query.
+	Dropping bool `json:"dropping,omitempty"`
+
+	Table    sql.Table       `json:"table"` // the topic that a query writes, or that a table reads
+	Inputs   []string        `json:"inputs,omitempty"`
+	Settings sql.Settings    `json:"settings,omitzero"`
+	Plan     json.RawMessage `json:"plan,omitempty"`
+
+	first int64 // the offset at which the reader first saw it
+}
+
+// Key returns the key of the entry's records.
+func (e *Entry) Key() string { return e.Name + "/" + e.ID }
+
+// Application returns the ID of the query's consumer group, and the prefix of its internal topics.
+func (e *Entry) Application() string { return Topic + "-" + e.Name + "-" + e.ID }
+
+// A Catalog is the state of the topic up to an offset. The zero value is empty.
+type Catalog struct {
+	// Next is the offset after the last record that was applied.
+	Next  int64
+	byKey map[string]Entry
+}
+
+// Apply applies a record. An invalid one removes its key, and is returned as an error.
+func (c *Catalog) Apply(r *kgo.Record) error {
+	if c.Next = r.Offset + 1; c.byKey == nil {
+		c.byKey = map[string]Entry{}
+	}
+	key, e := string(r.Key), Entry{first: r.Offset}
+	if old, known := c.byKey[key]; known {
+		e.first = old.first
+	}
+	if delete(c.byKey, key); r.Value == nil {
+		return nil
+	}
+	err := json.Unmarshal(r.Value, &e)
+	if e.Key() != key || err != nil && e.Version <= Version {
+		return fmt.Errorf("invalid record at offset %d of %s: %w", r.Offset, Topic, cmp.Or(err, fmt.Errorf("its key is not %q", e.Key())))
+	}
+	e.Table.Name = e.Name
+	c.byKey[key] = e
+	return nil
+}
+
+// Entries returns the earliest entry of each name, in the order of the names.
+func (c *Catalog) Entries() []Entry {
+	all := slices.SortedFunc(maps.Values(c.byKey), func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.first, b.first)) })
+	return slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
+}
+
+// Tables returns the views and declared tables.
+func (c *Catalog) Tables() (tables []sql.Table) {
+	for _, e := range c.Entries() {
+		if e.Kind == View || e.Kind == Table {
+			tables = append(tables, e.Table)
+		}
+	}
+	return tables
+}
+
+// Request returns the request for all records of a topic of this package.
+func Request(topic string) sql.Request {
+	return sql.Request{Topic: topic, Partition: func(p int32) bool { return p == 0 }, LastOffset: math.MaxInt64, Since: -1}
+}
+
+func readAll(ctx context.Context, source sql.Source, req sql.Request, f func(*kgo.Record)) error {
+	r, err := source.Open(ctx, req)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	for _, _, remaining := r.Extent(); remaining > 0; {
+		fetch, err := r.Poll(ctx)
+		if err != nil {
+			return err
+		}
+		for _, record := range fetch.Records {
+			f(record)
+		}
+		remaining = fetch.Remaining
+	}
+	return nil
+}
+
+// Read returns the catalog up to the end of the history of source. It skips invalid records, which runners log.
+func Read(ctx context.Context, source sql.Source) (*Catalog, error) {
+	c := new(Catalog)
+	return c, readAll(ctx, source, Request(Topic), func(r *kgo.Record) { _ = c.Apply(r) })
+}

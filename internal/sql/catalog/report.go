@@ -1,0 +1,70 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sql"
+)
+
+const (
+	// ReportTopic has the reports of the runners, keyed by a random ID of each.
+	ReportTopic = Topic + "_status"
+	// ReportInterval is the longest time between two reports of a runner.
+	ReportInterval = 2 * time.Second
+	// ReportLife is how long a runner counts as running after its last report.
+	ReportLife = 15 * time.Second
+)
+
+// A Report is the state of a runner. A record without a value means that the runner has stopped.
+type Report struct {
+	// Applied is the offset of the catalog up to which the runner has started and stopped queries.
+	Applied int64 `json:"applied"`
+	// Queries has the queries that the runner has not finished stopping, by Entry.Key.
+	Queries map[string]Progress `json:"queries,omitempty"`
+}
+
+// Progress is a runner's share of a query.
+type Progress struct {
+	State      string `json:"state"`
+	Tasks      int    `json:"tasks"`
+	Lag        int64  `json:"lag"`
+	Watermark  *int64 `json:"watermark,omitempty"` // nil if the tasks have none
+	Holder     string `json:"holder,omitempty"`    // a partition, such as orders-2
+	Late       int64  `json:"late"`
+	Bad        int64  `json:"bad"`
+	StateBytes int64  `json:"state_bytes"`
+	LastBad    string `json:"last_bad,omitempty"`
+	LastError  string `json:"last_error,omitempty"`
+}
+
+// The values of Progress.State. Of those of several runners, the one that is listed first describes the query.
+const (
+	Failed      = "failed"
+	Restoring   = "restoring"
+	Rebalancing = "rebalancing"
+	Starting    = "starting"
+	Running     = "running"
+)
+
+// ReadReports returns the latest report of each runner that is running.
+func ReadReports(ctx context.Context, source sql.Source, now time.Time) ([]Report, error) {
+	req, byRunner := Request(ReportTopic), map[string]Report{}
+	req.Since = now.Add(-ReportLife).UnixMilli()
+	err := readAll(ctx, source, req, func(r *kgo.Record) {
+		var report Report
+		if delete(byRunner, string(r.Key)); json.Unmarshal(r.Value, &report) == nil {
+			byRunner[string(r.Key)] = report
+		}
+	})
+	var all []Report
+	for _, runner := range slices.Sorted(maps.Keys(byRunner)) {
+		all = append(all, byRunner[runner])
+	}
+	return all, err
+}

@@ -1,0 +1,181 @@
+package sql
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// combine is the first half of an aggregation. It folds rows into partial states, which the
+// aggregate above it merges, so that fewer rows are repartitioned or assigned to windows.
+//
+// Below windows it also groups by pane: an interval whose rows all share their windows. That is the
+// greatest common divisor of size and slide, or the gap of sessions. For a session it emits the state
+// with the time of the pane's first row, and an empty state with the time of its last row.
+type combine struct {
+	planned
+	base
+	input       node
+	keys, calls []*expr
+	stars       []bool
+	columns     []*column // of the keys, the state and, with panes, the time
+
+	time      *expr // nil without panes
+	pane, lag int64
+	session   bool
+	closing   closing // without panes
+	hold      bool    // a repartition follows
+	from      []*column
+}
+
+// planned has the early passes of a node that is added to the plan after them.
+type planned struct{}
+
+func (planned) push([]*expr) node               { panic("sql: push-down after planning") }
+func (planned) follow(*binder) bool             { return false }
+func (planned) bound(*expr, bool) (int64, bool) { return 0, false }
+
+// key returns the column that has the value of e in the partial rows.
+func (c *combine) key(e *expr, star bool) *expr {
+	i := slices.IndexFunc(c.keys, e.equal)
+	if i < 0 {
+		i, c.keys, c.stars, c.columns = len(c.keys), append(c.keys, e), append(c.stars, star), append(c.columns, c.newColumn())
+	}
+	return ref(c.columns[i], e.span)
+}
+
+func (c *combine) addColumn() *column {
+	c.columns = append(c.columns, c.newColumn())
+	return c.columns[len(c.columns)-1]
+}
+
+// mergeable reports whether the aggregate can be computed from partial states.
+func (a *aggregate) mergeable() bool {
+	return a.state == nil && !a.retracts && !slices.ContainsFunc(a.calls, a.needsSet)
+}
+
+func (a *aggregate) isStar(key int) bool { return key < len(a.stars) && a.stars[key] }
+
+// usePanes puts a combine below the windows that an aggregate reads. It returns nil if it cannot.
+func (b *binder) usePanes(a *aggregate) *combine {
+	w, ok := a.input.(*window)
+	if !ok || w.slide > w.size || !a.mergeable() || slices.Contains(a.stars, true) {
+		return nil
+	}
+	ofWindow := func(e *expr) bool { return e.only(func(c *column) bool { return c.owner == w.id }) }
+	if slices.ContainsFunc(a.calls, func(e *expr) bool { return !w.below(e) }) ||
+		slices.ContainsFunc(a.keys, func(e *expr) bool { return !ofWindow(e) && !w.below(e) }) {
+		return nil
+	}
+	c := &combine{base: b.base(a.span), input: w.input, calls: a.calls, time: w.time, pane: w.size, lag: w.lag, session: w.session}
+	for rest := w.slide; rest != 0; {
+		c.pane, rest = rest, c.pane%rest
+	}
+	for i, e := range w.keys {
+		w.keys[i] = c.key(e, false)
+	}
+	for i, e := range a.keys {
+		if !ofWindow(e) {
+			a.keys[i] = c.key(e, false)
+		}
+	}
+	a.state = c.addColumn()
+	w.input, w.time = c, ref(c.addColumn(), w.time.span)
+	return c
+}
+
+// useCombine puts a combine directly below a mergeable aggregate.
+func (b *binder) useCombine(a *aggregate) *combine {
+	c := &combine{base: b.base(a.span), input: a.input, calls: a.calls, closing: slices.Clone(a.closing)}
+	for i, e := range a.keys {
+		a.keys[i] = c.key(e, a.isStar(i))
+	}
+	for i, k := range a.closing {
+		a.closing[i].expr = c.key(k.expr, false)
+	}
+	a.input, a.state = c, c.addColumn()
+	return c
+}
+
+func (c *combine) prune([]*column) []*column {
+	needed := withColumns(nil, slices.Concat(c.keys, c.calls)...)
+	if c.time != nil {
+		needed = withColumns(needed, c.time)
+	}
+	c.from = c.input.prune(needed)
+	return c.columns
+}
+
+func (c *combine) describe(q *Query) (string, []node) {
+	text := "Partial aggregate"
+	if len(c.calls) > 0 {
+		text += " " + q.text(", ", c.calls)
+	}
+	if len(c.keys) > 0 {
+		text += " by " + q.text(", ", c.keys)
+	}
+	if c.time != nil {
+		text += " in panes of " + interval(c.pane)
+	}
+	return text, []node{c.input}
+}
+
+// partial is the state of a key in a pane.
+type partial struct {
+	accumulator
+	first, last int64
+}
+
+func (c *combine) start(r *run, out sink) {
+	f := newAggregator(r, c.from, c.keys, c.stars, c.calls, nil)
+	var t, pane int64 // of the last row
+	spec := engine.Combining[value.Row, *partial, value.Row]{
+		Hold: c.hold, Ordered: c.session,
+		Key:  func(dst []byte, row value.Row) ([]byte, bool) { return f.appendKey(dst, row), true },
+		New:  func(row value.Row) *partial { return &partial{f.empty(), t, t} },
+		Size: func(p *partial) int { return 16 + p.size() },
+		Add: func(p *partial, row value.Row) (int, error) {
+			p.first, p.last = min(p.first, t), max(p.last, t)
+			return f.add(&p.accumulator, Change{Value: row}, nil)
+		},
+		Emit: c.emitter(f),
+	}
+	if len(c.closing) > 0 {
+		spec.Due = c.closing.compile(c.from)
+	}
+	if c.time != nil {
+		timeOf := windowTime(r, c.from, c.time)
+		spec.Key = func(dst []byte, row value.Row) (_ []byte, ok bool) {
+			if t, ok = timeOf(row); !ok {
+				return dst, false
+			}
+			pane = t - (t%c.pane+c.pane)%c.pane
+			return f.appendKey(binary.BigEndian.AppendUint64(dst, uint64(pane)), row), true
+		}
+		spec.Due = func(value.Row) int64 {
+			if c.session {
+				return t + 1 - c.lag
+			}
+			return pane + c.pane - c.lag
+		}
+	}
+	c.input.start(r, engine.Combine(r.env, spec, out))
+}
+
+func (c *combine) emitter(f *aggregator) func(*partial, func(value.Row) error) error {
+	var rows arena
+	var buf []byte
+	return func(p *partial, emit func(value.Row) error) error {
+		buf = f.appendSlots(buf[:0], p.slots)
+		row := append(f.appendKeyValues(rows.new(len(c.columns))[:0], &p.accumulator), value.String(string(buf)))
+		if c.time == nil {
+			return emit(row)
+		}
+		if err := emit(append(row, value.Time(p.first))); err != nil || !c.session || p.last == p.first {
+			return err
+		}
+		return emit(rows.extend(row[:len(c.keys)], value.String(""), value.Time(p.last)))
+	}
+}

@@ -1,0 +1,123 @@
+package sql
+
+import (
+	"math"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The headers of the records that queries write.
+const (
+	// KindsHeader is a JSON object with the kind of each field that JSON cannot express.
+	KindsHeader = "ottla.kinds"
+	// viewHeader marks the records of a view whose rows change. It has no value.
+	viewHeader = "ottla.view"
+)
+
+// isRecordColumn reports whether a column of an append-only result becomes a part of the record other
+// than its value.
+func isRecordColumn(name string) bool { return name == "_key" || name == "_timestamp" }
+
+// Encoded is a row as a record. Its bytes are valid until the next call of Encode.
+type Encoded struct {
+	Key, Value []byte
+	Kinds      []byte // the value of KindsHeader, if it is not empty
+	Timestamp  int64  // negative if the row has none
+}
+
+// An Encoder converts the rows of a result to records with JSON values.
+type Encoder struct {
+	columns    []Column
+	names      []string // quoted, with a colon
+	key, stamp int      // the indexes of _key and _timestamp, or -1
+	taken      map[string]bool
+	keyBuf     []byte
+	last       Encoded
+}
+
+// NewEncoder returns an encoder for rows that are appended to a topic.
+func NewEncoder(columns []Column) *Encoder {
+	e := newEncoder(columns)
+	e.key, e.stamp = slices.Index(columns, Column{Name: "_key"}), slices.Index(columns, Column{Name: "_timestamp"})
+	return e
+}
+
+func newEncoder(columns []Column) *Encoder {
+	e := &Encoder{columns: columns, key: -1, stamp: -1, taken: map[string]bool{}, keyBuf: []byte{}}
+	for _, c := range columns {
+		if e.names = append(e.names, string(value.AppendQuoted(nil, c.Name))+":"); !c.Star {
+			e.taken[c.Name] = true
+		}
+	}
+	return e
+}
+
+// Encode converts the first values of a row, one for each column. A named column hides a field of *.
+func (e *Encoder) Encode(row value.Row) *Encoded {
+	r := Encoded{Value: e.last.Value[:0], Kinds: e.last.Kinds[:0], Timestamp: -1}
+	for i, c := range e.columns {
+		switch v := row[i]; {
+		case i == e.key && !v.IsNull():
+			e.keyBuf = value.AppendText(e.keyBuf[:0], v)
+			r.Key = e.keyBuf
+		case i == e.stamp && !v.IsNull():
+			if t, ok := value.Cast(v, value.Timestamp); ok {
+				r.Timestamp = t.N
+			}
+		case i == e.key, i == e.stamp:
+		case !c.Star:
+			if r.Value = value.AppendJSON(append(nextMember(r.Value), e.names[i]...), v); losesKind(v) {
+				r.Kinds = value.AppendQuoted(append(nextMember(r.Kinds), e.names[i]...), v.Kind.String())
+			}
+		case v.Kind == value.Object:
+			for it := v.Items(); it.Next(); {
+				if name := it.Name(); !e.taken[name] {
+					r.Value = it.AppendJSON(append(value.AppendQuoted(nextMember(r.Value), name), ':'))
+				}
+			}
+		}
+	}
+	if len(r.Value) == 0 {
+		r.Value = append(r.Value, '{')
+	}
+	if r.Value = append(r.Value, '}'); len(r.Kinds) > 0 {
+		r.Kinds = append(r.Kinds, '}')
+	}
+	e.last = r
+	return &e.last
+}
+
+func nextMember(object []byte) []byte {
+	if len(object) == 0 {
+		return append(object, '{')
+	}
+	return append(object, ',')
+}
+
+// losesKind reports whether the JSON of v would be read as another kind.
+func losesKind(v value.Value) bool {
+	return v.Kind == value.Timestamp || v.Kind == value.Interval || v.Kind == value.Double && v.S == "" && v.Float() == math.Trunc(v.Float())
+}
+
+// restoreKinds applies the value of KindsHeader to the fields of a row.
+func (d *decoder) restoreKinds(kinds string, row value.Row) {
+	for it := value.Fields(kinds, false); it.Next(); {
+		name, kind := it.Name(), value.Null
+		switch it.Value().S {
+		case "timestamp":
+			kind = value.Timestamp
+		case "interval":
+			kind = value.Interval
+		case "double":
+			kind = value.Double
+		}
+		for i := range d.fields {
+			if f := &d.fields[i]; kind != value.Null && f.matched == name && len(f.rest) == 0 && !row[f.index].IsNull() {
+				if v, ok := value.Cast(row[f.index], kind); ok {
+					row[f.index] = v
+				}
+			}
+		}
+	}
+}

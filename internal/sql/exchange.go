@@ -1,0 +1,224 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// exchange is a repartition topic of a persistent query. Rows with equal keys go to the same
+// partition. Without keys, all rows of a task do.
+type exchange struct {
+	planned
+	base
+	input      node
+	topic      string
+	partitions int64
+	keys       []*expr
+	stars      []bool
+	layout     []*column
+}
+
+func (x *exchange) prune(needed []*column) []*column {
+	x.input = exact(x.input)
+	x.layout = x.input.prune(withColumns(needed, x.keys...))
+	return x.layout
+}
+
+func (x *exchange) describe(q *Query) (string, []node) {
+	text := "Repartition"
+	if len(x.keys) > 0 {
+		text += " by " + q.text(", ", x.keys)
+	}
+	return fmt.Sprintf("%s into %s (%s)", text, human.Count(x.partitions, "partition", "partitions"), x.topic), []node{x.input}
+}
+
+func (x *exchange) start(r *run, out sink) { r.task.readExchange(x, out) }
+
+// distributor splits the plan of a persistent query: it adds an exchange before each step that needs
+// all rows of a key, and names the stores.
+type distributor struct {
+	*binder
+	partitions int64
+}
+
+// exchange repartitions by keys, or into one partition if there are none.
+func (d distributor) exchange(input node, keys []*expr, stars []bool) *exchange {
+	x := &exchange{base: d.base(d.whole), input: input, partitions: 1}
+	if x.topic = fmt.Sprint("rows-", x.id); len(keys) > 0 && d.partitions > 1 {
+		x.keys, x.stars, x.partitions = slices.Clone(keys), stars, d.partitions
+	}
+	return x
+}
+
+// by returns n with all rows of each key in one task.
+func (d distributor) by(n node, keys []*expr) node {
+	if colocated(n, keys) {
+		return n
+	}
+	return d.exchange(n, keys, nil)
+}
+
+func (d distributor) visit(n node) {
+	if a, ok := n.(*aggregate); ok {
+		d.aggregate(a)
+		return
+	}
+	for _, input := range inputsOf(n) {
+		d.visit(*input)
+	}
+	switch n := n.(type) {
+	case *window:
+		if n.session {
+			n.input, n.store = d.by(n.input, n.keys), fmt.Sprint("sessions-", n.id)
+		}
+		n.keepLate = !n.session && readsTopic(n) // the watermark of a single partition is not the query's
+	case *sort:
+		if n.byWindow && (n.limit != engine.End || n.offset > 0) {
+			d.fail(n.span, "in a persistent query, ORDER BY a window cannot have a LIMIT or OFFSET, because the query does not end")
+		}
+		n.input, n.store = d.by(n.input, n.partition), fmt.Sprint("ranks-", n.id)
+	case *latest:
+		if n.store = fmt.Sprint("latest-", n.id); !n.local {
+			n.input = d.by(n.input, n.keys)
+		}
+	case *join:
+		for side, input := range n.inputs {
+			n.inputs[side] = d.exchange(input, n.keys[side], nil)
+		}
+		n.store = fmt.Sprint("join-", n.id)
+	case *union:
+		for i, input := range n.inputs {
+			x := d.exchange(input, nil, nil)
+			n.inputs[i], x.partitions = x, d.partitions
+		}
+	case *limit:
+		d.fail(n.span, "in a persistent query, LIMIT and OFFSET need ORDER BY")
+	case *single:
+		d.fail(d.whole, "a persistent query needs a topic in the FROM of each SELECT")
+	}
+}
+
+func (d distributor) aggregate(a *aggregate) {
+	a.store = fmt.Sprint("groups-", a.id)
+	w, _ := a.input.(*window)
+	if c := d.usePanes(a); c != nil {
+		d.visit(c.input)
+		keys := w.keys
+		if w.session {
+			w.store = fmt.Sprint("sessions-", w.id)
+		} else {
+			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool { return e.col == nil || e.col.owner != c.id })
+		}
+		w.input, c.hold = d.exchange(c, keys, nil), true
+	} else {
+		d.visit(a.input)
+	}
+	keys := a.keys
+	if slices.Contains(a.stars, true) { // records that differ in NULL fields are one group
+		keys = nil
+	}
+	if colocated(a.input, keys) {
+		return
+	}
+	if a.mergeable() {
+		d.useCombine(a).hold = true
+	}
+	a.input = d.exchange(a.input, a.keys, a.stars)
+}
+
+// colocated reports whether rows of n with equal keys are in the same task.
+func colocated(n node, keys []*expr) bool {
+	by, known := partitioning(n)
+	return known && !slices.ContainsFunc(by, func(e *expr) bool { return !slices.ContainsFunc(keys, e.equal) })
+}
+
+// partitioning returns expressions that determine the task of each row of n.
+func partitioning(n node) (keys []*expr, known bool) {
+	switch n := n.(type) {
+	case *exchange:
+		return n.keys, n.partitions == 1 || len(n.keys) > 0
+	case *aggregate:
+		below, known := partitioning(n.input)
+		for _, e := range below {
+			i := slices.IndexFunc(n.keys, e.equal)
+			if i < 0 {
+				return nil, false
+			}
+			keys = append(keys, ref(n.columns[i], e.span))
+		}
+		return keys, known
+	case *join:
+		keys, known = partitioning(n.inputs[left])
+		return keys, known && (len(keys) == 0 || !n.outer[right])
+	case *filter, *project, *unnest, *window, *sort, *latest, *union:
+		return partitioning(*inputsOf(n)[0])
+	}
+	return nil, false
+}
+
+// readsTopic reports whether n runs in the task of a scan.
+func readsTopic(n node) bool {
+	switch n.(type) {
+	case *scan:
+		return true
+	case *exchange, *single:
+		return false
+	}
+	return readsTopic(*inputsOf(n)[0])
+}
+
+// identity returns expressions that identify a row of a result that changes. They also determine its
+// task, so that the changes of a row stay in order.
+func identity(n node, selected []*column) (keys []*expr, known bool) {
+	switch n := n.(type) {
+	case *aggregate:
+		for i, key := range n.keys {
+			keys = append(keys, ref(n.columns[i], key.span))
+		}
+		return keys, !slices.Contains(n.stars, true)
+	case *latest:
+		return n.keys, true
+	case *sort:
+		switch {
+		case n.ranking == engine.RowNumber && n.limit-n.offset == 1:
+			return n.partition, true
+		case n.ranking == engine.RowNumber && slices.Contains(selected, n.rank):
+			return append(slices.Clone(n.partition), ref(n.rank, n.span)), true
+		}
+		keys, known = identity(n.input, selected)
+		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
+		return slices.Concat(keys, more), known
+	case *filter, *project, *exchange:
+		return identity(*inputsOf(n)[0], selected)
+	}
+	return nil, false
+}
+
+// occurrence numbers equal rows, which gives an identity to rows that have none.
+type occurrence struct {
+	planned
+	base
+	input  node
+	keys   []*expr
+	number *column
+	from   []*column
+}
+
+func (o *occurrence) prune(needed []*column) []*column {
+	o.from = o.input.prune(withColumns(o.inherited(needed), o.keys...))
+	return append(slices.Clone(o.from), o.number)
+}
+
+func (o *occurrence) describe(q *Query) (string, []node) {
+	return "Number equal rows" + q.state("each distinct row", "", false), []node{o.input}
+}
+
+func (o *occurrence) start(r *run, out sink) {
+	var rows arena
+	number := func(row value.Row, n int64) value.Row { return rows.extend(row, value.Int(n)) }
+	o.input.start(r, engine.Occurrences(r.stateOf(&o.base), compiler{layout: o.from}.key(o.keys), number, out))
+}

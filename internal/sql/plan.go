@@ -1,0 +1,390 @@
+package sql
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// PlanVersion is the version of the stored plan, and of the state and the repartition records that it
+// leads to. docs/formats/sql.md describes them.
+const PlanVersion = 1
+
+// fields maps the names in a stored step to pointers into its node.
+type fields map[string]any
+
+func (*single) stored() (string, fields) { return "single", nil }
+
+func (s *scan) stored() (string, fields) {
+	return "scan", fields{"topic": &s.topic, "layout": &s.layout, "time": &s.time, "upserts": &s.upserts}
+}
+
+func (f *filter) stored() (string, fields) {
+	return "filter", fields{"input": &f.input, "conditions": &f.conds, "layout": &f.layout}
+}
+
+func (p *project) stored() (string, fields) {
+	return "project", fields{"input": &p.input, "columns": &p.columns, "values": &p.exprs, "from": &p.from, "layout": &p.layout}
+}
+
+func (u *unnest) stored() (string, fields) {
+	return "unnest", fields{"input": &u.input, "array": &u.array, "outer": &u.outer, "from": &u.from}
+}
+
+func (u *union) stored() (string, fields) {
+	return "union", fields{"inputs": &u.inputs, "columns": &u.columns, "values": &u.exprs, "from": &u.from, "layout": &u.layout}
+}
+
+func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.input} }
+
+func (w *window) stored() (string, fields) {
+	return "window", fields{
+		"input": &w.input, "store": &w.store, "time": &w.time, "slide": &w.slide, "size": &w.size, "session": &w.session,
+		"keys": &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "from": &w.from,
+	}
+}
+
+func (c *combine) stored() (string, fields) {
+	return "combine", fields{
+		"input": &c.input, "keys": &c.keys, "stars": &c.stars, "calls": &c.calls, "columns": &c.columns, "time": &c.time,
+		"pane": &c.pane, "lag": &c.lag, "session": &c.session, "closing": &c.closing, "hold": &c.hold, "from": &c.from,
+	}
+}
+
+func (a *aggregate) stored() (string, fields) {
+	return "aggregate", fields{
+		"input": &a.input, "store": &a.store, "keys": &a.keys, "stars": &a.stars, "calls": &a.calls, "state": &a.state,
+		"closing": &a.closing, "updating": &a.updating, "retracts": &a.retracts, "from": &a.from,
+	}
+}
+
+func (s *sort) stored() (string, fields) {
+	return "sort", fields{
+		"input": &s.input, "store": &s.store, "partition": &s.partition, "order": &s.order, "directions": &s.directions,
+		"ranking": &s.ranking, "offset": &s.offset, "limit": &s.limit, "closing": &s.closing, "updating": &s.updating,
+		"retracts": &s.retracts, "numbered": &s.numbered, "from": &s.from,
+	}
+}
+
+func (j *join) stored() (string, fields) {
+	f := fields{"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper}
+	for side, name := range [2]string{"left", "right"} {
+		maps.Copy(f, fields{
+			name: &j.inputs[side], name + "_outer": &j.outer[side], name + "_keys": &j.keys[side], name + "_time": &j.times[side],
+			name + "_lag": &j.lags[side], name + "_retracts": &j.retracts[side], name + "_from": &j.from[side],
+		})
+	}
+	return "join", f
+}
+
+func (l *latest) stored() (string, fields) {
+	return "latest", fields{"input": &l.input, "store": &l.store, "keys": &l.keys, "deleted": &l.deleted, "from": &l.from}
+}
+
+func (o *occurrence) stored() (string, fields) {
+	return "occurrence", fields{"input": &o.input, "store": &o.store, "keys": &o.keys, "from": &o.from}
+}
+
+func (x *exchange) stored() (string, fields) {
+	return "repartition", fields{"input": &x.input, "topic": &x.topic, "partitions": &x.partitions, "keys": &x.keys, "stars": &x.stars, "layout": &x.layout}
+}
+
+// newNode returns an empty node of a kind that a stored plan may have, or nil.
+func newNode(kind string) node {
+	for _, n := range []node{
+		new(scan), new(filter), new(project), new(unnest), new(union), new(window), new(combine), new(aggregate),
+		new(sort), new(join), new(latest), new(occurrence), new(exchange),
+	} {
+		if k, _ := n.stored(); k == kind {
+			return n
+		}
+	}
+	return nil
+}
+
+// inputsOf returns the places of a node's inputs, in order.
+func inputsOf(n node) (inputs []*node) {
+	_, f := n.stored()
+	for _, name := range []string{"input", "left", "right", "inputs"} {
+		switch p := f[name].(type) {
+		case *node:
+			inputs = append(inputs, p)
+		case *[]node:
+			for i := range *p {
+				inputs = append(inputs, &(*p)[i])
+			}
+		}
+	}
+	return inputs
+}
+
+// walk calls f for a node and then for those below it.
+func walk(n node, f func(node)) {
+	f(n)
+	for _, input := range inputsOf(n) {
+		walk(*input, f)
+	}
+}
+
+// storedPlan is the JSON of a plan. Steps refer to earlier steps, and to columns, by their indexes.
+type storedPlan struct {
+	Version int                          `json:"version"`
+	Text    string                       `json:"text"`
+	Columns []storedColumn               `json:"columns"`
+	Steps   []map[string]json.RawMessage `json:"steps"`
+	Output  Table                        `json:"output"`
+	Key     []string                     `json:"key,omitempty"`
+}
+
+type storedColumn struct {
+	Pseudo   string        `json:"pseudo,omitempty"`
+	Path     []TableColumn `json:"path,omitempty"`
+	Optional bool          `json:"optional,omitempty"`
+}
+
+type storedExpr struct {
+	Op       string        `json:"op"`
+	Args     []*storedExpr `json:"args,omitempty"`
+	Column   *int          `json:"column,omitempty"`
+	Value    []byte        `json:"value,omitempty"`
+	Distinct bool          `json:"distinct,omitempty"`
+	At       [2]int        `json:"at"`
+}
+
+type storedClosing struct {
+	Key *storedExpr `json:"key"`
+	Lag int64       `json:"lag"`
+}
+
+// Encode returns the stored plan of a persistent query.
+func (q *Query) Encode() (json.RawMessage, error) {
+	e := &planEncoder{indexes: map[*column]int{}, statement: q.statement}
+	e.plan = storedPlan{Version: PlanVersion, Text: q.source[q.statement.Start:q.statement.End], Output: q.Table(), Key: q.keyNames}
+	if e.node(q.root); e.err != nil {
+		return nil, e.err
+	}
+	return json.Marshal(e.plan)
+}
+
+type planEncoder struct {
+	plan      storedPlan
+	indexes   map[*column]int
+	statement syntax.Span
+	err       error
+}
+
+func each[T, U any](all []T, f func(T) U) (out []U) {
+	for _, v := range all {
+		out = append(out, f(v))
+	}
+	return out
+}
+
+func (e *planEncoder) node(n node) int {
+	kind, f := n.stored()
+	step := map[string]json.RawMessage{"kind": value.AppendQuoted(nil, kind)}
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		data, err := json.Marshal(e.field(f[name]))
+		if e.err = errors.Join(e.err, err); !slices.Contains([]string{"null", "false", `""`}, string(data)) {
+			step[name] = data
+		}
+	}
+	e.plan.Steps = append(e.plan.Steps, step)
+	return len(e.plan.Steps) - 1
+}
+
+func (e *planEncoder) field(field any) any {
+	switch p := field.(type) {
+	case *node:
+		return e.node(*p)
+	case *[]node:
+		return each(*p, e.node)
+	case **column:
+		return e.column(*p)
+	case *[]*column:
+		return each(*p, e.column)
+	case *[][]*column:
+		return each(*p, func(layout []*column) []*int { return each(layout, e.column) })
+	case **expr:
+		return e.expr(*p)
+	case *[]*expr:
+		return each(*p, e.expr)
+	case *[][]*expr:
+		return each(*p, func(all []*expr) []*storedExpr { return each(all, e.expr) })
+	case *closing:
+		return each(*p, func(k closingKey) storedClosing { return storedClosing{e.expr(k.expr), k.lag} })
+	case *[]direction:
+		return each(*p, func(d direction) [2]bool { return [2]bool{d.descending, d.nullsFirst} })
+	}
+	return field
+}
+
+func (e *planEncoder) column(c *column) *int {
+	if c == nil {
+		return nil
+	}
+	i, known := e.indexes[c]
+	if !known {
+		i, e.indexes[c] = len(e.plan.Columns), len(e.plan.Columns)
+		path := each(c.path, func(n syntax.Name) TableColumn { return TableColumn{Name: n.Text, Quoted: n.Quoted} })
+		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional})
+	}
+	return &i
+}
+
+func (e *planEncoder) expr(x *expr) *storedExpr {
+	if x == nil {
+		return nil
+	}
+	s := &storedExpr{Op: x.op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
+	if s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}; x.op == opConst {
+		s.Value = value.Append(nil, x.val)
+	}
+	return s
+}
+
+// A Plan is a persistent query as a runner sees it.
+type Plan struct {
+	source   string
+	root     node
+	output   Table
+	keyNames []string
+}
+
+// DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
+func DecodePlan(data []byte) (*Plan, error) {
+	var version struct{ Version int }
+	if err := json.Unmarshal(data, &version); err == nil && version.Version != PlanVersion {
+		return nil, fmt.Errorf("unsupported plan version %d: this runner supports version %d; upgrade it", version.Version, PlanVersion)
+	}
+	d := new(planDecoder)
+	d.err = json.Unmarshal(data, &d.plan)
+	for _, c := range d.plan.Columns {
+		path := each(c.Path, func(c TableColumn) syntax.Name { return syntax.Name{Text: c.Name, Quoted: c.Quoted} })
+		d.columns = append(d.columns, &column{pseudo: c.Pseudo, path: path, optional: c.Optional})
+	}
+	for _, step := range d.plan.Steps {
+		d.nodes = append(d.nodes, d.step(step))
+	}
+	root := d.node(len(d.nodes) - 1)
+	if d.err != nil {
+		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
+	}
+	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key}, nil
+}
+
+type planDecoder struct {
+	plan    storedPlan
+	columns []*column
+	nodes   []node // nil once a later step has taken one
+	err     error
+}
+
+func (d *planDecoder) fail(format string, a ...any) {
+	if d.err == nil {
+		d.err = fmt.Errorf(format, a...)
+	}
+}
+
+func decoded[T any](d *planDecoder, data json.RawMessage) (v T) {
+	if err := json.Unmarshal(data, &v); err != nil {
+		d.fail("%w", err)
+	}
+	return v
+}
+
+func (d *planDecoder) step(step map[string]json.RawMessage) node {
+	kind := decoded[string](d, step["kind"])
+	n := newNode(kind)
+	if n == nil {
+		d.fail("unknown step %q", kind)
+		return nil
+	}
+	_, f := n.stored()
+	for name, data := range step {
+		if f[name] != nil {
+			d.field(f[name], data)
+		} else if name != "kind" {
+			d.fail("unknown field %q in the step %s", name, kind)
+		}
+	}
+	s, isScan := n.(*scan)
+	if inputs := inputsOf(n); !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
+		d.fail("the step %s lacks an input", kind)
+	}
+	for i := 0; isScan && d.err == nil && i < len(s.layout); i++ {
+		s.layout[i].scan = s
+	}
+	return n
+}
+
+func (d *planDecoder) field(field any, data json.RawMessage) {
+	switch p := field.(type) {
+	case *node:
+		*p = d.node(decoded[int](d, data))
+	case *[]node:
+		*p = each(decoded[[]int](d, data), d.node)
+	case **column:
+		*p = d.column(decoded[int](d, data))
+	case *[]*column:
+		*p = each(decoded[[]int](d, data), d.column)
+	case *[][]*column:
+		*p = each(decoded[[][]int](d, data), func(layout []int) []*column { return each(layout, d.column) })
+	case **expr:
+		*p = d.expr(decoded[*storedExpr](d, data))
+	case *[]*expr:
+		*p = each(decoded[[]*storedExpr](d, data), d.expr)
+	case *[][]*expr:
+		*p = each(decoded[[][]*storedExpr](d, data), func(all []*storedExpr) []*expr { return each(all, d.expr) })
+	case *closing:
+		*p = each(decoded[[]storedClosing](d, data), func(k storedClosing) closingKey { return closingKey{d.expr(k.Key), k.Lag} })
+	case *[]direction:
+		*p = each(decoded[[][2]bool](d, data), func(b [2]bool) direction { return direction{b[0], b[1]} })
+	default:
+		if err := json.Unmarshal(data, field); err != nil {
+			d.fail("%w", err)
+		}
+	}
+}
+
+func (d *planDecoder) node(i int) (n node) {
+	if i < 0 || i >= len(d.nodes) || d.nodes[i] == nil {
+		d.fail("invalid reference to step %d", i)
+		return nil
+	}
+	n, d.nodes[i] = d.nodes[i], nil
+	return n
+}
+
+func (d *planDecoder) column(i int) *column {
+	if i < 0 || i >= len(d.columns) {
+		d.fail("invalid reference to column %d", i)
+		return nil
+	}
+	return d.columns[i]
+}
+
+func (d *planDecoder) expr(s *storedExpr) *expr {
+	if s == nil || s.At[0] < 0 || s.At[0] > s.At[1] || s.At[1] > len(d.plan.Text) {
+		d.fail("invalid expression")
+		return constant(value.Value{}, syntax.Span{})
+	}
+	e := apply(s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}, each(s.Args, d.expr)...)
+	var err error
+	switch e.distinct = s.Distinct; {
+	case s.Op == opConst:
+		if e.val, _, err = value.Decode(string(s.Value)); err != nil {
+			d.fail("invalid constant")
+		}
+	case s.Op == opColumn && s.Column != nil:
+		e.col = d.column(*s.Column)
+	case !e.isAggregate() && !isOperation(s.Op):
+		d.fail("unknown operation %q", s.Op)
+	}
+	return e
+}

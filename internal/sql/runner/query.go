@@ -1,0 +1,166 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/engine/runtime"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+)
+
+const (
+	minBackoff = time.Second
+	maxBackoff = time.Minute
+	maxMessage = 500 // bytes of an error in a report
+)
+
+var errDropped = errors.New("the query was dropped")
+
+// query is this runner's instance of a persistent query.
+type query struct {
+	catalog.Entry
+	runner *Runner
+	log    *slog.Logger
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	mu      sync.Mutex
+	app     *runtime.App // nil between attempts
+	timed   bool
+	failure error // of the last attempt
+	totals  totals
+}
+
+// totals are the counts of all attempts.
+type totals struct{ processed, late, bad, commits, aborts, failures int64 }
+
+func (t totals) plus(s runtime.Status) totals {
+	return totals{t.processed + s.Processed, t.late + s.Late, t.bad + s.Bad, t.commits + s.Commits, t.aborts + s.Aborts, t.failures}
+}
+
+func newQuery(ctx context.Context, r *Runner, e catalog.Entry) *query {
+	q := &query{Entry: e, runner: r, log: r.cfg.Log.With("query", e.Name)}
+	q.ctx, q.cancel = context.WithCancelCause(ctx)
+	return q
+}
+
+func (q *query) drop() { q.cancel(errDropped) }
+
+// run runs the query until it is dropped or the runner stops.
+func (q *query) run() {
+	defer q.cancel(nil)
+	q.log.Info("starting the query")
+	for backoff := minBackoff; q.ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
+		start := time.Now()
+		err := q.attempt()
+		if q.ctx.Err() != nil {
+			break
+		}
+		if time.Since(start) > maxBackoff {
+			backoff = minBackoff
+		}
+		q.log.Error("the query failed; retrying", "error", err, "backoff", backoff)
+		q.runner.requestReport()
+		sleep(q.ctx, backoff)
+	}
+	if errors.Is(context.Cause(q.ctx), errDropped) {
+		q.log.Info("stopped the query, which was dropped")
+		if err := q.runner.state.remove(q.Application()); err != nil {
+			q.log.Warn("cannot delete the local state of the query", "error", err)
+		}
+	}
+}
+
+func (q *query) attempt() (err error) {
+	app, timed, err := q.open()
+	if err == nil {
+		q.mu.Lock()
+		q.app, q.timed = app, timed
+		q.mu.Unlock()
+		err = app.Run(q.ctx)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.app, q.failure = nil, err; app != nil {
+		q.totals = q.totals.plus(app.Status())
+	}
+	if err != nil {
+		q.totals.failures++
+	}
+	return err
+}
+
+func (q *query) open() (_ *runtime.App, timed bool, _ error) {
+	cfg := q.runner.cfg
+	if q.Version > catalog.Version {
+		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it", q.Version, catalog.Version)
+	}
+	plan, err := sql.DecodePlan(q.Plan)
+	if err != nil {
+		return nil, false, err
+	}
+	storage, err := q.runner.state.open(q.Application())
+	if err != nil {
+		return nil, false, err
+	}
+	t := plan.Topology(sql.TaskOptions{Grace: q.Settings.Grace, Registry: cfg.Registry, Warn: func(text string) { q.log.Warn(text) }})
+	config := runtime.Config{
+		ID: q.Application(), Client: cfg.Client, Storage: storage, Workers: cfg.Workers, Logger: q.log,
+		CommitInterval: cfg.CommitInterval, SessionTimeout: cfg.SessionTimeout, ReplicationFactor: q.Settings.ReplicationFactor,
+	}
+	if t.Watermarks {
+		config.Idle = time.Duration(q.Settings.Idle) * time.Millisecond
+	}
+	app, err := runtime.New(t, config)
+	return app, t.Watermarks, err
+}
+
+func (q *query) progress() (catalog.Progress, totals) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	p, s := catalog.Progress{State: catalog.Starting}, runtime.Status{}
+	if q.app != nil {
+		s = q.app.Status()
+	}
+	switch s.State {
+	case runtime.Running:
+		p.State = catalog.Running
+	case runtime.Restoring:
+		p.State = catalog.Restoring
+	case runtime.Rebalancing:
+		p.State = catalog.Rebalancing
+	}
+	if q.failure != nil {
+		if p.LastError = q.failure.Error(); s.State != runtime.Running && s.State != runtime.Restoring {
+			p.State = catalog.Failed
+		}
+	}
+	p.Lag, p.StateBytes, p.LastBad, p.LastError = s.Lag, s.StateBytes, shortened(s.LastBad), shortened(cmp.Or(s.LastError, p.LastError))
+	for _, t := range s.Tasks {
+		if t.State != runtime.Standby {
+			p.Tasks, p.Late, p.Bad = p.Tasks+1, p.Late+t.Late, p.Bad+t.Bad
+		}
+	}
+	if q.timed && p.Tasks > 0 && s.Watermark != topology.Start {
+		p.Watermark = &s.Watermark
+	}
+	if q.timed && s.Holder.Topic != "" {
+		p.Holder = fmt.Sprintf("%s-%d", s.Holder.Topic, s.Holder.Partition)
+	}
+	return p, q.totals.plus(s)
+}
+
+func shortened(text string) string {
+	if len(text) > maxMessage {
+		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
+	}
+	return text
+}

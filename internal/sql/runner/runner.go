@@ -1,0 +1,253 @@
+// Package runner runs the persistent queries of a cluster. Every runner follows the catalog, and joins
+// the consumer group of each query, so the groups spread the tasks and there is no scheduler.
+//
+// One goroutine follows the catalog and starts and stops queries, another writes the runner's reports,
+// and each query has its own, which restarts it with a backoff if it fails. Until the catalog exists, a
+// runner only polls for it: it creates nothing in the cluster or on disk.
+package runner
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/kafka"
+)
+
+// Config configures a runner. Zero values of the numbers mean the defaults of package runtime.
+type Config struct {
+	Client []kgo.Opt
+	// StateDir has a subdirectory for each runner on the machine.
+	StateDir string
+	Memory   int64 // for all queries together
+	Workers  int   // for each query
+
+	CommitInterval, SessionTimeout time.Duration
+	// Registry is as in sql.Options.
+	Registry func([]byte) ([]byte, error)
+	Log      *slog.Logger
+	Metrics  *metric.Registry
+}
+
+const (
+	pollInterval   = 400 * time.Millisecond
+	requestTimeout = 15 * time.Second
+)
+
+// A Runner runs queries until it is closed. It retries all failures.
+type Runner struct {
+	cfg    Config
+	client *kgo.Client
+	state  *stateDir
+	stop   context.CancelFunc
+	done   chan struct{}
+	wake   chan struct{} // requests a report
+
+	mu      sync.Mutex
+	queries map[string]*query // by their keys in the catalog, until they have stopped
+	applied int64             // -1 until the catalog has been read
+	readErr error
+}
+
+// Start starts a runner in the background.
+func Start(cfg Config) (*Runner, error) {
+	r := &Runner{cfg: cfg, queries: map[string]*query{}, applied: -1, done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	r.state = &stateDir{parent: cfg.StateDir, memory: cfg.Memory}
+	var err error
+	if r.client, err = r.connect(); err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	r.stop = stop
+	r.registerMetrics()
+	go r.run(ctx)
+	return r, nil
+}
+
+func (r *Runner) connect() (*kgo.Client, error) {
+	return kgo.NewClient(slices.Concat(r.cfg.Client, []kgo.Opt{
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MetadataMinAge(pollInterval),
+	})...)
+}
+
+// Close stops the queries after a last commit, so that other runners take their tasks at once.
+func (r *Runner) Close(ctx context.Context) error {
+	r.stop()
+	select {
+	case <-r.done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the SQL runner did not stop: %w", ctx.Err())
+	}
+}
+
+func (r *Runner) run(ctx context.Context) {
+	defer close(r.done)
+	defer r.client.Close()
+	var running sync.WaitGroup
+	id := []byte(rand.Text())
+	running.Go(func() { r.reportAll(ctx, id) })
+	for logged := ""; ctx.Err() == nil; sleep(ctx, pollInterval) {
+		err := r.follow(ctx, &running)
+		if errors.Is(err, kerr.UnknownTopicOrPartition) || ctx.Err() != nil {
+			err = nil
+		} else if err.Error() != logged {
+			logged = err.Error()
+			r.cfg.Log.Error("cannot read the catalog of SQL queries; retrying", "topic", catalog.Topic, "error", err)
+		}
+		r.mu.Lock()
+		r.readErr = err
+		r.mu.Unlock()
+	}
+	running.Wait()
+	if err := r.state.close(); err != nil {
+		r.cfg.Log.Error("cannot close the state directory", "error", err)
+	}
+	if r.applied >= 0 {
+		_ = r.produce(context.Background(), id, nil) // otherwise the last report expires
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// follow reads the catalog from its start, and applies it until an error. The queries keep running meanwhile.
+func (r *Runner) follow(ctx context.Context, running *sync.WaitGroup) error {
+	req := catalog.Request(catalog.Topic)
+	req.Follow = true
+	reader, err := (&kafka.Source{Client: r.client, Connect: r.connect, Timeout: requestTimeout}).Open(ctx, req)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	var c catalog.Catalog
+	for applied := int64(-1); ; {
+		f, err := reader.Poll(ctx)
+		if err != nil {
+			return err
+		}
+		for _, text := range f.Warnings {
+			r.cfg.Log.Warn(text)
+		}
+		for _, record := range f.Records {
+			if err := c.Apply(record); err != nil {
+				r.cfg.Log.Warn("skipping a record of the catalog", "error", err)
+			}
+		}
+		if f.Remaining == 0 && c.Next != applied {
+			applied = c.Next
+			r.apply(ctx, &c, running)
+		} else if len(f.Records) == 0 {
+			sleep(ctx, pollInterval)
+		}
+	}
+}
+
+// apply starts the queries of the catalog, and stops all others.
+func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.WaitGroup) {
+	wanted, applications := map[string]catalog.Entry{}, map[string]bool{}
+	for _, e := range c.Entries() {
+		if e.Kind != catalog.Table && !e.Dropping {
+			wanted[e.Key()], applications[e.Application()] = e, true
+		}
+	}
+	current, _, _ := r.snapshot()
+	for _, q := range current {
+		if _, ok := wanted[q.Key()]; !ok {
+			q.drop()
+		}
+		delete(wanted, q.Key())
+		applications[q.Application()] = true // it removes its own state
+	}
+	if err := r.state.removeExcept(applications); err != nil {
+		r.cfg.Log.Warn("cannot delete the local state of dropped queries", "error", err)
+	}
+	r.mu.Lock()
+	for _, key := range slices.Sorted(maps.Keys(wanted)) {
+		q := newQuery(ctx, r, wanted[key])
+		r.queries[key] = q
+		running.Go(func() {
+			q.run()
+			r.mu.Lock()
+			delete(r.queries, key)
+			r.mu.Unlock()
+			r.requestReport()
+		})
+	}
+	r.applied, r.readErr = c.Next, nil
+	r.mu.Unlock()
+	r.requestReport()
+}
+
+func (r *Runner) requestReport() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// snapshot returns the queries, and the offset that they reflect.
+func (r *Runner) snapshot() (queries []*query, applied int64, readErr error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.queries)), r.applied, r.readErr
+}
+
+// reportAll reports regularly, and soon after a query has changed its state.
+func (r *Runner) reportAll(ctx context.Context, id []byte) {
+	var sent time.Time
+	var last catalog.Report
+	for failing := false; ctx.Err() == nil; {
+		select {
+		case <-r.wake:
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+		}
+		queries, applied, _ := r.snapshot()
+		report := catalog.Report{Applied: applied, Queries: map[string]catalog.Progress{}}
+		for _, q := range queries {
+			report.Queries[q.Key()], _ = q.progress()
+		}
+		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool { return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) })
+		if applied < 0 || same && applied == last.Applied && time.Since(sent) < catalog.ReportInterval-pollInterval {
+			continue
+		}
+		data, err := json.Marshal(report)
+		if sent, last = time.Now(), report; err == nil {
+			err = r.produce(ctx, id, data)
+		}
+		if err != nil && !failing && ctx.Err() == nil {
+			r.cfg.Log.Warn("cannot write the runner's status, so SHOW QUERIES does not show it", "topic", catalog.ReportTopic, "error", err)
+		}
+		failing = err != nil
+	}
+}
+
+func (r *Runner) produce(ctx context.Context, key, value []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
+	defer cancel()
+	done := make(chan error, 1)
+	r.client.Produce(ctx, &kgo.Record{Topic: catalog.ReportTopic, Key: key, Value: value}, func(_ *kgo.Record, err error) { done <- err })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

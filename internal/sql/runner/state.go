@@ -1,0 +1,112 @@
+package runner
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strconv"
+	"sync"
+
+	"ottla.dev/ottla/internal/engine/runtime"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// stateDir is the runner's local state, which is only a copy of the changelogs. It takes the first
+// numbered subdirectory that no other runner has locked, when a query first needs it. An empty
+// directory in queries/ records each application that has state.
+type stateDir struct {
+	parent string
+	memory int64
+
+	mu      sync.Mutex
+	path    string
+	lock    io.Closer
+	storage *runtime.Storage
+	wanted  map[string]bool // as of the last removeExcept
+}
+
+// open returns the storage for an application.
+func (s *stateDir) open(application string) (_ *runtime.Storage, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if filepath.Base(application) != application {
+		return nil, fmt.Errorf("invalid query name in %q", application)
+	}
+	if s.storage == nil {
+		err = s.acquire()
+	}
+	if err == nil {
+		err = vfs.OS().MkdirAll(filepath.Join(s.path, "queries", application), 0o700)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot use the state directory %s: %w; set ottla.sql.state.dir to a writable directory", s.parent, err)
+	}
+	return s.storage, s.sweep()
+}
+
+func (s *stateDir) acquire() (err error) {
+	for n := 0; s.lock == nil; n++ {
+		s.path = filepath.Join(s.parent, strconv.Itoa(n))
+		if err := vfs.OS().MkdirAll(filepath.Join(s.path, "queries"), 0o700); err != nil {
+			return err
+		}
+		lock, err := vfs.OS().Lock(filepath.Join(s.path, "runner.lock"))
+		if err == nil {
+			s.lock = lock
+		} else if !errors.Is(err, vfs.ErrLocked) {
+			return err
+		}
+	}
+	s.storage, err = runtime.OpenStorage(filepath.Join(s.path, "stores"), s.memory)
+	return err
+}
+
+// removeExcept deletes the state of queries that were dropped while this runner was not running. It
+// must precede the start of a new query.
+func (s *stateDir) removeExcept(applications map[string]bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.wanted = applications
+	return s.sweep()
+}
+
+func (s *stateDir) sweep() error {
+	if s.storage == nil || s.wanted == nil {
+		return nil
+	}
+	entries, err := vfs.OS().ReadDir(filepath.Join(s.path, "queries"))
+	for _, e := range entries {
+		if !s.wanted[e.Name()] {
+			err = errors.Join(err, s.removeLocked(e.Name()))
+		}
+	}
+	s.wanted = nil
+	return err
+}
+
+func (s *stateDir) remove(application string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.storage == nil || filepath.Base(application) != application {
+		return nil
+	}
+	return s.removeLocked(application)
+}
+
+func (s *stateDir) removeLocked(application string) error {
+	if err := s.storage.Remove(application); err != nil {
+		return err
+	}
+	return vfs.OS().RemoveAll(filepath.Join(s.path, "queries", application))
+}
+
+func (s *stateDir) close() (err error) {
+	if s.storage != nil {
+		err = s.storage.Close()
+	}
+	if s.lock != nil {
+		err = errors.Join(err, s.lock.Close())
+	}
+	return err
+}

@@ -1,0 +1,78 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/sql/catalog"
+)
+
+// errNotAdministrator is the error of a user who may not change the catalog. The broker enforces the
+// rule; checking it first only keeps a statement from failing halfway.
+var errNotAdministrator = errors.New("permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic " +
+	catalog.Topic + ". That is an administrator's right, because a runner reads and writes topics with its own permissions")
+
+// access is what the user may do with a topic.
+type access struct{ exists, read, write bool }
+
+func (c *call) access(ctx context.Context, topic string) (access, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
+	resp, err := req.RequestWith(ctx, c.client)
+	if err != nil {
+		return access{}, err
+	} else if len(resp.Topics) != 1 {
+		return access{}, admin.ErrNoResult
+	}
+	switch t := resp.Topics[0]; {
+	case t.ErrorCode == kerr.TopicAuthorizationFailed.Code:
+		return access{}, nil
+	case t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		return access{read: true, write: true}, nil // as far as the broker says
+	default:
+		may := func(op kmsg.ACLOperation) bool {
+			return t.AuthorizedOperations == math.MinInt32 || t.AuthorizedOperations&(1<<op) != 0
+		}
+		return access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite)}, nil
+	}
+}
+
+// administer checks that the user may change the catalog, and returns its entries.
+func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
+	switch a, err := c.access(ctx, catalog.Topic); {
+	case err != nil:
+		return nil, err
+	case !a.read || !a.write:
+		return nil, errNotAdministrator
+	case !a.exists:
+		return nil, nil
+	}
+	found, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Entries(), nil
+}
+
+// checkTopics checks that the user could read the inputs and write the output without a runner.
+func (c *call) checkTopics(ctx context.Context, inputs []string, output string) error {
+	for i, topic := range append([]string{output}, inputs...) {
+		switch a, err := c.access(ctx, topic); {
+		case err != nil:
+			return err
+		case i == 0 && !a.write:
+			return fmt.Errorf("permission denied: the query writes the topic %s, so you need Write on it", topic)
+		case i > 0 && !a.read:
+			return fmt.Errorf("permission denied: the query reads the topic %s, so you need Read on it", topic)
+		}
+	}
+	return nil
+}

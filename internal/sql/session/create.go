@@ -1,0 +1,294 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// NoRunner is the warning that persistent queries make no progress.
+const NoRunner = "no SQL runner is running, so persistent queries make no progress; start `ottla sql serve`, or set ottla.sql.enable=true on a node"
+
+// maxName leaves room in the names of internal topics.
+const maxName = 160
+
+func randomID() string { return strings.ToLower(rand.Text()[:10]) }
+
+func (c *call) newEntry(kind catalog.Kind, s syntax.Statement, t sql.Table) catalog.Entry {
+	return catalog.Entry{
+		Version: catalog.Version, Kind: kind, Name: t.Name, ID: randomID(), Text: s.Source[s.Start:s.End],
+		Owner: c.Owner, Created: c.options.Now.UnixMilli(), Table: t,
+	}
+}
+
+func checkName(s syntax.Statement, name string) error {
+	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	if len(name) > maxName || strings.Trim(name, legal) != "" {
+		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: use up to %d letters, digits, '.', '_' and '-'", name, maxName)
+	}
+	if strings.HasPrefix(name, catalog.Topic) {
+		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: names that start with %s are reserved", name, catalog.Topic)
+	}
+	return nil
+}
+
+// noun returns what statements call an entry.
+func noun(kind catalog.Kind) string {
+	return cmp.Or(map[catalog.Kind]string{catalog.View: "materialized view", catalog.Table: "table"}[kind], "query")
+}
+
+// exists returns the result of a statement whose name is taken by an entry.
+func exists(s syntax.Statement, e catalog.Entry) (string, error) {
+	drop := "DROP " + strings.ToUpper(noun(e.Kind)) + " " + syntax.Quote(e.Name)
+	switch {
+	case e.Dropping:
+		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q is being dropped; %s finishes that", noun(e.Kind), e.Name, drop)
+	case s.Conditional:
+		return fmt.Sprintf("The %s %s already exists.", noun(e.Kind), e.Name), nil
+	}
+	return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q already exists; to change it, first run %s", noun(e.Kind), e.Name, drop)
+}
+
+func find(entries []catalog.Entry, name string) (catalog.Entry, bool) {
+	if i := slices.IndexFunc(entries, func(e catalog.Entry) bool { return e.Name == name }); i >= 0 {
+		return entries[i], true
+	}
+	return catalog.Entry{}, false
+}
+
+func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, error) {
+	topics, err := c.options.Source.Topics(ctx)
+	if err != nil {
+		return "", err
+	}
+	t, err := sql.DeclareTable(s, topics)
+	if err = cmp.Or(err, checkName(s, t.Name)); err != nil {
+		return "", err
+	}
+	entries, err := c.administer(ctx)
+	if err != nil {
+		return "", err
+	}
+	if e, found := find(entries, t.Name); found {
+		return exists(s, e)
+	}
+	if e, found := find(entries, t.Topic); found && e.Kind == catalog.View {
+		return "", syntax.Errorf(s.Source, s.Name.Span, "topic %q is a materialized view, which already is a table", t.Topic)
+	}
+	if t.Topic != t.Name && slices.Contains(topics, t.Name) {
+		return "", syntax.Errorf(s.Source, s.Name.Span, "the table would hide the topic %q; choose another name", t.Name)
+	}
+	if _, err := c.createCatalog(ctx); err != nil {
+		return "", err
+	}
+	if err := c.register(ctx, c.newEntry(catalog.Table, s, t)); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Created table %s.", t.Name), nil
+}
+
+func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (_ string, err error) {
+	e := c.newEntry(catalog.View, s, q.Table())
+	if e.Inputs, e.Settings = q.Inputs(), q.Settings; s.Kind == syntax.Insert {
+		e.Kind, e.Name = catalog.Insert, "insert_"+e.ID
+	} else if err := checkName(s, e.Name); err != nil {
+		return "", err
+	}
+	if c.options.Strict {
+		return "", errors.New("--strict is not supported for a persistent query, because one bad record would stop it for good; SHOW QUERIES counts such records")
+	}
+	if e.Plan, err = q.Encode(); err != nil {
+		return "", err
+	}
+	if size := len(e.Plan) + 2*len(e.Text); size > sql.MaxRecordBytes*9/10 {
+		return "", fmt.Errorf("query too large to store: its plan has %d bytes; the limit is %d", size, sql.MaxRecordBytes*9/10)
+	}
+	entries, err := c.administer(ctx)
+	if err != nil {
+		return "", err
+	}
+	if other, found := find(entries, e.Name); found {
+		return exists(s, other)
+	}
+	if err := cmp.Or(checkTarget(s, e, entries), c.checkTopics(ctx, e.Inputs, q.Target)); err != nil {
+		return "", err
+	}
+	first, err := c.createCatalog(ctx)
+	if err == nil && e.Kind == catalog.View {
+		err = c.createView(ctx, s, e)
+	} else if err == nil {
+		err = c.register(ctx, e)
+	}
+	if err != nil {
+		return "", err
+	}
+	if q.HasUnboundedJoin() {
+		c.options.Warn("a join has no time bound, so its state grows with every row of its inputs")
+	}
+	if c.awaitRunner(ctx, first); e.Kind == catalog.Insert {
+		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
+	}
+	return fmt.Sprintf("Created materialized view %s.", e.Name), nil
+}
+
+// checkTarget rejects an INSERT into a view or an internal topic, and a query that would read its own output.
+func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) error {
+	target := e.Table.Topic
+	if other, _ := find(entries, target); other.Kind == catalog.View || strings.HasPrefix(target, catalog.Topic) {
+		return syntax.Errorf(s.Source, s.Name.Span, "cannot insert into %q: only the query of a materialized view writes to its topics", target)
+	}
+	for upstream, i := slices.Clone(e.Inputs), 0; i < len(upstream); i++ {
+		if upstream[i] == target && e.Kind == catalog.Insert {
+			return syntax.Errorf(s.Source, s.Name.Span, "the query would read its own output, %q, without end", target)
+		}
+		for _, other := range entries {
+			for _, input := range other.Inputs {
+				if other.Table.Topic == upstream[i] && !slices.Contains(upstream, input) {
+					upstream = append(upstream, input)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// createView creates the topic before the entry, so that no runner writes to another user's topic.
+func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Entry) error {
+	configs := map[string]string{"cleanup.policy": "delete", "retention.ms": strconv.FormatInt(cmp.Or(e.Settings.Retention, -1), 10)}
+	if e.Table.Keyed {
+		configs = map[string]string{"cleanup.policy": "compact", "segment.bytes": "67108864"}
+	}
+	err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
+	if errors.Is(err, kerr.TopicAlreadyExists) {
+		return syntax.Errorf(s.Source, s.Name.Span, "topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one", e.Name)
+	} else if err != nil {
+		return err
+	}
+	var unknown unknownOutcome
+	if err = c.register(ctx, e); err != nil && !errors.As(err, &unknown) {
+		return errors.Join(err, c.deleteTopic(context.WithoutCancel(ctx), e.Name))
+	}
+	return err
+}
+
+func (c *call) createTopic(ctx context.Context, name string, partitions int32, replicas int16, configs map[string]string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	values := map[string]*string{}
+	for key, v := range configs {
+		values[key] = &v
+	}
+	if resp, err := kadm.NewClient(c.client).CreateTopic(ctx, partitions, replicas, values, name); err != nil {
+		return fmt.Errorf("cannot create topic %s: %w", name, admin.WithMessage(err, resp.ErrMessage))
+	}
+	return nil
+}
+
+// createCatalog creates the topics of package catalog, and reports whether one was missing.
+func (c *call) createCatalog(ctx context.Context) (created bool, _ error) {
+	for _, topic := range []string{catalog.ReportTopic, catalog.Topic} { // a runner waits for the second
+		if a, err := c.access(ctx, topic); err != nil {
+			return false, err
+		} else if a.exists {
+			continue
+		}
+		brokers, err := kadm.NewClient(c.client).ListBrokers(ctx)
+		if err != nil {
+			return false, err
+		}
+		configs := map[string]string{"cleanup.policy": "compact", "segment.bytes": "16777216"}
+		if topic == catalog.ReportTopic {
+			configs = map[string]string{"cleanup.policy": "delete", "retention.ms": "600000", "segment.ms": "600000", "message.timestamp.type": "LogAppendTime"}
+		}
+		switch err := c.createTopic(ctx, topic, 1, int16(min(len(brokers), 3)), configs); {
+		case errors.Is(err, kerr.TopicAuthorizationFailed):
+			return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s", errNotAdministrator, catalog.Topic)
+		case err != nil && !errors.Is(err, kerr.TopicAlreadyExists):
+			return false, err
+		}
+		created = true
+	}
+	return created, nil
+}
+
+// unknownOutcome is an error after which the catalog may have the entry.
+type unknownOutcome struct{ error }
+
+func (e unknownOutcome) Unwrap() error { return e.error }
+
+// register adds an entry, and removes it again if another with its name came first.
+func (c *call) register(ctx context.Context, e catalog.Entry) error {
+	var found *catalog.Catalog
+	_, err := c.write(ctx, e, false)
+	if errors.Is(err, errNotAdministrator) {
+		return err
+	} else if err == nil {
+		found, err = c.readCatalog(ctx)
+	}
+	if err != nil {
+		return unknownOutcome{fmt.Errorf("%w\nSHOW QUERIES shows whether %s was created", err, e.Name)}
+	}
+	if first, _ := find(found.Entries(), e.Name); first.ID != e.ID {
+		_, err := c.write(ctx, e, true)
+		return errors.Join(fmt.Errorf("%q already exists: another client has just created it", e.Name), err)
+	}
+	return nil
+}
+
+// write stores an entry or its tombstone, and returns the offset.
+func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (_ int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	r := &kgo.Record{Topic: catalog.Topic, Key: []byte(e.Key())}
+	if !remove {
+		if r.Value, err = json.Marshal(e); err != nil {
+			return 0, err
+		}
+	}
+	client, err := c.Connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	defer context.AfterFunc(ctx, client.Close)() // an idempotent producer does not give up on a record that it has sent
+	switch err := client.ProduceSync(ctx, r).FirstErr(); {
+	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return 0, errNotAdministrator
+	case err != nil:
+		return 0, fmt.Errorf("cannot write to the topic %s: %w", catalog.Topic, cmp.Or(ctx.Err(), err))
+	}
+	return r.Offset, nil
+}
+
+// awaitRunner warns if no runner reports. Runners start to report once they have found a new catalog.
+func (c *call) awaitRunner(ctx context.Context, isNew bool) {
+	const discovery = 3 * time.Second
+	for start := time.Now(); pause(ctx) == nil; {
+		switch reports, err := c.reports(ctx); {
+		case err != nil:
+			c.options.Warn(err.Error())
+		case len(reports) > 0:
+		case isNew && time.Since(start) < discovery:
+			continue
+		default:
+			c.options.Warn(NoRunner)
+		}
+		return
+	}
+}

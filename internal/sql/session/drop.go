@@ -1,0 +1,108 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/engine/runtime"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// stopTimeout is how long DROP waits for runners, including one that has crashed.
+const stopTimeout = 90 * time.Second
+
+// drop writes the tombstone last, so that running it again finishes an interrupted one.
+func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
+	kind := map[syntax.StatementKind]catalog.Kind{syntax.DropView: catalog.View, syntax.DropTable: catalog.Table, syntax.DropQuery: catalog.Insert}[s.Kind]
+	entries, err := c.administer(ctx)
+	if err != nil {
+		return "", err
+	}
+	e, found := resolve(entries, s.Name)
+	switch {
+	case !found && s.Conditional:
+		return fmt.Sprintf("The %s %s does not exist.", noun(kind), syntax.Printable(s.Name.Text)), nil
+	case !found:
+		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q does not exist; SHOW QUERIES lists views and queries, and `ottla topic delete` deletes a topic", noun(kind), s.Name.Text)
+	case e.Kind != kind:
+		return "", syntax.Errorf(s.Source, s.Name.Span, "%q is not a %s; use DROP %s", e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
+	}
+	for _, other := range entries {
+		if kind == catalog.View && slices.Contains(other.Inputs, e.Name) {
+			return "", syntax.Errorf(s.Source, s.Name.Span, "cannot drop %q: the %s %s reads it; drop that first", e.Name, noun(other.Kind), other.Name)
+		}
+	}
+	if kind != catalog.Table {
+		if err := c.stop(ctx, e); err != nil {
+			return "", fmt.Errorf("%w\nRun the statement again to finish dropping %s", err, e.Name)
+		}
+	}
+	if _, err := c.write(ctx, e, true); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Dropped %s %s.", noun(kind), e.Name), nil
+}
+
+// resolve finds a name as written or else, unless it is quoted or that is ambiguous, ignoring case.
+func resolve(entries []catalog.Entry, name syntax.Name) (catalog.Entry, bool) {
+	if e, found := find(entries, name.Text); found || name.Quoted {
+		return e, found
+	}
+	if similar := slices.DeleteFunc(slices.Clone(entries), func(e catalog.Entry) bool { return !strings.EqualFold(e.Name, name.Text) }); len(similar) == 1 {
+		return similar[0], true
+	}
+	return catalog.Entry{}, false
+}
+
+// stop waits until no runner has the query, and deletes its group and topics.
+func (c *call) stop(ctx context.Context, e catalog.Entry) error {
+	e.Dropping = true
+	offset, err := c.write(ctx, e, false)
+	if err != nil {
+		return err
+	}
+	var plan runtime.ResetPlan
+	for start, warned := time.Now(), false; ; {
+		reports, err := c.reports(ctx)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(reports, func(r catalog.Report) bool { return r.Applied <= offset || r.Queries[e.Key()].State != "" }) {
+			err = errors.New("a runner has not stopped the query")
+		} else if plan, err = runtime.PlanReset(ctx, c.client, e.Application()); err == nil {
+			break
+		}
+		var code *kerr.Error
+		if time.Since(start) >= stopTimeout || errors.As(err, &code) && !code.Retriable && !errors.Is(code, kerr.NonEmptyGroup) {
+			return err
+		}
+		if !warned && time.Since(start) >= 5*time.Second {
+			warned = true
+			c.options.Warn(fmt.Sprintf("waiting up to %v for the runners to stop %s", stopTimeout, e.Name))
+		}
+		if err := pause(ctx); err != nil {
+			return err
+		}
+	}
+	if err := runtime.Reset(ctx, c.client, plan); err != nil || e.Kind != catalog.View {
+		return err
+	}
+	return c.deleteTopic(ctx, e.Name)
+}
+
+func (c *call) deleteTopic(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	if _, err := kadm.NewClient(c.client).DeleteTopic(ctx, name); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return fmt.Errorf("cannot delete topic %s: %w", name, err)
+	}
+	return nil
+}

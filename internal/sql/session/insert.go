@@ -1,0 +1,144 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// insertTimeout is the transaction timeout of an INSERT: the most that brokers allow by default.
+const insertTimeout = 15 * time.Minute
+
+// insert writes the result of a query over history in one transaction.
+func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (string, error) {
+	entries, err := c.entriesIfReadable(ctx)
+	if err == nil {
+		err = checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
+	}
+	if err != nil {
+		return "", err
+	}
+	client, timeout, err := c.transactionalProducer(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer client.Close()
+	running, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	w := &topicWriter{ctx: running, client: client, topic: q.Target, encoder: sql.NewEncoder(q.Columns)}
+	w.done = func(_ *kgo.Record, err error) {
+		if err != nil {
+			fail(fmt.Errorf("cannot write to topic %s: %w", q.Target, err))
+		}
+	}
+	if err = client.BeginTransaction(); err == nil {
+		err = q.Run(running, w)
+	}
+	if err == nil {
+		err = client.Flush(running)
+	}
+	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timeout)
+	defer cancel()
+	if err = cmp.Or(context.Cause(running), err); err != nil {
+		if client.AbortBufferedRecords(ending) == nil {
+			_ = client.EndTransaction(ending, kgo.TryAbort) // otherwise the broker aborts it after its timeout
+		}
+		return "", fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
+	}
+	if err := client.EndTransaction(ending, kgo.TryCommit); err != nil {
+		return "", fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none", err, timeoutHint(err, timeout))
+	}
+	return fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target), nil
+}
+
+func timeoutHint(err error, timeout time.Duration) string {
+	if errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.ProducerFenced) {
+		return fmt.Sprintf("; an INSERT must end within %v of its first row, so split it with WHERE, or use --follow", timeout)
+	}
+	return ""
+}
+
+func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
+	if a, err := c.access(ctx, catalog.Topic); err != nil || !a.exists || !a.read {
+		return nil, err
+	}
+	found, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Entries(), nil
+}
+
+// transactionalProducer returns a producer with the longest transaction timeout that the broker accepts.
+func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Duration, error) {
+	const prefix = "ottla-sql-insert-"
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	for timeout := insertTimeout; ; timeout /= 2 {
+		client, err := c.Connect(kgo.TransactionalID(prefix+randomID()), kgo.TransactionTimeout(timeout), kgo.MaxBufferedBytes(8<<20), kgo.MaxBufferedRecords(50_000))
+		if err != nil {
+			return nil, 0, err
+		}
+		if _, _, err = client.ProducerID(ctx); err == nil {
+			return client, timeout, nil
+		}
+		if client.Close(); errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+			return nil, 0, fmt.Errorf("permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix)
+		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
+			return nil, 0, fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
+		}
+	}
+}
+
+// topicWriter is the sql.Output of an INSERT. It allocates records and their bytes in chunks.
+type topicWriter struct {
+	ctx     context.Context
+	client  *kgo.Client
+	topic   string
+	encoder *sql.Encoder
+	done    func(*kgo.Record, error)
+	bytes   []byte
+	rows    int64
+}
+
+func (w *topicWriter) Flush() error { return context.Cause(w.ctx) }
+
+func (w *topicWriter) copy(b []byte) []byte {
+	const chunk = 64 << 10
+	if b == nil {
+		return nil
+	}
+	if len(w.bytes) <= len(b) {
+		w.bytes = make([]byte, max(chunk, len(b)))
+	}
+	kept := w.bytes[:copy(w.bytes, b):len(b)]
+	w.bytes = w.bytes[len(b):]
+	return kept
+}
+
+func (w *topicWriter) Write(rows []sql.Change) error {
+	records, now := make([]kgo.Record, len(rows)), time.Now()
+	for i, c := range rows {
+		e, r := w.encoder.Encode(c.Value), &records[i]
+		if r.Topic, r.Key, r.Value, r.Timestamp = w.topic, w.copy(e.Key), w.copy(e.Value), now; e.Timestamp >= 0 {
+			r.Timestamp = time.UnixMilli(e.Timestamp)
+		}
+		if len(e.Kinds) > 0 {
+			r.Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: w.copy(e.Kinds)}}
+		}
+		w.client.Produce(w.ctx, r, w.done)
+	}
+	w.rows += int64(len(rows))
+	return context.Cause(w.ctx)
+}

@@ -1,0 +1,135 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A Query is a persistent query, with the sum of what its runners report.
+type Query struct {
+	catalog.Entry
+	// Progress.State may also be "dropping" or "no runner". Its counts mean nothing without runners.
+	catalog.Progress
+	Runners int
+}
+
+// Queries returns the materialized views and the other persistent queries, in the order of their names.
+func (s *Session) Queries(ctx context.Context) ([]Query, error) {
+	c, err := s.begin(sql.Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer c.client.Close()
+	return c.queries(ctx)
+}
+
+func (c *call) queries(ctx context.Context) (all []Query, _ error) {
+	switch a, err := c.access(ctx, catalog.Topic); {
+	case err != nil:
+		return nil, err
+	case !a.read:
+		return nil, errors.New("permission denied: listing persistent queries needs Read on the topics " + catalog.Topic + " and " + catalog.ReportTopic)
+	case !a.exists:
+		return nil, nil
+	}
+	found, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	reports, err := c.reports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range found.Entries() {
+		if e.Kind != catalog.Table {
+			all = append(all, summarize(e, reports))
+		}
+	}
+	return all, nil
+}
+
+func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error) {
+	if a, err := c.access(ctx, catalog.ReportTopic); err == nil && a.read && !a.exists {
+		return nil, nil
+	}
+	err = c.retry(ctx, func() error {
+		reports, err = catalog.ReadReports(ctx, c.source(), time.Now())
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the reports of the SQL runners: %w", err)
+	}
+	return reports, nil
+}
+
+func summarize(e catalog.Entry, reports []catalog.Report) Query {
+	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
+	q, timed := Query{Entry: e}, true
+	for _, r := range reports {
+		p, found := r.Queries[e.Key()]
+		if !found {
+			continue
+		}
+		if q.Runners++; q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
+			q.State, q.LastError = p.State, cmp.Or(p.LastError, q.LastError)
+		}
+		q.Tasks, q.Lag, q.Late, q.Bad, q.StateBytes = q.Tasks+p.Tasks, q.Lag+p.Lag, q.Late+p.Late, q.Bad+p.Bad, q.StateBytes+p.StateBytes
+		q.LastError, q.LastBad = cmp.Or(q.LastError, p.LastError), cmp.Or(q.LastBad, p.LastBad)
+		switch {
+		case p.Tasks == 0 || !timed:
+		case p.Watermark == nil:
+			q.Watermark, q.Holder, timed = nil, p.Holder, false
+		case q.Watermark == nil || *p.Watermark < *q.Watermark:
+			q.Watermark, q.Holder = p.Watermark, p.Holder
+		}
+	}
+	switch {
+	case e.Dropping:
+		q.State = "dropping"
+	case len(reports) == 0:
+		q.State = "no runner"
+	case q.State == "":
+		q.State = catalog.Starting
+	}
+	return q
+}
+
+func (c *call) show(ctx context.Context, open Opener) error {
+	queries, err := c.queries(ctx)
+	if err != nil {
+		return err
+	}
+	text := func(s string) value.Value {
+		if s == "" {
+			return value.Value{}
+		}
+		return value.String(s)
+	}
+	var rows []value.Row
+	for _, q := range queries {
+		var lag, watermark, late, bad, size value.Value
+		if q.Tasks > 0 {
+			lag, late, bad, size = value.Int(q.Lag), value.Int(q.Late), value.Int(q.Bad), value.Int(q.StateBytes)
+		}
+		if q.Watermark != nil && value.ValidTime(*q.Watermark) {
+			watermark = value.Time(*q.Watermark)
+		}
+		rows = append(rows, value.Row{
+			text(q.Name), text(string(q.Kind)), text(q.State), value.Int(int64(q.Runners)), lag, watermark, text(q.Holder), late, bad, size,
+			text(q.LastError), text(q.LastBad), text(q.Table.Topic), text(q.Owner), text(q.Text),
+		})
+	}
+	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == "no runner" }) {
+		c.options.Warn(NoRunner)
+	}
+	return writeRows(open, strings.Fields("name kind state runners lag watermark held_by late bad state_bytes last_error last_bad topic owner query"), rows)
+}

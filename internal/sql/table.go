@@ -1,0 +1,159 @@
+package sql
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// Table describes a materialized view or a declared table. It is stored in the catalog as JSON.
+type Table struct {
+	Name    string        `json:"-"`
+	Topic   string        `json:"topic"`
+	Columns []TableColumn `json:"columns"`
+	// Keyed means that the topic belongs to a view whose rows change: a row is the last record of a key.
+	Keyed bool `json:"keyed,omitempty"`
+	// PrimaryKey names the columns that identify a row of a declared table.
+	PrimaryKey []string `json:"primary_key,omitempty"`
+}
+
+// TableColumn is a column of a Table.
+type TableColumn struct {
+	Name   string `json:"name,omitempty"`
+	Star   bool   `json:"star,omitempty"`
+	Type   string `json:"type,omitempty"`   // of a declared table
+	Quoted bool   `json:"quoted,omitempty"` // the name of a declared column matches only as written
+}
+
+// DeclareTable checks a CREATE TABLE, and returns the table.
+func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
+	b, t, topic := &binder{source: s.Source}, Table{Name: s.Name.Text}, s.Name
+	b.options(s.Options, map[string]func(syntax.Name){
+		"topic": func(v syntax.Name) { topic, topic.Quoted = v, true },
+		"format": func(v syntax.Name) {
+			if !slices.Contains([]string{"json", "avro", "protobuf"}, strings.ToLower(v.Text)) {
+				b.fail(v.Span, "unknown format %q: expected json, avro or protobuf", v.Text)
+			}
+		},
+	})
+	t.Topic = b.topicNamed(topic, topics)
+	b.limitColumns(s.Name.Span, len(s.Columns))
+	for i, name := range s.Columns {
+		if slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name.Text }) {
+			b.fail(name.Span, "duplicate column %q", name.Text)
+		}
+		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: b.typeNamed(s.Types[i]), Quoted: name.Quoted})
+	}
+	for _, name := range s.Key {
+		if found := named(t.Columns, name, func(c TableColumn) string { return c.Name }); len(found) > 0 {
+			t.PrimaryKey = append(t.PrimaryKey, found[0].Name)
+		} else {
+			b.fail(name.Span, "unknown column %q in PRIMARY KEY", name.Text)
+		}
+	}
+	return t, b.err
+}
+
+// deletedColumn is true for a tombstone. A query cannot name it.
+const deletedColumn = "_deleted"
+
+// table binds a view or a declared table.
+func (b *binder) table(t Table, name syntax.Name) (node, relation) {
+	s := newScan(b.base(name.Span), t.Topic)
+	p, r := &project{base: b.base(name.Span), input: s}, relation{name: name.Text, scan: s}
+	var keys []*expr
+	for _, c := range t.Columns {
+		col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted || c.Type == ""}})
+		switch pseudo := slices.Contains(PseudoColumns(), c.Name); {
+		case c.Star:
+			col = s.field(nil)
+		case pseudo && c.Type != "", !t.Keyed && isRecordColumn(c.Name):
+			col = s.pseudoColumn(c.Name)
+		}
+		if c.Type != "" {
+			e, isKey := ref(col, name.Span), slices.Contains(t.PrimaryKey, c.Name)
+			if isKey { // a tombstone has only the record's key
+				alone := constant(value.Bool(len(t.PrimaryKey) == 1), name.Span)
+				part := apply("key part", name.Span, ref(s.pseudoColumn("_key"), name.Span), constant(value.String(c.Name), name.Span), alone)
+				e, col.optional = apply("coalesce", name.Span, e, part), true
+			}
+			if c.Type != "json" {
+				e = apply("::"+c.Type, name.Span, e)
+			}
+			if col = p.compute(e); isKey {
+				keys = append(keys, ref(col, name.Span))
+			}
+		}
+		r.outputs = append(r.outputs, output{c.Name, col, c.Star})
+	}
+	if t.Keyed {
+		keys = []*expr{ref(s.pseudoColumn("_key"), name.Span)}
+	}
+	if s.upserts = len(keys) > 0; !s.upserts {
+		return p, r
+	}
+	return &latest{base: b.base(name.Span), input: p, keys: keys, deleted: ref(s.pseudoColumn(deletedColumn), name.Span), local: t.Keyed}, r
+}
+
+// keyPart returns a member of a record's key if that is a JSON object, or else the whole key if the
+// primary key has one column.
+func keyPart(a []value.Value) (v value.Value, _ error) {
+	if object, ok := value.ParseJSON(a[0].S); ok && object.Kind == value.Object {
+		v, _ = object.Member(a[1].S, false)
+	} else if a[2].IsTrue() {
+		v = a[0]
+	}
+	return v, nil
+}
+
+// latest keeps the last row of each key, and applies tombstones.
+type latest struct {
+	base
+	input   node
+	keys    []*expr
+	deleted *expr
+	local   bool // the key is the record's, so its rows are in one partition
+	from    []*column
+}
+
+func (l *latest) push(conds []*expr) node {
+	keyed := func(c *column) bool { return slices.ContainsFunc(l.keys, func(e *expr) bool { return e.col == c }) }
+	below, above := split(conds, func(e *expr) bool { return e.only(keyed) })
+	l.input = l.input.push(below)
+	return filtered(l, above)
+}
+
+func (*latest) follow(*binder) bool             { return true }
+func (*latest) bound(*expr, bool) (int64, bool) { return 0, false }
+
+func (l *latest) prune(needed []*column) []*column {
+	l.input = exact(l.input)
+	l.from = l.input.prune(withColumns(withColumns(needed, l.keys...), l.deleted))
+	return l.from
+}
+
+func (l *latest) describe(q *Query) (string, []node) {
+	return "Latest row of each key" + q.state("one row for each key", "", false), []node{l.input}
+}
+
+func (l *latest) start(r *run, out sink) {
+	c := r.compiler(l.from)
+	keys := c.all(l.keys)
+	l.input.start(r, engine.Latest(r.stateOf(&l.base), engine.Upserts[value.Row]{
+		Deleted: c.condition(l.deleted), Codec: value.RowCodec{Width: len(l.from)},
+		Key: func(dst []byte, row value.Row) ([]byte, bool) {
+			for i, key := range keys {
+				v := key(row)
+				if v.IsNull() {
+					r.problems.report(l.keys[i], errNullKey, rowSkipped)
+					return dst, false
+				}
+				dst = value.AppendKey(dst, v)
+			}
+			return dst, true
+		},
+	}, out))
+}

@@ -1,0 +1,224 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// task runs the operators of a stage for one partition. All that it needs to continue after a commit
+// is in its stores.
+type task struct {
+	ctx      topology.Context
+	stage    *stage
+	run      *run
+	scans    []*taskScan
+	readers  []*exchangeReader // parallel to stage.inputs
+	records  []kgo.Record
+	pointers []*kgo.Record
+	heard    int64 // the wall time of the last record
+	warned   bool
+}
+
+// taskScan is a scan in a task.
+type taskScan struct {
+	input   // for its warnings
+	timeOf  eval
+	highest latestRecord
+	counted [badKinds]int64
+}
+
+func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topology.Task, err error) {
+	defer contain(&err)
+	t := &task{ctx: ctx, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
+	t.run = &run{
+		Options: Options{Follow: true, Registry: o.Registry, Warn: o.Warn}, ctx: context.Background(), task: t,
+		query:    &Query{source: p.source},
+		problems: &problems{source: p.source, byKey: map[problemKey]*problem{}},
+		env:      &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
+	}
+	for i, x := range s.outputs {
+		if x == nil {
+			p.root.start(t.run, newResultWriter(t, i, p))
+		} else {
+			x.input.start(t.run, newExchangeWriter(t, i, x))
+		}
+	}
+	for i := range max(len(s.inputs), 1) { // shows results that need no record
+		if err := t.Advance(i, engine.Start); err != nil {
+			return nil, err
+		}
+	}
+	return t, t.run.env.Err()
+}
+
+// contain turns a panic into an error. A runner may be inside a broker, and runs stored plans.
+func contain(err *error) {
+	if cause := recover(); cause != nil {
+		*err = fmt.Errorf("internal error in the query: %v", cause)
+	}
+}
+
+// opener returns engine.Env.Open for a step. Its stores share one changelog, and differ in their first byte.
+func (t *task) opener(name string) func() engine.Store {
+	store, next := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}, byte(0)
+	return func() engine.Store {
+		next++
+		return engine.Prefixed(store, string([]byte{next}))
+	}
+}
+
+func (t *task) readTopic(s *scan, out sink) {
+	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
+	if in.highest = (latestRecord{time: engine.Start, suspect: engine.Start}); s.time != nil {
+		in.timeOf = compiler{layout: s.layout}.compile(s.time)
+	}
+	t.scans = append(t.scans, in)
+}
+
+func (t *task) readExchange(x *exchange, out sink) {
+	for i, input := range t.stage.inputs {
+		if input == x {
+			t.readers[i] = &exchangeReader{out: out, width: len(x.layout), timed: timed(x)}
+		}
+	}
+}
+
+func (t *task) Process(input int, batch []topology.Record) (err error) {
+	defer contain(&err)
+	if t.heard = t.ctx.Now(); len(t.scans) == 0 {
+		return t.readers[input].read(batch)
+	}
+	records, lowest := t.convert(batch), engine.End
+	for _, s := range t.scans {
+		d := s.decoders[0]
+		if d.decode(records); d.failure != nil {
+			return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
+		}
+		if s.records += int64(len(batch)); s.timeOf != nil {
+			s.observeAll(d, t.heard)
+			lowest = min(lowest, s.highest.time)
+		}
+		if err := s.out.Push(d.batch); err != nil {
+			return err
+		}
+	}
+	if lowest != engine.End && lowest != engine.Start { // scans of one topic share its watermark
+		t.ctx.Observe(input, lowest)
+	}
+	return nil
+}
+
+func (s *taskScan) observeAll(d *decoder, now int64) {
+	for i, c := range d.batch {
+		if v, ok := value.Cast(s.timeOf(c.Value), value.Timestamp); ok {
+			t, suspect := s.highest.trust(v.N, now)
+			if s.highest.time = max(s.highest.time, t); suspect && !s.distrusted {
+				s.distrusted = true
+				s.run.Warn(futureWarning(s.topic, v.N, d.records[i]))
+			}
+		}
+	}
+}
+
+// convert returns the batch in the form that decoders take.
+func (t *task) convert(batch []topology.Record) []*kgo.Record {
+	if len(t.records) < len(batch) {
+		t.records, t.pointers = make([]kgo.Record, len(batch)), nil
+		for i := range t.records {
+			t.records[i].Partition, t.pointers = t.ctx.Partition(), append(t.pointers, &t.records[i])
+		}
+	}
+	for i := range batch {
+		from, r := &batch[i], &t.records[i]
+		r.Key, r.Value, r.Offset, r.Timestamp, r.Headers = from.Key, from.Value, from.Offset, time.UnixMilli(from.Timestamp), r.Headers[:0]
+		for _, h := range from.Headers {
+			r.Headers = append(r.Headers, kgo.RecordHeader(h))
+		}
+	}
+	return t.pointers[:len(batch)]
+}
+
+func (t *task) Advance(input int, watermark int64) (err error) {
+	defer contain(&err)
+	always := watermark == engine.Start || watermark == engine.End
+	if len(t.scans) == 0 {
+		if r := t.readers[input]; r.timed || always {
+			return r.out.Advance(watermark)
+		}
+	}
+	for _, s := range t.scans {
+		if err == nil && (s.timeOf != nil || always) {
+			err = s.out.Advance(watermark)
+		}
+	}
+	return err
+}
+
+// Tick reports likely mistakes in the query once, when the task first pauses.
+func (t *task) Tick(now int64) error {
+	const pause = 1000
+	if t.warned || t.heard == 0 || now-t.heard < pause {
+		return nil
+	}
+	t.warned = true
+	all := t.run.problems.missingMembers()
+	for _, s := range t.scans {
+		all = append(all, s.missingFields()...)
+	}
+	for _, w := range all {
+		t.run.Warn(fmt.Sprintf("partition %d: %s", t.ctx.Partition(), w.text))
+	}
+	for _, summary := range t.run.summaries {
+		for _, text := range summary() {
+			t.run.Warn(text)
+		}
+	}
+	return nil
+}
+
+func (t *task) Flush() (err error) {
+	defer contain(&err)
+	env := t.run.env
+	err = env.Flush()
+	if env.Budget.SetLimit(2 * t.ctx.CacheBytes()); env.Late > 0 {
+		t.ctx.Late(env.Late)
+		env.Late = 0
+	}
+	for kind := range badKinds {
+		var most int64 // a record counts once, even if several scans read it
+		var cause string
+		for _, s := range t.scans {
+			if n := s.decoders[0].bad[kind].count - s.counted[kind]; n > 0 {
+				s.counted[kind], most, cause = s.counted[kind]+n, max(most, n), cmp.Or(cause, s.badRecordWarning(kind))
+			}
+		}
+		t.countBad(most, cause)
+	}
+	for _, p := range t.run.problems.all {
+		if p.count > p.counted {
+			t.countBad(p.count-p.counted, p.String())
+			p.counted = p.count
+		}
+	}
+	return err
+}
+
+func (t *task) countBad(n int64, cause string) {
+	if n > 0 {
+		err := errors.New(cause)
+		for range n {
+			t.ctx.Bad(err)
+		}
+	}
+}
+
+func (*task) Close() {}

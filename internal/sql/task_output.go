@@ -1,0 +1,246 @@
+package sql
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A larger row is skipped and counted. Otherwise a broker would reject its record at every attempt.
+const (
+	// MaxRecordBytes limits the key, value and headers of a record that a query writes.
+	MaxRecordBytes = 990_000
+	// maxRowBytes limits a row in a repartition topic. A changelog record may have it three times.
+	maxRowBytes = 300_000
+)
+
+// A record of a repartition topic is a sequence of rows, each after one of these bytes.
+const (
+	rowAdded     = 1
+	rowRetracted = 2
+)
+
+// exchangeWriter packs rows into the records of a repartition topic.
+type exchangeWriter struct {
+	task    *task
+	output  int
+	key     func([]byte, value.Row) []byte // nil without keys
+	pending [][]byte                       // for each partition
+	limit   int                            // of the bytes in each
+	buf     []byte
+}
+
+func newExchangeWriter(t *task, output int, x *exchange) sink {
+	const recordBytes, pendingBytes = 32 << 10, 1 << 20
+	w := &exchangeWriter{task: t, output: output, pending: make([][]byte, x.partitions), limit: min(recordBytes, pendingBytes/int(x.partitions))}
+	if len(x.keys) > 0 {
+		w.key = (&aggregator{keys: compiler{layout: x.layout}.all(x.keys), stars: x.stars, key: make(value.Row, len(x.keys))}).appendKey
+	}
+	t.run.env.OnFlush(func() (err error) {
+		for p := 0; p < len(w.pending) && err == nil; p++ {
+			err = w.send(p)
+		}
+		return err
+	})
+	return w
+}
+
+func (w *exchangeWriter) Push(batch []Change) error {
+	for _, c := range batch {
+		p := int(w.task.ctx.Partition()) % len(w.pending)
+		if w.key != nil {
+			w.buf = w.key(w.buf[:0], c.Value)
+			p = int(xxh3.Hash(w.buf) % uint64(len(w.pending)))
+		}
+		kind, before := byte(rowAdded), len(w.pending[p])
+		if c.Retract {
+			kind = rowRetracted
+		}
+		w.pending[p] = value.RowCodec{}.Append(append(w.pending[p], kind), c.Value)
+		if size := len(w.pending[p]) - before; size > maxRowBytes {
+			w.pending[p] = slices.Clone(w.pending[p][:before])
+			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped", size, maxRowBytes))
+		} else if len(w.pending[p]) >= w.limit {
+			if err := w.send(p); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (w *exchangeWriter) send(partition int) error {
+	r := topology.Record{Value: w.pending[partition], Time: w.task.ctx.Now()}
+	if w.pending[partition] = r.Value[:0]; len(r.Value) == 0 {
+		return nil
+	}
+	return w.task.ctx.EmitTo(w.output, &r, int32(partition))
+}
+
+func (w *exchangeWriter) Advance(watermark int64) error {
+	w.task.ctx.Advance(w.output, watermark)
+	return nil
+}
+
+// exchangeReader unpacks the records of a repartition topic.
+type exchangeReader struct {
+	out    sink
+	width  int
+	timed  bool
+	values []value.Value
+	batch  []Change
+}
+
+func (r *exchangeReader) read(records []topology.Record) error {
+	r.values, r.batch = r.values[:0], r.batch[:0]
+	for i := range records {
+		for data := view(records[i].Value); data != ""; {
+			kind := data[0]
+			if data = data[1:]; kind != rowAdded && kind != rowRetracted {
+				return errors.New("corrupt record in a repartition topic")
+			}
+			for range r.width {
+				v, rest, err := value.Decode(data)
+				if r.values, data = append(r.values, v), rest; err != nil {
+					return err
+				}
+			}
+			n := len(r.values)
+			r.batch = append(r.batch, Change{Value: r.values[n-r.width : n : n], Retract: kind == rowRetracted})
+			if len(r.batch) >= topology.MaxBatch && kind == rowAdded {
+				if err := r.push(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return r.push()
+}
+
+func (r *exchangeReader) push() (err error) {
+	if len(r.batch) > 0 {
+		err = r.out.Push(r.batch)
+	}
+	clear(r.values)
+	r.values, r.batch = r.values[:0], r.batch[:0]
+	return err
+}
+
+// resultWriter writes the rows of a persistent query to its topic. If they change, it writes only the
+// last version of each key in a commit, so a retraction and its replacement become one record.
+type resultWriter struct {
+	task    *task
+	output  int
+	values  *Encoder
+	keys    *Encoder // nil if rows do not change
+	index   map[string]int
+	pending []upsert
+	bytes   int
+	record  topology.Record
+}
+
+type upsert struct{ key, value, kinds string } // the value is "" for a deletion
+
+func newResultWriter(t *task, output int, p *Plan) sink {
+	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{c.Name, c.Star} })
+	w := &resultWriter{task: t, output: output, values: NewEncoder(columns)}
+	if p.output.Keyed {
+		w.values, w.index = newEncoder(columns), map[string]int{}
+		w.keys = newEncoder(each(p.keyNames, func(name string) Column { return Column{Name: name} }))
+		t.run.env.OnFlush(w.flush)
+	}
+	return w
+}
+
+func (*resultWriter) Advance(int64) error { return nil }
+
+func (w *resultWriter) Push(batch []Change) (err error) {
+	const maxPending = 1 << 20
+	for _, c := range batch {
+		if w.keys == nil {
+			if r := w.values.Encode(c.Value); w.fits(len(r.Key) + len(r.Value) + len(r.Kinds)) {
+				err = w.emit(r)
+			}
+		} else if w.update(c); w.bytes > maxPending && !c.Retract {
+			err = w.flush()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *resultWriter) fits(size int) bool {
+	if size > MaxRecordBytes {
+		w.task.ctx.Bad(fmt.Errorf("row too large to write: %d bytes; the limit is %d, so it was skipped", size, MaxRecordBytes))
+	}
+	return size <= MaxRecordBytes
+}
+
+func (w *resultWriter) update(c Change) {
+	key := w.keys.Encode(canonical(c.Value[len(w.values.columns):])).Value
+	if !w.fits(len(key)) {
+		return
+	}
+	i, known := w.index[string(key)]
+	if !known {
+		i, w.pending = len(w.pending), append(w.pending, upsert{key: string(key)})
+		w.index[w.pending[i].key], w.bytes = i, w.bytes+len(key)+96
+	}
+	u := &w.pending[i]
+	w.bytes, u.value, u.kinds = w.bytes-len(u.value), "", ""
+	if c.Retract {
+		return
+	}
+	if r := w.values.Encode(c.Value); w.fits(len(key) + len(r.Value) + len(r.Kinds)) {
+		w.bytes, u.value, u.kinds = w.bytes+len(r.Value), string(r.Value), string(r.Kinds)
+	}
+}
+
+// canonical changes a key so that equal values have the same JSON.
+func canonical(key value.Row) value.Row {
+	for i, v := range key {
+		key[i] = value.Canonical(v)
+	}
+	return key
+}
+
+func (w *resultWriter) flush() error {
+	for _, u := range w.pending {
+		r := Encoded{Key: []byte(u.key), Kinds: []byte(u.kinds), Timestamp: -1}
+		if u.value != "" {
+			r.Value = []byte(u.value)
+		}
+		if err := w.emit(&r); err != nil {
+			return err
+		}
+	}
+	clear(w.index)
+	clear(w.pending)
+	w.pending, w.bytes = w.pending[:0], 0
+	return nil
+}
+
+func (w *resultWriter) emit(e *Encoded) error {
+	r, now := &w.record, w.task.ctx.Now()
+	const maxAhead = value.Hour // the default of message.timestamp.after.max.ms
+	if r.Key, r.Value, r.Time, r.Headers = e.Key, e.Value, e.Timestamp, r.Headers[:0]; e.Timestamp < 0 {
+		r.Time = now
+	} else if e.Timestamp >= now+maxAhead {
+		r.Time = now
+		w.task.ctx.Bad(errors.New("_timestamp is more than an hour in the future, which brokers reject; the record got the current time"))
+	}
+	if w.keys != nil {
+		r.Headers = append(r.Headers, topology.Header{Key: viewHeader})
+	}
+	if len(e.Kinds) > 0 {
+		r.Headers = append(r.Headers, topology.Header{Key: KindsHeader, Value: e.Kinds})
+	}
+	return w.task.ctx.Emit(w.output, r)
+}

@@ -1,0 +1,100 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// TaskOptions are what the tasks of a persistent query get from their runner.
+type TaskOptions struct {
+	Grace    int64 // in milliseconds
+	Registry func([]byte) ([]byte, error)
+	// Warn gets problems that are not those of a record. Tasks call it concurrently.
+	Warn func(string)
+}
+
+// stage is a sub-topology: the steps between topics.
+type stage struct {
+	// outputs are exchanges, or nil for the result. Several share a stage if they read the same topic,
+	// since a consumer group has one offset for each partition.
+	outputs []*exchange
+	topic   string      // the input, unless there are exchanges
+	inputs  []*exchange // in the order of the sub-topology's inputs
+	stores  []string
+	timed   bool // a scan has a watermark
+}
+
+// Topology returns the sub-topologies, repartition topics and stores of the plan.
+func (p *Plan) Topology(o TaskOptions) *topology.Topology {
+	t := new(topology.Topology)
+	var stages []*stage
+	for queue := []*exchange{nil}; len(queue) > 0; queue = queue[1:] {
+		s := &stage{outputs: queue[:1:1]}
+		s.collect(p.top(queue[0]))
+		for _, x := range s.inputs {
+			queue, t.Repartitions = append(queue, x), append(t.Repartitions, topology.Repartition{Name: x.topic, Partitions: int32(x.partitions)})
+		}
+		t.Watermarks = t.Watermarks || s.timed
+		if i := slices.IndexFunc(stages, func(other *stage) bool { return s.topic != "" && other.topic == s.topic }); i >= 0 {
+			stages[i].outputs, stages[i].stores = append(stages[i].outputs, queue[0]), append(stages[i].stores, s.stores...)
+		} else {
+			stages = append(stages, s)
+		}
+	}
+	for _, s := range stages {
+		sub := topology.Subtopology{Open: func(c topology.Context) (topology.Task, error) { return openTask(p, s, c, o) }}
+		if s.topic != "" {
+			sub.Inputs = []topology.Input{{Topic: s.topic, Observed: true, Delay: o.Grace}}
+		}
+		for _, x := range s.inputs {
+			sub.Inputs = append(sub.Inputs, topology.Input{Topic: x.topic, Internal: true})
+		}
+		for _, x := range s.outputs {
+			if x == nil {
+				sub.Outputs = append(sub.Outputs, topology.Output{Topic: p.output.Topic})
+			} else {
+				sub.Outputs = append(sub.Outputs, topology.Output{Topic: x.topic, Internal: true})
+			}
+		}
+		sub.Stores = each(s.stores, func(name string) topology.StoreSpec { return topology.StoreSpec{Name: name} })
+		t.Subtopologies = append(t.Subtopologies, sub)
+	}
+	return t
+}
+
+// top returns the step whose rows go to an output of a stage.
+func (p *Plan) top(output *exchange) node {
+	if output == nil {
+		return p.root
+	}
+	return output.input
+}
+
+// collect adds the inputs and stores from n down to the next topics.
+func (s *stage) collect(n node) {
+	switch n := n.(type) {
+	case *exchange:
+		s.inputs = append(s.inputs, n)
+		return
+	case *scan:
+		s.topic, s.timed = n.topic, n.time != nil
+	}
+	_, f := n.stored()
+	if store, ok := f["store"].(*string); ok && *store != "" {
+		s.stores = append(s.stores, *store)
+	}
+	for _, input := range inputsOf(n) {
+		s.collect(*input)
+	}
+}
+
+// timed reports whether the watermark of n means anything. Otherwise it only follows the wall clock
+// while the inputs are idle.
+func timed(n node) (found bool) {
+	walk(n, func(n node) {
+		s, ok := n.(*scan)
+		found = found || ok && s.time != nil
+	})
+	return found
+}
