@@ -16,7 +16,7 @@ type Aggregation[In, Acc, Out any] struct {
 	New func(v In) Acc
 	// Add applies a change, and returns by how many bytes the accumulator grew.
 	Add func(acc Acc, c Change[In], sets *Sets) (grown int, err error)
-	// Merge adds the accumulator of later records. It is nil if Add needs Sets.
+	// Merge adds the accumulator of later records. It is nil if Add needs Sets, or gets retractions.
 	Merge  func(into, from Acc)
 	Result func(Acc) Out
 	Equal  func(a, b Out) bool
@@ -30,8 +30,8 @@ type Aggregation[In, Acc, Out any] struct {
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late, and dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
-	if env.Bounded && spec.Merge != nil {
-		return &merging[In, Acc, Out]{Aggregation: spec, out: newEmitter(env, out), table: newTable[Acc](env), partials: env.Open()}
+	if spec.Merge != nil && spec.Closes != nil && !env.Durable {
+		return newMerging(env, spec, out)
 	}
 	a := &aggregate[In, Acc, Out]{
 		Aggregation: spec, env: env, out: newEmitter(env, out), watermark: Start, latest: Start,

@@ -90,6 +90,7 @@ type scratchStore struct {
 	size    int64  // of recent, in bytes
 	runs    []*run // oldest first
 	lookups bool   // Get is in use, so runs need filters
+	floor   string // merges drop the keys below it
 	page    []entry
 }
 
@@ -156,10 +157,14 @@ func (s *scratchStore) Clear() {
 
 func (s *scratchStore) dropRuns(from int) {
 	for _, r := range s.runs[from:] {
-		s.indexes, s.onDisk = s.indexes-r.memory, s.onDisk-r.size
-		_ = r.file.Close() // its contents are no longer needed
+		s.release(r)
 	}
 	s.runs = slices.Delete(s.runs, from, len(s.runs))
+}
+
+func (s *Scratch) release(r *run) {
+	s.indexes, s.onDisk = s.indexes-r.memory, s.onDisk-r.size
+	_ = r.file.Close() // its contents are no longer needed
 }
 
 // Scan reads a page of entries at a time, so that no cursor is open while f runs.
@@ -272,18 +277,34 @@ func load(store Store, count int, at func(i int) (key, value string)) error {
 	return s.compact()
 }
 
+// unload discards the keys below floor, which the caller must neither read nor write again.
+func unload(store Store, floor string) error {
+	s, temporary := store.(*scratchStore)
+	if !temporary {
+		return store.Scan("", floor, func(key, _ string) (bool, error) { return true, store.Delete(key) })
+	}
+	s.floor = floor
+	s.runs = slices.DeleteFunc(s.runs, func(r *run) bool {
+		if r.lastKey < floor {
+			s.release(r)
+		}
+		return r.lastKey < floor
+	})
+	return nil
+}
+
 // compact merges the newest runs as long as they have the same level.
 func (s *scratchStore) compact() error {
 	for len(s.runs) >= mergeWidth {
 		first := len(s.runs) - mergeWidth
 		level, count := s.runs[first].level, 0
-		if level != s.runs[len(s.runs)-1].level {
+		if level > s.runs[len(s.runs)-1].level {
 			break
 		}
 		for _, r := range s.runs[first:] {
 			count += r.count
 		}
-		m, err := newMerger(s.runs[first:], "", nil)
+		m, err := newMerger(s.runs[first:], s.floor, nil)
 		if err == nil {
 			err = s.replaceRuns(first, level+1, count, m.next)
 		}

@@ -80,7 +80,7 @@ func (a *aggregate) start(r *run, out sink) {
 		Key: f.appendKey, New: func(value.Row) *accumulator { return new(f.empty()) },
 		Add: f.add, Result: f.result, Equal: slices.Equal[value.Row], Codec: f, Size: (*accumulator).size,
 	}
-	if !slices.ContainsFunc(a.calls, a.needsSet) {
+	if !a.retracts && !slices.ContainsFunc(a.calls, a.needsSet) {
 		spec.Merge = func(into, from *accumulator) { f.merge(into, from.slots) }
 	}
 	if a.state != nil {

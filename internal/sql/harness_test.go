@@ -126,14 +126,20 @@ func (r *memoryReader) Poll(ctx context.Context) (sql.Fetch, error) {
 }
 
 type memoryFile struct {
-	data []byte
-	open *int
+	data   []byte
+	open   *int
+	result *result
 }
 
-func (f *memoryFile) Close() error { *f.open--; return nil }
+func (f *memoryFile) Close() error {
+	*f.open--
+	f.result.written -= len(f.data)
+	return nil
+}
 
 func (f *memoryFile) Write(b []byte) (int, error) {
-	f.data = append(f.data, b...)
+	f.data, f.result.written = append(f.data, b...), f.result.written+len(b)
+	f.result.onDisk = max(f.result.onDisk, f.result.written)
 	return len(b), nil
 }
 
@@ -142,13 +148,14 @@ func (f *memoryFile) ReadAt(b []byte, at int64) (int, error) {
 }
 
 type result struct {
-	changes       []sql.Change
-	warnings      []string
-	plan          []string
-	files, writes int
-	retracts      bool
-	columns       int
-	discard       bool
+	changes         []sql.Change
+	warnings        []string
+	plan            []string
+	files, writes   int
+	written, onDisk int // the bytes in all files: now, and at most
+	retracts        bool
+	columns         int
+	discard         bool
 }
 
 func (*result) Flush() error { return nil }
@@ -202,7 +209,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (engine.File, error) {
 			r.files, open = r.files+1, open+1
-			return &memoryFile{open: &open}, nil
+			return &memoryFile{open: &open, result: r}, nil
 		},
 	})
 	if err != nil {

@@ -237,6 +237,20 @@ func TestLiveStateExpires(t *testing.T) {
 	}
 }
 
+// Partial aggregates that were spilled leave the disk when their windows close.
+func TestSpilledWindowsExpire(t *testing.T) {
+	var times strings.Builder
+	for i := range 6000 {
+		fmt.Fprint(&times, i, " ")
+	}
+	const query = `SELECT window_end, ms % 50, count(*) FROM TUMBLE(t, ms, INTERVAL '100 ms') GROUP BY 1, 2`
+	data := topics{"t": timed(times.String())}
+	r := setup{follow: true, grace: 150 * time.Millisecond, memory: 5000}.must(t, data, query)
+	if want := (setup{}).must(t, data, query); r.String() != want.String() || r.onDisk == 0 || r.onDisk > 40_000 {
+		t.Errorf("%d rows, want %d; up to %d bytes on disk", len(r.changes), len(want.changes), r.onDisk)
+	}
+}
+
 // FuzzQuery checks that no text makes planning or running panic.
 func FuzzQuery(f *testing.F) {
 	g, data := newGenerator(1)

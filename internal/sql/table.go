@@ -89,6 +89,9 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		}
 		r.outputs = append(r.outputs, output{c.Name, col, c.Star})
 	}
+	if i := slices.IndexFunc(r.outputs, func(o output) bool { return o.star }); i >= 0 {
+		r.outputs = r.outputs[i : i+1] // the named columns are among its fields
+	}
 	if t.Keyed {
 		keys = []*expr{ref(s.pseudoColumn("_key"), name.Span)}
 	}

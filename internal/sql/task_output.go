@@ -15,7 +15,7 @@ import (
 const (
 	// MaxRecordBytes limits the key, value and headers of a record that a query writes.
 	MaxRecordBytes = 990_000
-	// maxRowBytes limits a row in a repartition topic. A changelog record may have it three times.
+	// maxRowBytes limits a row in a repartition topic.
 	maxRowBytes = 300_000
 )
 

@@ -57,7 +57,9 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 				sub.Outputs = append(sub.Outputs, topology.Output{Topic: x.topic, Internal: true})
 			}
 		}
-		sub.Stores = each(s.stores, func(name string) topology.StoreSpec { return topology.StoreSpec{Name: name} })
+		for _, name := range s.stores { // the key of a row can be several times as long as the row
+			sub.Stores = append(sub.Stores, topology.StoreSpec{Name: name, Configs: map[string]string{"max.message.bytes": "8388608"}})
+		}
 		t.Subtopologies = append(t.Subtopologies, sub)
 	}
 	return t

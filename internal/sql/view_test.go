@@ -192,6 +192,16 @@ func TestViewsOfViews(t *testing.T) {
 	}
 }
 
+func TestViewWithAllFieldsAndMore(t *testing.T) {
+	data := topics{"t": jsonTopic(`{"a": 1, "b": 0}`)}
+	v, err := planView(t, data, nil, `CREATE MATERIALIZED VIEW v AS SELECT *, a / 1.0 AS b FROM t`)
+	must(t, err)
+	data["v"] = v.materialize(t, data, rand.New(rand.NewPCG(1, 1)))
+	if r := (setup{tables: []sql.Table{v.table}}).must(t, data, `SELECT *, b / 2 FROM v`); r.String() != `{"a":1,"b":1} 0.5` {
+		t.Errorf("got %s", r)
+	}
+}
+
 func show(records []*kgo.Record) string {
 	var lines []string
 	for _, r := range records {

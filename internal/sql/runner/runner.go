@@ -110,6 +110,9 @@ func (r *Runner) run(ctx context.Context) {
 		r.mu.Lock()
 		r.readErr = err
 		r.mu.Unlock()
+		if err != nil {
+			sleep(ctx, minBackoff)
+		}
 	}
 	running.Wait()
 	if err := r.state.close(); err != nil {

@@ -1,0 +1,156 @@
+package engine
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// merging is Aggregate for groups that close, accumulators that can be merged, and temporary stores. It
+// never reads a single group: when its table is full it stores the table as a sorted run of partial
+// results, and when groups close it merges the runs.
+type merging[In, Acc, Out any] struct {
+	Aggregation[In, Acc, Out]
+	env       *Env
+	out       emitter[Out]
+	table     table[Acc] // by closing time and key
+	next      int64      // no group in the table closes before it
+	partials  schedule   // closing time, key, number of the run → accumulator
+	runs      uint32
+	watermark int64
+	started   bool
+	key       []byte
+}
+
+const runNumberSize = 4
+
+func newMerging[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
+	return &merging[In, Acc, Out]{
+		Aggregation: spec, env: env, out: newEmitter(env, out), table: newTable[Acc](env), next: End, partials: newSchedule(env), watermark: Start,
+	}
+}
+
+func (m *merging[In, Acc, Out]) Push(batch []Change[In]) error {
+	for _, c := range batch {
+		closes := m.Closes(c.Value)
+		if closes <= m.watermark {
+			m.env.Late++
+			continue
+		}
+		m.key = m.Key(appendTime(m.key[:0], closes), c.Value)
+		acc, found := m.table.get(m.key)
+		if !found {
+			acc, m.next, m.started = m.New(c.Value), min(m.next, closes), true
+			m.table.add(m.key, acc, m.Size(acc))
+		}
+		grown, err := m.Add(acc, c, nil)
+		if m.table.share.grow(grown); err == nil && m.table.share.full() {
+			err = m.spill(m.table.entries)
+			m.table.reset()
+			m.next = End
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func sortEntries[Acc any](entries []tableEntry[Acc]) {
+	slices.SortFunc(entries, func(a, b tableEntry[Acc]) int { return strings.Compare(a.key, b.key) })
+}
+
+func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	sortEntries(entries)
+	m.runs++
+	m.partials.expect(readTime(entries[0].key))
+	var buf []byte
+	return load(m.partials.Store, len(entries), func(i int) (key, value string) {
+		e := entries[i]
+		buf = m.Codec.Append(binary.BigEndian.AppendUint32(append(buf[:0], e.key...), m.runs), e.acc)
+		both := string(buf)
+		return both[:len(e.key)+runNumberSize], both[len(e.key)+runNumberSize:]
+	})
+}
+
+func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
+	switch m.watermark = watermark; {
+	case watermark == End && !m.started && m.Empty != nil:
+		m.started, err = true, m.out.add(m.Empty(), false, 0)
+	case m.runs > 0 && watermark >= m.partials.next:
+		if err = m.spill(m.takeDue()); err == nil {
+			err = m.mergeRuns()
+		}
+	case watermark >= m.next:
+		due := m.takeDue()
+		sortEntries(due)
+		for i := 0; i < len(due) && err == nil; i++ {
+			err, due[i] = m.out.add(m.Result(due[i].acc), false, len(due[i].key)), tableEntry[Acc]{}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return m.out.advance(watermark)
+}
+
+// takeDue removes the groups that have closed from the table, and returns them.
+func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
+	t := &m.table
+	t.share.release()
+	if m.next = End; !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return readTime(e.key) > m.watermark }) {
+		due, t.entries, t.index = t.entries, nil, map[string]Acc{}
+		return due
+	}
+	t.entries = slices.DeleteFunc(t.entries, func(e tableEntry[Acc]) bool {
+		closes := readTime(e.key)
+		if closes > m.watermark {
+			m.next = min(m.next, closes)
+			t.share.grow(groupOverhead + len(e.key) + m.Size(e.acc))
+			return false
+		}
+		due = append(due, e)
+		delete(t.index, e.key)
+		return true
+	})
+	return due
+}
+
+// mergeRuns emits the stored groups that have closed, in the order of their closing times and keys.
+func (m *merging[In, Acc, Out]) mergeRuns() error {
+	var current tableEntry[Acc]
+	from, open := timeKey("", m.partials.next), ""
+	m.partials.next = End
+	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
+		if closes := readTime(key); closes > m.watermark {
+			m.partials.next, open = closes, key[:timeSize]
+			return false, nil
+		}
+		acc, err := m.Codec.Decode(data)
+		switch key = key[:len(key)-runNumberSize]; {
+		case err != nil:
+		case key == current.key:
+			m.Merge(current.acc, acc)
+		case current.key == "":
+			current = tableEntry[Acc]{key, acc}
+		default:
+			err = m.out.add(m.Result(current.acc), false, len(key)+len(data))
+			current = tableEntry[Acc]{key, acc}
+		}
+		return true, err
+	})
+	if err == nil && current.key != "" {
+		err = m.out.add(m.Result(current.acc), false, 0)
+	}
+	if err != nil {
+		return err
+	}
+	if open == "" {
+		m.partials.Clear()
+		return nil
+	}
+	return unload(m.partials.Store, timeKey("", m.watermark+1))
+}
