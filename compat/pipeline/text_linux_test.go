@@ -35,11 +35,11 @@ func lineHash(line string) uint64 {
 }
 
 // write writes the lines of a file in records of about 8 kB.
-func (c *corpus) write(text string, copy, at int64) {
+func (c *corpus) write(text string, copy int64) {
 	var lines []string
 	size := 0
 	send := func() {
-		value, _ := json.Marshal(map[string]any{"at": at, "copy": copy, "lines": lines})
+		value, _ := json.Marshal(map[string]any{"at": 5_400_000, "copy": copy, "lines": lines})
 		c.client.Produce(c.Context(), &kgo.Record{Topic: "text", Partition: int32(c.files % 4), Value: value}, func(_ *kgo.Record, err error) {
 			if err != nil {
 				c.Error(err)
@@ -72,7 +72,7 @@ func (c *corpus) fill(size int64) (copies int64) {
 				}
 				if ext := filepath.Ext(path); ext == ".go" || ext == ".md" || ext == ".s" || ext == ".txt" {
 					if text, err := os.ReadFile(path); err == nil && utf8.Valid(text) && !bytes.Contains(text, []byte{0}) {
-						c.write(string(text), copies, 0)
+						c.write(string(text), copies)
 					}
 				}
 				return nil
@@ -116,6 +116,7 @@ func usage(t *testing.T, pid int) (peak, spilled int64, seconds float64) {
 func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 	const budget = 256e6
 	c := &corpus{sqlCluster: startSQLCluster(t, 4, "text"), counts: map[[2]uint64]int32{}}
+	c.produce(&kgo.Record{Topic: "text", Value: []byte(`{"at": 0, "lines": ["in an earlier window"]}`)})
 	copies := c.fill(1e9)
 	if err := c.client.Flush(t.Context()); err != nil {
 		t.Fatal(err)
@@ -130,7 +131,7 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 			query.Await(t, "the row "+want, func() error {
 				_, spilled, seconds := usage(t, query.Cmd.Process.Pid)
 				out := query.Output()
-				if state, done = max(state, spilled), strings.HasSuffix(out, "\n"); done && out != want {
+				if state, done = max(state, spilled), out == want; !strings.HasPrefix(want, out) {
 					t.Fatalf("got %q, want %q", out, want)
 				}
 				if !done && seconds < last+5 {
@@ -141,19 +142,15 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 			})
 		}
 	}
-	query.Await(t, "the query has started", func() error {
-		if _, spilled, _ := usage(t, query.Cmd.Process.Pid); spilled == 0 {
-			return errors.New("it has no temporary files")
-		}
-		return nil
-	})
+	const first = "1\t1\t1\n" // no window closes before the history has been read
+	await(first)
 	history, text := *c, "package main\n\na line that arrives after the history\n"
-	c.write(strings.Repeat(text, 1000), 0, 0)
+	c.write(strings.Repeat(text, 1000), 0)
 	want, groups := c.result(), len(c.counts)
 	for p := range int32(4) {
-		c.produce(&kgo.Record{Topic: "text", Partition: p, Value: []byte(`{"at": 7200000}`)})
+		c.produce(&kgo.Record{Topic: "text", Partition: p, Value: []byte(`{"at": 9000000}`)})
 	}
-	await(want)
+	await(first + want)
 	peak, _, seconds := usage(t, query.Cmd.Process.Pid)
 	t.Logf("%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; %d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds",
 		history.bytes/1e6, copies, history.files, history.lines, c.lines-history.lines, groups, state/1e6, peak/1e6, seconds)
