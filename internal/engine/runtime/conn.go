@@ -34,8 +34,10 @@ type conn struct {
 
 type topicMeta struct {
 	id      [16]byte
-	leaders []int32
+	leaders []leader
 }
+
+type leader struct{ node, epoch int32 }
 
 func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(error)) (*conn, error) {
 	// The producer uses the transaction protocol with explicit AddPartitionsToTxn, which all brokers have.
@@ -152,10 +154,18 @@ func (c *conn) refresh() error {
 		} else if err != nil {
 			return fmt.Errorf("topic %q: %w", *t.Topic, err)
 		}
-		meta := topicMeta{t.TopicID, slices.Repeat([]int32{-1}, len(t.Partitions))}
+		meta := topicMeta{t.TopicID, slices.Repeat([]leader{{-1, -1}}, len(t.Partitions))}
 		for _, p := range t.Partitions {
 			if p.Partition >= 0 && int(p.Partition) < len(meta.leaders) {
-				meta.leaders[p.Partition] = p.Leader
+				meta.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
+			}
+		}
+		// A broker with stale metadata must not lead back to a former leader, whose log may end too early.
+		if known := c.topic(*t.Topic); known.id == meta.id && meta.id != [16]byte{} {
+			for p := range min(len(known.leaders), len(meta.leaders)) {
+				if known.leaders[p].epoch > meta.leaders[p].epoch {
+					meta.leaders[p] = known.leaders[p]
+				}
 			}
 		}
 		topics[*t.Topic] = meta
@@ -182,11 +192,13 @@ func (p partitionID) wrap(err error) error {
 }
 
 // leader returns the leader of a partition as of the last refresh, or -1.
-func (c *conn) leader(p partitionID) int32 {
+func (c *conn) leader(p partitionID) int32 { return c.leadership(p).node }
+
+func (c *conn) leadership(p partitionID) leader {
 	if leaders := c.topic(p.topic).leaders; int(p.partition) < len(leaders) {
 		return leaders[p.partition]
 	}
-	return -1
+	return leader{-1, -1}
 }
 
 // The timestamps with a special meaning in ListOffsets.
@@ -198,16 +210,16 @@ const (
 // listOffset returns the first offset with a timestamp, or -1 if there is none.
 func (c *conn) listOffset(ctx context.Context, p partitionID, timestamp int64, committed bool) (offset int64, err error) {
 	once := func() error {
-		leader := c.leader(p)
-		if leader < 0 {
+		leader := c.leadership(p)
+		if leader.node < 0 {
 			return kerr.LeaderNotAvailable
 		}
 		req, part := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-		if part.Partition, part.Timestamp = p.partition, timestamp; committed {
+		if part.Partition, part.Timestamp, part.CurrentLeaderEpoch = p.partition, timestamp, leader.epoch; committed {
 			req.IsolationLevel = 1
 		}
 		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part}}}
-		resp, err := send[*kmsg.ListOffsetsResponse](c.ctx, c.cl.Broker(int(leader)), req)
+		resp, err := send[*kmsg.ListOffsetsResponse](c.ctx, c.cl.Broker(int(leader.node)), req)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,10 @@ type feed struct {
 	fetching bool
 	served   int64 // orders the partitions in a request, so that each gets to be first
 	err      error
+
+	decoded int64 // the bytes of all keys and values that have been read
+	resume  func() (error, bool)
+	stop    func()
 }
 
 // drained reports whether everything that the broker had at its last response has been read.
@@ -40,10 +45,38 @@ func (f *feed) add(r *fetched) {
 	}
 }
 
-// read passes the records of the next batch to yield. They keep their bytes afterwards.
+// read passes the next records to yield, which must do the same in each call: a batch, or a part of a
+// large one, since small records take many times their size once they are decoded. They keep their bytes.
 func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) error {
-	b := f.batches[0]
-	f.batches[0], f.batches, f.bytes = nil, f.batches[1:], f.bytes-int64(len(b))
+	if f.resume == nil {
+		// A paused decompressor takes more memory than a few thousand records.
+		if b := f.batches[0]; b.Count() <= topology.MaxBatch || b.Codec() != batch.None && b.Count() <= 8*topology.MaxBatch {
+			return f.decode(codecs, yield, func(error) bool { return true })
+		}
+		f.resume, f.stop = iter.Pull(func(pause func(error) bool) {
+			if err := f.decode(codecs, yield, pause); err != nil {
+				pause(err)
+			}
+		})
+	}
+	err, more := f.resume()
+	if err != nil || !more {
+		f.release()
+	}
+	return err
+}
+
+// release ends the decoding of a large batch.
+func (f *feed) release() {
+	if f.stop != nil {
+		f.stop()
+	}
+	f.resume, f.stop = nil, nil
+}
+
+// decode passes the records of the first batch to yield, and calls pause after each MaxBatch of them.
+func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, pause func(error) bool) error {
+	b, count := f.batches[0], 0
 	var (
 		r       topology.Record
 		copies  slab
@@ -75,7 +108,12 @@ func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) er
 		if err := yield(&r); err != nil {
 			return err
 		}
+		f.position, f.decoded = r.Offset+1, f.decoded+int64(len(r.Key)+len(r.Value))
+		if count++; count%topology.MaxBatch == 0 && !pause(nil) {
+			return nil
+		}
 	}
+	f.batches[0], f.batches, f.bytes = nil, f.batches[1:], f.bytes-int64(len(b))
 	if f.position = max(f.position, int64(b.NextOffset())); len(f.batches) == 0 {
 		f.position = f.next
 	}

@@ -66,6 +66,8 @@ type fetcher struct {
 	feeds  []*feed
 	busy   map[int32]bool // by broker; -1 stands for the partitions without a leader
 	serial int64
+	// nextRefresh is when the leaders are checked, since a former one may keep responding without records.
+	nextRefresh time.Time
 }
 
 const (
@@ -73,6 +75,7 @@ const (
 	// shortFetchWait applies if a partition that is left out of the request will soon need a fetch.
 	shortFetchWait = 10 * time.Millisecond
 	fetchBackoff   = 100 * time.Millisecond
+	refreshInterval = 30 * time.Second
 )
 
 func (f *fetcher) open(p partitionID, topicID [16]byte, offset int64) *feed {
@@ -82,11 +85,18 @@ func (f *fetcher) open(p partitionID, topicID [16]byte, offset int64) *feed {
 }
 
 func (f *fetcher) close(fd *feed) {
+	if fd != nil {
+		fd.release()
+	}
 	f.feeds = slices.DeleteFunc(f.feeds, func(other *feed) bool { return other == fd })
 }
 
 // poll starts the requests that are needed. A feed holds at most two responses.
 func (f *fetcher) poll() {
+	if now := time.Now(); now.After(f.nextRefresh) {
+		f.nextRefresh = now.Add(refreshInterval)
+		f.loop.background(func() func() error { _ = f.loop.conn.refresh(); return nil }) // the fetches report failures
+	}
 	limit := min(max(f.budget()/int64(2*max(len(f.feeds), 1)), 16<<10), 1<<20)
 	wants := func(fd *feed) bool { return !fd.fetching && fd.err == nil && fd.bytes < limit }
 	for _, first := range f.feeds {

@@ -21,6 +21,11 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
 	f := &fetcher{loop: l, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
+	defer func() {
+		for _, fd := range f.feeds {
+			fd.release()
+		}
+	}()
 	followers, err := s.followGlobals(ctx, f)
 	for logged := time.Now(); err == nil && ctx.Err() == nil; {
 		f.poll()

@@ -29,6 +29,10 @@ func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l locatio
 			return l, err
 		}
 	}
+	// A former leader that is cut off from the controller would still respond, with an old high watermark.
+	if err := w.conn.retry(ctx, w.conn.refresh); err != nil {
+		return l, err
+	}
 	for _, topic := range w.plan.Subs[sub].Changelogs {
 		var r logRange
 		if topic >= 0 {

@@ -254,7 +254,9 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		if fd.err != nil {
 			return false, fd.err
 		}
-		for len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch {
+		// Only an empty input is filled, so that records do not pile up while the task waits for another one.
+		empty, limit := s.task.Buffered(i) == 0, fd.decoded+256<<10
+		for empty && len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch && fd.decoded < limit {
 			if err := fd.read(w.codecs, func(r *topology.Record) error { s.task.Push(i, r); return nil }); err != nil {
 				return false, err
 			}

@@ -54,7 +54,10 @@ func (s *session) runWorker(ctx, grace context.Context, index int) error {
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
 	defer w.shutDown()
-	if err := cmp.Or(c.retry(ctx, c.refresh), w.producer.init()); err != nil {
+	if err := c.retry(ctx, c.refresh); err != nil {
+		return err
+	}
+	if err := w.producer.init(); err != nil {
 		return err
 	}
 	return w.run(ctx)

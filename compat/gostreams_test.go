@@ -1,0 +1,103 @@
+package compat_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/streams"
+)
+
+// The runtime of package streams sends its own fetch, produce, transaction and group requests, so it is
+// run against Apache Kafka too: with aborted input, rebalances, a restore, a bounded run and a reset.
+func TestGoStreamsWorkWithKafka(t *testing.T) {
+	fullOnly(t)
+	b := newBrokerOf(t, "kafka")
+	b.createTopic(t, "words", 4)
+	b.createTopic(t, "counts", 1)
+	writer, sent := newClient(t, b.addr, kgo.TransactionalID("writer")), 0
+	send := func() {
+		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			var records []*kgo.Record
+			for i := range 100 {
+				records = append(records, &kgo.Record{Topic: "words", Key: []byte(strconv.Itoa(i)), Value: []byte(strconv.Itoa(i % 10))})
+			}
+			if err := errors.Join(writer.BeginTransaction(), writer.ProduceSync(t.Context(), records...).FirstErr(),
+				writer.EndTransaction(t.Context(), commit)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		sent += 100
+	}
+	cfg := streams.Config{ID: "count", Client: []kgo.Opt{kgo.SeedBrokers(b.addr)}, Workers: 2, Standbys: 1, Watermarks: true, Logger: slog.New(slog.DiscardHandler)}
+	var stops []func()
+	for range 2 {
+		app, stop := startGoCounter(t, cfg)
+		stops = append(stops, stop)
+		eventually(t, time.Minute, func() error {
+			if send(); app.Status().Phase != streams.Running || app.Status().Processed == 0 {
+				return fmt.Errorf("status %+v", app.Status())
+			}
+			return nil
+		})
+	}
+	for _, stop := range stops {
+		send()
+		stop()
+	}
+	cfg.ToEnd = true
+	app, stop := startGoCounter(t, cfg)
+	eventually(t, time.Minute, func() error {
+		if s := app.Status(); s.Phase != streams.Finished {
+			return fmt.Errorf("status %+v", s)
+		}
+		return nil
+	})
+	stop()
+	if deleted, err := streams.Reset(t.Context(), cfg); err != nil || len(deleted) < 2 {
+		t.Errorf("the reset deleted %v: %v", deleted, err)
+	}
+
+	counts, total := map[string]int{}, 0
+	readTopic(t, b.addr, "counts", func(r *kgo.Record) {
+		if r.Attrs.IsControl() {
+			return
+		}
+		total++
+		if counts[string(r.Key)]++; string(r.Value) != strconv.Itoa(counts[string(r.Key)]) {
+			t.Fatalf("result %d for %s is %s", counts[string(r.Key)], r.Key, r.Value)
+		}
+	}, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	if total != sent {
+		t.Errorf("%d results for %d records", total, sent)
+	}
+}
+
+func startGoCounter(t *testing.T, cfg streams.Config) (app *streams.App, stop func()) {
+	b := streams.NewBuilder()
+	words := streams.From(b, streams.NewTopic("words", streams.String, streams.String))
+	counts := streams.GroupBy(words, "by-word", func(_, word string) string { return word }).Count("counts").Stream()
+	streams.MapValues(counts, func(n int64) string { return strconv.FormatInt(n, 10) }).To(streams.NewTopic("counts", streams.String, streams.String))
+	cfg.StateDir = t.TempDir()
+	app, err := streams.New(b, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := app.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	}()
+	stop = func() { cancel(); <-done }
+	t.Cleanup(stop)
+	return app, stop
+}
