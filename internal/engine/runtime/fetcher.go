@@ -73,8 +73,8 @@ type fetcher struct {
 const (
 	fetchWait = 200 * time.Millisecond
 	// shortFetchWait applies if a partition that is left out of the request will soon need a fetch.
-	shortFetchWait = 10 * time.Millisecond
-	fetchBackoff   = 100 * time.Millisecond
+	shortFetchWait  = 10 * time.Millisecond
+	fetchBackoff    = 100 * time.Millisecond
 	refreshInterval = 30 * time.Second
 )
 
