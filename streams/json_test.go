@@ -3,8 +3,10 @@ package streams_test
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +78,20 @@ func FuzzJSONIsEncodingJSON(f *testing.F) {
 		sameAsStandard(t, b, data)
 		sameAsStandard(t, c, data)
 	})
+}
+
+func TestJSONIsEncodingJSONForDamagedInput(t *testing.T) {
+	const valid = `{"s":"a\n","i":-12,"Small":7,"F":1.5e3,"B":true,"k":"é","Nested":{"X":0,"Y":["a"]},"P":null,"other":[{"a":"}"}],"M":{"a":1}}`
+	const alphabet = "{}[]\",:\\ \t-+.01e9ntfKS\xff"
+	serde, random := streams.JSON[everything](), rand.New(rand.NewPCG(1, 2))
+	for range 20_000 {
+		data := []byte(valid)
+		for range 1 + random.IntN(2) {
+			i, n := random.IntN(len(data)-1), random.IntN(len(alphabet))
+			data = slices.Replace(data, i, i+random.IntN(2), []byte(alphabet[n:n+random.IntN(2)])...)
+		}
+		sameAsStandard(t, serde, data)
+	}
 }
 
 type bid struct {

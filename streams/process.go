@@ -25,12 +25,14 @@ func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K
 	b, n := s.port.b, graph.Node{Step: "Process", Name: name}
 	b.graph().Claim("processor", name)
 	var own []string
+	var listed []*declaration
 	for _, r := range uses {
 		if r == nil || r.declaration() == nil {
 			b.graph().Errorf("Process: a store was not created by NewStore or NewTimers")
 			continue
 		}
 		d := r.declaration()
+		listed = append(listed, d)
 		if n.Shares = append(n.Shares, d.name); d.invalid {
 			b.graph().Errorf("store %q has a nil serde", d.name)
 		}
@@ -39,13 +41,13 @@ func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K
 		}
 	}
 	n.Stores = plainStores(b, own...)
-	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open)}
+	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open, listed)}
 }
 
-func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error) *port[K2, V2] {
+func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error, uses []*declaration) *port[K2, V2] {
 	out := withKeys[K2, V2](in, n)
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		c := &Context[K2, V2]{p: &processor{task: t, node: n}, out: engine.NewOutlet(t.Scope, out.flow(t))}
+		c := &Context[K2, V2]{p: &processor{task: t, node: n, uses: uses}, out: engine.NewOutlet(t.Scope, out.flow(t))}
 		p := c.p
 		if p.flush = c.out.Flush; n.Name != "" {
 			p.start()
@@ -78,6 +80,7 @@ func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context
 type processor struct {
 	task    *graph.Task
 	node    *graph.Node
+	uses    []*declaration
 	flush   func() error
 	clock   engine.StreamClock
 	highest *int64 // the highest time of a record or a finite watermark

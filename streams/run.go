@@ -1,10 +1,13 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -220,9 +223,12 @@ func (s appStores) Read(store string, partition int32, f func(topology.Reader) e
 
 // Reset deletes the consumer group and the internal topics of an application, so that it starts again from
 // the beginning of its inputs. It returns the names of those topics. It fails if an instance is running.
-// Output topics are not changed, and instances discard their local state when they next start. Only ID
-// and Client of cfg are used.
+// Output topics are not changed, and instances discard their local state when they next start. Only ID,
+// Client and Logger of cfg are used.
 func Reset(ctx context.Context, cfg Config) (deleted []string, err error) {
+	if cfg.ID == "" {
+		return nil, errors.New("cannot reset an application without its Config.ID")
+	}
 	client, err := kgo.NewClient(cfg.Client...)
 	if err != nil {
 		return nil, err
@@ -234,6 +240,9 @@ func Reset(ctx context.Context, cfg Config) (deleted []string, err error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
+		cmp.Or(cfg.Logger, slog.Default()).Warn("topic not deleted: it may belong to another application", "topic", topic, "application", plan.Kept[topic])
 	}
 	return plan.Topics, nil
 }

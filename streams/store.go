@@ -22,7 +22,7 @@ type declaration struct {
 
 // listedBy returns an error unless the processor was given the resource.
 func (d *declaration) listedBy(p *processor) error {
-	if d != nil && slices.Contains(p.node.Shares, d.name) {
+	if slices.Contains(p.uses, d) {
 		return nil
 	}
 	return p.check(fmt.Errorf("%s: the store or timers must be among the last arguments of Process at %s", graph.Caller(), p.node.At))

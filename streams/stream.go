@@ -223,5 +223,5 @@ func Transform[K, V, K2, V2 any](s Stream[K, V], f func(r Record[K, V], emit fun
 	return Stream[K2, V2]{process(s.port, n, func(c *Context[K2, V2]) func(Record[K, V]) error {
 		emit := c.Forward
 		return func(r Record[K, V]) error { return f(r, emit) }
-	})}
+	}, nil)}
 }

@@ -12,6 +12,9 @@
 // bytes, and no key of an operator may be a prefix of another. All stores and caches of a query
 // share one Budget.
 //
+// The files named event*.go have the operators of package streams. They take Events, keep their state
+// in the stores of a task, and differ in when they emit: an update for each input, as Kafka Streams does.
+//
 // One goroutine drives all operators of a query. The output does not depend on the size of the
 // batches or of the budget, except for the order in which partial aggregates are merged.
 package engine

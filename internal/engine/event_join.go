@@ -111,7 +111,7 @@ func JoinStreams[K, L, R, V any](s *Scope, spec StreamJoin[K, L, R, V], next Flo
 		return j.out.Flush()
 	}
 	flipped := func(r *R, l *L) V { return spec.Combine(l, r) }
-	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(leftName, left.events.width)
+	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(leftName, spec.Before, spec.After)
 }
 
 func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V) Flow[K, T] {
@@ -217,7 +217,8 @@ func (j *windowJoin[K, V]) expire() error {
 		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix || id[timeSize] > 1 {
 			return errFormat
 		}
-		key, err := j.keys.format.Parse([]byte(id[timeSize+1 : len(id)-windowSuffix]))
+		raw := []byte(id[timeSize+1 : len(id)-windowSuffix])
+		key, err := j.keys.format.Parse(raw)
 		if err != nil {
 			return err
 		}
@@ -225,7 +226,7 @@ func (j *windowJoin[K, V]) expire() error {
 		if err != nil {
 			return err
 		}
-		return j.out.Add(Event[K, V]{Key: key, Value: value, Meta: Meta{Time: readTime(data)}})
+		return j.out.Add(Event[K, V]{Key: key, Value: value, Meta: Meta{Time: readTime(data), RawKey: raw}})
 	})
 }
 

@@ -18,8 +18,8 @@ func (h *held[V]) merge(first, null bool, value V, old *V) {
 	}
 }
 
-func release[K, V any](out *Outlet[K, V], key K, h held[V], t int64) error {
-	e := Event[K, V]{Key: key, Value: h.value, Meta: Meta{Time: t, Null: !h.hasValue}}
+func release[K, V any](out *Outlet[K, V], key K, raw string, h held[V], t int64) error {
+	e := Event[K, V]{Key: key, Value: h.value, Meta: Meta{Time: t, RawKey: []byte(raw), Null: !h.hasValue}}
 	if h.hasOld {
 		e.Old = out.Keep(h.old)
 	}
@@ -100,7 +100,7 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 			}
 			pending := entry.value
 			p.rows.remove(entry)
-			return release(out, key, pending.value, pending.time)
+			return release(out, key, raw, pending.value, pending.time)
 		})
 	}
 	push := Each(out, func(e *Event[K, V]) error {
@@ -155,6 +155,7 @@ type Coalescer[K, V any] struct {
 
 type coalesced[K, V any] struct {
 	key  K
+	raw  string
 	time int64
 	held[V]
 }
@@ -170,7 +171,7 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 	flush := func() error {
 		for _, p := range c.pending {
 			c.emitted++
-			if err := release(out, p.key, p.held, p.time); err != nil {
+			if err := release(out, p.key, p.raw, p.held, p.time); err != nil {
 				return err
 			}
 		}
@@ -187,8 +188,9 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 		}
 		i, known := c.index[string(key)]
 		if !known {
-			i, c.index[string(key)] = len(c.pending), len(c.pending)
-			c.pending = append(c.pending, coalesced[K, V]{key: e.Key})
+			i = len(c.pending)
+			c.pending = append(c.pending, coalesced[K, V]{key: e.Key, raw: string(key)})
+			c.index[c.pending[i].raw] = i
 			c.share.grow(size + 2*len(key) + 2*len(e.RawValue))
 		}
 		c.pending[i].time = e.Time

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/engine/topology"
 )
 
 // A ResetPlan lists what a reset deletes.
@@ -34,7 +36,9 @@ func errRunning(id string) error {
 // isInternal reports whether a topic is named like an internal topic of an application.
 func isInternal(id, topic string) bool {
 	name, ok := strings.CutPrefix(topic, id+"-")
-	return ok && (strings.HasSuffix(name, "-changelog") || strings.HasSuffix(name, "-repartition"))
+	join, isTopic := strings.CutSuffix(name, "-topic") // those of a foreign-key join
+	return ok && (strings.HasSuffix(name, "-changelog") || strings.HasSuffix(name, "-repartition") ||
+		isTopic && topology.RepartitionTopic(id, join) == topic)
 }
 
 // PlanReset finds the group and the internal topics of an application. It fails if instances are running.
