@@ -221,6 +221,3 @@ func HasEnded(metadata string) bool {
 	var in input
 	return decodeMetadata(metadata, &in, &state{}) == nil && in.watermark == topology.End
 }
-
-// IsMetadata reports whether a task committed this offset metadata.
-func IsMetadata(metadata string) bool { return strings.HasPrefix(metadata, metadataPrefix) }

@@ -66,7 +66,9 @@ func NewReader(name string, base Base) *Store {
 }
 
 // view returns b as a string without a copy. b must not change while the string is in use.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func view(b []byte) string {
+	return unsafe.String(unsafe.SliceData(b), len(b)) //nolint:gosec // the arena is reset only together with the index
+}
 
 func (s *Store) hidden(key []byte) bool {
 	for _, r := range s.expired {

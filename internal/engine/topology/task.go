@@ -47,7 +47,7 @@ type Task interface {
 
 // A Context connects a task to its stores and outputs. All that a task does between two commits takes
 // effect atomically. Methods copy the bytes that they get, so the caller can reuse its buffers.
-type Context interface {
+type Context interface { //nolint:interfacebloat // it is all that a task can do, and has one implementation
 	// Partition returns the task's partition number.
 	Partition() int32
 	// InputTopic returns the full name of the topic of an input.
