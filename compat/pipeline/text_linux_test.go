@@ -60,17 +60,17 @@ func (c *corpus) write(text string, copy int64) {
 	c.files++
 }
 
-// fill writes the source files of Go and of the module cache until it has written size bytes. If there
+// fill writes the text files of Go and of the module cache until it has written size bytes. If there
 // are too few, it writes further copies, which the query groups separately.
 func (c *corpus) fill(size int64) (copies int64) {
 	roots := strings.Fields(testbed.Run(c.T, exec.Command("go", "env", "GOROOT", "GOMODCACHE")))
 	for ; c.bytes < size; copies++ {
 		for _, root := range roots {
-			_ = filepath.WalkDir(root+"/", func(path string, _ fs.DirEntry, _ error) error {
+			_ = filepath.WalkDir(root+"/", func(path string, entry fs.DirEntry, err error) error {
 				if c.bytes >= size {
 					return fs.SkipAll
 				}
-				if ext := filepath.Ext(path); ext == ".go" || ext == ".md" || ext == ".s" || ext == ".txt" {
+				if err == nil && entry.Type().IsRegular() && filepath.Ext(path) != ".zip" {
 					if text, err := os.ReadFile(path); err == nil && utf8.Valid(text) && !bytes.Contains(text, []byte{0}) {
 						c.write(string(text), copies)
 					}

@@ -12,6 +12,11 @@
 // Run connects the nodes to the operators of package engine, which have all windows, joins and state.
 // One goroutine runs the operators; others fetch and decode records.
 //
+// A persistent query gets one more pass before pruning, which adds a repartition before each step that
+// needs all rows of a key, and names the stores. Query.Encode stores the result, and DecodePlan reads it
+// in a runner. Plan.Topology cuts it into sub-topologies, whose tasks build the same operators over
+// durable stores.
+//
 // A value that an expression cannot use never ends a query, unless it is strict. The expression is
 // NULL, and the problem is counted and reported.
 package sql

@@ -23,13 +23,16 @@ const registryEnv = "OTTLA_REGISTRY_URL"
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
 func memoryLimits(total int64) (runtime, state int64) {
-	const program, working = 40e6, 88e6
+	const program, working = 48e6, 80e6
 	return max(total-program, working), max(total/8, (total-program-working)/4*3)
 }
 
 func (c *command) executeAll(ctx context.Context, statements []syntax.Statement) error {
 	if limit, _ := memoryLimits(c.memory.bytes); os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
+		if os.Getenv("GOGC") == "" { // below the limit, fewer collections save CPU time
+			defer debug.SetGCPercent(debug.SetGCPercent(300))
+		}
 	}
 	for _, s := range statements {
 		err := c.execute(ctx, s)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/kafka"
@@ -50,6 +51,8 @@ type call struct {
 	options sql.Options
 }
 
+const defaultMemory = 64 << 20
+
 func (s *Session) begin(o sql.Options) (*call, error) {
 	client, err := s.Connect()
 	if err != nil {
@@ -62,6 +65,11 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	if o.Warn == nil {
 		c.options.Warn = func(string) {}
 	}
+	if c.options.Memory = cmp.Or(o.Memory, defaultMemory); o.TempFile == nil {
+		c.options.TempFile = func() (engine.File, error) {
+			return nil, fmt.Errorf("the state of the query exceeds its memory limit of %d bytes", c.options.Memory)
+		}
+	}
 	return c, nil
 }
 
@@ -70,7 +78,8 @@ func (c *call) source() *kafka.Source {
 	return &kafka.Source{Client: c.client, Connect: func() (*kgo.Client, error) { return c.Connect() }, Timeout: c.Timeout}
 }
 
-// Execute runs a statement, or plans it if it has EXPLAIN. It sets Source and Tables in o. A statement
+// Execute runs a statement, or plans it if it has EXPLAIN. It sets Source and Tables in o, and no
+// other option is required; without TempFile, a query fails if its state exceeds Memory. A statement
 // with rows calls open once; any other returns a sentence on what it did. A fault in the statement is
 // a *syntax.Error.
 func (s *Session) Execute(ctx context.Context, statement syntax.Statement, o sql.Options, open Opener) (done string, err error) {
