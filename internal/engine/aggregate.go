@@ -86,7 +86,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			err = a.add(g, c)
 		}
 		if a.started = 1; err == nil && a.cache.share.full() {
-			a.uncached, err = a.latest, a.cache.empty()
+			a.uncached, err = a.latest, a.cache.trim()
 		}
 		if err != nil {
 			return err
