@@ -1,5 +1,5 @@
-// Turnover is an example application of package streams. It joins orders with a table of products, and
-// writes the turnover of each category for each minute. Orders that it cannot process go to a dead letter
+// Command turnover is an example application of package streams. It joins orders with a table of products,
+// and writes the turnover of each category for each minute. Orders that it cannot process go to a dead letter
 // topic, and the totals so far are served over HTTP.
 //
 // Start a broker, create the topics, and run the application:
