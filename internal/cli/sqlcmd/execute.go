@@ -23,8 +23,8 @@ const registryEnv = "OTTLA_REGISTRY_URL"
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
 func memoryLimits(total int64) (runtime, state int64) {
-	const program, working = 48e6, 80e6
-	return max(total-program, working), max(total/8, (total-program-working)/4*3)
+	const program, working, least = 64e6, 64e6, 80e6
+	return max(total-program, least), max(total/8, (total-program-working)/4*3)
 }
 
 func (c *command) executeAll(ctx context.Context, statements []syntax.Statement) error {
