@@ -21,20 +21,28 @@ const setupTimeout = 30 * time.Second
 
 // An App is one instance of an application.
 type App struct {
-	cfg           Config
-	layout        *topology.Layout
-	options       task.Options
-	log           *slog.Logger
-	codecs        *batch.Codecs
-	checkInterval time.Duration // of the topics
-	storage       *Storage      // set by Run
-	reads         sync.WaitGroup
+	cfg     Config
+	layout  *topology.Layout
+	options task.Options
+	log     *slog.Logger
+	codecs  *batch.Codecs
+	timing  timing
+	storage *Storage // set by Run
+	reads   sync.WaitGroup
 
 	mu       sync.Mutex
 	started  bool
 	current  *session
 	totals   Status // the counters, and the state while there is no session
 	reported time.Time
+}
+
+// timing has the intervals that only tests change.
+type timing struct {
+	check     time.Duration // between checks of the topics and the local state
+	heartbeat time.Duration // between heartbeats, at most
+	grace     time.Duration // how long the last commit may wait for the cluster
+	retire    time.Duration // how long the state of a task stays on an instance that no longer has the task
 }
 
 // New validates the topology and the configuration. It starts nothing.
@@ -47,7 +55,8 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 		return nil, fmt.Errorf("invalid configuration: %w", err)
 	}
 	a := &App{
-		cfg: cfg, layout: layout, log: cfg.Logger.With("application", cfg.ID), codecs: batch.NewCodecs(), checkInterval: 3 * time.Second,
+		cfg: cfg, layout: layout, log: cfg.Logger.With("application", cfg.ID), codecs: batch.NewCodecs(),
+		timing: timing{check: 3 * time.Second, heartbeat: time.Second, grace: 10 * time.Second, retire: 10 * time.Minute},
 		totals: Status{State: Starting},
 		options: task.Options{
 			Batch: topology.MaxBatch, Bounded: cfg.ToEnd || !cfg.Until.IsZero(), Idle: cfg.Idle.Milliseconds(),
@@ -101,7 +110,7 @@ func (a *App) Run(ctx context.Context) error {
 	if again {
 		return errors.New("an instance can run only once")
 	}
-	err := a.runWithStorage(ctx)
+	err := explainDenial(a.cfg.ID, a.runWithStorage(ctx))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
@@ -142,8 +151,10 @@ func (a *App) runWithStorage(ctx context.Context) (err error) {
 	defer a.reads.Wait()
 	a.options.CacheBytes = a.storage.cacheBytes
 	for first := true; ; first = false {
-		if err = a.runSession(ctx, first); !errors.Is(err, errReplan) {
+		if err = a.runSession(ctx, first); err == nil || errors.Is(err, errFinished) {
 			return err
+		} else if !errors.Is(err, errReplan) {
+			return cmp.Or(a.storage.failure(), err) // a failed write also makes reads fail
 		}
 		a.log.Info("restarting the workers, because the topics have changed")
 	}

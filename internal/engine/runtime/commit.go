@@ -46,19 +46,21 @@ func (w *worker) commit() error {
 			}
 		}
 	}
-	if len(offsets) == 0 {
-		return nil
+	// After a failure reads fail too, and a task might have skipped a record for that.
+	if err := w.storage.failure(); err != nil || len(offsets) == 0 {
+		return err
 	}
 	err := w.producer.flush()
 	switch {
 	case err != nil:
+		return err
 	case w.producer.txn != nil:
 		err = w.member.commitTransaction(w.producer.txn, offsets)
 	default:
 		err = w.member.commitOffsets(offsets)
 	}
 	if err != nil {
-		return err
+		return w.member.explain(needs("Read", err))
 	}
 	w.aborts = 0
 	w.count(func(s *Status) { s.Commits++ })
@@ -121,7 +123,7 @@ func (w *worker) purge() func() {
 			err = resp.Error()
 		}
 		if err != nil && w.conn.ctx.Err() == nil {
-			w.log.Warn("cannot delete the processed records of repartition topics", "error", err)
+			w.log.Warn("cannot delete the processed records of repartition topics", "error", needs("Delete", err))
 		}
 	}
 }

@@ -152,7 +152,7 @@ func (c *conn) refresh() error {
 		if err := kerr.ErrorForCode(t.ErrorCode); t.Topic == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
 			continue
 		} else if err != nil {
-			return fmt.Errorf("topic %q: %w", *t.Topic, err)
+			return fmt.Errorf("topic %q: %w", *t.Topic, needs("Describe", err))
 		}
 		meta := topicMeta{t.TopicID, slices.Repeat([]leader{{-1, -1}}, len(t.Partitions))}
 		for _, p := range t.Partitions {
@@ -227,7 +227,7 @@ func (c *conn) listOffset(ctx context.Context, p partitionID, timestamp int64, c
 			return errIncomplete
 		}
 		offset = resp.Topics[0].Partitions[0].Offset
-		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		return needs("Describe", kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 	}
 	err = c.retry(ctx, func() error { return p.wrap(c.refreshAfter(once())) })
 	return offset, err

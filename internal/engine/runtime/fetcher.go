@@ -177,7 +177,7 @@ func distribute(resp *kmsg.FetchResponse, results []fetched) error {
 			if j < 0 {
 				continue
 			}
-			if results[j].err = kerr.ErrorForCode(p.ErrorCode); results[j].err == nil {
+			if results[j].err = needs("Read", kerr.ErrorForCode(p.ErrorCode)); results[j].err == nil {
 				results[j].err = results[j].parse(p)
 			}
 		}

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -46,16 +47,17 @@ func eventually(t testing.TB, try func() error) {
 // A bed is a cluster with the topics "in" and "out".
 type bed struct {
 	testing.TB
-	seeds kgo.Opt
-	cl    *kgo.Client
-	adm   *kadm.Client
-	sent  int
+	seeds  kgo.Opt
+	cl     *kgo.Client
+	adm    *kadm.Client
+	sent   int
+	retire time.Duration // for the next instances; an hour by default
 }
 
-func newBed(t testing.TB, partitions int32) *bed {
+func newBed(t testing.TB, partitions int32, opts ...ottlatest.Option) *bed {
 	t.Helper()
-	c := ottlatest.NewCluster(t, ottlatest.Property("group.min.session.timeout.ms", "100"), ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
-		ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1"))
+	c := ottlatest.NewCluster(t, append(opts, ottlatest.Property("group.min.session.timeout.ms", "100"), ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+		ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1"))...)
 	b := &bed{TB: t, seeds: kgo.SeedBrokers(c.Bootstrap()...)}
 	b.cl = b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	b.adm = kadm.NewClient(b.cl)
@@ -209,18 +211,17 @@ type instance struct {
 
 func (b *bed) start(t *topology.Topology, cfg Config) *instance {
 	b.Helper()
-	if cfg.ID, cfg.Client = "app", append(cfg.Client, b.seeds); cfg.StateDir == "" {
+	if cfg.ID, cfg.Client = cmp.Or(cfg.ID, "app"), append(cfg.Client, b.seeds); cfg.StateDir == "" {
 		cfg.StateDir = b.TempDir()
 	}
-	if cfg.SessionTimeout == 0 {
-		cfg.SessionTimeout = 3 * time.Second
-	}
+	// No timeout may pass merely because the machine is loaded.
+	cfg.SessionTimeout, cfg.TransactionTimeout = cmp.Or(cfg.SessionTimeout, timeout/3), cmp.Or(cfg.TransactionTimeout, timeout)
 	if cfg.CommitInterval == 0 {
 		cfg.CommitInterval = 20 * time.Millisecond
 	}
 	app, err := New(t, cfg)
 	must(b, err)
-	app.checkInterval = 100 * time.Millisecond
+	app.timing = timing{check: 100 * time.Millisecond, heartbeat: 100 * time.Millisecond, grace: timeout / 2, retire: cmp.Or(b.retire, time.Hour)}
 	ctx, cancel := context.WithCancel(context.Background())
 	in := &instance{App: app, bed: b, cancel: cancel, done: make(chan struct{})}
 	go func() {

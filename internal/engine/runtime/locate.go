@@ -50,7 +50,7 @@ func (w *worker) locateInputs(ctx context.Context, id taskID) (l location, err e
 	present := slices.DeleteFunc(slices.Clone(inputs), func(p partitionID) bool { return p.topic == "" })
 	committed, err := fetchOffsets(ctx, &w.member.coordinator, present, true)
 	if err != nil {
-		return l, w.member.explain(err)
+		return l, w.member.explain(needs("Describe", err))
 	}
 	l = location{positions: make([]task.Position, len(inputs)), stable: make([]int64, len(inputs)), at: time.Now(), committed: len(committed) > 0}
 	for i, p := range inputs {

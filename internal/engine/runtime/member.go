@@ -47,14 +47,12 @@ func (m *member) explain(err error) error {
 }
 
 // join takes part in rebalances until it has an assignment. continuous is false if the member has missed
-// a generation, in which another one may have run its tasks.
+// the assignment of a generation, in which another one may have run its tasks.
 func (m *member) join(ctx context.Context, s subscription) (a assignment, mine share, continuous bool, err error) {
-	continuous = true
+	previous, continuous := m.generation, true
 	for {
-		previous := m.generation
 		s.Nonce = rand.Text()
 		a, err = m.joinOnce(ctx, &s)
-		continuous = continuous && m.generation-previous <= 1
 		switch {
 		case isAny(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
 			m.id, continuous = "", false
@@ -65,7 +63,7 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, mine s
 			// A static member that has restarted gets its old assignment without a rebalance. It requests one
 			// by joining again, because its address or its topology may have changed.
 			if i := slices.IndexFunc(a.Workers, func(w share) bool { return w.Nonce == s.Nonce }); i >= 0 {
-				return a, a.Workers[i], continuous, nil
+				return a, a.Workers[i], continuous && m.generation == previous+1, nil
 			}
 		}
 		if err := sleep(ctx, 5*time.Millisecond); err != nil {
@@ -168,19 +166,11 @@ func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.Syn
 
 // heartbeats keeps the current generation alive until ctx ends. The first error reaches the loop through
 // signal. The heartbeats continue during a rebalance, while the worker finishes its commit.
-func (m *member) heartbeats(ctx context.Context, l *loop, signal func(error)) {
-	id, generation, interval := m.id, m.generation, min(m.sessionTimeout/10, time.Second)
+func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration, signal func(error)) {
+	id, generation := m.id, m.generation
 	l.background(func() func() error {
 		for signaled := false; sleep(ctx, interval) == nil; {
-			err := m.call(ctx, func(node *kgo.Broker) error {
-				req := kmsg.NewPtrHeartbeatRequest()
-				req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, generation, id, &m.name
-				resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, req)
-				if err != nil {
-					return err
-				}
-				return kerr.ErrorForCode(resp.ErrorCode)
-			})
+			err := m.heartbeat(ctx, id, generation)
 			if err != nil && !signaled {
 				signaled = true
 				l.background(func() func() error {
@@ -194,6 +184,18 @@ func (m *member) heartbeats(ctx context.Context, l *loop, signal func(error)) {
 			}
 		}
 		return nil
+	})
+}
+
+func (m *member) heartbeat(ctx context.Context, id string, generation int32) error {
+	return m.call(ctx, func(node *kgo.Broker) error {
+		req := kmsg.NewPtrHeartbeatRequest()
+		req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, generation, id, &m.name
+		resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, req)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
 	})
 }
 

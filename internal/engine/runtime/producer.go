@@ -140,7 +140,7 @@ func (p *producer) launch() {
 		p.flight, out.filling = append(p.flight, &shipment{to: out, builders: out.filling}), nil
 	}
 	p.touched, p.buffered, p.landed = p.touched[:0], 0, make(chan error, 1)
-	go func(flight []*shipment, landed chan<- error) { landed <- p.deliver(flight) }(slices.Clone(p.flight), p.landed)
+	go func(flight []*shipment, landed chan<- error) { landed <- needs("Write", p.deliver(flight)) }(slices.Clone(p.flight), p.landed)
 }
 
 // land waits for the records in flight.

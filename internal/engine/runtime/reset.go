@@ -60,9 +60,10 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 	if err != nil {
 		return plan, fmt.Errorf("cannot list the topics: %w", err)
 	}
+	longer := slices.DeleteFunc(groups.Groups(), func(g string) bool { return !strings.HasPrefix(g, id+"-") })
 	for _, topic := range topics {
 		_, read := offsets[topic]
-		other := slices.IndexFunc(groups.Groups(), func(g string) bool { return len(g) > len(id) && isInternal(g, topic) })
+		other := slices.IndexFunc(longer, func(g string) bool { return isInternal(g, topic) })
 		switch {
 		case !isInternal(id, topic) || read && strings.HasSuffix(topic, "-changelog"):
 			if read {
@@ -72,7 +73,7 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 			if plan.Kept == nil {
 				plan.Kept = map[string]string{}
 			}
-			plan.Kept[topic] = groups.Groups()[other]
+			plan.Kept[topic] = longer[other]
 		default:
 			plan.Topics = append(plan.Topics, topic)
 		}
@@ -104,7 +105,7 @@ func Reset(ctx context.Context, cl *kgo.Client, plan ResetPlan) error {
 	}
 	for _, t := range deleted.Sorted() {
 		if t.Err != nil && !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
-			err = errors.Join(err, fmt.Errorf("cannot delete topic %q: %w", t.Topic, t.Err))
+			err = errors.Join(err, fmt.Errorf("cannot delete topic %q: %w", t.Topic, needs("Delete", t.Err)))
 		}
 	}
 	return err

@@ -170,8 +170,10 @@ func TestStandbysAndReads(t *testing.T) {
 	active, standby := all[o.Address], all[o.Standbys[0]]
 	for in, stale := range map[*instance]bool{active: false, standby: true} {
 		eventually(t, func() error {
-			if v, err := in.get("counts", o.Partition, stale, "w7"); v != "10" {
-				return fmt.Errorf("read %q, %w", v, err)
+			for i := range words {
+				if v, err := in.get("counts", o.Partition, stale, word(i)); v != "10" && topology.PartitionOf([]byte(word(i)), 2) == o.Partition {
+					return fmt.Errorf("read %q, %w", v, err)
+				}
 			}
 			return nil
 		})

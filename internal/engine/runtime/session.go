@@ -1,19 +1,13 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/engine/task"
-)
-
-const (
-	// shutdownGrace is how long the last commit may wait for the cluster.
-	shutdownGrace = 10 * time.Second
-	// retireDelay is how long the state of a task stays on an instance that no longer has the task.
-	retireDelay = 10 * time.Minute
 )
 
 // errFinished ends the session of a bounded run.
@@ -45,7 +39,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 	grace, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
 	context.AfterFunc(ctx, func() {
-		if sleep(grace, shutdownGrace) == nil {
+		if sleep(grace, s.timing.grace) == nil {
 			cancel()
 		}
 	})
@@ -96,7 +90,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 // monitor watches the topics and the end of a bounded run, and looks after the local state.
 func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) error {
 	group := &coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}
-	unclaimed, strikes, pause := map[storeID]time.Time{}, 0, s.checkInterval
+	unclaimed, strikes, pause := map[storeID]time.Time{}, 0, s.timing.check
 	if s.options.Bounded {
 		pause = min(pause, tickInterval)
 	}
@@ -108,7 +102,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 				return errFinished
 			}
 		}
-		if time.Since(checked) < s.checkInterval {
+		if time.Since(checked) < s.timing.check {
 			continue
 		}
 		checked = time.Now()
@@ -170,10 +164,10 @@ func (s *session) ended(ctx context.Context, group *coordinator) (bool, error) {
 	return true, err
 }
 
-// retire measures the local state, and deletes the stores that no task has used for retireDelay.
+// retire measures the local state, and deletes the stores that no task has used for timing.retire.
 func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
 	stores, err := s.storage.list(s.cfg.ID)
-	if err != nil {
+	if err = cmp.Or(s.storage.failure(), err); err != nil {
 		return err
 	}
 	size := int64(0)
@@ -189,7 +183,7 @@ func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
 			delete(unclaimed, store.id)
 		case !known:
 			unclaimed[store.id] = now
-		case now.Sub(since) > retireDelay:
+		case now.Sub(since) > s.timing.retire:
 			delete(unclaimed, store.id)
 			if err := store.drop(); err != nil {
 				return err

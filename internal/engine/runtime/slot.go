@@ -36,8 +36,8 @@ type slot struct {
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
 }
 
-// open adds a slot. fresh is false if the worker has had the task until now.
-func (w *worker) open(id taskID, standby, fresh bool) {
+// open adds a slot.
+func (w *worker) open(id taskID, standby bool) {
 	s := &slot{id: id, sub: w.plan.sub(id), standby: standby, state: Starting, logged: time.Now()}
 	s.ctx, s.cancel = context.WithCancel(w.conn.ctx)
 	w.slots = append(w.slots, s)
@@ -51,10 +51,10 @@ func (w *worker) open(id taskID, standby, fresh bool) {
 			if s.ctx.Err() != nil {
 				return nil
 			}
-			if s.location = l; err == nil {
-				err = w.openStores(s, fresh)
+			if s.location = l; err != nil {
+				return w.unlessReplaced(err)
 			}
-			return err
+			return w.openStores(s)
 		}
 	})
 }
@@ -92,13 +92,13 @@ func (w *worker) stopFollowing(s *slot) {
 	s.followers = nil
 }
 
-func (w *worker) openStores(s *slot, fresh bool) error {
+func (w *worker) openStores(s *slot) error {
 	for i, topic := range w.plan.Subs[s.sub].Changelogs {
 		spec := &w.plan.Topology.Subtopologies[s.sub].Stores[i]
 		id := storeID{w.cfg.ID, spec.Name, s.id.Partition}
 		if topic < 0 {
 			store, err := w.storage.load(id)
-			if err == nil && (fresh || store.number == 0) {
+			if err == nil && (w.fresh[s.id] || store.number == 0) {
 				err = store.recreate([16]byte{})
 			}
 			if err != nil {
@@ -116,6 +116,7 @@ func (w *worker) openStores(s *slot, fresh bool) error {
 		fo.apply, fo.expired = func(r *topology.Record) error { return task.Restore(spec, store, r, &buf) }, spec.Expired
 		s.stores, s.followers = append(s.stores, store), append(s.followers, fo)
 	}
+	delete(w.fresh, s.id)
 	if s.state = Restoring; s.standby {
 		s.state = Standby
 	}
@@ -179,7 +180,7 @@ func (w *worker) checkOrigin(s *slot) error {
 // start opens the task on its restored stores.
 func (w *worker) start(s *slot) (err error) {
 	if err := w.checkOrigin(s); err != nil {
-		return err
+		return w.unlessReplaced(err)
 	}
 	w.stopFollowing(s)
 	cfg := task.Config{Options: w.options, Layout: w.plan.Layout, Sub: s.sub, Partition: s.id.Partition, Positions: s.location.positions, Sink: w.producer}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,21 +31,28 @@ const (
 	minMemory      = 1 << 20
 	// syncInterval bounds how much of the changelogs has to be read again after a crash.
 	syncInterval = time.Second
+	// maxSublevels is the number of overlapping tables in level 0 at which writes wait for compactions.
+	maxSublevels = 24
 )
 
 // A Storage is a locked state directory with one Pebble database and one memory budget. It is safe for
-// concurrent use.
+// concurrent use. If a write fails, all its applications fail, and the next one to start opens the
+// database again.
 type Storage struct {
-	dir      string
-	db       *pebble.DB
-	lock     *pebble.Lock
-	instance string // identifies the directory, and with it the instance across restarts
-	memory   int64
+	dir    string
+	fs     vfs.FS
+	lock   *pebble.Lock
+	memory int64
+
+	// These change only while no application is running.
+	db            *pebble.DB // nil after a failure
+	disk          *disk
+	instance      string // identifies the directory, and with it the instance across restarts
+	stop, stopped chan struct{}
 
 	tasks, workers atomic.Int64 // that share the budget
 	unsynced       atomic.Bool
-	failure        atomic.Pointer[error] // of a background write
-	stop, stopped  chan struct{}
+	flushed        atomic.Bool // level 0 has grown since it was checked
 
 	mu      sync.Mutex
 	counter uint32 // the highest store number
@@ -58,43 +66,68 @@ type quiet struct{}
 func (quiet) Infof(string, ...any)  {}
 func (quiet) Errorf(string, ...any) {}
 
-// Fatalf must not return. Pebble calls it if it cannot write its log or its manifest.
+// Fatalf must not return. With a disk that hides failed writes, Pebble calls it only for its own bugs.
 func (quiet) Fatalf(format string, args ...any) {
-	panic(fmt.Sprintf("cannot write the state directory: "+format, args...))
+	panic(fmt.Sprintf("pebble: "+format, args...))
 }
 
 // OpenStorage opens or creates a state directory. If memory is 0, the budget is 64 MiB.
 func OpenStorage(dir string, memory int64) (*Storage, error) {
-	s := &Storage{dir: dir, memory: cmp.Or(memory, defaultMemory), running: map[string]bool{}}
+	return openStorage(vfs.Default, dir, memory)
+}
+
+func openStorage(fs vfs.FS, dir string, memory int64) (*Storage, error) {
+	s := &Storage{dir: dir, fs: fs, memory: cmp.Or(memory, defaultMemory), running: map[string]bool{}}
 	if s.memory < minMemory {
 		return nil, fmt.Errorf("memory budget of %d bytes is too small; the minimum is 1 MiB", memory)
 	}
-	err := vfs.Default.MkdirAll(dir, 0o700)
+	err := fs.MkdirAll(dir, 0o700)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create the state directory: %w", err)
 	}
-	if s.lock, err = pebble.LockDirectory(dir, vfs.Default); err != nil {
+	if s.lock, err = pebble.LockDirectory(dir, fs); err != nil {
 		return nil, fmt.Errorf("cannot lock the state directory %s (%w); each instance needs its own", dir, err)
 	}
-	if s.db, err = pebble.Open(dir, s.options()); err != nil {
-		return nil, errors.Join(s.explain(err), s.lock.Close())
+	if err := s.openDB(); err != nil {
+		return nil, errors.Join(err, s.lock.Close())
 	}
-	if err := s.identify(); err != nil {
-		return nil, errors.Join(err, s.db.Close(), s.lock.Close())
+	return s, nil
+}
+
+func (s *Storage) openDB() (err error) {
+	s.disk = &disk{FS: s.fs}
+	if s.db, err = pebble.Open(s.dir, s.options()); err != nil {
+		s.db = nil
+		return cmp.Or(s.failure(), s.explain(err))
 	}
 	s.stop, s.stopped = make(chan struct{}), make(chan struct{})
 	go s.syncLoop()
-	return s, nil
+	if err = s.identify(); err != nil || s.failure() != nil {
+		return cmp.Or(s.closeDB(), err)
+	}
+	return nil
+}
+
+func (s *Storage) closeDB() error {
+	if s.db == nil {
+		return nil
+	}
+	close(s.stop)
+	<-s.stopped
+	err := s.db.Close()
+	s.db = nil
+	return cmp.Or(s.failure(), s.explain(err))
 }
 
 // options gives Pebble 3/8 of the budget. Its memtables count against its block cache.
 func (s *Storage) options() *pebble.Options {
 	o := &pebble.Options{
-		Lock: s.lock, Logger: quiet{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
+		FS: s.disk, Lock: s.lock, Logger: quiet{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
 		CacheSize: s.memory * 3 / 8, MemTableSize: uint64(min(max(s.memory/16, 256<<10), 128<<20)),
-		MemTableStopWritesThreshold: 3, L0CompactionThreshold: 4, L0StopWritesThreshold: 24,
+		MemTableStopWritesThreshold: 3, L0CompactionThreshold: 4, L0StopWritesThreshold: math.MaxInt32, // see throttle
 		EventListener: &pebble.EventListener{
-			BackgroundError: func(err error) { s.failure.Store(&err) },
+			BackgroundError: s.disk.fail,
+			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
 		},
 	}
@@ -160,17 +193,27 @@ func (s *Storage) syncLoop() {
 		case <-ticker.C:
 		}
 		if s.unsynced.Swap(false) {
-			if err := s.db.LogData(nil, pebble.Sync); err != nil {
-				s.failure.Store(&err)
-			}
+			s.disk.fail(s.db.LogData(nil, pebble.Sync))
 		}
+	}
+}
+
+// failure returns the error after which the database must be opened again, if there is one.
+func (s *Storage) failure() error { return s.explain(s.disk.err()) }
+
+// throttle waits until compactions have caught up. Pebble's own wait would not end after a failure.
+func (s *Storage) throttle() {
+	for s.flushed.Swap(false) && s.db.Metrics().Levels[0].Sublevels >= maxSublevels && s.disk.err() == nil {
+		s.flushed.Store(true)
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
 // commit applies a batch atomically, and closes it.
 func (s *Storage) commit(b *pebble.Batch) error {
-	if err := s.failure.Swap(nil); err != nil {
-		return s.explain(errors.Join(*err, b.Close()))
+	s.throttle()
+	if err := s.failure(); err != nil {
+		return errors.Join(err, b.Close())
 	}
 	defer s.unsynced.Store(true)
 	return s.explain(errors.Join(b.Commit(pebble.NoSync), b.Close()))
@@ -187,9 +230,7 @@ func (s *Storage) Close() error {
 		return nil
 	}
 	s.closed = true
-	close(s.stop)
-	<-s.stopped
-	return s.explain(errors.Join(s.db.Close(), s.lock.Close()))
+	return errors.Join(s.closeDB(), s.explain(s.lock.Close()))
 }
 
 // enter reserves an application's part of the storage until leave.
@@ -202,6 +243,17 @@ func (s *Storage) enter(id string) error {
 	case s.running[id]:
 		return fmt.Errorf("application %q is already running in the state directory %s", id, s.dir)
 	}
+	if len(s.running) == 0 && s.failure() != nil {
+		_ = s.closeDB() // it returns the failure
+	}
+	if s.db == nil {
+		if err := s.openDB(); err != nil {
+			return err
+		}
+	}
+	if err := s.failure(); err != nil { // the other applications are about to stop
+		return err
+	}
 	s.running[id] = true
 	return nil
 }
@@ -209,7 +261,9 @@ func (s *Storage) enter(id string) error {
 func (s *Storage) leave(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.running, id)
+	if delete(s.running, id); len(s.running) == 0 && s.failure() != nil {
+		_ = s.closeDB() // or it would keep retrying its compactions
+	}
 }
 
 // Remove deletes the local state of an application that is not running.

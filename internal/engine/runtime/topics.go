@@ -106,7 +106,7 @@ func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime 
 			if t.ErrorMessage != nil {
 				failed = fmt.Errorf("%w (%s)", failed, *t.ErrorMessage)
 			}
-			err = worse(err, fmt.Errorf("cannot create topic %q: %w", t.Topic, failed))
+			err = worse(err, fmt.Errorf("cannot create topic %q: %w", t.Topic, needs("Create", failed)))
 		}
 	}
 	return err

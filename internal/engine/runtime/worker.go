@@ -26,6 +26,7 @@ type worker struct {
 	slots          []*slot
 	turn           int // the slot that works next
 	share          share
+	fresh          map[taskID]bool // newly assigned tasks whose stores have not been opened
 	peers          []share
 	stopHeartbeats context.CancelFunc
 	signal         error // why the group must be joined again
@@ -45,7 +46,7 @@ func (s *session) runWorker(ctx, grace context.Context, index int) error {
 		session: s, index: index, conn: c, loop: newLoop(c), stopHeartbeats: func() {}, signal: kerr.RebalanceInProgress,
 		member:    &member{coordinator: coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}, name: name, sessionTimeout: s.cfg.SessionTimeout},
 		producer:  &producer{conn: c, plan: s.plan, codecs: s.codecs, codec: codecOf(c.cl), budget: s.storage.sendBytes},
-		nextPurge: time.Now().Add(purgeInterval),
+		nextPurge: time.Now().Add(purgeInterval), fresh: map[taskID]bool{},
 	}
 	w.fetcher = &fetcher{loop: w.loop, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
 	if !s.cfg.AtLeastOnce {
@@ -83,7 +84,7 @@ func (w *worker) run(ctx context.Context) error {
 // shutDown aborts what has not been committed, and leaves the group.
 func (w *worker) shutDown() {
 	// A timer ends the requests if the cluster cannot be reached.
-	timer := time.AfterFunc(shutdownGrace, w.conn.cancel)
+	timer := time.AfterFunc(w.timing.grace, w.conn.cancel)
 	defer timer.Stop()
 	w.stopHeartbeats()
 	w.closeAll()
@@ -185,6 +186,16 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 	return nil
 }
 
+// unlessReplaced turns an error about a task's offsets into an abort if the worker has lost its tasks,
+// because their new owner may have committed between two of its requests.
+func (w *worker) unlessReplaced(err error) error {
+	lost := w.member.heartbeat(w.conn.ctx, w.member.id, w.member.generation)
+	if lostMembership(lost) && !errors.Is(lost, kerr.RebalanceInProgress) {
+		return abortError{w.member.explain(lost)}
+	}
+	return err
+}
+
 // rebalance commits and joins the group. Since no member has uncommitted work or processes records until it
 // has its assignment, a task can move in one rebalance, and those that stay keep their caches and buffers.
 func (w *worker) rebalance(ctx context.Context) error {
@@ -210,7 +221,7 @@ func (w *worker) rebalance(ctx context.Context) error {
 	var beating context.Context
 	beating, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.signal = nil
-	w.member.heartbeats(beating, w.loop, func(err error) { w.signal = err })
+	w.member.heartbeats(beating, w.loop, min(w.cfg.SessionTimeout/10, w.timing.heartbeat), func(err error) { w.signal = err })
 	previous := w.share
 	if !continuous {
 		w.closeAll()
@@ -239,7 +250,8 @@ func (w *worker) adopt(previous, next share) {
 	for _, standby := range []bool{false, true} {
 		for _, id := range tasks(standby) {
 			if !slices.ContainsFunc(w.slots, func(s *slot) bool { return s.id == id }) {
-				w.open(id, standby, !slices.Contains(previous.Active, id))
+				w.fresh[id] = w.fresh[id] || !slices.Contains(previous.Active, id)
+				w.open(id, standby)
 			}
 		}
 	}

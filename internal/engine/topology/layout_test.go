@@ -65,3 +65,11 @@ func TestInvalidTopologies(t *testing.T) {
 		}
 	}
 }
+
+func TestApplicationIDIsNotAPath(t *testing.T) {
+	for _, id := range []string{".", "..", "a/b"} {
+		if checkName("application", id) == nil {
+			t.Errorf("%q was accepted", id)
+		}
+	}
+}

@@ -12,6 +12,9 @@ func checkName(what, name string) error {
 	if name == "" || len(name) > 249 || strings.Trim(name, legal) != "" {
 		return fmt.Errorf("invalid %s name %q: use 1 to 249 letters, digits, '.', '_' and '-'", what, name)
 	}
+	if name == "." || name == ".." { // an application's name is also that of its state directory
+		return fmt.Errorf("invalid %s name %q", what, name)
+	}
 	return nil
 }
 

@@ -1,0 +1,45 @@
+package task
+
+import (
+	"reflect"
+	"testing"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// The fixtures in this file follow docs/formats/streams.md. They are released, and must not change.
+
+func TestWatermarkRecordVersion1(t *testing.T) {
+	const fixture = "\x02\x02\x06\xd0\x0f\x02\x04in\x04"
+	want := mark{1000, true, Holder{"in", 2}}
+	if writer, partition, m, err := decodeMark([]byte(fixture)); writer != 1 || partition != 3 || m != want {
+		t.Errorf("decoded %d, %d, %+v, %v", writer, partition, m, err)
+	}
+	if got := encodeMark(1, 3, want); string(got) != fixture || !IsMark(&topology.Record{Headers: []topology.Header{{Key: "ottla.watermark"}}}) {
+		t.Errorf("encoded %q with the header %q", got, MarkHeader)
+	}
+}
+
+func TestOffsetMetadataVersion1(t *testing.T) {
+	lowest := mark{time: topology.Start, holder: Holder{"t", 3}}
+	for _, c := range []struct {
+		fixture string
+		in      input
+		state   *state
+	}{
+		{"ottla:AogO0A9UAARpbgIA", input{watermark: 900, highest: 1000, end: 42, own: mark{holder: Holder{"in", 1}}, marks: [][]mark{}}, nil},
+		{"ottla:Ag7///////////8BAQIKAgQKc2F2ZWQCdAYECAgOEAQKDQQODA", input{
+			watermark: 7, highest: topology.Start, end: -1, own: lowest,
+			marks: [][]mark{{{time: 7}, {time: 9}, {time: 9}, {time: 2, idle: true}}, {{time: topology.End}, lowest}},
+		}, &state{5, 1, 2, []byte("saved")}},
+	} {
+		if got := encodeMetadata(&c.in, c.state); got != c.fixture {
+			t.Errorf("encoded %s, want %s", got, c.fixture)
+		}
+		c.in.spec = &topology.Input{Internal: len(c.in.marks) > 0}
+		got, s := input{spec: c.in.spec, own: c.in.own, marks: make([][]mark, len(c.in.marks))}, &state{}
+		if err := decodeMetadata(c.fixture, &got, s); err != nil || !reflect.DeepEqual(got, c.in) || c.state != nil && !reflect.DeepEqual(s, c.state) {
+			t.Errorf("%s decoded as %+v and %+v, %v", c.fixture, got, s, err)
+		}
+	}
+}
