@@ -7,9 +7,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/model"
@@ -70,16 +67,6 @@ func (r *resources) bindings() (out []acl.Binding) {
 	return out
 }
 
-// withACLClient is withClient for ACL requests, and explains the SECURITY_DISABLED error. The
-// commands send raw requests because kadm does not support the User resource type.
-func (c *cluster) withACLClient(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
-	err := c.withClient(ctx, f)
-	if errors.Is(err, kerr.SecurityDisabled) {
-		return errors.New("the cluster has no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on its nodes")
-	}
-	return err
-}
-
 func newACLAdd(h Host, c *cluster) *cobra.Command {
 	var e entries
 	cmd := &cobra.Command{
@@ -92,31 +79,12 @@ func newACLAdd(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			req := kmsg.NewPtrCreateACLsRequest()
-			for i := range add {
-				b := &add[i]
-				req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-					ResourceType: kmsg.ACLResourceType(b.Type), ResourceName: b.Name, ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-					Principal: b.Principal, Host: b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.Permission),
-				})
-			}
-			return c.withACLClient(cmd.Context(), func(ctx context.Context, cl *kgo.Client) error {
-				resp, err := req.RequestWith(ctx, cl)
-				if err != nil {
-					return err
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				added, err := a.CreateACLs(ctx, add)
+				for i := range added {
+					fmt.Fprintln(h.Out, added[i].String())
 				}
-				if len(resp.Results) != len(add) {
-					return fmt.Errorf("the broker returned %d results for %d ACLs", len(resp.Results), len(add))
-				}
-				var errs []error
-				for i := range resp.Results {
-					if err := admin.ResponseError(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage); err != nil {
-						errs = append(errs, fmt.Errorf("%s: %w", add[i].String(), err))
-						continue
-					}
-					fmt.Fprintln(h.Out, add[i].String())
-				}
-				return errors.Join(errs...)
+				return err
 			})
 		},
 	}
@@ -169,8 +137,8 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 			return nil, usageError{err}
 		}
 		for _, b := range of {
-			if op != acl.All && !slices.Contains(acl.Operations(b.Type), op) {
-				return nil, usageError{fmt.Errorf("operation %s is not valid for resource type %s: expected one of %v or ALL", op, b.Type, acl.Operations(b.Type))}
+			if err := admin.CheckOperation(op, b.Type); err != nil {
+				return nil, usageError{err}
 			}
 			for _, b.Principal = range e.principals {
 				for _, b.Host = range e.hosts {
@@ -210,8 +178,8 @@ func newACLList(h Host, c *cluster) *cobra.Command {
 			"Columns: principal, host, permission, operation, resource type, pattern type, resource name.",
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withACLClient(cmd.Context(), func(ctx context.Context, cl *kgo.Client) error {
-				all, err := acls(ctx, cl)
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				all, err := a.ListACLs(ctx)
 				if err != nil {
 					return err
 				}
@@ -243,30 +211,6 @@ func wanted(b *acl.Binding, of []acl.Binding, who string) bool {
 	})
 }
 
-// acls returns all ACLs of the cluster, sorted.
-func acls(ctx context.Context, cl *kgo.Client) (all []acl.Binding, err error) {
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceType(acl.AnyType), kmsg.ACLResourcePatternType(acl.AnyPattern)
-	req.Operation, req.PermissionType = kmsg.ACLOperation(acl.AnyOperation), kmsg.ACLPermissionType(acl.AnyPermission)
-	resp, err := req.RequestWith(ctx, cl)
-	if err == nil {
-		err = admin.ResponseError(resp.ErrorCode, resp.ErrorMessage)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range resp.Resources {
-		for _, a := range r.ACLs {
-			all = append(all, acl.Binding{
-				Type: acl.ResourceType(r.ResourceType), Name: r.ResourceName, Pattern: acl.Pattern(r.ResourcePatternType),
-				Principal: a.Principal, Host: a.Host, Operation: acl.Operation(a.Operation), Permission: acl.Permission(a.PermissionType),
-			})
-		}
-	}
-	sortBy(all, acl.Compare)
-	return all, nil
-}
-
 func newACLRemove(h Host, c *cluster) *cobra.Command {
 	var e entries
 	cmd := &cobra.Command{
@@ -281,39 +225,12 @@ func newACLRemove(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			req := kmsg.NewPtrDeleteACLsRequest()
-			for i := range gone {
-				b := &gone[i]
-				req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-					ResourceType: kmsg.ACLResourceType(b.Type), ResourceName: &b.Name, ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-					Principal: &b.Principal, Host: &b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.Permission),
-				})
-			}
-			return c.withACLClient(cmd.Context(), func(ctx context.Context, cl *kgo.Client) error {
-				resp, err := req.RequestWith(ctx, cl)
-				if err != nil {
-					return err
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				removed, err := a.DeleteACLs(ctx, gone)
+				for i := range removed {
+					fmt.Fprintf(h.Out, "removed: %s\n", removed[i].String())
 				}
-				if len(resp.Results) != len(gone) {
-					return fmt.Errorf("the broker returned %d results for %d ACLs", len(resp.Results), len(gone))
-				}
-				var errs []error
-				for i := range resp.Results {
-					r := &resp.Results[i]
-					err := admin.ResponseError(r.ErrorCode, r.ErrorMessage)
-					for _, m := range r.MatchingACLs {
-						err = errors.Join(err, admin.ResponseError(m.ErrorCode, m.ErrorMessage))
-					}
-					switch {
-					case err != nil:
-						errs = append(errs, fmt.Errorf("%s: %w", gone[i].String(), err))
-					case len(r.MatchingACLs) == 0:
-						errs = append(errs, fmt.Errorf("ACL not found: %s; `ottla acl list` shows the existing ACLs", gone[i].String()))
-					default:
-						fmt.Fprintf(h.Out, "removed: %s\n", gone[i].String())
-					}
-				}
-				return errors.Join(errs...)
+				return err
 			})
 		},
 	}
@@ -362,8 +279,8 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withACLClient(cmd.Context(), func(ctx context.Context, cl *kgo.Client) error {
-				all, err := acls(ctx, cl)
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				all, err := a.ListACLs(ctx)
 				if err != nil {
 					return err
 				}
@@ -373,8 +290,7 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 					d := judge.Explain(acl.NewSubject(b.Principal, acl.ParseHost(b.Host)), b.Operation, b.Type, b.Name)
 					e := explained{Principal: b.Principal, Operation: b.Operation.String(), Type: b.Type.String(), Name: b.Name, Allowed: verdict(d.Allowed), Why: d.String()}
 					if d.Binding != nil {
-						a := newACLListed(d.Binding)
-						e.ACL = &a
+						e.ACL = new(newACLListed(d.Binding))
 					}
 					items = append(items, e)
 				}

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/config"
@@ -31,13 +29,11 @@ func newUser(h Host) *cobra.Command {
 	return cmd
 }
 
-// scramMechanisms maps SCRAM mechanism names to their protocol values.
-var scramMechanisms = map[string]kadm.ScramMechanism{config.ScramSHA256: kadm.ScramSha256, config.ScramSHA512: kadm.ScramSha512}
-
-func mechanismFlag(name string) (kadm.ScramMechanism, error) {
-	m, ok := scramMechanisms[strings.ToUpper(name)]
-	if !ok {
-		return 0, usageError{fmt.Errorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)}
+// mechanismFlag returns the value of --mechanism in upper case.
+func mechanismFlag(name string) (string, error) {
+	m := strings.ToUpper(name)
+	if m != config.ScramSHA256 && m != config.ScramSHA512 {
+		return "", usageError{fmt.Errorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)}
 	}
 	return m, nil
 }
@@ -80,17 +76,11 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				salt := sasl.NewSalt()
-				salted := sasl.SaltedPassword(strings.ToUpper(mechanism), password, salt, int(iterations))
-				done, err := adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: args[0], Mechanism: m, Iterations: iterations, Salt: salt, SaltedPassword: salted}})
-				if err != nil {
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				if err := a.SetPassword(ctx, admin.Credential{User: args[0], Mechanism: m, Iterations: iterations}, password); err != nil {
 					return err
 				}
-				if err := altered(done, args[0]); err != nil {
-					return err
-				}
-				fmt.Fprintf(h.Out, "%s can log in with %s\n", args[0], strings.ToUpper(mechanism))
+				fmt.Fprintf(h.Out, "%s can log in with %s\n", args[0], m)
 				return nil
 			})
 		},
@@ -98,26 +88,6 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().StringVarP(&mechanism, "mechanism", "m", config.ScramSHA512, "SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512")
 	cmd.Flags().Int32Var(&iterations, "iterations", sasl.MinIterations, "`number` of password hashing iterations: 4096 to 16384")
 	return cmd
-}
-
-func altered(done kadm.AlteredUserSCRAMs, user string) error {
-	a, ok := done[user]
-	switch {
-	case !ok:
-		return fmt.Errorf("user %s: the response has no result for this user", user)
-	case errors.Is(a.Err, kerr.ResourceNotFound):
-		return fmt.Errorf("user %s has no such credential; `ottla user list` shows the existing credentials", user)
-	case a.Err != nil:
-		return fmt.Errorf("user %s: %w", user, admin.WithMessage(a.Err, a.ErrMessage))
-	}
-	return nil
-}
-
-// userListed is one credential of a user.
-type userListed struct {
-	User       string `json:"user"`
-	Mechanism  string `json:"mechanism"`
-	Iterations int32  `json:"iterations"`
 }
 
 func newUserList(h Host, c *cluster) *cobra.Command {
@@ -129,8 +99,8 @@ func newUserList(h Host, c *cluster) *cobra.Command {
 		Long:    "Lists users. Columns: user, mechanism, iterations.",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				items, err := users(ctx, adm)
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				items, err := a.ListCredentials(ctx)
 				if err != nil {
 					return err
 				}
@@ -142,22 +112,6 @@ func newUserList(h Host, c *cluster) *cobra.Command {
 	return cmd
 }
 
-func users(ctx context.Context, adm *kadm.Client, names ...string) (items []userListed, err error) {
-	described, err := adm.DescribeUserSCRAMs(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	for _, u := range described.Sorted() {
-		if u.Err != nil && !errors.Is(u.Err, kerr.ResourceNotFound) {
-			return nil, fmt.Errorf("user %s: %w", u.User, admin.WithMessage(u.Err, u.ErrMessage))
-		}
-		for _, i := range u.CredInfos {
-			items = append(items, userListed{u.User, i.Mechanism.String(), i.Iterations})
-		}
-	}
-	return items, nil
-}
-
 func newUserDelete(h Host, c *cluster) *cobra.Command {
 	var mechanism string
 	cmd := &cobra.Command{
@@ -167,7 +121,7 @@ func newUserDelete(h Host, c *cluster) *cobra.Command {
 		Example: "  ottla user delete alice",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			only := kadm.ScramMechanism(0)
+			only := ""
 			if mechanism != "" {
 				m, err := mechanismFlag(mechanism)
 				if err != nil {
@@ -175,33 +129,12 @@ func newUserDelete(h Host, c *cluster) *cobra.Command {
 				}
 				only = m
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				have, err := users(ctx, adm, args[0])
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				n, err := a.DeleteCredentials(ctx, args[0], only)
 				if err != nil {
 					return err
 				}
-				var gone []kadm.DeleteSCRAM
-				for _, u := range have {
-					if m := scramMechanisms[u.Mechanism]; only == 0 || m == only {
-						gone = append(gone, kadm.DeleteSCRAM{User: u.User, Mechanism: m})
-					}
-				}
-				if len(have) == 0 {
-					return fmt.Errorf("user %s does not exist; `ottla user list` shows the existing users", args[0])
-				}
-				if len(gone) == 0 {
-					return fmt.Errorf("user %s has no %s credential; `ottla user list` shows the mechanisms", args[0], only)
-				}
-				for i, credential := range gone { // a request may name a user only once
-					done, err := adm.AlterUserSCRAMs(ctx, gone[i:i+1], nil)
-					if err == nil {
-						err = altered(done, args[0])
-					}
-					if err != nil {
-						return fmt.Errorf("deleting the %s credential, with %d of %d deleted: %w", credential.Mechanism, i, len(gone), err)
-					}
-				}
-				fmt.Fprintf(h.Out, "deleted %s of %s\n", human.Count(len(gone), "credential", "credentials"), args[0])
+				fmt.Fprintf(h.Out, "deleted %s of %s\n", human.Count(n, "credential", "credentials"), args[0])
 				return nil
 			})
 		},
