@@ -81,7 +81,7 @@ func newDev(h Host) *cobra.Command {
 	c.Flags().StringVar(&d.dir, "dir", "ottla-cluster", "`directory` for the nodes' data, logs and configuration")
 	c.Flags().BoolVar(&d.secure, "secure", false, "enable mutual TLS and ACLs for all nodes and clients")
 	c.Flags().StringArrayVar(&d.set, "set", nil, "set a property on every node, as `key=value` (may be repeated)")
-	cmd.AddCommand(c)
+	cmd.AddCommand(c, newDevDemo(h))
 	return cmd
 }
 

@@ -29,6 +29,8 @@ type Services interface {
 	Commands(h Host) []*cobra.Command
 	// Embed starts the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
+	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
+	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
 	// corrects the fixes for their consumer groups.
 	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem) []admin.Problem

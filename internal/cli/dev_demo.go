@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/loopback"
+)
+
+const devDemoLong = `Runs a node with a Connect worker, a schema registry and generated data, and prints the address of
+its web console. Connectors write orders (Avro), page views (JSON) and users (Protobuf), another
+exports the orders to a file, and two consumer groups read, one of them too slowly.
+
+The node uses the default ports of "ottla serve" or, if one of them is in use, free ports. Its data
+is in a temporary directory, which is deleted on SIGTERM or Ctrl-C.`
+
+// Demo describes the node of `ottla dev demo`. The addresses have the form host:port.
+type Demo struct {
+	Broker, Console, Connect, Registry string
+	Export                             string // a directory that connectors may write to
+
+	controller string
+}
+
+func newDevDemo(h Host) *cobra.Command {
+	var free bool
+	cmd := &cobra.Command{
+		Use: "demo", Short: "Run a node with generated data, to explore in the web console", Long: devDemoLong,
+		Example: "  ottla dev demo\n  ottla dev demo --free-ports",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if h.Services == nil {
+				return errCoreBuild("dev demo")
+			}
+			d, err := demoAddresses(free)
+			if err != nil {
+				return err
+			}
+			dir, err := os.MkdirTemp("", "ottla-demo-")
+			if err != nil {
+				return err
+			}
+			return errors.Join(d.run(cmd.Context(), h, dir), os.RemoveAll(dir))
+		},
+	}
+	cmd.Flags().BoolVar(&free, "free-ports", false, "use free ports, even if the default ones are available")
+	return cmd
+}
+
+func demoAddresses(free bool) (d Demo, err error) {
+	d = Demo{Broker: defaultServer, controller: "127.0.0.1:9093", Console: "127.0.0.1:8080", Connect: "127.0.0.1:8083", Registry: "127.0.0.1:8081"}
+	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry}
+	for i := 0; i < len(all) && !free; i++ {
+		l, err := net.Listen("tcp", *all[i])
+		free = err != nil || l.Close() != nil
+	}
+	var ports loopback.Addrs
+	for i := 0; i < len(all) && free && err == nil; i++ {
+		*all[i], err = ports.Free()
+	}
+	return d, err
+}
+
+func (d Demo) run(ctx context.Context, h Host, dir string) error {
+	began := time.Now()
+	d.Export = filepath.Join(dir, "export")
+	if err := os.Mkdir(d.Export, 0o700); err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: slog.LevelError}))
+	s, err := loadSettings(nil, []string{
+		"listeners=PLAINTEXT://" + d.Broker + ",CONTROLLER://" + d.controller, "log.dirs=" + filepath.Join(dir, "data"),
+		"ottla.http.listener=" + d.Console,
+		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
+		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
+		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+	}, log, config.Load)
+	if err != nil {
+		return err
+	}
+	limitMemory(log)
+	// The node outlives the demo's consumers, so that they can leave their groups.
+	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopNode()
+	g, running := errgroup.WithContext(ctx)
+	g.Go(func() error { return serve(nodeCtx, h, Node{Settings: s, Log: log}, true) })
+	g.Go(func() error {
+		defer stopNode()
+		err := h.Services.Demo(running, d, func() { d.printReady(h, time.Since(began)) })
+		if running.Err() != nil {
+			return nil //nolint:nilerr // interrupted, or the node reports its own failure
+		}
+		return err
+	})
+	return g.Wait()
+}
+
+func (d Demo) printReady(h Host, took time.Duration) {
+	to, registry := "", ""
+	if d.Broker != defaultServer {
+		to, registry = " -b "+d.Broker, " --registry http://"+d.Registry
+	}
+	fmt.Fprintf(h.Out, "ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
+		version(), d.Console, d.Broker, d.Connect, d.Registry)
+	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n", took.Milliseconds())
+	fmt.Fprintf(h.Out, "  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT city, count(*) FROM orders GROUP BY city'%[2]s%[3]s\n\nStop with Ctrl-C, which deletes the data.\n", h.ottla(), to, registry)
+}

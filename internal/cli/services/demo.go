@@ -1,0 +1,155 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+)
+
+// demoTimeout limits the set-up of the demo.
+const demoTimeout = 2 * time.Minute
+
+// demoOrder is the schema of the demo's orders. %s is replaced with more fields.
+const demoOrder = `{"type":"record","name":"Order","namespace":"shop","fields":[
+{"name":"id","type":{"type":"long","arg.properties":{"iteration":{"start":100001}}}},
+{"name":"customer","type":{"type":"string","arg.properties":{"regex":"User_[1-9]"}}},
+{"name":"city","type":{"type":"string","arg.properties":{"options":["Accra","Lima","Lisbon","Lisbon","Osaka","Osaka","Osaka","Oslo","Perth"]}}},
+{"name":"product","type":{"type":"string","arg.properties":{"options":["kayak","paddle","tent","lantern","compass"]}}},
+{"name":"quantity","type":{"type":"int","arg.properties":{"range":{"min":1,"max":6}}}},
+{"name":"total","type":{"type":"double","arg.properties":{"options":[9.5,14.25,24,39.75,59.5,120,349]}}}%s]}`
+
+// demoCoupon is the field that the second version of the schema adds.
+const demoCoupon = `,{"name":"coupon","default":null,"type":["null",{"type":"string","arg.properties":{"options":["WELCOME","SPRING"]}}]}`
+
+// Demo implements cli.Services.
+func (services) Demo(ctx context.Context, d cli.Demo, ready func()) error {
+	setup, cancel := context.WithTimeout(ctx, demoTimeout)
+	defer cancel()
+	if err := setUpDemo(setup, d); err != nil {
+		return fmt.Errorf("cannot set up the demo: %w", err)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	for _, c := range []demoConsumer{
+		{group: "billing", client: "billing-1", topic: "orders"},
+		{group: "billing", client: "billing-2", topic: "orders"},
+		{group: "analytics", client: "analytics-1", topic: "pageviews", slow: true},
+	} {
+		client, err := kgo.NewClient(kgo.SeedBrokers(d.Broker), kgo.ClientID(c.client), kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topic), kgo.DisableAutoCommit())
+		if err != nil {
+			return err
+		}
+		wg.Go(func() { c.run(ctx, client) })
+	}
+	ready()
+	<-ctx.Done()
+	return nil
+}
+
+func setUpDemo(ctx context.Context, d cli.Demo) error {
+	worker := &rest{url: d.Connect, peer: workerPeer(""), timeout: demoTimeout}
+	registry := &rest{url: d.Registry, peer: peer{name: "schema registry"}, timeout: demoTimeout}
+	if err := errors.Join(awaitPath(ctx, worker, "/connectors"), awaitPath(ctx, registry, "/subjects")); err != nil {
+		return err
+	}
+	if err := createDemoTopics(ctx, d.Broker); err != nil {
+		return err
+	}
+	put := func(name, converter string, config map[string]string) error {
+		all := map[string]string{"connector.class": "DatagenConnector", "key.converter": "org.apache.kafka.connect.storage.StringConverter"}
+		if converter == "" {
+			all["value.converter"], all["value.converter.schemas.enable"] = "org.apache.kafka.connect.json.JsonConverter", "false"
+		} else {
+			all["value.converter"], all["value.converter.schema.registry.url"] = converter, "http://"+d.Registry
+		}
+		maps.Copy(all, config)
+		_, err := worker.do(ctx, http.MethodPut, connectorPath(name, "/config"), all, nil)
+		return err
+	}
+	const avro, protobuf = "io.confluent.connect.avro.AvroConverter", "io.confluent.connect.protobuf.ProtobufConverter"
+	orders := func(more string) error {
+		return put("shop-orders", avro, map[string]string{
+			"kafka.topic": "orders", "schema.string": fmt.Sprintf(demoOrder, more), "schema.keyfield": "customer", "max.interval": "200",
+		})
+	}
+	if err := errors.Join(
+		orders(""),
+		put("shop-pageviews", "", map[string]string{"kafka.topic": "pageviews", "quickstart": "pageviews", "max.interval": "50"}),
+		put("shop-users", protobuf, map[string]string{"kafka.topic": "users", "quickstart": "users", "max.interval": "1000"}),
+		put("export-orders", avro, map[string]string{"connector.class": "FileStreamSinkConnector", "topics": "orders", "file": filepath.Join(d.Export, "orders.txt")}),
+	); err != nil {
+		return err
+	}
+	if err := awaitPath(ctx, registry, "/subjects/orders-value/versions/1"); err != nil {
+		return err
+	}
+	return orders(demoCoupon)
+}
+
+// awaitPath retries a GET request until it succeeds.
+func awaitPath(ctx context.Context, c *rest, path string) error {
+	for {
+		_, err := c.do(ctx, http.MethodGet, path, nil, nil)
+		if err == nil || !pause(ctx, 50*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// pause waits for d. It returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func createDemoTopics(ctx context.Context, broker string) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(broker))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	adm, hour := kadm.NewClient(client), map[string]*string{"retention.ms": new("3600000"), "segment.ms": new("600000")}
+	_, orders := adm.CreateTopic(ctx, 3, 1, hour, "orders")
+	_, pageviews := adm.CreateTopic(ctx, 6, 1, hour, "pageviews")
+	_, users := adm.CreateTopic(ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "users")
+	return errors.Join(orders, pageviews, users)
+}
+
+// demoConsumer is a member of one of the demo's groups.
+type demoConsumer struct {
+	group, client, topic string
+	slow                 bool // falls behind for a minute, then catches up, and so on
+}
+
+func (c demoConsumer) run(ctx context.Context, client *kgo.Client) {
+	defer client.Close()
+	for second := 0; ; second++ {
+		limit := 0 // none
+		if c.slow {
+			if limit = 15; second%90 >= 60 { // about 40 page views arrive each second
+				limit = 100
+			}
+		}
+		client.PollRecords(ctx, limit)
+		_ = client.CommitUncommittedOffsets(ctx) // the next commit makes up for a failed one
+		if !pause(ctx, time.Second) {
+			return
+		}
+	}
+}
