@@ -26,7 +26,9 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	r := &scriptRepo{t: t, dir: t.TempDir(), cache: t.TempDir(), bin: t.TempDir()}
 	r.write(filepath.Join(r.dir, "test"), read(t, "test"))
 	r.write(filepath.Join(r.dir, "tools", "go.mod"), read(t, "tools/go.mod"))
-	r.write(filepath.Join(r.dir, "tools", "go.sum"), "")
+	for _, name := range strings.Fields("go.sum package.json package-lock.json") {
+		r.write(filepath.Join(r.dir, "tools", name), "")
+	}
 	for _, name := range strings.Fields("go gcc kcat java javac mvn node npm python3") {
 		r.standIn(r.bin, name, "")
 	}
@@ -114,6 +116,16 @@ func TestScriptWithoutRootSkipsWhatItCannotInstall(t *testing.T) {
 	r.standIn(r.bin, "id", "echo 0")
 	if out, ok := r.run("./test packages"); ok {
 		t.Errorf("as root, a failed installation passed:\n%s", out)
+	}
+}
+
+func TestScriptFailsIfTheJavaScriptHasFindings(t *testing.T) {
+	r := newScriptRepo(t)
+	for _, tool := range []string{"tsc", "eslint.js"} {
+		r.standIn(r.bin, "node", `case $1 in */`+tool+`) exit 1 ;; esac`)
+		if out, ok := r.run("./test lint"); ok {
+			t.Errorf("lint passed although %s failed:\n%s", tool, out)
+		}
 	}
 }
 

@@ -1,0 +1,141 @@
+// Drives one Chromium through the console and collects everything that is wrong with its pages.
+import { createRequire } from "node:module";
+import { join } from "node:path";
+
+// The packages are installed outside the source tree, where only require finds them (NODE_PATH).
+const require = createRequire(import.meta.url);
+const { chromium } = require("playwright-core");
+const axe = require("axe-core");
+
+const timeout = 60_000; // long, because the walk must pass on a loaded machine
+const sizes = { desktop: { width: 1440, height: 900 }, phone: { width: 390, height: 844 } };
+
+export function launch(executablePath) {
+  return chromium.launch({
+    executablePath,
+    timeout: 5 * timeout,
+    args: [
+      "--disable-gpu", "--disable-quic", "--no-first-run", "--no-pings", "--no-proxy-server", "--disable-sync",
+      "--disable-background-networking", "--disable-component-update", "--disable-domain-reliability",
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    ],
+  });
+}
+
+// watch runs in every document before its own scripts. It also sees elements that exist only briefly.
+function watch() {
+  const report = (text) => window.reportProblem(text);
+  document.addEventListener("securitypolicyviolation", (e) => report(`CSP violation: ${e.violatedDirective} blocked ${e.blockedURI}`));
+  new MutationObserver((changes) => {
+    for (const node of changes.flatMap((c) => [c.target, ...c.addedNodes])) {
+      if (node instanceof Element && node.matches("[data-injected], :has([data-injected])")) {
+        report("markup in a string became an element or attribute");
+        return;
+      }
+    }
+  }).observe(document, { childList: true, subtree: true, attributeFilter: ["data-injected"] });
+}
+
+// overflow runs in the page. It returns a description if the page scrolls horizontally.
+function overflow() {
+  const { scrollWidth, clientWidth } = document.documentElement;
+  if (scrollWidth <= clientWidth) return "";
+  const clipped = (e) => e.parentElement && (getComputedStyle(e.parentElement).overflowX !== "visible" || clipped(e.parentElement));
+  const widest = [...document.body.querySelectorAll("*")].findLast((e) => e.getBoundingClientRect().right > clientWidth && !clipped(e));
+  return `${scrollWidth} px in a window of ${clientWidth} px: ${widest?.outerHTML.slice(0, 120)}`;
+}
+
+// A Tab is a browser tab with its own cookies, which may contact one origin.
+export class Tab {
+  problems = new Set();
+  #expected = new Set();
+
+  static async open(browser, origin, screenshots) {
+    const context = await browser.newContext({
+      baseURL: origin, viewport: sizes.desktop, ignoreHTTPSErrors: true, reducedMotion: "reduce", locale: "en-US", timezoneId: "UTC",
+    });
+    context.setDefaultTimeout(timeout);
+    const tab = Object.assign(new Tab(), { context, origin, screenshots });
+    await context.route((url) => url.origin !== origin, (route) => {
+      tab.problems.add(`request to another host: ${route.request().url()}`);
+      return route.abort();
+    });
+    await context.exposeFunction("reportProblem", (text) => void tab.problems.add(text));
+    await context.addInitScript(watch);
+    const page = (tab.page = await context.newPage());
+    page.on("pageerror", (e) => tab.problems.add(`console error: ${e.stack ?? e}`));
+    page.on("dialog", (d) => (tab.problems.add(`unexpected dialog: ${d.message()}`), d.dismiss()));
+    page.on("console", (m) => {
+      const status = Number(m.text().match(/responded with a status of (\d+)/)?.[1]);
+      if (m.type() === "error" && !tab.#expected.has(status)) tab.problems.add(`console error: ${m.text()} (${m.location().url})`);
+    });
+    return tab;
+  }
+
+  // allow accepts responses with these error statuses, which Chromium logs, until the next call.
+  allow(...statuses) {
+    this.#expected = new Set(statuses);
+  }
+
+  async go(path, ...texts) {
+    await this.page.goto(path);
+    await this.see(...texts);
+  }
+
+  // see waits until each text, a string or a RegExp, is visible in the main part of the page.
+  async see(...texts) {
+    for (const text of texts) await this.page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
+  }
+
+  // until reloads a page until it shows a text, for changes that reach the brokers asynchronously.
+  async until(path, text, present = true) {
+    for (const end = Date.now() + timeout; ; await this.page.waitForTimeout(250)) {
+      await this.page.goto(path);
+      if ((await this.page.locator("main").getByText(text).count()) > 0 === present) return;
+      if (Date.now() > end) throw new Error(`${path} ${present ? "never shows" : "still shows"} ${text}`);
+    }
+  }
+
+  // click clicks the button or link with this name.
+  async click(name, within = this.page.locator("main")) {
+    await within.getByRole("button", { name, exact: true }).or(within.getByRole("link", { name, exact: true })).first().click();
+  }
+
+  // fill sets form controls by their labels.
+  async fill(values) {
+    for (const [label, value] of Object.entries(values)) {
+      const control = this.page.locator("main").getByLabel(label, { exact: true }).first();
+      if (typeof value === "boolean") await control.setChecked(value);
+      else if (await control.evaluate((e) => e.tagName === "SELECT")) await control.selectOption(value);
+      else await control.fill(value);
+    }
+  }
+
+  // check inspects the page as it is now in light and dark, at desktop and phone width.
+  async check(name) {
+    const { page } = this;
+    await page.evaluate(axe.source);
+    for (const [size, colorScheme] of [["phone", "light"], ["phone", "dark"], ["desktop", "dark"], ["desktop", "light"]]) {
+      const where = `${name} (${size}, ${colorScheme})`;
+      await page.setViewportSize(sizes[size]);
+      await page.emulateMedia({ colorScheme });
+      await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
+      const wide = await page.evaluate(overflow);
+      if (wide) this.problems.add(`horizontal overflow in ${where}: ${wide}`);
+      // Each width and each color scheme is audited once.
+      if ((size === "phone") === (colorScheme === "light")) await this.#audit(where);
+      if (this.screenshots) {
+        // Hiding the caret would add a style element, which the console's policy forbids.
+        await page.screenshot({ path: join(this.screenshots, `${name}-${size}-${colorScheme}.png`), fullPage: true, caret: "initial" });
+      }
+    }
+  }
+
+  async #audit(where) {
+    const { violations } = await this.page.evaluate(() => window.axe.run({ resultTypes: ["violations"], preload: false }));
+    for (const v of violations.filter((v) => v.impact === "serious" || v.impact === "critical")) {
+      const [first] = v.nodes;
+      this.problems.add(`accessibility violation in ${where}: ${v.id} (${v.nodes.length}): ${first.html.slice(0, 160)}: ${first.failureSummary.replace(/\s+/g, " ")}`);
+    }
+  }
+}

@@ -1,0 +1,104 @@
+// Package console_test walks the web console in Chromium. The Go tests start nodes of the shipped
+// program and fill them with data; walk.mjs drives the browser through the scenarios in the
+// directory pages. docs/internals/testing.md describes how to run them.
+package console_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/testbed"
+)
+
+// markup is in every string that a user can supply. If a page fails to escape it, in text or in an
+// attribute, the browser finds the attribute data-injected. It also has the special characters of URLs.
+const markup = `" data-injected '><i data-injected>&amp;</i>/../%2F?#`
+
+// site is the argument of walk.mjs.
+type site struct {
+	Chromium    string `json:"chromium"`
+	Only        string `json:"only"`
+	Screenshots string `json:"screenshots"`
+	Markup      string `json:"markup"`
+	Open        string `json:"open"` // the console of a cluster without authentication
+}
+
+func TestWalk(t *testing.T) {
+	testbed.SkipIfShort(t)
+	node, chromium := testbed.Program(t, "node"), testbed.Program(t, "chromium")
+	if os.Getenv("NODE_PATH") == "" {
+		t.Skip("needs the packages of tools/package.json: runs in ./test full console")
+	}
+	exe := testbed.BuildOttla(t)
+	open := startOpenCluster(t, exe)
+	s := site{
+		Chromium: chromium, Only: os.Getenv("OTTLA_PAGES"), Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup,
+		Open: open.console,
+	}
+	argument, err := json.Marshal(s)
+	check(t, err)
+	walk := exec.CommandContext(t.Context(), node, "walk.mjs", string(argument))
+	walk.Stderr = t.Output()
+	out, err := walk.Output()
+	if err != nil {
+		t.Errorf("walk.mjs: %v", err)
+	}
+	if len(out) == 0 {
+		t.Errorf("no scenario has run; OTTLA_PAGES is %q", s.Only)
+	}
+	for line := range bytes.Lines(out) {
+		var result struct {
+			Name     string
+			Problems []string
+			Ms       int
+		}
+		check(t, json.Unmarshal(line, &result))
+		t.Run(result.Name, func(t *testing.T) {
+			t.Logf("%d ms", result.Ms)
+			for _, p := range result.Problems {
+				t.Error(p)
+			}
+		})
+	}
+}
+
+func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
+	cmd, tmp := exec.Command(testbed.BuildOttla(t), "dev", "demo", "--free-ports"), t.TempDir()
+	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
+	p := testbed.Start(t, cmd)
+	p.Await(t, "the demo is ready", func() error { return unless(strings.Contains(p.Output(), "Stop with"), p.Output()) })
+	address := func(name string) string {
+		return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)$`).FindStringSubmatch(p.Output())[1]
+	}
+	testbed.REST{TB: t, URL: address("console")}.Do("GET", "", nil, nil)
+	p.Await(t, "the schema has two versions", func() error {
+		return testbed.REST{TB: t, URL: address("registry")}.Try("GET", "/subjects/orders-value/versions/2", nil, nil)
+	})
+	adm := kadm.NewClient(newClient(t, address("clients")))
+	for _, group := range []string{"billing", "analytics", "connect-export-orders"} {
+		p.Await(t, group+" consumes", func() error {
+			lags, err := adm.Lag(t.Context(), group)
+			if err != nil {
+				return err
+			}
+			l := lags[group]
+			committed := false
+			for _, partition := range l.Lag.Sorted() {
+				committed = committed || partition.Commit.At > 0
+			}
+			return unless(committed && (group != "analytics" || l.Lag.Total() > 0), l)
+		})
+	}
+	p.Signal(syscall.SIGTERM)
+	if left, _ := os.ReadDir(tmp); !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {
+		t.Errorf("%v, with %v left behind:\n%s", cmd.ProcessState, left, p.Output())
+	}
+}

@@ -1,0 +1,120 @@
+package console_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/testbed"
+)
+
+func quote(text string) []byte {
+	quoted, _ := json.Marshal(text)
+	return quoted
+}
+
+func (c *cluster) createTopic(name string, partitions int32, replicas int16) {
+	_, err := c.adm.CreateTopic(c.t.Context(), partitions, replicas, nil, name)
+	check(c.t, err)
+}
+
+// addTopics creates orders, with 300 JSON records of the last five hours, and notes, with markup.
+func (c *cluster) addTopics() {
+	c.createTopic("orders", 3, 2)
+	c.createTopic("notes", 1, 2)
+	c.createTopic("payments", 2, 2)
+	c.createTopic("pageviews", 3, 2)
+	var records []*kgo.Record
+	for i := range 300 {
+		records = append(records, &kgo.Record{
+			Topic: "orders", Partition: int32(i % 3), Key: fmt.Appendf(nil, "customer-%d", i%17), Timestamp: time.Now().Add(time.Duration(i-300) * time.Minute),
+			Value: fmt.Appendf(nil, `{"id":%d,"city":%q,"total":%d.5}`, 9007199254740993+i, []string{"Lima", "Oslo", "Osaka", "Lima", "Accra"}[i%5], 10+i*i%90),
+		})
+	}
+	records = append(records, &kgo.Record{
+		Topic: "notes", Key: []byte(markup), Value: fmt.Appendf(nil, `{%s:1,"text":%[1]s}`, quote(markup)),
+		Headers: []kgo.RecordHeader{{Key: markup, Value: []byte(markup)}},
+	})
+	check(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
+}
+
+// commit sets the offset of a group in each partition of orders.
+func (c *cluster) commit(group string, offset int64) {
+	offsets := kadm.Offsets{}
+	for p := range int32(3) {
+		offsets.Add(kadm.Offset{Topic: "orders", Partition: p, At: offset, LeaderEpoch: -1})
+	}
+	testbed.Eventually(c.t, "the offsets of "+group+" are committed", func() error { return c.adm.CommitAllOffsets(c.t.Context(), group, offsets) })
+}
+
+// addGroups creates groups without members, and two whose members never commit.
+func (c *cluster) addGroups() {
+	for group, offset := range map[string]int64{"billing": 40, "reports": 10, "archive": 100, "obsolete": 100, markup: 99, "..": 100} {
+		c.commit(group, offset)
+	}
+	for group, id := range map[string]string{"billing": "billing-1", markup: markup} {
+		member := newClient(c.t, c.broker, kgo.ClientID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		check(c.t, member.PollRecords(c.t.Context(), 1).Err())
+	}
+}
+
+// addTransactions leaves two transactions open in payments-1, and one hanging in payments-0.
+func (c *cluster) addTransactions() {
+	ctx := c.t.Context()
+	for _, id := range []string{"checkout-1", markup} {
+		producer := newClient(c.t, c.broker, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		check(c.t, producer.BeginTransaction())
+		check(c.t, producer.ProduceSync(ctx, &kgo.Record{Topic: "payments", Partition: 1, Value: []byte("{}")}).FirstErr())
+	}
+	var b batch.Builder
+	b.Reset(batch.BuilderOptions{Producer: model.Producer{ID: 424242}, Transactional: true})
+	b.Add(time.Now().Add(-time.Hour).UnixMilli(), nil, []byte("{}"))
+	records, err := b.Build()
+	check(c.t, err)
+	req := kmsg.NewPtrProduceRequest()
+	req.TransactionID, req.Acks, req.TimeoutMillis = new("unknown"), -1, 60_000
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "payments", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+	topics, err := c.adm.ListTopics(ctx, "payments")
+	check(c.t, err)
+	old := newClient(c.t, c.broker, kgo.MaxVersions(kversion.V3_7_0())) // later versions of Produce always check with the coordinator
+	resp, err := req.RequestWith(ctx, old.Broker(int(topics["payments"].Partitions[0].Leader)))
+	check(c.t, err)
+	check(c.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+}
+
+func (c *cluster) addSchemas() {
+	register := func(subject, kind, schema string) {
+		c.registry.Do("POST", "/subjects/"+url.PathEscape(subject)+"/versions", map[string]string{"schemaType": kind, "schema": schema}, nil)
+	}
+	const payment = `{"type":"record","name":"Payment","fields":[{"name":"id","type":"long"},{"name":"amount","type":%s}%s]}`
+	register("payments-value", "AVRO", fmt.Sprintf(payment, `"float"`, ""))
+	register("payments-value", "AVRO", fmt.Sprintf(payment, `"double"`, `,{"name":"currency","type":"string","default":"EUR"}`))
+	register("users-value", "PROTOBUF", "syntax = \"proto3\";\nmessage User {\n  string name = 1;\n}\n")
+	register(markup, "JSON", fmt.Sprintf(`{"type":"object","description":%s}`, quote(markup)))
+}
+
+// addConnectors starts a source of Avro records, a sink, and a sink that fails.
+func (c *cluster) addConnectors() {
+	const text = "org.apache.kafka.connect.storage.StringConverter"
+	c.connect.Put("generate-pageviews", map[string]string{
+		"connector.class": "DatagenConnector", "kafka.topic": "pageviews", "quickstart": "pageviews", "max.interval": "400", "key.converter": text,
+		"value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": c.registry.URL,
+	})
+	c.connect.Put("export-orders", map[string]string{
+		"connector.class": "FileStreamSinkConnector", "topics": "orders", "file": filepath.Join(c.files, "orders.txt"), "key.converter": text, "value.converter": text,
+	})
+	c.connect.Do("POST", "/connectors", map[string]any{"name": markup, "config": map[string]string{
+		"connector.class": "FileStreamSinkConnector", "topics": "notes", "file": filepath.Join(c.files, "notes.txt"), markup: markup,
+		"key.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter": text, // the key is not JSON
+	}}, nil)
+}

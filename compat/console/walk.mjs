@@ -1,0 +1,44 @@
+// Runs the scenarios of the directory pages, in the order of their files. console_test.go starts the
+// clusters and passes their description as the only argument.
+//
+// Each file exports an object of scenarios. A scenario gets a Tab of the open cluster and the
+// description, whose function tab(origin) opens more tabs. The result of each is a line of JSON.
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { launch, Tab } from "./browser.mjs";
+
+const site = JSON.parse(process.argv[2]);
+const selected = new RegExp(site.only);
+const browser = await launch(site.chromium);
+
+async function run(name, scenario) {
+  const tabs = [];
+  const tab = async (origin) => {
+    tabs.push(await Tab.open(browser, origin, site.screenshots));
+    return tabs.at(-1);
+  };
+  const problems = [];
+  const started = Date.now();
+  try {
+    await scenario(await tab(site.open), { ...site, tab });
+  } catch (e) {
+    const { page } = tabs.at(-1);
+    problems.push(`${e.stack}\n${page.url()} shows:\n${(await page.locator("body").innerText()).slice(0, 1500)}`);
+    if (site.screenshots) await page.screenshot({ path: join(site.screenshots, `${name}-failed.png`), caret: "initial" });
+  }
+  for (const t of tabs) {
+    problems.push(...t.problems);
+    await t.context.close();
+  }
+  console.log(JSON.stringify({ name, problems, ms: Date.now() - started }));
+}
+
+try {
+  for (const file of readdirSync(new URL("pages", import.meta.url)).sort()) {
+    for (const [name, scenario] of Object.entries((await import(`./pages/${file}`)).default)) {
+      if (selected.test(name)) await run(name, scenario);
+    }
+  }
+} finally {
+  await browser.close();
+}
