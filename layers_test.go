@@ -51,10 +51,10 @@ internal/client internal/admin internal/dump internal/cli/output
 internal/engine
 internal/sql/...
 internal/httpauth internal/testbed
-internal/registry/... internal/console internal/plot
+internal/registry/... internal/plot
 connect/...
 internal/worker/...
-internal/load
+internal/load internal/console/...
 internal/node
 internal/cli
 internal/cli/services internal/cli/sqlcmd
@@ -87,7 +87,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
-	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... connect/... compat bench/..."
+	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -97,7 +97,7 @@ var fences = []fence{
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
 		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link internal/audit internal/broker internal/tier internal/api/... " +
-			"internal/console internal/dump internal/node ottlatest " + kafkaClients,
+			"internal/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{
@@ -112,13 +112,13 @@ var fences = []fence{
 	},
 	{"github.com/klauspost/compress/...", "internal/batch connect/...", "in the broker, only the batch package may depend on compression libraries"},
 	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
-	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
+	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd cmd/...", "command-line parsing belongs in the CLI"},
-	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd", "SQL is not part of the core build"},
+	{module + "/internal/sql/...", "internal/sql/... internal/console/... internal/cli/sqlcmd", "SQL is not part of the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
-	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest", "production code must not import the testing packages"},
+	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest connect/connecttest ottlatest", "production code must not import the testing packages"},
 	{module + "/internal/leak", "", "only tests may import it"},
 	{module + "/internal/seed", "", "only tests may import it"},
 }

@@ -158,7 +158,19 @@ func (u *Users) describe(ctx context.Context, server string, m sasl.Mechanism, t
 		return ops, err
 	}
 	defer cl.Close()
-	broker := cl.SeedBrokers()[0]
+	return authorizedOperations(ctx, cl.SeedBrokers()[0], topic)
+}
+
+// Allowed reports whether the user that cl is authenticated as has a permission.
+func Allowed(ctx context.Context, cl kmsg.Requestor, need Permission) (bool, error) {
+	if need.Level == Public || need.Level == AnyUser {
+		return true, nil
+	}
+	ops, err := authorizedOperations(ctx, cl, need.Topic)
+	return err == nil && ops.allow(need), err
+}
+
+func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topic string) (ops operations, err error) {
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
 	cluster, err := describe.RequestWith(ctx, broker)

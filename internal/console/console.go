@@ -1,0 +1,23 @@
+// Package console is the web console: pages that show and change a Kafka cluster. A node serves it on
+// its HTTP listener, and `ottla console` serves it for any cluster.
+//
+// This package only lists the sections. Package web is the frame that serves them, package ui has the
+// components, and each section is a package of its own. See package web about concurrency.
+package console
+
+import (
+	"ottla.dev/ottla/internal/console/overview"
+	"ottla.dev/ottla/internal/console/topics"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// New returns the console. It starts nothing before its first request.
+func New(cfg web.Config) *web.Server { return web.New(cfg, sections) }
+
+// sections returns the sections in the order of the navigation.
+func sections() []web.Section {
+	return []web.Section{
+		overview.Section(),
+		topics.Section(),
+	}
+}

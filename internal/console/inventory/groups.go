@@ -1,0 +1,170 @@
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// groupsPerRequest limits the size of an OffsetFetch request.
+const groupsPerRequest = 1000
+
+// Groups returns the groups that the user may describe, sorted by name. If some brokers fail, it
+// returns the groups of the others together with the error.
+func Groups(r *web.Request) ([]admin.ListedGroup, error) {
+	return web.Cached(r, "inventory/groups", maxAge, func(ctx context.Context) ([]admin.ListedGroup, error) {
+		groups, err := r.Admin.ListGroups(ctx)
+		slices.SortFunc(groups, func(a, b admin.ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
+		return groups, err
+	})
+}
+
+// Commit is a committed offset. Lag is -1 if the end offset is unknown.
+type Commit struct {
+	Topic       string
+	Partition   int32
+	Offset, Lag int64
+}
+
+// GroupLag is how far a group is behind, in the partitions for which it has committed offsets.
+type GroupLag struct {
+	admin.ListedGroup
+	Commits []Commit
+	Topics  map[string]int64 // the lag by topic
+	Lag     int64
+	Partial bool       // Lag leaves out partitions whose end offset is unknown
+	Trend   []ui.Point // of Lag
+}
+
+// ClusterLags is the lag of all groups.
+type ClusterLags struct {
+	Groups  map[string]*GroupLag   // without those whose offsets could not be fetched
+	ByTopic map[string][]*GroupLag // the largest lag in that topic first
+}
+
+// Lags returns the lag of all groups. With an error, the result is empty but not nil.
+func Lags(r *web.Request) (*ClusterLags, error) {
+	c, err := Topics(r)
+	if err != nil {
+		return new(ClusterLags), err
+	}
+	last := web.State[atomic.Pointer[ClusterLags]](r, "inventory/lags")
+	lags, err := web.Soon(r, "inventory/lags", maxAge, brief, func(ctx context.Context) (*ClusterLags, error) {
+		groups, err := r.Admin.ListGroups(ctx)
+		if len(groups) == 0 && err != nil {
+			return nil, err
+		}
+		l := readLags(ctx, r.Kafka, c, groups, cmp.Or(last.Load(), new(ClusterLags)))
+		last.Store(l)
+		return l, nil
+	})
+	return cmp.Or(lags, new(ClusterLags)), err
+}
+
+func readLags(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup, previous *ClusterLags) *ClusterLags {
+	l := &ClusterLags{Groups: fetchCommits(ctx, cl, c, groups), ByTopic: map[string][]*GroupLag{}}
+	var topics []*Topic
+	for _, g := range l.Groups {
+		for name := range g.Topics {
+			if l.ByTopic[name] = append(l.ByTopic[name], g); len(l.ByTopic[name]) == 1 {
+				topics = append(topics, c.Topic(name))
+			}
+		}
+	}
+	ends, now := ListOffsets(ctx, cl, topics, Latest), time.Now() // after the commits, so that none is beyond its end
+	for name, g := range l.Groups {
+		for i := range g.Commits {
+			commit := &g.Commits[i]
+			if end := ends[commit.Topic]; int(commit.Partition) >= len(end) || end[commit.Partition].Offset < 0 {
+				commit.Lag, g.Partial = -1, true
+			} else {
+				commit.Lag = max(0, end[commit.Partition].Offset-commit.Offset)
+				g.Lag += commit.Lag
+				g.Topics[commit.Topic] += commit.Lag
+			}
+		}
+		if before := previous.Groups[name]; before != nil {
+			g.Trend = before.Trend
+		}
+		g.Trend = Extend(g.Trend, ui.Point{At: now, Value: float64(g.Lag)}, trendPoints)
+	}
+	for topic, readers := range l.ByTopic {
+		slices.SortFunc(readers, func(a, b *GroupLag) int {
+			return cmp.Or(cmp.Compare(b.Topics[topic], a.Topics[topic]), cmp.Compare(a.Group, b.Group))
+		})
+	}
+	return l
+}
+
+// fetchCommits fetches the offsets of many groups per request, from all coordinators in parallel.
+func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup) map[string]*GroupLag {
+	ctx, cancel := context.WithTimeout(ctx, 2*brokerTimeout)
+	defer cancel()
+	listed, byCoordinator := map[string]admin.ListedGroup{}, map[int32][]kmsg.OffsetFetchRequestGroup{}
+	for _, g := range groups {
+		listed[g.Group] = g
+		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1})
+	}
+	byID := make(map[[16]byte]*Topic, len(c.Topics))
+	for _, t := range c.Topics {
+		byID[t.ID] = t
+	}
+	found := make(map[string]*GroupLag, len(groups))
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for coordinator, all := range byCoordinator {
+		wg.Go(func() {
+			for chunk := range slices.Chunk(all, groupsPerRequest) {
+				fetched := fetchOffsets(ctx, cl, coordinator, chunk)
+				mu.Lock()
+				for _, g := range fetched {
+					if g.ErrorCode == 0 {
+						found[g.Group] = newGroupLag(listed[g.Group], g.Topics, c, byID)
+					}
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	return found
+}
+
+func fetchOffsets(ctx context.Context, cl *kgo.Client, coordinator int32, groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchResponseGroup {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Groups = groups
+	resp, err := req.RequestWith(ctx, cl.Broker(int(coordinator)))
+	if err == nil && resp.Version < 8 { // before Kafka 3.0, a request has one group; the client splits it
+		resp, err = req.RequestWith(ctx, cl)
+	}
+	if err != nil {
+		return nil
+	}
+	return resp.Groups
+}
+
+func newGroupLag(listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGroupTopic, c *Cluster, byID map[[16]byte]*Topic) *GroupLag {
+	g := &GroupLag{ListedGroup: listed, Topics: map[string]int64{}}
+	for _, rt := range topics {
+		t := c.Topic(rt.Topic)
+		if rt.Topic == "" {
+			t = byID[rt.TopicID]
+		}
+		for _, p := range rt.Partitions {
+			if t != nil && p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 {
+				g.Commits, g.Topics[t.Name] = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset}), 0
+			}
+		}
+	}
+	return g
+}

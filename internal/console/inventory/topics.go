@@ -1,0 +1,100 @@
+// Package inventory is a console session's view of all topics and groups, with their sizes, rates and
+// lag. Lists, the overview and the data flow share it, so that a large cluster is read once.
+//
+// Topics and Groups wait for the names. Usage and Lags need every broker, so they wait only briefly,
+// and return web.ErrPending until the first result is there. Rates and trends come from successive
+// results, so they start when a page is opened. All results are snapshots that must not be modified.
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+const (
+	maxAge = 1500 * time.Millisecond
+	// brief is how long a list waits for figures before it is shown without them.
+	brief = 30 * time.Millisecond
+	// brokerTimeout limits each request for figures, so that a broker that is down delays little.
+	brokerTimeout = 4 * time.Second
+)
+
+// Topic is the metadata of a topic.
+type Topic struct {
+	Name       string
+	ID         [16]byte
+	Internal   bool
+	Partitions []kmsg.MetadataResponseTopicPartition // in the order of their numbers
+	Replicas   int                                   // the replication factor
+
+	Offline, UnderReplicated int // numbers of partitions
+}
+
+// Health returns the topic's state as a word and a tone.
+func (t *Topic) Health() (ui.Tone, string) {
+	switch {
+	case t.Offline > 0:
+		return ui.Bad, ui.Int(t.Offline) + " offline"
+	case t.UnderReplicated > 0:
+		return ui.Warn, ui.Int(t.UnderReplicated) + " under-replicated"
+	}
+	return ui.Good, "Healthy"
+}
+
+// Cluster is the brokers and the topics that the user may describe.
+type Cluster struct {
+	ID      string
+	Brokers []kmsg.MetadataResponseBroker // the live ones
+	Topics  []*Topic                      // sorted by name
+}
+
+// Topics returns the cluster's metadata.
+func Topics(r *web.Request) (*Cluster, error) {
+	return web.Cached(r, "inventory/topics", maxAge, func(ctx context.Context) (*Cluster, error) {
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, r.Kafka)
+		if err != nil {
+			return nil, err
+		}
+		c := &Cluster{Brokers: resp.Brokers}
+		if resp.ClusterID != nil {
+			c.ID = *resp.ClusterID
+		}
+		for _, t := range resp.Topics {
+			if t.Topic != nil && len(t.Partitions) > 0 {
+				c.Topics = append(c.Topics, NewTopic(t))
+			}
+		}
+		slices.SortFunc(c.Topics, func(a, b *Topic) int { return cmp.Compare(a.Name, b.Name) })
+		return c, nil
+	})
+}
+
+// NewTopic summarizes the metadata of a topic that has a name and partitions.
+func NewTopic(m kmsg.MetadataResponseTopic) *Topic {
+	t := &Topic{Name: *m.Topic, ID: m.TopicID, Internal: m.IsInternal, Partitions: slices.Clone(m.Partitions), Replicas: len(m.Partitions[0].Replicas)}
+	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+	for _, p := range t.Partitions {
+		t.Replicas = min(t.Replicas, len(p.Replicas)) // a partition has more during a move
+		if p.Leader < 0 {
+			t.Offline++
+		} else if len(p.ISR) < len(p.Replicas) {
+			t.UnderReplicated++
+		}
+	}
+	return t
+}
+
+// Topic returns the topic with a name, or nil.
+func (c *Cluster) Topic(name string) *Topic {
+	if i, ok := slices.BinarySearchFunc(c.Topics, name, func(t *Topic, name string) int { return cmp.Compare(t.Name, name) }); ok {
+		return c.Topics[i]
+	}
+	return nil
+}

@@ -1,0 +1,225 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// The special timestamps of ListOffsets.
+const (
+	Latest       = -1
+	Earliest     = -2
+	MaxTimestamp = -3
+)
+
+const (
+	trendPoints = 20  // of a topic or group
+	chartPoints = 150 // of the cluster
+)
+
+// Offset is a result of ListOffsets. Both fields are -1 if it is unknown.
+type Offset struct{ Offset, Timestamp int64 }
+
+// TopicUsage is what a topic holds and receives.
+type TopicUsage struct {
+	Starts, Ends []Offset   // by partition
+	Records      int64      // the offsets between the starts and ends; -1 if one is unknown
+	Bytes        int64      // of all replicas; -1 if unknown
+	Rates        []ui.Point // records per second; empty until the second result
+}
+
+// Rate returns the latest number of records per second, or -1 if it is unknown.
+func (u *TopicUsage) Rate() float64 {
+	if len(u.Rates) == 0 {
+		return -1
+	}
+	return u.Rates[len(u.Rates)-1].Value
+}
+
+// Disk is a log directory.
+type Disk struct {
+	Broker              int32
+	Dir                 string
+	Total, Usable, Logs int64 // bytes; Total and Usable are -1 if the broker does not report them
+	Err                 error
+}
+
+// ClusterUsage is the usage of all topics and disks.
+type ClusterUsage struct {
+	At       time.Time
+	Disks    []Disk
+	DisksErr error      // why sizes are missing
+	Rates    []ui.Point // records per second, without internal topics
+	topics   map[string]*TopicUsage
+}
+
+// Topic returns the usage of a topic. All of it is unknown if u is nil or lacks the topic.
+func (u *ClusterUsage) Topic(name string) *TopicUsage {
+	if u != nil && u.topics[name] != nil {
+		return u.topics[name]
+	}
+	return &TopicUsage{Records: -1, Bytes: -1}
+}
+
+// Usage returns the offsets, sizes and rates of all topics.
+func Usage(r *web.Request) (*ClusterUsage, error) {
+	c, err := Topics(r)
+	if err != nil {
+		return nil, err
+	}
+	last := web.State[atomic.Pointer[ClusterUsage]](r, "inventory/usage")
+	return web.Soon(r, "inventory/usage", maxAge, brief, func(ctx context.Context) (*ClusterUsage, error) {
+		u := ReadUsage(ctx, r.Kafka, c.Topics, c.Brokers)
+		u.addRates(c, last.Load())
+		last.Store(u)
+		return u, nil
+	})
+}
+
+// ReadUsage reads the offsets and sizes of some topics from the given brokers, without rates.
+func ReadUsage(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker) *ClusterUsage {
+	u := &ClusterUsage{At: time.Now(), topics: make(map[string]*TopicUsage, len(topics))}
+	var starts, ends map[string][]Offset
+	var wg sync.WaitGroup
+	wg.Go(func() { ends = ListOffsets(ctx, cl, topics, Latest) })
+	wg.Go(func() { starts = ListOffsets(ctx, cl, topics, Earliest) })
+	sizes := u.readDisks(ctx, cl, topics, brokers)
+	wg.Wait()
+	for _, t := range topics {
+		tu := &TopicUsage{Starts: starts[t.Name], Ends: ends[t.Name], Bytes: sizes[t.Name]}
+		if u.DisksErr != nil {
+			tu.Bytes = -1
+		}
+		for p, end := range tu.Ends {
+			if end.Offset < 0 || tu.Starts[p].Offset < 0 {
+				tu.Records = -1
+				break
+			}
+			tu.Records += max(0, end.Offset-tu.Starts[p].Offset)
+		}
+		u.topics[t.Name] = tu
+	}
+	return u
+}
+
+// ListOffsets lists an offset of every partition of the topics. It sends one request to each leader
+// and does not retry, so the partitions of a broker that fails are unknown.
+func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp int64) map[string][]Offset {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	offsets, requests := make(map[string][]Offset, len(topics)), map[int32]*kmsg.ListOffsetsRequest{}
+	for _, t := range topics {
+		offsets[t.Name] = slices.Repeat([]Offset{{-1, -1}}, len(t.Partitions))
+		for _, p := range t.Partitions {
+			if requests[p.Leader] == nil {
+				requests[p.Leader] = kmsg.NewPtrListOffsetsRequest()
+			}
+			req := requests[p.Leader]
+			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != t.Name {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: t.Name})
+			}
+			rt := &req.Topics[len(req.Topics)-1]
+			rt.Partitions = append(rt.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: timestamp, MaxNumOffsets: 1})
+		}
+	}
+	delete(requests, -1)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for leader, req := range requests {
+		wg.Go(func() {
+			resp, err := req.RequestWith(ctx, cl.Broker(int(leader)))
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if known := offsets[t.Topic]; p.ErrorCode == 0 && p.Partition >= 0 && int(p.Partition) < len(known) {
+						known[p.Partition] = Offset{p.Offset, p.Timestamp}
+					}
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return offsets
+}
+
+// readDisks sets Disks and DisksErr, and returns the size of each topic.
+func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	responses, errs := make([]*kmsg.DescribeLogDirsResponse, len(brokers)), make([]error, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() {
+			if responses[i], errs[i] = kmsg.NewPtrDescribeLogDirsRequest().RequestWith(ctx, cl.Broker(int(b.NodeID))); errs[i] == nil {
+				errs[i] = kerr.ErrorForCode(responses[i].ErrorCode)
+			}
+		})
+	}
+	wg.Wait()
+	sizes := make(map[string]int64, len(topics))
+	for i, resp := range responses {
+		if errors.Is(errs[i], kerr.ClusterAuthorizationFailed) {
+			errs[i] = errors.New("sizes require DESCRIBE on the cluster")
+		}
+		if errs[i] != nil {
+			u.DisksErr = errs[i]
+			continue
+		}
+		for _, d := range resp.Dirs {
+			disk := Disk{Broker: brokers[i].NodeID, Dir: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Err: kerr.ErrorForCode(d.ErrorCode)}
+			for _, t := range d.Topics {
+				for _, p := range t.Partitions {
+					sizes[t.Topic] += p.Size
+					disk.Logs += p.Size
+				}
+			}
+			u.Disks = append(u.Disks, disk)
+		}
+	}
+	slices.SortStableFunc(u.Disks, func(a, b Disk) int { return int(a.Broker - b.Broker) })
+	return sizes
+}
+
+// addRates derives rates from the growth of the end offsets since the previous result.
+func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
+	if previous == nil || !u.At.After(previous.At) {
+		return
+	}
+	total := 0.0
+	for _, t := range c.Topics {
+		now, before, added := u.topics[t.Name], previous.Topic(t.Name), int64(0)
+		if before.Ends == nil {
+			continue
+		}
+		for p := range min(len(now.Ends), len(before.Ends)) {
+			if before.Ends[p].Offset >= 0 {
+				added += max(0, now.Ends[p].Offset-before.Ends[p].Offset)
+			}
+		}
+		rate := float64(added) / u.At.Sub(previous.At).Seconds()
+		if now.Rates = Extend(before.Rates, ui.Point{At: u.At, Value: rate}, trendPoints); !t.Internal {
+			total += rate
+		}
+	}
+	u.Rates = Extend(previous.Rates, ui.Point{At: u.At, Value: total}, chartPoints)
+}
+
+// Extend returns a copy of the last points with one more, up to a limit.
+func Extend(points []ui.Point, p ui.Point, limit int) []ui.Point {
+	return slices.Concat(points[max(0, len(points)-limit+1):], []ui.Point{p})
+}

@@ -1,0 +1,127 @@
+package topics
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+func createForm(*web.Request) (*ui.Form, error) {
+	return &ui.Form{Title: "Create topic", Crumbs: crumbs(), Fields: []ui.Field{
+		{Name: "name", Label: "Name", Required: true, Help: "Letters, digits, dots, underscores and hyphens."},
+		{Name: "partitions", Label: "Partitions", Type: "number", Half: true, Placeholder: "Cluster default", Help: "You can add partitions later, but not remove them."},
+		{Name: "replicas", Label: "Replication factor", Type: "number", Half: true, Placeholder: "Cluster default", Help: "The number of brokers that store each partition."},
+		{Name: "cleanup.policy", Label: "Cleanup policy", Half: true, Options: []ui.Option{
+			{Label: "Cluster default"}, {Value: "delete", Label: "Delete old records"}, {Value: "compact", Label: "Keep the latest record of each key"}, {Value: "compact,delete", Label: "Both"},
+		}},
+		{Name: "retention.ms", Label: "Retention", Half: true, Options: []ui.Option{
+			{Label: "Cluster default"},
+			{Value: "3600000", Label: "1 hour"},
+			{Value: "86400000", Label: "1 day"},
+			{Value: "604800000", Label: "7 days"},
+			{Value: "2592000000", Label: "30 days"},
+			{Value: "-1", Label: "Unlimited"},
+		}},
+		{Name: "configs", Label: "Other configs", Type: "textarea", Placeholder: "min.insync.replicas=2", Help: "One key=value on each line."},
+	}}, nil
+}
+
+func planCreate(r *web.Request) (*web.Plan, error) {
+	name, invalid := r.Value("name"), web.FieldErrors{}
+	args := []string{"topic", "create"}
+	number := func(field, flag string, bits int) int64 {
+		if r.Value(field) == "" {
+			return -1
+		}
+		n, err := strconv.ParseInt(r.Value(field), 10, bits)
+		if err != nil || n < 1 {
+			invalid[field] = "Expected a whole number from 1 to " + ui.Int(int64(1)<<(bits-1)-1) + "."
+		}
+		args = append(args, flag, r.Value(field))
+		return n
+	}
+	partitions, replicas := int32(number("partitions", "-p", 32)), int16(number("replicas", "-r", 16))
+	configs := parseConfigs(r, invalid)
+	if len(invalid) > 0 {
+		return nil, invalid
+	}
+	create := func(send func() (kadm.CreateTopicResponses, error)) (kadm.CreateTopicResponse, error) {
+		all, err := send()
+		return all[name], cmp.Or(err, admin.WithMessage(all[name].Err, all[name].ErrMessage))
+	}
+	checked, err := create(func() (kadm.CreateTopicResponses, error) {
+		return r.Kadm.ValidateCreateTopics(r.Ctx, partitions, replicas, configs, name)
+	})
+	if err != nil {
+		return nil, err
+	}
+	facts := []ui.Node{"Name", name, "Partitions", known(int64(checked.NumPartitions), ui.Int), "Replication factor", known(int64(checked.ReplicationFactor), ui.Int)}
+	for _, key := range slices.Sorted(maps.Keys(configs)) {
+		args, facts = append(args, "-c", key+"="+*configs[key]), append(facts, ui.Mono(key), ui.Mono(*configs[key]))
+	}
+	return &web.Plan{
+		Title: "Create topic " + name, Crumbs: crumbs(), Preview: ui.Facts(facts...), Command: command(r, args, name), Button: "Create topic",
+		Done: "Created topic " + name + ".", Next: ui.Path("topics", name),
+		Apply: func() error {
+			_, err := create(func() (kadm.CreateTopicResponses, error) {
+				return r.Kadm.CreateTopics(r.Ctx, partitions, replicas, configs, name)
+			})
+			if err == nil {
+				await(r, name, func(partitions int) bool { return partitions > 0 })
+			}
+			return err
+		},
+	}, nil
+}
+
+func parseConfigs(r *web.Request, invalid web.FieldErrors) map[string]*string {
+	configs := map[string]*string{}
+	for _, key := range []string{"cleanup.policy", "retention.ms"} {
+		if r.Value(key) != "" {
+			configs[key] = new(r.Value(key))
+		}
+	}
+	for line := range strings.Lines(r.Value("configs")) {
+		if key, value, ok := strings.Cut(line, "="); ok {
+			configs[strings.TrimSpace(key)] = new(strings.TrimSpace(value))
+		} else if line = strings.TrimSpace(line); line != "" {
+			invalid["configs"] = "Expected key=value, but found " + line
+		}
+	}
+	return configs
+}
+
+// command returns a command with two words, its flags, and operands that may start with a hyphen.
+func command(r *web.Request, args []string, operands ...string) string {
+	if strings.HasPrefix(operands[0], "-") {
+		return r.Command(slices.Concat(args, []string{"--"}, operands)...)
+	}
+	return r.Command(slices.Concat(args[:2], operands, args[2:])...)
+}
+
+// await waits briefly until the brokers' metadata shows a change, so that the next page does.
+func await(r *web.Request, topic string, done func(partitions int) bool) {
+	for range 40 {
+		ready := 0
+		if t, _, err := describe(r, topic); err == nil {
+			ready = len(t.Partitions) - t.Offline
+		}
+		if done(ready) {
+			return
+		}
+		select {
+		case <-r.Ctx.Done():
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package topics
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// row is a topic in the list. Its figures are -1 while they are unknown.
+type row struct {
+	*inventory.Topic
+	usage *inventory.TopicUsage
+	lag   int64 // the largest of any group
+}
+
+func list(r *web.Request) (*ui.Page, error) {
+	c, err := inventory.Topics(r)
+	if err != nil {
+		return nil, err
+	}
+	usage, _ := inventory.Usage(r) // what is missing is marked in its cell
+	lags, _ := inventory.Lags(r)
+	internal := r.Value("internal") != ""
+	rows, partitions := make([]row, 0, len(c.Topics)), 0
+	for _, t := range c.Topics {
+		if t.Internal && !internal {
+			continue
+		}
+		next := row{t, usage.Topic(t.Name), -1}
+		if readers := lags.ByTopic[t.Name]; len(readers) > 0 {
+			next.lag = readers[0].Topics[t.Name]
+		}
+		rows, partitions = append(rows, next), partitions+len(t.Partitions)
+	}
+	create := ui.Button{Label: "Create topic", Icon: "plus", Href: "/new/topic", Primary: true, Disabled: r.DeniedIfReadOnly()}
+	return &ui.Page{
+		Title: "Topics", Actions: create, Refresh: 3 * time.Second,
+		Body: ui.Table[row]{
+			Label: "topics", URL: r.URL, Rows: rows, Columns: columns(),
+			Key: func(t row) string { return t.Name }, Text: func(t row) string { return t.Name },
+			Tools: []ui.Node{
+				ui.Checkbox("internal", "true", "Internal topics", internal),
+				ui.E("span.muted.push", ui.Count(len(rows), "topic", "topics"), ", ", ui.Count(partitions, "partition", "partitions")),
+			},
+			Empty: ui.Empty("topics", "No topics yet", ui.E("p", "Create one here, or from the command line:"), ui.Command(r.Command("topic", "create", "hello"))),
+		},
+	}, nil
+}
+
+func columns() []ui.Column[row] {
+	return []ui.Column[row]{
+		{Title: "Topic", Compare: ui.By(func(t row) string { return t.Name }), Cell: func(t row) ui.Node { return ui.TopicLink(t.Name) }},
+		{Title: "Partitions", Number: true, Wide: true, Compare: ui.By(func(t row) int { return len(t.Partitions) }), Cell: func(t row) ui.Node { return ui.Int(len(t.Partitions)) }},
+		{Title: "Replicas", Number: true, Wide: true, Compare: ui.By(func(t row) int { return t.Replicas }), Cell: func(t row) ui.Node { return t.Replicas }},
+		{Title: "Records", Number: true, Compare: ui.By(func(t row) int64 { return t.usage.Records }), Cell: func(t row) ui.Node { return known(t.usage.Records, ui.Int) }},
+		{Title: "Size", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.usage.Bytes }), Cell: func(t row) ui.Node { return known(t.usage.Bytes, ui.Bytes) }},
+		{Title: "Rate", Number: true, Wide: true, Compare: ui.By(func(t row) float64 { return t.usage.Rate() }), Cell: func(t row) ui.Node {
+			return []ui.Node{ui.If(t.usage.Rate() > 0, ui.Spark("Recent rate", t.usage.Rates)), known(t.usage.Rate(), ui.Rate)}
+		}},
+		{Title: "Largest lag", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.lag }), Cell: func(t row) ui.Node { return known(t.lag, ui.Int) }},
+		{Title: "Health", Compare: ui.By(func(t row) int { return -t.Offline<<20 - t.UnderReplicated }), Cell: func(t row) ui.Node { return ui.Badge(t.Health()) }},
+	}
+}
+
+// known formats a figure, or marks it as missing if it is negative.
+func known[N int64 | float64](n N, format func(N) string) ui.Node {
+	if n < 0 {
+		return ui.Missing("Not known")
+	}
+	return format(n)
+}

@@ -1,0 +1,53 @@
+package web
+
+import (
+	"crypto/sha256"
+	_ "embed"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+)
+
+var (
+	//go:embed static/console.css
+	style string
+	//go:embed static/console.js
+	script string
+	//go:embed static/icon.svg
+	icon string
+)
+
+type asset struct{ content, mediaType, etag string }
+
+func (s *Server) loadAssets() {
+	s.assets = map[string]asset{}
+	add := func(name, mediaType, content string) {
+		s.assets[name] = asset{content, mediaType + "; charset=utf-8", fmt.Sprintf(`"%.12x"`, sha256.Sum256([]byte(content)))}
+	}
+	styles := []string{style}
+	for _, section := range s.sections {
+		if styles = append(styles, section.Style); section.Script != "" {
+			add(section.scriptName(), "text/javascript", section.Script)
+		}
+	}
+	add("console.css", "text/css", strings.Join(styles, "\n"))
+	add("console.js", "text/javascript", script)
+	add("icon.svg", "image/svg+xml", icon)
+}
+
+func (s *Section) scriptName() string {
+	return "section" + strings.ReplaceAll(s.Path, "/", "-") + ".js"
+}
+
+func (s *Server) serveAsset(w http.ResponseWriter, r *http.Request) {
+	a, ok := s.assets[r.PathValue("name")]
+	if !ok {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", a.mediaType)
+	w.Header().Set("Cache-Control", "no-cache")
+	w.Header().Set("ETag", a.etag)
+	http.ServeContent(w, r, "", time.Time{}, strings.NewReader(a.content))
+}

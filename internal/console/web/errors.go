@@ -1,0 +1,86 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+// StatusError is an error with an HTTP status.
+type StatusError struct {
+	Status int
+	Err    error
+}
+
+func (e *StatusError) Error() string { return e.Err.Error() }
+func (e *StatusError) Unwrap() error { return e.Err }
+
+// Errorf returns a *StatusError.
+func Errorf(status int, format string, args ...any) error {
+	return &StatusError{status, fmt.Errorf(format, args...)}
+}
+
+// FieldErrors are errors by the name of a form field. A Plan returns them to show each at its field.
+type FieldErrors map[string]string
+
+func (e FieldErrors) Error() string {
+	var lines []string
+	for name, text := range e {
+		lines = append(lines, name+": "+text)
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
+}
+
+// Status returns the HTTP status for an error.
+func Status(err error) int {
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
+	var known *StatusError
+	switch {
+	case errors.As(err, &known):
+		return known.Status
+	case errors.As(err, new(*kadm.AuthError)), is(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed, kerr.DelegationTokenAuthorizationFailed):
+		return http.StatusForbidden
+	case is(kerr.UnknownTopicOrPartition, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound):
+		return http.StatusNotFound
+	case is(context.DeadlineExceeded, ErrPending), errors.As(err, new(*net.OpError)):
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusUnprocessableEntity
+}
+
+func errorPage(err error) *ui.Page {
+	title, icon := "The request failed", "alert"
+	switch Status(err) {
+	case http.StatusForbidden:
+		title, icon = "Not authorized", "lock"
+	case http.StatusNotFound:
+		title, icon = "Not found", "search"
+	case http.StatusServiceUnavailable:
+		title = "Not available"
+	}
+	return &ui.Page{Title: title, Body: ui.E(".empty", ui.E("span.halo", ui.Icon(icon)),
+		ui.E(".help", ui.E("p.lines", ui.A("role", "alert"), ui.Prose(err.Error())), ui.Button{Label: "Go to the overview", Href: "/"}))}
+}
+
+// recovered turns a panic into an error, so that a fault in a page cannot end the node.
+func recovered(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = Errorf(http.StatusInternalServerError, "internal error: %v", p)
+		}
+	}()
+	return f()
+}

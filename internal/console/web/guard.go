@@ -1,0 +1,52 @@
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+const (
+	maxBodyBytes = 8 << 20
+
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+
+// guard sets the security headers and rejects requests that another site has caused. It reports
+// whether the request still needs a response.
+func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
+	h := w.Header()
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+	r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
+
+	// DNS rebinding needs a name that the other site controls, so an IP address is always accepted.
+	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
+	_, notAddress := netip.ParseAddr(host)
+	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
+	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	problem := ""
+	switch {
+	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
+		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts", host)
+	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) && (r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
+		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages", origin)
+	case (site == "cross-site" || site == "same-site") && !link:
+		problem = "Cross-site request is not allowed: the console accepts requests only from its own pages"
+	case s.cfg.Login != nil && r.TLS == nil:
+		problem = "TLS is required, because the console requires login: use https://"
+	default:
+		return true
+	}
+	http.Error(w, problem, http.StatusForbidden)
+	return false
+}

@@ -1,0 +1,158 @@
+package web
+
+import (
+	"context"
+	"crypto/subtle"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+const (
+	requestTimeout = 45 * time.Second
+	// partHeader marks the requests of the browser code: "refresh" for periodic ones, otherwise "load".
+	partHeader = "Ottla-Part"
+)
+
+// Mux registers the routes of a Section. Patterns are those of http.ServeMux. A GET must change
+// nothing, and a POST must carry the CSRF token, which ui and the browser code add.
+type Mux struct {
+	server  *Server
+	section *Section
+}
+
+// Page registers a page. An error is shown as a page with a suitable status.
+func (m *Mux) Page(pattern string, page func(*Request) (*ui.Page, error)) {
+	m.handle(pattern, requestTimeout, func(w http.ResponseWriter, r *Request) error {
+		p, err := page(r)
+		if err == nil {
+			r.writePage(w, http.StatusOK, p)
+		}
+		return err
+	})
+}
+
+// Fragment registers a part of a page, for ui.Lazy and for forms and links with data-target. An error
+// is shown in its place. A POST handler that changes something must check Request.ReadOnly and call
+// Request.Audit; Change does both.
+func (m *Mux) Fragment(pattern string, fragment func(*Request) (ui.Node, error)) {
+	m.handle(pattern, requestTimeout, func(w http.ResponseWriter, r *Request) error {
+		n, err := fragment(r)
+		if err != nil {
+			r.auditDenial(err)
+			n = ui.Error(err)
+		}
+		writeHTML(w, http.StatusOK, ui.Render(n, r.session.token))
+		return nil
+	})
+}
+
+// Download registers a handler that writes its own response. It may return an error only before it
+// has written. It counts as a stream, and is rejected if exports are turned off.
+func (m *Mux) Download(pattern string, download func(http.ResponseWriter, *Request) error) {
+	m.handle(pattern, streamTimeout, func(w http.ResponseWriter, r *Request) error {
+		if r.NoExport {
+			return Errorf(http.StatusForbidden, "Export is turned off for this console.")
+		}
+		release, err := r.startStream()
+		if err != nil {
+			return err
+		}
+		defer release()
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(streamTimeout))
+		return download(w, r)
+	})
+}
+
+func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.ResponseWriter, *Request) error) {
+	s := m.server
+	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, hr *http.Request) {
+		session := s.authenticate(w, hr)
+		if session == nil {
+			return
+		}
+		conn, release, err := session.acquire(s.cfg.Idle)
+		if err != nil {
+			http.Error(w, "Cannot connect to the cluster: "+err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		defer release()
+		ctx, cancel := context.WithTimeout(hr.Context(), timeout)
+		defer cancel()
+		defer context.AfterFunc(session.ctx, cancel)()
+		r := &Request{
+			Ctx: ctx, URL: hr.URL, Kafka: conn.kafka, Kadm: conn.kadm, Admin: conn.admin,
+			User: session.user, ReadOnly: s.cfg.ReadOnly, NoExport: s.cfg.NoExport,
+			http: hr, server: s, section: m.section, session: session, conn: conn,
+		}
+		if err = r.parse(); err == nil {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the listener's would cancel a long request
+			r.auditRequest()
+			err = recovered(func() error { return serve(w, r) })
+		}
+		if err != nil {
+			r.auditDenial(err)
+			r.writePage(w, Status(err), errorPage(err))
+		}
+	})
+}
+
+// parse reads the form and checks the CSRF token.
+func (r *Request) parse() error {
+	if err := r.http.ParseForm(); err != nil {
+		return Errorf(http.StatusBadRequest, "Invalid form (the limit is %d MiB): %w", maxBodyBytes>>20, err)
+	}
+	r.Form = r.http.Form
+	for _, values := range r.Form {
+		for i := range values {
+			values[i] = strings.ReplaceAll(values[i], "\r\n", "\n")
+		}
+	}
+	safe := r.http.Method == http.MethodGet || r.http.Method == http.MethodHead
+	if !safe && subtle.ConstantTimeCompare([]byte(r.http.PostForm.Get(ui.TokenField)), []byte(r.session.token)) != 1 {
+		return Errorf(http.StatusForbidden, "Invalid CSRF token: the form has expired. Reload the page and try again.")
+	}
+	r.Form.Del(ui.TokenField)
+	return nil
+}
+
+// auditRequest records what a user who has logged in reads. Periodic refreshes repeat an earlier line,
+// but the client says which requests those are, so a line is left out only if it is really a repeat.
+func (r *Request) auditRequest() {
+	level := slog.LevelInfo
+	if r.User == "" || r.conn.repeats(r.http.Method+r.URL.RequestURI()) && r.http.Header.Get(partHeader) == "refresh" {
+		level = slog.LevelDebug
+	}
+	r.server.cfg.Audit.Log(r.Ctx, level, "console request", "user", r.User, "client", r.http.RemoteAddr, "method", r.http.Method, "path", r.URL.EscapedPath())
+}
+
+// repeats reports whether the connection has recently served a request.
+func (c *connection) repeats(request string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	seen, _ := c.state["requests"].(map[string]bool)
+	if seen[request] {
+		return true
+	}
+	if seen == nil || len(seen) >= 64 {
+		seen = map[string]bool{}
+		c.state["requests"] = seen
+	}
+	seen[request] = true
+	return false
+}
+
+func (r *Request) auditDenial(err error) {
+	if Status(err) == http.StatusForbidden {
+		r.server.cfg.Audit.Warn("console request denied", "user", r.User, "client", r.http.RemoteAddr, "path", r.URL.EscapedPath(), "error", err)
+	}
+}
+
+func writeHTML(w http.ResponseWriter, status int, html []byte) {
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(status)
+	_, _ = w.Write(html) // fails only if the browser has disconnected
+}

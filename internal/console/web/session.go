@@ -1,0 +1,142 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+)
+
+// maxResponseBytes is the largest response of a broker that a client reads.
+const maxResponseBytes = 256 << 20
+
+// session is a user's login. Without Login, all requests share one session.
+type session struct {
+	user     string        // "" without Login
+	password *url.Userinfo // for Connect and the registry; nil for other kinds of login
+	options  []kgo.Opt
+	token    string          // against CSRF
+	ctx      context.Context // ends at logout and expiry
+	end      context.CancelFunc
+	streams  int // guarded by sessions.mu
+
+	mu       sync.Mutex
+	conn     *connection // nil while no page is open
+	requests int
+	used     time.Time
+	idle     *time.Timer
+	flash    string // the result of the last change, for the next page
+}
+
+// connection holds all that a session needs only while a page is open.
+type connection struct {
+	ctx   context.Context
+	close func()
+	kafka *kgo.Client
+	kadm  *kadm.Client
+	admin *admin.Client
+
+	mu    sync.Mutex
+	cache map[string]*entry
+	state map[string]any
+}
+
+// sessions are the sessions of a Server, by the value of their cookie.
+type sessions struct {
+	mu      sync.Mutex
+	all     map[string]*session
+	streams int
+}
+
+func (s *Server) newSession(ctx context.Context, user string, options []kgo.Opt) *session {
+	n := &session{user: user, token: rand.Text(), used: time.Now(), options: slices.Concat([]kgo.Opt{
+		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.BrokerMaxReadBytes(maxResponseBytes),
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryTimeout(5 * time.Second),
+	}, options)}
+	n.ctx, n.end = context.WithCancel(ctx)
+	return n
+}
+
+// shared returns the session of a console without Login.
+func (s *Server) shared() *session {
+	s.sessions.mu.Lock()
+	defer s.sessions.mu.Unlock()
+	if s.sessions.all == nil {
+		s.sessions.all = map[string]*session{"": s.newSession(s.ctx, "", s.cfg.Options)}
+	}
+	return s.sessions.all[""]
+}
+
+func (ss *sessions) close() {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for _, s := range ss.all {
+		s.close()
+	}
+}
+
+// acquire returns the session's connection, which stays open until idle after the call of release.
+func (s *session) acquire(idle time.Duration) (c *connection, release func(), err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.ctx.Err(); err != nil {
+		return nil, nil, err
+	}
+	if s.conn == nil {
+		cl, err := kgo.NewClient(s.options...)
+		if err != nil {
+			return nil, nil, err
+		}
+		ctx, cancel := context.WithCancel(s.ctx)
+		s.conn = &connection{
+			ctx: ctx, close: func() { cancel(); cl.Close() }, kafka: cl, kadm: kadm.NewClient(cl), admin: admin.New(cl, admin.Options{}),
+			cache: map[string]*entry{}, state: map[string]any{},
+		}
+	}
+	s.requests++
+	return s.conn, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.used = time.Now()
+		if s.requests--; s.idle != nil {
+			s.idle.Stop()
+		}
+		if s.requests == 0 && s.conn != nil {
+			s.idle = time.AfterFunc(idle, func() { s.disconnect(false) })
+		}
+	}, nil
+}
+
+func (s *session) disconnect(force bool) {
+	s.mu.Lock()
+	c := s.conn
+	if c == nil || s.requests > 0 && !force {
+		s.mu.Unlock()
+		return
+	}
+	if s.conn = nil; s.idle != nil {
+		s.idle.Stop()
+	}
+	s.mu.Unlock()
+	c.close()
+}
+
+func (s *session) close() {
+	s.end()
+	s.disconnect(true)
+}
+
+// swapFlash stores the message for the next page, and returns the previous one.
+func (s *session) swapFlash(message string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	message, s.flash = s.flash, message
+	return message
+}

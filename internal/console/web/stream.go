@@ -1,0 +1,88 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+const (
+	streamTimeout     = time.Hour
+	maxSessionStreams = 8  // searches, live views and exports of one session
+	maxStreams        = 32 // and of all sessions
+)
+
+// Stream sends updates of a page as server-sent events. Each names an element by its id. If the
+// browser has disconnected, the request's context ends. A Stream is safe for concurrent use.
+type Stream struct {
+	mu    sync.Mutex
+	w     http.ResponseWriter
+	token string
+}
+
+// Stream registers a long-running response, for ui.Live and for forms with data-stream-into (the id of
+// an element that then behaves like ui.Live). An error is shown at the top of that element. The number
+// of streams is limited, and each ends after an hour. See Fragment about changes.
+func (m *Mux) Stream(pattern string, stream func(*Request, *Stream) error) {
+	m.handle(pattern, streamTimeout, func(w http.ResponseWriter, r *Request) error {
+		w.Header().Set("Content-Type", "text/event-stream")
+		w.Header().Set("X-Accel-Buffering", "no")
+		s := &Stream{w: w, token: r.session.token}
+		release, err := r.startStream()
+		if err == nil {
+			defer release()
+			s.send("open", "", nil, 0)
+			err = recovered(func() error { return stream(r, s) })
+		}
+		if err != nil {
+			r.auditDenial(err)
+			s.send("error", "", ui.Error(err), 0)
+		}
+		s.send("end", "", nil, 0)
+		return nil
+	})
+}
+
+// Replace replaces the content of an element.
+func (s *Stream) Replace(id string, content ...ui.Node) { s.send("replace", id, content, 0) }
+
+// Append adds children at the end of an element. If keep is not 0, the first are removed beyond it.
+func (s *Stream) Append(id string, keep int, children ...ui.Node) {
+	s.send("append", id, children, keep)
+}
+
+// Prepend adds children at the start of an element. If keep is not 0, the last are removed beyond it.
+func (s *Stream) Prepend(id string, keep int, children ...ui.Node) {
+	s.send("prepend", id, children, keep)
+}
+
+func (s *Stream) send(op, id string, n ui.Node, keep int) {
+	event, _ := json.Marshal(map[string]any{"op": op, "id": id, "html": string(ui.Render(n, s.token)), "keep": keep}) // strings and numbers cannot fail
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	control := http.NewResponseController(s.w)
+	_ = control.SetWriteDeadline(time.Now().Add(30 * time.Second))
+	_, _ = fmt.Fprintf(s.w, "data: %s\n\n", event)
+	_ = control.Flush()
+}
+
+func (r *Request) startStream() (release func(), err error) {
+	all := &r.server.sessions
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if r.User != "" && r.session.streams >= maxSessionStreams || all.streams >= maxStreams {
+		return nil, Errorf(http.StatusTooManyRequests, "Too many searches, live views and exports are running (the limit is %d for a login and %d in all). Close one and try again.", maxSessionStreams, maxStreams)
+	}
+	r.session.streams++
+	all.streams++
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		r.session.streams--
+		all.streams--
+	}, nil
+}

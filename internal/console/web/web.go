@@ -1,0 +1,108 @@
+// Package web is the frame of the web console: routing, login, the checks that every request passes,
+// the layout, and the browser code in static. Each group of pages is a Section, whose handlers get a
+// Request and return components of package ui.
+//
+// The console has no rights of its own. A Request holds a Kafka client that is authenticated as the
+// user, so the brokers authorize every read and change, and whatever is cached belongs to one session.
+//
+// A Server starts nothing. The first request builds the routes and connects; shortly after a session's
+// last request, its client is closed and its cache dropped. Handlers run concurrently.
+package web
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	dto "github.com/prometheus/client_model/go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+// Config configures a Server.
+type Config struct {
+	Name    string    // of the cluster, for the top bar
+	Options []kgo.Opt // the seed brokers and the transport; without Login, also the credentials
+	Login   *Login    // nil if users do not log in
+
+	ReadOnly bool     // reject every change
+	NoExport bool     // reject downloads of records
+	Hosts    []string // accepted in the Host header, in addition to IP addresses and localhost
+
+	Connect, Registry *Service // nil if there is none
+
+	// Metrics returns the metrics of the node that serves the console. It is nil outside a node.
+	Metrics func() ([]*dto.MetricFamily, error)
+	// Flags are added to the ottla commands that pages show, such as -b and an address.
+	Flags []string
+
+	Log   *slog.Logger
+	Audit *slog.Logger  // gets logins, requests and changes; the default is Log
+	Idle  time.Duration // how long a session's client outlives its last request; the default is 30 s
+}
+
+// Section is a group of pages with an entry in the navigation.
+type Section struct {
+	Name, Path string // no entry if Name is empty
+	Icon       string // see ui.Icon
+	Routes     func(*Mux)
+	// Names, if not nil, returns the objects of the section for the search over all names.
+	Names func(*Request) ([]ui.Ref, error)
+	// Style and Script are served with those of the frame. Script is a module, and may import ./console.js.
+	Style, Script string
+}
+
+// Server is the console's http.Handler.
+type Server struct {
+	cfg      Config
+	list     func() []Section
+	once     sync.Once
+	sections []Section
+	mux      *http.ServeMux
+	assets   map[string]asset
+
+	ctx      context.Context // ends with Close
+	stop     context.CancelFunc
+	sessions sessions
+}
+
+// New returns a Server. It calls sections at the first request.
+func New(cfg Config, sections func() []Section) *Server {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Audit, cfg.Idle = cmp.Or(cfg.Audit, cfg.Log), cmp.Or(cfg.Idle, 30*time.Second)
+	s := &Server{cfg: cfg, list: sections}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+func (s *Server) build() {
+	s.sections, s.mux = s.list(), http.NewServeMux()
+	s.loadAssets()
+	s.mux.HandleFunc("GET /static/{name}", s.serveAsset)
+	s.loginRoutes()
+	frame := &Mux{server: s}
+	frame.Fragment("GET /search", s.search)
+	frame.Page("/", func(*Request) (*ui.Page, error) {
+		return nil, Errorf(http.StatusNotFound, "There is no page at this address.")
+	})
+	for i := range s.sections {
+		s.sections[i].Routes(&Mux{server: s, section: &s.sections[i]})
+	}
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if s.guard(w, r) {
+		s.once.Do(s.build)
+		s.mux.ServeHTTP(w, r)
+	}
+}
+
+// Close ends the running requests and all sessions.
+func (s *Server) Close() {
+	s.stop()
+	s.sessions.close()
+}
