@@ -26,7 +26,7 @@ const module = "ottla.dev/ottla"
 //
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
-internal/model internal/textfile internal/human internal/java
+internal/model internal/textfile internal/human internal/java internal/connectstatus
 internal/config internal/feature
 internal/vfs internal/memnet internal/loopback internal/leak internal/seed internal/metric internal/schema/...
 internal/batch internal/record/...
@@ -74,7 +74,7 @@ internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share
 internal/security/acl internal/security/token internal/plot internal/human
-internal/engine internal/sql/syntax internal/sql/value
+internal/engine internal/sql/syntax internal/sql/value internal/connectstatus
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few

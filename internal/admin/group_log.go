@@ -63,7 +63,7 @@ func (l *groupLog) read(ctx context.Context, client *kgo.Client) error {
 	}
 	codecs := batch.NewCodecs()
 	for at := starts[p]; at < ends[p]; {
-		data, err := fetchRaw(ctx, client, topic, p, at)
+		data, err := fetchRaw(ctx, client, topic, p, at, 8<<20)
 		if err != nil {
 			return err
 		}
@@ -87,13 +87,16 @@ func (l *groupLog) read(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
+// firstBatch is a size limit with which a broker returns exactly one batch (KIP-74).
+const firstBatch = 1
+
 // fetchRaw fetches a partition's raw batches, starting with the one that contains offset at. A
 // regular consumer is not used because it would wait forever for the end offset if compaction has
 // removed the last records.
-func fetchRaw(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64) ([]byte, error) {
+func fetchRaw(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64, maxBytes int32) ([]byte, error) {
 	req, t, fp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 1000, 1, 8<<20
-	fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes = p, at, 8<<20
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 0, 0, maxBytes
+	fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes = p, at, maxBytes
 	t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, append(t.Partitions, fp)
 	req.Topics = append(req.Topics, t)
 	resp, err := client.Broker(int(topic.Partitions[p].Leader)).Request(ctx, req)

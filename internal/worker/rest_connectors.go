@@ -124,7 +124,7 @@ func (w *Worker) getTaskStatus(r request) (int, any, error) {
 		return 0, nil, err
 	}
 	id, err := taskOf(r, c)
-	return http.StatusOK, TaskStatus{id, w.state(c, id)}, err
+	return http.StatusOK, TaskStatus{ID: id, State: w.state(c, id)}, err
 }
 
 // rawConfig is a config in a request. Numbers and booleans stand for their text.

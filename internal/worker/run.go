@@ -55,7 +55,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	report := func() (finished bool) {
 		status := Status{Name: p.name, Connector: connector.status(), Tasks: []TaskStatus{}, Type: rt.kind(connectorConfig)}
 		for i, r := range f.runners() {
-			status.Tasks = append(status.Tasks, TaskStatus{i, r.status()})
+			status.Tasks = append(status.Tasks, TaskStatus{ID: i, State: r.status()})
 		}
 		if onStatus != nil {
 			onStatus(status)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/connectstatus"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -18,26 +19,16 @@ type (
 	State = store.State
 	// Details is what Ottla reports in addition to Kafka Connect's status.
 	Details = store.Details
+	// Status is the response to GET /connectors/NAME/status.
+	Status = connectstatus.Status
+	// TaskStatus is the status of a task.
+	TaskStatus = connectstatus.TaskStatus
 )
-
-// Status is the response to GET /connectors/NAME/status.
-type Status struct {
-	Name      string       `json:"name"`
-	Connector State        `json:"connector"`
-	Tasks     []TaskStatus `json:"tasks"`
-	Type      string       `json:"type"`
-}
-
-// TaskStatus is the status of a task.
-type TaskStatus struct {
-	ID int `json:"id"`
-	State
-}
 
 func (w *Worker) status(c store.Connector) Status {
 	s := Status{Name: c.Name, Connector: w.state(c, -1), Tasks: []TaskStatus{}, Type: w.kind(c.Config)}
 	for i := range taskCount(c) {
-		s.Tasks = append(s.Tasks, TaskStatus{i, w.state(c, i)})
+		s.Tasks = append(s.Tasks, TaskStatus{ID: i, State: w.state(c, i)})
 	}
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -45,7 +46,7 @@ func (services) Diagnose(ctx context.Context, e cli.Endpoint, cluster []admin.Pr
 				add(admin.Warn, " has restarted after a failure (%d in all)%s; the last error was: %s", r.Failures, r.position(), r.LastError)
 			}
 			for _, w := range r.Warnings {
-				add(admin.Warn, ": %s", cause(w))
+				add(admin.Warn, ": %s", connectstatus.Cause(w))
 			}
 		}
 	}

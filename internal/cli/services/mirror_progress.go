@@ -37,7 +37,7 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 	var waitingFor string
 	for _, s := range []worker.Status{source, checkpoints, heartbeats} {
 		failure = cmp.Or(failure, failureOf(s))
-		warnings += len(totalOf(s).warnings)
+		warnings += len(s.Total().Warnings)
 		if slices.ContainsFunc(statusRows(s), func(r statusRow) bool { return r.State != "RUNNING" }) {
 			state = "starting"
 		}
@@ -61,10 +61,10 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 			return failure
 		}
 	}
-	sum := totalOf(source)
+	sum := source.Total()
 	text := "heartbeats only"
 	if p.enabled {
-		text = fmt.Sprintf("%s, %s, lag %d, %s", human.Count(gauges["partitions"], "partition", "partitions"), sum.counts(), gauges["lag_records"],
+		text = fmt.Sprintf("%s, %s, lag %d, %s", human.Count(gauges["partitions"], "partition", "partitions"), counts(sum), gauges["lag_records"],
 			human.Count(gauges["groups"], "group", "groups"))
 	}
 	if local < tasks {
@@ -80,7 +80,7 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 	} else if waitingFor != "" {
 		text += "; waiting for " + waitingFor
 	}
-	p.print(state, text, sum.records, now)
+	p.print(state, text, sum.Records, now)
 	return failure
 }
 

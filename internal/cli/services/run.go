@@ -84,7 +84,7 @@ func (s services) run(ctx context.Context, h cli.Host, f *serviceFlags, props pr
 	if ctx.Err() != nil {
 		verb = "stopped"
 	}
-	fmt.Fprintf(h.Err, "%s %s: %s\n", output.Escape(c.Name), verb, totalOf(last).counts())
+	fmt.Fprintf(h.Err, "%s %s: %s\n", output.Escape(c.Name), verb, counts(last.Total()))
 	return failure
 }
 
@@ -156,26 +156,26 @@ func (p *progress) erase() {
 func (p *progress) show(status worker.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, now := totalOf(status), p.now()
-	for _, w := range t.warnings {
+	t, now := status.Total(), p.now()
+	for _, w := range t.Warnings {
 		if !slices.Contains(p.warned, w) {
 			p.erase()
 			fmt.Fprintf(p.w, "ottla: warning: %s\n", escapeLines(w))
 		}
 	}
-	p.warned = t.warnings
-	counts, elapsed := t.counts(), now.Sub(p.at)
-	if t.state == p.state && (elapsed < 500*time.Millisecond || !p.terminal && (elapsed < logInterval || counts+t.detail == p.counts)) {
+	p.warned = t.Warnings
+	counts, elapsed := counts(t), now.Sub(p.at)
+	if t.State == p.state && (elapsed < 500*time.Millisecond || !p.terminal && (elapsed < logInterval || counts+t.Detail == p.counts)) {
 		return
 	}
-	line := fmt.Sprintf("%s %s: %s", status.Name, strings.ToLower(t.state), counts)
-	if t.state == p.state && t.records > p.records {
-		line += fmt.Sprintf(", %v/s", output.Rate(float64(t.records-p.records)/elapsed.Seconds()))
+	line := fmt.Sprintf("%s %s: %s", status.Name, strings.ToLower(t.State), counts)
+	if t.State == p.state && t.Records > p.records {
+		line += fmt.Sprintf(", %v/s", output.Rate(float64(t.Records-p.records)/elapsed.Seconds()))
 	}
-	if t.detail != "" {
-		line += "; " + t.detail
+	if t.Detail != "" {
+		line += "; " + t.Detail
 	}
-	p.state, p.counts, p.at, p.records = t.state, counts+t.detail, now, t.records
+	p.state, p.counts, p.at, p.records = t.State, counts+t.Detail, now, t.Records
 	if p.drawn = p.terminal; p.terminal {
 		fmt.Fprint(p.w, output.ClearLine, noWrap, output.Escape(line), wrap)
 	} else {

@@ -1,23 +1,22 @@
 package services
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/connectstatus"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/worker"
 )
 
-const failed = "FAILED"
+const failed = connectstatus.Failed
 
 // statusRow is the status of a connector or of one task. Kafka Connect reports no counts.
 type statusRow struct {
@@ -49,7 +48,7 @@ func statusRows(s worker.Status) []statusRow {
 		d := state.Details
 		r := statusRow{
 			Connector: s.Name, Task: task, State: state.State, Worker: state.WorkerID, Lag: d.Lag, Failures: d.Failures,
-			Detail: detail(state), FailedRecord: d.FailedRecord, LastError: d.LastError, Warnings: d.Warnings, Trace: state.Trace,
+			Detail: state.Detail(), FailedRecord: d.FailedRecord, LastError: d.LastError, Warnings: d.Warnings, Trace: state.Trace,
 		}
 		if d.Records > 0 || d.Skipped > 0 {
 			r.Records, r.Skipped = &d.Records, &d.Skipped
@@ -66,82 +65,13 @@ func statusRows(s worker.Status) []statusRow {
 	return rows
 }
 
-func detail(s worker.State) string {
-	switch d := s.Details; {
-	case s.Trace != "":
-		text := cause(s.Trace)
-		if !strings.Contains(text, d.FailedRecord) {
-			text += " (at " + d.FailedRecord + ")"
-		}
-		return text
-	case d.Finished:
-		return "finished"
-	case d.Total > 0:
-		return strings.TrimSpace(fmt.Sprintf("%s: %d of %d %s", d.Activity, d.Done, d.Total, d.Unit))
-	case d.Done > 0:
-		return strings.TrimSpace(fmt.Sprintf("%s: %d %s", d.Activity, d.Done, d.Unit))
+func counts(t connectstatus.Total) string {
+	text := fmt.Sprintf("%s (%v)", human.Count(t.Records, "record", "records"), output.Bytes(t.Bytes))
+	if t.Skipped > 0 {
+		text += fmt.Sprintf(", %d skipped", t.Skipped)
 	}
-	return s.Details.Activity
-}
-
-// cause returns a trace as one line. Of a Java stack trace it keeps the root cause.
-func cause(trace string) string {
-	var lines []string
-	for line := range strings.Lines(trace) {
-		if root, ok := strings.CutPrefix(line, "Caused by: "); ok {
-			lines = []string{strings.TrimSpace(root)}
-		} else if !isFrame(line) && strings.TrimSpace(line) != "" {
-			lines = append(lines, strings.TrimSpace(line))
-		}
-	}
-	return strings.ReplaceAll(strings.Join(lines, "; "), ":; ", ": ")
-}
-
-// isFrame reports whether a line belongs to a Java or Go stack trace. Other indented lines, such as
-// the SQL of a fix, are part of the message.
-func isFrame(line string) bool {
-	rest, indented := strings.CutPrefix(line, "\t")
-	return indented && (strings.Contains(rest, ".go:") || slices.ContainsFunc([]string{"at ", "... ", "\t", "Suppressed: ", "Caused by: "},
-		func(start string) bool { return strings.HasPrefix(rest, start) }))
-}
-
-// total sums up the tasks of a connector.
-type total struct {
-	state, detail           string // FAILED if any task has failed
-	running                 int
-	records, bytes, skipped int64
-	lag                     *int64
-	warnings                []string
-}
-
-func totalOf(s worker.Status) total {
-	t := total{state: s.Connector.State, detail: detail(s.Connector), warnings: slices.Clone(s.Connector.Details.Warnings)}
-	for _, task := range s.Tasks {
-		d := task.Details
-		t.records, t.bytes, t.skipped, t.warnings = t.records+d.Records, t.bytes+d.Bytes, t.skipped+d.Skipped, append(t.warnings, d.Warnings...)
-		if d.Lag != nil {
-			t.lag = cmp.Or(t.lag, new(int64))
-			*t.lag += *d.Lag
-		}
-		if task.State.State == "RUNNING" {
-			t.running++
-		}
-		if task.State.State == failed && t.state != failed {
-			t.state, t.detail = failed, detail(task.State)
-		} else if t.detail == "" && !d.Finished {
-			t.detail = detail(task.State)
-		}
-	}
-	return t
-}
-
-func (t total) counts() string {
-	text := fmt.Sprintf("%s (%v)", human.Count(t.records, "record", "records"), output.Bytes(t.bytes))
-	if t.skipped > 0 {
-		text += fmt.Sprintf(", %d skipped", t.skipped)
-	}
-	if t.lag != nil {
-		text += fmt.Sprintf(", lag %d", *t.lag)
+	if t.Lag != nil {
+		text += fmt.Sprintf(", lag %d", *t.Lag)
 	}
 	return text
 }
@@ -185,8 +115,8 @@ func newList(h cli.Host) *cobra.Command {
 		all, err := c.statuses(cmd.Context(), nil)
 		var rows []listRow
 		for _, s := range all {
-			t := totalOf(s)
-			rows = append(rows, listRow{s.Name, s.Type, t.state, len(s.Tasks), t.running})
+			t := s.Total()
+			rows = append(rows, listRow{s.Name, s.Type, t.State, len(s.Tasks), t.Running})
 		}
 		return format.PrintPartial(h.Out, rows, err)
 	}

@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
 
 func TestCauseOfAJavaTrace(t *testing.T) {
 	trace := "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded\n\tat a.B.c(B.java:1)\n" +
 		"Caused by: java.io.IOException: disk full\n\tat d.E.f(E.java:2)\n\t... 3 more\n"
-	if got := cause(trace); got != "java.io.IOException: disk full" {
+	if got := connectstatus.Cause(trace); got != "java.io.IOException: disk full" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -42,7 +43,7 @@ func TestSQLInAMessageCanBePasted(t *testing.T) {
 	if got := escapeLines(message + "\x1b"); got != message+`\x1b` {
 		t.Errorf("got %q", got)
 	}
-	if got := cause(message); got != `run: ALTER TABLE "t" REPLICA IDENTITY FULL` {
+	if got := connectstatus.Cause(message); got != `run: ALTER TABLE "t" REPLICA IDENTITY FULL` {
 		t.Errorf("got %q", got)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/connectstatus"
 )
 
 // Unit is what the group assigns to a worker: a task, or the connector itself, which divides the
@@ -51,43 +53,12 @@ const (
 	Restarting = "RESTARTING"
 )
 
-// State is the status of a connector or task.
-type State struct {
-	State    string  `json:"state"`
-	Trace    string  `json:"trace,omitempty"` // the cause of FAILED
-	WorkerID string  `json:"worker_id"`
-	Version  string  `json:"version"`
-	Details  Details `json:"ottla,omitzero"`
-}
-
-// Details is what Ottla reports in addition to Kafka Connect's status. Times are in milliseconds
-// since the epoch. Counts start when the task starts on its worker, and survive automatic restarts.
-type Details struct {
-	Records        int64  `json:"records,omitempty"` // acknowledged by Kafka, or accepted by the sink
-	Bytes          int64  `json:"bytes,omitempty"`
-	Filtered       int64  `json:"filtered,omitempty"` // dropped by a transform
-	Skipped        int64  `json:"skipped,omitempty"`  // under errors.tolerance=all
-	DeadLetters    int64  `json:"dead_letters,omitempty"`
-	LastRecordTime int64  `json:"last_record_time,omitempty"`
-	LastCommitTime int64  `json:"last_commit_time,omitempty"`
-	Lag            *int64 `json:"lag,omitempty"`            // of a sink, in records
-	BufferedBytes  int64  `json:"buffered_bytes,omitempty"` // of a source, not yet acknowledged
-	WaitingFor     string `json:"waiting_for,omitempty"`    // what has blocked the task for more than a second
-	WaitingSince   int64  `json:"waiting_since,omitempty"`
-	Finished       bool   `json:"finished,omitempty"` // the source has no more input
-
-	Failures     int64  `json:"failures,omitempty"`
-	LastError    string `json:"last_error,omitempty"`    // also of a skipped record; stays after recovery
-	FailedRecord string `json:"failed_record,omitempty"` // the position of the record that caused FAILED
-	RestartTime  int64  `json:"restart_time,omitempty"`  // of the next attempt
-
-	Activity string             `json:"activity,omitempty"`
-	Done     int64              `json:"done,omitempty"`
-	Total    int64              `json:"total,omitempty"`
-	Unit     string             `json:"unit,omitempty"`
-	Gauges   map[string]float64 `json:"gauges,omitempty"`
-	Warnings []string           `json:"warnings,omitempty"`
-}
+type (
+	// State is the status of a connector or task.
+	State = connectstatus.State
+	// Details is what Ottla reports in addition to Kafka Connect's status.
+	Details = connectstatus.Details
+)
 
 // Status is a value in the status topic.
 type Status struct {

@@ -1,0 +1,139 @@
+// Package connectstatus defines the status of connectors and tasks, as the REST interface of an Ottla
+// or Kafka Connect worker reports it, and summarizes it for people.
+//
+// The worker fills a Status; the commands and the web console show its Total and the Detail of each
+// State, so both report the same. The package is pure, and its values are not synchronized.
+package connectstatus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Failed is the state of a connector or task that has stopped with an error.
+const Failed = "FAILED"
+
+// Status is the response to GET /connectors/NAME/status.
+type Status struct {
+	Name      string       `json:"name"`
+	Connector State        `json:"connector"`
+	Tasks     []TaskStatus `json:"tasks"`
+	Type      string       `json:"type"`
+}
+
+// TaskStatus is the status of a task.
+type TaskStatus struct {
+	ID int `json:"id"`
+	State
+}
+
+// State is the status of a connector or task.
+type State struct {
+	State    string  `json:"state"`
+	Trace    string  `json:"trace,omitempty"` // the cause of FAILED
+	WorkerID string  `json:"worker_id"`
+	Version  string  `json:"version"`
+	Details  Details `json:"ottla,omitzero"`
+}
+
+// Details is what Ottla reports in addition to Kafka Connect's status. Times are in milliseconds
+// since the epoch. Counts start when the task starts on its worker, and survive automatic restarts.
+type Details struct {
+	Records        int64  `json:"records,omitempty"` // acknowledged by Kafka, or accepted by the sink
+	Bytes          int64  `json:"bytes,omitempty"`
+	Filtered       int64  `json:"filtered,omitempty"` // dropped by a transform
+	Skipped        int64  `json:"skipped,omitempty"`  // under errors.tolerance=all
+	DeadLetters    int64  `json:"dead_letters,omitempty"`
+	LastRecordTime int64  `json:"last_record_time,omitempty"`
+	LastCommitTime int64  `json:"last_commit_time,omitempty"`
+	Lag            *int64 `json:"lag,omitempty"`            // of a sink, in records
+	BufferedBytes  int64  `json:"buffered_bytes,omitempty"` // of a source, not yet acknowledged
+	WaitingFor     string `json:"waiting_for,omitempty"`    // what has blocked the task for more than a second
+	WaitingSince   int64  `json:"waiting_since,omitempty"`
+	Finished       bool   `json:"finished,omitempty"` // the source has no more input
+
+	Failures     int64  `json:"failures,omitempty"`
+	LastError    string `json:"last_error,omitempty"`    // also of a skipped record; stays after recovery
+	FailedRecord string `json:"failed_record,omitempty"` // the position of the record that caused FAILED
+	RestartTime  int64  `json:"restart_time,omitempty"`  // of the next attempt
+
+	Activity string             `json:"activity,omitempty"`
+	Done     int64              `json:"done,omitempty"`
+	Total    int64              `json:"total,omitempty"`
+	Unit     string             `json:"unit,omitempty"`
+	Gauges   map[string]float64 `json:"gauges,omitempty"`
+	Warnings []string           `json:"warnings,omitempty"`
+}
+
+// Detail returns the cause of a failure, or else the current activity.
+func (s State) Detail() string {
+	switch d := s.Details; {
+	case s.Trace != "":
+		text := Cause(s.Trace)
+		if !strings.Contains(text, d.FailedRecord) {
+			text += " (at " + d.FailedRecord + ")"
+		}
+		return text
+	case d.Finished:
+		return "finished"
+	case d.Total > 0:
+		return strings.TrimSpace(fmt.Sprintf("%s: %d of %d %s", d.Activity, d.Done, d.Total, d.Unit))
+	case d.Done > 0:
+		return strings.TrimSpace(fmt.Sprintf("%s: %d %s", d.Activity, d.Done, d.Unit))
+	}
+	return s.Details.Activity
+}
+
+// Cause returns a trace as one line. Of a Java stack trace it keeps the root cause.
+func Cause(trace string) string {
+	var lines []string
+	for line := range strings.Lines(trace) {
+		if root, ok := strings.CutPrefix(line, "Caused by: "); ok {
+			lines = []string{strings.TrimSpace(root)}
+		} else if !isFrame(line) && strings.TrimSpace(line) != "" {
+			lines = append(lines, strings.TrimSpace(line))
+		}
+	}
+	return strings.ReplaceAll(strings.Join(lines, "; "), ":; ", ": ")
+}
+
+// isFrame reports whether a line belongs to a Java or Go stack trace. Other indented lines, such as
+// the SQL of a fix, are part of the message.
+func isFrame(line string) bool {
+	rest, indented := strings.CutPrefix(line, "\t")
+	return indented && (strings.Contains(rest, ".go:") || slices.ContainsFunc([]string{"at ", "... ", "\t", "Suppressed: ", "Caused by: "},
+		func(start string) bool { return strings.HasPrefix(rest, start) }))
+}
+
+// Total sums up the tasks of a connector.
+type Total struct {
+	State, Detail           string // FAILED if any task has failed
+	Running                 int
+	Records, Bytes, Skipped int64
+	Lag                     *int64
+	Warnings                []string
+}
+
+// Total returns the sums of the connector's tasks.
+func (s Status) Total() Total {
+	t := Total{State: s.Connector.State, Detail: s.Connector.Detail(), Warnings: slices.Clone(s.Connector.Details.Warnings)}
+	for _, task := range s.Tasks {
+		d := task.Details
+		t.Records, t.Bytes, t.Skipped, t.Warnings = t.Records+d.Records, t.Bytes+d.Bytes, t.Skipped+d.Skipped, append(t.Warnings, d.Warnings...)
+		if d.Lag != nil {
+			t.Lag = cmp.Or(t.Lag, new(int64))
+			*t.Lag += *d.Lag
+		}
+		if task.State.State == "RUNNING" {
+			t.Running++
+		}
+		if task.State.State == Failed && t.State != Failed {
+			t.State, t.Detail = Failed, task.Detail()
+		} else if t.Detail == "" && !d.Finished {
+			t.Detail = task.Detail()
+		}
+	}
+	return t
+}
