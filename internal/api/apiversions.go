@@ -37,6 +37,7 @@ func (c call) apiVersions() {
 		c.Conn().SetSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 		c.s.fillAPIs(resp)
 		fillFeatures(resp, c.image(), c.s.cfg.KRaft(), c.Version)
+		c.assume(req, resp)
 	}
 	resp.SetVersion(c.Version)
 	c.s.errorCounter.count(resp)

@@ -89,7 +89,7 @@ func (y *Authorizer) IsMember(c *wire.Conn, request string) bool {
 		return true
 	}
 	p := peerOf(c)
-	who := acl.NewSubject(p.text, acl.ParseHost(c.Host()))
+	who := acl.NewSubject(p.text, acl.ParseHost(hostOf(c)))
 	d := y.current().Explain(who, acl.ClusterAction, acl.Cluster, acl.ClusterName)
 	y.logDecision(d, auditAttempt, who, acl.ClusterAction, acl.Cluster, acl.ClusterName, request)
 	return d.Allowed

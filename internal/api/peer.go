@@ -17,6 +17,7 @@ type peer struct {
 	text      string       // cached principal.String()
 	token     bool         // the latest authentication used a delegation token
 	acls      *aclCache    // cached authorization results; never nil
+	host      string       // replaces the connection's address; set only by call.assume
 	sasl      *saslSession // nil unless the listener uses SASL
 }
 
@@ -55,7 +56,15 @@ func (c call) host() string {
 	if c.sender != nil {
 		return c.sender.host
 	}
-	return c.Conn().Host()
+	return hostOf(c.Conn())
+}
+
+// hostOf returns the address of a connection's client.
+func hostOf(c *wire.Conn) string {
+	if p, ok := c.State.(*peer); ok && p.host != "" {
+		return p.host
+	}
+	return c.Host()
 }
 
 // parseSender decodes the principal and client address of an Envelope. The principal is in the

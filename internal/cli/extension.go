@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/textfile"
 )
 
@@ -50,6 +51,7 @@ type Node struct {
 	Referenced []string // the files that references in its properties have read
 	Addr       func(listener string) string
 	Log        *slog.Logger
+	Running    *node.Node
 }
 
 // Embedded are the services that run inside a node.
@@ -82,10 +84,16 @@ func (h Host) checkEmbedding(s *config.Config) error {
 			return errCoreBuild(string(key))
 		}
 	}
+	if s.String(config.OttlaConsoleEnable) == "true" && h.Services == nil {
+		return errCoreBuild(string(config.OttlaConsoleEnable))
+	}
 	return nil
 }
 
 func errCoreBuild(what string) error {
+	if strings.Contains(what, "console") {
+		return fmt.Errorf("%s: this binary was built without the web console (-tags core); use the full build", what)
+	}
 	return fmt.Errorf("%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what)
 }
 
@@ -93,7 +101,7 @@ func serviceCommands(h Host) (commands []*cobra.Command) {
 	if h.Services != nil {
 		return h.Services.Commands(h)
 	}
-	for _, name := range []string{"connect", "registry"} {
+	for _, name := range []string{"connect", "console", "registry"} {
 		commands = append(commands, &cobra.Command{
 			Use: name, Short: "Not available in the core build", DisableFlagParsing: true,
 			RunE: func(*cobra.Command, []string) error { return errCoreBuild(name) },

@@ -33,7 +33,8 @@ Empty log directories are formatted automatically. A record is flushed to disk b
 acknowledged, unless log.flush.interval.messages is set. The node logs to stderr.
 
 ottla.connect.enable=true and ottla.registry.enable=true also run a Connect worker and a schema
-registry in the process.`
+registry in the process. The HTTP listener also serves the web console, if it is on a loopback
+address or ottla.console.enable is true.`
 
 // closeTimeout limits a clean shutdown. If it expires, the next start recovers the data on disk.
 const closeTimeout = 30 * time.Second
@@ -160,7 +161,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	var services Embedded
 	var failed error
 	if h.Services != nil {
-		self.Addr = n.Addr
+		self.Addr, self.Running = n.Addr, n
 		services, failed = h.Services.Embed(ctx, self)
 	}
 	if failed == nil {

@@ -35,7 +35,7 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 		return nil, fmt.Errorf("invalid %s: expected https://… for a token endpoint, or file:///… for a token file", property)
 	}
 	if endpoint.Scheme == "file" {
-		return newTokenMechanism(func(context.Context) (oauth.Auth, error) {
+		return TokenMechanism(func(context.Context) (oauth.Auth, error) {
 			// The file is read each time, because it is replaced before the token expires.
 			text, err := vfs.ReadFile(fs, filepath.FromSlash(endpoint.Path), config.MaxFile)
 			if err == nil {
@@ -67,7 +67,7 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true}
 	tokens := credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: tokenTimeout}))
-	return newTokenMechanism(func(context.Context) (oauth.Auth, error) {
+	return TokenMechanism(func(context.Context) (oauth.Auth, error) {
 		token, err := tokens.Token()
 		if err != nil {
 			return oauth.Auth{}, fmt.Errorf("cannot obtain a token from %s: %v", endpoint.Redacted(), err) //nolint:errorlint // must not pass for a network error of the cluster
@@ -80,7 +80,11 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 // broker gives for rejecting a token.
 type tokenMechanism struct{ sasl.Mechanism }
 
-func newTokenMechanism(get func(context.Context) (oauth.Auth, error)) sasl.Mechanism {
+// ErrTokenRejected is the error of a connection whose token the broker has rejected.
+var ErrTokenRejected = errors.New("the broker rejected the token")
+
+// TokenMechanism returns the OAUTHBEARER mechanism for the tokens that get returns.
+func TokenMechanism(get func(context.Context) (oauth.Auth, error)) sasl.Mechanism {
 	return tokenMechanism{oauth.Oauth(get)}
 }
 
@@ -93,7 +97,7 @@ type tokenSession struct{ sasl.Session }
 
 func (s tokenSession) Challenge(response []byte) (done bool, next []byte, err error) {
 	if len(response) > 0 {
-		return false, nil, fmt.Errorf("the broker rejected the token: %s; check its expiry time and audience", response)
+		return false, nil, fmt.Errorf("%w: %s; check its expiry time and audience", ErrTokenRejected, response)
 	}
 	return s.Session.Challenge(response)
 }

@@ -180,13 +180,18 @@ func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 
 // Serve starts to pass the requests that pass all checks to h. It does not block.
 func (s *Server) Serve(h http.Handler) {
-	s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s.ServePages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if s.checkHost(w, r) && s.checkOrigin(w, r) && s.authorize(w, r) {
 			r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 			h.ServeHTTP(w, r)
 		}
-	})
+	}))
+}
+
+// ServePages is like Serve, for a handler that checks requests itself, as the web console does.
+func (s *Server) ServePages(h http.Handler) {
+	s.http.Handler = h
 	for _, l := range s.listeners {
 		s.serving.Go(func() {
 			if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {

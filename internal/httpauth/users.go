@@ -62,14 +62,15 @@ func NewUsers(cfg UsersConfig) (*Users, error) {
 		return nil, errors.New("a SASL listener and a mechanism are required")
 	}
 	for _, name := range cfg.Mechanisms {
-		if mechanism(name, "", "") == nil {
+		if Mechanism(name, "", "") == nil {
 			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s or %s", name, config.Plain, config.ScramSHA256, config.ScramSHA512)
 		}
 	}
 	return &Users{cfg: cfg, salt: rand.Text(), logins: make(chan struct{}, maxLogins), now: time.Now, cache: map[[sha256.Size]byte]grant{}}, nil
 }
 
-func mechanism(name, user, password string) sasl.Mechanism {
+// Mechanism returns the SASL mechanism with a name, or nil if it does not use passwords.
+func Mechanism(name, user, password string) sasl.Mechanism {
 	switch strings.ToUpper(name) {
 	case config.Plain:
 		return plain.Auth{User: user, Pass: password}.AsMechanism()
@@ -129,7 +130,7 @@ func (u *Users) login(ctx context.Context, user, password, topic string) (ops op
 	for _, server := range u.cfg.Servers {
 		rejected := false
 		for _, name := range u.cfg.Mechanisms {
-			if ops, err = u.describe(ctx, server, mechanism(name, user, password), topic); err == nil {
+			if ops, err = u.describe(ctx, server, Mechanism(name, user, password), topic); err == nil {
 				return ops, nil
 			}
 			if errors.Is(err, kerr.SaslAuthenticationFailed) {

@@ -172,7 +172,7 @@ type handshake struct {
 // maxSASLResponse limits the size of a SASL response, in bytes.
 const maxSASLResponse = 1 << 20
 
-// do sends a request and reads its response. The request version must not use flexible headers.
+// do sends a request and reads its response, which must not have a flexible header.
 func (h *handshake) do(req kmsg.Request) (kmsg.Response, error) {
 	h.correlation++
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla")).AppendRequest(nil, req, h.correlation)

@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
 )
 
 // prefix is the prefix of all of Ottla's own metric names.
@@ -105,6 +106,9 @@ func (r *Registry) Handler() http.Handler {
 	}
 	return promhttp.HandlerFor(prometheus.GathererFunc(r.gather), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 }
+
+// Gather returns the current value of every metric.
+func (r *Registry) Gather() ([]*dto.MetricFamily, error) { return r.gather() }
 
 // check panics if a name lacks Ottla's prefix. Names are literals, so this is a programming error.
 func check(name string) {

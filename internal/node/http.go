@@ -17,10 +17,11 @@ import (
 // /healthz (the process is alive) and /readyz (clients are served, and the next node may be
 // restarted). All methods are safe to call on nil.
 type httpServer struct {
-	ready  atomic.Bool
-	caught atomic.Bool // all replicas have been in sync at some point since startup
-	socket net.Listener
-	server *http.Server
+	ready   atomic.Bool
+	caught  atomic.Bool // all replicas have been in sync at some point since startup
+	console atomic.Pointer[console]
+	socket  net.Listener
+	server  *http.Server
 }
 
 // listenHTTP opens ottla.http.listener, unless it is empty.
@@ -53,13 +54,13 @@ func (n *Node) listenHTTP() error {
 	})
 	conns := &httpConns{max: n.shares.http, at: make(map[net.Conn]*list.Element)}
 	h.server = &http.Server{
-		Handler: mux, ConnState: conns.track, MaxHeaderBytes: 16 << 10,
+		Handler: h.route(mux), ConnContext: withConn, ConnState: conns.track, MaxHeaderBytes: 16 << 10,
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(n.log(nodeLogger).Handler(), slog.LevelWarn),
 	}
 	go func() { // exits after close
 		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
-		for vfs.Shortage(h.server.Serve(keepOpen{socket})) {
+		for vfs.Shortage(h.server.Serve(dualListener{keepOpen{socket}, h})) {
 			sleepFor(n.background, 100*time.Millisecond)
 		}
 	}()

@@ -16,7 +16,10 @@ import (
 )
 
 // embedded are the servers inside a node.
-type embedded []*server
+type embedded struct {
+	servers []*server
+	console *nodeConsole // nil without an HTTP listener
+}
 
 // Embed starts the services that a node's properties enable. They are ordinary clients of the node.
 func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
@@ -41,26 +44,33 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", service.enable, err), running.Close(ctx))
 		}
-		running = append(running, started)
+		running.servers = append(running.servers, started)
+	}
+	var err error
+	if running.console, err = embedConsole(n, running.servers); err != nil {
+		return nil, errors.Join(err, running.Close(ctx))
 	}
 	return running, nil
 }
 
 func (e embedded) PrintAddresses(w io.Writer) {
-	for _, s := range e {
+	e.console.printAddress(w)
+	for _, s := range e.servers {
 		s.printAddresses(w)
 	}
 }
 
 func (e embedded) PrintWarnings(w io.Writer) {
-	for _, s := range e {
+	e.console.printWarning(w)
+	for _, s := range e.servers {
 		s.printWarnings(w)
 	}
 }
 
 // Close closes the worker first, because its converters may use the registry.
 func (e embedded) Close(ctx context.Context) (err error) {
-	for _, s := range slices.Backward(e) {
+	e.console.close()
+	for _, s := range slices.Backward(e.servers) {
 		err = errors.Join(err, s.close(ctx))
 	}
 	return err

@@ -35,5 +35,5 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors.AddCommand(s.newMirror(h))
 	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
 	registry.AddCommand(newRegistryServe(h))
-	return []*cobra.Command{connectors, registry}
+	return []*cobra.Command{connectors, newConsole(h), registry}
 }

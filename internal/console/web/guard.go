@@ -30,18 +30,24 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 
 	// DNS rebinding needs a name that the other site controls, so an IP address is always accepted.
 	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
-	_, notAddress := netip.ParseAddr(host)
+	address, notAddress := netip.ParseAddr(host)
 	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	problem := ""
+	proxied := r.Header.Get("Forwarded")+r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Forwarded-Proto")+r.Header.Get("X-Real-Ip")+r.Header.Get("Via") != ""
 	switch {
+	case s.cfg.Direct && (proxied || notAddress == nil && !address.IsLoopback()):
+		problem = "The web console is off for requests through a proxy. To turn it on, set ottla.console.enable=true"
 	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
-		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts", host)
+		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts", host)
 	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) && (r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
 		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages", origin)
 	case (site == "cross-site" || site == "same-site") && !link:
 		problem = "Cross-site request is not allowed: the console accepts requests only from its own pages"
+	case s.cfg.Login != nil && r.TLS == nil && r.Method == http.MethodGet:
+		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
+		return false
 	case s.cfg.Login != nil && r.TLS == nil:
 		problem = "TLS is required, because the console requires login: use https://"
 	default:

@@ -63,7 +63,7 @@ func (r *Request) navigation() ui.Node {
 	}
 	return ui.E("nav.side", ui.A("aria-label", "Sections"), brand(), list, ui.E(".foot",
 		action("zone", "clock", "Times in UTC"), action("theme", "theme", "Switch theme"),
-		ui.If(r.User != "", ui.E("form", ui.A("method", "post"), ui.A("action", "/logout"), ui.E("button", ui.Icon("logout"), "Log out")))))
+		ui.If(r.User != "" && !r.session.automatic, ui.E("form", ui.A("method", "post"), ui.A("action", "/logout"), ui.E("button", ui.Icon("logout"), "Log out")))))
 }
 
 func (r *Request) topBar() ui.Node {

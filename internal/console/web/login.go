@@ -1,17 +1,280 @@
 package web
 
-import "net/http"
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
 
-// Login says how users log in.
-type Login struct{}
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-func (s *Server) loginRoutes() {}
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/model"
+)
+
+const (
+	sessionCookie      = "__Host-ottla-session"
+	loginCookie        = "__Host-ottla-login" // the CSRF token of the login form
+	loginTimeout       = 10 * time.Second
+	maxCredentialBytes = 4096
+)
+
+var errCredentials = errors.New("authentication failed: invalid user name or password")
+
+// Login says how users log in. Passwords and tokens are checked by the brokers, with Config.Options,
+// which must then lead to a SASL listener.
+type Login struct {
+	Mechanisms []string // for passwords, in the order in which they are tried; none for no passwords
+	OIDC       *OIDC    // nil for none
+
+	// Certificate, if not nil, returns the principal of a verified client certificate. It requires Assume.
+	Certificate func(*tls.ConnectionState) (model.Principal, error)
+	// Assume returns the options of a client that has the rights of a principal at an address.
+	Assume func(model.Principal, netip.Addr) []kgo.Opt
+	// ByHost, if not nil, reports whether a principal's rights depend on its address. Such a user's
+	// client comes from Assume, because the brokers would otherwise see the address of the console.
+	ByHost func(model.Principal) bool
+}
+
+func (s *Server) loginRoutes() {
+	if s.cfg.Login == nil {
+		return
+	}
+	s.mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) { s.loginPage(w, r, nil) })
+	s.mux.HandleFunc("POST /login", s.passwordLogin)
+	if s.cfg.Login.OIDC != nil {
+		s.mux.HandleFunc("GET /login/oidc", s.startOIDC)
+		s.mux.HandleFunc("GET "+oidcCallback, s.finishOIDC)
+	}
+	(&Mux{server: s}).handle("POST /logout", requestTimeout, func(w http.ResponseWriter, r *Request) error {
+		r.Audit("log out", nil)
+		r.session.close()
+		setCookie(w, sessionCookie, "", -1)
+		http.Redirect(w, r.http, "/login", http.StatusSeeOther)
+		return nil
+	})
+}
+
+func setCookie(w http.ResponseWriter, name, value string, seconds int) {
+	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: seconds, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+}
+
+func cookie(r *http.Request, name string) string {
+	if c, err := r.Cookie(name); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+func equal(secret, given string) bool {
+	return secret != "" && subtle.ConstantTimeCompare([]byte(secret), []byte(given)) == 1
+}
+
+func clientAddress(r *http.Request) netip.Addr {
+	at, _ := netip.ParseAddrPort(r.RemoteAddr) // the invalid address matches no ACL
+	return at.Addr().Unmap()
+}
 
 // authenticate returns the session of a request. If there is none, it responds and returns nil.
-func (s *Server) authenticate(w http.ResponseWriter, _ *http.Request) *session {
-	if s.cfg.Login != nil {
-		http.Error(w, "login is not supported", http.StatusForbidden)
+func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *session {
+	if s.cfg.Login == nil {
+		if !s.checkKey(w, r) {
+			return nil
+		}
+		return s.shared()
+	}
+	if found := s.sessions.find("cookie " + cookie(r, sessionCookie)); found != nil && s.stillValid(r, found) {
+		return found
+	}
+	if s.cfg.Login.Certificate != nil && len(r.TLS.VerifiedChains) > 0 {
+		found, err := s.certificateLogin(r)
+		if err != nil {
+			s.loginPage(w, r, err)
+		}
+		return found
+	}
+	if r.Header.Get(partHeader) != "" {
+		w.Header().Set("Ottla-Login", "required") // the browser code reloads the page
 		return nil
 	}
-	return s.shared()
+	next := "/login"
+	if r.Method == http.MethodGet && r.URL.Path != "/" {
+		next += "?next=" + url.QueryEscape(r.URL.RequestURI())
+	}
+	http.Redirect(w, r, next, http.StatusSeeOther)
+	return nil
+}
+
+// checkKey requires Config.Key, first in the address and from then on in a cookie.
+func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
+	name := "ottla-key-" + (&url.URL{Host: r.Host}).Port()
+	switch {
+	case s.cfg.Key == "":
+		return true
+	case equal(s.cfg.Key, r.URL.Query().Get("key")) && r.URL.Path == "/":
+		http.SetCookie(w, &http.Cookie{Name: name, Value: s.cfg.Key, Path: "/", Secure: r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteLaxMode}) //nolint:gosec // loopback has no TLS
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+	case equal(s.cfg.Key, cookie(r, name)):
+		return true
+	default:
+		http.Error(w, "The key is missing: open the address that `ottla console` printed when it started", http.StatusForbidden)
+	}
+	return false
+}
+
+func (s *Server) certificateLogin(r *http.Request) (*session, error) {
+	who, err := s.cfg.Login.Certificate(r.TLS)
+	if err == nil && time.Now().After(r.TLS.PeerCertificates[0].NotAfter) {
+		err = errors.New("it has expired")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid client certificate: %w", err)
+	}
+	key := fmt.Sprint("certificate ", clientAddress(r), " ", who)
+	if found := s.sessions.find(key); found != nil {
+		return found, nil
+	}
+	options := s.cfg.Login.Assume(who, clientAddress(r))
+	if err = verify(r.Context(), options); err == nil {
+		var n *session
+		if n, err = s.addSession(key, who.Name, options, func(n *session) { n.automatic = true }); err == nil {
+			s.auditLogin(r, "certificate", who.Name, nil)
+			return n, nil
+		}
+	}
+	s.auditLogin(r, "certificate", who.Name, err)
+	return nil, err
+}
+
+func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, 8*maxCredentialBytes)
+	if !equal(cookie(r, loginCookie), r.PostFormValue(ui.TokenField)) {
+		s.loginPage(w, r, errors.New("the form has expired; try again"))
+		return
+	}
+	user, password := r.PostFormValue("user"), r.PostFormValue("password")
+	err := s.attempts.limit(clientAddress(r), user, func() error {
+		if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes || strings.Contains(user+password, "\x00") {
+			return errCredentials
+		}
+		for _, name := range s.cfg.Login.Mechanisms {
+			options := append(slices.Clone(s.cfg.Options), kgo.SASL(httpauth.Mechanism(name, user, password)))
+			switch err := verify(r.Context(), options); {
+			case err == nil:
+				return s.startSession(w, r, user, options, url.UserPassword(user, password))
+			case !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism):
+				s.cfg.Log.Warn("cannot check a password with the cluster", "error", err)
+				return Errorf(http.StatusServiceUnavailable, "cannot check the password with the cluster; the console's log has the cause")
+			}
+		}
+		return errCredentials
+	})
+	if err != nil {
+		s.auditLogin(r, "password", "", err) // the name may be a mistyped password
+		s.loginPage(w, r, err)
+		return
+	}
+	s.auditLogin(r, "password", user, nil)
+	http.Redirect(w, r, nextPage(r.FormValue("next")), http.StatusSeeOther)
+}
+
+func nextPage(next string) string {
+	if strings.HasPrefix(next, "/") && ui.IsLocal(next) {
+		return next
+	}
+	return "/"
+}
+
+// verify opens a new connection, which makes a broker check the credentials in options.
+func verify(ctx context.Context, options []kgo.Opt) error {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.WithContext(ctx)})...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, broker := range cl.SeedBrokers() {
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{}
+		if _, err = req.RequestWith(ctx, broker); err == nil || errors.As(err, new(*kerr.Error)) {
+			break
+		}
+	}
+	return err
+}
+
+// startSession starts the session of a user whose credentials a broker has accepted.
+func (s *Server) startSession(w http.ResponseWriter, r *http.Request, user string, credentials []kgo.Opt, password *url.Userinfo) error {
+	id, options, host := rand.Text(), credentials, netip.Addr{}
+	if s.byHost(user) {
+		host = clientAddress(r)
+		options = s.cfg.Login.Assume(model.Principal{Type: model.UserPrincipal, Name: user}, host)
+	}
+	_, err := s.addSession("cookie "+id, user, options, func(n *session) { n.credentials, n.password, n.host = credentials, password, host })
+	if err == nil {
+		setCookie(w, sessionCookie, id, 0)
+	}
+	return err
+}
+
+func (s *Server) byHost(user string) bool {
+	return s.cfg.Login.ByHost != nil && s.cfg.Login.ByHost(model.Principal{Type: model.UserPrincipal, Name: user})
+}
+
+// stillValid ends a session whose password or token the brokers no longer accept, or whose client
+// would have the rights of another address.
+func (s *Server) stillValid(r *http.Request, n *session) bool {
+	valid := n.host == clientAddress(r) || !n.host.IsValid() && !s.byHost(n.user)
+	if valid && n.dueForCheck(s.cfg.Recheck) {
+		valid = !isRejected(verify(n.ctx, n.credentials))
+	}
+	if !valid {
+		s.cfg.Audit.Info("console session ended", "user", n.user, "client", r.RemoteAddr)
+		n.close()
+	}
+	return valid
+}
+
+func (s *Server) auditLogin(r *http.Request, method, user string, err error) {
+	if err != nil {
+		s.cfg.Audit.Warn("console login failed", "user", user, "client", r.RemoteAddr, "method", method, "error", err)
+	} else {
+		s.cfg.Audit.Info("console login", "user", user, "client", r.RemoteAddr, "method", method)
+	}
+}
+
+func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error) {
+	login, next := s.cfg.Login, nextPage(r.FormValue("next"))
+	token := cmp.Or(cookie(r, loginCookie), rand.Text())
+	setCookie(w, loginCookie, token, 0)
+	passwords, status := len(login.Mechanisms) > 0, http.StatusOK
+	if Status(problem) == http.StatusTooManyRequests {
+		status = http.StatusTooManyRequests
+		w.Header().Set("Retry-After", "60")
+	}
+	field := func(name, label, kind, complete string, more ...ui.Node) ui.Node {
+		return ui.E(".field", ui.E("label", ui.A("for", name), label),
+			ui.E("input", ui.A("id", name), ui.A("name", name), ui.A("type", kind), ui.A("autocomplete", complete), ui.A("required", ""), more))
+	}
+	writeDocument(w, r, status, token, "Log in", nil, ui.E("body.login", ui.E("main", brand(),
+		ui.E("form.sheet", ui.A("method", "post"), ui.A("action", "/login"), ui.Hidden("next", next), ui.E(".fields",
+			ui.E("", ui.E("h1", "Log in"), ui.E("p.lead", "You get the rights that your user has in the cluster.")), ui.Error(problem),
+			ui.If(passwords,
+				field("user", "User name", "text", "username", ui.A("autofocus", ""), ui.A("autocapitalize", "off"), ui.A("value", r.PostFormValue("user"))),
+				field("password", "Password", "password", "current-password"), ui.E("button.button.primary", "Log in")),
+			ui.If(login.OIDC != nil, ui.Button{Label: "Log in with single sign-on", Href: "/login/oidc?next=" + url.QueryEscape(next), Primary: !passwords}),
+			ui.If(login.Certificate != nil, ui.E("p.notes", "To log in with a client certificate, import it into the browser and ", ui.Link(next, "open the console again"), ".")))))))
 }

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"crypto/rand"
+	"net/netip"
 	"net/url"
 	"slices"
 	"sync"
@@ -25,12 +26,19 @@ type session struct {
 	token    string          // against CSRF
 	ctx      context.Context // ends at logout and expiry
 	end      context.CancelFunc
-	streams  int // guarded by sessions.mu
+
+	credentials []kgo.Opt  // the options with the user's password or token
+	host        netip.Addr // if valid, the session has the rights of this address, and is bound to it
+	automatic   bool       // the client certificate is the login
+
+	timeout *time.Timer // ends the session when it is idle
+	seen    time.Time   // guarded by sessions.mu
+	streams int         // guarded by sessions.mu
 
 	mu       sync.Mutex
 	conn     *connection // nil while no page is open
 	requests int
-	used     time.Time
+	checked  time.Time // when a broker last accepted the credentials
 	idle     *time.Timer
 	flash    string // the result of the last change, for the next page
 }
@@ -55,8 +63,8 @@ type sessions struct {
 	streams int
 }
 
-func (s *Server) newSession(ctx context.Context, user string, options []kgo.Opt) *session {
-	n := &session{user: user, token: rand.Text(), used: time.Now(), options: slices.Concat([]kgo.Opt{
+func newSession(ctx context.Context, user string, options []kgo.Opt) *session {
+	n := &session{user: user, token: rand.Text(), options: slices.Concat([]kgo.Opt{
 		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.BrokerMaxReadBytes(maxResponseBytes),
 		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryTimeout(5 * time.Second),
 	}, options)}
@@ -69,7 +77,7 @@ func (s *Server) shared() *session {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	if s.sessions.all == nil {
-		s.sessions.all = map[string]*session{"": s.newSession(s.ctx, "", s.cfg.Options)}
+		s.sessions.all = map[string]*session{"": newSession(s.ctx, "", s.cfg.Options)}
 	}
 	return s.sessions.all[""]
 }
@@ -104,7 +112,6 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 	return s.conn, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.used = time.Now()
 		if s.requests--; s.idle != nil {
 			s.idle.Stop()
 		}

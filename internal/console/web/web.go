@@ -15,10 +15,12 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/oauth2"
 
 	"ottla.dev/ottla/internal/console/ui"
 )
@@ -28,6 +30,11 @@ type Config struct {
 	Name    string    // of the cluster, for the top bar
 	Options []kgo.Opt // the seed brokers and the transport; without Login, also the credentials
 	Login   *Login    // nil if users do not log in
+
+	// Key, if not empty, is a secret that a console without Login requires once, as /?key=….
+	Key string
+	// Direct rejects requests that a proxy has forwarded, or that are not for a loopback address.
+	Direct bool
 
 	ReadOnly bool     // reject every change
 	NoExport bool     // reject downloads of records
@@ -40,9 +47,10 @@ type Config struct {
 	// Flags are added to the ottla commands that pages show, such as -b and an address.
 	Flags []string
 
-	Log   *slog.Logger
-	Audit *slog.Logger  // gets logins, requests and changes; the default is Log
-	Idle  time.Duration // how long a session's client outlives its last request; the default is 30 s
+	Log     *slog.Logger
+	Audit   *slog.Logger  // gets logins, requests and changes; the default is Log
+	Idle    time.Duration // how long a session's client outlives its last request; the default is 30 s
+	Recheck time.Duration // how often a session's credentials are verified again; the default is 1 min
 }
 
 // Section is a group of pages with an entry in the navigation.
@@ -68,12 +76,15 @@ type Server struct {
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
 	sessions sessions
+	attempts attempts
+	provider atomic.Pointer[oauth2.Endpoint] // of Login.OIDC, once it is known
 }
 
 // New returns a Server. It calls sections at the first request.
 func New(cfg Config, sections func() []Section) *Server {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Audit, cfg.Idle = cmp.Or(cfg.Audit, cfg.Log), cmp.Or(cfg.Idle, 30*time.Second)
+	cfg.Recheck = cmp.Or(cfg.Recheck, time.Minute)
 	s := &Server{cfg: cfg, list: sections}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s

@@ -1,0 +1,190 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/console"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const oidcSecretEnv = "OTTLA_OIDC_CLIENT_SECRET" //nolint:gosec // the name of a variable
+
+const consoleLong = `Serves the web console for any Kafka cluster, until SIGTERM or Ctrl-C. An Ottla node serves the same
+pages on its HTTP listener, with charts of bytes and latency in addition.
+
+Without --login, the console has the rights of --command-config. If that has credentials, the
+console listens only on a loopback address, and the address that it prints contains a secret key.
+
+With --login, each user logs in with a password of the cluster, or with OpenID Connect, and has
+only that user's rights. The cluster's address must be a SASL listener, and --keystore is required.`
+
+type consoleFlags struct {
+	*cli.Connection
+	listen, keystore, connect, registry string
+	login                               bool
+	oidc                                web.OIDC
+	cfg                                 web.Config
+}
+
+func newConsole(h cli.Host) *cobra.Command {
+	f := new(consoleFlags)
+	cmd := &cobra.Command{
+		Use: "console", Short: "Serve the web console for any Kafka cluster", Long: consoleLong, Args: cli.Arguments(0, 0),
+		Example: "  ottla console -b kafka.example.com:9092\n  ottla console --profile production --read-only\n" +
+			"  ottla console --profile production --login --listen :8443 --keystore console.pem",
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), h) },
+	}
+	f.Connection = cli.ConnectionFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:8090", "`address` of the console")
+	flags.StringVar(&f.keystore, "keystore", "", "PEM `file` with the private key and certificate chain for HTTPS")
+	flags.StringSliceVar(&f.cfg.Hosts, "allowed-hosts", nil, "host `names` under which browsers may open the console, in addition to IP addresses and localhost")
+	flags.BoolVar(&f.cfg.ReadOnly, "read-only", false, "reject all changes")
+	flags.BoolVar(&f.cfg.NoExport, "no-export", false, "offer no downloads of records or query results")
+	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+urlEnv+")")
+	flags.StringVar(&f.registry, "registry", "", "`URL` of a schema registry (environment: OTTLA_REGISTRY_URL)")
+	flags.BoolVar(&f.login, "login", false, "require each user to log in")
+	flags.StringVar(&f.oidc.Issuer, "oidc-issuer", "", "`URL` of an OpenID Connect provider, for --login")
+	flags.StringVar(&f.oidc.ClientID, "oidc-client-id", "", "client `ID` at the provider, with the secret, if any, in "+oidcSecretEnv)
+	flags.StringSliceVar(&f.oidc.Scopes, "oidc-scopes", []string{"openid"}, "`scopes` of the access token")
+	return cmd
+}
+
+func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
+	props := properties{}
+	if err := f.Apply(props, ""); err != nil {
+		return err
+	}
+	f.cfg.Log = slog.New(slog.NewTextHandler(h.Err, nil))
+	if err := f.configure(props); err != nil {
+		return err
+	}
+	listen := httpauth.Config{Listeners: []string{"http://" + f.listen}, FS: vfs.OS(), Log: f.cfg.Log}
+	if f.keystore != "" {
+		listen.Listeners[0], listen.SSL = "https://"+f.listen, map[string]string{"ssl.keystore.type": "PEM", "ssl.keystore.location": f.keystore}
+	}
+	listener, err := httpauth.Listen(listen)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
+		defer cancel()
+		_ = listener.Close(stop) // requests that are still running have been cancelled
+	}()
+	_, bound, _ := strings.Cut(listener.URLs()[0], "://")
+	at, _ := netip.ParseAddrPort(bound) // a bound address is valid
+	address := browserURL(at, f.keystore != "")
+	if f.cfg.Key != "" {
+		if address += "?key=" + f.cfg.Key; !at.Addr().IsLoopback() {
+			return cli.UsageErrorf("--listen %s would share your credentials with the network: use a loopback address, or --login", f.listen)
+		}
+	}
+	if !f.login {
+		if _, err := (&serviceFlags{Connection: f.Connection}).reach(ctx, h, props); err != nil {
+			return err
+		}
+	}
+	server := console.New(f.cfg)
+	defer server.Close()
+	listener.ServePages(server)
+	fmt.Fprintf(h.Out, "ottla %s\n\n  cluster     %s\n  console     %s\n", cli.Version(), f.cfg.Name, address)
+	if !f.login && !at.Addr().IsLoopback() {
+		fmt.Fprintf(h.Out, "\nWARNING: %s.\n", openConsoleWarning(at, f.cfg.ReadOnly))
+	}
+	fmt.Fprintln(h.Out, "\nOpen the console in a browser. Stop with Ctrl-C.")
+	select {
+	case <-ctx.Done():
+		return nil
+	case err := <-listener.Failed():
+		return err
+	}
+}
+
+// configure completes f.cfg from the client properties.
+func (f *consoleFlags) configure(props properties) (err error) {
+	cfg, protocol := &f.cfg, strings.ToUpper(props["security.protocol"])
+	cfg.Name, cfg.Flags = props["bootstrap.servers"], []string{"-b", props["bootstrap.servers"]}
+	if protocol != "" && protocol != "PLAINTEXT" {
+		cfg.Flags = append(cfg.Flags, "--command-config", "client.properties")
+	}
+	machine, _ := os.Hostname()
+	cfg.Hosts = append(cfg.Hosts, machine, f.listen[:max(0, strings.LastIndexByte(f.listen, ':'))])
+	transport := maps.Clone(props)
+	switch {
+	case f.login && !config.UsesSASL(protocol):
+		return cli.UsageErrorf("--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config")
+	case f.login && f.keystore == "":
+		return cli.UsageErrorf("--login requires TLS: set --keystore")
+	case f.login:
+		transport["security.protocol"] = strings.TrimPrefix(protocol, "SASL_") // without the file's credentials
+		if cfg.Login, err = f.logins(props["sasl.mechanism"]); err != nil {
+			return err
+		}
+	case f.oidc.Issuer != "":
+		return cli.UsageErrorf("--oidc-issuer requires --login")
+	case config.UsesSASL(protocol) || props["ssl.keystore.location"]+props["ssl.keystore.key"] != "":
+		cfg.Key = rand.Text()
+	}
+	if cfg.Options, err = client.Options(transport, vfs.OS()); err != nil {
+		return err
+	}
+	cfg.Options = append(cfg.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
+	var connectErr, registryErr error
+	cfg.Connect, connectErr = f.service(f.Endpoint(f.connect, urlEnv))
+	cfg.Registry, registryErr = f.service(f.Endpoint(f.registry, "OTTLA_REGISTRY_URL"))
+	return errors.Join(connectErr, registryErr)
+}
+
+func (f *consoleFlags) logins(mechanism string) (*web.Login, error) {
+	login := &web.Login{Mechanisms: []string{config.ScramSHA256, config.ScramSHA512}}
+	switch strings.ToUpper(mechanism) {
+	case config.Plain: // otherwise never, because it reveals the password
+		login.Mechanisms = append(login.Mechanisms, config.Plain)
+	case config.OAuthBearer:
+		if f.oidc.Issuer != "" {
+			login.Mechanisms = nil
+		}
+	}
+	if f.oidc.Issuer == "" {
+		return login, nil
+	}
+	f.oidc.ClientSecret, login.OIDC = os.Getenv(oidcSecretEnv), &f.oidc
+	return login, f.oidc.Check()
+}
+
+// service returns the REST interface at an endpoint, or nil if it has no URL.
+func (f *consoleFlags) service(e cli.Endpoint) (*web.Service, error) {
+	if e.URL == "" {
+		return nil, nil //nolint:nilnil // no service is a valid setting
+	}
+	c := &rest{url: e.URL, config: e.CommandConfig}
+	if err := c.open(); err != nil {
+		return nil, err
+	}
+	ip, _ := netip.ParseAddr(c.base.Hostname())
+	if f.login && c.base.Scheme != "https" && !ip.IsLoopback() && c.base.Hostname() != "localhost" {
+		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL", c.base)
+	}
+	if c.login != nil && !f.login {
+		f.cfg.Key = cmp.Or(f.cfg.Key, rand.Text())
+	}
+	return &web.Service{URL: c.base.String(), Transport: c.http.Transport, Login: cmp.Or(c.login, c.fallback)}, nil
+}

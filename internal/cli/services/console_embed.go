@@ -1,0 +1,300 @@
+package services
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/console"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// nodeConsole is the web console on a node's HTTP listener. Its methods are safe to call on nil.
+type nodeConsole struct {
+	server       *web.Server
+	url, warning string
+}
+
+// embedConsole serves the console, or else a message at / that says why it is off. That is an error
+// only if the properties ask for the console.
+func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
+	s := n.Settings
+	at, _ := netip.ParseAddrPort(n.Running.HTTPAddr()) // invalid if there is no listener
+	mode := s.String(config.OttlaConsoleEnable)
+	var cfg web.Config
+	var secure *tls.Config
+	var off error
+	switch {
+	case !at.IsValid():
+		off = errors.New("ottla.http.listener is not set")
+	case mode == "false":
+		off = errors.New("ottla.console.enable is false")
+	case !s.IsBroker():
+		off = errors.New("this node is only a controller; open the console of a broker")
+	case mode != "true" && !at.Addr().IsLoopback():
+		off = errors.New("the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; docs/users/console.md says who can then use it")
+	default:
+		cfg, secure, off = consoleConfig(n, services)
+	}
+	if off != nil && mode == "true" {
+		return nil, fmt.Errorf("%s: %w", config.OttlaConsoleEnable, off)
+	} else if off != nil {
+		n.Running.ServeConsole(consoleOff(off), nil)
+		return nil, nil //nolint:nilnil // no console is a valid result
+	}
+	cfg.Direct = mode != "true"
+	c := &nodeConsole{server: console.New(cfg), url: browserURL(at, secure != nil)}
+	if cfg.Login == nil && !at.Addr().IsLoopback() {
+		c.warning = openConsoleWarning(at, cfg.ReadOnly)
+		n.Log.Warn(c.warning)
+	}
+	n.Running.ServeConsole(c.server, secure)
+	return c, nil
+}
+
+func consoleOff(why error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" {
+			http.NotFound(w, r)
+			return
+		}
+		http.Error(w, "The web console is off: "+why.Error()+".", http.StatusNotFound)
+	}
+}
+
+func browserURL(at netip.AddrPort, secure bool) string {
+	if at.Addr().IsUnspecified() {
+		at = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), at.Port())
+	}
+	if secure {
+		return "https://" + at.String() + "/"
+	}
+	return "http://" + at.String() + "/"
+}
+
+func openConsoleWarning(at netip.AddrPort, readOnly bool) string {
+	risk := "read, change and delete everything"
+	if readOnly {
+		risk = "read everything"
+	}
+	return fmt.Sprintf("anyone who can reach %s may %s: the web console has no login, because the cluster has no authentication", at, risk)
+}
+
+// consoleConfig returns the console's configuration and, if users must log in, that of its TLS.
+func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.Config, err error) {
+	s := n.Settings
+	machine, _ := os.Hostname()
+	own, _, _ := net.SplitHostPort(s.String(config.OttlaHTTPListener))
+	cfg = web.Config{
+		Name: "Cluster " + n.Running.ClusterID().String(), ReadOnly: s.Bool(config.OttlaConsoleReadOnly), NoExport: !s.Bool(config.OttlaConsoleExportEnable),
+		Hosts: slices.Concat(s.List(config.OttlaConsoleAllowedHosts), []string{machine, own}), Metrics: n.Running.Metrics,
+		Log: n.Log.With("service", "console"), Audit: n.Running.AuditLog(),
+	}
+	for _, l := range s.Advertised() {
+		cfg.Hosts = append(cfg.Hosts, l.Host)
+	}
+	for _, service := range services {
+		inside := &web.Service{URL: service.http.URLs()[0], Transport: inProcess{service.backend.Handler()}}
+		if service.kind.name == "connect" {
+			cfg.Connect = inside
+		} else {
+			cfg.Registry = inside
+		}
+	}
+	_, authorizes := s.Authorizer()
+	if authorizes || slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) }) {
+		secure, err = requireLogin(n, &cfg)
+		return cfg, secure, err
+	}
+	l, ok := listenerWith(s, "PLAINTEXT")
+	if !ok {
+		l, _ = listenerWith(s, "SSL")
+	}
+	useListener(n, l, &cfg)
+	return cfg, nil, nil
+}
+
+// useListener makes the console a client of one of the node's listeners.
+func useListener(n cli.Node, l config.Listener, cfg *web.Config) {
+	address := clientAddress(n, l)
+	cfg.Options, cfg.Flags = []kgo.Opt{kgo.SeedBrokers(address)}, nil
+	if address != "127.0.0.1:9092" {
+		cfg.Flags = []string{"-b", address}
+	}
+	if l.Protocol != "PLAINTEXT" {
+		cfg.Flags = append(cfg.Flags, "--command-config", "client.properties")
+	}
+	if store := n.Running.Certificates(l.Name); store != nil {
+		cfg.Options = append(cfg.Options, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
+			return (&tls.Dialer{Config: store.Client(host)}).DialContext(ctx, network, addr)
+		}))
+	}
+}
+
+// requireLogin lets users log in as they would on the node's listeners.
+func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
+	s, login := n.Settings, &web.Login{ByHost: n.Running.HasHostACLs}
+	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt {
+		i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
+		return []kgo.Opt{kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host))}
+	}
+	var store *cert.Store
+	// The inter-broker listener is for users only if there is no other.
+	listeners := slices.DeleteFunc(slices.Clone(s.BrokerListeners()), func(l config.Listener) bool { return l.Name == s.InterBroker() })
+	if !slices.ContainsFunc(listeners, func(l config.Listener) bool {
+		return config.UsesSASL(l.Protocol) || clientAuth(n, l) != tls.NoClientCert
+	}) {
+		listeners = s.BrokerListeners()
+	}
+	find := func(match func(config.Listener) bool) (config.Listener, bool) {
+		if i := slices.IndexFunc(listeners, match); i >= 0 {
+			return listeners[i], true
+		}
+		return config.Listener{}, false
+	}
+	sasl, hasSASL := find(func(l config.Listener) bool { return l.Protocol == "SASL_SSL" })
+	if !hasSASL {
+		sasl, hasSASL = find(func(l config.Listener) bool { return l.Protocol == "SASL_PLAINTEXT" })
+	}
+	mutual, hasMutual := find(func(l config.Listener) bool { return l.Protocol == "SSL" && clientAuth(n, l) != tls.NoClientCert })
+	// If the SASL listener also requires a certificate, so does the console.
+	both := hasSASL && clientAuth(n, sasl) == tls.RequireAndVerifyClientCert
+	if hasMutual && !both {
+		useListener(n, mutual, cfg)
+		store = n.Running.Certificates(mutual.Name)
+		login.Certificate = store.Principal
+	}
+	if hasSASL {
+		useListener(n, sasl, cfg)
+		store = cmp.Or(store, n.Running.Certificates(sasl.Name))
+	}
+	if err := saslLogins(s, sasl, login); err != nil {
+		return nil, err
+	}
+	if login.Certificate == nil && login.OIDC == nil && len(login.Mechanisms) == 0 {
+		return nil, errors.New("it requires login, but no listener has SCRAM, PLAIN or client certificates, and ottla.console.oidc.issuer is not set")
+	}
+	cfg.Login = login
+	return consoleTLS(s, store, cfg, !both)
+}
+
+func clientAuth(n cli.Node, l config.Listener) tls.ClientAuthType {
+	if store := n.Running.Certificates(l.Name); store != nil {
+		if c, err := store.Server().GetConfigForClient(nil); err == nil {
+			return c.ClientAuth
+		}
+	}
+	return tls.NoClientCert
+}
+
+// saslLogins adds the kinds of login that a SASL listener allows. l may be the zero value.
+func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
+	var enabled []string
+	if l.Name != "" {
+		enabled = s.For(l.Name, "").List(config.SASLEnabledMechanisms)
+	}
+	login.Mechanisms = slices.DeleteFunc(slices.Clone(enabled), func(m string) bool { return httpauth.Mechanism(m, "", "") == nil })
+	if s.String(config.OttlaConsoleOIDCIssuer) == "" {
+		return nil
+	}
+	if !slices.Contains(enabled, config.OAuthBearer) {
+		return errors.New("ottla.console.oidc.issuer requires OAUTHBEARER on the first SASL listener for clients")
+	}
+	login.OIDC = &web.OIDC{
+		Issuer: s.String(config.OttlaConsoleOIDCIssuer), ClientID: s.String(config.OttlaConsoleOIDCClientID), ClientSecret: s.String(config.OttlaConsoleOIDCClientSecret),
+		Scopes: s.List(config.OttlaConsoleOIDCScopes), NameClaim: s.For(l.Name, config.OAuthBearer).String(config.SASLOAuthBearerSubClaimName),
+	}
+	return login.OIDC.Check()
+}
+
+// consoleTLS returns the TLS configuration of a listener's store or, if that is nil, of the node's
+// ssl.* properties. With optional, a browser without a certificate gets as far as the login page.
+func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
+	own := store == nil
+	if own {
+		var err error
+		if store, err = cert.Open(vfs.OS(), s, "console"); err != nil {
+			return nil, err
+		}
+	}
+	if store.Leaf() == nil {
+		return nil, errors.New("it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
+	}
+	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
+	certificates, log := cfg.Login.Certificate != nil, cfg.Log
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if own { // the node reloads only the stores of its listeners
+			if _, err := store.Refresh(s); err != nil {
+				log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
+			}
+		}
+		c, err := store.Server().GetConfigForClient(hello)
+		if err != nil || !optional {
+			return c, err
+		}
+		if c = c.Clone(); certificates {
+			c.ClientAuth = tls.VerifyClientCertIfGiven
+		} else {
+			c.ClientAuth = tls.NoClientCert
+		}
+		return c, nil
+	}}, nil
+}
+
+func (c *nodeConsole) printAddress(w io.Writer) {
+	if c != nil {
+		fmt.Fprintf(w, "  console     %s\n", c.url)
+	}
+}
+
+func (c *nodeConsole) printWarning(w io.Writer) {
+	if c != nil && c.warning != "" {
+		fmt.Fprintf(w, "\nWARNING: %s.\n", c.warning)
+	}
+}
+
+func (c *nodeConsole) close() {
+	if c != nil {
+		c.server.Close()
+	}
+}
+
+// inProcess is a transport that calls the handler of a service in the same node. It bypasses the
+// service's listener, whose permissions web.REST checks with the user's own client.
+type inProcess struct{ handler http.Handler }
+
+func (t inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r = r.Clone(r.Context()); r.Body == nil {
+		r.Body = http.NoBody
+	}
+	w := &recorder{header: http.Header{}, status: http.StatusOK}
+	t.handler.ServeHTTP(w, r)
+	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.Buffer)}, nil
+}
+
+type recorder struct {
+	bytes.Buffer
+	header http.Header
+	status int
+}
+
+func (r *recorder) Header() http.Header    { return r.header }
+func (r *recorder) WriteHeader(status int) { r.status = status }

@@ -1,0 +1,149 @@
+package web
+
+import (
+	"context"
+	"crypto/sha256"
+	"maps"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// The limits on logins and sessions.
+const (
+	sessionLifetime    = 12 * time.Hour
+	sessionIdle        = time.Hour
+	maxSessions        = 1000
+	maxSessionsPerUser = 10
+
+	failureWindow      = time.Minute
+	maxAddressFailures = 10
+	maxUserFailures    = 30 // from all addresses; higher, so that one address cannot lock a user out
+	maxRunningLogins   = 8
+	maxCounters        = 20000
+)
+
+// find returns the session with a key, or nil, and postpones its idle timeout.
+func (ss *sessions) find(key string) *session {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	n := ss.all[key]
+	if n == nil || n.ctx.Err() != nil {
+		return nil
+	}
+	n.seen = time.Now()
+	n.timeout.Reset(sessionIdle)
+	return n
+}
+
+// addSession adds a session, which init completes, unless one has the key. At a user's limit, it
+// replaces the one that was used least recently.
+func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*session)) (*session, error) {
+	ss := &s.sessions
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if n := ss.all[key]; n != nil && n.ctx.Err() == nil {
+		return n, nil
+	}
+	var oldest *session
+	own := 0
+	for _, n := range ss.all {
+		if n.user == user && n.ctx.Err() == nil {
+			if own++; oldest == nil || n.seen.Before(oldest.seen) {
+				oldest = n
+			}
+		}
+	}
+	if own >= maxSessionsPerUser {
+		oldest.end()
+	} else if len(ss.all) >= maxSessions {
+		return nil, Errorf(http.StatusTooManyRequests, "too many sessions: the limit is %d", maxSessions)
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, sessionLifetime)
+	n := newSession(ctx, user, options)
+	n.seen, n.checked, n.timeout = time.Now(), time.Now(), time.AfterFunc(sessionIdle, n.end)
+	if init(n); ss.all == nil {
+		ss.all = map[string]*session{}
+	}
+	ss.all[key] = n
+	context.AfterFunc(n.ctx, func() {
+		cancel()
+		n.disconnect(true)
+		ss.mu.Lock()
+		defer ss.mu.Unlock()
+		if n.timeout.Stop(); ss.all[key] == n {
+			delete(ss.all, key)
+		}
+	})
+	return n, nil
+}
+
+// dueForCheck reports, to one caller per interval, that the credentials should be verified again.
+func (s *session) dueForCheck(interval time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	due := time.Since(s.checked) >= interval
+	if due {
+		s.checked = time.Now()
+	}
+	return due
+}
+
+// attempts limits password guessing, and the load that logins put on the brokers.
+type attempts struct {
+	mu       sync.Mutex
+	running  int
+	failures map[any]*failures // by address, and by the hash of a user name
+}
+
+type failures struct {
+	count int // includes running attempts
+	until time.Time
+}
+
+// limit calls login unless the address or the user has failed too often.
+func (a *attempts) limit(from netip.Addr, user string, login func() error) error {
+	if from.Is6() { // one client usually has a whole /64
+		from = netip.PrefixFrom(from, 64).Masked().Addr()
+	}
+	a.mu.Lock()
+	now := time.Now()
+	maps.DeleteFunc(a.failures, func(_ any, f *failures) bool { return now.After(f.until) })
+	if a.failures == nil {
+		a.failures = map[any]*failures{}
+	}
+	keys, limits := []any{from, sha256.Sum256([]byte(user))}, []int{maxAddressFailures, maxUserFailures}
+	blocked := a.running >= maxRunningLogins || len(a.failures) >= maxCounters
+	for i, key := range keys {
+		blocked = blocked || a.failures[key] != nil && a.failures[key].count >= limits[i]
+	}
+	if blocked {
+		a.mu.Unlock()
+		return Errorf(http.StatusTooManyRequests, "too many login attempts; try again in a minute")
+	}
+	var counters []*failures
+	for _, key := range keys {
+		if a.failures[key] == nil {
+			a.failures[key] = &failures{until: now.Add(failureWindow)}
+		}
+		a.failures[key].count++
+		counters = append(counters, a.failures[key])
+	}
+	a.running++
+	a.mu.Unlock()
+
+	err := recovered(login)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running--
+	for _, f := range counters {
+		if !isRejected(err) {
+			f.count--
+		}
+	}
+	return err
+}

@@ -1,0 +1,141 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+
+	dto "github.com/prometheus/client_model/go"
+
+	"ottla.dev/ottla/internal/link"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/security/cert"
+)
+
+// This file is what the web console needs of a node. The console itself is not in the core build.
+
+// console serves all paths of the HTTP listener other than the monitoring endpoints.
+type console struct {
+	handler http.Handler
+	tls     *tls.Config // nil if the listener speaks only plain HTTP
+}
+
+// ServeConsole adds a handler for the other paths of the HTTP listener, if there is one. With a TLS
+// configuration, the same port also accepts HTTPS.
+func (n *Node) ServeConsole(h http.Handler, secure *tls.Config) {
+	if n.http != nil {
+		n.http.console.Store(&console{h, secure})
+	}
+}
+
+// Certificates returns the keystore and truststore of a listener, or nil if it does not use TLS.
+func (n *Node) Certificates(listener string) *cert.Store { return n.security[listener].certs }
+
+// DialAs returns a dialer for the inter-broker listener. Its connections have the rights of a
+// principal at an address, whom the caller must have authenticated.
+func (n *Node) DialAs(who model.Principal, host netip.Addr) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	return link.Assume(n.dialBrokers(), who, host)
+}
+
+// HasHostACLs reports whether an ACL that applies to a principal names a client address.
+func (n *Node) HasHostACLs(who model.Principal) bool {
+	name := who.String()
+	for a := range n.knownImage().ACLs() {
+		if a.Host != "*" && (a.Principal == name || a.Principal == "User:*") {
+			return true
+		}
+	}
+	return false
+}
+
+// AuditLog returns the logger of the audit log.
+func (n *Node) AuditLog() *slog.Logger { return n.auditLog() }
+
+// Metrics returns the node's current metrics.
+func (n *Node) Metrics() ([]*dto.MetricFamily, error) { return n.metrics.Gather() }
+
+// route passes a request to the console, unless it is for a monitoring endpoint.
+func (h *httpServer) route(monitoring http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		c := h.console.Load()
+		if path := r.URL.Path; c == nil || path == "/metrics" || path == "/healthz" || path == "/readyz" {
+			monitoring.ServeHTTP(w, r)
+			return
+		}
+		if conn, ok := r.Context().Value(connKey{}).(*dualConn); ok {
+			if secure, ok := conn.stream.(*tls.Conn); ok {
+				r = r.WithContext(r.Context()) // a copy
+				r.TLS = new(secure.ConnectionState())
+			}
+		}
+		c.handler.ServeHTTP(w, r)
+	}
+}
+
+type connKey struct{}
+
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// dualListener accepts both HTTP and HTTPS if the console has TLS.
+type dualListener struct {
+	net.Listener
+	server *httpServer
+}
+
+func (l dualListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if c := l.server.console.Load(); err == nil && c != nil && c.tls != nil {
+		conn = &dualConn{Conn: conn, tls: c.tls}
+	}
+	return conn, err
+}
+
+// dualConn is a TLS connection if its first byte starts a TLS handshake, and otherwise a plain one.
+type dualConn struct {
+	net.Conn
+	tls    *tls.Config
+	once   sync.Once
+	stream io.ReadWriter
+}
+
+func (c *dualConn) detect() {
+	const handshakeRecord = 0x16
+	first := make([]byte, 1)
+	n, _ := io.ReadFull(c.Conn, first) // the next read fails in the same way
+	plain := &peekedConn{c.Conn, first[:n]}
+	if c.stream = plain; first[0] == handshakeRecord {
+		c.stream = tls.Server(plain, c.tls)
+	}
+}
+
+func (c *dualConn) Read(p []byte) (int, error) {
+	c.once.Do(c.detect)
+	return c.stream.Read(p)
+}
+
+func (c *dualConn) Write(p []byte) (int, error) {
+	c.once.Do(c.detect)
+	return c.stream.Write(p)
+}
+
+// peekedConn is a connection whose first bytes have been read.
+type peekedConn struct {
+	net.Conn
+	peeked []byte
+}
+
+func (c *peekedConn) Read(p []byte) (int, error) {
+	if len(c.peeked) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.peeked)
+	c.peeked = c.peeked[n:]
+	return n, nil
+}
