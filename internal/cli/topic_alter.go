@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -132,37 +131,9 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 }
 
 func deleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string) (items []trimmed, err error) {
-	at, number := strconv.ParseInt(before, 10, 64)
-	t, timed := time.Parse(time.RFC3339, before)
-	var places kadm.ListedOffsets
-	switch {
-	case before == "latest", number == nil && at >= 0:
-		places, err = admin.ListEach(ctx, adm.ListEndOffsets, scope.Topics())
-	case timed == nil:
-		places, err = admin.ListEach(ctx, admin.OffsetsAt(adm, t), scope.Topics())
-	default:
-		return nil, usageError{fmt.Errorf("invalid --before %q: expected an offset, latest, or a time such as 2026-11-01T00:00:00Z", before)}
-	}
+	cut, err := admin.PlanDeleteRecords(ctx, adm, scope, before)
 	if err != nil {
 		return nil, err
-	}
-	var cut kadm.Offsets
-	last := int64(-1)
-	for _, t := range scope.Sorted() {
-		for _, p := range t.Partitions {
-			offset, err := admin.OffsetOf(places, t.Topic, p)
-			if err != nil {
-				return nil, err
-			}
-			last = max(last, offset)
-			if number == nil {
-				offset = min(at, offset)
-			}
-			cut.Add(kadm.Offset{Topic: t.Topic, Partition: p, At: offset})
-		}
-	}
-	if number == nil && at > last { // probably a mistake, and it would delete every record
-		return nil, usageError{fmt.Errorf("--before %d is beyond the highest end offset, %d; write a time as 2026-11-01T00:00:00Z, or use latest to delete all records", at, last)}
 	}
 	resp, err := adm.DeleteRecords(ctx, cut)
 	errs := []error{admin.Unshard(err)} // the brokers that responded have still deleted their records

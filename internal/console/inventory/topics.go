@@ -12,8 +12,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
@@ -97,4 +100,25 @@ func (c *Cluster) Topic(name string) *Topic {
 		return c.Topics[i]
 	}
 	return nil
+}
+
+// Describe returns the current metadata of one topic, and the live brokers.
+func Describe(ctx context.Context, cl *kgo.Client, name string) (*Topic, []kmsg.MetadataResponseBroker, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(resp.Topics) != 1 || resp.Topics[0].Topic == nil {
+		return nil, nil, admin.TopicError(name, admin.ErrNoResult)
+	}
+	t := resp.Topics[0]
+	if err = kerr.ErrorForCode(t.ErrorCode); err == nil && len(t.Partitions) == 0 {
+		err = kerr.UnknownTopicOrPartition
+	}
+	if err != nil {
+		return nil, nil, &web.StatusError{Status: web.Status(err), Err: admin.TopicError(name, err)}
+	}
+	return NewTopic(t), resp.Brokers, nil
 }

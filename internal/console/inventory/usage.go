@@ -37,6 +37,16 @@ type TopicUsage struct {
 	Records      int64      // the offsets between the starts and ends; -1 if one is unknown
 	Bytes        int64      // of all replicas; -1 if unknown
 	Rates        []ui.Point // records per second; empty until the second result
+	partitions   map[int32]int64
+}
+
+// PartitionBytes returns the size of a partition's largest replica, or -1 if it is unknown. Only the
+// usage of a single topic has it.
+func (u *TopicUsage) PartitionBytes(p int32) int64 {
+	if n, ok := u.partitions[p]; ok {
+		return n
+	}
+	return -1
 }
 
 // Rate returns the latest number of records per second, or -1 if it is unknown.
@@ -57,11 +67,12 @@ type Disk struct {
 
 // ClusterUsage is the usage of all topics and disks.
 type ClusterUsage struct {
-	At       time.Time
-	Disks    []Disk
-	DisksErr error      // why sizes are missing
-	Rates    []ui.Point // records per second, without internal topics
-	topics   map[string]*TopicUsage
+	At         time.Time
+	Disks      []Disk
+	DisksErr   error      // why sizes are missing
+	Rates      []ui.Point // records per second, without internal topics
+	topics     map[string]*TopicUsage
+	partitions map[int32]int64 // sizes, if there is only one topic
 }
 
 // Topic returns the usage of a topic. All of it is unknown if u is nil or lacks the topic.
@@ -97,7 +108,7 @@ func ReadUsage(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []k
 	sizes := u.readDisks(ctx, cl, topics, brokers)
 	wg.Wait()
 	for _, t := range topics {
-		tu := &TopicUsage{Starts: starts[t.Name], Ends: ends[t.Name], Bytes: sizes[t.Name]}
+		tu := &TopicUsage{Starts: starts[t.Name], Ends: ends[t.Name], Bytes: sizes[t.Name], partitions: u.partitions}
 		if u.DisksErr != nil {
 			tu.Bytes = -1
 		}
@@ -161,11 +172,20 @@ func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp
 func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
+	var only []kmsg.DescribeLogDirsRequestTopic // nil selects all
+	if len(topics) == 1 {
+		only, u.partitions = []kmsg.DescribeLogDirsRequestTopic{{Topic: topics[0].Name}}, map[int32]int64{}
+		for _, p := range topics[0].Partitions {
+			only[0].Partitions = append(only[0].Partitions, p.Partition)
+		}
+	}
 	responses, errs := make([]*kmsg.DescribeLogDirsResponse, len(brokers)), make([]error, len(brokers))
 	var wg sync.WaitGroup
 	for i, b := range brokers {
 		wg.Go(func() {
-			if responses[i], errs[i] = kmsg.NewPtrDescribeLogDirsRequest().RequestWith(ctx, cl.Broker(int(b.NodeID))); errs[i] == nil {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = only
+			if responses[i], errs[i] = req.RequestWith(ctx, cl.Broker(int(b.NodeID))); errs[i] == nil {
 				errs[i] = kerr.ErrorForCode(responses[i].ErrorCode)
 			}
 		})
@@ -185,7 +205,9 @@ func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
 					sizes[t.Topic] += p.Size
-					disk.Logs += p.Size
+					if disk.Logs += p.Size; only != nil {
+						u.partitions[p.Partition] = max(u.partitions[p.Partition], p.Size)
+					}
 				}
 			}
 			u.Disks = append(u.Disks, disk)

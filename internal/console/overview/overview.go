@@ -4,17 +4,53 @@
 package overview
 
 import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
 
+const listed = 6 // lines in a card
+
 // Section returns the overview.
 func Section() web.Section {
 	return web.Section{Name: "Overview", Path: "/", Icon: "overview", Routes: func(m *web.Mux) {
 		m.Page("GET /{$}", page)
-		m.Fragment("GET "+web.HealthPath, func(*web.Request) (ui.Node, error) { return "", nil })
+		m.Fragment("GET "+web.HealthPath, badge)
 	}}
+}
+
+// totals are the counts of a cluster. Internal topics count only for the health.
+type totals struct{ topics, partitions, offline, underReplicated int }
+
+func count(c *inventory.Cluster) (n totals) {
+	for _, t := range c.Topics {
+		if n.offline, n.underReplicated = n.offline+t.Offline, n.underReplicated+t.UnderReplicated; !t.Internal {
+			n.topics, n.partitions = n.topics+1, n.partitions+len(t.Partitions)
+		}
+	}
+	return n
+}
+
+func badge(r *web.Request) (ui.Node, error) {
+	c, err := inventory.Topics(r)
+	if err != nil {
+		return ui.Link("/", ui.Badge(ui.Bad, "Unreachable").Add(ui.A("title", err.Error()))), nil
+	}
+	b := ui.Badge(ui.Good, "Online")
+	if n := count(c); n.offline > 0 {
+		b = ui.Badge(ui.Bad, ui.Count(n.offline, "partition", "partitions")+" offline")
+	} else if n.underReplicated > 0 {
+		b = ui.Badge(ui.Warn, ui.Int(n.underReplicated)+" under-replicated")
+	}
+	return ui.Link("/", b), nil
 }
 
 func page(r *web.Request) (*ui.Page, error) {
@@ -22,5 +58,116 @@ func page(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ui.Page{Title: "Overview", Figures: []ui.Figure{{Label: "Brokers", Value: len(c.Brokers)}, {Label: "Topics", Value: len(c.Topics)}}}, nil
+	n := count(c)
+	checks, checksErr := diagnose(r)
+	usage, _ := inventory.Usage(r) // nil until it is known
+	usage = cmp.Or(usage, &inventory.ClusterUsage{DisksErr: web.ErrPending})
+	lags, lagsErr := inventory.Lags(r)
+	unknown := ui.Missing("Not known")
+	rate, size, groups := unknown, unknown, unknown
+	if len(usage.Rates) > 0 {
+		rate = ui.Rate(usage.Rates[len(usage.Rates)-1].Value)
+	}
+	if usage.DisksErr == nil {
+		var bytes int64
+		for _, d := range usage.Disks {
+			bytes += d.Logs
+		}
+		size = ui.Bytes(bytes)
+	}
+	if lagsErr == nil {
+		groups = ui.Int(len(lags.Groups))
+	}
+	return &ui.Page{
+		Title: "Overview", Lead: sentence(len(c.Brokers), n, checks, checksErr), Refresh: 2 * time.Second,
+		Figures: []ui.Figure{
+			{Label: "Brokers", Value: len(c.Brokers)},
+			{Label: "Topics", Value: ui.Int(n.topics)},
+			{Label: "Partitions", Value: ui.Int(n.partitions)},
+			{Label: "Groups", Value: groups},
+			{Label: "Stored", Value: size},
+			{Label: "Records in", Value: rate},
+		},
+		Body: []ui.Node{
+			findings(checks, checksErr), ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
+			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
+		},
+	}, nil
+}
+
+func firstSteps(r *web.Request) ui.Node {
+	return ui.Empty("send", "Get data flowing", ui.E("p", "There are no topics yet that you may describe. Create one, write to it, and read it back:"),
+		ui.Command(r.Command("topic", "create", "hello")), ui.Command("echo 'Hello, Kafka' | "+r.Command("produce", "hello")), ui.Command(r.Command("consume", "hello")),
+		ui.Button{Label: "Create topic", Icon: "plus", Primary: true, Href: "/new/topic", Disabled: r.DeniedIfReadOnly()},
+		ui.E("p", ui.Prose("Or run `ottla dev demo` for a node with generated data.")))
+}
+
+// card shows bars, or why there are none.
+func card(title, href, none string, err error, bars []ui.Bar) ui.Node {
+	body := ui.Bars(title, bars[:min(listed, len(bars))]...)
+	switch {
+	case len(bars) > 0:
+	case errors.Is(err, web.ErrPending):
+		body = ui.E("p.loading", "Loading…")
+	case err != nil:
+		body = ui.E("p.none.sentence", err)
+	default:
+		body = ui.E("p.none", none)
+	}
+	return ui.Card(title, ui.Link(href, ui.A("aria-label", title+": show all"), "Show all"), body)
+}
+
+func busiest(c *inventory.Cluster, u *inventory.ClusterUsage) ui.Node {
+	rate := func(t *inventory.Topic) float64 { return u.Topic(t.Name).Rate() }
+	active := slices.DeleteFunc(slices.Clone(c.Topics), func(t *inventory.Topic) bool { return t.Internal || rate(t) <= 0 })
+	slices.SortStableFunc(active, func(a, b *inventory.Topic) int { return cmp.Compare(rate(b), rate(a)) })
+	var bars []ui.Bar
+	for _, t := range active[:min(listed, len(active))] {
+		bars = append(bars, ui.Bar{Label: ui.TopicLink(t.Name), Text: ui.Rate(rate(t)), Fraction: rate(t) / rate(active[0])})
+	}
+	var err error
+	if len(u.Rates) == 0 {
+		err = web.ErrPending
+	}
+	return card("Busiest topics", "/topics?sort=-rate", "No topic is receiving records.", err, bars)
+}
+
+func largestLags(lags *inventory.ClusterLags, err error) ui.Node {
+	behind := slices.DeleteFunc(slices.Collect(maps.Values(lags.Groups)), func(g *inventory.GroupLag) bool { return g.Lag == 0 })
+	slices.SortFunc(behind, func(a, b *inventory.GroupLag) int {
+		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Group, b.Group))
+	})
+	var bars []ui.Bar
+	for _, g := range behind[:min(listed, len(behind))] {
+		bars = append(bars, ui.Bar{Label: ui.GroupLink(g.Group), Text: ui.Int(g.Lag), Fraction: float64(g.Lag) / float64(behind[0].Lag)})
+	}
+	return card("Largest lags", "/groups?sort=-lag", "No group is behind.", err, bars)
+}
+
+// disks shows the fullest log directories.
+func disks(u *inventory.ClusterUsage) ui.Node {
+	var bars []ui.Bar
+	for _, d := range u.Disks {
+		b := ui.Bar{Label: ui.Link(ui.Path("brokers", d.Broker), ui.A("title", d.Dir), "Broker ", d.Broker, ui.Muted(" ", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:])), Text: ui.Bytes(d.Logs)}
+		if d.Err != nil {
+			b.Text, b.Fraction, b.Tone = ui.Badge(ui.Bad, "Offline"), 1, ui.Bad
+		} else if d.Total > 0 {
+			b.Text, b.Fraction = ui.Bytes(d.Usable)+" free", 1-float64(d.Usable)/float64(d.Total)
+		}
+		if d.Err == nil && b.Fraction >= 0.9 {
+			b.Tone, b.Text = ui.Warn, []ui.Node{"only ", b.Text}
+		}
+		bars = append(bars, b)
+	}
+	slices.SortStableFunc(bars, func(a, b ui.Bar) int { return int(100*b.Fraction) - int(100*a.Fraction) })
+	return card("Disks", "/brokers", "The brokers report no log directories.", u.DisksErr, bars)
+}
+
+func moves(all []admin.RunningMove) ui.Node {
+	brokers := func(ids []int32) ui.Node { return ui.Join(ui.Map(ids, ui.BrokerLink), ", ") }
+	rows := make([][]ui.Node, min(20, len(all)))
+	for i := range rows {
+		rows[i] = []ui.Node{ui.TopicLink(all[i].Topic), all[i].Partition, brokers(all[i].Adding), brokers(all[i].Removing)}
+	}
+	return ui.If(len(all) > 0, ui.Card("Moves in progress", ui.Muted(ui.Count(len(all), "partition", "partitions")), ui.Rows("moves", []string{"Topic", "Partition", "To brokers", "From brokers"}, rows)))
 }

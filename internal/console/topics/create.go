@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
@@ -76,7 +77,7 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 				return r.Kadm.CreateTopics(r.Ctx, partitions, replicas, configs, name)
 			})
 			if err == nil {
-				await(r, name, func(partitions int) bool { return partitions > 0 })
+				await(r, func() bool { return online(r, name) > 0 })
 			}
 			return err
 		},
@@ -100,28 +101,34 @@ func parseConfigs(r *web.Request, invalid web.FieldErrors) map[string]*string {
 	return configs
 }
 
-// command returns a command with two words, its flags, and operands that may start with a hyphen.
+// command returns a command of one or two words, its flags, and operands that may start with a hyphen.
 func command(r *web.Request, args []string, operands ...string) string {
 	if strings.HasPrefix(operands[0], "-") {
 		return r.Command(slices.Concat(args, []string{"--"}, operands)...)
 	}
-	return r.Command(slices.Concat(args[:2], operands, args[2:])...)
+	words := 2
+	if args[0] != "topic" {
+		words = 1
+	}
+	return r.Command(slices.Concat(args[:words], operands, args[words:])...)
 }
 
-// await waits briefly until the brokers' metadata shows a change, so that the next page does.
-func await(r *web.Request, topic string, done func(partitions int) bool) {
-	for range 40 {
-		ready := 0
-		if t, _, err := describe(r, topic); err == nil {
-			ready = len(t.Partitions) - t.Offline
-		}
-		if done(ready) {
-			return
-		}
+// await waits briefly until a change is visible, so that the next page shows it.
+func await(r *web.Request, done func() bool) {
+	for deadline := time.Now().Add(3 * time.Second); !done() && time.Now().Before(deadline); {
 		select {
 		case <-r.Ctx.Done():
 			return
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+// online returns the number of a topic's partitions that have a leader.
+func online(r *web.Request, name string) int {
+	t, _, err := inventory.Describe(r.Ctx, r.Kafka, name)
+	if err != nil {
+		return 0
+	}
+	return len(t.Partitions) - t.Offline
 }

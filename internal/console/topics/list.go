@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"context"
 	"time"
 
 	"ottla.dev/ottla/internal/console/inventory"
@@ -34,12 +35,14 @@ func list(r *web.Request) (*ui.Page, error) {
 		}
 		rows, partitions = append(rows, next), partitions+len(t.Partitions)
 	}
+	var newest map[string][]inventory.Offset
 	create := ui.Button{Label: "Create topic", Icon: "plus", Href: "/new/topic", Primary: true, Disabled: r.DeniedIfReadOnly()}
 	return &ui.Page{
 		Title: "Topics", Actions: create, Refresh: 3 * time.Second,
 		Body: ui.Table[row]{
-			Label: "topics", URL: r.URL, Rows: rows, Columns: columns(),
-			Key: func(t row) string { return t.Name }, Text: func(t row) string { return t.Name },
+			Label: "topics", URL: r.URL, Rows: rows, Columns: columns(&newest),
+			Prepare: func(shown []row) { newest = newestRecords(r, shown) },
+			Key:     func(t row) string { return t.Name }, Text: func(t row) string { return t.Name },
 			Tools: []ui.Node{
 				ui.Checkbox("internal", "true", "Internal topics", internal),
 				ui.E("span.muted.push", ui.Count(len(rows), "topic", "topics"), ", ", ui.Count(partitions, "partition", "partitions")),
@@ -49,7 +52,20 @@ func list(r *web.Request) (*ui.Page, error) {
 	}, nil
 }
 
-func columns() []ui.Column[row] {
+// newestRecords finds the greatest timestamps, which may take a broker a disk read for each partition.
+// It is therefore done only for the rows that are shown.
+func newestRecords(r *web.Request, shown []row) map[string][]inventory.Offset {
+	topics, key := make([]*inventory.Topic, len(shown)), []byte("topics/newest")
+	for i, t := range shown {
+		topics[i], key = t.Topic, append(append(key, '/'), t.Name...)
+	}
+	newest, _ := web.Soon(r, string(key), 2*time.Second, 20*time.Millisecond, func(ctx context.Context) (map[string][]inventory.Offset, error) {
+		return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil
+	})
+	return newest
+}
+
+func columns(newest *map[string][]inventory.Offset) []ui.Column[row] {
 	return []ui.Column[row]{
 		{Title: "Topic", Compare: ui.By(func(t row) string { return t.Name }), Cell: func(t row) ui.Node { return ui.TopicLink(t.Name) }},
 		{Title: "Partitions", Number: true, Wide: true, Compare: ui.By(func(t row) int { return len(t.Partitions) }), Cell: func(t row) ui.Node { return ui.Int(len(t.Partitions)) }},
@@ -59,13 +75,14 @@ func columns() []ui.Column[row] {
 		{Title: "Rate", Number: true, Wide: true, Compare: ui.By(func(t row) float64 { return t.usage.Rate() }), Cell: func(t row) ui.Node {
 			return []ui.Node{ui.If(t.usage.Rate() > 0, ui.Spark("Recent rate", t.usage.Rates)), known(t.usage.Rate(), ui.Rate)}
 		}},
+		{Title: "Last write", Number: true, Wide: true, Cell: func(t row) ui.Node { return lastWrite((*newest)[t.Name]...) }},
 		{Title: "Largest lag", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.lag }), Cell: func(t row) ui.Node { return known(t.lag, ui.Int) }},
 		{Title: "Health", Compare: ui.By(func(t row) int { return -t.Offline<<20 - t.UnderReplicated }), Cell: func(t row) ui.Node { return ui.Badge(t.Health()) }},
 	}
 }
 
 // known formats a figure, or marks it as missing if it is negative.
-func known[N int64 | float64](n N, format func(N) string) ui.Node {
+func known[N int64 | float64, T any](n N, format func(N) T) ui.Node {
 	if n < 0 {
 		return ui.Missing("Not known")
 	}

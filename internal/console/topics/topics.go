@@ -1,19 +1,47 @@
-// Package topics is the console's section on topics: the list, each topic's partitions, consumers and
-// configs, and the changes to topics. It has no state of its own, and reads the figures of the list
-// from package inventory.
+// Package topics is the console's section on topics: the list, each topic's messages, partitions,
+// consumers and configs, and the changes to topics. The list's figures come from package inventory;
+// messages are read by package browse and decoded by package payload. All state of a page is in its
+// URL, and a search or live tail runs in the goroutine of its request.
 package topics
 
 import (
+	_ "embed"
+
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
 
+var (
+	//go:embed topics.css
+	style string
+	//go:embed topics.js
+	script string
+)
+
 // Section returns the topic pages.
 func Section() web.Section {
-	return web.Section{Name: "Topics", Path: "/topics", Icon: "topics", Names: names, Routes: func(m *web.Mux) {
+	return web.Section{Name: "Topics", Path: "/topics", Icon: "topics", Names: names, Style: style, Script: script, Routes: func(m *web.Mux) {
 		m.Page("GET /topics", list)
 		m.Change("/new/topic", web.Change{Form: createForm, Plan: planCreate})
+
+		const one = "/topics/{topic}"
+		m.Fragment("GET "+one+"/figures", with((*topic).figures))
+		m.Page("GET "+one+"/partitions", with((*topic).partitions))
+		m.Page("GET "+one+"/consumers", with((*topic).consumers))
+		m.Page("GET "+one+"/configs", with((*topic).configs))
+		m.Change(one+"/configs/{config}", web.Change{Form: with((*topic).configForm), Plan: with((*topic).planConfig)})
+		m.Change(one+"/add-partitions", web.Change{Form: with((*topic).addPartitionsForm), Plan: with((*topic).planAddPartitions)})
+		m.Change(one+"/delete-records", web.Change{Form: with((*topic).deleteRecordsForm), Plan: with((*topic).planDeleteRecords)})
+		m.Change(one+"/delete", web.Change{Plan: with((*topic).planDelete)})
+
+		m.Page("GET "+one, with((*topic).messages))
+		m.Page("GET "+one+"/records/{partition}/{offset}", with((*topic).recordPage))
+		m.Fragment("GET "+one+"/records/{partition}/{offset}/panel", with((*topic).recordPanel))
+		m.Stream("GET "+one+"/search", withQuery((*query).search))
+		m.Stream("GET "+one+"/live", withQuery((*query).live))
+		m.Download("GET "+one+"/export", export)
+		m.Change(one+"/produce", web.Change{Form: with((*topic).produceForm), Plan: with((*topic).planProduce)})
 	}}
 }
 

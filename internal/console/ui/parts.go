@@ -27,6 +27,7 @@ type Page struct {
 	Lead    Node  // a sentence below the title
 	Actions Node  // buttons
 	Figures []Figure
+	Summary Node  // in place of Figures, such as a Lazy that reloads them
 	Tabs    []Ref // the tab whose Href is the request's path is selected
 	Body    Node
 	// Refresh is the interval at which the browser reloads the page in place while it is visible.

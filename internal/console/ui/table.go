@@ -36,6 +36,7 @@ type Table[T any] struct {
 	Key     func(T) string // identifies a row, so that a refresh does not move it
 	Text    func(T) string // the text that the filter searches; nil for no filter
 	Tools   Node           // beside the filter; its inputs are submitted with it
+	Prepare func([]T)      // if not nil, gets the rows that are shown, before their cells are rendered
 	Empty   Node           // shown if there are no rows
 }
 
@@ -47,6 +48,9 @@ func (t Table[T]) Node() Node {
 	rows, pager := t.Rows, Node(nil)
 	if t.URL != nil {
 		rows, pager = t.page(t.arrange())
+	}
+	if t.Prepare != nil {
+		t.Prepare(rows)
 	}
 	var body Node = E(".scroll", A("tabindex", 0), A("role", "group"), A("aria-label", t.Label), E("table",
 		E("thead", E("tr", Map(t.Columns, t.heading))), E("tbody", Map(rows, t.row))))

@@ -31,6 +31,7 @@ type Plan struct {
 	// Command is the equivalent command, without secrets; see Request.Command. If it differs after the
 	// confirmation, the preview is shown again.
 	Command string
+	Private bool   // Command holds the content of records, so the audit log does not get it
 	Button  string // such as "Delete topic"
 	Danger  bool
 	Confirm string // a name that the user must type
@@ -78,7 +79,11 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	}
 	err = p.Apply()
 	r.Forget()
-	if r.Audit(strings.TrimSuffix(p.Title+": "+p.Command, ": "), err); err != nil && p.Immediate {
+	action := p.Title
+	if p.Command != "" && !p.Private {
+		action += ": " + p.Command
+	}
+	if r.Audit(action, err); err != nil && p.Immediate {
 		return c.showForm(w, r, err)
 	} else if err != nil {
 		return c.showPreview(w, r, p, err)
@@ -125,7 +130,7 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 			problem = errors.New("some values are invalid; see below")
 		}
 	}
-	r.auditDenial(problem)
+	r.AuditDenial(problem)
 	r.writePage(w, http.StatusOK, &ui.Page{Title: f.Title, Crumbs: f.Crumbs, Lead: f.Lead, Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
 		ui.E(".fields", ui.Error(problem), ui.Map(f.Fields, func(f ui.Field) ui.Node { return f })),
 		ui.E("footer", ui.E("button.button.primary", cmp.Or(f.Submit, "Preview")), ui.Button{Label: "Cancel", Href: back(f.Crumbs)}))})

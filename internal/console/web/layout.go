@@ -17,7 +17,7 @@ func (r *Request) writePage(w http.ResponseWriter, status int, p *ui.Page) {
 	if r.pending.Load() && refresh > 0 {
 		refresh = 500 * time.Millisecond
 	}
-	main := ui.E("main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()), header(p), ui.Figures(p.Figures...), tabs(p.Tabs, r.URL.EscapedPath()), p.Body)
+	main := ui.E("main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()), header(p), ui.Figures(p.Figures...), p.Summary, tabs(p.Tabs, r.URL.EscapedPath()), p.Body)
 	if r.http.Header.Get(partHeader) != "" {
 		writeHTML(w, status, ui.Render(main, r.session.token))
 		return

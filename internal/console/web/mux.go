@@ -42,7 +42,7 @@ func (m *Mux) Fragment(pattern string, fragment func(*Request) (ui.Node, error))
 	m.handle(pattern, requestTimeout, func(w http.ResponseWriter, r *Request) error {
 		n, err := fragment(r)
 		if err != nil {
-			r.auditDenial(err)
+			r.AuditDenial(err)
 			n = ui.Error(err)
 		}
 		writeHTML(w, http.StatusOK, ui.Render(n, r.session.token))
@@ -94,7 +94,7 @@ func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.Resp
 			err = recovered(func() error { return serve(w, r) })
 		}
 		if err != nil {
-			r.auditDenial(err)
+			r.AuditDenial(err)
 			r.writePage(w, Status(err), errorPage(err))
 		}
 	})
@@ -145,7 +145,8 @@ func (c *connection) repeats(request string) bool {
 	return false
 }
 
-func (r *Request) auditDenial(err error) {
+// AuditDenial records an error if it is a denial. The frame does that for the errors that handlers return.
+func (r *Request) AuditDenial(err error) {
 	if Status(err) == http.StatusForbidden {
 		r.server.cfg.Audit.Warn("console request denied", "user", r.User, "client", r.http.RemoteAddr, "path", r.URL.EscapedPath(), "error", err)
 	}

@@ -79,9 +79,9 @@ func (r *Request) Audit(action string, err error) {
 	}
 }
 
-// Metrics returns the metrics of the node that serves the console. They cover all topics, so they
-// require DESCRIBE on the cluster.
-func (r *Request) Metrics() ([]*dto.MetricFamily, error) {
+// Metrics returns a function that reads the metrics of the node that serves the console. They cover
+// all topics, so they require DESCRIBE on the cluster.
+func (r *Request) Metrics() (func() ([]*dto.MetricFamily, error), error) {
 	if r.server.cfg.Metrics == nil {
 		return nil, errors.New("only the console of an Ottla node has the node's metrics")
 	}
@@ -90,7 +90,7 @@ func (r *Request) Metrics() ([]*dto.MetricFamily, error) {
 	} else if !slices.Contains(ops, kmsg.ACLOperationDescribe) {
 		return nil, Errorf(http.StatusForbidden, "metrics require DESCRIBE on the cluster")
 	}
-	return r.server.cfg.Metrics()
+	return r.server.cfg.Metrics, nil
 }
 
 const readOnlyMessage = "The console is read-only"

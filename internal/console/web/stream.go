@@ -39,7 +39,7 @@ func (m *Mux) Stream(pattern string, stream func(*Request, *Stream) error) {
 			err = recovered(func() error { return stream(r, s) })
 		}
 		if err != nil {
-			r.auditDenial(err)
+			r.AuditDenial(err)
 			s.send("error", "", ui.Error(err), 0)
 		}
 		s.send("end", "", nil, 0)

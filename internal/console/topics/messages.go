@@ -1,0 +1,179 @@
+package topics
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+
+	"ottla.dev/ottla/internal/console/browse"
+	"ottla.dev/ottla/internal/console/payload"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+const (
+	pageRecords = 50
+	cellBytes   = 240
+)
+
+// messages is the first tab: a page of records, a search, or the live tail.
+func (t *topic) messages() (*ui.Page, error) {
+	q, err := t.query()
+	var body ui.Node
+	switch {
+	case err != nil:
+	case t.r.Value("live") != "":
+		body = q.liveView()
+	case len(q.filter) > 0:
+		body, err = q.searchView()
+	default:
+		body, err = q.pageView()
+	}
+	t.r.AuditDenial(err)
+	return t.page(0, ui.E(".list", q.toolbar(), ui.Error(err), body),
+		ui.E("aside.panel", ui.A("id", "record"), ui.A("aria-label", "Record"), ui.A("hidden", ""), ui.A("tabindex", -1), ui.A("data-base", t.path("records")))), nil
+}
+
+func (q *query) toolbar() ui.Node {
+	r, live := q.r, q.r.Value("live") != ""
+	input := func(name, label, hint string) ui.Node {
+		return ui.E("label.prefixed", ui.E("span", label), ui.E("input", ui.A("name", name), ui.A("value", r.Value(name)), ui.A("placeholder", hint), ui.A("autocomplete", "off")))
+	}
+	orders := []ui.Option{{Label: "Newest first"}, {Value: "oldest", Label: "Oldest first"}}
+	if r.Value("from") != "" {
+		orders = []ui.Option{{Label: "Oldest first"}, {Value: "newest", Label: "Newest first"}}
+	}
+	toggle := ui.Button{Label: "Live", Icon: "play", Href: q.link(q.path(), "live", "true", "cursor", "", "from", "", "to", "", "order", "")}
+	if live {
+		toggle = ui.Button{Label: "Stop", Icon: "stop", Href: q.link(q.path(), "live", "")}
+	}
+	return ui.E("form.toolbar.browser", ui.A("action", q.path()),
+		ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "filter"), ui.A("value", r.Value("filter")),
+			ui.A("aria-label", "Filter"), ui.A("placeholder", "Text, or value.field=x"), ui.A("autocomplete", "off"),
+			ui.A("title", "Text to find anywhere, or conditions such as key=7, value.total>100, value.city~ber and header.source!=web"))),
+		ui.If(!live, input("from", "From", "offset, time"), input("to", "To", "offset, time")), input("partitions", "Partitions", "all"),
+		ui.If(!live, ui.Select("order", "Order", r.Value("order"), orders...)), ui.Select("format", "Format", string(q.format), formats()...),
+		ui.If(live, ui.Hidden("live", "true")), ui.Map(q.columns, func(name string) ui.Node { return ui.Hidden("column", name) }),
+		ui.E("button.button", "Apply"), toggle)
+}
+
+func (q *query) exports() ui.Node {
+	b := ui.Button{Icon: "download", Small: true}
+	if q.r.NoExport {
+		b.Disabled = "Export is turned off for this console"
+	}
+	lines, csv := b, b
+	lines.Label, lines.Href = "JSON lines", q.link(q.path("export"), "cursor", "")
+	csv.Label, csv.Href = "CSV", q.link(q.path("export"), "cursor", "", "as", "csv")
+	return ui.E(".tools", ui.Muted("Export all"), lines, csv)
+}
+
+func (q *query) pageView() (ui.Node, error) {
+	c, notices, err := q.cursor(false)
+	if err != nil {
+		return nil, err
+	}
+	reader := browse.NewReader(q.fetch, c, q.newest)
+	var rows []ui.Node
+	for len(rows) < pageRecords {
+		record, err := reader.Next(q.r.Ctx)
+		if err != nil {
+			return nil, err
+		} else if record == nil {
+			break
+		}
+		rows = append(rows, q.row(record, q.decoder.Message(&record.Record, q.format)))
+	}
+	more, err := reader.Peek(q.r.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(rows) == 0 {
+		return []ui.Node{notices, q.empty()}, nil
+	}
+	first := ui.Button{Label: "First page", Small: true, Href: q.link(q.path(), "cursor", "")}
+	next := ui.Button{Label: map[bool]string{true: "Older", false: "Newer"}[q.newest], Small: true, Href: q.link(q.path(), "cursor", reader.Cursor().String())}
+	if more == nil {
+		next.Disabled = "There are no more records"
+	}
+	return []ui.Node{notices, q.table(rows, ui.E("footer", q.exports(), ui.E(".tools",
+		ui.If(more != nil, ui.Muted("Up to ", ui.Int(reader.Cursor().Remaining()), " more")), ui.If(q.r.Value("cursor") != "", first), next)))}, nil
+}
+
+func (q *query) empty() ui.Node {
+	if q.r.Value("from")+q.r.Value("to")+q.r.Value("partitions")+q.r.Value("cursor") != "" {
+		return ui.Empty("search", "No records in this range", ui.Button{Label: "Show the newest records", Href: q.path()})
+	}
+	return ui.Empty("send", "No records", ui.E("p", "Produce one here, or from the command line:"), ui.Command("echo 'Hello' | "+command(q.r, []string{"produce"}, q.Name)))
+}
+
+func (q *query) table(rows []ui.Node, below ...ui.Node) ui.Node {
+	th := func(class, title string) ui.Node { return ui.E("th"+class, ui.A("scope", "col"), title) }
+	extra := ui.Map(q.columns, func(name string) ui.Node {
+		return ui.E("th", ui.A("scope", "col"), name, ui.E("a.remove", ui.A("aria-label", "Remove column "+name), ui.A("title", "Remove this column"),
+			ui.A("href", q.withColumns(slices.DeleteFunc(slices.Clone(q.columns), func(other string) bool { return other == name }))), ui.Icon("close")))
+	})
+	return ui.E(".table.records", ui.E(".scroll", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "records"), ui.E("table",
+		ui.E("thead", ui.E("tr", th(".time", "Time"), th(".number", "Partition"), th(".number", "Offset"), th(".key", "Key"), extra, th(".value", "Value"), th(".number.wide", "Size"))),
+		ui.E("tbody", ui.A("id", "records"), rows))), below)
+}
+
+func (q *query) withColumns(columns []string) string {
+	u, _ := url.Parse(q.link(q.path())) // link returns a valid URL
+	values := u.Query()
+	values["column"] = columns
+	u.RawQuery = values.Encode()
+	return u.String()
+}
+
+func (q *query) row(r *browse.Record, m *payload.Message) ui.Node {
+	extra := ui.Map(q.columns, func(name string) ui.Node {
+		if values := m.Field(name); len(values) > 0 {
+			return ui.E("td.mono.extra", payload.Clip(values[len(values)-1], cellBytes))
+		}
+		return ui.E("td", ui.Missing("The record has no such field"))
+	})
+	return ui.E("tr", ui.A("data-record", itoa(r.Partition)+"/"+itoa(r.Offset)),
+		ui.E("td.time", timestamp(r)), ui.E("td.number.partition", r.Partition), ui.E("td.number.offset", ui.Link(q.path("records", r.Partition, r.Offset), r.Offset)),
+		ui.E("td.mono.key", brief(m.Key)), extra,
+		ui.E("td.mono.value", ui.If(r.State == browse.Aborted || r.State == browse.Undecided, transaction(r.State), " "), brief(m.Value)),
+		ui.E("td.number.wide.muted", ui.Bytes(r.Size())))
+}
+
+func timestamp(r *browse.Record) ui.Node {
+	if r.Timestamp.UnixMilli() < 0 {
+		return ui.Missing("The record has no timestamp")
+	}
+	return ui.Time(r.Timestamp)
+}
+
+func transaction(s browse.State) ui.Node {
+	return ui.Badge(map[browse.State]ui.Tone{browse.Committed: ui.Good, browse.Aborted: ui.Bad, browse.Undecided: ui.Warn}[s], string(cmp.Or(s, "none")))
+}
+
+// brief shows a payload on one line. Null, empty, binary and undecodable data each look different.
+func brief(p payload.Payload) ui.Node {
+	text := payload.Clip(p.Text, cellBytes)
+	switch {
+	case p.Raw == nil:
+		return ui.E("em.absent", "null")
+	case len(p.Raw) == 0:
+		return ui.E("em.absent", "empty")
+	case p.Err != nil:
+		return []ui.Node{ui.Badge(ui.Warn, "undecodable").Add(ui.A("title", p.Err.Error())), " ", text}
+	case p.Format == payload.Hex:
+		return []ui.Node{ui.Badge(ui.Neutral, "hex"), " ", text}
+	}
+	return text
+}
+
+// withQuery adapts a method of query to a stream.
+func withQuery(handle func(*query, *web.Stream) error) func(*web.Request, *web.Stream) error {
+	return func(r *web.Request, s *web.Stream) error {
+		q, err := with((*topic).query)(r)
+		if err != nil {
+			return err
+		}
+		return handle(q, s)
+	}
+}

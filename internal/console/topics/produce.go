@@ -1,0 +1,189 @@
+package topics
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/payload"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+const (
+	null            = "null" // the format of a missing key or value
+	maxCommandBytes = 4000
+)
+
+func (t *topic) produceForm() (*ui.Form, error) {
+	q, err := t.query()
+	if err != nil {
+		return nil, err
+	}
+	m := &payload.Message{Key: payload.Payload{Raw: []byte{}, Format: payload.Text}, Value: payload.Payload{Raw: []byte{}, Format: payload.Text}}
+	partition, offset, copied := strings.Cut(t.r.URL.Query().Get("copy"), "/")
+	if copied {
+		record, err := q.read(partition, offset)
+		if err != nil {
+			return nil, err
+		}
+		m = q.decoder.Message(&record.Record, payload.Auto)
+	}
+	kinds := func(part string) []ui.Option {
+		all := []ui.Option{{Value: "text", Label: "Text"}, {Value: "json", Label: "JSON"}, {Value: "hex", Label: "Hex"}, {Value: null, Label: "Null"}}
+		if t.r.Registry() != nil {
+			all = append(all, ui.Option{Value: "registry", Label: "JSON, encoded with the latest schema of " + t.Name + "-" + part})
+		}
+		return all
+	}
+	key, keyFormat := editable(m.Key, "\r\n")
+	value, valueFormat := editable(m.Value, "\r")
+	if copied && len(m.Key.Raw) == 0 && m.Key.Raw != nil {
+		keyFormat = "hex" // empty text would be null
+	}
+	var headers []string
+	for _, h := range m.Headers {
+		text, format := editable(h.Payload, "\r\n")
+		if format == "hex" || format == null {
+			h.Name += ":" + format
+		}
+		headers = append(headers, h.Name+"="+text)
+	}
+	return &ui.Form{Title: "Produce a record", Crumbs: crumbs(t.Name), Fields: []ui.Field{
+		{Name: "key", Label: "Key", Value: key, Half: true, Placeholder: "None"},
+		{Name: "key-as", Label: "Key format", Value: keyFormat, Options: kinds("key"), Half: true},
+		{Name: "value", Label: "Value", Value: value, Type: "textarea"},
+		{Name: "value-as", Label: "Value format", Value: valueFormat, Options: kinds("value"), Half: true, Help: "A null value is a tombstone."},
+		{Name: "partition", Label: "Partition", Type: "number", Value: partition, Half: true, Placeholder: "By key"},
+		{Name: "headers", Label: "Headers", Type: "textarea", Value: strings.Join(headers, "\n"), Help: "One name=value on each line. Write name:hex=00ff for bytes, and name:null= for no value."},
+	}}, nil
+}
+
+// editable returns a payload as the text of a field, and its format. What contains a character that
+// the field would change is given as hex.
+func editable(p payload.Payload, unsafe string) (text, format string) {
+	switch {
+	case p.Raw == nil:
+		return "", null
+	case p.Format != payload.Registry && strings.ContainsAny(p.Text, unsafe):
+		return hex.EncodeToString(p.Raw), "hex"
+	}
+	return p.Text, string(p.Format)
+}
+
+func (t *topic) encode(text, format, subject string) ([]byte, error) {
+	switch format {
+	case null:
+		if text != "" {
+			return nil, errors.New("the format is null, so this must be empty")
+		}
+		return nil, nil
+	case "hex":
+		data, err := hex.AppendDecode([]byte{}, []byte(strings.Join(strings.Fields(text), "")))
+		if err != nil {
+			return nil, errors.New("invalid hex: expected pairs of the digits 0-9 and a-f")
+		}
+		return data, nil
+	case "json":
+		if err := json.Unmarshal([]byte(text), new(json.RawMessage)); err != nil {
+			return nil, fmt.Errorf("invalid JSON: %w", err)
+		}
+	case "registry":
+		encode, _, err := t.r.Registry().Schemas().Encoder(t.r.Ctx, subject)
+		if err != nil {
+			return nil, err
+		}
+		return encode([]byte(text))
+	case "text", "":
+	default:
+		return nil, fmt.Errorf("invalid format %q", format)
+	}
+	return append([]byte{}, text...), nil
+}
+
+// submitted returns the record of the form. Its partition is -1 unless one was chosen.
+func (t *topic) submitted() (*kgo.Record, error) {
+	r, record, invalid := t.r, &kgo.Record{Topic: t.Name, Partition: -1}, web.FieldErrors{}
+	var err error
+	if format := r.Value("key-as"); r.Form.Get("key") != "" || format != "text" && format != "" {
+		if record.Key, err = t.encode(r.Form.Get("key"), format, t.Name+"-key"); err != nil {
+			invalid["key"] = err.Error()
+		}
+	}
+	if record.Value, err = t.encode(r.Form.Get("value"), r.Value("value-as"), t.Name+"-value"); err != nil {
+		invalid["value"] = err.Error()
+	}
+	if text := r.Value("partition"); text != "" {
+		p, err := strconv.ParseUint(text, 10, 31)
+		if record.Partition = int32(p); err != nil || int(p) >= len(t.Partitions) {
+			invalid["partition"] = "Expected a number from 0 to " + itoa(len(t.Partitions)-1) + "."
+		}
+	}
+	for line := range strings.SplitSeq(r.Form.Get("headers"), "\n") {
+		name, text, ok := strings.Cut(line, "=")
+		format := "text"
+		if i := strings.LastIndexByte(name, ':'); i >= 0 && slices.Contains([]string{"hex", null}, name[i+1:]) {
+			name, format = name[:i], name[i+1:]
+		}
+		switch value, err := t.encode(text, format, ""); {
+		case strings.TrimSpace(line) == "":
+		case !ok:
+			invalid["headers"] = "Expected name=value, but found " + line
+		case err != nil:
+			invalid["headers"] = name + ": " + err.Error()
+		default:
+			record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: value})
+		}
+	}
+	if len(invalid) > 0 {
+		return nil, invalid
+	}
+	return record, nil
+}
+
+func (t *topic) planProduce() (*web.Plan, error) {
+	q, err := t.query()
+	if err != nil {
+		return nil, err
+	}
+	record, err := t.submitted()
+	if err != nil {
+		return nil, err
+	}
+	m, args, where := q.decoder.Message(record, payload.Auto), []string{"produce", "--input", "records"}, "chosen by the key, as a Java producer would"
+	options := []kgo.Opt{kgo.ProducerBatchMaxBytes(32 << 20), kgo.RecordDeliveryTimeout(20 * time.Second), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	if record.Partition >= 0 {
+		where = itoa(record.Partition)
+		args, options = append(args, "--partition", where), append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	} else if record.Key == nil {
+		where = "any"
+	}
+	p := &web.Plan{
+		Title: "Produce a record to " + t.Name, Crumbs: crumbs(t.Name), Button: "Produce", Private: true,
+		Preview: ui.Facts("Partition", where, "Key", ui.Mono(brief(m.Key)), "Value", []ui.Node{ui.Mono(brief(m.Value)), ui.Muted(" ", ui.Bytes(len(record.Value)))}, "Headers", len(record.Headers)),
+	}
+	if line := "{" + recordFields(record) + "}"; len(line) <= maxCommandBytes {
+		p.Command = `printf '%s\n' ` + strings.TrimPrefix(ui.Shell(line), "ottla ") + " | " + command(t.r, args, t.Name)
+	}
+	p.Apply = func() error {
+		cl, err := t.r.NewClient(options...)
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		if err := cl.ProduceSync(t.r.Ctx, record).FirstErr(); err != nil {
+			return admin.TopicError(t.Name, err)
+		}
+		p.Done = fmt.Sprintf("Produced a record to partition %d at offset %d.", record.Partition, record.Offset)
+		return nil
+	}
+	return p, nil
+}

@@ -1,0 +1,188 @@
+package topics
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/browse"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/payload"
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+const (
+	maxColumns    = 8
+	earliestLocal = -4 // the timestamp of ListOffsets for the first offset that is not only in remote storage
+)
+
+// query is the state of the message browser, which is all in the URL.
+type query struct {
+	*topic
+	newest  bool
+	chosen  []int32
+	filter  payload.Filter
+	format  payload.Format
+	columns []string
+	decoder payload.Decoder
+	fetch   browse.Fetch
+}
+
+func formats() []ui.Option {
+	return []ui.Option{
+		{Label: "Detect format"},
+		{Value: string(payload.JSON), Label: "JSON"},
+		{Value: string(payload.Text), Label: "Text"},
+		{Value: string(payload.Hex), Label: "Hex"},
+		{Value: string(payload.Registry), Label: "Schema registry"},
+		{Value: string(payload.Protobuf), Label: "Raw Protobuf"},
+	}
+}
+
+// query parses the URL. The result can show the toolbar even if there is an error.
+func (t *topic) query() (*query, error) {
+	r := t.r
+	q := &query{topic: t, format: payload.Format(r.Value("format")), fetch: browse.Kafka(r.Kafka, t.Topic)}
+	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""
+	if registry := r.Registry(); registry != nil {
+		q.decoder.Registry = registry.Schemas().Decoder(r.Ctx, false)
+	}
+	for _, name := range r.Form["column"] {
+		if payload.IsField(name) && !slices.Contains(q.columns, name) && len(q.columns) < maxColumns {
+			q.columns = append(q.columns, name)
+		}
+	}
+	var badFilter, badPartitions, badFormat error
+	q.filter, badFilter = payload.ParseFilter(r.Value("filter"))
+	q.chosen, badPartitions = parsePartitions(r.Value("partitions"), len(t.Partitions))
+	if !slices.ContainsFunc(formats(), func(o ui.Option) bool { return o.Value == string(q.format) }) {
+		badFormat = fmt.Errorf("invalid format %q", q.format)
+	}
+	return q, errors.Join(badFilter, badPartitions, badFormat)
+}
+
+// link returns the address of the browser, or of one of its parts, with some parameters changed.
+func (q *query) link(path string, pairs ...string) string {
+	values := q.r.URL.Query()
+	for name := range values {
+		if values.Get(name) == "" || name == "view" || name == "all" {
+			values.Del(name)
+		}
+	}
+	u := *q.r.URL
+	u.Path, u.RawPath, u.RawQuery = path, "", values.Encode()
+	return ui.With(&u, pairs...)
+}
+
+// parsePartitions parses a list such as 0,2,4-7. The empty list stands for all n partitions.
+func parsePartitions(text string, n int) (chosen []int32, err error) {
+	selected := make([]bool, n)
+	for word := range strings.SplitSeq(cmp.Or(text, "0-"+itoa(n-1)), ",") {
+		first, last, isRange := strings.Cut(word, "-")
+		if !isRange {
+			last = first
+		}
+		from, badFrom := strconv.Atoi(strings.TrimSpace(first))
+		to, badTo := strconv.Atoi(strings.TrimSpace(last))
+		if badFrom != nil || badTo != nil || from > to || to >= n {
+			return nil, fmt.Errorf("invalid partitions %q: expected numbers from 0 to %d, such as 0,2 or 4-7", word, n-1)
+		}
+		for p := from; p <= to; p++ {
+			selected[p] = true
+		}
+	}
+	for p, ok := range selected {
+		if ok {
+			chosen = append(chosen, int32(p))
+		}
+	}
+	return chosen, nil
+}
+
+// parseTime parses a time in RFC 3339 format or as the console shows it. The default zone is UTC.
+func parseTime(text string) (time.Time, error) {
+	text = strings.ReplaceAll(strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1), " ", "")
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, nil
+		}
+	}
+	return time.Parse(time.DateOnly, text)
+}
+
+// bound returns the offset in each partition that the parameter from or to names, or nil if it is
+// empty. Both are inclusive, so after is 1 for the parameter to. -1 stands for the end of a partition.
+func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
+	text := q.r.Value(name)
+	if text == "" {
+		return nil, nil
+	}
+	if n, err := strconv.ParseInt(strings.ReplaceAll(text, ",", ""), 10, 63); err == nil && n >= 0 {
+		return slices.Repeat([]inventory.Offset{{Offset: n + after}}, len(q.Partitions)), nil
+	}
+	at, err := parseTime(text)
+	if ago, notDuration := time.ParseDuration(strings.TrimSuffix(text, " ago")); notDuration == nil {
+		at, err = time.Now().Add(-ago.Abs()), nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text)
+	}
+	listed, err := admin.ListOffsets(q.r.Ctx, admin.OffsetsAt(q.r.Kadm, at.Add(time.Duration(after)*time.Millisecond)), q.Name, q.chosen)
+	offsets := make([]inventory.Offset, len(q.Partitions))
+	for _, p := range q.chosen {
+		offsets[p].Offset = listed[p]
+	}
+	return offsets, err
+}
+
+// cursor returns the offsets to read, and notices about what it leaves out. With local, that includes
+// records that are only in remote storage.
+func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err error) {
+	if text := q.r.Value("cursor"); text != "" {
+		c, err = browse.ParseCursor(text)
+		return c, nil, err
+	}
+	if len(q.chosen) > browse.MaxPartitions {
+		return c, nil, fmt.Errorf("too many partitions: choose up to %d of the %d, such as 0-%d", browse.MaxPartitions, len(q.Partitions), browse.MaxPartitions-1)
+	}
+	from, badFrom := q.bound("from", 0)
+	to, badTo := q.bound("to", 1)
+	if err := errors.Join(badFrom, badTo); err != nil {
+		return c, nil, err
+	}
+	starts, ends := q.offsets(inventory.Earliest), q.offsets(inventory.Latest)
+	locals := starts
+	if local && q.r.Value("remote") == "" {
+		locals = q.offsets(earliestLocal)
+	}
+	var missing []ui.Node
+	var remote int64
+	for _, p := range q.chosen {
+		r := browse.Range{Partition: p, Low: starts[p].Offset, High: ends[p].Offset}
+		if r.Low < 0 || r.High < 0 {
+			missing = append(missing, p)
+			continue
+		}
+		if from != nil {
+			r.Low = max(r.Low, from[p].Offset)
+		}
+		if to != nil {
+			r.High = min(r.High, to[p].Offset)
+		}
+		if skip := min(locals[p].Offset, r.High) - r.Low; skip > 0 {
+			remote, r.Low = remote+skip, r.Low+skip
+		}
+		c.Ranges = append(c.Ranges, r)
+	}
+	c.Partial = len(missing) > 0 || remote > 0
+	return c, []ui.Node{
+		ui.If(len(missing) > 0, ui.Notice(ui.Warn, "Partitions without a leader that responds are left out.", ui.Join(missing, ", "))),
+		ui.If(remote > 0, ui.Notice(ui.Info, ui.Count(remote, "record is", "records are")+" only in remote storage, and left out of the search.",
+			"Reading them is slower, and the storage provider may charge for it. ", ui.Link(q.link(q.path(), "remote", "true"), "Search them too"))),
+	}, nil
+}

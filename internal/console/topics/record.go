@@ -1,0 +1,215 @@
+package topics
+
+import (
+	"cmp"
+	"encoding/hex"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/console/browse"
+	"ottla.dev/ottla/internal/console/payload"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// What a record shows before the user asks for all of it.
+const (
+	previewBytes  = 16 << 10
+	previewFields = 500
+	maxFields     = 20_000
+)
+
+// read returns one record.
+func (q *query) read(partition, offset string) (*browse.Record, error) {
+	p, badPartition := strconv.ParseUint(partition, 10, 31)
+	o, badOffset := strconv.ParseUint(offset, 10, 62)
+	if badPartition != nil || badOffset != nil {
+		return nil, web.Errorf(http.StatusNotFound, "invalid record %s/%s: expected a partition and an offset", partition, offset)
+	}
+	record, err := browse.NewReader(q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false).Next(q.r.Ctx)
+	if record == nil && err == nil {
+		err = web.Errorf(http.StatusNotFound, "%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet", q.Name, p, o)
+	}
+	return record, err
+}
+
+// detail is a record in the side panel, or on the page of its permanent link.
+type detail struct {
+	*query
+	record *browse.Record
+	panel  bool
+	fields int // how many more the trees may show
+	links  int // how many fields have links
+}
+
+func (t *topic) detail(panel bool) (*detail, error) {
+	q, err := t.query()
+	if err != nil {
+		return nil, err
+	}
+	d := &detail{query: q, panel: panel, fields: previewFields}
+	if t.r.Value("all") != "" {
+		d.fields = maxFields
+	}
+	d.record, err = q.read(t.r.Name("partition"), t.r.Name("offset"))
+	return d, err
+}
+
+func (d *detail) title() string {
+	return "Partition " + itoa(d.record.Partition) + ", offset " + itoa(d.record.Offset)
+}
+
+func (d *detail) resend() ui.Node {
+	return ui.Button{
+		Label: "Edit and send again", Icon: "edit", Small: d.panel, Disabled: d.denied(kmsg.ACLOperationWrite),
+		Href: d.path("produce") + "?copy=" + itoa(d.record.Partition) + "/" + itoa(d.record.Offset),
+	}
+}
+
+func (t *topic) recordPage() (*ui.Page, error) {
+	d, err := t.detail(false)
+	if err != nil {
+		return nil, err
+	}
+	return &ui.Page{Title: d.title(), Crumbs: crumbs(t.Name), Actions: d.resend(), Body: ui.E(".card.detail", d.content())}, nil
+}
+
+func (t *topic) recordPanel() (ui.Node, error) {
+	closer := ui.E("button.icon.close", ui.A("type", "button"), ui.A("aria-label", "Close"), ui.Icon("close"))
+	d, err := t.detail(true)
+	if err != nil {
+		return []ui.Node{ui.E("header", ui.E("h2", "Record"), closer), ui.E(".detail", ui.Error(err))}, nil
+	}
+	return []ui.Node{ui.E("header", ui.E("h2", d.title()), closer), ui.E(".detail", ui.E(".tools",
+		ui.Button{Label: "Permanent link", Icon: "link", Small: true, Href: t.path("records", d.record.Partition, d.record.Offset)}, d.resend()), d.content())}, nil
+}
+
+// view links to this record in another view.
+func (d *detail) view(view, all string, content ...ui.Node) *ui.Element {
+	return ui.Link(d.link(d.r.URL.Path, "view", view, "all", all), ui.If(d.panel, ui.A("data-target", "record")), content)
+}
+
+func (d *detail) content() ui.Node {
+	r, m := d.record, d.decoder.Message(&d.record.Record, d.format)
+	facts := []ui.Node{"Time", []ui.Node{timestamp(r), ui.Muted(" ", map[bool]string{true: "log append time", false: "create time"}[r.Attrs.TimestampType() == 1])}}
+	if r.ProducerID >= 0 {
+		facts = append(facts, "Producer", []ui.Node{"ID ", r.ProducerID, ", epoch ", r.ProducerEpoch})
+	}
+	if r.State != "" {
+		facts = append(facts, "Transaction", transaction(r.State))
+	}
+	if codec := int(r.Attrs.CompressionType()); codec > 0 && codec < 5 {
+		facts = append(facts, "Compression", []string{"gzip", "snappy", "lz4", "zstd"}[codec-1])
+	}
+	views := ui.E("nav.segments", ui.A("aria-label", "View"), ui.Map([]ui.Option{{Label: "Tree"}, {Value: "raw", Label: "Text"}, {Value: "hex", Label: "Hex"}}, func(o ui.Option) ui.Node {
+		return d.view(o.Value, "", o.Label, ui.If(o.Value == d.r.Value("view"), ui.A("aria-current", "true")))
+	}))
+	headers := ui.Map(m.Headers[:min(len(m.Headers), d.fields)], func(h payload.Header) ui.Node {
+		value := brief(h.Payload)
+		if h.Format != payload.Hex && len(h.Raw) > 0 {
+			value = payload.Clip(h.Text, previewBytes)
+		}
+		return d.leaf(h.Name, "header."+h.Name, h.Text, value)
+	})
+	return []ui.Node{
+		ui.Facts(facts...), views, d.section("Key", m.Key), d.section("Value", m.Value),
+		ui.If(len(headers) > 0, ui.E("section", ui.E("header", ui.E("h2", "Headers"), ui.Muted(ui.Int(len(m.Headers)))), ui.E(".tree", headers))),
+	}
+}
+
+func (d *detail) section(title string, p payload.Payload) ui.Node {
+	view, root, limit := d.r.Value("view"), strings.ToLower(title), previewBytes
+	if d.r.Value("all") != "" {
+		limit = 1 << 30
+	}
+	var body ui.Node
+	var clipped bool
+	switch tree := p.Tree(); {
+	case len(p.Raw) == 0:
+		return ui.E("section", ui.E("header", ui.E("h2", title), brief(p)))
+	case view == "hex" || p.Format == payload.Hex:
+		body, clipped = ui.Code(hex.Dump(p.Raw[:min(len(p.Raw), limit/4)])).Add(ui.A("class", "hex")), len(p.Raw) > limit/4
+	case view == "" && tree != nil && len(tree.Children) > 0:
+		body = ui.E(".tree", d.branches(tree, root, limit, &clipped))
+	case view == "" && len(p.Text) < cellBytes:
+		body = ui.E(".tree", d.leaf("", root, p.Text, payload.Clip(p.Text, limit)))
+	default:
+		body, clipped = ui.Code(payload.Clip(p.Text, limit)), len(p.Text) > limit
+	}
+	var more ui.Node
+	if clipped && limit == previewBytes {
+		more = d.view(view, "true", "Show all ", ui.Bytes(len(p.Raw)))
+	} else if clipped {
+		more = d.view("raw", "true", "The tree is limited to ", ui.Int(maxFields), " fields. Show all as text")
+	}
+	return ui.E("section", ui.E("header", ui.E("h2", title), ui.Muted(d.formatOf(p), " · ", ui.Bytes(len(p.Raw))),
+		ui.If(len(p.Text) <= previewBytes, ui.E("button.icon", ui.A("type", "button"), ui.A("data-copy", p.Text), ui.A("aria-label", "Copy the "+root), ui.A("title", "Copy"), ui.Icon("copy")))),
+		ui.If(p.Err != nil, ui.Notice(ui.Warn, "The "+root+" cannot be decoded.", p.Err)), body, more)
+}
+
+// formatOf names the format, and links to the schema if there is one.
+func (d *detail) formatOf(p payload.Payload) ui.Node {
+	if p.Format != payload.Registry {
+		return map[payload.Format]string{payload.JSON: "JSON", payload.Text: "Text", payload.Hex: "Binary", payload.Protobuf: "Protobuf without a schema"}[p.Format]
+	}
+	var schema struct{ SchemaType string }
+	type version struct {
+		Subject string
+		Version int
+	}
+	var versions []version
+	path := "/schemas/ids/" + itoa(int64(p.Schema))
+	if d.r.Registry().Do(d.r.Ctx, http.MethodGet, path, nil, &schema) != nil || d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+"/versions", nil, &versions) != nil || len(versions) == 0 {
+		return []ui.Node{"Schema ", p.Schema}
+	}
+	v := versions[max(0, slices.IndexFunc(versions, func(v version) bool { return strings.HasPrefix(v.Subject, d.Name+"-") }))]
+	return []ui.Node{
+		cmp.Or(map[string]string{"PROTOBUF": "Protobuf", "JSON": "JSON Schema"}[schema.SchemaType], "Avro"), ", ",
+		ui.Link(ui.Path("schemas", v.Subject), v.Subject, " v", v.Version), ", ID ", p.Schema,
+	}
+}
+
+func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool) (nodes []ui.Node) {
+	for _, child := range t.Children {
+		if d.fields == 0 {
+			*clipped = true
+			break
+		}
+		d.fields--
+		field, name := path+"."+child.Name, payload.Clip(child.Name, cellBytes)
+		if len(field) > 1000 { // too deep for a link
+			field = field[:1000]
+		}
+		if len(child.Children) > 0 {
+			nodes = append(nodes, ui.E("details", ui.A("open", ""), ui.E("summary", ui.E("span.name", name), ui.If(child.Kind == payload.Array, ui.Muted(" ", ui.Count(len(child.Children), "item", "items")))),
+				d.branches(child, field, limit, clipped)))
+			continue
+		}
+		shown := child.String()
+		if child.Kind == payload.String {
+			shown = payload.Quote(shown)
+		}
+		*clipped = *clipped || len(shown) > limit
+		nodes = append(nodes, d.leaf(name, field, child.String(), ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit))))
+	}
+	return nodes
+}
+
+// leaf shows a field with the links that make it a filter or a column.
+func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
+	action := func(icon, label, href string) ui.Node {
+		return ui.E("a.icon", ui.A("href", href), ui.A("title", label), ui.A("aria-label", label+": "+field), ui.Icon(icon))
+	}
+	line := ui.E(".leaf", ui.E("span.text", ui.If(name != "", ui.E("span.name", name), " "), shown))
+	if len(field) >= 1000 || d.links == previewFields { // each link repeats the query
+		return line
+	}
+	d.links++
+	filter := strings.TrimSpace(d.r.Value("filter") + " " + payload.Equals(field, value[:min(len(value), cellBytes)]))
+	return line.Add(ui.If(len(value) <= cellBytes, action("filter", "Filter by this value", d.link(d.path(), "filter", filter, "cursor", ""))),
+		ui.If(name != "", action("column", "Show as a column", d.withColumns(append(slices.Clone(d.columns), field)))))
+}

@@ -1,0 +1,186 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/console/browse"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// The limits of one search. The user can continue after each.
+const (
+	searchTime    = time.Minute
+	searchBytes   = 1_000_000_000
+	searchMatches = 200
+)
+
+const (
+	progressInterval = 200 * time.Millisecond
+	liveInterval     = 500 * time.Millisecond
+	liveBurst        = 100 // the most records shown per interval
+	liveRows         = 500
+)
+
+// scan is the progress of a search.
+type scan struct {
+	*browse.Reader
+	total                       int64 // offsets at the start
+	records, bytes, undecodable int64
+	matches                     int
+	done                        bool
+}
+
+func (q *query) newScan(c browse.Cursor) *scan {
+	return &scan{Reader: browse.NewReader(q.fetch, c, q.newest), total: c.Remaining()}
+}
+
+// advance returns the rows of the next matches, until the scan is done, has a number of matches in all,
+// has read searchBytes, or has run for some time.
+func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Duration) (rows []ui.Node, err error) {
+	for began := time.Now(); s.matches < matches && s.bytes < searchBytes && time.Since(began) < slice; {
+		record, err := s.Next(ctx)
+		if record == nil {
+			s.done = err == nil
+			return rows, err
+		}
+		s.records, s.bytes = s.records+1, s.bytes+int64(record.Size())
+		m := q.decoder.Message(&record.Record, q.format)
+		if m.Value.Err != nil {
+			s.undecodable++
+		}
+		if q.filter.Match(m) {
+			rows, s.matches = append(rows, q.row(record, m)), s.matches+1
+		}
+	}
+	return rows, nil
+}
+
+func (q *query) searchView() (ui.Node, error) {
+	c, notices, err := q.cursor(true)
+	if err != nil {
+		return nil, err
+	}
+	return []ui.Node{notices, ui.Live(q.link(q.path("search"), "cursor", c.String(), "resumed", map[bool]string{true: "true"}[q.r.Value("cursor") != ""]),
+		ui.E(".status", ui.A("id", "progress"), q.progress(q.newScan(c), "")), q.table(nil, ui.E("footer", q.exports())))}, nil
+}
+
+func (q *query) search(out *web.Stream) error {
+	c, _, err := q.cursor(true)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(q.r.Ctx, searchTime)
+	defer cancel()
+	s := q.newScan(c)
+	for stopped := ""; stopped == "" && !s.done; {
+		var rows []ui.Node
+		switch rows, err = q.advance(ctx, s, searchMatches, progressInterval); {
+		case s.done:
+		case ctx.Err() != nil:
+			stopped, err = "stopped after "+ui.Duration(searchTime), nil
+		case err != nil:
+			stopped = "stopped by an error"
+		case s.matches >= searchMatches:
+			stopped = fmt.Sprintf("stopped at %d matches", searchMatches)
+		case s.bytes >= searchBytes:
+			stopped = "stopped after " + ui.Bytes(searchBytes)
+		}
+		out.Append("records", 0, rows...) // before the cursor, so that a cancelled search skips no match
+		out.Replace("progress", q.progress(s, stopped))
+	}
+	return err
+}
+
+// progress says how far a search has come, and whether its result is complete.
+func (q *query) progress(s *scan, stopped string) ui.Node {
+	c := s.Cursor()
+	counts := ui.E("span.counts", ui.E("b", ui.Count(s.matches, "match", "matches")), " in ", ui.Count(s.records, "record", "records"), " (", ui.Bytes(s.bytes), ")",
+		ui.If(q.r.Value("resumed") != "", " since the search was continued"),
+		ui.If(s.undecodable > 0, "; ", ui.Int(s.undecodable), " could not be decoded, and were searched as text or hex"),
+		ui.If(!s.done, "; up to ", ui.Int(c.Remaining()), " remain"))
+	resume := ui.Button{Label: "Continue", Icon: "play", Small: true, Href: q.link(q.path(), "cursor", c.String(), "resumed", "")}
+	switch {
+	case s.done && c.Partial:
+		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: some records were left out"), counts}
+	case s.done:
+		return []ui.Node{ui.Badge(ui.Good, "Complete"), counts}
+	case stopped != "":
+		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: "+stopped), counts, resume}
+	}
+	return []ui.Node{
+		ui.E("span.while-running", ui.Badge(ui.Info, "Searching")), ui.E("span.when-stopped", ui.Badge(ui.Warn, "Incomplete: cancelled")), counts,
+		ui.Meter("Progress of the search", 1-float64(c.Remaining())/float64(s.total), ui.Neutral),
+		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("data-stop", ""), "Cancel"), ui.E("span.when-stopped", resume),
+	}
+}
+
+func (q *query) liveView() ui.Node {
+	return ui.Live(q.link(q.path("live")), ui.E(".status",
+		ui.E("span.while-running", ui.Badge(ui.Good, "Live")),
+		ui.E("span.when-over", ui.Badge(ui.Warn, "Ended"), " ", ui.Link(q.link(q.path()), "Start again")),
+		ui.E("span.counts", ui.A("id", "received"), "Waiting for records…"), ui.E("span.warn", ui.A("id", "held")),
+		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("id", "pause"), "Pause")), q.table(nil))
+}
+
+// live shows the newest records, and then what each interval adds. If that is too much, it shows the
+// newest of it and counts the rest as dropped.
+func (q *query) live(out *web.Stream) error {
+	c, _, err := q.cursor(true)
+	if err != nil {
+		return err
+	}
+	ends := map[int32]int64{}
+	var received, dropped int64
+	tick := time.NewTicker(liveInterval)
+	defer tick.Stop()
+	for limit := pageRecords; ; limit = liveBurst {
+		s := q.newScan(c)
+		rows, err := q.advance(q.r.Ctx, s, limit, liveInterval/2)
+		if q.r.Ctx.Err() != nil {
+			return nil //nolint:nilerr // the page was closed, or the stream has reached its time limit
+		} else if err != nil {
+			return err
+		}
+		if limit == liveBurst { // the first round is history
+			received, dropped = received+s.records, dropped+s.Cursor().Remaining()
+		}
+		if len(rows) > 0 {
+			out.Prepend("records", liveRows, rows...)
+		}
+		out.Replace("received", ui.Count(received, "new record", "new records"), ui.If(dropped > 0, "; ", ui.E("span.warn", "dropped up to ", ui.Int(dropped), " that came too fast")),
+			ui.If(len(c.Ranges) < len(q.chosen), "; ", ui.E("span.warn", "some partitions do not respond")))
+		for _, r := range c.Ranges {
+			ends[r.Partition] = r.High
+		}
+		select {
+		case <-q.r.Ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		c = q.since(ends)
+	}
+}
+
+// since returns the offsets that were added after the given ends. A partition without one starts now.
+func (q *query) since(ends map[int32]int64) (c browse.Cursor) {
+	latest := q.offsets(inventory.Latest)
+	for _, p := range q.chosen {
+		if end := latest[p].Offset; end >= 0 {
+			low, ok := ends[p]
+			if !ok {
+				low = end
+			}
+			c.Ranges = append(c.Ranges, browse.Range{Partition: p, Low: low, High: max(low, end)})
+		}
+	}
+	if len(c.Ranges) < len(q.chosen) { // a leader may have changed
+		if fresh, _, err := inventory.Describe(q.r.Ctx, q.r.Kafka, q.Name); err == nil && fresh.ID == q.ID {
+			q.Topic = fresh
+		}
+	}
+	return c
+}

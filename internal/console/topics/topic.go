@@ -1,0 +1,204 @@
+package topics
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// topic is the topic of a request.
+type topic struct {
+	*inventory.Topic
+	r       *web.Request
+	brokers []kmsg.MetadataResponseBroker
+}
+
+func topicOf(r *web.Request) (*topic, error) {
+	t, brokers, err := inventory.Describe(r.Ctx, r.Kafka, r.Name("topic"))
+	return &topic{t, r, brokers}, err
+}
+
+// with adapts a method of topic to a handler.
+func with[T any](handle func(*topic) (T, error)) func(*web.Request) (T, error) {
+	return func(r *web.Request) (none T, _ error) {
+		t, err := topicOf(r)
+		if err != nil {
+			return none, err
+		}
+		return handle(t)
+	}
+}
+
+func (t *topic) path(segments ...any) string {
+	return ui.Path(append([]any{"topics", t.Name}, segments...)...)
+}
+
+func (t *topic) denied(op kmsg.ACLOperation) string { return t.r.DeniedOnTopic(t.Name, op) }
+
+// offsets lists one offset of each partition.
+func (t *topic) offsets(timestamp int64) []inventory.Offset {
+	return inventory.ListOffsets(t.r.Ctx, t.r.Kafka, []*inventory.Topic{t.Topic}, timestamp)[t.Name]
+}
+
+func (t *topic) usage() *inventory.ClusterUsage {
+	return inventory.ReadUsage(t.r.Ctx, t.r.Kafka, []*inventory.Topic{t.Topic}, t.brokers)
+}
+
+// page returns a tab of the topic.
+func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
+	figures, _ := t.figures()
+	return &ui.Page{
+		Title: t.Name, Crumbs: crumbs(), Refresh: refresh, Body: body,
+		Badges: []ui.Node{ui.Badge(t.Health()), ui.If(t.Internal, ui.Badge(ui.Neutral, "Internal"))},
+		Actions: []ui.Node{
+			ui.Button{Label: "Produce", Icon: "send", Href: t.path("produce"), Primary: true, Disabled: t.denied(kmsg.ACLOperationWrite)},
+			ui.Button{Label: "Delete records", Href: t.path("delete-records"), Disabled: t.denied(kmsg.ACLOperationDelete)},
+			ui.Button{Label: "Delete", Icon: "trash", Href: t.path("delete"), Danger: true, Disabled: t.denied(kmsg.ACLOperationDelete)},
+		},
+		Summary: ui.Lazy(t.path("figures"), 3*time.Second, figures),
+		Tabs: []ui.Ref{
+			{Label: "Messages", Href: t.path()},
+			{Label: "Partitions", Href: t.path("partitions")},
+			{Label: "Consumers", Href: t.path("consumers")},
+			{Label: "Configs", Href: t.path("configs")},
+		},
+	}
+}
+
+// meters are the latest samples of the topics that a session has open.
+type meters struct {
+	mu   sync.Mutex
+	last map[[16]byte]sample
+}
+
+type sample struct {
+	at   time.Time
+	end  int64
+	rate float64
+}
+
+// rate returns the growth per second of the sum of the end offsets, or -1 for the first sample.
+func (m *meters) rate(id [16]byte, u *inventory.TopicUsage) float64 {
+	now := sample{at: time.Now(), rate: -1}
+	for _, end := range u.Ends {
+		now.end += end.Offset
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before, ok := m.last[id]
+	switch age := now.at.Sub(before.at); {
+	case u.Records < 0:
+		return -1
+	case ok && age < time.Second:
+		return before.rate
+	case ok && age < time.Minute:
+		now.rate = float64(max(0, now.end-before.end)) / age.Seconds()
+	case m.last == nil || len(m.last) > 100:
+		m.last = map[[16]byte]sample{}
+	}
+	m.last[id] = now
+	return now.rate
+}
+
+func (t *topic) figures() (ui.Node, error) {
+	u := t.usage().Topic(t.Name)
+	return ui.Figures(
+		ui.Figure{Label: "Partitions", Value: ui.Int(len(t.Partitions))}, ui.Figure{Label: "Replicas", Value: t.Replicas},
+		ui.Figure{Label: "Records", Value: known(u.Records, ui.Int)}, ui.Figure{Label: "Size", Value: known(u.Bytes, ui.Bytes)},
+		ui.Figure{Label: "Rate", Value: known(web.State[meters](t.r, "topics/rates").rate(t.ID, u), ui.Rate)},
+		ui.Figure{Label: "Last write", Value: lastWrite(t.offsets(inventory.MaxTimestamp)...)},
+	), nil
+}
+
+// lastWrite shows the greatest timestamp of some partitions.
+func lastWrite(newest ...inventory.Offset) ui.Node {
+	last := int64(-1)
+	for _, o := range newest {
+		last = max(last, o.Timestamp)
+	}
+	return known(last, func(ms int64) ui.Node { return ui.Ago(time.UnixMilli(ms)) })
+}
+
+type partition = kmsg.MetadataResponseTopicPartition
+
+func (t *topic) partitions() (*ui.Page, error) {
+	u, newest := t.usage().Topic(t.Name), t.offsets(inventory.MaxTimestamp)
+	figure := func(title string, wide bool, value func(p int32) int64, format func(int64) string) ui.Column[partition] {
+		return ui.Column[partition]{
+			Title: title, Number: true, Wide: wide, Compare: ui.By(func(p partition) int64 { return value(p.Partition) }),
+			Cell: func(p partition) ui.Node { return known(value(p.Partition), format) },
+		}
+	}
+	return t.page(3*time.Second, ui.Table[partition]{
+		Label: "partitions", URL: t.r.URL, Rows: t.Partitions, Key: func(p partition) string { return ui.Int(p.Partition) },
+		Tools: []ui.Node{
+			ui.Muted("A replica that is not in sync is marked as behind."),
+			ui.E(".push", ui.Button{Label: "Add partitions", Icon: "plus", Href: t.path("add-partitions"), Disabled: t.denied(kmsg.ACLOperationAlter)}),
+		},
+		Columns: []ui.Column[partition]{
+			{Title: "Partition", Compare: ui.By(func(p partition) int32 { return p.Partition }), Cell: func(p partition) ui.Node {
+				return ui.Link(t.path()+"?partitions="+itoa(p.Partition), p.Partition)
+			}},
+			{Title: "Leader", Compare: ui.By(func(p partition) int32 { return p.Leader }), Cell: func(p partition) ui.Node {
+				return known(int64(p.Leader), func(int64) ui.Node { return ui.BrokerLink(p.Leader) })
+			}},
+			{Title: "Replicas", Cell: replicas},
+			figure("Start offset", true, func(p int32) int64 { return u.Starts[p].Offset }, ui.Int),
+			figure("End offset", false, func(p int32) int64 { return u.Ends[p].Offset }, ui.Int),
+			figure("Size", true, u.PartitionBytes, ui.Bytes),
+			{Title: "Last write", Number: true, Wide: true, Cell: func(p partition) ui.Node { return lastWrite(newest[p.Partition]) }},
+			{Title: "State", Wide: true, Compare: ui.By(func(p partition) int { return len(p.ISR) - len(p.Replicas) }), Cell: partitionState},
+		},
+	}), nil
+}
+
+func replicas(p partition) ui.Node {
+	return ui.Join(ui.Map(p.Replicas, func(id int32) ui.Node {
+		return []ui.Node{ui.BrokerLink(id), ui.If(!slices.Contains(p.ISR, id), ui.E("span.warn", " behind"))}
+	}), ", ")
+}
+
+func partitionState(p partition) ui.Node {
+	switch {
+	case p.Leader < 0:
+		return ui.Badge(ui.Bad, "Offline")
+	case len(p.ISR) < len(p.Replicas):
+		return ui.Badge(ui.Warn, "Under-replicated")
+	}
+	return ui.Badge(ui.Good, "In sync")
+}
+
+func (t *topic) consumers() (*ui.Page, error) {
+	type group = *inventory.GroupLag
+	lags, err := inventory.Lags(t.r)
+	if errors.Is(err, web.ErrPending) {
+		return t.page(3*time.Second, ui.E("p.loading", "Loading…")), nil
+	}
+	return t.page(3*time.Second, ui.Error(err), ui.Table[group]{
+		Label: "groups", URL: t.r.URL, Rows: lags.ByTopic[t.Name], Key: func(g group) string { return g.Group }, Text: func(g group) string { return g.Group },
+		Empty: ui.Empty("groups", "No consumers", ui.E("p", "No group that you may describe has committed offsets for this topic.")),
+		Columns: []ui.Column[group]{
+			{Title: "Group", Compare: ui.By(func(g group) string { return g.Group }), Cell: func(g group) ui.Node { return ui.GroupLink(g.Group) }},
+			{Title: "Type", Wide: true, Cell: func(g group) ui.Node { return g.Type }},
+			{Title: "State", Compare: ui.By(func(g group) string { return g.State }), Cell: func(g group) ui.Node {
+				return ui.Badge(map[string]ui.Tone{"Stable": ui.Good}[g.State], g.State)
+			}},
+			{Title: "Lag in this topic", Number: true, Compare: ui.By(func(g group) int64 { return g.Topics[t.Name] }), Cell: func(g group) ui.Node {
+				return []ui.Node{ui.If(g.Partial, "at least "), ui.Int(g.Topics[t.Name])}
+			}},
+			{Title: "Lag in all topics", Number: true, Wide: true, Cell: func(g group) ui.Node {
+				return []ui.Node{ui.If(g.Lag > 0, ui.Spark("Recent lag", g.Trend)), ui.Int(g.Lag)}
+			}},
+		},
+	}), nil
+}
+
+func itoa[N int | int32 | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
