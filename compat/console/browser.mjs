@@ -82,6 +82,14 @@ export class Tab {
     await this.see(...texts);
   }
 
+  // logIn logs in to the secure cluster.
+  async logIn(user, path = "/") {
+    await this.go(path, "User name");
+    await this.fill({ "User name": user, Password: `${user}-password` });
+    await this.click("Log in");
+    await this.page.getByRole("navigation", { name: "Sections" }).waitFor();
+  }
+
   // see waits until each text, a string or a RegExp, is visible in the main part of the page.
   async see(...texts) {
     for (const text of texts) await this.page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
@@ -119,6 +127,7 @@ export class Tab {
       const where = `${name} (${size}, ${colorScheme})`;
       await page.setViewportSize(sizes[size]);
       await page.emulateMedia({ colorScheme });
+      await page.evaluate(() => scrollTo(0, 0));
       await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
       const wide = await page.evaluate(overflow);
       if (wide) this.problems.add(`horizontal overflow in ${where}: ${wide}`);

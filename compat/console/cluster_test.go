@@ -2,7 +2,9 @@ package console_test
 
 import (
 	"fmt"
+	"net/url"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"ottla.dev/ottla/internal/testbed"
 )
@@ -54,7 +57,7 @@ func newCluster(t *testing.T) *cluster {
 	}
 }
 
-func hostPort(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
+func hostPort(address string) string { return address[strings.LastIndexByte(address, '/')+1:] }
 
 // services returns the properties of the first node.
 func (c *cluster) services() []string {
@@ -79,29 +82,37 @@ func (c *cluster) serve(exe string, properties ...string) *testbed.Process {
 	return testbed.Start(c.t, exec.Command(exe, "serve", testbed.WriteProperties(c.t, props)))
 }
 
-// startOpenCluster starts three nodes without authentication, and fills them with data.
-func startOpenCluster(t *testing.T, exe string) *cluster {
-	c := newCluster(t)
+// start starts three nodes with a client listener of the given protocol. It returns the first.
+func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.Opt) (first *testbed.Process) {
+	t := c.t
 	controllers := []any{testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)}
-	var first *testbed.Process
 	for i, broker := range []string{c.broker, testbed.FreeAddr(t), testbed.FreeAddr(t)} {
-		props := []string{
+		props := append([]string{
 			fmt.Sprintf("node.id=%d", i+1), fmt.Sprintf("controller.quorum.voters=1@%s,2@%s,3@%s", controllers...),
-			fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", broker, controllers[i]),
-			"transaction.partition.verification.enable=false", // so that a transaction can hang
-			"transaction.max.timeout.ms=3600000",
-		}
+			fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol, broker, controllers[i]), "inter.broker.listener.name=" + protocol,
+			fmt.Sprintf("listener.security.protocol.map=%s:%[1]s,CONTROLLER:PLAINTEXT", protocol),
+		}, properties...)
 		if i == 0 {
 			first = c.serve(exe, append(props, c.services()...)...)
 		} else {
 			c.serve(exe, append(props, "broker.rack="+[]string{1: "zone-b", 2: markup}[i])...)
 		}
 	}
-	c.client = newClient(t, c.broker, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c.client = newClient(t, c.broker, append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	c.adm = kadm.NewClient(c.client)
 	first.Await(t, "all brokers have joined", func() error {
 		m, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), c.client)
 		return unless(err == nil && len(m.Brokers) == 3, err)
+	})
+	return first
+}
+
+// startOpenCluster starts a cluster without authentication, and fills it with data.
+func startOpenCluster(t *testing.T, exe string) *cluster {
+	c := newCluster(t)
+	first := c.start(exe, "PLAINTEXT", []string{
+		"transaction.partition.verification.enable=false", // so that a transaction can hang
+		"transaction.max.timeout.ms=3600000",
 	})
 	c.addTopics()
 	c.addGroups()
@@ -109,6 +120,38 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 	c.awaitServices(first)
 	c.addSchemas()
 	c.addConnectors()
+	return c
+}
+
+// startSecureCluster starts a cluster with passwords and an authorizer, but without ACLs. The user admin
+// is a super user, and alice is not. The password of each is the name followed by "-password".
+func startSecureCluster(t *testing.T, exe string) *cluster {
+	c, certificates := newCluster(t), filepath.Join(t.TempDir(), "tls")
+	testbed.Run(t, exec.Command(exe, "tls", "init", certificates, "--node", "console=127.0.0.1"))
+	login := func(user string) string {
+		return fmt.Sprintf(`org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password="%[1]s-password"`, user)
+	}
+	service := func(prefix string) string {
+		return testbed.WriteProperties(t, map[string]string{
+			prefix + "security.protocol": "SASL_PLAINTEXT", prefix + "sasl.mechanism": "PLAIN", prefix + "sasl.jaas.config": login("admin") + ";",
+		})
+	}
+	first := c.start(exe, "SASL_PLAINTEXT", []string{
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config=" + login("broker") + ` user_broker="broker-password" user_admin="admin-password" user_alice="alice-password";`,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:broker;User:admin",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + filepath.Join(certificates, "console.pem"),
+		"ottla.connect.config=" + service(""), "ottla.registry.config=" + service("kafkastore."),
+	}, kgo.SASL(plain.Auth{User: "admin", Pass: "admin-password"}.AsMechanism()))
+	c.console = "https://" + hostPort(c.console)
+	for _, service := range []*testbed.REST{&c.connect, &c.registry} {
+		service.URL = "http://" + url.UserPassword("admin", "admin-password").String() + "@" + hostPort(service.URL)
+	}
+	c.addTopics()
+	c.commit("billing", 40)
+	c.commit("reports", 10)
+	c.awaitServices(first)
+	c.addSchemas()
 	return c
 }
 

@@ -28,7 +28,8 @@ type site struct {
 	Only        string `json:"only"`
 	Screenshots string `json:"screenshots"`
 	Markup      string `json:"markup"`
-	Open        string `json:"open"` // the console of a cluster without authentication
+	Open        string `json:"open"`   // the console of a cluster without authentication
+	Secure      string `json:"secure"` // and of one with login and ACLs
 }
 
 func TestWalk(t *testing.T) {
@@ -38,10 +39,9 @@ func TestWalk(t *testing.T) {
 		t.Skip("needs the packages of tools/package.json: runs in ./test full console")
 	}
 	exe := testbed.BuildOttla(t)
-	open := startOpenCluster(t, exe)
 	s := site{
 		Chromium: chromium, Only: os.Getenv("OTTLA_PAGES"), Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup,
-		Open: open.console,
+		Open: startOpenCluster(t, exe).console, Secure: startSecureCluster(t, exe).console,
 	}
 	argument, err := json.Marshal(s)
 	check(t, err)

@@ -82,13 +82,13 @@ func GroupError(name string, err error) error {
 
 // noGroup returns the error for a group that does not exist.
 func noGroup(name string) error {
-	return fmt.Errorf("group %s does not exist; list groups with `ottla group list`", name)
+	return WithMessage(kerr.GroupIDNotFound, fmt.Sprintf("group %s does not exist; list groups with `ottla group list`", name))
 }
 
 // txnError adds the transactional ID to err, and a hint if the ID does not exist.
 func txnError(id string, err error) error {
 	if errors.Is(err, kerr.TransactionalIDNotFound) {
-		return fmt.Errorf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id)
+		return WithMessage(err, fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id))
 	}
 	return fmt.Errorf("transactional id %s: %w", id, err)
 }

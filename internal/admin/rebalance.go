@@ -137,13 +137,17 @@ func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 // undrained returns the number of replicas that remain on draining brokers after the moves, and the
 // number of partitions that they belong to.
 func (s *Cluster) undrained(candidates []controller.PlanBroker, parts []controller.Placement, moves []controller.Move) (replicas, partitions int) {
+	targets := make(map[model.TopicPartition][]model.NodeID, len(moves))
+	for _, m := range slices.Backward(moves) {
+		targets[m.TopicPartition] = m.To
+	}
 	for i, p := range parts {
 		if s.Partitions[i].Reassigning() {
 			continue
 		}
 		stay := p.Replicas
-		if at := slices.IndexFunc(moves, func(m controller.Move) bool { return m.TopicPartition == p.TopicPartition }); at >= 0 {
-			stay = moves[at].To
+		if to, ok := targets[p.TopicPartition]; ok {
+			stay = to
 		}
 		n := 0
 		for _, candidate := range candidates {
@@ -174,4 +178,16 @@ func (s *Cluster) plannerInput() (candidates []controller.PlanBroker, parts []co
 		parts = append(parts, placed)
 	}
 	return candidates, parts
+}
+
+// Remaining returns the number of partitions that are moving or that the brokers' tasks will still
+// move, and the number of replicas on draining brokers that cannot be moved now.
+func (s *Cluster) Remaining() (partitions, stuck int) {
+	if !slices.ContainsFunc(s.Brokers, func(b Broker) bool { return b.Task != "" }) {
+		return s.reassigning(), 0
+	}
+	candidates, parts := s.plannerInput()
+	moves := controller.Plan(candidates, parts, len(parts))
+	stuck, _ = s.undrained(candidates, parts, moves)
+	return len(moves) + s.reassigning(), stuck
 }

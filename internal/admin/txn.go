@@ -110,3 +110,21 @@ func describeTxn(ctx context.Context, adm *kadm.Client, id string) (*Transaction
 	s := newTxnState(&t)
 	return &s, nil
 }
+
+// DescribeTransactions describes many transactional IDs at once. An ID that could not be described is
+// missing from the result.
+func (c *Client) DescribeTransactions(ctx context.Context, ids []string) map[string]Transaction {
+	found := make(map[string]Transaction, len(ids))
+	if len(ids) == 0 { // kadm would describe all
+		return found
+	}
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	described, _ := c.adm.DescribeTransactions(ctx, ids...)
+	for id, t := range described {
+		if t.Err == nil {
+			found[id] = newTxnState(&t)
+		}
+	}
+	return found
+}

@@ -6,8 +6,16 @@
 package console
 
 import (
+	"ottla.dev/ottla/internal/console/brokers"
+	"ottla.dev/ottla/internal/console/connectors"
+	"ottla.dev/ottla/internal/console/flow"
+	"ottla.dev/ottla/internal/console/groups"
 	"ottla.dev/ottla/internal/console/overview"
+	"ottla.dev/ottla/internal/console/query"
+	"ottla.dev/ottla/internal/console/schemas"
+	"ottla.dev/ottla/internal/console/security"
 	"ottla.dev/ottla/internal/console/topics"
+	"ottla.dev/ottla/internal/console/transactions"
 	"ottla.dev/ottla/internal/console/web"
 )
 
@@ -19,5 +27,13 @@ func sections() []web.Section {
 	return []web.Section{
 		overview.Section(),
 		topics.Section(),
+		groups.Section(),
+		transactions.Section(),
+		query.Section(),
+		connectors.Section(),
+		schemas.Section(),
+		flow.Section(),
+		brokers.Section(),
+		security.Section(),
 	}
 }

@@ -94,7 +94,7 @@ func (c compiler) call(e *expr) eval {
 		if err != nil {
 			return c.problems.report(e, err, becomesNull, values...)
 		}
-		return v
+		return c.problems.charge(e, v)
 	}
 }
 

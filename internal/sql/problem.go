@@ -45,6 +45,23 @@ type problems struct {
 	all     []*problem
 	byKey   map[problemKey]*problem
 	members []*memberUse
+
+	built, maxBuilt int64 // see Options.MaxBuilt
+}
+
+// charge returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.
+func (p *problems) charge(e *expr, v value.Value) value.Value {
+	const large = 1 << 10
+	if len(v.S) < large || p == nil || p.maxBuilt == 0 {
+		return v
+	}
+	if p.built += int64(len(v.S)); p.built <= p.maxBuilt {
+		return v
+	}
+	if p.err == nil {
+		p.err = syntax.Errorf(p.source, e.span, "memory limit exceeded: expressions built more than %d MB of text at once", p.maxBuilt/1e6)
+	}
+	return value.Value{}
 }
 
 type problemKey struct {

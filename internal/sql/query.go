@@ -27,6 +27,10 @@ type Options struct {
 	TempFile func() (engine.File, error)
 	Batch    int // the number of rows that are processed together; 0 means 1,024
 
+	// MaxBuilt limits the bytes of large values that functions return for one fetch of records. That
+	// memory is not part of the state. 0 means no limit.
+	MaxBuilt int64
+
 	// Warn and Progress are called by the goroutine of Run. Progress may be nil.
 	Warn     func(string)
 	Progress func(Status)

@@ -67,7 +67,7 @@ type run struct {
 // returns the error of ctx if that ends the query.
 func (q *Query) Run(ctx context.Context, out Output) error {
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}}
-	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
+	r.problems = &problems{source: q.source, strict: r.Strict, maxBuilt: r.MaxBuilt, byKey: map[problemKey]*problem{}}
 	budget := engine.NewBudget(r.Memory)
 	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
 	defer r.scratch.Close()
@@ -206,6 +206,7 @@ func (r *run) process(f polled) error {
 	for _, w := range f.Warnings {
 		r.Warn(w)
 	}
+	r.problems.built = 0
 	err := f.from.process(f.Fetch)
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished, err = true, nil

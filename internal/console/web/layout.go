@@ -70,7 +70,7 @@ func (r *Request) topBar() ui.Node {
 	return ui.E("header.top",
 		ui.E("button.icon.menu", ui.A("type", "button"), ui.A("data-action", "menu"), ui.A("aria-label", "Menu"), ui.Icon("menu")),
 		ui.E("span.cluster", r.server.cfg.Name), ui.Lazy(HealthPath, 10*time.Second, ""), ui.If(r.ReadOnly, ui.Badge(ui.Info, "Read-only")),
-		ui.E("button.find", ui.A("type", "button"), ui.A("data-action", "search"), ui.A("aria-label", "Search"), ui.Icon("search"), ui.E("span", "Search"), ui.E("kbd", "Ctrl K")),
+		ui.E("button.find", ui.A("type", "button"), ui.A("data-action", "search"), ui.A("title", "Search"), ui.Icon("search"), ui.E("span", "Search"), ui.E("kbd", "Ctrl K")),
 		ui.If(r.User != "", ui.E("span.user", ui.A("title", r.User), ui.Icon("lock"), ui.E("span", r.User))))
 }
 

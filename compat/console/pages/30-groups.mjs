@@ -1,0 +1,72 @@
+export default {
+  async groups(t, { markup }) {
+    await t.go("/groups", "billing", markup, /^\d+(\.\d)? h$/, "Steady");
+    await t.check("groups");
+    await t.page.getByLabel("Filter groups").fill("bill");
+    await t.page.getByRole("link", { name: "reports" }).waitFor({ state: "detached" });
+    await t.click("billing");
+    await t.see("has committed nothing", "Time behind");
+    await t.check("group");
+    await t.click("Members");
+    await t.see("billing-1");
+    await t.page.getByRole("button", { name: "Reset offsets" }).click({ force: true });
+    await t.page.getByRole("status").getByText("stop its consumers first").waitFor();
+
+    await t.go("/groups");
+    await t.click(markup);
+    await t.see(`client ${markup}`);
+    await t.click("Members");
+    await t.see("Member ID");
+    await t.check("group-members");
+    await t.go("/groups");
+    await t.click("..");
+    await t.see("The group has no members");
+  },
+
+  async groupChanges(t) {
+    await t.go("/groups/reports");
+    await t.click("Reset offsets");
+    await t.fill({ "Reset to": "shift", Records: "many" });
+    await t.click("Preview");
+    await t.see("Expected a whole number");
+    await t.check("group-reset");
+    await t.fill({ Records: "-4" });
+    await t.click("Preview");
+    await t.see("consume 12 records again");
+    await t.check("group-reset-preview");
+    await t.click("Reset offsets");
+    await t.see(/^282$/);
+
+    await t.go("/groups/obsolete");
+    await t.click("Delete offsets");
+    await t.fill({ Topic: "orders", Partitions: "1" });
+    await t.click("Preview");
+    await t.see("This deletes 1 committed offset.");
+    await t.click("Delete offsets");
+    await t.see("Lag in records");
+    await t.click("Delete");
+    await t.see("the group and 2 committed offsets");
+    await t.check("group-delete");
+    await t.click("Delete group");
+    await t.see("Time behind");
+    await t.until("/groups", "obsolete", false);
+  },
+
+  async transactions(t, { markup }) {
+    await t.go("/transactions", "1 transaction is hanging.", "checkout-1", "payments:1");
+    await t.check("transactions");
+    await t.click("Abort");
+    await t.see("424242");
+    await t.check("transaction-abort-hanging");
+    await t.click("Abort transaction");
+    await t.see("No transaction is hanging.");
+
+    await t.click(markup);
+    await t.see("read_committed consumers can read");
+    await t.check("transaction");
+    await t.click("Abort");
+    await t.see("is fenced");
+    await t.click("Abort transaction");
+    await t.see("has no open transaction");
+  },
+};

@@ -1,0 +1,147 @@
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+
+export default {
+  async flow(t, { markup }) {
+    await t.go("/flow", "generate-pageviews", "export-orders", "billing", "Failed", /Topic · [1-9][\d.]*\/s/);
+    await t.check("flow");
+    await t.page.getByRole("link", { name: `Show only the flow through ${markup}` }).last().click();
+    await t.see("Show all");
+    assert.equal(await t.page.getByText("generate-pageviews").count(), 0);
+    await t.page.getByLabel("Find a topic, group or connector").fill("pageviews");
+    await t.see("generate-pageviews");
+  },
+
+  async connectors(t, { markup }) {
+    await t.go("/connectors", "Failed", /^[1-9][\d.]*\/s$/);
+    await t.check("connectors");
+    await t.click(markup);
+    await t.see("Task 0 has failed.");
+    await t.check("connector-failed");
+    await t.click("Restart task");
+    await t.page.getByRole("status").getByText("Restarted task 0").waitFor();
+    await t.click("Config");
+    await t.see("connector.class");
+    await t.check("connector-config");
+    await t.click("Edit");
+    await t.see("Other properties");
+
+    await t.go("/connectors/generate-pageviews", "pageviews");
+    await t.page.getByRole("img", { name: "Records per second" }).waitFor();
+    await t.check("connector");
+  },
+
+  async connectorChanges(t, { markup }) {
+    await t.go("/connectors");
+    await t.click("Create connector");
+    await t.see("Choose a plugin.");
+    await t.check("connector-plugins");
+    await t.page.getByRole("link", { name: /^Postgres/ }).click();
+    await t.see("database.hostname");
+    await t.check("connector-form-large");
+    await t.page.goBack();
+    await t.page.getByRole("link", { name: /^Datagen/ }).click();
+    await t.fill({ name: "users", "kafka.topic": "users", quickstart: "users", iterations: markup });
+    await t.click("Validate");
+    await t.see("some values are invalid");
+    await t.check("connector-form");
+    await t.fill({ iterations: "20" });
+    await t.click("Validate");
+    await t.see("The config is valid.");
+    await t.click("Create connector");
+    await t.see("Running tasks");
+
+    await t.click("Edit");
+    await t.fill({ iterations: "30" });
+    await t.click("Validate");
+    await t.see("Before");
+    await t.check("connector-edit-preview");
+    await t.click("Save and restart");
+    await t.see("finished");
+    for (const [action, state] of [["Pause", "Paused"], ["Resume", "Running"], ["Restart", "Running"], ["Stop", "Stopped"]]) {
+      await t.click(action);
+      await t.page.getByRole("status").getByText("connector users").waitFor();
+      await t.see(new RegExp(`^${state}$`));
+    }
+    await t.click("Offsets");
+    await t.see("current.iteration");
+    await t.check("connector-offsets");
+    await t.click("Reset offsets");
+    await t.see("This deletes 1 offset.");
+    await t.click("Reset offsets");
+    await t.see("No offsets.");
+    await t.click("Delete");
+    await t.fill({ "To confirm, type users": "users" });
+    await t.click("Delete connector");
+    await t.see("export-orders");
+  },
+
+  async schemas(t, { markup }) {
+    await t.go("/schemas", "Protobuf", "JSON Schema");
+    await t.check("schemas");
+    await t.click("payments-value");
+    await t.see("Changes from version 1 to 2");
+    await t.check("schema");
+    await t.fill({ Version: "1", "Version to compare with": "2" });
+    await t.see("Changes from version 2 to 1");
+    await t.click("New version");
+    const latest = await t.page.getByLabel("Schema", { exact: true }).inputValue();
+    await t.fill({ Schema: latest.replace("double", "boolean") });
+    await t.click("Check");
+    await t.see("incompatible");
+    await t.check("schema-register");
+    await t.fill({ Schema: latest.replace("EUR", JSON.stringify(markup).slice(1, -1)) });
+    await t.click("Check");
+    await t.see("changes from version 2");
+    await t.check("schema-register-preview");
+    await t.click("Register");
+    await t.see("Changes from version 2 to 3");
+
+    await t.go("/schemas");
+    await t.click(markup);
+    await t.click("Set compatibility");
+    await t.fill({ "Compatibility of a new version": "FULL" });
+    await t.click("Preview");
+    await t.see("Before");
+    await t.click("Set compatibility");
+    await t.see("Schema ID", "FULL");
+    await t.click("Delete");
+    await t.page.getByLabel("To confirm").fill(markup);
+    await t.click("Delete subject");
+    await t.see("users-value");
+  },
+
+  async sql(t, { markup }) {
+    const run = async (Query, ...texts) => {
+      await t.fill({ Query });
+      await t.click("Run");
+      await t.see(...texts);
+    };
+    await t.go("/sql", "Examples");
+    await t.check("sql-empty");
+    await run("SELECT _timestamp, _key, * FROM orders ORDER BY id LIMIT 40", "9007199254740993", "40 rows in");
+    await t.check("sql");
+    const [download] = await Promise.all([t.page.waitForEvent("download"), t.click("Export CSV")]);
+    assert.match(await readFile(await download.path(), "utf8"), /^_timestamp,_key,id,city,total\n.*,9007199254740993,Lima,10.5\n/);
+    await run("SELECT _key, * FROM notes", markup, "1 row in");
+    await run(`SELECT city FROM "${markup.replaceAll('"', '""')}"`, "Failed");
+    await t.check("sql-error");
+    await t.fill({ Chart: true });
+    await run("SELECT city, sum(total) AS revenue FROM orders GROUP BY city ORDER BY revenue DESC", "revenue by city");
+    await t.check("sql-bars");
+    await run("SELECT window_end, city, sum(total) AS revenue FROM TUMBLE(orders, _timestamp, INTERVAL '20 minutes') GROUP BY window_end, city", "over window_end");
+    await t.check("sql-lines");
+    await t.click("Explain");
+    await t.see("Scan orders");
+
+    await t.fill({ Table: true, "Continue with new records": true });
+    await run("SELECT userid, count(*) AS views FROM pageviews GROUP BY userid ORDER BY views DESC LIMIT 5", /^Live$/, /User_\d/);
+    const status = t.page.locator("#sql-status");
+    await status.filter({ hasNotText: (await status.textContent()).slice("Live".length) }).waitFor();
+    await t.check("sql-live");
+    await t.click("Stop");
+    await t.see("Stopped");
+    await t.page.reload();
+    assert.match(await t.page.getByLabel("Query").inputValue(), /FROM pageviews/);
+  },
+};

@@ -1,0 +1,62 @@
+export default {
+  async security(t, { markup }) {
+    await t.go("/security", "No SCRAM users");
+    for (const Name of ["alice", markup]) {
+      await t.click("Create user");
+      await t.fill({ Name, Password: "first", "Repeat the password": "first" });
+      if (Name === "alice") await t.check("user-create");
+      await t.click("Create user");
+      await t.see("Mechanisms", Name);
+    }
+    await t.check("users");
+    await t.click("Set password");
+    await t.fill({ Password: "second", "Repeat the password": "second" });
+    await t.click("Set password");
+    await t.page.getByRole("status").getByText(`Changed the password of ${markup}`).waitFor();
+    await t.click("Delete");
+    await t.page.getByLabel("To confirm").fill(markup);
+    await t.check("user-delete");
+    await t.click("Delete user");
+    await t.see("Mechanisms");
+
+    await t.click("ACLs");
+    await t.see("ACLs are not enforced");
+    await t.check("acls-off");
+    await t.click("Quotas");
+    await t.click("Set quota");
+    await t.fill({ User: "<default>", "Client ID": markup, "Limit per broker": "5000000" });
+    await t.check("quota-set");
+    await t.click("Preview");
+    await t.see("Before");
+    await t.click("Set quota");
+    await t.see("Edit", "5 MB/s");
+    await t.check("quotas");
+    await t.click("Remove");
+    await t.click("Remove quota");
+    await t.see("No quotas");
+  },
+
+  async brokers(t, { markup }) {
+    await t.go("/brokers", markup, "Active", /free$/);
+    await t.check("brokers");
+    await t.click("Broker 3");
+    await t.see("Online", "Follower");
+    await t.check("broker");
+
+    await t.click("Drain");
+    await t.see(/This moves \d+ partitions/);
+    await t.check("broker-drain");
+    await t.click("Drain broker");
+    await t.see(/^Drain(ing|ed)$/, "cannot be moved now"); // the internal topics have three replicas
+    await t.check("brokers-draining");
+    await t.page.getByText("Moving replicas").waitFor({ state: "detached" });
+    await t.click("Broker 3");
+    await t.click("Cancel the drain");
+    await t.click("Move replicas");
+    await t.see("Controllers");
+    await t.click("Rebalance");
+    await t.see("Preferred leaders");
+    await t.click("Rebalance");
+    await t.see("Controllers");
+  },
+};

@@ -1,0 +1,74 @@
+// On the cluster with login, an administrator grants rights in the console, and a user gets exactly those.
+import assert from "node:assert/strict";
+
+async function allow(t, type, name, operation) {
+  await t.click("Add ACLs");
+  await t.fill({ Principal: "User:alice", "Resource type": type, "Resource name": name, [operation]: true });
+  await t.click("Preview");
+  await t.click("Add 1 ACL");
+  await t.see("Remove", name);
+}
+
+async function isDisabled(t, name, reason) {
+  assert.equal(await t.page.getByRole("button", { name, exact: true }).getAttribute("title"), reason);
+}
+
+export default {
+  async rights(_, { tab, secure, markup }) {
+    const admin = await tab(secure);
+    await admin.logIn("admin", "/new/acl");
+    await admin.check("acl-add");
+    await admin.go("/security/acls");
+    await allow(admin, "TOPIC", "orders", "READ");
+    await allow(admin, "GROUP", "billing", "DESCRIBE");
+    await allow(admin, "TRANSACTIONAL_ID", markup, "WRITE");
+    await admin.check("acls");
+    await admin.click("Remove", admin.page.getByRole("row").filter({ hasText: markup }));
+    await admin.see("lose their access");
+    await admin.check("acl-remove");
+    await admin.click("Remove ACL");
+    await admin.go("/connectors", "No connectors yet");
+
+    const t = await tab(secure);
+    await t.go("/groups", "User name");
+    await t.fill({ "User name": markup, Password: "wrong" });
+    await t.click("Log in");
+    await t.page.getByRole("alert").waitFor();
+    await t.check("login-failed");
+    await t.logIn("alice", "/groups");
+    await t.until("/groups", "billing");
+    assert.equal(await t.page.getByText("reports").count(), 0);
+    await t.until("/groups/billing", /^180$/);
+    await isDisabled(t, "Delete", "Requires DELETE on group billing");
+    await isDisabled(t, "Reset offsets", "Requires READ on group billing");
+    await t.go("/groups/billing/delete");
+    await t.click("Delete group");
+    await t.see("GROUP_AUTHORIZATION_FAILED");
+
+    await t.go("/sql");
+    await t.fill({ Query: "SELECT count(*) FROM orders" });
+    await t.click("Run");
+    await t.see(/^300$/);
+    await t.fill({ Query: "SELECT * FROM notes" });
+    await t.click("Run");
+    await t.see("not authorized");
+
+    await t.go("/flow", "billing", "lacks connectors");
+    assert.equal(await t.page.getByText("reports").count(), 0);
+    await t.go("/brokers", "Broker 3");
+    await isDisabled(t, "Rebalance", "Requires ALTER_CONFIGS on the cluster");
+    await t.check("brokers-denied");
+    await t.go("/security", "requires DESCRIBE on the cluster");
+    await t.check("security-denied");
+    await t.go("/transactions", "No transactional IDs");
+    await t.go("/schemas/payments-value/delete?version=1");
+    await t.click("Delete version");
+    await t.see("requires ALTER on the cluster");
+    t.allow(403);
+    await t.go("/groups/reports", "Not authorized");
+    await t.go("/connectors", "requires DESCRIBE on the cluster");
+    await t.check("denied");
+    await t.click("Log out", t.page);
+    await t.see("User name");
+  },
+};

@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Membership is the number of members of a group, and what the client may do with the group.
+type Membership struct {
+	Members    int
+	Operations []kmsg.ACLOperation
+}
+
+// DescribeMemberships describes many classic and consumer groups with one request for each type and
+// coordinator. A group that could not be described is missing from the result.
+func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) map[string]Membership {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	found := make(map[string]Membership, len(groups))
+	classic, consumer := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrConsumerGroupDescribeRequest()
+	classic.IncludeAuthorizedOperations, consumer.IncludeAuthorizedOperations = true, true
+	for _, g := range groups {
+		switch g.Type {
+		case consumerGroup:
+			consumer.Groups = append(consumer.Groups, g.Group)
+		case classicGroup, "":
+			classic.Groups = append(classic.Groups, g.Group)
+		}
+	}
+	add := func(name string, code int16, members int, operations int32) {
+		if code == 0 {
+			found[name] = Membership{members, kadm.DecodeACLOperations(operations)}
+		}
+	}
+	// If some coordinators fail, the response still has the groups of the others.
+	if len(classic.Groups) > 0 {
+		resp, _ := classic.RequestWith(ctx, c.cl)
+		for _, g := range deref(resp).Groups {
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+		}
+	}
+	if len(consumer.Groups) > 0 {
+		resp, _ := consumer.RequestWith(ctx, c.cl)
+		for _, g := range deref(resp).Groups {
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+		}
+	}
+	return found
+}
+
+// DeleteGroup deletes a group that has no members, and its committed offsets.
+func (c *Client) DeleteGroup(ctx context.Context, name string) error {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	resp, err := c.adm.DeleteGroups(ctx, name)
+	if r, ok := resp[name]; ok && r.Err == nil {
+		return nil
+	} else if ok {
+		err = WithMessage(r.Err, r.ErrMessage)
+	} else if err == nil {
+		err = ErrNoResult
+	}
+	return GroupError(name, Unshard(err))
+}

@@ -1,0 +1,189 @@
+// Package brokers is the console's section on brokers: the brokers and controllers, each broker's log
+// directories and configs, and draining and rebalancing with a preview and progress.
+//
+// The full state of a large cluster is slow to read and needs more rights, so the list first shows what
+// the metadata has. The only state is the number of moves that a session has seen, for the progress bar.
+package brokers
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+//go:embed brokers.css
+var style string
+
+// Section returns the broker pages.
+func Section() web.Section {
+	return web.Section{Name: "Brokers", Path: "/brokers", Icon: "brokers", Style: style, Routes: func(m *web.Mux) {
+		m.Page("GET /brokers", list)
+		m.Page("GET /brokers/{id}", tab(storageTab))
+		m.Change("/brokers/{id}/drain", web.Change{Plan: planTask(admin.Drain)})
+		m.Change("/brokers/{id}/fill", web.Change{Plan: planTask(admin.Fill)})
+		m.Change("/brokers/rebalance", web.Change{Plan: planTask(admin.Fill)})
+	}}
+}
+
+func crumbs(id ...string) []ui.Ref {
+	refs := []ui.Ref{{Label: "Brokers", Href: "/brokers"}}
+	for _, name := range id {
+		refs = append(refs, ui.Ref{Label: "Broker " + name, Href: ui.Path("brokers", name)})
+	}
+	return refs
+}
+
+// state is what is known of the brokers.
+type state struct {
+	admin.Status
+	remaining, stuck int   // see admin.Cluster.Remaining
+	partial          error // why there are only the live brokers, without their tasks
+}
+
+func read(r *web.Request) (state, error) {
+	s, err := web.Soon(r, "brokers", 1500*time.Millisecond, 80*time.Millisecond, func(ctx context.Context) (s state, _ error) {
+		c, err := r.Admin.DescribeCluster(ctx)
+		if err == nil {
+			s.Status = c.Status()
+			s.remaining, s.stuck = c.Remaining()
+		}
+		return s, err
+	})
+	if err == nil {
+		return s, nil
+	}
+	s = state{partial: err}
+	c, err := inventory.Topics(r)
+	if err == nil {
+		s.Brokers = fromMetadata(c)
+	}
+	return s, err
+}
+
+func fromMetadata(c *inventory.Cluster) []admin.Broker {
+	brokers, byID := make([]admin.Broker, len(c.Brokers)), map[int32]*admin.Broker{}
+	for i, b := range c.Brokers {
+		brokers[i], byID[b.NodeID] = admin.Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), State: "live"}, &brokers[i]
+		if b.Rack != nil {
+			brokers[i].Rack = *b.Rack
+		}
+	}
+	for _, t := range c.Topics {
+		for _, p := range t.Partitions {
+			for i, id := range p.Replicas {
+				if b := byID[id]; b != nil {
+					b.Replicas, b.Leaders, b.Preferred, b.Behind = b.Replicas+1, b.Leaders+count(p.Leader == id), b.Preferred+count(i == 0), b.Behind+count(!slices.Contains(p.ISR, id))
+				}
+			}
+		}
+	}
+	slices.SortFunc(brokers, ui.By(func(b admin.Broker) int32 { return b.ID }))
+	return brokers
+}
+
+func count(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+func (s state) notice() ui.Node {
+	if s.partial == nil || errors.Is(s.partial, web.ErrPending) {
+		return nil
+	}
+	return ui.Notice(ui.Neutral, "Fenced brokers, controllers and moves are not shown.", ui.E("p.sentence", ui.Prose(s.partial.Error())))
+}
+
+func badge(b admin.Broker) ui.Node {
+	switch {
+	case b.State != "live":
+		return ui.Badge(ui.Bad, "Fenced")
+	case b.Task == string(admin.Drain) && b.Replicas == 0:
+		return ui.Badge(ui.Info, "Drained")
+	case b.Task == string(admin.Drain):
+		return ui.Badge(ui.Warn, "Draining")
+	case b.Task == string(admin.Fill):
+		return ui.Badge(ui.Info, "Rebalancing")
+	}
+	return ui.Badge(ui.Good, "Live")
+}
+
+func list(r *web.Request) (*ui.Page, error) {
+	s, err := read(r)
+	if err != nil {
+		return nil, err
+	}
+	sizes, fullest := map[int32]*int64{}, map[int32]inventory.Disk{}
+	if usage, _ := inventory.Usage(r); usage != nil { // what is missing is marked in its cell
+		for _, d := range usage.Disks {
+			if sizes[d.Broker] == nil {
+				sizes[d.Broker] = new(int64)
+			}
+			*sizes[d.Broker] += d.Logs
+			if worst := fullest[d.Broker]; used(d.Total, d.Usable) >= used(worst.Total, worst.Usable) {
+				fullest[d.Broker] = d
+			}
+		}
+	}
+	type row = admin.Broker
+	return &ui.Page{
+		Title: "Brokers", Refresh: 2 * time.Second,
+		Actions: ui.Button{Label: "Rebalance", Icon: "transactions", Href: "/brokers/rebalance", Disabled: r.Denied(kmsg.ACLOperationAlterConfigs)},
+		Body: []ui.Node{s.notice(), progress(r, s), ui.Table[row]{
+			Label: "brokers", URL: r.URL, Rows: s.Brokers, Key: func(b row) string { return strconv.Itoa(int(b.ID)) },
+			Columns: []ui.Column[row]{
+				{Title: "Broker", Compare: ui.By(func(b row) int32 { return b.ID }), Cell: func(b row) ui.Node { return ui.Link(ui.Path("brokers", b.ID), "Broker ", b.ID) }},
+				{Title: "State", Cell: badge},
+				{Title: "Address", Wide: true, Cell: func(b row) ui.Node { return ui.Mono(b.Address) }},
+				{Title: "Rack", Wide: true, Wrap: true, Compare: ui.By(func(b row) string { return b.Rack }), Cell: func(b row) ui.Node { return []ui.Node{b.Rack, ui.If(b.Rack == "", ui.Missing("Not set"))} }},
+				{Title: "Replicas", Number: true, Compare: ui.By(func(b row) int { return b.Replicas }), Cell: func(b row) ui.Node { return ui.Int(b.Replicas) }},
+				{Title: "Leaders", Number: true, Compare: ui.By(func(b row) int { return b.Leaders }), Cell: func(b row) ui.Node { return ui.Int(b.Leaders) }},
+				{Title: "Out of sync", Number: true, Wide: true, Compare: ui.By(func(b row) int { return b.Behind }), Cell: func(b row) ui.Node {
+					return ui.E("span", ui.If(b.Behind > 0, ui.A("class", "warn")), ui.Int(b.Behind))
+				}},
+				{Title: "Size", Number: true, Wide: true, Cell: func(b row) ui.Node {
+					if sizes[b.ID] == nil {
+						return ui.Missing("Not known")
+					}
+					return ui.Bytes(*sizes[b.ID])
+				}},
+				{Title: "Fullest disk", Wide: true, Cell: func(b row) ui.Node { return disk(fullest[b.ID].Total, fullest[b.ID].Usable) }},
+			},
+		}, ui.If(len(s.Controllers) > 0, ui.Card("Controllers", nil, controllers(s.Controllers)))},
+	}, nil
+}
+
+func controllers(voters []admin.Voter) ui.Node {
+	type row = admin.Voter
+	return ui.Table[row]{Label: "controllers", Rows: voters, Columns: []ui.Column[row]{
+		{Title: "Controller", Cell: func(v row) ui.Node { return []ui.Node{"Node ", v.ID} }},
+		{Title: "Role", Cell: func(v row) ui.Node {
+			switch {
+			case v.Role == "active":
+				return ui.Badge(ui.Good, "Active")
+			case v.Healthy():
+				return ui.Badge(ui.Neutral, "Voter")
+			}
+			return ui.Badge(ui.Warn, "Voter, behind")
+		}},
+		{Title: "Lag in records", Number: true, Cell: func(v row) ui.Node { return ui.Int(v.Lag) }},
+		{Title: "Last contact", Number: true, Wide: true, Cell: func(v row) ui.Node {
+			if v.Silent < 0 {
+				return ui.Muted("Not since the election")
+			}
+			return ui.Ago(time.Now().Add(-time.Duration(v.Silent) * time.Millisecond))
+		}},
+	}}
+}

@@ -1,0 +1,128 @@
+package brokers
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/human"
+)
+
+// totalMoves returns the largest number of remaining moves that the session has seen since there were none.
+func totalMoves(r *web.Request) *atomic.Int64 { return web.State[atomic.Int64](r, "brokers/moves") }
+
+func stuckNotice(replicas int) ui.Node {
+	return ui.If(replicas > 0, ui.Notice(ui.Warn, ui.Count(replicas, "replica", "replicas")+" cannot be moved now.",
+		"There are too few other brokers, or a replica is out of sync. The drain continues when that changes."))
+}
+
+// progress shows the moves that are running or still to come, if there are any.
+func progress(r *web.Request, s state) ui.Node {
+	if s.partial != nil {
+		return nil
+	}
+	if s.remaining == 0 {
+		totalMoves(r).Store(0)
+		return stuckNotice(s.stuck)
+	}
+	total := max(totalMoves(r).Load(), int64(s.remaining))
+	totalMoves(r).Store(total)
+	done := total - int64(s.remaining)
+	var rows [][]ui.Node
+	for _, m := range s.Moves[:min(len(s.Moves), 10)] {
+		rows = append(rows, []ui.Node{partition(m.Topic, m.Partition), human.IDs(m.Replicas), human.OrDash(human.IDs(m.Adding)), human.OrDash(human.IDs(m.Removing))})
+	}
+	summary := ui.Muted(ui.Int(done), " of ", ui.Count(total, "partition", "partitions"), " moved, ", ui.Int(len(s.Moves)), " in progress")
+	return []ui.Node{stuckNotice(s.stuck), ui.Card("Moving replicas", summary, ui.Meter("Moved partitions", float64(done)/float64(total), ui.Neutral),
+		ui.If(len(rows) > 0, ui.Rows("running moves", []string{"Partition", "Replicas", "Adding", "Removing"}, rows)))}
+}
+
+func partition(topic string, p int32) ui.Node {
+	return ui.Link(ui.Path("topics", topic), topic, "-", p)
+}
+
+// planTask plans a task for the broker in the path or, if there is none, for all brokers.
+func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
+	return func(r *web.Request) (*web.Plan, error) {
+		p := &web.Plan{Title: "Rebalance the cluster", Button: "Rebalance", Crumbs: crumbs(), Command: r.Command("cluster", "rebalance", "--execute"), Done: "The rebalance has started."}
+		var named []string
+		switch id := r.Name("id"); {
+		case task == admin.Drain:
+			named, p = []string{id}, &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
+		case id != "":
+			named, p = []string{id}, &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
+		}
+		s, err := r.Admin.DescribeCluster(r.Ctx)
+		if err != nil {
+			return nil, err
+		}
+		ids, err := s.ParseBrokerIDs(named)
+		if err != nil {
+			return nil, err
+		}
+		plan, err := r.Admin.PlanRebalance(r.Ctx, s, task, ids)
+		if err != nil {
+			return nil, err
+		}
+		p.Preview, p.Next = preview(r, s, plan), "/brokers"
+		p.Apply = func() error {
+			if err := r.Admin.StartRebalance(r.Ctx, plan); err != nil {
+				return err
+			}
+			totalMoves(r).Store(int64(len(plan.Moves)))
+			r.Settle(func() bool {
+				now, err := r.Admin.DescribeCluster(r.Ctx)
+				return err != nil || len(plan.Moves) == 0 && task == admin.Fill || slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool { return b.ID == plan.Brokers[0] && b.Task == string(task) })
+			})
+			return nil
+		}
+		return p, nil
+	}
+}
+
+func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
+	replicas, leaders := map[int32]int{}, map[int32]int{}
+	usage, _ := inventory.Usage(r) // only for the estimate
+	cluster, _ := inventory.Topics(r)
+	var moves, brokers [][]ui.Node
+	var bytes int64
+	for _, m := range plan.Moves {
+		for _, id := range m.From {
+			replicas[id]--
+		}
+		for _, id := range m.To {
+			replicas[id]++
+			if size := usage.Topic(m.Topic).Bytes; size > 0 && cluster != nil && cluster.Topic(m.Topic) != nil && !slices.Contains(m.From, id) {
+				bytes += size / int64(len(cluster.Topic(m.Topic).Partitions)*len(m.From))
+			}
+		}
+		leaders[m.From[0]]--
+		leaders[m.To[0]]++
+		moves = append(moves, []ui.Node{partition(m.Topic, m.Partition), human.IDs(m.From), human.IDs(m.To)})
+	}
+	change := func(before, by int) ui.Node {
+		return []ui.Node{ui.Int(before), ui.If(by != 0, " → ", ui.E("b", ui.Int(before+by)))}
+	}
+	for _, b := range s.Brokers {
+		brokers = append(brokers, []ui.Node{"Broker " + strconv.Itoa(int(b.ID)), change(b.Replicas, replicas[b.ID]), change(b.Preferred, leaders[b.ID])})
+	}
+	summary := ui.Notice(ui.Good, "No replicas need to move.")
+	if len(moves) > 0 {
+		title := "This moves " + ui.Count(len(moves), "partition", "partitions")
+		if bytes > 0 {
+			title += fmt.Sprintf(" and copies about %s", ui.Bytes(bytes))
+		}
+		summary = ui.Notice(ui.Info, title+".", "A few partitions move at a time, and an old replica is removed only after the new one is in sync. The moves continue if you leave the console.")
+	}
+	return []ui.Node{
+		ui.If(len(moves) > 0 || plan.Stuck == 0, summary), stuckNotice(plan.Stuck),
+		ui.If(plan.Task == admin.Drain, ui.E("p", "The broker gets no new replicas until you cancel the drain.")),
+		ui.Rows("brokers", []string{"Broker", "Replicas", "Preferred leaders"}, brokers),
+		ui.If(len(moves) > 0, ui.FirstRows("moves", []string{"Partition", "From brokers", "To brokers"}, moves)),
+	}
+}

@@ -1,0 +1,85 @@
+package connectors
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// command returns an `ottla connect` command for the console's worker.
+func command(r *web.Request, verb, operand string, flags ...string) string {
+	if worker := r.Connect(); worker != nil && worker.Address() != "http://127.0.0.1:8083" {
+		flags = append(flags, "--url", worker.Address())
+	}
+	if strings.HasPrefix(operand, "-") {
+		return ui.Shell(slices.Concat([]string{"connect", verb}, flags, []string{"--", operand})...)
+	}
+	return ui.Shell(slices.Concat([]string{"connect", verb, operand}, flags)...)
+}
+
+// planAction plans the actions that lose nothing, and so need no confirmation.
+func planAction(r *web.Request) (*web.Plan, error) {
+	name, verb := r.Name("name"), r.Name("action")
+	a, ok := map[string]struct{ title, method, path, state, done string }{
+		"pause":   {"Pause", http.MethodPut, "/pause", "PAUSED", "Paused"},
+		"resume":  {"Resume", http.MethodPut, "/resume", "RUNNING", "Resumed"},
+		"stop":    {"Stop", http.MethodPut, "/stop", "STOPPED", "Stopped"},
+		"restart": {"Restart", http.MethodPost, "/restart?includeTasks=true", "RUNNING", "Restarted"},
+	}[verb]
+	if !ok {
+		return nil, web.Errorf(http.StatusNotFound, "unknown action %q", verb)
+	}
+	unit, flags := "connector "+name, []string(nil)
+	if task := r.Value("task"); task != "" && verb == "restart" {
+		if _, err := strconv.ParseUint(task, 10, 31); err != nil {
+			return nil, web.Errorf(http.StatusBadRequest, "invalid task ID %q", task)
+		}
+		a.path, unit, flags = "/tasks/"+task+"/restart", "task "+task+" of "+name, []string{"--task", task}
+	}
+	return &web.Plan{
+		Title: a.title + " " + unit, Crumbs: crumbs(name), Button: a.title, Immediate: true, Command: command(r, verb, name, flags...), Done: a.done + " " + unit + ".",
+		Apply: func() error {
+			err := r.Connect().Do(r.Ctx, a.method, restPath(name, a.path), nil, nil)
+			if err == nil {
+				settle(r, name, a.state)
+			}
+			return err
+		},
+	}, nil
+}
+
+func settle(r *web.Request, name, state string) {
+	r.Settle(func() bool {
+		s, err := status(r, name)
+		return err == nil && s.Connector.State == state
+	})
+}
+
+func planDelete(r *web.Request) (*web.Plan, error) {
+	s, err := status(r, r.Name("name"))
+	return &web.Plan{
+		Title: "Delete connector " + s.Name, Crumbs: crumbs(s.Name), Button: "Delete connector", Danger: true, Confirm: s.Name,
+		Preview: ui.Notice(ui.Warn, "This stops "+ui.Count(len(s.Tasks), "task", "tasks")+" and deletes the connector's config.",
+			"Its topics and offsets stay, and so does what it has created in other systems, such as a replication slot."),
+		Command: command(r, "delete", s.Name), Done: "Deleted connector " + s.Name + ".", Next: "/connectors",
+		Apply: func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(s.Name, ""), nil, nil) },
+	}, err
+}
+
+func planResetOffsets(r *web.Request) (*web.Plan, error) {
+	name := r.Name("name")
+	rows, err := offsets(r, name)
+	return &web.Plan{
+		Title: "Reset the offsets of " + name, Crumbs: crumbs(name), Button: "Reset offsets", Danger: true,
+		Preview: []ui.Node{
+			ui.Notice(ui.Warn, "This deletes "+ui.Count(len(rows), "offset", "offsets")+".", "When the connector resumes, it starts from the beginning and may copy all records again."),
+			ui.FirstRows("offsets", []string{"Partition", "Offset"}, rows),
+		},
+		Command: command(r, "offsets", name, "--reset", "--execute"), Done: "Reset the offsets.", Next: ui.Path("connectors", name, "offsets"),
+		Apply: func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(name, "/offsets"), nil, nil) },
+	}, err
+}

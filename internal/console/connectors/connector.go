@@ -1,0 +1,188 @@
+package connectors
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+func status(r *web.Request, name string) (s connectstatus.Status, err error) {
+	err = r.Connect().Do(r.Ctx, http.MethodGet, restPath(name, "/status"), nil, &s)
+	return s, err
+}
+
+// tab returns the page of a connector with the given body.
+func tab(body func(*web.Request, *Connector) ui.Node) func(*web.Request) (*ui.Page, error) {
+	return func(r *web.Request) (*ui.Page, error) {
+		s, err := status(r, r.Name("name"))
+		if err != nil {
+			return nil, err
+		}
+		c, path := &Connector{Status: s, Sum: s.Total()}, ui.Path("connectors", s.Name)
+		all, _ := List(r) // only for the rates
+		if i := slices.IndexFunc(all, func(other *Connector) bool { return other.Name == s.Name }); i >= 0 {
+			c.Rates = all[i].Rates
+		}
+		return &ui.Page{
+			Title: c.Name, Crumbs: crumbs(), Badges: []ui.Node{ui.Badge(State(c.Sum.State)), ui.Badge(ui.Neutral, c.Type)}, Refresh: 2 * time.Second, Actions: c.actions(r),
+			Figures: c.figures(),
+			Tabs:    []ui.Ref{{Label: "Status", Href: path}, {Label: "Config", Href: path + "/config"}, {Label: "Offsets", Href: path + "/offsets"}},
+			Body:    body(r, c),
+		}, nil
+	}
+}
+
+func (c *Connector) figures() []ui.Figure {
+	var last, failures int64
+	for _, t := range c.Tasks {
+		last, failures = max(last, t.Details.LastRecordTime), failures+t.Details.Failures
+	}
+	progress := ui.Figure{Label: "Last record", Value: lastRecord(last)}
+	if c.Type == "sink" {
+		progress = ui.Figure{Label: "Lag", Value: ui.Known(c.Sum.Lag, uncounted)}
+	}
+	return []ui.Figure{
+		{Label: "Running tasks", Value: []ui.Node{c.Sum.Running, " of ", len(c.Tasks)}},
+		{Label: "Records", Value: records(c.Sum.Records), Note: ui.If(c.Sum.Bytes > 0, ui.Bytes(c.Sum.Bytes))},
+		{Label: "Rate", Value: c.rate()},
+		progress,
+		{Label: "Skipped records", Value: records(c.Sum.Skipped)},
+		{Label: "Failures", Value: records(failures)},
+	}
+}
+
+func lastRecord(millis int64) ui.Node {
+	if millis == 0 {
+		return ui.Missing(uncounted)
+	}
+	return ui.Ago(time.UnixMilli(millis))
+}
+
+func (c *Connector) actions(r *web.Request) ui.Node {
+	path, why, state := ui.Path("connectors", c.Name), denied(r), c.Connector.State
+	post := func(label, icon, action string) ui.Node {
+		return ui.Button{Label: label, Icon: icon, Post: true, Href: path + "/do/" + action, Disabled: why}
+	}
+	idle := state == "PAUSED" || state == "STOPPED"
+	return []ui.Node{
+		ui.If(idle, post("Resume", "play", "resume")), ui.If(!idle, post("Pause", "pause", "pause"), post("Restart", "refresh", "restart")),
+		ui.If(state != "STOPPED", post("Stop", "stop", "stop")),
+		ui.Button{Label: "Edit", Icon: "edit", Href: path + "/edit", Disabled: why},
+		ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: why},
+	}
+}
+
+// addProblems adds the failure of the connector or of a task to the start of nodes, and its last error
+// and warnings to the end.
+func addProblems(nodes []ui.Node, unit string, s connectstatus.State) []ui.Node {
+	d := s.Details
+	if s.Trace != "" {
+		nodes = slices.Insert[[]ui.Node, ui.Node](nodes, 0, ui.Notice(ui.Bad, unit+" has failed.", ui.E("p.lines", s.Detail()),
+			ui.If(d.RestartTime > 0, ui.E("p", "Next automatic restart: ", ui.Ago(time.UnixMilli(d.RestartTime)), ".")),
+			ui.If(s.Trace != connectstatus.Cause(s.Trace), ui.E("details", ui.E("summary", "Full trace"), ui.Code(s.Trace)))))
+	} else if d.LastError != "" {
+		nodes = append(nodes, ui.Notice(ui.Neutral, unit+" had an error earlier.", ui.E("p.lines", d.LastError)))
+	}
+	if d.WaitingFor != "" {
+		nodes = append(nodes, ui.Notice(ui.Warn, unit+" is waiting for "+d.WaitingFor+".", "It started to wait ", ui.Ago(time.UnixMilli(d.WaitingSince)), "."))
+	}
+	for _, w := range d.Warnings {
+		nodes = append(nodes, ui.Notice(ui.Warn, unit+" has a warning.", ui.E("p.lines", w)))
+	}
+	return nodes
+}
+
+func statusTab(r *web.Request, c *Connector) ui.Node {
+	type row = connectstatus.TaskStatus
+	const maxNotices = 10
+	var notices []ui.Node
+	for _, t := range slices.Backward(c.Tasks) {
+		notices = addProblems(notices, fmt.Sprintf("Task %d", t.ID), t.State)
+	}
+	notices = addProblems(notices, "The connector", c.Connector)
+	topics, err := web.Cached(r, "connectors/topics/"+c.Name, 5*time.Second, func(ctx context.Context) ([]string, error) { return Topics(ctx, r.Connect(), c.Name) })
+	used := ui.Node(ui.Join(ui.Map(topics, ui.TopicLink), ", "))
+	if err != nil {
+		used = ui.Muted(err.Error())
+	} else if len(topics) == 0 {
+		used = ui.Muted("None so far")
+	}
+	why := denied(r)
+	return []ui.Node{
+		notices[:min(len(notices), maxNotices)],
+		ui.Grid(
+			ui.If(c.Sum.Records > 0, ui.Card("Throughput", nil, ui.Chart{Label: "Records per second", Format: ui.Rate, Series: []ui.Series{{Name: "Records", Points: c.Rates}}})),
+			ui.Card("Details", nil, ui.Facts("Topics", used, "Worker", ui.Mono(c.Connector.WorkerID), "Plugin version", c.Connector.Version))),
+		ui.Table[row]{Label: "tasks", URL: r.URL, Rows: c.Tasks, Columns: []ui.Column[row]{
+			{Title: "Task", Cell: func(t row) ui.Node { return t.ID }},
+			{Title: "State", Compare: ui.By(func(t row) string { return t.State.State }), Cell: func(t row) ui.Node { return ui.Badge(State(t.State.State)) }},
+			{Title: "Worker", Wide: true, Cell: func(t row) ui.Node { return ui.Mono(t.WorkerID) }},
+			{Title: "Records", Number: true, Cell: func(t row) ui.Node { return records(t.Details.Records) }},
+			{Title: "Lag", Number: true, Wide: true, Cell: func(t row) ui.Node { return ui.Known(t.Details.Lag, "Only sinks report lag") }},
+			{Title: "Last record", Wide: true, Cell: func(t row) ui.Node { return lastRecord(t.Details.LastRecordTime) }},
+			{Title: "Detail", Wide: true, Cell: func(t row) ui.Node { return ui.Muted(ui.A("title", t.Detail()), t.Detail()) }},
+			{Cell: func(t row) ui.Node {
+				return ui.E(".tools", ui.Button{Label: "Restart task", Small: true, Post: true, Href: fmt.Sprintf("%s/do/restart?task=%d", ui.Path("connectors", c.Name), t.ID), Disabled: why})
+			}},
+		}},
+	}
+}
+
+func configTab(r *web.Request, c *Connector) ui.Node {
+	var config map[string]string
+	if err := r.Connect().Do(r.Ctx, http.MethodGet, restPath(c.Name, "/config"), nil, &config); err != nil {
+		return ui.Error(err)
+	}
+	class := config["connector.class"]
+	def, err := web.Cached(r, "connectors/definition/"+class, time.Minute, func(ctx context.Context) (definition, error) { return define(ctx, r.Connect(), class) })
+	if err != nil { // without it, a password might be shown
+		return ui.Error(err)
+	}
+	shown := def.masked(config)
+	var rows [][]ui.Node
+	for _, name := range slices.Sorted(maps.Keys(shown)) {
+		rows = append(rows, []ui.Node{ui.Mono(name), ui.E("span.mono.value", shown[name])})
+	}
+	return ui.Rows("properties", []string{"Property", "Value"}, rows)
+}
+
+// offsets returns a row for each offset of a connector, with the JSON as the worker has sent it.
+func offsets(r *web.Request, name string) (rows [][]ui.Node, err error) {
+	var result struct {
+		Offsets []struct{ Partition, Offset json.RawMessage }
+	}
+	err = r.Connect().Do(r.Ctx, http.MethodGet, restPath(name, "/offsets"), nil, &result)
+	compact := func(raw []byte) ui.Node {
+		var line bytes.Buffer
+		_ = json.Compact(&line, raw) // it has been parsed once
+		return ui.Mono(line.String())
+	}
+	for _, o := range result.Offsets {
+		rows = append(rows, []ui.Node{compact(o.Partition), compact(o.Offset)})
+	}
+	return rows, err
+}
+
+func offsetsTab(r *web.Request, c *Connector) ui.Node {
+	rows, err := offsets(r, c.Name)
+	if err != nil {
+		return ui.Error(err)
+	}
+	reset := ui.Button{Label: "Reset offsets", Danger: true, Href: ui.Path("connectors", c.Name, "reset"), Disabled: denied(r)}
+	if reset.Disabled == "" && c.Connector.State != "STOPPED" {
+		reset.Disabled = "Stop the connector first"
+	}
+	return []ui.Node{
+		ui.E(".toolbar", ui.Muted("The connector continues from these positions when it restarts."), ui.E("span.push", reset)),
+		ui.FirstRows("offsets", []string{"Partition", "Offset"}, rows),
+	}
+}

@@ -1,0 +1,192 @@
+// Package connectors is the console's section on Connect: the connectors with their status, rates and
+// errors, a form that is generated from a plugin's config definition, and the actions on a connector.
+//
+// It uses only the REST interface, through web.REST, so it has the user's rights and also works with
+// Kafka Connect. Its only state is a session's record counts, from which it derives rates.
+package connectors
+
+import (
+	"context"
+	_ "embed"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+var (
+	//go:embed connectors.css
+	style string
+	//go:embed connectors.js
+	script string
+)
+
+// Section returns the connector pages.
+func Section() web.Section {
+	return web.Section{Name: "Connectors", Path: "/connectors", Icon: "connectors", Names: names, Style: style, Script: script, Routes: func(m *web.Mux) {
+		m.Page("GET /connectors", list)
+		m.Page("GET /connectors/{name}", tab(statusTab))
+		m.Page("GET /connectors/{name}/config", tab(configTab))
+		m.Page("GET /connectors/{name}/offsets", tab(offsetsTab))
+		m.Page("GET /new/connector", plugins)
+		m.Change("/new/connector/{class}", web.Change{Form: configForm, Plan: planConfig})
+		m.Change("/connectors/{name}/edit", web.Change{Form: configForm, Plan: planConfig})
+		m.Change("/connectors/{name}/delete", web.Change{Plan: planDelete})
+		m.Change("/connectors/{name}/reset", web.Change{Plan: planResetOffsets})
+		m.Change("/connectors/{name}/do/{action}", web.Change{Plan: planAction})
+	}}
+}
+
+func crumbs(name ...string) []ui.Ref {
+	refs := []ui.Ref{{Label: "Connectors", Href: "/connectors"}}
+	for _, n := range name {
+		refs = append(refs, ui.Ref{Label: n, Href: ui.Path("connectors", n)})
+	}
+	return refs
+}
+
+func restPath(name, rest string) string { return "/connectors/" + url.PathEscape(name) + rest }
+
+func denied(r *web.Request) string {
+	if r.User == "" { // the worker decides
+		return r.DeniedIfReadOnly()
+	}
+	return r.Denied(kmsg.ACLOperationAlter)
+}
+
+// Connector is the status of a connector.
+type Connector struct {
+	connectstatus.Status
+	Sum   connectstatus.Total
+	Rates []ui.Point // records per second; empty at first, and for Kafka Connect
+}
+
+// Rate returns the latest number of records per second, or -1 if it is unknown.
+func (c *Connector) Rate() float64 {
+	if len(c.Rates) == 0 {
+		return -1
+	}
+	return c.Rates[len(c.Rates)-1].Value
+}
+
+// State returns a state of Connect as a tone and a word.
+func State(state string) (ui.Tone, string) {
+	tone := map[string]ui.Tone{"RUNNING": ui.Good, connectstatus.Failed: ui.Bad, "UNASSIGNED": ui.Warn, "RESTARTING": ui.Warn}[state]
+	return tone, state[:min(1, len(state))] + strings.ToLower(state[min(1, len(state)):])
+}
+
+// meter holds the recent record counts of a session's connectors.
+type meter struct {
+	mu            sync.Mutex
+	counts, rates map[string][]ui.Point
+}
+
+// add sets the rates of the connectors. Other workers publish their counts only every five seconds, so
+// a rate covers the last several samples.
+func (m *meter) add(all []*Connector, now time.Time) {
+	const window, history = 6, 100
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	counts, rates := map[string][]ui.Point{}, map[string][]ui.Point{}
+	for _, c := range all {
+		before, count := m.counts[c.Name], float64(c.Sum.Records)
+		if len(before) > 0 && count < before[len(before)-1].Value { // a task has restarted
+			before, m.rates[c.Name] = nil, nil
+		}
+		if c.Rates = m.rates[c.Name]; len(before) > 0 && count > 0 && now.After(before[0].At) {
+			c.Rates = inventory.Extend(c.Rates, ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history)
+		}
+		counts[c.Name], rates[c.Name] = inventory.Extend(before, ui.Point{At: now, Value: count}, window), c.Rates
+	}
+	m.counts, m.rates = counts, rates
+}
+
+// List returns all connectors, sorted by name. It returns nothing if the console has no worker.
+func List(r *web.Request) ([]*Connector, error) {
+	worker, rates := r.Connect(), web.State[meter](r, "connectors/rates")
+	if worker == nil {
+		return nil, nil
+	}
+	return web.Cached(r, "connectors", 1500*time.Millisecond, func(ctx context.Context) (all []*Connector, _ error) {
+		var expanded map[string]struct{ Status connectstatus.Status }
+		if err := worker.Do(ctx, http.MethodGet, "/connectors?expand=status", nil, &expanded); err != nil {
+			return nil, err
+		}
+		for _, name := range slices.Sorted(maps.Keys(expanded)) {
+			s := expanded[name].Status
+			s.Name = name
+			all = append(all, &Connector{Status: s, Sum: s.Total()})
+		}
+		rates.add(all, time.Now())
+		return all, nil
+	})
+}
+
+// Topics returns the topics that a connector has used (KIP-558).
+func Topics(ctx context.Context, worker *web.REST, name string) ([]string, error) {
+	var result map[string]struct{ Topics []string }
+	err := worker.Do(ctx, http.MethodGet, restPath(name, "/topics"), nil, &result)
+	return slices.Sorted(slices.Values(result[name].Topics)), err
+}
+
+func names(r *web.Request) (refs []ui.Ref, err error) {
+	all, err := List(r)
+	for _, c := range all {
+		refs = append(refs, crumbs(c.Name)[1])
+	}
+	return refs, err
+}
+
+const uncounted = "The worker has not reported any"
+
+func records(n int64) ui.Node {
+	if n == 0 {
+		return ui.Missing(uncounted)
+	}
+	return ui.Int(n)
+}
+
+func (c *Connector) rate() ui.Node {
+	if c.Rate() < 0 {
+		return ui.Missing(uncounted)
+	}
+	return ui.Rate(c.Rate())
+}
+
+func list(r *web.Request) (*ui.Page, error) {
+	type row = *Connector
+	if r.Connect() == nil {
+		return &ui.Page{Title: "Connectors", Body: ui.Empty("connectors", "This console has no Connect worker",
+			ui.E("p", "Connectors import records from databases and files, or export them. Run a worker inside the node, or give the console the URL of one."),
+			ui.Command(ui.Shell("serve", "--set", "ottla.connect.enable=true")))}, nil
+	}
+	all, err := List(r)
+	name := func(c row) string { return c.Name }
+	return &ui.Page{
+		Title: "Connectors", Refresh: 3 * time.Second, Actions: ui.Button{Label: "Create connector", Icon: "plus", Primary: true, Href: "/new/connector", Disabled: denied(r)},
+		Body: ui.Table[row]{
+			Label: "connectors", URL: r.URL, Rows: all, Key: name, Text: func(c row) string { return c.Name + " " + c.Type + " " + c.Sum.State },
+			Empty: ui.Empty("connectors", "No connectors yet", ui.E("p", "A source imports records into topics, and a sink exports them.")),
+			Columns: []ui.Column[row]{
+				{Title: "Connector", Compare: ui.By(name), Cell: func(c row) ui.Node { return ui.Link(ui.Path("connectors", c.Name), c.Name) }},
+				{Title: "State", Compare: ui.By(func(c row) string { return c.Sum.State }), Cell: func(c row) ui.Node { return ui.Badge(State(c.Sum.State)) }},
+				{Title: "Type", Wide: true, Compare: ui.By(func(c row) string { return c.Type }), Cell: func(c row) ui.Node { return c.Type }},
+				{Title: "Tasks", Number: true, Wide: true, Cell: func(c row) ui.Node { return []ui.Node{c.Sum.Running, " of ", len(c.Tasks)} }},
+				{Title: "Records", Number: true, Wide: true, Compare: ui.By(func(c row) int64 { return c.Sum.Records }), Cell: func(c row) ui.Node { return records(c.Sum.Records) }},
+				{Title: "Rate", Number: true, Compare: ui.By(row.Rate), Cell: row.rate},
+				{Title: "Lag", Number: true, Wide: true, Cell: func(c row) ui.Node { return ui.Known(c.Sum.Lag, "Only sinks report lag") }},
+				{Title: "Detail", Wide: true, Cell: func(c row) ui.Node { return ui.Muted(ui.A("title", c.Sum.Detail), c.Sum.Detail) }},
+			},
+		},
+	}, err
+}

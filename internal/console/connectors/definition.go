@@ -1,0 +1,97 @@
+package connectors
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/worker/spec"
+)
+
+// property is the definition of a property, and the result of validating it.
+type property struct {
+	Definition struct {
+		Name, Type, Importance, Group string
+		Required                      bool
+		Default                       string `json:"default_value"`
+		Doc                           string `json:"documentation"`
+	}
+	Value struct {
+		Name             string
+		Recommended      []string `json:"recommended_values"`
+		Errors, Warnings []string
+	}
+}
+
+// definition is the config definition of a connector's class.
+type definition []property
+
+func validate(ctx context.Context, worker *web.REST, config map[string]string) (definition, error) {
+	var result struct{ Configs definition }
+	err := worker.Do(ctx, http.MethodPut, "/connector-plugins/"+url.PathEscape(config["connector.class"])+"/config/validate", config, &result)
+	return result.Configs, err
+}
+
+// define returns the definition of a class. It validates a config without properties, because only
+// that request reports the allowed values. Kafka Connect rejects a sink's config without topics.
+func define(ctx context.Context, worker *web.REST, class string) (definition, error) {
+	def, err := validate(ctx, worker, map[string]string{"connector.class": class})
+	if err != nil && web.Status(err) != http.StatusForbidden {
+		def, err = validate(ctx, worker, map[string]string{"connector.class": class, "topics": "topic"})
+	}
+	return def, err
+}
+
+// masked returns a config in which secrets are hidden: passwords, properties that are named like one,
+// and the passwords within URLs.
+func (d definition) masked(config map[string]string) map[string]string {
+	var types connect.ConfigDef
+	for _, p := range d {
+		types = append(types, connect.Property{Name: p.Definition.Name, Type: connect.PropertyType(p.Definition.Type)})
+	}
+	shown := make(map[string]string, len(config))
+	for name, value := range config {
+		if !strings.HasPrefix(value, "${") || strings.IndexByte(value, '}') != len(value)-1 { // a reference to a config provider is no secret
+			for _, secret := range spec.Secrets(types, map[string]string{name: value}) {
+				if secret != "" && !strings.Contains(spec.Hidden, secret) {
+					value = strings.ReplaceAll(value, secret, spec.Hidden)
+				} else if secret != "" {
+					value = spec.Hidden
+				}
+			}
+		}
+		shown[name] = value
+	}
+	return shown
+}
+
+// title returns the name of a plugin for people, such as "FileStreamSink".
+func title(class string) string {
+	return cmp.Or(strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:], "Connector"), class)
+}
+
+// plugins is the first step of creating a connector.
+func plugins(r *web.Request) (*ui.Page, error) {
+	type plugin struct{ Class, Type string }
+	var all []plugin
+	if err := r.Connect().Do(r.Ctx, http.MethodGet, "/connector-plugins", nil, &all); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(all, ui.By(func(p plugin) string { return title(p.Class) + " " + p.Class }))
+	card := func(heading, kind string) ui.Node {
+		return ui.Card(heading, nil, ui.E(".plugins", ui.Map(all, func(p plugin) ui.Node {
+			return ui.If(p.Type == kind, ui.Link(ui.Path("new", "connector", p.Class), ui.E("strong", title(p.Class)), ui.E("small", strings.TrimSuffix(p.Class[:strings.LastIndexByte(p.Class, '.')+1], "."))))
+		})))
+	}
+	all = slices.Compact(all) // Kafka Connect lists each version of a plugin
+	return &ui.Page{
+		Title: "Create connector", Crumbs: crumbs(), Lead: "Choose a plugin.",
+		Body: []ui.Node{card("Sources, which import records into topics", "source"), card("Sinks, which export records from topics", "sink")},
+	}, nil
+}

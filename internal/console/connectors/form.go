@@ -1,0 +1,317 @@
+package connectors
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/worker/spec"
+)
+
+const (
+	// fieldPrefix precedes the name of a property in the name of its form field.
+	fieldPrefix = "p."
+	otherField  = "other"
+	// The headings of the form that are not groups of the definition.
+	mainGroup, pluginGroup = "", "Connector"
+)
+
+// editor converts between a connector's config and a form.
+type editor struct {
+	name, class   string // name is empty for a new connector
+	def           definition
+	stored, shown map[string]string // shown has no secrets
+}
+
+func newEditor(r *web.Request) (e *editor, err error) {
+	e = &editor{name: r.Name("name"), class: r.Name("class")}
+	if e.name != "" {
+		if err := r.Connect().Do(r.Ctx, http.MethodGet, restPath(e.name, "/config"), nil, &e.stored); err != nil {
+			return nil, err
+		}
+		e.class = e.stored["connector.class"]
+	}
+	def, err := define(r.Ctx, r.Connect(), e.class)
+	seen := map[string]bool{"": true, "connector.class": true, "name": e.name != ""}
+	for _, p := range def {
+		if !seen[p.Definition.Name] {
+			seen[p.Definition.Name], e.def = true, append(e.def, p)
+		}
+	}
+	e.shown = def.masked(e.stored)
+	return e, err
+}
+
+func (e *editor) crumbs() []ui.Ref {
+	if e.name == "" {
+		return append(crumbs(), ui.Ref{Label: "Create connector", Href: "/new/connector"})
+	}
+	return crumbs(e.name)
+}
+
+func (e *editor) field(p property) ui.Field {
+	d := p.Definition
+	f := ui.Field{Name: fieldPrefix + d.Name, Label: d.Name, Value: e.shown[d.Name], Placeholder: d.Default, Required: d.Required && d.Default == "" && e.name == ""}
+	if d.Doc != "" {
+		f.Help = ui.Prose(d.Doc)
+	}
+	values := p.Value.Recommended
+	if d.Type == "BOOLEAN" {
+		values = []string{"true", "false"}
+	}
+	switch {
+	case strings.Contains(f.Value, "\n") || d.Name == "query" || d.Name == "schema.string" || strings.HasSuffix(d.Name, ".certificates") ||
+		strings.HasSuffix(d.Name, ".certificate.chain") || strings.HasSuffix(d.Name, "keystore.key"):
+		f.Type = "textarea"
+	case d.Type == "PASSWORD":
+		f.Type, f.Placeholder = "password", ""
+	case len(values) > 0 && (d.Type == "LIST" || d.Type == "CLASS"):
+		f.Type, f.Options = "text", ui.Options(values...)
+	case len(values) > 0:
+		if f.Value != "" && !slices.Contains(values, f.Value) {
+			values = append(slices.Clone(values), f.Value)
+		}
+		unset := ui.Option{Label: "Not set"}
+		if d.Default != "" {
+			unset.Label = "Default (" + d.Default + ")"
+		}
+		f.Options = append([]ui.Option{unset}, ui.Options(values...)...)
+	}
+	return f
+}
+
+// groupOf returns the heading of a property. What is required comes first, with its port and password.
+func (e *editor) groupOf(p property) string {
+	required := func(p property) bool { return p.Definition.Required && p.Definition.Default == "" }
+	family, member, _ := strings.Cut(p.Definition.Name, ".")
+	sibling := func(other property) bool {
+		return required(other) && strings.HasPrefix(other.Definition.Name, family+".")
+	}
+	switch d := p.Definition; {
+	case d.Name == "name", d.Name == "topics", required(p),
+		(member == "port" || member == "user" || member == "password") && slices.ContainsFunc(e.def, sibling):
+		return mainGroup
+	case d.Group == "":
+		return pluginGroup
+	}
+	return p.Definition.Group
+}
+
+// others returns the text for the stored properties that have no field.
+func (e *editor) others() string {
+	rest := maps.Clone(e.shown)
+	maps.DeleteFunc(rest, func(name, _ string) bool { return name == "name" || name == "connector.class" || e.defines(name) })
+	var lines strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(rest)) {
+		lines.WriteString(name + "=" + rest[name] + "\n")
+	}
+	if parsed, err := parseOthers(lines.String()); err != nil || !maps.Equal(parsed, rest) {
+		return indented(rest)
+	}
+	return lines.String()
+}
+
+func (e *editor) defines(name string) bool {
+	return slices.ContainsFunc(e.def, func(p property) bool { return p.Definition.Name == name })
+}
+
+func indented(v any) string {
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("", "  ")
+	_ = encoder.Encode(v) // maps of strings cannot fail
+	return text.String()
+}
+
+func parseOthers(text string) (map[string]string, error) {
+	props := map[string]string{}
+	if strings.HasPrefix(strings.TrimSpace(text), "{") {
+		if err := json.Unmarshal([]byte(text), &props); err != nil {
+			return nil, errors.New("Expected a JSON object whose values are strings: " + err.Error()) //nolint:staticcheck // a sentence in a form
+		}
+		return props, nil
+	}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(line, "="); ok {
+			props[strings.TrimSpace(name)] = strings.TrimSpace(value)
+		} else if line = strings.TrimSpace(line); line != "" {
+			return nil, errors.New("Expected key=value, but found " + line) //nolint:staticcheck // a sentence in a form
+		}
+	}
+	return props, nil
+}
+
+func configForm(r *web.Request) (*ui.Form, error) {
+	e, err := newEditor(r)
+	if err != nil {
+		return nil, err
+	}
+	groups, byGroup := []string{mainGroup, pluginGroup}, map[string][]ui.Field{}
+	rank := func(p property) int { // the name, the plugin's own properties, the worker's, and the unimportant ones
+		_, source := spec.Common(false).Lookup(p.Definition.Name)
+		_, sink := spec.Common(true).Lookup(p.Definition.Name)
+		return slices.Index([]bool{p.Definition.Name == "name", !source && !sink && p.Definition.Importance != "LOW", p.Definition.Importance != "LOW", true}, true)
+	}
+	ranks := map[string]int{}
+	for _, p := range e.def {
+		ranks[p.Definition.Name] = rank(p)
+	}
+	for _, p := range slices.SortedStableFunc(slices.Values(e.def), ui.By(func(p property) int { return ranks[p.Definition.Name] })) {
+		group, f := e.groupOf(p), e.field(p)
+		if f.Type == "password" && r.Form.Has(f.Name) { // what the user has just typed must survive an error in another field
+			f.Value = r.Form.Get(f.Name)
+		}
+		if !slices.Contains(groups, group) {
+			groups = append(groups, group)
+		}
+		byGroup[group] = append(byGroup[group], f)
+	}
+	form := &ui.Form{Title: "Edit " + e.name, Crumbs: e.crumbs(), Lead: ui.Mono(e.class), Submit: "Validate"}
+	if e.name == "" {
+		form.Title = "New " + title(e.class) + " connector"
+	}
+	for _, group := range groups {
+		if group != mainGroup && len(byGroup[group]) > 0 {
+			form.Fields = append(form.Fields, ui.Field{Type: "heading", Label: group})
+		}
+		form.Fields = append(form.Fields, byGroup[group]...)
+	}
+	form.Fields = append(form.Fields, ui.Field{Type: "heading", Label: "More"}, ui.Field{
+		Name: otherField, Label: "Other properties", Type: "textarea", Value: e.others(), Placeholder: "value.converter.schemas.enable=false",
+		Help: "Those of converters, transforms and predicates: one key=value on each line, or a JSON object.",
+	})
+	return form, nil
+}
+
+// config returns the submitted config. A value that the user has not changed is the stored one, with
+// its secrets and line ends.
+func (e *editor) config(r *web.Request) (map[string]string, error) {
+	config, err := parseOthers(r.Form.Get(otherField))
+	if err != nil {
+		return nil, web.FieldErrors{otherField: err.Error()}
+	}
+	for _, p := range e.def {
+		name := p.Definition.Name
+		value := r.Form.Get(fieldPrefix + name)
+		stored, exists := e.stored[name]
+		if _, twice := config[name]; twice && value != "" {
+			return nil, web.FieldErrors{otherField: name + " is also set in its own field."}
+		} else if !twice && (value != "" || exists && stored == "") {
+			config[name] = value
+		}
+	}
+	for name, value := range config {
+		if shown, ok := e.shown[name]; ok && (value == shown || value == strings.ReplaceAll(shown, "\r\n", "\n")) {
+			config[name] = e.stored[name]
+		} else if strings.Contains(value, spec.Hidden) {
+			return nil, web.FieldErrors{e.fieldOf(name): "To change " + name + ", also replace " + spec.Hidden + " with the secret."}
+		}
+	}
+	config["connector.class"], config["name"] = e.class, cmp.Or(e.name, strings.TrimSpace(config["name"]))
+	return config, nil
+}
+
+func (e *editor) fieldOf(name string) string {
+	if e.defines(name) {
+		return fieldPrefix + name
+	}
+	return otherField
+}
+
+// check validates a config on the worker, and returns its definition and warnings.
+func (e *editor) check(r *web.Request, config map[string]string) (def definition, warnings []ui.Node, err error) {
+	if def, err = validate(r.Ctx, r.Connect(), config); err != nil {
+		return nil, nil, err
+	}
+	invalid := web.FieldErrors{}
+	for _, p := range def {
+		name, field := p.Value.Name, e.fieldOf(p.Value.Name)
+		for _, text := range p.Value.Errors {
+			if field == otherField {
+				text = name + ": " + text
+			}
+			invalid[field] = strings.TrimSpace(invalid[field] + "\n" + text)
+		}
+		for _, text := range p.Value.Warnings {
+			warnings = append(warnings, ui.Notice(ui.Warn, name, ui.E("p.lines.sentence", text)))
+		}
+	}
+	if e.name == "" && config["name"] != "" {
+		if _, err := status(r, config["name"]); err == nil {
+			invalid[fieldPrefix+"name"] = "A connector with this name already exists."
+		}
+	}
+	if len(invalid) > 0 {
+		return nil, nil, invalid
+	}
+	return def, warnings, nil
+}
+
+func planConfig(r *web.Request) (*web.Plan, error) {
+	e, err := newEditor(r)
+	if err != nil {
+		return nil, err
+	}
+	config, err := e.config(r)
+	if err != nil {
+		return nil, err
+	}
+	def, preview, err := e.check(r, config)
+	if err != nil {
+		return nil, err
+	}
+	name, shown := config["name"], def.masked(config)
+	plan := &web.Plan{Title: "Create connector " + name, Button: "Create connector", Done: "Created connector " + name + ".", Command: command(r, "create", "connector.json")}
+	method, path, body := http.MethodPost, "/connectors", any(map[string]any{"name": name, "config": config})
+	if e.name != "" {
+		changes := differences(e.stored, config, def.masked(e.stored), shown)
+		if len(changes) == 0 {
+			return nil, errors.New("the config is unchanged")
+		}
+		plan = &web.Plan{Title: "Change the config of " + name, Button: "Save and restart", Done: "Saved the config.", Command: command(r, "create", "connector.json", "--replace")}
+		method, path, body = http.MethodPut, restPath(name, "/config"), config
+		preview = append(preview, ui.Rows("changes", []string{"Property", "Before", "After"}, changes))
+	}
+	plan.Crumbs, plan.Next = e.crumbs(), ui.Path("connectors", name)
+	plan.Preview = []ui.Node{
+		ui.Notice(ui.Good, "The config is valid."), preview,
+		ui.E(".field", ui.E("span.label", "connector.json"), ui.Code(indented(struct {
+			Name   string            `json:"name"`
+			Config map[string]string `json:"config"`
+		}{name, shown}))),
+	}
+	plan.Apply = func() error {
+		err := r.Connect().Do(r.Ctx, method, path, body, nil)
+		if err == nil {
+			settle(r, name, "RUNNING")
+		}
+		return err
+	}
+	return plan, nil
+}
+
+// differences returns a row for each property that differs between two configs, as it may be shown.
+func differences(before, after, shownBefore, shownAfter map[string]string) (rows [][]ui.Node) {
+	cell := func(shown map[string]string, name string) ui.Node {
+		if value, ok := shown[name]; ok {
+			return ui.E("span.mono.value", value)
+		}
+		return ui.Muted("Not set")
+	}
+	all := maps.Clone(after)
+	maps.Copy(all, before)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		old, had := before[name]
+		if now, has := after[name]; old != now || had != has {
+			rows = append(rows, []ui.Node{ui.Mono(name), cell(shownBefore, name), cell(shownAfter, name)})
+		}
+	}
+	return rows
+}

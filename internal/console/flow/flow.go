@@ -1,0 +1,195 @@
+// Package flow is the console's diagram of where records come from and go to: connectors, topics and
+// groups, with their rates and lag.
+//
+// Each request builds the graph of the whole cluster from cached results (flow.go), selects a part that
+// stays readable (graph.go), places it in layers (layout.go) and renders it as SVG (draw.go). The last
+// three are pure, and the package has no state of its own.
+package flow
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/console/connectors"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+//go:embed flow.css
+var style string
+
+// Section returns the page with the diagram.
+func Section() web.Section {
+	return web.Section{Name: "Data flow", Path: "/flow", Icon: "flow", Style: style, Routes: func(m *web.Mux) { m.Page("GET /flow", page) }}
+}
+
+// builder collects the nodes of a cluster.
+type builder struct {
+	all     []*node
+	topics  map[string]*node
+	sinks   map[string]*node // by the name of their consumer group
+	loading bool
+	notices []ui.Node
+}
+
+func (b *builder) add(n node) *node {
+	b.all = append(b.all, &n)
+	return &n
+}
+
+// note records why a part of the graph is missing.
+func (b *builder) note(part string, err error) {
+	if errors.Is(err, web.ErrPending) {
+		b.loading = true
+	} else if err != nil {
+		b.notices = append(b.notices, ui.Notice(ui.Warn, "The diagram lacks "+part+".", ui.E("p.sentence", ui.Prose(err.Error()))))
+	}
+}
+
+func (b *builder) addTopics(r *web.Request, c *inventory.Cluster) {
+	usage, _ := inventory.Usage(r) // a rate is shown once it is known
+	for _, t := range c.Topics {
+		if t.Internal {
+			continue
+		}
+		n := b.add(node{kind: topic, name: t.Name, href: ui.Path("topics", t.Name), rate: usage.Topic(t.Name).Rate(), lag: -1})
+		if tone, health := t.Health(); tone != ui.Good {
+			n.tone, n.state = tone, health
+		}
+		b.topics[t.Name] = n
+	}
+}
+
+// addConnectors adds the connectors, and returns the topics that each has used.
+func (b *builder) addConnectors(r *web.Request) map[*node][]string {
+	all, err := connectors.List(r)
+	b.note("connectors", err)
+	used, err := web.Soon(r, "flow/topics", 10*time.Second, 50*time.Millisecond, func(ctx context.Context) (map[string][]string, error) {
+		lists := make([][]string, len(all))
+		var g errgroup.Group
+		g.SetLimit(8)
+		for i, c := range all {
+			g.Go(func() (err error) {
+				lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
+				return err
+			})
+		}
+		err, used := g.Wait(), map[string][]string{}
+		for i, c := range all {
+			used[c.Name] = lists[i]
+		}
+		return used, err
+	})
+	b.note("the topics of connectors", err)
+	topics := map[*node][]string{}
+	for _, c := range all {
+		n := b.add(node{kind: source, name: c.Name, href: ui.Path("connectors", c.Name), rate: c.Rate(), lag: -1})
+		if c.Type == "sink" {
+			n.kind, b.sinks["connect-"+c.Name] = sink, n
+		}
+		if c.Sum.Lag != nil {
+			n.lag = *c.Sum.Lag
+		}
+		if tone, state := connectors.State(c.Sum.State); tone != ui.Good {
+			n.tone, n.state = tone, state
+		}
+		topics[n] = used[c.Name]
+	}
+	return topics
+}
+
+func (b *builder) addGroups(r *web.Request, c *inventory.Cluster) {
+	lags, err := inventory.Lags(r)
+	b.note("groups", err)
+	readers := make(map[string]*node, len(lags.Groups))
+	for _, t := range c.Topics {
+		for _, g := range lags.ByTopic[t.Name] {
+			if b.topics[t.Name] == nil {
+				break
+			}
+			n := readers[g.Group]
+			if n == nil {
+				if n = b.sinks[g.Group]; n == nil {
+					n = b.add(node{kind: group, name: g.Group, href: ui.Path("groups", g.Group), rate: -1, lag: g.Lag})
+				} else if n.lag < 0 { // the worker's figure is more recent than the commits
+					n.lag = g.Lag
+				}
+				readers[g.Group] = n
+			}
+			if n.kind == group && g.State == "Empty" {
+				n.state = "Empty"
+			} else if n.kind == group && g.State != "Stable" && g.State != "" {
+				n.tone, n.state = ui.Warn, "Rebalancing"
+			}
+			connect(b.topics[t.Name], n, g.Topics[t.Name])
+		}
+	}
+}
+
+func build(r *web.Request) (*builder, error) {
+	c, err := inventory.Topics(r)
+	if err != nil {
+		return nil, err
+	}
+	b := &builder{topics: make(map[string]*node, len(c.Topics)), sinks: map[string]*node{}}
+	b.addTopics(r, c)
+	used := b.addConnectors(r)
+	b.addGroups(r, c)
+	for _, n := range b.all {
+		read := map[*node]bool{}
+		for i := 0; n.kind == sink && i < len(n.in); i++ {
+			read[n.in[i].from] = true
+		}
+		for _, name := range used[n] {
+			if t := b.topics[name]; t != nil && n.kind == source {
+				connect(n, t, -1)
+			} else if t != nil && !read[t] {
+				connect(t, n, -1)
+			}
+		}
+	}
+	return b, nil
+}
+
+func page(r *web.Request) (*ui.Page, error) {
+	b, err := build(r)
+	if err != nil {
+		return nil, err
+	}
+	focus, query := r.Form.Get("focus"), r.Value("q")
+	s, connected := choose(b.all, focus, query), 0
+	for _, n := range b.all {
+		if len(n.in)+len(n.out) > 0 || s.chosen[n] {
+			connected++
+		}
+	}
+	var body ui.Node
+	switch {
+	case len(s.nodes) > 0:
+		body = draw(s, focus)
+	case b.loading:
+		body = ui.E("p.loading", "Loading…")
+	case focus != "" || query != "":
+		body = ui.Empty("search", "Nothing matches")
+	default:
+		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector uses it, or when a group commits offsets for it."))
+	}
+	_, focused, _ := strings.Cut(focus, ":")
+	summary := "Producers other than connectors are not shown."
+	if focus == "" && query == "" && len(s.nodes) < connected {
+		summary = ui.Int(len(s.nodes)) + " of " + ui.Int(connected) + " are shown: failures, lag and traffic first."
+	}
+	return &ui.Page{Title: "Data flow", Refresh: 3 * time.Second, Body: ui.E(".stack", b.notices,
+		ui.E("form.toolbar", ui.A("action", "/flow"), ui.A("data-auto", ""), ui.A("data-reset", "focus"),
+			ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", query),
+				ui.A("placeholder", "Find a topic, group or connector"), ui.A("aria-label", "Find a topic, group or connector"), ui.A("autocomplete", "off"))),
+			ui.If(focus != "", ui.Badge(ui.Info, "Through "+shorten(focused)), ui.Button{Label: "Show all", Small: true, Href: "/flow"}),
+			ui.E("span.muted.push", summary)),
+		body)}, nil
+}

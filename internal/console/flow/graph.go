@@ -1,0 +1,159 @@
+package flow
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+// The limits of a diagram.
+const (
+	maxNodes      = 80
+	maxNeighbours = 8 // on each side of a node, unless it has the focus
+)
+
+// kind is what a node stands for. It is also the first part of the node's ID.
+type kind string
+
+const (
+	source kind = "source"
+	topic  kind = "topic"
+	sink   kind = "sink"
+	group  kind = "group"
+	// more stands for the neighbours of a node that are left out.
+	more kind = "more"
+)
+
+// node is a connector, topic or group.
+type node struct {
+	kind       kind
+	name, href string
+	state      string // a word, if it is not normal
+	tone       ui.Tone
+	rate       float64 // records per second; negative if unknown
+	lag        int64   // negative if unknown
+	in, out    []*edge
+}
+
+func (n *node) id() string { return string(n.kind) + ":" + n.name }
+
+type edge struct {
+	from, to *node
+	lag      int64 // of the reader in the topic; negative if unknown
+}
+
+func (e *edge) other(n *node) *node {
+	if e.from == n {
+		return e.to
+	}
+	return e.from
+}
+
+func connect(from, to *node, lag int64) {
+	e := &edge{from, to, lag}
+	from.out, to.in = append(from.out, e), append(to.in, e)
+}
+
+// magnitude changes only when a figure changes tenfold, so that a refresh seldom changes what is selected.
+func magnitude(v float64) (digits int) {
+	for ; v >= 1; v /= 10 {
+		digits++
+	}
+	return digits
+}
+
+// urgency orders nodes for a diagram that cannot show all: failures, then lag, then traffic.
+func urgency(n *node) int {
+	score := magnitude(float64(n.lag))*32 + magnitude(n.rate)
+	if n.tone == ui.Bad {
+		score += 1 << 16
+	}
+	return score
+}
+
+func byName(a, b *node) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.kind, b.kind)) }
+
+func byUrgency(nodes []*node) []*node {
+	return slices.SortedFunc(slices.Values(nodes), func(a, b *node) int {
+		if order := urgency(b) - urgency(a); order != 0 {
+			return order
+		}
+		return byName(a, b)
+	})
+}
+
+// selection is the part of a graph that a diagram shows.
+type selection struct {
+	nodes  []*node
+	chosen map[*node]bool
+	grown  map[*node]bool // the starts of grow
+}
+
+// grow adds a node, and what is upstream and downstream of it, nearest first. It adds at most limit
+// neighbours on each side of that node.
+func (s *selection) grow(start *node, limit int) {
+	type step struct {
+		*node
+		up, down bool
+	}
+	add := func(n *node) bool {
+		if s.chosen[n] || len(s.nodes) >= maxNodes {
+			return false
+		}
+		s.chosen[n], s.nodes = true, append(s.nodes, n)
+		return true
+	}
+	add(start)
+	s.grown[start] = true
+	for queue := []step{{start, true, true}}; len(queue) > 0; queue, limit = queue[1:], maxNeighbours {
+		at := queue[0]
+		for side, edges := range [][]*edge{at.in, at.out} {
+			if side == 0 && !at.up || side == 1 && !at.down {
+				continue
+			}
+			room, neighbours := limit, make([]*node, len(edges))
+			for i, e := range edges {
+				if neighbours[i] = e.other(at.node); s.chosen[neighbours[i]] {
+					room--
+				}
+			}
+			for _, n := range byUrgency(neighbours) {
+				if room > 0 && add(n) {
+					room, queue = room-1, append(queue, step{n, side == 0, side == 1})
+				}
+			}
+		}
+	}
+}
+
+// choose selects what to show: the flows through the node with the ID focus, or else those through the
+// nodes whose names contain query, the most urgent first. Without either, isolated nodes are left out.
+func choose(all []*node, focus, query string) *selection {
+	s := &selection{chosen: map[*node]bool{}, grown: map[*node]bool{}}
+	var candidates []*node
+	for _, n := range all {
+		switch {
+		case focus != "":
+			if name, ok := strings.CutPrefix(focus, string(n.kind)); ok && strings.TrimPrefix(name, ":") == n.name {
+				s.grow(n, maxNodes/2)
+			}
+		case query != "" && strings.Contains(strings.ToLower(n.name), strings.ToLower(query)),
+			query == "" && (len(n.in)+len(n.out) > 0 || n.kind == source || n.kind == sink):
+			candidates = append(candidates, n)
+		}
+	}
+	for _, n := range byUrgency(candidates) {
+		if len(s.nodes) >= maxNodes {
+			break
+		}
+		// A reader is drawn with its topics, so that a topic with thousands does not fill the diagram.
+		if query != "" || n.kind == topic || len(n.in) == 0 {
+			s.grow(n, maxNeighbours)
+		} else if busiest := slices.MaxFunc(n.in, ui.By(func(e *edge) int { return magnitude(float64(e.lag)) })).from; !s.grown[busiest] {
+			s.grow(busiest, maxNeighbours)
+		}
+	}
+	return s
+}

@@ -1,0 +1,219 @@
+package groups
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// selectionFields returns the fields that parseSelection reads.
+func selectionFields(r *web.Request) ([]ui.Field, error) {
+	s, err := describe(r)
+	if err != nil {
+		return nil, err
+	}
+	return []ui.Field{
+		{Name: "topic", Label: "Topic", Type: "text", Half: true, Options: ui.Options(s.topics()...), Placeholder: "All topics with committed offsets"},
+		{Name: "partitions", Label: "Partitions", Half: true, Placeholder: "All", Help: "Numbers separated by commas, such as 0,2."},
+	}, nil
+}
+
+// parseSelection returns the selected partitions and the flags that select the same.
+func parseSelection(r *web.Request, invalid web.FieldErrors) (admin.PartitionSet, []string) {
+	topic, list := r.Value("topic"), strings.FieldsFunc(r.Value("partitions"), func(c rune) bool { return c == ',' || c == ' ' })
+	if topic == "" {
+		if len(list) > 0 {
+			invalid["topic"] = "Partitions require a topic."
+		}
+		return nil, []string{"--all-topics"}
+	}
+	selection := admin.PartitionSet{topic: nil}
+	for _, number := range list {
+		p, err := strconv.ParseUint(number, 10, 31)
+		if err != nil {
+			invalid["partitions"] = "Expected partition numbers, but found " + number
+		}
+		selection[topic] = append(selection[topic], int32(p))
+	}
+	return selection, []string{"--topic=" + strings.TrimSuffix(topic+":"+strings.Join(list, ","), ":")}
+}
+
+func resetForm(r *web.Request) (*ui.Form, error) {
+	fields, err := selectionFields(r)
+	return &ui.Form{Title: "Reset offsets", Crumbs: crumbs(r.Name("group")), Lead: "Consumers continue from the new offsets when they start.", Fields: append(fields,
+		ui.Field{Name: "to", Label: "Reset to", Half: true, Options: []ui.Option{
+			{Value: "earliest", Label: "The earliest record"},
+			{Value: "latest", Label: "The end, skipping all records"},
+			{Value: "duration", Label: "A duration before now"},
+			{Value: "time", Label: "A time"},
+			{Value: "shift", Label: "The committed offsets, shifted"},
+			{Value: "offset", Label: "An offset"},
+		}},
+		ui.Field{Name: "duration", Label: "Duration", Half: true, Placeholder: "90m", Help: "With the unit s, m, h or d."},
+		ui.Field{Name: "time", Label: "Time", Half: true, Placeholder: time.Now().UTC().Format("2006-01-02 15:04"), Help: "In UTC, unless it has a zone as in RFC 3339."},
+		ui.Field{Name: "shift", Label: "Records", Half: true, Placeholder: "-100", Help: "In each partition. A negative number moves back."},
+		ui.Field{Name: "offset", Label: "Offset", Half: true},
+	)}, err
+}
+
+// parseTarget sets the strategy of a reset, and returns the flag for it.
+func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors) string {
+	to := r.Value("to")
+	text := r.Value(to)
+	var err error
+	switch to {
+	case "earliest":
+		spec.Strategy = admin.ToEarliest
+	case "latest":
+		spec.Strategy = admin.ToLatest
+	case "offset", "shift":
+		if spec.Offset, err = strconv.ParseInt(strings.ReplaceAll(text, ",", ""), 10, 64); err != nil {
+			invalid[to] = "Expected a whole number."
+		}
+		if spec.Strategy = admin.ToOffset; to == "offset" {
+			return "--to-offset=" + strconv.FormatInt(spec.Offset, 10)
+		}
+		spec.Strategy = admin.ShiftBy
+		return "--shift-by=" + strconv.FormatInt(spec.Offset, 10)
+	case "duration":
+		back, err := time.ParseDuration(text)
+		if days, found := strings.CutSuffix(text, "d"); found {
+			var n uint64
+			n, err = strconv.ParseUint(days, 10, 16)
+			back = time.Duration(n) * 24 * time.Hour //nolint:gosec // it has 16 bits
+		}
+		if err != nil || back < 0 {
+			invalid[to] = "Expected a duration such as 90m or 7d."
+		}
+		spec.Strategy, spec.Time = admin.ToTime, time.Now().Add(-back)
+		return "--by-duration=" + text
+	case "time":
+		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+			if spec.Time, err = time.Parse(layout, strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1)); err == nil {
+				spec.Strategy = admin.ToTime
+				return "--to-time=" + spec.Time.Format(time.RFC3339Nano)
+			}
+		}
+		invalid[to] = "Expected a time such as 2026-11-01 08:30."
+	default:
+		invalid["to"] = "Choose the new offsets."
+	}
+	return "--to-" + to
+}
+
+func planReset(r *web.Request) (*web.Plan, error) {
+	spec, invalid := admin.ResetSpec{Group: r.Name("group")}, web.FieldErrors{}
+	var flags []string
+	spec.Partitions, flags = parseSelection(r, invalid)
+	flags = append(flags, parseTarget(r, &spec, invalid), "--execute")
+	if len(invalid) > 0 {
+		return nil, invalid
+	}
+	changes, err := r.Admin.PlanReset(r.Ctx, spec)
+	if err != nil {
+		return nil, err
+	}
+	var rows [][]ui.Node
+	var replayed, skipped int64
+	for _, c := range changes {
+		effect := "First commit"
+		switch {
+		case c.From == nil:
+		case c.To < *c.From:
+			effect, replayed = "Replays "+ui.Int(*c.From-c.To), replayed+*c.From-c.To
+		case c.To > *c.From:
+			effect, skipped = "Skips "+ui.Int(c.To-*c.From), skipped+c.To-*c.From
+		default:
+			effect = "No change"
+		}
+		rows = append(rows, []ui.Node{
+			c.Topic + "-" + strconv.Itoa(int(c.Partition)), ui.Known(c.From, "No offset is committed"), ui.Int(c.To),
+			[]ui.Node{effect, ui.If(c.Clamped != "", ui.E("p.notes.sentence", c.Clamped))},
+		})
+	}
+	return &web.Plan{
+		Title: "Reset the offsets of " + spec.Group, Crumbs: crumbs(spec.Group), Button: "Reset offsets", Danger: true,
+		Preview: []ui.Node{
+			ui.If(skipped > 0, ui.Notice(ui.Warn, "The group will skip "+ui.Count(skipped, "record", "records")+" that it has not consumed.")),
+			ui.If(replayed > 0, ui.Notice(ui.Info, "The group will consume "+ui.Count(replayed, "record", "records")+" again.")),
+			ui.FirstRows("partitions", []string{"Partition", "Committed", "New offset", "Effect"}, rows),
+			ui.If(spec.Strategy == admin.ToLatest, ui.E("p.muted", "Records that arrive before you confirm are skipped too.")),
+		},
+		Command: r.CommandOn("group reset-offsets", []string{spec.Group}, flags...),
+		Done:    "Reset the offsets of " + ui.Count(len(changes), "partition", "partitions") + ".",
+		Apply:   func() error { return r.Admin.ResetOffsets(r.Ctx, spec.Group, changes) },
+	}, nil
+}
+
+const afterDeletion = "Consumers that start afterwards begin where their auto.offset.reset says, so they may skip records or consume them again."
+
+// committed returns the rows of a group's committed offsets in the selected partitions.
+func committed(g *admin.Group, selection admin.PartitionSet) (rows [][]ui.Node) {
+	for _, p := range g.Partitions {
+		list, selected := selection[p.Topic]
+		if p.Committed != nil && (selection == nil || selected && (list == nil || slices.Contains(list, p.Partition))) {
+			rows = append(rows, []ui.Node{partitionName(p), ui.Int(*p.Committed), ui.Known(p.Lag, "The end offset is unknown")})
+		}
+	}
+	return rows
+}
+
+func deletion(title string, rows [][]ui.Node) ui.Node {
+	return []ui.Node{ui.Notice(ui.Warn, title, afterDeletion), ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", "Committed", "Lag"}, rows))}
+}
+
+func deleteOffsetsForm(r *web.Request) (*ui.Form, error) {
+	fields, err := selectionFields(r)
+	return &ui.Form{Title: "Delete offsets", Crumbs: crumbs(r.Name("group")), Lead: "No member may be subscribed to the topic.", Fields: fields}, err
+}
+
+func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
+	name, invalid := r.Name("group"), web.FieldErrors{}
+	selection, flags := parseSelection(r, invalid)
+	if len(invalid) > 0 {
+		return nil, invalid
+	}
+	g, err := r.Admin.DescribeGroup(r.Ctx, name)
+	if err != nil {
+		return nil, admin.GroupError(name, err)
+	}
+	rows := committed(g, selection)
+	if len(rows) == 0 {
+		return nil, errors.New("the group has no committed offset in the selected partitions")
+	}
+	offsets := ui.Count(len(rows), "committed offset", "committed offsets")
+	return &web.Plan{
+		Title: "Delete offsets of " + name, Crumbs: crumbs(name), Button: "Delete offsets", Danger: true, Preview: deletion("This deletes "+offsets+".", rows),
+		Command: r.CommandOn("group delete-offsets", []string{name}, flags...), Done: "Deleted " + offsets + ".",
+		Apply: func() error {
+			_, err := r.Admin.DeleteOffsets(r.Ctx, name, selection)
+			return err
+		},
+	}, nil
+}
+
+func planDelete(r *web.Request) (*web.Plan, error) {
+	name := r.Name("group")
+	g, err := r.Admin.DescribeGroup(r.Ctx, name)
+	if err == nil && len(g.Members) > 0 {
+		err = kerr.NonEmptyGroup
+	}
+	if err != nil {
+		return nil, admin.GroupError(name, err)
+	}
+	rows := committed(g, nil)
+	return &web.Plan{
+		Title: "Delete group " + name, Crumbs: crumbs(name), Button: "Delete group", Danger: true,
+		Preview: deletion("This deletes the group and "+ui.Count(len(rows), "committed offset", "committed offsets")+".", rows),
+		Command: r.CommandOn("group delete", []string{name}), Done: "Deleted group " + name + ".", Next: "/groups",
+		Apply: func() error { return r.Admin.DeleteGroup(r.Ctx, name) },
+	}, nil
+}

@@ -1,0 +1,244 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+const (
+	chartPoints  = 200
+	maxHistories = 16
+	// explainInterval is longer than Kafka's default auto.commit.interval.ms, so a working consumer commits within it.
+	explainInterval = 6 * time.Second
+)
+
+// snapshot is a group with all that its page shows.
+type snapshot struct {
+	*admin.Group
+	operations []kmsg.ACLOperation // nil if unknown
+	delay      delay
+	ages       ages
+	history    []ui.Point
+}
+
+// histories is the lag over time of the groups that a session has opened.
+type histories struct {
+	mu     sync.Mutex
+	points map[string][]ui.Point
+}
+
+func (h *histories) add(group string, lag int64) []ui.Point {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.points[group] == nil && len(h.points)%maxHistories == 0 {
+		h.points = map[string][]ui.Point{}
+	}
+	h.points[group] = inventory.Extend(h.points[group], ui.Point{At: time.Now(), Value: float64(lag)}, chartPoints)
+	return h.points[group]
+}
+
+func describe(r *web.Request) (*snapshot, error) {
+	name, history := r.Name("group"), web.State[histories](r, "groups/histories")
+	return web.Cached(r, "groups/group/"+name, time.Second, func(ctx context.Context) (*snapshot, error) {
+		g, err := r.Admin.DescribeGroup(ctx, name)
+		if err != nil {
+			return nil, admin.GroupError(name, err)
+		}
+		s := &snapshot{Group: g, history: history.add(name, g.Lag)}
+		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{{Group: name, Type: g.Type}})[name].Operations
+		var commits []inventory.Commit
+		for _, p := range g.Partitions {
+			if p.Lag != nil {
+				commits = append(commits, inventory.Commit{Topic: p.Topic, Partition: p.Partition, Offset: *p.Committed, Lag: *p.Lag})
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		delays, ages := readDelays(ctx, r.Admin, map[string][]inventory.Commit{name: commits})
+		s.delay, s.ages = delays[name], ages
+		return s, nil
+	})
+}
+
+// topics returns the topics for which the group has committed offsets.
+func (s *snapshot) topics() (names []string) {
+	for _, p := range s.Partitions {
+		if p.Committed != nil {
+			names = append(names, p.Topic)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// denied returns why the user cannot make a change now. With inactive, it requires an empty group.
+func (s *snapshot) denied(r *web.Request, op kmsg.ACLOperation, inactive bool) string {
+	var unknown error
+	if s.operations == nil {
+		unknown = admin.ErrNoResult
+	}
+	why := r.DeniedBy(s.operations, unknown, op, "group "+s.Group.Group)
+	if why == "" && inactive && len(s.Members) > 0 {
+		return "The group has " + ui.Count(len(s.Members), "member", "members") + ": stop its consumers first"
+	}
+	return why
+}
+
+// tab returns the page of a group with the given body.
+func tab(body func(*web.Request, *snapshot) ui.Node) func(*web.Request) (*ui.Page, error) {
+	return func(r *web.Request) (*ui.Page, error) {
+		s, err := describe(r)
+		if err != nil {
+			return nil, err
+		}
+		path := ui.Path("groups", s.Group.Group)
+		return &ui.Page{
+			Title: s.Group.Group, Crumbs: crumbs(), Badges: []ui.Node{stateBadge(s.State), ui.If(s.Protocol != "", ui.Badge(ui.Neutral, s.Protocol).Add(ui.A("title", "The assignor")))}, Refresh: 2 * time.Second, Figures: s.figures(),
+			Tabs: []ui.Ref{{Label: "Offsets", Href: path}, {Label: "Members", Href: path + "/members"}},
+			Actions: []ui.Node{
+				ui.Button{Label: "Reset offsets", Icon: "refresh", Href: path + "/reset", Disabled: s.denied(r, kmsg.ACLOperationRead, true)},
+				ui.If(len(s.topics()) > 0, ui.Button{Label: "Delete offsets", Href: path + "/delete-offsets", Disabled: s.denied(r, kmsg.ACLOperationDelete, false)}),
+				ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: s.denied(r, kmsg.ACLOperationDelete, true)},
+			},
+			Body: body(r, s),
+		}, nil
+	}
+}
+
+func (s *snapshot) figures() []ui.Figure {
+	direction := ui.Figure{Label: "Trend"}
+	direction.Tone, direction.Value = trend(s.history)
+	if rate, _ := growth(s.history); rate < 0 && s.Lag > 0 {
+		direction.Note = "done in " + age(time.Duration(min(float64(s.Lag)/-rate, 1e9))*time.Second)
+	}
+	return []ui.Figure{
+		{Label: "Lag in records", Value: []ui.Node{ui.If(s.LagErr() != nil, "≥ "), ui.Int(s.Lag)}},
+		{Label: "Time behind", Value: s.delay.show(s.Lag)},
+		direction,
+		{Label: "Members", Value: ui.Int(len(s.Members))},
+		{Label: "Protocol", Value: s.Type},
+		{Label: "Coordinator", Value: ui.Link(ui.Path("brokers", s.Coordinator), "Broker ", s.Coordinator)},
+	}
+}
+
+func offsetsTab(r *web.Request, s *snapshot) ui.Node {
+	subscribed := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return len(m.Subscribed) > 0 || m.Regex != "" })
+	if len(s.Partitions) == 0 && !subscribed {
+		return ui.Empty("groups", "No offsets", ui.E("p", "The group has no committed offsets, and no member subscribes to a topic."))
+	}
+	explanation := ui.Path("groups", s.Group.Group, "explain")
+	return []ui.Node{
+		ui.Error(s.LagErr()),
+		ui.E(".grid.top-aligned",
+			ui.Card("Lag", nil, ui.Chart{Label: "Lag in records", Series: []ui.Series{{Name: "Records", Points: s.history}}}),
+			ui.Card("Diagnosis", nil, ui.Lazy(explanation, 0, ui.E("p.loading", "Watching the group's commits for ", ui.Duration(explainInterval), "…")).Add(ui.A("id", "diagnosis"))),
+		),
+		ui.Table[admin.GroupPartition]{
+			Label: "partitions", URL: r.URL, Rows: s.Partitions, Columns: s.partitionColumns(), Key: partitionName,
+			Text: func(p admin.GroupPartition) string { return partitionName(p) + " " + p.Member },
+		},
+	}
+}
+
+func partitionName(p admin.GroupPartition) string {
+	return p.Topic + "-" + strconv.Itoa(int(p.Partition))
+}
+
+func orNegative(n *int64) int64 { return *cmp.Or(n, new(int64(-1))) }
+
+func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
+	type part = admin.GroupPartition
+	const uncommitted = "No offset is committed"
+	clients := map[string]string{}
+	for _, m := range s.Members {
+		clients[m.ID] = cmp.Or(m.Instance, m.Client, m.ID)
+	}
+	ageOf := func(p part) (time.Duration, bool) {
+		d, ok := s.ages[admin.Position{Topic: p.Topic, Partition: p.Partition, Offset: orNegative(p.Committed)}]
+		return d, ok
+	}
+	return []ui.Column[part]{
+		{Title: "Topic", Compare: ui.By(func(p part) string { return p.Topic }), Cell: func(p part) ui.Node { return ui.TopicLink(p.Topic) }},
+		{Title: "Partition", Number: true, Cell: func(p part) ui.Node { return p.Partition }},
+		{Title: "Committed", Number: true, Wide: true, Cell: func(p part) ui.Node {
+			return []ui.Node{ui.If(bool(p.Pending), ui.Badge(ui.Warn, "Commit pending"), " "), ui.Known(p.Committed, uncommitted)}
+		}},
+		{Title: "End", Number: true, Wide: true, Cell: func(p part) ui.Node { return ui.Known(p.End, "The end offset is unknown") }},
+		{Title: "Lag", Number: true, Compare: ui.By(func(p part) int64 { return orNegative(p.Lag) }), Cell: func(p part) ui.Node { return ui.Known(p.Lag, uncommitted) }},
+		{Title: "Time behind", Number: true, Compare: ui.By(func(p part) time.Duration { d, _ := ageOf(p); return d }), Cell: func(p part) ui.Node {
+			switch d, ok := ageOf(p); {
+			case p.Lag == nil:
+				return ui.Missing(uncommitted)
+			case *p.Lag == 0:
+				return "0 s"
+			case ok:
+				return age(d)
+			}
+			return ui.Missing(unreadable)
+		}},
+		{Title: "Member", Wide: true, Compare: ui.By(func(p part) string { return p.Member }), Cell: func(p part) ui.Node {
+			if p.Member == "" {
+				return ui.Muted("Not assigned")
+			}
+			return ui.E("span", ui.A("title", p.Member), clients[p.Member])
+		}},
+	}
+}
+
+func membersTab(r *web.Request, s *snapshot) ui.Node {
+	lags := map[string]int64{}
+	for _, p := range s.Partitions {
+		lags[p.Member] += max(0, orNegative(p.Lag))
+	}
+	members := slices.SortedFunc(slices.Values(s.Members), ui.By(func(m admin.Member) string { return m.ID }))
+	return ui.Table[admin.Member]{
+		Label: "members", URL: r.URL, Rows: members, Key: func(m admin.Member) string { return m.ID },
+		Text: func(m admin.Member) string {
+			return strings.Join([]string{m.ID, m.Instance, m.Client, m.Host, m.Assigned.String()}, " ")
+		},
+		Empty: ui.Empty("groups", "No members", ui.E("p", "No consumer is running with this group ID.")),
+		Columns: []ui.Column[admin.Member]{
+			{Title: "Client", Compare: ui.By(func(m admin.Member) string { return m.Client }), Cell: func(m admin.Member) ui.Node {
+				return []ui.Node{m.Client, ui.If(m.Instance != "", ui.Muted(" instance ", m.Instance))}
+			}},
+			{Title: "Host", Wide: true, Compare: ui.By(func(m admin.Member) string { return m.Host }), Cell: func(m admin.Member) ui.Node { return strings.TrimPrefix(m.Host, "/") }},
+			{Title: "Member ID", Wide: true, Cell: func(m admin.Member) ui.Node { return ui.Mono(ui.A("title", m.ID), m.ID) }},
+			{Title: "Assignment", Wrap: true, Cell: func(m admin.Member) ui.Node {
+				moving := s.Type == "consumer" && m.Target.String() != m.Assigned.String()
+				return ui.E("p", assignment(m.Assigned), ui.If(moving, ui.Muted(" → "), assignment(m.Target)))
+			}},
+			{Title: "Lag", Number: true, Compare: ui.By(func(m admin.Member) int64 { return lags[m.ID] }), Cell: func(m admin.Member) ui.Node { return ui.Int(lags[m.ID]) }},
+		},
+	}
+}
+
+func assignment(set admin.PartitionSet) ui.Node {
+	if len(set) == 0 {
+		return ui.Muted("No partitions")
+	}
+	return ui.Join(ui.Map(slices.Sorted(maps.Keys(set)), func(topic string) ui.Node {
+		return []ui.Node{ui.TopicLink(topic), " ", ui.Join(ui.Map(set[topic], func(p int32) ui.Node { return p }), ", ")}
+	}), "; ")
+}
+
+func explain(r *web.Request) (ui.Node, error) {
+	name, interval := r.Name("group"), explainInterval
+	if s, err := describe(r); err == nil && (len(s.Members) == 0 || s.Lag == 0 && s.State == "Stable") {
+		interval = 500 * time.Millisecond // there are no commits to wait for
+	}
+	found, err := r.Admin.ExplainGroup(r.Ctx, name, interval)
+	again := ui.Link(r.URL.EscapedPath(), ui.A("data-target", "diagnosis"), "Check again")
+	return []ui.Node{ui.Error(err), ui.Findings(found, ui.Warn, 1), ui.E("p.notes", "As of ", ui.Time(time.Now()), ". ", again)}, nil
+}

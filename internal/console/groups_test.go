@@ -1,0 +1,142 @@
+package console_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/console/consoletest"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/ottlatest"
+)
+
+// shop is a node whose topic orders has ten records, one from each of the last ten hours.
+type shop struct {
+	*consoletest.Browser
+	t         *testing.T
+	bootstrap []string
+}
+
+func newShop(t *testing.T, properties ...string) *shop {
+	t.Parallel()
+	options := []ottlatest.Option{ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1")}
+	for i := 0; i < len(properties); i += 2 {
+		options = append(options, ottlatest.Property(properties[i], properties[i+1]))
+	}
+	s := &shop{t: t, bootstrap: ottlatest.NewCluster(t, options...).Bootstrap()}
+	s.open(web.Config{})
+	_, err := s.Kadm.CreateTopic(t.Context(), 1, 1, nil, "orders")
+	s.must(err)
+	var records []*kgo.Record
+	for i := range 10 {
+		value := fmt.Appendf(nil, `{"id":%d,"city":%q}`, 9007199254740993+i, []string{"Lima", "Oslo", "Oslo"}[i%3])
+		records = append(records, &kgo.Record{Topic: "orders", Value: value, Timestamp: time.Now().Add(time.Duration(i-10) * time.Hour)})
+	}
+	s.must(s.Kafka.ProduceSync(t.Context(), records...).FirstErr())
+	return s
+}
+
+// open starts a console for the node, with a new session.
+func (s *shop) open(cfg web.Config) { s.Browser = consoletest.New(s.t, s.bootstrap, cfg) }
+
+func (s *shop) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *shop) client(opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(s.bootstrap...))...)
+	s.must(err)
+	s.t.Cleanup(client.Close)
+	return client
+}
+
+func (s *shop) commit(group string, offset int64) {
+	s.t.Helper()
+	s.must(s.Kadm.CommitAllOffsets(s.t.Context(), group, kadm.Offsets{"orders": {0: {Topic: "orders", At: offset, LeaderEpoch: -1}}}))
+}
+
+func (s *shop) wantOffset(group string, want int64) {
+	s.t.Helper()
+	offsets, err := s.Kadm.FetchOffsets(s.t.Context(), group)
+	if o, ok := offsets.Lookup("orders", 0); err != nil || ok && o.At != want || !ok && want != -1 {
+		s.t.Fatalf("the offset of %s is %v (%v), want %d", group, offsets, err, want)
+	}
+}
+
+func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
+	s := newShop(t)
+	s.commit("billing", 4) // in the middle of a batch
+	s.commit(consoletest.Markup, 10)
+	s.Await("/groups", "billing Empty classic 0 1 6 6 h", consoletest.Markup+" Empty classic 0 1 0 0 s")
+	s.Get("/groups?state=behind").Has("billing", "1 group")
+	s.Get("/groups/billing").Has("Lag in records 6", "orders 0 4 10 6 6 h Not assigned")
+	s.Get("/groups/billing/explain").Has("The group has no members, so it is not consuming; it is 6 records behind.")
+	if p := s.Get("/groups/other"); p.Status != 404 {
+		t.Errorf("a missing group has the status %d", p.Status)
+	}
+
+	s.must(s.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("till"), kgo.DisableAutoCommit()).PollFetches(t.Context()).Err())
+	s.Await("/groups/billing/members", "till 127.0.0.1", "orders 0 6")
+	s.Post("/groups/billing/reset", "to", "earliest").Has("stop its consumers first")
+	s.Get("/groups/billing/delete").Has("stop its consumers first")
+}
+
+func TestOffsetsChangeOnlyAfterThePreview(t *testing.T) {
+	s, name := newShop(t), "-"+consoletest.Markup
+	path := ui.Path("groups", name)
+	for _, c := range []struct {
+		to, value, preview string
+		want               int64
+	}{
+		{"earliest", "", "consume 4 records again", 0},
+		{"latest", "", "skip 6 records", 10},
+		{"shift", "-1", "--shift-by=-1 --execute -- '-<img", 3},
+		{"offset", "99", "past the end offset; using 10", 10},
+		{"duration", "150m", "Skips 4", 8},
+		{"duration", "1d", "Replays 4", 0},
+		{"time", time.Now().UTC().Add(-90 * time.Minute).Format("2006-01-02 15:04"), "--to-time=", 9},
+	} {
+		s.commit(name, 4)
+		preview := s.Post(path+"/reset", "to", c.to, c.to, c.value).Has(c.preview)
+		s.wantOffset(name, 4)
+		preview.Confirm("").Has("Reset the offsets of 1 partition.")
+		s.wantOffset(name, c.want)
+	}
+	s.Post(path+"/reset", "to", "time", "time", "noon", "partitions", "0").Has("Expected a time", "Partitions require a topic")
+	s.Post(path+"/reset", "to", "earliest", "topic", "orders", "partitions", "7").Has("has no partition 7")
+
+	s.Post(path+"/delete-offsets", "topic", "orders").Has("This deletes 1 committed offset.").Confirm("")
+	s.wantOffset(name, -1)
+	s.commit("old", 1)
+	s.Get("/groups/old/delete").Has("orders-0 1 9").Confirm("").Has("Deleted group old.")
+	s.Get("/groups/old").Has("does not exist")
+}
+
+func TestAbortAppliesOnlyToThePreviewedTransaction(t *testing.T) {
+	s := newShop(t)
+	producer := s.client(kgo.TransactionalID("till"), kgo.TransactionTimeout(10*time.Minute))
+	begin := func() {
+		s.must(producer.BeginTransaction())
+		s.must(producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	}
+	begin()
+	s.Await("/transactions", "till Ongoing", "orders:0")
+	s.Get("/hanging").Has("No transaction is hanging.")
+	s.Get("/transactions/till").Has("can read the records before offset 10")
+	s.Get("/hanging/abort?partition=orders-0&offset=10").Has("has no hanging transaction")
+	preview := s.Get("/transactions/till/abort").Has("ottla txn abort till")
+
+	s.must(producer.EndTransaction(t.Context(), kgo.TryCommit))
+	begin()
+	preview.Confirm("").Has("the cluster has changed since the preview").Confirm("").Has("Aborted the transaction.")
+	if producer.EndTransaction(t.Context(), kgo.TryCommit) == nil {
+		t.Error("the producer could still commit")
+	}
+}

@@ -1,0 +1,222 @@
+package query
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The limits of a result.
+const (
+	maxRows        = 1000
+	maxLiveRows    = 200    // in the table
+	maxUpdatedRows = 10_000 // of a live result whose rows change, all of which must be kept
+	maxColumns     = 100
+	maxCellBytes   = 2000
+	maxResultBytes = 4 << 20
+	cellOverhead   = 32
+
+	maxExportBytes = 32 << 20
+)
+
+// errEnough ends a query whose result has reached a limit.
+var errEnough = errors.New("the result is too large to show")
+
+// heading identifies a column: an item of the select list, or a field of one that is *.
+type heading struct {
+	item int
+	name string
+}
+
+type row struct {
+	cells  value.Row // by the order in which the columns appeared; it may be shorter than that list
+	bytes  int
+	copies int
+}
+
+// result is the sql.Output that holds the rows to show. Of a live query that only appends, those are
+// the latest ones.
+type result struct {
+	items          []sql.Column
+	order          []syntax.Order
+	live, retracts bool
+	export         bool // keep whole values, and more rows
+
+	headings []heading
+	indexes  map[heading]int
+	rows     []row
+	current  map[[sha256.Size]byte]row // instead of rows, if retracts
+	bytes    int
+	count    int64 // of all rows of the result so far
+	changed  bool
+}
+
+func newResult(q *sql.Query, statement *syntax.Query, live bool) *result {
+	r := &result{items: q.Columns, order: statement.OrderBy, live: live, retracts: q.Retracts, indexes: map[heading]int{}, current: map[[sha256.Size]byte]row{}}
+	for i, c := range q.Columns {
+		if !c.Star {
+			r.indexes[heading{i, c.Name}], r.headings = len(r.headings), append(r.headings, heading{i, c.Name})
+		}
+	}
+	return r
+}
+
+func (*result) Flush() error { return nil }
+
+func (r *result) Write(changes []sql.Change) error {
+	for _, c := range changes {
+		next, err := r.spread(c.Value)
+		if err != nil {
+			return err
+		}
+		switch r.changed = true; {
+		case r.retracts:
+			if err := r.apply(c, next); err != nil {
+				return err
+			}
+			continue
+		case r.export:
+			if r.rows, r.bytes = append(r.rows, next), r.bytes+next.bytes; r.bytes > maxExportBytes {
+				return fmt.Errorf("result too large: the console exports at most %d MiB; use `ottla sql -o csv`", maxExportBytes>>20)
+			}
+			continue
+		case !r.live && (len(r.rows) == maxRows || r.bytes+next.bytes > maxResultBytes):
+			return errEnough
+		}
+		r.rows, r.bytes, r.count = append(r.rows, next), r.bytes+next.bytes, r.count+1
+		for len(r.rows) > maxRows || r.bytes > maxResultBytes {
+			r.bytes, r.rows[0] = r.bytes-r.rows[0].bytes, row{}
+			r.rows = r.rows[1:]
+		}
+	}
+	return nil
+}
+
+// apply adds a row to a result that changes, or retracts it.
+func (r *result) apply(c sql.Change, next row) error {
+	var encoded []byte
+	for _, v := range c.Value {
+		encoded = value.AppendKey(encoded, v)
+	}
+	key, step := sha256.Sum256(encoded), 1
+	if c.Retract {
+		step = -1
+	}
+	if held, ok := r.current[key]; ok {
+		next = held
+	} else {
+		r.bytes += next.bytes
+	}
+	next.copies, r.count = next.copies+step, r.count+int64(step)
+	if r.current[key] = next; next.copies == 0 {
+		delete(r.current, key)
+		r.bytes -= next.bytes
+	}
+	if len(r.current) > maxUpdatedRows || r.bytes > 4*maxResultBytes {
+		return fmt.Errorf("result too large: the console keeps at most %d rows or %d MiB of a live result that changes; add ORDER BY and LIMIT, or use `ottla sql --follow`", maxUpdatedRows, 4*maxResultBytes>>20)
+	}
+	return nil
+}
+
+// spread returns a copy of a row's values, with the fields of each * as columns.
+func (r *result) spread(values value.Row) (next row, _ error) {
+	set := func(h heading, v value.Value) {
+		i, known := r.indexes[h]
+		if !known {
+			h.name, i = strings.Clone(h.name), len(r.headings)
+			r.indexes[h], r.headings = i, append(r.headings, h)
+		}
+		if len(v.S) > maxCellBytes && !r.export {
+			text := value.AppendText(nil, v)
+			v = value.String(fmt.Sprintf("%s… (%d bytes)", strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text)))
+		}
+		for len(next.cells) <= i {
+			next.cells, next.bytes = append(next.cells, value.Value{}), next.bytes+cellOverhead
+		}
+		next.cells[i], next.bytes = v.Clone(), next.bytes+len(v.S)
+	}
+	for i, v := range values {
+		if !r.items[i].Star {
+			set(heading{i, r.items[i].Name}, v)
+		} else if v.Kind == value.Object {
+			for it := v.Items(); len(r.headings) <= maxColumns && it.Next(); {
+				name := it.Name()
+				set(heading{i, name[:min(len(name), maxCellBytes)]}, it.Value())
+			}
+		}
+	}
+	if len(r.headings) > maxColumns {
+		return next, fmt.Errorf("too many columns: the console shows at most %d; name those that you need", maxColumns)
+	}
+	return next, nil
+}
+
+// view returns the columns in the order of the select list, and the rows.
+func (r *result) view() (names []string, rows []value.Row) {
+	headings := slices.SortedStableFunc(slices.Values(r.headings), func(a, b heading) int { return a.item - b.item })
+	for _, h := range headings {
+		names = append(names, h.name)
+	}
+	held := r.rows
+	if r.retracts {
+		held = slices.Collect(maps.Values(r.current))
+	}
+	for _, source := range held {
+		cells := make(value.Row, len(headings))
+		for i, h := range headings {
+			if at := r.indexes[h]; at < len(source.cells) {
+				cells[i] = source.cells[at]
+			}
+		}
+		for range min(max(1, source.copies), maxLiveRows) {
+			rows = append(rows, cells)
+		}
+	}
+	if r.retracts {
+		slices.SortFunc(rows, r.comparison(names))
+	}
+	return names, rows
+}
+
+// comparison orders the rows of a result that changes, which arrive in any order: by the terms of
+// ORDER BY that are the names or numbers of its columns, and then by all columns.
+func (r *result) comparison(names []string) func(a, b value.Row) int {
+	type term struct {
+		column                 int
+		descending, nullsFirst bool
+	}
+	var terms []term
+	for _, o := range r.order {
+		name := o.Expr.Name.Text // also of a call, whose column has the name of the function by default
+		i := slices.IndexFunc(names, func(n string) bool { return name != "" && strings.EqualFold(n, name) })
+		if n, err := strconv.Atoi(o.Expr.Text); err == nil && o.Expr.Kind == syntax.Number && n <= len(names) {
+			i = n - 1
+		}
+		if i < 0 {
+			break
+		}
+		terms = append(terms, term{i, o.Descending, o.NullsFirst})
+	}
+	for i := range names {
+		terms = append(terms, term{column: i})
+	}
+	var x, y []byte
+	return func(a, b value.Row) (order int) {
+		for _, t := range terms {
+			x, y = value.AppendSortKey(x[:0], a[t.column], t.descending, t.nullsFirst), value.AppendSortKey(y[:0], b[t.column], t.descending, t.nullsFirst)
+			if order = cmp.Compare(string(x), string(y)); order != 0 {
+				break
+			}
+		}
+		return order
+	}
+}

@@ -1,0 +1,170 @@
+package schemas
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+// registerForm is the form for a new subject or, if the path names one, for its next version.
+func registerForm(r *web.Request) (*ui.Form, error) {
+	subject := r.Name("subject")
+	f := &ui.Form{Title: "Register schema", Crumbs: crumbs(), Submit: "Check", Fields: []ui.Field{
+		{Name: "subject", Label: "Subject", Required: true, Half: true, Placeholder: "orders-value", Help: "Serializers use the topic's name, followed by -key or -value."},
+	}}
+	var latest version
+	var references []byte
+	if subject != "" {
+		var err error
+		if latest, err = getVersion(r.Ctx, r.Registry(), subject, 0); err != nil {
+			return nil, err
+		}
+		if f.Title, f.Crumbs, f.Fields = "New version", crumbs(subject), nil; len(latest.References) > 0 {
+			references, _ = json.Marshal(latest.References) // strings and numbers cannot fail
+		}
+	}
+	f.Fields = append(f.Fields,
+		ui.Field{Name: "type", Label: "Format", Half: true, Value: latest.Type, Options: formats()},
+		ui.Field{Name: "schema", Label: "Schema", Type: "textarea", Required: true, Value: pretty(latest.Schema)},
+		ui.Field{Name: "references", Label: "References", Value: string(references), Placeholder: `[{"name": "Address", "subject": "address", "version": 1}]`, Help: "The registered schemas that this one imports, if any."},
+	)
+	return f, nil
+}
+
+func planRegister(r *web.Request) (*web.Plan, error) {
+	subject, next := cmp.Or(r.Name("subject"), r.Value("subject")), version{Type: r.Value("type"), Schema: r.Value("schema")}
+	if subject == "" {
+		return nil, web.FieldErrors{"subject": "A subject is required."}
+	}
+	if text := r.Value("references"); text != "" && json.Unmarshal([]byte(text), &next.References) != nil {
+		return nil, web.FieldErrors{"references": "Expected a JSON array of objects with a name, a subject and a version."}
+	}
+	latest, err := getVersion(r.Ctx, r.Registry(), subject, 0)
+	if err != nil && web.Status(err) != http.StatusNotFound {
+		return nil, err
+	}
+	var known version
+	if r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, ""), next, &known) == nil {
+		return nil, web.FieldErrors{"schema": fmt.Sprintf("This schema is already registered as version %d.", known.Version)}
+	}
+	var check struct {
+		Compatible bool `json:"is_compatible"`
+		Messages   []string
+	}
+	switch err := r.Registry().Do(r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"), next, &check); {
+	case err != nil && web.Status(err) == http.StatusUnprocessableEntity:
+		return nil, web.FieldErrors{"schema": err.Error()}
+	case err != nil && web.Status(err) != http.StatusNotFound: // some registries have no result for a new subject
+		return nil, err
+	case err == nil && !check.Compatible:
+		return nil, web.FieldErrors{"schema": "The schema is incompatible with earlier versions:\n" + reasons(check.Messages)}
+	}
+	plan := &web.Plan{Title: "Register a schema for " + subject, Crumbs: crumbs(), Button: "Register", Next: ui.Path("schemas", subject)}
+	plan.Preview = []ui.Node{ui.Notice(ui.Good, "The schema is valid, and becomes the subject's first version."), ui.Code(pretty(next.Schema))}
+	if latest.Version > 0 {
+		plan.Crumbs = crumbs(subject)
+		plan.Preview = []ui.Node{ui.Notice(ui.Good, "The schema meets the subject's compatibility level.", "These are the changes from version ", latest.Version, "."), difference(latest.Schema, next.Schema)}
+	}
+	plan.Apply = func() error {
+		var registered version
+		err := r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, "/versions"), next, &registered)
+		plan.Done = fmt.Sprintf("Registered the schema with ID %d.", registered.ID)
+		return err
+	}
+	return plan, nil
+}
+
+// reasons returns the descriptions in a registry's messages on compatibility, which also repeat the old
+// schema. If there are none, it returns the messages.
+func reasons(messages []string) string {
+	var found []string
+	for _, m := range messages {
+		if _, text, ok := strings.Cut(m, "description:"); ok && strings.HasPrefix(m, "{errorType") {
+			text, _, _ = strings.Cut(text, ", additionalInfo:")
+			found = append(found, strings.Trim(text, `'"} `))
+		}
+	}
+	if len(found) == 0 {
+		found = messages
+	}
+	return strings.Join(found, "\n")
+}
+
+func levels() []ui.Option {
+	return []ui.Option{
+		{Label: "The registry's default"},
+		{Value: "BACKWARD", Label: "BACKWARD: can read the data of the previous version"},
+		{Value: "BACKWARD_TRANSITIVE", Label: "BACKWARD_TRANSITIVE: can read the data of all versions"},
+		{Value: "FORWARD", Label: "FORWARD: the previous version can read its data"},
+		{Value: "FORWARD_TRANSITIVE", Label: "FORWARD_TRANSITIVE: all versions can read its data"},
+		{Value: "FULL", Label: "FULL: both, for the previous version"},
+		{Value: "FULL_TRANSITIVE", Label: "FULL_TRANSITIVE: both, for all versions"},
+		{Value: "NONE", Label: "NONE: no check"},
+	}
+}
+
+func compatibilityForm(r *web.Request) (*ui.Form, error) {
+	level, own, err := compatibility(r, r.Name("subject"))
+	if !own {
+		level = ""
+	}
+	return &ui.Form{Title: "Set compatibility", Crumbs: crumbs(r.Name("subject")), Fields: []ui.Field{
+		{Name: "level", Label: "Compatibility of a new version", Value: level, Options: levels()},
+	}}, err
+}
+
+func planCompatibility(r *web.Request) (*web.Plan, error) {
+	subject, level := r.Name("subject"), r.Value("level")
+	before, own, err := compatibility(r, subject)
+	switch {
+	case err != nil:
+		return nil, err
+	case !slices.ContainsFunc(levels(), func(o ui.Option) bool { return o.Value == level }):
+		return nil, web.FieldErrors{"level": "Unknown level."}
+	case own && level == before || !own && level == "":
+		return nil, web.FieldErrors{"level": "This is the current setting."}
+	}
+	after := cmp.Or(level, "the registry's default")
+	return &web.Plan{
+		Title: "Set the compatibility of " + subject + " to " + after, Crumbs: crumbs(subject), Button: "Set compatibility", Done: "Set the compatibility.",
+		Preview: []ui.Node{ui.If(level == "NONE", ui.Notice(ui.Warn, "A new version may then break existing consumers.")), ui.Facts("Before", before, "After", after)},
+		Apply: func() error {
+			if level == "" {
+				return r.Registry().Do(r.Ctx, http.MethodDelete, "/config/"+url.PathEscape(subject), nil, nil)
+			}
+			return r.Registry().Do(r.Ctx, http.MethodPut, "/config/"+url.PathEscape(subject), map[string]string{"compatibility": level}, nil)
+		},
+	}, nil
+}
+
+func planDelete(r *web.Request) (*web.Plan, error) {
+	subject := r.Name("subject")
+	var numbers []int
+	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
+		return nil, err
+	}
+	what, path, plan := "subject "+subject, restPath(subject, ""), &web.Plan{Crumbs: crumbs(subject), Button: "Delete subject", Danger: true, Confirm: subject, Next: "/schemas"}
+	if r.Form.Has("version") {
+		n, _ := strconv.Atoi(r.Value("version"))
+		if !slices.Contains(numbers, n) {
+			return nil, web.Errorf(http.StatusNotFound, "subject %s has no version %s", subject, r.Value("version"))
+		}
+		if plan.Button, plan.Confirm = "Delete version", ""; len(numbers) > 1 {
+			plan.Next = ""
+		}
+		what, path, numbers = fmt.Sprintf("version %d of %s", n, subject), restPath(subject, "/versions/"+strconv.Itoa(n)), []int{n}
+	}
+	plan.Title, plan.Done = "Delete "+what, "Deleted "+what+"."
+	plan.Preview = ui.Notice(ui.Warn, "This deletes "+ui.Count(len(numbers), "version", "versions")+".",
+		"Consumers can still fetch a deleted schema by its ID, so existing records stay readable. A producer that looks it up without registering it fails.")
+	plan.Apply = func() error { return r.Registry().Do(r.Ctx, http.MethodDelete, path, nil, nil) }
+	return plan, nil
+}

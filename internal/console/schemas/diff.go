@@ -1,0 +1,96 @@
+package schemas
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/console/ui"
+)
+
+const (
+	// maxCells limits the table of the comparison. Beyond it, the changed part is shown as one replacement.
+	maxCells     = 4 << 20
+	contextLines = 4
+)
+
+// pretty returns a schema with one member on each line, if it is JSON.
+func pretty(schema string) string {
+	var out bytes.Buffer
+	if strings.Count(schema, "{")+strings.Count(schema, "[") > 20_000 || json.Indent(&out, []byte(schema), "", "  ") != nil || out.Len() > 4<<20 {
+		return strings.TrimSpace(schema)
+	}
+	return strings.TrimSpace(out.String())
+}
+
+// edit is a line of a difference. Its op is ' ', '-' or '+'.
+type edit struct {
+	op   byte
+	line string
+}
+
+// compare returns a shortest edit script from a to b, from their longest common subsequence. A comma
+// at the end of a line does not count, because it only reflects what follows.
+func compare(a, b []string) (script []edit) {
+	same := func(x, y string) bool { return strings.TrimSuffix(x, ",") == strings.TrimSuffix(y, ",") }
+	for len(a) > 0 && len(b) > 0 && same(a[0], b[0]) {
+		script, a, b = append(script, edit{' ', b[0]}), a[1:], b[1:]
+	}
+	var tail []edit
+	for len(a) > 0 && len(b) > 0 && same(a[len(a)-1], b[len(b)-1]) {
+		tail, a, b = append(tail, edit{' ', b[len(b)-1]}), a[:len(a)-1], b[:len(b)-1]
+	}
+	slices.Reverse(tail)
+	width := len(b) + 1
+	var common []int32 // at i*width+j, the length of the longest common subsequence of a[i:] and b[j:]
+	if (len(a)+1)*width <= maxCells {
+		common = make([]int32, (len(a)+1)*width)
+		for i := range slices.Backward(a) {
+			for j := range slices.Backward(b) {
+				if at := i*width + j; same(a[i], b[j]) {
+					common[at] = common[at+width+1] + 1
+				} else {
+					common[at] = max(common[at+width], common[at+1])
+				}
+			}
+		}
+	}
+	for i, j := 0, 0; i < len(a) || j < len(b); {
+		switch {
+		case i < len(a) && j < len(b) && same(a[i], b[j]):
+			script, i, j = append(script, edit{' ', b[j]}), i+1, j+1
+		case j == len(b) || i < len(a) && (common == nil || common[(i+1)*width+j] >= common[i*width+j+1]):
+			script, i = append(script, edit{'-', a[i]}), i+1
+		default:
+			script, j = append(script, edit{'+', b[j]}), j+1
+		}
+	}
+	return append(script, tail...)
+}
+
+// difference shows the changed lines between two schemas, with some context.
+func difference(before, after string) ui.Node {
+	script := compare(strings.Split(pretty(before), "\n"), strings.Split(pretty(after), "\n"))
+	changed := func(e edit) bool { return e.op != ' ' }
+	if !slices.ContainsFunc(script, changed) {
+		return ui.E("p.none", "The texts of the schemas are the same.")
+	}
+	var lines []ui.Node
+	skipped := 0
+	gap := func() {
+		if skipped > 0 {
+			lines, skipped = append(lines, ui.E("span.gap", ui.Count(skipped, "unchanged line", "unchanged lines"))), 0
+		}
+	}
+	for i, e := range script {
+		if !slices.ContainsFunc(script[max(0, i-contextLines):min(len(script), i+contextLines+1)], changed) {
+			skipped++
+			continue
+		}
+		gap()
+		lines = append(lines, ui.E(map[byte]string{' ': "span", '-': "del", '+': "ins"}[e.op], string(e.op), " ", e.line))
+	}
+	gap()
+	return ui.Code(ui.A("class", "diff"), lines)
+}

@@ -1,0 +1,31 @@
+package schemas
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestAnEditScriptHasBothTextsAndIsShort(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		lines := rapid.SliceOf(rapid.SampledFrom([]string{"a", "b", "c"}))
+		a, b := lines.Draw(t, "a"), lines.Draw(t, "b")
+		var before, after []string
+		for _, e := range compare(a, b) {
+			if e.op != '+' {
+				before = append(before, e.line)
+			}
+			if e.op != '-' {
+				after = append(after, e.line)
+			}
+		}
+		if !slices.Equal(before, a) || !slices.Equal(after, b) {
+			t.Fatalf("the script leads from %v to %v", before, after)
+		}
+	})
+	if script := compare(strings.Split("abcabba", ""), strings.Split("cbabac", "")); len(script) != 9 { // four lines in common
+		t.Errorf("the script is not the shortest: %q", script)
+	}
+}

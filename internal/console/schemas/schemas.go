@@ -1,0 +1,262 @@
+// Package schemas is the console's section on the schema registry: the subjects, their versions with
+// the differences between them, and the registration and deletion of versions.
+//
+// It uses only the registry's REST interface, through web.REST, so it has the user's rights. It has no
+// state of its own. The list reads the latest version of only the subjects that it shows.
+package schemas
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+//go:embed schemas.css
+var style string
+
+// Section returns the schema pages.
+func Section() web.Section {
+	return web.Section{Name: "Schemas", Path: "/schemas", Icon: "schemas", Names: names, Style: style, Routes: func(m *web.Mux) {
+		m.Page("GET /schemas", list)
+		m.Page("GET /schemas/{subject}", show)
+		m.Change("/new/schema", web.Change{Form: registerForm, Plan: planRegister})
+		m.Change("/schemas/{subject}/register", web.Change{Form: registerForm, Plan: planRegister})
+		m.Change("/schemas/{subject}/compatibility", web.Change{Form: compatibilityForm, Plan: planCompatibility})
+		m.Change("/schemas/{subject}/delete", web.Change{Plan: planDelete})
+	}}
+}
+
+func crumbs(subject ...string) []ui.Ref {
+	refs := []ui.Ref{{Label: "Schemas", Href: "/schemas"}}
+	for _, name := range subject {
+		refs = append(refs, ui.Ref{Label: name, Href: ui.Path("schemas", name)})
+	}
+	return refs
+}
+
+func restPath(subject, rest string) string { return "/subjects/" + url.PathEscape(subject) + rest }
+
+// version is a version of a subject.
+type version struct {
+	ID         int         `json:"id,omitempty"`
+	Version    int         `json:"version,omitempty"`
+	Type       string      `json:"schemaType,omitempty"` // empty for Avro
+	Schema     string      `json:"schema"`
+	References []reference `json:"references,omitempty"`
+}
+
+type reference struct {
+	Name    string `json:"name"`
+	Subject string `json:"subject"`
+	Version int    `json:"version"`
+}
+
+func formats() []ui.Option {
+	return []ui.Option{{Value: "AVRO", Label: "Avro"}, {Value: "PROTOBUF", Label: "Protobuf"}, {Value: "JSON", Label: "JSON Schema"}}
+}
+
+func (v version) format() string {
+	for _, f := range formats() {
+		if f.Value == cmp.Or(v.Type, "AVRO") {
+			return f.Label
+		}
+	}
+	return v.Type
+}
+
+// getVersion returns a version of a subject. 0 stands for the latest.
+func getVersion(ctx context.Context, registry *web.REST, subject string, number int) (v version, err error) {
+	name := "latest"
+	if number != 0 {
+		name = strconv.Itoa(number)
+	}
+	err = registry.Do(ctx, http.MethodGet, restPath(subject, "/versions/"+name), nil, &v)
+	return v, err
+}
+
+// compatibility returns the level that applies to a subject, and whether it is the subject's own.
+func compatibility(r *web.Request, subject string) (level string, own bool, err error) {
+	var result struct{ CompatibilityLevel string }
+	path := "/config/" + url.PathEscape(subject)
+	if err = r.Registry().Do(r.Ctx, http.MethodGet, path, nil, &result); err == nil && result.CompatibilityLevel != "" {
+		return result.CompatibilityLevel, true, nil
+	}
+	err = r.Registry().Do(r.Ctx, http.MethodGet, path+"?defaultToGlobal=true", nil, &result)
+	return result.CompatibilityLevel, false, err
+}
+
+func subjects(r *web.Request) ([]string, error) {
+	if r.Registry() == nil {
+		return nil, nil
+	}
+	return web.Cached(r, "schemas", 2*time.Second, func(ctx context.Context) (all []string, _ error) {
+		err := r.Registry().Do(ctx, http.MethodGet, "/subjects?subjectPrefix=:*:", nil, &all)
+		slices.Sort(all)
+		return all, err
+	})
+}
+
+func names(r *web.Request) (refs []ui.Ref, err error) {
+	all, err := subjects(r)
+	return crumbs(all...)[1:], err
+}
+
+// topicOf links to the topic of a subject that is named after one.
+func topicOf(c *inventory.Cluster, subject string) ui.Node {
+	for _, part := range []string{"key", "value"} {
+		if topic, ok := strings.CutSuffix(subject, "-"+part); ok && c != nil && c.Topic(topic) != nil {
+			return ui.TopicLink(topic)
+		}
+	}
+	return ui.Missing("The subject is not named after an existing topic")
+}
+
+func list(r *web.Request) (*ui.Page, error) {
+	if r.Registry() == nil {
+		return &ui.Page{Title: "Schemas", Body: ui.Empty("schemas", "This console has no schema registry",
+			ui.E("p", "A registry stores the schemas of Avro, Protobuf and JSON records. Run one inside the node, or give the console the URL of one."),
+			ui.Command(ui.Shell("serve", "--set", "ottla.registry.enable=true")))}, nil
+	}
+	all, err := subjects(r)
+	if err != nil {
+		return nil, err
+	}
+	cluster, _ := inventory.Topics(r) // only for links
+	var latest map[string]version
+	detail := func(cell func(version) ui.Node) func(string) ui.Node {
+		return func(subject string) ui.Node {
+			if v := latest[subject]; v.Version > 0 {
+				return cell(v)
+			}
+			return ui.Missing("Not known")
+		}
+	}
+	self := func(subject string) string { return subject }
+	table := ui.Table[string]{
+		Label: "subjects", URL: r.URL, Rows: all, Key: self, Text: self,
+		Empty: ui.Empty("schemas", "No schemas yet", ui.E("p", "Serializers and Connect's converters register theirs when they first write.")),
+		Columns: []ui.Column[string]{
+			{Title: "Subject", Compare: cmp.Compare[string], Cell: func(s string) ui.Node { return ui.Link(ui.Path("schemas", s), s) }},
+			{Title: "Format", Cell: detail(func(v version) ui.Node { return v.format() })},
+			{Title: "Topic", Wide: true, Cell: func(s string) ui.Node { return topicOf(cluster, s) }},
+			{Title: "Version", Number: true, Cell: detail(func(v version) ui.Node { return v.Version })},
+			{Title: "Schema ID", Number: true, Wide: true, Cell: detail(func(v version) ui.Node { return v.ID })},
+		},
+	}
+	latest = latestVersions(r, table.Visible())
+	return &ui.Page{
+		Title: "Schemas", Refresh: 10 * time.Second, Body: table,
+		Actions: ui.Button{Label: "Register schema", Icon: "plus", Primary: true, Href: "/new/schema", Disabled: r.DeniedIfReadOnly()},
+	}, nil
+}
+
+// latestVersions returns what is known so far of the latest versions of subjects, without their texts.
+func latestVersions(r *web.Request, subjects []string) map[string]version {
+	latest, _ := web.Soon(r, "schemas/"+strings.Join(subjects, "\x00"), 5*time.Second, 80*time.Millisecond, func(ctx context.Context) (map[string]version, error) {
+		found := make([]version, len(subjects))
+		var g errgroup.Group
+		g.SetLimit(4)
+		for i, subject := range subjects {
+			g.Go(func() (err error) {
+				found[i], err = getVersion(ctx, r.Registry(), subject, 0)
+				return err
+			})
+		}
+		err, bySubject := g.Wait(), map[string]version{}
+		for i, v := range found {
+			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
+		}
+		return bySubject, err
+	})
+	return latest
+}
+
+func deniedAlter(r *web.Request) string {
+	if r.User == "" { // the registry decides
+		return r.DeniedIfReadOnly()
+	}
+	return r.Denied(kmsg.ACLOperationAlter)
+}
+
+func show(r *web.Request) (*ui.Page, error) {
+	subject, path := r.Name("subject"), ui.Path("schemas", r.Name("subject"))
+	var numbers []int
+	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
+		return nil, err
+	}
+	number, _ := strconv.Atoi(r.Value("version"))
+	v, err := getVersion(r.Ctx, r.Registry(), subject, number)
+	if err != nil {
+		return nil, err
+	}
+	level := ui.Figure{Label: "Compatibility"}
+	if name, own, err := compatibility(r, subject); err != nil {
+		level.Value = ui.Missing(err.Error())
+	} else {
+		level.Value, level.Note = name, ui.If(!own, "default")
+	}
+	cluster, _ := inventory.Topics(r) // only for a link
+	return &ui.Page{
+		Title: subject, Crumbs: crumbs(), Badges: ui.Badge(ui.Neutral, v.format()),
+		Actions: []ui.Node{
+			ui.Button{Label: "New version", Icon: "plus", Href: path + "/register", Disabled: r.DeniedIfReadOnly()},
+			ui.Button{Label: "Set compatibility", Href: path + "/compatibility", Disabled: deniedAlter(r)},
+			ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: deniedAlter(r)},
+		},
+		Figures: []ui.Figure{
+			{Label: "Version", Value: v.Version, Note: "of " + ui.Count(len(numbers), "version", "versions")},
+			{Label: "Schema ID", Value: v.ID},
+			level,
+			{Label: "Topic", Value: topicOf(cluster, subject)},
+		},
+		Body: versionBody(r, subject, v, numbers),
+	}, nil
+}
+
+// versionBody shows a version, and its differences from another, which is by default the previous one.
+func versionBody(r *web.Request, subject string, v version, numbers []int) ui.Node {
+	base, _ := strconv.Atoi(r.Value("base"))
+	all, others := []ui.Option{{Label: "Latest version"}}, []ui.Option{{Label: "Compared with the previous one"}}
+	slices.Sort(numbers)
+	for _, n := range slices.Backward(numbers) {
+		all = append(all, ui.Option{Value: strconv.Itoa(n), Label: fmt.Sprintf("Version %d", n)})
+		others = append(others, ui.Option{Value: strconv.Itoa(n), Label: fmt.Sprintf("Compared with version %d", n)})
+		if base == 0 && n < v.Version {
+			base = n
+		}
+	}
+	var changes, references ui.Node
+	if base != 0 {
+		old, err := getVersion(r.Ctx, r.Registry(), subject, base)
+		changes = ui.Card(fmt.Sprintf("Changes from version %d to %d", base, v.Version), nil, ui.Error(err), ui.If(err == nil, difference(old.Schema, v.Schema)))
+	}
+	if len(v.References) > 0 {
+		references = ui.E("p", "References: ", ui.Join(ui.Map(v.References, func(ref reference) ui.Node {
+			return ui.Link(fmt.Sprintf("%s?version=%d", ui.Path("schemas", ref.Subject), ref.Version), ref.Name)
+		}), ", "))
+	}
+	text := pretty(v.Schema)
+	tools := []ui.Node{
+		ui.E("button.button.small", ui.A("type", "button"), ui.A("data-copy", text), ui.Icon("copy"), "Copy"),
+		ui.If(len(numbers) > 1, ui.Button{Label: "Delete version", Small: true, Danger: true, Href: fmt.Sprintf("%s?version=%d", ui.Path("schemas", subject, "delete"), v.Version), Disabled: deniedAlter(r)}),
+	}
+	return []ui.Node{
+		ui.If(len(numbers) > 1, ui.E("form.toolbar", ui.A("action", r.URL.EscapedPath()), ui.A("data-auto", ""),
+			ui.Select("version", "Version", r.Value("version"), all...), ui.Select("base", "Version to compare with", r.Value("base"), others...))),
+		ui.E(".grid.top-aligned", ui.Card(fmt.Sprintf("Version %d", v.Version), tools, references, ui.Code(text)), changes),
+	}
+}

@@ -1,0 +1,166 @@
+package security
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/security/sasl"
+)
+
+type user struct {
+	name       string
+	mechanisms []string
+}
+
+func userCrumbs() []ui.Ref { return []ui.Ref{{Label: "Users", Href: usersPath}} }
+
+func users(r *web.Request) ([]user, error) {
+	return cached(r, "users", func(ctx context.Context) (all []user, _ error) {
+		credentials, err := r.Admin.ListCredentials(ctx)
+		for _, c := range credentials {
+			if len(all) == 0 || all[len(all)-1].name != c.User {
+				all = append(all, user{name: c.User})
+			}
+			last := &all[len(all)-1]
+			last.mechanisms = append(last.mechanisms, c.Mechanism)
+		}
+		return all, err
+	})
+}
+
+func userNames(r *web.Request) (refs []ui.Ref, err error) {
+	all, err := users(r)
+	for _, u := range all {
+		refs = append(refs, ui.Ref{Label: u.name, Href: usersPath + "?q=" + url.QueryEscape(u.name)})
+	}
+	return refs, err
+}
+
+func listUsers(r *web.Request) (*ui.Page, error) {
+	all, err := users(r)
+	denied, rules := r.Denied(kmsg.ACLOperationAlter), map[string]int{}
+	bindings, noACLs := acls(r)
+	for _, b := range bindings {
+		rules[b.Principal]++
+	}
+	name := func(u user) string { return u.name }
+	return tab(ui.Button{Label: "Create user", Href: "/new/user", Disabled: denied}, ui.Table[user]{
+		Label: "users", URL: r.URL, Rows: all, Key: name, Text: name,
+		Empty: ui.Empty("security", "No SCRAM users", ui.E("p", "Users of PLAIN, client certificates and OAuth are defined outside the cluster, so they are not listed here.")),
+		Columns: []ui.Column[user]{
+			{Title: "User", Compare: ui.By(name), Cell: func(u user) ui.Node { return u.name }},
+			{Title: "Mechanisms", Wide: true, Cell: func(u user) ui.Node { return strings.Join(u.mechanisms, ", ") }},
+			{Title: "ACLs", Number: true, Wide: true, Cell: func(u user) ui.Node {
+				if noACLs != nil {
+					return ui.Missing(noACLs.Error())
+				}
+				return ui.Link(aclsPath+"?q="+url.QueryEscape("User:"+u.name), ui.Count(rules["User:"+u.name], "ACL", "ACLs"))
+			}},
+			{Cell: func(u user) ui.Node {
+				path := ui.Path("security", "users", u.name)
+				return ui.E(".tools", ui.Button{Label: "Set password", Small: true, Href: path + "/password", Disabled: denied},
+					ui.Button{Label: "Delete", Small: true, Danger: true, Href: path + "/delete", Disabled: denied})
+			}},
+		},
+	}, err, "DESCRIBE")
+}
+
+// mechanismsOf returns the mechanisms of a user, or an error if there are none.
+func mechanismsOf(r *web.Request, name string) (mechanisms []string, err error) {
+	have, err := r.Admin.ListCredentials(r.Ctx, name)
+	for _, c := range have {
+		mechanisms = append(mechanisms, c.Mechanism)
+	}
+	if err == nil && len(have) == 0 {
+		err = web.Errorf(http.StatusNotFound, "user %s does not exist", name)
+	}
+	return mechanisms, err
+}
+
+// userForm is the form for a new user or, if the path names a user, for a new password.
+func userForm(r *web.Request) (*ui.Form, error) {
+	passwords := []ui.Field{
+		{Name: "password", Label: "Password", Type: "password", Required: true, Half: true},
+		{Name: "repeated", Label: "Repeat the password", Type: "password", Required: true, Half: true},
+	}
+	if name := r.Name("user"); name != "" {
+		return &ui.Form{
+			Title: "Set the password of " + name, Crumbs: userCrumbs(), Submit: "Set password", Fields: passwords,
+			Lead: "The old password stops working for new connections, with every mechanism of this user.",
+		}, nil
+	}
+	return &ui.Form{Title: "Create user", Crumbs: userCrumbs(), Submit: "Create user", Lead: "The cluster stores keys that are derived from the password, not the password.", Fields: append([]ui.Field{
+		{Name: "name", Label: "Name", Required: true, Half: true},
+		{Name: "mechanism", Label: "Mechanism", Half: true, Options: ui.Options(config.ScramSHA512, config.ScramSHA256)},
+	}, passwords...)}, nil
+}
+
+func planUser(r *web.Request) (*web.Plan, error) {
+	password, name, created := r.Form.Get("password"), r.Name("user"), r.Name("user") == ""
+	if created {
+		name = r.Value("name")
+	}
+	switch {
+	case name == "":
+		return nil, web.FieldErrors{"name": "A name is required."}
+	case password == "":
+		return nil, web.FieldErrors{"password": "A password is required."}
+	case password != r.Form.Get("repeated"):
+		return nil, web.FieldErrors{"repeated": "The passwords differ."}
+	}
+	plan := &web.Plan{Title: "Set the password of " + name, Done: "Changed the password of " + name + ".", Crumbs: userCrumbs(), Immediate: true}
+	mechanisms, err := mechanismsOf(r, name)
+	switch {
+	case created && err == nil:
+		return nil, web.FieldErrors{"name": "This user already exists."}
+	case created && web.Status(err) == http.StatusNotFound:
+		mechanisms, plan.Title, plan.Done = []string{r.Value("mechanism")}, "Create user "+name, "Created user "+name+"."
+	case err != nil:
+		return nil, err
+	}
+	plan.Apply = func() error {
+		for _, m := range mechanisms {
+			if err := r.Admin.SetPassword(r.Ctx, admin.Credential{User: name, Mechanism: m, Iterations: sasl.MinIterations}, password); err != nil {
+				return fmt.Errorf("%s: %w", m, err)
+			}
+		}
+		r.Settle(func() bool { _, err := mechanismsOf(r, name); return err == nil })
+		return nil
+	}
+	return plan, nil
+}
+
+func planDeleteUser(r *web.Request) (*web.Plan, error) {
+	name := r.Name("user")
+	mechanisms, err := mechanismsOf(r, name)
+	if err != nil {
+		return nil, err
+	}
+	bindings, _ := acls(r) // only for the warning
+	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b acl.Binding) bool { return b.Principal != "User:"+name })
+	return &web.Plan{
+		Title: "Delete user " + name, Crumbs: userCrumbs(), Button: "Delete user", Danger: true, Confirm: name,
+		Preview: []ui.Node{
+			ui.If(name == r.User, ui.Notice(ui.Bad, "You are logged in as this user.")),
+			ui.Notice(ui.Warn, "This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".", "Open connections continue until they must authenticate again.",
+				ui.If(len(bindings) > 0, " The user keeps ", ui.Count(len(bindings), "ACL", "ACLs"), ", which would apply to a new user of the same name.")),
+		},
+		Command: r.CommandOn("user delete", []string{name}), Done: "Deleted user " + name + ".",
+		Apply: func() error {
+			_, err := r.Admin.DeleteCredentials(r.Ctx, name, "")
+			r.Settle(func() bool { _, missing := mechanismsOf(r, name); return err != nil || missing != nil })
+			return err
+		},
+	}, nil
+}

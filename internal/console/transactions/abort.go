@@ -1,0 +1,67 @@
+package transactions
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/human"
+)
+
+const discards = "The transaction's records will never be visible to read_committed consumers."
+
+func planAbort(r *web.Request) (*web.Plan, error) {
+	t, err := r.Admin.DescribeTransaction(r.Ctx, r.Name("id"))
+	if err != nil {
+		return nil, err
+	}
+	if t.State != ongoing || t.Started == nil {
+		return nil, web.Errorf(http.StatusConflict, "transactional id %s has no ongoing transaction: its state is %s", t.ID, t.State)
+	}
+	return &web.Plan{
+		// The start is in the title so that the confirmation does not apply to a later transaction.
+		Title: fmt.Sprintf("Abort the transaction of %s, open since %s", t.ID, t.Started), Crumbs: crumbs(t.ID), Button: "Abort transaction", Danger: true,
+		Preview: []ui.Node{
+			ui.Notice(ui.Warn, discards, fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer)), partitions(t),
+		},
+		Command: r.CommandOn("txn abort", []string{t.ID}), Done: "Aborted the transaction.",
+		Apply: func() error {
+			_, err := r.Admin.AbortTransaction(r.Ctx, t.ID)
+			return err
+		},
+	}, nil
+}
+
+func planAbortHanging(r *web.Request) (*web.Plan, error) {
+	topic, p, ok := admin.ParsePartition(r.Value("partition"))
+	start, err := strconv.ParseInt(r.Value("offset"), 10, 64)
+	if !ok || err != nil {
+		return nil, web.Errorf(http.StatusBadRequest, "expected a partition such as orders-0, and an offset")
+	}
+	found, err := r.Admin.FindHanging(r.Ctx, []string{topic}, 0)
+	i := slices.IndexFunc(found, func(o admin.OpenTransaction) bool { return o.Partition == p && o.Start == start })
+	if i < 0 && err != nil {
+		return nil, err
+	} else if i < 0 {
+		return nil, web.Errorf(http.StatusNotFound, "%s-%d has no hanging transaction that starts at offset %d", topic, p, start)
+	}
+	o := found[i]
+	return &web.Plan{
+		Title: "Abort the hanging transaction in " + partition(o), Crumbs: crumbs(), Button: "Abort transaction", Danger: true,
+		Preview: []ui.Node{
+			ui.Notice(ui.Warn, discards, "An abort marker is written to this partition only. If the producer is still writing, stop it first."),
+			ui.Facts("Start offset", ui.Int(o.Start), "Producer", fmt.Sprintf("%d, epoch %d", o.Producer, o.Epoch),
+				"Last record", ui.Time(time.UnixMilli(int64(o.Last))), "Cause", ui.E("p.sentence", o.HangingReason(human.Terminal))),
+		},
+		Command: r.CommandOn("txn abort", []string{partition(o)}, "--start-offset", strconv.FormatInt(start, 10)), Done: "Aborted the transaction.",
+		Apply: func() error {
+			_, err := r.Admin.AbortHanging(r.Ctx, topic, p, start)
+			return err
+		},
+	}, nil
+}

@@ -1,0 +1,31 @@
+package web
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// CommandOn is like Command, for a command such as "group delete", its operands and its flags. An
+// operand may start with a hyphen.
+func (r *Request) CommandOn(command string, operands []string, flags ...string) string {
+	if slices.ContainsFunc(operands, func(s string) bool { return strings.HasPrefix(s, "-") }) {
+		return r.Command(slices.Concat(strings.Fields(command), flags, []string{"--"}, operands)...)
+	}
+	return r.Command(slices.Concat(strings.Fields(command), operands, flags)...)
+}
+
+// Settle waits up to two seconds until done reports that a change is visible, so that the next page
+// shows it. A change reaches the brokers and workers shortly after it is accepted.
+func (r *Request) Settle(done func() bool) {
+	for end := time.Now().Add(2 * time.Second); !done() && time.Now().Before(end); {
+		select {
+		case <-r.Ctx.Done():
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+// Address returns the URL of the service.
+func (c *REST) Address() string { return c.service.URL }
