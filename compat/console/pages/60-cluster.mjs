@@ -43,6 +43,21 @@ export default {
     await t.see("Online", "Follower");
     await t.check("broker");
 
+    await t.click("Configs");
+    await t.see("broker.rack");
+    await t.check("broker-configs");
+    await t.go("/brokers/3/configs?q=log.retention.ms");
+    await t.click("Edit");
+    await t.fill({ Value: markup });
+    await t.click("Preview");
+    await t.page.getByRole("alert").waitFor();
+    await t.fill({ Value: "999999999" });
+    await t.click("Preview");
+    await t.see("which records are kept");
+    await t.check("broker-config-preview");
+    await t.click("Change config");
+    await t.see("Source", "999999999");
+
     await t.click("Drain");
     await t.see(/This moves \d+ partitions/);
     await t.check("broker-drain");

@@ -1,6 +1,7 @@
 package brokers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -17,18 +18,25 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 )
 
+// named returns the broker in the path.
+func named(r *web.Request) (admin.Broker, error) {
+	s, err := read(r)
+	for _, b := range s.Brokers {
+		if strconv.Itoa(int(b.ID)) == r.Name("id") {
+			return b, nil
+		}
+	}
+	return admin.Broker{}, cmp.Or(err, web.Errorf(http.StatusNotFound, "broker %s does not exist", r.Name("id")))
+}
+
 // tab returns the page of a broker with the given body.
 func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.Page, error) {
 	return func(r *web.Request) (*ui.Page, error) {
-		s, err := read(r)
+		b, err := named(r)
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(s.Brokers, func(b admin.Broker) bool { return strconv.Itoa(int(b.ID)) == r.Name("id") })
-		if i < 0 {
-			return nil, web.Errorf(http.StatusNotFound, "broker %s does not exist", r.Name("id"))
-		}
-		b, path := s.Brokers[i], ui.Path("brokers", r.Name("id"))
+		path := ui.Path("brokers", b.ID)
 		action := ui.Button{Label: "Drain", Danger: true, Href: path + "/drain", Disabled: r.Denied(kmsg.ACLOperationAlterConfigs)}
 		if b.Task == string(admin.Drain) {
 			action.Label, action.Danger, action.Href = "Cancel the drain", false, path+"/fill"
@@ -42,7 +50,7 @@ func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.
 				{Label: "Preferred", Value: ui.Int(b.Preferred)},
 				{Label: "Out of sync", Value: ui.Int(b.Behind), Tone: []ui.Tone{ui.Neutral, ui.Warn}[count(b.Behind > 0)]},
 			},
-			Tabs: []ui.Ref{{Label: "Storage", Href: path}},
+			Tabs: []ui.Ref{{Label: "Storage", Href: path}, {Label: "Configs", Href: path + "/configs"}},
 			Body: ui.Empty("alert", "The broker is fenced", ui.E("p", "It is registered, but has stopped or cannot reach the controller. Its log directories and configs are shown while it runs.")),
 		}
 		if b.State == "live" {

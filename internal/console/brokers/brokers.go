@@ -30,6 +30,8 @@ func Section() web.Section {
 	return web.Section{Name: "Brokers", Path: "/brokers", Icon: "brokers", Style: style, Routes: func(m *web.Mux) {
 		m.Page("GET /brokers", list)
 		m.Page("GET /brokers/{id}", tab(storageTab))
+		m.Page("GET /brokers/{id}/configs", tab(configsTab))
+		m.Change("/brokers/{id}/configs/{config}", web.Change{Form: configForm, Plan: planConfig})
 		m.Change("/brokers/{id}/drain", web.Change{Plan: planTask(admin.Drain)})
 		m.Change("/brokers/{id}/fill", web.Change{Plan: planTask(admin.Fill)})
 		m.Change("/brokers/rebalance", web.Change{Plan: planTask(admin.Fill)})

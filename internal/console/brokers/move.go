@@ -50,18 +50,18 @@ func partition(topic string, p int32) ui.Node {
 func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 	return func(r *web.Request) (*web.Plan, error) {
 		p := &web.Plan{Title: "Rebalance the cluster", Button: "Rebalance", Crumbs: crumbs(), Command: r.Command("cluster", "rebalance", "--execute"), Done: "The rebalance has started."}
-		var named []string
+		var chosen []string
 		switch id := r.Name("id"); {
 		case task == admin.Drain:
-			named, p = []string{id}, &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
+			chosen, p = []string{id}, &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
 		case id != "":
-			named, p = []string{id}, &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
+			chosen, p = []string{id}, &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
 		}
 		s, err := r.Admin.DescribeCluster(r.Ctx)
 		if err != nil {
 			return nil, err
 		}
-		ids, err := s.ParseBrokerIDs(named)
+		ids, err := s.ParseBrokerIDs(chosen)
 		if err != nil {
 			return nil, err
 		}

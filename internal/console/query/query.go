@@ -71,7 +71,7 @@ func page(r *web.Request) (*ui.Page, error) {
 		return ui.E("label", ui.E("input", ui.A("type", "radio"), ui.A("name", "view"), ui.A("value", value), ui.If((value == "chart") == (r.Value("view") == "chart"), ui.A("checked", ""))), label)
 	}
 	output := ui.E(".stack", ui.A("id", outputID),
-		ui.E(".toolbar", ui.E(".segments", ui.A("role", "radiogroup"), ui.A("aria-label", "View"), view("table", "Table"), view("chart", "Chart")),
+		ui.E(".toolbar", ui.E(".views", ui.A("role", "radiogroup"), ui.A("aria-label", "View"), view("table", "Table"), view("chart", "Chart")),
 			ui.E("span.when-stopped", ui.Badge(ui.Warn, "Stopped")), ui.E("", ui.A("id", statusID)),
 			ui.E("button.button.push.while-running", ui.A("type", "button"), ui.A("data-stop", outputID), ui.Icon("stop"), "Stop")),
 		ui.E(".stack", ui.A("id", notesID)), ui.E(".stack", ui.A("id", tableID)), ui.E(".stack", ui.A("id", chartID)))

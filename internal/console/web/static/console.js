@@ -48,7 +48,7 @@ function formatTimes(root) {
 /** @param {string} html from the console's server @returns {DocumentFragment} */
 function parse(html) {
   const template = document.createElement("template");
-  template.innerHTML = html;
+  template.innerHTML = html; // eslint-disable-line no-restricted-syntax -- the server has escaped all strings
   formatTimes(template.content);
   return template.content;
 }

@@ -1,0 +1,167 @@
+package brokers
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+type config kmsg.DescribeConfigsResponseResourceConfig
+
+// readConfigs returns a broker's configs, by source and name: first those that are set.
+func readConfigs(r *web.Request, id int32) (configs []config, err error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeSynonyms, req.IncludeDocumentation = true, true
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: r.Name("id")}}
+	resp, err := req.RequestWith(r.Ctx, r.Kafka.Broker(int(id)))
+	if err != nil {
+		return nil, err
+	}
+	for _, resource := range resp.Resources {
+		if err := admin.ResponseError(resource.ErrorCode, resource.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, c := range resource.Configs {
+			configs = append(configs, config(c))
+		}
+	}
+	slices.SortFunc(configs, func(a, b config) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name)) })
+	return configs, nil
+}
+
+func orEmpty(s *string) string { return *cmp.Or(s, new(string)) }
+
+func (c config) source() string {
+	return cmp.Or(map[kmsg.ConfigSource]string{
+		kmsg.ConfigSourceDynamicBrokerConfig: "Broker", kmsg.ConfigSourceDynamicDefaultBrokerConfig: "Cluster", kmsg.ConfigSourceStaticBrokerConfig: "File",
+	}[c.Source], "Default")
+}
+
+// doc returns the broker's explanation. That of Apache Kafka contains HTML tags.
+func (c config) doc() ui.Node {
+	return ui.Prose(strings.NewReplacer("<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ").Replace(orEmpty(c.Documentation)))
+}
+
+func (c config) show(value *string) ui.Node {
+	switch {
+	case c.IsSensitive:
+		return ui.Muted("hidden")
+	case value == nil:
+		return ui.Muted("not set")
+	case *value == "":
+		return ui.Muted("empty")
+	}
+	return ui.Mono(*value)
+}
+
+func configsTab(r *web.Request, b admin.Broker) ui.Node {
+	configs, err := readConfigs(r, b.ID)
+	if err != nil {
+		return ui.Error(err)
+	}
+	denied, name := r.Denied(kmsg.ACLOperationAlterConfigs), func(c config) string { return c.Name }
+	return ui.Table[config]{Label: "configs", URL: r.URL, Rows: configs, Key: name, Text: name, Columns: []ui.Column[config]{
+		{Title: "Config", Wrap: true, Compare: ui.By(name), Cell: func(c config) ui.Node {
+			return []ui.Node{ui.Mono(c.Name), ui.E("p.notes.wide", c.doc())}
+		}},
+		{Title: "Value", Wrap: true, Cell: func(c config) ui.Node { return c.show(c.Value) }},
+		{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
+			if c.Source == kmsg.ConfigSourceDefaultConfig {
+				return ui.Muted(c.source())
+			}
+			return ui.Badge(ui.Info, c.source())
+		}},
+		{Cell: func(c config) ui.Node {
+			edit := ui.Button{Label: "Edit", Small: true, Href: ui.Path("brokers", b.ID, "configs", c.Name), Disabled: denied}
+			if c.ReadOnly {
+				edit.Disabled = "Change it in the broker's properties file, and restart the broker"
+			}
+			return ui.E(".tools", edit)
+		}},
+	}}
+}
+
+// namedConfig returns the broker and the config in the path.
+func namedConfig(r *web.Request) (admin.Broker, config, error) {
+	b, err := named(r)
+	if err != nil {
+		return b, config{}, err
+	}
+	configs, err := readConfigs(r, b.ID)
+	i := slices.IndexFunc(configs, func(c config) bool { return c.Name == r.Name("config") })
+	if i < 0 {
+		return b, config{}, cmp.Or(err, web.Errorf(http.StatusNotFound, "brokers have no config %s", r.Name("config")))
+	}
+	return b, configs[i], nil
+}
+
+func configCrumbs(id string) []ui.Ref {
+	return append(crumbs(id), ui.Ref{Label: "Configs", Href: ui.Path("brokers", id, "configs")})
+}
+
+func configForm(r *web.Request) (*ui.Form, error) {
+	_, c, err := namedConfig(r)
+	value := ui.Field{Name: "value", Label: "Value", Value: orEmpty(c.Value), Help: c.doc()}
+	if c.IsSensitive {
+		value.Type = "password"
+	}
+	return &ui.Form{Title: "Edit " + c.Name, Crumbs: configCrumbs(r.Name("id")), Fields: []ui.Field{
+		value,
+		{Name: "scope", Label: "Applies to", Value: c.source(), Options: []ui.Option{{Value: "Broker", Label: "This broker"}, {Value: "Cluster", Label: "All brokers that have no value of their own"}}},
+		{Name: "remove", Type: "checkbox", Label: "Remove the value that is set there"},
+	}}, err
+}
+
+func planConfig(r *web.Request) (*web.Plan, error) {
+	b, c, err := namedConfig(r)
+	if err != nil {
+		return nil, err
+	}
+	ids, target, scope, source := []int32{b.ID}, []string{"broker", r.Name("id")}, "broker "+r.Name("id"), kmsg.ConfigSourceDynamicBrokerConfig
+	if r.Value("scope") == "Cluster" {
+		ids, target, scope, source = nil, []string{"cluster"}, "all brokers", kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	value := r.Form.Get("value")
+	change, command, after := kadm.AlterConfig{Name: c.Name, Value: &value}, r.CommandOn("config set", append(target, c.Name+"="+value)), c.show(&value)
+	if r.Value("remove") != "" {
+		change, command, after = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}, r.CommandOn("config delete", append(target, c.Name)), "the inherited value"
+	} else if c.IsSensitive { // the command is audited
+		command = ""
+	}
+	send := func(alter func(context.Context, []kadm.AlterConfig, ...int32) (kadm.AlterConfigsResponses, error)) error {
+		all, err := alter(r.Ctx, []kadm.AlterConfig{change}, ids...)
+		if err != nil || len(all) == 0 {
+			return cmp.Or(err, admin.ErrNoResult)
+		}
+		return admin.WithMessage(all[0].Err, all[0].ErrMessage)
+	}
+	if err := send(r.Kadm.ValidateAlterBrokerConfigs); err != nil {
+		return nil, err
+	}
+	return &web.Plan{
+		Title: "Change " + c.Name + " of " + scope, Crumbs: configCrumbs(r.Name("id")), Command: command, Button: "Change config", Done: "Changed " + c.Name + ".",
+		Preview: []ui.Node{
+			ui.Facts("Before", []ui.Node{c.show(c.Value), ui.Muted(" (", strings.ToLower(c.source()), ")")}, "After", after),
+			ui.If(c.Source < source, ui.Notice(ui.Info, "This broker keeps its own value.")),
+			ui.If(strings.HasPrefix(c.Name, "log.retention.") || c.Name == "log.cleanup.policy",
+				ui.Notice(ui.Warn, "This config decides which records are kept.", "In every topic that has no value of its own, the records that the new value does not keep are deleted.")),
+		},
+		Apply: func() error {
+			err := send(r.Kadm.AlterBrokerConfigs)
+			r.Settle(func() bool {
+				_, now, unread := namedConfig(r)
+				return err != nil || unread != nil || now.Source != c.Source || orEmpty(now.Value) != orEmpty(c.Value)
+			})
+			return err
+		},
+	}, nil
+}
