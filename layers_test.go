@@ -48,7 +48,9 @@ internal/tier
 internal/api/codec
 internal/api
 internal/client internal/admin internal/dump internal/cli/output
-internal/engine
+internal/engine/topology
+internal/engine internal/engine/task
+internal/engine/driver internal/engine/runtime
 internal/sql/...
 internal/httpauth internal/testbed
 internal/registry/... internal/plot
@@ -57,12 +59,12 @@ internal/worker/...
 internal/load internal/console/...
 internal/node
 internal/cli
-internal/cli/services internal/cli/sqlcmd
+internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
 internal/sim
 .
 ottlatest
 streams/... connect/connectmain/...
-cmd/...
+cmd/... examples/...
 compat bench/... release
 `
 
@@ -75,6 +77,7 @@ internal/controller internal/replication
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/value internal/connectstatus
+internal/engine/topology internal/engine/task internal/engine/driver
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
@@ -87,7 +90,9 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
-	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... connect/... compat bench/..."
+	"internal/engine/runtime " +
+	"internal/sql/catalog internal/sql/session internal/sql/runner " +
+	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -115,10 +120,11 @@ var fences = []fence{
 	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
-	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd cmd/...", "command-line parsing belongs in the CLI"},
-	{module + "/internal/sql/...", "internal/sql/... internal/console/... internal/cli/sqlcmd", "SQL is not part of the core build"},
+	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...", "command-line parsing belongs in the CLI"},
+	{module + "/internal/sql/...", "internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services", "SQL is not part of the core build"},
+	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
-	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest connect/connecttest ottlatest", "production code must not import the testing packages"},
+	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
 	{module + "/internal/leak", "", "only tests may import it"},
 	{module + "/internal/seed", "", "only tests may import it"},
 }

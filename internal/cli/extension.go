@@ -18,16 +18,19 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/textfile"
 )
 
-// This file is the interface to packages services and sqlcmd, which the core build does not link.
+// This file is the interface to packages services, sqlcmd and streamscmd, which the core build does not link.
 
 // Services adds Connect and the schema registry to the command line.
 type Services interface {
 	// Commands returns the commands connect and registry.
 	Commands(h Host) []*cobra.Command
+	// SQLServe returns the subcommand serve of the command sql.
+	SQLServe(h Host) *cobra.Command
 	// Embed starts the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
@@ -52,6 +55,7 @@ type Node struct {
 	Addr       func(listener string) string
 	Log        *slog.Logger
 	Running    *node.Node
+	Metrics    *metric.Registry
 }
 
 // Embedded are the services that run inside a node.
@@ -87,6 +91,9 @@ func (h Host) checkEmbedding(s *config.Config) error {
 	if s.String(config.OttlaConsoleEnable) == "true" && h.Services == nil {
 		return errCoreBuild(string(config.OttlaConsoleEnable))
 	}
+	if s.Bool(config.OttlaSQLEnable) && h.Services == nil {
+		return errors.New("ottla.sql.enable: this binary was built without SQL (-tags core); use the full build")
+	}
 	return nil
 }
 
@@ -118,6 +125,18 @@ func sqlCommand(h Host) *cobra.Command {
 		Use: "sql", Short: "Not available in the core build", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
 			return errors.New("sql: this binary was built without SQL (-tags core); use the full build")
+		},
+	}
+}
+
+func streamsCommand(h Host) *cobra.Command {
+	if h.Streams != nil {
+		return h.Streams(h)
+	}
+	return &cobra.Command{
+		Use: "streams", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errors.New("streams: this binary was built without stream processing (-tags core); use the full build")
 		},
 	}
 }
@@ -234,8 +253,8 @@ func (c *Connection) Files() []string { return c.files }
 
 // Client returns a client of the cluster that can read the largest records. It connects on its first
 // request.
-func (c *Connection) Client() (*kgo.Client, error) {
-	return c.cluster.client(kgo.BrokerMaxReadBytes(2 * maxRequestBytes))
+func (c *Connection) Client(opts ...kgo.Opt) (*kgo.Client, error) {
+	return c.cluster.client(append([]kgo.Opt{kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}, opts...)...)
 }
 
 // Endpoint returns the Endpoint at url or, if that is empty, in an environment variable.

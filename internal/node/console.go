@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"sync"
 
-	dto "github.com/prometheus/client_model/go"
 
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/model"
@@ -55,9 +54,6 @@ func (n *Node) HasHostACLs(who model.Principal) bool {
 
 // AuditLog returns the logger of the audit log.
 func (n *Node) AuditLog() *slog.Logger { return n.auditLog() }
-
-// Metrics returns the node's current metrics.
-func (n *Node) Metrics() ([]*dto.MetricFamily, error) { return n.metrics.Gather() }
 
 // route passes a request to the console, unless it is for a monitoring endpoint.
 func (h *httpServer) route(monitoring http.Handler) http.HandlerFunc {

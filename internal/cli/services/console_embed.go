@@ -104,18 +104,15 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 	own, _, _ := net.SplitHostPort(s.String(config.OttlaHTTPListener))
 	cfg = web.Config{
 		Name: "Cluster " + n.Running.ClusterID().String(), ReadOnly: s.Bool(config.OttlaConsoleReadOnly), NoExport: !s.Bool(config.OttlaConsoleExportEnable),
-		Hosts: slices.Concat(s.List(config.OttlaConsoleAllowedHosts), []string{machine, own}), Metrics: n.Running.Metrics,
+		Hosts: slices.Concat(s.List(config.OttlaConsoleAllowedHosts), []string{machine, own}), Metrics: n.Metrics.Gather,
 		Log: n.Log.With("service", "console"), Audit: n.Running.AuditLog(),
 	}
 	for _, l := range s.Advertised() {
 		cfg.Hosts = append(cfg.Hosts, l.Host)
 	}
 	for _, service := range services {
-		inside := &web.Service{URL: service.http.URLs()[0], Transport: inProcess{service.backend.Handler()}}
-		if service.kind.name == "connect" {
-			cfg.Connect = inside
-		} else {
-			cfg.Registry = inside
+		if field := map[string]**web.Service{"connect": &cfg.Connect, "registry": &cfg.Registry}[service.kind.name]; field != nil {
+			*field = &web.Service{URL: service.http.URLs()[0], Transport: inProcess{service.backend.Handler()}}
 		}
 	}
 	_, authorizes := s.Authorizer()

@@ -1,0 +1,124 @@
+package runtime
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// A State is the phase of an instance or a task.
+type State string
+
+// The states.
+const (
+	Starting    State = "starting"
+	Rebalancing State = "rebalancing"
+	Restoring   State = "restoring"
+	Running     State = "running"
+	Standby     State = "standby" // tasks only
+	Finished    State = "finished"
+	Stopped     State = "stopped"
+	Failed      State = "failed"
+)
+
+// Status is a snapshot of one instance. The totals cover its active tasks.
+type Status struct {
+	State State
+	Tasks []TaskStatus
+	// Lag is the number of input offsets that have not been processed.
+	Lag int64
+	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it. It is
+	// topology.Start if there is none.
+	Watermark int64
+	Holder    Holder
+	// Processed, Late and Bad count the committed records since Run began.
+	Processed, Late, Bad int64
+	// Commits and Aborts count transactions.
+	Commits, Aborts int64
+	// StateBytes estimates the size of the application's local state on disk.
+	StateBytes int64
+	// LastBad is the cause of the last bad record. LastError is the last error, even if it was retried.
+	LastBad, LastError string
+}
+
+// TaskStatus is a snapshot of one task.
+type TaskStatus struct {
+	Subtopology int
+	Partition   int32
+	State       State
+	Lag         int64
+	// Restored and ToRestore are the changelog offsets that have been read, and that remain.
+	Restored, ToRestore   int64
+	StreamTime, Watermark int64 // topology.Start if there is none
+	Holder                Holder
+	// Late and Bad count records over the life of the application, on all instances.
+	Late, Bad int64
+}
+
+// A Holder is the partition of a user topic that holds a watermark back, even through repartition
+// topics. Topic is empty if there is none, as when time follows the wall clock.
+type Holder struct {
+	Topic     string
+	Partition int32
+}
+
+// An Owner is the instance that runs a task.
+type Owner struct {
+	Partition int32
+	Address   string   // its Config.Address
+	Local     bool     // it is this instance
+	Standbys  []string // the addresses of the instances with a standby
+}
+
+func startingStatus(s *slot) TaskStatus {
+	return TaskStatus{Subtopology: s.sub, Partition: s.id.Partition, State: Starting, StreamTime: topology.Start, Watermark: topology.Start}
+}
+
+// Status returns a snapshot of the instance. The figures of tasks are up to 100 ms old.
+func (a *App) Status() Status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	status := a.totals
+	if status.Watermark = topology.Start; status.State == Finished {
+		status.Watermark = topology.End
+	}
+	if a.current == nil {
+		return status
+	}
+	status.State = a.current.state()
+	var active []TaskStatus
+	for _, c := range a.current.claims {
+		if status.Tasks = append(status.Tasks, c.status); !c.slot.standby {
+			active, status.Lag = append(active, c.status), status.Lag+c.status.Lag
+		}
+	}
+	order := func(x, y TaskStatus) int {
+		return cmp.Or(cmp.Compare(x.Subtopology, y.Subtopology), cmp.Compare(x.Partition, y.Partition))
+	}
+	slices.SortFunc(status.Tasks, order)
+	if len(active) > 0 {
+		lowest := slices.MinFunc(active, func(x, y TaskStatus) int { return cmp.Or(cmp.Compare(x.Watermark, y.Watermark), order(x, y)) })
+		status.Watermark, status.Holder = lowest.Watermark, lowest.Holder
+	}
+	return status
+}
+
+// state returns the state of the instance. The caller holds App.mu.
+func (s *session) state() State {
+	switch {
+	case len(s.globals) < len(s.plan.Globals):
+		return Restoring
+	case slices.Contains(s.joined, false):
+		return Rebalancing
+	}
+	for _, w := range s.shares {
+		for _, id := range w.Active {
+			c := s.claims[id]
+			if w.Instance == s.storage.instance && (c == nil || c.status.State != Running && c.status.State != Finished) {
+				return Restoring
+			}
+		}
+	}
+	return Running
+}
