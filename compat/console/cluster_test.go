@@ -93,7 +93,8 @@ func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.O
 			fmt.Sprintf("listener.security.protocol.map=%s:%[1]s,CONTROLLER:PLAINTEXT", protocol),
 		}, properties...)
 		if i == 0 {
-			first = c.serve(exe, append(props, c.services()...)...)
+			runner := []string{fmt.Sprintf("ottla.sql.enable=%t", protocol == "PLAINTEXT"), "ottla.sql.state.dir=" + t.TempDir()}
+			first = c.serve(exe, slices.Concat(props, c.services(), runner)...)
 		} else {
 			c.serve(exe, append(props, "broker.rack="+[]string{1: "zone-b", 2: markup}[i])...)
 		}

@@ -97,6 +97,10 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 			return unless(committed && (group != "analytics" || l.Lag.Total() > 0), l)
 		})
 	}
+	p.Await(t, "the view has rows", func() error {
+		out, err := exec.Command(cmd.Path, "sql", "-b", address("clients"), "SELECT city FROM sales_by_city WHERE revenue > 0").CombinedOutput()
+		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
+	})
 	p.Signal(syscall.SIGTERM)
 	if left, _ := os.ReadDir(tmp); !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {
 		t.Errorf("%v, with %v left behind:\n%s", cmd.ProcessState, left, p.Output())

@@ -19,7 +19,8 @@ import (
 
 const devDemoLong = `Runs a node with a Connect worker, a schema registry and generated data, and prints the address of
 its web console. Connectors write orders (Avro), page views (JSON) and users (Protobuf), another
-exports the orders to a file, and two consumer groups read, one of them too slowly.
+exports the orders to a file, a materialized view sums them up by city, and two consumer groups
+read, one of them too slowly.
 
 The node uses the default ports of "ottla serve" or, if one of them is in use, free ports. Its data
 is in a temporary directory, which is deleted on SIGTERM or Ctrl-C.`
@@ -83,6 +84,7 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 		"ottla.http.listener=" + d.Console,
 		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
+		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 	}, log, config.Load)
 	if err != nil {
@@ -106,12 +108,12 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 }
 
 func (d Demo) printReady(h Host, took time.Duration) {
-	to, registry := "", ""
+	to := ""
 	if d.Broker != defaultServer {
-		to, registry = " -b "+d.Broker, " --registry http://"+d.Registry
+		to = " -b " + d.Broker
 	}
 	fmt.Fprintf(h.Out, "ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
 		version(), d.Console, d.Broker, d.Connect, d.Registry)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n", took.Milliseconds())
-	fmt.Fprintf(h.Out, "  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT city, count(*) FROM orders GROUP BY city'%[2]s%[3]s\n\nStop with Ctrl-C, which deletes the data.\n", h.ottla(), to, registry)
+	fmt.Fprintf(h.Out, "  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n\nStop with Ctrl-C, which deletes the data.\n", h.ottla(), to)
 }

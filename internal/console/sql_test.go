@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
 )
 
 func TestQueriesAndTheirLimits(t *testing.T) {
@@ -18,17 +19,17 @@ func TestQueriesAndTheirLimits(t *testing.T) {
 		big = "replace(" + big + ", 'a', 'aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa')"
 	}
 	for query, want := range map[string]string{
-		"SELECT * FROM orders LIMIT 1":                                            "id city 9007199254740993 Lima",
-		"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC":    "n by city Oslo 6 Lima 4",
-		"SELECT '" + consoletest.Markup + "' AS \"<img>\", NULL AS n":             "<img> n " + consoletest.Markup + " NULL",
-		"EXPLAIN SELECT id FROM orders":                                           "Scan orders",
-		"SELECT id FROM order_s":                                                  "Failed",
-		"SELECT 1; SELECT 2":                                                      "expected one statement",
-		"SELECT 1 / 0 FROM orders":                                                "division by zero",
-		"SELECT a.id" + thousand + ", orders d":                                   "only its first 1,000 rows",
-		"SELECT " + big + " FROM orders":                                          "memory limit exceeded: expressions",
-		"SELECT 1 FROM orders" + strings.Repeat(" UNION SELECT 1 FROM orders", 8): "limit is 8 scans",
-		"SELECT 1 -- " + strings.Repeat("x", 20_000):                              "query too long",
+		"SELECT * FROM orders LIMIT 1":                                             "id city 9007199254740993 Lima",
+		"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC":     "n by city Oslo 6 Lima 4",
+		"SELECT '" + consoletest.Markup + "' AS \"<img>\", NULL AS n":              "<img> n " + consoletest.Markup + " NULL",
+		"EXPLAIN SELECT id FROM orders":                                            "Scan orders",
+		"SELECT id FROM order_s":                                                   "Failed",
+		"SELECT 1; SELECT 2":                                                       "expected one statement",
+		"SELECT 1 / 0 FROM orders":                                                 "division by zero",
+		"SELECT a.id" + thousand + ", orders d":                                    "only its first 1,000 rows",
+		"SELECT " + big + " FROM orders":                                           "memory limit exceeded: expressions",
+		"SELECT 1 FROM orders" + strings.Repeat(" UNION SELECT 1 FROM orders", 12): "about 10 scans",
+		"SELECT 1 -- " + strings.Repeat("x", 20_000):                               "query too long",
 		"SELECT a.id, b.id, c.id, d.id, e.id, '" + strings.Repeat("x", 900) + "' || a.id AS wide" + thousand + ", orders d, orders e ORDER BY wide": "memory limit exceeded: the query",
 	} {
 		s.Post("/sql/run", "q", query).Has(want)
@@ -38,6 +39,26 @@ func TestQueriesAndTheirLimits(t *testing.T) {
 	if !strings.HasPrefix(export, "id,formula,n,sign\n9007199254740993,'=1,,-1\n") || strings.Count(export, "\n") != 10_001 {
 		t.Errorf("the export has %d lines: %.100s", strings.Count(export, "\n"), export)
 	}
+}
+
+func TestOnlyAConfirmedStatementChangesTheCluster(t *testing.T) {
+	s := newShop(t)
+	const create = "CREATE MATERIALIZED VIEW cities AS SELECT city, count(*) AS n FROM orders GROUP BY city"
+	s.Post("/sql/run", "q", create).Has("Review the statement")
+	s.Post("/sql/export", "q", create).Has("only a SELECT")
+	preview := s.Post("/sql/execute", "q", create).Has("Scan orders")
+	s.Get("/topics").Lacks("cities")
+	preview.Confirm("")
+	s.Await("/sql/queries", "cities No runner View", "no SQL runner is running")
+	s.Await("/flow", "Query cities", "Topic cities")
+
+	s.Post("/sql/run", "q", "DROP MATERIALIZED VIEW cities", "explain", "true").Has("Review the statement")
+	s.Post("/sql/run", "q", "SHOW QUERIES").Has("cities view no runner")
+	drop := s.Get("/sql/queries/cities").Find(`href="(/sql/execute[^"]+)"`)[0]
+	s.open(web.Config{ReadOnly: true})
+	s.Get(drop).Has("read-only")
+	s.open(web.Config{})
+	s.Get(drop).Has("deletes its topic").Confirm("cities").Has("Dropped materialized view cities.")
 }
 
 func TestLiveQueriesAreLimitedInNumber(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"sync"
 
-
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/security/cert"

@@ -111,6 +111,33 @@ export default {
     await t.see("users-value");
   },
 
+  async views(t, { markup }) {
+    await t.go("/sql");
+    await t.fill({ Query: `CREATE MATERIALIZED VIEW sales AS\nSELECT city, sum(total) AS revenue FROM orders\nWHERE city <> '${markup.replaceAll("'", "''")}' GROUP BY city` });
+    await t.click("Run");
+    await t.click("Review the statement");
+    await t.see("Scan orders");
+    await t.check("view-create");
+    await t.click("Run the statement");
+    await t.see("Persistent queries", /^Running$/);
+    await t.check("views");
+    await t.until("/flow", "Query ·");
+    await t.check("flow-view");
+    await t.go("/sql");
+    await t.click("sales");
+    await t.see("Late rows");
+    await t.check("view");
+    await t.click("Query it");
+    await t.click("Run");
+    await t.see("5990");
+    await t.go("/sql/queries/sales");
+    await t.click("Drop");
+    await t.fill({ "To confirm, type sales": "sales" });
+    await t.check("view-drop");
+    await t.click("Drop");
+    await t.page.getByRole("status").getByText("Dropped").waitFor();
+  },
+
   async sql(t, { markup }) {
     const run = async (Query, ...texts) => {
       await t.fill({ Query });

@@ -14,6 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // demoTimeout limits the set-up of the demo.
@@ -95,7 +98,15 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 	if err := awaitPath(ctx, registry, "/subjects/orders-value/versions/1"); err != nil {
 		return err
 	}
-	return orders(demoCoupon)
+	return errors.Join(orders(demoCoupon), createDemoView(ctx, d.Broker))
+}
+
+func createDemoView(ctx context.Context, broker string) error {
+	statements, err := syntax.Parse("CREATE MATERIALIZED VIEW sales_by_city AS\nSELECT city, count(*) AS orders, sum(total) AS revenue\nFROM orders\nGROUP BY city")
+	if err == nil {
+		_, err = session.New([]kgo.Opt{kgo.SeedBrokers(broker)}, demoTimeout).Execute(ctx, statements[0], sql.Options{}, nil)
+	}
+	return err
 }
 
 // awaitPath retries a GET request until it succeeds.

@@ -9,8 +9,8 @@ import (
 
 // The geometry of a diagram, in pixels.
 const (
-	boxWidth, boxHeight = 236, 52
-	columnGap, rowGap   = 96, 14
+	boxWidth, boxHeight = 228, 52
+	columnGap, rowGap   = 72, 14
 	margin              = 20
 	nameLength          = 23 // characters
 )
@@ -52,11 +52,11 @@ func outline(all []*box) ui.Node {
 }
 
 func (n *node) label() string {
-	return map[kind]string{source: "Source", topic: "Topic", sink: "Sink", group: "Group"}[n.kind]
+	return map[kind]string{source: "Source", topic: "Topic", view: "Query", sink: "Sink", group: "Group"}[n.kind]
 }
 
 func (n *node) icon() string {
-	return map[kind]string{source: "connectors", topic: "topics", sink: "connectors", group: "groups"}[n.kind]
+	return map[kind]string{source: "connectors", topic: "topics", view: "sql", sink: "connectors", group: "groups"}[n.kind]
 }
 
 // figures returns the line below a node's name. span is the tag for its emphasized parts.
@@ -75,7 +75,7 @@ func (n *node) figures(span string) ui.Node {
 
 func (l *link) draw() ui.Node {
 	x1, y1, x2, y2 := l.from.x()+boxWidth, l.from.y()+boxHeight/2, l.to.x()-6, l.to.y()+boxHeight/2
-	flowing := l.from.rate > 0 && l.to.state == "" && l.to.kind != more
+	flowing := (l.from.rate > 0 || l.from.kind == view && l.to.rate > 0) && l.to.state == "" && l.to.kind != more
 	return ui.E("g.link", ui.If(flowing, ui.A("class", "flowing")),
 		ui.E("path", ui.A("d", fmt.Sprintf("M%d %dC%d %[2]d %[4]d %d %d %[5]d", x1, y1, x1+columnGap/2, x2-columnGap/2, y2, x2))),
 		ui.E("path.tip", ui.A("d", fmt.Sprintf("M%d %dl6 4l-6 4z", x2-1, y2-4))),

@@ -1,5 +1,5 @@
-// Package flow is the console's diagram of where records come from and go to: connectors, topics and
-// groups, with their rates and lag.
+// Package flow is the console's diagram of where records come from and go to: connectors, topics, persistent
+// queries and groups, with their rates and lag.
 //
 // Each request builds the graph of the whole cluster from cached results (flow.go), selects a part that
 // stays readable (graph.go), places it in layers (layout.go) and renders it as SVG (draw.go). The last
@@ -17,8 +17,10 @@ import (
 
 	"ottla.dev/ottla/internal/console/connectors"
 	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/query"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/sql/catalog"
 )
 
 //go:embed flow.css
@@ -104,14 +106,36 @@ func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 	return topics
 }
 
+func (b *builder) addQueries(r *web.Request) {
+	all, err := query.Persistent(r, 50*time.Millisecond)
+	b.note("persistent queries", err)
+	for _, q := range all {
+		n := b.add(node{kind: view, name: q.Name, href: ui.Path("sql", "queries", q.Name), rate: -1, lag: -1})
+		if q.Tasks > 0 {
+			n.lag = q.Lag
+		}
+		if tone, state := query.State(q); tone != ui.Good {
+			n.tone, n.state = tone, state
+		}
+		for _, name := range q.Inputs {
+			if t := b.topics[name]; t != nil {
+				connect(t, n, -1)
+			}
+		}
+		if t := b.topics[q.Table.Topic]; t != nil {
+			connect(n, t, -1)
+		}
+	}
+}
+
 func (b *builder) addGroups(r *web.Request, c *inventory.Cluster) {
 	lags, err := inventory.Lags(r)
 	b.note("groups", err)
 	readers := make(map[string]*node, len(lags.Groups))
 	for _, t := range c.Topics {
 		for _, g := range lags.ByTopic[t.Name] {
-			if b.topics[t.Name] == nil {
-				break
+			if b.topics[t.Name] == nil || strings.HasPrefix(g.Group, catalog.Topic+"-") { // the group of a persistent query
+				continue
 			}
 			n := readers[g.Group]
 			if n == nil {
@@ -140,6 +164,7 @@ func build(r *web.Request) (*builder, error) {
 	b := &builder{topics: make(map[string]*node, len(c.Topics)), sinks: map[string]*node{}}
 	b.addTopics(r, c)
 	used := b.addConnectors(r)
+	b.addQueries(r)
 	b.addGroups(r, c)
 	for _, n := range b.all {
 		read := map[*node]bool{}
@@ -162,8 +187,8 @@ func page(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	focus, query := r.Form.Get("focus"), r.Value("q")
-	s, connected := choose(b.all, focus, query), 0
+	focus, filter := r.Form.Get("focus"), r.Value("q")
+	s, connected := choose(b.all, focus, filter), 0
 	for _, n := range b.all {
 		if len(n.in)+len(n.out) > 0 || s.chosen[n] {
 			connected++
@@ -175,19 +200,19 @@ func page(r *web.Request) (*ui.Page, error) {
 		body = draw(s, focus)
 	case b.loading:
 		body = ui.E("p.loading", "Loading…")
-	case focus != "" || query != "":
+	case focus != "" || filter != "":
 		body = ui.Empty("search", "Nothing matches")
 	default:
-		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector uses it, or when a group commits offsets for it."))
+		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector or a persistent filter uses it, or when a group commits offsets for it."))
 	}
 	_, focused, _ := strings.Cut(focus, ":")
-	summary := "Producers other than connectors are not shown."
-	if focus == "" && query == "" && len(s.nodes) < connected {
+	summary := "Applications that only produce are not shown."
+	if focus == "" && filter == "" && len(s.nodes) < connected {
 		summary = ui.Int(len(s.nodes)) + " of " + ui.Int(connected) + " are shown: failures, lag and traffic first."
 	}
 	return &ui.Page{Title: "Data flow", Refresh: 3 * time.Second, Body: ui.E(".stack", b.notices,
 		ui.E("form.toolbar", ui.A("action", "/flow"), ui.A("data-auto", ""), ui.A("data-reset", "focus"),
-			ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", query),
+			ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", filter),
 				ui.A("placeholder", "Find a topic, group or connector"), ui.A("aria-label", "Find a topic, group or connector"), ui.A("autocomplete", "off"))),
 			ui.If(focus != "", ui.Badge(ui.Info, "Through "+shorten(focused)), ui.Button{Label: "Show all", Small: true, Href: "/flow"}),
 			ui.E("span.muted.push", summary)),

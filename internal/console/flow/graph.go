@@ -20,13 +20,14 @@ type kind string
 const (
 	source kind = "source"
 	topic  kind = "topic"
+	view   kind = "query"
 	sink   kind = "sink"
 	group  kind = "group"
 	// more stands for the neighbours of a node that are left out.
 	more kind = "more"
 )
 
-// node is a connector, topic or group.
+// node is a connector, topic, persistent query or group.
 type node struct {
 	kind       kind
 	name, href string
@@ -129,8 +130,8 @@ func (s *selection) grow(start *node, limit int) {
 }
 
 // choose selects what to show: the flows through the node with the ID focus, or else those through the
-// nodes whose names contain query, the most urgent first. Without either, isolated nodes are left out.
-func choose(all []*node, focus, query string) *selection {
+// nodes whose names contain filter, the most urgent first. Without either, isolated nodes are left out.
+func choose(all []*node, focus, filter string) *selection {
 	s := &selection{chosen: map[*node]bool{}, grown: map[*node]bool{}}
 	var candidates []*node
 	for _, n := range all {
@@ -139,8 +140,8 @@ func choose(all []*node, focus, query string) *selection {
 			if name, ok := strings.CutPrefix(focus, string(n.kind)); ok && strings.TrimPrefix(name, ":") == n.name {
 				s.grow(n, maxNodes/2)
 			}
-		case query != "" && strings.Contains(strings.ToLower(n.name), strings.ToLower(query)),
-			query == "" && (len(n.in)+len(n.out) > 0 || n.kind == source || n.kind == sink):
+		case filter != "" && strings.Contains(strings.ToLower(n.name), strings.ToLower(filter)),
+			filter == "" && (len(n.in)+len(n.out) > 0 || n.kind == source || n.kind == sink):
 			candidates = append(candidates, n)
 		}
 	}
@@ -149,7 +150,7 @@ func choose(all []*node, focus, query string) *selection {
 			break
 		}
 		// A reader is drawn with its topics, so that a topic with thousands does not fill the diagram.
-		if query != "" || n.kind == topic || len(n.in) == 0 {
+		if filter != "" || n.kind == topic || n.kind == view || len(n.in) == 0 {
 			s.grow(n, maxNeighbours)
 		} else if busiest := slices.MaxFunc(n.in, ui.By(func(e *edge) int { return magnitude(float64(e.lag)) })).from; !s.grown[busiest] {
 			s.grow(busiest, maxNeighbours)

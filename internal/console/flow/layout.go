@@ -102,7 +102,7 @@ func arrange(all []*box) (columns int, rows float64) {
 // assignColumns puts each box to the right of its inputs, except along a cycle, and the inputs that
 // have none directly before their readers.
 func assignColumns(all []*box) {
-	first := map[kind]int{topic: 1, sink: 2, group: 2}
+	first := map[kind]int{topic: 1, view: 2, sink: 2, group: 2}
 	visited := map[*box]bool{}
 	var visit func(b *box)
 	visit = func(b *box) {

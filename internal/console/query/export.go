@@ -1,8 +1,8 @@
 package query
 
 import (
-	"context"
 	"encoding/csv"
+	"errors"
 	"net/http"
 	"time"
 
@@ -15,32 +15,42 @@ import (
 // export runs a query and responds with its whole result as CSV. It writes nothing before the query has
 // ended, so a download is never incomplete.
 func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
-	return s.run(&execution{Request: r, text: r.Value("q"), started: time.Now()}, func(ctx context.Context, statement syntax.Statement, q *sql.Query) error {
-		all := newResult(q, statement.Query, false)
+	e := &execution{Request: r, text: r.Value("q"), started: time.Now()}
+	statement, err := e.parse()
+	if err != nil {
+		return err
+	}
+	if statement.Kind != syntax.SelectStatement {
+		return errors.New("only a SELECT can be exported")
+	}
+	var all *result
+	_, err = s.run(e, statement, func(columns []sql.Column, _ bool) (sql.Output, error) {
+		all = newResult(columns, false, nil, false)
 		all.export = true
-		if err := q.Run(ctx, all); err != nil {
-			return err
-		}
-		w.Header().Set("Content-Type", "text/csv; charset=utf-8")
-		w.Header().Set("Content-Disposition", `attachment; filename="result.csv"`)
-		names, rows := all.view()
-		out, line := csv.NewWriter(w), make([]string, len(names))
-		defer out.Flush()
-		for i, name := range names {
-			line[i] = ui.SpreadsheetSafe(name)
-		}
-		_ = out.Write(line) // fails only if the browser has disconnected
-		for _, r := range rows {
-			for i, v := range r {
-				if line[i] = ""; !v.IsNull() {
-					line[i] = text(v)
-				}
-				if !v.IsNumber() {
-					line[i] = ui.SpreadsheetSafe(line[i])
-				}
-			}
-			_ = out.Write(line)
-		}
-		return nil
+		return all, nil
 	})
+	if r.Audit("SQL export: "+e.text, err); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
+	w.Header().Set("Content-Disposition", `attachment; filename="result.csv"`)
+	names, rows := all.view()
+	out, line := csv.NewWriter(w), make([]string, len(names))
+	defer out.Flush()
+	for i, name := range names {
+		line[i] = ui.SpreadsheetSafe(name)
+	}
+	_ = out.Write(line) // fails only if the browser has disconnected
+	for _, r := range rows {
+		for i, v := range r {
+			if line[i] = ""; !v.IsNull() {
+				line[i] = text(v)
+			}
+			if !v.IsNumber() {
+				line[i] = ui.SpreadsheetSafe(line[i])
+			}
+		}
+		_ = out.Write(line)
+	}
+	return nil
 }

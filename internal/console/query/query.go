@@ -1,5 +1,6 @@
 // Package query is the console's SQL page: an editor whose queries run in the console's process, with
-// the user's Kafka clients, and stream their results as a table and a chart.
+// the user's Kafka clients, and stream their results as a table and a chart. It also lists, creates and
+// drops persistent queries, which a runner runs.
 //
 // The process may be a broker, so every query has limits on its memory, rows and time, it never writes
 // to disk, and only a few run at once. A query belongs to the goroutine of its request, and ends with it.
@@ -10,10 +11,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/sql/catalog"
 )
 
 var (
@@ -35,11 +38,14 @@ const (
 // Section returns the SQL page.
 func Section() web.Section {
 	running := new(slots)
-	return web.Section{Name: "SQL", Path: "/sql", Icon: "sql", Style: style, Script: script, Routes: func(m *web.Mux) {
+	return web.Section{Name: "SQL", Path: "/sql", Icon: "sql", Names: persistentNames, Style: style, Script: script, Routes: func(m *web.Mux) {
 		m.Page("GET /sql", page)
 		m.Fragment("GET /sql/examples", func(r *web.Request) (ui.Node, error) { return examples(r.Value("topic")), nil })
 		m.Stream("POST /sql/run", running.serve)
 		m.Download("POST /sql/export", running.export)
+		m.Change("/sql/execute", web.Change{Plan: running.planStatement})
+		m.Fragment("GET /sql/queries", listPersistent)
+		m.Page("GET /sql/queries/{name}", showPersistent)
 	}}
 }
 
@@ -78,7 +84,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	choice := ui.E("form", ui.A("action", "/sql/examples"), ui.A("data-auto", ""), ui.A("data-target", "sql-examples"), ui.Select("topic", "Topic of the examples", topic, ui.Options(topics...)...))
 	return &ui.Page{
 		Title: "SQL", Lead: "A topic is a table, and the fields of its values are the columns.",
-		Body: []ui.Node{editor, output, ui.If(topic != "", ui.Card("Examples", choice, ui.E(".examples", ui.A("id", "sql-examples"), examples(topic))))},
+		Body: []ui.Node{editor, output, ui.If(c.Topic(catalog.Topic) != nil, ui.Lazy("/sql/queries", 3*time.Second, "")), ui.If(topic != "", ui.Card("Examples", choice, ui.E(".examples", ui.A("id", "sql-examples"), examples(topic))))},
 	}, nil
 }
 

@@ -60,9 +60,13 @@ type result struct {
 	changed  bool
 }
 
-func newResult(q *sql.Query, statement *syntax.Query, live bool) *result {
-	r := &result{items: q.Columns, order: statement.OrderBy, live: live, retracts: q.Retracts, indexes: map[heading]int{}, current: map[[sha256.Size]byte]row{}}
-	for i, c := range q.Columns {
+// newResult returns an empty result. query may be nil.
+func newResult(columns []sql.Column, retracts bool, query *syntax.Query, live bool) *result {
+	r := &result{items: columns, live: live, retracts: retracts, indexes: map[heading]int{}, current: map[[sha256.Size]byte]row{}}
+	if query != nil {
+		r.order = query.OrderBy
+	}
+	for i, c := range columns {
 		if !c.Star {
 			r.indexes[heading{i, c.Name}], r.headings = len(r.headings), append(r.headings, heading{i, c.Name})
 		}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,8 +16,9 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // The limits of queries. docs/users/console.md lists them.
@@ -24,7 +26,7 @@ const (
 	maxQueries     = 4
 	maxUserQueries = 2
 	maxQueryBytes  = 16 << 10
-	maxScans       = 8
+	maxClients     = 12 // of a query: one for metadata, one for the catalog, and one for each scan, which buffers records
 	maxMemory      = 64_000_000
 	maxDuration    = 5 * time.Minute // of a query that is not live
 	maxWarnings    = 10
@@ -61,15 +63,16 @@ func (s *slots) take(user string) (release func(), ok bool) {
 // execution is one run of a statement.
 type execution struct {
 	*web.Request
-	out     *web.Stream // nil for an export
+	out     *web.Stream // nil for an export or a change
 	text    string
 	live    bool
 	started time.Time
 
-	result   *result
-	status   sql.Status
-	warnings []ui.Node
-	updated  time.Time
+	result     *result
+	status     sql.Status
+	warnings   []ui.Node
+	updated    time.Time
+	exportable bool
 }
 
 func (s *slots) serve(r *web.Request, out *web.Stream) error {
@@ -78,7 +81,7 @@ func (s *slots) serve(r *web.Request, out *web.Stream) error {
 		out.Replace(id)
 	}
 	out.Replace(statusID, "Starting…")
-	err := s.run(e, e.show)
+	err := s.show(e)
 	if err == nil || errors.Is(err, context.Canceled) {
 		return nil
 	}
@@ -92,69 +95,107 @@ func (s *slots) serve(r *web.Request, out *web.Stream) error {
 	return nil
 }
 
-// run takes a slot, prepares the statement of an execution, and passes it to use.
-func (s *slots) run(e *execution, use func(context.Context, syntax.Statement, *sql.Query) error) error {
+// parse returns the one statement of the execution's text.
+func (e *execution) parse() (s syntax.Statement, _ error) {
+	if len(e.text) > maxQueryBytes {
+		return s, fmt.Errorf("query too long: the console's limit is %d bytes; use `ottla sql`", maxQueryBytes)
+	}
+	statements, err := syntax.Parse(e.text)
+	if err != nil {
+		return s, err
+	}
+	if len(statements) != 1 {
+		return s, fmt.Errorf("expected one statement, but found %d", len(statements))
+	}
+	return statements[0], nil
+}
+
+// run takes a slot and executes a statement. It returns what session.Session.Execute returns.
+func (s *slots) run(e *execution, statement syntax.Statement, open session.Opener) (string, error) {
 	var release func()
 	e.Settle(func() (ok bool) { // the query that this one replaces may still be ending
 		release, ok = s.take(e.User)
 		return ok
 	})
 	if release == nil {
-		return web.Errorf(http.StatusTooManyRequests, "too many queries are running (the limit is %d for a user and %d in all); stop one and try again", maxUserQueries, maxQueries)
+		return "", web.Errorf(http.StatusTooManyRequests, "too many queries are running (the limit is %d for a user and %d in all); stop one and try again", maxUserQueries, maxQueries)
 	}
 	defer release()
-	if len(e.text) > maxQueryBytes {
-		return fmt.Errorf("query too long: the console's limit is %d bytes; use `ottla sql`", maxQueryBytes)
-	}
-	statements, err := syntax.Parse(e.text)
-	if err != nil {
-		return err
-	}
-	if len(statements) != 1 {
-		return fmt.Errorf("expected one statement, but found %d", len(statements))
-	}
 	ctx, cancel := context.WithCancel(e.Ctx)
 	defer cancel()
 	if !e.live {
 		ctx, cancel = context.WithTimeout(ctx, maxDuration)
 		defer cancel()
 	}
-	q, err := sql.Prepare(ctx, statements[0], e.options(ctx))
-	if e.Audit("SQL: "+e.text, err); err != nil {
-		return err
+	cluster := connection(e.Request)
+	if statement.Kind == syntax.SelectStatement || statement.Kind == syntax.Insert && !e.live {
+		var clients atomic.Int32
+		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
+			if clients.Add(1) > maxClients {
+				return nil, errors.New("query too large: the console's limit is about 10 scans of topics; use `ottla sql`")
+			}
+			return e.NewClient(opts...)
+		}
 	}
-	defer q.Close()
-	if err = use(ctx, statements[0], q); errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("query timeout: the console ends a query after %s, and a live one after an hour; `ottla sql` has no limit", ui.Duration(maxDuration))
+	done, err := cluster.Execute(ctx, statement, e.options(ctx), open)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w", ui.Duration(time.Since(e.started)), err)
 	}
-	return err
+	return done, err
 }
 
-// show runs a query, and streams its result to the page.
-func (e *execution) show(ctx context.Context, statement syntax.Statement, q *sql.Query) (err error) {
-	if statement.Explain || e.Value("explain") != "" {
+func connection(r *web.Request) *session.Session {
+	return &session.Session{Connect: r.NewClient, Timeout: 15 * time.Second, Owner: r.User}
+}
+
+// explain returns the plan of a statement that has a query.
+func (s *slots) explain(e *execution, statement syntax.Statement) (ui.Node, error) {
+	statement.Explain = true
+	plan := &result{}
+	_, err := s.run(e, statement, func(columns []sql.Column, _ bool) (sql.Output, error) {
+		plan = newResult(columns, false, nil, false)
+		return plan, nil
+	})
+	_, rows := plan.view()
+	return ui.Code(ui.Map(rows, func(r value.Row) ui.Node { return r[0].S + "\n" })), err
+}
+
+// show runs a statement that changes nothing, and streams its result to the page. For any other, it
+// offers the preview.
+func (s *slots) show(e *execution) error {
+	statement, err := e.parse()
+	if err != nil {
+		return err
+	}
+	e.Audit("SQL in the editor: "+e.text, nil)
+	switch {
+	case statement.Query != nil && (statement.Explain || e.Value("explain") != ""):
+		plan, err := s.explain(e, statement)
 		e.out.Replace(statusID, "The plan, with each step above its inputs")
-		e.out.Replace(notesID, ui.Code(strings.Join(q.Explain(), "\n")))
+		e.out.Replace(notesID, plan)
+		return err
+	case statement.Kind != syntax.SelectStatement && statement.Kind != syntax.ShowQueries:
+		review := ui.Button{Label: "Review the statement", Primary: true, Href: executePath(e.text, e.live), Disabled: e.DeniedIfReadOnly()}
+		e.out.Replace(statusID, "Not run yet")
+		e.out.Replace(notesID, ui.Notice(ui.Info, "This statement changes the cluster, so it needs your confirmation."), ui.E(".tools", review))
 		return nil
 	}
-	e.result = newResult(q, statement.Query, e.live)
-	if err = q.Run(ctx, e.result); errors.Is(err, errEnough) {
+	_, err = s.run(e, statement, func(columns []sql.Column, retracts bool) (sql.Output, error) {
+		e.result = newResult(columns, retracts, statement.Query, e.live)
+		return e.result, nil
+	})
+	if errors.Is(err, errEnough) {
 		e.warnings, err = append(e.warnings, ui.Notice(ui.Warn, "The result is incomplete: the console shows only its first "+ui.Count(len(e.result.rows), "row", "rows")+".",
 			ui.E("p", "This command prints all of it:"), ui.Command(e.CommandOn("sql", []string{e.text})))), nil
 	}
-	e.update(true, err == nil)
+	if e.exportable = statement.Query != nil; e.result != nil {
+		e.update(true, err == nil)
+	}
 	return err
 }
 
 func (e *execution) options(ctx context.Context) sql.Options {
-	scans := 0
 	return sql.Options{
-		Source: &kafka.Source{Client: e.Kafka, Timeout: 15 * time.Second, Connect: func() (*kgo.Client, error) {
-			if scans++; scans > maxScans { // each buffers its own records
-				return nil, fmt.Errorf("query too large: the console's limit is %d scans of topics; use `ottla sql`", maxScans)
-			}
-			return e.NewClient()
-		}},
 		Registry: e.decoder(ctx), Now: e.started, Follow: e.live, Grace: time.Second, Idle: 10 * time.Second,
 		Memory: maxMemory, MaxBuilt: maxMemory, Batch: 256,
 		TempFile: func() (engine.File, error) {
@@ -166,7 +207,7 @@ func (e *execution) options(ctx context.Context) sql.Options {
 			}
 		},
 		Progress: func(s sql.Status) {
-			if e.status = s; e.out != nil && time.Since(e.updated) >= updateInterval {
+			if e.status = s; e.result != nil && time.Since(e.updated) >= updateInterval {
 				e.update(false, false)
 			}
 		},
@@ -200,7 +241,7 @@ func (e *execution) update(ended, succeeded bool) {
 	s, count := e.status, ui.Count(e.result.count, "row", "rows")
 	switch {
 	case ended:
-		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(succeeded && !e.live && !e.NoExport,
+		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(succeeded && e.exportable && !e.live && !e.NoExport,
 			ui.E("form.inline", ui.A("method", "post"), ui.A("action", "/sql/export"), ui.Hidden("q", e.text), ui.E("button.button.small", ui.Icon("download"), "Export CSV"))))
 	case s.Read < s.Total:
 		e.out.Replace(statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read), " of ", ui.Count(s.Total, "record", "records"))

@@ -1,0 +1,184 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/console/inventory"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// fullWait is how long a page waits for the persistent queries if they are its subject.
+const fullWait = 20 * time.Second
+
+// Persistent returns the persistent queries, or web.ErrPending after wait. There are none for a user who
+// cannot see their catalog.
+func Persistent(r *web.Request, wait time.Duration) ([]session.Query, error) {
+	if c, err := inventory.Topics(r); err != nil || c.Topic(catalog.Topic) == nil {
+		return nil, err
+	}
+	return web.Soon(r, "sql/queries", catalog.ReportInterval, wait, func(ctx context.Context) ([]session.Query, error) { return connection(r).Queries(ctx) })
+}
+
+// State returns the state of a persistent query as a tone and a word.
+func State(q session.Query) (ui.Tone, string) {
+	tone, state := cmp.Or(map[string]ui.Tone{catalog.Running: ui.Good, catalog.Failed: ui.Bad}[q.State], ui.Warn), cmp.Or(q.State, "unknown")
+	return tone, strings.ToUpper(state[:1]) + state[1:]
+}
+
+func persistentNames(r *web.Request) (refs []ui.Ref, err error) {
+	all, err := Persistent(r, time.Second)
+	for _, q := range all {
+		refs = append(refs, ui.Ref{Label: q.Name, Href: ui.Path("sql", "queries", q.Name)})
+	}
+	return refs, err
+}
+
+func kindOf(q session.Query) string {
+	if q.Kind == catalog.View {
+		return "View"
+	}
+	return "Insert"
+}
+
+// reported formats a figure of the runners.
+func reported(q session.Query, n int64, format func(int64) string) ui.Node {
+	if q.Tasks == 0 {
+		return ui.Missing("No runner has a task of this query")
+	}
+	return format(n)
+}
+
+func noRunner(queries ...session.Query) ui.Node {
+	return ui.If(slices.ContainsFunc(queries, func(q session.Query) bool { return q.State == "no runner" }), ui.Notice(ui.Warn, ui.E("p.sentence", ui.Prose(session.NoRunner))))
+}
+
+func listPersistent(r *web.Request) (ui.Node, error) {
+	type query = session.Query
+	all, err := Persistent(r, fullWait)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	return []ui.Node{noRunner(all...), ui.Card("Persistent queries", nil, ui.Table[query]{
+		Label: "persistent queries", Rows: all, Key: func(q query) string { return q.Name },
+		Columns: []ui.Column[query]{
+			{Title: "Name", Cell: func(q query) ui.Node { return ui.Link(ui.Path("sql", "queries", q.Name), q.Name) }},
+			{Title: "State", Cell: func(q query) ui.Node { return ui.Badge(State(q)) }},
+			{Title: "Kind", Wide: true, Cell: func(q query) ui.Node { return kindOf(q) }},
+			{Title: "Reads", Wide: true, Cell: func(q query) ui.Node { return ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", ") }},
+			{Title: "Writes", Wide: true, Cell: func(q query) ui.Node { return ui.TopicLink(q.Table.Topic) }},
+			{Title: "Lag", Number: true, Cell: func(q query) ui.Node { return reported(q, q.Lag, ui.Int) }},
+			{Title: "State size", Number: true, Wide: true, Cell: func(q query) ui.Node { return reported(q, q.StateBytes, ui.Bytes) }},
+		},
+	})}, nil
+}
+
+func crumbs() []ui.Ref { return []ui.Ref{{Label: "SQL", Href: "/sql"}} }
+
+func showPersistent(r *web.Request) (*ui.Page, error) {
+	all, err := Persistent(r, fullWait)
+	i := slices.IndexFunc(all, func(q session.Query) bool { return q.Name == r.Name("name") })
+	if i < 0 {
+		return nil, cmp.Or(err, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", r.Name("name")))
+	}
+	q, drop := all[i], "DROP QUERY "
+	if q.Kind == catalog.View {
+		drop = "DROP MATERIALIZED VIEW "
+	}
+	facts := []ui.Node{
+		"Reads", ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", "), "Writes", ui.TopicLink(q.Table.Topic), "Group", ui.GroupLink(q.Application()),
+		"Created",
+		[]ui.Node{ui.Time(time.UnixMilli(q.Created)), ui.If(q.Owner != "", " by ", q.Owner)},
+	}
+	if q.Watermark != nil && value.ValidTime(*q.Watermark) {
+		facts = append(facts, "Watermark", []ui.Node{ui.Time(time.UnixMilli(*q.Watermark)), ui.If(q.Holder != "", ", held by ", q.Holder)})
+	}
+	return &ui.Page{
+		Title: q.Name, Crumbs: crumbs(), Badges: []ui.Node{ui.Badge(State(q)), ui.Badge(ui.Neutral, kindOf(q))}, Refresh: 3 * time.Second,
+		Actions: []ui.Node{
+			ui.Button{Label: "Query it", Icon: "play", Href: "/sql?q=" + url.QueryEscape("SELECT * FROM "+identifier(q.Table.Topic)+" LIMIT 100")},
+			ui.Button{Label: "Drop", Icon: "trash", Danger: true, Href: executePath(drop+identifier(q.Name), false), Disabled: r.DeniedOnTopic(catalog.Topic, kmsg.ACLOperationWrite)},
+		},
+		Figures: []ui.Figure{
+			{Label: "Lag", Value: reported(q, q.Lag, ui.Int)},
+			{Label: "Tasks", Value: q.Tasks, Note: "on " + ui.Count(q.Runners, "runner", "runners")},
+			{Label: "State size", Value: reported(q, q.StateBytes, ui.Bytes)},
+			{Label: "Late rows", Value: reported(q, q.Late, ui.Int)},
+			{Label: "Bad values", Value: reported(q, q.Bad, ui.Int)},
+		},
+		Body: []ui.Node{
+			noRunner(q),
+			ui.If(q.LastError != "", ui.Notice(map[bool]ui.Tone{true: ui.Bad}[q.State == catalog.Failed], "The last error", ui.E("p.lines.sentence", q.LastError))),
+			ui.If(q.LastBad != "", ui.Notice(ui.Warn, "The last bad value", ui.E("p.lines.sentence", q.LastBad))),
+			ui.Grid(ui.Card("Statement", nil, ui.Code(q.Text)), ui.Card("Details", nil, ui.Facts(facts...))),
+		},
+	}, nil
+}
+
+// executePath returns the address of the preview of a statement that changes the cluster.
+func executePath(text string, live bool) string {
+	query := url.Values{"q": {text}}
+	if live {
+		query.Set("live", "true")
+	}
+	return "/sql/execute?" + query.Encode()
+}
+
+// planStatement previews a statement that changes the cluster.
+func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
+	e := &execution{Request: r, text: r.Value("q"), live: r.Value("live") != "", started: time.Now()}
+	statement, err := e.parse()
+	if err != nil {
+		return nil, err
+	}
+	name, flags := statement.Name.Text, []string(nil)
+	p := &web.Plan{Crumbs: []ui.Ref{{Label: "SQL", Href: "/sql?q=" + url.QueryEscape(e.text)}}, Button: "Run the statement", Next: "/sql"}
+	effect := ""
+	switch kind := statement.Kind; {
+	case statement.Explain || kind == syntax.SelectStatement || kind == syntax.ShowQueries:
+		return nil, errors.New("this statement changes nothing; run it in the editor, and use EXPLAIN only before a statement with a query")
+	case kind == syntax.CreateView:
+		p.Title, effect = "Create the view "+name, "This creates a topic, which a runner keeps up to date until you drop the view."
+	case kind == syntax.CreateTable:
+		p.Title, effect = "Create the table "+name, "This declares the columns of a topic for all queries."
+	case kind == syntax.Insert && e.live:
+		p.Title, effect, flags = "Keep inserting into "+name, "A runner writes the query's rows to the topic until you drop the query.", []string{"--follow"}
+	case kind == syntax.Insert:
+		p.Title, effect = "Insert into "+name, "This writes the query's rows to the topic in one transaction, which must end within 45 seconds."
+	case kind == syntax.DropView:
+		p.Title, effect, p.Danger = "Drop the view "+name, "This stops the view, and deletes its topic and its state.", true
+	case kind == syntax.DropQuery:
+		p.Title, effect, p.Danger = "Drop the query "+name, "This stops the query and deletes its state. The records that it has written stay.", true
+	default:
+		p.Title, effect, p.Danger = "Drop the table "+name, "This deletes the declaration. The topic stays.", true
+	}
+	var plan ui.Node
+	tone := ui.Info
+	if p.Danger {
+		p.Button, p.Confirm, tone = "Drop", name, ui.Warn
+	} else if statement.Query != nil {
+		if plan, err = s.explain(e, statement); err != nil {
+			return nil, err
+		}
+		plan = ui.E(".field", ui.E("span.label", "Plan"), plan)
+	}
+	p.Preview, p.Command = []ui.Node{ui.Notice(tone, effect), plan}, r.CommandOn("sql", []string{e.text}, flags...)
+	p.Apply = func() (err error) {
+		p.Done, err = s.run(e, statement, nil) // these statements have no rows
+		return err
+	}
+	return p, nil
+}
