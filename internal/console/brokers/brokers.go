@@ -10,6 +10,7 @@ import (
 	_ "embed"
 	"errors"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -105,7 +106,11 @@ func (s state) notice() ui.Node {
 	if s.partial == nil || errors.Is(s.partial, web.ErrPending) {
 		return nil
 	}
-	return ui.Notice(ui.Neutral, "Fenced brokers, controllers and moves are not shown.", ui.E("p.sentence", ui.Prose(s.partial.Error())))
+	why := s.partial.Error()
+	if web.Status(s.partial) == http.StatusForbidden {
+		why = "They require DESCRIBE and DESCRIBE_CONFIGS on the cluster and its topics. The counts cover the topics that you may describe."
+	}
+	return ui.Notice(ui.Neutral, "Fenced brokers, controllers and moves are not shown.", ui.E("p.sentence", ui.Prose(why)))
 }
 
 func badge(b admin.Broker) ui.Node {

@@ -203,7 +203,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	case focus != "" || filter != "":
 		body = ui.Empty("search", "Nothing matches")
 	default:
-		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector or a persistent filter uses it, or when a group commits offsets for it."))
+		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector or a persistent query uses it, or when a group commits offsets for it."))
 	}
 	_, focused, _ := strings.Cut(focus, ":")
 	summary := "Applications that only produce are not shown."

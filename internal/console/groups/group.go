@@ -141,7 +141,7 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 	explanation := ui.Path("groups", s.Group.Group, "explain")
 	return []ui.Node{
 		ui.Error(s.LagErr()),
-		ui.E(".grid.top-aligned",
+		ui.Grid(
 			ui.Card("Lag", nil, ui.Chart{Label: "Lag in records", Series: []ui.Series{{Name: "Records", Points: s.history}}}),
 			ui.Card("Diagnosis", nil, ui.Lazy(explanation, 0, ui.E("p.loading", "Watching the group's commits for ", ui.Duration(explainInterval), "…")).Add(ui.A("id", "diagnosis"))),
 		),

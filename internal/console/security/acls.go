@@ -163,6 +163,19 @@ func parseACLs(r *web.Request) (all []acl.Binding, err error) {
 	return all, nil
 }
 
+// describe shows ACLs that differ only in their operation.
+func describe(all []acl.Binding) ui.Node {
+	var facts []ui.Node
+	for _, c := range aclColumns() {
+		cell := c.Cell(all[0])
+		if c.Title == "Operation" {
+			cell = ui.Join(ui.Map(all, c.Cell), ", ")
+		}
+		facts = append(facts, c.Title, cell)
+	}
+	return ui.Facts(facts...)
+}
+
 // aclCommand returns the command for ACLs that differ only in their operation.
 func aclCommand(r *web.Request, verb string, all []acl.Binding) string {
 	field := func(s string) string { // the flags are lists in CSV syntax
@@ -210,7 +223,7 @@ func planAddACLs(r *web.Request) (*web.Plan, error) {
 		Title: "Add " + count, Crumbs: aclCrumbs(), Button: "Add " + count, Command: aclCommand(r, "add", add), Done: "Added " + count + ".",
 		Preview: []ui.Node{
 			ui.If(add[0].Permission == acl.Deny, ui.Notice(ui.Warn, "A denial applies at once, also to running clients, and overrides every ACL that allows.")),
-			ui.Table[acl.Binding]{Label: "ACLs", Rows: add, Columns: aclColumns()},
+			describe(add),
 		},
 		Apply: func() error {
 			_, err := r.Admin.CreateACLs(r.Ctx, add)
@@ -237,7 +250,7 @@ func planDeleteACL(r *web.Request) (*web.Plan, error) {
 	}
 	return &web.Plan{
 		Title: "Remove an ACL", Crumbs: aclCrumbs(), Button: "Remove ACL", Danger: true, Command: aclCommand(r, "remove", remove), Done: "Removed the ACL.",
-		Preview: []ui.Node{ui.Notice(ui.Warn, effect), ui.Table[acl.Binding]{Label: "ACLs", Rows: remove, Columns: aclColumns()}},
+		Preview: []ui.Node{ui.Notice(ui.Warn, effect), describe(remove)},
 		Apply: func() error {
 			_, err := r.Admin.DeleteACLs(r.Ctx, remove)
 			if err == nil {
