@@ -158,7 +158,7 @@ func lazyDecoder(ctx context.Context, e cli.Endpoint) func([]byte) ([]byte, erro
 	return func(data []byte) ([]byte, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if decode == nil && time.Since(tried) > retryAfter {
+		if decode == nil && time.Since(tried) > registryRetryAfter {
 			decode, err = newDecoder(ctx, e, true)
 			tried = time.Now()
 		}
@@ -179,3 +179,6 @@ func contains(dir, path string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(rel)
 }
+
+// registryRetryAfter is the time between attempts to connect to the registry.
+const registryRetryAfter = 5 * time.Second
