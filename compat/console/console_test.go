@@ -30,6 +30,7 @@ type site struct {
 	Markup      string `json:"markup"`
 	Open        string `json:"open"`   // the console of a cluster without authentication
 	Secure      string `json:"secure"` // and of one with login and ACLs
+	Login       string `json:"login"`  // and of a node whose only user has no rights
 }
 
 func TestWalk(t *testing.T) {
@@ -41,7 +42,7 @@ func TestWalk(t *testing.T) {
 	exe := testbed.BuildOttla(t)
 	s := site{
 		Chromium: chromium, Only: os.Getenv("OTTLA_PAGES"), Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup,
-		Open: startOpenCluster(t, exe).console, Secure: startSecureCluster(t, exe).console,
+		Open: startOpenCluster(t, exe).console, Secure: startSecureCluster(t, exe).console, Login: startLoginNode(t, exe),
 	}
 	argument, err := json.Marshal(s)
 	check(t, err)

@@ -12,7 +12,7 @@ import (
 
 // assume handles feature.AssumeTag, with which a super user gives up its rights on a connection for
 // those of another principal and address. The web console uses it for a user whose client certificate
-// it has verified. A super user may already do everything, so nobody gains a right. The response
+// it has verified. A super user may already do everything, so no right is gained. The response
 // repeats the tag, because a broker that ignores it would leave the connection with all rights.
 func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {

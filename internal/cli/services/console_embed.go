@@ -40,17 +40,8 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 	mode := s.String(config.OttlaConsoleEnable)
 	var cfg web.Config
 	var secure *tls.Config
-	var off error
-	switch {
-	case !at.IsValid():
-		off = errors.New("ottla.http.listener is not set")
-	case mode == "false":
-		off = errors.New("ottla.console.enable is false")
-	case !s.IsBroker():
-		off = errors.New("this node is only a controller; open the console of a broker")
-	case mode != "true" && !at.Addr().IsLoopback():
-		off = errors.New("the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; docs/users/console.md says who can then use it")
-	default:
+	off := whyConsoleOff(s, at)
+	if off == nil {
 		cfg, secure, off = consoleConfig(n, services)
 	}
 	if off != nil && mode == "true" {
@@ -67,6 +58,21 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 	}
 	n.Running.ServeConsole(c.server, secure)
 	return c, nil
+}
+
+// whyConsoleOff returns nil if the console may be served at the address of the HTTP listener.
+func whyConsoleOff(s *config.Config, at netip.AddrPort) error {
+	switch mode := s.String(config.OttlaConsoleEnable); {
+	case !at.IsValid():
+		return errors.New("ottla.http.listener is not set")
+	case mode == "false":
+		return errors.New("ottla.console.enable is false")
+	case !s.IsBroker():
+		return errors.New("this node is only a controller; open the console of a broker")
+	case mode != "true" && !at.Addr().IsLoopback():
+		return errors.New("the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; docs/users/console.md says who can then use it")
+	}
+	return nil
 }
 
 func consoleOff(why error) http.HandlerFunc {

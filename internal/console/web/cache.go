@@ -47,7 +47,7 @@ func Soon[T any](r *Request, key string, maxAge, wait time.Duration, load func(c
 		c.cache[key] = e
 	}
 	age := time.Since(e.at)
-	if e.loading == nil && (age > min(max(maxAge, 4*e.took), maxStale/2) || e.err != nil && age > time.Second) {
+	if e.loading == nil && age > min(max(maxAge, 4*e.took), maxStale/2) {
 		e.loading = make(chan struct{})
 		go c.fill(e, func(ctx context.Context) (any, error) { return load(ctx) })
 	}

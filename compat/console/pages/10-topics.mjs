@@ -1,0 +1,100 @@
+// The overview, the search over all names, topics and their messages.
+import assert from "node:assert/strict";
+
+export default {
+  async overview(tab, site) {
+    await tab.go("/", "3 brokers are live", "Largest lags", site.markup);
+    await tab.page.locator(".chart path.line").first().waitFor({ state: "attached" });
+    await tab.page.getByText("further checks are running").waitFor({ state: "hidden" });
+    await tab.check("overview");
+    await tab.page.keyboard.press("Control+k");
+    await tab.page.keyboard.type("pagev");
+    await tab.page.locator("#found a.selected", { hasText: "pageviews" }).waitFor();
+    await tab.check("search");
+    await tab.page.keyboard.press("Enter");
+    await tab.page.waitForURL("**/topics/pageviews");
+  },
+
+  async topics(tab, site) {
+    await tab.go("/topics", "orders", "300");
+    await tab.check("topics");
+    await tab.fill({ "Filter topics": site.markup });
+    await tab.see("No topics match");
+    await tab.click("Create topic");
+    await tab.fill({ Name: site.markup });
+    await tab.click("Preview");
+    await tab.page.getByRole("alert").waitFor();
+    await tab.check("topic-create");
+    await tab.fill({ Name: "scratch", Partitions: "2" });
+    await tab.click("Preview");
+    await tab.see("ottla topic create scratch -p 2");
+    await tab.click("Create topic");
+    await tab.page.waitForURL("**/topics/scratch");
+    await tab.until("/topics/scratch", "No records");
+    await tab.click("Produce");
+    await tab.fill({ Key: site.markup, Value: site.markup, Headers: `a=${site.markup}` });
+    await tab.check("produce");
+    await tab.click("Preview");
+    await tab.see("Nothing changes");
+    await tab.click("Produce");
+    await tab.page.locator("#records").getByText(site.markup).first().waitFor();
+    await tab.click("Delete");
+    await tab.fill({ "To confirm, type scratch": "scratch" });
+    await tab.check("topic-delete");
+    await tab.click("Delete topic");
+    await tab.page.waitForURL("**/topics");
+    for (const [name, text] of [["partitions", "In sync"], ["consumers", site.markup], ["configs", "retention.ms"]]) {
+      await tab.go(`/topics/orders/${name}`, text);
+      await tab.check(`topic-${name}`);
+    }
+  },
+
+  async messages(tab, site) {
+    const { page } = tab;
+    await tab.go("/topics/orders", "9007199254741292");
+    await tab.check("messages");
+    await page.locator("#records td.value").first().click();
+    await tab.see("Partition 2, offset 99");
+    await page.keyboard.press("ArrowDown");
+    await tab.see("Partition 1, offset 99");
+    await tab.check("message");
+    await tab.click("Filter by this value: value.city");
+    await tab.see("Complete", "120 matches");
+    assert.equal(await page.locator("#records tr").count(), 120);
+    await tab.check("message-search");
+
+    await tab.go("/topics/notes/records/0/0", site.markup);
+    await tab.check("message-markup");
+    await tab.go("/topics/notes?live=true", site.markup);
+    await tab.click("Pause");
+    const other = await site.tab(site.open);
+    await other.go("/topics/notes/produce?copy=0/0");
+    await other.fill({ Key: "sent-again", Headers: "" });
+    await other.click("Preview");
+    await other.see("Nothing changes");
+    await other.click("Produce");
+    await tab.see("Paused, 1 waiting");
+    await tab.click("Resume");
+    await tab.see("sent-again");
+    await tab.check("message-live");
+  },
+
+  async login(_, site) {
+    const tab = await site.tab(site.login);
+    await tab.go("/topics", "Log in");
+    await tab.fill({ "User name": site.markup, Password: "wrong" });
+    await tab.click("Log in");
+    await tab.see("invalid user name or password");
+    await tab.check("login");
+    await tab.fill({ "User name": "guest", Password: "guest-password" });
+    await tab.click("Log in");
+    await tab.see("No topics yet");
+    tab.allow(403);
+    await tab.go("/topics/secret", "Not authorized");
+    await tab.check("denied");
+    await tab.go("/", "Get data flowing");
+    await tab.check("overview-empty");
+    await tab.click("Log out", tab.page.locator("nav"));
+    await tab.go("/topics", "Log in");
+  },
+};
