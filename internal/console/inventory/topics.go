@@ -24,7 +24,7 @@ import (
 const (
 	maxAge = 1500 * time.Millisecond
 	// brief is how long a list waits for figures before it is shown without them.
-	brief = 30 * time.Millisecond
+	brief = 15 * time.Millisecond
 	// brokerTimeout limits each request for figures, so that a broker that is down delays little.
 	brokerTimeout = 4 * time.Second
 )

@@ -148,7 +148,7 @@ func largestLags(lags *inventory.ClusterLags, err error) ui.Node {
 func disks(u *inventory.ClusterUsage) ui.Node {
 	var bars []ui.Bar
 	for _, d := range u.Disks {
-		b := ui.Bar{Label: ui.Link(ui.Path("brokers", d.Broker), ui.A("title", d.Dir), "Broker ", d.Broker, ui.Muted(" ", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:])), Text: ui.Bytes(d.Logs)}
+		b := ui.Bar{Label: ui.Link(ui.Path("brokers", d.Broker), ui.A("title", d.Dir), "Broker ", d.Broker, ui.Muted(" …/", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:])), Text: ui.Bytes(d.Logs)}
 		if d.Err != nil {
 			b.Text, b.Fraction, b.Tone = ui.Badge(ui.Bad, "Offline"), 1, ui.Bad
 		} else if d.Total > 0 {

@@ -8,7 +8,7 @@ import (
 
 const (
 	maxStale    = 30 * time.Second // no older value is shown, so a revoked right ends within this time
-	staleWait   = 50 * time.Millisecond
+	staleWait   = 25 * time.Millisecond
 	loadTimeout = 20 * time.Second
 	maxEntries  = 256
 )
@@ -22,6 +22,7 @@ type entry struct {
 	err     error
 	at      time.Time     // when the result arrived
 	took    time.Duration // to load it
+	began   time.Time     // of the running load
 	loading chan struct{} // closed when the running load ends; nil if none is running
 }
 
@@ -48,11 +49,11 @@ func Soon[T any](r *Request, key string, maxAge, wait time.Duration, load func(c
 	}
 	age := time.Since(e.at)
 	if e.loading == nil && age > min(max(maxAge, 4*e.took), maxStale/2) {
-		e.loading = make(chan struct{})
+		e.loading, e.began = make(chan struct{}), time.Now()
 		go c.fill(e, func(ctx context.Context) (any, error) { return load(ctx) })
 	}
 	if age < maxStale {
-		wait = min(wait, staleWait)
+		wait = min(wait, staleWait-time.Since(e.began)) // once for a reload, not for each call
 	}
 	loading := e.loading
 	c.mu.Unlock()
