@@ -65,17 +65,24 @@ export default {
 
     await tab.go("/topics/notes/records/0/0", site.markup);
     await tab.check("message-markup");
-    await tab.go("/topics/notes?live=true", site.markup);
+    await tab.go("/new/topic");
+    await tab.fill({ Name: "tail" });
+    await tab.click("Preview");
+    await tab.see("Nothing changes");
+    await tab.click("Create topic");
+    await page.waitForURL("**/topics/tail");
+    await tab.until("/topics/tail", "No records");
+    await tab.go("/topics/tail?live=true", "0 new records");
     await tab.click("Pause");
     const other = await site.tab(site.open);
-    await other.go("/topics/notes/produce?copy=0/0");
-    await other.fill({ Key: "sent-again", Headers: "" });
+    await other.go("/topics/tail/produce");
+    await other.fill({ Key: "just-sent", Value: site.markup });
     await other.click("Preview");
     await other.see("Nothing changes");
     await other.click("Produce");
     await tab.see("Paused, 1 waiting");
     await tab.click("Resume");
-    await tab.see("sent-again");
+    await tab.see("just-sent");
     await tab.check("message-live");
   },
 

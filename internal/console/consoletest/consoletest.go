@@ -99,7 +99,7 @@ func (b *Browser) Post(path string, pairs ...string) *Page {
 // Await requests a page until it contains all texts, for figures that arrive later.
 func (b *Browser) Await(path string, texts ...string) *Page {
 	b.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) { //nolint:forbidigo // a polling loop
 		if p := b.Get(path); p.lacks(texts) == "" || time.Now().After(deadline) {
 			return p.Has(texts...)
 		}

@@ -78,7 +78,7 @@ func errorPage(err error) *ui.Page {
 // recovered turns a panic into an error, so that a fault in a page cannot end the node.
 func recovered(f func() error) (err error) {
 	defer func() {
-		if p := recover(); p == http.ErrAbortHandler { //nolint:errorlint // a panic value, as net/http compares it
+		if p := recover(); p == http.ErrAbortHandler {
 			panic(p)
 		} else if p != nil {
 			err = Errorf(http.StatusInternalServerError, "internal error: %v", p)

@@ -124,7 +124,7 @@ func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
 	case s.cfg.Key == "":
 		return true
 	case equal(s.cfg.Key, r.URL.Query().Get("key")) && r.URL.Path == "/":
-		http.SetCookie(w, &http.Cookie{Name: name, Value: s.cfg.Key, Path: "/", Secure: r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteLaxMode}) //nolint:gosec // loopback has no TLS
+		http.SetCookie(w, &http.Cookie{Name: name, Value: s.cfg.Key, Path: "/", Secure: r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteLaxMode})
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	case equal(s.cfg.Key, cookie(r, name)):
 		return true
