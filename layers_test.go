@@ -26,7 +26,7 @@ const module = "ottla.dev/ottla"
 //
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
-internal/model internal/textfile internal/human internal/java
+internal/model internal/textfile internal/human internal/java internal/connectstatus
 internal/config internal/feature
 internal/vfs internal/memnet internal/loopback internal/leak internal/seed internal/metric internal/schema/...
 internal/batch internal/record/...
@@ -53,10 +53,10 @@ internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
 internal/sql/...
 internal/httpauth internal/testbed
-internal/registry/... internal/console internal/plot
+internal/registry/... internal/plot
 connect/...
 internal/worker/...
-internal/load
+internal/load internal/console/...
 internal/node
 internal/cli
 internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
@@ -76,7 +76,7 @@ internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share
 internal/security/acl internal/security/token internal/plot internal/human
-internal/engine internal/sql/syntax internal/sql/value
+internal/engine internal/sql/syntax internal/sql/value internal/connectstatus
 internal/engine/topology internal/engine/task internal/engine/driver
 `
 
@@ -92,7 +92,7 @@ type fence struct {
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
 	"internal/engine/runtime " +
 	"internal/sql/catalog internal/sql/session internal/sql/runner " +
-	"internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
+	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -102,7 +102,7 @@ var fences = []fence{
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
 		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link internal/audit internal/broker internal/tier internal/api/... " +
-			"internal/console internal/dump internal/node ottlatest " + kafkaClients,
+			"internal/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{
@@ -117,14 +117,14 @@ var fences = []fence{
 	},
 	{"github.com/klauspost/compress/...", "internal/batch connect/...", "in the broker, only the batch package may depend on compression libraries"},
 	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
-	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
+	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...", "command-line parsing belongs in the CLI"},
-	{module + "/internal/sql/...", "internal/sql/... internal/cli/sqlcmd internal/cli/services", "SQL is not part of the core build"},
+	{module + "/internal/sql/...", "internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services", "SQL is not part of the core build"},
 	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
-	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
+	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
 	{module + "/internal/leak", "", "only tests may import it"},
 	{module + "/internal/seed", "", "only tests may import it"},
 }

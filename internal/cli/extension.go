@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/textfile"
 )
 
@@ -32,6 +33,8 @@ type Services interface {
 	SQLServe(h Host) *cobra.Command
 	// Embed starts the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
+	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
+	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
 	// corrects the fixes for their consumer groups.
 	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem) []admin.Problem
@@ -51,6 +54,7 @@ type Node struct {
 	Referenced []string // the files that references in its properties have read
 	Addr       func(listener string) string
 	Log        *slog.Logger
+	Running    *node.Node
 	Metrics    *metric.Registry
 }
 
@@ -84,6 +88,9 @@ func (h Host) checkEmbedding(s *config.Config) error {
 			return errCoreBuild(string(key))
 		}
 	}
+	if s.String(config.OttlaConsoleEnable) == "true" && h.Services == nil {
+		return errCoreBuild(string(config.OttlaConsoleEnable))
+	}
 	if s.Bool(config.OttlaSQLEnable) && h.Services == nil {
 		return errors.New("ottla.sql.enable: this binary was built without SQL (-tags core); use the full build")
 	}
@@ -91,6 +98,9 @@ func (h Host) checkEmbedding(s *config.Config) error {
 }
 
 func errCoreBuild(what string) error {
+	if strings.Contains(what, "console") {
+		return fmt.Errorf("%s: this binary was built without the web console (-tags core); use the full build", what)
+	}
 	return fmt.Errorf("%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what)
 }
 
@@ -98,7 +108,7 @@ func serviceCommands(h Host) (commands []*cobra.Command) {
 	if h.Services != nil {
 		return h.Services.Commands(h)
 	}
-	for _, name := range []string{"connect", "registry"} {
+	for _, name := range []string{"connect", "console", "registry"} {
 		commands = append(commands, &cobra.Command{
 			Use: name, Short: "Not available in the core build", DisableFlagParsing: true,
 			RunE: func(*cobra.Command, []string) error { return errCoreBuild(name) },

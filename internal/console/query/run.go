@@ -1,0 +1,254 @@
+package query
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The limits of queries. docs/users/console.md lists them.
+const (
+	maxQueries     = 4
+	maxUserQueries = 2
+	maxQueryBytes  = 16 << 10
+	maxClients     = 12 // of a query: one for metadata, one for the catalog, and one for each scan, which buffers records
+	maxMemory      = 64_000_000
+	maxDuration    = 5 * time.Minute // of a query that is not live
+	maxWarnings    = 10
+
+	updateInterval = 500 * time.Millisecond
+)
+
+// slots counts the running queries.
+type slots struct {
+	mu     sync.Mutex
+	all    int
+	byUser map[string]int
+}
+
+func (s *slots) take(user string) (release func(), ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all >= maxQueries || user != "" && s.byUser[user] >= maxUserQueries {
+		return nil, false
+	}
+	if s.all == 0 {
+		s.byUser = map[string]int{}
+	}
+	s.all++
+	s.byUser[user]++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.all--
+		s.byUser[user]--
+	}, true
+}
+
+// execution is one run of a statement.
+type execution struct {
+	*web.Request
+	out     *web.Stream // nil for an export or a change
+	text    string
+	live    bool
+	started time.Time
+
+	result     *result
+	status     sql.Status
+	warnings   []ui.Node
+	updated    time.Time
+	exportable bool
+}
+
+func (s *slots) serve(r *web.Request, out *web.Stream) error {
+	e := &execution{Request: r, out: out, text: r.Value("q"), live: r.Value("live") != "", started: time.Now()}
+	for _, id := range []string{notesID, tableID, chartID} {
+		out.Replace(id)
+	}
+	out.Replace(statusID, "Starting…")
+	err := s.show(e)
+	if err == nil || errors.Is(err, context.Canceled) {
+		return nil
+	}
+	failure := ui.Error(err)
+	if fault, ok := errors.AsType[*syntax.Error](err); ok {
+		message, place, _ := strings.Cut(fault.Error(), "\n")
+		failure = ui.Notice(ui.Bad, message, ui.Code(ui.A("class", "place"), place)).Add(ui.A("role", "alert"))
+	}
+	out.Replace(statusID, ui.Badge(ui.Bad, "Failed"))
+	out.Replace(notesID, failure, e.warnings)
+	return nil
+}
+
+// parse returns the one statement of the execution's text.
+func (e *execution) parse() (s syntax.Statement, _ error) {
+	if len(e.text) > maxQueryBytes {
+		return s, fmt.Errorf("query too long: the console's limit is %d bytes; use `ottla sql`", maxQueryBytes)
+	}
+	statements, err := syntax.Parse(e.text)
+	if err != nil {
+		return s, err
+	}
+	if len(statements) != 1 {
+		return s, fmt.Errorf("expected one statement, but found %d", len(statements))
+	}
+	return statements[0], nil
+}
+
+// run takes a slot and executes a statement. It returns what session.Session.Execute returns.
+func (s *slots) run(e *execution, statement syntax.Statement, open session.Opener) (string, error) {
+	var release func()
+	e.Settle(func() (ok bool) { // the query that this one replaces may still be ending
+		release, ok = s.take(e.User)
+		return ok
+	})
+	if release == nil {
+		return "", web.Errorf(http.StatusTooManyRequests, "too many queries are running (the limit is %d for a user and %d in all); stop one and try again", maxUserQueries, maxQueries)
+	}
+	defer release()
+	ctx, cancel := context.WithCancel(e.Ctx)
+	defer cancel()
+	if !e.live {
+		ctx, cancel = context.WithTimeout(ctx, maxDuration)
+		defer cancel()
+	}
+	cluster := connection(e.Request)
+	if statement.Kind == syntax.SelectStatement || statement.Kind == syntax.Insert && !e.live {
+		var clients atomic.Int32
+		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
+			if clients.Add(1) > maxClients {
+				return nil, errors.New("query too large: the console's limit is about 10 scans of topics; use `ottla sql`")
+			}
+			return e.NewClient(opts...)
+		}
+	}
+	done, err := cluster.Execute(ctx, statement, e.options(ctx), open)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w", ui.Duration(time.Since(e.started)), err)
+	}
+	return done, err
+}
+
+func connection(r *web.Request) *session.Session {
+	return &session.Session{Connect: r.NewClient, Timeout: 15 * time.Second, Owner: r.User}
+}
+
+// explain returns the plan of a statement that has a query.
+func (s *slots) explain(e *execution, statement syntax.Statement) (ui.Node, error) {
+	statement.Explain = true
+	plan := &result{}
+	_, err := s.run(e, statement, func(columns []sql.Column, _ bool) (sql.Output, error) {
+		plan = newResult(columns, false, nil, false)
+		return plan, nil
+	})
+	_, rows := plan.view()
+	return ui.Code(ui.Map(rows, func(r value.Row) ui.Node { return r[0].S + "\n" })), err
+}
+
+// show runs a statement that changes nothing, and streams its result to the page. For any other, it
+// offers the preview.
+func (s *slots) show(e *execution) error {
+	statement, err := e.parse()
+	if err != nil {
+		return err
+	}
+	e.Audit("SQL in the editor: "+e.text, nil)
+	switch {
+	case statement.Query != nil && (statement.Explain || e.Value("explain") != ""):
+		plan, err := s.explain(e, statement)
+		e.out.Replace(statusID, "The plan, with each step above its inputs")
+		e.out.Replace(notesID, plan)
+		return err
+	case statement.Kind != syntax.SelectStatement && statement.Kind != syntax.ShowQueries:
+		review := ui.Button{Label: "Review the statement", Primary: true, Href: executePath(e.text, e.live), Disabled: e.DeniedIfReadOnly()}
+		e.out.Replace(statusID, "Not run yet")
+		e.out.Replace(notesID, ui.Notice(ui.Info, "This statement changes the cluster, so it needs your confirmation."), ui.E(".tools", review))
+		return nil
+	}
+	_, err = s.run(e, statement, func(columns []sql.Column, retracts bool) (sql.Output, error) {
+		e.result = newResult(columns, retracts, statement.Query, e.live)
+		return e.result, nil
+	})
+	if errors.Is(err, errEnough) {
+		e.warnings, err = append(e.warnings, ui.Notice(ui.Warn, "The result is incomplete: the console shows only its first "+ui.Count(len(e.result.rows), "row", "rows")+".",
+			ui.E("p", "This command prints all of it:"), ui.Command(e.CommandOn("sql", []string{e.text})))), nil
+	}
+	if e.exportable = statement.Query != nil; e.result != nil {
+		e.update(true, err == nil)
+	}
+	return err
+}
+
+func (e *execution) options(ctx context.Context) sql.Options {
+	return sql.Options{
+		Registry: e.decoder(ctx), Now: e.started, Follow: e.live, Grace: time.Second, Idle: 10 * time.Second,
+		Memory: maxMemory, MaxBuilt: maxMemory, Batch: 256,
+		TempFile: func() (engine.File, error) {
+			return nil, fmt.Errorf("memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk", ui.Bytes(maxMemory))
+		},
+		Warn: func(text string) {
+			if len(e.warnings) < maxWarnings {
+				e.warnings = append(e.warnings, ui.Notice(ui.Warn, text))
+			}
+		},
+		Progress: func(s sql.Status) {
+			if e.status = s; e.result != nil && time.Since(e.updated) >= updateInterval {
+				e.update(false, false)
+			}
+		},
+	}
+}
+
+// decoder returns the function for sql.Options.Registry.
+func (e *execution) decoder(ctx context.Context) func([]byte) ([]byte, error) {
+	if e.Registry() == nil {
+		return nil
+	}
+	var mu sync.Mutex
+	decode := e.Registry().Schemas().Decoder(ctx, true)
+	return func(data []byte) ([]byte, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		return decode(data)
+	}
+}
+
+// update sends the status, and the rows if they have changed.
+func (e *execution) update(ended, succeeded bool) {
+	e.updated = time.Now()
+	if e.result.changed || succeeded {
+		e.result.changed = false
+		names, rows := e.result.view()
+		e.out.Replace(tableID, table(names, rows, e.live, e.result.retracts))
+		e.out.Replace(chartID, chart(names, rows))
+	}
+	e.out.Replace(notesID, e.warnings)
+	s, count := e.status, ui.Count(e.result.count, "row", "rows")
+	switch {
+	case ended:
+		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(succeeded && e.exportable && !e.live && !e.NoExport,
+			ui.E("form.inline", ui.A("method", "post"), ui.A("action", "/sql/export"), ui.Hidden("q", e.text), ui.E("button.button.small", ui.Icon("download"), "Export CSV"))))
+	case s.Read < s.Total:
+		e.out.Replace(statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read), " of ", ui.Count(s.Total, "record", "records"))
+	case e.live:
+		e.out.Replace(statusID, ui.E("span.while-running", ui.Badge(ui.Good, "Live")), count, " from ", ui.Count(s.Records, "record", "records"),
+			ui.If(e.result.count > maxLiveRows, ", of which ", maxLiveRows, " are shown"))
+	default:
+		e.out.Replace(statusID, "Computing the result of ", ui.Count(s.Records, "record", "records"), "…")
+	}
+}
