@@ -69,6 +69,7 @@ func newServe(h Host) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringArrayVar(&set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)")
+	cmd.Flags().Var(cmd.Flags().Lookup("set").Value, "override", "same as --set `key=value`, as in kafka-server-start")
 	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not print the startup summary")
 	cmd.Flags().TextVar(&level, "log-level", slog.LevelInfo, "minimum log `level`: debug, info, warn or error")
 	return cmd

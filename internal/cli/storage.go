@@ -76,6 +76,8 @@ func newStorageFormat(h Host) *cobra.Command {
 	cmd.Flags().BoolVarP(&begin.noInitial, "no-initial-controllers", "N", false, "join a quorum that other controllers bootstrap")
 	cmd.Flags().StringVarP(&begin.initial, "initial-controllers", "I", "", "bootstrap a quorum with these voters: `id@host:port:directory,…`")
 	cmd.Flags().StringArrayVarP(&begin.scram, "add-scram", "S", nil, "initial SCRAM `credential`: SCRAM-SHA-512=[name=alice,password=secret] (may be repeated)")
+	cmd.Flags().StringVarP(&begin.release, "release-version", "r", "", "Kafka `release` whose feature levels the cluster starts with, such as 4.0 or 3.9-IV0 (default: the newest)")
+	cmd.Flags().StringArrayVarP(&begin.features, "feature", "f", nil, "initial feature level, as `name=level`, overriding that of the release (may be repeated)")
 	cmd.MarkFlagsMutuallyExclusive("standalone", "no-initial-controllers", "initial-controllers")
 	return cmd
 }

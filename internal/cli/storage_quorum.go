@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/feature"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/record"
@@ -20,7 +21,7 @@ import (
 )
 
 // quorumBootstrap holds the flags of `storage format` that define the initial controller quorum
-// (KIP-853) and the initial SCRAM users.
+// (KIP-853), the initial feature levels and the initial SCRAM users.
 type quorumBootstrap struct {
 	settings   *config.Config
 	standalone bool
@@ -29,6 +30,9 @@ type quorumBootstrap struct {
 	voters     []quorum.Voter                      // parsed from initial
 	scram      []string                            // --add-scram
 	users      []*record.UserScramCredentialRecord // parsed from scram
+	release    string                              // --release-version
+	features   []string                            // --feature
+	levels     []feature.Level                     // parsed from release and features
 }
 
 // check parses the flags and validates them against the node's configuration.
@@ -39,6 +43,9 @@ func (b *quorumBootstrap) check() error {
 			return fmt.Errorf("--add-scram: %w", err)
 		}
 		b.users = append(b.users, u)
+	}
+	if err := b.checkFeatures(); err != nil {
+		return err
 	}
 	if !b.standalone && !b.noInitial && b.initial == "" {
 		return nil
@@ -122,14 +129,14 @@ func (b *quorumBootstrap) write(dir model.UUID) error {
 			host = "localhost"
 		}
 		voters = []quorum.Voter{{ID: s.NodeID(), DirectoryID: dir, Listener: l.Name, Host: host, Port: uint16(l.Port)}}
-	case b.noInitial, b.initial != "", len(b.users) > 0:
+	case b.noInitial, b.initial != "", len(b.users) > 0, b.release != "", len(b.features) > 0:
 	default:
 		return nil
 	}
 	if !s.IsController() {
 		return nil // a broker fetches its metadata from the controllers
 	}
-	return quorum.Format(vfs.OS(), s.MetadataLogDir(), voters, b.users, time.Now().UnixMilli())
+	return quorum.Format(vfs.OS(), s.MetadataLogDir(), voters, b.levels, b.users, time.Now().UnixMilli())
 }
 
 func newStorageRecover(h Host) *cobra.Command {

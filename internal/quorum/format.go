@@ -18,7 +18,7 @@ import (
 // Kafka 4.4's storage tool: a snapshot at offset 0 with the cluster's initial feature levels,
 // voters and users. voters is empty for a controller that joins an existing quorum or takes its
 // voters from the configuration.
-func Format(fsys vfs.FS, metaDir string, voters []Voter, users []*record.UserScramCredentialRecord, now int64) error {
+func Format(fsys vfs.FS, metaDir string, voters []Voter, levels []feature.Level, users []*record.UserScramCredentialRecord, now int64) error {
 	if err := checkVoters(voters); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func Format(fsys vfs.FS, metaDir string, voters []Voter, users []*record.UserScr
 		return err
 	}
 	var recs []record.Metadata
-	for _, l := range feature.Defaults() {
+	for _, l := range levels {
 		r := record.NewFeatureLevelRecord()
 		r.Name, r.FeatureLevel = l.Name, l.Level
 		recs = append(recs, r)
