@@ -9,14 +9,16 @@
 //
 // A cluster listens on free loopback ports, keeps its data in the test's temporary directory, and
 // is closed when the test ends. It starts in milliseconds, so every test can have its own, and
-// several can run concurrently.
+// several can run concurrently. With Nodes it has several nodes, which a test can stop and restart.
 package ottlatest
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -29,6 +31,7 @@ type Option func(*options)
 type options struct {
 	props map[string]string
 	dir   string
+	nodes int
 }
 
 // Property sets one of Kafka's properties on every node.
@@ -42,22 +45,40 @@ func Dir(path string) Option {
 	return func(o *options) { o.dir = path }
 }
 
-// Cluster is a running cluster. It currently has a single node.
-type Cluster struct {
-	tb   testing.TB
-	node *ottla.Node
+// Nodes sets the number of nodes, from 1 to 9. Their IDs start at 1, and each is a broker and a
+// controller, so a majority must be running to elect leaders and to create topics. Topics have up to
+// three replicas by default, and min.insync.replicas is one less.
+func Nodes(n int) Option {
+	return func(o *options) { o.nodes = n }
 }
 
-// stopTimeout is the maximum time that Close waits for the cluster to stop.
-const stopTimeout = 30 * time.Second
+// Cluster is a running cluster. Its methods are safe for concurrent use.
+type Cluster struct {
+	tb    testing.TB
+	id    string
+	nodes []*member
+}
+
+// member is a node, which keeps its properties and addresses while it is stopped.
+type member struct {
+	props map[string]string
+
+	mu   sync.Mutex
+	addr string
+	node *ottla.Node // nil while it is stopped
+}
+
+// The maximum times for a node to stop and to start.
+const stopTimeout, startTimeout = 30 * time.Second, 2 * time.Minute
+
+const maxNodes = 9
 
 // NewCluster starts a cluster and closes it when the test ends. For speed, records are acknowledged
 // once they are in the page cache, without an fsync. Property("log.flush.interval.messages", "1")
 // restores the fsync.
 func NewCluster(tb testing.TB, opts ...Option) *Cluster {
 	tb.Helper()
-	o := options{props: map[string]string{
-		"listeners":                   "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+	o := options{nodes: 1, props: map[string]string{
 		"ottla.http.listener":         "",
 		"log.flush.interval.messages": "9223372036854775807",
 	}}
@@ -67,29 +88,127 @@ func NewCluster(tb testing.TB, opts ...Option) *Cluster {
 	if o.dir == "" {
 		o.dir = filepath.Join(tempDir(tb), "ottla")
 	}
-	if o.props["log.dirs"] == "" {
-		o.props["log.dirs"] = o.dir
-	}
-	n, err := ottla.Open(context.Background(), ottla.Config{Properties: o.props})
+	all, err := o.nodeProperties(tb)
 	if err != nil {
 		tb.Fatalf("ottlatest: %v", err)
 	}
-	c := &Cluster{tb: tb, node: n}
+	c := &Cluster{tb: tb}
+	for _, props := range all {
+		c.nodes = append(c.nodes, &member{props: props})
+	}
 	tb.Cleanup(c.Close)
+	if err := start(c.nodes); err != nil {
+		tb.Fatalf("ottlatest: %v", err)
+	}
+	c.id = c.nodes[0].node.ClusterID()
 	return c
 }
 
-// Bootstrap returns the bootstrap server addresses for clients.
-func (c *Cluster) Bootstrap() []string { return []string{c.node.Addr("PLAINTEXT")} }
+// start starts nodes concurrently, because each waits for a majority of the controllers.
+func start(nodes []*member) error {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	var first error
+	var once sync.Once
+	var wg sync.WaitGroup
+	for _, m := range nodes {
+		wg.Go(func() {
+			if err := m.start(ctx); err != nil {
+				once.Do(func() { first = err })
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return first
+}
+
+func (m *member) start(ctx context.Context) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.node != nil {
+		return nil
+	}
+	if m.node, err = ottla.Open(ctx, ottla.Config{Properties: m.props}); err == nil {
+		m.addr = m.node.Addr("PLAINTEXT")
+	}
+	return err
+}
+
+// stop stops nodes concurrently.
+func stop(nodes []*member) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, m := range nodes {
+		wg.Go(func() {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			if m.node != nil {
+				errs[i], m.node = m.node.Close(ctx), nil
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// Bootstrap returns the bootstrap server addresses for clients: those of all nodes, in the order of
+// their IDs, including stopped ones.
+func (c *Cluster) Bootstrap() (addrs []string) {
+	for _, m := range c.nodes {
+		m.mu.Lock()
+		addrs = append(addrs, m.addr)
+		m.mu.Unlock()
+	}
+	return addrs
+}
 
 // ClusterID returns the cluster ID.
-func (c *Cluster) ClusterID() string { return c.node.ClusterID() }
+func (c *Cluster) ClusterID() string { return c.id }
+
+// Stop shuts the nodes with these IDs down cleanly. They keep their data and addresses for Start.
+func (c *Cluster) Stop(ids ...int) {
+	c.tb.Helper()
+	if err := stop(c.members(ids)); err != nil {
+		c.tb.Errorf("ottlatest: stopping nodes %v: %v", ids, err)
+	}
+}
+
+// Start starts stopped nodes, and returns when they serve clients. Together with the running nodes
+// they must be a majority.
+func (c *Cluster) Start(ids ...int) {
+	c.tb.Helper()
+	if err := start(c.members(ids)); err != nil {
+		c.tb.Fatalf("ottlatest: starting nodes %v: %v", ids, err)
+	}
+}
+
+// Restart is Stop followed by Start.
+func (c *Cluster) Restart(ids ...int) {
+	c.tb.Helper()
+	c.Stop(ids...)
+	c.Start(ids...)
+}
+
+func (c *Cluster) members(ids []int) (nodes []*member) {
+	c.tb.Helper()
+	if len(ids) == 0 {
+		c.tb.Fatalf("ottlatest: no node ID is given")
+	}
+	for _, id := range ids {
+		if id < 1 || id > len(c.nodes) {
+			c.tb.Fatalf("ottlatest: there is no node %d; the IDs are 1 to %d", id, len(c.nodes))
+		}
+		nodes = append(nodes, c.nodes[id-1])
+	}
+	return nodes
+}
 
 // Close stops the cluster before the test ends. It is safe to call more than once.
 func (c *Cluster) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	if err := c.node.Close(ctx); err != nil {
+	if err := stop(c.nodes); err != nil {
 		c.tb.Errorf("ottlatest: stopping the cluster: %v", err)
 	}
 }
