@@ -54,7 +54,7 @@ internal/httpauth internal/testbed
 internal/registry/... internal/console internal/plot
 connect/...
 internal/worker/...
-internal/load
+internal/load internal/cli/kafkatool
 internal/node
 internal/cli
 internal/cli/services internal/cli/sqlcmd

@@ -208,13 +208,8 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, meta kadm.Met
 // readVoters describes the controller quorum. If DescribeQuorum is unsupported or not authorized,
 // both Voters and QuorumErr stay nil.
 func (s *Cluster) readVoters(ctx context.Context, cl *kgo.Client) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	t := kmsg.NewDescribeQuorumRequestTopic()
-	t.Topic = model.MetadataTopic
-	t.Partitions = append(t.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Topics = append(req.Topics, t)
 	start := time.Now()
-	resp, err := req.RequestWith(ctx, cl)
+	resp, err := describeQuorumRequest().RequestWith(ctx, cl)
 	s.localTime = start.Add(time.Since(start) / 2)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)

@@ -14,6 +14,11 @@ import (
 // ArgumentError reports an argument that is invalid regardless of the state of the cluster.
 type ArgumentError struct{ error }
 
+// MismatchError reports that a listener has another protocol than the client uses.
+type MismatchError struct{ Err error }
+
+func (e MismatchError) Error() string { return e.Err.Error() }
+
 // UnreachableError reports that a broker cannot be reached at its advertised address.
 type UnreachableError struct {
 	Broker  int32 // negative for a bootstrap server
@@ -140,3 +145,11 @@ func Unshard(err error) error {
 func (e brokerError) Error() string { return e.message }
 
 func (e brokerError) Unwrap() error { return e.code }
+
+// IsTransientGroupError reports whether a member recovers from an error of its group session by
+// joining again.
+func IsTransientGroupError(err error) bool {
+	var code *kerr.Error
+	return !errors.As(err, &code) || code.Retriable ||
+		errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.RebalanceInProgress)
+}

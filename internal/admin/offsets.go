@@ -156,3 +156,27 @@ func ParsePartition(name string) (topic string, p int32, ok bool) {
 	}
 	return name[:i], int32(n), true
 }
+
+// ParseSelection parses arguments such as orders or orders:0,1. A whole topic has nil partitions.
+func ParseSelection(args []string) (PartitionSet, error) {
+	selection := make(PartitionSet)
+	for _, arg := range args {
+		topic, list, ok := strings.Cut(arg, ":")
+		if !ok {
+			continue
+		}
+		for number := range strings.SplitSeq(list, ",") {
+			p, err := strconv.ParseInt(number, 10, 32)
+			if err != nil {
+				return nil, ArgumentError{fmt.Errorf("invalid topic %q: expected TOPIC or TOPIC:PARTITIONS, as in orders:0,1", arg)}
+			}
+			selection[topic] = append(selection[topic], int32(p))
+		}
+	}
+	for _, arg := range args {
+		if !strings.Contains(arg, ":") {
+			selection[arg] = nil // the whole topic
+		}
+	}
+	return selection, nil
+}

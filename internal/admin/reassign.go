@@ -71,16 +71,21 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 				return nil, err
 			}
 		}
-		if p.Reassigning() {
-			plan.Running++
-			plan.want[p.TopicPartition] = to
-		}
-		if from := p.target(); !slices.Equal(from, to) {
-			plan.Moves = append(plan.Moves, Move{p.Topic, p.Partition, from, to})
-			plan.want[p.TopicPartition] = to
-		}
+		plan.add(p, to)
 	}
 	return plan, nil
+}
+
+// add plans the target replicas of a partition.
+func (plan *Reassignment) add(p *Partition, to []int32) {
+	if p.Reassigning() {
+		plan.Running++
+		plan.want[p.TopicPartition] = to
+	}
+	if from := p.target(); !slices.Equal(from, to) {
+		plan.Moves = append(plan.Moves, Move{p.Topic, p.Partition, from, to})
+		plan.want[p.TopicPartition] = to
+	}
 }
 
 // StartReassignment submits the moves of a plan, or cancels the running ones if it is a cancellation.

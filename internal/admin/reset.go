@@ -26,6 +26,7 @@ const (
 	ToOffset                            // ResetSpec.Offset
 	ToTime                              // the first record at or after ResetSpec.Time
 	ShiftBy                             // the committed offset plus ResetSpec.Offset
+	ToCurrent                           // the committed offset, or the log end offset if there is none
 )
 
 // ResetSpec describes a reset of a group's committed offsets.
@@ -97,6 +98,8 @@ func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.
 		m.To = start
 	case ToLatest:
 		m.To = end
+	case ToCurrent:
+		m.To = *cmp.Or(m.From, &end)
 	case ToOffset:
 		m.To = spec.Offset
 	case ShiftBy:

@@ -2,19 +2,21 @@ package cli
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
 )
 
 func newBroker(h Host) *cobra.Command {
 	c := new(cluster)
-	cmd := group(&cobra.Command{Use: "broker", Short: "List and describe brokers"})
+	cmd := group(&cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"})
 	c.flags(cmd)
-	cmd.AddCommand(newBrokerList(h, c), newBrokerDescribe(h, c))
+	cmd.AddCommand(newBrokerList(h, c), newBrokerDescribe(h, c), newBrokerUnregister(h, c))
 	return cmd
 }
 
@@ -90,5 +92,44 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	f.flag(cmd)
+	return cmd
+}
+
+func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
+	var execute bool
+	cmd := &cobra.Command{
+		Use:   "unregister ID",
+		Short: "Remove a stopped broker from the cluster",
+		Long: "Removes the registration of a stopped broker. Drain it first with `ottla cluster drain`, unless\nthe broker is lost. If the node is also a voter, remove that with `ottla cluster voter remove`.\n\n" +
+			"Without --execute, the change is only described.",
+		Example: "  ottla broker unregister 2 --execute",
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+				ids, err := s.ParseBrokerIDs(args)
+				if err != nil {
+					return err
+				}
+				b := s.Broker(ids[0])
+				if b.State == "live" {
+					return fmt.Errorf("broker %d is running; stop it first", b.ID)
+				}
+				if b.Replicas > 0 {
+					warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards", b.ID, human.Count(b.Replicas, "replica", "replicas"))
+				}
+				if !execute {
+					fmt.Fprintf(h.Out, "would unregister broker %d (%s)\n", b.ID, b.Address)
+					printDryRun(h)
+					return nil
+				}
+				if err := a.UnregisterBroker(ctx, b.ID); err != nil {
+					return fmt.Errorf("broker %d: %w", b.ID, err)
+				}
+				fmt.Fprintf(h.Out, "unregistered broker %d (%s)\n", b.ID, b.Address)
+				return nil
+			})
+		},
+	}
+	executeFlag(cmd, &execute)
 	return cmd
 }

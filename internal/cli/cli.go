@@ -26,7 +26,7 @@ import (
 // Host is the environment that a command runs in.
 type Host struct {
 	// Program is the path that the program was invoked with. Hints use it if it starts with "./",
-	// and "ottla" otherwise.
+	// and "ottla" otherwise. The name of one of Kafka's scripts selects that script.
 	Program string
 	Args    []string
 	In      io.Reader
@@ -76,12 +76,10 @@ func Run(h Host) int {
 
 // RunContext is like Run, but the command is interrupted by canceling ctx instead of by a signal.
 func RunContext(ctx context.Context, h Host) int {
-	root := newRoot(h)
-	root.SetArgs(h.Args)
-	root.SetIn(h.In)
-	root.SetOut(h.Out)
-	root.SetErr(h.Err)
-	err := root.ExecuteContext(ctx)
+	if name, args := h.kafkaTool(); name != "" {
+		return runKafkaTool(ctx, h, name, args)
+	}
+	err := execute(ctx, h)
 	if err == nil {
 		return 0
 	}
@@ -95,12 +93,23 @@ func RunContext(ctx context.Context, h Host) int {
 	return 1
 }
 
+func execute(ctx context.Context, h Host) error {
+	root := newRoot(h)
+	root.SetArgs(h.Args)
+	root.SetIn(h.In)
+	root.SetOut(h.Out)
+	root.SetErr(h.Err)
+	return root.ExecuteContext(ctx)
+}
+
 const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.
 
   ottla serve                              run a node
   ottla topic create hello                 in another terminal
   echo 'Hello, Kafka' | ottla produce hello
-  ottla consume hello`
+  ottla consume hello
+
+Kafka's common scripts are built in too: try "ottla kafka-topics --help".`
 
 // IDs of the command groups in the help output.
 const (

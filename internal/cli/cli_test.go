@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 			if os.Getenv("CORE") != "" {
 				schemas = nil
 			}
-			os.Exit(cli.Run(cli.Host{Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Schemas: schemas}))
+			os.Exit(cli.Run(cli.Host{Program: os.Getenv("PROGRAM"), Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Schemas: schemas}))
 		},
 	})
 }
@@ -96,6 +96,9 @@ func (n *nodes) start(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Defer(func() { n.stop(ts, false, nil) })
 	ts.Setenv("OTTLA_BOOTSTRAP_SERVER", cmp.Or(node.Addr("PLAINTEXT"), node.Addr("SASL_PLAINTEXT")))
 	ts.Setenv("CONTROLLER", node.Addr("CONTROLLER"))
+	ts.Setenv("TLS", node.Addr("SSL"))
+	ts.Setenv("SASL_TLS", node.Addr("SASL_SSL"))
+	ts.Setenv("HTTP", node.HTTPAddr())
 	ts.Setenv("SASL", node.Addr("SASL_PLAINTEXT"))
 }
 

@@ -3,11 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -17,7 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/admin"
@@ -36,30 +32,24 @@ const profileEnv = "OTTLA_PROFILE"
 type cluster struct {
 	servers   string
 	timeout   time.Duration
-	config    string // path of a Kafka client properties file; "" for none
-	configDir string // base directory for relative paths in that file; "" is the working directory
-	profile   string // name of the profile that supplies servers and config; "" for none
+	config    string   // path of a Kafka client properties file; "" for none
+	configDir string   // base directory for relative paths in that file; "" is the working directory
+	overrides []string // key=value, from -X; they override the file
+	taken     []string // the keys of overrides that the command uses in addition to those of a connection
+	profile   string   // name of the profile that supplies servers and config; "" for none
 
 	// isSet reports whether a flag or its environment variable is set. It is nil if the cluster has
 	// no flags, in which case only the fields above are used.
 	isSet func(flag string) bool
+	// changed is like isSet, but ignores the environment.
+	changed func(flag string) bool
 
 	stderr func() io.Writer // for warnings; nil discards them
 	warned sync.Once        // a command may create several clients
 
 	unreachable atomic.Pointer[admin.UnreachableError] // the most recent connection failure
-}
-
-// OnBrokerConnect records which broker is unreachable, because the client's errors do not identify
-// it.
-func (c *cluster) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	switch last := c.unreachable.Load(); {
-	case errors.Is(err, context.Canceled): // the caller gave up; the broker is not at fault
-	case err != nil:
-		c.unreachable.Store(&admin.UnreachableError{Broker: to.NodeID, Address: net.JoinHostPort(to.Host, fmt.Sprint(to.Port)), Err: err})
-	case last != nil && (last.Broker == to.NodeID || last.Broker < 0 && to.NodeID < 0):
-		c.unreachable.Store(nil)
-	}
+	suspect     atomic.Pointer[string]                 // the address of the last failed connection that was not probed yet
+	resolved    atomic.Pointer[clientConfig]           // the settings of the most recent client
 }
 
 // flags adds the connection flags to cmd and its subcommands.
@@ -67,10 +57,11 @@ func (c *cluster) flags(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
 	flags.StringVarP(&c.servers, "bootstrap-server", "b", cmp.Or(os.Getenv(serversEnv), defaultServer), "bootstrap brokers, as `host:port`,… (environment: "+serversEnv+")")
 	flags.StringVar(&c.config, "command-config", os.Getenv(configEnv), "Kafka client properties `file` with TLS and SASL settings (environment: "+configEnv+")")
+	flags.StringArrayVarP(&c.overrides, "command-property", "X", nil, "client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)")
 	flags.StringVar(&c.profile, "profile", os.Getenv(profileEnv), "`name` of a connection profile; see 'ottla profile' (environment: "+profileEnv+")")
 	flags.DurationVar(&c.timeout, "timeout", 15*time.Second, "maximum `time` for a request, including connecting")
 	env := map[string]string{"bootstrap-server": serversEnv, "command-config": configEnv, "profile": profileEnv}
-	c.stderr = cmd.ErrOrStderr
+	c.stderr, c.changed = cmd.ErrOrStderr, flags.Changed
 	c.isSet = func(flag string) bool { return flags.Changed(flag) || os.Getenv(env[flag]) != "" }
 	_ = cmd.RegisterFlagCompletionFunc("profile", completeProfiles(-1))
 }
@@ -78,7 +69,14 @@ func (c *cluster) flags(cmd *cobra.Command) {
 // resolve sets c.servers from the flags, the profile and the client properties file, and returns
 // the settings in that file.
 func (c *cluster) resolve() (*clientConfig, error) {
+	overrides, err := parseOverrides(c.overrides)
+	if err != nil {
+		return nil, err
+	}
 	named := c.isSet == nil || c.isSet("bootstrap-server")
+	if servers := cmp.Or(overrides["bootstrap.servers"], overrides["metadata.broker.list"]); servers != "" && (c.changed == nil || !c.changed("bootstrap-server")) {
+		c.servers, named = servers, true
+	}
 	if c.isSet != nil && !c.isSet("command-config") && (c.isSet("profile") || !named) {
 		p, err := findProfile(c.profile)
 		if err != nil {
@@ -90,15 +88,15 @@ func (c *cluster) resolve() (*clientConfig, error) {
 		}
 	}
 	file := &clientConfig{}
-	if c.config != "" {
-		p, err := readClientConfig(c.config, c.configDir)
+	if c.config != "" || len(overrides) > 0 {
+		p, err := readClientConfig(c.config, c.configDir, overrides)
 		if err != nil {
 			return nil, err
 		}
 		if file = p; p.servers != "" && !named {
 			c.servers, named = p.servers, true
 		}
-		if !named && c.isSet("profile") { // --command-config overrides only the profile's properties file
+		if !named && c.config != "" && c.isSet("profile") { // --command-config overrides only the profile's properties file
 			found, err := findProfile(c.profile)
 			if err != nil {
 				return nil, err
@@ -112,8 +110,12 @@ func (c *cluster) resolve() (*clientConfig, error) {
 			for _, w := range p.warnings {
 				c.warn("%s (connecting to %s)", w, c.servers)
 			}
+			for _, w := range unusedOverrides(overrides, c.taken) {
+				c.warn("%s", w)
+			}
 		})
 	}
+	c.resolved.Store(file)
 	return file, nil
 }
 
@@ -129,7 +131,8 @@ func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	}
 	base := []kgo.Opt{
 		kgo.SeedBrokers(seeds...),
-		kgo.ClientID("ottla-cli"),
+		kgo.ClientID(cmp.Or(c.override("client.id"), "ottla-cli")),
+		kgo.Rack(c.override("client.rack")),
 		kgo.RequestTimeoutOverhead(c.timeout),
 		kgo.RetryTimeout(c.timeout),
 		kgo.DialTimeout(c.timeout),
@@ -137,6 +140,22 @@ func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.WithHooks(c),
 	}
 	return kgo.NewClient(slices.Concat(base, file.opts, opts)...)
+}
+
+// override returns the last value that -X gives to any of the names of one property, or "".
+func (c *cluster) override(names ...string) (value string) {
+	for _, pair := range c.overrides {
+		if key, v, _ := strings.Cut(pair, "="); slices.Contains(names, strings.TrimSpace(key)) {
+			value = strings.TrimSpace(v)
+		}
+	}
+	return value
+}
+
+// take is like override, and marks the property as used. It must precede the first client.
+func (c *cluster) take(names ...string) string {
+	c.taken = append(c.taken, names...)
+	return c.override(names...)
 }
 
 // seedBrokers parses a list of bootstrap addresses. Like Kafka's clients, it allows surrounding
@@ -184,47 +203,6 @@ func (c *cluster) withKadm(ctx context.Context, f func(context.Context, *kadm.Cl
 	return c.withClient(ctx, func(ctx context.Context, client *kgo.Client) error { return f(ctx, kadm.NewClient(client)) })
 }
 
-// explain adds the likely cause and a fix to connection and authentication errors.
-func (c *cluster) explain(err error) error {
-	var op *net.OpError
-	var dns *net.DNSError
-	var eof *kgo.ErrFirstReadEOF
-	// A request that waits for one of the client's internal requests, such as broker discovery,
-	// fails with that request's error: a connection deadline or kgo.ErrClientClosed.
-	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed)
-	late := unanswered || errors.Is(err, kgo.ErrRecordTimeout)
-	if away := c.unreachable.Load(); away != nil && (late || errors.As(err, &op) && op.Op == "dial") {
-		switch {
-		case away.Broker >= 0 && late:
-			return fmt.Errorf("%w: %w", err, away)
-		case away.Broker >= 0:
-			return away
-		}
-		err = away.Err // a bootstrap server is unreachable
-	}
-	switch {
-	case errors.As(err, &dns):
-		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.servers, dns.Name)
-	case errors.As(err, &op) && op.Op == "dial":
-		return fmt.Errorf("cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b", c.servers, op.Err)
-	case errors.As(err, &eof):
-		return fmt.Errorf("%s closed the connection without a response: the port may be a controller listener, require TLS or SASL (--command-config), or not be a Kafka listener\nA broker also closes connections while it starts or waits for an active controller; check its log", c.servers)
-	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Errorf("authentication to %s failed: %w", c.servers, err)
-	case errors.Is(err, kerr.UnknownTopicID):
-		return errors.New("the topic was deleted while the command was running")
-	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config", c.servers)
-	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Errorf("%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms", c.servers, err)
-	case errors.Is(err, kerr.IllegalSaslState):
-		return fmt.Errorf("%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL", c.servers, err)
-	case unanswered:
-		return fmt.Errorf("no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer", c.servers, c.timeout, err)
-	}
-	return err
-}
-
 // completeTopics returns a shell completion function for topic names.
 func (c *cluster) completeTopics(most int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -236,7 +214,7 @@ func (c *cluster) completeTopics(most int) cobra.CompletionFunc {
 		_ = c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
 			topics, err := adm.ListTopics(ctx)
 			for _, name := range topics.Names() {
-				if strings.HasPrefix(name, prefix) {
+				if strings.HasPrefix(name, prefix) && !slices.Contains(args, name) {
 					names = append(names, name)
 				}
 			}

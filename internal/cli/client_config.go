@@ -36,11 +36,15 @@ var clientKeys = []string{
 	"sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret",
 	"ssl.keystore.location", "ssl.keystore.password", "ssl.keystore.type", "ssl.keystore.key", "ssl.key.password",
 	"ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.type",
+	"sasl.username", "sasl.password", "ssl.ca.location", "ssl.certificate.location", "ssl.key.location", // librdkafka's
 }
 
 // meantKey returns the entry of clientKeys that key is a likely misspelling of, or "".
 func meantKey(key string) string {
-	if key == "metadata.broker.list" || key == "bootstrap.controllers" {
+	if key == "sasl.mechanisms" { // librdkafka's name
+		return ""
+	}
+	if key == "bootstrap.controllers" {
 		return "bootstrap.servers"
 	}
 	return config.NearMiss(key, clientKeys)
@@ -67,27 +71,60 @@ func clientWarnings(path string, props map[string]string) (warnings []string) {
 	return warnings
 }
 
-// readClientConfig reads a client properties file, resolving relative paths in it against dir. Its
-// errors do not include property values, which may be secret.
-func readClientConfig(path, dir string) (*clientConfig, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("--command-config: %w", err)
-	}
-	files := readFiles{path}
-	props, err := config.ParseProperties(text)
-	if err == nil {
-		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
-	}
-	for key, value := range props {
-		value = strings.TrimSpace(value) // Kafka trims values too, including passwords
-		if strings.HasSuffix(key, ".location") && value != "" && !filepath.IsAbs(value) {
-			value = filepath.Join(dir, value)
+// parseOverrides parses the values of -X. Its errors do not include them, since they may be secret.
+func parseOverrides(pairs []string) (map[string]string, error) {
+	props := make(map[string]string, len(pairs))
+	for i, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		if key = strings.TrimSpace(key); !ok || key == "" {
+			return nil, usageError{fmt.Errorf("invalid -X (number %d): expected key=value", i+1)}
 		}
-		props[key] = value
+		props[key] = strings.TrimSpace(value)
 	}
-	warnings := clientWarnings(path, props)
-	var p *clientConfig
+	return props, nil
+}
+
+// unusedOverrides returns a warning for each -X that neither a connection nor the command uses.
+func unusedOverrides(overrides map[string]string, taken []string) (warnings []string) {
+	used := slices.Concat(taken, clientKeys, []string{"metadata.broker.list", "sasl.mechanisms", "client.id", "client.rack"})
+	for _, key := range slices.Sorted(maps.Keys(overrides)) {
+		switch meant := config.NearMiss(key, used); {
+		case slices.Contains(used, key):
+		case meant != "":
+			warnings = append(warnings, fmt.Sprintf("-X %s is ignored; did you mean %s?", key, meant))
+		case !isSecurityProperty(key):
+			warnings = append(warnings, fmt.Sprintf("-X %s has no effect on this command", key))
+		}
+	}
+	return warnings
+}
+
+func isSecurityProperty(name string) bool {
+	return name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")
+}
+
+// readClientConfig reads a client properties file, if path is not empty, resolving relative paths in
+// it against dir, and applies the overrides. Its errors do not include property values, which may be
+// secret.
+func readClientConfig(path, dir string, overrides map[string]string) (p *clientConfig, err error) {
+	var files readFiles
+	var warnings, sources []string
+	props := map[string]string{}
+	if path != "" {
+		text, readErr := files.read(path)
+		if readErr != nil {
+			return nil, fmt.Errorf("--command-config: %w", readErr)
+		}
+		props, err = parseClientFile(text, dir, &files)
+		warnings, sources = clientWarnings(path, props), []string{"--command-config " + path}
+	}
+	if err == nil && len(overrides) > 0 {
+		sources = append(sources, "-X")
+		applyOverrides(props, overrides)
+	}
+	if err == nil {
+		err = client.TranslateLibrdkafka(props, files.read)
+	}
 	if err == nil {
 		p, err = newClientConfig(props)
 	}
@@ -95,7 +132,7 @@ func readClientConfig(path, dir string) (*clientConfig, error) {
 		if len(props) > 0 && len(warnings) > 0 { // a misspelled key may be the cause
 			err = fmt.Errorf("%w\n%s", err, strings.Join(warnings, "\n"))
 		}
-		return nil, fmt.Errorf("--command-config %s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", strings.Join(sources, " with "), err)
 	}
 	p.warnings, p.files = warnings, files
 	for key := range props {
@@ -104,6 +141,35 @@ func readClientConfig(path, dir string) (*clientConfig, error) {
 		}
 	}
 	return p, nil
+}
+
+func parseClientFile(text []byte, dir string, files *readFiles) (map[string]string, error) {
+	props, err := config.ParseProperties(text)
+	if err == nil {
+		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
+	}
+	for key, value := range props {
+		value = strings.TrimSpace(value) // Kafka trims values too, including passwords
+		if strings.HasSuffix(key, ".location") && value != "" && value != "probe" && !filepath.IsAbs(value) {
+			value = filepath.Join(dir, value)
+		}
+		props[key] = value
+	}
+	return props, err
+}
+
+// applyOverrides copies overrides to props. An override with librdkafka's name also replaces the
+// properties that set the same thing under Kafka's names.
+func applyOverrides(props, overrides map[string]string) {
+	for name, replaced := range map[string]string{
+		"sasl.mechanisms": "sasl.mechanism", "sasl.username": "sasl.jaas.config", "sasl.password": "sasl.jaas.config",
+		"ssl.ca.location": "ssl.truststore.", "ssl.ca.pem": "ssl.truststore.", "ssl.key.location": "ssl.keystore.", "ssl.key.pem": "ssl.keystore.",
+	} {
+		if _, ok := overrides[name]; ok {
+			maps.DeleteFunc(props, func(key, _ string) bool { return strings.HasPrefix(key, replaced) })
+		}
+	}
+	maps.Copy(props, overrides)
 }
 
 // readFiles records the names of the files that it reads.

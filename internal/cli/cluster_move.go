@@ -19,7 +19,7 @@ type moveFlags struct {
 }
 
 func (f *moveFlags) flags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
+	executeFlag(cmd, &f.execute)
 	cmd.Flags().BoolVar(&f.detach, "detach", false, "with --execute, start the moves without waiting for them to finish")
 	f.flag(cmd)
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -16,36 +19,43 @@ const reassignLong = `Reassigns partitions of a topic to other brokers, changes 
 a reassignment. Also works with Apache Kafka clusters.
 
 Without --execute, only the plan is printed: topic, partition, current and target replicas.
-The first replica is the preferred leader.`
+The first replica is the preferred leader.
+
+--file reads the target replicas of any partitions from the JSON of kafka-reassign-partitions.sh,
+and --export prints a plan in that format.`
 
 func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	var f moveFlags
 	var spec admin.ReassignSpec
+	var file string
+	var export bool
 	cmd := &cobra.Command{
-		Use:   "reassign TOPIC",
+		Use:   "reassign {TOPIC | --file FILE}",
 		Short: "Reassign a topic's partitions or change their replication factor",
 		Long:  reassignLong,
 		Example: `  ottla cluster reassign orders --replication-factor 3 --execute
   ottla cluster reassign orders --partition 0,1 --to 2,3,1 --execute
-  ottla cluster reassign orders --cancel --execute`,
-		Args: arguments(1, 1),
+  ottla cluster reassign orders --cancel --execute
+  ottla cluster reassign --file reassignment.json --execute`,
+		Args: arguments(0, 1),
 
 		ValidArgsFunction: c.completeTopics(1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
-			given := 0
-			for _, name := range []string{"to", "replication-factor", "cancel"} {
-				if cmd.Flags().Changed(name) {
-					given++
-				}
+			if export && f.execute {
+				return usageError{errors.New("--export only prints the plan, and cannot be combined with --execute")}
 			}
-			if given != 1 {
-				return usageError{errors.New("specify exactly one of --to, --replication-factor, --cancel")}
+			planner, err := reassignPlanner(h, spec, file, args, cmd.Flags().Changed)
+			if err != nil {
+				return err
 			}
-			spec.Topic = args[0]
 			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
-				plan, err := s.PlanReassignment(spec)
+				plan, err := planner(s)
 				if err != nil {
+					return err
+				}
+				if export {
+					_, err := h.Out.Write(admin.FormatReassignment(plan.Moves))
 					return err
 				}
 				return reassign(ctx, h, a, f, plan)
@@ -56,8 +66,40 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().Int32SliceVar(&spec.To, "to", nil, "target `brokers`, with the preferred leader first")
 	cmd.Flags().IntVar(&spec.ReplicationFactor, "replication-factor", 0, "target `number` of replicas; new ones go to unused racks and the brokers with the fewest replicas")
 	cmd.Flags().BoolVar(&spec.Cancel, "cancel", false, "cancel an ongoing reassignment and restore the original replicas")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "Kafka's reassignment JSON `file`; - reads standard input")
+	cmd.Flags().BoolVar(&export, "export", false, "print the plan as Kafka's reassignment JSON")
 	f.flags(cmd)
 	return cmd
+}
+
+// reassignPlanner checks the arguments of reassign, and returns the function that makes the plan.
+func reassignPlanner(h Host, spec admin.ReassignSpec, file string, args []string, changed func(flag string) bool) (func(*admin.Cluster) (*admin.Reassignment, error), error) {
+	if file == "" {
+		if len(args) == 0 {
+			return nil, usageError{errors.New("missing argument: specify a topic or --file")}
+		}
+		if given := slices.DeleteFunc([]string{"to", "replication-factor", "cancel"}, func(name string) bool { return !changed(name) }); len(given) != 1 {
+			return nil, usageError{errors.New("specify exactly one of --to, --replication-factor, --cancel")}
+		}
+		spec.Topic = args[0]
+		return func(s *admin.Cluster) (*admin.Reassignment, error) { return s.PlanReassignment(spec) }, nil
+	}
+	if len(args) > 0 || changed("to") || changed("replication-factor") || changed("partition") {
+		return nil, usageError{errors.New("--file cannot be combined with a topic, --partition, --to or --replication-factor")}
+	}
+	read := os.ReadFile
+	if file == "-" {
+		read = func(string) ([]byte, error) { return io.ReadAll(h.In) }
+	}
+	text, err := read(file)
+	if err != nil {
+		return nil, fmt.Errorf("--file: %w", err)
+	}
+	targets, err := admin.ParseReassignment(text)
+	if err != nil {
+		return nil, fmt.Errorf("--file %s: %w", file, err)
+	}
+	return func(s *admin.Cluster) (*admin.Reassignment, error) { return s.PlanTargets(targets, spec.Cancel) }, nil
 }
 
 // reassign prints a plan and, with --execute, applies it.

@@ -11,14 +11,17 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/admin"
-
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/model"
 )
 
-const consumeLong = `Prints the records of a topic from the beginning, and waits for more.
+const consumeLong = `Prints the records of topics from the beginning, and waits for more.
+
+With --group the command joins a consumer group: it shares the partitions with the other
+members, starts at the group's committed offsets, and commits the records that it has printed.
+--from then applies only to partitions without a committed offset.
 
 By default each record's value is printed on one line. -o wide adds partition, offset, time,
 key and headers; json and yaml include all fields. A layout prints the fields that it names:
@@ -42,6 +45,8 @@ type consumeFlags struct {
 	end            bool
 	partitions     []int32
 	committed      bool
+	group          string
+	beginning      bool
 
 	held int64 // offsets between the last stable offset and the high watermark; set by spans
 }
@@ -51,21 +56,25 @@ func newConsume(h Host) *cobra.Command {
 	var f consumeFlags
 	var registry func(topic string) registryCoding
 	cmd := &cobra.Command{
-		Use:   "consume TOPIC",
-		Short: "Print the records of a topic",
+		Use:   "consume TOPIC…",
+		Short: "Print the records of topics",
 		Long:  consumeLong,
 		Example: `  ottla consume hello --end
   ottla consume orders --from latest -o '{partition}/{offset} {key}: {value}'
-  ottla consume orders --from 2026-11-01T00:00:00Z --until 2026-11-02T00:00:00Z -o json
+  ottla consume orders --from 2026-11-01 --until 2026-11-02T12:00:00Z -o json
+  ottla consume orders refunds --group billing -o '{topic}: {value}'
   ottla consume orders --from 10m --value-as avro:order.avsc -o '{value.id}'
   ottla consume __consumer_offsets --end`,
-		Args: arguments(1, 1),
+		Args: arguments(1, -1),
 
-		ValidArgsFunction: c.completeTopics(1),
+		ValidArgsFunction: c.completeTopics(0),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			return c.explain(consume(cmd.Context(), h, c, args[0], f))
+			if err := f.settle(c, cmd.Flags().Changed); err != nil {
+				return err
+			}
+			return c.explain(consume(cmd.Context(), h, c, slices.Compact(slices.Sorted(slices.Values(args))), f))
 		},
 	}
 	c.flags(cmd)
@@ -73,7 +82,9 @@ func newConsume(h Host) *cobra.Command {
 	registry = h.registryFlag(cmd, c, false)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` of keys, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` of values, see above (default text)")
-	cmd.Flags().StringVar(&f.from, "from", "earliest", "start `position`: earliest, latest, an offset, -N for the last N, a time (RFC 3339), or an age such as 10m or 7d")
+	cmd.Flags().StringVar(&f.from, "from", "earliest", "start `position`: earliest, latest, an offset, -N for the last N, a date or time (UTC by default), or an age such as 10m or 7d")
+	cmd.Flags().BoolVar(&f.beginning, "from-beginning", false, "same as --from earliest, which is the default")
+	cmd.Flags().StringVarP(&f.group, "group", "g", "", "`name` of a consumer group to join, see above")
 	cmd.Flags().StringVar(&f.until, "until", "", "`position` to stop before, in the same format as --from; waits for a future offset")
 	cmd.Flags().IntVarP(&f.count, "count", "n", 0, "stop after this `number` of records")
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
@@ -82,39 +93,62 @@ func newConsume(h Host) *cobra.Command {
 	return cmd
 }
 
-// span is the offset range [begin, end) to consume from a partition.
-type span struct{ begin, end int64 }
+// settle applies the consumer properties of -X to the flags that are not set, and rejects flags
+// that contradict each other.
+func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error {
+	if group := c.take("group.id"); !changed("group") {
+		f.group = group
+	}
+	switch level := c.take("isolation.level"); {
+	case level != "" && level != "read_committed" && level != "read_uncommitted":
+		return usageError{fmt.Errorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)}
+	case !changed("read-committed"):
+		f.committed = level == "read_committed"
+	}
+	switch reset := c.take("auto.offset.reset"); reset {
+	case "", "earliest", "smallest", "beginning":
+	case "latest", "largest", "end":
+		if !changed("from") && !f.beginning {
+			f.from = "latest"
+		}
+	default:
+		return usageError{fmt.Errorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions", reset)}
+	}
+	switch {
+	case f.beginning && f.from != "earliest" && f.from != "beginning":
+		return usageError{errors.New("--from-beginning and --from cannot be combined")}
+	case f.group != "" && len(f.partitions) > 0:
+		return usageError{errors.New("--group and --partition cannot be combined: the group assigns the partitions")}
+	case f.group == "" && changed("group"):
+		return usageError{errors.New("--group needs a name")}
+	}
+	return nil
+}
 
-func consume(ctx context.Context, h Host, c *cluster, topic string, f consumeFlags) error {
-	p, err := newRecordPrinter(h, topic, &f)
+// span is the offset range [begin, end) to consume from a partition whose log starts at start.
+type span struct{ start, begin, end int64 }
+
+func consume(ctx context.Context, h Host, c *cluster, topics []string, f consumeFlags) error {
+	p, err := newRecordPrinter(h, topics[0], &f)
 	if err != nil {
 		return err
 	}
-	admin, err := c.client()
+	first, err := c.client()
 	if err != nil {
 		return err
 	}
-	defer admin.Close()
-	spans, err := f.spans(ctx, c, kadm.NewClient(admin), topic)
-	if err != nil {
-		return err
-	}
-	assigned := make(map[int32]kgo.Offset, len(spans))
-	for p, s := range spans {
-		if s.begin < s.end {
-			assigned[p] = kgo.NewOffset().At(s.begin)
+	defer first.Close()
+	r := &reader{cluster: c, printer: p, topics: topics, spans: make(map[model.TopicPartition]span), left: make(map[model.TopicPartition]int64)}
+	for _, topic := range topics {
+		spans, err := f.spans(ctx, c, kadm.NewClient(first), topic)
+		if err != nil {
+			return err
+		}
+		for partition, s := range spans {
+			r.spans[model.TopicPartition{Topic: topic, Partition: partition}] = s
 		}
 	}
-	opts := []kgo.Opt{kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: assigned}), kgo.KeepControlRecords(), kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}
-	if f.committed {
-		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	}
-	client, err := c.client(opts...)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	err = errors.Join(p.all(ctx, client, f.count, spans), p.out.Flush(), p.left())
+	err = errors.Join(r.run(ctx), p.finish())
 	if err == nil && f.held > 0 && (f.until == "latest" || f.until == "end") {
 		fmt.Fprintf(h.Err, "not read: %s at the end, blocked by an open transaction; `ottla txn list --state ongoing` shows it\n", human.Count(f.held, "record", "records"))
 	}
@@ -159,7 +193,7 @@ func (f *consumeFlags) spans(ctx context.Context, c *cluster, adm *kadm.Client, 
 	out := make(map[int32]span, len(ends))
 	for p, e := range ends {
 		longest = max(longest, e)
-		out[p] = span{min(e, begin(p, starts[p], e)), until(p, starts[p], e)}
+		out[p] = span{starts[p], min(e, begin(p, starts[p], e)), until(p, starts[p], e)}
 	}
 	if n, err := strconv.ParseInt(f.from, 10, 64); err == nil && n > longest {
 		return nil, fmt.Errorf("--from %d: topic %s ends before offset %d", n, topic, longest)
@@ -195,12 +229,12 @@ func (f *consumeFlags) place(ctx context.Context, adm *kadm.Client, topic, flag,
 			return max(start, n)
 		}, nil
 	}
-	t, err := time.Parse(time.RFC3339, word)
+	t, err := parseTime(word)
 	if ago, aerr := parseDayDuration(word); aerr == nil {
 		t, err = time.Now().Add(-ago), nil
 	}
 	if err != nil {
-		return nil, usageError{fmt.Errorf("invalid --%s %q: expected earliest, latest, an offset, -N, a time such as 2026-11-01T00:00:00Z, or an age such as 10m or 7d", flag, word)}
+		return nil, usageError{fmt.Errorf("invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d", flag, word, timeExamples)}
 	}
 	at, err := admin.ListOffsets(ctx, admin.OffsetsAt(adm, t), topic, f.partitions)
 	return func(p int32, _, end int64) int64 {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -14,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -31,25 +34,62 @@ func pollOrStall(ctx context.Context, cl *kgo.Client) (fetches kgo.Fetches, stal
 	return fetches, false
 }
 
-// checkStalls runs checkStall on the unfinished partitions in left, and removes those that have
-// nothing more to read. A single ListOffsets request rules out all partitions that are merely idle.
-func (p *recordPrinter) checkStalls(ctx context.Context, cl *kgo.Client, left map[int32]int64, spans map[int32]span) error {
+// lostAfter is the number of consecutive stalls without a response after which a broker is reported.
+const lostAfter = 2
+
+// checkStalls runs checkStall on the unfinished partitions, and finishes those that have nothing more
+// to read. A single ListOffsets request rules out all partitions that are merely idle, and shows
+// whether the brokers still respond.
+func (r *reader) checkStalls(ctx context.Context, cl *kgo.Client) error {
 	limited, cancel := context.WithTimeout(ctx, stallAfter)
 	defer cancel()
-	ends, _ := kadm.NewClient(cl).ListEndOffsets(limited, p.topic) // a partition missing from the response is checked next time
-	for partition, next := range left {
-		if end, ok := ends.Lookup(p.topic, partition); !ok || end.Offset <= next {
+	ends, _ := kadm.NewClient(cl).ListEndOffsets(limited, r.topics...) // a partition missing from the response is checked next time
+	r.mu.Lock()
+	left := maps.Clone(r.left)
+	r.mu.Unlock()
+	var silent []string
+	for tp, next := range left {
+		end, ok := ends.Lookup(tp.Topic, tp.Partition)
+		if !ok || end.Err != nil {
+			silent = append(silent, tp.String())
+		}
+		if !ok || end.Offset <= next || next == unknownOffset {
 			continue
 		}
-		done, err := checkStall(ctx, cl, model.TopicPartition{Topic: p.topic, Partition: partition}, next, spans[partition].end)
+		done, err := checkStall(ctx, cl, tp, next, r.end(tp))
 		if err != nil {
 			return err
 		}
 		if done {
-			delete(left, partition)
+			r.advance(tp, r.end(tp))
 		}
 	}
+	if len(silent) == 0 {
+		r.failures = 0
+	} else if r.failures++; r.failures == lostAfter && ctx.Err() == nil {
+		r.reportLost(fmt.Sprintf("no response for %s (first: %s)", human.Count(len(silent), "partition", "partitions"), slices.Min(silent)))
+	}
 	return nil
+}
+
+// watchBrokers reports that a broker has become unreachable, and that the outage is over. Without it,
+// the command would seem to wait for records.
+func (r *reader) watchBrokers() {
+	switch away := r.cluster.unreachable.Load(); {
+	case away != nil && away.Broker >= 0:
+		r.reportLost(fmt.Sprintf("lost the connection to broker %d at %s", away.Broker, away.Address))
+		r.failures = max(r.failures, 1)
+	case r.lost && r.failures == 0:
+		r.lost = false
+		fmt.Fprintln(r.printer.errs, "ottla: the brokers respond again")
+	}
+}
+
+func (r *reader) reportLost(what string) {
+	if !r.lost {
+		r.lost = true
+		warning(r.printer.errs, "%s; retrying", what)
+	}
 }
 
 // checkStall detects two causes of a stalled consumer that franz-go does not report. First,

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"reflect"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/dump"
 	"ottla.dev/ottla/internal/human"
@@ -55,14 +53,14 @@ func (l headerList) Fields() any {
 // recordPrinter prints records as they arrive.
 type recordPrinter struct {
 	*consumeFlags
-	topic       string
-	key, value  coding
-	coordinator bool // decode the records of __consumer_offsets or __transaction_state
-	out         *bufio.Writer
-	errs        io.Writer
-	line        []byte
-	bad         int64 // records that could not be decoded
-	hint        bool  // suggest --value-as registry at the first value that has its header
+	key, value coding
+	out        *bufio.Writer
+	errs       io.Writer
+	line       []byte
+	bad        int64 // records that could not be decoded
+	printed    int64
+	missing    [][]string // fields of the layout that no record has had
+	hint       bool       // suggest --value-as registry at the first value that has its header
 }
 
 func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, error) {
@@ -77,63 +75,37 @@ func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, er
 	if err != nil {
 		return nil, err
 	}
-	words := (topic == model.OffsetsTopic || topic == model.TxnTopic) && f.keyAs == "" && f.valueAs == ""
 	hint := f.valueAs == "" && !strings.HasPrefix(topic, "__") && h.Services != nil && output.IsTerminal(h.Out)
-	return &recordPrinter{f, topic, key, value, words, bufio.NewWriterSize(h.Out, 64<<10), h.Err, nil, 0, hint}, nil
+	return &recordPrinter{consumeFlags: f, key: key, value: value, out: bufio.NewWriterSize(h.Out, 64<<10), errs: h.Err, missing: f.form.NestedFields(), hint: hint}, nil
 }
 
-// all prints records until every partition has reached the end of its span, or until the record
-// limit is reached.
-func (p *recordPrinter) all(ctx context.Context, client *kgo.Client, most int, spans map[int32]span) error {
-	left := make(map[int32]int64) // the next offset of each partition that has not reached its end
-	for i, s := range spans {
-		if s.begin < s.end {
-			left[i] = s.begin
-		}
-	}
-	for n := 0; len(left) > 0; {
-		fetches, stalled := pollOrStall(ctx, client)
-		if ctx.Err() != nil {
-			return nil
-		}
-		if stalled {
-			if err := p.checkStalls(ctx, client, left, spans); err != nil {
-				return err
-			}
-		}
-		for _, e := range fetches.Errors() {
-			return admin.TopicError(fmt.Sprintf("%s, partition %d", e.Topic, e.Partition), e.Err)
-		}
-		for r := range fetches.RecordsAll() {
-			end := spans[r.Partition].end
-			if r.Offset >= end-1 { // compaction may have removed the last offset itself
-				delete(left, r.Partition)
-			} else {
-				left[r.Partition] = r.Offset + 1
-			}
-			if r.Attrs.IsControl() || r.Offset >= end {
-				continue
-			}
-			if err := p.print(r); err != nil {
-				return err
-			}
-			if n++; n == most {
-				return nil
-			}
-		}
-		if err := p.out.Flush(); err != nil {
-			return err
-		}
-	}
-	return nil
+// isCoordinator reports whether the records of a topic are decoded as those of a coordinator.
+func (p *recordPrinter) isCoordinator(topic string) bool {
+	return (topic == model.OffsetsTopic || topic == model.TxnTopic) && p.keyAs == "" && p.valueAs == ""
 }
 
-// left returns an error if any records were skipped because they could not be decoded.
-func (p *recordPrinter) left() error {
+// finish flushes the output and reports missing fields. It returns an error if any records were
+// skipped because they could not be decoded.
+func (p *recordPrinter) finish() error {
+	if err := p.out.Flush(); err != nil {
+		return err
+	}
+	p.warnMissing()
 	if p.bad == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s could not be decoded", human.Count(p.bad, "record", "records"))
+}
+
+// warnMissing warns, once, of the layout's fields that none of the records so far had.
+func (p *recordPrinter) warnMissing() {
+	if p.printed == 0 {
+		return
+	}
+	for _, path := range p.missing {
+		warning(p.errs, "no record has the field {%s} (%s read); `-o json` shows the fields", strings.Join(path, "."), human.Count(p.printed, "record", "records"))
+	}
+	p.missing = nil
 }
 
 func (p *recordPrinter) print(r *kgo.Record) error {
@@ -151,9 +123,10 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		item.Headers = append(item.Headers, consumedHeader{h.Key, datum{text: h.Value}})
 	}
 	p.line = p.line[:0]
+	p.printed++
 	switch p.form.String() {
 	case "text":
-		if p.coordinator {
+		if p.isCoordinator(r.Topic) {
 			p.line = append(append(p.line, item.Key.text...), ": "...)
 			if item.Value.text == nil {
 				item.Value.text = []byte("deleted")
@@ -164,6 +137,9 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		p.line = fmt.Appendf(p.line, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Partition, r.Offset, item.Timestamp,
 			human.OrDash(output.Escape(item.Key.String())), human.OrDash(output.Escape(item.Value.String())), human.OrDash(output.Escape(item.Headers.String())))
 	default:
+		if len(p.missing) > 0 {
+			p.missing = output.Missing(p.missing, reflect.ValueOf(item))
+		}
 		var err error
 		if p.line, err = p.form.Append(p.line, reflect.ValueOf(item)); err != nil {
 			return err
@@ -181,8 +157,8 @@ func hasSchemaID(data []byte) bool {
 
 // decode sets the key and value of item to their printable forms.
 func (p *recordPrinter) decode(item *consumed, r *kgo.Record) (err error) {
-	if p.coordinator {
-		if row, ok := dump.DecodeCoordinatorRecord(p.topic, r.Key, r.Value); ok {
+	if p.isCoordinator(r.Topic) {
+		if row, ok := dump.DecodeCoordinatorRecord(r.Topic, r.Key, r.Value); ok {
 			item.Key.text = []byte(row.Type + " " + row.Key)
 			if row.Value != nil {
 				item.Value.text = []byte(*row.Value)

@@ -41,3 +41,16 @@ func (s *dayDuration) String() string {
 
 // Type implements pflag.Value.
 func (s *dayDuration) Type() string { return "duration" }
+
+// timeExamples shows the forms that parseTime accepts.
+const timeExamples = "2026-11-01 or 2026-11-01T00:00:00Z"
+
+// parseTime parses a date, or a date with a time. Without a zone it is UTC, like all printed times.
+func parseTime(s string) (t time.Time, err error) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly} {
+		if t, err = time.Parse(layout, strings.Replace(s, " ", "T", 1)); err == nil {
+			break
+		}
+	}
+	return t, err
+}

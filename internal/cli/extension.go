@@ -153,7 +153,7 @@ func (h Host) PrintDryRun() { printDryRun(h) }
 
 // ClientProperties reads a file that --command-config names.
 func ClientProperties(path string) (map[string]string, error) {
-	file, err := readClientConfig(path, "")
+	file, err := readClientConfig(path, "", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -200,18 +200,17 @@ func (c *Connection) Apply(props map[string]string, prefix string) error {
 		}
 		props[key] = strings.Join(seeds, ",")
 	}
-	isSecurity := func(name string) bool {
-		return name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")
-	}
-	if _, own := props[prefix+"security.protocol"]; file.props == nil || own && !changed("command-config") && !changed("profile") {
+	_, own := props[prefix+"security.protocol"]
+	if file.props == nil || own && !changed("command-config") && !changed("profile") && c.cluster.override("security.protocol") == "" ||
+		c.cluster.config == "" && file.props["security.protocol"] == "" {
 		return nil
 	}
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		rest, ok := strings.CutPrefix(name, prefix)
-		return ok && isSecurity(rest)
+		return ok && isSecurityProperty(rest)
 	})
 	for name, value := range file.props {
-		if isSecurity(name) {
+		if isSecurityProperty(name) {
 			props[prefix+name] = value
 		}
 	}

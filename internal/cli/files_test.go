@@ -37,12 +37,12 @@ func TestClientPropertiesNameTheirCluster(t *testing.T) {
 		{asUTF16("bootstrap.servers=a.invalid:1 \r\n"), "a.invalid:1", ""},
 		{"bootstrap.server=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
 		{"KAFKA_BOOTSTRAP_SERVERS=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
-		{"metadata.broker.list=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
+		{"metadata.broker.list=a.invalid:1\n", "a.invalid:1", ""},
 		{"\u200bbootstrap.servers=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
 		{"bootstrap.servers=\n", "", "is empty"},
 		{"", "", "no properties"},
 	} {
-		got, err := readClientConfig(saved(t, t.TempDir(), "c", c.file), "")
+		got, err := readClientConfig(saved(t, t.TempDir(), "c", c.file), "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

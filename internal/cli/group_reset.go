@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -54,7 +53,7 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().Bool("to-earliest", false, "reset to the earliest offset")
 	cmd.Flags().Bool("to-latest", false, "reset to the latest offset")
 	cmd.Flags().Int64Var(&f.offset, "to-offset", 0, "reset to this `offset`")
-	cmd.Flags().StringVar(&f.at, "to-time", "", "reset to the first record at or after this `time` (RFC 3339)")
+	cmd.Flags().StringVar(&f.at, "to-time", "", "reset to the first record at or after this `time`, such as "+timeExamples+" (UTC by default)")
 	cmd.Flags().Var((*dayDuration)(&f.back), "by-duration", "reset to the first record within this `duration` before now, as in 90m or 7d")
 	cmd.Flags().Int64Var(&f.shift, "shift-by", 0, "shift the offsets by this `number` of records; negative values move back")
 	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)")
@@ -84,7 +83,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 		spec.Strategy, spec.Time = admin.ToTime, time.Now().Add(-f.back)
 	case "to-time":
 		spec.Strategy = admin.ToTime
-		if spec.Time, err = time.Parse(time.RFC3339, f.at); err != nil {
+		if spec.Time, err = parseTime(f.at); err != nil {
 			return spec, usageError{fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)}
 		}
 	}
@@ -118,28 +117,10 @@ func parseSelection(args []string, all bool) (selection admin.PartitionSet, err 
 	if all == (len(args) > 0) {
 		return nil, usageError{errors.New("specify either --topic or --all-topics")}
 	}
-	if !all {
-		selection = make(admin.PartitionSet)
+	if all {
+		return nil, nil
 	}
-	for _, arg := range args {
-		topic, list, ok := strings.Cut(arg, ":")
-		if !ok {
-			continue
-		}
-		for number := range strings.SplitSeq(list, ",") {
-			p, err := strconv.ParseInt(number, 10, 32)
-			if err != nil {
-				return nil, usageError{fmt.Errorf("invalid topic %q: expected TOPIC or TOPIC:PARTITIONS, as in orders:0,1", arg)}
-			}
-			selection[topic] = append(selection[topic], int32(p))
-		}
-	}
-	for _, arg := range args {
-		if !strings.Contains(arg, ":") {
-			selection[arg] = nil // the whole topic
-		}
-	}
-	return selection, nil
+	return admin.ParseSelection(args)
 }
 
 func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {

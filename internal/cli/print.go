@@ -46,6 +46,11 @@ func printProblems(w io.Writer, f form, problems []admin.Problem) error {
 	return f.Print(w, rows)
 }
 
+// executeFlag adds --execute to a command that previews its changes by default.
+func executeFlag(cmd *cobra.Command, execute *bool) {
+	cmd.Flags().BoolVar(execute, "execute", false, "apply the plan instead of only printing it")
+}
+
 // printDryRun reports that a command only previewed its changes.
 func printDryRun(h Host) {
 	fmt.Fprintln(h.Err, "dry run: nothing was changed; add --execute to apply")

@@ -50,7 +50,8 @@ A record may be as large as the topic's max.message.bytes allows, up to 100 MiB.
 
 ` + codingHelp + `
 
-A topic that does not exist is created if the cluster allows it (auto.create.topics.enable).`
+A topic that does not exist is created if the cluster allows it (auto.create.topics.enable),
+and the command says so.`
 
 type produceFlags struct {
 	inputFlags
@@ -80,6 +81,12 @@ func newProduce(h Host) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
+			if acks := c.take("acks", "request.required.acks"); acks != "" && !cmd.Flags().Changed("acks") {
+				f.acks = acks
+			}
+			if codec := c.take("compression.type", "compression.codec"); codec != "" && !cmd.Flags().Changed("compression") {
+				f.compression = codec
+			}
 			f.nulls = cmd.Flags().Changed("null")
 			return c.explain(produce(cmd.Context(), h, c, args[0], f))
 		},
@@ -167,11 +174,13 @@ func produce(ctx context.Context, h Host, c *cluster, topic string, f produceFla
 			r.Partition = f.partition
 		}
 		p.send(r)
+		p.reportCreated(ctx, h, topic)
 	}
 	// Ctrl-C is the normal way to end an idle input. Interrupting a file or a busy pipe leaves
 	// records unwritten.
 	cutShort := interrupted && (!f.live || p.pending() > 0 && !typed)
 	p.flush()
+	p.reportCreated(ctx, h, topic)
 	switch err := p.failure(); {
 	case errors.Is(err, errInterrupted), err == nil && cutShort:
 		return p.report(errInterrupted)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/textfile"
 )
@@ -44,7 +45,8 @@ type producer struct {
 	client     *kgo.Client
 	large      *kgo.Client // the client for oversized records; created on first use
 	newLarge   func() (*kgo.Client, error)
-	topicLimit int // max.message.bytes; 0 if unknown
+	topicLimit int  // max.message.bytes; 0 if unknown
+	newTopic   bool // the topic did not exist at the start, and its creation is not reported yet
 	batchBytes int
 	noAcks     bool // client does not wait for acknowledgements
 	unacked    bool // client has sent a record without an acknowledgement
@@ -62,15 +64,15 @@ type producer struct {
 
 func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, noAcks bool) (*producer, error) {
 	p := &producer{batchBytes: maxBatchBytes}
-	admin, err := c.client()
+	first, err := c.client()
 	if err != nil {
 		return nil, err
 	}
-	defer admin.Close()
-	if err := admin.Ping(ctx); err != nil { // report a wrong password without waiting for input
+	defer first.Close()
+	if err := first.Ping(ctx); err != nil { // report a wrong password without waiting for input
 		return nil, err
 	}
-	p.topicLimit = maxMessageBytes(ctx, admin, topic)
+	p.topicLimit, p.newTopic = maxMessageBytes(ctx, first, topic)
 	if p.topicLimit > 0 {
 		p.batchBytes = min(max(p.topicLimit, minBatchBytes), maxBatchBytes)
 	}
@@ -96,24 +98,39 @@ func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, 
 
 // maxMessageBytes returns a topic's max.message.bytes or, if the topic does not exist yet, the
 // default that it will be created with. It returns 0 if the limit is unknown, for example because
-// the producer is not authorized to read configs.
-func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) int {
+// the producer is not authorized to read configs. missing reports that the topic does not exist.
+func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (limit int, missing bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	meta, err := kadm.NewClient(client).Metadata(ctx, topic)
 	if err != nil || len(meta.Brokers) == 0 {
-		return 0
+		return 0, missing
 	}
 	of, name := entity{kmsg.ConfigResourceTypeTopic, topic}, "max.message.bytes"
-	if errors.Is(meta.Topics[topic].Err, kerr.UnknownTopicOrPartition) {
+	if missing = errors.Is(meta.Topics[topic].Err, kerr.UnknownTopicOrPartition); missing {
 		of, name = entity{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(meta.Brokers[0].NodeID))}, "message.max.bytes"
 	}
 	configs, err := describeConfigs(ctx, client, []entity{of}, []string{name})
 	if err != nil || len(configs[0]) != 1 {
-		return 0
+		return 0, missing
 	}
 	n, _ := strconv.Atoi(deref(configs[0][0].Value))
-	return n
+	return n, missing
+}
+
+// reportCreated says, once, that the first record has created the topic: its name may be a mistake.
+func (p *producer) reportCreated(ctx context.Context, h Host, topic string) {
+	if !p.newTopic || p.written.Load() == 0 {
+		return
+	}
+	p.newTopic = false
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	var size string
+	if t, err := admin.TopicDetail(ctx, kadm.NewClient(p.client), topic); err == nil {
+		size = fmt.Sprintf(": %s, replication factor %d", human.Count(len(t.Partitions), "partition", "partitions"), t.Partitions.NumReplicas())
+	}
+	fmt.Fprintf(h.Err, "created topic %s, which did not exist%s\n", topic, size)
 }
 
 // watch stops waiting for acknowledgements if no record completes within the timeout, or when the

@@ -141,7 +141,7 @@ func newProfileAdd(h Host) *cobra.Command {
 				if p.Config, err = filepath.Abs(p.Config); err != nil {
 					return err
 				}
-				read, err := readClientConfig(p.Config, p.Dir)
+				read, err := readClientConfig(p.Config, p.Dir, nil)
 				if err != nil {
 					return err
 				}

@@ -21,8 +21,8 @@ import (
 )
 
 const topLong = `Shows the activity of an Ottla or Apache Kafka cluster: write rates per topic, consumer group
-lag and its trend, and disk usage. On a terminal the view refreshes until Ctrl-C; in a pipe it
-is printed once.
+lag and its trend, and disk usage. On a terminal the view refreshes until q or Ctrl-C; in a pipe
+it is printed once.
 
 The busiest topics and the groups with the most lag come first. For a group, slowest is the
 partition with the most lag, and growth is the change in lag in records per second; it is
@@ -85,6 +85,8 @@ func (t *top) run(ctx context.Context, h Host) error {
 		}
 		return t.form.Print(h.Out, []topView{now.since(before)})
 	}
+	ctx, restore := output.QuitOnKey(ctx, h.In)
+	defer restore()
 	s := output.OpenScreen(h.Out)
 	defer s.Close()
 	for view := before.since(before); ; {

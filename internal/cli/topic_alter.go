@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -14,14 +13,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
 )
 
 func newTopicAlter(h Host, c *cluster) *cobra.Command {
 	var set, unset []string
+	var partitions int32
 	cmd := &cobra.Command{
 		Use:     "alter TOPIC…",
-		Short:   "Change topic configs",
-		Long:    "Changes topic configs. `ottla config` also handles brokers, groups and client metrics.",
+		Short:   "Change topic configs or the number of partitions",
+		Long:    "Changes topic configs. `ottla config` also handles brokers, groups and client metrics.\n\n--partitions raises the number of partitions to a total, like `ottla topic add-partitions`.",
 		Example: "  ottla topic alter orders --config retention.ms=86400000 --delete-config cleanup.policy",
 		Args:    arguments(1, -1),
 
@@ -32,13 +33,19 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if len(changes) == 0 {
-				return usageError{errors.New("nothing to change: specify --config key=value or --delete-config key")}
+			resize := cmd.Flags().Changed("partitions")
+			if len(changes) == 0 && !resize {
+				return usageError{errors.New("nothing to change: specify --config key=value or --delete-config key, or --partitions number")}
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				var errs []error
 				for _, name := range names {
-					errs = append(errs, alterConfigs(ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name}, changes, false))
+					if len(changes) > 0 {
+						errs = append(errs, alterConfigs(ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name}, changes, false))
+					}
+					if resize {
+						errs = append(errs, resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int { return int(partitions) }))
+					}
 				}
 				return errors.Join(errs...)
 			})
@@ -46,7 +53,36 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 	}
 	cmd.Flags().StringArrayVarP(&set, "config", "c", nil, "topic config, `key=value` (may be repeated)")
 	cmd.Flags().StringArrayVar(&unset, "delete-config", nil, "config `key` whose override to remove (may be repeated)")
+	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "new total `number` of partitions; it cannot be reduced")
 	return cmd
+}
+
+// resizeTopic raises the number of partitions of a topic to the result of total for the current number.
+func resizeTopic(ctx context.Context, h Host, adm *kadm.Client, name string, total func(int) int) error {
+	topic, err := admin.TopicDetail(ctx, adm, name)
+	if err != nil {
+		return err
+	}
+	have := len(topic.Partitions)
+	want := total(have)
+	switch {
+	case want < have:
+		return fmt.Errorf("topic %s: cannot reduce the number of partitions from %d to %d", name, have, want)
+	case want == have:
+		fmt.Fprintf(h.Out, "%s already has %s\n", name, human.Count(have, "partition", "partitions"))
+		return nil
+	}
+	resp, err := adm.UpdatePartitions(ctx, want, name)
+	if r, ok := resp[name]; err == nil && !ok {
+		err = admin.ErrNoResult
+	} else if r.Err != nil {
+		err = admin.WithMessage(r.Err, r.ErrMessage)
+	}
+	if err != nil {
+		return admin.TopicError(name, err)
+	}
+	fmt.Fprintf(h.Out, "%s has %d partitions now\n", name, want)
+	return nil
 }
 
 func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
@@ -66,22 +102,7 @@ func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
 				return usageError{fmt.Errorf("invalid number of partitions to add %q: expected 1 or more", args[1])}
 			}
 			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				topic, err := admin.TopicDetail(ctx, adm, args[0])
-				if err != nil {
-					return err
-				}
-				total := len(topic.Partitions) + int(more)
-				resp, err := adm.UpdatePartitions(ctx, total, args[0])
-				if r, ok := resp[args[0]]; err == nil && !ok {
-					err = admin.ErrNoResult
-				} else if r.Err != nil {
-					err = admin.WithMessage(r.Err, r.ErrMessage)
-				}
-				if err != nil {
-					return admin.TopicError(args[0], err)
-				}
-				fmt.Fprintf(h.Out, "%s has %d partitions now\n", args[0], total)
-				return nil
+				return resizeTopic(ctx, h, adm, args[0], func(have int) int { return have + int(more) })
 			})
 		},
 	}
@@ -126,14 +147,14 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&before, "before", "", "first record to keep: an `offset`, a time (RFC 3339), or latest to delete all records")
+	cmd.Flags().StringVar(&before, "before", "", "first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records")
 	f.flag(cmd)
 	return cmd
 }
 
 func deleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string) (items []trimmed, err error) {
 	at, number := strconv.ParseInt(before, 10, 64)
-	t, timed := time.Parse(time.RFC3339, before)
+	t, timed := parseTime(before)
 	var places kadm.ListedOffsets
 	switch {
 	case before == "latest", number == nil && at >= 0:

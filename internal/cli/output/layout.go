@@ -129,16 +129,36 @@ func (l Layout) append(dst []byte, item reflect.Value) []byte {
 		if p.Path == nil {
 			dst = append(dst, p.Text...)
 		} else {
-			dst = append(dst, lookup(item, p.Path)...)
+			text, _ := lookup(item, p.Path)
+			dst = append(dst, text...)
 		}
 	}
 	return dst
 }
 
-// lookup returns the field of v at path as text, or "" if there is no such field.
-func lookup(v reflect.Value, path []string) string {
+// Missing returns those of the fields that item does not have. It reuses the slice.
+func Missing(fields [][]string, item reflect.Value) [][]string {
+	return slices.DeleteFunc(fields, func(path []string) bool {
+		_, found := lookup(item, path)
+		return found
+	})
+}
+
+// NestedFields returns the paths of the layout's nested fields, which Check cannot verify if they
+// depend on the data.
+func (f *Format) NestedFields() (paths [][]string) {
+	for _, p := range f.layout {
+		if len(p.Path) > 1 && !slices.ContainsFunc(paths, func(q []string) bool { return slices.Equal(p.Path, q) }) {
+			paths = append(paths, p.Path)
+		}
+	}
+	return paths
+}
+
+// lookup returns the field of v at path as text, and whether there is such a field.
+func lookup(v reflect.Value, path []string) (text string, found bool) {
 	if len(path) == 0 || !v.IsValid() {
-		return Text(v)
+		return Text(v), len(path) == 0
 	}
 	if v.CanInterface() {
 		if o, ok := v.Interface().(dynamicValue); ok {
@@ -151,9 +171,11 @@ func lookup(v reflect.Value, path []string) string {
 	case reflect.Slice:
 		parts := make([]string, v.Len())
 		for i := range parts {
-			parts[i] = lookup(v.Index(i), path)
+			var ok bool
+			parts[i], ok = lookup(v.Index(i), path)
+			found = found || ok
 		}
-		return strings.Join(parts, ",")
+		return strings.Join(parts, ","), found
 	case reflect.Map:
 		for n := range path { // a key may contain dots
 			if field := v.MapIndex(reflect.ValueOf(strings.Join(path[:n+1], "."))); field.IsValid() {
@@ -167,7 +189,7 @@ func lookup(v reflect.Value, path []string) string {
 			}
 		}
 	}
-	return ""
+	return "", false
 }
 
 // UnknownFieldError reports that a layout names a field that the printed items do not have.

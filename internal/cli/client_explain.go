@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client"
+)
+
+func brokerAddress(b kgo.BrokerMetadata) string {
+	return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+}
+
+// OnBrokerConnect records which broker is unreachable, because the client's errors do not identify
+// it.
+func (c *cluster) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	switch last := c.unreachable.Load(); {
+	case errors.Is(err, context.Canceled): // the caller gave up; the broker is not at fault
+	case err != nil:
+		c.unreachable.Store(&admin.UnreachableError{Broker: to.NodeID, Address: brokerAddress(to), Err: err})
+		c.suspect.Store(new(brokerAddress(to)))
+	case last != nil && (last.Broker == to.NodeID || last.Broker < 0 && to.NodeID < 0):
+		c.unreachable.Store(nil)
+	}
+}
+
+// OnBrokerRead records the address of a broker that sent no valid response.
+func (c *cluster) OnBrokerRead(from kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
+	if err != nil && !errors.Is(err, context.Canceled) {
+		c.suspect.Store(new(brokerAddress(from)))
+	}
+}
+
+// explain adds the likely cause and a fix to connection and authentication errors.
+func (c *cluster) explain(err error) error {
+	var op *net.OpError
+	var dns *net.DNSError
+	// A request that waits for one of the client's internal requests, such as broker discovery,
+	// fails with that request's error: a connection deadline or kgo.ErrClientClosed.
+	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed)
+	late := unanswered || errors.Is(err, kgo.ErrRecordTimeout)
+	if late || isProtocolError(err) {
+		if mismatch := c.probe(); mismatch != nil {
+			return admin.MismatchError{Err: mismatch}
+		}
+	}
+	if away := c.unreachable.Load(); away != nil && (late || errors.As(err, &op) && op.Op == "dial") {
+		switch {
+		case away.Broker >= 0 && late:
+			return fmt.Errorf("%w: %w", err, away)
+		case away.Broker >= 0:
+			return away
+		}
+		err = away.Err // a bootstrap server is unreachable
+	}
+	switch {
+	case errors.As(err, &dns):
+		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.servers, dns.Name)
+	case errors.As(err, &op) && op.Op == "dial":
+		return fmt.Errorf("cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b", c.servers, op.Err)
+	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
+		return fmt.Errorf("%s closed the connection without a response\nA broker does this while it starts, waits for an active controller or is at its connection limit; check its log", c.servers)
+	case errors.Is(err, kerr.SaslAuthenticationFailed):
+		return fmt.Errorf("authentication to %s failed: %w", c.servers, err)
+	case errors.Is(err, kerr.UnknownTopicID):
+		return errors.New("the topic was deleted while the command was running")
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config", c.servers)
+	case errors.Is(err, kerr.UnsupportedSaslMechanism):
+		return fmt.Errorf("%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms", c.servers, err)
+	case errors.Is(err, kerr.IllegalSaslState):
+		return fmt.Errorf("%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL", c.servers, err)
+	case unanswered:
+		return fmt.Errorf("no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer", c.servers, c.timeout, err)
+	}
+	return err
+}
+
+// isProtocolError reports whether err can mean that the server speaks another protocol.
+func isProtocolError(err error) bool {
+	if err == nil {
+		return false
+	}
+	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
+		if errors.Is(err, cause) {
+			return true
+		}
+	}
+	var op *net.OpError
+	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(err, new(tls.RecordHeaderError)) || admin.IsUnsupported(err) ||
+		errors.As(err, &op) && op.Op == "remote error" || // a TLS alert
+		strings.Contains(err.Error(), " response size ") // kgo exports no error for it
+}
+
+// probe returns the reason why the client cannot use the listener that failed last, or nil if its
+// protocol is the client's or is unknown. Each failure is probed once.
+func (c *cluster) probe() error {
+	addr, file := c.suspect.Swap(nil), c.resolved.Load()
+	if addr == nil || file == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), min(c.timeout, 3*time.Second))
+	defer cancel()
+	hasKey := file.props["ssl.keystore.location"]+file.props["ssl.keystore.key"] != ""
+	return mismatch(*addr, client.Probe(ctx, *addr), cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT"), hasKey)
+}
+
+// mismatch returns the reason why a client with a security protocol cannot use a listener, or nil.
+func mismatch(addr string, l client.Listener, protocol string, hasKey bool) error {
+	const where = "in --command-config or with -X"
+	needed := "PLAINTEXT"
+	if l.TLS {
+		needed = "SSL"
+	}
+	var also string
+	if len(l.Mechanisms) > 0 {
+		needed = "SASL_" + needed
+		also = fmt.Sprintf(", and sasl.mechanism (%s) with its credentials,", strings.Join(l.Mechanisms, " or "))
+	}
+	usesTLS := strings.HasSuffix(protocol, "SSL")
+	switch {
+	case l.HTTP:
+		return fmt.Errorf("%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with -b; the default is 9092", addr)
+	case l.Controller:
+		return fmt.Errorf("%s is a controller listener, which does not serve clients\nSpecify the port of a broker's listener with -b; the default is 9092", addr)
+	case l.TLS && l.ClientCert && !l.Kafka && !usesTLS:
+		return fmt.Errorf("%s expects TLS with a client certificate, but the client uses %s\nSet security.protocol=SSL and ssl.keystore.location %s", addr, protocol, where)
+	case l.TLS && l.ClientCert && !l.Kafka && !hasKey:
+		return fmt.Errorf("%s requires a client certificate\nSet ssl.keystore.location %s", addr, where)
+	case l.TLS && !usesTLS:
+		return fmt.Errorf("%s expects TLS, but the client uses %s\nSet security.protocol=%s%s %s", addr, protocol, needed, also, where)
+	case l.Kafka && !l.TLS && usesTLS:
+		return fmt.Errorf("%s does not use TLS, but the client uses %s\nCheck the port, or set security.protocol=%s%s %s", addr, protocol, needed, also, where)
+	case len(l.Mechanisms) > 0 && !strings.HasPrefix(protocol, "SASL_"):
+		return fmt.Errorf("%s requires SASL authentication, but the client uses %s\nSet security.protocol=%s%s %s", addr, protocol, needed, also, where)
+	}
+	return nil
+}

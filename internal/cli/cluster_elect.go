@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
+)
+
+const electLong = `Makes the preferred replica, the first in its list, the leader of each partition. Without
+arguments it selects all topics.
+
+--unclean instead elects a live replica for the partitions that have no leader, even if it is
+out of sync. The records that only the other replicas have are then lost, although they were
+acknowledged.
+
+Without --execute, only the plan is printed: topic, partition, leader and candidates. The exit
+code is 3 if a partition has no possible candidate.`
+
+func newClusterElect(h Host, c *cluster) *cobra.Command {
+	var f form
+	var unclean, execute bool
+	cmd := &cobra.Command{
+		Use:     "elect [TOPIC|TOPIC:PARTITIONS…]",
+		Short:   "Elect the preferred leaders, or force an unclean election",
+		Long:    electLong,
+		Example: "  ottla cluster elect --execute\n  ottla cluster elect orders:3 --unclean",
+
+		ValidArgsFunction: c.completeTopics(0),
+
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if unclean && len(args) == 0 {
+				return usageError{errors.New("--unclean can lose records, so it requires the names of the topics")}
+			}
+			selection, err := parseSelection(args, len(args) == 0)
+			if err != nil {
+				return err
+			}
+			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+				plan, blocked, err := s.PlanElections(selection, unclean)
+				if err == nil && execute {
+					err = a.Elect(ctx, plan, unclean)
+				}
+				if err == nil {
+					err = f.Print(h.Out, append([]admin.Election{}, plan...))
+				}
+				switch {
+				case err != nil:
+					return err
+				case len(plan)+len(blocked) == 0:
+					fmt.Fprintln(h.Err, "no election is needed")
+				case execute:
+					fmt.Fprintf(h.Err, "elected %s\n", human.Count(len(plan), "leader", "leaders"))
+				default:
+					printDryRun(h)
+				}
+				if len(blocked) > 0 {
+					return exitError{3, fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync", human.Count(len(blocked), "partition", "partitions"), blocked[0])}
+				}
+				return nil
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect an out-of-sync replica where there is no leader, see above")
+	executeFlag(cmd, &execute)
+	f.flag(cmd)
+	return cmd
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/admin"
+)
+
+func newClusterFeature(h Host, c *cluster) *cobra.Command {
+	cmd := group(&cobra.Command{Use: "feature", Aliases: []string{"features"}, Short: "List and change feature levels, such as metadata.version"})
+	var f form
+	list := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List the features",
+		Long:    "Lists the features. Columns: name, the cluster's level, the lowest and highest level that one of\nthe brokers supports, and the name of the level of metadata.version.",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				features, err := a.Features(ctx)
+				if err != nil {
+					return err
+				}
+				return f.Print(h.Out, features)
+			})
+		},
+	}
+	f.flag(list)
+	cmd.AddCommand(list, newFeatureSet(h, c))
+	return cmd
+}
+
+func newFeatureSet(h Host, c *cluster) *cobra.Command {
+	var f form
+	var downgrade, execute bool
+	cmd := &cobra.Command{
+		Use:   "set FEATURE=LEVEL…",
+		Short: "Change feature levels",
+		Long: "Changes feature levels. Level 0 disables a feature, and metadata.version also takes a release\nsuch as 4.1. An upgrade of metadata.version usually cannot be undone.\n\n" +
+			"Without --execute, the controller only validates the changes.",
+		Example: "  ottla cluster feature set metadata.version=4.4 group.version=1 --execute",
+		Args:    arguments(1, -1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				features, err := a.Features(ctx)
+				if err != nil {
+					return err
+				}
+				changes, err := admin.PlanFeatures(features, args)
+				if err != nil {
+					return err
+				}
+				for _, m := range changes {
+					if m.To < m.From && !downgrade {
+						return fmt.Errorf("%s is at level %d, so level %d is a downgrade; add --downgrade to allow it", m.Name, m.From, m.To)
+					}
+				}
+				if err := a.UpdateFeatures(ctx, changes, !execute); err != nil {
+					return err
+				}
+				if err = f.Print(h.Out, changes); !execute {
+					printDryRun(h)
+				}
+				return err
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&downgrade, "downgrade", false, "allow lower levels, if no metadata is lost")
+	executeFlag(cmd, &execute)
+	f.flag(cmd)
+	return cmd
+}

@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
+)
+
+const voterLong = `
+
+The quorum must be dynamic (controller.quorum.bootstrap.servers). Change one voter at a time, and
+end with an odd number. Without --execute, the change is only described.`
+
+func newClusterVoter(h Host, c *cluster) *cobra.Command {
+	cmd := group(&cobra.Command{Use: "voter", Aliases: []string{"voters"}, Short: "List, add and remove the voters of the controller quorum"})
+	var f form
+	list := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List the voters and observers of the metadata log",
+		Long:    "Lists the replicas of the metadata log. Columns: node, role (leader, follower or observer),\ndirectory ID, end offset, lag in records, endpoints.",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.withQuorum(cmd.Context(), func(_ context.Context, _ *admin.Client, q *admin.Quorum) error { return f.Print(h.Out, q.Replicas) })
+		},
+	}
+	f.flag(list)
+	cmd.AddCommand(list, newVoterAdd(h, c), newVoterRemove(h, c))
+	return cmd
+}
+
+// withQuorum is withAdmin for commands that start by describing the quorum.
+func (c *cluster) withQuorum(ctx context.Context, f func(context.Context, *admin.Client, *admin.Quorum) error) error {
+	return c.withAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
+		q, err := a.DescribeQuorum(ctx)
+		if err != nil {
+			return err
+		}
+		return f(ctx, a, q)
+	})
+}
+
+func parseNodeID(word string) (int32, error) {
+	id, err := strconv.ParseUint(word, 10, 31)
+	if err != nil {
+		return 0, usageError{fmt.Errorf("invalid node ID %q: expected a number", word)}
+	}
+	return int32(id), nil
+}
+
+func newVoterAdd(h Host, c *cluster) *cobra.Command {
+	var execute bool
+	cmd := &cobra.Command{
+		Use:     "add ID LISTENER://HOST:PORT…",
+		Short:   "Make a running controller a voter",
+		Long:    "Makes a running controller a voter. The endpoints are its advertised controller listeners." + voterLong,
+		Example: "  ottla cluster voter add 4 CONTROLLER://node-4:9093 --execute",
+		Args:    arguments(2, -1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := parseNodeID(args[0])
+			if err != nil {
+				return err
+			}
+			listeners, err := admin.ParseEndpoints(args[1:])
+			if err != nil {
+				return err
+			}
+			return c.withQuorum(cmd.Context(), func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
+				r, err := q.Candidate(id)
+				if err != nil {
+					return err
+				}
+				return changeVoter(h, execute, [2]string{"would add", "added"}, r, len(q.Voters())+1, func() error { return a.AddVoter(ctx, r, listeners) })
+			})
+		},
+	}
+	executeFlag(cmd, &execute)
+	return cmd
+}
+
+func newVoterRemove(h Host, c *cluster) *cobra.Command {
+	var execute bool
+	cmd := &cobra.Command{
+		Use:     "remove ID",
+		Short:   "Remove a voter from the quorum",
+		Long:    "Removes a voter from the quorum. If the controller is running, it becomes an observer." + voterLong,
+		Example: "  ottla cluster voter remove 2 --execute",
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := parseNodeID(args[0])
+			if err != nil {
+				return err
+			}
+			return c.withQuorum(cmd.Context(), func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
+				r, err := q.Voter(id)
+				if err != nil {
+					return err
+				}
+				if len(q.Voters()) == 1 {
+					return fmt.Errorf("node %d is the only voter and cannot be removed", id)
+				}
+				return changeVoter(h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1, func() error { return a.RemoveVoter(ctx, r.ID, r.Directory) })
+			})
+		},
+	}
+	executeFlag(cmd, &execute)
+	return cmd
+}
+
+// changeVoter applies or previews a change that leaves the quorum with a number of voters. verbs are
+// the words for the preview and for the result.
+func changeVoter(h Host, execute bool, verbs [2]string, r admin.QuorumReplica, voters int, apply func() error) error {
+	verb := verbs[0]
+	if execute {
+		if err := apply(); err != nil {
+			return fmt.Errorf("voter %d: %w", r.ID, err)
+		}
+		verb = verbs[1]
+	}
+	fmt.Fprintf(h.Out, "%s voter %d (directory %s): a quorum of %d tolerates %s\n", verb, r.ID, r.DirectoryID, voters, human.Count((voters-1)/2, "failure", "failures"))
+	if !execute {
+		printDryRun(h)
+	}
+	return nil
+}

@@ -1,0 +1,214 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/model"
+)
+
+// unknownOffset is the position in an assigned partition until the group's offsets are fetched.
+const unknownOffset = -1
+
+// reader prints the spans of partitions: of all of them, or of those that a group assigns to it.
+type reader struct {
+	cluster *cluster
+	printer *recordPrinter
+	topics  []string
+	spans   map[model.TopicPartition]span
+
+	failures int  // consecutive checks in which a broker did not respond
+	lost     bool // an outage has been reported, and its end has not
+
+	mu       sync.Mutex                     // the group's callbacks run on other goroutines
+	left     map[model.TopicPartition]int64 // the next offset of each partition that has not reached its end
+	assigned bool                           // left is complete
+}
+
+// run prints records until every partition has reached the end of its span, or until the record
+// limit is reached.
+func (r *reader) run(ctx context.Context) error {
+	p := r.printer
+	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}
+	if p.committed {
+		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	client, err := r.cluster.client(append(opts, r.subscription()...)...)
+	if err != nil {
+		return err
+	}
+	defer client.CloseAllowingRebalance()
+	for err == nil && !r.finished() {
+		fetches, stalled := pollOrStall(ctx, client)
+		if ctx.Err() != nil {
+			break
+		}
+		err = r.print(client, fetches)
+		client.AllowRebalance()
+		if stalled && err == nil {
+			p.warnMissing()
+			err = r.checkStalls(ctx, client)
+		}
+		r.watchBrokers()
+	}
+	if errors.Is(err, errEnough) {
+		err = nil
+	}
+	if p.group != "" {
+		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cluster.timeout)
+		defer cancel()
+		if failed := client.CommitMarkedOffsets(commit); failed != nil && err == nil {
+			return fmt.Errorf("group %s: cannot commit the offsets, so records may be printed again: %w", p.group, failed)
+		}
+	}
+	return err
+}
+
+// subscription returns the options that select the partitions.
+func (r *reader) subscription() []kgo.Opt {
+	if r.printer.group != "" {
+		return []kgo.Opt{
+			kgo.ConsumerGroup(r.printer.group), kgo.ConsumeTopics(r.topics...), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll(),
+			kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), // those of Java's and librdkafka's defaults
+			kgo.OnPartitionsAssigned(r.onAssigned), kgo.AdjustFetchOffsetsFn(r.onOffsets),
+		}
+	}
+	offsets := make(map[string]map[int32]kgo.Offset)
+	for tp, s := range r.spans {
+		if s.begin >= s.end {
+			continue
+		}
+		if offsets[tp.Topic] == nil {
+			offsets[tp.Topic] = make(map[int32]kgo.Offset)
+		}
+		offsets[tp.Topic][tp.Partition], r.left[tp] = kgo.NewOffset().At(s.begin), s.begin
+	}
+	r.assigned = true
+	return []kgo.Opt{kgo.ConsumePartitions(offsets)}
+}
+
+// onAssigned receives the member's whole assignment, because the assignors are eager.
+func (r *reader) onAssigned(_ context.Context, _ *kgo.Client, assignment map[string][]int32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.left)
+	for topic, partitions := range assignment {
+		for _, p := range partitions {
+			r.left[model.TopicPartition{Topic: topic, Partition: p}] = unknownOffset
+		}
+	}
+	r.assigned = true
+}
+
+// onOffsets starts the partitions without a committed offset at the beginning of their spans.
+func (r *reader) onOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	for topic, partitions := range offsets {
+		for p, offset := range partitions {
+			tp := model.TopicPartition{Topic: topic, Partition: p}
+			next, s := offset.EpochOffset().Offset, r.spans[tp]
+			if next < 0 {
+				next = s.begin
+				partitions[p] = kgo.NewOffset().At(next)
+			}
+			r.advance(tp, max(next, s.start))
+		}
+	}
+	return offsets, nil
+}
+
+// end returns the offset before which a partition is finished.
+func (r *reader) end(tp model.TopicPartition) int64 {
+	if s, ok := r.spans[tp]; ok || r.printer.until != "" { // a partition that was added later is past any bound
+		return s.end
+	}
+	return math.MaxInt64
+}
+
+// advance sets the next offset of a partition.
+func (r *reader) advance(tp model.TopicPartition, next int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if next >= r.end(tp) { // compaction may have removed the last offset itself
+		delete(r.left, tp)
+	} else {
+		r.left[tp] = next
+	}
+}
+
+func (r *reader) finished() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.assigned && len(r.left) == 0 && (r.printer.group == "" || r.printer.until != "")
+}
+
+// errEnough ends the reading at the record limit.
+var errEnough = errors.New("the record limit is reached")
+
+// print prints the records of a poll, and marks them for a commit once they are written.
+func (r *reader) print(client *kgo.Client, fetches kgo.Fetches) (err error) {
+	p := r.printer
+	for _, e := range fetches.Errors() {
+		if e.Topic == "" && p.group != "" {
+			if err := r.groupError(e.Err); err != nil {
+				return err
+			}
+			continue
+		}
+		return admin.TopicError(fmt.Sprintf("%s, partition %d", e.Topic, e.Partition), e.Err)
+	}
+	var done []*kgo.Record // the last record that was handled in each partition
+	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
+		if err != nil || len(f.Records) == 0 {
+			return
+		}
+		tp := model.TopicPartition{Topic: f.Topic, Partition: f.Partition}
+		var last *kgo.Record
+		if last, err = r.printPartition(f.Records, r.end(tp)); last != nil {
+			done = append(done, last)
+		}
+		r.advance(tp, f.Records[len(f.Records)-1].Offset+1)
+	})
+	if failed := p.out.Flush(); failed != nil {
+		return failed
+	}
+	if len(done) > 0 && r.failures < lostAfter {
+		r.failures = 0
+	}
+	client.MarkCommitRecords(done...)
+	return err
+}
+
+// printPartition prints the records before the offset end, and returns the last one that it handled.
+func (r *reader) printPartition(records []*kgo.Record, end int64) (last *kgo.Record, err error) {
+	p := r.printer
+	for _, record := range records {
+		if record.Offset >= end {
+			break
+		}
+		if last = record; record.Attrs.IsControl() {
+			continue
+		}
+		if err := p.print(record); err != nil {
+			return nil, err
+		}
+		if p.printed+p.bad == int64(p.count) {
+			return last, errEnough
+		}
+	}
+	return last, nil
+}
+
+// groupError returns nil for the end of a group session that the client recovers from by joining again.
+func (r *reader) groupError(err error) error {
+	if admin.IsTransientGroupError(err) {
+		r.reportLost(fmt.Sprintf("lost the membership of group %s: %v", r.printer.group, err))
+		return nil
+	}
+	return fmt.Errorf("group %s: %w", r.printer.group, err)
+}

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"ottla.dev/ottla/internal/cli/kafkatool"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// This file connects package kafkatool to the command line.
+
+// kafkaTool returns the name and the arguments of the Kafka script that the program is invoked as:
+// through a link such as kafka-topics.sh, or with that name as its first argument.
+func (h Host) kafkaTool() (name string, args []string) {
+	if name = filepath.Base(h.Program); slices.Contains(kafkatool.Names(), strings.TrimSuffix(name, ".sh")) {
+		return name, h.Args
+	}
+	if len(h.Args) > 0 && strings.HasPrefix(h.Args[0], "kafka-") {
+		return h.Args[0], h.Args[1:]
+	}
+	return "", nil
+}
+
+func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {
+	h.Program = "ottla"
+	in, isFile := h.In.(*os.File)
+	release, _, _ := strings.Cut(feature.MetadataVersionName(feature.MetadataLatest), "-")
+	env := kafkatool.Env{
+		In:  &lazyReader{open: func() io.Reader { return until(ctx, h.In) }},
+		Out: h.Out, Err: h.Err, Terminal: isFile && output.IsTerminal(in) && output.IsTerminal(h.Out),
+		Version: fmt.Sprintf("%s.0 (Ottla %s)", release, version()),
+		Connect: h.connectKafkaTool, Properties: readProperties, LogDirs: describeLogDirs, Detach: h.detach,
+		Ottla: func(ctx context.Context, out io.Writer, args ...string) error {
+			inner := h
+			inner.Out, inner.Args = out, args
+			return execute(ctx, inner)
+		},
+	}
+	return kafkatool.Run(ctx, env, name, args)
+}
+
+// lazyReader opens its source at the first read, so that a tool that needs no input leaves it to the
+// calling script.
+type lazyReader struct {
+	open func() io.Reader
+	r    io.Reader
+}
+
+func (l *lazyReader) Read(p []byte) (int, error) {
+	if l.r == nil {
+		l.r = l.open()
+	}
+	return l.r.Read(p)
+}
+
+// connectKafkaTool ignores profiles and Ottla's environment variables, like Kafka's tools.
+func (h Host) connectKafkaTool(servers, file string, overrides []string) (kafkatool.Cluster, error) {
+	c := &cluster{servers: servers, config: file, overrides: overrides, timeout: 30 * time.Second, changed: func(string) bool { return true }}
+	resolved, err := c.resolve()
+	if err != nil {
+		return kafkatool.Cluster{}, err
+	}
+	return kafkatool.Cluster{Properties: resolved.props, Client: c.client, Explain: c.explain}, nil
+}
+
+func readProperties(file string) (map[string]string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	return config.ParseProperties(text)
+}
+
+func describeLogDirs(file string) (dirs []kafkatool.LogDir, err error) {
+	s, err := storageSettings(file)
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range logDirPaths(s) {
+		_, err := os.Stat(path)
+		d := kafkatool.LogDir{Path: path, Exists: err == nil, Metadata: path == s.MetadataLogDir()}
+		if meta, err := format.PeekMeta(vfs.OS(), path); err == nil {
+			d.Meta = &meta
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		dirs = append(dirs, d)
+	}
+	return dirs, nil
+}
+
+// detach runs a command in a new session, with its output in the file that Kafka's script uses.
+func (h Host) detach(args ...string) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	dir := cmp.Or(os.Getenv("LOG_DIR"), "logs")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return fmt.Errorf("%w; set LOG_DIR to a directory for the node's output", err)
+	}
+	log, err := os.OpenFile(filepath.Join(dir, "kafkaServer.out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := &exec.Cmd{Path: program, Args: append([]string{"ottla"}, args...), Stdout: log, Stderr: log, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	fmt.Fprintf(h.Err, "started process %d, which writes to %s\n", cmd.Process.Pid, log.Name())
+	return cmd.Process.Release()
+}

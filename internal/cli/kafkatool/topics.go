@@ -1,0 +1,183 @@
+package kafkatool
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/model"
+)
+
+const topicOptions = connection + `list create alter describe delete topic= topic-id= partitions= replication-factor= replica-assignment=
+	config= if-exists if-not-exists exclude-internal topics-with-overrides
+	under-replicated-partitions unavailable-partitions under-min-isr-partitions at-min-isr-partitions`
+
+func (c *call) topics(ctx context.Context) error {
+	action, err := c.oneOf("list", "describe", "create", "alter", "delete")
+	if err != nil {
+		return err
+	}
+	partitions, factor := c.number("partitions", 32, -1), c.number("replication-factor", 16, -1)
+	switch {
+	case !c.has("topic") && action != "list" && action != "describe":
+		return errors.New(`missing required argument "[topic]"`)
+	case c.has("config") && action != "create":
+		return fmt.Errorf("--config cannot be used with --%s; use kafka-configs", action)
+	case action == "alter" && !c.has("partitions"):
+		return errors.New(`missing required argument "[partitions]"`)
+	case action == "create" && c.has("replica-assignment") && (c.has("partitions") || c.has("replication-factor")):
+		return errors.New("--replica-assignment cannot be used with --partitions or --replication-factor")
+	}
+	if err := c.connect(ctx, 0); err != nil {
+		return err
+	}
+	if action == "create" {
+		err = c.createTopic(ctx, int32(partitions), int16(factor))
+	} else {
+		err = c.withTopics(ctx, action, int32(partitions))
+	}
+	if err != nil {
+		c.printf("Error while executing topic command : %v", c.explain(err))
+		return errReported
+	}
+	return nil
+}
+
+// parseAssignment parses replicas such as 1:2,2:3, with a comma between partitions.
+func parseAssignment(text string) (assignment [][]int32, err error) {
+	for _, partition := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' }) {
+		var replicas []int32
+		for word := range strings.SplitSeq(partition, ":") {
+			id, err := strconv.ParseInt(strings.TrimSpace(word), 10, 32)
+			if err != nil {
+				return nil, fmt.Errorf("invalid --replica-assignment %q: expected broker IDs such as 1:2,2:3", text)
+			}
+			replicas = append(replicas, int32(id))
+		}
+		assignment = append(assignment, replicas)
+	}
+	return assignment, nil
+}
+
+func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) error {
+	t := kmsg.NewCreateTopicsRequestTopic()
+	t.Topic, t.NumPartitions, t.ReplicationFactor = c.get("topic"), partitions, factor
+	if strings.ContainsAny(t.Topic, "._") {
+		c.printf("WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid issues it is best to use either, but not both.")
+	}
+	configs := make(map[string]string)
+	assignment, err := parseAssignment(c.get("replica-assignment"))
+	if err = cmp.Or(err, c.pairs("config", configs)); err != nil {
+		return err
+	}
+	for name, value := range configs {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(strings.TrimSpace(value))})
+	}
+	for p, replicas := range assignment {
+		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: replicas})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, t)
+	resp, err := req.RequestWith(ctx, c.client)
+	if err != nil || len(resp.Topics) != 1 {
+		return cmp.Or(err, admin.ErrNoResult)
+	}
+	err = admin.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+	if err == nil {
+		c.printf("Created topic %s.", t.Topic)
+	} else if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
+		return nil
+	}
+	return err
+}
+
+// topicPattern returns the test for Kafka's topic filters: a regular expression in which commas
+// separate alternatives.
+func topicPattern(filter string) (func(string) bool, error) {
+	re, err := java.Pattern(strings.Trim(strings.NewReplacer(",", "|", " ", "").Replace(filter), `"'`))
+	if err != nil {
+		return nil, fmt.Errorf("%s is an invalid regex: %w", filter, err)
+	}
+	return re.MatchString, nil
+}
+
+// selectTopics returns the topics that the options select, by name.
+func (c *call) selectTopics(ctx context.Context) ([]kadm.TopicDetail, error) {
+	filter := ".*"
+	if c.has("topic") && !c.has("topic-id") {
+		filter = c.get("topic")
+	}
+	matches, err := topicPattern(filter)
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.adm.ListTopicsWithInternal(ctx)
+	return slices.DeleteFunc(all.Sorted(), func(t kadm.TopicDetail) bool {
+		return !matches(t.Topic) || t.IsInternal && c.has("exclude-internal") || c.has("topic-id") && model.UUID(t.ID).String() != c.get("topic-id")
+	}), err
+}
+
+func (c *call) withTopics(ctx context.Context, action string, partitions int32) error {
+	topics, err := c.selectTopics(ctx)
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.Topic)
+	}
+	switch {
+	case err != nil:
+		return err
+	case action == "list":
+		c.printf("%s", strings.Join(names, "\n"))
+		return nil
+	case len(topics) == 0 && c.has("topic-id") && !c.has("if-exists"):
+		return fmt.Errorf("TopicId '%s' does not exist as expected", c.get("topic-id"))
+	case len(topics) == 0 && c.has("topic") && !c.has("if-exists"):
+		return fmt.Errorf("Topic '%s' does not exist as expected", c.get("topic")) //nolint:staticcheck // Kafka's text
+	case len(topics) == 0:
+		return nil
+	case action == "describe":
+		return c.describeTopics(ctx, topics, names)
+	case action == "alter":
+		return c.addPartitions(ctx, topics, partitions)
+	}
+	deleted, err := c.adm.DeleteTopics(ctx, names...)
+	for _, r := range deleted.Sorted() {
+		if r.Err != nil {
+			return admin.WithMessage(r.Err, r.ErrMessage)
+		}
+	}
+	return err
+}
+
+func (c *call) addPartitions(ctx context.Context, topics []kadm.TopicDetail, total int32) error {
+	assignment, err := parseAssignment(c.get("replica-assignment"))
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrCreatePartitionsRequest()
+	for _, t := range topics {
+		r := kmsg.CreatePartitionsRequestTopic{Topic: t.Topic, Count: total}
+		for _, replicas := range assignment[min(len(assignment), len(t.Partitions)):] { // the option also lists the existing partitions
+			r.Assignment = append(r.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
+		}
+		req.Topics = append(req.Topics, r)
+	}
+	resp, err := req.RequestWith(ctx, c.client)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		err = cmp.Or(err, admin.ResponseError(t.ErrorCode, t.ErrorMessage))
+	}
+	return err
+}
