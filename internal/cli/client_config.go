@@ -161,7 +161,7 @@ func parseClientFile(text []byte, dir string, files *readFiles) (map[string]stri
 // applyOverrides copies overrides to props. An override with librdkafka's name also replaces the
 // properties that set the same thing under Kafka's names.
 func applyOverrides(props, overrides map[string]string) {
-	for name, replaced := range map[string]string{
+	for name, replaced := range map[string]string{ //nolint:gosec // property names, not credentials
 		"sasl.mechanisms": "sasl.mechanism", "sasl.username": "sasl.jaas.config", "sasl.password": "sasl.jaas.config",
 		"ssl.ca.location": "ssl.truststore.", "ssl.ca.pem": "ssl.truststore.", "ssl.key.location": "ssl.keystore.", "ssl.key.pem": "ssl.keystore.",
 	} {

@@ -1,6 +1,6 @@
 // Package kafkatool implements the scripts of Apache Kafka that health checks and init scripts call,
 // such as kafka-topics.sh. Each takes the script's common options and prints its output, so that
-// callers that parse the output keep working. An option that is not implemented is an error.
+// callers that parse the output keep working. An unsupported option is an error.
 //
 // Run is the entry point. It gets its streams, its connection and the commands that run a node from
 // the caller, through Env, and keeps no state between calls.
