@@ -218,10 +218,11 @@ func makeDirs(fsys vfs.FS, path string) error {
 func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 	names := make(map[string]bool, len(entries))
 	for _, e := range entries {
-		names[e.Name()] = true
+		if !format.IsClutter(e.Name()) {
+			names[e.Name()] = true
+		}
 	}
 	delete(names, format.LockName)
-	delete(names, "lost+found") // created by the file system
 	for _, tmp := range []string{format.MetaName + format.TmpSuffix, format.MarkerName + format.TmpSuffix} {
 		if names[tmp] { // left by a crash during formatting
 			delete(names, tmp)

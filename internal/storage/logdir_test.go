@@ -38,7 +38,11 @@ func TestLogDirOwnership(t *testing.T) {
 		want  error
 		says  string
 	}{
-		"empty":            {setUp: func(*vfs.Mem) {}},
+		"empty": {setUp: func(*vfs.Mem) {}},
+		"hidden clutter": {setUp: func(m *vfs.Mem) {
+			_ = m.MkdirAll(testRoot+"/.snapshot", 0o755)
+			_ = m.MkdirAll(testRoot+"/.gitkeep", 0o755)
+		}},
 		"lost+found only":  {setUp: func(m *vfs.Mem) { _ = m.MkdirAll(testRoot+"/lost+found", 0o755) }},
 		"half formatted":   {setUp: func(m *vfs.Mem) { write(m, format.MarkerName, markerText); write(m, "meta.properties.tmp", "x") }},
 		"some file":        {setUp: func(m *vfs.Mem) { write(m, "notes.txt", "x") }, want: format.ErrForeign, says: "notes.txt"},

@@ -179,7 +179,7 @@ func (k *Checker) otherDir(r *LogDir, path string) {
 		k.addNote(r, path, "stray partition that the cluster metadata did not assign here; startup ignores it. Remove it if its records are not needed")
 	case strings.HasSuffix(name, format.FutureSuffix):
 		k.addNote(r, path, "future replica: an incomplete copy of a partition that is moving to this log directory")
-	case name == "lost+found", name == "remote-log-index-cache":
+	case format.IsClutter(name), name == "remote-log-index-cache":
 	default:
 		k.addNote(r, path, "not a partition directory")
 	}
