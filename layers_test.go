@@ -111,6 +111,7 @@ var fences = []fence{
 		"the broker must not depend on a Kafka client",
 	},
 	{"github.com/klauspost/compress/...", "internal/batch connect/...", "in the broker, only the batch package may depend on compression libraries"},
+	{"github.com/jcmturner/...", "internal/security/kerberos", "only the kerberos package may depend on the Kerberos library"},
 	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
 	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},

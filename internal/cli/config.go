@@ -28,7 +28,7 @@ func newConfig(h Host) *cobra.Command {
 	c := new(cluster)
 	cmd := group(&cobra.Command{Use: "config", Short: "Show and change configs of topics, brokers, groups and client metrics", Long: configLong})
 	c.flags(cmd)
-	cmd.AddCommand(newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c))
+	cmd.AddCommand(newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c), newConfigValidate(h))
 	return cmd
 }
 

@@ -89,7 +89,7 @@ func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 	var log bytes.Buffer
 	file := saved(t, t.TempDir(), "s", asUTF16("process.roles=broker,controller\r\nnode.id=7\r\ncontroller.listener.names=CONTROLLER\r\n"+
 		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\r\nssl.key.password=hunter2\r\n"))
-	s, err := loadSettings([]string{file}, nil, slog.New(slog.NewTextHandler(&log, nil)), config.Load)
+	s, err := (&settingsSource{file: file}).load(slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil || s.NodeID() != 7 {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 
 func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
 	environ := []string{"KAFKA_NODE_ID=1", "KAFKA_CFG_LISTENERS=x", "KAFKA_HEAP_OPTS=x", "KAFKA_PORT_9092_TCP=x", "KAFKA_RACK=a", "HOME=/"}
-	got := ignoredVariables(environ, map[string]string{"broker.rack": "${env:KAFKA_RACK}"})
+	got := config.PropertyVariables(environ, map[string]string{"broker.rack": "${env:KAFKA_RACK}"})
 	if !slices.Equal(got, []string{"KAFKA_CFG_LISTENERS", "KAFKA_NODE_ID"}) {
 		t.Error(got)
 	}

@@ -2,16 +2,12 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,6 +25,10 @@ HTTP 8080) with its data in ./ottla-data. FILE is the server.properties of an Ap
 KRaft node, which works unchanged; --set overrides it. ${env:NAME} and ${file:path:key} in
 values are expanded if config.providers enables them.
 
+With --env, the KAFKA_* variables and CLUSTER_ID of the apache/kafka, Confluent and Bitnami
+images override FILE, and --set overrides them. A JAAS file that KAFKA_OPTS names with
+-Djava.security.auth.login.config is always read.
+
 Empty log directories are formatted automatically. A record is flushed to disk before it is
 acknowledged, unless log.flush.interval.messages is set. The node logs to stderr.
 
@@ -42,7 +42,7 @@ const closeTimeout = 30 * time.Second
 const servicesCloseTimeout = 15 * time.Second
 
 func newServe(h Host) *cobra.Command {
-	var set []string
+	var src settingsSource
 	var quiet bool
 	var level slog.Level
 	cmd := &cobra.Command{
@@ -54,98 +54,37 @@ func newServe(h Host) *cobra.Command {
   ottla serve --set listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://127.0.0.1:19093`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if src.env && !cmd.Flags().Changed("log-level") {
+				level = containerLogLevel()
+			}
 			log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: level}))
-			var referenced readFiles
-			s, err := referenced.loadSettings(args, set, log, config.Load)
+			src.file = strings.Join(args, "")
+			s, err := src.load(log)
 			if err != nil {
 				return err
 			}
 			if err := h.checkEmbedding(s); err != nil {
 				return err
 			}
+			if src.env && inContainer() {
+				if err := becomeDataOwner(s, log); err != nil {
+					return fmt.Errorf("changing to the owner of the log directory: %w", err)
+				}
+			}
+			if src.env {
+				if err := formatFromEnvironment(s, src.environment, log); err != nil {
+					return err
+				}
+			}
 			limitMemory(log)
 			unmapInitPages()
-			return serve(cmd.Context(), h, Node{Settings: s, File: strings.Join(args, ""), Referenced: referenced, Log: log}, quiet)
+			return serve(cmd.Context(), h, Node{Settings: s, File: src.file, Referenced: append(src.referenced, s.Keytabs()...), Log: log}, quiet)
 		},
 	}
-	cmd.Flags().StringArrayVar(&set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)")
-	cmd.Flags().Var(cmd.Flags().Lookup("set").Value, "override", "same as --set `key=value`, as in kafka-server-start")
+	src.flags(cmd)
 	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not print the startup summary")
 	cmd.Flags().TextVar(&level, "log-level", slog.LevelInfo, "minimum log `level`: debug, info, warn or error")
 	return cmd
-}
-
-// loadSettings builds a configuration from the file in args, or from the defaults, plus the
-// overrides in set. load is config.Load or config.LoadOffline.
-func loadSettings(args, set []string, log *slog.Logger, load func(map[string]string) (*config.Config, []config.Warning, error)) (*config.Config, error) {
-	return new(readFiles).loadSettings(args, set, log, load)
-}
-
-// loadSettings also records the files that references read.
-func (f *readFiles) loadSettings(args, set []string, log *slog.Logger, load func(map[string]string) (*config.Config, []config.Warning, error)) (*config.Config, error) {
-	props := config.Default()
-	ours := map[string]bool{} // keys that have built-in values, which cause no warnings
-	if len(args) == 1 {
-		text, err := os.ReadFile(args[0])
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("configuration file %s not found; docs/users/getting-started.md has a minimal example", args[0])
-		}
-		if err != nil {
-			return nil, fmt.Errorf("configuration: %w", err)
-		}
-		if props, err = config.ParseProperties(text); err != nil {
-			return nil, fmt.Errorf("%s: %w", args[0], err)
-		}
-	} else {
-		for key := range props {
-			ours[key] = true
-		}
-	}
-	for _, kv := range set {
-		key, value, ok := strings.Cut(kv, "=")
-		if !ok {
-			return nil, usageError{fmt.Errorf("invalid --set %s: expected key=value", kv)}
-		}
-		key = strings.TrimSpace(key)
-		props[key], ours[key] = strings.TrimSpace(value), false
-	}
-	if names := ignoredVariables(os.Environ(), props); len(names) > 0 {
-		log.Warn("KAFKA_* environment variables are ignored; set the properties in a file or with --set", "variables", strings.Join(names, ","))
-	}
-	for _, key := range slices.Sorted(maps.Keys(props)) {
-		if _, known := config.Lookup(key); known && isQuoted(strings.TrimSpace(props[key])) {
-			log.Warn("the quotes around a property's value are part of the value", "property", key)
-		}
-	}
-	props, err := config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: f.read})
-	if err != nil {
-		return nil, err
-	}
-	s, warnings, err := load(props)
-	for _, w := range warnings {
-		if !ours[w.Key] && !w.Note {
-			log.Warn(w.String())
-		}
-	}
-	return s, err
-}
-
-// ignoredVariables returns the names of the KAFKA_* environment variables that Kafka's container
-// images would convert to properties but Ottla ignores. It omits variables that a property refers
-// to, JVM settings, and Kubernetes service variables.
-func ignoredVariables(environ []string, props map[string]string) (names []string) {
-	values := strings.Join(slices.Collect(maps.Values(props)), "\n")
-	for _, variable := range environ {
-		name, _, _ := strings.Cut(variable, "=")
-		rest, ok := strings.CutPrefix(name, "KAFKA_")
-		other := rest == "HOME" || rest == "VERSION" || strings.HasSuffix(rest, "OPTS") ||
-			strings.Contains(name+"_", "_PORT_") || strings.HasSuffix(name, "_SERVICE_HOST")
-		if ok && !other && !strings.Contains(values, ":"+name+"}") {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }
 
 func serve(ctx context.Context, h Host, self Node, quiet bool) error {
@@ -165,6 +104,9 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 		services, failed = h.Services.Embed(ctx, self)
 	}
 	if failed == nil {
+		if inContainer() { // Testcontainers and health checks wait for these words in the log
+			log.Info("Kafka Server started (Transitioning from RECOVERY to RUNNING)")
+		}
 		if !quiet {
 			printReady(h, s, n, services, time.Since(began))
 		}

@@ -44,7 +44,8 @@ func randomUint64() uint64 {
 }
 
 func newStorageFormat(h Host) *cobra.Command {
-	var file, cluster string
+	var src settingsSource
+	var cluster string
 	var ignore bool
 	var begin quorumBootstrap
 	cmd := &cobra.Command{
@@ -58,7 +59,7 @@ func newStorageFormat(h Host) *cobra.Command {
 			if cluster == "" {
 				return usageError{errors.New("--cluster-id is required; generate one with `ottla storage random-uuid`")}
 			}
-			s, err := storageSettings(file)
+			s, err := storageSettings(&src)
 			if err != nil {
 				return err
 			}
@@ -69,7 +70,8 @@ func newStorageFormat(h Host) *cobra.Command {
 			return formatLogDirs(h, &begin, model.ClusterID(cluster), ignore)
 		},
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
+	src.envFlag(cmd)
+	cmd.Flags().StringVarP(&src.file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
 	cmd.Flags().StringVarP(&cluster, "cluster-id", "t", "", "`id` of the cluster")
 	cmd.Flags().BoolVarP(&ignore, "ignore-formatted", "g", false, "skip directories that are already formatted")
 	cmd.Flags().BoolVarP(&begin.standalone, "standalone", "s", false, "bootstrap a quorum with this controller as the only voter")
@@ -116,13 +118,13 @@ func formatLogDirs(h Host, begin *quorumBootstrap, id model.ClusterID, ignore bo
 }
 
 func newStorageInfo(h Host) *cobra.Command {
-	var file string
+	var src settingsSource
 	cmd := &cobra.Command{
 		Use:   "info",
 		Short: "Show the node, cluster and directory IDs of each log directory",
 		Args:  arguments(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			s, err := storageSettings(file)
+			s, err := storageSettings(&src)
 			if err != nil {
 				return err
 			}
@@ -145,16 +147,15 @@ func newStorageInfo(h Host) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
+	src.envFlag(cmd)
+	cmd.Flags().StringVarP(&src.file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
 	return cmd
 }
 
-func storageSettings(file string) (*config.Config, error) {
-	var args []string
-	if file != "" {
-		args = []string{file}
-	}
-	return loadSettings(args, nil, slog.New(slog.DiscardHandler), config.LoadOffline)
+// storageSettings loads a node's configuration for a command that only uses its log directories.
+func storageSettings(src *settingsSource) (*config.Config, error) {
+	src.offline = true
+	return src.load(slog.New(slog.DiscardHandler))
 }
 
 // logDirPaths returns log.dirs, preceded by metadata.log.dir if that is not among them.

@@ -140,7 +140,7 @@ func (b *quorumBootstrap) write(dir model.UUID) error {
 }
 
 func newStorageRecover(h Host) *cobra.Command {
-	var file string
+	var src settingsSource
 	var accept bool
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -161,14 +161,15 @@ part. Partitions that are missing from that part get the suffix -stray at the ne
   ottla storage recover --config server.properties --accept-loss`,
 		Args: arguments(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			s, err := storageSettings(file)
+			s, err := storageSettings(&src)
 			if err != nil {
 				return err
 			}
 			return recoverQuorum(h, s, accept)
 		},
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "`file` with the node's properties (default: the defaults of ottla serve)")
+	src.envFlag(cmd)
+	cmd.Flags().StringVarP(&src.file, "config", "c", "", "`file` with the node's properties (default: the defaults of ottla serve)")
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "perform the recovery, accepting the loss of metadata that only the other controllers had")
 	return cmd
 }

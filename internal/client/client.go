@@ -92,20 +92,24 @@ func tlsDialer(props map[string]string, fs vfs.FS) (func(ctx context.Context, ne
 // saslMechanism returns the mechanism that sasl.mechanism and sasl.jaas.config describe.
 func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	mechanism := strings.ToUpper(props["sasl.mechanism"])
+	if mechanism == "" && (props["sasl.kerberos.service.name"] != "" || strings.Contains(props["sasl.jaas.config"], "Krb5LoginModule")) {
+		mechanism = config.GSSAPI // Kafka's default
+	}
 	switch mechanism {
 	case config.Plain, config.ScramSHA256, config.ScramSHA512:
 	case config.OAuthBearer:
 		return oauthBearer(props, fs)
+	case config.GSSAPI:
+		return newGSSAPI(props, fs)
 	default:
-		return nil, fmt.Errorf("unsupported sasl.mechanism %q: expected %s, %s, %s or %s", props["sasl.mechanism"], config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer)
+		return nil, fmt.Errorf("unsupported sasl.mechanism %q: expected %s, %s, %s, %s or %s", props["sasl.mechanism"], config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
 	}
-	text := props["sasl.jaas.config"]
-	if text == "" {
-		return nil, errors.New("sasl.jaas.config is missing: it must contain the username and password")
-	}
-	m, err := config.ParseJAAS(text)
+	m, err := loginModule(props, mechanism, fs)
 	if err != nil {
-		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+		return nil, err
+	}
+	if m == nil {
+		return nil, errors.New("sasl.jaas.config is missing: it must contain the username and password")
 	}
 	user, password := m.Options["username"], m.Options["password"]
 	if user == "" || password == "" {

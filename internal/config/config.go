@@ -11,6 +11,9 @@
 //
 //	ParseProperties → Resolve (${env:…}, ${file:…}) → Load → *Config
 //
+// ReadEnvironment adds the variables of Kafka's container images before Resolve, and ReadJVM reads
+// the JAAS file that KAFKA_OPTS names.
+//
 // Load reports all errors at once, each with the key, the value and the valid values.
 //
 // A *Config is immutable. A dynamic config change creates a new one (see Config.Dynamic), and
@@ -40,6 +43,7 @@ type Config struct {
 	// resolved from sources.
 	rawCluster, rawBroker map[string]string
 	sources               Sources
+	jvm                   JVM
 
 	values map[string]value // effective value of each row of the broker table
 
@@ -69,19 +73,22 @@ func (w Warning) String() string { return fmt.Sprintf("%s=%s: %s", w.Key, w.Valu
 // Load validates props and returns the resulting configuration. The error joins all validation
 // errors (errors.Join). Warnings are returned even if there is an error. References (${…}) must
 // already have been replaced by Resolve.
-func Load(props map[string]string) (*Config, []Warning, error) { return load(props, false) }
+func Load(props map[string]string) (*Config, []Warning, error) { return load(props, JVM{}, false) }
 
 // LoadOffline is like Load, for tools that only format or read the node's log directories and open
 // no listeners. It does not require keys, certificates or SASL credentials.
-func LoadOffline(props map[string]string) (*Config, []Warning, error) { return load(props, true) }
+func LoadOffline(props map[string]string) (*Config, []Warning, error) {
+	return load(props, JVM{}, true)
+}
 
-func load(props map[string]string, offline bool) (*Config, []Warning, error) {
-	l := &loader{offline: offline, c: &Config{static: maps.Clone(props), values: make(map[string]value, len(brokerTable().rows))}}
+func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, error) {
+	l := &loader{offline: offline, c: &Config{jvm: jvm, static: maps.Clone(props), values: make(map[string]value, len(brokerTable().rows))}}
 	if l.c.static == nil {
 		l.c.static = make(map[string]string)
 	}
 	l.aliasBrokerID()
 	l.unresolved()
+	l.dropOldTLS()
 	l.keys()
 	l.properties()
 	if !l.skipNetwork {
@@ -128,7 +135,7 @@ func looksSecret(key string) bool {
 	key = strings.ToLower(key)
 	// Options of sasl.jaas.config start with user_. They are parsed as keys if the previous line
 	// lacks its continuation backslash.
-	return strings.Contains(key, "passw") || strings.Contains(key, "user_") || strings.Contains(key, "secret") || strings.Contains(key, "jaas") || strings.Contains(key, "token") || strings.HasSuffix(key, ".key")
+	return strings.Contains(key, "passw") || strings.Contains(key, "user_") || strings.Contains(key, "secret") || strings.Contains(key, "jaas") || strings.Contains(key, "token") || strings.Contains(key, "user.info") || strings.Contains(key, "license") || strings.Contains(key, "credential") || strings.HasSuffix(key, ".pem") || strings.HasSuffix(key, ".key")
 }
 
 // aliasBrokerID treats broker.id as an alias of node.id: setting either one sets both.
@@ -275,6 +282,12 @@ func (c *Config) IsSet(name string) bool {
 	return ok
 }
 
+// IsDefault reports whether a property has its default value, whether or not it was set.
+func (c *Config) IsDefault(name string) bool {
+	p, _ := Lookup(name)
+	return p.isDefault(c.get(name))
+}
+
 // given reports whether a property was set explicitly, either statically or dynamically.
 func (c *Config) given(name string) bool {
 	for _, layer := range c.layers() {
@@ -296,7 +309,7 @@ func (c *Config) With(overrides map[string]string) (*Config, []Warning, error) {
 		delete(props, "broker.id")
 	}
 	maps.Copy(props, overrides)
-	next, warnings, err := Load(props)
+	next, warnings, err := c.jvm.Load(props)
 	if err != nil {
 		return nil, warnings, err
 	}

@@ -118,7 +118,7 @@ func TestTheFileThatKafkaShipsStartsANode(t *testing.T) {
 }
 
 func TestAllMistakesAreReportedAtOnceWithKeyValueAndWhatIsAllowed(t *testing.T) {
-	_, _, err := Load(profile("num.partitions", "0", "log.segment.bytes", "big", "authorizer.class.name", "x.Y", "super.users", "ann", "zookeeper.connect", "zk:1", "sasl.enabled.mechanims", "PLAIN", "ottla.http.listner", "x", "log.dirs", "/a,/b,/a/"))
+	_, _, err := Load(profile("num.partitions", "0", "log.segment.bytes", "big", "authorizer.class.name", "x.Y", "super.users", "ann", "sasl.enabled.mechanims", "PLAIN", "ottla.http.listner", "x", "log.dirs", "/a,/b,/a/"))
 	if err == nil {
 		t.Fatal("taken")
 	}
@@ -127,7 +127,6 @@ func TestAllMistakesAreReportedAtOnceWithKeyValueAndWhatIsAllowed(t *testing.T) 
 		"log.segment.bytes=big: must be an integer from -2147483648 to 2147483647",
 		`authorizer.class.name=x.Y: rejected: Java authorizer classes cannot be loaded, so their rules would not be enforced; use org.apache.kafka.metadata.authorizer.StandardAuthorizer`,
 		`super.users=ann: principal "ann": want type:name`,
-		"zookeeper.connect=zk:1: ZooKeeper mode was removed in Kafka 4.0",
 		"ottla.http.listner=x: unknown property; did you mean ottla.http.listener?",
 		"log.dirs=/a,/b,/a/: /a and /a/ are the same directory",
 		"sasl.enabled.mechanims=[hidden]: unknown property; did you mean sasl.enabled.mechanisms?",
@@ -152,6 +151,14 @@ func TestWarnings(t *testing.T) {
 		{"log.retention.hours", "24", false, ""},
 		{"num.io.threads", "16", true, "has no effect: Ottla uses goroutines"},
 		{"num.io.threads", "8", true, ""},
+		{"zookeeper.connect", "zk:1", false, "ignored: ZooKeeper mode was removed in Kafka 4.0"},
+		{"sasl.mechanism", "PLAIN", false, "this is a client property"},
+		{"ssl.key.credentials", "creds", false, "only container images read this setting"},
+		{"ssl.enabled.mechanisms", "PLAIN", false, "unknown property, ignored"},
+		{"ssl.enabled.protocols", "TLSv1.2,TLSv1.1,TLSv1", false, "stay disabled"},
+		{"listener.name.other.ssl.keystore.password", "hunter2", false, "[hidden]: ignored: unknown listener OTHER"},
+		{"listener.name.plaintext.sasl.jaas.config", "hunter2", false, "[hidden]: ignored: the name must include a SASL mechanism"},
+		{"listener.name.sasl.ssl.plain.sasl.jaas.config", "hunter2", false, "write an underscore in a listener's name as __"},
 		{"my.plugin.option", "x", false, "unknown property, ignored"},
 		{"listeners", "PLAINTEXT://10.0.0.1:9092,CONTROLLER://[::1]:9093", false, "anyone who can reach PLAINTEXT://10.0.0.1:9092 may read"},
 		{"listeners", "PLAINTEXT://localhost:9092,CONTROLLER://127.0.0.2:9093", false, ""},

@@ -49,8 +49,12 @@ lists every Kafka 4.4 property and the Ottla-specific ones. The Supported column
 | no effect | The property tunes something that Ottla does not have and does not need. |
 | rejected | A value other than the default prevents startup, because ignoring it would open access, weaken durability or change behaviour that you rely on. |
 
-Properties that Kafka has removed (` + "`zookeeper.connect`" + `, ` + "`inter.broker.protocol.version`" + `, …) and unknown properties that start with
-` + "`ssl.`" + `, ` + "`sasl.`" + ` or ` + "`ottla.`" + ` also prevent startup. Other unknown properties only cause a warning. All errors in a file are reported at once.
+Whatever Kafka 4 ignores causes only a warning: removed properties (` + "`zookeeper.connect`" + `, ` + "`inter.broker.protocol.version`" + `, …),
+client properties, overrides for unknown listeners and other unknown names. The exceptions prevent startup: an unknown ` + "`ottla.`" + ` property, and a name that looks
+like a misspelt security property, such as ` + "`ssl.client.atuh`" + `. All errors are reported at once, and ` + "`ottla config validate FILE`" + ` reports them without starting a node.
+
+` + "`--set key=value`" + ` (or ` + "`--override`" + `) overrides the file. [Containers](containers.md#environment-variables) describes the ` + "`KAFKA_*`" + ` environment variables,
+and [Security](security.md#jaas-files) the JAAS file. A listener without a host advertises the machine's canonical host name.
 
 To override an ` + "`ssl.*`" + ` or ` + "`sasl.*`" + ` property or ` + "`connections.max.reauth.ms`" + ` for one listener, set ` + "`listener.name.<listener>.<property>`" + `.
 To override it for one SASL mechanism on that listener, set ` + "`listener.name.<listener>.<mechanism>.<property>`" + `. Write the listener and

@@ -37,6 +37,15 @@ var ErrJAAS = errors.New("invalid JAAS configuration (expected: Class required o
 // ParseJAAS parses the value of sasl.jaas.config, which contains exactly one login module.
 func ParseJAAS(text string) (*LoginModule, error) {
 	t := jaasText{left: text}
+	m, err := t.module()
+	if t.space(); err == nil && t.left != "" {
+		return nil, fmt.Errorf("%w: unexpected text after the first ;", ErrJAAS)
+	}
+	return m, err
+}
+
+// module reads one login module, including its semicolon.
+func (t *jaasText) module() (*LoginModule, error) {
 	m := &LoginModule{Options: make(map[string]string)}
 	m.Class = t.word()
 	switch flag := t.word(); {
@@ -46,7 +55,7 @@ func ParseJAAS(text string) (*LoginModule, error) {
 		return nil, fmt.Errorf("%w: the class name must be followed by one of required, requisite, sufficient, optional", ErrJAAS)
 	}
 	for !t.symbol(';') {
-		key := t.word()
+		key, _ := t.value() // a name such as "user_a@b" is quoted
 		if key == "" || !t.symbol('=') {
 			return nil, fmt.Errorf("%w: option %d is not name=value, or the ; at the end is missing", ErrJAAS, len(m.Options)+1)
 		}
@@ -56,14 +65,14 @@ func ParseJAAS(text string) (*LoginModule, error) {
 		}
 		m.Options[key] = value
 	}
-	if t.space(); t.left != "" {
-		return nil, fmt.Errorf("%w: unexpected text after the first ;", ErrJAAS)
-	}
 	return m, nil
 }
 
 // jaasText is a scanner over the unread part of a JAAS configuration.
-type jaasText struct{ left string }
+type jaasText struct {
+	left string
+	stop string // further characters that end a word
+}
 
 // space skips whitespace and comments.
 func (t *jaasText) space() {
@@ -93,7 +102,7 @@ func (t *jaasText) symbol(c byte) bool {
 // word reads up to the next whitespace, quote, = or ;. It returns "" if there is no word.
 func (t *jaasText) word() string {
 	t.space()
-	end := strings.IndexAny(t.left, " \t\r\n\f=;\"'")
+	end := strings.IndexAny(t.left, " \t\r\n\f=;\"'"+t.stop)
 	if end < 0 {
 		end = len(t.left)
 	}

@@ -1,12 +1,12 @@
 package config
 
 import (
+	"slices"
 	"strings"
 )
 
 // removed maps the properties that Kafka has removed to advice for the user. A key that ends in a
-// dot is a prefix. These properties are errors rather than unknown keys: a node with ZooKeeper
-// settings, for example, expects metadata that Ottla does not have.
+// dot is a prefix. Kafka 4 ignores these properties, so they only cause a warning.
 var removed = map[string]string{
 	"zookeeper.":                              "ZooKeeper mode was removed in Kafka 4.0, and controllers store the metadata instead; remove this property and set process.roles, controller.listener.names and, for more than one controller, controller.quorum.bootstrap.servers",
 	"control.plane.listener.name":             "removed in Kafka 4.0: controller traffic uses the listeners in controller.listener.names",
@@ -23,7 +23,9 @@ var removed = map[string]string{
 	"auto.include.jmx.reporter":               "removed in Kafka 4.0: set metric.reporters instead",
 }
 
-// keys checks the keys that are not in the table.
+// keys checks the keys that are not in the table. Kafka ignores them, so they cause only a warning,
+// with two exceptions. A misspelt security property was meant to restrict access, and no Kafka file
+// contains an ottla.* property, so leniency would gain nothing.
 func (l *loader) keys() {
 	for key, val := range l.c.static {
 		if _, ok := Lookup(key); ok {
@@ -31,22 +33,50 @@ func (l *loader) keys() {
 		}
 		switch why := removedReason(key); {
 		case why != "":
-			l.fail(key, val, "%s", why)
+			l.warn(key, "ignored: "+why, false)
 		case strings.HasPrefix(key, "listener.name."):
 			l.listenerOverride(key, val)
 		case strings.HasPrefix(key, "config.providers."): // read by Resolve
 		case strings.HasPrefix(key, "rsm.config."), strings.HasPrefix(key, "rlmm.config."):
 			l.warn(key, "has no effect: tiered storage is not supported", true)
-		case strings.HasPrefix(key, "sasl."), strings.HasPrefix(key, "ssl."), strings.HasPrefix(key, "ottla."), strings.Contains(key, "authorizer"):
-			// A misspelt security property may have been meant to restrict access, so it is an
-			// error. So is an unknown ottla.* property: no Kafka file contains one, so leniency
-			// would gain nothing.
+		case strings.HasPrefix(key, "ottla."), l.misspeltSecurity("", key):
 			if !strings.HasPrefix(key, "ottla.") || looksSecret(key) {
 				val = "[hidden]"
 			}
 			l.fail(key, val, "unknown property%s", suggest(key, brokerTable()))
+		case strings.HasPrefix(key, "ssl.") && (strings.HasSuffix(key, ".filename") || strings.HasSuffix(key, ".credentials")):
+			l.warn(key, "ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir, false)
+		case key == "sasl.mechanism", key == "security.protocol", key == "bootstrap.servers":
+			l.warn(key, "ignored: this is a client property", false)
 		default:
 			l.warn(key, "unknown property, ignored"+suggest(key, brokerTable()), false)
+		}
+	}
+}
+
+// misspeltSecurity reports whether an unknown key is close to the name of a security property of
+// the same family that is not set under prefix.
+func (l *loader) misspeltSecurity(prefix, key string) bool {
+	near := strings.TrimSuffix(strings.TrimPrefix(suggest(key, brokerTable()), "; did you mean "), "?")
+	if strings.HasPrefix(key, "authorizer") || near == string(AuthorizerClassName) {
+		return !l.c.IsSet(string(AuthorizerClassName))
+	}
+	family, _, _ := strings.Cut(key, ".")
+	return (family == "ssl" || family == "sasl") && strings.HasPrefix(near, family+".") && !l.c.IsSet(prefix+near)
+}
+
+// dropOldTLS removes TLS 1.0 and 1.1 from ssl.enabled.protocols. Kafka accepts them there, but Java
+// has disabled them.
+func (l *loader) dropOldTLS() {
+	for key, val := range l.c.static {
+		if !strings.HasSuffix(key, string(SSLEnabledProtocols)) {
+			continue
+		}
+		all := splitList(strings.TrimSpace(val))
+		kept := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return p == "TLSv1" || p == "TLSv1.1" })
+		if len(kept) > 0 && len(kept) < len(all) {
+			l.warn(key, "TLSv1 and TLSv1.1 are insecure and stay disabled", false)
+			l.c.static[key] = strings.Join(kept, ",")
 		}
 	}
 }
@@ -63,14 +93,32 @@ func removedReason(key string) string {
 	return ""
 }
 
-// listenerOverride validates listener.name.<listener>.<property>.
+// listenerOverride validates listener.name.<listener>.<property>. An override that Kafka would not
+// apply causes only a warning.
 func (l *loader) listenerOverride(key, val string) {
-	note, err := checkOverride(key, val)
+	o, _ := parseOverride(key)
+	p, known := Lookup(o.property)
+	misspelt := !known && l.misspeltSecurity(strings.TrimSuffix(key, o.property), o.property)
+	ignore := func(why string) {
+		l.warnings = append(l.warnings, Warning{Key: key, Value: "[hidden]", Text: "ignored: " + why})
+	}
 	switch {
-	case err != nil:
-		l.errs = append(l.errs, err)
-	case note:
-		l.warn(key, "has no effect in Ottla", true)
+	case !known && (o.listener == "SASL" || o.listener == "PLAINTEXT") && !misspelt:
+		ignore("unknown property " + o.property + "; in an environment variable, write an underscore in a listener's name as __")
+	case !known && !misspelt:
+		ignore("unknown property " + o.property + suggest(o.property, brokerTable()))
+	case known && p.Status != Harmless && !overridable(p):
+		ignore(o.property + " cannot be set for a single listener")
+	case o.property == string(SASLJAASConfig) && o.mechanism == "":
+		ignore("the name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) + ".plain.sasl.jaas.config")
+	case o.property == "sasl.login.callback.handler.class" && strings.Replace(strings.TrimSpace(val), ".secured.", ".", 1) == tokenLoginHandler:
+		l.warn(key, "has no effect: nodes do not authenticate to each other with OAUTHBEARER", true)
+	default:
+		if note, err := checkOverride(key, val); err != nil {
+			l.errs = append(l.errs, err)
+		} else if note {
+			l.warn(key, "has no effect in Ottla", true)
+		}
 	}
 }
 

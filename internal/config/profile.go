@@ -1,5 +1,11 @@
 package config
 
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
 // Default returns the built-in profile that `ottla serve` uses without a properties file: one node
 // with both roles, listening on loopback only, with its data in ./ottla-data. It overrides the
 // Kafka defaults that assume three brokers.
@@ -18,5 +24,43 @@ func Default() map[string]string {
 		"share.coordinator.state.topic.replication.factor": "1",
 		"share.coordinator.state.topic.min.isr":            "1",
 		"group.initial.rebalance.delay.ms":                 "0",
+	}
+}
+
+// AddDefaults adds the properties of Default that are not set, and returns their keys. In a
+// container, a node whose listeners are not set accepts clients on all interfaces.
+func AddDefaults(props map[string]string, container bool) (added map[string]bool) {
+	added = make(map[string]bool)
+	defaults := Default()
+	if props["broker.id"] != "" {
+		delete(defaults, "node.id")
+	}
+	if container && props["listeners"] == "" {
+		defaults["listeners"] = "PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093"
+		defaults["advertised.listeners"] = "PLAINTEXT://localhost:9092"
+	}
+	for key, val := range defaults {
+		if _, set := props[key]; !set {
+			props[key], added[key] = val, true
+		}
+	}
+	return added
+}
+
+// AddController adds the default controller listener to properties that set listeners but do not
+// mention controllers, as a compose file for a single node may.
+func AddController(props map[string]string) {
+	listeners := props["listeners"]
+	if listeners == "" || props["process.roles"] != "" || props["controller.listener.names"] != "" || strings.Contains(strings.ToUpper(listeners), "CONTROLLER://") {
+		return
+	}
+	port := 9093
+	for strings.Contains(listeners+",", fmt.Sprintf(":%d,", port)) {
+		port++
+	}
+	props["listeners"] = fmt.Sprintf("%s,CONTROLLER://127.0.0.1:%d", listeners, port)
+	const key = "listener.security.protocol.map"
+	if p, _ := Lookup(key); !strings.Contains(strings.ToUpper(props[key]), "CONTROLLER:") {
+		props[key] = cmp.Or(props[key], p.Default) + ",CONTROLLER:PLAINTEXT"
 	}
 }

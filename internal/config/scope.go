@@ -12,10 +12,11 @@ const (
 	ScramSHA256 = "SCRAM-SHA-256"
 	ScramSHA512 = "SCRAM-SHA-512"
 	OAuthBearer = "OAUTHBEARER"
+	GSSAPI      = "GSSAPI"
 )
 
 // mechanisms lists the supported SASL mechanisms.
-var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
+var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer, GSSAPI}
 
 // override is a property of a single listener, or of one mechanism on it:
 //
@@ -38,7 +39,7 @@ func parseOverride(key string) (o override, ok bool) {
 	name, rest, _ := strings.Cut(rest, ".")
 	o = override{listener: strings.ToUpper(name), property: rest}
 	first, after, _ := strings.Cut(rest, ".")
-	if m := strings.ToUpper(first); slices.Contains(mechanisms, m) || m == "GSSAPI" {
+	if m := strings.ToUpper(first); slices.Contains(mechanisms, m) {
 		o.mechanism, o.property = m, after
 	}
 	return o, true
@@ -117,13 +118,13 @@ func (c *Config) OfListener(listener string, key IntKey) (n int32, ok bool) {
 	return int32(v.num), ok
 }
 
-// Login returns the login module in listener.name.<listener>.<mechanism>.sasl.jaas.config, or nil
-// if that is not set. As in Kafka, a node ignores sasl.jaas.config without that prefix.
+// Login returns the login module in listener.name.<listener>.<mechanism>.sasl.jaas.config, or else
+// that of the JAAS file, or nil. As in Kafka, a node ignores sasl.jaas.config without that prefix.
 func (c *Config) Login(listener, mechanism string) *LoginModule {
 	p, _ := Lookup(string(SASLJAASConfig))
 	v, ok := c.prefixed("listener.name."+strings.ToLower(listener)+"."+strings.ToLower(mechanism)+".", p)
 	if !ok {
-		return nil
+		return c.jvm.login(c.jvm.serverSection(listener), mechanism)
 	}
 	m, err := ParseJAAS(v.text)
 	if err != nil {

@@ -16,11 +16,15 @@ var loginClasses = map[string]string{
 	ScramSHA256: "org.apache.kafka.common.security.scram.ScramLoginModule",
 	ScramSHA512: "org.apache.kafka.common.security.scram.ScramLoginModule",
 	OAuthBearer: "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+	GSSAPI:      "com.sun.security.auth.module.Krb5LoginModule",
 }
 
 // tokenHandler is the only callback handler class that is accepted, because Ottla always performs
 // the same validation. Before Kafka 4.0 the class was in the subpackage "secured".
 const tokenHandler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
+
+// tokenLoginHandler is Kafka's own class that obtains a token for a broker.
+const tokenLoginHandler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"
 
 // Protocol returns a listener's security protocol, or "" if it has none.
 func (c *Config) Protocol(listener string) string { return c.protocols[strings.ToUpper(listener)] }
@@ -67,19 +71,29 @@ func (l *loader) security(protocols map[string]string) {
 	if names := c.List(ControllerListenerNames); len(names) > 0 {
 		l.clientSASL(c.Controllers(), string(SASLMechanismControllerProtocol))
 	}
+	if err := c.jvm.jaasErr; err != nil {
+		l.warnings = append(l.warnings, Warning{Key: JAASFileProperty, Value: c.jvm.JAASFile(), Text: "cannot use the " + err.Error()})
+	}
 	if c.IsSet(string(SASLJAASConfig)) {
 		l.warn(string(SASLJAASConfig), "has no effect on a node; prefix it with the listener and the mechanism, as in listener.name.sasl_ssl.plain.sasl.jaas.config", false)
 	}
 }
 
-// overrides rejects properties prefixed with an unknown listener, because they may have been meant
-// to restrict access.
+// overrides checks the properties that are prefixed with an unknown listener. Kafka ignores them,
+// and nodes often share a file. A client authentication setting for a misspelt listener is an
+// error, because it was meant to restrict access.
 func (l *loader) overrides(protocols map[string]string) {
-	for key := range l.c.static {
+	for key, val := range l.c.static {
 		o, ok := parseOverride(key)
-		if ok && protocols[o.listener] == "" {
-			l.fail(key, "[hidden]", "unknown listener %s", o.listener)
+		if _, known := Lookup(o.property); !ok || !known || protocols[o.listener] != "" {
+			continue
 		}
+		near := slices.IndexFunc(l.c.listeners, func(at Listener) bool { return distance(o.listener, at.Name, 2) <= 2 })
+		if near >= 0 && o.property == string(SSLClientAuth) && strings.TrimSpace(val) != "none" {
+			l.fail(key, val, "unknown listener %s; did you mean %s?", o.listener, l.c.listeners[near].Name)
+			continue
+		}
+		l.warnings = append(l.warnings, Warning{Key: key, Value: "[hidden]", Text: "ignored: unknown listener " + o.listener})
 	}
 }
 
@@ -117,29 +131,41 @@ func (l *loader) serverSASL(at Listener) {
 	}
 	for _, m := range enabled {
 		if !slices.Contains(mechanisms, m) {
-			why := ""
-			if m == "GSSAPI" {
-				why = " (no Kerberos library is available that is secure and small enough; use SCRAM, OAUTHBEARER or client certificates instead)"
-			}
-			l.fail("sasl.enabled.mechanisms", strings.Join(enabled, ","), "listener %s: unsupported SASL mechanism %s; supported mechanisms: %s%s", at.Name, m, strings.Join(mechanisms, ", "), why)
+			l.fail("sasl.enabled.mechanisms", strings.Join(enabled, ","), "listener %s: unsupported SASL mechanism %s; supported mechanisms: %s", at.Name, m, strings.Join(mechanisms, ", "))
 			continue
 		}
 		login, s := c.Login(at.Name, m), c.For(at.Name, m)
 		key := "listener.name." + strings.ToLower(at.Name) + "." + strings.ToLower(m) + ".sasl.jaas.config"
 		switch {
 		case login != nil && login.Class != loginClasses[m]:
-			l.fail(key, "[hidden]", "the login module for %s must be %s", m, loginClasses[m])
+			l.fail(key, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m, loginClasses[m], login.Class)
 		case login == nil && m == Plain:
-			l.fail(key, "", "must be set to define the PLAIN users, for example: %s required user_alice=\"alice's password\";", loginClasses[m])
+			l.fail(key, "", "must be set to define the PLAIN users, for example: %s required user_alice=\"alice's password\"; (%s)", loginClasses[m], c.jvm.whyNoLogin(at.Name, m))
+		case login == nil && m == GSSAPI:
+			l.fail(key, "", "must be set, because sasl.enabled.mechanisms includes GSSAPI (its default), for example: %s required useKeyTab=true keyTab=\"kafka.keytab\" principal=\"kafka/host@REALM\"; (%s)", loginClasses[m], c.jvm.whyNoLogin(at.Name, m))
+		case m == GSSAPI && (login.Options["keyTab"] == "" || login.Options["principal"] == ""):
+			l.fail(key, "[hidden]", "needs the options keyTab and principal, to verify the tickets of clients")
 		}
 		handler := s.String(SASLServerCallbackHandlerClass)
 		if known := strings.Replace(handler, ".secured.", ".", 1) == tokenHandler; handler != "" && !(known && m == OAuthBearer) {
 			l.fail("sasl.server.callback.handler.class", handler, "rejected: Java classes cannot be loaded (listener %s, %s)", at.Name, m)
 		}
-		if m == OAuthBearer {
+		if m == OAuthBearer && !slices.Contains(c.Mechanisms(at.Name), m) {
+			l.warn(string(SASLEnabledMechanisms), "OAUTHBEARER is disabled on listener "+at.Name+", because sasl.oauthbearer.jwks.endpoint.url is not set and unsigned tokens are not accepted", false)
+		} else if m == OAuthBearer {
 			l.serverTokens(at, s)
 		}
 	}
+}
+
+// Mechanisms returns the SASL mechanisms that a listener offers: sasl.enabled.mechanisms, without
+// OAUTHBEARER if that has no signing keys and another mechanism remains.
+func (c *Config) Mechanisms(listener string) []string {
+	enabled := c.For(listener, "").List(SASLEnabledMechanisms)
+	if len(enabled) > 1 && c.For(listener, OAuthBearer).String(SASLOAuthBearerJWKSEndpointURL) == "" {
+		return slices.DeleteFunc(slices.Clone(enabled), func(m string) bool { return m == OAuthBearer })
+	}
+	return enabled
 }
 
 // serverTokens checks that an OAUTHBEARER listener can validate tokens. Without these settings
@@ -164,8 +190,8 @@ func (l *loader) clientSASL(listener, key string) {
 	}
 	m := c.Mechanism(listener)
 	jaas := "listener.name." + strings.ToLower(listener) + "." + strings.ToLower(m) + ".sasl.jaas.config"
-	if m != Plain && m != ScramSHA256 && m != ScramSHA512 {
-		l.fail(key, m, "must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 for authentication between nodes on listener %s", listener)
+	if m != Plain && m != GSSAPI && !isScram(m) {
+		l.fail(key, m, "must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or GSSAPI for authentication between nodes on listener %s", listener)
 		return
 	}
 	here := slices.ContainsFunc(c.listeners, func(at Listener) bool { return at.Name == listener })
@@ -174,13 +200,25 @@ func (l *loader) clientSASL(listener, key string) {
 	}
 	login := c.Login(listener, m)
 	switch {
+	case login == nil && m == GSSAPI:
+		l.fail(jaas, "", "must be set to define this node's keytab and principal, because %s is GSSAPI (its default) (%s)", key, c.jvm.whyNoLogin(listener, m))
 	case login == nil:
-		l.fail(jaas, "", "must be set to define this node's credentials, for example: %s required username=\"admin\" password=\"admin's password\";", loginClasses[m])
+		l.fail(jaas, "", "must be set to define this node's credentials, for example: %s required username=\"admin\" password=\"admin's password\"; (%s)", loginClasses[m], c.jvm.whyNoLogin(listener, m))
 	case login.Class != loginClasses[m]:
-		l.fail(jaas, "[hidden]", "the login module for %s must be %s", m, loginClasses[m])
-	case login.Options["username"] == "" || login.Options["password"] == "":
+		l.fail(jaas, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m, loginClasses[m], login.Class)
+	case m != GSSAPI && (login.Options["username"] == "" || login.Options["password"] == ""):
 		l.fail(jaas, "[hidden]", "needs username and password, which this node uses to authenticate to other nodes")
 	}
+}
+
+// Keytabs returns the paths of the keytabs that the listeners' JAAS configurations name.
+func (c *Config) Keytabs() (paths []string) {
+	for name := range c.protocols {
+		if login := c.Login(name, GSSAPI); login != nil && login.Options["keyTab"] != "" {
+			paths = append(paths, login.Options["keyTab"])
+		}
+	}
+	return paths
 }
 
 // authenticates reports whether a listener requires every client to authenticate.

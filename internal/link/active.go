@@ -37,9 +37,10 @@ type ActiveConfig struct {
 	Leads    func() bool
 	Listener func() LocalListener
 	// Find returns the last known address of the active controller, or "" if it is unknown.
-	Find func() string
-	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	Log  *slog.Logger
+	Find     func() string
+	Dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+	Timeouts quorum.Timeouts
+	Log      *slog.Logger
 }
 
 // Active sends requests to the active controller from a node that is itself a controller. The
@@ -93,7 +94,7 @@ func (a *Active) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 func (a *Active) Forward(ctx context.Context, req kmsg.Request, requester controller.Requester) (kmsg.Response, error) {
 	return a.retry(ctx, req, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		if !a.cfg.Leads() {
-			resp, err := a.sendRemote(ctx, a.forwards, wrapEnvelope(req, requester), forwardTimeout)
+			resp, err := a.sendRemote(ctx, a.forwards, wrapEnvelope(req, requester), max(forwardTimeout, a.cfg.Timeouts.Forward))
 			if err != nil {
 				return nil, err
 			}
@@ -113,7 +114,7 @@ func (a *Active) Committed(ctx context.Context) (model.Offset, error) {
 	if a.cfg.Leads() {
 		return model.NoOffset, nil
 	}
-	return committed(ctx, a.Do)
+	return committed(ctx, a.Do, a.cfg.Timeouts)
 }
 
 // retry repeats the attempt function once until it gets a response or a permanent error, or ctx is
@@ -127,7 +128,7 @@ func (a *Active) retry(ctx context.Context, req kmsg.Request, once func(context.
 		if ctx.Err() == nil {
 			a.cfg.Log.Debug("request to the active controller failed; retrying", "request", kmsg.NameForKey(req.Key()), "error", err)
 		}
-		if !pause(ctx, wait) {
+		if !pause(ctx, max(wait, a.cfg.Timeouts.Backoff)) {
 			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(ctx.Err(), err))
 		}
 	}
@@ -144,7 +145,7 @@ func (a *Active) once(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	if !errors.Is(err, quorum.ErrNotLeader) {
 		return resp, err
 	}
-	return a.sendRemote(ctx, a.conns, req, attemptTimeout)
+	return a.sendRemote(ctx, a.conns, req, max(attemptTimeout, a.cfg.Timeouts.Connect, a.cfg.Timeouts.Request))
 }
 
 // isHeartbeat reports whether a request is a BrokerHeartbeat. The controller renews the session

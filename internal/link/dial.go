@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
@@ -27,6 +28,10 @@ type Secure struct {
 	TLS func(host string) *tls.Config
 	// Login returns the current SASL credentials. It is nil if the listener does not use SASL.
 	Login func() (mechanism, user, password string)
+	// GSSAPI starts the exchange with a host if Login returns that mechanism.
+	GSSAPI func(ctx context.Context, host string) (sasl.Conversation, error)
+	// Timeout lengthens the time limit of the handshakes.
+	Timeout time.Duration
 }
 
 // ErrAuthentication is wrapped by the errors returned when another node rejects this node's SASL
@@ -43,7 +48,7 @@ func (s *Secure) Connect(ctx context.Context, network, addr string) (net.Conn, e
 	if err != nil || s.TLS == nil && s.Login == nil {
 		return nc, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, secureTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(secureTimeout, s.Timeout))
 	defer cancel()
 	out, err := s.secure(ctx, nc, addr)
 	if err != nil {
@@ -54,11 +59,11 @@ func (s *Secure) Connect(ctx context.Context, network, addr string) (net.Conn, e
 }
 
 func (s *Secure) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
 	if s.TLS != nil {
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			return nil, err
-		}
 		tc := tls.Client(nc, s.TLS(host))
 		if err := tc.HandshakeContext(ctx); err != nil {
 			return nil, fmt.Errorf("TLS handshake with %s: %w", addr, err)
@@ -69,9 +74,9 @@ func (s *Secure) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn
 		return nc, nil
 	}
 	stop := context.AfterFunc(ctx, func() { nc.SetDeadline(time.Unix(1, 0)) })
-	lc := &saslConn{Conn: nc, login: s.Login}
+	lc := &saslConn{Conn: nc, secure: s, host: host}
 	x := &handshake{conn: nc}
-	lifetime, err := lc.authenticate(x.do)
+	lifetime, err := lc.authenticate(ctx, x.do)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -89,8 +94,9 @@ func (s *Secure) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn
 // implements wire.Renewable.
 type saslConn struct {
 	net.Conn
-	login func() (mechanism, user, password string)
-	next  time.Time // time of the next re-authentication; used only by the renewing goroutine
+	secure *Secure
+	host   string
+	next   time.Time // time of the next re-authentication; used only by the renewing goroutine
 }
 
 // RenewAt returns when re-authentication is due, or the zero time for never.
@@ -99,7 +105,9 @@ func (c *saslConn) RenewAt() time.Time { return c.next }
 // Renew re-authenticates. do sends one request; no other requests are sent until Renew returns.
 func (c *saslConn) Renew(do func(kmsg.Request) (kmsg.Response, error)) error {
 	began := time.Now()
-	lifetime, err := c.authenticate(do)
+	ctx, cancel := context.WithTimeout(context.Background(), secureTimeout)
+	defer cancel()
+	lifetime, err := c.authenticate(ctx, do)
 	c.next = time.Time{}
 	if lifetime > 0 {
 		c.next = renewal(began, lifetime)
@@ -114,9 +122,14 @@ func renewal(began time.Time, lifetime time.Duration) time.Time {
 
 // authenticate performs the SASL exchange and returns the session lifetime, or 0 if the session
 // does not expire.
-func (c *saslConn) authenticate(do func(kmsg.Request) (kmsg.Response, error)) (lifetime time.Duration, err error) {
-	mechanism, user, password := c.login()
-	client, err := sasl.NewClient(mechanism, user, password)
+func (c *saslConn) authenticate(ctx context.Context, do func(kmsg.Request) (kmsg.Response, error)) (lifetime time.Duration, err error) {
+	mechanism, user, password := c.secure.Login()
+	var client sasl.Conversation
+	if mechanism == config.GSSAPI {
+		client, err = c.secure.GSSAPI(ctx, c.host)
+	} else {
+		client, err = sasl.NewClient(mechanism, user, password)
+	}
 	if err != nil {
 		return 0, err
 	}

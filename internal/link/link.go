@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/controller"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/quorum"
 )
 
 // Controller sends requests to the active controller, which may be local or remote.
@@ -195,10 +196,10 @@ func (l *Link) WaitCaughtUp(ctx context.Context) error {
 
 // committed requests the high watermark from the quorum's leader. It uses a short timeout, so that
 // a completed request is not held up by a leader that has since failed.
-func committed(ctx context.Context, do func(context.Context, kmsg.Request) (kmsg.Response, error)) (model.Offset, error) {
+func committed(ctx context.Context, do func(context.Context, kmsg.Request) (kmsg.Response, error), t quorum.Timeouts) (model.Offset, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: model.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(attemptTimeout, t.Request))
 	defer cancel()
 	resp, err := do(ctx, req)
 	if err != nil {

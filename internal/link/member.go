@@ -72,7 +72,7 @@ func (m *Member) reconcile(ctx context.Context) error {
 	if s.Leader == model.NoNode || s.KRaft == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(requestTimeout, m.cfg.Active.cfg.Timeouts.Request))
 	defer cancel()
 	self := m.cfg.Self
 	same := func(v quorum.Voter) bool { return v.DirectoryID == self.DirectoryID }

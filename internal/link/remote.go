@@ -77,6 +77,7 @@ type RemoteConfig struct {
 	NodeID      model.NodeID
 	ClusterID   model.ClusterID
 	DirectoryID model.UUID // directory ID of metadata.log.dir
+	Timeouts    quorum.Timeouts
 	Log         *slog.Logger
 }
 
@@ -119,11 +120,13 @@ func (r *Remote) conns() []*leaderConn { return []*leaderConn{&r.heartbeats, &r.
 
 // ClusterID requests the cluster ID from each controller in turn, until one responds or ctx is
 // done.
-func ClusterID(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), servers []string) (model.ClusterID, error) {
+func ClusterID(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), servers []string, t quorum.Timeouts) (model.ClusterID, error) {
 	var last error
 	for wait := retryPause; ; wait = min(2*wait, time.Second) {
 		for _, addr := range servers {
-			id, err := requestClusterID(ctx, dial, addr)
+			limited, cancel := context.WithTimeout(ctx, max(dialTimeout, t.Connect+t.Request))
+			id, err := requestClusterID(limited, dial, addr)
+			cancel()
 			if err == nil {
 				return id, nil
 			}
@@ -139,8 +142,6 @@ func ClusterID(ctx context.Context, dial func(ctx context.Context, network, addr
 }
 
 func requestClusterID(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string) (model.ClusterID, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
 	c, err := wire.Dial(ctx, dial, addr, clientConfig(nil))
 	if err != nil {
 		return "", err
@@ -164,9 +165,9 @@ func requestClusterID(ctx context.Context, dial func(ctx context.Context, networ
 // As in Kafka, a request is resent if its connection breaks, so it may be handled twice.
 func (r *Remote) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if isHeartbeat(req) {
-		return r.retry(ctx, &r.heartbeats, req, attemptTimeout)
+		return r.retry(ctx, &r.heartbeats, req, max(attemptTimeout, r.cfg.Timeouts.Request))
 	}
-	return r.retry(ctx, &r.requests, req, requestTimeout)
+	return r.retry(ctx, &r.requests, req, max(requestTimeout, r.cfg.Timeouts.Request))
 }
 
 // retry sends a request on a connection until it gets a response. It closes the connection if a
@@ -186,7 +187,7 @@ func (r *Remote) retry(ctx context.Context, lc *leaderConn, req kmsg.Request, li
 				r.hangUp(lc, c)
 			}
 		}
-		if !pause(ctx, retryPause) {
+		if !pause(ctx, max(retryPause, r.cfg.Timeouts.Backoff)) {
 			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(err, ctx.Err()))
 		}
 	}
@@ -194,7 +195,7 @@ func (r *Remote) retry(ctx context.Context, lc *leaderConn, req kmsg.Request, li
 
 // Forward is like Do, on behalf of a client.
 func (r *Remote) Forward(ctx context.Context, req kmsg.Request, requester controller.Requester) (kmsg.Response, error) {
-	resp, err := r.retry(ctx, &r.forwards, wrapEnvelope(req, requester), forwardTimeout)
+	resp, err := r.retry(ctx, &r.forwards, wrapEnvelope(req, requester), max(forwardTimeout, r.cfg.Timeouts.Forward))
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +203,9 @@ func (r *Remote) Forward(ctx context.Context, req kmsg.Request, requester contro
 }
 
 // Committed implements Controller.
-func (r *Remote) Committed(ctx context.Context) (model.Offset, error) { return committed(ctx, r.Do) }
+func (r *Remote) Committed(ctx context.Context) (model.Offset, error) {
+	return committed(ctx, r.Do, r.cfg.Timeouts)
+}
 
 // connect returns a connection to the leader, waiting until a leader is known.
 func (r *Remote) connect(ctx context.Context, lc *leaderConn) (*wire.Client, error) {
@@ -221,7 +224,7 @@ func (r *Remote) connect(ctx context.Context, lc *leaderConn) (*wire.Client, err
 				return nil, errors.New("no leader of the quorum is known")
 			}
 		}
-		dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+		dialing, cancel := context.WithTimeout(ctx, max(dialTimeout, r.cfg.Timeouts.Connect))
 		go func() { // stop dialing if the leader changes
 			select {
 			case <-changed:
@@ -300,7 +303,7 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 	if err != nil {
 		return got, err
 	}
-	reqCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	reqCtx, cancel := context.WithTimeout(ctx, max(fetchTimeout, r.cfg.Timeouts.Fetch, r.cfg.Timeouts.Request))
 	defer cancel()
 	resp, err := c.Do(reqCtx, r.fetchRequest(from, epoch))
 	if err != nil {
@@ -382,7 +385,7 @@ func (r *Remote) fetcher(ctx context.Context) (*wire.Client, error) {
 		addr = r.next()
 	}
 	r.addr = addr
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	dialing, cancel := context.WithTimeout(ctx, max(dialTimeout, r.cfg.Timeouts.Connect))
 	defer cancel()
 	c, err := wire.Dial(dialing, r.cfg.Dial, addr, r.client)
 	if err != nil {
@@ -468,7 +471,7 @@ func (s *snapshotReader) next() error {
 	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(s.id.End), int32(s.id.Epoch)
 	t.Topic, t.Partitions = model.MetadataTopic, append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
-	reqCtx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+	reqCtx, cancel := context.WithTimeout(s.ctx, max(requestTimeout, s.r.cfg.Timeouts.Request))
 	defer cancel()
 	resp, err := s.c.Do(reqCtx, req)
 	if err != nil {

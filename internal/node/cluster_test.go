@@ -128,7 +128,7 @@ func (m *host) open() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	m.starts++
 	dead := new(atomic.Bool)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type controllerHandler struct {
 	raft      *quorum.PeerHandler
 	authority *api.Authorizer // nil without an authorizer
 	api       atomic.Pointer[api.Server]
+	strangers sync.Map // connections of clients whose latest request was ApiVersions
 }
 
 func (n *Node) newControllerHandler() *controllerHandler {
@@ -56,6 +58,9 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 
 // Serve implements wire.Handler.
 func (g *controllerHandler) Serve(r *wire.Request) {
+	if !g.admit(r) {
+		return
+	}
 	if r.Key == quorum.Key {
 		if !g.authority.IsMember(r.Conn(), "Raft") {
 			r.Close(errors.New("peer is not authorized to join the quorum: its principal is not in super.users and lacks CLUSTER_ACTION on the cluster"))
@@ -109,7 +114,10 @@ func (n *Node) otherBootstrapServers() (out []string) {
 	}
 	for _, addr := range s.BootstrapServers() {
 		if !slices.ContainsFunc(n.endpoints(s.ControllerListeners()), func(ep image.Endpoint) bool {
-			return addr == n.asVoter(model.ZeroUUID).Address() || addr == net.JoinHostPort(ep.Host, strconv.Itoa(int(ep.Port)))
+			port := strconv.Itoa(int(ep.Port))
+			everywhere := ep.Host == "" || net.ParseIP(ep.Host).IsUnspecified()
+			return addr == n.asVoter(model.ZeroUUID).Address() || addr == net.JoinHostPort(ep.Host, port) ||
+				everywhere && slices.ContainsFunc([]string{shortHostname(), "localhost", "127.0.0.1"}, func(own string) bool { return addr == net.JoinHostPort(own, port) })
 		}) {
 			out = append(out, addr)
 		}
@@ -167,6 +175,7 @@ func (n *Node) findControllers(ctx context.Context) error {
 	}
 	path := n.metaDir
 	n.peers = quorum.NewPeers(n.dialControllers(), n.log(quorumLogger), func(v quorum.Voter) { n.raftHandler.Refused(v) })
+	n.peers.Timeouts = quorumTimeouts(s)
 	has, err := quorum.HasState(n.cfg.FS, path)
 	if err != nil {
 		return err

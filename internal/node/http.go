@@ -57,9 +57,10 @@ func (n *Node) listenHTTP() error {
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(n.log(nodeLogger).Handler(), slog.LevelWarn),
 	}
+	clients := httpOnly{keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")}
 	go func() { // exits after close
 		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
-		for vfs.Shortage(h.server.Serve(keepOpen{socket})) {
+		for vfs.Shortage(h.server.Serve(clients)) {
 			sleepFor(n.background, 100*time.Millisecond)
 		}
 	}()

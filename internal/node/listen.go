@@ -53,6 +53,7 @@ func (n *Node) listen(context.Context) error {
 			if err != nil {
 				return bindError("listeners", l.String(), err)
 			}
+			n.sizeListener(socket)
 			starting := newStartingListener(socket, l.Name, n.log(wireLogger))
 			n.ports = append(n.ports, &port{Listener: l, controller: controller, socket: starting, own: wire.NewLimits(listenerLimits(s, l.Name))})
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	mathrand "math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -200,7 +199,7 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 	}
 	if !n.cfg.Settings.IsController() { // a broker fetches the metadata log from the controllers, and a new broker also the cluster ID
 		if from == "" {
-			return link.ClusterID(ctx, n.dialControllers(), n.controllers())
+			return link.ClusterID(ctx, n.dialControllers(), n.controllers(), quorumTimeouts(n.cfg.Settings))
 		}
 		return id, nil
 	}
@@ -210,7 +209,7 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 	}
 	if from == "" && !n.hasOtherVoters() {
 		if servers := n.otherBootstrapServers(); len(servers) > 0 {
-			return link.ClusterID(ctx, n.dialControllers(), servers)
+			return link.ClusterID(ctx, n.dialControllers(), servers, quorumTimeouts(n.cfg.Settings))
 		}
 		id = model.ClusterID(model.RandomUUID(n.rand.Uint64).String())
 	}
@@ -222,15 +221,3 @@ func (n *Node) metadataInLogDirs() bool { return slices.Contains(n.logDirs, n.me
 
 // ClusterID returns the ID of the cluster that the node belongs to.
 func (n *Node) ClusterID() model.ClusterID { return n.clusterID }
-
-// hostname returns host, or the machine's host name if host is empty.
-func (n *Node) hostname(host string) string {
-	if host != "" {
-		return host
-	}
-	name, err := os.Hostname()
-	if err != nil {
-		return "localhost"
-	}
-	return name
-}

@@ -36,6 +36,7 @@ import (
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
+	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/vfs"
@@ -109,6 +110,11 @@ type Node struct {
 	auditWriter    *audit.Writer   // writes the audit log to its topic; nil if there is none
 	authority      *api.Authorizer // authorizer of the broker listeners; nil if none is configured
 	broker         *broker.Broker
+
+	replays      kerberos.ReplayCache
+	resolved     sync.Once // sets canonical
+	canonical    string    // the machine's canonical host name
+	smallBuffers sync.Map  // socket buffer properties that have caused a warning
 
 	stop   context.CancelFunc // cancels the components started with run
 	runs   sync.WaitGroup

@@ -60,7 +60,7 @@ func (n *Node) startQuorum(context.Context) error {
 		n.raftHandler = quorum.NewPeerHandler(s.NodeID(), n.meta.ID(), n.clusterID)
 	}
 	n.raftHandler.Attach(q)
-	n.active = link.NewActive(link.ActiveConfig{Local: q, Leads: n.leads, Listener: n.controllerListener, Find: n.findActive, Dial: n.dialControllers(), Log: n.log(linkLogger)})
+	n.active = link.NewActive(link.ActiveConfig{Local: q, Leads: n.leads, Listener: n.controllerListener, Find: n.findActive, Dial: n.dialControllers(), Timeouts: quorumTimeouts(s), Log: n.log(linkLogger)})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
 	n.run(ctx, "quorum", func(ctx context.Context) error { return n.metadataDirError(q.Run(ctx)) })
@@ -74,9 +74,9 @@ func (n *Node) startQuorum(context.Context) error {
 }
 
 // shortSession returns the session timeout for brokers that send frequent heartbeats, or 0 if
-// broker.session.timeout.ms is set and applies to all brokers.
+// broker.session.timeout.ms applies to all brokers, because it is set or the links are slow.
 func (n *Node) shortSession() time.Duration {
-	if n.cfg.Settings.IsSet(string(config.BrokerSessionTimeoutMs)) {
+	if n.cfg.Settings.IsSet(string(config.BrokerSessionTimeoutMs)) || slowQuorum(n.cfg.Settings) {
 		return 0
 	}
 	return controller.FastSessionTimeout
@@ -109,6 +109,7 @@ func (n *Node) quorumConfig(ctl *controller.Controller) quorum.Config {
 		Transport:        n.peers,
 		Controller:       ctl,
 		ElectionTimeout:  millis(s.Int(config.ControllerQuorumElectionTimeoutMs)),
+		FetchTimeout:     quorumTimeouts(s).Fetch,
 		SnapshotBytes:    s.Long(config.MetadataLogMaxRecordBytesBetweenSnapshots),
 		SnapshotInterval: config.Span(s.Long(config.MetadataLogMaxSnapshotIntervalMs), time.Millisecond),
 		MaxIdle:          millis(s.Int(config.MetadataMaxIdleIntervalMs)),
@@ -125,6 +126,7 @@ func (n *Node) startReplica(context.Context) error {
 	s := n.cfg.Settings
 	n.remote = link.NewRemote(link.RemoteConfig{
 		Dial:        n.dialControllers(),
+		Timeouts:    quorumTimeouts(s),
 		Servers:     n.controllers(),
 		NodeID:      s.NodeID(),
 		ClusterID:   n.clusterID,

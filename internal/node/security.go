@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"ottla.dev/ottla/internal/api"
 	"ottla.dev/ottla/internal/config"
@@ -33,6 +36,9 @@ type listenerSecurity struct {
 	settings atomic.Pointer[config.Config]
 	sasl     atomic.Pointer[sasl.Server]
 	stopSASL context.CancelFunc // stops the background refresh of sasl
+
+	kerberos    kerberosLogin
+	kerberosLog rate.Sometimes
 }
 
 // reloadInterval is how often keystore and truststore files are checked for changes.
@@ -50,13 +56,15 @@ func (n *Node) loadSecurity(context.Context) error {
 			return err
 		}
 	}
-	if s.ReachesBrokers() {
-		if err := n.loadListenerSecurity(s.InterBroker(), false); err != nil {
+	for _, name := range dialedListeners(s) {
+		if err := n.loadListenerSecurity(name, false); err != nil {
 			return err
 		}
-	}
-	if err := n.loadListenerSecurity(s.Controllers(), false); err != nil {
-		return err
+		if usesKerberos(s, name) {
+			if _, err := n.security[name].kerberos.get(kerberosConfig(n.cfg.FS, s, name)); err != nil {
+				return fmt.Errorf("listener %s: %w", name, err)
+			}
+		}
 	}
 	for _, g := range n.security {
 		if g.certs != nil {
@@ -74,7 +82,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		return nil
 	}
 	s := n.cfg.Settings
-	g := &listenerSecurity{name: name, protocol: s.Protocol(name), stopSASL: func() {}}
+	g := &listenerSecurity{name: name, protocol: s.Protocol(name), stopSASL: func() {}, kerberosLog: rate.Sometimes{Interval: mistakeInterval}}
 	g.settings.Store(s)
 	if config.UsesTLS(g.protocol) {
 		store, err := cert.Open(n.cfg.FS, s, name)
@@ -100,8 +108,12 @@ func (n *Node) startSASL(g *listenerSecurity) error {
 	if err != nil {
 		return err
 	}
+	gssapi, err := kerberosAcceptor(n.cfg.FS, g.settings.Load(), g.name, &n.replays)
+	if err != nil {
+		return err
+	}
 	logins, err := sasl.NewServer(sasl.Config{
-		Listener: g.name, Settings: g.settings.Load(), Users: users, Log: n.log(apiLogger),
+		Listener: g.name, Settings: g.settings.Load(), Users: users, GSSAPI: gssapi, Log: n.log(apiLogger),
 		ReadFile:  func(name string) ([]byte, error) { return vfs.ReadFile(n.cfg.FS, name, maxKeyFile) },
 		ClientTLS: func(options map[string]string) (*tls.Config, error) { return cert.HTTPSClient(n.cfg.FS, options) },
 	})
@@ -137,7 +149,7 @@ func (n *Node) users(g *listenerSecurity) (*api.Users, error) {
 			u.Formatted = append(u.Formatted, r)
 		}
 	}
-	if m := s.Mechanism(g.name); m != config.Plain {
+	if m := s.Mechanism(g.name); m != config.Plain && m != config.GSSAPI {
 		if login := s.Login(g.name, m); login != nil {
 			u.Own = api.NewUser(login.Options["username"], m, login.Options["password"])
 		}
@@ -220,9 +232,9 @@ func (n *Node) warnSkipped(g *listenerSecurity) {
 }
 
 // dialTo returns a dialer for the named listener on other nodes, with its TLS and SASL settings.
-func (n *Node) dialTo(listener string) link.Dial {
+func (n *Node) dialTo(listener string, dial link.Dial) link.Dial {
 	g := n.security[listener]
-	secure := &link.Secure{Dial: link.Dial(n.cfg.Dial)}
+	secure := &link.Secure{Dial: dial, Timeout: quorumTimeouts(n.cfg.Settings).Connect}
 	if g.certs != nil {
 		secure.TLS = g.certs.Client
 	}
@@ -231,17 +243,23 @@ func (n *Node) dialTo(listener string) link.Dial {
 			s := g.settings.Load()
 			mechanism = s.Mechanism(listener)
 			if login := s.Login(listener, mechanism); login != nil {
-				user, password = login.Options["username"], login.Options["password"]
+				user, password = cmp.Or(login.Options["username"], login.Options["principal"]), login.Options["password"]
 			}
 			return mechanism, user, password
+		}
+		secure.GSSAPI = func(ctx context.Context, host string) (sasl.Conversation, error) {
+			return n.beginKerberos(ctx, g, host)
 		}
 	}
 	return secure.Connect
 }
 
 // dialControllers and dialBrokers return the dialers for the controller and inter-broker listeners.
-func (n *Node) dialControllers() link.Dial { return n.dialTo(n.cfg.Settings.Controllers()) }
-func (n *Node) dialBrokers() link.Dial     { return n.dialTo(n.cfg.Settings.InterBroker()) }
+func (n *Node) dialControllers() link.Dial {
+	return n.dialTo(n.cfg.Settings.Controllers(), link.Dial(n.cfg.Dial))
+}
+
+func (n *Node) dialBrokers() link.Dial { return n.dialTo(n.cfg.Settings.InterBroker(), n.sizedDial()) }
 
 // authenticator returns the handler that authenticates a listener's connections before passing
 // their requests to next.
@@ -273,7 +291,12 @@ func (g *listenerSecurity) tls() *tls.Config {
 // applySecurity sets the TLS and authentication fields of a listener's server configuration.
 func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
 	login, g := n.authenticator(p, h), n.security[p.Name]
-	cfg.Opened, cfg.Closed, cfg.MaxRequest, cfg.TLS = login.Opened, login.Closed, login.MaxRequest, g.tls()
+	cfg.Opened, cfg.MaxRequest, cfg.TLS = login.Opened, login.MaxRequest, g.tls()
+	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
+	cfg.Closed = func(c *wire.Conn, cause error) {
+		login.Closed(c, cause)
+		mistakes.closed(c, cause, h)
+	}
 	cfg.Handler = h
 	if config.UsesSASL(g.protocol) {
 		cfg.Handler = login

@@ -219,7 +219,7 @@ func (q *Quorum) hasLeader() bool {
 	// outside its member list. ago is negative if the clock was set back. Without the check for a
 	// negative value, the leader would seem alive until the clock caught up.
 	ago := q.cfg.Now().Sub(time.Unix(0, q.leaderContact.Load()))
-	return s.Leader != model.NoNode && ago >= 0 && ago < 3*q.cfg.ElectionTimeout
+	return s.Leader != model.NoNode && ago >= 0 && ago < 3*q.cfg.leaderTimeout()
 }
 
 // findLeader sends a join request to each controller in turn until the leader responds. If there is
@@ -313,7 +313,7 @@ func (p *Peers) join(ctx context.Context, addr string, j joinRequest) (got joinR
 		return got, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.callTimeout())
 	defer cancel()
 	err = client.Call(ctx, Key, version, func(dst []byte) []byte { return j.encode(append(dst, opJoin)) }, func(body []byte) error {
 		got, err = parseJoinResponse(body)

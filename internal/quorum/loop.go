@@ -124,7 +124,8 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 		}
 	}()
 	c := &q.core
-	tick := time.NewTicker(q.cfg.ElectionTimeout / electionTicks)
+	interval := q.tickInterval()
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	ticking := true
 	timer := time.NewTimer(time.Hour)
@@ -136,8 +137,9 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 		timer.Reset(q.wait())
 		var ticks <-chan time.Time
 		if len(c.voters)+len(c.learners) > 1 || c.refilling.active() {
-			if !ticking {
-				tick.Reset(q.cfg.ElectionTimeout / electionTicks)
+			if next := q.tickInterval(); !ticking || next != interval {
+				interval = next
+				tick.Reset(interval)
 			}
 			ticks = tick.C
 		} else if ticking {

@@ -32,6 +32,9 @@ const (
 // Peers is the Transport that connects to the other voters' controller listeners. Heartbeats and
 // votes use a separate connection, so that they are not queued behind entries.
 type Peers struct {
+	// Timeouts may be set before the first use.
+	Timeouts Timeouts
+
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	log  *slog.Logger
 	// refused is called when a voter's address refuses connections.
@@ -121,7 +124,7 @@ func (l *peerConn) run() {
 					l.p.refused(to)
 				}
 			}
-			sleep(l.p.ctx, pause)
+			sleep(l.p.ctx, max(pause, l.p.Timeouts.Backoff))
 			pause = min(2*pause, maxRedial)
 			continue
 		}
@@ -145,7 +148,7 @@ func (l *peerConn) serve(client *wire.Client, to Voter) {
 			}
 			return
 		}
-		ctx, cancel := context.WithTimeout(l.p.ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(l.p.ctx, l.p.callTimeout())
 		err := client.Call(ctx, Key, version, func(dst []byte) []byte {
 			dst = append(dst, opFrames)
 			for _, f := range frames {
@@ -182,8 +185,10 @@ func (l *peerConn) drop() {
 	l.queue, l.bytes = nil, 0
 }
 
+func (p *Peers) callTimeout() time.Duration { return max(callTimeout, p.Timeouts.Request) }
+
 func (p *Peers) connect(to Voter) (*wire.Client, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, max(dialTimeout, p.Timeouts.Connect))
 	defer cancel()
 	return wire.Dial(ctx, p.dial, to.Address(), wire.ClientConfig{ClientID: "ottla-controller"})
 }
@@ -205,7 +210,7 @@ func (p *Peers) greet(ctx context.Context, at Voter, me hello) (you hello, err e
 		return you, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.callTimeout())
 	defer cancel()
 	err = client.Call(ctx, Key, version, func(dst []byte) []byte { return me.encode(append(dst, opHello)) }, func(body []byte) error {
 		you, err = parseHello(body)
@@ -220,22 +225,23 @@ func (p *Peers) Snapshot(ctx context.Context, from Voter, id SnapshotID) (io.Rea
 	if err != nil {
 		return nil, err
 	}
-	return &remoteSnapshot{ctx: ctx, client: client, id: id}, nil
+	return &remoteSnapshot{ctx: ctx, client: client, id: id, timeout: p.callTimeout()}, nil
 }
 
 // remoteSnapshot reads a snapshot file from another voter.
 type remoteSnapshot struct {
-	ctx    context.Context
-	client *wire.Client
-	id     SnapshotID
-	at     int64
-	buf    []byte // received but not yet returned by Read
-	end    bool
+	ctx     context.Context
+	client  *wire.Client
+	id      SnapshotID
+	timeout time.Duration
+	at      int64
+	buf     []byte // received but not yet returned by Read
+	end     bool
 }
 
 func (r *remoteSnapshot) Read(b []byte) (int, error) {
 	if len(r.buf) == 0 && !r.end {
-		ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 		defer cancel()
 		err := r.client.Call(ctx, Key, version, func(dst []byte) []byte {
 			be := binary.BigEndian

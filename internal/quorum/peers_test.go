@@ -304,3 +304,28 @@ func TestAHelloNamesAnyCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowersWaitForTheFetchTimeoutButElectionsDoNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		nodes := formed(t, 3, func(c *Config) { c.ElectionTimeout, c.FetchTimeout = time.Second, time.Minute })
+		lead := awaitActive(t, nodes)
+		if took := time.Since(began); took > 20*time.Second {
+			t.Errorf("the first election took %v", took)
+		}
+		time.Sleep(time.Minute)
+		rest := others(nodes, lead)
+		for _, n := range rest {
+			lead.net.Cut(lead.host(), n.host(), true)
+		}
+		if time.Sleep(45 * time.Second); activeOf(rest) != nil || activeOf(nodes) != lead {
+			t.Error("the leader changed before the fetch timeout")
+		}
+		if time.Sleep(3 * time.Minute); activeOf(rest) == nil {
+			t.Error("there is no new leader after the fetch timeout")
+		}
+		for _, n := range nodes {
+			n.kill()
+		}
+	})
+}

@@ -191,6 +191,8 @@ type Config struct {
 
 	// ElectionTimeout is controller.quorum.election.timeout.ms, 0 means 1 s.
 	ElectionTimeout time.Duration
+	// FetchTimeout is controller.quorum.fetch.timeout.ms. It applies if it exceeds ElectionTimeout.
+	FetchTimeout time.Duration
 	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots, 0 means 20 MiB.
 	SnapshotBytes int64
 	// SnapshotInterval is metadata.log.max.snapshot.interval.ms, 0 means 1 h.

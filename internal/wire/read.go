@@ -185,7 +185,7 @@ func (c *Conn) open() error {
 		cancel()
 		c.phase.Store(phaseBusy)
 		if err != nil {
-			return fmt.Errorf("wire: TLS handshake: %w", err)
+			return handshakeError(err)
 		}
 	} else {
 		c.sock = rawSocket(c.nc)
@@ -280,7 +280,7 @@ func (c *Conn) begin() (f pendingFrame, err error) {
 	}
 	size := int32(binary.BigEndian.Uint32(rd.in.b[rd.r:]))
 	if size < 0 || size > c.maxFrame.Load() {
-		return f, fmt.Errorf("%w: length %d is outside the range 0 to %d (socket.request.max.bytes, or sasl.server.max.receive.size before authentication)", ErrMalformed, size, c.maxFrame.Load())
+		return f, otherProtocol(rd.in.b[rd.r:], fmt.Errorf("%w: length %d is outside the range 0 to %d (socket.request.max.bytes, or sasl.server.max.receive.size before authentication)", ErrMalformed, size, c.maxFrame.Load()))
 	}
 	f.n, f.factor = int(size), 1
 	key := rawFrameKey
@@ -297,7 +297,10 @@ func (c *Conn) begin() (f pendingFrame, err error) {
 		version := int16(binary.BigEndian.Uint16(rd.in.b[rd.r+lengthSize+2:]))
 		if bound := c.srv.cfg.MaxRequest; bound != nil {
 			if maxN := bound(c, key, version); int64(size) > maxN {
-				return f, fmt.Errorf("%w: request with API key %d version %d is too large: %d bytes, the limit is %d", ErrMalformed, key, version, size, maxN)
+				if maxN == 0 {
+					return f, otherProtocol(rd.in.b[rd.r:], ErrUnauthenticated)
+				}
+				return f, otherProtocol(rd.in.b[rd.r:], fmt.Errorf("%w: request with API key %d version %d is too large: %d bytes, the limit is %d", ErrMalformed, key, version, size, maxN))
 			}
 		}
 		switch key {

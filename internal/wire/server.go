@@ -41,8 +41,8 @@ type Config struct {
 	// MaxFrame limits a frame's payload, in bytes (socket.request.max.bytes); 0 means 100 MiB.
 	// Conn.SetMaxFrame changes it for one connection.
 	MaxFrame int32
-	// MaxRequest, if not nil, returns the payload limit for an API, in bytes; 0 or less rejects the
-	// API. A larger request closes the connection. It is called on the connection's reader
+	// MaxRequest, if not nil, returns the payload limit for an API, in bytes; 0 rejects the API
+	// until the client authenticates. A larger request closes the connection. It is called on the connection's reader
 	// goroutine with an unvalidated key and version.
 	MaxRequest func(c *Conn, key, version int16) int64
 	// Budget limits the memory of in-flight requests (queued.max.request.bytes) and is shared
@@ -407,7 +407,7 @@ func (s *Server) forget(c *Conn) {
 		f(c, c.cause)
 	}
 	level := slog.LevelDebug
-	if errors.Is(c.cause, ErrMalformed) || errors.Is(c.cause, ErrStalled) {
+	if errors.Is(c.cause, ErrMalformed) && !isMistake(c.cause) || errors.Is(c.cause, ErrStalled) {
 		level = slog.LevelInfo
 	}
 	s.cfg.Log.Log(context.Background(), level, "connection closed", "listener", s.cfg.Name, "address", c.host, "reason", c.cause)

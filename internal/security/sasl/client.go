@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/config"
 )
 
+// Conversation is the client side of an exchange with any mechanism; see Client.Next.
+type Conversation interface {
+	Next(challenge []byte) (msg []byte, done bool, err error)
+}
+
 // Client is the client side of one SASL exchange, which authenticates this node to another.
 type Client struct {
 	mechanism, user, password string

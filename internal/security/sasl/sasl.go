@@ -1,5 +1,6 @@
 // Package sasl implements SASL authentication independently of the transport: the server side of
-// PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER, and the client side of PLAIN and SCRAM.
+// PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER, and the client side of PLAIN and SCRAM. The
+// caller supplies GSSAPI, from package kerberos.
 //
 // Each mechanism provides an Exchange, a state machine that consumes the client's messages one at a
 // time and ends with the client's identity or an error. The caller carries the messages, in
@@ -65,8 +66,10 @@ type Config struct {
 	// options of a JAAS login module. It rereads their files on each call. If it is nil, the
 	// system's root CAs are trusted.
 	ClientTLS func(options map[string]string) (*tls.Config, error)
-	Now       func() time.Time // defaults to time.Now
-	Log       *slog.Logger     // nil disables logging
+	// GSSAPI starts a Kerberos exchange. It may be nil if that mechanism is not enabled.
+	GSSAPI func() GSSContext
+	Now    func() time.Time // defaults to time.Now
+	Log    *slog.Logger     // nil disables logging
 }
 
 // Server holds the SASL mechanisms of one listener.
@@ -86,7 +89,7 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{begin: make(map[string]func() Exchange), reauth: make(map[string]time.Duration)}
-	s.enabled = cfg.Settings.For(cfg.Listener, "").List(config.SASLEnabledMechanisms)
+	s.enabled = cfg.Settings.Mechanisms(cfg.Listener)
 	for _, m := range s.enabled {
 		own := cfg.Settings.For(cfg.Listener, m)
 		s.reauth[m] = config.Span(own.Long(config.ConnectionsMaxReauthMs), time.Millisecond)
@@ -109,6 +112,11 @@ func NewServer(cfg Config) (*Server, error) {
 			}
 			s.keys = append(s.keys, t.keys)
 			s.begin[m] = t.begin
+		case config.GSSAPI:
+			if cfg.GSSAPI == nil {
+				return nil, fmt.Errorf("listener %s: GSSAPI has no keytab", cfg.Listener)
+			}
+			s.begin[m] = func() Exchange { return gssapi{cfg.GSSAPI()} }
 		default:
 			return nil, fmt.Errorf("listener %s: unknown SASL mechanism %s", cfg.Listener, m)
 		}

@@ -1,0 +1,157 @@
+package compat_test
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// kdc is MIT's KDC for the realm OTTLA.TEST, on loopback.
+type kdc struct {
+	dir string
+	env []string // the arguments of env(1) that make a program use this KDC only
+}
+
+func (k *kdc) path(name string) string { return filepath.Join(k.dir, name) }
+
+func (k *kdc) write(t *testing.T, name, text string) string {
+	t.Helper()
+	if err := os.WriteFile(k.path(name), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return k.path(name)
+}
+
+// run runs a program with the KDC's environment.
+func (k *kdc) run(args ...string) (string, error) { return try("env", slices.Concat(k.env, args)...) }
+
+func (k *kdc) must(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := k.run(args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// newKDC starts a KDC and writes NAME.keytab for each principal NAME or NAME/host.
+func newKDC(t *testing.T, principals ...string) *kdc {
+	server, addr := need(t, "krb5kdc"), freeAddr(t)
+	k := &kdc{dir: t.TempDir()}
+	k.env = []string{
+		"KRB5CCNAME=FILE:" + k.path("cache"),
+		"KRB5_CONFIG=" + k.write(t, "krb5.conf", "[libdefaults]\n default_realm = OTTLA.TEST\n dns_lookup_kdc = false\n dns_lookup_realm = false\n"+
+			" dns_canonicalize_hostname = false\n rdns = false\n qualify_shortname = \"\"\n udp_preference_limit = 1\n[realms]\n OTTLA.TEST = {\n  kdc = "+addr+"\n }\n"),
+		"KRB5_KDC_PROFILE=" + k.write(t, "kdc.conf", fmt.Sprintf("[kdcdefaults]\n kdc_listen = %[1]s\n kdc_tcp_listen = %[1]s\n"+
+			"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr, k.dir)),
+	}
+	k.must(t, need(t, "kdb5_util"), "create", "-s", "-P", "master")
+	for _, p := range principals {
+		name, _, _ := strings.Cut(p, "/")
+		k.must(t, need(t, "kadmin.local"), "addprinc", "+requires_preauth", "-randkey", p)
+		k.must(t, "kadmin.local", "ktadd", "-k", k.path(name+".keytab"), p)
+	}
+	launch(t, k.path("output"), "env", slices.Concat(k.env, []string{server, "-n"})...).awaitPort(t, addr)
+	return k
+}
+
+// login returns the JAAS login module of a principal.
+func (k *kdc) login(principal string) string {
+	name, _, _ := strings.Cut(principal, "/")
+	return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s" principal="%s@OTTLA.TEST";`, k.path(name+".keytab"), principal)
+}
+
+// client returns a client properties file for a principal.
+func (k *kdc) client(t *testing.T, principal string) string {
+	return k.write(t, principal+".properties", "security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+k.login(principal)+"\n")
+}
+
+// node writes the properties of a combined node whose listeners all use Kerberos.
+func (k *kdc) node(t *testing.T, kind string, id int, controllers []string) *broker {
+	var voters []string
+	for i, addr := range controllers {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
+	}
+	b := &broker{kind: kind, addr: onLocalhost(t), dir: t.TempDir()}
+	text := strings.Join([]string{
+		"process.roles=broker,controller", fmt.Sprint("node.id=", id), "controller.quorum.voters=" + strings.Join(voters, ","),
+		"listeners=CLIENTS://" + b.addr + ",CONTROLLER://" + controllers[id-1], "controller.listener.names=CONTROLLER",
+		"listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=CLIENTS",
+		"log.dirs=" + b.data(), "sasl.kerberos.service.name=kafka", "connections.max.reauth.ms=3000",
+		"sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](Alice@OTTLA.TEST)s/@.*///L,DEFAULT",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:kafka;User:alice",
+	}, "\n")
+	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// onLocalhost returns a free address with the host name of the service principal.
+func onLocalhost(t *testing.T) string {
+	_, port, _ := net.SplitHostPort(freeAddr(t))
+	return "localhost:" + port
+}
+
+func TestKerberos(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: runs in ./test full")
+	}
+	k := newKDC(t, "kafka/localhost", "Alice", "bob")
+	jaas := "-Djava.security.auth.login.config=" + k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")
+	krb5 := "-Djava.security.krb5.conf=" + k.path("krb5.conf")
+	ottla, alice := program(t), k.client(t, "Alice")
+	controllers := []string{onLocalhost(t), onLocalhost(t)}
+	var b *broker
+	for id := range controllers {
+		b = k.node(t, "ottla", id+1, controllers)
+		b.in = []string{"env", "KAFKA_OPTS=" + jaas + " " + krb5}
+		b.launch(t)
+	}
+	// The topic needs both brokers, and acks=all needs replication between them.
+	eventually(t, 2*time.Minute, func() error {
+		_, err := k.run(ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.addr, "--command-config", alice)
+		return err
+	})
+	t.Run("librdkafka", func(t *testing.T) {
+		k.must(t, need(t, "kinit"), "-kt", k.path("Alice.keytab"), "Alice")
+		kcat := []string{need(t, "kcat"), "-b", b.addr, "-t", "t", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.min.time.before.relogin=0"}
+		k.must(t, append(kcat, "-P", "-l", k.write(t, "input", "from kcat\n"))...)
+		if out := k.must(t, append(kcat, "-C", "-e", "-q")...); !strings.Contains(out, "from kcat") {
+			t.Errorf("kcat consumed %q", out)
+		}
+		cache := k.write(t, "cache.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n")
+		if out := k.must(t, ottla, "consume", "t", "--end", "-b", b.addr, "--command-config", cache); !strings.Contains(out, "from kcat") {
+			t.Errorf("with the ticket cache, ottla consumed %q", out)
+		}
+	})
+	t.Run("Java", func(t *testing.T) { // runs for longer than a session
+		args := slices.Insert(kafkaTool(t, "VerifiableProducer").process(t), 1, krb5)
+		out := k.must(t, append(args, "--bootstrap-server", b.addr, "--topic", "t", "--max-messages", "10", "--throughput", "2", "--producer.config", alice)...)
+		if n := strings.Count(out, "producer_send_success"); n != 10 {
+			t.Errorf("%d of 10 records were acknowledged:\n%s", n, out)
+		}
+	})
+	t.Run("ACLs apply to the short name", func(t *testing.T) {
+		_, err := k.run(ottla, "topic", "create", "bobs", "-b", b.addr, "--command-config", k.client(t, "bob"))
+		if err == nil || !strings.Contains(b.output(), "User:bob") {
+			t.Errorf("bob was not denied: %v", err)
+		}
+	})
+	t.Run("against Apache Kafka", func(t *testing.T) {
+		b := k.node(t, "kafka", 1, []string{onLocalhost(t)})
+		formatKafka(t, b)
+		b.process = launch(t, filepath.Join(b.dir, "output"), java(t), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", jaas, krb5,
+			"-cp", jars(t, "kafka_2.13", serverVersion), "-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.properties())
+		b.awaitPort(t, b.addr)
+		eventually(t, 2*time.Minute, func() error {
+			_, err := k.run(ottla, "topic", "create", "t", "-b", b.addr, "--command-config", alice)
+			return err
+		})
+	})
+}

@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/config"
+)
+
+func TestTheDefaultLogDirectoryIsOnTheUsersVolume(t *testing.T) {
+	anonymous := "2 1 8:1 /docker/volumes/" + strings.Repeat("0a", 32) + "/_data /var/lib/kafka/data rw\n"
+	dirs := []string{confluentDataDir, ottlaDataDir, bitnamiDataDir}
+	for mount, want := range map[string]string{
+		"1 0 0:1 / / rw\n": "",
+		"3 1 8:1 /docker/volumes/shop_kafka/_data /data rw\n": ottlaDataDir,
+		"3 1 8:1 /home/me/kafka /bitnami rw\n":                bitnamiDataDir,
+	} {
+		if got := mountedDir(anonymous+mount, dirs); got != want {
+			t.Errorf("%s: got %q, want %q", mount, got, want)
+		}
+	}
+}
+
+func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
+	t.Setenv(containerVariable, "true")
+	t.Setenv("KAFKA_LOG_DIRS", filepath.Join(t.TempDir(), "data"))
+	load := func() *config.Config {
+		s, err := (&settingsSource{env: true}).load(slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	if s := load(); s.Advertised()[0].String() != "PLAINTEXT://localhost:9092" || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
+		t.Errorf("the image's defaults: %v", s.Static())
+	}
+	t.Setenv("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://host:9093")
+	if s := load(); s.Listeners()[0].String() != "PLAINTEXT://0.0.0.0:9093" || s.Int(config.OffsetsTopicReplicationFactor) != 1 || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
+		t.Errorf("with an advertised listener: %v", s.Static())
+	}
+	for name, value := range map[string]string{"PROCESS_ROLES": "broker", "NODE_ID": "2", "CONTROLLER_LISTENER_NAMES": "C", "CONTROLLER_QUORUM_VOTERS": "1@c:1"} {
+		t.Setenv("KAFKA_"+name, value)
+	}
+	s := load()
+	if s.Int(config.OffsetsTopicReplicationFactor) != 3 || s.String(config.OttlaHTTPListener) != "" {
+		t.Errorf("a broker of a cluster: %v", s.Static())
+	}
+	for _, step := range []struct{ id, want string }{{"one", ""}, {"one", ""}, {"", ""}, {"two", "cluster ID mismatch"}} {
+		err := formatFromEnvironment(s, &config.Environment{ClusterID: step.id}, slog.New(slog.DiscardHandler))
+		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
+			t.Errorf("CLUSTER_ID=%s: %v", step.id, err)
+		}
+	}
+}

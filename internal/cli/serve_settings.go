@@ -1,0 +1,183 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// containerVariable is set by Ottla's container image.
+const containerVariable = "OTTLA_CONTAINER"
+
+func inContainer() bool { return os.Getenv(containerVariable) == "true" }
+
+// settingsSource says where a node's configuration comes from. In order of precedence, that is
+// --set, the environment, the file and the defaults.
+type settingsSource struct {
+	file    string
+	set     []string
+	env     bool // read the variables of Kafka's container images
+	offline bool // no listener will be opened
+
+	// load sets these fields.
+	referenced  readFiles           // the files that were read for secrets
+	environment *config.Environment // empty without env
+}
+
+// flags adds the flags that override the file.
+func (src *settingsSource) flags(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&src.set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)")
+	cmd.Flags().Var(cmd.Flags().Lookup("set").Value, "override", "same as --set `key=value`, as in kafka-server-start")
+	src.envFlag(cmd)
+}
+
+func (src *settingsSource) envFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&src.env, "env", inContainer(), "read the KAFKA_* variables and CLUSTER_ID as Kafka's container images do; on by default in Ottla's image")
+}
+
+// load builds and validates the configuration, and logs its warnings.
+func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
+	props, ours, err := src.properties(log)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(props)) {
+		if _, known := config.Lookup(key); known && isQuoted(strings.TrimSpace(props[key])) {
+			log.Warn("the quotes around a property's value are part of the value", "property", key)
+		}
+	}
+	if props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.read}); err != nil {
+		return nil, err
+	}
+	load := config.LoadOffline
+	if !src.offline {
+		load = config.ReadJVM(config.Sources{Env: src.javaOptions, ReadFile: src.referenced.read}).Load
+	}
+	s, warnings, err := load(props)
+	for _, w := range warnings {
+		if !ours[w.Key] && !w.Note {
+			log.Warn(w.String())
+		}
+	}
+	return s, err
+}
+
+// javaOptions looks up an environment variable. It adds the JAAS file that an image would use to
+// KAFKA_OPTS.
+func (src *settingsSource) javaOptions(name string) (string, bool) {
+	value, ok := os.LookupEnv(name)
+	if file := src.environment.JAASFile; name == "KAFKA_OPTS" && file != "" {
+		return value + " -D" + config.JAASFileProperty + "=" + file, true
+	}
+	return value, ok
+}
+
+// properties merges the sources. ours holds the keys with built-in values, which cause no warnings.
+func (src *settingsSource) properties(log *slog.Logger) (props map[string]string, ours map[string]bool, err error) {
+	if props, err = src.readFile(); err != nil {
+		return nil, nil, err
+	}
+	// The image has empty files at the paths that start scripts pass to Kafka's tools.
+	withoutFile := src.file == "" || src.env && len(props) == 0
+	src.environment = new(config.Environment)
+	if src.env {
+		if src.environment, err = config.ReadEnvironment(os.Environ(), props, src.referenced.read); err != nil {
+			return nil, nil, err
+		}
+		props = src.environment.Properties
+		for _, w := range src.environment.Warnings {
+			log.Warn(w)
+		}
+	}
+	// A file, or variables that set process.roles, describe a whole node. Kafka's defaults then
+	// apply, so that a cluster never inherits a single node's replication factors.
+	whole := !withoutFile || props["process.roles"] != ""
+	for _, kv := range src.set {
+		key, value, ok := strings.Cut(kv, "=")
+		if !ok {
+			return nil, nil, usageError{fmt.Errorf("invalid --set %s: expected key=value", kv)}
+		}
+		props[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	if names := config.PropertyVariables(os.Environ(), props); !src.env && len(names) > 0 {
+		log.Warn("KAFKA_* environment variables are ignored; pass --env to apply them", "variables", strings.Join(names, ","))
+	}
+	if src.env && inContainer() && props["log.dirs"] == "" && props["log.dir"] == "" {
+		props["log.dirs"] = containerLogDir(vfs.OS(), src.environment.Bitnami, whole)
+	}
+	if whole {
+		return props, nil, nil
+	}
+	if src.env {
+		config.AddController(props)
+	}
+	ours = config.AddDefaults(props, inContainer())
+	if ours[string(config.OttlaHTTPListener)] && inContainer() && !slices.ContainsFunc(src.set, func(kv string) bool { return strings.HasPrefix(kv, "listeners=") }) {
+		props[string(config.OttlaHTTPListener)] = "0.0.0.0:8080" // a command that lists its listeners opens only those to the network
+	}
+	return props, ours, nil
+}
+
+func (src *settingsSource) readFile() (map[string]string, error) {
+	if src.file == "" {
+		return make(map[string]string), nil
+	}
+	text, err := os.ReadFile(src.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("configuration file %s not found; docs/users/getting-started.md has a minimal example", src.file)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("configuration: %w", err)
+	}
+	props, err := config.ParseProperties(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", src.file, err)
+	}
+	return props, nil
+}
+
+func newConfigValidate(h Host) *cobra.Command {
+	var src settingsSource
+	cmd := &cobra.Command{
+		Use:   "validate [FILE]",
+		Short: "Check the configuration of a node without starting it",
+		Long: `Checks a node's properties as ottla serve would, and the keystores, truststores, keytabs and JAAS
+file that they need. It prints all warnings and errors, and exits with 1 if the node would not
+start. It opens no port, contacts no cluster and does not read or write the log directories.`,
+		Example: `  ottla config validate server.properties
+  KAFKA_NUM_PARTITIONS=3 ottla config validate --env`,
+		Args: arguments(0, 1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			src.file = strings.Join(args, "")
+			s, err := src.load(slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{ReplaceAttr: withoutTime})))
+			if err != nil {
+				return err
+			}
+			if err := errors.Join(h.checkEmbedding(s), node.CheckFiles(vfs.OS(), s)); err != nil {
+				return err
+			}
+			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n", s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
+			return nil
+		},
+	}
+	src.flags(cmd)
+	return cmd
+}
+
+func withoutTime(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.TimeKey {
+		return slog.Attr{}
+	}
+	return a
+}
