@@ -1,25 +1,25 @@
-# Ottla in a container: one static binary and a CA bundle on an empty image.
+# Ottla in a container: one static binary on Alpine, with the commands, paths and environment
+# variables of Kafka's images (docs/users/containers.md).
 #
 #   docker build -t ottla . && docker run -p 9092:9092 -v ottla:/data ottla
 #
-# Clients outside reach it as localhost:9092; for another name, override advertised.listeners:
-#   docker run -p 9092:9092 -v ottla:/data ottla serve --set log.dirs=/data \
-#     --set listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093 --set advertised.listeners=PLAINTEXT://my.host:9092
+# Clients outside reach it as localhost:9092; for another name, set advertised.listeners:
+#   docker run -p 9092:9092 -v ottla:/data -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://my.host:9092 ottla
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /ottla ./cmd/ottla && mkdir /data /skeleton && mkdir -m 1777 /skeleton/tmp
+RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /ottla ./cmd/ottla
 
-FROM scratch
-# The CA bundle, for HTTPS and TLS peers with a public certificate, such as a JWKS endpoint.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+FROM alpine:3
+# Health checks and init scripts need bash, and TLS peers with a public certificate the CA bundle.
+RUN apk add --no-cache bash ca-certificates
+COPY deploy/image /tmp/image
+RUN sh /tmp/image/install / && rm -r /tmp/image
 COPY --from=build /ottla /ottla
-COPY --from=build /data /data
-# /tmp, for the S3 sink's spool. COPY keeps the mode of a directory only if it copies its parent.
-COPY --from=build /skeleton /
-VOLUME /data
+ENV OTTLA_CONTAINER=true
+VOLUME /data /var/lib/kafka/data
 EXPOSE 9092 8080
-ENTRYPOINT ["/ottla"]
-CMD ["serve", "--set", "log.dirs=/data", "--set", "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093", "--set", "advertised.listeners=PLAINTEXT://localhost:9092", "--set", "ottla.http.listener=0.0.0.0:8080"]
+ENTRYPOINT ["/usr/bin/ottla-entrypoint"]
+CMD ["serve"]

@@ -20,7 +20,7 @@ import (
 )
 
 // An engine simulates a container engine. It provides a network bridge with name resolution, and
-// containers with the same contents as the Dockerfile's image: the released binary and /data.
+// containers with what a node uses of the Dockerfile's image: the released binary and /data.
 type engine struct {
 	bridge    *netns
 	binary    string
@@ -45,7 +45,7 @@ func newEngine(t *testing.T, hosts []string) *engine {
 	e := &engine{bridge: newNetns(t), hosts: hosts, published: map[string]string{}}
 	e.bridge.ip(t, "link add br0 type bridge", "addr add 10.77.0.1/24 dev br0", "link set br0 up")
 	e.binary = filepath.Join(unpack(t, releaseFile(t, "*.tar.gz")), "ottla")
-	contains(t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nFROM scratch\n", `ENTRYPOINT ["/ottla"]`)
+	contains(t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n", "\nENV OTTLA_CONTAINER=true\n")
 	return e
 }
 
@@ -54,7 +54,7 @@ func containerIP(index int) string { return fmt.Sprintf("10.77.0.%d", 10+index) 
 // create makes the container with the name hosts[index].
 func (e *engine) create(t *testing.T, index int) *container {
 	t.Helper()
-	c := &container{sandbox: sandbox{net: newNetns(t), root: t.TempDir(), dir: "/"}, ip: containerIP(index)}
+	c := &container{sandbox: sandbox{net: newNetns(t), root: t.TempDir(), dir: "/", env: []string{"OTTLA_CONTAINER=true"}}, ip: containerIP(index)}
 	e.bridge.ip(t, fmt.Sprintf("link add veth%d type veth peer name eth0 netns /proc/%d/fd/%d", index, os.Getpid(), c.net.handle.Fd()),
 		fmt.Sprintf("link set veth%d master br0 up", index))
 	c.net.ip(t, "addr add "+c.ip+"/24 dev eth0", "link set eth0 up")

@@ -80,6 +80,7 @@ func TestWorkflowAndScriptsPassLint(t *testing.T) {
 	slowReleaseTest(t)
 	shellcheck := tool(t, "shellcheck", "shellcheck=0.11")
 	mustRun(t, "deb", nil, shellcheck, "postinst", "prerm", "postrm")
+	mustRun(t, "../deploy/image", nil, shellcheck, "--severity=warning", "install", "entrypoint")
 	const workflow = ".github/workflows/test.yml"
 	mustRun(t, "..", nil, tool(t, "actionlint", "actionlint=1.7"), "-shellcheck", shellcheck, workflow)
 	contains(t, workflow, readFile(t, "..", workflow), " ./test\n", "fetch-depth: 0")

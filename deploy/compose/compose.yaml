@@ -16,7 +16,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 60s
   healthcheck:
-    test: [CMD, /ottla, cluster, health] # the image has no shell
+    test: [CMD, /ottla, cluster, health]
     interval: 5s
     timeout: 20s
     start_period: 2m

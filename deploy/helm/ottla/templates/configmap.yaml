@@ -1,4 +1,4 @@
-{{- /* One file per pod: the image has no shell that could derive a node's settings from its name. */ -}}
+{{- /* One file per pod, so that no script has to derive a node's settings from its name. */ -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,0 +1,56 @@
+//go:build linux
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestImageScripts runs the image's scripts in a root directory with the machine's shell, and with
+// a program in place of the binary that prints how it was called.
+func TestImageScripts(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, for chroot")
+	}
+	need(t, "bash")
+	root := t.TempDir()
+	setUp := `mkdir -p "$1/bin" "$1/etc" "$1/dev" && : >"$1/dev/null" && cp -L /bin/bash /bin/sh "$1/bin" &&
+		for lib in $(ldd /bin/bash /bin/sh | grep -o '/[^ ]*\.so[^ ]*'); do cp -L --parents "$lib" "$1"; done &&
+		printf '#!/bin/sh\necho $0 $* $KAFKA_CFG_NODE_ID\n' >"$1/ottla" && chmod +x "$1/ottla" && cp "$1/ottla" "$1/bin/top" &&
+		sh ../deploy/image/install "$1"`
+	if out, err := exec.Command("sh", "-c", setUp, "sh", root).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for command, want := range map[string]string{
+		"":                                "/ottla serve 4",
+		"serve --quiet":                   "/ottla serve --quiet 4",
+		"topic list":                      "/ottla topic list",
+		"top":                             "/ottla top",
+		"--version":                       "/ottla --version",
+		"kafka-topics --list":             "/usr/bin/kafka-topics --list",
+		"/opt/kafka/bin/kafka-acls.sh -h": "/opt/kafka/bin/kafka-acls.sh -h",
+		"/etc/confluent/docker/run":       "/ottla serve 4",
+		"/etc/kafka/docker/run KAFKA_NODE_ID_COMMAND=":                               "/ottla serve",
+		"/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh": "/ottla serve 4",
+	} {
+		cmd := &exec.Cmd{
+			Path: "/usr/bin/ottla-entrypoint", Args: append([]string{"entrypoint"}, strings.Fields(command)...), Dir: "/",
+			Env: []string{"PATH=/usr/bin:/bin", "KAFKA_NODE_ID_COMMAND=echo 4"}, SysProcAttr: &syscall.SysProcAttr{Chroot: root},
+		}
+		if out, err := cmd.CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != want {
+			t.Errorf("%q: got %q, %v; want %q", command, out, err, want)
+		}
+	}
+	for dir, want := range map[string]uint32{"var/lib/kafka/data": 1000, "bitnami/kafka/data": 1001, "data": 0} {
+		info, err := os.Stat(filepath.Join(root, dir))
+		check(t, err)
+		if got := info.Sys().(*syscall.Stat_t).Uid; got != want {
+			t.Errorf("/%s belongs to user %d, want %d", dir, got, want)
+		}
+	}
+}
