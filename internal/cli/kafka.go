@@ -88,7 +88,7 @@ func readProperties(file string) (map[string]string, error) {
 }
 
 func describeLogDirs(file string) (dirs []kafkatool.LogDir, err error) {
-	s, err := storageSettings(file)
+	s, err := storageSettings(&settingsSource{file: file, env: inContainer()})
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ func TestTheDefaultLogDirectoryIsOnTheUsersVolume(t *testing.T) {
 	for mount, want := range map[string]string{
 		"1 0 0:1 / / rw\n": "",
 		"3 1 8:1 /docker/volumes/shop_kafka/_data /data rw\n": ottlaDataDir,
-		"3 1 8:1 /home/me/kafka /bitnami rw\n":                bitnamiDataDir,
+		"3 1 8:1 /srv/our/kafka /bitnami rw\n":                bitnamiDataDir,
 	} {
 		if got := mountedDir(anonymous+mount, dirs); got != want {
 			t.Errorf("%s: got %q, want %q", mount, got, want)
