@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -13,7 +12,7 @@ import (
 // record to keep: an offset, a time in RFC 3339 format, or "latest" to keep none.
 func PlanDeleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string) (kadm.Offsets, error) {
 	at, number := strconv.ParseInt(before, 10, 64)
-	t, timed := time.Parse(time.RFC3339, before)
+	t, timed := ParseTime(before)
 	var places kadm.ListedOffsets
 	var err error
 	switch {

@@ -41,3 +41,7 @@ func (s *dayDuration) String() string {
 
 // Type implements pflag.Value.
 func (s *dayDuration) Type() string { return "duration" }
+
+// timeExamples shows the forms that admin.ParseTime accepts.
+const timeExamples = "2026-11-01 or 2026-11-01T00:00:00Z"
+

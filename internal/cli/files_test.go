@@ -37,12 +37,12 @@ func TestClientPropertiesNameTheirCluster(t *testing.T) {
 		{asUTF16("bootstrap.servers=a.invalid:1 \r\n"), "a.invalid:1", ""},
 		{"bootstrap.server=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
 		{"KAFKA_BOOTSTRAP_SERVERS=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
-		{"metadata.broker.list=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
+		{"metadata.broker.list=a.invalid:1\n", "a.invalid:1", ""},
 		{"\u200bbootstrap.servers=a.invalid:1\n", "", "did you mean bootstrap.servers?"},
 		{"bootstrap.servers=\n", "", "is empty"},
 		{"", "", "no properties"},
 	} {
-		got, err := readClientConfig(saved(t, t.TempDir(), "c", c.file), "")
+		got, err := readClientConfig(saved(t, t.TempDir(), "c", c.file), "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +89,7 @@ func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 	var log bytes.Buffer
 	file := saved(t, t.TempDir(), "s", asUTF16("process.roles=broker,controller\r\nnode.id=7\r\ncontroller.listener.names=CONTROLLER\r\n"+
 		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\r\nssl.key.password=hunter2\r\n"))
-	s, err := loadSettings([]string{file}, nil, slog.New(slog.NewTextHandler(&log, nil)), config.Load)
+	s, err := (&settingsSource{file: file}).load(slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil || s.NodeID() != 7 {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 
 func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
 	environ := []string{"KAFKA_NODE_ID=1", "KAFKA_CFG_LISTENERS=x", "KAFKA_HEAP_OPTS=x", "KAFKA_PORT_9092_TCP=x", "KAFKA_RACK=a", "HOME=/"}
-	got := ignoredVariables(environ, map[string]string{"broker.rack": "${env:KAFKA_RACK}"})
+	got := config.PropertyVariables(environ, map[string]string{"broker.rack": "${env:KAFKA_RACK}"})
 	if !slices.Equal(got, []string{"KAFKA_CFG_LISTENERS", "KAFKA_NODE_ID"}) {
 		t.Error(got)
 	}
