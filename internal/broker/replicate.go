@@ -44,17 +44,21 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 			}
 			it.err = nil
 			if rp.ErrorCode == 0 && len(rp.RecordBatches) > 0 {
-				free = free[it.append(rp.RecordBatches, free, &written):]
+				free = free[it.append(rp.RecordBatches, free, &written, true):]
 			}
 		}
 	}
 	written.Wait()
+	for _, logDir := range f.b.cfg.LogDirs { // one sync of the journal covers the whole response
+		logDir.FlushJournal()
+	}
 	clear(f.appends)
 }
 
 // append passes one partition's batches to its log. It takes the storage.Append values from free
-// and returns the number used. it.err is valid once the wait group written is done.
-func (it *followed) append(data []byte, free []storage.Append, written *sync.WaitGroup) (n int) {
+// and returns the number used. it.err is valid once the wait group written is done. With more, the
+// caller must then call FlushJournal.
+func (it *followed) append(data []byte, free []storage.Append, written *sync.WaitGroup, more bool) (n int) {
 	var mu sync.Mutex
 	done := func(a *storage.Append) {
 		if a.Err != nil {
@@ -89,7 +93,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		data = data[size:]
 		a := &free[n]
 		n++
-		*a = storage.Append{Batch: b, Replica: true, FetchOffset: it.fetchOffset, Epoch: it.epoch, Done: done}
+		*a = storage.Append{Batch: b, Replica: true, FetchOffset: it.fetchOffset, Epoch: it.epoch, More: more, Done: done}
 		list = append(list, a)
 	}
 	written.Add(len(list))
@@ -121,7 +125,7 @@ func (it *followed) restartAtBatch(data []byte) error {
 	}
 	it.err, it.fetchOffset = nil, it.p.Log().EndOffset()
 	var written sync.WaitGroup
-	it.append(data[:size], make([]storage.Append, 1), &written)
+	it.append(data[:size], make([]storage.Append, 1), &written, false)
 	written.Wait()
 	return it.err
 }

@@ -29,7 +29,7 @@ func TestAResponseToAFetchFromBeforeATruncationIsNotAppended(t *testing.T) {
 	respond := func(from, to model.Offset) error {
 		var written sync.WaitGroup
 		it.err = nil
-		it.append(storage.Placeholder(from, to, 0), make([]storage.Append, 1), &written)
+		it.append(storage.Placeholder(from, to, 0), make([]storage.Append, 1), &written, false)
 		written.Wait()
 		return it.err
 	}

@@ -140,7 +140,7 @@ func known(path string) bool {
 func (d *dumper) file(path string, size int64) error {
 	if !known(path) {
 		return fmt.Errorf("%s: unsupported file name; expected a file from a log directory: NNN.log, .index, .timeindex, .txnindex or .snapshot, NNN-NNN.checkpoint, "+
-			"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown or quorum-state", path)
+			"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown, .ottla_journal_N or quorum-state", path)
 	}
 	d.path, d.corrupt = path, false
 	d.files++
@@ -176,6 +176,8 @@ func (d *dumper) content(path string, size int64) error {
 		return d.meta(path, size)
 	case format.CleanFile:
 		return d.clean(path, size)
+	case format.JournalFile:
+		return d.journal(path, size)
 	}
 	if filepath.Base(path) == quorumFile {
 		return d.quorumState(path, size)

@@ -113,6 +113,7 @@ func (n *Node) openLogDir(path string) (*storage.LogDir, error) {
 		Scans:     int(n.cfg.Settings.Int(config.NumRecoveryThreadsPerDataDir)),
 		Files:     n.shares.logs / max(1, len(n.cfg.Settings.LogDirs())),
 		Reserve:   n.cfg.Settings.Long(config.OttlaLogDirReserveBytes),
+		Journal:   n.journalConfig(path),
 		Codecs:    n.codecs,
 		Metrics:   n.metrics,
 		Log:       n.log(storageLogger),
@@ -125,6 +126,16 @@ func (n *Node) openLogDir(path string) (*storage.LogDir, error) {
 		},
 	})
 	return f, err
+}
+
+// journalConfig returns the journal settings of a log directory. In memory a sync costs nothing, so
+// a journal would only add a copy.
+func (n *Node) journalConfig(path string) storage.JournalConfig {
+	s := n.cfg.Settings
+	if mode := s.String(config.OttlaLogJournalMode); mode == "off" || mode == "auto" && vfs.InMemory(n.cfg.FS, path) {
+		return storage.JournalConfig{}
+	}
+	return storage.JournalConfig{Bytes: s.Long(config.OttlaLogJournalBytes), MinPartitions: int(s.Int(config.OttlaLogJournalMinPartitions))}
 }
 
 // newIDs returns a generator of random UUIDs that is safe for concurrent use.

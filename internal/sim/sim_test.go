@@ -63,7 +63,8 @@ func runSeed(t *testing.T, seed uint64) {
 		})
 		defer end.Stop()
 		w.simulate()
-		t.Logf("disk corruptions: %d, operator interventions: %d", w.log.count("==== CORRUPTION"), w.log.count("==== OPERATOR"))
+		t.Logf("disk corruptions: %d, operator interventions: %d, journal replays: %d, of which restored nothing: %d",
+			w.log.count("==== CORRUPTION"), w.log.count("==== OPERATOR"), w.log.count("journal replayed"), w.log.count("restored_bytes=0 "))
 	})
 }
 

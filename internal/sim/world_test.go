@@ -121,6 +121,11 @@ func (w *world) build() {
 		"min.insync.replicas": "2", "default.replication.factor": "3",
 		"group.initial.rebalance.delay.ms": "0", "log.initial.task.delay.ms": "1000",
 	}
+	// Small journals are reused and overflow within a run. A separate stream keeps the other choices of a seed.
+	wal := w.stream("write-ahead journal")
+	w.props["ottla.log.journal.mode"] = []string{"on", "on", "on", "off"}[wal.IntN(4)]
+	w.props["ottla.log.journal.bytes"] = []string{"65536", "131072", "1048576"}[wal.IntN(3)]
+	w.props["ottla.log.journal.min.partitions"] = []string{"1", "1", "2"}[wal.IntN(3)]
 	w.note("seed %d: %+v, %v", w.seed, topo, w.props)
 }
 

@@ -68,6 +68,10 @@ type Append struct {
 	Verify, Bumps bool
 	Guard         producer.Guard
 
+	// More means that the caller is appending to several logs, and calls LogDir.FlushJournal when all
+	// appends are done. They then share one sync of the journal.
+	More bool
+
 	// Done is called once, in append order, when the batch has been written (not necessarily
 	// flushed) or rejected. It must not block or call methods of the log other than Append and
 	// accessors.
@@ -437,7 +441,7 @@ func (l *Log) markDirty(s *segment, h *handle) {
 // advanced too, and whether a sync is due.
 func (l *Log) publish() (flushed, sync bool) {
 	w, s := l.writer, l.active()
-	end := w.next
+	from, end := l.EndOffset(), w.next
 	l.mu.Lock()
 	s.writing = false
 	records := int64(0)
@@ -473,6 +477,10 @@ func (l *Log) publish() (flushed, sync bool) {
 	l.touched.Store(true)
 	l.disk.bytesOut.Add(float64(w.bytes))
 	switch {
+	case l.journalWrite(from):
+		if sync = w.unsyncedBytes >= maxUnsynced; sync {
+			w.unsynced, w.unsyncedBytes = 0, 0
+		}
 	case sync || l.cfg.FlushMs == 0:
 		sync, w.unsynced, w.unsyncedBytes = true, 0, 0
 	case l.cfg.FlushMs != Never && !w.flushing:

@@ -21,6 +21,17 @@ import (
 
 func init() { //nolint:gochecknoinits // the tests of package storage cannot import package check, which imports storage
 	storage.CheckPredictsRecovery = checkPredictsRecovery
+	storage.RepairOffline = func(fsys vfs.FS, root string) error {
+		k, err := check.New(check.Options{FS: fsys, Path: root})
+		if err != nil {
+			return err
+		}
+		r, err := k.Run(context.Background())
+		if err == nil {
+			err = k.Repair(context.Background(), r, false)
+		}
+		return errors.Join(err, k.Close())
+	}
 	storage.ChecksHealthy = func(fsys vfs.FS, root string) error {
 		r, err := checked(fsys, root, storage.LogConfig{})
 		if err == nil && r.Severity() > check.Note {

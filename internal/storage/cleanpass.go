@@ -38,6 +38,11 @@ func (r *cleaning) do(ctx context.Context) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
+	if l.hasGuard() { // the journal may have entries for the segments that will be replaced
+		if err := l.doHere(func() error { return l.leaveJournal(true) }); err != nil {
+			return err
+		}
+	}
 	// Sync the log, so that the recovery point covers the whole range.
 	if err := l.await(ctx, l.wantSync(true)); err != nil {
 		return err

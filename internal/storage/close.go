@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -18,6 +19,7 @@ func (l *Log) Close() error {
 		if err == nil {
 			err = l.writeOut(true)
 		}
+		err = cmp.Or(l.leaveJournal(false), err)
 		l.mu.Lock()
 		l.sync.sealed = err == nil
 		l.mu.Unlock()
@@ -119,6 +121,7 @@ func (l *Log) abort() error {
 		if l.stalled = false; !l.alive.Load() {
 			return errors.Join(ErrClosed)
 		}
+		_ = l.leaveJournal(false) // a stray keeps its records, and a crash may undo a deletion
 		l.quit()
 		return nil
 	})

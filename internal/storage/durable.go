@@ -27,8 +27,8 @@ import (
 type extent struct {
 	id model.UUID
 
-	// Offsets in [start, synced) were on disk. Offsets below written were at least in the page
-	// cache, which outlives the process. The leader epoch stored with each offset is that of the
+	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written
+	// were at least in the page cache, which outlives the process. The leader epoch stored with each offset is that of the
 	// record before it.
 	start, synced, written    model.Offset
 	syncedEpoch, writtenEpoch model.Epoch
@@ -82,7 +82,7 @@ func (l *Log) extent() extent {
 	if e.written <= e.start && (e.written == 0 || l.truncating != nil) {
 		return extent{}
 	}
-	e.synced = min(l.sync.synced, e.written)
+	e.synced = min(l.durableLocked(), e.written)
 	e.syncedEpoch, _ = l.epochs.at(e.synced - 1)
 	e.writtenEpoch, _ = l.epochs.at(e.written - 1)
 	e.sealed = l.segments[l.findLocked(e.synced)].base

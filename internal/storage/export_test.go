@@ -9,6 +9,7 @@ import (
 var (
 	CheckPredictsRecovery func(mem *vfs.Mem, root string, cfg LogConfig) error
 	ChecksHealthy         func(fsys vfs.FS, root string) error
+	RepairOffline         func(fsys vfs.FS, root string) error
 )
 
 // Test helpers for check_test.go.

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -217,18 +218,24 @@ func (c *files) add(h *handle) {
 	c.ring = append(c.ring, h)
 	c.count.Store(int32(len(c.ring)))
 	c.mu.Unlock()
-	c.trim()
+	c.trimSome()
 	c.opened()
 }
 
 // trim evicts unpinned files while the cache is over capacity. Call it after unpinning files that
 // were held for a long time.
-func (c *files) trim() {
+func (c *files) trim() { c.trimWithin(math.MaxInt) }
+
+// trimSome is like trim, but examines a bounded number of files. It is for callers that run once per
+// file, which would otherwise take quadratic time while thousands of unsynced files are pinned.
+func (c *files) trimSome() { c.trimWithin(512) }
+
+func (c *files) trimWithin(steps int) {
 	if c.open() <= c.max {
 		return
 	}
 	c.mu.Lock()
-	victims := c.victimsLocked(len(c.ring)-c.max, 2*len(c.ring))
+	victims := c.victimsLocked(len(c.ring)-c.max, min(steps, 2*len(c.ring)))
 	c.mu.Unlock()
 	for _, v := range victims {
 		v.evict()

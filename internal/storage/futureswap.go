@@ -75,6 +75,9 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 	if err := f.noteCleaned(l.tp, min(c.cleaned, l.EndOffset())); err != nil {
 		return nil, err
 	}
+	if err := l.leaveJournal(true); err != nil {
+		return nil, err
+	}
 	if err := c.inherit(); err != nil {
 		return nil, err
 	}

@@ -35,6 +35,10 @@ type incarnation struct {
 
 	// Extents means that this broker kept .ottla_durable up to date.
 	Extents bool `json:"extents,omitempty"`
+
+	// Journal means that every record was on disk before it was acknowledged, but possibly only in the
+	// journal. Synced is then false, because releases without a journal trust it (invariant J4).
+	Journal bool `json:"journal,omitempty"`
 }
 
 // incarnationState is a Syncer's record of the current broker incarnation.
@@ -42,6 +46,7 @@ type incarnationState struct {
 	incarnationMu sync.Mutex
 	current       *incarnation // as written to disk; nil before LogDir.Start
 	loose         bool         // a log that does not sync every record has been opened
+	journaling    bool         // the journal is in use
 }
 
 // readIncarnation returns the incarnation that last used a log directory, or nil if the file is
@@ -61,12 +66,28 @@ func readIncarnation(fsys vfs.FS, path string) (*incarnation, error) {
 	return l, nil
 }
 
+// writeIncarnation writes .ottla_life. The caller holds incarnationMu.
 func (s *Syncer) writeIncarnation() error {
-	text, err := json.Marshal(s.current)
+	s.current.Synced, s.current.Journal = !s.loose && !s.journaling, !s.loose && s.journaling
+	return writeIncarnation(s.fs, s.path, s.current)
+}
+
+// noteJournal records whether the journal is in use.
+func (s *Syncer) noteJournal(inUse bool) error {
+	s.incarnationMu.Lock()
+	defer s.incarnationMu.Unlock()
+	if s.journaling = inUse; s.current == nil || s.loose {
+		return nil
+	}
+	return s.writeIncarnation()
+}
+
+func writeIncarnation(fsys vfs.FS, path string, l *incarnation) error {
+	text, err := json.Marshal(l)
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFileSync(s.fs, filepath.Join(s.path, format.IncarnationName), text, 0o644)
+	return vfs.WriteFileSync(fsys, filepath.Join(path, format.IncarnationName), text, 0o644)
 }
 
 // Start durably records that the broker with this epoch is using the log directory. If it is not
@@ -75,7 +96,7 @@ func (f *LogDir) Start(epoch model.BrokerEpoch) error {
 	s := f.disk
 	s.incarnationMu.Lock()
 	defer s.incarnationMu.Unlock()
-	s.current = &incarnation{BrokerEpoch: epoch, Boot: f.boot, Synced: !s.loose, Extents: true}
+	s.current = &incarnation{BrokerEpoch: epoch, Boot: f.boot, Extents: true}
 	if err := s.writeIncarnation(); err != nil {
 		return fmt.Errorf("log directory %s: %w", s.path, err)
 	}
@@ -94,7 +115,6 @@ func (s *Syncer) noteFlushPolicy(c LogConfig) {
 	s.loose = true
 	var err error
 	if !was && s.current != nil {
-		s.current.Synced = false
 		if err = s.writeIncarnation(); err != nil { // removing the file works even on a full disk
 			err = errors.Join(removeFile(s.fs, filepath.Join(s.path, format.IncarnationName)), s.fs.SyncDir(s.path))
 		}

@@ -173,6 +173,9 @@ type Log struct {
 	// syncNext links the log in its Syncer's queue; guarded by Syncer.mu.
 	syncNext *Log
 
+	// demandWindow is the latest window in which the journal counted the log; guarded by journal.mu.
+	demandWindow uint32
+
 	// jobs prevents sync jobs (which hold the shared lock) and truncations (which hold the
 	// exclusive lock) from doing I/O at the same time. A sync job must not persist a partial
 	// truncation, such as truncated epochs for an untruncated log. It is acquired before mu.
@@ -185,8 +188,8 @@ type Log struct {
 	owned
 }
 
-// guarded holds the fields that Log.mu guards. Only the writer changes them, except for sync, aux
-// and hints.
+// guarded holds the fields that Log.mu guards. Only the writer changes them, except for sync,
+// journal, aux and hints.
 type guarded struct {
 	cfg      *LogConfig // shared with other logs; never changed
 	segments []*segment // ascending, never empty; the last is the active one
@@ -197,6 +200,7 @@ type guarded struct {
 	hasTxns  bool                    // some segment may have a transaction index
 	dropping int                     // deletions of old segments that are not yet durable, which a crash may undo
 	sync     syncState
+	journal  journalUse
 	aux      []auxFile // files to sync before the recovery point advances (invariant D2)
 
 	truncating *model.Offset // target end offset of a truncation in progress (invariant D10)

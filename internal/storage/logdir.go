@@ -40,6 +40,8 @@ type LogDirConfig struct {
 	// empty if unknown (incarnation.go).
 	Boot string
 
+	Journal JournalConfig
+
 	Syncs   int              // fdatasyncs in flight; 0 = 8
 	Scans   int              // logs that recovery scans concurrently; 0 = no limit
 	Open    int              // files kept open; 0 = 4096
@@ -67,6 +69,8 @@ type LogDir struct {
 	epoch model.BrokerEpoch // epoch of the broker that closed it; -1 = unknown
 	last  *incarnation      // the previous incarnation; nil = unknown
 	boot  string
+
+	corruptJournal int // number of corrupt journal files at startup
 
 	// mu guards the following fields.
 	mu     sync.Mutex
@@ -142,6 +146,8 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		FS: c.FS, Path: c.Path, Syncs: c.Syncs, Scans: c.Scans, Open: c.Open, Files: c.Files, Reserve: c.Reserve,
 		Codecs: c.Codecs, Metrics: c.Metrics, Log: c.Log, Now: c.Now, Failed: c.Failed, Mark: suspectFile,
 	})
+	f.disk.journal = newJournal(c, f.disk)
+	f.disk.corruptions.Add(float64(f.corruptJournal))
 	for _, name := range f.obsolete {
 		f.disk.unlinkDir(0, name)
 	}
@@ -160,6 +166,9 @@ func (f *LogDir) open(c LogDirConfig) error {
 		return err
 	}
 	if f.last, err = readIncarnation(c.FS, c.Path); err != nil {
+		return err
+	}
+	if err := f.replay(c); err != nil {
 		return err
 	}
 	if err := f.loadExtents(c); err != nil {
@@ -503,7 +512,7 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	}
 	sound = sound && (f.clean || len(f.found) == 0)
 	f.mu.Unlock()
-	err := f.closeLogs(logs)
+	err := errors.Join(f.closeLogs(logs), f.disk.journal.close())
 	if err == nil {
 		err = f.Failed()
 	}
@@ -554,5 +563,5 @@ func each(workers, n int, f func(i int)) {
 	wg.Wait()
 }
 
-// markerText is the content of the file format.MarkerName.
+// markerText is the content of the file format.MarkerName until the directory first uses a journal.
 const markerText = "version=1\n"

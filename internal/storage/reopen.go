@@ -199,6 +199,9 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 			return nil, err
 		}
 	}
+	if err := l.leaveJournal(true); err != nil {
+		return nil, err
+	}
 	f.mu.Lock()
 	o.Cleaned = f.points.cleaned[l.tp]
 	f.mu.Unlock()

@@ -214,13 +214,13 @@ func (l *Log) runSync() {
 	raised := l.settle(job, err)
 	l.jobs.RUnlock()
 	if raised && l.notify != nil {
-		l.disk.runBlocking(func() { l.notify.Flushed(l, job.end) })
+		l.disk.runBlocking(func() { l.notify.Flushed(l, l.FlushedOffset()) })
 	}
 	if err == nil && job.full {
 		err = l.syncAux(job.aux)
 	}
 	l.endJob(job, err)
-	l.disk.files.trim() // files that were pinned while unsynced can be closed now
+	l.disk.files.trimSome() // files that were pinned while unsynced can be closed now
 }
 
 // takeJob fills j with the log's unsynced files and pins them. It returns false if the log is
@@ -420,6 +420,7 @@ func (l *Log) settle(j *syncJob, err error) (raised bool) {
 		}
 		l.sync.synced, l.sync.stuck = max(l.sync.synced, j.end), nil
 		raised = l.cfg.FlushMessages == 1 && l.raiseLocked(j.end)
+		raised = l.releaseHeldLocked() || raised
 	}
 	l.mu.Unlock()
 	if stale != nil {

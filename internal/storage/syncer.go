@@ -82,6 +82,8 @@ type Syncer struct {
 	toScan atomic.Int64  // number of segments that recovery has yet to scan
 	scans  chan struct{} // semaphore that limits concurrent recovery scans; nil = unlimited
 
+	journal *journal // nil if it is disabled, or if the Syncer does not belong to a LogDir
+
 	pool
 	members
 	diskSpace
@@ -186,13 +188,16 @@ func NewSyncer(c SyncerConfig) *Syncer {
 	s.spare.New = func() any { return &syncJob{} }
 	s.work = s.run
 	s.files.opened = s.sweepLater
-	buckets := []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5}
-	s.syncSeconds = c.Metrics.Histogram("ottla_log_sync_seconds", "Duration of a sync of a log's unsynced data, in seconds.", buckets, "folder").WithLabelValues(c.Path)
+	s.syncSeconds = c.Metrics.Histogram("ottla_log_sync_seconds", "Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder").WithLabelValues(c.Path)
 	s.bytesOut = c.Metrics.Counter("ottla_log_written_bytes_total", "Bytes of record batches written to logs.", "folder").WithLabelValues(c.Path)
 	s.corruptions = c.Metrics.Counter("ottla_log_corruptions_total", "Number of corrupt or missing ranges and checkpoints found in logs.", "log_dir").WithLabelValues(c.Path)
 	s.scrubbed = c.Metrics.Counter("ottla_log_scrubbed_bytes_total", "Bytes of segments that the scrub has verified.", "log_dir").WithLabelValues(c.Path)
 	s.removed = newRemoved(c.Metrics, c.Path)
 	return s
+}
+
+func syncBuckets() []float64 {
+	return []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5}
 }
 
 // Failed returns nil while the disk is healthy, and otherwise an error that wraps ErrFailed and the
@@ -446,6 +451,9 @@ func (s *Syncer) sweep() {
 		}
 	}
 	more := s.files.sweep()
+	if s.journal != nil && s.journal.sweep() {
+		more = true
+	}
 	s.logsMu.Lock()
 	s.sweeping = more || len(s.active) > 0
 	again := s.sweeping

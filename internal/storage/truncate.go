@@ -94,6 +94,9 @@ func (l *Log) truncate(off model.Offset) error {
 // truncateFiles durably removes the records from off on and returns the new log end offset. The
 // caller must hold l.jobs.
 func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
+	if err := l.revoke(true); err != nil {
+		return 0, err
+	}
 	l.mu.Lock()
 	spares := l.dropSparesLocked()
 	l.mu.Unlock()
@@ -210,7 +213,7 @@ func (l *Log) cutLocked(end model.Offset) {
 	l.hints = nil
 	l.end.Store(int64(end))
 	l.flushed.Store(min(l.flushed.Load(), int64(end)))
-	l.sync.synced = min(l.sync.synced, end)
+	l.sync.synced, l.journal.end = min(l.sync.synced, end), min(l.journal.end, end)
 	if l.sync.rolled > l.active().base {
 		l.sync.rolled = model.NoOffset
 	}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -41,6 +42,21 @@ func Boot(fsys FS) string {
 		return ""
 	}
 	return bootID()
+}
+
+// InMemory reports whether the files at path are only in memory: fsys is not the operating system's
+// file system, or path is on a tmpfs. If path does not exist, its nearest existing parent counts.
+func InMemory(fsys FS, path string) bool {
+	if !isOS(fsys) {
+		return true
+	}
+	for {
+		tmpfs, err := onTmpfs(path)
+		if err == nil || path == filepath.Dir(path) {
+			return tmpfs
+		}
+		path = filepath.Dir(path)
+	}
 }
 
 // Descriptors returns the process's limit on open file descriptors, which covers both files and

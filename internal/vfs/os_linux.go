@@ -228,6 +228,12 @@ func fallocate(c *call, fd int) {
 	c.err = ignoringEINTR(func() error { return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, c.off, c.len) })
 }
 
+func onTmpfs(path string) (bool, error) {
+	var s unix.Statfs_t
+	err := ignoringEINTR(func() error { return unix.Statfs(path, &s) })
+	return err == nil && s.Type == unix.TMPFS_MAGIC, err
+}
+
 // ignoringEINTR calls f, retrying for as long as it fails with EINTR.
 func ignoringEINTR(f func() error) error {
 	for {

@@ -137,6 +137,7 @@ type Options struct {
 // Checker checks one log directory and keeps it locked until Close.
 type Checker struct {
 	Options
+	disk    vfs.FS // the real file system; during and after Run, FS may be an overlay with the journal replayed
 	lock    io.Closer
 	ownLock bool   // the Checker created the lock file
 	only    string // if not empty, the only partition directory to check
@@ -153,7 +154,7 @@ type Checker struct {
 // New locks a log directory and returns a Checker for it. The error is storage.ErrLocked if a node
 // is using the directory, and fs.ErrNotExist if it does not exist.
 func New(c Options) (*Checker, error) {
-	k := &Checker{Options: c}
+	k := &Checker{Options: c, disk: c.FS}
 	k.Path = filepath.Clean(k.Path)
 	info, err := c.FS.Stat(k.Path)
 	if err == nil && !info.IsDir() {
@@ -199,7 +200,7 @@ func (k *Checker) Close() error {
 	}
 	var err error
 	if k.ownLock {
-		err = removeFile(k.FS, filepath.Join(k.Path, format.LockName))
+		err = removeFile(k.disk, filepath.Join(k.Path, format.LockName))
 	}
 	return errors.Join(err, k.lock.Close())
 }
@@ -240,6 +241,9 @@ type checkTask struct {
 // Corruption is reported in the result.
 func (k *Checker) Run(ctx context.Context) (*LogDir, error) {
 	r := &LogDir{Path: k.Path}
+	if err := k.previewJournal(r); err != nil {
+		return nil, err
+	}
 	tasks, err := k.survey(r)
 	if err != nil {
 		return nil, err
@@ -350,10 +354,15 @@ func (w *logWalk) mark(before []Finding) {
 	}
 }
 
-// Repair runs startup recovery and the Log.Repair plan on each log of the directory. If cut is set,
+// Repair replays the journal, and runs startup recovery and the Log.Repair plan on each log of the directory. If cut is set,
 // it runs the Log.Cut plan where there is one. r must be the result of the immediately preceding
 // Run.
 func (k *Checker) Repair(ctx context.Context, r *LogDir, cut bool) error {
+	if k.FS = k.disk; !k.alone { // recovery revokes a log's journal entries, so replay them first
+		if _, err := storage.ReplayJournal(k.disk, k.Path, false); err != nil {
+			return err
+		}
+	}
 	errs := make([]error, len(r.Logs))
 	each(k.Workers, len(r.Logs), func(i int) {
 		c := r.Logs[i]

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/model"
@@ -64,6 +66,31 @@ func (k *Checker) survey(r *LogDir) ([]checkTask, error) {
 		}
 	}
 	return tasks, nil
+}
+
+// previewJournal replays the log directory's journal on an overlay, as startup does before it opens
+// any log. The logs are then checked on that overlay.
+func (k *Checker) previewJournal(r *LogDir) error {
+	if k.FS = k.disk; k.alone {
+		return nil
+	}
+	over := vfs.NewOverlay(k.disk)
+	replay, err := storage.ReplayJournal(over, k.Path, true)
+	if err != nil || replay == nil {
+		return err
+	}
+	k.FS = over
+	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
+		r.add(Corrupt, name, *replay.Corrupt[name], "startup or a repair replays the valid entries; start the node to restore any others from another replica")
+	}
+	for _, s := range replay.Segments {
+		if k.only == "" || filepath.Dir(s.Path) == k.only {
+			d := format.Corruptf(-1, model.NoOffset, "Apache Kafka and releases of Ottla without a journal would lose these records", "%d bytes of batches are only in the journal", s.Bytes)
+			r.add(Recoverable, s.Path, *d, "the next startup or a repair replays the journal")
+		}
+	}
+	k.addNote(r, filepath.Join(k.Path, format.JournalName(0)), fmt.Sprintf("the journal has %d valid entries; the next startup replays and removes it", replay.Entries))
+	return nil
 }
 
 // raftDir is the subdirectory of the metadata log's directory that holds the Raft log.

@@ -40,6 +40,8 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 		gone := c.Size < 0
 		kept, cut := r.keeps(c.Path)
 		switch kind := format.KindOf(name); {
+		case format.IsGuard(name):
+			x.Severity, x.What = Note, "is removed: it marks the log's entries in the journal as valid until they have been replayed"
 		case name == format.LostName:
 			x.What = "lists the lost offsets"
 		case kind == format.SegmentFile && cut: // recovery may have refilled or recreated it, so its size does not show the loss

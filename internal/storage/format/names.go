@@ -140,6 +140,7 @@ const (
 	TopicIDFile            // partition.metadata: InspectTopicID
 	MetaFile               // meta.properties: InspectMeta
 	CleanFile              // .kafka_cleanshutdown: InspectClean
+	JournalFile            // .ottla_journal_N: ScanJournal
 )
 
 // KindOf returns the type of a file from its name. Transient suffixes (.deleted, .cleaned, .swap,
@@ -160,6 +161,9 @@ func KindOf(path string) FileKind {
 		return MetaFile
 	case CleanName:
 		return CleanFile
+	}
+	if strings.HasPrefix(name, journalPrefix) {
+		return JournalFile
 	}
 	switch filepath.Ext(name) {
 	case LogSuffix:

@@ -1,0 +1,334 @@
+package storage
+
+import (
+	"encoding/binary"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+)
+
+// A log directory's write-ahead journal makes the cost of durability independent of the number of
+// partitions. A small write goes to its segment as usual, and a copy goes to the journal, where one
+// sync covers the writes of all logs. The segments are synced in the background (a checkpoint), after
+// which the journal's space is reused. Only startup reads the journal (journal_replay.go).
+//
+//	J1  A journal file is reused or removed only after the segment writes that it copies
+//	    have been synced. Once the disk has failed, it is neither reused nor removed.
+//	J2  An entry is replayed only if its guard file is in the partition's directory. The
+//	    guard is durable before an entry counts as flushed. It is removed, after a sync of
+//	    the segments, before any journaled byte is changed (journal_log.go).
+//	J3  An entry advances the flushed offset only if all earlier records, and the metadata
+//	    of invariant D1, are durable. It never advances the recovery point.
+//	J4  .ottla_life does not claim synced segments while an acknowledged record may be
+//	    only in the journal.
+//	J5  A frame is written only after the previous one has been synced, and to other blocks.
+//
+// Nothing waits for the journal: whenever it is off, starting, full or out of disk space, the log
+// syncs its segment instead.
+
+// JournalConfig configures a log directory's journal. The zero value disables it. A journal left by
+// an earlier process is replayed regardless.
+type JournalConfig struct {
+	Bytes         int64 // maximum total size of the files
+	MinPartitions int   // the journal is used while at least this many logs receive small writes
+}
+
+const (
+	// maxJournaled is the size of the largest write that is journaled. Above it, writing the data
+	// twice costs more than the sync that it saves.
+	maxJournaled = 40 << 10
+
+	// demandWindow is the number of small writes, per required partition, over which distinct logs
+	// are counted.
+	demandWindow = 64
+
+	// startAfter is the number of small writes, per required partition after the first, that must
+	// arrive between two sweeps before the journal's files are created.
+	startAfter = 16
+
+	// eagerFrame is the size at which a frame is written even if more appends were announced.
+	eagerFrame = 1 << 20
+)
+
+type journalState int8
+
+const (
+	journalOff      journalState = iota // no files, buffers or goroutines
+	journalStarting                     // the files are being created
+	journalOn
+	journalPaused // off until the next sweep, because its files could not be created or are being removed
+)
+
+// journal is the write-ahead journal of a log directory. One goroutine at a time, the flusher, owns
+// the files (journal_file.go). It exists only while there is work.
+type journal struct {
+	JournalConfig
+	disk   *Syncer
+	newID  func() model.UUID
+	step   func()    // journal.flush, bound once: a method value allocates
+	frames sync.Pool // *frame
+	tasks  sync.WaitGroup
+
+	// mu guards the following fields. It is never held across I/O or while a log is locked.
+	mu       sync.Mutex
+	state    journalState
+	closed   bool
+	demand   demand
+	pending  *frame // entries that wait for the flusher; nil if there are none
+	maxFrame int
+	due      bool // pending must be written now
+	flushing bool // the flusher is running
+	cleaning bool // the file that is not being written awaits its checkpoint
+	blocked  bool // there is no space until the next checkpoint or sweep
+	aged     bool // the flusher must switch files, so that the current one is checkpointed
+	used     bool // an entry was added since the last sweep
+
+	journalFiles
+
+	syncSeconds                              prometheus.Observer
+	written, appends, overflows, checkpoints prometheus.Counter
+	size                                     prometheus.Gauge
+}
+
+// frame is a group of entries that share one write and one sync.
+type frame struct {
+	data   []byte
+	writes []journaledWrite
+}
+
+// journaledWrite is a log's write of the offsets [from, to).
+type journaledWrite struct {
+	l        *Log
+	guard    uint64
+	from, to model.Offset
+	raised   bool // it advanced the flushed offset
+}
+
+// demand estimates how many logs receive small writes, without a clock: it counts the distinct logs
+// in consecutive windows of writes.
+type demand struct {
+	window         uint32
+	writes         int // in this window
+	logs, previous int // distinct logs in this window and in the previous one
+	sinceSweep     int
+}
+
+// note counts a write of the log whose latest window is *seen, and reports whether at least want
+// logs are active.
+func (d *demand) note(seen *uint32, want int) bool {
+	if d.writes >= demandWindow*want || d.window == 0 {
+		d.window, d.writes, d.logs, d.previous = d.window+1, 0, 0, d.logs
+	}
+	if *seen != d.window {
+		*seen = d.window
+		d.logs++
+	}
+	d.writes++
+	d.sinceSweep++
+	return max(d.logs, d.previous) >= want
+}
+
+// newJournal returns the journal for a log directory, or nil if it is disabled. It does no I/O.
+func newJournal(c LogDirConfig, disk *Syncer) *journal {
+	if c.Journal.Bytes <= 0 {
+		return nil
+	}
+	j := &journal{JournalConfig: c.Journal, disk: disk, newID: c.NewID}
+	j.MinPartitions = max(j.MinPartitions, 1)
+	j.step = j.flush
+	j.frames.New = func() any { return new(frame) }
+	counter := func(name, help string) prometheus.Counter {
+		return c.Metrics.Counter(name, help, "log_dir").WithLabelValues(c.Path)
+	}
+	j.syncSeconds = c.Metrics.Histogram("ottla_log_journal_sync_seconds", "Duration of a write and sync of the journal, in seconds.", syncBuckets(), "log_dir").WithLabelValues(c.Path)
+	j.written = counter("ottla_log_journal_written_bytes_total", "Bytes written to the journal, including headers and padding.")
+	j.appends = counter("ottla_log_journal_appends_total", "Number of writes to logs that the journal made durable.")
+	j.overflows = counter("ottla_log_journal_overflows_total", "Number of small writes that synced their segment because the journal had no space.")
+	j.checkpoints = counter("ottla_log_journal_checkpoints_total", "Number of times that a journal file became reusable because its segments were synced.")
+	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes", "Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
+	return j
+}
+
+// random returns a random number other than 0.
+func (j *journal) random() uint64 {
+	id := j.newID()
+	return max(1, binary.BigEndian.Uint64(id[:])^binary.BigEndian.Uint64(id[8:]))
+}
+
+// offer counts a small write and, if the journal is in use and e is not nil, copies it to the
+// pending frame. With hold, the frame is not written until FlushJournal is called or another write needs
+// it. wanted reports whether the journal is in use.
+func (j *journal) offer(w journaledWrite, e *format.JournalEntry, batches [][]byte, hold bool) (taken, wanted bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !j.demand.note(&w.l.demandWindow, j.MinPartitions) || j.closed {
+		return false, false
+	}
+	if j.state == journalOff && j.demand.sinceSweep > startAfter*(j.MinPartitions-1) {
+		j.state = journalStarting
+		j.wakeLocked()
+	}
+	if j.state != journalOn || e == nil {
+		return false, j.state == journalOn
+	}
+	size := format.FrameHeaderSize
+	if j.pending != nil {
+		size = len(j.pending.data)
+	}
+	if j.blocked || size+e.Space() > j.maxFrame {
+		j.overflows.Inc()
+		return false, true
+	}
+	f := j.pending
+	if f == nil {
+		f = j.frames.Get().(*frame)
+		f.data = append(f.data[:0], make([]byte, format.FrameHeaderSize)...)
+		j.pending = f
+	}
+	f.data = format.AppendJournalEntry(f.data, e, batches)
+	f.writes = append(f.writes, w)
+	j.used = true
+	if !hold || len(f.data) >= eagerFrame {
+		j.due = true
+		j.wakeLocked()
+	}
+	return true, true
+}
+
+// FlushJournal starts the sync of the appends that were made with Append.More. It does not wait.
+func (f *LogDir) FlushJournal() {
+	j := f.disk.journal
+	if j == nil {
+		return
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.pending != nil {
+		j.due = true
+		j.wakeLocked()
+	}
+}
+
+// wakeLocked starts the flusher unless it is running.
+func (j *journal) wakeLocked() {
+	if !j.flushing && !j.closed {
+		j.flushing = true
+		j.tasks.Add(1)
+		go j.step()
+	}
+}
+
+// flush does one step of the flusher's work. It then passes the role to a new goroutine before it
+// notifies the logs' owners, so that the next sync overlaps with the callbacks.
+func (j *journal) flush() {
+	defer j.tasks.Done()
+	j.mu.Lock()
+	starting, aged := j.state == journalStarting, j.aged
+	var f *frame
+	if j.due {
+		f, j.pending = j.pending, nil
+	}
+	j.due, j.aged = false, false
+	j.mu.Unlock()
+
+	if starting {
+		j.start()
+	}
+	if aged && j.current().end > format.JournalBlock {
+		j.rotate()
+	}
+	if f != nil {
+		j.commit(f)
+	}
+
+	j.mu.Lock()
+	if j.flushing = false; j.due || j.aged {
+		j.wakeLocked()
+	}
+	j.mu.Unlock()
+	if f == nil {
+		return
+	}
+	for _, w := range f.writes {
+		if w.raised && w.l.notify != nil {
+			w.l.notify.Flushed(w.l, w.to)
+		}
+	}
+	clear(f.writes)
+	f.writes = f.writes[:0]
+	j.frames.Put(f)
+}
+
+// commit makes a frame durable and advances the flushed offsets. If the frame cannot be written, its
+// logs sync their segments instead.
+func (j *journal) commit(f *frame) {
+	if !j.write(f) {
+		j.overflows.Add(float64(len(f.writes)))
+		for _, w := range f.writes {
+			w.l.wantSync(false)
+		}
+		return
+	}
+	j.appends.Add(float64(len(f.writes)))
+	file := j.current()
+	for i := range f.writes {
+		w := &f.writes[i]
+		var first bool
+		if w.raised, first = w.l.journaled(w, file.header.Sequence); first {
+			file.logs = append(file.logs, w.l)
+		}
+	}
+}
+
+// sweep runs periodically. It checkpoints a journal that is in use, which bounds the age of unsynced
+// segment data, and removes an idle one. It reports whether it must be called again.
+func (j *journal) sweep() (again bool) {
+	j.mu.Lock()
+	used := j.used
+	j.used, j.demand.sinceSweep, j.blocked = false, 0, false
+	idle := j.state == journalOn && !used && !j.closed && !j.flushing && !j.cleaning && j.pending == nil &&
+		j.current().end == format.JournalBlock && j.disk.Failed() == nil
+	switch {
+	case idle:
+		j.state = journalPaused
+		j.tasks.Add(1)
+	case j.state == journalOn:
+		j.aged = true
+		j.wakeLocked()
+	case j.state == journalPaused:
+		j.state = journalOff
+	}
+	again = j.state != journalOff && j.disk.Failed() == nil
+	j.mu.Unlock()
+	if !idle {
+		return again
+	}
+	defer j.tasks.Done()
+	if err := j.remove(); err != nil {
+		_ = j.disk.writeError(err)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.state = journalOff
+	return false
+}
+
+// close stops the journal after all logs have been closed, which syncs their segments. It removes the
+// files unless the disk has failed (invariant J1).
+func (j *journal) close() error {
+	if j == nil {
+		return nil
+	}
+	j.mu.Lock()
+	j.closed = true
+	j.mu.Unlock()
+	j.tasks.Wait()
+	if j.files[0].f == nil || j.disk.Failed() != nil {
+		j.closeFiles()
+		return nil
+	}
+	return j.remove()
+}

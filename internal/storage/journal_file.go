@@ -1,0 +1,268 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// This file manages the journal's two files. The flusher writes frames to one while the segments
+// that the other covers are synced.
+
+const (
+	// journalGrowth is how far a file is extended with zeros beyond a frame. The syncs of the frames
+	// that overwrite the zeros, like those of a reused file, change no file system metadata.
+	journalGrowth = 512 << 10
+
+	// journalShare limits the journal to this fraction of its disk.
+	journalShare = 16
+
+	// checkpointSyncs is the number of segments that a checkpoint syncs concurrently. It leaves sync
+	// workers for the logs whose producers are waiting.
+	checkpointSyncs = defaultSyncs / 2
+
+	// journalMarker is the content of format.MarkerName in a log directory that has used a journal.
+	journalMarker = "version=2\n"
+)
+
+// journalFiles is the state that the flusher owns. While journal.cleaning is set, the checkpoint
+// owns the file that is not current.
+type journalFiles struct {
+	files    [format.JournalFiles]journalFile
+	active   int    // index of the current file
+	capacity int64  // maximum size of a file
+	sequence uint64 // the highest sequence number that has been assigned
+}
+
+type journalFile struct {
+	f      vfs.File
+	header format.JournalHeader
+	end    int64  // position of the next frame
+	size   int64  // size of the file
+	logs   []*Log // logs that have entries in the file
+}
+
+func (j *journal) current() *journalFile { return &j.files[j.active] }
+
+// start creates the files. If it fails, the journal is off until the next sweep.
+func (j *journal) start() {
+	state := journalOn
+	if err := j.create(); err != nil {
+		state = journalPaused
+		j.disk.log.Warn("cannot create the journal; syncing each partition separately", "log_dir", j.disk.path, "error", err)
+		if errors.Is(j.disk.writeError(err), ErrFull) {
+			_ = j.remove() // the files have no entries, so it is harmless if they remain
+		}
+		j.closeFiles()
+	}
+	j.mu.Lock()
+	j.state, j.maxFrame = state, int(min(format.MaxFrame, j.capacity-format.JournalBlock))
+	j.mu.Unlock()
+	j.disk.sweepLater()
+}
+
+func (j *journal) create() error {
+	s := j.disk
+	bytes := j.Bytes
+	if total, _, err := s.fs.Space(s.path); err == nil && total > 0 {
+		bytes = min(bytes, total/journalShare)
+	}
+	j.capacity = max(bytes/format.JournalFiles/format.JournalBlock, 2) * format.JournalBlock
+	if !j.mayGrow(format.JournalFiles * format.JournalBlock) {
+		return syscall.ENOSPC
+	}
+	marker := filepath.Join(s.path, format.MarkerName)
+	if text, _ := vfs.ReadFile(s.fs, marker, format.MaxMeta); string(text) != journalMarker {
+		if err := vfs.WriteFileSync(s.fs, marker, []byte(journalMarker), 0o644); err != nil {
+			return err
+		}
+	}
+	j.active = 0
+	for i := range j.files {
+		f, err := s.fs.OpenFile(filepath.Join(s.path, format.JournalName(i)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+		if err != nil {
+			return err
+		}
+		j.files[i] = journalFile{f: f, size: format.JournalBlock}
+		j.size.Add(format.JournalBlock)
+		j.sequence++
+		if err := j.renew(&j.files[i], j.sequence); err != nil {
+			return err
+		}
+	}
+	if err := s.fs.SyncDir(s.path); err != nil {
+		return err
+	}
+	return s.noteJournal(true) // invariant J4
+}
+
+// renew durably empties a file by giving it a new header, which its old frames do not match.
+func (j *journal) renew(file *journalFile, sequence uint64) error {
+	file.header = format.JournalHeader{Salt: j.random(), Sequence: sequence}
+	if _, err := file.f.WriteAt(file.header.Block(), 0); err != nil {
+		return err
+	}
+	if err := file.f.Sync(); err != nil {
+		return j.disk.fail(err)
+	}
+	clear(file.logs)
+	file.end, file.logs = format.JournalBlock, file.logs[:0]
+	return nil
+}
+
+// mayGrow reports whether the journal can take n more bytes without using the disk reserve.
+func (j *journal) mayGrow(n int64) bool {
+	total, usable, err := j.disk.fs.Space(j.disk.path)
+	return err == nil && (total == 0 || usable-n >= min(j.disk.reserve, total/2))
+}
+
+// write writes and syncs a frame. It returns false if there is no space or the disk has failed.
+func (j *journal) write(f *frame) bool {
+	n := int64(format.FrameSpace(len(f.data)))
+	if j.disk.Failed() != nil {
+		return false
+	}
+	if j.current().end+n > j.capacity && !j.rotate() {
+		j.mu.Lock()
+		j.blocked = j.cleaning
+		j.mu.Unlock()
+		return false
+	}
+	began, file := time.Now(), j.current()
+	f.data = file.header.SealFrame(f.data)
+	err := j.grow(file, file.end+n)
+	if err == nil {
+		_, err = file.f.WriteAt(f.data, file.end)
+	}
+	if err != nil { // the next frame overwrites whatever part of this one was written
+		_ = j.disk.writeError(err)
+		j.mu.Lock()
+		j.blocked, j.aged = true, true
+		j.mu.Unlock()
+		return false
+	}
+	if err := file.f.Sync(); err != nil {
+		_ = j.disk.fail(err)
+		return false
+	}
+	file.end += n
+	j.written.Add(float64(n))
+	j.syncSeconds.Observe(time.Since(began).Seconds())
+	return true
+}
+
+// grow extends a file for a frame that ends at end.
+func (j *journal) grow(file *journalFile, end int64) error {
+	if end <= file.size {
+		return nil
+	}
+	size := min(end+journalGrowth, j.capacity)
+	if !j.mayGrow(size - file.size) {
+		return syscall.ENOSPC
+	}
+	// Write single blocks. After one large write, the kernel would cache the range in large folios
+	// and write back a whole folio for each small frame.
+	zeros := make([]byte, format.JournalBlock)
+	for at := end; at < size; at += format.JournalBlock {
+		if _, err := file.f.WriteAt(zeros, at); err != nil {
+			return err
+		}
+	}
+	j.size.Add(float64(size - file.size))
+	file.size = size
+	return nil
+}
+
+// rotate switches to the other file and starts the checkpoint of the current one. It returns false if
+// the other file is not reusable yet.
+func (j *journal) rotate() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.cleaning || j.closed {
+		return false
+	}
+	file := j.current()
+	j.active = (j.active + 1) % len(j.files)
+	j.sequence++
+	sequence := j.sequence
+	j.cleaning = true
+	j.tasks.Go(func() { j.checkpoint(file, sequence) })
+	return true
+}
+
+// checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
+func (j *journal) checkpoint(file *journalFile, sequence uint64) {
+	errs := make([]error, len(file.logs))
+	each(checkpointSyncs, len(file.logs), func(i int) {
+		if l := file.logs[i]; l.needsJournal() {
+			errs[i] = l.await(context.Background(), l.wantSync(false))
+		}
+	})
+	err := errors.Join(append(errs, j.disk.Failed())...)
+	if err == nil {
+		if err = j.renew(file, sequence); err != nil {
+			err = j.disk.writeError(err)
+		}
+	}
+	if err == nil {
+		j.checkpoints.Inc()
+		j.mu.Lock()
+		j.cleaning, j.blocked = false, false
+		j.mu.Unlock()
+		return
+	}
+	if j.disk.Failed() != nil {
+		return
+	}
+	j.disk.scheduler.after(retryEvery, func() { // the disk is full, or a log is being recovered
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if !j.closed {
+			j.tasks.Go(func() { j.checkpoint(file, sequence) })
+		}
+	})
+}
+
+// remove deletes the files, none of whose entries may be needed.
+func (j *journal) remove() error {
+	j.closeFiles()
+	return removeJournal(j.disk.fs, j.disk.path, func() error { return j.disk.noteJournal(false) })
+}
+
+func (j *journal) closeFiles() {
+	for i := range j.files {
+		if f := j.files[i].f; f != nil {
+			_ = f.Close() // everything that counts has been synced
+		}
+		j.files[i] = journalFile{}
+	}
+	j.size.Set(0)
+}
+
+// removeJournal durably removes a journal that is no longer needed. It first calls note to update
+// .ottla_life, because a missing journal that this file announces counts as data loss. On a full disk
+// it calls note again after it has freed the space.
+func removeJournal(fsys vfs.FS, path string, note func() error) error {
+	full := note()
+	if full != nil && !isNoSpace(full) {
+		return full
+	}
+	for i := range format.JournalFiles {
+		if err := removeFile(fsys, filepath.Join(path, format.JournalName(i))); err != nil {
+			return err
+		}
+	}
+	if err := fsys.SyncDir(path); err != nil || full == nil {
+		return err
+	}
+	if err := note(); !isNoSpace(err) {
+		return err
+	}
+	return nil
+}

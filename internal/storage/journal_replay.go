@@ -1,0 +1,268 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Replay runs when a log directory is opened, before any log is recovered or checked for corruption:
+//
+//  1. Each valid entry is written to its position in its segment, and the segments are synced.
+//  2. .ottla_life is updated: the segments alone now hold every acknowledged record.
+//  3. The journal is removed, durably. Only then does opening a log remove its guard.
+//
+// Step 1 writes the same bytes that the segment had before the crash, so it can be repeated after
+// another crash.
+
+// Replay is the result of replaying a journal.
+type Replay struct {
+	Entries  int // entries that were valid
+	Segments []ReplayedSegment
+
+	// Corrupt maps each corrupt or missing journal file to its fault.
+	Corrupt map[string]*format.CorruptionError
+}
+
+// ReplayedSegment is a segment that lacked bytes which the journal had.
+type ReplayedSegment struct {
+	Path  string
+	Bytes int64 // total size of the writes that were missing or torn
+}
+
+// segmentReplay holds the entries for one segment, in order.
+type segmentReplay struct {
+	dir     string
+	guard   uint64
+	base    model.Offset
+	entries []replayEntry
+
+	applied  int
+	restored int64
+}
+
+type replayEntry struct {
+	file              vfs.File
+	at                int64 // position of the batches in file
+	pos, synced, size uint32
+}
+
+// ReplayJournal replays and removes the journal of a log directory that the caller has locked. It
+// returns nil if there is no journal. With preview, it skips writes that would change nothing, which
+// saves memory on a vfs.Overlay.
+func ReplayJournal(fsys vfs.FS, path string, preview bool) (*Replay, error) {
+	last, err := readIncarnation(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	clean, _, err := format.ReadClean(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	return replayJournal(fsys, path, last, clean, preview)
+}
+
+// replayJournal implements ReplayJournal, and updates last, which may be nil.
+func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview bool) (*Replay, error) {
+	announced := last != nil && last.Journal
+	r := &Replay{Corrupt: make(map[string]*format.CorruptionError)}
+	files, found, err := r.open(fsys, path, announced && !clean)
+	defer func() { closeAll(files) }()
+	if err != nil || !found && !announced {
+		return nil, err
+	}
+	if !clean { // otherwise another program has used the directory since, and shut down cleanly
+		if err := r.run(fsys, path, files, preview); err != nil {
+			return nil, fmt.Errorf("replaying the journal: %w", err)
+		}
+	}
+	closeAll(files) // so that removing them frees their space
+	files = nil
+	return r, removeJournal(fsys, path, func() error {
+		if !announced {
+			return nil
+		}
+		last.Journal, last.Synced = false, len(r.Corrupt) == 0 && !clean
+		return writeIncarnation(fsys, path, last)
+	})
+}
+
+// open returns the journal files that have a valid header, oldest first. found reports whether any
+// file exists. Unless both files are required, a crash may have interrupted their creation or removal.
+func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File, found bool, err error) {
+	sequence := make(map[vfs.File]uint64)
+	for i := range format.JournalFiles {
+		name := filepath.Join(path, format.JournalName(i))
+		f, err := fsys.Open(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			if required {
+				r.Corrupt[name] = format.Corruptf(-1, model.NoOffset, "after a power failure, acknowledged records may be missing from this log directory", "the journal file is missing")
+			}
+			continue
+		}
+		if err != nil {
+			return files, found, err
+		}
+		found = true
+		h, err := format.ReadJournalHeader(f)
+		if err == nil {
+			files, sequence[f] = append(files, f), h.Sequence
+			continue
+		}
+		_ = f.Close() // the file is read-only
+		if d := (*format.CorruptionError)(nil); !errors.As(err, &d) {
+			return files, found, err
+		} else if required {
+			r.Corrupt[name] = d
+		}
+	}
+	slices.SortFunc(files, func(a, b vfs.File) int { return cmp.Compare(sequence[a], sequence[b]) })
+	return files, found, nil
+}
+
+// run groups the entries by segment, and then applies them to several segments at a time.
+func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, preview bool) error {
+	type key struct {
+		guard uint64
+		base  model.Offset
+	}
+	index := make(map[key]*segmentReplay)
+	var segments []*segmentReplay
+	for _, f := range files {
+		err := format.ScanJournal(f, func(e format.JournalEntry, _ []byte, at int64) error {
+			s := index[key{e.Guard, e.Segment}]
+			if s == nil {
+				s = &segmentReplay{dir: filepath.Join(path, e.TopicPartition.String()), guard: e.Guard, base: e.Segment}
+				index[key{e.Guard, e.Segment}], segments = s, append(segments, s)
+			}
+			s.entries = append(s.entries, replayEntry{f, at, uint32(e.Pos), uint32(e.Synced), uint32(e.Size)})
+			return nil
+		})
+		if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
+			r.Corrupt[f.Name()] = d
+		} else if err != nil {
+			return err
+		}
+	}
+	errs := make([]error, len(segments))
+	each(defaultSyncs, len(segments), func(i int) { errs[i] = segments[i].replay(fsys, preview) })
+	for _, s := range segments {
+		if r.Entries += s.applied; s.restored > 0 {
+			r.Segments = append(r.Segments, ReplayedSegment{format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored})
+		}
+	}
+	return cmp.Or(errs...)
+}
+
+// replay applies the entries and syncs the segment, unless the entries were revoked (invariant J2) or
+// retention has deleted the segment.
+func (s *segmentReplay) replay(fsys vfs.FS, preview bool) error {
+	_, err := fsys.Stat(filepath.Join(s.dir, format.GuardName(s.guard)))
+	var f vfs.File
+	if err == nil {
+		f, err = fsys.OpenFile(format.SegmentPath(s.dir, s.base, format.LogSuffix), os.O_RDWR, 0)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err = s.apply(f, preview); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+func (s *segmentReplay) apply(f vfs.File, preview bool) error {
+	var want, have []byte
+	var valid int64 // the segment is known to be intact below this position
+	for _, e := range s.entries {
+		// The bytes before the entry may belong to a write that bypassed the journal. If they are
+		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
+		// Writing it would make a torn tail look like corruption.
+		pos, err := int64(e.pos), error(nil)
+		if valid, err = validUpTo(f, max(valid, int64(e.synced)), pos); err != nil {
+			return err
+		}
+		if valid < pos {
+			continue
+		}
+		want, have = slices.Grow(want[:0], int(e.size))[:e.size], slices.Grow(have[:0], int(e.size))[:e.size]
+		if _, err := e.file.ReadAt(want, e.at); err != nil {
+			return err
+		}
+		n, err := f.ReadAt(have, pos)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		same := bytes.Equal(have[:n], want)
+		if !same {
+			s.restored += int64(e.size)
+		}
+		if !same || !preview { // after a failed sync, bytes that read correctly may be only in the page cache
+			if _, err := f.WriteAt(want, pos); err != nil {
+				return err
+			}
+		}
+		s.applied++
+		valid = pos + int64(e.size)
+	}
+	return nil
+}
+
+// validUpTo returns the position at which the valid batches in [pos, end) of a segment end.
+func validUpTo(f vfs.File, pos, end int64) (int64, error) {
+	var b []byte
+	for pos+batch.HeaderSize <= end {
+		b = slices.Grow(b[:0], batch.HeaderSize)[:batch.HeaderSize]
+		_, err := f.ReadAt(b, pos)
+		size, invalid := batch.Peek(b)
+		if err == nil && (invalid != nil || pos+int64(size) > end) {
+			break
+		}
+		if err == nil {
+			b = slices.Grow(b[:0], size)[:size]
+			_, err = f.ReadAt(b, pos)
+		}
+		if errors.Is(err, io.EOF) || err == nil && batch.Batch(b).Check() != nil {
+			break
+		}
+		if err != nil {
+			return pos, err
+		}
+		pos += int64(size)
+	}
+	return pos, nil
+}
+
+// replay replays the journal of a log directory that is being opened, and logs the result.
+func (f *LogDir) replay(c LogDirConfig) error {
+	began := time.Now()
+	r, err := replayJournal(c.FS, c.Path, f.last, f.clean, false)
+	if err != nil || r == nil {
+		return err
+	}
+	for name, fault := range r.Corrupt {
+		c.Log.Error("corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory", "file", name, "error", fault)
+	}
+	var restored int64
+	for _, s := range r.Segments {
+		restored += s.Bytes
+	}
+	f.corruptJournal = len(r.Corrupt)
+	c.Log.Info("journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments), "restored_bytes", restored, "took", time.Since(began))
+	return nil
+}
