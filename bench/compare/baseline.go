@@ -93,11 +93,7 @@ func (s *server) serve(conn net.Conn) error {
 		if err != nil {
 			return err
 		}
-		// The request layout is: key int16 │ version int16 │ correlation id int32 │ client id
-		// string │ body
-		const toClient = 8
-		key, version := int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
-		correlation, body := frame[4:toClient], frame[toClient+2+int(binary.BigEndian.Uint16(frame[toClient:])):]
+		key, version, correlation, body := splitRequest(frame)
 		if key == int16(kmsg.Fetch) {
 			if err := s.fetch(conn, &from, correlation, version, body); err != nil {
 				return err
@@ -125,6 +121,13 @@ func (s *server) serve(conn net.Conn) error {
 		}
 		out, touched = out[:0], nil
 	}
+}
+
+// splitRequest parses a request: key int16 │ version int16 │ correlation id int32 │ client id string │ body
+func splitRequest(frame []byte) (key, version int16, correlation, body []byte) {
+	const toClient = 8
+	key, version = int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
+	return key, version, frame[4:toClient], frame[toClient+2+int(binary.BigEndian.Uint16(frame[toClient:])):]
 }
 
 func (s *server) sync(l *log) error {

@@ -14,6 +14,7 @@
 // The workloads come from internal/load, as in `ottla bench`, and from Apache Kafka's own tools
 // (tools.go). Run the command from the repository root:
 //
+//	go run ./bench/compare -what durable -warm 30s -again 500ms -time 2s -out bench/results
 //	go run ./bench/compare -what targets -out bench/results
 //	go run ./bench/compare -what survey,tools -out bench/results/survey
 //	go run ./bench/compare -what targets,survey -profile -out bench/results
@@ -27,6 +28,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"ottla.dev/ottla/bench/rig"
@@ -50,6 +52,9 @@ type bench struct {
 	profiling bool // profile Ottla instead of comparing
 	profiles  profiles
 
+	rows, sides string          // selection for the durable measurements
+	durable     strings.Builder // their table rows so far
+
 	table table
 	plots []string // Markdown links to the plots of each scenario
 }
@@ -57,6 +62,10 @@ type bench struct {
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == baseline {
 		fmt.Fprintf(os.Stderr, "baseline server: %v\n", serveBaseline(os.Args[2:]))
+		os.Exit(1)
+	}
+	if len(os.Args) > 1 && os.Args[1] == minimal {
+		fmt.Fprintf(os.Stderr, "minimal server: %v\n", serveMinimal(os.Args[2:]))
 		os.Exit(1)
 	}
 	if len(os.Args) > 2 && (os.Args[1] == "serve" || os.Args[1] == "tls") {
@@ -72,6 +81,12 @@ func main() {
 	flag.BoolVar(&b.profiling, "profile", false, "profile Ottla under each workload instead of comparing")
 	flag.DurationVar(&b.time, "time", 10*time.Second, "duration of each measured run")
 	flag.StringVar(&b.tools, "tools", filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"), "the class path of Apache Kafka's tools")
+	var rows []string
+	for _, s := range durableRows {
+		rows = append(rows, s.name)
+	}
+	flag.StringVar(&b.rows, "rows", strings.Join(rows, ","), "workloads of durable-1 and durable-3")
+	flag.StringVar(&b.sides, "sides", strings.Join(durableSides[:len(durableSides)-1], ","), "systems that durable-1 and durable-3 compare; before is the binary of -before")
 	var all []rig.Measurement
 	add := func(set string, scenarios []scenario) {
 		for _, s := range scenarios {
@@ -81,6 +96,9 @@ func main() {
 	add("targets", targets)
 	add("survey", survey)
 	all = append(all, rig.Measurement{Name: "tools", Run: b.measureTools})
+	for _, nodes := range []int{1, 3} {
+		all = append(all, rig.Measurement{Name: fmt.Sprint("durable-", nodes), Set: "durable", Run: func(ctx context.Context) error { return b.measureDurable(ctx, nodes) }})
+	}
 	b.rig.Main(all...)
 }
 

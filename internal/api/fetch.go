@@ -78,6 +78,7 @@ type fetchItem struct {
 	got      int64        // number of record bytes read for this partition
 	sess     *sessionPart // nil without a session
 	sentHigh model.Offset // high watermark last sent in this session
+	idle     bool         // slice is the empty result of the session's previous request
 	included bool         // whether the partition is included in the response
 }
 
@@ -234,7 +235,8 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 			urgent = true
 			continue
 		}
-		if it.want.Again && it.local.Unchanged(&it.want, &it.slice) {
+		if (it.want.Again || it.idle) && it.local.Unchanged(&it.want, &it.slice) {
+			it.want.Again = true
 			continue
 		}
 		it.want.MaxBytes = max(0, min(it.max, left))

@@ -31,6 +31,10 @@ const idleEviction = 2 * time.Minute
 // topic name.
 const partCost = 300
 
+// idleRecheck is how long a session may skip the partitions that it has read to the end and that have
+// not changed. A follower's fetch must read them now and then, because that shows that it is caught up.
+const idleRecheck = 50 * time.Millisecond
+
 // sessions is the cache of fetch sessions.
 type sessions struct {
 	slots int
@@ -55,10 +59,11 @@ type session struct {
 	elem *list.Element
 	cost int64 // memory of its partitions, included in sessions.held
 
-	mu    sync.Mutex
-	epoch int32 // expected epoch of the next request
-	parts map[partKey]*sessionPart
-	order *list.List // of *sessionPart, in read order; a partition that returns data moves to the back
+	mu      sync.Mutex
+	epoch   int32     // expected epoch of the next request
+	checked time.Time // when a request last read all partitions
+	parts   map[partKey]*sessionPart
+	order   *list.List // of *sessionPart, in read order; a partition that returns data moves to the back
 }
 
 // sessionPart is one partition of a session.
@@ -69,7 +74,8 @@ type sessionPart struct {
 	elem  *list.Element
 	high  model.Offset // high watermark last sent; NoOffset forces the partition into the next response
 	start model.Offset
-	known bool // the topic ID has been resolved at least once
+	idle  *broker.Role // if not nil, the last read was at the end of a fully stable log, in this role
+	known bool         // the topic ID has been resolved at least once
 }
 
 func newSessions(slots int, memory int64, random func() uint64) *sessions {
@@ -247,7 +253,7 @@ func (s *session) update(q *fetchRequest) (more int64) {
 			s.parts[key] = have
 			more += partCost + int64(len(key.name))
 		}
-		have.read, have.max = p.read, p.max
+		have.read, have.max, have.idle = p.read, p.max, nil
 	}
 	for _, key := range q.forget {
 		if have := s.parts[key]; have != nil {
@@ -261,11 +267,20 @@ func (s *session) update(q *fetchRequest) (more int64) {
 
 // items lists the session's partitions in read order. The caller holds s.mu.
 func (s *session) items(items []fetchItem, q *fetchRequest) []fetchItem {
+	now := time.Now()
+	skip := now.Sub(s.checked) < idleRecheck
+	if !skip {
+		s.checked = now
+	}
 	for e := s.order.Front(); e != nil; e = e.Next() {
 		items = append(items, fetchItem{}) // filled in place, because the struct is large
 		it, p := &items[len(items)-1], e.Value.(*sessionPart)
 		it.key, it.name, it.want, it.max, it.sess, it.sentHigh = p.key, p.key.name, p.read, int64(p.max), p, p.high
 		q.setReader(&it.want)
+		if it.idle = skip && p.idle != nil; it.idle {
+			sl := &it.slice
+			sl.Role, sl.High, sl.Stable, sl.End, sl.Start, sl.Nearest = p.idle, p.high, p.high, p.high, p.start, model.NoNode
+		}
 	}
 	return items
 }
@@ -279,7 +294,10 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 		p, sl := it.sess, &it.slice
 		changed := it.got > 0 || sl.Err != nil || sl.Diverges || p.high != sl.High || p.start != sl.Start || sl.Nearest != model.NoNode
 		it.included = changed || !incremental
-		p.high, p.start = sl.High, sl.Start
+		p.high, p.start, p.idle = sl.High, sl.Start, nil
+		if at := p.read.Offset; at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges && sl.Nearest == model.NoNode {
+			p.idle = sl.Role
+		}
 		if sl.Err != nil {
 			p.high = model.NoOffset // include the partition again once the error clears
 		}

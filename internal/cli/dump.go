@@ -11,9 +11,9 @@ import (
 	"ottla.dev/ottla/internal/human"
 )
 
-const dumpLong = `Decodes and prints the files of a log directory: segments, indexes, snapshots, checkpoints
-and the metadata log. Directories are printed recursively. If there are several logs, empty
-ones are skipped unless --verify is set.
+const dumpLong = `Decodes and prints the files of a log directory: segments, indexes, snapshots, checkpoints,
+the journal and the metadata log. Directories are printed recursively. If there are several
+logs, empty ones are skipped unless --verify is set.
 
 The files may come from Ottla or Apache Kafka. Nothing is locked or changed, so the node may
 be running, but a write in progress then appears truncated.

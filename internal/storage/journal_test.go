@@ -24,7 +24,9 @@ type journalRig struct {
 	logs []*Log
 
 	segmentSyncs, journalSyncs atomic.Int64
-	gate                       sync.RWMutex // segment syncs wait while it is locked
+
+	gate, journalGate, dirGate sync.RWMutex // syncs of segments, the journal and directories wait while it is locked
+	dirSyncs                   atomic.Int64 // those that have started
 }
 
 func newJournalRig(t *testing.T, partitions int, c JournalConfig) *journalRig {
@@ -33,7 +35,13 @@ func newJournalRig(t *testing.T, partitions int, c JournalConfig) *journalRig {
 	r.mem.OnOp(func(op vfs.Op) {
 		switch kind := format.KindOf(op.Path); {
 		case op.Kind == vfs.OpSync && kind == format.JournalFile:
+			r.journalGate.RLock()
 			r.journalSyncs.Add(1)
+			r.journalGate.RUnlock()
+		case op.Kind == vfs.OpSyncDir:
+			r.dirSyncs.Add(1)
+			r.dirGate.RLock()
+			defer r.dirGate.RUnlock()
 		case op.Kind == vfs.OpSync && kind == format.SegmentFile:
 			r.gate.RLock()
 			r.segmentSyncs.Add(1)
@@ -208,6 +216,40 @@ func TestAJournalEntryDoesNotOvertakeADirectWrite(t *testing.T) {
 	}
 	awaitFlushed(t, l)
 	r.survives()
+}
+
+func TestAJournalEntryDoesNotOvertakeTheCreationOfItsSegment(t *testing.T) {
+	r := usingJournal(t, 2, 1<<20)
+	l := r.logs[0]
+	r.must(l.do(func(l *Log) error { return l.seal(l.active(), l.EndOffset()) }))
+	r.must(l.Sync(t.Context())) // now the roll syncs the directory only after it has created the segment
+	before, syncs := l.EndOffset(), r.dirSyncs.Load()
+	r.dirGate.Lock()
+	defer r.dirGate.Unlock()
+	r.must(l.do(func(l *Log) error { return l.roll(before, before) }))
+	eventually(t, "the directory is being synced", func() bool { return r.dirSyncs.Load() > syncs })
+	lead(t, l, plain(1, 1000, "small"))
+	lead(t, r.logs[1], plain(1, 1000, "small"))
+	awaitFlushed(t, r.logs[1]) // frames are committed in order
+	if l.FlushedOffset() != before {
+		t.Errorf("the flushed offset is %d before the segment at %d is durable", l.FlushedOffset(), before)
+	}
+}
+
+func TestATruncationVoidsTheEntriesInFlight(t *testing.T) {
+	r := usingJournal(t, 2, 1<<20)
+	l := r.logs[0]
+	before := l.EndOffset()
+	r.journalGate.Lock()
+	lead(t, l, plain(1, 1000, "small"))
+	err := l.TruncateTo(before)
+	r.journalGate.Unlock()
+	r.must(err)
+	lead(t, r.logs[1], plain(1, 1000, "small"))
+	awaitFlushed(t, r.logs[1])
+	if after, _ := r.reopened(r.mem.CrashClone(nil)); l.FlushedOffset() != before || after.EndOffset() != before {
+		t.Errorf("flushed offset %d and log end offset %d after a power failure, want %d", l.FlushedOffset(), after.EndOffset(), before)
+	}
 }
 
 func TestTheRecoveryPointIgnoresTheJournal(t *testing.T) {

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const (
+	// minimalJournal is the size of the minimal server's journal, and Ottla's default.
+	minimalJournal = 128 << 20
+
+	block = 4096
+)
+
+// minimalStore makes appends durable: with a sync of the partition's file, or with a shared journal
+// whose halves are reused after the files have been synced in the background.
+type minimalStore struct {
+	fs  vfs.FS
+	dir string
+
+	mu      sync.Mutex
+	files   map[int32]*minimalFile
+	journal vfs.File // nil if each file is synced
+	pending []byte   // data for the next write of the journal
+	next    *commit  // the commit of pending; nil if there is none
+	wake    chan struct{}
+}
+
+type minimalFile struct {
+	f               vfs.File
+	size, allocated int64
+}
+
+// commit is the result of a sync.
+type commit struct {
+	done chan struct{}
+	err  error
+}
+
+func (c *commit) finished() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func newMinimalStore(dir string, journal bool) (s *minimalStore, err error) {
+	s = &minimalStore{fs: vfs.OS(), dir: dir, files: map[int32]*minimalFile{}, wake: make(chan struct{}, 1)}
+	if !journal {
+		return s, nil
+	}
+	if s.journal, err = s.create("journal"); err != nil {
+		return nil, err
+	}
+	zeros := make([]byte, block)
+	for at := int64(0); at < minimalJournal && err == nil; at += block {
+		_, err = s.journal.WriteAt(zeros, at)
+	}
+	go s.flush()
+	return s, errors.Join(err, s.journal.Sync())
+}
+
+func (s *minimalStore) create(name string) (vfs.File, error) {
+	return s.fs.OpenFile(filepath.Join(s.dir, name), os.O_RDWR|os.O_CREATE, 0o644)
+}
+
+// append writes data to a partition's file and starts to make it durable. Only one connection at a
+// time writes to a partition.
+func (s *minimalStore) append(partition int32, data []byte) (c *commit, err error) {
+	s.mu.Lock()
+	f := s.files[partition]
+	if f == nil {
+		f = new(minimalFile)
+		if f.f, err = s.create(strconv.Itoa(int(partition))); err == nil {
+			s.files[partition] = f
+		}
+	}
+	s.mu.Unlock()
+	if end := f.size + int64(len(data)); err == nil && end > f.allocated {
+		f.allocated = end + min(max(end, 64<<10), 8<<20)
+		err = f.f.Allocate(f.size, f.allocated-f.size)
+	}
+	if err == nil {
+		_, err = f.f.WriteAt(data, f.size)
+	}
+	if err != nil {
+		return nil, err
+	}
+	f.size += int64(len(data))
+	if s.journal == nil {
+		c := &commit{done: make(chan struct{})}
+		go func() {
+			c.err = f.f.Sync()
+			close(c.done)
+		}()
+		return c, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending = append(s.pending, data...); s.next == nil {
+		s.next = &commit{done: make(chan struct{})}
+		s.wake <- struct{}{} // never blocks: flush receives before it takes s.next
+	}
+	return s.next, nil
+}
+
+// flush writes and syncs the journal for as long as the process runs.
+func (s *minimalStore) flush() {
+	const half = minimalJournal / 2
+	var data []byte
+	var start, used int64
+	var checkpoint errgroup.Group
+	for range s.wake {
+		s.mu.Lock()
+		c := s.next
+		data, s.pending, s.next = s.pending, data[:0], nil
+		s.mu.Unlock()
+		data = append(data, make([]byte, -len(data)&(block-1))...)
+		if used+int64(len(data)) > half {
+			c.err, start, used = checkpoint.Wait(), half-start, 0
+			checkpoint.Go(s.syncFiles)
+		}
+		_, err := s.journal.WriteAt(data, start+used)
+		c.err = errors.Join(c.err, err, s.journal.Sync())
+		used += int64(len(data))
+		close(c.done)
+	}
+}
+
+func (s *minimalStore) syncFiles() error {
+	var all errgroup.Group
+	all.SetLimit(4)
+	var files []vfs.File
+	s.mu.Lock()
+	for _, f := range s.files {
+		files = append(files, f.f)
+	}
+	s.mu.Unlock()
+	for _, f := range files {
+		all.Go(f.Sync)
+	}
+	return all.Wait()
+}

@@ -1,0 +1,92 @@
+package compat_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// While the journal is in use, the segments alone are complete after a clean shutdown and after
+// kill -9, so the first release and Apache Kafka serve every record. They also revoke the journal's
+// entries, which are therefore not replayed over what they write.
+func TestOtherProgramsOpenALogDirThatUsesTheJournal(t *testing.T) {
+	fullOnly(t)
+	if run.target != "ottla" {
+		t.Skip("this is about Ottla's journal")
+	}
+	for _, other := range []string{"ottla", "kafka"} {
+		t.Run(other, func(t *testing.T) {
+			var exe string
+			if other == "ottla" {
+				exe = oldProgram(t)
+			}
+			b := newBrokerOf(t, "ottla", "log.retention.ms=-1", "ottla.log.journal.mode=on", "ottla.log.journal.min.partitions=1")
+			b.createTopic(t, "orders", 1)
+			written := 0
+			write := func() {
+				produceSome(t, b, "orders", written, 20, kgo.NoCompression())
+				written += 20
+			}
+			for _, kill := range []bool{true, false} {
+				eventually(t, time.Minute, func() error { write(); return b.checkJournalFiles(2, 1) })
+				write()
+				if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil || !strings.Contains(string(life), `"synced":false`) {
+					t.Errorf("while the journal is in use, .ottla_life is %s (%v)", life, err)
+				}
+				left := 0
+				if kill {
+					b.kill()
+					left = 2
+				} else {
+					b.stop(t)
+				}
+				b.exe = exe
+				b.become(t, other)
+				b.checkNumbered(t, written)
+				if err := b.checkJournalFiles(left, 0); err != nil {
+					t.Errorf("after %s has started: %v", other, err)
+				}
+				write()
+				b.kill()
+				b.exe = ""
+				b.become(t, "ottla")
+				b.checkNumbered(t, written)
+			}
+		})
+	}
+}
+
+// checkJournalFiles compares the numbers of journal files and of the topic's guard files.
+func (b *broker) checkJournalFiles(journals, guards int) error {
+	for pattern, want := range map[string]int{".ottla_journal_*": journals, "orders-0/ottla-journal-*": guards} {
+		if found, err := filepath.Glob(filepath.Join(b.data(), pattern)); err != nil || len(found) != want {
+			return fmt.Errorf("%s matches %v, want %d files", pattern, found, want)
+		}
+	}
+	return nil
+}
+
+// checkNumbered checks that the topic has exactly the first n records of produceSome.
+func (b *broker) checkNumbered(t *testing.T, n int) {
+	t.Helper()
+	cl := newClient(t, b.addr)
+	defer cl.Close()
+	eventually(t, time.Minute, func() error {
+		ends, err := listEnds(t.Context(), cl, "orders")
+		if err == nil && ends[0] != int64(n) {
+			err = fmt.Errorf("%s: the log end offsets are %v, want %d", b.kind, ends, n)
+		}
+		return err
+	})
+	records := readPartition(t, b, "orders")
+	for i, r := range records {
+		if len(records) != n || string(r.Headers[0].Value) != fmt.Sprint(i) {
+			t.Fatalf("%s: record %d of %d has the number %s", b.kind, i, len(records), r.Headers[0].Value)
+		}
+	}
+}
