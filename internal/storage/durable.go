@@ -224,7 +224,7 @@ func (f *LogDir) Reidentify(d PartitionDir) error {
 	f.disk.corruptions.Inc()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.dirs[d.TopicPartition].TopicID = model.ZeroUUID
+	f.dirs[d.TopicPartition].TopicID, f.dirs[d.TopicPartition].summary = model.ZeroUUID, nil
 	return nil
 }
 
@@ -354,19 +354,33 @@ func readExtents(fsys vfs.FS, path string) (x extentFile, err error) {
 	}
 	x.logs = make(map[model.TopicPartition]extent, len(lines))
 	for _, line := range lines[1:] {
-		var name, id string
-		var e extent
-		_, err := fmt.Sscanf(line, "%s %s %d %d %d %d %d %d %d %d", &name, &id, &e.start, &e.synced, &e.syncedEpoch, &e.written, &e.writtenEpoch, &e.sealed, &e.bytes, &e.refill)
-		if err == nil {
-			e.id, err = model.ParseUUID(id)
-		}
-		tp, ok := format.ParsePartition(name)
-		if err != nil || !ok {
+		tp, e, ok := parseExtent(line)
+		if !ok {
 			return x, fmt.Errorf("%w: line %q", format.ErrCorrupt, line)
 		}
 		x.logs[tp] = e
 	}
 	return x, nil
+}
+
+// parseExtent parses one log's line. It avoids fmt.Sscanf, which is slow enough to delay the start of a
+// node with many partitions.
+func parseExtent(line string) (tp model.TopicPartition, e extent, ok bool) {
+	next := func() (field string) {
+		field, line, _ = strings.Cut(line, " ")
+		return field
+	}
+	number := func(bits int) int64 {
+		n, err := strconv.ParseInt(next(), 10, bits)
+		ok = ok && err == nil
+		return n
+	}
+	tp, ok = format.ParsePartition(next())
+	id, err := model.ParseUUID(next())
+	e.id, e.start, e.synced, e.syncedEpoch = id, model.Offset(number(64)), model.Offset(number(64)), model.Epoch(number(32))
+	e.written, e.writtenEpoch = model.Offset(number(64)), model.Epoch(number(32))
+	e.sealed, e.bytes, e.refill = model.Offset(number(64)), number(64), model.Offset(number(64))
+	return tp, e, ok && err == nil
 }
 
 // appendChecksum appends a final line that holds the CRC-32C of the preceding content.

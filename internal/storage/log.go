@@ -106,6 +106,9 @@ type LogOptions struct {
 	// found is the topic ID that the LogDir read from partition.metadata, or zero.
 	found model.UUID
 
+	// summary, if not nil, is the log's state at the last clean shutdown (summary.go).
+	summary *logSummary
+
 	// partition is set for a partition's log, whose intact batches are salvaged after corruption
 	// (salvage.go). recorded is the log's offset range and size according to .ottla_durable.
 	// sameBoot is true if the machine has not rebooted since that file was written.

@@ -70,6 +70,7 @@ type LogDir struct {
 	last  *incarnation      // the previous incarnation; nil = unknown
 	boot  string
 
+	summarizeFrom  int // number of logs from which Close writes a summary
 	corruptJournal int // number of corrupt journal files at startup
 
 	// mu guards the following fields.
@@ -100,6 +101,8 @@ type PartitionDir struct {
 	TopicID        model.UUID // zero if it has no readable partition.metadata
 	Path           string
 	Stray          bool // renamed because the metadata does not assign it here
+
+	summary *logSummary // nil if the log must be opened from its files
 }
 
 // Lock locks a log directory against other processes until the result is closed. It returns
@@ -135,7 +138,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		c.Now = time.Now
 	}
 	f := &LogDir{
-		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot,
+		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot, summarizeFrom: summarizeFrom,
 		written: make(map[string][sha256.Size]byte),
 		copies:  make(map[model.TopicPartition]*Log), found: make(map[model.TopicPartition]PartitionDir),
 	}
@@ -174,6 +177,10 @@ func (f *LogDir) open(c LogDirConfig) error {
 	if err := f.loadExtents(c); err != nil {
 		return err
 	}
+	summaries, err := f.takeSummary(c.FS)
+	if err != nil {
+		return err
+	}
 	if f.clean { // before any change: from now on, a crash is an unclean shutdown
 		if err := removeFile(c.FS, filepath.Join(c.Path, format.CleanName)); err != nil {
 			return err
@@ -190,7 +197,7 @@ func (f *LogDir) open(c LogDirConfig) error {
 		}
 	}
 	dirs := slices.Collect(maps.Values(f.dirs))
-	each(defaultSyncs, len(dirs), func(i int) { dirs[i].TopicID = format.ReadTopicID(c.FS, dirs[i].Path) })
+	each(defaultSyncs, len(dirs), func(i int) { dirs[i].identify(c, summaries[filepath.Base(dirs[i].Path)]) })
 	for _, x := range []struct {
 		name string
 		to   *map[model.TopicPartition]model.Offset
@@ -324,7 +331,7 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		return
 	}
 	if stray {
-		f.strays = append(f.strays, PartitionDir{tp, format.ReadTopicID(fsys, path), path, true})
+		f.strays = append(f.strays, PartitionDir{TopicPartition: tp, TopicID: format.ReadTopicID(fsys, path), Path: path, Stray: true})
 		return
 	}
 	f.dirs[tp] = &PartitionDir{TopicPartition: tp, Path: path}
@@ -445,7 +452,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		o.recorded.refill = 1
 	}
 	if d != nil {
-		o.found = d.TopicID
+		o.found, o.summary, d.summary = d.TopicID, d.summary, nil
 		o.RecoveryPoint, o.Start = f.points.recovery[tp], f.points.start[tp]
 		o.Cleaned = f.points.cleaned[tp] // regardless of the current cleanup.policy
 	}
@@ -528,6 +535,9 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 		err = f.disk.ClearFailure()
 	}
 	f.disk.Close()
+	if err == nil && sound {
+		err = f.writeSummary(logs, epoch)
+	}
 	if err == nil && sound {
 		err = vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644)
 	}

@@ -92,6 +92,9 @@ func (l *Log) abandon() {
 }
 
 func (l *Log) open(o LogOptions, q *recoveryCheck) error {
+	if l.restore(o) {
+		return nil
+	}
 	names, err := l.names()
 	if err != nil {
 		return err

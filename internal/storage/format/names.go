@@ -62,6 +62,8 @@ const (
 	// DurableName is the file that records the offset range and size of each log, so that data loss
 	// can be detected.
 	DurableName = ".ottla_durable"
+	// SummaryName caches the state of the logs from a clean shutdown to the next start.
+	SummaryName = ".ottla_summary"
 	// BallastFile reserves disk space that a node releases in order to start on a full disk.
 	BallastFile = ".ottla_ballast"
 	// MetadataMarkFile records the location of the metadata log and the offset it has reached.

@@ -1,0 +1,271 @@
+package storage
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Opening a log reads half a dozen small files, which dominates the start of a node with tens of
+// thousands of partitions. At a clean shutdown, a log directory with many logs therefore saves what
+// those files say in one summary (docs/formats/ottla.md). The next start builds each log from it, and
+// opens the log's files only on first use.
+//
+// The summary is a cache. Startup still checks that every segment exists and has its recorded size,
+// so it knows whether each replica is complete. A log whose directory or segments have changed, or
+// that is not in the summary, is opened from its files.
+
+const (
+	// summarizeFrom is the number of logs from which a log directory writes a summary.
+	summarizeFrom = 1000
+
+	// maxLogSummary limits the size of one log's summary.
+	maxLogSummary = 16 << 10
+
+	summaryVersion = 0
+)
+
+// logSummary is the state of a cleanly closed log.
+type logSummary struct {
+	id         model.UUID
+	stamp      int64 // see stampOf
+	start, end model.Offset
+	snapshot   model.Offset // end, or NoOffset if the log is empty and has no producer snapshot
+	segments   []*segment
+	epochs     epochs
+	producers  []format.ProducerEntry
+}
+
+// stampOf returns the sum of the modification times of a log's directory and segments. ok is false if
+// a segment is missing or has another size.
+func stampOf(fsys vfs.FS, dir string, segments []*segment) (stamp int64, ok bool) {
+	info, err := fsys.Stat(dir)
+	if err != nil {
+		return 0, false
+	}
+	stamp = info.ModTime().UnixNano()
+	for _, s := range segments {
+		if info, err = fsys.Stat(format.SegmentPath(dir, s.base, format.LogSuffix)); err != nil || info.Size() != s.size {
+			return 0, false
+		}
+		stamp += info.ModTime().UnixNano()
+	}
+	return stamp, true
+}
+
+// tidy does for a closed log what opening it would: it removes the obsolete producer snapshots. It
+// returns the directory's file names, or nil if opening the log has more to do.
+func (l *Log) tidy() []string {
+	names, err := vfs.Names(l.disk.fs, l.dir)
+	if err != nil {
+		return nil
+	}
+	for _, name := range names {
+		_, suffix, _ := format.ParseName(name)
+		switch suffix {
+		case format.LogSuffix, format.IndexSuffix, format.TimeSuffix, format.TxnSuffix, format.SnapshotSuffix:
+		default:
+			if name != format.EpochName && name != format.TopicIDName {
+				return nil
+			}
+		}
+	}
+	slices.Sort(names)
+	logs := 0
+	for _, name := range names {
+		if format.KindOf(name) == format.SegmentFile {
+			logs++
+		}
+	}
+	for _, s := range l.segments {
+		if s.size > 0 && !(hasFile(names, s, format.IndexSuffix) && hasFile(names, s, format.TimeSuffix)) {
+			return nil
+		}
+	}
+	if _, ok := slices.BinarySearch(names, format.TopicIDName); !ok || logs != len(l.segments) {
+		return nil
+	}
+	if _, err := l.dropStraySnapshots(format.SnapshotsIn(slices.Values(names)), l.EndOffset()); err != nil {
+		return nil
+	}
+	return names
+}
+
+func hasFile(sorted []string, s *segment, suffix string) bool {
+	_, ok := slices.BinarySearch(sorted, format.SegmentName(s.base, suffix))
+	return ok
+}
+
+// summarize encodes the state of a closed log. It returns nil if the log must be opened from its files.
+func (l *Log) summarize() []byte {
+	end, active := l.EndOffset(), l.active()
+	if !l.sync.sealed || l.sync.epochs || l.suspicion != nil || l.Loss() != nil || l.noProducers || !active.known ||
+		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
+		return nil
+	}
+	names := l.tidy()
+	stamp, ok := stampOf(l.disk.fs, l.dir, l.segments)
+	if names == nil || !ok {
+		return nil
+	}
+	b := slices.Clone(l.id[:])
+	put := func(all ...int64) {
+		for _, n := range all {
+			b = binary.AppendVarint(b, n)
+		}
+	}
+	put(stamp, int64(max(l.StartOffset(), l.segments[0].base)), int64(end), int64(l.snapshot), int64(len(l.segments)))
+	for _, s := range l.segments {
+		var txns int64
+		if hasFile(names, s, format.TxnSuffix) {
+			txns = -1
+		}
+		put(int64(s.base), s.size, txns)
+	}
+	begun := l.epochs.begun(end)
+	put(active.firstTime, active.maxTime, active.lastTime, int64(active.maxOffset), int64(len(begun)))
+	for _, e := range begun {
+		put(int64(e.Epoch), int64(e.Start))
+	}
+	if b = format.AppendSnapshot(b, l.producers.Snapshot()); len(b) > maxLogSummary {
+		return nil
+	}
+	return b
+}
+
+// parseSummary decodes the summary of one log. It returns nil if b is invalid.
+func parseSummary(b []byte, now int64) *logSummary {
+	x, bad := new(logSummary), len(b) < len(model.UUID{})
+	b = b[copy(x.id[:], b):]
+	next := func() int64 {
+		v, n := binary.Varint(b)
+		bad, b = bad || n <= 0, b[max(n, 0):]
+		return v
+	}
+	x.stamp, x.start, x.end, x.snapshot = next(), model.Offset(next()), model.Offset(next()), model.Offset(next())
+	for n := next(); n > 0 && !bad; n-- {
+		s := newSegment(model.Offset(next()), now)
+		s.size, s.txns.count = next(), int32(next())
+		s.synced, x.segments = s.size, append(x.segments, s)
+	}
+	if len(x.segments) == 0 {
+		return nil
+	}
+	s := x.segments[len(x.segments)-1]
+	s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known = next(), next(), next(), model.Offset(next()), true
+	for n := next(); n > 0 && !bad; n-- {
+		x.epochs = append(x.epochs, format.EpochStart{Epoch: model.Epoch(next()), Start: model.Offset(next())})
+	}
+	var err error
+	if x.producers, err = format.ParseSnapshot(b); err != nil || bad {
+		return nil
+	}
+	return x
+}
+
+// restore opens the log from its summary, if it has one that agrees with .ottla_durable.
+func (l *Log) restore(o LogOptions) bool {
+	x, e := o.summary, o.recorded
+	if x == nil || x.id != l.id || x.start != e.start || x.end != e.written || e.refill > 0 {
+		return false
+	}
+	l.segments, l.epochs = x.segments, x.epochs
+	l.hasTxns = slices.ContainsFunc(x.segments, func(s *segment) bool { return s.txns.count != 0 })
+	l.start.Store(int64(x.start))
+	l.end.Store(int64(x.end))
+	l.flushed.Store(int64(x.end))
+	l.sync.synced = x.end
+	cut := l.epochs.cutStart(x.start)
+	l.sync.epochs = l.epochs.cutEnd(x.end) || cut // as in settleOpen
+	if l.Size() == 0 {
+		l.sync.fresh, l.sync.dir = true, true
+	}
+	if x.snapshot != model.NoOffset {
+		l.producers.Restore(x.producers)
+		l.snapshot, l.brief = x.snapshot, true
+	}
+	l.producers.Begin()
+	l.publishOpenTxns()
+	return true
+}
+
+// writeSummary saves the summaries of the closed logs, unless there are few or the disk is full.
+func (f *LogDir) writeSummary(logs []*Log, epoch model.BrokerEpoch) error {
+	if len(logs) < f.summarizeFrom || epoch < 0 {
+		return nil
+	}
+	all := make([][]byte, len(logs))
+	each(f.disk.syncs, len(logs), func(i int) { all[i] = logs[i].summarize() })
+	b := binary.AppendVarint([]byte{summaryVersion}, int64(epoch))
+	for i, l := range logs {
+		if name := filepath.Base(l.dir); all[i] != nil && len(b) < format.MaxCheckpoint-2*maxLogSummary {
+			b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
+			b = append(binary.AppendUvarint(b, uint64(len(all[i]))), all[i]...)
+		}
+	}
+	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+	if err := vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.SummaryName), b, 0o644); !isNoSpace(err) {
+		return err
+	}
+	return nil
+}
+
+// takeSummary reads and removes the summary. It returns the logs' encoded summaries by directory name,
+// or nil unless the file is intact and from the shutdown that wrote the clean shutdown marker.
+func (f *LogDir) takeSummary(fsys vfs.FS) (map[string][]byte, error) {
+	path := filepath.Join(f.path, format.SummaryName)
+	b, err := vfs.ReadFile(fsys, path, format.MaxCheckpoint)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
+		return nil, err
+	}
+	if err := removeFile(fsys, path); err != nil { // durable together with the removal of the marker
+		return nil, err
+	}
+	n := len(b) - crc32.Size
+	if n < 2 || b[0] != summaryVersion || binary.BigEndian.Uint32(b[n:]) != crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)) {
+		return nil, nil
+	}
+	epoch, size := binary.Varint(b[1:n])
+	if size <= 0 || !f.clean || model.BrokerEpoch(epoch) != f.epoch {
+		return nil, nil
+	}
+	b = b[1+size : n]
+	field := func() (value []byte) {
+		length, size := binary.Uvarint(b)
+		if size <= 0 || length > uint64(len(b)-size) {
+			b = nil
+			return nil
+		}
+		value, b = b[size:][:length], b[size:][length:]
+		return value
+	}
+	logs := make(map[string][]byte, len(f.unopened))
+	for len(b) > 0 {
+		name := string(field())
+		logs[name] = field()
+	}
+	return logs, nil
+}
+
+// identify sets the topic ID of a partition directory, and its summary if the files still match it.
+func (d *PartitionDir) identify(c LogDirConfig, summary []byte) {
+	if summary != nil {
+		if x := parseSummary(summary, c.Now().UnixMilli()); x != nil {
+			if stamp, ok := stampOf(c.FS, d.Path, x.segments); ok && stamp == x.stamp {
+				d.TopicID, d.summary = x.id, x
+				return
+			}
+		}
+	}
+	d.TopicID = format.ReadTopicID(c.FS, d.Path)
+}
