@@ -20,45 +20,55 @@ func TestOtherProgramsOpenALogDirThatUsesTheJournal(t *testing.T) {
 		t.Skip("this is about Ottla's journal")
 	}
 	for _, other := range []string{"ottla", "kafka"} {
-		t.Run(other, func(t *testing.T) {
-			var exe string
-			if other == "ottla" {
-				exe = oldProgram(t)
-			}
-			b := newBrokerOf(t, "ottla", "log.retention.ms=-1", "ottla.log.journal.mode=on", "ottla.log.journal.min.partitions=1")
-			b.createTopic(t, "orders", 1)
-			written := 0
-			write := func() {
-				produceSome(t, b, "orders", written, 20, kgo.NoCompression())
-				written += 20
-			}
-			for _, kill := range []bool{true, false} {
-				eventually(t, time.Minute, func() error { write(); return b.checkJournalFiles(2, 1) })
-				write()
-				if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil || !strings.Contains(string(life), `"synced":false`) {
-					t.Errorf("while the journal is in use, .ottla_life is %s (%v)", life, err)
-				}
-				left := 0
-				if kill {
-					b.kill()
-					left = 2
-				} else {
-					b.stop(t)
-				}
-				b.exe = exe
-				b.become(t, other)
-				b.checkNumbered(t, written)
-				if err := b.checkJournalFiles(left, 0); err != nil {
-					t.Errorf("after %s has started: %v", other, err)
-				}
-				write()
-				b.kill()
-				b.exe = ""
-				b.become(t, "ottla")
-				b.checkNumbered(t, written)
-			}
-		})
+		for _, kill := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, kill=%t", other, kill), func(t *testing.T) { handOverJournal(t, other, kill) })
+		}
 	}
+}
+
+func handOverJournal(t *testing.T, other string, kill bool) {
+	const settings = "ottla.log.journal.mode=on\nottla.log.journal.min.partitions=1"
+	var exe string
+	if other == "ottla" {
+		exe = oldProgram(t)
+	}
+	b := newBrokerOf(t, "ottla", "log.retention.ms=-1", settings)
+	b.createTopic(t, "orders", 1)
+	written := 0
+	write := func() {
+		produceSome(t, b, "orders", written, 20, kgo.NoCompression())
+		written += 20
+	}
+	eventually(t, time.Minute, func() error { write(); return b.checkJournalFiles(2, 1) })
+	write()
+	if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil || !strings.Contains(string(life), `"synced":false`) {
+		t.Errorf("while the journal is in use, .ottla_life is %s (%v)", life, err)
+	}
+	left := 0
+	if kill {
+		b.kill()
+		left = 2
+	} else {
+		b.stop(t)
+	}
+	text, err := os.ReadFile(b.properties())
+	if err == nil { // the first release rejects properties that it does not know
+		err = os.WriteFile(b.properties(), []byte(strings.Replace(string(text), settings, "", 1)), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.exe = exe
+	b.become(t, other)
+	b.checkNumbered(t, written)
+	if err := b.checkJournalFiles(left, 0); err != nil {
+		t.Errorf("after %s has started: %v", other, err)
+	}
+	write()
+	b.kill()
+	b.exe = ""
+	b.become(t, "ottla")
+	b.checkNumbered(t, written)
 }
 
 // checkJournalFiles compares the numbers of journal files and of the topic's guard files.
