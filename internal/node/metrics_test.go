@@ -82,7 +82,7 @@ func (f *fixture) metric(name string) string {
 func newWatchedCluster(t *testing.T) *cluster {
 	return newClusterOf(t, 3, nil, func(m *host) {
 		m.props = map[string]string{
-			"ottla.http.listener": m.name() + ":8080",
+			"ottla.http.listener":    m.name() + ":8080",
 			"ottla.log.journal.mode": "on", // it has metrics, and is off by default in memory
 			// Enable the audit topic, which has its own metrics.
 			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS", "ottla.audit.topic": "audit",
