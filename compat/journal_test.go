@@ -21,7 +21,7 @@ func TestOtherProgramsOpenALogDirThatUsesTheJournal(t *testing.T) {
 	}
 	for _, other := range []string{"ottla", "kafka"} {
 		for _, kill := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, kill=%t", other, kill), func(t *testing.T) { handOverJournal(t, other, kill) })
+			t.Run(fmt.Sprintf("%s-killed-%t", other, kill), func(t *testing.T) { handOverJournal(t, other, kill) })
 		}
 	}
 }
