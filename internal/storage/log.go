@@ -106,6 +106,9 @@ type LogOptions struct {
 	// found is the topic ID that the LogDir read from partition.metadata, or zero.
 	found model.UUID
 
+	// summary, if not nil, is the log's state at the last clean shutdown (summary.go).
+	summary *logSummary
+
 	// partition is set for a partition's log, whose intact batches are salvaged after corruption
 	// (salvage.go). recorded is the log's offset range and size according to .ottla_durable.
 	// sameBoot is true if the machine has not rebooted since that file was written.
@@ -173,6 +176,9 @@ type Log struct {
 	// syncNext links the log in its Syncer's queue; guarded by Syncer.mu.
 	syncNext *Log
 
+	// demandWindow is the latest window in which the journal counted the log; guarded by journal.mu.
+	demandWindow uint32
+
 	// jobs prevents sync jobs (which hold the shared lock) and truncations (which hold the
 	// exclusive lock) from doing I/O at the same time. A sync job must not persist a partial
 	// truncation, such as truncated epochs for an untruncated log. It is acquired before mu.
@@ -185,8 +191,8 @@ type Log struct {
 	owned
 }
 
-// guarded holds the fields that Log.mu guards. Only the writer changes them, except for sync, aux
-// and hints.
+// guarded holds the fields that Log.mu guards. Only the writer changes them, except for sync,
+// journal, aux and hints.
 type guarded struct {
 	cfg      *LogConfig // shared with other logs; never changed
 	segments []*segment // ascending, never empty; the last is the active one
@@ -197,6 +203,7 @@ type guarded struct {
 	hasTxns  bool                    // some segment may have a transaction index
 	dropping int                     // deletions of old segments that are not yet durable, which a crash may undo
 	sync     syncState
+	journal  journalUse
 	aux      []auxFile // files to sync before the recovery point advances (invariant D2)
 
 	truncating *model.Offset // target end offset of a truncation in progress (invariant D10)

@@ -40,6 +40,8 @@ type LogDirConfig struct {
 	// empty if unknown (incarnation.go).
 	Boot string
 
+	Journal JournalConfig
+
 	Syncs   int              // fdatasyncs in flight; 0 = 8
 	Scans   int              // logs that recovery scans concurrently; 0 = no limit
 	Open    int              // files kept open; 0 = 4096
@@ -67,6 +69,9 @@ type LogDir struct {
 	epoch model.BrokerEpoch // epoch of the broker that closed it; -1 = unknown
 	last  *incarnation      // the previous incarnation; nil = unknown
 	boot  string
+
+	summarizeFrom  int // number of logs from which Close writes a summary
+	corruptJournal int // number of corrupt journal files at startup
 
 	// mu guards the following fields.
 	mu     sync.Mutex
@@ -96,6 +101,8 @@ type PartitionDir struct {
 	TopicID        model.UUID // zero if it has no readable partition.metadata
 	Path           string
 	Stray          bool // renamed because the metadata does not assign it here
+
+	summary *logSummary // nil if the log must be opened from its files
 }
 
 // Lock locks a log directory against other processes until the result is closed. It returns
@@ -131,7 +138,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		c.Now = time.Now
 	}
 	f := &LogDir{
-		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot,
+		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot, summarizeFrom: summarizeFrom,
 		written: make(map[string][sha256.Size]byte),
 		copies:  make(map[model.TopicPartition]*Log), found: make(map[model.TopicPartition]PartitionDir),
 	}
@@ -142,6 +149,8 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		FS: c.FS, Path: c.Path, Syncs: c.Syncs, Scans: c.Scans, Open: c.Open, Files: c.Files, Reserve: c.Reserve,
 		Codecs: c.Codecs, Metrics: c.Metrics, Log: c.Log, Now: c.Now, Failed: c.Failed, Mark: suspectFile,
 	})
+	f.disk.journal = newJournal(c, f.disk)
+	f.disk.corruptions.Add(float64(f.corruptJournal))
 	for _, name := range f.obsolete {
 		f.disk.unlinkDir(0, name)
 	}
@@ -162,7 +171,14 @@ func (f *LogDir) open(c LogDirConfig) error {
 	if f.last, err = readIncarnation(c.FS, c.Path); err != nil {
 		return err
 	}
+	if err := f.replay(c); err != nil {
+		return err
+	}
 	if err := f.loadExtents(c); err != nil {
+		return err
+	}
+	summaries, err := f.takeSummary(c.FS)
+	if err != nil {
 		return err
 	}
 	if f.clean { // before any change: from now on, a crash is an unclean shutdown
@@ -181,7 +197,7 @@ func (f *LogDir) open(c LogDirConfig) error {
 		}
 	}
 	dirs := slices.Collect(maps.Values(f.dirs))
-	each(defaultSyncs, len(dirs), func(i int) { dirs[i].TopicID = format.ReadTopicID(c.FS, dirs[i].Path) })
+	each(defaultSyncs, len(dirs), func(i int) { dirs[i].identify(c, summaries[filepath.Base(dirs[i].Path)]) })
 	for _, x := range []struct {
 		name string
 		to   *map[model.TopicPartition]model.Offset
@@ -316,7 +332,7 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		return
 	}
 	if stray {
-		f.strays = append(f.strays, PartitionDir{tp, format.ReadTopicID(fsys, path), path, true})
+		f.strays = append(f.strays, PartitionDir{TopicPartition: tp, TopicID: format.ReadTopicID(fsys, path), Path: path, Stray: true})
 		return
 	}
 	f.dirs[tp] = &PartitionDir{TopicPartition: tp, Path: path}
@@ -437,7 +453,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		o.recorded.refill = 1
 	}
 	if d != nil {
-		o.found = d.TopicID
+		o.found, o.summary, d.summary = d.TopicID, d.summary, nil
 		o.RecoveryPoint, o.Start = f.points.recovery[tp], f.points.start[tp]
 		o.Cleaned = f.points.cleaned[tp] // regardless of the current cleanup.policy
 	}
@@ -504,7 +520,7 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	}
 	sound = sound && (f.clean || len(f.found) == 0)
 	f.mu.Unlock()
-	err := f.closeLogs(logs)
+	err := errors.Join(f.closeLogs(logs), f.disk.journal.close())
 	if err == nil {
 		err = f.Failed()
 	}
@@ -520,6 +536,9 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 		err = f.disk.ClearFailure()
 	}
 	f.disk.Close()
+	if err == nil && sound {
+		err = f.writeSummary(logs, epoch)
+	}
 	if err == nil && sound {
 		err = vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644)
 	}
@@ -555,5 +574,5 @@ func each(workers, n int, f func(i int)) {
 	wg.Wait()
 }
 
-// markerText is the content of the file format.MarkerName.
+// markerText is the content of the file format.MarkerName until the directory first uses a journal.
 const markerText = "version=1\n"

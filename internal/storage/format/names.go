@@ -62,6 +62,8 @@ const (
 	// DurableName is the file that records the offset range and size of each log, so that data loss
 	// can be detected.
 	DurableName = ".ottla_durable"
+	// SummaryName caches the state of the logs from a clean shutdown to the next start.
+	SummaryName = ".ottla_summary"
 	// BallastFile reserves disk space that a node releases in order to start on a full disk.
 	BallastFile = ".ottla_ballast"
 	// MetadataMarkFile records the location of the metadata log and the offset it has reached.
@@ -140,6 +142,7 @@ const (
 	TopicIDFile            // partition.metadata: InspectTopicID
 	MetaFile               // meta.properties: InspectMeta
 	CleanFile              // .kafka_cleanshutdown: InspectClean
+	JournalFile            // .ottla_journal_N: ScanJournal
 )
 
 // KindOf returns the type of a file from its name. Transient suffixes (.deleted, .cleaned, .swap,
@@ -160,6 +163,9 @@ func KindOf(path string) FileKind {
 		return MetaFile
 	case CleanName:
 		return CleanFile
+	}
+	if strings.HasPrefix(name, journalPrefix) {
+		return JournalFile
 	}
 	switch filepath.Ext(name) {
 	case LogSuffix:
