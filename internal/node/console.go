@@ -78,6 +78,11 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
+func (h *httpServer) servesTLS() bool {
+	c := h.console.Load()
+	return c != nil && c.tls != nil
+}
+
 // dualListener accepts both HTTP and HTTPS if the console has TLS.
 type dualListener struct {
 	net.Listener

@@ -59,7 +59,7 @@ func (n *Node) listenHTTP() error {
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(n.log(nodeLogger).Handler(), slog.LevelWarn),
 	}
-	clients := httpOnly{keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")}
+	clients := httpOnly{keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP"), h.servesTLS}
 	go func() { // exits after close
 		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
 		for vfs.Shortage(h.server.Serve(dualListener{clients, h})) {

@@ -104,7 +104,8 @@ func (g *controllerHandler) admit(r *wire.Request) bool {
 // would wait for the end of a line, which their first message need not contain.
 type httpOnly struct {
 	net.Listener
-	mistakes *mistakeLog
+	mistakes  *mistakeLog
+	servesTLS func() bool // the console also accepts HTTPS
 }
 
 func (l httpOnly) Accept() (net.Conn, error) {
@@ -112,13 +113,14 @@ func (l httpOnly) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &httpConn{Conn: conn, mistakes: l.mistakes}, nil
+	return &httpConn{Conn: conn, mistakes: l.mistakes, servesTLS: l.servesTLS()}, nil
 }
 
 type httpConn struct {
 	net.Conn
-	mistakes *mistakeLog
-	checked  bool // the first byte has been read
+	mistakes  *mistakeLog
+	servesTLS bool
+	checked   bool // the first byte has been read
 }
 
 func (c *httpConn) Read(b []byte) (int, error) {
@@ -131,6 +133,9 @@ func (c *httpConn) Read(b []byte) (int, error) {
 	switch b[0] {
 	case 0: // the high byte of a Kafka request's length
 	case wire.TLSHandshake:
+		if c.servesTLS {
+			return n, err
+		}
 		message = tlsOnHTTP
 	default:
 		return n, err
