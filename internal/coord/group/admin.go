@@ -24,7 +24,7 @@ func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
 	out := kmsg.NewDescribeGroupsResponseGroup()
 	out.Group, out.AuthorizedOperations = id, math.MinInt32
 	g := m.get(id)
-	if g == nil || g.consumer != nil {
+	if g == nil || g.consumer != nil || g.other != nil {
 		out.State = "Dead"
 		if req.Version >= 6 {
 			why := fmt.Sprintf("Group %s not found.", id)
@@ -85,26 +85,26 @@ func matches(filter []string, word string) bool {
 }
 
 // delete handles DeleteGroups for one group.
-func (m *Machine) delete(env coord.Env, req *kmsg.DeleteGroupsRequest) coord.Result {
+func (m *Machine) delete(env coord.Env, t coord.Token, req *kmsg.DeleteGroupsRequest) coord.Result {
 	id := req.Groups[0]
-	out := kmsg.NewDeleteGroupsResponseGroup()
-	out.Group = id
 	g := m.get(id)
 	op := m.begin(env, g)
+	op.About, op.Token = id, t
+	var code int16
 	switch {
 	case g == nil:
-		out.ErrorCode = kerr.GroupIDNotFound.Code
+		code = kerr.GroupIDNotFound.Code
 	case g.hasMembers():
-		out.ErrorCode = kerr.NonEmptyGroup.Code
+		code = kerr.NonEmptyGroup.Code
+	case g.other != nil && !g.other.Delete((*Op)(op)):
+		return op.Result
 	default:
 		for _, topic := range g.offsets.names() {
 			op.dropOffsets(topic)
 		}
 		op.tombstoneGroup()
 	}
-	r := kmsg.NewPtrDeleteGroupsResponse()
-	r.Groups = append(r.Groups, out)
-	op.About, op.Response = id, r
+	op.Response = DeleteResponse(id, code)
 	return op.Result
 }
 

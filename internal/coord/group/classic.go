@@ -273,6 +273,9 @@ func (m *member) same(protocols []kmsg.JoinGroupRequestProtocol) bool {
 // false if that cannot be determined. The metadata of classic members is parsed once, on the first
 // call.
 func (g *group) subscription() func(topic string) (yes, known bool) {
+	if owner, ok := g.other.(OffsetOwner); ok {
+		return func(topic string) (bool, bool) { return owner.Subscribed(topic), true }
+	}
 	if g.consumer != nil {
 		return func(topic string) (bool, bool) { return g.consumer.subscribed(topic), true }
 	}

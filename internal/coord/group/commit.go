@@ -24,8 +24,8 @@ func (op *operation) mayCommit(req *kmsg.OffsetCommitRequest) *kerr.Error {
 		}
 		return kerr.IllegalGeneration
 	}
-	if op.g.consumer != nil {
-		return nil // members of a consumer group are validated by consumer.mayCommit
+	if op.g.consumer != nil || op.g.other != nil {
+		return nil // the members of other types of group are validated by a committer
 	}
 	c := &op.g.classic
 	if req.Generation < 0 && req.MemberID == "" && req.InstanceID == nil {
@@ -56,6 +56,8 @@ func (m *Machine) commit(env coord.Env, req *kmsg.OffsetCommitRequest) coord.Res
 	by := committer{err: op.mayCommit(req)}
 	if c := op.soft; c != nil {
 		by = c.mayCommit(req.MemberID, req.Generation, req.Version >= 9)
+	} else if op.g != nil && op.g.other != nil {
+		by = op.g.otherCommitter(req.MemberID, req.Generation, req.Version >= 9)
 	}
 	expires := int64(-1)
 	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis >= 0 {
@@ -105,7 +107,7 @@ func (op *operation) commitOffset(by *committer, group string, topic *image.Topi
 		return by.err
 	case longer(o.metadata, op.m.cfg.MaxMetadata):
 		return kerr.OffsetMetadataTooLarge
-	case !by.has(topic.ID, partition):
+	case !by.has(topic, partition):
 		by.err = by.why
 		return by.err
 	}
@@ -242,7 +244,7 @@ func (m *Machine) deleteOffsets(env coord.Env, req *kmsg.OffsetDeleteRequest) co
 	switch {
 	case req.Group == "":
 		r.ErrorCode = kerr.InvalidGroupID.Code
-	case g == nil:
+	case g == nil || g.offsetless():
 		r.ErrorCode = kerr.GroupIDNotFound.Code
 	case len(g.classic.members) > 0 && g.classic.protocolType != consumerProtocol:
 		r.ErrorCode = kerr.NonEmptyGroup.Code

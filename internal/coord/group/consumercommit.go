@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/image"
 )
 
 // committer determines the partitions for which an offset commit is valid. The zero value allows
@@ -15,14 +15,20 @@ type committer struct {
 	member *consumerMember // nil allows any partition
 	epoch  int32           // epoch of the commit; must not precede the partition's assignment epoch (KIP-1251)
 	why    *kerr.Error     // error for a partition that fails that check
+
+	// owns replaces member and epoch in a group of a Kind. If it is nil, any partition is allowed.
+	owns func(topic *image.Topic, partition int32) bool
 }
 
-func (c committer) has(topic model.UUID, partition int32) bool {
+func (c committer) has(topic *image.Topic, partition int32) bool {
+	if c.owns != nil {
+		return c.owns(topic, partition)
+	}
 	if c.member == nil {
 		return true
 	}
 	for _, own := range []parts{c.member.assigned, c.member.revoking} {
-		if since, ok := own[topic][partition]; ok {
+		if since, ok := own[topic.ID][partition]; ok {
 			return c.epoch >= since
 		}
 	}
@@ -69,12 +75,18 @@ func (c *consumer) mayCommit(id string, epoch int32, knows bool) committer {
 // mayFetch returns an error if an OffsetFetch request has an unknown member ID or a wrong epoch. A
 // request without a member ID and epoch is always allowed.
 func (g *group) mayFetch(ask *kmsg.OffsetFetchRequestGroup) *kerr.Error {
-	if g == nil || g.consumer == nil || ask.MemberID == nil && ask.MemberEpoch < 0 {
+	if g == nil || ask.MemberID == nil && ask.MemberEpoch < 0 {
 		return nil
 	}
 	id := ""
 	if ask.MemberID != nil {
 		id = *ask.MemberID
+	}
+	if owner, ok := g.other.(OffsetOwner); ok {
+		return owner.MayFetch(id, ask.MemberEpoch)
+	}
+	if g.consumer == nil {
+		return nil
 	}
 	m := g.consumer.members[id]
 	switch {

@@ -169,7 +169,7 @@ func (m *Machine) openConsumer(env coord.Env, id string, join bool) (*operation,
 	switch {
 	case g == nil && !join:
 		return nil, nil, reject(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
-	case !join:
+	case !join || g != nil && g.other != nil:
 		return nil, nil, reject(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
 	case g == nil:
 		op := m.begin(env, &group{id: id, classic: newClassic()})

@@ -35,12 +35,13 @@ const (
 	patternType = 16
 )
 
-type appender interface {
+// Appender is implemented by the key and value types of package record.
+type Appender interface {
 	Append(dst []byte, version int16) []byte
 }
 
 // put adds a record to the result, or a tombstone if value is nil.
-func (op *operation) put(kind int16, key, value appender) {
+func (op *operation) put(kind int16, key, value Appender) {
 	k := key.Append(binary.BigEndian.AppendUint16(nil, uint16(kind)), 0)
 	if value == nil {
 		op.record(k, nil)
@@ -49,15 +50,15 @@ func (op *operation) put(kind int16, key, value appender) {
 	op.record(k, value.Append([]byte{0, 0}, 0))
 }
 
-func (op *operation) epochKey() appender {
+func (op *operation) epochKey() Appender {
 	return &record.ConsumerGroupMetadataKey{GroupID: op.g.id}
 }
 
-func (op *operation) topicsKey() appender {
+func (op *operation) topicsKey() Appender {
 	return &record.ConsumerGroupPartitionMetadataKey{GroupID: op.g.id}
 }
 
-func (op *operation) targetsKey() appender {
+func (op *operation) targetsKey() Appender {
 	return &record.ConsumerGroupTargetAssignmentMetadataKey{GroupID: op.g.id}
 }
 
@@ -158,13 +159,13 @@ func (op *operation) tombstoneConsumerGroup(c *consumer, ids []string) {
 	op.put(epochType, op.epochKey(), nil)
 }
 
-// reader is implemented by the key and value types of package record.
-type reader interface {
+// Reader is implemented by the key and value types of package record.
+type Reader interface {
 	Read(src []byte, version int16) error
 }
 
 // read decodes a record. ok is false if it cannot be decoded, and live is false for a tombstone.
-func read(r coord.Record, key, value reader) (live, ok bool) {
+func read(r coord.Record, key, value Reader) (live, ok bool) {
 	if key.Read(r.Key[2:], 0) != nil {
 		return false, false
 	}
@@ -188,7 +189,7 @@ func (m *Machine) consumerOf(id string, make bool) *consumer {
 		return nil
 	}
 	if g.consumer == nil {
-		g.consumer = newConsumer()
+		g.consumer, g.other = newConsumer(), nil
 	}
 	return g.consumer
 }

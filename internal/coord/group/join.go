@@ -35,7 +35,12 @@ func (m *Machine) join(env coord.Env, t coord.Token, req *kmsg.JoinGroupRequest,
 		return joinError(req, kerr.InvalidSessionTimeout)
 	}
 	g := m.get(req.Group)
-	if req.MemberID != "" && (g == nil || g.consumer != nil && !g.inUse()) {
+	if g != nil && g.other != nil && (g.offsetless() || g.hasMembers()) {
+		r := joinError(req, kerr.InconsistentGroupProtocol)
+		r.Response.(*kmsg.JoinGroupResponse).MemberID = ""
+		return r
+	}
+	if req.MemberID != "" && (g == nil || (g.consumer != nil || g.other != nil) && !g.inUse()) {
 		return joinError(req, kerr.UnknownMemberID) // the group is left unchanged
 	}
 	if g == nil {
@@ -52,8 +57,8 @@ func (m *Machine) join(env coord.Env, t coord.Token, req *kmsg.JoinGroupRequest,
 			return r
 		}
 		return op.Result
-	} else if c != nil {
-		op.tombstoneGroup() // an empty consumer group can always become a classic group
+	} else if c != nil || g.other != nil {
+		op.tombstoneGroup() // an empty group with offsets can always become a classic group
 		op.writeEmpty()
 	}
 	return op.joined(t, req, sender)

@@ -23,8 +23,9 @@
 //	subscription ──▶ group epoch ──▶ target assignment ──▶ each member: revoke, then acquire
 //
 // A group migrates online between the protocols when members that use the other one join
-// (migrate.go). During the migration, a consumer group also has classic members (mixed.go). Share
-// and streams groups are not supported.
+// (migrate.go). During the migration, a consumer group also has classic members (mixed.go).
+//
+// Other packages add further types of group by implementing Kind (kind.go).
 //
 // A Machine is not safe for concurrent use; its Shard owns it.
 package group
@@ -41,7 +42,7 @@ import (
 	"ottla.dev/ottla/internal/model"
 )
 
-// Config is the static configuration of a Machine. All fields except CanDescribe are required.
+// Config is the static configuration of a Machine. All fields except CanDescribe and Kinds are required.
 type Config struct {
 	InitialDelay     time.Duration // group.initial.rebalance.delay.ms
 	MinSession       time.Duration // group.min.session.timeout.ms
@@ -62,6 +63,9 @@ type Config struct {
 	// CanDescribe reports whether a client is authorized to describe a topic. Regular expression
 	// subscriptions match only such topics. If it is nil, all topics are allowed.
 	CanDescribe func(sender coord.Client, topic string) bool
+
+	// Kinds lists the types of group besides classic and consumer groups.
+	Kinds []Kind
 }
 
 // Machine is the state of one partition of __consumer_offsets.
@@ -98,14 +102,18 @@ type group struct {
 	id      string
 	offsets offsets
 
-	// consumer is set for a consumer group, and classic is then empty. Otherwise this is a classic
-	// group, or a simple group that only stores offsets.
+	// consumer is set for a consumer group and other for a group of a Kind; classic is then empty.
+	// Otherwise this is a classic group, or a simple group that only stores offsets.
 	consumer *consumer
+	other    Membership
 	classic  classic
 }
 
 // kind returns Kafka's name for the group's type.
 func (g *group) kind() string {
+	if g.other != nil {
+		return g.other.Type()
+	}
 	if g.consumer != nil {
 		return "consumer"
 	}
@@ -114,6 +122,9 @@ func (g *group) kind() string {
 
 // state returns Kafka's name for the group's state.
 func (g *group) state() string {
+	if g.other != nil {
+		return g.other.State()
+	}
 	if g.consumer != nil {
 		return g.consumer.state()
 	}
@@ -122,6 +133,9 @@ func (g *group) state() string {
 
 // protocolType returns the members' protocol type, or "" if no member has ever joined.
 func (g *group) protocolType() string {
+	if g.other != nil {
+		return g.other.Type()
+	}
 	if g.consumer != nil {
 		return consumerProtocol
 	}
@@ -130,6 +144,9 @@ func (g *group) protocolType() string {
 
 // hasMembers reports whether the group's state is not Empty.
 func (g *group) hasMembers() bool {
+	if g.other != nil {
+		return g.other.Size() > 0
+	}
 	if g.consumer != nil {
 		return len(g.consumer.members) > 0
 	}
@@ -141,6 +158,10 @@ func (g *group) inUse() bool { return g.hasMembers() || len(g.classic.pending) >
 
 // tombstoneGroup writes the tombstones of a group without members.
 func (op *operation) tombstoneGroup() {
+	if op.g.other != nil {
+		op.g.other.Tombstone((*Op)(op))
+		return
+	}
 	if c := op.g.consumer; c != nil {
 		op.tombstoneConsumerGroup(c, nil)
 		return
@@ -150,7 +171,7 @@ func (op *operation) tombstoneGroup() {
 
 // removeIfUnused removes a group from the state machine if it has no membership and no offsets.
 func (m *Machine) removeIfUnused(g *group) {
-	if g.consumer == nil && g.offsets.empty() && !g.inUse() {
+	if g.consumer == nil && g.other == nil && g.offsets.empty() && !g.inUse() {
 		delete(m.groups, g.id)
 	}
 }
@@ -172,6 +193,9 @@ func (m *Machine) make(id string) *group {
 type operation struct {
 	coord.Env
 	coord.Result
+	// Token identifies the request, if a Kind handles it.
+	Token coord.Token
+
 	m *Machine
 	g *group
 
@@ -248,11 +272,11 @@ func (m *Machine) Handle(env coord.Env, t coord.Token, req kmsg.Request, sender 
 	case *kmsg.ListGroupsRequest:
 		return m.list(req)
 	case *kmsg.DeleteGroupsRequest:
-		return m.delete(env, req)
+		return m.delete(env, t, req)
 	case *SummaryRequest:
 		return m.summarize()
 	}
-	panic("BUG: group: no handler for " + kmsg.Key(req.Key()).Name())
+	return m.handleOther(env, t, req, sender)
 }
 
 // Loaded implements coord.Machine. It starts the timers of the loaded groups.
@@ -271,6 +295,9 @@ func (m *Machine) Loaded(env coord.Env) coord.Result {
 	}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		op.g = m.groups[id]
+		if op.g.other != nil {
+			op.g.other.Loaded((*Op)(op))
+		}
 		for _, topic := range op.g.offsets.names() {
 			op.dropStale(topic) // the topic may have been deleted while no coordinator was loaded
 		}
@@ -297,10 +324,17 @@ func (m *Machine) Changed(env coord.Env, delta *image.Delta) coord.Result {
 		}
 	}
 	if len(delta.Topics) > 0 || len(delta.Brokers) > 0 {
-		for _, g := range m.groups {
+		var others []string
+		for id, g := range m.groups {
 			if g.consumer != nil {
 				g.consumer.stale = true // refreshed by the group's next heartbeat
+			} else if g.other != nil {
+				others = append(others, id)
 			}
+		}
+		slices.Sort(others)
+		for _, id := range others {
+			m.groups[id].other.Changed((*Op)(op), delta)
 		}
 	}
 	if len(deleted) == 0 {
@@ -341,6 +375,8 @@ func (m *Machine) Replay(offset model.Offset, _ int64, by model.Producer, r coor
 		m.replayCurrent(r)
 	case patternType:
 		m.replayPattern(r)
+	default:
+		m.replayOther(r)
 	}
 }
 
@@ -363,6 +399,10 @@ func (m *Machine) Timeout(env coord.Env, key string) coord.Result {
 		return coord.Result{}
 	}
 	op := m.begin(env, g)
+	if g.other != nil {
+		g.other.Timeout((*Op)(op), kind, member)
+		return op.Result
+	}
 	if g.consumer != nil {
 		op.consumerTimeout(kind, member)
 		return op.Result

@@ -214,6 +214,9 @@ func (m *Machine) expireOffsets(env coord.Env) coord.Result {
 }
 
 func (op *operation) expireGroup() {
+	if op.g.offsetless() {
+		return
+	}
 	o := &op.g.offsets
 	left, subscription := 0, op.g.subscription()
 	for _, topic := range slices.Sorted(maps.Keys(o.topics)) {
@@ -236,7 +239,7 @@ func (op *operation) expireGroup() {
 // topics expire, counted from the commit. Offsets of other groups with members never expire.
 func (op *operation) expired(topic string, o offset, subscription func(string) (yes, known bool)) bool {
 	c := &op.g.classic
-	since, members := o.at, op.g.consumer != nil
+	since, members := o.at, op.g.consumer != nil || op.g.other != nil
 	switch {
 	case members || c.protocolType == "":
 	case c.state == empty:

@@ -87,6 +87,7 @@ func (m *Machine) replayGroup(r coord.Record) {
 		return
 	}
 	g := m.make(key.Group)
+	g.other = nil // an older version, which skips the records of a Kind, may have reused the ID
 	if m.live {
 		return
 	}

@@ -39,6 +39,8 @@ func (m *Machine) summarize() coord.Result {
 		s := Summary{ID: id, Kind: g.kind(), State: g.state(), Members: len(g.classic.members)}
 		if g.consumer != nil {
 			s.Members = len(g.consumer.members)
+		} else if g.other != nil {
+			s.Members = g.other.Size()
 		}
 		for topic, parts := range g.offsets.topics {
 			for p, o := range parts {

@@ -12,7 +12,7 @@ import (
 // ID. The length is needed because both IDs may contain any bytes.
 const expiryTimer = "expiry"
 
-func sessionTimer(group, member string) string { return timerKey("session", group, member) }
+func sessionTimer(group, member string) string { return timerKey(SessionTimer, group, member) }
 func pendingTimer(group, member string) string { return timerKey("pending", group, member) }
 func joinTimer(group string) string            { return timerKey("join", group, "") }
 func syncTimer(group string) string            { return timerKey("sync", group, "") }
@@ -35,22 +35,28 @@ type deadline struct {
 
 // renewSession restarts a member's session timeout.
 func (op *operation) renewSession(id string, l *deadline, timeout time.Duration) {
+	op.renew(op.g.id, id, l, timeout)
+}
+
+func (op *operation) renew(group, id string, l *deadline, timeout time.Duration) {
 	l.ends = op.Now.Add(timeout)
 	if l.fires.IsZero() || l.ends.Before(l.fires) {
 		l.fires = l.ends
-		op.timer(sessionTimer(op.g.id, id), timeout)
+		op.timer(sessionTimer(group, id), timeout)
 	}
 }
 
 // sessionExpired is called when a member's session timer fires. It reports whether the session has
 // expired, and rearms the timer if not.
-func (op *operation) sessionExpired(id string, l *deadline) bool {
+func (op *operation) sessionExpired(id string, l *deadline) bool { return op.lapsed(op.g.id, id, l) }
+
+func (op *operation) lapsed(group, id string, l *deadline) bool {
 	if !l.ends.After(op.Now) {
 		l.fires = time.Time{} // if the member is kept anyway, it needs a new timer
 		return true
 	}
 	l.fires = l.ends
-	op.Timers = append(op.Timers, coord.Timer{Key: sessionTimer(op.g.id, id), At: l.ends})
+	op.Timers = append(op.Timers, coord.Timer{Key: sessionTimer(group, id), At: l.ends})
 	return false
 }
 

@@ -21,8 +21,8 @@ func (op *operation) mayCommitTxn(req *kmsg.TxnOffsetCommitRequest) *kerr.Error 
 		}
 		return kerr.IllegalGeneration
 	}
-	if op.g.consumer != nil {
-		return nil // members of a consumer group are validated by consumer.mayCommit
+	if op.g.consumer != nil || op.g.other != nil {
+		return nil // the members of other types of group are validated by a committer
 	}
 	if req.Generation < 0 && (op.g.classic.state == empty || req.MemberID == "" && req.InstanceID == nil) {
 		return nil
@@ -42,8 +42,11 @@ func (m *Machine) commitTxn(env coord.Env, req *kmsg.TxnOffsetCommitRequest) coo
 	op.About, op.Response = req.Group, r
 	op.Txn, op.By = true, model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	by := committer{err: op.mayCommitTxn(req)}
-	if c := op.soft; c != nil && (req.Generation != -1 || req.MemberID != "" || req.InstanceID != nil) {
+	named := req.Generation != -1 || req.MemberID != "" || req.InstanceID != nil
+	if c := op.soft; c != nil && named {
 		by = c.mayCommit(req.MemberID, req.Generation, true).inTxn(req.Version)
+	} else if op.g != nil && op.g.other != nil && (named || op.g.offsetless()) {
+		by = op.g.otherCommitter(req.MemberID, req.Generation, true).inTxn(req.Version)
 	}
 	for _, rt := range req.Topics {
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
