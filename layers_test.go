@@ -40,11 +40,12 @@ internal/wire
 internal/controller
 internal/coord internal/coord/group/assign
 internal/coord/group internal/coord/txn internal/coord/share
+internal/coord/sharegroup internal/delivery
 internal/replication
 internal/quorum
 internal/link internal/audit
 internal/broker
-internal/tier
+internal/tier internal/queue
 internal/api/codec
 internal/api
 internal/client internal/admin internal/dump internal/cli/output
@@ -72,7 +73,7 @@ const pure = `
 internal/model internal/config internal/feature
 internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication
-internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share
+internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/delivery
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/value
 `
@@ -96,7 +97,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
-		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link internal/audit internal/broker internal/tier internal/api/... " +
+		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link internal/audit internal/broker internal/tier internal/queue internal/api/... " +
 			"internal/console internal/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	coordinators "ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
 )
@@ -84,6 +85,32 @@ func (s *side) log(group string) (*normalizedResponse, error) {
 		a.add("record", "none", nil)
 	}
 	return a, nil
+}
+
+// shareLog returns the records in __share_group_state of a group's state for partition 0 of a topic,
+// since the previous call in this run.
+func (s *side) shareLog(group, topic string) (*normalizedResponse, error) {
+	of := share.Key{Group: group, Topic: s.ids[topic]}
+	all, err := s.readLog(model.ShareStateTopic, of.String(), func(key, value []byte) string {
+		var k record.ShareStateKey
+		if k.Read(key[2:], 0) != nil || k.GroupID != group || k.TopicID != of.Topic || k.Partition != 0 {
+			return ""
+		}
+		if value == nil {
+			return fmt.Sprintf("key %d null", key[1])
+		}
+		snapshot := record.NewShareSnapshotValue()
+		v := []coordinatorRecord{snapshot, record.NewShareUpdateValue()}[key[1]]
+		err := v.Read(value[2:], int16(value[1]))
+		snapshot.CreateTimestamp, snapshot.WriteTimestamp = min(snapshot.CreateTimestamp, 1), min(snapshot.WriteTimestamp, 1)
+		return fmt.Sprintf("key %d v%d %s %v", key[1], value[1], v, err)
+	})
+	a := newResponse()
+	a.add("records", strconv.Itoa(len(all)), nil)
+	for i, text := range all {
+		a.add(fmt.Sprintf("record[%d]", i), text, nil)
+	}
+	return a, err
 }
 
 // readLog reads new records from the coordinator partition for id and formats them with show.
@@ -224,6 +251,18 @@ func groupRecord(typ int16) (key, value coordinatorRecord) {
 		return record.NewConsumerGroupTargetAssignmentMemberKey(), record.NewConsumerGroupTargetAssignmentMemberValue()
 	case 8:
 		return record.NewConsumerGroupCurrentMemberAssignmentKey(), record.NewConsumerGroupCurrentMemberAssignmentValue()
+	case 10:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupMemberMetadataValue()
+	case 11:
+		return record.NewShareGroupKey(), record.NewShareGroupMetadataValue()
+	case 12:
+		return record.NewShareGroupKey(), record.NewShareGroupTargetAssignmentMetadataValue()
+	case 13:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupTargetAssignmentMemberValue()
+	case 14:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupCurrentMemberAssignmentValue()
+	case 15:
+		return record.NewShareGroupKey(), record.NewShareGroupStatePartitionMetadataValue()
 	case 16:
 		return record.NewConsumerGroupRegularExpressionKey(), record.NewConsumerGroupRegularExpressionValue()
 	}
@@ -273,6 +312,12 @@ func (s *side) showRecord(group string, key, value []byte) string {
 				return strings.Compare(s.names[a.TopicID], s.names[b.TopicID])
 			})
 		}
+	case *record.ShareGroupMetadataValue:
+		if v.MetadataHash != 0 {
+			v.MetadataHash = 1
+		}
+	case *record.ShareGroupTargetAssignmentMetadataValue:
+		v.AssignmentTimestamp = min(v.AssignmentTimestamp, 1)
 	case *record.ConsumerGroupRegularExpressionValue:
 		v.Version, v.Timestamp = min(v.Version, 1), min(v.Timestamp, 1)
 	case *record.ConsumerGroupTargetAssignmentMetadataValue:

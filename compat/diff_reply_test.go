@@ -273,7 +273,7 @@ func (s *side) walk(a *normalizedResponse, path string, v reflect.Value) {
 				if tags := v.Field(i).Interface().(kmsg.Tags); tags.Len() > 0 {
 					a.add(join(path, name), fmt.Sprint(tags.Len()), nil)
 				}
-			case name == "RecordBatches" && v.Field(i).Len() > 0:
+			case (name == "RecordBatches" || name == "Records" && v.Type() == reflect.TypeFor[kmsg.ShareFetchResponseTopicPartition]()) && v.Field(i).Len() > 0:
 				s.walkBatches(a, join(path, name), v.Field(i).Bytes())
 			default:
 				s.walk(a, join(path, name), v.Field(i))

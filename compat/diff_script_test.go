@@ -30,6 +30,7 @@ import (
 //	  epoch                # set $epoch to the metadata quorum's epoch, which can change under load
 //	  log $g               # the group's records in __consumer_offsets since the last log step
 //	  txnlog $x CompleteX  # the ID's records in __transaction_state, up to one in this state
+//	  sharelog $g $t       # the records in __share_group_state for partition 0, since the last such step
 //	  metalog              # the records in __cluster_metadata since the last metalog step or the start
 //	  API later=b …        # send on a separate connection and continue without waiting
 //	  reply b              # read the response to that request
@@ -199,7 +200,7 @@ func apiKey(name string) (kmsg.Key, error) {
 	return 0, fmt.Errorf("there is no API %q", name)
 }
 
-var verbs = []string{"topic", "put", "let", "until", "close", "coordinator", "epoch", "log", "txnlog", "metalog", "reply"}
+var verbs = []string{"topic", "put", "let", "until", "close", "coordinator", "epoch", "log", "txnlog", "sharelog", "metalog", "reply"}
 
 // answers reports whether the step produces a response that is compared.
 func (s *diffStep) answers() bool {

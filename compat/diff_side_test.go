@@ -289,6 +289,8 @@ func (s *side) records(step diffStep) (*normalizedResponse, error) {
 		return s.metaLog()
 	case "txnlog":
 		return s.txnLog(s.expand(step.args[0].text), step.args[1].text)
+	case "sharelog":
+		return s.shareLog(s.expand(step.args[0].text), s.expand(step.args[1].text))
 	case "reply":
 		return s.reply(s.expand(step.args[0].text))
 	}

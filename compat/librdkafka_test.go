@@ -108,7 +108,7 @@ func librdkafkaTests(t *testing.T, dir string) (numbers []string) {
 	for _, f := range files {
 		name := filepath.Base(f)
 		if strings.Contains(name, "mock") || strings.Contains(name, "share_consumer") {
-			continue // these tests start their own brokers, or need group types that are not supported yet
+			continue // these tests start their own brokers; TestShareConsumers covers the share consumer
 		}
 		numbers = append(numbers, name[:4])
 	}

@@ -187,6 +187,7 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 	after, err := sample()
 	for _, g := range listed {
 		if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
+			found = append(found, c.shareProblems(ctx, was, now)...)
 			if why := now.stuck(was); why != "" {
 				fix := fmt.Sprintf("run `ottla group explain %s` for details", g.Group)
 				if len(now.Members) == 0 {
@@ -224,6 +225,9 @@ func (g *Group) stuck(was *Group) string {
 		if i < 0 || p.Lag == nil || was.Partitions[i].Lag == nil {
 			continue
 		}
+		if q := was.Partitions[i]; g.Type == shareGroup && (*p.Lag < *q.Lag || p.End != nil && q.End != nil && *p.End-*p.Lag > *q.End-*q.Lag) {
+			continue // it has finished with records after its start offset
+		}
 		// The partition has lag in both samples, and its committed offset has not changed.
 		if q := was.Partitions[i]; *q.Lag > 0 && *p.Lag > 0 && (p.Committed == nil) == (q.Committed == nil) && (p.Committed == nil || *p.Committed == *q.Committed) {
 			still = append(still, p.name())
@@ -232,7 +236,11 @@ func (g *Group) stuck(was *Group) string {
 	if len(still) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("is stalled on %s (first: %s): it has members and lag, but commits no offsets", human.Count(len(still), "partition", "partitions"), still[0])
+	symptom := "commits no offsets"
+	if g.Type == shareGroup {
+		symptom = "finishes no records"
+	}
+	return fmt.Sprintf("is stalled on %s (first: %s): it has members and lag, but %s", human.Count(len(still), "partition", "partitions"), still[0], symptom)
 }
 
 // longTxn is how long a transaction may be open before it is reported as long-running. For

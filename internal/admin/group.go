@@ -22,10 +22,11 @@ import (
 const (
 	classicGroup  = "classic"
 	consumerGroup = "consumer"
+	shareGroup    = "share"
 )
 
-// errUnsupportedGroupType is returned for share groups and streams groups.
-var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic and consumer groups; `ottla group list` shows the type")
+// errUnsupportedGroupType is returned for streams groups.
+var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic, consumer and share groups; `ottla group list` shows the type")
 
 // ListedGroup is one group in a ListGroups response.
 type ListedGroup struct {
@@ -61,7 +62,7 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 	return groups, errors.Join(errs...)
 }
 
-// Group is a snapshot of a classic group or a consumer (KIP-848) group.
+// Group is a snapshot of a classic, consumer (KIP-848) or share (KIP-932) group.
 type Group struct {
 	Group       string           `json:"group"`
 	Type        string           `json:"type"`
@@ -146,13 +147,16 @@ func (g *Group) lag() int64 {
 	return sum
 }
 
-// DescribeGroup returns the members, committed offsets and lag of a classic or consumer group.
+// DescribeGroup returns the members, committed offsets and lag of a classic, consumer or share group.
 func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	g, err := groupMembers(ctx, c.adm, name)
 	if err != nil {
 		return nil, err
+	}
+	if g.Type == shareGroup {
+		return g, c.readShareOffsets(ctx, g)
 	}
 	return g, g.readOffsets(ctx, c.adm)
 }
@@ -184,7 +188,7 @@ func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	case !ok, g.Err == nil && g.State == "Dead":
 		return nil, kerr.GroupIDNotFound
 	case errors.Is(g.Err, kerr.GroupIDNotFound) && strings.Contains(g.ErrMessage, "not a classic group"):
-		return nil, errUnsupportedGroupType
+		return shareMembers(ctx, adm, name)
 	case g.Err != nil:
 		return nil, g.Err
 	}

@@ -48,6 +48,9 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 			}
 		}
 	}
+	if second.Type == shareGroup {
+		return c.explainShare(ctx, first, second), nil
+	}
 	var unread error
 	found = first.compare(second, interval, sync.OnceValue(func() *groupLog {
 		l := c.readGroupLog(ctx, name)

@@ -35,6 +35,7 @@ type ResetSpec struct {
 	Strategy   ResetStrategy
 	Offset     int64
 	Time       time.Time
+	Share      bool // the group must be a share group, and is created as one
 }
 
 // OffsetChange is one partition of a reset.
@@ -45,6 +46,8 @@ type OffsetChange struct {
 	From      *int64 `json:"committed,omitempty"`
 	To        int64  `json:"new"`
 	Clamped   string `json:"-" show:"-"` // if set, explains why To differs from the requested offset
+
+	share bool // the group is a share group
 }
 
 // PlanReset returns the new offset of each partition, limited to the range of its log. It fails
@@ -52,10 +55,15 @@ type OffsetChange struct {
 func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	if err := checkInactive(ctx, c.adm, spec.Group); err != nil {
+	g, err := checkInactive(ctx, c.adm, spec.Group)
+	if err != nil {
 		return nil, err
 	}
-	scope, committed, err := c.selectOffsets(ctx, spec.Group, spec.Partitions)
+	if g != nil && spec.Share && g.Type != shareGroup {
+		return nil, notShareGroup(g)
+	}
+	share := spec.Share || g != nil && g.Type == shareGroup
+	scope, committed, err := c.selectOffsets(ctx, spec.Group, share, spec.Partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +80,7 @@ func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange,
 	var changes []OffsetChange
 	for _, t := range scope.Sorted() {
 		for _, p := range t.Partitions {
-			m := OffsetChange{Group: spec.Group, Topic: t.Topic, Partition: p}
+			m := OffsetChange{Group: spec.Group, Topic: t.Topic, Partition: p, share: share}
 			if o, ok := committed.Lookup(t.Topic, p); ok && o.Err == nil && o.At >= 0 {
 				m.From = &o.At
 			}
@@ -118,8 +126,12 @@ func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.
 
 // selectOffsets returns the selected partitions and the group's committed offsets. A nil
 // selection means all partitions with a committed offset.
-func (c *Client) selectOffsets(ctx context.Context, group string, selection PartitionSet) (kadm.TopicsSet, kadm.OffsetResponses, error) {
-	committed, err := committedOffsets(ctx, c.adm, group)
+func (c *Client) selectOffsets(ctx context.Context, group string, share bool, selection PartitionSet) (_ kadm.TopicsSet, committed kadm.OffsetResponses, err error) {
+	if share {
+		committed, err = c.shareStarts(ctx, group)
+	} else {
+		committed, err = committedOffsets(ctx, c.adm, group)
+	}
 	if err != nil {
 		return nil, nil, GroupError(group, err)
 	}
@@ -157,19 +169,20 @@ func SelectPartitions(ctx context.Context, adm *kadm.Client, selection Partition
 }
 
 // checkInactive returns an error if the group has members, because they would continue from their
-// current positions and overwrite the new offsets. A group that does not exist counts as inactive.
-func checkInactive(ctx context.Context, adm *kadm.Client, group string) error {
+// current positions and overwrite the new offsets. A group that does not exist counts as inactive,
+// and is returned as nil.
+func checkInactive(ctx context.Context, adm *kadm.Client, group string) (*Group, error) {
 	g, err := groupMembers(ctx, adm, group)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
-		return nil
+		return nil, nil
 	case err != nil:
-		return GroupError(group, err)
+		return nil, GroupError(group, err)
 	case len(g.Members) > 0 || g.State != "Empty" && g.State != "Dead":
-		return fmt.Errorf("group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
+		return nil, fmt.Errorf("group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
 			group, g.State, human.Count(len(g.Members), "member", "members"), group)
 	}
-	return nil
+	return g, nil
 }
 
 // shifted returns from + by, or end + 1 if the sum is past end, which avoids overflow.
@@ -193,10 +206,13 @@ func (m *OffsetChange) clamp(start, end int64) {
 }
 
 // ResetOffsets commits the new offsets without joining the group, like a consumer with manually
-// assigned partitions.
+// assigned partitions. For a share group it sets the start offsets. changes must come from PlanReset.
 func (c *Client) ResetOffsets(ctx context.Context, group string, changes []OffsetChange) error {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
+	if len(changes) > 0 && changes[0].share {
+		return c.alterShareOffsets(ctx, group, changes)
+	}
 	offsets := make(kadm.Offsets)
 	for _, m := range changes {
 		offsets.Add(kadm.Offset{Topic: m.Topic, Partition: m.Partition, At: m.To, LeaderEpoch: -1})
@@ -219,12 +235,16 @@ func (c *Client) ResetOffsets(ctx context.Context, group string, changes []Offse
 func (c *Client) DeleteOffsets(ctx context.Context, group string, selection PartitionSet) (deleted []model.TopicPartition, err error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	if _, err := groupMembers(ctx, c.adm, group); err != nil {
+	g, err := groupMembers(ctx, c.adm, group)
+	if err != nil {
 		return nil, GroupError(group, err)
 	}
-	scope, _, err := c.selectOffsets(ctx, group, selection)
+	scope, _, err := c.selectOffsets(ctx, group, g.Type == shareGroup, selection)
 	if err != nil {
 		return nil, err
+	}
+	if g.Type == shareGroup {
+		return c.deleteShareOffsets(ctx, group, selection, scope)
 	}
 	resp, err := c.adm.DeleteOffsets(ctx, group, scope)
 	if err != nil {

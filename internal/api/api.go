@@ -31,6 +31,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/queue"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
 	"ottla.dev/ottla/internal/security/token"
@@ -56,6 +57,7 @@ type Config struct {
 	Settings   *config.Config
 	Memory     config.Memory
 	Broker     *broker.Broker // nil on a controller-only node
+	Queue      *queue.Service // runs share groups; nil if Broker is
 	Controller Controller
 
 	// ControllerVersions returns the API versions of the active controller, or nil if they are

@@ -10,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -150,10 +152,8 @@ const (
 )
 
 // findCoordinator handles FindCoordinator (key 10, versions 0 to 6), which returns the coordinator
-// of a group or transactional ID. v1 adds key types and v4 batched keys (KIP-699). The first lookup
-// creates the coordinator's internal topic.
-//
-// Share groups are not supported, so share keys get INVALID_REQUEST with an explanatory message.
+// of a group, transactional ID or share-partition. v1 adds key types, v4 batched keys (KIP-699) and v6
+// share-partitions. The first lookup creates the coordinator's internal topic.
 func (c call) findCoordinator() {
 	req, resp := c.msg.(*kmsg.FindCoordinatorRequest), kmsg.NewPtrFindCoordinatorResponse()
 	keys := req.CoordinatorKeys
@@ -166,6 +166,13 @@ func (c call) findCoordinator() {
 		co := kmsg.NewFindCoordinatorResponseCoordinator()
 		co.Key, co.NodeID, co.Port = key, -1, -1
 		err := c.authorizeFind(req.CoordinatorType, key)
+		if err == nil && req.CoordinatorType == shareCoordinator {
+			if k, ok := share.ParseKey(key); ok && c.Version >= 6 {
+				key = k.String()
+			} else {
+				err = reject(kerr.InvalidRequest, "a share coordinator's key needs version 6 and the form group:topicId:partition")
+			}
+		}
 		if err == nil && topic == nil && rejected == nil { // look up the topic once, for the first authorized key
 			topic, rejected = c.coordinatorTopic(req.CoordinatorType)
 		}
@@ -215,7 +222,7 @@ func (c call) coordinatorTopic(kind int8) (*image.Topic, error) {
 	case txnCoordinator:
 		name = model.TxnTopic
 	case shareCoordinator:
-		return nil, reject(kerr.InvalidRequest, "share groups are not supported")
+		name = model.ShareStateTopic
 	default:
 		return nil, reject(kerr.InvalidRequest, "unknown coordinator type")
 	}
@@ -223,8 +230,8 @@ func (c call) coordinatorTopic(kind int8) (*image.Topic, error) {
 	c.usage.exclude(func() { err = c.s.ensureTopic(name) })
 	if err != nil {
 		c.s.noTopicLog.Do(func() {
-			c.s.cfg.Log.Warn("coordinator not available: cannot create its internal topic; offsets.topic.replication.factor and "+
-				"transaction.state.log.replication.factor must not exceed the number of brokers", "topic", name, "error", err)
+			c.s.cfg.Log.Warn("coordinator not available: cannot create its internal topic; offsets.topic.replication.factor, "+
+				"transaction.state.log.replication.factor and share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", name, "error", err)
 		})
 		return nil, reject(kerr.CoordinatorNotAvailable, "%v", err)
 	}
@@ -255,19 +262,23 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 
 // ensureTopic creates an internal topic if it does not exist.
 func (s *Server) ensureTopic(name string) error {
-	if _, ok := s.cfg.Image().Topic(name); ok {
+	return EnsureTopic(s.ctx, s.cfg.Controller, s.cfg.Image(), s.cfg.Settings, kmsg.CreateTopicsRequestTopic{Topic: name})
+}
+
+// EnsureTopic creates a topic as this node unless img has it, and waits until the broker has applied
+// the change. An internal topic takes its settings from c.
+func EnsureTopic(ctx context.Context, controller Controller, img *image.Image, c *config.Config, t kmsg.CreateTopicsRequestTopic) error {
+	if _, ok := img.Topic(t.Topic); ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, autoCreateWait)
+	ctx, cancel := context.WithTimeout(ctx, autoCreateWait)
 	defer cancel()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)
 	req.TimeoutMillis = int32(autoCreateWait / time.Millisecond)
-	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic = name
-	s.internalTopic(&t)
+	internalTopic(c, &t)
 	req.Topics = append(req.Topics, t)
-	resp, err := s.cfg.Controller.Do(ctx, req)
+	resp, err := controller.Do(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -276,5 +287,5 @@ func (s *Server) ensureTopic(name string) error {
 			return err
 		}
 	}
-	return s.cfg.Controller.WaitCaughtUp(ctx)
+	return controller.WaitCaughtUp(ctx)
 }

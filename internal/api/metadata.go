@@ -270,7 +270,7 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 		if own := s.cfg.Settings; own.IsSet(string(config.DefaultReplicationFactor)) {
 			t.ReplicationFactor = int16(own.Int(config.DefaultReplicationFactor))
 		}
-		s.internalTopic(&t)
+		internalTopic(s.cfg.Settings, &t)
 		req.Topics = append(req.Topics, t)
 	}
 	response, err := s.cfg.Controller.Forward(ctx, req, c.requester())
@@ -293,8 +293,7 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 }
 
 // internalTopic applies this node's settings for Kafka's internal topics to a creation request.
-func (s *Server) internalTopic(t *kmsg.CreateTopicsRequestTopic) {
-	c := s.cfg.Settings
+func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 	var configs [][2]string
 	switch t.Topic {
 	case model.OffsetsTopic:

@@ -76,4 +76,17 @@ var newRequest = map[kmsg.Key]func() kmsg.Request{
 	kmsg.RemoveRaftVoter:              func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() },
 	kmsg.UpdateRaftVoter:              func() kmsg.Request { return kmsg.NewPtrUpdateRaftVoterRequest() },
 	kmsg.UnregisterController:         func() kmsg.Request { return kmsg.NewPtrUnregisterControllerRequest() },
+
+	kmsg.ShareGroupHeartbeat:        func() kmsg.Request { return kmsg.NewPtrShareGroupHeartbeatRequest() },
+	kmsg.ShareGroupDescribe:         func() kmsg.Request { return kmsg.NewPtrShareGroupDescribeRequest() },
+	kmsg.ShareFetch:                 func() kmsg.Request { return kmsg.NewPtrShareFetchRequest() },
+	kmsg.ShareAcknowledge:           func() kmsg.Request { return kmsg.NewPtrShareAcknowledgeRequest() },
+	kmsg.InitializeShareGroupState:  func() kmsg.Request { return kmsg.NewPtrInitializeShareGroupStateRequest() },
+	kmsg.ReadShareGroupState:        func() kmsg.Request { return kmsg.NewPtrReadShareGroupStateRequest() },
+	kmsg.WriteShareGroupState:       func() kmsg.Request { return kmsg.NewPtrWriteShareGroupStateRequest() },
+	kmsg.DeleteShareGroupState:      func() kmsg.Request { return kmsg.NewPtrDeleteShareGroupStateRequest() },
+	kmsg.ReadShareGroupStateSummary: func() kmsg.Request { return kmsg.NewPtrReadShareGroupStateSummaryRequest() },
+	kmsg.DescribeShareGroupOffsets:  func() kmsg.Request { return kmsg.NewPtrDescribeShareGroupOffsetsRequest() },
+	kmsg.AlterShareGroupOffsets:     func() kmsg.Request { return kmsg.NewPtrAlterShareGroupOffsetsRequest() },
+	kmsg.DeleteShareGroupOffsets:    func() kmsg.Request { return kmsg.NewPtrDeleteShareGroupOffsetsRequest() },
 }

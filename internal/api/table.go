@@ -31,7 +31,6 @@ type entry struct {
 
 // Reasons why an API is unsupported.
 const (
-	noShare   = "share groups are not supported"
 	noStreams = "streams groups are not supported"
 	noRaft    = "Ottla's controllers use their own Raft protocol"
 	removed   = "removed in Kafka 4.0"
@@ -120,23 +119,23 @@ var entries = []entry{
 	{key: kmsg.AssignReplicasToDirs, min: 0, max: 0, on: onController, serve: call.assignReplicasToDirs, wait: true},
 	{key: kmsg.ListConfigResources, min: 0, max: 1, on: onBroker, serve: call.listConfigResources},
 	{key: kmsg.DescribeTopicPartitions, min: 0, max: 0, on: onBroker, serve: call.describeTopicPartitions},
-	{key: kmsg.ShareGroupHeartbeat, min: 1, max: 1, unsupported: noShare},
-	{key: kmsg.ShareGroupDescribe, min: 1, max: 1, unsupported: noShare},
-	{key: kmsg.ShareFetch, min: 1, max: 2, unsupported: noShare},
-	{key: kmsg.ShareAcknowledge, min: 1, max: 2, unsupported: noShare},
+	{key: kmsg.ShareGroupHeartbeat, min: 1, max: 1, on: onBroker, serve: call.shareGroupHeartbeat},
+	{key: kmsg.ShareGroupDescribe, min: 1, max: 1, on: onBroker, serve: call.shareGroupDescribe},
+	{key: kmsg.ShareFetch, min: 1, max: 2, on: onBroker, serve: call.shareFetch},
+	{key: kmsg.ShareAcknowledge, min: 1, max: 2, on: onBroker, serve: call.shareAcknowledge},
 	{key: kmsg.AddRaftVoter, min: 0, max: 1, on: onBroker | onController, serve: call.addRaftVoter, wait: true, forwarded: true},
 	{key: kmsg.RemoveRaftVoter, min: 0, max: 0, on: onBroker | onController, serve: call.removeRaftVoter, wait: true, forwarded: true},
 	{key: kmsg.UpdateRaftVoter, min: 0, max: 0, on: onController, serve: call.updateRaftVoter, wait: true},
-	{key: kmsg.InitializeShareGroupState, min: 0, max: 0, unsupported: noShare},
-	{key: kmsg.ReadShareGroupState, min: 0, max: 0, unsupported: noShare},
-	{key: kmsg.WriteShareGroupState, min: 0, max: 1, unsupported: noShare},
-	{key: kmsg.DeleteShareGroupState, min: 0, max: 0, unsupported: noShare},
-	{key: kmsg.ReadShareGroupStateSummary, min: 0, max: 1, unsupported: noShare},
+	{key: kmsg.InitializeShareGroupState, min: 0, max: 0, on: onBroker, serve: call.shareGroupState},
+	{key: kmsg.ReadShareGroupState, min: 0, max: 0, on: onBroker, serve: call.shareGroupState},
+	{key: kmsg.WriteShareGroupState, min: 0, max: 1, on: onBroker, serve: call.shareGroupState},
+	{key: kmsg.DeleteShareGroupState, min: 0, max: 0, on: onBroker, serve: call.shareGroupState},
+	{key: kmsg.ReadShareGroupStateSummary, min: 0, max: 1, on: onBroker, serve: call.shareGroupState},
 	{key: kmsg.StreamsGroupHeartbeat, min: 0, max: 1, unsupported: noStreams},
 	{key: kmsg.StreamsGroupDescribe, min: 0, max: 1, unsupported: noStreams},
-	{key: kmsg.DescribeShareGroupOffsets, min: 0, max: 1, unsupported: noShare},
-	{key: kmsg.AlterShareGroupOffsets, min: 0, max: 0, unsupported: noShare},
-	{key: kmsg.DeleteShareGroupOffsets, min: 0, max: 0, unsupported: noShare},
+	{key: kmsg.DescribeShareGroupOffsets, min: 0, max: 1, on: onBroker, serve: call.describeShareGroupOffsets, wait: true},
+	{key: kmsg.AlterShareGroupOffsets, min: 0, max: 0, on: onBroker, serve: call.alterShareGroupOffsets},
+	{key: kmsg.DeleteShareGroupOffsets, min: 0, max: 0, on: onBroker, serve: call.deleteShareGroupOffsets},
 	{key: kmsg.StreamsGroupTopologyDescriptionUpdate, min: 0, max: 0, unsupported: noStreams},
 	{key: kmsg.UnregisterController, min: 0, max: 0, on: onBroker | onController, serve: call.unregisterController, wait: true, forwarded: true},
 }

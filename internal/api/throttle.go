@@ -50,11 +50,11 @@ type timeUsage struct {
 
 // begin starts measuring a request's processing time. If the client is already over its request
 // quota, it also blocks the connection's next request until this one completes. It returns nil if
-// there is no such quota, and for WriteTxnMarkers, which comes from coordinators. A follower's
+// there is no such quota, and for WriteTxnMarkers and WriteShareGroupState, which brokers send. A follower's
 // Fetch is exempted later, once it is decoded (fetch.start).
 func (s *Server) begin(r *wire.Request) *timeUsage {
 	q := s.cfg.Quotas
-	if !q.On(quota.Request) || r.Key == int16(kmsg.WriteTxnMarkers) {
+	if !q.On(quota.Request) || r.Key == int16(kmsg.WriteTxnMarkers) || r.Key == int16(kmsg.WriteShareGroupState) {
 		return nil
 	}
 	w := s.usages.Get().(*timeUsage)

@@ -31,6 +31,7 @@ import (
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
@@ -42,7 +43,7 @@ type Controller interface {
 	Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
-// Config configures a Broker. Memory, Offline, Dial, Txns, Applied, Reconfigured, Progress and
+// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, Survey, Applied, Reconfigured, Progress and
 // Metrics are optional; all other fields are required.
 type Config struct {
 	NodeID     model.NodeID
@@ -62,6 +63,12 @@ type Config struct {
 	// Machines maps each internal topic that stores coordinator state to the constructor of its
 	// state machine.
 	Machines map[string]func() coord.Machine
+
+	// Effect performs an effect of the coordinator of tp that the broker does not know, and reports
+	// whether it knows it. It must not block.
+	Effect func(tp model.TopicPartition, epoch model.Epoch, effect any) bool
+	// Survey adds the progress of groups that do not commit offsets to their summaries.
+	Survey func(ctx context.Context, groups []group.Summary)
 
 	// Txns, if not nil, receives transaction verification requests instead of the real transaction
 	// coordinators.

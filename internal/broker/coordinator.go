@@ -152,7 +152,7 @@ func (b *Broker) coordinate(p *Partition) {
 // coordinatorSequence is the sequence number that Apache Kafka gives the batches of a
 // coordinator's topic.
 func coordinatorSequence(topic string) int32 {
-	if topic == model.OffsetsTopic {
+	if topic == model.OffsetsTopic || topic == model.ShareStateTopic {
 		return 0
 	}
 	return -1
@@ -161,8 +161,11 @@ func coordinatorSequence(topic string) int32 {
 // coordinatorTimeout returns how long a coordinator's write may take to be replicated.
 func (b *Broker) coordinatorTimeout(topic string) time.Duration {
 	ms := b.Settings().Int(config.RequestTimeoutMs)
-	if topic == model.OffsetsTopic {
+	switch topic {
+	case model.OffsetsTopic:
 		ms = b.Settings().Int(config.OffsetsCommitTimeoutMs)
+	case model.ShareStateTopic:
+		ms = b.Settings().Int(config.ShareCoordinatorWriteTimeoutMs)
 	}
 	return time.Duration(ms) * time.Millisecond
 }
@@ -170,14 +173,17 @@ func (b *Broker) coordinatorTimeout(topic string) time.Duration {
 // codec returns the compression codec for a coordinator's records. offsets.topic.compression.codec
 // uses the same numbers as the batch header.
 func (b *Broker) codec(topic string) batch.Codec {
-	if topic == model.OffsetsTopic {
+	switch topic {
+	case model.OffsetsTopic:
 		return batch.Codec(b.Settings().Int(config.OffsetsTopicCompressionCodec))
+	case model.ShareStateTopic:
+		return batch.Codec(b.Settings().Int(config.ShareCoordinatorStateTopicCompressionCodec))
 	}
 	return batch.None
 }
 
-// coordinates reports whether this node is still the partition's coordinator in the given epoch.
-func (b *Broker) coordinates(tp model.TopicPartition, epoch model.Epoch) bool {
+// Coordinates reports whether this node is still the partition's coordinator in the given epoch.
+func (b *Broker) Coordinates(tp model.TopicPartition, epoch model.Epoch) bool {
 	b.coord.mu.Lock()
 	defer b.coord.mu.Unlock()
 	s := b.coord.shards[tp]
@@ -188,11 +194,13 @@ func (b *Broker) coordinates(tp model.TopicPartition, epoch model.Epoch) bool {
 func (b *Broker) effect(tp model.TopicPartition, epoch model.Epoch, e any) {
 	switch e := e.(type) {
 	case txn.Markers:
-		if b.coordinates(tp, epoch) {
+		if b.Coordinates(tp, epoch) {
 			b.markers.take(tp, epoch, e)
 		}
 	default:
-		panic(fmt.Sprintf("BUG: broker: the coordinator of %s requested an effect of unknown type %T", tp, e))
+		if b.cfg.Effect == nil || !b.cfg.Effect(tp, epoch, e) {
+			panic(fmt.Sprintf("BUG: broker: the coordinator of %s requested an effect of unknown type %T", tp, e))
+		}
 	}
 }
 

@@ -24,11 +24,16 @@ const lagTimeout = 2 * time.Second
 func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 	count := t.Gauge("ottla_groups", "Number of groups that this node coordinates.", "type", "state")
 	members := t.Gauge("ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group")
-	lag := t.Gauge("ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, summed over the topic's partitions.", "group", "topic")
+	lag := t.Gauge("ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, summed over the topic's partitions. For a share group, the records that it has not finished with.", "group", "topic")
 	t.Register(func(s metric.Scrape) {
 		ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
 		defer cancel()
 		groups := b.surveyGroups(ctx)
+		if b.cfg.Survey != nil { // half the time, so that an unavailable share coordinator does not cost other groups their lag
+			half, cancel := context.WithTimeout(ctx, lagTimeout/2)
+			defer cancel()
+			b.cfg.Survey(half, groups)
+		}
 		ends := b.ends(ctx, groups)
 		counts := make(map[[2]string]int)
 		sizes, lags := b.cfg.Metrics.Largest(), b.cfg.Metrics.Largest()
@@ -76,26 +81,36 @@ func (b *Broker) surveyGroups(ctx context.Context) (all []group.Summary) {
 
 // ends returns the high watermarks of the partitions for which the groups have committed offsets.
 func (b *Broker) ends(ctx context.Context, groups []group.Summary) map[model.TopicPartition]model.Offset {
+	var list []model.TopicPartition
+	for i := range groups {
+		for _, c := range groups[i].Committed {
+			list = append(list, c.TopicPartition)
+		}
+	}
+	return b.Ends(ctx, list)
+}
+
+// Ends returns the high watermarks of partitions on any broker. It omits those that it cannot
+// determine before ctx ends.
+func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[model.TopicPartition]model.Offset {
 	ends := make(map[model.TopicPartition]model.Offset)
 	seen := make(map[model.TopicPartition]bool)
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	img := b.Image()
-	for i := range groups {
-		for _, c := range groups[i].Committed {
-			if seen[c.TopicPartition] {
-				continue
+	for _, tp := range list {
+		if seen[tp] {
+			continue
+		}
+		seen[tp] = true
+		if p := b.partition(tp); p != nil && p.Role().Leading {
+			if p.Settled() {
+				ends[tp] = p.High()
 			}
-			seen[c.TopicPartition] = true
-			if p := b.partition(c.TopicPartition); p != nil && p.Role().Leading {
-				if p.Settled() {
-					ends[c.TopicPartition] = p.High()
-				}
-				continue
-			}
-			if t, ok := img.Topic(c.Topic); ok {
-				if part, ok := t.Partition(c.Partition); ok && part.Leader >= 0 && part.Leader != b.cfg.NodeID {
-					elsewhere[part.Leader] = append(elsewhere[part.Leader], c.TopicPartition)
-				}
+			continue
+		}
+		if t, ok := img.Topic(tp.Topic); ok {
+			if part, ok := t.Partition(tp.Partition); ok && part.Leader >= 0 && part.Leader != b.cfg.NodeID {
+				elsewhere[part.Leader] = append(elsewhere[part.Leader], tp)
 			}
 		}
 	}

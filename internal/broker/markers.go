@@ -235,7 +235,7 @@ func (m *markers) retry() {
 	for _, e := range m.txns {
 		switch {
 		case len(e.again) == 0:
-		case !m.b.coordinates(e.key.state, e.epoch):
+		case !m.b.Coordinates(e.key.state, e.epoch):
 			delete(m.txns, e.key)
 		case e.due.After(now):
 			m.wakeLocked(e.due)

@@ -26,6 +26,8 @@ type peers struct {
 	// markers holds separate connections for WriteTxnMarkers. Its response waits for replication,
 	// which would block all later responses on a shared connection.
 	markers *wire.Conns
+	// shares does the same for the requests of share groups.
+	shares *wire.Conns
 
 	negotiator *wire.Negotiator // shared with the replica fetchers
 }
@@ -34,7 +36,7 @@ func newPeers(b *Broker) peers {
 	p := peers{b: b, negotiator: wire.NewNegotiator(b.cfg.Log)}
 	if b.cfg.Dial != nil {
 		cfg := wire.ClientConfig{ClientID: fmt.Sprintf("broker-%d", b.cfg.NodeID), Negotiator: p.negotiator}
-		p.conns, p.markers = wire.NewConns(b.cfg.Dial, cfg), wire.NewConns(b.cfg.Dial, cfg)
+		p.conns, p.markers, p.shares = wire.NewConns(b.cfg.Dial, cfg), wire.NewConns(b.cfg.Dial, cfg), wire.NewConns(b.cfg.Dial, cfg)
 	}
 	return p
 }
@@ -42,8 +44,12 @@ func newPeers(b *Broker) peers {
 // do sends a request asynchronously, in the version that it is set to or a negotiated older one.
 // done is called once, from another goroutine; its error wraps ErrPeer.
 func (p *peers) do(node model.NodeID, req kmsg.Request, done func(kmsg.Response, error)) {
+	p.doOn(p.connsFor(req), node, req, done)
+}
+
+func (p *peers) doOn(conns *wire.Conns, node model.NodeID, req kmsg.Request, done func(kmsg.Response, error)) {
 	go func() {
-		resp, err := p.call(node, req)
+		resp, err := p.callOn(conns, node, req)
 		if err != nil {
 			err = fmt.Errorf("%w: node %d: %w", ErrPeer, node, err)
 		}
@@ -51,13 +57,20 @@ func (p *peers) do(node model.NodeID, req kmsg.Request, done func(kmsg.Response,
 	}()
 }
 
+func (p *peers) connsFor(req kmsg.Request) *wire.Conns {
+	if _, ok := req.(*kmsg.WriteTxnMarkersRequest); ok {
+		return p.markers
+	}
+	return p.conns
+}
+
 func (p *peers) call(node model.NodeID, req kmsg.Request) (kmsg.Response, error) {
+	return p.callOn(p.connsFor(req), node, req)
+}
+
+func (p *peers) callOn(conns *wire.Conns, node model.NodeID, req kmsg.Request) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(p.b.ctx, time.Duration(p.b.cfg.Settings.Int(config.RequestTimeoutMs))*time.Millisecond)
 	defer cancel()
-	conns := p.conns
-	if _, ok := req.(*kmsg.WriteTxnMarkersRequest); ok {
-		conns = p.markers
-	}
 	if conns == nil {
 		return nil, errNoPeers
 	}
@@ -101,6 +114,7 @@ func (p *peers) changed(d *image.Delta) {
 		if ep, ok := was.Endpoint(p.b.cfg.Settings.InterBroker()); ok {
 			p.conns.Forget(ep.Address())
 			p.markers.Forget(ep.Address())
+			p.shares.Forget(ep.Address())
 		}
 	}
 }
@@ -126,5 +140,6 @@ func (p *peers) close() {
 	if p.conns != nil {
 		p.conns.Close()
 		p.markers.Close()
+		p.shares.Close()
 	}
 }

@@ -79,6 +79,7 @@ func newConsume(h Host) *cobra.Command {
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
 	cmd.Flags().Int32SliceVarP(&f.partitions, "partition", "p", nil, "consume only these `partitions`, as in 0,2")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "use the read_committed isolation level")
+	addShareFlags(cmd, h, c, &f, registry)
 	return cmd
 }
 

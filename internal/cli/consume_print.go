@@ -57,7 +57,7 @@ type recordPrinter struct {
 	*consumeFlags
 	topic       string
 	key, value  coding
-	coordinator bool // decode the records of __consumer_offsets or __transaction_state
+	coordinator bool // decode the records of a coordinator's internal topic
 	out         *bufio.Writer
 	errs        io.Writer
 	line        []byte
@@ -77,7 +77,7 @@ func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, er
 	if err != nil {
 		return nil, err
 	}
-	words := (topic == model.OffsetsTopic || topic == model.TxnTopic) && f.keyAs == "" && f.valueAs == ""
+	words := model.InternalTopic(topic) && f.keyAs == "" && f.valueAs == ""
 	hint := f.valueAs == "" && !strings.HasPrefix(topic, "__") && h.Services != nil && output.IsTerminal(h.Out)
 	return &recordPrinter{f, topic, key, value, words, bufio.NewWriterSize(h.Out, 64<<10), h.Err, nil, 0, hint}, nil
 }

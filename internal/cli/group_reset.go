@@ -18,7 +18,8 @@ const resetLong = `Resets the committed offsets of a group. Its consumers must b
 
 Without --execute, only the plan is printed: group, topic, partition, committed offset and
 new offset. An out-of-range offset is clamped to the log start or end offset. A group that
-does not exist is created.`
+does not exist is created, as a share group with --share. For a share group the start offsets
+are reset, and the delivery counts and acknowledgements after them are forgotten.`
 
 // resetFlags are the flags of reset-offsets.
 type resetFlags struct {
@@ -27,6 +28,7 @@ type resetFlags struct {
 	back          time.Duration
 	topics        []string
 	all, execute  bool
+	share         bool
 	form
 }
 
@@ -60,6 +62,7 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)")
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
+	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
 	f.flag(cmd)
 	return cmd
 }
@@ -88,7 +91,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 			return spec, usageError{fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)}
 		}
 	}
-	spec.Group = group
+	spec.Group, spec.Share = group, f.share
 	spec.Partitions, err = parseSelection(f.topics, f.all)
 	return spec, err
 }
@@ -148,7 +151,7 @@ func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete-offsets GROUP",
 		Short:   "Delete committed offsets of a group",
-		Long:    "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\nthe group's members subscribe to cannot be deleted.",
+		Long:    "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\nthe group's members subscribe to cannot be deleted. A share group must have no members, and\nloses its state for whole topics.",
 		Example: "  ottla group delete-offsets billing --topic orders\n  ottla group delete-offsets billing --topic orders:0",
 		Args:    arguments(1, 1),
 

@@ -36,6 +36,8 @@ func memberFile(members []member, i int, protocol string) []string {
 		fmt.Sprintf("offsets.topic.replication.factor=%d", copies),
 		fmt.Sprintf("transaction.state.log.replication.factor=%d", copies),
 		fmt.Sprintf("transaction.state.log.min.isr=%d", max(1, copies-1)),
+		fmt.Sprintf("share.coordinator.state.topic.replication.factor=%d", copies),
+		fmt.Sprintf("share.coordinator.state.topic.min.isr=%d", max(1, copies-1)),
 	}
 }
 

@@ -98,7 +98,6 @@ func TestTheFileThatKafkaShipsStartsANode(t *testing.T) {
 	}
 	want := []string{
 		"listeners", "listeners", // both listen on all interfaces without authentication
-		"share.coordinator.state.topic.min.isr", "share.coordinator.state.topic.replication.factor",
 	}
 	if !slices.Equal(keys, want) {
 		t.Errorf("warnings for %q, want %q: what has its default value is not worth a word", keys, want)

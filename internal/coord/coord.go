@@ -1,7 +1,7 @@
 // Package coord runs Kafka's coordinators: replicated state machines, each backed by one partition
-// of an internal topic (__consumer_offsets or __transaction_state). The state machines are pure and
-// live in subpackages. This package defines their interface and the Shard, which runs one state
-// machine on one log.
+// of an internal topic (__consumer_offsets, __transaction_state or __share_group_state). The state
+// machines are pure and live in subpackages. This package defines their interface and the Shard,
+// which runs one state machine on one log.
 //
 //	Do ─▶ queue ─▶ Handle ─▶ Replay ─▶ … next event …      one drain of the queue
 //	                                │

@@ -15,11 +15,11 @@ import (
 	"ottla.dev/ottla/internal/record"
 )
 
-// coordinatorTopic returns __consumer_offsets or __transaction_state if the segment at path belongs
-// to that topic, and "" otherwise.
+// coordinatorTopic returns the name of the coordinator's topic that the segment at path belongs to,
+// or "" for any other topic.
 func coordinatorTopic(path string) string {
 	dir := filepath.Base(filepath.Dir(path))
-	for _, topic := range []string{model.OffsetsTopic, model.TxnTopic} {
+	for _, topic := range []string{model.OffsetsTopic, model.TxnTopic, model.ShareStateTopic} {
 		partition, ok := strings.CutPrefix(dir, topic+"-")
 		if _, err := strconv.ParseUint(partition, 10, 31); !ok || err != nil {
 			continue
@@ -29,7 +29,7 @@ func coordinatorTopic(path string) string {
 	return ""
 }
 
-// CoordinatorRecord is a record of the group or transaction coordinator, decoded to text. A nil
+// CoordinatorRecord is a record of a coordinator, decoded to text. A nil
 // Value is a tombstone.
 type CoordinatorRecord struct {
 	Offset    int64   `json:"offset"`
@@ -58,15 +58,18 @@ func (p *logPrinter) coordinator(r *batch.Record) (row CoordinatorRecord, ok boo
 	return row, ok
 }
 
-// DecodeCoordinatorRecord decodes a record of __consumer_offsets or __transaction_state. It sets
+// DecodeCoordinatorRecord decodes a record of a coordinator's internal topic. It sets
 // all fields except Offset and Timestamp. ok is false if the record cannot be decoded.
 func DecodeCoordinatorRecord(topic string, key, value []byte) (row CoordinatorRecord, ok bool) {
 	if len(key) < 2 {
 		return row, false
 	}
 	decodeKey := decodeGroupKey
-	if topic == model.TxnTopic {
+	switch topic {
+	case model.TxnTopic:
 		decodeKey = decodeTxnKey
+	case model.ShareStateTopic:
+		decodeKey = decodeShareKey
 	}
 	kind := int16(binary.BigEndian.Uint16(key))
 	name, keyText, read := decodeKey(kind, key)
@@ -117,14 +120,14 @@ func decodeTxnKey(kind int16, key []byte) (name, text string, read valueDecoder)
 	}
 }
 
-// message is the key or value of a consumer group (KIP-848) record, as generated from its schema.
+// message is the key or value of a consumer or share group's record, as generated from its schema.
 type message interface {
 	Read([]byte, int16) error
 	HighestVersion() int16
 	String() string
 }
 
-// groupMessages returns an empty key and value for a KIP-848 record type, or nil for any other
+// groupMessages returns an empty key and value for a record type of those groups, or nil for any other
 // type. ConsumerGroupPartitionMetadata (type 4) has a nil value, because only its tombstones are
 // still written.
 func groupMessages(kind int16) (key, value message) {
@@ -141,6 +144,18 @@ func groupMessages(kind int16) (key, value message) {
 		return record.NewConsumerGroupTargetAssignmentMemberKey(), record.NewConsumerGroupTargetAssignmentMemberValue()
 	case 8:
 		return record.NewConsumerGroupCurrentMemberAssignmentKey(), record.NewConsumerGroupCurrentMemberAssignmentValue()
+	case 10:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupMemberMetadataValue()
+	case 11:
+		return record.NewShareGroupKey(), record.NewShareGroupMetadataValue()
+	case 12:
+		return record.NewShareGroupKey(), record.NewShareGroupTargetAssignmentMetadataValue()
+	case 13:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupTargetAssignmentMemberValue()
+	case 14:
+		return record.NewShareGroupMemberKey(), record.NewShareGroupCurrentMemberAssignmentValue()
+	case 15:
+		return record.NewShareGroupKey(), record.NewShareGroupStatePartitionMetadataValue()
 	case 16:
 		return record.NewConsumerGroupRegularExpressionKey(), record.NewConsumerGroupRegularExpressionValue()
 	}
@@ -165,11 +180,30 @@ func decodeGroupKey(kind int16, key []byte) (name, text string, read valueDecode
 		return "GroupMetadata", "group=" + quoteIfNeeded(k.Group), formatGroupValue
 	}
 	k, v := groupMessages(kind)
+	return decodeMessageKey(key, k, v)
+}
+
+// decodeShareKey is like decodeGroupKey, for __share_group_state.
+func decodeShareKey(kind int16, key []byte) (name, text string, read valueDecoder) {
+	switch kind {
+	case 0:
+		return decodeMessageKey(key, record.NewShareStateKey(), record.NewShareSnapshotValue())
+	case 1:
+		return decodeMessageKey(key, record.NewShareStateKey(), record.NewShareUpdateValue())
+	}
+	return "", "", nil
+}
+
+// decodeMessageKey decodes a key into k, and returns a decoder that uses v.
+func decodeMessageKey(key []byte, k, v message) (name, text string, read valueDecoder) {
 	if k == nil || k.Read(key[2:], 0) != nil {
 		return "", "", nil
 	}
 	name, text, _ = strings.Cut(k.String(), " ")
-	return strings.TrimSuffix(name, "Key"), text, func(b []byte) (string, bool) {
+	if v != nil { // several record types may have the same type of key
+		name, _, _ = strings.Cut(v.String(), " ")
+	}
+	return strings.TrimSuffix(strings.TrimSuffix(name, "Key"), "Value"), text, func(b []byte) (string, bool) {
 		if v == nil {
 			return "", false
 		}

@@ -72,6 +72,9 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d == nil || d.Quotas {
 		n.quotas.Set(quota.NewLimits(img.Quotas()))
 	}
+	if d != nil {
+		n.queue.Changed(d)
+	}
 }
 
 func decompressionLimits(s *config.Config) batch.Limits {
@@ -165,6 +168,7 @@ func (n *Node) groups() func() coord.Machine {
 		Migration:        migration(s.String(config.GroupConsumerMigrationPolicy)),
 		RegexRefresh:     millis(s.Int(config.GroupConsumerRegexRefreshIntervalMs)),
 		Settings:         n.groupSettings,
+		Kinds:            []group.Kind{n.shareGroups()},
 		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
 		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),
 	}
@@ -202,6 +206,8 @@ func assignors(list []string) (names []string) {
 			name = "uniform"
 		case strings.HasSuffix(name, ".RangeAssignor"):
 			name = "range"
+		case strings.HasSuffix(name, ".SimpleAssignor"):
+			name = "simple"
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)

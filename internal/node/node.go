@@ -30,10 +30,12 @@ import (
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/controller"
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/queue"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
 	"ottla.dev/ottla/internal/security/token"
@@ -109,6 +111,7 @@ type Node struct {
 	auditWriter    *audit.Writer   // writes the audit log to its topic; nil if there is none
 	authority      *api.Authorizer // authorizer of the broker listeners; nil if none is configured
 	broker         *broker.Broker
+	queue          *queue.Service // runs share groups; set together with broker
 
 	stop   context.CancelFunc // cancels the components started with run
 	runs   sync.WaitGroup
@@ -251,11 +254,14 @@ func (n *Node) startBroker(ctx context.Context) error {
 		Rand:         n.source(),
 		Metrics:      n.metrics,
 		Log:          n.log(brokerLogger),
-		Machines:     map[string]func() coord.Machine{model.OffsetsTopic: n.groups(), model.TxnTopic: n.transactions()},
+		Machines:     map[string]func() coord.Machine{model.OffsetsTopic: n.groups(), model.TxnTopic: n.transactions(), model.ShareStateTopic: n.shareStates()},
+		Effect:       func(tp model.TopicPartition, epoch model.Epoch, e any) bool { return n.queue.Effect(tp, epoch, e) },
+		Survey:       func(ctx context.Context, groups []group.Summary) { n.queue.Survey(ctx, groups) },
 		Applied:      n.applied,
 		Reconfigured: n.reconfigured,
 		Progress:     n.cfg.Progress,
 	})
+	n.queue = n.newQueue()
 	n.link = link.New(link.Config{
 		Registration:    n.registration(),
 		LogDirs:         n.broker,
@@ -302,7 +308,7 @@ func (n *Node) serve(context.Context) error {
 		if p.controller {
 			continue
 		}
-		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
+		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
 	}
 	n.http.setReady(true)
 	return nil
@@ -478,6 +484,7 @@ func (n *Node) close(ctx context.Context) error {
 		n.peers.Close()
 	}
 	if n.broker != nil {
+		n.queue.Close()
 		errs = append(errs, n.broker.Close())
 	} else {
 		for _, f := range n.logDirs {

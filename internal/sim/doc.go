@@ -24,6 +24,8 @@
 //	S8  the cluster recovers soon after the last fault
 //	S9  no acknowledged record is lost while one replica has it: S1 to S8 hold although
 //	    segments, indexes and checkpoints are corrupted, truncated or deleted
+//	S10 a share group accepts or dead-letters every record, delivers none after its
+//	    acknowledgement succeeded, and none more often than its limit plus one per leader change
 //
 // Slow disks are not simulated. Closing or truncating a log waits on a mutex for a sync in
 // progress, and fake time does not advance while a goroutine waits on a mutex.

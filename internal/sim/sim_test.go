@@ -106,6 +106,7 @@ func (w *world) simulate() {
 			return ""
 		})
 	}
+	w.within(30*time.Second, "configuring the share group", w.configureShareGroup)
 	if !w.within(30*time.Second, "all in sync at first", w.inSync) {
 		return
 	}
@@ -155,6 +156,8 @@ func (w *world) workers() []worker {
 		&reader{w: w, name: "r3", parts: w.parts(), anywhere: true},
 		&reader{w: w, name: "r4", parts: w.parts(), anywhere: true, committed: true},
 		&sessionReader{w: w, parts: w.parts()},
+		&sharer{w: w, name: "s1"},
+		&sharer{w: w, name: "s2"},
 	}
 }
 
@@ -231,6 +234,7 @@ func (w *world) verify(workers []worker) {
 			w.checkOffset(x.group, x.of, x.w.history.commits[x.group], x.next)
 		}
 	}
+	w.verifyShareGroup(all[sharePart])
 	w.compareReplicas()
 }
 

@@ -27,6 +27,8 @@ import (
 
 // world is the state of one simulation: the cluster, its clients and their history.
 type world struct {
+	shared shareHistory
+
 	t       *testing.T
 	seed    uint64
 	rng     *rand.Rand // used only by the goroutine that chooses the topology and the faults
@@ -72,7 +74,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), log: &journal{start: time.Now()},
 		slow: map[string]time.Duration{},
 	}
-	w.history = newHistory(w)
+	w.history, w.shared.records = newHistory(w), map[int64]*sharedRecord{}
 	w.corruptions = corruptions{ranges: map[part][]corruptRange{}, waiting: map[part]time.Time{}}
 	if os.Getenv("OTTLA_SIM_LOG") == "debug" {
 		w.level = slog.LevelDebug
@@ -120,6 +122,9 @@ func (w *world) build() {
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
 		"min.insync.replicas": "2", "default.replication.factor": "3",
 		"group.initial.rebalance.delay.ms": "0", "log.initial.task.delay.ms": "1000",
+		"share.coordinator.state.topic.replication.factor": "3", "share.coordinator.state.topic.min.isr": "2",
+		"share.coordinator.state.topic.num.partitions": "1", "group.share.min.record.lock.duration.ms": "1000",
+		"share.coordinator.snapshot.update.records.per.snapshot": "10", "share.coordinator.state.topic.prune.interval.ms": "7000",
 	}
 	w.note("seed %d: %+v, %v", w.seed, topo, w.props)
 }

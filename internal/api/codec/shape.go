@@ -83,6 +83,19 @@ var shapes = map[kmsg.Key]string{
 	kmsg.RemoveRaftVoter:            "s? 4 16",
 	kmsg.UnregisterController:       "4",
 
+	kmsg.ShareGroupHeartbeat:        "s s 4 s? (s)?",
+	kmsg.ShareGroupDescribe:         "(s) 1",
+	kmsg.ShareFetch:                 "s? s? 4 4 4 4 4 4 1:2 1:2 [16 [4 [8 8 (1)]]] [16 (4)]",
+	kmsg.ShareAcknowledge:           "s? s? 4 1:2 [16 [4 [8 8 (1)]]]",
+	kmsg.InitializeShareGroupState:  "s [16 [4 4 8]]",
+	kmsg.ReadShareGroupState:        "s [16 [4 4]]",
+	kmsg.WriteShareGroupState:       "s [16 [4 4 4 8 4:1 [8 8 1 2]]]",
+	kmsg.DeleteShareGroupState:      "s [16 [4]]",
+	kmsg.ReadShareGroupStateSummary: "s [16 [4 4]]",
+	kmsg.DescribeShareGroupOffsets:  "[s [s (4)]?]",
+	kmsg.AlterShareGroupOffsets:     "s [s [4 8]]",
+	kmsg.DeleteShareGroupOffsets:    "s [s]",
+
 	// The following APIs are served only on controller listeners.
 	kmsg.Fetch:                  "4:0-14 4 4 4 1 4:7 4:7 [s:0-12 16:13 [4 4:9 8 4:12 8:5 4 #0:17 #1:18]] [s:7-12 16:13 (4)]:7 s:11 #1:15",
 	kmsg.AlterPartition:         "4 8 [16 [4 4 (4):0-2 [4 8]:3 1 4]]",

@@ -45,7 +45,7 @@ type Membership interface {
 
 	// Delete handles DeleteGroups for a group without members. If it returns true, the Machine
 	// deletes the group. Otherwise the group has work to finish first: it keeps op.Token, and later
-	// writes its own tombstones and wakes the request with DeleteResponse.
+	// writes its own tombstones and wakes the request with DeleteResponse; or it sets op.Response.
 	Delete(op *Op) bool
 	// Tombstone writes the tombstones of a group without members.
 	Tombstone(op *Op)
@@ -81,7 +81,8 @@ func (gs Groups) Find(id string) (_ Membership, exists bool) {
 }
 
 // Set gives a group its Membership, creating the group if necessary. Committed offsets are kept.
-// Only Kind.Replay may call it.
+// Kind.Replay calls it. Kind.Handle may too, to keep the soft state of a new group, once it is certain
+// to write the group's first record.
 func (gs Groups) Set(id string, to Membership) {
 	g := gs.m.make(id)
 	g.other, g.consumer, g.classic = to, nil, newClassic()

@@ -46,6 +46,8 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   "default.replication.factor" $factor
   "min.insync.replicas" $minISR
   "offsets.topic.replication.factor" $factor
+  "share.coordinator.state.topic.replication.factor" $factor
+  "share.coordinator.state.topic.min.isr" $minISR
   "transaction.state.log.replication.factor" $factor
   "transaction.state.log.min.isr" $minISR }}
 {{- range $key, $value := .Values.config }}

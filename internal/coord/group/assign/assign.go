@@ -1,10 +1,11 @@
-// Package assign implements Kafka's server-side partition assignors, uniform and range (KIP-848).
+// Package assign implements Kafka's server-side partition assignors, uniform and range (KIP-848),
+// and the assignor of share groups (Simple).
 //
 // An assignor is a function of the group's members, their subscriptions and their previous
 // assignment. Each call covers the whole group and takes time linear in the number of members and
 // partitions, so the caller must limit how often it is called.
 //
-// Both assignors are deterministic, and assign every partition of every subscribed topic to exactly
+// All assignors are deterministic. Those of consumer groups assign every partition of every subscribed topic to exactly
 // one of its subscribers:
 //
 //	Uniform  balances partition counts as far as the subscriptions allow, and

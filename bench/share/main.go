@@ -1,0 +1,271 @@
+// Command share compares the share groups of Ottla and Apache Kafka. It measures the records that a
+// group acquires and accepts per second of broker CPU time, and the broker's memory while many
+// records are in flight.
+//
+// A topic is filled once. In each round a new share group consumes all of it, with clients that send
+// ShareFetch requests on their own connections and accept each response's records with the next
+// request, as Kafka's share consumer does by default. The clients do not parse the records. The first
+// rounds warm the broker up and are not counted.
+//
+// Run the command from the repository root:
+//
+//	go run ./bench/share
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/bench/rig"
+	"ottla.dev/ottla/internal/delivery"
+	"ottla.dev/ottla/internal/wire"
+)
+
+const topic = "jobs"
+
+// bench holds the program's settings.
+type bench struct {
+	rig                                *rig.Rig
+	sides                              string
+	records, size, partitions, members int
+	poll, warmup, rounds, groups       int
+}
+
+func main() {
+	b := &bench{rig: rig.New("share")}
+	flag.StringVar(&b.sides, "sides", "kafka,ottla,ottla-synced", "brokers to measure; only ottla-synced, Ottla's default, syncs each acknowledgement to disk")
+	flag.IntVar(&b.records, "records", 2_000_000, "number of records in the topic")
+	flag.IntVar(&b.size, "size", 100, "bytes per record")
+	flag.IntVar(&b.partitions, "partitions", 4, "partitions")
+	flag.IntVar(&b.members, "members", 8, "clients")
+	flag.IntVar(&b.poll, "poll", 500, "records per request (max.poll.records)")
+	flag.IntVar(&b.warmup, "warmup", 10, "rounds that are not counted")
+	flag.IntVar(&b.rounds, "rounds", 5, "measured rounds")
+	flag.IntVar(&b.groups, "groups", 200, "number of groups that hold records for the memory measurement")
+	b.rig.Main(rig.Measurement{Name: "consume", Run: func(ctx context.Context) error {
+		for side := range strings.SplitSeq(b.sides, ",") {
+			if err := b.measure(ctx, side); err != nil {
+				return fmt.Errorf("%s: %w", side, err)
+			}
+		}
+		return nil
+	}})
+}
+
+// target is a running broker with a filled topic.
+type target struct {
+	*bench
+	*rig.Broker
+	cl *kgo.Client
+	id [16]byte
+}
+
+func (b *bench) measure(ctx context.Context, side string) error {
+	kind, synced := strings.CutSuffix(side, "-synced")
+	settings := []string{"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1", "log.flush.interval.messages=9223372036854775807"}
+	if synced {
+		settings[2] = "log.flush.interval.messages=1"
+	}
+	dir := filepath.Join(b.rig.Dir, side)
+	defer os.RemoveAll(dir)
+	broker, err := b.rig.Start(ctx, kind, dir, settings...)
+	if broker != nil {
+		defer func() { _ = broker.Stop(true) }()
+	}
+	if err != nil {
+		return err
+	}
+	t := &target{bench: b, Broker: broker}
+	if t.cl, err = kgo.NewClient(kgo.SeedBrokers(broker.Addr), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(16384), kgo.ProducerBatchCompression(kgo.NoCompression())); err != nil {
+		return err
+	}
+	defer t.cl.Close()
+	if err := t.fill(ctx); err != nil {
+		return err
+	}
+	var rates []float64
+	for round := range b.warmup + b.rounds {
+		cpu, took, err := t.consume(ctx, fmt.Sprint("g", round))
+		if err != nil {
+			return err
+		}
+		rate := float64(b.records) / cpu.Seconds()
+		fmt.Fprintf(os.Stderr, "%s: round %d: %.0f records per CPU second, %.0f per second\n", side, round+1, rate, float64(b.records)/took.Seconds())
+		if round >= b.warmup {
+			rates = append(rates, rate)
+		}
+	}
+	slices.Sort(rates)
+	fmt.Printf("%s: %.0f records per broker CPU second (median; %.0f to %.0f)\n", side, rates[len(rates)/2], rates[0], rates[len(rates)-1])
+	return t.memory(ctx, side)
+}
+
+// fill creates the topic and produces its records, in batches of the Java producer's default size.
+func (t *target) fill(ctx context.Context) error {
+	err := t.Poll(ctx, func() error {
+		created, err := kadm.NewClient(t.cl).CreateTopic(ctx, int32(t.partitions), 1, nil, topic)
+		t.id = created.ID
+		return err
+	})
+	value := make([]byte, t.size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	first := kgo.AbortingFirstErrPromise(t.cl)
+	for i := 0; i < t.records && err == nil; i++ {
+		t.cl.Produce(ctx, &kgo.Record{Value: value}, first.Promise())
+	}
+	return errors.Join(err, first.Err())
+}
+
+// create creates a share group that starts at offset 0.
+func (t *target) create(ctx context.Context, group string) error {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}}}
+	for p := range int32(t.partitions) {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
+	}
+	return t.Poll(ctx, func() error {
+		resp, err := req.RequestWith(ctx, t.cl)
+		if err != nil {
+			return err
+		}
+		err = kerr.ErrorForCode(resp.ErrorCode)
+		for _, rt := range resp.Topics {
+			for _, p := range rt.Partitions {
+				err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+		return err
+	})
+}
+
+// member is one client with a share session.
+type member struct {
+	conn *wire.Client
+	req  *kmsg.ShareFetchRequest
+}
+
+func (t *target) join(ctx context.Context, group, name string, partitions ...int32) (*member, error) {
+	conn, err := wire.Dial(ctx, new(net.Dialer).DialContext, t.Addr, wire.ClientConfig{ClientID: name})
+	m := &member{conn, &kmsg.ShareFetchRequest{
+		Version: 2, GroupID: &group, MemberID: &name, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: int32(t.poll), BatchSize: int32(t.poll),
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: t.id}},
+	}}
+	for _, p := range partitions {
+		m.req.Topics[0].Partitions = append(m.req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+	}
+	return m, err
+}
+
+// fetch sends the pending acknowledgements, and returns the number of records that it acquires. It
+// prepares to acknowledge them with the types that decide returns for a number of records.
+func (m *member) fetch(ctx context.Context, decide func(n int64) []int8) (acquired int64, _ error) {
+	r, err := m.conn.Do(ctx, m.req)
+	if err != nil {
+		return 0, err
+	}
+	resp := r.(*kmsg.ShareFetchResponse)
+	m.req.ShareSessionEpoch++
+	next := &m.req.Topics[0]
+	next.Partitions, err = nil, kerr.ErrorForCode(resp.ErrorCode)
+	for _, rt := range resp.Topics {
+		for _, p := range rt.Partitions {
+			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode), kerr.ErrorForCode(p.AcknowledgeErrorCode))
+			acks := kmsg.ShareFetchRequestTopicPartition{Partition: p.Partition}
+			for _, a := range p.AcquiredRecords {
+				n := a.LastOffset - a.FirstOffset + 1
+				acquired += n
+				acks.AcknowledgementBatches = append(acks.AcknowledgementBatches,
+					kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.FirstOffset, LastOffset: a.LastOffset, AcknowledgeTypes: decide(n)})
+			}
+			if len(acks.AcknowledgementBatches) > 0 {
+				next.Partitions = append(next.Partitions, acks)
+			}
+		}
+	}
+	return acquired, err
+}
+
+// consume lets a new group accept the whole topic, and returns the broker's CPU time and the elapsed
+// time. The members have the partitions that the assignor would give them.
+func (t *target) consume(ctx context.Context, group string) (cpu, took time.Duration, _ error) {
+	if err := t.create(ctx, group); err != nil {
+		return 0, 0, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var accepted atomic.Int64
+	var wg sync.WaitGroup
+	cpu, began := t.CPU(), time.Now()
+	for i := range t.members {
+		var own []int32
+		for p := i % t.partitions; p < t.partitions; p += t.members {
+			own = append(own, int32(p))
+		}
+		wg.Go(func() {
+			m, err := t.join(ctx, group, fmt.Sprint("m", i), own...)
+			if err == nil {
+				defer m.conn.Close()
+			}
+			for held := int64(0); err == nil && accepted.Load() < int64(t.records); {
+				sent := held
+				held, err = m.fetch(ctx, func(int64) []int8 { return []int8{delivery.Accept} })
+				accepted.Add(sent)
+			}
+			if err != nil {
+				cancel(err)
+			}
+		})
+	}
+	wg.Wait()
+	if n := accepted.Load(); n != int64(t.records) || ctx.Err() != nil {
+		return 0, 0, errors.Join(fmt.Errorf("%d of %d records were accepted", n, t.records), context.Cause(ctx))
+	}
+	return t.CPU() - cpu, time.Since(began), nil
+}
+
+// memory prints how much the broker grows while groups hold records in the worst pattern: neighbors
+// never have the same state.
+func (t *target) memory(ctx context.Context, side string) error {
+	before, held := t.Resident(), int64(0)
+	alternate := func(n int64) []int8 {
+		return slices.Repeat([]int8{delivery.Release, delivery.Accept}, int(n+1)/2)[:n]
+	}
+	for g := range t.groups {
+		group := fmt.Sprint("held", g)
+		if err := t.create(ctx, group); err != nil {
+			return err
+		}
+		for p := range int32(t.partitions) {
+			m, err := t.join(ctx, group, fmt.Sprint("m", p), p)
+			if err != nil {
+				return err
+			}
+			defer m.conn.Close()
+			m.req.MaxRecords, m.req.MaxWaitMillis = 2000, 5000
+			n, err := m.fetch(ctx, alternate)
+			m.req.MaxRecords = 0
+			if _, again := m.fetch(ctx, alternate); err != nil || again != nil {
+				return errors.Join(err, again)
+			}
+			held += n
+		}
+	}
+	after := t.Resident()
+	fmt.Printf("%s: %d MB resident, then %d MB with %d records in flight: %d bytes each\n", side, before>>20, after>>20, held, (after-before)/max(1, held))
+	return nil
+}

@@ -1,0 +1,269 @@
+// Package share implements the share coordinator (KIP-932): the durable record of which records a
+// share group has finished with. It is the pure state machine behind __share_group_state, run by
+// internal/coord, and its records and error codes are those of Apache Kafka 4.4.
+//
+// A share-partition is one topic partition as consumed by one share group. Its State is a start
+// offset and the ranges of records after it that have been delivered before. The group coordinator
+// initializes and deletes that state, and the partition's leader reads and writes it. The state
+// epoch fences writers that read before an initialization, and the leader epoch fences former leaders.
+//
+// The log is not compacted. It holds snapshots and updates, and everything before the oldest
+// current snapshot is pruned.
+//
+// A Machine is not safe for concurrent use; its Shard owns it.
+package share
+
+import (
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/record"
+)
+
+// Config is the static configuration of a Machine.
+type Config struct {
+	UpdatesPerSnapshot int           // share.coordinator.snapshot.update.records.per.snapshot
+	ColdInterval       time.Duration // share.coordinator.cold.partition.snapshot.interval.ms
+	PruneInterval      time.Duration // share.coordinator.state.topic.prune.interval.ms
+}
+
+// Prune is the effect that deletes the log's records below Before. It must wait until the high
+// watermark has reached Needs, because the snapshots that replace them may not be committed yet.
+type Prune struct{ Before, Needs model.Offset }
+
+// Machine is the state of one partition of __share_group_state.
+type Machine struct {
+	cfg    Config
+	states map[Key]*entry
+	end    model.Offset // offset after the last replayed record
+	pruned model.Offset // Before of the last Prune
+}
+
+// entry is the hard state of one share-partition.
+type entry struct {
+	State
+	snapshotEpoch    int32
+	snapshotAt       model.Offset // offset of the latest snapshot
+	updates          int          // number of updates since then
+	created, written int64        // timestamps of the snapshot
+}
+
+// Key types of the records, and names of the timers.
+const (
+	snapshotType = 0
+	updateType   = 1
+
+	coldTimer  = "cold"
+	pruneTimer = "prune"
+)
+
+// New returns an empty state machine.
+func New(cfg Config) *Machine { return &Machine{cfg: cfg, states: make(map[Key]*entry)} }
+
+// Replay implements coord.Machine.
+func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord.Record) {
+	m.end = offset + 1
+	var k record.ShareStateKey
+	if len(r.Key) < 2 || k.Read(r.Key[2:], 0) != nil || r.Value != nil && len(r.Value) < 2 {
+		return
+	}
+	key := Key{Group: k.GroupID, Topic: k.TopicID, Partition: k.Partition}
+	switch keyType := binary.BigEndian.Uint16(r.Key); {
+	case keyType == snapshotType && r.Value == nil:
+		delete(m.states, key)
+	case keyType == snapshotType:
+		v := record.NewShareSnapshotValue()
+		if v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
+			return
+		}
+		e := &entry{snapshotEpoch: v.SnapshotEpoch, snapshotAt: offset, created: v.CreateTimestamp, written: v.WriteTimestamp}
+		e.State = State{StateEpoch: v.StateEpoch, LeaderEpoch: model.NoEpoch, Start: model.NoOffset}.
+			with(model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches))
+		m.states[key] = e
+	case keyType == updateType && r.Value != nil:
+		// If the update's snapshot has been pruned, a later snapshot or a tombstone supersedes both.
+		e, v := m.states[key], record.NewShareUpdateValue()
+		if e == nil || v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
+			return
+		}
+		e.State = e.with(model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches))
+		e.updates++
+	}
+}
+
+// EndTxn implements coord.Machine. The log has no transactions.
+func (m *Machine) EndTxn(model.Producer, bool) {}
+
+// Loaded implements coord.Machine. It starts the timers, and deletes the state of topics that were
+// deleted while no coordinator was loaded.
+func (m *Machine) Loaded(env coord.Env) coord.Result {
+	r := m.dropDeleted(env.Image)
+	r.Timers = []coord.Timer{{Key: coldTimer, At: env.Now.Add(m.cfg.ColdInterval)}, {Key: pruneTimer, At: env.Now.Add(m.cfg.PruneInterval)}}
+	return r
+}
+
+// Changed implements coord.Machine. It deletes the state of deleted topics.
+func (m *Machine) Changed(env coord.Env, d *image.Delta) coord.Result {
+	for _, t := range d.Topics {
+		if t.Deleted {
+			return m.dropDeleted(env.Image)
+		}
+	}
+	return coord.Result{}
+}
+
+func (m *Machine) dropDeleted(img *image.Image) coord.Result {
+	r := coord.Result{Divisible: true}
+	for _, key := range m.keys() {
+		if _, ok := img.TopicByID(key.Topic); !ok {
+			r.Records = append(r.Records, coord.Record{Key: key.encode(snapshotType)})
+		}
+	}
+	return r
+}
+
+// keys returns the share-partitions in the order of their snapshots.
+func (m *Machine) keys() []Key {
+	return slices.SortedFunc(maps.Keys(m.states), func(a, b Key) int { return cmp.Compare(m.states[a].snapshotAt, m.states[b].snapshotAt) })
+}
+
+// Timeout implements coord.Machine. One timer prunes the log, and the other rewrites old snapshots,
+// so that an idle share-partition does not prevent pruning.
+func (m *Machine) Timeout(env coord.Env, timer string) coord.Result {
+	keys, needed := m.keys(), m.end
+	if len(keys) > 0 {
+		needed = m.states[keys[0]].snapshotAt
+	}
+	if timer == pruneTimer {
+		r := coord.Result{Timers: []coord.Timer{{Key: timer, At: env.Now.Add(m.cfg.PruneInterval)}}}
+		if needed > m.pruned {
+			m.pruned, r.Effects = needed, []any{Prune{Before: needed, Needs: m.end}}
+		}
+		return r
+	}
+	r := coord.Result{Divisible: true, Timers: []coord.Timer{{Key: timer, At: env.Now.Add(m.cfg.ColdInterval)}}}
+	if int(m.end-needed) == len(keys) {
+		return r // the log has nothing but current snapshots
+	}
+	now := env.Now.UnixMilli()
+	for _, key := range keys {
+		if e := m.states[key]; now-e.written >= m.cfg.ColdInterval.Milliseconds() || e.written > now {
+			r.Records = append(r.Records, snapshot(key, e.State, e.snapshotEpoch+1, e.created, now))
+		}
+	}
+	return r
+}
+
+// Handle implements coord.Machine. req is a *Request, and the response a *Response.
+func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord.Client) coord.Result {
+	ask, resp := req.(*Request), &Response{}
+	r := coord.Result{About: ask.Of.String(), Response: resp, Rejectable: true}
+	e, now := m.states[ask.Of], env.Now.UnixMilli()
+	if resp.Err, resp.Message = ask.check(e, env.Image); resp.Err != nil {
+		return r
+	}
+	switch ask.Op {
+	case Initialize:
+		r.Records = initialize(ask, e, now)
+	case Read:
+		resp.State = e.State
+		if ask.LeaderEpoch > e.LeaderEpoch {
+			r.Records = m.change(ask.Of, e, State{LeaderEpoch: ask.LeaderEpoch, Start: e.Start, Complete: e.Complete}, now)
+		}
+	case Write:
+		to := ask.State
+		to.LeaderEpoch = e.LeaderEpoch
+		if to.Start < e.Start { // -1, or a write that its own retry has overtaken
+			to.Start, to.Complete = e.Start, e.Complete
+		} else if to.Start == e.Start {
+			to.Complete = max(to.Complete, e.Complete)
+		}
+		r.Records = m.change(ask.Of, e, to, now)
+	case Delete:
+		if e != nil {
+			r.Records = []coord.Record{{Key: ask.Of.encode(snapshotType)}}
+		}
+	case Summarize:
+		resp.State = State{Start: model.NoOffset, Complete: -1}
+		if e != nil {
+			resp.State, resp.Ranges = e.State, nil
+		}
+	}
+	return r
+}
+
+// check returns the error of a request, with a message if the error's own is not specific enough.
+func (r *Request) check(e *entry, img *image.Image) (_ *kerr.Error, message string) {
+	uses, writes := r.Op == Read || r.Op == Write, r.Op == Write || r.Op == Initialize
+	switch {
+	case r.Of.Partition < 0:
+		return kerr.InvalidRequest, "The partition id cannot be a negative number."
+	case uses && r.LeaderEpoch < 0:
+		return kerr.InvalidRequest, "The leader epoch cannot be a negative number."
+	case writes && r.StateEpoch < 0:
+		return kerr.InvalidRequest, "The state epoch cannot be a negative number."
+	case e == nil && r.Op == Read:
+		return kerr.InvalidRequest, "Read operation on uninitialized share partition not allowed."
+	case e == nil && r.Op == Write:
+		return kerr.InvalidRequest, "Write operation on uninitialized share partition not allowed."
+	case uses && r.LeaderEpoch < e.LeaderEpoch:
+		return kerr.FencedLeaderEpoch, ""
+	case e != nil && writes && r.StateEpoch < e.StateEpoch:
+		return kerr.FencedStateEpoch, ""
+	}
+	if t, ok := img.TopicByID(r.Of.Topic); !ok || int(r.Of.Partition) >= t.NumPartitions() {
+		return kerr.UnknownTopicOrPartition, ""
+	}
+	return nil, ""
+}
+
+func initialize(ask *Request, e *entry, now int64) []coord.Record {
+	s, epoch := State{StateEpoch: ask.StateEpoch, LeaderEpoch: initialLeaderEpoch, Start: ask.Start}, int32(0)
+	if ask.Start == model.NoOffset {
+		s.Complete = -1
+	}
+	if e != nil {
+		if ask.Start == model.NoOffset && ask.StateEpoch == e.StateEpoch {
+			return nil // a delayed duplicate must not discard the progress made since the original
+		}
+		epoch = e.snapshotEpoch + 1
+	}
+	return []coord.Record{snapshot(ask.Of, s, epoch, now, now)}
+}
+
+// initialLeaderEpoch is the leader epoch of a state that no leader has read.
+const initialLeaderEpoch = 0
+
+// change returns the record that applies a change to e: an update, or a snapshot if one is due.
+func (m *Machine) change(key Key, e *entry, to State, now int64) []coord.Record {
+	if e.updates >= m.cfg.UpdatesPerSnapshot {
+		return []coord.Record{snapshot(key, e.with(to.LeaderEpoch, to.Start, to.Complete, to.Ranges), e.snapshotEpoch+1, now, now)}
+	}
+	v := record.ShareUpdateValue{
+		SnapshotEpoch: e.snapshotEpoch, LeaderEpoch: int32(to.LeaderEpoch), StartOffset: int64(to.Start), DeliveryCompleteCount: to.Complete,
+		StateBatches: batchesOf(merge(nil, to.Ranges, to.Start)),
+	}
+	return []coord.Record{{Key: key.encode(updateType), Value: v.Append(make([]byte, 2, 64), 0)}}
+}
+
+func snapshot(key Key, s State, epoch int32, created, written int64) coord.Record {
+	v := record.ShareSnapshotValue{
+		SnapshotEpoch: epoch, StateEpoch: s.StateEpoch, LeaderEpoch: int32(s.LeaderEpoch), StartOffset: int64(s.Start),
+		DeliveryCompleteCount: s.Complete, CreateTimestamp: created, WriteTimestamp: written, StateBatches: batchesOf(s.Ranges),
+	}
+	return coord.Record{Key: key.encode(snapshotType), Value: v.Append([]byte{0, 0}, 0)}
+}
+
+func (k Key) encode(keyType byte) []byte {
+	b := append(make([]byte, 0, len(k.Group)+24), 0, keyType)
+	return (&record.ShareStateKey{GroupID: k.Group, TopicID: k.Topic, Partition: k.Partition}).Append(b, 0)
+}

@@ -1,0 +1,153 @@
+package share
+
+import (
+	"math"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/record"
+)
+
+// Key identifies a share-partition.
+type Key struct {
+	Group     string
+	Topic     model.UUID
+	Partition int32
+}
+
+// String returns the key as FindCoordinator takes it. Its hash selects the coordinator.
+func (k Key) String() string {
+	return k.Group + ":" + k.Topic.String() + ":" + strconv.Itoa(int(k.Partition))
+}
+
+// ParseKey parses the result of Key.String. The group ID may contain colons.
+func ParseKey(s string) (_ Key, ok bool) {
+	parts := strings.Split(s, ":")
+	n := len(parts)
+	if n < 3 {
+		return Key{}, false
+	}
+	group := strings.Join(parts[:n-2], ":")
+	topic, badTopic := model.ParseUUID(parts[n-2])
+	partition, badPartition := strconv.ParseInt(parts[n-1], 10, 32)
+	return Key{group, topic, int32(partition)}, badTopic == nil && badPartition == nil && strings.TrimSpace(group) != ""
+}
+
+// Status is the delivery state of a record. The values are those in Kafka's records.
+type Status int8
+
+// The delivery states.
+const (
+	Available    Status = 0
+	Acquired     Status = 1 // locked by a member; never stored
+	Acknowledged Status = 2
+	Archiving    Status = 3 // waits to be written to the dead-letter topic
+	Archived     Status = 4
+)
+
+// Complete reports whether the group has finished with the record.
+func (s Status) Complete() bool { return s == Acknowledged || s == Archived }
+
+// Range is a run of records with the same delivery state and delivery count.
+type Range struct {
+	First, Last model.Offset
+	Status      Status
+	Count       int16
+}
+
+// Len returns the number of offsets in the range.
+func (r Range) Len() int64 { return int64(r.Last-r.First) + 1 }
+
+// later reports whether r is a later stage of a record's delivery than o.
+func (r Range) later(o Range) bool {
+	return r.Count > o.Count || r.Count == o.Count && r.Status > o.Status
+}
+
+// State is the durable state of a share-partition, or a change to it.
+type State struct {
+	StateEpoch  int32
+	LeaderEpoch model.Epoch
+	Start       model.Offset // all records below it are complete; -1 until a leader chooses it
+	Complete    int32        // number of complete records from Start on; -1 if unknown
+	Ranges      []Range      // ascending and disjoint in a stored state, which never modifies them
+}
+
+// with returns the state after an update. A leader epoch or start offset of -1 means no change.
+func (s State) with(leader model.Epoch, start model.Offset, complete int32, ranges []Range) State {
+	if leader != model.NoEpoch {
+		s.LeaderEpoch = leader
+	}
+	if start != model.NoOffset {
+		s.Start = start
+	}
+	s.Complete, s.Ranges = complete, merge(s.Ranges, ranges, s.Start)
+	return s
+}
+
+// merge combines stored ranges with changes in any order, and drops the records below start. Where
+// ranges overlap, the later stage wins, so a write can be repeated or reordered safely.
+func merge(stored, changes []Range, start model.Offset) []Range {
+	var run []Range // ascending and disjoint
+	for _, r := range changes {
+		if r.First < 0 || r.First > r.Last || r.Last == math.MaxInt64 {
+			continue
+		}
+		if len(run) > 0 && r.First <= run[len(run)-1].Last {
+			stored, run = overlay(stored, run, start), run[:0]
+		}
+		run = append(run, r)
+	}
+	return overlay(stored, run, start)
+}
+
+// overlay merges two lists of ascending, disjoint ranges from offset at on, into a new list.
+func overlay(a, b []Range, at model.Offset) (out []Range) {
+	for {
+		for len(a) > 0 && a[0].Last < at {
+			a = a[1:]
+		}
+		for len(b) > 0 && b[0].Last < at {
+			b = b[1:]
+		}
+		if len(a) == 0 || len(b) > 0 && max(b[0].First, at) < max(a[0].First, at) {
+			a, b = b, a
+		}
+		if len(a) == 0 {
+			return out
+		}
+		r := a[0]
+		r.First = max(r.First, at)
+		if len(b) > 0 && b[0].First > r.First {
+			r.Last = min(r.Last, b[0].First-1)
+		} else if len(b) > 0 {
+			if r.Last = min(r.Last, b[0].Last); b[0].later(r) {
+				r.Status, r.Count = b[0].Status, b[0].Count
+			}
+		}
+		out, at = Append(out, r), r.Last+1
+	}
+}
+
+// Append appends a range to an ascending list, extending the last one if r continues it.
+func Append(list []Range, r Range) []Range {
+	if n := len(list) - 1; n >= 0 && list[n].Last+1 == r.First && list[n].Status == r.Status && list[n].Count == r.Count {
+		list[n].Last = r.Last
+		return list
+	}
+	return append(list, r)
+}
+
+func rangesOf(batches []record.ShareStateBatch) (out []Range) {
+	for _, b := range batches {
+		out = append(out, Range{model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState), b.DeliveryCount})
+	}
+	return out
+}
+
+func batchesOf(ranges []Range) (out []record.ShareStateBatch) {
+	for _, r := range ranges {
+		out = append(out, record.ShareStateBatch{FirstOffset: int64(r.First), LastOffset: int64(r.Last), DeliveryState: int8(r.Status), DeliveryCount: r.Count})
+	}
+	return out
+}

@@ -1,0 +1,271 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/delivery"
+	"ottla.dev/ottla/internal/model"
+)
+
+// The share group consumes partition p-0, and has a dead-letter topic.
+const (
+	shareGroup  = "sg"
+	shareLimit  = 3
+	letterTopic = "dlq.sg"
+)
+
+var sharePart = part{"p", 0}
+
+// shareHistory records what the members of the share group received and acknowledged.
+type shareHistory struct {
+	mu      sync.Mutex
+	records map[int64]*sharedRecord
+}
+
+type sharedRecord struct {
+	deliveries  int
+	first, last model.Epoch // bounds on the leader epochs of the deliveries
+	accepted    bool        // a member has sent an acceptance
+	confirmed   time.Time   // when an acceptance or rejection first succeeded
+	confirmedIn model.Epoch // upper bound on the leader epoch at that time
+}
+
+// configureShareGroup creates the dead-letter topic and sets the group's configs.
+func (w *world) configureShareGroup() string {
+	if err := w.create(letterTopic, 1); err != nil && err != kerr.TopicAlreadyExists {
+		return err.Error()
+	}
+	resource := func(kind kmsg.ConfigResourceType, name string, configs ...string) kmsg.IncrementalAlterConfigsRequestResource {
+		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
+		for _, c := range configs {
+			key, value, _ := strings.Cut(c, "=")
+			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+		}
+		return r
+	}
+	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, w.admin.anyBroker(), 1, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+		resource(kmsg.ConfigResourceTypeTopic, letterTopic, "errors.deadletterqueue.group.enable=true", "internal.segment.bytes=1000000"),
+		resource(kmsg.ConfigResourceTypeGroupConfig, shareGroup, "share.auto.offset.reset=earliest", "share.record.lock.duration.ms=1000",
+			fmt.Sprint("share.delivery.count.limit=", shareLimit), "errors.deadletterqueue.topic.name="+letterTopic, "errors.deadletterqueue.copy.record.enable=true"),
+	}})
+	if err != nil || resp.Resources[0].ErrorCode != 0 || resp.Resources[1].ErrorCode != 0 {
+		return fmt.Sprint(resp, err)
+	}
+	return ""
+}
+
+// sharer is a member of the share group. It accepts most records, and rejects, releases or abandons
+// the others.
+type sharer struct {
+	progress
+	w        *world
+	name     string
+	draining bool // accept everything
+
+	c        *client
+	topic    model.UUID // zero until the group has assigned the partition
+	member   int32      // member epoch
+	session  int32      // epoch of the next request in the share session
+	addr     string     // broker of the session
+	pending  []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
+	requests int
+}
+
+func (x *sharer) run(ctx context.Context) {
+	x.c = x.w.client(ctx, "host-of-"+x.name)
+	defer x.c.close()
+	for x.c.pause(300 * time.Millisecond) {
+		x.step()
+	}
+}
+
+func (x *sharer) step() {
+	if x.requests++; x.topic == model.ZeroUUID || x.requests%10 == 0 {
+		x.heartbeat()
+	}
+	if x.topic != model.ZeroUUID && x.fetch() {
+		return
+	}
+	x.session, x.pending = 0, nil
+	x.c.forget(sharePart)
+	x.stuck(x.c.lastErr)
+}
+
+func (x *sharer) heartbeat() {
+	addr, ok := x.c.coordinator(0, shareGroup)
+	if !ok {
+		return
+	}
+	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: shareGroup, MemberID: x.name, MemberEpoch: x.member, SubscribedTopicNames: []string{sharePart.topic}}
+	resp, err := one[*kmsg.ShareGroupHeartbeatResponse](x.c, addr, 1, req)
+	if err != nil || resp.ErrorCode != 0 {
+		x.c.failed("heartbeat: %v %+v", err, resp)
+		x.c.forgetCoordinator(0, shareGroup)
+		x.member = 0
+		return
+	}
+	if x.member = resp.MemberEpoch; len(resp.Assignment.TopicPartitions) > 0 {
+		x.topic = resp.Assignment.TopicPartitions[0].TopicID // all partitions of a topic are initialized together
+	}
+	x.c.failed("no assignment yet")
+}
+
+// epochAt returns the partition's leader epoch as the broker at addr knows it, or otherwise.
+func (x *sharer) epochAt(addr string, otherwise model.Epoch) model.Epoch {
+	for _, h := range x.w.hosts {
+		if n := h.node.Load(); n != nil && h.name+":9092" == addr {
+			if t, ok := n.Image().Topic(sharePart.topic); ok {
+				p, _ := t.Partition(sharePart.p)
+				return p.LeaderEpoch
+			}
+		}
+	}
+	return otherwise
+}
+
+// fetch sends the pending acknowledgements and acquires more records.
+func (x *sharer) fetch() bool {
+	l, ok := x.c.leader(sharePart)
+	if !ok {
+		return false
+	}
+	if l.addr != x.addr {
+		x.addr, x.session, x.pending = l.addr, 0, nil
+	}
+	acks, h := x.pending, &x.w.shared
+	h.mu.Lock()
+	for _, a := range acks {
+		r := h.records[a.FirstOffset]
+		r.accepted = r.accepted || a.AcknowledgeTypes[0] == delivery.Accept
+	}
+	h.mu.Unlock()
+	sent, lowest := time.Now(), x.epochAt(l.addr, 0)
+	resp, err := one[*kmsg.ShareFetchResponse](x.c, l.addr, 2, &kmsg.ShareFetchRequest{
+		GroupID: new(shareGroup), MemberID: &x.name, ShareSessionEpoch: x.session, MaxWaitMillis: 300, MaxBytes: 1 << 20,
+		MaxRecords: 1 + x.c.rng.Int32N(60), ShareAcquireMode: int8(x.c.rng.IntN(2)),
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: x.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: sharePart.p, AcknowledgementBatches: acks}}}},
+	})
+	if err != nil || resp.ErrorCode != 0 {
+		x.c.failed("ShareFetch: %v %+v", err, resp)
+		return false
+	}
+	if x.session, x.pending = x.session+1, nil; len(resp.Topics) == 0 {
+		return true
+	}
+	p, highest := resp.Topics[0].Partitions[0], x.epochAt(l.addr, math.MaxInt16)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, a := range acks {
+		if r := h.records[a.FirstOffset]; p.AcknowledgeErrorCode == 0 && a.AcknowledgeTypes[0] != delivery.Release && r.confirmed.IsZero() {
+			r.confirmed, r.confirmedIn = time.Now(), highest
+			x.n.Add(1)
+		}
+	}
+	for _, a := range p.AcquiredRecords {
+		for offset := a.FirstOffset; offset <= a.LastOffset; offset++ {
+			x.delivered(offset, a.DeliveryCount, sent, lowest, highest)
+		}
+	}
+	if p.ErrorMessage != nil {
+		x.c.failed("ShareFetch: error %d: %s", p.ErrorCode, *p.ErrorMessage)
+	}
+	return p.ErrorCode == 0
+}
+
+// delivered checks one delivery against invariant S10, and decides the record's outcome.
+func (x *sharer) delivered(offset int64, count int16, sent time.Time, lowest, highest model.Epoch) {
+	r := x.w.shared.records[offset]
+	if r == nil {
+		r = &sharedRecord{first: lowest}
+		x.w.shared.records[offset] = r
+	}
+	r.deliveries, r.first, r.last = r.deliveries+1, min(r.first, lowest), max(r.last, highest)
+	if count > shareLimit || r.deliveries > shareLimit+int(r.last-r.first) {
+		x.w.violation("S10: offset %d has delivery count %d after %d deliveries in leader epochs %d to %d; the limit is %d", offset, count, r.deliveries, r.first, r.last, shareLimit)
+	}
+	if !r.confirmed.IsZero() && r.confirmed.Before(sent) && r.confirmedIn <= lowest { // a deposed leader may not know the outcome
+		x.w.violation("S10: offset %d is delivered in leader epoch %d, after its acknowledgement succeeded in epoch %d", offset, lowest, r.confirmedIn)
+	}
+	outcome := delivery.Accept
+	switch n := x.c.rng.IntN(40); {
+	case x.draining:
+	case n == 0:
+		return // the lock expires
+	case n == 1:
+		outcome = delivery.Reject
+	case n == 2 || offset%29 == 0:
+		outcome = delivery.Release
+	}
+	x.pending = append(x.pending, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{outcome}})
+}
+
+// verifyShareGroup lets the group finish, and checks that every record was accepted or has a dead
+// letter.
+func (w *world) verifyShareGroup(all []rec) {
+	x := &sharer{w: w, name: "drain", draining: true, c: w.client(context.Background(), "host-of-drain")}
+	defer x.c.close()
+	finished := w.within(2*time.Minute, "the share group to finish", func() string {
+		x.step()
+		req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+			GroupID: shareGroup, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: sharePart.topic, Partitions: []int32{sharePart.p}}},
+		}}}
+		resp, err := one[*kmsg.DescribeShareGroupOffsetsResponse](x.c, x.c.anyBroker(), 1, req)
+		if err != nil || resp.Groups[0].Topics[0].Partitions[0].Lag != 0 {
+			return fmt.Sprintf("%+v %v; %s", resp, err, x.c.lastErr)
+		}
+		return ""
+	})
+	letters := map[int64]string{}
+	if !finished || !w.within(time.Minute, "to read the dead letters", func() string { return w.readLetters(letters) }) {
+		return
+	}
+	for _, r := range all {
+		value, dead := letters[r.offset]
+		if got := w.shared.records[r.offset]; !dead && (got == nil || !got.accepted) {
+			w.violation("S10: offset %d was neither accepted nor dead-lettered: %+v", r.offset, got)
+		}
+		if dead && value != r.value {
+			w.violation("S10: the dead letter of offset %d has the value %q, want %q", r.offset, value, r.value)
+		}
+	}
+	w.note("share group: %d records, %d dead letters", len(all), len(letters))
+}
+
+// readLetters adds the values of all dead letters to letters, by the offsets of their originals.
+func (w *world) readLetters(letters map[int64]string) string {
+	p := part{letterTopic, 0}
+	w.admin.forget(p)
+	end, ok := w.admin.end(p)
+	for at := int64(0); ok && at < end.end; {
+		resp, err := one[*kmsg.FetchResponse](w.admin, w.admin.leaders[p].addr, 11, &kmsg.FetchRequest{
+			ReplicaID: -1, MaxBytes: 1 << 20, SessionEpoch: -1, Topics: []kmsg.FetchRequestTopic{{
+				Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: at, CurrentLeaderEpoch: -1, PartitionMaxBytes: 1 << 20}},
+			}},
+		})
+		if err != nil || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+			return fmt.Sprint(resp, err)
+		}
+		for data := resp.Topics[0].Partitions[0].RecordBatches; len(data) > 0; {
+			size, _ := batch.Peek(data)
+			for r := range batch.NewCodecs().Records(batch.Batch(data[:size]), 0) {
+				offset, _ := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
+				letters[offset], at = string(r.Value), int64(r.Offset)+1
+			}
+			data = data[size:]
+		}
+	}
+	if !ok {
+		return w.admin.lastErr
+	}
+	return ""
+}

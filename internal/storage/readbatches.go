@@ -1,0 +1,122 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+)
+
+// BatchRead selects the batches for ReadBatches.
+type BatchRead struct {
+	From, Through model.Offset // the read ends with the batch that contains Through, or the first after it
+	Limit         model.Offset // no batch reaches it
+	MaxBytes      int64
+	MinOne        bool // return the first batch even if it is larger than MaxBytes
+	Committed     bool // set BatchSummary.Aborted
+}
+
+// BatchSummary describes one batch of a chunk.
+type BatchSummary struct {
+	First, Last model.Offset
+	Empty       bool // it is a control batch, or has no records left
+	Aborted     bool // it belongs to an aborted transaction
+
+	producer int64 // -1 unless the batch is transactional
+}
+
+// ReadBatches is like Read for a reader that counts offsets instead of bytes and must know the
+// batches that it passes on. It reads only their headers.
+func (l *Log) ReadBatches(r BatchRead) (Chunk, []BatchSummary, error) {
+	for range maxRetries {
+		if next := l.next.Load(); next != nil {
+			return next.ReadBatches(r)
+		}
+		c, err := l.Read(r.From, r.Limit, math.MaxInt64, r.MinOne)
+		if err != nil || c.n == 0 {
+			return c, nil, err
+		}
+		batches, err := l.narrow(&c, r)
+		if err == nil && r.Committed {
+			err = l.markAborted(&c, r.From, batches)
+		}
+		if err == nil && c.n > 0 {
+			return c, batches, nil
+		}
+		c.Close()
+		if !errors.Is(err, errMoved) {
+			return Chunk{}, nil, err
+		}
+	}
+	return Chunk{}, nil, fmt.Errorf("reading %s at %d: %w", l.dir, r.From, errMoved)
+}
+
+// narrow shortens a chunk to the batches that r selects, and returns them.
+func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
+	end := hint{pos: c.off, s: c.s}
+	resume := end // where the reader's next read is likely to start
+	err := l.scan(c.h, c.off, c.off+c.n, func(b batch.Batch, at int64) bool {
+		after := at + batch.LengthEnd + int64(b.Length())
+		if after-c.off > r.MaxBytes && (!r.MinOne || at > c.off) {
+			return false
+		}
+		s := BatchSummary{First: b.BaseOffset(), Last: b.LastOffset(), Empty: b.Control() || b.Count() == 0, producer: -1}
+		if b.Transactional() {
+			s.producer = b.Producer().ID
+		}
+		if s.Last < max(s.First, r.From, end.offset) || s.Last >= r.Limit {
+			batches = nil // the offsets are not covered by the CRC
+			end.s = nil
+			return false
+		}
+		batches = append(batches, s)
+		end.offset, end.pos = b.NextOffset(), after
+		resume = hint{offset: s.Last, pos: at, s: c.s, last: true}
+		return s.Last < r.Through
+	})
+	if err == nil && end.s == nil {
+		err = fmt.Errorf("%w: the offsets of a batch in segment %d are out of order", format.ErrCorrupt, c.s.base)
+	}
+	if err != nil {
+		if l.waitTruncation(); l.moved(c.gen) {
+			return nil, errMoved
+		}
+		return nil, l.readError(c.s, fmt.Errorf("reading %s at %d: %w", l.dir, r.From, err))
+	}
+	c.n, c.next = end.pos-c.off, end.offset
+	l.mu.Lock()
+	if l.gen == c.gen && c.n > 0 {
+		if l.hintLocked(end); resume.offset > r.Through {
+			l.hintLocked(resume)
+		}
+	}
+	l.mu.Unlock()
+	return batches, nil
+}
+
+// markAborted marks the batches of aborted transactions.
+func (l *Log) markAborted(c *Chunk, from model.Offset, batches []BatchSummary) error {
+	if len(batches) == 0 {
+		return nil
+	}
+	txns, sure, err := l.abortedOf(c, from)
+	if err != nil {
+		return err
+	}
+	if !sure {
+		return errMoved
+	}
+	open := map[int64]model.Offset{} // by producer: the marker of its latest aborted transaction so far
+	for i := range batches {
+		b := &batches[i]
+		for ; len(txns) > 0 && txns[0].First <= b.Last; txns = txns[1:] {
+			open[txns[0].Producer] = txns[0].Last
+		}
+		marker, ok := open[b.producer]
+		b.Aborted = ok && b.First <= marker
+	}
+	return nil
+}
