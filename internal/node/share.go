@@ -19,7 +19,7 @@ func (n *Node) shareGroups() group.Kind {
 	s := n.cfg.Settings
 	return &sharegroup.Kind{
 		MaxSize:       int(s.Int(config.GroupShareMaxSize)),
-		Assignor: assignors(s.List(config.GroupShareAssignors))[0],
+		Assignor:      assignors(s.List(config.GroupShareAssignors))[0],
 		RetryInterval: millis(s.Int(config.GroupShareInitializeRetryIntervalMs)),
 		Settings: func(configs map[string]string) config.GroupTimings {
 			return n.broker.Settings().Group(configs).Share.GroupTimings

@@ -332,7 +332,7 @@ var topicConfigs = map[string]struct {
 	"leader.replication.throttled.replicas":   {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"follower.replication.throttled.replicas": {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"unclean.leader.election.enable":          {shown: "../controller/script_test.go: TestScripts"}, // testdata/elections.txt
-	"errors.deadletterqueue.group.enable":     {value: "true"},
+	"errors.deadletterqueue.group.enable":     {shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic"},
 	"preallocate":                             {value: "true"},
 	"local.retention.ms":                      {value: "-2"},
 	"local.retention.bytes":                   {value: "-2"},
