@@ -44,6 +44,7 @@ type bench struct {
 	rig                                *rig.Rig
 	sides                              string
 	records, size, partitions, members int
+	maxBytes int
 	poll, warmup, rounds, groups       int
 }
 
@@ -55,6 +56,7 @@ func main() {
 	flag.IntVar(&b.partitions, "partitions", 4, "partitions")
 	flag.IntVar(&b.members, "members", 8, "clients")
 	flag.IntVar(&b.poll, "poll", 500, "records per request (max.poll.records)")
+	flag.IntVar(&b.maxBytes, "max-bytes", 1<<20, "fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB")
 	flag.IntVar(&b.warmup, "warmup", 10, "rounds that are not counted")
 	flag.IntVar(&b.rounds, "rounds", 5, "measured rounds")
 	flag.IntVar(&b.groups, "groups", 200, "number of groups that hold records for the memory measurement")
@@ -162,7 +164,7 @@ type member struct {
 func (t *target) join(ctx context.Context, group, name string, partitions ...int32) (*member, error) {
 	conn, err := wire.Dial(ctx, new(net.Dialer).DialContext, t.Addr, wire.ClientConfig{ClientID: name})
 	m := &member{conn, &kmsg.ShareFetchRequest{
-		Version: 2, GroupID: &group, MemberID: &name, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: int32(t.poll), BatchSize: int32(t.poll),
+		Version: 2, GroupID: &group, MemberID: &name, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: int32(t.maxBytes), MaxRecords: int32(t.poll), BatchSize: int32(t.poll),
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: t.id}},
 	}}
 	for _, p := range partitions {
