@@ -44,7 +44,7 @@ type bench struct {
 	rig                                *rig.Rig
 	sides                              string
 	records, size, partitions, members int
-	maxBytes int
+	maxBytes                           int
 	poll, warmup, rounds, groups       int
 }
 

@@ -182,7 +182,7 @@ func (w *shareWorker) process(ctx context.Context, records []*kgo.Record) error 
 // execute runs the command for the first of the records, and renews the locks of all meanwhile.
 func (w *shareWorker) execute(ctx context.Context, input io.Reader, records []*kgo.Record) error {
 	r := records[0]
-	cmd := exec.CommandContext(ctx, "sh", "-c", w.command)
+	cmd := exec.CommandContext(ctx, "sh", "-c", w.command) //nolint:gosec // the user's own command; records reach it only through its input
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = input, w.h.Out, w.h.Err, 5*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.Env = append(os.Environ(), "OTTLA_TOPIC="+r.Topic, "OTTLA_PARTITION="+strconv.Itoa(int(r.Partition)),

@@ -27,7 +27,7 @@ type Kind interface {
 
 // Membership is the state of one group of a Kind. Unless it is also an OffsetOwner, the group
 // rejects offset commits, never expires, and never changes its type.
-type Membership interface {
+type Membership interface { //nolint:interfacebloat // one method for each event that the Machine delegates
 	// Type returns Kafka's name for the group's type, which is also its protocol type.
 	Type() string
 	// State returns Kafka's name for the group's state.
