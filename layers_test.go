@@ -40,7 +40,7 @@ internal/wire
 internal/controller
 internal/coord internal/coord/group/assign
 internal/coord/group internal/coord/txn internal/coord/share
-internal/coord/sharegroup internal/delivery
+internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/replication
 internal/quorum
 internal/link internal/audit
@@ -73,7 +73,7 @@ const pure = `
 internal/model internal/config internal/feature
 internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication
-internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/delivery
+internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/value
 `

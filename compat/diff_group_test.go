@@ -265,6 +265,18 @@ func groupRecord(typ int16) (key, value coordinatorRecord) {
 		return record.NewShareGroupKey(), record.NewShareGroupStatePartitionMetadataValue()
 	case 16:
 		return record.NewConsumerGroupRegularExpressionKey(), record.NewConsumerGroupRegularExpressionValue()
+	case 17:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupMetadataValue()
+	case 19:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupMemberMetadataValue()
+	case 20:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupTargetAssignmentMetadataValue()
+	case 21:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupTargetAssignmentMemberValue()
+	case 22:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupCurrentMemberAssignmentValue()
+	case 23:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupTopologyValue()
 	}
 	return nil, nil
 }
@@ -312,6 +324,12 @@ func (s *side) showRecord(group string, key, value []byte) string {
 				return strings.Compare(s.names[a.TopicID], s.names[b.TopicID])
 			})
 		}
+	case *record.StreamsGroupMetadataValue:
+		if v.MetadataHash != 0 {
+			v.MetadataHash = 1
+		}
+	case *record.StreamsGroupTargetAssignmentMetadataValue:
+		v.AssignmentTimestamp = min(v.AssignmentTimestamp, 1)
 	case *record.ShareGroupMetadataValue:
 		if v.MetadataHash != 0 {
 			v.MetadataHash = 1

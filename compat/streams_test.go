@@ -1,11 +1,13 @@
 package compat_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // streamsApp is one process that runs java/Streams.java, with its own state store.
@@ -47,12 +50,31 @@ func (a *streamsApp) start(t *testing.T) {
 // skipped.
 func TestStreamsCountsExactlyOnce(t *testing.T) {
 	fullOnly(t)
+	countThroughFaults(t)
+}
+
+// The same application gets its tasks, with standby tasks, from a streams group (KIP-1071).
+func TestStreamsGroupCountsExactlyOnce(t *testing.T) {
+	fullOnly(t)
+	countThroughFaults(t, "group.protocol=streams")
+}
+
+// quickStreamsGroups are the properties of a broker whose streams groups rebalance quickly.
+func quickStreamsGroups() []string {
+	return []string{
+		"group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000", "group.streams.initial.rebalance.delay.ms=0",
+		"group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500", "group.streams.num.standby.replicas=1",
+	}
+}
+
+func countThroughFaults(t *testing.T, settings ...string) {
+	t.Helper()
 	seed := faultSeed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))
-	b := newBroker(t, "log.retention.ms=-1", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
+	b := newBroker(t, append(quickStreamsGroups(), "log.retention.ms=-1", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")...)
 	b.createTopic(t, "words", 3)
 	b.createTopic(t, "counts", 3)
-	apps := []*streamsApp{newStreamsApp(t, b, "a"), newStreamsApp(t, b, "b")}
+	apps := []*streamsApp{newStreamsApp(t, b, "a", settings...), newStreamsApp(t, b, "b", settings...)}
 	for _, a := range apps {
 		a.start(t)
 	}
@@ -224,25 +246,43 @@ func (c *counts) explain(t *testing.T) (hanging []string) {
 	return hanging
 }
 
-// The streams group protocol (KIP-1071) is not supported yet. An application that requests it fails
-// immediately with a clear error message.
-func TestStreamsGroupsAreRefused(t *testing.T) {
+// An application that runs in a streams group on Apache Kafka continues, with the same member and
+// without a restart, when Ottla takes over the log directory.
+func TestStreamsGroupMovesBetweenBrokers(t *testing.T) {
 	fullOnly(t)
-	if run.target != "ottla" {
-		t.Skip("Apache Kafka has them")
-	}
-	b := newBroker(t)
+	b := newBrokerOf(t, "kafka", quickStreamsGroups()...)
 	b.createTopic(t, "words", 3)
 	b.createTopic(t, "counts", 3)
-	a := newStreamsApp(t, b, "a", "group.protocol=streams")
-	a.start(t)
-	select {
-	case <-a.done:
-	case <-time.After(time.Minute):
-		t.Errorf("it still runs after a minute: %s", a.tail())
+	apps := []*streamsApp{newStreamsApp(t, b, "a", "group.protocol=streams")}
+	apps[0].start(t)
+	counts := newCounts(t, b)
+	defer counts.cl.Close()
+	producer := newClient(t, b.addr)
+	defer producer.Close()
+	var first string
+	for round, kind := range []string{"kafka", "ottla"} {
+		if round > 0 {
+			b.stop(t)
+			b.kind = kind
+			b.start(t)
+		}
+		for i := range 100 {
+			producer.Produce(t.Context(), &kgo.Record{Topic: "words", Value: fmt.Appendf(nil, "word-%d", i%7)}, nil)
+		}
+		counts.await(t, 100*(round+1), apps)
+		resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{"counter"}}).RequestWith(t.Context(), producer)
+		if err != nil || resp.Groups[0].ErrorCode != 0 {
+			t.Fatalf("%s: %+v, %v", kind, resp, err)
+		}
+		g := resp.Groups[0]
+		state := fmt.Sprintf("%+v", *g.Topology)
+		for _, m := range slices.SortedFunc(slices.Values(g.Members), func(a, b kmsg.StreamsGroupDescribeResponseGroupMember) int {
+			return strings.Compare(a.MemberID, b.MemberID)
+		}) {
+			state += " " + m.MemberID
+		}
+		if first = cmp.Or(first, state); state != first {
+			t.Errorf("Ottla has\n%s\nKafka had\n%s", state, first)
+		}
 	}
-	if text := a.output(); !strings.Contains(text, "cannot go on: UnsupportedVersionException") {
-		t.Errorf("it says\n%s", text)
-	}
-	b.stop(t)
 }

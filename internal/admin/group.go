@@ -23,10 +23,11 @@ const (
 	classicGroup  = "classic"
 	consumerGroup = "consumer"
 	shareGroup    = "share"
+	streamsGroup  = "streams"
 )
 
-// errUnsupportedGroupType is returned for streams groups.
-var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic, consumer and share groups; `ottla group list` shows the type")
+// errUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
+var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type")
 
 // ListedGroup is one group in a ListGroups response.
 type ListedGroup struct {
@@ -62,7 +63,7 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 	return groups, errors.Join(errs...)
 }
 
-// Group is a snapshot of a classic, consumer (KIP-848) or share (KIP-932) group.
+// Group is a snapshot of a classic, consumer (KIP-848), share (KIP-932) or streams (KIP-1071) group.
 type Group struct {
 	Group       string           `json:"group"`
 	Type        string           `json:"type"`
@@ -74,6 +75,8 @@ type Group struct {
 	Lag         int64            `json:"lag"`                                    // summed over all partitions
 	Members     []Member         `json:"members" show:"rows=member"`
 	Partitions  []GroupPartition `json:"partitions" show:"rows=partition"`
+
+	missing []string // the topics that a streams group reads and that do not exist
 }
 
 // Member is a member of a group.
@@ -147,11 +150,11 @@ func (g *Group) lag() int64 {
 	return sum
 }
 
-// DescribeGroup returns the members, committed offsets and lag of a classic, consumer or share group.
+// DescribeGroup returns the members, committed offsets and lag of a group of any type.
 func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	g, err := groupMembers(ctx, c.adm, name)
+	g, err := c.members(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -161,8 +164,7 @@ func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error)
 	return g, g.readOffsets(ctx, c.adm)
 }
 
-// groupMembers describes a group without reading its offsets. It returns kerr.GroupIDNotFound if
-// the group does not exist.
+// groupMembers is members for classic, consumer and share groups.
 func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, error) {
 	if err := awaitCoordinator(ctx, func() error { return adm.FindGroupCoordinators(ctx, name)[name].Err }); err != nil {
 		return nil, err

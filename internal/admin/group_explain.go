@@ -51,6 +51,9 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	if second.Type == shareGroup {
 		return c.explainShare(ctx, first, second), nil
 	}
+	if second.State == "NotReady" {
+		return []Finding{second.notReady()}, nil
+	}
 	var unread error
 	found = first.compare(second, interval, sync.OnceValue(func() *groupLog {
 		l := c.readGroupLog(ctx, name)
@@ -178,12 +181,12 @@ func (g *Group) memberFindings() (found []Finding) {
 		m := &g.Members[i]
 		surplus, missing := minus(m.Assigned, m.Target), minus(m.Target, m.Assigned)
 		switch {
-		case g.Type == consumerGroup && surplus.count() > 0:
+		case g.Type != classicGroup && surplus.count() > 0:
 			found = append(found, Finding{
 				fmt.Sprintf("Member %s has not yet revoked %s, which the target assignment gives to other members: its epoch is %d, and the group's is %d.", m.name(), surplus, m.Epoch, g.Epoch),
 				"it revokes them on its next poll; if this persists, check what it is processing: it is removed after its max.poll.interval.ms (the rebalance timeout)",
 			})
-		case g.Type == consumerGroup && missing.count() > 0:
+		case g.Type != classicGroup && missing.count() > 0:
 			found = append(found, Finding{
 				fmt.Sprintf("Member %s is waiting for other members to revoke %s.", m.name(), missing), "",
 			})

@@ -55,7 +55,7 @@ type OffsetChange struct {
 func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	g, err := checkInactive(ctx, c.adm, spec.Group)
+	g, err := c.checkInactive(ctx, spec.Group)
 	if err != nil {
 		return nil, err
 	}
@@ -171,8 +171,8 @@ func SelectPartitions(ctx context.Context, adm *kadm.Client, selection Partition
 // checkInactive returns an error if the group has members, because they would continue from their
 // current positions and overwrite the new offsets. A group that does not exist counts as inactive,
 // and is returned as nil.
-func checkInactive(ctx context.Context, adm *kadm.Client, group string) (*Group, error) {
-	g, err := groupMembers(ctx, adm, group)
+func (c *Client) checkInactive(ctx context.Context, group string) (*Group, error) {
+	g, err := c.members(ctx, group)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return nil, nil
@@ -235,7 +235,7 @@ func (c *Client) ResetOffsets(ctx context.Context, group string, changes []Offse
 func (c *Client) DeleteOffsets(ctx context.Context, group string, selection PartitionSet) (deleted []model.TopicPartition, err error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	g, err := groupMembers(ctx, c.adm, group)
+	g, err := c.members(ctx, group)
 	if err != nil {
 		return nil, GroupError(group, err)
 	}

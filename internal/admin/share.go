@@ -207,7 +207,7 @@ func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (ski
 	if _, err := TopicDetail(ctx, c.adm, topic); err != nil {
 		return false, err
 	}
-	switch g, err := groupMembers(ctx, c.adm, group); {
+	switch g, err := c.members(ctx, group); {
 	case err == nil && g.Type != shareGroup:
 		return false, notShareGroup(g)
 	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):

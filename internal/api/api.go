@@ -35,6 +35,7 @@ import (
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
 	"ottla.dev/ottla/internal/security/token"
+	"ottla.dev/ottla/internal/telemetry"
 	"ottla.dev/ottla/internal/wire"
 )
 
@@ -56,8 +57,9 @@ type Config struct {
 	ClusterID  model.ClusterID
 	Settings   *config.Config
 	Memory     config.Memory
-	Broker     *broker.Broker // nil on a controller-only node
-	Queue      *queue.Service // runs share groups; nil if Broker is
+	Broker     *broker.Broker      // nil on a controller-only node
+	Queue      *queue.Service      // runs share groups; nil if Broker is
+	Telemetry  *telemetry.Receiver // nil if Broker is
 	Controller Controller
 
 	// ControllerVersions returns the API versions of the active controller, or nil if they are

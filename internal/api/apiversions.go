@@ -67,7 +67,7 @@ func (s *Server) fillAPIs(resp *kmsg.ApiVersionsResponse) {
 		controller = s.cfg.ControllerVersions()
 	}
 	for _, e := range s.table {
-		if e == nil {
+		if e == nil || s.hidesTelemetry(e.key) {
 			continue
 		}
 		k := kmsg.ApiVersionsResponseApiKey{ApiKey: int16(e.key), MinVersion: e.min, MaxVersion: e.max}

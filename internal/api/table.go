@@ -31,10 +31,8 @@ type entry struct {
 
 // Reasons why an API is unsupported.
 const (
-	noStreams = "streams groups are not supported"
-	noRaft    = "Ottla's controllers use their own Raft protocol"
-	removed   = "removed in Kafka 4.0"
-	noPlugin  = "requires a client telemetry plugin, which Kafka does not include either"
+	noRaft  = "Ottla's controllers use their own Raft protocol"
+	removed = "removed in Kafka 4.0"
 )
 
 // entries lists every Kafka API and how a node handles it. A test checks that no API key is
@@ -114,8 +112,8 @@ var entries = []entry{
 	{key: kmsg.ConsumerGroupHeartbeat, min: 0, max: 1, on: onBroker, serve: call.consumerGroupHeartbeat},
 	{key: kmsg.ConsumerGroupDescribe, min: 0, max: 1, on: onBroker, serve: call.consumerGroupDescribe},
 	{key: kmsg.ControllerRegistration, min: 0, max: 0, on: onController, serve: call.controllerRegistration, wait: true},
-	{key: kmsg.GetTelemetrySubscriptions, min: 0, max: 0, unsupported: noPlugin},
-	{key: kmsg.PushTelemetry, min: 0, max: 0, unsupported: noPlugin},
+	{key: kmsg.GetTelemetrySubscriptions, min: 0, max: 0, on: onBroker, serve: call.getTelemetrySubscriptions},
+	{key: kmsg.PushTelemetry, min: 0, max: 0, on: onBroker, serve: call.pushTelemetry},
 	{key: kmsg.AssignReplicasToDirs, min: 0, max: 0, on: onController, serve: call.assignReplicasToDirs, wait: true},
 	{key: kmsg.ListConfigResources, min: 0, max: 1, on: onBroker, serve: call.listConfigResources},
 	{key: kmsg.DescribeTopicPartitions, min: 0, max: 0, on: onBroker, serve: call.describeTopicPartitions},
@@ -131,11 +129,11 @@ var entries = []entry{
 	{key: kmsg.WriteShareGroupState, min: 0, max: 1, on: onBroker, serve: call.shareGroupState},
 	{key: kmsg.DeleteShareGroupState, min: 0, max: 0, on: onBroker, serve: call.shareGroupState},
 	{key: kmsg.ReadShareGroupStateSummary, min: 0, max: 1, on: onBroker, serve: call.shareGroupState},
-	{key: kmsg.StreamsGroupHeartbeat, min: 0, max: 1, unsupported: noStreams},
-	{key: kmsg.StreamsGroupDescribe, min: 0, max: 1, unsupported: noStreams},
+	{key: kmsg.StreamsGroupHeartbeat, min: 0, max: 1, on: onBroker, serve: call.streamsGroupHeartbeat, wait: true},
+	{key: kmsg.StreamsGroupDescribe, min: 0, max: 1, on: onBroker, serve: call.streamsGroupDescribe},
 	{key: kmsg.DescribeShareGroupOffsets, min: 0, max: 1, on: onBroker, serve: call.describeShareGroupOffsets, wait: true},
 	{key: kmsg.AlterShareGroupOffsets, min: 0, max: 0, on: onBroker, serve: call.alterShareGroupOffsets},
 	{key: kmsg.DeleteShareGroupOffsets, min: 0, max: 0, on: onBroker, serve: call.deleteShareGroupOffsets},
-	{key: kmsg.StreamsGroupTopologyDescriptionUpdate, min: 0, max: 0, unsupported: noStreams},
+	{key: kmsg.StreamsGroupTopologyDescriptionUpdate, min: 0, max: 0, on: onBroker, serve: call.streamsGroupTopologyDescriptionUpdate},
 	{key: kmsg.UnregisterController, min: 0, max: 0, on: onBroker | onController, serve: call.unregisterController, wait: true, forwarded: true},
 }

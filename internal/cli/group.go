@@ -20,7 +20,7 @@ func newGroup(h Host) *cobra.Command {
 	cmd := group(&cobra.Command{
 		Use:   "group",
 		Short: "Manage consumer groups and their offsets",
-		Long: "Inspects and manages consumer groups (classic and KIP-848), share groups and their offsets.\n\n" +
+		Long: "Inspects and manages consumer groups (classic and KIP-848), share and streams groups, and their offsets.\n\n" +
 			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. With -o json every line is an object.",
 	})
 	c.flags(cmd)
@@ -48,7 +48,7 @@ func newGroupList(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Empty, Stable, PreparingRebalance, …")
-	cmd.Flags().StringSliceVar(&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, …")
+	cmd.Flags().StringSliceVar(&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, streams")
 	f.flag(cmd)
 	return cmd
 }

@@ -120,7 +120,7 @@ func decodeTxnKey(kind int16, key []byte) (name, text string, read valueDecoder)
 	}
 }
 
-// message is the key or value of a consumer or share group's record, as generated from its schema.
+// message is the key or value of a consumer, share or streams group's record, as generated from its schema.
 type message interface {
 	Read([]byte, int16) error
 	HighestVersion() int16
@@ -158,6 +158,18 @@ func groupMessages(kind int16) (key, value message) {
 		return record.NewShareGroupKey(), record.NewShareGroupStatePartitionMetadataValue()
 	case 16:
 		return record.NewConsumerGroupRegularExpressionKey(), record.NewConsumerGroupRegularExpressionValue()
+	case 17:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupMetadataValue()
+	case 19:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupMemberMetadataValue()
+	case 20:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupTargetAssignmentMetadataValue()
+	case 21:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupTargetAssignmentMemberValue()
+	case 22:
+		return record.NewStreamsGroupMemberKey(), record.NewStreamsGroupCurrentMemberAssignmentValue()
+	case 23:
+		return record.NewStreamsGroupKey(), record.NewStreamsGroupTopologyValue()
 	}
 	return nil, nil
 }

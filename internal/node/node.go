@@ -308,7 +308,7 @@ func (n *Node) serve(context.Context) error {
 		if p.controller {
 			continue
 		}
-		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
+		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Telemetry: n.newTelemetry(), Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
 	}
 	n.http.setReady(true)
 	return nil

@@ -1,5 +1,5 @@
 // Package record encodes and decodes the records that Kafka stores in its internal logs: the
-// metadata records of __cluster_metadata, the keys and values of consumer and share groups, those
+// metadata records of __cluster_metadata, the keys and values of consumer, share and streams groups, those
 // of __transaction_state, and the values of the Raft log's control records (see docs/formats).
 //
 // Each record is defined once, in a schema. The files in schema/ list the fields in Ottla's own
@@ -29,7 +29,7 @@ import (
 	"fmt"
 )
 
-//go:generate go run ./gen schema/broker.txt schema/cluster.txt schema/control.txt schema/group.txt schema/security.txt schema/share.txt schema/topic.txt schema/txn.txt
+//go:generate go run ./gen schema/broker.txt schema/cluster.txt schema/control.txt schema/group.txt schema/security.txt schema/share.txt schema/streams.txt schema/topic.txt schema/txn.txt
 //go:generate go run ./gen -suffix _test.go -types=false testdata/sample.txt
 
 // A Metadata is one record of the metadata log.

@@ -96,6 +96,13 @@ var shapes = map[kmsg.Key]string{
 	kmsg.AlterShareGroupOffsets:     "s [s [4 8]]",
 	kmsg.DeleteShareGroupOffsets:    "s [s]",
 
+	kmsg.GetTelemetrySubscriptions: "16",
+	kmsg.PushTelemetry:             "16 4 1 1 b",
+	kmsg.StreamsGroupHeartbeat: "s s 4 4 s? s? 4 {4 [s (s) (s) [s 4 2 [s s]] (s) [s 4 2 [s s]] [(2) (2) (2)]]} " +
+		"[s (4)]? [s (4)]? [s (4)]? s? {s 2} [s s]? [s 4 8]? [s 4 8]? 1",
+	kmsg.StreamsGroupDescribe:                  "(s) 1 1:1",
+	kmsg.StreamsGroupTopologyDescriptionUpdate: "s s 4 <[s [s 1 (s) s? (s) (s)]] [<s 1 (s) s? (s) (s)> <s 1 (s) s? (s) (s)>]>",
+
 	// The following APIs are served only on controller listeners.
 	kmsg.Fetch:                  "4:0-14 4 4 4 1 4:7 4:7 [s:0-12 16:13 [4 4:9 8 4:12 8:5 4 #0:17 #1:18]] [s:7-12 16:13 (4)]:7 s:11 #1:15",
 	kmsg.AlterPartition:         "4 8 [16 [4 4 (4):0-2 [4 8]:3 1 4]]",
