@@ -22,10 +22,12 @@ import (
 const (
 	classicGroup  = "classic"
 	consumerGroup = "consumer"
+	shareGroup    = "share"
+	streamsGroup  = "streams"
 )
 
-// errUnsupportedGroupType is returned for share groups and streams groups.
-var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic and consumer groups; `ottla group list` shows the type")
+// errUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
+var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type")
 
 // ListedGroup is one group in a ListGroups response.
 type ListedGroup struct {
@@ -61,7 +63,7 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 	return groups, errors.Join(errs...)
 }
 
-// Group is a snapshot of a classic group or a consumer (KIP-848) group.
+// Group is a snapshot of a classic, consumer (KIP-848), share (KIP-932) or streams (KIP-1071) group.
 type Group struct {
 	Group       string           `json:"group"`
 	Type        string           `json:"type"`
@@ -73,6 +75,8 @@ type Group struct {
 	Lag         int64            `json:"lag"`                                    // summed over all partitions
 	Members     []Member         `json:"members" show:"rows=member"`
 	Partitions  []GroupPartition `json:"partitions" show:"rows=partition"`
+
+	missing []string // the topics that a streams group reads and that do not exist
 }
 
 // Member is a member of a group.
@@ -146,19 +150,21 @@ func (g *Group) lag() int64 {
 	return sum
 }
 
-// DescribeGroup returns the members, committed offsets and lag of a classic or consumer group.
+// DescribeGroup returns the members, committed offsets and lag of a group of any type.
 func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	g, err := groupMembers(ctx, c.adm, name)
+	g, err := c.members(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	if g.Type == shareGroup {
+		return g, c.readShareOffsets(ctx, g)
 	}
 	return g, g.readOffsets(ctx, c.adm)
 }
 
-// groupMembers describes a group without reading its offsets. It returns kerr.GroupIDNotFound if
-// the group does not exist.
+// groupMembers is members for classic, consumer and share groups.
 func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, error) {
 	if err := awaitCoordinator(ctx, func() error { return adm.FindGroupCoordinators(ctx, name)[name].Err }); err != nil {
 		return nil, err
@@ -184,7 +190,7 @@ func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	case !ok, g.Err == nil && g.State == "Dead":
 		return nil, kerr.GroupIDNotFound
 	case errors.Is(g.Err, kerr.GroupIDNotFound) && strings.Contains(g.ErrMessage, "not a classic group"):
-		return nil, errUnsupportedGroupType
+		return shareMembers(ctx, adm, name)
 	case g.Err != nil:
 		return nil, g.Err
 	}

@@ -81,7 +81,7 @@ func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, er
 
 // isCoordinator reports whether the records of a topic are decoded as those of a coordinator.
 func (p *recordPrinter) isCoordinator(topic string) bool {
-	return (topic == model.OffsetsTopic || topic == model.TxnTopic) && p.keyAs == "" && p.valueAs == ""
+	return model.InternalTopic(topic) && p.keyAs == "" && p.valueAs == ""
 }
 
 // finish flushes the output and reports missing fields. It returns an error if any records were
