@@ -44,4 +44,3 @@ func (s *dayDuration) Type() string { return "duration" }
 
 // timeExamples shows the forms that admin.ParseTime accepts.
 const timeExamples = "2026-11-01 or 2026-11-01T00:00:00Z"
-

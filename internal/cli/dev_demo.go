@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/loopback"
 )
 
@@ -79,14 +78,15 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: slog.LevelError}))
-	s, err := loadSettings(nil, []string{
+	src := &settingsSource{set: []string{
 		"listeners=PLAINTEXT://" + d.Broker + ",CONTROLLER://" + d.controller, "log.dirs=" + filepath.Join(dir, "data"),
 		"ottla.http.listener=" + d.Console,
 		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
 		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
-	}, log, config.Load)
+	}}
+	s, err := src.load(log)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
+	"ottla.dev/ottla/internal/cli/streamscmd"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/workertest"
@@ -40,7 +41,7 @@ func newHost() cli.Host {
 			return ctx.Err()
 		},
 	}
-	return cli.Host{SQL: sqlcmd.New, Services: services.New(func() connect.Plugins {
+	return cli.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(func() connect.Plugins {
 		return builtin.Plugins().With(connect.Plugins{Connectors: []connect.Connector{probe}})
 	})}
 }
