@@ -48,6 +48,9 @@ func TestRecordsSurviveStopsAndRestarts(t *testing.T) {
 			c.Start(1)
 			c.Restart(nodes)
 			produce("after")
+			if nodes > 1 && !testing.Short() { // slow: it waits for an election
+				c.Restart(1, 2, 3)
+			}
 			for len(got) < len(want) && ctx.Err() == nil {
 				client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 			}

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -70,6 +71,10 @@ type member struct {
 
 // The maximum times for a node to stop and to start.
 const stopTimeout, startTimeout = 30 * time.Second, 2 * time.Minute
+
+// lastStopTimeout replaces stopTimeout if no majority remains: a controlled shutdown then waits for a
+// controller in vain. The logs are closed cleanly in either case.
+const lastStopTimeout = 100 * time.Millisecond
 
 const maxNodes = 9
 
@@ -136,8 +141,20 @@ func (m *member) start(ctx context.Context) (err error) {
 }
 
 // stop stops nodes concurrently.
-func stop(nodes []*member) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+func (c *Cluster) stop(nodes []*member) error {
+	remaining := 0
+	for _, m := range c.nodes {
+		m.mu.Lock()
+		if m.node != nil && !slices.Contains(nodes, m) {
+			remaining++
+		}
+		m.mu.Unlock()
+	}
+	timeout := stopTimeout
+	if len(c.nodes) > 1 && remaining <= len(c.nodes)/2 {
+		timeout = lastStopTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
@@ -171,7 +188,7 @@ func (c *Cluster) ClusterID() string { return c.id }
 // Stop shuts the nodes with these IDs down cleanly. They keep their data and addresses for Start.
 func (c *Cluster) Stop(ids ...int) {
 	c.tb.Helper()
-	if err := stop(c.members(ids)); err != nil {
+	if err := c.stop(c.members(ids)); err != nil {
 		c.tb.Errorf("ottlatest: stopping nodes %v: %v", ids, err)
 	}
 }
@@ -208,7 +225,7 @@ func (c *Cluster) members(ids []int) (nodes []*member) {
 
 // Close stops the cluster before the test ends. It is safe to call more than once.
 func (c *Cluster) Close() {
-	if err := stop(c.nodes); err != nil {
+	if err := c.stop(c.nodes); err != nil {
 		c.tb.Errorf("ottlatest: stopping the cluster: %v", err)
 	}
 }
