@@ -111,6 +111,33 @@ func (q *Quorum) Voter(id int32) (QuorumReplica, error) {
 	return QuorumReplica{}, fmt.Errorf("node %d is not a voter; `ottla cluster voter list` shows them", id)
 }
 
+// silentAfter is how long a voter may have no contact with the leader before it counts as down, in
+// milliseconds.
+const silentAfter = 10_000
+
+// CheckRemoval returns an error if the voters that remain without one have no running majority. The
+// controller accepts such a change, after which it can commit nothing, not even its reversal.
+func (q *Quorum) CheckRemoval(id int32) error {
+	var now int64 // by the leader's clock
+	for _, r := range q.Replicas {
+		now = max(now, r.LastFetch)
+	}
+	var down []int32
+	remaining := slices.DeleteFunc(q.Voters(), func(r QuorumReplica) bool { return r.ID == id })
+	for _, r := range remaining {
+		if r.Role != RoleLeader && (r.LastFetch <= 0 || now-r.LastFetch > silentAfter) {
+			down = append(down, r.ID)
+		}
+	}
+	switch {
+	case len(remaining) == 0:
+		return fmt.Errorf("node %d is the only voter and cannot be removed", id)
+	case 2*len(down) >= len(remaining):
+		return fmt.Errorf("the quorum would lose its majority without node %d, because the leader has no contact with the voters %v; start or remove those first", id, down)
+	}
+	return nil
+}
+
 // Candidate returns the observer that would become the voter with a node ID. After a change of its
 // disk a node can be listed twice; the candidate is the replica that fetched last.
 func (q *Quorum) Candidate(id int32) (found QuorumReplica, err error) {

@@ -88,7 +88,7 @@ func newVoterRemove(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove ID",
 		Short:   "Remove a voter from the quorum",
-		Long:    "Removes a voter from the quorum. If the controller is running, it becomes an observer." + voterLong,
+		Long:    "Removes a voter from the quorum. If the controller is running, it becomes an observer.\nA majority of the remaining voters must be running." + voterLong,
 		Example: "  ottla cluster voter remove 2 --execute",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -101,8 +101,8 @@ func newVoterRemove(h Host, c *cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if len(q.Voters()) == 1 {
-					return fmt.Errorf("node %d is the only voter and cannot be removed", id)
+				if err := q.CheckRemoval(id); err != nil {
+					return err
 				}
 				return changeVoter(h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1, func() error { return a.RemoveVoter(ctx, r.ID, r.Directory) })
 			})

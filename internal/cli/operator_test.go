@@ -102,8 +102,8 @@ func TestFeaturesAndVoters(t *testing.T) {
 	s.until("cluster voter list", "(?m)^2\tobserver")
 	add := "cluster voter add 2 CONTROLLER://" + s.nodes[2].Addr("CONTROLLER")
 	s.finds(add, 0, `^would add voter 2 .*: a quorum of 2 tolerates 0 failures`, "dry run")
-	s.finds(add+" --execute", 0, "^added voter 2", "^$")
-	s.finds("cluster voter list", 0, "(?m)^2\tfollower\t.*CONTROLLER://127", "")
+	s.until(add+" --execute", "^added voter 2") // rejected until the observer has caught up
+	s.until("cluster voter list", "(?m)^2\tfollower\t.*CONTROLLER://127")
 	s.finds("cluster voter remove 2 --execute", 0, "^removed voter 2", "^$")
 	s.until("cluster voter list", "(?m)^2\tobserver")
 }
