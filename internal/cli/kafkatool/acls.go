@@ -55,6 +55,10 @@ func (c *call) acls(ctx context.Context) error {
 		return err
 	case action != "list" && len(resources) == 0:
 		return errors.New("you must provide at least one resource: --topic, --cluster, --group, --transactional-id, --delegation-token or --user-principal")
+	case c.has("idempotent") && !c.has("producer"):
+		return errors.New("--idempotent requires --producer")
+	case c.has("principal") && action != "list":
+		return errors.New("--principal requires --list; use --allow-principal or --deny-principal")
 	case c.has("producer") && !c.has("topic"), c.has("consumer") && (!c.has("topic") || !c.has("group")):
 		return errors.New("--producer requires --topic, and --consumer requires --topic and --group")
 	case (c.has("producer") || c.has("consumer")) && (c.has("operation") || c.has("deny-principal") || c.has("deny-host")):

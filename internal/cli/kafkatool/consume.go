@@ -6,9 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/admin"
@@ -92,7 +95,8 @@ func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
 	if props["allow.auto.create.topics"] != "false" && c.has("topic") {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
-	switch level := cmp.Or(c.get("isolation-level"), props["isolation.level"]); level {
+	level := cmp.Or(c.get("isolation-level"), props["isolation.level"])
+	switch level {
 	case "read_committed":
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	case "", "read_uncommitted":
@@ -120,30 +124,65 @@ func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
 	if props["enable.auto.commit"] == "false" {
 		return append(opts, kgo.DisableAutoCommit()), false, nil
 	}
-	return append(opts, kgo.AutoCommitMarks()), true, nil
+	return append(append(opts, commitLatest(level == "read_committed")...), kgo.AutoCommitMarks()), true, nil
+}
+
+// commitLatest returns the options that commit the position of a partition that starts at its end.
+// Otherwise a partition without records gets no offset, and the next run skips what arrives until then.
+func commitLatest(readCommitted bool) []kgo.Opt {
+	var client *kgo.Client // the assignment precedes the offsets
+	assigned := func(_ context.Context, cl *kgo.Client, _ map[string][]int32) { client = cl }
+	adjust := func(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+		list := kadm.NewClient(client).ListEndOffsets
+		if readCommitted {
+			list = kadm.NewClient(client).ListCommittedOffsets
+		}
+		const latest = -1
+		for topic, partitions := range offsets {
+			if !slices.ContainsFunc(slices.Collect(maps.Values(partitions)), func(o kgo.Offset) bool { return o.EpochOffset().Offset == latest }) {
+				continue
+			}
+			ends, _ := list(ctx, topic) // the client finds a missing end itself
+			commit := make(map[int32]kgo.EpochOffset)
+			for p, offset := range partitions {
+				if end, ok := ends.Lookup(topic, p); ok && end.Err == nil && end.Offset >= 0 && offset.EpochOffset().Offset == latest {
+					partitions[p], commit[p] = kgo.NewOffset().At(end.Offset), kgo.EpochOffset{Epoch: -1, Offset: end.Offset}
+				}
+			}
+			if len(commit) > 0 {
+				client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{topic: commit}, nil)
+			}
+		}
+		return offsets, nil
+	}
+	return []kgo.Opt{kgo.OnPartitionsAssigned(assigned), kgo.AdjustFetchOffsetsFn(adjust)}
 }
 
 // printRecords prints up to most records, and stops early if none arrives for the idle time. Negative
 // values mean no limit.
 func (c *call) printRecords(ctx context.Context, client *kgo.Client, f *formatter, most int64, idle time.Duration) (n int64, err error) {
-	out := bufio.NewWriterSize(c.Out, 64<<10)
+	out, warned := bufio.NewWriterSize(c.Out, 64<<10), ""
 	for n != most && err == nil {
 		poll, cancel := ctx, func() {}
 		if idle >= 0 {
 			poll, cancel = context.WithTimeout(ctx, idle)
 		}
 		fetches := client.PollRecords(poll, int(max(0, most-n)))
+		expired := poll.Err() != nil
 		cancel()
 		if ctx.Err() != nil {
 			return n, nil //nolint:nilerr // an interrupt is the normal end
 		}
 		for _, e := range fetches.Errors() {
 			switch {
-			case errors.Is(e.Err, context.DeadlineExceeded):
+			case expired && errors.Is(e.Err, context.DeadlineExceeded):
 				fmt.Fprintf(c.Err, "ERROR Error processing message, terminating consumer process: TimeoutException: no message within %v\n", idle)
 				return n, nil // as in Kafka
 			case !admin.IsTransientGroupError(e.Err):
 				return n, e.Err
+			case e.Err.Error() != warned: // the client retries, perhaps for ever
+				warned = e.Err.Error()
+				fmt.Fprintf(c.Err, "WARN %s\n", warned)
 			}
 		}
 		records := fetches.Records()

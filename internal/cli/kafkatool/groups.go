@@ -23,10 +23,15 @@ func (c *call) groups(ctx context.Context) error {
 	if err == nil && action != "list" {
 		_, err = c.oneOf("group", "all-groups")
 	}
-	if err == nil {
-		err = c.connect(ctx, 0)
+	switch {
+	case err != nil:
+		return err
+	case action == "delete" && c.has("topic"):
+		return errors.New("--delete removes whole groups and cannot be used with --topic; use --delete-offsets")
+	case c.has("dry-run") && action != "reset-offsets":
+		return errors.New("--dry-run requires --reset-offsets")
 	}
-	if err != nil {
+	if err := c.connect(ctx, 0); err != nil {
 		return err
 	}
 	names := c.all("group")

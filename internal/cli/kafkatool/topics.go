@@ -31,6 +31,8 @@ func (c *call) topics(ctx context.Context) error {
 	switch {
 	case !c.has("topic") && action != "list" && action != "describe":
 		return errors.New(`missing required argument "[topic]"`)
+	case len(c.all("topic")) > 1:
+		return errors.New("found multiple arguments for --topic, which takes one; in a pattern, separate names with commas")
 	case c.has("config") && action != "create":
 		return fmt.Errorf("--config cannot be used with --%s; use kafka-configs", action)
 	case action == "alter" && !c.has("partitions"):
