@@ -84,7 +84,7 @@ func (a *Acceptor) verify(req *messages.APReq, now time.Time) error {
 	}
 	key, err := a.key(&req.Ticket)
 	if err != nil || req.Ticket.Decrypt(key) != nil {
-		return fmt.Errorf("cannot decrypt a ticket for %s@%s (key version %d, encryption type %d) with the keytab of %s@%s",
+		return fmt.Errorf("cannot decrypt a ticket for %.256s@%.256s (key version %d, encryption type %d) with the keytab of %s@%s",
 			req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, req.Ticket.EncPart.KVNO, req.Ticket.EncPart.EType, a.name, a.realm)
 	}
 	ticket, auth := &req.Ticket.DecryptedEncPart, &req.Authenticator

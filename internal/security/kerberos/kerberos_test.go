@@ -134,6 +134,11 @@ func TestOnlyAValidTicketAuthenticates(t *testing.T) {
 			t.Errorf("a token truncated to %d bytes is accepted", i)
 		}
 	}
+	long := valid()
+	long.ticket.Realm, long.ticket.EncPart.Cipher = strings.Repeat("R", 10000), make([]byte, 100)
+	if _, err := authenticate(long, a.Begin(), nil); err == nil || len(err.Error()) > 1000 {
+		t.Errorf("a long unauthenticated name is not shortened for the log: %.100v", err)
+	}
 	short := valid()
 	short.ticket.EncPart.Cipher = []byte{1}
 	if _, err := authenticate(short, a.Begin(), nil); err == nil {
