@@ -22,4 +22,5 @@ ENV OTTLA_CONTAINER=true
 VOLUME /data /var/lib/kafka/data
 EXPOSE 9092 8080
 ENTRYPOINT ["/usr/bin/ottla-entrypoint"]
-CMD ["serve"]
+# Without arguments, the entry point starts a node that listens on all interfaces.
+CMD []

@@ -26,18 +26,7 @@ func TestImageScripts(t *testing.T) {
 	if out, err := exec.Command("sh", "-c", setUp, "sh", root).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for command, want := range map[string]string{
-		"":                                "/ottla serve 4",
-		"serve --quiet":                   "/ottla serve --quiet 4",
-		"topic list":                      "/ottla topic list",
-		"top":                             "/ottla top",
-		"--version":                       "/ottla --version",
-		"kafka-topics --list":             "/usr/bin/kafka-topics --list",
-		"/opt/kafka/bin/kafka-acls.sh -h": "/opt/kafka/bin/kafka-acls.sh -h",
-		"/etc/confluent/docker/run":       "/ottla serve 4",
-		"/etc/kafka/docker/run KAFKA_NODE_ID_COMMAND=":                               "/ottla serve",
-		"/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh": "/ottla serve 4",
-	} {
+	run := func(command, want string) {
 		cmd := &exec.Cmd{
 			Path: "/usr/bin/ottla-entrypoint", Args: append([]string{"entrypoint"}, strings.Fields(command)...), Dir: "/",
 			Env: []string{"PATH=/usr/bin:/bin", "KAFKA_NODE_ID_COMMAND=echo 4"}, SysProcAttr: &syscall.SysProcAttr{Chroot: root},
@@ -46,6 +35,25 @@ func TestImageScripts(t *testing.T) {
 			t.Errorf("%q: got %q, %v; want %q", command, out, err, want)
 		}
 	}
+	for command, want := range map[string]string{
+		"":                                "/ottla serve /dev/null 4",
+		"serve --quiet":                   "/ottla serve --quiet 4",
+		"topic list":                      "/ottla topic list",
+		"top":                             "/ottla top",
+		"--version":                       "/ottla --version",
+		"kafka-topics --list":             "/usr/bin/kafka-topics --list",
+		"/opt/kafka/bin/kafka-acls.sh -h": "/opt/kafka/bin/kafka-acls.sh -h",
+		"/etc/confluent/docker/run":       "/ottla serve /dev/null 4",
+		"/etc/kafka/docker/run KAFKA_NODE_ID_COMMAND=":                               "/ottla serve /dev/null",
+		"/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh": "/ottla serve /dev/null 4",
+	} {
+		run(command, want)
+	}
+	const generated = "/etc/kafka/kafka.properties"
+	check(t, os.WriteFile(filepath.Join(root, generated), []byte("# appended\n\nsuper.users=User:a"), 0o600))
+	run("/etc/confluent/docker/launch", "/ottla serve "+generated+" 4")
+	run("serve", "/ottla serve 4")
+	run("/opt/bitnami/scripts/kafka/run.sh --override a=b", "/ottla serve /opt/bitnami/kafka/config/server.properties --override a=b 4")
 	for dir, want := range map[string]uint32{"var/lib/kafka/data": 1000, "bitnami/kafka/data": 1001, "data": 0} {
 		info, err := os.Stat(filepath.Join(root, dir))
 		check(t, err)

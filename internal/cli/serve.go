@@ -54,12 +54,14 @@ func newServe(h Host) *cobra.Command {
   ottla serve --set listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://127.0.0.1:19093`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			configLevel := level
 			if src.env && !cmd.Flags().Changed("log-level") {
 				level = containerLogLevel()
+				configLevel = min(level, slog.LevelWarn) // a level meant for Kafka must not hide what is ignored
 			}
 			log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: level}))
 			src.file = strings.Join(args, "")
-			s, err := src.load(log)
+			s, err := src.load(slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: configLevel})))
 			if err != nil {
 				return err
 			}

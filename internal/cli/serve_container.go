@@ -171,12 +171,18 @@ func neededFiles(s *config.Config) map[string]uint32 {
 	const read, write = 4, 2
 	files := make(map[string]uint32)
 	for _, dir := range logDirPaths(s) {
-		dir, _ = existing(dir)
-		files[dir] = read | write
+		parent, _ := existing(dir)
+		files[parent] = read | write
 		entries, _ := os.ReadDir(dir) // the node reports any error
 		for _, e := range entries {
-			if _, partition := format.ParsePartition(e.Name()); partition || e.Name() == format.LockName {
-				files[filepath.Join(dir, e.Name())] = read | write
+			if format.IsClutter(e.Name()) {
+				continue
+			}
+			path := filepath.Join(dir, e.Name())
+			files[path] = read | write
+			inner, _ := os.ReadDir(path) // an earlier run as root may have added segments
+			for _, e := range inner {
+				files[filepath.Join(path, e.Name())] = read | write
 			}
 		}
 	}

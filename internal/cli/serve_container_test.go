@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,13 +28,18 @@ func TestTheDefaultLogDirectoryIsOnTheUsersVolume(t *testing.T) {
 func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 	t.Setenv(containerVariable, "true")
 	t.Setenv("KAFKA_LOG_DIRS", filepath.Join(t.TempDir(), "data"))
+	file := ""
 	load := func() *config.Config {
-		s, err := (&settingsSource{env: true}).load(slog.New(slog.DiscardHandler))
+		s, err := (&settingsSource{env: true, file: file}).load(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
+	if s := load(); s.Listeners()[0].Host != "127.0.0.1" || s.String(config.OttlaHTTPListener) != "127.0.0.1:8080" {
+		t.Errorf("a plain serve leaves loopback: %v", s.Static())
+	}
+	file = os.DevNull
 	if s := load(); s.Advertised()[0].String() != "PLAINTEXT://localhost:9092" || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
 		t.Errorf("the image's defaults: %v", s.Static())
 	}
@@ -52,5 +59,24 @@ func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
 			t.Errorf("CLUSTER_ID=%s: %v", step.id, err)
 		}
+	}
+}
+
+func TestTheDataOwnerNeedsEveryFileOfTheLogs(t *testing.T) {
+	props := config.Default()
+	dir := t.TempDir()
+	props["log.dirs"] = dir
+	segment, clutter := filepath.Join(dir, "t-0", "00000000000000000000.log"), filepath.Join(dir, "lost+found", "a")
+	for _, name := range []string{segment, clutter} {
+		if err := errors.Join(os.Mkdir(filepath.Dir(name), 0o700), os.WriteFile(name, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s, _, err := config.Load(props)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if files := neededFiles(s); len(files) != 3 || files[segment] == 0 {
+		t.Errorf("got %v, want the log directory, the partition and its segment", files)
 	}
 }

@@ -122,9 +122,12 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 	if src.env {
 		config.AddController(props)
 	}
-	ours = config.AddDefaults(props, inContainer())
-	if ours[string(config.OttlaHTTPListener)] && inContainer() && !slices.ContainsFunc(src.set, func(kv string) bool { return strings.HasPrefix(kv, "listeners=") }) {
-		props[string(config.OttlaHTTPListener)] = "0.0.0.0:8080" // a command that lists its listeners opens only those to the network
+	// The image's default command and start scripts pass an empty file. A plain serve stays on
+	// loopback, which matters on the host's network and in a pod.
+	public := inContainer() && src.file != ""
+	ours = config.AddDefaults(props, public)
+	if ours[string(config.OttlaHTTPListener)] && public {
+		props[string(config.OttlaHTTPListener)] = "0.0.0.0:8080"
 	}
 	return props, ours, nil
 }

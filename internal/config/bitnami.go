@@ -90,7 +90,7 @@ func (r *envReader) bitnamiMounted() bool {
 
 // bitnami applies the variables as Bitnami's image does.
 func (r *envReader) bitnami() {
-	r.bitnamiProperties()
+	r.bitnamiProperties(false)
 	// The image starts from Kafka's sample file, which is written for one broker.
 	for _, key := range []string{
 		"offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",
@@ -131,6 +131,29 @@ func (r *envReader) bitnami() {
 	}
 }
 
+// bitnamiOverFile applies the variables to a file that describes a whole node. It derives nothing
+// from them, but keeps a request for client certificates.
+func (r *envReader) bitnamiOverFile() {
+	var ignored []string
+	for _, name := range slices.Sorted(maps.Keys(r.vars)) {
+		rest, ok := strings.CutPrefix(name, "KAFKA_")
+		switch listener, auth := strings.CutSuffix(rest, "_CLIENT_AUTH"); {
+		case !ok || r.vars[name] == "" || forTheImage(rest) || strings.HasPrefix(rest, "CFG_"):
+		case auth && listener == "TLS":
+			r.Properties["ssl.client.auth"] = r.vars[name]
+		case auth && strings.HasPrefix(listener, "TLS_"):
+			r.Properties["listener.name."+strings.ToLower(strings.TrimPrefix(listener, "TLS_"))+".ssl.client.auth"] = r.vars[name]
+		case rest != "MOUNTED_CONF_DIR" && slices.Contains(strings.Fields(bitnamiSettings), rest):
+			ignored = append(ignored, name)
+		}
+	}
+	if len(ignored) > 0 {
+		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+", because a properties file defines the node")
+	}
+	r.JAASFile = r.bitnamiFile("kafka_jaas.conf")
+	r.bitnamiProperties(true)
+}
+
 // fallback sets a property that is not set yet, unless val is empty.
 func (r *envReader) fallback(key, val string) {
 	if _, set := r.Properties[key]; !set && val != "" {
@@ -139,7 +162,7 @@ func (r *envReader) fallback(key, val string) {
 }
 
 // bitnamiProperties converts the KAFKA_CFG_ variables and their aliases.
-func (r *envReader) bitnamiProperties() {
+func (r *envReader) bitnamiProperties(overFile bool) {
 	var ignored []string
 	names := r.vars.properties(r.Properties)
 	for _, name := range names {
@@ -147,19 +170,21 @@ func (r *envReader) bitnamiProperties() {
 			r.set(strings.NewReplacer("sasl.ssl", "sasl_ssl", "sasl.plaintext", "sasl_plaintext").Replace(propertyName(rest)), name, r.vars[name])
 		}
 	}
-	// Without process.roles Bitnami's image does not start, so such variables were written for Ottla.
-	forOttla := r.Properties["process.roles"] == "" && r.vars["KAFKA_PROCESS_ROLES"] == ""
+	// Bitnami's image neither starts without process.roles nor applies variables to a file, so such
+	// variables were written for another image, which needs no CFG_.
+	anyName := overFile || r.Properties["process.roles"] == "" && r.vars["KAFKA_PROCESS_ROLES"] == ""
 	renamed := map[string]string{"LOGS_DIRS": "log.dirs", "SEGMENT_BYTES": "log.segment.bytes", "MAX_MESSAGE_BYTES": "message.max.bytes"}
 	for _, name := range names {
 		rest := strings.TrimPrefix(name, "KAFKA_")
 		_, known := Lookup(propertyName(rest))
+		known = known || strings.HasPrefix(rest, "LISTENER_NAME_")
 		switch {
 		case strings.HasPrefix(rest, "CFG_"):
 		case renamed[rest] != "":
 			r.set(renamed[rest], name, r.vars[name])
-		case slices.Contains(strings.Fields(bitnamiAliases), rest), known && (forOttla || strings.HasPrefix(rest, "OTTLA_")):
+		case slices.Contains(strings.Fields(bitnamiAliases), rest), known && (anyName || strings.HasPrefix(rest, "OTTLA_")):
 			r.set(propertyName(rest), name, r.vars[name])
-		case known, strings.HasPrefix(rest, "LISTENER_NAME_"):
+		case known:
 			ignored = append(ignored, name)
 		}
 	}

@@ -124,7 +124,8 @@ func (l *loader) fail(key, val, format string, a ...any) {
 
 func (l *loader) warn(key, text string, note bool) {
 	val := l.c.static[key]
-	if p, ok := Lookup(key); !ok && (looksSecret(key) || looksSecret(val)) || ok && p.Sensitive() {
+	security := strings.HasPrefix(key, "ssl.") || strings.HasPrefix(key, "sasl.")
+	if p, ok := Lookup(key); !ok && (security || looksSecret(key) || looksSecret(val)) || ok && p.Sensitive() {
 		val = "[hidden]"
 	}
 	l.warnings = append(l.warnings, Warning{Key: key, Value: val, Text: text, Note: note})

@@ -66,8 +66,8 @@ func ReadEnvironment(environ []string, file map[string]string, readFile func(nam
 	switch {
 	case !r.Bitnami:
 		r.apache()
-	case len(r.Properties) > 0: // Bitnami's defaults and users would change what the file means
-		r.bitnamiProperties()
+	case r.Properties["process.roles"] != "": // Bitnami's defaults and users would change what a complete file means
+		r.bitnamiOverFile()
 	default:
 		r.bitnami()
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -143,5 +144,31 @@ func TestJAASFile(t *testing.T) {
 		if _, _, err := jvmWith(file).Load(Default()); err != nil {
 			t.Errorf("%s stops a node that does not need it: %v", file, err)
 		}
+	}
+}
+
+func TestAFileDoesNotDropVariablesThatRestrictAccess(t *testing.T) {
+	const whole, fragment = "process.roles", "num.partitions"
+	for _, c := range []struct{ inFile, environ, key, want, warning string }{
+		{whole, "KAFKA_AUTHORIZER_CLASS_NAME=x", "authorizer.class.name", "x", ""},
+		{whole, "KAFKA_LISTENER_NAME_A_SSL_CLIENT_AUTH=required", "listener.name.a.ssl.client.auth", "required", ""},
+		{whole, "KAFKA_TLS_CLIENT_AUTH=required", "ssl.client.auth", "required", ""},
+		{whole, "KAFKA_TLS_A_B_CLIENT_AUTH=required", "listener.name.a_b.ssl.client.auth", "required", ""},
+		{whole, "KAFKA_CLIENT_USERS=ann", "node.id", "1", "ignoring KAFKA_CLIENT_USERS, because a properties file defines the node"},
+		{fragment, "KAFKA_CFG_PROCESS_ROLES=broker KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_CFG_SSL_KEYSTORE_LOCATION=k", "ssl.client.auth", "required", ""},
+	} {
+		env, err := ReadEnvironment(strings.Fields("KAFKA_CFG_NODE_ID=1 "+c.environ), map[string]string{c.inFile: "1"}, fakeFiles{}.read)
+		if err != nil || env.Properties[c.key] != c.want || strings.Join(env.Warnings, "") != c.warning {
+			t.Errorf("%s: %s=%q, warnings %q, %v", c.environ, c.key, env.Properties[c.key], env.Warnings, err)
+		}
+	}
+}
+
+func TestWarningsHideTheValuesOfUnknownSecurityProperties(t *testing.T) {
+	props := Default()
+	props["sasl.pwd"], props["ssl.pin"] = "hunter2", "hunter2"
+	_, warnings, err := Load(props)
+	if text := fmt.Sprint(warnings); err != nil || !strings.Contains(text, "sasl.pwd") || strings.Contains(text, "hunter2") {
+		t.Errorf("%s, %v", text, err)
 	}
 }

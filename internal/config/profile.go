@@ -27,15 +27,15 @@ func Default() map[string]string {
 	}
 }
 
-// AddDefaults adds the properties of Default that are not set, and returns their keys. In a
-// container, a node whose listeners are not set accepts clients on all interfaces.
-func AddDefaults(props map[string]string, container bool) (added map[string]bool) {
+// AddDefaults adds the properties of Default that are not set, and returns their keys. If public
+// is set, a node whose listeners are not set accepts clients on all interfaces.
+func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
 	added = make(map[string]bool)
 	defaults := Default()
 	if props["broker.id"] != "" {
 		delete(defaults, "node.id")
 	}
-	if container && props["listeners"] == "" {
+	if public && props["listeners"] == "" {
 		defaults["listeners"] = "PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093"
 		defaults["advertised.listeners"] = "PLAINTEXT://localhost:9092"
 	}
