@@ -33,7 +33,8 @@ func (b *Builder) Describe() (string, error) { return b.graph().Describe() }
 func (b *Builder) Diagram() (string, error) { return b.graph().Diagram() }
 
 // An ErrorPolicy decides what happens to a record that cannot be decoded or encoded, that has an invalid
-// time, or for which a step returns an error. Panics are not handled.
+// time, or for which a step returns an error. Under every policy, a panic in a step or a serde makes Run
+// return an error with the stack, and commit nothing more.
 type ErrorPolicy struct {
 	skip, letters bool
 	topic         string

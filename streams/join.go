@@ -86,12 +86,21 @@ func joinTable[K, V, R, Out any](in *port[K, V], table Table[K, R], step string,
 	if in.rekeyed {
 		in.b.graph().Errorf("%s: an earlier step has computed the keys of the stream: call Repartition first, or MarkPartitioned if the keys are unchanged", step)
 	}
+	checkKeys(in, table.port, step)
 	out := withValues[Out](in, in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given))
 	key := func(e *engine.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		return engine.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
 	})
 	return Stream[K, Out]{out}
+}
+
+// checkKeys notes an error if the inputs of a join that cannot repartition them are not co-partitioned.
+func checkKeys[K, L, R any](left *port[K, L], right *port[K, R], step string) {
+	if differentSerdes(left.keys, right.keys) {
+		left.b.graph().Errorf("%s: the inputs have different key serdes, so equal keys are in different partitions: "+
+			"call UseSerde with the table's serde for a key of a new type, or write one input to a topic with the other's serde", step)
+	}
 }
 
 // JoinGlobal joins each record with the row whose key the function key returns, and drops the records
@@ -119,6 +128,10 @@ func joinGlobal[K, V, GK, R, Out any](in *port[K, V], table GlobalTable[GK, R], 
 
 // JoinTables returns the table with a row for each key that both tables have. A change of either table
 // changes the result, with the later of both times.
+//
+// If one record changes both tables, as when they are derived from the same table, call
+// [Table.Materialize] on the result before [GroupTableBy] or [JoinForeignKey]. They would otherwise retract
+// rows that the result never had.
 func JoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(L, R) V) Table[K, V] {
 	return joinTables(left, right, "JoinTables", engine.Sides{}, join, func(l *L, r *R) V { return join(*l, *r) })
 }
@@ -135,6 +148,7 @@ func OuterJoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join f
 
 func joinTables[K, L, R, V any](left Table[K, L], right Table[K, R], step string, outer engine.Sides, given any, combine func(*L, *R) V) Table[K, V] {
 	keys := left.port.keys
+	checkKeys(left.port, right.port, step)
 	out := withValues[V](left.port, left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given))
 	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
 		return engine.JoinChanges(t.Scope, right.lookup(t, keys), outer, combine, out.flow(t))
@@ -167,6 +181,7 @@ func LeftJoinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], 
 func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step, name string, given any, j *engine.ForeignJoin[K, L, F, R, V]) Table[K, V] {
 	b, g := left.port.b, left.port.b.graph()
 	j.Keys, j.ForeignKeys, j.Rights = formatOf(left.port.keys), formatOf(right.port.keys), formatOf(serdeOr(b, right.port.values))
+	j.Unhashed = graph.WindowBytes(right.port.keys)
 	subscriptions := topology.Output{Topic: name + "-subscription-registration", Internal: true}
 	responses := topology.Output{Topic: name + "-subscription-response", Internal: true}
 	g.AddRepartition(topology.Repartition{Name: subscriptions.Topic})

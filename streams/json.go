@@ -32,16 +32,31 @@ func (s *jsonSerde[T]) Decode(data []byte, v *T) error {
 	return json.Unmarshal(data, v)
 }
 
+// converts reports whether a type has the methods for both directions.
+func converts[Marshaler, Unmarshaler any](t reflect.Type) bool {
+	p := reflect.PointerTo(t)
+	return p.Implements(reflect.TypeFor[Marshaler]()) && p.Implements(reflect.TypeFor[Unmarshaler]())
+}
+
 // lostInJSON describes a part of a type that does not survive encoding and decoding, or returns "".
 func lostInJSON(t reflect.Type, seen map[reflect.Type]bool) string {
-	p := reflect.PointerTo(t)
-	if seen[t] || p.Implements(reflect.TypeFor[json.Marshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+	if seen[t] || converts[json.Marshaler, json.Unmarshaler](t) || converts[encoding.TextMarshaler, encoding.TextUnmarshaler](t) {
 		return ""
 	}
 	seen[t] = true
 	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+	case reflect.Map:
+		if k := t.Key(); k.Kind() != reflect.String && (k.Kind() < reflect.Int || k.Kind() > reflect.Uintptr) &&
+			!converts[encoding.TextMarshaler, encoding.TextUnmarshaler](k) {
+			return fmt.Sprintf("a map key of type %v", k)
+		}
 		return lostInJSON(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return lostInJSON(t.Elem(), seen)
+	case reflect.Interface:
+		if t.NumMethod() > 0 {
+			return fmt.Sprintf("a value of type %v", t)
+		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128:
 		return fmt.Sprintf("a value of type %v", t)
 	case reflect.Struct:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/streams"
+	"ottla.dev/ottla/streams/internal/graph"
 	"ottla.dev/ottla/streams/streamstest"
 )
 
@@ -103,15 +104,16 @@ func apply(table map[string]string, lines []line) {
 
 func byKey(a, b line) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) }
 
-func start(t *testing.T, name string, opts ...streamstest.Option) *streamstest.Driver {
+func start(t *testing.T, name string, batch int) *streamstest.Driver {
 	b := streams.NewBuilder()
 	programs()[name](b)
-	return streamstest.New(t, b, opts...)
+	(*graph.Builder)(b).LimitBatch(batch)
+	return streamstest.New(t, b)
 }
 
 // replay writes a script in runs of at most size records of one topic, and compares the output after each.
 func replay(t *testing.T, name string, script []step, size int, restart bool) {
-	d := start(t, name, streamstest.BatchSize(size))
+	d := start(t, name, size)
 	var allGot, allWant []line
 	gotTable, wantTable := map[string]string{}, map[string]string{}
 	for len(script) > 0 {
@@ -191,7 +193,7 @@ func TestInternalTopicsAreThoseOfKafkaStreams(t *testing.T) {
 					}
 				}
 			}
-			d := start(t, name)
+			d := start(t, name, 1)
 			for _, s := range script {
 				streamstest.WriteRecords(d, text(s.input.topic), s.input.record())
 				for topic := range topics {

@@ -33,8 +33,8 @@ func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K
 		}
 		d := r.declaration()
 		listed = append(listed, d)
-		if n.Shares = append(n.Shares, d.name); d.invalid {
-			b.graph().Errorf("store %q has a nil serde", d.name)
+		if n.Shares = append(n.Shares, d.name); d.problem != "" {
+			b.graph().Errorf("store %q %s", d.name, d.problem)
 		}
 		if d.exclusive || !b.graph().Declare(d) {
 			own = append(own, d.name)
@@ -238,7 +238,7 @@ func (c *Context[K, V]) EveryWallClock(interval time.Duration, f func(now time.T
 	c.p.wall = append(c.p.wall, s)
 }
 
-// OnClose calls f when the task stops on this instance. f must not use the Context or a store.
+// OnClose calls f when the task stops on this instance. f must not use the Context or a store, or panic.
 func (c *Context[K, V]) OnClose(f func()) { c.p.closers = append(c.p.closers, f) }
 
 // StreamTime returns the stream time of the processor, or the zero time if it has none yet.
@@ -255,9 +255,6 @@ func (c *Context[K, V]) Source() (topic string, offset int64) {
 	}
 	return c.p.task.Topic(), c.p.source.Offset
 }
-
-// RequestCommit requests a commit soon after the current call.
-func (c *Context[K, V]) RequestCommit() { c.p.task.Context.RequestCommit() }
 
 func timeOrZero(ms int64) time.Time {
 	if ms == engine.Start || ms == engine.End {

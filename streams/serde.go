@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/streams/internal/graph"
 )
 
 // A Serde converts keys or values to and from bytes. It never sees a null. It must be safe for
@@ -119,9 +121,9 @@ func (s windowSerde[K]) Append(dst []byte, w Windowed[K]) ([]byte, error) {
 }
 
 func (s windowSerde[K]) Decode(data []byte, w *Windowed[K]) error {
-	n := len(data) - s.suffix()
+	n := len(data) - s.WindowBytes()
 	if n < 0 {
-		return fmt.Errorf("got %d bytes for a windowed key of at least %d bytes", len(data), s.suffix())
+		return fmt.Errorf("got %d bytes for a windowed key of at least %d bytes", len(data), s.WindowBytes())
 	}
 	start := int64(binary.BigEndian.Uint64(data[len(data)-8:]))
 	if w.Start, w.End = timeOf(start), timeOf(start+s.size); s.session {
@@ -130,19 +132,11 @@ func (s windowSerde[K]) Decode(data []byte, w *Windowed[K]) error {
 	return s.key.Decode(data[:n], &w.Key)
 }
 
-func (s windowSerde[K]) suffix() int {
+func (s windowSerde[K]) WindowBytes() int {
 	if s.session {
 		return 16
 	}
 	return 8
-}
-
-// suffixOf returns the number of bytes at the end of a key that do not affect its partition.
-func suffixOf(serde any) int {
-	if w, ok := serde.(interface{ suffix() int }); ok {
-		return w.suffix()
-	}
-	return 0
 }
 
 // defaulted marks a type for which a step has used the default serde.
@@ -194,7 +188,7 @@ func inherit[T any](serde any) Serde[T] {
 // boxed gives an identity to a serde whose type cannot be compared.
 type boxed[T any] struct{ Serde[T] }
 
-func (b *boxed[T]) suffix() int { return suffixOf(b.Serde) }
+func (b *boxed[T]) WindowBytes() int { return graph.WindowBytes(b.Serde) }
 
 func identifiable[T any](serde Serde[T]) Serde[T] {
 	if reflect.ValueOf(serde).Comparable() {
@@ -210,8 +204,29 @@ func sameSerde[T any](a, b Serde[T]) bool {
 	return jsonA && jsonB || a == b
 }
 
+// differentSerdes reports whether two serdes are known and of different types. Equal keys then have
+// different bytes, and are in different partitions.
+func differentSerdes[T any](a, b Serde[T]) bool {
+	return a != nil && b != nil && reflect.TypeOf(unboxed(a)) != reflect.TypeOf(unboxed(b))
+}
+
+func unboxed[T any](serde Serde[T]) Serde[T] {
+	if b, ok := serde.(*boxed[T]); ok {
+		return b.Serde
+	}
+	return serde
+}
+
 func formatOf[T any](serde Serde[T]) engine.Format[T] {
-	return engine.Format[T]{Append: serde.Append, Decode: serde.Decode, Mutable: mutable(reflect.TypeFor[T]())}
+	// Stores pass their own header in dst, and a serde that drops it would corrupt them.
+	encode := func(dst []byte, v T) ([]byte, error) {
+		data, err := serde.Append(dst, v)
+		if err == nil && !bytes.HasPrefix(data, dst) {
+			err = fmt.Errorf("invalid serde %T: the result of Append must start with dst", unboxed(serde))
+		}
+		return data, err
+	}
+	return engine.Format[T]{Append: encode, Decode: serde.Decode, Mutable: mutable(reflect.TypeFor[T]())}
 }
 
 // mutable reports whether copies of a value can share memory that can be modified.

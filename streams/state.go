@@ -58,7 +58,7 @@ func (r reading[K, V]) at(s *State, key K, f func(topology.Reader, []byte) error
 		if err != nil {
 			return err
 		}
-		partition = topology.PartitionOf(raw[:len(raw)-suffixOf(r.keys)], count)
+		partition = topology.PartitionOf(raw[:len(raw)-graph.WindowBytes(r.keys)], count)
 	}
 	return s.stores().Read(r.store, partition, func(store topology.Reader) error { return f(store, raw) })
 }

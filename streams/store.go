@@ -3,6 +3,7 @@ package streams
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -16,8 +17,22 @@ type Resource interface{ declaration() *declaration }
 // declaration is the identity of a resource.
 type declaration struct {
 	name      string
-	exclusive bool // only one processor may use it
-	invalid   bool
+	exclusive bool   // only one processor may use it
+	problem   string // with its serdes
+}
+
+// problemOf describes why a serde does not suit a store, or returns "". What JSON loses would be in the
+// cache, and disappear at a restart.
+func problemOf[T any](serde Serde[T]) string {
+	if serde == nil {
+		return "has a nil serde"
+	}
+	if _, isJSON := serde.(*jsonSerde[T]); isJSON {
+		if lost := lostInJSON(reflect.TypeFor[T](), map[reflect.Type]bool{}); lost != "" {
+			return fmt.Sprintf("cannot hold %v as JSON, because it would lose %s: change the type or the serde", reflect.TypeFor[T](), lost)
+		}
+	}
+	return ""
 }
 
 // listedBy returns an error unless the processor was given the resource.
@@ -36,9 +51,9 @@ type Store[K, V any] struct {
 	values Serde[V]
 }
 
-// NewStore returns a Store.
+// NewStore returns a Store. With [JSON], the fields of its types must be exported or have the tag `json:"-"`.
 func NewStore[K, V any](name string, key Serde[K], value Serde[V]) Store[K, V] {
-	return Store[K, V]{&declaration{name: name, invalid: key == nil || value == nil}, key, value}
+	return Store[K, V]{&declaration{name: name, problem: cmp.Or(problemOf(key), problemOf(value))}, key, value}
 }
 
 func (s Store[K, V]) declaration() *declaration { return s.d }
@@ -134,7 +149,7 @@ type Timers[K any] struct {
 
 // NewTimers returns Timers that are kept in the store name.
 func NewTimers[K any](name string, key Serde[K]) Timers[K] {
-	return Timers[K]{&declaration{name: name, exclusive: true, invalid: key == nil}, key}
+	return Timers[K]{&declaration{name: name, exclusive: true, problem: problemOf(key)}, key}
 }
 
 func (t Timers[K]) declaration() *declaration { return t.d }

@@ -167,9 +167,10 @@ func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (*port[
 	return out, open
 }
 
-// Coalesce returns the table with at most one change of each key for each commit, as the record cache of
-// Kafka Streams does. It saves most of the work of later steps if keys change often. The final rows are
-// the same, but which of the earlier values appear depends on timing. The changes have no headers.
+// Coalesce returns the table with fewer changes, as the record cache of Kafka Streams does. It emits the
+// last change of each key at each commit, when its memory is full, and when a watermark advances. That
+// saves most of the work of later steps if keys change often. The final rows are the same, but which of
+// the earlier values appear depends on timing. The changes have no headers.
 func (t Table[K, V]) Coalesce() Table[K, V] {
 	out, open := coalesce(t.port)
 	return Table[K, V]{port: out, open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) }}

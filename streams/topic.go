@@ -95,7 +95,12 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V]) *port[K, V] {
 	out := &port[K, V]{b: b, keys: topic.Key, values: topic.Value}
 	if in.Topic = topic.Name; topic.Time != nil {
-		in.Time = func(r *topology.Record) int64 {
+		in.Time = func(r *topology.Record) (ms int64) {
+			defer func() {
+				if recover() != nil { // the task decodes the record again, and reports the panic
+					ms = -1
+				}
+			}()
 			var e engine.Event[K, V]
 			if topic.decode(r, nil, &e) != nil {
 				return -1
@@ -142,7 +147,7 @@ func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.In
 func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, changes bool) {
 	output := topology.Output{Topic: topic.Name, Internal: internal}
 	n := in.add(graph.Node{Step: step, Sink: &output})
-	keys, values, suffix := formatOf(topic.Key), formatOf(topic.Value), suffixOf(topic.Key)
+	keys, values, suffix := formatOf(topic.Key), formatOf(topic.Value), graph.WindowBytes(topic.Key)
 	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) engine.Flow[K, V] {
 		index := t.Output(output)
 		var r topology.Record
@@ -184,7 +189,7 @@ func repartition[K, V any](in *port[K, V], spec topology.Repartition, keys Serde
 
 // partitioned returns the events of a port in the partitions of their keys, with keys as its serde.
 func partitioned[K, V any](in *port[K, V], name string, keys Serde[K]) *port[K, V] {
-	if in.rekeyed {
+	if in.rekeyed || differentSerdes(in.keys, keys) {
 		return repartition(in, topology.Repartition{Name: name}, keys, false)
 	}
 	return recode(in, keys, in.values)

@@ -23,6 +23,8 @@ type ForeignJoin[K, L, F, R, V any] struct {
 	ForeignKey func(K, L) (F, bool)
 	Left       bool
 	Combine    func(L, *R) V
+	// Unhashed is the number of bytes at the end of a foreign key that do not affect its partition.
+	Unhashed int
 }
 
 const (
@@ -55,7 +57,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 	var oldBuf, newBuf, value []byte
 	send := func(foreign, key []byte, partition int32, e *Event[K, L]) error {
 		value = append(binary.BigEndian.AppendUint32(append(value[:0], formatVersion), uint32(partition)), key...)
-		return s.Context.Emit(output, &topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time})
+		return s.Context.EmitBy(output, &topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time}, foreign[:len(foreign)-j.Unhashed])
 	}
 	return Each(out, func(e *Event[K, L]) error {
 		key, err := keys.of(e.Key, &e.Meta)

@@ -172,6 +172,7 @@ func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *j
 func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 	*b.sequence = (*b.sequence + 1) & 0x7fffffff
 	stored := binary.BigEndian.AppendUint32([]byte(b.events.at(delimit(key), t)), uint32(*b.sequence))
+	b.store.expired = min(b.store.expired, string(stored[:timeSize])) // a late event must expire too
 	return string(stored), b.store.store.Put(stored, value, t)
 }
 

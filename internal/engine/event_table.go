@@ -165,6 +165,8 @@ func DecodeChange[K, V any](data []byte, f *Format[V], e *Event[K, V]) (err erro
 // Versions is a table that keeps the earlier values of its keys. An entry is
 //
 //	length | key | time → formatVersion | 0 for a tombstone, or 1 and the value
+//
+// Timers after the byte versionTimers prune the keys that get no further events.
 type Versions[K, V any] struct {
 	scope     *Scope
 	store     topology.Store
@@ -172,14 +174,19 @@ type Versions[K, V any] struct {
 	values    Format[V]
 	retention int64
 	highest   *int64
+	timers    Timers
 	buf       []byte
 }
+
+// versionTimers is above the first byte of every length.
+const versionTimers = "\xff"
 
 // NewVersions opens a store that keeps each value for retention after it was replaced.
 func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[V], retention int64) *Versions[K, V] {
 	return &Versions[K, V]{
 		scope: s, store: s.Context.Store(name), keys: keyer[K]{scope: s, format: keys}, values: values,
 		retention: retention, highest: s.Counter(name+"/time", Start),
+		timers: Timers{s, &schedule{Store: Prefixed(s.open(name), versionTimers), next: Start}},
 	}
 }
 
@@ -202,7 +209,7 @@ func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64)
 // ScanVersions calls f with the latest value of each key that has one, until f returns false.
 func ScanVersions(r topology.Reader, f topology.Visitor) error {
 	var last string
-	return r.ReverseScan(nil, nil, func(stored, data []byte, t int64) (bool, error) {
+	return r.ReverseScan(nil, []byte(versionTimers), func(stored, data []byte, t int64) (bool, error) {
 		if len(stored) < lengthSize+timeSize || len(data) < 2 || data[0] != formatVersion {
 			return false, errFormat
 		}
@@ -264,7 +271,13 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 		if err := v.store.Put([]byte(timeKey(prefix, e.Time)), data, e.Time); err != nil {
 			return err
 		}
-		if err := v.prune(prefix); err != nil {
+		if e.Null || latest.Time != Start {
+			err = v.timers.Set(floor(max(e.Time, latest.Time), minSegment)+minSegment, prefix)
+		}
+		if err == nil {
+			err = v.timers.Fire(*v.highest-v.retention, func(_ int64, prefix string) error { return v.prune(prefix) })
+		}
+		if err != nil {
 			return err
 		}
 		return out.Add(change)

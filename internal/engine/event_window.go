@@ -241,12 +241,13 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	var merged []entry
 	err := s.sessions.between(key, e.Time-s.Size, End, func(stored, data string) (bool, error) {
 		first, last := sessionBounds(stored)
+		if s.closes(last) <= s.clock.Now() { // it is retained, and may lie within an open one
+			return true, nil
+		}
 		if first >= sessionCloses(e.Time, s.Size) {
 			return false, nil
 		}
-		if s.closes(last) > s.clock.Now() {
-			merged, start, end = append(merged, entry{stored, cell{value: data}}), min(start, first), max(end, last)
-		}
+		merged, start, end = append(merged, entry{stored, cell{value: data}}), min(start, first), max(end, last)
 		return true, nil
 	})
 	if err != nil {

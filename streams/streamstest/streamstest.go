@@ -55,9 +55,6 @@ func Range(from, until time.Time) Option {
 	return func(s *settings) { s.driver.From, s.driver.Until = max(from.UnixMilli(), 0), max(until.UnixMilli(), 0) }
 }
 
-// BatchSize sets the maximum number of records that a step handles at once, from 1 to the default of 1,024.
-func BatchSize(records int) Option { return func(s *settings) { s.driver.Batch = records } }
-
 // A Driver runs a program.
 type Driver struct {
 	tb     testing.TB
@@ -70,7 +67,7 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	d := &Driver{tb: tb}
 	d.helper()()
 	s := settings{driver: driver.Config{
-		Partitions: map[string]int32{}, DefaultPartitions: 1, Batch: topology.MaxBatch, Now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
+		Partitions: map[string]int32{}, DefaultPartitions: 1, Now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
 	}}
 	for _, opt := range opts {
 		opt(&s)
@@ -79,16 +76,21 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	for _, count := range s.driver.Partitions {
 		fewest = min(fewest, count)
 	}
-	if fewest < 1 || s.driver.Batch < 1 || s.driver.Batch > topology.MaxBatch {
-		d.check(fmt.Errorf("invalid option: partition counts must be positive, and the batch size from 1 to %d", topology.MaxBatch))
+	if fewest < 1 {
+		d.check(fmt.Errorf("invalid partition count %d: it must be positive", fewest))
 	}
 	t, err := (*graph.Builder)(b).Topology(graph.Options{
-		Watermarks: s.watermarks, Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From, Batch: s.driver.Batch,
+		Watermarks: s.watermarks, Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From,
 	})
 	d.check(err)
 	d.driver, err = driver.New(t, s.driver)
 	if d.check(err); tb != nil {
 		tb.Cleanup(d.driver.Close)
+	}
+	for topic := range s.driver.Partitions {
+		if layout := d.driver.Layout(); layout.Index(topic) < 0 || layout.Topics[layout.Index(topic)].Role != topology.UserRole {
+			d.check(fmt.Errorf("invalid option Partitions: %q is no input or output topic of the program", topic))
+		}
 	}
 	return d
 }
@@ -201,13 +203,22 @@ func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams
 			raw.Value, err = topic.Value.Append([]byte{}, r.Value)
 		}
 		if err == nil {
-			err = d.driver.Write(topic.Name, raw)
+			err = d.write(topic.Name, raw, graph.WindowBytes(topic.Key))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return d.driver.Commit()
+}
+
+// write leaves the last bytes of the key out of the choice of the partition, as a step does for a window.
+func (d *Driver) write(topic string, r topology.Record, unhashed int) error {
+	layout := d.driver.Layout()
+	if i := layout.Index(topic); i >= 0 && r.Key != nil {
+		return d.driver.WriteTo(topic, topology.PartitionOf(r.Key[:len(r.Key)-unhashed], layout.Topics[i].Partitions), r)
+	}
+	return d.driver.Write(topic, r)
 }
 
 // Read returns the records that the program has written to a topic since the topic was last read, in
@@ -233,8 +244,8 @@ func Read[K, V any](d *Driver, topic streams.Topic[K, V]) (records []streams.Rec
 	return records
 }
 
-// ReadTable is like [Read], but returns the last value of each key. It leaves out the keys whose last record
-// is a tombstone, and null keys.
+// ReadTable is like [Read], but returns the last value of each key among those records. It leaves out the
+// keys whose last record is a tombstone, and null keys.
 func ReadTable[K comparable, V any](d *Driver, topic streams.Topic[K, V]) map[K]V {
 	d.helper()()
 	table := map[K]V{}

@@ -58,6 +58,7 @@ type Builder struct {
 	serdes       map[reflect.Type]any
 	onError      ErrorHandler
 	errs         []error
+	batch        int
 	frozen       atomic.Bool
 }
 
@@ -174,6 +175,21 @@ func (b *Builder) Values() map[reflect.Type]any {
 func (b *Builder) SetErrorHandler(h ErrorHandler) {
 	b.change()
 	b.onError = h
+}
+
+// LimitBatch sets the maximum number of records between two steps, for the tests that show that the
+// output does not depend on it.
+func (b *Builder) LimitBatch(records int) {
+	b.change()
+	b.batch = records
+}
+
+// WindowBytes returns the number of bytes at the end of a serde's keys that do not affect their partition.
+func WindowBytes(serde any) int {
+	if w, ok := serde.(interface{ WindowBytes() int }); ok {
+		return w.WindowBytes()
+	}
+	return 0
 }
 
 // Err returns the errors of the program.

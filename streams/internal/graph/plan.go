@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"cmp"
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
@@ -14,8 +15,6 @@ type Options struct {
 	Bounded bool
 	// From is the start of the run, or 0.
 	From int64
-	// Batch is the maximum number of records between two steps. 0 means topology.MaxBatch.
-	Batch int
 }
 
 // plan is a sub-topology with its nodes.
@@ -76,16 +75,13 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)
 	}
 	for _, p := range plans {
-		p.complete(o)
+		p.complete(o, cmp.Or(b.batch, topology.MaxBatch))
 	}
 	return plans
 }
 
-func (p *plan) complete(o Options) {
-	p.policy = engine.Policy{Batch: o.Batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
-	if o.Batch == 0 {
-		p.policy.Batch = topology.MaxBatch
-	}
+func (p *plan) complete(o Options, batch int) {
+	p.policy = engine.Policy{Batch: batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
 	if p.onError.Topic != "" {
 		p.addOutput(topology.Output{Topic: p.onError.Topic})
 	}

@@ -2,6 +2,8 @@ package graph
 
 import (
 	"cmp"
+	"fmt"
+	"runtime/debug"
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
@@ -32,6 +34,7 @@ type Hooks struct {
 
 func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 	t := &Task{plan: p, sources: make([][]func([]topology.Record) error, len(p.Inputs)), hooks: map[*Node]*Hooks{}, memo: map[any]any{}}
+	defer catch(ctx, nil, &err)
 	t.inputs = slices.Repeat([]int64{topology.Start}, len(p.Inputs))
 	policy := p.policy
 	policy.Fail = func(source *topology.Record, cause error) error { return p.onError.Handle(t, source, cause) }
@@ -55,6 +58,20 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 		return nil, t.err
 	}
 	return t, nil
+}
+
+// catch is deferred. It turns a panic of a user's function into an error, because the caller of Run cannot
+// recover on the task's goroutine. where may be nil.
+func catch(ctx topology.Context, where func() string, err *error) {
+	cause := recover()
+	if cause == nil {
+		return
+	}
+	place := fmt.Sprint("partition ", ctx.Partition())
+	if where != nil {
+		place = where()
+	}
+	*err = fmt.Errorf("%s: panic: %v\n\n%s", place, cause, debug.Stack())
 }
 
 // since skips the records before the start of a run, for a stream whose topic is also that of a table.
@@ -100,7 +117,10 @@ func Once[T any](t *Task, key any, create func() T) T {
 	return v.(T)
 }
 
-func (t *Task) Process(input int, batch []topology.Record) error {
+func (t *Task) Process(input int, batch []topology.Record) (err error) {
+	defer catch(t.Context, func() string {
+		return fmt.Sprintf("topic %s, partition %d, offsets %d to %d", t.Topic(), t.Context.Partition(), batch[0].Offset, batch[len(batch)-1].Offset)
+	}, &err)
 	t.current = input
 	for part := range slices.Chunk(batch, t.Batch) {
 		for _, source := range t.sources[input] {
@@ -112,7 +132,8 @@ func (t *Task) Process(input int, batch []topology.Record) error {
 	return nil
 }
 
-func (t *Task) Advance(input int, watermark int64) error {
+func (t *Task) Advance(input int, watermark int64) (err error) {
+	defer catch(t.Context, nil, &err)
 	t.inputs[input] = watermark
 	outputs := slices.Repeat([]int64{topology.End}, len(t.plan.Outputs))
 	for _, n := range t.plan.nodes {
@@ -143,7 +164,8 @@ func (t *Task) Advance(input int, watermark int64) error {
 	return nil
 }
 
-func (t *Task) Tick(now int64) error {
+func (t *Task) Tick(now int64) (err error) {
+	defer catch(t.Context, nil, &err)
 	for _, n := range t.plan.nodes {
 		if tick := t.hooks[n].Tick; tick != nil {
 			if err := tick(now); err != nil {
@@ -154,7 +176,8 @@ func (t *Task) Tick(now int64) error {
 	return nil
 }
 
-func (t *Task) Flush() error {
+func (t *Task) Flush() (err error) {
+	defer catch(t.Context, nil, &err)
 	for _, n := range t.plan.nodes {
 		if flush := t.hooks[n].Flush; flush != nil {
 			if err := flush(); err != nil {
