@@ -92,7 +92,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		q.Settings.Partitions = 1
 		for _, s := range q.scans {
 			_, n, _ := s.reader.Extent()
-			q.Settings.Partitions = max(q.Settings.Partitions, int32(n))
+			q.Settings.Partitions = max(q.Settings.Partitions, int32(min(n, maxPartitions)))
 		}
 	}
 	d := distributor{b, int64(q.Settings.Partitions)}
@@ -131,6 +131,13 @@ func (q *Query) Inputs() (topics []string) {
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics)
+}
+
+// TimedInputs returns the topics whose rows can be late, in order.
+func (q *Query) TimedInputs() []string {
+	return slices.DeleteFunc(q.Inputs(), func(topic string) bool {
+		return !slices.ContainsFunc(q.scans, func(s *scan) bool { return s.topic == topic && s.time != nil })
+	})
 }
 
 // Table describes the topic that the query writes.

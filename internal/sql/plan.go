@@ -313,6 +313,9 @@ func (d *planDecoder) step(step map[string]json.RawMessage) node {
 			d.fail("unknown field %q in the step %s", name, kind)
 		}
 	}
+	if !hasValidSizes(n) {
+		d.fail("the step %s has an invalid size", kind)
+	}
 	s, isScan := n.(*scan)
 	if inputs := inputsOf(n); !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
 		d.fail("the step %s lacks an input", kind)
@@ -321,6 +324,17 @@ func (d *planDecoder) step(step map[string]json.RawMessage) node {
 		s.layout[i].scan = s
 	}
 	return n
+}
+
+// hasValidSizes rejects the numbers with which a step would loop forever, or allocate without limit.
+func hasValidSizes(n node) bool {
+	switch n := n.(type) {
+	case *exchange:
+		return n.partitions >= 1 && n.partitions <= maxPartitions
+	case *window:
+		return n.slide > 0 && n.size > 0
+	}
+	return true
 }
 
 func (d *planDecoder) field(field any, data json.RawMessage) {

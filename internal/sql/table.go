@@ -66,6 +66,10 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	p, r := &project{base: b.base(name.Span), input: s}, relation{name: name.Text, scan: s}
 	var keys []*expr
 	for _, c := range t.Columns {
+		if c.Type != "" && c.Type != "json" && !isOperation("::"+c.Type) {
+			b.fail(name.Span, "unknown type %q in the stored definition of %q; if a newer release wrote it, upgrade this client", c.Type, t.Name)
+			return &single{}, relation{}
+		}
 		col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted || c.Type == ""}})
 		switch pseudo := slices.Contains(PseudoColumns(), c.Name); {
 		case c.Star:

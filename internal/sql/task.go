@@ -26,6 +26,7 @@ type task struct {
 	pointers []*kgo.Record
 	heard    int64 // the wall time of the last record
 	warned   bool
+	late     bool // a row has been late since the task was opened
 }
 
 // taskScan is a scan in a task.
@@ -164,7 +165,8 @@ func (t *task) Advance(input int, watermark int64) (err error) {
 }
 
 // Tick reports likely mistakes in the query once, when the task first pauses.
-func (t *task) Tick(now int64) error {
+func (t *task) Tick(now int64) (err error) {
+	defer contain(&err)
 	const pause = 1000
 	if t.warned || t.heard == 0 || now-t.heard < pause {
 		return nil
@@ -191,7 +193,10 @@ func (t *task) Flush() (err error) {
 	err = env.Flush()
 	if env.Budget.SetLimit(2 * t.ctx.CacheBytes()); env.Late > 0 {
 		t.ctx.Late(env.Late)
-		env.Late = 0
+		if env.Late = 0; !t.late {
+			t.late = true
+			t.run.Warn("rows were late, and may be missing from the result; SHOW QUERIES counts them, and the options grace and idle set how long to wait")
+		}
 	}
 	for kind := range badKinds {
 		var most int64 // a record counts once, even if several scans read it

@@ -295,6 +295,39 @@ func TestDeclaredTable(t *testing.T) {
 	}
 }
 
+func TestInvalidCatalogEntries(t *testing.T) {
+	table := sql.Table{Name: "d", Topic: "t", Columns: []sql.TableColumn{{Name: "id", Type: "decimal128"}}}
+	if _, err := planView(t, small, []sql.Table{table}, `CREATE MATERIALIZED VIEW v AS SELECT id FROM d`); err == nil || !strings.Contains(err.Error(), "unknown type") {
+		t.Errorf("a table with an unknown type: got %v", err)
+	}
+	v, err := planView(t, small, nil, `CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, _timestamp, INTERVAL '1 s') GROUP BY window_end`)
+	must(t, err)
+	for from, to := range map[string]string{`"partitions":1`: `"partitions":2000000001`, `"slide":`: `"slide":-`} {
+		if _, err := sql.DecodePlan([]byte(strings.Replace(string(v.Plan), from, to, 1))); err == nil || !strings.Contains(err.Error(), "invalid size") {
+			t.Errorf("a plan with %s: got %v", to, err)
+		}
+	}
+}
+
+func TestLateRowsOfAViewAreLoggedOnce(t *testing.T) {
+	v, err := planView(t, topics{"t": nil}, nil, `CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, ms, INTERVAL '1 s') GROUP BY window_end`)
+	must(t, err)
+	plan, err := sql.DecodePlan(v.Plan)
+	must(t, err)
+	var warnings []string
+	top := plan.Topology(sql.TaskOptions{Warn: func(text string) { warnings = append(warnings, text) }})
+	d, err := driver.New(top, driver.Config{Now: wallClock.UnixMilli(), DefaultPartitions: 1})
+	must(t, err)
+	defer d.Close()
+	for _, r := range jsonTopic(`{"ms":9000}`, `{"ms":1}`, `{"ms":2}`) {
+		write(t, d, "t", r)
+		must(t, d.Commit())
+	}
+	if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "rows were late") {
+		t.Errorf("got %q", warnings)
+	}
+}
+
 var update = flag.Bool("update", false, "write the test data of the current plan version, if it does not exist")
 
 // A stored is a query of a released plan version, stopped in the middle of its input.

@@ -138,10 +138,11 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 		return cfg, err
 	}
 	if cfg.StateDir == "" {
-		cfg.StateDir = filepath.Join(os.TempDir(), fmt.Sprint("ottla-sql-", os.Getuid()))
-		if cache, err := os.UserCacheDir(); err == nil {
-			cfg.StateDir = filepath.Join(cache, "ottla", "sql")
+		cache, err := os.UserCacheDir() // another user could own a fixed name in the temporary directory
+		if err != nil {
+			return cfg, fmt.Errorf("no default state directory (%w); set ottla.sql.state.dir", err)
 		}
+		cfg.StateDir = filepath.Join(cache, "ottla", "sql")
 	}
 	cfg.Client, err = client.Options(props, vfs.OS())
 	cfg.Client = append(cfg.Client, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")))

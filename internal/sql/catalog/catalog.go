@@ -49,7 +49,8 @@ type Entry struct {
 	// Dropping asks the runners to stop the query.
 	Dropping bool `json:"dropping,omitempty"`
 
-	Table    sql.Table       `json:"table"` // the topic that a query writes, or that a table reads
+	Table    sql.Table       `json:"table"`              // the topic that a query writes, or that a table reads
+	TopicID  []byte          `json:"topic_id,omitempty"` // of the topic that was created for a view, if the cluster has IDs
 	Inputs   []string        `json:"inputs,omitempty"`
 	Settings sql.Settings    `json:"settings,omitzero"`
 	Plan     json.RawMessage `json:"plan,omitempty"`
@@ -62,6 +63,11 @@ func (e *Entry) Key() string { return e.Name + "/" + e.ID }
 
 // Application returns the ID of the query's consumer group, and the prefix of its internal topics.
 func (e *Entry) Application() string { return Topic + "-" + e.Name + "-" + e.ID }
+
+// Owns reports whether the topic with the view's name and this ID may be the one that was created for it.
+func (e *Entry) Owns(topicID [16]byte) bool {
+	return len(e.TopicID) == 0 || topicID == [16]byte{} || string(e.TopicID) == string(topicID[:])
+}
 
 // A Catalog is the state of the topic up to an offset. The zero value is empty.
 type Catalog struct {

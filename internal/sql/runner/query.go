@@ -10,6 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
@@ -32,11 +35,12 @@ type query struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	mu      sync.Mutex
-	app     *runtime.App // nil between attempts
-	timed   bool
-	failure error // of the last attempt
-	totals  totals
+	mu        sync.Mutex
+	app       *runtime.App // nil between attempts
+	timed     bool
+	failure   error // of the last attempt
+	recovered bool  // the current attempt was seen running
+	totals    totals
 }
 
 // totals are the counts of all attempts.
@@ -82,14 +86,21 @@ func (q *query) run() {
 func (q *query) attempt() (err error) {
 	app, timed, err := q.open()
 	if err == nil {
+		_, err = q.checkTopic() // a broker may not know a new topic yet
+	}
+	if err == nil {
 		q.mu.Lock()
 		q.app, q.timed = app, timed
 		q.mu.Unlock()
-		err = app.Run(q.ctx)
+		if err = app.Run(q.ctx); err != nil {
+			if missing, _ := q.checkTopic(); missing {
+				err = fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name)
+			}
+		}
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.app, q.failure = nil, err; app != nil {
+	if q.app, q.failure, q.recovered = nil, err, false; app != nil {
 		q.totals = q.totals.plus(app.Status())
 	}
 	if err != nil {
@@ -98,7 +109,34 @@ func (q *query) attempt() (err error) {
 	return err
 }
 
-func (q *query) open() (_ *runtime.App, timed bool, _ error) {
+// checkTopic rejects a topic that has only the name of the view. It may be another user's, and it
+// lacks the rows that the query has written so far.
+func (q *query) checkTopic() (missing bool, _ error) {
+	if q.Kind != catalog.View {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(q.ctx, requestTimeout)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &q.Name}}
+	resp, err := req.RequestWith(ctx, q.runner.client)
+	if err != nil {
+		return false, fmt.Errorf("cannot describe topic %s: %w", q.Name, err)
+	}
+	for _, t := range resp.Topics {
+		if missing = t.ErrorCode == kerr.UnknownTopicOrPartition.Code; !q.Owns(t.TopicID) {
+			return false, fmt.Errorf("topic %s is not the one that was created for the view; drop the view, which keeps the topic", q.Name)
+		}
+	}
+	return missing, nil
+}
+
+func (q *query) open() (_ *runtime.App, timed bool, err error) {
+	defer func() { // the plan comes from a topic, and the runner may be inside a broker
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("invalid plan: %v", cause)
+		}
+	}()
 	cfg := q.runner.cfg
 	if q.Version > catalog.Version {
 		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it", q.Version, catalog.Version)
@@ -130,6 +168,7 @@ func (q *query) progress() (catalog.Progress, totals) {
 	if q.app != nil {
 		s = q.app.Status()
 	}
+	q.recovered = q.recovered || s.State == runtime.Running
 	switch s.State {
 	case runtime.Running:
 		p.State = catalog.Running
@@ -139,7 +178,7 @@ func (q *query) progress() (catalog.Progress, totals) {
 		p.State = catalog.Rebalancing
 	}
 	if q.failure != nil {
-		if p.LastError = q.failure.Error(); s.State != runtime.Running && s.State != runtime.Restoring {
+		if p.LastError = q.failure.Error(); !q.recovered && s.State != runtime.Restoring {
 			p.State = catalog.Failed
 		}
 	}

@@ -19,7 +19,10 @@ var errNotAdministrator = errors.New("permission denied: creating or dropping vi
 	catalog.Topic + ". That is an administrator's right, because a runner reads and writes topics with its own permissions")
 
 // access is what the user may do with a topic.
-type access struct{ exists, read, write bool }
+type access struct {
+	exists, read, write bool
+	id                  [16]byte
+}
 
 func (c *call) access(ctx context.Context, topic string) (access, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -41,7 +44,7 @@ func (c *call) access(ctx context.Context, topic string) (access, error) {
 		may := func(op kmsg.ACLOperation) bool {
 			return t.AuthorizedOperations == math.MinInt32 || t.AuthorizedOperations&(1<<op) != 0
 		}
-		return access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite)}, nil
+		return access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite), t.TopicID}, nil
 	}
 }
 

@@ -141,6 +141,12 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	if q.HasUnboundedJoin() {
 		c.options.Warn("a join has no time bound, so its state grows with every row of its inputs")
 	}
+	for _, topic := range q.TimedInputs() {
+		if slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.Kind != catalog.Table && other.Table.Topic == topic }) {
+			c.options.Warn(fmt.Sprintf("a persistent query writes %s, so its rows can arrive out of order or after a pause, and be late for this query; "+
+				"to avoid that, put both into one query with WITH", topic))
+		}
+	}
 	if c.awaitRunner(ctx, first); e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
 	}
@@ -174,30 +180,37 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	if e.Table.Keyed {
 		configs = map[string]string{"cleanup.policy": "compact", "segment.bytes": "67108864"}
 	}
-	err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
+	id, err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return syntax.Errorf(s.Source, s.Name.Span, "topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one", e.Name)
 	} else if err != nil {
 		return err
 	}
-	var unknown unknownOutcome
-	if err = c.register(ctx, e); err != nil && !errors.As(err, &unknown) {
-		return errors.Join(err, c.deleteTopic(context.WithoutCancel(ctx), e.Name))
+	if id != [16]byte{} {
+		e.TopicID = id[:]
 	}
-	return err
+	var unknown unknownOutcome
+	switch err = c.register(ctx, e); {
+	case err == nil:
+		return nil
+	case errors.As(err, &unknown):
+		return fmt.Errorf("%w; if it was not, delete its empty topic with `ottla topic delete %s`", err, e.Name)
+	}
+	return errors.Join(err, c.deleteTopic(context.WithoutCancel(ctx), e))
 }
 
-func (c *call) createTopic(ctx context.Context, name string, partitions int32, replicas int16, configs map[string]string) error {
+func (c *call) createTopic(ctx context.Context, name string, partitions int32, replicas int16, configs map[string]string) (id [16]byte, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	values := map[string]*string{}
 	for key, v := range configs {
 		values[key] = &v
 	}
-	if resp, err := kadm.NewClient(c.client).CreateTopic(ctx, partitions, replicas, values, name); err != nil {
-		return fmt.Errorf("cannot create topic %s: %w", name, admin.WithMessage(err, resp.ErrMessage))
+	resp, err := kadm.NewClient(c.client).CreateTopic(ctx, partitions, replicas, values, name)
+	if err != nil {
+		return id, fmt.Errorf("cannot create topic %s: %w", name, admin.WithMessage(err, resp.ErrMessage))
 	}
-	return nil
+	return resp.ID, nil
 }
 
 // createCatalog creates the topics of package catalog, and reports whether one was missing.
@@ -216,7 +229,7 @@ func (c *call) createCatalog(ctx context.Context) (created bool, _ error) {
 		if topic == catalog.ReportTopic {
 			configs = map[string]string{"cleanup.policy": "delete", "retention.ms": "600000", "segment.ms": "600000", "message.timestamp.type": "LogAppendTime"}
 		}
-		switch err := c.createTopic(ctx, topic, 1, int16(min(len(brokers), 3)), configs); {
+		switch _, err := c.createTopic(ctx, topic, 1, int16(min(len(brokers), 3)), configs); {
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s", errNotAdministrator, catalog.Topic)
 		case err != nil && !errors.Is(err, kerr.TopicAlreadyExists):

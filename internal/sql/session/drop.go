@@ -8,9 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -95,14 +96,32 @@ func (c *call) stop(ctx context.Context, e catalog.Entry) error {
 	if err := runtime.Reset(ctx, c.client, plan); err != nil || e.Kind != catalog.View {
 		return err
 	}
-	return c.deleteTopic(ctx, e.Name)
+	return c.deleteTopic(ctx, e)
 }
 
-func (c *call) deleteTopic(ctx context.Context, name string) error {
+// deleteTopic deletes the topic of a view by its ID, because another topic may have taken its name.
+func (c *call) deleteTopic(ctx context.Context, e catalog.Entry) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	if _, err := kadm.NewClient(c.client).DeleteTopic(ctx, name); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return fmt.Errorf("cannot delete topic %s: %w", name, err)
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.TopicNames, req.Topics = []string{e.Name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &e.Name}}
+	if len(e.TopicID) > 0 {
+		req.TopicNames, req.Topics[0].Topic = nil, nil
+		copy(req.Topics[0].TopicID[:], e.TopicID)
+	}
+	resp, err := req.RequestWith(ctx, c.client)
+	if err == nil && len(resp.Topics) != 1 {
+		err = admin.ErrNoResult
+	} else if err == nil {
+		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	}
+	switch {
+	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.UnknownTopicOrPartition):
+		if a, err := c.access(ctx, e.Name); err == nil && a.exists && !e.Owns(a.id) {
+			c.options.Warn(fmt.Sprintf("topic %s was kept, because it is not the one that was created for the view", e.Name))
+		}
+	case err != nil:
+		return fmt.Errorf("cannot delete topic %s: %w", e.Name, err)
 	}
 	return nil
 }

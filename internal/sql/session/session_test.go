@@ -1,6 +1,9 @@
 package session_test
 
 import (
+	"context"
+	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
@@ -66,4 +70,64 @@ func TestSessionFromClientOptions(t *testing.T) {
 	if all, err := s.Queries(t.Context()); err != nil || len(all) != 1 || all[0].Name != "v" || all[0].State != "no runner" {
 		t.Errorf("got %+v, %v", all, err)
 	}
+}
+
+func TestAViewOwnsOnlyTheTopicThatWasCreatedForIt(t *testing.T) {
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	options := []kgo.Opt{kgo.SeedBrokers(ottlatest.NewCluster(t).Bootstrap()...)}
+	s := session.New(options, time.Minute)
+	client, err := s.Connect()
+	must(nil, err)
+	defer client.Close()
+	adm := kadm.NewClient(client)
+	run := func(statement string) (warnings string) {
+		t.Helper()
+		statements, err := syntax.Parse(statement)
+		must(nil, err)
+		must(s.Execute(t.Context(), statements[0], sql.Options{Warn: func(text string) { warnings += text }}, nil))
+		return warnings
+	}
+	await := func(want string, get func() (any, error)) {
+		t.Helper()
+		for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+			if got := fmt.Sprintln(get()); strings.Contains(got, want) {
+				return
+			} else if time.Since(start) > time.Minute {
+				t.Fatalf("got %s, want %s", got, want)
+			}
+		}
+	}
+	topics := func() (any, error) {
+		names, err := s.Names(t.Context())
+		return strings.Join(names, " ") + ".", err
+	}
+	must(adm.CreateTopic(t.Context(), 1, 1, nil, "t"))
+	await("t.", topics)
+	run(`CREATE TABLE t (x text)`) // creates the catalog, so that the next statement does not wait for a runner
+	run(`CREATE MATERIALIZED VIEW v AS SELECT _timestamp, x FROM t`)
+	await("t v.", topics)
+	const windows = `CREATE MATERIALIZED VIEW w AS SELECT count(*) AS n FROM TUMBLE(v, _timestamp, INTERVAL '1 s') GROUP BY window_end`
+	if got := run(windows); !strings.Contains(got, "a persistent query writes v") {
+		t.Errorf("windows over a view: got the warnings %q", got)
+	}
+	await("t v w.", topics)
+	run(`DROP MATERIALIZED VIEW w`)
+	must(adm.DeleteTopic(t.Context(), "v"))
+	await("t.", topics)
+	must(adm.CreateTopic(t.Context(), 1, 1, nil, "v"))
+	await("t v.", topics)
+
+	r, err := runner.Start(runner.Config{Client: options, StateDir: t.TempDir(), Memory: 8 << 20, Log: slog.New(slog.DiscardHandler)})
+	must(nil, err)
+	defer func() { must(nil, r.Close(context.Background())) }()
+	await("topic v is not the one", func() (any, error) { return s.Queries(t.Context()) })
+	if got := run(`DROP MATERIALIZED VIEW v`); !strings.Contains(got, "topic v was kept") {
+		t.Errorf("DROP: got the warnings %q", got)
+	}
+	await("t v.", topics)
 }
