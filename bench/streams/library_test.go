@@ -1,0 +1,147 @@
+package streams_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc64"
+	"math/rand/v2"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/testbed"
+)
+
+// library is the command line of a program that runs the jobs.
+type library struct {
+	name, program string
+	args          []string
+}
+
+func (g *rig) libraries() []library {
+	app := filepath.Join(g.b.TempDir(), "app")
+	testbed.Run(g.b, exec.Command("go", "build", "-o", app, "./app"))
+	jvm := append([]string{"-Xmx256m"}, g.java("Jobs", "org.apache.kafka:kafka-streams:4.4.0")...)
+	return []library{
+		{"Ottla", app, []string{g.broker.Addr, g.b.TempDir()}},
+		{"Kafka Streams", testbed.Program(g.b, "java"), append(jvm, g.broker.Addr, g.b.TempDir())},
+	}
+}
+
+// fillWords writes lines of four words. The first quarter of the possible words makes half of the text.
+func (g *rig) fillWords(topic string, lines, vocabulary int) {
+	g.create(topic)
+	r := rand.New(rand.NewPCG(3, 4))
+	word := func() int { f := r.Float64(); return int(f * f * float64(vocabulary)) }
+	g.fill(lines, func(i int) *kgo.Record {
+		return &kgo.Record{Topic: topic, Key: strconv.AppendInt(nil, int64(i), 10), Value: fmt.Appendf(nil, "word%d word%d word%d word%d", word(), word(), word(), word())}
+	})
+}
+
+// BenchmarkLibrary prints a row for each job, with the medians of package streams and of Kafka Streams.
+func BenchmarkLibrary(b *testing.B) {
+	g := newRig(b)
+	libraries, bids := g.libraries(), g.fillNexmark()
+	g.fillWords("words", *events/4, 10_000)
+	g.fillWords("rare", *events/8, 20_000_000)
+	fmt.Println("| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|")
+	for _, j := range []struct {
+		name, job, input string
+		records, total   int
+	}{
+		{"Count in windows", "windows", "bid", bids, bids},
+		{"Word count", "words", "words", *events / 4, *events / 4 * 4},
+		{"Word count, large state", "words", "rare", *events / 8, *events / 8 * 4},
+	} {
+		if !selected(j.name) {
+			continue
+		}
+		ottla, java := g.serve(libraries[0].program, libraries[0].args...), g.serve(libraries[1].program, libraries[1].args...)
+		runs := g.alternate(j.name, func() result { return g.count(ottla, j.job, j.input, j.total) }, func() result { return g.count(java, j.job, j.input, j.total) })
+		ottla.Kill()
+		java.Kill()
+		pair := func(of func(result) time.Duration) string {
+			seconds := func(r result) float64 { return of(r).Seconds() }
+			return fmt.Sprintf("%.1f and %.1f", median(runs[0], seconds), median(runs[1], seconds))
+		}
+		ours, theirs := rate(j.records, runs[0]), rate(j.records, runs[1])
+		fmt.Printf("| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n", j.name, ours, theirs, ours/theirs, memory(runs[0]), memory(runs[1]), memory(runs[0])/memory(runs[1]),
+			pair(func(r result) time.Duration { return r.broker }), pair(func(r result) time.Duration { return r.first }))
+	}
+}
+
+// count runs a job until its counts add up to total. The digest is that of the last count of each key.
+func (g *rig) count(s *server, job, input string, total int) (r result) {
+	out, pid, broker := g.output(), s.Cmd.Process.Pid, g.broker.Cmd.Process.Pid
+	g.peakMemory(pid)
+	start, cpu, brokerCPU := time.Now(), g.cpu(pid), g.cpu(broker)
+	s.send(job, out, input, out)
+	counts, sum := map[string]uint64{}, uint64(0)
+	g.read(out, func(record *kgo.Record) bool {
+		if r.first == 0 {
+			r.first = time.Since(start)
+		}
+		n := binary.BigEndian.Uint64(record.Value)
+		sum, counts[string(record.Key)] = sum+n-counts[string(record.Key)], n
+		return sum >= uint64(total)
+	})
+	r.cpu, r.broker, r.memory = g.cpu(pid)-cpu, g.cpu(broker)-brokerCPU, g.peakMemory(pid)
+	s.send("stop")
+	s.await("stopped " + out)
+	g.discard(out)
+	var digest uint64
+	for key, n := range counts {
+		digest += crc64.Checksum(binary.BigEndian.AppendUint64([]byte(key), n), crc64.MakeTable(crc64.ECMA))
+	}
+	r.digest = fmt.Sprintf("%d keys, %x", len(counts), digest)
+	return r
+}
+
+// BenchmarkLatency prints, for a word count with large state, the time from a record to its committed
+// count at 20 records a second, and from a restart after kill -9 to the next count.
+func BenchmarkLatency(b *testing.B) {
+	g := newRig(b)
+	fmt.Println("| Library | Latency, median | Maximum | Restart after kill -9 |")
+	fmt.Println("|---|---|---|---|")
+	for i, l := range g.libraries() {
+		input, out := fmt.Sprint("words", i), g.output()
+		g.fillWords(input, *events/8, 20_000_000)
+		cl := g.newClient(kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		probe := func(words ...string) (latencies []time.Duration) {
+			sent := map[string]time.Time{}
+			for n, word := range words {
+				sent[word] = time.Now().Add(time.Duration(n) * 50 * time.Millisecond)
+				time.AfterFunc(time.Until(sent[word]), func() {
+					g.client.Produce(b.Context(), &kgo.Record{Topic: input, Key: []byte(word), Value: []byte(word)}, nil)
+				})
+			}
+			g.poll(cl, func(r *kgo.Record) bool {
+				if at, ok := sent[string(r.Key)]; ok {
+					latencies = append(latencies, time.Since(at).Round(time.Millisecond))
+				}
+				return len(latencies) == len(words)
+			})
+			return slices.Sorted(slices.Values(latencies))
+		}
+		words := func(prefix string, n int) (all []string) {
+			for i := range n {
+				all = append(all, fmt.Sprint(prefix, i))
+			}
+			return all
+		}
+		s := g.serve(l.program, l.args...)
+		s.send("words", out, input, out)
+		probe(words("behind", 100)...) // they pass through every partition after its history
+		latencies := probe(words("live", 200)...)
+		s.Kill()
+		g.serve(l.program, l.args...).send("words", out, input, out)
+		fmt.Printf("| %s | %v | %v | %v |\n", l.name, latencies[len(latencies)/2], latencies[len(latencies)-1], probe("restarted")[0])
+		cl.Close()
+	}
+}
