@@ -38,7 +38,7 @@ func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
 // readCluster sends the requests for DescribeCluster and assembles their responses.
 func readCluster(ctx context.Context, cl *kgo.Client, adm *kadm.Client) (*Cluster, error) {
 	s := &Cluster{ActiveController: -1}
-	meta, err := adm.Metadata(ctx)
+	meta, err := readMetadata(ctx, cl)
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +61,30 @@ func readCluster(ctx context.Context, cl *kgo.Client, adm *kadm.Client) (*Cluste
 		return nil, err
 	}
 	return s, s.addPartitions(meta, minISR, moves)
+}
+
+// readMetadata returns the live brokers and all topics. It bypasses the client's cache, from which kadm
+// would also list the errors of topics that other callers of the client have asked for.
+func readMetadata(ctx context.Context, cl *kgo.Client) (kadm.Metadata, error) {
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
+	if err != nil {
+		return kadm.Metadata{}, err
+	}
+	meta := kadm.Metadata{Cluster: deref(resp.ClusterID), Controller: resp.ControllerID, Topics: kadm.TopicDetails{}}
+	for _, b := range resp.Brokers {
+		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+	}
+	for _, t := range resp.Topics {
+		d := kadm.TopicDetail{Topic: deref(t.Topic), ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
+		for _, p := range t.Partitions {
+			d.Partitions[p.Partition] = kadm.PartitionDetail{
+				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
+			}
+		}
+		meta.Topics[d.Topic] = d
+	}
+	return meta, nil
 }
 
 // listReassignments lists all running reassignments. It builds the request itself, because kadm

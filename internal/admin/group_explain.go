@@ -105,6 +105,9 @@ func (g *Group) stateFindings(still bool, interval time.Duration, readLog func()
 		if lag := g.lag(); lag > 0 {
 			what += fmt.Sprintf("; it is %s behind", human.Count(lag, "record", "records"))
 		}
+		if g.Type == shareGroup {
+			return []Finding{{what + ".", "start its share consumers, such as `ottla consume TOPIC --share " + g.Group + "`; if they are running, check their logs for why they cannot join"}}
+		}
 		return []Finding{{what + ".", "start its consumers, with group.id=" + g.Group + "; if they are running, check their logs for why they cannot join"}}
 	case "PreparingRebalance":
 		return []Finding{{

@@ -31,8 +31,11 @@ func (s *Cluster) Health() (out []Problem) {
 	check(Warn, func(p *Partition) bool { return p.Leader >= 0 && p.outOfSync() > 0 },
 		"%s under-replicated (first: %s)", "")
 	check(Warn, func(p *Partition) bool {
-		return slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) == nil })
+		return s.orphanFix(p) == "" && slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) == nil })
 	}, "%s with replicas on unregistered brokers (first: %s)", "run `ottla cluster rebalance --execute` to reassign them")
+	for _, fix := range []string{fixOffline, fixTooFew} {
+		check(Warn, func(p *Partition) bool { return s.orphanFix(p) == fix }, "%s with replicas on unregistered brokers that a rebalance cannot replace (first: %s)", fix)
+	}
 	check(Warn, func(p *Partition) bool { return len(p.Replicas) > 1 && p.MinISR >= len(p.Replicas) },
 		"%s with min.insync.replicas at or above the replication factor (first: %s): stopping any replica's broker blocks writes with acks=all", "")
 	check(Warn, func(p *Partition) bool {

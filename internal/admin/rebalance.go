@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -29,7 +30,12 @@ type Rebalance struct {
 	Brokers []int32
 	Moves   []Move // a preview: the controller makes its own plan, with the same algorithm
 	Stuck   int    // replicas on draining brokers that cannot be moved now
+	// Orphans says why replicas will remain on unregistered brokers. It is nil if none will.
+	Orphans error
 }
+
+// UnfinishedError reports that a fill has made all the moves that are possible now, and others remain.
+type UnfinishedError struct{ error }
 
 // PlanRebalance previews the moves that result from assigning task to the given brokers, or, if
 // there are none, to all live brokers that are not being drained. It fails for Apache Kafka,
@@ -63,6 +69,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	moves := controller.Plan(candidates, parts, len(parts))
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
+	plan.Orphans = after.orphans()
 	return plan, nil
 }
 
@@ -85,7 +92,8 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 }
 
 // AwaitRebalance waits until the controller has no more moves to make. It returns the number of
-// replicas that remain on the plan's draining brokers because they cannot be moved now.
+// replicas that remain on the plan's draining brokers because they cannot be moved now. A fill that
+// cannot be completed now returns an UnfinishedError.
 func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress func(Progress)) (stuck int, err error) {
 	planned := func(candidates []controller.PlanBroker) []controller.PlanBroker {
 		return slices.DeleteFunc(slices.Clone(candidates), func(candidate controller.PlanBroker) bool { return !slices.Contains(plan.Brokers, int32(candidate.ID)) })
@@ -98,14 +106,97 @@ func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress f
 		})
 		pending := len(moves) + s.reassigning()
 		_, stuck := s.undrained(planned(candidates), parts, moves)
-		return pending + stuck, pending == 0 && !filling
+		return pending + stuck, pending == 0 && (!filling || s.blocked())
 	})
 	if err != nil {
 		return 0, err
 	}
 	candidates, parts := s.plannerInput()
 	stuck, _ = s.undrained(planned(candidates), parts, nil)
+	if plan.Task != Fill {
+		return stuck, nil
+	}
+	if err := s.orphans(); err != nil {
+		return stuck, UnfinishedError{err}
+	}
+	if s.blocked() {
+		return stuck, UnfinishedError{errors.New("the remaining moves wait for partitions that have no leader or a replica on a fenced broker, " +
+			"and continue when those recover; `ottla cluster health` shows them")}
+	}
 	return stuck, nil
+}
+
+// blocked reports whether moves remain, and all of them wait for a broker to return. The controller
+// keeps the fill tasks until then.
+func (s *Cluster) blocked() bool {
+	candidates, parts := s.plannerInput()
+	for i, p := range s.Partitions {
+		parts[i].Fixed = p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) != nil && s.Broker(id).State != "live" })
+	}
+	if len(controller.Plan(candidates, parts, 1)) > 0 {
+		return false
+	}
+	for i := range parts {
+		parts[i].Fixed = false
+	}
+	return len(controller.Plan(candidates, parts, 1)) > 0
+}
+
+// The fixes for replicas on unregistered brokers that no rebalance can replace.
+const (
+	fixOffline = "start the broker again with its disks, or its records are lost; `ottla doctor` shows the options"
+	fixTooFew  = "add a broker, or lower the replication factor with `ottla cluster reassign TOPIC --replication-factor N`"
+)
+
+// orphanFix returns "" unless the partition has replicas on unregistered brokers that no rebalance can replace.
+func (s *Cluster) orphanFix(p *Partition) string {
+	gone, target := 0, p.target()
+	for _, id := range target {
+		if s.Broker(id) == nil {
+			gone++
+		}
+	}
+	if gone == 0 {
+		return ""
+	}
+	if p.Leader < 0 {
+		return fixOffline
+	}
+	for _, b := range s.Brokers {
+		if b.State == "live" && b.Task != controller.TaskDrain && !slices.Contains(target, b.ID) {
+			gone--
+		}
+	}
+	if gone > 0 {
+		return fixTooFew
+	}
+	return ""
+}
+
+// orphans returns the reasons why a rebalance leaves replicas on unregistered brokers, or nil.
+func (s *Cluster) orphans() error {
+	var errs []error
+	for _, kind := range []struct{ why, fix string }{{"there is no leader to copy from", fixOffline}, {"there are too few brokers", fixTooFew}} {
+		var found []model.TopicPartition
+		for i := range s.Partitions {
+			if p := &s.Partitions[i]; s.orphanFix(p) == kind.fix {
+				found = append(found, p.TopicPartition)
+			}
+		}
+		if len(found) > 0 {
+			errs = append(errs, fmt.Errorf("replicas on unregistered brokers cannot be replaced in %s (first: %s), because %s: %s",
+				human.Count(len(found), "partition", "partitions"), found[0], kind.why, kind.fix))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// OrphansWithout returns the reasons why a rebalance would leave replicas on unregistered brokers once
+// this broker is one of them, or nil.
+func (s *Cluster) OrphansWithout(id int32) error {
+	after := *s
+	after.Brokers = slices.DeleteFunc(slices.Clone(s.Brokers), func(b Broker) bool { return b.ID == id })
+	return after.orphans()
 }
 
 // checkOttla returns an error if the cluster does not support broker tasks. It sends each live

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -276,14 +277,36 @@ func (c *Client) shareProblems(ctx context.Context, was, now *Group) (found []Pr
 			"check with `ottla topic describe " + model.ShareStateTopic + "`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
 		})
 	}
+	topic, _ := c.ShareSettings(ctx, now.Group)
+	return append(found, c.DeadLetterProblems(ctx, now.Group, topic)...)
+}
+
+// DeadLetterTopicKey is the group config that names a share group's dead-letter topic.
+const DeadLetterTopicKey = "errors.deadletterqueue.topic.name"
+
+// ShareSettings returns a share group's dead-letter topic and delivery count limit, or zero values if
+// they cannot be read.
+func (c *Client) ShareSettings(ctx context.Context, group string) (deadLetterTopic string, limit int) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	topic := c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, now.Group)["errors.deadletterqueue.topic.name"]
+	values := c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)
+	limit, _ = strconv.Atoi(values["share.delivery.count.limit"])
+	return values[DeadLetterTopicKey], limit
+}
+
+// DeadLetterProblems returns the reason, if one is known, why a share group cannot use a dead-letter topic.
+func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (found []Problem) {
 	if topic == "" {
-		return found
+		return nil
+	}
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	meta, err := c.adm.BrokerMetadata(ctx)
+	if err != nil || len(meta.Brokers) == 0 {
+		return nil
 	}
 	const enable = "errors.deadletterqueue.group.enable"
-	broker := c.configValues(ctx, kmsg.ConfigResourceTypeBroker, fmt.Sprint(now.Coordinator))
+	broker := c.configValues(ctx, kmsg.ConfigResourceTypeBroker, fmt.Sprint(meta.Brokers[0].NodeID)) // these configs are cluster-wide
 	_, missing := TopicDetail(ctx, c.adm, topic)
 	var why, fix string
 	switch prefix := broker["errors.deadletterqueue.topic.name.prefix"]; {
@@ -296,7 +319,7 @@ func (c *Client) shareProblems(ctx context.Context, was, now *Group) (found []Pr
 	default:
 		return found
 	}
-	return append(found, Problem{Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", now.Group, topic, why), fix})
+	return append(found, Problem{Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", group, topic, why), fix})
 }
 
 // explainShare returns the findings from two samples of a share group.

@@ -114,7 +114,9 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 				if b.State == "live" {
 					return fmt.Errorf("broker %d is running; stop it first", b.ID)
 				}
-				if b.Replicas > 0 {
+				if orphans := s.OrphansWithout(b.ID); b.Replicas > 0 && orphans != nil {
+					warning(h.Err, "broker %d still has %s; afterwards, %v", b.ID, human.Count(b.Replicas, "replica", "replicas"), orphans)
+				} else if b.Replicas > 0 {
 					warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards", b.ID, human.Count(b.Replicas, "replica", "replicas"))
 				}
 				if !execute {

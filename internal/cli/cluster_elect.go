@@ -16,7 +16,7 @@ arguments it selects all topics.
 
 --unclean instead elects a live replica for the partitions that have no leader, even if it is
 out of sync. The records that only the other replicas have are then lost, although they were
-acknowledged.
+acknowledged, so --unclean requires the names of the topics.
 
 Without --execute, only the plan is printed: topic, partition, leader and candidates. The exit
 code is 3 if a partition has no possible candidate.`
@@ -53,6 +53,7 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 					return err
 				case len(plan)+len(blocked) == 0:
 					fmt.Fprintln(h.Err, "no election is needed")
+				case len(plan) == 0: // the error below says why
 				case execute:
 					fmt.Fprintf(h.Err, "elected %s\n", human.Count(len(plan), "leader", "leaders"))
 				default:

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -30,12 +31,14 @@ Without --execute, only the plan is printed: topic, partition, current and targe
 The cluster moves a few partitions at a time, and removes an old replica only after the new
 one is in sync. The moves continue after Ctrl-C or --detach; ` + "`ottla cluster status`" + ` shows them.`
 
+const fillLong = "\nWith --execute and without --detach, the exit code is 3 if some replicas cannot be moved now." + taskLong
+
 func newClusterAdd(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "add BROKER…",
 		Short: "Move a fair share of replicas and leaders to brokers",
 		Long: "Moves a fair share of replicas and leaders to brokers. New brokers get theirs automatically;\n" +
-			"use this command for a broker that was drained, or joined while ottla.rebalance.enable was false." + taskLong,
+			"use this command for a broker that was drained, or joined while ottla.rebalance.enable was false." + fillLong,
 		Example: "  ottla cluster add 4 --execute",
 		Args:    arguments(1, -1),
 	})
@@ -56,7 +59,7 @@ func newClusterRebalance(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:     "rebalance",
 		Short:   "Spread replicas and leaders evenly across all brokers",
-		Long:    "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible." + taskLong,
+		Long:    "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible." + fillLong,
 		Example: "  ottla cluster rebalance --execute",
 		Args:    arguments(0, 0),
 	})
@@ -84,13 +87,16 @@ func newTask(h Host, c *cluster, task admin.Task, cmd *cobra.Command) *cobra.Com
 
 // rebalance prints a plan and, with --execute, applies it.
 func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *admin.Rebalance) error {
-	if len(plan.Moves) > 0 || plan.Stuck == 0 {
+	if len(plan.Moves) > 0 || plan.Stuck == 0 && (plan.Orphans == nil || !f.IsText()) {
 		if err := printMoves(h, f.form, plan.Moves); err != nil {
 			return err
 		}
 	}
 	if plan.Stuck > 0 && (!f.execute || f.detach || plan.Task != admin.Drain) { // otherwise stuck replicas are reported in the final error
 		fmt.Fprintln(h.Err, cannotMove(plan.Stuck))
+	}
+	if plan.Orphans != nil && (!f.execute || f.detach || plan.Task != admin.Fill) { // likewise
+		warning(h.Err, "%v", plan.Orphans)
 	}
 	if !f.execute {
 		printDryRun(h)
@@ -102,6 +108,9 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 	bar := output.NewBar(h.Err)
 	defer bar.End()
 	stuck, err := a.AwaitRebalance(ctx, plan, showMoves(bar))
+	if errors.As(err, new(admin.UnfinishedError)) {
+		return exitError{3, err}
+	}
 	if stuck > 0 && plan.Task == admin.Drain {
 		return exitError{3, fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
 			cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " "))}

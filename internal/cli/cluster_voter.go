@@ -13,7 +13,8 @@ import (
 
 const voterLong = `
 
-The quorum must be dynamic (controller.quorum.bootstrap.servers). Change one voter at a time, and
+A node that is listed in its controller.quorum.voters, or has controller.quorum.auto.join.enable=true,
+becomes a voter again when it restarts; change its properties too. Change one voter at a time, and
 end with an odd number. Without --execute, the change is only described.`
 
 func newClusterVoter(h Host, c *cluster) *cobra.Command {

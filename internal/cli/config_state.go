@@ -263,6 +263,11 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 			return e.explain(err)
 		}
 	}
+	for _, c := range changes {
+		if e.kind == kmsg.ConfigResourceTypeGroupConfig && c.name == admin.DeadLetterTopicKey && c.value != nil {
+			warnDeadLetters(ctx, h, admin.New(client, admin.Options{}), e.name, *c.value)
+		}
+	}
 	if try {
 		fmt.Fprintf(h.Out, h.wording().Pick("%s: the changes are valid; nothing was changed\n", "%s: the changes are valid; nothing is changed\n"), e)
 		return nil
@@ -280,6 +285,13 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 		}
 	}
 	return nil
+}
+
+// warnDeadLetters warns if a share group cannot use a dead-letter topic, which brokers accept all the same.
+func warnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic string) {
+	for _, p := range a.DeadLetterProblems(ctx, group, topic) {
+		warning(h.Err, "%s; %s", p.What, p.Fix)
+	}
 }
 
 // unknownConfigError returns the error for a config name that the entity does not have.

@@ -21,7 +21,7 @@ const consumeLong = `Prints the records of topics from the beginning, and waits 
 
 With --group the command joins a consumer group: it shares the partitions with the other
 members, starts at the group's committed offsets, and commits the records that it has printed.
---from then applies only to partitions without a committed offset.
+--from then applies only to partitions without a committed offset, and is committed for them.
 
 By default each record's value is printed on one line. -o wide adds partition, offset, time,
 key and headers; json and yaml include all fields. A layout prints the fields that it names:
@@ -122,8 +122,43 @@ func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error 
 		return usageError{errors.New("--group and --partition cannot be combined: the group assigns the partitions")}
 	case f.group == "" && changed("group"):
 		return usageError{errors.New("--group needs a name")}
+	case isAfter(f.from, f.until):
+		return usageError{fmt.Errorf("--from %s is after --until %s", f.from, f.until)}
 	}
 	return nil
+}
+
+// isAfter reports whether two positions are of the same kind, and the first is the later one.
+func isAfter(from, until string) bool {
+	a, errA := strconv.ParseInt(from, 10, 64)
+	b, errB := strconv.ParseInt(until, 10, 64)
+	if errA == nil || errB == nil {
+		return errA == nil && errB == nil && (a < 0) == (b < 0) && a > b
+	}
+	now := time.Now()
+	first, errA := parseInstant(from, now)
+	last, errB := parseInstant(until, now)
+	return errA == nil && errB == nil && first.After(last)
+}
+
+// parseInstant parses a time or an age.
+func parseInstant(word string, now time.Time) (time.Time, error) {
+	if ago, err := parseDayDuration(word); err == nil {
+		return now.Add(-ago), nil
+	}
+	return admin.ParseTime(word)
+}
+
+// epochHint returns a hint for an offset that may be meant as Unix seconds or milliseconds.
+func epochHint(n int64) string {
+	switch {
+	case n >= 1e12 && n < 1e13:
+	case n >= 1e9 && n < 1e10:
+		n *= 1000
+	default:
+		return ""
+	}
+	return "; a number is an offset, so write a time as " + time.UnixMilli(n).UTC().Format(time.RFC3339Nano)
 }
 
 // span is the offset range [begin, end) to consume from a partition whose log starts at start.
@@ -197,7 +232,7 @@ func (f *consumeFlags) spans(ctx context.Context, c *cluster, adm *kadm.Client, 
 		out[p] = span{starts[p], min(e, begin(p, starts[p], e)), until(p, starts[p], e)}
 	}
 	if n, err := strconv.ParseInt(f.from, 10, 64); err == nil && n > longest {
-		return nil, fmt.Errorf("--from %d: topic %s ends before offset %d", n, topic, longest)
+		return nil, fmt.Errorf("--from %d: topic %s ends before offset %d%s", n, topic, longest, epochHint(n))
 	}
 	if len(f.partitions) == 0 {
 		return out, nil
@@ -230,10 +265,7 @@ func (f *consumeFlags) place(ctx context.Context, adm *kadm.Client, topic, flag,
 			return max(start, n)
 		}, nil
 	}
-	t, err := admin.ParseTime(word)
-	if ago, aerr := parseDayDuration(word); aerr == nil {
-		t, err = time.Now().Add(-ago), nil
-	}
+	t, err := parseInstant(word, time.Now())
 	if err != nil {
 		return nil, usageError{fmt.Errorf("invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d", flag, word, timeExamples)}
 	}

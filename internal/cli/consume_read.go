@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/model"
@@ -25,6 +29,10 @@ type reader struct {
 
 	failures int  // consecutive checks in which a broker did not respond
 	lost     bool // an outage has been reported, and its end has not
+
+	outside bool // a failure to join or stay in the group has been reported, and the next join has not
+
+	member atomic.Pointer[kgo.Client] // set by each assignment, and cleared when the membership is lost
 
 	mu       sync.Mutex                     // the group's callbacks run on other goroutines
 	left     map[model.TopicPartition]int64 // the next offset of each partition that has not reached its end
@@ -56,6 +64,10 @@ func (r *reader) run(ctx context.Context) error {
 			err = r.checkStalls(ctx, client)
 		}
 		r.watchBrokers()
+		if r.outside && r.member.Load() != nil {
+			r.outside = false
+			fmt.Fprintf(p.errs, "ottla: joined group %s\n", p.group)
+		}
 	}
 	if errors.Is(err, errEnough) {
 		err = nil
@@ -76,6 +88,7 @@ func (r *reader) subscription() []kgo.Opt {
 		return []kgo.Opt{
 			kgo.ConsumerGroup(r.printer.group), kgo.ConsumeTopics(r.topics...), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll(),
 			kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), // those of Java's and librdkafka's defaults
+			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { r.member.Store(nil) }),
 			kgo.OnPartitionsAssigned(r.onAssigned), kgo.AdjustFetchOffsetsFn(r.onOffsets),
 		}
 	}
@@ -94,7 +107,8 @@ func (r *reader) subscription() []kgo.Opt {
 }
 
 // onAssigned receives the member's whole assignment, because the assignors are eager.
-func (r *reader) onAssigned(_ context.Context, _ *kgo.Client, assignment map[string][]int32) {
+func (r *reader) onAssigned(_ context.Context, client *kgo.Client, assignment map[string][]int32) {
+	r.member.Store(client)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.left)
@@ -107,7 +121,10 @@ func (r *reader) onAssigned(_ context.Context, _ *kgo.Client, assignment map[str
 }
 
 // onOffsets starts the partitions without a committed offset at the beginning of their spans.
-func (r *reader) onOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (r *reader) onOffsets(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	if err := r.commitStarts(ctx, offsets); err != nil { // first, because advance may end the command
+		return nil, err
+	}
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			tp := model.TopicPartition{Topic: topic, Partition: p}
@@ -120,6 +137,37 @@ func (r *reader) onOffsets(_ context.Context, offsets map[string]map[int32]kgo.O
 		}
 	}
 	return offsets, nil
+}
+
+// commitStarts commits the position that --from gives the partitions without a committed offset.
+// Otherwise one without new records gets no offset, and the next run skips what arrives until then.
+func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (failed error) {
+	client, starts := r.member.Load(), make(map[string]map[int32]kgo.EpochOffset)
+	for topic, partitions := range offsets {
+		for p, offset := range partitions {
+			if offset.EpochOffset().Offset >= 0 {
+				continue
+			}
+			if starts[topic] == nil {
+				starts[topic] = make(map[int32]kgo.EpochOffset)
+			}
+			starts[topic][p] = kgo.EpochOffset{Epoch: -1, Offset: r.spans[model.TopicPartition{Topic: topic, Partition: p}].begin}
+		}
+	}
+	if from := r.printer.from; len(starts) == 0 || client == nil || from == "earliest" || from == "beginning" {
+		return nil
+	}
+	client.CommitOffsetsSync(ctx, starts, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+		if failed = err; err != nil {
+			return
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				failed = cmp.Or(failed, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+	})
+	return failed
 }
 
 // end returns the offset before which a partition is finished.
@@ -206,9 +254,25 @@ func (r *reader) printPartition(records []*kgo.Record, end int64) (last *kgo.Rec
 
 // groupError returns nil for the end of a group session that the client recovers from by joining again.
 func (r *reader) groupError(err error) error {
-	if admin.IsTransientGroupError(err) {
-		r.reportLost(fmt.Sprintf("lost the membership of group %s: %v", r.printer.group, err))
+	group := r.printer.group
+	switch {
+	case errors.Is(err, kerr.InconsistentGroupProtocol):
+		return fmt.Errorf("group %s uses another protocol or assignor (INCONSISTENT_GROUP_PROTOCOL), which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s", group)
+	case !admin.IsTransientGroupError(err):
+		return fmt.Errorf("group %s: %w", group, err)
+	case r.outside:
 		return nil
 	}
-	return fmt.Errorf("group %s: %w", r.printer.group, err)
+	r.mu.Lock()
+	what, hint := "cannot join", ""
+	if r.assigned {
+		what = "lost the membership of"
+	}
+	r.mu.Unlock()
+	if errors.Is(err, kerr.CoordinatorNotAvailable) {
+		hint = "\nIf this persists, `ottla doctor` shows the cause, such as an offsets.topic.replication.factor above the number of brokers"
+	}
+	r.outside = true
+	warning(r.printer.errs, "%s group %s: %v; retrying%s", what, group, err, hint)
+	return nil
 }

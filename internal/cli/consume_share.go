@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,7 @@ type shareWorker struct {
 	topic          string
 	printer        *recordPrinter
 	client         *kgo.Client
+	limit          int          // the group's delivery count limit; 0 if unknown
 	unconfirmed    atomic.Int64 // acknowledgement requests that failed
 }
 
@@ -60,7 +62,11 @@ func addShareFlags(cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, regi
 		case isSet("group") || len(args) > 1:
 			return usageError{errors.New("--share takes one topic, and cannot be used with --group")}
 		case isSet("from") || isSet("from-beginning"):
-			return usageError{fmt.Errorf("--from cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`", w.group)}
+			flag := "from"
+			if !isSet(flag) {
+				flag = "from-beginning"
+			}
+			return usageError{fmt.Errorf("--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`", flag, w.group)}
 		case isSet("read-committed"):
 			return usageError{errors.New("--read-committed cannot be used with --share; set the group config share.isolation.level")}
 		case isSet("until") || isSet("partition"):
@@ -75,6 +81,9 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 	if w.printer, err = newRecordPrinter(w.h, w.topic, f); err != nil {
 		return err
 	}
+	if err := findProgram(ctx, w.command); err != nil {
+		return fmt.Errorf("cannot run --exec %q: %w", w.command, err)
+	}
 	return c.withAdmin(ctx, func(_ context.Context, a *admin.Client) error {
 		skips, err := a.CheckShareWorker(ctx, w.group, w.topic)
 		if err != nil {
@@ -84,6 +93,9 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 			warning(w.h.Err, "share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
 				"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`", w.group, w.topic, w.group, w.topic)
 		}
+		var deadLetters string
+		deadLetters, w.limit = a.ShareSettings(ctx, w.group)
+		warnDeadLetters(ctx, w.h, a, w.group, deadLetters)
 		opts := []kgo.Opt{kgo.ShareGroup(w.group), kgo.ConsumeTopics(w.topic), kgo.ShareAckCallback(w.acknowledged), kgo.FetchMaxWait(sharePoll), kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}
 		switch { // a record that is acquired but not processed uses up a delivery attempt; a strict client fetches only when polled
 		case w.command != "":
@@ -106,6 +118,24 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 		}
 		return errors.Join(err, w.printer.finish())
 	})
+}
+
+// findProgram checks that the program of a simple command exists, before a record loses a delivery
+// attempt to it. It accepts any command that only the shell can interpret.
+func findProgram(ctx context.Context, command string) error {
+	words := strings.Fields(command)
+	if len(words) == 0 || strings.ContainsAny(command, ";|&(\n") || strings.ContainsAny(words[0], "$`\"'\\=<>~*?[{#!") {
+		return nil
+	}
+	if strings.Contains(words[0], "/") {
+		_, err := exec.LookPath(words[0])
+		return err
+	}
+	err := exec.CommandContext(ctx, "sh", "-c", `command -v "$1"`, "sh", words[0]).Run() //nolint:gosec // the user's own command
+	if errors.As(err, new(*exec.ExitError)) {
+		return fmt.Errorf("command %s not found", words[0])
+	}
+	return err
 }
 
 // sharePoll is how long a worker waits for records before it checks whether the group has finished.
@@ -216,6 +246,9 @@ func (w *shareWorker) conclude(ctx context.Context, r *kgo.Record, state *os.Pro
 	case code == rejectExitCode:
 		fmt.Fprintf(w.h.Err, "ottla: %s: rejected (%v)\n", where, err)
 		r.Ack(kgo.AckReject)
+	case w.limit > 0 && int(r.DeliveryCount()) >= w.limit:
+		fmt.Fprintf(w.h.Err, "ottla: %s: archived after attempt %d, the group's share.delivery.count.limit (%v)\n", where, r.DeliveryCount(), err)
+		r.Ack(kgo.AckRelease)
 	default:
 		fmt.Fprintf(w.h.Err, "ottla: %s: released after attempt %d (%v)\n", where, r.DeliveryCount(), err)
 		r.Ack(kgo.AckRelease)

@@ -28,13 +28,20 @@ import (
 // kafkaTool returns the name and the arguments of the Kafka script that the program is invoked as:
 // through a link such as kafka-topics.sh, or with that name as its first argument.
 func (h Host) kafkaTool() (name string, args []string) {
-	if name = filepath.Base(h.Program); slices.Contains(kafkatool.Names(), strings.TrimSuffix(name, ".sh")) {
+	if name = filepath.Base(h.Program); isKafkaScript(name) {
 		return name, h.Args
 	}
 	if len(h.Args) > 0 && strings.HasPrefix(h.Args[0], "kafka-") {
 		return h.Args[0], h.Args[1:]
 	}
 	return "", nil
+}
+
+// isKafkaScript also accepts the scripts that Ottla does not provide, so that a link with such a name
+// fails instead of running as ottla.
+func isKafkaScript(name string) bool {
+	return strings.HasPrefix(name, "kafka-") || strings.HasPrefix(name, "zookeeper-") ||
+		slices.Contains([]string{"connect-distributed", "connect-standalone", "connect-mirror-maker", "connect-plugin-path"}, strings.TrimSuffix(name, ".sh"))
 }
 
 func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {

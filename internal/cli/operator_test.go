@@ -75,7 +75,7 @@ func TestReassignFromFileElectAndUnregister(t *testing.T) {
 	s.finds("broker unregister 2 --execute", 1, "^$", "broker 2 is running")
 	s.stop(2)
 	s.until("broker list", "(?m)^2.*fenced")
-	s.finds("cluster elect", 3, "^$", `no possible candidate for 1 partition \(first: t-1\)`)
+	s.finds("cluster elect", 3, "^$", `^ottla: no possible candidate for 1 partition \(first: t-1\)`)
 	s.finds("broker unregister 2", 0, "^would unregister broker 2", "still has 1 replica")
 	s.finds("broker unregister 2 --execute", 0, "^unregistered broker 2", "")
 	s.until("broker list -o {broker}", "^1\n$")

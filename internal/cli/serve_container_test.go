@@ -80,3 +80,24 @@ func TestTheDataOwnerNeedsEveryFileOfTheLogs(t *testing.T) {
 		t.Errorf("got %v, want the log directory, the partition and its segment", files)
 	}
 }
+
+func TestBitnamiReadsJavaOptionsFromAFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "options")
+	t.Setenv("KAFKA_CFG_NUM_PARTITIONS", "2")
+	t.Setenv("KAFKA_OPTS", "-Dsource=variable")
+	t.Setenv("KAFKA_OPTS_FILE", file)
+	src, log := &settingsSource{env: true}, slog.New(slog.DiscardHandler)
+	if _, err := src.load(log); err == nil || !strings.Contains(err.Error(), "KAFKA_OPTS_FILE") {
+		t.Errorf("a missing file: %v", err)
+	}
+	if err := os.WriteFile(file, []byte("-Dsource=file\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := (&settingsSource{env: true}).load(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := s.JVM().Properties["source"]; got != "file" {
+		t.Errorf("the options are from the %s", got)
+	}
+}

@@ -74,9 +74,12 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 }
 
 // javaOptions looks up an environment variable. It adds the JAAS file that an image would use to
-// KAFKA_OPTS.
+// KAFKA_OPTS, which KAFKA_OPTS_FILE may replace.
 func (src *settingsSource) javaOptions(name string) (string, bool) {
 	value, ok := os.LookupEnv(name)
+	if options := src.environment.JavaOptions; name == "KAFKA_OPTS" && options != nil {
+		value, ok = *options, true
+	}
 	if file := src.environment.JAASFile; name == "KAFKA_OPTS" && file != "" {
 		return value + " -D" + config.JAASFileProperty + "=" + file, true
 	}
@@ -170,12 +173,27 @@ start. It opens no port, contacts no cluster and does not read or write the log 
 			if err := errors.Join(h.checkEmbedding(s), node.CheckFiles(vfs.OS(), s)); err != nil {
 				return err
 			}
+			warnSingleNode(h, s)
 			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n", s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
 			return nil
 		},
 	}
 	src.flags(cmd)
 	return cmd
+}
+
+// warnSingleNode warns of internal topics that need more brokers, if the node may be the whole cluster.
+func warnSingleNode(h Host, s *config.Config) {
+	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 || len(s.BootstrapServers()) > 1 {
+		return
+	}
+	check := func(key config.IntKey, feature string) {
+		if n := s.Int(key); n > 1 {
+			warning(h.Err, "%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1", key, n, feature, n)
+		}
+	}
+	check(config.OffsetsTopicReplicationFactor, "consumer groups")
+	check(config.TransactionStateLogReplicationFactor, "transactions")
 }
 
 func withoutTime(_ []string, a slog.Attr) slog.Attr {

@@ -101,6 +101,8 @@ func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 		return oauthBearer(props, fs)
 	case config.GSSAPI:
 		return newGSSAPI(props, fs)
+	case "":
+		return nil, fmt.Errorf("sasl.mechanism is not set: expected %s, %s, %s, %s or %s", config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
 	default:
 		return nil, fmt.Errorf("unsupported sasl.mechanism %q: expected %s, %s, %s, %s or %s", props["sasl.mechanism"], config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
 	}

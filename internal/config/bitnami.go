@@ -55,6 +55,19 @@ func (r *envReader) bitnamiSecrets() {
 	}
 }
 
+// bitnamiOptions reads KAFKA_OPTS_FILE.
+func (r *envReader) bitnamiOptions() {
+	const name = "KAFKA_OPTS_FILE"
+	if file := r.vars[name]; file != "" {
+		text, err := r.readFile(file)
+		if err != nil {
+			r.errs = append(r.errs, fmt.Errorf("%s: %w", name, err))
+		}
+		r.JavaOptions = new(string(text))
+		delete(r.vars, name)
+	}
+}
+
 func (r *envReader) bitnamiMountDir() string {
 	return cmp.Or(r.vars["KAFKA_MOUNTED_CONF_DIR"], "/bitnami/kafka/config")
 }
@@ -76,6 +89,7 @@ func (r *envReader) bitnamiMounted() bool {
 	if !r.mount(name) {
 		return false
 	}
+	r.bitnamiOptions()
 	r.Bitnami, r.JAASFile = true, r.bitnamiFile("kafka_jaas.conf")
 	for key, val := range r.Properties { // the image copies mounted files into its own directory
 		if rest, ok := strings.CutPrefix(val, bitnamiConfigDir+"/"); ok {

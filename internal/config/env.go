@@ -23,6 +23,8 @@ type Environment struct {
 
 	// JAASFile is the JAAS file to use if KAFKA_OPTS names none.
 	JAASFile string
+	// JavaOptions replaces KAFKA_OPTS if it is not nil. It is the content of Bitnami's KAFKA_OPTS_FILE.
+	JavaOptions *string
 	// Warnings names the variables that have no effect, and unsafe defaults.
 	Warnings []string
 }
@@ -56,6 +58,7 @@ func ReadEnvironment(environ []string, file map[string]string, readFile func(nam
 	maps.Copy(r.Properties, file)
 	if r.Bitnami = r.vars.isBitnami(); r.Bitnami {
 		r.bitnamiSecrets()
+		r.bitnamiOptions()
 	}
 	if len(file) == 0 {
 		if (r.Bitnami || r.vars["KAFKA_PROCESS_ROLES"] == "") && r.bitnamiMounted() {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/user"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -62,6 +63,9 @@ func (c *command) owner() string {
 		if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && login.Options["username"] != "" {
 			return login.Options["username"]
 		}
+	}
+	if u, err := user.Current(); err == nil && os.Getenv("USER") == "" { // as in a container or a service
+		return u.Username
 	}
 	return os.Getenv("USER")
 }

@@ -119,8 +119,12 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		}
 		summary = ui.Notice(ui.Info, title+".", "A few partitions move at a time, and an old replica is removed only after the new one is in sync. The moves continue if you leave the console.")
 	}
+	var orphans ui.Node
+	if plan.Orphans != nil {
+		orphans = ui.Notice(ui.Warn, "Some replicas will remain on unregistered brokers.", ui.E("p.sentence", ui.Prose(plan.Orphans.Error())))
+	}
 	return []ui.Node{
-		ui.If(len(moves) > 0 || plan.Stuck == 0, summary), stuckNotice(plan.Stuck),
+		ui.If(len(moves) > 0 || plan.Stuck == 0 && plan.Orphans == nil, summary), stuckNotice(plan.Stuck), orphans,
 		ui.If(plan.Task == admin.Drain, ui.E("p", "The broker gets no new replicas until you cancel the drain.")),
 		ui.Rows("brokers", []string{"Broker", "Replicas", "Preferred leaders"}, brokers),
 		ui.If(len(moves) > 0, ui.FirstRows("moves", []string{"Partition", "From brokers", "To brokers"}, moves)),

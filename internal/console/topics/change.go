@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/console/inventory"
+	sqlpages "ottla.dev/ottla/internal/console/query"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
@@ -76,6 +77,20 @@ func (t *topic) readers() ui.Node {
 	return ui.E("p.muted", "No group that you may describe has committed offsets for this topic.")
 }
 
+// queries names the persistent SQL queries that fail without the topic.
+func (t *topic) queries() (notices []ui.Node) {
+	all, _ := sqlpages.Persistent(t.r, 5*time.Second) // the user may have no right to list them
+	for _, q := range all {
+		link := ui.Link(ui.Path("sql", "queries", q.Name), q.Name)
+		if q.Table.Topic == t.Name {
+			notices = append(notices, ui.Notice(ui.Warn, "A view or persistent query writes this topic, and will fail. Drop it first.", link))
+		} else if slices.Contains(q.Inputs, t.Name) {
+			notices = append(notices, ui.Notice(ui.Warn, "A view or persistent query reads this topic, and will fail. Drop it first.", link))
+		}
+	}
+	return notices
+}
+
 func (t *topic) planDelete() (*web.Plan, error) {
 	if t.Internal {
 		return nil, web.Errorf(http.StatusUnprocessableEntity, "%s is an internal topic, which the console does not delete; `ottla topic delete --internal` does", t.Name)
@@ -86,7 +101,7 @@ func (t *topic) planDelete() (*web.Plan, error) {
 		Button: "Delete topic", Danger: true, Confirm: t.Name, Next: "/topics", Done: "Deleted topic " + t.Name + ".",
 		Preview: []ui.Node{
 			ui.Notice(ui.Bad, "The topic and all of its records will be deleted. This cannot be undone."),
-			ui.Facts("Partitions", ui.Int(len(t.Partitions)), "Records", known(u.Records, ui.Int), "Size", known(u.Bytes, ui.Bytes)), t.readers(),
+			ui.Facts("Partitions", ui.Int(len(t.Partitions)), "Records", known(u.Records, ui.Int), "Size", known(u.Bytes, ui.Bytes)), t.queries(), t.readers(),
 		},
 		Apply: func() error {
 			resp, err := t.r.Kadm.DeleteTopic(t.r.Ctx, t.Name)

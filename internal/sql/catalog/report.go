@@ -41,6 +41,15 @@ type Progress struct {
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
+	// Counts has the shares of Late and Bad by task. The last report of a runner that has crashed lists
+	// the same tasks as that of its successor.
+	Counts map[string]Counts `json:"counts,omitempty"`
+}
+
+// Counts are the late and bad records of a task, over its life on all runners.
+type Counts struct {
+	Late int64 `json:"late"`
+	Bad  int64 `json:"bad"`
 }
 
 // The values of Progress.State. Of those of several runners, the one that is listed first describes the query.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -40,6 +41,7 @@ type query struct {
 	timed     bool
 	failure   error // of the last attempt
 	recovered bool  // the current attempt was seen running
+	stopping  bool  // the current attempt has lost a topic
 	totals    totals
 }
 
@@ -86,21 +88,20 @@ func (q *query) run() {
 func (q *query) attempt() (err error) {
 	app, timed, err := q.open()
 	if err == nil {
-		_, err = q.checkTopic() // a broker may not know a new topic yet
+		// A broker may not know a new topic yet, so a missing one counts only if it has stopped the query before.
+		if err = q.checkTopics(q.ctx); errors.As(err, new(missingError)) && !errors.As(q.failure, new(topicError)) {
+			err = nil
+		}
 	}
 	if err == nil {
 		q.mu.Lock()
 		q.app, q.timed = app, timed
 		q.mu.Unlock()
-		if err = app.Run(q.ctx); err != nil {
-			if missing, _ := q.checkTopic(); missing {
-				err = fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name)
-			}
-		}
+		err = q.runWatched(app)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.app, q.failure, q.recovered = nil, err, false; app != nil {
+	if q.app, q.failure, q.recovered, q.stopping = nil, err, false, false; app != nil {
 		q.totals = q.totals.plus(app.Status())
 	}
 	if err != nil {
@@ -109,26 +110,73 @@ func (q *query) attempt() (err error) {
 	return err
 }
 
-// checkTopic rejects a topic that has only the name of the view. It may be another user's, and it
-// lacks the rows that the query has written so far.
-func (q *query) checkTopic() (missing bool, _ error) {
-	if q.Kind != catalog.View {
-		return false, nil
+// topicError reports that a topic of the query was deleted or replaced. It wraps a missingError if the
+// topic does not exist.
+type (
+	topicError   struct{ error }
+	missingError struct{ error }
+)
+
+func (e topicError) Unwrap() error { return e.error }
+
+// runWatched runs the application until it ends or loses a topic, for which it would wait forever.
+func (q *query) runWatched(app *runtime.App) error {
+	ctx, cancel := context.WithCancel(q.ctx)
+	var lost error
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer cancel()
+		for seen := false; ctx.Err() == nil; sleep(ctx, catalog.ReportInterval) {
+			err := q.checkTopics(ctx)
+			before := seen // one broker's metadata may be behind
+			if seen = errors.As(err, new(topicError)); seen && before {
+				q.mu.Lock()
+				lost, q.failure, q.stopping = err, err, true
+				q.mu.Unlock()
+				return
+			}
+		}
+	})
+	err := app.Run(ctx)
+	cancel()
+	if watcher.Wait(); lost == nil && err != nil {
+		lost = q.checkTopics(q.ctx)
 	}
-	ctx, cancel := context.WithTimeout(q.ctx, requestTimeout)
+	if errors.As(lost, new(topicError)) {
+		return lost
+	}
+	return err
+}
+
+// checkTopics returns a topicError if the output or an input does not exist. It also rejects a topic
+// that has only the name of the view: it may be another user's, and it lacks the rows that the query
+// has written so far.
+func (q *query) checkTopics(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	output := cmp.Or(q.Table.Topic, q.Name)
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &q.Name}}
+	for _, topic := range slices.Compact(slices.Sorted(slices.Values(append([]string{output}, q.Inputs...)))) {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
 	resp, err := req.RequestWith(ctx, q.runner.client)
 	if err != nil {
-		return false, fmt.Errorf("cannot describe topic %s: %w", q.Name, err)
+		return fmt.Errorf("cannot describe the topics of the query: %w", err)
 	}
 	for _, t := range resp.Topics {
-		if missing = t.ErrorCode == kerr.UnknownTopicOrPartition.Code; !q.Owns(t.TopicID) {
-			return false, fmt.Errorf("topic %s is not the one that was created for the view; drop the view, which keeps the topic", q.Name)
+		if t.Topic == nil {
+			continue
+		}
+		switch own, missing := q.Kind == catalog.View && *t.Topic == output, t.ErrorCode == kerr.UnknownTopicOrPartition.Code; {
+		case own && !q.Owns(t.TopicID):
+			return topicError{fmt.Errorf("topic %s is not the one that was created for the view; drop the view, which keeps the topic", q.Name)}
+		case own && missing:
+			err = topicError{missingError{fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name)}}
+		case missing && err == nil:
+			err = topicError{missingError{fmt.Errorf("topic %s does not exist; drop %s, or create the topic again", *t.Topic, q.Name)}}
 		}
 	}
-	return missing, nil
+	return err
 }
 
 func (q *query) open() (_ *runtime.App, timed bool, err error) {
@@ -183,9 +231,16 @@ func (q *query) progress() (catalog.Progress, totals) {
 		}
 	}
 	p.Lag, p.StateBytes, p.LastBad, p.LastError = s.Lag, s.StateBytes, shortened(s.LastBad), shortened(cmp.Or(s.LastError, p.LastError))
+	if q.stopping {
+		p.State, p.LastError = catalog.Failed, shortened(q.failure.Error())
+	}
+	p.Counts = map[string]catalog.Counts{}
 	for _, t := range s.Tasks {
 		if t.State != runtime.Standby {
 			p.Tasks, p.Late, p.Bad = p.Tasks+1, p.Late+t.Late, p.Bad+t.Bad
+			if t.Late+t.Bad > 0 {
+				p.Counts[fmt.Sprintf("%d_%d", t.Subtopology, t.Partition)] = catalog.Counts{Late: t.Late, Bad: t.Bad}
+			}
 		}
 	}
 	if q.timed && p.Tasks > 0 && s.Watermark != topology.Start {

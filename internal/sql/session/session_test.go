@@ -131,3 +131,44 @@ func TestAViewOwnsOnlyTheTopicThatWasCreatedForIt(t *testing.T) {
 	}
 	await("t v.", topics)
 }
+
+func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: runs in ./test full")
+	}
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	options := []kgo.Opt{kgo.SeedBrokers(ottlatest.NewCluster(t).Bootstrap()...)}
+	s := session.New(options, time.Minute)
+	client, err := s.Connect()
+	must(nil, err)
+	defer client.Close()
+	adm := kadm.NewClient(client)
+	must(adm.CreateTopics(t.Context(), 1, 1, nil, "a", "b"))
+	r, err := runner.Start(runner.Config{Client: options, StateDir: t.TempDir(), Memory: 8 << 20, Log: slog.New(slog.DiscardHandler)})
+	must(nil, err)
+	defer func() { must(nil, r.Close(context.Background())) }()
+	statements, err := syntax.Parse(`CREATE MATERIALIZED VIEW v AS SELECT x FROM a; CREATE MATERIALIZED VIEW w AS SELECT x FROM b`)
+	must(nil, err)
+	for _, statement := range statements {
+		must(s.Execute(t.Context(), statement, sql.Options{}, nil))
+	}
+	await := func(state string, messages ...string) {
+		t.Helper()
+		for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+			all, err := s.Queries(t.Context())
+			if len(all) == 2 && all[0].State == state && all[1].State == state && strings.Contains(all[0].LastError, messages[0]) && strings.Contains(all[1].LastError, messages[1]) {
+				return
+			} else if time.Since(start) > time.Minute {
+				t.Fatalf("got %+v, %v; want the state %s", all, err, state)
+			}
+		}
+	}
+	await("running", "", "")
+	must(adm.DeleteTopics(t.Context(), "a", "w"))
+	await("failed", "topic a does not exist", "the topic of the view does not exist")
+}

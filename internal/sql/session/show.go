@@ -74,6 +74,7 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 func summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
 	q, timed := Query{Entry: e}, true
+	counted := map[string]catalog.Counts{}
 	for _, r := range reports {
 		p, found := r.Queries[e.Key()]
 		if !found {
@@ -83,6 +84,11 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 			q.State, q.LastError = p.State, cmp.Or(p.LastError, q.LastError)
 		}
 		q.Tasks, q.Lag, q.Late, q.Bad, q.StateBytes = q.Tasks+p.Tasks, q.Lag+p.Lag, q.Late+p.Late, q.Bad+p.Bad, q.StateBytes+p.StateBytes
+		for task, n := range p.Counts { // a task that several runners report counts once
+			was := counted[task]
+			q.Late, q.Bad = q.Late-min(was.Late, n.Late), q.Bad-min(was.Bad, n.Bad)
+			counted[task] = catalog.Counts{Late: max(was.Late, n.Late), Bad: max(was.Bad, n.Bad)}
+		}
 		q.LastError, q.LastBad = cmp.Or(q.LastError, p.LastError), cmp.Or(q.LastBad, p.LastBad)
 		switch {
 		case p.Tasks == 0 || !timed:

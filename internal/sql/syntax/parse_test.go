@@ -29,6 +29,7 @@ var faults = []struct{ text, word, message string }{
 	{"SELECT now() AT TIME ZONE 'UTC'", "AT", "not supported"},
 	{"SELECT a @> b", "@", "not supported"},
 	{"SELECT now() - INTERVAL 1 hour", "1", "single quotes"},
+	{"SHOW TOPICS", "SHOW", "SHOW TOPICS is not supported"},
 	{"SHOW TABLES", "SHOW", "ottla topic list"},
 	{"SELECT * FROM information_schema.tables", "information_schema", "ottla topic list"},
 	{"SELECT DISTINCT ON (_key) * FROM t", "ON", "row_number()"},

@@ -90,6 +90,9 @@ func (p *parser) rejectOtherStatements() {
 	for i := 1; slices.Contains([]string{"or", "replace", "materialized", "view", "table", "stream"}, p.ahead(i).key); i++ {
 		words += " " + p.ahead(i).text
 	}
+	if t.key == "show" && words == t.text {
+		words = strings.TrimSpace(words + " " + p.ahead(1).text)
+	}
 	hint := ""
 	if t.key == "show" || t.key == "describe" {
 		hint = "; " + catalogHint
