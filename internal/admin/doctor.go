@@ -188,7 +188,7 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 	for _, g := range listed {
 		if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
 			if why := now.stuck(was); why != "" {
-				fix := fmt.Sprintf("run `ottla group explain %s` for details", g.Group)
+				fix := fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(g.Group))
 				if len(now.Members) == 0 {
 					fix = "start its consumers, or delete the group if it is unused; " + fix
 				}
@@ -262,7 +262,7 @@ func (c *Client) checkTransactions(ctx context.Context, s *Cluster) (found []Pro
 		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:
 			found = append(found, Problem{
 				Warn, fmt.Sprintf("long-running transaction: transactional id %s has been in a transaction since %s, and %s", o.Txn.ID, o.Txn.Started, held),
-				fmt.Sprintf("run `ottla txn explain %s` for details", o.Txn.ID),
+				fmt.Sprintf("run `ottla txn explain %s` for details", human.ShellWord(o.Txn.ID)),
 			})
 		}
 	}

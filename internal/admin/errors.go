@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/human"
 )
 
 // ArgumentError reports an argument that is invalid regardless of the state of the cluster.
@@ -48,7 +50,7 @@ var ErrNoResult = errors.New("the broker's response has no result for it")
 // TopicError adds the topic name to err, and a hint for the most common errors.
 func TopicError(topic string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`, or create it with `ottla topic create %s`", topic, topic)
+		return fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`, or create it with `ottla topic create %s`", topic, human.ShellWord(topic))
 	}
 	if errors.Is(err, kerr.LeaderNotAvailable) {
 		return fmt.Errorf("topic %s: %w\nIf this persists, the partition is offline; `ottla doctor` shows the cause and how to recover", topic, err)
@@ -71,9 +73,9 @@ func GroupError(name string, err error) error {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return noGroup(name)
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return fmt.Errorf("group %s has members: stop its consumers first; `ottla group describe %s` shows them", name, name)
+		return fmt.Errorf("group %s has members: stop its consumers first; `ottla group describe %s` shows them", name, human.ShellWord(name))
 	case errors.Is(err, kerr.CoordinatorNotAvailable):
-		return fmt.Errorf("group %s has no coordinator; run `ottla group explain %s` for the cause", name, name)
+		return fmt.Errorf("group %s has no coordinator; run `ottla group explain %s` for the cause", name, human.ShellWord(name))
 	case errors.Is(err, kerr.GroupSubscribedToTopic):
 		return fmt.Errorf("group %s has members that are subscribed to the topic: stop them first", name)
 	}

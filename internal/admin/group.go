@@ -106,7 +106,7 @@ type GroupPartition struct {
 func (g *Group) LagErr() error {
 	for _, p := range g.Partitions {
 		if p.Committed != nil && p.End == nil {
-			return fmt.Errorf("the end offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader", p.name(), p.Topic)
+			return fmt.Errorf("the end offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader", p.name(), human.ShellWord(p.Topic))
 		}
 	}
 	return nil

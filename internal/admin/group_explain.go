@@ -160,7 +160,7 @@ func (g *Group) topicFindings() (found []Finding) {
 	for _, t := range slices.Sorted(maps.Keys(missing)) {
 		found = append(found, Finding{
 			fmt.Sprintf("Members are subscribed to topic %s, which does not exist.", t),
-			fmt.Sprintf("create it with `ottla topic create %s`, or correct the subscription", t),
+			fmt.Sprintf("create it with `ottla topic create %s`, or correct the subscription", human.ShellWord(t)),
 		})
 	}
 	return found
@@ -231,7 +231,7 @@ func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration
 	case p.End == nil:
 		return []Finding{{
 			fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.", p.name()),
-			fmt.Sprintf("check with `ottla topic describe %s`", p.Topic),
+			fmt.Sprintf("check with `ottla topic describe %s`", human.ShellWord(p.Topic)),
 		}}
 	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
 		return []Finding{{
@@ -241,7 +241,7 @@ func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration
 	case p.Committed != nil && *p.Committed > *p.End:
 		return []Finding{{
 			fmt.Sprintf("%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.", p.name(), *p.Committed, *p.End),
-			fmt.Sprintf("consumers reset their position according to auto.offset.reset; to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`", g.Group, p.Topic, p.Partition),
+			fmt.Sprintf("consumers reset their position according to auto.offset.reset; to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`", human.ShellWord(g.Group), p.Topic, p.Partition),
 		}}
 	case g.State != "Stable" && g.State != "Reconciling":
 		return nil // stateFindings already explains why the group is not consuming

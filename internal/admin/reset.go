@@ -167,7 +167,7 @@ func checkInactive(ctx context.Context, adm *kadm.Client, group string) error {
 		return GroupError(group, err)
 	case len(g.Members) > 0 || g.State != "Empty" && g.State != "Dead":
 		return fmt.Errorf("group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
-			group, g.State, human.Count(len(g.Members), "member", "members"), group)
+			group, g.State, human.Count(len(g.Members), "member", "members"), human.ShellWord(group))
 	}
 	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/human"
 )
 
 // AbortTransaction aborts the open transaction of a transactional ID by sending InitProducerId, as
@@ -27,9 +29,9 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction,
 	switch t.State {
 	case txnOngoing:
 	case txnPrepareCommit:
-		return nil, fmt.Errorf("transactional id %s: the transaction is already committing and cannot be aborted; `ottla txn explain %s` shows what it is waiting for", id, id)
+		return nil, fmt.Errorf("transactional id %s: the transaction is already committing and cannot be aborted; `ottla txn explain %s` shows what it is waiting for", id, human.ShellWord(id))
 	case txnPrepareAbort, txnPrepareFence:
-		return nil, fmt.Errorf("transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for", id, id)
+		return nil, fmt.Errorf("transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for", id, human.ShellWord(id))
 	default:
 		return nil, fmt.Errorf("transactional id %s has no open transaction: its state is %s", id, t.State)
 	}
@@ -82,7 +84,7 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 			continue
 		case o.Hanging == "":
 			return nil, fmt.Errorf("the transaction at offset %d of %s-%d is not hanging: it belongs to transactional id %s; abort the whole transaction with `ottla txn abort %s`",
-				start, topic, p, o.Txn.ID, o.Txn.ID)
+				start, topic, p, o.Txn.ID, human.ShellWord(o.Txn.ID))
 		}
 		marker := kadm.TxnMarkers{
 			ProducerID: o.Producer, ProducerEpoch: o.Epoch, CoordinatorEpoch: max(o.Coordinator, 0), Topics: scope,

@@ -118,7 +118,7 @@ func (t *Transaction) explain(now time.Time) (what, fix string) {
 		}
 		end := time.UnixMilli(int64(*t.Started)).Add(t.timeout())
 		what = fmt.Sprintf("It belongs to transactional id %s and has been open since %s (%s).", t.ID, t.Started, ago(*t.Started, now))
-		fix = fmt.Sprintf("its producer must commit or abort it; if the producer has stopped, `ottla txn abort %s` aborts it without waiting for the timeout", t.ID)
+		fix = fmt.Sprintf("its producer must commit or abort it; if the producer has stopped, `ottla txn abort %s` aborts it without waiting for the timeout", human.ShellWord(t.ID))
 		if end.Before(now) {
 			return what + fmt.Sprintf(" Its timeout of %v expired at %s; the coordinator, broker %d, aborts timed-out transactions every few seconds.", t.timeout(), human.Time(end.UnixMilli()), t.Coordinator), fix
 		}

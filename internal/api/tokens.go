@@ -23,7 +23,7 @@ import (
 func (c call) mayRequestTokens() bool {
 	p := c.peer()
 	switch {
-	case p.token:
+	case p.token, p.host != "": // an assumed principal has not authenticated
 		return false
 	case c.sender != nil, p.sasl != nil:
 		return true

@@ -151,6 +151,11 @@ func (s *Server) URLs() (urls []string) {
 	return urls
 }
 
+// Authenticates reports whether clients need a password or, with HTTPS, a certificate.
+func (s *Server) Authenticates() bool {
+	return s.cfg.Users != nil || s.certs != nil && strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")
+}
+
 // Warnings describes each way in which the listeners are open to others.
 func (s *Server) Warnings() (all []string) {
 	for _, l := range s.listeners {

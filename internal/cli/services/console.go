@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"net/netip"
 	"os"
 	"strings"
@@ -183,7 +184,9 @@ func (f *consoleFlags) service(e cli.Endpoint) (*web.Service, error) {
 	if f.login && c.base.Scheme != "https" && !ip.IsLoopback() && c.base.Hostname() != "localhost" {
 		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL", c.base)
 	}
-	if c.login != nil && !f.login {
+	transport, _ := c.http.Transport.(*http.Transport)
+	certificate := transport.TLSClientConfig != nil && transport.TLSClientConfig.GetClientCertificate != nil
+	if !f.login && (c.login != nil || c.fallback != nil || certificate) {
 		f.cfg.Key = cmp.Or(f.cfg.Key, rand.Text())
 	}
 	return &web.Service{URL: c.base.String(), Transport: c.http.Transport, Login: cmp.Or(c.login, c.fallback)}, nil

@@ -50,7 +50,9 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 		n.Running.ServeConsole(consoleOff(off), nil)
 		return nil, nil //nolint:nilnil // no console is a valid result
 	}
-	cfg.Direct = mode != "true"
+	if cfg.Direct = mode != "true"; cfg.Direct && cfg.Login == nil {
+		cfg.Hosts = configuredHosts(s) // the machine's other names reach a loopback address only through a proxy
+	}
 	c := &nodeConsole{server: console.New(cfg), url: browserURL(at, secure != nil)}
 	if cfg.Login == nil && !at.Addr().IsLoopback() {
 		c.warning = openConsoleWarning(at, cfg.ReadOnly)
@@ -107,16 +109,21 @@ func openConsoleWarning(at netip.AddrPort, readOnly bool) string {
 func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.Config, err error) {
 	s := n.Settings
 	machine, _ := os.Hostname()
-	own, _, _ := net.SplitHostPort(s.String(config.OttlaHTTPListener))
+	_, authorizes := s.Authorizer()
+	login := authorizes || slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) })
 	cfg = web.Config{
 		Name: "Cluster " + n.Running.ClusterID().String(), ReadOnly: s.Bool(config.OttlaConsoleReadOnly), NoExport: !s.Bool(config.OttlaConsoleExportEnable),
-		Hosts: slices.Concat(s.List(config.OttlaConsoleAllowedHosts), []string{machine, own}), Metrics: n.Running.Metrics,
+		Hosts: append(configuredHosts(s), machine), Metrics: n.Running.Metrics,
 		Log: n.Log.With("service", "console"), Audit: n.Running.AuditLog(),
 	}
 	for _, l := range s.Advertised() {
 		cfg.Hosts = append(cfg.Hosts, l.Host)
 	}
 	for _, service := range services {
+		if !login && service.http.Authenticates() {
+			cfg.Log.Warn("the web console leaves out " + service.kind.name + ", whose listener requires authentication, because the console has no login")
+			continue
+		}
 		inside := &web.Service{URL: service.http.URLs()[0], Transport: inProcess{service.backend.Handler()}}
 		if service.kind.name == "connect" {
 			cfg.Connect = inside
@@ -124,8 +131,7 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 			cfg.Registry = inside
 		}
 	}
-	_, authorizes := s.Authorizer()
-	if authorizes || slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) }) {
+	if login {
 		secure, err = requireLogin(n, &cfg)
 		return cfg, secure, err
 	}
@@ -133,12 +139,18 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 	if !ok {
 		l, _ = listenerWith(s, "SSL")
 	}
-	useListener(n, l, &cfg)
+	useListener(n, l, &cfg, false)
 	return cfg, nil, nil
 }
 
-// useListener makes the console a client of one of the node's listeners.
-func useListener(n cli.Node, l config.Listener, cfg *web.Config) {
+func configuredHosts(s *config.Config) []string {
+	own, _, _ := net.SplitHostPort(s.String(config.OttlaHTTPListener))
+	return slices.Concat(s.List(config.OttlaConsoleAllowedHosts), []string{own})
+}
+
+// useListener makes the console a client of one of the node's listeners. It presents the node's
+// certificate only if asked to: on an SSL listener, that would give the console the node's principal.
+func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate bool) {
 	address := clientAddress(n, l)
 	cfg.Options, cfg.Flags = []kgo.Opt{kgo.SeedBrokers(address)}, nil
 	if address != "127.0.0.1:9092" {
@@ -150,7 +162,11 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config) {
 	if store := n.Running.Certificates(l.Name); store != nil {
 		cfg.Options = append(cfg.Options, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
-			return (&tls.Dialer{Config: store.Client(host)}).DialContext(ctx, network, addr)
+			c := store.Client(host)
+			if !certificate {
+				c.Certificates, c.GetClientCertificate = nil, nil
+			}
+			return (&tls.Dialer{Config: c}).DialContext(ctx, network, addr)
 		}))
 	}
 }
@@ -184,12 +200,12 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 	// If the SASL listener also requires a certificate, so does the console.
 	both := hasSASL && clientAuth(n, sasl) == tls.RequireAndVerifyClientCert
 	if hasMutual && !both {
-		useListener(n, mutual, cfg)
+		useListener(n, mutual, cfg, false)
 		store = n.Running.Certificates(mutual.Name)
 		login.Certificate = store.Principal
 	}
 	if hasSASL {
-		useListener(n, sasl, cfg)
+		useListener(n, sasl, cfg, both)
 		store = cmp.Or(store, n.Running.Certificates(sasl.Name))
 	}
 	if err := saslLogins(s, sasl, login); err != nil {
@@ -287,7 +303,12 @@ func (c *nodeConsole) close() {
 // service's listener, whose permissions web.REST checks with the user's own client.
 type inProcess struct{ handler http.Handler }
 
-func (t inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t inProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
+	defer func() { // as http.Server does; the caller may be a goroutine whose panic would end the node
+		if p := recover(); p != nil {
+			err = fmt.Errorf("internal error: %v", p)
+		}
+	}()
 	if r = r.Clone(r.Context()); r.Body == nil {
 		r.Body = http.NoBody
 	}

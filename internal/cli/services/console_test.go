@@ -51,10 +51,12 @@ func noError(t *testing.T, err error) {
 // consoleNode is a node with its console, and what it has logged.
 type consoleNode struct {
 	*node.Node
-	t   *testing.T
-	ca  *cert.CA
-	mu  sync.Mutex
-	log bytes.Buffer
+	t       *testing.T
+	ca      *cert.CA
+	host    cli.Node
+	console *nodeConsole
+	mu      sync.Mutex
+	log     bytes.Buffer
 }
 
 func (n *consoleNode) Write(p []byte) (int, error) {
@@ -82,9 +84,10 @@ func startConsoleNode(t *testing.T, more map[string]string) *consoleNode {
 	n.Node, err = node.Open(t.Context(), node.Config{Settings: s, Log: log})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, n.Close(context.Background())) })
-	c, err := embedConsole(cli.Node{Settings: s, Addr: n.Addr, Log: log, Running: n.Node}, nil)
+	n.host = cli.Node{Settings: s, Addr: n.Addr, Log: log, Running: n.Node}
+	n.console, err = embedConsole(n.host, nil)
 	noError(t, err)
-	t.Cleanup(c.close)
+	t.Cleanup(n.console.close)
 	return n
 }
 
@@ -210,7 +213,7 @@ func TestConsoleLoginWithPasswordsAndCertificates(t *testing.T) {
 }
 
 func TestConsoleActsForAUserOnlyAsASuperUser(t *testing.T) {
-	n, _ := startSecureNode(t, nil)
+	n, _ := startSecureNode(t, map[string]string{"delegation.token.secret.key": "key"})
 	bob, host := model.Principal{Type: model.UserPrincipal, Name: "bob"}, netip.MustParseAddr("192.0.2.1")
 	dial := func(user string) link.Dial { return (&tls.Dialer{Config: n.clientTLS(user)}).DialContext }
 	for name, d := range map[string]link.Dial{"another user": dial("alice"), "twice": link.Assume(dial("admin"), model.Principal{Type: model.UserPrincipal, Name: "node"}, host)} {
@@ -226,6 +229,12 @@ func TestConsoleActsForAUserOnlyAsASuperUser(t *testing.T) {
 	defer cl.Close()
 	if topics, err := kadm.NewClient(cl).ListTopics(t.Context()); err != nil || fmt.Sprint(topics.Names()) != "[open]" {
 		t.Errorf("bob at his address sees %v: %v", topics.Names(), err)
+	}
+	if token, _ := kadm.NewClient(cl).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{}); token.TokenID != "" {
+		t.Error("an assumed principal got a delegation token")
+	}
+	if !n.logged(`msg="denied assuming a principal"`) || !n.logged(`msg="assumed a principal"`) {
+		t.Error("the audit log lacks the attempts")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -20,12 +19,36 @@ import (
 const (
 	fetchAttempts = 5
 	readCommitted = 1
+	// decompressBytes is how much of a response is decompressed, apart from its last batch. The
+	// remaining batches are fetched again.
+	decompressBytes = 4 << 20
 )
+
+// ErrBeyondEnd is the error for an offset at or after a partition's high watermark. That of a new
+// leader may be lower for a moment, so a range that ends later must not pass for complete.
+var ErrBeyondEnd = errors.New("the partition ends before this offset")
+
+// allowance is a decompressor that stops after decompressBytes.
+type allowance struct {
+	kgo.Decompressor
+	used    int
+	stopped bool
+}
+
+func (a *allowance) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if a.stopped = a.used >= decompressBytes; a.stopped {
+		return nil, errors.New("the response is too large")
+	}
+	out, err := a.Decompressor.Decompress(src, codec)
+	a.used += len(out)
+	return out, err
+}
 
 // Kafka returns a Fetch for a topic. It sends plain Fetch requests, so it needs no consumer, and
 // knows exactly which offsets each response covers.
 func Kafka(cl *kgo.Client, t *inventory.Topic) Fetch {
-	f := &fetcher{client: cl, decompressor: kgo.DefaultDecompressor()}
+	f := &fetcher{client: cl}
+	f.decompressor, _ = cl.OptValue(kgo.WithDecompressor).(kgo.Decompressor) // it has the client's limit on a batch
 	f.topic.Store(t)
 	return f.fetch
 }
@@ -49,6 +72,8 @@ func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxByt
 			return records, next, nil
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			return nil, 0, admin.WithMessage(err, "reading messages requires READ on topic "+t.Name)
+		case errors.Is(err, kgo.ErrMaxDecompress):
+			return nil, 0, fmt.Errorf("batch too large: that of %s-%d at offset %d decompresses to more than the console's limit; use `ottla consume`", t.Name, partition, from)
 		case attempt == fetchAttempts, ctx.Err() != nil, errors.As(err, &code) && !code.Retriable:
 			return nil, 0, fmt.Errorf("cannot read %s-%d at offset %d: %w", t.Name, partition, from, err)
 		}
@@ -75,16 +100,17 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 		case start > from:
 			return nil, start, nil
 		case start >= 0:
-			return nil, math.MaxInt64, nil
+			return nil, 0, ErrBeyondEnd
 		}
 	}
 	if err != nil {
 		return nil, 0, err
 	}
 	opts := kgo.ProcessFetchPartitionOpts{Topic: t.Name, Partition: partition, Offset: from}
-	all, next := kgo.ProcessFetchPartition(opts, p, f.decompressor, nil)
+	memory := &allowance{Decompressor: f.decompressor}
+	all, next := kgo.ProcessFetchPartition(opts, p, memory, nil)
 	switch {
-	case all.Err != nil:
+	case all.Err != nil && !memory.stopped:
 		return nil, 0, all.Err
 	case next > from:
 	case len(p.RecordBatches) == 0 && from < p.HighWatermark: // the broker is throttling, or still reading remote storage
@@ -92,11 +118,11 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 	case from < p.HighWatermark: // compaction has removed the end of a batch
 		next = from + 1
 	default:
-		next = math.MaxInt64
+		return nil, 0, ErrBeyondEnd
 	}
 	committed := all
 	if opts.IsolationLevel = kgo.ReadCommitted(); len(p.AbortedTransactions) > 0 {
-		committed, _ = kgo.ProcessFetchPartition(opts, p, f.decompressor, nil)
+		committed, _ = kgo.ProcessFetchPartition(opts, p, &allowance{Decompressor: f.decompressor}, nil)
 	}
 	return label(all.Records, committed.Records, state), next, nil
 }

@@ -18,10 +18,32 @@ const (
 // pretty returns a schema with one member on each line, if it is JSON.
 func pretty(schema string) string {
 	var out bytes.Buffer
-	if strings.Count(schema, "{")+strings.Count(schema, "[") > 20_000 || json.Indent(&out, []byte(schema), "", "  ") != nil || out.Len() > 4<<20 {
+	if indentedSize(schema) > 4<<20 || json.Indent(&out, []byte(schema), "", "  ") != nil {
 		return strings.TrimSpace(schema)
 	}
 	return strings.TrimSpace(out.String())
+}
+
+// indentedSize estimates the size of indented JSON, which is up to its size times its depth.
+func indentedSize(text string) int {
+	size, depth, quoted := len(text), 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted && c == '\\':
+			i++
+		case quoted:
+		case c == '{', c == '[':
+			depth++
+			size += 4 * depth // also the line of its closing bracket
+		case c == '}', c == ']':
+			depth = max(0, depth-1)
+		case c == ',':
+			size += 2 * depth
+		}
+	}
+	return size
 }
 
 // edit is a line of a difference. Its op is ' ', '-' or '+'.

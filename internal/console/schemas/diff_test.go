@@ -29,3 +29,10 @@ func TestAnEditScriptHasBothTextsAndIsShort(t *testing.T) {
 		t.Errorf("the script is not the shortest: %q", script)
 	}
 }
+
+func TestDeepSchemasAreNotIndented(t *testing.T) {
+	deep := strings.Repeat(`["\"]",`, 2000) + "1" + strings.Repeat("]", 2000)
+	if size := indentedSize(deep); size < 12_000_000 || pretty(deep) != deep || pretty("[1]") != "[\n  1\n]" {
+		t.Errorf("estimated %d bytes", size)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/ottlatest"
@@ -158,4 +159,24 @@ func TestChanges(t *testing.T) {
 	if got := b.Get("/topics/orders").Status; got != http.StatusNotFound {
 		t.Errorf("status of a deleted topic: %d", got)
 	}
+}
+
+func TestARangeBeyondTheEndIsNotComplete(t *testing.T) {
+	b, _ := orders(t, 3)
+	c := browse.Cursor{Ranges: []browse.Range{{High: 2}}}
+	b.Get("/topics/orders/search?filter=n&order=oldest&cursor="+c.String()).Has("stopped by an error", "the partition ends before this offset")
+	b.Get("/topics/orders/records/0/9").Has("has no record at offset 9")
+}
+
+func TestDecompressionIsLimited(t *testing.T) {
+	b, bootstrap := orders(t, 0)
+	for i := range 8 { // one response, which is decompressed in parts
+		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: fmt.Appendf(nil, `{"n":%d}%900000s`, i, "")}).FirstErr())
+	}
+	if got := numbers(b.Get("/topics/orders?format=text")); !slices.Equal(got, countdown(7, 0)) {
+		t.Errorf("got %v", got)
+	}
+	b = consoletest.New(t, bootstrap, web.Config{Options: []kgo.Opt{kgo.MaxDecompressBatchBytes(500_000)}})
+	b.Get("/topics/orders").Has("batch too large")
+	b.Post("/sql/run", "q", "SELECT * FROM orders").Has("MaxDecompressBatchBytes")
 }

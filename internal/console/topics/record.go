@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -31,7 +32,7 @@ func (q *query) read(partition, offset string) (*browse.Record, error) {
 		return nil, web.Errorf(http.StatusNotFound, "invalid record %s/%s: expected a partition and an offset", partition, offset)
 	}
 	record, err := browse.NewReader(q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false).Next(q.r.Ctx)
-	if record == nil && err == nil {
+	if record == nil && err == nil || errors.Is(err, browse.ErrBeyondEnd) {
 		err = web.Errorf(http.StatusNotFound, "%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet", q.Name, p, o)
 	}
 	return record, err

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/human"
 )
 
 // Int formats an exact number with thousands separators.
@@ -90,10 +92,7 @@ func Ago(t time.Time) Node {
 func Shell(args ...string) string {
 	words := []string{"ottla"}
 	for _, arg := range args {
-		if arg == "" || strings.Trim(arg, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,:=/@+%") != "" {
-			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-		words = append(words, arg)
+		words = append(words, human.ShellWord(arg))
 	}
 	return strings.Join(words, " ")
 }

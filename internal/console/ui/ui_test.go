@@ -18,6 +18,7 @@ func TestFormats(t *testing.T) {
 		{Rate(12.34), "12.3/s"},
 		{Path("groups", "..", "a/b", "~"), "/groups/~../a%2Fb/~~"},
 		{Shell("a b", "it's", "$x", "a-1"), `ottla 'a b' 'it'\''s' '$x' a-1`},
+		{Shell("\x03id\n'", "\xff"), `ottla $'\003id\012\047' $'\377'`},
 		{SpreadsheetSafe("=1+1"), "'=1+1"},
 		{SpreadsheetSafe(" @x"), "' @x"},
 		{SpreadsheetSafe("-1+2"), "'-1+2"},

@@ -35,9 +35,8 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	problem := ""
-	proxied := r.Header.Get("Forwarded")+r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Forwarded-Proto")+r.Header.Get("X-Real-Ip")+r.Header.Get("Via") != ""
 	switch {
-	case s.cfg.Direct && (proxied || notAddress == nil && !address.IsLoopback()):
+	case s.cfg.Direct && (isProxied(r) || notAddress == nil && !address.IsLoopback()):
 		problem = "The web console is off for requests through a proxy. To turn it on, set ottla.console.enable=true"
 	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
 		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts", host)
@@ -55,4 +54,15 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	}
 	http.Error(w, problem, http.StatusForbidden)
 	return false
+}
+
+// isProxied reports whether a request shows signs of a proxy. A plain proxy_pass of nginx adds no
+// header, but most versions use HTTP/1.0, which no browser does.
+func isProxied(r *http.Request) bool {
+	for name := range r.Header {
+		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") || strings.HasPrefix(name, "X-Envoy-") {
+			return true
+		}
+	}
+	return !r.ProtoAtLeast(1, 1)
 }

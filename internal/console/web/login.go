@@ -171,7 +171,8 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 		}
 		for _, name := range s.cfg.Login.Mechanisms {
 			options := append(slices.Clone(s.cfg.Options), kgo.SASL(httpauth.Mechanism(name, user, password)))
-			switch err := verify(r.Context(), options); {
+			// Not the request's context: a client could disconnect before each delayed failure, which would then not count.
+			switch err := verify(s.ctx, options); {
 			case err == nil:
 				return s.startSession(w, r, user, options, url.UserPassword(user, password))
 			case !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism):
@@ -238,10 +239,7 @@ func (s *Server) byHost(user string) bool {
 // would have the rights of another address.
 func (s *Server) stillValid(r *http.Request, n *session) bool {
 	valid := n.host == clientAddress(r) || !n.host.IsValid() && !s.byHost(n.user)
-	if valid && n.dueForCheck(s.cfg.Recheck) {
-		valid = !isRejected(verify(n.ctx, n.credentials))
-	}
-	if !valid {
+	if valid = valid && n.recheck(s.cfg.Recheck); !valid {
 		s.cfg.Audit.Info("console session ended", "user", n.user, "client", r.RemoteAddr)
 		n.close()
 	}

@@ -81,15 +81,19 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 	return n, nil
 }
 
-// dueForCheck reports, to one caller per interval, that the credentials should be verified again.
-func (s *session) dueForCheck(interval time.Duration) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	due := time.Since(s.checked) >= interval
-	if due {
-		s.checked = time.Now()
+// recheck verifies the credentials again once per interval, and reports whether the session goes on.
+// Concurrent requests wait for the result. The brokers never see the credentials of a session that is
+// bound to a host, so such a session also ends if they cannot be checked.
+func (s *session) recheck(interval time.Duration) bool {
+	s.checking.Lock()
+	defer s.checking.Unlock()
+	if s.ctx.Err() == nil && time.Since(s.checked) >= interval {
+		err := verify(s.ctx, s.credentials)
+		if s.checked = time.Now(); isRejected(err) || err != nil && s.host.IsValid() {
+			s.end()
+		}
 	}
-	return due
+	return s.ctx.Err() == nil
 }
 
 // attempts limits password guessing, and the load that logins put on the brokers.

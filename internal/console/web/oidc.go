@@ -168,7 +168,8 @@ func (s *Server) redeem(w http.ResponseWriter, r *http.Request, verifier string)
 	return user, s.startSession(w, r, user, options, nil)
 }
 
-// claim returns a claim of a JWT that a broker has verified.
+// claim returns a claim of a JWT that a broker has verified. It must be exactly the broker's name for the
+// user, white space included, because Login.Assume may get it.
 func claim(token, name string) string {
 	var claims map[string]any
 	if parts := strings.Split(token, "."); len(parts) == 3 {
@@ -176,5 +177,5 @@ func claim(token, name string) string {
 		_ = json.Unmarshal(payload, &claims)
 	}
 	value, _ := claims[name].(string)
-	return strings.TrimSpace(value)
+	return value
 }

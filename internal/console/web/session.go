@@ -15,8 +15,10 @@ import (
 	"ottla.dev/ottla/internal/admin"
 )
 
-// maxResponseBytes is the largest response of a broker that a client reads.
-const maxResponseBytes = 256 << 20
+const (
+	maxResponseBytes = 256 << 20 // the largest response of a broker that a client reads
+	maxBatchBytes    = 32 << 20  // the largest batch that a client decompresses; the process may be a broker
+)
 
 // session is a user's login. Without Login, all requests share one session.
 type session struct {
@@ -33,12 +35,13 @@ type session struct {
 
 	timeout *time.Timer // ends the session when it is idle
 	seen    time.Time   // guarded by sessions.mu
-	streams int         // guarded by sessions.mu
+
+	checking sync.Mutex
+	checked  time.Time // when the credentials were last verified; guarded by checking
 
 	mu       sync.Mutex
 	conn     *connection // nil while no page is open
 	requests int
-	checked  time.Time // when a broker last accepted the credentials
 	idle     *time.Timer
 	flash    string // the result of the last change, for the next page
 }
@@ -60,13 +63,13 @@ type connection struct {
 type sessions struct {
 	mu      sync.Mutex
 	all     map[string]*session
-	streams int
+	streams []string // the user of each running stream
 }
 
 func newSession(ctx context.Context, user string, options []kgo.Opt) *session {
 	n := &session{user: user, token: rand.Text(), options: slices.Concat([]kgo.Opt{
 		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.BrokerMaxReadBytes(maxResponseBytes),
-		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryTimeout(5 * time.Second),
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryTimeout(5 * time.Second), kgo.MaxDecompressBatchBytes(maxBatchBytes),
 	}, options)}
 	n.ctx, n.end = context.WithCancel(ctx)
 	return n

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,9 +12,9 @@ import (
 )
 
 const (
-	streamTimeout     = time.Hour
-	maxSessionStreams = 8  // searches, live views and exports of one session
-	maxStreams        = 32 // and of all sessions
+	streamTimeout  = time.Hour
+	maxUserStreams = 8  // searches, live views and exports of one user, over all sessions
+	maxStreams     = 32 // and of all users
 )
 
 // Stream sends updates of a page as server-sent events. Each names an element by its id. If the
@@ -74,15 +75,20 @@ func (r *Request) startStream() (release func(), err error) {
 	all := &r.server.sessions
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if r.User != "" && r.session.streams >= maxSessionStreams || all.streams >= maxStreams {
-		return nil, Errorf(http.StatusTooManyRequests, "Too many searches, live views and exports are running (the limit is %d for a login and %d in all). Close one and try again.", maxSessionStreams, maxStreams)
+	own := 0
+	for _, user := range all.streams {
+		if user == r.User {
+			own++
+		}
 	}
-	r.session.streams++
-	all.streams++
+	if r.server.cfg.Login != nil && own >= maxUserStreams || len(all.streams) >= maxStreams {
+		return nil, Errorf(http.StatusTooManyRequests, "Too many searches, live views and exports are running (the limit is %d for a user and %d in all). Close one and try again.", maxUserStreams, maxStreams)
+	}
+	all.streams = append(all.streams, r.User)
 	return func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
-		r.session.streams--
-		all.streams--
+		i := slices.Index(all.streams, r.User)
+		all.streams = slices.Delete(all.streams, i, i+1)
 	}, nil
 }

@@ -55,7 +55,7 @@ func (s *Source) Topics(ctx context.Context) (names []string, err error) {
 func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	r := &reader{Request: req, timeout: s.Timeout, decompressor: kgo.DefaultDecompressor()}
+	r := &reader{Request: req, timeout: s.Timeout}
 	meta, err := describe(ctx, s.Client, req.Topic)
 	if err != nil {
 		return nil, admin.TopicError(req.Topic, err)
@@ -69,6 +69,7 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	if r.client, err = s.Connect(); err != nil {
 		return nil, err
 	}
+	r.decompressor, _ = r.client.OptValue(kgo.WithDecompressor).(kgo.Decompressor) // it has the client's limit on a batch
 	return r, nil
 }
 
