@@ -55,7 +55,7 @@ func (s *Source) Topics(ctx context.Context) (names []string, err error) {
 func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	r := &reader{Request: req, timeout: s.Timeout, decompressor: kgo.DefaultDecompressor()}
+	r := &reader{Request: req, timeout: s.Timeout}
 	meta, err := describe(ctx, s.Client, req.Topic)
 	if err != nil {
 		return nil, explained{admin.TopicError(req.Topic, err), err}
@@ -70,6 +70,7 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 		return nil, err
 	}
 	r.broker = func(id int32) kmsg.Requestor { return r.client.Broker(int(id)) }
+	r.decompressor, _ = r.client.OptValue(kgo.WithDecompressor).(kgo.Decompressor) // it has the client's limit on a batch
 	return r, nil
 }
 
