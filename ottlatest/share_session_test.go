@@ -85,6 +85,49 @@ func TestShareResetReachesALeaderWithAnOpenSession(t *testing.T) {
 	q.want(q.take(q.worker(), 2, accept), "1/1", "2/1")
 }
 
+func TestShareResetReachesASessionThatResumes(t *testing.T) {
+	q := newQueue(t, 1)
+	q.configure("share.record.lock.duration.ms", "60000")
+	q.produce(q.cl, 0, 3)
+	q.check(q.reset(0))
+	m := q.raw("returning")
+	m.acquire("0-2/1")
+	subscribed := m.req
+	m.req.Topics, m.req.ForgottenTopicsData = nil, []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: m.req.Topics[0].TopicID, Partitions: []int32{0}}}
+	m.acquire()
+	q.check(q.reset(1))
+	q.produce(q.cl, 3, 4)
+	m.req.Topics, m.req.ForgottenTopicsData = subscribed.Topics, nil
+	var got []string
+	q.eventually("records", func() bool {
+		_, got = m.fetch()
+		return len(got) > 0
+	})
+	q.want(got, "1-3/1")
+}
+
+func TestShareDeadLetterTopicRequiresWritePermission(t *testing.T) {
+	q := newQueue(t, 1, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"))
+	created, err := q.adm.CreateACLs(q.ctx, kadm.NewACLs().Topics("dlq.other").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:other").Operations(kadm.OpWrite))
+	q.check(err)
+	q.check(created[0].Err)
+	const key, group = "errors.deadletterqueue.topic.name", kmsg.ConfigResourceTypeGroupConfig
+	for topic, want := range map[string]int16{"dlq.other": kerr.TopicAuthorizationFailed.Code, " dlq.other": kerr.TopicAuthorizationFailed.Code, "dlq.own": 0, "": 0} {
+		set, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: group, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
+		}}}).RequestWith(q.ctx, q.cl)
+		q.check(err)
+		replaced, err := (&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: group, ResourceName: "g", Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
+		}}}).RequestWith(q.ctx, q.cl)
+		q.check(err)
+		if a, b := set.Resources[0].ErrorCode, replaced.Resources[0].ErrorCode; a != want || b != want {
+			t.Errorf("topic %q: errors %d and %d, want %d", topic, a, b, want)
+		}
+	}
+}
+
 func TestShareFetchWaitsForMinBytesAndIsThrottled(t *testing.T) {
 	q := newQueue(t, 1)
 	q.produce(q.cl, 0, 1)

@@ -146,10 +146,15 @@ func (q *queue) awaitPosition(start, lag int64) {
 }
 
 func (q *queue) reset(offset int64) error {
-	resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-		Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
-	}}}).RequestWith(q.ctx, q.cl)
-	q.check(err)
+	var resp *kmsg.AlterShareGroupOffsetsResponse
+	q.eventually("the group coordinator", func() bool { // the client does not retry this request while it loads
+		var err error
+		resp, err = (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+			Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
+		}}}).RequestWith(q.ctx, q.cl)
+		q.check(err)
+		return !kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))
+	})
 	if resp.ErrorCode != 0 {
 		return kerr.ErrorForCode(resp.ErrorCode)
 	}

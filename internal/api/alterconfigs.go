@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,6 +40,11 @@ func (c call) alterConfigs() {
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		err := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
+		for _, e := range r.Configs {
+			if err == nil {
+				err = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
+			}
+		}
 		if err == nil {
 			err = c.validateReplace(r)
 		}
@@ -99,6 +105,21 @@ func (c call) authorizeConfig(op acl.Operation, kind kmsg.ConfigResourceType, na
 	return nil
 }
 
+// authorizeDeadLetters returns an error if a config gives a share group a dead-letter topic that the
+// client may not write. Brokers write dead letters with their own rights, so Kafka, which has no such
+// check, lets the administrator of any group write to every dead-letter topic. Like the resource
+// itself, the topic is authorized by the controller.
+func (c call) authorizeDeadLetters(kind kmsg.ConfigResourceType, key string, value *string) error {
+	if !c.onController() || kind != kmsg.ConfigResourceTypeGroupConfig || key != "errors.deadletterqueue.topic.name" || value == nil {
+		return nil
+	}
+	topic := strings.TrimFunc(*value, func(r rune) bool { return r <= ' ' || unicode.IsSpace(r) })
+	if topic != "" && !c.may(acl.Write, acl.Topic, topic) {
+		return reject(denied(acl.Topic), "%s requires the permission Write on the topic %.300s", key, topic)
+	}
+	return nil
+}
+
 func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 	switch {
 	case r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger:
@@ -136,6 +157,11 @@ func (c call) incrementalAlterConfigs() {
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		may := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
+		for _, e := range r.Configs {
+			if may == nil && e.Op != kmsg.IncrementalAlterConfigOpDelete {
+				may = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
+			}
+		}
 		if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {
 			err := may
 			if err == nil {

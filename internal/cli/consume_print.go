@@ -58,6 +58,7 @@ type recordPrinter struct {
 	errs       io.Writer
 	line       []byte
 	bad        int64 // records that could not be decoded
+	whyBad     error // the error of the latest
 	printed    int64
 	missing    [][]string // fields of the layout that no record has had
 	hint       bool       // suggest --value-as registry at the first value that has its header
@@ -111,7 +112,7 @@ func (p *recordPrinter) warnMissing() {
 func (p *recordPrinter) print(r *kgo.Record) error {
 	item := consumed{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: human.Timestamp(r.Timestamp.UnixMilli())}
 	if err := p.decode(&item, r); err != nil {
-		p.bad++
+		p.bad, p.whyBad = p.bad+1, err
 		_, err = fmt.Fprintf(p.errs, "ottla: partition %d, offset %d: %v\n", r.Partition, r.Offset, err)
 		return err
 	}

@@ -131,7 +131,7 @@ func (w *shareWorker) work(ctx context.Context, a *admin.Client, f *consumeFlags
 		n += len(todo)
 		err := w.process(ctx, todo)
 		if err != nil || ctx.Err() != nil || len(todo) < len(records) {
-			w.client.MarkAcks(kgo.AckRelease) // only the records without an outcome
+			w.client.MarkAcks(kgo.AckRelease, records...) // no effect on a record that has its outcome
 		}
 		if err != nil || ctx.Err() != nil {
 			return err
@@ -163,6 +163,10 @@ func (w *shareWorker) process(ctx context.Context, records []*kgo.Record) error 
 			return err
 		}
 		if w.printer.bad > bad {
+			var outage interface{ Temporary() bool }
+			if errors.As(w.printer.whyBad, &outage) && outage.Temporary() { // continuing would reject every record
+				return errors.New("the schema registry is not available, so the worker released its records and stopped")
+			}
 			r.Ack(kgo.AckReject)
 		} else if w.command != "" {
 			_ = w.printer.out.Flush() // writes to a buffer cannot fail

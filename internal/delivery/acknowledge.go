@@ -67,6 +67,9 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 	edits, renewsOnly := few[:0], true
 	for _, a := range list {
 		for i, t := range a.Types {
+			if n := len(edits) - 1; n >= 0 && edits[n].last >= p.end || n > 0 && edits[n].first <= edits[n-1].last {
+				break // checkHeld fails at that edit, so the records in flight bound the memory, not the request
+			}
 			e := edit{max(a.First, p.start), a.Last, t}
 			if len(a.Types) > 1 {
 				e.last = a.First + model.Offset(i)

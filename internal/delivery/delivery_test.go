@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 	"unsafe"
@@ -204,5 +205,16 @@ func TestRandomHistories(t *testing.T) {
 				t.Fatalf("seed %d: offset %d was neither accepted nor dead-lettered", s, o)
 			}
 		}
+	}
+}
+
+func TestAnOversizedAcknowledgementAllocatesLittle(t *testing.T) {
+	f := newFixture(t)
+	f.acquire("a", 2, true)
+	types := slices.Repeat([]Ack{Accept, Release}, 1<<16)
+	var err error
+	allocations := testing.AllocsPerRun(1, func() { err = f.ack("a", 0, model.Offset(len(types)-1), types...) })
+	if !errors.Is(err, kerr.InvalidRequest) || allocations > 5 {
+		t.Errorf("%v after %v allocations", err, allocations)
 	}
 }

@@ -310,11 +310,13 @@ func (n *Node) unfence(ctx context.Context) error {
 }
 
 func (n *Node) serve(context.Context) error {
+	// All broker listeners share one receiver: it registers metrics, and its limits are the node's.
+	receiver := sync.OnceValue(n.newTelemetry)
 	for _, p := range n.ports {
 		if p.controller {
 			continue
 		}
-		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Telemetry: n.newTelemetry(), Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
+		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Telemetry: receiver(), Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
 	}
 	n.http.setReady(true)
 	return nil

@@ -62,6 +62,7 @@ type Result struct {
 	p       *partition // set if there is something to fetch or to wait for
 	write   uint64     // the write that the acknowledgements wait for
 	entry   *entry     // set if the partition is fetched
+	check   uint64     // entry.check
 	saw     broker.Slice
 	changes uint64 // partition.changes at the last attempt
 }
@@ -164,12 +165,16 @@ func (x *Exchange) prepareFetch() {
 			e.p = nil
 		}
 		r := Result{ID: e.id, entry: e, include: e.added || e.failing}
+		starts := e.added || e.p == nil
 		if r.Local, r.Err = x.req.Resolve(e.id); r.Err == nil && e.p == nil {
 			e.p, r.Err = x.s.use(share.Key{Group: n.group, Topic: e.id.ID, Partition: e.id.Partition}, r.Local)
 		}
+		if starts && e.p != nil {
+			e.check = e.p.recheck()
+		}
 		// An error that the client has already seen does not cut the wait short, or it would spin.
 		x.urgent = x.urgent || r.Err != nil && !e.failing
-		r.p, e.added = e.p, false
+		r.p, r.check, e.added = e.p, e.check, false
 		x.results = append(x.results, r)
 	}
 }

@@ -84,7 +84,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	}
 	start := r.Local.Log().StartOffset()
 	p.mu.Lock()
-	if r.changes = p.changes; p.state == nil {
+	if r.changes = p.changes; p.state == nil || p.verified < r.check {
 		p.mu.Unlock()
 		return read, false
 	}

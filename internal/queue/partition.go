@@ -44,7 +44,9 @@ type partition struct {
 	timer     *time.Timer // expires locks
 	timerAt   time.Time   // zero if timer is not armed
 	lettering bool        // a goroutine writes dead letters
-	verifying bool        // a goroutine compares the state with the coordinator's
+	// checks counts the calls of recheck, and verified those that are done. A goroutine runs verify
+	// while they differ.
+	checks, verified uint64
 }
 
 // signal wakes a waiting request. It has a capacity of one.
@@ -80,8 +82,6 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 	}
 	if fresh {
 		s.spawn(p.load)
-	} else {
-		s.spawn(p.verify)
 	}
 	return p, nil
 }
@@ -218,23 +218,44 @@ func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 	return at.Offset, nil
 }
 
-// verify discards the share-partition if its state has been reset or deleted. That happens only in
-// an empty group, but a client that was removed from the group may have kept its session open.
-func (p *partition) verify() {
+// recheck has the state compared with the coordinator's, for a session that starts or resumes to fetch
+// the partition. The session must acquire nothing until verified has reached the result.
+//
+// The state is reset or deleted only in an empty group, but a client that has left the group may have
+// kept its session open, and with it the share-partition.
+func (p *partition) recheck() (check uint64) {
 	p.mu.Lock()
-	if p.state == nil || p.verifying {
+	if p.state == nil { // it is being read anyway
 		p.mu.Unlock()
-		return
+		return 0
 	}
-	p.verifying = true
-	durable := p.state.Durable()
+	running := p.verified < p.checks
+	p.checks++
+	check = p.checks
 	p.mu.Unlock()
-	r := p.read()
-	p.mu.Lock()
-	p.verifying = false
-	p.mu.Unlock()
-	if r.Err != nil || r.StateEpoch != p.stateEpoch || r.Start < durable {
-		p.fail(broker.ErrNotLeader)
+	if !running {
+		p.s.spawn(p.verify)
+	}
+	return check
+}
+
+// verify runs until all requested checks are done. It discards the share-partition if its state has
+// been reset or deleted.
+func (p *partition) verify() {
+	for more := true; more; {
+		p.mu.Lock()
+		check, durable := p.checks, p.state.Durable()
+		p.mu.Unlock()
+		r := p.read()
+		p.mu.Lock()
+		// A group that was deleted and created again can have the same state epoch.
+		if r.Err != nil || r.StateEpoch != p.stateEpoch || r.Start < durable || r.Start > p.state.Start() {
+			p.mu.Unlock()
+			p.fail(broker.ErrNotLeader)
+			return
+		}
+		p.verified, more = check, check < p.checks
+		p.progressLocked()
 	}
 }
 

@@ -40,8 +40,9 @@ type session struct {
 
 // entry is a partition in a session. It is guarded by session.mu.
 type entry struct {
-	id model.TopicIDPartition
-	p  *partition // nil until a fetch has found this broker to be the leader
+	id    model.TopicIDPartition
+	p     *partition // nil until a fetch has found this broker to be the leader
+	check uint64     // the result of p.recheck
 	// forgotten means that the member no longer fetches the partition, but may still hold records of it.
 	forgotten bool
 	added     bool // no response has included the partition yet

@@ -85,8 +85,11 @@ func (r *Receiver) Push(img *image.Image, now time.Time, c Client, order int32, 
 	seen := map[[2]string]bool{}
 	malformed := decode(payload, func(s Sample) {
 		switch key := [2]string{s.Name, s.Labels}; {
-		case !o.wants(s.Name) || seen[key]:
-		case !s.valid() || len(samples) == MaxClientSamples:
+		case !o.wants(s.Name):
+		case !s.valid(): // before the lookup, which would hash a name of any length for each of its data points
+			dropped++
+		case seen[key]:
+		case len(samples) == MaxClientSamples:
 			dropped++
 		default:
 			seen[key], samples = true, append(samples, s)

@@ -99,6 +99,20 @@ func TestSamplesAreBounded(t *testing.T) {
 	}
 }
 
+// Work for each data point in proportion to the name would exceed the timeout of the test.
+func TestALongNameCostsNothingPerDataPoint(t *testing.T) {
+	var r Receiver
+	img, now, c := subscribed(t, image.Empty(), "all", "metrics", "*"), time.Unix(1000, 0), Client{Instance: model.UUID{1}}
+	const points = 1 << 20
+	long := nested(1, nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))))
+	if err := r.Push(img, now, c, r.Subscribe(img, c).ID, false, append(gauge("m", "t", 1), long...)); err != nil {
+		t.Fatal(err)
+	}
+	if got, dropped := samples(&r, now); len(got) != 1 || dropped != points {
+		t.Errorf("%d samples, %d dropped", len(got), dropped)
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	f.Add(gauge("m", "t", 1))
 	f.Fuzz(func(t *testing.T, payload []byte) {

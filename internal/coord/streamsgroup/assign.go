@@ -14,6 +14,7 @@ type candidate struct {
 	had     assignment     // its previous target
 	offsets map[task]int64 // of the local state that it has reported
 
+	racks   []record.StreamsKeyValue // its first value of each rack tag
 	process *process
 	gets    assignment
 }
@@ -50,6 +51,9 @@ func assignSticky(members []*candidate, all, stateful []task, standbys int, rack
 		return
 	}
 	groupByProcess(members)
+	for _, c := range members {
+		c.racks = racksOf(c.meta.ClientTags, rackTags)
+	}
 	owners := assignActive(members, all)
 	quota := (len(all) + len(stateful)*standbys + len(members) - 1) / len(members)
 	holders := make(map[task][]*candidate, len(stateful))
@@ -60,7 +64,7 @@ func assignSticky(members []*candidate, all, stateful []task, standbys int, rack
 				holders[t] = []*candidate{owners[t]}
 			}
 			for len(holders[t]) <= standbys {
-				best := chooseStandby(members, t, holders[t], quota, rackTags)
+				best := chooseStandby(members, t, holders[t], quota)
 				if best == nil || sticky && (best.process.state[t] == 0 || best.load() >= quota) {
 					break
 				}
@@ -69,6 +73,16 @@ func assignSticky(members []*candidate, all, stateful []task, standbys int, rack
 			}
 		}
 	}
+}
+
+// racksOf selects the rack tags once, because a member may have any number of other tags.
+func racksOf(tags []record.StreamsKeyValue, keys []string) (racks []record.StreamsKeyValue) {
+	for _, key := range keys {
+		if i := slices.IndexFunc(tags, func(tag record.StreamsKeyValue) bool { return tag.Key == key }); i >= 0 {
+			racks = append(racks, tags[i])
+		}
+	}
+	return racks
 }
 
 func groupByProcess(members []*candidate) {
@@ -144,10 +158,10 @@ func preferHolder(a, b *candidate, t task) int {
 }
 
 // chooseStandby returns the best member for another standby task, or nil if every process has the task.
-func chooseStandby(members []*candidate, t task, holders []*candidate, quota int, rackTags []string) (best *candidate) {
+func chooseStandby(members []*candidate, t task, holders []*candidate, quota int) (best *candidate) {
 	shared := func(c *candidate) (n int) {
-		for _, tag := range c.meta.ClientTags {
-			if slices.Contains(rackTags, tag.Key) && slices.ContainsFunc(holders, func(h *candidate) bool { return slices.Contains(h.meta.ClientTags, tag) }) {
+		for _, tag := range c.racks {
+			if slices.ContainsFunc(holders, func(h *candidate) bool { return slices.Contains(h.racks, tag) }) {
 				n++
 			}
 		}

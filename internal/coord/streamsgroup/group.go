@@ -47,6 +47,7 @@ type streamsGroup struct {
 
 	meta            record.StreamsGroupMetadataValue
 	topology        *record.StreamsGroupTopologyValue
+	readers         map[string]string // see readersOf
 	members         map[string]*member
 	targets         map[string]assignment // by member ID
 	assignmentEpoch int32
@@ -175,7 +176,7 @@ func (g *streamsGroup) MayCommit(id string, epoch int32, knows bool) (func(*imag
 		return nil, kerr.StaleMemberEpoch
 	default:
 		return func(topic *image.Topic, partition int32) bool {
-			t := task{g.reader(topic.Name), partition}
+			t := task{g.readers[topic.Name], partition}
 			since, ok := m.assigned[active][t]
 			if !ok {
 				since, ok = m.revoking[active][t]
@@ -198,19 +199,18 @@ func (g *streamsGroup) MayFetch(id string, epoch int32) *kerr.Error {
 
 // Subscribed implements group.OffsetOwner.
 func (g *streamsGroup) Subscribed(topic string) bool {
-	return len(g.members) > 0 && g.reader(topic) != ""
+	return len(g.members) > 0 && g.readers[topic] != ""
 }
 
-// reader returns the ID of the subtopology that reads a topic, or "".
-func (g *streamsGroup) reader(topic string) string {
-	if g.topology != nil {
-		for i := range g.topology.Subtopologies {
-			if s := &g.topology.Subtopologies[i]; slices.Contains(inputs(s), topic) {
-				return s.SubtopologyID
-			}
+// readersOf returns the ID of the first subtopology that reads each topic.
+func readersOf(t *record.StreamsGroupTopologyValue) map[string]string {
+	readers := map[string]string{}
+	for _, s := range slices.Backward(t.Subtopologies) {
+		for _, topic := range inputs(&s) {
+			readers[topic] = s.SubtopologyID
 		}
 	}
-	return ""
+	return readers
 }
 
 func (g *streamsGroup) settings(op *group.Op) config.StreamsGroup {

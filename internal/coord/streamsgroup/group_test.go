@@ -53,7 +53,7 @@ func (w *world) env() coord.Env {
 
 // failover loads a new machine from the compacted log.
 func (w *world) failover() {
-	kind := &Kind{MaxSize: 100, Settings: func(map[string]string) config.StreamsGroup {
+	kind := &Kind{MaxSize: 1000, Settings: func(map[string]string) config.StreamsGroup {
 		return config.StreamsGroup{GroupTimings: config.GroupTimings{SessionTimeout: session, AssignmentInterval: time.Second}, Standbys: standbys}
 	}}
 	w.m, w.timers = group.New(group.Config{OffsetsRetention: time.Hour, OffsetsCheck: 1000 * time.Hour, Kinds: []group.Kind{kind}}), map[string]time.Time{}
@@ -197,6 +197,11 @@ func TestFaultyTopologies(t *testing.T) {
 		"more than 100000 tasks": func(s []subtopology) {
 			s[0].RepartitionSourceTopics[0].NumPartitions, s[0].CopartitionGroups = 1<<31-1, nil
 		},
+		"more than 10000 references": func(s []subtopology) { s[1].SourceTopics = slices.Repeat([]string{"words"}, maxReferences) },
+		"more than 200000 input partitions": func(s []subtopology) {
+			s[0].SourceTopics, s[0].RepartitionSourceTopics[0].NumPartitions, s[0].CopartitionGroups = slices.Repeat([]string{"users"}, 300), 1000, nil
+		},
+		"ID has 256 bytes":           func(s []subtopology) { s[0].SubtopologyID = strings.Repeat("x", maxIDLength+1) },
 		"no subtopology writes it":   func(s []subtopology) { s[1].RepartitionSinkTopics = nil },
 		"index that is out of range": func(s []subtopology) { s[0].CopartitionGroups[0].SourceTopics = []int16{-1} },
 		"repeated ID":                func(s []subtopology) { s[0].SubtopologyID = "0" },
@@ -212,6 +217,41 @@ func TestFaultyTopologies(t *testing.T) {
 		}
 		if !strings.Contains(got, want) || len(r.Missing) > 0 {
 			t.Errorf("want %q, got %+v", want, r)
+		}
+	}
+}
+
+func TestReportsOfAMemberAreBoundedByTheTopology(t *testing.T) {
+	w, c := newWorld(t, map[string]int32{"words": 3, "users": 5, "shuffle": 5, "changelog": 5}), &client{id: "a"}
+	w.beat(c, wordCount(), false)
+	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	req.Group, req.MemberID, req.MemberEpoch = "g", c.id, c.epoch
+	send := func() *HeartbeatResponse {
+		return w.take(w.m.Handle(w.env(), 1, req, coord.Client{})).(*HeartbeatResponse)
+	}
+	for _, id := range []task{{"1", 4}, {"1", 4}, {"1", 5}, {"1", -1}, {"unknown", 0}} {
+		req.TaskOffsets = append(req.TaskOffsets, kmsg.TaskOffset{SubtopologyID: id.subtopology, Partition: id.partition, Offset: 7})
+	}
+	req.TaskEndOffsets = req.TaskOffsets
+	send()
+	if m := w.describe().Members[0]; len(m.TaskOffsets) != 1 || len(m.TaskEndOffsets) != 1 || m.TaskOffsets[0].Partition != 4 || m.TaskOffsets[0].Offset != 7 {
+		t.Errorf("the coordinator keeps %v and %v", m.TaskOffsets, m.TaskEndOffsets)
+	}
+	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: make([]int32, maxTasks+1)}}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	if r := send(); r.ErrorCode != kerr.InvalidRequest.Code {
+		t.Errorf("too many owned tasks: error %d", r.ErrorCode)
+	}
+}
+
+func TestManyTasksLimitTheMembers(t *testing.T) {
+	w, top := newWorld(t, map[string]int32{"words": maxTasks / maxSubtopologies}), &topology{}
+	for i := range maxSubtopologies {
+		top.Subtopologies = append(top.Subtopologies, subtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{"words"}})
+	}
+	for i := range maxPairs/maxTasks + 1 { // the clock stands still, so only the first member causes an assignment
+		r := w.beat(&client{id: fmt.Sprint(i)}, top, true)
+		if full := i == maxPairs/maxTasks; full != (r.ErrorCode == kerr.GroupMaxSizeReached.Code) || !full && r.ErrorCode != 0 {
+			t.Fatalf("member %d: error %d", i, r.ErrorCode)
 		}
 	}
 }

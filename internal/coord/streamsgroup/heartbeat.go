@@ -62,6 +62,9 @@ func invalid(req *kmsg.StreamsGroupHeartbeatRequest) string {
 		if joins && (list == nil || len(list) > 0) {
 			return [roles]string{"Active", "Standby", "Warmup"}[role] + "Tasks must be empty when (re-)joining."
 		}
+		if tooMany(list) {
+			return fmt.Sprintf("A member can own %d tasks of each type, and a subtopology ID can have %d bytes.", maxTasks, maxIDLength)
+		}
 		if (list == nil) != (req.ActiveTasks == nil) {
 			return "If one task-type is non-null, all must be non-null."
 		}
@@ -73,6 +76,17 @@ func invalid(req *kmsg.StreamsGroupHeartbeatRequest) string {
 		return "Topology can only be provided when (re-)joining."
 	}
 	return ""
+}
+
+// tooMany reports whether a list of tasks exceeds the limits of every topology.
+func tooMany(list []kmsg.TaskIDs) bool {
+	n := 0
+	for _, ids := range list {
+		if n += max(1, len(ids.Partitions)); n > maxTasks || len(ids.SubtopologyID) > maxIDLength {
+			return true
+		}
+	}
+	return false
 }
 
 // heartbeat handles StreamsGroupHeartbeat, with which a member joins, stays in and leaves the group.

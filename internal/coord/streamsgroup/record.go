@@ -142,8 +142,8 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 	switch g := k.owner(gs, key.GroupID, live); {
 	case g == nil:
 	case keyType == topologyType:
-		if g.topology, g.layout = nil, nil; live && checkTopology(&topology) == nil {
-			g.topology = &topology
+		if g.topology, g.readers, g.layout = nil, nil, nil; live && checkTopology(&topology) == nil {
+			g.topology, g.readers = &topology, readersOf(&topology)
 		}
 	case keyType == targetsType:
 		g.assignmentEpoch, g.assignedAt = max(firstEpoch, targets.AssignmentEpoch), targets.AssignmentTimestamp

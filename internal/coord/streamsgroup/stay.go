@@ -44,6 +44,10 @@ func (h *heartbeat) stay() *HeartbeatResponse {
 	if failure := h.updateTopology(); failure != nil {
 		return failure
 	}
+	if failure := h.checkSize(); failure != nil {
+		return failure
+	}
+	h.updateOffsets()
 	owned := ownedOf(h.req)
 	if failure := h.checkOwned(owned); failure != nil {
 		return failure
@@ -140,6 +144,47 @@ func (h *heartbeat) updateTopology() (failure *HeartbeatResponse) {
 	return nil
 }
 
+// checkSize rejects the heartbeats of a group that is too large for the assignor, which would delay all
+// groups of the coordinator.
+func (h *heartbeat) checkSize() (failure *HeartbeatResponse) {
+	size := len(h.g.members)
+	if h.stored == "" {
+		size++
+	}
+	if tasks := h.layout.total; h.layout.status == nil && tasks > 0 && size > maxPairs/tasks {
+		return Failure(kerr.GroupMaxSizeReached.Code, "A streams group with %d tasks can have at most %d members.", tasks, maxPairs/tasks)
+	}
+	return nil
+}
+
+// updateOffsets takes the offsets that the member reports, one for each task of the topology.
+func (h *heartbeat) updateOffsets() {
+	if h.req.TaskOffsets == nil && h.req.TaskEndOffsets == nil {
+		return
+	}
+	ids := make(map[string]string, len(h.topology.Subtopologies)) // so that no string of the request is kept
+	for _, s := range h.topology.Subtopologies {
+		ids[s.SubtopologyID] = s.SubtopologyID
+	}
+	known := func(list []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
+		seen := map[task]bool{}
+		for _, o := range list[:min(len(list), maxTasks)] {
+			id, ok := ids[o.SubtopologyID]
+			// The number of tasks is unknown until the topology is ready.
+			if t := (task{id, o.Partition}); ok && !seen[t] && o.Partition >= 0 && (h.layout.status != nil || o.Partition < h.layout.tasks[id]) {
+				seen[t], out = true, append(out, kmsg.TaskOffset{SubtopologyID: id, Partition: o.Partition, Offset: o.Offset})
+			}
+		}
+		return out
+	}
+	if h.req.TaskOffsets != nil {
+		h.now.offsets = known(h.req.TaskOffsets)
+	}
+	if h.req.TaskEndOffsets != nil {
+		h.now.endOffsets = known(h.req.TaskEndOffsets)
+	}
+}
+
 // checkOwned rejects a member that reports tasks that the topology does not have.
 func (h *heartbeat) checkOwned(owned *assignment) (failure *HeartbeatResponse) {
 	if owned == nil || h.layout.status != nil {
@@ -211,8 +256,10 @@ func (h *heartbeat) retarget(epoch int32) (int32, assignment) {
 func (h *heartbeat) assign() (members []*candidate) {
 	add := func(id, stored string, meta *record.StreamsGroupMemberMetadataValue, offsets []kmsg.TaskOffset) {
 		c := &candidate{id: id, meta: meta, had: h.g.targets[stored], offsets: map[task]int64{}}
-		for _, o := range offsets {
-			c.offsets[task{o.SubtopologyID, o.Partition}] = o.Offset
+		for i := 0; i < len(offsets) && h.layout.status == nil; i++ {
+			if o := offsets[i]; o.Partition < h.layout.tasks[o.SubtopologyID] {
+				c.offsets[task{o.SubtopologyID, o.Partition}] = o.Offset
+			}
 		}
 		members = append(members, c)
 	}
@@ -221,11 +268,7 @@ func (h *heartbeat) assign() (members []*candidate) {
 			add(id, id, &m.meta, m.offsets)
 		}
 	}
-	offsets := h.req.TaskOffsets
-	if offsets == nil {
-		offsets = h.was.offsets
-	}
-	add(h.req.MemberID, h.stored, &h.now.meta, offsets)
+	add(h.req.MemberID, h.stored, &h.now.meta, h.now.offsets)
 	slices.SortFunc(members, func(a, b *candidate) int { return strings.Compare(a.id, b.id) })
 	if h.layout.status != nil {
 		return members
@@ -255,15 +298,7 @@ func (h *heartbeat) commit() {
 	}
 	m := g.member(req.MemberID) // for a new member, replay fills in the hard state
 	h.op.RenewSession(g.id, req.MemberID, &m.session, h.settings.SessionTimeout)
-	known := func(list []kmsg.TaskOffset) []kmsg.TaskOffset { // bounds the memory by the topology
-		return slices.Clone(list[:min(len(list), maxTasks)])
-	}
-	if req.TaskOffsets != nil {
-		m.offsets = known(req.TaskOffsets)
-	}
-	if req.TaskEndOffsets != nil {
-		m.endOffsets = known(req.TaskEndOffsets)
-	}
+	m.offsets, m.endOffsets = h.now.offsets, h.now.endOffsets
 }
 
 func (h *heartbeat) respond() {

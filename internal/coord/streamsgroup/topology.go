@@ -17,7 +17,11 @@ import (
 // Limits of a topology, far above those of real applications. They bound the coordinator's work.
 const (
 	maxSubtopologies = 2000
+	maxIDLength      = 255    // of a subtopology
+	maxReferences    = 10_000 // to topics, in all subtopologies and their copartition groups
 	maxTasks         = 100_000
+	maxInputs        = 200_000    // the sum over all tasks of the topics that they read
+	maxPairs         = 10_000_000 // tasks times members, all of which the assignor compares
 )
 
 // Status codes of a heartbeat response.
@@ -49,6 +53,7 @@ type layout struct {
 	hash       int64            // metadata hash of the topology's topics
 	partitions map[string]int32 // of every topic, including those to create
 	tasks      map[string]int32 // the number of tasks of each subtopology
+	total      int              // the number of all tasks
 	missing    []kmsg.CreateTopicsRequestTopic
 	status     *statusError // nil if the topology is ready
 }
@@ -93,9 +98,15 @@ func checkTopology(t *record.StreamsGroupTopologyValue) error {
 	if len(t.Subtopologies) > maxSubtopologies {
 		return fmt.Errorf("the topology has %d subtopologies, and the limit is %d", len(t.Subtopologies), maxSubtopologies)
 	}
-	seen := map[string]bool{}
+	seen, total := map[string]bool{}, 0
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
+		if len(s.SubtopologyID) > maxIDLength {
+			return fmt.Errorf("a subtopology ID has %d bytes, and the limit is %d", len(s.SubtopologyID), maxIDLength)
+		}
+		if total += references(s); total > maxReferences {
+			return fmt.Errorf("the topology has more than %d references to topics, which is the limit", maxReferences)
+		}
 		if s.SubtopologyID == "" || seen[s.SubtopologyID] || len(inputs(s)) == 0 {
 			return fmt.Errorf("subtopology %q has an empty or repeated ID, or no source topic", s.SubtopologyID)
 		}
@@ -118,6 +129,15 @@ func checkTopology(t *record.StreamsGroupTopologyValue) error {
 	// The counts do not matter here, only whether each can be derived.
 	_, err := repartitionCounts(t, func(string) int32 { return 1 })
 	return err
+}
+
+// references returns how often a subtopology refers to a topic. An empty copartition group counts as one.
+func references(s *record.StreamsSubtopology) int {
+	n := len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
+	for _, c := range s.CopartitionGroups {
+		n += max(1, len(c.SourceTopics)+len(c.RepartitionSourceTopics))
+	}
+	return n
 }
 
 // inputs returns the topics that a subtopology reads.
@@ -220,14 +240,18 @@ func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(st
 			return err
 		}
 	}
-	internal, total := map[string]record.StreamsTopic{}, 0
+	internal, read := map[string]record.StreamsTopic{}, 0
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		for _, name := range inputs(s) {
 			l.tasks[s.SubtopologyID] = max(l.tasks[s.SubtopologyID], l.partitions[name])
 		}
-		if total += int(l.tasks[s.SubtopologyID]); total > maxTasks {
+		n := min(int(l.tasks[s.SubtopologyID]), maxTasks+1)
+		if l.total += n; l.total > maxTasks {
 			return mispartitioned("The topology has more than %d tasks, which is the limit.", maxTasks)
+		}
+		if read += n * len(inputs(s)); read > maxInputs {
+			return mispartitioned("The tasks of the topology have more than %d input partitions, which is the limit.", maxInputs)
 		}
 		for _, topic := range s.RepartitionSourceTopics {
 			internal[topic.Name] = topic
