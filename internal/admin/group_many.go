@@ -13,16 +13,21 @@ type Membership struct {
 	Operations []kmsg.ACLOperation
 }
 
-// DescribeMemberships describes many classic and consumer groups with one request for each type and
-// coordinator. A group that could not be described is missing from the result.
+// DescribeMemberships describes many groups with one request for each type and coordinator.
+// A group that could not be described is missing from the result.
 func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) map[string]Membership {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	found := make(map[string]Membership, len(groups))
 	classic, consumer := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrConsumerGroupDescribeRequest()
 	classic.IncludeAuthorizedOperations, consumer.IncludeAuthorizedOperations = true, true
+	share, streams := &kmsg.ShareGroupDescribeRequest{IncludeAuthorizedOperations: true}, map[int32][]string{}
 	for _, g := range groups {
 		switch g.Type {
+		case shareGroup:
+			share.GroupIDs = append(share.GroupIDs, g.Group)
+		case streamsGroup:
+			streams[g.Coordinator] = append(streams[g.Coordinator], g.Group)
 		case consumerGroup:
 			consumer.Groups = append(consumer.Groups, g.Group)
 		case classicGroup, "":
@@ -43,6 +48,18 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 	}
 	if len(consumer.Groups) > 0 {
 		resp, _ := consumer.RequestWith(ctx, c.cl)
+		for _, g := range deref(resp).Groups {
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+		}
+	}
+	if len(share.GroupIDs) > 0 {
+		resp, _ := share.RequestWith(ctx, c.cl)
+		for _, g := range deref(resp).Groups {
+			add(g.GroupID, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+		}
+	}
+	for coordinator, names := range streams { // the client does not split this request
+		resp, _ := (&kmsg.StreamsGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}).RequestWith(ctx, c.cl.Broker(int(coordinator)))
 		for _, g := range deref(resp).Groups {
 			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
 		}

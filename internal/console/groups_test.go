@@ -6,11 +6,14 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -86,6 +89,31 @@ func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
 	s.Await("/groups/billing/members", "till 127.0.0.1", "orders 0 6")
 	s.Post("/groups/billing/reset", "to", "earliest").Has("stop its consumers first")
 	s.Get("/groups/billing/delete").Has("stop its consumers first")
+}
+
+func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
+	s := newShop(t, "share.coordinator.state.topic.num.partitions", "1")
+	testbed.Eventually(t, "the share group has a start offset", func() error {
+		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "jobs", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 4}}},
+		}}).RequestWith(t.Context(), s.Kafka)
+		if err != nil {
+			return err
+		} else if resp.ErrorCode != 0 {
+			return kerr.ErrorForCode(resp.ErrorCode)
+		}
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	})
+	s.Await("/groups", "jobs Empty share 0 1 6 6 h")
+	s.Get("/groups/jobs").Has("Start offset", "orders 0 4 10 6 6 h")
+	s.Get("/groups/jobs/explain").Has("it is 6 records behind")
+	s.Post("/groups/jobs/reset", "to", "earliest").Has("Start offset", "Replays 4").Confirm("")
+	s.Await("/groups", "jobs Empty share 0 1 10 10 h")
+	s.Post("/groups/jobs/delete-offsets", "topic", "orders", "partitions", "0").Has("only for whole topics")
+	s.Get("/groups/jobs/delete").Has("1 start offset", "share.auto.offset.reset")
+
+	s.client(kgo.ShareGroup("jobs"), kgo.ConsumeTopics("orders"))
+	s.Await("/groups", "jobs Stable share 1 1")
 }
 
 func TestOffsetsChangeOnlyAfterThePreview(t *testing.T) {

@@ -148,6 +148,8 @@ func (b *builder) addGroups(r *web.Request, c *inventory.Cluster) {
 			}
 			if n.kind == group && g.State == "Empty" {
 				n.state = "Empty"
+			} else if n.kind == group && g.State == "NotReady" {
+				n.tone, n.state = ui.Warn, "Not ready"
 			} else if n.kind == group && g.State != "Stable" && g.State != "" {
 				n.tone, n.state = ui.Warn, "Rebalancing"
 			}

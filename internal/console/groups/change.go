@@ -121,10 +121,14 @@ func planReset(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	title, noun := offsetTerms("")
+	if s, err := describe(r); err == nil { // the group need not exist
+		title, noun = offsetTerms(s.Type)
+	}
 	var rows [][]ui.Node
 	var replayed, skipped int64
 	for _, c := range changes {
-		effect := "First commit"
+		effect := "First offset"
 		switch {
 		case c.From == nil:
 		case c.To < *c.From:
@@ -135,7 +139,7 @@ func planReset(r *web.Request) (*web.Plan, error) {
 			effect = "No change"
 		}
 		rows = append(rows, []ui.Node{
-			c.Topic + "-" + strconv.Itoa(int(c.Partition)), ui.Known(c.From, "No offset is committed"), ui.Int(c.To),
+			c.Topic + "-" + strconv.Itoa(int(c.Partition)), ui.Known(c.From, "There is no "+noun), ui.Int(c.To),
 			[]ui.Node{effect, ui.If(c.Clamped != "", ui.E("p.notes.sentence", c.Clamped))},
 		})
 	}
@@ -144,7 +148,7 @@ func planReset(r *web.Request) (*web.Plan, error) {
 		Preview: []ui.Node{
 			ui.If(skipped > 0, ui.Notice(ui.Warn, "The group will skip "+ui.Count(skipped, "record", "records")+" that it has not consumed.")),
 			ui.If(replayed > 0, ui.Notice(ui.Info, "The group will consume "+ui.Count(replayed, "record", "records")+" again.")),
-			ui.FirstRows("partitions", []string{"Partition", "Committed", "New offset", "Effect"}, rows),
+			ui.FirstRows("partitions", []string{"Partition", title, "New offset", "Effect"}, rows),
 			ui.If(spec.Strategy == admin.ToLatest, ui.E("p.muted", "Records that arrive before you confirm are skipped too.")),
 		},
 		Command: r.CommandOn("group reset-offsets", []string{spec.Group}, flags...),
@@ -152,8 +156,6 @@ func planReset(r *web.Request) (*web.Plan, error) {
 		Apply:   func() error { return r.Admin.ResetOffsets(r.Ctx, spec.Group, changes) },
 	}, nil
 }
-
-const afterDeletion = "Consumers that start afterwards begin where their auto.offset.reset says, so they may skip records or consume them again."
 
 // committed returns the rows of a group's committed offsets in the selected partitions.
 func committed(g *admin.Group, selection admin.PartitionSet) (rows [][]ui.Node) {
@@ -166,8 +168,18 @@ func committed(g *admin.Group, selection admin.PartitionSet) (rows [][]ui.Node) 
 	return rows
 }
 
-func deletion(title string, rows [][]ui.Node) ui.Node {
-	return []ui.Node{ui.Notice(ui.Warn, title, afterDeletion), ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", "Committed", "Lag"}, rows))}
+func countOffsets(g *admin.Group, n int) string {
+	_, noun := offsetTerms(g.Type)
+	return ui.Count(n, noun, noun+"s")
+}
+
+func deletion(g *admin.Group, what string, rows [][]ui.Node) ui.Node {
+	title, _ := offsetTerms(g.Type)
+	after := "Consumers that start afterwards begin where their auto.offset.reset says, so they may skip records or consume them again."
+	if g.Type == "share" {
+		after = strings.Replace(after, "their ", "the group's share.", 1)
+	}
+	return []ui.Node{ui.Notice(ui.Warn, what, after), ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", title, "Lag"}, rows))}
 }
 
 func deleteOffsetsForm(r *web.Request) (*ui.Form, error) {
@@ -185,13 +197,16 @@ func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, admin.GroupError(name, err)
 	}
+	if g.Type == "share" && r.Value("partitions") != "" {
+		return nil, web.FieldErrors{"partitions": "The offsets of a share group can be deleted only for whole topics."}
+	}
 	rows := committed(g, selection)
 	if len(rows) == 0 {
 		return nil, errors.New("the group has no committed offset in the selected partitions")
 	}
-	offsets := ui.Count(len(rows), "committed offset", "committed offsets")
+	offsets := countOffsets(g, len(rows))
 	return &web.Plan{
-		Title: "Delete offsets of " + name, Crumbs: crumbs(name), Button: "Delete offsets", Danger: true, Preview: deletion("This deletes "+offsets+".", rows),
+		Title: "Delete offsets of " + name, Crumbs: crumbs(name), Button: "Delete offsets", Danger: true, Preview: deletion(g, "This deletes "+offsets+".", rows),
 		Command: r.CommandOn("group delete-offsets", []string{name}, flags...), Done: "Deleted " + offsets + ".",
 		Apply: func() error {
 			_, err := r.Admin.DeleteOffsets(r.Ctx, name, selection)
@@ -212,7 +227,7 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	rows := committed(g, nil)
 	return &web.Plan{
 		Title: "Delete group " + name, Crumbs: crumbs(name), Button: "Delete group", Danger: true,
-		Preview: deletion("This deletes the group and "+ui.Count(len(rows), "committed offset", "committed offsets")+".", rows),
+		Preview: deletion(g, "This deletes the group and "+countOffsets(g, len(rows))+".", rows),
 		Command: r.CommandOn("group delete", []string{name}), Done: "Deleted group " + name + ".", Next: "/groups",
 		Apply: func() error { return r.Admin.DeleteGroup(r.Ctx, name) },
 	}, nil

@@ -58,7 +58,7 @@ func describe(r *web.Request) (*snapshot, error) {
 			return nil, admin.GroupError(name, err)
 		}
 		s := &snapshot{Group: g, history: history.add(name, g.Lag)}
-		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{{Group: name, Type: g.Type}})[name].Operations
+		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{{Group: name, Type: g.Type, Coordinator: g.Coordinator}})[name].Operations
 		var commits []inventory.Commit
 		for _, p := range g.Partitions {
 			if p.Lag != nil {
@@ -81,6 +81,22 @@ func (s *snapshot) topics() (names []string) {
 		}
 	}
 	return slices.Compact(names)
+}
+
+// offsetTerms returns the column title and the noun for a group's positions.
+func offsetTerms(groupType string) (title, noun string) {
+	if groupType == "share" {
+		return "Start offset", "start offset"
+	}
+	return "Committed", "committed offset"
+}
+
+// holders returns the IDs of the members that are assigned a partition. Only a share group may have several.
+func (s *snapshot) holders(p admin.GroupPartition) []string {
+	if s.Type == "share" {
+		return strings.Split(p.Member, ",")
+	}
+	return []string{p.Member}
 }
 
 // denied returns why the user cannot make a change now. With inactive, it requires an empty group.
@@ -143,7 +159,7 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 		ui.Error(s.LagErr()),
 		ui.Grid(
 			ui.Card("Lag", nil, ui.Chart{Label: "Lag in records", Series: []ui.Series{{Name: "Records", Points: s.history}}}),
-			ui.Card("Diagnosis", nil, ui.Lazy(explanation, 0, ui.E("p.loading", "Watching the group's commits for ", ui.Duration(explainInterval), "…")).Add(ui.A("id", "diagnosis"))),
+			ui.Card("Diagnosis", nil, ui.Lazy(explanation, 0, ui.E("p.loading", "Watching the group's progress for ", ui.Duration(explainInterval), "…")).Add(ui.A("id", "diagnosis"))),
 		),
 		ui.Table[admin.GroupPartition]{
 			Label: "partitions", URL: r.URL, Rows: s.Partitions, Columns: s.partitionColumns(), Key: partitionName,
@@ -160,7 +176,8 @@ func orNegative(n *int64) int64 { return *cmp.Or(n, new(int64(-1))) }
 
 func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 	type part = admin.GroupPartition
-	const uncommitted = "No offset is committed"
+	title, noun := offsetTerms(s.Type)
+	uncommitted := "There is no " + noun
 	clients := map[string]string{}
 	for _, m := range s.Members {
 		clients[m.ID] = cmp.Or(m.Instance, m.Client, m.ID)
@@ -172,7 +189,7 @@ func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 	return []ui.Column[part]{
 		{Title: "Topic", Compare: ui.By(func(p part) string { return p.Topic }), Cell: func(p part) ui.Node { return ui.TopicLink(p.Topic) }},
 		{Title: "Partition", Number: true, Cell: func(p part) ui.Node { return p.Partition }},
-		{Title: "Committed", Number: true, Wide: true, Cell: func(p part) ui.Node {
+		{Title: title, Number: true, Wide: true, Cell: func(p part) ui.Node {
 			return []ui.Node{ui.If(bool(p.Pending), ui.Badge(ui.Warn, "Commit pending"), " "), ui.Known(p.Committed, uncommitted)}
 		}},
 		{Title: "End", Number: true, Wide: true, Cell: func(p part) ui.Node { return ui.Known(p.End, "The end offset is unknown") }},
@@ -192,7 +209,7 @@ func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 			if p.Member == "" {
 				return ui.Muted("Not assigned")
 			}
-			return ui.E("span", ui.A("title", p.Member), clients[p.Member])
+			return ui.E("span", ui.A("title", p.Member), ui.Join(ui.Map(s.holders(p), func(id string) ui.Node { return clients[id] }), ", "))
 		}},
 	}
 }
@@ -200,7 +217,9 @@ func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 func membersTab(r *web.Request, s *snapshot) ui.Node {
 	lags := map[string]int64{}
 	for _, p := range s.Partitions {
-		lags[p.Member] += max(0, orNegative(p.Lag))
+		for _, id := range s.holders(p) {
+			lags[id] += max(0, orNegative(p.Lag))
+		}
 	}
 	members := slices.SortedFunc(slices.Values(s.Members), ui.By(func(m admin.Member) string { return m.ID }))
 	return ui.Table[admin.Member]{
@@ -216,7 +235,7 @@ func membersTab(r *web.Request, s *snapshot) ui.Node {
 			{Title: "Host", Wide: true, Compare: ui.By(func(m admin.Member) string { return m.Host }), Cell: func(m admin.Member) ui.Node { return strings.TrimPrefix(m.Host, "/") }},
 			{Title: "Member ID", Wide: true, Cell: func(m admin.Member) ui.Node { return ui.Mono(ui.A("title", m.ID), m.ID) }},
 			{Title: "Assignment", Wrap: true, Cell: func(m admin.Member) ui.Node {
-				moving := s.Type == "consumer" && m.Target.String() != m.Assigned.String()
+				moving := (s.Type == "consumer" || s.Type == "streams") && m.Target.String() != m.Assigned.String()
 				return ui.E("p", assignment(m.Assigned), ui.If(moving, ui.Muted(" → "), assignment(m.Target)))
 			}},
 			{Title: "Lag", Number: true, Compare: ui.By(func(m admin.Member) int64 { return lags[m.ID] }), Cell: func(m admin.Member) ui.Node { return ui.Int(lags[m.ID]) }},

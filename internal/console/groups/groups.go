@@ -1,5 +1,5 @@
-// Package groups is the console's section on consumer groups: the list, each group's lag in records and
-// in time, its members, the reason why it is stuck, and the changes to its offsets.
+// Package groups is the console's section on groups of all types: the list, each group's lag in records
+// and in time, its members, the reason why it is stuck, and the changes to its offsets.
 //
 // The list takes the lag of all groups from package inventory, and reads members and record times only
 // for the rows that it shows. The only state is a session's history of the groups that it has opened.

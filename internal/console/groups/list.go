@@ -54,7 +54,7 @@ func list(r *web.Request) (*ui.Page, error) {
 	for i, g := range groups {
 		next, idle := row{&groups[i], lags.Groups[g.Group]}, g.State == "Empty" || g.State == "Dead"
 		if filter == "" || filter == "active" && !idle || filter == "empty" && idle ||
-			filter == "rebalancing" && !idle && g.State != "Stable" || filter == "behind" && next.records() > 0 {
+			filter == "rebalancing" && !idle && g.State != "Stable" && g.State != "NotReady" || filter == "behind" && next.records() > 0 {
 			rows = append(rows, next)
 		}
 	}

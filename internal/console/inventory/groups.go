@@ -29,7 +29,7 @@ func Groups(r *web.Request) ([]admin.ListedGroup, error) {
 	})
 }
 
-// Commit is a committed offset. Lag is -1 if the end offset is unknown.
+// Commit is a committed offset, or the start offset of a share group. Lag is -1 if it is unknown.
 type Commit struct {
 	Topic       string
 	Partition   int32
@@ -85,13 +85,12 @@ func readLags(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.Li
 	for name, g := range l.Groups {
 		for i := range g.Commits {
 			commit := &g.Commits[i]
-			if end := ends[commit.Topic]; int(commit.Partition) >= len(end) || end[commit.Partition].Offset < 0 {
-				commit.Lag, g.Partial = -1, true
-			} else {
+			if end := ends[commit.Topic]; commit.Lag < 0 && int(commit.Partition) < len(end) && end[commit.Partition].Offset >= 0 {
 				commit.Lag = max(0, end[commit.Partition].Offset-commit.Offset)
-				g.Lag += commit.Lag
-				g.Topics[commit.Topic] += commit.Lag
 			}
+			g.Partial = g.Partial || commit.Lag < 0
+			g.Lag += max(0, commit.Lag)
+			g.Topics[commit.Topic] += max(0, commit.Lag)
 		}
 		if before := previous.Groups[name]; before != nil {
 			g.Trend = before.Trend
@@ -111,8 +110,12 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	ctx, cancel := context.WithTimeout(ctx, 2*brokerTimeout)
 	defer cancel()
 	listed, byCoordinator := map[string]admin.ListedGroup{}, map[int32][]kmsg.OffsetFetchRequestGroup{}
+	shared := map[int32][]kmsg.DescribeShareGroupOffsetsRequestGroup{}
 	for _, g := range groups {
-		listed[g.Group] = g
+		if listed[g.Group] = g; g.Type == "share" {
+			shared[g.Coordinator] = append(shared[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group})
+			continue
+		}
 		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1})
 	}
 	byID := make(map[[16]byte]*Topic, len(c.Topics))
@@ -130,6 +133,23 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 				for _, g := range fetched {
 					if g.ErrorCode == 0 {
 						found[g.Group] = newGroupLag(listed[g.Group], g.Topics, c, byID)
+					}
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	for coordinator, all := range shared {
+		wg.Go(func() {
+			for chunk := range slices.Chunk(all, groupsPerRequest) {
+				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(ctx, cl.Broker(int(coordinator)))
+				if err != nil {
+					return
+				}
+				mu.Lock()
+				for _, g := range resp.Groups {
+					if g.ErrorCode == 0 {
+						found[g.GroupID] = newShareLag(listed[g.GroupID], g.Topics, c)
 					}
 				}
 				mu.Unlock()
@@ -162,7 +182,22 @@ func newGroupLag(listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGrou
 		}
 		for _, p := range rt.Partitions {
 			if t != nil && p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 {
-				g.Commits, g.Topics[t.Name] = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset}), 0
+				g.Commits, g.Topics[t.Name] = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset, Lag: -1}), 0
+			}
+		}
+	}
+	return g
+}
+
+// newShareLag takes the lag from the broker, which leaves out the finished records after the start offset.
+func newShareLag(listed admin.ListedGroup, topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, c *Cluster) *GroupLag {
+	g := &GroupLag{ListedGroup: listed, Topics: map[string]int64{}}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				g.Partial = true
+			} else if c.Topic(t.Topic) != nil && p.StartOffset >= 0 && p.Partition >= 0 {
+				g.Commits, g.Topics[t.Topic] = append(g.Commits, Commit{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset, Lag: p.Lag}), 0
 			}
 		}
 	}
