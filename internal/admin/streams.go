@@ -32,7 +32,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	if coordinator.Err != nil {
 		return nil, coordinator.Err
 	}
-	resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, c.cl)
+	resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, c.cl.Broker(int(coordinator.NodeID))) // the client does not route it
 	if err == nil && len(resp.Groups) != 1 {
 		err = ErrNoResult
 	}
