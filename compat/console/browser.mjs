@@ -48,6 +48,7 @@ function overflow() {
 // A Tab is a browser tab with its own cookies, which may contact one origin.
 export class Tab {
   problems = new Set();
+  checked = []; // the paths of the pages that check has inspected
   #expected = new Set();
 
   static async open(browser, origin, screenshots) {
@@ -122,6 +123,7 @@ export class Tab {
   // check inspects the page as it is now in light and dark, at desktop and phone width.
   async check(name) {
     const { page } = this;
+    this.checked.push(new URL(page.url()).pathname);
     await page.evaluate(axe.source);
     for (const [size, colorScheme] of [["phone", "light"], ["phone", "dark"], ["desktop", "dark"], ["desktop", "light"]]) {
       const where = `${name} (${size}, ${colorScheme})`;

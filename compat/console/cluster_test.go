@@ -113,10 +113,13 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 	c := newCluster(t)
 	first := c.start(exe, "PLAINTEXT", []string{
 		"transaction.partition.verification.enable=false", // so that a transaction can hang
-		"transaction.max.timeout.ms=3600000",
+		"transaction.max.timeout.ms=3600000", "share.coordinator.state.topic.num.partitions=1",
+		"group.streams.session.timeout.ms=3600000", "group.streams.max.session.timeout.ms=3600000", "group.streams.initial.rebalance.delay.ms=0",
 	})
 	c.addTopics()
 	c.addGroups()
+	c.addShareGroup()
+	c.addStreamsGroup()
 	c.addTransactions()
 	c.awaitServices(first)
 	c.addSchemas()

@@ -6,15 +6,20 @@ package console_test
 import (
 	"bytes"
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/console"
+	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -55,13 +60,15 @@ func TestWalk(t *testing.T) {
 	if len(out) == 0 {
 		t.Errorf("no scenario has run; OTTLA_PAGES is %q", s.Only)
 	}
+	var checked []string
 	for line := range bytes.Lines(out) {
 		var result struct {
-			Name     string
-			Problems []string
-			Ms       int
+			Name              string
+			Problems, Checked []string
+			Ms                int
 		}
 		check(t, json.Unmarshal(line, &result))
+		checked = append(checked, result.Checked...)
 		t.Run(result.Name, func(t *testing.T) {
 			t.Logf("%d ms", result.Ms)
 			for _, p := range result.Problems {
@@ -69,6 +76,24 @@ func TestWalk(t *testing.T) {
 			}
 		})
 	}
+	if missing := unchecked(checked); s.Only == "" && len(missing) > 0 {
+		t.Errorf("no scenario checks the pages %q", missing)
+	}
+}
+
+// unchecked returns the patterns of the console's pages that match none of the paths.
+func unchecked(paths []string) []string {
+	server := console.New(web.Config{})
+	defer server.Close()
+	mux, patterns := http.NewServeMux(), server.Pages()
+	for _, pattern := range patterns {
+		mux.Handle(pattern, http.NotFoundHandler())
+	}
+	for _, path := range paths {
+		_, matched := mux.Handler(httptest.NewRequest(http.MethodGet, path, nil))
+		patterns = slices.DeleteFunc(patterns, func(pattern string) bool { return pattern == matched })
+	}
+	return patterns
 }
 
 func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {

@@ -68,6 +68,32 @@ func (c *cluster) addGroups() {
 	}
 }
 
+// addShareGroup creates the share group workers, without members and 30 records behind.
+func (c *cluster) addShareGroup() {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+		{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 70}}},
+	}}
+	testbed.Eventually(c.t, "the share group has a start offset", func() error {
+		resp, err := req.RequestWith(c.t.Context(), c.client)
+		return unless(err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0, []any{resp, err})
+	})
+}
+
+// addStreamsGroup creates the streams group enrich, which is 45 records behind. Its member only joins.
+func (c *cluster) addStreamsGroup() {
+	c.commit("enrich", 85)
+	req, none := kmsg.NewPtrStreamsGroupHeartbeatRequest(), []kmsg.TaskIDs{}
+	req.Group, req.MemberID, req.ProcessID, req.RebalanceTimeoutMillis = "enrich", "enrich-1", new("process-1"), 3_600_000
+	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = none, none, none
+	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+		{SubtopologyID: "0", SourceTopics: []string{"orders"}},
+	}}
+	coordinator := c.adm.FindGroupCoordinators(c.t.Context(), req.Group)[req.Group]
+	resp, err := req.RequestWith(c.t.Context(), c.client.Broker(int(coordinator.NodeID)))
+	check(c.t, err)
+	check(c.t, unless(resp.ErrorCode == 0, resp))
+}
+
 // addTransactions leaves two transactions open in payments-1, and one hanging in payments-0.
 func (c *cluster) addTransactions() {
 	ctx := c.t.Context()

@@ -30,7 +30,7 @@ async function run(name, scenario) {
     problems.push(...t.problems);
     await t.context.close();
   }
-  console.log(JSON.stringify({ name, problems, ms: Date.now() - started }));
+  console.log(JSON.stringify({ name, problems, checked: tabs.flatMap((t) => t.checked), ms: Date.now() - started }));
 }
 
 try {

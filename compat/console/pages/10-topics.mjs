@@ -13,6 +13,9 @@ export default {
     await tab.check("search");
     await tab.page.keyboard.press("Enter");
     await tab.page.waitForURL("**/topics/pageviews");
+    tab.allow(404);
+    await tab.go("/nowhere", "There is no page");
+    await tab.check("not-found");
   },
 
   async topics(tab, site) {
@@ -38,6 +41,20 @@ export default {
     await tab.see("Nothing changes");
     await tab.click("Produce");
     await tab.page.locator("#records").getByText(site.markup).first().waitFor();
+    for (const [path, values, text, button] of [
+      ["configs/retention.ms", { Value: "3600000" }, "which records are kept", "Change config"],
+      ["add-partitions", {}, "cannot be removed again", "Add partitions"],
+      ["delete-records", { "First record to keep": "latest" }, "1 record will be deleted", "Delete records"],
+    ]) {
+      await tab.go(`/topics/scratch/${path}`);
+      await tab.fill(values);
+      await tab.click("Preview");
+      await tab.see(text);
+      await tab.check(`topic-${path.replace(/s\/.*/, "")}`);
+      if (path === "delete-records") await tab.fill({ "To confirm, type scratch": "scratch" });
+      await tab.click(button);
+      await tab.see("Last write");
+    }
     await tab.click("Delete");
     await tab.fill({ "To confirm, type scratch": "scratch" });
     await tab.check("topic-delete");

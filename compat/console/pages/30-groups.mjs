@@ -23,6 +23,23 @@ export default {
     await t.see("The group has no members");
   },
 
+  async groupTypes(t) {
+    await t.go("/groups");
+    await t.page.getByRole("row", { name: /^workers Empty share 0 1 30 / }).waitFor();
+    await t.page.getByRole("row", { name: /^enrich \w+ streams 1 1 45 / }).waitFor();
+    await t.click("enrich");
+    await t.see(/^streams$/, /^45$/, "Check again");
+    await t.check("group-streams");
+    await t.go("/groups/workers", "Start offset", "it is 30 records behind");
+    await t.check("group-share");
+    await t.click("Reset offsets");
+    await t.fill({ "Reset to": "earliest" });
+    await t.click("Preview");
+    await t.see("consume 70 records again");
+    await t.click("Reset offsets");
+    await t.see("it is 100 records behind");
+  },
+
   async groupChanges(t) {
     await t.go("/groups/reports");
     await t.click("Reset offsets");
@@ -42,6 +59,7 @@ export default {
     await t.fill({ Topic: "orders", Partitions: "1" });
     await t.click("Preview");
     await t.see("This deletes 1 committed offset.");
+    await t.check("group-delete-offsets");
     await t.click("Delete offsets");
     await t.see("Lag in records");
     await t.click("Delete");
@@ -66,6 +84,7 @@ export default {
     await t.check("transaction");
     await t.click("Abort");
     await t.see("is fenced");
+    await t.check("transaction-abort");
     await t.click("Abort transaction");
     await t.see("has no open transaction");
   },

@@ -68,10 +68,15 @@ export default {
     await t.check("connector-offsets");
     await t.click("Reset offsets");
     await t.see("This deletes 1 offset.");
+    await t.check("connector-reset");
     await t.click("Reset offsets");
     await t.see("No offsets.");
+    await t.go("/connectors/users/do/resume");
+    await t.check("connector-action");
+    await t.go("/connectors/users");
     await t.click("Delete");
     await t.fill({ "To confirm, type users": "users" });
+    await t.check("connector-delete");
     await t.click("Delete connector");
     await t.see("export-orders");
   },
@@ -79,6 +84,10 @@ export default {
   async schemas(t, { markup }) {
     await t.go("/schemas", "Protobuf", "JSON Schema");
     await t.check("schemas");
+    await t.click("Register schema");
+    await t.page.getByLabel("Schema", { exact: true }).waitFor();
+    await t.check("schema-create");
+    await t.page.goBack();
     await t.click("payments-value");
     await t.see("Changes from version 1 to 2");
     await t.check("schema");
@@ -103,10 +112,12 @@ export default {
     await t.fill({ "Compatibility of a new version": "FULL" });
     await t.click("Preview");
     await t.see("Before");
+    await t.check("schema-compatibility");
     await t.click("Set compatibility");
     await t.see("Schema ID", "FULL");
     await t.click("Delete");
     await t.page.getByLabel("To confirm").fill(markup);
+    await t.check("schema-delete");
     await t.click("Delete subject");
     await t.see("users-value");
   },

@@ -11,6 +11,7 @@ export default {
     await t.check("users");
     await t.click("Set password");
     await t.fill({ Password: "second", "Repeat the password": "second" });
+    await t.check("user-password");
     await t.click("Set password");
     await t.page.getByRole("status").getByText(`Changed the password of ${markup}`).waitFor();
     await t.click("Delete");
@@ -32,6 +33,8 @@ export default {
     await t.see("Edit", "5 MB/s");
     await t.check("quotas");
     await t.click("Remove");
+    await t.see("Remove quota");
+    await t.check("quota-remove");
     await t.click("Remove quota");
     await t.see("No quotas");
   },
@@ -67,10 +70,13 @@ export default {
     await t.page.getByText("Moving replicas").waitFor({ state: "detached" });
     await t.click("Broker 3");
     await t.click("Cancel the drain");
+    await t.see(/^Move replicas$/);
+    await t.check("broker-fill");
     await t.click("Move replicas");
     await t.see("Controllers");
     await t.click("Rebalance");
     await t.see("Preferred leaders");
+    await t.check("brokers-rebalance");
     await t.click("Rebalance");
     await t.see("Controllers");
   },

@@ -67,7 +67,7 @@ export default {
     t.allow(403);
     await t.go("/groups/reports", "Not authorized");
     await t.go("/connectors", "requires DESCRIBE on the cluster");
-    await t.check("denied");
+    await t.check("connectors-denied");
     await t.click("Log out", t.page);
     await t.see("User name");
   },

@@ -3,6 +3,7 @@ package brokers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -85,13 +86,15 @@ type storage struct {
 
 func storageTab(r *web.Request, b admin.Broker) ui.Node {
 	type dir = kadm.DescribedLogDir
-	s, err := web.Soon(r, fmt.Sprint("brokers/storage/", b.ID), 2*time.Second, time.Second, func(ctx context.Context) (s storage, _ error) {
+	s, err := web.Soon(r, fmt.Sprint("brokers/storage/", b.ID), 2*time.Second, 40*time.Millisecond, func(ctx context.Context) (s storage, _ error) {
 		dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
 		s.dirs, s.replicas = dirs.Sorted(), dirs.SortedPartitions()
 		slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
 		return s, err
 	})
-	if err != nil {
+	if errors.Is(err, web.ErrPending) {
+		return ui.E("p.loading", "Loading…")
+	} else if err != nil {
 		return ui.Error(fmt.Errorf("cannot describe the log directories: %w", err))
 	}
 	cluster, _ := inventory.Topics(r) // only for the roles

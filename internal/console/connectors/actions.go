@@ -61,9 +61,13 @@ func settle(r *web.Request, name, state string) {
 
 func planDelete(r *web.Request) (*web.Plan, error) {
 	s, err := status(r, r.Name("name"))
+	effect := "This deletes the connector's config."
+	if len(s.Tasks) > 0 {
+		effect = "This stops " + ui.Count(len(s.Tasks), "task", "tasks") + " and deletes the connector's config."
+	}
 	return &web.Plan{
 		Title: "Delete connector " + s.Name, Crumbs: crumbs(s.Name), Button: "Delete connector", Danger: true, Confirm: s.Name,
-		Preview: ui.Notice(ui.Warn, "This stops "+ui.Count(len(s.Tasks), "task", "tasks")+" and deletes the connector's config.",
+		Preview: ui.Notice(ui.Warn, effect,
 			"Its topics and offsets stay, and so does what it has created in other systems, such as a replication slot."),
 		Command: command(r, "delete", s.Name), Done: "Deleted connector " + s.Name + ".", Next: "/connectors",
 		Apply: func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(s.Name, ""), nil, nil) },

@@ -50,13 +50,17 @@ func (c *Connector) figures() []ui.Figure {
 	if c.Type == "sink" {
 		progress = ui.Figure{Label: "Lag", Value: ui.Known(c.Sum.Lag, uncounted)}
 	}
+	count := records
+	if c.Sum.Records > 0 { // the worker counts, so 0 is a real figure
+		count = func(n int64) ui.Node { return ui.Int(n) }
+	}
 	return []ui.Figure{
 		{Label: "Running tasks", Value: []ui.Node{c.Sum.Running, " of ", len(c.Tasks)}},
 		{Label: "Records", Value: records(c.Sum.Records), Note: ui.If(c.Sum.Bytes > 0, ui.Bytes(c.Sum.Bytes))},
 		{Label: "Rate", Value: c.rate()},
 		progress,
-		{Label: "Skipped records", Value: records(c.Sum.Skipped)},
-		{Label: "Failures", Value: records(failures)},
+		{Label: "Skipped records", Value: count(c.Sum.Skipped)},
+		{Label: "Failures", Value: count(failures)},
 	}
 }
 

@@ -157,7 +157,7 @@ func (s *slots) explain(e *execution, statement syntax.Statement) (ui.Node, erro
 		return plan, nil
 	})
 	_, rows := plan.view()
-	return ui.Code(ui.Map(rows, func(r value.Row) ui.Node { return r[0].S + "\n" })), err
+	return ui.Code(ui.Map(rows, func(r value.Row) ui.Node { return r[0].S + "\n" })).Add(ui.A("data-plan", "")), err
 }
 
 // show runs a statement that changes nothing, and streams its result to the page. For any other, it

@@ -24,10 +24,10 @@ func planAbort(r *web.Request) (*web.Plan, error) {
 		return nil, web.Errorf(http.StatusConflict, "transactional id %s has no ongoing transaction: its state is %s", t.ID, t.State)
 	}
 	return &web.Plan{
-		// The start is in the title so that the confirmation does not apply to a later transaction.
-		Title: fmt.Sprintf("Abort the transaction of %s, open since %s", t.ID, t.Started), Crumbs: crumbs(t.ID), Button: "Abort transaction", Danger: true,
+		Title: "Abort the transaction of " + t.ID, Subject: fmt.Sprint(t.Started), Crumbs: crumbs(t.ID), Button: "Abort transaction", Danger: true,
 		Preview: []ui.Node{
-			ui.Notice(ui.Warn, discards, fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer)), partitions(t),
+			ui.Notice(ui.Warn, discards, fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer)),
+			ui.Facts("Open since", ui.Time(time.UnixMilli(int64(*t.Started)))), partitions(t),
 		},
 		Command: r.CommandOn("txn abort", []string{t.ID}), Done: "Aborted the transaction.",
 		Apply: func() error {

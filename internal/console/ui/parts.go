@@ -89,7 +89,13 @@ func Code(content ...Node) *Element { return E("pre.code", A("tabindex", 0), con
 
 // Command shows a shell command with a button that copies it.
 func Command(line string) Node {
-	return E(".command", E("code", line), E("button.icon", A("type", "button"), A("data-copy", line), A("aria-label", "Copy"), A("title", "Copy"), Icon("copy")))
+	words := Map(strings.Split(line, " "), func(word string) Node {
+		if strings.HasPrefix(word, "-") && !strings.Contains(word, "\n") { // a flag must not wrap at its hyphens
+			return E("span", word)
+		}
+		return word
+	})
+	return E(".command", E("code", Join(words, " ")), E("button.icon", A("type", "button"), A("data-copy", line), A("aria-label", "Copy"), A("title", "Copy"), Icon("copy")))
 }
 
 // Prose shows a message in which `backticks` enclose code, as in the findings of package admin.

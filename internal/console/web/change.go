@@ -31,6 +31,7 @@ type Plan struct {
 	// Command is the equivalent command, without secrets; see Request.Command. If it differs after the
 	// confirmation, the preview is shown again.
 	Command string
+	Subject string // likewise, but not shown; it tells the object from a later one with the same name
 	Private bool   // Command holds the content of records, so the audit log does not get it
 	Button  string // such as "Delete topic"
 	Danger  bool
@@ -45,6 +46,7 @@ type Plan struct {
 
 // Change registers a change at a path. A GET shows the form or, if there is none, the preview.
 func (m *Mux) Change(path string, c Change) {
+	m.server.pages = append(m.server.pages, "GET "+path)
 	m.handle("GET "+path, requestTimeout, c.serve)
 	m.handle("POST "+path, requestTimeout, c.serve)
 }
@@ -97,7 +99,7 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 }
 
 func (p *Plan) digest() string {
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(p.Title+"\n"+p.Command)))
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(p.Title+"\n"+p.Command+"\n"+p.Subject)))
 }
 
 func back(crumbs []ui.Ref) string {

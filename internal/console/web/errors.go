@@ -71,8 +71,12 @@ func errorPage(err error) *ui.Page {
 	case http.StatusServiceUnavailable:
 		title = "Not available"
 	}
+	text := strings.NewReplacer(
+		kerr.TopicAuthorizationFailed.Error(), "your user lacks the right for this topic (TOPIC_AUTHORIZATION_FAILED)",
+		kerr.GroupAuthorizationFailed.Error(), "your user lacks the right for this group (GROUP_AUTHORIZATION_FAILED)",
+	).Replace(err.Error())
 	return &ui.Page{Title: title, Body: ui.E(".empty", ui.E("span.halo", ui.Icon(icon)),
-		ui.E(".help", ui.E("p.lines", ui.A("role", "alert"), ui.Prose(err.Error())), ui.Button{Label: "Go to the overview", Href: "/"}))}
+		ui.E(".help", ui.E("p.lines.sentence", ui.A("role", "alert"), ui.Prose(text)), ui.Button{Label: "Go to the overview", Href: "/"}))}
 }
 
 // recovered turns a panic into an error, so that a fault in a page cannot end the node.

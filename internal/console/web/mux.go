@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,7 @@ type Mux struct {
 
 // Page registers a page. An error is shown as a page with a suitable status.
 func (m *Mux) Page(pattern string, page func(*Request) (*ui.Page, error)) {
+	m.server.pages = append(m.server.pages, pattern)
 	m.handle(pattern, requestTimeout, func(w http.ResponseWriter, r *Request) error {
 		p, err := page(r)
 		if err == nil {
@@ -33,6 +35,12 @@ func (m *Mux) Page(pattern string, page func(*Request) (*ui.Page, error)) {
 		}
 		return err
 	})
+}
+
+// Pages returns the patterns of all pages and changes, so that a test can tell whether it has seen each.
+func (s *Server) Pages() []string {
+	s.once.Do(s.build)
+	return slices.Clone(s.pages)
 }
 
 // Fragment registers a part of a page, for ui.Lazy and for forms and links with data-target. An error

@@ -71,6 +71,7 @@ type Server struct {
 	once     sync.Once
 	sections []Section
 	mux      *http.ServeMux
+	pages    []string // patterns
 	assets   map[string]asset
 
 	ctx      context.Context // ends with Close
