@@ -73,7 +73,7 @@ func BenchmarkLists(b *testing.B) {
 		{"groups-sorted", "/groups?sort=-lag", "10,000"},
 		{"flow", "/flow", "are shown"},
 		{"brokers", "/brokers", "Controllers"},
-		{"replicas", "/brokers/1", "topic-"},
+		{"replicas", "/brokers/1", "Log directory"},
 		{"consumers", "/topics/topic-7/consumers", "group-7"},
 		{"search", "/search?q=topic-99", "topic-99"},
 		{"overview", "/", "40,000"},

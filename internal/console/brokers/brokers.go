@@ -55,7 +55,10 @@ type state struct {
 }
 
 func read(r *web.Request) (state, error) {
-	s, err := web.Soon(r, "brokers", 1500*time.Millisecond, 80*time.Millisecond, func(ctx context.Context) (s state, _ error) {
+	// A broker responds in order, so what a page waits for is requested before the slow description.
+	c, unread := inventory.Topics(r)
+	r.Denied(kmsg.ACLOperationAlterConfigs)
+	s, err := web.Soon(r, "brokers", 1500*time.Millisecond, 40*time.Millisecond, func(ctx context.Context) (s state, _ error) {
 		c, err := r.Admin.DescribeCluster(ctx)
 		if err == nil {
 			s.Status = c.Status()
@@ -67,11 +70,10 @@ func read(r *web.Request) (state, error) {
 		return s, nil
 	}
 	s = state{partial: err}
-	c, err := inventory.Topics(r)
-	if err == nil {
+	if unread == nil {
 		s.Brokers = fromMetadata(c)
 	}
-	return s, err
+	return s, unread
 }
 
 func fromMetadata(c *inventory.Cluster) []admin.Broker {

@@ -2,6 +2,8 @@ package flow
 
 import (
 	"cmp"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -74,15 +76,30 @@ func urgency(n *node) int {
 	return score
 }
 
-func byName(a, b *node) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.kind, b.kind)) }
+func byName(a, b *node) int {
+	if order := strings.Compare(a.name, b.name); order != 0 {
+		return order
+	}
+	return cmp.Compare(a.kind, b.kind)
+}
 
-func byUrgency(nodes []*node) []*node {
-	return slices.SortedFunc(slices.Values(nodes), func(a, b *node) int {
-		if order := urgency(b) - urgency(a); order != 0 {
-			return order
+// byUrgency yields nodes, the most urgent first. It sorts only as much as the caller takes.
+func byUrgency(nodes []*node) iter.Seq[*node] {
+	return func(yield func(*node) bool) {
+		levels := map[int][]*node{}
+		for _, n := range nodes {
+			score := -urgency(n)
+			levels[score] = append(levels[score], n)
 		}
-		return byName(a, b)
-	})
+		for _, score := range slices.Sorted(maps.Keys(levels)) {
+			slices.SortFunc(levels[score], byName)
+			for _, n := range levels[score] {
+				if !yield(n) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // selection is the part of a graph that a diagram shows.
@@ -120,8 +137,11 @@ func (s *selection) grow(start *node, limit int) {
 					room--
 				}
 			}
-			for _, n := range byUrgency(neighbours) {
-				if room > 0 && add(n) {
+			for n := range byUrgency(neighbours) {
+				if room <= 0 {
+					break
+				}
+				if add(n) {
 					room, queue = room-1, append(queue, step{n, side == 0, side == 1})
 				}
 			}
@@ -145,7 +165,7 @@ func choose(all []*node, focus, filter string) *selection {
 			candidates = append(candidates, n)
 		}
 	}
-	for _, n := range byUrgency(candidates) {
+	for n := range byUrgency(candidates) {
 		if len(s.nodes) >= maxNodes {
 			break
 		}

@@ -178,11 +178,12 @@ func partitionState(p partition) ui.Node {
 
 func (t *topic) consumers() (*ui.Page, error) {
 	type group = *inventory.GroupLag
+	p := t.page(3*time.Second, ui.E("p.loading", "Loading…")) // first, or its requests would wait behind those for all groups
 	lags, err := inventory.Lags(t.r)
 	if errors.Is(err, web.ErrPending) {
-		return t.page(3*time.Second, ui.E("p.loading", "Loading…")), nil
+		return p, nil
 	}
-	return t.page(3*time.Second, ui.Error(err), ui.Table[group]{
+	p.Body = []ui.Node{ui.Error(err), ui.Table[group]{
 		Label: "groups", URL: t.r.URL, Rows: lags.ByTopic[t.Name], Key: func(g group) string { return g.Group }, Text: func(g group) string { return g.Group },
 		Empty: ui.Empty("groups", "No consumers", ui.E("p", "No group that you may describe has committed offsets for this topic.")),
 		Columns: []ui.Column[group]{
@@ -198,7 +199,8 @@ func (t *topic) consumers() (*ui.Page, error) {
 				return []ui.Node{ui.If(g.Lag > 0, ui.Spark("Recent lag", g.Trend)), ui.Int(g.Lag)}
 			}},
 		},
-	}), nil
+	}}
+	return p, nil
 }
 
 func itoa[N int | int32 | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
