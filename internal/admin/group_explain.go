@@ -106,7 +106,7 @@ func (g *Group) stateFindings(still bool, interval time.Duration, readLog func()
 			what += fmt.Sprintf("; it is %s behind", human.Count(lag, "record", "records"))
 		}
 		if g.Type == shareGroup {
-			return []Finding{{what + ".", "start its share consumers, such as `ottla consume TOPIC --share " + g.Group + "`; if they are running, check their logs for why they cannot join"}}
+			return []Finding{{what + ".", "start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) + "`; if they are running, check their logs for why they cannot join"}}
 		}
 		return []Finding{{what + ".", "start its consumers, with group.id=" + g.Group + "; if they are running, check their logs for why they cannot join"}}
 	case "PreparingRebalance":
