@@ -101,7 +101,7 @@ func (c *Config) complete() error {
 
 // Run runs the instance, once. It returns nil after a last commit when ctx is canceled or a bounded
 // run has ended. It retries the failures of brokers, and returns those of tasks and of the setup, which
-// include a cluster that cannot be reached for the first 30 seconds.
+// include a panic in the topology's code, and a cluster that cannot be reached for the first 30 seconds.
 func (a *App) Run(ctx context.Context) error {
 	a.mu.Lock()
 	again := a.started

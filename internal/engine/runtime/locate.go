@@ -82,13 +82,13 @@ func (w *worker) checkOffset(ctx context.Context, p partitionID, offset int64, r
 			return err
 		}
 	}
-	const remedy = "to continue, set the offset (ottla group reset-offsets %[3]s), or start again (ottla streams reset %[3]s)"
+	const remedy = "to continue, set the offset (ottla group reset-offsets %[3]s), or %[4]s"
 	switch {
 	case offset < r.start:
 		return p.wrap(fmt.Errorf("committed offset %d is below the log start offset %d, so records were deleted before they were processed; "+
-			remedy, offset, r.start, w.cfg.ID))
+			remedy, offset, r.start, w.cfg.ID, w.layout.ResetAdvice()))
 	case offset > r.end:
-		return p.wrap(fmt.Errorf("committed offset %d is beyond the log end offset %d, so the log has been truncated; "+remedy, offset, r.end, w.cfg.ID))
+		return p.wrap(fmt.Errorf("committed offset %d is beyond the log end offset %d, so the log has been truncated; "+remedy, offset, r.end, w.cfg.ID, w.layout.ResetAdvice()))
 	}
 	return nil
 }

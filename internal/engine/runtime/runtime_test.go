@@ -348,6 +348,12 @@ func TestFailures(t *testing.T) {
 			b.create(1, "app-counts-changelog")
 			return b.start(wordCount(), Config{})
 		},
+		"change the config, or drop the view": func(b *bed) *instance {
+			b.create(1, "app-counts-changelog")
+			top := wordCount()
+			top.ResetAdvice = "drop the view"
+			return b.start(top, Config{})
+		},
 		"committed offset 3 is below the log start offset 5": func(b *bed) *instance {
 			b.send(10, 1)
 			committed, start := kadm.Offsets{}, kadm.Offsets{}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -50,7 +52,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 	)
 	start := func(f func() error) {
 		wg.Go(func() {
-			switch err := f(); {
+			switch err := s.contain(f); {
 			case err == nil || isAny(err, errReplan, errFinished):
 				stop(err)
 			case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.As(err, new(abortError))):
@@ -85,6 +87,17 @@ func (s *session) run(parent context.Context, c *conn) error {
 		return context.Cause(ctx)
 	}
 	return failed
+}
+
+// contain calls f, and returns a panic as an error. The process may be a broker, or have other applications.
+func (a *App) contain(f func() error) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			a.log.Error("panic in the application", "cause", cause, "stack", string(debug.Stack()))
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	return f()
 }
 
 // monitor watches the topics and the end of a bounded run, and looks after the local state.

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -64,7 +65,7 @@ func (w *worker) close(s *slot) {
 	s.cancel()
 	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
 	if s.task != nil {
-		s.task.Close()
+		w.failure = cmp.Or(w.failure, w.contain(func() error { s.task.Close(); return nil }))
 		w.storage.tasks.Add(-1)
 	}
 	w.stopFollowing(s)
@@ -171,7 +172,7 @@ func (w *worker) checkOrigin(s *slot) error {
 			return err
 		} else if !empty {
 			return fmt.Errorf("store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
-				"been deleted; start again (ottla streams reset %[3]s), or set the offsets (ottla group reset-offsets %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID)
+				"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID, w.layout.ResetAdvice())
 		}
 	}
 	return nil
@@ -192,7 +193,11 @@ func (w *worker) start(s *slot) (err error) {
 		s.globals, cfg.Globals = append(s.globals, g), append(cfg.Globals, g)
 	}
 	w.storage.tasks.Add(1)
-	if s.task, err = task.Open(cfg, time.Now().UnixMilli()); err != nil {
+	err = w.contain(func() (err error) {
+		s.task, err = task.Open(cfg, time.Now().UnixMilli())
+		return err
+	})
+	if err != nil {
 		w.storage.tasks.Add(-1)
 		return err
 	}

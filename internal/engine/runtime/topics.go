@@ -146,7 +146,7 @@ func (p *plan) describe(c *conn) error {
 		if n, err := strconv.ParseInt(configs["delete.retention.ms"], 10, 64); err == nil {
 			p.info[i].tombstoneRetention = n
 		}
-		if err := checkConfigs(&p.Topics[i], configs); err != nil {
+		if err := checkConfigs(&p.Topics[i], configs, p.ResetAdvice()); err != nil {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (p *plan) describe(c *conn) error {
 }
 
 // checkConfigs rejects the configs of an internal topic with which it would lose records or their times.
-func checkConfigs(t *topology.Topic, actual map[string]string) error {
+func checkConfigs(t *topology.Topic, actual map[string]string, reset string) error {
 	if t.Role == topology.UserRole {
 		return nil
 	}
@@ -175,8 +175,8 @@ func checkConfigs(t *topology.Topic, actual map[string]string) error {
 	if _, known := actual[wrong]; !known {
 		return nil
 	}
-	return fmt.Errorf("internal topic %q has %s=%s, but the application needs %s; change the config, or reset the application",
-		t.Name, wrong, actual[wrong], t.Configs[wrong])
+	return fmt.Errorf("internal topic %q has %s=%s, but the application needs %s; change the config, or %s",
+		t.Name, wrong, actual[wrong], t.Configs[wrong], reset)
 }
 
 // errReplan ends a session, so that the next one starts from the cluster's current topics.

@@ -30,13 +30,14 @@ type worker struct {
 	peers          []share
 	stopHeartbeats context.CancelFunc
 	signal         error // why the group must be joined again
+	failure        error // the first panic of a task's Close
 
 	nextTick, nextCommit, nextPurge time.Time
 	aborts                          int // since the last commit
 }
 
 // runWorker runs a worker until ctx ends. Requests may continue until grace ends.
-func (s *session) runWorker(ctx, grace context.Context, index int) error {
+func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 	c, err := s.dial(grace)
 	if err != nil {
 		return err
@@ -54,7 +55,11 @@ func (s *session) runWorker(ctx, grace context.Context, index int) error {
 	}
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
-	defer w.shutDown()
+	defer func() {
+		if w.shutDown(); w.failure != nil && (err == nil || errors.Is(err, context.Canceled) || errors.As(err, new(abortError))) {
+			err = w.failure
+		}
+	}()
 	if err := c.retry(ctx, c.refresh); err != nil {
 		return err
 	}
@@ -70,7 +75,7 @@ func (w *worker) run(ctx context.Context) error {
 		if errors.As(err, new(abortError)) && ctx.Err() == nil {
 			err = w.recover(ctx, err)
 		}
-		if err != nil {
+		if err = cmp.Or(w.failure, err); err != nil {
 			return err
 		}
 	}

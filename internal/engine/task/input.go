@@ -52,8 +52,8 @@ func (t *Task) openInput(i int) error {
 	in.own = in.lowestMark()
 	if !t.cfg.Bounded {
 		if in.end = -1; in.watermark == topology.End {
-			return fmt.Errorf("application %[1]q has ended a bounded run and closed its windows; reset it (ottla streams reset %[1]s), or use another ID",
-				t.cfg.Layout.ID)
+			return fmt.Errorf("application %q has ended a bounded run and closed its windows; %s, or use another ID",
+				t.cfg.Layout.ID, t.cfg.Layout.ResetAdvice())
 		}
 	}
 	return nil

@@ -125,7 +125,7 @@ func (t *Task) Step(now int64) (bool, error) {
 	in.head += n
 	t.changed = true
 	if in.isMark(&batch[0]) {
-		if err := in.receive(batch[0].Value); err != nil {
+		if err := in.receive(batch[0].Value, t.cfg.Layout); err != nil {
 			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w", in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
 		}
 	} else if err := t.process(i, batch); err != nil {

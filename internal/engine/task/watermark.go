@@ -41,13 +41,13 @@ func (in *input) grow(writer, n int) {
 }
 
 // receive applies a watermark record.
-func (in *input) receive(value []byte) error {
+func (in *input) receive(value []byte, layout *topology.Layout) error {
 	writer, partition, m, err := decodeMark(value)
 	if err != nil {
 		return err
 	}
 	if writer >= len(in.marks) {
-		return fmt.Errorf("watermark of writer %d, but the topology has %d; reset the application", writer, len(in.marks))
+		return fmt.Errorf("watermark of writer %d, but the topology has %d; %s", writer, len(in.marks), layout.ResetAdvice())
 	}
 	in.grow(writer, partition+1)
 	old := &in.marks[writer][partition]

@@ -38,6 +38,11 @@ type Layout struct {
 	Globals  []int       // indexes into Topics, parallel to Topology.Globals
 }
 
+// ResetAdvice returns the clause with which an error says to start the application again without its state.
+func (l *Layout) ResetAdvice() string {
+	return cmp.Or(l.Topology.ResetAdvice, fmt.Sprintf("reset the application (ottla streams reset %s)", l.ID))
+}
+
 // A SubLayout has the topics of a sub-topology, as indexes into Layout.Topics.
 type SubLayout struct {
 	// Name identifies the sub-topology among instances: it is the lowest name of its input topics.

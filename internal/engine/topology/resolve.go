@@ -37,7 +37,7 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	for _, t := range r.Topics {
 		if n := existing(t.Name); n != 0 && n != t.Partitions {
 			return nil, fmt.Errorf("internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
-				"to other partitions; reset the application (ottla streams reset %s)", t.Name, n, t.Partitions, l.ID)
+				"to other partitions; %s", t.Name, n, t.Partitions, l.ResetAdvice())
 		}
 	}
 	return &r, nil

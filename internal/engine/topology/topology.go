@@ -28,6 +28,9 @@ type Topology struct {
 	// Context.Advance through repartition topics. Without it, the only watermark is the End of a
 	// bounded run.
 	Watermarks bool
+	// ResetAdvice is how errors say to start the application again without its state, if `ottla streams
+	// reset` does not apply to it.
+	ResetAdvice string
 }
 
 // A Subtopology is the code between topics. It runs as one task for each partition number of its

@@ -150,6 +150,10 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 		return nil, false, err
 	}
 	t := plan.Topology(sql.TaskOptions{Grace: q.Settings.Grace, Registry: cfg.Registry, Warn: func(text string) { q.log.Warn(text) }})
+	t.ResetAdvice = fmt.Sprintf("drop the query %s, and create it again", q.Name) // a reset would write its rows a second time
+	if q.Kind == catalog.View {
+		t.ResetAdvice = fmt.Sprintf("drop the view %s, and create it again", q.Name)
+	}
 	config := runtime.Config{
 		ID: q.Application(), Client: cfg.Client, Storage: storage, Workers: cfg.Workers, Logger: q.log,
 		CommitInterval: cfg.CommitInterval, SessionTimeout: cfg.SessionTimeout, ReplicationFactor: q.Settings.ReplicationFactor,
