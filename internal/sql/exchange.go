@@ -110,7 +110,13 @@ func (d distributor) aggregate(a *aggregate) {
 		keys := w.keys
 		if w.session {
 			w.store = fmt.Sprint("sessions-", w.id)
+			if !slices.ContainsFunc(c.columns[:len(c.keys)], func(key *column) bool { return !slices.ContainsFunc(keys, ref(key, w.span).equal) }) {
+				w.state, w.calls = a.state, a.calls // a session has one group
+			}
 		} else {
+			if w.slide < w.size && !a.updating {
+				w.store, w.state, w.calls = fmt.Sprint("panes-", w.id), a.state, a.calls
+			}
 			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool { return e.col == nil || e.col.owner != c.id })
 		}
 		w.input, c.hold = d.exchange(c, keys, nil), true

@@ -45,7 +45,7 @@ func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.i
 func (w *window) stored() (string, fields) {
 	return "window", fields{
 		"input": &w.input, "store": &w.store, "time": &w.time, "slide": &w.slide, "size": &w.size, "session": &w.session,
-		"keys": &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "from": &w.from,
+		"keys": &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "state": &w.state, "calls": &w.calls, "from": &w.from,
 	}
 }
 

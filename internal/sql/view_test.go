@@ -424,4 +424,5 @@ var storedQueries = []string{
 	`SELECT x FROM (SELECT x, rank() OVER (PARTITION BY window_end ORDER BY x DESC) AS r FROM TUMBLE(t, _timestamp, INTERVAL '5 s')) q WHERE r = 1`,
 	`SELECT x FROM (SELECT x FROM t UNION ALL SELECT -x FROM t) q ORDER BY x LIMIT 2`,
 	`SELECT t.x, g.n FROM t JOIN (SELECT k, count(*) AS n FROM t GROUP BY k) g ON t.k = g.k`,
+	`SELECT k, count(*) AS n, max(x) AS m FROM SESSION(t, _timestamp, INTERVAL '1 s', k) GROUP BY k, window_start`,
 }

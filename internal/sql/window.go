@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -21,6 +22,11 @@ type window struct {
 	lag      int64 // of the time behind the input's watermark
 	keepLate bool  // a later step drops the rows of closed windows
 	from     []*column
+
+	// If state is set, the input has the partial states of these calls, and the step merges those with
+	// equal other columns in a session or a pane.
+	state *column
+	calls []*expr
 }
 
 func (w *window) push(conds []*expr) node {
@@ -68,8 +74,13 @@ func (w *window) describe(q *Query) (string, []node) {
 	if text += " on " + q.text("", []*expr{w.time}); len(w.keys) > 0 {
 		text += " for each " + q.text(", ", w.keys)
 	}
-	if w.session {
+	switch {
+	case w.session && w.state != nil:
+		text += "; state: one row for each open session"
+	case w.session:
 		text += q.state("all its input", "the input of open sessions", true)
+	case w.state != nil:
+		text += "; state: one row for each group and pane of open windows"
 	}
 	return text, []node{w.input}
 }
@@ -101,12 +112,19 @@ func (w *window) start(r *run, out sink) {
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
 	if w.session {
-		out = engine.Session(r.stateOf(&w.base), engine.Sessions[value.Row, value.Row]{
+		spec := engine.Sessions[value.Row, value.Row]{
 			Gap: w.size, Key: c.key(w.keys), Time: time, Codec: value.RowCodec{Width: len(w.from), Spare: 2},
 			Assign: func(row value.Row, first, last int64) value.Row {
 				return append(row, value.Time(first), value.Time(last+w.size))
 			},
-		}, out)
+		}
+		if w.state == nil {
+			out = engine.Session(r.stateOf(&w.base), spec, out)
+		} else {
+			out = engine.FoldSessions(r.stateOf(&w.base), spec, w.merger(r), out)
+		}
+	} else if w.state != nil {
+		out = w.hopPanes(r, time, out)
 	} else {
 		var rows arena
 		out = engine.Hop(r.env, engine.Hopping[value.Row, value.Row]{
@@ -117,6 +135,64 @@ func (w *window) start(r *run, out sink) {
 		}, r.interruptible(out))
 	}
 	w.input.start(r, engine.Shift(w.lag, out))
+}
+
+func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) sink {
+	var keys []*expr
+	for _, c := range w.from {
+		if c != w.state && c != w.time.col {
+			keys = append(keys, ref(c, w.span))
+		}
+	}
+	return engine.HopPanes(r.stateOf(&w.base), engine.Hopping[value.Row, value.Row]{
+		Size: w.size, Slide: w.slide, Time: time,
+		Assign: func(row value.Row, start, end int64) value.Row {
+			return append(row, value.Time(start), value.Time(end))
+		},
+	}, engine.Panes[value.Row]{
+		Width: w.pane(), Key: r.compiler(w.from).key(keys), Codec: value.RowCodec{Width: len(w.from), Spare: 2}, Merge: w.merger(r),
+	}, out)
+}
+
+// pane returns the length of the intervals whose rows all share their windows.
+func (w *window) pane() int64 {
+	n := w.size
+	for rest := w.slide; rest != 0; {
+		n, rest = rest, n%rest
+	}
+	return n
+}
+
+// merger returns the function that merges the partial states of two stored rows.
+func (w *window) merger(r *run) engine.Merger {
+	f := &aggregator{problems: r.problems, calls: each(w.calls, func(e *expr) fold { return fold{expr: e} })}
+	at, sum, added := slices.Index(w.from, w.state), accumulator{slots: make([]slot, len(w.calls))}, make([]slot, len(w.calls))
+	cut := func(row string) (before, state, after string, err error) {
+		var v value.Value
+		after = row
+		for i := 0; i <= at && err == nil; i++ {
+			before = row[:len(row)-len(after)]
+			v, after, err = value.Decode(after)
+		}
+		return before, v.S, after, err
+	}
+	var slots, buf []byte
+	return func(first, second string) (string, error) {
+		_, other, _, err := cut(second)
+		if err != nil || other == "" {
+			return first, err
+		}
+		before, state, after, err := cut(first)
+		if err != nil || state == "" {
+			return second, err
+		}
+		clear(sum.slots)
+		err = errors.Join(f.decodeSlots(state, sum.slots), f.decodeSlots(other, added))
+		f.merge(&sum, added)
+		slots = f.appendSlots(slots[:0], sum.slots)
+		buf = append(value.Append(append(buf[:0], before...), value.String(view(slots))), after...)
+		return string(buf), err
+	}
 }
 
 // closing lists the keys of a grouping that are bounds of windows. A group is final once the

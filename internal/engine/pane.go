@@ -1,0 +1,137 @@
+package engine
+
+// Panes describes records that are partial results for intervals of Width, which divides the size and
+// the slide of the windows.
+type Panes[In any] struct {
+	Width int64
+	Key   func(dst []byte, v In) []byte
+	Codec Codec[In]
+	Merge Merger
+}
+
+// HopPanes is Hop for partial results. It stores one record for each key and pane, and emits the records
+// of a window only when it closes, followed by its end as the watermark. So the next step needs no
+// stored state, where it would have an entry for each of the overlapping windows.
+func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out Sink[Out]) Sink[In] {
+	h := &paneHop[In, Out]{
+		Hopping: spec, Panes: panes, env: env, out: newEmitter(env, out), panes: newSchedule(env),
+		watermark: Start, done: Start, latest: Start,
+	}
+	h.cache = newCache(env, h.panes.Store,
+		func(dst []byte, data *string) ([]byte, error) { return append(dst, *data...), nil },
+		func(data string, into *string) (int, error) { *into = data; return len(data), nil })
+	env.keep(&h.done, &h.latest)
+	h.uncached = h.latest
+	env.OnFlush(h.cache.flush)
+	return h
+}
+
+type paneHop[In, Out any] struct {
+	Hopping[In, Out]
+	Panes[In]
+	env       *Env
+	out       emitter[Out]
+	cache     *cache[string]
+	panes     schedule // start of the pane, key → record
+	watermark int64
+	done      int64 // the windows that end up to here have closed
+	latest    int64 // the highest pane so far
+	uncached  int64 // all later panes are in the cache
+	buf       []byte
+}
+
+func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
+	h.done = max(h.done, h.watermark)
+	for _, c := range batch {
+		t, ok := h.Time(c.Value)
+		if !ok {
+			continue
+		}
+		if firstWindow(t, h.Size, h.Slide)+h.Size <= h.watermark {
+			h.env.Late++
+		}
+		if floor(t, h.Slide)+h.Size > h.watermark {
+			if err := h.add(c.Value, floor(t, h.Width)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
+	var e *cached[string]
+	if h.buf = h.Key(appendTime(h.buf[:0], pane), v); pane > h.uncached {
+		e = h.cache.getNew(h.buf)
+	} else if e, err = h.cache.get(h.buf); err != nil {
+		return err
+	}
+	h.buf = h.Codec.Append(h.buf[:0], v)
+	if !e.present {
+		e.value = string(h.buf)
+	} else if e.value, err = h.Merge(e.value, string(h.buf)); err != nil {
+		return err
+	}
+	h.panes.expect(pane)
+	h.cache.grow(e, len(e.value)-e.size)
+	h.cache.touch(e, true)
+	if h.latest = max(h.latest, pane); h.cache.share.full() {
+		h.uncached, err = h.latest, h.cache.trim()
+	}
+	return err
+}
+
+func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
+	if h.watermark = watermark; h.panes.next == Start {
+		err = h.findFirst(Start)
+	}
+	for err == nil && h.panes.next != End {
+		start := firstWindow(max(h.panes.next, h.done), h.Size, h.Slide)
+		if start+h.Size > watermark {
+			break
+		}
+		err = h.close(start)
+	}
+	if err != nil {
+		return err
+	}
+	return h.out.advance(watermark)
+}
+
+// findFirst sets h.panes.next to the first stored pane from a time on.
+func (h *paneHop[In, Out]) findFirst(from int64) error {
+	if err := h.cache.flush(); err != nil {
+		return err
+	}
+	h.panes.next = End
+	return h.panes.Scan(timeKey("", from), "", func(key, _ string) (bool, error) {
+		h.panes.next = readTime(key)
+		return false, nil
+	})
+}
+
+// close emits a window, and deletes the panes that no later window has.
+func (h *paneHop[In, Out]) close(start int64) error {
+	if err := h.cache.flush(); err != nil {
+		return err
+	}
+	end := start + h.Size
+	err := h.panes.Scan(timeKey("", start), timeKey("", end), func(key, data string) (bool, error) {
+		v, err := h.Codec.Decode(data)
+		if err == nil && readTime(key) < start+h.Slide {
+			h.cache.evict(key)
+			err = h.panes.Delete(key)
+		}
+		if err != nil {
+			return false, err
+		}
+		return true, h.out.add(h.Assign(v, start, end), false, len(data))
+	})
+	if h.done = end; err == nil {
+		err = h.findFirst(start + h.Slide)
+	}
+	if err != nil {
+		return err
+	}
+	return h.out.advance(end)
+}

@@ -1,0 +1,252 @@
+package engine
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// FoldSessions is Session for records that are partial results. It merges those of a session as they
+// arrive, and emits one record for each session, so its state does not grow with the input.
+func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, out Sink[Out]) Sink[In] {
+	s := &foldedSessions[In, Out]{Sessions: spec, merge: merge, env: env, out: newEmitter(env, out), watermark: Start, forgotten: Start}
+	s.keys = newCache(env, env.Open(), encodeSessionKey, decodeSessionKey)
+	s.earlier, s.timers = timeline{Store: env.Open()}, newSchedule(env)
+	env.keep(&s.forgotten)
+	env.OnFlush(s.keys.flush)
+	return s
+}
+
+// A Merger returns the encoded partial result of two others. It keeps the key of the first.
+type Merger func(first, second string) (string, error)
+
+type foldedSessions[In, Out any] struct {
+	Sessions[In, Out]
+	merge     Merger
+	env       *Env
+	out       emitter[Out]
+	keys      *cache[sessionKey]
+	earlier   timeline // key, last time → first time, record: the open sessions before a key's newest
+	timers    schedule // sessionKey.timer, key
+	forgotten int64    // the highest end that has expired
+	watermark int64
+	key, buf  []byte
+}
+
+// span is an open session.
+type span struct {
+	first, last int64
+	data        string
+}
+
+// sessionKey is the state of a key. Most records change only this.
+type sessionKey struct {
+	newest  span  // its last time is Start if no session is open
+	earlier int64 // the number of other open sessions
+	closed  int64 // the end of the last emitted session, for one more gap; otherwise Start
+	timer   int64 // nothing is due before it. It does not move when a session grows.
+}
+
+func (k *sessionKey) numbers() [5]*int64 {
+	return [...]*int64{&k.newest.first, &k.newest.last, &k.earlier, &k.closed, &k.timer}
+}
+
+func encodeSessionKey(dst []byte, k *sessionKey) ([]byte, error) {
+	for _, n := range k.numbers() {
+		dst = binary.AppendVarint(dst, *n)
+	}
+	return append(dst, k.newest.data...), nil
+}
+
+func decodeSessionKey(data string, k *sessionKey) (int, error) {
+	for _, n := range k.numbers() {
+		if data == "" {
+			return 0, errors.New("corrupt state of a session")
+		}
+		var zigzag uint64
+		zigzag, data = uvarint(data)
+		*n = int64(zigzag>>1) ^ -int64(zigzag&1)
+	}
+	k.newest.data = data
+	return len(data), nil
+}
+
+func (s *foldedSessions[In, Out]) Push(batch []Change[In]) error {
+	for _, c := range batch {
+		if t, ok := s.Time(c.Value); ok {
+			if err := s.add(c.Value, t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *foldedSessions[In, Out]) add(v In, t int64) error {
+	s.key = s.Key(s.key[:0], v)
+	e, err := s.keys.get(s.key)
+	if err != nil {
+		return err
+	}
+	k := &e.value
+	if !e.present {
+		*k = sessionKey{newest: span{last: Start}, closed: Start, timer: End}
+	}
+	if t < s.watermark {
+		if late, err := s.late(e, t); err != nil || late {
+			s.env.Late++
+			return errors.Join(err, s.keys.trim())
+		}
+	}
+	s.buf = s.Codec.Append(s.buf[:0], v)
+	added, err := s.place(e, span{t, t, string(s.buf)})
+	if closes := sessionCloses(added.last, s.Gap); err == nil && closes < k.timer {
+		if k.timer != End {
+			err = s.timers.Delete(timeKey("", k.timer) + e.key)
+		}
+		err = errors.Join(err, s.setTimer(e, closes))
+	}
+	if err != nil {
+		return err
+	}
+	s.keys.grow(e, len(k.newest.data)-e.size)
+	s.keys.touch(e, true)
+	return s.keys.trim()
+}
+
+// place merges the span of one record with the sessions within a gap of it, and stores the result.
+func (s *foldedSessions[In, Out]) place(e *cached[sessionKey], added span) (_ span, err error) {
+	k, t := &e.value, added.first
+	if k.earlier > 0 && t < k.newest.first {
+		err = s.eachEarlier(e, t-s.Gap, func(stored string, other span) (more bool, err error) {
+			if other.first > t+s.Gap {
+				return false, nil
+			}
+			k.earlier--
+			added, err = s.join(other, added)
+			return true, errors.Join(err, s.earlier.Delete(stored))
+		})
+	}
+	switch {
+	case err != nil:
+	case k.newest.last == Start:
+		k.newest = added
+	case t+s.Gap < k.newest.first:
+		err = s.putEarlier(e, added)
+	case t > k.newest.last+s.Gap:
+		err, k.newest = s.putEarlier(e, k.newest), added
+	default:
+		added, err = s.join(k.newest, added)
+		k.newest = added
+	}
+	return added, err
+}
+
+func (s *foldedSessions[In, Out]) join(a, b span) (span, error) {
+	if b.first < a.first {
+		a, b = b, a
+	}
+	data, err := s.merge(a.data, b.data)
+	return span{a.first, max(a.last, b.last), data}, err
+}
+
+func (s *foldedSessions[In, Out]) putEarlier(e *cached[sessionKey], open span) error {
+	e.value.earlier++
+	return s.earlier.Put(timeKey(e.key, open.last), timeKey("", open.first)+open.data)
+}
+
+// eachEarlier visits a key's earlier sessions whose last time is at least from, in order.
+func (s *foldedSessions[In, Out]) eachEarlier(e *cached[sessionKey], from int64, f func(stored string, open span) (bool, error)) error {
+	if e.value.earlier == 0 {
+		return nil
+	}
+	return s.earlier.between(e.key, from, End, func(stored, data string) (bool, error) {
+		return f(stored, span{readTime(data), readTime(stored[len(e.key):]), data[timeSize:]})
+	})
+}
+
+// late is session.late.
+func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, error) {
+	if t+s.Gap < s.watermark {
+		if open, err := s.any(e, t, t+s.Gap); err != nil || !open {
+			return true, err
+		}
+	}
+	switch closed := e.value.closed; {
+	case closed != Start:
+		return t <= closed, nil
+	case t > s.forgotten:
+		return false, nil
+	}
+	inside, err := s.any(e, Start, t)
+	return !inside, err
+}
+
+// any reports whether an open session of a key overlaps [from, to].
+func (s *foldedSessions[In, Out]) any(e *cached[sessionKey], from, to int64) (found bool, err error) {
+	if newest := e.value.newest; newest.last != Start && newest.last >= from && newest.first <= to {
+		return true, nil
+	}
+	err = s.eachEarlier(e, from, func(_ string, open span) (bool, error) {
+		found = open.first <= to
+		return false, nil
+	})
+	return found, err
+}
+
+func (s *foldedSessions[In, Out]) setTimer(e *cached[sessionKey], due int64) error {
+	e.value.timer = due
+	s.timers.expect(due)
+	return s.timers.Put(timeKey("", due)+e.key, "")
+}
+
+func (s *foldedSessions[In, Out]) Advance(watermark int64) error {
+	s.watermark = watermark
+	if err := s.timers.drain(watermark, s.fire); err != nil {
+		return err
+	}
+	return s.out.advance(watermark)
+}
+
+// fire emits the sessions of a key that have closed, and sets its next timer.
+func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
+	s.key = append(s.key[:0], timer[timeSize:]...)
+	e, err := s.keys.get(s.key)
+	if err != nil || !e.present {
+		return err
+	}
+	k, next := &e.value, End
+	emit := func(open span) (emitted bool, err error) {
+		if closes := sessionCloses(open.last, s.Gap); closes > s.watermark {
+			next = min(next, closes)
+			return false, nil
+		}
+		k.closed = open.last + s.Gap
+		v, err := s.Codec.Decode(open.data)
+		if err != nil {
+			return false, err
+		}
+		return true, s.out.add(s.Assign(v, open.first, open.last), false, len(open.data))
+	}
+	err = s.eachEarlier(e, Start, func(stored string, open span) (bool, error) {
+		if emitted, err := emit(open); err != nil || !emitted {
+			return false, err
+		}
+		k.earlier--
+		return true, s.earlier.Delete(stored)
+	})
+	if err == nil && k.newest.last != Start {
+		var emitted bool
+		if emitted, err = emit(k.newest); emitted {
+			k.newest = span{last: Start}
+		}
+	}
+	if expires := sessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
+		s.forgotten, k.closed = max(s.forgotten, k.closed), Start
+	} else if k.closed != Start {
+		next = min(next, expires)
+	}
+	if s.keys.touch(e, next != End); err == nil && e.present {
+		err = s.setTimer(e, next)
+	}
+	return errors.Join(err, s.keys.trim())
+}
