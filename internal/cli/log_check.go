@@ -127,7 +127,7 @@ func (c *logCheck) checkLogDir(ctx context.Context, path string) (r *check.LogDi
 	if err != nil {
 		return nil, err
 	}
-	if err := c.report(r); err != nil || !c.repair || r.Severity() == check.Note {
+	if err := c.report(r); err != nil || !c.repair || r.Severity() == check.Note && !r.Journal {
 		return r, err
 	}
 	if err := c.plan(r); err != nil {

@@ -51,16 +51,12 @@ var ErrUnsupported = errors.New("the cluster cannot be taken over")
 // success. found is true if a state file already existed.
 func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 	cfg := &q.cfg
-	self := Voter{ID: cfg.NodeID, DirectoryID: cfg.DirectoryID}
-	for _, v := range cfg.Voters {
-		if v.ID == self.ID && v.DirectoryID == self.DirectoryID {
-			self = v
-		}
-	}
-	voters, err := f.votersFor(self)
+	voters, err := f.votersFor(Voter{ID: cfg.NodeID, DirectoryID: cfg.DirectoryID})
 	if err != nil {
 		return err
 	}
+	// Kafka cannot load a snapshot whose voter has no endpoint.
+	readdress(voters, append([]Voter{cfg.Self}, cfg.Voters...))
 	term := max(st.term, uint64(f.led))
 	if f.end == 0 { // formatted, never started
 		st.term, st.vote = term, 0

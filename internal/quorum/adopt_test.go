@@ -239,6 +239,28 @@ func TestTakesOverAgainAfterKafkaHasLed(t *testing.T) {
 	}
 }
 
+// controller.quorum.voters has no directory IDs.
+func TestTheSnapshotOfATakeOverHasTheEndpointOfAStaticVoter(t *testing.T) {
+	fs := vfs.NewMem()
+	startNode(t, testConfig(fs, 1, 1)).close()
+	k := kafkaOn(t, fs, 1, voter(1))
+	cfg := testConfig(fs, 1, 2)
+	cfg.Voters[0].DirectoryID = model.ZeroUUID
+	startNode(t, cfg).close()
+	id := SnapshotID{k.w.next, k.w.epoch}
+	_, logged, err := loadSnapshot(fs, snapshotName(metaDir, id), testCodecs, id)
+	if err != nil || !slices.Equal(logged.voters, []Voter{voter(1)}) {
+		t.Errorf("the snapshot has the voters %v (%v)", logged.voters, err)
+	}
+}
+
+func TestAVoterWithoutAListenerIsLoggedWithoutAnEndpoint(t *testing.T) {
+	var v record.VotersRecord
+	if err := v.Read(votersRecord([]Voter{{ID: 1, DirectoryID: dirID(1)}}).value, 0); err != nil || len(v.Voters[0].Endpoints) != 0 {
+		t.Errorf("the record is %+v (%v)", v, err)
+	}
+}
+
 // A crash at any step of a takeover leaves either a complete Kafka directory or an Ottla directory,
 // and the next start succeeds.
 func TestCrashDuringATakeOver(t *testing.T) {

@@ -123,9 +123,13 @@ func votersRecords(voters []Voter, kraft int16) []controlRecord {
 func votersRecord(voters []Voter) controlRecord {
 	v := record.NewVotersRecord()
 	for _, voter := range voters {
+		var endpoints []record.VotersRecordEndpoint
+		if voter.Listener != "" { // unknown after an offline recovery; Kafka cannot parse an endpoint without a name
+			endpoints = append(endpoints, record.VotersRecordEndpoint{Name: voter.Listener, Host: voter.Host, Port: voter.Port})
+		}
 		v.Voters = append(v.Voters, record.VotersRecordVoter{
 			VoterID: int32(voter.ID), VoterDirectoryID: voter.DirectoryID,
-			Endpoints:           []record.VotersRecordEndpoint{{Name: voter.Listener, Host: voter.Host, Port: voter.Port}},
+			Endpoints:           endpoints,
 			KRaftVersionFeature: record.KRaftVersionFeature{MinSupportedVersion: 0, MaxSupportedVersion: kraftVersion},
 		})
 	}

@@ -186,6 +186,7 @@ func (l *Log) stage(a *Append) {
 		w = &writer{}
 		l.writer = w
 		l.disk.activate(l)
+		l.countIndexes()
 	}
 	if len(w.staged) == 0 {
 		l.begin()

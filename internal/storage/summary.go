@@ -196,6 +196,25 @@ func (l *Log) restore(o LogOptions) bool {
 	return true
 }
 
+// countIndexes finds the number of entries in the active segment's index files, which a summary does
+// not have. The writer needs them to enforce segment.index.bytes. Errors are left to spill.
+func (l *Log) countIndexes() {
+	s := l.active()
+	count := func(t *table, suffix string, size int) {
+		l.mu.Lock()
+		known := t.count >= 0
+		l.mu.Unlock()
+		if known {
+			return
+		}
+		if info, err := l.disk.fs.Stat(l.name(s.base, suffix)); err == nil {
+			l.counted(t, info.Size(), size)
+		}
+	}
+	count(&s.index, format.IndexSuffix, format.IndexEntrySize)
+	count(&s.times, format.TimeSuffix, format.TimeEntrySize)
+}
+
 // writeSummary saves the summaries of the closed logs, unless there are few or the disk is full.
 func (f *LogDir) writeSummary(logs []*Log, epoch model.BrokerEpoch) error {
 	if len(logs) < f.summarizeFrom || epoch < 0 {

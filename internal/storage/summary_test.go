@@ -107,6 +107,22 @@ func TestASummarizedLogOpensNoFile(t *testing.T) {
 	}
 }
 
+func TestASummarizedLogRollsWhenItsIndexIsFull(t *testing.T) {
+	mem, c := vfs.NewMem(), LogConfig{IndexInterval: 1, IndexBytes: 120}
+	for range 8 {
+		f := openLogDir(t, mem)
+		f.summarizeFrom = 1
+		l := openPart(t, f, c)
+		for range 5 {
+			lead(t, l, plain(1, 1000, "a"))
+		}
+		closeLogDir(t, f)
+	}
+	if n := len(readFile(t, mem, format.SegmentPath(partDir(), 0, format.IndexSuffix))); n != int(c.IndexBytes) {
+		t.Errorf("the first index has %d bytes, want %d", n, c.IndexBytes)
+	}
+}
+
 func TestTheSummaryIsIgnoredAfterAChange(t *testing.T) {
 	segment := format.SegmentPath(partDir(), 0, format.LogSuffix)
 	cut := func(name string) func(vfs.FS) error {

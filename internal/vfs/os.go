@@ -36,8 +36,11 @@ func OS() FS {
 
 // Boot returns the boot ID of the operating system. While it is unchanged, the page cache still
 // holds the unsynced data of processes that have exited. Boot returns "" if the ID is unknown or if
-// fsys is not the operating system's file system.
+// fsys is not the operating system's file system or an Overlay on it.
 func Boot(fsys FS) string {
+	if o, ok := fsys.(*Overlay); ok {
+		return Boot(o.base)
+	}
 	if !isOS(fsys) {
 		return ""
 	}

@@ -103,3 +103,13 @@ func overlayStep(rng *rand.Rand, names []string) func(FS) {
 		open(fsys, os.O_CREATE, func(f File) { _, _ = f.WriteAt(slices.Repeat([]byte{b}, n), off) })
 	}
 }
+
+// The offline check previews a journal's replay on an overlay, and must still know whether the page
+// cache has survived.
+func TestAnOverlayHasTheBootIDOfItsBase(t *testing.T) {
+	for _, base := range []FS{OS(), NewMem()} {
+		if got, want := Boot(NewOverlay(base)), Boot(base); got != want {
+			t.Errorf("%T: boot ID %q, want %q", base, got, want)
+		}
+	}
+}

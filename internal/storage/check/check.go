@@ -103,6 +103,7 @@ type LogDir struct {
 	Path     string
 	Meta     format.Meta // zero if meta.properties cannot be read
 	Clean    bool        // the shutdown was clean, so the next startup skips recovery
+	Journal  bool        // there is a journal, which Repair replays and removes even if nothing was found
 	Findings []Finding
 	Changes  []Change
 	Logs     []*Log // ordered by path
@@ -354,9 +355,9 @@ func (w *logWalk) mark(before []Finding) {
 	}
 }
 
-// Repair replays the journal, and runs startup recovery and the Log.Repair plan on each log of the directory. If cut is set,
-// it runs the Log.Cut plan where there is one. r must be the result of the immediately preceding
-// Run.
+// Repair replays the journal, and runs startup recovery and the Log.Repair plan on each log of the
+// directory. If cut is set, it runs the Log.Cut plan where there is one. r must be the result of the
+// immediately preceding Run.
 func (k *Checker) Repair(ctx context.Context, r *LogDir, cut bool) error {
 	if k.FS = k.disk; !k.alone { // recovery revokes a log's journal entries, so replay them first
 		if _, err := storage.ReplayJournal(k.disk, k.Path, false); err != nil {

@@ -79,7 +79,7 @@ func (k *Checker) previewJournal(r *LogDir) error {
 	if err != nil || replay == nil {
 		return err
 	}
-	k.FS = over
+	k.FS, r.Journal = over, true
 	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
 		r.add(Corrupt, name, *replay.Corrupt[name], "startup or a repair replays the valid entries; start the node to restore any others from another replica")
 	}
