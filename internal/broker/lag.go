@@ -29,7 +29,7 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 		ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
 		defer cancel()
 		groups := b.surveyGroups(ctx)
-		if b.cfg.Survey != nil { // half the time, so that an unavailable share coordinator does not cost other groups their lag
+		if b.cfg.Survey != nil && len(groups) > 0 { // half the time, so that an unavailable share coordinator does not cost other groups their lag
 			half, cancel := context.WithTimeout(ctx, lagTimeout/2)
 			defer cancel()
 			b.cfg.Survey(half, groups)

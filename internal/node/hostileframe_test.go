@@ -51,6 +51,8 @@ func TestUnknownKeysAndVersionsClose(t *testing.T) {
 		for _, k := range v.served() {
 			served[k.ApiKey] = k
 		}
+		// Not advertised without a subscription, but a client may have connected while there was one.
+		served[int16(kmsg.GetTelemetrySubscriptions)], served[int16(kmsg.PushTelemetry)] = kmsg.ApiVersionsResponseApiKey{}, kmsg.ApiVersionsResponseApiKey{}
 		for key := int16(-2); key < 110; key++ {
 			k, ok := served[key]
 			for _, version := range []int16{-1, 0, k.MinVersion - 1, k.MaxVersion + 1, 99, 32767, -32768} {

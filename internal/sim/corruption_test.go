@@ -31,6 +31,7 @@ func runScenario(t *testing.T, props map[string]string, run func(s *scenario)) {
 			s.world = newWorld(t, seed)
 		}
 		s.props["log.initial.task.delay.ms"] = "3600000" // disables the scrub
+		s.props["ottla.log.journal.mode"] = "off"        // its replay would repair the latest batches
 		for k, v := range props {
 			s.props[k] = v
 		}

@@ -205,7 +205,7 @@ func (s *Storage) failure() error { return s.explain(s.disk.err()) }
 func (s *Storage) throttle() {
 	for s.flushed.Swap(false) && s.db.Metrics().Levels[0].Sublevels >= maxSublevels && s.disk.err() == nil {
 		s.flushed.Store(true)
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) //nolint:forbidigo // a polling loop: Pebble has no event for this
 	}
 }
 
