@@ -15,7 +15,9 @@ import (
 )
 
 const (
-	sampleInterval = 3 * time.Second // between the two samples of the groups
+	// sampleInterval separates the two samples of the groups. Consumers and sinks commit every 5 s by
+	// default, so with less a working group would appear stalled.
+	sampleInterval = 6 * time.Second
 	maxFindings    = 50
 	openFindings   = 3 // the others are folded
 )

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/sql/catalog"
 )
 
 const listed = 6 // lines in a card
@@ -119,7 +120,9 @@ func card(title, href, none string, err error, bars []ui.Bar) ui.Node {
 
 func busiest(c *inventory.Cluster, u *inventory.ClusterUsage) ui.Node {
 	rate := func(t *inventory.Topic) float64 { return u.Topic(t.Name).Rate() }
-	active := slices.DeleteFunc(slices.Clone(c.Topics), func(t *inventory.Topic) bool { return t.Internal || rate(t) <= 0 })
+	active := slices.DeleteFunc(slices.Clone(c.Topics), func(t *inventory.Topic) bool {
+		return t.Internal || strings.HasPrefix(t.Name, catalog.Topic) || rate(t) <= 0 // the state of persistent queries
+	})
 	slices.SortStableFunc(active, func(a, b *inventory.Topic) int { return cmp.Compare(rate(b), rate(a)) })
 	var bars []ui.Bar
 	for _, t := range active[:min(listed, len(active))] {
