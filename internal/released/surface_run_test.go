@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/batch"
@@ -58,8 +59,9 @@ func runProduct(t *testing.T, m *module, found *surface) {
 		offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1 transaction.partition.verification.enable=false`)
 	p.records()
 	p.security()
+	p.telemetry()
 	p.cluster()
-	core := m.without("connect|internal/worker|internal/registry")
+	core := m.without("connect|internal/worker|internal/registry|internal/sql")
 	p.metrics("http://"+p.node.HTTPAddr(), core.literals(metricName))
 	p.routes(core.firstArguments("Handle", "HandleFunc"))
 	p.files()
@@ -200,6 +202,7 @@ func (p *product) records() {
 		group describe billing
 		group explain idle --for 1ms
 		group reset-offsets idle --topic orders --to-latest
+		streams reset idle
 		txn list
 		txn describe till
 		txn explain hanging-0
@@ -247,6 +250,23 @@ func (p *product) security() {
 	p.json("token list", "-b", p.node.Addr("SASL_PLAINTEXT"), "--command-config", file)
 }
 
+// telemetry pushes a gauge and a counter, as a client does for a subscription.
+func (p *product) telemetry() {
+	p.must("config set client-metrics all metrics=*")
+	field := func(number protowire.Number, content ...byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), content)
+	}
+	gauge := field(2, slices.Concat(field(1, 'g'), field(5, field(1)...))...)
+	counter := field(2, slices.Concat(field(1, 'c'), field(7, append(field(1), 0x10, 2, 0x18, 1)...))...) // cumulative and monotonic
+	c := newClient(p.t, kgo.SeedBrokers(p.node.Addr("PLAINTEXT")), kgo.DisableClientMetrics())
+	order, err := kmsg.NewPtrGetTelemetrySubscriptionsRequest().RequestWith(c.ctx, c.kgo)
+	check(p.t, err)
+	push := &kmsg.PushTelemetryRequest{ClientInstanceID: order.ClientInstanceID, SubscriptionID: order.SubscriptionID, Metrics: field(1, field(2, slices.Concat(gauge, counter)...)...)}
+	resp, err := push.RequestWith(c.ctx, c.kgo)
+	check(p.t, err)
+	c.checkCode("PushTelemetry", resp.ErrorCode)
+}
+
 // cluster adds a second broker and stops it, which leaves a partition below its minimum ISR.
 func (p *product) cluster() {
 	second := p.open("process.roles=broker node.id=2 listeners=PLAINTEXT://127.0.0.1:0 controller.quorum.bootstrap.servers=" + p.node.Addr("CONTROLLER"))
@@ -256,12 +276,19 @@ func (p *product) cluster() {
 	for line := range strings.Lines(`broker list
 		broker describe 1
 		cluster status
+		cluster feature list
+		cluster feature set group.version=1
+		cluster voter list
 		cluster add 2
 		cluster rebalance
 		cluster drain 1
 		cluster reassign orders --replication-factor 2`) {
 		p.json(line)
 	}
+	p.must("cluster reassign pair --to 1,2 --execute")
+	p.must("cluster elect pair --execute")
+	p.must("cluster reassign pair --to 2,1 --execute")
+	p.json("cluster elect pair")
 	p.exit("replicas cannot be moved", "cluster drain 2 --execute")
 	p.close(second)
 	p.await("topic describe pair -o json", `"in_sync":[1]`)
@@ -349,6 +376,10 @@ func (p *product) routes(patterns []string) {
 		method, path, ok := strings.Cut(pattern, " ")
 		if !ok {
 			method, path = http.MethodGet, pattern
+		}
+		if strings.HasPrefix(path, "/login") { // served only with TLS and an identity provider; the console's tests request them
+			p.found.add("route %s", pattern)
+			continue
 		}
 		status, _ := p.request(method, "http://"+p.node.HTTPAddr()+path)
 		if hasWildcard := strings.Contains(path, "{"); status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !hasWildcard {

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/builtin"
@@ -66,6 +67,13 @@ func (p *product) services(m *module) {
 	p.metrics(url, m.only("internal/registry").literals(metricName))
 	stop()
 	p.ownProperties("registry", "registry serve", "ottla.registry.")
+
+	p.must("topic create ticks")
+	newClient(p.t, kgo.SeedBrokers(p.node.Addr("PLAINTEXT"))).produce("ticks", 0, "key", "{}")
+	p.must("sql", "CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1")
+	url, stop = p.serve("sql serve --state-dir", p.t.TempDir())
+	p.metrics(url, append(m.only("internal/sql").literals(metricName), "ottla_sql_query_watermark_seconds"))
+	stop()
 }
 
 // serve starts a service, and returns its URL and a function that stops it and records its exit code.
@@ -85,7 +93,7 @@ func (p *product) serve(line string, more ...string) (url string, stop func()) {
 		if len(exited) > 0 {
 			p.t.Fatalf("%s has exited", command)
 		}
-		return testbed.REST{TB: p.t, URL: url}.Try(http.MethodGet, "/", nil, nil)
+		return testbed.REST{TB: p.t, URL: url}.Try(http.MethodGet, "/metrics", nil, nil)
 	})
 	return url, stop
 }

@@ -112,7 +112,8 @@ func addCommands(s *surface, cmd *cobra.Command) {
 			s.add("flag %s --%s -%s", path, f.Name, f.Shorthand)
 		}
 	}
-	if !cmd.HasSubCommands() || !cmd.HasParent() {
+	// A command with subcommands counts if it has flags of its own, as "ottla sql" does.
+	if !cmd.HasSubCommands() || !cmd.HasParent() || cmd.LocalNonPersistentFlags().HasAvailableFlags() {
 		cmd.LocalFlags().VisitAll(addFlag)
 		cmd.InheritedFlags().VisitAll(addFlag)
 	}
