@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"ottla.dev/ottla/internal/memnet"
 )
@@ -225,6 +227,7 @@ func everyMetric(t *testing.T) map[string]string {
 		}
 		return false
 	})
+	pushClientMetrics(t, c.nodes[0].dial(), c.eventually)
 	c.stop(c.nodes[2])
 	served := make(map[string]string)
 	c.eventually("a replica that is missing, and a controller that leads without the node", func() bool {
@@ -242,6 +245,29 @@ func everyMetric(t *testing.T) map[string]string {
 		return true
 	})
 	return served
+}
+
+// pushClientMetrics subscribes to all client metrics, then pushes a gauge and a counter.
+func pushClientMetrics(t *testing.T, cl client, eventually func(string, func() bool)) {
+	subscribe := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: 16, ResourceName: "all", // CLIENT_METRICS
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "metrics", Value: kmsg.StringPtr("*")}},
+	}}}
+	if code := do[*kmsg.IncrementalAlterConfigsResponse](cl, subscribe, 1).Resources[0].ErrorCode; code != 0 {
+		t.Fatalf("subscribing to client metrics: error %d", code)
+	}
+	field := func(number protowire.Number, content ...byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), content)
+	}
+	gauge := field(2, slices.Concat(field(1, 'g'), field(5, field(1)...))...)
+	counter := field(2, slices.Concat(field(1, 'c'), field(7, append(field(1), 0x10, 2, 0x18, 1)...))...) // cumulative and monotonic
+	eventually("a push of client metrics", func() bool {
+		got := do[*kmsg.GetTelemetrySubscriptionsResponse](cl, kmsg.NewPtrGetTelemetrySubscriptionsRequest(), 0)
+		push := &kmsg.PushTelemetryRequest{
+			ClientInstanceID: got.ClientInstanceID, SubscriptionID: got.SubscriptionID, Metrics: field(1, field(2, slices.Concat(gauge, counter)...)...),
+		}
+		return len(got.RequestedMetrics) > 0 && do[*kmsg.PushTelemetryResponse](cl, push, 0).ErrorCode == 0
+	})
 }
 
 func TestSeriesWithClientChosenLabelsAreBounded(t *testing.T) {
