@@ -38,6 +38,11 @@ type Services interface {
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
 	// corrects the fixes for their consumer groups.
 	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem) []admin.Problem
+	Codecs
+}
+
+// Codecs converts records between JSON and the wire format of a schema registry.
+type Codecs interface {
 	// Encoder returns a function from JSON to a registry's wire format, for the latest schema of a
 	// subject, and the column types as Schema does.
 	Encoder(ctx context.Context, registry Endpoint, subject string) (func([]byte) ([]byte, error), map[string]textfile.Type, error)

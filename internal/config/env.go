@@ -46,7 +46,7 @@ type envReader struct {
 // Paths that the apache/kafka and Confluent images give a meaning.
 const (
 	mountedFile = "/mnt/shared/config/server.properties"
-	secretsDir  = "/etc/kafka/secrets/"
+	secretsDir  = "/etc/kafka/secrets/" //nolint:gosec // a directory, not a credential
 )
 
 // ReadEnvironment applies environ, a list of NAME=value, to the properties of a file. If file is

@@ -57,7 +57,7 @@ func TestSubscribeAndPush(t *testing.T) {
 	}
 	push := func(id int32, terminating bool, payload []byte, want *kerr.Error) {
 		t.Helper()
-		if err := r.Push(img, now, c, id, terminating, payload); err != want { //nolint:errorlint // the values are not wrapped
+		if err := r.Push(img, now, c, id, terminating, payload); err != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}

@@ -134,7 +134,7 @@ func parseOthers(text string) (map[string]string, error) {
 	props := map[string]string{}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		if err := json.Unmarshal([]byte(text), &props); err != nil {
-			return nil, errors.New("Expected a JSON object whose values are strings: " + err.Error()) //nolint:staticcheck // a sentence in a form
+			return nil, errors.New("Expected a JSON object whose values are strings: " + err.Error())
 		}
 		return props, nil
 	}
@@ -142,7 +142,7 @@ func parseOthers(text string) (map[string]string, error) {
 		if name, value, ok := strings.Cut(line, "="); ok {
 			props[strings.TrimSpace(name)] = strings.TrimSpace(value)
 		} else if line = strings.TrimSpace(line); line != "" {
-			return nil, errors.New("Expected key=value, but found " + line) //nolint:staticcheck // a sentence in a form
+			return nil, errors.New("Expected key=value, but found " + line)
 		}
 	}
 	return props, nil

@@ -88,7 +88,7 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		if days, found := strings.CutSuffix(text, "d"); found {
 			var n uint64
 			n, err = strconv.ParseUint(days, 10, 16)
-			back = time.Duration(n) * 24 * time.Hour //nolint:gosec // it has 16 bits
+			back = time.Duration(n) * 24 * time.Hour
 		}
 		if err != nil || back < 0 {
 			invalid[to] = "Expected a duration such as 90m or 7d."
