@@ -58,16 +58,9 @@ func TestNumbers(t *testing.T) {
 			b := defaultNode(t, exe)
 			checkFirstAck(t, b)
 
-			// Resident memory differs by about 2 MB between runs, so the best of three starts counts.
-			var idle []int64
-			for range 3 {
-				emptyData(t, b)
-				firstAck(t, b)
-				idle = append(idle, idleMemory(t, b))
-				b.stop(t)
-			}
-			t.Logf("idle memory of each start, in bytes: %d", idle)
-			checkBytes(t, "idle memory", slices.Min(idle), v.idle)
+			emptyData(t, b)
+			firstAck(t, b)
+			checkBytes(t, "idle memory", idleMemory(t, b), v.idle)
 		})
 	}
 }
