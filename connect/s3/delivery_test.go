@@ -1,7 +1,9 @@
 package s3
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -9,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,6 +138,80 @@ func TestCrashesAndZombies(t *testing.T) {
 			chaos{settings: byField()}.run(newRig(t, startFake(t, true)), seed)
 		}
 	})
+}
+
+// A store can apply a request after its client has canceled it. Without conditions, that write would
+// replace the object of the next task.
+func TestFailedTaskLeavesNoUploadInFlight(t *testing.T) {
+	f := &fakeS3{objects: map[string]*fakeObject{}, uploads: map[string]*fakeObject{}, ignoreConditions: true}
+	arrived, restarted, applied := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	var failed, delayed atomic.Bool
+	r := newRig(t, testbed.S3{Region: "us-east-1", AccessKey: "id", SecretKey: "password", URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		switch put := req.Method == http.MethodPut; {
+		case put && strings.Contains(req.URL.Path, "/g=0/") && !failed.Swap(true):
+			<-arrived
+			fail(w, http.StatusForbidden, "AccessDenied")
+		case put && strings.Contains(req.URL.Path, "/g=2/") && !delayed.Swap(true):
+			defer close(applied)
+			data, _ := io.ReadAll(req.Body)
+			req.Body = io.NopCloser(bytes.NewReader(data))
+			close(arrived)
+			select {
+			case <-req.Context().Done():
+				<-restarted
+			case <-time.After(250 * time.Millisecond): // the task is waiting for the response
+			}
+			fallthrough
+		default:
+			f.ServeHTTP(w, req)
+		}
+	}))})
+	records := events(6, 3) // record 0 has g=0, and the others g=2
+	settings := append(byField(), "store.kafka.keys=true", "keys.format.class=JsonFormat")
+	_, err := r.put(r.open(append(settings, "flush.size=3")...), records)
+	r.wantError(err, "AccessDenied")
+
+	// The next task ends its first file at another record, unless it finds that of the failed task.
+	next := r.open(append(settings, "flush.size=6")...)
+	if _, err = r.put(next, records); err == nil {
+		err = next.rotate(t.Context(), next.partitions[records[0].Origin.TopicPartition])
+	}
+	close(restarted)
+	r.check(err)
+	<-applied
+	r.check(r.onceEach(len(records), true))
+}
+
+// Uploads are parallel, so tasks that crash can leave objects in one directory while earlier records of
+// other directories have none.
+func TestObjectsAfterAGapAreAdopted(t *testing.T) {
+	for _, ignoreConditions := range []bool{false, true} {
+		t.Run(fmt.Sprint("ignoreConditions=", ignoreConditions), func(t *testing.T) {
+			r, records := newRig(t, startFake(t, ignoreConditions)), events(16, 3) // records 6 to 10 have g=1
+			r.write(r.open(append(byField(), "flush.size=2")...), records[6:10])
+			r.write(r.open(append(byField(), "flush.size=6")...), records)
+			r.check(r.onceEach(len(records), false))
+		})
+	}
+}
+
+func TestDirectoriesAreProbedOncePerAssignment(t *testing.T) {
+	r, records := newRig(t, startFake(t, true)), events(60, 3)
+	var probes atomic.Int64
+	r.faults(func(req *http.Request) fault {
+		if req.Method == http.MethodHead {
+			probes.Add(1)
+		}
+		return pass
+	})
+	s := r.open(byField()...)
+	if r.write(s, records[:30]); probes.Load() != 3 {
+		t.Errorf("%d HEAD requests for 3 directories", probes.Load())
+	}
+	s.Revoke([]connect.TopicPartition{records[0].Origin.TopicPartition})
+	r.write(r.open(append(byField(), "flush.size=1")...), records[30:])
+	r.write(s, records[30:])
+	r.check(r.onceEach(len(records), false))
 }
 
 // faultyStore fails the first attempt of every request for a small and a multipart object.

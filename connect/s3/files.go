@@ -19,15 +19,13 @@ const (
 	parallelUploads = 4
 	smallFileBytes  = 1 << 20 // larger files are uploaded one at a time, which bounds memory
 	fileOverhead    = 512     // the memory of a file without its name and records
+	maxCaughtUp     = 4096    // bounds the memory of sink.caughtUp
 )
 
 // partition is the state of one Kafka partition.
 type partition struct {
 	last    int64 // the offset of the latest record
 	history history
-	// probe is whether to check for an existing object before opening a file. It ends with the first
-	// batch that finds none. It only saves work: the conditional write detects what it misses.
-	probe, found bool
 
 	// Offsets are committed only where no file is open, because only there does every location's
 	// next record start an object. first is the offset of the first record since such a point.
@@ -40,6 +38,14 @@ type partition struct {
 	tails    int64
 
 	batch
+}
+
+// A chain is the objects of one Kafka partition in one location. A task starts a file only after the
+// previous one of its chain is in the bucket, so a chain has no gaps. Different chains are uploaded in
+// parallel, so the end of one implies nothing about another.
+type chain struct {
+	partition connect.TopicPartition
+	location  location
 }
 
 // A batch is the records of a partition since its last rotation.
@@ -78,16 +84,22 @@ func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.Sink
 	for _, part := range e.parts {
 		f.streams = append(f.streams, &stream{format: part.format, layout: part.layout})
 	}
-	if p.probe {
+	if c := (chain{r.Origin.TopicPartition, e.location}); s.bucket.conditional && !s.caughtUp[c] {
 		if err := s.adopt(ctx, f); err != nil {
 			return nil, err
+		}
+		if f.existing == nil {
+			if len(s.caughtUp) >= maxCaughtUp {
+				clear(s.caughtUp)
+			}
+			s.caughtUp[c] = true
 		}
 	}
 	if len(p.files) == 0 {
 		p.files, p.layouts, p.first, p.adoptEnd = map[location]*file{}, map[*layout]bool{}, r.Origin.Offset, math.MaxInt64
 	}
 	if f.existing != nil {
-		p.found, p.adoptEnd = true, min(p.adoptEnd, f.existing.last)
+		p.adoptEnd = min(p.adoptEnd, f.existing.last)
 	}
 	p.files[e.location] = f
 	s.account(p, fileOverhead+2*len(f.name))
@@ -159,11 +171,10 @@ func (s *sink) rotate(ctx context.Context, p *partition) error {
 	if len(p.files) == 0 {
 		return nil
 	}
-	found := p.found
 	if err := s.publish(ctx, p, func(f *file) bool { return f.existing == nil }); err != nil {
 		return err
 	}
-	p.batch, p.probe = batch{}, p.probe && found
+	p.batch = batch{}
 	return nil
 }
 
@@ -174,11 +185,18 @@ func (s *sink) publish(ctx context.Context, p *partition, selected func(*file) b
 	isLarge := func(f *file) bool {
 		return slices.ContainsFunc(f.streams, func(st *stream) bool { return st.size > smallFileBytes })
 	}
+	// A failure starts no more files, but does not cancel those in progress: the store could still apply
+	// a canceled request, and if it ignores conditions, replace an object of the next task.
 	small, smallCtx := errgroup.WithContext(ctx)
 	small.SetLimit(parallelUploads)
 	for _, f := range files {
 		if !isLarge(f) {
-			small.Go(func() error { return s.upload(smallCtx, p, f) })
+			small.Go(func() error {
+				if err := smallCtx.Err(); err != nil {
+					return err
+				}
+				return s.upload(ctx, p, f)
+			})
 		}
 	}
 	if err := small.Wait(); err != nil {
@@ -247,7 +265,7 @@ func (s *sink) closeFile(p *partition, f *file) {
 func (s *sink) release(p *partition) {
 	s.memory -= p.memory
 	p.spool.close()
-	p.files, p.layouts, p.memory, p.tails, p.found, p.batch = nil, nil, 0, 0, false, batch{}
+	p.files, p.layouts, p.memory, p.tails, p.batch = nil, nil, 0, 0, batch{}
 }
 
 // limitMemory frees the memory of the partition that uses most, until the task is within its limit.

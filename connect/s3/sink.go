@@ -3,6 +3,8 @@ package s3
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,6 +30,9 @@ type sink struct {
 	partitions map[connect.TopicPartition]*partition
 	memory     int64 // the sum over all partitions
 	entry      entry // of the current record
+	// caughtUp has the chains whose end this task has found, so that their next files need no check for an
+	// existing object. Only a zombie can extend them, which the conditional write detects.
+	caughtUp map[chain]bool
 
 	uploaded, adopted int64  // files
 	shortage          string // why files were last uploaded early
@@ -51,7 +56,7 @@ type encoded struct {
 func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
 	cfg, all := env.Config, env.Config.Original()
 	s = &sink{
-		env: env, task: task, now: time.Now, partitions: map[connect.TopicPartition]*partition{},
+		env: env, task: task, now: time.Now, partitions: map[connect.TopicPartition]*partition{}, caughtUp: map[chain]bool{},
 		flushSize: int(cfg.Int("flush.size")), maxOpen: int(cfg.Int("partitioner.max.open.files")),
 		interval: cfg.Millis("rotate.interval.ms"), schedule: cfg.Millis("rotate.schedule.interval.ms"),
 		compatibility: cfg.String("schema.compatibility"), onNull: cfg.String("behavior.on.null.values"),
@@ -86,7 +91,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	for _, r := range records {
 		p := s.partitions[r.Origin.TopicPartition]
 		if p == nil {
-			p = &partition{last: -1, probe: s.bucket.conditional}
+			p = &partition{last: -1}
 			s.partitions[r.Origin.TopicPartition] = p
 		}
 		if r.Origin.Offset <= p.last {
@@ -271,6 +276,7 @@ func (s *sink) Revoke(partitions []connect.TopicPartition) {
 			delete(s.partitions, tp)
 		}
 	}
+	maps.DeleteFunc(s.caughtUp, func(c chain, _ bool) bool { return slices.Contains(partitions, c.partition) })
 }
 
 func (s *sink) Close() error {
