@@ -198,12 +198,12 @@ type appStores struct {
 	stale bool
 }
 
-func (s appStores) Partitions(store string) (int32, error) {
-	owners, err := s.app.Owners(store)
-	if err == nil && len(owners) == 0 {
+func (s appStores) Partitions(store string) (all, keyed int32, err error) {
+	all, keyed, err = s.app.Partitions(store)
+	if err == nil && all == 0 {
 		err = fmt.Errorf("store %q has not been assigned yet", store)
 	}
-	return int32(len(owners)), err
+	return all, keyed, err
 }
 
 func (s appStores) Read(store string, partition int32, f func(topology.Reader) error) error {

@@ -154,6 +154,26 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 		app-j-subscription-response-topic app-j-subscription-store-changelog app-l-changelog app-r-changelog app-w-changelog`))
 }
 
+func TestRunReadsStoresOfASmallerInput(t *testing.T) {
+	c, b := newCluster(t, "l", "o"), streams.NewBuilder()
+	_, err := kadm.NewClient(c.client).CreateTopic(t.Context(), 5, 1, nil, "r")
+	must(t, err)
+	left(b).Merge(right(b)).To(text("o"))
+	rows := left(b).ToTable("rows")
+	c.produce("l", time.Time{}, "a=a b=b c=c d=d e=e f=f g=g h=h")
+	app, _ := c.start(b, c.config())
+	c.eventually(func() error {
+		n := 0
+		if err := rows.Scan(app.State(), func(_, _ string) bool { n++; return true }); err != nil || n == 8 {
+			return err
+		}
+		return fmt.Errorf("%d of 8 rows", n)
+	})
+	for _, key := range chars("abcdefgh") {
+		equal(t, "row", fmt.Sprint(rows.Get(app.State(), key)), fmt.Sprint(key, true, nil))
+	}
+}
+
 func TestReadsNameTheOwner(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: runs in ./test full")

@@ -54,7 +54,7 @@ func (r reading[K, V]) at(s *State, key K, f func(topology.Reader, []byte) error
 	}
 	partition := int32(-1)
 	if !r.global {
-		count, err := s.stores().Partitions(r.store)
+		_, count, err := s.stores().Partitions(r.store)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (r reading[K, V]) scan(s *State, f func(K, V) bool) (err error) {
 	}
 	partition, end := int32(-1), int32(0)
 	if !r.global {
-		if end, err = s.stores().Partitions(r.store); err != nil {
+		if end, _, err = s.stores().Partitions(r.store); err != nil {
 			return err
 		}
 		partition = 0
@@ -119,8 +119,8 @@ func (t Table[K, V]) reading() reading[K, V] {
 	return reading[K, V]{store: t.store, keys: t.port.keys, values: t.port.values, versioned: t.versioned}
 }
 
-// Get returns the row of a key. It looks in the partition that Kafka's default partitioner chooses, and
-// returns a [*NotLocalError] if another instance has that.
+// Get returns the row of a key. It reads the partition that Kafka's default partitioner chooses in the
+// table's input topic, and returns a [*NotLocalError] if another instance has that.
 func (t Table[K, V]) Get(s *State, key K) (value V, found bool, err error) {
 	return t.reading().get(s, key)
 }
@@ -144,7 +144,8 @@ func (s Store[K, V]) reading() reading[K, V] {
 	return reading[K, V]{store: s.d.name, keys: s.keys, values: s.values}
 }
 
-// Get is like [Table.Get]. It finds a key only if the processor's input is partitioned by it.
+// Get is like [Table.Get]. It finds a key only if the processor's input is partitioned by it. If the
+// store has several input topics, Get uses the highest of their partition counts.
 func (s Store[K, V]) Get(state *State, key K) (value V, found bool, err error) {
 	return s.reading().get(state, key)
 }

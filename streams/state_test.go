@@ -65,6 +65,81 @@ func TestWindowedKeysAreFoundInTheirPartitions(t *testing.T) {
 	}
 }
 
+// unevenProgram has a store of each kind in one sub-topology with the topics l, r and v. It returns
+// a check that each store has the value "v" for a key.
+func unevenProgram(b builder) func(s *streams.State, key string) error {
+	in := left(b)
+	in.Merge(right(b)).To(text("o"))
+	rows, versions := in.ToTable("rows"), versioned(b, "v")
+	versions.Stream().Merge(right(b))
+	first := func(acc, _ string) string { return acc }
+	shared, wide := streams.NewStore("shared", streams.String, streams.String), streams.NewStore("wide", streams.String, streams.String)
+	put := func(store streams.Store[string, string]) func(*streams.Context[string, string]) func(record) error {
+		return func(c *streams.Context[string, string]) func(record) error {
+			s := store.Open(c)
+			return func(r record) error { return s.Put(r.Key, r.Value) }
+		}
+	}
+	streams.Process(in, "p1", put(shared), shared)
+	streams.Process(in, "p2", put(shared), shared)
+	streams.Process(in, "p3", func(*streams.Context[string, string]) func(record) error { return func(record) error { return nil } }, wide)
+	streams.Process(right(b), "p4", put(wide), wide)
+	repartitioned := right(b).Repartition("narrow", 3)
+	repartitioned.Merge(in)
+	fetch := func(w streams.WindowedTable[string, string]) func(*streams.State, string) (string, bool, error) {
+		return func(s *streams.State, key string) (string, bool, error) {
+			windows, err := w.Fetch(s, key, at(0), at(100))
+			return strings.Join(values(windows), ","), len(windows) > 0, err
+		}
+	}
+	reads := map[string]func(*streams.State, string) (string, bool, error){
+		"table":         rows.Get,
+		"versioned":     versions.Get,
+		"aggregate":     in.GroupByKey().Reduce("reduced", first).Get,
+		"foreign key":   streams.JoinForeignKey(rows, right(b).ToTable("right"), "j", func(k, _ string) (string, bool) { return k, true }, first).Get,
+		"repartitioned": repartitioned.ToTable("three").Get,
+		"shared store":  shared.Get,
+		"wide store":    wide.Get,
+		"windows":       fetch(in.GroupByKey().Window(streams.Tumbling(size, 0)).Reduce("windows", first)),
+		"sessions":      fetch(in.GroupByKey().Sessions(streams.Session(gap, 0)).Reduce("sessions", first)),
+	}
+	return func(s *streams.State, key string) error {
+		var errs []error
+		for name, read := range reads {
+			if v, found, err := read(s, key); v != "v" || !found || err != nil {
+				errs = append(errs, err, fmt.Errorf("%s: key %s has %q, found %t", name, key, v, found))
+			}
+		}
+		return errors.Join(errs...)
+	}
+}
+
+func TestReadsUseThePartitionCountOfTheStoresInput(t *testing.T) {
+	b := streams.NewBuilder()
+	check := unevenProgram(b)
+	d := streamstest.New(t, b, streamstest.Partitions(2), streamstest.Partitions(5, "r"))
+	for _, key := range chars("abcdefgh") {
+		for _, topic := range []string{"l", "r", "v"} {
+			streamstest.WriteAt(d, text(topic), key, "v", at(10))
+		}
+		must(t, check(d.State(), key))
+	}
+}
+
+// A task without a partition of a store's input can still write to the store.
+func TestScanReadsAllTasks(t *testing.T) {
+	b, store := streams.NewBuilder(), streams.NewStore("s", streams.String, streams.String)
+	left(b).Merge(right(b))
+	streams.Process(left(b), "p", func(c *streams.Context[string, string]) func(record) error {
+		must(t, store.Open(c).Put("k", "v"))
+		return func(record) error { return nil }
+	}, store)
+	d, rows := streamstest.New(t, b, streamstest.Partitions(2), streamstest.Partitions(5, "r")), 0
+	streamstest.Write(d, text("l"), "a", "v")
+	must(t, store.Scan(d.State(), func(_, _ string) bool { rows++; return true }))
+	equal(t, "rows", rows, 5)
+}
+
 func TestAPanicStopsTheProgramWithAnError(t *testing.T) {
 	for want, program := range map[string]func(builder){
 		"topic l, partition 0, offsets 0 to 1: panic: step": func(b builder) { left(b).Peek(func(_, _ string) { panic("step") }) },

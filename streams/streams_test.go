@@ -263,9 +263,9 @@ func newRawDriverWith(t testing.TB, b builder, o graph.Options, cfg driver.Confi
 
 func (d rawDriver) state() *streams.State { return (*streams.State)(graph.NewState(d)) }
 
-func (d rawDriver) Partitions(store string) (int32, error) {
-	sub, _, _ := d.Layout().FindStore(store)
-	return d.Layout().Subs[sub].Tasks, nil
+func (d rawDriver) Partitions(store string) (all, keyed int32, err error) {
+	sub, index, _ := d.Layout().FindStore(store)
+	return d.Layout().Subs[sub].Tasks, d.Layout().KeyPartitions(sub, index), nil
 }
 
 func (d rawDriver) Read(store string, partition int32, f func(topology.Reader) error) error {

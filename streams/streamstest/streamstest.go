@@ -150,12 +150,13 @@ func (d *Driver) State() *streams.State { return (*streams.State)(graph.NewState
 
 type stores struct{ driver *driver.Driver }
 
-func (s stores) Partitions(store string) (int32, error) {
-	sub, _, ok := s.driver.Layout().FindStore(store)
+func (s stores) Partitions(store string) (all, keyed int32, err error) {
+	layout := s.driver.Layout()
+	sub, index, ok := layout.FindStore(store)
 	if !ok {
-		return 0, fmt.Errorf("the program has no store %q", store)
+		return 0, 0, fmt.Errorf("the program has no store %q", store)
 	}
-	return s.driver.Layout().Subs[sub].Tasks, nil
+	return layout.Subs[sub].Tasks, layout.KeyPartitions(sub, index), nil
 }
 
 func (s stores) Read(store string, partition int32, f func(topology.Reader) error) error {

@@ -57,9 +57,32 @@ func (a *App) snapshot(store string, partition int32, stale bool) (*pebble.Snaps
 	return a.storage.db.NewSnapshot(), numbers[index], nil
 }
 
-// Owners returns the owner of each partition of a store, as of the last rebalance. The partition of a
-// key is topology.PartitionOf(key, len(owners)). A global store has one partition, which is local. Before
-// the instance has joined its group, the error is ErrNotLocal.
+// Partitions returns the partition count of a store that is not global, and the count to pass to
+// topology.PartitionOf for its keys. Before the instance has joined its group, the error is ErrNotLocal.
+func (a *App) Partitions(store string) (all, keyed int32, err error) {
+	sub, index, ok := a.layout.FindStore(store)
+	if !ok {
+		return 0, 0, fmt.Errorf("unknown store %q", store)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s, err := a.joinedLocked(store)
+	if err != nil {
+		return 0, 0, err
+	}
+	return s.plan.Subs[sub].Tasks, s.plan.KeyPartitions(sub, index), nil
+}
+
+// joinedLocked returns the current session if it has an assignment, or else the error for a read of a store.
+func (a *App) joinedLocked(store string) (*session, error) {
+	if s := a.current; s != nil && s.shares != nil {
+		return s, nil
+	}
+	return nil, fmt.Errorf("store %q has no owners until the instance has joined its group: %w", store, ErrNotLocal)
+}
+
+// Owners returns the owner of each partition of a store, as of the last rebalance. A global store has one
+// partition, which is local. Before the instance has joined its group, the error is ErrNotLocal.
 func (a *App) Owners(store string) ([]Owner, error) {
 	if a.globalIndex(store) >= 0 {
 		return []Owner{{Address: a.cfg.Address, Local: true}}, nil
@@ -70,9 +93,9 @@ func (a *App) Owners(store string) ([]Owner, error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.current
-	if s == nil || s.shares == nil {
-		return nil, fmt.Errorf("store %q has no owners until the instance has joined its group: %w", store, ErrNotLocal)
+	s, err := a.joinedLocked(store)
+	if err != nil {
+		return nil, err
 	}
 	owners := make([]Owner, s.plan.Subs[sub].Tasks)
 	for p := range owners {

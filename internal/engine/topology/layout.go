@@ -118,6 +118,16 @@ func (l *Layout) FindStore(name string) (sub, store int, ok bool) {
 	return 0, 0, false
 }
 
+// KeyPartitions returns the count to pass to PartitionOf for a key of a store, whose indexes come from
+// FindStore. It is the highest partition count of the store's inputs, which is less than the task count
+// if the sub-topology has another input with more partitions. The layout must be resolved.
+func (l *Layout) KeyPartitions(sub, store int) (n int32) {
+	for _, in := range l.Topology.Subtopologies[sub].Stores[store].Inputs {
+		n = max(n, l.Topics[l.Subs[sub].Inputs[in]].Partitions)
+	}
+	return cmp.Or(n, l.Subs[sub].Tasks)
+}
+
 func (l *Layout) addInternal(name string, role Role, configs, overrides map[string]string) int {
 	configs["message.timestamp.type"] = "CreateTime"
 	maps.Copy(configs, overrides)

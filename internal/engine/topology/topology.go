@@ -92,6 +92,9 @@ type Global struct {
 // A StoreSpec describes a store of which each task of a sub-topology has its own part.
 type StoreSpec struct {
 	Name string // unique in the topology
+	// Inputs are the indexes into Subtopology.Inputs of the topics whose records reach the store. Their
+	// partition count determines the partition of a key. An empty list means all inputs.
+	Inputs []int
 	// Unlogged stores have no changelog. They are empty whenever a task starts on an instance, and
 	// keep their committed entries when a transaction is aborted.
 	Unlogged bool

@@ -82,6 +82,11 @@ func validateSub(i int, sub Subtopology, stores names) error {
 		if (s.ChangelogKey == nil) != (s.LocalKey == nil) {
 			errs = append(errs, fmt.Errorf("store %q needs both ChangelogKey and LocalKey, or neither", s.Name))
 		}
+		for _, in := range s.Inputs {
+			if in < 0 || in >= len(sub.Inputs) {
+				errs = append(errs, fmt.Errorf("sub-topology %d has no input %d for store %q", i, in, s.Name))
+			}
+		}
 	}
 	for _, group := range sub.Copartitioned {
 		for _, in := range group {

@@ -214,8 +214,9 @@ type State struct{ stores Stores }
 
 // Stores is the source of a State.
 type Stores interface {
-	// Partitions returns the partition count of a store.
-	Partitions(store string) (int32, error)
+	// Partitions returns the partition count of a store, and that of its input, which determines the
+	// partition of a key and can be lower.
+	Partitions(store string) (all, keyed int32, err error)
 	// Read calls f with one partition of a store. The partition of a global store is -1.
 	Read(store string, partition int32, f func(topology.Reader) error) error
 }

@@ -105,6 +105,7 @@ func (p *plan) complete(o Options, batch int) {
 			}
 		}
 	}
+	p.setStoreInputs()
 	// The runtime needs the time of a record in advance only to merge inputs and to bound a run.
 	if in := &p.Inputs[0]; len(p.Inputs) == 1 && in.Time != nil && !o.Bounded {
 		in.Time, in.Observed = nil, true
@@ -115,6 +116,25 @@ func (p *plan) complete(o Options, batch int) {
 		}
 	}
 	p.Open = p.open
+}
+
+// setStoreInputs sets the inputs of each store to those above the nodes that own or share it.
+func (p *plan) setStoreInputs() {
+	inputs := map[string][]int{}
+	for _, n := range p.nodes {
+		stores := slices.Clone(n.Shares)
+		if n.Stores != nil {
+			for _, spec := range n.Stores(p.policy) {
+				stores = append(stores, spec.Name)
+			}
+		}
+		for _, store := range stores {
+			inputs[store] = p.above(n, map[*Node]bool{}, inputs[store])
+		}
+	}
+	for i := range p.Stores {
+		p.Stores[i].Inputs = inputs[p.Stores[i].Name]
+	}
 }
 
 func (p *plan) addOutput(o topology.Output) {
