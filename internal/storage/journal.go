@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
 )
 
 // A log directory's write-ahead journal makes the cost of durability independent of the number of
@@ -99,6 +100,14 @@ type frame struct {
 	writes []journaledWrite
 }
 
+// reserve makes room for a frame of the given size and its padding, in memory that is aligned for
+// direct I/O.
+func (f *frame) reserve(size int) {
+	if size = format.FrameSpace(size); size > cap(f.data) {
+		f.data = append(vfs.Aligned(max(size, 2*cap(f.data)))[:0], f.data...)
+	}
+}
+
 // journaledWrite is a log's write of the offsets [from, to).
 type journaledWrite struct {
 	l        *Log
@@ -188,6 +197,7 @@ func (j *journal) offer(w journaledWrite, e *format.JournalEntry, batches [][]by
 		f.data = append(f.data[:0], make([]byte, format.FrameHeaderSize)...)
 		j.pending = f
 	}
+	f.reserve(size + e.Space())
 	f.data = format.AppendJournalEntry(f.data, e, batches)
 	f.writes = append(f.writes, w)
 	j.used = true

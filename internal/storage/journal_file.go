@@ -42,6 +42,7 @@ type journalFiles struct {
 
 type journalFile struct {
 	f      vfs.File
+	direct bool // writes bypass the page cache, so their buffers must come from vfs.Aligned
 	header format.JournalHeader
 	end    int64  // position of the next frame
 	size   int64  // size of the file
@@ -95,6 +96,7 @@ func (j *journal) create() error {
 		if err := j.renew(&j.files[i], j.sequence); err != nil {
 			return err
 		}
+		j.files[i].direct = vfs.BypassCache(f)
 	}
 	if err := s.fs.SyncDir(s.path); err != nil {
 		return err
@@ -105,7 +107,7 @@ func (j *journal) create() error {
 // renew durably empties a file by giving it a new header, which its old frames do not match.
 func (j *journal) renew(file *journalFile, sequence uint64) error {
 	file.header = format.JournalHeader{Salt: j.random(), Sequence: sequence}
-	if _, err := file.f.WriteAt(file.header.Block(), 0); err != nil {
+	if _, err := file.f.WriteAt(append(vfs.Aligned(format.JournalBlock)[:0], file.header.Block()...), 0); err != nil {
 		return err
 	}
 	if err := file.f.Sync(); err != nil {
@@ -166,10 +168,14 @@ func (j *journal) grow(file *journalFile, end int64) error {
 	if !j.mayGrow(size - file.size) {
 		return syscall.ENOSPC
 	}
-	// Write single blocks. After one large write, the kernel would cache the range in large folios
-	// and write back a whole folio for each small frame.
-	zeros := make([]byte, format.JournalBlock)
-	for at := end; at < size; at += format.JournalBlock {
+	// Write single blocks to the page cache. After one large write, the kernel would cache the range
+	// in large folios and write back a whole folio for each small frame.
+	step := int64(format.JournalBlock)
+	if file.direct {
+		step = size - end
+	}
+	zeros := vfs.Aligned(int(step))
+	for at := end; at < size; at += step {
 		if _, err := file.f.WriteAt(zeros, at); err != nil {
 			return err
 		}

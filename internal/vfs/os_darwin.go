@@ -26,6 +26,8 @@ func (f *osFile) Sync() error { return f.f.Sync() }
 // Allocate does nothing, because F_PREALLOCATE can only reserve space from the end of the file.
 func (f *osFile) Allocate(off, n int64) error { return nil }
 
+func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
+
 func onTmpfs(string) (bool, error) { return false, nil }
 
 func syncDir(name string) error {

@@ -68,6 +68,19 @@ func openFD(name string, flag int, perm fs.FileMode) (fd int, err error) {
 	return fd, nil
 }
 
+// setDirect sets or clears O_DIRECT.
+func setDirect(f *os.File, on bool) error {
+	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
+	if err != nil {
+		return err
+	}
+	if flags &^= unix.O_DIRECT; on {
+		flags |= unix.O_DIRECT
+	}
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags)
+	return err
+}
+
 // readSmall reads a file that fits in a smallBuf and has at most max bytes. ok is false if the file
 // may be larger. It avoids *os.File, which would double the number of system calls, because a node
 // reads several such files per partition at startup.

@@ -197,3 +197,28 @@ func BenchmarkWriteVec(b *testing.B) {
 		must(b, err)
 	}
 }
+
+func TestBypassCache(t *testing.T) {
+	if BypassCache(open(t, NewMem(), "/f", os.O_RDWR|os.O_CREATE)) {
+		t.Error("a file in memory bypasses the page cache")
+	}
+	f := open(t, OS(), filepath.Join(t.TempDir(), "f"), os.O_RDWR|os.O_CREATE)
+	if BypassCache(f) {
+		t.Fatal("direct I/O was enabled although it could not be tried on an empty file")
+	}
+	_, err := f.WriteAt(make([]byte, DirectBlock+1), 0) // misaligned, so it needs the page cache
+	must(t, err)
+	if !BypassCache(f) {
+		t.Skip("this file system has no direct I/O")
+	}
+	for blocks := 1; blocks < 20; blocks++ {
+		want := Aligned(blocks * DirectBlock)
+		want[len(want)-1] = byte(blocks)
+		_, err = f.WriteAt(want, DirectBlock)
+		must(t, err)
+		got, err := os.ReadFile(f.Name())
+		if must(t, err); !bytes.Equal(got[DirectBlock:], want) {
+			t.Fatalf("a write of %d blocks is not visible through another descriptor", blocks)
+		}
+	}
+}
