@@ -54,6 +54,7 @@ type produce struct {
 	timer     *time.Timer    // for acks=all; nil until first needed
 	armed     bool
 	abandoned func() // p.expire, allocated once
+	flush     func() // p.s.flushJournals, allocated once
 
 	usage *timeUsage // nil if no request quota is set
 	until time.Time  // end of the client's throttling for this request's bytes; zero if not throttled
@@ -76,9 +77,11 @@ type producePart struct {
 
 func newProduce(s *Server) *produce {
 	p := &produce{s: s}
-	p.abandoned = p.expire
+	p.abandoned, p.flush = p.expire, s.flushJournals
 	return p
 }
+
+func (s *Server) flushJournals() { s.cfg.Broker.FlushJournals() }
 
 // parse decodes the request in place. All strings and records alias body.
 func (p *produce) parse(body []byte, version int16) bool {
@@ -146,7 +149,11 @@ func (p *produce) part() *producePart {
 
 // start submits every batch to its partition. The response is sent when the last write completes,
 // which may be before start returns.
+//
+// The partitions of a request, and the requests that a connection receives together, share one sync
+// of the journal. Their responses then also share one write.
 func (p *produce) start() {
+	p.r.OnPause(p.flush)
 	img := p.s.cfg.Image()
 	now := time.Now().UnixMilli()
 	p.applyQuota()
@@ -162,7 +169,7 @@ func (p *produce) start() {
 		for range t.n {
 			part := p.parts[at]
 			at++
-			part.Acks = p.acks
+			part.Acks, part.More = p.acks, true
 			p.startPart(img, topic, cmp.Or(rejected, err), part, now)
 		}
 	}

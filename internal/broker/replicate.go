@@ -49,9 +49,7 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 		}
 	}
 	written.Wait()
-	for _, logDir := range f.b.cfg.LogDirs { // one sync of the journal covers the whole response
-		logDir.FlushJournal()
-	}
+	f.b.FlushJournals() // one sync of the journal covers the whole response
 	clear(f.appends)
 }
 

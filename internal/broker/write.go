@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/model"
@@ -38,6 +39,10 @@ type Write struct {
 	next *Write // link in one of the partition's lists; guarded by Partition.mu
 	late error  // the error from a call to Abandon before the write started waiting; guarded by the partition's mu
 
+	// returned is set, for a write with More, once Partition.Write has returned. If the batch is
+	// appended after that, the caller's FlushJournals may have missed it.
+	returned atomic.Bool
+
 	verification *verification // the verification that released this write, until the log has processed it
 }
 
@@ -52,8 +57,13 @@ func NewWrite(finish func(*Write)) *Write {
 // must keep them valid until Finish is called. now is in Unix milliseconds. All results, including
 // errors, are delivered through Finish.
 //
-// Writes from one caller are appended in the order of the calls.
+// Writes from one caller are appended in the order of the calls. A caller that sets w.More must call
+// Broker.FlushJournals soon afterwards, and must not reuse w before Write has returned.
 func (p *Partition) Write(w *Write, records []byte, now int64) {
+	if w.More {
+		w.returned.Store(false)
+		defer w.returned.Store(true)
+	}
 	w.p, w.late = p, nil
 	w.Append.Err, w.Guard = nil, 0
 	role, err := p.Lead(model.NoEpoch)
@@ -75,6 +85,13 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		return
 	}
 	p.Log().Append(&w.Append)
+}
+
+// FlushJournals starts the syncs of the appends that were made with More. It does not wait.
+func (b *Broker) FlushJournals() {
+	for _, logDir := range b.cfg.LogDirs {
+		logDir.FlushJournal()
+	}
 }
 
 func (w *Write) admit(p *Partition, s *Settings, records []byte, now int64) error {
@@ -108,6 +125,9 @@ func (p *Partition) enoughISR() bool {
 
 // written is storage's callback for a batch that has been written to the file or rejected.
 func (w *Write) written(*storage.Append) {
+	if w.More && w.returned.Load() {
+		w.p.isrs.b.FlushJournals()
+	}
 	if w.verification != nil && w.p.resent(w) {
 		return
 	}

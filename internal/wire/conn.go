@@ -306,9 +306,13 @@ func (c *Conn) complete(r *Request) {
 	}
 }
 
-// flush writes the completed responses on the reader goroutine. The reader calls it before any
-// operation that may block.
+// flush runs the callback of Request.OnPause and writes the completed responses, on the reader
+// goroutine. The reader calls it before any operation that may block.
 func (c *Conn) flush() {
+	if f := c.rd.paused; f != nil {
+		c.rd.paused = nil
+		f()
+	}
 	c.mu.Lock()
 	c.queue.serving = nil
 	if !c.queue.ready() {

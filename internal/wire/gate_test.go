@@ -145,6 +145,40 @@ func TestBarrierHoldsTheNextRequest(t *testing.T) {
 	})
 }
 
+func TestOnPauseRunsOnceBeforeTheReaderWaits(t *testing.T) {
+	var mu sync.Mutex
+	var paused []int32 // the last request before each pause
+	l := new(recorder)
+	bubble(t, Config{Handler: handlerFunc(func(r *Request) {
+		id := r.CorrelationID
+		r.OnPause(func() {
+			mu.Lock()
+			defer mu.Unlock()
+			paused = append(paused, id)
+		})
+		if id == 2 {
+			r.Barrier()
+		}
+		l.Serve(r)
+	})}, func(t *testing.T, _ *Server, dial func() net.Conn) {
+		want := func(ids ...int32) {
+			t.Helper()
+			synctest.Wait()
+			mu.Lock()
+			defer mu.Unlock()
+			if !slices.Equal(paused, ids) {
+				t.Errorf("paused after the requests %v, want %v", paused, ids)
+			}
+		}
+		send(t, dial(), frame(0, 0, 1, ""), frame(0, 0, 2, ""), frame(0, 0, 3, ""))
+		want(2) // at the barrier
+		l.take(1).NoReply()
+		l.take(2).NoReply()
+		want(2, 3) // before the next read
+		l.take(3).NoReply()
+	})
+}
+
 // Muting a throttled connection also applies to a reader that is already waiting for a frame. A
 // frame that arrives while the connection is muted reserves no memory.
 func TestMuteOfALateResponseDelaysTheNextRequest(t *testing.T) {

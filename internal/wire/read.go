@@ -54,6 +54,7 @@ type reader struct {
 	wait    []byte                // waitSize bytes; used only without raw socket access
 	last    int                   // payload size of the previous frame, in bytes
 	pending int                   // requests served since the last flush
+	paused  func()                // set by Request.OnPause; nil if there is none
 	client  *string               // the latest client ID, shared by the requests that repeat it
 }
 

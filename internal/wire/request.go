@@ -130,6 +130,11 @@ func (r *Request) Barrier() {
 	c.mu.Unlock()
 }
 
+// OnPause makes the connection call f once, before it next waits for anything or has started
+// maxUnflushed more requests. Requests that arrive together can thus share work. It must be called in
+// Serve, and replaces a callback that has not run yet. f must not block.
+func (r *Request) OnPause(f func()) { r.conn.rd.paused = f }
+
 // FromFollower marks the request as a follower's Fetch, whose latency is reported separately from
 // that of consumers. It must be called before the request is completed.
 func (r *Request) FromFollower() {
