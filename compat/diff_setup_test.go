@@ -1,0 +1,169 @@
+package compat_test
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// This file has the steps of a test case that prepare a broker's state, or wait for it.
+
+// settle waits until the broker has applied the metadata change made by a request of the given API.
+// It reads the broker's applied metadata offset from the finalized features epoch in ApiVersions.
+func (s *side) settle(api kmsg.Key) error {
+	switch api {
+	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.AlterClientQuotas, kmsg.UpdateFeatures, kmsg.CreateACLs, kmsg.DeleteACLs:
+	default:
+		return nil
+	}
+	want, err := s.committedOffset()
+	if err != nil {
+		return err
+	}
+	return s.reach(want, 20*time.Second)
+}
+
+// reach waits until the broker has applied the metadata log up to an offset.
+func (s *side) reach(want int64, patience time.Duration) error {
+	for deadline := time.Now().Add(patience); ; time.Sleep(2 * time.Millisecond) {
+		reached, err := s.metadataOffset("broker")
+		if err != nil || reached >= want {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the broker is at metadata offset %d, want %d", reached, want)
+		}
+	}
+}
+
+// committedOffset returns the offset of the last committed metadata record. It queries the quorum,
+// because Apache Kafka's controllers apply their own records with a delay.
+func (s *side) committedOffset() (int64, error) {
+	if _, ok := s.ranges["controller"][kmsg.DescribeQuorum]; !ok {
+		return s.metadataOffset("controller")
+	}
+	resp := kmsg.NewPtrDescribeQuorumResponse()
+	if err := s.roundTrip("controller", 0, describeQuorum(), resp); err != nil {
+		return 0, err
+	}
+	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return s.metadataOffset("controller")
+	}
+	return resp.Topics[0].Partitions[0].HighWatermark - 1, nil
+}
+
+func (s *side) metadataOffset(at string) (int64, error) {
+	resp := kmsg.NewPtrApiVersionsResponse()
+	err := s.roundTrip(at, 3, &kmsg.ApiVersionsRequest{ClientSoftwareName: "diff", ClientSoftwareVersion: "1"}, resp)
+	return resp.FinalizedFeaturesEpoch, err
+}
+
+// topic creates a topic and waits until its partition leaders accept requests.
+func (s *side) topic(args []node) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	t := kmsg.NewCreateTopicsRequestTopic()
+	t.Topic, t.NumPartitions, t.ReplicationFactor = s.expand(args[0].text), 1, 1
+	for _, a := range args[1:] {
+		name, value := a.fields[0].name, a.fields[0].value.text
+		if name == "partitions" {
+			n, err := strconv.Atoi(value)
+			if err != nil {
+				return err
+			}
+			t.NumPartitions = int32(n)
+			continue
+		}
+		c := kmsg.NewCreateTopicsRequestTopicConfig()
+		c.Name, c.Value = name, &value
+		t.Configs = append(t.Configs, c)
+	}
+	req.Topics = append(req.Topics, t)
+	var resp *kmsg.CreateTopicsResponse
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+		resp = kmsg.NewPtrCreateTopicsResponse()
+		if err := s.roundTrip("broker", 7, req, resp); err != nil {
+			return err
+		}
+		if len(resp.Topics) != 1 {
+			return fmt.Errorf("topic %s: %s answers about %d topics: %+v", t.Topic, s.kind, len(resp.Topics), resp)
+		}
+		err := kerrOf(resp.Topics[0].ErrorCode)
+		if err == nil {
+			break
+		}
+		// Under load, Apache Kafka's controller may lose its leadership, and it rejects requests
+		// until it is re-elected.
+		if !errors.Is(err, kerr.NotController) || time.Now().After(deadline) {
+			return fmt.Errorf("topic %s: %w", t.Topic, err)
+		}
+	}
+	s.learn(reflect.ValueOf(resp).Elem())
+	if err := s.settle(kmsg.CreateTopics); err != nil { // the broker may still have metadata of an earlier topic with this name
+		return err
+	}
+	return s.awaitLeaders(t.Topic, t.NumPartitions)
+}
+
+func (s *side) awaitLeaders(topic string, partitions int32) error {
+	list := kmsg.NewPtrListOffsetsRequest()
+	lt := kmsg.NewListOffsetsRequestTopic()
+	lt.Topic = topic
+	for i := range partitions {
+		lp := kmsg.NewListOffsetsRequestTopicPartition()
+		lp.Partition, lp.Timestamp = i, -1
+		lt.Partitions = append(lt.Partitions, lp)
+	}
+	list.Topics = append(list.Topics, lt)
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
+		resp := kmsg.NewPtrListOffsetsResponse()
+		if err := s.roundTrip("broker", 7, list, resp); err != nil {
+			return err
+		}
+		ready := len(resp.Topics) > 0
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				ready = ready && p.ErrorCode == 0
+			}
+		}
+		if ready {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("topic %s has no leaders", topic)
+		}
+	}
+}
+
+// put implements the script step "put topic partition batch(…)…", which produces batches
+// without comparing the responses.
+func (s *side) put(args []node) error {
+	for _, a := range args[2:] {
+		records, err := s.bytes(a)
+		if err != nil {
+			return err
+		}
+		index, err := strconv.Atoi(args[1].text)
+		if err != nil {
+			return err
+		}
+		req := kmsg.NewPtrProduceRequest()
+		req.Acks, req.TimeoutMillis = -1, 10000
+		t := kmsg.NewProduceRequestTopic()
+		t.Topic = s.expand(args[0].text)
+		t.Partitions = []kmsg.ProduceRequestTopicPartition{{Partition: int32(index), Records: records}}
+		req.Topics = append(req.Topics, t)
+		resp := kmsg.NewPtrProduceResponse()
+		if err := s.roundTrip("broker", 9, req, resp); err != nil {
+			return err
+		}
+		if err := kerrOf(resp.Topics[0].Partitions[0].ErrorCode); err != nil {
+			return fmt.Errorf("put %s: %w", t.Topic, err)
+		}
+	}
+	return nil
+}
