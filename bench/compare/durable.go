@@ -167,8 +167,8 @@ func (b *bench) durableRun(ctx context.Context, s scenario, d *durableSide, run 
 		l.Warm, l.Time, d.warmed = 0, max(b.warm, time.Second), true
 	case run == 0 && d.name == rig.Kafka: // the JIT compiler has seen most of the code already
 		l.Warm, l.Time = 0, max(b.warm/6, time.Second)
-	case run == 0:
-		l.Warm, l.Time = 0, time.Second
+	case run == 0: // long enough for Ottla's journal to grow to its full size
+		l.Warm, l.Time = 0, 4*time.Second
 	}
 	if s.kind == load.Latency && d.cluster.Leaders != nil {
 		l.Topic = tailed + strconv.Itoa(run)
