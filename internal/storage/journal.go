@@ -14,7 +14,7 @@ import (
 // A log directory's write-ahead journal makes the cost of durability independent of the number of
 // partitions. A small write goes to its segment as usual, and a copy goes to the journal, where one
 // sync covers the writes of all logs. The segments are synced in the background (a checkpoint), after
-// which the journal's space is reused. Only startup reads the journal (journal_replay.go).
+// which the journal's space is reused. A node reads it only at startup (journal_replay.go).
 //
 //	J1  A journal file is reused or removed only after the segment writes that it copies
 //	    have been synced. Once the disk has failed, it is neither reused nor removed.
@@ -104,7 +104,7 @@ type frame struct {
 // direct I/O.
 func (f *frame) reserve(size int) {
 	if size = format.FrameSpace(size); size > cap(f.data) {
-		f.data = append(vfs.Aligned(max(size, 2*cap(f.data)))[:0], f.data...)
+		f.data = append(vfs.Aligned(max(size, min(2*cap(f.data), format.MaxFrame)))[:0], f.data...)
 	}
 }
 
@@ -306,7 +306,7 @@ func (j *journal) sweep() (again bool) {
 		j.state = journalPaused
 		j.tasks.Add(1)
 	case j.state == journalOn:
-		j.aged = true
+		j.aged, j.due = true, j.pending != nil // an entry's caller may be stuck on another disk
 		j.wakeLocked()
 	case j.state == journalPaused:
 		j.state = journalOff

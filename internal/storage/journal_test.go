@@ -144,6 +144,27 @@ func TestOneJournalSyncCoversAFetchResponse(t *testing.T) {
 	r.survives()
 }
 
+func TestAHeldEntryDoesNotWaitForAStalledCaller(t *testing.T) {
+	t.Run("roll", func(t *testing.T) {
+		r := usingJournal(t, 2, 1<<20)
+		r.must(put(r.logs[0], &Append{Batch: plain(1, 1000, "small"), More: true}).Err)
+		r.gate.Lock()
+		rolled := make(chan error)
+		go func() { rolled <- r.logs[1].do(func(l *Log) error { return l.roll(l.EndOffset(), l.EndOffset()) }) }()
+		awaitFlushed(t, r.logs[0])
+		r.gate.Unlock()
+		r.must(<-rolled)
+	})
+	t.Run("sweep", func(t *testing.T) {
+		r := usingJournal(t, 1, 1<<20)
+		r.must(put(r.logs[0], &Append{Batch: plain(1, 1000, "small"), More: true}).Err)
+		r.gate.Lock() // otherwise the checkpoint's sync of the segment would flush the record
+		defer r.gate.Unlock()
+		r.f.disk.journal.sweep()
+		awaitFlushed(t, r.logs[0])
+	})
+}
+
 func TestTheJournalIsUsedOnlyForSmallAppendsToManyLogs(t *testing.T) {
 	r := newJournalRig(t, 4, JournalConfig{Bytes: 4 << 20, MinPartitions: 4})
 	all := r.logs

@@ -78,6 +78,9 @@ func (l *Log) roll(base, last model.Offset) error {
 	if old.size == 0 && old.base == base {
 		return fmt.Errorf("%w: no segment can hold offsets %d to %d", ErrOffset, base, last)
 	}
+	if l.logDir != nil { // earlier appends with More must not wait for the syncs below
+		l.logDir.FlushJournal()
+	}
 	if err := l.seal(old, end); err != nil {
 		return err
 	}

@@ -15,14 +15,20 @@ func Aligned(n int) []byte {
 
 // BypassCache makes later reads and writes of f go directly to the device (O_DIRECT), which saves a
 // copy and the write-back of pages. They must then be aligned to DirectBlock, and still need Sync. f
-// must be readable and have at least DirectBlock bytes. If the platform or file system does not
-// support it, BypassCache changes nothing and returns false.
+// must be open for reading and writing, and have a first block, which BypassCache rewrites as a test.
+// If the platform or file system has no direct I/O, it changes nothing and returns false.
 func BypassCache(f File) bool {
 	file := f.OSFile()
 	if file == nil || setDirect(file, true) != nil {
 		return false
 	}
-	if _, err := file.ReadAt(Aligned(DirectBlock), 0); err != nil { // the device may need a larger alignment
+	// Reads or writes may still be rejected, for example because the device needs a larger alignment.
+	block := Aligned(DirectBlock)
+	_, err := file.ReadAt(block, 0)
+	if err == nil {
+		_, err = file.WriteAt(block, 0)
+	}
+	if err != nil {
 		return setDirect(file, false) != nil
 	}
 	return true
