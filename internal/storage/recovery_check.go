@@ -23,7 +23,6 @@ type recoveryCheck struct {
 
 	guarded  bool   // the log belongs to a partition, so its intact batches after corruption are salvaged instead of truncated
 	recorded extent // the log's entry in .ottla_durable; zero if there is none
-	exact    bool   // the log ended exactly at the recorded durable offset; after a crash it may be longer
 	sameBoot bool   // no reboot, so writes cannot have been reordered or torn inside a batch
 
 	walk    map[model.Offset]bool // the segments to verify, by base offset
@@ -41,8 +40,8 @@ type recoveryCheck struct {
 }
 
 func newRecoveryCheck(o *LogOptions) *recoveryCheck {
-	q := &recoveryCheck{guarded: o.partition, exact: o.Clean, sameBoot: o.sameBoot, cleaned: o.Cleaned, refill: o.recorded.refill, walk: make(map[model.Offset]bool)}
-	q.expectation = expectation{epoch: model.NoEpoch, epochLimit: o.EpochLimit, dense: !o.Config.Compact && o.Cleaned == 0}
+	q := &recoveryCheck{guarded: o.partition, sameBoot: o.sameBoot, cleaned: o.Cleaned, refill: o.recorded.refill, walk: make(map[model.Offset]bool)}
+	q.expectation = expectation{exact: o.Clean, epoch: model.NoEpoch, epochLimit: o.EpochLimit, dense: !o.Config.Compact && o.Cleaned == 0}
 	switch e := o.recorded; {
 	case e.written > 0:
 		q.recorded, q.durable, q.epoch = e, e.written, e.writtenEpoch

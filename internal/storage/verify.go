@@ -19,6 +19,7 @@ const noLimit = model.Offset(math.MaxInt64)
 // its segments. Batches are verified against it.
 type expectation struct {
 	durable    model.Offset // the log reached this offset, at a batch boundary
+	exact      bool         // the log ended exactly at durable; after a crash it may be longer
 	epoch      model.Epoch  // leader epoch of the record before durable; NoEpoch if unknown
 	epochLimit model.Epoch  // exclusive upper bound on the batches' leader epochs; 0 if unknown
 	epochs     epochs       // the leader epoch checkpoint, which may itself be corrupt
@@ -78,16 +79,41 @@ func (v *verifier) misplaced(b batch.Batch) bool {
 	if b.NextOffset() > v.limit {
 		return true
 	}
-	if n := v.following(); n != nil {
-		return n.BaseOffset() < b.NextOffset() && n.BaseOffset() > v.end+model.Offset(b.LastOffsetDelta())
+	x, skipped := v.want, !v.adjacent && v.pos > int64(len(b)) // invalid bytes before b may explain the gap
+	if v.limit == noLimit && v.end < x.durable && b.NextOffset() > x.durable && (!skipped || x.exact) {
+		return true
 	}
-	if v.limit != noLimit || !v.adjacent && v.pos > int64(len(b)) {
-		return false
+	if v.following() != nil {
+		return v.overtaken(b)
 	}
-	if v.end < v.want.durable {
-		return b.NextOffset() > v.want.durable
+	return v.limit == noLimit && !skipped && v.end >= x.durable && x.dense && x.epochLimit > 0
+}
+
+// lookahead is the number of batches that are compared with a batch that follows a gap.
+const lookahead = 4
+
+// overtaken reports whether one of the batches after b starts before the end of b, and leaves enough
+// offsets for b and the batches in between. Those may have corrupt base offsets too. Because the later
+// batch could be the corrupt one instead, any but the first must leave no gap or agree with its successor.
+func (v *verifier) overtaken(b batch.Batch) bool {
+	least, pos := v.end+b.NextOffset()-b.BaseOffset(), v.pos
+	confirm := model.NoOffset // end offset of the previous batch, if that needs confirmation
+	for i := range lookahead {
+		n := v.header(pos)
+		if n == nil {
+			break
+		}
+		base := n.BaseOffset()
+		early := base >= least && base < b.NextOffset()
+		if early && (i == 0 || base == least) || base == confirm && confirm != model.NoOffset {
+			return true
+		}
+		if confirm = model.NoOffset; early {
+			confirm = n.NextOffset()
+		}
+		least, pos = least+n.NextOffset()-base, pos+batch.LengthEnd+int64(n.Length())
 	}
-	return v.want.dense && v.want.epochLimit > 0
+	return false
 }
 
 // wrongEpoch reports whether b, which seems to start an epoch, has a corrupt leader epoch.
@@ -113,14 +139,17 @@ func (v *verifier) wrongEpoch(b batch.Batch) bool {
 }
 
 // following returns the header at pos without verifying its batch, or nil if there is none.
-func (v *verifier) following() batch.Batch {
+func (v *verifier) following() batch.Batch { return v.header(v.pos) }
+
+// header is like following for any position. The result is valid until the next call.
+func (v *verifier) header(pos int64) batch.Batch {
 	head := v.ahead[:]
-	if v.size-v.pos < batch.HeaderSize {
+	if v.size-pos < batch.HeaderSize {
 		return nil
 	}
-	if at := v.pos - v.from; at >= 0 && at+batch.HeaderSize <= int64(len(v.buf)) {
+	if at := pos - v.from; at >= 0 && at+batch.HeaderSize <= int64(len(v.buf)) {
 		head = v.buf[at:][:batch.HeaderSize]
-	} else if _, err := v.f.ReadAt(head, v.pos); err != nil {
+	} else if _, err := v.f.ReadAt(head, pos); err != nil {
 		return nil
 	}
 	if _, err := batch.Peek(head); err != nil {
