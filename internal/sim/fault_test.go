@@ -360,7 +360,8 @@ func (w *world) changeMinISR() {
 func (w *world) drainOrFill() {
 	brokers := w.brokers()
 	// A drained broker gets no new replicas, so the internal topics could never be created.
-	if len(brokers) == 0 || w.partition(part{model.OffsetsTopic, 0}) == nil || w.partition(part{model.TxnTopic, 0}) == nil {
+	missing := func(topic string) bool { return w.partition(part{topic, 0}) == nil }
+	if len(brokers) == 0 || missing(model.OffsetsTopic) || missing(model.TxnTopic) || missing(model.ShareStateTopic) {
 		return
 	}
 	h, what := brokers[w.rng.IntN(len(brokers))], []string{"drain", "fill"}[w.rng.IntN(2)]

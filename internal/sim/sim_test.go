@@ -36,7 +36,7 @@ func TestClusters(t *testing.T) {
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	for _, seed := range seed.Each(n) {
+	for _, seed := range seed.Each(n, 396, 407) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			runSeed(t, seed)
