@@ -20,7 +20,7 @@ import (
 )
 
 // This file compares the brokers with their default durability, on a disk. Starting Apache Kafka and
-// warming it up takes longer than a row's measurement, so the brokers run once for all rows.
+// warming it up takes longer than a row's measurement, so several rows share the brokers.
 
 // kafkaSynced is the side on which Apache Kafka syncs every record. It is a topic with
 // flush.messages=1 on the same brokers as the side rig.Kafka.
@@ -58,12 +58,25 @@ type durableSide struct {
 	results []*load.Result
 }
 
-// measureDurable runs the selected rows on clusters of the given size.
-func (b *bench) measureDurable(ctx context.Context, nodes int) (err error) {
+// needsRetention reports whether a workload is so fast that its disk space must be limited.
+func (s *scenario) needsRetention() bool { return s.workload("").Batch > 4<<10 }
+
+// measureDurable runs the selected rows on clusters of the given size. The rows that need frequent
+// retention checks get their own brokers: with many partitions, the checks of an idle Apache Kafka
+// take CPU time from every side.
+func (b *bench) measureDurable(ctx context.Context, nodes int) error {
 	rows, names, err := b.selectDurable()
-	if err != nil {
-		return err
+	for _, retention := range []bool{false, true} {
+		group := slices.DeleteFunc(slices.Clone(rows), func(s scenario) bool { return s.needsRetention() != retention })
+		if err == nil && len(group) > 0 {
+			err = b.durableGroup(ctx, group, names, nodes)
+		}
 	}
+	return err
+}
+
+// durableGroup starts the named sides and measures rows on them.
+func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []string, nodes int) (err error) {
 	dir, err := os.MkdirTemp(b.disk, "ottla-bench-durable-")
 	if err != nil {
 		return err
@@ -81,8 +94,10 @@ func (b *bench) measureDurable(ctx context.Context, nodes int) (err error) {
 		if sides = append(sides, d); name == perFile || name == shared {
 			continue
 		}
-		// Free the space of expired and deleted segments promptly.
-		settings := []string{"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500", "log.segment.delete.delay.ms=0"}
+		settings := []string{"log.segment.delete.delay.ms=0"} // or a row would compete with the deletion of the previous topic
+		if rows[0].needsRetention() {
+			settings = append(settings, "log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500")
+		}
 		if kind != rig.Kafka {
 			settings = append(settings, "log.flush.interval.messages=1") // Ottla's default, which the rig overrides
 		}
@@ -214,7 +229,7 @@ func (d *durableSide) admin(use func(*kadm.Client) error) error {
 // createTopic creates the row's topic, and waits until all its partitions serve requests.
 func (d *durableSide) createTopic(ctx context.Context, s scenario) error {
 	configs := map[string]*string{}
-	if l := s.workload(d.topic); l.Batch > 4<<10 { // limit the disk space of the fast workloads, as side.prepare does
+	if s.needsRetention() {
 		each := strconv.Itoa(max(800<<20/int(s.partitions), 8<<20))
 		configs["segment.bytes"], configs["retention.bytes"] = &each, &each
 	}

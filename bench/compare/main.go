@@ -14,7 +14,7 @@
 // The workloads come from internal/load, as in `ottla bench`, and from Apache Kafka's own tools
 // (tools.go). Run the command from the repository root:
 //
-//	go run ./bench/compare -what durable -warm 60s -again 500ms -time 2s -out bench/results
+//	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
 //	go run ./bench/compare -what targets -out bench/results
 //	go run ./bench/compare -what survey,tools -out bench/results/survey
 //	go run ./bench/compare -what targets,survey -profile -out bench/results
