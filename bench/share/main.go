@@ -57,7 +57,7 @@ func main() {
 	flag.IntVar(&b.members, "members", 8, "clients")
 	flag.IntVar(&b.poll, "poll", 500, "records per request (max.poll.records)")
 	flag.IntVar(&b.maxBytes, "max-bytes", 1<<20, "fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB")
-	flag.IntVar(&b.warmup, "warmup", 10, "rounds that are not counted")
+	flag.IntVar(&b.warmup, "warmup", 25, "rounds that are not counted")
 	flag.IntVar(&b.rounds, "rounds", 5, "measured rounds")
 	flag.IntVar(&b.groups, "groups", 200, "number of groups that hold records for the memory measurement")
 	b.rig.Main(rig.Measurement{Name: "consume", Run: func(ctx context.Context) error {
