@@ -29,8 +29,8 @@ func (s *side) settle(api kmsg.Key) error {
 }
 
 // reach waits until the broker has applied the metadata log up to an offset.
-func (s *side) reach(want int64, patience time.Duration) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(2 * time.Millisecond) {
+func (s *side) reach(want int64, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(2 * time.Millisecond) {
 		reached, err := s.metadataOffset("broker")
 		if err != nil || reached >= want {
 			return err
