@@ -10,7 +10,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /ottla ./cmd/ottla
+RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -pgo=cmd/ottla/release.pgo -o /ottla ./cmd/ottla
 
 FROM alpine:3
 # Health checks and init scripts need bash, and TLS peers with a public certificate the CA bundle.

@@ -140,7 +140,7 @@ func (b *builder) compile(p platform) (string, error) {
 	}
 	fmt.Fprintf(b.progress, "compiling ottla %s for %s\n", b.version, p)
 	ldflags := fmt.Sprintf("-ldflags=-s -w -X %[1]s.releaseVersion=%[2]s -X %[1]s.releaseCommit=%[3]s", "ottla.dev/ottla/internal/cli", b.version, b.commit)
-	_, err := run(b.root, p.env(), "go", "build", ldflags, "-o", binary, "./cmd/ottla")
+	_, err := run(b.root, p.env(), "go", "build", ldflags, "-pgo=cmd/ottla/release.pgo", "-o", binary, "./cmd/ottla")
 	return binary, err
 }
 

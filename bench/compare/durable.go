@@ -182,7 +182,9 @@ func (b *bench) durableRun(ctx context.Context, s scenario, d *durableSide, run 
 		l.Warm, l.Time, d.warmed = 0, max(b.warm, time.Second), true
 	case run == 0 && d.name == rig.Kafka: // the JIT compiler has seen most of the code already
 		l.Warm, l.Time = 0, max(b.warm/6, time.Second)
-	case run == 0: // long enough for Ottla's journal to grow to its full size
+	case run == 0 && (d.name == rig.Ottla || d.name == rig.Before): // the journal grows to the size that the minimal server's has from the start
+		l.Warm, l.Time = 0, 18*time.Second
+	case run == 0:
 		l.Warm, l.Time = 0, 4*time.Second
 	}
 	if s.kind == load.Latency && d.cluster.Leaders != nil {

@@ -13,8 +13,11 @@ import (
 )
 
 const (
-	// minimalJournal is the size of the minimal server's journal, and Ottla's default.
-	minimalJournal = 128 << 20
+	// The size of the minimal server's journal, and how much of a half it uses before it syncs the
+	// files. They are Ottla's defaults.
+	minimalJournal = 512 << 20
+	usedPerFile    = 256 << 10
+	leastUsed      = 64 << 20
 
 	block = 4096
 )
@@ -121,11 +124,11 @@ func (s *minimalStore) flush() {
 	var checkpoint errgroup.Group
 	for range s.wake {
 		s.mu.Lock()
-		c := s.next
+		c, limit := s.next, min(max(int64(len(s.files))*usedPerFile, leastUsed), half)
 		data, s.pending, s.next = s.pending, data[:0], nil
 		s.mu.Unlock()
 		data = append(data, make([]byte, -len(data)&(block-1))...)
-		if used+int64(len(data)) > half {
+		if used+int64(len(data)) > limit {
 			c.err, start, used = checkpoint.Wait(), half-start, 0
 			checkpoint.Go(s.syncFiles)
 		}

@@ -110,7 +110,7 @@ func (g *Rig) open(ctx context.Context) (err error) {
 		return errors.Join(err, os.RemoveAll(g.Dir))
 	}
 	g.Ottla = filepath.Join(g.built, "ottla")
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-o", g.Ottla, "./cmd/ottla")
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-pgo=cmd/ottla/release.pgo", "-o", g.Ottla, "./cmd/ottla")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := build.CombinedOutput(); err != nil {
 		_, _ = os.RemoveAll(g.Dir), os.RemoveAll(g.built)

@@ -6,13 +6,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// preciseSleep sleeps for d, which is under two milliseconds, with a precision of tens of
-// microseconds. A signal can end it early.
-func preciseSleep(d time.Duration) {
-	ts := unix.NsecToTimespec(int64(d))
-	_ = unix.Nanosleep(&ts, nil)
-}
-
 // cpuTime returns the CPU time of a process from its CPU-time clock (see clock_getcpuclockid(3)).
 // /proc has a resolution of 10 ms, which is too coarse for short runs.
 func cpuTime(pid int) (time.Duration, error) {

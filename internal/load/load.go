@@ -156,6 +156,7 @@ func (l *Load) Run(ctx context.Context, c *Cluster, w Watch) (*Result, error) {
 		return nil, err
 	}
 	t := newRecorder(l)
+	defer t.timers.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	start := l.rawWorkers

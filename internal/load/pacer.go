@@ -97,8 +97,8 @@ func (c *pacer) ready() bool {
 // sleep waits until the given time since the start of the run, as precisely as the system allows.
 // It returns false if ctx is cancelled.
 func (t *recorder) sleep(ctx context.Context, at time.Duration) bool {
-	// Go's timers can fire a millisecond late in an idle process.
-	const coarse = 1500 * time.Microsecond
+	// Go's timers can be cancelled, but can fire a millisecond late in an idle process.
+	const coarse = 20 * time.Millisecond
 	if left := at - t.now(); left > coarse {
 		timer := time.NewTimer(left - coarse)
 		defer timer.Stop()
@@ -109,7 +109,7 @@ func (t *recorder) sleep(ctx context.Context, at time.Duration) bool {
 		}
 	}
 	for left := at - t.now(); left > 0; left = at - t.now() {
-		preciseSleep(left)
+		t.timers.Sleep(left)
 	}
 	return ctx.Err() == nil
 }

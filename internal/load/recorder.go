@@ -9,6 +9,8 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/prometheus/procfs"
+
+	"ottla.dev/ottla/internal/vfs"
 )
 
 // recorder collects the measurements of a run. Times are relative to the start of the run. A
@@ -18,6 +20,7 @@ type recorder struct {
 	load     *Load
 	started  time.Time
 	from, to time.Duration
+	timers   vfs.Timers
 
 	mu         sync.Mutex
 	total      counts

@@ -337,7 +337,13 @@ func TestAReplacedLogDirIsLogged(t *testing.T) {
 	c = f.dial()
 	defer c.c.Close()
 	for p := range int32(6) {
-		if code := c.produceTo("t", p, "x"); code != 0 {
+		const notLeader = 6 // until the controller has elected a replica that was created again
+		code := c.produceTo("t", p, "x")
+		for deadline := time.Now().Add(time.Minute); code == notLeader && time.Now().Before(deadline); {
+			time.Sleep(time.Millisecond)
+			code = c.produceTo("t", p, "x")
+		}
+		if code != 0 {
 			t.Errorf("partition %d: error %d", p, code)
 		}
 	}

@@ -73,6 +73,8 @@ type journal struct {
 	frames sync.Pool // *frame
 	tasks  sync.WaitGroup
 
+	checkpointAt func(logs int) int64 // checkpointSize, except in tests
+
 	// mu guards the following fields. It is never held across I/O or while a log is locked.
 	mu       sync.Mutex
 	state    journalState
@@ -83,6 +85,7 @@ type journal struct {
 	due      bool // pending must be written now
 	flushing bool // the flusher is running
 	cleaning bool // the file that is not being written awaits its checkpoint
+	urgent   bool // that checkpoint must not pause, because the current file is halfway to its own
 	blocked  bool // there is no space until the next checkpoint or sweep
 	aged     bool // the flusher must switch files, so that the current one is checkpointed
 	used     bool // an entry was added since the last sweep
@@ -145,7 +148,7 @@ func newJournal(c LogDirConfig, disk *Syncer) *journal {
 	if c.Journal.Bytes <= 0 {
 		return nil
 	}
-	j := &journal{JournalConfig: c.Journal, disk: disk, newID: c.NewID}
+	j := &journal{JournalConfig: c.Journal, disk: disk, newID: c.NewID, checkpointAt: checkpointSize}
 	j.MinPartitions = max(j.MinPartitions, 1)
 	j.step = j.flush
 	j.frames.New = func() any { return new(frame) }

@@ -150,6 +150,8 @@ func (c *journalCrash) open() {
 	c.dirs, err = openJournaled(c.fs, c.bytes)
 	c.must(err)
 	for _, f := range c.dirs {
+		size := c.bytes / int64(2+c.rng.IntN(3))
+		f.disk.journal.checkpointAt = func(int) int64 { return size }
 		c.must(f.Start(7))
 	}
 	for i := range c.parts {

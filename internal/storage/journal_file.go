@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,7 +12,7 @@ import (
 )
 
 // This file manages the journal's two files. The flusher writes frames to one while the segments
-// that the other covers are synced.
+// that the other covers are synced (journal_checkpoint.go).
 
 const (
 	// journalGrowth is how far a file is extended with zeros beyond a frame. The syncs of the frames
@@ -23,10 +22,6 @@ const (
 	// journalShare limits the journal to this fraction of its disk.
 	journalShare = 16
 
-	// checkpointSyncs is the number of segments that a checkpoint syncs concurrently. It leaves sync
-	// workers for the logs whose producers are waiting.
-	checkpointSyncs = defaultSyncs / 2
-
 	// journalMarker is the content of format.MarkerName in a log directory that has used a journal.
 	journalMarker = "version=2\n"
 )
@@ -35,18 +30,20 @@ const (
 // owns the file that is not current.
 type journalFiles struct {
 	files    [format.JournalFiles]journalFile
-	active   int    // index of the current file
-	capacity int64  // maximum size of a file
-	sequence uint64 // the highest sequence number that has been assigned
+	active   int       // index of the current file
+	capacity int64     // maximum size of a file
+	switched time.Time // when the current file became current
+	sequence uint64    // the highest sequence number that has been assigned
 }
 
 type journalFile struct {
-	f      vfs.File
-	direct bool // writes bypass the page cache, so their buffers must come from vfs.Aligned
-	header format.JournalHeader
-	end    int64  // position of the next frame
-	size   int64  // size of the file
-	logs   []*Log // logs that have entries in the file
+	f       vfs.File
+	direct  bool // writes bypass the page cache, so their buffers must come from vfs.Aligned
+	through bool // vfs.WriteThrough can be used
+	header  format.JournalHeader
+	end     int64  // position of the next frame
+	size    int64  // size of the file
+	logs    []*Log // logs that have entries in the file
 }
 
 func (j *journal) current() *journalFile { return &j.files[j.active] }
@@ -84,7 +81,7 @@ func (j *journal) create() error {
 			return err
 		}
 	}
-	j.active = 0
+	j.active, j.switched = 0, time.Now()
 	for i := range j.files {
 		f, err := s.fs.OpenFile(filepath.Join(s.path, format.JournalName(i)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
@@ -97,6 +94,7 @@ func (j *journal) create() error {
 			return err
 		}
 		j.files[i].direct = vfs.BypassCache(f)
+		j.files[i].through = j.files[i].direct && vfs.CanWriteThrough(f)
 	}
 	if err := s.fs.SyncDir(s.path); err != nil {
 		return err
@@ -127,21 +125,12 @@ func (j *journal) mayGrow(n int64) bool {
 // write writes and syncs a frame. It returns false if there is no space or the disk has failed.
 func (j *journal) write(f *frame) bool {
 	n := int64(format.FrameSpace(len(f.data)))
-	if j.disk.Failed() != nil {
-		return false
-	}
-	if j.current().end+n > j.capacity && !j.rotate() {
-		j.mu.Lock()
-		j.blocked = j.cleaning
-		j.mu.Unlock()
+	if j.disk.Failed() != nil || !j.makeRoom(n) {
 		return false
 	}
 	began, file := time.Now(), j.current()
 	f.data = file.header.SealFrame(f.data)
-	err := j.grow(file, file.end+n)
-	if err == nil {
-		_, err = file.f.WriteAt(f.data, file.end)
-	}
+	synced, err := j.put(file, f.data)
 	if err != nil { // the next frame overwrites whatever part of this one was written
 		_ = j.disk.writeError(err)
 		j.mu.Lock()
@@ -149,9 +138,11 @@ func (j *journal) write(f *frame) bool {
 		j.mu.Unlock()
 		return false
 	}
-	if err := file.f.Sync(); err != nil {
-		_ = j.disk.fail(err)
-		return false
+	if !synced {
+		if err := file.f.Sync(); err != nil {
+			_ = j.disk.fail(err)
+			return false
+		}
 	}
 	file.end += n
 	j.written.Add(float64(n))
@@ -159,11 +150,23 @@ func (j *journal) write(f *frame) bool {
 	return true
 }
 
+// put writes a sealed frame, and reports whether that has also synced it.
+func (j *journal) put(file *journalFile, frame []byte) (synced bool, err error) {
+	end := file.end + int64(len(frame))
+	switch {
+	case end > file.size:
+		err = j.grow(file, end)
+	case file.through:
+		synced, err = vfs.WriteThrough(file.f, frame, file.end)
+	}
+	if err == nil && !synced {
+		_, err = file.f.WriteAt(frame, file.end)
+	}
+	return synced, err
+}
+
 // grow extends a file for a frame that ends at end.
 func (j *journal) grow(file *journalFile, end int64) error {
-	if end <= file.size {
-		return nil
-	}
 	size := min(end+journalGrowth, j.capacity)
 	if !j.mayGrow(size - file.size) {
 		return syscall.ENOSPC
@@ -183,56 +186,6 @@ func (j *journal) grow(file *journalFile, end int64) error {
 	j.size.Add(float64(size - file.size))
 	file.size = size
 	return nil
-}
-
-// rotate switches to the other file and starts the checkpoint of the current one. It returns false if
-// the other file is not reusable yet.
-func (j *journal) rotate() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.cleaning || j.closed {
-		return false
-	}
-	file := j.current()
-	j.active = (j.active + 1) % len(j.files)
-	j.sequence++
-	sequence := j.sequence
-	j.cleaning = true
-	j.tasks.Go(func() { j.checkpoint(file, sequence) })
-	return true
-}
-
-// checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
-func (j *journal) checkpoint(file *journalFile, sequence uint64) {
-	errs := make([]error, len(file.logs))
-	each(checkpointSyncs, len(file.logs), func(i int) {
-		if l := file.logs[i]; l.needsJournal() {
-			errs[i] = l.await(context.Background(), l.wantSync(false))
-		}
-	})
-	err := errors.Join(append(errs, j.disk.Failed())...)
-	if err == nil {
-		if err = j.renew(file, sequence); err != nil {
-			err = j.disk.writeError(err)
-		}
-	}
-	if err == nil {
-		j.checkpoints.Inc()
-		j.mu.Lock()
-		j.cleaning, j.blocked = false, false
-		j.mu.Unlock()
-		return
-	}
-	if j.disk.Failed() != nil {
-		return
-	}
-	j.disk.scheduler.after(retryEvery, func() { // the disk is full, or a log is being recovered
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		if !j.closed {
-			j.tasks.Go(func() { j.checkpoint(file, sequence) })
-		}
-	})
 }
 
 // remove deletes the files, none of whose entries may be needed.

@@ -42,13 +42,18 @@ type ReplayedSegment struct {
 	Bytes int64 // total size of the writes that were missing or torn
 }
 
+// replayWindow is the amount of a journal that is indexed and applied at a time. It bounds the memory
+// of a replay, and the range in which it reads the journal out of order.
+const replayWindow = 64 << 20
+
 // segmentReplay holds the entries for one segment, in order.
 type segmentReplay struct {
 	dir     string
 	guard   uint64
 	base    model.Offset
-	entries []replayEntry
+	entries []replayEntry // those of the current window
 
+	valid    int64 // the segment is known to be intact below this position
 	applied  int
 	restored int64
 }
@@ -84,7 +89,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		return nil, err
 	}
 	if !clean { // otherwise another program has used the directory since, and shut down cleanly
-		if err := r.run(fsys, path, files, preview); err != nil {
+		if err := r.run(fsys, path, files, replayWindow, preview); err != nil {
 			return nil, fmt.Errorf("replaying the journal: %w", err)
 		}
 	}
@@ -132,14 +137,25 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 	return files, found, nil
 }
 
-// run groups the entries by segment, and then applies them to several segments at a time.
-func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, preview bool) error {
+// run groups the entries of each window by segment, and applies them to several segments at a time.
+func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, preview bool) error {
 	type key struct {
 		guard uint64
 		base  model.Offset
 	}
 	index := make(map[key]*segmentReplay)
 	var segments []*segmentReplay
+	var indexed int
+	apply := func() error {
+		errs := make([]error, len(segments))
+		each(defaultSyncs, len(segments), func(i int) {
+			if s := segments[i]; s.entries != nil {
+				errs[i], s.entries = s.replay(fsys, preview), nil
+			}
+		})
+		indexed = 0
+		return cmp.Or(errs...)
+	}
 	for _, f := range files {
 		err := format.ScanJournal(f, func(e format.JournalEntry, _ []byte, at int64) error {
 			s := index[key{e.Guard, e.Segment}]
@@ -148,6 +164,9 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, preview bool) e
 				index[key{e.Guard, e.Segment}], segments = s, append(segments, s)
 			}
 			s.entries = append(s.entries, replayEntry{f, at, uint32(e.Pos), uint32(e.Synced), uint32(e.Size)})
+			if indexed += e.Space(); indexed >= window {
+				return apply()
+			}
 			return nil
 		})
 		if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
@@ -156,14 +175,13 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, preview bool) e
 			return err
 		}
 	}
-	errs := make([]error, len(segments))
-	each(defaultSyncs, len(segments), func(i int) { errs[i] = segments[i].replay(fsys, preview) })
+	err := apply()
 	for _, s := range segments {
 		if r.Entries += s.applied; s.restored > 0 {
 			r.Segments = append(r.Segments, ReplayedSegment{format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored})
 		}
 	}
-	return cmp.Or(errs...)
+	return err
 }
 
 // replay applies the entries and syncs the segment, unless the entries were revoked (invariant J2) or
@@ -188,16 +206,15 @@ func (s *segmentReplay) replay(fsys vfs.FS, preview bool) error {
 
 func (s *segmentReplay) apply(f vfs.File, preview bool) error {
 	var want, have []byte
-	var valid int64 // the segment is known to be intact below this position
 	for _, e := range s.entries {
 		// The bytes before the entry may belong to a write that bypassed the journal. If they are
 		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
 		// Writing it would make a torn tail look like corruption.
 		pos, err := int64(e.pos), error(nil)
-		if valid, err = validUpTo(f, max(valid, int64(e.synced)), pos); err != nil {
+		if s.valid, err = validUpTo(f, max(s.valid, int64(e.synced)), pos); err != nil {
 			return err
 		}
-		if valid < pos {
+		if s.valid < pos {
 			continue
 		}
 		want, have = slices.Grow(want[:0], int(e.size))[:e.size], slices.Grow(have[:0], int(e.size))[:e.size]
@@ -218,7 +235,7 @@ func (s *segmentReplay) apply(f vfs.File, preview bool) error {
 			}
 		}
 		s.applied++
-		valid = pos + int64(e.size)
+		s.valid = pos + int64(e.size)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -410,6 +411,36 @@ func TestTheOfflineCheckReplaysTheJournal(t *testing.T) {
 	}
 	if l, whole := r.reopened(disk.CrashClone(nil)); l.EndOffset() != r.logs[0].EndOffset() || !whole {
 		t.Errorf("after the repair the log ends at %d, want %d; complete = %t", l.EndOffset(), r.logs[0].EndOffset(), whole)
+	}
+}
+
+func TestReplayInSeveralWindows(t *testing.T) {
+	r := usingJournal(t, 3, 1<<20)
+	for range 10 {
+		r.round()
+	}
+	for window, wantSyncs := range map[int]int64{1: 30, replayWindow: 3} {
+		disk := r.mem.CrashClone(nil)
+		var syncs atomic.Int64
+		disk.OnOp(func(op vfs.Op) {
+			if op.Kind == vfs.OpSync {
+				syncs.Add(1)
+			}
+		})
+		replay := &Replay{Corrupt: make(map[string]*format.CorruptionError)}
+		files, _, err := replay.open(disk, testRoot, true)
+		r.must(err)
+		r.must(replay.run(disk, testRoot, files, window, false))
+		closeAll(files)
+		if n := syncs.Load(); n < wantSyncs || n > wantSyncs+3 || len(replay.Segments) != 3 { // warm may have left an entry for each log
+			t.Errorf("window %d: %d syncs, want %d; restored %v", window, n, wantSyncs, replay.Segments)
+		}
+		for _, l := range r.logs {
+			name := format.SegmentPath(l.dir, 0, format.LogSuffix)
+			if !bytes.Equal(readFile(t, disk.CrashClone(nil), name), readFile(t, r.mem, name)) {
+				t.Errorf("window %d: %s differs after replay", window, name)
+			}
+		}
 	}
 }
 

@@ -33,3 +33,15 @@ func BypassCache(f File) bool {
 	}
 	return true
 }
+
+// CanWriteThrough reports whether f is on a file system that is known to implement WriteThrough. Some
+// network and FUSE file systems accept the request and do not sync.
+func CanWriteThrough(f File) bool { return f.OSFile() != nil && honorsDsync(f.OSFile()) }
+
+// WriteThrough writes p at off and makes it durable with one system call (RWF_DSYNC). After
+// BypassCache, a device that supports it (FUA) then needs one command instead of a write and a cache
+// flush. It requires CanWriteThrough. An error has the meaning of a failed Sync. If done is false and
+// err is nil, the caller must use WriteAt and Sync instead.
+func WriteThrough(f File, p []byte, off int64) (done bool, err error) {
+	return writeThrough(f.OSFile(), p, off)
+}

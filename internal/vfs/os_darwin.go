@@ -28,6 +28,10 @@ func (f *osFile) Allocate(off, n int64) error { return nil }
 
 func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
 
+func honorsDsync(*os.File) bool { return false }
+
+func writeThrough(*os.File, []byte, int64) (bool, error) { return false, nil }
+
 func onTmpfs(string) (bool, error) { return false, nil }
 
 func syncDir(name string) error {

@@ -81,6 +81,24 @@ func setDirect(f *os.File, on bool) error {
 	return err
 }
 
+func honorsDsync(f *os.File) bool {
+	var s unix.Statfs_t
+	return unix.Fstatfs(int(f.Fd()), &s) == nil && (s.Type == unix.EXT4_SUPER_MAGIC || s.Type == unix.XFS_SUPER_MAGIC)
+}
+
+func writeThrough(f *os.File, p []byte, off int64) (done bool, err error) {
+	n, err := unix.Pwritev2(int(f.Fd()), [][]byte{p}, off, unix.RWF_DSYNC)
+	switch err {
+	case nil:
+		return n == len(p), nil
+	case unix.EINTR, unix.ENOSYS, unix.EOPNOTSUPP, unix.EINVAL, unix.EPERM: // a sandbox may reject the call or the flag
+		return false, nil
+	case unix.ENOSPC, unix.EDQUOT, unix.ENOMEM: // separate calls show whether the write or the sync fails
+		return false, nil
+	}
+	return false, pathError("pwritev2", f.Name(), err)
+}
+
 // readSmall reads a file that fits in a smallBuf and has at most max bytes. ok is false if the file
 // may be larger. It avoids *os.File, which would double the number of system calls, because a node
 // reads several such files per partition at startup.

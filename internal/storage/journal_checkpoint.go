@@ -1,0 +1,108 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// A file is checkpointed at checkpointPerLog bytes for each of its logs, so that enough data shares
+	// the cost of a segment's sync, but not before minCheckpoint bytes.
+	checkpointPerLog = 256 << 10
+	minCheckpoint    = 64 << 20
+
+	// checkpointSyncs is the maximum number of segments that a checkpoint syncs concurrently. It leaves
+	// sync workers for the logs whose producers are waiting.
+	checkpointSyncs = defaultSyncs / 2
+
+	// maxCheckpointStep is the longest pause of a checkpoint between two segments, and maxCheckpointSpan
+	// the limit of their sum, because a sweep cannot start a checkpoint while another is running.
+	maxCheckpointSpan = sweepEvery / 4
+	maxCheckpointStep = 10 * time.Millisecond
+)
+
+// checkpointSize returns the size at which a file with entries of so many logs is checkpointed.
+func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog*int64(logs)) }
+
+// makeRoom switches files if the current one is due for a checkpoint, and reports whether n more bytes
+// then fit. While the other file is not reusable, the current one may grow to its capacity.
+func (j *journal) makeRoom(n int64) bool {
+	end, limit := j.current().end+n, min(j.checkpointAt(len(j.current().logs)), j.capacity)
+	if end <= limit/2 || end > limit && j.rotate() {
+		return true
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.urgent = true
+	if end > j.capacity {
+		j.blocked = j.cleaning
+	}
+	return end <= j.capacity
+}
+
+// rotate switches to the other file and starts the checkpoint of the current one. It returns false if
+// the other file is not reusable yet.
+func (j *journal) rotate() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.cleaning || j.closed {
+		return false
+	}
+	file, span := j.current(), min(time.Since(j.switched)/2, maxCheckpointSpan)
+	j.active, j.switched = (j.active+1)%len(j.files), time.Now()
+	j.sequence++
+	sequence := j.sequence
+	j.cleaning, j.urgent = true, false
+	j.tasks.Go(func() { j.checkpoint(file, sequence, span) })
+	return true
+}
+
+// checkpoint syncs the segments that a file covers, and then empties the file (invariant J1). It spreads
+// the syncs over span, because many at once would delay the journal's frames.
+func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Duration) {
+	began, step := time.Now(), min(span/time.Duration(max(len(file.logs), 1)), maxCheckpointStep)
+	errs := make([]error, len(file.logs))
+	each(checkpointSyncs, len(file.logs), func(i int) {
+		if l := file.logs[i]; l.needsJournal() {
+			j.pauseUntil(began.Add(time.Duration(i) * step))
+			errs[i] = l.await(context.Background(), l.wantSync(false))
+		}
+	})
+	err := errors.Join(append(errs, j.disk.Failed())...)
+	if err == nil {
+		if err = j.renew(file, sequence); err != nil {
+			err = j.disk.writeError(err)
+		}
+	}
+	if err == nil {
+		j.checkpoints.Inc()
+		j.mu.Lock()
+		j.cleaning, j.blocked = false, false
+		j.mu.Unlock()
+		return
+	}
+	if j.disk.Failed() != nil {
+		return
+	}
+	j.disk.scheduler.after(retryEvery, func() { // the disk is full, or a log is being recovered
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if !j.closed {
+			j.tasks.Go(func() { j.checkpoint(file, sequence, 0) })
+		}
+	})
+}
+
+// pauseUntil delays a checkpoint until t, unless it must finish soon.
+func (j *journal) pauseUntil(t time.Time) {
+	for wait := time.Until(t); wait > 0; wait = time.Until(t) {
+		j.mu.Lock()
+		hurry := j.urgent || j.blocked || j.closed
+		j.mu.Unlock()
+		if hurry {
+			return
+		}
+		<-time.After(min(wait, checkpointSyncs*maxCheckpointStep))
+	}
+}

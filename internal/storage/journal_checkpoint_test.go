@@ -1,0 +1,93 @@
+package storage
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ottla.dev/ottla/internal/storage/format"
+)
+
+func TestTheCheckpointSizeGrowsWithTheNumberOfLogs(t *testing.T) {
+	for logs, want := range map[int]int64{0: 64 << 20, 256: 64 << 20, 1024: 256 << 20, 50_000: 12_500 << 20} {
+		if got := checkpointSize(logs); got != want {
+			t.Errorf("%d logs: %d bytes, want %d", logs, got, want)
+		}
+	}
+}
+
+// checkpointing returns a rig whose checkpoint of 20 logs has just started, after a file was in use for
+// the given time. It must run in a synctest bubble.
+func checkpointing(t *testing.T, inUse time.Duration) *journalRig {
+	r := usingJournal(t, 20, 1<<20)
+	r.round()
+	r.f.disk.journal.sweep()
+	time.Sleep(time.Second)
+	synctest.Wait()
+	r.f.disk.journal.switched = time.Now().Add(-inUse)
+	r.settledRound()
+	r.segmentSyncs.Store(0)
+	r.f.disk.journal.sweep()
+	synctest.Wait()
+	return r
+}
+
+// settledRound is like round, but takes no time in a synctest bubble.
+func (r *journalRig) settledRound() {
+	for _, l := range r.logs {
+		lead(r.t, l, plain(1, 1000, "small"))
+		synctest.Wait()
+	}
+}
+
+func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
+	for inUse, step := range map[time.Duration]time.Duration{200 * time.Millisecond: 5 * time.Millisecond, time.Minute: maxCheckpointStep} {
+		synctest.Test(t, func(t *testing.T) {
+			r := checkpointing(t, inUse)
+			for want := int64(1); want <= 20; want++ {
+				if got := r.segmentSyncs.Load(); got != want {
+					t.Fatalf("in use for %v: %d segments are synced, want %d", inUse, got, want)
+				}
+				last := r.logs[len(r.logs)-1]
+				l, err := openLogDir(t, r.mem.CrashClone(nil)).Open(last.tp, testTopic, LogOptions{})
+				if r.must(err); l.EndOffset() != last.EndOffset() {
+					t.Fatalf("after a power failure the last log ends at %d, want %d", l.EndOffset(), last.EndOffset())
+				}
+				time.Sleep(step)
+				synctest.Wait()
+			}
+		})
+	}
+}
+
+func TestACheckpointHurriesWhenTheOtherFileIsHalfwayToItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := checkpointing(t, time.Minute)
+		for range 4 { // 80 of 128 blocks
+			r.settledRound()
+		}
+		time.Sleep(checkpointSyncs * maxCheckpointStep)
+		synctest.Wait()
+		if got := r.segmentSyncs.Load(); got != 20 {
+			t.Errorf("%d segments are synced, want all 20", got)
+		}
+	})
+}
+
+func TestAFileOutgrowsItsCheckpointSizeWhileTheOtherIsInUse(t *testing.T) {
+	r := newJournalRig(t, 1, JournalConfig{Bytes: 1 << 20, MinPartitions: 1})
+	r.f.disk.journal.checkpointAt = func(int) int64 { return 8 * format.JournalBlock }
+	r.warm()
+	r.gate.Lock() // the checkpoint cannot finish, and only the journal can flush a record
+	defer r.gate.Unlock()
+	for range 100 {
+		r.round()
+	}
+	r.survives()
+	j := r.f.disk.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !j.cleaning {
+		t.Error("no checkpoint has started")
+	}
+}
