@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func blocks(t *testing.T, name string) int64 {
@@ -220,5 +222,29 @@ func TestBypassCache(t *testing.T) {
 		if must(t, err); !bytes.Equal(got[DirectBlock:], want) {
 			t.Fatalf("a write of %d blocks is not visible through another descriptor", blocks)
 		}
+	}
+}
+
+// dirtyPages returns the number of a file's cached pages that have not reached the disk.
+func dirtyPages(t *testing.T, f File) uint64 {
+	t.Helper()
+	var stat unix.Cachestat_t
+	if err := unix.Cachestat(uint(f.OSFile().Fd()), &unix.CachestatRange{}, &stat, 0); err != nil {
+		t.Skipf("cachestat, which needs Linux 6.5: %v", err)
+	}
+	return stat.Dirty + stat.Writeback
+}
+
+func TestWriteThroughLeavesNothingUnsynced(t *testing.T) {
+	f := open(t, OS(), filepath.Join(t.TempDir(), "f"), os.O_RDWR|os.O_CREATE)
+	if !CanWriteThrough(f) {
+		t.Skip("the file system is neither ext4 nor XFS")
+	}
+	done, err := WriteThrough(f, make([]byte, 4*DirectBlock), 0)
+	if must(t, err); !done {
+		t.Skip("the kernel rejects RWF_DSYNC")
+	}
+	if n := dirtyPages(t, f); n != 0 {
+		t.Errorf("%d pages are not on disk", n)
 	}
 }
