@@ -477,8 +477,9 @@ func (l *Log) publish() (flushed, sync bool) {
 
 	l.touched.Store(true)
 	l.disk.bytesOut.Add(float64(w.bytes))
+	journaled := l.journalWrite(from)
 	switch {
-	case l.journalWrite(from):
+	case journaled:
 		if sync = w.unsyncedBytes >= maxUnsynced; sync {
 			w.unsynced, w.unsyncedBytes = 0, 0
 		}
@@ -490,7 +491,9 @@ func (l *Log) publish() (flushed, sync bool) {
 	if spill {
 		l.spillActive()
 	}
-	l.reserveAhead(s)
+	if !journaled { // no producer waits for a checkpoint's sync, so it may allocate the blocks
+		l.reserveAhead(s)
+	}
 	return flushed, sync
 }
 

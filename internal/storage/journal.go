@@ -85,10 +85,11 @@ type journal struct {
 	due      bool // pending must be written now
 	flushing bool // the flusher is running
 	cleaning bool // the file that is not being written awaits its checkpoint
-	urgent   bool // that checkpoint must not pause, because the current file is halfway to its own
 	blocked  bool // there is no space until the next checkpoint or sweep
 	aged     bool // the flusher must switch files, so that the current one is checkpointed
 	used     bool // an entry was added since the last sweep
+
+	hurry chan struct{} // closed to end the pauses of the latest checkpoint, and nil afterwards
 
 	journalFiles
 
@@ -337,6 +338,7 @@ func (j *journal) close() error {
 	}
 	j.mu.Lock()
 	j.closed = true
+	j.hurryLocked()
 	j.mu.Unlock()
 	j.tasks.Wait()
 	if j.files[0].f == nil || j.disk.Failed() != nil {

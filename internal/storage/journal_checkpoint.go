@@ -34,7 +34,7 @@ func (j *journal) makeRoom(n int64) bool {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.urgent = true
+	j.hurryLocked() // the current file is halfway to its own checkpoint
 	if end > j.capacity {
 		j.blocked = j.cleaning
 	}
@@ -53,19 +53,25 @@ func (j *journal) rotate() bool {
 	j.active, j.switched = (j.active+1)%len(j.files), time.Now()
 	j.sequence++
 	sequence := j.sequence
-	j.cleaning, j.urgent = true, false
-	j.tasks.Go(func() { j.checkpoint(file, sequence, span) })
+	hurry := make(chan struct{})
+	if j.cleaning, j.hurry = true, hurry; j.blocked {
+		j.hurryLocked()
+	}
+	j.tasks.Go(func() { j.checkpoint(file, sequence, span, hurry) })
 	return true
 }
 
 // checkpoint syncs the segments that a file covers, and then empties the file (invariant J1). It spreads
-// the syncs over span, because many at once would delay the journal's frames.
-func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Duration) {
+// the syncs over span, because many at once would delay the journal's frames, until hurry is closed.
+func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Duration, hurry <-chan struct{}) {
 	began, step := time.Now(), min(span/time.Duration(max(len(file.logs), 1)), maxCheckpointStep)
 	errs := make([]error, len(file.logs))
 	each(checkpointSyncs, len(file.logs), func(i int) {
 		if l := file.logs[i]; l.needsJournal() {
-			j.pauseUntil(began.Add(time.Duration(i) * step))
+			select {
+			case <-time.After(time.Until(began.Add(time.Duration(i) * step))):
+			case <-hurry:
+			}
 			errs[i] = l.await(context.Background(), l.wantSync(false))
 		}
 	})
@@ -89,20 +95,15 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Durat
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		if !j.closed {
-			j.tasks.Go(func() { j.checkpoint(file, sequence, 0) })
+			j.tasks.Go(func() { j.checkpoint(file, sequence, 0, nil) })
 		}
 	})
 }
 
-// pauseUntil delays a checkpoint until t, unless it must finish soon.
-func (j *journal) pauseUntil(t time.Time) {
-	for wait := time.Until(t); wait > 0; wait = time.Until(t) {
-		j.mu.Lock()
-		hurry := j.urgent || j.blocked || j.closed
-		j.mu.Unlock()
-		if hurry {
-			return
-		}
-		<-time.After(min(wait, checkpointSyncs*maxCheckpointStep))
+// hurryLocked makes a running checkpoint finish without further pauses.
+func (j *journal) hurryLocked() {
+	if j.hurry != nil {
+		close(j.hurry)
+		j.hurry = nil
 	}
 }

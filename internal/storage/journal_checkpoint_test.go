@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,8 +67,6 @@ func TestACheckpointHurriesWhenTheOtherFileIsHalfwayToItsOwn(t *testing.T) {
 		for range 4 { // 80 of 128 blocks
 			r.settledRound()
 		}
-		time.Sleep(checkpointSyncs * maxCheckpointStep)
-		synctest.Wait()
 		if got := r.segmentSyncs.Load(); got != 20 {
 			t.Errorf("%d segments are synced, want all 20", got)
 		}
@@ -89,5 +88,25 @@ func TestAFileOutgrowsItsCheckpointSizeWhileTheOtherIsInUse(t *testing.T) {
 	defer j.mu.Unlock()
 	if !j.cleaning {
 		t.Error("no checkpoint has started")
+	}
+}
+
+func TestAJournaledWritePreallocatesNothing(t *testing.T) {
+	r := usingJournal(t, 1, 1<<20)
+	before := r.f.disk.reserved.Load()
+	write := func(size int) {
+		lead(t, r.logs[0], plain(1, 1000, strings.Repeat("x", size)))
+		awaitFlushed(t, r.logs[0])
+	}
+	for range 10 {
+		write(maxJournaled / 2)
+	}
+	if got := r.f.disk.reserved.Load(); got != before {
+		t.Errorf("%d bytes are preallocated after small writes, want %d as before", got, before)
+	}
+	write(maxJournaled)
+	write(maxJournaled)
+	if got := r.f.disk.reserved.Load(); got <= before {
+		t.Errorf("%d bytes are preallocated after large writes, want more than %d", got, before)
 	}
 }

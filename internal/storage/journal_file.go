@@ -135,6 +135,7 @@ func (j *journal) write(f *frame) bool {
 		_ = j.disk.writeError(err)
 		j.mu.Lock()
 		j.blocked, j.aged = true, true
+		j.hurryLocked()
 		j.mu.Unlock()
 		return false
 	}

@@ -169,8 +169,8 @@ func (l *Log) reserveAhead(s *segment) {
 		w.warm = true
 		return
 	}
-	step := min(max(2*w.step, minStep), maxStep, int64(l.cfg.SegmentBytes)-s.size)
 	from := max(w.allocated, s.size)
+	step := min(max(2*w.step, minStep), maxStep, int64(l.cfg.SegmentBytes)-from)
 	if step <= 0 || !l.disk.mayReserve(step) {
 		return
 	}
