@@ -108,6 +108,7 @@ type writer struct {
 	allocated     int64 // end of the file's preallocated blocks; 0 = none
 	step          int64 // size of the last preallocation
 	warm          bool  // the log has had more than one write since it was last idle
+	written       bool  // the active segment has been written since its spare blocks were last released
 	flushing      bool  // a sync for flush.ms is scheduled
 }
 
@@ -471,6 +472,7 @@ func (l *Log) publish() (flushed, sync bool) {
 	}
 	w.unsynced += records
 	w.unsyncedBytes += w.bytes
+	w.written = true
 	sync = w.unsynced >= l.cfg.FlushMessages || w.unsyncedBytes >= maxUnsynced || l.disk.files.scarce()
 	spill := len(s.index.tail) >= spillBytes || len(s.times.tail) >= spillBytes
 	l.mu.Unlock()

@@ -87,6 +87,7 @@ type journal struct {
 	cleaning bool // the file that is not being written awaits its checkpoint
 	blocked  bool // there is no space until the next checkpoint or sweep
 	aged     bool // the flusher must switch files, so that the current one is checkpointed
+	overdue  bool // it could not, and must do so when the running checkpoint ends
 	used     bool // an entry was added since the last sweep
 
 	hurry chan struct{} // closed to end the pauses of the latest checkpoint, and nil afterwards
@@ -252,7 +253,7 @@ func (j *journal) flush() {
 		j.start()
 	}
 	if aged && j.current().end > format.JournalBlock {
-		j.rotate()
+		j.rotate(true)
 	}
 	if f != nil {
 		j.commit(f)

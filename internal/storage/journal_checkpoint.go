@@ -17,7 +17,7 @@ const (
 	checkpointSyncs = defaultSyncs / 2
 
 	// maxCheckpointStep is the longest pause of a checkpoint between two segments, and maxCheckpointSpan
-	// the limit of their sum, because a sweep cannot start a checkpoint while another is running.
+	// the limit of their sum, because the checkpoint that a sweep requests waits for the running one.
 	maxCheckpointSpan = sweepEvery / 4
 	maxCheckpointStep = 10 * time.Millisecond
 )
@@ -29,7 +29,7 @@ func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog
 // then fit. While the other file is not reusable, the current one may grow to its capacity.
 func (j *journal) makeRoom(n int64) bool {
 	end, limit := j.current().end+n, min(j.checkpointAt(len(j.current().logs)), j.capacity)
-	if end <= limit/2 || end > limit && j.rotate() {
+	if end <= limit/2 || end > limit && j.rotate(false) {
 		return true
 	}
 	j.mu.Lock()
@@ -42,11 +42,12 @@ func (j *journal) makeRoom(n int64) bool {
 }
 
 // rotate switches to the other file and starts the checkpoint of the current one. It returns false if
-// the other file is not reusable yet.
-func (j *journal) rotate() bool {
+// the other file is not reusable yet; an aged file then has its turn as soon as that one is.
+func (j *journal) rotate(aged bool) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.cleaning || j.closed {
+		j.overdue = j.overdue || aged
 		return false
 	}
 	file, span := j.current(), min(time.Since(j.switched)/2, maxCheckpointSpan)
@@ -85,6 +86,10 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Durat
 		j.checkpoints.Inc()
 		j.mu.Lock()
 		j.cleaning, j.blocked = false, false
+		if j.overdue {
+			j.aged, j.overdue = true, false
+			j.wakeLocked()
+		}
 		j.mu.Unlock()
 		return
 	}

@@ -2,11 +2,13 @@ package storage
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
 )
 
 func TestTheCheckpointSizeGrowsWithTheNumberOfLogs(t *testing.T) {
@@ -108,5 +110,38 @@ func TestAJournaledWritePreallocatesNothing(t *testing.T) {
 	write(maxJournaled)
 	if got := r.f.disk.reserved.Load(); got <= before {
 		t.Errorf("%d bytes are preallocated after large writes, want more than %d", got, before)
+	}
+}
+
+func TestASweepDuringACheckpointStartsTheNextWhenItEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := checkpointing(t, time.Minute)
+		lead(t, r.logs[0], plain(1, 1000, "after the first segment's sync"))
+		synctest.Wait()
+		r.f.disk.journal.sweep()
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if r.logs[0].needsJournal() {
+			t.Error("the segment is not synced a second after the sweep")
+		}
+	})
+}
+
+// XFS keeps the blocks that it allocated ahead of such a segment until the file is truncated.
+func TestASegmentThatOutgrewItsPreallocationIsTruncatedWhenItsLogCloses(t *testing.T) {
+	r := usingJournal(t, 1, 1<<20)
+	l := r.logs[0]
+	for range 10 {
+		lead(t, l, plain(1, 1000, strings.Repeat("x", maxJournaled/2)))
+		awaitFlushed(t, l)
+	}
+	var truncated atomic.Bool
+	r.mem.OnOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpTruncate && format.KindOf(op.Path) == format.SegmentFile {
+			truncated.Store(true)
+		}
+	})
+	if r.must(r.f.Close(-1)); !truncated.Load() {
+		t.Error("the segment was not truncated")
 	}
 }

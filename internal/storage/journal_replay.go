@@ -43,8 +43,12 @@ type ReplayedSegment struct {
 }
 
 // replayWindow is the amount of a journal that is indexed and applied at a time. It bounds the memory
-// of a replay, and the range in which it reads the journal out of order.
-const replayWindow = 64 << 20
+// of a replay, and the range in which it reads the journal out of order. A segment is synced once per
+// window, so a window is that large for every windowSegments segments.
+const (
+	replayWindow   = 64 << 20
+	windowSegments = 2048
+)
 
 // segmentReplay holds the entries for one segment, in order.
 type segmentReplay struct {
@@ -89,7 +93,9 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		return nil, err
 	}
 	if !clean { // otherwise another program has used the directory since, and shut down cleanly
-		if err := r.run(fsys, path, files, replayWindow, preview); err != nil {
+		if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
+			return nil, fmt.Errorf("replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records", err)
+		} else if err != nil {
 			return nil, fmt.Errorf("replaying the journal: %w", err)
 		}
 	}
@@ -164,7 +170,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 				index[key{e.Guard, e.Segment}], segments = s, append(segments, s)
 			}
 			s.entries = append(s.entries, replayEntry{f, at, uint32(e.Pos), uint32(e.Synced), uint32(e.Size)})
-			if indexed += e.Space(); indexed >= window {
+			if indexed += e.Space(); indexed >= window*max(1, len(segments)/windowSegments) {
 				return apply()
 			}
 			return nil

@@ -186,18 +186,15 @@ func (l *Log) reserveAhead(s *segment) {
 	w.step, w.allocated = step, from+step
 }
 
-// release frees the blocks that were preallocated beyond the end of the segment.
+// release frees the blocks beyond the end of the segment. Any write may leave some: XFS allocates
+// ahead of a growing file, and never frees those blocks once the file has been preallocated.
 func (l *Log) release(s *segment) error {
 	w := l.writer
-	if w == nil || w.step == 0 {
+	if w == nil || !w.written {
 		return nil
 	}
 	l.disk.reserved.Add(-w.step)
-	cut := w.allocated > s.size
-	w.step, w.allocated, w.warm = 0, 0, false
-	if !cut {
-		return nil
-	}
+	w.step, w.allocated, w.warm, w.written = 0, 0, false, false
 	h, err := l.acquire(&s.file, s.base, format.LogSuffix, 0)
 	if err != nil {
 		return err
