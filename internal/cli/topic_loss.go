@@ -27,7 +27,7 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 		Use:     "accept-loss TOPIC-PARTITION…",
 		Short:   "Accept the loss of records and make a partition available again",
 		Long:    acceptLossLong,
-		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute",
+		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute\n  ottla topic accept-loss orders-{0..99}",
 		Args:    arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			var parts []model.TopicPartition

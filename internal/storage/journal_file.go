@@ -192,7 +192,7 @@ func (j *journal) grow(file *journalFile, end int64) error {
 // remove deletes the files, none of whose entries may be needed.
 func (j *journal) remove() error {
 	j.closeFiles()
-	return removeJournal(j.disk.fs, j.disk.path, func() error { return j.disk.noteJournal(false) })
+	return removeJournal(j.disk.fs, j.disk.path, removeFile, func() error { return j.disk.noteJournal(false) })
 }
 
 func (j *journal) closeFiles() {
@@ -208,13 +208,13 @@ func (j *journal) closeFiles() {
 // removeJournal durably removes a journal that is no longer needed. It first calls note to update
 // .ottla_life, because a missing journal that this file announces counts as data loss. On a full disk
 // it calls note again after it has freed the space.
-func removeJournal(fsys vfs.FS, path string, note func() error) error {
+func removeJournal(fsys vfs.FS, path string, remove func(vfs.FS, string) error, note func() error) error {
 	full := note()
 	if full != nil && !isNoSpace(full) {
 		return full
 	}
 	for i := range format.JournalFiles {
-		if err := removeFile(fsys, filepath.Join(path, format.JournalName(i))); err != nil {
+		if err := remove(fsys, filepath.Join(path, format.JournalName(i))); err != nil {
 			return err
 		}
 	}

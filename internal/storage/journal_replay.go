@@ -34,6 +34,16 @@ type Replay struct {
 
 	// Corrupt maps each corrupt or missing journal file to its fault.
 	Corrupt map[string]*format.CorruptionError
+
+	// Unreplayed is the size of the entries beyond the ends of their segments that were revoked while
+	// another program used the directory.
+	Unreplayed int64
+
+	// Quarantined has the new paths of the files, if they may hold the only copy of some records.
+	Quarantined []string
+
+	foreign bool // another program may have used the directory since the journal was written
+	discard bool // it has certainly done so, and no entry is valid
 }
 
 // ReplayedSegment is a segment that lacked bytes which the journal had.
@@ -57,9 +67,10 @@ type segmentReplay struct {
 	base    model.Offset
 	entries []replayEntry // those of the current window
 
-	valid    int64 // the segment is known to be intact below this position
-	applied  int
-	restored int64
+	valid      int64 // the segment is known to be intact below this position
+	applied    int
+	restored   int64
+	unreplayed int64
 }
 
 type replayEntry struct {
@@ -86,28 +97,52 @@ func ReplayJournal(fsys vfs.FS, path string, preview bool) (*Replay, error) {
 // replayJournal implements ReplayJournal, and updates last, which may be nil.
 func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview bool) (*Replay, error) {
 	announced := last != nil && last.Journal
-	r := &Replay{Corrupt: make(map[string]*format.CorruptionError)}
+	r := &Replay{Corrupt: make(map[string]*format.CorruptionError), foreign: clean || !announced, discard: clean}
 	files, found, err := r.open(fsys, path, announced && !clean)
 	defer func() { closeAll(files) }()
 	if err != nil || !found && !announced {
 		return nil, err
 	}
-	if !clean { // otherwise another program has used the directory since, and shut down cleanly
-		if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
-			return nil, fmt.Errorf("replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records", err)
-		} else if err != nil {
-			return nil, fmt.Errorf("replaying the journal: %w", err)
-		}
+	if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
+		return nil, fmt.Errorf("replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records", err)
+	} else if err != nil {
+		return nil, fmt.Errorf("replaying the journal: %w", err)
 	}
 	closeAll(files) // so that removing them frees their space
 	files = nil
-	return r, removeJournal(fsys, path, func() error {
+	remove := removeFile
+	if len(r.Corrupt) > 0 || r.Unreplayed > 0 {
+		remove = r.quarantine
+	}
+	return r, removeJournal(fsys, path, remove, func() error {
 		if !announced {
 			return nil
 		}
 		last.Journal, last.Synced = false, len(r.Corrupt) == 0 && !clean
 		return writeIncarnation(fsys, path, last)
 	})
+}
+
+// quarantine gives a journal file an unused name under which it is never replayed. It removes the file
+// if the disk has no space for that.
+func (r *Replay) quarantine(fsys vfs.FS, name string) error {
+	for n := 1; ; n++ {
+		to := fmt.Sprint(name, format.QuarantinedJournal, n)
+		_, err := fsys.Stat(to)
+		if err == nil {
+			continue
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			err = fsys.Rename(name, to)
+		}
+		switch {
+		case err == nil:
+			r.Quarantined = append(r.Quarantined, to)
+		case errors.Is(err, fs.ErrNotExist), isNoSpace(err):
+			return removeFile(fsys, name)
+		}
+		return err
+	}
 }
 
 // open returns the journal files that have a valid header, oldest first. found reports whether any
@@ -156,7 +191,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		errs := make([]error, len(segments))
 		each(defaultSyncs, len(segments), func(i int) {
 			if s := segments[i]; s.entries != nil {
-				errs[i], s.entries = s.replay(fsys, preview), nil
+				errs[i], s.entries = r.replay(fsys, s, preview), nil
 			}
 		})
 		indexed = 0
@@ -183,6 +218,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 	}
 	err := apply()
 	for _, s := range segments {
+		r.Unreplayed += s.unreplayed
 		if r.Entries += s.applied; s.restored > 0 {
 			r.Segments = append(r.Segments, ReplayedSegment{format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored})
 		}
@@ -192,11 +228,16 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 
 // replay applies the entries and syncs the segment, unless the entries were revoked (invariant J2) or
 // retention has deleted the segment.
-func (s *segmentReplay) replay(fsys vfs.FS, preview bool) error {
+func (r *Replay) replay(fsys vfs.FS, s *segmentReplay, preview bool) error {
+	name := format.SegmentPath(s.dir, s.base, format.LogSuffix)
 	_, err := fsys.Stat(filepath.Join(s.dir, format.GuardName(s.guard)))
+	if r.discard || r.foreign && errors.Is(err, fs.ErrNotExist) {
+		s.countUnreplayed(fsys, name)
+		return nil
+	}
 	var f vfs.File
 	if err == nil {
-		f, err = fsys.OpenFile(format.SegmentPath(s.dir, s.base, format.LogSuffix), os.O_RDWR, 0)
+		f, err = fsys.OpenFile(name, os.O_RDWR, 0)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -208,6 +249,16 @@ func (s *segmentReplay) replay(fsys vfs.FS, preview bool) error {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
+}
+
+// countUnreplayed adds up the entries that end beyond the segment, if it exists.
+func (s *segmentReplay) countUnreplayed(fsys vfs.FS, name string) {
+	info, err := fsys.Stat(name)
+	for _, e := range s.entries {
+		if err == nil && int64(e.pos)+int64(e.size) > info.Size() {
+			s.unreplayed += int64(e.size)
+		}
+	}
 }
 
 func (s *segmentReplay) apply(f vfs.File, preview bool) error {
@@ -279,7 +330,13 @@ func (f *LogDir) replay(c LogDirConfig) error {
 		return err
 	}
 	for name, fault := range r.Corrupt {
-		c.Log.Error("corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory", "file", name, "error", fault)
+		c.Log.Error("corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory", "file", name, "position", fault.Pos, "error", fault.What)
+	}
+	if r.Unreplayed > 0 {
+		c.Log.Warn("another program opened this log directory before its journal was replayed; if the machine had lost power, acknowledged records are missing from it", "log_dir", c.Path, "bytes", r.Unreplayed)
+	}
+	for _, name := range r.Quarantined {
+		c.Log.Warn("kept a journal file that could not be replayed in full; delete it when its records are no longer needed", "file", name)
 	}
 	var restored int64
 	for _, s := range r.Segments {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -359,6 +360,38 @@ func TestReplaySkipsALogThatAnotherProgramHasOpened(t *testing.T) {
 	r.must(equalBatches(contents(t, l, 0, 1<<20), want))
 }
 
+func TestAJournalIsKeptIfAnotherProgramStartedWithoutItsRecords(t *testing.T) {
+	for what, leave := range map[string]func(vfs.FS) error{
+		"a release without a journal": func(disk vfs.FS) error { return writeIncarnation(disk, testRoot, &incarnation{}) },
+		"a clean shutdown": func(disk vfs.FS) error {
+			return vfs.WriteFileSync(disk, filepath.Join(testRoot, format.CleanName), []byte(`{"version":0,"brokerEpoch":7}`), 0o644)
+		},
+	} {
+		for _, powerFailed := range []bool{false, true} {
+			r := usingJournal(t, 1, 1<<20)
+			if r.round(); !powerFailed {
+				r.must(r.logs[0].Sync(t.Context()))
+			}
+			disk := r.mem.CrashClone(nil)
+			r.must(disk.Remove(r.logs[0].guardPath(r.logs[0].journal.guard)))
+			r.must(leave(disk))
+			earlier := filepath.Join(testRoot, ".ottla_journal_0.quarantine-1")
+			r.must(vfs.WriteFileSync(disk, earlier, nil, 0o644))
+			got, err := ReplayJournal(disk, testRoot, false)
+			r.must(err)
+			var bytes int64
+			var kept []string
+			if powerFailed {
+				bytes = int64(len(plain(1, 1000, "small")))
+				kept = []string{filepath.Join(testRoot, ".ottla_journal_0.quarantine-2"), filepath.Join(testRoot, ".ottla_journal_1.quarantine-1")}
+			}
+			if got.Entries != 0 || got.Unreplayed != bytes || !slices.Equal(got.Quarantined, kept) || hasJournal(disk) {
+				t.Errorf("%s, power failed = %t: %+v, want %d bytes in %q", what, powerFailed, got, bytes, kept)
+			}
+		}
+	}
+}
+
 func TestACorruptJournalMakesTheLogDirectoryIncomplete(t *testing.T) {
 	name := filepath.Join(testRoot, format.JournalName(0))
 	overwrite := func(pos int64) func(vfs.FS) error {
@@ -391,6 +424,9 @@ func TestACorruptJournalMakesTheLogDirectoryIncomplete(t *testing.T) {
 			}
 			if _, whole := r.reopened(disk.CrashClone(nil)); whole {
 				t.Error("complete after a second crash")
+			}
+			if _, err := disk.Stat(name + ".quarantine-1"); (err == nil) == (what == "missing") || hasJournal(disk) {
+				t.Errorf("the quarantined file: %v; the journal exists: %t", err, hasJournal(disk))
 			}
 		})
 	}

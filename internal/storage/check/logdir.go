@@ -81,7 +81,10 @@ func (k *Checker) previewJournal(r *LogDir) error {
 	}
 	k.FS, r.Journal = over, true
 	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
-		r.add(Corrupt, name, *replay.Corrupt[name], "startup or a repair replays the valid entries; start the node to restore any others from another replica")
+		r.add(Corrupt, name, *replay.Corrupt[name], "if an intact copy of the file exists, put it back before anything else; startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica")
+	}
+	if replay.Unreplayed > 0 {
+		k.addNote(r, filepath.Join(k.Path, format.JournalName(0)), fmt.Sprintf("another program opened the logs before the journal was replayed; if the machine had lost power, they lack %d bytes of acknowledged batches", replay.Unreplayed))
 	}
 	for _, s := range replay.Segments {
 		if k.only == "" || filepath.Dir(s.Path) == k.only {
@@ -190,6 +193,8 @@ func (k *Checker) file(r *LogDir, path string) {
 		if s, ok := leftover(name); ok {
 			k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, s)+", left by an interrupted write")
 		}
+	case format.KindOf(path) == format.JournalFile && strings.Contains(name, format.QuarantinedJournal):
+		k.addNote(r, path, "journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed")
 	case strings.HasSuffix(name, format.TmpSuffix):
 		k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write")
 	default:

@@ -36,6 +36,9 @@ const (
 	entryHeaderSize   = 53
 )
 
+// QuarantinedJournal and a number follow the name of a journal file that is kept only for inspection.
+const QuarantinedJournal = ".quarantine-"
+
 // JournalName returns the name of the i-th journal file in a log directory.
 func JournalName(i int) string { return fmt.Sprint(journalPrefix, i) }
 
