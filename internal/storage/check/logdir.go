@@ -194,7 +194,9 @@ func (k *Checker) file(r *LogDir, path string) {
 			k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, s)+", left by an interrupted write")
 		}
 	case format.KindOf(path) == format.JournalFile && strings.Contains(name, format.QuarantinedJournal):
-		k.addNote(r, path, "journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed")
+		if _, err := k.disk.Stat(path); err == nil { // otherwise only the preview of the replay has created it
+			k.addNote(r, path, "journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed")
+		}
 	case strings.HasSuffix(name, format.TmpSuffix):
 		k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write")
 	default:
