@@ -8,6 +8,11 @@ import (
 	"testing"
 )
 
+// basicTools are the only programs of the host that the script finds in these tests, so that the
+// result does not depend on what else is installed.
+const basicTools = "awk bash cat cksum cp cut date diff dirname env find getconf git grep head mkdir nice rm " +
+	"sed sort tail tee timeout touch xargs"
+
 // A scriptRepo is a Git repository with a copy of the ./test script, in which the programs that the
 // script calls are replaced by stubs. It is used to test the script's own logic.
 type scriptRepo struct {
@@ -18,26 +23,36 @@ type scriptRepo struct {
 
 func newScriptRepo(t *testing.T) *scriptRepo {
 	t.Helper()
-	for _, name := range []string{"bash", "git"} {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%s is not installed", name)
-		}
-	}
 	r := &scriptRepo{t: t, dir: t.TempDir(), cache: t.TempDir(), bin: t.TempDir()}
+	r.linkBasicTools()
 	r.write(filepath.Join(r.dir, "test"), read(t, "test"))
 	r.write(filepath.Join(r.dir, "tools", "go.mod"), read(t, "tools/go.mod"))
 	for _, name := range strings.Fields("go.sum package.json package-lock.json") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
-	for _, name := range strings.Fields("go gcc kcat java javac mvn node npm python3") {
+	for _, name := range strings.Fields("go gcc kcat java javac mvn node npm python3 krb5kdc") {
 		r.standIn(r.bin, name, "")
 	}
+	r.standIn(r.bin, "id", "echo 0")
 	r.standIn(r.bin, "apt-get", "exit 1") // stub out apt-get, so that the test never installs anything
 	for _, name := range strings.Fields("gofumpt golangci-lint gotestsum govulncheck") {
 		r.tool(name, "")
 	}
 	r.mustRun("git init -q && git add -A && git -c user.name=test -c user.email=test@example.com commit -q -m test")
 	return r
+}
+
+func (r *scriptRepo) linkBasicTools() {
+	r.t.Helper()
+	for _, name := range strings.Fields(basicTools) {
+		path, err := exec.LookPath(name)
+		if err != nil {
+			r.t.Skipf("%s is not installed", name)
+		}
+		if err := os.Symlink(path, filepath.Join(r.bin, name)); err != nil {
+			r.t.Fatal(err)
+		}
+	}
 }
 
 func (r *scriptRepo) write(path, text string) {
@@ -61,8 +76,11 @@ func (r *scriptRepo) tool(name, script string) {
 func (r *scriptRepo) run(command string) (output string, ok bool) {
 	cmd := exec.Command("bash", "-c", command)
 	cmd.Dir = r.dir
-	cmd.Env = []string{"PATH=" + r.bin + string(os.PathListSeparator) + os.Getenv("PATH"), "XDG_CACHE_HOME=" + r.cache, "HOME=" + r.cache}
+	cmd.Env = []string{"PATH=" + r.bin, "XDG_CACHE_HOME=" + r.cache, "HOME=" + r.cache, "GIT_CONFIG_NOSYSTEM=1"}
 	out, err := cmd.CombinedOutput()
+	if strings.Contains(string(out), "command not found") {
+		r.t.Fatalf("the script needs a program that is neither a stub nor in basicTools:\n%s", out)
+	}
 	return string(out), err == nil
 }
 
