@@ -1,0 +1,80 @@
+package fetch
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/batch"
+)
+
+// recordMemory is about the size of a kgo.Record.
+const recordMemory = 256
+
+// A Decoder turns batches into records. Two limits keep a small response from taking much memory:
+// the client's kgo.MaxDecompressBatchBytes for one batch, and the decoder's budget for all.
+type Decoder struct {
+	decompressor kgo.Decompressor
+	budget       int
+	fetched      int // bytes of the decoded batches, as they were received
+	memory       int // bytes of their records
+}
+
+// NewDecoder returns a decoder that decompresses no further batch once its records take budget bytes.
+func (c Cluster) NewDecoder(budget int) *Decoder {
+	d := &Decoder{decompressor: c.Decompressor, budget: budget}
+	if d.decompressor == nil {
+		d.decompressor = kgo.DefaultDecompressor()
+	}
+	return d
+}
+
+// Decode passes the records of each batch of a result to yield, from the requested offset on. They
+// may point into the response.
+//
+// If the budget is spent or a batch cannot be decoded, Decode moves the result's cursor back, so that
+// the next fetch returns the rest again. If the very first batch cannot be decoded, it sets the
+// result's error, which matches kgo.ErrMaxDecompress or else satisfies IsCorrupt.
+func (d *Decoder) Decode(r *Result, yield func(Kind, []*kgo.Record)) {
+	offset := r.From
+	for _, b := range r.Batches {
+		compressed := b.Legacy() || b.Data.Codec() != batch.None
+		if compressed && d.memory >= d.budget {
+			r.Cursor.rewind(offset)
+			return
+		}
+		records, err := d.decode(&r.Cursor, b, offset)
+		if err != nil {
+			r.failAt(offset, err)
+			return
+		}
+		offset = b.Next
+		yield(b.Kind, records)
+	}
+}
+
+func (d *Decoder) decode(c *Cursor, b Batch, from int64) ([]*kgo.Record, error) {
+	opts := kgo.ProcessFetchPartitionOpts{
+		Topic:                c.Topic,
+		Partition:            c.Partition,
+		Offset:               from,
+		KeepControlRecords:   true, // split has dropped the batches that the caller does not want
+		DisableCRCValidation: !b.Legacy(),
+	}
+	raw := kmsg.FetchResponseTopicPartition{Partition: c.Partition, RecordBatches: b.Data}
+	decoded, next := kgo.ProcessFetchPartition(opts, &raw, d.decompressor, func(m kgo.FetchBatchMetrics) {
+		d.fetched += len(b.Data)
+		d.memory += m.UncompressedBytes + recordMemory*m.NumRecords
+	})
+	switch {
+	case errors.Is(decoded.Err, kgo.ErrMaxDecompress):
+		return nil, decoded.Err
+	case decoded.Err != nil:
+		return nil, fmt.Errorf("%w: %w", batch.ErrCorrupt, decoded.Err)
+	case next < b.Next:
+		return nil, fmt.Errorf("%w: it has fewer records than its header declares", batch.ErrCorrupt)
+	}
+	return decoded.Records, nil
+}

@@ -1,0 +1,52 @@
+package fetch
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Latest is the timestamp that stands for the end of a log in an OffsetQuery.
+const Latest = -1
+
+// An OffsetQuery describes a ListOffsets request for one partition.
+type OffsetQuery struct {
+	Topic     string
+	Partition int32
+	// Timestamp is a time in Unix milliseconds, Earliest or Latest.
+	Timestamp int64
+	// Isolation decides whether the log ends at the last stable offset or at the high watermark.
+	Isolation Isolation
+}
+
+// ListOffset makes one attempt to list an offset. It returns -1 if no record has the timestamp or a
+// later one.
+func (c Cluster) ListOffset(ctx context.Context, leader Leader, query OffsetQuery) (int64, error) {
+	if leader.ID < 0 {
+		return 0, kerr.LeaderNotAvailable
+	}
+	return listOffset(ctx, c.Broker(leader.ID), leader.Epoch, query)
+}
+
+func listOffset(ctx context.Context, broker kmsg.Requestor, leaderEpoch int32, query OffsetQuery) (int64, error) {
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition = query.Partition
+	p.CurrentLeaderEpoch = leaderEpoch
+	p.Timestamp = query.Timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.ReplicaID = consumerReplicaID
+	req.IsolationLevel = query.Isolation.level()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: query.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}},
+	}
+	resp, err := send[*kmsg.ListOffsetsResponse](ctx, broker, req)
+	if err != nil {
+		return 0, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, &RequestError{Key: kmsg.ListOffsets, Err: errNotInResponse}
+	}
+	listed := resp.Topics[0].Partitions[0]
+	return listed.Offset, kerr.ErrorForCode(listed.ErrorCode)
+}
