@@ -10,8 +10,11 @@ import (
 
 // basicTools are the only programs of the host that the script finds in these tests, so that the
 // result does not depend on what else is installed.
-const basicTools = "awk bash cat cksum cp cut date diff dirname env find getconf git grep head mkdir nice rm " +
+const basicTools = "awk bash cat cksum cp cut date diff dirname env find getconf git grep head mkdir rm " +
 	"sed sort tail tee timeout touch xargs"
+
+// stubbedPrograms succeed and do nothing, unless a test replaces them.
+const stubbedPrograms = "chromium gcc go ip java javac kcat krb5kdc micromamba mvn node npm pg_ctlcluster python3 renice"
 
 // A scriptRepo is a Git repository with a copy of the ./test script, in which the programs that the
 // script calls are replaced by stubs. It is used to test the script's own logic.
@@ -30,7 +33,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	for _, name := range strings.Fields("go.sum package.json package-lock.json") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
-	for _, name := range strings.Fields("go gcc kcat java javac mvn node npm python3 krb5kdc") {
+	for _, name := range strings.Fields(stubbedPrograms) {
 		r.standIn(r.bin, name, "")
 	}
 	r.standIn(r.bin, "id", "echo 0")
@@ -158,6 +161,48 @@ func TestScriptFailsOnVulnerabilities(t *testing.T) {
 		r.tool("govulncheck", script)
 		if out, ok := r.run("./test vuln"); !strings.Contains(out, want) || ok == strings.Contains(want, "FAILED") {
 			t.Errorf("govulncheck does %q: success %v, want %q in:\n%s", script, ok, want, out)
+		}
+	}
+}
+
+func TestScriptFailsIfAScenarioDoesNotRun(t *testing.T) {
+	r := newScriptRepo(t)
+	for _, event := range []string{`{"Action":"skip"}`, `{"Output":"testing: warning: no tests to run"}`} {
+		r.tool("gotestsum", `while [ "$1" != --jsonfile ]; do shift; done; echo '`+event+`' >"$2"`)
+		out, ok := r.run("./test postgres mysql browser")
+		if ok || !strings.Contains(out, "failed: postgres mysql browser\n") {
+			t.Errorf("go test reports %s: success %v\n%s", event, ok, out)
+		}
+	}
+}
+
+func TestScriptInstallsTheServersOrRecordsNoPass(t *testing.T) {
+	r := newScriptRepo(t)
+	r.mustRun("rm " + filepath.Join(r.bin, "micromamba"))
+	out := r.mustRun("./test")
+	if !strings.Contains(out, "-- mysql skipped") || r.passed() != "" {
+		t.Errorf("without micromamba: recorded %q\n%s", r.passed(), out)
+	}
+	r.mustRun("cd " + r.bin + " && rm pg_ctlcluster chromium")
+	out, _ = r.run("./test postgres browser")
+	for _, want := range []string{"installing postgresql", "installing chromium", "failed: postgres browser\n"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("as root with a failing apt-get, the output lacks %q:\n%s", want, out)
+		}
+	}
+}
+
+func TestScriptRunsEachPackageOnceInFull(t *testing.T) {
+	r := newScriptRepo(t)
+	r.standIn(r.bin, "go", `case "$1 $2" in
+		"list -f") echo plain; echo database ottla.dev/ottla/internal/testbed ;;
+		"list ./...") echo plain; echo database ;;
+		esac`)
+	r.tool("gotestsum", `echo "$*"`)
+	for _, command := range []string{"./test full unit", "./test full unit connectors"} {
+		out := r.mustRun(command)
+		if strings.Count(out, " plain") != 1 || strings.Count(out, " database\n") != 1 {
+			t.Errorf("%s does not test each package once:\n%s", command, out)
 		}
 	}
 }

@@ -12,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -23,6 +23,9 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false # ./test runs as root, which has its own caches
+      - uses: mamba-org/setup-micromamba@v2 # installs the MySQL of the tests
+        with:
+          init-shell: none
       # As root, ./test installs the Debian packages it needs and can create network namespaces.
       - run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
