@@ -179,7 +179,8 @@ func TestMissingPagesAreDetected(t *testing.T) {
 		"docs/users/*.md, such as docs/users/security.md.": "",
 		"https://example.com/docs/a/NOTES.md":              "",
 	} {
-		line, want = strings.ReplaceAll(line, "|", ""), strings.ReplaceAll(want, "|", "")
+		line = strings.ReplaceAll(line, "|", "")
+		want = strings.ReplaceAll(want, "|", "")
 		if got := strings.Join(missingPages(line, textFiles(t)), " "); got != want {
 			t.Errorf("%q: got %q, want %q", line, got, want)
 		}

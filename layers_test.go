@@ -271,7 +271,8 @@ func builds(t *testing.T, name string) bool {
 	t.Helper()
 	for _, goos := range []string{"linux", "darwin", "windows"} {
 		ctx := build.Default
-		ctx.GOOS, ctx.CgoEnabled = goos, false
+		ctx.GOOS = goos
+		ctx.CgoEnabled = false
 		ok, err := ctx.MatchFile(filepath.Dir(name), filepath.Base(name))
 		if err != nil {
 			t.Fatal(err)
@@ -299,7 +300,9 @@ func rank(pkg string) (line int, pat string, ok bool) {
 	for i, l := range strings.Split(strings.TrimSpace(layers), "\n") {
 		for _, p := range strings.Fields(l) {
 			if covers(p, pkg) && len(p) > len(pat) {
-				line, pat, ok = i, p, true
+				line = i
+				pat = p
+				ok = true
 			}
 		}
 	}
@@ -317,7 +320,8 @@ func TestPackagesImportOnlyLowerLayers(t *testing.T) {
 		for _, imp := range p.imports() {
 			dep, ours := strings.CutPrefix(imp, module+"/")
 			if imp == module {
-				dep, ours = ".", true
+				dep = "."
+				ours = true
 			}
 			if !ours {
 				continue

@@ -104,11 +104,13 @@ func (r *scriptRepo) passed() string {
 func TestScriptRecordsOnlyACompletePassOnACleanTree(t *testing.T) {
 	r := newScriptRepo(t)
 	for _, command := range []string{"./test quick", "./test lint", "OTTLA_SEED=7 ./test", "GOFLAGS=-run=Nothing ./test", "touch new && ./test && rm new"} {
-		if r.mustRun(command); r.passed() != "" {
+		r.mustRun(command)
+		if r.passed() != "" {
 			t.Fatalf("%s recorded a pass", command)
 		}
 	}
-	if r.mustRun("./test"); r.passed() != r.mustRun("git rev-parse HEAD") {
+	r.mustRun("./test")
+	if r.passed() != r.mustRun("git rev-parse HEAD") {
 		t.Fatalf("after a complete pass, the file has %q", r.passed())
 	}
 	r.tool("gotestsum", "exit 1")
@@ -120,7 +122,8 @@ func TestScriptRecordsOnlyACompletePassOnACleanTree(t *testing.T) {
 func TestScriptListsSkippedTestsWithTheirReasons(t *testing.T) {
 	r := newScriptRepo(t)
 	r.tool("gotestsum", `printf '=== Skipped\n=== SKIP: internal/a TestA (0.00s)\n    a_test.go:1: a log line\n    a_test.go:2: needs root\n\nDONE 2 tests\n'`)
-	if out := r.mustRun("./test unit"); !strings.Contains(out, "Skipped, by reason\n  needs root\n      internal/a TestA\n") {
+	out := r.mustRun("./test unit")
+	if !strings.Contains(out, "Skipped, by reason\n  needs root\n      internal/a TestA\n") {
 		t.Error(out)
 	}
 }

@@ -168,7 +168,9 @@ func (b *broker) createTopic(t *testing.T, name string, partitions int32, settin
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 30000
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
+	topic.Topic = name
+	topic.NumPartitions = partitions
+	topic.ReplicationFactor = 1
 	for _, s := range settings {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
 		value := ""

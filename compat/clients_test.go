@@ -59,7 +59,8 @@ func everyClientInEveryClientOut(t *testing.T, b *broker) {
 	all := tested(t)
 	for _, l := range all {
 		p := testClient{name: l.topic(), peer: driverPeer{l.clientDriver}, skips: l.skips, reads: l.reads}
-		producers, consumers = append(producers, p), append(consumers, p)
+		producers = append(producers, p)
+		consumers = append(consumers, p)
 	}
 
 	var mu sync.Mutex           // guards want, and works
@@ -135,7 +136,8 @@ func everyClientInEveryClientOut(t *testing.T, b *broker) {
 // the result as its support for idempotent producing.
 func (l library) numbers(t *testing.T, b *broker, topic string) {
 	t.Helper()
-	all, with := 0, 0
+	all := 0
+	with := 0
 	readTopic(t, b.addr, topic, func(r *kgo.Record) {
 		all++
 		if r.ProducerID >= 0 {

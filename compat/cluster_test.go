@@ -61,10 +61,12 @@ func prepareSecuredCluster(t *testing.T, n int, in *network, s *security, extra 
 		nodes[i] = &broker{kind: "ottla", dir: t.TempDir()}
 		if in != nil {
 			h := in.node(i)
-			nodes[i].addr, controllers[i] = h.ip+":9092", h.ip+":9093"
+			nodes[i].addr = h.ip + ":9092"
+			controllers[i] = h.ip + ":9093"
 			nodes[i].in = []string{"ip", "netns", "exec", h.ns}
 		} else {
-			nodes[i].addr, controllers[i] = freeAddr(t), freeAddr(t)
+			nodes[i].addr = freeAddr(t)
+			controllers[i] = freeAddr(t)
 		}
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
 	}
@@ -107,7 +109,9 @@ func replicated(t *testing.T, nodes []*broker, name string, partitions int32) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 30000
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, int16(len(nodes))
+	topic.Topic = name
+	topic.NumPartitions = partitions
+	topic.ReplicationFactor = int16(len(nodes))
 	req.Topics = append(req.Topics, topic)
 	eventually(t, time.Minute, func() error { // the brokers register one after the other
 		resp, err := req.RequestWith(ctx, cl)
@@ -191,7 +195,8 @@ func processFaults(t *testing.T, nodes []*broker, rng *rand.Rand, topics ...stri
 		}},
 		{"kill -9 of two at once", func(func()) { // with two of three nodes down, the cluster cannot make progress
 			order := rng.Perm(len(nodes))
-			a, b := nodes[order[0]], nodes[order[1]]
+			a := nodes[order[0]]
+			b := nodes[order[1]]
 			a.kill()
 			b.kill()
 			up(a, b)

@@ -7,7 +7,10 @@ import "testing"
 func TestConfigTools(t *testing.T) {
 	fullOnly(t)
 	kafka, ottla := startPeers(t, quickIdle)
-	const config, metrics = "ConfigCommand --bootstrap-server $broker ", "ClientMetricsCommand --bootstrap-server $broker "
+	const (
+		config  = "ConfigCommand --bootstrap-server $broker "
+		metrics = "ClientMetricsCommand --bootstrap-server $broker "
+	)
 	compareTools(t, kafka, ottla, []string{
 		"TopicCommand --bootstrap-server $broker --create --topic tools",
 		config + "--alter --entity-type topics --entity-name tools --add-config retention.ms=1000,cleanup.policy=[compact,delete]",

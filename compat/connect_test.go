@@ -41,13 +41,15 @@ func connectProperties(t *testing.T, settings []string) string {
 func TestKafkaConnect(t *testing.T) {
 	fullOnly(t)
 	b := newBroker(t, fastGroupSettings...)
-	dir, rest := t.TempDir(), freeAddr(t)
+	dir := t.TempDir()
+	rest := freeAddr(t)
 	worker := connect(t, "cli.ConnectDistributed",
 		"bootstrap.servers="+b.addr, "group.id=workers", "listeners=http://"+rest, "exactly.once.source.support=enabled", "offset.flush.interval.ms=500",
 		"key.converter=org.apache.kafka.connect.storage.StringConverter", "value.converter=org.apache.kafka.connect.storage.StringConverter",
 		"config.storage.topic=configs", "offset.storage.topic=offsets", "status.storage.topic=states", "plugin.discovery=service_load",
 		"config.storage.replication.factor=1", "offset.storage.replication.factor=1", "status.storage.replication.factor=1", "offset.storage.partitions=3")
-	from, to := filepath.Join(dir, "from"), filepath.Join(dir, "to")
+	from := filepath.Join(dir, "from")
+	to := filepath.Join(dir, "to")
 	lines := func(n int) string {
 		var text strings.Builder
 		for i := range n {
@@ -143,7 +145,8 @@ func TestMirrorMaker(t *testing.T) {
 
 func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	t.Helper()
-	kafka, ottla := newBrokerOf(t, "kafka"), newBroker(t)
+	kafka := newBrokerOf(t, "kafka")
+	ottla := newBroker(t)
 	rs := fixture()
 	var topics []string
 	for _, codec := range codecs {

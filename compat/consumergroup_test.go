@@ -94,7 +94,8 @@ func franzGroup(t *testing.T, b *broker) {
 				return fmt.Errorf("%s with %d members", g.State, len(g.Members))
 			}
 			for _, m := range g.Members {
-				if n := len(m.Assignment.TopicPartitions); n != 1 || len(m.Assignment.TopicPartitions[0].Partitions) != each || m.MemberType != 1 {
+				n := len(m.Assignment.TopicPartitions)
+				if n != 1 || len(m.Assignment.TopicPartitions[0].Partitions) != each || m.MemberType != 1 {
 					return fmt.Errorf("%+v", m)
 				}
 			}
@@ -105,7 +106,8 @@ func franzGroup(t *testing.T, b *broker) {
 	defer one.Close()
 	shares(1, 6, one)
 	eventually(t, time.Minute, func() error {
-		if poll(one); len(values) < 60 {
+		poll(one)
+		if len(values) < 60 {
 			return fmt.Errorf("%d values", len(values))
 		}
 		return nil
@@ -168,9 +170,13 @@ func groupsFor(p *peerBroker) error {
 	}
 	beat := func(group, id string, epoch int32, own ...int32) error {
 		r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		r.Group, r.MemberID, r.MemberEpoch = group, id, epoch
+		r.Group = group
+		r.MemberID = id
+		r.MemberEpoch = epoch
 		if epoch == 0 {
-			r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.Topics = 60000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+			r.RebalanceTimeoutMillis = 60000
+			r.SubscribedTopicNames = []string{"t"}
+			r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		} else if own != nil {
 			r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: s.ids["t"], Partitions: own}}
 		}
@@ -182,9 +188,14 @@ func groupsFor(p *peerBroker) error {
 	}
 	commit := func(group, id string, epoch int32) error {
 		r := kmsg.NewPtrOffsetCommitRequest()
-		r.Group, r.MemberID, r.Generation = group, id, epoch
-		rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		rt.Topic, rp.Partition, rp.Offset = "t", 0, 0
+		r.Group = group
+		r.MemberID = id
+		r.Generation = epoch
+		rt := kmsg.NewOffsetCommitRequestTopic()
+		rp := kmsg.NewOffsetCommitRequestTopicPartition()
+		rt.Topic = "t"
+		rp.Partition = 0
+		rp.Offset = 0
 		rt.Partitions = append(rt.Partitions, rp)
 		r.Topics = append(r.Topics, rt)
 		resp := kmsg.NewPtrOffsetCommitResponse()

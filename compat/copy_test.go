@@ -36,7 +36,8 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 		defer cl.Close()
 		for producing.Err() == nil {
 			n := sent.Load()
-			if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "from", Value: fmt.Append(nil, n)}).FirstErr(); err != nil {
+			err := cl.ProduceSync(ctx, &kgo.Record{Topic: "from", Value: fmt.Append(nil, n)}).FirstErr()
+			if err != nil {
 				if ctx.Err() == nil {
 					t.Errorf("record %d was given up: %v", n, err)
 				}

@@ -42,8 +42,18 @@ func rights() (all []right) {
 	on := func(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) grant {
 		return grant{kind, name, kmsg.ACLResourcePatternTypeLiteral, op, false}
 	}
-	const topic, group, cluster, txn = kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeCluster, kmsg.ACLResourceTypeTransactionalId
-	const read, write, describe, every = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationAll
+	const (
+		topic   = kmsg.ACLResourceTypeTopic
+		group   = kmsg.ACLResourceTypeGroup
+		cluster = kmsg.ACLResourceTypeCluster
+		txn     = kmsg.ACLResourceTypeTransactionalId
+	)
+	const (
+		read     = kmsg.ACLOperationRead
+		write    = kmsg.ACLOperationWrite
+		describe = kmsg.ACLOperationDescribe
+		every    = kmsg.ACLOperationAll
+	)
 	add("nothing")
 	for kind, ops := range map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 		cluster: {every, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, describe, kmsg.ACLOperationClusterAction, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs, kmsg.ACLOperationIdempotentWrite},
@@ -263,7 +273,8 @@ func (s *side) playAsUsers(c *diffCase, version int16, listener string, some []r
 			continue
 		}
 		u := *s
-		u.from, u.conns = user(i), map[string]net.Conn{}
+		u.from = user(i)
+		u.conns = map[string]net.Conn{}
 		for _, step := range c.steps {
 			if !step.swept {
 				continue
@@ -317,11 +328,16 @@ func (s *side) allow(some []right, which func(grant) bool) error {
 
 func (s *side) creation(g grant, host string) kmsg.CreateACLsRequestCreation {
 	c := kmsg.NewCreateACLsRequestCreation()
-	c.ResourceType, c.ResourceName, c.ResourcePatternType = g.kind, s.expand(g.name), g.pattern
+	c.ResourceType = g.kind
+	c.ResourceName = s.expand(g.name)
+	c.ResourcePatternType = g.pattern
 	if g.name == "" {
 		c.ResourceName = "kafka-cluster"
 	}
-	c.Principal, c.Host, c.Operation, c.PermissionType = "User:ANONYMOUS", host, g.op, kmsg.ACLPermissionTypeAllow
+	c.Principal = "User:ANONYMOUS"
+	c.Host = host
+	c.Operation = g.op
+	c.PermissionType = kmsg.ACLPermissionTypeAllow
 	if g.deny {
 		c.PermissionType = kmsg.ACLPermissionTypeDeny
 	}
@@ -329,7 +345,8 @@ func (s *side) creation(g grant, host string) kmsg.CreateACLsRequestCreation {
 }
 
 func (s *side) create(list []kmsg.CreateACLsRequestCreation) error {
-	req, resp := kmsg.NewPtrCreateACLsRequest(), kmsg.NewPtrCreateACLsResponse()
+	req := kmsg.NewPtrCreateACLsRequest()
+	resp := kmsg.NewPtrCreateACLsResponse()
 	req.Creations = list
 	if err := s.roundTrip("broker", 3, req, resp); err != nil {
 		return err
@@ -346,8 +363,13 @@ func (s *side) create(list []kmsg.CreateACLsRequestCreation) error {
 // metadata listeners.
 func (s *side) awaitACL(c kmsg.CreateACLsRequestCreation) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourceName, req.ResourcePatternType = c.ResourceType, &c.ResourceName, c.ResourcePatternType
-	req.Principal, req.Host, req.Operation, req.PermissionType = &c.Principal, &c.Host, c.Operation, c.PermissionType
+	req.ResourceType = c.ResourceType
+	req.ResourceName = &c.ResourceName
+	req.ResourcePatternType = c.ResourcePatternType
+	req.Principal = &c.Principal
+	req.Host = &c.Host
+	req.Operation = c.Operation
+	req.PermissionType = c.PermissionType
 	for at := range s.listeners {
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
 			resp := kmsg.NewPtrDescribeACLsResponse()

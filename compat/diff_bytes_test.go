@@ -95,7 +95,8 @@ func (d *corruptionRun) compare(t *testing.T, p *pair, name string, to requestKi
 			got := ottla.sendCorrupt(to, req, b.body, responseTimeouts[min(try, 1)])
 			wg.Wait()
 			unlike := d.unlike(to, b, [2]*normalizedResponse{rec.responses[i], got})
-			same, settled := len(unlike) == 0, kafka == nil || !isTransient(rec.responses[i])
+			same := len(unlike) == 0
+			settled := kafka == nil || !isTransient(rec.responses[i])
 			if same && settled || try >= enough && (same || settled) || try == attempts-1 {
 				d.count(rec.responses[i])
 				for _, diff := range unlike {
@@ -328,11 +329,14 @@ func untagged(req kmsg.Request) {
 // coordinators waits until the group and transaction coordinators are available.
 func (s *side) coordinators() error {
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		find, found := kmsg.NewPtrFindCoordinatorRequest(), kmsg.NewPtrInitProducerIDResponse()
-		find.CoordinatorType, find.CoordinatorKeys = 1, []string{"a b"}
+		find := kmsg.NewPtrFindCoordinatorRequest()
+		found := kmsg.NewPtrInitProducerIDResponse()
+		find.CoordinatorType = 1
+		find.CoordinatorKeys = []string{"a b"}
 		init := kmsg.NewPtrInitProducerIDRequest()
 		id := "a b"
-		init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
+		init.TransactionalID = &id
+		init.TransactionTimeoutMillis = 60000
 		err := errors.Join(s.roundTrip("broker", 4, find, kmsg.NewPtrFindCoordinatorResponse()), s.roundTrip("broker", 4, init, found))
 		if err == nil && found.ErrorCode == 0 {
 			return s.coordinator("a b")

@@ -27,7 +27,8 @@ func (s *side) coordinator(group string) error {
 		err := s.roundTrip("broker", 3, find, found)
 		if err == nil && found.ErrorCode == 0 {
 			beat := kmsg.NewPtrHeartbeatRequest()
-			beat.Group, beat.MemberID = group, "nobody"
+			beat.Group = group
+			beat.MemberID = "nobody"
 			beaten := kmsg.NewPtrHeartbeatResponse()
 			if err = s.roundTrip("broker", 4, beat, beaten); err == nil && beaten.ErrorCode == 25 && s.known(group) {
 				return nil
@@ -51,11 +52,15 @@ func (s *side) known(group string) bool {
 		other = fmt.Sprint(group, "-", i)
 	}
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.RebalanceTimeoutMillis, r.Topics = other, fmt.Sprint("m", s.corr), 1000, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	r.Group = other
+	r.MemberID = fmt.Sprint("m", s.corr)
+	r.RebalanceTimeoutMillis = 1000
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for name := range s.ids {
 		r.SubscribedTopicNames = append(r.SubscribedTopicNames, name)
 	}
-	joined, left := kmsg.NewPtrConsumerGroupHeartbeatResponse(), kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	joined := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	left := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	err = s.roundTrip("broker", 1, r, joined)
 	r.MemberEpoch = -1
 	return errors.Join(err, s.roundTrip("broker", 1, r, left)) == nil && joined.Assignment != nil && len(joined.Assignment.Topics) == len(s.ids)
@@ -102,7 +107,8 @@ func (s *side) shareLog(group, topic string) (*normalizedResponse, error) {
 		snapshot := record.NewShareSnapshotValue()
 		v := []coordinatorRecord{snapshot, record.NewShareUpdateValue()}[key[1]]
 		err := v.Read(value[2:], int16(value[1]))
-		snapshot.CreateTimestamp, snapshot.WriteTimestamp = min(snapshot.CreateTimestamp, 1), min(snapshot.WriteTimestamp, 1)
+		snapshot.CreateTimestamp = min(snapshot.CreateTimestamp, 1)
+		snapshot.WriteTimestamp = min(snapshot.WriteTimestamp, 1)
 		return fmt.Sprintf("key %d v%d %s %v", key[1], value[1], v, err)
 	})
 	a := newResponse()
@@ -215,9 +221,15 @@ func (s *side) partitions(topic string) (int, error) {
 
 func (s *side) fetchOne(topic string, p int32, at int64) ([]byte, error) {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.SessionEpoch = 10<<20, -1
-	t, rp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	t.Topic, rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = topic, p, at, 10<<20, -1
+	req.MaxBytes = 10 << 20
+	req.SessionEpoch = -1
+	t := kmsg.NewFetchRequestTopic()
+	rp := kmsg.NewFetchRequestTopicPartition()
+	t.Topic = topic
+	rp.Partition = p
+	rp.FetchOffset = at
+	rp.PartitionMaxBytes = 10 << 20
+	rp.CurrentLeaderEpoch = -1
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
 	resp := kmsg.NewPtrFetchResponse()
@@ -337,7 +349,8 @@ func (s *side) showRecord(group string, key, value []byte) string {
 	case *record.ShareGroupTargetAssignmentMetadataValue:
 		v.AssignmentTimestamp = min(v.AssignmentTimestamp, 1)
 	case *record.ConsumerGroupRegularExpressionValue:
-		v.Version, v.Timestamp = min(v.Version, 1), min(v.Timestamp, 1)
+		v.Version = min(v.Version, 1)
+		v.Timestamp = min(v.Timestamp, 1)
 	case *record.ConsumerGroupTargetAssignmentMetadataValue:
 		v.AssignmentTimestamp = min(v.AssignmentTimestamp, 1)
 	}

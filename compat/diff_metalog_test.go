@@ -27,7 +27,8 @@ func (s *side) metaLog() (*normalizedResponse, error) {
 			return nil, err
 		}
 		err = eachBatch(batches, func(b *kmsg.RecordBatch, records []kmsg.Record) error {
-			s.meta.next, s.meta.epoch = b.FirstOffset+int64(b.LastOffsetDelta)+1, b.PartitionLeaderEpoch
+			s.meta.next = b.FirstOffset + int64(b.LastOffsetDelta) + 1
+			s.meta.epoch = b.PartitionLeaderEpoch
 			if b.Attributes&0x20 != 0 {
 				return nil // skip the metadata quorum's control records
 			}
@@ -84,11 +85,17 @@ func (s *side) startMetaLog() error {
 
 func (s *side) fetchMetadata() ([]byte, error) {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.MaxWaitMillis = 10<<20, 100
-	req.ReplicaState.ID, req.ReplicaState.Epoch = -1, -1
-	t, rp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+	req.MaxBytes = 10 << 20
+	req.MaxWaitMillis = 100
+	req.ReplicaState.ID = -1
+	req.ReplicaState.Epoch = -1
+	t := kmsg.NewFetchRequestTopic()
+	rp := kmsg.NewFetchRequestTopicPartition()
 	t.TopicID = model.OneUUID
-	rp.FetchOffset, rp.LastFetchedEpoch, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = s.meta.next, s.meta.epoch, s.meta.epoch, 10<<20
+	rp.FetchOffset = s.meta.next
+	rp.LastFetchedEpoch = s.meta.epoch
+	rp.CurrentLeaderEpoch = s.meta.epoch
+	rp.PartitionMaxBytes = 10 << 20
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
 	resp := kmsg.NewPtrFetchResponse()

@@ -64,7 +64,8 @@ func (r *recordings) file(api kmsg.Key) (map[string]recording, error) {
 		return nil, fmt.Errorf("%s: %w", r.path(api), err)
 	}
 	if r.files == nil {
-		r.files, r.fresh = map[kmsg.Key]map[string]recording{}, map[kmsg.Key]map[string]bool{}
+		r.files = map[kmsg.Key]map[string]recording{}
+		r.fresh = map[kmsg.Key]map[string]bool{}
 	}
 	r.files[api] = runs
 	return runs, nil
@@ -99,7 +100,8 @@ func (r *recordings) put(api kmsg.Key, name string, rec recording) error {
 	if r.fresh[api] == nil {
 		r.fresh[api] = map[string]bool{}
 	}
-	runs[name], r.fresh[api][name] = rec, true
+	runs[name] = rec
+	r.fresh[api][name] = true
 	return nil
 }
 
@@ -185,7 +187,8 @@ func decodeRecordings(compressed []byte) (map[string]recording, error) {
 		default:
 			var n uint
 			var to requestKind
-			if _, err = fmt.Sscanf(line, "\t%d %d %d %q", &n, &to.api, &to.version, &to.at); err == nil && n >= uint(len(distinct)) {
+			_, err = fmt.Sscanf(line, "\t%d %d %d %q", &n, &to.api, &to.version, &to.at)
+			if err == nil && n >= uint(len(distinct)) {
 				err = errors.New("no such response")
 			}
 			if err == nil {
@@ -208,7 +211,8 @@ func TestRecordingsKeepResponsesAndRejectStaleCases(t *testing.T) {
 	dir := t.TempDir()
 	written := &recordings{dir: dir}
 	for _, name := range []string{"cases/kept", "cases/deleted", "acls/other"} {
-		if err := written.put(kmsg.Fetch, name, recording{"f1", "d1x-0-", []*normalizedResponse{response, outcome("no reply"), response}}); err != nil {
+		err := written.put(kmsg.Fetch, name, recording{"f1", "d1x-0-", []*normalizedResponse{response, outcome("no reply"), response}})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -226,7 +230,8 @@ func TestRecordingsKeepResponsesAndRejectStaleCases(t *testing.T) {
 	if err != nil || rec.prefix != "d2x-0-" || len(rec.responses) != 2 {
 		t.Fatalf("got %+v, %v", rec, err)
 	}
-	if got := rec.responses[1]; got.to != response.to || !slices.Equal(got.paths, response.paths) || !maps.Equal(got.text, response.text) {
+	got := rec.responses[1]
+	if got.to != response.to || !slices.Equal(got.paths, response.paths) || !maps.Equal(got.text, response.text) {
 		t.Errorf("got %+v, want %+v", got, response)
 	}
 	if _, err := read.get(kmsg.Fetch, "acls/other", "f1"); err != nil {

@@ -29,7 +29,8 @@ func startPair(t *testing.T, suite string, properties ...string) *pair {
 	p := &pair{suite: suite, ottla: startPeer(t, "ottla", properties...)}
 	// The broker properties affect every run of the suite, so they are compared with the recording
 	// once, here.
-	name, fingerprint := suite+"/(versions)", fingerprintOf(properties)
+	name := suite + "/(versions)"
+	fingerprint := fingerprintOf(properties)
 	if testing.Short() && !*recordKafka {
 		p.ranges = rangesOf(p.recorded(t, kmsg.ApiVersions, name, fingerprint).responses[0])
 	} else {
@@ -172,7 +173,8 @@ func (p *pair) compare(t *testing.T, tr trial) (kafka []*normalizedResponse, fou
 	for i := range steps {
 		steps[i].line = 0 // exclude line numbers from the fingerprint, so that moving a case keeps its recording valid
 	}
-	name, fingerprint := p.suite+"/"+tr.String(), fingerprintOf(steps, tr.inputs)
+	name := p.suite + "/" + tr.String()
+	fingerprint := fingerprintOf(steps, tr.inputs)
 	stopped := func(broker string, err error) []located {
 		return []located{{-1, fieldDifference{path: broker + " cannot go on", kafka: err.Error()}}}
 	}

@@ -71,7 +71,8 @@ func (a *normalizedResponse) add(path, text string, value any) {
 		path = fmt.Sprintf("%s~%d", path, n)
 	}
 	a.paths = append(a.paths, path)
-	a.text[path], a.value[path] = text, value
+	a.text[path] = text
+	a.value[path] = value
 }
 
 // outcome returns a normalizedResponse that describes what happened to a request that got no
@@ -101,7 +102,8 @@ func (s *side) describe(resp kmsg.Response, body []byte) *normalizedResponse {
 	}
 	s.maskVolatile(resp)
 	s.walk(a, "", reflect.ValueOf(resp).Elem())
-	if topics := reflect.ValueOf(resp).Elem().FieldByName("Topics"); topics.IsValid() && orderedAPIs[kmsg.Key(resp.Key())] {
+	topics := reflect.ValueOf(resp).Elem().FieldByName("Topics")
+	if topics.IsValid() && orderedAPIs[kmsg.Key(resp.Key())] {
 		var order []string
 		for i := range topics.Len() {
 			if key, ok := s.key(topics.Index(i)); ok {
@@ -141,7 +143,9 @@ func (s *side) maskVolatile(resp kmsg.Response) {
 				slices.Sort(t.Partitions)
 			}
 			if state.ErrorCode == 0 && s.pids[state.ProducerID] == 0 { // another run started the transaction
-				state.ProducerID, state.ProducerEpoch, state.TimeoutMillis = math.MaxInt64, 0, 0
+				state.ProducerID = math.MaxInt64
+				state.ProducerEpoch = 0
+				state.TimeoutMillis = 0
 			}
 		}
 	case *kmsg.FetchResponse:
@@ -444,7 +448,9 @@ func (s *side) walkBatch(a *normalizedResponse, at string, batch *kmsg.RecordBat
 	} else {
 		a.add(at+".Length", fmt.Sprint(batch.Length), nil)
 	}
-	batch.CRC, batch.Length, batch.Records = 0, 0, nil
+	batch.CRC = 0
+	batch.Length = 0
+	batch.Records = nil
 	a.add(at+".CRC", crc, nil)
 	v := reflect.ValueOf(batch).Elem()
 	for i := range v.NumField() {

@@ -223,9 +223,13 @@ func (s *side) batch(n node) ([]byte, error) {
 		}
 		return i
 	}
-	count, ts, step, delta := get("n", "1"), get("ts", "1000"), get("step", "1"), get("delta", "1")
+	count := get("n", "1")
+	ts := get("ts", "1000")
+	step := get("step", "1")
+	delta := get("delta", "1")
 	var records []byte
-	first, top := ts, ts
+	first := ts
+	top := ts
 	for i := range count {
 		at := ts + i*step
 		top = max(top, at)
@@ -310,4 +314,9 @@ func (s *side) message(n node) ([]byte, error) {
 	return body, nil
 }
 
-func be(b []byte, v int) { b[0], b[1], b[2], b[3] = byte(v>>24), byte(v>>16), byte(v>>8), byte(v) }
+func be(b []byte, v int) {
+	b[0] = byte(v >> 24)
+	b[1] = byte(v >> 16)
+	b[2] = byte(v >> 8)
+	b[3] = byte(v)
+}

@@ -67,9 +67,12 @@ func (s *side) metadataOffset(at string) (int64, error) {
 func (s *side) topic(args []node) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = s.expand(args[0].text), 1, 1
+	t.Topic = s.expand(args[0].text)
+	t.NumPartitions = 1
+	t.ReplicationFactor = 1
 	for _, a := range args[1:] {
-		name, value := a.fields[0].name, a.fields[0].value.text
+		name := a.fields[0].name
+		value := a.fields[0].value.text
 		if name == "partitions" {
 			n, err := strconv.Atoi(value)
 			if err != nil {
@@ -79,7 +82,8 @@ func (s *side) topic(args []node) error {
 			continue
 		}
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = name, &value
+		c.Name = name
+		c.Value = &value
 		t.Configs = append(t.Configs, c)
 	}
 	req.Topics = append(req.Topics, t)
@@ -115,7 +119,8 @@ func (s *side) awaitLeaders(topic string, partitions int32) error {
 	lt.Topic = topic
 	for i := range partitions {
 		lp := kmsg.NewListOffsetsRequestTopicPartition()
-		lp.Partition, lp.Timestamp = i, -1
+		lp.Partition = i
+		lp.Timestamp = -1
 		lt.Partitions = append(lt.Partitions, lp)
 	}
 	list.Topics = append(list.Topics, lt)
@@ -152,7 +157,8 @@ func (s *side) put(args []node) error {
 			return err
 		}
 		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = -1, 10000
+		req.Acks = -1
+		req.TimeoutMillis = 10000
 		t := kmsg.NewProduceRequestTopic()
 		t.Topic = s.expand(args[0].text)
 		t.Partitions = []kmsg.ProduceRequestTopicPartition{{Partition: int32(index), Records: records}}

@@ -103,7 +103,8 @@ func (p *peerBroker) side(prefix string) *side {
 		pairs = append(pairs, addr, "("+name+")")
 	}
 	if prefix == "" {
-		pairs[2], pairs[3] = p.dir, "(folder)"
+		pairs[2] = p.dir
+		pairs[3] = "(folder)"
 	}
 	s.roles = strings.NewReplacer(pairs...)
 	return s
@@ -373,7 +374,8 @@ func (s *side) request(step diffStep, version int16, at string) (*normalizedResp
 	}
 	if name := step.options["later"]; name != "" {
 		p := parked{s.side(s.prefix), step, req, at}
-		p.side.from, p.side.corr = s.from, 1
+		p.side.from = s.from
+		p.side.corr = 1
 		s.parked[name] = p
 		return nil, p.side.send(at, key, version, req.IsFlexible(), body)
 	}
@@ -387,7 +389,8 @@ func (s *side) request(step diffStep, version int16, at string) (*normalizedResp
 
 // decode decodes and normalizes the response to req.
 func (s *side) decode(req kmsg.Request, reply []byte) *normalizedResponse {
-	resp, version := req.ResponseKind(), req.GetVersion()
+	resp := req.ResponseKind()
+	version := req.GetVersion()
 	resp.SetVersion(version)
 	if kmsg.Key(req.Key()) == kmsg.ApiVersions && (version < 0 || version > 5) {
 		resp.SetVersion(0) // a broker responds to an unsupported ApiVersions version in version 0

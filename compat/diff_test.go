@@ -347,7 +347,9 @@ func (r *comparison) print(t *testing.T) {
 		for name := range row.differ {
 			sum.differ[k.Name()+name] = true
 		}
-		sum.tellings, sum.fields, sum.known = sum.tellings+row.tellings, sum.fields+row.fields, sum.known+row.known
+		sum.tellings = sum.tellings + row.tellings
+		sum.fields = sum.fields + row.fields
+		sum.known = sum.known + row.known
 	}
 	fmt.Fprintf(&text, "%-26s%8d%10d%10d%8d  %d cases\n", "all", len(sum.cases), sum.tellings, sum.fields, sum.known, len(sum.differ))
 	t.Log("\n" + text.String())
@@ -374,7 +376,8 @@ func (r *comparison) complete(t *testing.T, p *pair) {
 				t.Errorf("%s is offered from version %d to %d, by Apache Kafka from %d to %d", key.Name(), versions[0], versions[1], both[0], both[1])
 			}
 			for v := versions[0]; v <= versions[1]; v++ {
-				heard, where := r.heard[requestKind{key, v, at}], fmt.Sprintf("%s/v%d-%s", key.Name(), v, at)
+				heard := r.heard[requestKind{key, v, at}]
+				where := fmt.Sprintf("%s/v%d-%s", key.Name(), v, at)
 				if heard&good == 0 && !impossible.expect(where, "good") {
 					t.Errorf("%s: there is no case in which all goes well", where)
 				}

@@ -43,7 +43,8 @@ func (s *side) txnLog(id, state string) (*normalizedResponse, error) {
 // completed waits until the coordinator reports that a transaction has ended. Apache Kafka's
 // coordinator applies its records after they become readable.
 func (s *side) completed(id string, deadline time.Time) error {
-	req, resp := kmsg.NewPtrDescribeTransactionsRequest(), kmsg.NewPtrDescribeTransactionsResponse()
+	req := kmsg.NewPtrDescribeTransactionsRequest()
+	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	req.TransactionalIDs = []string{id}
 	for {
 		if err := s.roundTrip("broker", 0, req, resp); err != nil {
@@ -142,8 +143,11 @@ func TestEpochsUsedUp(t *testing.T) {
 func (s *side) useUp(id string) error {
 	by, _ := s.vars["p"].(int64)
 	for epoch := int16(0); epoch < math.MaxInt16-1; {
-		req, resp := kmsg.NewPtrEndTxnRequest(), kmsg.NewPtrEndTxnResponse()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch = id, by, epoch
+		req := kmsg.NewPtrEndTxnRequest()
+		resp := kmsg.NewPtrEndTxnResponse()
+		req.TransactionalID = id
+		req.ProducerID = by
+		req.ProducerEpoch = epoch
 		if err := s.roundTrip("broker", 5, req, resp); err != nil {
 			return err
 		}

@@ -96,7 +96,8 @@ func platformatic() externalDriver {
 func confluentJS() externalDriver {
 	return externalDriver{func(t *testing.T) []string {
 		const pkg = "@confluentinc/kafka-javascript"
-		node, home := need(t, "node"), npm(t, pkg+"@1.11.1")
+		node := need(t, "node")
+		home := npm(t, pkg+"@1.11.1")
 		installed(t, filepath.Join(home, ".built"), func(string) error {
 			t.Logf("building %s; minutes the first time", pkg)
 			build := filepath.Join(home, "@mapbox", "node-pre-gyp", "bin", "node-pre-gyp")
@@ -111,9 +112,11 @@ func confluentJS() externalDriver {
 // three-year-old versions in gomod/before.mod.
 func gomod(library string, before bool) externalDriver {
 	return externalDriver{func(t *testing.T) []string {
-		name, options := "gomod", []string(nil)
+		name := "gomod"
+		options := []string(nil)
 		if before {
-			name, options = "gomod-before", []string{"-modfile=before.mod", "-tags=before"}
+			name = "gomod-before"
+			options = []string{"-modfile=before.mod", "-tags=before"}
 		}
 		bin := filepath.Join(run.tmp, name)
 		installed(t, bin, func(tmp string) error {

@@ -51,15 +51,21 @@ func newFetcher(t *testing.T, b *broker, topic string, version int16) *fetcher {
 func (f *fetcher) fetch(t *testing.T, wait time.Duration, session, epoch int32, add map[int32]int64, forget ...int32) *kmsg.FetchResponse {
 	t.Helper()
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, 1<<20
-	req.SessionID, req.SessionEpoch = session, epoch
+	req.MaxWaitMillis = int32(wait.Milliseconds())
+	req.MinBytes = 1
+	req.MaxBytes = 1 << 20
+	req.SessionID = session
+	req.SessionEpoch = epoch
 	if len(add) > 0 {
 		ft := kmsg.NewFetchRequestTopic()
-		ft.Topic, ft.TopicID = f.topic, f.id
+		ft.Topic = f.topic
+		ft.TopicID = f.id
 		for p := range int32(16) {
 			if offset, ok := add[p]; ok {
 				fp := kmsg.NewFetchRequestTopicPartition()
-				fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes = p, offset, 1<<20
+				fp.Partition = p
+				fp.FetchOffset = offset
+				fp.PartitionMaxBytes = 1 << 20
 				ft.Partitions = append(ft.Partitions, fp)
 			}
 		}
@@ -67,7 +73,9 @@ func (f *fetcher) fetch(t *testing.T, wait time.Duration, session, epoch int32, 
 	}
 	if len(forget) > 0 {
 		ft := kmsg.NewFetchRequestForgottenTopic()
-		ft.Topic, ft.TopicID, ft.Partitions = f.topic, f.id, forget
+		ft.Topic = f.topic
+		ft.TopicID = f.id
+		ft.Partitions = forget
 		req.ForgottenTopics = append(req.ForgottenTopics, ft)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
@@ -117,7 +125,10 @@ func fetchSessions(t *testing.T, b *broker) {
 					t.Fatalf("%s: the answer has %s, want %s", step, got, want)
 				}
 			}
-			const short, long = 50 * time.Millisecond, 20 * time.Second
+			const (
+				short = 50 * time.Millisecond
+				long  = 20 * time.Second
+			)
 			full := f.fetch(t, short, 0, 0, map[int32]int64{0: 0, 1: 0, 2: 0, 3: 0})
 			check("a new session names every partition", full, "[0:empty 1:empty 2:empty 3:empty]")
 			session := full.SessionID

@@ -53,10 +53,13 @@ func fewInSync(t *testing.T, kind string) string {
 	c := newCoordinatorProbe(t, home)
 	defer c.cl.Close()
 	alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r, two := kmsg.NewIncrementalAlterConfigsRequestResource(), "2"
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, "__consumer_offsets"
+	r := kmsg.NewIncrementalAlterConfigsRequestResource()
+	two := "2"
+	r.ResourceType = kmsg.ConfigResourceTypeTopic
+	r.ResourceName = "__consumer_offsets"
 	set := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	set.Name, set.Value = "min.insync.replicas", &two
+	set.Name = "min.insync.replicas"
+	set.Value = &two
 	r.Configs = append(r.Configs, set)
 	alter.Resources = append(alter.Resources, r)
 	if err := kerrOf(ask[*kmsg.IncrementalAlterConfigsResponse](t, home, alter).Resources[0].ErrorCode); err != nil {
@@ -64,9 +67,11 @@ func fewInSync(t *testing.T, kind string) string {
 	}
 	lead := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	for _, topic := range []string{"__consumer_offsets", "__transaction_state"} {
-		rt, rp := kmsg.NewAlterPartitionAssignmentsRequestTopic(), kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
+		rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 		rp.Replicas = []int32{1, 2}
-		rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
+		rt.Topic = topic
+		rt.Partitions = append(rt.Partitions, rp)
 		lead.Topics = append(lead.Topics, rt)
 	}
 	_ = ask[*kmsg.AlterPartitionAssignmentsResponse](t, home, lead)
@@ -99,24 +104,35 @@ func fewInSync(t *testing.T, kind string) string {
 	c.say("before: AddOffsetsToTxn", offsetsTo(producer, "tx", "old"))
 	guest.stop(t) // a controlled shutdown avoids a short session timeout, which could expire on a busy machine
 	eventually(t, time.Minute, func() error { return led(1) })
-	fetch, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.MemberEpoch = "old", -1
+	fetch := kmsg.NewPtrOffsetFetchRequest()
+	g := kmsg.NewOffsetFetchRequestGroup()
+	g.Group = "old"
+	g.MemberEpoch = -1
 	fetch.Groups = append(fetch.Groups, g)
 	c.say("OffsetFetch of what was committed before", fetch)
 	c.say("OffsetCommit", commitOf("new", "t", 1))
 	c.say("OffsetCommit of a group that has one", commitOf("old", "t", 2))
 	c.say("ConsumerGroupHeartbeat that joins", joinOf("modern", "m", "t"))
 	txn := kmsg.NewPtrTxnOffsetCommitRequest()
-	txn.TransactionalID, txn.Group, txn.ProducerID, txn.ProducerEpoch, txn.Generation = "tx", "old", producer.ProducerID, producer.ProducerEpoch, -1
-	tt, tp := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	tt.Topic, tp.Offset = "t", 3
+	txn.TransactionalID = "tx"
+	txn.Group = "old"
+	txn.ProducerID = producer.ProducerID
+	txn.ProducerEpoch = producer.ProducerEpoch
+	txn.Generation = -1
+	tt := kmsg.NewTxnOffsetCommitRequestTopic()
+	tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+	tt.Topic = "t"
+	tp.Offset = 3
 	tt.Partitions = append(tt.Partitions, tp)
 	txn.Topics = append(txn.Topics, tt)
 	c.say("TxnOffsetCommit", txn)
 	c.say("InitProducerID of a new id", initOf("other"))
 	c.say("AddPartitionsToTxn of another partition", addTo(producer, "tx", "t", 1))
 	end := kmsg.NewPtrEndTxnRequest()
-	end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = "tx", producer.ProducerID, producer.ProducerEpoch, false
+	end.TransactionalID = "tx"
+	end.ProducerID = producer.ProducerID
+	end.ProducerEpoch = producer.ProducerEpoch
+	end.Commit = false
 	c.say("EndTxn", end)
 	home.kill()
 	return c.told.String()
@@ -124,35 +140,52 @@ func fewInSync(t *testing.T, kind string) string {
 
 func initOf(id string) *kmsg.InitProducerIDRequest {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &id, 600_000
+	req.TransactionalID = &id
+	req.TransactionTimeoutMillis = 600_000
 	return req
 }
 
 func commitOf(group, topic string, offset int64) *kmsg.OffsetCommitRequest {
-	req, rt, rp := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
+	req := kmsg.NewPtrOffsetCommitRequest()
+	rt := kmsg.NewOffsetCommitRequestTopic()
+	rp := kmsg.NewOffsetCommitRequestTopicPartition()
 	rp.Offset = offset
-	rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
-	req.Group, req.Generation, req.Topics = group, -1, append(req.Topics, rt)
+	rt.Topic = topic
+	rt.Partitions = append(rt.Partitions, rp)
+	req.Group = group
+	req.Generation = -1
+	req.Topics = append(req.Topics, rt)
 	return req
 }
 
 func joinOf(group, member, topic string) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = group, member, 60000, []string{topic}
+	req.Group = group
+	req.MemberID = member
+	req.RebalanceTimeoutMillis = 60000
+	req.SubscribedTopicNames = []string{topic}
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	return req
 }
 
 func addTo(p *kmsg.InitProducerIDResponse, id, topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
-	req, rt := kmsg.NewPtrAddPartitionsToTxnRequest(), kmsg.NewAddPartitionsToTxnRequestTopic()
-	rt.Topic, rt.Partitions = topic, append(partitions, 0)
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Topics = id, p.ProducerID, p.ProducerEpoch, append(req.Topics, rt)
+	req := kmsg.NewPtrAddPartitionsToTxnRequest()
+	rt := kmsg.NewAddPartitionsToTxnRequestTopic()
+	rt.Topic = topic
+	rt.Partitions = append(partitions, 0)
+	req.TransactionalID = id
+	req.ProducerID = p.ProducerID
+	req.ProducerEpoch = p.ProducerEpoch
+	req.Topics = append(req.Topics, rt)
 	return req
 }
 
 func offsetsTo(p *kmsg.InitProducerIDResponse, id, group string) *kmsg.AddOffsetsToTxnRequest {
 	req := kmsg.NewPtrAddOffsetsToTxnRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = id, group, p.ProducerID, p.ProducerEpoch
+	req.TransactionalID = id
+	req.Group = group
+	req.ProducerID = p.ProducerID
+	req.ProducerEpoch = p.ProducerEpoch
 	return req
 }
 
@@ -185,7 +218,8 @@ func awaitTransactions(t *testing.T, addr string) {
 // retries.
 func awaitCoordinators(t *testing.T, cl *kgo.Client) {
 	t.Helper()
-	groups, txns := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrDescribeTransactionsRequest()
+	groups := kmsg.NewPtrDescribeGroupsRequest()
+	txns := kmsg.NewPtrDescribeTransactionsRequest()
 	for id := 'a'; id < 'a'+16; id++ { // consecutive letters hash to consecutive partitions
 		groups.Groups = append(groups.Groups, string(id))
 		txns.TransactionalIDs = append(txns.TransactionalIDs, string(id))
@@ -288,7 +322,8 @@ func (c *coordinatorProbe) size() (n int64) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	for _, topic := range []string{"__consumer_offsets", "__transaction_state"} {
 		rt := kmsg.NewDescribeLogDirsRequestTopic()
-		rt.Topic, rt.Partitions = topic, []int32{0}
+		rt.Topic = topic
+		rt.Partitions = []int32{0}
 		req.Topics = append(req.Topics, rt)
 	}
 	for _, dir := range c.ask(req).(*kmsg.DescribeLogDirsResponse).Dirs {
@@ -302,7 +337,8 @@ func (c *coordinatorProbe) size() (n int64) {
 // say sends req and records the error code, and whether the request caused a write.
 func (c *coordinatorProbe) say(what string, req kmsg.Request) {
 	c.t.Helper()
-	before, began := c.size(), time.Now()
+	before := c.size()
+	began := time.Now()
 	code := c.code(req)
 	c.t.Logf("%s took %v", what, time.Since(began).Round(time.Millisecond))
 	c.note(what, code)

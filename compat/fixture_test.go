@@ -112,7 +112,8 @@ func difference(got, want string) string {
 	if got == want {
 		return ""
 	}
-	g, w := strings.Split(got, "\n"), strings.Split(want, "\n")
+	g := strings.Split(got, "\n")
+	w := strings.Split(want, "\n")
 	for i := range max(len(g), len(w)) {
 		var a, b string
 		if i < len(g) {

@@ -21,7 +21,8 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	b := newBrokerOf(t, "kafka")
 	b.createTopic(t, "words", 4)
 	b.createTopic(t, "counts", 1)
-	writer, sent := newClient(t, b.addr, kgo.TransactionalID("writer")), 0
+	writer := newClient(t, b.addr, kgo.TransactionalID("writer"))
+	sent := 0
 	send := func() {
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			var records []*kgo.Record
@@ -41,7 +42,8 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 		app, stop := startGoCounter(t, cfg)
 		stops = append(stops, stop)
 		eventually(t, time.Minute, func() error {
-			if send(); app.Status().Phase != streams.Running || app.Status().Processed == 0 {
+			send()
+			if app.Status().Phase != streams.Running || app.Status().Processed == 0 {
 				return fmt.Errorf("status %+v", app.Status())
 			}
 			return nil
@@ -64,7 +66,8 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 		t.Errorf("the reset deleted %v: %v", deleted, err)
 	}
 
-	counts, total := map[string]int{}, 0
+	counts := map[string]int{}
+	total := 0
 	readTopic(t, b.addr, "counts", func(r *kgo.Record) {
 		if r.Attrs.IsControl() {
 			return

@@ -17,7 +17,10 @@ import (
 func TestGroup(t *testing.T) {
 	fullOnly(t)
 	b := newBroker(t)
-	const parts, each = 3, 20
+	const (
+		parts = 3
+		each  = 20
+	)
 	b.createTopic(t, "shared", parts)
 	cl := newClient(t, b.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
@@ -27,7 +30,8 @@ func TestGroup(t *testing.T) {
 	for i := range 3 * each {
 		value := fmt.Sprintf("value %02d", i)
 		want = append(want, value)
-		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "shared", Partition: int32(i % parts), Value: []byte(value)}).FirstErr(); err != nil {
+		err := cl.ProduceSync(ctx, &kgo.Record{Topic: "shared", Partition: int32(i % parts), Value: []byte(value)}).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -45,7 +49,8 @@ func TestGroup(t *testing.T) {
 			got = append(got, strings.Split(strings.TrimSpace(out), "\n")...)
 		})
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the group read %d values: %q", len(got), got)
 	}
 	eventually(t, time.Minute, func() error { // the last member does not wait for its LeaveGroup response

@@ -20,8 +20,11 @@ func TestGroupProtocolsThatAreOff(t *testing.T) {
 			b.createTopic(t, "t", 1)
 			fmt.Fprintf(&told, "%s:\n%s", protocols, groupProtocols(t, b))
 			if protocols == "classic,consumer" {
-				req, f := kmsg.NewPtrUpdateFeaturesRequest(), kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-				f.Feature, f.MaxVersionLevel, f.UpgradeType = "group.version", 0, 2
+				req := kmsg.NewPtrUpdateFeaturesRequest()
+				f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
+				f.Feature = "group.version"
+				f.MaxVersionLevel = 0
+				f.UpgradeType = 2
 				req.FeatureUpdates = append(req.FeatureUpdates, f)
 				if err := kerrOf(ask[*kmsg.UpdateFeaturesResponse](t, b, req).ErrorCode); err != nil {
 					t.Fatal(err)
@@ -44,7 +47,8 @@ func TestGroupProtocolsThatAreOff(t *testing.T) {
 
 func apiVersions() *kmsg.ApiVersionsRequest {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "compat", "1"
+	req.ClientSoftwareName = "compat"
+	req.ClientSoftwareVersion = "1"
 	return req
 }
 
@@ -65,9 +69,13 @@ func groupProtocols(t *testing.T, b *broker) string {
 	for _, g := range c.ask(describe).(*kmsg.ConsumerGroupDescribeResponse).Groups {
 		fmt.Fprintf(&c.told, "ConsumerGroupDescribe of %s: %v %q %d\n", g.Group, kerrOf(g.ErrorCode), text(g.ErrorMessage), g.AuthorizedOperations)
 	}
-	join, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
+	join := kmsg.NewPtrJoinGroupRequest()
+	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = "range"
-	join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = "old", 10000, 10000, "consumer"
+	join.Group = "old"
+	join.SessionTimeoutMillis = 10000
+	join.RebalanceTimeoutMillis = 10000
+	join.ProtocolType = "consumer"
 	join.Protocols = append(join.Protocols, p)
 	fmt.Fprintf(&c.told, "JoinGroup: %v\n", kerrOf(c.code(join)))
 	return c.told.String()

@@ -92,7 +92,8 @@ func observe(t *testing.T, b *broker, httpAddr string) footprint {
 	for range 10 {
 		time.Sleep(100 * time.Millisecond)
 		sockets, children := socketsAndChildren(b.pid())
-		f.sockets, f.children = sockets, max(f.children, children)
+		f.sockets = sockets
+		f.children = max(f.children, children)
 	}
 	b.signal(syscall.SIGQUIT)
 	<-b.done

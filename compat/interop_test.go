@@ -216,7 +216,9 @@ func (r *repeated) again(t *testing.T, b *broker) int64 {
 	cl := newClient(t, b.addr)
 	defer cl.Close()
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = 9, -1, 10000
+	req.Version = 9
+	req.Acks = -1
+	req.TimeoutMillis = 10000
 	topic := kmsg.NewProduceRequestTopic()
 	topic.Topic = r.topic
 	topic.Partitions = []kmsg.ProduceRequestTopicPartition{{Records: r.batch}}
@@ -385,11 +387,13 @@ func awaitCompaction(t *testing.T, b *broker) {
 		alterTopic(t, b, topic, "min.cleanable.dirty.ratio", "1.0")
 	}
 	// A compaction may still be running.
-	last, same := "", 0
+	last := ""
+	same := 0
 	eventually(t, time.Minute, func() error {
 		now := fmt.Sprint(len(readPartition(t, b, "compacted")), len(readPartition(t, b, "compacted-deleted")))
 		if now != last {
-			last, same = now, 0
+			last = now
+			same = 0
 		}
 		if same++; same < 30 {
 			return errors.New("it may still change")
@@ -580,7 +584,8 @@ func writeMore(t *testing.T, b *broker, life int) {
 	if b.offers(t, kmsg.EndTxn) {
 		if life == 1 {
 			adm := kadm.NewClient(cl)
-			if topics, err := adm.ListTopics(context.Background(), "transactions"); err != nil || !topics.Has("transactions") || topics["transactions"].Err != nil {
+			topics, err := adm.ListTopics(context.Background(), "transactions")
+			if err != nil || !topics.Has("transactions") || topics["transactions"].Err != nil {
 				fillTransactions(t, b)
 			}
 		}

@@ -29,7 +29,8 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	for _, via := range []*broker{home, guest} {
 		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
-			if err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr(); err != nil {
+			err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr()
+			if err != nil {
 				t.Fatalf("partition %d by way of %s: %v", p, via.kind, err)
 			}
 		}
@@ -56,7 +57,8 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	for i := range 60 { // write enough metadata records to trigger snapshots
 		home.createTopic(t, fmt.Sprintf("filler-%d", i), 20)
 	}
-	if names, err := filepath.Glob(filepath.Join(home.data(), "__cluster_metadata-0", "*.checkpoint")); err != nil || len(names) == 0 {
+	names, err := filepath.Glob(filepath.Join(home.data(), "__cluster_metadata-0", "*.checkpoint"))
+	if err != nil || len(names) == 0 {
 		t.Fatalf("no snapshot was made: %v, %v", names, err)
 	}
 	if start := logStart(t, home); start == 0 {
@@ -115,7 +117,9 @@ func (b *broker) create(t *testing.T, name string, assignment ...[]int32) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 30000
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
+	topic.Topic = name
+	topic.NumPartitions = -1
+	topic.ReplicationFactor = -1
 	want := map[int32]int32{}
 	for i, replicas := range assignment {
 		want[int32(i)] = replicas[0]
@@ -181,9 +185,12 @@ func logStart(t *testing.T, b *broker) int64 {
 	s := p.side("")
 	defer s.close()
 	req := kmsg.NewPtrFetchRequest()
-	topic, part := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	part.CurrentLeaderEpoch, part.LastFetchedEpoch = 1, 0
-	topic.TopicID, topic.Partitions = [16]byte{15: 1}, append(topic.Partitions, part)
+	topic := kmsg.NewFetchRequestTopic()
+	part := kmsg.NewFetchRequestTopicPartition()
+	part.CurrentLeaderEpoch = 1
+	part.LastFetchedEpoch = 0
+	topic.TopicID = [16]byte{15: 1}
+	topic.Partitions = append(topic.Partitions, part)
 	req.Topics = append(req.Topics, topic)
 	resp := kmsg.NewPtrFetchResponse()
 	if err := s.roundTrip("controller", 18, req, resp); err != nil {
@@ -223,18 +230,22 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 		if turn > 0 { // the preferred replica is the first
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.TimeoutMillis = 30000
-			rt, rp := kmsg.NewAlterPartitionAssignmentsRequestTopic(), kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
+			rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 			rp.Replicas = replicas
-			rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
+			rt.Topic = topic
+			rt.Partitions = append(rt.Partitions, rp)
 			req.Topics = append(req.Topics, rt)
-			if resp := ask[*kmsg.AlterPartitionAssignmentsResponse](t, home, req); resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			resp := ask[*kmsg.AlterPartitionAssignmentsResponse](t, home, req)
+			if resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				t.Fatalf("turn %d: %+v", turn, resp)
 			}
 			eventually(t, 30*time.Second, func() error {
 				elect := kmsg.NewPtrElectLeadersRequest()
 				elect.TimeoutMillis = 30000
 				et := kmsg.NewElectLeadersRequestTopic()
-				et.Topic, et.Partitions = topic, []int32{0}
+				et.Topic = topic
+				et.Partitions = []int32{0}
 				elect.Topics = append(elect.Topics, et)
 				ask[*kmsg.ElectLeadersResponse](t, home, elect)
 				return leaders(guest, topic, map[int32]int32{0: replicas[0]})
@@ -243,7 +254,8 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 		for _, via := range []*broker{home, guest} {
 			cl := newClient(t, via.addr, kgo.DefaultProduceTopic(topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 			for range 20 {
-				if err := cl.ProduceSync(t.Context(), &kgo.Record{Value: fmt.Appendf(nil, "%d", written)}).FirstErr(); err != nil {
+				err := cl.ProduceSync(t.Context(), &kgo.Record{Value: fmt.Appendf(nil, "%d", written)}).FirstErr()
+				if err != nil {
 					t.Fatalf("turn %d by way of %s: %v", turn, via.kind, err)
 				}
 				written++
@@ -282,7 +294,8 @@ func joinKafka(t *testing.T, home *broker) {
 	for _, via := range []*broker{home, guest} {
 		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
-			if err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr(); err != nil {
+			err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr()
+			if err != nil {
 				t.Fatalf("partition %d by way of %s: %v", p, via.kind, err)
 			}
 		}
@@ -313,14 +326,16 @@ func forwardedVersionsMatch(t *testing.T, home, guest *broker) {
 	t.Helper()
 	newest := func(b *broker) map[kmsg.Key]int16 {
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "compat", "1"
+		req.ClientSoftwareName = "compat"
+		req.ClientSoftwareVersion = "1"
 		out := map[kmsg.Key]int16{}
 		for _, k := range ask[*kmsg.ApiVersionsResponse](t, b, req).ApiKeys {
 			out[kmsg.Key(k.ApiKey)] = k.MaxVersion + 1 // 0 means not advertised
 		}
 		return out
 	}
-	want, got := newest(home), newest(guest)
+	want := newest(home)
+	got := newest(guest)
 	for _, key := range []kmsg.Key{kmsg.CreateTopics, kmsg.UpdateFeatures, kmsg.AlterPartitionAssignments, kmsg.AddRaftVoter, kmsg.UnregisterController} {
 		if got[key] != want[key] {
 			t.Errorf("%s: the guest offers up to version %d, Apache Kafka up to %d", key.Name(), got[key]-1, want[key]-1)
@@ -333,7 +348,10 @@ func forwardedVersionsMatch(t *testing.T, home, guest *broker) {
 // travel in both directions.
 func commitAcross(t *testing.T, guest *broker) {
 	t.Helper()
-	const topic, transactions = "across", 8
+	const (
+		topic        = "across"
+		transactions = 8
+	)
 	guest.create(t, topic, []int32{2}, []int32{1})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -353,7 +371,8 @@ func commitAcross(t *testing.T, guest *broker) {
 			t.Fatalf("transaction %s: %v", id, err)
 		}
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.CoordinatorType, find.CoordinatorKeys = 1, []string{id}
+		find.CoordinatorType = 1
+		find.CoordinatorKeys = []string{id}
 		coordinators[ask[*kmsg.FindCoordinatorResponse](t, guest, find).Coordinators[0].NodeID] = true
 	}
 	if !coordinators[1] || !coordinators[2] {

@@ -47,7 +47,8 @@ type jvm struct {
 // of returns the JVM for a class path, starting it on first use.
 func (js *jvms) of(t *testing.T, path string) *jvm {
 	t.Helper()
-	java, javac := java(t), need(t, "javac")
+	java := java(t)
+	javac := need(t, "javac")
 	js.mu.Lock()
 	start, ok := js.started[path]
 	if !ok {
@@ -174,7 +175,8 @@ func (c javaClass) callAlone(t *testing.T, stdin string, out, err io.Writer, arg
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	dieWithParent(cmd)
-	cmd.Stdout, cmd.Stderr = out, err
+	cmd.Stdout = out
+	cmd.Stderr = err
 	if stdin != "" {
 		in, e := os.Open(stdin)
 		if e != nil {

@@ -17,7 +17,8 @@ import (
 
 // kcatCan tests kcat's features and records the results for the installed version.
 func kcatCan(t *testing.T, b *broker) {
-	kcat, all := need(t, "kcat"), libraries()
+	kcat := need(t, "kcat")
+	all := libraries()
 	l := all[slices.IndexFunc(all, func(l library) bool { return l.clientDriver == nil })]
 	if found := versionOfKcat.FindStringSubmatch(output(t, kcat, "-V")); found != nil {
 		l.version = found[1] // results for a version that has no row in the client table are ignored
@@ -106,9 +107,11 @@ func kcatTransactions(t *testing.T, b *broker, kcat string, l library) {
 		output(t, kcat, "-P", "-b", b.addr, "-t", "kcat-paid", "-X", "transactional.id=kcat", "-l", textFile(t, "one\ntwo\n"))
 		return difference(read("read_committed"), "one\ntwo\n")
 	})
-	cl, ctx := newClient(t, b.addr, kgo.TransactionalID("kcat-rival"), kgo.DefaultProduceTopic("kcat-paid")), context.Background()
+	cl := newClient(t, b.addr, kgo.TransactionalID("kcat-rival"), kgo.DefaultProduceTopic("kcat-paid"))
+	ctx := context.Background()
 	defer cl.Close()
-	if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(ctx, kgo.StringRecord("never")).FirstErr(), cl.EndTransaction(ctx, kgo.TryAbort)); err != nil {
+	err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(ctx, kgo.StringRecord("never")).FirstErr(), cl.EndTransaction(ctx, kgo.TryAbort))
+	if err != nil {
 		t.Fatal(err)
 	}
 	l.try(t, committed, func() string {
@@ -131,7 +134,9 @@ func kcatLines(t *testing.T, b *broker, kcat string) {
 			t.Errorf("%s, %s", topic, d)
 		}
 	}
-	if got, want := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n"), "4000 33\n4001 34\n"; got != want {
+	got := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n")
+	want := "4000 33\n4001 34\n"
+	if got != want {
 		t.Errorf("from the middle: %q, want %q", got, want)
 	}
 	if got, want := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-none", "-p", "0", "-o", "-3", "-e", "-f", "%o\n"), "4997\n4998\n4999\n"; got != want {

@@ -41,7 +41,8 @@ func (k *kdc) must(t *testing.T, args ...string) string {
 
 // newKDC starts a KDC and writes NAME.keytab for each principal NAME or NAME/host.
 func newKDC(t *testing.T, principals ...string) *kdc {
-	server, addr := need(t, "krb5kdc"), freeAddr(t)
+	server := need(t, "krb5kdc")
+	addr := freeAddr(t)
 	k := &kdc{dir: t.TempDir()}
 	k.env = []string{
 		"KRB5CCNAME=FILE:" + k.path("cache"),
@@ -105,7 +106,8 @@ func TestKerberos(t *testing.T) {
 	k := newKDC(t, "kafka/localhost", "Alice", "bob")
 	jaas := "-Djava.security.auth.login.config=" + k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")
 	krb5 := "-Djava.security.krb5.conf=" + k.path("krb5.conf")
-	ottla, alice := program(t), k.client(t, "Alice")
+	ottla := program(t)
+	alice := k.client(t, "Alice")
 	controllers := []string{onLocalhost(t), onLocalhost(t)}
 	var b *broker
 	for id := range controllers {
@@ -126,7 +128,8 @@ func TestKerberos(t *testing.T) {
 			t.Errorf("kcat consumed %q", out)
 		}
 		cache := k.write(t, "cache.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n")
-		if out := k.must(t, ottla, "consume", "t", "--end", "-b", b.addr, "--command-config", cache); !strings.Contains(out, "from kcat") {
+		out := k.must(t, ottla, "consume", "t", "--end", "-b", b.addr, "--command-config", cache)
+		if !strings.Contains(out, "from kcat") {
 			t.Errorf("with the ticket cache, ottla consumed %q", out)
 		}
 	})

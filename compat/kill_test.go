@@ -31,7 +31,8 @@ type ledger struct {
 func newLedger(topic string, once bool) *ledger {
 	l := &ledger{topic: topic, once: once}
 	for p := range killPartitions {
-		l.acked[p], l.read[p] = map[int64]int64{}, map[int64]uint64{}
+		l.acked[p] = map[int64]int64{}
+		l.read[p] = map[int64]uint64{}
 	}
 	return l
 }

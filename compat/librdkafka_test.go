@@ -43,7 +43,8 @@ func TestLibrdkafka(t *testing.T) {
 		return append(os.Environ(), "RDKAFKA_TEST_CONF="+conf, "TEST_KAFKA_VERSION=4.0.0", "CLUSTER_VERSION=4.0.0",
 			"BROKERS="+addrs[0], "KAFKA_PATH="+tools, "LD_LIBRARY_PATH=../src:../src-cpp")
 	}
-	against, againstStrict := env(nodes...), env(strict)
+	against := env(nodes...)
+	againstStrict := env(strict)
 
 	ended := map[string][]string{}
 	for _, number := range librdkafkaTests(t, dir) {

@@ -173,7 +173,8 @@ func idleMemory(t *testing.T, b *broker) int64 {
 	for calm := 0; calm < 3; {
 		<-tick.C
 		now := resident(t, status)
-		if calm++; now < last*99/100 {
+		calm++
+		if now < last*99/100 {
 			calm = 0
 		}
 		last = now

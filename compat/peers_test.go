@@ -119,7 +119,8 @@ func readTopic(t *testing.T, addr, topic string, yield func(*kgo.Record), opts .
 	left := map[int32]int64{}
 	for p, end := range ends {
 		if end > 0 {
-			from[p], left[p] = kgo.NewOffset().AtStart(), end
+			from[p] = kgo.NewOffset().AtStart()
+			left[p] = end
 		}
 	}
 	cl := newClient(t, addr, append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}), kgo.FetchMaxWait(100*time.Millisecond))...)
@@ -176,7 +177,8 @@ func listEnds(ctx context.Context, cl *kgo.Client, topic string) (map[int32]int6
 	lt.Topic = topic
 	for _, p := range resp.Topics[0].Partitions {
 		lp := kmsg.NewListOffsetsRequestTopicPartition()
-		lp.Partition, lp.Timestamp = p.Partition, -1
+		lp.Partition = p.Partition
+		lp.Timestamp = -1
 		lt.Partitions = append(lt.Partitions, lp)
 	}
 	req.Topics = append(req.Topics, lt)

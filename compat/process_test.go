@@ -31,7 +31,8 @@ func launch(t *testing.T, log string, name string, args ...string) *process {
 	}
 	defer out.Close() // the child has its own descriptor
 	p := &process{cmd: exec.Command(name, args...), log: log, done: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = out, out
+	p.cmd.Stdout = out
+	p.cmd.Stderr = out
 	dieWithParent(p.cmd)
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -167,7 +168,8 @@ func tryFor(limit time.Duration, name string, args ...string) (string, error) {
 	cmd.WaitDelay = 5 * time.Second // child processes may keep the output pipes open
 	dieWithParent(cmd)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		said := strings.TrimSpace(stderr.String() + stdout.String())
 		return stdout.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(name), strings.Join(args, " "), err, said[max(0, len(said)-4000):])

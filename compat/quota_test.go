@@ -32,7 +32,8 @@ import (
 func newGuarded(t *testing.T, kind string) *peerBroker {
 	t.Helper()
 	b := &broker{kind: kind, addr: freeAddr(t), dir: t.TempDir()}
-	login, controller := freeAddr(t), freeAddr(t)
+	login := freeAddr(t)
+	controller := freeAddr(t)
 	text := strings.Join([]string{
 		"process.roles=broker,controller", "node.id=1", dynamicQuorum + controller, "controller.listener.names=CONTROLLER",
 		"listeners=PLAINTEXT://" + b.addr + ",LOGIN://" + login + ",CONTROLLER://" + controller,
@@ -78,7 +79,8 @@ func TestSecurityTools(t *testing.T) {
 			`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";`+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		acls, config := "AclCommand --bootstrap-server $login --command-config "+admin, "ConfigCommand --bootstrap-server $login --command-config "+admin
+		acls := "AclCommand --bootstrap-server $login --command-config " + admin
+		config := "ConfigCommand --bootstrap-server $login --command-config " + admin
 		tokens := "DelegationTokenCommand --bootstrap-server $login --command-config " + admin
 		for _, command := range []string{
 			acls + " --add --allow-principal User:shop --producer --topic sales --idempotent",
@@ -117,7 +119,8 @@ func TestSecurityTools(t *testing.T) {
 		t.Run("tokens of "+p.kind, p.tokensLogIn)
 	}
 	t.Run("tokens for another", func(t *testing.T) {
-		kafka, ottla := peers[0].tokensForAnother(t), peers[1].tokensForAnother(t)
+		kafka := peers[0].tokensForAnother(t)
+		ottla := peers[1].tokensForAnother(t)
 		if d := difference(ottla, kafka); d != "" {
 			t.Errorf("%s\nKafka:\n%s", d, kafka)
 		}
@@ -160,7 +163,8 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	admin, alice := p.admin(t), p.logIn(t, plain.Auth{User: "alice", Pass: "wonder"}.AsMechanism())
+	admin := p.admin(t)
+	alice := p.logIn(t, plain.Auth{User: "alice", Pass: "wonder"}.AsMechanism())
 	var told strings.Builder
 	ask := func(cl *kgo.Client, req kmsg.Request) kmsg.Response {
 		resp, err := cl.Request(ctx, req)
@@ -171,7 +175,8 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	}
 	create := func(cl *kgo.Client) *kmsg.CreateDelegationTokenResponse {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
-		req.OwnerPrincipalType, req.OwnerPrincipalName = kmsg.StringPtr("User"), kmsg.StringPtr("bob")
+		req.OwnerPrincipalType = kmsg.StringPtr("User")
+		req.OwnerPrincipalName = kmsg.StringPtr("bob")
 		return ask(cl, req).(*kmsg.CreateDelegationTokenResponse)
 	}
 	allow := func(op kmsg.ACLOperation) {
@@ -215,8 +220,12 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	create(admin)
 	until(admin, "bob by admin, bob by alice")
 	fmt.Fprintf(&told, "create: %s by %s\n%s%s%s", made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice), describe(alice, "bob"), describe(alice, "alice"))
-	renew, expire := kmsg.NewPtrRenewDelegationTokenRequest(), kmsg.NewPtrExpireDelegationTokenRequest()
-	renew.HMAC, renew.RenewTimeMillis, expire.HMAC, expire.ExpiryPeriodMillis = made.HMAC, -1, made.HMAC, -1
+	renew := kmsg.NewPtrRenewDelegationTokenRequest()
+	expire := kmsg.NewPtrExpireDelegationTokenRequest()
+	renew.HMAC = made.HMAC
+	renew.RenewTimeMillis = -1
+	expire.HMAC = made.HMAC
+	expire.ExpiryPeriodMillis = -1
 	fmt.Fprintf(&told, "renew: error %d\n", ask(alice, renew).(*kmsg.RenewDelegationTokenResponse).ErrorCode)
 	fmt.Fprintf(&told, "expire: error %d\n", ask(alice, expire).(*kmsg.ExpireDelegationTokenResponse).ErrorCode)
 	allow(kmsg.ACLOperationDescribeTokens)
@@ -266,11 +275,14 @@ func compareThrottling(t *testing.T, peers [2]*peerBroker) {
 		// least and most bound the extra time that Kafka took, compared with Ottla, between its
 		// first request and computing this throttle time. Kafka's throttle time may be shorter by
 		// that amount.
-		o, k0, o0 := told[1][i], told[0][0], told[1][0]
+		o := told[1][i]
+		k0 := told[0][0]
+		o0 := told[1][0]
 		least := k.asked.Sub(k0.heard) - o.heard.Sub(o0.asked)
 		most := k.heard.Sub(k0.asked) - o.asked.Sub(o0.heard)
 		const near = 300 * time.Millisecond
-		if d := k.told - o.told; k.code != o.code || (k.told == 0) != (o.told == 0) || d < min(0, -most)-near || d > max(0, -least)+near {
+		d := k.told - o.told
+		if k.code != o.code || (k.told == 0) != (o.told == 0) || d < min(0, -most)-near || d > max(0, -least)+near {
 			t.Errorf("wait %d is %v for Kafka, %v for Ottla", i, k, o)
 		}
 	}
@@ -299,8 +311,11 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 	}
 	create := kmsg.NewPtrCreateTopicsRequest()
 	ct := kmsg.NewCreateTopicsRequestTopic()
-	ct.Topic, ct.NumPartitions, ct.ReplicationFactor = "quota", 1, 1
-	create.Topics, create.TimeoutMillis = append(create.Topics, ct), 10000
+	ct.Topic = "quota"
+	ct.NumPartitions = 1
+	ct.ReplicationFactor = 1
+	create.Topics = append(create.Topics, ct)
+	create.TimeoutMillis = 10000
 	made := kmsg.NewPtrCreateTopicsResponse()
 	ask(7, create, made)
 	limit := kmsg.NewPtrAlterClientQuotasRequest()
@@ -339,25 +354,31 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 		all = append(all, wait{time.Duration(millis) * time.Millisecond, code, asked, time.Now()})
 	}
 	for range 2 {
-		req, resp := kmsg.NewPtrProduceRequest(), kmsg.NewPtrProduceResponse()
-		req.Acks, req.TimeoutMillis = -1, 10000
+		req := kmsg.NewPtrProduceRequest()
+		resp := kmsg.NewPtrProduceResponse()
+		req.Acks = -1
+		req.TimeoutMillis = 10000
 		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "quota", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
 		ask(9, req, resp)
 		tell(resp.ThrottleMillis, 0)
 	}
 	for range 3 {
-		req, resp := kmsg.NewPtrFetchRequest(), kmsg.NewPtrFetchResponse()
-		req.MaxBytes, req.SessionEpoch = 1<<20, -1
+		req := kmsg.NewPtrFetchRequest()
+		resp := kmsg.NewPtrFetchResponse()
+		req.MaxBytes = 1 << 20
+		req.SessionEpoch = -1
 		ft := kmsg.NewFetchRequestTopic()
 		fp := kmsg.NewFetchRequestTopicPartition()
 		fp.PartitionMaxBytes = 100_000 // one batch, so that Kafka returns no partial batch after it
-		ft.Topic, ft.Partitions = "quota", append(ft.Partitions, fp)
+		ft.Topic = "quota"
+		ft.Partitions = append(ft.Partitions, fp)
 		req.Topics = append(req.Topics, ft)
 		ask(12, req, resp)
 		tell(resp.ThrottleMillis, 0)
 	}
 	for _, name := range []string{"quota-a", "quota-b"} { // the first topic exceeds the partition mutation quota by 8, so the second is rejected
-		create.Topics[0].Topic, create.Topics[0].NumPartitions = name, 30
+		create.Topics[0].Topic = name
+		create.Topics[0].NumPartitions = 30
 		resp := kmsg.NewPtrCreateTopicsResponse()
 		ask(7, create, resp)
 		tell(resp.ThrottleMillis, resp.Topics[0].ErrorCode)

@@ -104,13 +104,15 @@ func realText(t *testing.T, n int64) (files []string, want string) {
 		}
 		defer f.Close()
 		files = append(files, f.Name())
-		w.sums, w.outs = append(w.sums, newSum()), append(w.outs, bufio.NewWriterSize(f, 1<<20))
+		w.sums = append(w.sums, newSum())
+		w.outs = append(w.outs, bufio.NewWriterSize(f, 1<<20))
 	}
 	roots := textRoots(t)
 	var distinct int64
 	for pass := 1; w.total < n; pass++ {
 		before := w.total
-		w.prefix, w.seen = "", map[[32]byte]bool{}
+		w.prefix = ""
+		w.seen = map[[32]byte]bool{}
 		if pass > 1 {
 			w.prefix = fmt.Sprintf("pass %d: ", pass)
 		}

@@ -124,7 +124,8 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 		var failed [2]bool
 		for i, runTool := range []func(*testing.T, string, []string) (string, error){runKafkasTool, runOttlasTool} {
 			text, err := runTool(t, input, strings.Fields(strings.Replace(command, "$B", "--bootstrap-server "+brokers[i].addr, 1)))
-			out[i], failed[i] = comparableOutput(command, strings.ReplaceAll(text, brokers[i].addr[strings.Index(brokers[i].addr, ":")+1:], "(port)")), err != nil
+			out[i] = comparableOutput(command, strings.ReplaceAll(text, brokers[i].addr[strings.Index(brokers[i].addr, ":")+1:], "(port)"))
+			failed[i] = err != nil
 		}
 		if d := difference(out[1], out[0]); d != "" {
 			t.Errorf("%s: %s", command, d)

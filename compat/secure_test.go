@@ -46,7 +46,8 @@ func newSecureBroker(t *testing.T) *secureBroker {
 	output(t, program(t), "tls", "init", s.tls, "--node", "node=localhost,127.0.0.1", "--client", "alice")
 	output(t, program(t), "tls", "init", s.tls+"-other", "--node", "node=localhost,127.0.0.1", "--client", "mallory")
 	s.issueTokens(t)
-	listeners, protocols := "", ""
+	listeners := ""
+	protocols := ""
 	for _, l := range []struct{ name, protocol string }{{"PLAINTEXT", "PLAINTEXT"}, {"CONTROLLER", "PLAINTEXT"}, {"LOGIN", "SASL_PLAINTEXT"}, {"SECRET", "SASL_SSL"}, {"MUTUAL", "SSL"}} {
 		s.addrs[l.name] = freeAddr(t)
 		listeners += "," + l.name + "://" + s.addrs[l.name]
@@ -75,7 +76,10 @@ func newSecureBroker(t *testing.T) *secureBroker {
 	for i, m := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 		u := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()
-		u.Name, u.Mechanism, u.Iterations, u.Salt = "alice", int8(i+1), 8192, sasl.NewSalt()
+		u.Name = "alice"
+		u.Mechanism = int8(i + 1)
+		u.Iterations = 8192
+		u.Salt = sasl.NewSalt()
 		u.SaltedPassword = sasl.SaltedPassword(m, "wonder land", u.Salt, 8192)
 		req.Upsertions = append(req.Upsertions, u)
 		resp, err := req.RequestWith(context.Background(), cl)
@@ -211,7 +215,8 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 				var args []string
 				var want strings.Builder
 				for _, w := range s.authCases(c.name) {
-					if kind, _, _ := strings.Cut(strings.TrimPrefix(w.name, c.name+"-"), "-"); strings.Contains(c.without, kind) {
+					kind, _, _ := strings.Cut(strings.TrimPrefix(w.name, c.name+"-"), "-")
+					if strings.Contains(c.without, kind) {
 						continue
 					}
 					s.topicFor(t, w)
@@ -230,7 +235,8 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 		group.run("franz-go", func(t *testing.T) {
 			for _, w := range s.authCases("franz-go") {
 				s.topicFor(t, w)
-				err, got := franzSecure(t, w.args), "ok"
+				err := franzSecure(t, w.args)
+				got := "ok"
 				switch {
 				case errors.Is(err, kerr.TopicAuthorizationFailed):
 					got = "denied"
@@ -258,7 +264,8 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 	}
 	for result, want := range map[string]func(float64) bool{"success": func(n float64) bool { return n > 20 }, "failure": func(n float64) bool { return n > 5 }} {
 		allWaysRan := !testing.Short() && os.Getenv("OTTLA_COMPAT_MISSING") == ""
-		if n := s.metric(t, `ottla_logins_total{listener="SECRET",result="`+result+`"}`); n == 0 || allWaysRan && !want(n) {
+		n := s.metric(t, `ottla_logins_total{listener="SECRET",result="`+result+`"}`)
+		if n == 0 || allWaysRan && !want(n) {
 			t.Errorf("%s: %v", result, n)
 		}
 	}

@@ -71,7 +71,8 @@ func (q *shareQueue) produce(values string) {
 func (q *shareQueue) consume(client clientDriver, want string) {
 	q.Helper()
 	got := strings.Fields(client.run(q.T, q.addr, q.name, q.name, strconv.Itoa(len(strings.Fields(want)))))
-	if slices.Sort(got); strings.Join(got, " ") != want {
+	slices.Sort(got)
+	if strings.Join(got, " ") != want {
 		q.Fatalf("got the deliveries %q, want %s", got, want)
 	}
 }
@@ -169,7 +170,8 @@ func (q *shareQueue) leaveUnfinished(b *broker, first int64) {
 		if err := conn.roundTrip("broker", 2, req, resp); err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].AcknowledgeErrorCode != 0 {
 			q.Fatalf("%+v, %v", resp, err)
 		}
-		req.ShareSessionEpoch, req.MaxRecords = 1, 0
+		req.ShareSessionEpoch = 1
+		req.MaxRecords = 0
 		req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{FirstOffset: first, LastOffset: first + 2, AcknowledgeTypes: []int8{1, 2, 1}}}
 	}
 }
@@ -182,7 +184,8 @@ func TestInteropShareGroup(t *testing.T) {
 		t.Skip("it runs both brokers already")
 	}
 	b := newBrokerOf(t, "kafka", "share.coordinator.state.topic.num.partitions=2", "share.coordinator.snapshot.update.records.per.snapshot=2")
-	q, client := b.shareQueue(t, "jobs"), newestJava().class(t, "Share")
+	q := b.shareQueue(t, "jobs")
+	client := newestJava().class(t, "Share")
 	q.produce("a reject")
 	q.consume(client, "a/1 reject/1")
 	letters := [][4]string{{"reject", "1", "1", rejected}}
@@ -213,7 +216,8 @@ type shareLedger struct {
 func (l *shareLedger) work(ctx context.Context, cl *kgo.Client) {
 	for ctx.Err() == nil {
 		for r := range cl.PollFetches(ctx).RecordsAll() {
-			value, outcome := string(r.Value), kgo.AckAccept
+			value := string(r.Value)
+			outcome := kgo.AckAccept
 			if strings.HasSuffix(value, "00") {
 				outcome = kgo.AckReject
 			} else if strings.HasSuffix(value, "01") {
@@ -240,7 +244,8 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	}
 	nodes := newCluster(t, 3, "share.coordinator.state.topic.num.partitions=3", "share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2",
 		"group.share.record.lock.duration.ms=3000", "group.share.min.record.lock.duration.ms=3000")
-	rng, topics := rand.New(rand.NewPCG(faultSeed(t), 0)), []string{"jobs", "dlq.jobs"}
+	rng := rand.New(rand.NewPCG(faultSeed(t), 0))
+	topics := []string{"jobs", "dlq.jobs"}
 	for _, topic := range topics {
 		replicated(t, nodes, topic, 3)
 	}
@@ -290,17 +295,21 @@ func (l *shareLedger) check(q *shareQueue) {
 	if err != nil {
 		q.Fatal(err)
 	}
-	dead, records, most := map[string]bool{}, 0, 0
+	dead := map[string]bool{}
+	records := 0
+	most := 0
 	readTopic(q.T, q.addr, "dlq."+q.name, func(r *kgo.Record) { dead[string(r.Value)] = true })
 	readTopic(q.T, q.addr, q.name, func(r *kgo.Record) {
-		value, changes := string(r.Value), int(details[q.name].Partitions[r.Partition].LeaderEpoch)
+		value := string(r.Value)
+		changes := int(details[q.name].Partitions[r.Partition].LeaderEpoch)
 		if !l.accepted[value] && !dead[value] {
 			q.Errorf("record %s was neither accepted nor dead-lettered, after %d deliveries", value, l.deliveries[value])
 		}
 		if l.deliveries[value] > shareLimit+changes {
 			q.Errorf("record %s was delivered %d times, with %d leader changes", value, l.deliveries[value], changes)
 		}
-		records, most = records+1, max(most, l.deliveries[value])
+		records = records + 1
+		most = max(most, l.deliveries[value])
 	})
 	q.Logf("%d records, %d deliveries (at most %d of one), %d dead letters", records, l.total.Load(), most, len(dead))
 }
@@ -318,10 +327,13 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	launchAll(t, nodes)
 	cl := newClient(t, nodes[0].addr, seeds(nodes))
 	defer cl.Close()
-	name, tries := "", 0
+	name := ""
+	tries := 0
 	eventually(t, time.Minute, func() error { // the group's coordinator must be an upgraded node
-		name, tries = fmt.Sprint("jobs", tries), tries+1
-		if at := kadm.NewClient(cl).FindGroupCoordinators(t.Context(), name)[name]; at.Err != nil || strings.HasSuffix(old.addr, fmt.Sprint(":", at.Port)) {
+		name = fmt.Sprint("jobs", tries)
+		tries = tries + 1
+		at := kadm.NewClient(cl).FindGroupCoordinators(t.Context(), name)[name]
+		if at.Err != nil || strings.HasSuffix(old.addr, fmt.Sprint(":", at.Port)) {
 			return fmt.Errorf("the coordinator is %+v", at)
 		}
 		return nil
@@ -350,7 +362,8 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	eventually(t, 2*time.Minute, q.finished)
 	stop()
 	workers.Wait()
-	if letters := endOffsets(t, q.addr, "dlq."+name); !l.accepted["d"] || l.deliveries["a"] < 100 || letters[0]+letters[1]+letters[2] < 2 {
+	letters := endOffsets(t, q.addr, "dlq."+name)
+	if !l.accepted["d"] || l.deliveries["a"] < 100 || letters[0]+letters[1]+letters[2] < 2 {
 		t.Errorf("deliveries %v, dead letters %v", l.deliveries, letters)
 	}
 }

@@ -152,7 +152,8 @@ func renderTable(cells map[string]map[feature]string) string {
 			if note := l.notes[f] + l.fails[f]; note != "" {
 				i := slices.Index(notes, note)
 				if i < 0 {
-					i, notes = len(notes), append(notes, note)
+					i = len(notes)
+					notes = append(notes, note)
 				}
 				cell += fmt.Sprintf(" <sup>%d</sup>", i+1)
 			}

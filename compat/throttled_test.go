@@ -20,7 +20,8 @@ func TestClientsKnowThatTheyAreThrottled(t *testing.T) {
 	defer cancel()
 	slow := "slow"
 	rates := []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 20000}, {Key: "consumer_byte_rate", Value: 20000}}
-	if done, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &slow}}, Ops: rates}}); err != nil || done[0].Err != nil {
+	done, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &slow}}, Ops: rates}})
+	if err != nil || done[0].Err != nil {
 		t.Fatal(done, err)
 	}
 	for name, c := range map[string]clientDriver{

@@ -28,9 +28,14 @@ func tooLarge(t *testing.T, kind string) string {
 	few := commitOf(group, "t", 1)
 	eventually(t, time.Minute, func() error { return kerrOf(c.code(few)) })
 	offset := func() string {
-		fetch, g, ft := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
-		ft.Topic, ft.Partitions = "t", []int32{0}
-		g.Group, g.MemberEpoch, g.Topics = group, -1, append(g.Topics, ft)
+		fetch := kmsg.NewPtrOffsetFetchRequest()
+		g := kmsg.NewOffsetFetchRequestGroup()
+		ft := kmsg.NewOffsetFetchRequestGroupTopic()
+		ft.Topic = "t"
+		ft.Partitions = []int32{0}
+		g.Group = group
+		g.MemberEpoch = -1
+		g.Topics = append(g.Topics, ft)
 		fetch.Groups = append(fetch.Groups, g)
 		return fmt.Sprintf("the offset is %d\n", c.ask(fetch).(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0].Offset)
 	}
@@ -41,9 +46,12 @@ func tooLarge(t *testing.T, kind string) string {
 		c.note(fmt.Sprintf("OffsetCommit, %d times", n), c.ask(many).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode)
 		c.told.WriteString(offset())
 	}
-	del, dt := kmsg.NewPtrOffsetDeleteRequest(), kmsg.NewOffsetDeleteRequestTopic()
-	dt.Topic, dt.Partitions = "t", slices.Repeat([]kmsg.OffsetDeleteRequestTopicPartition{{}}, 1000)
-	del.Group, del.Topics = group, append(del.Topics, dt)
+	del := kmsg.NewPtrOffsetDeleteRequest()
+	dt := kmsg.NewOffsetDeleteRequestTopic()
+	dt.Topic = "t"
+	dt.Partitions = slices.Repeat([]kmsg.OffsetDeleteRequestTopicPartition{{}}, 1000)
+	del.Group = group
+	del.Topics = append(del.Topics, dt)
 	deleted := c.ask(del).(*kmsg.OffsetDeleteResponse)
 	c.note("OffsetDelete, 1000 times", deleted.ErrorCode)
 	c.told.WriteString(fmt.Sprintf("%d topics answered\n", len(deleted.Topics)) + offset())
@@ -52,15 +60,24 @@ func tooLarge(t *testing.T, kind string) string {
 	c.note("AddOffsetsToTxn", c.code(offsetsTo(producer, "tx", group)))
 	for _, n := range []int{400, 1000} {
 		txn := kmsg.NewPtrTxnOffsetCommitRequest()
-		txn.TransactionalID, txn.Group, txn.ProducerID, txn.ProducerEpoch, txn.Generation = "tx", group, producer.ProducerID, producer.ProducerEpoch, -1
-		tt, tp := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		tt.Topic, tp.Offset = "t", int64(3000+n)
+		txn.TransactionalID = "tx"
+		txn.Group = group
+		txn.ProducerID = producer.ProducerID
+		txn.ProducerEpoch = producer.ProducerEpoch
+		txn.Generation = -1
+		tt := kmsg.NewTxnOffsetCommitRequestTopic()
+		tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		tt.Topic = "t"
+		tp.Offset = int64(3000 + n)
 		tt.Partitions = slices.Repeat([]kmsg.TxnOffsetCommitRequestTopicPartition{tp}, n)
 		txn.Topics = append(txn.Topics, tt)
 		c.note(fmt.Sprintf("TxnOffsetCommit, %d times", n), c.ask(txn).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode)
 	}
 	end := kmsg.NewPtrEndTxnRequest()
-	end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = "tx", producer.ProducerID, producer.ProducerEpoch, true
+	end.TransactionalID = "tx"
+	end.ProducerID = producer.ProducerID
+	end.ProducerEpoch = producer.ProducerEpoch
+	end.Commit = true
 	c.note("EndTxn", c.code(end))
 
 	wide := joinOf("wide", "m", "t")

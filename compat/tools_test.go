@@ -20,7 +20,8 @@ import (
 func TestTools(t *testing.T) {
 	fullOnly(t)
 	moves := filepath.Join(t.TempDir(), "moves.json")
-	if err := os.WriteFile(moves, []byte(`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`), 0o644); err != nil {
+	err := os.WriteFile(moves, []byte(`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`), 0o644)
+	if err != nil {
 		t.Fatal(err)
 	}
 	broken := filepath.Join(t.TempDir(), "broken.json")
@@ -137,7 +138,8 @@ func (p *peerBroker) tool(t *testing.T, command string) string {
 	words := strings.Fields(strings.NewReplacer("$broker", p.listeners["broker"], "$controller", p.listeners["controller"]).Replace(command))
 	input := ""
 	if n := len(words) - 2; n > 0 && words[n] == "<" {
-		input, words = words[n+1], words[:n]
+		input = words[n+1]
+		words = words[:n]
 	}
 	tool := kafkaTool(t, words[0])
 	if words[0] == "ConfigCommand" { // ConfigCommand is still in the broker's jar, not in the tools jar
@@ -169,7 +171,8 @@ func (p *peerBroker) tool(t *testing.T, command string) string {
 	text = logDirList.ReplaceAllStringFunc(text, sortedDirs)
 	var lines []string
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "at ") && !strings.Contains(line, " ERROR ") && !strings.Contains(line, " WARN ") {
+		line = strings.TrimSpace(line)
+		if !strings.HasPrefix(line, "at ") && !strings.Contains(line, " ERROR ") && !strings.Contains(line, " WARN ") {
 			lines = append(lines, line) // keep lines other than the tool's own stack traces and log output
 		}
 	}

@@ -19,7 +19,10 @@ import (
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t, "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
-	const parts, each = 3, 21
+	const (
+		parts = 3
+		each  = 21
+	)
 	for topic, n := range map[string]int32{"from": parts, "to": parts, "fenced": 1} {
 		b.createTopic(t, topic, n)
 	}
@@ -33,7 +36,8 @@ func TestTransactions(t *testing.T) {
 	for i := range len(copiers) * each {
 		value := fmt.Sprintf("value %03d", i)
 		want = append(want, value)
-		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "from", Partition: int32(i % parts), Value: []byte(value)}).FirstErr(); err != nil {
+		err := cl.ProduceSync(ctx, &kgo.Record{Topic: "from", Partition: int32(i % parts), Value: []byte(value)}).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -52,7 +56,8 @@ func TestTransactions(t *testing.T) {
 		_, value, _ := strings.Cut(line, " ")
 		got = append(got, value)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("%d values were copied, want %d: %q", len(got), len(want), got)
 	}
 	t.Run("read", func(t *testing.T) {
@@ -111,7 +116,8 @@ goes on: KafkaException
 `, "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if got := javaOut(t, "read", "fenced", "read_committed"); !strings.Contains(got, "of the second\n") || strings.Contains(got, "not committed") || strings.Contains(got, "too late") {
+	got := javaOut(t, "read", "fenced", "read_committed")
+	if !strings.Contains(got, "of the second\n") || strings.Contains(got, "not committed") || strings.Contains(got, "too late") {
 		t.Errorf("committed is %q", got)
 	}
 }

@@ -38,7 +38,8 @@ func oldProgram(t *testing.T) string {
 	dir := filepath.Join(run.cache, "ottla-"+commit[:12])
 	err = cached(dir, func(tmp string) error {
 		t.Logf("building %s", commit)
-		source, packed := filepath.Join(tmp, "source"), filepath.Join(tmp, "source.tar")
+		source := filepath.Join(tmp, "source")
+		packed := filepath.Join(tmp, "source.tar")
 		if _, err := git("archive", "--output", packed, commit); err != nil {
 			return err
 		}
@@ -49,7 +50,8 @@ func oldProgram(t *testing.T) string {
 			return err
 		}
 		build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(tmp, "ottla"), "./cmd/ottla")
-		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
+		build.Dir = source
+		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if text, err := build.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, text)
 		}
@@ -70,7 +72,8 @@ func levelsOf(nodes []*broker) (out []int16, err error) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "compat", "1"
+		req.ClientSoftwareName = "compat"
+		req.ClientSoftwareVersion = "1"
 		resp, err := req.RequestWith(ctx, cl)
 		cancel()
 		cl.Close()
@@ -124,7 +127,8 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	tool := &peerBroker{broker: nodes[0], cluster: kafkaCluster, listeners: map[string]string{"broker": nodes[0].addr}}
 	features := func(want int16, said string, args ...string) {
 		t.Helper()
-		tool.broker, tool.listeners["broker"] = nodes[2], nodes[2].addr
+		tool.broker = nodes[2]
+		tool.listeners["broker"] = nodes[2].addr
 		if text := tool.tool(t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " ")); !strings.Contains(text, said) {
 			t.Errorf("%v printed: %s", args, text)
 		}
@@ -152,7 +156,8 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	features(26, "was upgraded", "upgrade", "--feature", "metadata.version=26")
 	for i, b := range nodes { // change the level with one, two and three upgraded nodes
 		replace(b, "", func() { b.process.stop(t) })
-		up, down := []int16{29, 27, 28}[i], []int16{25, 26, 29}[i]
+		up := []int16{29, 27, 28}[i]
+		down := []int16{25, 26, 29}[i]
 		features(up, "was upgraded", "upgrade", "--feature", fmt.Sprint("metadata.version=", up))
 		if down < up {
 			features(down, "was downgraded", "downgrade", "--feature", fmt.Sprint("metadata.version=", down))
@@ -201,7 +206,8 @@ func TestMetadataShell(t *testing.T) {
 	defer cl.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
-	rt.Topic, req.Topics = kmsg.StringPtr("shown-9"), append(req.Topics, rt)
+	rt.Topic = kmsg.StringPtr("shown-9")
+	req.Topics = append(req.Topics, rt)
 	resp, err := req.RequestWith(context.Background(), cl)
 	if err != nil {
 		t.Fatal(err)

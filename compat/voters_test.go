@@ -186,7 +186,8 @@ func quorumOf(t *testing.T, b *broker) *kmsg.DescribeQuorumResponseTopicPartitio
 func describeQuorum() *kmsg.DescribeQuorumRequest {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic, topic.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}
+	topic.Topic = "__cluster_metadata"
+	topic.Partitions = []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}
 	req.Topics = append(req.Topics, topic)
 	return req
 }
@@ -203,12 +204,14 @@ func TestKafkasDumpReadsVoters(t *testing.T) {
 	awaitObserver(t, home)
 	eventually(t, 20*time.Second, func() error {
 		req := kmsg.NewPtrAddRaftVoterRequest()
-		req.VoterID, req.TimeoutMillis = 2, 10000
+		req.VoterID = 2
+		req.TimeoutMillis = 10000
 		for _, o := range quorumOf(t, home).Observers {
 			req.VoterDirectoryID = o.ReplicaDirectoryID
 		}
 		l := kmsg.NewAddRaftVoterRequestListener()
-		l.Name, l.Host = "CONTROLLER", "127.0.0.1"
+		l.Name = "CONTROLLER"
+		l.Host = "127.0.0.1"
 		_, _ = fmt.Sscanf(more.addr[strings.LastIndexByte(more.addr, ':')+1:], "%d", &l.Port)
 		req.Listeners = append(req.Listeners, l)
 		return kerrOf(ask[*kmsg.AddRaftVoterResponse](t, home, req).ErrorCode)

@@ -69,10 +69,12 @@ func TestParseConfig(t *testing.T) {
 	for _, p := range problems {
 		names = append(names, p.Property)
 	}
-	if want := []string{"topic.prefix", "mode", "batch.size", "operations", "password", "signals", "mask.3.chars"}; !slices.Equal(names, want) {
+	want := []string{"topic.prefix", "mode", "batch.size", "operations", "password", "signals", "mask.3.chars"}
+	if !slices.Equal(names, want) {
 		t.Errorf("problems with %v, want %v", names, want)
 	}
-	if text := connect.Errors(problems).Error(); strings.Contains(text, "hunter2") || !strings.Contains(text, `invalid value "merge": must be one of: insert, upsert`) {
+	text := connect.Errors(problems).Error()
+	if strings.Contains(text, "hunter2") || !strings.Contains(text, `invalid value "merge": must be one of: insert, upsert`) {
 		t.Error(text)
 	}
 }

@@ -19,10 +19,12 @@ type Decimal struct {
 
 // ParseDecimal parses text such as "-12.50" or "1.5e3". The scale is that of the text.
 func ParseDecimal(text string) (Decimal, error) {
-	digits, exponent := text, 0
+	digits := text
+	exponent := 0
 	if i := strings.IndexAny(text, "eE"); i >= 0 {
 		var err error
-		if exponent, err = strconv.Atoi(text[i+1:]); err != nil || max(exponent, -exponent) > MaxDecimalExponent || exponent < -MaxDecimalExponent {
+		exponent, err = strconv.Atoi(text[i+1:])
+		if err != nil || max(exponent, -exponent) > MaxDecimalExponent || exponent < -MaxDecimalExponent {
 			return Decimal{}, fmt.Errorf("invalid exponent in decimal %.40q", text)
 		}
 		digits = text[:i]
@@ -46,7 +48,8 @@ func DecimalFromBytes(b []byte, scale int) Decimal {
 
 // Bytes returns the unscaled value in the shortest big-endian two's complement.
 func (d Decimal) Bytes() []byte {
-	n, negative := d.Unscaled, d.Unscaled.Sign() < 0
+	n := d.Unscaled
+	negative := d.Unscaled.Sign() < 0
 	if negative {
 		n = new(big.Int).Not(n)
 	}

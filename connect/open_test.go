@@ -28,13 +28,16 @@ func TestOpenFileFollowsNoLinkThatAppearsAfterTheCheck(t *testing.T) {
 	for _, element := range []string{"a", "a/b", "a/b/file"} {
 		root := t.TempDir()
 		for _, tree := range []string{"allowed", "secret"} {
-			if err := errors.Join(os.MkdirAll(filepath.Join(root, tree, "a/b"), 0o700), os.WriteFile(filepath.Join(root, tree, "a/b/file"), []byte(tree), 0o600)); err != nil {
+			err := errors.Join(os.MkdirAll(filepath.Join(root, tree, "a/b"), 0o700), os.WriteFile(filepath.Join(root, tree, "a/b/file"), []byte(tree), 0o600))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		name, swapped := filepath.Join(root, "allowed/a/b/file"), filepath.Join(root, "allowed", element)
+		name := filepath.Join(root, "allowed/a/b/file")
+		swapped := filepath.Join(root, "allowed", element)
 		data, err := connect.ReadFile(&racing{after: func() {
-			if err := errors.Join(os.RemoveAll(swapped), os.Symlink(filepath.Join(root, "secret", element), swapped)); err != nil {
+			err := errors.Join(os.RemoveAll(swapped), os.Symlink(filepath.Join(root, "secret", element), swapped))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}}, name)
@@ -48,7 +51,8 @@ func TestOpenFileFollowsNoLinkThatAppearsAfterTheCheck(t *testing.T) {
 }
 
 func TestReadFileLimits(t *testing.T) {
-	dir, host := t.TempDir(), &connecttest.Host{}
+	dir := t.TempDir()
+	host := &connecttest.Host{}
 	if _, err := connect.ReadFile(host, dir+"/missing/file"); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}

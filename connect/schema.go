@@ -86,7 +86,8 @@ func TimestampSchema() *Schema { return &Schema{Type: TypeInt64, Name: Timestamp
 // Clone returns a copy that may be changed. Nested schemas are shared.
 func (s *Schema) Clone() *Schema {
 	c := *s
-	c.Parameters, c.Fields = slices.Clone(s.Parameters), slices.Clone(s.Fields)
+	c.Parameters = slices.Clone(s.Parameters)
+	c.Fields = slices.Clone(s.Fields)
 	return &c
 }
 

@@ -70,7 +70,10 @@ type member struct {
 }
 
 // The maximum times for a node to stop and to start.
-const stopTimeout, startTimeout = 30 * time.Second, 2 * time.Minute
+const (
+	stopTimeout  = 30 * time.Second
+	startTimeout = 2 * time.Minute
+)
 
 // lastStopTimeout replaces stopTimeout if no majority remains: a controlled shutdown then waits for a
 // controller in vain. The logs are closed cleanly in either case.
@@ -163,7 +166,8 @@ func (c *Cluster) stop(nodes []*member) error {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if m.node != nil {
-				errs[i], m.node = m.node.Close(ctx), nil
+				errs[i] = m.node.Close(ctx)
+				m.node = nil
 			}
 		})
 	}

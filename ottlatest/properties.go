@@ -23,7 +23,8 @@ func (o *options) nodeProperties(tb testing.TB) ([]map[string]string, error) {
 	}
 	if o.nodes == 1 {
 		props := map[string]string{"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://127.0.0.1:0"}
-		if maps.Copy(props, o.props); props["log.dirs"] == "" {
+		maps.Copy(props, o.props)
+		if props["log.dirs"] == "" {
 			props["log.dirs"] = o.dir
 		}
 		return []map[string]string{props}, nil
@@ -38,7 +39,8 @@ func (o *options) nodeProperties(tb testing.TB) ([]map[string]string, error) {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addrs[2*i+1]))
 	}
 	replicas := min(o.nodes, 3)
-	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(replicas-1)
+	factor := strconv.Itoa(replicas)
+	minISR := strconv.Itoa(replicas - 1)
 	var all []map[string]string
 	for i := range o.nodes {
 		props := map[string]string{
@@ -48,7 +50,8 @@ func (o *options) nodeProperties(tb testing.TB) ([]map[string]string, error) {
 			"share.coordinator.state.topic.replication.factor": factor, "share.coordinator.state.topic.min.isr": minISR,
 		}
 		maps.Copy(props, o.props)
-		props["node.id"], props["controller.quorum.voters"] = strconv.Itoa(i+1), strings.Join(voters, ",")
+		props["node.id"] = strconv.Itoa(i + 1)
+		props["controller.quorum.voters"] = strings.Join(voters, ",")
 		props["listeners"] = "PLAINTEXT://" + addrs[2*i] + ",CONTROLLER://" + addrs[2*i+1]
 		props["log.dirs"] = filepath.Join(o.dir, "node-"+strconv.Itoa(i+1))
 		all = append(all, props)

@@ -59,9 +59,12 @@ func TestShareDisconnectReleasesRecordsAndTheSession(t *testing.T) {
 	q.configure("share.record.lock.duration.ms", "60000")
 	q.produce(q.cl, 0, 3)
 	q.check(q.reset(0))
-	a, b, c := q.raw("a"), q.raw("b"), q.raw("c")
+	a := q.raw("a")
+	b := q.raw("b")
+	c := q.raw("c")
 	a.acquire("0-2/1")
-	b.req.MaxWaitMillis, c.req.MaxWaitMillis = 0, 0
+	b.req.MaxWaitMillis = 0
+	c.req.MaxWaitMillis = 0
 	b.acquire()
 	if resp, _ := c.fetch(); resp.ErrorCode != kerr.ShareSessionLimitReached.Code {
 		t.Errorf("the third session: %v", kerr.ErrorForCode(resp.ErrorCode))
@@ -97,7 +100,8 @@ func TestShareResetReachesASessionThatResumes(t *testing.T) {
 	m.acquire()
 	q.check(q.reset(1))
 	q.produce(q.cl, 3, 4)
-	m.req.Topics, m.req.ForgottenTopicsData = subscribed.Topics, nil
+	m.req.Topics = subscribed.Topics
+	m.req.ForgottenTopicsData = nil
 	var got []string
 	q.eventually("records", func() bool {
 		_, got = m.fetch()
@@ -112,7 +116,10 @@ func TestShareDeadLetterTopicRequiresWritePermission(t *testing.T) {
 	created, err := q.adm.CreateACLs(q.ctx, kadm.NewACLs().Topics("dlq.other").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:other").Operations(kadm.OpWrite))
 	q.check(err)
 	q.check(created[0].Err)
-	const key, group = "errors.deadletterqueue.topic.name", kmsg.ConfigResourceTypeGroupConfig
+	const (
+		key   = "errors.deadletterqueue.topic.name"
+		group = kmsg.ConfigResourceTypeGroupConfig
+	)
 	for topic, want := range map[string]int16{"dlq.other": kerr.TopicAuthorizationFailed.Code, " dlq.other": kerr.TopicAuthorizationFailed.Code, "dlq.own": 0, "": 0} {
 		set, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: group, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
@@ -149,7 +156,8 @@ func TestShareFetchWaitsForMinBytesAndIsThrottled(t *testing.T) {
 	q.check(err)
 	q.produce(q.cl, 2, 3)
 	resp, got := m.fetch()
-	if q.want(got, "2-2/1"); resp.ThrottleMillis <= 0 {
+	q.want(got, "2-2/1")
+	if resp.ThrottleMillis <= 0 {
 		t.Error("a client over its quota is not throttled")
 	}
 }

@@ -131,7 +131,8 @@ func (q *queue) position() (start, lag int64) {
 	q.check(err)
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
-			start, lag = start+p.StartOffset, lag+p.Lag
+			start = start + p.StartOffset
+			lag = lag + p.Lag
 		}
 	}
 	return start, lag
@@ -225,7 +226,8 @@ func TestShareGroupContinuesWithAnUnusableDeadLetterTopic(t *testing.T) {
 	q.take(q.worker(), 1, func(*kgo.Record) kgo.AckStatus { return kgo.AckReject })
 	q.awaitPosition(1, 0)
 	ends, err := q.adm.ListEndOffsets(q.ctx, "dlq.closed")
-	if q.check(err); ends["dlq.closed"][0].Offset != 0 {
+	q.check(err)
+	if ends["dlq.closed"][0].Offset != 0 {
 		t.Error("a topic without errors.deadletterqueue.group.enable got a dead letter")
 	}
 }

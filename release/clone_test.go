@@ -15,7 +15,8 @@ import (
 // newRepository commits the working tree to a new repository, and returns its URL and the commit.
 func newRepository(t *testing.T) (url, commit string) {
 	t.Helper()
-	tree, dir := files{}, t.TempDir()
+	tree := files{}
+	dir := t.TempDir()
 	for _, name := range strings.Split(mustRun(t, "..", nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"), "\x00") {
 		if info, err := os.Stat(filepath.Join("..", name)); err == nil && info.Mode().IsRegular() {
 			check(t, tree.read("..", name))

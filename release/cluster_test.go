@@ -189,13 +189,15 @@ func (r rollout) run(t *testing.T) {
 // produceNumbers produces the values 0, 1, 2, … until the returned function, finish, is called.
 // finish returns the number of acknowledged records.
 func produceNumbers(ctx context.Context, client *kgo.Client, topic string) (finish func() (int, error)) {
-	stop, done := make(chan struct{}), make(chan error, 1)
+	stop := make(chan struct{})
+	done := make(chan error, 1)
 	count := 0
 	go func() {
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
 		for {
-			if err := client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(count))}).FirstErr(); err != nil {
+			err := client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(count))}).FirstErr()
+			if err != nil {
 				done <- fmt.Errorf("producing record %d: %w", count, err)
 				return
 			}

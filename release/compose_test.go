@@ -45,10 +45,12 @@ func TestCompose(t *testing.T) {
 	var containers []*container
 	volumes := map[string]bool{}
 	for i, name := range names {
-		service, c := project.Services[name], e.create(t, i)
+		service := project.Services[name]
+		c := e.create(t, i)
 		id, err := strconv.Atoi(service.Environment["OTTLA_NODE"])
 		check(t, err)
-		c.id, c.args = int32(id), service.Command
+		c.id = int32(id)
+		c.args = service.Command
 		c.grace, err = time.ParseDuration(service.StopGracePeriod)
 		check(t, err)
 		for key, value := range service.Environment {

@@ -82,7 +82,8 @@ func debLayout(content files) (files, error) {
 func debContents(stage string, tree files) []object {
 	var contents []object
 	for _, name := range tree.names() {
-		kind, mode := "file", 0o644
+		kind := "file"
+		mode := 0o644
 		if name == "usr/bin/ottla" {
 			mode = 0o755
 		} else if strings.HasPrefix(name, "etc/") {

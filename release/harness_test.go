@@ -173,7 +173,8 @@ type process struct {
 func startProcess(t *testing.T, cmd *exec.Cmd, start func() error) *process {
 	t.Helper()
 	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &log, &log
+	cmd.Stdout = &log
+	cmd.Stderr = &log
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
@@ -254,7 +255,8 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	serveArgs = append(serveArgs, "--set", "log.dirs=data", "--set", "ottla.http.listener="+addrs[2],
 		"--set", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addrs[0], addrs[1]))
 	cmd := exec.Command("/bin/sh", "-c", "exec "+strings.TrimSpace(blocks[0])+" "+strings.Join(serveArgs, " "))
-	cmd.Dir, cmd.Env = dir, env
+	cmd.Dir = dir
+	cmd.Env = env
 	node := startProcess(t, cmd, cmd.Start)
 	node.await(t, "readiness", func() error { return httpGet(nil, "http://"+addrs[2]+"/readyz") })
 	if out := mustRun(t, dir, env, "/bin/sh", "-ec", blocks[1]); !strings.HasSuffix(out, "\nHello, Kafka") {

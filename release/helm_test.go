@@ -123,7 +123,8 @@ func render(t *testing.T, values string) *chart {
 		}
 		text, err := json.Marshal(document)
 		check(t, errors.Join(err, json.Unmarshal(text, &object)))
-		switch name := object.Metadata.Name; object.Kind {
+		name := object.Metadata.Name
+		switch object.Kind {
 		case "StatefulSet":
 			c.name = name
 			check(t, json.Unmarshal(object.Spec, &c.set))
@@ -164,10 +165,14 @@ func (c *chart) hosts(n int) (names []string) {
 // volumes.
 func (c *chart) apply(t *testing.T, pod *container) {
 	t.Helper()
-	spec, security := c.set.Template.Spec, c.set.Template.Spec.SecurityContext
-	pod.user.Uid, pod.user.Gid, pod.user.Groups = security.RunAsUser, security.RunAsGroup, []uint32{security.FSGroup}
+	spec := c.set.Template.Spec
+	security := c.set.Template.Spec.SecurityContext
+	pod.user.Uid = security.RunAsUser
+	pod.user.Gid = security.RunAsGroup
+	pod.user.Groups = []uint32{security.FSGroup}
 	pod.grace = time.Duration(spec.TerminationGracePeriodSeconds) * time.Second
-	pod.env, pod.args = nil, slices.Clone(c.container().Args)
+	pod.env = nil
+	pod.args = slices.Clone(c.container().Args)
 	for _, v := range c.container().Env {
 		if v.ValueFrom.FieldRef.FieldPath == "metadata.name" {
 			v.Value = fmt.Sprint(c.name, "-", pod.id)
@@ -178,7 +183,8 @@ func (c *chart) apply(t *testing.T, pod *container) {
 		}
 	}
 	for _, mount := range c.container().VolumeMounts {
-		if dir := filepath.Join(pod.root, mount.MountPath); mount.Name == c.set.VolumeClaimTemplates[0].Metadata.Name {
+		dir := filepath.Join(pod.root, mount.MountPath)
+		if mount.Name == c.set.VolumeClaimTemplates[0].Metadata.Name {
 			check(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700)) // a new ext4 volume contains this directory
 			check(t, errors.Join(os.Chown(dir, 0, int(security.FSGroup)), os.Chmod(dir, 0o775|os.ModeSetgid)))
 		}

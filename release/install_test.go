@@ -119,7 +119,8 @@ func testDebContents(t *testing.T) {
 		// every service depends on.
 		check(t, files{"sysinit.target": []byte("[Unit]\nDescription=stub\n")}.write(filepath.Join(root, "usr/lib/systemd/system")))
 		// systemd-analyze only warns about an unknown directive, so treat any output as a failure.
-		if out := mustRun(t, root, nil, "sh", "-c", `systemd-analyze verify --man=no --root="$PWD" ottla.service 2>&1`); out != "" {
+		out := mustRun(t, root, nil, "sh", "-c", `systemd-analyze verify --man=no --root="$PWD" ottla.service 2>&1`)
+		if out != "" {
 			t.Error(out)
 		}
 	})
@@ -226,7 +227,8 @@ func TestAllPlatforms(t *testing.T) {
 		if p.os != "linux" {
 			continue
 		}
-		deb, root := one(t, dist, "ottla_*_"+p.arch+".deb"), t.TempDir()
+		deb := one(t, dist, "ottla_*_"+p.arch+".deb")
+		root := t.TempDir()
 		contains(t, deb, mustRun(t, root, nil, "dpkg-deb", "--field", deb), "Architecture: "+p.arch)
 		mustRun(t, root, nil, "dpkg-deb", "--extract", deb, root)
 		checkBinary(t, filepath.Join(root, "usr/bin/ottla"), p)

@@ -195,7 +195,8 @@ func removeRelease(dir string) error {
 func run(dir string, env []string, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...) //nolint:gosec // git, go and the binary that was just built
 	var stderr bytes.Buffer
-	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
 	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.Output()
 	if err != nil {

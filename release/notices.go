@@ -68,11 +68,13 @@ func (b *builder) components(p platform) (map[string]component, error) {
 		if err := dec.Decode(&pkg); err != nil {
 			return nil, fmt.Errorf("output of go list: %w", err)
 		}
-		name, root := "Go "+goVersion, pkg.Root
+		name := "Go " + goVersion
+		root := pkg.Root
 		if m := pkg.Module; m != nil && m.Main {
 			continue
 		} else if m != nil {
-			name, root = m.Path+" "+m.Version, m.Dir
+			name = m.Path + " " + m.Version
+			root = m.Dir
 		}
 		linked[name] = component{root, append(linked[name].packages, pkg.Dir)}
 	}

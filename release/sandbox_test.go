@@ -122,7 +122,8 @@ func httpGet(n *netns, url string) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+	body, _ := io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s: %s", url, resp.Status, body)
 	}
 	return nil
@@ -151,7 +152,9 @@ func (s *sandbox) start(t *testing.T, args ...string) *process {
 func (s *sandbox) exec(stdin string, args ...string) (string, error) {
 	var stdout, stderr strings.Builder
 	cmd := s.command(args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := s.net.do(cmd.Run); err != nil {
 		return "", fmt.Errorf("%s: %w\n%s%s", args, err, &stdout, &stderr)
 	}

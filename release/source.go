@@ -40,7 +40,8 @@ func readSource(dir string) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	if s.version = tag; !exact {
+	s.version = tag
+	if !exact {
 		s.version = pseudoVersion(tag, s.time, s.commit)
 	}
 	changes, err := run(root, nil, "git", "status", "--porcelain")

@@ -25,7 +25,8 @@ func gitEnv() []string {
 func TestVersionsMatchGoAndSortForDpkg(t *testing.T) {
 	slowReleaseTest(t)
 	need(t, "dpkg")
-	dir, binary := t.TempDir(), filepath.Join(t.TempDir(), "program")
+	dir := t.TempDir()
+	binary := filepath.Join(t.TempDir(), "program")
 	check(t, files{"go.mod": []byte("module example.com/program\n\ngo 1.26.0\n"), "main.go": []byte("package main\n\nfunc main() {}\n")}.write(dir))
 	previous := "0~"
 	for _, step := range []string{
@@ -57,7 +58,8 @@ func TestAFailedBuildKeepsThePreviousRelease(t *testing.T) {
 	check(t, files{"dist/ottla_1.deb": nil, "dist/ottla_notes": nil, "dist/" + checksumFile: []byte("00  ottla_1.deb\n")}.write(dir))
 	dist := filepath.Join(dir, "dist")
 	t.Setenv("GIT_CEILING_DIRECTORIES", filepath.Dir(dir))
-	if err := release(dir, dist, supportedPlatforms(), io.Discard); err == nil || !strings.Contains(err.Error(), "no Git checkout") {
+	err := release(dir, dist, supportedPlatforms(), io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "no Git checkout") {
 		t.Errorf("outside a clone: %v", err)
 	}
 	one(t, dist, "ottla_1.deb")

@@ -64,7 +64,8 @@ func BenchmarkSteps(b *testing.B) {
 				for i := range batch {
 					batch[i].Timestamp = int64(n) * 100
 				}
-				if must(b, task.Process(0, batch)); n%16 == 15 {
+				must(b, task.Process(0, batch))
+				if n%16 == 15 {
 					must(b, task.Flush())
 				}
 			}

@@ -85,13 +85,17 @@ func (p ErrorPolicy) handle(t *graph.Task, source *topology.Record, cause error)
 	failure := &RecordError{Partition: t.Context.Partition(), Offset: -1, Err: cause}
 	letter := topology.Record{Time: t.Context.Now()}
 	if source != nil {
-		failure.Topic, failure.Offset = t.Topic(), source.Offset
-		letter.Key, letter.Value, letter.Headers = source.Key, source.Value, source.Headers
+		failure.Topic = t.Topic()
+		failure.Offset = source.Offset
+		letter.Key = source.Key
+		letter.Value = source.Value
+		letter.Headers = source.Headers
 	}
 	if !p.skip {
 		return failure
 	}
-	if t.Context.Bad(failure); !p.letters {
+	t.Context.Bad(failure)
+	if !p.letters {
 		return nil
 	}
 	letter.Headers = slices.Concat(letter.Headers, []topology.Header{
@@ -182,7 +186,8 @@ func connect[K, V, K2, V2 any](in *port[K, V], out *port[K2, V2], f func(*graph.
 // recode returns a port with the events of in and the given serdes.
 func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V] {
 	out := &port[K, V]{b: in.b, node: in.node, keys: keys, values: values, rekeyed: in.rekeyed}
-	keepKey, keepValue := in.keys == nil || sameSerde(in.keys, keys), in.values == nil || sameSerde(in.values, values)
+	keepKey := in.keys == nil || sameSerde(in.keys, keys)
+	keepValue := in.values == nil || sameSerde(in.values, values)
 	if keepKey && keepValue {
 		in.read(out.flow)
 		return out

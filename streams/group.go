@@ -59,12 +59,14 @@ func aggregating[V, A any](serde Serde[V], add func(A, V) A) folding[V, A] {
 }
 
 func (f folding[V, A]) merging(merge func(A, A) A) folding[V, A] {
-	f.Merge, f.functions = merge, append(f.functions, merge)
+	f.Merge = merge
+	f.functions = append(f.functions, merge)
 	return f
 }
 
 func (f folding[V, A]) subtracting(subtract func(A, V) A) folding[V, A] {
-	f.Subtract, f.functions = subtract, append(f.functions, subtract)
+	f.Subtract = subtract
+	f.functions = append(f.functions, subtract)
 	return f
 }
 
@@ -123,8 +125,10 @@ func Cogroup[K, V, A any](g Grouped[K, V], add func(acc A, value V) A) Cogrouped
 
 // And returns the contributions of c and of other.
 func (c Cogrouped[K, A]) And(other Cogrouped[K, A]) Cogrouped[K, A] {
-	if c.parts = slices.Concat(c.parts, other.parts); !c.fixed && other.fixed {
-		c.keys, c.fixed = other.keys, true
+	c.parts = slices.Concat(c.parts, other.parts)
+	if !c.fixed && other.fixed {
+		c.keys = other.keys
+		c.fixed = true
 	}
 	return c
 }
@@ -192,7 +196,8 @@ func GroupTableBy[K, V, K2 any](t Table[K, V], name string, key func(K, V) K2) G
 						return o.Add(added)
 					}
 				}
-				removed.Old, removed.Null = e.Old, true
+				removed.Old = e.Old
+				removed.Null = true
 				if err := o.Add(removed); err != nil {
 					return err
 				}

@@ -38,9 +38,11 @@ func OuterJoin[K, L, R, V any](left Stream[K, L], right Stream[K, R], name strin
 }
 
 func joinStreams[K, L, R, V any](left *port[K, L], right *port[K, R], step, name string, w JoinWindow, outer engine.Sides, given any, combine func(*L, *R) V) Stream[K, V] {
-	b, keys := left.b, keysOf(left, right)
+	b := left.b
+	keys := keysOf(left, right)
 	b.graph().CheckName("step", name)
-	left, right = partitioned(left, name+"-left", keys), partitioned(right, name+"-right", keys)
+	left = partitioned(left, name+"-left", keys)
+	right = partitioned(right, name+"-right", keys)
 	spec := engine.StreamJoin[K, L, R, V]{
 		JoinWindow: engine.JoinWindow{
 			Name: name, Outer: outer,
@@ -179,8 +181,11 @@ func LeftJoinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], 
 }
 
 func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step, name string, given any, j *engine.ForeignJoin[K, L, F, R, V]) Table[K, V] {
-	b, g := left.port.b, left.port.b.graph()
-	j.Keys, j.ForeignKeys, j.Rights = formatOf(left.port.keys), formatOf(right.port.keys), formatOf(serdeOr(b, right.port.values))
+	b := left.port.b
+	g := left.port.b.graph()
+	j.Keys = formatOf(left.port.keys)
+	j.ForeignKeys = formatOf(right.port.keys)
+	j.Rights = formatOf(serdeOr(b, right.port.values))
 	j.Unhashed = graph.WindowBytes(right.port.keys)
 	subscriptions := topology.Output{Topic: name + "-subscription-registration", Internal: true}
 	responses := topology.Output{Topic: name + "-subscription-response", Internal: true}

@@ -50,7 +50,8 @@ type similar struct {
 
 func sameAsStandard[T any](t *testing.T, serde streams.Serde[T], data []byte) {
 	var got, want T
-	gotErr, wantErr := serde.Decode(data, &got), json.Unmarshal(data, &want)
+	gotErr := serde.Decode(data, &got)
+	wantErr := json.Unmarshal(data, &want)
 	if fmt.Sprint(gotErr) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
 		t.Fatalf("%q:\n got %+v, %v\nwant %+v, %v", data, got, gotErr, want, wantErr)
 	}
@@ -72,7 +73,9 @@ func FuzzJSONIsEncodingJSON(f *testing.F) {
 	for _, text := range append(values, `{`, `{"s"}`, `{"s":"a"}x`, `{"s":"a",}`, `{,}`, `{"M":{"a":1},"M":{"b":2}}`, "{\v}") {
 		f.Add([]byte(text))
 	}
-	a, b, c := streams.JSON[everything](), streams.JSON[quoted](), streams.JSON[similar]()
+	a := streams.JSON[everything]()
+	b := streams.JSON[quoted]()
+	c := streams.JSON[similar]()
 	f.Fuzz(func(t *testing.T, data []byte) {
 		sameAsStandard(t, a, data)
 		sameAsStandard(t, b, data)
@@ -83,11 +86,13 @@ func FuzzJSONIsEncodingJSON(f *testing.F) {
 func TestJSONIsEncodingJSONForDamagedInput(t *testing.T) {
 	const valid = `{"s":"a\n","i":-12,"Small":7,"F":1.5e3,"B":true,"k":"é","Nested":{"X":0,"Y":["a"]},"P":null,"other":[{"a":"}"}],"M":{"a":1}}`
 	const alphabet = "{}[]\",:\\ \t-+.01e9ntfKS\xff"
-	serde, random := streams.JSON[everything](), rand.New(rand.NewPCG(1, 2))
+	serde := streams.JSON[everything]()
+	random := rand.New(rand.NewPCG(1, 2))
 	for range 20_000 {
 		data := []byte(valid)
 		for range 1 + random.IntN(2) {
-			i, n := random.IntN(len(data)-1), random.IntN(len(alphabet))
+			i := random.IntN(len(data) - 1)
+			n := random.IntN(len(alphabet))
 			data = slices.Replace(data, i, i+random.IntN(2), []byte(alphabet[n:n+random.IntN(2)])...)
 		}
 		sameAsStandard(t, serde, data)
@@ -106,14 +111,17 @@ type bid struct {
 const bidJSON = `{"auction":100423,"bidder":20931,"price":734021,"channel":"channel-17","url":"https://example.com/a/b/item?q=1","time":1793527205000}`
 
 func TestJSONDecodesOrdinaryObjectsWithOneAllocationForEachString(t *testing.T) {
-	serde, data, v := streams.JSON[bid](), []byte(bidJSON), new(bid)
+	serde := streams.JSON[bid]()
+	data := []byte(bidJSON)
+	v := new(bid)
 	if n := testing.AllocsPerRun(100, func() { _ = serde.Decode(data, v) }); n > 2 || v.Price != 734021 {
 		t.Errorf("%v allocations for %+v", n, v)
 	}
 }
 
 func BenchmarkJSON(b *testing.B) {
-	data, v := []byte(bidJSON), new(bid)
+	data := []byte(bidJSON)
+	v := new(bid)
 	for name, decode := range map[string]func([]byte, *bid) error{
 		"serde": streams.JSON[bid]().Decode, "standard": func(data []byte, v *bid) error { return json.Unmarshal(data, v) },
 	} {

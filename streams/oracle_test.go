@@ -96,7 +96,8 @@ func expected(steps []step, topic string) (lines []line) {
 
 func apply(table map[string]string, lines []line) {
 	for _, l := range lines {
-		if table[l.key] = l.value; l.value == "-" {
+		table[l.key] = l.value
+		if l.value == "-" {
 			delete(table, l.key)
 		}
 	}
@@ -115,7 +116,8 @@ func start(t *testing.T, name string, batch int) *streamstest.Driver {
 func replay(t *testing.T, name string, script []step, size int, restart bool) {
 	d := start(t, name, size)
 	var allGot, allWant []line
-	gotTable, wantTable := map[string]string{}, map[string]string{}
+	gotTable := map[string]string{}
+	wantTable := map[string]string{}
 	for len(script) > 0 {
 		n := 1
 		for n < len(script) && size > 1 && script[n].input.topic == script[0].input.topic {
@@ -126,17 +128,22 @@ func replay(t *testing.T, name string, script []step, size int, restart bool) {
 			records = append(records, s.input.record())
 		}
 		streamstest.WriteRecords(d, text(script[0].input.topic), records...)
-		got, want := readLines(d, "o"), expected(script[:n], "o")
+		got := readLines(d, "o")
+		want := expected(script[:n], "o")
 		switch {
 		case strings.HasSuffix(name, "-in-grace"): // Kafka Streams emits unmatched records later than it must
-			allGot, allWant = append(allGot, got...), append(allWant, want...)
+			allGot = append(allGot, got...)
+			allWant = append(allWant, want...)
 		case strings.HasPrefix(name, "foreign-key"): // it emits spare tombstones, and stale responses are skipped
 			apply(gotTable, got)
-			if apply(wantTable, want); !maps.Equal(gotTable, wantTable) {
+			apply(wantTable, want)
+			if !maps.Equal(gotTable, wantTable) {
 				t.Fatalf("after %v:\n got %v\nwant %v", script[n-1].input, gotTable, wantTable)
 			}
 			tombstone := func(l line) bool { return l.value == "-" }
-			if got, want = slices.DeleteFunc(got, tombstone), slices.DeleteFunc(want, tombstone); size > 1 {
+			got = slices.DeleteFunc(got, tombstone)
+			want = slices.DeleteFunc(want, tombstone)
+			if size > 1 {
 				break
 			}
 			fallthrough
@@ -145,12 +152,14 @@ func replay(t *testing.T, name string, script []step, size int, restart bool) {
 				t.Fatalf("after %v, with %d steps left:\n got %v\nwant %v", script[n-1].input, len(script)-n, got, want)
 			}
 		}
-		if script = script[n:]; restart {
+		script = script[n:]
+		if restart {
 			d.Restart()
 		}
 	}
 	slices.SortFunc(allGot, byKey)
-	if slices.SortFunc(allWant, byKey); !slices.Equal(allGot, allWant) {
+	slices.SortFunc(allWant, byKey)
+	if !slices.Equal(allGot, allWant) {
 		t.Fatalf("\n got %v\nwant %v", allGot, allWant)
 	}
 }
@@ -184,7 +193,8 @@ func ownLayout(program, topic string) bool {
 func TestInternalTopicsAreThoseOfKafkaStreams(t *testing.T) {
 	for name := range programs() {
 		t.Run(name, func(t *testing.T) {
-			script, topics := readScripts(t, name)[0], map[string]bool{}
+			script := readScripts(t, name)[0]
+			topics := map[string]bool{}
 			for _, s := range script {
 				for _, l := range s.outputs {
 					// Final needs no buffer.
@@ -197,12 +207,15 @@ func TestInternalTopicsAreThoseOfKafkaStreams(t *testing.T) {
 			for _, s := range script {
 				streamstest.WriteRecords(d, text(s.input.topic), s.input.record())
 				for topic := range topics {
-					got, want := readLines(d, topic), expected([]step{s}, topic) // fails if the name is unknown
+					// fails if the name is unknown
+					got := readLines(d, topic)
+					want := expected([]step{s}, topic)
 					if ownLayout(name, topic) {
 						continue
 					}
 					if strings.HasSuffix(topic, "-changelog") {
-						got, want = entries(got), entries(want)
+						got = entries(got)
+						want = entries(want)
 					}
 					if !slices.Equal(got, want) {
 						t.Fatalf("after %v:\n got %v\nwant %v", s.input, got, want)

@@ -22,7 +22,8 @@ import (
 // Errors go to the [ErrorPolicy]. Skipping a record does not take back what the function has forwarded or
 // stored for it.
 func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource) Stream[K2, V2] {
-	b, n := s.port.b, graph.Node{Step: "Process", Name: name}
+	b := s.port.b
+	n := graph.Node{Step: "Process", Name: name}
 	b.graph().Claim("processor", name)
 	var own []string
 	var listed []*declaration
@@ -33,7 +34,8 @@ func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K
 		}
 		d := r.declaration()
 		listed = append(listed, d)
-		if n.Shares = append(n.Shares, d.name); d.problem != "" {
+		n.Shares = append(n.Shares, d.name)
+		if d.problem != "" {
 			b.graph().Errorf("store %q %s", d.name, d.problem)
 		}
 		if d.exclusive || !b.graph().Declare(d) {
@@ -49,11 +51,13 @@ func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		c := &Context[K2, V2]{p: &processor{task: t, node: n, uses: uses}, out: engine.NewOutlet(t.Scope, out.flow(t))}
 		p := c.p
-		if p.flush = c.out.Flush; n.Name != "" {
+		p.flush = c.out.Flush
+		if n.Name != "" {
 			p.start()
 		}
 		handle := open(c)
-		if p.opened = true; handle == nil {
+		p.opened = true
+		if handle == nil {
 			t.Check(fmt.Errorf("%s: %s: open returned nil", n.At, n.Step))
 		}
 		t.Check(p.fatal)
@@ -62,7 +66,9 @@ func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context
 			for _, h := range e.Headers {
 				r.Headers = append(r.Headers, Header{h.Key, slices.Clone(h.Value)})
 			}
-			if p.source, p.time = e.Source, e.Time; n.Name == "" {
+			p.source = e.Source
+			p.time = e.Time
+			if n.Name == "" {
 				return p.settle(handle(r))
 			}
 			p.clock.Observe(e.Time)
@@ -104,13 +110,15 @@ func (s *periodic) after(now int64) int64 { return engine.Add(now-now%s.interval
 
 func (p *processor) start() {
 	name := "processor " + p.node.Name
-	p.clock, p.highest = p.task.Clock(name), p.task.Counter(name+"/highest", engine.Start)
+	p.clock = p.task.Clock(name)
+	p.highest = p.task.Counter(name+"/highest", engine.Start)
 	hooks := p.task.Hooks(p.node)
 	hooks.Advance = func(watermark int64) error {
 		if watermark <= p.clock.Now() {
 			return nil
 		}
-		if p.clock.Advance(watermark); watermark != engine.End {
+		p.clock.Advance(watermark)
+		if watermark != engine.End {
 			*p.highest = max(*p.highest, watermark)
 		}
 		if err := p.fire(); err != nil {
@@ -152,7 +160,8 @@ func (p *processor) check(err error) error {
 
 func (p *processor) call(now int64, f func(time.Time) error) error {
 	// At the end of a bounded run a timer can be in the future, and brokers reject such timestamps.
-	p.source, p.time = nil, min(now, max(*p.highest, p.task.Context.Now()))
+	p.source = nil
+	p.time = min(now, max(*p.highest, p.task.Context.Now()))
 	return p.settle(f(timeOf(now)))
 }
 

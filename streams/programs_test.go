@@ -123,7 +123,8 @@ func batcher(s stream) stream {
 			if !r.Tombstone {
 				now = &r.Value
 			}
-			if c.Forward(record{Key: r.Key, Value: outerPair(before, now)}); r.Tombstone {
+			c.Forward(record{Key: r.Key, Value: outerPair(before, now)})
+			if r.Tombstone {
 				return last.Delete(r.Key)
 			}
 			return last.Put(r.Key, r.Value)
@@ -166,7 +167,8 @@ func aggregationPrograms() map[string]func(builder) {
 }
 
 func windowPrograms() map[string]func(builder) {
-	timeKeys, sessionKeys := streams.WindowedKeys(streams.String, size), streams.SessionKeys(streams.String)
+	timeKeys := streams.WindowedKeys(streams.String, size)
+	sessionKeys := streams.SessionKeys(streams.String)
 	toWindows := func(t streams.WindowedTable[string, string]) {
 		streams.WindowedStream(t).To(streams.NewTopic("o", timeKeys, streams.String))
 	}
@@ -179,7 +181,9 @@ func windowPrograms() map[string]func(builder) {
 	sessions := func(b builder) streams.GroupedSessions[string, string] {
 		return left(b).GroupByKey().Sessions(streams.Session(gap, grace))
 	}
-	tumbling, hopping, sliding := streams.Tumbling(size, grace), streams.Hopping(size, 4*ms, grace), streams.Sliding(size, grace)
+	tumbling := streams.Tumbling(size, grace)
+	hopping := streams.Hopping(size, 4*ms, grace)
+	sliding := streams.Sliding(size, grace)
 	return map[string]func(builder){
 		"tumbling-count": func(b builder) {
 			streams.WindowedStream(left(b).GroupByKey().Window(tumbling).Count("s")).To(streams.NewTopic("o", timeKeys, streams.Int64))
@@ -203,7 +207,8 @@ func windowPrograms() map[string]func(builder) {
 }
 
 func joinPrograms() map[string]func(builder) {
-	o, window := text("o"), streams.Within(gap, grace)
+	o := text("o")
+	window := streams.Within(gap, grace)
 	foreignKey := func(_, v string) (string, bool) { return v[:1], v[0] != 'n' }
 	leftJoin := func(b builder) { streams.LeftJoin(left(b), right(b), "j", window, leftPair).To(o) }
 	outerJoin := func(b builder) { streams.OuterJoin(left(b), right(b), "j", window, outerPair).To(o) }

@@ -117,7 +117,8 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	has := func(app *streams.App, want map[string]string) func() error {
 		return func() error {
 			got := map[string]string{}
-			if err := joined.Scan(app.State(), func(k, v string) bool { got[k] = v; return true }); err != nil || maps.Equal(got, want) {
+			err := joined.Scan(app.State(), func(k, v string) bool { got[k] = v; return true })
+			if err != nil || maps.Equal(got, want) {
 				return err
 			}
 			return fmt.Errorf("rows %v, want %v; status %+v", got, want, app.Status())
@@ -143,7 +144,8 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	// The second run has no local state, and closes the windows of both runs.
 	c.produce("l", start.Add(time.Second), "5=a5")
 	c.produce("l", start.Add(time.Minute), "6=a6")
-	cfg.StateDir, cfg.ToEnd = t.TempDir(), true
+	cfg.StateDir = t.TempDir()
+	cfg.ToEnd = true
 	must(t, streams.Run(t.Context(), b, cfg))
 	equal(t, "windows", c.consume("o", 3), []string{"a@00=3", "a@01=1", "b@00=1"})
 	equal(t, "dead letters", c.consume("dead", 1), []string{"4=bad"})
@@ -155,7 +157,8 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 }
 
 func TestRunReadsStoresOfASmallerInput(t *testing.T) {
-	c, b := newCluster(t, "l", "o"), streams.NewBuilder()
+	c := newCluster(t, "l", "o")
+	b := streams.NewBuilder()
 	_, err := kadm.NewClient(c.client).CreateTopic(t.Context(), 5, 1, nil, "r")
 	must(t, err)
 	left(b).Merge(right(b)).To(text("o"))
@@ -178,13 +181,15 @@ func TestReadsNameTheOwner(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: runs in ./test full")
 	}
-	c, b := newCluster(t, "l"), streams.NewBuilder()
+	c := newCluster(t, "l")
+	b := streams.NewBuilder()
 	counts := left(b).GroupByKey().Count("s")
 	c.produce("l", time.Time{}, "a=1 a=2")
 	apps := map[string]*streams.App{}
 	for _, address := range []string{"one", "two"} {
 		cfg := c.config()
-		cfg.Address, cfg.Standbys = address, 1
+		cfg.Address = address
+		cfg.Standbys = 1
 		apps[address], _ = c.start(b, cfg)
 	}
 	c.eventually(func() (err error) {
@@ -212,7 +217,8 @@ func TestRunStopsAtABadRecordAndAtChangedWindows(t *testing.T) {
 		b := streams.NewBuilder()
 		return b, streams.From(b, streams.NewTopic("l", streams.String, streams.JSON[int]())).GroupByKey().Window(streams.Tumbling(size, 0)).Count("w")
 	}
-	cfg, now := c.config(), time.Now()
+	cfg := c.config()
+	now := time.Now()
 	b, counts := program(time.Minute)
 	c.produce("l", now, "a=1")
 	app, stop := c.start(b, cfg)
@@ -224,7 +230,8 @@ func TestRunStopsAtABadRecordAndAtChangedWindows(t *testing.T) {
 	})
 	stop()
 	c.produce("l", now, "a=x")
-	if e, ok := errors.AsType[*streams.RecordError](streams.Run(t.Context(), b, cfg)); !ok || e.Topic != "l" || e.Offset != 1 {
+	e, ok := errors.AsType[*streams.RecordError](streams.Run(t.Context(), b, cfg))
+	if !ok || e.Topic != "l" || e.Offset != 1 {
 		t.Errorf("got %v, want the error of offset 1", e)
 	}
 	b, _ = program(time.Hour)

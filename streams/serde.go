@@ -126,7 +126,9 @@ func (s windowSerde[K]) Decode(data []byte, w *Windowed[K]) error {
 		return fmt.Errorf("got %d bytes for a windowed key of at least %d bytes", len(data), s.WindowBytes())
 	}
 	start := int64(binary.BigEndian.Uint64(data[len(data)-8:]))
-	if w.Start, w.End = timeOf(start), timeOf(start+s.size); s.session {
+	w.Start = timeOf(start)
+	w.End = timeOf(start + s.size)
+	if s.session {
 		w.End = timeOf(int64(binary.BigEndian.Uint64(data[n:])))
 	}
 	return s.key.Decode(data[:n], &w.Key)
@@ -149,7 +151,8 @@ type defaulted struct{}
 // introduces, the default is [String], [Bytes], [Float64], a big-endian integer for int, int16, int32
 // and int64, and otherwise [JSON].
 func UseSerde[T any](b *Builder, serde Serde[T]) {
-	g, t := b.graph(), reflect.TypeFor[T]()
+	g := b.graph()
+	t := reflect.TypeFor[T]()
 	if _, taken := g.Values()[t]; taken || serde == nil {
 		g.Errorf("UseSerde: call it once for %v, with a serde that is not nil, before the steps that use the type", t)
 		return
@@ -159,7 +162,8 @@ func UseSerde[T any](b *Builder, serde Serde[T]) {
 
 // serdeOr returns known, or if that is nil the builder's serde for T.
 func serdeOr[T any](b *Builder, known Serde[T]) Serde[T] {
-	g, t := b.graph(), reflect.TypeFor[T]()
+	g := b.graph()
+	t := reflect.TypeFor[T]()
 	if known != nil {
 		return known
 	}

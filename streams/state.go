@@ -68,11 +68,13 @@ func (r reading[K, V]) get(s *State, key K) (value V, found bool, err error) {
 		values := formatOf(r.values)
 		if r.versioned {
 			row, err := engine.ReadVersion(store, &values, raw, engine.End)
-			value, found = row.Value, row.OK
+			value = row.Value
+			found = row.OK
 			return err
 		}
 		data, _, ok, err := store.Get(raw)
-		if found = ok; ok {
+		found = ok
+		if ok {
 			value, err = values.Parse(data)
 		}
 		return err
@@ -84,14 +86,17 @@ func (r reading[K, V]) scan(s *State, f func(K, V) bool) (err error) {
 	if r.store == "" {
 		return errNoStore
 	}
-	partition, end := int32(-1), int32(0)
+	partition := int32(-1)
+	end := int32(0)
 	if !r.global {
 		if end, _, err = s.stores().Partitions(r.store); err != nil {
 			return err
 		}
 		partition = 0
 	}
-	keys, values, more := formatOf(r.keys), formatOf(r.values), true
+	keys := formatOf(r.keys)
+	values := formatOf(r.values)
+	more := true
 	visit := func(rawKey, rawValue []byte, _ int64) (bool, error) {
 		key, err := keys.Parse(rawKey)
 		if err != nil {

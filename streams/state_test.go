@@ -27,14 +27,18 @@ func TestJoinsOfDifferentKeySerdes(t *testing.T) {
 	const keys = "abcdefgh"
 	quoted := streams.NewTopic("r", streams.JSON[string](), streams.String)
 	b := streams.NewBuilder()
-	l, r := left(b), streams.From(b, quoted)
+	l := left(b)
+	r := streams.From(b, quoted)
 	streams.Join(l, r, "j", streams.Within(size, 0), pair).To(text("o"))
 	streams.Cogroup(l.GroupByKey(), concat).And(streams.Cogroup(r.GroupByKey(), concat)).Aggregate("c").Stream().To(text("c"))
-	d, joined, cogrouped := streamstest.New(t, b, streamstest.Partitions(5)), map[string]string{}, map[string]string{}
+	d := streamstest.New(t, b, streamstest.Partitions(5))
+	joined := map[string]string{}
+	cogrouped := map[string]string{}
 	for _, key := range chars(keys) {
 		streamstest.Write(d, text("l"), key, "1")
 		streamstest.Write(d, quoted, key, "2")
-		joined[key], cogrouped[key] = "1+2", "12"
+		joined[key] = "1+2"
+		cogrouped[key] = "12"
 	}
 	equal(t, "join", streamstest.ReadTable(d, text("o")), joined)
 	equal(t, "cogroup", streamstest.ReadTable(d, text("c")), cogrouped)
@@ -70,10 +74,12 @@ func TestWindowedKeysAreFoundInTheirPartitions(t *testing.T) {
 func unevenProgram(b builder) func(s *streams.State, key string) error {
 	in := left(b)
 	in.Merge(right(b)).To(text("o"))
-	rows, versions := in.ToTable("rows"), versioned(b, "v")
+	rows := in.ToTable("rows")
+	versions := versioned(b, "v")
 	versions.Stream().Merge(right(b))
 	first := func(acc, _ string) string { return acc }
-	shared, wide := streams.NewStore("shared", streams.String, streams.String), streams.NewStore("wide", streams.String, streams.String)
+	shared := streams.NewStore("shared", streams.String, streams.String)
+	wide := streams.NewStore("wide", streams.String, streams.String)
 	put := func(store streams.Store[string, string]) func(*streams.Context[string, string]) func(record) error {
 		return func(c *streams.Context[string, string]) func(record) error {
 			s := store.Open(c)
@@ -128,13 +134,15 @@ func TestReadsUseThePartitionCountOfTheStoresInput(t *testing.T) {
 
 // A task without a partition of a store's input can still write to the store.
 func TestScanReadsAllTasks(t *testing.T) {
-	b, store := streams.NewBuilder(), streams.NewStore("s", streams.String, streams.String)
+	b := streams.NewBuilder()
+	store := streams.NewStore("s", streams.String, streams.String)
 	left(b).Merge(right(b))
 	streams.Process(left(b), "p", func(c *streams.Context[string, string]) func(record) error {
 		must(t, store.Open(c).Put("k", "v"))
 		return func(record) error { return nil }
 	}, store)
-	d, rows := streamstest.New(t, b, streamstest.Partitions(2), streamstest.Partitions(5, "r")), 0
+	d := streamstest.New(t, b, streamstest.Partitions(2), streamstest.Partitions(5, "r"))
+	rows := 0
 	streamstest.Write(d, text("l"), "a", "v")
 	must(t, store.Scan(d.State(), func(_, _ string) bool { rows++; return true }))
 	equal(t, "rows", rows, 5)
@@ -205,7 +213,9 @@ func TestLateAndDeletedKeysLeaveNoState(t *testing.T) {
 	versioned(b, "v")
 	d := newRawDriver(t, b, driver.Config{})
 	for i := range int64(100) {
-		key, value, now := fmt.Append(nil, i), []byte("v"), (i+5)*30_000
+		key := fmt.Append(nil, i)
+		value := []byte("v")
+		now := (i + 5) * 30_000
 		must(t, errors.Join(
 			d.Write("l", topology.Record{Key: key, Value: value, Time: now}), d.Write("l", topology.Record{Key: key, Value: value, Time: 1}),
 			d.Write("v", topology.Record{Key: key, Value: value, Time: now}), d.Write("v", topology.Record{Key: key, Time: now + 1}), d.Commit()))

@@ -57,9 +57,11 @@ func (s Stream[K, V]) where(n *graph.Node, keep func(*engine.Event[K, V]) bool) 
 // the tombstones. For more branches, split the rest again.
 func (s Stream[K, V]) Branch(match func(K, V) bool) (matching, rest Stream[K, V]) {
 	n := s.port.add(graph.Node{Step: "Branch"}, match)
-	yes, no := withValues[V](s.port, n), withValues[V](s.port, n)
+	yes := withValues[V](s.port, n)
+	no := withValues[V](s.port, n)
 	s.port.read(func(t *graph.Task) engine.Flow[K, V] {
-		first, second := engine.NewOutlet(t.Scope, yes.flow(t)), engine.NewOutlet(t.Scope, no.flow(t))
+		first := engine.NewOutlet(t.Scope, yes.flow(t))
+		second := engine.NewOutlet(t.Scope, no.flow(t))
 		each := engine.Each(first, func(e *engine.Event[K, V]) error {
 			if !e.Null && match(e.Key, e.Value) {
 				return first.Add(*e)
@@ -206,7 +208,8 @@ func FlatMap[K, V, K2, V2 any](s Stream[K, V], f func(key K, value V, emit func(
 			}
 		}
 		return engine.Each(o, func(e *engine.Event[K, V]) error {
-			if meta = e.Rekeyed(); !e.Null {
+			meta = e.Rekeyed()
+			if !e.Null {
 				f(e.Key, e.Value, emit)
 			}
 			return err

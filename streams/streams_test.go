@@ -45,7 +45,8 @@ func nextLine() string {
 
 func TestBuildErrorsNameTheirLines(t *testing.T) {
 	type private struct{ sum int }
-	b, want := streams.NewBuilder(), []string(nil)
+	b := streams.NewBuilder()
+	want := []string(nil)
 	s := left(b)
 	s.GroupByKey().Count("twice")
 	want = append(want, nextLine()+`duplicate store name "twice"`)
@@ -85,7 +86,8 @@ func TestBuildErrorsNameTheirLines(t *testing.T) {
 
 func TestErrorPolicies(t *testing.T) {
 	failure := errors.New("negative")
-	in, out := streams.NewTopic("l", streams.String, streams.JSON[float64]()), streams.NewTopic("o", streams.String, streams.JSON[float64]())
+	in := streams.NewTopic("l", streams.String, streams.JSON[float64]())
+	out := streams.NewTopic("o", streams.String, streams.JSON[float64]())
 	start := func(p streams.ErrorPolicy) *streamstest.Driver {
 		b := streams.NewBuilder()
 		b.OnError(p)
@@ -101,14 +103,16 @@ func TestErrorPolicies(t *testing.T) {
 	input := []record{{Value: "2"}, {Value: "-1", Headers: header}, {Value: "x"}, {Value: "0"}, {Value: "1", Time: at(-5)}, {Value: "4"}}
 
 	err := streamstest.TryWrite(start(streams.Stop()), text("l"), input...)
-	if e, ok := errors.AsType[*streams.RecordError](err); !ok || e.Topic != "l" || e.Offset != 1 || !errors.Is(err, failure) || !strings.Contains(err.Error(), "streams_test.go:") {
+	e, ok := errors.AsType[*streams.RecordError](err)
+	if !ok || e.Topic != "l" || e.Offset != 1 || !errors.Is(err, failure) || !strings.Contains(err.Error(), "streams_test.go:") {
 		t.Errorf("Stop: %v, want the error of offset 1 with its step", err)
 	}
 	for _, p := range []streams.ErrorPolicy{streams.Skip(), streams.DeadLetters("dead")} {
 		d := start(p)
 		streamstest.WriteRecords(d, text("l"), input...)
 		equal(t, "output", values(streamstest.Read(d, out)), []float64{0.5, 0.25})
-		if equal(t, "bad records", d.Bad(), 4); p != streams.Skip() {
+		equal(t, "bad records", d.Bad(), 4)
+		if p != streams.Skip() {
 			letters := streamstest.Read(d, text("dead"))
 			equal(t, "dead letters", slices.Sorted(slices.Values(values(letters))), []string{"-1", "0", "1", "x"})
 			equal(t, "own header", letters[0].Headers[0], header[0])
@@ -172,7 +176,8 @@ func TestAnAggregateMayBeModified(t *testing.T) {
 // computation over the final tables.
 func TestTablesConverge(t *testing.T) {
 	b := streams.NewBuilder()
-	l, r := tableOf(b, "l"), tableOf(b, "r")
+	l := tableOf(b, "l")
+	r := tableOf(b, "r")
 	foreignKey := func(_, v string) (string, bool) { return v[:1], v[0] != 'n' }
 	count := func(t table, name string) streams.Table[string, int64] {
 		return streams.GroupTableBy(t, name, func(_, v string) string { return v }).Count(name)
@@ -189,9 +194,11 @@ func TestTablesConverge(t *testing.T) {
 		d := newRawDriver(t, b, driver.Config{DefaultPartitions: 3, CacheBytes: []int64{1, 1 << 20}[seed%2]})
 		final := map[string]map[string]string{"l": {}, "r": {}}
 		for now := range int64(150) {
-			topic, key := []string{"l", "r"}[random.IntN(2)], string(rune('a'+random.IntN(5)))
+			topic := []string{"l", "r"}[random.IntN(2)]
+			key := string(rune('a' + random.IntN(5)))
 			raw := topology.Record{Key: []byte(key), Time: now}
-			if delete(final[topic], key); random.IntN(5) > 0 {
+			delete(final[topic], key)
+			if random.IntN(5) > 0 {
 				raw.Value = fmt.Appendf(nil, "%c%d", "abcdn"[random.IntN(5)], random.IntN(2))
 				final[topic][key] = string(raw.Value)
 			}
@@ -315,13 +322,16 @@ func TestWatermarksKeepAReplayComplete(t *testing.T) {
 
 func TestStateIsReadable(t *testing.T) {
 	b := streams.NewBuilder()
-	grouped, hour := left(b).GroupByKey(), time.Hour
+	grouped := left(b).GroupByKey()
+	hour := time.Hour
 	windowed := map[string]streams.WindowedTable[string, int64]{
 		"[0 10]=2 [100000 100010]=1":         grouped.Window(streams.Tumbling(size, 0).Retain(hour)).Count("tumbling").Final(),
 		"[0 10]=2 [2 12]=1 [99990 100000]=1": grouped.Window(streams.Sliding(size, 0).Retain(hour)).Count("sliding"),
 		"[1 3]=2 [100000 100000]=1":          grouped.Sessions(streams.Session(gap, 0).Retain(hour)).Count("sessions"),
 	}
-	rows, versions, global := tableOf(b, "l"), versioned(b, "r"), streams.GlobalTableOf(b, text("g"))
+	rows := tableOf(b, "l")
+	versions := versioned(b, "r")
+	global := streams.GlobalTableOf(b, text("g"))
 	computed := streams.MapTableValues(rows, shout)
 	stored := computed.Materialize("stored")
 	d := streamstest.New(t, b, streamstest.Partitions(3))
@@ -335,7 +345,8 @@ func TestStateIsReadable(t *testing.T) {
 		Get(*streams.State, string) (string, bool, error)
 		Scan(*streams.State, func(k, v string) bool) error
 	}{rows, versions, global, stored} {
-		got, suffix := map[string]string{}, strings.Repeat("!", i/3)
+		got := map[string]string{}
+		suffix := strings.Repeat("!", i/3)
 		must(t, table.Scan(d.State(), func(k, v string) bool { got[k] = v; return true }))
 		equal(t, "rows", got, map[string]string{"a": "5" + suffix, "b": "3" + suffix})
 		equal(t, "row a", fmt.Sprint(table.Get(d.State(), "a")), fmt.Sprint("5"+suffix, true, nil))
@@ -386,7 +397,8 @@ func TestExpiredStateIsDeleted(t *testing.T) {
 }
 
 func TestProcessorCallbacks(t *testing.T) {
-	b, closed := streams.NewBuilder(), 0
+	b := streams.NewBuilder()
+	closed := 0
 	declared := streams.NewTimers("timers", streams.String)
 	streams.Process(left(b), "p", func(c *streams.Context[string, string]) func(record) error {
 		say := func(what string) func(time.Time) error {
@@ -421,7 +433,8 @@ func TestProcessorCallbacks(t *testing.T) {
 }
 
 func TestMisusedStoresFailAtTheStart(t *testing.T) {
-	b, store := streams.NewBuilder(), streams.NewStore("s", streams.String, streams.String)
+	b := streams.NewBuilder()
+	store := streams.NewStore("s", streams.String, streams.String)
 	streams.Process(left(b), "p", func(c *streams.Context[string, string]) func(record) error {
 		s := store.Open(c)
 		_ = s.Put("k", "v")

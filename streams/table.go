@@ -118,7 +118,8 @@ func MapTableValues[K, V, V2 any](t Table[K, V], f func(V) V2) Table[K, V2] {
 	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
 		change := engine.Event[K, V2]{Key: e.Key, Meta: e.Meta}
 		if !e.Null {
-			change.Value, change.RawValue = f(e.Value), nil
+			change.Value = f(e.Value)
+			change.RawValue = nil
 		}
 		if e.Old != nil {
 			change.Old = o.Keep(f(*e.Old))
@@ -152,7 +153,9 @@ func (t Table[K, V]) Suppress(name string, wait time.Duration) Table[K, V] {
 }
 
 func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (*port[K, V], func(*graph.Task) *engine.Suppressor[K, V]) {
-	store, ms, values := name+"-store", millis(in.b, "wait", wait, 0), serdeOr(in.b, in.values)
+	store := name + "-store"
+	ms := millis(in.b, "wait", wait, 0)
+	values := serdeOr(in.b, in.values)
 	in.b.graph().CheckName("step", name)
 	out := withValues[V](in, in.add(graph.Node{Step: "Suppress", Name: name, Delay: ms, Stores: plainStores(in.b, store, engine.TimersOf(store))}))
 	open := func(t *graph.Task) *engine.Suppressor[K, V] {
@@ -205,7 +208,9 @@ func GlobalTableOf[K, V any](b *Builder, topic Topic[K, V]) GlobalTable[K, V] {
 
 // lookup decodes a row at each use, so that an invalid one fails only the records that need it.
 func (g GlobalTable[K, V]) lookup(t *graph.Task) engine.Lookup[K, V] {
-	store, keys, values := t.Context.Store(g.topic.Name), formatOf(g.topic.Key), formatOf(g.topic.Value)
+	store := t.Context.Store(g.topic.Name)
+	keys := formatOf(g.topic.Key)
+	values := formatOf(g.topic.Value)
 	var buf []byte
 	return func(key K, _ []byte, _ int64) (found engine.Found[V], err error) {
 		raw, err := keys.Bytes(&buf, nil, key)

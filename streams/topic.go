@@ -33,11 +33,14 @@ func (t Topic[K, V]) WithTime(f func(K, V) time.Time) Topic[K, V] {
 
 // checked notes the errors of the topic, and returns one that has serdes.
 func (t Topic[K, V]) checked(b *Builder) Topic[K, V] {
-	if b.graph().CheckName("topic", t.Name); t.Key == nil || t.Value == nil {
+	b.graph().CheckName("topic", t.Name)
+	if t.Key == nil || t.Value == nil {
 		b.graph().Errorf("topic %q has a nil serde", t.Name)
-		t.Key, t.Value = JSON[K](), JSON[V]()
+		t.Key = JSON[K]()
+		t.Value = JSON[V]()
 	}
-	t.Key, t.Value = identifiable(t.Key), identifiable(t.Value)
+	t.Key = identifiable(t.Key)
+	t.Value = identifiable(t.Value)
 	return t
 }
 
@@ -78,7 +81,8 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 	}
 	var err error
 	if changes != nil {
-		e.RawValue, err = nil, engine.DecodeChange(r.Value, changes, e)
+		e.RawValue = nil
+		err = engine.DecodeChange(r.Value, changes, e)
 	} else if !e.Null {
 		err = t.Value.Decode(r.Value, &e.Value)
 	}
@@ -94,7 +98,8 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 // source adds a node that reads a topic.
 func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V]) *port[K, V] {
 	out := &port[K, V]{b: b, keys: topic.Key, values: topic.Value}
-	if in.Topic = topic.Name; topic.Time != nil {
+	in.Topic = topic.Name
+	if topic.Time != nil {
 		in.Time = func(r *topology.Record) (ms int64) {
 			defer func() {
 				if recover() != nil { // the task decodes the record again, and reports the panic
@@ -147,13 +152,16 @@ func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.In
 func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, changes bool) {
 	output := topology.Output{Topic: topic.Name, Internal: internal}
 	n := in.add(graph.Node{Step: step, Sink: &output})
-	keys, values, suffix := formatOf(topic.Key), formatOf(topic.Value), graph.WindowBytes(topic.Key)
+	keys := formatOf(topic.Key)
+	values := formatOf(topic.Value)
+	suffix := graph.WindowBytes(topic.Key)
 	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) engine.Flow[K, V] {
 		index := t.Output(output)
 		var r topology.Record
 		var keyBuf, valueBuf []byte
 		return engine.Each(engine.NewOutlet[K, V](t.Scope, nil), func(e *engine.Event[K, V]) (err error) {
-			if r = (topology.Record{Headers: e.Headers, Time: e.Time}); !e.NullKey {
+			r = (topology.Record{Headers: e.Headers, Time: e.Time})
+			if !e.NullKey {
 				r.Key, err = keys.Bytes(&keyBuf, e.RawKey, e.Key)
 			}
 			switch {

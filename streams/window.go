@@ -55,7 +55,8 @@ const maxWindows = 100_000
 
 func (w Windows) checked(b *Builder) engine.Windows {
 	c := engine.Windows{Kind: w.kind, Size: millis(b, "window size", w.size, 1), Grace: millis(b, "grace period", w.grace, 0), Retain: millis(b, "retention", w.retain, 0)}
-	if c.Slide = c.Size; w.advance != w.size {
+	c.Slide = c.Size
+	if w.advance != w.size {
 		if c.Slide = millis(b, "window advance", w.advance, 1); c.Slide > c.Size || c.Size/c.Slide > maxWindows {
 			b.graph().Errorf("invalid window advance %v: it must be at most the size %v, and at least 1/%d of it", w.advance, w.size, maxWindows)
 		}
@@ -132,7 +133,8 @@ type windowStore[K, V any] struct {
 }
 
 func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows, f folding[V, A]) WindowedTable[K, A] {
-	b, w := in.b, windows.checked(in.b)
+	b := in.b
+	w := windows.checked(in.b)
 	in = partitioned(in, name, serdeOr(b, in.keys))
 	store := &windowStore[K, A]{name: name, windows: w, keys: in.keys}
 	stores := claimStores(b, func(p engine.Policy) []topology.StoreSpec { return w.Stores(name, p, store.finals != nil) })

@@ -76,7 +76,9 @@ func (c *cluster) writeCost() (float64, error) {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	block, bytes, began := make([]byte, 1<<20), 0, rig.OwnCPU()
+	block := make([]byte, 1<<20)
+	bytes := 0
+	began := rig.OwnCPU()
 	for i := range int64(1000) {
 		if _, err := f.WriteAt(block, i%100*int64(len(block))); err != nil {
 			return 0, err
@@ -112,7 +114,8 @@ type position struct {
 // consumed.
 func (p *loadRun) run(ctx context.Context) error {
 	runCtx, stop := context.WithCancel(ctx)
-	p.due, p.seen = map[position]time.Time{}, map[position]time.Time{}
+	p.due = map[position]time.Time{}
+	p.seen = map[position]time.Time{}
 	var producers []*wire.Client
 	var readers, writers sync.WaitGroup
 	defer readers.Wait()
@@ -152,7 +155,8 @@ func (p *loadRun) run(ctx context.Context) error {
 		}
 		pause(ctx, time.Until(due))
 		slots <- struct{}{}
-		at, when := i%p.partitions, due
+		at := i % p.partitions
+		when := due
 		writers.Go(func() {
 			offset, err := produce(ctx, producers[at], loaded, at, p.batch)
 			p.mu.Lock()
@@ -201,11 +205,14 @@ func (p *loadRun) read(ctx context.Context, n *rig.Broker, partition int32, from
 	defer cl.Close()
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(12)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 500, 1, 10<<20
+	req.MaxWaitMillis = 500
+	req.MinBytes = 1
+	req.MaxBytes = 10 << 20
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic = loaded
 	part := kmsg.NewFetchRequestTopicPartition()
-	part.Partition, part.PartitionMaxBytes = partition, 1<<20
+	part.Partition = partition
+	part.PartitionMaxBytes = 1 << 20
 	t.Partitions = append(t.Partitions, part)
 	req.Topics = append(req.Topics, t)
 	resp := kmsg.NewPtrFetchResponse()
@@ -289,10 +296,13 @@ func (c *cluster) full(ctx context.Context, t *table) error {
 		wg.Go(func() { errs <- produceLoop(runCtx, n, i%partitions, batch, &sent) })
 	}
 	pause(runCtx, c.b.warm)
-	cpu, bytes, began := c.cpu(), sent.Load(), time.Now()
+	cpu := c.cpu()
+	bytes := sent.Load()
+	began := time.Now()
 	wg.Wait()
 	close(errs)
-	took, gb := time.Since(began), float64(sent.Load()-bytes)/1e9
+	took := time.Since(began)
+	gb := float64(sent.Load()-bytes) / 1e9
 	t.add("256 kB batches at full speed, MB/s", c.side, gb*1000/took.Seconds())
 	t.add("256 kB batches at full speed, broker CPU s per GB", c.side, (c.cpu()-cpu).Seconds()/gb)
 	var failed error
@@ -339,7 +349,8 @@ func (c *cluster) end(ctx context.Context, n *rig.Broker, partition int32) (int6
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = loaded
 	p := kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition, p.Timestamp = partition, -1
+	p.Partition = partition
+	p.Timestamp = -1
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	resp, err := request(ctx, n, req)
@@ -353,7 +364,8 @@ func (c *cluster) end(ctx context.Context, n *rig.Broker, partition int32) (int6
 // create measures the creation of many partitions, until every node knows their leaders. It creates
 // topics of 1,000 partitions, because Apache Kafka rejects 10,000 in one request.
 func (c *cluster) create(ctx context.Context) error {
-	began, cpu := time.Now(), c.cpu()
+	began := time.Now()
+	cpu := c.cpu()
 	for i, left := 0, c.b.partitions; left > 0; i, left = i+1, left-1000 {
 		if err := c.topic(ctx, fmt.Sprint("many-", i), int32(min(left, 1000)), 1); err != nil {
 			return err

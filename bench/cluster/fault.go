@@ -48,7 +48,8 @@ func (c *cluster) faults(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", f.name, err)
 			}
-			gaps, whole = append(gaps, gap), append(whole, healed)
+			gaps = append(gaps, gap)
+			whole = append(whole, healed)
 		}
 		c.row(f.name+": longest gap", gaps)
 		c.row(f.name+": back in sync", whole)
@@ -101,7 +102,8 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 // awaitInSync waits until every node reports all replicas in sync.
 func (c *cluster) awaitInSync(ctx context.Context) error {
 	for i := range c.nodes {
-		if err := c.await(ctx, time.Minute, func() error { return c.checkLeaders(ctx, i, probed, partitions, replicas) }); err != nil {
+		err := c.await(ctx, time.Minute, func() error { return c.checkLeaders(ctx, i, probed, partitions, replicas) })
+		if err != nil {
 			return err
 		}
 	}

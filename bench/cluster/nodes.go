@@ -122,13 +122,17 @@ func (c *cluster) topic(ctx context.Context, name string, partitions int32, fact
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, factor
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = factor
 	for i := 0; i < len(configs); i += 2 {
 		e := kmsg.NewCreateTopicsRequestTopicConfig()
-		e.Name, e.Value = configs[i], &configs[i+1]
+		e.Name = configs[i]
+		e.Value = &configs[i+1]
 		t.Configs = append(t.Configs, e)
 	}
-	req.Topics, req.TimeoutMillis = append(req.Topics, t), 300_000
+	req.Topics = append(req.Topics, t)
+	req.TimeoutMillis = 300_000
 	ctx2, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	cl, err := dial(ctx2, c.nodes[0].Addr)

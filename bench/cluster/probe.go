@@ -99,7 +99,8 @@ func (t *tracker) run(ctx context.Context, p int32) {
 			if cl != nil {
 				cl.Close()
 			}
-			cl, at = nil, leader
+			cl = nil
+			at = leader
 			limited, cancel := context.WithTimeout(ctx, requestTimeout)
 			got, err := dial(limited, t.c.nodes[leader-1].Addr)
 			cancel()
@@ -200,11 +201,13 @@ func kerrCode(err error) int16 {
 func produce(ctx context.Context, cl *wire.Client, topic string, p int32, records []byte) (int64, error) {
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(9)
-	req.Acks, req.TimeoutMillis = -1, 10_000
+	req.Acks = -1
+	req.TimeoutMillis = 10_000
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = topic
 	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Partition, rp.Records = p, records
+	rp.Partition = p
+	rp.Records = records
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
 	resp, err := cl.Do(ctx, req)

@@ -119,14 +119,16 @@ func (s *server) serve(conn net.Conn) error {
 		if _, err := conn.Write(out); err != nil {
 			return err
 		}
-		out, touched = out[:0], nil
+		out = out[:0]
+		touched = nil
 	}
 }
 
 // splitRequest parses a request: key int16 │ version int16 │ correlation id int32 │ client id string │ body
 func splitRequest(frame []byte) (key, version int16, correlation, body []byte) {
 	const toClient = 8
-	key, version = int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
+	key = int16(binary.BigEndian.Uint16(frame))
+	version = int16(binary.BigEndian.Uint16(frame[2:]))
 	return key, version, frame[4:toClient], frame[toClient+2+int(binary.BigEndian.Uint16(frame[toClient:])):]
 }
 
@@ -212,7 +214,9 @@ func (s *server) append(l *log, b batch.Batch) (model.Offset, error) {
 		return 0, err
 	}
 	l.size += int64(len(b))
-	l.next, l.batch, l.records = b.NextOffset(), int64(len(b)), int64(b.Count())
+	l.next = b.NextOffset()
+	l.batch = int64(len(b))
+	l.records = int64(b.Count())
 	if l.more != nil {
 		close(l.more)
 		l.more = nil
@@ -251,7 +255,10 @@ func (s *server) fetch(conn net.Conn, from *cursor, correlation []byte, version 
 	}
 	l.wait(part.FetchOffset)
 	l.mu.Lock()
-	size, next, each, records := l.size, l.next, l.batch, max(1, l.records)
+	size := l.size
+	next := l.next
+	each := l.batch
+	records := max(1, l.records)
 	l.mu.Unlock()
 	at := part.FetchOffset / records * each
 	n := min(size-at, max(each, int64(part.PartitionMaxBytes)/each*each))

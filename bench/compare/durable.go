@@ -34,7 +34,11 @@ var durableRows = []scenario{
 	durableRow("64kb-6", "produce, 64 KB batches, 6 partitions", 6, 64<<10, 6, 1),
 	{
 		name: "p99-100", title: "end to end, 2,000 records/s of 1 KB, 100 partitions", kind: load.Latency, partitions: 100,
-		set:  func(l *load.Load) { l.Batch, l.Connections, l.Rate = 1, 6, 2000 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Connections = 6
+			l.Rate = 2000
+		},
 		want: []want{{figure: tail, most: 1}, {figure: median}, {figure: perRequest}},
 	},
 	durableRow("1kb-1000", "produce, 1 KB batches, 1,000 partitions", 1000, 1, 10, 1.5),
@@ -43,7 +47,10 @@ var durableRows = []scenario{
 func durableRow(name, title string, partitions int32, batch, connections int, least float64) scenario {
 	return scenario{
 		name: name, title: title, kind: load.Produce, partitions: partitions,
-		set:  func(l *load.Load) { l.Batch, l.Connections = batch, connections },
+		set: func(l *load.Load) {
+			l.Batch = batch
+			l.Connections = connections
+		},
 		want: []want{{figure: throughput, least: least}, {figure: tail}, {figure: perRequest}},
 	}
 }
@@ -90,8 +97,10 @@ func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []strin
 	}()
 	var sides []*durableSide
 	for _, name := range names {
-		d, kind := &durableSide{name: name}, strings.Replace(name, kafkaSynced, rig.Kafka, 1)
-		if sides = append(sides, d); name == perFile || name == shared {
+		d := &durableSide{name: name}
+		kind := strings.Replace(name, kafkaSynced, rig.Kafka, 1)
+		sides = append(sides, d)
+		if name == perFile || name == shared {
 			continue
 		}
 		settings := []string{"log.segment.delete.delay.ms=0"} // or a row would compete with the deletion of the previous topic
@@ -102,11 +111,13 @@ func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []strin
 			settings = append(settings, "log.flush.interval.messages=1") // Ottla's default, which the rig overrides
 		}
 		if brokers[kind] == nil {
-			if brokers[kind], err = b.rig.StartAll(ctx, kind, nodeDirs(filepath.Join(dir, kind), nodes), settings...); err != nil {
+			brokers[kind], err = b.rig.StartAll(ctx, kind, nodeDirs(filepath.Join(dir, kind), nodes), settings...)
+			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
 		}
-		d.nodes, d.cluster = brokers[kind], &load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(brokers[kind][0].Addr)}}
+		d.nodes = brokers[kind]
+		d.cluster = &load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(brokers[kind][0].Addr)}}
 	}
 	for i, s := range rows {
 		if err := b.durableRow(ctx, s, sides, dir, nodes, i == len(rows)-1); err != nil {
@@ -145,7 +156,8 @@ func nodeDirs(dir string, nodes int) (dirs []string) {
 func (b *bench) durableRow(ctx context.Context, s scenario, sides []*durableSide, dir string, nodes int, last bool) (err error) {
 	began := time.Now()
 	for _, d := range sides {
-		d.topic, d.results = s.name+"-"+d.name, nil
+		d.topic = s.name + "-" + d.name
+		d.results = nil
 		if d.name != perFile && d.name != shared {
 			if err := d.createTopic(ctx, s); err != nil {
 				return fmt.Errorf("%s: %w", d.name, err)
@@ -176,16 +188,22 @@ func (b *bench) durableRow(ctx context.Context, s scenario, sides []*durableSide
 
 func (b *bench) durableRun(ctx context.Context, s scenario, d *durableSide, run int) error {
 	l := s.workload(d.topic)
-	l.Warm, l.Time = b.runWarmup, b.time
+	l.Warm = b.runWarmup
+	l.Time = b.time
 	switch {
 	case run == 0 && d.name == rig.Kafka && !d.warmed:
-		l.Warm, l.Time, d.warmed = 0, max(b.warm, time.Second), true
+		l.Warm = 0
+		l.Time = max(b.warm, time.Second)
+		d.warmed = true
 	case run == 0 && d.name == rig.Kafka: // the JIT compiler has seen most of the code already
-		l.Warm, l.Time = 0, max(b.warm/6, time.Second)
+		l.Warm = 0
+		l.Time = max(b.warm/6, time.Second)
 	case run == 0 && (d.name == rig.Ottla || d.name == rig.Before): // the journal grows to the size that the minimal server's has from the start
-		l.Warm, l.Time = 0, 18*time.Second
+		l.Warm = 0
+		l.Time = 18 * time.Second
 	case run == 0:
-		l.Warm, l.Time = 0, 4*time.Second
+		l.Warm = 0
+		l.Time = 4 * time.Second
 	}
 	if s.kind == load.Latency && d.cluster.Leaders != nil {
 		l.Topic = tailed + strconv.Itoa(run)
@@ -233,7 +251,8 @@ func (d *durableSide) createTopic(ctx context.Context, s scenario) error {
 	configs := map[string]*string{}
 	if s.needsRetention() {
 		each := strconv.Itoa(max(800<<20/int(s.partitions), 8<<20))
-		configs["segment.bytes"], configs["retention.bytes"] = &each, &each
+		configs["segment.bytes"] = &each
+		configs["retention.bytes"] = &each
 	}
 	if d.name == kafkaSynced {
 		configs["flush.messages"] = new("1")
@@ -256,7 +275,8 @@ func (b *bench) startMinimal(ctx context.Context, d *durableSide, s scenario, di
 	if err != nil {
 		return err
 	}
-	d.nodes, d.cluster = nil, &load.Cluster{Leaders: map[int32]string{}}
+	d.nodes = nil
+	d.cluster = &load.Cluster{Leaders: map[int32]string{}}
 	var addrs []string
 	for _, data := range nodeDirs(dir, nodes) {
 		if err := os.MkdirAll(data, 0o755); err != nil {
@@ -264,7 +284,8 @@ func (b *bench) startMinimal(ctx context.Context, d *durableSide, s scenario, di
 		}
 		server, err := b.rig.Serve(ctx, data, self, minimal, data, d.name)
 		if server != nil {
-			d.nodes, addrs = append(d.nodes, server), append(addrs, server.Addr)
+			d.nodes = append(d.nodes, server)
+			addrs = append(addrs, server.Addr)
 		}
 		if err != nil {
 			return err

@@ -43,7 +43,8 @@ func (b *bench) reportDurable(s scenario, sides []*durableSide, nodes int) error
 func durableCells(w want, runs map[string][]float64) (cells []string) {
 	mid := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 	for _, side := range durableSides {
-		if cells = append(cells, "–"); runs[side] != nil {
+		cells = append(cells, "–")
+		if runs[side] != nil {
 			cells[len(cells)-1] = short(mid(runs[side]))
 		}
 	}
@@ -72,11 +73,16 @@ func durableCells(w want, runs map[string][]float64) (cells []string) {
 		return append(cells, "–", "–")
 	}
 	toBest, hasBest := ratio(rig.Ottla, best)
-	target, met, near := "≥ "+short(w.least), toKafka.Mid >= w.least, toBest.Mid >= 1-nearMinimal
+	target := "≥ " + short(w.least)
+	met := toKafka.Mid >= w.least
+	near := toBest.Mid >= 1-nearMinimal
 	bestToKafka, _ := ratio(best, rig.Kafka)
 	reachable := bestToKafka.Mid >= w.least
 	if w.most > 0 {
-		target, met, near, reachable = "≤ "+short(w.most), toKafka.Mid <= w.most, toBest.Mid <= 1+nearMinimal, bestToKafka.Mid <= w.most
+		target = "≤ " + short(w.most)
+		met = toKafka.Mid <= w.most
+		near = toBest.Mid <= 1+nearMinimal
+		reachable = bestToKafka.Mid <= w.most
 	}
 	if !met && hasBest && near && !reachable {
 		return append(cells, target, "limited by the disk: within 15 % of the minimal server")

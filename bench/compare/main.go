@@ -114,9 +114,11 @@ func (b *bench) measure(ctx context.Context, s scenario) error {
 	return b.with(ctx, s, s.sides(), func(sides []*side) error {
 		for run := range b.runs + 1 {
 			for _, side := range sides {
-				warm, counted := b.runWarmup, b.time
+				warm := b.runWarmup
+				counted := b.time
 				if run == 0 {
-					warm, counted = 0, time.Second
+					warm = 0
+					counted = time.Second
 					if side.name == rig.Kafka {
 						counted = max(counted, b.warm)
 					}

@@ -177,7 +177,8 @@ func (c *minimalConn) produce(frame, correlation []byte, version int16, body []b
 	if err := req.UnsafeReadFrom(body); err != nil {
 		return err
 	}
-	topic, part := req.Topics[0].Topic, req.Topics[0].Partitions[0]
+	topic := req.Topics[0].Topic
+	part := req.Topics[0].Partitions[0]
 	leads, err := c.leads(part.Partition)
 	if err = errors.Join(err, batch.Batch(part.Records).Check()); err != nil {
 		return err
@@ -191,7 +192,8 @@ func (c *minimalConn) produce(frame, correlation []byte, version int16, body []b
 		return err
 	}
 	if leads && strings.HasPrefix(topic, tailed) {
-		u.topic, u.batch = strings.Clone(topic), slices.Clone(part.Records)
+		u.topic = strings.Clone(topic)
+		u.batch = slices.Clone(part.Records)
 	}
 	u.response = response(correlation, &kmsg.ProduceResponse{Version: version, Topics: []kmsg.ProduceResponseTopic{{
 		Topic: topic, Partitions: []kmsg.ProduceResponseTopicPartition{{Partition: part.Partition}},
@@ -217,7 +219,8 @@ func (c *minimalConn) respond() error {
 		if !ready {
 			_ = out.Flush() // the last Flush reports the error
 		}
-		if <-u.synced.done; u.synced.err != nil {
+		<-u.synced.done
+		if u.synced.err != nil {
 			return u.synced.err
 		}
 		for i := 0; u.replicated && i < len(c.followers); i++ {
@@ -228,7 +231,8 @@ func (c *minimalConn) respond() error {
 		if u.batch != nil {
 			c.publish(u)
 		}
-		if _, _ = out.Write(u.response); len(c.queue) == 0 {
+		_, _ = out.Write(u.response)
+		if len(c.queue) == 0 {
 			if err := out.Flush(); err != nil {
 				return err
 			}
@@ -249,7 +253,8 @@ func (s *minimalServer) publish(u unacked) {
 	defer s.mu.Unlock()
 	t := s.topicLocked(u.topic)
 	u.batch.SetBaseOffset(t.next[u.partition])
-	t.next[u.partition], t.unread[u.partition] = u.batch.NextOffset(), append(t.unread[u.partition], u.batch...)
+	t.next[u.partition] = u.batch.NextOffset()
+	t.unread[u.partition] = append(t.unread[u.partition], u.batch...)
 	select {
 	case t.more <- struct{}{}:
 	default:

@@ -109,7 +109,8 @@ func (s *minimalStore) append(partition int32, data []byte) (c *commit, err erro
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pending = append(s.pending, data...); s.next == nil {
+	s.pending = append(s.pending, data...)
+	if s.next == nil {
 		s.next = &commit{done: make(chan struct{})}
 		s.wake <- struct{}{} // never blocks: flush receives before it takes s.next
 	}
@@ -124,12 +125,16 @@ func (s *minimalStore) flush() {
 	var checkpoint errgroup.Group
 	for range s.wake {
 		s.mu.Lock()
-		c, limit := s.next, min(max(int64(len(s.files))*usedPerFile, leastUsed), half)
-		data, s.pending, s.next = s.pending, data[:0], nil
+		c := s.next
+		limit := min(max(int64(len(s.files))*usedPerFile, leastUsed), half)
+		data, s.pending = s.pending, data[:0]
+		s.next = nil
 		s.mu.Unlock()
 		data = append(data, make([]byte, -len(data)&(block-1))...)
 		if used+int64(len(data)) > limit {
-			c.err, start, used = checkpoint.Wait(), half-start, 0
+			c.err = checkpoint.Wait()
+			start = half - start
+			used = 0
 			checkpoint.Go(s.syncFiles)
 		}
 		_, err := s.journal.WriteAt(data, start+used)

@@ -26,7 +26,8 @@ type scenario struct {
 // workload returns the scenario's workload for a topic.
 func (s *scenario) workload(topic string) load.Load {
 	l := load.Defaults(s.kind)
-	l.Topic, l.Connections = topic, int(s.partitions)
+	l.Topic = topic
+	l.Connections = int(s.partitions)
 	if s.set != nil {
 		s.set(&l)
 	}
@@ -51,7 +52,8 @@ func (s *scenario) sides() []string {
 // against returns a copy of the scenario in which every metric is compared only with other.
 func (s *scenario) against(other string) scenario {
 	to := *s
-	to.baseline, to.want = false, nil
+	to.baseline = false
+	to.want = nil
 	for _, w := range s.want {
 		if w = (want{figure: w.figure, than: other}); !slices.Contains(to.want, w) {
 			to.want = append(to.want, w)
@@ -149,7 +151,11 @@ var targets = []scenario{
 	},
 	{
 		name: "latency", title: "end to end, 1,000 records/s", kind: load.Latency, partitions: 1, baseline: true,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Rate = 1, 100, 1000 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Rate = 1000
+		},
 		want: []want{{median, rig.Kafka, 0, 0.5}, {median, baseline, 0, 0}, {tail, rig.Kafka, 0, 0.5}},
 	},
 	{
@@ -158,7 +164,10 @@ var targets = []scenario{
 	},
 	{
 		name: "500", title: "produce, 4 KB batches, 500 connections", kind: load.Produce, partitions: 6,
-		set:  func(l *load.Load) { l.Batch, l.Connections = 4<<10, 500 },
+		set: func(l *load.Load) {
+			l.Batch = 4 << 10
+			l.Connections = 500
+		},
 		want: []want{{memory, "", 0, 150}, {perRequest, rig.Kafka, 0, 0}},
 	},
 }

@@ -51,7 +51,8 @@ func (d *side) run(ctx context.Context, s scenario, name string, warm, counted t
 		})
 	}
 	l := s.workload(name)
-	l.Warm, l.Time = warm, counted
+	l.Warm = warm
+	l.Time = counted
 	r, err = l.Run(ctx, d.cluster, load.Watch{Processes: []int{d.server.PID()}})
 	over()
 	return r, errors.Join(err, all.Wait())
@@ -123,7 +124,8 @@ func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side,
 		if err != nil {
 			return nil, err
 		}
-		settings, options = append(settings, lines...), append(options, kgo.DialTLSConfig(trust))
+		settings = append(settings, lines...)
+		options = append(options, kgo.DialTLSConfig(trust))
 	}
 	server, err := b.rig.Start(ctx, name, dir, settings...)
 	if err != nil {
@@ -194,7 +196,10 @@ func (d *side) prepare(ctx context.Context, s scenario, name string) error {
 	if d.cluster.Leaders == nil {
 		// Retain little data: on a virtual machine, the first write to a page that the host has
 		// reclaimed costs ten times as much as the copy.
-		const kept, leastSegment = 800 << 20, 8 << 20
+		const (
+			kept         = 800 << 20
+			leastSegment = 8 << 20
+		)
 		each := strconv.Itoa(max(kept/int(s.partitions), leastSegment))
 		configs := map[string]*string{"segment.bytes": &each, "retention.bytes": &each}
 		if s.codec != "" {
@@ -208,8 +213,12 @@ func (d *side) prepare(ctx context.Context, s scenario, name string) error {
 		return nil
 	}
 	fill := s.workload(name)
-	fill.Kind, fill.Rate, fill.Warm, fill.Time = load.Produce, 100_000, 0, 2*time.Second // 200 MB
-	if s.cold {                                                                          // more data than is read between two evictions
+	// 200 MB
+	fill.Kind = load.Produce
+	fill.Rate = 100_000
+	fill.Warm = 0
+	fill.Time = 2 * time.Second
+	if s.cold { // more data than is read between two evictions
 		fill.Rate *= 3
 	}
 	_, err := fill.Run(ctx, d.cluster, load.Watch{})

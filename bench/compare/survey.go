@@ -10,32 +10,55 @@ import (
 var survey = []scenario{
 	{
 		name: "single", title: "produce, single records, one at a time", kind: load.Produce, partitions: 1,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Depth = 1, 100, 1 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Depth = 1
+		},
 		want: versusKafka(requests, perRequest),
 	},
 	{
 		name: "acks0", title: "produce, 16 KB batches, 10 connections, acks=0", kind: load.Produce, partitions: 6,
-		set:  func(l *load.Load) { l.Batch, l.Connections, l.Acks = 16<<10, 10, 0 },
+		set: func(l *load.Load) {
+			l.Batch = 16 << 10
+			l.Connections = 10
+			l.Acks = 0
+		},
 		want: versusKafka(throughput, perGB),
 	},
 	{
 		name: "acks1", title: "produce, 16 KB batches, 10 connections, acks=1", kind: load.Produce, partitions: 6,
-		set:  func(l *load.Load) { l.Batch, l.Connections, l.Acks = 16<<10, 10, 1 },
+		set: func(l *load.Load) {
+			l.Batch = 16 << 10
+			l.Connections = 10
+			l.Acks = 1
+		},
 		want: versusKafka(throughput, perGB),
 	},
 	{
 		name: "100", title: "produce, 16 KB batches, 100 partitions", kind: load.Produce, partitions: 100,
-		set:  func(l *load.Load) { l.Batch, l.Connections = 16<<10, 4 },
+		set: func(l *load.Load) {
+			l.Batch = 16 << 10
+			l.Connections = 4
+		},
 		want: versusKafka(throughput, perGB),
 	},
 	{
 		name: "1000", title: "produce, single records, 1,000 partitions", kind: load.Produce, partitions: 1000,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Connections = 1, 100, 10 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Connections = 10
+		},
 		want: append(versusKafka(requests, perRequest), want{figure: requests, than: rig.OneCore}),
 	},
 	{
 		name: "1000-synced", title: "produce, single records, 1,000 partitions, synced", kind: load.Produce, partitions: 1000, synced: true,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Connections = 1, 100, 10 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Connections = 10
+		},
 		want: versusKafka(requests, perRequest),
 	},
 	{
@@ -55,7 +78,12 @@ var survey = []scenario{
 	},
 	{
 		name: "transactions", title: "transactions of one record, 10 producers", kind: load.Produce, partitions: 6,
-		set:  func(l *load.Load) { l.Client, l.Record, l.Transaction, l.Connections = load.Real, 100, 1, 10 },
+		set: func(l *load.Load) {
+			l.Client = load.Real
+			l.Record = 100
+			l.Transaction = 1
+			l.Connections = 10
+		},
 		want: versusKafka(requests, perRequest, tail),
 	},
 	{
@@ -68,32 +96,59 @@ var survey = []scenario{
 	},
 	{
 		name: "fetch-1000", title: "fetch, 16 KB of each of 1,000 partitions", kind: load.Consume, partitions: 1000,
-		set:  func(l *load.Load) { l.Batch, l.Fetch, l.Connections = 16<<10, 16<<10, 2 },
+		set: func(l *load.Load) {
+			l.Batch = 16 << 10
+			l.Fetch = 16 << 10
+			l.Connections = 2
+		},
 		want: versusKafka(throughput, perGB, memory),
 	},
 	{
 		name: "100-rate", title: "end to end, 100 partitions, 30 MB/s", kind: load.Latency, partitions: 100,
-		set:  func(l *load.Load) { l.Batch, l.Connections, l.Rate = 16<<10, 4, 30_000 },
+		set: func(l *load.Load) {
+			l.Batch = 16 << 10
+			l.Connections = 4
+			l.Rate = 30_000
+		},
 		want: versusKafka(median, tail, perGB),
 	},
 	{
 		name: "1000-rate", title: "end to end, 1,000 partitions, 1,000 records/s", kind: load.Latency, partitions: 1000,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Rate, l.Connections = 1, 100, 1000, 4 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Rate = 1000
+			l.Connections = 4
+		},
 		want: versusKafka(median, tail, perRequest),
 	},
 	{
 		name: "10-consumers", title: "end to end, 10 consumers, 500 records/s", kind: load.Latency, partitions: 1,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Rate, l.Consumers = 1, 100, 500, 10 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Rate = 500
+			l.Consumers = 10
+		},
 		want: versusKafka(median, tail, perRequest),
 	},
 	{
 		name: "1000-consumers", title: "end to end, 1,000 consumers, 5 records/s", kind: load.Latency, partitions: 1,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Rate, l.Consumers = 1, 100, 5, 1000 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Rate = 5
+			l.Consumers = 1000
+		},
 		want: versusKafka(median, tail, perRequest),
 	},
 	{
 		name: "lagging", title: "end to end, 1,000 records/s, with a cold reader", kind: load.Latency, partitions: 1, lagging: true,
-		set:  func(l *load.Load) { l.Batch, l.Record, l.Rate = 1, 100, 1000 },
+		set: func(l *load.Load) {
+			l.Batch = 1
+			l.Record = 100
+			l.Rate = 1000
+		},
 		want: versusKafka(median, tail),
 	},
 }

@@ -89,16 +89,20 @@ func (t *table) markdown() string {
 			}
 			fmt.Fprintf(&b, " %s |", figure)
 		}
-		r, of := t.ratio(l, rig.Ottla), ""
+		r := t.ratio(l, rig.Ottla)
+		of := ""
 		if l.than != "" {
 			of = " of " + names[l.than]
 		}
-		wanted, held := "–", "–"
+		wanted := "–"
+		held := "–"
 		switch {
 		case l.least > 0:
-			wanted, held = "≥ "+short(l.least), yes(r.Mid >= l.least)
+			wanted = "≥ " + short(l.least)
+			held = yes(r.Mid >= l.least)
 		case l.most > 0:
-			wanted, held = "≤ "+short(l.most), yes(r.Mid <= l.most)
+			wanted = "≤ " + short(l.most)
+			held = yes(r.Mid <= l.most)
 		}
 		if held == yes(false) && l.than == rig.Kafka && len(t.all[l][baseline]) > 0 { // show whether the target is reachable at all
 			held += "; the baseline reaches " + spread(t.ratio(l, baseline))

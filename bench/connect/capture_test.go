@@ -45,7 +45,8 @@ func BenchmarkCapture(b *testing.B) {
 	ottla := testbed.StartWorker(b, exe, testbed.WorkerProperties(g.broker.Addr, "ottla"))
 	props := testbed.WorkerProperties(g.broker.Addr, "java")
 	// The collector is that of Kafka's start script. The default batch would hold only three records.
-	props["jvm"], props["producer.batch.size"] = "-Xms256m -Xmx512m -XX:+UseG1GC -XX:MaxGCPauseMillis=20", "524288"
+	props["jvm"] = "-Xms256m -Xmx512m -XX:+UseG1GC -XX:MaxGCPauseMillis=20"
+	props["producer.batch.size"] = "524288"
 	java := testbed.StartJavaConnect(b, props, testbed.DebeziumPostgres)
 	workers := []worker{{"Ottla", ottla.REST, ottla.Cmd.Process.Pid}, {"Java", java.REST, java.Cmd.Process.Pid}}
 

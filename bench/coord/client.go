@@ -130,7 +130,8 @@ func (r *reader) next() ([]byte, error) {
 			r.at += need
 			return have[4:need], nil
 		}
-		r.buf, r.at = append(r.buf[:0], have...), 0
+		r.buf = append(r.buf[:0], have...)
+		r.at = 0
 		if cap(r.buf) < need {
 			r.buf = append(make([]byte, 0, 2*need), r.buf...)
 		}

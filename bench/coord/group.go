@@ -27,8 +27,10 @@ const (
 // supplies each group's member ID and generation.
 func (b *bench) commitFrames(by func(i int) (member string, generation int32)) ([]frame, kmsg.Response) {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-	rt.Topic, rp.Offset = topic, 12345
+	rt := kmsg.NewOffsetCommitRequestTopic()
+	rp := kmsg.NewOffsetCommitRequestTopicPartition()
+	rt.Topic = topic
+	rp.Offset = 12345
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	frames := make([]frame, b.groups)
@@ -91,7 +93,9 @@ func (b *bench) classic(ctx context.Context) error {
 		heartbeat := kmsg.NewPtrHeartbeatRequest()
 		frames := make([]frame, b.groups)
 		for i, id := range ids {
-			heartbeat.Group, heartbeat.MemberID, heartbeat.Generation = b.group(i), id, 1
+			heartbeat.Group = b.group(i)
+			heartbeat.MemberID = id
+			heartbeat.Generation = 1
 			frames[i] = encode(heartbeat, heartbeatVersion)
 		}
 		if err := b.measureRounds(ctx, side, "heartbeats", r, c, frames, responseFor(heartbeat), func(resp kmsg.Response) int16 { return resp.(*kmsg.HeartbeatResponse).ErrorCode }); err != nil {
@@ -106,11 +110,16 @@ func (b *bench) classic(ctx context.Context) error {
 func (b *bench) joinClassic(ctx context.Context, c *clients) ([]string, error) {
 	sub := kmsg.NewConsumerMemberMetadata()
 	sub.Topics = []string{topic}
-	join, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
-	p.Name, p.Metadata = "range", sub.AppendTo(nil)
-	join.ProtocolType, join.Protocols = "consumer", append(join.Protocols, p)
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 1_800_000, 60_000
-	frames, ids := make([]frame, b.groups), make([]string, b.groups)
+	join := kmsg.NewPtrJoinGroupRequest()
+	p := kmsg.NewJoinGroupRequestProtocol()
+	p.Name = "range"
+	p.Metadata = sub.AppendTo(nil)
+	join.ProtocolType = "consumer"
+	join.Protocols = append(join.Protocols, p)
+	join.SessionTimeoutMillis = 1_800_000
+	join.RebalanceTimeoutMillis = 60_000
+	frames := make([]frame, b.groups)
+	ids := make([]string, b.groups)
 	for i := range frames {
 		join.Group = b.group(i)
 		frames[i] = encode(join, joinVersion)
@@ -125,13 +134,19 @@ func (b *bench) joinClassic(ctx context.Context, c *clients) ([]string, error) {
 	}
 	have := kmsg.NewConsumerMemberAssignment()
 	have.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0}}}
-	sync, a := kmsg.NewPtrSyncGroupRequest(), kmsg.NewSyncGroupRequestGroupAssignment()
+	sync := kmsg.NewPtrSyncGroupRequest()
+	a := kmsg.NewSyncGroupRequestGroupAssignment()
 	a.MemberAssignment = have.AppendTo(nil)
-	name, kindOf := "range", "consumer"
-	sync.Protocol, sync.ProtocolType = &name, &kindOf
+	name := "range"
+	kindOf := "consumer"
+	sync.Protocol = &name
+	sync.ProtocolType = &kindOf
 	for i, id := range ids {
 		a.MemberID = id
-		sync.Group, sync.MemberID, sync.Generation, sync.GroupAssignment = b.group(i), id, 1, append(sync.GroupAssignment[:0], a)
+		sync.Group = b.group(i)
+		sync.MemberID = id
+		sync.Generation = 1
+		sync.GroupAssignment = append(sync.GroupAssignment[:0], a)
 		frames[i] = encode(sync, syncVersion)
 	}
 	return ids, c.round(ctx, frames, responseFor(sync), func(_ int, resp kmsg.Response) error {
@@ -145,11 +160,15 @@ func (b *bench) consumer(ctx context.Context) error {
 	return b.each(ctx, func(side string, r *rig.Broker, c *clients) error {
 		from := takeSample(r)
 		join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		join.RebalanceTimeoutMillis, join.SubscribedTopicNames = 60_000, []string{topic}
+		join.RebalanceTimeoutMillis = 60_000
+		join.SubscribedTopicNames = []string{topic}
 		join.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		frames, epochs := make([]frame, b.groups), make([]int32, b.groups)
+		frames := make([]frame, b.groups)
+		epochs := make([]int32, b.groups)
 		for i := range frames {
-			join.Group, join.MemberID = b.group(i), fmt.Sprintf("member-%029d", i) // the same length as a UUID
+			// the same length as a UUID
+			join.Group = b.group(i)
+			join.MemberID = fmt.Sprintf("member-%029d", i)
 			frames[i] = encode(join, consumerHeartbeatVersion)
 		}
 		err := c.round(ctx, frames, responseFor(join), func(i int, resp kmsg.Response) error {
@@ -167,7 +186,9 @@ func (b *bench) consumer(ctx context.Context) error {
 		// heartbeat or two later. Wait until the epochs are stable.
 		for still := 0; still < 3; still++ {
 			for i := range frames {
-				alive.Group, alive.MemberID, alive.MemberEpoch = b.group(i), fmt.Sprintf("member-%029d", i), epochs[i]
+				alive.Group = b.group(i)
+				alive.MemberID = fmt.Sprintf("member-%029d", i)
+				alive.MemberEpoch = epochs[i]
 				frames[i] = encode(alive, consumerHeartbeatVersion)
 			}
 			var moved atomic.Bool

@@ -33,7 +33,8 @@ func (b *bench) start(ctx context.Context, side, from string) (*rig.Broker, func
 		clean()
 		return nil, nil, err
 	}
-	kind, more := rig.Ottla, settings
+	kind := rig.Ottla
+	more := settings
 	switch side {
 	case kafka:
 		kind = rig.Kafka
@@ -64,8 +65,11 @@ func (b *bench) fill(ctx context.Context, partitions int, more func(c *clients) 
 		defer c.close()
 		create := kmsg.NewPtrCreateTopicsRequest()
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = topic, 1, 1
-		create.Topics, create.TimeoutMillis = append(create.Topics, t), 10000
+		t.Topic = topic
+		t.NumPartitions = 1
+		t.ReplicationFactor = 1
+		create.Topics = append(create.Topics, t)
+		create.TimeoutMillis = 10000
 		err = c.one(create, 7, func(resp kmsg.Response) int16 { return resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode })
 	}
 	if err == nil {
@@ -96,8 +100,10 @@ func (c *clients) one(req kmsg.Request, version int16, code func(kmsg.Response) 
 func (c *clients) awaitCoordinator(ctx context.Context, r *rig.Broker, group string) error {
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{group}
-	fetch, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.MemberEpoch = group, -1
+	fetch := kmsg.NewPtrOffsetFetchRequest()
+	g := kmsg.NewOffsetFetchRequestGroup()
+	g.Group = group
+	g.MemberEpoch = -1
 	fetch.Groups = append(fetch.Groups, g)
 	return r.Poll(ctx, func() error {
 		err := c.one(find, 4, func(resp kmsg.Response) int16 { return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode })
@@ -123,7 +129,8 @@ func (b *bench) head(text string) {
 
 // row prints the cost of n requests between two samples.
 func (b *bench) row(side, what string, n int, from, to sample) {
-	wall, cpu := to.at.Sub(from.at), to.broker-from.broker
+	wall := to.at.Sub(from.at)
+	cpu := to.broker - from.broker
 	rate := func(d time.Duration) string {
 		if d <= 0 {
 			return "-"

@@ -67,7 +67,8 @@ type series []result
 func (s series) median() result {
 	var wall, cpu []time.Duration
 	for _, r := range s {
-		wall, cpu = append(wall, r.wall), append(cpu, r.cpu)
+		wall = append(wall, r.wall)
+		cpu = append(cpu, r.cpu)
 	}
 	slices.Sort(wall)
 	slices.Sort(cpu)
@@ -96,9 +97,11 @@ func (b *bench) row(what string, bytes int64, ottla, kafka series) {
 
 // spread formats the range of the elapsed times.
 func spread(s series) string {
-	low, high := s[0].wall, s[0].wall
+	low := s[0].wall
+	high := s[0].wall
 	for _, r := range s {
-		low, high = min(low, r.wall), max(high, r.wall)
+		low = min(low, r.wall)
+		high = max(high, r.wall)
 	}
 	return fmt.Sprintf("%.3f to %.3f s", low.Seconds(), high.Seconds())
 }

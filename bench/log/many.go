@@ -72,7 +72,9 @@ func (b *bench) runLifecycle(ctx context.Context, kind string, topics []string, 
 		return err
 	}
 
-	began, cpu, parts := time.Now(), r.CPU(), int32(b.partitions/len(topics))
+	began := time.Now()
+	cpu := r.CPU()
+	parts := int32(b.partitions / len(topics))
 	err = writeTo(r, func(cl *kgo.Client) error {
 		for _, name := range topics {
 			if err := create(ctx, cl, name, parts, nil); err != nil {
@@ -99,7 +101,12 @@ func (b *bench) runLifecycle(ctx context.Context, kind string, topics []string, 
 	note := fmt.Sprintf("%s: clean starts %v, %.2f s of CPU in ten idle seconds, %d MB resident, %d open files",
 		kind, starts, idle.cpu.Seconds(), r.Resident()/1e6, r.Files())
 	l := load.Defaults(load.Produce)
-	l.Topic, l.Batch, l.Record, l.Rate, l.Warm, l.Time = topics[0], 1, 100, 1000, 2*time.Second, 3*time.Second
+	l.Topic = topics[0]
+	l.Batch = 1
+	l.Record = 100
+	l.Rate = 1000
+	l.Warm = 2 * time.Second
+	l.Time = 3 * time.Second
 	wrote, err := l.Run(ctx, &load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(r.Addr)}}, load.Watch{})
 	if err != nil {
 		return err
@@ -117,7 +124,8 @@ func measureIdle(ctx context.Context, r *rig.Broker) result {
 		}
 	}
 	wait(10 * time.Second)
-	began, cpu := time.Now(), r.CPU()
+	began := time.Now()
+	cpu := r.CPU()
 	wait(10 * time.Second)
 	return result{time.Since(began), r.CPU() - cpu}
 }

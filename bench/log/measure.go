@@ -18,7 +18,10 @@ import (
 // recovery compares a clean start with a start that has no checkpoint, as after a power failure,
 // and so must scan every byte.
 func (b *bench) recovery(ctx context.Context) error {
-	const topic, parts = "recovered", 4
+	const (
+		topic = "recovered"
+		parts = 4
+	)
 	filled := filepath.Join(b.rig.Dir, "recovery")
 	err := b.fill(ctx, filled, func(cl *kgo.Client) error {
 		if err := create(ctx, cl, topic, parts, map[string]string{"segment.bytes": "104857600"}); err != nil {
@@ -127,7 +130,8 @@ func (b *bench) compaction(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			runs[i], left[i] = append(runs[i], r), after
+			runs[i] = append(runs[i], r)
+			left[i] = after
 		}
 	}
 	b.row("compaction", bytes, runs[0], runs[1])
@@ -159,7 +163,8 @@ func (b *bench) compact(ctx context.Context, kind, from, topic string) (result, 
 			_, err = kadm.NewClient(cl).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: &ratio}}, topic)
 		}
 	}
-	began, cpu := time.Now(), r.CPU()
+	began := time.Now()
+	cpu := r.CPU()
 	if err == nil {
 		err = r.Poll(ctx, func() error { return cleaned(r.Data, topic) })
 	}

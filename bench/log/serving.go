@@ -48,7 +48,8 @@ func ends(ctx context.Context, cl *kgo.Client, topics []string) error {
 		lt.Topic = *t.Topic
 		for _, p := range t.Partitions {
 			lp := kmsg.NewListOffsetsRequestTopicPartition()
-			lp.Partition, lp.Timestamp = p.Partition, -1
+			lp.Partition = p.Partition
+			lp.Timestamp = -1
 			lt.Partitions = append(lt.Partitions, lp)
 		}
 		req.Topics = append(req.Topics, lt)

@@ -104,7 +104,8 @@ func (g *Rig) Serve(ctx context.Context, dir string, argv ...string) (*Broker, e
 // formats the log directory if necessary.
 func (g *Rig) prepare(ctx context.Context, kind, dir string, b *Broker, lines []string) error {
 	props := filepath.Join(dir, "server.properties")
-	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(props, []byte(strings.Join(lines, "\n")+"\n"), 0o644)); err != nil {
+	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(props, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+	if err != nil {
 		return err
 	}
 	b.argv = []string{g.Ottla, "serve", props, "--set", "ottla.http.listener="}
@@ -135,13 +136,16 @@ func (b *Broker) Start(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	cmd, done := exec.CommandContext(ctx, b.argv[0], b.argv[1:]...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd := exec.CommandContext(ctx, b.argv[0], b.argv[1:]...)
+	done := make(chan struct{})
+	cmd.Stdout = log
+	cmd.Stderr = log
 	b.Started = time.Now()
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	b.cmd, b.done = cmd, done
+	b.cmd = cmd
+	b.done = done
 	go func() {
 		b.ended = cmd.Wait()
 		close(done)

@@ -113,7 +113,8 @@ func (g *Rig) open(ctx context.Context) (err error) {
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-pgo=cmd/ottla/release.pgo", "-o", g.Ottla, "./cmd/ottla")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := build.CombinedOutput(); err != nil {
-		_, _ = os.RemoveAll(g.Dir), os.RemoveAll(g.built)
+		_ = os.RemoveAll(g.Dir)
+		_ = os.RemoveAll(g.built)
 		return fmt.Errorf("building Ottla: %w\n%s", err, text)
 	}
 	return nil

@@ -94,7 +94,8 @@ func (b *bench) measure(ctx context.Context, side string) error {
 		return err
 	}
 	t := &target{bench: b, Broker: broker}
-	if t.cl, err = kgo.NewClient(kgo.SeedBrokers(broker.Addr), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(16384), kgo.ProducerBatchCompression(kgo.NoCompression())); err != nil {
+	t.cl, err = kgo.NewClient(kgo.SeedBrokers(broker.Addr), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(16384), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
 		return err
 	}
 	defer t.cl.Close()
@@ -183,7 +184,8 @@ func (m *member) fetch(ctx context.Context, decide func(n int64) []int8) (acquir
 	resp := r.(*kmsg.ShareFetchResponse)
 	m.req.ShareSessionEpoch++
 	next := &m.req.Topics[0]
-	next.Partitions, err = nil, kerr.ErrorForCode(resp.ErrorCode)
+	next.Partitions = nil
+	err = kerr.ErrorForCode(resp.ErrorCode)
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
 			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode), kerr.ErrorForCode(p.AcknowledgeErrorCode))
@@ -212,7 +214,8 @@ func (t *target) consume(ctx context.Context, group string) (cpu, took time.Dura
 	defer cancel(nil)
 	var accepted atomic.Int64
 	var wg sync.WaitGroup
-	cpu, began := t.CPU(), time.Now()
+	cpu = t.CPU()
+	began := time.Now()
 	for i := range t.members {
 		var own []int32
 		for p := i % t.partitions; p < t.partitions; p += t.members {
@@ -243,7 +246,8 @@ func (t *target) consume(ctx context.Context, group string) (cpu, took time.Dura
 // memory prints how much the broker grows while groups hold records in the worst pattern: neighbors
 // never have the same state.
 func (t *target) memory(ctx context.Context, side string) error {
-	before, held := t.Resident(), int64(0)
+	before := t.Resident()
+	held := int64(0)
 	alternate := func(n int64) []int8 {
 		return slices.Repeat([]int8{delivery.Release, delivery.Accept}, int(n+1)/2)[:n]
 	}
@@ -258,7 +262,8 @@ func (t *target) memory(ctx context.Context, side string) error {
 				return err
 			}
 			defer m.conn.Close()
-			m.req.MaxRecords, m.req.MaxWaitMillis = 2000, 5000
+			m.req.MaxRecords = 2000
+			m.req.MaxWaitMillis = 5000
 			n, err := m.fetch(ctx, alternate)
 			m.req.MaxRecords = 0
 			if _, again := m.fetch(ctx, alternate); err != nil || again != nil {

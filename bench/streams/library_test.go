@@ -46,7 +46,8 @@ func (g *rig) fillWords(topic string, lines, vocabulary int) {
 // BenchmarkLibrary prints a row for each job, with the medians of package streams and of Kafka Streams.
 func BenchmarkLibrary(b *testing.B) {
 	g := newRig(b)
-	libraries, bids := g.libraries(), g.fillNexmark()
+	libraries := g.libraries()
+	bids := g.fillNexmark()
 	g.fillWords("words", *events/4, 10_000)
 	g.fillWords("rare", *events/8, 20_000_000)
 	fmt.Println("| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |")
@@ -62,7 +63,8 @@ func BenchmarkLibrary(b *testing.B) {
 		if !selected(j.name) {
 			continue
 		}
-		ottla, java := g.serve(libraries[0].program, libraries[0].args...), g.serve(libraries[1].program, libraries[1].args...)
+		ottla := g.serve(libraries[0].program, libraries[0].args...)
+		java := g.serve(libraries[1].program, libraries[1].args...)
 		runs := g.alternate(j.name, func() result { return g.count(ottla, j.job, j.input, j.total) }, func() result { return g.count(java, j.job, j.input, j.total) })
 		ottla.Kill()
 		java.Kill()
@@ -70,7 +72,8 @@ func BenchmarkLibrary(b *testing.B) {
 			seconds := func(r result) float64 { return of(r).Seconds() }
 			return fmt.Sprintf("%.1f and %.1f", median(runs[0], seconds), median(runs[1], seconds))
 		}
-		ours, theirs := rate(j.records, runs[0]), rate(j.records, runs[1])
+		ours := rate(j.records, runs[0])
+		theirs := rate(j.records, runs[1])
 		fmt.Printf("| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n", j.name, ours, theirs, ours/theirs, memory(runs[0]), memory(runs[1]), memory(runs[0])/memory(runs[1]),
 			pair(func(r result) time.Duration { return r.broker }), pair(func(r result) time.Duration { return r.first }))
 	}
@@ -78,20 +81,28 @@ func BenchmarkLibrary(b *testing.B) {
 
 // count runs a job until its counts add up to total. The digest is that of the last count of each key.
 func (g *rig) count(s *server, job, input string, total int) (r result) {
-	out, pid, broker := g.output(), s.Cmd.Process.Pid, g.broker.Cmd.Process.Pid
+	out := g.output()
+	pid := s.Cmd.Process.Pid
+	broker := g.broker.Cmd.Process.Pid
 	g.peakMemory(pid)
-	start, cpu, brokerCPU := time.Now(), g.cpu(pid), g.cpu(broker)
+	start := time.Now()
+	cpu := g.cpu(pid)
+	brokerCPU := g.cpu(broker)
 	s.send(job, out, input, out)
-	counts, sum := map[string]uint64{}, uint64(0)
+	counts := map[string]uint64{}
+	sum := uint64(0)
 	g.read(out, func(record *kgo.Record) bool {
 		if r.first == 0 {
 			r.first = time.Since(start)
 		}
 		n := binary.BigEndian.Uint64(record.Value)
-		sum, counts[string(record.Key)] = sum+n-counts[string(record.Key)], n
+		sum = sum + n - counts[string(record.Key)]
+		counts[string(record.Key)] = n
 		return sum >= uint64(total)
 	})
-	r.cpu, r.broker, r.memory = g.cpu(pid)-cpu, g.cpu(broker)-brokerCPU, g.peakMemory(pid)
+	r.cpu = g.cpu(pid) - cpu
+	r.broker = g.cpu(broker) - brokerCPU
+	r.memory = g.peakMemory(pid)
 	s.send("stop")
 	s.await("stopped " + out)
 	g.discard(out)
@@ -110,7 +121,8 @@ func BenchmarkLatency(b *testing.B) {
 	fmt.Println("| Library | Latency, median | Maximum | Restart after kill -9 |")
 	fmt.Println("|---|---|---|---|")
 	for i, l := range g.libraries() {
-		input, out := fmt.Sprint("words", i), g.output()
+		input := fmt.Sprint("words", i)
+		out := g.output()
 		g.fillWords(input, *events/8, 20_000_000)
 		cl := g.newClient(kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		probe := func(words ...string) (latencies []time.Duration) {

@@ -109,15 +109,19 @@ func (g *rig) fillNexmark() (bids int) {
 	states := []string{"AZ", "CA", "ID", "OR", "WA", "WY"}
 	g.fill(*events, func(i int) *kgo.Record {
 		at := time.UnixMilli(1.7e12).Add(time.Duration(i) * 100 * time.Microsecond)
-		person, auction := max(i/50-r.IntN(1000)*r.IntN(2), 0), max(i*3/50-r.IntN(100)*r.IntN(2), 0)
-		topic, key := "bid", auction
+		person := max(i/50-r.IntN(1000)*r.IntN(2), 0)
+		auction := max(i*3/50-r.IntN(100)*r.IntN(2), 0)
+		topic := "bid"
+		key := auction
 		var fields string
 		switch {
 		case i%50 == 0:
-			topic, key = "person", i/50
+			topic = "person"
+			key = i / 50
 			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city %d","state":%q`, key, i, r.IntN(10), states[r.IntN(len(states))])
 		case i%50 <= 3:
-			topic, key = "auction", i/50*3+i%50
+			topic = "auction"
+			key = i/50*3 + i%50
 			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, key, person, 10+r.IntN(5))
 		default:
 			fields = fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`, auction, person, 1+r.IntN(1e6), r.IntN(100))
@@ -236,7 +240,8 @@ func memory(runs []result) float64 { return median(runs, func(r result) float64 
 // alternate runs the contenders in turns, and returns their runs except the first. It fails unless all
 // outputs are equal.
 func (g *rig) alternate(name string, contenders ...func() result) [][]result {
-	all, digest := make([][]result, len(contenders)), ""
+	all := make([][]result, len(contenders))
+	digest := ""
 	for round := range 1 + *rounds {
 		for i, run := range contenders {
 			r := run()

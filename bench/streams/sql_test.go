@@ -64,7 +64,8 @@ func (g *rig) flinkScript(q query, prefix, out string) string {
 // digest reads a number of rows, and identifies them regardless of their order and of the format of times.
 func (g *rig) digest(topic string, rows int) string {
 	var sum uint64
-	n, table := 0, crc64.MakeTable(crc64.ECMA)
+	n := 0
+	table := crc64.MakeTable(crc64.ECMA)
 	g.read(topic, func(r *kgo.Record) bool {
 		if bytes.Contains(r.Value, []byte("window_")) {
 			var row map[string]any
@@ -110,7 +111,8 @@ func (g *rig) persistent(q query, rows int) (r result) {
 	g.sql("--idle", "2s", "CREATE MATERIALIZED VIEW "+view+" AS "+q.text)
 	runner := testbed.Start(g.b, exec.Command(g.exe, "sql", "serve", "-b", g.broker.Addr, "--state-dir", g.b.TempDir()))
 	r.digest = g.digest(view, rows)
-	r.cpu, r.memory = g.cpu(runner.Cmd.Process.Pid), g.peakMemory(runner.Cmd.Process.Pid)
+	r.cpu = g.cpu(runner.Cmd.Process.Pid)
+	r.memory = g.peakMemory(runner.Cmd.Process.Pid)
 	runner.Signal(syscall.SIGTERM)
 	g.sql("DROP MATERIALIZED VIEW " + view)
 	return r
@@ -121,13 +123,15 @@ func (g *rig) persistent(q query, rows int) (r result) {
 func (g *rig) flink(s *server, q query, rows int) (r result) {
 	pid := s.Cmd.Process.Pid
 	run := func(prefix string) (out string, cpu time.Duration) {
-		out, cpu = g.output(), g.cpu(pid)
+		out = g.output()
+		cpu = g.cpu(pid)
 		s.send(out + ";" + g.flinkScript(q, prefix, out))
 		s.await("finished " + out)
 		return out, g.cpu(pid) - cpu
 	}
 	out, total := run("")
-	r.memory, r.digest = g.peakMemory(pid), g.digest(out, rows)
+	r.memory = g.peakMemory(pid)
+	r.digest = g.digest(out, rows)
 	g.discard(out)
 	_, fixed := run("empty-")
 	r.cpu = total - fixed
@@ -156,8 +160,12 @@ func BenchmarkSQL(b *testing.B) {
 		}
 		var rows int
 		runs := g.alternate(q.name, func() result { return g.insert(q, &rows) }, func() result { return g.persistent(q, rows) }, func() result { return g.flink(flink, q, rows) })
-		insert, view, theirs := rate(*events, runs[0]), rate(*events, runs[1]), rate(*events, runs[2])
-		logs[0], logs[1], n = logs[0]+math.Log(insert/theirs), logs[1]+math.Log(view/theirs), n+1
+		insert := rate(*events, runs[0])
+		view := rate(*events, runs[1])
+		theirs := rate(*events, runs[2])
+		logs[0] = logs[0] + math.Log(insert/theirs)
+		logs[1] = logs[1] + math.Log(view/theirs)
+		n = n + 1
 		fmt.Printf("| %s | %.0f | %.0f | %.0f | %.1f | %.1f | %.0f | %.0f |\n", q.name, insert, view, theirs, insert/theirs, view/theirs, memory(runs[1]), memory(runs[2]))
 	}
 	fmt.Printf("| Geometric mean | | | | %.1f | %.1f | | |\n", math.Exp(logs[0]/n), math.Exp(logs[1]/n))
@@ -178,7 +186,9 @@ func BenchmarkScan(b *testing.B) {
 		r.digest = strings.TrimSpace(out)
 		return r
 	}, func() result {
-		start, n, totals := self(), 0, map[string]*int64{}
+		start := self()
+		n := 0
+		totals := map[string]*int64{}
 		g.read("bid", func(r *kgo.Record) bool {
 			if price, _ := jsonparser.GetInt(r.Value, "price"); price > 500000 {
 				channel, _ := jsonparser.GetUnsafeString(r.Value, "channel")
@@ -196,6 +206,7 @@ func BenchmarkScan(b *testing.B) {
 		}
 		return result{cpu: self() - start, digest: fmt.Sprintf(`{"channels":%d,"total":%d}`, len(totals), sum)}
 	})
-	ours, bare := rate(bids, runs[0]), rate(bids, runs[1])
+	ours := rate(bids, runs[0])
+	bare := rate(bids, runs[1])
 	fmt.Printf("records per CPU second: ottla sql %.0f, bare consumer %.0f, ratio %.2f\n", ours, bare, ours/bare)
 }

@@ -130,7 +130,8 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 // startSecureCluster starts a cluster with passwords and an authorizer, but without ACLs. The user admin
 // is a super user, and alice is not. The password of each is the name followed by "-password".
 func startSecureCluster(t *testing.T, exe string) *cluster {
-	c, certificates := newCluster(t), filepath.Join(t.TempDir(), "tls")
+	c := newCluster(t)
+	certificates := filepath.Join(t.TempDir(), "tls")
 	testbed.Run(t, exec.Command(exe, "tls", "init", certificates, "--node", "console=127.0.0.1"))
 	login := func(user string) string {
 		return fmt.Sprintf(`org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password="%[1]s-password"`, user)

@@ -40,7 +40,8 @@ type site struct {
 
 func TestWalk(t *testing.T) {
 	testbed.SkipIfShort(t)
-	node, chromium := testbed.Program(t, "node"), testbed.Program(t, "chromium")
+	node := testbed.Program(t, "node")
+	chromium := testbed.Program(t, "chromium")
 	if os.Getenv("NODE_PATH") == "" {
 		t.Skip("needs the packages of tools/package.json: runs in ./test full console")
 	}
@@ -85,7 +86,8 @@ func TestWalk(t *testing.T) {
 func unchecked(paths []string) []string {
 	server := console.New(web.Config{})
 	defer server.Close()
-	mux, patterns := http.NewServeMux(), server.Pages()
+	mux := http.NewServeMux()
+	patterns := server.Pages()
 	for _, pattern := range patterns {
 		mux.Handle(pattern, http.NotFoundHandler())
 	}
@@ -97,7 +99,8 @@ func unchecked(paths []string) []string {
 }
 
 func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
-	cmd, tmp := exec.Command(testbed.BuildOttla(t), "dev", "demo", "--free-ports"), t.TempDir()
+	cmd := exec.Command(testbed.BuildOttla(t), "dev", "demo", "--free-ports")
+	tmp := t.TempDir()
 	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
 	p := testbed.Start(t, cmd)
 	p.Await(t, "the demo is ready", func() error { return unless(strings.Contains(p.Output(), "Stop with"), p.Output()) })
@@ -128,7 +131,8 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
 	})
 	p.Signal(syscall.SIGTERM)
-	if left, _ := os.ReadDir(tmp); !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {
+	left, _ := os.ReadDir(tmp)
+	if !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {
 		t.Errorf("%v, with %v left behind:\n%s", cmd.ProcessState, left, p.Output())
 	}
 }

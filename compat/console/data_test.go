@@ -82,9 +82,15 @@ func (c *cluster) addShareGroup() {
 // addStreamsGroup creates the streams group enrich, which is 45 records behind. Its member only joins.
 func (c *cluster) addStreamsGroup() {
 	c.commit("enrich", 85)
-	req, none := kmsg.NewPtrStreamsGroupHeartbeatRequest(), []kmsg.TaskIDs{}
-	req.Group, req.MemberID, req.ProcessID, req.RebalanceTimeoutMillis = "enrich", "enrich-1", new("process-1"), 3_600_000
-	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = none, none, none
+	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	none := []kmsg.TaskIDs{}
+	req.Group = "enrich"
+	req.MemberID = "enrich-1"
+	req.ProcessID = new("process-1")
+	req.RebalanceTimeoutMillis = 3_600_000
+	req.ActiveTasks = none
+	req.StandbyTasks = none
+	req.WarmupTasks = none
 	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
 		{SubtopologyID: "0", SourceTopics: []string{"orders"}},
 	}}
@@ -108,7 +114,9 @@ func (c *cluster) addTransactions() {
 	records, err := b.Build()
 	check(c.t, err)
 	req := kmsg.NewPtrProduceRequest()
-	req.TransactionID, req.Acks, req.TimeoutMillis = new("unknown"), -1, 60_000
+	req.TransactionID = new("unknown")
+	req.Acks = -1
+	req.TimeoutMillis = 60_000
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "payments", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
 	topics, err := c.adm.ListTopics(ctx, "payments")
 	check(c.t, err)

@@ -15,7 +15,9 @@ import (
 // startLoginNode starts a node whose console requires login, and returns the console's address. The
 // user guest has no rights.
 func startLoginNode(t *testing.T, exe string) string {
-	c, controller, keystore := newCluster(t), testbed.FreeAddr(t), filepath.Join(t.TempDir(), "node.pem")
+	c := newCluster(t)
+	controller := testbed.FreeAddr(t)
+	keystore := filepath.Join(t.TempDir(), "node.pem")
 	ca, err := cert.NewCA("test", time.Now(), time.Hour)
 	check(t, err)
 	pem, err := ca.Issue(pkix.Name{CommonName: "node"}, []string{"127.0.0.1"}, time.Now(), time.Hour)

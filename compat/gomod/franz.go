@@ -197,7 +197,8 @@ func (c franzClient) copy(id, group, from, to string, n int) error {
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	copied, aborted := 0, 0
+	copied := 0
+	aborted := 0
 	for copied < n {
 		some := s.PollRecords(ctx, min(4, n-copied))
 		if err := some.Err(); err != nil {

@@ -82,7 +82,10 @@ func run(args []string) error {
 	if len(args) < 4 {
 		return errors.New("want LIBRARY VERB ADDR ARGUMENT…; see main.go")
 	}
-	library, verb, addr, args := args[0], args[1], args[2], args[3:]
+	library := args[0]
+	verb := args[1]
+	addr := args[2]
+	args = args[3:]
 	var cl client
 	switch library {
 	case "franz-go":

@@ -21,7 +21,9 @@ func saramaConfig() *sarama.Config {
 	cfg.Version = sarama.MaxVersion
 	cfg.Producer.Return.Successes = true
 	cfg.Producer.Partitioner = sarama.NewManualPartitioner
-	cfg.Producer.Idempotent, cfg.Producer.RequiredAcks, cfg.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
+	cfg.Producer.Idempotent = true
+	cfg.Producer.RequiredAcks = sarama.WaitForAll
+	cfg.Net.MaxOpenRequests = 1
 	cfg.Producer.Flush.Frequency = 20 * time.Millisecond
 	cfg.Consumer.Return.Errors = true
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -89,7 +91,8 @@ func (c saramaClient) consume(topic, level string) (rs []record, err error) {
 			some, e := saramaRead(cl, consumer, topic, p)
 			mu.Lock()
 			defer mu.Unlock()
-			rs, err = append(rs, some...), errors.Join(err, e)
+			rs = append(rs, some...)
+			err = errors.Join(err, e)
 		})
 	}
 	reading.Wait()
@@ -115,7 +118,8 @@ func saramaRead(cl sarama.Client, consumer sarama.Consumer, topic string, p int3
 			for _, h := range m.Headers {
 				r.headers = append(r.headers, header{string(h.Key), h.Value})
 			}
-			if rs = append(rs, r); r.offset >= end-1 {
+			rs = append(rs, r)
+			if r.offset >= end-1 {
 				return rs, nil
 			}
 		case <-time.After(time.Second):
@@ -331,7 +335,8 @@ func (h *saramaCopier) transact(batch []*sarama.ConsumerMessage) (bool, error) {
 	}
 	for _, m := range batch {
 		value := h.id + " " + string(m.Value)
-		if _, _, err := h.p.SendMessage(&sarama.ProducerMessage{Topic: h.to, Partition: m.Partition, Value: sarama.StringEncoder(value)}); err != nil {
+		_, _, err := h.p.SendMessage(&sarama.ProducerMessage{Topic: h.to, Partition: m.Partition, Value: sarama.StringEncoder(value)})
+		if err != nil {
 			return false, err
 		}
 	}

@@ -181,7 +181,8 @@ func (c segmentClient) join(group, topic, protocol, instance string) (*member, e
 func (m *segmentMember) begin(gen *kafka.Generation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.gen, m.at = gen, map[int]int64{}
+	m.gen = gen
+	m.at = map[int]int64{}
 	for _, a := range gen.Assignments[m.topic] {
 		gen.Start(func(ctx context.Context) {
 			m.gain(int32(a.ID))

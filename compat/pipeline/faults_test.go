@@ -58,7 +58,8 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 		{"kill -9 of the worker", killWorker, p.delete, 0, 5 * tenth},
 		{"kill -9 of the broker", killBroker, p.delete, 5 * tenth, rows},
 	} {
-		before, middle := p.broker.AwaitOffsets(topic, p.records), (phase.from+phase.to)/2
+		before := p.broker.AwaitOffsets(topic, p.records)
+		middle := (phase.from + phase.to) / 2
 		written := p.records
 		phase.change(phase.from, middle)
 		at := p.broker.AwaitOffsets(topic, before+(p.records-written)/4)
@@ -86,13 +87,15 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 
 func startPipeline(t *testing.T, rows int64) *pipeline {
 	t.Helper()
-	exe, registry := testbed.BuildOttla(t), testbed.FreeAddr(t)
+	exe := testbed.BuildOttla(t)
+	registry := testbed.FreeAddr(t)
 	p := &pipeline{t: t, source: testbed.StartPostgres(t), target: testbed.StartPostgres(t)}
 	p.broker = testbed.StartBroker(t, exe, "num.partitions=3", "ottla.registry.enable=true", "ottla.registry.listener="+registry)
 	props := testbed.WorkerProperties(p.broker.Addr, "connect")
 	props["ottla.restart.backoff.max.ms"] = "2000"
 	for _, part := range []string{"key", "value"} {
-		props[part+".converter"], props[part+".converter.schema.registry.url"] = "io.confluent.connect.avro.AvroConverter", "http://"+registry
+		props[part+".converter"] = "io.confluent.connect.avro.AvroConverter"
+		props[part+".converter.schema.registry.url"] = "http://" + registry
 	}
 	p.worker = testbed.StartWorker(t, exe, props)
 

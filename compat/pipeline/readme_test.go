@@ -21,16 +21,19 @@ import (
 
 // The README's commands run as written. Only the node's ports are replaced.
 func TestReadmeImportAndExport(t *testing.T) {
-	exe, pg := testbed.BuildOttla(t), testbed.StartPostgres(t)
+	exe := testbed.BuildOttla(t)
+	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop")
 	pg.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(6,2), paid timestamptz DEFAULT now())",
 		"INSERT INTO orders VALUES (1, 'tea', 12.5, NULL), (2, 'Käse', 3, NULL)", "CREATE TABLE keyless AS SELECT 1 AS n")
 
 	blocks := readmeBlocks(t, "Import and export")
-	if commands := regexp.MustCompile(`\bottla (serve|connect) `).FindAllString(strings.Join(blocks, ""), -1); len(blocks) != 2 || len(commands) != 3 {
+	commands := regexp.MustCompile(`\bottla (serve|connect) `).FindAllString(strings.Join(blocks, ""), -1)
+	if len(blocks) != 2 || len(commands) != 3 {
 		t.Fatalf("the README has %d commands in %d blocks, want 3 in 2", len(commands), len(blocks))
 	}
-	dir, rest := t.TempDir(), testbed.FreeAddr(t)
+	dir := t.TempDir()
+	rest := testbed.FreeAddr(t)
 	shell := func(script string) *exec.Cmd {
 		cmd := exec.Command("sh", "-ec", script)
 		cmd.Dir = dir
@@ -79,7 +82,8 @@ func TestReadmeQuery(t *testing.T) {
 	}
 	got := slices.Sorted(strings.Lines(string(rows)))
 	const layout = "2006-01-02T15:04:05.000Z"
-	if want := []string{minute.Format(layout) + "\t2\n", minute.Add(time.Minute).Format(layout) + "\t1\n"}; !slices.Equal(got, want) {
+	want := []string{minute.Format(layout) + "\t2\n", minute.Add(time.Minute).Format(layout) + "\t1\n"}
+	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -79,7 +79,8 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 	}
 	killInstance := func(i int, loseDisk bool) func() func() {
 		return func() func() {
-			if b.instances[i].Kill(); loseDisk {
+			b.instances[i].Kill()
+			if loseDisk {
 				b.dirs[i] = t.TempDir()
 			}
 			return func() { b.startInstance(i, false) }
@@ -94,7 +95,8 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 		{"an instance with its disk", killInstance(1, true)},
 		{"a broker", killBroker(1)},
 		{"an instance and a broker", func() func() {
-			instance, broker := killInstance(2, false)(), killBroker(2)()
+			instance := killInstance(2, false)()
+			broker := killBroker(2)()
 			return func() { instance(); broker() }
 		}},
 	} {
@@ -122,7 +124,9 @@ func startJoinBed(t *testing.T) *joinBed {
 	b := &joinBed{t: t, epoch: time.Now().Add(-time.Hour).UnixMilli(), rng: rand.New(rand.NewPCG(1, 2)), events: map[string]map[string][]joinEvent{"clicks": {}, "views": {}}}
 	var controllers, voters []string
 	for i := range 3 {
-		b.addrs, b.dirs, controllers = append(b.addrs, testbed.FreeAddr(t)), append(b.dirs, t.TempDir()), append(controllers, testbed.FreeAddr(t))
+		b.addrs = append(b.addrs, testbed.FreeAddr(t))
+		b.dirs = append(b.dirs, t.TempDir())
+		controllers = append(controllers, testbed.FreeAddr(t))
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
 	}
 	for i := range 3 {
@@ -198,12 +202,15 @@ func (b *joinBed) write(n int) {
 	var records []*kgo.Record
 	for range n {
 		b.now++
-		e, user := joinEvent{strconv.FormatInt(b.now, 10), b.epoch + b.now - b.rng.Int64N(joinDisorder)}, "u"+strconv.Itoa(b.rng.IntN(400))
+		e := joinEvent{strconv.FormatInt(b.now, 10), b.epoch + b.now - b.rng.Int64N(joinDisorder)}
+		user := "u" + strconv.Itoa(b.rng.IntN(400))
 		r := &kgo.Record{Topic: "clicks", Key: []byte(e.id), Value: []byte(user), Timestamp: time.UnixMilli(e.time)}
 		if b.rng.IntN(2) == 0 {
-			r.Topic, r.Key, r.Value = "views", r.Value, r.Key
+			r.Topic = "views"
+			r.Key, r.Value = r.Value, r.Key
 		}
-		b.events[r.Topic][user], records = append(b.events[r.Topic][user], e), append(records, r)
+		b.events[r.Topic][user] = append(b.events[r.Topic][user], e)
+		records = append(records, r)
 	}
 	if err := b.client.ProduceSync(b.t.Context(), records...).FirstErr(); err != nil {
 		b.t.Fatal(err)

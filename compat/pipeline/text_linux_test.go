@@ -45,13 +45,18 @@ func (c *corpus) write(text string, copy int64) {
 				c.Error(err)
 			}
 		})
-		lines, size = lines[:0], 0
+		lines = lines[:0]
+		size = 0
 	}
 	for line := range strings.Lines(text) {
 		if len(line) > 50_000 {
 			continue
 		}
-		if lines, size, c.lines, c.bytes = append(lines, line), size+len(line), c.lines+1, c.bytes+int64(len(line)); size > 8000 {
+		lines = append(lines, line)
+		size = size + len(line)
+		c.lines = c.lines + 1
+		c.bytes = c.bytes + int64(len(line))
+		if size > 8000 {
 			send()
 		}
 		c.counts[[2]uint64{lineHash(line), uint64(copy)}]++
@@ -90,7 +95,8 @@ func usage(t *testing.T, pid int) (peak, spilled int64, seconds float64) {
 	dir := fmt.Sprint("/proc/", pid)
 	status, _ := os.ReadFile(dir + "/status")
 	stat, _ := os.ReadFile(dir + "/stat")
-	m, fields := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status), strings.Fields(string(stat))
+	m := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
+	fields := strings.Fields(string(stat))
 	if m == nil || len(fields) < 15 {
 		return 0, 0, 0
 	}
@@ -131,7 +137,9 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 			query.Await(t, "the row "+want, func() error {
 				_, spilled, seconds := usage(t, query.Cmd.Process.Pid)
 				out := query.Output()
-				if state, done = max(state, spilled), out == want; !strings.HasPrefix(want, out) {
+				state = max(state, spilled)
+				done = out == want
+				if !strings.HasPrefix(want, out) {
 					t.Fatalf("got %q, want %q", out, want)
 				}
 				if !done && seconds < last+5 {
@@ -144,9 +152,11 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 	}
 	const first = "1\t1\t1\n" // no window closes before the history has been read
 	await(first)
-	history, text := *c, "package main\n\na line that arrives after the history\n"
+	history := *c
+	text := "package main\n\na line that arrives after the history\n"
 	c.write(strings.Repeat(text, 1000), 0)
-	want, groups := c.result(), len(c.counts)
+	want := c.result()
+	groups := len(c.counts)
 	for p := range int32(4) {
 		c.produce(&kgo.Record{Topic: "text", Partition: p, Value: []byte(`{"at": 9000000}`)})
 	}

@@ -28,7 +28,8 @@ func startSQLCluster(t *testing.T, partitions int32, topics ...string) *sqlClust
 	c := &sqlCluster{T: t, exe: testbed.BuildOttla(t)}
 	c.broker = testbed.StartBroker(t, c.exe, "group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0")
 	var err error
-	if c.client, err = kgo.NewClient(kgo.SeedBrokers(c.broker.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner())); err == nil {
+	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.broker.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err == nil {
 		t.Cleanup(c.client.Close)
 		_, err = kadm.NewClient(c.client).CreateTopics(t.Context(), partitions, 1, nil, topics...)
 	}
@@ -145,7 +146,10 @@ var shopViews = [][2]string{
 // expected computes the rows of the views without SQL.
 func (s *shop) expected() map[string][]string {
 	type sums struct{ n, total int64 }
-	rows, spent, byCount, turnover := map[string][]string{}, map[int64]sums{}, map[int64]sums{}, map[[2]int64]int64{}
+	rows := map[string][]string{}
+	spent := map[int64]sums{}
+	byCount := map[int64]sums{}
+	turnover := map[[2]int64]int64{}
 	add := func(view, format string, a ...any) { rows[view] = append(rows[view], fmt.Sprintf(format+"\n", a...)) }
 	for _, o := range s.orders {
 		spent[o.customer] = sums{spent[o.customer].n + 1, spent[o.customer].total + o.total}

@@ -21,7 +21,9 @@ func TestCommittedResultsAreThoseOfKafkaStreams(t *testing.T) {
 		t.Skip("slow: runs in ./test full")
 	}
 	jars := filepath.Join(testbed.Jars(t, "org.apache.kafka:kafka-streams-test-utils:4.4.0"), "*")
-	committed, classes, fresh := filepath.FromSlash("../../streams/testdata/oracle"), t.TempDir(), t.TempDir()
+	committed := filepath.FromSlash("../../streams/testdata/oracle")
+	classes := t.TempDir()
+	fresh := t.TempDir()
 	if *update {
 		fresh = committed
 	}

@@ -32,7 +32,8 @@ func TestReferencePagesAreCurrent(t *testing.T) {
 		}
 	}
 	for name, text := range pages {
-		path, want := filepath.Join(referenceDir, name), generated+strings.TrimSpace(text)+"\n"
+		path := filepath.Join(referenceDir, name)
+		want := generated + strings.TrimSpace(text) + "\n"
 		if *write {
 			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 				t.Fatal(err)
@@ -100,7 +101,8 @@ func quoted(names []string, separator string) string {
 // propertyTables returns a table for each group of properties, followed by those that are not
 // supported or have no effect. Groups get headings of the given level.
 func propertyTables(def connect.ConfigDef, heading string) (text string) {
-	groups, rows := []string{""}, map[string]string{}
+	groups := []string{""}
+	rows := map[string]string{}
 	var unsupported string
 	var ignored []string
 	for _, p := range def {

@@ -63,7 +63,8 @@ func TestJSONErrorsNameTheCause(t *testing.T) {
 		{`{"schema":` + deep + `,"payload":[]}`, "limit of 100 levels"},
 		{strings.Repeat("[", 1<<20), "limit of 1000 levels"},
 	} {
-		if _, _, err := connecttest.New(t, JSON(), nil).Decode(t.Context(), connect.Target{}, []byte(c[0])); !strings.Contains(fmt.Sprint(err), c[1]) {
+		_, _, err := connecttest.New(t, JSON(), nil).Decode(t.Context(), connect.Target{}, []byte(c[0]))
+		if !strings.Contains(fmt.Sprint(err), c[1]) {
 			t.Errorf("got the error %v, want %s", err, c[1])
 		}
 	}
@@ -102,7 +103,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkJSON(b *testing.B) {
-	c, data := connecttest.New(b, JSON(), nil), []byte(sample)
+	c := connecttest.New(b, JSON(), nil)
+	data := []byte(sample)
 	schema, value := decode(b, c, sample)
 	b.Run("encode", func(b *testing.B) {
 		for b.Loop() {
@@ -125,7 +127,8 @@ func TestEscapingDoesNotDependOnThePosition(t *testing.T) {
 	for _, s := range special {
 		alone := AppendJSONString(nil, s)
 		for n := range 17 {
-			before, after := strings.Repeat("a", n), strings.Repeat("b", 9)
+			before := strings.Repeat("a", n)
+			after := strings.Repeat("b", 9)
 			want := `"` + before + string(alone[1:len(alone)-1]) + after + `"`
 			if got := AppendJSONString(nil, before+s+after); string(got) != want {
 				t.Fatalf("%q at %d: got %s, want %s", s, n, got, want)

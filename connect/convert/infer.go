@@ -59,7 +59,8 @@ func (p *inference) until(delimiters string) (text string) {
 			i++
 		}
 	}
-	text, p.rest = p.rest[:i], p.rest[i:]
+	text = p.rest[:i]
+	p.rest = p.rest[i:]
 	return text
 }
 
@@ -160,7 +161,8 @@ func (p *inference) object(depth int) (typed, bool) {
 		if !ok {
 			return typed{}, false
 		}
-		keys, values = append(keys, key), append(values, value)
+		keys = append(keys, key)
+		values = append(values, value)
 		p.take(",")
 	}
 	keySchema, alignedKeys, _ := align(keys)
@@ -179,7 +181,8 @@ func (p *inference) object(depth int) (typed, bool) {
 // As in Kafka, null is not valid among elements that have a common schema.
 func align(elements []typed) (common *connect.Schema, values []any, ok bool) {
 	isNumber := func(s *connect.Schema) bool { return s != nil && s.Type <= connect.TypeFloat64 && s.Name == "" }
-	mixed, hasNull := false, false
+	mixed := false
+	hasNull := false
 	for _, e := range elements {
 		switch {
 		case e.value == nil:

@@ -186,6 +186,7 @@ func (c *jsonConverter) readSchema(r *reader) (*connect.Schema, error) {
 		}
 		c.schemas.Put(string(text), schema, 4*len(text))
 	}
-	c.lastText, c.lastSchema = append(c.lastText[:0], text...), schema
+	c.lastText = append(c.lastText[:0], text...)
+	c.lastSchema = schema
 	return schema, nil
 }

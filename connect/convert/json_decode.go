@@ -20,7 +20,8 @@ const maxAbsentFields = 4 << 20
 func ParseJSON(data []byte) (any, error) {
 	r := reader{data: data}
 	value, err := r.schemaless(false)
-	if r.peek(); err == nil && r.pos < len(data) {
+	r.peek()
+	if err == nil && r.pos < len(data) {
 		return nil, r.expected("the end of the text")
 	}
 	return value, err
@@ -130,7 +131,8 @@ func (r *reader) structValue(s *connect.Schema) (any, error) {
 	if r.fields += len(s.Fields); r.fields > maxAbsentFields+len(r.data) {
 		return nil, fmt.Errorf("the message leaves out more than the limit of %d fields", maxAbsentFields)
 	}
-	v, next := connect.NewStruct(s), 0
+	v := connect.NewStruct(s)
+	next := 0
 	var index map[string]int // for a wide struct whose members are out of order
 	err := r.object(func(name []byte) (err error) {
 		i := next

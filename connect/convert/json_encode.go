@@ -61,23 +61,32 @@ func (e *JSONEncoder) append(dst []byte, s *connect.Schema, value any, depth int
 		}
 		return append(dst, "null"...), nil
 	case string:
-		t, dst = connect.TypeString, AppendJSONString(dst, v)
+		t = connect.TypeString
+		dst = AppendJSONString(dst, v)
 	case int64:
-		t, dst = connect.TypeInt64, strconv.AppendInt(dst, v, 10)
+		t = connect.TypeInt64
+		dst = strconv.AppendInt(dst, v, 10)
 	case int32:
-		t, dst = connect.TypeInt32, strconv.AppendInt(dst, int64(v), 10)
+		t = connect.TypeInt32
+		dst = strconv.AppendInt(dst, int64(v), 10)
 	case int16:
-		t, dst = connect.TypeInt16, strconv.AppendInt(dst, int64(v), 10)
+		t = connect.TypeInt16
+		dst = strconv.AppendInt(dst, int64(v), 10)
 	case int8:
-		t, dst = connect.TypeInt8, strconv.AppendInt(dst, int64(v), 10)
+		t = connect.TypeInt8
+		dst = strconv.AppendInt(dst, int64(v), 10)
 	case bool:
-		t, dst = connect.TypeBoolean, strconv.AppendBool(dst, v)
+		t = connect.TypeBoolean
+		dst = strconv.AppendBool(dst, v)
 	case float32:
-		t, dst = connect.TypeFloat32, appendJSONFloat(dst, float64(v), 32)
+		t = connect.TypeFloat32
+		dst = appendJSONFloat(dst, float64(v), 32)
 	case float64:
-		t, dst = connect.TypeFloat64, appendJSONFloat(dst, v, 64)
+		t = connect.TypeFloat64
+		dst = appendJSONFloat(dst, v, 64)
 	case []byte:
-		t, dst = connect.TypeBytes, appendBase64(dst, v)
+		t = connect.TypeBytes
+		dst = appendBase64(dst, v)
 	case connect.Decimal:
 		return e.appendDecimal(dst, s, v)
 	case time.Time:
@@ -187,15 +196,24 @@ func (e *JSONEncoder) appendArray(dst []byte, s *connect.Schema, v []any, depth 
 func (e *JSONEncoder) appendMap(dst []byte, s *connect.Schema, v connect.Map, depth int) (_ []byte, err error) {
 	var keys, values *connect.Schema
 	if s != nil {
-		keys, values = s.Key, s.Value
+		keys = s.Key
+		values = s.Value
 	}
 	object := keys == nil || keys.Type == connect.TypeString
 	for i := 0; keys == nil && object && i < len(v); i++ {
 		_, object = v[i].Key.(string)
 	}
-	open, before, between, after, end := "[", "[", ",", "]", "]"
+	open := "["
+	before := "["
+	between := ","
+	after := "]"
+	end := "]"
 	if object {
-		open, before, between, after, end = "{", "", ":", "", "}"
+		open = "{"
+		before = ""
+		between = ":"
+		after = ""
+		end = "}"
 	}
 	dst = append(dst, open...)
 	for i, entry := range v {
@@ -224,7 +242,8 @@ func (e *JSONEncoder) appendDecimal(dst []byte, s *connect.Schema, d connect.Dec
 	if err != nil {
 		return nil, err
 	}
-	scaled, exact := d, false
+	scaled := d
+	exact := false
 	if max(scale-d.Scale, d.Scale-scale) <= maxNumberLength {
 		scaled, exact = d.Rescale(scale)
 	}

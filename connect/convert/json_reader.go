@@ -143,13 +143,16 @@ func (r *reader) number() (text []byte, whole bool, err error) {
 		return r.pos > from
 	}
 	skip('-', '-')
-	valid, whole := digits(), true
+	valid := digits()
+	whole = true
 	if valid && skip('.', '.') {
-		valid, whole = digits(), false
+		valid = digits()
+		whole = false
 	}
 	if valid && skip('e', 'E') {
 		skip('+', '-')
-		valid, whole = digits(), false
+		valid = digits()
+		whole = false
 	}
 	if !valid || !r.ends(r.pos) {
 		r.pos = start
@@ -168,7 +171,8 @@ func (r *reader) string() ([]byte, error) {
 	}
 	var unescaped []byte
 	var seen byte // the union of all bits
-	data, start := r.data, r.pos
+	data := r.data
+	start := r.pos
 	for i := start; i < len(data); {
 		c := data[i]
 		if c >= ' ' && c != '"' && c != '\\' {
@@ -184,7 +188,8 @@ func (r *reader) string() ([]byte, error) {
 		case seen >= utf8.RuneSelf && !utf8.Valid(text):
 			return nil, r.expected("valid UTF-8 in the string that ends")
 		case c == '"':
-			if r.pos++; unescaped != nil {
+			r.pos++
+			if unescaped != nil {
 				text = append(unescaped, text...)
 			}
 			return text, nil
@@ -194,7 +199,8 @@ func (r *reader) string() ([]byte, error) {
 			return nil, r.expected("a valid escape")
 		}
 		unescaped = utf8.AppendRune(append(unescaped, text...), char)
-		i, start = r.pos, r.pos
+		i = r.pos
+		start = r.pos
 	}
 	r.pos = len(data)
 	return nil, r.expected("a closing quote")

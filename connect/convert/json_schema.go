@@ -87,7 +87,8 @@ func (e *JSONEncoder) appendChildren(dst []byte, s *connect.Schema, depth int) (
 type members map[string][]byte
 
 func parseMembers(text []byte) (members, error) {
-	m, r := members{}, reader{data: text}
+	m := members{}
+	r := reader{data: text}
 	return m, r.object(func(name []byte) (err error) {
 		m[string(name)], err = r.raw()
 		return err
@@ -137,7 +138,8 @@ func (m members) schema(keepNulls bool, depth int) (_ *connect.Schema, err error
 	case connect.TypeArray:
 		s.Value = child("items")
 	case connect.TypeMap:
-		s.Key, s.Value = child("keys"), child("values")
+		s.Key = child("keys")
+		s.Value = child("values")
 	case connect.TypeStruct:
 		s.Fields, err = parseFields(m["fields"], keepNulls, depth+1)
 	default:
@@ -171,7 +173,8 @@ func (m members) attributes(s *connect.Schema, keepNulls bool) (err error) {
 }
 
 func parseFields(text []byte, keepNulls bool, depth int) (fields []connect.Field, err error) {
-	r, seen := reader{data: text}, map[string]bool{}
+	r := reader{data: text}
+	seen := map[string]bool{}
 	if r.peek() != '[' {
 		return nil, errors.New(`a schema of type struct needs an array in the member "fields"`)
 	}

@@ -93,21 +93,26 @@ func (c charset) decode(data []byte) string {
 		return java.String(data)
 	}
 	if c.mark && len(data) >= 2 && (string(data[:2]) == "\xfe\xff" || string(data[:2]) == "\xff\xfe") {
-		c.little, data = data[0] == 0xff, data[2:]
+		c.little = data[0] == 0xff
+		data = data[2:]
 	}
 	var units []uint16
 	for len(data) > 0 {
-		unit, n := uint16(utf8.RuneError), 1
+		unit := uint16(utf8.RuneError)
+		n := 1
 		switch {
 		case !c.utf16 && rune(data[0]) <= c.highest:
 			unit = uint16(data[0])
 		case !c.utf16 || len(data) < 2:
 		case c.little:
-			unit, n = binary.LittleEndian.Uint16(data), 2
+			unit = binary.LittleEndian.Uint16(data)
+			n = 2
 		default:
-			unit, n = binary.BigEndian.Uint16(data), 2
+			unit = binary.BigEndian.Uint16(data)
+			n = 2
 		}
-		units, data = append(units, unit), data[n:]
+		units = append(units, unit)
+		data = data[n:]
 	}
 	return string(utf16.Decode(units))
 }

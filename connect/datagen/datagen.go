@@ -74,8 +74,11 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	c := env.Config
-	id, limit, interval := c.Int("task.id"), c.Int("iterations"), c.Millis("max.interval")
-	partition, at := connect.NewSourcePartition(map[string]any{"task.id": id}), offset{Seed: rand.Int64()} //nolint:gosec // test data
+	id := c.Int("task.id")
+	limit := c.Int("iterations")
+	interval := c.Millis("max.interval")
+	partition := connect.NewSourcePartition(map[string]any{"task.id": id})
+	at := offset{Seed: rand.Int64()} //nolint:gosec // test data
 	if c.String("random.seed") != "" {
 		at.Seed = rand.New(rand.NewPCG(uint64(c.Int("random.seed")), uint64(id))).Int64() //nolint:gosec // test data
 	}
@@ -83,7 +86,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	g.restore(at)
-	generation, number := at.Generation, &connect.Schema{Type: connect.TypeInt64}
+	generation := at.Generation
+	number := &connect.Schema{Type: connect.TypeInt64}
 	for reported := (time.Time{}); limit < 1 || at.Count < limit; {
 		if time.Since(reported) > time.Second {
 			reported = time.Now()
@@ -104,7 +108,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		if at.Seed, err = g.next(at.Seed, &record.Record); err != nil {
 			return fmt.Errorf("cannot generate record %d: %w", at.Count, err)
 		}
-		at.Generation, at.Count = generation+1, at.Count+1
+		at.Generation = generation + 1
+		at.Count = at.Count + 1
 		at.Counters = g.save(at.Count)
 		record.Position = connect.Position{Partition: partition, Offset: at}
 		if err := task.Emit(ctx, &record); err != nil {
@@ -126,7 +131,8 @@ func (g *generator) save(count int64) string {
 func (g *generator) restore(at offset) {
 	saved := strings.Fields(at.Counters)
 	for i := range g.counters {
-		if g.counters[i] = max(0, at.Count); len(saved) == len(g.counters) { // otherwise the schema has changed
+		g.counters[i] = max(0, at.Count)
+		if len(saved) == len(g.counters) { // otherwise the schema has changed
 			n, _ := strconv.ParseInt(saved[i], 10, 64) // a bad number starts again
 			g.counters[i] = max(0, n)
 		}

@@ -57,7 +57,8 @@ func TestQuickstarts(t *testing.T) {
 	for name, q := range quickstarts() {
 		records, _ := generate(t, nil, "quickstart", strings.ToUpper(name))
 		for _, r := range records {
-			if _, err := convert.AppendJSON(nil, r.ValueSchema, r.Value); err != nil || r.Key == nil || r.Key != r.Value.(*connect.Struct).Get(q.key) {
+			_, err := convert.AppendJSON(nil, r.ValueSchema, r.Value)
+			if err != nil || r.Key == nil || r.Key != r.Value.(*connect.Struct).Get(q.key) {
 				t.Errorf("%s: key %v, %v", name, r.Key, err)
 			}
 		}
@@ -79,16 +80,19 @@ func TestARestartContinuesTheSequence(t *testing.T) {
 	if got := texts(append(first, rest...)); !slices.Equal(got, texts(whole)) || len(got) != 8 {
 		t.Errorf("got  %q\nwant %q", got, texts(whole))
 	}
-	if h := rest[0].Headers; fmt.Sprint(h[0].Value, h[1].Value, h[2].Value) != "1 0 3" || rest[0].Key != nil || !rest[0].KeySchema.Optional {
+	h := rest[0].Headers
+	if fmt.Sprint(h[0].Value, h[1].Value, h[2].Value) != "1 0 3" || rest[0].Key != nil || !rest[0].KeySchema.Optional {
 		t.Errorf("%+v", rest[0])
 	}
-	if at := offsets[`{"task.id":0}`]; !strings.HasPrefix(at, `{"task.generation":2,"current.iteration":8,"random.seed":`) {
+	at := offsets[`{"task.id":0}`]
+	if !strings.HasPrefix(at, `{"task.generation":2,"current.iteration":8,"random.seed":`) {
 		t.Error(offsets)
 	}
 	if more, _ := generate(t, offsets, "schema.string", schema, "iterations", "8"); len(more) > 0 {
 		t.Error("a finished task wrote more records")
 	}
-	if other, _ := generate(t, nil, "schema.string", schema, "iterations", "8", "task.id", "1"); slices.Equal(texts(other), texts(whole)) {
+	other, _ := generate(t, nil, "schema.string", schema, "iterations", "8", "task.id", "1")
+	if slices.Equal(texts(other), texts(whole)) {
 		t.Error("two tasks have the same sequence")
 	}
 }
@@ -140,10 +144,12 @@ func TestStringsMatchTheirExpression(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		re, seen := regexp.MustCompile("^(?:"+expr+")$"), map[string]bool{}
+		re := regexp.MustCompile("^(?:" + expr + ")$")
+		seen := map[string]bool{}
 		for range 100 {
 			text := p.generate(nil, random, length)
-			if seen[string(text)] = true; !re.Match(text) || utf8.RuneCount(text) != length {
+			seen[string(text)] = true
+			if !re.Match(text) || utf8.RuneCount(text) != length {
 				t.Fatalf("%s: %q", expr, text)
 			}
 		}
@@ -185,12 +191,14 @@ func TestInvalidConfigs(t *testing.T) {
 		"length must be":          {"schema.string", field(`"string"`, `"length":2000000`)},
 		"field f: regex: ":        {"schema.string", field(`"string"`, `"regex":"(?=a)"`)},
 	} {
-		if got := fmt.Sprint(Plugins().Connectors[0].Validate(t.Context(), envOf(t, pairs...))); !strings.Contains(got, want) {
+		got := fmt.Sprint(Plugins().Connectors[0].Validate(t.Context(), envOf(t, pairs...)))
+		if !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 	huge := record("R", "f", listOf(listOf(listOf(`"int"`, 1000, 1001), 1000, 1001), 1000, 1001))
-	if _, err := connecttest.StartSource(t, Plugins().Connectors[0], envOf(t, "schema.string", huge), nil).Wait(); !strings.Contains(fmt.Sprint(err), "record too large") {
+	_, err := connecttest.StartSource(t, Plugins().Connectors[0], envOf(t, "schema.string", huge), nil).Wait()
+	if !strings.Contains(fmt.Sprint(err), "record too large") {
 		t.Error(err)
 	}
 }

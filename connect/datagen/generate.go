@@ -49,11 +49,14 @@ func newGenerator(env connect.Env) (*generator, error) {
 	if len(sources) != 1 {
 		return nil, connect.Problem{Property: "quickstart", Message: "exactly one of quickstart, schema.string and schema.filename must be set"}
 	}
-	property, text, key := sources[0], c.String(sources[0]), c.String("schema.keyfield")
+	property := sources[0]
+	text := c.String(sources[0])
+	key := c.String("schema.keyfield")
 	switch property {
 	case "quickstart":
 		q := quickstarts()[text]
-		if text = q.schema(); key == "" {
+		text = q.schema()
+		if key == "" {
 			key = q.key
 		}
 	case "schema.filename":
@@ -61,7 +64,8 @@ func newGenerator(env connect.Env) (*generator, error) {
 		if err == nil {
 			data, err = textfile.Decode(data)
 		}
-		if text = string(data); err != nil {
+		text = string(data)
+		if err != nil {
 			return nil, connect.Problem{Property: property, Message: err.Error()}
 		}
 	}
@@ -71,7 +75,8 @@ func newGenerator(env connect.Env) (*generator, error) {
 	if err != nil {
 		return nil, connect.Problem{Property: property, Message: "invalid schema: " + err.Error()}
 	}
-	if g.keySchema = (&connect.Schema{Type: connect.TypeString, Optional: true}); key == "" {
+	g.keySchema = (&connect.Schema{Type: connect.TypeString, Optional: true})
+	if key == "" {
 		return g, nil
 	}
 	if g.key = slices.IndexFunc(schema.Fields, func(f format.AvroField) bool { return f.Name == key }); g.key < 0 {
@@ -114,7 +119,8 @@ func (g *generator) next(seed int64, r *connect.Record) (_ int64, err error) {
 	g.pcg.Seed(uint64(seed), 0)
 	g.elements = 0
 	data := g.root(make([]byte, 0, g.size)) // the value keeps parts of it
-	if g.size = len(data); g.exceeded(data) {
+	g.size = len(data)
+	if g.exceeded(data) {
 		return 0, fmt.Errorf("record too large: the limits are %d bytes and %d elements; lower the lengths in the schema", maxBytes, maxElements)
 	}
 	if r.ValueSchema, r.Value, err = g.decode(data); err != nil {
@@ -122,9 +128,11 @@ func (g *generator) next(seed int64, r *connect.Record) (_ int64, err error) {
 	}
 	if g.keySchema == nil { // the key has the field's type, but not its doc or default
 		g.keySchema = r.ValueSchema.Fields[g.key].Schema.Clone()
-		g.keySchema.Doc, g.keySchema.Default = "", nil
+		g.keySchema.Doc = ""
+		g.keySchema.Default = nil
 	}
-	if r.KeySchema = g.keySchema; g.key >= 0 {
+	r.KeySchema = g.keySchema
+	if g.key >= 0 {
 		r.Key = r.Value.(*connect.Struct).Values[g.key]
 	}
 	return g.random.Int64(), nil
@@ -148,7 +156,8 @@ func (g *generator) compile(a *format.Avro) (n node, err error) {
 // warn reports an annotation that has no effect, here as in Confluent's connector.
 func (g *generator) warn(text string) {
 	const maxWarnings = 10
-	if p := (connect.Problem{Property: g.property, Message: text, Warning: true}); len(g.warnings) < maxWarnings && !slices.Contains(g.warnings, p) {
+	p := (connect.Problem{Property: g.property, Message: text, Warning: true})
+	if len(g.warnings) < maxWarnings && !slices.Contains(g.warnings, p) {
 		g.warnings = append(g.warnings, p)
 	}
 }
@@ -248,7 +257,8 @@ func (g *generator) collection(a *format.Avro, args format.Object) (node, error)
 		for n := length.draw(g.random); n > 0 && !g.exceeded(dst); n-- {
 			g.elements++
 			start := len(dst)
-			if dst = binary.AppendVarint(dst, 1); key != nil { // a block of one element
+			dst = binary.AppendVarint(dst, 1)
+			if key != nil { // a block of one element
 				dst = key(dst)
 				if seen[string(dst[start:])] {
 					dst = dst[:start]

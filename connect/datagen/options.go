@@ -26,7 +26,8 @@ func (g *generator) options(a *format.Avro, v any) (_ node, err error) {
 	if len(values) == 0 {
 		return nil, errors.New("options must be a list that is not empty, or name a file with such values")
 	}
-	encoded, total := make([][]byte, len(values)), 0
+	encoded := make([][]byte, len(values))
+	total := 0
 	for i, value := range values {
 		var ok bool
 		if encoded[i], ok = encode(nil, a, value); !ok {
@@ -134,7 +135,8 @@ func encodeObject(dst []byte, a *format.Avro, v format.Object) (_ []byte, ok boo
 // encodeUnion accepts Avro's JSON form, {"string": "a"}, and otherwise takes the first type that fits.
 func encodeUnion(dst []byte, a *format.Avro, value any) ([]byte, bool) {
 	if o, _ := value.(format.Object); len(o) == 1 {
-		if i := slices.IndexFunc(a.Branches, func(b *format.Avro) bool { return b.Name == o[0].Name || b.Name == "" && b.Type == o[0].Name }); i >= 0 {
+		i := slices.IndexFunc(a.Branches, func(b *format.Avro) bool { return b.Name == o[0].Name || b.Name == "" && b.Type == o[0].Name })
+		if i >= 0 {
 			return encode(binary.AppendVarint(dst, int64(i)), a.Branches[i], o[0].Value)
 		}
 	}

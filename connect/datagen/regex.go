@@ -52,7 +52,8 @@ func convertPattern(re *syntax.Regexp) (*pattern, error) {
 	}
 	switch re.Op {
 	case syntax.OpLiteral:
-		p.runes, p.span = re.Rune, span{len(re.Rune), len(re.Rune)}
+		p.runes = re.Rune
+		p.span = span{len(re.Rune), len(re.Rune)}
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return newClass([]rune{' ', '~'})
 	case syntax.OpCharClass, syntax.OpNoMatch:
@@ -63,7 +64,8 @@ func convertPattern(re *syntax.Regexp) (*pattern, error) {
 			p.span = span{min(p.low, sub.low), max(p.high, sub.high)}
 		}
 	case syntax.OpStar, syntax.OpPlus, syntax.OpQuest, syntax.OpRepeat:
-		p.op, p.repeat = syntax.OpRepeat, map[syntax.Op]span{syntax.OpStar: {0, -1}, syntax.OpPlus: {1, -1}, syntax.OpQuest: {0, 1}, syntax.OpRepeat: {re.Min, re.Max}}[re.Op]
+		p.op = syntax.OpRepeat
+		p.repeat = map[syntax.Op]span{syntax.OpStar: {0, -1}, syntax.OpPlus: {1, -1}, syntax.OpQuest: {0, 1}, syntax.OpRepeat: {re.Min, re.Max}}[re.Op]
 		if p.repeat.high < 0 {
 			p.repeat.high = unbounded
 		}
@@ -83,12 +85,14 @@ func newClass(pairs []rune) (*pattern, error) {
 		p := &pattern{op: syntax.OpCharClass, span: span{1, 1}}
 		for pair := range slices.Chunk(pairs, 2) {
 			if from, to := max(pair[0], low), min(pair[1], high); from <= to {
-				p.runes, p.size = append(p.runes, from, to), p.size+int(to-from)+1
+				p.runes = append(p.runes, from, to)
+				p.size = p.size + int(to-from) + 1
 			}
 		}
 		return p
 	}
-	all, printable := within(0, utf8.MaxRune), within(' ', '~')
+	all := within(0, utf8.MaxRune)
+	printable := within(' ', '~')
 	switch {
 	case all.size == 0:
 		return nil, errors.New("it matches nothing")
@@ -110,7 +114,8 @@ func (p *pattern) generate(dst []byte, r *rand.Rand, want int) []byte {
 	case syntax.OpLiteral:
 		return append(dst, string(p.runes)...)
 	case syntax.OpCharClass:
-		n, pairs := rune(r.IntN(p.size)), p.runes
+		n := rune(r.IntN(p.size))
+		pairs := p.runes
 		for ; n > pairs[1]-pairs[0]; pairs = pairs[2:] {
 			n -= pairs[1] - pairs[0] + 1
 		}
@@ -122,7 +127,8 @@ func (p *pattern) generate(dst []byte, r *rand.Rand, want int) []byte {
 		}
 		return fitting[r.IntN(len(fitting))].generate(dst, r, want)
 	case syntax.OpRepeat:
-		sub, count := p.sub[0], p.repeat
+		sub := p.sub[0]
+		count := p.repeat
 		if want != anyLength {
 			count = span{count.clamp((want + sub.high - 1) / sub.high), count.clamp(want / max(1, sub.low))}
 			count.high = max(count.low, count.high)

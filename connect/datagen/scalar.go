@@ -141,14 +141,18 @@ func (g *generator) scalar(a *format.Avro, args format.Object) (node, error) {
 
 func (g *generator) integers(a *format.Avro, limits format.Object) (node, error) {
 	bits := bitsOf(a)
-	low, high := int64(-1)<<(bits-1), int64(math.MaxInt64)>>(64-bits)
+	low := int64(-1) << (bits - 1)
+	high := int64(math.MaxInt64) >> (64 - bits)
 	switch a.Props.String("logicalType") + a.Props.String("connect.type") { // not every number is valid for these
 	case "time-millis":
-		low, high = 0, 86_400_000
+		low = 0
+		high = 86_400_000
 	case "int8":
-		low, high = math.MinInt8, math.MaxInt8
+		low = math.MinInt8
+		high = math.MaxInt8
 	case "int16":
-		low, high = math.MinInt16, math.MaxInt16
+		low = math.MinInt16
+		high = math.MaxInt16
 	}
 	low, lowErr := integer(limits, "min", low, bits)
 	high, highErr := integer(limits, "max", high, bits)
@@ -170,9 +174,11 @@ func largest(bits int) float64 {
 }
 
 func (g *generator) floats(bits int, limits format.Object) (node, error) {
-	low, high := 0.0, 1.0
+	low := 0.0
+	high := 1.0
 	if limits != nil {
-		low, high = -largest(bits), largest(bits)
+		low = -largest(bits)
+		high = largest(bits)
 	}
 	low, lowErr := float(limits, "min", low, bits)
 	high, highErr := float(limits, "max", high, bits)
@@ -188,7 +194,8 @@ func (g *generator) floats(bits int, limits format.Object) (node, error) {
 }
 
 func (g *generator) decimals(a *format.Avro, limits format.Object) (node, error) {
-	precision, scale := a.Props.Int("precision"), a.Props.Int("scale")
+	precision := a.Props.Int("precision")
+	scale := a.Props.Int("scale")
 	if precision < 1 || precision > maxPrecision || scale < 0 || scale > precision {
 		return nil, fmt.Errorf("a decimal needs a precision from 1 to %d, and a scale up to that", maxPrecision)
 	}
@@ -248,7 +255,8 @@ func (g *generator) strings(args format.Object) (node, error) {
 	}
 	free := args.Get("length") == nil && p.high < unbounded
 	length = span{p.clamp(length.low), p.clamp(length.high)}
-	prefix, suffix := args.String("prefix"), args.String("suffix")
+	prefix := args.String("prefix")
+	suffix := args.String("suffix")
 	var text []byte
 	return func(dst []byte) []byte {
 		want := anyLength
@@ -279,7 +287,8 @@ func (g *generator) iteration(a *format.Avro, args format.Object) (node, error) 
 		var s *sequence
 		s, err = newSequence(o, a.Type == "float" || a.Type == "double", bitsOf(a))
 		nth = func(dst []byte, n int64) []byte {
-			switch v := s.at(n); a.Type {
+			v := s.at(n)
+			switch a.Type {
 			case "string":
 				return appendString(dst, args.String("prefix")+v.String()+args.String("suffix"))
 			case "int", "long":
@@ -310,7 +319,8 @@ type sequence struct {
 }
 
 func newSequence(o format.Object, fractional bool, bits int) (*sequence, error) {
-	s, given := &sequence{}, map[string]connect.Decimal{}
+	s := &sequence{}
+	given := map[string]connect.Decimal{}
 	for _, name := range []string{"start", "restart", "step", "initial"} {
 		if o.Get(name) == nil {
 			continue
@@ -322,7 +332,8 @@ func newSequence(o format.Object, fractional bool, bits int) (*sequence, error) 
 		if err != nil {
 			return nil, err
 		}
-		if given[name], err = connect.ParseDecimal(fmt.Sprint(o.Get(name))); err != nil || given[name].Scale > maxPrecision {
+		given[name], err = connect.ParseDecimal(fmt.Sprint(o.Get(name)))
+		if err != nil || given[name].Scale > maxPrecision {
 			return nil, fmt.Errorf("%s has too many digits", name)
 		}
 		s.scale = max(s.scale, given[name].Scale)
@@ -342,9 +353,11 @@ func newSequence(o format.Object, fractional bool, bits int) (*sequence, error) 
 	if step, ok := given["step"]; ok && step.Unscaled.Sign() < 0 {
 		end.Neg(end)
 	}
-	s.start, s.first = get("start", nil), new(big.Int)
+	s.start = get("start", nil)
+	s.first = new(big.Int)
 	s.period = new(big.Int).Sub(get("restart", end), s.start)
-	if s.step = get("step", big.NewInt(int64(s.period.Sign()))); s.step.Sign() == 0 || s.step.Sign() != s.period.Sign() {
+	s.step = get("step", big.NewInt(int64(s.period.Sign())))
+	if s.step.Sign() == 0 || s.step.Sign() != s.period.Sign() {
 		return nil, errors.New("step must lead from start to restart, and not be 0")
 	}
 	if _, ok := given["initial"]; ok {

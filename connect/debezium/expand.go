@@ -85,7 +85,8 @@ func (e *expander) infer(name string, value any, depth int) (_ *connect.Schema, 
 	s := &connect.Schema{Type: convert.TypeOf(value), Optional: true}
 	switch v := value.(type) {
 	case nil:
-		if s.Type = connect.TypeBytes; !e.nulls {
+		s.Type = connect.TypeBytes
+		if !e.nulls {
 			return nil, nil
 		}
 	case int64:
@@ -95,14 +96,18 @@ func (e *expander) infer(name string, value any, depth int) (_ *connect.Schema, 
 	case []any:
 		if len(v) > 0 {
 			s.Value, err = e.inferElements(name, v, depth+1)
-		} else if s.Value = (&connect.Schema{Type: connect.TypeString, Optional: true}); !e.emptyArrays {
-			return nil, nil
+		} else {
+			s.Value = (&connect.Schema{Type: connect.TypeString, Optional: true})
+			if !e.emptyArrays {
+				return nil, nil
+			}
 		}
 	case connect.Map:
 		if len(name) > maxExpandedPath || len(v) > maxExpandedFields {
 			return nil, errTooLarge()
 		}
-		s.Type, s.Name = connect.TypeStruct, name
+		s.Type = connect.TypeStruct
+		s.Name = name
 		for _, entry := range v {
 			f := connect.Field{Name: e.fieldName(entry.Key)}
 			if f.Schema, err = e.infer(strings.TrimPrefix(name+"."+f.Name, "."), entry.Value, depth+1); err != nil {
@@ -136,7 +141,8 @@ func (e *expander) inferElements(name string, elements []any, depth int) (common
 		case s.Type != common.Type:
 			return nil, fmt.Errorf("the array %s has elements of the types %v and %v", name, common.Type, s.Type)
 		case s.Type == connect.TypeStruct && !s.Equal(common):
-			if merge(common, s); len(common.Fields) > maxExpandedFields {
+			merge(common, s)
+			if len(common.Fields) > maxExpandedFields {
 				return nil, errTooLarge()
 			}
 		}
@@ -169,9 +175,11 @@ func (e *expander) fillStruct(s *connect.Schema, object connect.Map) (_ *connect
 	if e.values += len(s.Fields); e.values > maxExpandedValues {
 		return nil, errTooLarge()
 	}
-	out, next := connect.NewStruct(s), 0
+	out := connect.NewStruct(s)
+	next := 0
 	for _, entry := range object {
-		name, i := e.fieldName(entry.Key), next
+		name := e.fieldName(entry.Key)
+		i := next
 		if i >= len(s.Fields) || s.Fields[i].Name != name {
 			i = s.Index(name)
 		}

@@ -87,7 +87,8 @@ func newOutbox(env connect.Env) (_ connect.Transform, err error) {
 			return nil, fmt.Errorf("invalid element %q in table.fields.additional.placement: write column:placement or column:placement:name, with the placement header, envelope or partition", element)
 		}
 		p := placement{parts[0], strings.ToLower(parts[1]), parts[2]}
-		t.additional, t.wrap = append(t.additional, p), t.wrap || p.place == "envelope"
+		t.additional = append(t.additional, p)
+		t.wrap = t.wrap || p.place == "envelope"
 	}
 	if cfg.Bool("table.expand.json.payload") {
 		t.expander = newExpander(cfg)
@@ -126,7 +127,8 @@ func (t *outbox) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 		return false, nil
 	}
 	row := &outboxRow{Struct: after, cfg: t.cfg}
-	out, id := connect.Record{Headers: r.Headers}, connect.Header{Name: "id"}
+	out := connect.Record{Headers: r.Headers}
+	id := connect.Header{Name: "id"}
 	id.Schema, id.Value = row.column("table.field.event.id", true)
 	out.KeySchema, out.Key = row.column("table.field.event.key", true)
 	out.ValueSchema, out.Value = row.column("table.field.event.payload", true)
@@ -139,7 +141,8 @@ func (t *outbox) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	}
 	out.Topic, _ = t.router.Route(route)
 	reshape.AddHeader(&out, id)
-	if err := errors.Join(t.setTimestamp(&out, event, row), t.place(&out, after), t.setValue(&out, row, route)); err != nil {
+	err := errors.Join(t.setTimestamp(&out, event, row), t.place(&out, after), t.setValue(&out, row, route))
+	if err != nil {
 		return false, err
 	}
 	*r = out
@@ -171,7 +174,8 @@ func (t *outbox) setTimestamp(out *connect.Record, event *connect.Struct, row *o
 	if value == nil {
 		return row.err
 	}
-	switch n, _ := value.(int64); schema.Name {
+	n, _ := value.(int64)
+	switch schema.Name {
 	case "io.debezium.time.Timestamp":
 		out.Timestamp = time.UnixMilli(n)
 	case "io.debezium.time.MicroTimestamp":
@@ -210,14 +214,16 @@ func (t *outbox) place(out *connect.Record, row *connect.Struct) error {
 func (t *outbox) setValue(out *connect.Record, row *outboxRow, route string) error {
 	text, isText := out.Value.(string)
 	if (out.Value == nil || isText && strings.TrimSpace(text) == "") && t.cfg.Bool("route.tombstone.on.empty.payload") {
-		out.ValueSchema, out.Value = nil, nil
+		out.ValueSchema = nil
+		out.Value = nil
 		return nil
 	}
 	if isText && t.expander != nil {
 		if v, err := t.expander.expand(text); err != nil {
 			t.log.Warn("the outbox payload stays a string", "topic", out.Topic, "error", err)
 		} else {
-			out.ValueSchema, out.Value = v.Schema, v
+			out.ValueSchema = v.Schema
+			out.Value = v
 		}
 	}
 	if !t.wrap {
@@ -237,7 +243,8 @@ func (t *outbox) setValue(out *connect.Record, row *outboxRow, route string) err
 	}
 	v := plan.Apply(row.Struct, true)
 	v.Values[0] = out.Value
-	out.ValueSchema, out.Value = plan.Schema, v
+	out.ValueSchema = plan.Schema
+	out.Value = v
 	return row.err
 }
 

@@ -58,7 +58,9 @@ func newLogicalRouter(env connect.Env) (_ connect.Transform, err error) {
 
 func (t *logicalRouter) renamed(s *connect.Schema, name string) *connect.Schema {
 	s = s.Clone()
-	if s.Name, s.Default = name, nil; t.avro {
+	s.Name = name
+	s.Default = nil
+	if t.avro {
 		s.Name = avroName(name, true)
 	}
 	return s
@@ -97,7 +99,8 @@ func (t *logicalRouter) Apply(r *connect.Record, _ *connect.Origin) (bool, error
 			out.Values[i] = &connect.Struct{Schema: f.Schema, Values: row.Values}
 		}
 	}
-	r.ValueSchema, r.Value = schema, out
+	r.ValueSchema = schema
+	r.Value = out
 	return true, err
 }
 
@@ -121,12 +124,14 @@ func (t *logicalRouter) routeKey(r *connect.Record, topic string) error {
 		return err
 	}
 	values := key.Values
-	if table := r.Topic; t.unique {
+	table := r.Topic
+	if t.unique {
 		if t.tables != nil {
 			table, _ = t.tables.Route(table)
 		}
 		values = append(slices.Clip(values), table)
 	}
-	r.KeySchema, r.Key = schema, &connect.Struct{Schema: schema, Values: values}
+	r.KeySchema = schema
+	r.Key = &connect.Struct{Schema: schema, Values: values}
 	return nil
 }

@@ -65,7 +65,8 @@ func parseReferences(prefix string, list []string) (refs []reference, err error)
 			return nil, fmt.Errorf("invalid field %q: it must have the form field or field:name", element)
 		}
 		parent, field, nested := strings.Cut(path, ".")
-		if name = cmp.Or(name, strings.Replace(path, ".", "_", 1)); !nested {
+		name = cmp.Or(name, strings.Replace(path, ".", "_", 1))
+		if !nested {
 			switch field = path; field {
 			case "op", "ts_ms", "ts_us", "ts_ns":
 				parent = ""
@@ -91,7 +92,8 @@ type located struct {
 // locate finds the references that the event has. One that its parent lacks may be in the event.
 func locate(refs []reference, event *connect.Schema) (found []located, err error) {
 	for _, ref := range refs {
-		l, holder := located{name: ref.name, parent: -1, index: -1}, event
+		l := located{name: ref.name, parent: -1, index: -1}
+		holder := event
 		if ref.parent != "" {
 			if l.parent = event.Index(ref.parent); l.parent < 0 {
 				return nil, fmt.Errorf("unknown field %s.%s: the event has no %q", ref.parent, ref.field, ref.parent)
@@ -100,11 +102,14 @@ func locate(refs []reference, event *connect.Schema) (found []located, err error
 			l.index = holder.Index(ref.field)
 		}
 		if l.index < 0 {
-			holder, l.index, l.top = event, event.Index(ref.field), true
+			holder = event
+			l.index = event.Index(ref.field)
+			l.top = true
 		}
 		if l.index >= 0 {
 			l.schema = reshape.Basics(holder.Fields[l.index].Schema)
-			l.schema.Optional, l.schema.Fields = true, holder.Fields[l.index].Schema.Fields
+			l.schema.Optional = true
+			l.schema.Fields = holder.Fields[l.index].Schema.Fields
 			found = append(found, l)
 		}
 	}
@@ -158,7 +163,8 @@ func newUnwrapper(env connect.Env) (connect.Transform, error) {
 	}
 	t.deletes, t.keepTombstones = strings.CutSuffix(cfg.String("delete.tombstone.handling.mode"), "-with-tombstone")
 	if !cfg.IsSet("delete.tombstone.handling.mode") && (cfg.IsSet("delete.handling.mode") || cfg.IsSet("drop.tombstones")) {
-		t.deletes, t.keepTombstones = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1), !cfg.Bool("drop.tombstones")
+		t.deletes = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1)
+		t.keepTombstones = !cfg.Bool("drop.tombstones")
 	}
 	t.defaults = t.deletes == "rewrite" && cfg.Bool("replace.null.with.default")
 	var fieldsErr, headersErr error
@@ -220,9 +226,12 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	value, plan, deleted := event.Values[l.after], l.plans[1], event.Values[l.after] == nil
+	value := event.Values[l.after]
+	plan := l.plans[1]
+	deleted := event.Values[l.after] == nil
 	if deleted {
-		value, plan = event.Values[l.before], l.plans[0]
+		value = event.Values[l.before]
+		plan = l.plans[0]
 	}
 	if value == nil || deleted && t.deletes == "drop" {
 		return false, nil
@@ -239,11 +248,14 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	}
 	switch {
 	case deleted && t.deletes == "tombstone":
-		r.ValueSchema, r.Value = event.Schema.Fields[l.after].Schema, nil
+		r.ValueSchema = event.Schema.Fields[l.after].Schema
+		r.Value = nil
 	case deleted && t.deletes == "delete-to-tombstone":
-		r.ValueSchema, r.Value = nil, nil
+		r.ValueSchema = nil
+		r.Value = nil
 	default:
-		r.ValueSchema, r.Value = plan.Schema, t.newRow(plan, l.fields, event, row, deleted)
+		r.ValueSchema = plan.Schema
+		r.Value = t.newRow(plan, l.fields, event, row, deleted)
 	}
 	return true, t.dropFields(r)
 }
@@ -251,7 +263,8 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 func (t *unwrapper) newRow(plan *reshape.Plan, fields []located, event, row *connect.Struct, deleted bool) *connect.Struct {
 	out := plan.Apply(row, t.defaults)
 	if t.deletes == "rewrite" {
-		if out.Values[len(row.Values)] = "false"; deleted {
+		out.Values[len(row.Values)] = "false"
+		if deleted {
 			out.Values[len(row.Values)] = "true"
 		}
 	}
@@ -298,10 +311,12 @@ func (t *unwrapper) dropFields(r *connect.Record) error {
 			}), nil
 		})
 		if len(plan.From) < len(v.Values) || t.dropRequired && len(names) > 0 {
-			*schema, *value = plan.Schema, plan.Apply(v, true)
+			*schema = plan.Schema
+			*value = plan.Apply(v, true)
 		}
 	}
-	if drop(&r.ValueSchema, &r.Value); t.dropFromKey {
+	drop(&r.ValueSchema, &r.Value)
+	if t.dropFromKey {
 		drop(&r.KeySchema, &r.Key)
 	}
 	return nil

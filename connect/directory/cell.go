@@ -117,7 +117,8 @@ func (t times) parse(s *connect.Schema, text string) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)", text, strings.ToLower(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
 	}
-	switch at = at.Truncate(time.Millisecond); s.Name {
+	at = at.Truncate(time.Millisecond)
+	switch s.Name {
 	case connect.DateName:
 		return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC), nil
 	case connect.TimeName:
@@ -129,7 +130,8 @@ func (t times) parse(s *connect.Schema, text string) (any, error) {
 func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
 	for _, f := range t.formats {
 		at, err := f.Parse(text, time.Now())
-		switch at = at.UTC(); {
+		at = at.UTC()
+		switch {
 		case err != nil, t.strict && !f.exact(text):
 		case f.local != nil:
 			return at.In(t.zone), true
@@ -158,7 +160,8 @@ func (f dateFormat) exact(text string) bool {
 	local := cmp.Or(f.local, f.DateFormat)
 	at, err := local.Parse(text, time.Now())
 	again := string(local.Append(nil, at.UTC()))
-	got, want := numbers(text), numbers(again)
+	got := numbers(text)
+	want := numbers(again)
 	if f.local != nil {
 		return err == nil && slices.Equal(got[:min(len(got), len(want))], want)
 	}

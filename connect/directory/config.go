@@ -135,7 +135,8 @@ func commonSettings(c connect.Config, charset string) (*settings, error) {
 		}
 	}
 	var err error
-	if s.pattern, err = java.Pattern(c.String("input.file.pattern")); err != nil || c.String("input.file.pattern") == "" {
+	s.pattern, err = java.Pattern(c.String("input.file.pattern"))
+	if err != nil || c.String("input.file.pattern") == "" {
 		return nil, invalid("input.file.pattern", "must be a regular expression")
 	}
 	return s, nil
@@ -169,7 +170,8 @@ func (s *settings) resolve(host connect.Host) error {
 				return invalid(d.property, "directory %s is not writable (%v), so files cannot be moved or deleted", *d.path, err)
 			}
 		}
-		if *d.path = dir.Name(); input == nil {
+		*d.path = dir.Name()
+		if input == nil {
 			input = info
 		}
 	}
@@ -211,12 +213,15 @@ func ownSettings(c connect.Config) (*settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	format, keys := c.String("format"), c.List("key.fields")
+	format := c.String("format")
+	keys := c.List("key.fields")
 	if format == "lines" && len(keys) > 0 {
 		return nil, invalid("key.fields", "must not be set with format=lines, because lines have no fields")
 	}
-	s.remedy[textfile.SetSeparator], s.remedy[textfile.SetHeaderLine] = "csv.delimiter", "csv.first.line"
-	s.remedy[textfile.SetSpaces], s.remedy[textfile.SetDecimalMark] = "csv.spaces", "csv.decimal.mark"
+	s.remedy[textfile.SetSeparator] = "csv.delimiter"
+	s.remedy[textfile.SetHeaderLine] = "csv.first.line"
+	s.remedy[textfile.SetSpaces] = "csv.spaces"
+	s.remedy[textfile.SetDecimalMark] = "csv.decimal.mark"
 	s.remedy[textfile.SetColumnType] = "csv.column.types, csv.null.values or csv.decimal.mark"
 	s.open = func(in input) (reader, error) {
 		kind := format
@@ -235,7 +240,8 @@ func ownSettings(c connect.Config) (*settings, error) {
 		}
 		return nil, fmt.Errorf("unknown format for the extension %q: set the property format", in.extension)
 	}
-	text, number := &connect.Schema{Type: connect.TypeString}, &connect.Schema{Type: connect.TypeInt64}
+	text := &connect.Schema{Type: connect.TypeString}
+	number := &connect.Schema{Type: connect.TypeInt64}
 	s.headers = func(f *file, e entry) []connect.Header {
 		return []connect.Header{{Name: "file.name", Schema: text, Value: f.name}, {Name: "file.offset", Schema: number, Value: e.number}}
 	}

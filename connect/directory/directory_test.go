@@ -32,7 +32,10 @@ func wide(text string) (out string) {
 }
 
 func TestFilesAsUsersSaveThem(t *testing.T) {
-	const table, lines = "id,name\n1,Zoë\n2,\"a,b\"\n", "{\"id\":1,\"name\":\"Zoë\"}\n{\"id\":2,\"name\":\"a,b\"}\n"
+	const (
+		table = "id,name\n1,Zoë\n2,\"a,b\"\n"
+		lines = "{\"id\":1,\"name\":\"Zoë\"}\n{\"id\":2,\"name\":\"a,b\"}\n"
+	)
 	for name, text := range map[string]string{
 		"clean.csv": table, "UPPER.CSV": "\ufeff" + strings.ReplaceAll(table, "\n", "\r\n"), "cr.csv": strings.ReplaceAll(table, "\n", "\r"),
 		"wide.tsv": wide("id\tname\r\n1\tZoë\r\n2\ta,b"), "excel.csv": "sep=;\nID;name\n1.0;Zo\xeb\n;\n2;a,b\n", "packed.csv.gz": gzipped(table),
@@ -125,7 +128,8 @@ func TestFilesThatAreBeingWritten(t *testing.T) {
 func TestARunningTaskContinuesAFileThatGrew(t *testing.T) {
 	r := newRig(t, own, "empty.poll.wait.ms", "1")
 	r.write("a.jsonl", "1\n2\n3")
-	r.rescans, r.onEmit = 1, func() error {
+	r.rescans = 1
+	r.onEmit = func() error {
 		r.write("a.jsonl", "1\n2\n34\n")
 		r.onEmit = nil
 		return nil
@@ -135,9 +139,11 @@ func TestARunningTaskContinuesAFileThatGrew(t *testing.T) {
 
 func TestAFileThatIsOverwrittenYieldsNoMixedEntry(t *testing.T) {
 	r := newRig(t, spoolLines, "empty.poll.wait.ms", "1")
-	before, after := strings.Repeat("a", 9998), strings.Repeat("b", 9999)
+	before := strings.Repeat("a", 9998)
+	after := strings.Repeat("b", 9999)
 	r.write("a", strings.Repeat(before+"\n", 100))
-	r.rescans, r.onEmit = 1, func() error {
+	r.rescans = 1
+	r.onEmit = func() error {
 		r.write("a", strings.Repeat(after+"\n", 100))
 		r.onEmit = nil
 		return nil
@@ -232,7 +238,8 @@ func TestTasksDivideTheFilesAndReadThemInOrder(t *testing.T) {
 		r.config["task.index"] = fmt.Sprint(i)
 		clear(r.stored)
 		got := strings.Fields(r.run())
-		if slices.Reverse(got); len(got) == 0 || !slices.IsSorted(got) {
+		slices.Reverse(got)
+		if len(got) == 0 || !slices.IsSorted(got) {
 			t.Errorf("task %d read %v in reverse", i, got)
 		}
 		all = append(all, got...)
@@ -278,7 +285,8 @@ func TestABadCellSaysWhatWasExpected(t *testing.T) {
 	}
 	r := newRig(t, own, "csv.column.types", "price:decimal(2)", "csv.decimal.mark", "point")
 	r.write("a.csv", "id,Price\n1,\"1,234.50\"\n")
-	if got := r.run(); len(r.records) != 1 {
+	got := r.run()
+	if len(r.records) != 1 {
 		t.Errorf("with the suggested property: %s", got)
 	}
 }

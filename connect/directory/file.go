@@ -51,7 +51,8 @@ func (o *offset) add(e entry) {
 		}
 		sum = (sum ^ 0x100) * prime
 	}
-	o.Offset, o.Sum = e.number, cmp.Or(sum, 1)
+	o.Offset = e.number
+	o.Sum = cmp.Or(sum, 1)
 }
 
 // input is the content of a file.
@@ -113,13 +114,16 @@ func (f *file) read(ctx context.Context) (err error) {
 	if !f.info.Mode().IsRegular() || versionOf(f.info) != f.version {
 		return errChanged
 	}
-	if f.at = stored; stored.Done && f.version == (version{stored.Size, stored.Modified}) {
+	f.at = stored
+	if stored.Done && f.version == (version{stored.Size, stored.Modified}) {
 		return nil
 	}
 	if err := f.emitAll(ctx, stored); err != nil {
 		return err
 	}
-	f.at.Done, f.at.Size, f.at.Modified = true, f.size, f.modified
+	f.at.Done = true
+	f.at.Size = f.size
+	f.at.Modified = f.modified
 	f.task.Advance(connect.Position{Partition: f.partition, Offset: f.at})
 	f.env.Log.Info("file read", "file", f.name, "offset", f.at.Offset, "skipped", f.at.Skipped)
 	return nil
@@ -142,14 +146,17 @@ func (f *file) Read(p []byte) (int, error) {
 	n, err := f.handle.ReadAt(p[:min(int64(len(p)), f.size-f.position)], f.position)
 	switch info, statErr := f.handle.Stat(); {
 	case statErr != nil:
-		n, err = 0, statErr
+		n = 0
+		err = statErr
 	case errors.Is(err, io.EOF), versionOf(info) != f.version:
-		n, err = 0, errChanged
+		n = 0
+		err = errChanged
 	}
 	if f.position == 0 || f.position/progressBytes != (f.position+int64(n))/progressBytes {
 		f.report(connect.Progress{Activity: "reading " + f.name, Done: f.position, Total: f.size, Unit: "bytes"})
 	}
-	if f.position += int64(n); err != nil {
+	f.position += int64(n)
+	if err != nil {
 		f.ioErr = err
 	}
 	return n, err
@@ -166,8 +173,10 @@ func (f *file) unchanged() error {
 
 // start returns a reader at the beginning of the file.
 func (f *file) start() (_ reader, err error) {
-	f.position, f.at = 0, offset{}
-	buffered, name := bufio.NewReaderSize(f, 64<<10), strings.ToLower(f.name)
+	f.position = 0
+	f.at = offset{}
+	buffered := bufio.NewReaderSize(f, 64<<10)
+	name := strings.ToLower(f.name)
 	in := input{Reader: buffered, modified: f.modified, options: f.text}
 	in.options.Warn = f.warnOnce
 	in.extension = filepath.Ext(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".bz2"))
@@ -258,7 +267,8 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 			continue
 		}
 		f.at.add(e)
-		record.Headers, record.Position = f.headers(f, e), connect.Position{Partition: f.partition, Offset: f.at}
+		record.Headers = f.headers(f, e)
+		record.Position = connect.Position{Partition: f.partition, Offset: f.at}
 		if err := f.task.Emit(ctx, &record); err != nil {
 			return err
 		}

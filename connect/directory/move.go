@@ -24,7 +24,8 @@ const partialSuffix = ".ottla-partial"
 //
 // All changes are relative to open directories, so that no symbolic link can redirect them.
 func (f *file) cleanUp() (gone bool, err error) {
-	root, below := f.finished, filepath.Dir(f.name)
+	root := f.finished
+	below := filepath.Dir(f.name)
 	switch {
 	case f.at.damaged() && f.failed == "", !f.at.damaged() && f.policy == keep:
 		return false, nil
@@ -85,7 +86,8 @@ func (f *file) copyTo(dir *os.File, name string) (err error) {
 		return err
 	}
 	defer src.Close()
-	at, partial := int(dir.Fd()), "."+rand.Text()+partialSuffix
+	at := int(dir.Fd())
+	partial := "." + rand.Text() + partialSuffix
 	fd, err := unix.Openat(at, partial, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, uint32(f.info.Mode().Perm()))
 	if err != nil {
 		return err
@@ -111,7 +113,8 @@ func makeDirs(host connect.Host, root, below string) (*os.File, error) {
 		if err != nil || element == "." {
 			break
 		}
-		parent, path := dir, filepath.Join(dir.Name(), element)
+		parent := dir
+		path := filepath.Join(dir.Name(), element)
 		if _, err = host.Path(path); err == nil {
 			if err = unix.Mkdirat(int(parent.Fd()), element, 0o777); err == nil {
 				err = parent.Sync()
@@ -132,7 +135,8 @@ func freeName(dir *os.File, name string) (string, error) {
 		dot = i + 1
 	}
 	for n, candidate := 1, name; ; n, candidate = n+1, fmt.Sprintf("%s-%d%s", name[:dot], n, name[dot:]) {
-		if err := unix.Fstatat(int(dir.Fd()), candidate, new(unix.Stat_t), unix.AT_SYMLINK_NOFOLLOW); errors.Is(err, fs.ErrNotExist) {
+		err := unix.Fstatat(int(dir.Fd()), candidate, new(unix.Stat_t), unix.AT_SYMLINK_NOFOLLOW)
+		if errors.Is(err, fs.ErrNotExist) {
 			return candidate, nil
 		} else if err != nil {
 			return "", err

@@ -105,7 +105,8 @@ func (r *rig) files() (names []string) {
 
 func (r *rig) env() connect.Env {
 	env := connecttest.Env(r.T, Plugins().Connectors[r.class].Config, r.config)
-	env.Host, env.Log = r, slog.New(slog.DiscardHandler)
+	env.Host = r
+	env.Log = slog.New(slog.DiscardHandler)
 	return env
 }
 
@@ -114,7 +115,10 @@ func (r *rig) run() string {
 	r.Helper()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	r.idle, r.records, r.rejected, r.pending = cancel, nil, nil, maps.Clone(r.stored)
+	r.idle = cancel
+	r.records = nil
+	r.rejected = nil
+	r.pending = maps.Clone(r.stored)
 	err := Plugins().Connectors[r.class].Source(ctx, r.env(), r)
 	_ = r.Commit(ctx)
 	var all []string
@@ -136,7 +140,8 @@ func (r *rig) run() string {
 }
 
 func (r *rig) Report(p connect.Progress) {
-	if r.Host.Report(p); strings.HasPrefix(p.Activity, "waiting") {
+	r.Host.Report(p)
+	if strings.HasPrefix(p.Activity, "waiting") {
 		if r.rescans--; r.rescans < 0 {
 			r.idle()
 		}
@@ -164,7 +169,8 @@ func (r *rig) Emit(_ context.Context, record *connect.SourceRecord) error {
 func (r *rig) Advance(p connect.Position) {
 	text, err := json.Marshal(p.Offset)
 	r.check(err)
-	if r.pending[p.Partition] = string(text); p.Offset == nil {
+	r.pending[p.Partition] = string(text)
+	if p.Offset == nil {
 		delete(r.pending, p.Partition)
 	}
 }
@@ -179,7 +185,8 @@ func (r *rig) Commit(context.Context) error {
 func (*rig) OnCommit(func(connect.Position)) {}
 
 func (r *rig) Reject(where string, cause error) error {
-	if r.rejected = append(r.rejected, where); r.tolerant {
+	r.rejected = append(r.rejected, where)
+	if r.tolerant {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", where, cause)

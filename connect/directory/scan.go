@@ -79,7 +79,8 @@ func (s *source) scanDir(relative string, c *census) error {
 		for _, e := range entries {
 			name := filepath.Join(relative, e.Name())
 			var err error
-			switch path := filepath.Join(s.input, name); {
+			path := filepath.Join(s.input, name)
+			switch {
 			case e.IsDir():
 				if s.recursive && path != s.finished && path != s.failed {
 					err = s.scanDir(name, c)
@@ -116,12 +117,14 @@ func (s *source) consider(name string, e fs.DirEntry, c *census) error {
 	case strings.ToValidUTF8(name, "") != name: // its source partition would be ambiguous
 		return errors.New("its name is not UTF-8; rename it")
 	}
-	k, now := s.known[name], time.Now()
+	k := s.known[name]
+	now := time.Now()
 	if k == nil || k.version != versionOf(info) {
 		k = &known{version: versionOf(info), name: name, since: now}
 		s.known[name] = k
 	}
-	switch k.scan = s.scans; {
+	k.scan = s.scans
+	switch {
 	case k.warning != "":
 		c.warn(k.warning)
 	case k.settled:

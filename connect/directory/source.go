@@ -85,7 +85,9 @@ func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err erro
 		case err == nil:
 			done = append(done, f)
 		case errors.Is(err, errChanged):
-			changed, err = true, nil // the next scan finds its new version
+			// the next scan finds its new version
+			changed = true
+			err = nil
 		}
 	}
 	if ctx.Err() != nil {
@@ -94,7 +96,8 @@ func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err erro
 	if changed && err == nil { // the next attempt resumes from the committed offset
 		err = s.task.Commit(ctx)
 	}
-	if cleanup := s.finish(ctx, done); err == nil {
+	cleanup := s.finish(ctx, done)
+	if err == nil {
 		err = cleanup
 	}
 	return n, err
@@ -119,7 +122,8 @@ func (s *source) finish(ctx context.Context, done []*file) error {
 			delete(s.known, f.name)
 			s.task.Advance(connect.Position{Partition: f.partition})
 		default:
-			if f.settled = true; f.at.damaged() {
+			f.settled = true
+			if f.at.damaged() {
 				f.warning = f.name + " was skipped in whole or in part, and has been left in input.path: repair or remove it"
 			}
 		}

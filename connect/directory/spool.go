@@ -68,14 +68,17 @@ func spoolCSVDef() connect.ConfigDef {
 
 // spoolHeaders returns the function that makes SpoolDir's headers. Its file.offset starts at first.
 func spoolHeaders(first int64) func(*file, entry) []connect.Header {
-	text, number, timestamp := &connect.Schema{Type: connect.TypeString}, &connect.Schema{Type: connect.TypeInt64}, connect.TimestampSchema()
+	text := &connect.Schema{Type: connect.TypeString}
+	number := &connect.Schema{Type: connect.TypeInt64}
+	timestamp := connect.TimestampSchema()
 	var last *file
 	var headers []connect.Header
 	return func(f *file, e entry) []connect.Header {
 		if f != last {
 			path := filepath.Join(f.input, f.name)
 			name := filepath.Base(path)
-			last, headers = f, []connect.Header{
+			last = f
+			headers = []connect.Header{
 				{Name: "file.name", Schema: text, Value: name},
 				{Name: "file.name.without.extension", Schema: text, Value: strings.TrimSuffix(name, filepath.Ext(name))},
 				{Name: "file.path", Schema: text, Value: path},
@@ -97,7 +100,9 @@ func spoolText(open func(input) (reader, error), firstOffset int64) func(connect
 	return func(c connect.Config) (*settings, error) {
 		s, err := commonSettings(c, "file.charset")
 		if err == nil {
-			s.open, s.headers, s.restarts = open, spoolHeaders(firstOffset), true
+			s.open = open
+			s.headers = spoolHeaders(firstOffset)
+			s.restarts = true
 		}
 		return s, err
 	}
@@ -139,7 +144,8 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 			return nil, invalid("timestamp.field", "must name a field of value.schema that is a Timestamp and is not optional")
 		}
 	}
-	s.open, s.headers = f.open, spoolHeaders(1)
+	s.open = f.open
+	s.headers = spoolHeaders(1)
 	return s, nil
 }
 

@@ -58,7 +58,8 @@ func (r *spoolRows) readRow() (first int, _ error) {
 		} else if err != nil {
 			return 0, err
 		}
-		if r.line++; first == 0 {
+		r.line++
+		if first == 0 {
 			// In a table of one column, a blank line is a cell.
 			blank := len(text) == 0 || r.dialect.separator != ' ' && len(bytes.Trim(text, " ")) == 0
 			if r.fields == nil && r.line <= r.before || blank && len(r.fields) != 1 {
@@ -146,7 +147,8 @@ func (r *spoolRows) generateSchemas(names []string) {
 		}
 	}
 	if !value.Equal(r.value) || !key.Equal(r.key) {
-		r.key, r.value = key, value
+		r.key = key
+		r.value = value
 	}
 }
 
@@ -154,22 +156,28 @@ func (r *spoolRows) record(out *connect.Record) (err error) {
 	if len(r.row.cells) < len(r.fields) {
 		return fmt.Errorf("too few cells: the row has %d, and there are %d columns", len(r.row.cells), len(r.fields))
 	}
-	key, value := connect.NewStruct(r.key), connect.NewStruct(r.value)
+	key := connect.NewStruct(r.key)
+	value := connect.NewStruct(r.value)
 	for column, i := range r.fields {
 		if i < 0 {
 			continue
 		}
-		if value.Values[i], err = r.cell(r.value.Fields[i].Schema, r.row.cells[column], r.row.null[column]); err != nil {
+		value.Values[i], err = r.cell(r.value.Fields[i].Schema, r.row.cells[column], r.row.null[column])
+		if err != nil {
 			return fmt.Errorf("column %q: %w", r.value.Fields[i].Name, err)
 		}
 	}
 	for i, from := range r.keyFrom {
 		key.Values[i] = value.Values[from]
 	}
-	if out.Timestamp = r.fileTime; r.stamp >= 0 {
+	out.Timestamp = r.fileTime
+	if r.stamp >= 0 {
 		out.Timestamp, _ = value.Values[r.stamp].(time.Time) // the field is required
 	}
-	out.KeySchema, out.Key, out.ValueSchema, out.Value = r.key, key, r.value, value
+	out.KeySchema = r.key
+	out.Key = key
+	out.ValueSchema = r.value
+	out.Value = value
 	return nil
 }
 

@@ -27,7 +27,9 @@ func newDialect(c connect.Config) dialect {
 	if escape := c.Int("csv.escape.char"); escape != 0 {
 		d.escape = rune(escape)
 	}
-	d.strict, d.trimLeading, d.ignoreQuotes = c.Bool("csv.strict.quotes"), c.Bool("csv.ignore.leading.whitespace"), c.Bool("csv.ignore.quotations")
+	d.strict = c.Bool("csv.strict.quotes")
+	d.trimLeading = c.Bool("csv.ignore.leading.whitespace")
+	d.ignoreQuotes = c.Bool("csv.ignore.quotations")
 	return d
 }
 
@@ -45,13 +47,16 @@ type row struct {
 func (d dialect) endCell(r *row) {
 	r.cells = append(r.cells, string(r.cell))
 	r.null = append(r.null, len(r.cell) == 0 && (r.hasQuotes && d.nullWithQuotes || !r.hasQuotes && d.nullWithoutQuotes))
-	r.cell, r.hasQuotes, r.inText = r.cell[:0], false, false
+	r.cell = r.cell[:0]
+	r.hasQuotes = false
+	r.inText = false
 }
 
 // scan adds a line to a row, and reports whether that completes it.
 func (d dialect) scan(r *row, line []rune) (complete bool) {
 	for i := 0; i < len(line); i++ {
-		c, quoted := line[i], r.open && !d.ignoreQuotes
+		c := line[i]
+		quoted := r.open && !d.ignoreQuotes
 		escapes := i+1 < len(line) && (quoted || r.inText && !d.rfc) && (line[i+1] == d.quote || c == d.escape && line[i+1] == d.escape)
 		switch {
 		case (c == d.escape || c == d.quote) && escapes:
@@ -64,7 +69,8 @@ func (d dialect) scan(r *row, line []rune) (complete bool) {
 		case c == d.separator && !quoted:
 			d.endCell(r)
 		case !d.strict || quoted:
-			r.cell, r.inText = utf8.AppendRune(r.cell, c), true
+			r.cell = utf8.AppendRune(r.cell, c)
+			r.inText = true
 		}
 	}
 	if r.open && !d.ignoreQuotes {
@@ -77,7 +83,9 @@ func (d dialect) scan(r *row, line []rune) (complete bool) {
 
 // toggle handles a quote that opens or closes. One in the middle of a cell is also kept as text.
 func (d dialect) toggle(r *row, line []rune, i int) {
-	r.open, r.inText, r.hasQuotes = !r.open, !r.inText, true
+	r.open = !r.open
+	r.inText = !r.inText
+	r.hasQuotes = true
 	if d.rfc || d.strict || i < 3 || line[i-1] == d.separator || i+1 == len(line) || line[i+1] == d.separator {
 		return
 	}

@@ -30,7 +30,8 @@ func TestSpoolDialect(t *testing.T) {
 		{"csv.ignore.leading.whitespace", "false", `, "ab"`, `| ab`},
 	} {
 		r := newRig(t, spoolCSV, c.property, c.value)
-		d, row := newDialect(r.env().Config), &row{}
+		d := newDialect(r.env().Config)
+		row := &row{}
 		for line := range strings.SplitSeq(c.row, "\n") {
 			d.scan(row, []rune(line))
 		}

@@ -44,7 +44,8 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 	}
 	for _, declaration := range c.List("csv.column.types") {
 		i := strings.LastIndexByte(declaration, ':')
-		name, schema := strings.TrimSpace(declaration[:max(i, 0)]), namedSchema(strings.TrimSpace(declaration[i+1:]))
+		name := strings.TrimSpace(declaration[:max(i, 0)])
+		schema := namedSchema(strings.TrimSpace(declaration[i+1:]))
 		if name == "" || schema == nil {
 			return nil, invalid("csv.column.types", "invalid element %q: expected NAME:TYPE with one of string, boolean, int8, int16, int32, int64, "+
 				"float32, float64, decimal(SCALE), date, time and timestamp", declaration)
@@ -52,7 +53,8 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 		if names != nil && textfile.Match(names, name) < 0 {
 			return nil, invalid("csv.column.types", "%q is not in csv.columns", name)
 		}
-		t.typed, t.options.Types[name] = append(t.typed, connect.Field{Name: name, Schema: schema}), cellType(schema)
+		t.typed = append(t.typed, connect.Field{Name: name, Schema: schema})
+		t.options.Types[name] = cellType(schema)
 	}
 	for _, name := range t.keys {
 		if names != nil && textfile.Match(names, name) < 0 {
@@ -71,7 +73,8 @@ func namedSchema(name string) *connect.Schema {
 			return connect.DecimalSchema(int(scale)).AsOptional()
 		}
 	}
-	if s := map[string]*connect.Schema{"date": connect.DateSchema(), "time": connect.TimeSchema(), "timestamp": connect.TimestampSchema()}[name]; s != nil {
+	s := map[string]*connect.Schema{"date": connect.DateSchema(), "time": connect.TimeSchema(), "timestamp": connect.TimestampSchema()}[name]
+	if s != nil {
 		return s.AsOptional()
 	}
 	if t := typeNamed(name); t != 0 && t <= connect.TypeString {
@@ -127,10 +130,12 @@ func (t *table) next() (_ entry, err error) {
 // start derives the schemas from the columns. A column that the config names gets that spelling.
 func (t *table) start() error {
 	t.started = true
-	value, key := &connect.Schema{Type: connect.TypeStruct}, &connect.Schema{Type: connect.TypeStruct}
+	value := &connect.Schema{Type: connect.TypeStruct}
+	key := &connect.Schema{Type: connect.TypeStruct}
 	var names []string
 	for _, c := range t.rows.Columns() {
-		names, value.Fields = append(names, c.Name), append(value.Fields, connect.Field{Name: c.Name, Schema: &connect.Schema{Type: connect.TypeString, Optional: true}})
+		names = append(names, c.Name)
+		value.Fields = append(value.Fields, connect.Field{Name: c.Name, Schema: &connect.Schema{Type: connect.TypeString, Optional: true}})
 	}
 	for _, f := range t.typed {
 		if i := textfile.Match(names, f.Name); i >= 0 { // the table has checked it
@@ -143,10 +148,12 @@ func (t *table) start() error {
 			return fmt.Errorf("missing column %q, which key.fields names; the columns are %.300s", name, strings.Join(names, ", "))
 		}
 		value.Fields[i].Name = name
-		t.keyFrom, key.Fields = append(t.keyFrom, i), append(key.Fields, value.Fields[i])
+		t.keyFrom = append(t.keyFrom, i)
+		key.Fields = append(key.Fields, value.Fields[i])
 	}
 	if !value.Equal(t.value) {
-		t.value, t.key = value, key
+		t.value = value
+		t.key = key
 	}
 	return nil
 }
@@ -165,24 +172,29 @@ func (t *table) record(r *connect.Record) error {
 			}
 		case string:
 			if isTemporal(f.Schema) {
-				if v = nil; strings.TrimSpace(cell) != "" {
+				v = nil
+				if strings.TrimSpace(cell) != "" {
 					v, err = t.times.parse(f.Schema, strings.TrimSpace(cell))
 				}
 			}
 		}
-		if value.Values[i] = v; err != nil {
+		value.Values[i] = v
+		if err != nil {
 			return fmt.Errorf("column %q: %w", f.Name, err)
 		}
 	}
-	r.ValueSchema, r.Value = t.value, value
+	r.ValueSchema = t.value
+	r.Value = value
 	if len(t.keyFrom) == 1 {
-		r.KeySchema, r.Key = t.key.Fields[0].Schema, value.Values[t.keyFrom[0]]
+		r.KeySchema = t.key.Fields[0].Schema
+		r.Key = value.Values[t.keyFrom[0]]
 	} else if t.keyFrom != nil {
 		key := connect.NewStruct(t.key)
 		for i, column := range t.keyFrom {
 			key.Values[i] = value.Values[column]
 		}
-		r.KeySchema, r.Key = t.key, key
+		r.KeySchema = t.key
+		r.Key = key
 	}
 	return nil
 }
@@ -191,7 +203,8 @@ func (t *table) record(r *connect.Record) error {
 func (t *table) mismatch(column int) error {
 	f := t.value.Fields[column]
 	cell, _ := t.row.Verbatim(column)
-	expected, fix := "a number such as 1234.5", ""
+	expected := "a number such as 1234.5"
+	fix := ""
 	switch mark := t.options.DecimalMark; {
 	case f.Schema.Type == connect.TypeBoolean:
 		expected = "true or false"

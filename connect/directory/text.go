@@ -28,7 +28,8 @@ func (t *texts) record(r *connect.Record) error { return t.convert(t.last.parts[
 // readLines returns a function that reads the next line. One that is too long is a bad entry.
 func readLines(in input, skipBlank bool) (func() (entry, error), error) {
 	lines, err := textfile.NewLines(in, in.options)
-	line, number := 0, int64(0)
+	line := 0
+	number := int64(0)
 	return func() (entry, error) {
 		for {
 			text, err := lines.Next()
@@ -36,7 +37,8 @@ func readLines(in input, skipBlank bool) (func() (entry, error), error) {
 				return entry{}, err
 			}
 			e := entry{number: number + 1, line: line + 1, parts: []string{string(text)}, bad: err}
-			if line++; err != nil || !skipBlank || strings.TrimSpace(e.parts[0]) != "" {
+			line++
+			if err != nil || !skipBlank || strings.TrimSpace(e.parts[0]) != "" {
 				number++
 				return e, nil
 			}
@@ -49,7 +51,8 @@ func readValues(in input, arrays textfile.Arrays) (func() (entry, error), error)
 	number := int64(0)
 	return func() (entry, error) {
 		text, err := values.Next()
-		if number++; err != nil && !errors.Is(err, io.EOF) {
+		number++
+		if err != nil && !errors.Is(err, io.EOF) {
 			err = fmt.Errorf("value %d: %w", number, err)
 		}
 		return entry{number: number, parts: []string{string(text)}}, err
@@ -59,7 +62,8 @@ func readValues(in input, arrays textfile.Arrays) (func() (entry, error), error)
 func asString() func(string, *connect.Record) error {
 	schema := &connect.Schema{Type: connect.TypeString}
 	return func(text string, r *connect.Record) error {
-		r.ValueSchema, r.Value = schema, text
+		r.ValueSchema = schema
+		r.Value = text
 		return nil
 	}
 }

@@ -43,7 +43,8 @@ func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 		}
 	}
 	testbed.Eventually(t, "the files are moved, and the link is reported", func() error {
-		if got := fmt.Sprint(r.files(), w.Status("c").Tasks); !strings.HasPrefix(got, "[done/a.csv done/b.csv in/0.csv]") || !strings.Contains(got, "0.csv is not read: access to") {
+		got := fmt.Sprint(r.files(), w.Status("c").Tasks)
+		if !strings.HasPrefix(got, "[done/a.csv done/b.csv in/0.csv]") || !strings.Contains(got, "0.csv is not read: access to") {
 			return fmt.Errorf("%s", got)
 		}
 		return nil

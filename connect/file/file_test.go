@@ -41,21 +41,24 @@ func start(t *testing.T, path string, from connecttest.Offsets) *connecttest.Sou
 func expect(t *testing.T, s *connecttest.Source, lines ...string) {
 	t.Helper()
 	for _, want := range lines {
-		if r := s.Next(); r.Value != want || r.Topic != "t" || r.Key != nil || r.ValueSchema.Type != connect.TypeString {
+		r := s.Next()
+		if r.Value != want || r.Topic != "t" || r.Key != nil || r.ValueSchema.Type != connect.TypeString {
 			t.Fatalf("got the line %.50q in topic %s, want %.50q", r.Value, r.Topic, want)
 		}
 	}
 }
 
 func TestSourceFollowsAndResumes(t *testing.T) {
-	path, long := filepath.Join(t.TempDir(), "in"), strings.Repeat("x", 100000)
+	path := filepath.Join(t.TempDir(), "in")
+	long := strings.Repeat("x", 100000)
 	s := start(t, path, nil)
 	add(t, path, "ü\r\n\nb\rc\xff\nd\r")
 	expect(t, s, "ü", "", "b", "c\uFFFD")
 	add(t, path, "\n"+long+"\nunfinished")
 	expect(t, s, "d", long)
 	offsets := s.Stop()
-	if got := offsets[connect.SourcePartition(`{"filename":"`+path+`"}`)]; !strings.HasPrefix(got, `{"position":100014,`) {
+	got := offsets[connect.SourcePartition(`{"filename":"`+path+`"}`)]
+	if !strings.HasPrefix(got, `{"position":100014,`) {
 		t.Fatalf("offsets are %v", offsets)
 	}
 	add(t, path, " line\n")
@@ -123,7 +126,8 @@ func TestSourceLimitsLines(t *testing.T) {
 		return runSource(ctx, env, tolerant{task, &rejected})
 	}}, sourceEnv(t, path), nil)
 	expect(t, s, "a", "b")
-	if s.Stop(); !slices.Equal(rejected, []string{path + " at byte 2"}) {
+	s.Stop()
+	if !slices.Equal(rejected, []string{path + " at byte 2"}) {
 		t.Errorf("rejected %q", rejected)
 	}
 }
@@ -163,7 +167,8 @@ func TestPathsNeedPermission(t *testing.T) {
 
 func TestCheckOffset(t *testing.T) {
 	for offset, valid := range map[string]bool{`{"position":0}`: true, `null`: true, `{}`: false, `{"position":-1}`: false, `{"position":"1"}`: false} {
-		if err := checkOffset(sourceEnv(t, "f").Config, []byte(`{"filename":"f"}`), []byte(offset)); (err == nil) != valid {
+		err := checkOffset(sourceEnv(t, "f").Config, []byte(`{"filename":"f"}`), []byte(offset))
+		if (err == nil) != valid {
 			t.Errorf("%s: %v", offset, err)
 		}
 	}
@@ -182,7 +187,8 @@ func TestSinkEndsAPartialLine(t *testing.T) {
 }
 
 func TestSinkValidationWarnsAboutItsDirectory(t *testing.T) {
-	dir, c := t.TempDir(), Plugins().Connectors[1]
+	dir := t.TempDir()
+	c := Plugins().Connectors[1]
 	for path, want := range map[string]string{"missing/out.txt": "missing does not exist", ".": "is a directory", "out.txt": ""} {
 		p := c.Validate(t.Context(), connecttest.Env(t, c.Config, map[string]string{"file": filepath.Join(dir, path)}))
 		if want == "" && p != nil || want != "" && (len(p) != 1 || !p[0].Warning || !strings.Contains(p[0].Message, want)) {

@@ -108,8 +108,11 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		if err != nil {
 			return err
 		}
-	} else if file := s.file; s.name != "" {
-		defer context.AfterFunc(ctx, func() { _ = file.SetWriteDeadline(time.Now()) })() // a full pipe must not block a stop
+	} else {
+		file := s.file
+		if s.name != "" {
+			defer context.AfterFunc(ctx, func() { _ = file.SetWriteDeadline(time.Now()) })() // a full pipe must not block a stop
+		}
 	}
 	buf := s.buf[:0]
 	for i, r := range records {

@@ -112,7 +112,8 @@ func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) err
 		default:
 			var other, exists bool
 			if other, exists, err = replaced(s.env.Host, s.name, opened); err == nil {
-				rotated, err = other && exists, pause(ctx)
+				rotated = other && exists
+				err = pause(ctx)
 			}
 		}
 		if err != nil {
@@ -146,7 +147,9 @@ func (s *source) checkContent(f *os.File) (size int64, err error) {
 
 func (s *source) restart(reason string) {
 	s.env.Log.Info("the file was "+reason+"; reading it from the start", "file", s.name, "position", s.at.Position)
-	s.at, s.pending, s.skipping = offset{}, s.pending[:0], false
+	s.at = offset{}
+	s.pending = s.pending[:0]
+	s.skipping = false
 	s.task.Advance(s.position())
 }
 
@@ -198,7 +201,8 @@ func (s *source) emitLines(ctx context.Context, final bool) error {
 		length, next := splitLine(rest, final)
 		if length > s.maxLine && !s.skipping {
 			where := fmt.Sprintf("%s at byte %d", s.name, s.at.Position)
-			if err := s.task.Reject(where, fmt.Errorf("line is longer than max.line.bytes (%d)", s.maxLine)); err != nil {
+			err := s.task.Reject(where, fmt.Errorf("line is longer than max.line.bytes (%d)", s.maxLine))
+			if err != nil {
 				return err
 			}
 			s.skipping = true

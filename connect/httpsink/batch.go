@@ -52,7 +52,8 @@ func (p *planner) add(e entry, to destination, err error) {
 	}
 	i, found := p.open[to]
 	if !found || err != nil || to.method == "DELETE" || len(p.batches[i].entries) >= p.size || i < p.latest[key] {
-		i, p.batches = len(p.batches), append(p.batches, &batch{destination: to, err: err})
+		i = len(p.batches)
+		p.batches = append(p.batches, &batch{destination: to, err: err})
 		if err == nil {
 			p.open[to] = i
 		}

@@ -44,11 +44,15 @@ func (s *sink) fetchToken(ctx context.Context) error {
 	if scope := c.String("oauth2.client.scope"); scope != "" {
 		form.Set("scope", scope)
 	}
-	id, secret := c.String("oauth2.client.id"), c.String("oauth2.client.secret")
+	id := c.String("oauth2.client.id")
+	secret := c.String("oauth2.client.secret")
 	if c.String("oauth2.client.auth.mode") == "header" {
 		header.Set("Authorization", httpclient.BasicAuth(id, secret))
-	} else if form.Set("client_id", id); secret != "" {
-		form.Set("client_secret", secret)
+	} else {
+		form.Set("client_id", id)
+		if secret != "" {
+			form.Set("client_secret", secret)
+		}
 	}
 	maps.Copy(header, s.tokenHeader)
 	header.Set("Content-Type", "application/x-www-form-urlencoded")

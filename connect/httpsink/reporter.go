@@ -87,7 +87,8 @@ func connectTo(env connect.Env, props map[string]string, more ...kgo.Opt) (*kgo.
 func (r *reporter) createTopic(ctx context.Context, admin *kadm.Client, kind string) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	name, prefix := r.topics[kind], "reporter."+kind+".topic."
+	name := r.topics[kind]
+	prefix := "reporter." + kind + ".topic."
 	if topics, err := admin.ListTopics(ctx, name); err != nil || topics.Has(name) && topics[name].Err == nil {
 		return err
 	}
@@ -128,13 +129,18 @@ func (r *reporter) failures(ctx context.Context, s *settings, b *batch, resp *ht
 	if r.topics["error"] == "" {
 		return nil
 	}
-	message, status, reason, content := cause.Error(), "null", "null", "null"
+	message := cause.Error()
+	status := "null"
+	reason := "null"
+	content := "null"
 	var value any = message
 	if r.cfg.String("report.errors.as") == "http_response" {
 		value = nil
 	}
 	if resp != nil {
-		status, reason, content = strconv.Itoa(resp.Status), http.StatusText(resp.Status), resp.Redact(string(resp.Body))
+		status = strconv.Itoa(resp.Status)
+		reason = http.StatusText(resp.Status)
+		content = resp.Redact(string(resp.Body))
 		if value == nil {
 			value = content
 		}

@@ -48,7 +48,8 @@ func (s *settings) warn(property, message string) {
 func readSettings(env connect.Env) *settings {
 	c := env.Config
 	s := &settings{cfg: c, header: http.Header{}, batchKey: parseTemplate(c.String("batch.key.pattern"))}
-	s.client.ConnectTimeout, s.client.Timeout = c.Millis("http.connect.timeout.ms"), c.Millis("http.request.timeout.ms")
+	s.client.ConnectTimeout = c.Millis("http.connect.timeout.ms")
+	s.client.Timeout = c.Millis("http.request.timeout.ms")
 	s.backoff = httpclient.Backoff{Retries: int(c.Int("max.retries")), Initial: c.Millis("retry.backoff.ms"), Constant: c.String("retry.backoff.policy") == "CONSTANT_VALUE"}
 	s.retryOn, _ = parseStatuses(c.String("retry.on.status.codes")) // Parse has checked it
 	var err error
@@ -61,7 +62,8 @@ func readSettings(env connect.Env) *settings {
 		overrides["ssl.endpoint.identification.algorithm"] = ""
 	}
 	store, err := keystore.Open(env, "https.", overrides)
-	if s.check("https.ssl.truststore.location", err); err == nil {
+	s.check("https.ssl.truststore.location", err)
+	if err == nil {
 		s.client.TLS = store.Client("")
 	}
 	s.readHeaders(s.header, "headers", "header.separator")
@@ -105,7 +107,8 @@ func (s *settings) readHeaders(into http.Header, property, separator string) {
 			continue
 		}
 		name, value, found := strings.Cut(line, ":")
-		name, value = http.CanonicalHeaderKey(strings.TrimSpace(name)), strings.TrimSpace(value)
+		name = http.CanonicalHeaderKey(strings.TrimSpace(name))
+		value = strings.TrimSpace(value)
 		switch {
 		case !found || !httpclient.ValidHeaderName(name) || strings.ContainsFunc(value, isControl):
 			s.check(property, fmt.Errorf("header %d is invalid: it must have the form Name:value, without control characters; see %s", i+1, separator))
@@ -124,11 +127,14 @@ func (s *settings) readHeaders(into http.Header, property, separator string) {
 func isControl(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }
 
 func (s *settings) readBody() {
-	c, contentType := s.cfg, "text/plain; charset=UTF-8"
+	c := s.cfg
+	contentType := "text/plain; charset=UTF-8"
 	if s.json = c.String("request.body.format") == "json"; s.json {
 		contentType = "application/json"
 		if c.Bool("batch.json.as.array") {
-			s.prefix, s.separator, s.suffix = "[", ",", "]"
+			s.prefix = "["
+			s.separator = ","
+			s.suffix = "]"
 		} else if c.Int("batch.max.size") > 1 {
 			s.check("batch.json.as.array", errors.New("it can be false only with batch.max.size=1"))
 		}
@@ -138,7 +144,9 @@ func (s *settings) readBody() {
 			}
 		}
 	} else {
-		s.prefix, s.separator, s.suffix = s.spaced("batch.prefix"), s.spaced("batch.separator"), s.spaced("batch.suffix")
+		s.prefix = s.spaced("batch.prefix")
+		s.separator = s.spaced("batch.separator")
+		s.suffix = s.spaced("batch.suffix")
 		s.readReplacements()
 	}
 	if s.header.Get("Content-Type") == "" {
@@ -150,7 +158,8 @@ func (s *settings) readReplacements() {
 	if s.cfg.String("regex.patterns") == "" {
 		return
 	}
-	patterns, texts := s.split("regex.patterns", "regex.separator"), s.split("regex.replacements", "regex.separator")
+	patterns := s.split("regex.patterns", "regex.separator")
+	texts := s.split("regex.replacements", "regex.separator")
 	if len(patterns) != len(texts) {
 		s.check("regex.replacements", fmt.Errorf("there are %d replacements for %d patterns; see regex.separator", len(texts), len(patterns)))
 		return

@@ -53,7 +53,9 @@ func (s *sink) Close() error {
 
 func (s *sink) report(activity string) {
 	p := s.bad.Progress()
-	p.Activity, p.Gauges["requests"], p.Gauges["retries"] = activity, float64(s.requests), float64(s.retries)
+	p.Activity = activity
+	p.Gauges["requests"] = float64(s.requests)
+	p.Gauges["retries"] = float64(s.retries)
 	s.env.Host.Report(p)
 	s.reported = time.Now()
 }
@@ -131,9 +133,11 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 		resp, err := s.attempt(ctx, request)
 		retriable := err != nil
 		if failed := (tokenError{}); errors.As(err, &failed) {
-			resp, retriable = failed.resp, failed.resp == nil || httpclient.Transient(failed.resp.Status)
+			resp = failed.resp
+			retriable = failed.resp == nil || httpclient.Transient(failed.resp.Status)
 		} else if err == nil && !resp.OK() {
-			err, retriable = resp.Err(), s.retryOn.contains(resp.Status)
+			err = resp.Err()
+			retriable = s.retryOn.contains(resp.Status)
 		}
 		switch {
 		case !retriable || ctx.Err() != nil:
@@ -170,7 +174,8 @@ func (s *sink) attempt(ctx context.Context, r httpclient.Request) (*httpclient.R
 		if err != nil || resp.Status != http.StatusUnauthorized {
 			return resp, err
 		}
-		if s.token = (token{}); !cached {
+		s.token = (token{})
+		if !cached {
 			return resp, nil
 		}
 	}

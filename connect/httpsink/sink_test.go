@@ -40,7 +40,8 @@ func newAPI(t *testing.T, respond func(w http.ResponseWriter, r *http.Request, n
 		body, _ := io.ReadAll(r.Body)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.requests, a.header = append(a.requests, strings.TrimSpace(r.Method+" "+r.RequestURI+" "+string(body))), r.Header
+		a.requests = append(a.requests, strings.TrimSpace(r.Method+" "+r.RequestURI+" "+string(body)))
+		a.header = r.Header
 		if respond != nil {
 			respond(w, r, len(a.requests)-1, string(body))
 		}
@@ -179,7 +180,8 @@ func TestValidation(t *testing.T) {
 	} {
 		c := Plugins().Connectors[0]
 		err := connect.Errors(c.Validate(t.Context(), connecttest.Env(t, c.Config, props))) // it does not connect
-		if contains(t, err, want); strings.Contains(fmt.Sprint(err), "hunter2") {
+		contains(t, err, want)
+		if strings.Contains(fmt.Sprint(err), "hunter2") {
 			t.Errorf("a secret is in %v", err)
 		}
 	}
@@ -260,7 +262,8 @@ func TestOAuth(t *testing.T) {
 	})
 	var seen []string
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request, n int, body string) {
-		if seen = append(seen, body+r.Header.Get("Authorization")[6:]); n == 2 {
+		seen = append(seen, body+r.Header.Get("Authorization")[6:])
+		if n == 2 {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 	})
@@ -271,7 +274,8 @@ func TestOAuth(t *testing.T) {
 	equal(t, []any{issuer.received()[1], issuer.header["Authorization"]}, "[POST / grant_type=client_credentials&scope=any [Basic dTpwJg==]]")
 
 	err := a.put(t.Context(), "/", records("k", "e"), append(props, "oauth2.token.url", issuer.url+"/other", "oauth2.client.auth.mode", "url", "oauth2.client.scope", "")...)
-	if contains(t, err, "oauth2.token.property"); strings.Contains(fmt.Sprint(err), "hunter2") {
+	contains(t, err, "oauth2.token.property")
+	if strings.Contains(fmt.Sprint(err), "hunter2") {
 		t.Errorf("a token is in %v", err)
 	}
 	equal(t, issuer.received()[4:], "[POST /other client_id=u&client_secret=p%26&grant_type=client_credentials]")

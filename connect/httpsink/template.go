@@ -25,7 +25,8 @@ func parseTemplate(text string) (t template) {
 		if !opened || !closed {
 			return append(t, text)
 		}
-		t, text = append(t, before, name), after
+		t = append(t, before, name)
+		text = after
 	}
 }
 
@@ -107,7 +108,8 @@ func parseURL(raw string) (t urlTemplate, _ error) {
 	if strings.Contains(sample, "${") {
 		return t, errors.New("invalid placeholder: the closing brace is missing")
 	}
-	t.origin, t.authorization = httpclient.Origin(u), httpclient.TakeUser(u)
+	t.origin = httpclient.Origin(u)
+	t.authorization = httpclient.TakeUser(u)
 	path, _, _ := strings.Cut(rest[end:], "?")
 	t.query = parseTemplate(rest[end+len(path):])
 	for _, segment := range strings.Split(path, "/")[1:] {
@@ -202,9 +204,11 @@ func parseReplacement(pattern, with string) (r replacement, err error) {
 // apply fails once the result exceeds maxRecordBytes, because each match can insert the key.
 func (p replacement) apply(r *connect.SinkRecord, body []byte) (out []byte, _ error) {
 	with, _ := p.with.expand(func(name string) (string, error) { return strings.ReplaceAll(text(lookup(r, name)), "$", "$$"), nil })
-	expansion, end := []byte(with), 0
+	expansion := []byte(with)
+	end := 0
 	for _, match := range p.pattern.FindAllSubmatchIndex(body, -1) {
-		out, end = p.pattern.Expand(append(out, body[end:match[0]]...), expansion, body, match), match[1]
+		out = p.pattern.Expand(append(out, body[end:match[0]]...), expansion, body, match)
+		end = match[1]
 		if len(out) > maxRecordBytes {
 			return nil, fmt.Errorf("body too large: regex.replacements produce more than %d bytes", maxRecordBytes)
 		}

@@ -30,7 +30,9 @@ UPDATE t SET i2 = 7 WHERE id = 5; DELETE FROM t WHERE id = 4; UPDATE t SET id = 
 // worker, into an existing table and into one that the sink creates.
 func replicate(t *testing.T, pg *testbed.Postgres) {
 	s := postgresServer(pg)
-	from, existing, created := s.open(t, "origin"), s.open(t, "existing"), s.open(t, "created")
+	from := s.open(t, "origin")
+	existing := s.open(t, "existing")
+	created := s.open(t, "created")
 	from.exec(capturedTable, capturedRows)
 	existing.exec(capturedTable)
 	created.exec("CREATE EXTENSION hstore")

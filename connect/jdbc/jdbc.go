@@ -27,7 +27,9 @@ var (
 // Plugins returns the JDBC connectors.
 func Plugins() connect.Plugins {
 	named := func(c connect.Connector, class, title, doc string) connect.Connector {
-		c.Class, c.Title, c.Doc = class, title, doc+"\n"+urlsDoc
+		c.Class = class
+		c.Title = title
+		c.Doc = doc + "\n" + urlsDoc
 		return c
 	}
 	return connect.Plugins{Connectors: []connect.Connector{

@@ -101,7 +101,8 @@ func (d *db) rows(query string) (string, error) {
 	defer rows.Close()
 	var lines []string
 	for n := len(must(rows.Columns())); rows.Next(); {
-		pointers, texts := make([]any, n), make([]string, n)
+		pointers := make([]any, n)
+		texts := make([]string, n)
 		for i := range pointers {
 			pointers[i] = new(sql.NullString)
 		}
@@ -109,7 +110,8 @@ func (d *db) rows(query string) (string, error) {
 			return "", err
 		}
 		for i, p := range pointers {
-			if texts[i] = p.(*sql.NullString).String; !p.(*sql.NullString).Valid {
+			texts[i] = p.(*sql.NullString).String
+			if !p.(*sql.NullString).Valid {
 				texts[i] = "NULL"
 			}
 		}
@@ -142,7 +144,8 @@ const (
 )
 
 func (d *db) env(connector int, all ...props) (connect.Connector, connect.Env) {
-	c, merged := Plugins().Connectors[connector], props{"connection.url": d.url}
+	c := Plugins().Connectors[connector]
+	merged := props{"connection.url": d.url}
 	for _, p := range all {
 		maps.Copy(merged, p)
 	}
@@ -224,17 +227,20 @@ func (t topic) tombstone(id any) connect.Record {
 
 func (t topic) row(fields ...any) connect.Record {
 	r := t.tombstone(fields[0])
-	r.ValueSchema, r.Value = t.value, &connect.Struct{Schema: t.value, Values: values(fields)}
+	r.ValueSchema = t.value
+	r.Value = &connect.Struct{Schema: t.value, Values: values(fields)}
 	return r
 }
 
 func (t topic) event(op string, fields ...any) connect.Record {
-	r, side := t.row(fields...), "after"
+	r := t.row(fields...)
+	side := "after"
 	if op == "d" {
 		side = "before"
 	}
 	source := connect.NewStruct(t.envelope.Fields[2].Schema).Set("table", "origin")
-	r.ValueSchema, r.Value = t.envelope, connect.NewStruct(t.envelope).Set(side, r.Value).Set("op", op).Set("source", source)
+	r.ValueSchema = t.envelope
+	r.Value = connect.NewStruct(t.envelope).Set(side, r.Value).Set("op", op).Set("source", source)
 	return r
 }
 

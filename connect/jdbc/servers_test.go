@@ -70,7 +70,8 @@ func otherDatabase(d *db) {
 	d.exec("CREATE TABLE users (id int)", "CREATE DATABASE foreign_db", "CREATE TABLE foreign_db.old_users (id int)")
 	for pattern, want := range map[string]string{".*users.*": d.name, `foreign_db\..*`: "foreign_db"} {
 		c, env := d.env(confluentSource, props{"mode": "bulk", "table.include.list": pattern})
-		if tasks := must(c.Tasks(d.Context(), env, 2)); len(tasks) != 1 || !strings.Contains(tasks[0]["ottla.tables"], want) {
+		tasks := must(c.Tasks(d.Context(), env, 2))
+		if len(tasks) != 1 || !strings.Contains(tasks[0]["ottla.tables"], want) {
 			d.Errorf("%s selects %v", pattern, tasks)
 		}
 	}
@@ -89,27 +90,31 @@ func sessionClock(d *db) {
 // A value that is too large for an index is a bad row, but a sequence that has run out is not.
 func postgresLimits(d *db) {
 	d.exec("CREATE TABLE t (id bigint PRIMARY KEY, name text UNIQUE, n smallserial)")
-	t, w := people("t"), d.sink(confluentSink, upserts())
+	t := people("t")
+	w := d.sink(confluentSink, upserts())
 	w.Tolerate = true
 	large := must(d.rows("SELECT string_agg(md5(n::text), '') FROM generate_series(1, 1000) n"))
 	w.put(t.row(1, large), t.row(2, large[:4000]), t.row(3, "c"))
 	d.exec("SELECT setval('t_n_seq', 32767)")
 	d.wantError(w.try(t.row(4, "d")), "maximum value of sequence")
-	if d.want("SELECT id FROM t", "3"); len(w.Rejected) != 2 {
+	d.want("SELECT id FROM t", "3")
+	if len(w.Rejected) != 2 {
 		d.Errorf("%d records were rejected", len(w.Rejected))
 	}
 }
 
 func deferredConstraint(d *db) {
 	d.exec("CREATE DOMAIN short AS varchar(1)", "CREATE TABLE t (id bigint PRIMARY KEY, name short UNIQUE DEFERRABLE INITIALLY DEFERRED)")
-	t, w := people("t"), d.sink(confluentSink, upserts())
+	t := people("t")
+	w := d.sink(confluentSink, upserts())
 	w.Tolerate = true
 	w.put(t.row(1, "a"), t.row(2, "a"), t.row(3, "b"), t.row(4, "cut"))
 	d.want("SELECT * FROM t ORDER BY id", "1|a 3|b")
 }
 
 func outage(d *db) {
-	t, w := people("t"), d.sink(confluentSink, upserts(), props{"max.retries": "2", "retry.backoff.ms": "1"})
+	t := people("t")
+	w := d.sink(confluentSink, upserts(), props{"max.retries": "2", "retry.backoff.ms": "1"})
 	w.Tolerate = true
 	w.put(t.row(1, "a"))
 	d.stop()
@@ -120,7 +125,8 @@ func outage(d *db) {
 	}
 	d.start()
 	w.put(t.row(2, "b"))
-	if d.want("SELECT name FROM t WHERE id = 2", "b"); len(w.Rejected) > 0 {
+	d.want("SELECT name FROM t WHERE id = 2", "b")
+	if len(w.Rejected) > 0 {
 		d.Errorf("%d records were rejected", len(w.Rejected))
 	}
 }
@@ -151,7 +157,8 @@ func proxy(d *db) (addr string, silence func()) {
 			if err != nil {
 				return
 			}
-			server, born := must(net.Dial("tcp", d.addr)), generation.Load()
+			server := must(net.Dial("tcp", d.addr))
+			born := generation.Load()
 			wg.Go(func() { forward(server, client, born) })
 			wg.Go(func() { forward(client, server, born) })
 		}
@@ -162,7 +169,8 @@ func proxy(d *db) (addr string, silence func()) {
 func silentServer(d *db) {
 	addr, silence := proxy(d)
 	d.url = strings.Replace(d.url, d.addr, addr, 1) + "&socketTimeout=" + d.pick("2", "2000", "")
-	t, w := people("t"), d.sink(confluentSink, upserts())
+	t := people("t")
+	w := d.sink(confluentSink, upserts())
 	w.put(t.row(1, "a"))
 	silence()
 	w.put(t.row(2, "b"))
@@ -187,8 +195,10 @@ func speed(d *db) {
 			records = append(records, t.event("d", id, nil, nil, nil), t.tombstone(id))
 		}
 	}
-	w, all := d.sink(debeziumSink, replica()), connecttest.SinkRecords(0, records...)
-	start, cpu := time.Now(), cpuTime()
+	w := d.sink(debeziumSink, replica())
+	all := connecttest.SinkRecords(0, records...)
+	start := time.Now()
+	cpu := cpuTime()
 	for i := 0; i < len(all); i += 2000 {
 		if err := w.sink.Put(d.Context(), all[i:min(len(all), i+2000)]); err != nil {
 			d.Fatal(err)

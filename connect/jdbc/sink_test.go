@@ -32,7 +32,8 @@ func insertModes(d *db) {
 }
 
 func keyModes(d *db) {
-	t, base := people("t"), props{"auto.create": "true", "insert.mode": "upsert"}
+	t := people("t")
+	base := props{"auto.create": "true", "insert.mode": "upsert"}
 	for range 2 {
 		d.sink(confluentSink, base, props{"pk.mode": "kafka", "table.name.format": "k"}).put(t.row(1, "a"), t.row(1, "b"))
 	}
@@ -45,7 +46,8 @@ func keyModes(d *db) {
 	d.want("SELECT * FROM whole", "1|b")
 
 	r := t.row(1, "a")
-	r.KeySchema, r.Key = &connect.Schema{Type: connect.TypeString}, "1st"
+	r.KeySchema = &connect.Schema{Type: connect.TypeString}
+	r.Key = "1st"
 	r.Headers = []connect.Header{{Name: "other"}, {Name: "tenant", Schema: r.KeySchema, Value: "x"}}
 	primitive := d.sink(confluentSink, upserts(), props{"pk.fields": "code", "table.name.format": "p"})
 	primitive.put(r, r, connect.Record{Topic: "t", KeySchema: &connect.Schema{Type: connect.TypeInt32}, Key: int32(1)})
@@ -58,19 +60,25 @@ func keyModes(d *db) {
 func keyOrder(d *db) {
 	for i, extra := range []props{{"batch.size": "7"}, {}, {"use.reduction.buffer": "true"}} {
 		t := newTopic(fmt.Sprint("t", i), field("id", connect.TypeInt64), field("a", connect.TypeString), field("b", connect.TypeString))
-		w, random, model := d.sink(debeziumSink, replica(), extra), rand.New(rand.NewPCG(1, uint64(i))), map[int][2]string{}
+		w := d.sink(debeziumSink, replica(), extra)
+		random := rand.New(rand.NewPCG(1, uint64(i)))
+		model := map[int][2]string{}
 		for range 4 {
 			var records []connect.Record
 			for range 300 {
-				id, a, b := random.IntN(60), fmt.Sprint(random.Int()), fmt.Sprint(random.Int())
+				id := random.IntN(60)
+				a := fmt.Sprint(random.Int())
+				b := fmt.Sprint(random.Int())
 				switch old, exists := model[id]; {
 				case random.IntN(3) == 0:
 					records = append(records, t.event("d", id, nil, nil), t.tombstone(id))
 					delete(model, id)
 				case exists && random.IntN(2) == 0:
-					records, model[id] = append(records, t.event("u", id, a, placeholder)), [2]string{a, old[1]}
+					records = append(records, t.event("u", id, a, placeholder))
+					model[id] = [2]string{a, old[1]}
 				default:
-					records, model[id] = append(records, t.event("c", id, a, b)), [2]string{a, b}
+					records = append(records, t.event("c", id, a, b))
+					model[id] = [2]string{a, b}
 				}
 			}
 			w.put(records...)
@@ -86,7 +94,8 @@ func keyOrder(d *db) {
 // Changes of different keys depend on each other through a second unique index or a collation.
 func orderWithConstraints(d *db) {
 	d.exec("CREATE TABLE t (id bigint PRIMARY KEY, name varchar(9) UNIQUE)", "INSERT INTO t VALUES (1, 'taken')")
-	t, w := people("t"), d.sink(confluentSink, upserts())
+	t := people("t")
+	w := d.sink(confluentSink, upserts())
 	w.put(t.row(3, "other"), t.tombstone(1), t.row(2, "taken"))
 	d.want("SELECT * FROM t ORDER BY id", "2|taken 3|other")
 
@@ -215,7 +224,8 @@ func badRows(d *db) {
 	for _, r := range w.Rejected {
 		offsets = append(offsets, r.Origin.Offset)
 	}
-	if slices.Sort(offsets); !slices.Equal(offsets, []int64{2, 4, 5, 7, 8, 9}) {
+	slices.Sort(offsets)
+	if !slices.Equal(offsets, []int64{2, 4, 5, 7, 8, 9}) {
 		d.Errorf("rejected the offsets %v", offsets)
 	}
 }
@@ -240,7 +250,9 @@ func setUpErrors(d *db) {
 
 // A delete finds no table, and then another task creates it.
 func tableOfAnotherTask(d *db) {
-	t, first, second := people("t"), d.sink(confluentSink, upserts()), d.sink(confluentSink, upserts())
+	t := people("t")
+	first := d.sink(confluentSink, upserts())
+	second := d.sink(confluentSink, upserts())
 	first.put(t.tombstone(9))
 	second.put(t.row(1, "a"), t.row(2, "b"))
 	first.put(t.tombstone(1), t.row(3, "c"), t.tombstone(3))

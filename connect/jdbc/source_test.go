@@ -58,7 +58,8 @@ func (d *db) wantOffset(offsets connecttest.Offsets, partition connect.SourcePar
 func bulk(d *db) {
 	d.exec("CREATE TABLE t (id bigint NOT NULL, name text)", "INSERT INTO t VALUES (1, 'a')")
 	s := d.source(nil, props{"mode": "bulk"})
-	first, second := s.Next(), s.Next()
+	first := s.Next()
+	second := s.Next()
 	if first.Topic != "p-t" || first.Key != nil || first.ValueSchema != second.ValueSchema || first.ValueSchema.Name != "t" ||
 		first.ValueSchema.Fields[0].Schema.Optional || !first.ValueSchema.Fields[1].Schema.Optional || len(s.Stop()) > 0 {
 		d.Errorf("got the records %+v and %+v", first, second)
@@ -92,14 +93,16 @@ func equalTimestamps(d *db) {
 	for _, suffix := range []string{"", "LIMIT 2"} {
 		mode := props{"mode": "timestamp", "timestamp.column.name": "UPDATED,created", "query.suffix": suffix}
 		for stop := 1; stop < 5; stop++ {
-			seen, s := map[string]bool{}, d.source(nil, mode)
+			seen := map[string]bool{}
+			s := d.source(nil, mode)
 			for i := 0; !seen["2"]; i++ {
 				if i == stop {
 					s = d.source(s.Stop(), mode)
 				}
 				seen[fmt.Sprint(s.Next().Value.(*connect.Struct).Values[0])] = true
 			}
-			if d.wantOffset(s.Stop(), d.partition("t"), `{"timestamp_nanos":0,"timestamp":1704067203000}`); len(seen) != 5 {
+			d.wantOffset(s.Stop(), d.partition("t"), `{"timestamp_nanos":0,"timestamp":1704067203000}`)
+			if len(seen) != 5 {
 				d.Errorf("a restart after %d records with the suffix %q read only %v", stop, suffix, seen)
 			}
 		}
@@ -118,7 +121,8 @@ func limitWithEqualIDs(d *db) {
 		for !slices.Contains(ids, "5") {
 			ids = append(ids, fmt.Sprint(s.Next().Value.(*connect.Struct).Values[0]))
 		}
-		if s.Stop(); strings.Join(ids, "") != "1133445" {
+		s.Stop()
+		if strings.Join(ids, "") != "1133445" {
 			d.Fatalf("mode=%s read the rows %v", mode, ids)
 		}
 	}
@@ -158,7 +162,8 @@ func customQuery(d *db) {
 		"mode": "incrementing", "incrementing.column.name": "id",
 		"query": "SELECT a.id, name, a.id * 2 AS twice FROM a LEFT JOIN b ON a.id = b.id AND name = '?' WHERE a.id > 1 -- a comment;",
 	})
-	if r := s.Next(); r.Topic != "p-" || fmt.Sprint(r.Value.(*connect.Struct).Values) != "[2 <nil> 4]" || !r.ValueSchema.Fields[1].Schema.Optional || r.ValueSchema.Fields[2].Schema.Type == connect.TypeString {
+	r := s.Next()
+	if r.Topic != "p-" || fmt.Sprint(r.Value.(*connect.Struct).Values) != "[2 <nil> 4]" || !r.ValueSchema.Fields[1].Schema.Optional || r.ValueSchema.Fields[2].Schema.Type == connect.TypeString {
 		d.Errorf("got the record %+v", r)
 	}
 	d.wantOffset(d.read(s, 3).Stop(), `{"query":"query"}`, `{"incrementing":3}`)
@@ -172,7 +177,8 @@ func customQuery(d *db) {
 func describe(r connect.SourceRecord) string {
 	var parts []string
 	for i, f := range r.ValueSchema.Fields {
-		v, kind := r.Value.(*connect.Struct).Values[i], f.Schema.Name[strings.LastIndex(f.Schema.Name, ".")+1:]
+		v := r.Value.(*connect.Struct).Values[i]
+		kind := f.Schema.Name[strings.LastIndex(f.Schema.Name, ".")+1:]
 		if t, ok := v.(time.Time); ok {
 			v = t.Format("2006-01-02T15:04:05.999999")
 		}
@@ -241,13 +247,15 @@ func sourceValidation(d *db) {
 		"needs the name of a timestamp column": {"mode": "timestamp"}, "the query:": {"query": "SELECT nope FROM a", "topic.prefix": "p"},
 	} {
 		c, env := d.env(confluentSource, props{"mode": "incrementing"}, config)
-		if problems := c.Validate(d.Context(), env); !slices.ContainsFunc(problems, func(p connect.Problem) bool { return strings.Contains(p.Message, want) }) {
+		problems := c.Validate(d.Context(), env)
+		if !slices.ContainsFunc(problems, func(p connect.Problem) bool { return strings.Contains(p.Message, want) }) {
 			d.Errorf("got the problems %v, want %q", problems, want)
 		}
 	}
 	// A broken table does not hold up the next one.
 	records, err := d.source(nil, props{"mode": "incrementing", "incrementing.column.name": "id"}).Wait()
-	if d.wantError(err, "a: the column id can be null"); len(records) != 1 {
+	d.wantError(err, "a: the column id can be null")
+	if len(records) != 1 {
 		d.Errorf("got %d records", len(records))
 	}
 }
@@ -258,10 +266,13 @@ func TestSlowPollLosesNoRow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: runs in ./test full")
 	}
-	d, name := sqliteServer().open(t, "slow"), "pause"+rand.Text() // a function cannot be registered twice
+	// a function cannot be registered twice
+	d := sqliteServer().open(t, "slow")
+	name := "pause" + rand.Text()
 	d.exec("CREATE TABLE t (id int, at timestamp)")
 	var once sync.Once
-	paused, resume := make(chan struct{}), make(chan struct{})
+	paused := make(chan struct{})
+	resume := make(chan struct{})
 	sqlite.MustRegisterScalarFunction(name, 0, func(*sqlite.FunctionContext, []driver.Value) (driver.Value, error) {
 		once.Do(func() { close(paused); <-resume })
 		return int64(0), nil
@@ -271,7 +282,8 @@ func TestSlowPollLosesNoRow(t *testing.T) {
 	s := d.source(nil, props{"mode": "timestamp", "timestamp.column.name": "at", "query": "SELECT id, at, " + name + "() AS n FROM t"})
 	release := sync.OnceFunc(func() { close(resume) })
 	defer release()
-	if <-paused; time.Now().UnixMilli() > at {
+	<-paused
+	if time.Now().UnixMilli() > at {
 		t.Skip("the poll has started after the timestamp")
 	}
 	d.exec(fmt.Sprintf("INSERT INTO t VALUES (2, %d), (3, %d)", at, at+1))
@@ -286,7 +298,8 @@ func TestSlowPollLosesNoRow(t *testing.T) {
 }
 
 func TestSQLiteReachesNoOtherFile(t *testing.T) {
-	d, other := sqliteServer().open(t, "main"), filepath.Join(t.TempDir(), "other.db")
+	d := sqliteServer().open(t, "main")
+	other := filepath.Join(t.TempDir(), "other.db")
 	d.exec("CREATE TABLE t (id int)", "INSERT INTO t VALUES (1)")
 	for _, statement := range []string{"ATTACH '" + other + "' AS other", "VACUUM INTO '" + other + "'", "PRAGMA temp_store_directory = '" + filepath.Dir(other) + "'"} {
 		_, err := d.source(nil, props{"mode": "bulk", "query": "SELECT 1 AS n WHERE 0", "query.suffix": "; COMMIT; " + statement + "; SELECT 1"}).Wait()
@@ -316,7 +329,8 @@ func (noPaths) Path(string) (string, error) { return "", os.ErrPermission }
 
 // A worker copies a table to another database, and finds a table that is created later.
 func TestWorkerCopiesNewTables(t *testing.T) {
-	from, to := sqliteServer().open(t, "from"), sqliteServer().open(t, "to")
+	from := sqliteServer().open(t, "from")
+	to := sqliteServer().open(t, "to")
 	from.exec("CREATE TABLE a (id integer PRIMARY KEY, name text)", "INSERT INTO a VALUES (1, 'x')")
 	config := testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "connect")
 	config["ottla.connect.allowed.paths"] = filepath.Dir(t.TempDir())

@@ -14,7 +14,8 @@ const (
 	recordBytes = 200
 	// minFetchBytes and maxFetchBytes bound the size of a fetch response. A broker always returns
 	// at least one batch.
-	minFetchBytes, maxFetchBytes = 16 << 10, 512 << 20
+	minFetchBytes = 16 << 10
+	maxFetchBytes = 512 << 20
 )
 
 // errBudget postpones a batch: the client fetches it again after the next poll.

@@ -74,7 +74,8 @@ func (f *flow) fetchOffsets(ctx context.Context, side string, groups []string) (
 		if !offsets.AllFailed() {
 			return nil
 		}
-		if err := offsets.Error(); !errors.Is(err, kerr.GroupAuthorizationFailed) && !errors.Is(err, kerr.GroupIDNotFound) {
+		err := offsets.Error()
+		if !errors.Is(err, kerr.GroupAuthorizationFailed) && !errors.Is(err, kerr.GroupIDNotFound) {
 			return fmt.Errorf("cannot read group offsets: %w", err)
 		}
 		return nil
@@ -115,7 +116,8 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 		{every: interval(t.Config, "sync.group.offsets"), run: t.syncGroups},
 	}
 	for {
-		now, wait := time.Now(), time.Hour
+		now := time.Now()
+		wait := time.Hour
 		for i := range steps {
 			s := &steps[i]
 			if s.every == 0 {
@@ -259,7 +261,8 @@ func (t *checkpointTask) translateGroup(ctx context.Context, group string, offse
 		}
 		if c != t.emitted[key] {
 			partition := map[string]any{"group": group, "topic": key.Topic, "partition": key.Partition}
-			if err := t.emitInternal(ctx, t.task, t.checkpointsTopic(), partition, time.Now(), key.encode(), c.encode()); err != nil {
+			err := t.emitInternal(ctx, t.task, t.checkpointsTopic(), partition, time.Now(), key.encode(), c.encode())
+			if err != nil {
 				return nil, err
 			}
 			t.emitted[key] = c

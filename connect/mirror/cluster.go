@@ -85,7 +85,8 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 	if err != nil {
 		return nil, err
 	}
-	all, existing := map[topicPartition]span{}, map[string][]int32{}
+	all := map[topicPartition]span{}
+	existing := map[string][]int32{}
 	for _, tp := range partitions {
 		switch t := topics[tp.Topic]; {
 		case t.err != nil:
@@ -93,7 +94,8 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 		case tp.Partition >= t.partitions:
 			all[tp] = span{err: kerr.UnknownTopicOrPartition}
 		default:
-			all[tp], existing[tp.Topic] = span{id: t.id}, append(existing[tp.Topic], tp.Partition)
+			all[tp] = span{id: t.id}
+			existing[tp.Topic] = append(existing[tp.Topic], tp.Partition)
 		}
 	}
 	list := func(timestamp int64, isolation int8, set func(*span, int64)) error {
@@ -111,10 +113,16 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 			return nil
 		})
 	}
-	const earliest, latest = -2, -1
+	const (
+		earliest = -2
+		latest   = -1
+	)
 	err = errors.Join(
 		list(earliest, 0, func(s *span, n int64) { s.start = n }),
-		list(latest, 0, func(s *span, n int64) { s.end, s.readable = n, n }))
+		list(latest, 0, func(s *span, n int64) {
+			s.end = n
+			s.readable = n
+		}))
 	if committed && err == nil {
 		err = list(latest, 1, func(s *span, n int64) { s.readable = n })
 	}
@@ -123,14 +131,17 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 
 // listOffsets calls result for each partition.
 func listOffsets(ctx context.Context, cl *kgo.Client, partitions map[string][]int32, timestamp int64, isolation int8, result func(topicPartition, int64, error)) {
-	req, missing := kmsg.NewPtrListOffsetsRequest(), map[topicPartition]bool{}
+	req := kmsg.NewPtrListOffsetsRequest()
+	missing := map[topicPartition]bool{}
 	req.IsolationLevel = isolation
 	for topic, numbers := range partitions {
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp = n, timestamp
-			t.Partitions, missing[topicPartition{Topic: topic, Partition: n}] = append(t.Partitions, p), true
+			p.Partition = n
+			p.Timestamp = timestamp
+			t.Partitions = append(t.Partitions, p)
+			missing[topicPartition{Topic: topic, Partition: n}] = true
 		}
 		req.Topics = append(req.Topics, t)
 	}

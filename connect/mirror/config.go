@@ -216,7 +216,8 @@ func matcher(cfg connect.Config, property string) func(string) bool {
 
 // filter returns the function that applies "topics" or "groups" and its list of exclusions.
 func filter(cfg connect.Config, property string) func(string) bool {
-	included, excluded := matcher(cfg, property), matcher(cfg, property+".exclude")
+	included := matcher(cfg, property)
+	excluded := matcher(cfg, property+".exclude")
 	return func(name string) bool { return included(name) && !excluded(name) }
 }
 
@@ -236,7 +237,8 @@ func consumerConfig(cfg connect.Config) (connect.Config, []connect.Problem) {
 		number("fetch.min.bytes", "1"), number("fetch.max.wait.ms", "500"),
 	}.Parse(props)
 	for i, p := range problems {
-		if problems[i].Property = "consumer." + p.Property; cfg.IsSet("source.consumer." + p.Property) {
+		problems[i].Property = "consumer." + p.Property
+		if cfg.IsSet("source.consumer." + p.Property) {
 			problems[i].Property = "source.consumer." + p.Property
 		}
 	}

@@ -125,7 +125,8 @@ func (f *flow) warn(subject string, texts ...string) {
 			f.Log.Warn(text)
 		}
 	}
-	if f.warnings[subject] = texts; len(texts) == 0 {
+	f.warnings[subject] = texts
+	if len(texts) == 0 {
 		delete(f.warnings, subject)
 	}
 }

@@ -44,8 +44,10 @@ func (s offsetSync) appendTo(b []byte) []byte {
 }
 
 func decodeSync(key, value []byte) (topicPartition, offsetSync, error) {
-	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}
-	tp, s := topicPartition{Topic: k.String(), Partition: k.Int32()}, offsetSync{v.Int64(), v.Int64()}
+	k := kbin.Reader{Src: key}
+	v := kbin.Reader{Src: value}
+	tp := topicPartition{Topic: k.String(), Partition: k.Int32()}
+	s := offsetSync{v.Int64(), v.Int64()}
 	if !k.Ok() || !v.Ok() || len(k.Src)+len(v.Src) > 0 || s.upstream < 0 || s.downstream < 0 {
 		return tp, s, errors.New("not an offset sync")
 	}
@@ -74,7 +76,8 @@ func (c checkpoint) encode() []byte {
 
 // decodeCheckpoint decodes a record. For a tombstone, only the key is valid and c is nil.
 func decodeCheckpoint(key, value []byte) (_ checkpointKey, c *checkpoint, _ error) {
-	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}
+	k := kbin.Reader{Src: key}
+	v := kbin.Reader{Src: value}
 	id := checkpointKey{k.String(), topicPartition{Topic: k.String(), Partition: k.Int32()}}
 	if k.Ok() && value == nil {
 		return id, nil, nil

@@ -16,18 +16,22 @@ import (
 func TestLeaderChangesAndTruncation(t *testing.T) {
 	testbed.SkipIfShort(t)
 	t.Parallel()
-	controller, dir := testbed.FreeAddr(t), t.TempDir()
+	controller := testbed.FreeAddr(t)
+	dir := t.TempDir()
 	start := func(id int) *ottlatest.Cluster {
-		roles, listeners := "broker", "PLAINTEXT://127.0.0.1:0"
+		roles := "broker"
+		listeners := "PLAINTEXT://127.0.0.1:0"
 		if id == 3 {
-			roles, listeners = "broker,controller", listeners+",CONTROLLER://"+controller
+			roles = "broker,controller"
+			listeners = listeners + ",CONTROLLER://" + controller
 		}
 		return ottlatest.NewCluster(t, ottlatest.Dir(fmt.Sprint(dir, "/", id)), ottlatest.Property("node.id", fmt.Sprint(id)),
 			ottlatest.Property("process.roles", roles), ottlatest.Property("listeners", listeners), ottlatest.Property("controller.listener.names", "CONTROLLER"),
 			ottlatest.Property("controller.quorum.voters", "3@"+controller), ottlatest.Property("broker.session.timeout.ms", "60000"))
 	}
 	a := &cluster{t: t, addr: start(3).Bootstrap()[0]}
-	one, two := start(1), start(2)
+	one := start(1)
+	two := start(2)
 	a.client = a.open()
 	a.Client = kadm.NewClient(a.client)
 	req := kmsg.NewPtrCreateTopicsRequest()

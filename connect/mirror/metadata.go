@@ -107,7 +107,8 @@ func (f *flow) syncConfigs(ctx context.Context) (problems []string, _ error) {
 	}
 	for topics := range slices.Chunk(slices.Sorted(maps.Keys(wanted)), requestItems) {
 		more, err := f.syncConfigsOf(ctx, topics)
-		if problems = append(problems, more...); err != nil {
+		problems = append(problems, more...)
+		if err != nil {
 			return problems, err
 		}
 	}
@@ -136,9 +137,11 @@ func (f *flow) syncConfigsOf(ctx context.Context, topics []string) (problems []s
 			problems = append(problems, fmt.Sprintf("cannot sync the configs of topic %s: %v; %s, or set sync.topic.configs.enabled=false", remote, err, remedy))
 		}
 	}
-	req, rule := kmsg.NewPtrIncrementalAlterConfigsRequest(), newConfigRule(f.Config)
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	rule := newConfigRule(f.Config)
 	for i, topic := range topics {
-		from, remote := sources[topic], remotes[names[i]]
+		from := sources[topic]
+		remote := remotes[names[i]]
 		if from.err != nil {
 			fail(names[i], from.err)
 		} else if remote.err != nil {
@@ -172,7 +175,8 @@ func (f *flow) remoteACLs(resources []kmsg.DescribeACLsResponseResource) (acls [
 			continue
 		}
 		for _, acl := range r.ACLs {
-			if allow := acl.PermissionType == kmsg.ACLPermissionTypeAllow; allow && acl.Operation == kmsg.ACLOperationWrite {
+			allow := acl.PermissionType == kmsg.ACLPermissionTypeAllow
+			if allow && acl.Operation == kmsg.ACLOperationWrite {
 				continue
 			} else if allow && acl.Operation == kmsg.ACLOperationAll {
 				acl.Operation = kmsg.ACLOperationRead
@@ -191,11 +195,14 @@ func (f *flow) syncACLs(ctx context.Context) (problems []string, _ error) {
 	var acls []kmsg.CreateACLsRequestCreation
 	err := f.withAdmin(ctx, source, func(ctx context.Context, cl *kgo.Client) error {
 		req := kmsg.NewPtrDescribeACLsRequest()
-		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeLiteral
-		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+		req.ResourceType = kmsg.ACLResourceTypeTopic
+		req.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
+		req.Operation = kmsg.ACLOperationAny
+		req.PermissionType = kmsg.ACLPermissionTypeAny
 		resp, err := req.RequestWith(ctx, cl)
 		if err == nil {
-			acls, err = f.remoteACLs(resp.Resources), responseError(resp.ErrorCode, resp.ErrorMessage)
+			acls = f.remoteACLs(resp.Resources)
+			err = responseError(resp.ErrorCode, resp.ErrorMessage)
 		}
 		if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
 			return fmt.Errorf("cannot read ACLs: %w", err)

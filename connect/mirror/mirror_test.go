@@ -27,7 +27,9 @@ func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {
 		{Key: []byte("tombstone")},
 	}
 	for i, record := range sent {
-		record.Topic, record.Partition, record.Timestamp = "orders", 2, time.UnixMilli(int64(1000*i))
+		record.Topic = "orders"
+		record.Partition = 2
+		record.Timestamp = time.UnixMilli(int64(1000 * i))
 	}
 	r.a.produce(sent...)
 	r.Put("m", r.config("Source", "tasks.max=6", "refresh.topics.interval.seconds=0", "sync.topic.configs.interval.seconds=0"))
@@ -131,7 +133,8 @@ func TestGroupOffsetsAreTranslatedAndSynced(t *testing.T) {
 		}))(t)
 		return latest
 	})
-	if got := r.a.config("mm2-offset-syncs.b.internal", "cleanup.policy") + r.b.config("a.checkpoints.internal", "cleanup.policy"); got != "compactcompact" {
+	got := r.a.config("mm2-offset-syncs.b.internal", "cleanup.policy") + r.b.config("a.checkpoints.internal", "cleanup.policy")
+	if got != "compactcompact" {
 		t.Errorf("the internal topics have the cleanup policies %s", got)
 	}
 }
@@ -149,7 +152,8 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 	transact("first", kgo.TryCommit)
 	transact("aborted", kgo.TryAbort)
 	config := r.config("Source", "exactly.once.support=required", "offset-syncs.topic.location=target", "replication.policy.class="+identityPolicy)
-	if err := r.Try("PUT", "/connectors/m/config", config, nil); err == nil || !strings.Contains(err.Error(), "exactly.once.support") {
+	err := r.Try("PUT", "/connectors/m/config", config, nil)
+	if err == nil || !strings.Contains(err.Error(), "exactly.once.support") {
 		t.Fatalf("a consumer of uncommitted records was accepted: %v", err)
 	}
 	r.Put("m", with(config, "source.consumer.isolation.level=read_committed"))
@@ -172,7 +176,8 @@ func TestHeartbeats(t *testing.T) {
 	r := newRig(t)
 	r.Put("h", r.config("Heartbeat", "enabled=false"))
 	for _, got := range testbed.Consume(t, r.b.addr, "heartbeats", 2) {
-		if key, value := encodeHeartbeat("a", "b", got.Timestamp.UnixMilli()); !slices.Equal(got.Key, key) || !slices.Equal(got.Value, value) {
+		key, value := encodeHeartbeat("a", "b", got.Timestamp.UnixMilli())
+		if !slices.Equal(got.Key, key) || !slices.Equal(got.Value, value) {
 			t.Errorf("got %x %x", got.Key, got.Value)
 		}
 	}
@@ -190,7 +195,8 @@ func TestSetUpProblemsAreReported(t *testing.T) {
 		"lookahead":                        {"topics=(?!x).*"},
 		"source.cluster.alias":             {"source.cluster.alias=a b"},
 	} {
-		if err := r.Try("PUT", "/connectors/bad/config", r.config("Source", props...), nil); err == nil || !strings.Contains(err.Error(), want) {
+		err := r.Try("PUT", "/connectors/bad/config", r.config("Source", props...), nil)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %s", props, err, want)
 		}
 	}
@@ -277,7 +283,8 @@ func TestGapsWhileStoppedAreReported(t *testing.T) {
 	fromJava := connecttest.Offsets{`{"cluster":"a","partition":0,"topic":"t"}`: `{"offset":2}`}
 
 	d.start(fromJava, "consumer.auto.offset.reset=none")
-	if records, err := d.Wait(); len(records) > 0 || err == nil || !strings.Contains(err.Error(), "offsets 3 to 7 were deleted") {
+	records, err := d.Wait()
+	if len(records) > 0 || err == nil || !strings.Contains(err.Error(), "offsets 3 to 7 were deleted") {
 		t.Fatalf("got %d records and %v", len(records), err)
 	}
 	d.start(fromJava)
@@ -340,10 +347,15 @@ func TestGapsWhileRunningAreReported(t *testing.T) {
 
 func TestMemoryIsBoundedAfterDecompression(t *testing.T) {
 	t.Parallel()
-	const partitions, batches, size = 4, 120, 900_000
+	const (
+		partitions = 4
+		batches    = 120
+		size       = 900_000
+	)
 	c := newCluster(t)
 	c.create("t", partitions, nil)
-	producer, value := c.open(kgo.ProducerBatchCompression(kgo.Lz4Compression())), make([]byte, size)
+	producer := c.open(kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	value := make([]byte, size)
 	for i := range int32(batches) {
 		must(0, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % partitions, Value: value}).FirstErr())(t)
 	}
@@ -364,7 +376,8 @@ func TestMemoryIsBoundedAfterDecompression(t *testing.T) {
 			t.Fatalf("a poll returned %d records of %d bytes, after %d (%v)", n, size, read, ctx.Err())
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			if next := task.partitions[topicPartition{Topic: "t", Partition: p.Partition}].next; len(p.Records) > 0 && p.Records[0].Offset != next {
+			next := task.partitions[topicPartition{Topic: "t", Partition: p.Partition}].next
+			if len(p.Records) > 0 && p.Records[0].Offset != next {
 				t.Fatalf("partition %d continues at %d, not %d", p.Partition, p.Records[0].Offset, next)
 			}
 			if valid, err := task.handle(ctx, &kgo.FetchTopic{Topic: "t"}, &p.FetchPartition); !valid || err != nil {

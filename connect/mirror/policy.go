@@ -57,7 +57,8 @@ func (p policy) origin(topic string) (original string, cycle bool) {
 		if !ok {
 			return topic, cycle
 		}
-		topic, cycle = name, cycle || alias == p.targetAlias
+		topic = name
+		cycle = cycle || alias == p.targetAlias
 	}
 }
 
@@ -83,7 +84,8 @@ func (p policy) isInternal(topic string) bool {
 
 // selector returns the function that decides whether the source connector mirrors a topic.
 func (p policy) selector(cfg connect.Config) func(string) bool {
-	wanted, heartbeats := filter(cfg, "topics"), cfg.Bool("heartbeats.replication.enabled") && p.separator != ""
+	wanted := filter(cfg, "topics")
+	heartbeats := cfg.Bool("heartbeats.replication.enabled") && p.separator != ""
 	return func(topic string) bool {
 		original, cycle := p.origin(topic)
 		return (wanted(topic) || heartbeats && original == heartbeatsTopic) && !p.isInternal(topic) && !cycle

@@ -32,7 +32,8 @@ func positionOf(o storedOffset) position {
 // auto.offset.reset. If that offset does not follow the last one, gap describes why, and missed is
 // the number of offsets that will never be copied.
 func (p position) resume(s span, reset string) (next, missed int64, gap string) {
-	if next = s.start; reset == "latest" {
+	next = s.start
+	if reset == "latest" {
 		next = s.readable
 	}
 	switch {

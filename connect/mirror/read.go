@@ -30,7 +30,8 @@ func (f *flow) readTopic(ctx context.Context, side, topic string, from position,
 		return from, fail(s.err)
 	}
 	from.next, _, _ = from.resume(s, "earliest")
-	if from.topicID = s.id; from.next >= s.readable {
+	from.topicID = s.id
+	if from.next >= s.readable {
 		return from, nil
 	}
 	memory := newBudget(1<<20, 1<<20)
@@ -46,7 +47,8 @@ func (f *flow) readTopic(ctx context.Context, side, topic string, from position,
 		cancel()
 		memory.polled(cl)
 		for r := range fetches.RecordsAll() {
-			if from.next = r.Offset + 1; r.Attrs.IsControl() {
+			from.next = r.Offset + 1
+			if r.Attrs.IsControl() {
 				continue
 			}
 			if err := apply(r); err != nil && !warned {

@@ -69,7 +69,8 @@ func TestTopicSelectionAndNames(t *testing.T) {
 // TestMirrorAgainstJava in internal/cli/services compares these formats with those of Kafka.
 func TestRecordFormats(t *testing.T) {
 	tp := topicPartition{Topic: "t", Partition: 2}
-	key, c := checkpointKey{"g", topicPartition{Topic: "a.t", Partition: 2}}, checkpoint{offsetSync{5, 3}, "m"}
+	key := checkpointKey{"g", topicPartition{Topic: "a.t", Partition: 2}}
+	c := checkpoint{offsetSync{5, 3}, "m"}
 	beatKey, beat := encodeHeartbeat("a", "b", 258)
 	for want, got := range map[string][]byte{
 		"0001 74 00000002":                               appendPartition(nil, tp),
@@ -106,7 +107,8 @@ func TestNewTopicsMoveNoPartition(t *testing.T) {
 		}
 		return all
 	}
-	before, after := owners(map[string]int32{"m-1": 4, "z": 1}), owners(map[string]int32{"a": 1, "m-1": 5, "z": 1})
+	before := owners(map[string]int32{"m-1": 4, "z": 1})
+	after := owners(map[string]int32{"a": 1, "m-1": 5, "z": 1})
 	if len(before) != 5 || len(after) != 7 || len(slices.Compact(slices.Sorted(maps.Values(before)))) != 4 {
 		t.Fatalf("got %v and %v", before, after)
 	}
@@ -169,7 +171,8 @@ func TestTranslationIsNeverAhead(t *testing.T) {
 			}
 			switch r.IntN(30) {
 			case 0:
-				q, next = syncQueue{}, max(0, next-r.Int64N(100))
+				q = syncQueue{}
+				next = max(0, next-r.Int64N(100))
 			case 1:
 				h = h[max(0, len(h)-1):] // a restart after compaction
 			case 2:
@@ -227,7 +230,10 @@ func TestConfigChanges(t *testing.T) {
 	entry := func(name, value string, from kmsg.ConfigSource) configEntry {
 		return configEntry{Name: name, Value: &value, Source: from}
 	}
-	const topic, standard = kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceDefaultConfig
+	const (
+		topic    = kmsg.ConfigSourceDynamicTopicConfig
+		standard = kmsg.ConfigSourceDefaultConfig
+	)
 	from := []configEntry{
 		entry("same", "1", topic), entry("changed", "2", topic), entry("removed", "3", standard), entry("default", "4", standard),
 		entry("static", "5", kmsg.ConfigSourceStaticBrokerConfig), entry("dynamic", "6", kmsg.ConfigSourceDynamicDefaultBrokerConfig),
@@ -257,7 +263,8 @@ func TestClientPropertiesAreLayered(t *testing.T) {
 	f := newFlow(sourceEnv(t, "source.cluster.bootstrap.servers=s:1", "source.cluster.sasl.mechanism=cluster", "source.cluster.ssl.protocol=cluster",
 		"consumer.sasl.mechanism=kind", "consumer.security.protocol=kind", "source.consumer.security.protocol=side", "target.consumer.sasl.mechanism=other"))
 	got := fmt.Sprint(f.connection("source.cluster.", "consumer.", "source.consumer."))
-	if want := "map[bootstrap.servers:s:1 sasl.mechanism:kind security.protocol:side ssl.protocol:cluster]"; got != want {
+	want := "map[bootstrap.servers:s:1 sasl.mechanism:kind security.protocol:side ssl.protocol:cluster]"
+	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -277,7 +284,8 @@ func TestCheckOffset(t *testing.T) {
 		{`{"cluster":"a","topic":"t","partition":"0"}`, `{"offset":7}`, false},
 		{`{"topic":"t","partition":0}`, `{"offset":7}`, false},
 	} {
-		if err := Plugins().Connectors[0].CheckOffset(connect.Config{}, []byte(c.partition), []byte(c.offset)); (err == nil) != c.valid {
+		err := Plugins().Connectors[0].CheckOffset(connect.Config{}, []byte(c.partition), []byte(c.offset))
+		if (err == nil) != c.valid {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

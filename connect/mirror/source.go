@@ -74,7 +74,8 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 			err = running.Err()
 		}
 	}
-	if stop(err); errors.Is(err, context.Canceled) {
+	stop(err)
+	if errors.Is(err, context.Canceled) {
 		err = context.Cause(running)
 	}
 	background.Wait()
@@ -105,7 +106,8 @@ func (t *sourceTask) load(ctx context.Context) error {
 		if _, err := t.task.Offset(ctx, p.key, &stored); err != nil {
 			return err
 		}
-		p.position, t.partitions[tp] = positionOf(stored), p
+		p.position = positionOf(stored)
+		t.partitions[tp] = p
 		if namedLikeConfigTopic(tp.Topic) {
 			t.warnOfConfigTopic(p)
 		}
@@ -177,7 +179,8 @@ func (t *sourceTask) reportProgress() {
 	var lag, highest int64
 	for _, p := range t.partitions {
 		behind := max(0, p.end-max(0, p.next))
-		lag, highest = lag+behind, max(highest, behind)
+		lag = lag + behind
+		highest = max(highest, behind)
 	}
 	gauges := map[string]float64{
 		"partitions": float64(len(t.partitions)), "lag_records": float64(lag), "max_partition_lag_records": float64(highest),
@@ -196,7 +199,8 @@ func (t *sourceTask) seek(ctx context.Context) (map[string]map[int32]kgo.Offset,
 	if err != nil {
 		return nil, err
 	}
-	offsets, reset := map[string]map[int32]kgo.Offset{}, t.consumer.String("auto.offset.reset")
+	offsets := map[string]map[int32]kgo.Offset{}
+	reset := t.consumer.String("auto.offset.reset")
 	for tp, p := range t.partitions {
 		s := spans[tp]
 		if s.err != nil || time.Now().Before(p.retryAt) {
@@ -209,11 +213,16 @@ func (t *sourceTask) seek(ctx context.Context) (map[string]map[int32]kgo.Offset,
 		}
 		// The end of the partition is no place to resume from: it moves while the task is stopped.
 		store := gap != "" || p.next < 0 && reset == "latest"
-		from, offset := position{next: next, topicID: s.id}, kgo.NoResetOffset().At(next)
+		from := position{next: next, topicID: s.id}
+		offset := kgo.NoResetOffset().At(next)
 		if gap == "" && p.verifiable() {
-			from.epoch, offset = p.epoch, offset.WithEpoch(*p.epoch)
+			from.epoch = p.epoch
+			offset = offset.WithEpoch(*p.epoch)
 		}
-		t.update(func() { p.position, p.consumed = from, true })
+		t.update(func() {
+			p.position = from
+			p.consumed = true
+		})
 		if gap != "" {
 			t.noteGap(p, gap, missed)
 		}
@@ -237,7 +246,10 @@ func (t *sourceTask) update(change func()) {
 
 // noteGap reports a discontinuity. Its warning stays until the task restarts.
 func (t *sourceTask) noteGap(p *partition, gap string, missed int64) {
-	t.update(func() { t.missed, t.gaps = t.missed+missed, t.gaps+1 })
+	t.update(func() {
+		t.missed = t.missed + missed
+		t.gaps = t.gaps + 1
+	})
 	t.warn("gap "+p.String(), fmt.Sprintf("partition %v: %s. Mirroring continues at offset %d", p.topicPartition, gap, p.next))
 }
 
@@ -273,7 +285,8 @@ func (t *sourceTask) consume(ctx context.Context) error {
 			for _, topic := range fetch.Topics {
 				for i := range topic.Partitions {
 					ok, err := t.handle(ctx, &topic, &topic.Partitions[i])
-					if valid = valid && ok; err != nil {
+					valid = valid && ok
+					if err != nil {
 						return err
 					}
 				}
@@ -308,7 +321,10 @@ func (t *sourceTask) handle(ctx context.Context, topic *kgo.FetchTopic, fetched 
 	case errors.As(err, &truncated):
 		if next := truncated.ResetTo; next >= 0 && next < p.next {
 			gap := fmt.Sprintf("the source cluster lost offsets %d to %d after they were copied, so the remote topic has records that the source no longer has", next, p.next-1)
-			t.update(func() { p.next, p.epoch = next, new(truncated.ResetToEpoch) })
+			t.update(func() {
+				p.next = next
+				p.epoch = new(truncated.ResetToEpoch)
+			})
 			t.noteGap(p, gap, 0)
 			t.task.Advance(p.stored(next))
 		}
@@ -329,7 +345,10 @@ func (t *sourceTask) suspend(p *partition, cause error) error {
 	if isDenied(cause) {
 		err = fmt.Errorf("%w; grant READ, or add the topic to topics.exclude", err)
 	}
-	t.update(func() { p.consumed, p.retryAt = false, time.Now().Add(retryInterval) })
+	t.update(func() {
+		p.consumed = false
+		p.retryAt = time.Now().Add(retryInterval)
+	})
 	t.warn("unreadable "+p.String(), err.Error())
 	for _, other := range t.partitions {
 		if other.consumed {
@@ -341,7 +360,8 @@ func (t *sourceTask) suspend(p *partition, cause error) error {
 
 func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchPartition) error {
 	var out connect.SourceRecord
-	next, end := p.next, fetched.HighWatermark
+	next := p.next
+	end := fetched.HighWatermark
 	if t.committed {
 		end = fetched.LastStableOffset
 	}
@@ -352,7 +372,8 @@ func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchP
 		if p.epoch == nil || *p.epoch != r.LeaderEpoch {
 			t.update(func() { p.epoch = new(r.LeaderEpoch) })
 		}
-		if next = r.Offset + 1; r.Attrs.IsControl() {
+		next = r.Offset + 1
+		if r.Attrs.IsControl() {
 			// Storing the offset of a transaction marker keeps its deletion from looking like a loss.
 			t.task.Advance(p.stored(next))
 			continue
@@ -365,7 +386,10 @@ func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchP
 			return err
 		}
 	}
-	t.update(func() { p.next, p.end = next, end })
+	t.update(func() {
+		p.next = next
+		p.end = end
+	})
 	return nil
 }
 

@@ -30,7 +30,9 @@ type syncQueue struct {
 // have passed since the last sync, or if it does not follow its predecessor.
 func (q *syncQueue) add(s offsetSync, maxLag int64) {
 	due := !q.started || s.downstream-q.synced.downstream > maxLag || s.upstream != q.latest.upstream+1 || s.downstream <= q.latest.downstream
-	if q.latest, q.started = s, true; due {
+	q.latest = s
+	q.started = true
+	if due {
 		q.queueLatest()
 	}
 }
@@ -42,7 +44,8 @@ func (q *syncQueue) queueLatest() {
 		}
 		q.queued = q.queued[:maxQueued/2]
 	}
-	q.queued, q.synced = append(q.queued, q.latest), q.latest
+	q.queued = append(q.queued, q.latest)
+	q.synced = q.latest
 }
 
 // take removes the queued syncs. With all, they include that of the latest record.
@@ -71,7 +74,8 @@ type syncWriter struct {
 func newSyncWriter(f *flow) (_ *syncWriter, err error) {
 	w := &syncWriter{flow: f, maxLag: f.Config.Int("offset.lag.max"), queues: map[topicPartition]*syncQueue{}}
 	w.latency.Store(-1)
-	if location := f.Config.String("offset-syncs.topic.location"); f.Config.Bool("emit.offset-syncs.enabled") {
+	location := f.Config.String("offset-syncs.topic.location")
+	if f.Config.Bool("emit.offset-syncs.enabled") {
 		w.producer, err = f.open(location, "producer", kgo.DefaultProduceTopic(f.syncsTopic(location)), kgo.AllowAutoTopicCreation(),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 			kgo.AllowIdempotentProduceCancellation())
@@ -81,7 +85,8 @@ func newSyncWriter(f *flow) (_ *syncWriter, err error) {
 
 // acknowledgement returns the SourceRecord.Done of a record's copy.
 func (w *syncWriter) acknowledgement(tp topicPartition, r *kgo.Record) func(connect.Origin, error) {
-	upstream, timestamp := r.Offset, r.Timestamp.UnixMilli()
+	upstream := r.Offset
+	timestamp := r.Timestamp.UnixMilli()
 	return func(at connect.Origin, err error) {
 		if err != nil || at.Offset < 0 {
 			return
@@ -138,7 +143,8 @@ func (w *syncWriter) flush(ctx context.Context, all bool) {
 		q.synced = offsetSync{-1, -1} // so that the latest record gets a sync again
 	}
 	w.mu.Unlock()
-	if w.due.Store(true); ctx.Err() == nil {
+	w.due.Store(true)
+	if ctx.Err() == nil {
 		location := w.Config.String("offset-syncs.topic.location")
 		w.warn("offset syncs", fmt.Sprintf("cannot write to topic %s in %s, so group offsets cannot be translated: %v; grant WRITE, change offset-syncs.topic.location, or set emit.offset-syncs.enabled=false",
 			w.syncsTopic(location), w.cluster(location), err))

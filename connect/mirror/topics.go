@@ -29,8 +29,10 @@ func sourceTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[stri
 	if err := f.requireClusters(ctx); err != nil {
 		return nil, err
 	}
-	if location := f.Config.String("offset-syncs.topic.location"); f.Config.Bool("emit.offset-syncs.enabled") {
-		if err := f.createInternalTopic(ctx, location, f.syncsTopic(location), "offset-syncs.topic.replication.factor"); err != nil {
+	location := f.Config.String("offset-syncs.topic.location")
+	if f.Config.Bool("emit.offset-syncs.enabled") {
+		err := f.createInternalTopic(ctx, location, f.syncsTopic(location), "offset-syncs.topic.replication.factor")
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -60,11 +62,13 @@ func sourceTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[stri
 // assign deals the partitions of each topic out in turn, from a task that the topic's name decides.
 // A new topic or partition therefore moves no other.
 func assign(topics map[string]int32, maxTasks int) (tasks []map[string]string) {
-	assigned, used := make([][]string, maxTasks), 0
+	assigned := make([][]string, maxTasks)
+	used := 0
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		for n := range topics[topic] {
 			i := (share(topic, maxTasks) + int(n)) % maxTasks
-			assigned[i], used = append(assigned[i], topicPartition{Topic: topic, Partition: n}.String()), max(used, i+1)
+			assigned[i] = append(assigned[i], topicPartition{Topic: topic, Partition: n}.String())
+			used = max(used, i+1)
 		}
 	}
 	assigned = assigned[:used]
@@ -96,7 +100,8 @@ func (f *flow) findTopics(ctx context.Context) (map[string]int32, error) {
 	if err != nil {
 		return nil, err
 	}
-	selected, wanted := f.selector(f.Config), map[string]int32{}
+	selected := f.selector(f.Config)
+	wanted := map[string]int32{}
 	for name, t := range topics {
 		switch {
 		case !selected(name), errors.Is(t.err, kerr.UnknownTopicOrPartition):
@@ -173,7 +178,8 @@ func (f *flow) createRemoteTopics(ctx context.Context, topics []string, partitio
 	}
 	rejected, err := f.createTopics(ctx, target, requests)
 	for _, topic := range topics {
-		cause, remedy := rejected[f.remote(topic)], "create it there"
+		cause := rejected[f.remote(topic)]
+		remedy := "create it there"
 		switch {
 		case cause == nil:
 			continue
@@ -195,7 +201,8 @@ func (f *flow) createRemoteTopics(ctx context.Context, topics []string, partitio
 func (f *flow) addPartitions(ctx context.Context, topics []string, partitions map[string]int32) (failed map[string]error, _ error) {
 	failed = map[string]error{}
 	for chunk := range slices.Chunk(topics, requestItems) {
-		req, sources := kmsg.NewPtrCreatePartitionsRequest(), map[string]string{}
+		req := kmsg.NewPtrCreatePartitionsRequest()
+		sources := map[string]string{}
 		for _, topic := range chunk {
 			sources[f.remote(topic)] = topic
 			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: f.remote(topic), Count: partitions[topic]})

@@ -24,10 +24,12 @@ func (h history) add(s offsetSync) history {
 		return h
 	}
 	// Drop the sync whose loss leaves the smallest gap in relation to its distance from the latest.
-	drop, smallest := 1, math.Inf(1)
+	drop := 1
+	smallest := math.Inf(1)
 	for i := 1; i < len(h)-1; i++ {
 		if cost := float64(h[i+1].upstream-h[i-1].upstream) / float64(s.upstream-h[i+1].upstream+1); cost < smallest {
-			drop, smallest = i, cost
+			drop = i
+			smallest = cost
 		}
 	}
 	return slices.Delete(h, drop, drop+1)

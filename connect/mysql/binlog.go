@@ -112,10 +112,13 @@ type binlog struct {
 // startBinlog asks for the events after a GTID set, or if that is nil, from a position.
 func startBinlog(c *conn, serverID uint32, from offset, done *gtidSet, heartbeat time.Duration) (*binlog, error) {
 	// With the checksum NONE, the first event, which precedes the format description, has none.
-	if err := c.exec(fmt.Sprintf("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeat)); err != nil {
+	err := c.exec(fmt.Sprintf("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeat))
+	if err != nil {
 		return nil, err
 	}
-	le, command := binary.LittleEndian, make([]byte, 4) // WritePacket fills in the header
+	// WritePacket fills in the header
+	le := binary.LittleEndian
+	command := make([]byte, 4)
 	if done != nil {
 		set := done.Encode()
 		command = le.AppendUint32(le.AppendUint16(append(command, mysql.COM_BINLOG_DUMP_GTID), 0), serverID)
@@ -184,7 +187,8 @@ func (b *binlog) nextOuter() (event, error) {
 		if e.end |= b.end &^ math.MaxUint32; e.end < b.end && b.end-e.end > math.MaxInt32 {
 			e.end += 1 << 32
 		}
-		b.end, e.start = e.end, e.end-int64(size)
+		b.end = e.end
+		e.start = e.end - int64(size)
 	}
 	if e.kind == eventRotate {
 		b.end = 0
@@ -233,8 +237,11 @@ func (b *binlog) readHeader(in io.Reader) (e event, size int, err error) {
 		return e, 0, err
 	}
 	h := buffer{data: b.buffer}
-	e.seconds, e.kind, e.serverID = int64(h.uint(4)), byte(h.uint(1)), int64(h.uint(4))
-	size, e.end = int(h.uint(4)), int64(h.uint(4))
+	e.seconds = int64(h.uint(4))
+	e.kind = byte(h.uint(1))
+	e.serverID = int64(h.uint(4))
+	size = int(h.uint(4))
+	e.end = int64(h.uint(4))
 	if size < headerBytes || size > maxEventBytes && e.kind != eventPayload {
 		return e, 0, fmt.Errorf("invalid event size %d: the limit is 1 GiB", size)
 	}
@@ -243,7 +250,12 @@ func (b *binlog) readHeader(in io.Reader) (e event, size int, err error) {
 
 // openPayload reads the fields of a compressed transaction, up to its content.
 func (b *binlog) openPayload(e event) error {
-	const sizeField, compressionField, zstdType, noneType = 1, 2, 0, 255
+	const (
+		sizeField        = 1
+		compressionField = 2
+		zstdType         = 0
+		noneType         = 255
+	)
 	fields := map[byte]uint64{}
 	for {
 		if err := b.read(&b.message, 0, 1); err != nil {
@@ -260,7 +272,8 @@ func (b *binlog) openPayload(e event) error {
 		}
 		fields[b.buffer[0]] = (&buffer{data: b.buffer[2:]}).packed()
 	}
-	b.payload, b.inner = e, io.LimitReader(&b.message, int64(fields[sizeField]))
+	b.payload = e
+	b.inner = io.LimitReader(&b.message, int64(fields[sizeField]))
 	switch fields[compressionField] {
 	case noneType:
 		return nil
@@ -270,7 +283,8 @@ func (b *binlog) openPayload(e event) error {
 	}
 	if b.unpacker == nil {
 		var err error
-		if b.unpacker, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes)); err != nil {
+		b.unpacker, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
+		if err != nil {
 			return err
 		}
 	}
@@ -291,7 +305,10 @@ func (b *binlog) nextInner() (event, error) {
 	if err != nil {
 		return e, err
 	}
-	e.start, e.end, e.compressed, e.body = b.payload.start, b.payload.end, true, b.buffer[headerBytes:]
+	e.start = b.payload.start
+	e.end = b.payload.end
+	e.compressed = true
+	e.body = b.buffer[headerBytes:]
 	return e, nil
 }
 
@@ -303,7 +320,8 @@ type buffer struct {
 
 func (b *buffer) bytes(n int) []byte {
 	if n < 0 || n > len(b.data) {
-		b.data, b.err = nil, errTruncated
+		b.data = nil
+		b.err = errTruncated
 		return nil
 	}
 	taken := b.data[:n:n]

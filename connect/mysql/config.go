@@ -236,7 +236,8 @@ func (s *settings) isCopy(id cdc.TableID) bool {
 		return false
 	}
 	for id.Name = id.Name[:len(id.Name)-len("_new")]; strings.HasPrefix(id.Name, "_"); {
-		if id.Name = id.Name[1:]; s.captures(id) {
+		id.Name = id.Name[1:]
+		if s.captures(id) {
 			return true
 		}
 	}

@@ -100,7 +100,8 @@ func handshake(ctx context.Context, cfg connect.Config, address string, secure *
 	if err != nil {
 		return nil, err
 	}
-	c.socket.Conn, c.release = raw, context.AfterFunc(ctx, func() { _ = raw.Close() })
+	c.socket.Conn = raw
+	c.release = context.AfterFunc(ctx, func() { _ = raw.Close() })
 	// The library answers a request for mysql_clear_password even without TLS.
 	if password := cfg.String("database.password"); secure == nil && password != "" {
 		c.socket.secret = password + "\x00"
@@ -112,7 +113,8 @@ func handshake(ctx context.Context, cfg connect.Config, address string, secure *
 		defer c.close()
 		return nil, c.explain(err)
 	}
-	c.socket.timeout, c.socket.property = cfg.Millis("database.query.timeout.ms"), "database.query.timeout.ms"
+	c.socket.timeout = cfg.Millis("database.query.timeout.ms")
+	c.socket.property = "database.query.timeout.ms"
 	return c, nil
 }
 
@@ -146,14 +148,16 @@ func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
 			if err != nil {
 				return nil, fmt.Errorf("database.%s: %w", store, err)
 			}
-			options[store+".location"], options[store+".password"] = path, env.Config.String("database."+store+".password")
+			options[store+".location"] = path
+			options[store+".password"] = env.Config.String("database." + store + ".password")
 		}
 	}
 	c, err := cert.HTTPSClient(vfs.OS(), options)
 	if err != nil {
 		return nil, fmt.Errorf("invalid database.ssl.truststore or database.ssl.keystore: %w", err)
 	}
-	c.ServerName, c.InsecureSkipVerify = host, mode != "verify_identity"
+	c.ServerName = host
+	c.InsecureSkipVerify = mode != "verify_identity"
 	// MySQL 5.7 usually lacks ECDHE, and Go lacks DHE. Go still prefers the suites with forward secrecy.
 	c.CipherSuites = []uint16{tls.TLS_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_RSA_WITH_AES_128_CBC_SHA, tls.TLS_RSA_WITH_AES_256_CBC_SHA}
 	for _, suite := range tls.CipherSuites() {
@@ -179,7 +183,8 @@ func (c *conn) close() {
 		return
 	}
 	// Nothing depends on the outcome. Without Quit, the server counts an aborted client.
-	if c.socket.timeout = time.Second; c.client != nil {
+	c.socket.timeout = time.Second
+	if c.client != nil {
 		_ = c.client.Quit()
 	}
 	c.release()

@@ -24,7 +24,8 @@ type side struct {
 
 func TestSameAsDebezium(t *testing.T) {
 	s := startServer(t)
-	java, ours := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}, side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
+	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
+	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumMySQL).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	for _, line := range script("setup.sql") {
@@ -87,7 +88,8 @@ func awaitOffset(t *testing.T, side side, name string, r *kgo.Record, ended bool
 	row := offset{file: value.Payload.Source.File, pos: value.Payload.Source.Pos}
 	testbed.Eventually(t, side.name+" stores the offset of "+name, func() error {
 		var stored struct{ Offsets []struct{ Offset offset } }
-		if err := side.Try("GET", "/connectors/"+name+"/offsets", nil, &stored); err != nil || len(stored.Offsets) == 0 {
+		err := side.Try("GET", "/connectors/"+name+"/offsets", nil, &stored)
+		if err != nil || len(stored.Offsets) == 0 {
 			return fmt.Errorf("no offset: %w", err)
 		}
 		const beforeRow = 200 // bytes from BEGIN to the row
@@ -128,7 +130,8 @@ func compareTopic(t *testing.T, topic string, want, got []*kgo.Record) {
 		t.Errorf("%s: Debezium wrote %d records, and Ottla %d", topic, len(want), len(got))
 	}
 	for i, differences := 0, 0; i < min(len(want), len(got)) && differences < 3; i++ {
-		a, b := stable(want[i]), stable(got[i])
+		a := stable(want[i])
+		b := stable(got[i])
 		if a == b {
 			continue
 		}
@@ -136,7 +139,8 @@ func compareTopic(t *testing.T, topic string, want, got []*kgo.Record) {
 		for at < min(len(a), len(b)) && a[at] == b[at] {
 			at++
 		}
-		at, differences = max(0, at-70), differences+1
+		at = max(0, at-70)
+		differences = differences + 1
 		t.Errorf("%s, record %d:\nDebezium %.170s\nOttla    %.170s", topic, i, a[at:], b[at:])
 	}
 }
@@ -169,7 +173,10 @@ func switchWorkers(t *testing.T, s *server, name string, order ...side) {
 	s.Exec("", "CREATE DATABASE "+name, "CREATE TABLE "+name+".t (id int PRIMARY KEY, c0 int)")
 	config := s.config(order[0].bootstrap, name, map[string]string{"database.include.list": name, historyPrefix + "store.only.captured.databases.ddl": "true"})
 	var offsets any
-	want, id, column, statements := map[string][]string{}, 0, 0, 0
+	want := map[string][]string{}
+	id := 0
+	column := 0
+	statements := 0
 	for turn, side := range order {
 		insert := func(op string) {
 			id++
@@ -207,7 +214,8 @@ func switchWorkers(t *testing.T, s *server, name string, order ...side) {
 		side.Do("PUT", "/connectors/"+name+"/stop", nil, nil)
 		s.awaitReplicas(t, 0)
 		side.Do("GET", "/connectors/"+name+"/offsets", nil, &offsets)
-		if got := afterImages(topics(t, side.bootstrap, name+".")[name+"."+name+".t"]); !slices.Equal(got, want[side.name]) {
+		got := afterImages(topics(t, side.bootstrap, name+".")[name+"."+name+".t"])
+		if !slices.Equal(got, want[side.name]) {
 			t.Fatalf("turn %d: %s wrote %v, want %v", turn, side.name, got, want[side.name])
 		}
 	}
@@ -224,7 +232,9 @@ func backInTransaction(t *testing.T, s *server, java side) {
 	for partition, offset := range d.offsets {
 		java.resume(t, d.name, json.RawMessage(fmt.Sprintf(`{"offsets":[{"partition":%s,"offset":%s}]}`, partition, offset)))
 	}
-	if got, want := afterImages(testbed.Consume(t, java.bootstrap, "back.back.t", 2)), []string{`c{"id":3}`, `c{"id":4}`}; !slices.Equal(got, want) {
+	got := afterImages(testbed.Consume(t, java.bootstrap, "back.back.t", 2))
+	want := []string{`c{"id":3}`, `c{"id":4}`}
+	if !slices.Equal(got, want) {
 		t.Errorf("Debezium wrote %v, want %v", got, want)
 	}
 	java.Do("DELETE", "/connectors/back", nil, nil)

@@ -30,8 +30,13 @@ func parseGTID(e event) (g gtid, err error) {
 	}
 	b.bytes(1)
 	copy(g.source[:], b.bytes(16))
-	const clockBytes, timeBytes, hasOriginal = 17, 7, 1 << 55
-	if g.number = int64(b.uint(8)); len(b.data) >= clockBytes+timeBytes {
+	const (
+		clockBytes  = 17
+		timeBytes   = 7
+		hasOriginal = 1 << 55
+	)
+	g.number = int64(b.uint(8))
+	if len(b.data) >= clockBytes+timeBytes {
 		b.bytes(clockBytes)
 		if g.micros = int64(b.uint(timeBytes)); g.micros&hasOriginal != 0 {
 			g.micros = int64(b.uint(timeBytes))
@@ -41,7 +46,13 @@ func parseGTID(e event) (g gtid, err error) {
 }
 
 func parseTaggedGTID(b *buffer) (g gtid) {
-	const source, number, tag, immediateTime, originalTime = 1, 2, 3, 6, 7
+	const (
+		source        = 1
+		number        = 2
+		tag           = 3
+		immediateTime = 6
+		originalTime  = 7
+	)
 	for range 3 { // the format's version, the size, and the last field that a reader must know
 		b.varint()
 	}
@@ -89,7 +100,13 @@ func parseQuery(e event) (q query, err error) {
 	b.bytes(1)
 	q.text = bytes.TrimSpace(b.data)
 	// The variables have no lengths, but those that precede the character sets are fixed.
-	const flags, mode, autoIncrement, charsets, catalog = 0, 1, 3, 4, 6
+	const (
+		flags         = 0
+		mode          = 1
+		autoIncrement = 3
+		charsets      = 4
+		catalog       = 6
+	)
 	for len(status.data) > 0 {
 		switch status.uint(1) {
 		case flags, autoIncrement:
@@ -99,7 +116,9 @@ func parseQuery(e event) (q query, err error) {
 		case catalog:
 			status.sized(1)
 		case charsets:
-			q.clientCollation, _, q.serverCollation = status.uint(2), status.uint(2), status.uint(2)
+			q.clientCollation = status.uint(2)
+			_ = status.uint(2)
+			q.serverCollation = status.uint(2)
 		default:
 			return q, b.err
 		}

@@ -53,7 +53,8 @@ func fuzzColumns() [][4]string {
 
 // frame returns the packet of an event.
 func frame(kind byte, body []byte) []byte {
-	le, size := binary.LittleEndian, uint32(headerBytes+len(body))
+	le := binary.LittleEndian
+	size := uint32(headerBytes + len(body))
 	packet := append(le.AppendUint32(nil, size+1), 0, 1, 0, 0, 0, kind, 1, 0, 0, 0)
 	return append(append(le.AppendUint32(le.AppendUint32(packet, size), 1000), 0, 0), body...)
 }
@@ -62,13 +63,15 @@ func frame(kind byte, body []byte) []byte {
 func FuzzEvents(f *testing.F) {
 	const number = "010000000000" + "0100"
 	unhex := func(text string) []byte { return must(hex.DecodeString(text)) }
-	begin, columns := append(make([]byte, 14), "BEGIN"...), fuzzColumns()
+	begin := append(make([]byte, 14), "BEGIN"...)
+	columns := fuzzColumns()
 	settings := testSettings(f, map[string]string{"include.query": "true", historyPrefix + "ddl.filter": "(?s).*"}) // FuzzApply covers statements
 	env := connect.Env{Config: settings.cfg, Log: slog.New(slog.DiscardHandler)}
 	decode := func(ctx context.Context, column, kind byte, other, tableMap, rows []byte) int {
 		worker := &counter{}
 		t := &task{settings: settings, env: env, worker: worker, emitter: cdc.NewEmitter(settings.Settings, "mysql", env, worker), sourceSchema: sourceSchema(), history: &history{}}
-		t.variables, t.prepared = variables{"gtid_mode": "ON"}, map[string]bool{}
+		t.variables = variables{"gtid_mode": "ON"}
+		t.prepared = map[string]bool{}
 		t.resetCatalog()
 		_, _ = t.catalog.Apply(ddl.Statement{SQL: "CREATE TABLE d.t (c " + columns[int(column)%len(columns)][0] + ")"})
 		s := &stream{task: t, source: t.newSourceBlock(offset{}, cdc.SnapshotFalse), numbers: map[uint64]*mapping{}, mappings: map[cdc.TableID]*mapping{}}
@@ -83,7 +86,8 @@ func FuzzEvents(f *testing.F) {
 	}
 	kinds := []byte{eventGTID, eventTaggedGTID, eventAnonymousGTID, eventQuery, eventRowsQuery, eventRotate, eventFormat, eventXAPrepare}
 	for i, c := range columns {
-		tableMap, rows := unhex(number+"016400017400"+"01"+c[1]+hex.EncodeToString([]byte{byte(len(c[2]) / 2)})+c[2]+"01"), unhex(number+"0200"+"010100"+c[3])
+		tableMap := unhex(number + "016400017400" + "01" + c[1] + hex.EncodeToString([]byte{byte(len(c[2]) / 2)}) + c[2] + "01")
+		rows := unhex(number + "0200" + "010100" + c[3])
 		if n := decode(f.Context(), byte(i), eventHeartbeat, nil, tableMap, rows); n != 1 {
 			f.Errorf("the seed of %s gives %d records", c[0], n)
 		}

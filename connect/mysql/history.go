@@ -150,7 +150,8 @@ func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 // read passes all records to each, and reports whether earlier ones have been deleted.
 func (h *history) read(ctx context.Context, each func(historyRecord)) (truncated bool, err error) {
 	next, end, err := h.bounds(ctx)
-	if truncated = next > 0; err != nil || next >= end {
+	truncated = next > 0
+	if err != nil || next >= end {
 		return truncated, err
 	}
 	reader, err := kgo.NewClient(append(h.reading, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{h.topic: {0: kgo.NewOffset().At(next)}}),
@@ -167,7 +168,8 @@ func (h *history) read(ctx context.Context, each func(historyRecord)) (truncated
 			return false, fmt.Errorf("cannot read the schema history topic %s at offset %d: %w", h.topic, next, err)
 		}
 		for r := range fetches.RecordsAll() {
-			if next = r.Offset + 1; r.Attrs.IsControl() || len(r.Value) == 0 {
+			next = r.Offset + 1
+			if r.Attrs.IsControl() || len(r.Value) == 0 {
 				continue
 			}
 			var record historyRecord

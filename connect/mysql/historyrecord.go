@@ -67,12 +67,14 @@ func (id storedID) String() string {
 func (id storedID) MarshalJSON() ([]byte, error) { return json.Marshal(id.String()) }
 
 func (id *storedID) UnmarshalText(text []byte) error {
-	parts, quoted := [][]byte{nil}, false
+	parts := [][]byte{nil}
+	quoted := false
 	for i := 0; i < len(text); i++ {
 		last := &parts[len(parts)-1]
 		switch b := text[i]; {
 		case b == '"' && quoted && i+1 < len(text) && text[i+1] == '"':
-			*last, i = append(*last, b), i+1
+			*last = append(*last, b)
+			i = i + 1
 		case b == '"':
 			quoted = !quoted
 		case b == '.' && !quoted:
@@ -81,14 +83,17 @@ func (id *storedID) UnmarshalText(text []byte) error {
 			*last = append(*last, b)
 		}
 	}
-	if *id = (storedID{Name: string(parts[len(parts)-1])}); len(parts) > 1 {
+	*id = (storedID{Name: string(parts[len(parts)-1])})
+	if len(parts) > 1 {
 		id.Namespace = string(parts[0])
 	}
 	return nil
 }
 
 func newHistoryRecord(server string, at offset, change ddl.Change) historyRecord {
-	at.serverUUID, at.cursor, at.step = "", nil, 0
+	at.serverUUID = ""
+	at.cursor = nil
+	at.step = 0
 	r := historyRecord{Position: at, Millis: time.Now().UnixMilli(), Database: change.ID.Namespace, DDL: change.SQL, Changes: []storedChange{}}
 	r.Source.Server = server
 	if change.Table != nil || change.Kind == ddl.Drop {
@@ -159,8 +164,10 @@ func (r *restorer) apply(record historyRecord) {
 	if record.Source.Server != r.server || !r.at.includes(p, r.byGTID) {
 		return
 	}
-	if r.applied++; p.snapshot && strings.HasPrefix(record.DDL, "SET ") {
-		r.hasSnapshot, r.seen = true, nil
+	r.applied++
+	if p.snapshot && strings.HasPrefix(record.DDL, "SET ") {
+		r.hasSnapshot = true
+		r.seen = nil
 	}
 	// A task that restarts before it has stored its offset records a statement again.
 	if id := sha256.Sum256(fmt.Append(nil, p, p.gtids, record.DDL)); r.seen[id] {
@@ -185,7 +192,8 @@ func (r *restorer) apply(record historyRecord) {
 		}
 		// Debezium does not store the former name after ALTER TABLE … RENAME. The record's database is
 		// the new one, so a qualified new name leaves the old database open.
-		if old, ok := r.catalog.Altered(statement); ok && stored.Previous.Name == "" && old.Name != change.ID.Name && !strings.Contains(record.DDL, ".") {
+		old, ok := r.catalog.Altered(statement)
+		if ok && stored.Previous.Name == "" && old.Name != change.ID.Name && !strings.Contains(record.DDL, ".") {
 			change.Previous = old
 		}
 		r.catalog.Replay(change)

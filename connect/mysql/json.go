@@ -98,12 +98,16 @@ func jsonBytes(b *buffer) []byte {
 }
 
 func (w *jsonWriter) container(kind byte, data []byte, depth int) {
-	width, object, brackets := 2+2*int(kind&1), kind <= jsonLargeObject, "[]"
+	width := 2 + 2*int(kind&1)
+	object := kind <= jsonLargeObject
+	brackets := "[]"
 	entries := buffer{data: data}
-	count, _ := int(entries.uint(width)), entries.uint(width)
+	count := int(entries.uint(width))
+	_ = entries.uint(width)
 	var keys buffer
 	if object {
-		keys.data, brackets = entries.bytes(count*(width+2)), "{}"
+		keys.data = entries.bytes(count * (width + 2))
+		brackets = "{}"
 	}
 	// content returns the data from an offset on, which must point behind the entries.
 	header := len(data) - len(entries.data) + count*(1+width)
@@ -167,7 +171,8 @@ func (w *jsonWriter) opaque(code byte, data []byte) {
 	b := buffer{data: data}
 	switch code {
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
-		precision, scale := int(b.uint(1)), int(b.uint(1))
+		precision := int(b.uint(1))
+		scale := int(b.uint(1))
 		if scale > precision || len(b.data) < decimalBytes(precision-scale)+decimalBytes(scale) {
 			w.err = errInvalidJSON
 			return
@@ -178,13 +183,17 @@ func (w *jsonWriter) opaque(code byte, data []byte) {
 		w.out = append(w.out, '"')
 		packed := b.int(8)
 		if packed < 0 {
-			w.out, packed = append(w.out, '-'), -packed
+			w.out = append(w.out, '-')
+			packed = -packed
 		}
 		c := unpackCivil(packed>>24, packed&(1<<24-1))
 		if code == mysql.MYSQL_TYPE_TIME {
 			w.out = fmt.Appendf(w.out, "%02d:%02d:%02d", packed>>36&1023, c.minute, c.second)
-		} else if w.out = fmt.Appendf(w.out, "%04d-%02d-%02d", c.year, c.month, c.day); code != mysql.MYSQL_TYPE_DATE {
-			w.out = fmt.Appendf(w.out, " %02d:%02d:%02d", c.hour, c.minute, c.second)
+		} else {
+			w.out = fmt.Appendf(w.out, "%04d-%02d-%02d", c.year, c.month, c.day)
+			if code != mysql.MYSQL_TYPE_DATE {
+				w.out = fmt.Appendf(w.out, " %02d:%02d:%02d", c.hour, c.minute, c.second)
+			}
 		}
 		if c.micros != 0 {
 			w.out = bytes.TrimRight(fmt.Appendf(w.out, ".%06d", c.micros), "0")

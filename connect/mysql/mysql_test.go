@@ -70,10 +70,12 @@ func TestStoredValues(t *testing.T) {
 		{"timestamp", mysql.MYSQL_TYPE_TIMESTAMP, "", "3d000000", "string 1970-01-01T00:01:01Z"},
 		{"json", mysql.MYSQL_TYPE_JSON, "04", "0001000c000b000100" + "05feff" + "61", `string {"a":-2}`},
 	} {
-		f, s := fieldOf(t, c.definition), readStorage(c.code, &buffer{data: must(hex.DecodeString(c.meta))})
+		f := fieldOf(t, c.definition)
+		s := readStorage(c.code, &buffer{data: must(hex.DecodeString(c.meta))})
 		data := must(hex.DecodeString(c.data))
 		value, err := f.stored(s, data)
-		if got := fmt.Sprintf("%T %[1]v", value); got != c.want || err != nil || !s.holds(f) || !s.prefixed && s.size != len(data) {
+		got := fmt.Sprintf("%T %[1]v", value)
+		if got != c.want || err != nil || !s.holds(f) || !s.prefixed && s.size != len(data) {
 			t.Errorf("%s, stored as %+v: got %s and the error %v, want %s", c.definition, s, got, err, c.want)
 		}
 	}

@@ -165,7 +165,8 @@ func partitionOf(cfg connect.Config) connect.SourcePartition {
 
 func checkOffset(cfg connect.Config, partition, text []byte) error {
 	var members map[string]any
-	if err := json.Unmarshal(partition, &members); err != nil || connect.NewSourcePartition(members) != partitionOf(cfg) {
+	err := json.Unmarshal(partition, &members)
+	if err != nil || connect.NewSourcePartition(members) != partitionOf(cfg) {
 		return fmt.Errorf("invalid partition %s: it must be %s", partition, partitionOf(cfg))
 	}
 	if len(text) == 0 || string(text) == "null" {

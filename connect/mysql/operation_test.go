@@ -55,7 +55,8 @@ func TestOperation(t *testing.T) {
 func resumesAfterEveryRecord(d *database) {
 	d.exec("CREATE TABLE a (id int PRIMARY KEY, x int); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (0)")
 	d.oneByOne("b r [0] last")
-	d.config["provide.transaction.metadata"], d.config["include.schema.changes"] = "true", "true"
+	d.config["provide.transaction.metadata"] = "true"
+	d.config["include.schema.changes"] = "true"
 	for i, compression := range []string{"OFF", "ON"} {
 		d.exec("SET binlog_transaction_compression = "+compression, fmt.Sprintf("BEGIN; INSERT INTO a VALUES (1, %d), (2, NULL); UPDATE a SET id = 3 WHERE id = 2; DELETE FROM a; COMMIT", i))
 		d.oneByOne("BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone", "a c [3 <nil>]",
@@ -120,12 +121,14 @@ func failsAfterPurge(d *database) {
 }
 
 func checksHistory(d *database) {
-	d.config[historyPrefix+"store.only.captured.tables.ddl"], d.config["table.include.list"] = "true", "history.t"
+	d.config[historyPrefix+"store.only.captured.tables.ddl"] = "true"
+	d.config["table.include.list"] = "history.t"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	d.expect("t r [1] last")
 	cl := must(kgo.NewClient(kgo.SeedBrokers(d.config[historyPrefix+"kafka.bootstrap.servers"])))
 	defer cl.Close()
-	admin, topic := kadm.NewClient(cl), d.config[historyPrefix+"kafka.topic"]
+	admin := kadm.NewClient(cl)
+	topic := d.config[historyPrefix+"kafka.topic"]
 	for _, c := range must(admin.DescribeTopicConfigs(d.Context(), topic))[0].Configs {
 		if (c.Key == "retention.ms" || c.Key == "retention.bytes") && c.MaybeValue() != "-1" {
 			d.Errorf("the history has %s=%s", c.Key, c.MaybeValue())
@@ -195,7 +198,8 @@ func reportsSessionSettings(d *database) {
 func validates(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE USER weak IDENTIFIED BY 'secret'; GRANT INSERT ON t TO weak",
 		"SET GLOBAL binlog_format = STATEMENT, GLOBAL binlog_row_image = MINIMAL, GLOBAL binlog_row_value_options = PARTIAL_JSON")
-	d.config["database.user"], d.config["database.password"] = "weak", "wrong-secret"
+	d.config["database.user"] = "weak"
+	d.config["database.password"] = "wrong-secret"
 	if problems := validate(d.Context(), d.env()); len(problems) != 1 || problems[0].Property != "database.user" || strings.Contains(problems[0].Message, "wrong-secret") {
 		d.Errorf("a wrong password gives %v", problems)
 	}
@@ -217,8 +221,10 @@ func validates(d *database) {
 	d.expectFailure("cannot lock the tables", "GRANT RELOAD")
 	d.exec("GRANT LOCK TABLES ON validation.* TO weak")
 	d.expect("t r [1] last")
-	d.config["table.include.list"], d.config["database.server.id"] = "validation.t,t", "1"
-	if text := fmt.Sprint(validate(d.Context(), d.env())); !strings.Contains(text, "server's own ID") || !strings.Contains(text, "expression 2 matches no table") {
+	d.config["table.include.list"] = "validation.t,t"
+	d.config["database.server.id"] = "1"
+	text := fmt.Sprint(validate(d.Context(), d.env()))
+	if !strings.Contains(text, "server's own ID") || !strings.Contains(text, "expression 2 matches no table") {
 		d.Errorf("got the problems %s", text)
 	}
 }
@@ -230,8 +236,10 @@ func verifiesCertificate(d *database) {
 	for _, c := range []struct{ mode, truststore, want string }{
 		{"disabled", "", ""}, {"required", "", ""}, {"verify_ca", "", "unknown authority"}, {"verify_ca", ca, ""}, {"verify_identity", ca, "x509"},
 	} {
-		d.config["database.ssl.mode"], d.config["database.ssl.truststore"] = c.mode, c.truststore
-		if problems := validate(d.Context(), d.env()); (len(problems) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(problems), c.want) {
+		d.config["database.ssl.mode"] = c.mode
+		d.config["database.ssl.truststore"] = c.truststore
+		problems := validate(d.Context(), d.env())
+		if (len(problems) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(problems), c.want) {
 			d.Errorf("%+v: got the problems %v", c, problems)
 		}
 	}
@@ -263,25 +271,35 @@ func timesOut(d *database) {
 			}
 			out := must(net.Dial("tcp", net.JoinHostPort(d.server.Host, d.server.Port)))
 			go func() { _, _ = io.Copy(muted{in, &silent}, out) }()
-			go func() { _, _ = io.Copy(out, in); _, _ = in.Close(), out.Close() }()
+			go func() {
+				_, _ = io.Copy(out, in)
+				_ = in.Close()
+				_ = out.Close()
+			}()
 		}
 	}()
 	d.exec("CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY)")
 	_, d.config["database.port"], _ = net.SplitHostPort(listener.Addr().String())
 	maps.Copy(d.config, map[string]string{"connect.keep.alive.interval.ms": "3000", "heartbeat.interval.ms": "3600000", "heartbeat.action.query": "INSERT INTO silence.t VALUES ()"})
 	source := d.start()
-	if got := []string{summary(source.Next()), summary(source.Next())}; !slices.Equal(got, []string{"heartbeat", "t c [1]"}) {
+	got := []string{summary(source.Next()), summary(source.Next())}
+	if !slices.Equal(got, []string{"heartbeat", "t c [1]"}) {
 		d.Errorf("got %v", got)
 	}
 	silent.Store(true)
-	if _, err := source.Wait(); err == nil || !strings.Contains(err.Error(), "sent nothing for 3s (connect.keep.alive.interval.ms)") {
+	_, err := source.Wait()
+	if err == nil || !strings.Contains(err.Error(), "sent nothing for 3s (connect.keep.alive.interval.ms)") {
 		d.Errorf("got the error %v", err)
 	}
 }
 
 // streamsLargeTransactions checks the live heap in the middle of 100 MB of rows.
 func streamsLargeTransactions(d *database) {
-	const rows, size, limit = 1000, 100_000, 30 << 20
+	const (
+		rows  = 1000
+		size  = 100_000
+		limit = 30 << 20
+	)
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
@@ -291,7 +309,8 @@ func streamsLargeTransactions(d *database) {
 	d.config["database.ssl.mode"] = "disabled"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, b longblob)", fmt.Sprintf(
 		"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i, REPEAT('x', %d) FROM n", rows, size))
-	before, source := heap(), d.start()
+	before := heap()
+	source := d.start()
 	length := func() int {
 		value := source.Next().Value.(*connect.Struct)
 		return len(value.Get("after").(*connect.Struct).Get("b").([]byte))
@@ -303,7 +322,8 @@ func streamsLargeTransactions(d *database) {
 			}
 			if i == rows/2 {
 				grown := heap() - before
-				if d.Logf("%s: the heap has grown by %d bytes", phase, grown); grown > limit {
+				d.Logf("%s: the heap has grown by %d bytes", phase, grown)
+				if grown > limit {
 					d.Fail()
 				}
 			}
@@ -323,7 +343,9 @@ func startsAtOldestLog(d *database) {
 	d.config["snapshot.mode"] = "never"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
 	d.oneByOne("t c [1]", "t c [2]")
-	d.config["snapshot.mode"], d.config["snapshot.locking.mode"], d.offsets = "initial_only", "none", nil
+	d.config["snapshot.mode"] = "initial_only"
+	d.config["snapshot.locking.mode"] = "none"
+	d.offsets = nil
 	d.oneByOne("t r [1]", "t r [2] last")
 	if records, err := d.start().Wait(); len(records) > 0 || err != nil {
 		d.Errorf("a complete snapshot gives %d more records and the error %v", len(records), err)

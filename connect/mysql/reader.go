@@ -54,14 +54,17 @@ func (r *reader) addDefinition(ctx context.Context, c ddl.Change) error {
 func (r *reader) flush(ctx context.Context, last bool) error {
 	after := r.position
 	if last {
-		after.snapshot, after.cursor = false, nil
+		after.snapshot = false
+		after.cursor = nil
 	}
 	if c := r.definition; c != nil {
-		r.definition, r.source.values[sourceSnapshot] = nil, cdc.SnapshotMark(false, false, false, last)
+		r.definition = nil
+		r.source.values[sourceSnapshot] = cdc.SnapshotMark(false, false, false, last)
 		return r.emitChange(ctx, *c, r.source.of(c.ID.Namespace, tableNames(*c, []ddl.Change{*c})), r.moveTo(after))
 	}
 	row := r.row
-	if r.row = (heldRow{}); row.table == nil {
+	r.row = (heldRow{})
+	if row.table == nil {
 		if last {
 			r.advance(after)
 		}
@@ -154,7 +157,9 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 			}
 		}
 		failure = r.addRow(ctx, s, values, heldRow{table: s.table, first: first && rows == 0, firstInTable: rows == 0 && (from == nil || from.table != id)})
-		if rows, r.done = rows+1, r.done+1; rows%reportRows == 0 {
+		rows = rows + 1
+		r.done = r.done + 1
+		if rows%reportRows == 0 {
 			report()
 		}
 		return failure
@@ -171,7 +176,8 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 }
 
 func (r *reader) addRow(ctx context.Context, s *scan, values []mysql.FieldValue, row heldRow) error {
-	row.values, row.cursor = make([]any, len(s.table.fields)), &cursor{table: s.table.ID, columns: s.order, filters: r.filters}
+	row.values = make([]any, len(s.table.fields))
+	row.cursor = &cursor{table: s.table.ID, columns: s.order, filters: r.filters}
 	for n, i := range s.columns {
 		if i < 0 {
 			continue
@@ -181,7 +187,9 @@ func (r *reader) addRow(ctx context.Context, s *scan, values []mysql.FieldValue,
 		if row.values[i], err = f.queried(&values[n]); err == nil {
 			continue
 		}
-		if row.values[i], err = nil, r.unconvertible(s.table, f, err); err != nil {
+		row.values[i] = nil
+		err = r.unconvertible(s.table, f, err)
+		if err != nil {
 			return r.reject(fmt.Sprintf("row %d of the snapshot, in %s", r.done+1, s.table.ID), err)
 		}
 	}
@@ -244,7 +252,8 @@ func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 	}
 	var selected, order []string
 	for _, f := range key {
-		s.key, order = append(s.key, len(order)), append(order, ddl.Quote(f.column.Name))
+		s.key = append(s.key, len(order))
+		order = append(order, ddl.Quote(f.column.Name))
 	}
 	selected = slices.Clone(order)
 	for _, f := range s.table.fields {
@@ -255,7 +264,8 @@ func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 	if len(selected) == 0 {
 		selected = []string{"NULL"}
 	}
-	s.query, s.order = "SELECT "+strings.Join(selected, ", ")+" FROM "+ddl.QuoteTable(id), strings.Join(order, ", ")
+	s.query = "SELECT " + strings.Join(selected, ", ") + " FROM " + ddl.QuoteTable(id)
+	s.order = strings.Join(order, ", ")
 	if len(key) == 0 {
 		return s, nil
 	}
@@ -273,7 +283,12 @@ func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 // orderedKey returns the columns of the primary key, if its index returns the rows in an order that a
 // comparison with their text reproduces.
 func (r *reader) orderedKey(t *table) (key []*field, err error) {
-	const keyName, columnName, direction, prefixLength = 2, 4, 5, 7
+	const (
+		keyName      = 2
+		columnName   = 4
+		direction    = 5
+		prefixLength = 7
+	)
 	parts, err := r.view.conn.query("SHOW INDEX FROM " + ddl.QuoteTable(t.ID))
 	for _, part := range parts {
 		if part[keyName] != "PRIMARY" {

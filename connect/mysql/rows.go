@@ -62,17 +62,21 @@ func readStorage(code byte, meta *buffer) storage {
 		s.digits = min(int(meta.uint(1)), 6)
 		s.size = 3 + slices.Index([]byte{mysql.MYSQL_TYPE_TIME2, mysql.MYSQL_TYPE_TIMESTAMP2, mysql.MYSQL_TYPE_DATETIME2}, code) + (s.digits+1)/2
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_VECTOR:
-		s.size, s.prefixed = int(meta.uint(1)), true
+		s.size = int(meta.uint(1))
+		s.prefixed = true
 	case mysql.MYSQL_TYPE_VARCHAR:
-		s.size, s.prefixed = 1+min(int(meta.uint(2)>>8), 1), true
+		s.size = 1 + min(int(meta.uint(2)>>8), 1)
+		s.prefixed = true
 	case mysql.MYSQL_TYPE_STRING:
 		// The first byte is the real type. Two of its bits, inverted, extend the length.
-		actual, length := byte(meta.uint(1)), int(meta.uint(1))
+		actual := byte(meta.uint(1))
+		length := int(meta.uint(1))
 		if actual == mysql.MYSQL_TYPE_ENUM || actual == mysql.MYSQL_TYPE_SET {
 			return storage{code: actual, size: length}
 		}
 		s.digits = length | int(^actual&0x30)<<4
-		s.size, s.prefixed = 1+min(s.digits>>8, 1), true
+		s.size = 1 + min(s.digits>>8, 1)
+		s.prefixed = true
 	}
 	return s
 }
@@ -127,7 +131,9 @@ func (t *table) readRow(b *buffer, columns []storage, present []byte, failed fun
 			count++
 		}
 	}
-	row, nulls, n := make([]any, len(columns)), b.bytes((count+7)/8), 0
+	row = make([]any, len(columns))
+	nulls := b.bytes((count + 7) / 8)
+	n := 0
 	for i, s := range columns {
 		f := t.fields[i]
 		if !isSet(present, i) {
@@ -144,10 +150,12 @@ func (t *table) readRow(b *buffer, columns []storage, present []byte, failed fun
 		if s.prefixed {
 			size = int(b.uint(size))
 		}
-		if data := b.bytes(size); f.used && b.err == nil {
+		data := b.bytes(size)
+		if f.used && b.err == nil {
 			var err error
 			if row[i], err = f.stored(s, data); err != nil && rejected == nil {
-				row[i], rejected = nil, failed(t, f, err)
+				row[i] = nil
+				rejected = failed(t, f, err)
 			}
 		}
 	}
@@ -242,16 +250,19 @@ func (f *field) storedTemporal(s storage, b *buffer) (any, error) {
 		whole := b.big(5) - 1<<39
 		return f.civil(unpackCivil(whole, b.big(fractionBytes)*unit))
 	case kindTimestamp:
-		seconds, micros := b.big(4), b.big(fractionBytes)*unit
+		seconds := b.big(4)
+		micros := b.big(fractionBytes) * unit
 		if seconds == 0 && micros == 0 {
 			return f.civil(civil{})
 		}
 		return f.timestamp(time.Unix(seconds, micros*1000).UTC(), s.digits), nil
 	default:
 		// The whole value, with its fraction, is one number with a bias.
-		n, sign := b.big(s.size)-1<<(8*s.size-1), int64(1)
+		n := b.big(s.size) - 1<<(8*s.size-1)
+		sign := int64(1)
 		if n < 0 {
-			n, sign = -n, -1
+			n = -n
+			sign = -1
 		}
 		shift := 8 * fractionBytes
 		return f.duration(sign * (unpackSeconds(n>>shift)*1e6 + n&(1<<shift-1)*unit))
@@ -276,13 +287,15 @@ func decimalText(data []byte, precision, scale int) string {
 	var mask byte
 	text := append(make([]byte, 0, 72), '+', '0')
 	if len(data) > 0 && data[0]&0x80 == 0 {
-		mask, text[0] = 0xff, '-'
+		mask = 0xff
+		text[0] = '-'
 	}
 	at := 0
 	group := func(digits int) {
 		n := 0
 		for range decimalBytes(digits) {
-			if n = n<<8 | int(data[at]^mask); at == 0 {
+			n = n<<8 | int(data[at]^mask)
+			if at == 0 {
 				n ^= 0x80
 			}
 			at++

@@ -100,7 +100,8 @@ func (s *server) value(query string) (value string) {
 func (s *server) awaitReplicas(t *testing.T, n int) {
 	t.Helper()
 	testbed.Eventually(t, "the connectors stream", func() error {
-		if got := s.value("SELECT COUNT(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"); got != fmt.Sprint(n) {
+		got := s.value("SELECT COUNT(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
+		if got != fmt.Sprint(n) {
 			if n == 0 { // the server notices a closed connection only when it writes to it
 				s.Exec("", "FLUSH BINARY LOGS")
 			}
@@ -114,18 +115,21 @@ func (s *server) awaitReplicas(t *testing.T, n int) {
 func topics(t *testing.T, bootstrap, prefix string) map[string][]*kgo.Record {
 	cl := must(kgo.NewClient(kgo.SeedBrokers(bootstrap)))
 	defer cl.Close()
-	all, total := map[string][]*kgo.Record{}, int64(0)
+	all := map[string][]*kgo.Record{}
+	total := int64(0)
 	var names []string
 	must(kadm.NewClient(cl).ListEndOffsets(t.Context())).Each(func(o kadm.ListedOffset) {
 		if strings.HasPrefix(o.Topic, prefix) {
-			names, total = append(names, o.Topic), total+o.Offset
+			names = append(names, o.Topic)
+			total = total + o.Offset
 		}
 	})
 	reader := must(kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeTopics(names...)))
 	defer reader.Close()
 	for total > 0 && t.Context().Err() == nil {
 		for _, r := range reader.PollFetches(t.Context()).Records() {
-			all[r.Topic], total = append(all[r.Topic], r), total-1
+			all[r.Topic] = append(all[r.Topic], r)
+			total = total - 1
 		}
 	}
 	return all

@@ -36,8 +36,10 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	}
 	// The history must have a statement before an offset after it can be stored.
 	at := s.boundary(e)
-	if at.snapshot = false; s.inTransaction {
-		at.pos, at.event = s.start.pos, s.start.event
+	at.snapshot = false
+	if s.inTransaction {
+		at.pos = s.start.pos
+		at.event = s.start.event
 	}
 	if err := s.record(ctx, at, changes); err != nil {
 		return err
@@ -222,7 +224,11 @@ type changeTopic struct {
 }
 
 func newChangeTopic(name string, source *connect.Schema) changeTopic {
-	const text, number, flag = connect.TypeString, connect.TypeInt32, connect.TypeBoolean
+	const (
+		text   = connect.TypeString
+		number = connect.TypeInt32
+		flag   = connect.TypeBoolean
+	)
 	array := func(name string, element *connect.Schema, optional bool) connect.Field {
 		return connect.Field{Name: name, Schema: &connect.Schema{Type: connect.TypeArray, Value: element, Optional: optional}}
 	}

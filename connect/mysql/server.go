@@ -50,7 +50,9 @@ func (c *conn) logEnd(v variables) (o offset, err error) {
 	if err != nil {
 		return o, err
 	}
-	o.file, o.serverUUID, o.gtids = status[0], v["server_uuid"], strings.ReplaceAll(status[4], "\n", "")
+	o.file = status[0]
+	o.serverUUID = v["server_uuid"]
+	o.gtids = strings.ReplaceAll(status[4], "\n", "")
 	o.pos, err = strconv.ParseInt(status[1], 10, 64)
 	return o, err
 }
@@ -171,7 +173,8 @@ func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error
 			}
 		}
 	}
-	if o.gtids = done.String(); !done.Contain(purged) {
+	o.gtids = done.String()
+	if !done.Contain(purged) {
 		return fmt.Sprintf("the server has purged the transactions %s, and the offset has only %s", purged, done), nil
 	}
 	for id, seen := range *done {

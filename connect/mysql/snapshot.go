@@ -71,7 +71,9 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 	if v.at, err = v.conn.logEnd(t.variables); err != nil {
 		return nil, err
 	}
-	v.at.seconds, v.at.snapshot, v.at.stale = time.Now().Unix(), true, v.at.gtids != "" && !t.usesGTIDs()
+	v.at.seconds = time.Now().Unix()
+	v.at.snapshot = true
+	v.at.stale = v.at.gtids != "" && !t.usesGTIDs()
 	if err := v.conn.exec("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"); err != nil {
 		return nil, err
 	}
@@ -96,7 +98,8 @@ func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 		for _, l := range tables {
 			locks = append(locks, ddl.QuoteTable(l.id)+" READ")
 		}
-		if err = nil; len(locks) > 0 {
+		err = nil
+		if len(locks) > 0 {
 			err = c.exec("LOCK TABLES " + strings.Join(locks, ", "))
 		}
 	}
@@ -131,8 +134,10 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	if err != nil {
 		return err
 	}
-	t.position, t.noGTIDsYet = v.at, t.usesGTIDs() && v.at.gtids == ""
-	t.position.cursor, t.prepared = from, map[string]bool{}
+	t.position = v.at
+	t.noGTIDsYet = t.usesGTIDs() && v.at.gtids == ""
+	t.position.cursor = from
+	t.prepared = map[string]bool{}
 	r := t.newReader(v)
 	for _, c := range changes {
 		if from == nil && t.publishes(c) && t.cfg.Bool("include.schema.changes") {
@@ -215,7 +220,8 @@ func (t *task) define(ctx context.Context, at offset, statements []ddl.Statement
 		}
 		all = append(all, changes...)
 	}
-	at.snapshot, at.progress = true, progress{}
+	at.snapshot = true
+	at.progress = progress{}
 	err = t.record(ctx, at, all)
 	return slices.DeleteFunc(all, func(c ddl.Change) bool { return c.Kind == ddl.Unknown }), err
 }

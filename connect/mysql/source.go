@@ -44,7 +44,9 @@ func (t *task) newSourceBlock(at offset, snapshot string) sourceBlock {
 }
 
 func (b *sourceBlock) setTime(micros int64) {
-	b.values[sourceMillis], b.values[sourceMicros], b.values[sourceNanos] = micros/1000, micros, micros*1000
+	b.values[sourceMillis] = micros / 1000
+	b.values[sourceMicros] = micros
+	b.values[sourceNanos] = micros * 1000
 }
 
 // of returns the source block of a table's event.
@@ -54,7 +56,8 @@ func (b *sourceBlock) of(database, table any) *connect.Struct {
 		connect.Struct
 		values [sourceFields]any
 	}{values: b.values}
-	s.values[sourceDatabase], s.values[sourceTable] = database, table
+	s.values[sourceDatabase] = database
+	s.values[sourceTable] = table
 	s.Struct = connect.Struct{Schema: b.schema, Values: s.values[:]}
 	return &s.Struct
 }

@@ -75,7 +75,8 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 		return c.explain(err)
 	}
 	defer s.log.close()
-	c.socket.timeout, c.socket.property = timeout, "connect.keep.alive.interval.ms"
+	c.socket.timeout = timeout
+	c.socket.property = "connect.keep.alive.interval.ms"
 	return s.run(ctx, c, until)
 }
 
@@ -180,17 +181,23 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 // rotate moves to another file. The stream starts with such an event too.
 func (s *stream) rotate(e event) error {
 	b := buffer{data: e.body}
-	pos, file := int64(b.uint(8)), string(b.data)
+	pos := int64(b.uint(8))
+	file := string(b.data)
 	first := !s.started
 	if b.err != nil || file == s.read.file && !first {
 		return b.err
 	}
-	s.read.file, s.read.pos, s.source.values[sourceFile], s.source.values[sourceRow] = file, pos, file, int32(0)
-	if s.started = true; first {
+	s.read.file = file
+	s.read.pos = pos
+	s.source.values[sourceFile] = file
+	s.source.values[sourceRow] = int32(0)
+	s.started = true
+	if first {
 		return nil
 	}
 	// A transaction that the server had not written in full when it crashed never ends.
-	s.inGroup, s.inTransaction = false, false
+	s.inGroup = false
+	s.inTransaction = false
 	if s.position.progress == (progress{}) {
 		s.advance(s.boundary(e))
 	}
@@ -207,12 +214,17 @@ func (s *stream) learnGTIDs(e event) (err error) {
 
 func (s *stream) beginGroup(e event) (err error) {
 	s.gtid, err = parseGTID(e)
-	s.inGroup, s.inTransaction, s.foreign, s.source.values[sourceGTID] = true, false, false, nil
+	s.inGroup = true
+	s.inTransaction = false
+	s.foreign = false
+	s.source.values[sourceGTID] = nil
 	if e.kind == eventAnonymousGTID {
-		s.gtid, s.done = gtid{}, nil
+		s.gtid = gtid{}
+		s.done = nil
 		return err
 	}
-	if s.source.values[sourceGTID] = s.gtid.String(); s.gtid.micros != 0 {
+	s.source.values[sourceGTID] = s.gtid.String()
+	if s.gtid.micros != 0 {
 		s.micros = s.gtid.micros
 	}
 	if s.sources.Include != nil || s.sources.Exclude != nil {
@@ -230,7 +242,8 @@ func (s *stream) boundary(e event) offset {
 	if s.done != nil {
 		o.gtids = s.done.String()
 	} else {
-		o.gtids, o.stale = s.position.gtids, s.position.gtids != ""
+		o.gtids = s.position.gtids
+		o.stale = s.position.gtids != ""
 	}
 	return o
 }
@@ -238,8 +251,10 @@ func (s *stream) boundary(e event) offset {
 // open notes the first event of a transaction or statement, and what an earlier run has emitted of it.
 // On another server the counts need not fit, so the task emits the whole transaction again there.
 func (s *stream) open(e event) {
-	s.start, s.skip = s.boundary(e), progress{}
-	if s.start.pos = e.start; s.resumesIn(e.start) {
+	s.start = s.boundary(e)
+	s.skip = progress{}
+	s.start.pos = e.start
+	if s.resumesIn(e.start) {
 		s.skip = s.resume.progress
 	}
 }
@@ -254,7 +269,10 @@ func (s *stream) close(e event) offset {
 	if s.done != nil && s.gtid.number != 0 {
 		s.done.AddGTIDWithTag(s.gtid.source, mysql.NewTag(s.gtid.tag), s.gtid.number)
 	}
-	s.inGroup, s.inTransaction, s.source.values[sourceThread], s.source.values[sourceQuery] = false, false, nil, nil
+	s.inGroup = false
+	s.inTransaction = false
+	s.source.values[sourceThread] = nil
+	s.source.values[sourceQuery] = nil
 	clear(s.numbers)
 	return s.boundary(e)
 }
@@ -296,7 +314,8 @@ func (s *stream) query(ctx context.Context, e event) error {
 func (s *stream) trackXA(command string) {
 	switch verb, xid, _ := strings.Cut(command, " "); verb {
 	case "START":
-		s.xid, s.prepared[xid] = xid, true
+		s.xid = xid
+		s.prepared[xid] = true
 	case "COMMIT", "ROLLBACK":
 		if verb == "COMMIT" && !s.prepared[xid] {
 			s.warn(fmt.Sprintf("the changes of the XA transaction %s are not captured, because it was prepared before the snapshot and committed after it; "+
@@ -308,11 +327,14 @@ func (s *stream) trackXA(command string) {
 
 func (s *stream) begin(ctx context.Context, e event, thread int64) error {
 	s.open(e)
-	s.inGroup, s.inTransaction, s.source.values[sourceThread] = true, true, thread
+	s.inGroup = true
+	s.inTransaction = true
+	s.source.values[sourceThread] = thread
 	if !s.emitter.Transactions {
 		return nil
 	}
-	if s.transactionID = fmt.Sprintf("file=%s,pos=%d", s.start.file, s.start.pos); s.gtid.number != 0 {
+	s.transactionID = fmt.Sprintf("file=%s,pos=%d", s.start.file, s.start.pos)
+	if s.gtid.number != 0 {
 		s.transactionID = s.gtid.String()
 	}
 	begun := s.skip.event > 0
@@ -336,13 +358,15 @@ func (s *stream) commit(ctx context.Context, e event) error {
 // within returns a position in the current transaction or statement, for the next record.
 func (s *stream) within(p progress) connect.Position {
 	o := s.start
-	o.progress, o.cursor = p, s.position.cursor
+	o.progress = p
+	o.cursor = s.position.cursor
 	return s.moveTo(o)
 }
 
 // locate fills the source block for an event.
 func (s *stream) locate(e event, micros int64) {
-	s.source.values[sourceServerID], s.source.values[sourcePos] = e.serverID, e.start
+	s.source.values[sourceServerID] = e.serverID
+	s.source.values[sourcePos] = e.start
 	s.source.setTime(micros)
 }
 
@@ -358,7 +382,10 @@ func (s *stream) mapTable(e event) error {
 	number := b.uint(6)
 	b.bytes(2)
 	var id cdc.TableID
-	id.Namespace, _, id.Name, _ = string(b.sized(1)), b.bytes(1), string(b.sized(1)), b.bytes(1)
+	id.Namespace = string(b.sized(1))
+	_ = b.bytes(1)
+	id.Name = string(b.sized(1))
+	_ = b.bytes(1)
 	m, known := s.mappings[id]
 	if s.foreign {
 		m = nil
@@ -459,7 +486,8 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 			return fmt.Errorf("invalid row of %s: %w", m.table.ID, errTruncated)
 		}
 		s.source.values[sourceRow] = int32(at.row)
-		c.Done, c.Source = s.skip.stepOf(at), s.source.of(m.table.database, m.table.name)
+		c.Done = s.skip.stepOf(at)
+		c.Source = s.source.of(m.table.database, m.table.name)
 		var err error
 		if rejected := cmp.Or(errBefore, errAfter); rejected == nil {
 			err = s.emitter.Change(ctx, &c)

@@ -37,7 +37,8 @@ func (s *settings) newTable(definition *ddl.Table, source *connect.Schema) (*tab
 		}
 		// A struct must have the very schema of its field, which NewTable has copied.
 		if s.IncludesColumn(id, f.column.Name) {
-			f.schema, values = values[0].Schema, values[1:]
+			f.schema = values[0].Schema
+			values = values[1:]
 		}
 	}
 	return t, nil

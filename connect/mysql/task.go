@@ -45,7 +45,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	t := &task{settings: s, env: env, worker: worker, emitter: cdc.NewEmitter(s.Settings, "mysql", env, worker), partition: partitionOf(env.Config), sourceSchema: sourceSchema()}
 	t.changeTopic = newChangeTopic(s.Prefix, t.sourceSchema)
 	defer func() {
-		if t.endSession(); ctx.Err() != nil {
+		t.endSession()
+		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
 	}()

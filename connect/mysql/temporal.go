@@ -27,7 +27,8 @@ func (c civil) time() time.Time {
 func parseNumbers(text string, numbers ...*int) (found, micros int) {
 	text, fraction, _ := strings.Cut(text, ".")
 	for i := range 6 {
-		if micros *= 10; i < len(fraction) && isDigit(fraction[i]) {
+		micros *= 10
+		if i < len(fraction) && isDigit(fraction[i]) {
 			micros += int(fraction[i] - '0')
 		}
 	}
@@ -66,14 +67,17 @@ func parseDuration(text string) (int64, error) {
 }
 
 func (f *field) describeTemporal() (kind, *connect.Schema) {
-	k, name := kindDateTime, "Timestamp"
+	k := kindDateTime
+	name := "Timestamp"
 	switch f.column.JDBCType {
 	case ddl.Timestamp:
 		return kindTimestamp, cdc.Semantic(connect.TypeString, "time.ZonedTimestamp")
 	case ddl.Date:
-		k, name = kindDate, "Date"
+		k = kindDate
+		name = "Date"
 	case ddl.Time:
-		k, name = kindTime, "Time"
+		k = kindTime
+		name = "Time"
 	}
 	switch {
 	case f.times == "connect" && k == kindDate:

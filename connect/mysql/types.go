@@ -110,7 +110,8 @@ func (f *field) describe() (kind, *connect.Schema) {
 	case ddl.Other:
 		s := cdc.Struct("io.debezium.data.geometry.Geometry", cdc.Required("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32),
 			connect.Field{Name: "extensions", Schema: &connect.Schema{Type: connect.TypeMap, Optional: true, Key: plain(connect.TypeString), Value: plain(connect.TypeString)}})
-		s.Version, s.Doc = 2, "Geometry"
+		s.Version = 2
+		s.Doc = "Geometry"
 		return kindGeometry, s
 	case ddl.Date, ddl.Time, ddl.DateTime, ddl.Timestamp:
 		return f.describeTemporal()
@@ -264,7 +265,10 @@ func (f *field) structured(b []byte) (any, error) {
 		}
 		return elements, nil
 	}
-	const sridBytes, pointBytes = 4, 21
+	const (
+		sridBytes  = 4
+		pointBytes = 21
+	)
 	if len(b) <= sridBytes || f.kind == kindPoint && len(b) != sridBytes+pointBytes {
 		return nil, errors.New("invalid geometry")
 	}
@@ -276,7 +280,8 @@ func (f *field) structured(b []byte) (any, error) {
 	if f.kind == kindGeometry {
 		return &connect.Struct{Schema: f.schema, Values: []any{wkb, srid, nil}}, nil
 	}
-	x, y := math.Float64frombits(binary.LittleEndian.Uint64(wkb[5:])), math.Float64frombits(binary.LittleEndian.Uint64(wkb[13:]))
+	x := math.Float64frombits(binary.LittleEndian.Uint64(wkb[5:]))
+	y := math.Float64frombits(binary.LittleEndian.Uint64(wkb[13:]))
 	return &connect.Struct{Schema: f.schema, Values: []any{x, y, wkb, srid}}, nil
 }
 

@@ -150,14 +150,16 @@ func (in *inspection) checkTables() {
 	}
 	var only, ignored []string
 	if status, err := in.conn.logStatus(); err == nil && in.mode != "initial_only" { // checkPrivileges reports the error
-		only, ignored = strings.FieldsFunc(status[2], isComma), strings.FieldsFunc(status[3], isComma)
+		only = strings.FieldsFunc(status[2], isComma)
+		ignored = strings.FieldsFunc(status[3], isComma)
 	}
 	limit := len(in.problems) + maxTableProblems
 	for _, t := range tables {
 		if len(in.problems) >= limit {
 			return
 		}
-		if db := t.id.Namespace; len(only) > 0 && !slices.Contains(only, db) || len(only) == 0 && slices.Contains(ignored, db) {
+		db := t.id.Namespace
+		if len(only) > 0 && !slices.Contains(only, db) || len(only) == 0 && slices.Contains(ignored, db) {
 			in.warn("database.include.list", "changes to %s are not captured, because binlog-do-db or binlog-ignore-db keeps its database out of the binary log; change that option and restart the server", t.id)
 		}
 		if in.readsRows() && in.SnapshotTables.Match(t.id.String()) {
@@ -170,7 +172,8 @@ func isComma(r rune) bool { return r == ',' }
 
 // checkReadable reports only warnings, because a task that has completed its snapshot reads no table.
 func (in *inspection) checkReadable(t listedTable) {
-	if err := in.conn.exec("SHOW CREATE TABLE "+ddl.QuoteTable(t.id), "SELECT 1 FROM "+ddl.QuoteTable(t.id)+" LIMIT 0"); isDenied(err) {
+	err := in.conn.exec("SHOW CREATE TABLE "+ddl.QuoteTable(t.id), "SELECT 1 FROM "+ddl.QuoteTable(t.id)+" LIMIT 0")
+	if isDenied(err) {
 		in.warn("database.user", "missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;", t.id, ddl.QuoteTable(t.id), in.account)
 	}
 	if t.engine != "InnoDB" && in.cfg.String("snapshot.locking.mode") != "extended" {

@@ -18,7 +18,8 @@ func TestOlderVersions(t *testing.T) {
 			start := func(id string) *server {
 				return &server{MySQL: testbed.StartMySQLVersion(t, version, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--performance-schema=OFF", "--server-id="+id)}
 			}
-			s, bootstrap := start("1"), ottlatest.NewCluster(t).Bootstrap()[0]
+			s := start("1")
+			bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
 			run := func(name string, test func(*database)) {
 				t.Run(name, func(t *testing.T) { test(newDatabase(t, s, bootstrap, name, nil)) })
 			}
@@ -51,7 +52,8 @@ func failsOver(d *database, replica *server) {
 	d.expect("t r [1 10] last")
 	d.exec(swap, "INSERT INTO t VALUES (2, 10, 20), (3, 10, 20)", swap)
 	d.expect("t c [2 20]")
-	if got := replica.value(fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', 60)", d.server.value("SELECT @@global.gtid_executed"))); got != "0" {
+	got := replica.value(fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', 60)", d.server.value("SELECT @@global.gtid_executed")))
+	if got != "0" {
 		d.Fatal("the replica does not catch up")
 	}
 	replica.Exec(d.name, "STOP SLAVE", "INSERT INTO t VALUES (4, 10, 20)", swap, "INSERT INTO t VALUES (5, 10, 20)")
@@ -80,7 +82,8 @@ func failsOver(d *database, replica *server) {
 
 // followsOnlineChange restarts while a copy is being filled. The first one precedes the snapshot.
 func followsOnlineChange(d *database) {
-	d.config[historyPrefix+"store.only.captured.tables.ddl"], d.config["table.include.list"] = "true", "online.t"
+	d.config[historyPrefix+"store.only.captured.tables.ddl"] = "true"
+	d.config["table.include.list"] = "online.t"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE TABLE __t_new (id int PRIMARY KEY, a int)")
 	d.expect("t r [1] last")
 	d.exec("RENAME TABLE t TO _t_old, __t_new TO t; DROP TABLE _t_old", "create /* gh-ost */ table `online`.`_t_gho` like `online`.`t`",
@@ -145,7 +148,9 @@ func authenticates(d *database) {
 		for _, mode := range []string{"disabled", "required"} {
 			user := plugin + mode
 			d.exec("CREATE USER "+user+" IDENTIFIED WITH "+plugin+" BY 'a password of more than twenty bytes'", "GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+user)
-			d.config["database.user"], d.config["database.password"], d.config["database.ssl.mode"] = user, "a password of more than twenty bytes", mode
+			d.config["database.user"] = user
+			d.config["database.password"] = "a password of more than twenty bytes"
+			d.config["database.ssl.mode"] = mode
 			if problems := validate(d.Context(), d.env()); len(problems) > 0 {
 				d.Errorf("%s with TLS %s: %v", plugin, mode, problems)
 			}

@@ -181,7 +181,8 @@ func (b *builder) routing(r *connect.SinkRecord, source []byte) (string, error) 
 
 // encode returns the document, which is valid until the next call.
 func (b *builder) encode(r *connect.SinkRecord, t topicSettings) (_ []byte, err error) {
-	schema, value := r.ValueSchema, r.Value
+	schema := r.ValueSchema
+	value := r.Value
 	if !t.ignoreSchema {
 		m := mapper{compact: b.cfg.Bool("compact.map.entries")}
 		if value, err = m.value(schema, value, 0, false); err != nil {
@@ -202,7 +203,8 @@ func (b *builder) encode(r *connect.SinkRecord, t topicSettings) (_ []byte, err 
 
 // withTimestamp sets the field @timestamp of a JSON object.
 func (b *builder) withTimestamp(r *connect.SinkRecord, source []byte) ([]byte, error) {
-	out, best := append(make([]byte, 0, len(source)+40), '{'), len(b.timestampFrom)
+	out := append(make([]byte, 0, len(source)+40), '{')
+	best := len(b.timestampFrom)
 	var timestamp json.RawMessage
 	decoder := json.NewDecoder(bytes.NewReader(source))
 	for _, err := decoder.Token(); err == nil && decoder.More(); {
@@ -213,7 +215,8 @@ func (b *builder) withTimestamp(r *connect.SinkRecord, source []byte) ([]byte, e
 		}
 		name, _ := token.(string)
 		if i := slices.Index(b.timestampFrom, name); i >= 0 && i < best && string(value) != "null" {
-			best, timestamp = i, value
+			best = i
+			timestamp = value
 		}
 		if name != timestampField {
 			out = append(append(append(convert.AppendJSONString(out, name), ':'), value...), ',')

@@ -64,7 +64,9 @@ func (it item) outcome(a *action) outcome {
 // With external versions, a change is obsolete once a higher version is stored. Without them, all
 // later changes of the document are repeated after it.
 func outcomes(actions []*action, items []item) []outcome {
-	all, stored, blocked := make([]outcome, len(actions)), map[document]int64{}, map[document]bool{}
+	all := make([]outcome, len(actions))
+	stored := map[document]int64{}
+	blocked := map[document]bool{}
 	for i, a := range actions {
 		if all[i] = items[i].outcome(a); all[i] == written && a.version >= 0 {
 			stored[a.document] = max(stored[a.document], a.version)
@@ -107,8 +109,11 @@ func (s *sink) bulk(ctx context.Context, actions []*action) error {
 				if err := s.settle(ctx, actions[i], o, items[i].Error); err != nil {
 					return err
 				}
-			} else if remaining = append(remaining, actions[i]); reason == nil {
-				reason = fmt.Errorf("index %s: status %d: %w", actions[i].document.index, items[i].Status, items[i].Error)
+			} else {
+				remaining = append(remaining, actions[i])
+				if reason == nil {
+					reason = fmt.Errorf("index %s: status %d: %w", actions[i].document.index, items[i].Status, items[i].Error)
+				}
 			}
 		}
 		switch {
@@ -202,7 +207,8 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 	case s.onConflict == "report":
 		err = s.bad.Skip(ctx, a.record, reason, false)
 	default:
-		if s.conflicts.Add(1); s.onConflict == "warn" {
+		s.conflicts.Add(1)
+		if s.onConflict == "warn" {
 			s.env.Log.Warn("version conflict; keeping the stored document", "record", a.record.Origin.String(), "error", reason)
 		}
 	}

@@ -51,12 +51,15 @@ func (c *cluster) next() (i int) {
 
 // send returns the first response that is not a transient failure. r.URL is a path.
 func (c *cluster) send(ctx context.Context, r httpclient.Request) (*httpclient.Response, error) {
-	path, header, first := r.URL, r.Header, c.next()
+	path := r.URL
+	header := r.Header
+	first := c.next()
 	r.MaxResponse = maxResponseBytes
 	for attempt := 0; ; attempt++ {
 		i := (first + attempt) % len(c.nodes)
 		n := c.nodes[i]
-		r.URL, r.Header = n.url+path, maps.Clone(header)
+		r.URL = n.url + path
+		r.Header = maps.Clone(header)
 		if n.authorization != "" {
 			r.Header.Set("Authorization", n.authorization)
 		}

@@ -144,7 +144,8 @@ func structValue(v *connect.Struct, child converter) (any, error) {
 }
 
 func (m *mapper) mapValue(s *connect.Schema, v connect.Map, child converter) (any, error) {
-	members, entries := connect.Map{}, []any{}
+	members := connect.Map{}
+	entries := []any{}
 	for _, e := range v {
 		key, keyErr := child(s.Key, e.Key)
 		value, err := child(s.Value, e.Value)

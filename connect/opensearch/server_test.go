@@ -156,8 +156,10 @@ func overload(s server) {
 		var records []connect.Record
 		want := map[string]string{}
 		for i := range 3000 {
-			key, value := fmt.Sprint(i*7%401), fmt.Sprintf(`{"n":%d}`, i)
-			if want[key] = value; i%5 == 0 {
+			key := fmt.Sprint(i * 7 % 401)
+			value := fmt.Sprintf(`{"n":%d}`, i)
+			want[key] = value
+			if i%5 == 0 {
 				value = "null"
 				delete(want, key)
 			}
@@ -167,7 +169,8 @@ func overload(s server) {
 		sink.put(records...)
 		equal(s.T, s.documents(method), want)
 		retries := sink.host.Progress().Gauges["retries"]
-		if s.Logf("%s: %v retries", method, retries); retries == 0 {
+		s.Logf("%s: %v retries", method, retries)
+		if retries == 0 {
 			s.Error("the server rejected nothing")
 		}
 	}

@@ -57,8 +57,11 @@ func (s *sink) Close() error {
 }
 
 func (s *sink) report(activity string) {
-	p, conflicts := s.bad.Progress(), s.conflicts.Load()
-	p.Activity, p.Gauges["version_conflicts"], p.Gauges["retries"] = activity, float64(conflicts), float64(s.retries.Load())
+	p := s.bad.Progress()
+	conflicts := s.conflicts.Load()
+	p.Activity = activity
+	p.Gauges["version_conflicts"] = float64(conflicts)
+	p.Gauges["retries"] = float64(s.retries.Load())
 	if conflicts > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("%d records were not written because of version conflicts. That is expected when records "+
 			"are repeated after a restart; if the number keeps growing, the topic was recreated or repartitioned and needs a new index, "+
@@ -82,7 +85,9 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 				break
 			}
 			if a != nil {
-				a.position, size, actions = next, size+len(a.lines), append(actions, a)
+				a.position = next
+				size = size + len(a.lines)
+				actions = append(actions, a)
 			}
 		}
 		if err := s.write(ctx, actions); err != nil {
@@ -129,7 +134,8 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		}
 		t.created = true
 	}
-	if schema := r.ValueSchema; !t.mapped && !t.ignoreSchema && r.Value != nil && schema != nil && schema.Type == connect.TypeStruct {
+	schema := r.ValueSchema
+	if !t.mapped && !t.ignoreSchema && r.Value != nil && schema != nil && schema.Type == connect.TypeStruct {
 		if err := s.createMapping(ctx, t.index, schema); err != nil {
 			return nil, fmt.Errorf("cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true", t.index, err)
 		}
@@ -181,7 +187,9 @@ func (s *sink) write(ctx context.Context, actions []*action) error {
 
 // batchLength returns how many of the actions fit in one request, at least one.
 func (s *sink) batchLength(actions []*action) int {
-	n, size, limit := 1, len(actions[0].lines), min(len(actions), int(s.cfg.Int("batch.size")), maxBatchLength)
+	n := 1
+	size := len(actions[0].lines)
+	limit := min(len(actions), int(s.cfg.Int("batch.size")), maxBatchLength)
 	for ; n < limit && size+len(actions[n].lines) <= s.bulkBytes; n++ {
 		size += len(actions[n].lines)
 	}

@@ -17,7 +17,10 @@ import (
 	"ottla.dev/ottla/connect/convert"
 )
 
-const confluent, aiven = 0, 1
+const (
+	confluent = 0
+	aiven     = 1
+)
 
 // task is an open sink that numbers its records.
 type task struct {
@@ -38,7 +41,8 @@ func properties(url string, more ...string) map[string]string {
 
 func open(t *testing.T, class int, url string, more ...string) *task {
 	t.Helper()
-	c, props := Plugins().Connectors[class], properties(url, more...)
+	c := Plugins().Connectors[class]
+	props := properties(url, more...)
 	env := connecttest.Env(t, c.Config, props)
 	s := &task{T: t, host: env.Host.(*connecttest.Host), worker: connecttest.SinkTask{Tolerate: props["errors.tolerance"] == "all"}}
 	var err error
@@ -279,7 +283,8 @@ func TestValidation(t *testing.T) {
 	contains(t, validate(t, confluent, url, "topic.index.map", "a:b,a:c"), "invalid entry")
 	contains(t, validate(t, aiven, url, "data.stream.enabled", "true", "index.write.method", "upsert"), "append-only")
 	contains(t, validate(t, aiven, url, "behavior.on.version.conflict", "report"), "errors.deadletterqueue.topic.name")
-	if got := validate(t, aiven, "user:hunter2@search"); strings.Contains(got, "hunter2") || !strings.Contains(got, "invalid URL") {
+	got := validate(t, aiven, "user:hunter2@search")
+	if strings.Contains(got, "hunter2") || !strings.Contains(got, "invalid URL") {
 		t.Error(got)
 	}
 	props := properties(url, "aws.region", "r")
@@ -293,7 +298,8 @@ func typed(topic string) connect.Record {
 	text := of(connect.TypeString)
 	value := &connect.Struct{Schema: of(connect.TypeStruct)}
 	add := func(name string, s *connect.Schema, v any) {
-		value.Schema.Fields, value.Values = append(value.Schema.Fields, connect.Field{Name: name, Schema: s}), append(value.Values, v)
+		value.Schema.Fields = append(value.Schema.Fields, connect.Field{Name: name, Schema: s})
+		value.Values = append(value.Values, v)
 	}
 	add("i8", of(connect.TypeInt8), int8(1))
 	add("i16", &connect.Schema{Type: connect.TypeInt16, Optional: true, Default: int16(5)}, nil)

@@ -16,7 +16,10 @@ func TestLeftoversDoNotDropThePublication(t *testing.T) {
 }
 
 func TestNullsRemedy(t *testing.T) {
-	const json, avro = "value.converter.replace.null.with.default", "value.converter.ignore.default.for.nullables"
+	const (
+		json = "value.converter.replace.null.with.default"
+		avro = "value.converter.ignore.default.for.nullables"
+	)
 	for _, c := range []struct{ class, property, value, want string }{
 		{"", json, "false", "set value.converter and " + json},
 		{"JsonConverter", avro, "true", json + "=false"},
@@ -26,7 +29,8 @@ func TestNullsRemedy(t *testing.T) {
 		{"AvroConverter", avro, "true", ""},
 		{"StringConverter", json, "true", ""},
 	} {
-		if got := nullsRemedy(settingsWith(t, "value.converter", c.class, c.property, c.value).cfg); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		got := nullsRemedy(settingsWith(t, "value.converter", c.class, c.property, c.value).cfg)
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}
@@ -38,12 +42,15 @@ func keylessTables(d *database) {
 		"CREATE ROLE weak LOGIN REPLICATION PASSWORD 'weak'; GRANT SELECT ON orders, audit TO weak")
 	d.problem(true, `will reject UPDATE and DELETE on its tables without a replica identity; add a primary key, or run: ALTER TABLE "public"."audit"`)
 	d.config["table.include.list"] = "public.orders"
-	if p := d.problems(); len(p) == 0 || p[0].Warning || !strings.Contains(p[0].Message, "not captured (public.audit); set publication.autocreate.mode=filtered") {
+	p := d.problems()
+	if len(p) == 0 || p[0].Warning || !strings.Contains(p[0].Message, "not captured (public.audit); set publication.autocreate.mode=filtered") {
 		d.Fatalf("got the problems %+v", p)
 	}
 	d.fails(nil, "public.audit")
 
-	d.config["database.user"], d.config["database.password"], d.config["table.include.list"] = "weak", "weak", ""
+	d.config["database.user"] = "weak"
+	d.config["database.password"] = "weak"
+	d.config["table.include.list"] = ""
 	if p := d.problems(); len(p) == 0 || p[0].Warning || !strings.Contains(p[0].Message, "makes UPDATE and DELETE fail on public.audit") {
 		d.Fatalf("got the problems %+v", p)
 	}
@@ -53,14 +60,17 @@ func keylessTables(d *database) {
 	d.config["table.include.list"] = "public.orders,public.audit"
 	d.fix(d.problem(true, "lacks captured tables"))
 	d.exec("UPDATE audit SET n = 3")
-	d.config["table.include.list"], d.config["publication.autocreate.mode"] = "public.orders", "filtered"
+	d.config["table.include.list"] = "public.orders"
+	d.config["publication.autocreate.mode"] = "filtered"
 	d.problem(true, "removes public.audit from publication")
 }
 
 func nullDefaults(d *database) {
 	d.exec(`CREATE TABLE t (id serial PRIMARY KEY, at timestamptz DEFAULT now(), n int DEFAULT 7, required int NOT NULL DEFAULT 1, plain int, hidden int DEFAULT 1,
 		list int[] DEFAULT '{}'); CREATE TABLE other (id int PRIMARY KEY, n int DEFAULT 1)`)
-	d.config["table.include.list"], d.config["column.exclude.list"], d.config["value.converter"] = "public.t", "public.t.hidden", "JsonConverter"
+	d.config["table.include.list"] = "public.t"
+	d.config["column.exclude.list"] = "public.t.hidden"
+	d.config["value.converter"] = "JsonConverter"
 	const want = "in public.t.at, public.t.n; to keep NULL, set value.converter.replace.null.with.default=false"
 	d.problem(true, want)
 	s := d.start(nil)

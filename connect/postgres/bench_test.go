@@ -37,7 +37,9 @@ func (d *discard) Offset(_ context.Context, _ connect.SourcePartition, v any) (b
 }
 
 func (d *discard) Emit(_ context.Context, r *connect.SourceRecord) error {
-	if d.position, d.left = r.Position, d.left-1; d.left%20_000 == 0 {
+	d.position = r.Position
+	d.left = d.left - 1
+	if d.left%20_000 == 0 {
 		var stats runtime.MemStats
 		runtime.ReadMemStats(&stats)
 		d.heap = max(d.heap, stats.HeapInuse)
@@ -65,9 +67,11 @@ func BenchmarkCapture(b *testing.B) {
 				pg.Exec("postgres", "UPDATE t SET n = n + 1")
 			}
 			ctx, stop := context.WithCancel(b.Context())
-			worker.left, worker.stop = rows, stop
+			worker.left = rows
+			worker.stop = stop
 			start := cpu()
-			if err := run(ctx, env, worker); worker.left > 0 {
+			err := run(ctx, env, worker)
+			if worker.left > 0 {
 				b.Fatal(err)
 			}
 			b.ReportMetric(rows/(cpu()-start).Seconds(), phase+"-rows/cpu-s")
@@ -80,7 +84,8 @@ func BenchmarkCapture(b *testing.B) {
 // the process and so counts too.
 func BenchmarkWorker(b *testing.B) {
 	const rows = 50_000
-	pg, bootstrap := benchTable(b, rows), ottlatest.NewCluster(b).Bootstrap()[0]
+	pg := benchTable(b, rows)
+	bootstrap := ottlatest.NewCluster(b).Bootstrap()[0]
 	worker := workertest.Start(b, testbed.WorkerProperties(bootstrap, "connect"), Plugins())
 	cl := must(kgo.NewClient(kgo.SeedBrokers(bootstrap)))
 	defer cl.Close()

@@ -86,7 +86,8 @@ func (r relation) column(name string) int {
 // orderBy returns the quoted names of a sort key, and a text that changes with its names and types.
 func (r relation) orderBy(key []string) (columns []string, order string) {
 	for _, name := range key {
-		columns, order = append(columns, quote(name)), order+fmt.Sprintf("%s:%d,", name, r.columns[r.column(name)].typ)
+		columns = append(columns, quote(name))
+		order = order + fmt.Sprintf("%s:%d,", name, r.columns[r.column(name)].typ)
 	}
 	return columns, order
 }
@@ -94,12 +95,15 @@ func (r relation) orderBy(key []string) (columns []string, order string) {
 // with completes the stream's description of a table with the catalog's. The catalog may be newer,
 // or lack the table, so the stream's columns and types prevail.
 func (r relation) with(current relation) relation {
-	r.key, r.primary, r.streamed = current.key, current.primary, true
+	r.key = current.key
+	r.primary = current.primary
+	r.streamed = true
 	var identity []string
 	for i := range r.columns {
 		c := &r.columns[i]
 		if j := current.column(c.name); j >= 0 {
-			c.notNull, c.expression = current.columns[j].notNull, current.columns[j].expression
+			c.notNull = current.columns[j].notNull
+			c.expression = current.columns[j].expression
 		}
 		if c.inIdentity {
 			identity = append(identity, c.name)
@@ -219,7 +223,8 @@ func listTables(ctx context.Context, conn *pgx.Conn, s *settings) (tables []tabl
 	_, err = pgx.ForEachRow(rows, []any{
 		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified, &t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
 	}, func() error {
-		tables, t = append(tables, t), tableInfo{}
+		tables = append(tables, t)
+		t = tableInfo{}
 		return nil
 	})
 	rank := map[uint32]int{}

@@ -20,7 +20,8 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	if e.schema == nil || element.builtin && slices.Contains([]string{"money", "name", "interval", "bit", "varbit", "xml", "point", "box", "refcursor"}, element.name) {
 		return codec{}
 	}
-	items, delimiter := e.schema, byte(',')
+	items := e.schema
+	delimiter := byte(',')
 	if !element.enum {
 		items = items.AsOptional()
 	}
@@ -65,7 +66,9 @@ func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any
 			if end < 0 {
 				end = len(text)
 			}
-			if element, text = text[:end], text[end:]; string(element) == "NULL" {
+			element = text[:end]
+			text = text[end:]
+			if string(element) == "NULL" {
 				if !nullable {
 					return nil, errors.New("null elements are not supported in arrays of an enum")
 				}
@@ -95,7 +98,8 @@ func unquote(text []byte) (value, rest []byte) {
 }
 
 func (m typeMapper) hstore() codec {
-	schema, convert := cdc.Semantic(connect.TypeString, "data.Json"), hstoreJSON
+	schema := cdc.Semantic(connect.TypeString, "data.Json")
+	convert := hstoreJSON
 	if m.hstoreMap {
 		schema = &connect.Schema{Type: connect.TypeMap, Key: plain(connect.TypeString), Value: plain(connect.TypeString).AsOptional()}
 		convert = func(entries connect.Map) any { return entries }
@@ -114,7 +118,8 @@ func (m typeMapper) hstore() codec {
 				value, text = unquote(rest)
 				entry.Value = string(value)
 			}
-			entries, text = append(entries, entry), bytes.TrimPrefix(text, []byte(", "))
+			entries = append(entries, entry)
+			text = bytes.TrimPrefix(text, []byte(", "))
 		}
 		java.HashOrder(entries, java.DefaultCapacity, func(e connect.Entry) int32 {
 			key, _ := e.Key.(string)

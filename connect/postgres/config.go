@@ -187,7 +187,8 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	}
 	for _, name := range cfg.List("signal.data.collection") {
 		schema, table, _ := strings.Cut(strings.ReplaceAll(name, `"`, ""), ".")
-		if s.signalTables = append(s.signalTables, cdc.TableID{Namespace: schema, Name: table}); schema == "" || table == "" {
+		s.signalTables = append(s.signalTables, cdc.TableID{Namespace: schema, Name: table})
+		if schema == "" || table == "" {
 			problems = append(problems, connect.Problem{Property: "signal.data.collection", Message: fmt.Sprintf("invalid table %q: it must have the form SCHEMA.TABLE", name)})
 		}
 	}
@@ -210,7 +211,8 @@ func parseIdentities(entries []string) (rules []identityRule, err error) {
 		if i < 1 || rule.code == "" || (rule.code == "i") != (index != "") {
 			return nil, fmt.Errorf("invalid entry %q: it must be TABLE:DEFAULT, TABLE:FULL, TABLE:NOTHING or TABLE:INDEX NAME", entry)
 		}
-		if rule.index = strings.TrimSpace(index); index != "" {
+		rule.index = strings.TrimSpace(index)
+		if index != "" {
 			rule.clause = "USING INDEX " + quote(rule.index)
 		}
 		if rule.tables, err = cdc.ParsePatterns(entry[:i]); err != nil {

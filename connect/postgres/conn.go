@@ -42,8 +42,11 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 	cfg := env.Config
-	c.Host, c.Port = strings.Trim(cfg.String("database.hostname"), "[]"), uint16(cfg.Int("database.port"))
-	c.User, c.Password, c.Database = cfg.String("database.user"), cfg.String("database.password"), cfg.String("database.dbname")
+	c.Host = strings.Trim(cfg.String("database.hostname"), "[]")
+	c.Port = uint16(cfg.Int("database.port"))
+	c.User = cfg.String("database.user")
+	c.Password = cfg.String("database.password")
+	c.Database = cfg.String("database.dbname")
 	// The decoders rely on these formats, in the snapshot and in the stream.
 	c.RuntimeParams = map[string]string{
 		"application_name": "Ottla " + env.Connector, "client_encoding": "UTF8", "DateStyle": "ISO", "TimeZone": "UTC", "IntervalStyle": "postgres",
@@ -60,7 +63,8 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	case "prefer":
 		c.Fallbacks = []*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}
 	case "allow":
-		c.Fallbacks, c.TLSConfig = []*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, nil
+		c.Fallbacks = []*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}
+		c.TLSConfig = nil
 	}
 	return c, nil
 }
@@ -77,7 +81,10 @@ func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	roots, cert, key, mode := files[0], files[1], files[2], env.Config.String("database.sslmode")
+	roots := files[0]
+	cert := files[1]
+	key := files[2]
+	mode := env.Config.String("database.sslmode")
 	c := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, InsecureSkipVerify: mode != "verify-full"} //nolint:gosec // as sslmode says
 	if roots != nil {
 		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(roots) {
@@ -109,7 +116,8 @@ func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
 
 // limitSilence makes a connection fail if a read gets nothing for the time in a property.
 func limitSilence(c *pgconn.Config, cfg connect.Config, property string) {
-	dial, limit := c.DialFunc, cfg.Millis(property)
+	dial := c.DialFunc
+	limit := cfg.Millis(property)
 	if limit == 0 {
 		return
 	}

@@ -30,7 +30,8 @@ func TestCertificateChecks(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	root := filepath.Join(t.TempDir(), "root.pem")
-	if err := os.WriteFile(root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+	err := os.WriteFile(root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

@@ -26,7 +26,8 @@ type side struct {
 
 func TestSameAsDebezium(t *testing.T) {
 	pg := testbed.StartPostgres(t)
-	java, ours := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}, side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
+	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
+	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumPostgres).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	t.Run("records", func(t *testing.T) { compareRecords(t, pg, java, ours) })
@@ -126,7 +127,8 @@ func compareTopic(t *testing.T, topic string, want, got []*kgo.Record) {
 		t.Errorf("%s: Debezium wrote %d records, and Ottla %d", topic, len(want), len(got))
 	}
 	for i := range min(len(want), len(got)) {
-		a, b := corrected(topic, stable(want[i])), stable(got[i])
+		a := corrected(topic, stable(want[i]))
+		b := stable(got[i])
 		if a == b {
 			continue
 		}
@@ -154,7 +156,8 @@ func switchWorkers(t *testing.T, pg *testbed.Postgres, java, ours side) {
 		for turn, s := range order {
 			insert := func(op string) {
 				pg.Exec("moving", fmt.Sprintf("INSERT INTO t VALUES (%d), (%d)", last+1, last+2))
-				want[s.name], last = append(want[s.name], op+strconv.Itoa(last+1), op+strconv.Itoa(last+2)), last+2
+				want[s.name] = append(want[s.name], op+strconv.Itoa(last+1), op+strconv.Itoa(last+2))
+				last = last + 2
 			}
 			insert(map[bool]string{true: "r", false: "c"}[turn == 0]) // while no connector runs
 			path := "/connectors/" + prefix
@@ -165,7 +168,8 @@ func switchWorkers(t *testing.T, pg *testbed.Postgres, java, ours side) {
 				testbed.Eventually(t, "the offsets are set", func() error { return s.Try("PATCH", path+"/offsets", offsets, nil) })
 			}
 			testbed.Eventually(t, "the connector resumes", func() error { return s.Try("PUT", path+"/resume", nil, nil) })
-			if awaitStreaming(t, pg, prefix); turn > 0 { // the first hands over the offset of its snapshot
+			awaitStreaming(t, pg, prefix)
+			if turn > 0 { // the first hands over the offset of its snapshot
 				insert("c")
 			}
 			records := testbed.Consume(t, s.bootstrap, prefix+".public.t", len(want[s.name]))

@@ -123,7 +123,8 @@ func postGIS(name string) codec {
 			order = binary.BigEndian
 		}
 		values := make([]any, len(schema.Fields))
-		if values[0] = b; order.Uint32(b[1:])&wkbHasSRID != 0 {
+		values[0] = b
+		if order.Uint32(b[1:])&wkbHasSRID != 0 {
 			values[1] = int32(order.Uint32(b[5:]))
 		}
 		return values, nil

@@ -91,7 +91,8 @@ func (n *incremental) apply(rel relation, op cdc.Op, before, after *tuple) {
 		}
 		return indexKey(key)
 	}
-	oldKey, newKey := keyOf(before), keyOf(after)
+	oldKey := keyOf(before)
+	newKey := keyOf(after)
 	if oldKey == "" && newKey == "" {
 		n.chunk = nil // it is read again
 		return
@@ -102,7 +103,8 @@ func (n *incremental) apply(rel relation, op cdc.Op, before, after *tuple) {
 	// The row is kept, because the update's own record may lack large values.
 	if i, ok := n.chunk.index[newKey]; ok && n.chunk.rows[i].values != nil {
 		for j, a := range rel.columns {
-			if k := n.table.relation.column(a.name); k >= 0 && n.table.columns[k].decode != nil && !slices.Contains(after.unchanged, j) {
+			k := n.table.relation.column(a.name)
+			if k >= 0 && n.table.columns[k].decode != nil && !slices.Contains(after.unchanged, j) {
 				n.chunk.rows[i].values[k] = bytes.Clone(after.values[j])
 			}
 		}
@@ -131,10 +133,12 @@ func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) 
 
 // nextChunk reads a chunk, postpones that, or gives up the table.
 func (s *stream) nextChunk(ctx context.Context) error {
-	n, q := &s.incremental, s.position.requests
+	n := &s.incremental
+	q := s.position.requests
 	var failure error // of this table, on a connection that still works
 	err := s.with(ctx, func(conn *pgx.Conn) error {
-		n.chunk, failure = nil, nil
+		n.chunk = nil
+		failure = nil
 		if visible, err := n.awaitVisible(ctx, conn); err != nil || !visible {
 			return err
 		}
@@ -150,12 +154,16 @@ func (s *stream) nextChunk(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("incremental snapshot of %s: %w", q.Tables[0].id(), err)
 	case failure == nil && n.chunk == nil:
-		n.waiting, n.retryAt = ", waiting for a transaction that a synchronous standby has not confirmed", time.Now().Add(chunkRetry)
+		n.waiting = ", waiting for a transaction that a synchronous standby has not confirmed"
+		n.retryAt = time.Now().Add(chunkRetry)
 	case state == lockNotAvailable, strings.HasPrefix(state, "40"): // 40 is a conflict with another transaction
-		n.chunk, n.waiting, n.retryAt = nil, ", waiting for a lock on the table", time.Now().Add(chunkRetry)
+		n.chunk = nil
+		n.waiting = ", waiting for a lock on the table"
+		n.retryAt = time.Now().Add(chunkRetry)
 	case failure != nil:
 		s.warn(fmt.Sprintf("the incremental snapshot of %s ended early, and needs a new signal: %v", q.Tables[0].id(), failure))
-		n.chunk, s.position.requests = nil, q.next()
+		n.chunk = nil
+		s.position.requests = q.next()
 		s.advance(s.position)
 	}
 	if n.waiting != waited {
@@ -169,7 +177,8 @@ func (n *incremental) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 	for start := time.Now(); len(n.recent) > 0; {
 		var next int64
 		var running []int64
-		if err := conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(s), array(SELECT txid_snapshot_xip(s)) FROM txid_current_snapshot() s").Scan(&next, &running); err != nil {
+		err := conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(s), array(SELECT txid_snapshot_xip(s)) FROM txid_current_snapshot() s").Scan(&next, &running)
+		if err != nil {
 			return false, err
 		}
 		// The stream's IDs have 32 bits and wrap around, so one far ahead is an old one.
@@ -185,7 +194,8 @@ func (n *incremental) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 
 // readChunk starts a transaction and reads the rows after q.After.
 func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*chunk, error) {
-	r, c := q.Tables[0], &chunk{index: map[string]int{}}
+	r := q.Tables[0]
+	c := &chunk{index: map[string]int{}}
 	if !s.captures(r.id()) { // the request may be older than the configuration
 		return nil, errors.New("the table is no longer captured")
 	}
@@ -211,7 +221,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if err != nil {
 		return nil, err
 	}
-	if rel.id, c.key = r.id(), rel.key; !rel.primary {
+	rel.id = r.id()
+	c.key = rel.key
+	if !rel.primary {
 		if i := rel.column(r.Key); i < 0 || !rel.columns[i].notNull {
 			return nil, errors.New("it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key")
 		}
@@ -226,10 +238,14 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if q.Order != order {
 		// Without an end, new rows could keep the snapshot going for ever.
 		last := conn.PgConn().ExecParams(ctx, "SELECT "+strings.Join(key, ", ")+" FROM "+quoteTable(rel.id)+" ORDER BY "+strings.Join(key, " DESC, ")+" DESC LIMIT 1", nil, nil, nil, nil).Read()
-		if c.progress, c.final = q, true; last.Err != nil || len(last.Rows) == 0 {
+		c.progress = q
+		c.final = true
+		if last.Err != nil || len(last.Rows) == 0 {
 			return c, last.Err
 		}
-		q.Order, q.After, q.Last = order, nil, texts(last.Rows[0])
+		q.Order = order
+		q.After = nil
+		q.Last = texts(last.Rows[0])
 	}
 	c.progress = q
 	query, args := selectRows(s.incremental.table, key, rowRange{q.After, q.Last, r.Filter})
@@ -250,7 +266,9 @@ func (n *incremental) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query 
 	if n.limit > 0 {
 		size = min(size, n.limit)
 	}
-	rows, held, repeated := conn.PgConn().ExecParams(ctx, fmt.Sprint(query, " LIMIT ", size+1), args, nil, nil, nil), 0, false
+	rows := conn.PgConn().ExecParams(ctx, fmt.Sprint(query, " LIMIT ", size+1), args, nil, nil, nil)
+	held := 0
+	repeated := false
 	for c.final = true; rows.NextRow(); {
 		row := chunkRow{make([][]byte, len(n.table.columns)), texts(rows.Values()[len(n.table.columns):])}
 		if _, repeated = c.index[indexKey(row.key)]; repeated || len(c.rows) == size || held >= maxChunkBytes {
@@ -258,14 +276,17 @@ func (n *incremental) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query 
 			break
 		}
 		for i, value := range rows.Values() {
-			if held += len(value) + 32; i < len(row.values) {
+			held += len(value) + 32
+			if i < len(row.values) {
 				row.values[i] = bytes.Clone(value)
 			}
 		}
-		c.index[indexKey(row.key)], c.rows = len(c.rows), append(c.rows, row)
+		c.index[indexKey(row.key)] = len(c.rows)
+		c.rows = append(c.rows, row)
 	}
 	// The rest of a result that is too large is transferred in vain, so the next one is smaller.
-	if n.limit = 2 * size; held >= maxChunkBytes {
+	n.limit = 2 * size
+	if held >= maxChunkBytes {
 		n.limit = len(c.rows)
 	}
 	_, err := rows.Close()
@@ -276,21 +297,27 @@ func (n *incremental) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query 
 }
 
 func (s *stream) emitChunk(ctx context.Context) error {
-	c, t, source := s.incremental.chunk, s.incremental.table, s.newSourceBlock()
-	s.incremental.chunk, source.values[sourceSnapshot] = nil, "incremental"
+	c := s.incremental.chunk
+	t := s.incremental.table
+	source := s.newSourceBlock()
+	s.incremental.chunk = nil
+	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}
 	for i, row := range c.rows {
 		q := c.progress
-		q.After, q.Rows = row.key, q.Rows+int64(i)+1
-		if s.position.requests = &q; row.values == nil {
+		q.After = row.key
+		q.Rows = q.Rows + int64(i) + 1
+		s.position.requests = &q
+		if row.values == nil {
 			continue
 		}
 		var err error
 		if change.After, err = t.decode(&tuple{values: row.values}); err != nil {
 			err = s.reject(fmt.Sprintf("row %d of the incremental snapshot of %s", q.Rows, t.ID), err)
 		} else {
-			change.Table, change.Source = t.Table, source.at(t.namespace, t.name, s.lastCommit, s.position.lsn)
+			change.Table = t.Table
+			change.Source = source.at(t.namespace, t.name, s.lastCommit, s.position.lsn)
 			change.Source.Values[sourceLSN] = nil
 			err = s.emitter.Change(ctx, &change)
 		}
@@ -300,7 +327,8 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	}
 	if c.final {
 		s.env.Log.Info("incremental snapshot completed", "table", t.ID.String(), "rows", c.progress.Rows+int64(len(c.rows)))
-		s.position.requests, s.reported = c.progress.next(), time.Time{}
+		s.position.requests = c.progress.next()
+		s.reported = time.Time{}
 	}
 	s.advance(s.position)
 	return nil

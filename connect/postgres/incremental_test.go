@@ -75,7 +75,8 @@ func changesInChunk(d *database) {
 // The stream is behind, and its updates precede statements that replace rows without an update.
 func rewritesBeforeChunk(d *database) {
 	d.exec(signalTable, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)")
-	offsets, execute := d.stop(d.startWithSignals("10")), signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`)
+	offsets := d.stop(d.startWithSignals("10"))
+	execute := signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`)
 	d.exec(execute, "UPDATE t SET v = 1", "TRUNCATE t", "INSERT INTO t VALUES (1, 2)")
 	s := d.start(offsets)
 	d.expect(s, "t u [1, 1]", "t t", "t r [1, 2] incremental")
@@ -109,7 +110,8 @@ func excludedRequest(d *database) {
 
 func lockedChunk(d *database) {
 	d.exec(signalTable, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	s, conn := d.startWithSignals("10"), must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
+	s := d.startWithSignals("10")
+	conn := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
 	defer closeConn(d.Context(), conn)
 	must(conn.Exec(d.Context(), "BEGIN; LOCK t"))
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`))
@@ -130,7 +132,8 @@ func TestChunkIsReadAgainAfterUnknownKey(t *testing.T) {
 		table: &table{relation: rel, columns: make([]column, 2)},
 		chunk: &chunk{key: []string{"id"}, rows: []chunkRow{{values: [][]byte{[]byte("1"), []byte("a")}}}, index: map[string]int{indexKey([]string{"1"}): 0}},
 	}
-	if n.apply(rel, cdc.Update, nil, &tuple{values: [][]byte{[]byte("2"), []byte("a")}}); n.chunk != nil {
+	n.apply(rel, cdc.Update, nil, &tuple{values: [][]byte{[]byte("2"), []byte("a")}})
+	if n.chunk != nil {
 		t.Error("the chunk still has the row under its old key")
 	}
 }
@@ -145,7 +148,8 @@ func invisibleTransaction(d *database) {
 	const waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 	// commit returns when the statements are committed but invisible. Its result makes them visible.
 	commit := func(statements string) (release func()) {
-		conn, done := must(pgx.Connect(d.Context(), d.pg.URL(d.name))), make(chan struct{})
+		conn := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
+		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			_, _ = conn.Exec(d.Context(), "SET synchronous_commit = on;"+statements)
@@ -155,7 +159,8 @@ func invisibleTransaction(d *database) {
 		return func() { d.exec("SELECT pg_cancel_backend(pid) " + waiting); <-done }
 	}
 	d.exec("CHECKPOINT") // whose process activates the setting
-	execute, large := signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`), strings.Repeat("x", 3000)
+	execute := signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`)
+	large := strings.Repeat("x", 3000)
 
 	// It follows the signal, so it is applied to the chunk, which keeps the large value.
 	d.exec(execute)
@@ -179,7 +184,8 @@ func chunksUnderLoad(d *database) {
 	const rows = 300
 	d.exec(signalTable, fmt.Sprintf("CREATE TABLE t (id int PRIMARY KEY, v int, large text); INSERT INTO t SELECT i, 0, repeat('x', 100000 * (i / 200)) FROM generate_series(1, %d) i", rows))
 	s := d.startWithSignals("64")
-	writer, stopped := must(pgx.Connect(d.Context(), d.pg.URL(d.name))), make(chan struct{})
+	writer := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
+	stopped := make(chan struct{})
 	ctx, cancel := context.WithCancel(d.Context())
 	defer func() { cancel(); <-stopped; closeConn(ctx, writer) }()
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`))
@@ -192,8 +198,10 @@ func chunksUnderLoad(d *database) {
 	values := map[int32]int32{}
 	for read := int32(0); read < rows; {
 		envelope := s.Next().Value.(*connect.Struct)
-		row, isRead := envelope.Get("after").(*connect.Struct), envelope.Get("op") == "r"
-		id, v := row.Get("id").(int32), row.Get("v").(int32)
+		row := envelope.Get("after").(*connect.Struct)
+		isRead := envelope.Get("op") == "r"
+		id := row.Get("id").(int32)
+		v := row.Get("v").(int32)
 		if isRead {
 			read++
 		} else {

@@ -57,7 +57,9 @@ func partitions(d *database) {
 	d.config["table.include.list"] = "public.t,public.t_a"
 	d.problem(true, "lacks captured tables")
 	d.exec("ALTER PUBLICATION partitions ADD TABLE t_b1")
-	d.config["table.include.list"], d.config["publish.via.partition.root"] = "public.t", "true" // which does not change an existing publication
+	// which does not change an existing publication
+	d.config["table.include.list"] = "public.t"
+	d.config["publish.via.partition.root"] = "true"
 	d.fix(d.problem(false, "SET (publish_via_partition_root = true)"))
 	d.exec("ALTER PUBLICATION partitions SET (publish = 'insert')")
 	d.fix(d.problem(true, "does not send all operations"))
@@ -133,7 +135,8 @@ func (s silencer) Write(p []byte) (int, error) {
 // A proxy keeps accepting what the task sends, but no longer passes on the server's responses.
 func silentServer(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	listener, silent := must(net.Listen("tcp", "127.0.0.1:0")), new(atomic.Bool)
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	silent := new(atomic.Bool)
 	defer listener.Close()
 	go func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
@@ -148,7 +151,8 @@ func silentServer(d *database) {
 	}()
 	offsets := d.oneByOne(nil, "t r [1] last")
 	d.config["database.hostname"], d.config["database.port"], _ = net.SplitHostPort(listener.Addr().String())
-	d.config["replication.timeout.ms"], d.config["database.query.timeout.ms"] = "5000", "5000"
+	d.config["replication.timeout.ms"] = "5000"
+	d.config["database.query.timeout.ms"] = "5000"
 	s := d.start(offsets)
 	d.exec("INSERT INTO t VALUES (2)")
 	d.expect(s, "t c [2]")
@@ -192,6 +196,7 @@ func identityIndex(d *database) {
 	defer closeConn(d.Context(), reader)
 	must(reader.Exec(d.Context(), "BEGIN; SELECT FROM t"))
 	offsets = d.oneByOne(offsets, "t c [2]")
-	d.config["replica.identity.autoset.values"], d.config["snapshot.lock.timeout.ms"] = "public.t:INDEX b", "10"
+	d.config["replica.identity.autoset.values"] = "public.t:INDEX b"
+	d.config["snapshot.lock.timeout.ms"] = "10"
 	d.fails(offsets, "lock timeout")
 }

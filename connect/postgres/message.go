@@ -26,11 +26,13 @@ func newMessageTopic(s *settings, source *connect.Schema) messageTopic {
 // message emits a logical decoding message, which may be outside of any transaction.
 func (s *stream) message(ctx context.Context, r *reader, at lsn) error {
 	r.bytes(9) // whether it is transactional, and the LSN again
-	prefix, content := r.string(), r.bytes(int(r.uint32()))
+	prefix := r.string()
+	content := r.bytes(int(r.uint32()))
 	if s.finished = !s.inTransaction && s.until != 0 && at > s.until; s.finished || r.invalid {
 		return r.check()
 	}
-	m, wanted := &s.messageTopic, s.messages.Match(prefix)
+	m := &s.messageTopic
+	wanted := s.messages.Match(prefix)
 	var block any
 	if s.inTransaction {
 		if wanted && s.emitter.Transactions {
@@ -41,7 +43,8 @@ func (s *stream) message(ctx context.Context, r *reader, at lsn) error {
 		}
 		s.position = s.inside(s.kind, at, s.current.events)
 	} else {
-		s.lastCommit, s.position = at, s.position.boundary(at)
+		s.lastCommit = at
+		s.position = s.position.boundary(at)
 		s.source.setTransaction(0, s.position.micros)
 	}
 	if !wanted {

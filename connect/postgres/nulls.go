@@ -13,7 +13,10 @@ import (
 // nullsRemedy returns how to keep the value converter from writing a field's default in place of
 // null, or "" if it does not do that.
 func nullsRemedy(cfg connect.Config) string {
-	const jsonFix, registryFix = "value.converter.replace.null.with.default=false", "value.converter.ignore.default.for.nullables=true"
+	const (
+		jsonFix     = "value.converter.replace.null.with.default=false"
+		registryFix = "value.converter.ignore.default.for.nullables=true"
+	)
 	props := cfg.Original()
 	unless := func(fix string) string {
 		name, value, _ := strings.Cut(fix, "=")
@@ -33,10 +36,12 @@ func nullsRemedy(cfg connect.Config) string {
 
 // defaultedColumns returns the captured columns whose fields are optional and have a default.
 func (c *catalog) defaultedColumns(ctx context.Context, s *settings, tables []tableInfo) (names []string, err error) {
-	ids, oids := map[uint32]cdc.TableID{}, []uint32{}
+	ids := map[uint32]cdc.TableID{}
+	oids := []uint32{}
 	for _, t := range tables {
 		if s.captures(t.id) {
-			ids[t.oid], oids = t.id, append(oids, t.oid)
+			ids[t.oid] = t.id
+			oids = append(oids, t.oid)
 		}
 	}
 	type candidate struct {
@@ -64,7 +69,8 @@ func (c *catalog) defaultedColumns(ctx context.Context, s *settings, tables []ta
 				return nil, err
 			}
 		}
-		if field, _ := s.types.column(a.attribute, types[a.typ], false); field.Schema != nil && field.Schema.Default != nil && s.IncludesColumn(ids[a.table], a.name) {
+		field, _ := s.types.column(a.attribute, types[a.typ], false)
+		if field.Schema != nil && field.Schema.Default != nil && s.IncludesColumn(ids[a.table], a.name) {
 			names = append(names, ids[a.table].String()+"."+a.name)
 		}
 	}

@@ -81,12 +81,15 @@ func special(text []byte) string {
 
 func parseDecimal(text []byte) (connect.Decimal, error) {
 	digits, negative := bytes.CutPrefix(text, []byte("-"))
-	n, scale, small := int64(0), 0, len(digits) > 0 && len(digits) <= 18
+	n := int64(0)
+	scale := 0
+	small := len(digits) > 0 && len(digits) <= 18
 	for i := 0; small && i < len(digits); i++ {
 		if c := digits[i]; c == '.' && scale == 0 {
 			scale = len(digits) - i - 1
 		} else {
-			n, small = n*10+int64(c-'0'), c-'0' <= 9
+			n = n*10 + int64(c-'0')
+			small = c-'0' <= 9
 		}
 	}
 	if negative {

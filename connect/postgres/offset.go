@@ -96,7 +96,9 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		m["txId"] = o.xid
 	}
 	if o.kind != "" {
-		m["messageType"], m["lsn_proc"], m["lsn_commit"] = o.kind, uint64(o.lsn), uint64(o.commit)
+		m["messageType"] = o.kind
+		m["lsn_proc"] = uint64(o.lsn)
+		m["lsn_commit"] = uint64(o.commit)
 	}
 	if o.events > 0 {
 		m["lsn_events_processed"] = o.events
@@ -105,18 +107,24 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		m["ottla_partial"] = fmt.Sprintf(partialFormat, p.xid, uint64(p.lsn), p.events, p.step)
 	}
 	for _, c := range o.counts {
-		m["transaction_id"], m["transaction_data_collection_order_"+c.Table] = fmt.Sprint(o.xid), c.Events
+		m["transaction_id"] = fmt.Sprint(o.xid)
+		m["transaction_data_collection_order_"+c.Table] = c.Events
 	}
 	if o.snapshot != nil || o.snapshotCompleted {
-		m["snapshot"], m["last_snapshot_record"], m["snapshot_completed"] = "INITIAL", o.snapshotCompleted, o.snapshotCompleted
+		m["snapshot"] = "INITIAL"
+		m["last_snapshot_record"] = o.snapshotCompleted
+		m["snapshot_completed"] = o.snapshotCompleted
 	}
 	if p := o.snapshot; p != nil {
 		after, err := json.Marshal(o.after)
 		if err != nil {
 			return nil, err
 		}
-		m["ottla_snapshot_done"], m["ottla_snapshot_table"], m["ottla_snapshot_order"] = p.done, p.table, p.order
-		m["ottla_snapshot_after"], m["ottla_snapshot_rows"] = string(after), o.rows
+		m["ottla_snapshot_done"] = p.done
+		m["ottla_snapshot_table"] = p.table
+		m["ottla_snapshot_order"] = p.order
+		m["ottla_snapshot_after"] = string(after)
+		m["ottla_snapshot_rows"] = o.rows
 	}
 	if o.requests != nil {
 		text, err := json.Marshal(o.requests)
@@ -154,7 +162,8 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	*o = offset{lsn: lsn(cmp.Or(m.Processed, m.LSN, m.Commit)), events: m.Events, xid: m.XID, micros: m.Micros, incremental: m.Incremental != ""}
-	if o.commit = cmp.Or(lsn(m.Commit), o.lsn); o.lsn == 0 {
+	o.commit = cmp.Or(lsn(m.Commit), o.lsn)
+	if o.lsn == 0 {
 		return errors.New("missing member lsn")
 	}
 	if m.Processed != 0 {
@@ -162,23 +171,27 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 	}
 	// Old releases store no message type, and a message outside a transaction has no ID.
 	if m.Processed != 0 && (m.Kind == "" || m.XID == 0) {
-		if o.kind = kindCommit; m.Processed != m.Commit && m.XID != 0 {
+		o.kind = kindCommit
+		if m.Processed != m.Commit && m.XID != 0 {
 			o.kind = "UPDATE"
 		}
 	}
-	if p := &o.partial; m.Partial != "" {
+	p := &o.partial
+	if m.Partial != "" {
 		if _, err := fmt.Sscanf(m.Partial, partialFormat, &p.xid, (*uint64)(&p.lsn), &p.events, &p.step); err != nil {
 			return fmt.Errorf("invalid member ottla_partial: %w", err)
 		}
 	}
-	if err := json.Unmarshal([]byte(cmp.Or(m.Requests, "null")), &o.requests); err != nil || o.requests != nil && len(o.requests.Tables) == 0 {
+	err := json.Unmarshal([]byte(cmp.Or(m.Requests, "null")), &o.requests)
+	if err != nil || o.requests != nil && len(o.requests.Tables) == 0 {
 		return errors.New("invalid member ottla_incremental; remove it to cancel the incremental snapshots")
 	}
 	if m.Snapshot != true && m.Snapshot != "true" && m.Snapshot != "INITIAL" {
 		return nil
 	}
 	if o.snapshotCompleted = m.Last || m.Completed; !o.snapshotCompleted {
-		o.snapshot, o.rows = &snapshotProgress{m.Done, m.Table, m.Order}, m.Rows
+		o.snapshot = &snapshotProgress{m.Done, m.Table, m.Order}
+		o.rows = m.Rows
 		if err := json.Unmarshal([]byte(cmp.Or(m.After, "null")), &o.after); err != nil {
 			return fmt.Errorf("invalid member ottla_snapshot_after: %w", err)
 		}
@@ -192,7 +205,8 @@ func partitionOf(cfg connect.Config) connect.SourcePartition {
 
 func checkOffset(cfg connect.Config, partition, value []byte) error {
 	var members map[string]any
-	if err := json.Unmarshal(partition, &members); err != nil || connect.NewSourcePartition(members) != partitionOf(cfg) {
+	err := json.Unmarshal(partition, &members)
+	if err != nil || connect.NewSourcePartition(members) != partitionOf(cfg) {
 		return fmt.Errorf("invalid partition: it must be %s", partitionOf(cfg))
 	}
 	if len(value) == 0 || string(value) == "null" {

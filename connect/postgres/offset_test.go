@@ -42,7 +42,8 @@ func TestOffsetsOfDebezium(t *testing.T) {
 	if o := parseOffset(t, `{"lsn":9,"snapshot":true,"last_snapshot_record":false}`); o.snapshot == nil {
 		t.Error("the snapshot of an old release counts as complete")
 	}
-	if o := parseOffset(t, `{"lsn":9,"lsn_proc":9,"txId":3}`); o.commit != 9 || o.resume() != (mark{3, 9, 1, cdc.StepLast}) {
+	o := parseOffset(t, `{"lsn":9,"lsn_proc":9,"txId":3}`)
+	if o.commit != 9 || o.resume() != (mark{3, 9, 1, cdc.StepLast}) {
 		t.Errorf("an offset in the first transaction gives %+v", o)
 	}
 }
@@ -71,7 +72,8 @@ func TestCheckOffset(t *testing.T) {
 
 func TestNoGapIsSilent(t *testing.T) {
 	o := &offset{kind: kindCommit, lsn: 50, commit: 50}
-	if p, err := settingsWith(t).plan(o, slotState{exists: true, confirmed: 50, end: 99}); err != nil || p != (plan{resume: true}) {
+	p, err := settingsWith(t).plan(o, slotState{exists: true, confirmed: 50, end: 99})
+	if err != nil || p != (plan{resume: true}) {
 		t.Errorf("without a gap: got %+v, %v", p, err)
 	}
 	for _, slot := range []slotState{{end: 99}, {exists: true, invalid: true, end: 99}, {exists: true, confirmed: 51, end: 99}, {exists: true, confirmed: 10, end: 49}} {
@@ -80,7 +82,8 @@ func TestNoGapIsSilent(t *testing.T) {
 				t.Errorf("%s continues with %+v", mode, slot)
 			}
 		}
-		if p, err := settingsWith(t, "snapshot.mode", "when_needed").plan(o, slot); err != nil || !p.snapshot || p.resume || p.warning == "" {
+		p, err := settingsWith(t, "snapshot.mode", "when_needed").plan(o, slot)
+		if err != nil || !p.snapshot || p.resume || p.warning == "" {
 			t.Errorf("when_needed with %+v: got %+v, %v", slot, p, err)
 		}
 		if p, err := settingsWith(t, "offset.mismatch.strategy", "trust_slot").plan(o, slot); err != nil || p.snapshot || p.warning == "" {

@@ -150,7 +150,8 @@ func changesInSnapshot(d *database) {
 }
 
 func stopInTransaction(d *database) {
-	d.config["provide.transaction.metadata"], d.config["skipped.operations"] = "true", "none"
+	d.config["provide.transaction.metadata"] = "true"
+	d.config["skipped.operations"] = "none"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY); INSERT INTO t VALUES (0)")
 	offsets := d.oneByOne(nil, "t r [0] last")
 	// The transaction that starts first commits last, and COPY gives its rows one LSN.
@@ -167,7 +168,8 @@ func stopInTransaction(d *database) {
 	}
 	d.config["lsn.flush.mode"] = "manual" // so that the slot can be read twice
 	d.oneByOne(offsets, want...)
-	d.config["provide.transaction.metadata"], d.config["lsn.flush.mode"] = "false", "connector"
+	d.config["provide.transaction.metadata"] = "false"
+	d.config["lsn.flush.mode"] = "connector"
 	want = slices.DeleteFunc(want, func(w string) bool { return w[0] == 'B' || w[0] == 'E' })
 	for i := range want {
 		want[i], _, _ = strings.Cut(want[i], " #")
@@ -237,7 +239,8 @@ func gaps(d *database) {
 func validation(d *database) {
 	d.exec(`CREATE ROLE "the app" LOGIN PASSWORD 'right'; CREATE SCHEMA s; CREATE TABLE s."T" (n int); INSERT INTO s."T" VALUES (1); CREATE UNLOGGED TABLE u (id int PRIMARY KEY)`,
 		"SELECT pg_create_logical_replication_slot('validation', 'test_decoding')")
-	d.config["database.user"], d.config["database.password"] = "the app", "hunter2"
+	d.config["database.user"] = "the app"
+	d.config["database.password"] = "hunter2"
 	check := func() []connect.Problem { return validate(d.Context(), connecttest.Env(d, properties(), d.config)) }
 	if p := check(); len(p) != 1 || p[0].Property != "database.password" || strings.Contains(p[0].Message, "hunter2") ||
 		strings.ContainsAny(p[0].Message, "\t\n") || strings.Contains(p[0].Message, "tls") || !strings.Contains(p[0].Message, "password authentication failed") {

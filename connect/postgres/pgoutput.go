@@ -27,7 +27,8 @@ func (r *reader) check() error {
 
 func (r *reader) bytes(n int) []byte {
 	if n < 0 || n > len(r.data) {
-		r.invalid, r.data = true, nil
+		r.invalid = true
+		r.data = nil
 		return make([]byte, 8)
 	}
 	b := r.data[:n:n]
@@ -55,7 +56,8 @@ type tuple struct {
 
 // tuple reads a row of n columns into t.
 func (r *reader) tuple(t *tuple, n int) {
-	t.values, t.unchanged = t.values[:0], t.unchanged[:0]
+	t.values = t.values[:0]
+	t.unchanged = t.unchanged[:0]
 	r.invalid = r.uint16() != n || r.invalid
 	for i := range n {
 		var value []byte

@@ -37,8 +37,10 @@ func newPublication(tables []tableInfo, member func(tableInfo) bool, viaRoot boo
 // ancestors returns a table's ancestors, the nearest first.
 func (p *publication) ancestors(t tableInfo) (list []tableInfo) {
 	for queue := slices.Clone(t.parents); len(queue) > 0; queue = queue[1:] {
-		if parent, ok := p.tables[queue[0]]; ok && !slices.ContainsFunc(list, func(a tableInfo) bool { return a.oid == parent.oid }) {
-			list, queue = append(list, parent), append(queue, parent.parents...)
+		parent, ok := p.tables[queue[0]]
+		if ok && !slices.ContainsFunc(list, func(a tableInfo) bool { return a.oid == parent.oid }) {
+			list = append(list, parent)
+			queue = append(queue, parent.parents...)
 		}
 	}
 	return list
@@ -46,10 +48,12 @@ func (p *publication) ancestors(t tableInfo) (list []tableInfo) {
 
 // sentAs returns the table that the stream names in the changes of t, if it has them.
 func (p *publication) sentAs(t tableInfo) (name tableInfo, sent bool) {
-	name, sent = t, p.member(t)
+	name = t
+	sent = p.member(t)
 	for _, ancestor := range p.ancestors(t) {
 		if t.partition && p.member(ancestor) {
-			if sent = true; p.viaRoot {
+			sent = true
+			if p.viaRoot {
 				name = ancestor
 			}
 		}
@@ -144,7 +148,8 @@ func (r *review) familyFix(p *publication, t, sentAs tableInfo) string {
 // Validation cannot know the partitions that are created later.
 func (s *stream) checkDropped(ctx context.Context, oid uint32) error {
 	id, unchecked := s.unchecked[oid]
-	if delete(s.unchecked, oid); !unchecked || s.Tables.Exclude.Match(id.String()) {
+	delete(s.unchecked, oid)
+	if !unchecked || s.Tables.Exclude.Match(id.String()) {
 		return nil
 	}
 	return s.with(ctx, func(conn *pgx.Conn) error {

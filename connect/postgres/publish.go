@@ -7,12 +7,14 @@ import (
 
 // publish plans the publication, and returns it as it will be.
 func (r *review) publish() *publication {
-	srv, name := &r.server, quote(r.publication)
+	srv := &r.server
+	name := quote(r.publication)
 	var names []string
 	var oids []uint32
 	for _, t := range srv.tables {
 		if r.wanted(t) {
-			names, oids = append(names, quoteTable(t.id)), append(oids, t.oid)
+			names = append(names, quoteTable(t.id))
+			oids = append(oids, t.oid)
 		}
 	}
 	r.perTable(true, "table.include.list", "changes of unlogged tables cannot be captured; exclude them, or run", func(t tableInfo) string {
@@ -28,7 +30,8 @@ func (r *review) publish() *publication {
 	if !slices.Equal(slices.Sorted(slices.Values(oids)), slices.Sorted(slices.Values(srv.listed))) {
 		r.setup = append(r.setup, "ALTER PUBLICATION "+name+" SET TABLE "+list+";")
 	}
-	if removed := r.tableNames(func(t tableInfo) bool { return !r.wanted(t) && slices.Contains(srv.listed, t.oid) }); removed != "" {
+	removed := r.tableNames(func(t tableInfo) bool { return !r.wanted(t) && slices.Contains(srv.listed, t.oid) })
+	if removed != "" {
 		r.warn("publication.name", "with publication.autocreate.mode=filtered, a start removes %s from publication %s, so a connector that shares it would miss their changes; "+
 			"give each connector its own publication.name", removed, name)
 	}
@@ -53,18 +56,24 @@ func (r *review) wanted(t tableInfo) bool { return r.captures(t.id) && !t.unlogg
 
 // createPublication plans a missing publication. list has the wanted tables.
 func (r *review) createPublication(list string) *publication {
-	srv, name, mode, viaRoot := &r.server, quote(r.publication), r.cfg.String("publication.autocreate.mode"), r.cfg.Bool("publish.via.partition.root")
+	srv := &r.server
+	name := quote(r.publication)
+	mode := r.cfg.String("publication.autocreate.mode")
+	viaRoot := r.cfg.Bool("publish.via.partition.root")
 	allowed := srv.creates && (mode != "all_tables" || srv.superuser)
 	manual := mode == "disabled" || srv.standby || !allowed
 	filtered := slices.ContainsFunc([]string{"table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"},
 		func(property string) bool { return r.cfg.String(property) != "" })
 	all := mode == "all_tables" && (!manual || !filtered)
 
-	create, member := "CREATE PUBLICATION "+name+when(list != "", " FOR TABLE "+list), r.wanted
+	create := "CREATE PUBLICATION " + name + when(list != "", " FOR TABLE "+list)
+	member := r.wanted
 	if all {
-		create, member = "CREATE PUBLICATION "+name+" FOR ALL TABLES", func(t tableInfo) bool { return !t.unlogged }
+		create = "CREATE PUBLICATION " + name + " FOR ALL TABLES"
+		member = func(t tableInfo) bool { return !t.unlogged }
 	} else if mode == "no_tables" {
-		create, member = "CREATE PUBLICATION "+name, func(tableInfo) bool { return false }
+		create = "CREATE PUBLICATION " + name
+		member = func(tableInfo) bool { return false }
 	}
 	create += when(viaRoot, " WITH (publish_via_partition_root = true)") + ";"
 	p := newPublication(srv.tables, member, viaRoot)
@@ -115,7 +124,8 @@ func fullIdentitySQL(t tableInfo) string {
 func (r *review) identity(p *publication) {
 	var first []string // before the tables are published
 	for _, t := range r.server.tables {
-		if rule, set := r.identityRule(t); set && (rule.code != t.identity || rule.code == "i" && rule.index != t.index) {
+		rule, set := r.identityRule(t)
+		if set && (rule.code != t.identity || rule.code == "i" && rule.index != t.index) {
 			first = append(first, "ALTER TABLE "+quoteTable(t.id)+" REPLICA IDENTITY "+rule.clause+";")
 		}
 	}

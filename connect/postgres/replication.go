@@ -67,13 +67,15 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	if name, value, ok := strings.Cut(t.cfg.String("slot.stream.params"), "="); ok {
 		args = append(args, name+" "+literal(value))
 	}
-	start, timeoutSeconds := time.Now(), float64(t.cfg.Int("slot.max.retries"))*t.cfg.Millis("slot.retry.delay.ms").Seconds()
+	start := time.Now()
+	timeoutSeconds := float64(t.cfg.Int("slot.max.retries")) * t.cfg.Millis("slot.retry.delay.ms").Seconds()
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		conn, err := openReplication(ctx, t.env, replicationTimeout)
 		if err != nil {
 			return nil, err
 		}
-		if err = pglogrepl.StartReplication(ctx, conn, quote(t.slot), t.position.commit, pglogrepl.StartReplicationOptions{PluginArgs: args}); err == nil {
+		err = pglogrepl.StartReplication(ctx, conn, quote(t.slot), t.position.commit, pglogrepl.StartReplicationOptions{PluginArgs: args})
+		if err == nil {
 			return conn, nil
 		}
 		closeConn(ctx, conn)

@@ -91,14 +91,16 @@ func (q requests) execute(data signalData, captured []cdc.TableID) (_ *requests,
 			filters[id] = c.Filter
 		}
 	}
-	tables, waiting := slices.Clone(q.Tables), min(1, len(q.Tables))
+	tables := slices.Clone(q.Tables)
+	waiting := min(1, len(q.Tables))
 	for _, entry := range data.Collections {
 		ids := selected(captured, matcher("", entry))
 		if len(ids) == 0 {
 			unmatched = append(unmatched, entry)
 		}
 		for _, id := range ids {
-			if r := (request{id.Namespace, id.Name, cmp.Or(filters[id], data.Condition), data.Key}); !slices.Contains(tables[waiting:], r) {
+			r := (request{id.Namespace, id.Name, cmp.Or(filters[id], data.Condition), data.Key})
+			if !slices.Contains(tables[waiting:], r) {
 				tables = append(tables, r)
 			}
 		}
@@ -133,7 +135,8 @@ func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) er
 		s.warn(fmt.Sprintf("signals are ignored, because %s has %d columns; it must have id, type and data", table, len(row)))
 		return nil
 	}
-	id, kind := string(row[0]), string(row[1])
+	id := string(row[0])
+	kind := string(row[1])
 	ignore := func(cause error) error {
 		s.warn(fmt.Sprintf("signal %.100q is ignored: %v", id, cause))
 		return nil
@@ -155,7 +158,8 @@ func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) er
 		if err != nil {
 			return ignore(err)
 		}
-		if s.position.requests = next; unmatched != nil {
+		s.position.requests = next
+		if unmatched != nil {
 			s.warn(fmt.Sprintf("signal %.100q names tables that are not captured: %.500s; add them to table.include.list, and send it again", id, strings.Join(unmatched, ", ")))
 		}
 	case "stop-snapshot":
@@ -169,7 +173,9 @@ func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) er
 		return ignore(fmt.Errorf("the type %.50q is not supported", kind))
 	}
 	// The signal's offset has its effect, so that a restart neither loses nor repeats it.
-	s.position, s.incremental.chunk, s.reported = s.inside(s.kind, s.current.lsn, s.current.events), nil, time.Time{}
+	s.position = s.inside(s.kind, s.current.lsn, s.current.events)
+	s.incremental.chunk = nil
+	s.reported = time.Time{}
 	return nil
 }
 

@@ -119,7 +119,8 @@ func (t *task) createSlot(ctx context.Context, temporary bool) (s createdSlot, e
 	s.name = t.slot
 	options := "LOGICAL pgoutput EXPORT_SNAPSHOT"
 	if temporary {
-		s.name, options = "ottla_snapshot_"+strings.ToLower(rand.Text()), "TEMPORARY "+options
+		s.name = "ottla_snapshot_" + strings.ToLower(rand.Text())
+		options = "TEMPORARY " + options
 	} else if t.cfg.Bool("slot.failover") && t.version >= 170000 && !t.standby {
 		options = "LOGICAL pgoutput (SNAPSHOT 'export', FAILOVER true)"
 	}

@@ -47,7 +47,8 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 		return err
 	}
 	s := &snapshot{task: t, source: t.newSourceBlock()}
-	s.change.Op, s.change.Position = cdc.Read, func(cdc.Step) connect.Position { return t.at(t.position) }
+	s.change.Op = cdc.Read
+	s.change.Position = func(cdc.Step) connect.Position { return t.at(t.position) }
 	if s.conn, err = open(ctx, t.env); err != nil {
 		return err
 	}
@@ -57,7 +58,8 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 		return err
 	}
 	if t.position.snapshot == nil {
-		t.position.snapshot, t.position.snapshotCompleted = &snapshotProgress{}, false
+		t.position.snapshot = &snapshotProgress{}
+		t.position.snapshotCompleted = false
 	}
 	tables, err := s.remaining(ctx)
 	if err != nil {
@@ -70,7 +72,10 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	}
 	// The position is stored before any row, so that a restart streams the deletion of a row that
 	// this run has written.
-	start.snapshot, start.after, start.rows, start.requests = t.position.snapshot, t.position.after, t.position.rows, t.position.requests
+	start.snapshot = t.position.snapshot
+	start.after = t.position.after
+	start.rows = t.position.rows
+	start.requests = t.position.requests
 	t.advance(start)
 	if err := t.worker.Commit(ctx); err != nil {
 		return err
@@ -97,7 +102,9 @@ func withTable(done string, oid uint32) string {
 }
 
 func (o offset) completed() offset {
-	o.snapshot, o.after, o.snapshotCompleted = nil, nil, true
+	o.snapshot = nil
+	o.after = nil
+	o.snapshotCompleted = true
 	return o
 }
 
@@ -117,7 +124,8 @@ func (s *snapshot) begin(ctx context.Context, createSlot bool) (o offset, err er
 		statements += "SET TRANSACTION SNAPSHOT " + literal(slot.snapshot) + ";"
 	}
 	// With these settings, a scan returns a table in the order of ctid.
-	if _, err = s.conn.Exec(ctx, statements+"SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0"); err == nil {
+	_, err = s.conn.Exec(ctx, statements+"SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0")
+	if err == nil {
 		// Not txid_current: a transaction with an ID would block the creation of other slots.
 		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").Scan(&o.xid, &o.lsn)
 	}
@@ -127,7 +135,8 @@ func (s *snapshot) begin(ctx context.Context, createSlot bool) (o offset, err er
 	if !s.streams() {
 		o.commit = o.lsn
 	}
-	o.lsn, o.micros = o.commit, time.Now().UnixMicro()
+	o.lsn = o.commit
+	o.micros = time.Now().UnixMicro()
 	return o, nil
 }
 
@@ -137,7 +146,8 @@ func (s *snapshot) remaining(ctx context.Context) (tables []tableInfo, err error
 	if err != nil {
 		return nil, err
 	}
-	progress, done := s.position.snapshot, map[string]bool{}
+	progress := s.position.snapshot
+	done := map[string]bool{}
 	for oid := range strings.SplitAfterSeq(progress.done, ",") {
 		done[oid] = true
 	}
@@ -145,7 +155,8 @@ func (s *snapshot) remaining(ctx context.Context) (tables []tableInfo, err error
 		if !s.inSnapshot(t.id) {
 			continue
 		}
-		if s.total += t.rows; t.oid == progress.table {
+		s.total += t.rows
+		if t.oid == progress.table {
 			tables = slices.Insert(tables, 0, t)
 		} else if !done[withTable("", t.oid)] {
 			tables = append(tables, t)
@@ -187,7 +198,8 @@ func sortKey(info tableInfo, rel relation, file uint32, movesStreamed bool) (col
 	case rel.primary:
 		return rel.orderBy(rel.key)
 	case !info.partitioned && movesStreamed:
-		columns, order = []string{"ctid"}, fmt.Sprint("ctid:", file)
+		columns = []string{"ctid"}
+		order = fmt.Sprint("ctid:", file)
 	}
 	return columns, order
 }
@@ -214,7 +226,8 @@ type rowRange struct {
 func selectRows(t *table, key []string, rows rowRange) (query string, args [][]byte) {
 	var list, conditions []string
 	for i, c := range t.columns {
-		if list = append(list, "NULL"); c.decode != nil {
+		list = append(list, "NULL")
+		if c.decode != nil {
 			list[i] = quote(t.relation.columns[i].name)
 		}
 	}
@@ -260,7 +273,8 @@ func (s *snapshot) read(ctx context.Context, info tableInfo, done string, start 
 	if err != nil {
 		return err
 	}
-	progress, query := &snapshotProgress{done: done, table: info.oid}, s.SelectOverride(info.id)
+	progress := &snapshotProgress{done: done, table: info.oid}
+	query := s.SelectOverride(info.id)
 	var key []string
 	var args [][]byte
 	custom := query != ""
@@ -272,7 +286,8 @@ func (s *snapshot) read(ctx context.Context, info tableInfo, done string, start 
 				return err
 			}
 		}
-		if key, progress.order = sortKey(info, rel, file, movesStreamed); *progress == *start.snapshot && len(start.after) == len(key) {
+		key, progress.order = sortKey(info, rel, file, movesStreamed)
+		if *progress == *start.snapshot && len(start.after) == len(key) {
 			after = start.after
 		}
 		query, args = selectRows(t, key, rowRange{after: after})
@@ -282,7 +297,8 @@ func (s *snapshot) read(ctx context.Context, info tableInfo, done string, start 
 	rows := s.conn.PgConn().ExecParams(ctx, query, args, nil, nil, nil)
 	var text tuple
 	for n, first := 1, args == nil; rows.NextRow(); n++ {
-		if text.values = rows.Values(); custom {
+		text.values = rows.Values()
+		if custom {
 			text.values = byName(rel, rows)
 		}
 		row := heldRow{table: t, progress: progress, firstInTable: first, key: make([]string, len(key))}
@@ -293,7 +309,8 @@ func (s *snapshot) read(ctx context.Context, info tableInfo, done string, start 
 			err = s.reject(fmt.Sprintf("row %d of the snapshot of %s", n, info.id), err)
 		} else {
 			err = s.release(ctx, s.held.table != t, false)
-			s.held, first = row, false
+			s.held = row
+			first = false
 		}
 		if err != nil {
 			return err
@@ -319,19 +336,25 @@ func byName(rel relation, rows *pgconn.ResultReader) [][]byte {
 
 // release emits the held row, if there is one.
 func (s *snapshot) release(ctx context.Context, lastInTable, last bool) error {
-	row, o := &s.held, &s.position
+	row := &s.held
+	o := &s.position
 	if row.table == nil {
 		return nil
 	}
 	s.source.values[sourceSnapshot] = cdc.SnapshotMark(o.rows == 0, row.firstInTable, lastInTable, last)
 	o.rows++
-	switch o.snapshot, o.after = row.progress, row.key; {
+	o.snapshot = row.progress
+	o.after = row.key
+	switch {
 	case last:
 		*o = o.completed()
 	case lastInTable:
-		o.snapshot, o.after = &snapshotProgress{done: withTable(row.progress.done, row.progress.table)}, nil
+		o.snapshot = &snapshotProgress{done: withTable(row.progress.done, row.progress.table)}
+		o.after = nil
 	}
-	s.change.Table, s.change.After, s.change.Source = row.table.Table, row.values, s.source.at(row.table.namespace, row.table.name, 0, o.lsn)
+	s.change.Table = row.table.Table
+	s.change.After = row.values
+	s.change.Source = s.source.at(row.table.namespace, row.table.name, 0, o.lsn)
 	return s.emitter.Change(ctx, &s.change)
 }
 

@@ -44,14 +44,20 @@ func (t *task) newSourceBlock() sourceBlock {
 // setTransaction starts a transaction. xid is 0 for a message outside of one.
 func (b *sourceBlock) setTransaction(xid, micros int64) {
 	v := &b.values
-	v[sourceMillis], v[sourceMicros], v[sourceNanos], v[sourceXID], v[sourceOrigin], v[sourceOriginLSN] = micros/1000, micros, micros*1000, nil, nil, nil
+	v[sourceMillis] = micros / 1000
+	v[sourceMicros] = micros
+	v[sourceNanos] = micros * 1000
+	v[sourceXID] = nil
+	v[sourceOrigin] = nil
+	v[sourceOriginLSN] = nil
 	if xid != 0 {
 		v[sourceXID] = xid
 	}
 }
 
 func (b *sourceBlock) setOrigin(at lsn, name string) {
-	b.values[sourceOrigin], b.values[sourceOriginLSN] = name, int64(at)
+	b.values[sourceOrigin] = name
+	b.values[sourceOriginLSN] = int64(at)
 }
 
 // at returns the source block of a change. lastCommit is 0 if none has been seen.
@@ -68,7 +74,10 @@ func (b *sourceBlock) at(namespace, table any, lastCommit, at lsn) *connect.Stru
 		connect.Struct
 		values [sourceFields]any
 	}{values: b.values}
-	s.values[sourceNamespace], s.values[sourceTable], s.values[sourceSequence], s.values[sourceLSN] = namespace, table, string(sequence), int64(at)
+	s.values[sourceNamespace] = namespace
+	s.values[sourceTable] = table
+	s.values[sourceSequence] = string(sequence)
+	s.values[sourceLSN] = int64(at)
 	s.Struct = connect.Struct{Schema: b.schema, Values: s.values[:]}
 	return &s.Struct
 }

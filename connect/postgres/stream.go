@@ -43,7 +43,8 @@ type stream struct {
 
 func newStream(t *task, until lsn) *stream {
 	s := &stream{task: t, until: until, tables: map[uint32]*table{}, unchecked: map[uint32]cdc.TableID{}, resume: t.position.resume(), source: t.newSourceBlock()}
-	s.resuming, s.change.Position = s.resume.xid != 0, s.positionAfter
+	s.resuming = s.resume.xid != 0
+	s.change.Position = s.positionAfter
 	if t.position.kind != "" && t.position.xid != 0 {
 		s.incremental.remember(t.position.xid)
 	}
@@ -53,7 +54,8 @@ func newStream(t *task, until lsn) *stream {
 // receive processes a message of the replication protocol.
 func (s *stream) receive(ctx context.Context, data []byte) error {
 	r := &reader{data: data}
-	kind, at := r.byte(), r.lsn()
+	kind := r.byte()
+	at := r.lsn()
 	if kind == 'k' && !r.invalid {
 		return s.keepalive(ctx, at)
 	}
@@ -125,7 +127,8 @@ func (s *stream) report(ctx context.Context) error {
 	s.reviewAgain(ctx)
 	s.gauges = slot.gauges()
 	s.gauges["lag_seconds"] = s.lag.Seconds()
-	if s.reported = time.Now(); !s.inTransaction {
+	s.reported = time.Now()
+	if !s.inTransaction {
 		s.lag = 0
 	}
 	if s.until != 0 {
@@ -137,7 +140,9 @@ func (s *stream) report(ctx context.Context) error {
 }
 
 func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
-	commit, micros, xid := r.lsn(), r.micros(), int64(r.uint32())
+	commit := r.lsn()
+	micros := r.micros()
+	xid := int64(r.uint32())
 	if s.finished = s.until != 0 && commit >= s.until; s.finished || r.invalid {
 		return r.check()
 	}
@@ -145,7 +150,9 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 		return err
 	}
 	s.incremental.remember(xid)
-	s.inTransaction, s.current, s.micros = true, mark{xid: xid}, micros
+	s.inTransaction = true
+	s.current = mark{xid: xid}
+	s.micros = micros
 	s.lag = max(0, time.Since(time.UnixMicro(micros)))
 	s.source.setTransaction(xid, micros)
 	if !s.emitter.Transactions {
@@ -164,9 +171,12 @@ func (s *stream) commit(ctx context.Context, r *reader) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	s.inTransaction, s.resuming, s.lastCommit = false, false, end
+	s.inTransaction = false
+	s.resuming = false
+	s.lastCommit = end
 	next := s.position.boundary(end)
-	next.xid, next.micros = s.current.xid, s.micros
+	next.xid = s.current.xid
+	next.micros = s.micros
 	if !s.emitter.Transactions {
 		s.advance(next)
 		return nil
@@ -182,7 +192,11 @@ func (s *stream) transactionID(at lsn) string {
 // inside returns the offset after a message of the current transaction.
 func (s *stream) inside(kind string, at lsn, events int64) offset {
 	o := s.position.boundary(s.position.commit)
-	o.kind, o.lsn, o.events, o.xid, o.micros = kind, at, events, s.current.xid, s.micros
+	o.kind = kind
+	o.lsn = at
+	o.events = events
+	o.xid = s.current.xid
+	o.micros = s.micros
 	return o
 }
 
@@ -204,7 +218,8 @@ func (s *stream) positionAfter(step cdc.Step) connect.Position {
 // next makes a change the current one, and returns its last step that is already written.
 func (s *stream) next(kind string, at lsn) cdc.Step {
 	if s.current.lsn != at {
-		s.current.lsn, s.current.events = at, 0
+		s.current.lsn = at
+		s.current.events = 0
 	}
 	s.current.events++
 	s.kind = kind
@@ -214,7 +229,9 @@ func (s *stream) next(kind string, at lsn) cdc.Step {
 // emit emits the records of the current change.
 func (s *stream) emit(ctx context.Context, t *table, done cdc.Step) error {
 	c := &s.change
-	c.Table, c.Done, c.Source = t.Table, done, s.source.at(t.namespace, t.name, s.lastCommit, s.current.lsn)
+	c.Table = t.Table
+	c.Done = done
+	c.Source = s.source.at(t.namespace, t.name, s.lastCommit, s.current.lsn)
 	if s.emitter.Transactions {
 		c.TransactionID = s.transactionID(s.current.lsn)
 	}
@@ -261,12 +278,15 @@ func (s *stream) table(ctx context.Context, r *reader) (*table, error) {
 }
 
 func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
-	op, name := cdc.Create, "INSERT"
+	op := cdc.Create
+	name := "INSERT"
 	switch kind {
 	case 'U':
-		op, name = cdc.Update, "UPDATE"
+		op = cdc.Update
+		name = "UPDATE"
 	case 'D':
-		op, name = cdc.Delete, "DELETE"
+		op = cdc.Delete
+		name = "DELETE"
 	}
 	done := s.next(name, at)
 	t, err := s.table(ctx, r)
@@ -277,13 +297,15 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	var before, after *tuple
 	if part != 'N' {
 		before = &s.before
-		if r.tuple(before, len(t.columns)); op == cdc.Update {
+		r.tuple(before, len(t.columns))
+		if op == cdc.Update {
 			r.byte()
 		}
 	}
 	if op != cdc.Delete {
 		after = &s.after
-		if r.tuple(after, len(t.columns)); before != nil {
+		r.tuple(after, len(t.columns))
+		if before != nil {
 			after.fill(before)
 		}
 	}
@@ -296,7 +318,10 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 		return err
 	}
 	c := &s.change
-	c.Op, c.Before, c.After, c.PartialBefore = op, nil, nil, part == 'K' && !t.keyInIdentity
+	c.Op = op
+	c.Before = nil
+	c.After = nil
+	c.PartialBefore = part == 'K' && !t.keyInIdentity
 	if part == 'O' {
 		if t, err = s.refresh(ctx, t, &s.before); err != nil {
 			return err
@@ -344,7 +369,9 @@ func (s *stream) truncate(ctx context.Context, r *reader, at lsn) error {
 		done := s.next("TRUNCATE", at)
 		t, err := s.table(ctx, r)
 		if t != nil && !s.Skips(cdc.Truncate) {
-			s.change.Op, s.change.Before, s.change.After = cdc.Truncate, nil, nil
+			s.change.Op = cdc.Truncate
+			s.change.Before = nil
+			s.change.After = nil
 			err = s.emit(ctx, t, done)
 		}
 		if err != nil {

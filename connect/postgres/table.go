@@ -74,7 +74,8 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 func (t *table) decode(text *tuple) ([]any, error) {
 	row := make([]any, len(t.columns))
 	for i := range t.columns {
-		c, value := &t.columns[i], text.values[i]
+		c := &t.columns[i]
+		value := text.values[i]
 		if value == nil || c.decode == nil {
 			row[i] = c.missing
 			continue
@@ -99,16 +100,19 @@ func (t *table) decode(text *tuple) ([]any, error) {
 // label that its enum lacks.
 func (t *table) contradicted(row *tuple) (rel relation, stale bool) {
 	for i := range t.columns {
-		c, value := &t.columns[i], row.values[i]
+		c := &t.columns[i]
+		value := row.values[i]
 		null := value == nil && c.required && !slices.Contains(row.unchanged, i)
 		if !null && (value == nil || c.labels == nil || c.labels[string(value)]) {
 			continue
 		}
 		if !stale {
-			rel, stale = t.relation, true
+			rel = t.relation
+			stale = true
 			rel.columns = slices.Clone(rel.columns)
 		}
-		if a := &rel.columns[i]; null {
+		a := &rel.columns[i]
+		if null {
 			a.notNull = false
 		} else {
 			a.labels = append(slices.Clip(a.labels), string(value))

@@ -83,7 +83,8 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 		return err
 	}
 	var stored *offset
-	if t.gauges = slot.gauges(); hasOffset {
+	t.gauges = slot.gauges()
+	if hasOffset {
 		stored = &t.position
 	}
 	p, err := t.plan(stored, slot)
@@ -96,7 +97,8 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	if p.resume {
 		t.stored.Store(uint64(max(t.position.commit, slot.confirmed)))
 	} else {
-		t.position, t.lastCommit = offset{requests: t.position.requests}, 0
+		t.position = offset{requests: t.position.requests}
+		t.lastCommit = 0
 	}
 	if p.dropSlot {
 		if err := t.exec(ctx, dropSlotSQL(t.slot)); err != nil {
@@ -145,7 +147,8 @@ func (t *task) prepare(ctx context.Context) error {
 	t.noteReview(r, 0)
 	for _, statement := range r.setup {
 		// While a statement waits for a table's lock, the table's other users wait behind it.
-		switch err := t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", t.cfg.Int("snapshot.lock.timeout.ms"), statement)); {
+		err := t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", t.cfg.Int("snapshot.lock.timeout.ms"), statement))
+		switch {
 		case sqlState(err) == insufficientPrivilege:
 			return fmt.Errorf("%w; run as a superuser or as the owner: %s", err, statement)
 		case sqlState(err) == lockNotAvailable:

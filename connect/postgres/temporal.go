@@ -19,8 +19,10 @@ const (
 	secondsPerMonth = 2629800 // 30.4375 days
 
 	// The values that PostgreSQL's JDBC driver has for infinity.
-	infinityDays, minusInfinityDays     = 2146033979, -2147472691
-	infinityMillis, minusInfinityMillis = 9223372036825200000, -9223372036832400000
+	infinityDays        = 2146033979
+	minusInfinityDays   = -2147472691
+	infinityMillis      = 9223372036825200000
+	minusInfinityMillis = -9223372036832400000
 )
 
 // fractionDigits returns the precision of a time type.
@@ -46,7 +48,8 @@ func (s *scanner) number(separator byte) (n int64) {
 	for ; i < len(s.text) && s.text[i]-'0' <= 9; i++ {
 		n = n*10 + int64(s.text[i]-'0')
 	}
-	s.text, s.invalid = s.text[i:], s.invalid || i == 0
+	s.text = s.text[i:]
+	s.invalid = s.invalid || i == 0
 	s.skip(separator)
 	return n
 }
@@ -56,7 +59,8 @@ func (s *scanner) clock() int64 {
 	micros := (s.number(':')*3600 + s.number(':')*60 + s.number(0)) * 1e6
 	if s.skip('.') {
 		for unit := int64(1e5); len(s.text) > 0 && s.text[0]-'0' <= 9; unit /= 10 {
-			micros, s.text = micros+unit*int64(s.text[0]-'0'), s.text[1:]
+			micros = micros + unit*int64(s.text[0]-'0')
+			s.text = s.text[1:]
 		}
 	}
 	return micros
@@ -92,7 +96,10 @@ func parseInstant(text []byte) (instant, error) {
 	}
 	text, beforeChrist := bytes.CutSuffix(text, []byte(" BC"))
 	s := scanner{text: text}
-	year, month, day, micros := s.number('-'), s.number('-'), s.number(' '), int64(0)
+	year := s.number('-')
+	month := s.number('-')
+	day := s.number(' ')
+	micros := int64(0)
 	if len(s.text) > 0 {
 		micros = s.clock() - s.zone()
 	}
@@ -123,11 +130,14 @@ func (t instant) count(unit time.Duration) (any, error) {
 
 func (m typeMapper) temporal(name string, typmod int) codec {
 	digits := fractionDigits(typmod)
-	unit, prefix := time.Microsecond, "time.Micro"
+	unit := time.Microsecond
+	prefix := "time.Micro"
 	if m.times == "nanoseconds" {
-		unit, prefix = time.Nanosecond, "time.Nano"
+		unit = time.Nanosecond
+		prefix = "time.Nano"
 	} else if digits <= 3 && (m.times == "adaptive" || m.times == "adaptive_time_microseconds" && name == "timestamp") {
-		unit, prefix = time.Millisecond, "time."
+		unit = time.Millisecond
+		prefix = "time."
 	}
 	switch name {
 	case "date":
@@ -163,12 +173,15 @@ func instantCodec(schema *connect.Schema, convert func(instant) (any, error)) co
 }
 
 func (m typeMapper) date() codec {
-	schema, convert := cdc.Semantic(connect.TypeInt32, "time.Date"), func(t time.Time) any { return int32(t.Unix() / secondsPerDay) }
+	schema := cdc.Semantic(connect.TypeInt32, "time.Date")
+	convert := func(t time.Time) any { return int32(t.Unix() / secondsPerDay) }
 	switch m.times {
 	case "connect":
-		schema, convert = connect.DateSchema(), func(t time.Time) any { return t }
+		schema = connect.DateSchema()
+		convert = func(t time.Time) any { return t }
 	case "isostring":
-		schema, convert = cdc.Semantic(connect.TypeString, "time.IsoDate"), func(t time.Time) any { return string(append(appendDate(nil, t), 'Z')) }
+		schema = cdc.Semantic(connect.TypeString, "time.IsoDate")
+		convert = func(t time.Time) any { return string(append(appendDate(nil, t), 'Z')) }
 	}
 	return instantCodec(schema, func(t instant) (any, error) {
 		if t.infinite > 0 {
@@ -253,7 +266,8 @@ type interval struct{ years, months, days, micros int64 }
 func parseInterval(text []byte) (v interval, err error) {
 	for s := (scanner{text: text}); len(s.text) > 0; {
 		sign := int64(1)
-		if s.skip('+'); s.skip('-') {
+		s.skip('+')
+		if s.skip('-') {
 			sign = -1
 		}
 		if bytes.IndexByte(s.text, ' ') < 0 {

@@ -47,7 +47,8 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 	}
 	if digits, ok := strings.CutPrefix(m.placeholder, "hex:"); ok {
 		b, err := hex.DecodeString(digits)
-		if m.placeholder = string(b); err != nil {
+		m.placeholder = string(b)
+		if err != nil {
 			return m, errors.New("invalid value: pairs of hexadecimal digits must follow the prefix hex")
 		}
 	}
@@ -69,7 +70,8 @@ func (t *dataType) resolve(typmod int) (*dataType, int) {
 func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.Column, column) {
 	typ, typmod := declared.resolve(a.typmod)
 	d := cdc.Column{Name: a.name, TypeName: declared.name}
-	if serial := map[string]string{"int2": "smallserial", "int4": "serial", "int8": "bigserial"}[d.TypeName]; serial != "" && strings.HasPrefix(a.expression, "nextval(") {
+	serial := map[string]string{"int2": "smallserial", "int4": "serial", "int8": "bigserial"}[d.TypeName]
+	if serial != "" && strings.HasPrefix(a.expression, "nextval(") {
 		d.TypeName = serial
 	}
 	d.Length, d.Scale = size(typ, typmod, streamed)
@@ -77,8 +79,10 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	if c.schema == nil {
 		return d, column{}
 	}
-	d.Schema, d.Character = c.schema.Clone(), c.schema.Type == connect.TypeString && (typ.enum || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, typ.name))
-	d.Schema.Optional, d.Schema.Default = !a.notNull, m.defaultValue(a.expression, declared, c)
+	d.Schema = c.schema.Clone()
+	d.Character = c.schema.Type == connect.TypeString && (typ.enum || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, typ.name))
+	d.Schema.Optional = !a.notNull
+	d.Schema.Default = m.defaultValue(a.expression, declared, c)
 	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
 	if a.notNull {
 		if result.missing = d.Schema.Default; result.missing == nil {
@@ -254,7 +258,8 @@ func bits(length int) codec {
 // placeholderUUID returns the placeholder as Java's UUID.nameUUIDFromBytes does.
 func (m typeMapper) placeholderUUID() string {
 	id := md5.Sum([]byte(m.placeholder)) //nolint:gosec // not for security
-	id[6], id[8] = id[6]&0x0f|0x30, id[8]&0x3f|0x80
+	id[6] = id[6]&0x0f | 0x30
+	id[8] = id[8]&0x3f | 0x80
 	return cdc.FormatUUID(id)
 }
 
@@ -294,13 +299,16 @@ func size(typ *dataType, typmod int, streamed bool) (length, scale int) {
 		scale = fractionDigits(typmod)
 	case ok:
 	case name == "numeric" && typmod < 0:
-		if scale = -1; streamed {
-			length, scale = 131089, 0
+		scale = -1
+		if streamed {
+			length = 131089
+			scale = 0
 		}
 	case name == "numeric":
 		length, scale = numericSize(typmod)
 	case typ.builtin && strings.HasPrefix(name, "time"):
-		length, scale = map[string]int{"time": 8, "timetz": 14, "timestamp": 22, "timestamptz": 28}[name], fractionDigits(typmod)
+		length = map[string]int{"time": 8, "timetz": 14, "timestamp": 22, "timestamptz": 28}[name]
+		scale = fractionDigits(typmod)
 		if scale > 0 {
 			length += 1 + max(scale, 2)
 		}

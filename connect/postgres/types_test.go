@@ -33,7 +33,10 @@ const numeric12x2 = 12<<16 | 2 + 4
 
 // Except where noted, the values are those that Debezium 3.7.1 wrote.
 func TestValues(t *testing.T) {
-	const decimals, times = "decimal.handling.mode", "time.precision.mode"
+	const (
+		decimals = "decimal.handling.mode"
+		times    = "time.precision.mode"
+	)
 	for _, c := range []struct {
 		typ        string
 		typmod     int
@@ -107,7 +110,8 @@ func TestDefaults(t *testing.T) {
 		{"numeric", "2.5", nil},
 		{"bytea", `'\x01'::bytea`, nil},
 	} {
-		if got, _ := m.column(attribute{typmod: -1, expression: c.expression}, typeNamed(c.typ), false); got.Schema.Default != c.want {
+		got, _ := m.column(attribute{typmod: -1, expression: c.expression}, typeNamed(c.typ), false)
+		if got.Schema.Default != c.want {
 			t.Errorf("%s DEFAULT %s: got %#v, want %#v", c.typ, c.expression, got.Schema.Default, c.want)
 		}
 	}
@@ -118,7 +122,8 @@ func TestTruncatedTuple(t *testing.T) {
 	for end := range len(data) + 1 {
 		var row tuple
 		r := reader{data: data[:end]}
-		if r.tuple(&row, 3); (r.check() == nil) != (end == len(data)) {
+		r.tuple(&row, 3)
+		if (r.check() == nil) != (end == len(data)) {
 			t.Errorf("%d bytes: the error is %v", end, r.check())
 		}
 	}

@@ -61,24 +61,31 @@ func inspect(ctx context.Context, s *settings, c *catalog) *review {
 	if err != nil {
 		return &review{problems: []connect.Problem{connectionProblem(s, err)}}
 	}
-	c.version, c.standby = srv.version, srv.standby
+	c.version = srv.version
+	c.standby = srv.standby
 	r := &review{settings: s, server: srv, user: quote(s.cfg.String("database.user"))}
 	r.run()
 	return r
 }
 
 func connectionProblem(s *settings, err error) connect.Problem {
-	user, database := quote(s.cfg.String("database.user")), quote(s.cfg.String("database.dbname"))
-	property, fix := "database.hostname", ""
+	user := quote(s.cfg.String("database.user"))
+	database := quote(s.cfg.String("database.dbname"))
+	property := "database.hostname"
+	fix := ""
 	switch sqlState(err) {
 	case "28P01":
-		property, fix = "database.password", "; correct the user and password, or create the role: CREATE ROLE "+user+" LOGIN REPLICATION PASSWORD '…';"
+		property = "database.password"
+		fix = "; correct the user and password, or create the role: CREATE ROLE " + user + " LOGIN REPLICATION PASSWORD '…';"
 	case "28000":
-		property, fix = "database.user", "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE "+user+" LOGIN; SELECT pg_reload_conf();"
+		property = "database.user"
+		fix = "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE " + user + " LOGIN; SELECT pg_reload_conf();"
 	case "3D000":
-		property, fix = "database.dbname", "; to list the databases, run: SELECT datname FROM pg_database;"
+		property = "database.dbname"
+		fix = "; to list the databases, run: SELECT datname FROM pg_database;"
 	case insufficientPrivilege:
-		property, fix = "database.user", "; run: GRANT CONNECT ON DATABASE "+database+" TO "+user+";"
+		property = "database.user"
+		fix = "; run: GRANT CONNECT ON DATABASE " + database + " TO " + user + ";"
 	}
 	return connect.Problem{Property: property, Message: err.Error() + fix}
 }
@@ -214,7 +221,8 @@ func (r *review) signals() {
 }
 
 func (r *review) replication() {
-	srv, slot := &r.server, r.server.slot
+	srv := &r.server
+	slot := r.server.slot
 	if srv.walLevel != "logical" {
 		r.fail("database.hostname", "wal_level is %s, but must be logical; run this and restart the server: ALTER SYSTEM SET wal_level = logical;", srv.walLevel)
 	}

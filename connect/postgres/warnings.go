@@ -40,7 +40,8 @@ func (t *task) warn(message string) {
 	}
 	t.env.Log.Warn("change capture needs attention", "reason", message)
 	if len(w.events) < maxWarnings {
-		w.events, w.unreported = append(w.events, message), true
+		w.events = append(w.events, message)
+		w.unreported = true
 	}
 }
 
@@ -56,7 +57,8 @@ func (t *task) setConditions(oid uint32, messages []string) {
 	if w.conditions == nil {
 		w.conditions = map[uint32][]string{}
 	}
-	if w.conditions[oid] = messages; messages == nil {
+	w.conditions[oid] = messages
+	if messages == nil {
 		delete(w.conditions, oid)
 	}
 }
@@ -68,7 +70,8 @@ func (t *task) reviewAgain(ctx context.Context) {
 	if start.Before(t.warnings.nextReview) {
 		return
 	}
-	if r := inspect(ctx, t.settings, &t.catalog); ctx.Err() == nil {
+	r := inspect(ctx, t.settings, &t.catalog)
+	if ctx.Err() == nil {
 		r.unpublished()
 		t.noteReview(r, time.Since(start))
 	}

@@ -121,7 +121,9 @@ func (b *bucket) connect(cfg connect.Config) error {
 }
 
 func encryption(cfg connect.Config) (encrypt.ServerSide, error) {
-	algorithm, kms, customer := cfg.String("s3.ssea.name"), cfg.String("s3.sse.kms.key.id"), cfg.String("s3.sse.customer.key")
+	algorithm := cfg.String("s3.ssea.name")
+	kms := cfg.String("s3.sse.kms.key.id")
+	customer := cfg.String("s3.sse.customer.key")
 	switch {
 	case kms != "" && algorithm != "aws:kms":
 		return nil, problem("s3.sse.kms.key.id", "a KMS key needs s3.ssea.name=aws:kms")
@@ -216,7 +218,8 @@ func (b *bucket) request(ctx context.Context, retries int, send func(ctx context
 
 // explain adds the code of an error response, and the remedy if there is a likely one.
 func explain(err error) error {
-	r, remedy := response(err), ""
+	r := response(err)
+	remedy := ""
 	switch r.Code {
 	case "":
 		return err

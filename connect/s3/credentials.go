@@ -63,7 +63,8 @@ func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (credent
 	if !v.Expiration.IsZero() {
 		valid = max(time.Until(v.Expiration)-renewalMargin, time.Until(v.Expiration)/2)
 	}
-	p.renew, v.SignerType = time.Now().Add(valid), credentials.SignatureV4
+	p.renew = time.Now().Add(valid)
+	v.SignerType = credentials.SignatureV4
 	return v, nil
 }
 
@@ -109,7 +110,8 @@ func (p *provider) environment(*credentials.CredContext) (credentials.Value, err
 }
 
 func (p *provider) profile(*credentials.CredContext) (v credentials.Value, _ error) {
-	name, profile := p.env("AWS_SHARED_CREDENTIALS_FILE"), p.env("AWS_PROFILE")
+	name := p.env("AWS_SHARED_CREDENTIALS_FILE")
+	profile := p.env("AWS_PROFILE")
 	explicit := name != "" || profile != ""
 	if home := p.env("HOME"); name == "" && home != "" {
 		name = filepath.Join(home, ".aws", "credentials")
@@ -122,7 +124,8 @@ func (p *provider) profile(*credentials.CredContext) (v credentials.Value, _ err
 		return v, fmt.Errorf("cannot read the AWS credentials file: %w", err)
 	}
 	profile = cmp.Or(profile, "default")
-	section, found := "", map[string]string{}
+	section := ""
+	found := map[string]string{}
 	for line := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
 			section, _, _ = strings.Cut(rest, "]")

@@ -57,10 +57,11 @@ func identityService(w http.ResponseWriter, r *http.Request) {
 
 func TestCredentials(t *testing.T) {
 	var calls atomic.Int64
-	service, dir := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	service := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
 		identityService(w, r)
-	})), t.TempDir()
+	}))
+	dir := t.TempDir()
 	r := newRig(t, startFake(t, false))
 	const profiles = "[default]\naws_access_key_id = file\naws_secret_access_key = s\n[other]\naws_access_key_id=other\naws_secret_access_key=s\n"
 	for name, text := range map[string]string{"token": "jwt\n", "profiles": profiles, "denied": profiles} {
@@ -68,7 +69,10 @@ func TestCredentials(t *testing.T) {
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "process") // which the worker does not allow
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
-	const keys, provider = "AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s", "s3.credentials.provider."
+	const (
+		keys     = "AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s"
+		provider = "s3.credentials.provider."
+	)
 	for _, c := range []struct {
 		env, settings, want string
 		calls               int64 // for two requests; the service's credentials have always expired

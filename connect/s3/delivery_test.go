@@ -35,7 +35,8 @@ type chaos struct {
 
 func (c chaos) run(r *rig, seed uint64) {
 	const n = 60
-	random, records := rand.New(rand.NewPCG(seed, 1)), events(n, 3)
+	random := rand.New(rand.NewPCG(seed, 1))
+	records := events(n, 3)
 	type task struct {
 		*sink
 		next  int64
@@ -48,7 +49,8 @@ func (c chaos) run(r *rig, seed uint64) {
 		}
 		t := &task{r.open(settings...), offset, time.Unix(0, 0)}
 		t.now = func() time.Time {
-			if t.clock = t.clock.Add(time.Duration(random.IntN(200)) * time.Millisecond); t.next == n {
+			t.clock = t.clock.Add(time.Duration(random.IntN(200)) * time.Millisecond)
+			if t.next == n {
 				t.clock = t.clock.Add(time.Second) // uploads the last records
 			}
 			return t.clock
@@ -56,7 +58,8 @@ func (c chaos) run(r *rig, seed uint64) {
 		return t
 	}
 	step := func(t *task) (safe int64, err error) {
-		writes, end := random.IntN(25), []fault{denied, storedDenied}[random.IntN(2)]
+		writes := random.IntN(25)
+		end := []fault{denied, storedDenied}[random.IntN(2)]
 		r.faults(func(req *http.Request) fault {
 			if req.Method != http.MethodPut {
 				return pass
@@ -144,7 +147,9 @@ func TestCrashesAndZombies(t *testing.T) {
 // replace the object of the next task.
 func TestFailedTaskLeavesNoUploadInFlight(t *testing.T) {
 	f := &fakeS3{objects: map[string]*fakeObject{}, uploads: map[string]*fakeObject{}, ignoreConditions: true}
-	arrived, restarted, applied := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	arrived := make(chan struct{})
+	restarted := make(chan struct{})
+	applied := make(chan struct{})
 	var failed, delayed atomic.Bool
 	r := newRig(t, testbed.S3{Region: "us-east-1", AccessKey: "id", SecretKey: "password", URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch put := req.Method == http.MethodPut; {
@@ -187,7 +192,9 @@ func TestFailedTaskLeavesNoUploadInFlight(t *testing.T) {
 func TestObjectsAfterAGapAreAdopted(t *testing.T) {
 	for _, ignoreConditions := range []bool{false, true} {
 		t.Run(fmt.Sprint("ignoreConditions=", ignoreConditions), func(t *testing.T) {
-			r, records := newRig(t, startFake(t, ignoreConditions)), events(16, 3) // records 6 to 10 have g=1
+			// records 6 to 10 have g=1
+			r := newRig(t, startFake(t, ignoreConditions))
+			records := events(16, 3)
 			r.write(r.open(append(byField(), "flush.size=2")...), records[6:10])
 			r.write(r.open(append(byField(), "flush.size=6")...), records)
 			r.check(r.onceEach(len(records), false))
@@ -196,7 +203,8 @@ func TestObjectsAfterAGapAreAdopted(t *testing.T) {
 }
 
 func TestDirectoriesAreProbedOncePerAssignment(t *testing.T) {
-	r, records := newRig(t, startFake(t, true)), events(60, 3)
+	r := newRig(t, startFake(t, true))
+	records := events(60, 3)
 	var probes atomic.Int64
 	r.faults(func(req *http.Request) fault {
 		if req.Method == http.MethodHead {
@@ -205,7 +213,8 @@ func TestDirectoriesAreProbedOncePerAssignment(t *testing.T) {
 		return pass
 	})
 	s := r.open(byField()...)
-	if r.write(s, records[:30]); probes.Load() != 3 {
+	r.write(s, records[:30])
+	if probes.Load() != 3 {
 		t.Errorf("%d HEAD requests for 3 directories", probes.Load())
 	}
 	s.Revoke([]connect.TopicPartition{records[0].Origin.TopicPartition})
@@ -216,13 +225,16 @@ func TestDirectoriesAreProbedOncePerAssignment(t *testing.T) {
 
 // faultyStore fails the first attempt of every request for a small and a multipart object.
 func faultyStore(t *testing.T, store testbed.S3, f fault) {
-	r, tried, injected := newRig(t, store), map[string]bool{}, 0
+	r := newRig(t, store)
+	tried := map[string]bool{}
+	injected := 0
 	r.faults(func(req *http.Request) fault {
 		key := req.Method + req.URL.Path + req.URL.Query().Get("partNumber") + fmt.Sprint(req.URL.Query().Has("uploads"))
 		if tried[key] {
 			return pass
 		}
-		tried[key], injected = true, injected+1
+		tried[key] = true
+		injected = injected + 1
 		return f
 	})
 	s := r.open("format.class=ByteArrayFormat", "flush.size=1", "s3.part.size=5242880", "s3.part.retries=1000", "ottla.s3.buffer.bytes=65536")
@@ -243,7 +255,8 @@ func TestLostResponses(t *testing.T) { faultyStore(t, startFake(t, false), lost)
 
 // conflicts covers the names that hold something already.
 func conflicts(t *testing.T, store testbed.S3) {
-	r, records := newRig(t, store), events(6, 1)
+	r := newRig(t, store)
+	records := events(6, 1)
 	const second = "topics/t/partition=0/t+0+0000000003.json"
 	_, err := r.client.PutObject(t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "", minio.PutObjectOptions{DisableContentSha256: true})
 	r.check(err)
@@ -254,7 +267,8 @@ func conflicts(t *testing.T, store testbed.S3) {
 	_, err = r.put(r.open(), records)
 	r.wantError(err, "the topic was recreated")
 
-	r, records = newRig(t, store), events(6, 1)
+	r = newRig(t, store)
+	records = events(6, 1)
 	r.write(r.open(), []*connect.SinkRecord{records[0], records[2], records[4]})
 	_, err = r.put(r.open(), records)
 	r.wantError(err, "was written with other settings")
@@ -291,7 +305,8 @@ func TestConflictingCompletion(t *testing.T) {
 
 // throughWorker makes tasks fail after uploads, with files open in several partitions.
 func throughWorker(t *testing.T, store testbed.S3, n int) {
-	r, writes := newRig(t, store), 0
+	r := newRig(t, store)
+	writes := 0
 	r.faults(func(req *http.Request) fault {
 		if req.Method == http.MethodPut {
 			if writes++; writes == 3 || writes == 14 {
@@ -321,7 +336,8 @@ func throughWorker(t *testing.T, store testbed.S3, n int) {
 		var body struct {
 			Offsets []struct{ Offset map[string]int }
 		}
-		err, sum := w.Try("GET", "/connectors/s3/offsets", nil, &body), 0
+		err := w.Try("GET", "/connectors/s3/offsets", nil, &body)
+		sum := 0
 		for _, p := range body.Offsets {
 			sum += p.Offset["kafka_offset"]
 		}
@@ -346,7 +362,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	r, padding := newRig(t, startFake(t, false)), strings.Repeat("x", 1000)
+	r := newRig(t, startFake(t, false))
+	padding := strings.Repeat("x", 1000)
 	records := events(16000, 100)
 	for _, record := range records {
 		record.Value = append(record.Value.(connect.Map), connect.Entry{Key: "p", Value: padding})
@@ -378,11 +395,13 @@ func TestFilesEndEarlyWithoutSpace(t *testing.T) {
 			if warning == "writable TMPDIR" {
 				t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 			}
-			r, n := newRig(t, startFake(t, false)), max(200, 12000/c.groups)
+			r := newRig(t, startFake(t, false))
+			n := max(200, 12000/c.groups)
 			s := r.open(append(byField(), fmt.Sprint("flush.size=", 2*n), "ottla.s3.buffer.bytes=65536", c.setting)...)
 			committed := r.write(s, events(n, c.groups))
 			r.check(r.onceEach(int(committed), false))
-			if got := s.env.Host.(*connecttest.Host).Progress().Warnings; committed == 0 || s.memory > 65536 || !strings.Contains(fmt.Sprint(got), warning) {
+			got := s.env.Host.(*connecttest.Host).Progress().Warnings
+			if committed == 0 || s.memory > 65536 || !strings.Contains(fmt.Sprint(got), warning) {
 				t.Errorf("offset %d, %d bytes in memory, warnings %q", committed, s.memory, got)
 			}
 		})

@@ -38,20 +38,24 @@ func (h *history) resolve(s *connect.Schema, compatibility string) (*connect.Sch
 		for _, e := range h.known {
 			e.target = nil
 		}
-		i, h.known = len(h.known), append(h.known, &evolved{schema: s})
+		i = len(h.known)
+		h.known = append(h.known, &evolved{schema: s})
 	}
 	e := h.known[i]
 	if e.target != nil {
 		return e.target, e.project
 	}
-	e.target, e.project = e.schema, unchanged
+	e.target = e.schema
+	e.project = unchanged
 	best := i
 	for j, other := range h.known {
 		if j == best || !preferred(other.schema, h.known[best].schema, j > best, compatibility == "FORWARD") {
 			continue
 		}
 		if project := newProjection(s, other.schema); project != nil {
-			best, e.target, e.project = j, other.schema, project
+			best = j
+			e.target = other.schema
+			e.project = project
 		}
 	}
 	return e.target, e.project
@@ -117,7 +121,8 @@ func requiredProjection(from, to *connect.Schema) projection {
 		}
 		return eachOf[[]any](element)
 	case from.Type == connect.TypeMap:
-		key, value := newProjection(from.Key, to.Key), newProjection(from.Value, to.Value)
+		key := newProjection(from.Key, to.Key)
+		value := newProjection(from.Value, to.Value)
 		if key == nil || value == nil {
 			return nil
 		}
@@ -143,7 +148,8 @@ func eachOf[L ~[]E, E any](project func(E) E) projection {
 }
 
 func structProjection(from, to *connect.Schema) projection {
-	sources, fields := make([]int, len(to.Fields)), make([]projection, len(to.Fields))
+	sources := make([]int, len(to.Fields))
+	fields := make([]projection, len(to.Fields))
 	for i, f := range to.Fields {
 		if sources[i] = from.Index(f.Name); sources[i] >= 0 {
 			if fields[i] = newProjection(from.Fields[sources[i]].Schema, f.Schema); fields[i] == nil {

@@ -76,7 +76,8 @@ func (f *file) accepts(e *entry) bool {
 }
 
 func (s *sink) account(p *partition, bytes int) {
-	p.memory, s.memory = p.memory+int64(bytes), s.memory+int64(bytes)
+	p.memory = p.memory + int64(bytes)
+	s.memory = s.memory + int64(bytes)
 }
 
 func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.SinkRecord) (*file, error) {
@@ -96,7 +97,10 @@ func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.Sink
 		}
 	}
 	if len(p.files) == 0 {
-		p.files, p.layouts, p.first, p.adoptEnd = map[location]*file{}, map[*layout]bool{}, r.Origin.Offset, math.MaxInt64
+		p.files = map[location]*file{}
+		p.layouts = map[*layout]bool{}
+		p.first = r.Origin.Offset
+		p.adoptEnd = math.MaxInt64
 	}
 	if f.existing != nil {
 		p.adoptEnd = min(p.adoptEnd, f.existing.last)
@@ -128,7 +132,8 @@ func (s *sink) adopt(ctx context.Context, f *file) error {
 			return fmt.Errorf("name conflict: the object %s holds other records (%v) than %v, because the topic was recreated or several topics have one name; "+
 				"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them", name, found.stamp, f.stamp.first)
 		default:
-			st.skip, f.existing = true, &found.stamp
+			st.skip = true
+			f.existing = &found.stamp
 			s.env.Log.Info("the object exists already; continuing after its last record", "object", name, "last_offset", found.stamp.last)
 		}
 	}
@@ -136,7 +141,9 @@ func (s *sink) adopt(ctx context.Context, f *file) error {
 }
 
 func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error {
-	p.count, f.stamp.count, f.stamp.last = p.count+1, f.stamp.count+1, at.Offset
+	p.count = p.count + 1
+	f.stamp.count = f.stamp.count + 1
+	f.stamp.last = at.Offset
 	if f.existing != nil && (f.stamp.count > f.existing.count || !f.accepts(e)) {
 		return fmt.Errorf("name conflict: the object %s (%v) was written with other settings and does not match the records up to %v; delete it and the later objects of this partition to write them again",
 			f.name+f.streams[0].format.extension, f.existing, at)
@@ -265,7 +272,11 @@ func (s *sink) closeFile(p *partition, f *file) {
 func (s *sink) release(p *partition) {
 	s.memory -= p.memory
 	p.spool.close()
-	p.files, p.layouts, p.memory, p.tails, p.batch = nil, nil, 0, 0, batch{}
+	p.files = nil
+	p.layouts = nil
+	p.memory = 0
+	p.tails = 0
+	p.batch = batch{}
 }
 
 // limitMemory frees the memory of the partition that uses most, until the task is within its limit.
@@ -283,10 +294,12 @@ func (s *sink) limitMemory(ctx context.Context) error {
 		if shortage == "" {
 			continue
 		}
-		if shortage = "files are uploaded before flush.size is reached, because " + shortage; s.shortage == "" {
+		shortage = "files are uploaded before flush.size is reached, because " + shortage
+		if s.shortage == "" {
 			s.env.Log.Warn(shortage)
 		}
-		s.shortage, s.shortageAt = shortage, s.now()
+		s.shortage = shortage
+		s.shortageAt = s.now()
 		if err := s.rotate(ctx, p); err != nil {
 			return err
 		}

@@ -58,7 +58,8 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 			if !cfg.Bool("store.kafka." + part) {
 				continue
 			}
-			f.class, f.extension = simpleName(cfg.String(part+".format.class")), "."+part
+			f.class = simpleName(cfg.String(part + ".format.class"))
+			f.extension = "." + part
 		}
 		switch f.class {
 		case "AvroFormat":
@@ -67,7 +68,8 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 			_, extension := parquetCodec(cfg.String("parquet.codec"))
 			f.extension += extension + ".parquet"
 		case "JsonFormat":
-			f.extension, f.separator = f.extension+".json", []byte{'\n'}
+			f.extension = f.extension + ".json"
+			f.separator = []byte{'\n'}
 			f.json.NumericDecimals = cfg.String("json.decimal.format") == "NUMERIC"
 		default:
 			var err error
@@ -93,7 +95,8 @@ func unescape(text string) (out []byte, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		out, text = append(out, string(c)...), rest
+		out = append(out, string(c)...)
+		text = rest
 	}
 	return out, nil
 }
@@ -111,14 +114,16 @@ func (f *fileFormat) part(r *connect.SinkRecord) (*connect.Schema, any, error) {
 	if f.headers == nil {
 		text := &connect.Schema{Type: connect.TypeString}
 		f.header = &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "key", Schema: text}, {Name: "value", Schema: text.AsOptional()}}}
-		if f.headers = (&connect.Schema{Type: connect.TypeArray, Value: f.header}); f.class != "AvroFormat" {
+		f.headers = (&connect.Schema{Type: connect.TypeArray, Value: f.header})
+		if f.class != "AvroFormat" {
 			f.headers = &connect.Schema{Type: connect.TypeStruct, Name: "RecordHeaders", Fields: []connect.Field{{Name: "headers", Schema: f.headers}}}
 		}
 	}
 	list := make([]any, len(r.Headers))
 	for i, h := range r.Headers {
 		header := &connect.Struct{Schema: f.header, Values: []any{h.Name, nil}}
-		if list[i] = header; h.Value != nil {
+		list[i] = header
+		if h.Value != nil {
 			header.Values[1] = string(convert.AppendText(nil, h.Value))
 		}
 	}
@@ -141,7 +146,8 @@ func (f *fileFormat) encode(s *connect.Schema, value any) (*layout, []byte, erro
 	if data, err = l.encode(data, value); err != nil {
 		return nil, nil, err
 	}
-	if data = append(data, f.separator...); f.isContainer() {
+	data = append(data, f.separator...)
+	if f.isContainer() {
 		binary.BigEndian.PutUint32(data, uint32(len(data)-4))
 	}
 	if cap(data) <= maxScratch {
@@ -191,8 +197,11 @@ func (f *fileFormat) newLayout(s *connect.Schema) (*layout, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the schema has no equivalent in %s (for invalid names, set scrub.invalid.names=true): %w", f.class, err)
 	}
-	l.avro, l.text, l.encode = a, a.Text(false), encode
-	if l.size += 8 * len(l.text); f.class == "AvroFormat" {
+	l.avro = a
+	l.text = a.Text(false)
+	l.encode = encode
+	l.size += 8 * len(l.text)
+	if f.class == "AvroFormat" {
 		return l, nil
 	}
 	if f.role == connect.RoleKey {
@@ -256,8 +265,10 @@ func eachBlock(records io.Reader, maxRecords int, use func(count int, data []byt
 		_, err := io.ReadFull(r, length[:])
 		end := errors.Is(err, io.EOF)
 		if err == nil {
-			start, n := len(block), int(binary.BigEndian.Uint32(length[:]))
-			block, count = slices.Grow(block, n)[:start+n], count+1
+			start := len(block)
+			n := int(binary.BigEndian.Uint32(length[:]))
+			block = slices.Grow(block, n)[:start+n]
+			count = count + 1
 			_, err = io.ReadFull(r, block[start:])
 		}
 		if err != nil && !end {
@@ -267,7 +278,8 @@ func eachBlock(records io.Reader, maxRecords int, use func(count int, data []byt
 			if err := use(count, block); err != nil {
 				return err
 			}
-			block, count = block[:0], 0
+			block = block[:0]
+			count = 0
 		}
 		if end {
 			return nil

@@ -24,7 +24,8 @@ import (
 
 // everyType returns n records that repeat three values: a full one, an empty one and one of nulls.
 func everyType(n int) []*connect.SinkRecord {
-	text, at := of(connect.TypeString), time.Date(2024, 2, 29, 12, 30, 0, 5e6, time.UTC)
+	text := of(connect.TypeString)
+	at := time.Date(2024, 2, 29, 12, 30, 0, 5e6, time.UTC)
 	list := func(s *connect.Schema) *connect.Schema { return &connect.Schema{Type: connect.TypeArray, Value: s} }
 	item := record("Item", "z", text, "z", "a", list(of(connect.TypeInt32).AsOptional()), []any{int32(1), nil, int32(3)})
 	bare := &connect.Struct{Schema: item.Schema, Values: []any{"", []any{}}}
@@ -56,7 +57,8 @@ func everyType(n int) []*connect.SinkRecord {
 }
 
 func TestContainers(t *testing.T) {
-	r, rows := newRig(t, startFake(t, false)), structs(record("R", "z", of(connect.TypeInt64), int64(7), "a", of(connect.TypeString).AsOptional(), "x"))
+	r := newRig(t, startFake(t, false))
+	rows := structs(record("R", "z", of(connect.TypeInt64), int64(7), "a", of(connect.TypeString).AsOptional(), "x"))
 	r.write(r.open("flush.size=1", "format.class=AvroFormat", "avro.codec=snappy"), rows)
 	r.write(r.open("flush.size=1", "format.class=ParquetFormat"), rows)
 	objects := r.objects()
@@ -69,7 +71,8 @@ func TestContainers(t *testing.T) {
 	if got := fmt.Sprint(value); got != "map[a:x z:7]" || !strings.Contains(objects[name+".avro"], schema) {
 		t.Errorf("read %s from %q", got, objects[name+".avro"])
 	}
-	table, got := parquet.NewReader(bytes.NewReader([]byte(objects[name+".snappy.parquet"]))), make([]parquet.Row, 2)
+	table := parquet.NewReader(bytes.NewReader([]byte(objects[name+".snappy.parquet"])))
+	got := make([]parquet.Row, 2)
 	if n, _ := table.ReadRows(got); fmt.Sprint(got[:n]) != "[[7 x]]" {
 		t.Errorf("read the rows %v", got[:n])
 	}
@@ -97,7 +100,10 @@ func TestParquetExtensions(t *testing.T) {
 // independentReaders reads every format and codec with Python's libraries.
 func independentReaders(t *testing.T, store testbed.S3) {
 	const n = 3000
-	python, r, dir, records := testbed.ArrowPython(t), newRig(t, store), t.TempDir(), everyType(n)
+	python := testbed.ArrowPython(t)
+	r := newRig(t, store)
+	dir := t.TempDir()
+	records := everyType(n)
 	for format, codecs := range map[string][]string{
 		"Avro": {"null", "deflate", "snappy", "zstandard"}, "Parquet": {"none", "snappy", "gzip", "brotli", "lz4", "zstd"}, "Json": {"gzip"},
 	} {
@@ -121,7 +127,8 @@ func independentReaders(t *testing.T, store testbed.S3) {
 			`"map":{"k":["v","w"],"l":[]},"pairs":[{"key":1,"value":"one"}],"union":"u"},` +
 			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":false,"s":"","raw":null,"dec":null,"date":null,"time":null,"at":null,"enum":null,"fixed":null,"items":[],"map":{},"pairs":null,"union":null},` +
 			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":null,"s":null,"raw":null,"dec":null,"date":null,"time":null,"at":null,"enum":null,"fixed":null,"items":null,"map":null,"pairs":null,"union":null}]`
-		one, two = `[{"key":"h","value":"v"}]`, `[{"key":"h","value":"v"},{"key":"n","value":null}]`
+		one = `[{"key":"h","value":"v"}]`
+		two = `[{"key":"h","value":"v"},{"key":"n","value":null}]`
 	)
 	want := map[string]string{
 		".avro": row, "keys.avro": `["b'a'","b'b'","b'c'"]`, "headers.avro": `[[],` + one + `,` + two + `]`,
@@ -143,9 +150,12 @@ func independentReaders(t *testing.T, store testbed.S3) {
 // largeParquet writes an object of several row groups and parts.
 func largeParquet(t *testing.T, store testbed.S3) {
 	const n = 42000
-	r, dir, values := newRig(t, store), t.TempDir(), make([]*connect.Struct, n)
+	r := newRig(t, store)
+	dir := t.TempDir()
+	values := make([]*connect.Struct, n)
 	for i := range values {
-		if values[i] = values[i%3]; i < 3 {
+		values[i] = values[i%3]
+		if i < 3 {
 			values[i] = record("R", "s", of(connect.TypeString), strings.Repeat(fmt.Sprint(i), 1000))
 		}
 	}
@@ -153,7 +163,8 @@ func largeParquet(t *testing.T, store testbed.S3) {
 	const name = "topics/t/partition=0/t+0+0000000000.parquet"
 	data := r.objects()[name]
 	r.check(os.WriteFile(filepath.Join(dir, "large.parquet"), []byte(data), 0o600))
-	if got := testbed.Run(t, exec.Command(testbed.ArrowPython(t), "testdata/read.py", dir)); !strings.Contains(got, fmt.Sprint(n, " True")) {
+	got := testbed.Run(t, exec.Command(testbed.ArrowPython(t), "testdata/read.py", dir))
+	if !strings.Contains(got, fmt.Sprint(n, " True")) {
 		t.Errorf("read %.100s", got)
 	}
 	file, err := parquet.OpenFile(strings.NewReader(data), int64(len(data)))

@@ -54,7 +54,8 @@ func (p pathPart) isWord() bool {
 func (f pathFormat) format(t time.Time, zone string) string {
 	var b []byte
 	for _, p := range f {
-		switch long := min(p.count/4, 1); {
+		long := min(p.count/4, 1)
+		switch {
 		case p.letter == 0:
 			b = append(b, p.text...)
 		case p.letter == 'G':
@@ -131,7 +132,8 @@ func loadZone(name string) (*time.Location, error) {
 // count starts again each midnight.
 func nextSchedule(now time.Time, interval time.Duration, zone *time.Location) time.Time {
 	year, month, day := now.In(zone).Date()
-	midnight, tomorrow := time.Date(year, month, day, 0, 0, 0, 0, zone), time.Date(year, month, day+1, 0, 0, 0, 0, zone)
+	midnight := time.Date(year, month, day, 0, 0, 0, 0, zone)
+	tomorrow := time.Date(year, month, day+1, 0, 0, 0, 0, zone)
 	next := midnight.Add((now.Sub(midnight)/interval + 1) * interval)
 	if interval <= 24*time.Hour && next.After(tomorrow) && tomorrow.After(now) {
 		return tomorrow

@@ -49,9 +49,11 @@ func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) 
 	compression, _ := parquetCodec(codec)
 	out := parquet.NewWriter(w, parquet.NewSchema(a.Name, t.root), parquet.Compression(compression), parquet.DataPageVersion(1),
 		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain), parquet.PageBufferSize(min(max(pageBufferBytes/len(t.columns), 1<<10), 256<<10)))
-	size, columns := 0, out.ColumnWriters()
+	size := 0
+	columns := out.ColumnWriters()
 	err = eachBlock(records, max(1, maxBlockCells/len(t.columns)), func(count int, data []byte) error {
-		t.data, size = data, size+len(data)
+		t.data = data
+		size = size + len(data)
 		for range count {
 			t.shred(0, 0)
 		}
@@ -59,7 +61,8 @@ func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) 
 			if _, err := columns[i].WriteRowValues(values); err != nil {
 				return err
 			}
-			t.columns[i], size = values[:0], size+8*len(values)
+			t.columns[i] = values[:0]
+			size = size + 8*len(values)
 		}
 		if size < rowGroupBytes {
 			return nil
@@ -132,7 +135,8 @@ func (t *table) node(a *format.Avro, depth int) (parquet.Node, shredder, error) 
 	case "timestamp-millis":
 		node = parquet.Timestamp(parquet.Millisecond)
 	case "decimal":
-		scale, precision := a.Props.Int("scale"), a.Props.Int("precision")
+		scale := a.Props.Int("scale")
+		precision := a.Props.Int("precision")
 		if scale < 0 || precision < max(scale, 1) {
 			return nil, nil, fmt.Errorf("a decimal of precision %d and scale %d cannot be written as Parquet", precision, scale)
 		}
@@ -176,7 +180,8 @@ func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error
 	if len(a.Fields) == 0 {
 		return nil, nil, errors.New("a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform")
 	}
-	g, fields := &orderedGroup{Group: parquet.Group{}}, make([]shredder, len(a.Fields))
+	g := &orderedGroup{Group: parquet.Group{}}
+	fields := make([]shredder, len(a.Fields))
 	for i, f := range a.Fields {
 		node, shred, err := t.node(f.Type, depth)
 		if err != nil {
@@ -195,7 +200,8 @@ func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error
 // union makes null and one other type an optional value, and several types a group with an optional
 // member for each.
 func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error) {
-	g, branches := &orderedGroup{Group: parquet.Group{}}, make([]shredder, len(a.Branches))
+	g := &orderedGroup{Group: parquet.Group{}}
+	branches := make([]shredder, len(a.Branches))
 	bounds := []int{len(t.columns)} // branch i has the columns from bounds[i] to bounds[i+1]
 	for i, b := range a.Branches {
 		if b.Type != "null" {
@@ -208,16 +214,20 @@ func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error)
 		}
 		bounds = append(bounds, len(t.columns))
 	}
-	node, inner := parquet.Node(g), 0 // inner is the definition level that an optional group adds
+	// inner is the definition level that an optional group adds
+	node := parquet.Node(g)
+	inner := 0
 	switch nullable := slices.ContainsFunc(a.Branches, func(b *format.Avro) bool { return b.Type == "null" }); {
 	case len(g.fields) == 0:
 		return nil, nil, errors.New("a union without types cannot be written as Parquet")
 	case nullable && len(g.fields) == 1:
 		node = g.Group["member0"]
 	case nullable:
-		node, inner = parquet.Optional(g), 1
+		node = parquet.Optional(g)
+		inner = 1
 	}
-	first, end := bounds[0], len(t.columns)
+	first := bounds[0]
+	end := len(t.columns)
 	return node, func(repetition, definition int) {
 		i := t.long()
 		if branches[i] == nil {
@@ -231,7 +241,8 @@ func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error)
 }
 
 func (t *table) repeated(a *format.Avro, depth int) (parquet.Node, shredder, error) {
-	first, key := len(t.columns), shredder(func(int, int) {})
+	first := len(t.columns)
+	key := shredder(func(int, int) {})
 	if a.Type == "map" {
 		_, key, _ = t.node(&format.Avro{Type: "string"}, depth) // a string cannot fail
 	}
@@ -239,7 +250,8 @@ func (t *table) repeated(a *format.Avro, depth int) (parquet.Node, shredder, err
 	if err != nil {
 		return nil, nil, err
 	}
-	node, end := parquet.List(element), len(t.columns)
+	node := parquet.List(element)
+	end := len(t.columns)
 	if a.Type == "map" {
 		node = parquet.Map(parquet.String(), element)
 	}
@@ -265,7 +277,8 @@ type orderedGroup struct {
 }
 
 func (g *orderedGroup) add(name string, node parquet.Node) {
-	g.Group[name], g.fields = node, append(g.fields, groupField{node, name})
+	g.Group[name] = node
+	g.fields = append(g.fields, groupField{node, name})
 }
 
 func (g *orderedGroup) Fields() []parquet.Field { return g.fields }

@@ -65,9 +65,11 @@ func newPartitioner(cfg connect.Config) (p *partitioner, err error) {
 	case "DailyPartitioner":
 		p.duration = (24 * time.Hour).Milliseconds()
 	case "HourlyPartitioner":
-		p.duration, pattern = time.Hour.Milliseconds(), pattern+"'"+delim+"hour'=HH"
+		p.duration = time.Hour.Milliseconds()
+		pattern = pattern + "'" + delim + "hour'=HH"
 	default:
-		p.duration, pattern = cfg.Millis("partition.duration.ms").Milliseconds(), strings.TrimSuffix(cfg.String("path.format"), p.delim)
+		p.duration = cfg.Millis("partition.duration.ms").Milliseconds()
+		pattern = strings.TrimSuffix(cfg.String("path.format"), p.delim)
 	}
 	return p, p.setPattern(pattern, cfg.String("locale"))
 }
@@ -125,7 +127,8 @@ func (p *partitioner) directory(r *connect.SinkRecord, t time.Time) (string, err
 		if err != nil {
 			return "", fmt.Errorf("partition.field.name: %w", err)
 		}
-		switch b = append(append(b, name...), '='); v.(type) {
+		b = append(append(b, name...), '=')
+		switch v.(type) {
 		case nil:
 			b = append(b, "null"...)
 		case string, bool, int8, int16, int32, int64:
@@ -158,7 +161,8 @@ func (p *partitioner) timeDirectory(t time.Time) string {
 	local -= (local%p.duration + p.duration) % p.duration
 	if start := [2]int64{local, int64(offset)}; start != p.lastStart || p.lastPath == "" {
 		name, offset := time.UnixMilli(local - int64(offset)*1000).In(p.zone).Zone()
-		p.lastStart, p.lastPath = start, p.pattern.format(time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)), p.zone.String())
+		p.lastStart = start
+		p.lastPath = p.pattern.format(time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)), p.zone.String())
 	}
 	return p.lastPath
 }

@@ -51,8 +51,10 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	data, err := io.ReadAll(r.Body)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	query, path := r.URL.Query(), r.URL.Path
-	id, o := query.Get("uploadId"), f.objects[path]
+	query := r.URL.Query()
+	path := r.URL.Path
+	id := query.Get("uploadId")
+	o := f.objects[path]
 	switch upload := f.uploads[id]; {
 	case err != nil:
 		fail(w, 400, "IncompleteBody")
@@ -87,7 +89,8 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *fakeS3) create(w http.ResponseWriter, r *http.Request, o *fakeObject) {
-	old, match := f.objects[r.URL.Path], r.Header.Get("If-Match")
+	old := f.objects[r.URL.Path]
+	match := r.Header.Get("If-Match")
 	if !f.ignoreConditions && old != nil && (r.Header.Get("If-None-Match") == "*" || match != "" && match != old.etag()) {
 		fail(w, 412, "PreconditionFailed")
 		return
@@ -98,7 +101,8 @@ func (f *fakeS3) create(w http.ResponseWriter, r *http.Request, o *fakeObject) {
 			fail(w, 400, "MalformedXML")
 			return
 		}
-		o, f.uploads[id] = f.uploads[id], nil
+		o = f.uploads[id]
+		f.uploads[id] = nil
 		for _, p := range list.Part {
 			o.data = append(o.data, o.parts[p.PartNumber]...)
 		}
@@ -153,7 +157,8 @@ func newRig(t *testing.T, store testbed.S3) *rig {
 	r.check(err)
 	r.check(r.client.MakeBucket(t.Context(), r.bucket, minio.MakeBucketOptions{}))
 	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.Transport, proxy.ErrorLog = transport, slog.NewLogLogger(slog.DiscardHandler, 0)
+	proxy.Transport = transport
+	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
 	r.config = map[string]string{
 		"s3.bucket.name": r.bucket, "s3.region": store.Region, "aws.access.key.id": store.AccessKey, "aws.secret.access.key": store.SecretKey,
 		"format.class": "io.confluent.connect.s3.format.json.JsonFormat", "flush.size": "3", "s3.retry.backoff.ms": "1",
@@ -285,7 +290,8 @@ func (r *rig) wantStarts(want ...int) {
 		r.check(err)
 		got = append(got, offset)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		r.Errorf("the objects start at the offsets %v, want %v", got, want)
 	}
 }
@@ -305,7 +311,8 @@ func events(n, groups int) []*connect.SinkRecord {
 func (r *rig) onceEach(n int, keys bool) error { return r.holds(n, 1, keys) }
 
 func (r *rig) holds(n, maxCopies int, keys bool) error {
-	objects, seen := r.objects(), make([]int, n)
+	objects := r.objects()
+	seen := make([]int, n)
 	for name, text := range objects {
 		if strings.HasSuffix(name, ".keys.json") {
 			continue

@@ -54,7 +54,8 @@ type encoded struct {
 }
 
 func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
-	cfg, all := env.Config, env.Config.Original()
+	cfg := env.Config
+	all := env.Config.Original()
 	s = &sink{
 		env: env, task: task, now: time.Now, partitions: map[connect.TopicPartition]*partition{}, caughtUp: map[chain]bool{},
 		flushSize: int(cfg.Int("flush.size")), maxOpen: int(cfg.Int("partitioner.max.open.files")),
@@ -171,7 +172,8 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 		if err != nil {
 			return nil, err
 		}
-		if e.location.directory = s.names.withSchema(directory, r.ValueSchema); s.names.duration > 0 {
+		e.location.directory = s.names.withSchema(directory, r.ValueSchema)
+		if s.names.duration > 0 {
 			e.period = directory
 		}
 	}
@@ -231,7 +233,8 @@ func (s *sink) endsBatch(p *partition, e *entry) bool {
 }
 
 func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, error) {
-	now, pending := s.now(), map[connect.TopicPartition]int64{}
+	now := s.now()
+	pending := map[connect.TopicPartition]int64{}
 	for tp, p := range s.partitions {
 		scheduled := s.schedule > 0 && !now.Before(p.deadline)
 		elapsed := s.interval > 0 && s.names.extractor == "Wallclock" && now.Sub(p.start) >= s.interval
@@ -251,7 +254,9 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 func (s *sink) report(activity string) {
 	var files, records, spooled int64
 	for _, p := range s.partitions {
-		files, records, spooled = files+int64(len(p.files)), records+int64(p.count), spooled+p.spool.size
+		files = files + int64(len(p.files))
+		records = records + int64(p.count)
+		spooled = spooled + p.spool.size
 	}
 	progress := connect.Progress{Activity: activity, Gauges: map[string]float64{
 		"open_files": float64(files), "buffered_records": float64(records), "buffered_bytes": float64(s.memory), "spooled_bytes": float64(spooled),

@@ -43,7 +43,10 @@ func TestKeysHeadersAndTombstones(t *testing.T) {
 
 func TestNamesAndRejectedRecords(t *testing.T) {
 	r := newRig(t, startFake(t, false))
-	const timed, field = "partitioner.class=TimeBasedPartitioner timestamp.extractor=RecordField timestamp.field=at.v ", "partitioner.class=FieldPartitioner partition.field.name="
+	const (
+		timed = "partitioner.class=TimeBasedPartitioner timestamp.extractor=RecordField timestamp.field=at.v "
+		field = "partitioner.class=FieldPartitioner partition.field.name="
+	)
 	for _, c := range []struct {
 		settings string
 		value    any
@@ -83,7 +86,8 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 		for _, f := range s.partitions[records[0].Origin.TopicPartition].files {
 			got = f.name
 		}
-		if rejected := len(s.task.(*connecttest.SinkTask).Rejected) > 0; !strings.Contains(got, c.want) || rejected != (err != nil) {
+		rejected := len(s.task.(*connecttest.SinkTask).Rejected) > 0
+		if !strings.Contains(got, c.want) || rejected != (err != nil) {
 			t.Errorf("%s: got %s, want %s", c.settings, got, c.want)
 		}
 	}
@@ -128,8 +132,15 @@ func TestSchemaCompatibility(t *testing.T) {
 		v.Schema.Version = version
 		return v
 	}
-	const o, w, up, down = "{\"a\":1}\n", "{\"a\":2,\"b\":\"x\"}\n", "{\"a\":1,\"b\":\"none\"}\n", "{\"a\":2}\n"
-	v2, long, unversioned := wide(2, connect.TypeInt32, int32(2)), wide(2, connect.TypeInt64, int64(2)), wide(0, connect.TypeInt32, int32(2))
+	const (
+		o    = "{\"a\":1}\n"
+		w    = "{\"a\":2,\"b\":\"x\"}\n"
+		up   = "{\"a\":1,\"b\":\"none\"}\n"
+		down = "{\"a\":2}\n"
+	)
+	v2 := wide(2, connect.TypeInt32, int32(2))
+	long := wide(2, connect.TypeInt64, int64(2))
+	unversioned := wide(0, connect.TypeInt32, int32(2))
 	for _, c := range []struct {
 		mode   string
 		values []*connect.Struct
@@ -162,7 +173,9 @@ func TestObjectOptions(t *testing.T) {
 		"ottla.s3.storage.class=STANDARD_IA":                                 "PUT X-Amz-Storage-Class STANDARD_IA",
 		"s3.object.tagging=true s3.object.tagging.key.value.pairs=team:data": "PUT X-Amz-Tagging endOffset=2&recordCount=3&startOffset=0&team=data",
 	} {
-		r, fields, got := newRig(t, startFake(t, false)), strings.Fields(want), ""
+		r := newRig(t, startFake(t, false))
+		fields := strings.Fields(want)
+		got := ""
 		r.faults(func(req *http.Request) fault {
 			if req.Method == fields[0] {
 				got = req.Header.Get(fields[1])
@@ -170,7 +183,8 @@ func TestObjectOptions(t *testing.T) {
 			return pass
 		})
 		r.write(r.open(strings.Fields(settings)...), events(3, 1))
-		if r.faults(nil); got != fields[2] {
+		r.faults(nil)
+		if got != fields[2] {
 			t.Errorf("%s: got %q, want %s", settings, got, want)
 		}
 	}
@@ -217,7 +231,8 @@ func TestValidation(t *testing.T) {
 }
 
 func TestProxy(t *testing.T) {
-	r, seen := newRig(t, startFake(t, false)), make(chan string, 1)
+	r := newRig(t, startFake(t, false))
+	seen := make(chan string, 1)
 	proxy := serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		seen <- req.URL.Scheme + "://" + req.URL.Host + " " + req.Header.Get("Proxy-Authorization")
 		fail(w, 404, "NoSuchKey")

@@ -30,15 +30,19 @@ const chunkBytes = 32 << 10
 func (st *stream) append(data []byte) (grown int) {
 	last := len(st.tail) - 1
 	if last < 0 {
-		st.tail, last = append(st.tail, nil), 0 // most of many open files stay small
+		// most of many open files stay small
+		st.tail = append(st.tail, nil)
+		last = 0
 	} else if len(st.tail[last]) > 0 && len(st.tail[last])+len(data) > chunkBytes {
-		st.tail, last = append(st.tail, make([]byte, 0, max(chunkBytes, len(data)))), last+1
+		st.tail = append(st.tail, make([]byte, 0, max(chunkBytes, len(data))))
+		last = last + 1
 		grown = cap(st.tail[last])
 	}
 	before := cap(st.tail[last])
 	st.tail[last] = append(st.tail[last], data...)
 	grown += cap(st.tail[last]) - before
-	st.size, st.memory = st.size+int64(len(data)), st.memory+grown
+	st.size = st.size + int64(len(data))
+	st.memory = st.memory + grown
 	return grown
 }
 
@@ -68,7 +72,9 @@ func (sp *spool) spill(st *stream) error {
 		end += int64(len(chunk))
 	}
 	st.extents = append(st.extents, extent{sp.size, end - sp.size})
-	sp.size, st.tail, st.memory = end, nil, 0
+	sp.size = end
+	st.tail = nil
+	st.memory = 0
 	return nil
 }
 

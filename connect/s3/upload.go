@@ -60,7 +60,8 @@ func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) 
 	}
 	s := &found.stamp
 	_, err = fmt.Sscanf(info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition, &s.first.Offset, &s.last, &s.count, &s.timestamp)
-	found.etag, found.stamped = info.ETag, err == nil
+	found.etag = info.ETag
+	found.stamped = err == nil
 	return found, nil
 }
 
@@ -163,7 +164,9 @@ func (u *upload) Write(p []byte) (written int, _ error) {
 			u.err = u.sendPart()
 		}
 		n := min(len(p), u.partSize-len(u.part))
-		u.part, p, written = append(u.part, p[:n]...), p[n:], written+n
+		u.part = append(u.part, p[:n]...)
+		p = p[n:]
+		written = written + n
 	}
 	return written, u.err
 }
@@ -218,7 +221,8 @@ func (u *upload) finish(exclusive bool, replace string) error {
 
 // send makes a request whose body is the current part.
 func (u *upload) send(request func(ctx context.Context, body io.Reader, md5, sha string) error) error {
-	digest, sha := md5.Sum(u.part), ""           //nolint:gosec // S3's checksum
+	digest := md5.Sum(u.part) //nolint:gosec // S3's checksum
+	sha := ""
 	if u.client.EndpointURL().Scheme == "http" { // without TLS, only the signature protects the body
 		sum := sha256.Sum256(u.part)
 		sha = hex.EncodeToString(sum[:])

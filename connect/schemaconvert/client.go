@@ -120,7 +120,8 @@ func (c *converter) parse(ctx context.Context, s sr.Schema) (_ format.Schema, si
 			if seen[r] {
 				continue
 			}
-			if seen[r] = true; len(seen) > format.MaxDependencies || size > format.MaxTotalBytes {
+			seen[r] = true
+			if len(seen) > format.MaxDependencies || size > format.MaxTotalBytes {
 				return fmt.Errorf("the schema has more than %d references or %d bytes", format.MaxDependencies, format.MaxTotalBytes)
 			}
 			dep, err := c.client.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), r.Subject, r.Version)

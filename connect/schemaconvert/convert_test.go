@@ -131,7 +131,8 @@ func formats() map[string]connect.Plugin[connect.Converter] {
 }
 
 func TestRoundTrips(t *testing.T) {
-	r, value := start(t), everyType()
+	r := start(t)
+	value := everyType()
 	for name, p := range formats() {
 		data := r.encode(r.converter(p, "optional.for.nullables=true", "json.fail.invalid.schema=true"), name, value)
 		reader := r.converter(p)
@@ -148,7 +149,8 @@ func TestRoundTrips(t *testing.T) {
 			damaged := append([]byte{}, data...)
 			damaged[i] ^= 0xf5
 			for _, input := range [][]byte{data[:i], damaged} {
-				if _, _, err := reader.Decode(t.Context(), connect.Target{}, input); errors.As(err, new(connect.Retriable)) {
+				_, _, err := reader.Decode(t.Context(), connect.Target{}, input)
+				if errors.As(err, new(connect.Retriable)) {
 					t.Errorf("%s: %x: %v", name, input, err)
 				}
 			}
@@ -205,7 +207,8 @@ func TestSchemasOfOtherProducers(t *testing.T) {
 	}
 
 	header = r.register("p", sr.TypeProtobuf, `syntax = "proto3"; message A {} message B { message C { E e = 1; oneof o { uint32 x = 2; string y = 3; } } } enum E { Z = 0; ONE = 1; }`)
-	if _, got := r.decode(r.converter(Protobuf()), append(header, 4, 2, 0, 0x08, 1, 0x10, 9)); got != `{"o_0":{"x":9,"y":null},"e":"ONE"}` {
+	_, got := r.decode(r.converter(Protobuf()), append(header, 4, 2, 0, 0x08, 1, 0x10, 9))
+	if got != `{"o_0":{"x":9,"y":null},"e":"ONE"}` {
 		t.Errorf("Protobuf: got %s", got)
 	}
 	r.register("n", sr.TypeJSON, `{"type":["integer","null"]}`)
@@ -229,7 +232,8 @@ func TestEmptyStructsCannotExhaustMemory(t *testing.T) {
 	r := start(t)
 	var fields, properties []string
 	for i := range 200 {
-		fields, properties = append(fields, fmt.Sprintf("bool f%d = %d;", i, i+1)), append(properties, fmt.Sprintf(`"f%d":{"type":"boolean"}`, i))
+		fields = append(fields, fmt.Sprintf("bool f%d = %d;", i, i+1))
+		properties = append(properties, fmt.Sprintf(`"f%d":{"type":"boolean"}`, i))
 	}
 	for name, data := range map[string][]byte{
 		"protobuf": append(r.register("p", sr.TypeProtobuf, `syntax = "proto3"; message L { repeated W w = 1; } message W {`+strings.Join(fields, "")+"}"),
@@ -237,7 +241,8 @@ func TestEmptyStructsCannotExhaustMemory(t *testing.T) {
 		"json": append(r.register("j", sr.TypeJSON, `{"type":"array","items":{"properties":{`+strings.Join(properties, ",")+"}}}"),
 			"["+strings.Repeat("{},", 2000)+"{}]"...),
 	} {
-		if _, _, err := r.converter(formats()[name]).Decode(t.Context(), connect.Target{}, data); err == nil || !strings.Contains(err.Error(), "too many values") {
+		_, _, err := r.converter(formats()[name]).Decode(t.Context(), connect.Target{}, data)
+		if err == nil || !strings.Contains(err.Error(), "too many values") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -251,7 +256,8 @@ func (fileHost) KafkaOptions(props map[string]string) ([]kgo.Opt, error) {
 }
 
 func TestAuthenticationAndOutage(t *testing.T) {
-	r, value := start(t), record("R", "a", of(connect.TypeBoolean), true)
+	r := start(t)
+	value := record("R", "a", of(connect.TypeBoolean), true)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if user, password, _ := req.BasicAuth(); user != "u" || password != "s3cret" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -266,7 +272,8 @@ func TestAuthenticationAndOutage(t *testing.T) {
 	os.WriteFile(store, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600)
 	try := func(userInfo string, props map[string]string) error {
 		props["schema.registry.url"] = strings.Replace(server.URL, "//", "//"+userInfo, 1)
-		props["schema.registry.ssl.truststore.type"], props["schema.registry.ssl.truststore.location"] = "PEM", store
+		props["schema.registry.ssl.truststore.type"] = "PEM"
+		props["schema.registry.ssl.truststore.location"] = store
 		env := connecttest.Env(t, Avro().Config, props)
 		env.Host = fileHost{env.Host}
 		c, err := Avro().New(env)
@@ -291,7 +298,9 @@ func TestAuthenticationAndOutage(t *testing.T) {
 
 func TestConfluentPythonDeserializers(t *testing.T) {
 	python := testbed.ConfluentPython(t)
-	r, value, records := start(t), everyType(), map[string][]byte{}
+	r := start(t)
+	value := everyType()
+	records := map[string][]byte{}
 	for name, p := range formats() {
 		records[name] = r.encode(r.converter(p, "optional.for.nullables=true"), name, value)
 	}

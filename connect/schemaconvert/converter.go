@@ -69,7 +69,8 @@ func (c *converter) Encode(ctx context.Context, target connect.Target, schema *c
 	if err != nil {
 		return nil, err
 	}
-	if w.lastSize = min(len(out), 4096); cap(out) > 2*len(out)+64 {
+	w.lastSize = min(len(out), 4096)
+	if cap(out) > 2*len(out)+64 {
 		out = slices.Clone(out) // the worker accounts for the length
 	}
 	return out, nil
@@ -124,13 +125,15 @@ func (c *converter) register(ctx context.Context, subject, text string, own form
 		ctx = sr.WithParams(ctx, sr.Normalize)
 	}
 	var found sr.SubjectSchema
-	action, strict := "looking up the schema in subject ", ""
+	action := "looking up the schema in subject "
+	strict := ""
 	switch id := int(c.config.Int("use.schema.id")); {
 	case c.config.Bool("auto.register.schemas"):
 		action = "registering the schema in subject "
 		found.ID, err = c.client.RegisterSchema(ctx, subject, request, -1, -1)
 	case id >= 0:
-		found.ID, strict = id, "id.compatibility.strict"
+		found.ID = id
+		strict = "id.compatibility.strict"
 		found.Schema, err = c.client.SchemaByID(ctx, id)
 	case c.config.Bool("use.latest.version"):
 		strict = "latest.compatibility.strict"
@@ -162,13 +165,16 @@ func (c *converter) register(ctx context.Context, subject, text string, own form
 // splitID returns the magic byte with the ID or GUID, and what follows. Both are in a header if
 // there is one.
 func splitID(target connect.Target, data []byte) (id, rest []byte, err error) {
-	name, source, inHeader := "__value_schema_id", data, false
+	name := "__value_schema_id"
+	source := data
+	inHeader := false
 	if target.Role == connect.RoleKey {
 		name = "__key_schema_id"
 	}
 	for _, h := range target.Headers {
 		if h.Name == name {
-			source, inHeader = h.Value, true
+			source = h.Value
+			inHeader = true
 		}
 	}
 	size := 5

@@ -13,7 +13,9 @@ import (
 func TestAvroDocumentation(t *testing.T) {
 	r := start(t)
 	number := record("d.Number", "scale", of(connect.TypeInt32), int32(1))
-	number.Schema.Doc, number.Schema.Optional, number.Schema.Default = "A number", true, number
+	number.Schema.Doc = "A number"
+	number.Schema.Optional = true
+	number.Schema.Default = number
 	r.encode(r.converter(Avro()), "t", record("Key", "id", number.Schema, number))
 	const want = `{"type":"record","name":"Key","fields":[{"name":"id","type":["null",{"type":"record","name":"Number","namespace":"d",` +
 		`"fields":[{"name":"scale","type":"int"}],"connect.doc":"A number","connect.default":{"scale":1},"connect.name":"d.Number"}],"default":{"scale":1}}],"connect.name":"Key"}`
@@ -48,14 +50,16 @@ func TestScrubbedNames(t *testing.T) {
 
 // The settings that the reference page gives keep the bytes of keys whose schema has another text.
 func TestKeysKeepTheirSchemaID(t *testing.T) {
-	r, key := start(t), record("db.t.Key", "id", of(connect.TypeInt32), int32(1))
+	r := start(t)
+	key := record("db.t.Key", "id", of(connect.TypeInt32), int32(1))
 	for name, want := range map[string][]byte{
 		"json": append(r.register("json-key", sr.TypeJSON,
 			`{"type":"object","title":"db.t.Key","properties":{"id":{"type":"integer","connect.index":0,"connect.type":"int32"}}}`), `{"id":1}`...),
 		"protobuf": append(r.register("protobuf-key", sr.TypeProtobuf, `syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`), 0, 8, 1),
 	} {
 		c := r.converter(formats()[name], "auto.register.schemas=false", "use.latest.version=true")
-		if got, err := c.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, key.Schema, key); err != nil || string(got) != string(want) {
+		got, err := c.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, key.Schema, key)
+		if err != nil || string(got) != string(want) {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
 		}
 	}
@@ -68,7 +72,8 @@ func TestUnsetBranchesOfUnions(t *testing.T) {
 		t.Errorf("Protobuf: got %s", got)
 	}
 	union := record("io.confluent.connect.json.OneOf", "a", of(connect.TypeString).AsOptional(), nil, "b", of(connect.TypeInt32).AsOptional(), nil)
-	if got := r.encode(r.converter(JSONSchema()), "j", record("R", "u", union.Schema.AsOptional(), union))[5:]; string(got) != `{"u":null}` {
+	got := r.encode(r.converter(JSONSchema()), "j", record("R", "u", union.Schema.AsOptional(), union))[5:]
+	if string(got) != `{"u":null}` {
 		t.Errorf("JSON Schema: got %s", got)
 	}
 }

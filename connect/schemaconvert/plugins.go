@@ -98,7 +98,8 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 
 func strategy(name, doc string) connect.Property {
 	return connect.Property{Name: name, Default: "TopicNameStrategy", Doc: doc, Check: func(class string) error {
-		if _, simple := format.SplitName(class); !slices.Contains([]string{"TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy"}, simple) {
+		_, simple := format.SplitName(class)
+		if !slices.Contains([]string{"TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy"}, simple) {
 			return errors.New("must be TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy")
 		}
 		return nil

@@ -47,11 +47,13 @@ func newCaster(cfg connect.Config) (edit, error) {
 		for to <= connect.TypeString && !strings.EqualFold(to.String(), strings.TrimSpace(typeName)) {
 			to++
 		}
-		switch name = strings.TrimSpace(name); {
+		name = strings.TrimSpace(name)
+		switch {
 		case to > connect.TypeString:
 			return nil, fmt.Errorf("invalid type %q in spec; use int8, int16, int32, int64, float32, float64, boolean or string", typeName)
 		case isField:
-			t.names, t.types[name] = append(t.names, name), to
+			t.names = append(t.names, name)
+			t.types[name] = to
 		case len(spec) > 1:
 			return nil, errors.New("invalid spec: a type without a field name must be its only element")
 		default:
@@ -99,9 +101,12 @@ func (t *caster) castWhole(d datum) (datum, error) {
 	}
 	plan, err := t.plans.Get(d.schema, func(s *connect.Schema) (_ *reshape.Plan, err error) {
 		to := reshape.Basics(s)
-		to.Type, to.Optional = t.whole, s.Optional
+		to.Type = t.whole
+		to.Optional = s.Optional
 		if convert.TypeOf(d.value) == 0 { // Kafka keeps a logical type's name, which no converter then accepts
-			to.Name, to.Version, to.Parameters = "", 0, nil
+			to.Name = ""
+			to.Version = 0
+			to.Parameters = nil
 		}
 		to.Default, err = castValue(s, s.Default, t.whole)
 		return &reshape.Plan{Schema: to}, err

@@ -15,7 +15,8 @@ func extractField() []plugin {
 		{Name: "field.syntax.version", Default: "V1", Values: []string{"V1", "V2"}, Doc: "With V2, dots separate the names of nested fields, and backticks enclose a name that contains dots."},
 		replaceNullProperty(),
 	}, func(cfg connect.Config) (_ edit, err error) {
-		path, defaults := []string{cfg.String("field")}, cfg.Bool(replaceNull)
+		path := []string{cfg.String("field")}
+		defaults := cfg.Bool(replaceNull)
 		if cfg.String("field.syntax.version") == "V2" {
 			path, err = splitPath(path[0])
 		}
@@ -64,7 +65,9 @@ func splitPath(path string) (names []string, err error) {
 					return nil, errors.New("invalid field path: a backtick is not closed")
 				}
 				part, escaped := strings.CutSuffix(part, `\`)
-				if name, rest = name+part, after; !escaped {
+				name = name + part
+				rest = after
+				if !escaped {
 					break
 				}
 				name += "`."

@@ -116,7 +116,8 @@ func valueToKey() plugin {
 			return change(func(r *connect.Record, _ *connect.Origin) error {
 				key, err := t.key(datum{r.ValueSchema, r.Value})
 				if err == nil {
-					r.KeySchema, r.Key = key.schema, key.value
+					r.KeySchema = key.schema
+					r.Key = key.value
 				}
 				return err
 			}), nil
@@ -169,7 +170,8 @@ func setSchemaMetadata() []plugin {
 		}
 		build := func(s *connect.Schema) (*reshape.Plan, error) {
 			plan := reshape.Select(s, nil)
-			plan.Schema.Optional, plan.Schema.Default = s.Optional, s.Default
+			plan.Schema.Optional = s.Optional
+			plan.Schema.Default = s.Default
 			if cfg.IsSet("schema.name") {
 				plan.Schema.Name = cfg.String("schema.name")
 			}

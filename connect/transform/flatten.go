@@ -67,8 +67,10 @@ func (t *flattener) addEntries(b *convert.MapBuilder, prefix string, m connect.M
 func (t *flattener) addFields(plan *reshape.Plan, prefix string, s *connect.Schema, optional bool, inherited any) (err error) {
 	parent, _ := inherited.(*connect.Struct)
 	for i, f := range s.Fields {
-		name, leaf := t.join(prefix, f.Name), reshape.Basics(f.Schema)
-		leaf.Optional, leaf.Default = optional || f.Schema.Optional, f.Schema.Default
+		name := t.join(prefix, f.Name)
+		leaf := reshape.Basics(f.Schema)
+		leaf.Optional = optional || f.Schema.Optional
+		leaf.Default = f.Schema.Default
 		if leaf.Default == nil && parent != nil {
 			leaf.Default = parent.Values[i]
 		}

@@ -49,7 +49,9 @@ func newInserter(cfg connect.Config) (edit, error) {
 		if !required {
 			name = strings.TrimSuffix(name, "?")
 		}
-		if f.name, f.schema.Optional = name, !required; name != "" {
+		f.name = name
+		f.schema.Optional = !required
+		if name != "" {
 			t.fields = append(t.fields, f)
 		}
 	}
@@ -79,7 +81,8 @@ func (t *inserter) value(f insertion, r *connect.Record, from *connect.Origin, s
 			return r.Partition, nil
 		}
 	default:
-		if millis := r.Timestamp.UnixMilli(); !r.Timestamp.IsZero() {
+		millis := r.Timestamp.UnixMilli()
+		if !r.Timestamp.IsZero() {
 			if schemaless {
 				return millis, nil
 			}

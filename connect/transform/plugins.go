@@ -56,13 +56,16 @@ func keyAndValue(name, doc string, def connect.ConfigDef, newEdit func(connect.C
 				return nil, err
 			}
 			return change(func(r *connect.Record, from *connect.Origin) error {
-				schema, value := &r.ValueSchema, &r.Value
+				schema := &r.ValueSchema
+				value := &r.Value
 				if side == "Key" {
-					schema, value = &r.KeySchema, &r.Key
+					schema = &r.KeySchema
+					value = &r.Key
 				}
 				d, err := apply(datum{*schema, *value}, r, from)
 				if err == nil {
-					*schema, *value = d.schema, d.value
+					*schema = d.schema
+					*value = d.value
 				}
 				return err
 			}), nil

@@ -132,7 +132,8 @@ func (t *timeConverter) convert(value any) (any, error) {
 		return nil, fmt.Errorf("cannot convert %s to a time; it must be a STRING, an INT64, a Date, a Time or a Timestamp", convert.Describe(value))
 	}
 	const day = 24 * 60 * 60 * 1000
-	switch clock := (millis%day + day) % day; t.target {
+	clock := (millis%day + day) % day
+	switch t.target {
 	case "string":
 		return string(t.format.Append(nil, time.UnixMilli(millis).UTC())), nil
 	case "unix":

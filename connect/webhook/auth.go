@@ -69,10 +69,12 @@ func (s *signature) add(candidate []byte, err error) {
 // checkHeaders returns the signature that the body must match, or nil if the request is already
 // authenticated. Its errors are sent to the client.
 func (a authenticator) checkHeaders(h http.Header, now time.Time) (*signature, error) {
-	s, timestamp := new(signature), ""
+	s := new(signature)
+	timestamp := ""
 	switch a.kind {
 	case github:
-		if text, ok := strings.CutPrefix(h.Get(cmp.Or(a.header, "X-Hub-Signature-256")), "sha256="); ok || a.header != "" {
+		text, ok := strings.CutPrefix(h.Get(cmp.Or(a.header, "X-Hub-Signature-256")), "sha256=")
+		if ok || a.header != "" {
 			s.add(hex.DecodeString(text))
 		}
 	case stripe:
@@ -99,7 +101,8 @@ func (a authenticator) checkHeaders(h http.Header, now time.Time) (*signature, e
 	if len(s.candidates) == 0 {
 		return nil, errors.New("the signature is missing or malformed")
 	}
-	if seconds, err := strconv.ParseUint(timestamp, 10, 40); a.kind != github && (err != nil || now.Sub(time.Unix(int64(seconds), 0)).Abs() > a.tolerance) {
+	seconds, err := strconv.ParseUint(timestamp, 10, 40)
+	if a.kind != github && (err != nil || now.Sub(time.Unix(int64(seconds), 0)).Abs() > a.tolerance) {
 		return nil, errors.New("the signature's timestamp is missing, too old or in the future")
 	}
 	return s, nil
@@ -120,7 +123,8 @@ func (a authenticator) checkCredential(h http.Header) error {
 		}
 	}
 	// Comparing digests also hides the secret's length.
-	given, valid := sha256.Sum256(credential), false
+	given := sha256.Sum256(credential)
+	valid := false
 	for _, secret := range a.secrets {
 		want := sha256.Sum256(secret)
 		valid = hmac.Equal(given[:], want[:]) || valid

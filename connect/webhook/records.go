@@ -90,11 +90,13 @@ func (d decoder) parts(body []byte) (parts []json.RawMessage, _ error) {
 func (d decoder) fill(r *connect.Record, h http.Header, part []byte) (err error) {
 	switch {
 	case d.format == "bytes":
-		r.ValueSchema, r.Value = d.bytes, part
+		r.ValueSchema = d.bytes
+		r.Value = part
 	case !utf8.Valid(part):
 		return errors.New("the body is not valid UTF-8")
 	case d.format == "string":
-		r.ValueSchema, r.Value = d.text, string(part)
+		r.ValueSchema = d.text
+		r.Value = string(part)
 	default:
 		if r.Value, err = convert.ParseJSON(part); err != nil {
 			if strings.HasPrefix(h.Get("Content-Type"), "application/x-www-form-urlencoded") {
@@ -112,7 +114,8 @@ func (d decoder) fill(r *connect.Record, h http.Header, part []byte) (err error)
 	}
 	switch {
 	case key != "":
-		r.KeySchema, r.Key = d.text, key
+		r.KeySchema = d.text
+		r.Key = key
 	case d.keyRequired && d.keyField != nil:
 		return errors.New("the key is missing: there is no string or number at key.field")
 	case d.keyRequired:

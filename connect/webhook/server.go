@@ -70,7 +70,8 @@ func newServer(env connect.Env) (*server, []connect.Problem) {
 	secure := c.String("ssl.keystore.location")+c.String("ssl.keystore.key")+c.String("ssl.keystore.certificate.chain") != ""
 	if secure {
 		var err error
-		if s.keys, err = keystore.Open(env, "", map[string]string{"ssl.client.auth": c.String("ssl.client.auth")}); err == nil && s.keys.Leaf() == nil {
+		s.keys, err = keystore.Open(env, "", map[string]string{"ssl.client.auth": c.String("ssl.client.auth")})
+		if err == nil && s.keys.Leaf() == nil {
 			err = errors.New("there is no private key with a certificate")
 		}
 		if err != nil {
@@ -91,7 +92,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	}
 	url := "http://" + listener.Addr().String() + env.Config.String("path")
 	if s.keys != nil {
-		listener, url = tls.NewListener(listener, s.keys.Server()), strings.Replace(url, "http", "https", 1)
+		listener = tls.NewListener(listener, s.keys.Server())
+		url = strings.Replace(url, "http", "https", 1)
 	}
 	server := &http.Server{
 		Handler: s, ConnState: s.limitConnections, MaxHeaderBytes: maxHeaderBytes, IdleTimeout: idleTimeout,
@@ -117,7 +119,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 
 // supervise reports progress and renews the certificate until the task ends.
 func (s *server) supervise(ctx context.Context, activity string, ended <-chan error) error {
-	report, reload := time.NewTicker(time.Second), time.NewTicker(reloadInterval)
+	report := time.NewTicker(time.Second)
+	reload := time.NewTicker(reloadInterval)
 	defer report.Stop()
 	defer reload.Stop()
 	for {
@@ -167,7 +170,8 @@ func (s *server) stalled() bool {
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	resp, h := s.handle(w, r), w.Header()
+	resp := s.handle(w, r)
+	h := w.Header()
 	switch resp.status {
 	case http.StatusOK:
 		s.accepted.Add(1)

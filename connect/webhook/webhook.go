@@ -38,7 +38,10 @@ func Plugins() connect.Plugins {
 }
 
 func config() connect.ConfigDef {
-	const integer, positive = connect.PropertyInt, 1
+	const (
+		integer  = connect.PropertyInt
+		positive = 1
+	)
 	group := func(name string, def connect.ConfigDef) connect.ConfigDef {
 		for i := range def {
 			def[i].Group = name
@@ -111,7 +114,10 @@ func checkCombinations(c connect.Config, secure bool) (problems []connect.Proble
 			problems = append(problems, connect.Problem{Property: property, Message: message, Warning: warning})
 		}
 	}
-	const fails, warns = false, true
+	const (
+		fails = false
+		warns = true
+	)
 	for _, property := range []string{"headers.include", "key.header"} {
 		for _, name := range c.List(property) {
 			add(!httpclient.ValidHeaderName(name) || strings.Contains(name, "*"), fails, property, strconv.Quote(name)+" is not the name of a header")

@@ -142,7 +142,8 @@ func (k *kafka) emitted() string {
 // start returns a function that stops the task and returns its error.
 func start(t *testing.T, k *kafka, more ...string) (sender, func() error) {
 	s := sender{T: t, addr: testbed.FreeAddr(t)}
-	env, ended := connecttest.Env(t, config(), properties(append(more, "listen.address", s.addr)...)), make(chan error, 1)
+	env := connecttest.Env(t, config(), properties(append(more, "listen.address", s.addr)...))
+	ended := make(chan error, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { ended <- run(ctx, env, k) }()
 	stop := sync.OnceValue(func() error { cancel(); return <-ended })
@@ -194,7 +195,8 @@ func TestSlowSenderTimesOut(t *testing.T) {
 	k := new(kafka)
 	s, _ := start(t, k, "read.timeout.ms", "50")
 	// On a loaded machine the timeout can come before the headers are read, which has no response.
-	if got := s.send(head + "Content-Length: 2\r\n\r\n1")(); strings.HasPrefix(got, "200") || strings.Contains(got, "i/o timeout") || k.emitted() != "" {
+	got := s.send(head + "Content-Length: 2\r\n\r\n1")()
+	if strings.HasPrefix(got, "200") || strings.Contains(got, "i/o timeout") || k.emitted() != "" {
 		t.Errorf("got the response %q and the records %q", got, k.emitted())
 	}
 }
@@ -221,7 +223,8 @@ func TestStalledKafkaRejectsAtOnce(t *testing.T) {
 	s, _ := start(t, k, "ack.timeout.ms", "30")
 	testbed.Eventually(t, "the writer is stalled", func() error {
 		got := s.send(post("1"))()
-		if contains(t, got, "503"); !strings.Contains(got, "not acknowledging") {
+		contains(t, got, "503")
+		if !strings.Contains(got, "not acknowledging") {
 			return errors.New(got)
 		}
 		return nil
@@ -301,8 +304,10 @@ func TestWorker(t *testing.T) {
 			bootstrap := ottlatest.NewCluster(t, ottlatest.Property("group.initial.rebalance.delay.ms", "0"), ottlatest.Property("offsets.topic.num.partitions", "1"),
 				ottlatest.Property("transaction.state.log.num.partitions", "1")).Bootstrap()[0]
 			props := testbed.WorkerProperties(bootstrap, "connect")
-			props["exactly.once.source.support"], props["offset.flush.interval.ms"] = support, "600000"
-			s, w := sender{T: t, addr: testbed.FreeAddr(t)}, workertest.Start(t, props, Plugins())
+			props["exactly.once.source.support"] = support
+			props["offset.flush.interval.ms"] = "600000"
+			s := sender{T: t, addr: testbed.FreeAddr(t)}
+			w := workertest.Start(t, props, Plugins())
 			w.Put("hook", properties("connector.class", "WebhookSource", "listen.address", s.addr, "split.array", "true", "transaction.boundary", "interval",
 				"key.converter", "StringConverter", "value.converter", "StringConverter", "producer.override.max.request.size", "2000", "errors.tolerance", "all"))
 			s.await()
@@ -326,7 +331,8 @@ func TestWorker(t *testing.T) {
 }
 
 func TestAFormIsRejectedWithTheRemedy(t *testing.T) {
-	d, form := decoder{format: "json"}, http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+	d := decoder{format: "json"}
+	form := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
 	_, err := d.records(form, []byte("payload=%7B%7D"))
 	contains(t, err, "application/json")
 	_, err = d.records(form, []byte("{}")) // curl labels any body as a form

@@ -33,7 +33,8 @@ func (s *server) writeGroup(ctx context.Context, task connect.SourceTask, r *req
 	responses := map[chan response]response{}
 	for r != nil && err == nil {
 		responses[r.result], err = s.emit(ctx, task, r)
-		if r = nil; err == nil && len(responses) < cap(s.slots) {
+		r = nil
+		if err == nil && len(responses) < cap(s.slots) {
 			select {
 			case r = <-s.queue:
 			default:
@@ -62,11 +63,13 @@ func (s *server) emit(ctx context.Context, task connect.SourceTask, r *request) 
 	resp := response{status: http.StatusOK, Records: len(records)}
 	for i, record := range records {
 		err := task.Emit(ctx, &connect.SourceRecord{Record: record, Rejected: func(cause error) {
-			if resp.Records--; resp.status == http.StatusOK {
+			resp.Records--
+			if resp.status == http.StatusOK {
 				// The cause can quote the connector's config, so only the log, which hides secrets, has it.
 				s.env.Log.Warn("rejecting a request", "error", inElement(i, len(records), cause))
 				cause = errors.New("the record is too large for the topic, or a transform or converter rejected it; the task's status has the cause")
-				resp.status, resp.Error = http.StatusUnprocessableEntity, inElement(i, len(records), cause).Error()
+				resp.status = http.StatusUnprocessableEntity
+				resp.Error = inElement(i, len(records), cause).Error()
 			}
 		}})
 		if err != nil {

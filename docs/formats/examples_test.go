@@ -167,7 +167,8 @@ func TestTheExamplesAreWhatStorageWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, list := range all {
-		if dir := path.Dir(name); dir == "__cluster_metadata-0" || dir == "__cluster_metadata-0/raft" || dir == "pay-0" {
+		dir := path.Dir(name)
+		if dir == "__cluster_metadata-0" || dir == "__cluster_metadata-0/raft" || dir == "pay-0" {
 			continue // the other tests'
 		}
 		got, err := vfs.ReadFile(disk, "/data/"+name, 1<<20)
@@ -317,7 +318,8 @@ func TestTheQuorumStateIsAsThePageSays(t *testing.T) {
 	hash := fnv.New64a()
 	hash.Write(directory[:])
 	for i, s := range slots {
-		be, b := binary.BigEndian, s.data
+		be := binary.BigEndian
+		b := s.data
 		if string(b[:4]) != "OQS1" || int(be.Uint32(b[4:])) != len(b)-20 || crc32.Checksum(b[12:], crc32.MakeTable(crc32.Castagnoli)) != be.Uint32(b[8:]) {
 			t.Errorf("%s is no valid slot", s.page)
 		}

@@ -38,7 +38,8 @@ func TestRunToTheEnd(t *testing.T) {
 	client.AddConsumeTopics("turnover")
 	fetches := client.PollFetches(t.Context())
 	must(fetches.Err())
-	if r := fetches.Records()[0]; string(r.Key) != "drinks" || string(r.Value) != `{"minute":"2020-01-01T00:00:00Z","amount":12}` {
+	r := fetches.Records()[0]
+	if string(r.Key) != "drinks" || string(r.Value) != `{"minute":"2020-01-01T00:00:00Z","amount":12}` {
 		t.Errorf("got %s %s", r.Key, r.Value)
 	}
 

@@ -38,8 +38,10 @@ func (c *Client) ListACLs(ctx context.Context) (all []acl.Binding, err error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceType(acl.AnyType), kmsg.ACLResourcePatternType(acl.AnyPattern)
-	req.Operation, req.PermissionType = kmsg.ACLOperation(acl.AnyOperation), kmsg.ACLPermissionType(acl.AnyPermission)
+	req.ResourceType = kmsg.ACLResourceType(acl.AnyType)
+	req.ResourcePatternType = kmsg.ACLResourcePatternType(acl.AnyPattern)
+	req.Operation = kmsg.ACLOperation(acl.AnyOperation)
+	req.PermissionType = kmsg.ACLPermissionType(acl.AnyPermission)
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err == nil {
 		err = aclError(resp.ErrorCode, resp.ErrorMessage)

@@ -110,7 +110,8 @@ func listReassignments(ctx context.Context, cl *kgo.Client) (map[model.TopicPart
 // them (KIP-1073).
 func (s *Cluster) readBrokers(ctx context.Context, cl *kgo.Client) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType, req.IncludeFencedBrokers = 1, true
+	req.EndpointType = 1
+	req.IncludeFencedBrokers = true
 	resp, err := req.RequestWith(ctx, cl)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -143,7 +144,9 @@ func (s *Cluster) addPartitions(meta kadm.Metadata, minISR map[string]int, moves
 				Replicas:       p.Replicas, ISR: p.ISR, Leader: p.Leader, MinISR: minISR[t.Topic],
 			}
 			if m, ok := moves[st.TopicPartition]; ok {
-				st.assigned, st.Adding, st.Removing = m.Replicas, m.AddingReplicas, m.RemovingReplicas
+				st.assigned = m.Replicas
+				st.Adding = m.AddingReplicas
+				st.Removing = m.RemovingReplicas
 				st.Replicas = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.AddingReplicas, id) })
 			}
 			s.Partitions = append(s.Partitions, st)
@@ -254,12 +257,15 @@ func (s *Cluster) readVoters(ctx context.Context, cl *kgo.Client) {
 	s.ActiveController = p.LeaderID
 	var end, now int64
 	for _, v := range p.CurrentVoters {
-		end, now = max(end, v.LogEndOffset), max(now, v.LastFetchTimestamp)
+		end = max(end, v.LogEndOffset)
+		now = max(now, v.LastFetchTimestamp)
 	}
 	for _, v := range p.CurrentVoters {
 		role := "voter"
 		if v.ReplicaID == s.ActiveController {
-			role, s.controllerTime = "active", max(0, v.LastFetchTimestamp) // the leader reports its current time as its own last fetch time
+			// the leader reports its current time as its own last fetch time
+			role = "active"
+			s.controllerTime = max(0, v.LastFetchTimestamp)
 		}
 		silent := int64(-1)
 		if v.LastFetchTimestamp > 0 {

@@ -28,7 +28,8 @@ func (c *Client) Diagnose(ctx context.Context, s *Cluster, interval time.Duratio
 		return append(found, disks...), fmt.Errorf("describing log directories: %w", err)
 	}
 	corrupt, err := c.checkCorruption(ctx, s)
-	if found = slices.Concat(found, disks, corrupt); err != nil {
+	found = slices.Concat(found, disks, corrupt)
+	if err != nil {
 		return found, err
 	}
 	groups, err := c.checkGroups(ctx, interval)
@@ -60,7 +61,8 @@ func (s *Cluster) placement() (found []Problem) {
 			fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", single[0], min(3, len(s.Brokers))),
 		})
 	}
-	most, least := s.Brokers[0], s.Brokers[0]
+	most := s.Brokers[0]
+	least := s.Brokers[0]
 	for _, b := range s.Brokers {
 		if b.State != "live" || b.Task != "" {
 			return found // leader imbalance is expected while a broker is fenced or has a rebalance task
@@ -169,7 +171,8 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 				return nil, ctx.Err()
 			}
 			if err == nil {
-				all[g.Group], err = now, now.LagErr()
+				all[g.Group] = now
+				err = now.LagErr()
 			}
 			if err != nil && !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, errUnsupportedGroupType) { // deleted groups and unsupported group types have no offsets to check
 				unread[g.Group] = err
@@ -225,7 +228,8 @@ func (g *Group) stuck(was *Group) string {
 		if i < 0 || p.Lag == nil || was.Partitions[i].Lag == nil {
 			continue
 		}
-		if q := was.Partitions[i]; g.Type == shareGroup && (*p.Lag < *q.Lag || p.End != nil && q.End != nil && *p.End-*p.Lag > *q.End-*q.Lag) {
+		q := was.Partitions[i]
+		if g.Type == shareGroup && (*p.Lag < *q.Lag || p.End != nil && q.End != nil && *p.End-*p.Lag > *q.End-*q.Lag) {
 			continue // it has finished with records after its start offset
 		}
 		// The partition has lag in both samples, and its committed offset has not changed.

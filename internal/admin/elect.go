@@ -28,7 +28,8 @@ func (s *Cluster) PlanElections(selection PartitionSet, unclean bool) (plan []El
 		return nil, nil, err
 	}
 	for _, p := range s.Partitions {
-		if numbers, ok := selection[p.Topic]; selection != nil && (!ok || numbers != nil && !slices.Contains(numbers, p.Partition)) {
+		numbers, ok := selection[p.Topic]
+		if selection != nil && (!ok || numbers != nil && !slices.Contains(numbers, p.Partition)) {
 			continue
 		}
 		replicas := p.target()
@@ -77,7 +78,8 @@ func (c *Client) Elect(ctx context.Context, plan []Election, unclean bool) error
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	how, scope := kadm.ElectPreferredReplica, make(kadm.TopicsSet)
+	how := kadm.ElectPreferredReplica
+	scope := make(kadm.TopicsSet)
 	if unclean {
 		how = kadm.ElectLiveReplica
 	}

@@ -19,7 +19,8 @@ func TestGroupFindings(t *testing.T) {
 	idle := Member{ID: "b", Client: "bert", Host: "h", Subscribed: []string{"orders"}, Epoch: 5}
 	lost := Member{ID: "c", Client: "clara", Host: "h", Subscribed: []string{"nothing"}}
 	holder := anna
-	holder.Assigned, holder.Epoch = PartitionSet{"orders": {0, 1}}, 4
+	holder.Assigned = PartitionSet{"orders": {0, 1}}
+	holder.Epoch = 4
 	waiter := idle
 	waiter.Target = PartitionSet{"orders": {1}}
 	gone := GroupPartition{Topic: "orders", Partition: 0, Committed: at(1), Member: "a"}

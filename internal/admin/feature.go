@@ -26,7 +26,8 @@ func (c *Client) Features(ctx context.Context) ([]Feature, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "ottla", "1"
+	req.ClientSoftwareName = "ottla"
+	req.ClientSoftwareVersion = "1"
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err == nil {
 		err = ResponseError(resp.ErrorCode, nil)
@@ -88,16 +89,22 @@ func PlanFeatures(features []Feature, settings []string) (changes []FeatureChang
 // UpdateFeatures applies the changes, or only lets the controller validate them. A downgrade must not
 // lose metadata.
 func (c *Client) UpdateFeatures(ctx context.Context, changes []FeatureChange, validateOnly bool) error {
-	const upgrade, safeDowngrade = 1, 2
+	const (
+		upgrade       = 1
+		safeDowngrade = 2
+	)
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = validateOnly
 	for _, m := range changes {
 		u := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		u.Feature, u.MaxVersionLevel, u.UpgradeType = m.Name, m.To, upgrade
+		u.Feature = m.Name
+		u.MaxVersionLevel = m.To
+		u.UpgradeType = upgrade
 		if m.To < m.From || m.To == 0 {
-			u.UpgradeType, u.AllowDowngrade = safeDowngrade, true
+			u.UpgradeType = safeDowngrade
+			u.AllowDowngrade = true
 		}
 		req.FeatureUpdates = append(req.FeatureUpdates, u)
 	}

@@ -84,7 +84,8 @@ func (g *Group) compare(now *Group, interval time.Duration, readLog func() *grou
 	for i := range now.Partitions {
 		p := &now.Partitions[i]
 		var was *GroupPartition
-		if j := slices.IndexFunc(g.Partitions, func(q GroupPartition) bool { return q.Topic == p.Topic && q.Partition == p.Partition }); j >= 0 {
+		j := slices.IndexFunc(g.Partitions, func(q GroupPartition) bool { return q.Topic == p.Topic && q.Partition == p.Partition })
+		if j >= 0 {
 			was = &g.Partitions[j]
 		}
 		found = append(found, now.partitionFindings(was, p, interval, readLog)...)
@@ -182,7 +183,8 @@ func (g *Group) memberFindings() (found []Finding) {
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
-		surplus, missing := minus(m.Assigned, m.Target), minus(m.Target, m.Assigned)
+		surplus := minus(m.Assigned, m.Target)
+		missing := minus(m.Target, m.Assigned)
 		switch {
 		case g.Type != classicGroup && surplus.count() > 0:
 			found = append(found, Finding{

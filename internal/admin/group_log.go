@@ -77,7 +77,8 @@ func (l *groupLog) read(ctx context.Context, client *kgo.Client) error {
 			if err := l.applyBatch(codecs, b); err != nil {
 				return err
 			}
-			next, data = int64(b.NextOffset()), data[size:]
+			next = int64(b.NextOffset())
+			data = data[size:]
 		}
 		if next <= at {
 			return fmt.Errorf("%s-%d: fetch returned no complete batch at offset %d", model.OffsetsTopic, p, at)
@@ -94,10 +95,18 @@ const firstBatch = 1
 // regular consumer is not used because it would wait forever for the end offset if compaction has
 // removed the last records.
 func fetchRaw(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64, maxBytes int32) ([]byte, error) {
-	req, t, fp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 0, 0, maxBytes
-	fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes = p, at, maxBytes
-	t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, append(t.Partitions, fp)
+	req := kmsg.NewPtrFetchRequest()
+	t := kmsg.NewFetchRequestTopic()
+	fp := kmsg.NewFetchRequestTopicPartition()
+	req.MaxWaitMillis = 0
+	req.MinBytes = 0
+	req.MaxBytes = maxBytes
+	fp.Partition = p
+	fp.FetchOffset = at
+	fp.PartitionMaxBytes = maxBytes
+	t.Topic = topic.Topic
+	t.TopicID = topic.ID
+	t.Partitions = append(t.Partitions, fp)
 	req.Topics = append(req.Topics, t)
 	resp, err := client.Broker(int(topic.Partitions[p].Leader)).Request(ctx, req)
 	if err != nil {
@@ -129,7 +138,8 @@ func (l *groupLog) applyBatch(codecs *batch.Codecs, b batch.Batch) error {
 			}
 			delete(l.open, b.Producer().ID)
 		case b.Transactional():
-			r.Key, r.Value = slices.Clone(r.Key), slices.Clone(r.Value)
+			r.Key = slices.Clone(r.Key)
+			r.Value = slices.Clone(r.Value)
 			l.open[b.Producer().ID] = append(l.open[b.Producer().ID], r)
 		default:
 			l.applyRecord(r)
@@ -144,23 +154,27 @@ func (l *groupLog) applyRecord(r batch.Record) {
 	}
 	switch binary.BigEndian.Uint16(r.Key) {
 	case 0, 1:
-		k, v := kmsg.NewOffsetCommitKey(), kmsg.NewOffsetCommitValue()
+		k := kmsg.NewOffsetCommitKey()
+		v := kmsg.NewOffsetCommitValue()
 		if k.ReadFrom(r.Key) != nil || k.Group != l.group {
 			return
 		}
 		tp := model.TopicPartition{Topic: k.Topic, Partition: k.Partition}
-		if delete(l.commits, tp); v.ReadFrom(r.Value) == nil {
+		delete(l.commits, tp)
+		if v.ReadFrom(r.Value) == nil {
 			l.commits[tp] = v
 		}
 	case 2:
-		k, v := kmsg.NewGroupMetadataKey(), kmsg.NewGroupMetadataValue()
+		k := kmsg.NewGroupMetadataKey()
+		v := kmsg.NewGroupMetadataValue()
 		if k.ReadFrom(r.Key) != nil || k.Group != l.group {
 			return
 		}
 		if v.ReadFrom(slices.Clone(r.Value)) != nil { // a tombstone, or a newer record version
 			v = kmsg.NewGroupMetadataValue()
 		}
-		l.generation, l.written = v, human.Timestamp(r.Timestamp)
+		l.generation = v
+		l.written = human.Timestamp(r.Timestamp)
 	}
 }
 

@@ -19,9 +19,12 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	found := make(map[string]Membership, len(groups))
-	classic, consumer := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrConsumerGroupDescribeRequest()
-	classic.IncludeAuthorizedOperations, consumer.IncludeAuthorizedOperations = true, true
-	share, streams := &kmsg.ShareGroupDescribeRequest{IncludeAuthorizedOperations: true}, map[int32][]string{}
+	classic := kmsg.NewPtrDescribeGroupsRequest()
+	consumer := kmsg.NewPtrConsumerGroupDescribeRequest()
+	classic.IncludeAuthorizedOperations = true
+	consumer.IncludeAuthorizedOperations = true
+	share := &kmsg.ShareGroupDescribeRequest{IncludeAuthorizedOperations: true}
+	streams := map[int32][]string{}
 	for _, g := range groups {
 		switch g.Type {
 		case shareGroup:

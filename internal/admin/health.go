@@ -12,7 +12,8 @@ import (
 // Health checks the partitions, brokers and controller quorum, and returns the problems found.
 func (s *Cluster) Health() (out []Problem) {
 	check := func(level Level, affected func(*Partition) bool, format, fix string) {
-		n, first := 0, ""
+		n := 0
+		first := ""
 		for i := range s.Partitions {
 			if p := &s.Partitions[i]; affected(p) {
 				if n++; n == 1 {
@@ -128,7 +129,8 @@ func (s *Cluster) RestartCheck(id int32) (out []Problem) {
 	} else if s.ReassignmentsErr != nil {
 		out = append(out, Problem{Bad, s.ReassignmentsErr.Error(), ""})
 	}
-	up, voter := 0, false
+	up := 0
+	voter := false
 	for _, v := range s.Voters {
 		if v.ID == id {
 			voter = true

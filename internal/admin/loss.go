@@ -48,7 +48,8 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 				return nil, err
 			}
 		}
-		if plan.Replicas = append(plan.Replicas, found...); len(found) == 0 {
+		plan.Replicas = append(plan.Replicas, found...)
+		if len(found) == 0 {
 			plan.Unavailable = append(plan.Unavailable, id)
 		}
 	}
@@ -245,7 +246,8 @@ func (c *Client) checkCorruption(ctx context.Context, s *Cluster) (found []Probl
 		err = errors.Join(err, failed)
 		for _, r := range replicas {
 			leader := int32(-1)
-			if i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.TopicPartition == r.TopicPartition }); i >= 0 {
+			i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.TopicPartition == r.TopicPartition })
+			if i >= 0 {
 				leader = s.Partitions[i].Leader
 			}
 			found = append(found, r.problem(leader))

@@ -71,7 +71,8 @@ func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
 		id := model.UUID(s.ReplicaDirectoryID)
 		r := QuorumReplica{s.ReplicaID, RoleFollower, id, id.String(), s.LogEndOffset, 0, endpoints[s.ReplicaID], s.LastFetchTimestamp, s.LastCaughtUpTimestamp}
 		if i >= len(p.CurrentVoters) {
-			r.Role, r.Endpoints = RoleObserver, nil
+			r.Role = RoleObserver
+			r.Endpoints = nil
 		} else if r.ID == p.LeaderID {
 			r.Role = RoleLeader
 		}
@@ -174,7 +175,10 @@ func (c *Client) AddVoter(ctx context.Context, r QuorumReplica, listeners []kmsg
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID, req.Listeners, req.AckWhenCommitted = r.ID, r.Directory, listeners, true
+	req.VoterID = r.ID
+	req.VoterDirectoryID = r.Directory
+	req.Listeners = listeners
+	req.AckWhenCommitted = true
 	req.TimeoutMillis = int32(min(c.timeout.Milliseconds()*9/10, 1<<30))
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err != nil {
@@ -188,7 +192,8 @@ func (c *Client) RemoveVoter(ctx context.Context, id int32, directory model.UUID
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = id, directory
+	req.VoterID = id
+	req.VoterDirectoryID = directory
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err != nil {
 		return err

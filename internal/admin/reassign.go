@@ -42,7 +42,8 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 	}
 	var parts []*Partition
 	for i := range s.Partitions {
-		if p := &s.Partitions[i]; p.Topic == spec.Topic && (spec.Partitions == nil || slices.Contains(spec.Partitions, p.Partition)) {
+		p := &s.Partitions[i]
+		if p.Topic == spec.Topic && (spec.Partitions == nil || slices.Contains(spec.Partitions, p.Partition)) {
 			parts = append(parts, p)
 		}
 	}
@@ -125,7 +126,8 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 	if len(plan.want) == 0 {
 		return nil
 	}
-	lastRunning, missing := time.Now(), 0
+	lastRunning := time.Now()
+	missing := 0
 	_, err := c.poll(ctx, len(plan.want), progress, func(s *Cluster) (int, bool) {
 		missing = len(plan.want)
 		for i := range s.Partitions {

@@ -150,7 +150,8 @@ const (
 
 // orphanFix returns "" unless the partition has replicas on unregistered brokers that no rebalance can replace.
 func (s *Cluster) orphanFix(p *Partition) string {
-	gone, target := 0, p.target()
+	gone := 0
+	target := p.target()
 	for _, id := range target {
 		if s.Broker(id) == nil {
 			gone++
@@ -246,7 +247,8 @@ func (s *Cluster) undrained(candidates []controller.PlanBroker, parts []controll
 				n++
 			}
 		}
-		replicas, partitions = replicas+n, partitions+min(n, 1)
+		replicas = replicas + n
+		partitions = partitions + min(n, 1)
 	}
 	return replicas, partitions
 }

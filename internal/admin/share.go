@@ -118,7 +118,8 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 				Start: LookupOffset(listed.Starts, t.Topic, n), Stable: LookupOffset(listed.Stable, t.Topic, n), End: LookupOffset(listed.Ends, t.Topic, n),
 			}
 			if at, ok := positions[model.TopicPartition{Topic: t.Topic, Partition: n}]; ok && at.start >= 0 {
-				if p.Committed = &at.start; at.lag >= 0 {
+				p.Committed = &at.start
+				if at.lag >= 0 {
 					p.Lag = &at.lag
 				} else if p.End != nil { // brokers before Kafka 4.2 report no lag
 					p.Lag = new(max(0, *p.End-at.start))
@@ -311,11 +312,14 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 	var why, fix string
 	switch prefix := broker["errors.deadletterqueue.topic.name.prefix"]; {
 	case !strings.HasPrefix(topic, prefix):
-		why, fix = fmt.Sprintf("does not start with %q", prefix), "set the group's errors.deadletterqueue.topic.name to a name that does"
+		why = fmt.Sprintf("does not start with %q", prefix)
+		fix = "set the group's errors.deadletterqueue.topic.name to a name that does"
 	case missing != nil && broker["errors.deadletterqueue.auto.create.topics.enable"] == "false":
-		why, fix = "does not exist", "create it with the config "+enable+"=true"
+		why = "does not exist"
+		fix = "create it with the config " + enable + "=true"
 	case c.configValues(ctx, kmsg.ConfigResourceTypeTopic, topic)[enable] == "false":
-		why, fix = "does not accept dead letters", "set its config "+enable+"=true"
+		why = "does not accept dead letters"
+		fix = "set its config " + enable + "=true"
 	default:
 		return found
 	}

@@ -48,7 +48,8 @@ func initProducer(ctx context.Context, client *kgo.Client, t *Transaction) error
 	defer tick.Stop()
 	for {
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = &t.ID, t.TimeoutMs
+		req.TransactionalID = &t.ID
+		req.TransactionTimeoutMillis = t.TimeoutMs
 		resp, err := req.RequestWith(ctx, client)
 		if err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)

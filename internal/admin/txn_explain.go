@@ -18,7 +18,8 @@ import (
 func (c *Client) ExplainTransaction(ctx context.Context, name string) ([]Finding, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	adm, now := c.adm, time.Now()
+	adm := c.adm
+	now := time.Now()
 	var found []Finding
 	known := false
 	if topic, p, ok := ParsePartition(name); ok {
@@ -67,7 +68,8 @@ func explainPartition(ctx context.Context, adm *kadm.Client, d kadm.PartitionDet
 	if err != nil {
 		return nil, err
 	}
-	stable, end := LookupOffset(listed.Stable, d.Topic, d.Partition), LookupOffset(listed.Ends, d.Topic, d.Partition)
+	stable := LookupOffset(listed.Stable, d.Topic, d.Partition)
+	end := LookupOffset(listed.Ends, d.Topic, d.Partition)
 	if stable == nil || end == nil {
 		return nil, fmt.Errorf("cannot list the offsets of %s", name)
 	}
@@ -158,7 +160,8 @@ func explainID(ctx context.Context, adm *kadm.Client, t *Transaction, now time.T
 	}
 	for _, topic := range s.Sorted() {
 		for _, p := range topic.Partitions {
-			stable, end := LookupOffset(listed.Stable, topic.Topic, p), LookupOffset(listed.Ends, topic.Topic, p)
+			stable := LookupOffset(listed.Stable, topic.Topic, p)
+			end := LookupOffset(listed.Ends, topic.Topic, p)
 			switch {
 			case topic.Topic == model.OffsetsTopic:
 				found = append(found, Finding{fmt.Sprintf("%s-%d: the transaction's offset commits for a group are pending.", topic.Topic, p), ""})

@@ -49,7 +49,8 @@ func checkACLs(req kmsg.Request) error {
 // describeACLs handles DescribeAcls (key 29, versions 1 to 3, KIP-140), which returns the ACLs that
 // match a filter. v1 adds pattern types (KIP-290) and v3 user resources (KIP-373).
 func (c call) describeACLs() {
-	req, resp := c.msg.(*kmsg.DescribeACLsRequest), kmsg.NewPtrDescribeACLsResponse()
+	req := c.msg.(*kmsg.DescribeACLsRequest)
+	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := acl.Filter{
 		Type: acl.ResourceType(req.ResourceType), Name: req.ResourceName, Pattern: acl.Pattern(req.ResourcePatternType),
 		Principal: req.Principal, Host: req.Host, Operation: acl.Operation(req.Operation), Permission: acl.Permission(req.PermissionType),
@@ -62,7 +63,8 @@ func (c call) describeACLs() {
 		err = noAuthorizer(" on the broker")
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = code(err), errorMessage(err)
+		resp.ErrorCode = code(err)
+		resp.ErrorMessage = errorMessage(err)
 		c.reply(resp)
 		return
 	}
@@ -78,7 +80,9 @@ func (c call) describeACLs() {
 		b := &found[i]
 		if i == 0 || !samePattern(&found[i-1], b) {
 			r := kmsg.NewDescribeACLsResponseResource()
-			r.ResourceType, r.ResourceName, r.ResourcePatternType = kmsg.ACLResourceType(b.Type), b.Name, kmsg.ACLResourcePatternType(b.Pattern)
+			r.ResourceType = kmsg.ACLResourceType(b.Type)
+			r.ResourceName = b.Name
+			r.ResourcePatternType = kmsg.ACLResourcePatternType(b.Pattern)
 			resp.Resources = append(resp.Resources, r)
 		}
 		r := &resp.Resources[len(resp.Resources)-1]
@@ -101,7 +105,8 @@ func (c call) createACLs() {
 		r := kmsg.NewPtrCreateACLsResponse()
 		for range req.Creations {
 			rr := kmsg.NewCreateACLsResponseResult()
-			rr.ErrorCode, rr.ErrorMessage = code, why
+			rr.ErrorCode = code
+			rr.ErrorMessage = why
 			r.Results = append(r.Results, rr)
 		}
 		return r
@@ -116,7 +121,8 @@ func (c call) deleteACLs() {
 		r := kmsg.NewPtrDeleteACLsResponse()
 		for range req.Filters {
 			rr := kmsg.NewDeleteACLsResponseResult()
-			rr.ErrorCode, rr.ErrorMessage = code, why
+			rr.ErrorCode = code
+			rr.ErrorMessage = why
 			r.Results = append(r.Results, rr)
 		}
 		return r

@@ -26,11 +26,15 @@ const defaultTimeout = 30000
 // that it could not apply (validateBroker).
 func (c call) alterConfigs() {
 	req := c.msg.(*kmsg.AlterConfigsRequest)
-	here, requested := kmsg.NewPtrAlterConfigsResponse(), *req
+	here := kmsg.NewPtrAlterConfigsResponse()
+	requested := *req
 	requested.Resources = nil
 	add := func(r *kmsg.AlterConfigsRequestResource, code int16, why *string) {
 		out := kmsg.NewAlterConfigsResponseResource()
-		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = r.ResourceType, r.ResourceName, code, why
+		out.ResourceType = r.ResourceType
+		out.ResourceName = r.ResourceName
+		out.ErrorCode = code
+		out.ErrorMessage = why
 		here.Resources = append(here.Resources, out)
 	}
 	count := make(map[configResource]int)
@@ -142,11 +146,15 @@ func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 // the broker has rejected the broker configs that it could not apply.
 func (c call) incrementalAlterConfigs() {
 	req := c.msg.(*kmsg.IncrementalAlterConfigsRequest)
-	here, requested := kmsg.NewPtrIncrementalAlterConfigsResponse(), *req
+	here := kmsg.NewPtrIncrementalAlterConfigsResponse()
+	requested := *req
 	requested.Resources = nil
 	add := func(r *kmsg.IncrementalAlterConfigsRequestResource, code int16, why *string) {
 		out := kmsg.NewIncrementalAlterConfigsResponseResource()
-		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = r.ResourceType, r.ResourceName, code, why
+		out.ResourceType = r.ResourceType
+		out.ResourceName = r.ResourceName
+		out.ErrorCode = code
+		out.ErrorMessage = why
 		here.Resources = append(here.Resources, out)
 	}
 	loggers := false

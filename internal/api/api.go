@@ -142,7 +142,8 @@ func NewServer(cfg Config) *Server {
 		cfg.Quotas = quota.NewMeters(quota.Config{})
 	}
 	s := &Server{cfg: cfg, rand: cfg.Rand, errorCounter: newErrorCounter(cfg.Metrics), noTopicLog: rate.Sometimes{Interval: time.Minute}}
-	s.maxDecoded, s.oversized.Interval = cfg.Memory.Decoded(cfg.Settings), 10*time.Second
+	s.maxDecoded = cfg.Memory.Decoded(cfg.Settings)
+	s.oversized.Interval = 10 * time.Second
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	for i := range entries {
 		e := &entries[i]

@@ -22,7 +22,8 @@ var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9]
 // A request with an unsupported version gets a version 0 response, so that a newer client can
 // downgrade. The response always uses header v0.
 func (c call) apiVersions() {
-	req, resp := c.msg.(*kmsg.ApiVersionsRequest), kmsg.NewPtrApiVersionsResponse()
+	req := c.msg.(*kmsg.ApiVersionsRequest)
+	resp := kmsg.NewPtrApiVersionsResponse()
 	switch {
 	case c.Version < 0 || c.Version > 5:
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
@@ -77,7 +78,8 @@ func (s *Server) fillAPIs(resp *kmsg.ApiVersionsResponse) {
 		}
 		if e.forwarded && controller != nil {
 			theirs, ok := controller[k.ApiKey]
-			k.MinVersion, k.MaxVersion = max(k.MinVersion, theirs.Min), min(k.MaxVersion, theirs.Max)
+			k.MinVersion = max(k.MinVersion, theirs.Min)
+			k.MaxVersion = min(k.MaxVersion, theirs.Max)
 			if !ok || k.MinVersion > k.MaxVersion {
 				continue
 			}

@@ -42,7 +42,8 @@ func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsRespons
 			audit("assumed a principal")
 			c.Barrier()
 			next := newPeer(who, false)
-			next.host, next.sasl = host, p.sasl
+			next.host = host
+			next.sasl = p.sasl
 			*p = next
 			resp.UnknownTags.Set(feature.AssumeTag, nil)
 		}

@@ -178,7 +178,8 @@ func TestFailedAuthenticationHoldsNoMemory(t *testing.T) {
 	bare := g.connect()
 	g.send(bare, hello, 0)
 	g.answered(bare)
-	if _, err := bare.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))), guess.SASLAuthBytes...)); err != nil {
+	_, err := bare.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))), guess.SASLAuthBytes...))
+	if err != nil {
 		t.Fatal(err)
 	}
 
@@ -238,14 +239,16 @@ func TestUnauthenticatedRequestSizeLimits(t *testing.T) {
 }
 
 func TestAuthenticationTimeout(t *testing.T) {
-	hello, versions := kmsg.NewPtrSASLHandshakeRequest(), kmsg.NewPtrApiVersionsRequest()
+	hello := kmsg.NewPtrSASLHandshakeRequest()
+	versions := kmsg.NewPtrApiVersionsRequest()
 	hello.Mechanism = config.Plain
 	hello.SetVersion(1)
 	for name, said := range map[string]kmsg.Request{"silent": nil, "silent after the handshake": hello, "asking for versions again and again": versions} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGatewayInBubble(t)
-				began, c := time.Now(), g.connect()
+				began := time.Now()
+				c := g.connect()
 				var speaker sync.WaitGroup
 				defer speaker.Wait()
 				speaker.Go(func() {
@@ -270,8 +273,10 @@ func TestAuthenticationTimeout(t *testing.T) {
 func TestReauthenticationWaitsForEarlierRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGatewayInBubble(t)
-		hello, password := kmsg.NewPtrSASLHandshakeRequest(), kmsg.NewPtrSASLAuthenticateRequest()
-		hello.Mechanism, password.SASLAuthBytes = config.Plain, []byte("\x00alice\x00wonder land")
+		hello := kmsg.NewPtrSASLHandshakeRequest()
+		password := kmsg.NewPtrSASLAuthenticateRequest()
+		hello.Mechanism = config.Plain
+		password.SASLAuthBytes = []byte("\x00alice\x00wonder land")
 		c := g.connect()
 		g.send(c, hello, 1)
 		g.answered(c)

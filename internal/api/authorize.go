@@ -51,7 +51,8 @@ func NewAuthorizer(cfg acl.Config, img func() *image.Image, audit *slog.Logger) 
 
 // current returns the ACL index of the current image.
 func (y *Authorizer) current() *acl.Authorizer {
-	have, img := y.index.Load(), y.image()
+	have := y.index.Load()
+	img := y.image()
 	if img.Offset() < 0 {
 		return y.closed
 	}
@@ -120,9 +121,11 @@ const levelTrace = slog.LevelDebug - 4
 
 // logDecision writes the audit log line for one check.
 func (y *Authorizer) logDecision(d acl.Decision, t auditMode, who acl.Subject, op acl.Operation, kind acl.ResourceType, name, request string) {
-	level, msg := slog.LevelInfo, "denied"
+	level := slog.LevelInfo
+	msg := "denied"
 	if d.Allowed {
-		level, msg = slog.LevelDebug, "allowed"
+		level = slog.LevelDebug
+		msg = "allowed"
 	}
 	if t == auditList || t == auditFilter && !d.Allowed {
 		level = levelTrace
@@ -239,7 +242,8 @@ func (c call) mayCached(op acl.Operation, kind acl.ResourceType, name string) bo
 	if y == nil {
 		return true
 	}
-	a, r := y.current(), peerOf(c.Conn()).acls
+	a := y.current()
+	r := peerOf(c.Conn()).acls
 	if r.of != a {
 		*r = aclCache{a, c.subject(), make(map[aclKey]acl.Decision)}
 	}
@@ -250,7 +254,8 @@ func (c call) mayCached(op acl.Operation, kind acl.ResourceType, name string) bo
 		if len(r.known) == maxCachedACLs {
 			clear(r.known)
 		}
-		if k.name = strings.Clone(name); len(name) <= maxCachedName {
+		k.name = strings.Clone(name)
+		if len(name) <= maxCachedName {
 			r.known[k] = d
 		}
 	}

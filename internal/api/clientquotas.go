@@ -19,13 +19,15 @@ const (
 // the entities that match every component of the filter, with their quotas. A strict filter also
 // excludes entities that have a type which no component names.
 func (c call) describeClientQuotas() {
-	req, resp := c.msg.(*kmsg.DescribeClientQuotasRequest), kmsg.NewPtrDescribeClientQuotasResponse()
+	req := c.msg.(*kmsg.DescribeClientQuotasRequest)
+	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	err := checkQuotaFilter(req.Components)
 	if !c.mayCluster(acl.DescribeConfigs) {
 		err = denied(acl.Cluster)
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = code(err), errorMessage(err)
+		resp.ErrorCode = code(err)
+		resp.ErrorMessage = errorMessage(err)
 		c.reply(resp)
 		return
 	}
@@ -41,7 +43,8 @@ func (c call) describeClientQuotas() {
 			for _, part := range q.Entity {
 				e.Entity = append(e.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.EntityType, Name: part.EntityName})
 			}
-			resp.Entries, last = append(resp.Entries, e), q.Entity
+			resp.Entries = append(resp.Entries, e)
+			last = q.Entity
 		}
 		e := &resp.Entries[len(resp.Entries)-1]
 		e.Values = append(e.Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: q.Key, Value: q.Value})
@@ -108,7 +111,8 @@ func sameEntity(a, b []record.EntityData) bool {
 		return false
 	}
 	for i := range a {
-		x, y := a[i].EntityName, b[i].EntityName
+		x := a[i].EntityName
+		y := b[i].EntityName
 		if a[i].EntityType != b[i].EntityType || (x == nil) != (y == nil) || x != nil && *x != *y {
 			return false
 		}
@@ -124,7 +128,8 @@ func (c call) alterClientQuotas() {
 		r := kmsg.NewPtrAlterClientQuotasResponse()
 		for _, e := range req.Entries {
 			fe := kmsg.NewAlterClientQuotasResponseEntry()
-			fe.ErrorCode, fe.ErrorMessage = code, why
+			fe.ErrorCode = code
+			fe.ErrorMessage = why
 			for _, part := range e.Entity {
 				fe.Entity = append(fe.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			}

@@ -16,7 +16,8 @@ import (
 // the requested types, or all types. Topics, brokers and broker loggers are always listed, groups
 // and subscriptions only if they have a config set.
 func (c call) listConfigResources() {
-	req, resp := c.msg.(*kmsg.ListConfigResourcesRequest), kmsg.NewPtrListConfigResourcesResponse()
+	req := c.msg.(*kmsg.ListConfigResourcesRequest)
+	resp := kmsg.NewPtrListConfigResourcesResponse()
 	all := []int8{image.TopicConfig, image.BrokerConfig, int8(kmsg.ConfigResourceTypeBrokerLogger), image.ClientMetricsConfig, image.GroupConfig}
 	types := req.ResourceTypes
 	switch {

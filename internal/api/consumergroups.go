@@ -50,10 +50,14 @@ func (c call) consumerGroupHeartbeat() {
 // consumerGroupDescribe handles ConsumerGroupDescribe (key 69, versions 0 and 1). v1 reports which
 // protocol each member uses.
 func (c call) consumerGroupDescribe() {
-	req, resp := c.msg.(*kmsg.ConsumerGroupDescribeRequest), kmsg.NewPtrConsumerGroupDescribeResponse()
+	req := c.msg.(*kmsg.ConsumerGroupDescribeRequest)
+	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	failed := func(group string, code int16, why *string) {
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
-		g.Group, g.ErrorCode, g.ErrorMessage, g.AuthorizedOperations = group, code, why, opsOmitted
+		g.Group = group
+		g.ErrorCode = code
+		g.ErrorMessage = why
+		g.AuthorizedOperations = opsOmitted
 		resp.Groups = append(resp.Groups, g)
 	}
 	if !c.consumerProtocol() {

@@ -129,7 +129,8 @@ func (c call) gatherAll(topic string, req kmsg.Request, got func(resp kmsg.Respo
 		return
 	}
 	var mu sync.Mutex
-	left, who := len(shards), c.client()
+	left := len(shards)
+	who := c.client()
 	for _, shard := range shards {
 		shard.Do(req, who, func(resp kmsg.Response, err error) {
 			mu.Lock()
@@ -155,7 +156,8 @@ const (
 // of a group, transactional ID or share-partition. v1 adds key types, v4 batched keys (KIP-699) and v6
 // share-partitions. The first lookup creates the coordinator's internal topic.
 func (c call) findCoordinator() {
-	req, resp := c.msg.(*kmsg.FindCoordinatorRequest), kmsg.NewPtrFindCoordinatorResponse()
+	req := c.msg.(*kmsg.FindCoordinatorRequest)
+	resp := kmsg.NewPtrFindCoordinatorResponse()
 	keys := req.CoordinatorKeys
 	if c.Version < 4 {
 		keys = []string{req.CoordinatorKey}
@@ -164,7 +166,9 @@ func (c call) findCoordinator() {
 	var rejected error
 	for _, key := range keys {
 		co := kmsg.NewFindCoordinatorResponseCoordinator()
-		co.Key, co.NodeID, co.Port = key, -1, -1
+		co.Key = key
+		co.NodeID = -1
+		co.Port = -1
 		err := c.authorizeFind(req.CoordinatorType, key)
 		if err == nil && req.CoordinatorType == shareCoordinator {
 			if k, ok := share.ParseKey(key); ok && c.Version >= 6 {
@@ -182,13 +186,18 @@ func (c call) findCoordinator() {
 		if err == nil {
 			c.locate(topic, key, &co)
 		} else {
-			co.ErrorCode, co.ErrorMessage = code(err), errorMessage(err)
+			co.ErrorCode = code(err)
+			co.ErrorMessage = errorMessage(err)
 		}
 		resp.Coordinators = append(resp.Coordinators, co)
 	}
 	if c.Version < 4 && len(resp.Coordinators) == 1 {
 		co := resp.Coordinators[0]
-		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = co.ErrorCode, co.ErrorMessage, co.NodeID, co.Host, co.Port
+		resp.ErrorCode = co.ErrorCode
+		resp.ErrorMessage = co.ErrorMessage
+		resp.NodeID = co.NodeID
+		resp.Host = co.Host
+		resp.Port = co.Port
 		resp.Coordinators = nil
 	}
 	c.reply(resp)
@@ -196,13 +205,17 @@ func (c call) findCoordinator() {
 
 // authorizeFind returns an error if the client may not look up the coordinator of a key.
 func (c call) authorizeFind(kind int8, key string) error {
-	of, op, name := acl.Group, acl.Describe, key
+	of := acl.Group
+	op := acl.Describe
+	name := key
 	switch kind {
 	case groupCoordinator:
 	case txnCoordinator:
 		of = acl.TransactionalID
 	case shareCoordinator:
-		of, op, name = acl.Cluster, acl.ClusterAction, acl.ClusterName
+		of = acl.Cluster
+		op = acl.ClusterAction
+		name = acl.ClusterName
 	default:
 		return nil // the unknown key type is rejected later
 	}
@@ -248,10 +261,13 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 	ep, ok := endpoint(c.image(), p.Leader, c.Conn().Listener())
 	if !ok {
 		why := "the coordinator's partition has no leader"
-		co.ErrorCode, co.ErrorMessage = kerr.CoordinatorNotAvailable.Code, &why
+		co.ErrorCode = kerr.CoordinatorNotAvailable.Code
+		co.ErrorMessage = &why
 		return
 	}
-	co.NodeID, co.Host, co.Port = int32(p.Leader), ep.Host, int32(ep.Port)
+	co.NodeID = int32(p.Leader)
+	co.Host = ep.Host
+	co.Port = int32(ep.Port)
 	if c.Version < 4 {
 		none := "NONE"
 		co.ErrorMessage = &none

@@ -15,7 +15,8 @@ import (
 // deleteRecords handles DeleteRecords (key 21, versions 0 to 2, KIP-107), which advances the log
 // start offset on all live replicas of each partition.
 func (c call) deleteRecords() {
-	req, resp := c.msg.(*kmsg.DeleteRecordsRequest), kmsg.NewPtrDeleteRecordsResponse()
+	req := c.msg.(*kmsg.DeleteRecordsRequest)
+	resp := kmsg.NewPtrDeleteRecordsResponse()
 	img := c.image()
 	type response struct {
 		err error
@@ -63,9 +64,11 @@ func (c call) deleteRecords() {
 			}
 			delete(results, tp)
 			out := kmsg.NewDeleteRecordsResponseTopicPartition()
-			out.Partition, out.LowWatermark = rp.Partition, -1
+			out.Partition = rp.Partition
+			out.LowWatermark = -1
 			if a.Deletion != nil {
-				out.LowWatermark, a.err = int64(a.Low), a.Err
+				out.LowWatermark = int64(a.Low)
+				a.err = a.Err
 			}
 			out.ErrorCode = code(a.err)
 			t.Partitions = append(t.Partitions, out)

@@ -19,7 +19,8 @@ const (
 // describeCluster handles DescribeCluster (key 60, versions 0 to 2), which returns the cluster ID
 // and the nodes. v1 adds endpoint types (KIP-919) and v2 fenced brokers (KIP-1073).
 func (c call) describeCluster() {
-	req, resp := c.msg.(*kmsg.DescribeClusterRequest), kmsg.NewPtrDescribeClusterResponse()
+	req := c.msg.(*kmsg.DescribeClusterRequest)
+	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.ControllerID = -1
 	resp.ClusterAuthorizedOperations = opsOmitted
 	want := int8(typeBrokers)
@@ -36,11 +37,13 @@ func (c call) describeCluster() {
 		err = denied(acl.Cluster)
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = code(err), errorMessage(err)
+		resp.ErrorCode = code(err)
+		resp.ErrorMessage = errorMessage(err)
 		c.reply(resp)
 		return
 	}
-	resp.EndpointType, resp.ClusterID = want, c.s.cfg.ClusterID.String()
+	resp.EndpointType = want
+	resp.ClusterID = c.s.cfg.ClusterID.String()
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}

@@ -15,11 +15,13 @@ import (
 // describeConfigs handles DescribeConfigs (key 32, versions 1 to 4), which returns config values
 // and their sources. v3 adds types and documentation.
 func (c call) describeConfigs() {
-	req, resp := c.msg.(*kmsg.DescribeConfigsRequest), kmsg.NewPtrDescribeConfigsResponse()
+	req := c.msg.(*kmsg.DescribeConfigsRequest)
+	resp := kmsg.NewPtrDescribeConfigsResponse()
 	img := c.image()
 	for _, rr := range req.Resources {
 		out := kmsg.NewDescribeConfigsResponseResource()
-		out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
+		out.ResourceType = rr.ResourceType
+		out.ResourceName = rr.ResourceName
 		var entries []config.Entry
 		err := c.authorizeConfig(acl.DescribeConfigs, rr.ResourceType, rr.ResourceName)
 		if err == nil {
@@ -27,7 +29,8 @@ func (c call) describeConfigs() {
 		}
 		out.ErrorMessage = new(string) // Kafka returns "", not null, on success
 		if err != nil {
-			out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+			out.ErrorCode = code(err)
+			out.ErrorMessage = errorMessage(err)
 		}
 		for i := range entries {
 			if e := &entries[i]; len(rr.ConfigNames) == 0 || slices.Contains(rr.ConfigNames, e.Name) {
@@ -80,7 +83,10 @@ func (c call) entries(img *image.Image, rr kmsg.DescribeConfigsRequestResource) 
 
 func describeConfig(e *config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
-	d.Name, d.ReadOnly, d.Source, d.IsSensitive = e.Name, e.ReadOnly, kmsg.ConfigSource(e.Source), e.Sensitive
+	d.Name = e.Name
+	d.ReadOnly = e.ReadOnly
+	d.Source = kmsg.ConfigSource(e.Source)
+	d.IsSensitive = e.Sensitive
 	d.ConfigType = kmsg.ConfigType(e.Type)
 	if !e.Null {
 		d.Value = &e.Value
@@ -91,7 +97,8 @@ func describeConfig(e *config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.Desc
 	if req.IncludeSynonyms {
 		for _, s := range e.Synonyms {
 			ds := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-			ds.Name, ds.Source = s.Name, kmsg.ConfigSource(s.Source)
+			ds.Name = s.Name
+			ds.Source = kmsg.ConfigSource(s.Source)
 			if !s.Null {
 				ds.Value = &s.Value
 			}

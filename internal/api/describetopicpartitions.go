@@ -17,13 +17,16 @@ import (
 // describeTopicPartitions handles DescribeTopicPartitions (key 75, version 0), which returns
 // paginated topic metadata, including eligible leader replicas (KIP-966).
 func (c call) describeTopicPartitions() {
-	req, resp := c.msg.(*kmsg.DescribeTopicPartitionsRequest), kmsg.NewPtrDescribeTopicPartitionsResponse()
+	req := c.msg.(*kmsg.DescribeTopicPartitionsRequest)
+	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	img := c.image()
 	limit := int(c.s.cfg.Settings.Int(config.MaxRequestPartitionSizeLimit))
 	left := min(limit, max(1, int(req.ResponsePartitionLimit)))
-	from, first := "", int32(0)
+	from := ""
+	first := int32(0)
 	if req.Cursor != nil {
-		from, first = req.Cursor.Topic, req.Cursor.Partition
+		from = req.Cursor.Topic
+		first = req.Cursor.Partition
 		if first < 0 || !mentions(req, from) {
 			c.fail(req, kerr.InvalidRequest)
 			return
@@ -74,7 +77,9 @@ func (c call) describeTopicPartitions() {
 	}
 	for _, name := range rejected {
 		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		t.ErrorCode, t.Topic, t.AuthorizedOperations = denied(acl.Topic).Code, &name, opsOmitted
+		t.ErrorCode = denied(acl.Topic).Code
+		t.Topic = &name
+		t.AuthorizedOperations = opsOmitted
 		resp.Topics = append(resp.Topics, t)
 	}
 	c.reply(resp)
@@ -121,13 +126,15 @@ func requestedTopics(img *image.Image, req *kmsg.DescribeTopicPartitionsRequest,
 
 func cursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
 	n := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-	n.Topic, n.Partition = topic, partition
+	n.Topic = topic
+	n.Partition = partition
 	return &n
 }
 
 func unknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	t.ErrorCode, t.Topic = kerr.UnknownTopicOrPartition.Code, &name
+	t.ErrorCode = kerr.UnknownTopicOrPartition.Code
+	t.Topic = &name
 	if model.CheckTopicName(name) != nil {
 		t.ErrorCode = kerr.InvalidTopicException.Code
 	}
@@ -139,16 +146,22 @@ func unknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
 func describeTopic(t *image.Topic) kmsg.DescribeTopicPartitionsResponseTopic {
 	name := t.Name
 	dt := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	dt.Topic, dt.TopicID, dt.IsInternal = &name, t.ID, model.InternalTopic(name)
+	dt.Topic = &name
+	dt.TopicID = t.ID
+	dt.IsInternal = model.InternalTopic(name)
 	return dt
 }
 
 func (c call) describePartition(img *image.Image, index int32, p *image.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	listener := c.Conn().Listener()
-	dp.Partition, dp.LeaderID, dp.LeaderEpoch = index, int32(reachable(img, p, listener)), int32(p.LeaderEpoch)
-	dp.Replicas, dp.ISR = ids(p.Replicas), ids(p.ISR)
-	dp.EligibleLeaderReplicas, dp.LastKnownELR = ids(p.ELR), ids(p.LastKnownELR)
+	dp.Partition = index
+	dp.LeaderID = int32(reachable(img, p, listener))
+	dp.LeaderEpoch = int32(p.LeaderEpoch)
+	dp.Replicas = ids(p.Replicas)
+	dp.ISR = ids(p.ISR)
+	dp.EligibleLeaderReplicas = ids(p.ELR)
+	dp.LastKnownELR = ids(p.LastKnownELR)
 	dp.OfflineReplicas = offline(img, p, listener)
 	return dp
 }

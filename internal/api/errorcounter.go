@@ -32,7 +32,8 @@ func (f *errorCounter) add(key, code int16) {
 
 // count counts the errors in a response.
 func (f *errorCounter) count(resp kmsg.Response) {
-	key, v := resp.Key(), reflect.ValueOf(resp).Elem()
+	key := resp.Key()
+	v := reflect.ValueOf(resp).Elem()
 	if key < 0 || int(key) >= len(f.places) {
 		return
 	}

@@ -10,7 +10,8 @@ import (
 
 func TestNestedResponseErrorsAreCounted(t *testing.T) {
 	f := newErrorCounter(nil)
-	commit, topic := kmsg.NewPtrOffsetCommitResponse(), kmsg.NewOffsetCommitResponseTopic()
+	commit := kmsg.NewPtrOffsetCommitResponse()
+	topic := kmsg.NewOffsetCommitResponseTopic()
 	topic.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, 3)
 	topic.Partitions[0].ErrorCode = kerr.UnknownMemberID.Code
 	topic.Partitions[2].ErrorCode = kerr.UnknownMemberID.Code
@@ -48,7 +49,8 @@ func allTopics() *kmsg.MetadataResponse {
 }
 
 func TestCountingErrorsAllocatesNothing(t *testing.T) {
-	f, resp := newErrorCounter(nil), allTopics()
+	f := newErrorCounter(nil)
+	resp := allTopics()
 	if n := testing.AllocsPerRun(100, func() { f.count(resp) }); n != 0 {
 		t.Errorf("%.0f allocations, want none", n)
 	}
@@ -57,7 +59,8 @@ func TestCountingErrorsAllocatesNothing(t *testing.T) {
 // BenchmarkErrorsOfMetadata compares the cost of counting a response's errors with the cost of
 // encoding it.
 func BenchmarkErrorsOfMetadata(b *testing.B) {
-	f, resp := newErrorCounter(nil), allTopics()
+	f := newErrorCounter(nil)
+	resp := allTopics()
 	b.Run("look", func(b *testing.B) {
 		for b.Loop() {
 			f.count(resp)

@@ -13,7 +13,8 @@ import (
 func (c call) updateFeatures() {
 	c.forwardAs(acl.Alter, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrUpdateFeaturesResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }

@@ -27,7 +27,8 @@ import (
 // serves its fetches (KIP-392).
 func (c call) fetch() {
 	f := c.s.fetches.Get().(*fetch)
-	f.r, f.usage = c.Request, c.usage
+	f.r = c.Request
+	f.usage = c.usage
 	if !f.parse(c.Body, c.Version) {
 		err := c.s.checkDecoded(kmsg.Fetch, len(c.Body), f.req.memory)
 		if err == nil {
@@ -122,7 +123,8 @@ func (f *fetch) applyQuota() {
 
 // resolve looks up and authorizes the local partition of each item.
 func (f *fetch) resolve() {
-	img, byID := f.s.cfg.Image(), f.r.Version >= 13
+	img := f.s.cfg.Image()
+	byID := f.r.Version >= 13
 	if f.session != nil { // guards sessionPart.known
 		f.session.mu.Lock()
 		defer f.session.mu.Unlock()
@@ -176,7 +178,9 @@ func (f *fetch) locate() {
 	if f.req.rack == "" || f.req.replica >= 0 || !f.s.cfg.Broker.Selects() {
 		return
 	}
-	img, listener, rack := f.s.cfg.Image(), f.r.Conn().Listener(), strings.Clone(f.req.rack)
+	img := f.s.cfg.Image()
+	listener := f.r.Conn().Listener()
+	rack := strings.Clone(f.req.rack)
 	at := &broker.Place{Has: func(id model.NodeID) bool {
 		b, ok := img.Broker(id)
 		if !ok || b.Fenced || b.Rack == nil || *b.Rack != rack {
@@ -309,7 +313,8 @@ func (f *fetch) detach() {
 			if it.name != own {
 				own = strings.Clone(it.name)
 			}
-			it.name, it.key.name = own, own
+			it.name = own
+			it.key.name = own
 		}
 	}
 	f.req.drop()
@@ -406,10 +411,16 @@ func (f *fetch) release() {
 	f.files = f.files[:0]
 	f.req.drop()
 	if cap(f.items) > keptPartitions {
-		f.items, f.named = nil, nil
+		f.items = nil
+		f.named = nil
 	}
-	f.items, f.r, f.session, f.timer = f.items[:0], nil, nil, nil
-	f.usage, f.rate, f.throttle = nil, bandwidth{}, 0
+	f.items = f.items[:0]
+	f.r = nil
+	f.session = nil
+	f.timer = nil
+	f.usage = nil
+	f.rate = bandwidth{}
+	f.throttle = 0
 	f.s.fetches.Put(f)
 }
 

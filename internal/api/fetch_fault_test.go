@@ -15,8 +15,11 @@ func TestOldFetchVersionsGetNotLeaderForFailedLogDir(t *testing.T) {
 	p := w.b.Topic("t").Partition(0)
 	p.Failed(p.Log(), errors.New("the disk is gone"))
 	for version, want := range map[int16]int16{4: kerr.NotLeaderForPartition.Code, 5: kerr.NotLeaderForPartition.Code, 6: kerr.KafkaStorageError.Code, 12: kerr.KafkaStorageError.Code} {
-		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		rt.Topic, rt.Partitions = "t", append(rt.Partitions, rp)
+		req := kmsg.NewPtrFetchRequest()
+		rt := kmsg.NewFetchRequestTopic()
+		rp := kmsg.NewFetchRequestTopicPartition()
+		rt.Topic = "t"
+		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 		req.SetVersion(version)
 		if got := w.request(req).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode; got != want {

@@ -28,14 +28,17 @@ func TestIdleSessionsAreEvicted(t *testing.T) {
 // A follower's position must be recorded when it changes, and regularly while it does not.
 func TestASessionSkipsOnlyPartitionsThatItHasRecentlyReadToTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, role := sessionReader{t, newCache(10)}, new(broker.Role)
+		r := sessionReader{t, newCache(10)}
+		role := new(broker.Role)
 		f := r.do(sessionFetch(12, 0, 0, "end", "unreplicated", "moved"), nil)
-		id, epoch := f.session.id, int32(0)
+		id := f.session.id
+		epoch := int32(0)
 		next := func(parts ...string) (idle []string) {
 			for i := range f.items {
 				f.items[i].slice = broker.Slice{Role: role, High: 7, Stable: 7, End: 7, Nearest: -1}
 			}
-			f.items[1].slice.High, f.items[1].slice.Stable = 6, 6
+			f.items[1].slice.High = 6
+			f.items[1].slice.Stable = 6
 			f.session.choose(f.items, epoch > 0)
 			epoch++
 			f = r.do(sessionFetch(12, id, epoch, parts...), nil)

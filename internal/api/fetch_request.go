@@ -49,7 +49,9 @@ const keptPartitions = 4096
 func (q *fetchRequest) drop() {
 	clear(q.parts)
 	clear(q.forget)
-	q.parts, q.forget, q.rack = q.parts[:0], q.forget[:0], ""
+	q.parts = q.parts[:0]
+	q.forget = q.forget[:0]
+	q.rack = ""
 	if cap(q.parts) > keptPartitions {
 		q.parts = nil
 	}
@@ -61,7 +63,10 @@ func (q *fetchRequest) drop() {
 // setReader copies the reader's identity and isolation level into a partition read. They always
 // come from the current request, even for partitions cached in a session.
 func (q *fetchRequest) setReader(r *broker.Read) {
-	r.Replica, r.Broker, r.Committed, r.Anywhere = q.replica, q.broker, q.committed, q.anywhere
+	r.Replica = q.replica
+	r.Broker = q.broker
+	r.Committed = q.committed
+	r.Anywhere = q.anywhere
 }
 
 // parse decodes a Fetch request (versions 4 to 18) in place.
@@ -73,10 +78,12 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		q.replica = model.NodeID(r.Int32())
 	}
 	q.maxWait = time.Duration(max(0, r.Int32())) * time.Millisecond
-	q.minBytes, q.maxBytes = r.Int32(), r.Int32()
+	q.minBytes = r.Int32()
+	q.maxBytes = r.Int32()
 	q.committed = r.Int8() == 1
 	if version >= 7 {
-		q.sessionID, q.sessionEpoch = r.Int32(), r.Int32()
+		q.sessionID = r.Int32()
+		q.sessionEpoch = r.Int32()
 	}
 	for range r.Array(minTopic(r.Flexible())) {
 		key := f.parseTopic(&r, version)
@@ -116,10 +123,12 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		case 0: // ClusterId
 			body.NullString()
 		case 1: // ReplicaState
-			id, epoch := model.NodeID(body.Int32()), model.BrokerEpoch(body.Int64())
+			id := model.NodeID(body.Int32())
+			epoch := model.BrokerEpoch(body.Int64())
 			body.Tags(nil)
 			body.FailIf(version < 15)
-			q.replica, q.broker = id, epoch
+			q.replica = id
+			q.broker = epoch
 		}
 	})
 	for i := range q.parts {

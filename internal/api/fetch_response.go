@@ -35,7 +35,8 @@ func (f *fetch) sizeHint() int {
 func (f *fetch) encode(b []byte, errCode int16, sessionID int32, img *image.Image) []byte {
 	v := f.r.Version
 	w := codec.Writer{Buf: b, Flexible: v >= 12}
-	f.files, f.inline = f.files[:0], 0
+	f.files = f.files[:0]
+	f.inline = 0
 	w.Int32(int32(f.throttle.Milliseconds()))
 	if v >= 7 {
 		w.Int16(errCode)
@@ -240,7 +241,8 @@ func (s *Server) filePart(at int, chunk storage.Chunk) wire.FilePart {
 	file, off := chunk.File()
 	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Release: l.release}
 	if file == nil {
-		part.Src, part.Off = &l.chunk, 0
+		part.Src = &l.chunk
+		part.Off = 0
 	}
 	return part
 }

@@ -253,7 +253,9 @@ func (s *session) update(q *fetchRequest) (more int64) {
 			s.parts[key] = have
 			more += partCost + int64(len(key.name))
 		}
-		have.read, have.max, have.idle = p.read, p.max, nil
+		have.read = p.read
+		have.max = p.max
+		have.idle = nil
 	}
 	for _, key := range q.forget {
 		if have := s.parts[key]; have != nil {
@@ -274,12 +276,23 @@ func (s *session) items(items []fetchItem, q *fetchRequest) []fetchItem {
 	}
 	for e := s.order.Front(); e != nil; e = e.Next() {
 		items = append(items, fetchItem{}) // filled in place, because the struct is large
-		it, p := &items[len(items)-1], e.Value.(*sessionPart)
-		it.key, it.name, it.want, it.max, it.sess, it.sentHigh = p.key, p.key.name, p.read, int64(p.max), p, p.high
+		it := &items[len(items)-1]
+		p := e.Value.(*sessionPart)
+		it.key = p.key
+		it.name = p.key.name
+		it.want = p.read
+		it.max = int64(p.max)
+		it.sess = p
+		it.sentHigh = p.high
 		q.setReader(&it.want)
 		if it.idle = skip && p.idle != nil; it.idle {
 			sl := &it.slice
-			sl.Role, sl.High, sl.Stable, sl.End, sl.Start, sl.Nearest = p.idle, p.high, p.high, p.high, p.start, model.NoNode
+			sl.Role = p.idle
+			sl.High = p.high
+			sl.Stable = p.high
+			sl.End = p.high
+			sl.Start = p.start
+			sl.Nearest = model.NoNode
 		}
 	}
 	return items
@@ -291,11 +304,15 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 	defer s.mu.Unlock()
 	for i := range items {
 		it := &items[i]
-		p, sl := it.sess, &it.slice
+		p := it.sess
+		sl := &it.slice
 		changed := it.got > 0 || sl.Err != nil || sl.Diverges || p.high != sl.High || p.start != sl.Start || sl.Nearest != model.NoNode
 		it.included = changed || !incremental
-		p.high, p.start, p.idle = sl.High, sl.Start, nil
-		if at := p.read.Offset; at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges && sl.Nearest == model.NoNode {
+		p.high = sl.High
+		p.start = sl.Start
+		p.idle = nil
+		at := p.read.Offset
+		if at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges && sl.Nearest == model.NoNode {
 			p.idle = sl.Role
 		}
 		if sl.Err != nil {

@@ -66,12 +66,14 @@ func TestSessionRemembersAndForgetsPartitions(t *testing.T) {
 	}
 	f := sessionFetch(12, id, 2)
 	f.req.forget = []partKey{{name: "a"}}
-	if r.do(f, nil); len(f.items) != 2 {
+	r.do(f, nil)
+	if len(f.items) != 2 {
 		t.Fatalf("items %v, want b and c", names(f))
 	}
 	f = sessionFetch(12, id, 3)
 	f.req.forget = []partKey{{name: "b"}, {name: "c"}}
-	if r.do(f, nil); f.session != nil || r.cache.count() != 0 {
+	r.do(f, nil)
+	if f.session != nil || r.cache.count() != 0 {
 		t.Fatal("a session without partitions must end")
 	}
 }

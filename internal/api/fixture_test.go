@@ -76,8 +76,14 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 		_ = w.b.Close()
 	})
 	part := record.NewPartitionRecord()
-	part.PartitionID, part.TopicID, part.Replicas, part.ISR, part.Directories = 0, fixtureTopic, replicas, replicas, make([]model.UUID, len(replicas))
-	part.Leader, part.LeaderEpoch, part.PartitionEpoch = 1, 0, 0
+	part.PartitionID = 0
+	part.TopicID = fixtureTopic
+	part.Replicas = replicas
+	part.ISR = replicas
+	part.Directories = make([]model.UUID, len(replicas))
+	part.Leader = 1
+	part.LeaderEpoch = 0
+	part.PartitionEpoch = 0
 	w.apply(&record.TopicRecord{Name: topic, TopicID: fixtureTopic}, part)
 	return w
 }
@@ -107,6 +113,8 @@ func (w *fixture) apply(recs ...record.Metadata) {
 func (w *fixture) lead(node int32) {
 	w.t.Helper()
 	change := record.NewPartitionChangeRecord()
-	change.PartitionID, change.TopicID, change.Leader = 0, fixtureTopic, node
+	change.PartitionID = 0
+	change.TopicID = fixtureTopic
+	change.Leader = node
 	w.apply(change)
 }

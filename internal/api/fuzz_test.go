@@ -39,7 +39,8 @@ import (
 // field count.
 func decodesQuickly(body []byte) bool {
 	for i := range body {
-		if v, n := binary.Uvarint(body[i:]); n <= 0 && i+10 < len(body) || n > 0 && v > codec.MaxTags && v <= math.MaxUint32 {
+		v, n := binary.Uvarint(body[i:])
+		if n <= 0 && i+10 < len(body) || n > 0 && v > codec.MaxTags && v <= math.MaxUint32 {
 			return false
 		}
 	}
@@ -59,13 +60,16 @@ func disagrees(ok bool, err error, req kmsg.Request, body []byte) bool {
 func FuzzProduceParse(f *testing.F) {
 	for v := int16(3); v <= 13; v++ {
 		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = -1, 1500
+		req.Acks = -1
+		req.TimeoutMillis = 1500
 		for range 2 {
 			t := kmsg.NewProduceRequestTopic()
-			t.Topic, t.TopicID = "topic", [16]byte{1, 2}
+			t.Topic = "topic"
+			t.TopicID = [16]byte{1, 2}
 			for i := range int32(2) {
 				p := kmsg.NewProduceRequestTopicPartition()
-				p.Partition, p.Records = i, []byte("records")
+				p.Partition = i
+				p.Records = []byte("records")
 				t.Partitions = append(t.Partitions, p)
 			}
 			req.Topics = append(req.Topics, t)
@@ -120,21 +124,38 @@ func sameProduce(t *testing.T, p *produce, req *kmsg.ProduceRequest) {
 func FuzzFetchParse(f *testing.F) {
 	for v := int16(4); v <= 18; v++ {
 		req := kmsg.NewPtrFetchRequest()
-		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = 500, 1, 1<<20, 1
-		req.SessionID, req.SessionEpoch, req.Rack = 3, 4, "rack"
-		if req.ReplicaID = 2; v >= 15 { // kmsg writes this tag in every version
-			req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 9
+		req.MaxWaitMillis = 500
+		req.MinBytes = 1
+		req.MaxBytes = 1 << 20
+		req.IsolationLevel = 1
+		req.SessionID = 3
+		req.SessionEpoch = 4
+		req.Rack = "rack"
+		req.ReplicaID = 2
+		if v >= 15 { // kmsg writes this tag in every version
+			req.ReplicaState.ID = 2
+			req.ReplicaState.Epoch = 9
 		}
 		for range 2 {
-			t, g := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestForgottenTopic()
-			t.Topic, t.TopicID, g.Topic, g.TopicID = "topic", [16]byte{1, 2}, "gone", [16]byte{3}
+			t := kmsg.NewFetchRequestTopic()
+			g := kmsg.NewFetchRequestForgottenTopic()
+			t.Topic = "topic"
+			t.TopicID = [16]byte{1, 2}
+			g.Topic = "gone"
+			g.TopicID = [16]byte{3}
 			g.Partitions = []int32{5, 6}
 			for i := range int32(2) {
 				p := kmsg.NewFetchRequestTopicPartition()
-				p.Partition, p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = i, 77, 1000, 3, 2, 1
+				p.Partition = i
+				p.FetchOffset = 77
+				p.PartitionMaxBytes = 1000
+				p.CurrentLeaderEpoch = 3
+				p.LastFetchedEpoch = 2
+				p.LogStartOffset = 1
 				t.Partitions = append(t.Partitions, p)
 			}
-			req.Topics, req.ForgottenTopics = append(req.Topics, t), append(req.ForgottenTopics, g)
+			req.Topics = append(req.Topics, t)
+			req.ForgottenTopics = append(req.ForgottenTopics, g)
 		}
 		req.SetVersion(v)
 		f.Add(v, req.AppendTo(nil))
@@ -163,7 +184,8 @@ func sameFetch(t *testing.T, q *fetchRequest, req *kmsg.FetchRequest) {
 	replica := req.ReplicaID
 	life := model.BrokerEpoch(-1)
 	if req.Version >= 15 {
-		replica, life = req.ReplicaState.ID, model.BrokerEpoch(req.ReplicaState.Epoch)
+		replica = req.ReplicaState.ID
+		life = model.BrokerEpoch(req.ReplicaState.Epoch)
 	}
 	head := func(replica, wait, minBytes, maxBytes int32, committed bool, session, epoch int32, rack string) string {
 		return fmt.Sprintln(replica, max(wait, 0), minBytes, maxBytes, committed, session, epoch, rack)
@@ -258,14 +280,16 @@ func newEncoder(t *testing.T) *encoder {
 		appended := make(chan struct{})
 		a := &storage.Append{Batch: built, Done: func(*storage.Append) { close(appended) }}
 		e.log.Append(a)
-		if <-appended; a.Err != nil {
+		<-appended
+		if a.Err != nil {
 			t.Fatal(a.Err)
 		}
 	}
 	var recs []record.Metadata
 	for id := range int32(3) {
 		r := record.NewRegisterBrokerRecord()
-		r.BrokerID, r.EndPoints = id, []record.BrokerEndpoint{{Name: "PLAINTEXT", Host: fmt.Sprint("host-", id), Port: uint16(9000 + id)}}
+		r.BrokerID = id
+		r.EndPoints = []record.BrokerEndpoint{{Name: "PLAINTEXT", Host: fmt.Sprint("host-", id), Port: uint16(9000 + id)}}
 		recs = append(recs, r)
 	}
 	if e.img, _, err = e.img.Apply(0, 1, recs); err != nil {
@@ -288,17 +312,22 @@ func (e *encoder) item(r *rapid.T, topic int) fetchItem {
 	name := fmt.Sprint("topic-", topic)
 	it := fetchItem{key: partKey{name: name, id: model.UUID{byte(topic)}, partition: rapid.Int32Range(0, 9).Draw(r, "partition")}, name: name}
 	it.included = rapid.IntRange(0, 4).Draw(r, "answered") > 0
-	it.local, it.want.Replica = &broker.Partition{}, model.NoNode
+	it.local = &broker.Partition{}
+	it.want.Replica = model.NoNode
 	it.want.Committed = rapid.Bool().Draw(r, "committed")
 	s := &it.slice
 	s.Nearest = model.NodeID(rapid.Int32Range(-1, 3).Draw(r, "nearest"))
-	s.High, s.Stable, s.Start = model.Offset(rapid.Int64().Draw(r, "high")), model.Offset(rapid.Int64().Draw(r, "stable")), model.Offset(rapid.Int64().Draw(r, "start"))
+	s.High = model.Offset(rapid.Int64().Draw(r, "high"))
+	s.Stable = model.Offset(rapid.Int64().Draw(r, "stable"))
+	s.Start = model.Offset(rapid.Int64().Draw(r, "start"))
 	s.Role = &broker.Role{Leader: model.NodeID(rapid.IntRange(-1, 4).Draw(r, "leader")), Epoch: model.Epoch(rapid.Int32Range(0, 99).Draw(r, "epoch"))}
 	switch rapid.IntRange(0, 3).Draw(r, "kind") {
 	case 0:
 		s.Err = rapid.SampledFrom([]error{broker.ErrNotLeader, broker.ErrFencedEpoch, broker.ErrLogDir, kerr.UnknownTopicID, errors.New("?")}).Draw(r, "error")
 	case 1:
-		s.Diverges, s.DivergeEpoch, s.DivergeEnd = true, 5, 500
+		s.Diverges = true
+		s.DivergeEpoch = 5
+		s.DivergeEnd = 500
 	default:
 		from := model.Offset(rapid.IntRange(0, 39).Draw(r, "from"))
 		limit := int64(1) << rapid.IntRange(0, 20).Draw(r, "most")
@@ -306,7 +335,8 @@ func (e *encoder) item(r *rapid.T, topic int) fetchItem {
 		if err != nil {
 			r.Fatal(err)
 		}
-		s.Chunk, it.got = chunk, chunk.Len()
+		s.Chunk = chunk
+		it.got = chunk.Len()
 		for range rapid.IntRange(0, 3).Draw(r, "aborted") {
 			s.Aborted = append(s.Aborted, format.AbortedTxn{Producer: rapid.Int64().Draw(r, "producer"), First: 8})
 		}
@@ -406,13 +436,16 @@ func flatten(resp *kmsg.FetchResponse) (out []responsePart) {
 }
 
 func (e *encoder) compare(r *rapid.T, resp *kmsg.FetchResponse, got responsePart, it *fetchItem, data []byte) {
-	v, s := resp.Version, &it.slice
+	v := resp.Version
+	s := &it.slice
 	want := kmsg.NewFetchResponseTopicPartition()
-	want.Partition, want.ErrorCode = it.key.partition, code(s.Err)
+	want.Partition = it.key.partition
+	want.ErrorCode = code(s.Err)
 	if v <= 5 && s.Err == broker.ErrLogDir {
 		want.ErrorCode = kerr.NotLeaderForPartition.Code
 	}
-	want.HighWatermark, want.LastStableOffset = int64(s.High), int64(s.Stable)
+	want.HighWatermark = int64(s.High)
+	want.LastStableOffset = int64(s.Stable)
 	if v >= 5 {
 		want.LogStartOffset = int64(s.Start)
 	}
@@ -421,10 +454,12 @@ func (e *encoder) compare(r *rapid.T, resp *kmsg.FetchResponse, got responsePart
 	}
 	want.RecordBatches = data
 	if s.Diverges && v >= 12 {
-		want.DivergingEpoch.Epoch, want.DivergingEpoch.EndOffset = int32(s.DivergeEpoch), int64(s.DivergeEnd)
+		want.DivergingEpoch.Epoch = int32(s.DivergeEpoch)
+		want.DivergingEpoch.EndOffset = int64(s.DivergeEnd)
 	}
 	if c := want.ErrorCode; v >= 16 && (c == kerr.NotLeaderForPartition.Code || c == kerr.FencedLeaderEpoch.Code) {
-		want.CurrentLeader.LeaderID, want.CurrentLeader.LeaderEpoch = int32(s.Role.Leader), int32(s.Role.Epoch)
+		want.CurrentLeader.LeaderID = int32(s.Role.Leader)
+		want.CurrentLeader.LeaderEpoch = int32(s.Role.Epoch)
 		known := slices.ContainsFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool {
 			return b.NodeID == int32(s.Role.Leader) && b.Host == fmt.Sprint("host-", b.NodeID) && b.Port == 9000+b.NodeID
 		})
@@ -436,7 +471,8 @@ func (e *encoder) compare(r *rapid.T, resp *kmsg.FetchResponse, got responsePart
 		want.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 		for _, a := range s.Aborted {
 			at := kmsg.NewFetchResponseTopicPartitionAbortedTransaction()
-			at.ProducerID, at.FirstOffset = a.Producer, int64(a.First)
+			at.ProducerID = a.Producer
+			at.FirstOffset = int64(a.First)
 			want.AbortedTransactions = append(want.AbortedTransactions, at)
 		}
 	}

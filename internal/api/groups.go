@@ -28,7 +28,8 @@ func (c call) serveMember(group string, failed func(code int16) kmsg.Response) {
 func (c call) joinGroup() {
 	c.serveMember(c.msg.(*kmsg.JoinGroupRequest).Group, func(code int16) kmsg.Response {
 		r := kmsg.NewPtrJoinGroupResponse()
-		r.ErrorCode, r.Generation = code, -1
+		r.ErrorCode = code
+		r.Generation = -1
 		return r
 	})
 }
@@ -114,10 +115,12 @@ func uncommitted(topics []kmsg.OffsetCommitRequestTopic, code int16) *kmsg.Offse
 	r := kmsg.NewPtrOffsetCommitResponse()
 	for _, rt := range topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewOffsetCommitResponseTopicPartition()
-			p.Partition, p.ErrorCode = rp.Partition, code
+			p.Partition = rp.Partition
+			p.ErrorCode = code
 			t.Partitions = append(t.Partitions, p)
 		}
 		r.Topics = append(r.Topics, t)
@@ -154,7 +157,8 @@ func (c call) offsetDelete() {
 		t.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewOffsetDeleteResponseTopicPartition()
-			p.Partition, p.ErrorCode = rp.Partition, denied(acl.Topic).Code
+			p.Partition = rp.Partition
+			p.ErrorCode = denied(acl.Topic).Code
 			t.Partitions = append(t.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, t)
@@ -164,7 +168,8 @@ func (c call) offsetDelete() {
 			resp.ErrorCode = code(err)
 		} else {
 			r := r.(*kmsg.OffsetDeleteResponse)
-			resp.ErrorCode, resp.Topics = r.ErrorCode, append(resp.Topics, r.Topics...)
+			resp.ErrorCode = r.ErrorCode
+			resp.Topics = append(resp.Topics, r.Topics...)
 		}
 		if resp.ErrorCode != 0 {
 			resp.Topics = nil
@@ -179,7 +184,8 @@ func (c call) offsetDelete() {
 // As in Kafka, an unavailable coordinator is reported as NOT_COORDINATOR. Java consumers before 3.9
 // rediscover the coordinator on that code, but fail on COORDINATOR_NOT_AVAILABLE.
 func (c call) offsetFetch() {
-	req, resp := c.msg.(*kmsg.OffsetFetchRequest), kmsg.NewPtrOffsetFetchResponse()
+	req := c.msg.(*kmsg.OffsetFetchRequest)
+	resp := kmsg.NewPtrOffsetFetchResponse()
 	groups := req.Groups
 	if c.Version < 8 {
 		groups = []kmsg.OffsetFetchRequestGroup{oldOffsetFetch(req)}
@@ -196,7 +202,8 @@ func (c call) offsetFetch() {
 			resp.Groups[i].ErrorCode = denied(acl.Group).Code
 			continue
 		}
-		requested, kept[i] = append(requested, i), g
+		requested = append(requested, i)
+		kept[i] = g
 		if g.Topics != nil {
 			kept[i].Topics, rejected[i] = filter(g.Topics, func(t *kmsg.OffsetFetchRequestGroupTopic) bool {
 				name, ok := topicName(img, t.Topic, t.TopicID, c.Version >= 10)
@@ -211,7 +218,8 @@ func (c call) offsetFetch() {
 		i := requested[n]
 		one := kmsg.NewPtrOffsetFetchRequest()
 		one.SetVersion(max(c.Version, 8))
-		one.Groups, one.RequireStable = kept[i:i+1], req.RequireStable
+		one.Groups = kept[i : i+1]
+		one.RequireStable = req.RequireStable
 		return groups[i].Group, one
 	}, func(n int, r kmsg.Response, err error) {
 		i := requested[n]
@@ -246,14 +254,19 @@ func (c call) hideOffsets(img *image.Image, g *kmsg.OffsetFetchResponseGroup, al
 	}
 	for _, rt := range rejected {
 		t := kmsg.NewOffsetFetchResponseGroupTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
 		why := denied(acl.Topic)
 		if _, ok := img.TopicByID(rt.TopicID); !ok && c.Version >= 10 {
 			why = kerr.UnknownTopicID
 		}
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = rp, -1, -1, new(string), why.Code
+			p.Partition = rp
+			p.Offset = -1
+			p.LeaderEpoch = -1
+			p.Metadata = new(string)
+			p.ErrorCode = why.Code
 			t.Partitions = append(t.Partitions, p)
 		}
 		g.Topics = append(g.Topics, t)
@@ -262,13 +275,15 @@ func (c call) hideOffsets(img *image.Image, g *kmsg.OffsetFetchResponseGroup, al
 
 func oldOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.MemberEpoch = req.Group, -1
+	g.Group = req.Group
+	g.MemberEpoch = -1
 	if req.Topics != nil {
 		g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, 0, len(req.Topics))
 	}
 	for _, t := range req.Topics {
 		gt := kmsg.NewOffsetFetchRequestGroupTopic()
-		gt.Topic, gt.Partitions = t.Topic, t.Partitions
+		gt.Topic = t.Topic
+		gt.Partitions = t.Partitions
 		g.Topics = append(g.Topics, gt)
 	}
 	return g
@@ -278,13 +293,18 @@ func oldOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 // Version 1 has no top-level error code, so the error is set on every partition.
 func oldOffsetFetchResponse(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse, version int16) {
 	g := resp.Groups[0]
-	resp.Groups, resp.ErrorCode = nil, g.ErrorCode
+	resp.Groups = nil
+	resp.ErrorCode = g.ErrorCode
 	for _, gt := range g.Topics {
 		t := kmsg.NewOffsetFetchResponseTopic()
 		t.Topic = gt.Topic
 		for _, gp := range gt.Partitions {
 			p := kmsg.NewOffsetFetchResponseTopicPartition()
-			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = gp.Partition, gp.Offset, gp.LeaderEpoch, gp.Metadata, gp.ErrorCode
+			p.Partition = gp.Partition
+			p.Offset = gp.Offset
+			p.LeaderEpoch = gp.LeaderEpoch
+			p.Metadata = gp.Metadata
+			p.ErrorCode = gp.ErrorCode
 			t.Partitions = append(t.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, t)
@@ -297,7 +317,10 @@ func oldOffsetFetchResponse(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 		t.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewOffsetFetchResponseTopicPartition()
-			p.Partition, p.Offset, p.Metadata, p.ErrorCode = rp, -1, new(string), g.ErrorCode
+			p.Partition = rp
+			p.Offset = -1
+			p.Metadata = new(string)
+			p.ErrorCode = g.ErrorCode
 			t.Partitions = append(t.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, t)
@@ -306,10 +329,13 @@ func oldOffsetFetchResponse(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 
 // describeGroups handles DescribeGroups (key 15, versions 0 to 6).
 func (c call) describeGroups() {
-	req, resp := c.msg.(*kmsg.DescribeGroupsRequest), kmsg.NewPtrDescribeGroupsResponse()
+	req := c.msg.(*kmsg.DescribeGroupsRequest)
+	resp := kmsg.NewPtrDescribeGroupsResponse()
 	failed := func(group string, code int16) {
 		g := kmsg.NewDescribeGroupsResponseGroup()
-		g.Group, g.ErrorCode, g.AuthorizedOperations = group, code, opsOmitted
+		g.Group = group
+		g.ErrorCode = code
+		g.AuthorizedOperations = opsOmitted
 		resp.Groups = append(resp.Groups, g)
 	}
 	requested, rejected := c.visible(req.Groups)
@@ -353,10 +379,12 @@ func inOrder[T any](results []T, names []string, name func(*T) string) {
 
 // deleteGroups handles DeleteGroups (key 42, versions 0 to 3).
 func (c call) deleteGroups() {
-	req, resp := c.msg.(*kmsg.DeleteGroupsRequest), kmsg.NewPtrDeleteGroupsResponse()
+	req := c.msg.(*kmsg.DeleteGroupsRequest)
+	resp := kmsg.NewPtrDeleteGroupsResponse()
 	failed := func(group string, code int16) {
 		g := kmsg.NewDeleteGroupsResponseGroup()
-		g.Group, g.ErrorCode = group, code
+		g.Group = group
+		g.ErrorCode = code
 		resp.Groups = append(resp.Groups, g)
 	}
 	requested, rejected := filter(req.Groups, func(group *string) bool { return c.may(acl.Delete, acl.Group, *group) })

@@ -16,7 +16,8 @@ import (
 // JoinGroup but do not expect it in Heartbeat or SyncGroup: the Java consumer throws from poll, and
 // Sarama ends its session.
 func TestMembersSurviveCoordinatorLoad(t *testing.T) {
-	loads, end := make(chan struct{}, 1), make(chan struct{})
+	loads := make(chan struct{}, 1)
+	end := make(chan struct{})
 	w := newFixture(t, model.OffsetsTopic, map[string]func() coord.Machine{model.OffsetsTopic: func() coord.Machine {
 		loads <- struct{}{}
 		<-end
@@ -27,16 +28,21 @@ func TestMembersSurviveCoordinatorLoad(t *testing.T) {
 	if got := w.request(kmsg.NewPtrHeartbeatRequest()).(*kmsg.HeartbeatResponse).ErrorCode; got != 0 {
 		t.Errorf("a heartbeat has error %d, want none", got)
 	}
-	if got := w.request(kmsg.NewPtrSyncGroupRequest()).(*kmsg.SyncGroupResponse).ErrorCode; got != kerr.RebalanceInProgress.Code {
+	got := w.request(kmsg.NewPtrSyncGroupRequest()).(*kmsg.SyncGroupResponse).ErrorCode
+	if got != kerr.RebalanceInProgress.Code {
 		t.Errorf("a sync has error %d, want %d", got, kerr.RebalanceInProgress.Code)
 	}
 	if got := w.request(kmsg.NewPtrJoinGroupRequest()).(*kmsg.JoinGroupResponse).ErrorCode; got != kerr.CoordinatorLoadInProgress.Code {
 		t.Errorf("a join has error %d, want %d", got, kerr.CoordinatorLoadInProgress.Code)
 	}
 	for version, want := range map[int16]int16{1: kerr.CoordinatorNotAvailable.Code, 2: kerr.CoordinatorLoadInProgress.Code} {
-		commit, rt := kmsg.NewPtrTxnOffsetCommitRequest(), kmsg.NewTxnOffsetCommitRequestTopic()
-		rt.Topic, rt.Partitions = model.OffsetsTopic, []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1}}
-		commit.Group, commit.TransactionalID, commit.Topics = "g", "id", append(commit.Topics, rt)
+		commit := kmsg.NewPtrTxnOffsetCommitRequest()
+		rt := kmsg.NewTxnOffsetCommitRequestTopic()
+		rt.Topic = model.OffsetsTopic
+		rt.Partitions = []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1}}
+		commit.Group = "g"
+		commit.TransactionalID = "id"
+		commit.Topics = append(commit.Topics, rt)
 		commit.SetVersion(version)
 		if got := w.request(commit).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode; got != want {
 			t.Errorf("TxnOffsetCommit version %d has error %d, want %d", version, got, want)
@@ -48,9 +54,13 @@ func TestMembersSurviveCoordinatorLoad(t *testing.T) {
 // OffsetFetch, Java consumers before 3.9 retry only NOT_COORDINATOR.
 func TestOffsetFetchIsRetriableAfterReplicationTimeout(t *testing.T) {
 	w := newFixture(t, model.OffsetsTopic, map[string]func() coord.Machine{model.OffsetsTopic: newGroups}, 1, 2) // node 2 never fetches
-	commit, rt := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewOffsetCommitRequestTopic()
-	rt.Topic, rt.Partitions = model.OffsetsTopic, []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}
-	commit.Group, commit.Generation, commit.Topics = "g", -1, append(commit.Topics, rt)
+	commit := kmsg.NewPtrOffsetCommitRequest()
+	rt := kmsg.NewOffsetCommitRequestTopic()
+	rt.Topic = model.OffsetsTopic
+	rt.Partitions = []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}
+	commit.Group = "g"
+	commit.Generation = -1
+	commit.Topics = append(commit.Topics, rt)
 	commit.SetVersion(8)
 	code := kerr.CoordinatorLoadInProgress.Code
 	for code == kerr.CoordinatorLoadInProgress.Code {

@@ -49,7 +49,9 @@ func (c call) initProducerID() {
 
 func (c call) initialized(id int64, epoch, code int16) {
 	resp := kmsg.NewPtrInitProducerIDResponse()
-	resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = id, epoch, code
+	resp.ProducerID = id
+	resp.ProducerEpoch = epoch
+	resp.ErrorCode = code
 	c.reply(resp)
 }
 

@@ -17,7 +17,8 @@ func TestUnreachableLeaderIsNotReported(t *testing.T) {
 	check := func(what string, old, current int16) {
 		t.Helper()
 		for version, want := range map[int16]int16{5: old, 6: current, 12: current} {
-			req, name := kmsg.NewPtrMetadataRequest(), "t"
+			req := kmsg.NewPtrMetadataRequest()
+			name := "t"
 			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 			req.SetVersion(version)
 			p := w.request(req).(*kmsg.MetadataResponse).Topics[0].Partitions[0]
@@ -26,16 +27,20 @@ func TestUnreachableLeaderIsNotReported(t *testing.T) {
 			}
 		}
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		req.Topics, req.ResponsePartitionLimit = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}, 10
+		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}
+		req.ResponsePartitionLimit = 10
 		p := w.request(req).(*kmsg.DescribeTopicPartitionsResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 || p.LeaderID != -1 {
 			t.Errorf("%s: DescribeTopicPartitions has error %d and leader %d, want none", what, p.ErrorCode, p.LeaderID)
 		}
 	}
-	none, elsewhere := kerr.LeaderNotAvailable.Code, kerr.ListenerNotFound.Code
+	none := kerr.LeaderNotAvailable.Code
+	elsewhere := kerr.ListenerNotFound.Code
 	check("no such broker", none, none)
 	r := record.NewRegisterBrokerRecord()
-	r.BrokerID, r.IncarnationID, r.BrokerEpoch = 1, model.UUID{7}, 1
+	r.BrokerID = 1
+	r.IncarnationID = model.UUID{7}
+	r.BrokerEpoch = 1
 	w.apply(r)
 	check("no such listener", none, elsewhere)
 	w.lead(-1)

@@ -28,7 +28,8 @@ var specialSince = map[int64]int16{tsLatest: 1, tsEarliest: 1, tsMax: 7, tsEarli
 // or special value. v2 adds the isolation level, v4 leader epochs, and v7 to v11 more special
 // values.
 func (c call) listOffsets() {
-	req, resp := c.msg.(*kmsg.ListOffsetsRequest), kmsg.NewPtrListOffsetsResponse()
+	req := c.msg.(*kmsg.ListOffsetsRequest)
+	resp := kmsg.NewPtrListOffsetsResponse()
 	img := c.image()
 	seen := make(map[model.TopicPartition]int)
 	for _, rt := range req.Topics {
@@ -45,7 +46,10 @@ func (c call) listOffsets() {
 		may := c.may(acl.Describe, acl.Topic, rt.Topic)
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewListOffsetsResponseTopicPartition()
-			p.Partition, p.Timestamp, p.Offset, p.LeaderEpoch = rp.Partition, -1, -1, -1
+			p.Partition = rp.Partition
+			p.Timestamp = -1
+			p.Offset = -1
+			p.LeaderEpoch = -1
 			var err error
 			if !may {
 				err = denied(acl.Topic)
@@ -121,7 +125,9 @@ func find(p *broker.Partition, ts int64, limit model.Offset, out *kmsg.ListOffse
 		if err != nil || !ok {
 			return p.ReadError(p.Role(), err)
 		}
-		out.Offset, out.Timestamp, out.LeaderEpoch = int64(at.Offset), at.Timestamp, int32(at.Epoch)
+		out.Offset = int64(at.Offset)
+		out.Timestamp = at.Timestamp
+		out.LeaderEpoch = int32(at.Epoch)
 	}
 	return nil
 }

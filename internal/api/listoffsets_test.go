@@ -19,7 +19,8 @@ func TestEndOffsetIsMonotonicAcrossLeaderChange(t *testing.T) {
 	w := newFixture(t, "t", nil, 1, 2)
 	p := w.b.Topic("t").Partition(0)
 	c := call{s: w.s, Request: &wire.Request{Version: 7}}
-	req, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	req := kmsg.NewPtrListOffsetsRequest()
+	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Timestamp = tsLatest
 	records := batch.NewCodecs().NewBuilder(batch.Plain(0, model.NoEpoch))
 	records.Add(1, nil, []byte("x"))

@@ -15,7 +15,8 @@ import (
 // replicas between this broker's log directories. The response only confirms that the moves have
 // started; DescribeLogDirs reports their progress.
 func (c call) alterReplicaLogDirs() {
-	req, resp := c.msg.(*kmsg.AlterReplicaLogDirsRequest), kmsg.NewPtrAlterReplicaLogDirsResponse()
+	req := c.msg.(*kmsg.AlterReplicaLogDirsRequest)
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	var order []model.TopicPartition
 	dirs := make(map[model.TopicPartition]string) // for a duplicate partition, the last directory wins
 	for _, d := range req.Dirs {
@@ -41,7 +42,8 @@ func (c call) alterReplicaLogDirs() {
 			resp.Topics = append(resp.Topics, t)
 		}
 		p := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-		p.Partition, p.ErrorCode = tp.Partition, denied(acl.Cluster).Code
+		p.Partition = tp.Partition
+		p.ErrorCode = denied(acl.Cluster).Code
 		if may && tagged(&req.UnknownTags, feature.AcceptLossTag, feature.AcceptLoss) {
 			p.ErrorCode = code(c.s.cfg.Broker.AcceptLoss(tp))
 		} else if may {
@@ -56,7 +58,8 @@ func (c call) alterReplicaLogDirs() {
 // replicas in this broker's log directories. v3 adds a top-level error code, v4 disk sizes
 // (KIP-827) and v5 the cordoned flag (KIP-1066).
 func (c call) describeLogDirs() {
-	req, resp := c.msg.(*kmsg.DescribeLogDirsRequest), kmsg.NewPtrDescribeLogDirsResponse()
+	req := c.msg.(*kmsg.DescribeLogDirsRequest)
+	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if !c.mayCluster(acl.Describe) {
 		resp.ErrorCode = denied(acl.Cluster).Code
 		c.reply(resp)
@@ -71,9 +74,12 @@ func (c call) describeLogDirs() {
 	all := req.Topics == nil
 	for _, f := range c.s.cfg.Broker.DescribeLogDirs(func(tp model.TopicPartition) bool { return all || wanted[tp] }) {
 		d := kmsg.NewDescribeLogDirsResponseDir()
-		d.Dir, d.ErrorCode, d.IsCordoned = f.Path, code(f.Err), f.Cordoned
+		d.Dir = f.Path
+		d.ErrorCode = code(f.Err)
+		d.IsCordoned = f.Cordoned
 		if f.Err == nil {
-			d.TotalBytes, d.UsableBytes = bytesOf(f.Total), bytesOf(f.Usable)
+			d.TotalBytes = bytesOf(f.Total)
+			d.UsableBytes = bytesOf(f.Usable)
 		}
 		for _, r := range f.Replicas { // sorted, so the partitions of a topic are adjacent
 			if n := len(d.Topics); n == 0 || d.Topics[n-1].Topic != r.Topic {
@@ -82,7 +88,10 @@ func (c call) describeLogDirs() {
 				d.Topics = append(d.Topics, t)
 			}
 			p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-			p.Partition, p.Size, p.OffsetLag, p.IsFuture = r.Partition, r.Size, int64(r.Lag), r.Future
+			p.Partition = r.Partition
+			p.Size = r.Size
+			p.OffsetLag = int64(r.Lag)
+			p.IsFuture = r.Future
 			if !r.Future && tagged(&req.UnknownTags, feature.IntegrityTag, "") {
 				c.addIntegrity(&p.UnknownTags, r.TopicPartition, all)
 			}

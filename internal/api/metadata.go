@@ -28,7 +28,8 @@ const opsOmitted = math.MinInt32
 // topic. Unlike in Kafka, the response waits for the creation, so the client's retry finds the
 // topic.
 func (c call) metadata() {
-	req, resp := c.msg.(*kmsg.MetadataRequest), kmsg.NewPtrMetadataResponse()
+	req := c.msg.(*kmsg.MetadataRequest)
+	resp := kmsg.NewPtrMetadataResponse()
 	if c.Version < 12 && byID(req) {
 		c.rejectIDs(req)
 		return
@@ -101,7 +102,8 @@ func (c call) metadata() {
 // or ID from the request, and does not reveal whether the topic exists.
 func hidden(rt kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
-	t.ErrorCode, t.TopicID = denied(acl.Topic).Code, rt.TopicID
+	t.ErrorCode = denied(acl.Topic).Code
+	t.TopicID = rt.TopicID
 	if rt.TopicID == [16]byte{} {
 		t.Topic = rt.Topic
 	}
@@ -125,7 +127,8 @@ func (c call) find(img *image.Image, rt kmsg.MetadataRequestTopic) (*image.Topic
 	missing := kmsg.NewMetadataResponseTopic()
 	if id := model.UUID(rt.TopicID); c.Version >= 10 && id != model.ZeroUUID {
 		t, _ := img.TopicByID(id)
-		missing.ErrorCode, missing.TopicID = kerr.UnknownTopicID.Code, rt.TopicID
+		missing.ErrorCode = kerr.UnknownTopicID.Code
+		missing.TopicID = rt.TopicID
 		return t, missing
 	}
 	name := ""
@@ -133,7 +136,8 @@ func (c call) find(img *image.Image, rt kmsg.MetadataRequestTopic) (*image.Topic
 		name = *rt.Topic
 	}
 	t, _ := img.Topic(name)
-	missing.Topic, missing.ErrorCode = &name, kerr.UnknownTopicOrPartition.Code
+	missing.Topic = &name
+	missing.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	missing.IsInternal = model.InternalTopic(name)
 	if model.CheckTopicName(name) != nil {
 		missing.ErrorCode = kerr.InvalidTopicException.Code
@@ -156,7 +160,8 @@ func (c call) rejectIDs(req *kmsg.MetadataRequest) {
 		if t.Topic = rt.Topic; t.Topic == nil {
 			t.Topic = new(string)
 		}
-		t.TopicID, t.ErrorCode = rt.TopicID, kerr.InvalidRequest.Code
+		t.TopicID = rt.TopicID
+		t.ErrorCode = kerr.InvalidRequest.Code
 		resp.Topics = append(resp.Topics, t)
 	}
 	c.reply(resp)
@@ -189,13 +194,19 @@ func uniqueTopics(topics []kmsg.MetadataRequestTopic) []kmsg.MetadataRequestTopi
 func (c call) topic(img *image.Image, t *image.Topic, ops int32) kmsg.MetadataResponseTopic {
 	mt := kmsg.NewMetadataResponseTopic()
 	name := t.Name
-	mt.Topic, mt.TopicID, mt.IsInternal, mt.AuthorizedOperations = &name, t.ID, model.InternalTopic(name), ops
+	mt.Topic = &name
+	mt.TopicID = t.ID
+	mt.IsInternal = model.InternalTopic(name)
+	mt.AuthorizedOperations = ops
 	listener := c.Conn().Listener()
 	mt.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, t.NumPartitions())
 	for index, p := range t.Partitions() {
 		mp := kmsg.NewMetadataResponseTopicPartition()
-		mp.Partition, mp.Leader, mp.LeaderEpoch = index, int32(reachable(img, p, listener)), int32(p.LeaderEpoch)
-		mp.Replicas, mp.ISR = ids(p.Replicas), ids(p.ISR)
+		mp.Partition = index
+		mp.Leader = int32(reachable(img, p, listener))
+		mp.LeaderEpoch = int32(p.LeaderEpoch)
+		mp.Replicas = ids(p.Replicas)
+		mp.ISR = ids(p.ISR)
 		mp.OfflineReplicas = offline(img, p, listener)
 		if mp.Leader < 0 {
 			mp.ErrorCode = leaderError(img, p, c.Version)
@@ -263,7 +274,9 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 	req.TimeoutMillis = int32(autoCreateWait / time.Millisecond)
 	for _, name := range names {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, -1, -1
+		t.Topic = name
+		t.NumPartitions = -1
+		t.ReplicationFactor = -1
 		if own := s.cfg.Settings; own.IsSet(string(config.NumPartitions)) {
 			t.NumPartitions = own.Int(config.NumPartitions)
 		}
@@ -297,14 +310,16 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 	var configs [][2]string
 	switch t.Topic {
 	case model.OffsetsTopic:
-		t.NumPartitions, t.ReplicationFactor = c.Int(config.OffsetsTopicNumPartitions), int16(c.Int(config.OffsetsTopicReplicationFactor))
+		t.NumPartitions = c.Int(config.OffsetsTopicNumPartitions)
+		t.ReplicationFactor = int16(c.Int(config.OffsetsTopicReplicationFactor))
 		configs = [][2]string{
 			{"cleanup.policy", "compact"},
 			{"compression.type", "producer"},
 			{"segment.bytes", itoa(c.Int(config.OffsetsTopicSegmentBytes))},
 		}
 	case model.TxnTopic:
-		t.NumPartitions, t.ReplicationFactor = c.Int(config.TransactionStateLogNumPartitions), int16(c.Int(config.TransactionStateLogReplicationFactor))
+		t.NumPartitions = c.Int(config.TransactionStateLogNumPartitions)
+		t.ReplicationFactor = int16(c.Int(config.TransactionStateLogReplicationFactor))
 		configs = [][2]string{
 			{"cleanup.policy", "compact"},
 			{"compression.type", "uncompressed"},
@@ -313,7 +328,8 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 			{"unclean.leader.election.enable", "false"},
 		}
 	case model.ShareStateTopic:
-		t.NumPartitions, t.ReplicationFactor = c.Int(config.ShareCoordinatorStateTopicNumPartitions), int16(c.Int(config.ShareCoordinatorStateTopicReplicationFactor))
+		t.NumPartitions = c.Int(config.ShareCoordinatorStateTopicNumPartitions)
+		t.ReplicationFactor = int16(c.Int(config.ShareCoordinatorStateTopicReplicationFactor))
 		configs = [][2]string{
 			{"cleanup.policy", "delete"},
 			{"compression.type", "producer"},
@@ -324,7 +340,8 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 	}
 	for _, kv := range configs {
 		entry := kmsg.NewCreateTopicsRequestTopicConfig()
-		entry.Name, entry.Value = kv[0], &kv[1]
+		entry.Name = kv[0]
+		entry.Value = &kv[1]
 		t.Configs = append(t.Configs, entry)
 	}
 }

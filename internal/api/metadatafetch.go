@@ -22,7 +22,8 @@ const maxMetadata = 8 << 20
 // observer therefore never has to truncate its log, and its high watermark is the log end offset.
 // The high watermark is reported as -1 until this leader has committed a record in its own epoch.
 func (c call) fetchMetadata() {
-	req, resp := c.msg.(*kmsg.FetchRequest), kmsg.NewPtrFetchResponse()
+	req := c.msg.(*kmsg.FetchRequest)
+	resp := kmsg.NewPtrFetchResponse()
 	switch {
 	case !c.mayCluster(acl.ClusterAction):
 		resp.ErrorCode = denied(acl.Cluster).Code
@@ -38,7 +39,9 @@ func (c call) fetchMetadata() {
 		resp.Topics = append(resp.Topics, rt)
 		for _, v := range c.leaderVoter(17) {
 			b := kmsg.NewFetchResponseBroker()
-			b.NodeID, b.Host, b.Port = int32(v.ID), v.Host, int32(v.Port)
+			b.NodeID = int32(v.ID)
+			b.Host = v.Host
+			b.Port = int32(v.Port)
 			resp.Brokers = append(resp.Brokers, b)
 		}
 	}
@@ -50,8 +53,11 @@ func (c call) fetchLog(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartitio
 	q := c.s.cfg.Quorum
 	m := q.Metadata()
 	rp := kmsg.NewFetchResponseTopicPartition()
-	rp.AbortedTransactions, rp.RecordBatches = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}, []byte{}
-	rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = -1, -1, int64(m.StartOffset())
+	rp.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+	rp.RecordBatches = []byte{}
+	rp.HighWatermark = -1
+	rp.LastStableOffset = -1
+	rp.LogStartOffset = int64(m.StartOffset())
 	rp.CurrentLeader.LeaderID, rp.CurrentLeader.LeaderEpoch = c.leader()
 	if p.FetchOffset < 0 || p.LastFetchedEpoch < 0 || p.CurrentLeaderEpoch < 0 {
 		rp.ErrorCode = kerr.InvalidRequest.Code
@@ -67,16 +73,19 @@ func (c call) fetchLog(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartitio
 	place := m.Place(from, model.Epoch(p.LastFetchedEpoch))
 	switch {
 	case place.Snapshot != quorum.SnapshotID{}:
-		rp.SnapshotID.EndOffset, rp.SnapshotID.Epoch = int64(place.Snapshot.End), int32(place.Snapshot.Epoch)
+		rp.SnapshotID.EndOffset = int64(place.Snapshot.End)
+		rp.SnapshotID.Epoch = int32(place.Snapshot.Epoch)
 	case place.Diverges:
-		rp.DivergingEpoch.Epoch, rp.DivergingEpoch.EndOffset = int32(place.Epoch), int64(place.End)
+		rp.DivergingEpoch.Epoch = int32(place.Epoch)
+		rp.DivergingEpoch.EndOffset = int64(place.End)
 	default:
 		c.awaitMetadata(from, req.MaxWaitMillis, p.HighWatermark)
 		data, err := m.Read(from, max(1, min(int64(req.MaxBytes), maxMetadata)))
 		var trimmed *quorum.SnapshotError
 		switch {
 		case errors.As(err, &trimmed):
-			rp.SnapshotID.EndOffset, rp.SnapshotID.Epoch = int64(trimmed.ID.End), int32(trimmed.ID.Epoch)
+			rp.SnapshotID.EndOffset = int64(trimmed.ID.End)
+			rp.SnapshotID.Epoch = int32(trimmed.ID.Epoch)
 		case err != nil:
 			rp.ErrorCode = code(err)
 		case data != nil:
@@ -147,7 +156,8 @@ func (c call) leaderVoter(since int16) []quorum.Voter {
 // fetchSnapshot handles FetchSnapshot (key 59, versions 0 and 1, KIP-630), which returns a chunk of
 // a snapshot file starting at a given position.
 func (c call) fetchSnapshot() {
-	req, resp := c.msg.(*kmsg.FetchSnapshotRequest), kmsg.NewPtrFetchSnapshotResponse()
+	req := c.msg.(*kmsg.FetchSnapshotRequest)
+	resp := kmsg.NewPtrFetchSnapshotResponse()
 	switch {
 	case !c.mayCluster(acl.ClusterAction):
 		resp.ErrorCode = denied(acl.Cluster).Code
@@ -160,20 +170,28 @@ func (c call) fetchSnapshot() {
 		c.reply(resp)
 		return
 	}
-	t, p := &req.Topics[0], &req.Topics[0].Partitions[0]
-	rt, rp := kmsg.NewFetchSnapshotResponseTopic(), kmsg.NewFetchSnapshotResponseTopicPartition()
-	rp.Partition, rp.Position, rp.Bytes = p.Partition, p.Position, []byte{}
-	rp.SnapshotID.EndOffset, rp.SnapshotID.Epoch = p.SnapshotID.EndOffset, p.SnapshotID.Epoch
+	t := &req.Topics[0]
+	p := &req.Topics[0].Partitions[0]
+	rt := kmsg.NewFetchSnapshotResponseTopic()
+	rp := kmsg.NewFetchSnapshotResponseTopicPartition()
+	rp.Partition = p.Partition
+	rp.Position = p.Position
+	rp.Bytes = []byte{}
+	rp.SnapshotID.EndOffset = p.SnapshotID.EndOffset
+	rp.SnapshotID.Epoch = p.SnapshotID.Epoch
 	rp.CurrentLeader.LeaderID, rp.CurrentLeader.LeaderEpoch = c.leader()
 	rp.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	if t.Topic == model.MetadataTopic && p.Partition == 0 {
 		rp.ErrorCode = code(c.readSnapshot(p, &rp, max(0, min(int64(req.MaxBytes), maxMetadata))))
 	}
-	rt.Topic, rt.Partitions = t.Topic, append(rt.Partitions, rp)
+	rt.Topic = t.Topic
+	rt.Partitions = append(rt.Partitions, rp)
 	resp.Topics = append(resp.Topics, rt)
 	for _, v := range c.leaderVoter(1) {
 		n := kmsg.NewFetchSnapshotResponseNodeEndpoint()
-		n.NodeID, n.Host, n.Port = int32(v.ID), v.Host, v.Port
+		n.NodeID = int32(v.ID)
+		n.Host = v.Host
+		n.Port = v.Port
 		resp.NodeEndpoints = append(resp.NodeEndpoints, n)
 	}
 	c.reply(resp)

@@ -11,7 +11,8 @@ import (
 // offsetForLeaderEpoch handles OffsetForLeaderEpoch (key 23, versions 2 to 4), which returns the
 // end offset of a leader epoch so that clients can detect log truncation (KIP-320).
 func (c call) offsetForLeaderEpoch() {
-	req, resp := c.msg.(*kmsg.OffsetForLeaderEpochRequest), kmsg.NewPtrOffsetForLeaderEpochResponse()
+	req := c.msg.(*kmsg.OffsetForLeaderEpochRequest)
+	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	img := c.image()
 	member := c.mayClusterQuiet(acl.ClusterAction)
 	for _, rt := range req.Topics {
@@ -20,7 +21,9 @@ func (c call) offsetForLeaderEpoch() {
 		t.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
 			out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-			out.Partition, out.LeaderEpoch, out.EndOffset = rp.Partition, -1, -1
+			out.Partition = rp.Partition
+			out.LeaderEpoch = -1
+			out.EndOffset = -1
 			p, err := c.s.partition(img, rt.Topic, rp.Partition)
 			if !may {
 				err = denied(acl.Topic)
@@ -33,7 +36,8 @@ func (c call) offsetForLeaderEpoch() {
 				if p.HistoryInDoubt() {
 					err = broker.ErrNotLeader
 				} else {
-					out.LeaderEpoch, out.EndOffset = int32(epoch), int64(end)
+					out.LeaderEpoch = int32(epoch)
+					out.EndOffset = int64(end)
 				}
 			}
 			out.ErrorCode = code(err)

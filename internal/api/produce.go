@@ -29,7 +29,8 @@ import (
 // always rejected, whereas Kafka allows them for its admin client.
 func (c call) produce() {
 	p := c.s.produces.Get().(*produce)
-	p.r, p.usage = c.Request, c.usage
+	p.r = c.Request
+	p.usage = c.usage
 	if !p.parse(c.Body, c.Version) {
 		p.release()
 		c.Close(fmt.Errorf("malformed Produce request (version %d)", c.Version))
@@ -77,7 +78,8 @@ type producePart struct {
 
 func newProduce(s *Server) *produce {
 	p := &produce{s: s}
-	p.abandoned, p.flush = p.expire, s.flushJournals
+	p.abandoned = p.expire
+	p.flush = s.flushJournals
 	return p
 }
 
@@ -89,7 +91,8 @@ func (p *produce) parse(body []byte, version int16) bool {
 	p.txnID, p.txn = r.NullString()
 	p.acks = r.Int16()
 	p.timeout = time.Duration(r.Int32()) * time.Millisecond
-	p.topics, p.used = p.topics[:0], 0
+	p.topics = p.topics[:0]
+	p.used = 0
 	limit := len(body)/batch.HeaderSize + sparePartitions
 	for range r.Array(minTopic(r.Flexible())) {
 		var t produceTopic
@@ -164,12 +167,14 @@ func (p *produce) start() {
 		t := &p.topics[i]
 		topic, err := p.s.topic(img, p.r.Version >= 13, t.name, t.id)
 		if p.s.cfg.Authorizer != nil && !p.may(img, t) {
-			topic, err = nil, denied(acl.Topic)
+			topic = nil
+			err = denied(acl.Topic)
 		}
 		for range t.n {
 			part := p.parts[at]
 			at++
-			part.Acks, part.More = p.acks, true
+			part.Acks = p.acks
+			part.More = true
 			p.startPart(img, topic, cmp.Or(rejected, err), part, now)
 		}
 	}
@@ -204,7 +209,9 @@ func (p *produce) may(img *image.Image, t *produceTopic) bool {
 }
 
 func (p *produce) startPart(img *image.Image, topic *broker.Topic, err error, part *producePart, now int64) {
-	part.topic, part.local, part.sent = topic, nil, false
+	part.topic = topic
+	part.local = nil
+	part.sent = false
 	if topic != nil {
 		part.local = topic.Partition(part.index)
 	}
@@ -220,7 +227,10 @@ func (p *produce) startPart(img *image.Image, topic *broker.Topic, err error, pa
 		err = p.admit(part)
 	}
 	if err != nil {
-		part.Err, part.Base, part.Start, part.AppendTime = err, model.NoOffset, model.NoOffset, -1
+		part.Err = err
+		part.Base = model.NoOffset
+		part.Start = model.NoOffset
+		part.AppendTime = -1
 		p.done()
 		return
 	}
@@ -249,9 +259,12 @@ func (p *produce) transaction() error {
 	if p.txn && !verify {
 		verify = p.s.cfg.Current().Bool(config.TransactionPartitionVerificationEnable)
 	}
-	by, authorized := model.NoProducer, false
+	by := model.NoProducer
+	authorized := false
 	for _, part := range p.parts[:p.used] {
-		part.Verify, part.Bumps, part.TxnID = verify, p.r.Version >= addsPartitions, p.txnID
+		part.Verify = verify
+		part.Bumps = p.r.Version >= addsPartitions
+		part.TxnID = p.txnID
 		b := batch.Batch(part.records)
 		if len(b) < batch.HeaderSize || b.Magic() != 2 || !b.Transactional() {
 			continue
@@ -341,13 +354,22 @@ func (p *produce) done() {
 // release clears all references to the request body and returns p to the pool.
 func (p *produce) release() {
 	for _, part := range p.parts[:p.used] {
-		part.records, part.Batch, part.topic, part.local, part.TxnID = nil, nil, nil, nil, ""
+		part.records = nil
+		part.Batch = nil
+		part.topic = nil
+		part.local = nil
+		part.TxnID = ""
 	}
 	if p.used > keptPartitions || cap(p.topics) > keptPartitions {
-		p.parts, p.topics = nil, nil
+		p.parts = nil
+		p.topics = nil
 	}
 	clear(p.topics)
-	p.used, p.r, p.txnID, p.usage, p.until = 0, nil, "", nil, time.Time{}
+	p.used = 0
+	p.r = nil
+	p.txnID = ""
+	p.usage = nil
+	p.until = time.Time{}
 	p.s.produces.Put(p)
 }
 

@@ -76,9 +76,13 @@ func (part *producePart) startAfterError(errCode int16) model.Offset {
 func (p *produce) encodePart(w *codec.Writer, t *produceTopic, part *producePart, hints []leaderNode) []leaderNode {
 	v := p.r.Version
 	errCode := p.code(part.Err)
-	base, appended, start := part.Base, part.AppendTime, part.Start
+	base := part.Base
+	appended := part.AppendTime
+	start := part.Start
 	if errCode != 0 {
-		base, appended, start = model.NoOffset, -1, part.startAfterError(errCode)
+		base = model.NoOffset
+		appended = -1
+		start = part.startAfterError(errCode)
 		p.failed(part, errCode)
 	}
 	w.Int32(part.index)

@@ -18,7 +18,8 @@ const controllerTimeout = int32(10 * time.Second / time.Millisecond)
 func (c call) describeQuorum() {
 	c.forwardAs(acl.Describe, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrDescribeQuorumResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }
@@ -27,7 +28,8 @@ func (c call) describeQuorum() {
 func (c call) addRaftVoter() {
 	c.forwardAs(acl.Alter, c.msg.(*kmsg.AddRaftVoterRequest).TimeoutMillis, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrAddRaftVoterResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }
@@ -36,7 +38,8 @@ func (c call) addRaftVoter() {
 func (c call) removeRaftVoter() {
 	c.forwardAs(acl.Alter, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrRemoveRaftVoterResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }

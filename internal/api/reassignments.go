@@ -13,14 +13,17 @@ func (c call) alterReassignments() {
 	req := c.msg.(*kmsg.AlterPartitionAssignmentsRequest)
 	c.forwardAs(acl.Alter, req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrAlterPartitionAssignmentsResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		r.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 		for _, t := range req.Topics {
 			rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 			rt.Topic = t.Topic
 			for _, p := range t.Partitions {
 				rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-				rp.Partition, rp.ErrorCode, rp.ErrorMessage = p.Partition, code, why
+				rp.Partition = p.Partition
+				rp.ErrorCode = code
+				rp.ErrorMessage = why
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			r.Topics = append(r.Topics, rt)
@@ -35,7 +38,8 @@ func (c call) listReassignments() {
 	req := c.msg.(*kmsg.ListPartitionReassignmentsRequest)
 	c.forwardAs(acl.Describe, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrListPartitionReassignmentsResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		for _, rt := range req.Topics {
 			t := kmsg.NewListPartitionReassignmentsResponseTopic()
 			t.Topic = rt.Topic
@@ -62,7 +66,9 @@ func (c call) electLeaders() {
 			rt.Topic = t.Topic
 			for _, id := range t.Partitions {
 				rp := kmsg.NewElectLeadersResponseTopicPartition()
-				rp.Partition, rp.ErrorCode, rp.ErrorMessage = id, code, why
+				rp.Partition = id
+				rp.ErrorCode = code
+				rp.ErrorMessage = why
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			r.Topics = append(r.Topics, rt)

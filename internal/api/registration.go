@@ -15,7 +15,8 @@ import (
 func (c call) brokerRegistration() {
 	c.forwardAs(acl.ClusterAction, controllerTimeout, func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrBrokerRegistrationResponse()
-		r.ErrorCode, r.BrokerEpoch = code, -1
+		r.ErrorCode = code
+		r.BrokerEpoch = -1
 		return r
 	})
 }
@@ -25,7 +26,8 @@ func (c call) brokerRegistration() {
 func (c call) brokerHeartbeat() {
 	c.forwardAs(acl.ClusterAction, controllerTimeout, func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrBrokerHeartbeatResponse()
-		r.ErrorCode, r.IsFenced = code, true
+		r.ErrorCode = code
+		r.IsFenced = true
 		return r
 	})
 }
@@ -34,7 +36,8 @@ func (c call) brokerHeartbeat() {
 func (c call) unregisterBroker() {
 	c.forwardAs(acl.Alter, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrUnregisterBrokerResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }
@@ -43,7 +46,8 @@ func (c call) unregisterBroker() {
 func (c call) controllerRegistration() {
 	c.forwardAs(acl.ClusterAction, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrControllerRegistrationResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }
@@ -53,7 +57,8 @@ func (c call) controllerRegistration() {
 func (c call) unregisterController() {
 	c.forwardAs(acl.Alter, controllerTimeout, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrUnregisterControllerResponse()
-		r.ErrorCode, r.ErrorMessage = code, why
+		r.ErrorCode = code
+		r.ErrorMessage = why
 		return r
 	})
 }

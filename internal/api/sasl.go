@@ -115,7 +115,8 @@ func (s *saslSession) handshake(r *wire.Request) {
 	} else {
 		s.mechanism = mechanism
 	}
-	s.exchange, s.bare = exchange, r.Version == 0
+	s.exchange = exchange
+	s.bare = r.Version == 0
 	if s.bare {
 		r.Barrier() // do not read the next frame before bare mode is set
 		s.conn.SetBare(true)
@@ -152,7 +153,8 @@ func (s *saslSession) authenticate(r *wire.Request) {
 	}
 	var response []byte
 	var who sasl.Identity
-	done, err := false, error(nil)
+	done := false
+	err := error(nil)
 	if s.otherMechanism {
 		err = &sasl.AuthError{Text: "SASL mechanism requested by client is not supported for re-authentication of mechanism " + s.mechanism}
 	} else {
@@ -167,7 +169,9 @@ func (s *saslSession) authenticate(r *wire.Request) {
 	if err != nil {
 		s.failed(err)
 		why := s.failureMessage(err)
-		resp.ErrorCode, resp.ErrorMessage, resp.SASLAuthBytes = kerr.SaslAuthenticationFailed.Code, &why, []byte{}
+		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
+		resp.ErrorMessage = &why
+		resp.SASLAuthBytes = []byte{}
 		s.rejectDelayed(r, "SASL authentication failed", func() { r.Reply(resp.AppendTo(nil)) })
 		return
 	}
@@ -231,7 +235,8 @@ func (s *saslSession) complete(who *sasl.Identity) (lifetime time.Duration) {
 		s.expires = time.Now().Add(lifetime)
 	}
 	s.stop()
-	s.exchange, s.bare = nil, false
+	s.exchange = nil
+	s.bare = false
 	s.auth.counts[countSuccess].Inc()
 	if s.authenticated { // re-authentication keeps the principal
 		s.peer.token = who.Token
@@ -254,7 +259,10 @@ func (c call) saslHandshake() {
 
 // saslAuthenticate responds to a SaslAuthenticate request that was not preceded by a SaslHandshake.
 func (c call) saslAuthenticate() {
-	resp, why := kmsg.NewPtrSASLAuthenticateResponse(), "SaslAuthenticate request received after successful authentication"
-	resp.ErrorCode, resp.ErrorMessage, resp.SASLAuthBytes = kerr.IllegalSaslState.Code, &why, []byte{}
+	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	why := "SaslAuthenticate request received after successful authentication"
+	resp.ErrorCode = kerr.IllegalSaslState.Code
+	resp.ErrorMessage = &why
+	resp.SASLAuthBytes = []byte{}
 	c.reply(resp)
 }

@@ -14,13 +14,17 @@ import (
 // the mechanisms and iteration counts of users' credentials, never the credentials themselves. An
 // empty user list selects all users.
 func (c call) describeUserScram() {
-	req, resp := c.msg.(*kmsg.DescribeUserSCRAMCredentialsRequest), kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
+	req := c.msg.(*kmsg.DescribeUserSCRAMCredentialsRequest)
+	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	if !c.mayCluster(acl.Describe) {
 		why := denied(acl.Cluster)
-		resp.ErrorCode, resp.ErrorMessage = why.Code, errorMessage(why)
+		resp.ErrorCode = why.Code
+		resp.ErrorMessage = errorMessage(why)
 		for range req.Users {
 			user := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-			user.ErrorCode, user.ErrorMessage = why.Code, errorMessage(why) // Kafka omits the user names here too
+			// Kafka omits the user names here too
+			user.ErrorCode = why.Code
+			user.ErrorMessage = errorMessage(why)
 			resp.Results = append(resp.Results, user)
 		}
 		c.reply(resp)
@@ -41,11 +45,13 @@ func (c call) describeUserScram() {
 			at = len(resp.Results)
 			found[r.Name] = at
 			user := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-			user.User, user.ErrorMessage = r.Name, new(string)
+			user.User = r.Name
+			user.ErrorMessage = new(string)
 			resp.Results = append(resp.Results, user)
 		}
 		info := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
-		info.Mechanism, info.Iterations = r.Mechanism, r.Iterations
+		info.Mechanism = r.Mechanism
+		info.Iterations = r.Iterations
 		resp.Results[at].CredentialInfos = append(resp.Results[at].CredentialInfos, info)
 	}
 	for name, times := range requested {
@@ -59,7 +65,9 @@ func (c call) describeUserScram() {
 			continue
 		}
 		user := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-		user.User, user.ErrorCode, user.ErrorMessage = name, code(err), errorMessage(err)
+		user.User = name
+		user.ErrorCode = code(err)
+		user.ErrorMessage = errorMessage(err)
 		resp.Results = append(resp.Results, user)
 	}
 	slices.SortFunc(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int { return cmp.Compare(a.User, b.User) })
@@ -69,7 +77,8 @@ func (c call) describeUserScram() {
 // describeUserScramOnController responds to DescribeUserScramCredentials like Kafka's controllers,
 // which advertise the API but do not implement it.
 func (c call) describeUserScramOnController() {
-	req, resp := c.msg.(*kmsg.DescribeUserSCRAMCredentialsRequest), kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
+	req := c.msg.(*kmsg.DescribeUserSCRAMCredentialsRequest)
+	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.ErrorCode = kerr.UnknownServerError.Code
 	for range req.Users {
 		user := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()

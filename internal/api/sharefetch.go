@@ -65,9 +65,13 @@ func (c call) shareFetchRequest(req *kmsg.ShareFetchRequest) (*queue.Request, er
 	if req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
 		return nil, reject(kerr.InvalidRequest, "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.")
 	}
-	q.Fetch, q.Strict, q.MaxWait = true, req.ShareAcquireMode == recordLimitMode, time.Duration(req.MaxWaitMillis)*time.Millisecond
-	q.MinBytes, q.MaxBytes = int64(req.MinBytes), int64(min(req.MaxBytes, c.s.cfg.Settings.Int(config.FetchMaxBytes)))
-	q.MaxRecords, q.BatchSize = int64(req.MaxRecords), int64(req.BatchSize)
+	q.Fetch = true
+	q.Strict = req.ShareAcquireMode == recordLimitMode
+	q.MaxWait = time.Duration(req.MaxWaitMillis) * time.Millisecond
+	q.MinBytes = int64(req.MinBytes)
+	q.MaxBytes = int64(min(req.MaxBytes, c.s.cfg.Settings.Int(config.FetchMaxBytes)))
+	q.MaxRecords = int64(req.MaxRecords)
+	q.BatchSize = int64(req.BatchSize)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			named := queue.Named{ID: model.TopicIDPartition{ID: t.TopicID, Partition: p.Partition}}
@@ -126,10 +130,12 @@ func (c call) shareFetch() {
 
 // sendShareFetch encodes a ShareFetch response around the chunks of records, and sends it.
 func (c call) sendShareFetch(results []queue.Result, lock time.Duration, rate bandwidth) {
-	size, small := 64, 0
+	size := 64
+	small := 0
 	for i := range results {
 		n := int(results[i].Chunk.Len())
-		if size += partSize + n; n < sendfileFrom {
+		size += partSize + n
+		if n < sendfileFrom {
 			small += n
 		}
 	}
@@ -160,7 +166,8 @@ func (c call) sendShareFetch(results []queue.Result, lock time.Duration, rate ba
 func shareTopics(results []queue.Result) (topics [][]queue.Result) {
 	for from, i := 0, 1; from < len(results); i++ {
 		if i == len(results) || results[i].ID.ID != results[from].ID.ID {
-			topics, from = append(topics, results[from:i]), i
+			topics = append(topics, results[from:i])
+			from = i
 		}
 	}
 	return topics
@@ -270,7 +277,8 @@ func (c call) shareAcknowledge() {
 }
 
 func (c call) acknowledged(results []queue.Result) *kmsg.ShareAcknowledgeResponse {
-	resp, img := &kmsg.ShareAcknowledgeResponse{}, c.image()
+	resp := &kmsg.ShareAcknowledgeResponse{}
+	img := c.image()
 	var hints []leaderNode
 	for _, partitions := range shareTopics(results) {
 		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: partitions[0].ID.ID}

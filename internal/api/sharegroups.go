@@ -112,7 +112,8 @@ func (c call) describeShareGroupOffsets() {
 		if err == nil {
 			c.usage.exclude(func() { out.Topics, err = c.shareOffsets(g) })
 		}
-		out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+		out.ErrorCode = code(err)
+		out.ErrorMessage = errorMessage(err)
 		resp.Groups = append(resp.Groups, out)
 	}
 	c.reply(resp)
@@ -132,7 +133,8 @@ func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (topics
 	for _, t := range g.Topics {
 		allowed := c.may(acl.Describe, acl.Topic, t.Topic)
 		for _, p := range t.Partitions {
-			if tp := (model.TopicPartition{Topic: t.Topic, Partition: p}); allowed {
+			tp := (model.TopicPartition{Topic: t.Topic, Partition: p})
+			if allowed {
 				list = append(list, tp)
 			} else {
 				hidden = append(hidden, queue.Position{TopicPartition: tp, Start: model.NoOffset, Lag: -1, Err: denied(acl.Topic)})
@@ -163,7 +165,8 @@ func (c call) alterShareGroupOffsets() {
 		if err != nil {
 			r = &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)}
 		}
-		resp, why := r.(*kmsg.AlterShareGroupOffsetsResponse), denied(acl.Topic)
+		resp := r.(*kmsg.AlterShareGroupOffsetsResponse)
+		why := denied(acl.Topic)
 		for i := 0; i < len(rejected) && resp.ErrorCode == 0; i++ {
 			t := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rejected[i].Topic}
 			for _, p := range rejected[i].Partitions {
@@ -189,7 +192,8 @@ func (c call) deleteShareGroupOffsets() {
 		if err != nil {
 			r = &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)}
 		}
-		resp, why := r.(*kmsg.DeleteShareGroupOffsetsResponse), denied(acl.Topic)
+		resp := r.(*kmsg.DeleteShareGroupOffsetsResponse)
+		why := denied(acl.Topic)
 		for i := 0; i < len(rejected) && resp.ErrorCode == 0; i++ {
 			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rejected[i].Topic, ErrorCode: why.Code, ErrorMessage: errorMessage(why)})
 		}

@@ -68,7 +68,8 @@ func (c call) streamsGroupHeartbeat() {
 	if err == nil {
 		done := make(chan struct{})
 		c.callGroup(req.Group, req, func(r kmsg.Response, failure error) {
-			response, err = r, failure
+			response = r
+			err = failure
 			close(done)
 		})
 		c.usage.exclude(func() { <-done })

@@ -44,14 +44,16 @@ func (c call) getTelemetrySubscriptions() {
 
 // pushTelemetry handles PushTelemetry (key 72, version 0).
 func (c call) pushTelemetry() {
-	req, resp := c.msg.(*kmsg.PushTelemetryRequest), new(kmsg.PushTelemetryResponse)
+	req := c.msg.(*kmsg.PushTelemetryRequest)
+	resp := new(kmsg.PushTelemetryResponse)
 	switch {
 	case req.CompressionType != 0:
 		resp.ErrorCode = kerr.UnsupportedCompressionType.Code
 	case len(req.Metrics) > int(c.s.cfg.Settings.Int(config.TelemetryMaxBytes)):
 		resp.ErrorCode = kerr.TelemetryTooLarge.Code
 	default:
-		if err := c.s.cfg.Telemetry.Push(c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID), req.SubscriptionID, req.Terminating, req.Metrics); err != nil {
+		err := c.s.cfg.Telemetry.Push(c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID), req.SubscriptionID, req.Terminating, req.Metrics)
+		if err != nil {
 			resp.ErrorCode = err.Code
 		}
 	}

@@ -58,7 +58,9 @@ func (s *Server) begin(r *wire.Request) *timeUsage {
 		return nil
 	}
 	w := s.usages.Get().(*timeUsage)
-	w.quotaClient, w.began, w.waited = s.quotaClient(r), time.Now(), 0
+	w.quotaClient = s.quotaClient(r)
+	w.began = time.Now()
+	w.waited = 0
 	w.took.Store(0)
 	w.refs.Store(2)
 	if q.Wait(quota.Request, w.user, w.client, w.began) > 0 {

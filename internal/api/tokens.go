@@ -38,9 +38,15 @@ func (c call) createToken() {
 	owner := controller.TokenOwner(req, c.principal())
 	failed := func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrCreateDelegationTokenResponse()
-		r.ErrorCode, r.PrincipalType, r.PrincipalName = code, owner.Type, owner.Name
-		r.TokenRequesterPrincipalType, r.TokenRequesterPrincipalName = c.principal().Type, c.principal().Name
-		r.IssueTimestamp, r.ExpiryTimestamp, r.MaxTimestamp, r.HMAC = -1, -1, -1, []byte{}
+		r.ErrorCode = code
+		r.PrincipalType = owner.Type
+		r.PrincipalName = owner.Name
+		r.TokenRequesterPrincipalType = c.principal().Type
+		r.TokenRequesterPrincipalName = c.principal().Name
+		r.IssueTimestamp = -1
+		r.ExpiryTimestamp = -1
+		r.MaxTimestamp = -1
+		r.HMAC = []byte{}
 		return r
 	}
 	switch {
@@ -57,7 +63,8 @@ func (c call) createToken() {
 func (c call) renewToken() {
 	c.forwardToken(func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrRenewDelegationTokenResponse()
-		r.ErrorCode, r.ExpiryTimestamp = code, -1
+		r.ErrorCode = code
+		r.ExpiryTimestamp = -1
 		return r
 	})
 }
@@ -66,7 +73,8 @@ func (c call) renewToken() {
 func (c call) expireToken() {
 	c.forwardToken(func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrExpireDelegationTokenResponse()
-		r.ErrorCode, r.ExpiryTimestamp = code, -1
+		r.ErrorCode = code
+		r.ExpiryTimestamp = -1
 		return r
 	})
 }
@@ -83,7 +91,8 @@ func (c call) forwardToken(failed func(code int16, why *string) kmsg.Response) {
 // that name the client's principal, and those for which the client has Describe on the token or
 // DescribeTokens on the owner (KIP-373).
 func (c call) describeTokens() {
-	req, resp := c.msg.(*kmsg.DescribeDelegationTokenRequest), kmsg.NewPtrDescribeDelegationTokenResponse()
+	req := c.msg.(*kmsg.DescribeDelegationTokenRequest)
+	resp := kmsg.NewPtrDescribeDelegationTokenResponse()
 	secret := c.s.cfg.Tokens
 	switch {
 	case !c.mayRequestTokens():
@@ -124,11 +133,17 @@ func (c call) mayDescribeToken(t *record.DelegationTokenRecord) bool {
 
 func describeToken(t *record.DelegationTokenRecord, secret token.Secret) kmsg.DescribeDelegationTokenResponseTokenDetail {
 	out := kmsg.NewDescribeDelegationTokenResponseTokenDetail()
-	owner, requester := principalOf(t.Owner), principalOf(t.Requester)
-	out.PrincipalType, out.PrincipalName = owner.Type, owner.Name
-	out.TokenRequesterPrincipalType, out.TokenRequesterPrincipalName = requester.Type, requester.Name
-	out.IssueTimestamp, out.ExpiryTimestamp, out.MaxTimestamp = t.IssueTimestamp, t.ExpirationTimestamp, t.MaxTimestamp
-	out.TokenID, out.HMAC = t.TokenID, secret.HMAC(t.TokenID)
+	owner := principalOf(t.Owner)
+	requester := principalOf(t.Requester)
+	out.PrincipalType = owner.Type
+	out.PrincipalName = owner.Name
+	out.TokenRequesterPrincipalType = requester.Type
+	out.TokenRequesterPrincipalName = requester.Name
+	out.IssueTimestamp = t.IssueTimestamp
+	out.ExpiryTimestamp = t.ExpirationTimestamp
+	out.MaxTimestamp = t.MaxTimestamp
+	out.TokenID = t.TokenID
+	out.HMAC = secret.HMAC(t.TokenID)
 	for _, text := range t.Renewers {
 		p := principalOf(text)
 		out.Renewers = append(out.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: p.Type, PrincipalName: p.Name})

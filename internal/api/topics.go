@@ -17,7 +17,9 @@ func (c call) createTopics() {
 		r := kmsg.NewPtrCreateTopicsResponse()
 		for _, t := range topics {
 			ft := kmsg.NewCreateTopicsResponseTopic()
-			ft.Topic, ft.ErrorCode, ft.ErrorMessage = t.Topic, code, why
+			ft.Topic = t.Topic
+			ft.ErrorCode = code
+			ft.ErrorMessage = why
 			ft.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 			r.Topics = append(r.Topics, ft)
 		}
@@ -31,7 +33,8 @@ func (c call) createTopics() {
 		})
 	}
 	resp := kmsg.NewPtrCreateTopicsResponse()
-	if c.msg = &requested; len(rejected) == 0 || len(requested.Topics) > 0 {
+	c.msg = &requested
+	if len(rejected) == 0 || len(requested.Topics) > 0 {
 		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response { return failed(requested.Topics, code, why) }).(*kmsg.CreateTopicsResponse)
 	}
 	why := denied(acl.Topic)
@@ -46,7 +49,9 @@ func (c call) createTopics() {
 func (c call) hideConfigs(resp *kmsg.CreateTopicsResponse) {
 	for i := range resp.Topics {
 		if t := &resp.Topics[i]; t.ErrorCode == 0 && !c.mayQuiet(acl.DescribeConfigs, acl.Topic, t.Topic) {
-			t.NumPartitions, t.ReplicationFactor, t.Configs = -1, -1, []kmsg.CreateTopicsResponseTopicConfig{}
+			t.NumPartitions = -1
+			t.ReplicationFactor = -1
+			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 			t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 		}
 	}
@@ -62,7 +67,8 @@ func (c call) deleteTopics() {
 	if c.onController() && !c.mayClusterQuiet(acl.Delete) {
 		rejected = c.keepDeletable(&requested)
 	}
-	if c.msg = &requested; len(rejected) == 0 || len(requested.TopicNames)+len(requested.Topics) > 0 {
+	c.msg = &requested
+	if len(rejected) == 0 || len(requested.TopicNames)+len(requested.Topics) > 0 {
 		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 			r := kmsg.NewPtrDeleteTopicsResponse()
 			for _, name := range requested.TopicNames {
@@ -80,7 +86,10 @@ func (c call) deleteTopics() {
 
 func undeleted(name *string, id [16]byte, code int16, why *string) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
-	t.Topic, t.TopicID, t.ErrorCode, t.ErrorMessage = name, id, code, why
+	t.Topic = name
+	t.TopicID = id
+	t.ErrorCode = code
+	t.ErrorMessage = why
 	return t
 }
 
@@ -111,7 +120,8 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 	}
 	var kept []kmsg.DeleteTopicsRequestTopic
 	for _, rt := range req.Topics {
-		name, err := rt.Topic, error(nil)
+		name := rt.Topic
+		err := error(nil)
 		t, known := img.TopicByID(rt.TopicID)
 		switch {
 		case name != nil && rt.TopicID == [16]byte{}:
@@ -140,7 +150,9 @@ func (c call) createPartitions() {
 		r := kmsg.NewPtrCreatePartitionsResponse()
 		for _, t := range topics {
 			ft := kmsg.NewCreatePartitionsResponseTopic()
-			ft.Topic, ft.ErrorCode, ft.ErrorMessage = t.Topic, code, why
+			ft.Topic = t.Topic
+			ft.ErrorCode = code
+			ft.ErrorMessage = why
 			r.Topics = append(r.Topics, ft)
 		}
 		return r
@@ -153,7 +165,8 @@ func (c call) createPartitions() {
 		})
 	}
 	resp := kmsg.NewPtrCreatePartitionsResponse()
-	if c.msg = &requested; len(rejected) == 0 || len(requested.Topics) > 0 {
+	c.msg = &requested
+	if len(rejected) == 0 || len(requested.Topics) > 0 {
 		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response { return failed(requested.Topics, code, why) }).(*kmsg.CreatePartitionsResponse)
 	}
 	resp.Topics = append(resp.Topics, failed(rejected, denied(acl.Topic).Code, nil).Topics...)

@@ -20,8 +20,13 @@ func TestDeletingAnUnknownTopicNeedsPermission(t *testing.T) {
 	entry := func(id byte, name string, op acl.Operation) record.Metadata {
 		r := record.NewAccessControlEntryRecord()
 		r.ID = model.UUID{id}
-		r.ResourceType, r.ResourceName, r.PatternType = int8(acl.Topic), name, int8(acl.Literal)
-		r.Principal, r.Host, r.Operation, r.PermissionType = "User:alice", "*", int8(op), int8(acl.Allow)
+		r.ResourceType = int8(acl.Topic)
+		r.ResourceName = name
+		r.PatternType = int8(acl.Literal)
+		r.Principal = "User:alice"
+		r.Host = "*"
+		r.Operation = int8(op)
+		r.PermissionType = int8(acl.Allow)
 		return r
 	}
 	img, _, err := image.Empty().Apply(0, 1, []record.Metadata{entry(1, "seen", acl.Describe), entry(2, "own", acl.Delete)})
@@ -35,7 +40,8 @@ func TestDeletingAnUnknownTopicNeedsPermission(t *testing.T) {
 		Request: &wire.Request{Key: int16(kmsg.DeleteTopics)}, sender: &sender{peer: newPeer(alice, false), host: "10.0.0.1"},
 	}
 	names := []string{"own", "seen", "hidden"}
-	byName, inStructs := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewPtrDeleteTopicsRequest()
+	byName := kmsg.NewPtrDeleteTopicsRequest()
+	inStructs := kmsg.NewPtrDeleteTopicsRequest()
 	byName.TopicNames = names
 	for i := range names {
 		inStructs.Topics = append(inStructs.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &names[i]})

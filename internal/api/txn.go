@@ -52,7 +52,9 @@ func (c call) endTxn() {
 	req := c.msg.(*kmsg.EndTxnRequest)
 	failed := func(code int16) {
 		resp := kmsg.NewPtrEndTxnResponse()
-		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = -1, -1, code
+		resp.ProducerID = -1
+		resp.ProducerEpoch = -1
+		resp.ErrorCode = code
 		c.reply(resp)
 	}
 	if !c.may(acl.Write, acl.TransactionalID, req.TransactionalID) {
@@ -67,7 +69,8 @@ func (c call) endTxn() {
 // addOffsetsToTxn handles AddOffsetsToTxn (key 25, versions 0 to 4), which adds the group's
 // partition of __consumer_offsets to the transaction.
 func (c call) addOffsetsToTxn() {
-	req, resp := c.msg.(*kmsg.AddOffsetsToTxnRequest), kmsg.NewPtrAddOffsetsToTxnResponse()
+	req := c.msg.(*kmsg.AddOffsetsToTxnRequest)
+	resp := kmsg.NewPtrAddOffsetsToTxnResponse()
 	if err := c.authorizeTxnCommit(req.TransactionalID, req.Group); err != nil {
 		resp.ErrorCode = err.Code
 		c.reply(resp)
@@ -79,9 +82,12 @@ func (c call) addOffsetsToTxn() {
 	}
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.SetVersion(min(c.Version, 3))
-	add.TransactionalID, add.ProducerID, add.ProducerEpoch = req.TransactionalID, req.ProducerID, req.ProducerEpoch
+	add.TransactionalID = req.TransactionalID
+	add.ProducerID = req.ProducerID
+	add.ProducerEpoch = req.ProducerEpoch
 	t := kmsg.NewAddPartitionsToTxnRequestTopic()
-	t.Topic, t.Partitions = model.OffsetsTopic, []int32{broker.CoordinatorPartition(req.Group, n)}
+	t.Topic = model.OffsetsTopic
+	t.Partitions = []int32{broker.CoordinatorPartition(req.Group, n)}
 	add.Topics = append(add.Topics, t)
 	c.callTxn(req.TransactionalID, add, func(r kmsg.Response, err error) {
 		if err != nil {
@@ -109,7 +115,8 @@ func (c call) authorizeTxnCommit(id, group string) *kerr.Error {
 // a transaction. From v4 it is sent by brokers, can batch several transactions, and has a
 // verify-only mode (KIP-890).
 func (c call) addPartitionsToTxn() {
-	req, resp := c.msg.(*kmsg.AddPartitionsToTxnRequest), kmsg.NewPtrAddPartitionsToTxnResponse()
+	req := c.msg.(*kmsg.AddPartitionsToTxnRequest)
+	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	if c.Version < 4 {
 		c.addPartitionsOfClient(req)
 		return
@@ -152,7 +159,8 @@ func (c call) addPartitionsOfClient(req *kmsg.AddPartitionsToTxnRequest) {
 			t.Topic = rt.Topic
 			for _, rp := range rt.Partitions {
 				p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-				p.Partition, p.ErrorCode = rp, codes(rt.Topic, rp)
+				p.Partition = rp
+				p.ErrorCode = codes(rt.Topic, rp)
 				t.Partitions = append(t.Partitions, p)
 			}
 			resp.Topics = append(resp.Topics, t)
@@ -182,7 +190,8 @@ func brokerTopics(topics []kmsg.AddPartitionsToTxnRequestTransactionTopic) []kms
 	out := make([]kmsg.AddPartitionsToTxnRequestTopic, len(topics))
 	for i := range topics {
 		out[i] = kmsg.NewAddPartitionsToTxnRequestTopic()
-		out[i].Topic, out[i].Partitions = topics[i].Topic, topics[i].Partitions
+		out[i].Topic = topics[i].Topic
+		out[i].Partitions = topics[i].Partitions
 	}
 	return out
 }
@@ -230,7 +239,8 @@ func failedTxn(rt *kmsg.AddPartitionsToTxnRequestTransaction, codes func(topic s
 		t.Topic = topic.Topic
 		for _, rp := range topic.Partitions {
 			p := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
-			p.Partition, p.ErrorCode = rp, codes(topic.Topic, rp)
+			p.Partition = rp
+			p.ErrorCode = codes(topic.Topic, rp)
 			t.Partitions = append(t.Partitions, p)
 		}
 		out.Topics = append(out.Topics, t)

@@ -15,10 +15,12 @@ import (
 
 // describeTransactions handles DescribeTransactions (key 65, version 0, KIP-664).
 func (c call) describeTransactions() {
-	req, resp := c.msg.(*kmsg.DescribeTransactionsRequest), kmsg.NewPtrDescribeTransactionsResponse()
+	req := c.msg.(*kmsg.DescribeTransactionsRequest)
+	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	failed := func(id string, code int16) {
 		t := kmsg.NewDescribeTransactionsResponseTransactionState()
-		t.TransactionalID, t.ErrorCode = id, code
+		t.TransactionalID = id
+		t.ErrorCode = code
 		resp.TransactionStates = append(resp.TransactionStates, t)
 	}
 	requested, rejected := filter(req.TransactionalIDs, func(id *string) bool { return c.may(acl.Describe, acl.TransactionalID, *id) })
@@ -52,7 +54,8 @@ func (c call) describeTransactions() {
 // transactional IDs of all coordinators on this node. v1 adds a duration filter (KIP-994) and v2 an
 // ID pattern in RE2 syntax (KIP-1152).
 func (c call) listTransactions() {
-	req, resp := c.msg.(*kmsg.ListTransactionsRequest), kmsg.NewPtrListTransactionsResponse()
+	req := c.msg.(*kmsg.ListTransactionsRequest)
+	resp := kmsg.NewPtrListTransactionsResponse()
 	list := &txn.List{ListTransactionsRequest: req}
 	var pattern *coord.Pattern
 	if p := req.TransactionalIDPattern; p != nil && *p != "" {
@@ -108,6 +111,7 @@ func matchTransactions(resp *kmsg.ListTransactionsResponse, pattern *coord.Patte
 		return pattern.Work > maxListWork || !pattern.MatchString(t.TransactionalID)
 	})
 	if pattern.Work > maxListWork {
-		resp.ErrorCode, resp.TransactionStates = kerr.InvalidRegularExpression.Code, nil
+		resp.ErrorCode = kerr.InvalidRegularExpression.Code
+		resp.TransactionStates = nil
 	}
 }

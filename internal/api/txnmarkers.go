@@ -70,7 +70,8 @@ func (w *markerWrites) add(rm kmsg.WriteTxnMarkersRequestMarker, version int16) 
 		t.Topic = rt.Topic
 		for _, index := range rt.Partitions {
 			p := kmsg.NewWriteTxnMarkersResponseMarkerTopicPartition()
-			p.Partition, p.ErrorCode = index, kerr.RequestTimedOut.Code
+			p.Partition = index
+			p.ErrorCode = kerr.RequestTimedOut.Code
 			if w.denied {
 				p.ErrorCode = denied(acl.Cluster).Code
 			} else if _, err := w.c.s.partition(img, rt.Topic, index); err != nil {
@@ -140,7 +141,8 @@ func markerCode(err error) int16 {
 // describeProducers handles DescribeProducers (key 61, version 0, KIP-664), which returns a
 // partition's producer state. Tools use it to find hanging transactions.
 func (c call) describeProducers() {
-	req, resp := c.msg.(*kmsg.DescribeProducersRequest), kmsg.NewPtrDescribeProducersResponse()
+	req := c.msg.(*kmsg.DescribeProducersRequest)
+	resp := kmsg.NewPtrDescribeProducersResponse()
 	img := c.image()
 	for _, rt := range req.Topics {
 		t := kmsg.NewDescribeProducersResponseTopic()
@@ -159,15 +161,19 @@ func (c call) describeProducers() {
 				_, err = p.Lead(model.NoEpoch)
 			}
 			if err != nil {
-				out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+				out.ErrorCode = code(err)
+				out.ErrorMessage = errorMessage(err)
 				t.Partitions = append(t.Partitions, out)
 				continue
 			}
 			for _, s := range p.Log().Producers() {
 				a := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
-				a.ProducerID, a.ProducerEpoch = s.Producer.ID, int32(s.Producer.Epoch)
-				a.LastSequence, a.LastTimestamp = s.LastSequence, s.LastTimestamp
-				a.CoordinatorEpoch, a.CurrentTxnStartOffset = s.CoordinatorEpoch, int64(s.TxnStart)
+				a.ProducerID = s.Producer.ID
+				a.ProducerEpoch = int32(s.Producer.Epoch)
+				a.LastSequence = s.LastSequence
+				a.LastTimestamp = s.LastTimestamp
+				a.CoordinatorEpoch = s.CoordinatorEpoch
+				a.CurrentTxnStartOffset = int64(s.TxnStart)
 				out.ActiveProducers = append(out.ActiveProducers, a)
 			}
 			t.Partitions = append(t.Partitions, out)

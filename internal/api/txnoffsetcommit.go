@@ -87,10 +87,12 @@ func uncommittedTxn(topics []kmsg.TxnOffsetCommitRequestTopic, code func(*kmsg.T
 	for i := range topics {
 		rt := &topics[i]
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewTxnOffsetCommitResponseTopicPartition()
-			p.Partition, p.ErrorCode = rp.Partition, code(rt)
+			p.Partition = rp.Partition
+			p.ErrorCode = code(rt)
 			t.Partitions = append(t.Partitions, p)
 		}
 		out = append(out, t)

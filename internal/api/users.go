@@ -32,7 +32,8 @@ func NewUser(name, mechanism, password string) *record.UserScramCredentialRecord
 
 // all yields the valid credentials for a mechanism, starting with those in the metadata.
 func (u *Users) all(mechanism string) iter.Seq[*record.UserScramCredentialRecord] {
-	number, img := sasl.ScramNumber(mechanism), u.Image()
+	number := sasl.ScramNumber(mechanism)
+	img := u.Image()
 	return func(yield func(*record.UserScramCredentialRecord) bool) {
 		for r := range img.ScramUsers() {
 			if r.Mechanism == number && !yield(r) {

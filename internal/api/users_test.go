@@ -31,11 +31,13 @@ func TestBootstrapCredentialsEndWithFirstMetadata(t *testing.T) {
 	}
 	knows(true)
 	level := record.NewFeatureLevelRecord()
-	level.Name, level.FeatureLevel = feature.MetadataVersion, feature.MetadataLatest
+	level.Name = feature.MetadataVersion
+	level.FeatureLevel = feature.MetadataLatest
 	apply(level, formatted)
 	knows(true)
 	removed := record.NewRemoveUserScramCredentialRecord()
-	removed.Name, removed.Mechanism = formatted.Name, formatted.Mechanism
+	removed.Name = formatted.Name
+	removed.Mechanism = formatted.Mechanism
 	apply(removed)
 	knows(false)
 }

@@ -148,7 +148,8 @@ func (t *Writer) waiting() int {
 func (t *Writer) next() []line {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n, size := 0, 0
+	n := 0
+	size := 0
 	for ; n < len(t.queue) && (n == 0 || size+len(t.queue[n].text) <= maxBatch); n++ {
 		size += len(t.queue[n].text)
 	}

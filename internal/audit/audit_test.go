@@ -27,7 +27,8 @@ func TestWriteNeverBlocks(t *testing.T) {
 	if w.queued > maxQueued || w.queued < maxQueued-len(text) {
 		t.Errorf("%d bytes wait, want nearly %d", w.queued, maxQueued)
 	}
-	had, lines := w.waiting(), w.next()
+	had := w.waiting()
+	lines := w.next()
 	if len(lines) != maxBatch/len(text) {
 		t.Errorf("%d lines are written at a time", len(lines))
 	}

@@ -88,9 +88,13 @@ func (t *Writer) request(partition int32, lines []line) (*kmsg.ProduceRequest, e
 	}
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(produceVersion)
-	req.Acks, req.TimeoutMillis = -1, int32(sendTimeout.Milliseconds())
-	topic, p := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-	topic.Topic, p.Partition, p.Records = t.cfg.Topic, partition, records
+	req.Acks = -1
+	req.TimeoutMillis = int32(sendTimeout.Milliseconds())
+	topic := kmsg.NewProduceRequestTopic()
+	p := kmsg.NewProduceRequestTopicPartition()
+	topic.Topic = t.cfg.Topic
+	p.Partition = partition
+	p.Records = records
 	topic.Partitions = append(topic.Partitions, p)
 	req.Topics = append(req.Topics, topic)
 	return req, nil

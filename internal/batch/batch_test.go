@@ -68,8 +68,15 @@ func TestCheckSeesEveryFlippedBit(t *testing.T) {
 
 func TestAccessors(t *testing.T) {
 	d := newDraft(rec(0, 0, nil, nil), rec(0, 1, nil, nil))
-	d.base, d.attributes, d.codec, d.last = 1<<40, bitLogAppendTime|bitTransactional|bitControl|bitHorizon, Zstd, ptr(7)
-	d.baseTS, d.maxTS, d.producer, d.epoch, d.sequence = -5, 1<<50, 1<<45, 12, math.MaxInt32-2
+	d.base = 1 << 40
+	d.attributes = bitLogAppendTime | bitTransactional | bitControl | bitHorizon
+	d.codec = Zstd
+	d.last = ptr(7)
+	d.baseTS = -5
+	d.maxTS = 1 << 50
+	d.producer = 1 << 45
+	d.epoch = 12
+	d.sequence = math.MaxInt32 - 2
 	b := d.bytes(t)
 	if b.BaseOffset() != 1<<40 || b.LastOffsetDelta() != 7 || b.LastOffset() != 1<<40+7 || b.NextOffset() != 1<<40+8 {
 		t.Error("offsets are misread")
@@ -97,8 +104,13 @@ func TestAccessors(t *testing.T) {
 func TestValidateRenumbersOffsets(t *testing.T) {
 	for codec := None; codec < codecCount; codec++ {
 		d := newDraft(rec(-3, 5, []byte("a"), nil), rec(1<<40, 5, nil, []byte("b"), Header{"h", nil}), rec(0, -1, []byte("c"), []byte{}))
-		d.codec, d.attributes, d.producer, d.epoch, d.sequence = codec, bitTransactional, 9, 1, 100
-		c, b := NewCodecs(), d.bytes(t)
+		d.codec = codec
+		d.attributes = bitTransactional
+		d.producer = 9
+		d.epoch = 1
+		d.sequence = 100
+		c := NewCodecs()
+		b := d.bytes(t)
 		res, err := c.Validate(bytes.Clone(b), liberal)
 		if err != nil || !res.Recompressed {
 			t.Fatal(codec, err)
@@ -128,7 +140,8 @@ func TestValidateChangesTheCodecOnly(t *testing.T) {
 		for to := None; to < codecCount; to++ {
 			b := filled(t, from, 50, 3000)
 			rules := liberal
-			rules.KeepCodec, rules.Compression = false, to
+			rules.KeepCodec = false
+			rules.Compression = to
 			res, err := c.Validate(bytes.Clone(b), rules)
 			if err != nil || res.Recompressed != (from != to) || res.Batch.Codec() != to || res.Batch.Check() != nil {
 				t.Fatalf("%s to %s: %v, recompressed %t", from, to, err, res.Recompressed)
@@ -150,8 +163,10 @@ func TestRewriteRespectsMaxSize(t *testing.T) {
 			if from == to {
 				continue
 			}
-			b, rules := filled(t, from, 100, 3000), liberal
-			rules.KeepCodec, rules.Compression = false, to
+			b := filled(t, from, 100, 3000)
+			rules := liberal
+			rules.KeepCodec = false
+			rules.Compression = to
 			res, err := c.Validate(b, rules)
 			if err != nil {
 				t.Fatal(err)
@@ -169,7 +184,8 @@ func TestRewriteRespectsMaxSize(t *testing.T) {
 func TestOffsetOfMaxTimestampIsTheFirst(t *testing.T) {
 	b := newDraft(rec(0, 0, nil, nil), rec(9, 1, nil, nil), rec(9, 2, nil, nil)).bytes(t)
 	c := NewCodecs()
-	if res, err := c.Validate(bytes.Clone(b), liberal); err != nil || res.MaxTimestamp != 1009 || res.OffsetOfMaxTimestamp != 1 {
+	res, err := c.Validate(bytes.Clone(b), liberal)
+	if err != nil || res.MaxTimestamp != 1009 || res.OffsetOfMaxTimestamp != 1 {
 		t.Errorf("CreateTime: %d at %d, %v; want 1009 at 1", res.MaxTimestamp, res.OffsetOfMaxTimestamp, err)
 	}
 	rules := liberal
@@ -182,29 +198,35 @@ func TestOffsetOfMaxTimestampIsTheFirst(t *testing.T) {
 func TestProducersMayNotClaimLogAppendTimeWhereItIsUsed(t *testing.T) {
 	d := newDraft(rec(0, 0, nil, nil), rec(1, 1, nil, nil))
 	d.attributes = bitLogAppendTime
-	c, rules := NewCodecs(), liberal
+	c := NewCodecs()
+	rules := liberal
 	if res, err := c.Validate(d.bytes(t), rules); err != nil || res.Batch.LogAppendTime() {
 		t.Errorf("a topic with CreateTime: %v, want the bit cleared", err)
 	}
 	rules.LogAppendTime = true
 	var bad *RecordErrors
-	if _, err := c.Validate(d.bytes(t), rules); !errors.Is(err, ErrTimestamp) || !errors.As(err, &bad) || len(bad.Errors) != 2 {
+	_, err := c.Validate(d.bytes(t), rules)
+	if !errors.Is(err, ErrTimestamp) || !errors.As(err, &bad) || len(bad.Errors) != 2 {
 		t.Errorf("a topic with LogAppendTime: %v, want both records refused", err)
 	}
 }
 
 func TestAllowControl(t *testing.T) {
 	m := EndTxnMarker(model.Producer{ID: 4, Epoch: 1}, true, 3, 2000)
-	c, rules := NewCodecs(), liberal
+	c := NewCodecs()
+	rules := liberal
 	if _, err := c.Validate(m, rules); !errors.Is(err, ErrInvalid) {
 		t.Errorf("a client's control batch: got %v, want ErrInvalid", err)
 	}
-	rules.AllowControl, rules.Compacted = true, true
+	rules.AllowControl = true
+	rules.Compacted = true
 	if _, err := c.Validate(m, rules); err != nil {
 		t.Errorf("the broker's control batch: %v", err)
 	}
 	d := newDraft(rec(0, 0, []byte("group"), nil))
-	d.producer, d.epoch, d.attributes = 4, 1, bitTransactional
+	d.producer = 4
+	d.epoch = 1
+	d.attributes = bitTransactional
 	if _, err := c.Validate(d.bytes(t), rules); err != nil {
 		t.Errorf("the broker's transactional batch without sequence: %v", err)
 	}
@@ -289,7 +311,8 @@ func TestValidateAllocatesNothingPerRecord(t *testing.T) {
 // A rewritten batch must not alias the scratch buffer, which is reused while earlier batches wait
 // to be written.
 func TestARecompressedBatchHasBytesOfItsOwn(t *testing.T) {
-	c, rules := NewCodecs(), liberal
+	c := NewCodecs()
+	rules := liberal
 	rules.KeepCodec = false
 	for rules.Compression = Gzip; rules.Compression < codecCount; rules.Compression++ {
 		var all []Batch

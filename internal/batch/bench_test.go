@@ -39,7 +39,8 @@ func BenchmarkValidate(b *testing.B) {
 		for _, size := range []int{100, 1024, 16 << 10} {
 			count := max(1<<20/size, 1)
 			b.Run(fmt.Sprintf("%s/%d", codec, size), func(b *testing.B) {
-				c, x := NewCodecs(), filled(b, codec, count, size)
+				c := NewCodecs()
+				x := filled(b, codec, count, size)
 				b.SetBytes(int64(len(x)))
 				b.ReportAllocs()
 				for b.Loop() {
@@ -68,7 +69,8 @@ func BenchmarkCRC(b *testing.B) {
 func BenchmarkRecords(b *testing.B) {
 	for codec := None; codec < codecCount; codec++ {
 		b.Run(codec.String(), func(b *testing.B) {
-			c, x := NewCodecs(), filled(b, codec, 1024, 1024)
+			c := NewCodecs()
+			x := filled(b, codec, 1024, 1024)
 			b.SetBytes(1 << 20)
 			b.ReportAllocs()
 			for b.Loop() {
@@ -90,8 +92,10 @@ func BenchmarkRecompress(b *testing.B) {
 			if codec == LZ4 {
 				x = filled(b, None, 1024, 1024)
 			}
-			c, r := NewCodecs(), liberal
-			r.KeepCodec, r.Compression = false, codec
+			c := NewCodecs()
+			r := liberal
+			r.KeepCodec = false
+			r.Compression = codec
 			b.SetBytes(1 << 20)
 			b.ReportAllocs()
 			var n int
@@ -110,7 +114,8 @@ func BenchmarkRecompress(b *testing.B) {
 // BenchmarkBuild measures building a batch of many small records, as coordinators do.
 func BenchmarkBuild(b *testing.B) {
 	builder := NewCodecs().NewBuilder(Plain(0, 0))
-	key, value := []byte("group/topic/0"), bytes.Repeat([]byte{7}, 60)
+	key := []byte("group/topic/0")
+	value := bytes.Repeat([]byte{7}, 60)
 	b.ReportAllocs()
 	for b.Loop() {
 		builder.Reset(Plain(0, 0))

@@ -81,7 +81,8 @@ func TestBuiltBatchesReadBack(t *testing.T) {
 
 // Buffered and streaming parsing must agree on randomly truncated and corrupted records.
 func TestBothWalksAgree(t *testing.T) {
-	parse, walk := NewCodecs(), NewCodecs()
+	parse := NewCodecs()
+	walk := NewCodecs()
 	walk.whole = 0
 	rapid.Check(t, func(t *rapid.T) {
 		var body []byte
@@ -97,7 +98,9 @@ func TestBothWalksAgree(t *testing.T) {
 		}
 		d := newDraft(body[:rapid.IntRange(len(body)/2, len(body)).Draw(t, "cut")])
 		count := rapid.Int32Range(1, 12).Draw(t, "count")
-		d.codec, d.count, d.last = LZ4, &count, ptr(count-1)
+		d.codec = LZ4
+		d.count = &count
+		d.last = ptr(count - 1)
 		x := Batch(bytes.Clone(draftBytes(t, d)))
 		a, errA := parse.Validate(bytes.Clone(x), liberal)
 		b, errB := walk.Validate(bytes.Clone(x), liberal)
@@ -160,7 +163,8 @@ func TestCompactedBatchKeepsItsRange(t *testing.T) {
 
 func TestBuildAllocatesNothing(t *testing.T) {
 	b := NewCodecs().NewBuilder(Plain(0, 0))
-	key, value := []byte("key"), bytes.Repeat([]byte("v"), 500)
+	key := []byte("key")
+	value := bytes.Repeat([]byte("v"), 500)
 	if n := testing.AllocsPerRun(100, func() {
 		b.Reset(Plain(0, 0))
 		for range 100 {

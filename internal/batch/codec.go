@@ -78,7 +78,8 @@ func (c *Codecs) open(codec Codec, body []byte, limit int64) (*stream, error) {
 	if s == nil {
 		s = newStream(codec, c.limits)
 	}
-	s.codecs, s.whole = c, c.whole
+	s.codecs = c
+	s.whole = c.whole
 	if err := s.reset(body, limit); err != nil {
 		s.close()
 		return nil, err

@@ -71,7 +71,8 @@ func TestEveryLevelRoundTrips(t *testing.T) {
 // TestCodecsAgreeWithFranz exchanges bodies with kgo, whose LZ4 frames have blocks
 // of 4 MiB and a content checksum, and whose zstd frames state their size.
 func TestCodecsAgreeWithFranz(t *testing.T) {
-	c, theirs := NewCodecs(), kgo.DefaultDecompressor()
+	c := NewCodecs()
+	theirs := kgo.DefaultDecompressor()
 	kinds := map[Codec]kgo.CompressionCodec{Gzip: kgo.GzipCompression(), Snappy: kgo.SnappyCompression(), LZ4: kgo.Lz4Compression(), Zstd: kgo.ZstdCompression()}
 	for codec, kind := range kinds {
 		compressor, err := kgo.DefaultCompressor(kind)
@@ -193,9 +194,13 @@ func bomb(t *testing.T, codec Codec, size int) Batch {
 }
 
 func TestBombsCostNoMemory(t *testing.T) {
-	const size, maxSize = 24 << 20, 6 << 20
+	const (
+		size    = 24 << 20
+		maxSize = 6 << 20
+	)
 	for codec := Gzip; codec < codecCount; codec++ {
-		x, c := bomb(t, codec, size), NewCodecs()
+		x := bomb(t, codec, size)
+		c := NewCodecs()
 		if len(x) > size/15 {
 			t.Fatalf("%s: %d bytes are no bomb", codec, len(x))
 		}
@@ -212,7 +217,9 @@ func TestBombsCostNoMemory(t *testing.T) {
 			t.Errorf("%s: max.decompressed.message.bytes: got %v, want ErrInvalid", codec, err)
 		}
 		rewrite := liberal
-		rewrite.KeepCodec, rewrite.Compression, rewrite.MaxSize = false, None, 1<<20
+		rewrite.KeepCodec = false
+		rewrite.Compression = None
+		rewrite.MaxSize = 1 << 20
 		if n := allocated(func() {
 			if _, err := c.Validate(x, rewrite); !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: rewriting to uncompressed: got %v, want ErrTooLarge", codec, err)
@@ -234,13 +241,17 @@ func TestBombsCostNoMemory(t *testing.T) {
 
 // A 15 KB zstd batch must not be allowed to expand to 20 million records.
 func TestSmallBatchCannotCostSeconds(t *testing.T) {
-	c, count := NewCodecs(), int32(20_000_000)
+	c := NewCodecs()
+	count := int32(20_000_000)
 	z, err := c.compress(nil, bytes.Repeat(rec(0, 0, nil, nil), int(count)), Zstd, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := newDraft()
-	d.count, d.last, d.attributes, d.after = &count, ptr(count-1), int16(Zstd), z
+	d.count = &count
+	d.last = ptr(count - 1)
+	d.attributes = int16(Zstd)
+	d.after = z
 	if _, err := c.Validate(d.bytes(t), liberal); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("%d bytes with %d records: got %v, want ErrTooLarge", len(z), count, err)
 	}
@@ -255,8 +266,11 @@ func TestRewriteStopsAtMaxSize(t *testing.T) {
 	}
 	b := newDraft(rec(0, 0, nil, random)).bytes(t)
 	for codec := Gzip; codec < codecCount; codec++ {
-		c, rules := NewCodecs(), liberal
-		rules.KeepCodec, rules.Compression, rules.MaxSize = false, codec, 1<<20
+		c := NewCodecs()
+		rules := liberal
+		rules.KeepCodec = false
+		rules.Compression = codec
+		rules.MaxSize = 1 << 20
 		if n := allocated(func() {
 			if _, err := c.Validate(b, rules); !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: got %v, want ErrTooLarge", codec, err)
@@ -388,8 +402,10 @@ func TestCodecsAreForAllGoroutines(t *testing.T) {
 	for g := range 4 {
 		wg.Go(func() {
 			for i := range 40 {
-				b, rules := batches[(g+i)%len(batches)], liberal
-				rules.KeepCodec, rules.Compression = false, Codec((g*3+i)%int(codecCount))
+				b := batches[(g+i)%len(batches)]
+				rules := liberal
+				rules.KeepCodec = false
+				rules.Compression = Codec((g*3 + i) % int(codecCount))
 				res, err := c.Validate(bytes.Clone(b), rules)
 				if err != nil {
 					t.Error(err)

@@ -65,7 +65,10 @@ func (c *Codecs) openSink(dst []byte, codec Codec, level, limit int) (*sink, err
 	if s == nil {
 		s = newSink(codec, slot)
 	}
-	s.codecs, s.out, s.limit, s.started = c, dst, limit, false
+	s.codecs = c
+	s.out = dst
+	s.limit = limit
+	s.started = false
 	switch codec {
 	case Gzip:
 		s.gz.Reset((*sinkOutput)(s))
@@ -93,7 +96,8 @@ func newSink(codec Codec, slot int) *sink {
 	case Snappy:
 		s.raw = make([]byte, 0, xerialBlock)
 	case LZ4:
-		s.lz, s.raw = new(lz4Compressor), make([]byte, 0, lz4Block)
+		s.lz = new(lz4Compressor)
+		s.raw = make([]byte, 0, lz4Block)
 		if slot > 0 {
 			s.lz.high = &lz4.CompressorHC{Level: lz4.CompressionLevel(1) << (slot - 1)}
 		}
@@ -199,7 +203,8 @@ func (s *sink) finish() ([]byte, error) {
 
 // close returns the sink to its pool.
 func (s *sink) close() {
-	s.out, s.raw = nil, s.raw[:0]
+	s.out = nil
+	s.raw = s.raw[:0]
 	s.codecs.sinks[s.codec][s.slot].Put(s)
 }
 

@@ -16,7 +16,8 @@ func FuzzBatch(f *testing.F) {
 	for codec := None; codec < codecCount; codec++ {
 		f.Add([]byte(filled(f, codec, 3, 100)))
 		d := newDraft(rec(0, 0, nil, nil, Header{"h", nil}), rec(-7, 9, []byte("k"), []byte("v")))
-		d.codec, d.attributes = codec, bitHorizon|bitLogAppendTime
+		d.codec = codec
+		d.attributes = bitHorizon | bitLogAppendTime
 		f.Add([]byte(d.bytes(f)))
 	}
 	f.Add([]byte(EndTxnMarker(model.Producer{ID: 1}, true, 2, 3)))

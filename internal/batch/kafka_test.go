@@ -26,14 +26,17 @@ func ptr(n int32) *int32 { return &n }
 
 // verdicts returns every test case with every codec.
 func verdicts(t *testing.T) []verdict {
-	k, v := []byte("k"), []byte("v")
+	k := []byte("k")
+	v := []byte("v")
 	three := [][]byte{rec(0, 0, k, v), rec(5, 1, k, v, Header{"h", []byte("x")}), rec(2, 2, k, nil)}
 	rules := Rules{Now: 2000, BeforeMax: 1 << 62, AfterMax: 3600000, KeepCodec: true}
 	var out []verdict
 	add := func(name string, change func(d *draft, r *Rules)) {
 		for codec := None; codec < codecCount; codec++ {
-			d, r := newDraft(slices.Clone(three)...), rules
-			d.maxTS, d.codec = 1005, codec
+			d := newDraft(slices.Clone(three)...)
+			r := rules
+			d.maxTS = 1005
+			d.codec = codec
 			change(&d, &r)
 			out = append(out, verdict{name: name + "/" + codec.String(), rules: r, batch: d.bytes(t)})
 		}
@@ -45,9 +48,18 @@ func verdicts(t *testing.T) []verdict {
 	add("wrong-max-timestamp", func(d *draft, _ *Rules) { d.maxTS = 77 })
 	add("base-offset", func(d *draft, _ *Rules) { d.base = 4 })
 	add("no-records", func(d *draft, _ *Rules) { d.records = nil })
-	add("no-records-last-0", func(d *draft, _ *Rules) { d.records, d.last = nil, ptr(0) })
-	add("count-too-high", func(d *draft, _ *Rules) { d.count, d.last = ptr(4), ptr(3) })
-	add("count-too-low", func(d *draft, _ *Rules) { d.count, d.last = ptr(2), ptr(1) })
+	add("no-records-last-0", func(d *draft, _ *Rules) {
+		d.records = nil
+		d.last = ptr(0)
+	})
+	add("count-too-high", func(d *draft, _ *Rules) {
+		d.count = ptr(4)
+		d.last = ptr(3)
+	})
+	add("count-too-low", func(d *draft, _ *Rules) {
+		d.count = ptr(2)
+		d.last = ptr(1)
+	})
 	add("count-not-range", func(d *draft, _ *Rules) { d.last = ptr(5) })
 	add("negative-count", func(d *draft, _ *Rules) { d.count = ptr(-3) })
 	add("deltas-from-1", func(d *draft, _ *Rules) {
@@ -59,53 +71,86 @@ func verdicts(t *testing.T) []verdict {
 	add("deltas-negative", func(d *draft, _ *Rules) { d.records[0] = rec(0, -9, k, v); d.records[1] = rec(5, 1<<30, k, v) })
 	add("control", func(d *draft, _ *Rules) { d.attributes = bitControl })
 	add("transactional", func(d *draft, _ *Rules) {
-		d.attributes, d.producer, d.epoch, d.sequence = bitTransactional, 9, 0, 0
+		d.attributes = bitTransactional
+		d.producer = 9
+		d.epoch = 0
+		d.sequence = 0
 	})
 	add("transactional-no-producer", func(d *draft, _ *Rules) { d.attributes = bitTransactional })
-	add("producer-no-sequence", func(d *draft, _ *Rules) { d.producer, d.epoch = 9, 0 })
-	add("producer-negative-epoch", func(d *draft, _ *Rules) { d.producer, d.sequence = 9, 0 })
+	add("producer-no-sequence", func(d *draft, _ *Rules) {
+		d.producer = 9
+		d.epoch = 0
+	})
+	add("producer-negative-epoch", func(d *draft, _ *Rules) {
+		d.producer = 9
+		d.sequence = 0
+	})
 	add("sequence-no-producer", func(d *draft, _ *Rules) { d.sequence = 5 })
 	add("append-time-bit", func(d *draft, _ *Rules) { d.attributes = bitLogAppendTime })
 	add("append-time-topic", func(_ *draft, r *Rules) { r.LogAppendTime = true })
 	add("append-time-topic-odd-timestamps", func(d *draft, r *Rules) { r.LogAppendTime = true; d.baseTS = 1 << 50 })
 	add("horizon-bit", func(d *draft, _ *Rules) { d.attributes = bitHorizon })
-	add("horizon-bit-and-wrong-max", func(d *draft, _ *Rules) { d.attributes, d.maxTS = bitHorizon, 77 })
+	add("horizon-bit-and-wrong-max", func(d *draft, _ *Rules) {
+		d.attributes = bitHorizon
+		d.maxTS = 77
+	})
 	add("reserved-bits", func(d *draft, _ *Rules) { d.attributes = 0x4180 - 0x8000 })
-	add("reserved-bits-and-wrong-max", func(d *draft, _ *Rules) { d.attributes, d.maxTS = 0x4180-0x8000, 77 })
+	add("reserved-bits-and-wrong-max", func(d *draft, _ *Rules) {
+		d.attributes = 0x4180 - 0x8000
+		d.maxTS = 77
+	})
 	add("null-key", func(d *draft, _ *Rules) { d.records[1] = rec(5, 1, nil, v) })
 	add("null-key-compacted", func(d *draft, r *Rules) { d.records[1] = rec(5, 1, nil, v); r.Compacted = true })
 	add("empty-key-compacted", func(d *draft, r *Rules) { d.records[1] = rec(5, 1, []byte{}, v); r.Compacted = true })
 	add("too-old", func(_ *draft, r *Rules) { r.BeforeMax = 997 })
-	add("too-new", func(_ *draft, r *Rules) { r.Now, r.AfterMax = 500, 504 })
+	add("too-new", func(_ *draft, r *Rules) {
+		r.Now = 500
+		r.AfterMax = 504
+	})
 	add("too-old-and-null-key", func(d *draft, r *Rules) {
-		r.BeforeMax, r.Compacted = 997, true
+		r.BeforeMax = 997
+		r.Compacted = true
 		d.records[0] = rec(0, 0, nil, v)
 	})
 	add("no-timestamps", func(d *draft, r *Rules) {
-		d.baseTS, d.maxTS, r.BeforeMax = -1, -1, 10
+		d.baseTS = -1
+		d.maxTS = -1
+		r.BeforeMax = 10
 		d.records = [][]byte{rec(0, 0, k, v), rec(0, 1, k, v), rec(0, 2, k, v)}
 	})
 	add("negative-timestamp", func(d *draft, _ *Rules) { d.baseTS = -500 })
 	add("smallest-timestamp", func(d *draft, _ *Rules) { d.baseTS = -1 << 63 })
-	add("smallest-timestamp-any-age", func(d *draft, r *Rules) { d.baseTS, r.BeforeMax = -1<<63, 1<<63-1 })
+	add("smallest-timestamp-any-age", func(d *draft, r *Rules) {
+		d.baseTS = -1 << 63
+		r.BeforeMax = 1<<63 - 1
+	})
 	add("largest-timestamp", func(d *draft, _ *Rules) { d.baseTS = 1<<63 - 1 - 5 })
 	add("decompressed-at-limit", func(d *draft, r *Rules) { r.MaxDecompressed = 12 })
 	add("decompressed-above-limit", func(d *draft, r *Rules) { r.MaxDecompressed = 10 })
 	add("tail-in-body", func(d *draft, _ *Rules) { d.tail = []byte{1, 2, 3} })
 	add("tail-after-body", func(d *draft, _ *Rules) { d.after = []byte{1, 2, 3} })
 	add("tail-zeros-after-body", func(d *draft, _ *Rules) { d.after = make([]byte, 9) })
-	add("codec-5", func(d *draft, _ *Rules) { d.codec, d.after = 5, []byte{1} })
+	add("codec-5", func(d *draft, _ *Rules) {
+		d.codec = 5
+		d.after = []byte{1}
+	})
 	for _, target := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
 		add("to-"+target, func(_ *draft, r *Rules) { r.KeepCodec = false; r.Compression, _ = ParseCodec(target) })
 	}
 	add("to-zstd-deltas-txn-append-time", func(d *draft, r *Rules) {
-		d.attributes, d.producer, d.epoch, d.sequence = bitTransactional, 9, 0, 0
+		d.attributes = bitTransactional
+		d.producer = 9
+		d.epoch = 0
+		d.sequence = 0
 		d.records[0] = rec(0, 7, k, v)
-		r.LogAppendTime, r.KeepCodec, r.Compression = true, false, Zstd
+		r.LogAppendTime = true
+		r.KeepCodec = false
+		r.Compression = Zstd
 	})
 	add("to-lz4-base-delta", func(d *draft, r *Rules) {
 		d.records[0] = rec(3, 0, k, v)
-		r.KeepCodec, r.Compression = false, LZ4
+		r.KeepCodec = false
+		r.Compression = LZ4
 	})
 	add("many-records", func(d *draft, _ *Rules) {
 		d.records = nil
@@ -146,7 +191,10 @@ func verdicts(t *testing.T) []verdict {
 	for codec := Gzip; codec < codecCount; codec++ {
 		for _, garbage := range []string{"", "\x00", "garbage, not compressed at all"} {
 			d := newDraft()
-			d.attributes, d.count, d.last, d.after = int16(codec), ptr(1), ptr(0), []byte(garbage)
+			d.attributes = int16(codec)
+			d.count = ptr(1)
+			d.last = ptr(0)
+			d.after = []byte(garbage)
 			out = append(out, verdict{name: fmt.Sprintf("garbage-%d/%s", len(garbage), codec), rules: rules, batch: d.bytes(t)})
 		}
 	}
@@ -162,7 +210,8 @@ func TestWriteVerdictCases(t *testing.T) {
 	}
 	var sb strings.Builder
 	for _, v := range verdicts(t) {
-		r, codec := v.rules, v.rules.Compression.String()
+		r := v.rules
+		codec := v.rules.Compression.String()
 		if r.KeepCodec {
 			codec = "producer"
 		}
@@ -329,7 +378,8 @@ func goldenRecords(kind string) []Record {
 
 // clone deep-copies a record, whose slices an iteration would reuse.
 func clone(r Record) Record {
-	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	r.Key = bytes.Clone(r.Key)
+	r.Value = bytes.Clone(r.Value)
 	r.Headers = slices.Clone(r.Headers)
 	for i := range r.Headers {
 		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)

@@ -29,7 +29,8 @@ func TestDecompressionFollowsTheLimits(t *testing.T) {
 }
 
 func TestSkimDoesNotLoadLargeRecords(t *testing.T) {
-	b, c := bomb(t, Gzip, 24<<20), NewCodecs()
+	b := bomb(t, Gzip, 24<<20)
+	c := NewCodecs()
 	var timestamps []int64
 	n := allocated(func() {
 		timestamps = nil

@@ -65,7 +65,8 @@ func (s *lz4Source) reset(body []byte) error {
 	if m := binary.LittleEndian.Uint32(body); m != lz4Magic {
 		return fmt.Errorf("frame has magic %08x, expected %08x", m, lz4Magic)
 	}
-	flags, bd := body[4], body[5]
+	flags := body[4]
+	bd := body[5]
 	switch {
 	case flags&lz4VersionMask != lz4Version:
 		return fmt.Errorf("frame has version %d, only 1 is supported", flags>>6)
@@ -84,7 +85,9 @@ func (s *lz4Source) reset(body []byte) error {
 	if want := byte(xxhash32(body[4:n]) >> 8); body[n] != want {
 		return fmt.Errorf("frame descriptor checksum mismatch: stored %02x, computed %02x", body[n], want)
 	}
-	s.in, s.flags, s.block = body[n+1:], flags, 1<<(8+2*(bd>>4))
+	s.in = body[n+1:]
+	s.flags = flags
+	s.block = 1 << (8 + 2*(bd>>4))
 	return nil
 }
 

@@ -47,25 +47,29 @@ type fields struct {
 func (f *fields) parse(b []byte) error {
 	at := 1
 	if at < len(b) && b[at] < 0x80 {
-		f.timestampDelta, at = int64(zigzag(b[at])), at+1
+		f.timestampDelta = int64(zigzag(b[at]))
+		at = at + 1
 	} else {
 		f.timestampDelta, at = varlong(b, at)
 	}
 	if uint(at) < uint(len(b)) && b[at] < 0x80 {
-		f.offsetDelta, at = zigzag(b[at]), at+1
+		f.offsetDelta = zigzag(b[at])
+		at = at + 1
 	} else {
 		f.offsetDelta, at = varint(b, at)
 	}
 	var n int32
 	if uint(at) < uint(len(b)) && b[at] < 0x80 {
-		n, at = zigzag(b[at]), at+1
+		n = zigzag(b[at])
+		at = at + 1
 	} else {
 		n, at = varint(b, at)
 	}
 	if at < 0 || n < -1 || int(n) > len(b)-at {
 		return badField("key", n, len(b))
 	}
-	f.nullKey, f.key = n < 0, nil
+	f.nullKey = n < 0
+	f.key = nil
 	if n >= 0 {
 		f.key = b[at : at+int(n) : at+int(n)]
 		at += int(n)
@@ -80,7 +84,8 @@ func (f *fields) parse(b []byte) error {
 		at += int(n)
 	}
 	if at == len(b)-1 && b[at] == 0 {
-		f.headerCount, f.headers = 0, nil
+		f.headerCount = 0
+		f.headers = nil
 		return nil
 	}
 	return f.parseHeaders(b, at)
@@ -123,7 +128,8 @@ func badField(name string, length int32, size int) error {
 
 // appendHeaders decodes headers that parse has accepted.
 func (f *fields) appendHeaders(dst []Header) []Header {
-	b, at := f.headers, 0
+	b := f.headers
+	at := 0
 	for range f.headerCount {
 		var n int32
 		n, at = varint(b, at)

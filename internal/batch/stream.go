@@ -67,7 +67,10 @@ func newStream(codec Codec, limits Limits) *stream {
 }
 
 func (s *stream) reset(body []byte, limit int64) error {
-	s.buf, s.pos, s.left, s.err = s.buf[:0], 0, limit, nil
+	s.buf = s.buf[:0]
+	s.pos = 0
+	s.left = limit
+	s.err = nil
 	return s.wrap(s.src.reset(body))
 }
 
@@ -101,7 +104,8 @@ func (s *stream) fill() error {
 	}
 	if s.pos > 0 {
 		n := copy(s.buf, s.buf[s.pos:])
-		s.buf, s.pos = s.buf[:n], 0
+		s.buf = s.buf[:n]
+		s.pos = 0
 	}
 	before := len(s.buf)
 	buf, err := s.src.fill(s.buf, s.left)
@@ -181,7 +185,9 @@ func (s *stream) walk(n int, f *fields) error {
 	f.timestampDelta = w.number(varlong)
 	f.offsetDelta = int32(w.number(varint32))
 	keyLen := w.number(varint32)
-	f.nullKey, f.key, f.value = keyLen < 0, nil, nil
+	f.nullKey = keyLen < 0
+	f.key = nil
+	f.value = nil
 	w.nullable("key", keyLen)
 	w.nullable("value", w.number(varint32))
 	count := w.number(varint32)

@@ -86,7 +86,8 @@ func (c *Codecs) Validate(b Batch, r Rules) (Result, error) {
 	attributes := b.Attributes() &^ (bitLogAppendTime | bitHorizon)
 	if r.LogAppendTime {
 		attributes |= bitLogAppendTime
-		res.MaxTimestamp, res.OffsetOfMaxTimestamp = r.Now, 0
+		res.MaxTimestamp = r.Now
+		res.OffsetOfMaxTimestamp = 0
 	}
 	codec := r.Compression
 	if r.KeepCodec {
@@ -227,7 +228,8 @@ func (k *check) record(f *fields) {
 		}
 	}
 	if ts > k.maxTimestamp {
-		k.maxTimestamp, k.maxIndex = ts, i
+		k.maxTimestamp = ts
+		k.maxIndex = i
 	}
 }
 

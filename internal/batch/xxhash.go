@@ -19,7 +19,10 @@ func xxhash32(b []byte) uint32 {
 	h := xxPrime5
 	if len(b) >= 16 {
 		p1 := xxPrime1
-		v1, v2, v3, v4 := p1+xxPrime2, xxPrime2, uint32(0), -p1
+		v1 := p1 + xxPrime2
+		v2 := xxPrime2
+		v3 := uint32(0)
+		v4 := -p1
 		for ; len(b) >= 16; b = b[16:] {
 			v1 = xxRound(v1, binary.LittleEndian.Uint32(b))
 			v2 = xxRound(v2, binary.LittleEndian.Uint32(b[4:]))

@@ -40,7 +40,8 @@ const (
 )
 
 func (z *zstdSource) reset(body []byte) error {
-	z.whole, z.mode = nil, zstdStream
+	z.whole = nil
+	z.mode = zstdStream
 	if z.dec == nil {
 		dec, err := zstd.NewReader(nil,
 			zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(zstdWindow))

@@ -139,7 +139,8 @@ func (a *assigner) send(batch map[model.TopicIDPartition]model.UUID) (complete b
 						delete(a.want, tp)
 					}
 				default:
-					complete, err = false, code
+					complete = false
+					err = code
 				}
 			}
 		}
@@ -155,7 +156,8 @@ func (a *assigner) request(batch map[model.TopicIDPartition]model.UUID) *kmsg.As
 		parts[at] = append(parts[at], tp.Partition)
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID, req.BrokerEpoch = int32(a.b.cfg.NodeID), int64(a.b.Epoch())
+	req.BrokerID = int32(a.b.cfg.NodeID)
+	req.BrokerEpoch = int64(a.b.Epoch())
 	byLogDir := make(map[model.UUID]int)
 	for at, list := range parts {
 		i, ok := byLogDir[at.logDir]

@@ -189,7 +189,9 @@ func New(cfg Config) *Broker {
 	b.isrs = isrs{b: b, lag: config.Span(cfg.Settings.Long(config.ReplicaLagTimeMaxMs), time.Millisecond), pending: make(map[*Partition]struct{})}
 	b.fetchers = newFetchers(b)
 	b.selects = cfg.Settings.String(config.ReplicaSelectorClass) == rackAware
-	b.outbound, b.inbound, b.balanced = newQuota(cfg.Settings), newQuota(cfg.Settings), newQuota(cfg.Settings)
+	b.outbound = newQuota(cfg.Settings)
+	b.inbound = newQuota(cfg.Settings)
+	b.balanced = newQuota(cfg.Settings)
 	b.settings.Store(cfg.Settings)
 	b.assigns = assigner{b: b, want: make(map[model.TopicIDPartition]model.UUID)}
 	b.moves = newMoves(b)

@@ -79,7 +79,13 @@ func topicRecord(name string, id model.UUID) record.Metadata {
 // partitionRecord returns a record for partition 0 with node 1 as its leader.
 func partitionRecord(id model.UUID, epoch int32, replicas ...int32) record.Metadata {
 	r := record.NewPartitionRecord()
-	r.PartitionID, r.TopicID, r.Replicas, r.ISR, r.Leader, r.LeaderEpoch, r.PartitionEpoch = 0, id, replicas, replicas, replicas[0], epoch, epoch
+	r.PartitionID = 0
+	r.TopicID = id
+	r.Replicas = replicas
+	r.ISR = replicas
+	r.Leader = replicas[0]
+	r.LeaderEpoch = epoch
+	r.PartitionEpoch = epoch
 	r.Directories = make([]model.UUID, len(replicas))
 	return r
 }
@@ -88,7 +94,9 @@ func partitionRecord(id model.UUID, epoch int32, replicas ...int32) record.Metad
 func (w *fixture) lead(topic model.UUID, node int32) {
 	w.t.Helper()
 	change := record.NewPartitionChangeRecord()
-	change.PartitionID, change.TopicID, change.Leader = 0, topic, node
+	change.PartitionID = 0
+	change.TopicID = topic
+	change.Leader = node
 	w.apply(change)
 }
 
@@ -173,7 +181,8 @@ func TestParkingAfterARoleChangeFiresAtOnce(t *testing.T) {
 	p := w.b.Topic("t").Partition(0)
 	saw := p.Read(Read{MaxBytes: 1, Replica: -1, Epoch: model.NoEpoch, LastEpoch: model.NoEpoch})
 	change := record.NewPartitionChangeRecord()
-	change.PartitionID, change.TopicID = 0, id
+	change.PartitionID = 0
+	change.TopicID = id
 	change.Leader = 2
 	w.apply(change)
 	fired := make(chan struct{})
@@ -270,8 +279,12 @@ func TestWritesOutliveANewEpochOfTheSameLeader(t *testing.T) {
 	wr.Acks = AcksAll
 	w.b.Topic("t").Partition(0).Write(wr, plainBatch(), time.Now().UnixMilli())
 	change := record.NewPartitionChangeRecord()
-	change.PartitionID, change.TopicID, change.Leader = 0, id, 1
-	change.Replicas, change.ISR, change.Directories = []int32{1}, []int32{1}, make([]model.UUID, 1)
+	change.PartitionID = 0
+	change.TopicID = id
+	change.Leader = 1
+	change.Replicas = []int32{1}
+	change.ISR = []int32{1}
+	change.Directories = make([]model.UUID, 1)
 	w.apply(change)
 	select {
 	case err := <-done:

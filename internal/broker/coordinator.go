@@ -276,7 +276,12 @@ func (l shardLog) Append(batches []batch.Batch, epoch model.Epoch, written func(
 				}
 			}
 		}
-		w.p, w.Acks, w.Batch, w.Epoch, w.Coordinated, w.Append.Err = l.p, AcksAll, b, epoch, true, nil
+		w.p = l.p
+		w.Acks = AcksAll
+		w.Batch = b
+		w.Epoch = epoch
+		w.Coordinated = true
+		w.Append.Err = nil
 		appends[i] = &w.Append
 	}
 	l.p.Log().AppendAll(appends...)
@@ -304,7 +309,9 @@ func (l shardLog) AdmitMarker(m coord.Marker) error {
 func (l shardLog) Committed(offset model.Offset, f func(error)) {
 	p := l.p
 	w := NewWrite(func(w *Write) { f(w.Err) })
-	w.p, w.Acks, w.End = p, AcksAll, offset
+	w.p = p
+	w.Acks = AcksAll
+	w.End = offset
 	p.mu.Lock()
 	switch {
 	case p.lead == nil:

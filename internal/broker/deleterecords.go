@@ -22,7 +22,8 @@ type Deletion struct {
 // otherwise the records could reappear after a leader change (KIP-107). A Deletion fails with
 // ErrTimeout if ctx ends first.
 func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
-	logs, at := make(map[*storage.LogDir][]*storage.Log), make(map[*Deletion]*storage.LogDir)
+	logs := make(map[*storage.LogDir][]*storage.Log)
+	at := make(map[*Deletion]*storage.LogDir)
 	for _, d := range list {
 		if d.Low, d.Err = d.Partition.raiseStart(d.To); d.Err != nil {
 			d.Low = model.NoOffset
@@ -44,7 +45,8 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 		}
 		for _, d := range list {
 			if at[d] == f {
-				d.Low, d.Err = model.NoOffset, err
+				d.Low = model.NoOffset
+				d.Err = err
 			}
 		}
 	}

@@ -11,11 +11,13 @@ import (
 // ready returns the partitions that can be fetched now, and the time at which the next paused
 // partition becomes ready.
 func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*followed, next time.Time) {
-	slow, full := f.b.inbound.exceeded(now), f.b.balanced.exceeded(now)
+	slow := f.b.inbound.exceeded(now)
+	full := f.b.balanced.exceeded(now)
 	if f.paused == 0 && !slow && !full && !f.held {
 		return f.have, next
 	}
-	f.all, f.held = true, false
+	f.all = true
+	f.held = false
 	ready = make(map[model.TopicIDPartition]*followed, len(f.have))
 	for id, it := range f.have {
 		if !it.after.IsZero() && !it.after.After(now) {

@@ -130,7 +130,9 @@ func (f *fetcher) begin(limit time.Duration, waits bool) (context.Context, conte
 	ctx, cancel := context.WithTimeout(f.b.ctx, limit)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.cancel, f.waits, f.interrupted = cancel, waits, false
+	f.cancel = cancel
+	f.waits = waits
+	f.interrupted = false
 	if f.stale && waits { // a partition was added while there was nothing to cancel
 		f.interruptLocked()
 	}
@@ -191,8 +193,10 @@ func (f *fetcher) refresh() bool {
 		return false
 	}
 	if f.stale {
-		f.have, f.stale = maps.Clone(f.parts), false
-		f.all, f.paused = true, 0
+		f.have = maps.Clone(f.parts)
+		f.stale = false
+		f.all = true
+		f.paused = 0
 		for _, it := range f.have {
 			if !it.after.IsZero() {
 				f.paused++
@@ -281,7 +285,8 @@ func (f *fetcher) round(ready map[model.TopicIDPartition]*followed, maxWait time
 		}
 		return err
 	}
-	f.all, f.touched = false, f.touched[:0]
+	f.all = false
+	f.touched = f.touched[:0]
 	if f.session.id = resp.SessionID; f.session.id == 0 {
 		f.resetSession()
 	} else {

@@ -44,7 +44,8 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 // settle applies one partition's part of a response. It returns an error only if the connection
 // must be closed.
 func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) error {
-	p, err := it.p, it.err
+	p := it.p
+	err := it.err
 	if errors.Is(err, storage.ErrOffset) && p.Log().EndOffset() <= model.Offset(rp.LogStartOffset) {
 		err = it.restartAtBatch(rp.RecordBatches)
 	}
@@ -55,7 +56,8 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 	}
 	switch {
 	case err == nil && rp.DivergingEpoch.EndOffset >= 0:
-		epoch, end := model.Epoch(rp.DivergingEpoch.Epoch), model.Offset(rp.DivergingEpoch.EndOffset)
+		epoch := model.Epoch(rp.DivergingEpoch.Epoch)
+		end := model.Offset(rp.DivergingEpoch.EndOffset)
 		own, ownEnd := p.Log().EpochEnd(epoch)
 		to := replication.TruncationOffset(epoch, end, own, ownEnd, p.Log().EndOffset())
 		f.b.cfg.Log.Info("truncating log to the offset where it diverges from the leader", "partition", p.Name().String(), "leader", f.leader, "epoch", epoch, "offset", to, "end", p.Log().EndOffset())

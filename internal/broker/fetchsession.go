@@ -21,7 +21,10 @@ type position struct {
 }
 
 // resetSession makes the next request start a new fetch session.
-func (f *fetcher) resetSession() { f.session, f.all = fetchSession{}, true }
+func (f *fetcher) resetSession() {
+	f.session = fetchSession{}
+	f.all = true
+}
 
 // each calls do for every partition whose position may have changed since the last request.
 func (f *fetcher) each(ready map[model.TopicIDPartition]*followed, do func(model.TopicIDPartition, *followed)) {
@@ -41,10 +44,12 @@ func (f *fetcher) each(ready map[model.TopicIDPartition]*followed, do func(model
 func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.FetchRequest {
 	s := f.b.cfg.Settings
 	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(f.b.cfg.NodeID), int64(f.b.Epoch())
+	req.ReplicaState.ID = int32(f.b.cfg.NodeID)
+	req.ReplicaState.Epoch = int64(f.b.Epoch())
 	req.MinBytes = s.Int(config.ReplicaFetchMinBytes)
 	req.MaxBytes = s.Int(config.ReplicaFetchResponseMaxBytes)
-	req.SessionID, req.SessionEpoch = f.session.id, f.session.epoch
+	req.SessionID = f.session.id
+	req.SessionEpoch = f.session.epoch
 	if f.session.sent == nil {
 		f.session.sent = make(map[model.TopicIDPartition]position, len(ready))
 	}
@@ -65,8 +70,11 @@ func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.Fetc
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.CurrentLeaderEpoch, rp.LastFetchedEpoch = id.Partition, int32(at.epoch), int32(at.last)
-		rp.FetchOffset, rp.LogStartOffset = int64(at.offset), int64(at.start)
+		rp.Partition = id.Partition
+		rp.CurrentLeaderEpoch = int32(at.epoch)
+		rp.LastFetchedEpoch = int32(at.last)
+		rp.FetchOffset = int64(at.offset)
+		rp.LogStartOffset = int64(at.start)
 		rp.PartitionMaxBytes = s.Int(config.ReplicaFetchMaxBytes)
 		rp.ReplicaDirectoryID = it.p.Log().LogDir().ID()
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
@@ -83,7 +91,8 @@ func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.Fetc
 	}
 	for id, parts := range forgotten {
 		t := kmsg.NewFetchRequestForgottenTopic()
-		t.TopicID, t.Partitions = id, parts
+		t.TopicID = id
+		t.Partitions = parts
 		req.ForgottenTopics = append(req.ForgottenTopics, t)
 	}
 	return req

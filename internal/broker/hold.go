@@ -109,10 +109,12 @@ func (p *Partition) nextLocked(producer int64, v *verification) writes {
 	list := v.rejected
 	v.rejected = writes{}
 	if list.head == nil {
-		list, v.held = v.held, writes{}
+		list = v.held
+		v.held = writes{}
 	}
 	for w := list.head; w != nil; w = w.next {
-		w.Guard, w.verification = v.guard, v
+		w.Guard = v.guard
+		w.verification = v
 		v.sent++
 	}
 	if list.head == nil && p.verifying[producer] == v {
@@ -146,7 +148,8 @@ func (p *Partition) resent(w *Write) (waits bool) {
 	w.verification = nil
 	v.sent--
 	if waits = w.Err == producer.ErrUnverified && w.late == nil && p.verifying[by.ID] == v; waits {
-		v.guard, w.End = w.Guard, model.NoOffset
+		v.guard = w.Guard
+		w.End = model.NoOffset
 		v.invalidated.push(w)
 	}
 	var list writes
@@ -154,7 +157,8 @@ func (p *Partition) resent(w *Write) (waits bool) {
 	if v.sent == 0 {
 		if reverify = v.invalidated.head != nil; reverify {
 			v.invalidated.append(&v.rejected)
-			v.rejected, v.invalidated = v.invalidated, writes{}
+			v.rejected = v.invalidated
+			v.invalidated = writes{}
 		} else {
 			list = p.nextLocked(by.ID, v)
 		}
@@ -172,7 +176,9 @@ func (v *verification) takeAll() writes {
 	all := v.invalidated
 	all.append(&v.rejected)
 	all.append(&v.held)
-	v.invalidated, v.rejected, v.held = writes{}, writes{}, writes{}
+	v.invalidated = writes{}
+	v.rejected = writes{}
+	v.held = writes{}
 	return all
 }
 

@@ -152,7 +152,8 @@ func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.C
 	defer func() { <-places }()
 	return c.Round(ctx, func(yield func(storage.Candidate) bool) {
 		for p := range b.hosted(f) {
-			if s := p.Topic.Settings(); s.Compact && !yield(storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Stable()}) {
+			s := p.Topic.Settings()
+			if s.Compact && !yield(storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Stable()}) {
 				return
 			}
 		}

@@ -38,7 +38,10 @@ func TestALeaderThatHasLostRecordsMakesNoFollowerTruncate(t *testing.T) {
 			{Offset: 3, LastEpoch: 2},
 			{Offset: 5, LastEpoch: model.NoEpoch},
 		} {
-			r.Replica, r.Broker, r.Epoch, r.MaxBytes = 2, -1, 1, 1000
+			r.Replica = 2
+			r.Broker = -1
+			r.Epoch = 1
+			r.MaxBytes = 1000
 			if s := p.Read(r); s.Diverges || !errors.Is(s.Err, ErrNotLeader) {
 				t.Errorf("offset %d, last epoch %d: diverges %v, error %v; want %v", r.Offset, r.LastEpoch, s.Diverges, s.Err, ErrNotLeader)
 			}

@@ -148,9 +148,11 @@ func (i *isrs) request(parts map[*Partition]struct{}) (*kmsg.AlterPartitionReque
 	b := i.b
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.SetVersion(3)
-	req.BrokerID, req.BrokerEpoch = int32(b.cfg.NodeID), int64(b.Epoch())
+	req.BrokerID = int32(b.cfg.NodeID)
+	req.BrokerEpoch = int64(b.Epoch())
 	topics := make(map[model.UUID]int)
-	requested, versions := make(map[model.TopicIDPartition]*Partition), make(map[*Partition]int32)
+	requested := make(map[model.TopicIDPartition]*Partition)
+	versions := make(map[*Partition]int32)
 	for p := range parts {
 		prop, role, ok := p.propose()
 		if !ok {
@@ -165,17 +167,21 @@ func (i *isrs) request(parts map[*Partition]struct{}) (*kmsg.AlterPartitionReque
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewAlterPartitionRequestTopicPartition()
-		rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = p.Index, int32(role.Epoch), prop.Version
+		rp.Partition = p.Index
+		rp.LeaderEpoch = int32(role.Epoch)
+		rp.PartitionEpoch = prop.Version
 		for _, m := range prop.ISR {
 			member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
-			member.BrokerID, member.BrokerEpoch = int32(m.ID), int64(m.Broker)
+			member.BrokerID = int32(m.ID)
+			member.BrokerEpoch = int64(m.Broker)
 			if m.ID == b.cfg.NodeID {
 				member.BrokerEpoch = int64(b.Epoch())
 			}
 			rp.NewEpochISR = append(rp.NewEpochISR, member)
 		}
 		req.Topics[at].Partitions = append(req.Topics[at].Partitions, rp)
-		requested[p.id()], versions[p] = p, prop.Version
+		requested[p.id()] = p
+		versions[p] = prop.Version
 	}
 	return req, requested, versions
 }
@@ -226,7 +232,8 @@ func (b *Broker) CatchingUp() (n int, one model.TopicPartition) {
 	for p := range b.partitions {
 		part, ok := b.current(p)
 		if ok && p.Log() != nil && part.Leader >= 0 && !slices.Contains(part.ISR, b.cfg.NodeID) && !slices.Contains(part.Adding, b.cfg.NodeID) {
-			n, one = n+1, p.Name()
+			n = n + 1
+			one = p.Name()
 		}
 	}
 	return n, one

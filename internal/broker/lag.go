@@ -36,7 +36,8 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 		}
 		ends := b.ends(ctx, groups)
 		counts := make(map[[2]string]int)
-		sizes, lags := b.cfg.Metrics.Largest(), b.cfg.Metrics.Largest()
+		sizes := b.cfg.Metrics.Largest()
+		lags := b.cfg.Metrics.Largest()
 		for i := range groups {
 			g := &groups[i]
 			counts[[2]string{g.Kind, g.State}]++
@@ -141,7 +142,8 @@ func endsRequest(list []model.TopicPartition) *kmsg.ListOffsetsRequest {
 		t.Topic = topic
 		for _, index := range parts {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp = index, latest
+			p.Partition = index
+			p.Timestamp = latest
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)

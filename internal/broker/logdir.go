@@ -241,7 +241,8 @@ func (b *Broker) emptiest(admit func(*storage.LogDir) bool) *storage.LogDir {
 	least := 0
 	for _, f := range b.cfg.LogDirs {
 		if n := f.Count(); f.Failed() == nil && admit(f) && (best == nil || n < least) {
-			best, least = f, n
+			best = f
+			least = n
 		}
 	}
 	return best
@@ -279,7 +280,8 @@ func (b *Broker) DescribeLogDirs(want func(model.TopicPartition) bool) []LogDirS
 			s.Err = f.Failed()
 		default:
 			if s.Total, s.Usable, s.Err = f.Space(); s.Err == nil {
-				s.Cordoned, s.Replicas = b.Cordoned(f), replicas[f]
+				s.Cordoned = b.Cordoned(f)
+				s.Replicas = replicas[f]
 			}
 		}
 		out = append(out, s)
@@ -291,9 +293,11 @@ func (b *Broker) DescribeLogDirs(want func(model.TopicPartition) bool) []LogDirS
 // future replica that replaces the current log during the listing is then found as the current log,
 // so the partition is never missing from the result.
 func (b *Broker) replicas(want func(model.TopicPartition) bool) map[*storage.LogDir][]ReplicaState {
-	copies, out := b.moves.copies(), map[*storage.LogDir][]ReplicaState{}
+	copies := b.moves.copies()
+	out := map[*storage.LogDir][]ReplicaState{}
 	for p := range b.partitions {
-		tp, log := p.Name(), p.Log()
+		tp := p.Name()
+		log := p.Log()
 		if log == nil || !want(tp) {
 			continue
 		}

@@ -39,7 +39,10 @@ func (p *Partition) writeMarker(m coord.Marker, done func(error)) {
 		return
 	}
 	w := NewWrite(func(w *Write) { done(w.Err) })
-	w.p, w.Acks, w.Epoch, w.TxnVersion = p, AcksAll, role.Epoch, m.Version
+	w.p = p
+	w.Acks = AcksAll
+	w.Epoch = role.Epoch
+	w.TxnVersion = m.Version
 	w.Batch = batch.EndTxnMarker(m.Producer, m.Commit, m.CoordinatorEpoch, time.Now().UnixMilli())
 	p.Log().Append(&w.Append)
 }

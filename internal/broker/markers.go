@@ -139,11 +139,15 @@ func markersRequest(m coord.Marker, list []model.TopicPartition) *kmsg.WriteTxnM
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.SetVersion(2)
 	rm := kmsg.NewWriteTxnMarkersRequestMarker()
-	rm.ProducerID, rm.ProducerEpoch, rm.Committed = m.Producer.ID, m.Producer.Epoch, m.Commit
-	rm.CoordinatorEpoch, rm.TransactionVersion = m.CoordinatorEpoch, int8(m.Version)
+	rm.ProducerID = m.Producer.ID
+	rm.ProducerEpoch = m.Producer.Epoch
+	rm.Committed = m.Commit
+	rm.CoordinatorEpoch = m.CoordinatorEpoch
+	rm.TransactionVersion = int8(m.Version)
 	for topic, parts := range byTopic(slices.Values(list)) {
 		t := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
-		t.Topic, t.Partitions = topic, parts
+		t.Topic = topic
+		t.Partitions = parts
 		rm.Topics = append(rm.Topics, t)
 	}
 	req.Markers = append(req.Markers, rm)
@@ -214,7 +218,8 @@ func (m *markers) wakeLocked(at time.Time) {
 	switch {
 	case m.closed:
 	case m.timer == nil:
-		m.timer, m.wakes = time.AfterFunc(time.Until(at), m.retry), at
+		m.timer = time.AfterFunc(time.Until(at), m.retry)
+		m.wakes = at
 	case at.Before(m.wakes):
 		m.timer.Reset(time.Until(at))
 		m.wakes = at

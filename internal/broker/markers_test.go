@@ -31,10 +31,12 @@ func (m *markers) ending(id string, parts ...model.TopicPartition) *ending {
 // A partition that has a marker from a newer coordinator fences this one, which stops without
 // completing the transaction. The newer coordinator has the same outcome and writes the markers.
 func TestMarkersOfAFencedCoordinatorAreDropped(t *testing.T) {
-	t0, t1 := model.TopicPartition{Topic: "t", Partition: 0}, model.TopicPartition{Topic: "t", Partition: 1}
+	t0 := model.TopicPartition{Topic: "t", Partition: 0}
+	t1 := model.TopicPartition{Topic: "t", Partition: 1}
 	for _, err := range []error{fmt.Errorf("appending: %w", producer.ErrCoordinatorEpoch), kerr.TransactionCoordinatorFenced} {
 		m := &markers{log: slog.New(slog.NewTextHandler(t.Output(), nil)), txns: make(map[endingKey]*ending)}
-		e, other := m.ending("a", t0, t1), m.ending("b", t0, t1)
+		e := m.ending("a", t0, t1)
+		other := m.ending("b", t0, t1)
 		m.written(e, t0, err)
 		m.written(e, t1, nil) // would panic if it completed the transaction, since there is no broker
 		if m.txns[e.key] != nil || m.timer != nil {
@@ -51,7 +53,8 @@ func TestEachFailedMarkerHasItsOwnBackoff(t *testing.T) {
 	t0 := model.TopicPartition{Topic: "t"}
 	m := &markers{log: slog.New(slog.NewTextHandler(t.Output(), nil)), txns: make(map[endingKey]*ending)}
 	defer m.close()
-	slow, fast := m.ending("a", t0), m.ending("b", t0)
+	slow := m.ending("a", t0)
+	fast := m.ending("b", t0)
 	slow.pause = time.Hour
 	m.written(slow, t0, ErrNotLeader)
 	fast.pause = time.Minute
@@ -88,7 +91,8 @@ func TestMarkersOfAReplacedMachineAreNotWritten(t *testing.T) {
 		w := newFixture(t, nil)
 		id := model.UUID{9}
 		w.apply(topicRecord("t", id), partitionRecord(id, 0, 1))
-		tp, state := model.TopicPartition{Topic: "t"}, model.TopicPartition{Topic: model.TxnTopic}
+		tp := model.TopicPartition{Topic: "t"}
+		state := model.TopicPartition{Topic: model.TxnTopic}
 		for _, generation := range []uint64{2, 1} {
 			w.b.markers.take(state, 0, txn.Markers{Generation: generation, TransactionalID: "a", Producer: model.Producer{ID: 7}, Commit: true, Partitions: []model.TopicPartition{tp}})
 			synctest.Wait()

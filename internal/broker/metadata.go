@@ -61,7 +61,8 @@ func (b *Broker) Load(img *image.Image) error {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(jobs)); i = next.Add(1) - 1 {
 				parts[i] = b.open(topics[i], jobs[i].index, jobs[i].part)
-				if n := opened.Add(1); b.cfg.Progress != nil {
+				n := opened.Add(1)
+				if b.cfg.Progress != nil {
 					b.cfg.Progress(int(n), len(jobs))
 				}
 			}
@@ -69,7 +70,8 @@ func (b *Broker) Load(img *image.Image) error {
 	}
 	wg.Wait()
 	for i := 0; i < len(parts); { // set all partitions of a topic at once, because each call copies the slice
-		topic, first := topics[i], i
+		topic := topics[i]
+		first := i
 		for i < len(parts) && topics[i] == topic {
 			i++
 		}
@@ -211,7 +213,8 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
-	ready, err := false, error(nil)
+	ready := false
+	err := error(nil)
 	if r.Leader != b.cfg.NodeID || p.leadsIn(r) || !p.ineligible(part) { // an incomplete replica must not start to lead, or followers would truncate to its log
 		ready, err = b.fence(p, r)
 	}

@@ -33,7 +33,8 @@ func (b *Broker) registerMetrics() {
 func logDirGauge(t *metric.Collector, name, deprecated, help string, perDir bool) metric.Emit {
 	var labels, oldLabels []string
 	if perDir {
-		labels, oldLabels = []string{"log_dir"}, []string{"folder"}
+		labels = []string{"log_dir"}
+		oldLabels = []string{"folder"}
 	}
 	emit := t.Gauge(name, help, labels...)
 	emitOld := t.Gauge(deprecated, "Deprecated: use "+name+". "+help, oldLabels...)
@@ -54,7 +55,8 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 	segments := t.Gauge("ottla_log_recovery_remaining_segments", "Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.", "folder")
 	moves := t.Gauge("ottla_log_moves", "Number of replicas that are being moved to another log directory.")
 	t.Register(func(s metric.Scrape) {
-		off, kept := len(b.cfg.Offline), 0
+		off := len(b.cfg.Offline)
+		kept := 0
 		for _, f := range b.cfg.LogDirs {
 			failed := 0
 			if f.Failed() != nil {

@@ -268,7 +268,8 @@ func (m *moves) step(x *move) (done bool) {
 		log.Warn("replica move aborted: the source or destination log directory has failed", "error", err)
 		return true // the next start cleans up or resumes
 	case err == nil, errors.Is(err, storage.ErrLagging):
-		x.after, x.pause = time.Time{}, minMovePause
+		x.after = time.Time{}
+		x.pause = minMovePause
 		return false
 	case errors.Is(err, storage.ErrFull):
 		log.Warn("replica move paused: the destination log directory is full; retrying", "error", err)

@@ -290,7 +290,10 @@ type waiters struct {
 
 // takeWaitersLocked removes and returns all waiters except writes.
 func (p *Partition) takeWaitersLocked() (w waiters) {
-	w.polls, w.tails, w.drops, w.durable = take(p.polls), take(p.tails), take(p.drops), p.takeDurableLocked(noEnd)
+	w.polls = take(p.polls)
+	w.tails = take(p.tails)
+	w.drops = take(p.drops)
+	w.durable = p.takeDurableLocked(noEnd)
 	return w
 }
 
@@ -336,7 +339,8 @@ func (d durable) wake() {
 func (p *Partition) retire(why error) {
 	p.mu.Lock()
 	r := *p.role.Load()
-	r.Leading, r.Dead = false, why
+	r.Leading = false
+	r.Dead = why
 	p.role.Store(&r)
 	p.lead = nil
 	w := p.takeWaitersLocked()

@@ -36,7 +36,9 @@ func newPeers(b *Broker) peers {
 	p := peers{b: b, negotiator: wire.NewNegotiator(b.cfg.Log)}
 	if b.cfg.Dial != nil {
 		cfg := wire.ClientConfig{ClientID: fmt.Sprintf("broker-%d", b.cfg.NodeID), Negotiator: p.negotiator}
-		p.conns, p.markers, p.shares = wire.NewConns(b.cfg.Dial, cfg), wire.NewConns(b.cfg.Dial, cfg), wire.NewConns(b.cfg.Dial, cfg)
+		p.conns = wire.NewConns(b.cfg.Dial, cfg)
+		p.markers = wire.NewConns(b.cfg.Dial, cfg)
+		p.shares = wire.NewConns(b.cfg.Dial, cfg)
 	}
 	return p
 }

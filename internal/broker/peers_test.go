@@ -87,7 +87,9 @@ func TestRequestsToAFencedBrokerAreAborted(t *testing.T) {
 		<-requested
 	}
 	fenced := record.NewBrokerRegistrationChangeRecord()
-	fenced.BrokerID, fenced.BrokerEpoch, fenced.Fenced = 2, 7, 1
+	fenced.BrokerID = 2
+	fenced.BrokerEpoch = 7
+	fenced.Fenced = 1
 	w.apply(fenced)
 	for range 2 {
 		if err := <-notified; !errors.Is(err, ErrPeer) || errors.Is(err, context.DeadlineExceeded) {

@@ -28,7 +28,9 @@ func (b *Broker) NewProducerID(ctx context.Context) (int64, error) {
 	for {
 		ids.mu.Lock()
 		if ids.next == ids.end && ids.spareLen > 0 {
-			ids.next, ids.end, ids.spareLen = ids.spare, ids.spare+ids.spareLen, 0
+			ids.next = ids.spare
+			ids.end = ids.spare + ids.spareLen
+			ids.spareLen = 0
 		}
 		free := ids.end - ids.next
 		if free < ids.low() && ids.spareLen == 0 && ids.fetching == nil {
@@ -69,7 +71,8 @@ func (ids *producerIDs) fetch(ctx context.Context) {
 	resp, err := ids.broker.cfg.Controller.Do(ctx, req)
 	if err == nil {
 		r := resp.(*kmsg.AllocateProducerIDsResponse)
-		start, length = r.ProducerIDStart, int64(r.ProducerIDLen)
+		start = r.ProducerIDStart
+		length = int64(r.ProducerIDLen)
 		if code := kerr.ErrorForCode(r.ErrorCode); code != nil {
 			err = code
 		} else if length <= 0 {
@@ -78,8 +81,10 @@ func (ids *producerIDs) fetch(ctx context.Context) {
 	}
 	ids.mu.Lock()
 	defer ids.mu.Unlock()
-	if ids.err = err; err == nil {
-		ids.spare, ids.spareLen = start, length
+	ids.err = err
+	if err == nil {
+		ids.spare = start
+		ids.spareLen = length
 	}
 	close(ids.fetching)
 	ids.fetching = nil

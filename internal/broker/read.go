@@ -57,8 +57,12 @@ type Slice struct {
 // Read reads records from the partition, up to the offset that the reader may see. The returned
 // chunk refers to a range of the segment file and is not a copy.
 func (p *Partition) Read(r Read) (s Slice) {
-	s.High, s.Stable, s.Start, s.Nearest = model.NoOffset, model.NoOffset, model.NoOffset, model.NoNode
-	r.Epoch, r.LastEpoch = max(r.Epoch, model.NoEpoch), max(r.LastEpoch, model.NoEpoch)
+	s.High = model.NoOffset
+	s.Stable = model.NoOffset
+	s.Start = model.NoOffset
+	s.Nearest = model.NoNode
+	r.Epoch = max(r.Epoch, model.NoEpoch)
+	r.LastEpoch = max(r.LastEpoch, model.NoEpoch)
 	if s.Role, s.Err = p.serve(r); s.Err != nil {
 		return s
 	}
@@ -67,18 +71,23 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.Err = ErrNotLeader
 		return s
 	}
-	high, stable := p.High(), p.Stable()
-	start, end := p.Log().StartOffset(), p.Log().EndOffset()
+	high := p.High()
+	stable := p.Stable()
+	start := p.Log().StartOffset()
+	end := p.Log().EndOffset()
 	if r.At != nil && s.Role.Leading {
 		if s.Nearest = p.nearest(r); s.Nearest != model.NoNode {
-			s.High, s.Stable, s.Start = high, stable, start
+			s.High = high
+			s.Stable = stable
+			s.Start = start
 			return s
 		}
 	}
 	if r.LastEpoch != model.NoEpoch {
 		latest, _ := p.Log().LatestEpoch()
 		epoch, stop := p.Log().EpochEnd(r.LastEpoch)
-		unknown, diverges := r.LastEpoch > latest || epoch == model.NoEpoch, epoch < r.LastEpoch || stop < r.Offset
+		unknown := r.LastEpoch > latest || epoch == model.NoEpoch
+		diverges := epoch < r.LastEpoch || stop < r.Offset
 		if (unknown || diverges) && r.Broker != restoring && p.HistoryInDoubt() {
 			s.Err = ErrNotLeader
 			return s
@@ -88,8 +97,12 @@ func (p *Partition) Read(r Read) (s Slice) {
 			return s
 		}
 		if diverges {
-			s.High, s.Stable, s.Start = high, stable, start
-			s.Diverges, s.DivergeEpoch, s.DivergeEnd = true, epoch, stop
+			s.High = high
+			s.Stable = stable
+			s.Start = start
+			s.Diverges = true
+			s.DivergeEpoch = epoch
+			s.DivergeEnd = stop
 			return s
 		}
 	}
@@ -110,11 +123,14 @@ func (p *Partition) Read(r Read) (s Slice) {
 		return s
 	}
 	if r.Offset < limit && !(follows && p.throttlesFollower(s.Role, r.Replica)) {
-		if p.readLog(&r, limit, &s); s.Err != nil {
+		p.readLog(&r, limit, &s)
+		if s.Err != nil {
 			return s
 		}
 	}
-	s.High, s.Stable, s.Start = high, stable, start
+	s.High = high
+	s.Stable = stable
+	s.Start = start
 	if follows && !r.Again {
 		p.fetched(r, s.Role)
 		s.High = p.High() // this fetch may just have advanced it
@@ -244,7 +260,8 @@ func (r *Role) offline(id model.NodeID) bool {
 func (b *Broker) WakePolls() {
 	for p := range b.partitions {
 		p.mu.Lock()
-		fire, tails := take(p.polls), take(p.tails)
+		fire := take(p.polls)
+		tails := take(p.tails)
 		p.mu.Unlock()
 		firePolls(fire)
 		firePolls(tails)
@@ -276,7 +293,8 @@ func take(set map[*Poll]struct{}) *Poll {
 	var head *Poll
 	for poll := range set {
 		if poll.fired.CompareAndSwap(false, true) {
-			poll.next, head = head, poll
+			poll.next = head
+			head = poll
 		}
 	}
 	clear(set)

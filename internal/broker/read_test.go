@@ -32,7 +32,8 @@ func TestAPartitionIsUnchangedUntilAReadWouldDiffer(t *testing.T) {
 			w.write(p)
 			r := Read{Offset: 2, MaxBytes: 1000, Replica: 2, Broker: -1, Epoch: model.NoEpoch, LastEpoch: model.NoEpoch}
 			p.Read(r) // the follower has both records
-			r.Offset, r.Again = c.from, true
+			r.Offset = c.from
+			r.Again = true
 			saw := p.Read(r)
 			saw.Chunk.Close()
 			c.happen(w, p)

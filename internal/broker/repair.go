@@ -95,7 +95,8 @@ type repair struct {
 }
 
 func (r *repair) run() {
-	b, p := r.b, r.p
+	b := r.b
+	p := r.p
 	for pause := minBackoff; p.Role().Dead == nil; pause = min(2*pause, maxBackoff) {
 		select {
 		case b.repairs <- struct{}{}:
@@ -108,7 +109,8 @@ func (r *repair) run() {
 			b.cfg.Log.Debug("repair of a replica failed; retrying", "partition", p.Name().String(), "error", err)
 		}
 		if progress {
-			r.since, pause = time.Now(), minBackoff
+			r.since = time.Now()
+			pause = minBackoff
 		}
 		if !p.needsRepair() {
 			break
@@ -122,7 +124,8 @@ func (r *repair) run() {
 	if r.lost && p.Role().Dead == nil {
 		b.cfg.Log.Info("replica is complete again", "partition", p.Name().String())
 	}
-	if p.repairing.Store(false); p.Role().Dead == nil && p.needsRepair() { // new corruption was found meanwhile
+	p.repairing.Store(false)
+	if p.Role().Dead == nil && p.needsRepair() { // new corruption was found meanwhile
 		b.repair(p)
 	}
 }
@@ -131,7 +134,8 @@ func (p *Partition) needsRepair() bool { return p.Log().Suspect() || p.Log().Los
 
 // step makes one repair attempt and reports whether the log has changed.
 func (r *repair) step() (progress bool, err error) {
-	b, p := r.b, r.p
+	b := r.b
+	p := r.p
 	part, ok := b.current(p)
 	if !ok { // the image that adds the partition is still being applied
 		return false, nil

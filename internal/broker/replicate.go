@@ -121,7 +121,8 @@ func (it *followed) restartAtBatch(data []byte) error {
 	if err := it.p.Log().Restart(it.epoch, batch.Batch(data[:size]).BaseOffset()); err != nil {
 		return err
 	}
-	it.err, it.fetchOffset = nil, it.p.Log().EndOffset()
+	it.err = nil
+	it.fetchOffset = it.p.Log().EndOffset()
 	var written sync.WaitGroup
 	it.append(data[:size], make([]storage.Append, 1), &written, false)
 	written.Wait()

@@ -51,7 +51,8 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 		r.b.reassess(r.p)
 		return false, err
 	}
-	from, compact := max(loss.Holes[0].From, log.StartOffset()), r.p.Topic.Settings().Compact
+	from := max(loss.Holes[0].From, log.StartOffset())
+	compact := r.p.Topic.Settings().Compact
 	if (compact || !atEnd(loss.Holes, log.EndOffset())) && r.patchable(part.Leader) {
 		if progress, err = r.patch(log, part, part.Leader); progress || !errors.Is(err, storage.ErrMisfit) {
 			return progress, err
@@ -135,7 +136,8 @@ func checkBatches(data []byte, from model.Offset) (next model.Offset, err error)
 		if err := b.Check(); err != nil {
 			return next, err
 		}
-		next, data = max(next, b.NextOffset()), data[size:]
+		next = max(next, b.NextOffset())
+		data = data[size:]
 	}
 	if next == from {
 		return from, errReplicated
@@ -233,7 +235,8 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 			if err := patch.Add(h, b); err != nil {
 				return err
 			}
-			from, data = b.NextOffset(), data[size:]
+			from = b.NextOffset()
+			data = data[size:]
 		}
 		if from == before { // the source's log ends here
 			return storage.ErrMisfit
@@ -246,11 +249,18 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch) ([]byte, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(fetchVersion)
-	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(r.p.self), int64(restoring)
-	req.MaxBytes, req.SessionEpoch = restoreBytes, -1
-	t, rp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.LastFetchedEpoch, rp.PartitionMaxBytes = r.p.Index, int64(from), int32(epoch), restoreBytes
-	t.TopicID, t.Partitions = r.p.Topic.ID, append(t.Partitions, rp)
+	req.ReplicaState.ID = int32(r.p.self)
+	req.ReplicaState.Epoch = int64(restoring)
+	req.MaxBytes = restoreBytes
+	req.SessionEpoch = -1
+	t := kmsg.NewFetchRequestTopic()
+	rp := kmsg.NewFetchRequestTopicPartition()
+	rp.Partition = r.p.Index
+	rp.FetchOffset = int64(from)
+	rp.LastFetchedEpoch = int32(epoch)
+	rp.PartitionMaxBytes = restoreBytes
+	t.TopicID = r.p.Topic.ID
+	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
 	resp, err := r.b.peers.call(source, req)
 	if err != nil {
@@ -284,7 +294,9 @@ func (p *Partition) offsetRequest(epoch model.Epoch, which int64) kmsg.Request {
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = p.Topic.Name
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
-	rp.Partition, rp.CurrentLeaderEpoch, rp.Timestamp = p.Index, int32(epoch), which
+	rp.Partition = p.Index
+	rp.CurrentLeaderEpoch = int32(epoch)
+	rp.Timestamp = which
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
 	return req

@@ -95,7 +95,8 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 type budget struct{ paid atomic.Int64 } // time until which the budget is used up, in Unix nanoseconds
 
 func (x *budget) take(n int64) bool {
-	now, paid := time.Now().UnixNano(), x.paid.Load()
+	now := time.Now().UnixNano()
+	paid := x.paid.Load()
 	return paid-now < int64(time.Second) && x.paid.CompareAndSwap(paid, max(paid, now)+n*int64(time.Second)/verifyRate)
 }
 

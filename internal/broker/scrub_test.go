@@ -35,7 +35,8 @@ func TestReadsAreVerifiedWithinABudgetAndWhenTheyRepeat(t *testing.T) {
 }
 
 func TestMostComplete(t *testing.T) {
-	one, two := [][2]int64{{0, 0}}, [][2]int64{{0, 0}, {1, 50}}
+	one := [][2]int64{{0, 0}}
+	two := [][2]int64{{0, 0}, {1, 50}}
 	for name, c := range map[string]struct {
 		replicas []Integrity
 		want     int

@@ -16,10 +16,14 @@ import (
 // the delayed operations take effect.
 func TestAnUnresponsiveDiskDoesNotBlockMetadata(t *testing.T) {
 	w := newFixture(t, nil)
-	first, second, gone := model.UUID{9}, model.UUID{8}, model.UUID{7}
+	first := model.UUID{9}
+	second := model.UUID{8}
+	gone := model.UUID{7}
 	w.apply(topicRecord("first", first), partitionRecord(first, 0, 1))
 	w.apply(topicRecord("gone", gone), partitionRecord(gone, 0, 1))
-	stuck, release := make(chan struct{}, 1), make(chan struct{}) // buffered, because the disk write may start before the test receives from the channel
+	// buffered, because the disk write may start before the test receives from the channel
+	stuck := make(chan struct{}, 1)
+	release := make(chan struct{})
 	w.mem.OnOp(func(op vfs.Op) {
 		if op.Kind == vfs.OpWrite && strings.Contains(op.Path, "/first-0/") || op.Kind == vfs.OpRename && strings.Contains(op.Path, "/gone-0") ||
 			op.Kind == vfs.OpMkdir && strings.Contains(op.Path, "/new-0") {
@@ -80,7 +84,10 @@ func TestALogThatOpensLateHasTheCurrentConfig(t *testing.T) {
 		id := model.UUID{9}
 		w.apply(topicRecord("t", id), partitionRecord(id, 0, 1))
 		set := record.NewConfigRecord()
-		set.ResourceType, set.ResourceName, set.Name, set.Value = image.TopicConfig, "t", "internal.segment.bytes", new("100")
+		set.ResourceType = image.TopicConfig
+		set.ResourceName = "t"
+		set.Name = "internal.segment.bytes"
+		set.Value = new("100")
 		w.apply(set)
 		close(answer)
 		synctest.Wait()

@@ -24,7 +24,8 @@ type quota struct {
 }
 
 func newQuota(s *config.Config) *quota {
-	windows, size := s.Int(config.ReplicationQuotaWindowNum), s.Int(config.ReplicationQuotaWindowSizeSeconds)
+	windows := s.Int(config.ReplicationQuotaWindowNum)
+	size := s.Int(config.ReplicationQuotaWindowSizeSeconds)
 	return &quota{q: replication.NewQuota(int(windows), time.Duration(size)*time.Second)}
 }
 

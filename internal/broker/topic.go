@@ -115,13 +115,16 @@ func newSettings(t config.Topic, self model.NodeID) *Settings {
 	}
 	switch t.CompressionType {
 	case "gzip":
-		s.rules.Compression, s.rules.Level = batch.Gzip, int(t.GzipLevel)
+		s.rules.Compression = batch.Gzip
+		s.rules.Level = int(t.GzipLevel)
 	case "snappy":
 		s.rules.Compression = batch.Snappy
 	case "lz4":
-		s.rules.Compression, s.rules.Level = batch.LZ4, int(t.LZ4Level)
+		s.rules.Compression = batch.LZ4
+		s.rules.Level = int(t.LZ4Level)
 	case "zstd":
-		s.rules.Compression, s.rules.Level = batch.Zstd, int(t.ZstdLevel)
+		s.rules.Compression = batch.Zstd
+		s.rules.Level = int(t.ZstdLevel)
 	}
 	return s
 }

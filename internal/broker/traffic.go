@@ -19,9 +19,13 @@ type traffic struct {
 }
 
 func (t *traffic) add(o *traffic) {
-	t.records, t.bytesIn = t.records+o.records, t.bytesIn+o.bytesIn
-	t.writes, t.writesFailed = t.writes+o.writes, t.writesFailed+o.writesFailed
-	t.bytesOut, t.reads, t.failed = t.bytesOut+o.bytesOut, t.reads+o.reads, t.failed+o.failed
+	t.records = t.records + o.records
+	t.bytesIn = t.bytesIn + o.bytesIn
+	t.writes = t.writes + o.writes
+	t.writesFailed = t.writesFailed + o.writesFailed
+	t.bytesOut = t.bytesOut + o.bytesOut
+	t.reads = t.reads + o.reads
+	t.failed = t.failed + o.failed
 	t.replicated += o.replicated
 }
 
@@ -100,7 +104,8 @@ type totals struct {
 func (t *totals) open(topic *Topic, bound int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if topic.total = &t.other; t.named < bound {
+	topic.total = &t.other
+	if t.named < bound {
 		t.named++
 		topic.total = new(traffic)
 	}

@@ -94,7 +94,10 @@ func (v *verifier) send(key verifyKey, list []partitionCheck) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.SetVersion(5)
 	t := kmsg.NewAddPartitionsToTxnRequestTransaction()
-	t.TransactionalID, t.ProducerID, t.ProducerEpoch, t.VerifyOnly = key.id, key.by.ID, key.by.Epoch, !key.add
+	t.TransactionalID = key.id
+	t.ProducerID = key.by.ID
+	t.ProducerEpoch = key.by.Epoch
+	t.VerifyOnly = !key.add
 	requested := func(yield func(model.TopicPartition) bool) {
 		for i := range list {
 			if !yield(list[i].tp) {
@@ -104,7 +107,8 @@ func (v *verifier) send(key verifyKey, list []partitionCheck) {
 	}
 	for topic, parts := range byTopic(requested) {
 		rt := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-		rt.Topic, rt.Partitions = topic, parts
+		rt.Topic = topic
+		rt.Partitions = parts
 		t.Topics = append(t.Topics, rt)
 	}
 	req.Transactions = append(req.Transactions, t)

@@ -82,7 +82,8 @@ func (o *fakeCoordinator) AskTxn(id string, req kmsg.Request, done func(kmsg.Res
 func (o *fakeCoordinator) release() {
 	o.mu.Lock()
 	list := o.waiting
-	o.waiting, o.hold = nil, false
+	o.waiting = nil
+	o.hold = false
 	o.mu.Unlock()
 	for _, answer := range list {
 		answer()
@@ -124,7 +125,10 @@ func (s *sends) write() *Write {
 		s.mu.Unlock()
 		s.all.Done()
 	})
-	w.Acks, w.Verify, w.Bumps, w.TxnID = AcksAll, true, s.add, "tx"
+	w.Acks = AcksAll
+	w.Verify = true
+	w.Bumps = s.add
+	w.TxnID = "tx"
 	s.all.Add(1)
 	b := batch.NewCodecs().NewBuilder(batch.BuilderOptions{Epoch: model.NoEpoch, Producer: s.by, Sequence: seq, Transactional: true})
 	b.Add(time.Now().UnixMilli(), nil, []byte("x"))
@@ -277,11 +281,15 @@ func TestWritesThatWaitForTheirCoordinatorEndWithTheRole(t *testing.T) {
 	s.write()
 	s.write()
 	change := record.NewPartitionChangeRecord()
-	change.TopicID, change.PartitionID, change.Leader = model.UUID{9}, 0, 2
+	change.TopicID = model.UUID{9}
+	change.PartitionID = 0
+	change.Leader = 2
 	w.apply(change)
 	s.want("0 "+ErrNotLeader.Error(), "1 "+ErrNotLeader.Error())
 	back := record.NewPartitionChangeRecord()
-	back.TopicID, back.PartitionID, back.Leader = model.UUID{9}, 0, 1
+	back.TopicID = model.UUID{9}
+	back.PartitionID = 0
+	back.Leader = 1
 	w.apply(back)
 	s.next = 0
 	s.write()

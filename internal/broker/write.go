@@ -64,8 +64,10 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		w.returned.Store(false)
 		defer w.returned.Store(true)
 	}
-	w.p, w.late = p, nil
-	w.Append.Err, w.Guard = nil, 0
+	w.p = p
+	w.late = nil
+	w.Append.Err = nil
+	w.Guard = 0
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil {
 		w.finish(err)
@@ -113,7 +115,8 @@ func (w *Write) admit(p *Partition, s *Settings, records []byte, now int64) erro
 		return err
 	}
 	w.Append.Batch = res.Batch
-	w.Append.MaxTimestamp, w.Append.MaxTimestampOffset = res.MaxTimestamp, res.OffsetOfMaxTimestamp
+	w.Append.MaxTimestamp = res.MaxTimestamp
+	w.Append.MaxTimestampOffset = res.OffsetOfMaxTimestamp
 	return nil
 }
 
@@ -198,7 +201,8 @@ func (w *Write) Abandon(err error) {
 func (p *Partition) takeWritesLocked() writes {
 	all := p.onHigh
 	all.append(&p.onFlush)
-	p.onHigh, p.onFlush = writes{}, writes{}
+	p.onHigh = writes{}
+	p.onFlush = writes{}
 	held := p.takeHeldLocked()
 	all.append(&held)
 	return all
@@ -224,7 +228,8 @@ func (q *writes) push(w *Write) {
 	for *at != nil && (*at).End <= w.End {
 		at = &(*at).next
 	}
-	w.next, *at = *at, w
+	w.next = *at
+	*at = w
 }
 
 func (q *writes) pop() *Write {
@@ -232,7 +237,8 @@ func (q *writes) pop() *Write {
 	if w == nil {
 		return nil
 	}
-	q.head, w.next = w.next, nil
+	q.head = w.next
+	w.next = nil
 	if q.head == nil {
 		q.tail = nil
 	}
@@ -260,7 +266,8 @@ func (q *writes) append(other *writes) {
 		*q = *other
 		return
 	}
-	q.tail.next, q.tail = other.head, other.tail
+	q.tail.next = other.head
+	q.tail = other.tail
 }
 
 func (q *writes) remove(w *Write) bool {

@@ -112,7 +112,8 @@ func (e *entries) flags(cmd *cobra.Command) {
 
 // bindings returns one ACL for each combination of operation, resource, principal and host.
 func (e *entries) bindings() (out []acl.Binding, err error) {
-	of, permission := e.of.bindings(), acl.Allow
+	of := e.of.bindings()
+	permission := acl.Allow
 	if e.deny {
 		permission = acl.Deny
 	}
@@ -142,7 +143,8 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 			}
 			for _, b.Principal = range e.principals {
 				for _, b.Host = range e.hosts {
-					b.Operation, b.Permission = op, permission
+					b.Operation = op
+					b.Permission = permission
 					out = append(out, b)
 				}
 			}

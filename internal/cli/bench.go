@@ -69,8 +69,10 @@ func newBench(h Host) *cobra.Command {
 // newBenchLoad adds the flags and the run function for a kind of load to cmd.
 func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra.Command {
 	b := &bench{cluster: c, host: h, load: load.Defaults(kind)}
-	l, f := &b.load, cmd.Flags()
-	cmd.Args, cmd.ValidArgsFunction = arguments(0, 1), c.completeTopics(1)
+	l := &b.load
+	f := cmd.Flags()
+	cmd.Args = arguments(0, 1)
+	cmd.ValidArgsFunction = c.completeTopics(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.explain(b.run(cmd.Context(), args)) }
 	f.StringVar(&l.Client, "client", l.Client, "`client`: raw or franz-go")
 	f.IntVarP(&l.Connections, "connections", "c", l.Connections, "`number` of connections or clients")
@@ -86,7 +88,9 @@ func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra
 		return cmd
 	}
 	if kind == load.Latency {
-		l.Batch, l.Rate, l.Record = 1, 1000, 100
+		l.Batch = 1
+		l.Rate = 1000
+		l.Record = 100
 		f.IntVar(&l.Consumers, "consumers", l.Consumers, "`number` of consumers, each of which reads every record")
 	} else {
 		f.IntVar(&l.Transaction, "transaction", 0, "`records` per transaction, with --client franz-go; 0 disables transactions")

@@ -61,7 +61,8 @@ func (c *cluster) flags(cmd *cobra.Command) {
 	flags.StringVar(&c.profile, "profile", os.Getenv(profileEnv), "`name` of a connection profile; see 'ottla profile' (environment: "+profileEnv+")")
 	flags.DurationVar(&c.timeout, "timeout", 15*time.Second, "maximum `time` for a request, including connecting")
 	env := map[string]string{"bootstrap-server": serversEnv, "command-config": configEnv, "profile": profileEnv}
-	c.stderr, c.changed = cmd.ErrOrStderr, flags.Changed
+	c.stderr = cmd.ErrOrStderr
+	c.changed = flags.Changed
 	c.isSet = func(flag string) bool { return flags.Changed(flag) || os.Getenv(env[flag]) != "" }
 	_ = cmd.RegisterFlagCompletionFunc("profile", completeProfiles(-1))
 }
@@ -74,17 +75,21 @@ func (c *cluster) resolve() (*clientConfig, error) {
 		return nil, err
 	}
 	named := c.isSet == nil || c.isSet("bootstrap-server")
-	if servers := cmp.Or(overrides["bootstrap.servers"], overrides["metadata.broker.list"]); servers != "" && (c.changed == nil || !c.changed("bootstrap-server")) {
-		c.servers, named = servers, true
+	servers := cmp.Or(overrides["bootstrap.servers"], overrides["metadata.broker.list"])
+	if servers != "" && (c.changed == nil || !c.changed("bootstrap-server")) {
+		c.servers = servers
+		named = true
 	}
 	if c.isSet != nil && !c.isSet("command-config") && (c.isSet("profile") || !named) {
 		p, err := findProfile(c.profile)
 		if err != nil {
 			return nil, err
 		}
-		c.config, c.configDir = p.Config, p.Dir
+		c.config = p.Config
+		c.configDir = p.Dir
 		if !named && p.Servers != "" {
-			c.servers, named = p.Servers, true
+			c.servers = p.Servers
+			named = true
 		}
 	}
 	file := &clientConfig{}
@@ -93,15 +98,18 @@ func (c *cluster) resolve() (*clientConfig, error) {
 		if err != nil {
 			return nil, err
 		}
-		if file = p; p.servers != "" && !named {
-			c.servers, named = p.servers, true
+		file = p
+		if p.servers != "" && !named {
+			c.servers = p.servers
+			named = true
 		}
 		if !named && c.config != "" && c.isSet("profile") { // --command-config overrides only the profile's properties file
 			found, err := findProfile(c.profile)
 			if err != nil {
 				return nil, err
 			}
-			c.servers, named = cmp.Or(found.Servers, c.servers), found.Servers != ""
+			c.servers = cmp.Or(found.Servers, c.servers)
+			named = found.Servers != ""
 		}
 		if !named && p.lostServers { // falling back to the default address could reach the wrong cluster
 			return nil, fmt.Errorf("%s\nno bootstrap server is specified: set bootstrap.servers in the file, or use --bootstrap-server", strings.Join(p.warnings, "\n"))

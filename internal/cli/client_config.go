@@ -116,7 +116,8 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 			return nil, fmt.Errorf("--command-config: %w", readErr)
 		}
 		props, err = parseClientFile(text, dir, &files)
-		warnings, sources = clientWarnings(path, props), []string{"--command-config " + path}
+		warnings = clientWarnings(path, props)
+		sources = []string{"--command-config " + path}
 	}
 	if err == nil && len(overrides) > 0 {
 		sources = append(sources, "-X")
@@ -134,7 +135,8 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 		}
 		return nil, fmt.Errorf("%s: %w", strings.Join(sources, " with "), err)
 	}
-	p.warnings, p.files = warnings, files
+	p.warnings = warnings
+	p.files = files
 	for key := range props {
 		if p.servers == "" && (key == "bootstrap.servers" || meantKey(key) == "bootstrap.servers") {
 			p.lostServers = true

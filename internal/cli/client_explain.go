@@ -110,7 +110,8 @@ func isProtocolError(err error) bool {
 // probe returns the reason why the client cannot use the listener that failed last, or nil if its
 // protocol is the client's or is unknown. Each failure is probed once.
 func (c *cluster) probe() error {
-	addr, file := c.suspect.Swap(nil), c.resolved.Load()
+	addr := c.suspect.Swap(nil)
+	file := c.resolved.Load()
 	if addr == nil || file == nil {
 		return nil
 	}

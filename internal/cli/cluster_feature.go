@@ -61,7 +61,8 @@ func newFeatureSet(h Host, c *cluster) *cobra.Command {
 				if err := a.UpdateFeatures(ctx, changes, !execute); err != nil {
 					return err
 				}
-				if err = f.Print(h.Out, changes); !execute {
+				err = f.Print(h.Out, changes)
+				if !execute {
 					printDryRun(h)
 				}
 				return err

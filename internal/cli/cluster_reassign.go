@@ -78,7 +78,8 @@ func reassignPlanner(h Host, spec admin.ReassignSpec, file string, args []string
 		if len(args) == 0 {
 			return nil, usageError{errors.New("missing argument: specify a topic or --file")}
 		}
-		if given := slices.DeleteFunc([]string{"to", "replication-factor", "cancel"}, func(name string) bool { return !changed(name) }); len(given) != 1 {
+		given := slices.DeleteFunc([]string{"to", "replication-factor", "cancel"}, func(name string) bool { return !changed(name) })
+		if len(given) != 1 {
 			return nil, usageError{errors.New("specify exactly one of --to, --replication-factor, --cancel")}
 		}
 		spec.Topic = args[0]

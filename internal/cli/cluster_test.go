@@ -31,7 +31,8 @@ func (s *testCluster) start(id int, props ...string) {
 		"listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "min.insync.replicas": "1",
 	}
 	if first := s.nodes[1]; first != nil {
-		all["process.roles"], all["listeners"] = "broker", "PLAINTEXT://127.0.0.1:0"
+		all["process.roles"] = "broker"
+		all["listeners"] = "PLAINTEXT://127.0.0.1:0"
 		all["controller.quorum.voters"] = "1@" + first.Addr("CONTROLLER")
 	}
 	for i := 0; i < len(props); i += 2 {

@@ -109,10 +109,13 @@ func describeConfigs(ctx context.Context, client *kgo.Client, of []entity, names
 		return nil, nil
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.IncludeDocumentation = true, true
+	req.IncludeSynonyms = true
+	req.IncludeDocumentation = true
 	for _, e := range of {
 		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.ConfigNames = e.kind, e.name, names
+		r.ResourceType = e.kind
+		r.ResourceName = e.name
+		r.ConfigNames = names
 		req.Resources = append(req.Resources, r)
 	}
 	resp, err := req.RequestWith(ctx, client)
@@ -223,9 +226,11 @@ func changesOf(set, unset []string) (changes []change, err error) {
 		key, value, ok := strings.Cut(word, "=")
 		op := kmsg.IncrementalAlterConfigOpSet
 		if name, found := strings.CutSuffix(key, "+"); found {
-			key, op = name, kmsg.IncrementalAlterConfigOpAppend
+			key = name
+			op = kmsg.IncrementalAlterConfigOpAppend
 		} else if name, found := strings.CutSuffix(key, "-"); found {
-			key, op = name, kmsg.IncrementalAlterConfigOpSubtract
+			key = name
+			op = kmsg.IncrementalAlterConfigOpSubtract
 		}
 		if !ok || key == "" {
 			return nil, usageError{fmt.Errorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word)}
@@ -244,10 +249,13 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = try
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = e.kind, e.name
+	r.ResourceType = e.kind
+	r.ResourceName = e.name
 	for _, c := range changes {
 		x := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		x.Name, x.Op, x.Value = c.name, c.op, c.value
+		x.Name = c.name
+		x.Op = c.op
+		x.Value = c.value
 		r.Configs = append(r.Configs, x)
 	}
 	req.Resources = append(req.Resources, r)

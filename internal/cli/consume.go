@@ -97,7 +97,8 @@ func newConsume(h Host) *cobra.Command {
 // settle applies the consumer properties of -X to the flags that are not set, and rejects flags
 // that contradict each other.
 func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error {
-	if group := c.take("group.id"); !changed("group") {
+	group := c.take("group.id")
+	if !changed("group") {
 		f.group = group
 	}
 	switch level := c.take("isolation.level"); {

@@ -105,9 +105,12 @@ func checkStall(ctx context.Context, cl *kgo.Client, tp model.TopicPartition, ne
 	}
 	for next < end {
 		req := kmsg.NewPtrFetchRequest()
-		req.MaxBytes, req.SessionEpoch = math.MaxInt32, -1
+		req.MaxBytes = math.MaxInt32
+		req.SessionEpoch = -1
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, next, 1
+		p.Partition = tp.Partition
+		p.FetchOffset = next
+		p.PartitionMaxBytes = 1
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, TopicID: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 		resp, err := req.RequestWith(ctx, cl.Broker(int(meta.Leader)))
 		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {

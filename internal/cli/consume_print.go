@@ -112,7 +112,8 @@ func (p *recordPrinter) warnMissing() {
 func (p *recordPrinter) print(r *kgo.Record) error {
 	item := consumed{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: human.Timestamp(r.Timestamp.UnixMilli())}
 	if err := p.decode(&item, r); err != nil {
-		p.bad, p.whyBad = p.bad+1, err
+		p.bad = p.bad + 1
+		p.whyBad = err
 		_, err = fmt.Fprintf(p.errs, "ottla: partition %d, offset %d: %v\n", r.Partition, r.Offset, err)
 		return err
 	}

@@ -12,7 +12,10 @@ import (
 )
 
 func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
-	const avro, long = "\x00\x00\x00\x00\x07\x02a", "\x00\x00\x00\x00\x00\x00\x00\x07"
+	const (
+		avro = "\x00\x00\x00\x00\x07\x02a"
+		long = "\x00\x00\x00\x00\x00\x00\x00\x07"
+	)
 	for _, c := range []struct {
 		out   io.Writer
 		value string

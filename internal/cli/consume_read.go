@@ -100,7 +100,8 @@ func (r *reader) subscription() []kgo.Opt {
 		if offsets[tp.Topic] == nil {
 			offsets[tp.Topic] = make(map[int32]kgo.Offset)
 		}
-		offsets[tp.Topic][tp.Partition], r.left[tp] = kgo.NewOffset().At(s.begin), s.begin
+		offsets[tp.Topic][tp.Partition] = kgo.NewOffset().At(s.begin)
+		r.left[tp] = s.begin
 	}
 	r.assigned = true
 	return []kgo.Opt{kgo.ConsumePartitions(offsets)}
@@ -128,7 +129,8 @@ func (r *reader) onOffsets(ctx context.Context, offsets map[string]map[int32]kgo
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			tp := model.TopicPartition{Topic: topic, Partition: p}
-			next, s := offset.EpochOffset().Offset, r.spans[tp]
+			next := offset.EpochOffset().Offset
+			s := r.spans[tp]
 			if next < 0 {
 				next = s.begin
 				partitions[p] = kgo.NewOffset().At(next)
@@ -142,7 +144,8 @@ func (r *reader) onOffsets(ctx context.Context, offsets map[string]map[int32]kgo
 // commitStarts commits the position that --from gives the partitions without a committed offset.
 // Otherwise one without new records gets no offset, and the next run skips what arrives until then.
 func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (failed error) {
-	client, starts := r.member.Load(), make(map[string]map[int32]kgo.EpochOffset)
+	client := r.member.Load()
+	starts := make(map[string]map[int32]kgo.EpochOffset)
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			if offset.EpochOffset().Offset >= 0 {
@@ -158,7 +161,8 @@ func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]
 		return nil
 	}
 	client.CommitOffsetsSync(ctx, starts, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			return
 		}
 		for _, t := range resp.Topics {
@@ -239,7 +243,8 @@ func (r *reader) printPartition(records []*kgo.Record, end int64) (last *kgo.Rec
 		if record.Offset >= end {
 			break
 		}
-		if last = record; record.Attrs.IsControl() {
+		last = record
+		if record.Attrs.IsControl() {
 			continue
 		}
 		if err := p.print(record); err != nil {
@@ -264,7 +269,8 @@ func (r *reader) groupError(err error) error {
 		return nil
 	}
 	r.mu.Lock()
-	what, hint := "cannot join", ""
+	what := "cannot join"
+	hint := ""
 	if r.assigned {
 		what = "lost the membership of"
 	}

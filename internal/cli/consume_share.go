@@ -45,7 +45,8 @@ type shareWorker struct {
 
 // addShareFlags adds --share and --exec to the command consume.
 func addShareFlags(cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, registry func(topic string) registryCoding) {
-	w, plain := &shareWorker{h: h}, cmd.RunE
+	w := &shareWorker{h: h}
+	plain := cmd.RunE
 	cmd.Long += shareLong
 	cmd.Example += "\n  ottla consume jobs --share workers --exec ./resize.sh"
 	cmd.Flags().StringVar(&w.group, "share", "", "consume as a worker of this share `group`; --end then stops when the group has no lag")
@@ -72,7 +73,8 @@ func addShareFlags(cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, regi
 		case isSet("until") || isSet("partition"):
 			return usageError{errors.New("--until and --partition cannot be used with --share, because the group chooses the records")}
 		}
-		w.topic, f.registry = args[0], registry(args[0])
+		w.topic = args[0]
+		f.registry = registry(args[0])
 		return c.explain(w.run(cmd.Context(), c, f))
 	}
 }
@@ -219,7 +221,10 @@ func (w *shareWorker) process(ctx context.Context, records []*kgo.Record) error 
 func (w *shareWorker) execute(ctx context.Context, input io.Reader, records []*kgo.Record) error {
 	r := records[0]
 	cmd := exec.CommandContext(ctx, "sh", "-c", w.command) //nolint:gosec // the user's own command; records reach it only through its input
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = input, w.h.Out, w.h.Err, 5*time.Second
+	cmd.Stdin = input
+	cmd.Stdout = w.h.Out
+	cmd.Stderr = w.h.Err
+	cmd.WaitDelay = 5 * time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.Env = append(os.Environ(), "OTTLA_TOPIC="+r.Topic, "OTTLA_PARTITION="+strconv.Itoa(int(r.Partition)),
 		"OTTLA_OFFSET="+strconv.FormatInt(r.Offset, 10), "OTTLA_DELIVERY_COUNT="+strconv.Itoa(int(r.DeliveryCount())))
@@ -239,7 +244,11 @@ func (w *shareWorker) execute(ctx context.Context, input io.Reader, records []*k
 
 // conclude acknowledges a record according to how its command ended.
 func (w *shareWorker) conclude(ctx context.Context, r *kgo.Record, state *os.ProcessState, err error) error {
-	const notExecutable, notFound = 126, 127 // the shell's exit codes
+	// the shell's exit codes
+	const (
+		notExecutable = 126
+		notFound      = 127
+	)
 	where := fmt.Sprintf("partition %d, offset %d", r.Partition, r.Offset)
 	switch code := state.ExitCode(); {
 	case code == 0:

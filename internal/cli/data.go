@@ -55,7 +55,8 @@ func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(to
 	return func(topic string) registryCoding {
 		return func(subject, part string) (found coding, err error) {
 			found.kind = "schema"
-			switch registry := c.endpoint(*url, "OTTLA_REGISTRY_URL"); {
+			registry := c.endpoint(*url, "OTTLA_REGISTRY_URL")
+			switch {
 			case h.Services == nil:
 				err = errCoreBuild("registry")
 			case writing:

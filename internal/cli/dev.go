@@ -216,9 +216,11 @@ func (d *devCluster) file(i int, suffix string) string {
 
 // write writes a node's configuration.
 func (d *devCluster) write(i int) error {
-	protocol, secured := "PLAINTEXT", []string(nil)
+	protocol := "PLAINTEXT"
+	secured := []string(nil)
 	if d.secure {
-		protocol, secured = "SSL", d.tls.mutualTLSProperties(d.members, i)
+		protocol = "SSL"
+		secured = d.tls.mutualTLSProperties(d.members, i)
 	}
 	lines := append(memberFile(d.members, i, protocol), secured...)
 	for _, kv := range d.set {
@@ -263,7 +265,8 @@ func (d *devCluster) runOnce(ctx context.Context, i int) (served bool, err error
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, self, "serve", "--quiet", d.file(i, ".properties"))
 	cmd.Args[0] = os.Args[0] // keep the name that the program was invoked with
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = closeTimeout
 	exitWithParent(cmd)

@@ -39,7 +39,8 @@ func TestDevCluster(t *testing.T) {
 func tryDevCluster(t *testing.T, login string, args ...string) {
 	r := newReader(t)
 	cmd := exec.Command(filepath.Join(r.dir, "ottla"), append([]string{"dev", "cluster", "--port", "0", "--dir", "cluster"}, args...)...)
-	cmd.Dir, cmd.Stderr = r.dir, &r.log
+	cmd.Dir = r.dir
+	cmd.Stderr = &r.log
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

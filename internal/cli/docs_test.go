@@ -56,7 +56,8 @@ func TestFromKafkaPageIsTrue(t *testing.T) {
 	for _, line := range examples(page) {
 		r.run(t, strings.NewReplacer("kafka-1:9092", r.addrs[0], "node-1:9092", r.addrs[0]).Replace(line))
 	}
-	if said := "log directory was written by Apache Kafka; taking it over"; !strings.Contains(r.log.String(), said) || !strings.Contains(page, said) {
+	said := "log directory was written by Apache Kafka; taking it over"
+	if !strings.Contains(r.log.String(), said) || !strings.Contains(page, said) {
 		t.Errorf("%q is not in the node's output, or not on the page:\n%s", said, r.log.String())
 	}
 }
@@ -312,7 +313,8 @@ func (r *reader) run(t *testing.T, line string) string {
 func (r *reader) serve(t *testing.T, line string) {
 	t.Helper()
 	node := r.command("exec " + line)
-	node.Stdout, node.Stderr = &r.log, &r.log
+	node.Stdout = &r.log
+	node.Stderr = &r.log
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}

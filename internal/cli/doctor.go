@@ -79,12 +79,14 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		if p := (admin.Problem{Level: admin.Bad, What: strings.ReplaceAll(err.Error(), "\n", "; ")}); !slices.Contains(found, p) {
+		p := (admin.Problem{Level: admin.Bad, What: strings.ReplaceAll(err.Error(), "\n", "; ")})
+		if !slices.Contains(found, p) {
 			found = append(found, p)
 		}
 	}
 	if worker := c.endpoint(f.connect, "OTTLA_CONNECT_URL"); worker.URL != "" && h.Services != nil {
-		found, checked = h.Services.Diagnose(ctx, worker, found), "connectors, "+checked
+		found = h.Services.Diagnose(ctx, worker, found)
+		checked = "connectors, " + checked
 	}
 	found = append(found, machine.Problems...)
 	sortBy(found, func(a, b admin.Problem) int { return cmp.Compare(a.Level, b.Level) })

@@ -212,7 +212,8 @@ func ConnectionFlags(cmd *cobra.Command) *Connection {
 // already has servers, only the command line overrides them: an environment variable or the default
 // profile must not redirect a service that has its own file.
 func (c *Connection) Apply(props map[string]string, prefix string) error {
-	changed, key := c.cmd.Flags().Changed, prefix+"bootstrap.servers"
+	changed := c.cmd.Flags().Changed
+	key := prefix + "bootstrap.servers"
 	if own := props[key]; own != "" && !changed("profile") {
 		if !changed("bootstrap-server") {
 			c.cluster.servers = own

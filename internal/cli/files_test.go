@@ -46,7 +46,8 @@ func TestClientPropertiesNameTheirCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if w := strings.Join(got.warnings, ""); got.servers != c.servers || !strings.Contains(w, c.warning) || c.warning == "" && w != "" {
+		w := strings.Join(got.warnings, "")
+		if got.servers != c.servers || !strings.Contains(w, c.warning) || c.warning == "" && w != "" {
 			t.Errorf("%q: servers %q, warnings %q", c.file, got.servers, w)
 		}
 	}
@@ -108,7 +109,8 @@ func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
 
 func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
 	for _, in := range []string{"\ufeffsecret é\r\n", "secret \xe9\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00"} {
-		if got, err := secret(t.Context(), Host{In: strings.NewReader(in), Err: io.Discard}); err != nil || got != "secret é" {
+		got, err := secret(t.Context(), Host{In: strings.NewReader(in), Err: io.Discard})
+		if err != nil || got != "secret é" {
 			t.Errorf("%q: %q, %v", in, got, err)
 		}
 	}

@@ -79,18 +79,22 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	case "to-latest":
 		spec.Strategy = admin.ToLatest
 	case "to-offset":
-		spec.Strategy, spec.Offset = admin.ToOffset, f.offset
+		spec.Strategy = admin.ToOffset
+		spec.Offset = f.offset
 	case "shift-by":
-		spec.Strategy, spec.Offset = admin.ShiftBy, f.shift
+		spec.Strategy = admin.ShiftBy
+		spec.Offset = f.shift
 	case "by-duration":
-		spec.Strategy, spec.Time = admin.ToTime, time.Now().Add(-f.back)
+		spec.Strategy = admin.ToTime
+		spec.Time = time.Now().Add(-f.back)
 	case "to-time":
 		spec.Strategy = admin.ToTime
 		if spec.Time, err = admin.ParseTime(f.at); err != nil {
 			return spec, usageError{fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)}
 		}
 	}
-	spec.Group, spec.Share = group, f.share
+	spec.Group = group
+	spec.Share = f.share
 	spec.Partitions, err = parseSelection(f.topics, f.all)
 	return spec, err
 }

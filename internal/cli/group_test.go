@@ -124,7 +124,8 @@ func (c *clients) transaction(ts *testscript.TestScript, neg bool, args []string
 // end implements the script command `end NAME commit|abort`. It waits until all markers are
 // written.
 func (c *clients) end(ts *testscript.TestScript, _ bool, args []string) {
-	ctx, client := context.Background(), c.get(ts, args[0])
+	ctx := context.Background()
+	client := c.get(ts, args[0])
 	ts.Check(client.EndTransaction(ctx, kgo.TransactionEndTry(strings.EqualFold(args[1], "commit"))))
 	poll(ts, args[0]+" does not end", func() bool {
 		txns, err := kadm.NewClient(client).ListTransactions(ctx, nil, []string{"CompleteCommit", "CompleteAbort"})
@@ -167,9 +168,13 @@ func (c *clients) hang(ts *testscript.TestScript, neg bool, args []string) {
 	defer client.Close()
 	req := kmsg.NewPtrProduceRequest()
 	txn := "nobody"
-	req.TransactionID, req.Acks, req.TimeoutMillis = &txn, -1, 10_000
-	topic, partition := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-	topic.Topic, partition.Records = args[0], records
+	req.TransactionID = &txn
+	req.Acks = -1
+	req.TimeoutMillis = 10_000
+	topic := kmsg.NewProduceRequestTopic()
+	partition := kmsg.NewProduceRequestTopicPartition()
+	topic.Topic = args[0]
+	partition.Records = records
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)
 	resp, err := client.Broker(1).Request(context.Background(), req)
@@ -189,11 +194,18 @@ func (c *clients) offset(ts *testscript.TestScript, neg bool, args []string) {
 	at, err := strconv.ParseInt(args[3], 10, 64)
 	ts.Check(err)
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch, req.Generation = args[0], args[1], id, epoch, -1
-	topic, p := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
+	req.TransactionalID = args[0]
+	req.Group = args[1]
+	req.ProducerID = id
+	req.ProducerEpoch = epoch
+	req.Generation = -1
+	topic := kmsg.NewTxnOffsetCommitRequestTopic()
+	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 	details, err := kadm.NewClient(client).ListTopics(context.Background(), args[2])
 	ts.Check(err)
-	topic.Topic, topic.TopicID, p.Offset = args[2], details[args[2]].ID, at
+	topic.Topic = args[2]
+	topic.TopicID = details[args[2]].ID
+	p.Offset = at
 	topic.Partitions = append(topic.Partitions, p)
 	req.Topics = append(req.Topics, topic)
 	resp, err := req.RequestWith(context.Background(), client)

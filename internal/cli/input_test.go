@@ -103,7 +103,8 @@ func TestProduceReadsInputAsItIsSaved(t *testing.T) {
 	} {
 		topic := fmt.Sprint("t", i)
 		s.want("topic create "+topic, 0, "created.*", "")
-		args, read := []string{"produce", topic}, []string{"consume", topic, "-e", "-o", "{key}={value}"}
+		args := []string{"produce", topic}
+		read := []string{"consume", topic, "-e", "-o", "{key}={value}"}
 		if c.flags != "" {
 			args = append(args, strings.Split(c.flags, "|")...)
 		}
@@ -186,7 +187,8 @@ func TestAnInterruptedProduceCountsWhatItWrote(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	_, stderr, _ := s.feed(ctx, &interrupting{20, interrupt}, "produce", "t")
-	written, unknown := 0, 0
+	written := 0
+	unknown := 0
 	for pattern, n := range map[string]*int{`(\d+) records were written`: &written, `(\d+) records? w\w+ not acknowledged`: &unknown} {
 		if m := regexp.MustCompile(pattern).FindStringSubmatch(stderr); m != nil {
 			_, _ = fmt.Sscan(m[1], n)

@@ -55,7 +55,8 @@ func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {
 		Connect: h.connectKafkaTool, Properties: readProperties, LogDirs: describeLogDirs, Detach: h.detach,
 		Ottla: func(ctx context.Context, out io.Writer, args ...string) error {
 			inner := h
-			inner.Out, inner.Args = out, args
+			inner.Out = out
+			inner.Args = args
 			return execute(ctx, inner)
 		},
 	}

@@ -93,13 +93,15 @@ func newLogCheck(h Host) *cobra.Command {
 
 // run checks every path and derives the exit code from the highest severity.
 func (c *logCheck) run(ctx context.Context, paths []string) error {
-	worst, logs := check.Note, 0
+	worst := check.Note
+	logs := 0
 	for _, path := range paths {
 		r, err := c.checkLogDir(ctx, path)
 		if err != nil {
 			return err
 		}
-		worst, logs = max(worst, r.Severity()), logs+len(r.Logs)
+		worst = max(worst, r.Severity())
+		logs = logs + len(r.Logs)
 	}
 	if c.output == "text" && worst == check.Note {
 		fmt.Fprintf(c.out, c.words.Pick("%s: no problems found\n", "%s: sound\n"), human.Count(logs, "log", "logs"))
@@ -163,9 +165,11 @@ func (c *logCheck) scan(ctx context.Context, k *check.Checker, path string) (*ch
 		return r, nil
 	}
 	err = quorum.Check(vfs.NewOverlay(vfs.OS()), path, quorum.Voter{ID: r.Meta.NodeID, DirectoryID: r.Meta.DirectoryID})
-	means, repair := "the controller will not start", "none: restore a backup, or see ottla storage recover"
+	means := "the controller will not start"
+	repair := "none: restore a backup, or see ottla storage recover"
 	if errors.Is(err, quorum.ErrRepairable) {
-		means, repair = "the next start quarantines and rebuilds it", "none: start the node"
+		means = "the next start quarantines and rebuilds it"
+		repair = "none: start the node"
 	}
 	if err != nil {
 		r.Findings = append(r.Findings, check.Finding{
@@ -302,7 +306,8 @@ func (c *logCheck) log(l *check.Log) error {
 // lost returns the number of records and bytes that a repair discards.
 func lost(r *check.Repair) (records, bytes int64) {
 	for _, x := range r.Changes {
-		records, bytes = records+x.Records, bytes+x.Bytes
+		records = records + x.Records
+		bytes = bytes + x.Bytes
 	}
 	return records, bytes
 }

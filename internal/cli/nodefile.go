@@ -21,7 +21,8 @@ func memberFile(members []member, i int, protocol string) []string {
 	for j, m := range members {
 		voters = append(voters, fmt.Sprintf("%d@%s", j+1, m.controller))
 	}
-	m, copies := members[i], min(len(members), 3)
+	m := members[i]
+	copies := min(len(members), 3)
 	return []string{
 		"process.roles=broker,controller",
 		fmt.Sprintf("node.id=%d", i+1),

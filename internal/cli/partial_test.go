@@ -76,7 +76,8 @@ func (p *proxy) serve(client net.Conn, addr string) {
 		if resp.IsFlexible() {
 			header++
 		}
-		if change := p.change.Load(); change != nil && resp.Key() != kmsg.ApiVersions.Int16() && resp.ReadFrom(response[header:]) == nil {
+		change := p.change.Load()
+		if change != nil && resp.Key() != kmsg.ApiVersions.Int16() && resp.ReadFrom(response[header:]) == nil {
 			(*change)(resp)
 			response = resp.AppendTo(response[:header:header])
 		}
@@ -122,7 +123,8 @@ func TestTheErrorOfOneItemIsNotSuccess(t *testing.T) {
 
 	changing(p, func(r *kmsg.OffsetFetchResponse) { r.Groups[0].Topics[0].Partitions[0].ErrorCode = failed })
 	want("group describe g", 1, "", ".*cannot fetch the committed offset of t-0.*")
-	if found, _, _ := s.run("doctor --for 0s " + t.TempDir() + " -b " + p.addr); !strings.Contains(found, "1 group could not be checked (first: g)") {
+	found, _, _ := s.run("doctor --for 0s " + t.TempDir() + " -b " + p.addr)
+	if !strings.Contains(found, "1 group could not be checked (first: g)") {
 		t.Errorf("doctor: %s", found)
 	}
 
@@ -185,7 +187,8 @@ func TestUserDeleteRemovesBothMechanisms(t *testing.T) {
 	t.Parallel()
 	s := oneNode(t)
 	for _, m := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
-		if _, stderr, code := s.feed(t.Context(), strings.NewReader("secret\n"), "user", "create", "anna", "-m", m); code != 0 {
+		_, stderr, code := s.feed(t.Context(), strings.NewReader("secret\n"), "user", "create", "anna", "-m", m)
+		if code != 0 {
 			t.Fatal(stderr)
 		}
 	}

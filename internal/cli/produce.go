@@ -84,7 +84,8 @@ func newProduce(h Host) *cobra.Command {
 			if acks := c.take("acks", "request.required.acks"); acks != "" && !cmd.Flags().Changed("acks") {
 				f.acks = acks
 			}
-			if codec := c.take("compression.type", "compression.codec"); codec != "" && !cmd.Flags().Changed("compression") {
+			codec := c.take("compression.type", "compression.codec")
+			if codec != "" && !cmd.Flags().Changed("compression") {
 				f.compression = codec
 			}
 			f.nulls = cmd.Flags().Changed("null")

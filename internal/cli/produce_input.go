@@ -60,7 +60,8 @@ func newInput(h Host, f inputFlags) (func() (*kgo.Record, error), error) {
 	if err != nil {
 		return nil, err
 	}
-	key, value := parseTemplate(f.key, f.input), parseTemplate(f.value, f.input)
+	key := parseTemplate(f.key, f.input)
+	value := parseTemplate(f.value, f.input)
 	next, err := f.open(h, valueAs, keyAs.isText() || valueAs.isText() || key.isJSON() || value.isJSON())
 	if err != nil {
 		return nil, usageError{err}
@@ -182,7 +183,9 @@ func (f *inputFlags) open(h Host, valueAs coding, text bool) (input, error) {
 		if err != nil {
 			return nil, err
 		}
-		if table.Options, table.Separator = o, separator; f.value == "" {
+		table.Options = o
+		table.Separator = separator
+		if f.value == "" {
 			table.Schema = valueAs.fields
 		}
 		in, err := textfile.NewTable(h.In, table)
@@ -204,9 +207,11 @@ func (c *csvFlags) options() (o textfile.TableOptions, err error) {
 		return o, fmt.Errorf("invalid --header-line %d: line numbers start at 1", c.headerLine)
 	}
 	for _, word := range c.types {
-		column, name := textfile.AllColumns, word
+		column := textfile.AllColumns
+		name := word
 		if i := strings.LastIndexByte(word, '='); i >= 0 {
-			column, name = word[:i], word[i+1:]
+			column = word[:i]
+			name = word[i+1:]
 		}
 		if o.Types[column], err = textfile.ParseType(name); err != nil {
 			return o, fmt.Errorf("--column-type: %w", err)
@@ -222,7 +227,8 @@ func lines(in *textfile.Lines, separator string) input {
 			if err != nil {
 				return nil, nil, err
 			}
-			r, ok := &kgo.Record{Value: text}, true
+			r := &kgo.Record{Value: text}
+			ok := true
 			if separator != "" {
 				r.Key, r.Value, ok = bytes.Cut(text, []byte(separator))
 			}

@@ -102,7 +102,8 @@ func recordHeaders(raw json.RawMessage) (headers []kgo.RecordHeader, err error) 
 			err = dec.Decode(&h)
 		} else if token, _ := dec.Token(); token != nil {
 			if key, ok := token.(string); ok {
-				h.Key, err = &key, dec.Decode(&h.Value)
+				h.Key = &key
+				err = dec.Decode(&h.Value)
 			}
 		}
 		if err != nil || h.Key == nil {

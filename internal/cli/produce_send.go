@@ -22,7 +22,8 @@ import (
 const (
 	// Bounds on the producer's batch size limit, in bytes. The lower bound is the minimum that
 	// franz-go accepts; the upper bound fits the default max.message.bytes of every Kafka version.
-	minBatchBytes, maxBatchBytes = 512, 1000012
+	minBatchBytes = 512
+	maxBatchBytes = 1000012
 	// maxBuffered limits the total size, in bytes, of the records that are waiting for
 	// acknowledgement.
 	maxBuffered = 64 << 20
@@ -82,13 +83,17 @@ func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, 
 	}
 	if p.batchBytes < maxBatchBytes { // ordinary records may need the second client
 		opts = acked
-	} else if p.noAcks = noAcks; noAcks {
-		p.batchBytes = min(max(p.topicLimit, maxBatchBytes), maxBuffered)
+	} else {
+		p.noAcks = noAcks
+		if noAcks {
+			p.batchBytes = min(max(p.topicLimit, maxBatchBytes), maxBuffered)
+		}
 	}
 	p.newLarge = func() (*kgo.Client, error) {
 		return c.client(slices.Concat(acked, []kgo.Opt{kgo.ProducerBatchMaxBytes(maxRequestBytes), kgo.BrokerMaxWriteBytes(maxRequestBytes)})...)
 	}
-	if p.client, err = c.client(slices.Concat(opts, []kgo.Opt{kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.MaxBufferedBytes(maxBuffered)})...); err != nil {
+	p.client, err = c.client(slices.Concat(opts, []kgo.Opt{kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.MaxBufferedBytes(maxBuffered)})...)
+	if err != nil {
 		return nil, err
 	}
 	p.waiting, p.stop = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -106,9 +111,11 @@ func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (lim
 	if err != nil || len(meta.Brokers) == 0 {
 		return 0, missing
 	}
-	of, name := entity{kmsg.ConfigResourceTypeTopic, topic}, "max.message.bytes"
+	of := entity{kmsg.ConfigResourceTypeTopic, topic}
+	name := "max.message.bytes"
 	if missing = errors.Is(meta.Topics[topic].Err, kerr.UnknownTopicOrPartition); missing {
-		of, name = entity{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(meta.Brokers[0].NodeID))}, "message.max.bytes"
+		of = entity{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(meta.Brokers[0].NodeID))}
+		name = "message.max.bytes"
 	}
 	configs, err := describeConfigs(ctx, client, []entity{of}, []string{name})
 	if err != nil || len(configs[0]) != 1 {
@@ -144,13 +151,15 @@ func (p *producer) watch(ctx context.Context, timeout time.Duration) {
 		case <-p.waiting.Done():
 			return
 		case <-interrupt:
-			interrupt, grace = nil, time.After(interruptGrace)
+			interrupt = nil
+			grace = time.After(interruptGrace)
 		case <-grace:
 			p.stop(errInterrupted)
 			return
 		case <-time.After(left):
 		}
-		if left = timeout; p.pending() > 0 {
+		left = timeout
+		if p.pending() > 0 {
 			left -= time.Since(time.Unix(0, p.progress.Load()))
 		}
 	}
@@ -172,7 +181,8 @@ func batchSize(r *kgo.Record) int {
 func (p *producer) send(r *kgo.Record) {
 	client := p.client
 	if batchSize(r) > p.batchBytes {
-		if p.flush(); p.failure() != nil {
+		p.flush()
+		if p.failure() != nil {
 			return
 		}
 		if p.unacked {
@@ -230,7 +240,8 @@ func (p *producer) failure() error {
 
 // report adds the numbers of written and unacknowledged records to err.
 func (p *producer) report(err error) error {
-	unknown, written := p.pending(), p.written.Load()
+	unknown := p.pending()
+	written := p.written.Load()
 	if written > 0 || errors.Is(err, errInterrupted) {
 		err = fmt.Errorf("%w\n%s written", err, human.Count(written, "record was", "records were"))
 	}

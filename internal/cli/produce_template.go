@@ -132,25 +132,30 @@ func parseTemplate(s, input string) *template {
 		return output.IsPlainName(name) || input != "lines" && name != "" && name == strings.TrimSpace(name) && !strings.ContainsAny(name, "{\"\\")
 	}
 	t := new(template)
-	probe, inString := "", false
+	probe := ""
+	inString := false
 	l := output.ParseLayout(s, isName)
 	l[len(l)-1].Text = strings.TrimSuffix(l[len(l)-1].Text, "\n")
 	for i, p := range l {
 		if p.Path == nil {
-			t.tail, probe = p.Text, probe+p.Text
-			if unescaped := strings.NewReplacer(`\\`, "", `\"`, "").Replace(p.Text); strings.Count(unescaped, `"`)%2 == 1 {
+			t.tail = p.Text
+			probe = probe + p.Text
+			unescaped := strings.NewReplacer(`\\`, "", `\"`, "").Replace(p.Text)
+			if strings.Count(unescaped, `"`)%2 == 1 {
 				inString = !inString
 			}
 			continue
 		}
-		before, after := strings.TrimSpace(t.tail), ""
+		before := strings.TrimSpace(t.tail)
+		after := ""
 		if i+1 < len(l) {
 			after = strings.TrimSpace(l[i+1].Text)
 		}
 		member := !inString && before != "" && strings.LastIndexAny(before, ":[,") == len(before)-1 && strings.IndexAny(after, ",]}") == 0
 		list := member && strings.HasSuffix(before, "[") && after[0] == ']'
 		t.slots = append(t.slots, slot{t.tail, strings.Join(p.Path, "."), inString, member, list})
-		t.tail, probe = "", probe+"1"
+		t.tail = ""
+		probe = probe + "1"
 	}
 	probe = strings.TrimSpace(probe)
 	t.json = strings.Contains(probe, `"`) && json.Valid([]byte(probe))

@@ -28,7 +28,8 @@ func TestRebalanceReportsReplicasThatItCannotReplace(t *testing.T) {
 	s.until("broker list -o {broker}", "^1\n$")
 	s.finds("cluster rebalance", 0, "^$", "^ottla: warning: .*"+reasons)
 	s.finds("cluster rebalance --execute", 3, "^$", reasons)
-	if out, _, _ := s.run("cluster health"); !strings.Contains(out, "add a broker") || strings.Contains(out, "rebalance --execute") {
+	out, _, _ := s.run("cluster health")
+	if !strings.Contains(out, "add a broker") || strings.Contains(out, "rebalance --execute") {
 		t.Errorf("cluster health:\n%s", out)
 	}
 	s.finds("cluster reassign both --replication-factor 1 --execute", 0, "^both\t0\t\\S+\t1\n$", "")

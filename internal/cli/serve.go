@@ -91,7 +91,9 @@ func newServe(h Host) *cobra.Command {
 }
 
 func serve(ctx context.Context, h Host, self Node, quiet bool) error {
-	began, s, log := time.Now(), self.Settings, self.Log
+	began := time.Now()
+	s := self.Settings
+	log := self.Log
 	n, err := node.Open(ctx, node.Config{Settings: s, Log: log, Progress: recoveryProgress(h.Err, began)})
 	if err != nil && ctx.Err() != nil {
 		log.Info("stopped before startup completed", "cause", err)
@@ -103,7 +105,9 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	var services Embedded
 	var failed error
 	if h.Services != nil {
-		self.Addr, self.Running, self.Metrics = n.Addr, n, n.Metrics()
+		self.Addr = n.Addr
+		self.Running = n
+		self.Metrics = n.Metrics()
 		services, failed = h.Services.Embed(ctx, self)
 	}
 	if failed == nil {
@@ -170,7 +174,8 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, took 
 		services.PrintWarnings(w)
 	}
 	fmt.Fprintf(w, "\nready after %d ms. Try, in another terminal:\n\n", took.Milliseconds())
-	to, login := "", ""
+	to := ""
+	login := ""
 	if ls := s.BrokerListeners(); len(ls) > 0 {
 		if addr := reachable(n.Addr(ls[0].Name)); addr != defaultServer {
 			to = " -b " + addr

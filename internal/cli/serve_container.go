@@ -168,7 +168,10 @@ func ownerOf(path string) (uid, gid int) {
 // neededFiles returns the paths that a node opens after loading its configuration, with the modes
 // of access(2).
 func neededFiles(s *config.Config) map[string]uint32 {
-	const read, write = 4, 2
+	const (
+		read  = 4
+		write = 2
+	)
 	files := make(map[string]uint32)
 	for _, dir := range logDirPaths(s) {
 		parent, _ := existing(dir)

@@ -66,7 +66,8 @@ func TestTheDataOwnerNeedsEveryFileOfTheLogs(t *testing.T) {
 	props := config.Default()
 	dir := t.TempDir()
 	props["log.dirs"] = dir
-	segment, clutter := filepath.Join(dir, "t-0", "00000000000000000000.log"), filepath.Join(dir, "lost+found", "a")
+	segment := filepath.Join(dir, "t-0", "00000000000000000000.log")
+	clutter := filepath.Join(dir, "lost+found", "a")
 	for _, name := range []string{segment, clutter} {
 		if err := errors.Join(os.Mkdir(filepath.Dir(name), 0o700), os.WriteFile(name, nil, 0o600)); err != nil {
 			t.Fatal(err)
@@ -86,7 +87,8 @@ func TestBitnamiReadsJavaOptionsFromAFile(t *testing.T) {
 	t.Setenv("KAFKA_CFG_NUM_PARTITIONS", "2")
 	t.Setenv("KAFKA_OPTS", "-Dsource=variable")
 	t.Setenv("KAFKA_OPTS_FILE", file)
-	src, log := &settingsSource{env: true}, slog.New(slog.DiscardHandler)
+	src := &settingsSource{env: true}
+	log := slog.New(slog.DiscardHandler)
 	if _, err := src.load(log); err == nil || !strings.Contains(err.Error(), "KAFKA_OPTS_FILE") {
 		t.Errorf("a missing file: %v", err)
 	}

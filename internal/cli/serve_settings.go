@@ -57,7 +57,8 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 			log.Warn("the quotes around a property's value are part of the value", "property", key)
 		}
 	}
-	if props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.read}); err != nil {
+	props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.read})
+	if err != nil {
 		return nil, err
 	}
 	load := config.LoadOffline
@@ -78,7 +79,8 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 func (src *settingsSource) javaOptions(name string) (string, bool) {
 	value, ok := os.LookupEnv(name)
 	if options := src.environment.JavaOptions; name == "KAFKA_OPTS" && options != nil {
-		value, ok = *options, true
+		value = *options
+		ok = true
 	}
 	if file := src.environment.JAASFile; name == "KAFKA_OPTS" && file != "" {
 		return value + " -D" + config.JAASFileProperty + "=" + file, true

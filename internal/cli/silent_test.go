@@ -29,7 +29,9 @@ func TestErrorNamesUnresponsiveNode(t *testing.T) {
 			var errOutput bytes.Buffer
 			args := append(strings.Fields(command), "-b", addr, "--timeout", "1s")
 			code := cli.RunContext(t.Context(), cli.Host{Args: args, In: strings.NewReader(""), Out: io.Discard, Err: &errOutput})
-			got, waited, again := errOutput.String(), "ottla: no response from "+addr+" within 1s", "ottla: cannot reach "+addr+": i/o timeout"
+			got := errOutput.String()
+			waited := "ottla: no response from " + addr + " within 1s"
+			again := "ottla: cannot reach " + addr + ": i/o timeout"
 			if code == 0 || !strings.HasPrefix(got, waited) && !strings.HasPrefix(got, again) {
 				t.Errorf("%s ends with %d and says %q, want an error and %q or %q", command, code, got, waited, again)
 			}

@@ -80,7 +80,8 @@ func parseInitial(text, listener string) (v quorum.Voter, err error) {
 	if !ok || at < 0 {
 		return v, errors.New("expected id@host:port:directory")
 	}
-	addr, dir := rest[:at], rest[at+1:]
+	addr := rest[:at]
+	dir := rest[at+1:]
 	colon := strings.LastIndexByte(addr, ':')
 	if colon <= 0 {
 		return v, errors.New("expected id@host:port:directory")

@@ -50,7 +50,8 @@ func parseScram(text string) (*record.UserScramCredentialRecord, error) {
 	iterations := sasl.MinIterations
 	if n, ok := given["iterations"]; ok {
 		var err error
-		if iterations, err = strconv.Atoi(n); err != nil || iterations < sasl.MinIterations || iterations > sasl.MaxIterations {
+		iterations, err = strconv.Atoi(n)
+		if err != nil || iterations < sasl.MinIterations || iterations > sasl.MaxIterations {
 			return nil, fmt.Errorf("iterations must be between %d and %d", sasl.MinIterations, sasl.MaxIterations)
 		}
 	}

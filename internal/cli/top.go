@@ -110,7 +110,8 @@ func (t *top) run(ctx context.Context, h Host) error {
 			fmt.Fprintf(s, "%s: %s\n\n", human.Time(time.Now().UnixMilli()), strings.ReplaceAll(err.Error(), "\n", "; "))
 			continue
 		}
-		view, before = now.since(before), now
+		view = now.since(before)
+		before = now
 	}
 }
 
@@ -236,16 +237,20 @@ type topGroup struct {
 func (l *topSample) since(before *topSample) topView {
 	g := growth{now: l, was: before, over: l.at.Sub(before.at), sizes: l.sizes(), old: before.sizes()}
 	v := topView{Brokers: []topBroker{}, Topics: []topTopic{}, Groups: []topGroup{}}
-	sum, records, bytes := topCluster{Time: human.Timestamp(l.at.UnixMilli())}, int64(0), int64(0)
+	sum := topCluster{Time: human.Timestamp(l.at.UnixMilli())}
+	records := int64(0)
+	bytes := int64(0)
 	for _, t := range l.meta.Topics.Sorted() {
 		topic, written, grown := g.topic(t)
 		v.Topics = append(v.Topics, topic)
 		sum.Partitions += topic.Partitions
 		sum.Behind += topic.Behind
 		sum.Size += topic.Size
-		records, bytes = records+written, bytes+grown
+		records = records + written
+		bytes = bytes + grown
 	}
-	sum.Records, sum.Bytes = per[output.Rate](records, g.over), per[output.ByteRate](bytes, g.over)
+	sum.Records = per[output.Rate](records, g.over)
+	sum.Bytes = per[output.ByteRate](bytes, g.over)
 	v.Cluster = []topCluster{sum}
 	for _, b := range l.meta.Brokers {
 		v.Brokers = append(v.Brokers, g.broker(b))
@@ -290,7 +295,8 @@ func (g *growth) bytes(r replica) int64 {
 
 // records returns how far the end offset of a partition has advanced.
 func (g *growth) records(topic string, partition int32) int64 {
-	now, was := admin.LookupOffset(g.now.ends, topic, partition), admin.LookupOffset(g.was.ends, topic, partition)
+	now := admin.LookupOffset(g.now.ends, topic, partition)
+	was := admin.LookupOffset(g.was.ends, topic, partition)
 	if now == nil || was == nil {
 		return 0
 	}
@@ -306,13 +312,15 @@ func (g *growth) topic(t kadm.TopicDetail) (_ topTopic, records, bytes int64) {
 		topic.Size += output.Bytes(g.sizes[led])
 		topic.Behind += len(p.Replicas) - len(p.ISR)
 	}
-	topic.Records, topic.Bytes = per[output.Rate](records, g.over), per[output.ByteRate](bytes, g.over)
+	topic.Records = per[output.Rate](records, g.over)
+	topic.Bytes = per[output.ByteRate](bytes, g.over)
 	return topic, records, bytes
 }
 
 func (g *growth) broker(b kadm.BrokerDetail) topBroker {
 	broker := topBroker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Free: g.now.free(b.NodeID)}
-	records, bytes := int64(0), int64(0)
+	records := int64(0)
+	bytes := int64(0)
 	for _, t := range g.now.meta.Topics {
 		for _, p := range t.Partitions {
 			if p.Leader == b.NodeID {
@@ -330,7 +338,8 @@ func (g *growth) broker(b kadm.BrokerDetail) topBroker {
 			bytes += g.bytes(r)
 		}
 	}
-	broker.Records, broker.Bytes = per[output.Rate](records, g.over), per[output.ByteRate](bytes, g.over)
+	broker.Records = per[output.Rate](records, g.over)
+	broker.Bytes = per[output.ByteRate](bytes, g.over)
 	return broker
 }
 
@@ -391,8 +400,10 @@ func (l *topSample) lag(group string) (sum int64, slowest string) {
 			continue
 		}
 		lag := max(0, *end-o.At)
-		if sum += lag; lag > most {
-			most, slowest = lag, o.Topic+"-"+strconv.Itoa(int(o.Partition))
+		sum += lag
+		if lag > most {
+			most = lag
+			slowest = o.Topic + "-" + strconv.Itoa(int(o.Partition))
 		}
 	}
 	return sum, slowest

@@ -55,8 +55,10 @@ func scrapeMetrics(ctx context.Context, page string) (n nodeMetrics, err error) 
 	if u, err := url.Parse(page); err == nil {
 		n.node = u.Host
 	}
-	n.connections, n.requests = sum(all["ottla_connections"]), sum(all["ottla_requests_total"])
-	n.cpu, n.memory = sum(all["process_cpu_seconds_total"]), sum(all["process_resident_memory_bytes"])
+	n.connections = sum(all["ottla_connections"])
+	n.requests = sum(all["ottla_requests_total"])
+	n.cpu = sum(all["process_cpu_seconds_total"])
+	n.memory = sum(all["process_resident_memory_bytes"])
 	return n, nil
 }
 

@@ -30,7 +30,8 @@ func seen(at time.Time, end, size, committed int64, isr ...int32) *topSample {
 func TestTopShowsChangesSinceLastSample(t *testing.T) {
 	now := time.UnixMilli(1_000_000)
 	first := seen(now, 100, 5000, 90, 1, 2)
-	form, out := new(form), new(bytes.Buffer)
+	form := new(form)
+	out := new(bytes.Buffer)
 	for _, c := range []struct {
 		name string
 		view topView

@@ -131,9 +131,11 @@ func durabilityOf(configs []configItem, factor int) string {
 		return otherwise
 	}
 	copies := min(number("min.insync.replicas", 1), factor)
-	where, later := "on the disk of", ""
+	where := "on the disk of"
+	later := ""
 	if flush := number("flush.messages", 0); flush != 1 {
-		where, later = "in the memory of", ", on disk when the system writes it"
+		where = "in the memory of"
+		later = ", on disk when the system writes it"
 	}
 	if copies == factor {
 		return fmt.Sprintf("%s %s%s", where, human.Count(copies, "broker", "brokers"), later)

@@ -72,7 +72,8 @@ func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPart
 
 // printLoss prints which records are lost if the plan is accepted.
 func printLoss(h Host, plan *admin.Loss) {
-	best, tp := plan.Best, plan.Best.TopicPartition
+	best := plan.Best
+	tp := plan.Best.TopicPartition
 	fmt.Fprintf(h.Out, "%s: the replica on broker %d is used; its end offset is %d\n", tp, best.Broker, best.Reached())
 	if len(best.Lost) > 0 {
 		fmt.Fprintf(h.Out, "%s: offsets %s are lost and will be skipped\n", tp, best.LostOffsets())

@@ -19,7 +19,8 @@ type capturedOutput interface {
 
 func TestOnlyTextOnATerminalHasTheStandardWording(t *testing.T) {
 	dir := t.TempDir()
-	logDir, index := filepath.Join(dir, "data"), filepath.Join(dir, "00000000000000000000.index")
+	logDir := filepath.Join(dir, "data")
+	index := filepath.Join(dir, "00000000000000000000.index")
 	meta := "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n"
 	if err := os.Mkdir(logDir, 0o755); err != nil {
 		t.Fatal(err)

@@ -113,7 +113,8 @@ func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	if m == nil {
 		return nil, errors.New("sasl.jaas.config is missing: it must contain the username and password")
 	}
-	user, password := m.Options["username"], m.Options["password"]
+	user := m.Options["username"]
+	password := m.Options["password"]
 	if user == "" || password == "" {
 		return nil, errors.New("sasl.jaas.config: the options username and password are required")
 	}

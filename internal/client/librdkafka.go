@@ -49,7 +49,8 @@ func TranslateLibrdkafka(props map[string]string, read func(path string) ([]byte
 			}
 			value = string(text)
 		}
-		if set(p.to, value); p.store != "" {
+		set(p.to, value)
+		if p.store != "" {
 			set(p.store+".type", "PEM")
 		}
 	}

@@ -23,7 +23,8 @@ func TestTheTokenEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 	issuer.StartTLS()
 	defer issuer.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600); err != nil {
+	err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for option, trusted := range map[string]bool{"": false, fmt.Sprintf("ssl.truststore.location=%q", ca): true} {

@@ -98,8 +98,12 @@ func speakKafka(conn net.Conn, l *Listener) {
 
 // roundTrip sends a request of a version without tagged fields, and reads its response.
 func roundTrip(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
-	const correlation, maxResponse = 1, 1 << 16
-	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation)); err != nil {
+	const (
+		correlation = 1
+		maxResponse = 1 << 16
+	)
+	_, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation))
+	if err != nil {
 		return err
 	}
 	var header [8]byte

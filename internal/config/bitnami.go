@@ -90,7 +90,8 @@ func (r *envReader) bitnamiMounted() bool {
 		return false
 	}
 	r.bitnamiOptions()
-	r.Bitnami, r.JAASFile = true, r.bitnamiFile("kafka_jaas.conf")
+	r.Bitnami = true
+	r.JAASFile = r.bitnamiFile("kafka_jaas.conf")
 	for key, val := range r.Properties { // the image copies mounted files into its own directory
 		if rest, ok := strings.CutPrefix(val, bitnamiConfigDir+"/"); ok {
 			r.Properties[key] = cmp.Or(r.bitnamiFile(rest), val)
@@ -124,7 +125,8 @@ func (r *envReader) bitnami() {
 			listeners = append(listeners, l.Name)
 		}
 	}
-	tls, sasl := false, false
+	tls := false
+	sasl := false
 	for _, name := range listeners {
 		protocol := cmp.Or(protocols[name], name)
 		if UsesTLS(protocol) {
@@ -214,7 +216,8 @@ func (r *envReader) bitnamiProperties(overFile bool) {
 
 // bitnamiTLS configures the keystore and truststore that are mounted in the directory certs.
 func (r *envReader) bitnamiTLS() {
-	kind, password := cmp.Or(r.vars["KAFKA_TLS_TYPE"], "JKS"), r.vars["KAFKA_CERTIFICATE_PASSWORD"]
+	kind := cmp.Or(r.vars["KAFKA_TLS_TYPE"], "JKS")
+	password := r.vars["KAFKA_CERTIFICATE_PASSWORD"]
 	find := func(name string) string {
 		path := r.bitnamiFile("certs/" + name)
 		if path == "" && r.Properties["ssl.keystore.location"] == "" {

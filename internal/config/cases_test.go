@@ -32,7 +32,8 @@ func runCase(t *testing.T, body string) {
 		"listeners":                "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
 		"controller.quorum.voters": "1@localhost:9093",
 	}
-	kafka, want := "", ""
+	kafka := ""
+	want := ""
 	for line := range strings.Lines(body) {
 		line = strings.TrimSuffix(line, "\n")
 		if v, ok := strings.CutPrefix(line, "kafka: "); ok {

@@ -17,7 +17,8 @@ func (l *loader) network() {
 	c := l.c
 	c.nodeID = model.NodeID(c.Int(NodeID))
 	roles := c.List(ProcessRoles)
-	c.isBroker, c.isController = slices.Contains(roles, "broker"), slices.Contains(roles, "controller")
+	c.isBroker = slices.Contains(roles, "broker")
+	c.isController = slices.Contains(roles, "controller")
 	c.voters, _ = parseVoters(c.List(ControllerQuorumVoters)) // already validated when the property was parsed
 
 	protocols := l.protocolMap()
@@ -53,7 +54,8 @@ func (l *loader) protocolMap() map[string]string {
 	text := l.c.String(ListenerSecurityProtocolMap)
 	for _, e := range splitList(strings.TrimRight(text, ", ")) { // Kafka accepts trailing commas
 		name, protocol, ok := strings.Cut(e, ":")
-		name, protocol = strings.ToUpper(strings.TrimSpace(name)), strings.ToUpper(strings.TrimSpace(protocol))
+		name = strings.ToUpper(strings.TrimSpace(name))
+		protocol = strings.ToUpper(strings.TrimSpace(protocol))
 		switch {
 		case !ok || name == "":
 			l.fail(key, text, "invalid entry %q: expected LISTENER:PROTOCOL", e)
@@ -271,7 +273,8 @@ func (l *loader) atLeast(key string, least int64) {
 // order checks that the value of one property (small) does not exceed that of another (large). The
 // check applies only if at least one of them was set, statically or dynamically.
 func (l *loader) order(small, large string) {
-	a, b := l.c.get(small), l.c.get(large)
+	a := l.c.get(small)
+	b := l.c.get(large)
 	if a.num > b.num && (l.c.given(small) || l.c.given(large)) {
 		l.fail(small, a.text, "must not exceed %s=%s", large, b.text)
 	}
@@ -335,7 +338,8 @@ func (l *loader) groups() {
 			l.order(p+"min."+what, p+what)
 			l.order(p+what, p+"max."+what)
 		}
-		heartbeat, session := l.c.get("group."+kind+".heartbeat.interval.ms"), l.c.get("group."+kind+".session.timeout.ms")
+		heartbeat := l.c.get("group." + kind + ".heartbeat.interval.ms")
+		session := l.c.get("group." + kind + ".session.timeout.ms")
 		if heartbeat.num >= session.num {
 			l.fail("group."+kind+".heartbeat.interval.ms", heartbeat.text, "must be less than group.%s.session.timeout.ms=%s", kind, session.text)
 		}

@@ -57,7 +57,8 @@ func ClientEntries(set map[string]string) []Entry {
 		e := Entry{Name: p.Name, Type: p.Type, Doc: p.Doc, Value: p.Default, Source: SourceDefault}
 		given, ok := set[p.Name]
 		if v, err := parseValue(p.Type, given); ok && err == nil {
-			e.Value, e.Source = v.canonical(p.Type), SourceClient
+			e.Value = v.canonical(p.Type)
+			e.Source = SourceClient
 			e.Synonyms = []Synonym{{Name: p.Name, Value: e.Value, Source: SourceClient}}
 		}
 		e.Given = e.Value

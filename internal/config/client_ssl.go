@@ -14,7 +14,8 @@ func ClientSSL(options map[string]string) (*Config, error) {
 		c.values[p.Name] = p.initial
 		if text, ok := options[p.Name]; ok && strings.HasPrefix(p.Name, "ssl.") {
 			v, err := p.parse(text)
-			c.values[p.Name], errs = v, append(errs, err)
+			c.values[p.Name] = v
+			errs = append(errs, err)
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -99,7 +99,8 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 	if len(l.errs) > 0 {
 		return nil, l.warnings, errors.Join(l.errs...)
 	}
-	l.c.topic, l.c.group = l.c.baseTopic(), l.c.baseGroup()
+	l.c.topic = l.c.baseTopic()
+	l.c.group = l.c.baseGroup()
 	return l.c, l.warnings, nil
 }
 
@@ -342,7 +343,8 @@ func (c *Config) Dynamic(cluster, broker map[string]string) (*Config, error) {
 // separately, by key, for the cluster-wide and the per-broker values.
 func (c *Config) dynamic(cluster, broker map[string]string) (_ *Config, unresolved [2]map[string]error, _ error) {
 	next := *c
-	next.rawCluster, next.rawBroker = maps.Clone(cluster), maps.Clone(broker)
+	next.rawCluster = maps.Clone(cluster)
+	next.rawBroker = maps.Clone(broker)
 	next.cluster, unresolved[0] = c.resolveDynamic(cluster, true)
 	next.broker, unresolved[1] = c.resolveDynamic(broker, false)
 	next.values = maps.Clone(c.values)
@@ -353,7 +355,8 @@ func (c *Config) dynamic(cluster, broker map[string]string) (_ *Config, unresolv
 		}
 	}
 	l.limits()
-	next.topic, next.group = next.baseTopic(), next.baseGroup()
+	next.topic = next.baseTopic()
+	next.group = next.baseGroup()
 	return &next, unresolved, errors.Join(l.errs...)
 }
 

@@ -348,7 +348,8 @@ func TestCheckDynamicMatchesKafka(t *testing.T) {
 			t.Errorf("own %v, %v: %v", x.own, x.next, err)
 		}
 	}
-	if _, err := c.CheckDynamic(true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"}, []string{"message.max.bytes"}); err != nil {
+	_, err := c.CheckDynamic(true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"}, []string{"message.max.bytes"})
+	if err != nil {
 		t.Errorf("what was there before is judged: %v", err)
 	}
 }

@@ -117,9 +117,13 @@ func (c *Config) CheckDynamic(own bool, next map[string]string, changed []string
 			return nil, err
 		}
 	}
-	cluster, broker, layer := next, c.rawBroker, 0
+	cluster := next
+	broker := c.rawBroker
+	layer := 0
 	if own {
-		cluster, broker, layer = c.rawCluster, next, 1
+		cluster = c.rawCluster
+		broker = next
+		layer = 1
 	}
 	then, unresolved, err := c.dynamic(cluster, broker)
 	for _, key := range changed {
@@ -131,7 +135,8 @@ func (c *Config) CheckDynamic(own bool, next map[string]string, changed []string
 		return nil, err
 	}
 	for _, key := range threadCounts {
-		was, is := c.get(key).num, then.get(key).num
+		was := c.get(key).num
+		is := then.get(key).num
 		if is == 0 && slices.Contains(changed, key) { // 0 is valid only as a static value
 			return nil, &ValueError{Key: key, Value: next[key], Want: "must be 1 or more"}
 		}

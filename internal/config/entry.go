@@ -38,11 +38,15 @@ func (c *Config) TopicEntries(overrides map[string]string) []Entry {
 		}
 		e := Entry{Name: p.Name, Type: p.Type, Doc: p.Doc, Sensitive: p.Sensitive()}
 		if v, err := parseValue(p.Type, given); ok && err == nil {
-			e.Given, e.Value, e.Source = given, v.canonical(p.Type), SourceTopic
+			e.Given = given
+			e.Value = v.canonical(p.Type)
+			e.Source = SourceTopic
 			e.Synonyms = append(e.Synonyms, Synonym{Name: p.Name, Value: e.Value, Source: SourceTopic})
 		} else {
 			from := c.inherited(p)
-			e.Given, e.Null, e.Source = from.given, from.value.null, from.source
+			e.Given = from.given
+			e.Null = from.value.null
+			e.Source = from.source
 			if !e.Null {
 				e.Value = from.value.canonical(p.Type)
 			}
@@ -87,7 +91,8 @@ func (c *Config) synonyms(p *Property) []Synonym {
 	}
 	if p.Sensitive() {
 		for i := range out {
-			out[i].Value, out[i].Null = "", true
+			out[i].Value = ""
+			out[i].Null = true
 		}
 	}
 	return out
@@ -150,7 +155,10 @@ func (c *Config) brokerEntry(p *Property) Entry {
 		return e // Kafka also omits the secondary synonyms of a property without a value
 	}
 	first := e.Synonyms[0]
-	e.Value, e.Given, e.Null, e.Source = first.Value, first.Value, first.Null, first.Source
+	e.Value = first.Value
+	e.Given = first.Value
+	e.Null = first.Null
+	e.Source = first.Source
 	for _, name := range laterSynonyms(p.Name) {
 		of, _ := Lookup(name)
 		e.Synonyms = append(e.Synonyms, c.synonyms(of)...)

@@ -80,7 +80,8 @@ func ReadEnvironment(environ []string, file map[string]string, readFile func(nam
 func (r *envReader) result() (*Environment, error) {
 	for _, name := range []string{"KAFKA_CFG_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"} {
 		// The other images ignore Bitnami's names, so those lose to CLUSTER_ID, except on Bitnami.
-		if id := strings.TrimSpace(r.vars[name]); id != "" && (name != "CLUSTER_ID" || !r.Bitnami || r.ClusterID == "") {
+		id := strings.TrimSpace(r.vars[name])
+		if id != "" && (name != "CLUSTER_ID" || !r.Bitnami || r.ClusterID == "") {
 			r.ClusterID = id
 		}
 	}
@@ -149,7 +150,8 @@ func forTheImage(name string) bool {
 // isServiceLink reports whether Kubernetes or a Docker link set a variable, for a service whose name
 // starts with "kafka".
 func (vars variables) isServiceLink(name string) bool {
-	if val := vars[name]; strings.Contains(name, "_PORT") && (strings.HasPrefix(val, "tcp://") || strings.HasPrefix(val, "udp://")) {
+	val := vars[name]
+	if strings.Contains(name, "_PORT") && (strings.HasPrefix(val, "tcp://") || strings.HasPrefix(val, "udp://")) {
 		return true
 	}
 	return strings.HasSuffix(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||

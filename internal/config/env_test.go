@@ -21,7 +21,10 @@ func (f fakeFiles) read(name string) ([]byte, error) {
 const unset = "(unset)"
 
 func TestEnvironmentOfEachImage(t *testing.T) {
-	const apache, bitnami = "KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_LISTENER_NAMES=C ", "KAFKA_CFG_PROCESS_ROLES=broker "
+	const (
+		apache  = "KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_LISTENER_NAMES=C "
+		bitnami = "KAFKA_CFG_PROCESS_ROLES=broker "
+	)
 	files := fakeFiles{
 		secretsDir + "k.jks": "", secretsDir + "creds": "hunter2\n", "/run/passwords": "a,b\n",
 		bitnamiConfigDir + "/certs/kafka.keystore.jks": "", "/bitnami/kafka/config/certs/kafka.truststore.jks": "",
@@ -91,7 +94,8 @@ func TestBitnamiControllersStoreTheUsersOfSeparateBrokers(t *testing.T) {
 		KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=C:PLAINTEXT,B:SASL_PLAINTEXT KAFKA_CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512
 		KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512 KAFKA_CLIENT_USERS=ann KAFKA_CLIENT_PASSWORDS=a
 		KAFKA_INTER_BROKER_USER=node KAFKA_INTER_BROKER_PASSWORD=n KAFKA_KRAFT_CLUSTER_ID=id`), nil, fakeFiles{}.read)
-	if want := []ScramUser{{ScramSHA512, "ann", "a"}, {ScramSHA512, "node", "n"}}; err != nil || !slices.Equal(env.Users, want) || env.ClusterID != "id" {
+	want := []ScramUser{{ScramSHA512, "ann", "a"}, {ScramSHA512, "node", "n"}}
+	if err != nil || !slices.Equal(env.Users, want) || env.ClusterID != "id" {
 		t.Errorf("users %v of cluster %q, %v", env.Users, env.ClusterID, err)
 	}
 }
@@ -106,7 +110,8 @@ func jvmWith(file string) JVM {
 }
 
 func TestJAASFile(t *testing.T) {
-	plain, scram := loginClasses[Plain], loginClasses[ScramSHA512]
+	plain := loginClasses[Plain]
+	scram := loginClasses[ScramSHA512]
 	props := secured("SASL_PLAINTEXT", "sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512,OAUTHBEARER", "sasl.mechanism.inter.broker.protocol", "PLAIN")
 	s, _, err := jvmWith(`// a comment
 		KafkaServer{` + plain + ` required user_other="x";};
@@ -148,7 +153,10 @@ func TestJAASFile(t *testing.T) {
 }
 
 func TestAFileDoesNotDropVariablesThatRestrictAccess(t *testing.T) {
-	const whole, fragment = "process.roles", "num.partitions"
+	const (
+		whole    = "process.roles"
+		fragment = "num.partitions"
+	)
 	for _, c := range []struct{ inFile, environ, key, want, warning string }{
 		{whole, "KAFKA_AUTHORIZER_CLASS_NAME=x", "authorizer.class.name", "x", ""},
 		{whole, "KAFKA_LISTENER_NAME_A_SSL_CLIENT_AUTH=required", "listener.name.a.ssl.client.auth", "required", ""},
@@ -166,7 +174,8 @@ func TestAFileDoesNotDropVariablesThatRestrictAccess(t *testing.T) {
 
 func TestWarningsHideTheValuesOfUnknownSecurityProperties(t *testing.T) {
 	props := Default()
-	props["sasl.pwd"], props["ssl.pin"] = "hunter2", "hunter2"
+	props["sasl.pwd"] = "hunter2"
+	props["ssl.pin"] = "hunter2"
 	_, warnings, err := Load(props)
 	if text := fmt.Sprint(warnings); err != nil || !strings.Contains(text, "sasl.pwd") || strings.Contains(text, "hunter2") {
 		t.Errorf("%s, %v", text, err)

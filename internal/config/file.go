@@ -76,7 +76,8 @@ func (r *lineReader) physical() (line string, ok bool) {
 	r.line++
 	end := strings.IndexAny(r.rest, "\r\n")
 	if end < 0 {
-		line, r.rest = r.rest, ""
+		line = r.rest
+		r.rest = ""
 		return line, true
 	}
 	line = r.rest[:end]

@@ -143,7 +143,8 @@ func TestPropertiesFilesInEveryEncoding(t *testing.T) {
 		}
 	}
 	for _, in := range []string{"n=1\n" + utf16LE("password=hunter2\n"), utf16LE("n=1\n") + "password=hunter2\n", utf16LE("n=1\n") + "password=hunter22\n"} {
-		if got, err := ParseProperties([]byte(in)); err == nil || !strings.Contains(err.Error(), "line 2") || !strings.Contains(err.Error(), "UTF-16") {
+		got, err := ParseProperties([]byte(in))
+		if err == nil || !strings.Contains(err.Error(), "line 2") || !strings.Contains(err.Error(), "UTF-16") {
 			t.Errorf("mixed encodings %q: %q, %v", in, got, err)
 		}
 	}
@@ -152,7 +153,8 @@ func TestPropertiesFilesInEveryEncoding(t *testing.T) {
 // A JAAS value that is wrapped without backslashes leaves its options as unknown keys.
 func TestWarningsHideTheRestOfAWrappedSecret(t *testing.T) {
 	props := Default()
-	props["user_admin"], props["username"] = `"hunter2";`, `"admin" password="hunter2"`
+	props["user_admin"] = `"hunter2";`
+	props["username"] = `"admin" password="hunter2"`
 	_, warnings, _ := Load(props)
 	if text := fmt.Sprint(warnings); !strings.Contains(text, "user_admin") || strings.Contains(text, "hunter2") {
 		t.Error(text)

@@ -148,7 +148,8 @@ func (c *Config) groupDefault(p *Property) value {
 
 // bounds returns the current minimum and maximum of a group config.
 func (c *Config) bounds(p *Property) (low, high int64) {
-	low, high = math.MinInt64, math.MaxInt64
+	low = math.MinInt64
+	high = math.MaxInt64
 	if p.low != "" {
 		low = c.get(p.low).num
 	}
@@ -185,9 +186,11 @@ func (c *Config) ValidateGroup(key, val string) error {
 		reply := fmt.Sprintf("%s must be in the range %d to %d inclusive.", key, low, high)
 		switch {
 		case p.low == "":
-			want, reply = fmt.Sprintf("must be %d or less", high), fmt.Sprintf("%s must be less than or equal to %d", key, high)
+			want = fmt.Sprintf("must be %d or less", high)
+			reply = fmt.Sprintf("%s must be less than or equal to %d", key, high)
 		case p.high == "":
-			want, reply = fmt.Sprintf("must be %d or more", low), fmt.Sprintf("%s must be greater than or equal to %d", key, low)
+			want = fmt.Sprintf("must be %d or more", low)
+			reply = fmt.Sprintf("%s must be greater than or equal to %d", key, low)
 		}
 		return &ValueError{Key: key, Value: val, Want: want, reply: reply}
 	}
@@ -209,7 +212,9 @@ func (c *Config) GroupEntries(overrides map[string]string) []Entry {
 			e.Synonyms = slices.Insert(e.Synonyms, 0, own)
 		}
 		first := e.Synonyms[0]
-		e.Value, e.Given, e.Source = first.Value, first.Value, first.Source
+		e.Value = first.Value
+		e.Given = first.Value
+		e.Source = first.Source
 		entries = append(entries, e)
 	}
 	return entries

@@ -20,7 +20,8 @@ func TestGroupOverridesTakePrecedenceWithinBrokerBounds(t *testing.T) {
 	if got.Consumer != (GroupTimings{55 * time.Second, 15 * time.Second, time.Second}) || got.Share.DeliveryLimit != 8 || !got.Share.ReadCommitted || got.Streams.Standbys != 1 {
 		t.Errorf("%+v", got)
 	}
-	if want := (OffsetReset{ByTime: true, Back: 26*time.Hour + 3*time.Minute + 4500*time.Millisecond}); got.Share.Reset != want {
+	want := (OffsetReset{ByTime: true, Back: 26*time.Hour + 3*time.Minute + 4500*time.Millisecond})
+	if got.Share.Reset != want {
 		t.Errorf("reset %+v, want %+v", got.Share.Reset, want)
 	}
 	later, err := c.Dynamic(map[string]string{"group.consumer.assignment.interval.ms": "2000"}, nil)

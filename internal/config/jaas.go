@@ -38,7 +38,8 @@ var ErrJAAS = errors.New("invalid JAAS configuration (expected: Class required o
 func ParseJAAS(text string) (*LoginModule, error) {
 	t := jaasText{left: text}
 	m, err := t.module()
-	if t.space(); err == nil && t.left != "" {
+	t.space()
+	if err == nil && t.left != "" {
 		return nil, fmt.Errorf("%w: unexpected text after the first ;", ErrJAAS)
 	}
 	return m, err
@@ -145,7 +146,8 @@ func escaped(s string) (byte, int) {
 	if i := strings.IndexByte("abfnrtv", s[0]); i >= 0 {
 		return "\a\b\f\n\r\t\v"[i], 1
 	}
-	n, v := 0, 0
+	n := 0
+	v := 0
 	for n < len(s) && n < 3 && '0' <= s[n] && s[n] <= '7' && v*8+int(s[n]-'0') < 256 {
 		v = v*8 + int(s[n]-'0')
 		n++

@@ -90,7 +90,8 @@ func (j JVM) login(section []*LoginModule, mechanism string) *LoginModule {
 	}
 	i := slices.IndexFunc(section, func(m *LoginModule) bool { return m.Options["username"] != "" })
 	if i >= 0 && out.Options["username"] == "" && mechanism != GSSAPI {
-		out.Options["username"], out.Options["password"] = section[i].Options["username"], section[i].Options["password"]
+		out.Options["username"] = section[i].Options["username"]
+		out.Options["password"] = section[i].Options["password"]
 	}
 	for key, val := range out.Options {
 		out.Options[key] = j.expand(val)

@@ -73,7 +73,8 @@ func (c *Config) AdvertisedControllers() []Listener {
 	for _, e := range c.List(AdvertisedListeners) {
 		a, err := parseListener(e)
 		if i := slices.IndexFunc(out, func(l Listener) bool { return l.Name == a.Name }); err == nil && i >= 0 {
-			out[i].Host, out[i].Port = a.Host, a.Port
+			out[i].Host = a.Host
+			out[i].Port = a.Port
 		}
 	}
 	return out

@@ -28,7 +28,8 @@ func TestBudgetsAreSharesOfTheMemoryUnlessTheyAreSet(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := c.memory
-		if got := [4]int64{m.Requests(s) / mib, m.Decoded(s) / mib, m.Sessions() / mib, m.Keys(s) / mib}; got != c.want {
+		got := [4]int64{m.Requests(s) / mib, m.Decoded(s) / mib, m.Sessions() / mib, m.Keys(s) / mib}
+		if got != c.want {
 			t.Errorf("%d bytes with %v: %v MiB, want %v", m, c.set, got, c.want)
 		}
 	}

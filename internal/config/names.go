@@ -132,7 +132,8 @@ func suggest(key string, t *table) string {
 			continue
 		}
 		if d := distance(key, p.Name, limit); d <= limit {
-			best, limit = p.Name, d-1
+			best = p.Name
+			limit = d - 1
 		}
 	}
 	if best == "" {
@@ -156,7 +157,8 @@ func NearMiss(key string, known []string) (best string) {
 			d = 0
 		}
 		if d <= limit {
-			best, limit = name, max(d-1, 0)
+			best = name
+			limit = max(d-1, 0)
 		}
 	}
 	return best
@@ -169,7 +171,9 @@ func distance(a, b string, limit int) int {
 	if len(a)-len(b) > limit || len(b)-len(a) > limit {
 		return limit + 1
 	}
-	before, row, next := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
+	next := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}

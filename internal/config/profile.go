@@ -41,7 +41,8 @@ func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
 	}
 	for key, val := range defaults {
 		if _, set := props[key]; !set {
-			props[key], added[key] = val, true
+			props[key] = val
+			added[key] = true
 		}
 	}
 	return added
@@ -60,7 +61,8 @@ func AddController(props map[string]string) {
 	}
 	props["listeners"] = fmt.Sprintf("%s,CONTROLLER://127.0.0.1:%d", listeners, port)
 	const key = "listener.security.protocol.map"
-	if p, _ := Lookup(key); !strings.Contains(strings.ToUpper(props[key]), "CONTROLLER:") {
+	p, _ := Lookup(key)
+	if !strings.Contains(strings.ToUpper(props[key]), "CONTROLLER:") {
 		props[key] = cmp.Or(props[key], p.Default) + ",CONTROLLER:PLAINTEXT"
 	}
 }

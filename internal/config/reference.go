@@ -46,7 +46,8 @@ func (c *Config) WithSources(from Sources) *Config {
 // or that resolves to an invalid value, is omitted. The reference text must never be used as the
 // value, because the property may be a password.
 func (c *Config) resolveDynamic(layer map[string]string, forAll bool) (map[string]string, map[string]error) {
-	out, errs := maps.Clone(layer), make(map[string]error)
+	out := maps.Clone(layer)
+	errs := make(map[string]error)
 	providers, _ := declaredProviders(c.static, c.sources) // an invalid provider counts as undeclared
 	for key, raw := range layer {
 		if _, known := Lookup(key); !known && !strings.HasPrefix(key, "listener.name.") || !HasReference(raw) {

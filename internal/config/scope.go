@@ -40,7 +40,8 @@ func parseOverride(key string) (o override, ok bool) {
 	o = override{listener: strings.ToUpper(name), property: rest}
 	first, after, _ := strings.Cut(rest, ".")
 	if m := strings.ToUpper(first); slices.Contains(mechanisms, m) {
-		o.mechanism, o.property = m, after
+		o.mechanism = m
+		o.property = after
 	}
 	return o, true
 }
@@ -83,7 +84,8 @@ func (c *Config) For(listener, mechanism string) *Config {
 // SameSASL reports whether both configurations have the same SASL settings for a listener.
 func (c *Config) SameSASL(other *Config, listener string) bool {
 	for _, m := range append([]string{""}, mechanisms...) {
-		a, b := c.For(listener, m), other.For(listener, m)
+		a := c.For(listener, m)
+		b := other.For(listener, m)
 		for _, p := range brokerTable().rows {
 			if !strings.HasPrefix(p.Name, "sasl.") && p.Name != string(ConnectionsMaxReauthMs) {
 				continue

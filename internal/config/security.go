@@ -101,7 +101,9 @@ func (l *loader) overrides(protocols map[string]string) {
 // when they are read.
 func (l *loader) serverTLS(at Listener) {
 	s := l.c.For(at.Name, "")
-	key, chain, file := s.String(SSLKeystoreKey) != "", s.String(SSLKeystoreCertificateChain) != "", s.String(SSLKeystoreLocation) != ""
+	key := s.String(SSLKeystoreKey) != ""
+	chain := s.String(SSLKeystoreCertificateChain) != ""
+	file := s.String(SSLKeystoreLocation) != ""
 	pem := strings.EqualFold(s.String(SSLKeystoreType), "PEM")
 	switch {
 	case file && (key || chain):
@@ -125,7 +127,8 @@ func (l *loader) serverTLS(at Listener) {
 
 // serverSASL checks that a SASL listener has the required settings.
 func (l *loader) serverSASL(at Listener) {
-	c, enabled := l.c, l.c.For(at.Name, "").List(SASLEnabledMechanisms)
+	c := l.c
+	enabled := l.c.For(at.Name, "").List(SASLEnabledMechanisms)
 	if len(enabled) == 0 {
 		l.fail("sasl.enabled.mechanisms", "", "listener %s uses %s and needs one of %s", at.Name, at.Protocol, strings.Join(mechanisms, ", "))
 	}
@@ -134,7 +137,8 @@ func (l *loader) serverSASL(at Listener) {
 			l.fail("sasl.enabled.mechanisms", strings.Join(enabled, ","), "listener %s: unsupported SASL mechanism %s; supported mechanisms: %s", at.Name, m, strings.Join(mechanisms, ", "))
 			continue
 		}
-		login, s := c.Login(at.Name, m), c.For(at.Name, m)
+		login := c.Login(at.Name, m)
+		s := c.For(at.Name, m)
 		key := "listener.name." + strings.ToLower(at.Name) + "." + strings.ToLower(m) + ".sasl.jaas.config"
 		switch {
 		case login != nil && login.Class != loginClasses[m]:
@@ -147,7 +151,8 @@ func (l *loader) serverSASL(at Listener) {
 			l.fail(key, "[hidden]", "needs the options keyTab and principal, to verify the tickets of clients")
 		}
 		handler := s.String(SASLServerCallbackHandlerClass)
-		if known := strings.Replace(handler, ".secured.", ".", 1) == tokenHandler; handler != "" && !(known && m == OAuthBearer) {
+		known := strings.Replace(handler, ".secured.", ".", 1) == tokenHandler
+		if handler != "" && !(known && m == OAuthBearer) {
 			l.fail("sasl.server.callback.handler.class", handler, "rejected: Java classes cannot be loaded (listener %s, %s)", at.Name, m)
 		}
 		if m == OAuthBearer && !slices.Contains(c.Mechanisms(at.Name), m) {

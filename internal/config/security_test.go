@@ -112,7 +112,8 @@ func TestSASLListenerIgnoresUnprefixedClientAuth(t *testing.T) {
 		"sasl.mechanism.inter.broker.protocol", "PLAIN", "listener.name.clients.plain.sasl.jaas.config", plainModule+` required username="a" password="b" user_a="b";`)
 	for _, c := range [][3]string{{"required", "", "none"}, {"required", "requested", "requested"}, {"none", "required", "required"}, {"required", "none", "none"}} {
 		props["ssl.client.auth"] = c[0]
-		if delete(props, "listener.name.clients.ssl.client.auth"); c[1] != "" {
+		delete(props, "listener.name.clients.ssl.client.auth")
+		if c[1] != "" {
 			props["listener.name.clients.ssl.client.auth"] = c[1]
 		}
 		loaded, warnings, err := Load(props)

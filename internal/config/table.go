@@ -129,7 +129,8 @@ func (t *table) status(p *Property, s string) error {
 	word, reason, _ := strings.Cut(s, ":")
 	for st := Obeyed; st <= Rejected; st++ {
 		if st.String() == word {
-			p.Status, p.Why = st, t.why[reason]
+			p.Status = st
+			p.Why = t.why[reason]
 			if (p.Why == "") != (st == Obeyed) || (reason == "") != (st == Obeyed) {
 				return fmt.Errorf("invalid status %q: obeyed takes no reason, and every other status needs a reason defined earlier in the table", s)
 			}

@@ -12,7 +12,9 @@ import (
 )
 
 func TestTableHasEveryPropertyOfKafka44(t *testing.T) {
-	defined, internal, dynamic := 0, 0, 0
+	defined := 0
+	internal := 0
+	dynamic := 0
 	for p := range Properties() {
 		switch {
 		case p.Undefined:
@@ -114,7 +116,8 @@ func TestObeyedPropertiesAreRead(t *testing.T) {
 	read := make(map[string]bool) // keyed by constant name or by property name
 	for _, table := range []*table{topicTable(), groupTable()} {
 		for _, p := range table.rows {
-			read[p.low], read[p.high] = true, true
+			read[p.low] = true
+			read[p.high] = true
 			for _, r := range p.from {
 				read[r.name] = true
 			}

@@ -115,7 +115,8 @@ var topicFields = map[string]func(*Topic, value){
 }
 
 func setCleanupPolicy(t *Topic, v value) {
-	t.Compact, t.Delete = false, false
+	t.Compact = false
+	t.Delete = false
 	for _, p := range v.list {
 		t.Compact = t.Compact || p == "compact"
 		t.Delete = t.Delete || p == "delete"

@@ -107,9 +107,11 @@ func parseValidator(s string) (Validator, error) {
 			v.words = words(s)
 		}
 	case strings.HasPrefix(s, "{i:"):
-		v.kind, v.words = anyCase, words("{"+s[len("{i:"):])
+		v.kind = anyCase
+		v.words = words("{" + s[len("{i:"):])
 	case strings.HasPrefix(s, "{"):
-		v.kind, v.words = oneOf, words(s)
+		v.kind = oneOf
+		v.words = words(s)
 	default:
 		return v, v.parseNumbers(s)
 	}
@@ -124,7 +126,9 @@ func (v *Validator) parseNumbers(s string) error {
 	if !ok {
 		return fmt.Errorf("unknown range %q", s)
 	}
-	v.kind, v.max, v.also = numbers, math.Inf(1), parts[1:]
+	v.kind = numbers
+	v.max = math.Inf(1)
+	v.also = parts[1:]
 	var err error
 	if v.min, err = strconv.ParseFloat(low, 64); err == nil && high != "" {
 		v.max, err = strconv.ParseFloat(high, 64)

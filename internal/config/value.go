@@ -115,7 +115,8 @@ func javaDouble(f float64) string {
 		exponent = strings.TrimPrefix(exponent, "+")
 		sign := ""
 		if strings.HasPrefix(exponent, "-") {
-			sign, exponent = "-", exponent[1:]
+			sign = "-"
+			exponent = exponent[1:]
 		}
 		return mantissa + "E" + sign + strings.TrimLeft(exponent, "0")
 	}

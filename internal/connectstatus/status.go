@@ -121,7 +121,10 @@ func (s Status) Total() Total {
 	t := Total{State: s.Connector.State, Detail: s.Connector.Detail(), Warnings: slices.Clone(s.Connector.Details.Warnings)}
 	for _, task := range s.Tasks {
 		d := task.Details
-		t.Records, t.Bytes, t.Skipped, t.Warnings = t.Records+d.Records, t.Bytes+d.Bytes, t.Skipped+d.Skipped, append(t.Warnings, d.Warnings...)
+		t.Records = t.Records + d.Records
+		t.Bytes = t.Bytes + d.Bytes
+		t.Skipped = t.Skipped + d.Skipped
+		t.Warnings = append(t.Warnings, d.Warnings...)
 		if d.Lag != nil {
 			t.Lag = cmp.Or(t.Lag, new(int64))
 			*t.Lag += *d.Lag
@@ -130,7 +133,8 @@ func (s Status) Total() Total {
 			t.Running++
 		}
 		if task.State.State == Failed && t.State != Failed {
-			t.State, t.Detail = Failed, task.Detail()
+			t.State = Failed
+			t.Detail = task.Detail()
 		} else if t.Detail == "" && !d.Finished {
 			t.Detail = task.Detail()
 		}

@@ -85,7 +85,8 @@ func BenchmarkLists(b *testing.B) {
 				browser.Get(c[1])
 				return time.Since(began).Seconds() * 1000
 			}
-			first, slowest := get(), 0.0
+			first := get()
+			slowest := 0.0
 			browser.Await(c[1], c[2])
 			for b.Loop() {
 				slowest = max(slowest, get())

@@ -50,7 +50,8 @@ func BenchmarkTenThousandGroups(b *testing.B) {
 				}
 				_, _ = io.Copy(io.Discard, resp.Body)
 				resp.Body.Close()
-				if slowest = max(slowest, time.Since(start)); first == 0 {
+				slowest = max(slowest, time.Since(start))
+				if first == 0 {
 					first = slowest
 				}
 				b.StopTimer()

@@ -117,7 +117,8 @@ func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
 }
 
 func TestOffsetsChangeOnlyAfterThePreview(t *testing.T) {
-	s, name := newShop(t), "-"+consoletest.Markup
+	s := newShop(t)
+	name := "-" + consoletest.Markup
 	path := ui.Path("groups", name)
 	for _, c := range []struct {
 		to, value, preview string

@@ -24,14 +24,16 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	w := workertest.Start(t, map[string]string{"bootstrap.servers": s.bootstrap[0]}, plugins)
 	s.open(web.Config{Connect: &web.Service{URL: w.URL}})
 	name := "a/" + consoletest.Markup
-	form, path := s.Get("/new/connector").Find(`href="(/new/connector/[^"]+)"`)[0], ui.Path("connectors", name)
+	form := s.Get("/new/connector").Find(`href="(/new/connector/[^"]+)"`)[0]
+	path := ui.Path("connectors", name)
 	s.Get(form).Has("kafka.topic The topic to write to.", "stock_trades", "Default (none)")
 
 	submit := func(path string, more ...string) *consoletest.Page {
 		return s.Post(path, append(more, "p.kafka.topic", "orders", "p.quickstart", "users", "p.iterations", "5", "p.max.interval", "0")...)
 	}
 	submit(form, "p.name", name, "p.tasks.max", "many", "other", "transforms.x").Has("Expected key=value")
-	if p := submit(form, "p.name", name, "p.tasks.max", "many"); len(p.Find(`(aria-invalid)="true" name="p.tasks.max"`)) != 1 {
+	p := submit(form, "p.name", name, "p.tasks.max", "many")
+	if len(p.Find(`(aria-invalid)="true" name="p.tasks.max"`)) != 1 {
 		t.Errorf("the error is not at its field: %s", p.Text)
 	}
 	submit(form, "p.name", name, "p.pin", "s3cret-1", "other", "driver.url=db://me:s3cret-2@").Has(`"pin": "[hidden]"`).Confirm("").Has("Created connector")
@@ -46,7 +48,8 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://me:[hidden]@").Has("the config is unchanged")
 	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://me:[hidden]@", "p.tasks.max", "2").Has("After tasks.max Not set 2 connector.json").Lacks("s3cret").Confirm("")
 	var config map[string]string
-	if w.Do("GET", path+"/config", nil, &config); config["pin"] != "s3cret-1" || config["driver.url"] != "db://me:s3cret-2@" || config["tasks.max"] != "2" {
+	w.Do("GET", path+"/config", nil, &config)
+	if config["pin"] != "s3cret-1" || config["driver.url"] != "db://me:s3cret-2@" || config["tasks.max"] != "2" {
 		t.Errorf("after the edit: %v", config)
 	}
 
@@ -76,7 +79,8 @@ func TestSchemaVersionsAndTheirDifferences(t *testing.T) {
 	register("").Has("already registered as version 1")
 	register(`,{"name":"id","type":"long"}`).Has("incompatible with earlier versions").Lacks("errorType")
 	page := register(`,{"name":"id","type":"long","default":9007199254740993}`).Confirm("").Has("Changes from version 1 to 2")
-	if added := strings.Join(page.Find(`<ins>\+ +([^<]*)`), ""); added != `{"name": "id","type": "long","default": 9007199254740993}` || len(page.Find(`(<del>)`)) > 0 {
+	added := strings.Join(page.Find(`<ins>\+ +([^<]*)`), "")
+	if added != `{"name": "id","type": "long","default": 9007199254740993}` || len(page.Find(`(<del>)`)) > 0 {
 		t.Errorf("added: %s", added)
 	}
 	s.Await("/schemas", "orders-value Avro orders 2 2")

@@ -74,7 +74,8 @@ func TestLiveQueriesAreLimitedInNumber(t *testing.T) {
 		s.must(err)
 		defer resp.Body.Close()
 		// Only the latest count of each city remains, in the order of the query.
-		events, seen := bufio.NewScanner(resp.Body), ""
+		events := bufio.NewScanner(resp.Body)
+		seen := ""
 		for !strings.Contains(seen, "2 rows from 10 records") {
 			if !events.Scan() {
 				t.Fatalf("the stream has ended: %s", seen)

@@ -44,11 +44,13 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 	}
 	var recs []record.Metadata
 	for i := range entries {
-		r, b := &entries[i], acl.FromRecord(&entries[i])
+		r := &entries[i]
+		b := acl.FromRecord(&entries[i])
 		rr := kmsg.NewCreateACLsResponseResult()
 		rr.ErrorMessage = new(string) // Kafka sends "" on success
 		if e := checkACL(env.Image, r); e != nil {
-			rr.ErrorCode, rr.ErrorMessage = e.code, text(e.text)
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
 		} else if !have[b] {
 			have[b] = true
 			r.ID = model.RandomUUID(env.Rand.Uint64)
@@ -59,7 +61,8 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 	if len(recs) > MaxACLs {
 		for i := range resp.Results {
 			r := &resp.Results[i]
-			r.ErrorCode, r.ErrorMessage = kerr.PolicyViolation.Code, text("Unable to perform excessively large batch operation.")
+			r.ErrorCode = kerr.PolicyViolation.Code
+			r.ErrorMessage = text("Unable to perform excessively large batch operation.")
 		}
 		recs = nil
 	}
@@ -111,7 +114,8 @@ func tooManyACLs(req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	for range req.Filters {
 		rr := kmsg.NewDeleteACLsResponseResult()
-		rr.ErrorCode, rr.ErrorMessage = kerr.InvalidRequest.Code, text(fmt.Sprintf("Cannot remove more than %d acls in a single delete operation.", MaxACLs))
+		rr.ErrorCode = kerr.InvalidRequest.Code
+		rr.ErrorMessage = text(fmt.Sprintf("Cannot remove more than %d acls in a single delete operation.", MaxACLs))
 		resp.Results = append(resp.Results, rr)
 	}
 	return resp
@@ -131,7 +135,8 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 		}
 		rr := kmsg.NewDeleteACLsResponseResult()
 		if !f.Known() {
-			rr.ErrorCode, rr.ErrorMessage = kerr.InvalidRequest.Code, text("Filters must not contain UNKNOWN elements")
+			rr.ErrorCode = kerr.InvalidRequest.Code
+			rr.ErrorMessage = text("Filters must not contain UNKNOWN elements")
 			resp.Results = append(resp.Results, rr)
 			continue
 		}
@@ -143,10 +148,13 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 				return Result{Response: tooManyACLs(req)}
 			}
 			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
-			m.ResourceType, m.ResourceName = kmsg.ACLResourceType(a.ResourceType), a.ResourceName
+			m.ResourceType = kmsg.ACLResourceType(a.ResourceType)
+			m.ResourceName = a.ResourceName
 			m.ResourcePatternType = kmsg.ACLResourcePatternType(a.PatternType)
-			m.Principal, m.Host = a.Principal, a.Host
-			m.Operation, m.PermissionType = kmsg.ACLOperation(a.Operation), kmsg.ACLPermissionType(a.PermissionType)
+			m.Principal = a.Principal
+			m.Host = a.Host
+			m.Operation = kmsg.ACLOperation(a.Operation)
+			m.PermissionType = kmsg.ACLPermissionType(a.PermissionType)
 			rr.MatchingACLs = append(rr.MatchingACLs, m)
 			if !gone[a.ID] {
 				gone[a.ID] = true

@@ -61,7 +61,8 @@ func (c *Controller) alterOne(img *image.Image, b *image.Broker, t *image.Topic,
 		resp.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return nil
 	}
-	isr, epochs := nodes(want.NewISR), make(map[model.NodeID]int64)
+	isr := nodes(want.NewISR)
+	epochs := make(map[model.NodeID]int64)
 	if version >= 3 {
 		isr = isr[:0]
 		for _, s := range want.NewEpochISR {
@@ -75,13 +76,17 @@ func (c *Controller) alterOne(img *image.Image, b *image.Broker, t *image.Topic,
 	}
 	g := c.newChange(img, t, want.Partition, p)
 	g.accept = func(r model.NodeID) bool { return active(img, r) && onlineDir(img, p, r) }
-	g.isr, g.recovery = isr, want.LeaderRecoveryState
+	g.isr = isr
+	g.recovery = want.LeaderRecoveryState
 	if c.uncleanAllowed(img, t.Name) {
 		g.election = unclean
 	}
 	r := g.record()
-	resp.LeaderID, resp.LeaderEpoch = int32(g.leader), int32(p.LeaderEpoch)
-	resp.ISR, resp.LeaderRecoveryState, resp.PartitionEpoch = ids(g.isr), g.recovery, p.PartitionEpoch
+	resp.LeaderID = int32(g.leader)
+	resp.LeaderEpoch = int32(p.LeaderEpoch)
+	resp.ISR = ids(g.isr)
+	resp.LeaderRecoveryState = g.recovery
+	resp.PartitionEpoch = p.PartitionEpoch
 	if r == nil {
 		return nil
 	}
@@ -158,7 +163,8 @@ func (c *Controller) electLeaders(env Env, req *kmsg.ElectLeadersRequest) Result
 		rp := kmsg.NewElectLeadersResponseTopicPartition()
 		rp.Partition = id
 		if e != nil {
-			rp.ErrorCode, rp.ErrorMessage = e.code, text(e.text)
+			rp.ErrorCode = e.code
+			rp.ErrorMessage = text(e.text)
 		}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
@@ -189,7 +195,8 @@ func (c *Controller) electLeaders(env Env, req *kmsg.ElectLeadersRequest) Result
 				elect(t, &rt, id, false)
 			default:
 				rp := kmsg.NewElectLeadersResponseTopicPartition()
-				rp.Partition, rp.ErrorCode = id, kerr.UnknownTopicOrPartition.Code
+				rp.Partition = id
+				rp.ErrorCode = kerr.UnknownTopicOrPartition.Code
 				rp.ErrorMessage = text("No such topic as " + want.Topic)
 				rt.Partitions = append(rt.Partitions, rp)
 			}
@@ -219,7 +226,8 @@ func unknownElection(req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
 		rt.Topic = want.Topic
 		for _, id := range want.Partitions {
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = id, kerr.InvalidRequest.Code
+			rp.Partition = id
+			rp.ErrorCode = kerr.InvalidRequest.Code
 			rp.ErrorMessage = text(fmt.Sprintf("Unknown election type %d", req.ElectionType))
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -239,7 +247,8 @@ func (c *Controller) electOne(img *image.Image, t *image.Topic, id int32, kind e
 	}
 	g := c.newChange(img, t, id, p)
 	g.accept = func(r model.NodeID) bool { return active(img, r) && onlineDir(img, p, r) }
-	g.election, g.candidates = kind, candidates
+	g.election = kind
+	g.candidates = candidates
 	r := g.record()
 	if r == nil || r.Leader == noChange {
 		if kind == preferred {

@@ -59,7 +59,9 @@ type balancer struct {
 // balancer. Treating them as a user's would block the balancer forever if their target broker was
 // lost along with that controller.
 func (b *balancer) activate(env Env) {
-	b.moving, b.tasks, b.at = map[model.TopicIDPartition]bool{}, hasTasks(env.Image), env.Now
+	b.moving = map[model.TopicIDPartition]bool{}
+	b.tasks = hasTasks(env.Image)
+	b.at = env.Now
 	if !b.tasks {
 		return
 	}
@@ -76,7 +78,8 @@ func (b *balancer) activate(env Env) {
 func (b *balancer) replay(d *image.Delta) {
 	for res := range d.Configs {
 		if res.Type == image.BrokerConfig {
-			b.tasks, b.at = hasTasks(d.To), time.Unix(0, 0)
+			b.tasks = hasTasks(d.To)
+			b.at = time.Unix(0, 0)
 			break
 		}
 	}
@@ -158,7 +161,8 @@ func (c *Controller) balance(env Env) []Result {
 	if len(b.moving) > 0 {
 		b.at = env.Now.Add(balanceEvery)
 	}
-	recs, free := c.cancelStalled(img), c.parallel(img)-len(b.moving)
+	recs := c.cancelStalled(img)
+	free := c.parallel(img) - len(b.moving)
 	seats := PlanBrokers(img)
 	parts, external := c.survey(img)
 	if len(recs) > 0 || external || free <= 0 {
@@ -226,7 +230,8 @@ func (c *Controller) survey(img *image.Image) (parts []Placement, external bool)
 				return !slices.Contains(p.ISR, r) && registered(img, r)
 			})
 			if moving(p) {
-				placed.Replicas, placed.Fixed = without(p.Replicas, p.Removing...), true
+				placed.Replicas = without(p.Replicas, p.Removing...)
+				placed.Fixed = true
 				external = external || !c.balancer.moving[model.TopicIDPartition{ID: t.ID, Partition: id}]
 			}
 			parts = append(parts, placed)
@@ -263,7 +268,8 @@ func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 		if !ok || !slices.ContainsFunc(p.Adding, func(id model.NodeID) bool { return !active(img, id) }) {
 			continue
 		}
-		if r, e := c.reassign(img, model.TopicPartition{Topic: t.Name, Partition: tp.Partition}, nil, false); e == nil && r != nil {
+		r, e := c.reassign(img, model.TopicPartition{Topic: t.Name, Partition: tp.Partition}, nil, false)
+		if e == nil && r != nil {
 			recs = append(recs, r)
 		}
 	}

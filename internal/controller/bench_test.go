@@ -53,9 +53,12 @@ func BenchmarkFence(b *testing.B) {
 func BenchmarkCreate(b *testing.B) {
 	w := cluster(b, 5, 50, 1000)
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "new", 1000, 3
+	topic.Topic = "new"
+	topic.NumPartitions = 1000
+	topic.ReplicationFactor = 3
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Version, req.Topics = 7, append(req.Topics, topic)
+	req.Version = 7
+	req.Topics = append(req.Topics, topic)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := w.c.Handle(w.env(), req, Requester{}); err != nil {

@@ -36,11 +36,16 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 	same := known && old.Incarnation == model.UUID(req.IncarnationID)
 
 	r := record.NewRegisterBrokerRecord()
-	r.BrokerID, r.IncarnationID, r.Rack = req.BrokerID, req.IncarnationID, req.Rack
-	r.BrokerEpoch, r.Fenced = int64(env.Next), true
+	r.BrokerID = req.BrokerID
+	r.IncarnationID = req.IncarnationID
+	r.Rack = req.Rack
+	r.BrokerEpoch = int64(env.Next)
+	r.Fenced = true
 	if same {
 		// The request is a retry by the same broker process, which keeps its epoch and state.
-		r.BrokerEpoch, r.Fenced, r.InControlledShutdown = int64(old.Epoch), old.Fenced, old.InControlledShutdown
+		r.BrokerEpoch = int64(old.Epoch)
+		r.Fenced = old.Fenced
+		r.InControlledShutdown = old.InControlledShutdown
 	}
 	for _, l := range req.Listeners {
 		r.EndPoints = append(r.EndPoints, record.BrokerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
@@ -135,11 +140,13 @@ func checkFeatures(img *image.Image, have []kmsg.BrokerRegistrationRequestFeatur
 	for name, level := range img.Features() {
 		var lo, hi int16
 		if name == feature.MetadataVersion {
-			lo, hi = feature.MetadataMin, feature.MetadataMin
+			lo = feature.MetadataMin
+			hi = feature.MetadataMin
 		}
 		for _, f := range have {
 			if f.Name == name {
-				lo, hi = f.MinSupportedVersion, f.MaxSupportedVersion
+				lo = f.MinSupportedVersion
+				hi = f.MaxSupportedVersion
 			}
 		}
 		if level < lo || level > hi {
@@ -172,7 +179,8 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 
 	m := c.moves(env.Image)
 	change := record.NewBrokerRegistrationChangeRecord()
-	change.BrokerID, change.BrokerEpoch = int32(b.ID), int64(b.Epoch)
+	change.BrokerID = int32(b.ID)
+	change.BrokerEpoch = int64(b.Epoch)
 	same := *change
 	failed := failedDirs(b, req.OfflineLogDirs)
 	// A broker whose log directories have all failed is fenced, because no other metadata record
@@ -289,7 +297,8 @@ func (c *Controller) unregisterBroker(env Env, req *kmsg.UnregisterBrokerRequest
 	m.remove(b.ID)
 	recs := m.appendTo(nil)
 	r := record.NewUnregisterBrokerRecord()
-	r.BrokerID, r.BrokerEpoch = int32(b.ID), int64(b.Epoch)
+	r.BrokerID = int32(b.ID)
+	r.BrokerEpoch = int64(b.Epoch)
 	return Result{Records: append(recs, r), Response: resp}
 }
 
@@ -322,7 +331,9 @@ func (c *Controller) unregisterController(env Env, req *kmsg.UnregisterControlle
 // fenceRecord returns the record that fences (1) or unfences (-1) a broker.
 func fenceRecord(b *image.Broker, fenced int8) *record.BrokerRegistrationChangeRecord {
 	r := record.NewBrokerRegistrationChangeRecord()
-	r.BrokerID, r.BrokerEpoch, r.Fenced = int32(b.ID), int64(b.Epoch), fenced
+	r.BrokerID = int32(b.ID)
+	r.BrokerEpoch = int64(b.Epoch)
+	r.Fenced = fenced
 	return r
 }
 
@@ -342,8 +353,11 @@ func (c *Controller) allocateProducerIDs(env Env, req *kmsg.AllocateProducerIDsR
 		return Result{Response: resp}
 	}
 	r := record.NewProducerIdsRecord()
-	r.BrokerID, r.BrokerEpoch, r.NextProducerID = req.BrokerID, req.BrokerEpoch, next+producerIDBlock
-	resp.ProducerIDStart, resp.ProducerIDLen = next, producerIDBlock
+	r.BrokerID = req.BrokerID
+	r.BrokerEpoch = req.BrokerEpoch
+	r.NextProducerID = next + producerIDBlock
+	resp.ProducerIDStart = next
+	resp.ProducerIDLen = producerIDBlock
 	return Result{Records: []record.Metadata{r}, Response: resp}
 }
 
@@ -354,7 +368,8 @@ func (c *Controller) registerSelf(img *image.Image) record.Metadata {
 		return nil
 	}
 	r := record.NewRegisterControllerRecord()
-	r.ControllerID, r.IncarnationID = int32(c.cfg.NodeID), c.cfg.Incarnation
+	r.ControllerID = int32(c.cfg.NodeID)
+	r.IncarnationID = c.cfg.Incarnation
 	for _, e := range c.cfg.Endpoints {
 		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
 	}
@@ -382,7 +397,8 @@ func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistratio
 		var lo, hi int16
 		for _, f := range req.Features {
 			if f.Name == name {
-				lo, hi = f.MinSupportedVersion, f.MaxSupportedVersion
+				lo = f.MinSupportedVersion
+				hi = f.MaxSupportedVersion
 			}
 		}
 		if level < lo || level > hi {
@@ -392,7 +408,8 @@ func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistratio
 		}
 	}
 	r := record.NewRegisterControllerRecord()
-	r.ControllerID, r.IncarnationID = req.ControllerID, req.IncarnationID
+	r.ControllerID = req.ControllerID
+	r.IncarnationID = req.IncarnationID
 	for _, l := range req.Listeners {
 		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
 	}

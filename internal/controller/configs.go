@@ -26,7 +26,10 @@ const (
 
 func configRecord(res image.ConfigResource, key, value string) *record.ConfigRecord {
 	r := record.NewConfigRecord()
-	r.ResourceType, r.ResourceName, r.Name, r.Value = res.Type, res.Name, key, &value
+	r.ResourceType = res.Type
+	r.ResourceName = res.Name
+	r.Name = key
+	r.Value = &value
 	return r
 }
 
@@ -51,7 +54,8 @@ func (c *Controller) incrementalAlterConfigs(env Env, req *kmsg.IncrementalAlter
 			next, _, e = c.cfg.Configs.alter(res, env.Image.Config(res), want.Configs)
 		}
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = want.ResourceType, want.ResourceName
+		rr.ResourceType = want.ResourceType
+		rr.ResourceName = want.ResourceName
 		if e == nil {
 			named := make([]string, 0, len(want.Configs))
 			for _, k := range want.Configs {
@@ -61,7 +65,8 @@ func (c *Controller) incrementalAlterConfigs(env Env, req *kmsg.IncrementalAlter
 			recs, e = c.configChanges(env.Image, recs, res, named, next)
 		}
 		if e != nil {
-			rr.ErrorCode, rr.ErrorMessage = e.code, text(e.text)
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
 		}
 		resp.Resources = append(resp.Resources, rr)
 	}
@@ -89,7 +94,8 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 			next, e = replaced(want.Configs)
 		}
 		rr := kmsg.NewAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = want.ResourceType, want.ResourceName
+		rr.ResourceType = want.ResourceType
+		rr.ResourceName = want.ResourceName
 		if e == nil {
 			named := slices.Sorted(maps.Keys(next))
 			for _, k := range slices.Sorted(maps.Keys(env.Image.Config(res))) {
@@ -100,7 +106,8 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 			recs, e = c.configChanges(env.Image, recs, res, named, next)
 		}
 		if e != nil {
-			rr.ErrorCode, rr.ErrorMessage = e.code, text(e.text)
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
 		}
 		resp.Resources = append(resp.Resources, rr)
 	}
@@ -362,8 +369,10 @@ func keepELR(t *image.Topic, recs []record.Metadata) []record.Metadata {
 			continue
 		}
 		r := record.NewPartitionChangeRecord()
-		r.PartitionID, r.TopicID = id, t.ID
-		r.EligibleLeaderReplicas, r.LastKnownELR = ids(p.ELR), ids(p.LastKnownELR)
+		r.PartitionID = id
+		r.TopicID = t.ID
+		r.EligibleLeaderReplicas = ids(p.ELR)
+		r.LastKnownELR = ids(p.LastKnownELR)
 		recs = append(recs, r)
 	}
 	return recs

@@ -199,7 +199,8 @@ func New(cfg Config) *Controller {
 // cluster by writing the feature levels in a metadata transaction. It then registers this
 // controller, unless the image already has its registration.
 func (c *Controller) Activate(env Env) Result {
-	c.sessions, c.gone = make(map[model.NodeID]*session), nil
+	c.sessions = make(map[model.NodeID]*session)
+	c.gone = nil
 	c.rebalanceAt = env.Now.Add(c.cfg.Rebalance)
 	c.uncleanAt = env.Now.Add(c.cfg.UncleanEvery)
 	c.sweepAt = env.Now.Add(c.cfg.Tokens.Sweep)
@@ -227,20 +228,23 @@ func (c *Controller) bootstrap(recs []record.Metadata) []record.Metadata {
 	recs = append(recs, begin)
 	first := c.cfg.Bootstrap
 	for _, r := range first {
-		if l, ok := r.(*record.FeatureLevelRecord); ok && l.Name == feature.MetadataVersion && l.FeatureLevel < feature.MetadataTxn {
+		l, ok := r.(*record.FeatureLevelRecord)
+		if ok && l.Name == feature.MetadataVersion && l.FeatureLevel < feature.MetadataTxn {
 			return first // this version predates metadata transactions and the records added below
 		}
 	}
 	if first == nil {
 		for _, l := range c.cfg.Features {
 			r := record.NewFeatureLevelRecord()
-			r.Name, r.FeatureLevel = l.Name, l.Level
+			r.Name = l.Name
+			r.FeatureLevel = l.Level
 			first = append(first, r)
 		}
 	}
 	for _, r := range first {
 		recs = append(recs, r)
-		if l, ok := r.(*record.FeatureLevelRecord); ok && l.Name == feature.EligibleLeaderVersion && l.FeatureLevel > 0 {
+		l, ok := r.(*record.FeatureLevelRecord)
+		if ok && l.Name == feature.EligibleLeaderVersion && l.FeatureLevel > 0 {
 			// With eligible leader replicas enabled, the cluster-wide min.insync.replicas is always
 			// set, so that all controllers use the same value.
 			recs = append(recs, configRecord(image.ConfigResource{Type: image.BrokerConfig}, minInsyncKey, fmt.Sprint(c.cfg.MinInsync)))

@@ -50,7 +50,8 @@ func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Re
 		}
 		if req.Version <= 1 {
 			r := kmsg.NewUpdateFeaturesResponseResult()
-			r.Feature, r.ErrorMessage = u.Feature, text("NONE")
+			r.Feature = u.Feature
+			r.ErrorMessage = text("NONE")
 			resp.Results = append(resp.Results, r)
 		}
 	}
@@ -157,7 +158,8 @@ func supports(have []image.FeatureRange, name string) (lo, hi int16) {
 // also clears any stale ELR and sets a single min.insync.replicas for all brokers (KIP-966).
 func (c *Controller) levelRecords(img *image.Image, name string, level int16) []record.Metadata {
 	r := record.NewFeatureLevelRecord()
-	r.Name, r.FeatureLevel = name, level
+	r.Name = name
+	r.FeatureLevel = level
 	recs := []record.Metadata{r}
 	if name != feature.EligibleLeaderVersion || level == 0 {
 		return recs

@@ -33,7 +33,9 @@ func levels(kind int8, updates ...feature.Level) *kmsg.UpdateFeaturesRequest {
 	req.Version = 2
 	for _, u := range updates {
 		f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		f.Feature, f.MaxVersionLevel, f.UpgradeType = u.Name, u.Level, kind
+		f.Feature = u.Name
+		f.MaxVersionLevel = u.Level
+		f.UpgradeType = kind
 		req.FeatureUpdates = append(req.FeatureUpdates, f)
 	}
 	return req
@@ -128,7 +130,8 @@ func TestEnablingELRClearsStaleReplicas(t *testing.T) {
 	for _, r := range recs {
 		got = append(got, strings.TrimPrefix(fmt.Sprintf("%T", r), "*record."))
 	}
-	if want := []string{"FeatureLevelRecord", "FeatureLevelRecord", "ConfigRecord", "ClearElrRecord"}; !slices.Equal(got, want) {
+	want := []string{"FeatureLevelRecord", "FeatureLevelRecord", "ConfigRecord", "ClearElrRecord"}
+	if !slices.Equal(got, want) {
 		t.Fatalf("got %v, want %v", got, want)
 	}
 }

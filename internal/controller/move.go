@@ -39,7 +39,8 @@ func (m *moves) remove(id model.NodeID) { m.gone[id] = true }
 // have lost acknowledged records.
 func (m *moves) removeUnclean(id model.NodeID, dirs [][16]byte) {
 	m.gone[id] = true
-	m.lost, m.dirs = map[model.NodeID]bool{id: true}, dirs
+	m.lost = map[model.NodeID]bool{id: true}
+	m.dirs = dirs
 }
 
 // emptied reports whether a replica's log directory is missing from those that its broker restarted
@@ -106,7 +107,8 @@ func (m *moves) touches(p *image.Partition) bool {
 func (m *moves) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
 	g := m.c.newChange(m.img, t, id, p)
 	g.accept = func(r model.NodeID) bool { return m.accepts(p, r) }
-	g.lost, g.emptied = m.lost, func(r model.NodeID) bool { return m.emptied(p, r) }
+	g.lost = m.lost
+	g.emptied = func(r model.NodeID) bool { return m.emptied(p, r) }
 	if m.c.uncleanAllowed(m.img, t.Name) {
 		g.election = unclean
 	}

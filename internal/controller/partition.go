@@ -91,7 +91,8 @@ func (c *Controller) newChange(img *image.Image, t *image.Topic, id int32, p *im
 // record returns the change as a record, or nil if nothing changes.
 func (g *change) record() *record.PartitionChangeRecord {
 	r := record.NewPartitionChangeRecord()
-	r.PartitionID, r.TopicID = g.id, g.topic
+	r.PartitionID = g.id
+	r.TopicID = g.topic
 	empty := true
 	set := func(f func()) { f(); empty = false }
 
@@ -159,7 +160,11 @@ func (g *change) completeReassignment() {
 			dirs = append(dirs, g.dirs[i])
 		}
 	}
-	g.replicas, g.isr, g.dirs, g.removing, g.adding = target, isr, dirs, nil, nil
+	g.replicas = target
+	g.isr = isr
+	g.dirs = dirs
+	g.removing = nil
+	g.adding = nil
 }
 
 // shrink removes the replicas that cannot lead from the ISR. If the ISR would become empty and
@@ -235,7 +240,8 @@ func (g *change) take(r model.NodeID) {
 }
 
 func (g *change) takeUnclean(r model.NodeID) {
-	g.leader, g.uncleanly = r, true
+	g.leader = r
+	g.uncleanly = true
 	g.isr = []model.NodeID{r}
 	g.recovery = recovering
 }
@@ -260,7 +266,8 @@ func (g *change) eligible() {
 		return
 	}
 	if g.uncleanly || len(g.isr) >= min(g.minISR, len(g.replicas)) {
-		g.elrNew, g.lastKnown = nil, nil
+		g.elrNew = nil
+		g.lastKnown = nil
 		return
 	}
 	g.elrNew = g.eligibleNow()

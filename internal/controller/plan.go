@@ -171,7 +171,8 @@ func (p *plan) drain() bool {
 // target chooses the destination for a replica on a draining broker. It prefers the widest rack
 // spread, then the fewest replicas, then the fewest replicas of the topic.
 func (p *plan) target(i int, from model.NodeID) model.NodeID {
-	best, bestRacks := model.NoNode, 0
+	best := model.NoNode
+	bestRacks := 0
 	for _, s := range p.brokers {
 		if !s.takes() || slices.Contains(p.replicas[i], s.ID) {
 			continue
@@ -183,7 +184,8 @@ func (p *plan) target(i int, from model.NodeID) model.NodeID {
 			cmp.Compare(p.topics[topicOn{p.parts[i].Topic, s.ID}], p.topics[topicOn{p.parts[i].Topic, best}]),
 		)
 		if best == model.NoNode || better < 0 {
-			best, bestRacks = s.ID, racks
+			best = s.ID
+			bestRacks = racks
 		}
 	}
 	return best
@@ -219,7 +221,9 @@ func (p *plan) byLoad(want func(PlanBroker) bool) []PlanBroker {
 // prefers to move a preferred leadership if the brokers' leader counts are uneven, and then the
 // topic that is spread most unevenly between them.
 func (p *plan) choose(from, to model.NodeID) int {
-	best, bestFit, bestSkew := -1, false, 0
+	best := -1
+	bestFit := false
+	bestSkew := 0
 	lead := p.leads[from]-p.leads[to] >= 2
 	for _, i := range p.on[from] {
 		if p.parts[i].Fixed || slices.Contains(p.replicas[i], to) || p.spread(i, from, to) < p.spread(i, from, from) {
@@ -229,7 +233,9 @@ func (p *plan) choose(from, to model.NodeID) int {
 		topic := p.parts[i].Topic
 		skew := p.topics[topicOn{topic, from}] - p.topics[topicOn{topic, to}]
 		if best < 0 || fit && !bestFit || fit == bestFit && skew > bestSkew {
-			best, bestFit, bestSkew = i, fit, skew
+			best = i
+			bestFit = fit
+			bestSkew = skew
 		}
 	}
 	return best

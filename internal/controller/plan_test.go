@@ -54,7 +54,8 @@ func carryOut(parts []Placement, moves []Move) []Placement {
 }
 
 func loads(parts []Placement) (replicas, leads map[model.NodeID]int) {
-	replicas, leads = map[model.NodeID]int{}, map[model.NodeID]int{}
+	replicas = map[model.NodeID]int{}
+	leads = map[model.NodeID]int{}
 	for _, p := range parts {
 		for i, id := range p.Replicas {
 			replicas[id]++
@@ -114,7 +115,8 @@ func TestPlansKeepTheirRules(t *testing.T) {
 		now, _ := loads(after)
 		checkDone(t, seats, after, now, before)
 
-		few, steps := parts, 0
+		few := parts
+		steps := 0
 		for ; ; steps++ {
 			some := Plan(seats, few, 2)
 			if len(some) > 2 || steps > 10*len(parts)+10 {

@@ -47,7 +47,10 @@ func TestWhateverHappensTheInvariantsHold(t *testing.T) {
 func history(t *rapid.T, cfg Config) {
 	w := newWorld(cfg)
 	w.play(t, "activate")
-	const brokers, topics = 5, 4
+	const (
+		brokers = 5
+		topics  = 4
+	)
 	for id := 1; id <= brokers; id++ {
 		w.play(t, fmt.Sprintf("register %d rack=r%d dir=%da dir=%db", id, id%2, id, id))
 	}
@@ -235,7 +238,8 @@ func TestPlacementIsEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(Config{})
 		w.play(t, "activate")
-		racks, each := rapid.IntRange(1, 4).Draw(t, "racks"), rapid.IntRange(1, 4).Draw(t, "brokers per rack")
+		racks := rapid.IntRange(1, 4).Draw(t, "racks")
+		each := rapid.IntRange(1, 4).Draw(t, "brokers per rack")
 		rackOf := map[model.NodeID]int{}
 		for id := 1; id <= racks*each; id++ {
 			rackOf[model.NodeID(id)] = id % racks
@@ -249,7 +253,8 @@ func TestPlacementIsEven(t *testing.T) {
 		if !ok {
 			t.Fatal("not created")
 		}
-		leads, holds := map[model.NodeID]int{}, map[model.NodeID]int{}
+		leads := map[model.NodeID]int{}
+		holds := map[model.NodeID]int{}
 		for id, p := range topic.Partitions() {
 			leads[p.Leader]++
 			inRack := map[int]int{}
@@ -260,9 +265,11 @@ func TestPlacementIsEven(t *testing.T) {
 			if hasDuplicates(p.Replicas) || len(p.Replicas) != rf {
 				t.Fatalf("partition %d: %v", id, p.Replicas)
 			}
-			most, least := 0, rf
+			most := 0
+			least := rf
 			for k := range racks {
-				most, least = max(most, inRack[k]), min(least, inRack[k])
+				most = max(most, inRack[k])
+				least = min(least, inRack[k])
 			}
 			if most-least > 1 {
 				t.Fatalf("partition %d: racks %v", id, inRack)
@@ -320,7 +327,8 @@ func TestControllerPauseDoesNotFenceBrokersImmediately(t *testing.T) {
 	}
 	w.play(t, "beat 1")
 	w.now = w.c.Next()
-	if r := w.c.Tick(w.env()); len(r) != 1 || len(r[0].Records) != 1 || r[0].Records[0].(*record.BrokerRegistrationChangeRecord).BrokerID != 2 {
+	r := w.c.Tick(w.env())
+	if len(r) != 1 || len(r[0].Records) != 1 || r[0].Records[0].(*record.BrokerRegistrationChangeRecord).BrokerID != 2 {
 		t.Fatalf("broker 2 stays silent: %v", r)
 	}
 	// A second pause does not extend the session again.
@@ -336,7 +344,10 @@ func TestANewControllerGivesEveryBrokerAnotherSession(t *testing.T) {
 	w.play(t, "register 1")
 	w.play(t, "beat 1")
 	other := newWorld(Config{})
-	other.img, other.now, other.live, other.log = w.img, w.now.Add(time.Hour), w.live, w.log
+	other.img = w.img
+	other.now = w.now.Add(time.Hour)
+	other.live = w.live
+	other.log = w.log
 	other.play(t, "activate")
 	if out := other.play(t, "tick"); !strings.Contains(out, "nothing") {
 		t.Errorf("fenced at once:\n%s", out)

@@ -50,7 +50,8 @@ func (c *Controller) alterQuotas(env Env, req *kmsg.AlterClientQuotasRequest) Re
 		}
 		seen[name] = true
 		if e != nil {
-			re.ErrorCode, re.ErrorMessage = e.code, text(e.text)
+			re.ErrorCode = e.code
+			re.ErrorMessage = text(e.text)
 		} else {
 			recs = append(recs, add...)
 		}
@@ -105,7 +106,9 @@ func quotaRecords(entity []record.EntityData, ops []kmsg.AlterClientQuotasReques
 			continue
 		}
 		r := record.NewClientQuotaRecord()
-		r.Entity, r.Key, r.Remove = slices.Clone(entity), op.Key, op.Remove
+		r.Entity = slices.Clone(entity)
+		r.Key = op.Key
+		r.Remove = op.Remove
 		if !op.Remove {
 			r.Value = op.Value
 		}

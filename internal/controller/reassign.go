@@ -45,7 +45,8 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 				r, e = c.reassign(env.Image, tp, want.Replicas, req.Version >= 1 && !req.AllowReplicationFactorChange)
 			}
 			if e != nil {
-				rp.ErrorCode, rp.ErrorMessage = e.code, text(e.text)
+				rp.ErrorCode = e.code
+				rp.ErrorMessage = text(e.text)
 			} else if r != nil {
 				recs = append(recs, r)
 			}
@@ -83,7 +84,9 @@ func (c *Controller) reassign(img *image.Image, tp model.TopicPartition, target 
 			return nil, reject(kerr.InvalidReplicaAssignment, "The reassignment cannot be cancelled: none of the original replicas %s is in sync.", listed(before))
 		}
 		g.isr = without(p.ISR, p.Adding...)
-		g.adding, g.removing, assignment = nil, nil, before
+		g.adding = nil
+		g.removing = nil
+		assignment = before
 	} else {
 		if e := checkTarget(img, assignment); e != nil {
 			return nil, e
@@ -91,7 +94,8 @@ func (c *Controller) reassign(img *image.Image, tp model.TopicPartition, target 
 		if sameFactor && len(assignment) != len(before) {
 			return nil, reject(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", len(before), len(assignment))
 		}
-		g.adding, g.removing = without(assignment, before...), without(p.Replicas, assignment...)
+		g.adding = without(assignment, before...)
+		g.removing = without(p.Replicas, assignment...)
 		assignment = append(assignment, g.removing...)
 	}
 	g.setReplicas(img, assignment)
@@ -128,8 +132,10 @@ func (c *Controller) listReassignments(env Env, req *kmsg.ListPartitionReassignm
 				continue
 			}
 			rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			rp.Partition, rp.Replicas = id, ids(p.Replicas)
-			rp.AddingReplicas, rp.RemovingReplicas = ids(p.Adding), ids(p.Removing)
+			rp.Partition = id
+			rp.Replicas = ids(p.Replicas)
+			rp.AddingReplicas = ids(p.Adding)
+			rp.RemovingReplicas = ids(p.Removing)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		if len(rt.Partitions) > 0 {

@@ -45,7 +45,8 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 			}
 		}
 		r := record.NewRemoveUserScramCredentialRecord()
-		r.Name, r.Mechanism = d.Name, d.Mechanism
+		r.Name = d.Name
+		r.Mechanism = d.Mechanism
 		add(k, r, e)
 	}
 	for i := range req.Upsertions {
@@ -59,7 +60,8 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 		rr := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		rr.User = user
 		if e := errs[user]; e != nil {
-			rr.ErrorCode, rr.ErrorMessage = e.code, text(e.text)
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
 		} else {
 			out = append(out, recs[user]...)
 		}

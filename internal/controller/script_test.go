@@ -99,7 +99,9 @@ type world struct {
 }
 
 func newWorld(cfg Config) *world {
-	cfg.NodeID, cfg.ClusterID, cfg.Incarnation = 100, "any words", model.UUID{0xcc}
+	cfg.NodeID = 100
+	cfg.ClusterID = "any words"
+	cfg.Incarnation = model.UUID{0xcc}
 	cfg.Endpoints = []image.Endpoint{{Name: "CONTROLLER", Host: "c", Port: 9093}}
 	cfg.Configs.CheckTopic = func(k, v string) error {
 		if k == "min.insync.replicas" || k == "cleanup.policy" || k == "unclean.leader.election.enable" || k == "retention.ms" {
@@ -132,7 +134,8 @@ func (w *world) commit(r Result) error {
 	if err != nil {
 		return err
 	}
-	w.img, w.log = img, append(w.log, recs...)
+	w.img = img
+	w.log = append(w.log, recs...)
 	w.c.Replay(delta)
 	for t := range img.Topics() {
 		w.names[t.ID.String()] = "t." + t.Name
@@ -290,7 +293,8 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 		return req, requester
 	case "pids":
 		req := kmsg.NewPtrAllocateProducerIDsRequest()
-		req.BrokerID, req.BrokerEpoch = int32(a.broker()), w.epoch(a)
+		req.BrokerID = int32(a.broker())
+		req.BrokerEpoch = w.epoch(a)
 		return req, requester
 	case "create":
 		return w.create(a), requester
@@ -299,11 +303,13 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 	case "add":
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		topic := kmsg.NewCreatePartitionsRequestTopic()
-		topic.Topic, topic.Count = a.words[0], int32(a.num("count", 0))
+		topic.Topic = a.words[0]
+		topic.Count = int32(a.num("count", 0))
 		for _, s := range a.keys["assign"] {
 			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: ints(s)})
 		}
-		req.Topics, req.ValidateOnly = append(req.Topics, topic), a.has("validate")
+		req.Topics = append(req.Topics, topic)
+		req.ValidateOnly = a.has("validate")
 		return req, requester
 	case "isr":
 		return w.isr(a), requester
@@ -317,7 +323,8 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 		return req, requester
 	case "reassign":
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-		req.Version, req.AllowReplicationFactorChange = 1, !a.has("same")
+		req.Version = 1
+		req.AllowReplicationFactorChange = !a.has("same")
 		topic, number, _ := strings.Cut(a.words[0], "/")
 		rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 		p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: ints(number)[0]}
@@ -351,7 +358,8 @@ func (w *world) registration(a args) *kmsg.BrokerRegistrationRequest {
 	if !a.has("again") {
 		w.live[id]++
 	}
-	req.BrokerID, req.ClusterID = int32(id), w.c.cfg.ClusterID.String()
+	req.BrokerID = int32(id)
+	req.ClusterID = w.c.cfg.ClusterID.String()
 	req.IncarnationID = model.UUID{0: 0xbb, 1: byte(w.live[id]), 15: byte(id)}
 	w.names[model.UUID(req.IncarnationID).String()] = fmt.Sprintf("b%d.%d", id, w.live[id])
 	req.PreviousBrokerEpoch = a.num("previous", -1)
@@ -384,9 +392,11 @@ func (w *world) registration(a args) *kmsg.BrokerRegistrationRequest {
 func (w *world) heartbeat(a args) *kmsg.BrokerHeartbeatRequest {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 2
-	req.BrokerID, req.BrokerEpoch = int32(a.broker()), w.epoch(a)
+	req.BrokerID = int32(a.broker())
+	req.BrokerEpoch = w.epoch(a)
 	req.CurrentMetadataOffset = a.num("offset", int64(w.img.Offset()))
-	req.WantFence, req.WantShutdown = a.has("fence"), a.has("shutdown")
+	req.WantFence = a.has("fence")
+	req.WantShutdown = a.has("shutdown")
 	if a.has("full") {
 		req.UnknownTags.Set(feature.DiskFullTag, nil)
 	}
@@ -401,16 +411,19 @@ func (w *world) heartbeat(a args) *kmsg.BrokerHeartbeatRequest {
 
 func (w *world) create(a args) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Version, req.ValidateOnly = 7, a.has("validate")
+	req.Version = 7
+	req.ValidateOnly = a.has("validate")
 	for _, name := range a.words {
 		if name == "validate" {
 			continue
 		}
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		if topic.Topic = name; name == "''" {
+		topic.Topic = name
+		if name == "''" {
 			topic.Topic = ""
 		}
-		topic.NumPartitions, topic.ReplicationFactor = int32(a.num("partitions", -1)), int16(a.num("rf", -1))
+		topic.NumPartitions = int32(a.num("partitions", -1))
+		topic.ReplicationFactor = int16(a.num("rf", -1))
 		for _, s := range a.keys["assign"] {
 			p, list, _ := strings.Cut(s, ":")
 			topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: ints(p)[0], Replicas: ints(list)})
@@ -459,7 +472,8 @@ func (w *world) delete(a args) *kmsg.DeleteTopicsRequest {
 func (w *world) isr(a args) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = 3
-	req.BrokerID, req.BrokerEpoch = int32(a.broker()), w.epoch(a)
+	req.BrokerID = int32(a.broker())
+	req.BrokerEpoch = w.epoch(a)
 	name, number, _ := strings.Cut(a.words[1], "/")
 	p := kmsg.NewAlterPartitionRequestTopicPartition()
 	topic := kmsg.AlterPartitionRequestTopic{TopicID: model.UUID{7}}
@@ -471,7 +485,8 @@ func (w *world) isr(a args) *kmsg.AlterPartitionRequest {
 			is = *have
 		}
 	}
-	p.LeaderEpoch, p.PartitionEpoch = int32(a.num("leaderEpoch", int64(is.LeaderEpoch))), int32(a.num("partitionEpoch", int64(is.PartitionEpoch)))
+	p.LeaderEpoch = int32(a.num("leaderEpoch", int64(is.LeaderEpoch)))
+	p.PartitionEpoch = int32(a.num("partitionEpoch", int64(is.PartitionEpoch)))
 	p.LeaderRecoveryState = int8(a.num("recovery", 0))
 	for _, id := range ints(a.keys["to"][0]) {
 		e := kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1}
@@ -520,7 +535,8 @@ func (w *world) configs(name string, a args) kmsg.Request {
 // assign builds an AssignReplicasToDirs request from "dirs 1 t/0 to=1b".
 func (w *world) assign(a args) *kmsg.AssignReplicasToDirsRequest {
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID, req.BrokerEpoch = int32(a.broker()), w.epoch(a)
+	req.BrokerID = int32(a.broker())
+	req.BrokerEpoch = w.epoch(a)
 	name, number, _ := strings.Cut(a.words[1], "/")
 	topic := kmsg.AssignReplicasToDirsRequestDirectoryTopic{TopicID: model.UUID{7}}
 	if t, ok := w.img.Topic(name); ok {

@@ -35,7 +35,8 @@ func entry(resource int8, name string, pattern int8, principal, host string, op,
 
 func createACLs(list ...kmsg.CreateACLsRequestCreation) *kmsg.CreateACLsRequest {
 	req := kmsg.NewPtrCreateACLsRequest()
-	req.Version, req.Creations = 3, list
+	req.Version = 3
+	req.Creations = list
 	return req
 }
 
@@ -65,7 +66,8 @@ func TestACLsAreValidatedIndividually(t *testing.T) {
 			t.Errorf("%+v: %d with %d records, expected %d", test.want, got, len(recs), test.code)
 		}
 	}
-	if resp, recs := handle[*kmsg.CreateACLsResponse](t, w, createACLs(good, good)); resp.Results[0].ErrorCode != 0 || len(recs) != 0 {
+	resp, recs := handle[*kmsg.CreateACLsResponse](t, w, createACLs(good, good))
+	if resp.Results[0].ErrorCode != 0 || len(recs) != 0 {
 		t.Errorf("one that exists: %+v, %v", resp.Results, recs)
 	}
 }
@@ -91,7 +93,8 @@ func TestTooManyACLsAreRejected(t *testing.T) {
 		}
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
-	req.Version, req.Filters = 3, []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}
+	req.Version = 3
+	req.Filters = []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}
 	gone, recs := handle[*kmsg.DeleteACLsResponse](t, w, req)
 	if r := gone.Results[0]; len(recs) != 0 || r.ErrorCode != 42 || len(r.MatchingACLs) != 0 {
 		t.Errorf("deleting more than may be: error %d, %d records", r.ErrorCode, len(recs))
@@ -174,7 +177,8 @@ func TestScramUsersAreAlteredWhollyOrNotAtAll(t *testing.T) {
 	for _, r := range resp.Results {
 		got = append(got, fmt.Sprint(r.User, "=", r.ErrorCode))
 	}
-	if want := "[ghost=91 half=91 good=0 few=93 many=93 what=33 =93 twice=92]"; fmt.Sprint(got) != want || len(recs) != 1 {
+	want := "[ghost=91 half=91 good=0 few=93 many=93 what=33 =93 twice=92]"
+	if fmt.Sprint(got) != want || len(recs) != 1 {
 		t.Errorf("%v with %d records, expected %s", got, len(recs), want)
 	}
 }
@@ -182,7 +186,10 @@ func TestScramUsersAreAlteredWhollyOrNotAtAll(t *testing.T) {
 func TestQuotas(t *testing.T) {
 	w := newWorld(Config{})
 	w.play(t, "activate")
-	alice, address, host, empty := "alice", "10.0.0.7", "some.host", ""
+	alice := "alice"
+	address := "10.0.0.7"
+	host := "some.host"
+	empty := ""
 	set := func(key string, value float64, entity ...kmsg.AlterClientQuotasRequestEntryEntity) (int16, int) {
 		req := kmsg.NewPtrAlterClientQuotasRequest()
 		req.Entries = []kmsg.AlterClientQuotasRequestEntry{{Entity: entity, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value < 0}}}}
@@ -190,7 +197,9 @@ func TestQuotas(t *testing.T) {
 		return resp.Entries[0].ErrorCode, len(recs)
 	}
 	type part = kmsg.AlterClientQuotasRequestEntryEntity
-	user, def, ip := part{Type: "user", Name: &alice}, part{Type: "client-id"}, part{Type: "ip", Name: &address}
+	user := part{Type: "user", Name: &alice}
+	def := part{Type: "client-id"}
+	ip := part{Type: "ip", Name: &address}
 	for i, test := range []struct {
 		key    string
 		value  float64

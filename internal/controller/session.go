@@ -86,7 +86,8 @@ func fastHeartbeats(b *image.Broker) bool {
 func (c *Controller) inherit(env Env, b *image.Broker) {
 	s := c.touch(env, b.ID, b.Epoch, fastHeartbeats(b))
 	s.inherited = true
-	if _, both := env.Image.Controller(b.ID); both && fastHeartbeats(b) && s.timeout > failoverGrace && c.cfg.FastSessionTimeout > 0 {
+	_, both := env.Image.Controller(b.ID)
+	if both && fastHeartbeats(b) && s.timeout > failoverGrace && c.cfg.FastSessionTimeout > 0 {
 		s.lastContact = env.Now.Add(failoverGrace - s.timeout)
 	}
 }
@@ -99,7 +100,10 @@ func (c *Controller) touch(env Env, id model.NodeID, epoch model.BrokerEpoch, fa
 		c.sessions[id] = s
 	}
 	s.timeout = c.sessionTimeout(env.Image, id, fast)
-	s.lastContact, s.retryAt, s.extended, s.inherited = env.Now, time.Time{}, false, false
+	s.lastContact = env.Now
+	s.retryAt = time.Time{}
+	s.extended = false
+	s.inherited = false
 	return s
 }
 
@@ -265,7 +269,8 @@ func (c *Controller) extendAfterPause(now time.Time) {
 	}
 	for _, s := range c.sessions {
 		if !s.extended && s.retryAt.IsZero() && now.Sub(s.lastContact) >= s.timeout {
-			s.lastContact, s.extended = now.Add(s.timeout/3-s.timeout), true
+			s.lastContact = now.Add(s.timeout/3 - s.timeout)
+			s.extended = true
 		}
 	}
 }

@@ -41,7 +41,8 @@ func (p *tokenIndex) find(img *image.Image, secret token.Secret, hmac []byte) (*
 		return img.Token(id)
 	}
 	if p.byHMAC == nil || len(p.byHMAC) > 2*img.NumTokens()+1000 { // most entries are for deleted tokens
-		p.byHMAC, p.known = map[string]string{}, map[string]bool{}
+		p.byHMAC = map[string]string{}
+		p.known = map[string]bool{}
 	}
 	for t := range img.Tokens() {
 		if !p.known[t.TokenID] {
@@ -72,14 +73,18 @@ func (c *Controller) tokens(env Env) int16 {
 func (c *Controller) createToken(env Env, req *kmsg.CreateDelegationTokenRequest, requester Requester) Result {
 	resp := kmsg.NewPtrCreateDelegationTokenResponse()
 	owner := TokenOwner(req, requester.Principal)
-	resp.PrincipalType, resp.PrincipalName = owner.Type, owner.Name
-	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName = requester.Principal.Type, requester.Principal.Name
+	resp.PrincipalType = owner.Type
+	resp.PrincipalName = owner.Name
+	resp.TokenRequesterPrincipalType = requester.Principal.Type
+	resp.TokenRequesterPrincipalName = requester.Principal.Name
 	resp.HMAC = []byte{}
 	if resp.ErrorCode = c.tokens(env); resp.ErrorCode != 0 {
 		return Result{Response: resp}
 	}
 	r := record.NewDelegationTokenRecord()
-	r.Owner, r.Requester, r.Renewers = owner.String(), requester.Principal.String(), []string{}
+	r.Owner = owner.String()
+	r.Requester = requester.Principal.String()
+	r.Renewers = []string{}
 	for _, p := range req.Renewers {
 		if p.PrincipalType != model.UserPrincipal || len(r.Renewers) == maxRenewers {
 			resp.ErrorCode = kerr.InvalidPrincipalType.Code
@@ -87,15 +92,20 @@ func (c *Controller) createToken(env Env, req *kmsg.CreateDelegationTokenRequest
 		}
 		r.Renewers = append(r.Renewers, model.Principal{Type: p.PrincipalType, Name: p.PrincipalName}.String())
 	}
-	most, now := c.cfg.Tokens.MaxLifetime.Milliseconds(), env.Now.UnixMilli()
+	most := c.cfg.Tokens.MaxLifetime.Milliseconds()
+	now := env.Now.UnixMilli()
 	if req.MaxLifetimeMillis > 0 {
 		most = min(most, req.MaxLifetimeMillis)
 	}
-	r.IssueTimestamp, r.MaxTimestamp = now, now+most
+	r.IssueTimestamp = now
+	r.MaxTimestamp = now + most
 	r.ExpirationTimestamp = min(r.MaxTimestamp, now+c.cfg.Tokens.Renew.Milliseconds())
 	r.TokenID = model.RandomUUID(env.Rand.Uint64).String()
-	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = r.IssueTimestamp, r.ExpirationTimestamp, r.MaxTimestamp
-	resp.TokenID, resp.HMAC = r.TokenID, c.cfg.Tokens.Secret.HMAC(r.TokenID)
+	resp.IssueTimestamp = r.IssueTimestamp
+	resp.ExpiryTimestamp = r.ExpirationTimestamp
+	resp.MaxTimestamp = r.MaxTimestamp
+	resp.TokenID = r.TokenID
+	resp.HMAC = c.cfg.Tokens.Secret.HMAC(r.TokenID)
 	return Result{Records: []record.Metadata{r}, Response: resp}
 }
 
@@ -142,7 +152,8 @@ func expiring(t *record.DelegationTokenRecord, at int64) *record.DelegationToken
 func (c *Controller) renewToken(env Env, req *kmsg.RenewDelegationTokenRequest, requester Requester) Result {
 	resp := kmsg.NewPtrRenewDelegationTokenResponse()
 	t, code := c.authorizedToken(env, req.HMAC, requester)
-	if resp.ErrorCode = code; code != 0 {
+	resp.ErrorCode = code
+	if code != 0 {
 		return Result{Response: resp}
 	}
 	period := c.cfg.Tokens.Renew.Milliseconds()
@@ -159,7 +170,8 @@ func (c *Controller) renewToken(env Env, req *kmsg.RenewDelegationTokenRequest, 
 func (c *Controller) expireToken(env Env, req *kmsg.ExpireDelegationTokenRequest, requester Requester) Result {
 	resp := kmsg.NewPtrExpireDelegationTokenResponse()
 	t, code := c.authorizedToken(env, req.HMAC, requester)
-	if resp.ErrorCode = code; code != 0 {
+	resp.ErrorCode = code
+	if code != 0 {
 		return Result{Response: resp}
 	}
 	if req.ExpiryPeriodMillis < 0 {

@@ -36,10 +36,12 @@ func tokenWorld(t *testing.T) *world {
 
 func newToken(owner string, life time.Duration, renewers ...string) *kmsg.CreateDelegationTokenRequest {
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
-	req.Version, req.MaxLifetimeMillis = 3, life.Milliseconds()
+	req.Version = 3
+	req.MaxLifetimeMillis = life.Milliseconds()
 	if owner != "" {
 		kind := "User"
-		req.OwnerPrincipalType, req.OwnerPrincipalName = &kind, &owner
+		req.OwnerPrincipalType = &kind
+		req.OwnerPrincipalName = &owner
 	}
 	for _, r := range renewers {
 		kind, name, _ := bytes.Cut([]byte(r), []byte(":"))
@@ -50,13 +52,17 @@ func newToken(owner string, life time.Duration, renewers ...string) *kmsg.Create
 
 func renewal(hmac []byte, period time.Duration) *kmsg.RenewDelegationTokenRequest {
 	req := kmsg.NewPtrRenewDelegationTokenRequest()
-	req.Version, req.HMAC, req.RenewTimeMillis = 2, hmac, period.Milliseconds()
+	req.Version = 2
+	req.HMAC = hmac
+	req.RenewTimeMillis = period.Milliseconds()
 	return req
 }
 
 func expiry(hmac []byte, ms int64) *kmsg.ExpireDelegationTokenRequest {
 	req := kmsg.NewPtrExpireDelegationTokenRequest()
-	req.Version, req.HMAC, req.ExpiryPeriodMillis = 2, hmac, ms
+	req.Version = 2
+	req.HMAC = hmac
+	req.ExpiryPeriodMillis = ms
 	return req
 }
 
@@ -83,7 +89,8 @@ func TestCreateToken(t *testing.T) {
 		}
 	}
 	resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("carol", 0))
-	if r := recs[0].(*record.DelegationTokenRecord); r.Owner != "User:carol" || r.Requester != "User:alice" || resp.PrincipalName != "carol" || resp.TokenRequesterPrincipalName != "alice" {
+	r := recs[0].(*record.DelegationTokenRecord)
+	if r.Owner != "User:carol" || r.Requester != "User:alice" || resp.PrincipalName != "carol" || resp.TokenRequesterPrincipalName != "alice" {
 		t.Errorf("for somebody else: %+v, %+v", resp, r)
 	}
 	if resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("", 0, "Group:x")); resp.ErrorCode != 67 || recs != nil {
@@ -94,7 +101,8 @@ func TestCreateToken(t *testing.T) {
 func TestTokensNeedAKeyAndALevel(t *testing.T) {
 	w := newWorld(Config{})
 	w.play(t, "activate")
-	if resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "a", newToken("", 0)); resp.ErrorCode != 61 || recs != nil {
+	resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "a", newToken("", 0))
+	if resp.ErrorCode != 61 || recs != nil {
 		t.Errorf("create without a key: %d", resp.ErrorCode)
 	}
 	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, "a", renewal(nil, 0)); resp.ErrorCode != 61 {
@@ -109,14 +117,16 @@ func TestRenewAndExpireToken(t *testing.T) {
 	w := tokenWorld(t)
 	made, _ := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("", 48*time.Hour, "User:bob"))
 	for user, want := range map[string]int16{"alice": 0, "bob": 0, "carol": 63} {
-		if resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, user, renewal(made.HMAC, 0)); resp.ErrorCode != want {
+		resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, user, renewal(made.HMAC, 0))
+		if resp.ErrorCode != want {
 			t.Errorf("%s renews: error %d, want %d", user, resp.ErrorCode, want)
 		}
 		if resp, _ := as[*kmsg.ExpireDelegationTokenResponse](t, w, user, expiry(made.HMAC, 1<<62)); resp.ErrorCode != want || want == 0 && resp.ExpiryTimestamp != made.MaxTimestamp {
 			t.Errorf("%s ends it late: %+v", user, resp)
 		}
 	}
-	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, "alice", renewal([]byte("no such proof"), 0)); resp.ErrorCode != 62 {
+	resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, "alice", renewal([]byte("no such proof"), 0))
+	if resp.ErrorCode != 62 {
 		t.Errorf("a proof of nothing: error %d", resp.ErrorCode)
 	}
 	w.now = w.now.Add(47 * time.Hour)
@@ -180,7 +190,9 @@ func TestChangesOfTopicsHaveAQuota(t *testing.T) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Version = version
 		rt := kmsg.NewCreateTopicsRequestTopic()
-		rt.Topic, rt.NumPartitions, rt.ReplicationFactor = name, partitions, 1
+		rt.Topic = name
+		rt.NumPartitions = partitions
+		rt.ReplicationFactor = 1
 		req.Topics = append(req.Topics, rt)
 		resp, _ := as[*kmsg.CreateTopicsResponse](t, w, user, req)
 		return resp
@@ -200,13 +212,16 @@ func TestChangesOfTopicsHaveAQuota(t *testing.T) {
 	more := kmsg.NewPtrCreatePartitionsRequest()
 	more.Version = 3
 	mt := kmsg.NewCreatePartitionsRequestTopic()
-	mt.Topic, mt.Count = "e", 3
+	mt.Topic = "e"
+	mt.Count = 3
 	more.Topics = append(more.Topics, mt)
-	if resp, recs := as[*kmsg.CreatePartitionsResponse](t, w, "alice", more); resp.Topics[0].ErrorCode != 89 || resp.ThrottleMillis != 2000 || recs != nil {
+	resp, recs := as[*kmsg.CreatePartitionsResponse](t, w, "alice", more)
+	if resp.Topics[0].ErrorCode != 89 || resp.ThrottleMillis != 2000 || recs != nil {
 		t.Errorf("more partitions in debt: %+v", resp)
 	}
 	gone := kmsg.NewPtrDeleteTopicsRequest()
-	gone.Version, gone.TopicNames = 5, []string{"e"}
+	gone.Version = 5
+	gone.TopicNames = []string{"e"}
 	if resp, recs := as[*kmsg.DeleteTopicsResponse](t, w, "alice", gone); resp.Topics[0].ErrorCode != 89 || recs != nil {
 		t.Errorf("deletion in debt: %+v", resp)
 	}

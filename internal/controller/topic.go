@@ -45,7 +45,8 @@ func (c *Controller) createTopics(env Env, req *kmsg.CreateTopicsRequest, reques
 		if e != nil {
 			rt = kmsg.NewCreateTopicsResponseTopic()
 			rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // null would mean that the client may not describe the configs
-			rt.ErrorCode, rt.ErrorMessage = e.code, text(e.text)
+			rt.ErrorCode = e.code
+			rt.ErrorMessage = text(e.text)
 		}
 		rt.Topic = want.Topic
 		resp.Topics = append(resp.Topics, rt)
@@ -98,7 +99,8 @@ func (t *creation) topic(want *kmsg.CreateTopicsRequestTopic) (kmsg.CreateTopics
 		id = model.RandomUUID(t.env.Rand.Uint64)
 	}
 	topic := record.NewTopicRecord()
-	topic.Name, topic.TopicID = want.Topic, id
+	topic.Name = want.Topic
+	topic.TopicID = id
 	t.recs = append(append(t.recs, topic), recs...)
 	for p, replicas := range assigned {
 		t.recs = append(t.recs, newPartition(t.env.Image, id, int32(p), replicas))
@@ -139,7 +141,8 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 	if len(want.ReplicaAssignment) > 0 {
 		return t.manual(want)
 	}
-	n, rf := want.NumPartitions, want.ReplicationFactor
+	n := want.NumPartitions
+	rf := want.ReplicationFactor
 	if rf < -1 || rf == 0 {
 		return nil, reject(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
@@ -220,15 +223,21 @@ func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int
 // and the first of them is the leader.
 func newPartition(img *image.Image, topic model.UUID, id int32, replicas []model.NodeID) *record.PartitionRecord {
 	r := record.NewPartitionRecord()
-	r.PartitionID, r.TopicID, r.Replicas = id, topic, ids(replicas)
-	r.ISR, r.RemovingReplicas, r.AddingReplicas = []int32{}, []int32{}, []int32{}
+	r.PartitionID = id
+	r.TopicID = topic
+	r.Replicas = ids(replicas)
+	r.ISR = []int32{}
+	r.RemovingReplicas = []int32{}
+	r.AddingReplicas = []int32{}
 	for _, n := range replicas {
 		if active(img, n) {
 			r.ISR = append(r.ISR, int32(n))
 		}
 		r.Directories = append(r.Directories, defaultDir(img, n))
 	}
-	r.Leader, r.LeaderEpoch, r.PartitionEpoch = r.ISR[0], 0, 0
+	r.Leader = r.ISR[0]
+	r.LeaderEpoch = 0
+	r.PartitionEpoch = 0
 	return r
 }
 
@@ -277,7 +286,8 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 	count := countDeletions(env.Image, list)
 	for _, want := range list {
 		rt := kmsg.NewDeleteTopicsResponseTopic()
-		rt.Topic, rt.TopicID = want.Topic, want.TopicID
+		rt.Topic = want.Topic
+		rt.TopicID = want.TopicID
 		key := deletionOf(env.Image, want)
 		n := count[key]
 		if n == (mentions{}) {
@@ -293,14 +303,17 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 			if n.ids > 0 {
 				rt.TopicID = key.id
 			}
-			rt.ErrorCode, rt.ErrorMessage = kerr.InvalidRequest.Code, text("Duplicate topic.")
+			rt.ErrorCode = kerr.InvalidRequest.Code
+			rt.ErrorMessage = text("Duplicate topic.")
 		case e != nil:
-			rt.ErrorCode, rt.ErrorMessage = e.code, text(e.text)
+			rt.ErrorCode = e.code
+			rt.ErrorMessage = text(e.text)
 		default:
 			r := record.NewRemoveTopicRecord()
 			r.TopicID = t.ID
 			recs = append(recs, r)
-			rt.Topic, rt.TopicID = &t.Name, t.ID
+			rt.Topic = &t.Name
+			rt.TopicID = t.ID
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
@@ -399,7 +412,8 @@ func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest
 			}
 		}
 		if e != nil {
-			rt.ErrorCode, rt.ErrorMessage = e.code, text(e.text)
+			rt.ErrorCode = e.code
+			rt.ErrorMessage = text(e.text)
 		}
 		recs = append(recs, add...)
 		resp.Topics = append(resp.Topics, rt)

@@ -37,8 +37,12 @@ func (d *drain) begin(end model.Offset) {
 	clear(d.records)
 	clear(d.responses)
 	clear(d.independent)
-	d.next, d.records, d.responses, d.independent = end, reuse(d.records), reuse(d.responses), reuse(d.independent)
-	d.abouts, d.txns = emptied(d.abouts), emptied(d.txns)
+	d.next = end
+	d.records = reuse(d.records)
+	d.responses = reuse(d.responses)
+	d.independent = reuse(d.independent)
+	d.abouts = emptied(d.abouts)
+	d.txns = emptied(d.txns)
 }
 
 // maxReusedLen is the largest capacity of an event, record or response slice that is reused for the
@@ -142,7 +146,8 @@ func (d *drain) batches(cfg *ShardConfig) ([]batch.Batch, error) {
 		opts := batch.Plain(0, cfg.Epoch)
 		opts.Sequence = cfg.Sequence
 		if by != model.NoProducer {
-			opts.Producer, opts.Transactional = by, true
+			opts.Producer = by
+			opts.Transactional = true
 		}
 		if cfg.Codec != batch.None && d.resultSize(from) <= limit {
 			opts.Codec = cfg.Codec

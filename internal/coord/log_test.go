@@ -57,7 +57,8 @@ func (l *memLog) Append(batches []batch.Batch, _ model.Epoch, written func(model
 	l.appends++
 	end := l.end
 	l.waiting = append(l.waiting, memWait{end, committed})
-	auto, slow := l.auto, l.slow
+	auto := l.auto
+	slow := l.slow
 	l.mu.Unlock()
 	if slow != nil {
 		slow()
@@ -89,7 +90,8 @@ func (l *memLog) commit(to model.Offset) {
 func (l *memLog) lose() {
 	l.mu.Lock()
 	ws := l.waiting
-	l.waiting, l.lost = nil, errors.New("not the leader")
+	l.waiting = nil
+	l.lost = errors.New("not the leader")
 	l.mu.Unlock()
 	for _, w := range ws {
 		w.f(l.lost)
@@ -223,7 +225,8 @@ func (n *notes) Handle(env Env, t Token, req kmsg.Request, _ Client) Result {
 		for _, word := range f[1:] {
 			out.Records = append(out.Records, note(r.Group, word))
 		}
-		out.Divisible, out.Rejectable = f[0] == "sweep", f[0] == "ask"
+		out.Divisible = f[0] == "sweep"
+		out.Rejectable = f[0] == "ask"
 		out.Response = reply(strings.Join(append(slices.Clone(n.lists[r.Group]), f[1:]...), " "))
 		if f[0] == "effect" {
 			out.Effects = []any{f[1]}
@@ -248,7 +251,9 @@ func (n *notes) Handle(env Env, t Token, req kmsg.Request, _ Client) Result {
 		}
 		out.Timers = []Timer{{Key: r.Group + "/" + f[1], At: at}}
 	case "txn":
-		out.Records, out.Txn = []Record{note(r.Group, f[1])}, true // the records belong to producer ID 0, epoch 0
+		// the records belong to producer ID 0, epoch 0
+		out.Records = []Record{note(r.Group, f[1])}
+		out.Txn = true
 	}
 	return out
 }
@@ -298,7 +303,8 @@ func (b *fixture) open() {
 		Machine: b.made.new, Log: b.log, Epoch: 3, Image: image.Empty, Now: time.Now, Rand: rand.New(rand.NewPCG(1, 1)),
 		Ready: b.log.ready, Codecs: batch.NewCodecs(), BatchBytes: cmp.Or(b.batchBytes, 200), MaxResultBytes: 1000, CommitTimeout: time.Hour, Logger: slog.New(slog.NewTextHandler(b.t.Output(), nil)),
 		Effect: func(e any) {
-			if b.got("effect", e.(string)); b.onEffect != nil {
+			b.got("effect", e.(string))
+			if b.onEffect != nil {
 				b.onEffect(e.(string))
 			}
 		},
@@ -318,7 +324,8 @@ func (b *fixture) got(name, what string) {
 // do submits a request and stores its response under name.
 func (b *fixture) do(name, about, command string) {
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID = about, command
+	r.Group = about
+	r.MemberID = command
 	b.shard.Do(r, Client{}, b.collect(name))
 }
 

@@ -67,12 +67,14 @@ func checkUnicode(text string) error {
 	if n := strings.Count(text, `\p`) + strings.Count(text, `\P`); n > maxUnicodeClasses {
 		return fmt.Errorf("has %d Unicode classes, at most %d are allowed", n, maxUnicodeClasses)
 	}
-	folds, ranges := false, 0
+	folds := false
+	ranges := 0
 	for i := range len(text) {
 		if flags, ok := strings.CutPrefix(text[i:], "(?"); ok {
 			folds = folds || strings.HasPrefix(strings.TrimLeft(flags, "msU"), "i")
 		}
-		if end, ok := strings.CutPrefix(text[i:], "-"); ok && end != "" && (end[0] >= utf8.RuneSelf || strings.HasPrefix(end, `\x{`)) {
+		end, ok := strings.CutPrefix(text[i:], "-")
+		if ok && end != "" && (end[0] >= utf8.RuneSelf || strings.HasPrefix(end, `\x{`)) {
 			ranges++
 		}
 	}
@@ -134,7 +136,8 @@ func consumes(inst *syntax.Inst, r rune) bool {
 // follow adds to next every instruction that pc reaches without consuming a character.
 func (p *Pattern) follow(pc uint32, context syntax.EmptyOp) {
 	for p.stack = append(p.stack[:0], pc); len(p.stack) > 0; {
-		pc, p.stack = p.stack[len(p.stack)-1], p.stack[:len(p.stack)-1]
+		pc = p.stack[len(p.stack)-1]
+		p.stack = p.stack[:len(p.stack)-1]
 		if p.visited[pc] == p.round {
 			continue
 		}

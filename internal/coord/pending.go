@@ -109,7 +109,8 @@ func (s *Shard) deliverCommitted() {
 			return
 		}
 		f := s.pending.list[0]
-		s.pending.list, s.pending.committedTo = s.pending.list[1:], f.end
+		s.pending.list = s.pending.list[1:]
+		s.pending.committedTo = f.end
 		s.mu.Unlock()
 		s.deliverAppend(f)
 		clear(f.responses)

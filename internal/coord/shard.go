@@ -224,7 +224,8 @@ func (s *Shard) serve() bool {
 			return true
 		}
 		events := s.queue
-		s.queue, s.spare = s.spare, nil
+		s.queue = s.spare
+		s.spare = nil
 		// Timers are handled after the queued events, so that a session does not expire while its
 		// heartbeat is waiting in the queue.
 		for _, key := range s.timers.keysDue(s.cfg.Now()) {
@@ -451,7 +452,8 @@ func (s *Shard) flush() error {
 		panic(fmt.Sprintf("BUG: coord: log end offset is %d, want %d: the log has another writer", o.end, d.next))
 	}
 	s.mu.Lock()
-	f.end, f.since = o.end, time.Now()
+	f.end = o.end
+	f.since = time.Now()
 	s.pending.list = append(s.pending.list, f)
 	s.watchLocked()
 	s.mu.Unlock()
@@ -468,7 +470,8 @@ func (s *Shard) flush() error {
 func (s *Shard) begin() {
 	if s.drain.responses == nil {
 		s.mu.Lock()
-		s.drain.responses, s.pending.spare = s.pending.spare, nil
+		s.drain.responses = s.pending.spare
+		s.pending.spare = nil
 		s.mu.Unlock()
 	}
 	s.drain.begin(s.cfg.Log.End())
@@ -478,8 +481,10 @@ func (s *Shard) begin() {
 func (s *Shard) end() {
 	s.mu.Lock()
 	s.closeLocked()
-	events, appends := s.queue, s.pending.list
-	s.queue, s.pending.list = nil, nil
+	events := s.queue
+	appends := s.pending.list
+	s.queue = nil
+	s.pending.list = nil
 	s.mu.Unlock()
 	for _, f := range appends {
 		deliver(nil, f.responses, ErrNotCoordinator)
@@ -493,7 +498,8 @@ func (s *Shard) abandon(events []event, why error) {
 	for _, done := range s.parked {
 		done(nil, why)
 	}
-	s.parked, s.machine = nil, nil
+	s.parked = nil
+	s.machine = nil
 }
 
 // fail discards the state machine after a failed append. The requests of the failed drain have

@@ -290,7 +290,8 @@ func TestOversizedResultIsRejected(t *testing.T) {
 		b.shard.mu.Lock() // hold the lock so that the following requests are processed in one drain of the queue
 		for _, one := range [][3]string{{"before", "g", "add x"}, {"waits", "h", "park"}, {"large", "g", "add " + large}, {"after", "g", "add y"}} {
 			r := kmsg.NewPtrHeartbeatRequest()
-			r.Group, r.MemberID = one[1], one[2]
+			r.Group = one[1]
+			r.MemberID = one[2]
 			b.shard.pushLocked(event{req: r, done: b.collect(one[0])})
 		}
 		b.shard.mu.Unlock()
@@ -322,12 +323,14 @@ func TestResultIsInOneBatch(t *testing.T) {
 		b.shard.mu.Lock()
 		for i, command := range commands {
 			r := kmsg.NewPtrHeartbeatRequest()
-			r.Group, r.MemberID = "g", command
+			r.Group = "g"
+			r.MemberID = command
 			b.shard.pushLocked(event{req: r, done: b.collect(fmt.Sprint(i))})
 		}
 		b.shard.mu.Unlock()
 		wait()
-		in, batches := map[string]int{}, 0
+		in := map[string]int{}
+		batches := 0
 		for i, one := range l.data {
 			for r, err := range batch.NewCodecs().Records(one, 1<<20) {
 				if err != nil {
@@ -383,7 +386,8 @@ func TestALargeRecordIsAlone(t *testing.T) {
 		b.shard.mu.Lock()
 		for _, command := range []string{"add a", "add " + large, "add b", "add c"} {
 			r := kmsg.NewPtrHeartbeatRequest()
-			r.Group, r.MemberID = "g", command
+			r.Group = "g"
+			r.MemberID = command
 			b.shard.pushLocked(event{req: r, done: func(kmsg.Response, error) {}})
 		}
 		b.shard.mu.Unlock()
@@ -536,7 +540,10 @@ func TestLostLeadershipFailsPendingRequests(t *testing.T) {
 // With concurrent requests, occasional log failures and a final Close, every request completes
 // exactly once, and every acknowledged write is in the log.
 func TestEveryRequestCompletesOnce(t *testing.T) {
-	const askers, rounds = 4, 100
+	const (
+		askers = 4
+		rounds = 100
+	)
 	l := &memLog{auto: true}
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, l)
@@ -555,7 +562,8 @@ func TestEveryRequestCompletesOnce(t *testing.T) {
 		time.AfterFunc(25*reloadPause, b.shard.Close)
 		asked.Wait()
 		synctest.Wait()
-		lists, confirmed := b.replayed(), 0
+		lists := b.replayed()
+		confirmed := 0
 		if len(b.responses) != askers*rounds {
 			t.Errorf("%d of %d were told", len(b.responses), askers*rounds)
 		}

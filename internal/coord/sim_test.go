@@ -124,7 +124,8 @@ func (l *simLog) move(lose bool) model.Epoch {
 	l.epoch++
 	for lose && l.end > l.high {
 		last := l.data[len(l.data)-1]
-		l.data, l.end = l.data[:len(l.data)-1], last.BaseOffset()
+		l.data = l.data[:len(l.data)-1]
+		l.end = last.BaseOffset()
 	}
 	l.high = min(l.high, l.end)
 	all := l.takeLocked(func(simWait) bool { return true })
@@ -229,13 +230,17 @@ var (
 
 func newSim(seed uint64) *sim {
 	s := &sim{rand: rand.New(rand.NewPCG(seed, 1)), codecs: batch.NewCodecs(), marked: map[model.Producer]bool{}}
-	topic, level := record.NewTopicRecord(), record.NewFeatureLevelRecord()
-	topic.Name, topic.TopicID = "t", model.UUID{15: 1}
-	level.Name, level.FeatureLevel = feature.TransactionVersion, 2
+	topic := record.NewTopicRecord()
+	level := record.NewFeatureLevelRecord()
+	topic.Name = "t"
+	topic.TopicID = model.UUID{15: 1}
+	level.Name = feature.TransactionVersion
+	level.FeatureLevel = 2
 	recs := []record.Metadata{topic, level}
 	for i := range int32(4) {
 		p := record.NewPartitionRecord()
-		p.TopicID, p.PartitionID = topic.TopicID, i
+		p.TopicID = topic.TopicID
+		p.PartitionID = i
 		recs = append(recs, p)
 	}
 	img, _, err := image.Empty().Apply(1, 1, recs)
@@ -373,7 +378,11 @@ func (s *sim) injectFaults(r *rand.Rand, d time.Duration) {
 		}
 	}
 	for _, p := range []*simPart{s.groups, s.txns} {
-		p.log.set(func(l *simLog) { l.refuse, l.broken, l.stalled = 0, 0, false })
+		p.log.set(func(l *simLog) {
+			l.refuse = 0
+			l.broken = 0
+			l.stalled = false
+		})
 		p.log.replicate()
 	}
 }
@@ -400,14 +409,22 @@ func TestCoordinatorsSurviveEverything(t *testing.T) {
 // play runs the simulation for one seed.
 func (s *sim) play() {
 	ctx, stop := context.WithCancel(context.Background())
-	c1, c2 := &committer{s: s}, &committer{s: s}
-	t1, t2 := newTransactor(s), newTransactor(s)
+	c1 := &committer{s: s}
+	c2 := &committer{s: s}
+	t1 := newTransactor(s)
+	t2 := newTransactor(s)
 	users := map[string]user{"commits-1": c1, "commits-2": c2, "tx-1": t1, "tx-2": t2}
-	c1.name, c2.name, t1.name, t2.name = "commits-1", "commits-2", "tx-1", "tx-2"
+	c1.name = "commits-1"
+	c2.name = "commits-2"
+	t1.name = "tx-1"
+	t2.name = "tx-2"
 	for i := range 3 {
-		j, c := &joiner{s: s}, &consumer{s: s}
-		j.name, c.name = fmt.Sprint("member-", i), fmt.Sprint("consumer-", i)
-		users[j.name], users[c.name] = j, c
+		j := &joiner{s: s}
+		c := &consumer{s: s}
+		j.name = fmt.Sprint("member-", i)
+		c.name = fmt.Sprint("consumer-", i)
+		users[j.name] = j
+		users[c.name] = c
 	}
 	var running sync.WaitGroup
 	for _, name := range slices.Sorted(maps.Keys(users)) {
@@ -462,8 +479,10 @@ func (s *sim) checkReload() {
 	for _, name := range []string{"commits-1", "commits-2", "tx-1", "tx-2", "classic", "consumer"} {
 		all = append(all,
 			question{s.groups, func() kmsg.Request {
-				req, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
-				g.Group, g.MemberEpoch = name, -1
+				req := kmsg.NewPtrOffsetFetchRequest()
+				g := kmsg.NewOffsetFetchRequestGroup()
+				g.Group = name
+				g.MemberEpoch = -1
 				req.Groups = append(req.Groups, g)
 				return req
 			}, 8},

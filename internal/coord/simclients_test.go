@@ -78,7 +78,9 @@ func (c *committer) run(ctx context.Context, r *rand.Rand) {
 	for ctx.Err() == nil {
 		c.tried++
 		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation, req.Topics = c.name, -1, offsetOf(c.tried)
+		req.Group = c.name
+		req.Generation = -1
+		req.Topics = offsetOf(c.tried)
 		resp, err := c.s.call(c.s.groups, req, 9)
 		if err == nil && resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 			c.acked = c.tried
@@ -89,8 +91,10 @@ func (c *committer) run(ctx context.Context, r *rand.Rand) {
 }
 
 func offsetOf(at int64) []kmsg.OffsetCommitRequestTopic {
-	t, p := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-	t.Topic, p.Offset = "t", at
+	t := kmsg.NewOffsetCommitRequestTopic()
+	p := kmsg.NewOffsetCommitRequestTopicPartition()
+	t.Topic = "t"
+	p.Offset = at
 	t.Partitions = append(t.Partitions, p)
 	return []kmsg.OffsetCommitRequestTopic{t}
 }
@@ -103,10 +107,14 @@ func (c *committer) check() {
 }
 
 func (s *sim) fetched(group string) int64 {
-	req, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	req := kmsg.NewPtrOffsetFetchRequest()
+	g := kmsg.NewOffsetFetchRequestGroup()
 	t := kmsg.NewOffsetFetchRequestGroupTopic()
-	t.Topic, t.Partitions = "t", []int32{0}
-	g.Group, g.MemberEpoch, g.Topics = group, -1, append(g.Topics, t)
+	t.Topic = "t"
+	t.Partitions = []int32{0}
+	g.Group = group
+	g.MemberEpoch = -1
+	g.Topics = append(g.Topics, t)
 	req.Groups = append(req.Groups, g)
 	resp, err := s.call(s.groups, req, 8)
 	if err != nil {
@@ -137,27 +145,36 @@ func (c *joiner) run(ctx context.Context, r *rand.Rand) {
 func (c *joiner) live(ctx context.Context, r *rand.Rand) {
 	sub := kmsg.NewConsumerMemberMetadata()
 	sub.Topics = []string{"t"}
-	req, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
-	p.Name, p.Metadata = "range", sub.AppendTo(nil)
-	req.Group, req.MemberID, req.ProtocolType = "classic", c.id, "consumer"
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5000, 8000
+	req := kmsg.NewPtrJoinGroupRequest()
+	p := kmsg.NewJoinGroupRequestProtocol()
+	p.Name = "range"
+	p.Metadata = sub.AppendTo(nil)
+	req.Group = "classic"
+	req.MemberID = c.id
+	req.ProtocolType = "consumer"
+	req.SessionTimeoutMillis = 5000
+	req.RebalanceTimeoutMillis = 8000
 	req.Protocols = append(req.Protocols, p)
 	resp, err := c.s.call(c.s.groups, req, 9)
 	if err != nil {
 		return
 	}
 	j := resp.(*kmsg.JoinGroupResponse)
-	if c.id = j.MemberID; j.ErrorCode != 0 {
+	c.id = j.MemberID
+	if j.ErrorCode != 0 {
 		if kerr.ErrorForCode(j.ErrorCode) == kerr.UnknownMemberID {
 			c.id = ""
 		}
 		return
 	}
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Group, sync.MemberID, sync.Generation = "classic", c.id, j.Generation
+	sync.Group = "classic"
+	sync.MemberID = c.id
+	sync.Generation = j.Generation
 	for _, m := range j.Members {
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
-		a.MemberID, a.MemberAssignment = m.MemberID, []byte(m.MemberID)
+		a.MemberID = m.MemberID
+		a.MemberAssignment = []byte(m.MemberID)
 		sync.GroupAssignment = append(sync.GroupAssignment, a)
 	}
 	resp, err = c.s.call(c.s.groups, sync, 5)
@@ -169,7 +186,9 @@ func (c *joiner) live(ctx context.Context, r *rand.Rand) {
 	}
 	for ctx.Err() == nil {
 		beat := kmsg.NewPtrHeartbeatRequest()
-		beat.Group, beat.MemberID, beat.Generation = "classic", c.id, j.Generation
+		beat.Group = "classic"
+		beat.MemberID = c.id
+		beat.Generation = j.Generation
 		resp, err := c.s.call(c.s.groups, beat, 4)
 		switch {
 		case err != nil: // the coordinator may have moved
@@ -205,8 +224,12 @@ func (c *consumer) run(ctx context.Context, r *rand.Rand) {
 
 func (c *consumer) heartbeat() {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch, req.Topics = "consumer", c.name, c.epoch, c.owned
-	req.RebalanceTimeoutMillis, req.SubscribedTopicNames = 5000, []string{"t"}
+	req.Group = "consumer"
+	req.MemberID = c.name
+	req.MemberEpoch = c.epoch
+	req.Topics = c.owned
+	req.RebalanceTimeoutMillis = 5000
+	req.SubscribedTopicNames = []string{"t"}
 	if c.epoch == 0 {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	}
@@ -227,7 +250,8 @@ func (c *consumer) heartbeat() {
 		}
 	case kerr.UnknownMemberID, kerr.FencedMemberEpoch,
 		kerr.GroupIDNotFound: // all sessions expired, and the empty group was deleted
-		c.epoch, c.owned = 0, nil
+		c.epoch = 0
+		c.owned = nil
 	}
 }
 
@@ -259,7 +283,8 @@ func (c *transactor) run(ctx context.Context, r *rand.Rand) {
 
 func (c *transactor) init() {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &c.name, 4000
+	req.TransactionalID = &c.name
+	req.TransactionTimeoutMillis = 4000
 	req.SetVersion(5)
 	c.s.mu.Lock()
 	c.s.fresh++
@@ -297,8 +322,11 @@ func (c *transactor) transact(r *rand.Rand) bool {
 		topics = append(topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: offsets0.Topic, Partitions: []int32{0}})
 	}
 	_, err := c.retry(c.s.txns, 5, func() kmsg.Request {
-		req, t := kmsg.NewPtrAddPartitionsToTxnRequest(), kmsg.NewAddPartitionsToTxnRequestTransaction()
-		t.TransactionalID, t.ProducerID, t.ProducerEpoch = c.name, c.by.ID, c.by.Epoch
+		req := kmsg.NewPtrAddPartitionsToTxnRequest()
+		t := kmsg.NewAddPartitionsToTxnRequestTransaction()
+		t.TransactionalID = c.name
+		t.ProducerID = c.by.ID
+		t.ProducerEpoch = c.by.Epoch
 		t.Topics = topics
 		req.Transactions = append(req.Transactions, t)
 		return req
@@ -318,7 +346,10 @@ func (c *transactor) transact(r *rand.Rand) bool {
 	marks := model.Producer{ID: c.by.ID, Epoch: c.by.Epoch + 1} // with transaction.version 2, markers carry the bumped epoch
 	resp, err := c.retry(c.s.txns, 5, func() kmsg.Request {
 		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = c.name, c.by.ID, c.by.Epoch, commit
+		req.TransactionalID = c.name
+		req.ProducerID = c.by.ID
+		req.ProducerEpoch = c.by.Epoch
+		req.Commit = commit
 		req.SetVersion(5)
 		return &txn.End{EndTxnRequest: req, Fresh: -1}
 	}, func(resp kmsg.Response) int16 { return resp.(*kmsg.EndTxnResponse).ErrorCode })
@@ -337,10 +368,16 @@ func (c *transactor) transact(r *rand.Rand) bool {
 
 func (c *transactor) offset() kmsg.Request {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	t, p := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	t.Topic, p.Offset = "t", c.tried
+	t := kmsg.NewTxnOffsetCommitRequestTopic()
+	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+	t.Topic = "t"
+	p.Offset = c.tried
 	t.Partitions = append(t.Partitions, p)
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch, req.Topics = c.name, c.name, c.by.ID, c.by.Epoch, append(req.Topics, t)
+	req.TransactionalID = c.name
+	req.Group = c.name
+	req.ProducerID = c.by.ID
+	req.ProducerEpoch = c.by.Epoch
+	req.Topics = append(req.Topics, t)
 	return req
 }
 

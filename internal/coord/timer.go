@@ -22,8 +22,12 @@ type timerHeap []*timer
 
 func (h timerHeap) Len() int           { return len(h) }
 func (h timerHeap) Less(i, j int) bool { return h[i].At.Before(h[j].At) }
-func (h timerHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i]; h[i].at, h[j].at = i, j }
-func (h *timerHeap) Push(x any)        { t := x.(*timer); t.at = len(*h); *h = append(*h, t) }
+func (h timerHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].at = i
+	h[j].at = j
+}
+func (h *timerHeap) Push(x any) { t := x.(*timer); t.at = len(*h); *h = append(*h, t) }
 func (h *timerHeap) Pop() any {
 	old := *h
 	t := old[len(old)-1]
@@ -79,7 +83,8 @@ func (ts *timers) keysDue(now time.Time) []string {
 	var rest []*timer
 	for len(ts.heap) > 0 && !ts.heap[0].At.After(now) {
 		t := heap.Pop(&ts.heap).(*timer)
-		keys, rest = append(keys, t.Key), append(rest, t)
+		keys = append(keys, t.Key)
+		rest = append(rest, t)
 	}
 	for _, t := range rest {
 		heap.Push(&ts.heap, t)

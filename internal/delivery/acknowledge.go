@@ -64,7 +64,8 @@ func Validate(list []Acks, renews bool) error {
 // which is 0 if there is nothing to wait for.
 func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now time.Time) (wait uint64, _ error) {
 	var few [4]edit
-	edits, renewsOnly := few[:0], true
+	edits := few[:0]
+	renewsOnly := true
 	for _, a := range list {
 		for i, t := range a.Types {
 			if n := len(edits) - 1; n >= 0 && edits[n].last >= p.end || n > 0 && edits[n].first <= edits[n-1].last {
@@ -115,7 +116,8 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 
 // checkHeld returns an error unless the member holds the lock of every offset in edits.
 func (p *Partition) checkHeld(member string, edits []edit, rules Rules) error {
-	spans, previous := p.spans, model.NoOffset
+	spans := p.spans
+	previous := model.NoOffset
 	for _, e := range edits {
 		switch {
 		case len(p.spans) == 0 || e.first <= previous:

@@ -44,7 +44,8 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 	if p.durable == model.NoOffset {
 		return 0, -1, false
 	}
-	from, through = 0, -1
+	from = 0
+	through = -1
 	take := func(first, last model.Offset) {
 		if from > through {
 			from = first
@@ -61,14 +62,17 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 		case started && (rules.lastAttempt(s.count) || rules.suspect(s.count) != exact):
 			return from, through, true
 		case rules.lastAttempt(s.count):
-			exact, records = true, 1
+			exact = true
+			records = 1
 		case !started && rules.suspect(s.count):
-			exact, records = true, min(records, p.suspectShare(s.count, rules))
+			exact = true
+			records = min(records, p.suspectShare(s.count, rules))
 		}
 		take(max(s.first, lowest), s.last)
 	}
 	// The window starts at the durable start offset, which bounds what a leader change delivers again.
-	if room := int64(rules.Window) - int64(p.end-p.durable); records > 0 && room > 0 && !exact && p.end+model.Offset(room) > p.end {
+	room := int64(rules.Window) - int64(p.end-p.durable)
+	if records > 0 && room > 0 && !exact && p.end+model.Offset(room) > p.end {
 		take(p.end, p.end+model.Offset(room)-1)
 	}
 	return from, through, exact

@@ -108,7 +108,8 @@ func TestRenewalPostponesExpiry(t *testing.T) {
 
 func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
 	f := newFixture(t)
-	f.end, f.rules.DeadLetters = 50, true
+	f.end = 50
+	f.rules.DeadLetters = true
 	for got := f.acquire("a", 50, false); got != nil; got = f.acquire("a", 50, false) {
 		crashes := false
 		for _, r := range got {
@@ -147,10 +148,16 @@ func TestSpanHasItsDocumentedSize(t *testing.T) {
 // leader changes and loses the writes in flight.
 func TestRandomHistories(t *testing.T) {
 	for _, s := range seed.Each(200) {
-		f, rng := newFixture(t), rand.New(rand.NewPCG(s, 0))
-		f.end, f.rules.Limit, f.rules.DeadLetters = 300, 2+rng.IntN(4), true
-		stored, start := make([]share.Range, f.end), model.Offset(0)
-		deliveries, changes, done := make([]int, f.end), make([]int, f.end), make([]bool, f.end)
+		f := newFixture(t)
+		rng := rand.New(rand.NewPCG(s, 0))
+		f.end = 300
+		f.rules.Limit = 2 + rng.IntN(4)
+		f.rules.DeadLetters = true
+		stored := make([]share.Range, f.end)
+		start := model.Offset(0)
+		deliveries := make([]int, f.end)
+		changes := make([]int, f.end)
+		done := make([]bool, f.end)
 		var held []share.Range
 		for step := 0; start < f.end; step++ {
 			switch n := rng.IntN(100); {
@@ -160,14 +167,16 @@ func TestRandomHistories(t *testing.T) {
 				for _, r := range f.acquire("a", 1+rng.Int64N(30), n%2 == 0) {
 					for o := r.First; o <= r.Last; o++ {
 						held = append(held, share.Range{First: o})
-						if deliveries[o]++; deliveries[o] > f.rules.Limit+changes[o] || o < start || stored[o].Status != share.Available {
+						deliveries[o]++
+						if deliveries[o] > f.rules.Limit+changes[o] || o < start || stored[o].Status != share.Available {
 							t.Fatalf("seed %d: delivery %d of offset %d, which is stored as %v", s, deliveries[o], o, stored[o])
 						}
 					}
 				}
 			case n < 70:
 				for ; len(held) > 0 && rng.IntN(8) > 0; held = held[1:] {
-					o, kind := held[0].First, []Ack{Accept, Accept, Accept, Release, Reject}[rng.IntN(5)]
+					o := held[0].First
+					kind := []Ack{Accept, Accept, Accept, Release, Reject}[rng.IntN(5)]
 					done[o] = f.ack("a", o, o, kind) == nil && kind == Accept || done[o]
 				}
 			case n < 88:
@@ -188,10 +197,12 @@ func TestRandomHistories(t *testing.T) {
 				}
 				f.Archive(letters)
 			case n < 99:
-				f.now, held = f.now.Add(time.Hour), nil
+				f.now = f.now.Add(time.Hour)
+				held = nil
 				f.Expire(f.rules, f.now)
 			default:
-				f.Partition, held = New(share.State{Start: start, Ranges: stored}, 0, f.rules), nil
+				f.Partition = New(share.State{Start: start, Ranges: stored}, 0, f.rules)
+				held = nil
 				for o := range changes {
 					changes[o] += min(1, deliveries[o])
 				}

@@ -88,7 +88,9 @@ type Partition struct {
 func New(stored share.State, initial model.Offset, rules Rules) *Partition {
 	p := &Partition{start: stored.Start, durable: stored.Start}
 	if stored.Start < 0 {
-		p.start, p.durable, p.dirty = initial, model.NoOffset, true
+		p.start = initial
+		p.durable = model.NoOffset
+		p.dirty = true
 	}
 	p.end = p.start
 	for _, r := range stored.Ranges {
@@ -100,7 +102,8 @@ func New(stored share.State, initial model.Offset, rules Rules) *Partition {
 		if !r.Status.Complete() && r.Status != share.Archiving {
 			m.status = share.Available
 		}
-		p.spans, p.end = append(p.spans, span{p.end, r.Last, m}), r.Last+1
+		p.spans = append(p.spans, span{p.end, r.Last, m})
+		p.end = r.Last + 1
 	}
 	p.tidy()
 	return p
@@ -130,7 +133,8 @@ func (p *Partition) Idle() bool {
 // extend adds undelivered records up to last to the spans.
 func (p *Partition) extend(last model.Offset) {
 	if last >= p.end {
-		p.spans, p.end = append(p.spans, span{first: p.end, last: last}), last+1
+		p.spans = append(p.spans, span{first: p.end, last: last})
+		p.end = last + 1
 	}
 }
 
@@ -170,7 +174,8 @@ func (p *Partition) tidy() {
 	for _, s := range p.spans {
 		switch n := len(out); {
 		case n == 0 && s.status.Complete():
-			p.start, p.dirty = s.last+1, true
+			p.start = s.last + 1
+			p.dirty = true
 		case n > 0 && out[n-1].mark == s.mark:
 			out[n-1].last = s.last
 		default:
@@ -178,16 +183,20 @@ func (p *Partition) tidy() {
 		}
 	}
 	if n := len(out) - 1; n >= 0 && out[n].mark == (mark{}) {
-		p.end, out = out[n].first, out[:n]
+		p.end = out[n].first
+		out = out[:n]
 	}
-	if p.spans = out; cap(out) > 64 && len(out) < cap(out)/4 {
-		p.spans, p.spare = slices.Clone(out), nil
+	p.spans = out
+	if cap(out) > 64 && len(out) < cap(out)/4 {
+		p.spans = slices.Clone(out)
+		p.spare = nil
 	}
 }
 
 // set moves a span to a status that must be written.
 func (p *Partition) set(s *span, status share.Status) {
-	s.mark, p.dirty = mark{status: status, count: s.count, write: p.taken + 1}, true
+	s.mark = mark{status: status, count: s.count, write: p.taken + 1}
+	p.dirty = true
 }
 
 // Write is a change for the share coordinator.
@@ -214,8 +223,10 @@ func (p *Partition) TakeWrite() (w Write, ok bool) {
 	if !p.dirty || p.written < p.taken {
 		return Write{}, false
 	}
-	p.taken, p.dirty = p.taken+1, false
-	w.Number, w.Start = p.taken, p.start
+	p.taken = p.taken + 1
+	p.dirty = false
+	w.Number = p.taken
+	w.Start = p.start
 	var complete int64
 	for i := range p.spans {
 		s := &p.spans[i]
@@ -232,7 +243,8 @@ func (p *Partition) TakeWrite() (w Write, ok bool) {
 
 // Written reports that a write is durable.
 func (p *Partition) Written(w Write) {
-	p.written, p.durable = w.Number, w.Start
+	p.written = w.Number
+	p.durable = w.Start
 	for i := range p.spans {
 		if p.spans[i].write == w.Number {
 			p.spans[i].write = 0

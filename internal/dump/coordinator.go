@@ -54,7 +54,8 @@ func (p *logPrinter) coordinator(r *batch.Record) (row CoordinatorRecord, ok boo
 		return row, false
 	}
 	row, ok = DecodeCoordinatorRecord(p.topic, r.Key, r.Value)
-	row.Offset, row.Timestamp = int64(r.Offset), r.Timestamp
+	row.Offset = int64(r.Offset)
+	row.Timestamp = r.Timestamp
 	return row, ok
 }
 
@@ -76,7 +77,8 @@ func DecodeCoordinatorRecord(topic string, key, value []byte) (row CoordinatorRe
 	if read == nil {
 		return row, false
 	}
-	row.Type, row.Key = name, keyText
+	row.Type = name
+	row.Key = keyText
 	if value != nil {
 		if len(value) < 2 {
 			return row, false
@@ -219,7 +221,8 @@ func decodeMessageKey(key []byte, k, v message) (name, text string, read valueDe
 		if v == nil {
 			return "", false
 		}
-		if version := int16(binary.BigEndian.Uint16(b)); version < 0 || version > v.HighestVersion() || v.Read(b[2:], version) != nil {
+		version := int16(binary.BigEndian.Uint16(b))
+		if version < 0 || version > v.HighestVersion() || v.Read(b[2:], version) != nil {
 			return "", false
 		}
 		_, text, _ := strings.Cut(v.String(), " ")

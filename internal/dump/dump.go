@@ -95,7 +95,8 @@ func (d *dumper) emptyLog(dir string) bool {
 		}
 		switch format.KindOf(e.Name()) {
 		case format.SegmentFile:
-			if segments++; info.Size() > 0 {
+			segments++
+			if info.Size() > 0 {
 				return false
 			}
 		case format.SnapshotFile:
@@ -142,7 +143,8 @@ func (d *dumper) file(path string, size int64) error {
 		return fmt.Errorf("%s: unsupported file name; expected a file from a log directory: NNN.log, .index, .timeindex, .txnindex or .snapshot, NNN-NNN.checkpoint, "+
 			"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown, .ottla_journal_N or quorum-state", path)
 	}
-	d.path, d.corrupt = path, false
+	d.path = path
+	d.corrupt = false
 	d.files++
 	err := d.content(path, size)
 	if d.corrupt {

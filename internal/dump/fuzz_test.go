@@ -71,7 +71,10 @@ func FuzzDump(f *testing.F) {
 			if size, err := batch.Peek(data); err == nil && size == len(data) && size >= batch.HeaderSize { // correct the CRC, which the fuzzer cannot guess
 				fixed := batch.Batch(bytes.Clone(data))
 				sum := fixed.ComputeCRC()
-				fixed[17], fixed[18], fixed[19], fixed[20] = byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)
+				fixed[17] = byte(sum >> 24)
+				fixed[18] = byte(sum >> 16)
+				fixed[19] = byte(sum >> 8)
+				fixed[20] = byte(sum)
 				put(t, fsys, n, fixed)
 			}
 		}

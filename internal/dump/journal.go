@@ -56,7 +56,8 @@ func newJournalRow(e format.JournalEntry, batches []byte, at int64) journalRow {
 		if r.FirstOffset < 0 {
 			r.FirstOffset = int64(b.BaseOffset())
 		}
-		r.LastOffset, batches = int64(b.LastOffset()), batches[size:]
+		r.LastOffset = int64(b.LastOffset())
+		batches = batches[size:]
 	}
 }
 

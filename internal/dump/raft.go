@@ -185,7 +185,10 @@ func (d *dumper) raftState(path string, size int64) error {
 }
 
 func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
-	const head, numbers = 20, 24
+	const (
+		head    = 20
+		numbers = 24
+	)
 	be := binary.BigEndian
 	switch {
 	case len(strings.Trim(string(b), "\x00")) == 0:

@@ -117,7 +117,8 @@ func (p *logPrinter) batch(b *format.BatchAt) error {
 	}
 	p.batches++
 	p.records += int64(max(h.Count(), 0))
-	p.last, p.end = h.LastOffset(), b.Pos+b.Size
+	p.last = h.LastOffset()
+	p.end = b.Pos + b.Size
 	if err := p.emit(1, "batch", newBatchRow(b)); err != nil {
 		return err
 	}
@@ -151,7 +152,8 @@ type segmentEnd struct {
 // checkContinuity checks for an overlap or a gap between a segment's first batch and the previously
 // printed segment of the same directory. A directory's segments are printed in offset order.
 func (p *logPrinter) checkContinuity(b *format.BatchAt) error {
-	was, first := p.previous, b.Header.BaseOffset()
+	was := p.previous
+	first := b.Header.BaseOffset()
 	if was.dir != filepath.Dir(p.path) || filepath.Ext(p.path) != ".log" {
 		return nil
 	}

@@ -76,7 +76,8 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		a.groups.expect(closes)
 		a.latest = max(a.latest, closes)
 		a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
-		a.sets.group, a.sets.closes = a.key, closes
+		a.sets.group = a.key
+		a.sets.closes = closes
 		g, err := a.load(c.Value, closes)
 		switch {
 		case err != nil:
@@ -85,8 +86,10 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		default:
 			err = a.add(g, c)
 		}
-		if a.started = 1; err == nil && a.cache.share.full() {
-			a.uncached, err = a.latest, a.cache.trim()
+		a.started = 1
+		if err == nil && a.cache.share.full() {
+			a.uncached = a.latest
+			err = a.cache.trim()
 		}
 		if err != nil {
 			return err
@@ -188,7 +191,8 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
 	emitUpTo := func(key string) (cached bool, err error) {
 		for ; err == nil && len(due) > 0 && due[0].key <= key; due = due[1:] {
-			if cached = due[0].key == key; due[0].present {
+			cached = due[0].key == key
+			if due[0].present {
 				err = a.out.add(a.Result(due[0].value.acc), false, due[0].size)
 			}
 		}
@@ -205,7 +209,8 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		}
 		return a.out.add(a.Result(acc), false, len(data))
 	})
-	if a.groups.expect(next); err == nil && len(due) > 0 {
+	a.groups.expect(next)
+	if err == nil && len(due) > 0 {
 		_, err = emitUpTo(due[len(due)-1].key)
 	}
 	return err
@@ -219,7 +224,8 @@ func (a *aggregate[In, Acc, Out]) takeDue() (due []*cached[group[Acc]], next int
 		if closes := readTime(key); closes > a.watermark {
 			next = min(next, closes)
 		} else {
-			due, g.dirty = append(due, g), false
+			due = append(due, g)
+			g.dirty = false
 			a.cache.evict(key)
 		}
 	}
@@ -260,7 +266,8 @@ func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored str
 	case found:
 		count++
 	default:
-		count, stored = 1, string(payload)
+		count = 1
+		stored = string(payload)
 		s.entries.expect(s.closes)
 	}
 	s.buf = append(binary.AppendUvarint(s.buf[:0], count), stored...)

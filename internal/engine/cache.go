@@ -38,7 +38,8 @@ func (c *cache[V]) get(key []byte) (*cached[V], error) {
 	e := &cached[V]{key: string(key)}
 	data, found, err := c.store.Get(e.key)
 	if found {
-		e.present, e.stored = true, true
+		e.present = true
+		e.stored = true
 		e.size, err = c.decode(data, &e.value)
 	}
 	if err != nil {
@@ -62,8 +63,10 @@ func (c *cache[V]) getNew(key []byte) *cached[V] {
 
 // touch marks an entry as changed. The key is deleted unless present is set.
 func (c *cache[V]) touch(e *cached[V], present bool) {
-	if e.present = present; !e.dirty {
-		e.dirty, c.dirty = true, append(c.dirty, e)
+	e.present = present
+	if !e.dirty {
+		e.dirty = true
+		c.dirty = append(c.dirty, e)
 	}
 }
 
@@ -88,7 +91,8 @@ func (c *cache[V]) flush() (err error) {
 		if err != nil {
 			return err
 		}
-		e.dirty, e.stored = false, e.present
+		e.dirty = false
+		e.stored = e.present
 	}
 	clear(c.dirty)
 	c.dirty = c.dirty[:0]

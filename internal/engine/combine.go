@@ -62,7 +62,8 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 		c.table.add(c.key, acc, c.Size(acc))
 	}
 	grown, err := c.Add(acc, v)
-	if c.table.share.grow(grown); err != nil || !c.table.share.full() {
+	c.table.share.grow(grown)
+	if err != nil || !c.table.share.full() {
 		return err
 	}
 	return c.flush()
@@ -94,7 +95,8 @@ func (c *combiner[In, Acc, Out]) flush() error {
 }
 
 func (c *combiner[In, Acc, Out]) Advance(watermark int64) error {
-	if c.watermark = watermark; watermark == End || watermark >= c.due && !c.Hold {
+	c.watermark = watermark
+	if watermark == End || watermark >= c.due && !c.Hold {
 		if err := c.flush(); err != nil {
 			return err
 		}
@@ -128,14 +130,16 @@ func (t *table[Acc]) get(key []byte) (Acc, bool) {
 
 func (t *table[Acc]) add(key []byte, acc Acc, size int) {
 	e := tableEntry[Acc]{string(key), acc}
-	t.index[e.key], t.entries = acc, append(t.entries, e)
+	t.index[e.key] = acc
+	t.entries = append(t.entries, e)
 	t.share.grow(groupOverhead + len(key) + size)
 }
 
 // reset keeps the capacity unless most of it was unused.
 func (t *table[Acc]) reset() {
 	if len(t.entries) < cap(t.entries)/4 {
-		t.index, t.entries = map[string]Acc{}, nil
+		t.index = map[string]Acc{}
+		t.entries = nil
 	}
 	clear(t.index)
 	clear(t.entries)

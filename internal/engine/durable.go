@@ -45,7 +45,8 @@ func (e *Env) keep(variables ...*int64) {
 			err = errors.New("corrupt variables in the state of an operator")
 			break
 		}
-		*variables[i], data = n, data[size:]
+		*variables[i] = n
+		data = data[size:]
 	}
 	if err != nil {
 		e.failure = err

@@ -91,7 +91,8 @@ func newEmitter[T any](env *Env, sink Sink[T]) emitter[T] {
 
 // add emits a record that keeps size bytes of state in memory.
 func (e *emitter[T]) add(v T, retract bool, size int) error {
-	e.batch, e.bytes = append(e.batch, Change[T]{v, retract}), e.bytes+size
+	e.batch = append(e.batch, Change[T]{v, retract})
+	e.bytes = e.bytes + size
 	if retract || len(e.batch) < e.limit && e.bytes < maxBatchBytes {
 		return nil
 	}
@@ -104,7 +105,8 @@ func (e *emitter[T]) flush() error {
 	}
 	err := e.sink.Push(e.batch)
 	clear(e.batch)
-	e.batch, e.bytes = e.batch[:0], 0
+	e.batch = e.batch[:0]
+	e.bytes = 0
 	return err
 }
 

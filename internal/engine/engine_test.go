@@ -49,10 +49,12 @@ func TestStoreBehavesAsAMap(t *testing.T) {
 	for _, s := range seed.Each(3) {
 		r := rand.New(rand.NewPCG(s, 0))
 		scratch := newScratch([]int64{1 << 30, 3000, 40000}[s%3], func() *file { return new(file) })
-		store, model := scratch.Open(), map[string]string{}
+		store := scratch.Open()
+		model := map[string]string{}
 		key := func() string { return strings.Repeat("\xff", r.IntN(2)) + fmt.Sprint(r.IntN(700))[r.IntN(2):] }
 		for range 6000 {
-			switch k := key(); r.IntN(40) {
+			k := key()
+			switch r.IntN(40) {
 			case 0:
 				to := key()
 				var got, want []string
@@ -62,7 +64,8 @@ func TestStoreBehavesAsAMap(t *testing.T) {
 					}
 				}
 				check(t, store.Scan(k, to, func(k, v string) (bool, error) {
-					if got = append(got, k, v); r.IntN(20) > 0 {
+					got = append(got, k, v)
+					if r.IntN(20) > 0 {
 						return true, nil
 					}
 					delete(model, k)
@@ -87,7 +90,8 @@ func TestStoreBehavesAsAMap(t *testing.T) {
 		if spilled := scratch.OnDisk() > 0; spilled != (s%3 != 0) {
 			t.Errorf("seed %d: spilled is %v", s, spilled)
 		}
-		if scratch.Close(); scratch.OnDisk() != 0 {
+		scratch.Close()
+		if scratch.OnDisk() != 0 {
 			t.Errorf("seed %d: %d bytes remain", s, scratch.OnDisk())
 		}
 	}
@@ -95,7 +99,8 @@ func TestStoreBehavesAsAMap(t *testing.T) {
 
 func TestDeletedEntriesLeaveTheDisk(t *testing.T) {
 	scratch := newScratch(5000, func() *file { return new(file) })
-	store, most := scratch.Open(), int64(0)
+	store := scratch.Open()
+	most := int64(0)
 	for i := range 30000 {
 		check(t, errors.Join(store.Put(fmt.Sprintf("%08d", i), "v"), store.Delete(fmt.Sprintf("%08d", i-100))))
 		most = max(most, scratch.OnDisk())
@@ -181,7 +186,8 @@ func (r *recorder) Push(batch []engine.Change[string]) error {
 
 func TestJoinKeepsRecordsExactlyAsLongAsTheyCanMatch(t *testing.T) {
 	scratch := newScratch(5000, func() *file { return new(file) })
-	env, out := &engine.Env{Open: scratch.Open, Batch: 7}, new(recorder)
+	env := &engine.Env{Open: scratch.Open, Batch: 7}
+	out := new(recorder)
 	side := engine.JoinSide[int64]{Codec: timeCodec{}, Outer: true, Key: func(dst []byte, v int64) ([]byte, int64, bool) { return dst, v, true }}
 	left, right := engine.Join(env, engine.Joining[int64, int64, string]{
 		Left: side, Right: side, Lower: 0, Upper: 10,
@@ -198,7 +204,8 @@ func TestJoinKeepsRecordsExactlyAsLongAsTheyCanMatch(t *testing.T) {
 	push := func(in engine.Sink[int64], v int64) error { return in.Push([]engine.Change[int64]{{Value: v}}) }
 	expect := func(want string, errs ...error) {
 		t.Helper()
-		if check(t, errors.Join(errs...)); strings.Join(*out, " ") != want {
+		check(t, errors.Join(errs...))
+		if strings.Join(*out, " ") != want {
 			t.Errorf("got %q, want %s", *out, want)
 		}
 		*out = nil
@@ -207,7 +214,8 @@ func TestJoinKeepsRecordsExactlyAsLongAsTheyCanMatch(t *testing.T) {
 	expect("0:10", push(right, 10))
 	expect("", right.Advance(30), left.Advance(30))
 	expect("20:-", right.Advance(31))
-	if expect("-:25", push(right, 25)); env.Late != 1 {
+	expect("-:25", push(right, 25))
+	if env.Late != 1 {
 		t.Errorf("%d late records, want 1", env.Late)
 	}
 	for at := int64(100); at < 3000; at += 3 {
@@ -234,7 +242,9 @@ func (s countingStore) Scan(from, to string, f func(key, value string) (bool, er
 func TestTopDoesNotReadItsResultForEachRecord(t *testing.T) {
 	const n = 1000
 	for ranking, step := range map[engine.Ranking]int64{engine.RowNumber: 1, engine.Rank: 0} {
-		scratch, scanned, changes := newScratch(1<<30, nil), 0, 0
+		scratch := newScratch(1<<30, nil)
+		scanned := 0
+		changes := 0
 		env := &engine.Env{Open: func() engine.Store { return countingStore{scratch.Open(), &scanned} }, Batch: 7}
 		top := engine.Top(env, engine.Ordering[int64]{
 			Partition: func(dst []byte, _ int64) []byte { return dst }, Codec: timeCodec{}, Ranking: ranking, Limit: n / 2,

@@ -40,7 +40,8 @@ type Meta struct {
 
 // Derived returns the Meta of a new value for the same key.
 func (m Meta) Derived() Meta {
-	m.RawValue, m.Null = nil, false
+	m.RawValue = nil
+	m.Null = false
 	return m
 }
 
@@ -85,7 +86,8 @@ func (o *Outlet[K, V]) Flush() (err error) {
 	}
 	clear(o.batch)
 	clear(o.olds)
-	o.batch, o.olds = o.batch[:0], o.olds[:0]
+	o.batch = o.batch[:0]
+	o.olds = o.olds[:0]
 	return err
 }
 
@@ -189,7 +191,8 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 		if n <= 0 {
 			return nil, errFormat
 		}
-		s.saved[binary.BigEndian.Uint32(data)], data = v, data[4+n:]
+		s.saved[binary.BigEndian.Uint32(data)] = v
+		data = data[4+n:]
 	}
 	return s, nil
 }

@@ -53,7 +53,8 @@ func (j *ForeignJoin[K, L, F, R, V]) result(key K, row L, match *R, m Meta) Even
 // Subscriber returns the operator for the changes of the left table. It writes subscriptions to an
 // output, and the results that need no right row to next.
 func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[K, V]) Flow[K, L] {
-	out, keys := NewOutlet(s, next), keyer[K]{scope: s, format: j.Keys}
+	out := NewOutlet(s, next)
+	keys := keyer[K]{scope: s, format: j.Keys}
 	var oldBuf, newBuf, value []byte
 	send := func(foreign, key []byte, partition int32, e *Event[K, L]) error {
 		value = append(binary.BigEndian.AppendUint32(append(value[:0], formatVersion), uint32(partition)), key...)
@@ -89,10 +90,12 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 // Responder returns the operators of the task that owns the right rows: for the records of the
 // subscription topic, and for the changes of the right table. Both write responses to an output.
 func (j *ForeignJoin[K, L, F, R, V]) Responder(s *Scope, name string, right Lookup[F, R], output int) (func(*topology.Record) error, Flow[F, R]) {
-	store, keys := s.Context.Store(name), keyer[F]{scope: s, format: j.ForeignKeys}
+	store := s.Context.Store(name)
+	keys := keyer[F]{scope: s, format: j.ForeignKeys}
 	var response, buf []byte
 	prepare := func(prefix string, exists bool, raw []byte, row R) error {
-		if response = append(append(append(response[:0], formatVersion), prefix...), 0); !exists {
+		response = append(append(append(response[:0], formatVersion), prefix...), 0)
+		if !exists {
 			return nil
 		}
 		value, err := j.Rights.Bytes(&buf, raw, row)
@@ -109,7 +112,9 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(s *Scope, name string, right Look
 		if len(r.Value) < subscriptionHeader || r.Value[0] != formatVersion {
 			return errFormat
 		}
-		prefix, header, key := delimit(r.Key), r.Value[:subscriptionHeader], r.Value[subscriptionHeader:]
+		prefix := delimit(r.Key)
+		header := r.Value[:subscriptionHeader]
+		key := r.Value[subscriptionHeader:]
 		stored := append([]byte(prefix), key...)
 		if int32(binary.BigEndian.Uint32(header[1:])) == unsubscribe {
 			return store.Delete(stored, r.Time)

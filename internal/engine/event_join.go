@@ -98,9 +98,16 @@ func JoinStreams[K, L, R, V any](s *Scope, spec StreamJoin[K, L, R, V], next Flo
 	if unmatchedName != "" {
 		j.unmatched = s.schedule(unmatchedName)
 	}
-	left, right := newJoinBuffer(s, j.JoinWindow, leftName, spec.Lefts), newJoinBuffer(s, j.JoinWindow, rightName, spec.Rights)
-	left.side, left.lower, left.upper, left.outer = 1, -spec.Before, spec.After, spec.Outer.Left
-	right.side, right.lower, right.upper, right.outer = 0, -spec.After, spec.Before, spec.Outer.Right
+	left := newJoinBuffer(s, j.JoinWindow, leftName, spec.Lefts)
+	right := newJoinBuffer(s, j.JoinWindow, rightName, spec.Rights)
+	left.side = 1
+	left.lower = -spec.Before
+	left.upper = spec.After
+	left.outer = spec.Outer.Left
+	right.side = 0
+	right.lower = -spec.After
+	right.upper = spec.Before
+	right.outer = spec.Outer.Right
 	advance := func(watermark int64) error {
 		j.clock.Advance(watermark)
 		left.clock.Advance(watermark)
@@ -195,7 +202,8 @@ func probeBuffer[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other
 			return false, err
 		}
 		result := Event[K, V]{Key: e.Key, Value: combine(new(e.Value), &partner.value), Meta: e.Derived()}
-		matched, result.Time = true, max(e.Time, partner.time)
+		matched = true
+		result.Time = max(e.Time, partner.time)
 		return true, j.out.Add(result)
 	})
 	return matched, err
@@ -281,7 +289,8 @@ func JoinChanges[K, T, O, V any](s *Scope, other Lookup[K, O], outer Sides, comb
 		if err != nil || !found.OK && (!outer.Left || e.Null && e.Old == nil) {
 			return err
 		}
-		change, alone := Event[K, V]{Key: e.Key, Meta: e.Derived()}, found.OK && outer.Right
+		change := Event[K, V]{Key: e.Key, Meta: e.Derived()}
+		alone := found.OK && outer.Right
 		if found.OK {
 			change.Time = max(e.Time, found.Time)
 		}

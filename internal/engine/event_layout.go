@@ -127,7 +127,8 @@ func (w Windows) Fetch(r topology.Reader, key []byte, from, to int64, f func(sta
 		var first int64
 		more = false
 		err := r.Scan(appendTime(nil, next), nil, func(stored, _ []byte, _ int64) (bool, error) {
-			first, more = readTime(string(stored)), true
+			first = readTime(string(stored))
+			more = true
 			return false, nil
 		})
 		if err != nil || !more {
@@ -141,14 +142,16 @@ func (w Windows) Fetch(r topology.Reader, key []byte, from, to int64, f func(sta
 			})
 		} else if first <= to {
 			value, t, found, getErr := r.Get(append(appendTime(nil, first), key...))
-			if err = getErr; found {
+			err = getErr
+			if found {
 				err = f(first, first+w.Size, t, value)
 			}
 		}
 		if err != nil {
 			return err
 		}
-		next, more = first+1, first < to
+		next = first + 1
+		more = first < to
 	}
 	return nil
 }

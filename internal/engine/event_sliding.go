@@ -27,7 +27,8 @@ const noSequence = "\x00\x00\x00\x00"
 
 func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
 	s := &slider[K, W, V, A]{windower: w, store: w.scope.open(w.Name)}
-	if s.windows = segmented(s.store, 2*w.Size); w.Finals != nil {
+	s.windows = segmented(s.store, 2*w.Size)
+	if w.Finals != nil {
 		s.timers = NewTimers(w.scope, TimersOf(w.Name))
 	}
 	w.scope.flushers = append(w.scope.flushers, func() error { return s.store.expire(Add(w.clock.Now(), -w.retention())) })
@@ -39,11 +40,13 @@ func (s *slider[K, W, V, A]) closes(start int64) int64 { return saturate(start, 
 
 func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	if s.closes(max(e.Time-s.Size, 0)) <= s.clock.Now() {
-		if s.scope.Context.Late(1); s.closes(e.Time) <= s.clock.Now() {
+		s.scope.Context.Late(1)
+		if s.closes(e.Time) <= s.clock.Now() {
 			return nil
 		}
 	}
-	s.key, s.found = delimit(key), s.found[:0]
+	s.key = delimit(key)
+	s.found = s.found[:0]
 	err := s.windows.between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
 		s.found = append(s.found, slid{readTime(stored[len(stored)-windowSuffix:]), data})
 		return true, nil
@@ -60,14 +63,16 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 
 func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 	var right, left slid // the last window that contains the event, and the last one that ends before it
-	previous, hasLeft := Start, false
+	previous := Start
+	hasLeft := false
 	for _, w := range slices.Backward(s.found) {
 		end := w.start + s.Size
 		if w.start > e.Time {
 			continue
 		}
 		if end < e.Time {
-			left, previous = w, w.latest()
+			left = w
+			previous = w.latest()
 			break
 		}
 		if err := s.extend(e, w); err != nil {
@@ -79,7 +84,8 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 		case end == e.Time && w.latest() == e.Time: // an event at the same time made all windows
 			return nil
 		case end == e.Time:
-			hasLeft, previous = true, w.latest()
+			hasLeft = true
+			previous = w.latest()
 		}
 	}
 	if err := s.addAfter(e, previous); err != nil {
@@ -102,7 +108,9 @@ func (s *slider[K, W, V, A]) addEarly(e *Event[K, V]) error {
 	for _, w := range s.found {
 		switch {
 		case w.start == 0:
-			if shared, right = w, w; w.latest() < e.Time {
+			shared = w
+			right = w
+			if w.latest() < e.Time {
 				previous = w.latest()
 			}
 		case w.start <= e.Time:

@@ -49,7 +49,8 @@ func (s *stamped) Get(key string) (string, bool, error) {
 }
 
 func (s *stamped) Put(key, value string) error {
-	s.key, s.value = append(s.key[:0], key...), append(s.value[:0], value[timeSize:]...)
+	s.key = append(s.key[:0], key...)
+	s.value = append(s.value[:0], value[timeSize:]...)
 	return s.store.Put(s.key, s.value, readTime(value))
 }
 
@@ -71,7 +72,8 @@ func (s *stamped) Clear() {
 }
 
 func (s *stamped) seal() error {
-	s.sealed, s.highest = true, ""
+	s.sealed = true
+	s.highest = ""
 	return s.store.ReverseScan(nil, nil, func(key, _ []byte, _ int64) (bool, error) {
 		s.highest = string(key)
 		return false, nil
@@ -86,11 +88,13 @@ func (s *stamped) expire(t int64) error {
 	if t <= 0 || t == End {
 		return nil
 	}
-	from, to := s.expired, timeKey("", floor(t, minSegment))
+	from := s.expired
+	to := timeKey("", floor(t, minSegment))
 	if to <= from {
 		return nil
 	}
-	if s.expired = to; s.scope.Replay {
+	s.expired = to
+	if s.scope.Replay {
 		return s.store.DeleteRange([]byte(from), []byte(to), s.scope.time)
 	}
 	return s.store.Expire([]byte(from), []byte(to))
@@ -261,8 +265,10 @@ func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	from := timeKey("", s.next)
 	s.next = End
 	err = s.Scan(from, "", func(timer, _ string) (bool, error) {
-		due, key = readTime(timer), timer[timeSize:]
-		s.next, found = due, due <= now
+		due = readTime(timer)
+		key = timer[timeSize:]
+		s.next = due
+		found = due <= now
 		return false, nil
 	})
 	if err == nil && found {

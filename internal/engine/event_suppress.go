@@ -13,8 +13,11 @@ type held[V any] struct {
 
 // merge replaces the value with that of a change. first is set if nothing was pending.
 func (h *held[V]) merge(first, null bool, value V, old *V) {
-	if h.value, h.hasValue = value, !null; first && old != nil {
-		h.old, h.hasOld = *old, true
+	h.value = value
+	h.hasValue = !null
+	if first && old != nil {
+		h.old = *old
+		h.hasOld = true
 	}
 }
 
@@ -167,7 +170,8 @@ func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
 
 // Operator returns the input, and the function that emits what is pending.
 func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
-	out, size := NewOutlet(c.scope, next), cachedOverhead+int(reflect.TypeFor[coalesced[K, V]]().Size())
+	out := NewOutlet(c.scope, next)
+	size := cachedOverhead + int(reflect.TypeFor[coalesced[K, V]]().Size())
 	flush := func() error {
 		for _, p := range c.pending {
 			c.emitted++
@@ -177,7 +181,8 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 		}
 		clear(c.pending)
 		clear(c.index)
-		c.pending, c.emitted = c.pending[:0], 0
+		c.pending = c.pending[:0]
+		c.emitted = 0
 		c.share.release()
 		return out.Flush()
 	}
@@ -194,7 +199,8 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 			c.share.grow(size + 2*len(key) + 2*len(e.RawValue))
 		}
 		c.pending[i].time = e.Time
-		if c.pending[i].merge(!known, e.Null, e.Value, e.Old); c.share.full() {
+		c.pending[i].merge(!known, e.Null, e.Value, e.Old)
+		if c.share.full() {
 			return flush()
 		}
 		return nil

@@ -36,7 +36,8 @@ func LookupRows[K, V any](rows *Rows[V], keys Format[K]) Lookup[K, V] {
 // Materialize returns an operator that stores the last value of each key, and emits the changes. If
 // quiet is set, it drops the tombstones of keys that have no row.
 func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, next Flow[K, V]) Flow[K, V] {
-	out, k := NewOutlet(s, next), keyer[K]{scope: s, format: keys}
+	out := NewOutlet(s, next)
+	k := keyer[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
 		key, err := k.of(e.Key, &e.Meta)
 		if key == nil || e.Stale {
@@ -47,7 +48,8 @@ func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, 
 			return err
 		}
 		change := *e
-		if change.Old = nil; entry.present {
+		change.Old = nil
+		if entry.present {
 			change.Old = out.Keep(entry.value.value)
 		}
 		if e.Null {
@@ -77,7 +79,8 @@ type Fold[V, A any] struct {
 // AggregateByKey returns an operator that emits a key's aggregate after each event. If the fold has
 // Subtract, the events are changes of a table, whose Old values it subtracts first.
 func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold Fold[V, A], next Flow[K, A]) Flow[K, V] {
-	out, k := NewOutlet(s, next), keyer[K]{scope: s, format: keys}
+	out := NewOutlet(s, next)
+	k := keyer[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
 		key, err := k.of(e.Key, &e.Meta)
 		if key == nil {
@@ -96,7 +99,8 @@ func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold F
 			if change.Value, err = fold.Format.Private(entry.value.value); err != nil {
 				return err
 			}
-			change.Old, change.Time = out.Keep(entry.value.value), max(e.Time, entry.value.time)
+			change.Old = out.Keep(entry.value.value)
+			change.Time = max(e.Time, entry.value.time)
 		}
 		if subtract {
 			change.Value = fold.Subtract(change.Value, *e.Old)
@@ -198,7 +202,9 @@ func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64)
 		if len(data) < 2 || data[0] != formatVersion {
 			return false, errFormat
 		}
-		if found.Time, found.OK = t, data[1] == 1; found.OK {
+		found.Time = t
+		found.OK = data[1] == 1
+		if found.OK {
 			found.Value, err = f.Parse(data[2:])
 		}
 		return false, err
@@ -217,7 +223,8 @@ func ScanVersions(r topology.Reader, f topology.Visitor) error {
 		if string(key) == last {
 			return true, nil
 		}
-		if last = string(key); data[1] == 0 {
+		last = string(key)
+		if data[1] == 0 {
 			return true, nil
 		}
 		return f(key[lengthSize:], data[2:], t)
@@ -252,7 +259,8 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 			v.scope.Context.Late(1)
 			return nil
 		}
-		if data = append(data[:0], formatVersion, 0); !e.Null {
+		data = append(data[:0], formatVersion, 0)
+		if !e.Null {
 			value, err := v.values.Bytes(&buf, e.RawValue, e.Value)
 			if err != nil {
 				return v.scope.Fail(e.Source, err)
@@ -263,8 +271,11 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 		if err != nil {
 			return err
 		}
-		change, prefix := *e, delimit(key)
-		if change.Old, change.Stale = nil, e.Time < latest.Time; latest.OK {
+		change := *e
+		prefix := delimit(key)
+		change.Old = nil
+		change.Stale = e.Time < latest.Time
+		if latest.OK {
 			change.Old = out.Keep(latest.Value)
 		}
 		*v.highest = max(*v.highest, e.Time)
@@ -289,7 +300,8 @@ func (v *Versions[K, V]) prune(prefix string) error {
 	current := true
 	return v.store.ReverseScan([]byte(prefix), []byte(timeKey(prefix, *v.highest-v.retention)), func(stored, data []byte, _ int64) (bool, error) {
 		keep := current && len(data) > 1 && data[1] == 1
-		if current = false; keep {
+		current = false
+		if keep {
 			return true, nil
 		}
 		return true, v.store.Delete(stored, *v.highest)

@@ -160,7 +160,8 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 		if err != nil {
 			return err
 		}
-		acc, t := entry.value.value, max(e.Time, entry.value.time)
+		acc := entry.value.value
+		t := max(e.Time, entry.value.time)
 		if entry.present && (h.Updates != nil || h.Fold.Aliases) {
 			if acc, err = h.Fold.Format.Private(acc); err != nil {
 				return err
@@ -176,11 +177,13 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 }
 
 func (h *hopper[K, W, V, A]) close() error {
-	now, from := h.clock.Now(), *h.open
+	now := h.clock.Now()
+	from := *h.open
 	if from == End || now < saturate(from, h.Size+h.Grace) {
 		return nil
 	}
-	if *h.open = End; now != End {
+	*h.open = End
+	if now != End {
 		*h.open = firstWindow(now-h.Grace, h.Size, h.Slide)
 	}
 	if h.Finals == nil {
@@ -237,7 +240,9 @@ func closeTimer(stored string) string {
 func (s *sessioner[K, W, V, A]) closes(end int64) int64 { return sessionCloses(end, s.Size+s.Grace) }
 
 func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
-	key, start, end := delimit(rawKey), e.Time, e.Time
+	key := delimit(rawKey)
+	start := e.Time
+	end := e.Time
 	var merged []entry
 	err := s.sessions.between(key, e.Time-s.Size, End, func(stored, data string) (bool, error) {
 		first, last := sessionBounds(stored)
@@ -247,7 +252,9 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 		if first >= sessionCloses(e.Time, s.Size) {
 			return false, nil
 		}
-		merged, start, end = append(merged, entry{stored, cell{value: data}}), min(start, first), max(end, last)
+		merged = append(merged, entry{stored, cell{value: data}})
+		start = min(start, first)
+		end = max(end, last)
 		return true, nil
 	})
 	if err != nil {
@@ -266,7 +273,8 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 		if i > 0 {
 			r.value = s.Fold.Merge(acc, r.value)
 		}
-		if acc = r.value; start != end {
+		acc = r.value
+		if start != end {
 			if err := s.retract(e, old.key); err != nil {
 				return err
 			}
@@ -302,12 +310,14 @@ func (s *sessioner[K, W, V, A]) close() error {
 		if err != nil || !found {
 			return err
 		}
-		id, action := timer[:len(timer)-1], timer[len(timer)-1:]
+		id := timer[:len(timer)-1]
+		action := timer[len(timer)-1:]
 		local, err := sessionLocalKey(nil, []byte(id))
 		if err != nil {
 			return err
 		}
-		rawKey, stored := id[:len(id)-2*timeSize], string(local)
+		rawKey := id[:len(id)-2*timeSize]
+		stored := string(local)
 		if action == closeSession && s.Finals != nil {
 			err = s.emit(rawKey, stored)
 		}

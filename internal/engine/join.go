@@ -97,7 +97,8 @@ func (j *joinInput[T, Other, Out]) Push(batch []Change[T]) error {
 
 func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	buf, t, ok := j.Key(j.buf[:0], *v)
-	if j.buf = buf; !ok {
+	j.buf = buf
+	if !ok {
 		return j.emitUnmatched(v, 0)
 	}
 	if t < j.watermark && j.upper != End {
@@ -115,9 +116,11 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 		}
 		return j.emitUnmatched(v, 0)
 	}
-	if j.buf = appendTime(j.buf, t); j.Retracts {
+	j.buf = appendTime(j.buf, t)
+	if j.Retracts {
 		data := j.Codec.Append(nil, *v)
-		if j.buf = binary.BigEndian.AppendUint64(j.buf, xxh3.Hash(data)); retract {
+		j.buf = binary.BigEndian.AppendUint64(j.buf, xxh3.Hash(data))
+		if retract {
 			return j.remove(string(j.buf), string(data))
 		}
 	}
@@ -153,7 +156,8 @@ func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, r
 		if !ok {
 			return true, nil
 		}
-		if state = matched; j.other.Outer && data[:1] == unmatched {
+		state = matched
+		if j.other.Outer && data[:1] == unmatched {
 			if err := j.other.records.Put(key, matched+data[1:]); err != nil {
 				return false, err
 			}
@@ -182,7 +186,8 @@ func (j *joinInput[T, Other, Out]) Advance(watermark int64) error {
 // expire removes the records that cannot match after the other side's watermark.
 func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 	if watermark == End {
-		if j.timers.Clear(); j.Outer {
+		j.timers.Clear()
+		if j.Outer {
 			err = j.records.Scan("", "", func(_, data string) (bool, error) { return true, j.retire(data) })
 		}
 		j.records.Clear()

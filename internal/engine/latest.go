@@ -37,7 +37,8 @@ func (l *latest[T]) add(v T) (err error) {
 	if l.buf, ok = l.Key(l.buf[:0], v); !ok {
 		return nil
 	}
-	key, old := string(l.buf), ""
+	key := string(l.buf)
+	old := ""
 	if !l.bounded {
 		old, found, err = l.records.Get(key)
 	}
@@ -67,7 +68,8 @@ func (l *latest[T]) emit(data string, retract bool) error {
 
 func (l *latest[T]) Advance(watermark int64) error {
 	if l.bounded && watermark == End {
-		if err := l.records.Scan("", "", func(_, data string) (bool, error) { return true, l.emit(data, false) }); err != nil {
+		err := l.records.Scan("", "", func(_, data string) (bool, error) { return true, l.emit(data, false) })
+		if err != nil {
 			return err
 		}
 		l.records.Clear()
@@ -101,7 +103,8 @@ func (o *occurrences[T]) Push(batch []Change[T]) error {
 		if !c.Retract {
 			count++
 		}
-		if batch[i].Value = o.number(c.Value, int64(count)); c.Retract {
+		batch[i].Value = o.number(c.Value, int64(count))
+		if c.Retract {
 			count = max(count, 1) - 1
 		}
 		if count == 0 {

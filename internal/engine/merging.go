@@ -40,11 +40,14 @@ func (m *merging[In, Acc, Out]) Push(batch []Change[In]) error {
 		m.key = m.Key(appendTime(m.key[:0], closes), c.Value)
 		acc, found := m.table.get(m.key)
 		if !found {
-			acc, m.next, m.started = m.New(c.Value), min(m.next, closes), true
+			acc = m.New(c.Value)
+			m.next = min(m.next, closes)
+			m.started = true
 			m.table.add(m.key, acc, m.Size(acc))
 		}
 		grown, err := m.Add(acc, c, nil)
-		if m.table.share.grow(grown); err == nil && m.table.share.full() {
+		m.table.share.grow(grown)
+		if err == nil && m.table.share.full() {
 			err = m.spill(m.table.entries)
 			m.table.reset()
 			m.next = End
@@ -77,9 +80,11 @@ func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
 }
 
 func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
-	switch m.watermark = watermark; {
+	m.watermark = watermark
+	switch {
 	case watermark == End && !m.started && m.Empty != nil:
-		m.started, err = true, m.out.add(m.Empty(), false, 0)
+		m.started = true
+		err = m.out.add(m.Empty(), false, 0)
 	case m.runs > 0 && watermark >= m.partials.next:
 		if err = m.spill(m.takeDue()); err == nil {
 			err = m.mergeRuns()
@@ -88,7 +93,8 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 		due := m.takeDue()
 		sortEntries(due)
 		for i := 0; i < len(due) && err == nil; i++ {
-			err, due[i] = m.out.add(m.Result(due[i].acc), false, len(due[i].key)), tableEntry[Acc]{}
+			err = m.out.add(m.Result(due[i].acc), false, len(due[i].key))
+			due[i] = tableEntry[Acc]{}
 		}
 	}
 	if err != nil {
@@ -101,8 +107,11 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 	t := &m.table
 	t.share.release()
-	if m.next = End; !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return readTime(e.key) > m.watermark }) {
-		due, t.entries, t.index = t.entries, nil, map[string]Acc{}
+	m.next = End
+	if !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return readTime(e.key) > m.watermark }) {
+		due = t.entries
+		t.entries = nil
+		t.index = map[string]Acc{}
 		return due
 	}
 	t.entries = slices.DeleteFunc(t.entries, func(e tableEntry[Acc]) bool {
@@ -122,11 +131,13 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 // mergeRuns emits the stored groups that have closed, in the order of their closing times and keys.
 func (m *merging[In, Acc, Out]) mergeRuns() error {
 	var current tableEntry[Acc]
-	from, open := timeKey("", m.partials.next), ""
+	from := timeKey("", m.partials.next)
+	open := ""
 	m.partials.next = End
 	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
 		if closes := readTime(key); closes > m.watermark {
-			m.partials.next, open = closes, key[:timeSize]
+			m.partials.next = closes
+			open = key[:timeSize]
 			return false, nil
 		}
 		acc, err := m.Codec.Decode(data)

@@ -61,7 +61,8 @@ func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
 
 func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 	var e *cached[string]
-	if h.buf = h.Key(appendTime(h.buf[:0], pane), v); pane > h.uncached {
+	h.buf = h.Key(appendTime(h.buf[:0], pane), v)
+	if pane > h.uncached {
 		e = h.cache.getNew(h.buf)
 	} else if e, err = h.cache.get(h.buf); err != nil {
 		return err
@@ -75,14 +76,17 @@ func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 	h.panes.expect(pane)
 	h.cache.grow(e, len(e.value)-e.size)
 	h.cache.touch(e, true)
-	if h.latest = max(h.latest, pane); h.cache.share.full() {
-		h.uncached, err = h.latest, h.cache.trim()
+	h.latest = max(h.latest, pane)
+	if h.cache.share.full() {
+		h.uncached = h.latest
+		err = h.cache.trim()
 	}
 	return err
 }
 
 func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
-	if h.watermark = watermark; h.panes.next == Start {
+	h.watermark = watermark
+	if h.panes.next == Start {
 		err = h.findFirst(Start)
 	}
 	for err == nil && h.panes.next != End {
@@ -127,7 +131,8 @@ func (h *paneHop[In, Out]) close(start int64) error {
 		}
 		return true, h.out.add(h.Assign(v, start, end), false, len(data))
 	})
-	if h.done = end; err == nil {
+	h.done = end
+	if err == nil {
 		err = h.findFirst(start + h.Slide)
 	}
 	if err != nil {

@@ -79,16 +79,20 @@ func (w *runWriter) add(e entry) error {
 	}
 	length := uint64(len(e.value)) + 1
 	if e.deleted {
-		length, w.deletions = 0, w.deletions+1
+		length = 0
+		w.deletions = w.deletions + 1
 	}
 	w.pending = binary.AppendUvarint(binary.AppendUvarint(w.pending, uint64(len(e.key))), length)
 	w.pending = append(append(w.pending, e.key...), e.value...)
-	if w.count, w.lastKey = w.count+1, e.key; w.filter != nil {
+	w.count = w.count + 1
+	w.lastKey = e.key
+	if w.filter != nil {
 		word, bits := w.filterBits(e.key)
 		*word |= bits
 	}
 	if len(w.pending)-w.start >= blockSize {
-		if w.endBlock(); len(w.pending) >= writeSize {
+		w.endBlock()
+		if len(w.pending) >= writeSize {
 			return w.finish()
 		}
 	}
@@ -97,7 +101,8 @@ func (w *runWriter) add(e entry) error {
 
 func (w *runWriter) endBlock() {
 	if w.start >= 0 {
-		w.blocks[len(w.blocks)-1].checksum, w.start = crc32.ChecksumIEEE(w.pending[w.start:]), -1
+		w.blocks[len(w.blocks)-1].checksum = crc32.ChecksumIEEE(w.pending[w.start:])
+		w.start = -1
 	}
 }
 
@@ -105,7 +110,8 @@ func (w *runWriter) endBlock() {
 func (w *runWriter) finish() error {
 	w.endBlock()
 	n, err := w.file.Write(w.pending)
-	w.size, w.pending = w.size+int64(n), w.pending[:0]
+	w.size = w.size + int64(n)
+	w.pending = w.pending[:0]
 	if err != nil {
 		return fmt.Errorf("cannot write state to a temporary file: %w", err)
 	}
@@ -116,7 +122,8 @@ func (r *run) readBlock(i int) (string, error) {
 	if i == r.cachedIndex {
 		return r.cached, nil
 	}
-	b, end := r.blocks[i], r.size
+	b := r.blocks[i]
+	end := r.size
 	if i+1 < len(r.blocks) {
 		end = r.blocks[i+1].offset
 	}
@@ -127,7 +134,8 @@ func (r *run) readBlock(i int) (string, error) {
 	if crc32.ChecksumIEEE(r.buf) != b.checksum {
 		return "", errors.New("checksum mismatch in a temporary file: the disk returned corrupt data")
 	}
-	r.cachedIndex, r.cached = i, string(r.buf)
+	r.cachedIndex = i
+	r.cached = string(r.buf)
 	return r.cached, nil
 }
 
@@ -180,7 +188,8 @@ func (r *run) seek(key string) (cursor, error) {
 
 func (c *cursor) next() (err error) {
 	if c.rest == "" {
-		if c.valid = false; c.block == len(c.run.blocks) {
+		c.valid = false
+		if c.block == len(c.run.blocks) {
 			return nil
 		}
 		if c.rest, err = c.run.readBlock(c.block); err != nil {
@@ -191,7 +200,9 @@ func (c *cursor) next() (err error) {
 	keyLength, rest := uvarint(c.rest)
 	length, rest := uvarint(rest)
 	end := keyLength + max(length, 1) - 1
-	c.entry, c.rest, c.valid = entry{rest[:keyLength], cell{rest[keyLength:end], length == 0}}, rest[end:], true
+	c.entry = entry{rest[:keyLength], cell{rest[keyLength:end], length == 0}}
+	c.rest = rest[end:]
+	c.valid = true
 	return nil
 }
 
@@ -214,11 +225,14 @@ func newMerger(runs []*run, from string, newest []entry) (m *merger, err error) 
 func (m *merger) next() (e entry, ok bool, err error) {
 	for i := range m.cursors {
 		if c := &m.cursors[i]; c.valid && (!ok || c.key <= e.key) {
-			e, ok = c.entry, true
+			e = c.entry
+			ok = true
 		}
 	}
 	if len(m.newest) > 0 && (!ok || m.newest[0].key <= e.key) {
-		e, ok, m.newest = m.newest[0], true, m.newest[1:]
+		e = m.newest[0]
+		ok = true
+		m.newest = m.newest[1:]
 	}
 	for i := range m.cursors {
 		if c := &m.cursors[i]; c.valid && c.key == e.key {

@@ -10,7 +10,8 @@ import (
 func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, out Sink[Out]) Sink[In] {
 	s := &foldedSessions[In, Out]{Sessions: spec, merge: merge, env: env, out: newEmitter(env, out), watermark: Start, forgotten: Start}
 	s.keys = newCache(env, env.Open(), encodeSessionKey, decodeSessionKey)
-	s.earlier, s.timers = timeline{Store: env.Open()}, newSchedule(env)
+	s.earlier = timeline{Store: env.Open()}
+	s.timers = newSchedule(env)
 	env.keep(&s.forgotten)
 	env.OnFlush(s.keys.flush)
 	return s
@@ -115,7 +116,8 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 
 // place merges the span of one record with the sessions within a gap of it, and stores the result.
 func (s *foldedSessions[In, Out]) place(e *cached[sessionKey], added span) (_ span, err error) {
-	k, t := &e.value, added.first
+	k := &e.value
+	t := added.first
 	if k.earlier > 0 && t < k.newest.first {
 		err = s.eachEarlier(e, t-s.Gap, func(stored string, other span) (more bool, err error) {
 			if other.first > t+s.Gap {
@@ -133,7 +135,8 @@ func (s *foldedSessions[In, Out]) place(e *cached[sessionKey], added span) (_ sp
 	case t+s.Gap < k.newest.first:
 		err = s.putEarlier(e, added)
 	case t > k.newest.last+s.Gap:
-		err, k.newest = s.putEarlier(e, k.newest), added
+		err = s.putEarlier(e, k.newest)
+		k.newest = added
 	default:
 		added, err = s.join(k.newest, added)
 		k.newest = added
@@ -214,7 +217,8 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 	if err != nil || !e.present {
 		return err
 	}
-	k, next := &e.value, End
+	k := &e.value
+	next := End
 	emit := func(open span) (emitted bool, err error) {
 		if closes := sessionCloses(open.last, s.Gap); closes > s.watermark {
 			next = min(next, closes)
@@ -241,11 +245,13 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 		}
 	}
 	if expires := sessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
-		s.forgotten, k.closed = max(s.forgotten, k.closed), Start
+		s.forgotten = max(s.forgotten, k.closed)
+		k.closed = Start
 	} else if k.closed != Start {
 		next = min(next, expires)
 	}
-	if s.keys.touch(e, next != End); err == nil && e.present {
+	s.keys.touch(e, next != End)
+	if err == nil && e.present {
 		err = s.setTimer(e, next)
 	}
 	return errors.Join(err, s.keys.trim())

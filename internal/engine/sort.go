@@ -59,7 +59,8 @@ func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) 
 	s := &sorter[T]{Ordering: spec, env: env, closes: closes, out: newEmitter(env, out), records: newSchedule(env), watermark: Start}
 	env.keep(&s.sequence)
 	if spec.Limit != End && spec.Ranking != DenseRank {
-		s.best, s.share = map[string]*keyHeap{}, env.Budget.share()
+		s.best = map[string]*keyHeap{}
+		s.share = env.Budget.share()
 	}
 	return s
 }
@@ -124,7 +125,8 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 		s.share.grow(len(key) + 32)
 		return key, nil
 	}
-	worst, order := (*h)[0], buf[:len(buf)-sequenceSize]
+	worst := (*h)[0]
+	order := buf[:len(buf)-sequenceSize]
 	if worstOrder := worst[:len(worst)-sequenceSize]; string(order) >= worstOrder {
 		if s.Ranking == Rank && string(order) == worstOrder {
 			return string(buf), nil
@@ -147,7 +149,8 @@ func (s *sorter[T]) forget() {
 }
 
 func (s *sorter[T]) Advance(watermark int64) error {
-	if s.watermark = watermark; s.best != nil && watermark >= s.records.next {
+	s.watermark = watermark
+	if s.best != nil && watermark >= s.records.next {
 		s.forget()
 	}
 	var partition string
@@ -155,7 +158,8 @@ func (s *sorter[T]) Advance(watermark int64) error {
 	err := s.records.drain(watermark, func(key, data string) error {
 		split, data := uvarint(data)
 		if key[:split] != partition {
-			partition, r = key[:split], ranker{}
+			partition = key[:split]
+			r = ranker{}
 		}
 		rank := r.next(s.Ranking, key[split:len(key)-sequenceSize])
 		if rank <= s.Offset || rank > s.Limit {

@@ -54,9 +54,11 @@ func (s *shift[T]) Advance(watermark int64) error { return s.Sink.Advance(Add(wa
 
 // Merge returns n inputs that all write to out, with the lowest of their watermarks.
 func Merge[T any](n int, out Sink[T]) []Sink[T] {
-	watermarks, inputs := make([]int64, n), make([]Sink[T], n)
+	watermarks := make([]int64, n)
+	inputs := make([]Sink[T], n)
 	for i := range n {
-		watermarks[i], inputs[i] = Start, &mergeInput[T]{out, watermarks, i}
+		watermarks[i] = Start
+		inputs[i] = &mergeInput[T]{out, watermarks, i}
 	}
 	return inputs
 }
@@ -89,7 +91,8 @@ type limit[T any] struct {
 
 func (l *limit[T]) Push(batch []Change[T]) error {
 	skipped := min(l.skip, int64(len(batch)))
-	batch, l.skip = batch[skipped:], l.skip-skipped
+	batch = batch[skipped:]
+	l.skip = l.skip - skipped
 	n := 0
 	for ; n < len(batch) && l.left > 0; n++ {
 		if !batch[n].Retract {

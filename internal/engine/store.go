@@ -163,7 +163,8 @@ func (s *scratchStore) dropRuns(from int) {
 }
 
 func (s *Scratch) release(r *run) {
-	s.indexes, s.onDisk = s.indexes-r.memory, s.onDisk-r.size
+	s.indexes = s.indexes - r.memory
+	s.onDisk = s.onDisk - r.size
 	_ = r.file.Close() // its contents are no longer needed
 }
 
@@ -222,7 +223,8 @@ func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry
 		if e, ok, err = m.next(); !ok || to != "" && e.key >= to {
 			break
 		}
-		page, bytes = append(page, e), bytes+len(e.key)+len(e.value)
+		page = append(page, e)
+		bytes = bytes + len(e.key) + len(e.value)
 	}
 	return page, false, err
 }
@@ -297,7 +299,8 @@ func unload(store Store, floor string) error {
 func (s *scratchStore) compact() error {
 	for len(s.runs) >= mergeWidth {
 		first := len(s.runs) - mergeWidth
-		level, count := s.runs[first].level, 0
+		level := s.runs[first].level
+		count := 0
 		if level > s.runs[len(s.runs)-1].level {
 			break
 		}
@@ -318,9 +321,11 @@ func (s *scratchStore) compact() error {
 // purge merges all runs if a third of their entries are deletions, which only that merge removes.
 // The level of the result follows from its size, given the number of entries in a new run.
 func (s *scratchStore) purge(spilled int) error {
-	count, deletions := 0, 0
+	count := 0
+	deletions := 0
 	for _, r := range s.runs {
-		count, deletions = count+r.count, deletions+r.deletions
+		count = count + r.count
+		deletions = deletions + r.deletions
 	}
 	if deletions == 0 || 3*deletions < count {
 		return nil
@@ -364,10 +369,13 @@ func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, 
 		_ = file.Close()
 		return err
 	}
-	if s.dropRuns(first); w.count == 0 {
+	s.dropRuns(first)
+	if w.count == 0 {
 		_ = file.Close()
 		return nil
 	}
-	s.runs, s.indexes, s.onDisk = append(s.runs, w.run), s.indexes+w.memory, s.onDisk+w.size
+	s.runs = append(s.runs, w.run)
+	s.indexes = s.indexes + w.memory
+	s.onDisk = s.onDisk + w.size
 	return nil
 }

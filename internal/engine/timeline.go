@@ -38,7 +38,8 @@ func (l timeline) between(key string, from, to int64, f func(stored, data string
 		if err != nil {
 			return err
 		}
-		from, more = last+1, more && last < to
+		from = last + 1
+		more = more && last < to
 	}
 	return nil
 }

@@ -47,7 +47,8 @@ func (t *top[T]) Push(batch []Change[T]) (err error) {
 		t.buf = t.Partition(t.buf[:0], c.Value)
 		if !t.loaded || string(t.buf) != t.partition {
 			if err = t.settle(); err == nil {
-				t.loaded, t.partition = true, string(t.buf)
+				t.loaded = true
+				t.partition = string(t.buf)
 				t.emitted, err = t.leaders()
 			}
 		}
@@ -75,7 +76,8 @@ func (t *top[T]) apply(c Change[T]) error {
 	} else if !t.retractions {
 		return nil
 	}
-	if t.sequence++; t.retractions {
+	t.sequence++
+	if t.retractions {
 		t.buf = t.Codec.Append(t.buf, c.Value)
 	} else {
 		t.buf = binary.BigEndian.AppendUint64(t.buf, uint64(t.sequence))
@@ -124,7 +126,8 @@ func (t *top[T]) insert(key string, split int, v T) error {
 	case int64(at) >= t.Limit:
 		return nil
 	case int64(n) >= t.Limit:
-		if err := cmp.Or(t.records.Delete(t.emitted[n-1].key), t.emitDifference(t.emitted[n-1:], nil, true)); err != nil {
+		err := cmp.Or(t.records.Delete(t.emitted[n-1].key), t.emitDifference(t.emitted[n-1:], nil, true))
+		if err != nil {
 			return err
 		}
 		t.emitted = t.emitted[:n-1]

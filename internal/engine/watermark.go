@@ -33,13 +33,15 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	if active {
 		p.heard = now
 	}
-	p.idle, c.stale = c.idle > 0 && atEnd && now-p.heard >= c.idle, true
+	p.idle = c.idle > 0 && atEnd && now-p.heard >= c.idle
+	c.stale = true
 }
 
 // Observe notes the time of a record.
 func (c *Clock) Observe(partition int32, t int64) {
 	if p := c.partitions[partition]; t > p.highest {
-		p.highest, c.stale = t, c.stale || partition == c.holder
+		p.highest = t
+		c.stale = c.stale || partition == c.holder
 	}
 }
 
@@ -48,12 +50,15 @@ func (c *Clock) Watermark(now int64) int64 {
 	if !c.stale || len(c.partitions) == 0 {
 		return c.watermark
 	}
-	lowest, highest := End, now
-	c.holder, c.stale = -1, false
+	lowest := End
+	highest := now
+	c.holder = -1
+	c.stale = false
 	for id, p := range c.partitions {
 		highest = max(highest, p.highest)
 		if !p.idle && (p.highest < lowest || p.highest == lowest && id < c.holder) {
-			lowest, c.holder = p.highest, id
+			lowest = p.highest
+			c.holder = id
 		}
 	}
 	if c.holder < 0 {

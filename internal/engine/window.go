@@ -153,7 +153,8 @@ func (s *session[In, Out]) remember(key string, end int64) error {
 
 // forget removes the entry of closed that a key of expiry stands for, unless it has been replaced.
 func (s *session[In, Out]) forget(timer, _ string) error {
-	key, end := timer[timeSize:], readTime(timer)-s.Gap-1
+	key := timer[timeSize:]
+	end := readTime(timer) - s.Gap - 1
 	stored, known, err := s.closed.Get(key)
 	if err != nil || !known || readTime(stored) != end {
 		return err
@@ -172,7 +173,8 @@ func (s *session[In, Out]) any(key string, from, to int64) (found bool, err erro
 }
 
 func (s *session[In, Out]) Advance(watermark int64) (err error) {
-	if s.watermark = watermark; watermark == End {
+	s.watermark = watermark
+	if watermark == End {
 		err = s.closeAll()
 		s.records.Clear()
 		s.timers.Clear()
@@ -180,7 +182,8 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 		s.expiry.Clear()
 	} else {
 		err = s.timers.drain(watermark, func(timer, _ string) error {
-			key, last := timer[timeSize:], readTime(timer)-s.Gap-1
+			key := timer[timeSize:]
+			last := readTime(timer) - s.Gap - 1
 			if continues, err := s.any(key, last+1, last+s.Gap); err != nil || continues {
 				return err
 			}
@@ -207,13 +210,17 @@ func splitTimedKey(stored string) (key string, t int64) {
 // closeAll finds the sessions in one pass over the records.
 func (s *session[In, Out]) closeAll() error {
 	var current string
-	first, last := End, End
+	first := End
+	last := End
 	err := s.records.Scan("", "", func(stored, _ string) (_ bool, err error) {
 		key, t := splitTimedKey(stored)
 		if last != End && (key != current || t >= sessionCloses(last, s.Gap)) {
-			err, first = s.emit(current, first, last), End
+			err = s.emit(current, first, last)
+			first = End
 		}
-		current, first, last = key, min(first, t), t
+		current = key
+		first = min(first, t)
+		last = t
 		return true, err
 	})
 	if err != nil || last == End {

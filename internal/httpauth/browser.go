@@ -15,7 +15,8 @@ import (
 // address is therefore always accepted.
 func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) bool {
 	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
-	if _, err := netip.ParseAddr(host); err == nil || host == "" || strings.EqualFold(host, "localhost") || listed(s.cfg.Hosts, host) {
+	_, err := netip.ParseAddr(host)
+	if err == nil || host == "" || strings.EqualFold(host, "localhost") || listed(s.cfg.Hosts, host) {
 		return true
 	}
 	if s.certs != nil && s.certs.Leaf() != nil && s.certs.Leaf().VerifyHostname(host) == nil {
@@ -27,7 +28,8 @@ func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) bool {
 // checkOrigin rejects cross-origin requests unless they are configured, and responds to CORS
 // preflight requests. It reports whether the request still needs a response.
 func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
-	origin, scheme := r.Header.Get("Origin"), "http://"
+	origin := r.Header.Get("Origin")
+	scheme := "http://"
 	if r.TLS != nil {
 		scheme = "https://"
 	}
@@ -37,7 +39,8 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	if !listed(s.cfg.Origins, origin) {
 		return reject(w, http.StatusForbidden, "Origin %.255q is not allowed: add it to access.control.allow.origin", origin)
 	}
-	method, requested := r.Method, r.Header.Get("Access-Control-Request-Method")
+	method := r.Method
+	requested := r.Header.Get("Access-Control-Request-Method")
 	preflight := method == http.MethodOptions && requested != ""
 	if preflight {
 		method = requested

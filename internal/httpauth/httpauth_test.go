@@ -51,7 +51,8 @@ func status(t *testing.T, method, url string, headers ...string) int {
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	r.Host, r.Close = r.Header.Get("Host"), true
+	r.Host = r.Header.Get("Host")
+	r.Close = true
 	resp, err := http.DefaultClient.Do(r)
 	check(t, err)
 	defer resp.Body.Close()
@@ -125,7 +126,8 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT")))
 	check(t, err)
 	defer cl.Close()
-	admin, now := kadm.NewClient(cl), time.Unix(0, 0)
+	admin := kadm.NewClient(cl)
+	now := time.Unix(0, 0)
 	newUsers := func(listener string) *Users {
 		u, err := NewUsers(UsersConfig{Servers: []string{node.Addr(listener)}, Mechanisms: []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"}, CacheTime: time.Second})
 		check(t, err)
@@ -133,7 +135,8 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	}
 	users := newUsers("SASL_PLAINTEXT")
 	users.now = func() time.Time { return now }
-	connect, registry := start(t, Config{Users: users, Need: ConnectPermission}), start(t, Config{Users: users, Need: RegistryPermission})
+	connect := start(t, Config{Users: users, Need: ConnectPermission})
+	registry := start(t, Config{Users: users, Need: RegistryPermission})
 	as := func(user, method, url string) int {
 		return status(t, method, strings.Replace(url, "://", "://"+user, 1))
 	}
@@ -204,7 +207,8 @@ func TestTLS(t *testing.T) {
 	roots.AddCert(ca.Certificate)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, start(t, cfg), nil)
 	check(t, err)
-	r.Host, r.Close = "rest.example", true
+	r.Host = "rest.example"
+	r.Close = true
 	resp, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}).RoundTrip(r)
 	check(t, err)
 	defer resp.Body.Close()

@@ -100,7 +100,8 @@ func ConnectPermission(r *http.Request) Permission {
 // RegistryPermission returns what a request to the schema registry requires. Every user may read,
 // because consumers fetch schemas by ID, and an ID belongs to no topic.
 func RegistryPermission(r *http.Request) Permission {
-	path, post := segments(r), r.Method == http.MethodPost
+	path := segments(r)
+	post := r.Method == http.MethodPost
 	switch {
 	case r.Method == http.MethodGet, r.Method == http.MethodHead, post && path.is("subjects", "*"),
 		post && (path.is("compatibility", "subjects", "*", "versions") || path.is("compatibility", "subjects", "*", "versions", "*")):

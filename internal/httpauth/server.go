@@ -172,7 +172,8 @@ func (s *Server) Warnings() (all []string) {
 }
 
 func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
-	switch at := scheme + "://" + addr.String(); {
+	at := scheme + "://" + addr.String()
+	switch {
 	case addr.Addr().IsLoopback():
 	case s.cfg.Users != nil && scheme == "http":
 		return "passwords are sent unencrypted to " + at + ": anyone on the network path can read them. Use an https listener"

@@ -178,12 +178,14 @@ func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topic stri
 	if err != nil {
 		return ops, err
 	}
-	if ops.cluster = cluster.ClusterAuthorizedOperations; cluster.ErrorCode != 0 || topic == "" {
+	ops.cluster = cluster.ClusterAuthorizedOperations
+	if cluster.ErrorCode != 0 || topic == "" {
 		return ops, kerr.ErrorForCode(cluster.ErrorCode)
 	}
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	metadata.AllowAutoTopicCreation, metadata.IncludeTopicAuthorizedOperations = false, true
+	metadata.AllowAutoTopicCreation = false
+	metadata.IncludeTopicAuthorizedOperations = true
 	topics, err := metadata.RequestWith(ctx, broker)
 	if err == nil && len(topics.Topics) == 1 { // also set for a topic that does not exist yet
 		ops.topic = topics.Topics[0].AuthorizedOperations

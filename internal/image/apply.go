@@ -62,7 +62,8 @@ func (b *builder) applyAll(base model.Offset, recs []record.Metadata) error {
 				err = errors.New("a transaction is already open")
 				break
 			}
-			b.txn, from = &txn{}, n+1
+			b.txn = &txn{}
+			from = n + 1
 		case *record.EndTransactionRecord:
 			if b.txn == nil {
 				err = errors.New("no transaction is open")

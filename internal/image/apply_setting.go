@@ -39,7 +39,9 @@ func (b *builder) unregister(id model.NodeID, epoch model.BrokerEpoch) error {
 // fence replays the older form of a registration change: 1 fences, -1 unfences.
 func (b *builder) fence(id int32, epoch int64, fenced int8) error {
 	r := record.NewBrokerRegistrationChangeRecord()
-	r.BrokerID, r.BrokerEpoch, r.Fenced = id, epoch, fenced
+	r.BrokerID = id
+	r.BrokerEpoch = epoch
+	r.Fenced = fenced
 	return b.changeBroker(r)
 }
 

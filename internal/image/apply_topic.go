@@ -180,8 +180,10 @@ func (b *builder) clearTopicELR(id model.UUID) error {
 	}
 	for _, n := range have {
 		r := record.NewPartitionChangeRecord()
-		r.PartitionID, r.TopicID = n, id
-		r.EligibleLeaderReplicas, r.LastKnownELR = []int32{}, []int32{}
+		r.PartitionID = n
+		r.TopicID = id
+		r.EligibleLeaderReplicas = []int32{}
+		r.LastKnownELR = []int32{}
 		if err := b.changePartition(r); err != nil {
 			return err
 		}

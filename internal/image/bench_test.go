@@ -43,7 +43,9 @@ func TestOneChangeAllocatesLittle(t *testing.T) {
 	for _, shape := range []struct{ topics, partitions int }{{2_000, 10}, {1, 20_000}} {
 		i := build(t, bigRecords(shape.topics, shape.partitions))
 		r := record.NewPartitionChangeRecord()
-		r.TopicID, r.PartitionID, r.ISR = bigTopic(shape.topics/2), int32(shape.partitions/2), []int32{0}
+		r.TopicID = bigTopic(shape.topics / 2)
+		r.PartitionID = int32(shape.partitions / 2)
+		r.ISR = []int32{0}
 		recs := []record.Metadata{r}
 		allocs := testing.AllocsPerRun(100, func() { i, _, _ = i.Apply(i.Offset()+1, 1, recs) })
 		if allocs > 32 {
@@ -70,13 +72,15 @@ func BenchmarkApplyOneChange(b *testing.B) {
 		b.Run(fmt.Sprintf("%dx%d", shape.topics, shape.partitions), func(b *testing.B) {
 			i := build(b, bigRecords(shape.topics, shape.partitions))
 			r := record.NewPartitionChangeRecord()
-			r.TopicID, r.ISR = bigTopic(0), []int32{0}
+			r.TopicID = bigTopic(0)
+			r.ISR = []int32{0}
 			recs := []record.Metadata{r}
 			b.ReportAllocs()
 			n := 0
 			for b.Loop() {
 				n++
-				r.TopicID, r.PartitionID = bigTopic(n%shape.topics), int32(n*7%shape.partitions)
+				r.TopicID = bigTopic(n % shape.topics)
+				r.PartitionID = int32(n * 7 % shape.partitions)
 				i, _, _ = i.Apply(i.Offset()+1, 1, recs)
 			}
 		})
@@ -93,7 +97,9 @@ func BenchmarkFenceBroker(b *testing.B) {
 		for tp, p := range i.PartitionsOn(3) {
 			if p.Leader == 3 {
 				r := record.NewPartitionChangeRecord()
-				r.TopicID, r.PartitionID, r.Leader = tp.ID, tp.Partition, int32(p.Replicas[1])
+				r.TopicID = tp.ID
+				r.PartitionID = tp.Partition
+				r.Leader = int32(p.Replicas[1])
 				recs = append(recs, r)
 			}
 		}

@@ -121,7 +121,8 @@ func (d *Delta) settle() {
 	for id, t := range d.Topics {
 		was, before := d.From.TopicByID(id)
 		is, now := d.To.TopicByID(id)
-		t.Created, t.Deleted = now && !before, before && !now
+		t.Created = now && !before
+		t.Deleted = before && !now
 		switch {
 		case now:
 			t.Name = is.Name

@@ -116,7 +116,8 @@ func (i *Image) Epoch() model.Epoch { return i.epoch }
 // metadata, such as the quorum's control records.
 func (i *Image) At(offset model.Offset, epoch model.Epoch) *Image {
 	next := *i
-	next.offset, next.epoch = offset, epoch
+	next.offset = offset
+	next.epoch = epoch
 	return &next
 }
 

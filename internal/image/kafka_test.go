@@ -30,7 +30,8 @@ func seededRecords(seed uint64) []record.Metadata {
 	for range 60 {
 		r := pick.record(now, now.Offset()+1)
 		if next, _, err := now.Apply(now.Offset()+1, 1, []record.Metadata{r}); err == nil {
-			now, recs = next, append(recs, r)
+			now = next
+			recs = append(recs, r)
 		}
 	}
 	return recs

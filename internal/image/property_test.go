@@ -32,7 +32,8 @@ func grow(t *rapid.T, count int) (images []*Image, deltas []*Delta, recs []recor
 			continue
 		}
 		now = next
-		batch, recs = append(batch, r), append(recs, r)
+		batch = append(batch, r)
+		recs = append(recs, r)
 		if pick(3) == 0 {
 			last := images[len(images)-1]
 			image, delta, err := last.Apply(last.Offset()+1, 3, batch)
@@ -42,7 +43,9 @@ func grow(t *rapid.T, count int) (images []*Image, deltas []*Delta, recs []recor
 			if a, b := dump(image), dump(now); a != b {
 				t.Fatalf("one by one and together differ\n%s\n%s", a, b)
 			}
-			images, deltas, batch = append(images, image), append(deltas, delta), nil
+			images = append(images, image)
+			deltas = append(deltas, delta)
+			batch = nil
 		}
 	}
 	return images, deltas, recs
@@ -93,7 +96,8 @@ func changed[K comparable](a, b map[K]string) map[K]struct{} {
 // checkDelta compares a delta with the actual differences between its two images.
 func checkDelta(t *rapid.T, what string, d *Delta) {
 	t.Helper()
-	from, to := factsOf(d.From), factsOf(d.To)
+	from := factsOf(d.From)
+	to := factsOf(d.To)
 	want := &Delta{Topics: map[model.UUID]*TopicDelta{}}
 	for id := range changed(from.topics, to.topics) {
 		_, now := to.topics[id]
@@ -111,8 +115,13 @@ func checkDelta(t *rapid.T, what string, d *Delta) {
 	want.Brokers = changed(from.brokers, to.brokers)
 	want.Configs = changed(from.configs, to.configs)
 	got := *d
-	got.Features, got.Controllers, got.ProducerIDs = false, false, false
-	got.ACLs, got.Scram, got.Quotas, got.Tokens = false, false, false, false
+	got.Features = false
+	got.Controllers = false
+	got.ProducerIDs = false
+	got.ACLs = false
+	got.Scram = false
+	got.Quotas = false
+	got.Tokens = false
 	if a, b := dumpDelta(&got), dumpDelta(want); a != b {
 		t.Fatalf("%s says\n%s\nbut the images\n%s", what, a, b)
 	}
@@ -153,7 +162,8 @@ func TestDeltasAreExact(t *testing.T) {
 				checkFlags(t, "Merge", sum)
 			}
 		}
-		a, b := images[rapid.IntRange(0, len(images)-1).Draw(t, "a")], images[rapid.IntRange(0, len(images)-1).Draw(t, "b")]
+		a := images[rapid.IntRange(0, len(images)-1).Draw(t, "a")]
+		b := images[rapid.IntRange(0, len(images)-1).Draw(t, "b")]
 		checkDelta(t, "Diff", Diff(a, b))
 		if !Diff(a, a).Empty() {
 			t.Fatal("an image differs from itself")
@@ -169,7 +179,8 @@ func TestSnapshotReplaysToAnEqualImage(t *testing.T) {
 		dumps := []string{dump(Empty())}
 		grown, _, _ := grow(t, rapid.IntRange(0, 80).Draw(t, "count"))
 		for _, i := range grown {
-			images, dumps = append(images, i), append(dumps, dump(i))
+			images = append(images, i)
+			dumps = append(dumps, dump(i))
 		}
 		// Two images derived from the same base do not affect each other.
 		base := images[len(images)/2]
@@ -222,7 +233,8 @@ func checkIndex(t *rapid.T, i *Image) {
 	}
 	for _, id := range brokerIDs {
 		node := model.NodeID(id)
-		if got := maps.Collect(i.PartitionsOn(node)); !maps.Equal(got, want[node]) || i.NumPartitionsOn(node) != len(want[node]) {
+		got := maps.Collect(i.PartitionsOn(node))
+		if !maps.Equal(got, want[node]) || i.NumPartitionsOn(node) != len(want[node]) {
 			t.Fatalf("broker %d holds %v, the index says %v", id, want[node], got)
 		}
 	}
@@ -254,7 +266,8 @@ func TestTransactionsTakeEffectAtOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			i, whole = next, whole[n:]
+			i = next
+			whole = whole[n:]
 			switch {
 			case len(whole) > 0 && (!d.Empty() || len(slices.Collect(i.Records())) > 0 || !i.InTransaction()):
 				t.Fatalf("an open transaction shows\n%s\n%s", dumpDelta(d), dump(i))
@@ -287,7 +300,8 @@ func TestReadersRunConcurrentlyWithApply(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	for round := range 50 {
-		old, want := i, dump(i)
+		old := i
+		want := dump(i)
 		wg.Go(func() {
 			if got := dump(old); got != want {
 				t.Errorf("an image changed while it was read")
@@ -299,7 +313,9 @@ func TestReadersRunConcurrentlyWithApply(t *testing.T) {
 			for p := range topic.Partitions() {
 				if int(p)%7 == round%7 {
 					r := record.NewPartitionChangeRecord()
-					r.PartitionID, r.TopicID, r.Leader = p, topic.ID, 2
+					r.PartitionID = p
+					r.TopicID = topic.ID
+					r.Leader = 2
 					r.Replicas = []int32{2, int32(round % 5)}
 					apply(r, &record.ConfigRecord{ResourceType: TopicConfig, ResourceName: topic.Name, Name: "k", Value: new("v")})
 				}

@@ -67,8 +67,11 @@ func (pick chooser) broker(i *Image, offset model.Offset) record.Metadata {
 	b, ok := i.Broker(model.NodeID(id))
 	if !ok || pick(6) == 0 {
 		r := record.NewRegisterBrokerRecord()
-		r.BrokerID, r.BrokerEpoch, r.IncarnationID = id, int64(offset), pick.id("I")
-		r.Fenced, r.InControlledShutdown = pick.flip(), pick(5) == 0
+		r.BrokerID = id
+		r.BrokerEpoch = int64(offset)
+		r.IncarnationID = pick.id("I")
+		r.Fenced = pick.flip()
+		r.InControlledShutdown = pick(5) == 0
 		r.LogDirs = []model.UUID{ids["D1"], ids["D2"]}
 		if pick.flip() {
 			r.CordonedLogDirs = []model.UUID{ids["D2"]}
@@ -95,8 +98,10 @@ func (pick chooser) broker(i *Image, offset model.Offset) record.Metadata {
 		}
 	}
 	r := record.NewBrokerRegistrationChangeRecord()
-	r.BrokerID, r.BrokerEpoch = id, int64(b.Epoch)
-	r.Fenced, r.InControlledShutdown = int8(pick(3)-1), int8(pick(2))
+	r.BrokerID = id
+	r.BrokerEpoch = int64(b.Epoch)
+	r.Fenced = int8(pick(3) - 1)
+	r.InControlledShutdown = int8(pick(2))
 	if pick.flip() {
 		r.LogDirs = []model.UUID{pick.id("D")}
 		r.CordonedLogDirs = choose(pick, nil, []model.UUID{}, []model.UUID{ids["D1"]})
@@ -119,11 +124,14 @@ func (pick chooser) topic(i *Image) record.Metadata {
 		return &record.ClearElrRecord{TopicName: choose(pick, name, "")}
 	case !ok || pick(10) == 0:
 		r := record.NewPartitionRecord()
-		r.PartitionID, r.TopicID = number, t.ID
+		r.PartitionID = number
+		r.TopicID = t.ID
 		r.Replicas = pick.replicas()
 		r.ISR = pick.subset(r.Replicas)
 		r.Leader = choose(pick, append(r.ISR, -1)...)
-		r.LeaderEpoch, r.PartitionEpoch, r.LeaderRecoveryState = int32(pick(5)), int32(pick(5)), int8(pick(2))
+		r.LeaderEpoch = int32(pick(5))
+		r.PartitionEpoch = int32(pick(5))
+		r.LeaderRecoveryState = int8(pick(2))
 		if pick.flip() {
 			r.Directories = make([]model.UUID, len(r.Replicas))
 			for n := range r.Directories {
@@ -131,7 +139,8 @@ func (pick chooser) topic(i *Image) record.Metadata {
 			}
 		}
 		if pick.flip() {
-			r.EligibleLeaderReplicas, r.LastKnownELR = pick.subset(r.Replicas), pick.subset(brokerIDs)
+			r.EligibleLeaderReplicas = pick.subset(r.Replicas)
+			r.LastKnownELR = pick.subset(brokerIDs)
 		}
 		return r
 	}
@@ -140,12 +149,14 @@ func (pick chooser) topic(i *Image) record.Metadata {
 
 func (pick chooser) change(t *Topic, number int32, p *Partition) record.Metadata {
 	r := record.NewPartitionChangeRecord()
-	r.PartitionID, r.TopicID = number, t.ID
+	r.PartitionID = number
+	r.TopicID = t.ID
 	replicas := ints(p.Replicas)
 	if pick(4) == 0 {
 		replicas = pick.replicas()
 		r.Replicas = replicas
-		r.AddingReplicas, r.RemovingReplicas = pick.subset(replicas), pick.subset(brokerIDs)
+		r.AddingReplicas = pick.subset(replicas)
+		r.RemovingReplicas = pick.subset(brokerIDs)
 		if pick.flip() {
 			r.Directories = p.DirsFor(nodes(replicas, nil))
 		}
@@ -182,7 +193,8 @@ func (pick chooser) security(i *Image) record.Metadata {
 			Principal: "User:x", Host: "*", Operation: 3, PermissionType: 3,
 		}
 	case 1:
-		name, mechanism := choose(pick, "x", "y"), int8(1+pick(2))
+		name := choose(pick, "x", "y")
+		mechanism := int8(1 + pick(2))
 		if _, ok := i.ScramUser(name, mechanism); ok && pick.flip() {
 			return &record.RemoveUserScramCredentialRecord{Name: name, Mechanism: mechanism}
 		}
@@ -191,7 +203,8 @@ func (pick chooser) security(i *Image) record.Metadata {
 			StoredKey: []byte("stored"), ServerKey: []byte("server"), Iterations: int32(4096 + pick(3)),
 		}
 	case 2:
-		user, client := record.EntityData{EntityType: "user", EntityName: new("u")}, record.EntityData{EntityType: "client-id"}
+		user := record.EntityData{EntityType: "user", EntityName: new("u")}
+		client := record.EntityData{EntityType: "client-id"}
 		return &record.ClientQuotaRecord{
 			Entity: choose(pick, []record.EntityData{user}, []record.EntityData{client}, []record.EntityData{user, client}),
 			Key:    choose(pick, "producer_byte_rate", "consumer_byte_rate"),

@@ -151,7 +151,8 @@ func (s *script) since(count string) string {
 		for id, t := range c.Topics {
 			c.Topics[id] = &TopicDelta{t.Name, t.Created, t.Deleted, maps.Clone(t.Partitions)}
 		}
-		c.Brokers, c.Configs = maps.Clone(d.Brokers), maps.Clone(d.Configs)
+		c.Brokers = maps.Clone(d.Brokers)
+		c.Configs = maps.Clone(d.Configs)
 		sum = sum.Merge(&c)
 	}
 	return dumpDelta(sum)

@@ -125,9 +125,12 @@ const loadBatch = 1024
 // the snapshot.
 func Load(offset model.Offset, epoch model.Epoch, recs iter.Seq[record.Metadata]) (*Image, error) {
 	b := &builder{Image: *Empty(), edit: new(edit)}
-	part, base := make([]record.Metadata, 0, loadBatch), model.Offset(0)
+	part := make([]record.Metadata, 0, loadBatch)
+	base := model.Offset(0)
 	flush := func() error {
-		b.delta, b.owned = &Delta{}, nil // the delta is unused; reset both to bound their size
+		// the delta is unused; reset both to bound their size
+		b.delta = &Delta{}
+		b.owned = nil
 		err := b.applyAll(base, part)
 		base += model.Offset(len(part))
 		part = part[:0]
@@ -147,7 +150,8 @@ func Load(offset model.Offset, epoch model.Epoch, recs iter.Seq[record.Metadata]
 		return nil, fmt.Errorf("%w: the snapshot ends inside a transaction", ErrInvalid)
 	}
 	image := b.Image
-	image.offset, image.epoch = offset, epoch
+	image.offset = offset
+	image.epoch = epoch
 	return &image, nil
 }
 

@@ -98,7 +98,8 @@ func TestTreeSince(t *testing.T) {
 		draw := func(tr tree[int, int], n int) tree[int, int] {
 			e := &edit{}
 			for range n {
-				if k := rapid.IntRange(0, 300).Draw(t, "key"); rapid.IntRange(0, 2).Draw(t, "del") == 0 {
+				k := rapid.IntRange(0, 300).Draw(t, "key")
+				if rapid.IntRange(0, 2).Draw(t, "del") == 0 {
 					tr = tr.del(e, k)
 				} else {
 					tr = tr.put(e, k, rapid.IntRange(0, 2).Draw(t, "value")*1000+k)

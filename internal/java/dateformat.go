@@ -25,7 +25,8 @@ func (p datePart) numeric() bool {
 
 // NewDateFormat compiles a pattern such as "yyyy-MM-dd'T'HH:mm:ss.SSSXXX".
 func NewDateFormat(pattern string) (*DateFormat, error) {
-	f, quoted := &DateFormat{}, false
+	f := &DateFormat{}
+	quoted := false
 	for i := 0; i < len(pattern); i++ {
 		switch c := pattern[i]; {
 		case strings.HasPrefix(pattern[i:], "''"):
@@ -65,7 +66,8 @@ func floorDiv(a, b int) int {
 
 // epochDay returns the days since the epoch of a date whose month and day may be out of range.
 func epochDay(year, month, day int) int {
-	if n := int(time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC).Unix() / secondsPerDay); n >= gregorianStart {
+	n := int(time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC).Unix() / secondsPerDay)
+	if n >= gregorianStart {
 		return n
 	}
 	months := year*12 + month - 3

@@ -13,7 +13,10 @@ type dateFields struct {
 	set   [128]bool
 }
 
-func (d *dateFields) put(letter byte, n int) { d.value[letter], d.set[letter] = n, true }
+func (d *dateFields) put(letter byte, n int) {
+	d.value[letter] = n
+	d.set[letter] = true
+}
 
 func (d *dateFields) get(letter byte, fallback int) int {
 	if d.set[letter] {
@@ -27,7 +30,8 @@ func (d *dateFields) get(letter byte, fallback int) int {
 // within 80 years before now and 20 after it.
 func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 	var d dateFields
-	rest, shortYear := text, false
+	rest := text
+	shortYear := false
 	for i, p := range f.parts {
 		var n, length int
 		switch {
@@ -42,7 +46,8 @@ func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 			digits := strings.TrimLeft(field, " \t")
 			if n, length = parseDigits(digits); length > 0 {
 				if p.letter|0x20 == 'y' && p.count <= 2 && length == 2 && n >= 0 {
-					n, shortYear = n+(now.Year()-80)/100*100, true
+					n = n + (now.Year()-80)/100*100
+					shortYear = true
 				}
 				length += len(field) - len(digits)
 			}
@@ -115,7 +120,9 @@ func hasPrefixFold(s, prefix string) bool {
 
 // parseName returns the value and the length of a field that is not a number.
 func parseName(p datePart, s string) (n, length int) {
-	first, last, name := 1, 12, func(i int) string { return time.Month(i).String() }
+	first := 1
+	last := 12
+	name := func(i int) string { return time.Month(i).String() }
 	switch p.letter {
 	case 'z', 'Z':
 		return parseZone(s)
@@ -125,11 +132,17 @@ func parseName(p datePart, s string) (n, length int) {
 		}
 		return parseOffset(s, [...]string{"hh", "hhmm", "hh:mm"}[p.count-1])
 	case 'E':
-		first, last, name = 0, 6, func(i int) string { return time.Weekday(i).String() }
+		first = 0
+		last = 6
+		name = func(i int) string { return time.Weekday(i).String() }
 	case 'a':
-		first, last, name = 0, 1, func(i int) string { return [...]string{"AM", "PM"}[i] }
+		first = 0
+		last = 1
+		name = func(i int) string { return [...]string{"AM", "PM"}[i] }
 	case 'G':
-		first, last, name = 0, 1, func(i int) string { return [...]string{"BC", "AD"}[i] }
+		first = 0
+		last = 1
+		name = func(i int) string { return [...]string{"BC", "AD"}[i] }
 	}
 	for i := first; i <= last; i++ {
 		full := name(i)
@@ -162,7 +175,8 @@ func parseOffset(s, layout string) (seconds, length int) {
 	if hours > 23 || minutes > 59 {
 		return 0, 0
 	}
-	if seconds = hours*3600 + minutes*60; s[0] == '-' {
+	seconds = hours*3600 + minutes*60
+	if s[0] == '-' {
 		seconds = -seconds
 	}
 	return seconds, len(layout) + 1

@@ -14,7 +14,8 @@ func HashCode(s string) (h int32) {
 	for _, r := range s {
 		if r >= 0x10000 {
 			high, low := utf16.EncodeRune(r)
-			h, r = 31*h+high, low
+			h = 31*h + high
+			r = low
 		}
 		h = 31*h + r
 	}

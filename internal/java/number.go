@@ -46,7 +46,8 @@ func AppendDecimal(dst []byte, unscaled *big.Int, scale int) []byte {
 	var buf [40]byte
 	digits := unscaled.Append(buf[:0], 10)
 	if digits[0] == '-' {
-		dst, digits = append(dst, '-'), digits[1:]
+		dst = append(dst, '-')
+		digits = digits[1:]
 	}
 	whole := len(digits) - scale
 	switch {

@@ -34,9 +34,11 @@ func Search(expr string) (*regexp.Regexp, error) {
 // translate rewrites what Go spells differently, and rejects what it would read differently.
 func translate(expr string) (string, error) {
 	var out strings.Builder
-	inClass, afterQuantifier := false, false
+	inClass := false
+	afterQuantifier := false
 	for rest := expr; rest != ""; {
-		text, n := rest[:1], 1
+		text := rest[:1]
+		n := 1
 		starts := func(prefix string) bool { return strings.HasPrefix(rest, prefix) }
 		switch {
 		case starts(`\`):
@@ -49,7 +51,8 @@ func translate(expr string) (string, error) {
 		case inClass:
 			inClass = !starts("]")
 		case starts("["):
-			inClass, n = true, len(rest)-len(strings.TrimPrefix(strings.TrimPrefix(rest[1:], "^"), "]"))
+			inClass = true
+			n = len(rest) - len(strings.TrimPrefix(strings.TrimPrefix(rest[1:], "^"), "]"))
 			text = rest[:n]
 		case starts("(?=") || starts("(?!") || starts("(?<=") || starts("(?<!"):
 			return "", errors.New("lookahead and lookbehind are not available; use an exclude list or a negated predicate")
@@ -60,7 +63,8 @@ func translate(expr string) (string, error) {
 			if strings.ContainsAny(flags, "xU") {
 				return "", errors.New("the flags x and U are not available")
 			}
-			text, n = "(?"+strings.NewReplacer("u", "", "d", "").Replace(flags), 2+len(flags)
+			text = "(?" + strings.NewReplacer("u", "", "d", "").Replace(flags)
+			n = 2 + len(flags)
 		}
 		afterQuantifier = !inClass && n == 1 && strings.Contains("*+?}", text)
 		out.WriteString(text)
@@ -98,7 +102,8 @@ func translateEscape(s string, inClass bool) (text string, n int, err error) {
 		return `\n?\z`, 2, nil
 	case (c == 'p' || c == 'P' || c == 'x') && strings.HasPrefix(s[2:], "{") && strings.Contains(s, "}"):
 		name, _, _ := strings.Cut(s[3:], "}")
-		switch n = 4 + len(name); name {
+		n = 4 + len(name)
+		switch name {
 		case "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl", "XDigit", "Space":
 			if c == 'P' {
 				name = "^" + name

@@ -15,7 +15,8 @@ func String(b []byte) string {
 				n++
 			}
 		}
-		out, b = utf8.AppendRune(out, r), b[n:]
+		out = utf8.AppendRune(out, r)
+		b = b[n:]
 	}
 	return string(out)
 }

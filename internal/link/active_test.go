@@ -90,7 +90,8 @@ func TestSlowRequestIsNotResent(t *testing.T) {
 					_, err := c.Forward(hasty, kmsg.NewPtrCreateTopicsRequest(), controller.Requester{})
 					others <- err
 				}()
-				if _, err := c.Forward(ctx, kmsg.NewPtrCreateTopicsRequest(), controller.Requester{}); err == nil || <-others == nil || <-others == nil {
+				_, err := c.Forward(ctx, kmsg.NewPtrCreateTopicsRequest(), controller.Requester{})
+				if err == nil || <-others == nil || <-others == nil {
 					t.Error("an answer came from nowhere")
 				}
 				if n := forwarded.Load(); n != 2 {

@@ -39,7 +39,9 @@ func Assume(dial Dial, who model.Principal, host netip.Addr) Dial {
 
 func assume(nc net.Conn, value []byte) error {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "ottla-console", "1"
+	req.Version = 3
+	req.ClientSoftwareName = "ottla-console"
+	req.ClientSoftwareVersion = "1"
 	req.UnknownTags.Set(feature.AssumeTag, value)
 	got, err := (&handshake{conn: nc}).do(req)
 	if err != nil {

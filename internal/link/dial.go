@@ -164,7 +164,8 @@ func (c *saslConn) authenticate(ctx context.Context, do func(kmsg.Request) (kmsg
 		if err := kerr.ErrorForCode(a.ErrorCode); err != nil {
 			return 0, fmt.Errorf("%w: user %s, mechanism %s: %s", ErrAuthentication, user, mechanism, reasonText(a.ErrorMessage))
 		}
-		challenge, lifetime = a.SASLAuthBytes, time.Duration(a.SessionLifetimeMillis)*time.Millisecond
+		challenge = a.SASLAuthBytes
+		lifetime = time.Duration(a.SessionLifetimeMillis) * time.Millisecond
 	}
 }
 
@@ -196,7 +197,8 @@ func (h *handshake) do(req kmsg.Request) (kmsg.Response, error) {
 	if _, err := io.ReadFull(h.conn, head[:]); err != nil {
 		return nil, err
 	}
-	n, id := binary.BigEndian.Uint32(head[:]), int32(binary.BigEndian.Uint32(head[4:]))
+	n := binary.BigEndian.Uint32(head[:])
+	id := int32(binary.BigEndian.Uint32(head[4:]))
 	if n < 4 || n > maxSASLResponse || id != h.correlation {
 		return nil, fmt.Errorf("invalid SASL response: %d bytes with correlation ID %d", n, id)
 	}

@@ -40,7 +40,8 @@ func wrapEnvelope(req kmsg.Request, requester controller.Requester) *kmsg.Envelo
 // because the client expects the response in its own version.
 func send(ctx context.Context, c *wire.Client, req kmsg.Request) (kmsg.Response, error) {
 	if e, ok := req.(*kmsg.EnvelopeRequest); ok {
-		key, version := binary.BigEndian.Uint16(e.RequestData), binary.BigEndian.Uint16(e.RequestData[2:])
+		key := binary.BigEndian.Uint16(e.RequestData)
+		version := binary.BigEndian.Uint16(e.RequestData[2:])
 		if err := c.Supports(int16(key), int16(version)); err != nil {
 			return nil, err
 		}

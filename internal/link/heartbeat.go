@@ -17,7 +17,8 @@ import (
 // or to shut down, and at the regular interval otherwise.
 func (l *Link) sendHeartbeats(ctx context.Context) error {
 	var running, leaving bool
-	serve, leave := l.serve, l.leave
+	serve := l.serve
+	leave := l.leave
 	for {
 		resp, err := l.heartbeat(ctx, serve == nil, leaving)
 		switch {
@@ -53,7 +54,8 @@ func (l *Link) sendHeartbeats(ctx context.Context) error {
 				return nil
 			}
 		case <-leave:
-			leave, leaving = nil, true
+			leave = nil
+			leaving = true
 		case <-l.heartbeatNow:
 		case <-ctx.Done():
 			timer.Stop()
@@ -76,7 +78,8 @@ func (l *Link) interval() time.Duration {
 
 func (l *Link) heartbeat(ctx context.Context, unfence, leave bool) (*kmsg.BrokerHeartbeatResponse, error) {
 	l.mu.Lock()
-	epoch, at := l.epoch, l.at
+	epoch := l.epoch
+	at := l.at
 	l.mu.Unlock()
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.SetVersion(2)

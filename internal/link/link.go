@@ -220,7 +220,8 @@ func committed(ctx context.Context, do func(context.Context, kmsg.Request) (kmsg
 func (l *Link) waitApplied(ctx context.Context, offset model.Offset) error {
 	for {
 		l.mu.Lock()
-		at, changed := l.at, l.changed
+		at := l.at
+		changed := l.changed
 		l.mu.Unlock()
 		if at >= offset {
 			return nil
@@ -247,7 +248,8 @@ const tailBytes = 4 << 20
 // tail follows the committed metadata log. It withholds images until one contains the broker's
 // registration, loads the broker with that image, and then passes every later delta to the broker.
 func (l *Link) tail(ctx context.Context) error {
-	img, loaded := image.Empty(), false
+	img := image.Empty()
+	loaded := false
 	for {
 		if err := l.cfg.Source.Wait(ctx, img.Offset()+1); err != nil {
 			return ended(ctx, err)
@@ -285,7 +287,8 @@ func (l *Link) markApplied(img *image.Image) {
 	var more bool
 	l.moved(func() {
 		more = several && !l.several
-		l.at, l.several = img.Offset(), several
+		l.at = img.Offset()
+		l.several = several
 	})
 	if more {
 		wake(l.heartbeatNow)
@@ -335,7 +338,10 @@ func (l *Link) register(ctx context.Context) error {
 		if err == nil {
 			r := resp.(*kmsg.BrokerRegistrationResponse)
 			if err = kerr.ErrorForCode(r.ErrorCode); err == nil {
-				l.moved(func() { l.epoch, l.reportedFailures = model.BrokerEpoch(r.BrokerEpoch), len(failed) })
+				l.moved(func() {
+					l.epoch = model.BrokerEpoch(r.BrokerEpoch)
+					l.reportedFailures = len(failed)
+				})
 				return nil
 			}
 			rejection = err

@@ -94,10 +94,14 @@ func (m *Member) reconcile(ctx context.Context) error {
 // update advertises this voter's address.
 func (m *Member) update(ctx context.Context, epoch int32) error {
 	req := kmsg.NewPtrUpdateRaftVoterRequest()
-	req.ClusterID, req.CurrentLeaderEpoch = kmsg.StringPtr(m.cfg.ClusterID.String()), epoch
-	req.VoterID, req.VoterDirectoryID = int32(m.cfg.Self.ID), m.cfg.Self.DirectoryID
+	req.ClusterID = kmsg.StringPtr(m.cfg.ClusterID.String())
+	req.CurrentLeaderEpoch = epoch
+	req.VoterID = int32(m.cfg.Self.ID)
+	req.VoterDirectoryID = m.cfg.Self.DirectoryID
 	l := kmsg.NewUpdateRaftVoterRequestListener()
-	l.Name, l.Host, l.Port = m.cfg.Self.Listener, m.cfg.Self.Host, m.cfg.Self.Port
+	l.Name = m.cfg.Self.Listener
+	l.Host = m.cfg.Self.Host
+	l.Port = m.cfg.Self.Port
 	req.Listeners = append(req.Listeners, l)
 	req.KRaftVersionFeature.MaxSupportedVersion = 1
 	resp, err := m.cfg.Active.Do(ctx, req)
@@ -118,7 +122,8 @@ func (m *Member) replace(ctx context.Context, old quorum.Voter) error {
 	m.cfg.Log.Warn("replacing the voter that has this node.id and a different directory ID", "directory", old.DirectoryID)
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.ClusterID = kmsg.StringPtr(m.cfg.ClusterID.String())
-	req.VoterID, req.VoterDirectoryID = int32(old.ID), old.DirectoryID
+	req.VoterID = int32(old.ID)
+	req.VoterDirectoryID = old.DirectoryID
 	resp, err := m.cfg.Active.Do(ctx, req)
 	if err != nil {
 		return err
@@ -134,8 +139,10 @@ func (m *Member) replace(ctx context.Context, old quorum.Voter) error {
 func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.SetVersion(2)
-	t, p := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
-	t.Topic, t.Partitions = model.MetadataTopic, append(t.Partitions, p)
+	t := kmsg.NewDescribeQuorumRequestTopic()
+	p := kmsg.NewDescribeQuorumRequestTopicPartition()
+	t.Topic = model.MetadataTopic
+	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	resp, err := m.cfg.Active.Do(ctx, req)
 	if err != nil {
@@ -162,10 +169,14 @@ func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 func (m *Member) add(ctx context.Context) error {
 	req := kmsg.NewPtrAddRaftVoterRequest()
 	req.SetVersion(1)
-	req.ClusterID, req.TimeoutMillis = kmsg.StringPtr(m.cfg.ClusterID.String()), int32(requestTimeout/time.Millisecond)
-	req.VoterID, req.VoterDirectoryID = int32(m.cfg.Self.ID), m.cfg.Self.DirectoryID
+	req.ClusterID = kmsg.StringPtr(m.cfg.ClusterID.String())
+	req.TimeoutMillis = int32(requestTimeout / time.Millisecond)
+	req.VoterID = int32(m.cfg.Self.ID)
+	req.VoterDirectoryID = m.cfg.Self.DirectoryID
 	l := kmsg.NewAddRaftVoterRequestListener()
-	l.Name, l.Host, l.Port = m.cfg.Self.Listener, m.cfg.Self.Host, m.cfg.Self.Port
+	l.Name = m.cfg.Self.Listener
+	l.Host = m.cfg.Self.Host
+	l.Port = m.cfg.Self.Port
 	req.Listeners = append(req.Listeners, l)
 	resp, err := m.cfg.Active.Do(ctx, req)
 	if err != nil {

@@ -211,7 +211,9 @@ func (r *Remote) Committed(ctx context.Context) (model.Offset, error) {
 func (r *Remote) connect(ctx context.Context, lc *leaderConn) (*wire.Client, error) {
 	for {
 		r.mu.Lock()
-		c, l, changed := lc.client, r.leader, r.changed
+		c := lc.client
+		l := r.leader
+		changed := r.changed
 		r.mu.Unlock()
 		if c != nil {
 			return c, nil
@@ -268,7 +270,8 @@ func (r *Remote) setLeader(l leader) {
 	}
 	r.cfg.Log.Info("new leader of the metadata quorum", "node", l.id, "epoch", l.epoch, "address", l.addr)
 	moved := l.addr != r.leader.addr
-	r.leader, r.lost = l, ""
+	r.leader = l
+	r.lost = ""
 	for _, lc := range r.conns() {
 		if moved || lc.client == lc.suspect {
 			lc.drop()
@@ -290,7 +293,8 @@ func IsNotController(resp kmsg.Response) bool {
 		return true
 	}
 	for _, name := range []string{"Topics", "Resources", "Results"} {
-		if list := v.FieldByName(name); list.IsValid() && list.Kind() == reflect.Slice && list.Len() > 0 && is(list.Index(0)) {
+		list := v.FieldByName(name)
+		if list.IsValid() && list.Kind() == reflect.Slice && list.Len() > 0 && is(list.Index(0)) {
 			return true
 		}
 	}
@@ -341,12 +345,15 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		return got, fmt.Errorf("fetching the metadata log from %s: %w", r.addr, err)
 	}
 	r.lost = ""
-	got.HighWatermark, got.Data = model.Offset(p.HighWatermark), p.RecordBatches
+	got.HighWatermark = model.Offset(p.HighWatermark)
+	got.Data = p.RecordBatches
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
 		got.Snapshot = quorum.SnapshotID{End: model.Offset(p.SnapshotID.EndOffset), Epoch: model.Epoch(p.SnapshotID.Epoch)}
 	case p.DivergingEpoch.EndOffset >= 0:
-		got.Diverges, got.End, got.Epoch = true, model.Offset(p.DivergingEpoch.EndOffset), model.Epoch(p.DivergingEpoch.Epoch)
+		got.Diverges = true
+		got.End = model.Offset(p.DivergingEpoch.EndOffset)
+		got.Epoch = model.Epoch(p.DivergingEpoch.Epoch)
 	}
 	return got, nil
 }
@@ -359,12 +366,20 @@ func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch) *kmsg.FetchR
 	req.SetVersion(17) // the first version with directory IDs
 	cluster := r.cfg.ClusterID.String()
 	req.ClusterID = &cluster
-	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(r.cfg.NodeID), -1
-	req.MaxWaitMillis, req.MaxBytes = observerWait, observerMax
-	t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = current, int64(from), int32(epoch)
-	p.ReplicaDirectoryID, p.PartitionMaxBytes, p.HighWatermark = r.cfg.DirectoryID, observerMax, math.MaxInt64
-	t.TopicID, t.Partitions = model.OneUUID, append(t.Partitions, p)
+	req.ReplicaState.ID = int32(r.cfg.NodeID)
+	req.ReplicaState.Epoch = -1
+	req.MaxWaitMillis = observerWait
+	req.MaxBytes = observerMax
+	t := kmsg.NewFetchRequestTopic()
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.CurrentLeaderEpoch = current
+	p.FetchOffset = int64(from)
+	p.LastFetchedEpoch = int32(epoch)
+	p.ReplicaDirectoryID = r.cfg.DirectoryID
+	p.PartitionMaxBytes = observerMax
+	p.HighWatermark = math.MaxInt64
+	t.TopicID = model.OneUUID
+	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	return req
 }
@@ -465,11 +480,18 @@ func (s *snapshotReader) next() error {
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.SetVersion(1)
 	cluster := s.r.cfg.ClusterID.String()
-	req.ClusterID, req.ReplicaID, req.MaxBytes = &cluster, int32(s.r.cfg.NodeID), observerMax
-	t, p := kmsg.NewFetchSnapshotRequestTopic(), kmsg.NewFetchSnapshotRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = epoch, s.at, s.r.cfg.DirectoryID
-	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(s.id.End), int32(s.id.Epoch)
-	t.Topic, t.Partitions = model.MetadataTopic, append(t.Partitions, p)
+	req.ClusterID = &cluster
+	req.ReplicaID = int32(s.r.cfg.NodeID)
+	req.MaxBytes = observerMax
+	t := kmsg.NewFetchSnapshotRequestTopic()
+	p := kmsg.NewFetchSnapshotRequestTopicPartition()
+	p.CurrentLeaderEpoch = epoch
+	p.Position = s.at
+	p.ReplicaDirectoryID = s.r.cfg.DirectoryID
+	p.SnapshotID.EndOffset = int64(s.id.End)
+	p.SnapshotID.Epoch = int32(s.id.Epoch)
+	t.Topic = model.MetadataTopic
+	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	reqCtx, cancel := context.WithTimeout(s.ctx, max(requestTimeout, s.r.cfg.Timeouts.Request))
 	defer cancel()
@@ -492,7 +514,8 @@ func (s *snapshotReader) next() error {
 	if got.Position != s.at || len(got.Bytes) == 0 || s.at+int64(len(got.Bytes)) > got.Size {
 		return fmt.Errorf("received %d bytes at position %d of %d, expected position %d", len(got.Bytes), got.Position, got.Size, s.at)
 	}
-	s.left, s.size = got.Bytes, got.Size
+	s.left = got.Bytes
+	s.size = got.Size
 	s.at += int64(len(got.Bytes))
 	return nil
 }

@@ -52,7 +52,8 @@ func controllerWith(versions wire.Versions) Dial {
 				if err != nil {
 					return
 				}
-				key, version := int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
+				key := int16(binary.BigEndian.Uint16(frame))
+				version := int16(binary.BigEndian.Uint16(frame[2:]))
 				switch r, ok := versions[key]; {
 				case key == int16(kmsg.ApiVersions):
 					respond(there, frame, supporting(versions))

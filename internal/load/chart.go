@@ -24,7 +24,8 @@ func Charts(title string, results ...Named) []plot.Chart {
 	}
 	var percentiles, places []float64
 	for x := 0.0; x <= place(99.99)+1e-9; x += 0.05 {
-		places, percentiles = append(places, x), append(percentiles, 100*(1-math.Pow(10, -x)))
+		places = append(places, x)
+		percentiles = append(percentiles, 100*(1-math.Pow(10, -x)))
 	}
 	for _, r := range results {
 		if r.Latency.Count > 0 {
@@ -32,7 +33,8 @@ func Charts(title string, results ...Named) []plot.Chart {
 		}
 		line := plot.Line{Name: r.Name}
 		for i, s := range r.Series {
-			line.X, line.Y = append(line.X, float64(i+1)), append(line.Y, float64(s.Bytes)/1e6)
+			line.X = append(line.X, float64(i+1))
+			line.Y = append(line.Y, float64(s.Bytes)/1e6)
 		}
 		rate.Lines = append(rate.Lines, line)
 	}

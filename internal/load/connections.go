@@ -32,7 +32,8 @@ func planConns(leaders map[int32]string, connections int) []connPlan {
 	connections = max(connections, len(addrs))
 	var all []connPlan
 	for i, addr := range addrs {
-		n, parts := (connections-i+len(addrs)-1)/len(addrs), led[addr]
+		n := (connections - i + len(addrs) - 1) / len(addrs)
+		parts := led[addr]
 		for j := range n {
 			p := connPlan{addr: addr}
 			for k := j % len(parts); k < len(parts); k += n {
@@ -186,7 +187,8 @@ func (l *Load) readers(t *recorder, topic *topic, connections int, sends *sendLo
 		for _, part := range p.parts {
 			at[part] = from[part]
 		}
-		c, free := newConsumer(l, t, at, sends), &pacer{t: t}
+		c := newConsumer(l, t, at, sends)
+		free := &pacer{t: t}
 		if sends != nil {
 			free.hasMore = func() bool { return sends.hasUnread(p.parts, c.read.Load()) }
 		}

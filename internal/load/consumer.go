@@ -73,7 +73,9 @@ func newConsumer(l *Load, t *recorder, at map[int32]int64, sends *sendLog) *cons
 	c := &consumer{t: t, sendLog: sends, req: kmsg.NewPtrFetchRequest(), at: at, format: kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))}
 	c.req.SetVersion(fetchVersion)
 	c.resp.SetVersion(fetchVersion)
-	c.req.MaxWaitMillis, c.req.MinBytes, c.req.MaxBytes = 500, 1, 50<<20
+	c.req.MaxWaitMillis = 500
+	c.req.MinBytes = 1
+	c.req.MaxBytes = 50 << 20
 	c.req.SessionEpoch = 0 // epoch 0 requests a new fetch session
 	t0 := kmsg.NewFetchRequestTopic()
 	t0.Topic = l.Topic
@@ -95,14 +97,16 @@ func (c *consumer) next(dst []byte, _ time.Duration) (frame, body []byte) {
 	topics := c.req.Topics
 	parts := topics[0].Partitions[:len(c.moved)]
 	for i, part := range c.moved {
-		parts[i].Partition, parts[i].FetchOffset = part, c.at[part]
+		parts[i].Partition = part
+		parts[i].FetchOffset = c.at[part]
 	}
 	topics[0].Partitions = parts
 	if len(parts) == 0 {
 		c.req.Topics = nil
 	}
 	c.frame = c.format.AppendRequest(c.frame[:0], c.req, c.count)
-	c.req.Topics, c.moved = topics, c.moved[:0]
+	c.req.Topics = topics
+	c.moved = c.moved[:0]
 	return append(dst, c.frame...), nil
 }
 

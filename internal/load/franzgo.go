@@ -30,10 +30,14 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 		w.work = append(w.work, func(ctx context.Context) error { return work(ctx, client) })
 	}
 	r := &clientRun{l: l, t: t, topic: topic}
-	consumers, share, producers := 0, 1, l.Connections
+	consumers := 0
+	share := 1
+	producers := l.Connections
 	switch l.Kind {
 	case Consume:
-		consumers, share, producers = l.Connections, l.Connections, 0
+		consumers = l.Connections
+		share = l.Connections
+		producers = 0
 	case Latency:
 		consumers = l.Consumers
 	}
@@ -43,9 +47,11 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 	}
 	opts, oerr := l.producerOptions()
 	err = errors.Join(err, oerr)
-	write, rate := r.produce, l.Rate
+	write := r.produce
+	rate := l.Rate
 	if l.Transaction > 0 {
-		write, rate = r.transact, l.Rate/float64(l.Transaction)
+		write = r.transact
+		rate = l.Rate / float64(l.Transaction)
 	}
 	for i := range producers {
 		schedule := t.pacer(rate, i, producers)

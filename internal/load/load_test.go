@@ -40,7 +40,11 @@ func cluster(t *testing.T, partitions int32, node ...ottlatest.Option) (*load.Cl
 
 func brief(kind load.Kind) load.Load {
 	l := load.Defaults(kind)
-	l.Topic, l.Record, l.Batch, l.Warm, l.Time = topic, 100, 1000, 0, time.Second
+	l.Topic = topic
+	l.Record = 100
+	l.Batch = 1000
+	l.Warm = 0
+	l.Time = time.Second
 	return l
 }
 
@@ -67,20 +71,25 @@ func written(t *testing.T, adm *kadm.Client) (sum int64) {
 func TestFixedRateWritesExpectedRecords(t *testing.T) {
 	for _, client := range []string{load.Raw, load.Real} {
 		for name, change := range map[string]func(*load.Load){
-			"plain":           func(*load.Load) {},
-			"leader's ack":    func(l *load.Load) { l.Acks = 1 },
-			"no ack":          func(l *load.Load) { l.Acks = 0 },
-			"zstd":            func(l *load.Load) { l.Compression = "zstd" },
-			"connections":     func(l *load.Load) { l.Connections = 7 },
-			"a record each":   func(l *load.Load) { l.Batch = 1 },
-			"end to end":      func(l *load.Load) { l.Kind = load.Latency },
-			"three consumers": func(l *load.Load) { l.Kind, l.Consumers, l.Connections = load.Latency, 3, 2 },
+			"plain":         func(*load.Load) {},
+			"leader's ack":  func(l *load.Load) { l.Acks = 1 },
+			"no ack":        func(l *load.Load) { l.Acks = 0 },
+			"zstd":          func(l *load.Load) { l.Compression = "zstd" },
+			"connections":   func(l *load.Load) { l.Connections = 7 },
+			"a record each": func(l *load.Load) { l.Batch = 1 },
+			"end to end":    func(l *load.Load) { l.Kind = load.Latency },
+			"three consumers": func(l *load.Load) {
+				l.Kind = load.Latency
+				l.Consumers = 3
+				l.Connections = 2
+			},
 		} {
 			t.Run(client+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				c, adm := cluster(t, 3)
 				l := brief(load.Produce)
-				l.Client, l.Rate = client, 1600
+				l.Client = client
+				l.Rate = 1600
 				change(&l)
 				r := run(t, l, c)
 				if got := written(t, adm); got != 1600 && l.Acks != 0 { // with acks=0, records may still be in flight
@@ -107,7 +116,9 @@ func TestFixedRateWritesExpectedRecords(t *testing.T) {
 func TestTransactionsAreCommittedAndTimedAsAWhole(t *testing.T) {
 	c, adm := cluster(t, 1)
 	l := brief(load.Produce)
-	l.Rate, l.Transaction, l.Connections = 40, 4, 2
+	l.Rate = 40
+	l.Transaction = 4
+	l.Connections = 2
 	if _, err := l.Run(t.Context(), c, load.Watch{}); err == nil || !strings.Contains(err.Error(), load.Real) {
 		t.Errorf("transactions of the raw client: %v", err)
 	}
@@ -124,7 +135,8 @@ func TestTransactionsAreCommittedAndTimedAsAWhole(t *testing.T) {
 func TestConsumersWorkWithoutFetchSession(t *testing.T) {
 	c, adm := cluster(t, 3, ottlatest.Property("max.incremental.fetch.session.cache.slots", "0"))
 	l := brief(load.Latency)
-	l.Batch, l.Rate = 1, 100
+	l.Batch = 1
+	l.Rate = 100
 	if r := run(t, l, c); r.Latency.Count != written(t, adm) || r.Unanswered != 0 {
 		t.Errorf("%d of %d records were timed, %d never read", r.Latency.Count, written(t, adm), r.Unanswered)
 	}
@@ -138,7 +150,8 @@ func TestConsumersRewindAtEnd(t *testing.T) {
 			fill.Rate = 1600
 			run(t, fill, c)
 			l := brief(load.Consume)
-			l.Client, l.Connections = client, 2
+			l.Client = client
+			l.Connections = 2
 			if r := run(t, l, c); r.Records <= written(t, adm) || r.Throughput() <= 0 {
 				t.Errorf("%d records read of a topic with 1600, %f MB/s", r.Records, r.Throughput())
 			}
@@ -150,7 +163,9 @@ func TestConsumersRewindAtEnd(t *testing.T) {
 // coordinated omission, only one request would be recorded as slow.
 func TestAStallShowsInThePercentiles(t *testing.T) {
 	l := brief(load.Produce)
-	l.Batch, l.Rate, l.Depth = 1, 1000, 1
+	l.Batch = 1
+	l.Rate = 1000
+	l.Depth = 1
 	const pause = 500 * time.Millisecond
 	c := &load.Cluster{Leaders: map[int32]string{0: stalling(t, 250, pause)}}
 	r := run(t, l, c)
@@ -210,7 +225,8 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 	} {
 		l := brief(load.Produce)
 		change(&l)
-		if _, err := l.Run(t.Context(), &load.Cluster{}, load.Watch{}); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := l.Run(t.Context(), &load.Cluster{}, load.Watch{})
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -219,8 +235,12 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 func TestClusterErrorEndsRun(t *testing.T) {
 	c, _ := cluster(t, 1)
 	l := brief(load.Produce)
-	l.Record, l.Batch, l.Time = 2<<20, 4<<20, time.Hour // exceeds the default max.message.bytes of 1 MB
-	if _, err := l.Run(t.Context(), c, load.Watch{}); err == nil || !strings.Contains(err.Error(), "MESSAGE_TOO_LARGE") {
+	// exceeds the default max.message.bytes of 1 MB
+	l.Record = 2 << 20
+	l.Batch = 4 << 20
+	l.Time = time.Hour
+	_, err := l.Run(t.Context(), c, load.Watch{})
+	if err == nil || !strings.Contains(err.Error(), "MESSAGE_TOO_LARGE") {
 		t.Errorf("got %v", err)
 	}
 	l.Topic = "nowhere"

@@ -36,11 +36,13 @@ type producer struct {
 func newProducer(l *Load, t *recorder, parts []int32, records []byte, sends *sendLog) *producer {
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(produceVersion)
-	req.Acks, req.TimeoutMillis = l.Acks, 30_000
+	req.Acks = l.Acks
+	req.TimeoutMillis = 30_000
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Records = records
 	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic, rt.Partitions = l.Topic, append(rt.Partitions, p)
+	rt.Topic = l.Topic
+	rt.Partitions = append(rt.Partitions, p)
 	req.Topics = append(req.Topics, rt)
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 0)
 	return &producer{
@@ -54,7 +56,10 @@ func newProducer(l *Load, t *recorder, parts []int32, records []byte, sends *sen
 //
 //	length int32 │ key, version int16 │ correlation id int32 │ … │ partition int32 │ records size int32 │ records
 func (p *producer) next(dst []byte, due time.Duration) (frame, body []byte) {
-	const atCorrelation, fromEnd = 8, 8
+	const (
+		atCorrelation = 8
+		fromEnd       = 8
+	)
 	part := p.parts[p.nextPart]
 	p.nextPart = (p.nextPart + 1) % len(p.parts)
 	p.count++
@@ -72,7 +77,10 @@ func (p *producer) next(dst []byte, due time.Duration) (frame, body []byte) {
 //
 //	correlation id int32 │ topics int32 │ name string │ partitions int32 │ partition int32 │ error int16 │ base offset int64 │ …
 func (p *producer) handleResponse(payload []byte) (counts, error) {
-	const toName, fromName = 4 + 4, 4
+	const (
+		toName   = 4 + 4
+		fromName = 4
+	)
 	if len(payload) < toName+2 {
 		return counts{}, fmt.Errorf("truncated Produce response: %d bytes", len(payload))
 	}
@@ -80,7 +88,8 @@ func (p *producer) handleResponse(payload []byte) (counts, error) {
 	if len(payload) < at+4+2+8 {
 		return counts{}, fmt.Errorf("truncated Produce response: %d bytes", len(payload))
 	}
-	part, code := int32(binary.BigEndian.Uint32(payload[at:])), int16(binary.BigEndian.Uint16(payload[at+4:]))
+	part := int32(binary.BigEndian.Uint32(payload[at:]))
+	code := int16(binary.BigEndian.Uint16(payload[at+4:]))
 	if err := kerr.ErrorForCode(code); err != nil {
 		return counts{}, fmt.Errorf("producing to partition %d: %w", part, err)
 	}
@@ -108,7 +117,8 @@ func (l *Load) encode() ([]byte, error) {
 	opts := batch.Plain(0, 0)
 	opts.Codec = codec
 	b := batch.NewCodecs().NewBuilder(opts)
-	now, values := time.Now().UnixMilli(), newValues()
+	now := time.Now().UnixMilli()
+	values := newValues()
 	for range l.records() {
 		b.Add(now, nil, values.next(l.Record))
 	}

@@ -153,7 +153,8 @@ func (t *recorder) progress() Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if i := int(now/time.Second) - 1; i >= 0 && i < len(t.series) {
-		p.Records, p.Bytes = t.series[i].records, t.series[i].bytes
+		p.Records = t.series[i].records
+		p.Bytes = t.series[i].bytes
 	}
 	return p
 }

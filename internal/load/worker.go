@@ -111,7 +111,8 @@ func (l *worker) write(ctx context.Context) error {
 		if l.pacer.every == 0 {
 			due = l.t.now() // without a fixed rate, waiting for a slot does not count as latency
 		}
-		heads, frames = heads[:0], frames[:0]
+		heads = heads[:0]
+		frames = frames[:0]
 		n := 0
 		for {
 			at := len(heads)
@@ -200,7 +201,8 @@ func (l *worker) read(ctx context.Context) error {
 func (l *worker) expects(ctx context.Context) bool {
 	for {
 		l.mu.Lock()
-		some, end := len(l.inFlight) > 0, l.sent
+		some := len(l.inFlight) > 0
+		end := l.sent
 		l.mu.Unlock()
 		if some || end {
 			return some

@@ -16,7 +16,10 @@ import (
 )
 
 // By default, ephemeral ports start at 32768 on Linux and at 49152 elsewhere.
-const lowest, highest = 15000, 30000
+const (
+	lowest  = 15000
+	highest = 30000
+)
 
 // Addrs allocates addresses sequentially. The zero value is ready to use, and all methods are safe
 // for concurrent use.

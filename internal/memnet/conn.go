@@ -19,7 +19,8 @@ type conn struct {
 
 // newConn creates a connection and returns its dialing end; the peer is the accepting end.
 func newConn(n *Network, from, to Addr) *conn {
-	there, back := newStream(), newStream()
+	there := newStream()
+	back := newStream()
 	if delay := n.delay; delay != nil {
 		there.delay = func() time.Duration { return delay(from.Host, to.Host) }
 		back.delay = func() time.Duration { return delay(to.Host, from.Host) }

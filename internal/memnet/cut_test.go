@@ -112,9 +112,11 @@ func TestKillResetsTheHost(t *testing.T) {
 			l, err := n.Listen(host + ":1")
 			must(t, err)
 			a, b := pair(t, n)
-			live, dead := a, b
+			live := a
+			dead := b
 			if host == "a" {
-				live, dead = b, a
+				live = b
+				dead = a
 			}
 			read := mustBlock(t, "read", func() error { return readOne(live) })
 			n.Kill(host)
@@ -241,7 +243,8 @@ func TestASlowLinkDeliversLaterAndInOrder(t *testing.T) {
 		mustFail(t, readOne(a), io.EOF)
 
 		a, b = pair(t, n) // bytes in flight when the link is cut arrive once it is healed
-		began, delay = time.Now(), 3*time.Second
+		began = time.Now()
+		delay = 3 * time.Second
 		send(t, a, "held")
 		n.Cut("a", "b", true)
 		read := mustBlock(t, "read", func() error { mustRead(t, b, "held"); return nil })

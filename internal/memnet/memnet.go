@@ -39,7 +39,8 @@ const (
 	backlog = 128
 
 	// The first automatically assigned port for listeners and for dialers.
-	firstPort, firstDialPort = 10000, 32768
+	firstPort     = 10000
+	firstDialPort = 32768
 )
 
 // Network is a set of hosts that can connect to each other. All methods are safe for concurrent
@@ -164,7 +165,9 @@ func (n *Network) await(ctx context.Context, w direction) error {
 			return err
 		}
 		n.mu.Lock()
-		cut, healed, delay := n.cuts[w] || n.cuts[w.back()], n.healed, n.delay
+		cut := n.cuts[w] || n.cuts[w.back()]
+		healed := n.healed
+		delay := n.delay
 		n.mu.Unlock()
 		if !cut {
 			if delay == nil {
@@ -263,7 +266,8 @@ func (n *Network) connsLocked() []*conn {
 // setCutsLocked applies the current state of its link to a connection. c is the dialing end.
 func (n *Network) setCutsLocked(c *conn) {
 	w := direction{c.local.Host, c.remote.Host}
-	there, back := n.cuts[w], n.cuts[w.back()]
+	there := n.cuts[w]
+	back := n.cuts[w.back()]
 	c.out.setCut(there, back)
 	c.in.setCut(back, there)
 }

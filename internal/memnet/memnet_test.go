@@ -145,7 +145,10 @@ func TestWriterBlocksOnAFullBuffer(t *testing.T) {
 func TestWritesAreNotInterleaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, New())
-		const size, writers = 3 * maxBuffer, 4
+		const (
+			size    = 3 * maxBuffer
+			writers = 4
+		)
 		for w := range writers {
 			go a.Write(bytes.Repeat([]byte{byte(w)}, size))
 		}

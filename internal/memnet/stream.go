@@ -95,7 +95,8 @@ func (s *stream) sendLocked() {
 func (s *stream) landLocked() {
 	k := 0
 	for k < len(s.flight) && time.Until(s.flight[k].at) <= 0 {
-		s.due, s.landed = s.flight[k].bytes, s.flight[k].signals
+		s.due = s.flight[k].bytes
+		s.landed = s.flight[k].signals
 		k++
 	}
 	s.flight = s.flight[:copy(s.flight, s.flight[k:])]
@@ -125,7 +126,8 @@ func (s *stream) deliverLocked() {
 		if s.delay != nil {
 			s.arrived = min(s.size, int(s.due-s.taken))
 		}
-		s.seen.fin, s.seen.reset = s.landed.fin, s.landed.reset
+		s.seen.fin = s.landed.fin
+		s.seen.reset = s.landed.reset
 	}
 	if !s.cutBack {
 		s.seen.readerClosed = s.landed.readerClosed
@@ -139,7 +141,8 @@ func (s *stream) setCut(cut, back bool) {
 	if s.cut == cut && s.cutBack == back {
 		return
 	}
-	s.cut, s.cutBack = cut, back
+	s.cut = cut
+	s.cutBack = back
 	s.deliverLocked()
 }
 
@@ -231,7 +234,8 @@ func (s *stream) putLocked(p []byte) int {
 		ring := make([]byte, min(maxBuffer, max(512, 2*len(s.ring), need)))
 		n := copy(ring[:s.size], s.ring[s.head:])
 		copy(ring[n:s.size], s.ring)
-		s.ring, s.head = ring, 0
+		s.ring = ring
+		s.head = 0
 	}
 	tail := s.head + s.size
 	if tail >= len(s.ring) {

@@ -116,7 +116,8 @@ func (l *Largest) trim() {
 	})
 	for len(l.all) > l.most {
 		last := len(l.all) - 1
-		l.rest, l.hasRest = l.rest+l.all[last].value, true
+		l.rest = l.rest + l.all[last].value
+		l.hasRest = true
 		l.all = l.all[:last]
 	}
 }
@@ -127,7 +128,8 @@ func (l *Largest) Emit(s Scrape, emit Emit) (picked [][]string) {
 	l.trim()
 	for _, v := range l.all {
 		if v.labels[0] == Other {
-			l.rest, l.hasRest = l.rest+v.value, true
+			l.rest = l.rest + v.value
+			l.hasRest = true
 			continue
 		}
 		emit(s, v.value, v.labels...)

@@ -58,7 +58,8 @@ func TestOneNameIsOneMetric(t *testing.T) {
 }
 
 func TestRegistriesCountApart(t *testing.T) {
-	a, b := New(), New()
+	a := New()
+	b := New()
 	a.Counter("ottla_x_total", "X.").WithLabelValues().Inc()
 	b.Counter("ottla_x_total", "X.").WithLabelValues().Add(5)
 	mustShow(t, scrape(t, a), "ottla_x_total 1")

@@ -51,8 +51,11 @@ func (c client) tryCreate(topic string) int16 {
 	c.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, 1, 1
-	req.Topics, req.TimeoutMillis = append(req.Topics, t), 10000
+	t.Topic = topic
+	t.NumPartitions = 1
+	t.ReplicationFactor = 1
+	req.Topics = append(req.Topics, t)
+	req.TimeoutMillis = 10000
 	return do[*kmsg.CreateTopicsResponse](c, req, 7).Topics[0].ErrorCode
 }
 
@@ -78,7 +81,9 @@ func TestARemoteControllerAuthorizesForwardedRequests(t *testing.T) {
 	f.controller(vfs.NewMem(), secured)
 	b := f.broker(1, vfs.NewMem(), withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
 	login := func(user, password, host string) client { return f.login(b, user, password, host) }
-	admin, alice, abroad := login("admin", "admin-secret", "10.0.0.1"), login("alice", "wonder land", "10.0.0.2"), login("alice", "wonder land", "10.0.0.3")
+	admin := login("admin", "admin-secret", "10.0.0.1")
+	alice := login("alice", "wonder land", "10.0.0.2")
+	abroad := login("alice", "wonder land", "10.0.0.3")
 	no := kerr.TopicAuthorizationFailed.Code
 	if got := alice.tryCreate("a-1"); got != no {
 		t.Errorf("without any right: %d", got)
@@ -117,8 +122,12 @@ func TestARemoteControllerAuthorizesForwardedRequests(t *testing.T) {
 	admin.grant("User:*", "*", "a-", kmsg.ACLOperationDescribe)
 	sees(abroad, "a-1")
 	resp := kmsg.NewPtrDescribeACLsRequest()
-	resp.ResourceType, resp.ResourcePatternType, resp.Operation, resp.PermissionType = 1, 1, 1, 1
-	if got := do[*kmsg.DescribeACLsResponse](admin, resp, 3); len(got.Resources) != 1 || len(got.Resources[0].ACLs) != 2 {
+	resp.ResourceType = 1
+	resp.ResourcePatternType = 1
+	resp.Operation = 1
+	resp.PermissionType = 1
+	got := do[*kmsg.DescribeACLsResponse](admin, resp, 3)
+	if len(got.Resources) != 1 || len(got.Resources[0].ACLs) != 2 {
 		t.Errorf("ACLs: %+v", got)
 	}
 	if got := do[*kmsg.DescribeACLsResponse](alice, resp, 3); got.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
@@ -138,11 +147,13 @@ func TestForwardingRequiresClusterAction(t *testing.T) {
 	f := start(t, nil, withACLs(map[string]string{"super.users": "User:admin"}))
 	c := f.dialTo("CONTROLLER")
 	req := kmsg.NewPtrEnvelopeRequest()
-	req.RequestPrincipal, req.ClientHostAddress = []byte("\x00\x00\x05User\x06admin\x00\x00"), []byte{10, 0, 0, 1}
+	req.RequestPrincipal = []byte("\x00\x00\x05User\x06admin\x00\x00")
+	req.ClientHostAddress = []byte{10, 0, 0, 1}
 	inner := kmsg.NewPtrDescribeQuorumRequest()
 	inner.SetVersion(1)
 	req.RequestData = inner.AppendTo(wire.AppendRequestHeader(nil, inner.Key(), 1, 7, nil))
-	if got := do[*kmsg.EnvelopeResponse](c, req, 0); got.ErrorCode != kerr.ClusterAuthorizationFailed.Code || got.ResponseData != nil {
+	got := do[*kmsg.EnvelopeResponse](c, req, 0)
+	if got.ErrorCode != kerr.ClusterAuthorizationFailed.Code || got.ResponseData != nil {
 		t.Errorf("%+v", got)
 	}
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
@@ -186,9 +197,11 @@ func TestDenialsAreAudited(t *testing.T) {
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
 	lt := kmsg.NewListOffsetsRequestTopic()
-	lt.Topic, lt.Partitions = "secret", []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}
+	lt.Topic = "secret"
+	lt.Partitions = []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}
 	req.Topics = append(req.Topics, lt)
-	if got := do[*kmsg.ListOffsetsResponse](alice, req, 7).Topics[0].Partitions[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
+	got := do[*kmsg.ListOffsetsResponse](alice, req, 7).Topics[0].Partitions[0].ErrorCode
+	if got != kerr.TopicAuthorizationFailed.Code {
 		t.Fatalf("error %d", got)
 	}
 	do[*kmsg.MetadataResponse](alice, kmsg.NewPtrMetadataRequest(), 12)
@@ -199,7 +212,8 @@ func TestDenialsAreAudited(t *testing.T) {
 	levels := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	debug := "DEBUG"
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBrokerLogger, "1"
+	r.ResourceType = kmsg.ConfigResourceTypeBrokerLogger
+	r.ResourceName = "1"
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "kafka.authorizer.logger", Value: &debug}}
 	levels.Resources = append(levels.Resources, r)
 	if got := do[*kmsg.IncrementalAlterConfigsResponse](alice, levels, 1).Resources[0].ErrorCode; got != kerr.ClusterAuthorizationFailed.Code {

@@ -45,9 +45,11 @@ func (c client) wantDenied(topic string) {
 	c.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	lt := kmsg.NewListOffsetsRequestTopic()
-	lt.Topic, lt.Partitions = topic, []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}
+	lt.Topic = topic
+	lt.Partitions = []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}
 	req.Topics = append(req.Topics, lt)
-	if got := do[*kmsg.ListOffsetsResponse](c, req, 7).Topics[0].Partitions[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
+	got := do[*kmsg.ListOffsetsResponse](c, req, 7).Topics[0].Partitions[0].ErrorCode
+	if got != kerr.TopicAuthorizationFailed.Code {
 		c.t.Fatalf("error %d", got)
 	}
 }
@@ -80,8 +82,10 @@ func TestTheAuditLogIsWrittenToItsTopic(t *testing.T) {
 
 	// Allowed operations are written to the topic too, if the logger's level includes them.
 	levels := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r, debug := kmsg.NewIncrementalAlterConfigsRequestResource(), "DEBUG"
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBrokerLogger, "1"
+	r := kmsg.NewIncrementalAlterConfigsRequestResource()
+	debug := "DEBUG"
+	r.ResourceType = kmsg.ConfigResourceTypeBrokerLogger
+	r.ResourceName = "1"
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "kafka.authorizer.logger", Value: &debug}}
 	levels.Resources = append(levels.Resources, r)
 	if got := do[*kmsg.IncrementalAlterConfigsResponse](admin, levels, 1).Resources[0].ErrorCode; got != 0 {
@@ -90,7 +94,8 @@ func TestTheAuditLogIsWrittenToItsTopic(t *testing.T) {
 	admin.create("t", 1)
 	admin.audited(id, `"allowed"`, `"CREATE"`, "super.users")
 	// Each write to the audit topic is itself audited, but there is only one write per second.
-	started, had := time.Now(), len(admin.audited(id, `"WRITE"`, `"audit"`))
+	started := time.Now()
+	had := len(admin.audited(id, `"WRITE"`, `"audit"`))
 	alice.wantDenied("late")
 	if more := len(admin.audited(id, `"late"`)) - had; more > 100+100*int(time.Since(started)/time.Second) {
 		t.Errorf("%d lines in %v: the audit audits itself without end", more, time.Since(started))
@@ -102,7 +107,8 @@ func TestControllersWriteToTheAuditTopic(t *testing.T) {
 	f := &fleet{t: t, net: memnet.New()}
 	f.controller(vfs.NewMem(), withACLs(map[string]string{"listeners": "CONTROLLER://c:9093", "ottla.audit.topic": "audit"}))
 	b := f.broker(1, vfs.NewMem(), withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
-	admin, alice := f.login(b, "admin", "admin-secret", "10.0.0.1"), f.login(b, "alice", "wonder land", "10.0.0.2")
+	admin := f.login(b, "admin", "admin-secret", "10.0.0.1")
+	alice := f.login(b, "alice", "wonder land", "10.0.0.2")
 	id := admin.create("audit", 1)
 	if got := alice.tryCreate("hers"); got != kerr.TopicAuthorizationFailed.Code {
 		t.Errorf("error %d", got)

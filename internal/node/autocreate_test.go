@@ -22,7 +22,8 @@ func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &name
-	req.Topics, req.AllowAutoTopicCreation = append(req.Topics, rt), true
+	req.Topics = append(req.Topics, rt)
+	req.AllowAutoTopicCreation = true
 	c.eventually("the topic", func() bool {
 		got := do[*kmsg.MetadataResponse](cl, req, 12).Topics[0]
 		if got.ErrorCode != 0 {

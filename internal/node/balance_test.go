@@ -14,7 +14,9 @@ import (
 // counts returns the number of replicas and leaderships of each broker according to this node.
 // whole is false while any partition is being reassigned or is under-replicated.
 func (m *host) counts() (replicas, leads map[model.NodeID]int, whole bool) {
-	replicas, leads, whole = map[model.NodeID]int{}, map[model.NodeID]int{}, true
+	replicas = map[model.NodeID]int{}
+	leads = map[model.NodeID]int{}
+	whole = true
 	for t := range m.Image().Topics() {
 		for _, p := range t.Partitions() {
 			for _, r := range p.Replicas {
@@ -50,7 +52,8 @@ func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 			replicas, leads, whole := c.nodes[0].counts()
 			for topic := range c.nodes[0].Image().Topics() {
 				for id, p := range topic.Partitions() {
-					if want := map[string]int{"r": 2, "s": 3}[topic.Name]; len(p.ISR) < want || len(p.Replicas)-len(p.Adding) < want {
+					want := map[string]int{"r": 2, "s": 3}[topic.Name]
+					if len(p.ISR) < want || len(p.Replicas)-len(p.Adding) < want {
 						t.Fatalf("%s-%d: %+v", topic.Name, id, *p)
 					}
 				}

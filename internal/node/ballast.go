@@ -33,7 +33,8 @@ type ballast struct {
 
 // file returns the ballast file of the log directory that contains path, "" if there is none.
 func (b *ballast) file(path string) string {
-	path, best := filepath.Clean(path)+string(filepath.Separator), ""
+	path = filepath.Clean(path) + string(filepath.Separator)
+	best := ""
 	for _, dir := range b.dirs {
 		if dir = filepath.Clean(dir); strings.HasPrefix(path, dir+string(filepath.Separator)) && len(dir) > len(best) {
 			best = dir
@@ -82,7 +83,8 @@ func (b *ballast) release(path string, err error, failures int) bool {
 func (b *ballast) fill(dir string, partitions int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	size, want := b.size(dir), min(ballastBase+int64(partitions)*ballastPerPartition, ballastMax)
+	size := b.size(dir)
+	want := min(ballastBase+int64(partitions)*ballastPerPartition, ballastMax)
 	if size >= want {
 		return true
 	}
@@ -100,7 +102,8 @@ func grow(fsys vfs.FS, name string, from, to int64) error {
 	if err != nil {
 		return err
 	}
-	noise, buf := rand.NewChaCha8([32]byte{byte(from >> 16), byte(from >> 24)}), make([]byte, ballastStep)
+	noise := rand.NewChaCha8([32]byte{byte(from >> 16), byte(from >> 24)})
+	buf := make([]byte, ballastStep)
 	for ; from < to && err == nil; from += ballastStep {
 		_, _ = noise.Read(buf) // never fails
 		_, err = f.WriteAt(buf[:min(ballastStep, to-from)], from)

@@ -33,7 +33,8 @@ func exchange(c net.Conn, frame []byte, n int, reply []byte) error {
 
 // exchangeEach is like exchange but calls each before every send, so that it can modify the frame.
 func exchangeEach(c net.Conn, frame []byte, n int, reply []byte, each func()) error {
-	sent, got := 0, 0
+	sent := 0
+	got := 0
 	for got < n {
 		for sent < n && sent-got < window {
 			each()
@@ -91,8 +92,11 @@ func hotNode(tb testing.TB, props map[string]string) (dial func() net.Conn, topi
 	client := wire.NewClient(dial(), wire.ClientConfig{})
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = "t", 1, 1
-	req.Topics, req.TimeoutMillis = append(req.Topics, t), 10000
+	t.Topic = "t"
+	t.NumPartitions = 1
+	t.ReplicationFactor = 1
+	req.Topics = append(req.Topics, t)
+	req.TimeoutMillis = 10000
 	req.SetVersion(7)
 	resp, err := client.Do(context.Background(), req)
 	if err != nil {
@@ -116,14 +120,17 @@ func txnFrame(t *testing.T, dial func() net.Conn) (frame []byte, next func()) {
 		t.Fatalf("error %d", code)
 	}
 	o := plain()
-	o.Producer, o.Sequence, o.Transactional = x.by, 0, true
+	o.Producer = x.by
+	o.Sequence = 0
+	o.Transactional = true
 	records := build(o, string(make([]byte, 1<<10)))
 	req := produceRequest("t", [16]byte{}, -1, records)
 	req.TransactionID = &x.id
 	req.SetVersion(12)
 	frame = kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
 	b := frame[len(frame)-3-len(records):] // the batch is followed by the empty tagged fields of the partition, topic and request
-	seq, table := uint32(0), crc32.MakeTable(crc32.Castagnoli)
+	seq := uint32(0)
+	table := crc32.MakeTable(crc32.Castagnoli)
 	return frame, func() {
 		seq++
 		binary.BigEndian.PutUint32(b[53:], seq)
@@ -139,7 +146,8 @@ func TestATransactionalProduceAllocatesNothing(t *testing.T) {
 	}
 	dial, _ := hotNode(t, txnProps)
 	frame, next := txnFrame(t, dial)
-	c, reply := dial(), make([]byte, 4096)
+	c := dial()
+	reply := make([]byte, 4096)
 	run := func() {
 		if err := exchangeEach(c, frame, 64*window, reply, next); err != nil {
 			t.Fatal(err)
@@ -172,7 +180,8 @@ func BenchmarkProduce(b *testing.B) {
 	for _, size := range []int{1 << 10, 16 << 10, 64 << 10} {
 		b.Run(fmt.Sprintf("%dKB", size>>10), func(b *testing.B) {
 			c, _ := hot(b)
-			frame, reply := produceFrame(size), make([]byte, 4096)
+			frame := produceFrame(size)
+			reply := make([]byte, 4096)
 			b.SetBytes(int64(size * window))
 			b.ReportAllocs()
 			for b.Loop() {

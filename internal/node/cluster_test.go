@@ -120,7 +120,8 @@ func (m *host) open() error {
 		"offsets.topic.replication.factor": "3", "offsets.topic.num.partitions": "3",
 	})
 	if m.id > c.first && c.first > 0 { // first is 0 for a dynamic quorum
-		all["process.roles"], all["listeners"] = "broker", all["advertised.listeners"]
+		all["process.roles"] = "broker"
+		all["listeners"] = all["advertised.listeners"]
 	}
 	maps.Copy(all, c.props)
 	maps.Copy(all, m.props)
@@ -172,7 +173,8 @@ func (m *host) kill() {
 	m.dead.Store(true)
 	m.c.net.Kill(m.name())
 	dead := m.Node
-	m.Node, m.disk = nil, m.disk.CrashClone(nil)
+	m.Node = nil
+	m.disk = m.disk.CrashClone(nil)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = dead.Close(ctx)
@@ -196,13 +198,17 @@ func (c *cluster) replicated(name string, configs ...string) [16]byte {
 	c.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, int16(len(c.nodes))
+	topic.Topic = name
+	topic.NumPartitions = 1
+	topic.ReplicationFactor = int16(len(c.nodes))
 	for i := 0; i < len(configs); i += 2 {
 		e := kmsg.NewCreateTopicsRequestTopicConfig()
-		e.Name, e.Value = configs[i], &configs[i+1]
+		e.Name = configs[i]
+		e.Value = &configs[i+1]
 		topic.Configs = append(topic.Configs, e)
 	}
-	req.Topics, req.TimeoutMillis = append(req.Topics, topic), 10000
+	req.Topics = append(req.Topics, topic)
+	req.TimeoutMillis = 10000
 	resp := do[*kmsg.CreateTopicsResponse](c.nodes[0].dial(), req, 7)
 	if code := resp.Topics[0].ErrorCode; code != 0 {
 		c.t.Fatalf("creating %s: error %d %v", name, code, resp.Topics[0].ErrorMessage)
@@ -426,7 +432,8 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 			return ok && p.Leader != model.NodeID(next.id) && p.Leader != model.NoNode
 		})
 	}
-	want, got := []string{"kept", "new-0", "new-1", "new-2"}, []string(nil)
+	want := []string{"kept", "new-0", "new-1", "new-2"}
+	got := []string(nil)
 	c.eventually("all that was acked", func() bool { // a new leader's high watermark advances only after its followers fetch
 		got = c.readFromLeader("r")
 		return len(got) >= len(want)

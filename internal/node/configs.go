@@ -37,7 +37,10 @@ func (n *Node) configs() controller.Configs {
 			var out []kmsg.CreateTopicsResponseTopicConfig
 			for _, e := range n.dynamic.settings(s, img).TopicEntries(overrides) {
 				c := kmsg.NewCreateTopicsResponseTopicConfig()
-				c.Name, c.ReadOnly, c.Source, c.IsSensitive = e.Name, e.ReadOnly, e.Source, e.Sensitive
+				c.Name = e.Name
+				c.ReadOnly = e.ReadOnly
+				c.Source = e.Source
+				c.IsSensitive = e.Sensitive
 				if !e.Null {
 					c.Value = &e.Given
 				}
@@ -149,7 +152,8 @@ func (l *dynamicConfig) settings(s *config.Config, img *image.Image) *config.Con
 	defer l.mu.Unlock()
 	if l.now == nil || !maps.Equal(l.cluster, cluster) || !maps.Equal(l.own, own) {
 		l.now, _ = s.Dynamic(cluster, own) // the broker logs invalid configs
-		l.cluster, l.own = cluster, own
+		l.cluster = cluster
+		l.own = own
 	}
 	return l.now
 }

@@ -17,12 +17,15 @@ func (c client) alter(kind kmsg.ConfigResourceType, name string, configs ...stri
 	c.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kind, name
+	r.ResourceType = kind
+	r.ResourceName = name
 	for i := 0; i < len(configs); i += 2 {
 		k := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		k.Name, k.Value = configs[i], &configs[i+1]
+		k.Name = configs[i]
+		k.Value = &configs[i+1]
 		if configs[i+1] == "-" {
-			k.Op, k.Value = kmsg.IncrementalAlterConfigOpDelete, nil
+			k.Op = kmsg.IncrementalAlterConfigOpDelete
+			k.Value = nil
 		}
 		r.Configs = append(r.Configs, k)
 	}
@@ -35,7 +38,9 @@ func (c client) described(kind kmsg.ConfigResourceType, name, key string) (value
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, []string{key}
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.ConfigNames = []string{key}
 	req.Resources = append(req.Resources, r)
 	resp := do[*kmsg.DescribeConfigsResponse](c, req, 4).Resources[0]
 	if resp.ErrorCode != 0 || len(resp.Configs) != 1 {
@@ -158,7 +163,8 @@ func TestClientQuotasAreKeptAndFound(t *testing.T) {
 			t.Fatalf("error %d", code)
 		}
 	}
-	alice, app := "alice", "app"
+	alice := "alice"
+	app := "app"
 	set(1, part{Type: "user", Name: &alice})
 	set(2, part{Type: "user", Name: &alice}, part{Type: "client-id", Name: &app})
 	set(3, part{Type: "client-id"}, part{Type: "user", Name: &alice})
@@ -166,7 +172,9 @@ func TestClientQuotasAreKeptAndFound(t *testing.T) {
 	f.stop()
 	f = start(t, fs, nil)
 	c = f.dial()
-	any, exact, def := kmsg.QuotasMatchTypeAny, kmsg.QuotasMatchTypeExact, kmsg.QuotasMatchTypeDefault
+	any := kmsg.QuotasMatchTypeAny
+	exact := kmsg.QuotasMatchTypeExact
+	def := kmsg.QuotasMatchTypeDefault
 	type filter = kmsg.DescribeClientQuotasRequestComponent
 	for i, x := range []struct {
 		strict bool
@@ -184,7 +192,8 @@ func TestClientQuotasAreKeptAndFound(t *testing.T) {
 		{false, []filter{{EntityType: "ip", MatchType: any}}, nil},
 	} {
 		req := kmsg.NewPtrDescribeClientQuotasRequest()
-		req.Strict, req.Components = x.strict, x.filter
+		req.Strict = x.strict
+		req.Components = x.filter
 		resp := do[*kmsg.DescribeClientQuotasResponse](c, req, 1)
 		if resp.ErrorCode != 0 || len(resp.Entries) != len(x.want) {
 			t.Errorf("%d: error %d, %d entities, want %d", i, resp.ErrorCode, len(resp.Entries), len(x.want))

@@ -110,7 +110,8 @@ func (c *dualConn) detect() {
 	first := make([]byte, 1)
 	n, _ := io.ReadFull(c.Conn, first) // the next read fails in the same way
 	plain := &peekedConn{c.Conn, first[:n]}
-	if c.stream = plain; first[0] == handshakeRecord {
+	c.stream = plain
+	if first[0] == handshakeRecord {
 		c.stream = tls.Server(plain, c.tls)
 	}
 }

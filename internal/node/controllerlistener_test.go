@@ -23,7 +23,9 @@ func inEnvelope(c client, req kmsg.Request, version int16, principal []byte) ([]
 	data = binary.BigEndian.AppendUint32(data, 42)
 	data = append(data, 0xff, 0xff, 0) // no client id, no tags
 	env := kmsg.NewPtrEnvelopeRequest()
-	env.RequestData, env.RequestPrincipal, env.ClientHostAddress = req.AppendTo(data), principal, []byte{127, 0, 0, 1}
+	env.RequestData = req.AppendTo(data)
+	env.RequestPrincipal = principal
+	env.ClientHostAddress = []byte{127, 0, 0, 1}
 	resp := do[*kmsg.EnvelopeResponse](c, env, 0)
 	if resp.ErrorCode != 0 {
 		return nil, resp.ErrorCode
@@ -43,12 +45,16 @@ func TestRequestsInEnvelopesAreServed(t *testing.T) {
 	c := f.dial("c:9093")
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", 2, 1
-	req.Topics, req.TimeoutMillis = append(req.Topics, topic), 10000
+	topic.Topic = "t"
+	topic.NumPartitions = 2
+	topic.ReplicationFactor = 1
+	req.Topics = append(req.Topics, topic)
+	req.TimeoutMillis = 10000
 	body, code := inEnvelope(c, req, 6, anonymous)
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	resp.SetVersion(6)
-	if err := resp.ReadFrom(body); err != nil || code != 0 || resp.Topics[0].ErrorCode != 0 || resp.Topics[0].NumPartitions != 2 {
+	err := resp.ReadFrom(body)
+	if err != nil || code != 0 || resp.Topics[0].ErrorCode != 0 || resp.Topics[0].NumPartitions != 2 {
 		t.Fatalf("envelope %d, %v: %+v", code, err, resp)
 	}
 	if _, code := inEnvelope(c, req, 6, nil); code != kerr.PrincipalDeserializationFailure.Code {
@@ -86,7 +92,8 @@ func TestAControllersListenerOutlivesBrokenRequests(t *testing.T) {
 			}
 		}
 	}
-	if got := do[*kmsg.DescribeClusterResponse](f.dial("c:9093"), &kmsg.DescribeClusterRequest{EndpointType: 2}, 2); got.ErrorCode != 0 || len(got.Brokers) != 1 {
+	got := do[*kmsg.DescribeClusterResponse](f.dial("c:9093"), &kmsg.DescribeClusterRequest{EndpointType: 2}, 2)
+	if got.ErrorCode != 0 || len(got.Brokers) != 1 {
 		t.Fatalf("afterwards: %+v", got)
 	}
 }
@@ -101,7 +108,9 @@ func TestAControllerListenerDeniesUnauthorizedClients(t *testing.T) {
 	c := f.dial("c:9093")
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", 1, 1
+	topic.Topic = "t"
+	topic.NumPartitions = 1
+	topic.ReplicationFactor = 1
 	req.Topics = append(req.Topics, topic)
 	if got := do[*kmsg.CreateTopicsResponse](c, req, 7).Topics[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
 		t.Errorf("CreateTopics: %d", got)
@@ -109,7 +118,8 @@ func TestAControllerListenerDeniesUnauthorizedClients(t *testing.T) {
 	if _, code := inEnvelope(c, req, 6, anonymous); code != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("Envelope: %d", code)
 	}
-	if got := do[*kmsg.DescribeQuorumResponse](c, kmsg.NewPtrDescribeQuorumRequest(), 2).ErrorCode; got != kerr.ClusterAuthorizationFailed.Code {
+	got := do[*kmsg.DescribeQuorumResponse](c, kmsg.NewPtrDescribeQuorumRequest(), 2).ErrorCode
+	if got != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("DescribeQuorum: %d", got)
 	}
 }

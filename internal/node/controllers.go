@@ -135,7 +135,9 @@ func (n *Node) asVoter(dir model.UUID) quorum.Voter {
 		}
 	}
 	if eps := n.endpoints(n.cfg.Settings.AdvertisedControllers()); len(eps) > 0 {
-		v.Listener, v.Host, v.Port = eps[0].Name, eps[0].Host, eps[0].Port
+		v.Listener = eps[0].Name
+		v.Host = eps[0].Host
+		v.Port = eps[0].Port
 		if ip := net.ParseIP(v.Host); ip != nil && ip.IsUnspecified() {
 			v.Host = "" // bound to all addresses: advertise the host name
 		}
@@ -229,7 +231,8 @@ func (n *Node) formQuorum(ctx context.Context) error {
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
 		n.log(nodeLogger).Warn("the quorum does not have this node's directory ID as a voter; joining it to replace the previous voter with this node ID", "error", err)
-		n.joins, err = true, nil
+		n.joins = true
+		err = nil
 	}
 	if err != nil {
 		return err
@@ -237,7 +240,8 @@ func (n *Node) formQuorum(ctx context.Context) error {
 	if n.clusterID != "" && n.clusterID != cluster {
 		return fmt.Errorf("cluster ID mismatch: log.dirs belong to cluster %s, but the other controllers belong to cluster %s", n.clusterID, cluster)
 	}
-	n.voters, n.clusterID = voters, cluster
+	n.voters = voters
+	n.clusterID = cluster
 	return nil
 }
 
@@ -308,12 +312,17 @@ func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 	req.IncarnationID = n.incarnation
 	for _, ep := range n.endpoints(n.cfg.Settings.ControllerListeners()) {
 		l := kmsg.NewControllerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, n.hostname(ep.Host), ep.Port, ep.Protocol
+		l.Name = ep.Name
+		l.Host = n.hostname(ep.Host)
+		l.Port = ep.Port
+		l.SecurityProtocol = ep.Protocol
 		req.Listeners = append(req.Listeners, l)
 	}
 	for _, f := range features() {
 		rf := kmsg.NewControllerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		rf.Name = f.Name
+		rf.MinSupportedVersion = f.Min
+		rf.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, rf)
 	}
 	return req

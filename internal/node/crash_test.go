@@ -120,10 +120,12 @@ func TestPowerFailuresOfANode(t *testing.T) {
 		rate = 1
 	}
 	leak.Check(t)
-	points, ops := 0, 0
+	points := 0
+	ops := 0
 	for _, seed := range seed.Each(4) {
 		p, o := runCrashes(t, seed, rate)
-		points, ops = points+p, ops+o
+		points = points + p
+		ops = ops + o
 		if t.Failed() {
 			t.Fatalf("seed %d failed; OTTLA_SEED=%d repeats it", seed, seed)
 		}
@@ -251,7 +253,9 @@ func (r *crashRun) create() {
 			r.t.Errorf("producer id %d was given out twice", ids.ProducerID)
 		}
 		l.ids[ids.ProducerID] = true
-		t.id, t.created, t.producer = id, true, ids.ProducerID
+		t.id = id
+		t.created = true
+		t.producer = ids.ProducerID
 	})
 }
 
@@ -282,7 +286,8 @@ func idempotentValue(n int) string {
 
 func (t *topicLedger) options(sequence int) batch.BuilderOptions {
 	o := plain()
-	o.Producer, o.Sequence = model.Producer{ID: t.producer}, int32(sequence)
+	o.Producer = model.Producer{ID: t.producer}
+	o.Sequence = int32(sequence)
 	return o
 }
 
@@ -483,7 +488,8 @@ func TestDuplicatesAreRecognisedAfterARestart(t *testing.T) {
 		f = startSeeded(t, disk, 2, nil)
 		c = f.dial()
 		for i := range 4 {
-			if p := c.produce("t", -1, build(topic.options(i), idempotentValue(i))); p.ErrorCode != 0 || p.BaseOffset != int64(i) {
+			p := c.produce("t", -1, build(topic.options(i), idempotentValue(i)))
+			if p.ErrorCode != 0 || p.BaseOffset != int64(i) {
 				t.Errorf("clean %v: batch %d again: error %d at %d, want offset %d", clean, i, p.ErrorCode, p.BaseOffset, i)
 			}
 		}

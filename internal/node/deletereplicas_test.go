@@ -13,8 +13,10 @@ func (m *host) startOf(topic string) (offset int64, code int16) {
 	cl := m.dial()
 	defer cl.c.Close()
 	req := kmsg.NewPtrListOffsetsRequest()
-	rt, rp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
-	rt.Topic, rp.Timestamp = topic, -2
+	rt := kmsg.NewListOffsetsRequestTopic()
+	rp := kmsg.NewListOffsetsRequestTopicPartition()
+	rt.Topic = topic
+	rp.Timestamp = -2
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	p := do[*kmsg.ListOffsetsResponse](cl, req, 7).Topics[0].Partitions[0]

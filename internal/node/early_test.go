@@ -30,8 +30,12 @@ func TestAnEarlyClientIsServedByAFullyStartedBroker(t *testing.T) {
 				defer c.Close()
 				req := kmsg.NewPtrCreateTopicsRequest()
 				topic := kmsg.NewCreateTopicsRequestTopic()
-				topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "early", 1, 1
-				req.Topics, req.TimeoutMillis, req.ValidateOnly = append(req.Topics, topic), 10000, true
+				topic.Topic = "early"
+				topic.NumPartitions = 1
+				topic.ReplicationFactor = 1
+				req.Topics = append(req.Topics, topic)
+				req.TimeoutMillis = 10000
+				req.ValidateOnly = true
 				req.SetVersion(7)
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 				defer cancel()

@@ -107,7 +107,8 @@ func TestAControllerOfAnotherClusterIsRejected(t *testing.T) {
 	own := m.disk
 	m.disk = theirs.nodes[1].disk.CrashClone(nil)
 	wantStartError(t, m.open(), "cluster", theirs.nodes[0].ClusterID().String(), c.nodes[0].ClusterID().String())
-	m.Node, m.disk = nil, own
+	m.Node = nil
+	m.disk = own
 	c.start(m)
 	c.voterIs(c.nodes[0], "[1 2 3]", "[]")
 }
@@ -145,15 +146,19 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 		retriable("a write with acks=all", cl.produce("r", -1, build(plain(), "lost?")).ErrorCode)
 		create := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "new", 1, 1
-		create.Topics, create.TimeoutMillis = append(create.Topics, topic), 5000
+		topic.Topic = "new"
+		topic.NumPartitions = 1
+		topic.ReplicationFactor = 1
+		create.Topics = append(create.Topics, topic)
+		create.TimeoutMillis = 5000
 		retriable("a new topic", do[*kmsg.CreateTopicsResponse](cl, create, 7).Topics[0].ErrorCode)
 		if d := time.Since(started); d > 2*time.Minute {
 			t.Errorf("the errors took %v", d)
 		}
 		c.start(lost[0])
 		c.produceAll("r", "5")
-		if got := c.readFromLeader("r"); len(got) < 6 || !slices.Equal(got[:5], []string{"0", "1", "2", "3", "4"}) || got[len(got)-1] != "5" {
+		got := c.readFromLeader("r")
+		if len(got) < 6 || !slices.Equal(got[:5], []string{"0", "1", "2", "3", "4"}) || got[len(got)-1] != "5" {
 			t.Errorf("with a majority again %v is read", got)
 		}
 		c.start(lost[1])
@@ -244,7 +249,8 @@ func TestPowerFailsEverywhereAndADiskIsLost(t *testing.T) {
 						nodes[i] = n
 					})
 				}
-				if all.Wait(); t.Failed() {
+				all.Wait()
+				if t.Failed() {
 					t.FailNow()
 				}
 				return nodes

@@ -26,9 +26,11 @@ func TestFetchReturnsAtLeastOneBatch(t *testing.T) {
 	c.produce("t", 1, build(plain(), "d"))
 	for _, maxBytes := range []int32{1, 0} {
 		req := fetchRequest("t", id, 1)
-		req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = maxBytes, 1
+		req.MaxBytes = maxBytes
+		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		p := one(do[*kmsg.FetchResponse](c, req, 13))
-		if b := batch.Batch(p.RecordBatches); len(b) < batch.HeaderSize || b.BaseOffset() != 0 || b.Count() != 3 || b.Check() != nil {
+		b := batch.Batch(p.RecordBatches)
+		if len(b) < batch.HeaderSize || b.BaseOffset() != 0 || b.Count() != 3 || b.Check() != nil {
 			t.Fatalf("max bytes %d: %d bytes, want the whole batch of offsets 0 to 2", maxBytes, len(b))
 		}
 	}
@@ -64,7 +66,8 @@ func TestFetchErrors(t *testing.T) {
 
 func TestLongPollWakesOnDataAndEndsInTime(t *testing.T) {
 	f := start(t, nil, nil)
-	c, other := f.dial(), f.dial()
+	c := f.dial()
+	other := f.dial()
 	id := c.create("t", 1)
 	req := fetchRequest("t", id, 0)
 	req.MaxWaitMillis = 60000 // longer than the client's timeout, so only new data can complete the fetch
@@ -87,11 +90,13 @@ func TestLongPollWakesOnDataAndEndsInTime(t *testing.T) {
 
 func TestLongPollCountsBytesOverPartitions(t *testing.T) {
 	f := start(t, nil, nil)
-	c, other := f.dial(), f.dial()
+	c := f.dial()
+	other := f.dial()
 	id := c.create("t", 1)
 	size := len(build(plain(), "x"))
 	req := fetchRequest("t", id, 0)
-	req.MaxWaitMillis, req.MinBytes = 60000, int32(2*size)
+	req.MaxWaitMillis = 60000
+	req.MinBytes = int32(2 * size)
 	got := make(chan *kmsg.FetchResponse)
 	go func() { got <- do[*kmsg.FetchResponse](c, req, 13) }()
 	other.produce("t", -1, build(plain(), "x"))
@@ -103,7 +108,8 @@ func TestLongPollCountsBytesOverPartitions(t *testing.T) {
 
 func TestDeletingATopicEndsItsLongPolls(t *testing.T) {
 	f := start(t, nil, nil)
-	c, other := f.dial(), f.dial()
+	c := f.dial()
+	other := f.dial()
 	id := c.create("t", 1)
 	req := fetchRequest("t", id, 0)
 	req.MaxWaitMillis = 60000
@@ -119,7 +125,8 @@ func TestDeletingATopicEndsItsLongPolls(t *testing.T) {
 
 func TestFetchSessionOverTheWire(t *testing.T) {
 	c := start(t, nil, nil).dial()
-	a, b := c.create("a", 1), c.create("b", 1)
+	a := c.create("a", 1)
+	b := c.create("b", 1)
 	c.produce("a", 1, build(plain(), "1"))
 	full := fetchRequest("a", a, 0)
 	full.Topics = append(full.Topics, fetchRequest("b", b, 0).Topics...)
@@ -129,7 +136,8 @@ func TestFetchSessionOverTheWire(t *testing.T) {
 		t.Fatalf("session %d with %d topics, want both in the first answer", resp.SessionID, len(resp.Topics))
 	}
 	next := fetchRequest("a", a, 1)
-	next.SessionID, next.SessionEpoch = resp.SessionID, 1
+	next.SessionID = resp.SessionID
+	next.SessionEpoch = 1
 	c.produce("b", 1, build(plain(), "2"))
 	resp = do[*kmsg.FetchResponse](c, next, 13)
 	if len(resp.Topics) != 1 || resp.Topics[0].TopicID != b {
@@ -169,7 +177,8 @@ func TestStoppingDoesNotWaitForLongPolls(t *testing.T) {
 		c := f.dial()
 		id := c.create("t", 1)
 		req := fetchRequest("t", id, 0)
-		req.MaxWaitMillis, req.Version = 600000, 13
+		req.MaxWaitMillis = 600000
+		req.Version = 13
 		raw := f.raw()
 		raw.send(1, req, 13)
 		synctest.Wait() // the fetch is parked
@@ -190,7 +199,8 @@ func TestDataOfAnOldSegmentDoesNotWaitForMinBytes(t *testing.T) {
 	c.produce("t", 1, build(plain(), big))
 	c.produce("t", 1, build(plain(), big)) // rolls the segment
 	req := fetchRequest("t", id, 0)
-	req.MaxWaitMillis, req.MinBytes = 600000, 1_000_000
+	req.MaxWaitMillis = 600000
+	req.MinBytes = 1_000_000
 	req.Topics[0].Partitions[0].PartitionMaxBytes = 10 << 20
 	if v := values(t, one(do[*kmsg.FetchResponse](c, req, 13)).RecordBatches, 0); len(v) != 1 {
 		t.Fatalf("%d records, want the one of the first segment, at once", len(v))
@@ -207,7 +217,9 @@ func TestFullResponseDoesNotWaitForMinBytes(t *testing.T) {
 		c.produce("t", 1, b)
 	}
 	req := fetchRequest("t", id, 0)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 600000, 1<<30, 2000
+	req.MaxWaitMillis = 600000
+	req.MinBytes = 1 << 30
+	req.MaxBytes = 2000
 	if n := len(one(do[*kmsg.FetchResponse](c, req, 13)).RecordBatches); n != len(b) {
 		t.Fatalf("%d bytes, want the %d of the one batch that fits", n, len(b))
 	}

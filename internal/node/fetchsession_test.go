@@ -17,7 +17,9 @@ func TestADisconnectedFetchEndsItsSession(t *testing.T) {
 		id := c.create("a", 1)
 		fetch := func(wait time.Duration, session, epoch int32) *kmsg.FetchRequest {
 			req := fetchRequest("a", id, 0)
-			req.MaxWaitMillis, req.SessionID, req.SessionEpoch = int32(wait.Milliseconds()), session, epoch
+			req.MaxWaitMillis = int32(wait.Milliseconds())
+			req.SessionID = session
+			req.SessionEpoch = epoch
 			return req
 		}
 		open := func() int32 { return do[*kmsg.FetchResponse](c, fetch(0, 0, 0), 13).SessionID }

@@ -124,13 +124,17 @@ func (c client) create(name string, partitions int32, configs ...string) [16]byt
 	c.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, 1
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = 1
 	for i := 0; i < len(configs); i += 2 {
 		e := kmsg.NewCreateTopicsRequestTopicConfig()
-		e.Name, e.Value = configs[i], &configs[i+1]
+		e.Name = configs[i]
+		e.Value = &configs[i+1]
 		t.Configs = append(t.Configs, e)
 	}
-	req.Topics, req.TimeoutMillis = append(req.Topics, t), 10000
+	req.Topics = append(req.Topics, t)
+	req.TimeoutMillis = 10000
 	resp := do[*kmsg.CreateTopicsResponse](c, req, 7)
 	if code := resp.Topics[0].ErrorCode; code != 0 {
 		c.t.Fatalf("creating %s: error %d", name, code)
@@ -265,9 +269,11 @@ func (c client) produce(topic string, acks int16, records []byte) kmsg.ProduceRe
 
 func produceRequest(topic string, id [16]byte, acks int16, records []byte) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = acks, 10000
+	req.Acks = acks
+	req.TimeoutMillis = 10000
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.TopicID = topic, id
+	t.Topic = topic
+	t.TopicID = id
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Records = records
 	t.Partitions = append(t.Partitions, p)
@@ -278,11 +284,15 @@ func produceRequest(topic string, id [16]byte, acks int16, records []byte) *kmsg
 // fetchRequest returns a Fetch request for partition 0 of a topic, starting at offset.
 func fetchRequest(topic string, id [16]byte, offset int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 0, 1, 50<<20
+	req.MaxWaitMillis = 0
+	req.MinBytes = 1
+	req.MaxBytes = 50 << 20
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.TopicID = topic, id
+	t.Topic = topic
+	t.TopicID = id
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = 1 << 20
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	return req

@@ -29,7 +29,8 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 	ask := func(m *host, rack string, offset int64, version int16, wait int32) kmsg.FetchResponseTopicPartition {
 		t.Helper()
 		req := fetchRequest("r", id, offset)
-		req.Rack, req.MaxWaitMillis = rack, wait
+		req.Rack = rack
+		req.MaxWaitMillis = wait
 		return do[*kmsg.FetchResponse](m.dial(), req, version).Topics[0].Partitions[0]
 	}
 	for _, k := range []struct {
@@ -79,7 +80,8 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 	// A replica outside the ISR is never the preferred read replica.
 	near.kill()
 	c.eventually("two in sync", func() bool { return len(c.leader("r").isr("r")) == 2 })
-	if p := ask(c.leader("r"), near.name(), 0, 12, 0); p.ErrorCode != 0 || p.PreferredReadReplica != -1 || len(p.RecordBatches) == 0 {
+	p := ask(c.leader("r"), near.name(), 0, 12, 0)
+	if p.ErrorCode != 0 || p.PreferredReadReplica != -1 || len(p.RecordBatches) == 0 {
 		t.Errorf("a consumer in the rack of a lost replica: error %d, replica %d", p.ErrorCode, p.PreferredReadReplica)
 	}
 	c.start(near)

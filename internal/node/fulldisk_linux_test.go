@@ -52,7 +52,10 @@ func onSmallDisk(t *testing.T, test func(t *testing.T, dir string)) {
 // fillAndFree fills a file system, first by producing and then with an unrelated file, and frees
 // space in each of the ways available to a user.
 func fillAndFree(t *testing.T, dir string) {
-	const reserve, mib = 8 << 20, 1 << 20
+	const (
+		reserve = 8 << 20
+		mib     = 1 << 20
+	)
 	free := func() int64 {
 		_, usable, err := vfs.OS().Space(dir)
 		if err != nil {

@@ -86,7 +86,8 @@ func TestTheEndOfALogIsKnownWhenAllDisksAreFull(t *testing.T) {
 	big := strings.Repeat("x", 100_000)
 	for refused := 0; refused < 100; {
 		cl := c.leader("r").dial()
-		if resp, err := cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12); err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+		resp, err := cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12)
+		if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 			refused++
 			time.Sleep(20 * time.Millisecond) // retry backoff, as in a client
 		}
@@ -108,9 +109,12 @@ func TestTheEndOfALogIsKnownWhenAllDisksAreFull(t *testing.T) {
 // latest returns a ListOffsets request for the latest offset of partition 0.
 func latest(topic string) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
-	rt, rp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
-	rt.Topic, rp.Timestamp = topic, -1
+	rt := kmsg.NewListOffsetsRequestTopic()
+	rp := kmsg.NewListOffsetsRequestTopicPartition()
+	rt.Topic = topic
+	rp.Timestamp = -1
 	rt.Partitions = append(rt.Partitions, rp)
-	req.ReplicaID, req.Topics = -1, append(req.Topics, rt)
+	req.ReplicaID = -1
+	req.Topics = append(req.Topics, rt)
 	return req
 }

@@ -290,12 +290,14 @@ func TestGroupsAreAdministered(t *testing.T) {
 	producer := f.kgo(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer producer.Close()
 	fillTopic(t, producer, "t", 2, 0, 10)
-	adm, ctx := kadm.NewClient(producer), t.Context()
+	adm := kadm.NewClient(producer)
+	ctx := t.Context()
 
 	m := f.consume("g", "t")
 	await(t, "10 records", func() bool { return m.count() == 10 })
 	described, err := adm.DescribeGroups(ctx, "g")
-	if g := described["g"]; err != nil || g.State != "Stable" || g.ProtocolType != "consumer" || len(g.Members) != 1 || g.Members[0].ClientHost != "/10.0.0.1" {
+	g := described["g"]
+	if err != nil || g.State != "Stable" || g.ProtocolType != "consumer" || len(g.Members) != 1 || g.Members[0].ClientHost != "/10.0.0.1" {
 		t.Errorf("described: %+v, %v", g, err)
 	}
 	if assigned := described.AssignedPartitions(); len(assigned["t"]) != 2 {
@@ -364,8 +366,12 @@ func TestTheConsumerProtocolMayBeLeftOut(t *testing.T) {
 	c.create("t", 1)
 	c.findGroup("g")
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis, heartbeat.SubscribedTopicNames = "g", "m", 60000, []string{"t"}
-	if code := do[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeat, 1).ErrorCode; code != kerr.UnsupportedVersion.Code {
+	heartbeat.Group = "g"
+	heartbeat.MemberID = "m"
+	heartbeat.RebalanceTimeoutMillis = 60000
+	heartbeat.SubscribedTopicNames = []string{"t"}
+	code := do[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeat, 1).ErrorCode
+	if code != kerr.UnsupportedVersion.Code {
 		t.Errorf("a heartbeat: error %d, want %d", code, kerr.UnsupportedVersion.Code)
 	}
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()

@@ -211,7 +211,8 @@ func flexFrame(key, version int16, correlation int32, body []byte) []byte {
 func wholeFrames(b []byte) (out [][]byte, rest []byte) {
 	for len(b) >= 4 && int64(len(b)) >= 4+int64(binary.BigEndian.Uint32(b)) {
 		n := 4 + int(binary.BigEndian.Uint32(b))
-		out, b = append(out, b[4:n]), b[n:]
+		out = append(out, b[4:n])
+		b = b[n:]
 	}
 	return out, b
 }
@@ -250,9 +251,11 @@ func TestHugeArrays(t *testing.T) {
 				}
 			}
 		})
-		elements, sizes := uint64(900_001), []int{1 << 20, 2<<20 - 100, 16<<20 - 100}
+		elements := uint64(900_001)
+		sizes := []int{1 << 20, 2<<20 - 100, 16<<20 - 100}
 		if raceEnabled {
-			elements, sizes = 90_001, []int{200_000}
+			elements = 90_001
+			sizes = []int{200_000}
 		}
 		for _, k := range v.served() { // as many elements as fit into the largest request
 			req := kmsg.RequestForKey(k.ApiKey)
@@ -357,14 +360,16 @@ func bomb(t *testing.T, codec batch.Codec, size int) []byte {
 }
 
 func TestCompressedBombs(t *testing.T) {
-	gz, zs := bomb(t, batch.Gzip, 512<<20), bomb(t, batch.Zstd, 1<<30)
+	gz := bomb(t, batch.Gzip, 512<<20)
+	zs := bomb(t, batch.Zstd, 1<<30)
 	attackTest(t, nil, 150<<20, func(v victim) {
 		c := v.dial()
 		c.create("small", 1, "max.decompressed.message.bytes", "1000000")
 		for name, b := range map[string][]byte{"gzip": gz, "zstd": zs} {
 			p := c.produce("t", 1, b) // within Kafka's default limit; streaming validation needs little memory
 			v.t.Logf("%s: %d bytes, %v", name, len(b), kerr.ErrorForCode(p.ErrorCode))
-			if p = c.produce("small", 1, b); p.ErrorCode != kerr.MessageTooLarge.Code && p.ErrorCode != kerr.InvalidRecord.Code {
+			p = c.produce("small", 1, b)
+			if p.ErrorCode != kerr.MessageTooLarge.Code && p.ErrorCode != kerr.InvalidRecord.Code {
 				v.t.Errorf("%s: error %d, want that it is too large", name, p.ErrorCode)
 			}
 		}

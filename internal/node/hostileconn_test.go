@@ -97,7 +97,9 @@ func TestSilentPeersAreClosedInTime(t *testing.T) {
 			}
 			return time.Since(started)
 		}
-		silent, half, gone := v.bad(), v.bad(), v.from("7.7.7.7")
+		silent := v.bad()
+		half := v.bad()
+		gone := v.from("7.7.7.7")
 		_, _ = half.Write(frame(int16(kmsg.Metadata), 9, 1, make([]byte, 100))[:50])
 		f.net.Cut("7.7.7.7", "127.0.0.1", true)
 		if d := closed(half); d < 29*time.Second || d > time.Minute {

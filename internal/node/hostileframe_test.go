@@ -52,7 +52,8 @@ func TestUnknownKeysAndVersionsClose(t *testing.T) {
 			served[k.ApiKey] = k
 		}
 		// Not advertised without a subscription, but a client may have connected while there was one.
-		served[int16(kmsg.GetTelemetrySubscriptions)], served[int16(kmsg.PushTelemetry)] = kmsg.ApiVersionsResponseApiKey{}, kmsg.ApiVersionsResponseApiKey{}
+		served[int16(kmsg.GetTelemetrySubscriptions)] = kmsg.ApiVersionsResponseApiKey{}
+		served[int16(kmsg.PushTelemetry)] = kmsg.ApiVersionsResponseApiKey{}
 		for key := int16(-2); key < 110; key++ {
 			k, ok := served[key]
 			for _, version := range []int16{-1, 0, k.MinVersion - 1, k.MaxVersion + 1, 99, 32767, -32768} {
@@ -90,7 +91,8 @@ func (v victim) served() []kmsg.ApiVersionsResponseApiKey {
 
 func softwareNamed() *kmsg.ApiVersionsRequest {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1"
+	req.ClientSoftwareName = "test"
+	req.ClientSoftwareVersion = "1"
 	return req
 }
 
@@ -235,7 +237,8 @@ func TestTimeoutWithARejectedPartition(t *testing.T) {
 		req := produceRequest("t", [16]byte{}, -1, nil)
 		req.TimeoutMillis = 1
 		good := kmsg.NewProduceRequestTopicPartition()
-		good.Partition, good.Records = 1, build(plain(), "x")
+		good.Partition = 1
+		good.Records = build(plain(), "x")
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, good)
 		resp := do[*kmsg.ProduceResponse](c, req, 12)
 		slow.Remove()
@@ -294,7 +297,8 @@ func fillValue(v reflect.Value, depth int) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); f.CanSet() && v.Type().Field(i).Name != "UnknownTags" && v.Type().Field(i).Name != "Version" {
+			f := v.Field(i)
+			if f.CanSet() && v.Type().Field(i).Name != "UnknownTags" && v.Type().Field(i).Name != "Version" {
 				fillValue(f, depth+1)
 			}
 		}

@@ -52,7 +52,10 @@ func TestOnlyAChangedSocketBufferSizeIsApplied(t *testing.T) {
 		_ = raw.Control(func(fd uintptr) { bytes, _ = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF) })
 		return bytes
 	}
-	if automatic, sample, set := size("-1"), size("102400"), size("20000"); sample != automatic || set != 20000 && set != 40000 {
+	automatic := size("-1")
+	sample := size("102400")
+	set := size("20000")
+	if sample != automatic || set != 20000 && set != 40000 {
 		t.Errorf("sizes: %d by default, %d with Kafka's default, %d with 20000", automatic, sample, set)
 	}
 }

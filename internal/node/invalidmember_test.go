@@ -34,24 +34,38 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 	}
 	heartbeat := func(group, member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch = group, member, epoch
+		req.Group = group
+		req.MemberID = member
+		req.MemberEpoch = epoch
 		return req
 	}
 	join := func(group, member string) *kmsg.ConsumerGroupHeartbeatRequest {
 		req := heartbeat(group, member, 0)
-		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = 60000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		req.RebalanceTimeoutMillis = 60000
+		req.SubscribedTopicNames = []string{"t"}
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		return req
 	}
 	commit := func(group, member string, epoch int32, metadata string) *kmsg.OffsetCommitRequest {
-		req, rt, rp := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		rt.Topic, rp.Offset, rp.Metadata = "t", 1, &metadata
+		req := kmsg.NewPtrOffsetCommitRequest()
+		rt := kmsg.NewOffsetCommitRequestTopic()
+		rp := kmsg.NewOffsetCommitRequestTopicPartition()
+		rt.Topic = "t"
+		rp.Offset = 1
+		rp.Metadata = &metadata
 		rt.Partitions = append(rt.Partitions, rp)
-		req.Group, req.MemberID, req.Generation, req.Topics = group, member, epoch, append(req.Topics, rt)
+		req.Group = group
+		req.MemberID = member
+		req.Generation = epoch
+		req.Topics = append(req.Topics, rt)
 		return req
 	}
 	fetch := func(group, member string, epoch int32) *kmsg.OffsetFetchRequest {
-		req, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
-		g.Group, g.MemberID, g.MemberEpoch = group, &member, epoch
+		req := kmsg.NewPtrOffsetFetchRequest()
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = group
+		g.MemberID = &member
+		g.MemberEpoch = epoch
 		req.Groups = append(req.Groups, g)
 		return req
 	}
@@ -72,18 +86,27 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 	says("an invalid negative epoch", heartbeat("modern", "m", -3), 1, kerr.InvalidRequest)
 
 	// Test the classic group protocol.
-	req, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
+	req := kmsg.NewPtrJoinGroupRequest()
+	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = "range"
-	req.Group, req.ProtocolType, req.Protocols, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = "classic", "consumer", append(req.Protocols, p), 60000, 60000
+	req.Group = "classic"
+	req.ProtocolType = "consumer"
+	req.Protocols = append(req.Protocols, p)
+	req.SessionTimeoutMillis = 60000
+	req.RebalanceTimeoutMillis = 60000
 	j := do[*kmsg.JoinGroupResponse](c, req, 3)
 	sync := func(member string, generation int32) *kmsg.SyncGroupRequest {
 		s := kmsg.NewPtrSyncGroupRequest()
-		s.Group, s.MemberID, s.Generation = "classic", member, generation
+		s.Group = "classic"
+		s.MemberID = member
+		s.Generation = generation
 		return s
 	}
 	alive := func(member string, generation int32) *kmsg.HeartbeatRequest {
 		h := kmsg.NewPtrHeartbeatRequest()
-		h.Group, h.MemberID, h.Generation = "classic", member, generation
+		h.Group = "classic"
+		h.MemberID = member
+		h.Generation = generation
 		return h
 	}
 	says("a member syncs", sync(j.MemberID, j.Generation), 3)
@@ -96,7 +119,8 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 	says("a commit with an old generation", commit("classic", j.MemberID, j.Generation-1, ""), 9, kerr.IllegalGeneration)
 	says("a commit without a member ID", commit("classic", "", -1, ""), 9, kerr.UnknownMemberID)
 	leave := kmsg.NewPtrLeaveGroupRequest()
-	leave.Group, leave.Members = "classic", []kmsg.LeaveGroupRequestMember{{MemberID: "x"}}
+	leave.Group = "classic"
+	leave.Members = []kmsg.LeaveGroupRequestMember{{MemberID: "x"}}
 	says("an unknown member leaves", leave, 5, kerr.UnknownMemberID)
 	req.MemberID = "x"
 	says("a join with an unknown member ID", req, 3, kerr.UnknownMemberID)
@@ -106,7 +130,8 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 	says("metadata that is too large", commit("simple", "", -1, strings.Repeat("x", 4097)), 9, kerr.OffsetMetadataTooLarge)
 	for _, regex := range []string{strings.Repeat("(", 3000), strings.Repeat("a{1000}", 500), "(a|" + strings.Repeat("(b|", 900) + strings.Repeat(")", 901), strings.Repeat("x", 1<<15-1), `\pN{1000}`, "a(?!b)", `(a)\1`} {
 		hostile := join("patterns", "m")
-		hostile.SubscribedTopicNames, hostile.SubscribedTopicRegex = nil, &regex
+		hostile.SubscribedTopicNames = nil
+		hostile.SubscribedTopicRegex = &regex
 		says("a hostile subscription", hostile, 1, kerr.InvalidRegularExpression)
 		list := kmsg.NewPtrListTransactionsRequest()
 		list.TransactionalIDPattern = &regex
@@ -128,7 +153,8 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 
 	says("the member is still one", heartbeat("modern", "m", epoch), 1)
 	says("so is the classic one", alive(j.MemberID, j.Generation), 4)
-	if got := do[*kmsg.OffsetFetchResponse](c, fetch("modern", "m", epoch), 9).Groups[0]; got.ErrorCode != 0 || len(got.Topics) > 0 {
+	got := do[*kmsg.OffsetFetchResponse](c, fetch("modern", "m", epoch), 9).Groups[0]
+	if got.ErrorCode != 0 || len(got.Topics) > 0 {
 		t.Errorf("offsets of the group: %+v", got)
 	}
 }

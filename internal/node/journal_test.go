@@ -19,14 +19,16 @@ const journaledPartitions = 8
 // segment takes a millisecond, so that a sync that starts too early misses the next append. It
 // returns the number of journal syncs since then.
 func journaling(t *testing.T) (*fixture, *atomic.Int64) {
-	mem, syncs := vfs.NewMem(), new(atomic.Int64)
+	mem := vfs.NewMem()
+	syncs := new(atomic.Int64)
 	mem.OnOp(func(op vfs.Op) {
 		if op.Kind == vfs.OpSync && format.KindOf(op.Path) == format.JournalFile {
 			syncs.Add(1)
 		}
 	})
 	props := maps.Clone(txnProps)
-	props["ottla.log.journal.mode"], props["ottla.log.journal.min.partitions"] = "on", "1"
+	props["ottla.log.journal.mode"] = "on"
+	props["ottla.log.journal.min.partitions"] = "1"
 	disk := vfs.Inject(mem)
 	f := start(t, disk, props)
 	c := f.dial()

@@ -56,7 +56,8 @@ func (k *kerberosLogin) get(cfg kerberos.Config) (*kerberos.Initiator, error) {
 		if err != nil {
 			return nil, err
 		}
-		k.cfg, k.initiator = cfg, next
+		k.cfg = cfg
+		k.initiator = next
 	}
 	return k.initiator, nil
 }

@@ -45,7 +45,8 @@ func newLargeGroup(t *testing.T) *largeGroup {
 // all sends one request per member concurrently and returns the responses.
 func (c *largeGroup) all(version int16, ask func(i int) kmsg.Request) []kmsg.Response {
 	c.t.Helper()
-	out, errs := make([]kmsg.Response, c.n), make([]error, c.n)
+	out := make([]kmsg.Response, c.n)
+	errs := make([]error, c.n)
 	var wg sync.WaitGroup
 	for i := range c.n {
 		wg.Go(func() { out[i], errs[i] = c.conns[i%len(c.conns)].tryLong(ask(i), version) })
@@ -73,49 +74,63 @@ func TestAClassicGroupOfTenThousand(t *testing.T) {
 	c := newLargeGroup(t)
 	heap := watchHeap()
 	joined := c.all(3, func(int) kmsg.Request {
-		req, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
-		p.Name, p.Metadata = "range", make([]byte, 50)
-		req.Group, req.ProtocolType, req.Protocols = "g", "consumer", append(req.Protocols, p)
-		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 600_000, 600_000
+		req := kmsg.NewPtrJoinGroupRequest()
+		p := kmsg.NewJoinGroupRequestProtocol()
+		p.Name = "range"
+		p.Metadata = make([]byte, 50)
+		req.Group = "g"
+		req.ProtocolType = "consumer"
+		req.Protocols = append(req.Protocols, p)
+		req.SessionTimeoutMillis = 600_000
+		req.RebalanceTimeoutMillis = 600_000
 		return req
 	})
 	join := func(i int) *kmsg.JoinGroupResponse { return joined[i].(*kmsg.JoinGroupResponse) }
-	generation, leaders := join(0).Generation, 0
+	generation := join(0).Generation
+	leaders := 0
 	for i := range c.n {
 		j := join(i)
 		if j.ErrorCode != 0 || j.Generation != generation {
 			t.Fatalf("member %d: error %d, generation %d; the first has %d", i, j.ErrorCode, j.Generation, generation)
 		}
 		if j.LeaderID == j.MemberID {
-			if leaders++; len(j.Members) != c.n {
+			leaders++
+			if len(j.Members) != c.n {
 				t.Errorf("the leader is told of %d members", len(j.Members))
 			}
 		}
 	}
 	synced := c.all(3, func(i int) kmsg.Request {
 		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group, req.MemberID, req.Generation = "g", join(i).MemberID, generation
+		req.Group = "g"
+		req.MemberID = join(i).MemberID
+		req.Generation = generation
 		for _, m := range join(i).Members {
 			a := kmsg.NewSyncGroupRequestGroupAssignment()
-			a.MemberID, a.MemberAssignment = m.MemberID, []byte(m.MemberID)
+			a.MemberID = m.MemberID
+			a.MemberAssignment = []byte(m.MemberID)
 			req.GroupAssignment = append(req.GroupAssignment, a)
 		}
 		return req
 	})
 	heartbeats := c.all(4, func(i int) kmsg.Request {
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID, req.Generation = "g", join(i).MemberID, generation
+		req.Group = "g"
+		req.MemberID = join(i).MemberID
+		req.Generation = generation
 		return req
 	})
 	for i := range c.n {
 		s := synced[i].(*kmsg.SyncGroupResponse)
-		if b := heartbeats[i].(*kmsg.HeartbeatResponse); s.ErrorCode != 0 || string(s.MemberAssignment) != join(i).MemberID || b.ErrorCode != 0 {
+		b := heartbeats[i].(*kmsg.HeartbeatResponse)
+		if s.ErrorCode != 0 || string(s.MemberAssignment) != join(i).MemberID || b.ErrorCode != 0 {
 			t.Fatalf("member %d: synced with error %d to %q, heartbeat %d", i, s.ErrorCode, s.MemberAssignment, b.ErrorCode)
 		}
 	}
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{"g"}
-	if g := do[*kmsg.DescribeGroupsResponse](c.conns[0], describe, 5).Groups[0]; leaders != 1 || g.State != "Stable" || len(g.Members) != c.n {
+	g := do[*kmsg.DescribeGroupsResponse](c.conns[0], describe, 5).Groups[0]
+	if leaders != 1 || g.State != "Stable" || len(g.Members) != c.n {
 		t.Errorf("%d leaders; the group is %s with %d members", leaders, g.State, len(g.Members))
 	}
 	leave := kmsg.NewPtrLeaveGroupRequest()
@@ -125,7 +140,8 @@ func TestAClassicGroupOfTenThousand(t *testing.T) {
 		m.MemberID = join(i).MemberID
 		leave.Members = append(leave.Members, m)
 	}
-	if left := do[*kmsg.LeaveGroupResponse](c.conns[0], leave, 5); left.ErrorCode != 0 || len(left.Members) != c.n || left.Members[c.n-1].ErrorCode != 0 {
+	left := do[*kmsg.LeaveGroupResponse](c.conns[0], leave, 5)
+	if left.ErrorCode != 0 || len(left.Members) != c.n || left.Members[c.n-1].ErrorCode != 0 {
 		t.Errorf("leaving: %+v", left.ErrorCode)
 	}
 	if g := do[*kmsg.DescribeGroupsResponse](c.conns[0], describe, 5).Groups[0]; g.State != "Empty" || len(g.Members) != 0 {
@@ -147,18 +163,28 @@ func TestAnAssignmentOfMegabytes(t *testing.T) {
 		if do[*kmsg.FindCoordinatorResponse](c, find, 4).Coordinators[0].ErrorCode != 0 {
 			return false
 		}
-		req, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
-		p.Name, p.Metadata = "stream", make([]byte, 3<<20)
-		req.Group, req.ProtocolType, req.Protocols = "g", "stream", append(req.Protocols, p)
-		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 60_000, 60_000
+		req := kmsg.NewPtrJoinGroupRequest()
+		p := kmsg.NewJoinGroupRequestProtocol()
+		p.Name = "stream"
+		p.Metadata = make([]byte, 3<<20)
+		req.Group = "g"
+		req.ProtocolType = "stream"
+		req.Protocols = append(req.Protocols, p)
+		req.SessionTimeoutMillis = 60_000
+		req.RebalanceTimeoutMillis = 60_000
 		joined = do[*kmsg.JoinGroupResponse](c, req, 3)
 		return joined.ErrorCode == 0
 	})
-	sync, a := kmsg.NewPtrSyncGroupRequest(), kmsg.NewSyncGroupRequestGroupAssignment()
-	a.MemberID, a.MemberAssignment = joined.MemberID, bytes.Repeat([]byte("all of it "), 1<<20)
-	sync.Group, sync.MemberID, sync.Generation = "g", joined.MemberID, joined.Generation
+	sync := kmsg.NewPtrSyncGroupRequest()
+	a := kmsg.NewSyncGroupRequestGroupAssignment()
+	a.MemberID = joined.MemberID
+	a.MemberAssignment = bytes.Repeat([]byte("all of it "), 1<<20)
+	sync.Group = "g"
+	sync.MemberID = joined.MemberID
+	sync.Generation = joined.Generation
 	sync.GroupAssignment = append(sync.GroupAssignment, a)
-	if got := do[*kmsg.SyncGroupResponse](c, sync, 3); got.ErrorCode != 0 || !bytes.Equal(got.MemberAssignment, a.MemberAssignment) {
+	got := do[*kmsg.SyncGroupResponse](c, sync, 3)
+	if got.ErrorCode != 0 || !bytes.Equal(got.MemberAssignment, a.MemberAssignment) {
 		t.Errorf("error %d, %d bytes of %d", got.ErrorCode, len(got.MemberAssignment), len(a.MemberAssignment))
 	}
 }
@@ -187,9 +213,12 @@ func TestAConsumerGroupOfTenThousand(t *testing.T) {
 		t.Helper()
 		for i, r := range c.all(1, func(i int) kmsg.Request {
 			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-			req.Group, req.MemberID, req.MemberEpoch = "g", fmt.Sprintf("m%05d", i), epoch(i)
+			req.Group = "g"
+			req.MemberID = fmt.Sprintf("m%05d", i)
+			req.MemberEpoch = epoch(i)
 			if req.MemberEpoch == 0 {
-				req.RebalanceTimeoutMillis, req.SubscribedTopicNames = 600_000, []string{"shared"}
+				req.RebalanceTimeoutMillis = 600_000
+				req.SubscribedTopicNames = []string{"shared"}
 			}
 			if req.MemberEpoch >= 0 {
 				req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}

@@ -80,9 +80,13 @@ func bindError(key, value string, err error) error {
 func (p *port) start(n *Node, h handler) {
 	p.handler = h
 	s := n.cfg.Settings
-	limits, connected, pipes := n.limits[0], n.connected, n.pipes()/max(1, len(s.BrokerListeners()))
+	limits := n.limits[0]
+	connected := n.connected
+	pipes := n.pipes() / max(1, len(s.BrokerListeners()))
 	if p.controller {
-		limits, connected, pipes = n.limits[1], nil, 0
+		limits = n.limits[1]
+		connected = nil
+		pipes = 0
 	}
 	throttled := n.shares.throttled
 	if throttled > 0 {
@@ -206,12 +210,17 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 	req.PreviousBrokerEpoch = -1
 	for _, ep := range n.endpoints(s.Advertised()) {
 		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, n.hostname(ep.Host), ep.Port, ep.Protocol
+		l.Name = ep.Name
+		l.Host = n.hostname(ep.Host)
+		l.Port = ep.Port
+		l.SecurityProtocol = ep.Protocol
 		req.Listeners = append(req.Listeners, l)
 	}
 	for _, f := range features() {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		rf.Name = f.Name
+		rf.MinSupportedVersion = f.Min
+		rf.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, rf)
 	}
 	if rack := s.String(config.BrokerRack); rack != "" {

@@ -130,7 +130,8 @@ func (w *watch) hold(ctx context.Context, addr string) error {
 
 func (w *watch) report(ctx context.Context) {
 	req := &controller.BrokerGone{BrokerHeartbeatRequest: kmsg.NewPtrBrokerHeartbeatRequest()}
-	req.BrokerID, req.BrokerEpoch = int32(w.broker.ID), int64(w.broker.Epoch)
+	req.BrokerID = int32(w.broker.ID)
+	req.BrokerEpoch = int64(w.broker.Epoch)
 	resp, err := w.n.quorum.Do(ctx, req, controller.Requester{Local: true})
 	if err == nil && resp.(*kmsg.BrokerHeartbeatResponse).IsFenced {
 		w.n.log(nodeLogger).Info("fenced a broker whose address refuses connections", "broker", w.broker.ID)

@@ -151,7 +151,8 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 			mem := vfs.NewMem()
 			disk := vfs.Inject(mem)
 			props := maps.Clone(twoLogDirs)
-			props["log.initial.task.delay.ms"], props["log.flush.offset.checkpoint.interval.ms"] = "0", "10"
+			props["log.initial.task.delay.ms"] = "0"
+			props["log.flush.offset.checkpoint.interval.ms"] = "10"
 			f := startSeeded(t, disk, 1, props)
 			c := f.dial()
 			c.create("t", 6, "segment.bytes", "1048576")
@@ -165,7 +166,8 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 			disk.Add(rule)
 			eventually(t, "three partitions are offline", func() bool {
 				for p := range int32(6) {
-					if code := c.produceTo("t", p, strings.Repeat("x", 300_000)); code != 0 && code != kerr.KafkaStorageError.Code {
+					code := c.produceTo("t", p, strings.Repeat("x", 300_000))
+					if code != 0 && code != kerr.KafkaStorageError.Code {
 						t.Fatalf("partition %d: error %d", p, code)
 					}
 				}
@@ -175,7 +177,8 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 			for p, leader := range c.leaders("t") {
 				want := kerr.KafkaStorageError.Code
 				if leader >= 0 {
-					good, want = good+1, 0
+					good = good + 1
+					want = 0
 				}
 				if code := c.produceTo("t", int32(p), "after"); code != want {
 					t.Errorf("partition %d with leader %d: error %d, want %d", p, leader, code, want)
@@ -234,7 +237,8 @@ func TestANodeWithoutUsableLogDirsFails(t *testing.T) {
 				}
 			}
 			create := kmsg.NewPtrCreateTopicsRequest() // forces a write to the metadata log
-			create.Topics, create.TimeoutMillis = []kmsg.CreateTopicsRequestTopic{{Topic: "late", NumPartitions: 1, ReplicationFactor: 1}}, 1000
+			create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "late", NumPartitions: 1, ReplicationFactor: 1}}
+			create.TimeoutMillis = 1000
 			_, _ = cl.try(create, 7)
 			for deadline := time.After(30 * time.Second); ; {
 				select {
@@ -441,7 +445,8 @@ type fullAt struct {
 }
 
 func (d fullAt) Space(name string) (total, usable int64, err error) {
-	if total, usable, err = d.FS.Space(name); strings.HasPrefix(name, d.path) {
+	total, usable, err = d.FS.Space(name)
+	if strings.HasPrefix(name, d.path) {
 		usable = 0
 	}
 	return total, usable, err

@@ -206,7 +206,8 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 		case from != "" && meta.ClusterID != id:
 			return id, fmt.Errorf("log.dirs: cluster ID mismatch: %s belongs to cluster %s, but %s belongs to cluster %s; use log directories of a single cluster", path, meta.ClusterID, from, id)
 		}
-		id, from = meta.ClusterID, path
+		id = meta.ClusterID
+		from = path
 	}
 	if !n.cfg.Settings.IsController() { // a broker fetches the metadata log from the controllers, and a new broker also the cluster ID
 		if from == "" {

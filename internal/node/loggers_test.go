@@ -13,7 +13,8 @@ func TestALoggerInheritsTheRootLevelUnlessSet(t *testing.T) {
 	if l.Level(rootLogger) != "WARN" || l.Level(apiLogger) != "WARN" || l.Level("no.such") != "" {
 		t.Errorf("root %s, api %s", l.Level(rootLogger), l.Level(apiLogger))
 	}
-	api, disk := l.part(apiLogger).With("part", "api"), l.part(storageLogger)
+	api := l.part(apiLogger).With("part", "api")
+	disk := l.part(storageLogger)
 	say := func(want string) {
 		t.Helper()
 		out.Reset()

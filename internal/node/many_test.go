@@ -60,7 +60,8 @@ func TestTenNodesInOneProcess(t *testing.T) {
 func useNode(t *testing.T, c client, i int) {
 	id := c.create("t", 1)
 	for k := range 20 {
-		if p := c.produce("t", -1, build(plain(), fmt.Sprint(i, " ", k))); p.ErrorCode != 0 || p.BaseOffset != int64(k) {
+		p := c.produce("t", -1, build(plain(), fmt.Sprint(i, " ", k)))
+		if p.ErrorCode != 0 || p.BaseOffset != int64(k) {
 			t.Errorf("node %d: error %d at %d", i, p.ErrorCode, p.BaseOffset)
 			return
 		}

@@ -32,7 +32,8 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 	} {
 		props[k] = v
 	}
-	network, starts := memnet.New(), uint64(0)
+	network := memnet.New()
+	starts := uint64(0)
 	startNode := func(disk vfs.FS) *fixture {
 		t.Helper()
 		settings, _, err := config.Load(props)
@@ -115,7 +116,8 @@ func usage() (u used) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	u.heap, u.goroutines = int64(m.HeapAlloc), runtime.NumGoroutine()
+	u.heap = int64(m.HeapAlloc)
+	u.goroutines = runtime.NumGoroutine()
 	if names, err := os.ReadDir("/proc/self/fd"); err == nil {
 		u.files = len(names)
 	}

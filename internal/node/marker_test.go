@@ -23,7 +23,9 @@ var unverified = map[string]string{"transaction.partition.verification.enable": 
 func (c client) transactional(topic string, p model.Producer, sequence int32, values ...string) kmsg.ProduceResponseTopicPartition {
 	c.t.Helper()
 	o := plain()
-	o.Producer, o.Sequence, o.Transactional = p, sequence, true
+	o.Producer = p
+	o.Sequence = sequence
+	o.Transactional = true
 	req := produceRequest(topic, [16]byte{}, -1, build(o, values...))
 	id := "tx"
 	req.TransactionID = &id
@@ -35,9 +37,14 @@ func (c client) mark(topic string, p model.Producer, commit bool, coordinator in
 	c.t.Helper()
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	m := kmsg.NewWriteTxnMarkersRequestMarker()
-	m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.TransactionVersion = p.ID, p.Epoch, commit, coordinator, version
+	m.ProducerID = p.ID
+	m.ProducerEpoch = p.Epoch
+	m.Committed = commit
+	m.CoordinatorEpoch = coordinator
+	m.TransactionVersion = version
 	t := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
-	t.Topic, t.Partitions = topic, []int32{0}
+	t.Topic = topic
+	t.Partitions = []int32{0}
 	m.Topics = append(m.Topics, t)
 	req.Markers = append(req.Markers, m)
 	resp := do[*kmsg.WriteTxnMarkersResponse](c, req, 2)
@@ -97,11 +104,13 @@ func visible(t *testing.T, p kmsg.FetchResponseTopicPartition, from int64) (out 
 func (c client) stable(topic string) int64 {
 	c.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.ReplicaID, req.IsolationLevel = -1, 1
+	req.ReplicaID = -1
+	req.IsolationLevel = 1
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewListOffsetsRequestTopicPartition()
-	p.Timestamp, p.CurrentLeaderEpoch = -1, -1
+	p.Timestamp = -1
+	p.CurrentLeaderEpoch = -1
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	out := do[*kmsg.ListOffsetsResponse](c, req, 7).Topics[0].Partitions[0]
@@ -116,7 +125,8 @@ func (c client) producers(topic string) kmsg.DescribeProducersResponseTopicParti
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeProducersRequest()
 	t := kmsg.NewDescribeProducersRequestTopic()
-	t.Topic, t.Partitions = topic, []int32{0}
+	t.Topic = topic
+	t.Partitions = []int32{0}
 	req.Topics = append(req.Topics, t)
 	return do[*kmsg.DescribeProducersResponse](c, req, 0).Topics[0].Partitions[0]
 }
@@ -124,7 +134,8 @@ func (c client) producers(topic string) kmsg.DescribeProducersResponseTopicParti
 func TestReadCommittedSeesWholeTransactionsOnly(t *testing.T) {
 	c := start(t, nil, unverified).dial()
 	c.create("t", 1)
-	a, b := model.Producer{ID: 1000}, model.Producer{ID: 1001}
+	a := model.Producer{ID: 1000}
+	b := model.Producer{ID: 1001}
 	send := func(p model.Producer, sequence int32, values ...string) {
 		t.Helper()
 		if r := c.transactional("t", p, sequence, values...); r.ErrorCode != 0 {
@@ -161,7 +172,8 @@ func TestReadCommittedSeesWholeTransactionsOnly(t *testing.T) {
 		t.Errorf("from offset 3 on: %q, aborted %+v", got, p.AbortedTransactions)
 	}
 	// A read_uncommitted fetch gets no list of aborted transactions.
-	if p := one(do[*kmsg.FetchResponse](c, fetchRequest("t", [16]byte{}, 0), 12)); p.AbortedTransactions != nil || p.LastStableOffset != 9 {
+	p := one(do[*kmsg.FetchResponse](c, fetchRequest("t", [16]byte{}, 0), 12))
+	if p.AbortedTransactions != nil || p.LastStableOffset != 9 {
 		t.Errorf("read_uncommitted: %+v", p.AbortedTransactions)
 	}
 }
@@ -175,7 +187,8 @@ func TestTheEndOfATransactionWakesReadCommitted(t *testing.T) {
 	c.transactional("t", p, 0, "x")
 	raw := f.raw()
 	poll := fetchRequest("t", id, 0)
-	poll.MaxWaitMillis, poll.IsolationLevel = 20000, 1
+	poll.MaxWaitMillis = 20000
+	poll.IsolationLevel = 1
 	raw.send(1, poll, 13)
 	if code := c.mark("t", p, true, 0, 0); code != 0 {
 		t.Fatalf("marker: error %d", code)
@@ -234,7 +247,9 @@ func TestAHangingTransactionIsFoundAndEnded(t *testing.T) {
 	p := model.Producer{ID: 9, Epoch: 1}
 	c.produce("t", -1, build(plain(), "first"))
 	o := plain()
-	o.Producer, o.Sequence, o.Transactional = p, 0, true
+	o.Producer = p
+	o.Sequence = 0
+	o.Transactional = true
 	b := batch.NewCodecs().NewBuilder(o)
 	b.Add(stamp, nil, []byte("x"))
 	b.Add(stamp, nil, []byte("y"))
@@ -242,7 +257,8 @@ func TestAHangingTransactionIsFoundAndEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	req, id := produceRequest("t", [16]byte{}, -1, records), "tx"
+	req := produceRequest("t", [16]byte{}, -1, records)
+	id := "tx"
 	req.TransactionID = &id
 	if r := do[*kmsg.ProduceResponse](c, req, 11).Topics[0].Partitions[0]; r.ErrorCode != 0 {
 		t.Fatalf("error %d", r.ErrorCode)
@@ -280,7 +296,9 @@ func TestTransactionsOutliveTheNode(t *testing.T) {
 		f := startSeeded(t, mem, 1, unverified)
 		c := f.dial()
 		c.create("t", 1, "internal.segment.bytes", "200", "index.interval.bytes", "100")
-		gone, open, done := model.Producer{ID: 1}, model.Producer{ID: 2}, model.Producer{ID: 3}
+		gone := model.Producer{ID: 1}
+		open := model.Producer{ID: 2}
+		done := model.Producer{ID: 3}
 		c.transactional("t", gone, 0, "aborted") // offset 0
 		c.transactional("t", done, 0, "whole 0") // offset 1
 		c.mark("t", gone, false, 1, 0)           // offset 2
@@ -296,7 +314,8 @@ func TestTransactionsOutliveTheNode(t *testing.T) {
 
 		f = startSeeded(t, disk, 2, unverified)
 		c = f.dial()
-		if p, got := c.committed("t", 0); p.LastStableOffset != 3 || !slices.Equal(all(c, "t", 3), []string{"whole 0"}) {
+		p, got := c.committed("t", 0)
+		if p.LastStableOffset != 3 || !slices.Equal(all(c, "t", 3), []string{"whole 0"}) {
 			t.Errorf("clean %v: stable %d, %q", clean, p.LastStableOffset, got)
 		}
 		if r := c.transactional("t", open, 1, "open 1"); r.ErrorCode != 0 { // offset 6: the transaction continues

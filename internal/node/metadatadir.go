@@ -51,7 +51,8 @@ func (n *Node) findMetadata(context.Context) (err error) {
 		var m metadataMark
 		text, err := vfs.ReadFile(n.cfg.FS, filepath.Join(dir, format.MetadataMarkFile), 64<<10)
 		marked := err == nil && json.Unmarshal(text, &m) == nil && m.DirectoryID == meta.DirectoryID.String()
-		if old := n.history.mark; marked && (m.Epoch > old.Epoch || m.Epoch == old.Epoch && m.EndOffset > old.EndOffset) {
+		old := n.history.mark
+		if marked && (m.Epoch > old.Epoch || m.Epoch == old.Epoch && m.EndOffset > old.EndOffset) {
 			n.history.mark = m
 		}
 		if n.history.usedDir == "" && (marked || storage.WasUsed(n.cfg.FS, dir)) {
@@ -157,7 +158,8 @@ func (n *Node) upkeep(ctx context.Context) error {
 		cancel()
 		for changed = false; img.Offset() < log.Image().Offset(); {
 			next, delta, _ := log.Next(img, 0) // never fails
-			img, changed = next, changed || delta == nil || len(delta.Topics) > 0
+			img = next
+			changed = changed || delta == nil || len(delta.Topics) > 0
 		}
 	}
 	return nil

@@ -120,14 +120,18 @@ func (c client) commit(group, topic string, n int32, offset int64) int16 {
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{group}
 	do[*kmsg.FindCoordinatorResponse](c, find, 4)
-	req, rt := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewOffsetCommitRequestTopic()
+	req := kmsg.NewPtrOffsetCommitRequest()
+	rt := kmsg.NewOffsetCommitRequestTopic()
 	rt.Topic = topic
 	for i := range n {
 		rp := kmsg.NewOffsetCommitRequestTopicPartition()
-		rp.Partition, rp.Offset = i, offset
+		rp.Partition = i
+		rp.Offset = offset
 		rt.Partitions = append(rt.Partitions, rp)
 	}
-	req.Group, req.Generation, req.Topics = group, -1, append(req.Topics, rt)
+	req.Group = group
+	req.Generation = -1
+	req.Topics = append(req.Topics, rt)
 	return do[*kmsg.OffsetCommitResponse](c, req, 8).Topics[0].Partitions[0].ErrorCode
 }
 
@@ -204,7 +208,8 @@ func TestPagesNameTheMetricsThatNodesServe(t *testing.T) {
 		if !documented[name] {
 			t.Errorf("metrics.md does not have %s", name)
 		}
-		if total := strings.HasSuffix(name, "_total"); strings.HasPrefix(name, "ottla_") && total != (kind == "counter") {
+		total := strings.HasSuffix(name, "_total")
+		if strings.HasPrefix(name, "ottla_") && total != (kind == "counter") {
 			t.Errorf("%s is a %s: counters, and no others, end in _total", name, kind)
 		}
 	}
@@ -219,7 +224,10 @@ func everyMetric(t *testing.T) map[string]string {
 		for _, m := range c.nodes {
 			cl := m.dial()
 			heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-			heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis, heartbeat.SubscribedTopicNames = "members", "m", 60000, []string{"t"}
+			heartbeat.Group = "members"
+			heartbeat.MemberID = "m"
+			heartbeat.RebalanceTimeoutMillis = 60000
+			heartbeat.SubscribedTopicNames = []string{"t"}
 			heartbeat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			if cl.commit("members", "t", 1, 0) == 0 && do[*kmsg.ConsumerGroupHeartbeatResponse](cl, heartbeat, 1).ErrorCode == 0 {
 				return true

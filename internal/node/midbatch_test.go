@@ -34,7 +34,8 @@ func TestANewReplicaOfALogThatStartsInsideABatch(t *testing.T) {
 	leader = f.dial("b1:9092")
 	f.put(leader, "t", "g")
 	got := do[*kmsg.FetchResponse](leader, fetchRequest("t", [16]byte{}, 2), 12).Topics[0].Partitions[0]
-	if v := values(t, got.RecordBatches, 2); got.LogStartOffset != 2 || !slices.Equal(v, []string{"c", "d", "e", "f", "g"}) {
+	v := values(t, got.RecordBatches, 2)
+	if got.LogStartOffset != 2 || !slices.Equal(v, []string{"c", "d", "e", "f", "g"}) {
 		t.Errorf("the new replica's log begins at %d and has %q", got.LogStartOffset, v)
 	}
 }

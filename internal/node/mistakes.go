@@ -91,7 +91,8 @@ func (g *controllerHandler) admit(r *wire.Request) bool {
 		return false
 	case kmsg.ApiVersions:
 		// Nodes connect ahead of their requests. Kafka's use their node ID or raft-client-ID.
-		if id := r.ClientID; id == nil || *id != "ottla-broker" && *id != "ottla-controller" && strings.Trim(strings.TrimPrefix(*id, "raft-client-"), "0123456789") != "" {
+		id := r.ClientID
+		if id == nil || *id != "ottla-broker" && *id != "ottla-controller" && strings.Trim(strings.TrimPrefix(*id, "raft-client-"), "0123456789") != "" {
 			g.strangers.Store(r.Conn(), true)
 		}
 	default:

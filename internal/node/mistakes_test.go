@@ -23,7 +23,8 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			t.Fatal(err)
 		}
 		chain := strings.Index(string(pem), "-----BEGIN CERT")
-		network, log := memnet.New(), new(lines)
+		network := memnet.New()
+		log := new(lines)
 		n := openWith(t, vfs.NewMem(), network, map[string]string{
 			"listeners":                      "PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:2,SASL://127.0.0.1:3,CONTROLLER://127.0.0.1:4",
 			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -45,7 +46,8 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			conn.Close()
 			synctest.Wait()
 		}
-		versions, get := frame("app", kmsg.NewPtrApiVersionsRequest()), "GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n"
+		versions := frame("app", kmsg.NewPtrApiVersionsRequest())
+		get := "GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n"
 		send("1", versions)
 		send("4", frame("ottla-broker", kmsg.NewPtrApiVersionsRequest()))
 		send("4", versions+frame("app", kmsg.NewPtrDescribeClusterRequest()))

@@ -150,7 +150,8 @@ func TestAReplicaMovesWhileItIsWrittenAndRead(t *testing.T) {
 func TestAReplicaIsSomewhereWhileItMoves(t *testing.T) {
 	leak.Check(t)
 	f := start(t, nil, twoLogDirs)
-	c, asks := f.dial(), f.dial()
+	c := f.dial()
+	asks := f.dial()
 	c.create("t", 1)
 	var stop atomic.Bool
 	var asking sync.WaitGroup
@@ -177,7 +178,8 @@ func TestAReplicaIsSomewhereWhileItMoves(t *testing.T) {
 func TestInvalidMovesAreRejected(t *testing.T) {
 	leak.Check(t)
 	props := maps.Clone(twoLogDirs)
-	props["log.dirs"], props["cordoned.log.dirs"] = "/a,/b,/c", "/c"
+	props["log.dirs"] = "/a,/b,/c"
+	props["cordoned.log.dirs"] = "/c"
 	disk := vfs.Inject(vfs.NewMem())
 	f := start(t, disk, props)
 	c := f.dial()
@@ -228,7 +230,8 @@ func TestANewReplicaGoesWhereItIsWanted(t *testing.T) {
 		}
 	}
 	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.Topics, req.TimeoutMillis = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 5}}, 10000
+	req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 5}}
+	req.TimeoutMillis = 10000
 	if code := do[*kmsg.CreatePartitionsResponse](c, req, 3).Topics[0].ErrorCode; code != 0 {
 		t.Fatalf("error %d", code)
 	}
@@ -335,7 +338,8 @@ func TestAMoveUnderWay(t *testing.T) {
 		mem, _, f, c, from, to := begin(t, false)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		name := "t"
-		req.Topics, req.TimeoutMillis = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 10000
+		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
+		req.TimeoutMillis = 10000
 		if code := do[*kmsg.DeleteTopicsResponse](c, req, 6).Topics[0].ErrorCode; code != 0 {
 			t.Fatalf("error %d", code)
 		}
@@ -357,7 +361,9 @@ func TestAMoveUnderWay(t *testing.T) {
 		leak.Check(t)
 		_, _, f, c, from, to := begin(t, false)
 		at := c.logDirs("t", 0)
-		if copied, log := at["+"+to], at[from]; copied.lag <= 0 || copied.size <= 0 || copied.size >= log.size || log.lag != 0 {
+		copied := at["+"+to]
+		log := at[from]
+		if copied.lag <= 0 || copied.size <= 0 || copied.size >= log.size || log.lag != 0 {
 			t.Errorf("%+v", at)
 		}
 		c.c.Close()
@@ -390,7 +396,8 @@ func TestMovesRespectTheRateLimit(t *testing.T) {
 		f := startSeeded(t, vfs.NewMem(), 1, twoLogDirs)
 		c := f.dial()
 		pace := func(bytesPerSecond string) {
-			if code := c.alter(ofBroker, "1", "replica.alter.log.dirs.io.max.bytes.per.second", bytesPerSecond); code != 0 {
+			code := c.alter(ofBroker, "1", "replica.alter.log.dirs.io.max.bytes.per.second", bytesPerSecond)
+			if code != 0 {
 				t.Fatalf("error %d", code)
 			}
 		}
@@ -428,7 +435,8 @@ func TestMovesRespectTheRateLimit(t *testing.T) {
 		}
 		pace("1000000")
 		for _, moved := copied(); !moved; _, moved = copied() {
-			if time.Sleep(100 * time.Millisecond); time.Since(started) > 5*time.Minute {
+			time.Sleep(100 * time.Millisecond)
+			if time.Since(started) > 5*time.Minute {
 				t.Fatal("the moves do not end")
 			}
 		}
@@ -445,7 +453,8 @@ func TestDescribeLogDirsListsEveryLogDir(t *testing.T) {
 	mem := vfs.NewMem()
 	mem.SetSpace(1 << 30)
 	props := maps.Clone(twoLogDirs)
-	props["log.dirs"], props["cordoned.log.dirs"] = "/a,/b,/gone", "/b"
+	props["log.dirs"] = "/a,/b,/gone"
+	props["cordoned.log.dirs"] = "/b"
 	disk := vfs.Inject(mem, vfs.Rule{Kind: vfs.OpMkdir, Path: "/gone", Err: syscall.EROFS})
 	f := start(t, disk, props)
 	c := f.dial()
@@ -457,7 +466,9 @@ func TestDescribeLogDirsListsEveryLogDir(t *testing.T) {
 		if len(resp.Dirs) != 3 || resp.ErrorCode != 0 {
 			t.Fatalf("version %d: %+v", version, resp)
 		}
-		a, b, gone := resp.Dirs[0], resp.Dirs[1], resp.Dirs[2]
+		a := resp.Dirs[0]
+		b := resp.Dirs[1]
+		gone := resp.Dirs[2]
 		if a.Dir != "/a" || a.ErrorCode != 0 || len(a.Topics) != 2 || a.Topics[0].Topic != "s" || len(a.Topics[1].Partitions) != 2 || a.Topics[1].Partitions[1].Size == 0 || a.IsCordoned {
 			t.Errorf("version %d: %+v", version, a)
 		}

@@ -204,7 +204,8 @@ func (n *Node) defaults() {
 	s := n.cfg.Settings
 	n.files = vfs.Descriptors(n.cfg.FS)
 	n.shares = divideDescriptors(n.files, s.IsBroker(), s.IsController())
-	n.shortages.n, n.shortages.ended = n, make(chan struct{})
+	n.shortages.n = n
+	n.shortages.ended = make(chan struct{})
 	n.shortages.retries = n.metrics.Counter("ottla_resource_shortage_retries_total", "File operations that were retried because the process was out of file descriptors or memory.").WithLabelValues()
 	n.ballast = &ballast{fs: vfs.Retry(n.cfg.FS, n.shortages.retry), dirs: append(s.LogDirs(), s.MetadataLogDir())}
 	n.cfg.FS = vfs.Retry(n.cfg.FS, func(path string, err error, failures int) bool {
@@ -340,12 +341,18 @@ func (n *Node) serveControllerAPI() {
 
 // server returns an api.Server for cfg, after filling in the fields that all listeners share.
 func (n *Node) server(cfg api.Config) *api.Server {
-	cfg.NodeID, cfg.ClusterID, cfg.Settings = n.cfg.Settings.NodeID(), n.clusterID, n.cfg.Settings
+	cfg.NodeID = n.cfg.Settings.NodeID()
+	cfg.ClusterID = n.clusterID
+	cfg.Settings = n.cfg.Settings
 	cfg.Memory = n.cfg.Memory
 	cfg.MetadataQuarantine = func() string { return quorum.Quarantined(n.cfg.FS, n.metaDir) }
 	cfg.Tokens = token.Secret(n.cfg.Settings.String(config.DelegationTokenSecretKey))
-	cfg.KRaft, cfg.Configs, cfg.Loggers = n.kraft, n.configs(), n.loggers
-	cfg.Rand, cfg.Metrics, cfg.Log = n.source(), n.metrics, n.log(apiLogger)
+	cfg.KRaft = n.kraft
+	cfg.Configs = n.configs()
+	cfg.Loggers = n.loggers
+	cfg.Rand = n.source()
+	cfg.Metrics = n.metrics
+	cfg.Log = n.log(apiLogger)
 	return api.NewServer(cfg)
 }
 

@@ -25,8 +25,12 @@ func TestOffsetsMayBeKeptForEver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	topic, part := record.NewTopicRecord(), record.NewPartitionRecord()
-	topic.Name, topic.TopicID, part.TopicID, part.PartitionID = "t", model.UUID{1}, model.UUID{1}, 0
+	topic := record.NewTopicRecord()
+	part := record.NewPartitionRecord()
+	topic.Name = "t"
+	topic.TopicID = model.UUID{1}
+	part.TopicID = model.UUID{1}
+	part.PartitionID = 0
 	img, _, err := image.Empty().Apply(0, 1, []record.Metadata{topic, part})
 	if err != nil {
 		t.Fatal(err)
@@ -40,9 +44,12 @@ func TestOffsetsMayBeKeptForEver(t *testing.T) {
 		}
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Version, req.Group, req.Generation = 9, "g", -1
+	req.Version = 9
+	req.Group = "g"
+	req.Generation = -1
 	rt := kmsg.NewOffsetCommitRequestTopic()
-	rt.Topic, rt.Partitions = "t", []kmsg.OffsetCommitRequestTopicPartition{kmsg.NewOffsetCommitRequestTopicPartition()}
+	rt.Topic = "t"
+	rt.Partitions = []kmsg.OffsetCommitRequestTopicPartition{kmsg.NewOffsetCommitRequestTopicPartition()}
 	req.Topics = append(req.Topics, rt)
 	r := m.Handle(env, 1, req, coord.Client{})
 	if len(r.Records) != 1 {

@@ -18,7 +18,8 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 	mem := vfs.NewMem()
 	for codec := batch.None; codec <= batch.Zstd; codec++ {
 		props := maps.Clone(groupProps)
-		props["offsets.topic.num.partitions"], props["offsets.topic.compression.codec"] = "1", fmt.Sprint(int(codec))
+		props["offsets.topic.num.partitions"] = "1"
+		props["offsets.topic.compression.codec"] = fmt.Sprint(int(codec))
 		f := startSeeded(t, mem, uint64(codec)+1, props)
 		c := f.dial()
 		if codec == batch.None {
@@ -31,9 +32,12 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 			}
 		}
 		commit := kmsg.NewPtrOffsetCommitRequest()
-		commit.Group, commit.Generation = fmt.Sprint("g", int(codec)), -1
-		ct, cp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		ct.Topic, cp.Offset = "t", int64(codec)+100
+		commit.Group = fmt.Sprint("g", int(codec))
+		commit.Generation = -1
+		ct := kmsg.NewOffsetCommitRequestTopic()
+		cp := kmsg.NewOffsetCommitRequestTopicPartition()
+		ct.Topic = "t"
+		cp.Offset = int64(codec) + 100
 		ct.Partitions = append(ct.Partitions, cp)
 		commit.Topics = append(commit.Topics, ct)
 		if code := do[*kmsg.OffsetCommitResponse](c, commit, 8).Topics[0].Partitions[0].ErrorCode; code != 0 {
@@ -46,7 +50,8 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			last, all = all[:n], all[n:]
+			last = all[:n]
+			all = all[n:]
 		}
 		if last == nil || last.Codec() != codec {
 			t.Errorf("with %s, a commit is in the batch %v", codec, last)

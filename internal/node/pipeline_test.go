@@ -21,12 +21,16 @@ func TestRequestsPipelinedAfterAProduceSeeItsRecords(t *testing.T) {
 		id := f.dial().create("t", 1)
 		disk.Add(vfs.Rule{Kind: vfs.OpSync, Path: "*.log", Delay: 100 * time.Millisecond})
 		end := kmsg.NewPtrListOffsetsRequest()
-		lt, lp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
+		lt := kmsg.NewListOffsetsRequestTopic()
+		lp := kmsg.NewListOffsetsRequestTopicPartition()
 		lp.Timestamp = -1
-		lt.Topic, lt.Partitions = "t", append(lt.Partitions, lp)
-		end.ReplicaID, end.Topics = -1, append(end.Topics, lt)
+		lt.Topic = "t"
+		lt.Partitions = append(lt.Partitions, lp)
+		end.ReplicaID = -1
+		end.Topics = append(end.Topics, lt)
 		read := fetchRequest("", id, 0)
-		read.MaxWaitMillis, read.MinBytes = 0, 0
+		read.MaxWaitMillis = 0
+		read.MinBytes = 0
 		var b []byte
 		for n, r := range []struct {
 			req     kmsg.Request

@@ -105,7 +105,9 @@ func TestProduceIsRejectedWithKafkasCodes(t *testing.T) {
 	late.Add(now+2*3600*1000, []byte("k"), []byte("v"))
 	future, _ := late.Build()
 	txn := plain()
-	txn.Producer, txn.Sequence, txn.Transactional = model.Producer{ID: 5}, 0, true
+	txn.Producer = model.Producer{ID: 5}
+	txn.Sequence = 0
+	txn.Transactional = true
 	control := plain()
 	control.Control = true
 
@@ -162,7 +164,8 @@ func TestIdempotentProducer(t *testing.T) {
 	}
 	send := func(epoch int16, seq int32) kmsg.ProduceResponseTopicPartition {
 		o := plain()
-		o.Producer, o.Sequence = model.Producer{ID: first.ProducerID, Epoch: epoch}, seq
+		o.Producer = model.Producer{ID: first.ProducerID, Epoch: epoch}
+		o.Sequence = seq
 		return c.produce("t", -1, build(o, fmt.Sprint(seq)))
 	}
 	for seq := range int32(7) {
@@ -251,7 +254,8 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, map[string]string{"offsets.topic.replication.factor": "1"})
 	c.assigned("r", []int32{1})
-	lead, other := c.leader("r"), c.nodes[1]
+	lead := c.leader("r")
+	other := c.nodes[1]
 	c.eventually("the other node to know the topic", func() bool {
 		_, ok := other.Image().Topic("r")
 		return ok
@@ -267,14 +271,16 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	}
 	for _, version := range []int16{10, 13} {
 		resp := do[*kmsg.ProduceResponse](other.dial(), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version)
-		p, host := resp.Topics[0].Partitions[0], ""
+		p := resp.Topics[0].Partitions[0]
+		host := ""
 		for _, b := range resp.Brokers {
 			host = b.Host
 		}
 		check(fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host)
 	}
 	resp := do[*kmsg.FetchResponse](other.dial(), fetchRequest("r", topic.ID, 0), 16)
-	p, host := one(resp), ""
+	p := one(resp)
+	host := ""
 	for _, b := range resp.Brokers {
 		host = b.Host
 	}
@@ -294,7 +300,8 @@ func TestAWriteWaitsWhileReplicasAreTooFew(t *testing.T) {
 		c.nodes[lead.id%3].kill()
 		req := produceRequest("r", [16]byte{}, -1, build(plain(), "waits"))
 		req.TimeoutMillis = 8000
-		if p := do[*kmsg.ProduceResponse](cl, req, 12).Topics[0].Partitions[0]; p.ErrorCode != kerr.RequestTimedOut.Code {
+		p := do[*kmsg.ProduceResponse](cl, req, 12).Topics[0].Partitions[0]
+		if p.ErrorCode != kerr.RequestTimedOut.Code {
 			t.Errorf("the write that waited: error %d, want %d", p.ErrorCode, kerr.RequestTimedOut.Code)
 		}
 		c.eventually("two in sync", func() bool { return len(lead.isr("r")) == 2 })

@@ -38,21 +38,24 @@ func writeSecrets(t *testing.T, path, text string) {
 }
 
 func TestADynamicJAASConfigIsResolved(t *testing.T) {
-	fs, secrets := vfs.NewMem(), filepath.Join(t.TempDir(), "secrets")
+	fs := vfs.NewMem()
+	secrets := filepath.Join(t.TempDir(), "secrets")
 	props := withSASL(map[string]string{"config.providers": "file", "connection.failed.authentication.delay.ms": "1"})
 	reference := "${file:" + secrets + ":bob}"
 	f := start(t, fs, props)
 	accepts := func(want string) {
 		t.Helper()
 		for _, password := range []string{"first", "second", reference} {
-			if _, err := f.secure(config.Plain, "bob", password); errors.Is(err, link.ErrAuthentication) == (password == want) {
+			_, err := f.secure(config.Plain, "bob", password)
+			if errors.Is(err, link.ErrAuthentication) == (password == want) {
 				t.Errorf("password %q while it is %q: %v", password, want, err)
 			}
 		}
 	}
 	for _, password := range []string{"first", "second"} { // setting the same value reads the file again
 		writeSecrets(t, secrets, "bob="+password)
-		if code := f.admin().alter(ofBroker, "1", plainJAAS, jaasWithBob(reference), "config.providers", "file"); code != 0 {
+		code := f.admin().alter(ofBroker, "1", plainJAAS, jaasWithBob(reference), "config.providers", "file")
+		if code != 0 {
 			t.Fatal(kerr.ErrorForCode(code))
 		}
 		accepts(password)
@@ -71,7 +74,8 @@ func TestADynamicJAASConfigIsResolved(t *testing.T) {
 }
 
 func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
-	allowed, other := filepath.Join(t.TempDir(), "secrets"), filepath.Join(t.TempDir(), "secrets")
+	allowed := filepath.Join(t.TempDir(), "secrets")
+	other := filepath.Join(t.TempDir(), "secrets")
 	writeSecrets(t, allowed, "size=2000\nhuge=777777\nword=hunter2\nwhole="+jaasWithBob("x"))
 	writeSecrets(t, other, "word=hunter2")
 	c := start(t, nil, withSASL(map[string]string{"config.providers": "file", "config.providers.file.param.allowed.paths": filepath.Dir(allowed)})).admin()
@@ -90,13 +94,16 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 		{"invalid config value", []string{"unclean.leader.election.enable", ref("word")}},
 		{"", []string{plainJAAS, ref("whole"), "message.max.bytes", ref("size")}},
 	} {
-		req, r := kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewIncrementalAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName = ofBroker, "1"
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		r := kmsg.NewIncrementalAlterConfigsRequestResource()
+		r.ResourceType = ofBroker
+		r.ResourceName = "1"
 		for i := 0; i < len(tc.configs); i += 2 {
 			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: tc.configs[i], Value: &tc.configs[i+1]})
 		}
 		req.Resources = append(req.Resources, r)
-		got, message := do[*kmsg.IncrementalAlterConfigsResponse](c, req, 1).Resources[0], ""
+		got := do[*kmsg.IncrementalAlterConfigsResponse](c, req, 1).Resources[0]
+		message := ""
 		if got.ErrorMessage != nil {
 			message = *got.ErrorMessage
 		}
@@ -119,7 +126,8 @@ func TestAnUnauthorizedClientCannotProbeFilesThroughConfigs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, ref := range []string{"file:" + secrets + ":size", "file:" + secrets + ":word", "file:" + secrets + ":none", "file:" + secrets + "2:size", "env:OTTLA_TEST_UNSET"} {
-		if code := alice.alter(ofBroker, "1", "message.max.bytes", "${"+ref+"}"); code != kerr.ClusterAuthorizationFailed.Code {
+		code := alice.alter(ofBroker, "1", "message.max.bytes", "${"+ref+"}")
+		if code != kerr.ClusterAuthorizationFailed.Code {
 			t.Errorf("%s: %v", ref, kerr.ErrorForCode(code))
 		}
 	}

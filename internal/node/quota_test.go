@@ -22,13 +22,16 @@ func (c client) limit(user, clientID, key string, value float64) {
 			continue
 		}
 		p := kmsg.NewAlterClientQuotasRequestEntryEntity()
-		if p.Type = part[0]; part[1] != "*" {
+		p.Type = part[0]
+		if part[1] != "*" {
 			p.Name = &part[1]
 		}
 		e.Entity = append(e.Entity, p)
 	}
 	op := kmsg.NewAlterClientQuotasRequestEntryOp()
-	op.Key, op.Value, op.Remove = key, value, value == 0
+	op.Key = key
+	op.Value = value
+	op.Remove = value == 0
 	e.Ops = append(e.Ops, op)
 	req.Entries = append(req.Entries, e)
 	if got := do[*kmsg.AlterClientQuotasResponse](c, req, 1).Entries[0]; got.ErrorCode != 0 {
@@ -55,7 +58,8 @@ func TestProducerOverItsQuotaWaits(t *testing.T) {
 		for i := range int32(4) { // pipelined; each uses 6 s of quota, and the first 10 s are a free burst
 			r.send(i, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 6000))), 9)
 		}
-		reported, waited := time.Duration(0), time.Duration(0)
+		reported := time.Duration(0)
+		waited := time.Duration(0)
 		for i := range int32(4) {
 			var resp kmsg.ProduceResponse
 			if wait := took(func() { r.receive(i, &resp, 9) }); wait != reported {
@@ -108,7 +112,8 @@ func TestProducerWithoutAcksIsThrottled(t *testing.T) {
 		r := f.raw()
 		r.send(1, produceRequest("t", [16]byte{}, 0, build(plain(), strings.Repeat("x", 20000))), 9)
 		r.send(2, kmsg.NewPtrMetadataRequest(), 9)
-		if wait := took(func() { r.receive(2, kmsg.NewPtrMetadataResponse(), 9) }); wait < 10*time.Second || wait > 12*time.Second {
+		wait := took(func() { r.receive(2, kmsg.NewPtrMetadataResponse(), 9) })
+		if wait < 10*time.Second || wait > 12*time.Second {
 			t.Errorf("the next answer came after %v, want about 10s", wait)
 		}
 	})
@@ -166,7 +171,8 @@ func TestThrottledFetchKeepsItsSession(t *testing.T) {
 		c.produce("t", 1, build(plain(), strings.Repeat("x", 3000)))
 		ask := func(session, epoch int32, offset int64) *kmsg.FetchResponse {
 			req := fetchRequest("t", id, offset)
-			req.SessionID, req.SessionEpoch = session, epoch
+			req.SessionID = session
+			req.SessionEpoch = epoch
 			return do[*kmsg.FetchResponse](c, req, 13)
 		}
 		opened := ask(0, 0, 0)
@@ -241,7 +247,9 @@ func TestInterBrokerRequestsAreExemptFromTheRequestQuota(t *testing.T) {
 			},
 			"a follower whose session is not known": func() int32 {
 				req := fetchRequest("t", id, 0)
-				req.ReplicaID, req.SessionID, req.SessionEpoch = 1, 7, 7
+				req.ReplicaID = 1
+				req.SessionID = 7
+				req.SessionEpoch = 7
 				return do[*kmsg.FetchResponse](c, req, 13).ThrottleMillis
 			},
 		} {

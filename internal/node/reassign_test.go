@@ -15,11 +15,14 @@ func (c *cluster) assigned(name string, partitions ...[]int32) {
 	c.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
+	topic.Topic = name
+	topic.NumPartitions = -1
+	topic.ReplicationFactor = -1
 	for i, replicas := range partitions {
 		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
 	}
-	req.Topics, req.TimeoutMillis = append(req.Topics, topic), 10000
+	req.Topics = append(req.Topics, topic)
+	req.TimeoutMillis = 10000
 	if resp := do[*kmsg.CreateTopicsResponse](c.nodes[0].dial(), req, 7); resp.Topics[0].ErrorCode != 0 {
 		c.t.Fatalf("creating %s: error %d", name, resp.Topics[0].ErrorCode)
 	}

@@ -22,7 +22,8 @@ func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 		f := &fleet{t: t, net: memnet.New()}
 		ctl := f.controller(vfs.NewMem(), nil)
 		disk := vfs.Inject(vfs.NewMem())
-		one, two := f.broker(1, vfs.NewMem(), nil), f.broker(2, disk, nil)
+		one := f.broker(1, vfs.NewMem(), nil)
+		two := f.broker(2, disk, nil)
 		c := f.dial("b1:9092")
 		f.create(c, "full", 1, 2)
 		f.create(c, "free", 1, 2)
@@ -67,7 +68,8 @@ func TestAFollowerRejoinsAfterALogDirFailure(t *testing.T) {
 		ctl := f.controller(vfs.NewMem(), nil)
 		disk := vfs.Inject(vfs.NewMem())
 		two := map[string]string{"log.dirs": "/data,/other"}
-		lead, follower := f.broker(1, vfs.NewMem(), nil), f.broker(2, disk, two)
+		lead := f.broker(1, vfs.NewMem(), nil)
+		follower := f.broker(2, disk, two)
 		c := f.dial("b1:9092")
 		topics := strings.Split("abcdefgh", "") // half of them are placed in /other
 		for _, topic := range topics {

@@ -10,7 +10,8 @@ import (
 
 func TestOffsetFetchListsUnknownTopicIDsLast(t *testing.T) {
 	c := start(t, nil, map[string]string{"offsets.topic.num.partitions": "1"}).dial()
-	known, unknown := c.create("t", 1), [16]byte{9}
+	known := c.create("t", 1)
+	unknown := [16]byte{9}
 	req := &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{Group: "g", MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{
 		{TopicID: unknown, Partitions: []int32{0}}, {TopicID: known, Partitions: []int32{0}},
 	}}}}

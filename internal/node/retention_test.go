@@ -143,9 +143,11 @@ func (c client) alterTopic(topic, name, value string) {
 	c.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	res := kmsg.NewIncrementalAlterConfigsRequestResource()
-	res.ResourceType, res.ResourceName = kmsg.ConfigResourceTypeTopic, topic
+	res.ResourceType = kmsg.ConfigResourceTypeTopic
+	res.ResourceName = topic
 	cfg := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	cfg.Name, cfg.Value = name, &value
+	cfg.Name = name
+	cfg.Value = &value
 	res.Configs = append(res.Configs, cfg)
 	req.Resources = append(req.Resources, res)
 	if resp := do[*kmsg.IncrementalAlterConfigsResponse](c, req, 1); resp.Resources[0].ErrorCode != 0 {
@@ -207,7 +209,8 @@ func endOf(t *testing.T, records []byte) (end int64) {
 		if err != nil || n > len(records) {
 			break
 		}
-		end, records = int64(batch.Batch(records[:n]).NextOffset()), records[n:]
+		end = int64(batch.Batch(records[:n]).NextOffset())
+		records = records[n:]
 	}
 	return end
 }

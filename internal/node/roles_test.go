@@ -135,9 +135,12 @@ func (f *fleet) create(c client, topic string, replicas ...int32) {
 	f.t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, -1, -1
+	t.Topic = topic
+	t.NumPartitions = -1
+	t.ReplicationFactor = -1
 	t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: 0, Replicas: replicas}}
-	req.Topics, req.TimeoutMillis = append(req.Topics, t), 20000
+	req.Topics = append(req.Topics, t)
+	req.TimeoutMillis = 20000
 	if err := kerr.ErrorForCode(do[*kmsg.CreateTopicsResponse](c, req, 7).Topics[0].ErrorCode); err != nil {
 		f.t.Fatalf("creating %s: %v", topic, err)
 	}
@@ -167,7 +170,8 @@ func TestBrokersAndControllerInProcessesOfTheirOwn(t *testing.T) {
 	if one.ClusterID() != ctl.ClusterID() || two.ClusterID() != ctl.ClusterID() {
 		t.Fatalf("clusters %s, %s, %s", ctl.ClusterID(), one.ClusterID(), two.ClusterID())
 	}
-	c1, c2 := f.dial("b1:9092"), f.dial("b2:9092")
+	c1 := f.dial("b1:9092")
+	c2 := f.dial("b2:9092")
 	f.create(c2, "t", 1, 2)
 	f.isr(c1, "t", 1, 2)
 	f.put(c1, "t", "before")

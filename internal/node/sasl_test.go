@@ -58,7 +58,10 @@ func (c client) addUser(mechanism, name, password string, iterations int32) {
 	c.t.Helper()
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	u := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()
-	u.Name, u.Mechanism, u.Iterations, u.Salt = name, sasl.ScramNumber(mechanism), iterations, sasl.NewSalt()
+	u.Name = name
+	u.Mechanism = sasl.ScramNumber(mechanism)
+	u.Iterations = iterations
+	u.Salt = sasl.NewSalt()
 	u.SaltedPassword = sasl.SaltedPassword(mechanism, password, u.Salt, int(iterations))
 	req.Upsertions = append(req.Upsertions, u)
 	if code := do[*kmsg.AlterUserSCRAMCredentialsResponse](c, req, 0).Results[0].ErrorCode; code != 0 {
@@ -123,13 +126,15 @@ func TestNothingIsServedBeforeAuthentication(t *testing.T) {
 	}
 	c := port()
 	v := kmsg.NewPtrApiVersionsRequest()
-	v.ClientSoftwareName, v.ClientSoftwareVersion = "test", "1"
+	v.ClientSoftwareName = "test"
+	v.ClientSoftwareVersion = "1"
 	if got := do[*kmsg.ApiVersionsResponse](c, v, 3); got.ErrorCode != 0 || len(got.ApiKeys) < 50 {
 		t.Errorf("ApiVersions before a login: error %d, %d keys", got.ErrorCode, len(got.ApiKeys))
 	}
 	h := kmsg.NewPtrSASLHandshakeRequest()
 	h.Mechanism = "GSSAPI"
-	if got := do[*kmsg.SASLHandshakeResponse](c, h, 1); got.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(got.SupportedMechanisms) != 3 {
+	got := do[*kmsg.SASLHandshakeResponse](c, h, 1)
+	if got.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(got.SupportedMechanisms) != 3 {
 		t.Errorf("a mechanism that is not enabled: %+v", got)
 	}
 	if _, err := c.try(kmsg.NewPtrMetadataRequest(), 9); !errors.Is(err, wire.ErrBroken) {
@@ -150,7 +155,8 @@ func TestSASLRequestsOnAPlaintextListenerGetIllegalSaslState(t *testing.T) {
 	if got := do[*kmsg.SASLHandshakeResponse](f.dial(), h, 1); got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("SaslHandshake at a listener without SASL: %+v", got)
 	}
-	if got := do[*kmsg.SASLAuthenticateResponse](f.dial(), kmsg.NewPtrSASLAuthenticateRequest(), 2); got.ErrorCode != kerr.IllegalSaslState.Code {
+	got := do[*kmsg.SASLAuthenticateResponse](f.dial(), kmsg.NewPtrSASLAuthenticateRequest(), 2)
+	if got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("SaslAuthenticate at a listener without SASL: %+v", got)
 	}
 }
@@ -214,7 +220,8 @@ func TestReauthenticationRequiresTheSamePrincipal(t *testing.T) {
 		}
 		do[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest(), 12)
 		c = f.authenticatedManually("alice", "wonder land")
-		if got := c.authenticate("admin", "admin-secret"); got.ErrorCode != kerr.SaslAuthenticationFailed.Code || !strings.Contains(*got.ErrorMessage, "Cannot change principals") {
+		got := c.authenticate("admin", "admin-secret")
+		if got.ErrorCode != kerr.SaslAuthenticationFailed.Code || !strings.Contains(*got.ErrorMessage, "Cannot change principals") {
 			t.Errorf("logging in as somebody else: %+v", got)
 		}
 		if _, err := c.try(kmsg.NewPtrMetadataRequest(), 12); !errors.Is(err, wire.ErrBroken) {

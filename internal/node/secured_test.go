@@ -196,7 +196,8 @@ func (m *host) serial(listener string) string {
 
 func TestCertificatesAndTheirCAAreRenewedUnderLoad(t *testing.T) {
 	t.Parallel()
-	old, next := newCA(t), newCA(t)
+	old := newCA(t)
+	next := newCA(t)
 	c := newClusterOf(t, 3, nil, func(m *host) {
 		m.certify(old)
 		m.write("/tls/ca.pem", old.CertificatePEM())
@@ -280,7 +281,8 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 	}
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	d := kmsg.NewAlterUserSCRAMCredentialsRequestDeletion()
-	d.Name, d.Mechanism = "first", 1
+	d.Name = "first"
+	d.Mechanism = 1
 	req.Deletions = append(req.Deletions, d)
 	if got := do[*kmsg.AlterUserSCRAMCredentialsResponse](c.nodes[1].dial(), req, 0).Results[0]; got.ErrorCode != 0 {
 		t.Fatalf("deleting the first user: %+v", got)
@@ -328,10 +330,12 @@ func TestKeysOfAnUnauthorizedClientAreNotOpened(t *testing.T) {
 	ca := newCA(t)
 	c := newClusterOf(t, 1, nil, func(m *host) {
 		m.certified(ca, "SSL")
-		m.props["authorizer.class.name"], m.props["super.users"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "User:CN=node"
+		m.props["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+		m.props["super.users"] = "User:CN=node"
 	})
 	const clusterAuthorizationFailed = 31
-	if got := c.nodes[0].dial().alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", "/tls/nowhere.pem"); got != clusterAuthorizationFailed {
+	got := c.nodes[0].dial().alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", "/tls/nowhere.pem")
+	if got != clusterAuthorizationFailed {
 		t.Errorf("error %d, want %d", got, clusterAuthorizationFailed)
 	}
 }

@@ -243,7 +243,8 @@ func (n *Node) dialTo(listener string, dial link.Dial) link.Dial {
 			s := g.settings.Load()
 			mechanism = s.Mechanism(listener)
 			if login := s.Login(listener, mechanism); login != nil {
-				user, password = cmp.Or(login.Options["username"], login.Options["principal"]), login.Options["password"]
+				user = cmp.Or(login.Options["username"], login.Options["principal"])
+				password = login.Options["password"]
 			}
 			return mechanism, user, password
 		}
@@ -264,7 +265,8 @@ func (n *Node) dialBrokers() link.Dial { return n.dialTo(n.cfg.Settings.InterBro
 // authenticator returns the handler that authenticates a listener's connections before passing
 // their requests to next.
 func (n *Node) authenticator(p *port, next handler) *api.Authenticator {
-	s, g := n.cfg.Settings, n.security[p.Name]
+	s := n.cfg.Settings
+	g := n.security[p.Name]
 	cfg := api.AuthenticatorConfig{
 		Listener: p.Name, Backend: next,
 		MaxReceive: s.For(p.Name, "").Int(config.SASLServerMaxReceiveSize), MaxFrame: s.Int(config.SocketRequestMaxBytes),
@@ -290,8 +292,11 @@ func (g *listenerSecurity) tls() *tls.Config {
 
 // applySecurity sets the TLS and authentication fields of a listener's server configuration.
 func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
-	login, g := n.authenticator(p, h), n.security[p.Name]
-	cfg.Opened, cfg.MaxRequest, cfg.TLS = login.Opened, login.MaxRequest, g.tls()
+	login := n.authenticator(p, h)
+	g := n.security[p.Name]
+	cfg.Opened = login.Opened
+	cfg.MaxRequest = login.MaxRequest
+	cfg.TLS = g.tls()
 	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
 	cfg.Closed = func(c *wire.Conn, cause error) {
 		login.Closed(c, cause)

@@ -90,7 +90,10 @@ func TestIdleHTTPConnectionsStayWithinTheirShare(t *testing.T) {
 // not take its log directory offline.
 func TestPartitionsMayBeMoreThanFilesMayBeOpen(t *testing.T) {
 	t.Parallel()
-	const files, partitions = 200, 300
+	const (
+		files      = 200
+		partitions = 300
+	)
 	dir, child := withFileLimit(t, files)
 	if !child {
 		return
@@ -102,7 +105,8 @@ func TestPartitionsMayBeMoreThanFilesMayBeOpen(t *testing.T) {
 	topic := &req.Topics[0]
 	for i := int32(1); i < partitions; i++ {
 		p := kmsg.NewProduceRequestTopicPartition()
-		p.Partition, p.Records = i, build(plain(), "v")
+		p.Partition = i
+		p.Records = build(plain(), "v")
 		topic.Partitions = append(topic.Partitions, p)
 	}
 	for range 3 {

@@ -60,7 +60,8 @@ func TestTheDecodedSizeFollowsItsProperty(t *testing.T) {
 func TestTopicNamesCountTowardsTheDecodedSizeOfAFetch(t *testing.T) {
 	f := start(t, nil, map[string]string{"ottla.request.max.decoded.bytes": "1048576"})
 	req := fetchOf(2000)
-	req.Topics[0].Topic, req.SessionEpoch = strings.Repeat("t", 30_000), 0
+	req.Topics[0].Topic = strings.Repeat("t", 30_000)
+	req.SessionEpoch = 0
 	if _, err := f.dial().try(req, 7); !errors.Is(err, wire.ErrBroken) {
 		t.Errorf("error %v, want a closed connection", err)
 	}

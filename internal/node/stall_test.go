@@ -111,7 +111,8 @@ func stress(t *testing.T, dial func() client) {
 	stop := make(chan struct{})
 	var producers, readers sync.WaitGroup
 	for i := range 3 {
-		c, r := dial(), rand.New(rand.NewPCG(1, uint64(i)))
+		c := dial()
+		r := rand.New(rand.NewPCG(1, uint64(i)))
 		producers.Go(func() { stressProduce(t, c, r, topics, batches, stop) })
 	}
 	for i := range 8 {
@@ -140,13 +141,15 @@ func stressProduce(t *testing.T, c client, r *rand.Rand, topics []*stressed, bat
 			topic = topics[2]
 		}
 		req := kmsg.NewPtrProduceRequest()
-		req.Acks, req.TimeoutMillis = int16(1-2*r.IntN(2)), 10000
+		req.Acks = int16(1 - 2*r.IntN(2))
+		req.TimeoutMillis = 10000
 		rt := kmsg.NewProduceRequestTopic()
 		rt.TopicID = topic.id
 		for p := range topic.ends {
 			if r.IntN(2) == 0 {
 				rp := kmsg.NewProduceRequestTopicPartition()
-				rp.Partition, rp.Records = int32(p), batches[min(r.IntN(len(batches)), r.IntN(len(batches)))]
+				rp.Partition = int32(p)
+				rp.Records = batches[min(r.IntN(len(batches)), r.IntN(len(batches)))]
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 		}
@@ -165,7 +168,8 @@ func stressProduce(t *testing.T, c client, r *rand.Rand, topics []*stressed, bat
 				return
 			}
 			for end := p.BaseOffset + 3; ; {
-				if have := topic.ends[p.Partition].Load(); have >= end || topic.ends[p.Partition].CompareAndSwap(have, end) {
+				have := topic.ends[p.Partition].Load()
+				if have >= end || topic.ends[p.Partition].CompareAndSwap(have, end) {
 					break
 				}
 			}
@@ -197,7 +201,8 @@ type stallReader struct {
 }
 
 func (rd *stallReader) run(i int, stop chan struct{}) {
-	rd.at, rd.sent = make(map[[2]int]int64), make(map[[2]int]int64)
+	rd.at = make(map[[2]int]int64)
+	rd.sent = make(map[[2]int]int64)
 	rd.progress = time.Now()
 	done := func() bool {
 		select {
@@ -237,14 +242,21 @@ func (rd *stallReader) behind() bool {
 func (rd *stallReader) fetch() error {
 	rd.requested++
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = rd.wait, rd.minBytes, rd.maxBytes
-	req.SessionID, req.SessionEpoch = rd.session, rd.epoch
+	req.MaxWaitMillis = rd.wait
+	req.MinBytes = rd.minBytes
+	req.MaxBytes = rd.maxBytes
+	req.SessionID = rd.session
+	req.SessionEpoch = rd.epoch
 	if !rd.sessions {
 		req.SessionEpoch = -1
 	}
 	for i, topic := range rd.topics {
-		rt, ft := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestForgottenTopic()
-		rt.Topic, rt.TopicID, ft.Topic, ft.TopicID = topic.name, topic.id, topic.name, topic.id
+		rt := kmsg.NewFetchRequestTopic()
+		ft := kmsg.NewFetchRequestForgottenTopic()
+		rt.Topic = topic.name
+		rt.TopicID = topic.id
+		ft.Topic = topic.name
+		ft.TopicID = topic.id
 		for p := range topic.ends {
 			key := [2]int{i, p}
 			reported, known := rd.sent[key]
@@ -257,7 +269,9 @@ func (rd *stallReader) fetch() error {
 				continue
 			}
 			fp := kmsg.NewFetchRequestTopicPartition()
-			fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes = int32(p), rd.at[key], rd.partBytes
+			fp.Partition = int32(p)
+			fp.FetchOffset = rd.at[key]
+			fp.PartitionMaxBytes = rd.partBytes
 			rt.Partitions = append(rt.Partitions, fp)
 			rd.sent[key] = rd.at[key]
 		}

@@ -10,7 +10,8 @@ import (
 
 // newTelemetry returns the receiver of the clients' metrics, which it exports with the node's own.
 func (n *Node) newTelemetry() *telemetry.Receiver {
-	r, c := new(telemetry.Receiver), n.metrics.NewCollector()
+	r := new(telemetry.Receiver)
+	c := n.metrics.NewCollector()
 	labels := []string{"metric", "client_id", "client_instance_id", "labels"}
 	gauge := c.Gauge("ottla_client_metric", "The latest value of a gauge that a client has pushed (KIP-714).", labels...)
 	counter := c.Counter("ottla_client_metric_total", "The latest value of a counter that a client has pushed (KIP-714).", labels...)

@@ -22,7 +22,8 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 				"replica.fetch.max.bytes": "2000", "replica.fetch.response.max.bytes": "2000",
 				"replication.quota.window.num": "3600", // no quota window expires during the test
 			})
-			rate, replicas := side+".replication.throttled.rate", side+".replication.throttled.replicas"
+			rate := side + ".replication.throttled.rate"
+			replicas := side + ".replication.throttled.replicas"
 			c.assigned("m", []int32{1, 2})
 			for i := range 40 {
 				c.produceAll("m", fmt.Sprint(i, strings.Repeat(".", 1000)))
@@ -37,7 +38,8 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 			case "balancer":
 				rate = "ottla.rebalance.rate"
 				set(kmsg.ConfigResourceTypeBroker, "", rate, "1")
-				if code := c.nodes[1].dial().alter(kmsg.ConfigResourceTypeBroker, "2", "ottla.rebalance.task", "drain"); code != 0 {
+				code := c.nodes[1].dial().alter(kmsg.ConfigResourceTypeBroker, "2", "ottla.rebalance.task", "drain")
+				if code != 0 {
 					t.Fatalf("drain: error %d", code)
 				}
 			default:

@@ -25,23 +25,29 @@ func (f *fixture) as(user, password string) client {
 // An authenticated user can create a token, and its owner and renewers can describe it.
 func TestDelegationTokens(t *testing.T) {
 	f := start(t, nil, withSASL(map[string]string{"delegation.token.secret.key": "s3cret"}))
-	alice, admin := f.as("alice", "wonder land"), f.as("admin", "admin-secret")
+	alice := f.as("alice", "wonder land")
+	admin := f.as("admin", "admin-secret")
 	made := make(map[int16]*kmsg.CreateDelegationTokenResponse)
 	for version := int16(1); version <= 3; version++ {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
 		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: "admin"})
 		made[version] = do[*kmsg.CreateDelegationTokenResponse](alice, req, version)
-		if r := made[version]; r.ErrorCode != 0 || r.PrincipalName != "alice" || !bytes.Equal(r.HMAC, token.Secret("s3cret").HMAC(r.TokenID)) {
+		r := made[version]
+		if r.ErrorCode != 0 || r.PrincipalName != "alice" || !bytes.Equal(r.HMAC, token.Secret("s3cret").HMAC(r.TokenID)) {
 			t.Errorf("version %d: %+v", version, r)
 		}
 	}
 	for version := int16(1); version <= 2; version++ {
-		renew, expire := kmsg.NewPtrRenewDelegationTokenRequest(), kmsg.NewPtrExpireDelegationTokenRequest()
-		renew.HMAC, renew.RenewTimeMillis = made[1].HMAC, -1
-		if r := do[*kmsg.RenewDelegationTokenResponse](admin, renew, version); r.ErrorCode != 0 || r.ExpiryTimestamp < made[1].ExpiryTimestamp {
+		renew := kmsg.NewPtrRenewDelegationTokenRequest()
+		expire := kmsg.NewPtrExpireDelegationTokenRequest()
+		renew.HMAC = made[1].HMAC
+		renew.RenewTimeMillis = -1
+		r := do[*kmsg.RenewDelegationTokenResponse](admin, renew, version)
+		if r.ErrorCode != 0 || r.ExpiryTimestamp < made[1].ExpiryTimestamp {
 			t.Errorf("renewal version %d: %+v", version, r)
 		}
-		expire.HMAC, expire.ExpiryPeriodMillis = made[version].HMAC, -1
+		expire.HMAC = made[version].HMAC
+		expire.ExpiryPeriodMillis = -1
 		if r := do[*kmsg.ExpireDelegationTokenResponse](alice, expire, version); r.ErrorCode != 0 || r.ExpiryTimestamp != -1 {
 			t.Errorf("expiry version %d: %+v", version, r)
 		}
@@ -64,11 +70,14 @@ func TestDelegationTokens(t *testing.T) {
 // describe the owner's tokens, but cannot renew it.
 func TestATokenIsVisibleToItsRequester(t *testing.T) {
 	f := start(t, nil, withACLs(map[string]string{"delegation.token.secret.key": "s3cret"}))
-	alice, admin := f.as("alice", "wonder land"), f.as("admin", "admin-secret")
+	alice := f.as("alice", "wonder land")
+	admin := f.as("admin", "admin-secret")
 	bob := "bob"
 	create := kmsg.NewPtrCreateDelegationTokenRequest()
-	create.OwnerPrincipalType, create.OwnerPrincipalName = kmsg.StringPtr("User"), &bob
-	if r := do[*kmsg.CreateDelegationTokenResponse](alice, create, 3); r.ErrorCode != kerr.DelegationTokenAuthorizationFailed.Code {
+	create.OwnerPrincipalType = kmsg.StringPtr("User")
+	create.OwnerPrincipalName = &bob
+	r := do[*kmsg.CreateDelegationTokenResponse](alice, create, 3)
+	if r.ErrorCode != kerr.DelegationTokenAuthorizationFailed.Code {
 		t.Errorf("without CreateTokens: %+v", r)
 	}
 	allow := kmsg.NewPtrCreateACLsRequest()
@@ -89,12 +98,14 @@ func TestATokenIsVisibleToItsRequester(t *testing.T) {
 		if owner != "" {
 			req.Owners = []kmsg.DescribeDelegationTokenRequestOwner{{PrincipalType: "User", PrincipalName: owner}}
 		}
-		if d := do[*kmsg.DescribeDelegationTokenResponse](alice, req, 3); len(d.TokenDetails) != 1 || d.TokenDetails[0].TokenID != made.TokenID {
+		d := do[*kmsg.DescribeDelegationTokenResponse](alice, req, 3)
+		if len(d.TokenDetails) != 1 || d.TokenDetails[0].TokenID != made.TokenID {
 			t.Errorf("tokens of %q: %+v", owner, d)
 		}
 	}
 	renew := kmsg.NewPtrRenewDelegationTokenRequest()
-	renew.HMAC, renew.RenewTimeMillis = made.HMAC, -1
+	renew.HMAC = made.HMAC
+	renew.RenewTimeMillis = -1
 	if r := do[*kmsg.RenewDelegationTokenResponse](alice, renew, 2); r.ErrorCode != kerr.DelegationTokenOwnerMismatch.Code {
 		t.Errorf("renewal: %+v", r)
 	}
@@ -102,7 +113,8 @@ func TestATokenIsVisibleToItsRequester(t *testing.T) {
 
 func TestTokensRequireAuthentication(t *testing.T) {
 	c := start(t, nil, map[string]string{"delegation.token.secret.key": "s3cret"}).dial()
-	if r := do[*kmsg.CreateDelegationTokenResponse](c, kmsg.NewPtrCreateDelegationTokenRequest(), 3); r.ErrorCode != 64 || len(r.HMAC) != 0 || r.ExpiryTimestamp != -1 {
+	r := do[*kmsg.CreateDelegationTokenResponse](c, kmsg.NewPtrCreateDelegationTokenRequest(), 3)
+	if r.ErrorCode != 64 || len(r.HMAC) != 0 || r.ExpiryTimestamp != -1 {
 		t.Errorf("create: %+v", r)
 	}
 	if r := do[*kmsg.RenewDelegationTokenResponse](c, kmsg.NewPtrRenewDelegationTokenRequest(), 2); r.ErrorCode != 64 {

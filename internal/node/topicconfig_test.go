@@ -80,7 +80,8 @@ func (x *inUse) files(suffix string) (n int, bytes int64) {
 			if err != nil {
 				x.Fatal(err)
 			}
-			n, bytes = n+1, bytes+info.Size()
+			n = n + 1
+			bytes = bytes + info.Size()
 		}
 	}
 	return n, bytes
@@ -103,7 +104,8 @@ func (x *inUse) stored(from int64) (all []batch.Batch) {
 			if err != nil || n > len(b) {
 				break
 			}
-			all, b = append(all, b[:n]), b[n:]
+			all = append(all, b[:n])
+			b = b[n:]
 			from = int64(all[len(all)-1].NextOffset())
 		}
 	}

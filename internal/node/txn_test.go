@@ -40,12 +40,14 @@ func (c client) begin(id string) *transactor {
 	x := &transactor{client: c, id: id}
 	await(c.t, "a producer id", func() bool {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.CoordinatorType, find.CoordinatorKeys = 1, []string{id}
+		find.CoordinatorType = 1
+		find.CoordinatorKeys = []string{id}
 		if do[*kmsg.FindCoordinatorResponse](c, find, 4).Coordinators[0].ErrorCode != 0 {
 			return false
 		}
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = &id, 60000
+		req.TransactionalID = &id
+		req.TransactionTimeoutMillis = 60000
 		resp := do[*kmsg.InitProducerIDResponse](c, req, 5)
 		x.by = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
 		if resp.ErrorCode != 0 && !retriable(resp.ErrorCode) {
@@ -65,7 +67,9 @@ func retriable(code int16) bool {
 // send produces one value in the transaction.
 func (x *transactor) send(topic, value string) int16 {
 	o := plain()
-	o.Producer, o.Sequence, o.Transactional = x.by, x.seq[topic], true
+	o.Producer = x.by
+	o.Sequence = x.seq[topic]
+	o.Transactional = true
 	req := produceRequest(topic, [16]byte{}, -1, build(o, value))
 	req.TransactionID = &x.id
 	var code int16
@@ -82,7 +86,10 @@ func (x *transactor) send(topic, value string) int16 {
 // offset commits an offset in the transaction.
 func (x *transactor) offset(group, topic string, offset int64) int16 {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = x.id, group, x.by.ID, x.by.Epoch
+	req.TransactionalID = x.id
+	req.Group = group
+	req.ProducerID = x.by.ID
+	req.ProducerEpoch = x.by.Epoch
 	t := kmsg.NewTxnOffsetCommitRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -100,14 +107,18 @@ func (x *transactor) offset(group, topic string, offset int64) int16 {
 // end ends the transaction.
 func (x *transactor) end(commit bool) int16 {
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = x.id, x.by.ID, x.by.Epoch, commit
+	req.TransactionalID = x.id
+	req.ProducerID = x.by.ID
+	req.ProducerEpoch = x.by.Epoch
+	req.Commit = commit
 	var resp *kmsg.EndTxnResponse
 	await(x.t, "an answer that is not to try again", func() bool {
 		resp = do[*kmsg.EndTxnResponse](x.client, req, 5)
 		return !retriable(resp.ErrorCode)
 	})
 	if resp.ErrorCode == 0 {
-		x.by, x.seq = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}, map[string]int32{}
+		x.by = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
+		x.seq = map[string]int32{}
 	}
 	return resp.ErrorCode
 }

@@ -46,7 +46,8 @@ func TestPowerFailuresInTransactions(t *testing.T) {
 	props := maps.Clone(txnProps)
 	props["log.segment.delete.delay.ms"] = "1"
 	for seed := range uint64(2) {
-		rng, mem := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem()
+		rng := rand.New(rand.NewPCG(seed, 1))
+		mem := vfs.NewMem()
 		f := startSeeded(t, mem, seed+100, props)
 		c := f.dial()
 		small := []string{"internal.segment.bytes", "2000", "index.interval.bytes", "300"}
@@ -105,7 +106,10 @@ func playTxn(t *testing.T, x *transactor, n int, abort bool, note func(func(*txn
 		t.Fatalf("transaction %d: its end: %v", n, kerr.ErrorForCode(code))
 	}
 	if !abort {
-		note(func(l *txnLedger) { l.committed, l.sent = append(l.committed, n), -1 })
+		note(func(l *txnLedger) {
+			l.committed = append(l.committed, n)
+			l.sent = -1
+		})
 	}
 }
 

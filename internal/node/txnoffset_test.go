@@ -17,7 +17,10 @@ import (
 func (c client) txnOffset(group, topic string, p model.Producer, offset int64, version int16) int16 {
 	c.t.Helper()
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = "tx", group, p.ID, p.Epoch
+	req.TransactionalID = "tx"
+	req.Group = group
+	req.ProducerID = p.ID
+	req.ProducerEpoch = p.Epoch
 	t := kmsg.NewTxnOffsetCommitRequestTopic()
 	t.Topic = topic
 	rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -36,7 +39,8 @@ func (c client) groupOffset(group, topic string, stable bool) (int64, int16) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = group
 	t := kmsg.NewOffsetFetchRequestGroupTopic()
-	t.Topic, t.Partitions = topic, []int32{0}
+	t.Topic = topic
+	t.Partitions = []int32{0}
 	g.Topics = append(g.Topics, t)
 	req.Groups = append(req.Groups, g)
 	out := do[*kmsg.OffsetFetchResponse](c, req, 9).Groups[0]
@@ -69,9 +73,13 @@ func (c client) markGroup(group string, p model.Producer, commit bool, coordinat
 	c.t.Helper()
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	m := kmsg.NewWriteTxnMarkersRequestMarker()
-	m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch = p.ID, p.Epoch, commit, coordinator
+	m.ProducerID = p.ID
+	m.ProducerEpoch = p.Epoch
+	m.Committed = commit
+	m.CoordinatorEpoch = coordinator
 	t := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
-	t.Topic, t.Partitions = model.OffsetsTopic, []int32{broker.CoordinatorPartition(group, 4)}
+	t.Topic = model.OffsetsTopic
+	t.Partitions = []int32{broker.CoordinatorPartition(group, 4)}
 	m.Topics = append(m.Topics, t)
 	req.Markers = append(req.Markers, m)
 	return do[*kmsg.WriteTxnMarkersResponse](c, req, 1).Markers[0].Topics[0].Partitions[0].ErrorCode

@@ -28,7 +28,8 @@ func (m *host) describedQuorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	m.c.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	t := kmsg.NewDescribeQuorumRequestTopic()
-	t.Topic, t.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}
+	t.Topic = "__cluster_metadata"
+	t.Partitions = []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}
 	req.Topics = append(req.Topics, t)
 	cl := m.dial()
 	defer cl.c.Close()
@@ -131,7 +132,9 @@ func TestControllersJoinADynamicQuorum(t *testing.T) {
 	c.voterIs(asked, "[1 2]", "[3]")
 	add := kmsg.NewPtrAddRaftVoterRequest()
 	dir := asked.quorumOf().Observers[0].ReplicaDirectoryID
-	add.VoterID, add.VoterDirectoryID, add.TimeoutMillis = 3, dir, 10_000
+	add.VoterID = 3
+	add.VoterDirectoryID = dir
+	add.TimeoutMillis = 10_000
 	add.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "n3", Port: 9093}}
 	if resp := do[*kmsg.AddRaftVoterResponse](asked.dial(), add, 0); resp.ErrorCode != 0 {
 		t.Fatalf("adding: %v %v", kerr.ErrorForCode(resp.ErrorCode), resp.ErrorMessage)

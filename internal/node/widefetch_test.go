@@ -29,10 +29,12 @@ func wide(t *testing.T, partitions int32, size int) (dial func() net.Conn, frame
 	c.awaitOpen("wide", partitions)
 	fetch := fetchRequest("wide", [16]byte{}, 0)
 	part := fetch.Topics[0].Partitions[0]
-	fetch.MaxBytes, fetch.Topics[0].Partitions = 50<<20, nil
+	fetch.MaxBytes = 50 << 20
+	fetch.Topics[0].Partitions = nil
 	for p := range partitions {
 		req := produceRequest("wide", [16]byte{}, -1, build(plain(), wideValue(p, size)))
-		req.Topics[0].Partitions[0].Partition, part.Partition = p, p
+		req.Topics[0].Partitions[0].Partition = p
+		part.Partition = p
 		if code := do[*kmsg.ProduceResponse](c, req, 9).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			t.Fatalf("partition %d: error %d", p, code)
 		}
@@ -47,7 +49,8 @@ func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 		t.Skip("the race detector empties pools")
 	}
 	dial, frame := wide(t, 40, 10)
-	c, reply := dial(), make([]byte, 1<<20)
+	c := dial()
+	reply := make([]byte, 1<<20)
 	const requests = 16 * window
 	n := testing.AllocsPerRun(5, func() {
 		if err := exchange(c, frame, requests, reply); err != nil {
@@ -62,7 +65,11 @@ func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 // Chunks that are too small for sendfile add up. They must stay in their files until the client
 // reads the response.
 func TestSlowReadersOfManyPartitionsHoldLittleMemory(t *testing.T) {
-	const readers, partitions, size = 5, 200, 60_000
+	const (
+		readers    = 5
+		partitions = 200
+		size       = 60_000
+	)
 	dial, frame := wide(t, partitions, size)
 	live := func() int64 {
 		var m runtime.MemStats
@@ -85,7 +92,8 @@ func TestSlowReadersOfManyPartitionsHoldLittleMemory(t *testing.T) {
 	if held := (live() - before) / readers; held > partitions*size/3 {
 		t.Errorf("an answer of %d bytes holds %d while it waits", length, held)
 	}
-	payload, resp := make([]byte, length), kmsg.FetchResponse{Version: 11}
+	payload := make([]byte, length)
+	resp := kmsg.FetchResponse{Version: 11}
 	if _, err := io.ReadFull(c, payload); err != nil {
 		t.Fatal(err)
 	}

@@ -22,40 +22,69 @@ var coordinated = []struct {
 	ask      func(id string, topic [16]byte, version int16) kmsg.Request
 }{
 	{min: 0, max: 9, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
-		req, p := kmsg.NewPtrJoinGroupRequest(), kmsg.NewJoinGroupRequestProtocol()
+		req := kmsg.NewPtrJoinGroupRequest()
+		p := kmsg.NewJoinGroupRequestProtocol()
 		p.Name = "range"
-		req.Group, req.ProtocolType, req.Protocols, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = id, "consumer", append(req.Protocols, p), 6000, 6000
+		req.Group = id
+		req.ProtocolType = "consumer"
+		req.Protocols = append(req.Protocols, p)
+		req.SessionTimeoutMillis = 6000
+		req.RebalanceTimeoutMillis = 6000
 		return req
 	}},
 	{min: 0, max: 5, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
-		req, kind, protocol := kmsg.NewPtrSyncGroupRequest(), "consumer", "range"
-		req.Group, req.MemberID, req.ProtocolType, req.Protocol = id, "m", &kind, &protocol
+		req := kmsg.NewPtrSyncGroupRequest()
+		kind := "consumer"
+		protocol := "range"
+		req.Group = id
+		req.MemberID = "m"
+		req.ProtocolType = &kind
+		req.Protocol = &protocol
 		return req
 	}},
 	{min: 0, max: 4, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID = id, "m"
+		req.Group = id
+		req.MemberID = "m"
 		return req
 	}},
 	{min: 0, max: 5, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
-		req, m := kmsg.NewPtrLeaveGroupRequest(), kmsg.NewLeaveGroupRequestMember()
+		req := kmsg.NewPtrLeaveGroupRequest()
+		m := kmsg.NewLeaveGroupRequestMember()
 		m.MemberID = "m"
-		req.Group, req.MemberID, req.Members = id, "m", append(req.Members, m)
+		req.Group = id
+		req.MemberID = "m"
+		req.Members = append(req.Members, m)
 		return req
 	}},
 	{min: 2, max: 10, ask: func(id string, topic [16]byte, _ int16) kmsg.Request {
-		req, rt, rp := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		rt.Topic, rt.TopicID, rt.Partitions = "t", topic, append(rt.Partitions, rp)
-		req.Group, req.Generation, req.Topics = id, -1, append(req.Topics, rt)
+		req := kmsg.NewPtrOffsetCommitRequest()
+		rt := kmsg.NewOffsetCommitRequestTopic()
+		rp := kmsg.NewOffsetCommitRequestTopicPartition()
+		rt.Topic = "t"
+		rt.TopicID = topic
+		rt.Partitions = append(rt.Partitions, rp)
+		req.Group = id
+		req.Generation = -1
+		req.Topics = append(req.Topics, rt)
 		return req
 	}},
 	{min: 1, max: 10, ask: func(id string, topic [16]byte, _ int16) kmsg.Request {
-		req, rt := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestTopic()
-		g, gt := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
-		rt.Topic, rt.Partitions = "t", []int32{0}
-		gt.Topic, gt.TopicID, gt.Partitions = "t", topic, []int32{0}
-		g.Group, g.MemberEpoch, g.Topics = id, -1, append(g.Topics, gt)
-		req.Group, req.Topics, req.Groups = id, append(req.Topics, rt), append(req.Groups, g)
+		req := kmsg.NewPtrOffsetFetchRequest()
+		rt := kmsg.NewOffsetFetchRequestTopic()
+		g := kmsg.NewOffsetFetchRequestGroup()
+		gt := kmsg.NewOffsetFetchRequestGroupTopic()
+		rt.Topic = "t"
+		rt.Partitions = []int32{0}
+		gt.Topic = "t"
+		gt.TopicID = topic
+		gt.Partitions = []int32{0}
+		g.Group = id
+		g.MemberEpoch = -1
+		g.Topics = append(g.Topics, gt)
+		req.Group = id
+		req.Topics = append(req.Topics, rt)
+		req.Groups = append(req.Groups, g)
 		return req
 	}},
 	{min: 0, max: 0, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
@@ -75,7 +104,10 @@ var coordinated = []struct {
 	}},
 	{min: 0, max: 1, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = id, "m", 60000, []string{"t"}
+		req.Group = id
+		req.MemberID = "m"
+		req.RebalanceTimeoutMillis = 60000
+		req.SubscribedTopicNames = []string{"t"}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		return req
 	}},
@@ -85,33 +117,54 @@ var coordinated = []struct {
 		return req
 	}},
 	{min: 0, max: 6, ask: func(id string, topic [16]byte, _ int16) kmsg.Request {
-		req, rt, rp := kmsg.NewPtrTxnOffsetCommitRequest(), kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		rt.Topic, rt.TopicID, rt.Partitions = "t", topic, append(rt.Partitions, rp)
-		req.TransactionalID, req.Group, req.ProducerID, req.Generation, req.Topics = "tx", id, 1, -1, append(req.Topics, rt)
+		req := kmsg.NewPtrTxnOffsetCommitRequest()
+		rt := kmsg.NewTxnOffsetCommitRequestTopic()
+		rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		rt.Topic = "t"
+		rt.TopicID = topic
+		rt.Partitions = append(rt.Partitions, rp)
+		req.TransactionalID = "tx"
+		req.Group = id
+		req.ProducerID = 1
+		req.Generation = -1
+		req.Topics = append(req.Topics, rt)
 		return req
 	}},
 	{txn: true, min: 0, max: 5, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = &id, 60000
+		req.TransactionalID = &id
+		req.TransactionTimeoutMillis = 60000
 		return req
 	}},
 	{txn: true, min: 0, max: 5, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
-		req, rt := kmsg.NewPtrAddPartitionsToTxnRequest(), kmsg.NewAddPartitionsToTxnRequestTopic()
-		x, xt := kmsg.NewAddPartitionsToTxnRequestTransaction(), kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-		rt.Topic, rt.Partitions = "t", []int32{0}
-		xt.Topic, xt.Partitions = "t", []int32{0}
-		x.TransactionalID, x.ProducerID, x.Topics = id, 1, append(x.Topics, xt)
-		req.TransactionalID, req.ProducerID, req.Topics, req.Transactions = id, 1, append(req.Topics, rt), append(req.Transactions, x)
+		req := kmsg.NewPtrAddPartitionsToTxnRequest()
+		rt := kmsg.NewAddPartitionsToTxnRequestTopic()
+		x := kmsg.NewAddPartitionsToTxnRequestTransaction()
+		xt := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
+		rt.Topic = "t"
+		rt.Partitions = []int32{0}
+		xt.Topic = "t"
+		xt.Partitions = []int32{0}
+		x.TransactionalID = id
+		x.ProducerID = 1
+		x.Topics = append(x.Topics, xt)
+		req.TransactionalID = id
+		req.ProducerID = 1
+		req.Topics = append(req.Topics, rt)
+		req.Transactions = append(req.Transactions, x)
 		return req
 	}},
 	{txn: true, min: 0, max: 4, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.Group = id, 1, "g"
+		req.TransactionalID = id
+		req.ProducerID = 1
+		req.Group = "g"
 		return req
 	}},
 	{txn: true, min: 0, max: 5, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
 		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID = id, 1
+		req.TransactionalID = id
+		req.ProducerID = 1
 		return req
 	}},
 	{txn: true, min: 0, max: 0, ask: func(id string, _ [16]byte, _ int16) kmsg.Request {
@@ -130,7 +183,8 @@ func codesIn(v reflect.Value) (codes []int16) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); v.Type().Field(i).Name == "ErrorCode" {
+			f := v.Field(i)
+			if v.Type().Field(i).Name == "ErrorCode" {
 				if c := int16(f.Int()); c != 0 {
 					codes = append(codes, c)
 				}
@@ -167,8 +221,10 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 			for i := range 100 {
 				id = fmt.Sprint("id-", kind, "-", i)
 				find := kmsg.NewPtrFindCoordinatorRequest()
-				find.CoordinatorType, find.CoordinatorKeys = kind, []string{id}
-				if co := do[*kmsg.FindCoordinatorResponse](c[1], find, 4).Coordinators[0]; co.ErrorCode != 0 || co.NodeID == 2 {
+				find.CoordinatorType = kind
+				find.CoordinatorKeys = []string{id}
+				co := do[*kmsg.FindCoordinatorResponse](c[1], find, 4).Coordinators[0]
+				if co.ErrorCode != 0 || co.NodeID == 2 {
 					return co.ErrorCode == 0
 				}
 			}
@@ -176,10 +232,13 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 		})
 		return id
 	}
-	group, id := led(0), led(1)
+	group := led(0)
+	id := led(1)
 	await(t, "broker 2 to know that it decides about both", func() bool { // broker 1 may apply the metadata first
-		groups, txns := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrDescribeTransactionsRequest()
-		groups.Groups, txns.TransactionalIDs = []string{group}, []string{id}
+		groups := kmsg.NewPtrDescribeGroupsRequest()
+		txns := kmsg.NewPtrDescribeTransactionsRequest()
+		groups.Groups = []string{group}
+		txns.TransactionalIDs = []string{id}
 		return do[*kmsg.DescribeGroupsResponse](c[2], groups, 5).Groups[0].ErrorCode != kerr.NotCoordinator.Code &&
 			do[*kmsg.DescribeTransactionsResponse](c[2], txns, 0).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
 	})

@@ -40,9 +40,14 @@ type Line struct {
 
 // Dimensions, in pixels.
 const (
-	width, height = 760, 300 // size of one chart
-	left, right   = 70, 20   // margins
-	top, bottom   = 52, 44
+	// size of one chart
+	width  = 760
+	height = 300
+	// margins
+	left   = 70
+	right  = 20
+	top    = 52
+	bottom = 44
 )
 
 // colors is a palette that remains distinguishable with color blindness and in print.
@@ -122,10 +127,12 @@ func (a *axis) place(v float64) float64 {
 func (c *Chart) axes() (x, y axis) {
 	var xs, ys []float64
 	for _, l := range c.Lines {
-		xs, ys = append(xs, l.X...), append(ys, l.Y...)
+		xs = append(xs, l.X...)
+		ys = append(ys, l.Y...)
 	}
 	if len(xs) == 0 {
-		xs, ys = []float64{0, 1}, []float64{0, 1}
+		xs = []float64{0, 1}
+		ys = []float64{0, 1}
 	}
 	x = axis{low: slices.Min(xs), high: slices.Max(xs), from: left, to: width - right, ticks: c.Ticks}
 	if x.high <= x.low {
@@ -149,7 +156,8 @@ func (c *Chart) axes() (x, y axis) {
 			least = min(least, v)
 		}
 	}
-	y.low, y.high = math.Floor(math.Log10(max(least, 1e-9))), math.Ceil(math.Log10(max(y.high, 1e-8)))
+	y.low = math.Floor(math.Log10(max(least, 1e-9)))
+	y.high = math.Ceil(math.Log10(max(y.high, 1e-8)))
 	if y.high <= y.low {
 		y.high = y.low + 1
 	}

@@ -21,7 +21,8 @@ func Ranges(title string, all ...Range) []byte {
 	)
 	x := axis{from: from, to: width - right, log: true, low: math.Log10(0.5), high: math.Log10(2)}
 	for _, r := range all {
-		x.low, x.high = min(x.low, math.Log10(r.Low)), max(x.high, math.Log10(r.High))
+		x.low = min(x.low, math.Log10(r.Low))
+		x.high = max(x.high, math.Log10(r.High))
 	}
 	end := top + row*len(all)
 	return picture(end+bottom, func(b *bytes.Buffer) {

@@ -138,7 +138,8 @@ func (s *Service) Effect(tp model.TopicPartition, epoch model.Epoch, effect any)
 		s.spawn(func() { s.runTask(tp, epoch, e) })
 	case share.Prune:
 		s.spawn(func() {
-			if err := s.cfg.Broker.Prune(s.ctx, tp, epoch, e); err != nil && s.cfg.Broker.Coordinates(tp, epoch) && s.ctx.Err() == nil {
+			err := s.cfg.Broker.Prune(s.ctx, tp, epoch, e)
+			if err != nil && s.cfg.Broker.Coordinates(tp, epoch) && s.ctx.Err() == nil {
 				s.cfg.Log.Warn("cannot prune the share coordinator's log", "partition", tp.String(), "error", err)
 			}
 		})
@@ -152,7 +153,8 @@ func (s *Service) Effect(tp model.TopicPartition, epoch model.Epoch, effect any)
 func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegroup.Task) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.stateTimeout())
 	defer cancel()
-	b, result := s.cfg.Broker, &sharegroup.TaskResult{Task: t}
+	b := s.cfg.Broker
+	result := &sharegroup.TaskResult{Task: t}
 	if err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: model.ShareStateTopic}); err != nil {
 		s.stateLog.Do(func() {
 			s.cfg.Log.Warn("share coordinator not available: cannot create its internal topic; "+
@@ -198,7 +200,8 @@ func (s *Service) Partitions(ctx context.Context, id string) ([]model.TopicParti
 			return nil, o.err
 		}
 		var list []model.TopicPartition
-		all, img := o.resp.(*sharegroup.PartitionsResponse).Partitions, s.cfg.Broker.Image()
+		all := o.resp.(*sharegroup.PartitionsResponse).Partitions
+		img := s.cfg.Broker.Image()
 		for _, topic := range all.Topics() {
 			if t, ok := img.TopicByID(topic); ok {
 				for _, p := range all[topic] {
@@ -213,7 +216,8 @@ func (s *Service) Partitions(ctx context.Context, id string) ([]model.TopicParti
 // starts returns the positions of a group without their lag. As in Kafka, the group has no start
 // offset in a partition that does not exist.
 func (s *Service) starts(ctx context.Context, id string, list []model.TopicPartition) []Position {
-	img, out := s.cfg.Broker.Image(), make([]Position, len(list))
+	img := s.cfg.Broker.Image()
+	out := make([]Position, len(list))
 	_, used := img.Topic(model.ShareStateTopic)
 	var reqs []*share.Request
 	var asked []*Position
@@ -225,8 +229,11 @@ func (s *Service) starts(ctx context.Context, id string, list []model.TopicParti
 		}
 	}
 	for i, r := range s.callAll(ctx, reqs, nil) {
-		if p := asked[i]; r.Err == nil {
-			p.Start, p.LeaderEpoch, p.complete = r.Start, r.LeaderEpoch, r.Complete
+		p := asked[i]
+		if r.Err == nil {
+			p.Start = r.Start
+			p.LeaderEpoch = r.LeaderEpoch
+			p.complete = r.Complete
 		} else {
 			p.Err = failure(r)
 		}
@@ -263,7 +270,8 @@ func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
 			continue
 		}
 		list, _ := s.Partitions(ctx, g.ID)
-		positions, unknown := s.starts(ctx, g.ID, list), map[string]bool{}
+		positions := s.starts(ctx, g.ID, list)
+		unknown := map[string]bool{}
 		for _, p := range positions {
 			unknown[p.Topic] = unknown[p.Topic] || p.Err != nil
 		}

@@ -146,12 +146,19 @@ func (p *partition) buildDeadLetters(letters []delivery.DeadLetter, copies bool,
 			return nil, nil, err
 		}
 	}
-	const recordOverhead, headerOverhead = 32, 8 // upper bounds on the encoded lengths and deltas
-	b, now := p.s.cfg.Codecs.NewBuilder(batch.Plain(0, model.NoEpoch)), time.Now().UnixMilli()
+	// upper bounds on the encoded lengths and deltas
+	const (
+		recordOverhead = 32
+		headerOverhead = 8
+	)
+	b := p.s.cfg.Codecs.NewBuilder(batch.Plain(0, model.NoEpoch))
+	now := time.Now().UnixMilli()
 	for _, l := range letters {
 		at := l.First
 		for ; at <= l.Last && at < end; at++ {
-			headers, r, size := p.headers(l, at), originals[at], recordOverhead
+			headers := p.headers(l, at)
+			r := originals[at]
+			size := recordOverhead
 			for _, h := range headers {
 				size += len(h.Key) + len(h.Value) + headerOverhead
 			}
@@ -192,7 +199,8 @@ func (p *partition) headers(l delivery.DeadLetter, at model.Offset) []batch.Head
 // originals reads the keys and values of the first of letters, except those larger than limit. The
 // result covers the offsets below end, which is above the first.
 func (p *partition) originals(letters []delivery.DeadLetter, limit int) (found map[model.Offset]batch.Record, end model.Offset, _ error) {
-	from, through := letters[0].First, letters[len(letters)-1].Last
+	from := letters[0].First
+	through := letters[len(letters)-1].Last
 	if err := p.leads(); err != nil {
 		return nil, 0, err
 	}
@@ -219,7 +227,8 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (found m
 			return nil, 0, errors.Join(batch.ErrShort, err)
 		}
 		b := batch.Batch(data[:size])
-		if data = data[size:]; b.Check() != nil {
+		data = data[size:]
+		if b.Check() != nil {
 			continue // the record may have been rejected because of this very corruption
 		}
 		for r, err := range p.s.cfg.Codecs.Records(b, 0) {
@@ -243,7 +252,8 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (found m
 
 // produce appends a batch to a partition on any broker, with acks=all.
 func (s *Service) produce(ctx context.Context, t *image.Topic, index int32, records batch.Batch) error {
-	b, got := s.cfg.Broker, make(chan error, 1)
+	b := s.cfg.Broker
+	got := make(chan error, 1)
 	var w *broker.Write
 	switch part, _ := t.Partition(index); part.Leader {
 	case model.NoNode:

@@ -174,7 +174,9 @@ func (x *Exchange) prepareFetch() {
 		}
 		// An error that the client has already seen does not cut the wait short, or it would spin.
 		x.urgent = x.urgent || r.Err != nil && !e.failing
-		r.p, r.check, e.added = e.p, e.check, false
+		r.p = e.p
+		r.check = e.check
+		e.added = false
 		x.results = append(x.results, r)
 	}
 }
@@ -193,7 +195,8 @@ func (x *Exchange) Finish(ctx context.Context) []Result {
 		x.session.mu.Lock()
 		for i := range fetched {
 			r := &fetched[i]
-			if r.include = r.include || r.Err != nil || len(r.Acquired) > 0; !x.session.over() {
+			r.include = r.include || r.Err != nil || len(r.Acquired) > 0
+			if !x.session.over() {
 				r.entry.failing = r.Err != nil
 			}
 		}

@@ -70,7 +70,8 @@ func each(results []Result, f func(*Result)) {
 // none now. It notes what the partition looked like, so that a wait misses no later change.
 func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bool) {
 	p := r.p
-	r.saw.Role, r.saw.High = r.Local.Role(), r.Local.High()
+	r.saw.Role = r.Local.Role()
+	r.saw.High = r.Local.High()
 	if r.Err = p.err(); r.Err == nil {
 		r.Err = p.leads()
 	}
@@ -78,13 +79,15 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 		x.urgent = true
 		return read, false
 	}
-	read.Limit, read.Committed = r.saw.High, x.settings.Share.ReadCommitted
+	read.Limit = r.saw.High
+	read.Committed = x.settings.Share.ReadCommitted
 	if read.Committed {
 		read.Limit = r.Local.Log().LastStable(read.Limit)
 	}
 	start := r.Local.Log().StartOffset()
 	p.mu.Lock()
-	if r.changes = p.changes; p.state == nil || p.verified < r.check {
+	r.changes = p.changes
+	if p.state == nil || p.verified < r.check {
 		p.mu.Unlock()
 		return read, false
 	}
@@ -105,7 +108,8 @@ func (x *Exchange) enough(results []Result) bool {
 		if read, ok := x.next(r, 1); ok && need > 0 {
 			log := r.Local.Log()
 			c, err := log.Read(read.From, read.Limit, need, true)
-			if need -= c.Len(); err != nil || c.More() || !log.OnActive(read.From) {
+			need -= c.Len()
+			if err != nil || c.More() || !log.OnActive(read.From) {
 				need = 0
 			}
 			c.Close()
@@ -117,7 +121,8 @@ func (x *Exchange) enough(results []Result) bool {
 // acquire acquires records from the partitions in order, and reports whether it found any. Filling
 // the response from as few partitions as possible keeps their acknowledgements in few writes.
 func (x *Exchange) acquire(results []Result) (found bool) {
-	records, bytes := x.req.MaxRecords, x.req.MaxBytes
+	records := x.req.MaxRecords
+	bytes := x.req.MaxBytes
 	for i := 0; i < len(results) && records > 0 && bytes > 0; i++ {
 		r := &results[i]
 		if r.Err != nil {
@@ -125,7 +130,8 @@ func (x *Exchange) acquire(results []Result) (found bool) {
 		}
 		x.acquireFrom(r, records, bytes, !found)
 		for _, a := range r.Acquired {
-			records, found = records-a.Len(), true
+			records = records - a.Len()
+			found = true
 		}
 		bytes -= r.Chunk.Len()
 	}
@@ -140,7 +146,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	if !ok {
 		return
 	}
-	read.MaxBytes, read.MinOne = bytes, first
+	read.MaxBytes = bytes
+	read.MinOne = first
 	chunk, summaries, err := r.Local.ReadBatches(read)
 	if errors.Is(err, storage.ErrOutOfRange) && read.From < r.Local.Log().StartOffset() {
 		x.wake.send() // retention has just advanced the log start offset
@@ -148,7 +155,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	}
 	if err != nil {
 		r.Local.ReadFailed()
-		r.Err, x.urgent = err, true
+		r.Err = err
+		x.urgent = true
 		return
 	}
 	if len(summaries) == 0 {
@@ -158,7 +166,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	for i, b := range summaries {
 		batches[i] = delivery.Batch{First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted}
 	}
-	now, rules := time.Now(), x.settings.rules
+	now := time.Now()
+	rules := x.settings.rules
 	p.mu.Lock()
 	if !x.session.over() && p.alive() {
 		r.Acquired = p.state.Acquire(delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now)
@@ -169,7 +178,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 		chunk.Close()
 		return
 	}
-	if r.Chunk = chunk; !x.req.Strict && x.req.BatchSize > 0 {
+	r.Chunk = chunk
+	if !x.req.Strict && x.req.BatchSize > 0 {
 		r.Acquired = divide(r.Acquired, batches, x.req.BatchSize)
 	}
 }

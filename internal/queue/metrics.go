@@ -32,7 +32,8 @@ func (c *counts) add(s *delivery.Stats) {
 }
 
 func (s *Service) registerMetrics() {
-	t, c := s.cfg.Metrics.NewCollector(), &s.counts
+	t := s.cfg.Metrics.NewCollector()
+	c := &s.counts
 	records := t.Counter("ottla_share_records_total", "Number of records of share groups, by event: acquired, accepted, released, rejected, renewed, expired (the lock timed out) or exhausted (the delivery limit was reached).", "event")
 	letters := t.Counter("ottla_share_dead_letters_total", "Number of records for dead-letter topics, by result: written, or dropped because the topic cannot be used.", "result")
 	writes := t.Counter("ottla_share_state_writes_total", "Number of writes that this node sent to share coordinators, by result: ok or failed.", "result")
@@ -53,7 +54,8 @@ func (s *Service) registerMetrics() {
 		s.mu.Lock()
 		open := len(s.sessions)
 		s.mu.Unlock()
-		all, held := s.loaded(), int64(0)
+		all := s.loaded()
+		held := int64(0)
 		for _, p := range all {
 			p.mu.Lock()
 			if p.state != nil {

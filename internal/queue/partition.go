@@ -66,7 +66,8 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 		return nil, err
 	}
 	s.mu.Lock()
-	p, old := s.partitions[key], (*partition)(nil)
+	p := s.partitions[key]
+	old := (*partition)(nil)
 	if p != nil && (p.err() != nil || p.leads() != nil) {
 		p, old = nil, p
 	}
@@ -177,10 +178,12 @@ func (p *partition) load() {
 		p.failBy(r)
 		return
 	}
-	settings, initial := p.s.settings(p.s.cfg.Broker.Image(), p.key.Group), r.Start
+	settings := p.s.settings(p.s.cfg.Broker.Image(), p.key.Group)
+	initial := r.Start
 	for failures := 0; initial < 0; failures++ {
 		var err error
-		if initial, err = p.initial(settings.Share.Reset); errors.Is(err, errUnsettled) && p.alive() && pause(p.s.ctx, backoff(failures)) {
+		initial, err = p.initial(settings.Share.Reset)
+		if errors.Is(err, errUnsettled) && p.alive() && pause(p.s.ctx, backoff(failures)) {
 			continue
 		}
 		if err != nil {
@@ -189,7 +192,9 @@ func (p *partition) load() {
 		}
 	}
 	p.mu.Lock()
-	p.state, p.stateEpoch, p.rules = delivery.New(r.State, initial, settings.rules), r.StateEpoch, settings.rules
+	p.state = delivery.New(r.State, initial, settings.rules)
+	p.stateEpoch = r.StateEpoch
+	p.rules = settings.rules
 	p.progressLocked()
 }
 
@@ -244,7 +249,8 @@ func (p *partition) recheck() (check uint64) {
 func (p *partition) verify() {
 	for more := true; more; {
 		p.mu.Lock()
-		check, durable := p.checks, p.state.Durable()
+		check := p.checks
+		durable := p.state.Durable()
 		p.mu.Unlock()
 		r := p.read()
 		p.mu.Lock()
@@ -254,7 +260,8 @@ func (p *partition) verify() {
 			p.fail(broker.ErrNotLeader)
 			return
 		}
-		p.verified, more = check, check < p.checks
+		p.verified = check
+		more = check < p.checks
 		p.progressLocked()
 	}
 }
@@ -285,7 +292,8 @@ func (p *partition) commitLocked() {
 	w, due := p.state.TakeWrite()
 	p.mu.Unlock()
 	if due {
-		w.StateEpoch, w.LeaderEpoch = p.stateEpoch, p.epoch
+		w.StateEpoch = p.stateEpoch
+		w.LeaderEpoch = p.epoch
 		p.write(w, 0)
 	}
 }
@@ -320,7 +328,8 @@ func (p *partition) armLocked(at time.Time) {
 	if at.IsZero() || !p.timerAt.IsZero() && !at.Before(p.timerAt) || !p.alive() {
 		return
 	}
-	if p.timerAt = at; p.timer == nil {
+	p.timerAt = at
+	if p.timer == nil {
 		p.timer = time.AfterFunc(time.Until(at), p.expire)
 	} else {
 		p.timer.Reset(time.Until(at))
@@ -364,7 +373,8 @@ func (p *partition) release(member string, rules delivery.Rules) {
 func (p *partition) awaitWrite(c signal, write uint64) (durable bool, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if delete(p.waiters, c); p.written >= write {
+	delete(p.waiters, c)
+	if p.written >= write {
 		return true, nil
 	}
 	if p.alive() {
@@ -377,7 +387,8 @@ func (p *partition) awaitWrite(c signal, write uint64) (durable bool, _ error) {
 func (p *partition) awaitRecords(c signal, changes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waiters[c] = 0; p.changes != changes || !p.alive() {
+	p.waiters[c] = 0
+	if p.changes != changes || !p.alive() {
 		c.send()
 	}
 }

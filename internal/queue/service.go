@@ -69,7 +69,8 @@ type Service struct {
 // New returns a Service without sessions.
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, sessions: map[sessionKey]*session{}, partitions: map[share.Key]*partition{}}
-	s.stateLog.Interval, s.letterLog.Interval = time.Minute, time.Minute
+	s.stateLog.Interval = time.Minute
+	s.letterLog.Interval = time.Minute
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.registerMetrics()
 	return s

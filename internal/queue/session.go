@@ -105,11 +105,15 @@ func (s *Service) open(req *Request) (*session, error) {
 		old.mu.Lock()
 		if !old.over() {
 			close(old.ended)
-			n.entries, n.byID, old.entries, old.byID = old.entries, old.byID, nil, nil
+			n.entries = old.entries
+			n.byID = old.byID
+			old.entries = nil
+			old.byID = nil
 		}
 		old.mu.Unlock()
 		for _, e := range n.entries {
-			e.forgotten, e.failing = true, false
+			e.forgotten = true
+			e.failing = false
 		}
 	}
 	disconnected := req.Conn.Done()
@@ -140,17 +144,20 @@ func (s *Service) end(n *session) {
 		}
 	}
 	s.mu.Lock()
-	if s.entries -= int64(len(n.entries)); s.sessions[n.sessionKey] == n {
+	s.entries -= int64(len(n.entries))
+	if s.sessions[n.sessionKey] == n {
 		delete(s.sessions, n.sessionKey)
 	}
 	s.mu.Unlock()
-	n.entries, n.byID = nil, nil
+	n.entries = nil
+	n.byID = nil
 }
 
 // current returns the settings of a locked session's group.
 func (s *Service) current(n *session) *settings {
 	if img := s.cfg.Broker.Image(); img != n.img {
-		n.img, n.settings = img, s.settings(img, n.group)
+		n.img = img
+		n.settings = s.settings(img, n.group)
 	}
 	return n.settings
 }
@@ -165,7 +172,8 @@ func (s *Service) update(n *session, req *Request) error {
 			n.entries = append(n.entries, n.byID[id])
 		}
 		e := n.byID[id]
-		e.added, e.forgotten = e.added || e.forgotten, false
+		e.added = e.added || e.forgotten
+		e.forgotten = false
 	}
 	for _, id := range req.Forget {
 		if e := n.byID[id]; e != nil {
@@ -176,7 +184,8 @@ func (s *Service) update(n *session, req *Request) error {
 		if !e.forgotten || e.p != nil && e.p.alive() {
 			return false
 		}
-		if delete(n.byID, e.id); e.p != nil {
+		delete(n.byID, e.id)
+		if e.p != nil {
 			e.p.unuse()
 		}
 		return true
@@ -186,7 +195,8 @@ func (s *Service) update(n *session, req *Request) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.entries += int64(len(n.entries) - before); len(n.entries) > before && s.entries*entryBytes > s.cfg.SessionBytes {
+	s.entries += int64(len(n.entries) - before)
+	if len(n.entries) > before && s.entries*entryBytes > s.cfg.SessionBytes {
 		return &Error{Code: kerr.ShareSessionLimitReached, Message: "The share sessions of this broker have too many partitions for its memory."}
 	}
 	return nil

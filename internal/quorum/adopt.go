@@ -59,7 +59,8 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 	readdress(voters, append([]Voter{cfg.Self}, cfg.Voters...))
 	term := max(st.term, uint64(f.led))
 	if f.end == 0 { // formatted, never started
-		st.term, st.vote = term, 0
+		st.term = term
+		st.vote = 0
 		return nil
 	}
 	if st.blank {
@@ -120,7 +121,9 @@ func (q *Quorum) abortOpenTransaction(f *kafkaLog) error {
 	if err := appendAll(q.meta.log, w.out, []int{len(w.out)}); err != nil {
 		return fmt.Errorf("aborting a metadata transaction: %w", err)
 	}
-	f.img, f.end, f.last = img, w.next, w.now
+	f.img = img
+	f.end = w.next
+	f.last = w.now
 	return nil
 }
 

@@ -119,7 +119,9 @@ func (k *kafka) snapshot() {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	k.at, k.old, k.w.out = k.w.next, nil, nil
+	k.at = k.w.next
+	k.old = nil
+	k.w.out = nil
 }
 
 // image returns the image that Kafka would load from the directory.
@@ -161,7 +163,8 @@ func TestTakesOverWhatKafkaLeft(t *testing.T) {
 				k := kafkaOn(t, fs, kraft, voter(1))
 				write(k)
 				k.save()
-				before, led := k.image(), k.w.epoch
+				before := k.image()
+				led := k.w.epoch
 				n := startNode(t, testConfig(fs, 1, 1))
 				joinBroker(n, 1, 1)
 				img := n.q.Metadata().Image()
@@ -181,7 +184,8 @@ func TestTakesOverWhatKafkaLeft(t *testing.T) {
 				}
 				again := startNode(t, testConfig(fs, 1, 2))
 				joinBroker(again, 1, 2)
-				if got := topicNames(again.q.Metadata().Image()); !slices.Contains(got, "ours") || len(got) != len(topicNames(before))+1 {
+				got := topicNames(again.q.Metadata().Image())
+				if !slices.Contains(got, "ours") || len(got) != len(topicNames(before))+1 {
 					t.Errorf("after a restart there are %q", got)
 				}
 				again.close()
@@ -256,7 +260,8 @@ func TestTheSnapshotOfATakeOverHasTheEndpointOfAStaticVoter(t *testing.T) {
 
 func TestAVoterWithoutAListenerIsLoggedWithoutAnEndpoint(t *testing.T) {
 	var v record.VotersRecord
-	if err := v.Read(votersRecord([]Voter{{ID: 1, DirectoryID: dirID(1)}}).value, 0); err != nil || len(v.Voters[0].Endpoints) != 0 {
+	err := v.Read(votersRecord([]Voter{{ID: 1, DirectoryID: dirID(1)}}).value, 0)
+	if err != nil || len(v.Voters[0].Endpoints) != 0 {
 		t.Errorf("the record is %+v (%v)", v, err)
 	}
 }
@@ -289,7 +294,8 @@ func TestCrashDuringATakeOver(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, luck := range []*rand.Rand{nil, r} {
-				disks, ops = append(disks, fs.CrashClone(luck)), append(ops, op.String())
+				disks = append(disks, fs.CrashClone(luck))
+				ops = append(ops, op.String())
 			}
 		})
 		n := startNode(t, testConfig(fs, 1, 1))
@@ -347,7 +353,9 @@ func TestUnsupportedKafkaLogIsNotModified(t *testing.T) {
 		"damage before the newest segment": {write: func(k *kafka) {
 			k.topic("a", 1)
 			k.save()
-			k.at, k.old, k.w.out = k.w.next, nil, nil
+			k.at = k.w.next
+			k.old = nil
+			k.w.out = nil
 			k.topic("b", 2)
 			name := filepath.Join(metaDir, fmt.Sprintf("%020d.log", 0))
 			data, err := vfs.ReadFile(k.fs, name, 1<<20)
@@ -470,7 +478,8 @@ func FuzzKafkaLog(f *testing.F) {
 	k.topic("a", 1)
 	k.save()
 	whole := files(f, fs)
-	log, state := whole[fmt.Sprintf("%020d.log", 0)], whole[kafkaStateName]
+	log := whole[fmt.Sprintf("%020d.log", 0)]
+	state := whole[kafkaStateName]
 	f.Add([]byte(log), []byte(state))
 	f.Add([]byte(log[:len(log)/2]), []byte("{}"))
 	f.Add([]byte{}, []byte(`{"leaderEpoch":-7,"data_version":1}`))

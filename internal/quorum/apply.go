@@ -103,7 +103,9 @@ func (q *Quorum) applyData(ctx context.Context, term uint64, data []byte, own bo
 func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch) error {
 	c := &q.core
 	var ends []int
-	from, at, next := 0, 0, c.end
+	from := 0
+	at := 0
+	next := c.end
 	have := q.meta.log.EndOffset()
 	for at < len(data) {
 		n, err := batch.Peek(data[at:])
@@ -115,7 +117,8 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 			return fmt.Errorf("BUG: batch at offset %d of epoch %d, expected %d of epoch %d", b.BaseOffset(), b.LeaderEpoch(), next, epoch) // invariant Q5
 		}
 		at += n
-		next, c.last = b.NextOffset(), b.MaxTimestamp()
+		next = b.NextOffset()
+		c.last = b.MaxTimestamp()
 		if b.Control() {
 			if err := q.learnVoters(b); err != nil {
 				return err
@@ -133,7 +136,8 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 			return fmt.Errorf("metadata log: %w", err)
 		}
 	}
-	c.end, c.moved = next, q.cfg.Now()
+	c.end = next
+	c.moved = q.cfg.Now()
 	c.snapshots.bytes += int64(len(data))
 	return nil
 }
@@ -157,13 +161,15 @@ func (q *Quorum) learnVoters(b batch.Batch) error {
 
 // replay applies consecutive batches to an image.
 func replay(codecs *batch.Codecs, from *image.Image, data []byte) (*image.Image, *image.Delta, error) {
-	img, sum := from, &image.Delta{From: from, To: from}
+	img := from
+	sum := &image.Delta{From: from, To: from}
 	err := eachBatch(data, func(b batch.Batch) error {
 		next, delta, err := replayBatch(codecs, img, b)
 		if err != nil {
 			return err
 		}
-		img, sum = next, sum.Merge(delta)
+		img = next
+		sum = sum.Merge(delta)
 		return nil
 	})
 	return img, sum, err

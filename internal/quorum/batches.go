@@ -100,7 +100,8 @@ type controlRecord struct {
 // other.
 func leaderChange(leader Voter, voters []Voter) controlRecord {
 	m := record.NewLeaderChangeMessage()
-	m.Version, m.LeaderID = 0, int32(leader.ID)
+	m.Version = 0
+	m.LeaderID = int32(leader.ID)
 	for _, v := range voters {
 		m.Voters = append(m.Voters, record.LeaderChangeVoter{VoterID: int32(v.ID)})
 	}
@@ -193,7 +194,9 @@ func (m *loggedQuorum) learn(codecs *batch.Codecs, b batch.Batch) error {
 			for _, voter := range v.Voters {
 				n := Voter{ID: model.NodeID(voter.VoterID), DirectoryID: voter.VoterDirectoryID}
 				if len(voter.Endpoints) > 0 {
-					n.Listener, n.Host, n.Port = voter.Endpoints[0].Name, voter.Endpoints[0].Host, voter.Endpoints[0].Port
+					n.Listener = voter.Endpoints[0].Name
+					n.Host = voter.Endpoints[0].Host
+					n.Port = voter.Endpoints[0].Port
 				}
 				m.voters = append(m.voters, n)
 			}

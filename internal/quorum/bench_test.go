@@ -51,7 +51,8 @@ func BenchmarkDecision(b *testing.B) {
 	n := run(b, onDisk(b))
 	defer n.close()
 	alloc := kmsg.NewPtrAllocateProducerIDsRequest()
-	alloc.BrokerID, alloc.BrokerEpoch = 1, joinBroker(n, 1, 1)
+	alloc.BrokerID = 1
+	alloc.BrokerEpoch = joinBroker(n, 1, 1)
 	b.ReportAllocs()
 	for b.Loop() {
 		do[*kmsg.AllocateProducerIDsResponse](n, alloc)
@@ -63,7 +64,8 @@ func BenchmarkConcurrentDecisions(b *testing.B) {
 	n := run(b, onDisk(b))
 	defer n.close()
 	alloc := kmsg.NewPtrAllocateProducerIDsRequest()
-	alloc.BrokerID, alloc.BrokerEpoch = 1, joinBroker(n, 1, 1)
+	alloc.BrokerID = 1
+	alloc.BrokerEpoch = joinBroker(n, 1, 1)
 	b.ReportAllocs()
 	b.ResetTimer()
 	var wg sync.WaitGroup
@@ -85,7 +87,9 @@ func BenchmarkHeartbeat(b *testing.B) {
 	n := run(b, onDisk(b))
 	defer n.close()
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
-	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = 1, joinBroker(n, 1, 1), 1<<40
+	hb.BrokerID = 1
+	hb.BrokerEpoch = joinBroker(n, 1, 1)
+	hb.CurrentMetadataOffset = 1 << 40
 	b.ReportAllocs()
 	for b.Loop() {
 		do[*kmsg.BrokerHeartbeatResponse](n, hb)

@@ -44,7 +44,8 @@ func (q *Quorum) change(c *call) error {
 	case *kmsg.RemoveRaftVoterRequest:
 		var r *kmsg.RemoveRaftVoterResponse
 		r, next = q.removeVoter(req)
-		if target := q.transferTarget(); next != nil && target != raft.None && find(next.voters, q.self.DirectoryID) < 0 {
+		target := q.transferTarget()
+		if next != nil && target != raft.None && find(next.voters, q.self.DirectoryID) < 0 {
 			// A leader that is being removed transfers leadership first. The client retries against
 			// the new leader.
 			q.core.node.TransferLeader(target)
@@ -86,7 +87,9 @@ func (q *Quorum) proposeMembers(voters []Voter, next *members, replies ...pendin
 		if err := w.controls(votersRecord(voters)); err != nil {
 			return err
 		}
-		p.end, p.data, p.img = w.next, w.out, l.img.At(w.next-1, w.epoch)
+		p.end = w.next
+		p.data = w.out
+		p.img = l.img.At(w.next-1, w.epoch)
 	}
 	p.delta = &image.Delta{From: l.img, To: p.img}
 	return q.propose(p)
@@ -100,11 +103,14 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 	v := Voter{ID: model.NodeID(req.VoterID), DirectoryID: req.VoterDirectoryID}
 	reach := slices.IndexFunc(req.Listeners, func(l kmsg.AddRaftVoterRequestListener) bool { return l.Name == q.self.Listener })
 	if reach >= 0 {
-		v.Listener, v.Host, v.Port = req.Listeners[reach].Name, req.Listeners[reach].Host, req.Listeners[reach].Port
+		v.Listener = req.Listeners[reach].Name
+		v.Host = req.Listeners[reach].Host
+		v.Port = req.Listeners[reach].Port
 	}
 	known := slices.ContainsFunc(c.voters, func(v Voter) bool { return v.ID == model.NodeID(req.VoterID) })
 	reject := func(e *kerr.Error, why *string) (*kmsg.AddRaftVoterResponse, *members) {
-		resp.ErrorCode, resp.ErrorMessage = e.Code, why
+		resp.ErrorCode = e.Code
+		resp.ErrorMessage = why
 		return resp, nil
 	}
 	switch {
@@ -150,13 +156,17 @@ func (q *Quorum) removeVoter(req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaft
 	v, known := q.voter(req.VoterID, req.VoterDirectoryID)
 	switch {
 	case q.otherCluster(req.ClusterID):
-		resp.ErrorCode, resp.ErrorMessage = kerr.InconsistentClusterID.Code, q.otherClusterMessage(req.ClusterID)
+		resp.ErrorCode = kerr.InconsistentClusterID.Code
+		resp.ErrorMessage = q.otherClusterMessage(req.ClusterID)
 	case req.VoterID < 0 || req.VoterDirectoryID == model.ZeroUUID:
-		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, errorMessage("Remove voter request didn't include a valid voter")
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		resp.ErrorMessage = errorMessage("Remove voter request didn't include a valid voter")
 	case c.kraft == 0:
-		resp.ErrorCode, resp.ErrorMessage = kerr.UnsupportedVersion.Code, errorMessage("Cluster doesn't support removing voter because the kraft.version feature is 0")
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
+		resp.ErrorMessage = errorMessage("Cluster doesn't support removing voter because the kraft.version feature is 0")
 	case !known || len(c.voters) == 1: // the last voter cannot be removed; Kafka returns the same error
-		resp.ErrorCode, resp.ErrorMessage = kerr.VoterNotFound.Code, errorMessage("Cannot remove voter %s from the set of voters %s", key, q.voterKeys())
+		resp.ErrorCode = kerr.VoterNotFound.Code
+		resp.ErrorMessage = errorMessage("Cannot remove voter %s from the set of voters %s", key, q.voterKeys())
 	default:
 		next := c.demoted(v)
 		if !q.alive(v) { // drop a dead voter entirely; it rejoins if it restarts
@@ -173,8 +183,10 @@ func (q *Quorum) updateVoter(req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaft
 	c := &q.core
 	resp := kmsg.NewPtrUpdateRaftVoterResponse()
 	epoch := int32(epochOf(c.term))
-	resp.CurrentLeader.LeaderID, resp.CurrentLeader.LeaderEpoch = int32(q.self.ID), epoch
-	resp.CurrentLeader.Host, resp.CurrentLeader.Port = q.self.Host, int32(q.self.Port)
+	resp.CurrentLeader.LeaderID = int32(q.self.ID)
+	resp.CurrentLeader.LeaderEpoch = epoch
+	resp.CurrentLeader.Host = q.self.Host
+	resp.CurrentLeader.Port = int32(q.self.Port)
 	v, known := q.voter(req.VoterID, req.VoterDirectoryID)
 	reach := slices.IndexFunc(req.Listeners, func(l kmsg.UpdateRaftVoterRequestListener) bool { return l.Name == q.self.Listener })
 	levels := req.KRaftVersionFeature
@@ -196,7 +208,9 @@ func (q *Quorum) updateVoter(req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaft
 		l := req.Listeners[reach]
 		voters := slices.Clone(c.voters)
 		i := find(voters, v.DirectoryID)
-		voters[i].Listener, voters[i].Host, voters[i].Port = l.Name, l.Host, l.Port
+		voters[i].Listener = l.Name
+		voters[i].Host = l.Host
+		voters[i].Port = l.Port
 		if voters[i] != v {
 			return resp, voters
 		}

@@ -106,7 +106,8 @@ func (c *crash) again(t *testing.T, cfg Config, seed uint64) []crash {
 
 func TestNoAcknowledgedChangeIsLostInACrashDuringRecovery(t *testing.T) {
 	cfg := testConfig(nil, 1, 1)
-	cfg.SnapshotBytes, cfg.SegmentBytes = 1200, 2000
+	cfg.SnapshotBytes = 1200
+	cfg.SegmentBytes = 2000
 	list := crashes(t, cfg, 3, func(n *testNode, acknowledged func(string, int64)) {
 		joinBroker(n, 1, 1)
 		for i := range 5 {
@@ -148,11 +149,13 @@ func TestNoAcknowledgedChangeIsLostInACrash(t *testing.T) {
 
 func TestNoAcknowledgedChangeIsLostInACrashDuringSnapshots(t *testing.T) {
 	cfg := testConfig(nil, 1, 1)
-	cfg.SnapshotBytes, cfg.SegmentBytes = 1200, 2000
+	cfg.SnapshotBytes = 1200
+	cfg.SegmentBytes = 2000
 	list := crashes(t, cfg, 2, func(n *testNode, acknowledged func(string, int64)) {
 		epoch := joinBroker(n, 1, 1)
 		alloc := kmsg.NewPtrAllocateProducerIDsRequest()
-		alloc.BrokerID, alloc.BrokerEpoch = 1, epoch
+		alloc.BrokerID = 1
+		alloc.BrokerEpoch = epoch
 		for range 30 {
 			r := do[*kmsg.AllocateProducerIDsResponse](n, alloc)
 			acknowledged("", r.ProducerIDStart+int64(r.ProducerIDLen))

@@ -77,11 +77,13 @@ func (q *Quorum) describe(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumR
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewDescribeQuorumResponseTopicPartition()
-			rp.Partition, rp.ErrorMessage = p.Partition, new(string)
+			rp.Partition = p.Partition
+			rp.ErrorMessage = new(string)
 			if only {
 				q.describeLog(&rp)
 			} else {
-				rp.ErrorCode, rp.ErrorMessage = kerr.UnknownTopicOrPartition.Code, errorMessage("This server does not host this topic-partition.")
+				rp.ErrorCode = kerr.UnknownTopicOrPartition.Code
+				rp.ErrorMessage = errorMessage("This server does not host this topic-partition.")
 			}
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -92,7 +94,9 @@ func (q *Quorum) describe(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumR
 			n := kmsg.NewDescribeQuorumResponseNode()
 			n.NodeID = int32(v.ID)
 			l := kmsg.NewDescribeQuorumResponseNodeListener()
-			l.Name, l.Host, l.Port = v.Listener, v.Host, v.Port
+			l.Name = v.Listener
+			l.Host = v.Host
+			l.Port = v.Port
 			n.Listeners = append(n.Listeners, l)
 			resp.Nodes = append(resp.Nodes, n)
 		}
@@ -101,8 +105,10 @@ func (q *Quorum) describe(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumR
 }
 
 func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
-	c, now := &q.core, q.cfg.Now()
-	rp.LeaderID, rp.LeaderEpoch = int32(q.self.ID), int32(epochOf(c.term))
+	c := &q.core
+	now := q.cfg.Now()
+	rp.LeaderID = int32(q.self.ID)
+	rp.LeaderEpoch = int32(epochOf(c.term))
 	rp.HighWatermark = int64(q.meta.HighWatermark())
 	match := map[uint64]uint64{}
 	c.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) { match[id] = pr.Match })
@@ -114,25 +120,33 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		}
 		if v.raftID() == q.self.raftID() {
 			s.LogEndOffset = int64(c.leading.next)
-			s.LastFetchTimestamp, s.LastCaughtUpTimestamp = now.UnixMilli(), now.UnixMilli()
+			s.LastFetchTimestamp = now.UnixMilli()
+			s.LastCaughtUpTimestamp = now.UnixMilli()
 		} else {
 			k := c.contacts[v.raftID()]
 			s.LogEndOffset = int64(q.endAt(match[v.raftID()]))
-			s.LastFetchTimestamp, s.LastCaughtUpTimestamp = stamp(k.lastContact), stamp(k.caughtUp)
+			s.LastFetchTimestamp = stamp(k.lastContact)
+			s.LastCaughtUpTimestamp = stamp(k.caughtUp)
 		}
 		rp.CurrentVoters = append(rp.CurrentVoters, s)
 	}
 	for _, v := range c.learners {
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 		k := c.contacts[v.raftID()]
-		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = int32(v.ID), v.DirectoryID, int64(q.endAt(match[v.raftID()]))
-		s.LastFetchTimestamp, s.LastCaughtUpTimestamp = stamp(k.lastContact), stamp(k.caughtUp)
+		s.ReplicaID = int32(v.ID)
+		s.ReplicaDirectoryID = v.DirectoryID
+		s.LogEndOffset = int64(q.endAt(match[v.raftID()]))
+		s.LastFetchTimestamp = stamp(k.lastContact)
+		s.LastCaughtUpTimestamp = stamp(k.caughtUp)
 		rp.Observers = append(rp.Observers, s)
 	}
 	for _, o := range q.Observers() {
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = int32(o.ID), o.DirectoryID, int64(o.Offset)
-		s.LastFetchTimestamp, s.LastCaughtUpTimestamp = stamp(o.Fetched), stamp(o.CaughtUp)
+		s.ReplicaID = int32(o.ID)
+		s.ReplicaDirectoryID = o.DirectoryID
+		s.LogEndOffset = int64(o.Offset)
+		s.LastFetchTimestamp = stamp(o.Fetched)
+		s.LastCaughtUpTimestamp = stamp(o.CaughtUp)
 		rp.Observers = append(rp.Observers, s)
 	}
 	slices.SortFunc(rp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {

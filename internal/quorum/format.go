@@ -35,7 +35,8 @@ func Format(fsys vfs.FS, metaDir string, voters []Voter, levels []feature.Level,
 	var recs []record.Metadata
 	for _, l := range levels {
 		r := record.NewFeatureLevelRecord()
-		r.Name, r.FeatureLevel = l.Name, l.Level
+		r.Name = l.Name
+		r.FeatureLevel = l.Level
 		recs = append(recs, r)
 	}
 	for _, u := range users {
@@ -96,13 +97,18 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 		return out, err
 	}
 	file := q.writer.file
-	self.Listener, self.Host, self.Port = q.self.Listener, q.self.Host, q.self.Port
+	self.Listener = q.self.Listener
+	self.Host = q.self.Host
+	self.Port = q.self.Port
 	out = Recovered{Voters: st.voters, Epoch: epochOf(st.term), End: max(q.core.end, q.endAt(q.rlog.last)), Entry: q.rlog.last}
 	if out.Term, err = q.rlog.Term(q.rlog.last); err != nil || !commit {
 		return out, err
 	}
 	st.members = members{voters: []Voter{self}, changed: q.rlog.last}
-	st.term, st.vote, st.commit, st.blank = st.term+epochLeap, 0, q.rlog.last, false
+	st.term = st.term + epochLeap
+	st.vote = 0
+	st.commit = q.rlog.last
+	st.blank = false
 	out.Epoch = epochOf(st.term)
 	return out, file.write(&st, true)
 }

@@ -45,7 +45,8 @@ func FuzzFrame(f *testing.F) {
 	q := &Quorum{self: voter(1), cfg: testConfig(nil, 1, 1), cluster: key}
 	q.inbox.ready = make(chan struct{}, 1)
 	frame := append([]byte{frameVersion}, key[:]...)
-	from, to := dirID(2), dirID(1)
+	from := dirID(2)
+	to := dirID(1)
 	frame = append(append(frame, from[:]...), to[:]...)
 	m := &pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(voter(2).raftID()), To: new(voter(1).raftID()), Term: new(uint64(4))}
 	frame, err := proto.MarshalOptions{}.MarshalAppend(frame, m)

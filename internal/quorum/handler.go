@@ -172,7 +172,8 @@ func (d *PeerHandler) Serve(body, b []byte) ([]byte, error) {
 	if len(body) == 0 {
 		return nil, fmt.Errorf("controller request without an operation")
 	}
-	op, rest := body[0], body[1:]
+	op := body[0]
+	rest := body[1:]
 	if op == opHello {
 		if _, err := parseHello(rest); err != nil {
 			return nil, err
@@ -213,7 +214,8 @@ const maxChunk = 4 << 20
 func (q *Quorum) readSnapshot(body, b []byte) ([]byte, error) {
 	f := &fields{b: body}
 	id := SnapshotID{End: model.Offset(f.u64()), Epoch: model.Epoch(int32(f.u32()))}
-	at, size := int64(f.u64()), int(f.u32())
+	at := int64(f.u64())
+	size := int(f.u32())
 	if f.bad || at < 0 {
 		return nil, fmt.Errorf("malformed snapshot request of %d bytes", len(body))
 	}

@@ -153,7 +153,8 @@ func joinBroker(n *testNode, broker int, incarnation byte) int64 {
 		n.t.Fatalf("registration: %d", reg.ErrorCode)
 	}
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
-	hb.BrokerID, hb.BrokerEpoch = int32(broker), reg.BrokerEpoch
+	hb.BrokerID = int32(broker)
+	hb.BrokerEpoch = reg.BrokerEpoch
 	hb.CurrentMetadataOffset = int64(n.q.Metadata().Image().Offset())
 	if resp := do[*kmsg.BrokerHeartbeatResponse](n, hb); resp.ErrorCode != 0 || resp.IsFenced || !resp.IsCaughtUp {
 		n.t.Fatalf("heartbeat: %+v", resp)
@@ -166,7 +167,9 @@ func createTopics(names ...string) *kmsg.CreateTopicsRequest {
 	req.Version = 7
 	for _, name := range names {
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 2, 1
+		topic.Topic = name
+		topic.NumPartitions = 2
+		topic.ReplicationFactor = 1
 		req.Topics = append(req.Topics, topic)
 	}
 	return req

@@ -109,7 +109,10 @@ func (b *inbox) take() inboxItems {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	m := inboxItems{b.calls, b.peers, b.local, b.events}
-	b.calls, b.peers, b.local, b.events = nil, nil, nil, nil
+	b.calls = nil
+	b.peers = nil
+	b.local = nil
+	b.events = nil
 	return m
 }
 

@@ -90,7 +90,8 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 	_, known := c.byRaft(v.raftID())
 	same := func(o Voter) bool { return o.ID == v.ID }
 	respond := func(what byte, format string, args ...any) {
-		out.status, out.reason = what, fmt.Sprintf(format, args...)
+		out.status = what
+		out.reason = fmt.Sprintf(format, args...)
 	}
 	switch {
 	case j.cluster != model.ZeroUUID && j.cluster != q.cluster:
@@ -122,11 +123,13 @@ func (q *Quorum) decideNewMember(v Voter, same func(Voter) bool, out joinRespons
 			return out, nil
 		}
 		next := c.withoutLearner(c.learners[i])
-		out.status, out.reason = joinRetry, "waiting for the previous controller with this node.id to be removed"
+		out.status = joinRetry
+		out.reason = "waiting for the previous controller with this node.id to be removed"
 		return out, &next
 	}
 	if len(c.learners) >= maxLearners {
-		out.status, out.reason = joinRetry, fmt.Sprintf("the quorum already has the maximum of %d non-voting controllers", maxLearners)
+		out.status = joinRetry
+		out.reason = fmt.Sprintf("the quorum already has the maximum of %d non-voting controllers", maxLearners)
 		return out, nil
 	}
 	next := c.withLearner(v)
@@ -148,8 +151,10 @@ func (q *Quorum) handleJoin(body []byte) (joinResponse, error) {
 	}
 	s := q.Status()
 	out := joinResponse{status: joinRetry, cluster: q.cluster, voters: s.Voters, reason: a.err.Error()}
-	if i := slices.IndexFunc(s.Voters, func(v Voter) bool { return v.ID == s.Leader }); i >= 0 && s.Leader != q.self.ID {
-		out.status, out.leader = joinRedirect, s.Voters[i:i+1]
+	i := slices.IndexFunc(s.Voters, func(v Voter) bool { return v.ID == s.Leader })
+	if i >= 0 && s.Leader != q.self.ID {
+		out.status = joinRedirect
+		out.leader = s.Voters[i : i+1]
 	}
 	return out, nil
 }

@@ -120,7 +120,10 @@ func (f *kafkaLog) readSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, i
 	if err != nil {
 		return err
 	}
-	f.img, f.end, f.epoch, f.loggedQuorum = img, id.End, id.Epoch, logged
+	f.img = img
+	f.end = id.End
+	f.epoch = id.Epoch
+	f.loggedQuorum = logged
 	return nil
 }
 
@@ -163,7 +166,10 @@ func (f *kafkaLog) readSegment(fsys vfs.FS, name string, codecs *batch.Codecs, n
 		if err != nil {
 			return fmt.Errorf("%s: %w: %w", name, ErrUnsupported, err)
 		}
-		f.img, f.end, f.epoch, f.last = img, whole.NextOffset(), whole.LeaderEpoch(), whole.MaxTimestamp()
+		f.img = img
+		f.end = whole.NextOffset()
+		f.epoch = whole.LeaderEpoch()
+		f.last = whole.MaxTimestamp()
 	}
 	return nil
 }

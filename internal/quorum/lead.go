@@ -186,7 +186,9 @@ func (q *Quorum) begin() error {
 func (q *Quorum) announce() error {
 	c := &q.core
 	l := c.leading
-	l.phase, l.img, l.next = announcing, c.img, c.end
+	l.phase = announcing
+	l.img = c.img
+	l.next = c.end
 	w := newBatcher(q.cfg.Codecs, c.end, epochOf(l.term), q.cfg.Now().UnixMilli())
 	recs := []controlRecord{leaderChange(q.self, c.voters)}
 	if !slices.Equal(c.logged.voters, c.voters) {
@@ -210,7 +212,9 @@ func (q *Quorum) announce() error {
 func (q *Quorum) activate() error {
 	c := &q.core
 	l := c.leading
-	l.phase, l.img, l.next = active, c.img, c.end
+	l.phase = active
+	l.img = c.img
+	l.next = c.end
 	q.meta.setKnown(true)
 	q.publishStatus()
 	return q.decide([]controller.Result{q.cfg.Controller.Activate(q.env())}, nil)
@@ -260,7 +264,8 @@ func (q *Quorum) decide(results []controller.Result, calls *[]*call) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	p.data, p.end = w.out, w.next
+	p.data = w.out
+	p.end = w.next
 	return q.propose(p)
 }
 
@@ -311,7 +316,8 @@ func (q *Quorum) gather(p *proposal, w *batcher, r controller.Result) error {
 	if err := w.add(recs, img.Feature(feature.MetadataVersion)); err != nil {
 		return err
 	}
-	p.img, p.delta = img, p.delta.Merge(delta)
+	p.img = img
+	p.delta = p.delta.Merge(delta)
 	return nil
 }
 
@@ -359,7 +365,8 @@ func (q *Quorum) propose(p *proposal) error {
 	}
 	l.flight = append(l.flight, p)
 	l.bytes += len(p.data)
-	l.img, l.next = p.img, p.end
+	l.img = p.img
+	l.next = p.end
 	l.changing = l.changing || p.members != nil
 	return nil
 }

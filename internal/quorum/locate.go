@@ -16,7 +16,8 @@ import (
 // For a controller it returns an error if metadata.log.dir has no metadata log but one of log.dirs
 // does, or if several directories have one and metadata.log.dir does not select one of them.
 func Locate(fsys vfs.FS, s *config.Config) (string, error) {
-	configured, explicit := s.MetadataLogDir(), s.String(config.MetadataLogDir) != ""
+	configured := s.MetadataLogDir()
+	explicit := s.String(config.MetadataLogDir) != ""
 	var voters, others []string // directories that have a voter's state, and directories that have only a metadata log
 	for i, dir := range append([]string{configured}, s.LogDirs()...) {
 		if i > 0 && filepath.Clean(dir) == filepath.Clean(configured) {

@@ -244,11 +244,14 @@ func (q *Quorum) step(m *pb.Message) error {
 func (q *Quorum) updateRole() {
 	c := &q.core
 	s := c.node.BasicStatus()
-	term, lead := s.GetTerm(), s.SoftState.Lead
+	term := s.GetTerm()
+	lead := s.SoftState.Lead
 	if s.RaftState == c.role && term == c.term && lead == c.lead {
 		return
 	}
-	c.role, c.term, c.lead = s.RaftState, term, lead
+	c.role = s.RaftState
+	c.term = term
+	c.lead = lead
 	if c.leading != nil && (s.RaftState != raft.StateLeader || term != c.leading.term) {
 		c.leading.fail(q.notLeader()) // invariant Q4: waiting callers fail when the term ends
 		c.leading = nil
@@ -276,7 +279,8 @@ func (q *Quorum) exposeHighWatermark() {
 // campaignIfSoleVoter starts an election immediately if this node is the only voter.
 func (q *Quorum) campaignIfSoleVoter() {
 	c := &q.core
-	if v := c.conf.GetVoters(); len(v) == 1 && v[0] == q.self.raftID() && !c.refilling.active() && c.node.BasicStatus().RaftState == raft.StateFollower {
+	v := c.conf.GetVoters()
+	if len(v) == 1 && v[0] == q.self.raftID() && !c.refilling.active() && c.node.BasicStatus().RaftState == raft.StateFollower {
 		_ = c.node.Campaign() // Raft ignores this while a membership change is unapplied
 	}
 }

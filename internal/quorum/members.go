@@ -169,7 +169,9 @@ func (q *Quorum) setMembers(m members) {
 	c := &q.core
 	c.members = m
 	if v, ok := m.byRaft(q.self.raftID()); ok { // update only the address: other goroutines read the IDs concurrently
-		q.self.Listener, q.self.Host, q.self.Port = v.Listener, v.Host, v.Port
+		q.self.Listener = v.Listener
+		q.self.Host = v.Host
+		q.self.Port = v.Port
 	}
 	addresses := members{voters: m.voters, learners: slices.Concat(m.learners, c.discovered)}
 	q.addresses.Store(&addresses)

@@ -64,16 +64,20 @@ func (s *sim) request(req kmsg.Request) kmsg.Response {
 
 func addRequest(v Voter) *kmsg.AddRaftVoterRequest {
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = int32(v.ID), v.DirectoryID
+	req.VoterID = int32(v.ID)
+	req.VoterDirectoryID = v.DirectoryID
 	l := kmsg.NewAddRaftVoterRequestListener()
-	l.Name, l.Host, l.Port = v.Listener, v.Host, v.Port
+	l.Name = v.Listener
+	l.Host = v.Host
+	l.Port = v.Port
 	req.Listeners = append(req.Listeners, l)
 	return req
 }
 
 func removeRequest(v Voter) *kmsg.RemoveRaftVoterRequest {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = int32(v.ID), v.DirectoryID
+	req.VoterID = int32(v.ID)
+	req.VoterDirectoryID = v.DirectoryID
 	return req
 }
 
@@ -99,7 +103,9 @@ func loggedVoters(t *testing.T, m *MetadataLog) []Voter {
 // Voter changes follow the rules of KIP-853 and return Kafka's error codes.
 func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 	withoutFaults(t, 3, 1, func(s *sim) {
-		one, two, stranger := s.nodes[0].voter(), s.nodes[1].voter(), voter(9)
+		one := s.nodes[0].voter()
+		two := s.nodes[1].voter()
+		stranger := voter(9)
 		code := func(resp kmsg.Response) error {
 			switch r := resp.(type) {
 			case *kmsg.AddRaftVoterResponse:
@@ -170,10 +176,13 @@ func TestVoterAddressChangeIsReplicated(t *testing.T) {
 	withoutFaults(t, 3, 3, func(s *sim) {
 		v := s.nodes[1].voter()
 		req := kmsg.NewPtrUpdateRaftVoterRequest()
-		req.VoterID, req.VoterDirectoryID = int32(v.ID), v.DirectoryID
+		req.VoterID = int32(v.ID)
+		req.VoterDirectoryID = v.DirectoryID
 		req.KRaftVersionFeature.MaxSupportedVersion = 1
 		l := kmsg.NewUpdateRaftVoterRequestListener()
-		l.Name, l.Host, l.Port = v.Listener, "moved", 1234
+		l.Name = v.Listener
+		l.Host = "moved"
+		l.Port = 1234
 		req.Listeners = append(req.Listeners, l)
 		req.CurrentLeaderEpoch = int32(s.active().Status().Epoch)
 		if got := s.request(req).(*kmsg.UpdateRaftVoterResponse); got.ErrorCode != 0 {
@@ -208,11 +217,14 @@ func TestAVoterWithAnOldDiskStops(t *testing.T) {
 		time.Sleep(time.Second)
 		n.run.close()
 		s.mu.Lock()
-		n.run, n.fs = nil, old
+		n.run = nil
+		n.fs = old
 		n.incarnation++
 		s.mu.Unlock()
 		cfg := testConfig(old, n.id, 9)
-		cfg.Join, cfg.Self, cfg.Voters = true, n.voter(), nil
+		cfg.Join = true
+		cfg.Self = n.voter()
+		cfg.Voters = nil
 		cfg.Transport = &simTransport{s: s, n: n, incarnation: n.incarnation, fs: old}
 		run := startNode(t, cfg)
 		run.stopped.Store(true)
@@ -246,7 +258,9 @@ func TestKnownDirectoryWithoutItsLogIsRejected(t *testing.T) {
 			n.incarnation++
 			s.mu.Unlock()
 			cfg := testConfig(n.fs, n.id, 9)
-			cfg.Join, cfg.Self, cfg.Voters = true, n.voter(), nil
+			cfg.Join = true
+			cfg.Self = n.voter()
+			cfg.Voters = nil
 			tr := &simTransport{s: s, n: n, incarnation: n.incarnation, fs: n.fs}
 			cfg.Transport = tr
 			run := startNode(s.t, cfg)

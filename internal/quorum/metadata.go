@@ -102,7 +102,8 @@ func (m *MetadataLog) Image() *image.Image {
 func (m *MetadataLog) Wait(ctx context.Context, from model.Offset) error {
 	for {
 		m.mu.Lock()
-		ok, changed := m.known && m.last > from, m.changed
+		ok := m.known && m.last > from
+		changed := m.changed
 		m.mu.Unlock()
 		if ok {
 			return nil
@@ -191,7 +192,8 @@ func (m *MetadataLog) Place(from model.Offset, epoch model.Epoch) Place {
 	}
 	at, until := m.log.EpochEnd(epoch)
 	if at == model.NoEpoch { // the reader's epoch is newer than any in this log
-		at, until = epoch, end
+		at = epoch
+		until = end
 		if last, ok := m.log.LatestEpoch(); ok {
 			at = last
 		}
@@ -276,7 +278,8 @@ func (m *MetadataLog) publish(img *image.Image, delta *image.Delta, end model.Of
 		}
 		m.steps = append(m.steps, step{m.img, img, delta})
 	}
-	m.img, m.last = img, end
+	m.img = img
+	m.last = end
 	m.notifyLocked()
 	m.mu.Unlock()
 }

@@ -173,8 +173,10 @@ func (q *Quorum) openLogs(raftDir string) error {
 	if q.meta, err = openMetadata(cfg.FS, q.dir, cfg.SegmentBytes, q.disk); err != nil {
 		return err
 	}
-	q.meta.codecs, q.meta.corrupt = cfg.Codecs, q.onCorrupt
-	q.writer.rlog, q.writer.meta = q.rlog, q.meta
+	q.meta.codecs = cfg.Codecs
+	q.meta.corrupt = q.onCorrupt
+	q.writer.rlog = q.rlog
+	q.writer.meta = q.meta
 	return nil
 }
 
@@ -205,7 +207,8 @@ func openMetadata(fsys vfs.FS, dir string, segment int32, disk *storage.Syncer) 
 // index in st from the logs, and trims the logs as st records.
 func (q *Quorum) load(st *state) error {
 	c := &q.core
-	c.kraft, c.conf = st.kraft, st.conf()
+	c.kraft = st.kraft
+	c.conf = st.conf()
 	q.setMembers(st.members)
 	if err := q.loadMetadata(st); err != nil {
 		return err
@@ -229,11 +232,14 @@ func (q *Quorum) load(st *state) error {
 	}
 	now := q.cfg.Now()
 	c.moved = now
-	c.snapshots.newest, c.snapshots.at = st.snapshot, now
+	c.snapshots.newest = st.snapshot
+	c.snapshots.at = now
 	if err := cleanSnapshots(q.cfg.FS, q.dir, q.keptSnapshots(st)...); err != nil {
 		return err
 	}
-	q.meta.img, q.meta.last, q.meta.snapshot = c.img, c.end, st.snapshot
+	q.meta.img = c.img
+	q.meta.last = c.end
+	q.meta.snapshot = st.snapshot
 	return nil
 }
 
@@ -252,14 +258,17 @@ func (q *Quorum) keptSnapshots(st *state) []SnapshotID {
 // loadMetadata builds the image from the snapshot and the metadata log after it. If the log is not
 // contiguous with the snapshot, it is reset to start at the snapshot's end.
 func (q *Quorum) loadMetadata(st *state) error {
-	c, log := &q.core, q.meta.log
-	c.img, c.end = image.Empty(), st.snapshot.End
+	c := &q.core
+	log := q.meta.log
+	c.img = image.Empty()
+	c.end = st.snapshot.End
 	if st.snapshot.End > 0 {
 		img, logged, err := loadSnapshot(q.cfg.FS, snapshotName(q.dir, st.snapshot), q.cfg.Codecs, st.snapshot)
 		if err != nil {
 			return err
 		}
-		c.img, c.logged = img, logged
+		c.img = img
+		c.logged = logged
 	}
 	if log.EndOffset() < c.end || log.StartOffset() > c.end {
 		if err := log.TruncateAll(c.end); err != nil {
@@ -279,7 +288,9 @@ func (q *Quorum) loadMetadata(st *state) error {
 			if err != nil {
 				return err
 			}
-			c.img, c.end, c.last = img, b.NextOffset(), b.MaxTimestamp()
+			c.img = img
+			c.end = b.NextOffset()
+			c.last = b.MaxTimestamp()
 			c.snapshots.bytes += int64(len(b))
 			return nil
 		})
@@ -301,7 +312,8 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 	if err := q.connectRaft(st); err != nil {
 		return applied, 0, err
 	}
-	applied, dataEnd = st.at, st.snapshot.End
+	applied = st.at
+	dataEnd = st.snapshot.End
 	start := model.Offset(l.trim.index)
 	for at := start; at < l.log.EndOffset(); {
 		from := at
@@ -345,8 +357,10 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 func (q *Quorum) connectRaft(st *state) error {
 	l := q.rlog
 	trim := model.Offset(st.trim.index)
-	l.trim, l.last = st.trim, st.trim.index
-	start, end := l.log.StartOffset(), l.log.EndOffset()
+	l.trim = st.trim
+	l.last = st.trim.index
+	start := l.log.StartOffset()
+	end := l.log.EndOffset()
 	connected := start <= trim && trim <= end
 	if connected && start < trim {
 		// The last trimmed entry is still on disk, so check that its term matches the state.
@@ -390,7 +404,8 @@ func (q *Quorum) start(st *state) error {
 	c := &q.core
 	c.snapshotWait = map[uint64]int{}
 	c.refilling = refilling{refill: st.refill, terms: map[uint64]uint64{}}
-	q.writer.st, q.writer.self = *st, q.self.raftID()
+	q.writer.st = *st
+	q.writer.self = q.self.raftID()
 	q.blank.Store(st.blank)
 	q.rlog.hard = &pb.HardState{Term: new(st.term), Vote: new(st.vote), Commit: new(st.commit)}
 	if st.snapshot.End > 0 {

@@ -65,7 +65,9 @@ func (q *Quorum) Receive(frame []byte) error {
 	if q.blank.Load() {
 		return fmt.Errorf("raft frame for directory %s, which has not joined the quorum yet", q.self.DirectoryID)
 	}
-	cluster, from, to := model.UUID(frame[1:17]), model.UUID(frame[17:33]), model.UUID(frame[33:49])
+	cluster := model.UUID(frame[1:17])
+	from := model.UUID(frame[17:33])
+	to := model.UUID(frame[33:49])
 	if cluster != q.cluster {
 		// Most likely this node was a voter of that cluster, lost its disk, and formed a new
 		// cluster because its configuration lists no other controller. Clients that connect to it
@@ -120,7 +122,8 @@ func (q *Quorum) Refused(v Voter) {
 		term := c.term
 		time.AfterFunc(time.Duration(turn)*campaignStagger, func() {
 			q.inbox.post(func() {
-				if s := c.node.BasicStatus(); s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower && !c.refilling.active() {
+				s := c.node.BasicStatus()
+				if s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower && !c.refilling.active() {
 					_ = c.node.Campaign() // Raft ignores this while a membership change is unapplied
 				}
 			})
@@ -178,7 +181,8 @@ func (q *Quorum) transferTarget() (best uint64) {
 	most := uint64(0)
 	c.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if id != q.self.raftID() && kind == raft.ProgressTypePeer && pr.RecentActive && pr.Match >= most {
-			best, most = id, pr.Match
+			best = id
+			most = pr.Match
 		}
 	})
 	return best
@@ -198,7 +202,10 @@ func (q *Quorum) maybeSnapshot(g *errgroup.Group) {
 		id: SnapshotID{c.end, c.img.Epoch()}, at: c.applied, img: c.img,
 		members: c.members, kraft: c.kraft, last: c.last, now: now.UnixMilli(), replace: s.replace,
 	}
-	s.running, s.replace, s.bytes, s.at = true, false, 0, now
+	s.running = true
+	s.replace = false
+	s.bytes = 0
+	s.at = now
 	if j.id == s.newest && !j.replace { // the file exists; only record it with the current membership
 		q.writer.submit(job{snapshot: j})
 		return
@@ -272,7 +279,9 @@ func (q *Quorum) onInstall(id SnapshotID, at position, m members) {
 	c.incoming = nil
 	c.conf = m.conf() // Raft restored this configuration from the snapshot
 	q.setMembers(m)
-	c.img, c.end, c.applied = img, id.End, at
+	c.img = img
+	c.end = id.End
+	c.applied = at
 	c.snapshots = snapshotting{newest: id, at: q.cfg.Now()}
 	c.moved = q.cfg.Now()
 	delta := image.Diff(q.meta.Image(), img)

@@ -111,7 +111,8 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 // run maintains the connection until Close. Frames that cannot be sent are dropped, because they
 // would be stale by the time the voter is back.
 func (l *peerConn) run() {
-	pause, refusals := redialPause, 0
+	pause := redialPause
+	refusals := 0
 	for l.p.ctx.Err() == nil {
 		l.p.mu.Lock()
 		to := l.to
@@ -128,7 +129,8 @@ func (l *peerConn) run() {
 			pause = min(2*pause, maxRedial)
 			continue
 		}
-		pause, refusals = redialPause, 0
+		pause = redialPause
+		refusals = 0
 		l.serve(client, to)
 		client.Close()
 	}
@@ -168,7 +170,8 @@ func (l *peerConn) serve(client *wire.Client, to Voter) {
 func (l *peerConn) take() [][]byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n, bytes := 0, 0
+	n := 0
+	bytes := 0
 	for n < len(l.queue) && (n == 0 || bytes+len(l.queue[n]) <= requestBytes) {
 		bytes += len(l.queue[n])
 		n++
@@ -182,7 +185,8 @@ func (l *peerConn) take() [][]byte {
 func (l *peerConn) drop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.queue, l.bytes = nil, 0
+	l.queue = nil
+	l.bytes = 0
 }
 
 func (p *Peers) callTimeout() time.Duration { return max(callTimeout, p.Timeouts.Request) }

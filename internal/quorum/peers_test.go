@@ -67,7 +67,10 @@ func (n *netNode) listen() {
 func (n *netNode) run(voters []Voter, cluster model.ClusterID, tune func(*Config)) {
 	n.t.Helper()
 	cfg := testConfig(n.fs, n.id, uint64(n.id))
-	cfg.Voters, cfg.ClusterID, cfg.DirectoryID, cfg.Transport = voters, cluster, n.dir, n.peers
+	cfg.Voters = voters
+	cfg.ClusterID = cluster
+	cfg.DirectoryID = n.dir
+	cfg.Transport = n.peers
 	if tune != nil {
 		tune(&cfg)
 	}
@@ -184,7 +187,11 @@ func TestControllersThatKnowOnlyAddressesBecomeAQuorum(t *testing.T) {
 
 func TestAVoterThatMissedEverythingGetsASnapshotOverTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tune := func(c *Config) { c.SnapshotBytes, c.KeepEntries, c.SegmentBytes = 2000, 5, 4096 }
+		tune := func(c *Config) {
+			c.SnapshotBytes = 2000
+			c.KeepEntries = 5
+			c.SegmentBytes = 4096
+		}
 		nodes := formed(t, 3, tune)
 		lead := awaitActive(t, nodes)
 		joinBroker(lead.testNode, 7, 1)
@@ -213,7 +220,8 @@ func TestAControllerWithANewDiskIsNotTakenForAnEmptyOne(t *testing.T) {
 		awaitActive(t, nodes)
 		lost := nodes[2]
 		lost.kill()
-		lost.dir, lost.fs = model.UUID{9, 9}, vfs.NewMem()
+		lost.dir = model.UUID{9, 9}
+		lost.fs = vfs.NewMem()
 		lost.listen()
 		_, cluster, err := Form(t.Context(), lost.door, lost.peers, static(3))
 		if !errors.Is(err, ErrNotVoter) {
@@ -276,7 +284,9 @@ func TestFramesFromAnotherClusterAreLoggedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	theirs, before, peer := model.UUID{7}, dirID(8), dirID(2)
+	theirs := model.UUID{7}
+	before := dirID(8)
+	peer := dirID(2)
 	frame := slices.Concat([]byte{frameVersion}, theirs[:], peer[:], before[:])
 	for range 3 {
 		if err := q.Receive(frame); err == nil {
@@ -308,7 +318,10 @@ func TestAHelloNamesAnyCluster(t *testing.T) {
 func TestFollowersWaitForTheFetchTimeoutButElectionsDoNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		nodes := formed(t, 3, func(c *Config) { c.ElectionTimeout, c.FetchTimeout = time.Second, time.Minute })
+		nodes := formed(t, 3, func(c *Config) {
+			c.ElectionTimeout = time.Second
+			c.FetchTimeout = time.Minute
+		})
 		lead := awaitActive(t, nodes)
 		if took := time.Since(began); took > 20*time.Second {
 			t.Errorf("the first election took %v", took)
@@ -318,10 +331,12 @@ func TestFollowersWaitForTheFetchTimeoutButElectionsDoNot(t *testing.T) {
 		for _, n := range rest {
 			lead.net.Cut(lead.host(), n.host(), true)
 		}
-		if time.Sleep(45 * time.Second); activeOf(rest) != nil || activeOf(nodes) != lead {
+		time.Sleep(45 * time.Second)
+		if activeOf(rest) != nil || activeOf(nodes) != lead {
 			t.Error("the leader changed before the fetch timeout")
 		}
-		if time.Sleep(3 * time.Minute); activeOf(rest) == nil {
+		time.Sleep(3 * time.Minute)
+		if activeOf(rest) == nil {
 			t.Error("there is no new leader after the fetch timeout")
 		}
 		for _, n := range nodes {

@@ -144,7 +144,8 @@ func (q *quarantine) takeLogs(keep SnapshotID) error {
 }
 
 func (q *quarantine) take(sub string, want func(name string) bool) error {
-	from, to := join(q.from, sub), join(q.dir(), sub)
+	from := join(q.from, sub)
+	to := join(q.dir(), sub)
 	list, err := q.fs.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

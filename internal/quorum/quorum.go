@@ -348,7 +348,10 @@ func (q *Quorum) Observe(id model.NodeID, dir model.UUID, offset model.Offset) {
 			}
 		}
 	}
-	o.ID, o.DirectoryID, o.Offset, o.Fetched = id, dir, offset, now
+	o.ID = id
+	o.DirectoryID = dir
+	o.Offset = offset
+	o.Fetched = now
 	if offset >= q.meta.end() {
 		o.CaughtUp = now
 	}

@@ -181,7 +181,8 @@ func TestNextLeadsAFollowerThroughEveryImage(t *testing.T) {
 func decide(n *testNode, count int) {
 	n.t.Helper()
 	alloc := kmsg.NewPtrAllocateProducerIDsRequest()
-	alloc.BrokerID, alloc.BrokerEpoch = 1, joinBroker(n, 1, 1)
+	alloc.BrokerID = 1
+	alloc.BrokerEpoch = joinBroker(n, 1, 1)
 	for range count {
 		do[*kmsg.AllocateProducerIDsResponse](n, alloc)
 	}
@@ -190,7 +191,8 @@ func decide(n *testNode, count int) {
 func TestSnapshotsTrimTheLogs(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := testConfig(fs, 1, 1)
-	cfg.SnapshotBytes, cfg.SegmentBytes = 20_000, 10_000
+	cfg.SnapshotBytes = 20_000
+	cfg.SegmentBytes = 10_000
 	n := startNode(t, cfg)
 	decide(n, 3000)
 	m := n.q.Metadata()
@@ -222,13 +224,15 @@ func TestSnapshotsTrimTheLogs(t *testing.T) {
 func TestTruncatedRaftLogIsRejected(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := testConfig(fs, 1, 1)
-	cfg.SnapshotBytes, cfg.KeepEntries = 2000, 5
+	cfg.SnapshotBytes = 2000
+	cfg.KeepEntries = 5
 	n := startNode(t, cfg)
 	decide(n, 100)
 	eventually(t, "a snapshot", func() bool { return n.q.Metadata().StartOffset() > 0 })
 	n.close()
 	// The newest snapshot may cover every entry. Another election adds one that no snapshot has.
-	cfg.SnapshotBytes, cfg.Controller = 1<<30, testController(1)
+	cfg.SnapshotBytes = 1 << 30
+	cfg.Controller = testController(1)
 	n = startNode(t, cfg)
 	decide(n, 1)
 	n.close()
@@ -353,7 +357,8 @@ func TestUnknownMetadataLogIsRejected(t *testing.T) {
 	if err := fs.MkdirAll("/data/__cluster_metadata-0", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := vfs.WriteFileSync(fs, "/data/__cluster_metadata-0/00000000000000000000.log", []byte("something"), 0o644); err != nil {
+	err := vfs.WriteFileSync(fs, "/data/__cluster_metadata-0/00000000000000000000.log", []byte("something"), 0o644)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := tryStart(t, testConfig(fs, 1, 1)); !errors.Is(err, ErrUnknownLog) {

@@ -312,8 +312,11 @@ func (l *raftLog) reset(p position) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.trim, l.last = p, p.index
-	l.terms, l.cache, l.cacheBytes = nil, nil, 0
+	l.trim = p
+	l.last = p.index
+	l.terms = nil
+	l.cache = nil
+	l.cacheBytes = 0
 	return nil
 }
 
@@ -352,7 +355,9 @@ func appendOffer(b []byte, id SnapshotID, m *members) []byte {
 func parseOffer(b []byte) (id SnapshotID, m members, err error) {
 	f := &fields{b: b}
 	id = SnapshotID{model.Offset(f.u64()), model.Epoch(f.u32())}
-	m.changed, m.voters, m.learners = f.u64(), f.voters(), f.voters()
+	m.changed = f.u64()
+	m.voters = f.voters()
+	m.learners = f.voters()
 	if f.bad || len(f.b) > 0 || id.End < 0 || id.Epoch < 0 || len(m.voters) == 0 {
 		return id, m, fmt.Errorf("%w: malformed snapshot message of %d bytes for offset %d, epoch %d", ErrCorrupt, len(b), id.End, id.Epoch)
 	}
@@ -366,7 +371,8 @@ func appendAll(log *storage.Log, data []byte, ends []int) error {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	list := make([]*storage.Append, 0, len(ends))
-	from, have := 0, log.EndOffset()
+	from := 0
+	have := log.EndOffset()
 	for _, end := range ends {
 		b := batch.Batch(data[from:end:end])
 		from = end

@@ -82,7 +82,9 @@ func (q *Quorum) endPoll() error {
 		term = max(term, t)
 	}
 	term++
-	r.votesLost, r.since, r.need = false, term, position{term: term}
+	r.votesLost = false
+	r.since = term
+	r.need = position{term: term}
 	q.writer.submit(job{refill: new(r.refill)})
 	// Raft adopts the term of any message that has a higher one.
 	return q.step(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: new(c.voters[0].raftID()), To: new(q.self.raftID()), Term: new(term)})

@@ -67,7 +67,8 @@ func (s *survey) plan() (repair, error) {
 	case sole && complete:
 		// Use a new term, so that a learner cannot mistake the restart position for an entry in the
 		// learner's own log.
-		next.term, next.vote = next.term+1, 0
+		next.term = next.term + 1
+		next.vote = 0
 		next.restartAt(position{s.lastIndex() + 1, next.term}, got.id())
 		return repair{snapshot: &got, state: &next}, nil
 	case sole || len(next.voters) == 0 && s.stateLost:
@@ -76,7 +77,8 @@ func (s *survey) plan() (repair, error) {
 		next.restartAt(st.synced.last, got.id())
 		return repair{snapshot: &got, state: &next}, nil
 	}
-	next.term, next.vote = next.term+1, 0
+	next.term = next.term + 1
+	next.vote = 0
 	need := later(st.synced.last, s.raft.newest)
 	if s.stateLost || !s.file.tracked || got.end > want {
 		need = position{term: next.term} // the last durable entry is unknown, so only a later leader's log is certain to have all entries
@@ -103,10 +105,12 @@ func (s *survey) successor(got *salvaged) state {
 	}
 	led, _ := readKafkaEpoch(s.cfg.FS, s.dir) // Kafka's epoch is another lower bound for the term, if it can be read
 	st.term = max(st.term, s.raft.newest.term, uint64(max(led, got.img.Epoch(), s.cfg.Reached.Epoch, 0)))
-	if st.kraft = kraftVersion; got.end > 0 {
+	st.kraft = kraftVersion
+	if got.end > 0 {
 		st.kraft = got.kraft
 	}
-	switch self := (Voter{ID: s.cfg.NodeID, DirectoryID: s.cfg.DirectoryID}); {
+	self := (Voter{ID: s.cfg.NodeID, DirectoryID: s.cfg.DirectoryID})
+	switch {
 	case got.end > 0 && got.kraft == 0: // taken over from Apache Kafka, always as a single voter
 		st.members = members{voters: []Voter{self}}
 	case len(got.voters) > 0 && got.end >= s.raft.newestEnd || len(st.voters) == 0:
@@ -119,7 +123,10 @@ func (s *survey) successor(got *salvaged) state {
 
 // restartAt changes the state to describe an empty Raft log that follows a snapshot.
 func (st *state) restartAt(at position, id SnapshotID) {
-	st.commit, st.trim, st.at, st.snapshot = at.index, at, at, id
+	st.commit = at.index
+	st.trim = at
+	st.at = at
+	st.snapshot = id
 	st.synced = synced{last: at, end: id.End}
 }
 
@@ -219,7 +226,9 @@ func (s *survey) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 		return out, nil
 	}
 	if i := slices.IndexFunc(next.voters, func(v Voter) bool { return v.ID == self.ID }); i >= 0 {
-		self.Listener, self.Host, self.Port = next.voters[i].Listener, next.voters[i].Host, next.voters[i].Port
+		self.Listener = next.voters[i].Listener
+		self.Host = next.voters[i].Host
+		self.Port = next.voters[i].Port
 	}
 	next = state{term: max(next.term, uint64(got.img.Epoch())) + epochLeap, kraft: next.kraft}
 	next.restartAt(position{max(s.lastIndex(), st.refill.need.index) + 1, next.term}, got.id())

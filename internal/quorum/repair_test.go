@@ -64,7 +64,8 @@ func allFiles(t testing.TB, fs vfs.FS, dir string) map[string]string {
 	list, _ := fs.ReadDir(dir) // a missing directory has no files
 	out := map[string]string{}
 	for _, e := range list {
-		if name := join(dir, e.Name()); e.IsDir() {
+		name := join(dir, e.Name())
+		if e.IsDir() {
 			maps.Copy(out, allFiles(t, fs, name))
 		} else if data, err := vfs.ReadFile(fs, name, 1<<30); err == nil {
 			out[name] = string(data)
@@ -78,7 +79,8 @@ func stoppedVoter(t *testing.T, snapshots bool) (fs *vfs.Mem, snapshot string) {
 	fs = vfs.NewMem()
 	cfg := testConfig(fs, 1, 1)
 	if snapshots {
-		cfg.SnapshotBytes, cfg.KeepEntries = 1500, 2
+		cfg.SnapshotBytes = 1500
+		cfg.KeepEntries = 2
 	}
 	n := startNode(t, cfg)
 	joinBroker(n, 1, 1)
@@ -98,7 +100,8 @@ func mustRebuild(t *testing.T, fs *vfs.Mem, what string) (reported int) {
 	for round := range 2 {
 		var log bytes.Buffer
 		cfg := testConfig(fs, 1, 2)
-		cfg.Metrics, cfg.Log = metric.New(), slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
+		cfg.Metrics = metric.New()
+		cfg.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
 		n, err := tryStart(t, cfg)
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
@@ -113,7 +116,8 @@ func mustRebuild(t *testing.T, fs *vfs.Mem, what string) (reported int) {
 		for _, kind := range []string{stateKind, raftKind, metadataKind, snapshotKind} {
 			counted += int(testutil.ToFloat64(corruptions(cfg.Metrics).WithLabelValues(kind)))
 		}
-		if logged := strings.Count(log.String(), "corrupt metadata file"); logged != counted || round > 0 && counted > 0 {
+		logged := strings.Count(log.String(), "corrupt metadata file")
+		if logged != counted || round > 0 && counted > 0 {
 			t.Fatalf("%s: start %d counted %d corruptions and logged:\n%s", what, round, counted, &log)
 		}
 		reported += counted
@@ -131,7 +135,8 @@ func TestASingleVoterRebuildsAnyOneFile(t *testing.T) {
 			}
 			for _, name := range names {
 				for how, change := range map[string]func([]byte) []byte{"removed": remove, "halved": halve, "first batch": flip(30), "both ends": flip(70, -70), "last byte": flip(-40)} {
-					fs, what := disk.CrashClone(nil), fmt.Sprint(name, ", ", how, ", snapshots ", snapshots)
+					fs := disk.CrashClone(nil)
+					what := fmt.Sprint(name, ", ", how, ", snapshots ", snapshots)
 					alter(t, fs, name, change)
 					spoiled := allFiles(t, fs, metaDir)[name]
 					if mustRebuild(t, fs, what) == 0 {
@@ -342,7 +347,8 @@ func (s *sim) corruptAfter(previous *simNode) *simNode {
 	s.lifecycle <- struct{}{}
 	defer func() { <-s.lifecycle }()
 	n := s.nodes[s.roll(3)]
-	if q := s.alive(previous); q == nil || q.Status().Incomplete || s.alive(n) == nil || s.alive(n).Metadata().Image().Offset() < 0 {
+	q := s.alive(previous)
+	if q == nil || q.Status().Incomplete || s.alive(n) == nil || s.alive(n).Metadata().Image().Offset() < 0 {
 		return previous
 	}
 	if s.t.Failed() { // a node that has already exited cannot be stopped
@@ -361,7 +367,8 @@ func (s *sim) corrupt(n *simNode) {
 	}
 	files := allFiles(s.t, n.fs, metaDir)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		size, spoil := len(files[name]), []func([]byte) []byte{halve, remove}
+		size := len(files[name])
+		spoil := []func([]byte) []byte{halve, remove}
 		switch {
 		case size == 0 || strings.Contains(name, quarantineDirName) || s.roll(2) == 0:
 		case name == statePath:
@@ -377,7 +384,9 @@ func TestThreeVotersLoseNothingToCorruption(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			play(t, seed, 3, func(c *Config) {
 				if seed%2 == 0 {
-					c.SnapshotBytes, c.SegmentBytes, c.KeepEntries = 5_000, 10_000, 3
+					c.SnapshotBytes = 5_000
+					c.SegmentBytes = 10_000
+					c.KeepEntries = 3
 				}
 			}, (*sim).corrupter)
 		})

@@ -165,7 +165,11 @@ func (r *Replica) load(id SnapshotID) error {
 
 // begin replaces the image with a loaded snapshot.
 func (r *Replica) begin(id SnapshotID, img *image.Image, logged loggedQuorum) {
-	r.img, r.logged, r.applied, r.newest, r.grown = img, logged, id.End, id, 0
+	r.img = img
+	r.logged = logged
+	r.applied = id.End
+	r.newest = id
+	r.grown = 0
 	r.meta.setKRaft(logged.kraft)
 	r.meta.setSnapshot(id)
 	r.meta.publish(img, nil, id.End)
@@ -181,7 +185,8 @@ const fetchPause = 100 * time.Millisecond
 // fails or the first controllers that it reaches belong to another cluster.
 func (r *Replica) Run(ctx context.Context) error {
 	for fetched := false; ctx.Err() == nil; {
-		from, epoch := r.meta.log.EndOffset(), model.Epoch(0)
+		from := r.meta.log.EndOffset()
+		epoch := model.Epoch(0)
 		if e, ok := r.meta.log.LatestEpoch(); ok {
 			epoch = e
 		} else if r.newest.End == from {
@@ -247,7 +252,8 @@ func (r *Replica) take(ctx context.Context, got Fetched) error {
 // fetched again.
 func (r *Replica) append(ctx context.Context, data []byte) error {
 	var ends []int
-	next, at := r.meta.log.EndOffset(), 0
+	next := r.meta.log.EndOffset()
+	at := 0
 	for at < len(data) {
 		n, err := batch.Peek(data[at:])
 		if errors.Is(err, batch.ErrShort) || err == nil && n > len(data)-at {
@@ -262,13 +268,15 @@ func (r *Replica) append(ctx context.Context, data []byte) error {
 		}
 		if b.NextOffset() <= next { // a response starts with the batch that contains the fetch offset
 			data = data[at+n:]
-			at, ends = 0, nil
+			at = 0
+			ends = nil
 			continue
 		}
 		if b.BaseOffset() != next {
 			return fmt.Errorf("%w: the leader sent a batch at offset %d, expected %d", ErrCorrupt, b.BaseOffset(), next)
 		}
-		next, at = b.NextOffset(), at+n
+		next = b.NextOffset()
+		at = at + n
 		ends = append(ends, at)
 	}
 	if len(ends) == 0 {
@@ -285,7 +293,9 @@ func (r *Replica) apply(high model.Offset) error {
 	log := r.meta.log
 	limit := min(high, log.EndOffset())
 	for r.applied < limit {
-		from, img, sum := r.applied, r.img, &image.Delta{From: r.img, To: r.img}
+		from := r.applied
+		img := r.img
+		sum := &image.Delta{From: r.img, To: r.img}
 		err := readLog(log, from, limit, 4<<20, func(b batch.Batch) error {
 			if b.NextOffset() > limit {
 				return nil
@@ -299,8 +309,10 @@ func (r *Replica) apply(high model.Offset) error {
 			if err != nil {
 				return err
 			}
-			img, sum = next, sum.Merge(delta)
-			r.applied, r.last = b.NextOffset(), b.MaxTimestamp()
+			img = next
+			sum = sum.Merge(delta)
+			r.applied = b.NextOffset()
+			r.last = b.MaxTimestamp()
 			r.grown += int64(len(b))
 			return nil
 		})

@@ -168,7 +168,8 @@ func TestAReplicaOutlivesAFullDisk(t *testing.T) {
 func largestBatch(data []byte) (most int) {
 	for len(data) > 0 {
 		n, _ := batch.Peek(data)
-		most, data = max(most, n), data[n:]
+		most = max(most, n)
+		data = data[n:]
 	}
 	return most
 }

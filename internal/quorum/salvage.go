@@ -42,7 +42,10 @@ func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
 		if err != nil {
 			return err
 		}
-		if now.img, now.end, now.last = img, b.NextOffset(), b.MaxTimestamp(); !img.InTransaction() {
+		now.img = img
+		now.end = b.NextOffset()
+		now.last = b.MaxTimestamp()
+		if !img.InTransaction() {
 			whole = now
 		}
 		return nil

@@ -35,7 +35,8 @@ func segments(fsys vfs.FS, dir string) (names []string, bases []model.Offset, er
 	}
 	for _, e := range list {
 		if base, ok := format.BaseOf(e.Name()); ok && strings.HasSuffix(e.Name(), ".log") {
-			names, bases = append(names, join(dir, e.Name())), append(bases, base)
+			names = append(names, join(dir, e.Name()))
+			bases = append(bases, base)
 		}
 	}
 	return names, bases, err
@@ -88,7 +89,8 @@ func scanFile(fsys vfs.FS, name string, first **flaw, visit func(batch.Batch) er
 		b, why := w.batch(pos, *first == nil)
 		step := int64(1) // search for the next batch
 		if why == nil {
-			why, step = visit(b), int64(len(b))
+			why = visit(b)
+			step = int64(len(b))
 		}
 		switch {
 		case *first == nil && why != nil:
@@ -115,7 +117,8 @@ const windowBytes = 256 << 10
 func (w *window) at(pos int64, n int) []byte {
 	if pos < w.from || pos+int64(n) > w.from+int64(len(w.buf)) {
 		want := int(min(int64(max(n, windowBytes)), w.size-pos))
-		w.from, w.buf = pos, slices.Grow(w.buf[:0], want)[:want]
+		w.from = pos
+		w.buf = slices.Grow(w.buf[:0], want)[:want]
 		if got, err := w.f.ReadAt(w.buf, pos); got < want {
 			clear(w.buf)
 			w.err = errors.Join(err, io.ErrUnexpectedEOF)
@@ -164,7 +167,8 @@ func (w *window) zeros(pos int64) bool {
 func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *flaw, err error) {
 	footer := false
 	err = scanFile(fsys, name, &first, func(b batch.Batch) (err error) {
-		if footer = false; b.Control() {
+		footer = false
+		if b.Control() {
 			_, footer, err = snapshotControls(codecs, b)
 		}
 		return err
@@ -219,7 +223,9 @@ func scanRaftFiles(fsys vfs.FS, dir string, codecs *batch.Codecs, st *state) (s 
 		if !intact {
 			return nil
 		}
-		if s.last, s.end = at.index, s.newestEnd; s.first == 0 {
+		s.last = at.index
+		s.end = s.newestEnd
+		if s.first == 0 {
 			s.first = at.index
 		}
 		if n := len(s.epochs); len(data) > 0 && (n == 0 || s.epochs[n-1].Epoch != b.LeaderEpoch()) {
@@ -287,7 +293,8 @@ func scanMetaFiles(fsys vfs.FS, dir string, check func(batch.Batch) error) (s me
 		if b.LeaderEpoch() < s.epoch {
 			return fmt.Errorf("offset %d has epoch %d after epoch %d", b.BaseOffset(), b.LeaderEpoch(), s.epoch)
 		}
-		s.end, s.epoch = b.NextOffset(), b.LeaderEpoch()
+		s.end = b.NextOffset()
+		s.epoch = b.LeaderEpoch()
 		return nil
 	})
 	return s, err

@@ -91,7 +91,9 @@ func (s *sim) start(n *simNode) {
 			cfg.Voters = append(cfg.Voters, voter(other.id))
 		}
 	}
-	cfg.Join, cfg.Self, cfg.DirectoryID = true, n.voter(), n.voter().DirectoryID
+	cfg.Join = true
+	cfg.Self = n.voter()
+	cfg.DirectoryID = n.voter().DirectoryID
 	cfg.Now = func() time.Time {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -104,7 +106,9 @@ func (s *sim) start(n *simNode) {
 	}
 	run := startNode(s.t, cfg)
 	s.mu.Lock()
-	n.run, n.hw, tr.up = run, -1, true
+	n.run = run
+	n.hw = -1
+	tr.up = true
 	s.mu.Unlock()
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
@@ -115,7 +119,8 @@ func (s *sim) start(n *simNode) {
 		}
 	}()
 	go func() {
-		if err := run.q.StayJoined(ctx, tr, []string{"c1:9093", "c2:9093", "c3:9093", "c4:9093", "c5:9093"}); err != nil {
+		err := run.q.StayJoined(ctx, tr, []string{"c1:9093", "c2:9093", "c3:9093", "c4:9093", "c5:9093"})
+		if err != nil {
 			s.t.Errorf("node %d: %v", n.id, err)
 		}
 	}()
@@ -132,7 +137,8 @@ func (n *simNode) voter() Voter {
 func (s *sim) wipe(n *simNode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n.fs, n.disk = vfs.NewMem(), n.disk+1
+	n.fs = vfs.NewMem()
+	n.disk = n.disk + 1
 }
 
 // crash kills a node at one of its next disk writes, and leaves the disk as a power failure at that
@@ -140,7 +146,8 @@ func (s *sim) wipe(n *simNode) {
 func (s *sim) crash(n *simNode) {
 	s.t.Helper()
 	s.mu.Lock()
-	run, steps := n.run, s.rand.IntN(6)
+	run := n.run
+	steps := s.rand.IntN(6)
 	s.mu.Unlock()
 	fs := n.fs
 	crashed := make(chan *vfs.Mem, 1)
@@ -241,7 +248,9 @@ func (s *sim) broker(ctx context.Context) {
 	var epoch int64
 	for ctx.Err() == nil {
 		hb := kmsg.NewPtrBrokerHeartbeatRequest()
-		hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = 1, epoch, 1<<40
+		hb.BrokerID = 1
+		hb.BrokerEpoch = epoch
+		hb.CurrentMetadataOffset = 1 << 40
 		if resp, ok := s.do(ctx, hb); ok && resp.(*kmsg.BrokerHeartbeatResponse).ErrorCode != 0 {
 			if resp, ok := s.do(ctx, registration(1, 1)); ok {
 				if r := resp.(*kmsg.BrokerRegistrationResponse); r.ErrorCode == 0 {
@@ -260,7 +269,8 @@ func (s *sim) broker(ctx context.Context) {
 func (s *sim) client(ctx context.Context, name string) {
 	for i := 0; ctx.Err() == nil; i++ {
 		topic := fmt.Sprintf("%s-%d", name, i)
-		if resp, ok := s.do(ctx, createTopics(topic)); ok && resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0 {
+		resp, ok := s.do(ctx, createTopics(topic))
+		if ok && resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0 {
 			s.mu.Lock()
 			s.acked[topic] = true
 			s.mu.Unlock()
@@ -320,7 +330,8 @@ func (s *sim) isolate(n *simNode, cut bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.nodes {
-		s.cut[[2]int{n.id, o.id}], s.cut[[2]int{o.id, n.id}] = cut, cut
+		s.cut[[2]int{n.id, o.id}] = cut
+		s.cut[[2]int{o.id, n.id}] = cut
 	}
 }
 
@@ -446,9 +457,13 @@ func (s *sim) admin(ctx context.Context) {
 		case find(st.Learners, n.voter().DirectoryID) >= 0 && find(st.Voters, n.voter().DirectoryID) < 0:
 			req := kmsg.NewPtrAddRaftVoterRequest()
 			v := n.voter()
-			req.VoterID, req.VoterDirectoryID, req.AckWhenCommitted = int32(v.ID), v.DirectoryID, true
+			req.VoterID = int32(v.ID)
+			req.VoterDirectoryID = v.DirectoryID
+			req.AckWhenCommitted = true
 			l := kmsg.NewAddRaftVoterRequestListener()
-			l.Name, l.Host, l.Port = v.Listener, v.Host, v.Port
+			l.Name = v.Listener
+			l.Host = v.Host
+			l.Port = v.Port
 			req.Listeners = append(req.Listeners, l)
 			if resp, ok := s.do(ctx, req); ok && resp.(*kmsg.AddRaftVoterResponse).ErrorCode == 0 {
 				changed++
@@ -460,7 +475,8 @@ func (s *sim) admin(ctx context.Context) {
 // removeVoter removes a voter and waits until the outcome is known.
 func (s *sim) removeVoter(ctx context.Context, v Voter) bool {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = int32(v.ID), v.DirectoryID
+	req.VoterID = int32(v.ID)
+	req.VoterDirectoryID = v.DirectoryID
 	for ctx.Err() == nil {
 		resp, ok := s.do(ctx, req)
 		if ok {
@@ -510,7 +526,8 @@ func play(t *testing.T, seed uint64, size int, tune func(*Config), also func(*si
 			}
 		}()
 		s := newSim(t, seed, size)
-		s.tune, s.first = tune, 3
+		s.tune = tune
+		s.first = 3
 		for _, n := range s.nodes {
 			s.start(n)
 		}
@@ -550,7 +567,11 @@ func TestVotersComeAndGo(t *testing.T) {
 func TestVotersComeAndGoWithSnapshots(t *testing.T) {
 	for _, seed := range simSeeds() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			runMembers(t, seed, func(c *Config) { c.SnapshotBytes, c.SegmentBytes, c.KeepEntries = 5_000, 100_000, 3 })
+			runMembers(t, seed, func(c *Config) {
+				c.SnapshotBytes = 5_000
+				c.SegmentBytes = 100_000
+				c.KeepEntries = 3
+			})
 		})
 	}
 }
@@ -558,7 +579,11 @@ func TestVotersComeAndGoWithSnapshots(t *testing.T) {
 func TestThreeVotersWithSnapshots(t *testing.T) {
 	for _, seed := range simSeeds() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			runSim(t, seed, func(c *Config) { c.SnapshotBytes, c.SegmentBytes, c.KeepEntries = 5_000, 100_000, 3 })
+			runSim(t, seed, func(c *Config) {
+				c.SnapshotBytes = 5_000
+				c.SegmentBytes = 100_000
+				c.KeepEntries = 3
+			})
 		})
 	}
 }

@@ -61,7 +61,8 @@ func parseSnapshotName(name string) (id SnapshotID, ok bool) {
 		return id, false
 	}
 	var end, epoch int64
-	if n, err := fmt.Sscanf(base, "%020d-%010d", &end, &epoch); n != 2 || err != nil || end < 0 || epoch < 0 || epoch > 1<<31-1 {
+	n, err := fmt.Sscanf(base, "%020d-%010d", &end, &epoch)
+	if n != 2 || err != nil || end < 0 || epoch < 0 || epoch > 1<<31-1 {
 		return id, false
 	}
 	id = SnapshotID{model.Offset(end), model.Epoch(epoch)}
@@ -111,7 +112,8 @@ func endPart(f vfs.File, err error) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	return err
@@ -164,7 +166,8 @@ func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, erro
 			return 0, err
 		}
 	}
-	if err := w.controls(controlRecord{batch.SnapshotFooter, record.NewSnapshotFooterRecord().Append(nil, 0)}); err != nil {
+	err := w.controls(controlRecord{batch.SnapshotFooter, record.NewSnapshotFooterRecord().Append(nil, 0)})
+	if err != nil {
 		return 0, err
 	}
 	if err := spill(0); err != nil {
@@ -216,7 +219,8 @@ func snapshotRecords(f io.ReaderAt, size int64, codecs *batch.Codecs, logged *lo
 	return func(yield func(record.Metadata) bool) {
 		var at int64
 		var buf []byte
-		header, footer := false, false
+		header := false
+		footer := false
 		for at < size && !footer {
 			b, err := readBatch(f, at, size, &buf)
 			if err != nil {
@@ -233,7 +237,8 @@ func snapshotRecords(f io.ReaderAt, size int64, codecs *batch.Codecs, logged *lo
 					*fail = err
 					return
 				}
-				header, footer = header || h, e
+				header = header || h
+				footer = e
 				continue
 			}
 			recs, err := decodeBatch(codecs, b)

@@ -165,7 +165,10 @@ func readState(f vfs.File) (stateRead, error) {
 		case err != nil && (r.bad == nil || errors.Is(r.bad, errNeverWritten)):
 			r.bad = err
 		case err == nil && (!r.found || seq > r.seq):
-			r.state, r.found, r.slot, r.seq = st, true, slot, seq
+			r.state = st
+			r.found = true
+			r.slot = slot
+			r.seq = seq
 			r.synced, r.tracked = parseTrailer(rest, seq)
 		}
 	}
@@ -280,13 +283,15 @@ func appendState(b []byte, st *state) []byte {
 	b = appendVoters(b, st.voters)
 	b = be.AppendUint16(b, uint16(st.kraft))
 	b = appendVoters(be.AppendUint64(b, st.changed), st.learners)
-	r, flags := &st.refill, byte(0)
+	r := &st.refill
+	flags := byte(0)
 	for flag, set := range []bool{st.blank, r.active(), r.votesLost} {
 		if set {
 			flags |= 1 << flag
 		}
 	}
-	if b = append(b, flags); !r.active() {
+	b = append(b, flags)
+	if !r.active() {
 		return b
 	}
 	b = be.AppendUint64(be.AppendUint64(be.AppendUint64(b, r.since), r.need.index), r.need.term)
@@ -363,7 +368,9 @@ const minVoter = 26
 func parseState(body []byte) (state, error) {
 	f := &fields{b: body}
 	var st state
-	st.term, st.vote, st.commit = f.u64(), f.u64(), f.u64()
+	st.term = f.u64()
+	st.vote = f.u64()
+	st.commit = f.u64()
 	st.trim = position{f.u64(), f.u64()}
 	st.snapshot.End = model.Offset(f.u64())
 	st.snapshot.Epoch = model.Epoch(f.u32())
@@ -374,9 +381,11 @@ func parseState(body []byte) (state, error) {
 		st.kraft = int16(f.u16())
 	}
 	if len(f.b) > 0 {
-		st.changed, st.learners = f.u64(), f.voters()
+		st.changed = f.u64()
+		st.learners = f.voters()
 		flags := f.take(1)[0]
-		if st.blank = flags&1 != 0; flags&2 != 0 {
+		st.blank = flags&1 != 0
+		if flags&2 != 0 {
 			st.refill = refill{since: f.u64(), need: position{f.u64(), f.u64()}, votesLost: flags&4 != 0, quarantine: f.text()}
 		}
 	}

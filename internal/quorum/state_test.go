@@ -62,7 +62,9 @@ func TestStateSurvivesTornWrites(t *testing.T) {
 					t.Fatalf("term %d was found, the last durable one is %d", got.term, since[0].term)
 				}
 				// Continue on the crashed disk.
-				fs, f, since = crashed, g, append(since[:0], got)
+				fs = crashed
+				f = g
+				since = append(since[:0], got)
 				if err := f.write(&got, true); err != nil {
 					t.Fatal(err)
 				}
@@ -119,7 +121,8 @@ func FuzzSnapshotName(f *testing.F) {
 }
 
 func TestRaftIDsAreMadeOfDirectoryIDs(t *testing.T) {
-	a, b := voter(1), voter(1)
+	a := voter(1)
+	b := voter(1)
 	b.DirectoryID = model.UUID{9}
 	if a.raftID() == b.raftID() {
 		t.Error("a voter with a new disk has its old Raft id")

@@ -88,7 +88,8 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if s.snapshotLost = f != nil; f != nil {
+		s.snapshotLost = f != nil
+		if f != nil {
 			s.note(snapshotKind, f, "")
 		}
 	}
@@ -137,7 +138,9 @@ func (s *survey) readMetadata() (err error) {
 	if s.raftLost || s.raft.flaw != nil {
 		written = st.term
 	}
-	newer, appended := 0, false // counts batches of a later epoch; a single one may be a corrupt byte
+	// counts batches of a later epoch; a single one may be a corrupt byte
+	newer := 0
+	appended := false
 	s.meta, err = scanMetaFiles(s.cfg.FS, s.dir, func(b batch.Batch) error {
 		if s.stateLost {
 			return nil
@@ -169,7 +172,8 @@ func (s *survey) readMetadata() (err error) {
 // required returns the metadata log offset after the last entry that was ever durable on this node.
 // known is false if the remaining files cannot establish that offset.
 func (s *survey) required() (end model.Offset, known bool) {
-	st, r := &s.file.state, &s.raft
+	st := &s.file.state
+	r := &s.raft
 	end = max(r.newestEnd, st.snapshot.End, st.synced.end)
 	if s.stateLost || st.term <= uint64(s.cfg.Reached.Epoch) {
 		end = max(end, s.cfg.Reached.End)

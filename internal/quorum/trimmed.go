@@ -40,7 +40,8 @@ func IgnoreTrimmedEpochs(fsys vfs.FS, l *check.Log) {
 		return
 	}
 	for i, c := range l.Changes { // every start rebuilds these files
-		if kind := format.KindOf(c.File); kind == format.EpochFile || kind == format.IndexFile || kind == format.TimeIndexFile {
+		kind := format.KindOf(c.File)
+		if kind == format.EpochFile || kind == format.IndexFile || kind == format.TimeIndexFile {
 			l.Changes[i].Severity = check.Note
 		}
 	}

@@ -104,7 +104,9 @@ func TestAnIdleNodeWritesNothing(t *testing.T) {
 		n := startNode(t, cfg)
 		epoch := joinBroker(n, 1, 1)
 		hb := kmsg.NewPtrBrokerHeartbeatRequest()
-		hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = 1, epoch, 1<<40
+		hb.BrokerID = 1
+		hb.BrokerEpoch = epoch
+		hb.CurrentMetadataOffset = 1 << 40
 		live := func() {
 			for range 60 {
 				do[*kmsg.BrokerHeartbeatResponse](n, hb)
@@ -308,10 +310,12 @@ func TestLeaderCanResignBeforeItIsActive(t *testing.T) {
 // createLarge returns a request for a topic with the given number of configs, each with a value of
 // size bytes.
 func createLarge(name string, configs, size int) *kmsg.CreateTopicsRequest {
-	req, value := createTopics(name), strings.Repeat("x", size)
+	req := createTopics(name)
+	value := strings.Repeat("x", size)
 	for i := range configs {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = fmt.Sprint("k", i), &value
+		c.Name = fmt.Sprint("k", i)
+		c.Value = &value
 		req.Topics[0].Configs = append(req.Topics[0].Configs, c)
 	}
 	return req
@@ -324,7 +328,9 @@ func TestQueuedHeartbeatPreventsFencing(t *testing.T) {
 		disk := vfs.Inject(vfs.NewMem())
 		n := startNode(t, testConfig(disk, 1, 1))
 		beat := kmsg.NewPtrBrokerHeartbeatRequest()
-		beat.BrokerID, beat.BrokerEpoch, beat.CurrentMetadataOffset = 1, joinBroker(n, 1, 1), 1<<40
+		beat.BrokerID = 1
+		beat.BrokerEpoch = joinBroker(n, 1, 1)
+		beat.CurrentMetadataOffset = 1 << 40
 		do[*kmsg.CreateTopicsResponse](n, createTopics("first"))
 		disk.Add(vfs.Rule{Kind: vfs.OpSync, Times: 1, Delay: 15 * time.Second})
 		var asked sync.WaitGroup

@@ -30,7 +30,8 @@ func verifyBatches(data []byte, from model.Offset) error {
 		if b.BaseOffset() > from || b.NextOffset() <= from {
 			return fmt.Errorf("%w: offsets %d to %d where %d was expected", batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
 		}
-		data, from = data[n:], b.NextOffset()
+		data = data[n:]
+		from = b.NextOffset()
 	}
 	return nil
 }

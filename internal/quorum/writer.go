@@ -126,13 +126,16 @@ func (w *writer) other(j job) error {
 		return nil
 	}
 	if j.refill != nil {
-		if w.st.refill = *j.refill; w.st.term < j.refill.since {
-			w.st.term, w.st.vote = j.refill.since, 0
+		w.st.refill = *j.refill
+		if w.st.term < j.refill.since {
+			w.st.term = j.refill.since
+			w.st.vote = 0
 		}
 		return w.file.write(&w.st, true)
 	}
 	if j.members != nil {
-		w.st.members, w.st.blank = *j.members, false
+		w.st.members = *j.members
+		w.st.blank = false
 		w.st.commit = max(w.st.commit, j.members.changed)
 		if err := w.file.write(&w.st, true); err != nil {
 			return err
@@ -162,14 +165,19 @@ func (w *writer) group(ctx context.Context, msgs []*pb.Message) error {
 		return nil
 	}
 	var entries []*pb.Entry
-	term, vote, commit := w.st.term, w.st.vote, w.st.commit
+	term := w.st.term
+	vote := w.st.vote
+	commit := w.st.commit
 	for _, m := range msgs {
 		if m.Term != nil || m.Vote != nil || m.Commit != nil {
-			term, vote, commit = m.GetTerm(), m.GetVote(), m.GetCommit()
+			term = m.GetTerm()
+			vote = m.GetVote()
+			commit = m.GetCommit()
 		}
 	}
 	if term != w.st.term || vote != w.st.vote {
-		w.st.term, w.st.vote = term, vote
+		w.st.term = term
+		w.st.vote = vote
 		if err := w.file.write(&w.st, true); err != nil {
 			return err
 		}
@@ -293,7 +301,9 @@ func (w *writer) adopt(j *snapshotJob) error {
 			trim = p
 		}
 	}
-	w.st.snapshot, w.st.at, w.st.trim = j.id, j.at, trim
+	w.st.snapshot = j.id
+	w.st.at = j.at
+	w.st.trim = trim
 	if err := w.file.write(&w.st, true); err != nil {
 		return err
 	}
@@ -321,9 +331,13 @@ func (w *writer) install(s *pb.Snapshot) (func(), error) {
 		return nil, err
 	}
 	at := position{s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()}
-	w.st.snapshot, w.st.at, w.st.trim = id, at, at
-	w.st.commit, w.st.synced = max(w.st.commit, at.index), synced{last: at, end: id.End}
-	w.st.members, w.st.blank = m, false
+	w.st.snapshot = id
+	w.st.at = at
+	w.st.trim = at
+	w.st.commit = max(w.st.commit, at.index)
+	w.st.synced = synced{last: at, end: id.End}
+	w.st.members = m
+	w.st.blank = false
 	if err := w.file.write(&w.st, true); err != nil {
 		return nil, err
 	}

@@ -54,7 +54,8 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem()
 			cfg := testConfig(fs, 1, 1)
-			cfg.Voters, cfg.Controller = three.voters, testController(1)
+			cfg.Voters = three.voters
+			cfg.Controller = testController(1)
 			q, err := Open(cfg)
 			if err != nil {
 				t.Fatal(err)

@@ -100,18 +100,26 @@ func (l *Limits) addIP(q *record.ClientQuotaRecord) {
 
 // entityOf converts a quota record's entity. ok is false for an unsupported combination of types.
 func entityOf(parts []record.EntityData) (e entity, ok bool) {
-	const none, named, any = 0, 1, 2
+	const (
+		none  = 0
+		named = 1
+		any   = 2
+	)
 	var user, client int
 	for _, p := range parts {
-		name, how := "", any
+		name := ""
+		how := any
 		if p.EntityName != nil {
-			name, how = *p.EntityName, named
+			name = *p.EntityName
+			how = named
 		}
 		switch p.EntityType {
 		case User:
-			e.user, user = name, how
+			e.user = name
+			user = how
 		case Client:
-			e.client, client = name, how
+			e.client = name
+			client = how
 		default:
 			return e, false
 		}
@@ -161,7 +169,8 @@ func at(level uint8, user, client string) (set, measured entity) {
 	set.level = level
 	switch level {
 	case userClient:
-		set.user, set.client = user, client
+		set.user = user
+		set.client = client
 	case userAnyClient, userOnly:
 		set.user = user
 	case anyUserClient, clientOnly:

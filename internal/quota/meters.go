@@ -179,7 +179,9 @@ func (m *Meters) meter(k Kind, who entity, now time.Time) *meter {
 		m.sweepLocked(now)
 	}
 	if len(m.live) >= maxLive {
-		key.user, key.client = "", "" // too many entities are being measured, so use the meter that all further entities share
+		// too many entities are being measured, so use the meter that all further entities share
+		key.user = ""
+		key.client = ""
 	}
 	if t := m.live[key]; t != nil {
 		return t
@@ -188,14 +190,16 @@ func (m *Meters) meter(k Kind, who entity, now time.Time) *meter {
 	if k != Mutation {
 		t.rate = NewRate(m.cfg)
 	}
-	key.user, key.client = strings.Clone(key.user), strings.Clone(key.client)
+	key.user = strings.Clone(key.user)
+	key.client = strings.Clone(key.client)
 	m.live[key] = t
 	return t
 }
 
 // short returns e with its names truncated to maxName.
 func (e entity) short() entity {
-	e.user, e.client = e.user[:min(len(e.user), maxName)], e.client[:min(len(e.client), maxName)]
+	e.user = e.user[:min(len(e.user), maxName)]
+	e.client = e.client[:min(len(e.client), maxName)]
 	return e
 }
 

@@ -98,12 +98,15 @@ func TestObedientClientStaysAtItsLimit(t *testing.T) {
 		windows := rapid.IntRange(1, 12).Draw(t, "windows")
 		limit := float64(rapid.IntRange(1, 1000).Draw(t, "limit"))
 		r := quota.NewRate(quota.Config{Windows: windows})
-		now, total, largest := at(0), 0.0, 0.0
+		now := at(0)
+		total := 0.0
+		largest := 0.0
 		for range rapid.IntRange(1, 60).Draw(t, "requests") {
 			now = now.Add(time.Duration(rapid.IntRange(0, 1500).Draw(t, "pause")) * time.Millisecond)
 			amount := float64(rapid.IntRange(0, 5000).Draw(t, "amount"))
 			r.Add(amount, now)
-			total, largest = total+amount, max(largest, amount)
+			total = total + amount
+			largest = max(largest, amount)
 			now = now.Add(r.Wait(limit, now))
 		}
 		if most := 1.2*limit*(now.Sub(epoch).Seconds()+float64(windows)) + 2*largest; total > most {

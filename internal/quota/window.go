@@ -31,14 +31,17 @@ type window struct {
 
 // NewWindows returns empty Windows. number is raised to at least 1, and size to at least 1 ms.
 func NewWindows(number int, size time.Duration) Windows {
-	number, size = max(number, 1), max(size, time.Millisecond)
+	number = max(number, 1)
+	size = max(size, time.Millisecond)
 	return Windows{size: size, span: time.Duration(number) * size, ring: make([]window, number+1)}
 }
 
 // Add records an event. A negative amount undoes an earlier one.
 func (w *Windows) Add(amount float64, now time.Time) {
 	if w.used == 0 {
-		w.base, w.used, w.cur = now, 1, 0
+		w.base = now
+		w.used = 1
+		w.cur = 0
 		w.ring[0] = window{}
 	}
 	at := now.Sub(w.base)
@@ -122,7 +125,8 @@ func (b *Bucket) refill(limit, burst float64, now time.Time) {
 	} else {
 		b.tokens += limit * max(now.Sub(b.last), 0).Seconds()
 	}
-	b.tokens, b.last = min(b.tokens, burst), now
+	b.tokens = min(b.tokens, burst)
+	b.last = now
 }
 
 // Take removes n tokens, even if the balance goes negative, and returns the time until it is back

@@ -133,7 +133,8 @@ func eachSample(f func(class string, m message)) {
 	for _, class := range slices.Sorted(maps.Keys(all)) {
 		f(class, all[class]())
 		for style := range 3 {
-			m, seed := all[class](), 0
+			m := all[class]()
+			seed := 0
 			fill(reflect.ValueOf(m).Elem(), style, &seed)
 			f(class, m)
 		}

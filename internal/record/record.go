@@ -68,7 +68,9 @@ func AppendFramed(dst []byte, r Metadata, version int16) []byte {
 // version. It does not retain b. Errors wrap ErrCorrupt or ErrUnsupported.
 func DecodeFramed(b []byte) (Metadata, int16, error) {
 	d := reader{src: b}
-	frame, typ, version := d.uvarint(), d.uvarint(), d.uvarint()
+	frame := d.uvarint()
+	typ := d.uvarint()
+	version := d.uvarint()
 	switch {
 	case d.err != nil:
 		return nil, 0, fmt.Errorf("%w: frame of a metadata record: %w", ErrCorrupt, d.err)

@@ -121,7 +121,8 @@ func TestHostileLengthsAllocateNothing(t *testing.T) {
 			t.Errorf("%s: %d bytes allocated", name, got)
 		}
 	}
-	if err := new(TopicRecord).Read(append([]byte{0x81, 0x80, 0x02}, make([]byte, 40_000)...), 0); !errors.Is(err, ErrCorrupt) {
+	err := new(TopicRecord).Read(append([]byte{0x81, 0x80, 0x02}, make([]byte, 40_000)...), 0)
+	if !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a string of 32,768 bytes: error %v", err)
 	}
 	if err := new(UserScramCredentialRecord).Read(append([]byte{2, 'x', 1}, huge...), 0); !errors.Is(err, ErrCorrupt) {
@@ -132,7 +133,9 @@ func TestHostileLengthsAllocateNothing(t *testing.T) {
 // Unknown tagged fields from a later Kafka release are skipped, and known ones are still decoded.
 func TestUnknownTagsAreSkipped(t *testing.T) {
 	r := NewPartitionChangeRecord()
-	r.PartitionID, r.Leader, r.ISR = 3, 7, []int32{7}
+	r.PartitionID = 3
+	r.Leader = 7
+	r.ISR = []int32{7}
 	b := r.Append(nil, 2)
 	at := 4 + 16
 	b[at] += 2 // two extra fields, one before and one after the known ones
@@ -169,7 +172,8 @@ func TestFramesThatCannotBeUnderstood(t *testing.T) {
 			t.Errorf("%s: error %v, want %v", name, err, c.want)
 		}
 	}
-	if r, v, err := DecodeFramed(good); err != nil || v != 0 || r.String() != "TopicRecord name=a topicId=AAAAAAAAAAAAAAAAAAAAAA" {
+	r, v, err := DecodeFramed(good)
+	if err != nil || v != 0 || r.String() != "TopicRecord name=a topicId=AAAAAAAAAAAAAAAAAAAAAA" {
 		t.Errorf("a good one: %v %d %v", r, v, err)
 	}
 }
@@ -289,7 +293,9 @@ func FuzzMessages(f *testing.F) {
 
 func BenchmarkDecodePartitionChange(b *testing.B) {
 	r := NewPartitionChangeRecord()
-	r.TopicID, r.ISR, r.Leader = model.UUID{1}, []int32{1, 2, 3}, 2
+	r.TopicID = model.UUID{1}
+	r.ISR = []int32{1, 2, 3}
+	r.Leader = 2
 	src := AppendFramed(nil, r, 2)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -301,7 +307,9 @@ func BenchmarkDecodePartitionChange(b *testing.B) {
 
 func BenchmarkAppendPartitionChange(b *testing.B) {
 	r := NewPartitionChangeRecord()
-	r.TopicID, r.ISR, r.Leader = model.UUID{1}, []int32{1, 2, 3}, 2
+	r.TopicID = model.UUID{1}
+	r.ISR = []int32{1, 2, 3}
+	r.Leader = 2
 	var dst []byte
 	b.ReportAllocs()
 	for b.Loop() {

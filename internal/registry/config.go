@@ -24,19 +24,23 @@ func (s *state) config(subject string, inherit bool) (members, error) {
 }
 
 func (s *state) setConfig(subject string, req members) (any, []*kgo.Record, error) {
-	config, response := members{}, members{}
+	config := members{}
+	response := members{}
 	maps.Copy(config, s.configs[subject])
 	for _, name := range slices.Sorted(maps.Keys(req)) {
 		_, isBool := req[name].(bool)
-		switch level := strings.ToUpper(req.text(name)); {
+		level := strings.ToUpper(req.text(name))
+		switch {
 		case req[name] == nil:
 		case name == "compatibility" || name == "compatibilityLevel":
 			if !validLevel(level) {
 				return nil, nil, fail(codeInvalidLevel, "Invalid compatibility level %v. Valid values are %s", req[name], levels)
 			}
-			config["compatibilityLevel"], response["compatibility"] = level, level
+			config["compatibilityLevel"] = level
+			response["compatibility"] = level
 		case (name == "normalize" || name == "validateNewSchemas") && isBool:
-			config[name], response[name] = req[name], req[name]
+			config[name] = req[name]
+			response[name] = req[name]
 		case req[name] != false && req[name] != "":
 			return nil, nil, fail(codeUnsupported, "Setting %q is not supported; the settings are compatibility, and normalize and validateNewSchemas (true or false)", name)
 		}
@@ -56,7 +60,8 @@ func (s *state) deleteConfig(subject string) (any, []*kgo.Record, error) {
 }
 
 func (s *state) setMode(subject, mode string, force bool) (any, []*kgo.Record, error) {
-	if mode = strings.ToUpper(mode); !slices.Contains([]string{"READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"}, mode) {
+	mode = strings.ToUpper(mode)
+	if !slices.Contains([]string{"READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"}, mode) {
 		return nil, nil, fail(codeInvalidMode, "Invalid mode %q. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT", mode)
 	}
 	if mode == "IMPORT" && !force && s.mode(subject) != mode && slices.ContainsFunc(s.all(false), func(v *version) bool {

@@ -42,7 +42,8 @@ func listContexts(s *state, q *request) (any, error) {
 
 func listSubjects(s *state, q *request) (any, error) {
 	var names []string
-	deleted, deletedOnly := q.flag("deleted"), q.flag("deletedOnly")
+	deleted := q.flag("deleted")
+	deletedOnly := q.flag("deletedOnly")
 	for name, versions := range s.subjects {
 		live := slices.ContainsFunc(versions, func(v *version) bool { return !v.Deleted })
 		if q.hasPrefix(name) && (deletedOnly && !live || !deletedOnly && (live || deleted)) {
@@ -77,7 +78,8 @@ func listSchemas(s *state, q *request) (any, error) {
 
 // formatted applies the parameter format. A format that does not apply to the type is ignored.
 func formatted(s *state, q *request, v *version) (schemaValue, error) {
-	out, name := v.schemaValue, q.query.Get("format")
+	out := v.schemaValue
+	name := q.query.Get("format")
 	if name == "" {
 		return out, nil
 	}
@@ -171,7 +173,8 @@ func schemaIDs(s *state, q *request) (any, error) {
 	seen := map[schemaID]bool{}
 	for _, v := range list {
 		if id := (schemaID{contextName(v.Subject), v.ID}); !seen[id] {
-			seen[id], ids = true, append(ids, members{"context": id.context, "id": id.id})
+			seen[id] = true
+			ids = append(ids, members{"context": id.context, "id": id.id})
 		}
 	}
 	return page(q, ids), err

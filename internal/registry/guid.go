@@ -23,7 +23,8 @@ func (c content) guid() string {
 		Properties map[string]string
 		Sensitive  []string
 	}
-	if _ = json.Unmarshal(c.Metadata, &metadata); metadata != nil {
+	_ = json.Unmarshal(c.Metadata, &metadata)
+	if metadata != nil {
 		b = append(b, 1)
 		for _, path := range slices.Sorted(maps.Keys(metadata.Tags)) {
 			b = append(b, path+joinSet(metadata.Tags[path])...)
@@ -34,7 +35,8 @@ func (c content) guid() string {
 		MigrationRules, DomainRules, EncodingRules []rule
 		EnableAt                                   string
 	}
-	if _ = json.Unmarshal(c.RuleSet, &rules); rules != nil {
+	_ = json.Unmarshal(c.RuleSet, &rules)
+	if rules != nil {
 		b = append(b, 1)
 		for _, r := range slices.Concat(rules.MigrationRules, rules.DomainRules, rules.EncodingRules) {
 			b = append(b, r.Name+r.Doc+r.Kind+r.Mode+r.Type+joinSet(r.Tags)+joinMap(r.Params)+r.Expr+r.OnSuccess+r.OnFailure...)

@@ -93,7 +93,8 @@ func (r *Registry) routes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if path := req.URL.EscapedPath(); len(path) > 1 && strings.HasSuffix(path, "/") {
 			req = req.Clone(req.Context())
-			req.URL.Path, req.URL.RawPath = strings.TrimSuffix(req.URL.Path, "/"), strings.TrimSuffix(path, "/")
+			req.URL.Path = strings.TrimSuffix(req.URL.Path, "/")
+			req.URL.RawPath = strings.TrimSuffix(path, "/")
 		}
 		if _, pattern := mux.Handler(req); pattern == "" {
 			r.respond(w, nil, unrouted(mux, req))
@@ -135,7 +136,8 @@ func (r *Registry) parseRequest(w http.ResponseWriter, req *http.Request) (q *re
 		q.version = latest
 	} else if text != "" {
 		n, err := strconv.ParseInt(text, 10, 32)
-		if q.version = int(n); err != nil || n < 1 && n != latest {
+		q.version = int(n)
+		if err != nil || n < 1 && n != latest {
 			return nil, fail(codeInvalidVersion, "Invalid version '%s'. Allowed values are between [1, 2^31-1] and the string \"latest\"", text)
 		}
 	}
@@ -154,11 +156,13 @@ func (r *Registry) respond(w http.ResponseWriter, response any, err error) {
 		var e *apiError
 		if !errors.As(err, &e) {
 			r.log.Warn("schema registry request failed", "topic", r.settings.topic, "error", err)
-			if e = (&apiError{codeStore, "Error in the backend data store: " + err.Error()}); errors.Is(err, context.DeadlineExceeded) {
+			e = (&apiError{codeStore, "Error in the backend data store: " + err.Error()})
+			if errors.Is(err, context.DeadlineExceeded) {
 				e.Code = codeTimeout
 			}
 		}
-		status, response = e.status(), e
+		status = e.status()
+		response = e
 	}
 	r.requests.WithLabelValues(strconv.Itoa(status)).Inc()
 	w.Header().Set("Content-Type", contentType)

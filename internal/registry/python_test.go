@@ -12,8 +12,10 @@ import (
 func TestConfluentPythonSerializers(t *testing.T) {
 	python := testbed.ConfluentPython(t)
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
-	writer, reader := open(t, bootstrap), open(t, bootstrap)
-	first, second := httptest.NewServer(writer.Handler()), httptest.NewServer(reader.Handler())
+	writer := open(t, bootstrap)
+	reader := open(t, bootstrap)
+	first := httptest.NewServer(writer.Handler())
+	second := httptest.NewServer(reader.Handler())
 	defer first.Close()
 	defer second.Close()
 	testbed.Run(t, exec.Command(python, "testdata/serializers.py", first.URL, second.URL))

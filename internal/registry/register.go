@@ -55,10 +55,12 @@ func (s *state) parse(subject string, c content) (format.Schema, error) {
 	var visit func(from string, refs []reference) error
 	visit = func(from string, refs []reference) error {
 		for _, r := range refs {
-			if r.Subject = r.target(from); seen[r] {
+			r.Subject = r.target(from)
+			if seen[r] {
 				continue
 			}
-			if seen[r] = true; len(seen) > format.MaxDependencies {
+			seen[r] = true
+			if len(seen) > format.MaxDependencies {
 				return fmt.Errorf("more than %d direct and indirect references", format.MaxDependencies)
 			}
 			v := s.find(r.Subject, r.Version)
@@ -192,7 +194,8 @@ func (s *state) register(subject string, req schemaValue, normalize bool) (any, 
 	stored := storedValue{schemaValue: v}
 	v.GUID = v.guid()
 	if holders := s.ids[schemaID{contextOf(subject), v.ID}]; len(holders) > 0 && holders[0].GUID != v.GUID {
-		v.GUID, stored.MD5 = holders[0].GUID, parseGUID(holders[0].GUID)
+		v.GUID = holders[0].GUID
+		stored.MD5 = parseGUID(holders[0].GUID)
 	}
 	return v, []*kgo.Record{{Key: marshal(keyOf("SCHEMA", subject, v.Version)), Value: marshal(stored)}}, nil
 }
@@ -201,7 +204,9 @@ func (s *state) importVersion(v *schemaValue, c *candidate, req schemaValue) err
 	if req.ID <= 0 {
 		return fail(codeNotPermitted, "Subject %s is in import mode: the request must have an id", v.Subject)
 	}
-	if v.ID, v.content = req.ID, c.content; req.Version > 0 {
+	v.ID = req.ID
+	v.content = c.content
+	if req.Version > 0 {
 		v.Version = req.Version
 	}
 	if holders := s.ids[schemaID{contextOf(v.Subject), v.ID}]; len(holders) > 0 {
@@ -235,16 +240,19 @@ func (s *state) nextVersion(v *schemaValue, c *candidate, req schemaValue) error
 	}
 	if len(previous) > 0 { // a new version must not drop the rules that clients apply, such as encryption
 		last := previous[len(previous)-1]
-		if c.RuleSet = last.RuleSet; c.Metadata == nil {
+		c.RuleSet = last.RuleSet
+		if c.Metadata == nil {
 			c.Metadata = last.Metadata
 		}
 	}
 	context := contextOf(v.Subject)
-	v.ID, v.content = s.highestID[context]+1, c.content
+	v.ID = s.highestID[context] + 1
+	v.content = c.content
 	for id, holders := range s.ids {
 		h := holders[0]
 		if id.context == context && id.id < v.ID && bytes.Equal(h.Metadata, c.Metadata) && bytes.Equal(h.RuleSet, c.RuleSet) && s.same(c, h) {
-			v.ID, v.content = id.id, h.content
+			v.ID = id.id
+			v.content = h.content
 		}
 	}
 	return nil

@@ -70,7 +70,9 @@ func avroRecord(fields string) string {
 func TestRESTInterface(t *testing.T) {
 	t.Parallel()
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
-	empty, optional, required := avroRecord(""), avroRecord(`{"name":"a","type":"int","default":0}`), avroRecord(`{"name":"a","type":"int"}`)
+	empty := avroRecord("")
+	optional := avroRecord(`{"name":"a","type":"int","default":0}`)
+	required := avroRecord(`{"name":"a","type":"int"}`)
 	user := body(`["null","R"]`, `"references":[{"name":"R","subject":"s","version":1}]`)
 	open(t, bootstrap).run([][3]string{
 		{"GET /subjects", "", `[]`},
@@ -170,9 +172,11 @@ func TestConcurrentInstancesAssignDistinctIDs(t *testing.T) {
 func TestStalledInstanceCannotCommit(t *testing.T) {
 	t.Parallel()
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
-	a, b := open(t, bootstrap), open(t, bootstrap)
+	a := open(t, bootstrap)
+	b := open(t, bootstrap)
 	for round, schemas := range [][2]string{{`"int"`, `"long"`}, {`"float"`, `"double"`}} { // with a new writer, then a used one
-		stalled, calls := false, 0
+		stalled := false
+		calls := 0
 		response, err := a.store.update(t.Context(), func(s *state) (any, []*kgo.Record, error) {
 			response, records, err := s.register(fmt.Sprint("a", round), schemaValue{content: content{Schema: schemas[0]}}, false)
 			if calls++; calls == 2 { // the first call only checks whether there is anything to write
@@ -256,11 +260,13 @@ func TestExistingTopic(t *testing.T) {
 		{"DELETE /subjects/t", "", `[1]`},
 		{"DELETE /subjects/t?permanent=true", "", `[1]`},
 	})
-	compacted, written := map[string][]byte{}, ""
+	compacted := map[string][]byte{}
+	written := ""
 	// A slow start adds NOOP records, so the number of records is not known.
 	for n := len(existing) + 5; !strings.HasSuffix(written, `"subject":"t","version":1,"magic":1} `+"\n"); n++ {
 		for _, r := range testbed.Consume(t, bootstrap, "_schemas", n) {
-			compacted[string(r.Key)], written = r.Value, written+fmt.Sprintf("%s %s\n", r.Key, r.Value)
+			compacted[string(r.Key)] = r.Value
+			written = written + fmt.Sprintf("%s %s\n", r.Key, r.Value)
 		}
 	}
 	for _, want := range []string{

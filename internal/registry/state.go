@@ -46,7 +46,8 @@ func (c *content) tidy() {
 		var members map[string]any
 		if json.Unmarshal(*raw, &members) == nil {
 			maps.DeleteFunc(members, func(_ string, v any) bool { return v == nil })
-			if *raw = nil; len(members) > 0 {
+			*raw = nil
+			if len(members) > 0 {
 				*raw = marshal(members)
 			}
 		}
@@ -171,7 +172,8 @@ func (s *state) noteSpelling(key recordKey, raw []byte, hasValue bool) {
 	if bytes.Equal(raw, marshal(key)) {
 		return
 	}
-	if removeFrom(s.spellings, key, string(raw)); hasValue {
+	removeFrom(s.spellings, key, string(raw))
+	if hasValue {
 		s.spellings[key] = append(s.spellings[key], string(raw))
 	}
 }
@@ -236,7 +238,8 @@ func (s *state) applySchema(subject string, number int, key, value []byte) error
 		if err := json.Unmarshal(value, &stored); err != nil {
 			return err
 		}
-		if v.schemaValue = stored.schemaValue; subject == "" || number < 1 || v.Schema == "" {
+		v.schemaValue = stored.schemaValue
+		if subject == "" || number < 1 || v.Schema == "" {
 			return errors.New("missing subject, version or schema")
 		}
 		v.GUID = cmp.Or(formatGUID(stored.MD5), v.GUID, v.guid()) // before tidy, because empty metadata counts
@@ -253,11 +256,13 @@ func (s *state) applySchema(subject string, number int, key, value []byte) error
 		return nil
 	}
 	v.tidy()
-	v.Subject, v.Version = subject, number
+	v.Subject = subject
+	v.Version = number
 	i, _ := slices.BinarySearchFunc(s.subjects[subject], number, byNumber)
 	s.subjects[subject] = slices.Insert(s.subjects[subject], i, v)
 	id := schemaID{contextOf(subject), v.ID}
-	s.ids[id], s.guids[v.GUID] = append(s.ids[id], v), append(s.guids[v.GUID], v)
+	s.ids[id] = append(s.ids[id], v)
+	s.guids[v.GUID] = append(s.guids[v.GUID], v)
 	s.highestID[id.context] = max(s.highestID[id.context], v.ID)
 	return nil
 }

@@ -156,7 +156,8 @@ func (s *store) follow() {
 		}
 		s.mu.Lock()
 		fetches.EachRecord(func(r *kgo.Record) {
-			if s.next = r.Offset + 1; r.Attrs.IsControl() {
+			s.next = r.Offset + 1
+			if r.Attrs.IsControl() {
 				return
 			}
 			if err := s.state.apply(r.Key, r.Value); err != nil {
@@ -203,7 +204,8 @@ func (s *store) await(ctx context.Context, end int64) error {
 	stalled := time.After(2 * time.Second)
 	for {
 		s.mu.RLock()
-		next, advanced := s.next, s.advanced
+		next := s.next
+		advanced := s.advanced
 		s.mu.RUnlock()
 		if next >= end {
 			return nil
@@ -269,7 +271,8 @@ func (s *store) dropWriter() {
 // after an error, because it could take the ID back without reading again.
 func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
 	if s.writer == nil {
-		if s.writer, err = s.client(kgo.TransactionalID("ottla-registry-"+s.topic), kgo.TransactionTimeout(30*time.Second)); err != nil {
+		s.writer, err = s.client(kgo.TransactionalID("ottla-registry-"+s.topic), kgo.TransactionTimeout(30*time.Second))
+		if err != nil {
 			return nil, permanent{err}
 		}
 	}

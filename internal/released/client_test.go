@@ -122,9 +122,12 @@ func (c *client) commit(group, member string, generation int32, topic string, of
 	topics, err := c.adm.ListTopics(c.ctx, topic)
 	check(c.t, err)
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
-	p.Offset, p.Metadata = offset, new("by "+group)
+	p.Offset = offset
+	p.Metadata = new("by " + group)
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.MemberID, req.Generation = group, member, generation
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
 	resp, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
@@ -137,8 +140,11 @@ func (c *client) joinClassic(group, topic string) (string, int32) {
 	c.t.Helper()
 	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{topic}}
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.InstanceID, join.ProtocolType = group, new("instance-1"), "consumer"
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 600_000, 600_000
+	join.Group = group
+	join.InstanceID = new("instance-1")
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 600_000
+	join.RebalanceTimeoutMillis = 600_000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}
 	joined, err := join.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
@@ -146,8 +152,12 @@ func (c *client) joinClassic(group, topic string) (string, int32) {
 
 	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0}}}}
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Group, sync.InstanceID, sync.MemberID, sync.Generation = group, join.InstanceID, joined.MemberID, joined.Generation
-	sync.ProtocolType, sync.Protocol = joined.ProtocolType, joined.Protocol
+	sync.Group = group
+	sync.InstanceID = join.InstanceID
+	sync.MemberID = joined.MemberID
+	sync.Generation = joined.Generation
+	sync.ProtocolType = joined.ProtocolType
+	sync.Protocol = joined.Protocol
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}}
 	synced, err := sync.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
@@ -159,8 +169,11 @@ func (c *client) joinClassic(group, topic string) (string, int32) {
 func (c *client) joinConsumer(group, topic string) (string, int32) {
 	c.t.Helper()
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.RebalanceTimeoutMillis = group, "member-1", 600_000
-	req.SubscribedTopicNames, req.Topics = []string{topic}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	req.Group = group
+	req.MemberID = "member-1"
+	req.RebalanceTimeoutMillis = 600_000
+	req.SubscribedTopicNames = []string{topic}
+	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	eventually(c.t, func() error {
 		resp, err := req.RequestWith(c.ctx, c.kgo)
 		check(c.t, err)

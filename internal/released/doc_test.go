@@ -48,7 +48,8 @@ func eventually(t *testing.T, f func() error) {
 func output(dir, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	var stderr bytes.Buffer
-	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%v: %w\n%s", cmd.Args, err, &stderr)

@@ -33,7 +33,8 @@ const (
 	registry1Data = "testdata/registry1.txt"
 
 	// The files that the sources had read.
-	runningLines, pausedLines = "one\ntwo\n", "first\n"
+	runningLines = "one\ntwo\n"
+	pausedLines  = "first\n"
 )
 
 // A fixture is the lines of test data, split into fields.

@@ -126,7 +126,8 @@ func changeConnectors(t *testing.T, w testbed.REST) {
 	await := func(path, want string, count int) {
 		eventually(t, func() error {
 			var response json.RawMessage
-			if err := w.Try(http.MethodGet, "/connectors/"+path, nil, &response); err != nil || strings.Count(string(response), want) == count {
+			err := w.Try(http.MethodGet, "/connectors/"+path, nil, &response)
+			if err != nil || strings.Count(string(response), want) == count {
 				return err
 			}
 			return fmt.Errorf("%s is %s, want %s %d times", path, response, want, count)

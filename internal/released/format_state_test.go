@@ -53,8 +53,10 @@ func (c *client) topicState(s *state) {
 		return errors.Join(errors.Join(errs[:]...), starts.Error(), stables.Error(), ends.Error())
 	})
 	ends.Each(func(end kadm.ListedOffset) {
-		topic, p := end.Topic, end.Partition
-		start, stable := starts[topic][p].Offset, stables[topic][p].Offset
+		topic := end.Topic
+		p := end.Partition
+		start := starts[topic][p].Offset
+		stable := stables[topic][p].Offset
 		s.add("partition %s-%d start=%d last-stable=%d end=%d", topic, p, start, stable, end.Offset)
 		committed := map[int64]bool{}
 		for _, r := range c.read(topic, p, start, stable, kgo.ReadCommitted()) {
@@ -175,8 +177,10 @@ func (c *client) securityState(s *state) {
 	}
 
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
 	acls, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
 	c.checkCode("DescribeAcls", acls.ErrorCode)

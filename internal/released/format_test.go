@@ -90,7 +90,8 @@ func compareState(t *testing.T, got, want state) {
 
 // checkAuthorization checks that the stored credentials and ACLs are enforced.
 func checkAuthorization(n *openedNode) {
-	alice, bob := scram.Auth{User: "alice", Pass: password}.AsSha256Mechanism(), scram.Auth{User: "bob", Pass: password}.AsSha512Mechanism()
+	alice := scram.Auth{User: "alice", Pass: password}.AsSha256Mechanism()
+	bob := scram.Auth{User: "bob", Pass: password}.AsSha512Mechanism()
 	for _, try := range []struct {
 		user  sasl.Mechanism
 		topic string
@@ -139,7 +140,10 @@ func (c *client) checkOffset(group, topic string, want int64) {
 func continueTransactions(c *client) {
 	open := c.awaitTransaction("open", "Ongoing")
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = "open", open.ProducerID, open.ProducerEpoch, true
+	req.TransactionalID = "open"
+	req.ProducerID = open.ProducerID
+	req.ProducerEpoch = open.ProducerEpoch
+	req.Commit = true
 	resp, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
 	c.checkCode("EndTxn", resp.ErrorCode)

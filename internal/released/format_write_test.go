@@ -167,7 +167,10 @@ func writeTransactions(c *client) {
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 	p.Offset = pendingOffset
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = "open", "simple", txn.ProducerID, txn.ProducerEpoch
+	req.TransactionalID = "open"
+	req.Group = "simple"
+	req.ProducerID = txn.ProducerID
+	req.ProducerEpoch = txn.ProducerEpoch
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "trimmed", TopicID: topics["trimmed"].ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}}}
 	resp, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
@@ -197,7 +200,8 @@ type oldNode struct {
 
 func (n *oldNode) start() *client {
 	n.cmd = exec.CommandContext(n.t.Context(), n.exe, "serve", "server.properties", "--quiet", "--log-level", "warn")
-	n.cmd.Dir, n.cmd.Stderr = n.dir, os.Stderr
+	n.cmd.Dir = n.dir
+	n.cmd.Stderr = os.Stderr
 	check(n.t, n.cmd.Start())
 	c := newClient(n.t, kgo.SeedBrokers(n.addr))
 	eventually(n.t, func() error { return c.kgo.Ping(c.ctx) })
@@ -214,7 +218,8 @@ func (n *oldNode) run(line string) {
 
 func (n *oldNode) stop(signal syscall.Signal) {
 	check(n.t, n.cmd.Process.Signal(signal))
-	if err := n.cmd.Wait(); signal != syscall.SIGKILL {
+	err := n.cmd.Wait()
+	if signal != syscall.SIGKILL {
 		check(n.t, err)
 	}
 }

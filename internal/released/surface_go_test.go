@@ -64,7 +64,8 @@ func (w *apiWriter) object(o types.Object) {
 	case *types.Func:
 		w.item(name, "", o.Type())
 	case *types.TypeName:
-		if named, ok := types.Unalias(o.Type()).(*types.Named); ok && (named.Obj() == o || w.names[named.Obj()] == name) {
+		named, ok := types.Unalias(o.Type()).(*types.Named)
+		if ok && (named.Obj() == o || w.names[named.Obj()] == name) {
 			w.named(name, named)
 		} else {
 			w.item(name, "type =", o.Type())
@@ -105,7 +106,8 @@ func (w *apiWriter) fields(name string, s *types.Struct, outer []*types.Struct) 
 		if f.Exported() {
 			w.item(name+"."+f.Name(), "field", f.Type())
 		}
-		if inner, ok := deref(f.Type()).Underlying().(*types.Struct); ok && f.Embedded() && !slices.Contains(outer, inner) {
+		inner, ok := deref(f.Type()).Underlying().(*types.Struct)
+		if ok && f.Embedded() && !slices.Contains(outer, inner) {
 			w.fields(name, inner, append(outer, s))
 		}
 	}
@@ -200,7 +202,8 @@ func (w *apiWriter) tuple(item string, tuple *types.Tuple, variadic bool) string
 	for v := range tuple.Variables() {
 		list = append(list, w.text(item, v.Type()))
 	}
-	if last := len(list) - 1; variadic {
+	last := len(list) - 1
+	if variadic {
 		list[last] = "..." + strings.TrimPrefix(list[last], "[]")
 	}
 	return "(" + strings.Join(list, ", ") + ")"

@@ -124,7 +124,8 @@ func commonPaths(keys []string, shapes []shape) (common []string, matched bool) 
 		case matched:
 			common = difference(common, difference(common, sh.paths))
 		default:
-			common, matched = sh.paths, true
+			common = sh.paths
+			matched = true
 		}
 	}
 	return common, matched

@@ -91,7 +91,8 @@ func (m *module) addServiceProperties(s *surface) {
 // addRegistryProperties lists the properties that the registry's parseSettings reads, each with a
 // local function for its type.
 func (m *module) addRegistryProperties(s *surface) {
-	types, before := map[string]string{"text": "string", "number": "int", "flag": "boolean"}, len(*s)
+	types := map[string]string{"text": "string", "number": "int", "flag": "boolean"}
+	before := len(*s)
 	m.only("internal/registry").inspect(func(n ast.Node) {
 		f, ok := n.(*ast.FuncDecl)
 		if !ok || f.Name.Name != "parseSettings" {

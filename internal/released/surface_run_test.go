@@ -101,20 +101,23 @@ type result struct {
 func (p *product) run(line string, more ...string) result {
 	var out, errs bytes.Buffer
 	h, command := p.host(line, more...)
-	h.Out, h.Err = &out, &errs
+	h.Out = &out
+	h.Err = &errs
 	code := cli.RunContext(p.t.Context(), h)
 	return result{command, code, out.String(), errs.String()}
 }
 
 // host returns the host for a command line, without outputs, and the full name of the command.
 func (p *product) host(line string, more ...string) (cli.Host, string) {
-	h, args := newHost(), append(strings.Fields(line), more...)
+	h := newHost()
+	args := append(strings.Fields(line), more...)
 	cmd, _, err := cli.Tree(h).Find(args)
 	check(p.t, err)
 	if cmd.Flag("bootstrap-server") != nil && !slices.Contains(args, "-b") {
 		args = append(args, "--bootstrap-server", p.node.Addr("PLAINTEXT"))
 	}
-	h.Args, h.In = args, strings.NewReader(password+"\n")
+	h.Args = args
+	h.In = strings.NewReader(password + "\n")
 	return h, cmd.CommandPath()
 }
 
@@ -167,7 +170,8 @@ func (p *product) checkAllPrinted(cmd *cobra.Command) {
 	if cmd.Name() == "sql" { // its keys are the query's columns
 		return
 	}
-	if f := cmd.Flag("output"); f != nil && strings.Contains(f.Usage, "json") && !cmd.HasSubCommands() && !p.printed[cmd.CommandPath()] {
+	f := cmd.Flag("output")
+	if f != nil && strings.Contains(f.Usage, "json") && !cmd.HasSubCommands() && !p.printed[cmd.CommandPath()] {
 		p.t.Errorf("the JSON keys of %q are not guarded: add a call of p.json to surface_run_test.go or surface_services_test.go", cmd.CommandPath())
 	}
 	for _, sub := range cmd.Commands() {
@@ -229,7 +233,9 @@ func hang(c *client, topic string) {
 	records, err := b.Build()
 	check(c.t, err)
 	req := kmsg.NewPtrProduceRequest()
-	req.TransactionID, req.Acks, req.TimeoutMillis = new("unknown"), -1, 60_000
+	req.TransactionID = new("unknown")
+	req.Acks = -1
+	req.TimeoutMillis = 60_000
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
 	resp, err := req.RequestWith(c.ctx, c.with(kgo.MaxVersions(kversion.V3_7_0())).kgo) // with later request versions, the broker always verifies the transaction
 	check(c.t, err)
@@ -375,14 +381,16 @@ func (p *product) routes(patterns []string) {
 	for _, pattern := range patterns {
 		method, path, ok := strings.Cut(pattern, " ")
 		if !ok {
-			method, path = http.MethodGet, pattern
+			method = http.MethodGet
+			path = pattern
 		}
 		if strings.HasPrefix(path, "/login") { // served only with TLS and an identity provider; the console's tests request them
 			p.found.add("route %s", pattern)
 			continue
 		}
 		status, _ := p.request(method, "http://"+p.node.HTTPAddr()+path)
-		if hasWildcard := strings.Contains(path, "{"); status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !hasWildcard {
+		hasWildcard := strings.Contains(path, "{")
+		if status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !hasWildcard {
 			p.t.Errorf("the source registers %q, and the node responds with status %d; enable the route in surface_run_test.go", pattern, status)
 			continue
 		}

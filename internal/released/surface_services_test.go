@@ -80,7 +80,8 @@ func (p *product) services(m *module) {
 func (p *product) serve(line string, more ...string) (url string, stop func()) {
 	url = "http://" + testbed.FreeAddr(p.t)
 	h, command := p.host(line, append(more, "--log-level", "error", "--set", "listeners="+url)...)
-	h.Out, h.Err = p.t.Output(), p.t.Output()
+	h.Out = p.t.Output()
+	h.Err = p.t.Output()
 	ctx, cancel := context.WithCancel(p.t.Context())
 	exited := make(chan int, 1)
 	go func() { exited <- cli.RunContext(ctx, h) }()
@@ -147,7 +148,8 @@ type describer struct {
 }
 
 func (d *describer) Register(c prometheus.Collector) error {
-	descs, name := make(chan *prometheus.Desc), regexp.MustCompile(`fqName: "(\w+)"`)
+	descs := make(chan *prometheus.Desc)
+	name := regexp.MustCompile(`fqName: "(\w+)"`)
 	go func() {
 		c.Describe(descs)
 		close(descs)
@@ -174,15 +176,18 @@ func (p *product) workerMetrics() []string {
 // string constants of the service's package, alone and followed by each constant that is a wildcard.
 // The names of wildcards are internal, so all are listed as {}.
 func (p *product) serviceRoutes(service, url string, constants []string) {
-	route, wildcard := regexp.MustCompile(`^(?:[A-Z]+ )?((?:/[\w{}$-]+)+)$`), regexp.MustCompile(`\{\w+\}`)
-	paths, suffixes := []string{"/metrics"}, []string{""}
+	route := regexp.MustCompile(`^(?:[A-Z]+ )?((?:/[\w{}$-]+)+)$`)
+	wildcard := regexp.MustCompile(`\{\w+\}`)
+	paths := []string{"/metrics"}
+	suffixes := []string{""}
 	for _, c := range constants {
 		match := route.FindStringSubmatch(c)
 		if match == nil {
 			continue
 		}
 		path := wildcard.ReplaceAllString(strings.TrimSuffix(match[1], "{$}"), "{}")
-		if paths = append(paths, path); path == "/{}" {
+		paths = append(paths, path)
+		if path == "/{}" {
 			suffixes = append(suffixes, path)
 		}
 	}
@@ -203,7 +208,8 @@ func (p *product) serviceRoutes(service, url string, constants []string) {
 func (p *product) methods(url string) (routed []string) {
 	all := []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 	for _, method := range all {
-		if status, body := p.request(method, url); status != http.StatusMethodNotAllowed && !bytes.Contains(body, []byte("HTTP 404 Not Found")) {
+		status, body := p.request(method, url)
+		if status != http.StatusMethodNotAllowed && !bytes.Contains(body, []byte("HTTP 404 Not Found")) {
 			routed = append(routed, method)
 		}
 	}

@@ -97,7 +97,8 @@ func (m *module) filter(dirs string, keep bool) *module {
 
 // constants returns the values of the constant string expressions in one package.
 func (m *module) constants(dir string) (found []string) {
-	path, info := modulePath+"/"+dir, types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
+	path := modulePath + "/" + dir
+	info := types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
 	_, err := (&types.Config{Importer: m.types}).Check(path, m.fset, m.files[path], &info)
 	check(m.t, err)
 	for _, e := range info.Types {

@@ -107,7 +107,8 @@ func (p *Leader) Settled() bool { return p.high >= p.epochStart }
 // Grown updates the local log's end offset and flushed offset. It reports whether the high
 // watermark moved.
 func (p *Leader) Grown(l Local) bool {
-	p.local.End, p.local.Flushed = max(p.local.End, l.End), max(p.local.Flushed, l.Flushed)
+	p.local.End = max(p.local.End, l.End)
+	p.local.Flushed = max(p.local.Flushed, l.Flushed)
 	return p.advance()
 }
 
@@ -135,7 +136,11 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	case by.Offset >= f.endThen && f.offset != model.NoOffset: // it has reached the log end as of its previous fetch
 		f.caught = latest(f.caught, f.fetched)
 	}
-	f.offset, f.start, f.broker, f.fetched, f.endThen = by.Offset, by.Start, by.Broker, now, p.local.End
+	f.offset = by.Offset
+	f.start = by.Start
+	f.broker = by.Broker
+	f.fetched = now
+	f.endThen = p.local.End
 	f.joining = !f.member && by.Eligible && !p.behind(f, now)
 	moved = p.advance()
 	return moved, p.proposed == nil && p.mayJoin(f)
@@ -194,7 +199,8 @@ func (p *Leader) Propose(now time.Time) (Proposal, bool) {
 	p.proposed = want
 	for _, id := range want {
 		if f := p.follower(id); f != nil {
-			f.member, f.joining = true, false
+			f.member = true
+			f.joining = false
 		}
 	}
 	return p.proposal(want), true

@@ -91,7 +91,8 @@ func TestAFollowerThatStaysAwayLeavesTheISR(t *testing.T) {
 // Under continuous writes a follower never reaches the log end, but it stays in sync.
 func TestAFollowerThatIsAlwaysOneFetchBehindStays(t *testing.T) {
 	l := NewLeader(1, state(0, 1, ids(1, 2), ids(1, 2)), Local{0, 0}, 0, lag, begin)
-	at, end := begin, model.Offset(0)
+	at := begin
+	end := model.Offset(0)
 	for range 100 {
 		l.Fetched(fetch(2, end), at)
 		end += 10
@@ -156,7 +157,9 @@ func TestAReplicaThatIsNotAssignedCountsForNothing(t *testing.T) {
 // every electable replica.
 func TestHighWatermarkIsSafeAndMonotone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		all, isr, version := ids(1, 2, 3), ids(1, 2, 3), int32(0)
+		all := ids(1, 2, 3)
+		isr := ids(1, 2, 3)
+		version := int32(0)
 		minISR := rapid.IntRange(1, 3).Draw(t, "minISR")
 		now := begin
 		l := NewLeader(1, state(version, minISR, all, isr), Local{}, 0, lag, now)
@@ -248,7 +251,8 @@ func TestNearest(t *testing.T) {
 		{"before the start of those with more", ids(2, 3, 4), 49, 2},
 		{"not in sync", ids(5), 60, model.NoNode},
 	} {
-		if got := p.Nearest(c.offset, func(id model.NodeID) bool { return slices.Contains(c.near, id) }); got != c.want {
+		got := p.Nearest(c.offset, func(id model.NodeID) bool { return slices.Contains(c.near, id) })
+		if got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

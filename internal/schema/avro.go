@@ -118,7 +118,8 @@ func (s *avroSchema) columns() map[string]textfile.Type {
 func (s *avroSchema) index(n *avro.SchemaNode, namespace string) {
 	switch n.Type {
 	case "record", "error", "enum", "fixed":
-		s.named[fullName(n)], namespace = n, n.Namespace
+		s.named[fullName(n)] = n
+		namespace = n.Namespace
 	default:
 		if full := namespace + "." + n.Type; s.named[full] != nil {
 			n.Type = full

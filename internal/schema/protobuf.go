@@ -27,17 +27,22 @@ import (
 // and then in its parent directories, because import paths are relative to the root of a source
 // tree.
 func Protobuf(spec string, read ReadFile) (toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error) {
-	file, name := spec, ""
+	file := spec
+	name := ""
 	if i := strings.LastIndex(spec, ".proto:"); i >= 0 {
-		file, name = spec[:i+len(".proto")], spec[i+len(".proto:"):]
+		file = spec[:i+len(".proto")]
+		name = spec[i+len(".proto:"):]
 	}
-	dir, main := filepath.Dir(file), path.Base(filepath.ToSlash(file))
+	dir := filepath.Dir(file)
+	main := path.Base(filepath.ToSlash(file))
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{
 		Accessor: func(name string) (io.ReadCloser, error) {
 			text, err := readText(read, filepath.Join(dir, filepath.FromSlash(name)))
 			for up := 1; up <= maxUp && name != main && errors.Is(err, fs.ErrNotExist); up++ {
-				if above, aerr := readText(read, filepath.Join(dir, strings.Repeat("../", up), filepath.FromSlash(name))); aerr == nil {
-					text, err = above, nil
+				above, aerr := readText(read, filepath.Join(dir, strings.Repeat("../", up), filepath.FromSlash(name)))
+				if aerr == nil {
+					text = above
+					err = nil
 				}
 			}
 			if !bytes.Contains(text, []byte("\n")) { // the Protobuf compiler ends a line comment only at LF, so convert CR line endings

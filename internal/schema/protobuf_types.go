@@ -61,7 +61,8 @@ func protoColumns(m protoreflect.MessageDescriptor) map[string]textfile.Type {
 			t = textfile.Boolean
 		default:
 		}
-		types[string(f.Name())], types[f.JSONName()] = t, t
+		types[string(f.Name())] = t
+		types[f.JSONName()] = t
 	}
 	return types
 }

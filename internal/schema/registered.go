@@ -78,7 +78,8 @@ func selfContained(a *format.Avro, defined map[*format.Avro]bool) any {
 	o := append(format.Object{}.With("type", a.Type), a.Props...)
 	if a.Name != "" {
 		namespace, name := format.SplitName(a.Name)
-		o, defined[a] = o.With("name", name).With("namespace", namespace), true
+		o = o.With("name", name).With("namespace", namespace)
+		defined[a] = true
 	}
 	list := []any{}
 	switch a.Type {

@@ -18,9 +18,12 @@ import (
 // Each returns the seeds of a test: those that once found a bug, then 1 to n. If OTTLA_SEED
 // is set, it returns only the seeds that the environment selects.
 func Each(n int, regressions ...uint64) []uint64 {
-	first, count := uint64(1), uint64(n)
+	first := uint64(1)
+	count := uint64(n)
 	if s, ok := setting("OTTLA_SEED"); ok {
-		first, count, regressions = s, 1, nil
+		first = s
+		count = 1
+		regressions = nil
 	}
 	if s, ok := setting("OTTLA_SEEDS"); ok {
 		count = s

@@ -181,7 +181,8 @@ func (c *client) leader(p part) (leader, bool) {
 	for _, rp := range resp.Topics[0].Partitions {
 		at := part{p.topic, rp.Partition}
 		if addr := addrs[rp.Leader]; addr != "" && rp.LeaderEpoch >= c.epoch[at] {
-			c.leaders[at], c.epoch[at] = leader{addr, rp.LeaderEpoch}, rp.LeaderEpoch
+			c.leaders[at] = leader{addr, rp.LeaderEpoch}
+			c.epoch[at] = rp.LeaderEpoch
 		}
 	}
 	l, ok := c.leaders[p]
@@ -201,7 +202,8 @@ func (c *client) coordinator(kind int8, key string) (string, bool) {
 		return l.addr, true
 	}
 	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorType, req.CoordinatorKeys = kind, []string{key}
+	req.CoordinatorType = kind
+	req.CoordinatorKeys = []string{key}
 	resp, err := one[*kmsg.FindCoordinatorResponse](c, c.anyBroker(), 4, req)
 	if err != nil {
 		return "", false

@@ -89,10 +89,12 @@ func (w *world) corrupt() {
 	for _, i := range w.rng.Perm(len(meta.Replicas)) {
 		hosts = append(hosts, w.host(meta.Replicas[i]))
 	}
-	if i := slices.IndexFunc(hosts, func(h *host) bool { return h.id == int(meta.Leader) }); i > 0 && w.rng.IntN(2) == 0 {
+	i := slices.IndexFunc(hosts, func(h *host) bool { return h.id == int(meta.Leader) })
+	if i > 0 && w.rng.IntN(2) == 0 {
 		hosts[0], hosts[i] = hosts[i], hosts[0]
 	}
-	victims, how := hosts[:1], w.rng.IntN(5)
+	victims := hosts[:1]
+	how := w.rng.IntN(5)
 	if w.rng.IntN(4) == 0 {
 		victims = hosts
 	}
@@ -177,7 +179,8 @@ func (w *world) corruptReplica(h *host, p part, replicas []*host, limit int64, l
 		return
 	}
 	i := []int{w.rng.IntN(n), w.rng.IntN(n), n - 1}[w.rng.IntN(3)]
-	b, running := all[i], h.node.Load() != nil
+	b := all[i]
+	running := h.node.Load() != nil
 	first := slices.IndexFunc(all, func(x stored) bool { return x.file == b.file })
 	last := i
 	for last+1 < len(all) && all[last+1].file == b.file {
@@ -265,12 +268,14 @@ func (w *world) destroy(h *host, b stored, kind int) (what string) {
 // corruptDerived corrupts a file that holds no records: a segment's index or producer snapshot, or
 // a checkpoint.
 func (w *world) corruptDerived(h *host, p part, segment string) {
-	stem, dir := strings.TrimSuffix(segment, ".log"), path.Dir(segment)
+	stem := strings.TrimSuffix(segment, ".log")
+	dir := path.Dir(segment)
 	files := []string{
 		stem + ".index", stem + ".timeindex", stem + ".snapshot", dir + "/leader-epoch-checkpoint", dir + "/partition.metadata",
 		path.Dir(dir) + "/recovery-point-offset-checkpoint", path.Dir(dir) + "/log-start-offset-checkpoint",
 	}
-	file, what := files[w.rng.IntN(len(files))], w.rng.IntN(3)
+	file := files[w.rng.IntN(len(files))]
+	what := w.rng.IntN(3)
 	if info, err := h.disk.Stat(file); err != nil || info.Size() == 0 {
 		return
 	}
@@ -350,7 +355,8 @@ func (w *world) operate(p part, meta *image.Partition) {
 		return
 	}
 	req := kmsg.NewPtrElectLeadersRequest()
-	req.ElectionType, req.TimeoutMillis = 1, 1000
+	req.ElectionType = 1
+	req.TimeoutMillis = 1000
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: p.topic, Partitions: []int32{p.p}}}
 	req.UnknownTags.Set(feature.CandidateTag, fmt.Append(nil, h.id))
 	_, _ = w.admin.request(h.name+":9092", 2, req)

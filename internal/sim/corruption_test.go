@@ -74,7 +74,8 @@ func (s *scenario) produce(batches int) {
 	for range batches {
 		x.window = append(x.window, x.batch())
 		s.must("an ack", func() string {
-			if x.send(); len(x.window) > 0 {
+			x.send()
+			if len(x.window) > 0 {
 				return "no ack: " + x.c.lastErr
 			}
 			return ""
@@ -114,13 +115,19 @@ func (s *scenario) intact() {
 	})
 }
 
-const flipped, truncated, deletedDirectory = 0, 4, 8
+const (
+	flipped          = 0
+	truncated        = 4
+	deletedDirectory = 8
+)
 
 func TestAnIncompleteReplicaWaitsForAnEligibleOne(t *testing.T) {
 	for name, kind := range map[string]int{"flipped": flipped, "truncated": truncated, "deleted directory": deletedDirectory} {
 		t.Run(name, func(t *testing.T) {
 			runScenario(t, nil, func(s *scenario) {
-				a, b, c := s.replicas[0], s.replicas[1], s.replicas[2]
+				a := s.replicas[0]
+				b := s.replicas[1]
+				c := s.replicas[2]
 				c.stop()
 				a.crash(nil)
 				s.watchFor(5 * time.Second)
@@ -128,7 +135,8 @@ func TestAnIncompleteReplicaWaitsForAnEligibleOne(t *testing.T) {
 				s.corruptBatch(a, 58, kind)
 				a.open(startLimit)
 				s.watchFor(10 * time.Second)
-				if meta := s.partition(s.p); meta.Leader != model.NoNode || s.log.count("partition has no complete replica") == 0 {
+				meta := s.partition(s.p)
+				if meta.Leader != model.NoNode || s.log.count("partition has no complete replica") == 0 {
 					s.t.Fatalf("the incomplete replica does not wait: %+v", meta)
 				}
 				s.startAll()
@@ -310,7 +318,8 @@ func TestALeaderThatTheScrubCannotReadHandsOver(t *testing.T) {
 		old := s.replicas[0]
 		old.fs.Add(vfs.Rule{Kind: vfs.OpRead, Path: s.batches(old.disk, s.p)[0].file, Err: syscall.EIO})
 		s.must("another leader", func() string {
-			if meta := s.partition(s.p); meta.Leader == model.NoNode || slices.Contains(meta.ISR, model.NodeID(old.id)) {
+			meta := s.partition(s.p)
+			if meta.Leader == model.NoNode || slices.Contains(meta.ISR, model.NodeID(old.id)) {
 				return fmt.Sprintf("%+v", meta)
 			}
 			return ""

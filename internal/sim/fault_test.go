@@ -161,7 +161,8 @@ func (w *world) crashSoon(h *host) {
 	if n == nil {
 		return
 	}
-	rng, left := w.crashRand(), w.rng.IntN(8)
+	rng := w.crashRand()
+	left := w.rng.IntN(8)
 	disk := h.disk
 	failed := make(chan struct{})
 	var mu sync.Mutex // serializes the hook, which counts operations
@@ -307,7 +308,8 @@ func (w *world) moveLogDir(h *host) {
 	rd := kmsg.NewAlterReplicaLogDirsRequestDir()
 	rd.Dir = dir
 	rt := kmsg.NewAlterReplicaLogDirsRequestDirTopic()
-	rt.Topic, rt.Partitions = p.topic, []int32{p.p}
+	rt.Topic = p.topic
+	rt.Partitions = []int32{p.p}
 	rd.Topics = append(rd.Topics, rt)
 	req.Dirs = append(req.Dirs, rd)
 	resp, err := one[*kmsg.AlterReplicaLogDirsResponse](w.admin, h.name+":9092", 2, req)
@@ -340,16 +342,19 @@ func (w *world) elect() {
 
 // changeMinISR sets min.insync.replicas of a random topic to a random value.
 func (w *world) changeMinISR() {
-	p, n := w.parts()[w.rng.IntN(len(w.parts()))], fmt.Sprint(1+w.rng.IntN(3))
+	p := w.parts()[w.rng.IntN(len(w.parts()))]
+	n := fmt.Sprint(1 + w.rng.IntN(3))
 	if n == "1" && w.corruptions.replicated {
 		n = "2"
 	}
 	w.corruptions.single = w.corruptions.single || n == "1"
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
-	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, p.topic
+	rr.ResourceType = kmsg.ConfigResourceTypeTopic
+	rr.ResourceName = p.topic
 	rc := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	rc.Name, rc.Value = "min.insync.replicas", &n
+	rc.Name = "min.insync.replicas"
+	rc.Value = &n
 	rr.Configs = append(rr.Configs, rc)
 	req.Resources = append(req.Resources, rr)
 	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, w.admin.anyBroker(), 0, req)
@@ -364,12 +369,15 @@ func (w *world) drainOrFill() {
 	if len(brokers) == 0 || missing(model.OffsetsTopic) || missing(model.TxnTopic) || missing(model.ShareStateTopic) {
 		return
 	}
-	h, what := brokers[w.rng.IntN(len(brokers))], []string{"drain", "fill"}[w.rng.IntN(2)]
+	h := brokers[w.rng.IntN(len(brokers))]
+	what := []string{"drain", "fill"}[w.rng.IntN(2)]
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
-	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeBroker, fmt.Sprint(h.id)
+	rr.ResourceType = kmsg.ConfigResourceTypeBroker
+	rr.ResourceName = fmt.Sprint(h.id)
 	rc := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	rc.Name, rc.Value = "ottla.rebalance.task", &what
+	rc.Name = "ottla.rebalance.task"
+	rc.Value = &what
 	rr.Configs = append(rr.Configs, rc)
 	req.Resources = append(req.Resources, rr)
 	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, h.name+":9092", 0, req)
@@ -397,13 +405,17 @@ func (w *world) churn() {
 func (w *world) create(name string, partitions int32) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	rt := kmsg.NewCreateTopicsRequestTopic()
-	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = name, partitions, 3
+	rt.Topic = name
+	rt.NumPartitions = partitions
+	rt.ReplicationFactor = 3
 	for _, kv := range [][2]string{{"internal.segment.bytes", "3000"}, {"index.interval.bytes", "300"}, {"retention.ms", "-1"}} {
 		e := kmsg.NewCreateTopicsRequestTopicConfig()
-		e.Name, e.Value = kv[0], &kv[1]
+		e.Name = kv[0]
+		e.Value = &kv[1]
 		rt.Configs = append(rt.Configs, e)
 	}
-	req.Topics, req.TimeoutMillis = append(req.Topics, rt), 2000
+	req.Topics = append(req.Topics, rt)
+	req.TimeoutMillis = 2000
 	resp, err := one[*kmsg.CreateTopicsResponse](w.admin, w.admin.anyBroker(), 7, req)
 	if err != nil {
 		return err

@@ -66,7 +66,9 @@ func (c *client) end(p part) (reportedEnd, bool) {
 	rt := kmsg.NewListOffsetsRequestTopic()
 	rt.Topic = p.topic
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
-	rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = p.p, -1, l.epoch
+	rp.Partition = p.p
+	rp.Timestamp = -1
+	rp.CurrentLeaderEpoch = l.epoch
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := one[*kmsg.ListOffsetsResponse](c, l.addr, 7, req)
@@ -104,14 +106,19 @@ func (c *client) fetchAnywhere(p part, offset int64, onlyCommitted bool) (recs [
 
 func (c *client) fetchAt(l leader, p part, offset int64, onlyCommitted bool) (recs []rec, next int64, ok bool) {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 200, 1, 1<<20
+	req.MaxWaitMillis = 200
+	req.MinBytes = 1
+	req.MaxBytes = 1 << 20
 	if onlyCommitted {
 		req.IsolationLevel = 1
 	}
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic = p.topic
 	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = p.p, offset, 1<<20, l.epoch
+	rp.Partition = p.p
+	rp.FetchOffset = offset
+	rp.PartitionMaxBytes = 1 << 20
+	rp.CurrentLeaderEpoch = l.epoch
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := one[*kmsg.FetchResponse](c, l.addr, 12, req)

@@ -37,7 +37,9 @@ type position struct {
 func (x *sessionReader) run(ctx context.Context) {
 	x.c = x.w.client(ctx, "host-of-session-reader")
 	defer x.c.close()
-	x.at, x.moved, x.sessions = map[part]int64{}, map[part]bool{}, map[string]*fetchSession{}
+	x.at = map[part]int64{}
+	x.moved = map[part]bool{}
+	x.sessions = map[string]*fetchSession{}
 	for x.c.pause(20 * time.Millisecond) {
 		byLeader := map[string]map[part]position{}
 		for _, p := range x.parts {
@@ -69,8 +71,11 @@ func (x *sessionReader) fetch(addr string, want map[part]position) {
 		x.sessions[addr] = s
 	}
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 100, 1, 1<<20
-	req.SessionID, req.SessionEpoch = s.id, s.epoch
+	req.MaxWaitMillis = 100
+	req.MinBytes = 1
+	req.MaxBytes = 1 << 20
+	req.SessionID = s.id
+	req.SessionEpoch = s.epoch
 	for _, p := range x.parts {
 		now, wanted := want[p]
 		before, known := s.sent[p]
@@ -79,13 +84,17 @@ func (x *sessionReader) fetch(addr string, want map[part]position) {
 			rt := kmsg.NewFetchRequestTopic()
 			rt.Topic = p.topic
 			rp := kmsg.NewFetchRequestTopicPartition()
-			rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = p.p, now.offset, 1<<20, now.epoch
+			rp.Partition = p.p
+			rp.FetchOffset = now.offset
+			rp.PartitionMaxBytes = 1 << 20
+			rp.CurrentLeaderEpoch = now.epoch
 			rt.Partitions = append(rt.Partitions, rp)
 			req.Topics = append(req.Topics, rt)
 			s.sent[p] = now
 		case !wanted && known:
 			ft := kmsg.NewFetchRequestForgottenTopic()
-			ft.Topic, ft.Partitions = p.topic, []int32{p.p}
+			ft.Topic = p.topic
+			ft.Partitions = []int32{p.p}
 			req.ForgottenTopics = append(req.ForgottenTopics, ft)
 			delete(s.sent, p)
 		}
@@ -126,7 +135,8 @@ func (x *sessionReader) handlePartition(p part, addr string, r kmsg.FetchRespons
 		x.w.history.recordRead(p, rec.offset, rec.value, false)
 	}
 	if next > x.at[p] {
-		x.at[p], x.moved[p] = next, true
+		x.at[p] = next
+		x.moved[p] = true
 	}
 	if len(x.moved) == len(x.parts) {
 		clear(x.moved)

@@ -96,7 +96,8 @@ func (x *sharer) step() {
 	if x.topic != model.ZeroUUID && x.fetch() {
 		return
 	}
-	x.session, x.pending = 0, nil
+	x.session = 0
+	x.pending = nil
 	x.c.forget(sharePart)
 	x.stuck(x.c.lastErr)
 }
@@ -114,7 +115,8 @@ func (x *sharer) heartbeat() {
 		x.member = 0
 		return
 	}
-	if x.member = resp.MemberEpoch; len(resp.Assignment.TopicPartitions) > 0 {
+	x.member = resp.MemberEpoch
+	if len(resp.Assignment.TopicPartitions) > 0 {
 		x.topic = resp.Assignment.TopicPartitions[0].TopicID // all partitions of a topic are initialized together
 	}
 	x.c.failed("no assignment yet")
@@ -140,16 +142,20 @@ func (x *sharer) fetch() bool {
 		return false
 	}
 	if l.addr != x.addr {
-		x.addr, x.session, x.pending = l.addr, 0, nil
+		x.addr = l.addr
+		x.session = 0
+		x.pending = nil
 	}
-	acks, h := x.pending, &x.w.shared
+	acks := x.pending
+	h := &x.w.shared
 	h.mu.Lock()
 	for _, a := range acks {
 		r := h.records[a.FirstOffset]
 		r.accepted = r.accepted || a.AcknowledgeTypes[0] == delivery.Accept
 	}
 	h.mu.Unlock()
-	sent, lowest := time.Now(), x.epochAt(l.addr, 0)
+	sent := time.Now()
+	lowest := x.epochAt(l.addr, 0)
 	resp, err := one[*kmsg.ShareFetchResponse](x.c, l.addr, 2, &kmsg.ShareFetchRequest{
 		GroupID: new(shareGroup), MemberID: &x.name, ShareSessionEpoch: x.session, MaxWaitMillis: 300, MaxBytes: 1 << 20,
 		MaxRecords: 1 + x.c.rng.Int32N(60), ShareAcquireMode: int8(x.c.rng.IntN(2)),
@@ -159,15 +165,20 @@ func (x *sharer) fetch() bool {
 		x.c.failed("ShareFetch: %v %+v", err, resp)
 		return false
 	}
-	if x.session, x.pending = x.session+1, nil; len(resp.Topics) == 0 {
+	x.session = x.session + 1
+	x.pending = nil
+	if len(resp.Topics) == 0 {
 		return true
 	}
-	p, highest := resp.Topics[0].Partitions[0], x.epochAt(l.addr, math.MaxInt16)
+	p := resp.Topics[0].Partitions[0]
+	highest := x.epochAt(l.addr, math.MaxInt16)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, a := range acks {
-		if r := h.records[a.FirstOffset]; p.AcknowledgeErrorCode == 0 && a.AcknowledgeTypes[0] != delivery.Release && r.confirmed.IsZero() {
-			r.confirmed, r.confirmedIn = time.Now(), highest
+		r := h.records[a.FirstOffset]
+		if p.AcknowledgeErrorCode == 0 && a.AcknowledgeTypes[0] != delivery.Release && r.confirmed.IsZero() {
+			r.confirmed = time.Now()
+			r.confirmedIn = highest
 			x.n.Add(1)
 		}
 	}
@@ -189,7 +200,9 @@ func (x *sharer) delivered(offset int64, count int16, sent time.Time, lowest, hi
 		r = &sharedRecord{first: lowest}
 		x.w.shared.records[offset] = r
 	}
-	r.deliveries, r.first, r.last = r.deliveries+1, min(r.first, lowest), max(r.last, highest)
+	r.deliveries = r.deliveries + 1
+	r.first = min(r.first, lowest)
+	r.last = max(r.last, highest)
 	if count > shareLimit || r.deliveries > shareLimit+int(r.last-r.first) {
 		x.w.violation("S10: offset %d has delivery count %d after %d deliveries in leader epochs %d to %d; the limit is %d", offset, count, r.deliveries, r.first, r.last, shareLimit)
 	}
@@ -259,7 +272,8 @@ func (w *world) readLetters(letters map[int64]string) string {
 			size, _ := batch.Peek(data)
 			for r := range batch.NewCodecs().Records(batch.Batch(data[:size]), 0) {
 				offset, _ := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
-				letters[offset], at = string(r.Value), int64(r.Offset)+1
+				letters[offset] = string(r.Value)
+				at = int64(r.Offset) + 1
 			}
 			data = data[size:]
 		}

@@ -140,7 +140,10 @@ func (w *world) simulate() {
 
 // workers creates the clients of the workload.
 func (w *world) workers() []worker {
-	p0, p1, x, y := part{"p", 0}, part{"p", 1}, part{"x", 0}, part{"y", 0}
+	p0 := part{"p", 0}
+	p1 := part{"p", 1}
+	x := part{"x", 0}
+	y := part{"y", 0}
 	think := time.Duration(50+w.rng.IntN(200)) * time.Millisecond
 	return []worker{
 		&writer{w: w, name: "w1", part: p0, acks: -1, idempotent: true, rate: think},
@@ -204,7 +207,8 @@ func (w *world) verify(workers []worker) {
 	w.ensureRunning()
 	w.within(time.Minute, "all in sync at the end", w.inSync)
 	w.scrubAll()
-	all, visible := map[part][]rec{}, map[part][]rec{}
+	all := map[part][]rec{}
+	visible := map[part][]rec{}
 	for _, p := range w.parts() {
 		w.within(time.Minute, fmt.Sprint("to read ", p), func() string {
 			a, ok1 := w.admin.readAll(p, false)
@@ -212,7 +216,8 @@ func (w *world) verify(workers []worker) {
 			if !ok1 || !ok2 {
 				return w.admin.lastErr
 			}
-			all[p], visible[p] = a, v
+			all[p] = a
+			visible[p] = v
 			return ""
 		})
 	}
@@ -274,7 +279,8 @@ func (w *world) compareReplicas() {
 				continue
 			}
 			if of == nil {
-				first, of = b, h
+				first = b
+				of = h
 				continue
 			}
 			if string(first) != string(b) {

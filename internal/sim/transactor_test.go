@@ -62,10 +62,14 @@ func (x *transactor) initProducer() bool {
 		return false
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &x.name, 10000, -1, -1
+	req.TransactionalID = &x.name
+	req.TransactionTimeoutMillis = 10000
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	resp, err := one[*kmsg.InitProducerIDResponse](x.c, addr, 5, req)
 	if err == nil && resp.ErrorCode == 0 {
-		x.producer, x.seq = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}, map[part]int32{}
+		x.producer = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
+		x.seq = map[part]int32{}
 		return true
 	}
 	if err == nil {
@@ -86,7 +90,10 @@ func (x *transactor) runTransaction() {
 	}
 	x.runs++
 	name := fmt.Sprintf("%s.%d", x.name, x.runs)
-	x.w.history.txn(name, func(t *txnEntry) { t.producer, t.n = x.name, x.runs })
+	x.w.history.txn(name, func(t *txnEntry) {
+		t.producer = x.name
+		t.n = x.runs
+	})
 	records := 0
 	for range 1 + x.c.rng.IntN(4) {
 		p := x.parts[x.c.rng.IntN(len(x.parts))]
@@ -114,7 +121,8 @@ func (x *transactor) runTransaction() {
 		return
 	}
 	x.w.history.txn(name, func(t *txnEntry) {
-		if t.outcome = aborted; commit {
+		t.outcome = aborted
+		if commit {
 			t.outcome = committed
 		}
 	})
@@ -146,7 +154,9 @@ func (x *transactor) retry(what string, send func() (code int16, err error), for
 
 func (x *transactor) write(p part, values []string) bool {
 	o := batch.Plain(0, model.NoEpoch)
-	o.Producer, o.Sequence, o.Transactional = x.producer, x.seq[p], true
+	o.Producer = x.producer
+	o.Sequence = x.seq[p]
+	o.Transactional = true
 	req := produceRequest(p, -1, build(o, values))
 	req.TransactionID = &x.name
 	ok := x.retry("producing", func() (int16, error) {
@@ -171,11 +181,15 @@ func (x *transactor) write(p part, values []string) bool {
 // offset commits the number of the transaction as the group's offset.
 func (x *transactor) offset() bool {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = x.name, x.group, x.producer.ID, x.producer.Epoch
+	req.TransactionalID = x.name
+	req.Group = x.group
+	req.ProducerID = x.producer.ID
+	req.ProducerEpoch = x.producer.Epoch
 	rt := kmsg.NewTxnOffsetCommitRequestTopic()
 	rt.Topic = x.of.topic
 	rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	rp.Partition, rp.Offset = x.of.p, x.runs
+	rp.Partition = x.of.p
+	rp.Offset = x.runs
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	return x.retry("committing an offset", func() (int16, error) {
@@ -197,7 +211,10 @@ func (x *transactor) offset() bool {
 
 func (x *transactor) end(commit bool) bool {
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = x.name, x.producer.ID, x.producer.Epoch, commit
+	req.TransactionalID = x.name
+	req.ProducerID = x.producer.ID
+	req.ProducerEpoch = x.producer.Epoch
+	req.Commit = commit
 	return x.retry("ending a transaction", func() (int16, error) {
 		addr, ok := x.c.coordinator(1, x.name)
 		if !ok {
@@ -208,7 +225,8 @@ func (x *transactor) end(commit bool) bool {
 			return 0, err
 		}
 		if resp.ErrorCode == 0 {
-			x.producer, x.seq = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}, map[part]int32{}
+			x.producer = model.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
+			x.seq = map[part]int32{}
 		}
 		return resp.ErrorCode, nil
 	}, func() { x.c.forgetCoordinator(1, x.name) })
@@ -254,11 +272,13 @@ func (x *committer) commit(offset int64) (int16, bool) {
 		return 0, false
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.Generation = x.group, -1
+	req.Group = x.group
+	req.Generation = -1
 	rt := kmsg.NewOffsetCommitRequestTopic()
 	rt.Topic = x.of.topic
 	rp := kmsg.NewOffsetCommitRequestTopicPartition()
-	rp.Partition, rp.Offset = x.of.p, offset
+	rp.Partition = x.of.p
+	rp.Offset = offset
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := one[*kmsg.OffsetCommitResponse](x.c, addr, 9, req)
@@ -283,7 +303,8 @@ func (c *client) committedOffset(group string, p part) (int64, bool) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = group
 	rt := kmsg.NewOffsetFetchRequestGroupTopic()
-	rt.Topic, rt.Partitions = p.topic, []int32{p.p}
+	rt.Topic = p.topic
+	rt.Partitions = []int32{p.p}
 	g.Topics = append(g.Topics, rt)
 	req.Groups = append(req.Groups, g)
 	resp, err := one[*kmsg.OffsetFetchResponse](c, addr, 9, req)
@@ -295,7 +316,8 @@ func (c *client) committedOffset(group string, p part) (int64, bool) {
 	var offset int64
 	if code == 0 {
 		r := resp.Groups[0].Topics[0].Partitions[0]
-		code, offset = r.ErrorCode, r.Offset
+		code = r.ErrorCode
+		offset = r.Offset
 	}
 	if code != 0 {
 		c.failed("the offset of %s at %s: %v", group, addr, kerr.ErrorForCode(code))

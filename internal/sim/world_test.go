@@ -74,7 +74,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 		t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), log: &journal{start: time.Now()},
 		slow: map[string]time.Duration{},
 	}
-	w.history, w.shared.records = newHistory(w), map[int64]*sharedRecord{}
+	w.history = newHistory(w)
+	w.shared.records = map[int64]*sharedRecord{}
 	w.corruptions = corruptions{ranges: map[part][]corruptRange{}, waiting: map[part]time.Time{}}
 	if os.Getenv("OTTLA_SIM_LOG") == "debug" {
 		w.level = slog.LevelDebug
@@ -169,7 +170,8 @@ func (h *host) open(limit time.Duration) bool {
 	w := h.w
 	all := config.Default()
 	maps.Copy(all, w.props)
-	all["process.roles"], all["node.id"] = h.roles, fmt.Sprint(h.id)
+	all["process.roles"] = h.roles
+	all["node.id"] = fmt.Sprint(h.id)
 	var listeners []string
 	if h.broker() {
 		listeners = append(listeners, fmt.Sprintf("PLAINTEXT://%s:9092", h.name))
@@ -211,7 +213,11 @@ func (h *host) open(limit time.Duration) bool {
 }
 
 // setDisk replaces the host's disk and clears its injected faults.
-func (h *host) setDisk(disk *vfs.Mem) { h.disk, h.fs, h.diskFailed = disk, vfs.Inject(disk), false }
+func (h *host) setDisk(disk *vfs.Mem) {
+	h.disk = disk
+	h.fs = vfs.Inject(disk)
+	h.diskFailed = false
+}
 
 // stop stops the node cleanly.
 func (h *host) stop() {

@@ -93,7 +93,8 @@ func (x *writer) run(ctx context.Context) {
 // failure.
 func (c *client) producerID() model.Producer {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.ProducerID, req.ProducerEpoch = -1, -1
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	resp, err := one[*kmsg.InitProducerIDResponse](c, c.anyBroker(), 4, req)
 	if err != nil || resp.ErrorCode != 0 {
 		return model.NoProducer
@@ -109,7 +110,8 @@ func (x *writer) batch() pendingBatch {
 	}
 	o := batch.Plain(0, model.NoEpoch)
 	if x.idempotent {
-		o.Producer, o.Sequence = x.producer, x.next
+		o.Producer = x.producer
+		o.Sequence = x.next
 		x.next += int32(len(b.values))
 	}
 	b.bytes = build(o, b.values)
@@ -131,11 +133,13 @@ func build(o batch.BuilderOptions, values []string) []byte {
 
 func produceRequest(p part, acks int16, records []byte) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = acks, 1500
+	req.Acks = acks
+	req.TimeoutMillis = 1500
 	rt := kmsg.NewProduceRequestTopic()
 	rt.Topic = p.topic
 	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Partition, rp.Records = p.p, records
+	rp.Partition = p.p
+	rp.Records = records
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	return req

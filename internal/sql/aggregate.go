@@ -56,12 +56,15 @@ func (a *aggregate) prune([]*column) []*column {
 }
 
 func (a *aggregate) describe(q *Query) (string, []node) {
-	text, held := "Aggregate "+q.text(", ", a.calls), "one row"
+	text := "Aggregate " + q.text(", ", a.calls)
+	held := "one row"
 	switch {
 	case len(a.calls) == 0:
-		text, held = "Distinct "+q.text(", ", a.keys), "one row for each group"
+		text = "Distinct " + q.text(", ", a.keys)
+		held = "one row for each group"
 	case len(a.keys) > 0:
-		text, held = text+" by "+q.text(", ", a.keys), "one row for each group"
+		text = text + " by " + q.text(", ", a.keys)
+		held = "one row for each group"
 	}
 	if slices.ContainsFunc(a.calls, a.needsSet) {
 		held += ", and each distinct value"
@@ -84,7 +87,8 @@ func (a *aggregate) start(r *run, out sink) {
 		spec.Merge = func(into, from *accumulator) { f.merge(into, from.slots) }
 	}
 	if a.state != nil {
-		at, slots := slices.Index(a.from, a.state), make([]slot, len(a.calls))
+		at := slices.Index(a.from, a.state)
+		slots := make([]slot, len(a.calls))
 		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
 			if c.Value[at].S == "" {
 				return 0, nil
@@ -154,7 +158,8 @@ type fold struct {
 
 func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
 	for i, key := range f.keys {
-		if f.key[i] = key(row); i < len(f.stars) && f.stars[i] {
+		f.key[i] = key(row)
+		if i < len(f.stars) && f.stars[i] {
 			dst = appendRecordKey(dst, f.key[i])
 		} else {
 			dst = value.AppendKey(dst, f.key[i])
@@ -196,11 +201,13 @@ func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row 
 
 func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
 	for i := range f.calls {
-		call, s := &f.calls[i], &acc.slots[i]
+		call := &f.calls[i]
+		s := &acc.slots[i]
 		if !call.filter(c.Value) {
 			continue
 		}
-		v, before := call.arg(c.Value), len(s.extreme.S)
+		v := call.arg(c.Value)
+		before := len(s.extreme.S)
 		switch {
 		case v.IsNull():
 		case (call.op == "sum" || call.op == "avg") && !v.IsNumber() && v.Kind != value.Interval:
@@ -210,7 +217,8 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 		default:
 			f.addValue(call, s, v, c.Retract)
 		}
-		if grown += len(s.extreme.S) - before; err != nil {
+		grown += len(s.extreme.S) - before
+		if err != nil {
 			break
 		}
 	}
@@ -220,7 +228,8 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 // addToSet applies a value only if it is the first or last of its kind.
 func (f *aggregator) addToSet(i int, s *slot, v value.Value, retract bool, sets *engine.Sets) error {
 	call := &f.calls[i]
-	f.member, f.payload = value.AppendSortKey(f.member[:0], v, call.op == "max", false), f.payload[:0]
+	f.member = value.AppendSortKey(f.member[:0], v, call.op == "max", false)
+	f.payload = f.payload[:0]
 	if call.op != "count" {
 		f.payload = value.Append(f.payload, v)
 	}
@@ -248,7 +257,8 @@ func (f *aggregator) addValue(call *fold, s *slot, v value.Value, retract bool) 
 	if retract {
 		step = -1
 	}
-	switch s.count += step; call.op {
+	s.count += step
+	switch call.op {
 	case "min", "max":
 		order, comparable := value.Compare(v, s.extreme)
 		if !comparable && !s.extreme.IsNull() {
@@ -265,22 +275,31 @@ func (f *aggregator) addValue(call *fold, s *slot, v value.Value, retract bool) 
 // merge adds the slots of later rows, and returns by how many bytes the accumulator grew.
 func (f *aggregator) merge(acc *accumulator, from []slot) (grown int) {
 	for i := range from {
-		call, s, other := &f.calls[i], &acc.slots[i], &from[i]
-		if before := len(s.extreme.S); !other.extreme.IsNull() {
+		call := &f.calls[i]
+		s := &acc.slots[i]
+		other := &from[i]
+		before := len(s.extreme.S)
+		if !other.extreme.IsNull() {
 			f.addValue(call, s, other.extreme, false)
 			grown += len(s.extreme.S) - before
 			continue
 		}
 		low, carry := bits.Add64(uint64(s.low), uint64(other.low), 0)
-		s.low, s.high = int64(low), s.high+other.high+int64(carry)
-		s.count, s.floats, s.intervals, s.floatSum = s.count+other.count, s.floats+other.floats, s.intervals+other.intervals, s.floatSum+other.floatSum
+		s.low = int64(low)
+		s.high = s.high + other.high + int64(carry)
+		s.count = s.count + other.count
+		s.floats = s.floats + other.floats
+		s.intervals = s.intervals + other.intervals
+		s.floatSum = s.floatSum + other.floatSum
 	}
 	return grown
 }
 
 func (s *slot) sum(v value.Value, step int64) {
 	if v.Kind == value.Double {
-		if s.floats, s.floatSum = s.floats+step, s.floatSum+float64(step)*v.Float(); s.floats == 0 {
+		s.floats = s.floats + step
+		s.floatSum = s.floatSum + float64(step)*v.Float()
+		if s.floats == 0 {
 			s.floatSum = 0 // drops the rounding errors of retractions
 		}
 		return
@@ -293,7 +312,8 @@ func (s *slot) sum(v value.Value, step int64) {
 		operation = bits.Sub64
 	}
 	low, carry := operation(uint64(s.low), uint64(v.N), 0)
-	s.low, s.high = int64(low), s.high+step*(v.N>>63+int64(carry))
+	s.low = int64(low)
+	s.high = s.high + step*(v.N>>63+int64(carry))
 }
 
 func (s *slot) total(average bool) (value.Value, error) {
@@ -302,7 +322,8 @@ func (s *slot) total(average bool) (value.Value, error) {
 	if !fits {
 		sum = math.Ldexp(float64(s.high), 64) + float64(uint64(s.low))
 	}
-	if sum += s.floatSum; average {
+	sum += s.floatSum
+	if average {
 		sum /= float64(s.count)
 	}
 	switch {
@@ -346,7 +367,8 @@ func (f *aggregator) Append(dst []byte, acc *accumulator) []byte {
 
 func (f *aggregator) appendSlots(dst []byte, slots []slot) []byte {
 	for i := range slots {
-		switch s := &slots[i]; f.calls[i].op {
+		s := &slots[i]
+		switch f.calls[i].op {
 		case "count":
 			dst = value.Append(dst, value.Int(s.count))
 		case "min", "max":
@@ -380,7 +402,8 @@ func (f *aggregator) decodeSlots(data string, slots []slot) (err error) {
 		return v
 	}
 	for i := range slots {
-		switch s := &slots[i]; f.calls[i].op {
+		s := &slots[i]
+		switch f.calls[i].op {
 		case "count":
 			s.count = next().N
 		case "min", "max":

@@ -88,7 +88,8 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		if slices.ContainsFunc(q.With[:i], func(o syntax.Named) bool { return o.Name.Text == n.Name.Text }) {
 			b.fail(n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
 		}
-		if b.query(n.Query, visible); b.err != nil { // for its errors, even if it is not used
+		b.query(n.Query, visible)
+		if b.err != nil { // for its errors, even if it is not used
 			break
 		}
 		visible = &with{n, visible}
@@ -108,7 +109,8 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 			order = append(order, e)
 		}
 	}
-	offset, count := b.count(q.Offset, "OFFSET", 0), b.count(q.Limit, "LIMIT", engine.End)
+	offset := b.count(q.Offset, "OFFSET", 0)
+	count := b.count(q.Limit, "LIMIT", engine.End)
 	limited := &p.node
 	if projection, ok := p.node.(*project); ok { // rows beyond the limit are not computed, and so cannot fail
 		limited = &projection.input
@@ -153,15 +155,18 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 		p := b.query(part, visible)
 		var exprs []*expr
 		for _, o := range p.outputs {
-			if exprs = append(exprs, ref(o.col, part.Span)); i == 0 {
+			exprs = append(exprs, ref(o.col, part.Span))
+			if i == 0 {
 				o.col = u.newColumn()
-				outputs, u.columns = append(outputs, o), append(u.columns, o.col)
+				outputs = append(outputs, o)
+				u.columns = append(u.columns, o.col)
 			}
 		}
 		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
 			b.fail(part.Span, "each part of a UNION must have the same number of columns, and * in the same places")
 		}
-		u.inputs, u.exprs = append(u.inputs, p.node), append(u.exprs, exprs)
+		u.inputs = append(u.inputs, p.node)
+		u.exprs = append(u.exprs, exprs)
 	}
 	if !q.Distinct {
 		return plan{u, outputs}
@@ -311,7 +316,9 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		}
 		const rule = "must appear in GROUP BY or be used in an aggregate"
 		g := b.grouping(n, q.Span, keys)
-		if n, exprs = g, b.grouped(g, rule, exprs...); sel.Having != nil {
+		n = g
+		exprs = b.grouped(g, rule, exprs...)
+		if sel.Having != nil {
 			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
 			n = filtered(n, conjuncts(b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]))
 		}
@@ -320,7 +327,8 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	if sel.Distinct {
 		g := b.grouping(n, q.Span, exprs[:len(list)])
 		g.stars = list.stars()
-		n, exprs = g, b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)
+		n = g
+		exprs = b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)
 	}
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {
@@ -357,7 +365,9 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 			return ref(g.columns[i], e.span)
 		case e.isAggregate():
 			if i = slices.IndexFunc(g.calls, e.equal); i < 0 {
-				i, g.calls, g.columns = len(g.calls), append(g.calls, e), append(g.columns, g.newColumn())
+				i = len(g.calls)
+				g.calls = append(g.calls, e)
+				g.columns = append(g.columns, g.newColumn())
 				b.limitColumns(e.span, len(g.columns))
 			}
 			return ref(g.columns[len(g.keys)+i], e.span)
@@ -391,7 +401,9 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 		s := &sort{base: b.base(e.span), input: n, partition: e.args[:keys], order: e.args[keys:], directions: e.directions, limit: engine.End}
 		s.ranking = map[string]engine.Ranking{"row_number": engine.RowNumber, "rank": engine.Rank, "dense_rank": engine.DenseRank}[e.op]
 		s.rank = s.newColumn()
-		n, calls, results = s, append(calls, e), append(results, ref(s.rank, e.span))
+		n = s
+		calls = append(calls, e)
+		results = append(results, ref(s.rank, e.span))
 		return results[len(results)-1]
 	})
 	return n, exprs

@@ -39,7 +39,8 @@ func (b *binder) exprs(s scope, all []*syntax.Expr) []*expr {
 }
 
 func (b *binder) expr(s scope, e *syntax.Expr) *expr {
-	if b.spend(e.Span, 1); b.err != nil {
+	b.spend(e.Span, 1)
+	if b.err != nil {
 		return constant(value.Value{}, e.Span)
 	}
 	switch e.Kind {
@@ -229,7 +230,8 @@ func arity(e *expr) (least, most int) {
 }
 
 func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
-	arg, filter := constant(value.Bool(true), e.Span), constant(value.Bool(true), e.Span)
+	arg := constant(value.Bool(true), e.Span)
+	filter := constant(value.Bool(true), e.Span)
 	if e.Args[0].Kind != syntax.Star || result.op != "count" {
 		arg = b.scalar(s, e.Args[0], "an aggregate")
 	}
@@ -246,7 +248,8 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	}
 	args := b.exprs(s, e.Over.PartitionBy)
 	for _, o := range e.Over.OrderBy {
-		args, result.directions = append(args, b.expr(s, o.Expr)), append(result.directions, direction{o.Descending, o.NullsFirst})
+		args = append(args, b.expr(s, o.Expr))
+		result.directions = append(result.directions, direction{o.Descending, o.NullsFirst})
 	}
 	for i, a := range args {
 		args[i] = b.without(a, (*expr).isRanking, "OVER")
@@ -256,13 +259,15 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 
 // suggest returns a hint with the candidate that is closest to a misspelled name, or "".
 func suggest(name string, candidates []string) string {
-	best, least := "", min(3, len(name)/2+1)
+	best := ""
+	least := min(3, len(name)/2+1)
 	for _, c := range candidates {
 		if len(name) >= len(c)+least {
 			continue
 		}
 		if d := editDistance(strings.ToLower(name), strings.ToLower(c)); d < least {
-			best, least = c, d
+			best = c
+			least = d
 		}
 	}
 	if best == "" {

@@ -25,13 +25,15 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 		return b.unnest(&single{}, nil, t)
 	case syntax.Subquery:
 		p := b.query(t.Query, visible)
-		n, r.outputs = p.node, p.outputs
+		n = p.node
+		r.outputs = p.outputs
 	case syntax.Window:
 		n, r = b.window(t, visible)
 	default:
 		n, r = b.topic(t.Name, visible)
 	}
-	r.name, r.outputs = cmp.Or(t.Alias.Text, r.name), b.rename(r.outputs, t.Columns)
+	r.name = cmp.Or(t.Alias.Text, r.name)
+	r.outputs = b.rename(r.outputs, t.Columns)
 	return n, scope{r}
 }
 
@@ -97,14 +99,16 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		if t.On != nil {
 			on = conjuncts(b.scalar(s, t.On, "ON"))
 		}
-		if u.outer = t.KeepLeft; t.KeepRight || t.KeepLeft && len(on) > 0 {
+		u.outer = t.KeepLeft
+		if t.KeepRight || t.KeepLeft && len(on) > 0 {
 			b.fail(t.Span, "this outer join with unnest is not supported; only LEFT JOIN unnest(…) ON true is")
 		}
 		return filtered(u, on), s
 	}
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
 	right, more := b.from(t.Right, visible)
-	j.inputs, s = [2]node{left, right}, b.extend(s, more, t.Right.Span)
+	j.inputs = [2]node{left, right}
+	s = b.extend(s, more, t.Right.Span)
 	if t.On != nil {
 		j.conds = conjuncts(b.scalar(s, t.On, "ON"))
 	}
@@ -134,7 +138,8 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
 func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	input, s := b.from(t.Left, visible)
 	kind := strings.ToUpper(t.Name.Text)
-	usage, lengths := map[string]string{"TUMBLE": "size", "HOP": "slide, size", "SESSION": "gap, key…"}[kind], 1
+	usage := map[string]string{"TUMBLE": "size", "HOP": "slide, size", "SESSION": "gap, key…"}[kind]
+	lengths := 1
 	if kind == "HOP" {
 		lengths = 2
 	}
@@ -143,14 +148,16 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 		return input, relation{}
 	}
 	w := &window{base: b.base(t.Span), input: input, session: kind == "SESSION", time: b.scalar(s, t.Args[0], kind)}
-	w.slide, w.size = b.length(t.Args[1]), b.length(t.Args[lengths])
+	w.slide = b.length(t.Args[1])
+	w.size = b.length(t.Args[lengths])
 	if w.size/w.slide > maxOverlap {
 		b.fail(t.Args[1].Span, "slide too short: a row would be in %d windows; the limit is %d", w.size/w.slide, maxOverlap)
 	}
 	for _, e := range t.Args[1+lengths:] {
 		w.keys = append(w.keys, b.scalar(s, e, kind))
 	}
-	w.begin, w.end = w.newColumn(), w.newColumn()
+	w.begin = w.newColumn()
+	w.end = w.newColumn()
 	r := s[0]
 	r.outputs = slices.DeleteFunc(r.outputs, func(o output) bool { return o.name == "window_start" || o.name == "window_end" })
 	r.outputs = append(r.outputs, output{name: "window_start", col: w.begin}, output{name: "window_end", col: w.end})

@@ -41,7 +41,10 @@ func (planned) bound(*expr, bool) (int64, bool) { return 0, false }
 func (c *combine) key(e *expr, star bool) *expr {
 	i := slices.IndexFunc(c.keys, e.equal)
 	if i < 0 {
-		i, c.keys, c.stars, c.columns = len(c.keys), append(c.keys, e), append(c.stars, star), append(c.columns, c.newColumn())
+		i = len(c.keys)
+		c.keys = append(c.keys, e)
+		c.stars = append(c.stars, star)
+		c.columns = append(c.columns, c.newColumn())
 	}
 	return ref(c.columns[i], e.span)
 }
@@ -79,7 +82,8 @@ func (b *binder) usePanes(a *aggregate) *combine {
 		}
 	}
 	a.state = c.addColumn()
-	w.input, w.time = c, ref(c.addColumn(), w.time.span)
+	w.input = c
+	w.time = ref(c.addColumn(), w.time.span)
 	return c
 }
 
@@ -92,7 +96,8 @@ func (b *binder) useCombine(a *aggregate) *combine {
 	for i, k := range a.closing {
 		a.closing[i].expr = c.key(k.expr, false)
 	}
-	a.input, a.state = c, c.addColumn()
+	a.input = c
+	a.state = c.addColumn()
 	return c
 }
 
@@ -134,7 +139,8 @@ func (c *combine) start(r *run, out sink) {
 		New:  func(row value.Row) *partial { return &partial{f.empty(), t, t} },
 		Size: func(p *partial) int { return 16 + p.size() },
 		Add: func(p *partial, row value.Row) (int, error) {
-			p.first, p.last = min(p.first, t), max(p.last, t)
+			p.first = min(p.first, t)
+			p.last = max(p.last, t)
 			return f.add(&p.accumulator, Change{Value: row}, nil)
 		},
 		Emit: c.emitter(f),

@@ -92,7 +92,8 @@ func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 func (d *decoder) decode(records []*kgo.Record) {
 	width := len(d.layout)
 	d.records = records
-	d.values, d.batch = slices.Grow(d.values[:0], width*len(records))[:width*len(records)], d.batch[:0]
+	d.values = slices.Grow(d.values[:0], width*len(records))[:width*len(records)]
+	d.batch = d.batch[:0]
 	clear(d.values)
 	for i, r := range records {
 		row := d.values[i*width : (i+1)*width : (i+1)*width]
@@ -104,7 +105,9 @@ func (d *decoder) decode(records []*kgo.Record) {
 func (d *decoder) note(kind int, r *kgo.Record, cause error) {
 	b := &d.bad[kind]
 	if b.count++; b.count == 1 {
-		b.partition, b.offset, b.cause = r.Partition, r.Offset, cause
+		b.partition = r.Partition
+		b.offset = r.Offset
+		b.cause = cause
 	}
 }
 
@@ -112,12 +115,15 @@ func (d *decoder) note(kind int, r *kgo.Record, cause error) {
 const wireHeader = 5
 
 func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
-	text, typed, isObject := view(r.Value), false, false
+	text := view(r.Value)
+	typed := false
+	isObject := false
 	var err error
 	if len(text) >= wireHeader && text[0] == 0 && d.registry != nil {
 		var decoded []byte
 		if decoded, err = d.registry(r.Value); err == nil {
-			text, typed = view(decoded), true
+			text = view(decoded)
+			typed = true
 		} else if IsTemporary(err) {
 			d.failure = err
 		}
@@ -179,9 +185,13 @@ func (d *decoder) extract(text string, typed bool, row value.Row) bool {
 		for i := range d.fields {
 			switch f := &d.fields[i]; {
 			case name == f.name:
-				row[f.index], f.match, f.matched = it.Value(), exactMatch, name
+				row[f.index] = it.Value()
+				f.match = exactMatch
+				f.matched = name
 			case f.match != exactMatch && !f.exact && strings.EqualFold(name, f.name):
-				row[f.index], f.match, f.matched = it.Value(), caseMatch, name
+				row[f.index] = it.Value()
+				f.match = caseMatch
+				f.matched = name
 			}
 		}
 	}

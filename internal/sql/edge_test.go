@@ -60,9 +60,11 @@ func TestLiveWindowsSurviveOddRecords(t *testing.T) {
 		{tumble + ", ms ORDER BY window_end, ms DESC LIMIT 3 OFFSET 1", "1 2 10 11 12 20 30", "1 1; 12 1; 11 1", ""},
 	} {
 		for _, s := range setups {
-			s.follow, s.stayBusy = true, true
+			s.follow = true
+			s.stayBusy = true
 			r := s.must(t, topics{"t": timed(c.times)}, c.query)
-			if warnings := fmt.Sprint(r.warnings); r.String() != c.want || r.retracts || !strings.Contains(warnings, c.warning) || c.warning == "" && len(r.warnings) > 0 {
+			warnings := fmt.Sprint(r.warnings)
+			if r.String() != c.want || r.retracts || !strings.Contains(warnings, c.warning) || c.warning == "" && len(r.warnings) > 0 {
 				t.Errorf("%s over %s, %+v\n got %s %s\nwant %s %s", c.query, c.times, s, r, warnings, c.want, c.warning)
 			}
 		}

@@ -39,14 +39,16 @@ type Encoder struct {
 // NewEncoder returns an encoder for rows that are appended to a topic.
 func NewEncoder(columns []Column) *Encoder {
 	e := newEncoder(columns)
-	e.key, e.stamp = slices.Index(columns, Column{Name: "_key"}), slices.Index(columns, Column{Name: "_timestamp"})
+	e.key = slices.Index(columns, Column{Name: "_key"})
+	e.stamp = slices.Index(columns, Column{Name: "_timestamp"})
 	return e
 }
 
 func newEncoder(columns []Column) *Encoder {
 	e := &Encoder{columns: columns, key: -1, stamp: -1, taken: map[string]bool{}, keyBuf: []byte{}}
 	for _, c := range columns {
-		if e.names = append(e.names, string(value.AppendQuoted(nil, c.Name))+":"); !c.Star {
+		e.names = append(e.names, string(value.AppendQuoted(nil, c.Name))+":")
+		if !c.Star {
 			e.taken[c.Name] = true
 		}
 	}
@@ -67,7 +69,8 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 			}
 		case i == e.key, i == e.stamp:
 		case !c.Star:
-			if r.Value = value.AppendJSON(append(nextMember(r.Value), e.names[i]...), v); losesKind(v) {
+			r.Value = value.AppendJSON(append(nextMember(r.Value), e.names[i]...), v)
+			if losesKind(v) {
 				r.Kinds = value.AppendQuoted(append(nextMember(r.Kinds), e.names[i]...), v.Kind.String())
 			}
 		case v.Kind == value.Object:
@@ -81,7 +84,8 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 	if len(r.Value) == 0 {
 		r.Value = append(r.Value, '{')
 	}
-	if r.Value = append(r.Value, '}'); len(r.Kinds) > 0 {
+	r.Value = append(r.Value, '}')
+	if len(r.Kinds) > 0 {
 		r.Kinds = append(r.Kinds, '}')
 	}
 	e.last = r
@@ -103,7 +107,8 @@ func losesKind(v value.Value) bool {
 // restoreKinds applies the value of KindsHeader to the fields of a row.
 func (d *decoder) restoreKinds(kinds string, row value.Row) {
 	for it := value.Fields(kinds, false); it.Next(); {
-		name, kind := it.Name(), value.Null
+		name := it.Name()
+		kind := value.Null
 		switch it.Value().S {
 		case "timestamp":
 			kind = value.Timestamp
@@ -113,7 +118,8 @@ func (d *decoder) restoreKinds(kinds string, row value.Row) {
 			kind = value.Double
 		}
 		for i := range d.fields {
-			if f := &d.fields[i]; kind != value.Null && f.matched == name && len(f.rest) == 0 && !row[f.index].IsNull() {
+			f := &d.fields[i]
+			if kind != value.Null && f.matched == name && len(f.rest) == 0 && !row[f.index].IsNull() {
 				if v, ok := value.Cast(row[f.index], kind); ok {
 					row[f.index] = v
 				}

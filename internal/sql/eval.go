@@ -121,7 +121,9 @@ func (c compiler) logical(e *expr) eval {
 }
 
 func (c compiler) truth(e *expr) eval {
-	arg, want, passNull := c.boolean(e.args[0]), value.Bool(e.op == "is true"), e.op == "not"
+	arg := c.boolean(e.args[0])
+	want := value.Bool(e.op == "is true")
+	passNull := e.op == "not"
 	return func(row value.Row) value.Value {
 		v := arg(row)
 		if passNull && v.IsNull() {
@@ -156,7 +158,8 @@ func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok 
 }
 
 func (c compiler) comparison(e *expr) eval {
-	left, right := c.compile(e.args[0]), c.compile(e.args[1])
+	left := c.compile(e.args[0])
+	right := c.compile(e.args[1])
 	results := [3]bool{e.op[0] == '<', e.op[len(e.op)-1] == '=', e.op[0] == '>' || e.op == "<>"}
 	literal, literalTime := timeLiteral(e.args)
 	return func(row value.Row) value.Value {
@@ -190,9 +193,12 @@ func timeLiteral(args []*expr) (int, value.Value) {
 
 // difference compiles IS DISTINCT FROM and nullif, for which different kinds are simply unequal.
 func (c compiler) difference(e *expr) eval {
-	left, right, nullif := c.compile(e.args[0]), c.compile(e.args[1]), e.op == "nullif"
+	left := c.compile(e.args[0])
+	right := c.compile(e.args[1])
+	nullif := e.op == "nullif"
 	return func(row value.Row) value.Value {
-		a, b := left(row), right(row)
+		a := left(row)
+		b := right(row)
 		order, _ := value.Compare(coerce(e.args[0], a, b), coerce(e.args[1], b, a))
 		switch {
 		case !nullif:
@@ -206,7 +212,8 @@ func (c compiler) difference(e *expr) eval {
 
 func (c compiler) in(e *expr) eval {
 	args := c.all(e.args)
-	class, set := e.args[1].val.Class(), map[string]bool{}
+	class := e.args[1].val.Class()
+	set := map[string]bool{}
 	for _, a := range e.args[1:] {
 		if a.val.IsNull() || a.val.Class() != class { // includes all that are not constant
 			set = nil
@@ -240,7 +247,8 @@ func (c compiler) in(e *expr) eval {
 func (c compiler) choice(e *expr) eval {
 	var when, then []eval
 	for i := 0; i+1 < len(e.args); i += 2 {
-		when, then = append(when, c.boolean(e.args[i])), append(then, c.compile(e.args[i+1]))
+		when = append(when, c.boolean(e.args[i]))
+		then = append(then, c.compile(e.args[i+1]))
 	}
 	otherwise := c.compile(e.args[len(e.args)-1])
 	return func(row value.Row) value.Value {
@@ -254,9 +262,12 @@ func (c compiler) choice(e *expr) eval {
 }
 
 func (c compiler) arithmetic(e *expr) eval {
-	left, right, op := c.compile(e.args[0]), c.compile(e.args[1]), e.op[0]
+	left := c.compile(e.args[0])
+	right := c.compile(e.args[1])
+	op := e.op[0]
 	return func(row value.Row) (v value.Value) {
-		a, b := left(row), right(row)
+		a := left(row)
+		b := right(row)
 		var err error
 		switch {
 		case a.IsNull() || b.IsNull():
@@ -291,7 +302,8 @@ func integerArithmetic(op byte, a, b int64) (value.Value, error) {
 	case b == 0:
 		return value.Value{}, errDivisionByZero
 	case op == '/':
-		n, overflow = a/b, a == math.MinInt64 && b == -1
+		n = a / b
+		overflow = a == math.MinInt64 && b == -1
 	default:
 		n = a % b
 	}
@@ -351,7 +363,8 @@ func timeArithmetic(op byte, a, b value.Value) (v value.Value, err error) {
 // rounded returns a timestamp or interval of the nearest number of milliseconds.
 func rounded(ms float64, kind value.Kind) (value.Value, error) {
 	v, ok := value.Cast(value.Float(ms), value.Bigint)
-	if v.Kind = kind; !ok || kind == value.Timestamp && !value.ValidTime(v.N) {
+	v.Kind = kind
+	if !ok || kind == value.Timestamp && !value.ValidTime(v.N) {
 		return value.Value{}, errOverflow
 	}
 	return v, nil

@@ -48,8 +48,11 @@ type distributor struct {
 // exchange repartitions by keys, or into one partition if there are none.
 func (d distributor) exchange(input node, keys []*expr, stars []bool) *exchange {
 	x := &exchange{base: d.base(d.whole), input: input, partitions: 1}
-	if x.topic = fmt.Sprint("rows-", x.id); len(keys) > 0 && d.partitions > 1 {
-		x.keys, x.stars, x.partitions = slices.Clone(keys), stars, d.partitions
+	x.topic = fmt.Sprint("rows-", x.id)
+	if len(keys) > 0 && d.partitions > 1 {
+		x.keys = slices.Clone(keys)
+		x.stars = stars
+		x.partitions = d.partitions
 	}
 	return x
 }
@@ -73,16 +76,19 @@ func (d distributor) visit(n node) {
 	switch n := n.(type) {
 	case *window:
 		if n.session {
-			n.input, n.store = d.by(n.input, n.keys), fmt.Sprint("sessions-", n.id)
+			n.input = d.by(n.input, n.keys)
+			n.store = fmt.Sprint("sessions-", n.id)
 		}
 		n.keepLate = !n.session && readsTopic(n) // the watermark of a single partition is not the query's
 	case *sort:
 		if n.byWindow && (n.limit != engine.End || n.offset > 0) {
 			d.fail(n.span, "in a persistent query, ORDER BY a window cannot have a LIMIT or OFFSET, because the query does not end")
 		}
-		n.input, n.store = d.by(n.input, n.partition), fmt.Sprint("ranks-", n.id)
+		n.input = d.by(n.input, n.partition)
+		n.store = fmt.Sprint("ranks-", n.id)
 	case *latest:
-		if n.store = fmt.Sprint("latest-", n.id); !n.local {
+		n.store = fmt.Sprint("latest-", n.id)
+		if !n.local {
 			n.input = d.by(n.input, n.keys)
 		}
 	case *join:
@@ -93,7 +99,8 @@ func (d distributor) visit(n node) {
 	case *union:
 		for i, input := range n.inputs {
 			x := d.exchange(input, nil, nil)
-			n.inputs[i], x.partitions = x, d.partitions
+			n.inputs[i] = x
+			x.partitions = d.partitions
 		}
 	case *limit:
 		d.fail(n.span, "in a persistent query, LIMIT and OFFSET need ORDER BY")
@@ -111,15 +118,20 @@ func (d distributor) aggregate(a *aggregate) {
 		if w.session {
 			w.store = fmt.Sprint("sessions-", w.id)
 			if !slices.ContainsFunc(c.columns[:len(c.keys)], func(key *column) bool { return !slices.ContainsFunc(keys, ref(key, w.span).equal) }) {
-				w.state, w.calls = a.state, a.calls // a session has one group
+				// a session has one group
+				w.state = a.state
+				w.calls = a.calls
 			}
 		} else {
 			if w.slide < w.size && !a.updating {
-				w.store, w.state, w.calls = fmt.Sprint("panes-", w.id), a.state, a.calls
+				w.store = fmt.Sprint("panes-", w.id)
+				w.state = a.state
+				w.calls = a.calls
 			}
 			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool { return e.col == nil || e.col.owner != c.id })
 		}
-		w.input, c.hold = d.exchange(c, keys, nil), true
+		w.input = d.exchange(c, keys, nil)
+		c.hold = true
 	} else {
 		d.visit(a.input)
 	}

@@ -58,7 +58,8 @@ func apply(op string, at syntax.Span, args ...*expr) *expr {
 // with returns e with other arguments.
 func (e *expr) with(args []*expr) *expr {
 	c := *e
-	c.args, c.size = args, 1
+	c.args = args
+	c.size = 1
 	for _, a := range args {
 		c.size = min(c.size+a.size, maxExprSize+1)
 	}

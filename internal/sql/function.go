@@ -79,7 +79,8 @@ func lookup(name string) (function, bool) {
 func (c compiler) call(e *expr) eval {
 	f, _ := lookup(e.op)
 	f.run = c.problems.watch(e, f.run)
-	args, values := c.all(e.args), make([]value.Value, len(e.args))
+	args := c.all(e.args)
+	values := make([]value.Value, len(e.args))
 	return func(row value.Row) value.Value {
 		for i, arg := range args {
 			if values[i] = arg(row); values[i].IsNull() {
@@ -149,7 +150,8 @@ func cached[T any](compile func(setting string) (T, error)) func(string) (T, err
 	valid := false
 	return func(setting string) (T, error) {
 		if !valid || setting != last {
-			last, valid = strings.Clone(setting), true
+			last = strings.Clone(setting)
+			valid = true
 			result, err = compile(last)
 		}
 		return result, err
@@ -212,7 +214,8 @@ func round(a []value.Value) (value.Value, error) {
 	n, _ := new(big.Rat).SetString(text)
 	scale, _ := new(big.Rat).SetString(fmt.Sprintf("1e%d", max(-beyondDouble, min(a[1].N, beyondDouble))))
 	n.SetString(n.Mul(n, scale).FloatString(0))
-	if n.Quo(n, scale); a[0].Kind == value.Bigint && n.Num().IsInt64() {
+	n.Quo(n, scale)
+	if a[0].Kind == value.Bigint && n.Num().IsInt64() {
 		return integral(math.Floor)([]value.Value{value.Int(n.Num().Int64())})
 	}
 	f, _ := n.Float64()

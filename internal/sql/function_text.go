@@ -71,7 +71,9 @@ func trim(f func(s, characters string) string) implementation {
 }
 
 func replace(a []value.Value) (value.Value, error) {
-	s, old, with := a[0].S, a[1].S, a[2].S
+	s := a[0].S
+	old := a[1].S
+	with := a[2].S
 	if old == "" {
 		return a[0], nil
 	}
@@ -133,7 +135,8 @@ func splitText(s, separator string) []string {
 }
 
 func splitPart(a []value.Value) (value.Value, error) {
-	parts, n := splitText(a[0].S, a[1].S), a[2].N
+	parts := splitText(a[0].S, a[1].S)
+	n := a[2].N
 	if n == 0 {
 		return value.Value{}, settingError("invalid field position 0")
 	}
@@ -177,7 +180,8 @@ func submatches(re *regexp.Regexp, s string) (groups []value.Value) {
 		at = at[2:]
 	}
 	for ; len(at) > 0; at = at[2:] {
-		if groups = append(groups, value.Value{}); at[0] >= 0 {
+		groups = append(groups, value.Value{})
+		if at[0] >= 0 {
 			groups[len(groups)-1] = value.String(s[at[0]:at[1]])
 		}
 	}
@@ -231,7 +235,8 @@ func like(ignoreCase bool) implementation {
 	var lastEscape string
 	var compile func(string) (string, error)
 	return func(a []value.Value) (value.Value, error) {
-		s, escape := a[0].S, `\`
+		s := a[0].S
+		escape := `\`
 		if len(a) == 3 {
 			escape = a[2].S
 		}
@@ -262,9 +267,11 @@ func compileLike(pattern, escape string, lower bool) (string, error) {
 		case !escaped && r == '_':
 			out = append(out, anyCharacter)
 		case lower:
-			out, escaped = append(out, strings.ToLower(c)...), false
+			out = append(out, strings.ToLower(c)...)
+			escaped = false
 		default:
-			out, escaped = append(out, c...), false
+			out = append(out, c...)
+			escaped = false
 		}
 	}
 	if escaped {
@@ -283,13 +290,17 @@ func matchLike(s, pattern string) bool {
 			if pattern = pattern[1:]; pattern == "" {
 				return true
 			}
-			retryText, retryPattern, canRetry = s, pattern, true
+			retryText = s
+			retryPattern = pattern
+			canRetry = true
 		case s == "":
 			return pattern == ""
 		case pattern != "" && pattern[0] == s[0]:
-			s, pattern = s[1:], pattern[1:]
+			s = s[1:]
+			pattern = pattern[1:]
 		case pattern != "" && pattern[0] == anyCharacter:
-			s, pattern = s[byteOffset(s, 1):], pattern[1:]
+			s = s[byteOffset(s, 1):]
+			pattern = pattern[1:]
 		case !canRetry:
 			return false
 		default:
@@ -301,7 +312,8 @@ func matchLike(s, pattern string) bool {
 				}
 				retryText = retryText[skip:]
 			}
-			s, pattern = retryText, retryPattern
+			s = retryText
+			pattern = retryPattern
 		}
 	}
 }

@@ -11,7 +11,8 @@ import (
 )
 
 func dateTrunc(a []value.Value) (value.Value, error) {
-	unit, t := strings.ToLower(a[0].S), a[1].Time()
+	unit := strings.ToLower(a[0].S)
+	t := a[1].Time()
 	year, month, _ := t.Date()
 	switch strings.TrimSuffix(unit, "s") {
 	case "year":
@@ -31,7 +32,8 @@ func dateTrunc(a []value.Value) (value.Value, error) {
 
 // extract returns a double, so that dividing the result does not truncate, as in PostgreSQL.
 func extract(a []value.Value) (value.Value, error) {
-	field, v := strings.TrimSuffix(strings.ToLower(a[0].S), "s"), a[1]
+	field := strings.TrimSuffix(strings.ToLower(a[0].S), "s")
+	v := a[1]
 	if v.Kind != value.Interval {
 		var ok bool
 		if v, ok = value.Cast(v, value.Timestamp); !ok {
@@ -114,13 +116,16 @@ func parseFormat(format string) (parts []formatPart, err error) {
 		case slices.Contains([]string{"SSSS", "IDDD"}, strings.ToUpper(s[:min(4, len(s))])): // not two shorter patterns
 			return nil, settingErrorf("unsupported pattern %s: expected one of %s", s[:4], formatPatterns)
 		case i >= 0:
-			p.pattern, p.text, s = patterns[i], s[:len(patterns[i])], s[len(patterns[i]):]
+			p.pattern = patterns[i]
+			p.text = s[:len(patterns[i])]
+			s = s[len(patterns[i]):]
 		case s[0] == '"':
 			p.text, s, _ = strings.Cut(s[1:], `"`)
 		case (s[0]|0x20)-'a' < 26:
 			return nil, settingErrorf("unsupported pattern at %.20q: expected one of %s, or text in double quotes", s, formatPatterns)
 		default:
-			p.text, s = s[:byteOffset(s, 1)], s[byteOffset(s, 1):]
+			p.text = s[:byteOffset(s, 1)]
+			s = s[byteOffset(s, 1):]
 		}
 		parts = append(parts, p)
 	}
@@ -260,11 +265,13 @@ func parseFormatted(s string, parts []formatPart) (value.Value, bool) {
 			if err != nil {
 				return value.Value{}, false
 			}
-			got["MM"], s = int(month.Month()), s[3:]
+			got["MM"] = int(month.Month())
+			s = s[3:]
 		default:
 			s = strings.TrimLeft(s, " ")
 			digits := s[:min(width, len(s)-len(strings.TrimLeft(s, "0123456789")))]
-			if s = s[len(digits):]; digits == "" {
+			s = s[len(digits):]
+			if digits == "" {
 				return value.Value{}, false
 			}
 			if p.pattern == "MS" { // a fraction: .5 is 500

@@ -133,7 +133,8 @@ func (g *generator) expand(text string, depth int) string {
 func (g *generator) query(s shape) (ottla, postgres string) {
 	g.tables = strings.Fields(s.tables)
 	text := g.expand(s.text, 0)
-	if ottla = dialects.ReplaceAllString(text, "$1"); strings.Contains(text, "¦»") {
+	ottla = dialects.ReplaceAllString(text, "$1")
+	if strings.Contains(text, "¦»") {
 		return ottla, ""
 	}
 	return ottla, dialects.ReplaceAllString(text, "$2")
@@ -176,10 +177,12 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 		add("addr", g.pick("{}", `{"city": "a"}`, "7", fmt.Sprintf(`{"geo":{"lat":%s,"zip":"%d"},"city":%s,"list":[1,"two",null]}`, float(), g.IntN(3), g.pick(texts...))))
 		g.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 		r := &kgo.Record{Partition: int32(g.IntN(3)), Timestamp: at, Value: []byte("{" + strings.Join(members, g.pick(",", " ,\n")) + "}")}
-		if r.Offset = offsets[r.Partition]; g.IntN(3) > 0 {
+		r.Offset = offsets[r.Partition]
+		if g.IntN(3) > 0 {
 			r.Key = []byte(g.pick("a", "k1", "Zoë"))
 		}
-		if offsets[r.Partition]++; g.IntN(20) == 0 {
+		offsets[r.Partition]++
+		if g.IntN(20) == 0 {
 			r.Value = [][]byte{nil, []byte("text"), []byte("[1]"), r.Value[:len(r.Value)-1], append(r.Value, '}')}[g.IntN(5)]
 		}
 		all = append(all, r)

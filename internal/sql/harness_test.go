@@ -76,7 +76,8 @@ func (s *memorySource) Open(_ context.Context, req sql.Request) (sql.Reader, err
 			r.records = append(r.records, record)
 		}
 	}
-	if r.total = len(r.records); req.Follow {
+	r.total = len(r.records)
+	if req.Follow {
 		r.total = min(r.total, s.history)
 	}
 	s.unfinished.Add(1)
@@ -104,9 +105,11 @@ func (r *memoryReader) Poll(ctx context.Context) (sql.Fetch, error) {
 	}
 	f := sql.Fetch{Records: r.records[r.next:end], Remaining: int64(max(0, r.total-end)), Time: wallClock}
 	if r.next == r.total && r.source.follow && !r.started {
-		f.Records, end = nil, r.next
+		f.Records = nil
+		end = r.next
 	}
-	if r.started = true; r.next == len(r.records) {
+	r.started = true
+	if r.next == len(r.records) {
 		r.idle++
 	}
 	idle := r.idle > 1 && !r.source.stayBusy
@@ -116,7 +119,8 @@ func (r *memoryReader) Poll(ctx context.Context) (sql.Fetch, error) {
 	for _, p := range r.partitions {
 		f.Partitions = append(f.Partitions, sql.PartitionState{ID: p, Active: !idle, AtEnd: idle})
 	}
-	if r.next = end; r.idle == 4 { // the third was accepted, so the second has been processed
+	r.next = end
+	if r.idle == 4 { // the third was accepted, so the second has been processed
 		if r.source.unfinished.Add(-1) == 0 {
 			r.source.cancel()
 		}
@@ -138,7 +142,8 @@ func (f *memoryFile) Close() error {
 }
 
 func (f *memoryFile) Write(b []byte) (int, error) {
-	f.data, f.result.written = append(f.data, b...), f.result.written+len(b)
+	f.data = append(f.data, b...)
+	f.result.written = f.result.written + len(b)
 	f.result.onDisk = max(f.result.onDisk, f.result.written)
 	return len(b), nil
 }
@@ -161,7 +166,8 @@ type result struct {
 func (*result) Flush() error { return nil }
 
 func (r *result) Write(rows []sql.Change) error {
-	if r.writes++; r.discard {
+	r.writes++
+	if r.discard {
 		return nil
 	}
 	for _, c := range rows {
@@ -198,7 +204,8 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	}
 	ctx, cancel := context.WithCancel(tb.Context())
 	defer cancel()
-	r, open := &result{discard: s.discard}, 0
+	r := &result{discard: s.discard}
+	open := 0
 	if s.memory == 0 {
 		s.memory = 1 << 30
 	}
@@ -208,7 +215,8 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (engine.File, error) {
-			r.files, open = r.files+1, open+1
+			r.files = r.files + 1
+			open = open + 1
 			return &memoryFile{open: &open, result: r}, nil
 		},
 	})
@@ -216,7 +224,9 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 		return nil, err
 	}
 	defer q.Close()
-	r.plan, r.retracts, r.columns = q.Explain(), q.Retracts, len(q.Columns)
+	r.plan = q.Explain()
+	r.retracts = q.Retracts
+	r.columns = len(q.Columns)
 	if err = q.Run(ctx, r); s.follow && errors.Is(err, context.Canceled) {
 		err = nil
 	}

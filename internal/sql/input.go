@@ -50,7 +50,8 @@ func newInput(r *run, s *scan, out sink) *input {
 	}
 	if s.time != nil {
 		in.clock = engine.NewClock(r.Grace.Milliseconds(), r.Idle.Milliseconds())
-		in.timeOf, in.latest = compiler{layout: s.layout}.compile(s.time), map[int32]*latestRecord{}
+		in.timeOf = compiler{layout: s.layout}.compile(s.time)
+		in.latest = map[int32]*latestRecord{}
 	}
 	return in
 }
@@ -96,14 +97,16 @@ func (in *input) process(f Fetch) error {
 			}
 		}
 	}
-	switch in.remaining = f.Remaining; {
+	in.remaining = f.Remaining
+	switch {
 	case f.Remaining > 0 && !in.caughtUp:
 		return nil
 	case !in.run.Follow:
 		in.finished = true
 		return in.out.Advance(engine.End)
 	case !in.caughtUp:
-		in.caughtUp, in.moved = true, f.Time
+		in.caughtUp = true
+		in.moved = f.Time
 		if err := in.out.Advance(engine.Start); err != nil { // shows results that need no record
 			return err
 		}
@@ -161,7 +164,9 @@ func (in *input) advance(watermark int64, now time.Time) error {
 	if watermark <= in.watermark {
 		return nil
 	}
-	in.watermark, in.moved, in.warned = watermark, now, false
+	in.watermark = watermark
+	in.moved = now
+	in.warned = false
 	in.findOrigin()
 	return in.out.Advance(watermark)
 }

@@ -47,7 +47,8 @@ func (j *join) side(c *column) int {
 
 // sideOf returns the side whose columns e uses, or false if it uses both or none.
 func (j *join) sideOf(e *expr) (int, bool) {
-	onLeft, onRight := j.on(left)(e), j.on(right)(e)
+	onLeft := j.on(left)(e)
+	onRight := j.on(right)(e)
 	if onLeft {
 		return left, !onRight
 	}
@@ -56,7 +57,8 @@ func (j *join) sideOf(e *expr) (int, bool) {
 
 func (j *join) push(above []*expr) node {
 	if !j.outer[left] && !j.outer[right] {
-		j.conds, above = slices.Concat(j.conds, above), nil
+		j.conds = slices.Concat(j.conds, above)
+		above = nil
 	}
 	for side := range j.inputs {
 		var fromAbove, fromOn []*expr
@@ -77,7 +79,8 @@ func (j *join) push(above []*expr) node {
 		if !firstOK || !secondOK || first == second {
 			return false
 		}
-		j.keys[first], j.keys[second] = append(j.keys[first], e.args[0]), append(j.keys[second], e.args[1])
+		j.keys[first] = append(j.keys[first], e.args[0])
+		j.keys[second] = append(j.keys[second], e.args[1])
 		return true
 	})
 	j.findInterval()
@@ -98,7 +101,9 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 	side, oneSided := j.sideOf(e)
 	switch {
 	case e.op == opConst:
-		d.constant, d.shifted, d.numeric = d.constant+sign*e.val.N, true, d.numeric || e.val.Kind == value.Bigint
+		d.constant = d.constant + sign*e.val.N
+		d.shifted = true
+		d.numeric = d.numeric || e.val.Kind == value.Bigint
 		return (e.val.Kind == value.Interval || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
 	case (e.op == "+" || e.op == "-") && (!oneSided || e.args[0].op == opConst || e.args[1].op == opConst):
 		second := sign
@@ -109,7 +114,8 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 	case !oneSided || d.terms[side] != nil:
 		return false
 	}
-	d.terms[side], d.signs[side] = e, sign
+	d.terms[side] = e
+	d.signs[side] = sign
 	return true
 }
 
@@ -135,12 +141,15 @@ func (j *join) findInterval() {
 			lowers = append(lowers, d)
 		}
 	}
-	j.lower, j.upper = engine.Start, engine.End
+	j.lower = engine.Start
+	j.upper = engine.End
 	for _, l := range lowers {
 		for _, u := range uppers {
 			// Without a constant, the terms could be of any kind.
 			if (l.shifted || u.shifted) && l.terms[left].equal(u.terms[left]) && l.terms[right].equal(u.terms[right]) {
-				j.times, j.lower, j.upper = l.terms, l.constant, -u.constant
+				j.times = l.terms
+				j.lower = l.constant
+				j.upper = -u.constant
 				return
 			}
 		}
@@ -154,7 +163,10 @@ func (j *join) follow(b *binder) bool {
 	switch {
 	case j.retracts == [2]bool{}:
 	case mayKeep:
-		j.times, j.lower, j.upper, j.unbounded = [2]*expr{}, engine.Start, engine.End, true
+		j.times = [2]*expr{}
+		j.lower = engine.Start
+		j.upper = engine.End
+		j.unbounded = true
 		return true
 	case b.persistent:
 		b.failLive(j.span, "a join of results that change must be an inner join with an equality")
@@ -169,11 +181,15 @@ func (j *join) follow(b *binder) bool {
 	}
 	for i := range j.equalities {
 		if times := [2]*expr{j.keys[left][i], j.keys[right][i]}; bounded(times, false) {
-			j.times, j.lower, j.upper, j.windowed = times, 0, 0, true
+			j.times = times
+			j.lower = 0
+			j.upper = 0
+			j.windowed = true
 			return false
 		}
 	}
-	if j.unbounded = mayKeep && j.times[left] == nil; !j.unbounded && (j.times[left] == nil || !bounded(j.times, true)) {
+	j.unbounded = mayKeep && j.times[left] == nil
+	if !j.unbounded && (j.times[left] == nil || !bounded(j.times, true)) {
 		b.failLive(j.span, "this join needs a time bound, or its state would grow forever: join on window_end, "+
 			"or add a condition such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '5 minutes'")
 	}
@@ -218,7 +234,8 @@ func (j *join) describe(q *Query) (string, []node) {
 }
 
 func (j *join) start(r *run, out sink) {
-	split, width := len(j.from[left]), len(j.from[left])+len(j.from[right])
+	split := len(j.from[left])
+	width := len(j.from[left]) + len(j.from[right])
 	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
@@ -238,7 +255,8 @@ func (j *join) start(r *run, out sink) {
 			if a != nil && b != nil && !matches(row) {
 				return nil, false
 			}
-			result, row = row, nil
+			result = row
+			row = nil
 			return result, true
 		},
 	}, out)
@@ -249,7 +267,8 @@ func (j *join) start(r *run, out sink) {
 // describeSide also collects, in classes, a bit for each kind that a key has had.
 func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[value.Row] {
 	c := r.compiler(j.from[side])
-	keys, time := c.all(j.keys[side]), func(value.Row) value.Value { return value.Time(0) }
+	keys := c.all(j.keys[side])
+	time := func(value.Row) value.Value { return value.Time(0) }
 	if j.times[side] != nil {
 		time = c.compile(j.times[side])
 	}
@@ -261,7 +280,8 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 				if v.IsNull() {
 					return dst, 0, false
 				}
-				dst, classes[i] = value.AppendKey(dst, v), classes[i]|1<<v.Class()
+				dst = value.AppendKey(dst, v)
+				classes[i] = classes[i] | 1<<v.Class()
 			}
 			v := time(row)
 			t, ok := v.Floor()

@@ -35,15 +35,20 @@ var nexmark = map[string]string{
 
 // nexmarkEvents returns n events, one in each step of time. Bids refer to recent auctions and people.
 func nexmarkEvents(n int, step time.Duration) topics {
-	r, data := rand.New(rand.NewPCG(1, 2)), topics{}
+	r := rand.New(rand.NewPCG(1, 2))
+	data := topics{}
 	for i := range n {
 		at := time.UnixMilli(1.8e12).Add(time.Duration(i) * step)
-		person, auction := max(i/50-r.IntN(1000)*r.IntN(2), 0), max(i*3/50-r.IntN(100)*r.IntN(2), 0)
-		topic, fields := "bid", fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`, auction, person, r.IntN(1e6), r.IntN(100))
+		person := max(i/50-r.IntN(1000)*r.IntN(2), 0)
+		auction := max(i*3/50-r.IntN(100)*r.IntN(2), 0)
+		topic := "bid"
+		fields := fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`, auction, person, r.IntN(1e6), r.IntN(100))
 		if i%50 == 0 {
-			topic, fields = "person", fmt.Sprintf(`"id":%d,"name":"name %d","city":"city","state":%q`, i/50, i, []string{"OR", "WA", "CA"}[r.IntN(3)])
+			topic = "person"
+			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city","state":%q`, i/50, i, []string{"OR", "WA", "CA"}[r.IntN(3)])
 		} else if i%50 <= 3 {
-			topic, fields = "auction", fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, i/50*3+i%50, person, 10+r.IntN(5))
+			topic = "auction"
+			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, i/50*3+i%50, person, 10+r.IntN(5))
 		}
 		data[topic] = append(data[topic], &kgo.Record{
 			Partition: int32(len(data[topic]) % 3), Offset: int64(len(data[topic]) / 3), Timestamp: at,
@@ -102,7 +107,8 @@ func BenchmarkSpilledGroups(b *testing.B) {
 	}
 	data := topics{"t": jsonTopic(values...)}
 	for b.Loop() {
-		if r := (setup{batch: 1024, memory: 96e6, discard: true}).must(b, data, `SELECT user, count(*), sum(total) FROM t GROUP BY 1`); r.files == 0 {
+		r := (setup{batch: 1024, memory: 96e6, discard: true}).must(b, data, `SELECT user, count(*), sum(total) FROM t GROUP BY 1`)
+		if r.files == 0 {
 			b.Fatal("nothing was spilled")
 		}
 	}

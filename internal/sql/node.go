@@ -122,7 +122,9 @@ func exact(n node) node {
 func (p *project) compute(e *expr) *column {
 	i := slices.IndexFunc(p.exprs, e.equal)
 	if i < 0 {
-		i, p.exprs, p.columns = len(p.exprs), append(p.exprs, e), append(p.columns, p.newColumn())
+		i = len(p.exprs)
+		p.exprs = append(p.exprs, e)
+		p.columns = append(p.columns, p.newColumn())
 	}
 	return p.columns[i]
 }
@@ -180,11 +182,13 @@ const maxBatchText = 4 << 20
 func (m *mapper) Push(batch []Change) error {
 	width := len(m.exprs)
 	m.buf = slices.Grow(m.buf[:0], width*len(batch))
-	start, text := 0, 0
+	start := 0
+	text := 0
 	for i, c := range batch {
 		for _, f := range m.exprs {
 			v := f(c.Value)
-			m.buf, text = append(m.buf, v), text+len(v.S)
+			m.buf = append(m.buf, v)
+			text = text + len(v.S)
 		}
 		batch[i].Value = m.buf[len(m.buf)-width : len(m.buf) : len(m.buf)]
 		if i == len(batch)-1 || text >= maxBatchText && !c.Retract {
@@ -192,7 +196,9 @@ func (m *mapper) Push(batch []Change) error {
 				return err
 			}
 			clear(m.buf)
-			m.buf, start, text = m.buf[:0], i+1, 0
+			m.buf = m.buf[:0]
+			start = i + 1
+			text = 0
 		}
 	}
 	return nil

@@ -53,7 +53,8 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 	duration := func(into *int64, least int64) func(syntax.Name) {
 		return func(v syntax.Name) {
 			d, ok := value.Cast(value.String(v.Text), value.Interval)
-			if *into = d.N; v.Text == "0" && least == 0 {
+			*into = d.N
+			if v.Text == "0" && least == 0 {
 				*into = 0
 			} else if _, err := strconv.ParseFloat(v.Text, 64); !ok || d.N < least || err == nil || d.N > math.MaxInt64/int64(time.Millisecond) {
 				b.fail(v.Span, "invalid interval %q: expected a time such as '5 seconds'", v.Text)
@@ -96,7 +97,8 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		}
 	}
 	d := distributor{b, int64(q.Settings.Partitions)}
-	switch d.visit(q.root); {
+	d.visit(q.root)
+	switch {
 	case !q.Retracts:
 		return nil
 	case s.Kind == syntax.Insert:
@@ -111,8 +113,11 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	keys, known := identity(q.root, selected)
 	if !known {
 		o := &occurrence{base: b.base(s.Name.Span), keys: itemsOf(outputs, s.Name.Span).exprs()}
-		o.input, o.number, o.store = d.by(q.root, o.keys), o.newColumn(), fmt.Sprint("counts-", o.id)
-		q.root, keys = o, append(slices.Clone(o.keys), ref(o.number, o.span))
+		o.input = d.by(q.root, o.keys)
+		o.number = o.newColumn()
+		o.store = fmt.Sprint("counts-", o.id)
+		q.root = o
+		keys = append(slices.Clone(o.keys), ref(o.number, o.span))
 	}
 	for i, key := range keys {
 		name := fmt.Sprint("_", i+1)

@@ -165,7 +165,8 @@ type storedClosing struct {
 func (q *Query) Encode() (json.RawMessage, error) {
 	e := &planEncoder{indexes: map[*column]int{}, statement: q.statement}
 	e.plan = storedPlan{Version: PlanVersion, Text: q.source[q.statement.Start:q.statement.End], Output: q.Table(), Key: q.keyNames}
-	if e.node(q.root); e.err != nil {
+	e.node(q.root)
+	if e.err != nil {
 		return nil, e.err
 	}
 	return json.Marshal(e.plan)
@@ -190,7 +191,8 @@ func (e *planEncoder) node(n node) int {
 	step := map[string]json.RawMessage{"kind": value.AppendQuoted(nil, kind)}
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		data, err := json.Marshal(e.field(f[name]))
-		if e.err = errors.Join(e.err, err); !slices.Contains([]string{"null", "false", `""`}, string(data)) {
+		e.err = errors.Join(e.err, err)
+		if !slices.Contains([]string{"null", "false", `""`}, string(data)) {
 			step[name] = data
 		}
 	}
@@ -230,7 +232,8 @@ func (e *planEncoder) column(c *column) *int {
 	}
 	i, known := e.indexes[c]
 	if !known {
-		i, e.indexes[c] = len(e.plan.Columns), len(e.plan.Columns)
+		i = len(e.plan.Columns)
+		e.indexes[c] = len(e.plan.Columns)
 		path := each(c.path, func(n syntax.Name) TableColumn { return TableColumn{Name: n.Text, Quoted: n.Quoted} })
 		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional})
 	}
@@ -242,7 +245,8 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 		return nil
 	}
 	s := &storedExpr{Op: x.op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
-	if s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}; x.op == opConst {
+	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
+	if x.op == opConst {
 		s.Value = value.Append(nil, x.val)
 	}
 	return s
@@ -317,7 +321,8 @@ func (d *planDecoder) step(step map[string]json.RawMessage) node {
 		d.fail("the step %s has an invalid size", kind)
 	}
 	s, isScan := n.(*scan)
-	if inputs := inputsOf(n); !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
+	inputs := inputsOf(n)
+	if !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
 		d.fail("the step %s lacks an input", kind)
 	}
 	for i := 0; isScan && d.err == nil && i < len(s.layout); i++ {
@@ -371,7 +376,8 @@ func (d *planDecoder) node(i int) (n node) {
 		d.fail("invalid reference to step %d", i)
 		return nil
 	}
-	n, d.nodes[i] = d.nodes[i], nil
+	n = d.nodes[i]
+	d.nodes[i] = nil
 	return n
 }
 
@@ -390,7 +396,8 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 	}
 	e := apply(s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}, each(s.Args, d.expr)...)
 	var err error
-	switch e.distinct = s.Distinct; {
+	e.distinct = s.Distinct
+	switch {
 	case s.Op == opConst:
 		if e.val, _, err = value.Decode(string(s.Value)); err != nil {
 			d.fail("invalid constant")

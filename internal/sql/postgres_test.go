@@ -144,7 +144,10 @@ func difference(got, want []string) string {
 
 func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 	conn := startPostgres(t)
-	compared, views, withRows, spilled := 0, 0, 0, map[string]bool{}
+	compared := 0
+	views := 0
+	withRows := 0
+	spilled := map[string]bool{}
 	for _, s := range seed.Each(4) {
 		g, data := newGenerator(s)
 		load(t, conn, data)
@@ -164,11 +167,14 @@ func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 				t.Errorf("seed %d: PostgreSQL: %v\n%s", s, err, theirs)
 				continue
 			}
-			if compared, withRows = compared+1, withRows+min(len(want), 1); !shape.ordered {
+			compared = compared + 1
+			withRows = withRows + min(len(want), 1)
+			if !shape.ordered {
 				slices.Sort(want)
 			}
 			if got, plan, ok := asView(t, data, ours, faults); ok {
-				if views++; !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+				views++
+				if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 					t.Errorf("seed %d, as a view: %s\n%s\n%s", s, ours, plan, difference(got, slices.Sorted(slices.Values(want))))
 				}
 			}
@@ -208,7 +214,9 @@ func TestLiveQueriesMatchHistory(t *testing.T) {
 			text, _ := g.query(shape)
 			want := setup{}.must(t, data, text).rows(t, false)
 			for n, setup := range setups {
-				setup.follow, setup.grace, setup.history = true, disorder, 7*n
+				setup.follow = true
+				setup.grace = disorder
+				setup.history = 7 * n
 				r, err := setup.run(t, data, text)
 				if err != nil {
 					if !strings.HasPrefix(err.Error(), "with --follow") {
@@ -217,7 +225,8 @@ func TestLiveQueriesMatchHistory(t *testing.T) {
 					break
 				}
 				accepted[shape.name] = true
-				if got := r.rows(t, false); !slices.Equal(got, want) || strings.Contains(fmt.Sprint(r.warnings), " late ") {
+				got := r.rows(t, false)
+				if !slices.Equal(got, want) || strings.Contains(fmt.Sprint(r.warnings), " late ") {
 					t.Errorf("seed %d, %+v: %s\n%s\n%q", s, setup, text, difference(got, want), r.warnings)
 					break
 				}

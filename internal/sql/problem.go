@@ -98,7 +98,8 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		if len(values) > 0 {
 			found.first += " (" + strings.Join(described, ", ") + ")"
 		}
-		p.byKey[key], p.all = found, append(p.all, found)
+		p.byKey[key] = found
+		p.all = append(p.all, found)
 		if p.strict && p.err == nil && !slices.Contains([]error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}, reason) {
 			p.err = syntax.Errorf(p.source, e.span, "%s", found.first)
 		}
@@ -116,7 +117,9 @@ func advice(reason error, values []value.Value) string {
 	of := func(class value.Kind) int {
 		return slices.IndexFunc(values, func(v value.Value) bool { return v.Class() == class })
 	}
-	text, number, timestamp := of(value.Text), of(value.Bigint), of(value.Timestamp)
+	text := of(value.Text)
+	number := of(value.Bigint)
+	timestamp := of(value.Timestamp)
 	switch {
 	case errors.Is(reason, errTextOrder):
 		return "; cast the field with ::timestamp"

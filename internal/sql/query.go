@@ -101,7 +101,8 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 		s.reader = reader
 	}
-	if q.finish(b, s, outputs); b.err != nil {
+	q.finish(b, s, outputs)
+	if b.err != nil {
 		q.Close()
 		return nil, b.err
 	}
@@ -112,7 +113,8 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	p := b.query(s.Query, nil)
 	if s.Kind != syntax.SelectStatement && b.err == nil {
-		q.Target, q.Settings = s.Name.Text, b.settings(s.Options, q.options.Grace, q.options.Idle)
+		q.Target = s.Name.Text
+		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
 		b.checkWritable(s, b.rename(p.outputs, s.Columns))
 	}
 	if s.Kind == syntax.Insert && b.err == nil {
@@ -130,7 +132,8 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
-	if q.root = p.node.push(nil); q.options.Follow {
+	q.root = p.node.push(nil)
+	if q.options.Follow {
 		q.Retracts = q.root.follow(b)
 	}
 	return p.outputs
@@ -140,7 +143,8 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	var exprs []*expr
 	for _, out := range outputs {
-		q.Columns, exprs = append(q.Columns, Column{out.name, out.star}), append(exprs, ref(out.col, b.whole))
+		q.Columns = append(q.Columns, Column{out.name, out.star})
+		exprs = append(exprs, ref(out.col, b.whole))
 	}
 	if q.Persistent {
 		exprs = append(exprs, q.distribute(b, s, outputs)...)
@@ -177,7 +181,8 @@ func (q *Query) Explain() (lines []string) {
 	add = func(n node, indent string) {
 		text, inputs := n.describe(q)
 		if text != "" {
-			lines, indent = append(lines, indent+text), indent+"  "
+			lines = append(lines, indent+text)
+			indent = indent + "  "
 		}
 		for _, input := range inputs {
 			add(input, indent)

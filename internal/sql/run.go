@@ -141,9 +141,13 @@ func (r *run) status() Status {
 	s := Status{OnDisk: r.scratch.OnDisk(), Late: r.env.Late}
 	for _, in := range r.inputs {
 		_, _, total := in.reader.Extent()
-		s.Read, s.Total, s.Records = s.Read+total-in.remaining, s.Total+total, s.Records+in.records
+		s.Read = s.Read + total - in.remaining
+		s.Total = s.Total + total
+		s.Records = s.Records + in.records
 		if in.clock != nil && in.caughtUp && !in.finished && (!s.Timed || in.watermark < s.Watermark) {
-			s.Timed, s.Watermark, s.Holder = true, in.watermark, ""
+			s.Timed = true
+			s.Watermark = in.watermark
+			s.Holder = ""
 			if partition, _ := in.clock.Holder(); partition >= 0 {
 				s.Holder = fmt.Sprintf("%s-%d", in.topic, partition)
 			}
@@ -218,7 +222,8 @@ func (r *run) process(f polled) error {
 	r.problems.built = 0
 	err := f.from.process(f.Fetch)
 	if errors.Is(err, engine.ErrSatisfied) {
-		f.from.finished, err = true, nil
+		f.from.finished = true
+		err = nil
 		f.from.cancel()
 	}
 	if err == nil && r.Follow {
@@ -258,12 +263,14 @@ func (r *run) warnings() (all []warning) {
 func (r *run) report(now time.Time) {
 	for _, w := range r.warnings() {
 		if !r.warned[w.text] && (r.ended || !r.warned[w.subject]) {
-			r.warned[w.text], r.warned[w.subject] = true, true
+			r.warned[w.text] = true
+			r.warned[w.subject] = true
 			r.Warn(w.text)
 		}
 	}
 	if r.env.Late > r.lateReported && (r.ended || now.Sub(r.lateWarned) >= lateInterval) {
-		r.lateReported, r.lateWarned = r.env.Late, now
+		r.lateReported = r.env.Late
+		r.lateWarned = now
 		var watermarks []string
 		for _, in := range r.inputs {
 			watermarks = append(watermarks, in.describeWatermark())

@@ -32,7 +32,8 @@ func newScan(b base, topic string) *scan {
 
 func (s *scan) column(key string, c column) *column {
 	if s.columns[key] == nil {
-		c.owner, c.scan = s.id, s
+		c.owner = s.id
+		c.scan = s
 		s.columns[key] = &c
 	}
 	return s.columns[key]
@@ -98,7 +99,8 @@ func (s *scan) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (s *scan) prune(needed []*column) []*column {
-	if s.layout = needed; s.time != nil {
+	s.layout = needed
+	if s.time != nil {
 		s.layout = withColumns(needed, s.time)
 	}
 	return s.layout
@@ -106,7 +108,10 @@ func (s *scan) prune(needed []*column) []*column {
 
 // readAll removes what push has narrowed, because a runner reads whole topics.
 func (s *scan) readAll() {
-	s.partitionConds, s.firstOffset, s.lastOffset, s.since = nil, 0, math.MaxInt64, -1
+	s.partitionConds = nil
+	s.firstOffset = 0
+	s.lastOffset = math.MaxInt64
+	s.since = -1
 }
 
 func (s *scan) request(source string, follow bool) Request {
@@ -136,7 +141,8 @@ func (s *scan) describe(q *Query) (string, []node) {
 	if s.since >= 0 {
 		parts = append(parts, "from "+human.Time(s.since))
 	}
-	if parts = append(parts, "up to "+human.Count(offsets, "record", "records")); q.options.Follow {
+	parts = append(parts, "up to "+human.Count(offsets, "record", "records"))
+	if q.options.Follow {
 		parts = append(parts, "then new ones")
 	}
 	text := fmt.Sprintf("Scan %s: %s", s.topic, strings.Join(parts, ", "))
@@ -146,7 +152,8 @@ func (s *scan) describe(q *Query) (string, []node) {
 			names = append(names, c.name())
 		}
 	}
-	if slices.Sort(names); len(names) > 0 {
+	slices.Sort(names)
+	if len(names) > 0 {
 		text += "; columns: " + strings.Join(slices.Compact(names), ", ")
 	}
 	if s.time != nil {

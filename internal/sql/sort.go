@@ -34,7 +34,8 @@ func (s *sort) push(conds []*expr) node {
 		if !ok || v.Kind != value.Bigint || op[0] == '>' {
 			return false
 		}
-		if v.N = max(v.N, 0); op == "<" {
+		v.N = max(v.N, 0)
+		if op == "<" {
 			v.N--
 		}
 		s.limit = min(s.limit, max(v.N, 0))
@@ -48,7 +49,8 @@ func (s *sort) follow(b *binder) bool {
 	s.closing = findClosing(s.input, s.partition)
 	if s.rank == nil && !s.retracts && s.directions[0] == (direction{}) {
 		if lag, ok := s.input.bound(s.order[0], false); ok {
-			s.closing, s.byWindow = closing{{s.order[0], lag}}, true
+			s.closing = closing{{s.order[0], lag}}
+			s.byWindow = true
 		}
 	}
 	switch s.updating = len(s.closing) == 0; {
@@ -73,12 +75,14 @@ func (s *sort) prune(needed []*column) []*column {
 }
 
 func (s *sort) describe(q *Query) (string, []node) {
-	text, held := "Sort", "all rows"
+	text := "Sort"
+	held := "all rows"
 	if s.rank != nil {
 		text = "Rank"
 	}
 	if s.limit != engine.End {
-		if text = fmt.Sprintf("Top %d", s.limit); !s.retracts && (s.ranking != engine.DenseRank || s.updating) {
+		text = fmt.Sprintf("Top %d", s.limit)
+		if !s.retracts && (s.ranking != engine.DenseRank || s.updating) {
 			held = human.Count(s.limit, "row", "rows")
 			if len(s.partition) > 0 {
 				held += " for each key"
@@ -115,7 +119,8 @@ func (s *sort) start(r *run, out sink) {
 		return
 	}
 	if s.byWindow { // Sort counts within each window
-		spec.Offset, out = 0, engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
+		spec.Offset = 0
+		out = engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
 	}
 	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(s.from), out))
 }

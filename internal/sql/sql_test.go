@@ -72,7 +72,8 @@ func TestStrictQueryFailsWithoutTheRow(t *testing.T) {
 		`SELECT sum(big) FROM t`:                  "overflow",
 		`SELECT 1 FROM t WHERE length(id) > 1000`: "wrong kind",
 	} {
-		if r, err := (setup{strict: true}).run(t, small, query); err == nil || !strings.Contains(err.Error(), want) || len(r.changes) > 0 {
+		r, err := (setup{strict: true}).run(t, small, query)
+		if err == nil || !strings.Contains(err.Error(), want) || len(r.changes) > 0 {
 			t.Errorf("%s: got %v and rows %v, want %s", query, err, r, want)
 		}
 	}
@@ -80,7 +81,8 @@ func TestStrictQueryFailsWithoutTheRow(t *testing.T) {
 }
 
 func TestErrorsMarkTheOffendingWord(t *testing.T) {
-	doubling, fields := "WITH q0 AS (SELECT 1 AS x)", "f"
+	doubling := "WITH q0 AS (SELECT 1 AS x)"
+	fields := "f"
 	for i := range 2000 {
 		fields += fmt.Sprint(", f", i)
 	}
@@ -159,9 +161,11 @@ func timed(words string) (records []*kgo.Record) {
 		r := &kgo.Record{Offset: int64(len(records))}
 		var ms int64
 		if _, err := fmt.Sscanf(word, "%d:%d", &r.Partition, &ms); err != nil {
-			ms, r.Partition = int64(r.Partition), 0
+			ms = int64(r.Partition)
+			r.Partition = 0
 		}
-		r.Timestamp, r.Value = time.UnixMilli(ms), fmt.Appendf(nil, `{"ms": %d}`, ms)
+		r.Timestamp = time.UnixMilli(ms)
+		r.Value = fmt.Appendf(nil, `{"ms": %d}`, ms)
 		records = append(records, r)
 	}
 	return records
@@ -200,9 +204,13 @@ func TestLiveResultsWaitForTheWatermark(t *testing.T) {
 		{query: `SELECT ms, count(*) FROM t GROUP BY ms ORDER BY 2 DESC, 1 LIMIT 1`, times: "1 2 1", want: "1 1; - 1 1; 1 2"},
 	} {
 		for _, s := range setups {
-			s.follow, s.stayBusy, s.history, s.grace = true, true, c.history, time.Duration(c.grace)*time.Millisecond
+			s.follow = true
+			s.stayBusy = true
+			s.history = c.history
+			s.grace = time.Duration(c.grace) * time.Millisecond
 			r := s.must(t, topics{"t": timed(c.times)}, c.query)
-			if late := strings.Contains(fmt.Sprint(r.warnings), "1 row was late"); r.String() != c.want || late != c.late {
+			late := strings.Contains(fmt.Sprint(r.warnings), "1 row was late")
+			if r.String() != c.want || late != c.late {
 				t.Errorf("%s over %s, %+v\n got %s %q\nwant %s", c.query, c.times, s, r, r.warnings, c.want)
 			}
 		}
@@ -231,7 +239,8 @@ func TestLiveStateExpires(t *testing.T) {
 		`SELECT rank() OVER (PARTITION BY window_end ORDER BY ms) FROM TUMBLE(t, ms, INTERVAL '10 ms')`,
 		`SELECT ms FROM t ORDER BY ms DESC LIMIT 3`,
 	} {
-		if r := (setup{follow: true, stayBusy: true, memory: 20000}).must(t, data, query); r.files > 0 || len(r.changes) < 500 {
+		r := (setup{follow: true, stayBusy: true, memory: 20000}).must(t, data, query)
+		if r.files > 0 || len(r.changes) < 500 {
 			t.Errorf("%s: %d files, %d rows", query, r.files, len(r.changes))
 		}
 	}
@@ -254,7 +263,8 @@ func TestSpilledWindowsExpire(t *testing.T) {
 // FuzzQuery checks that no text makes planning or running panic.
 func FuzzQuery(f *testing.F) {
 	g, data := newGenerator(1)
-	data["t"], data["u"] = data["t"][:6], data["u"][:3]
+	data["t"] = data["t"][:6]
+	data["u"] = data["u"][:3]
 	for i, s := range shapes {
 		text, _ := g.query(s)
 		f.Add(text, i%2 == 0)
@@ -275,7 +285,8 @@ func BenchmarkFilterAndAggregate(b *testing.B) {
 	b.SetBytes(int64(len(values) * len(values[len(values)/2])))
 	b.ReportAllocs()
 	for b.Loop() {
-		if r := (setup{batch: 1024}).must(b, data, `SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`); len(r.changes) != 50 {
+		r := (setup{batch: 1024}).must(b, data, `SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`)
+		if len(r.changes) != 50 {
 			b.Fatalf("got %d rows", len(r.changes))
 		}
 	}
@@ -285,14 +296,16 @@ func BenchmarkFilterAndAggregate(b *testing.B) {
 // Queries with swapped words reach more of the planner than random bytes do.
 func TestGarbledQueriesFailCleanly(t *testing.T) {
 	g, data := newGenerator(seed.One())
-	data["t"], data["u"] = data["t"][:6], data["u"][:3]
+	data["t"] = data["t"][:6]
+	data["u"] = data["u"][:3]
 	words := regexp.MustCompile(`'[^']*'|\w+|[^\s\w()]+`)
 	pool := strings.Fields(`* NULL 0 -1 9223372036854775807 '' window_end _value _headers count(*) rank()`)
 	ran := 0
 	for i := range 100 * len(shapes) {
 		text, _ := g.query(shapes[i%len(shapes)])
 		all := words.FindAllStringIndex(text, -1)
-		at, other := all[g.IntN(len(all))], all[g.IntN(len(all))]
+		at := all[g.IntN(len(all))]
+		other := all[g.IntN(len(all))]
 		text = text[:at[0]] + g.pick(text[other[0]:other[1]], g.pick(pool...)) + text[at[1]:]
 		_, err := setup{follow: i%3 == 0, memory: 500}.run(t, data, text)
 		if _, located := err.(*syntax.Error); err == nil {

@@ -30,9 +30,14 @@ type TableColumn struct {
 
 // DeclareTable checks a CREATE TABLE, and returns the table.
 func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
-	b, t, topic := &binder{source: s.Source}, Table{Name: s.Name.Text}, s.Name
+	b := &binder{source: s.Source}
+	t := Table{Name: s.Name.Text}
+	topic := s.Name
 	b.options(s.Options, map[string]func(syntax.Name){
-		"topic": func(v syntax.Name) { topic, topic.Quoted = v, true },
+		"topic": func(v syntax.Name) {
+			topic = v
+			topic.Quoted = true
+		},
 		"format": func(v syntax.Name) {
 			if !slices.Contains([]string{"json", "avro", "protobuf"}, strings.ToLower(v.Text)) {
 				b.fail(v.Span, "unknown format %q: expected json, avro or protobuf", v.Text)
@@ -63,7 +68,8 @@ const deletedColumn = "_deleted"
 // table binds a view or a declared table.
 func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	s := newScan(b.base(name.Span), t.Topic)
-	p, r := &project{base: b.base(name.Span), input: s}, relation{name: name.Text, scan: s}
+	p := &project{base: b.base(name.Span), input: s}
+	r := relation{name: name.Text, scan: s}
 	var keys []*expr
 	for _, c := range t.Columns {
 		if c.Type != "" && c.Type != "json" && !isOperation("::"+c.Type) {
@@ -78,16 +84,19 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 			col = s.pseudoColumn(c.Name)
 		}
 		if c.Type != "" {
-			e, isKey := ref(col, name.Span), slices.Contains(t.PrimaryKey, c.Name)
+			e := ref(col, name.Span)
+			isKey := slices.Contains(t.PrimaryKey, c.Name)
 			if isKey { // a tombstone has only the record's key
 				alone := constant(value.Bool(len(t.PrimaryKey) == 1), name.Span)
 				part := apply("key part", name.Span, ref(s.pseudoColumn("_key"), name.Span), constant(value.String(c.Name), name.Span), alone)
-				e, col.optional = apply("coalesce", name.Span, e, part), true
+				e = apply("coalesce", name.Span, e, part)
+				col.optional = true
 			}
 			if c.Type != "json" {
 				e = apply("::"+c.Type, name.Span, e)
 			}
-			if col = p.compute(e); isKey {
+			col = p.compute(e)
+			if isKey {
 				keys = append(keys, ref(col, name.Span))
 			}
 		}

@@ -70,7 +70,8 @@ func contain(err *error) {
 
 // opener returns engine.Env.Open for a step. Its stores share one changelog, and differ in their first byte.
 func (t *task) opener(name string) func() engine.Store {
-	store, next := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}, byte(0)
+	store := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}
+	next := byte(0)
 	return func() engine.Store {
 		next++
 		return engine.Prefixed(store, string([]byte{next}))
@@ -79,7 +80,8 @@ func (t *task) opener(name string) func() engine.Store {
 
 func (t *task) readTopic(s *scan, out sink) {
 	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
-	if in.highest = (latestRecord{time: engine.Start, suspect: engine.Start}); s.time != nil {
+	in.highest = (latestRecord{time: engine.Start, suspect: engine.Start})
+	if s.time != nil {
 		in.timeOf = compiler{layout: s.layout}.compile(s.time)
 	}
 	t.scans = append(t.scans, in)
@@ -95,16 +97,20 @@ func (t *task) readExchange(x *exchange, out sink) {
 
 func (t *task) Process(input int, batch []topology.Record) (err error) {
 	defer contain(&err)
-	if t.heard = t.ctx.Now(); len(t.scans) == 0 {
+	t.heard = t.ctx.Now()
+	if len(t.scans) == 0 {
 		return t.readers[input].read(batch)
 	}
-	records, lowest := t.convert(batch), engine.End
+	records := t.convert(batch)
+	lowest := engine.End
 	for _, s := range t.scans {
 		d := s.decoders[0]
-		if d.decode(records); d.failure != nil {
+		d.decode(records)
+		if d.failure != nil {
 			return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
 		}
-		if s.records += int64(len(batch)); s.timeOf != nil {
+		s.records += int64(len(batch))
+		if s.timeOf != nil {
 			s.observeAll(d, t.heard)
 			lowest = min(lowest, s.highest.time)
 		}
@@ -122,7 +128,8 @@ func (s *taskScan) observeAll(d *decoder, now int64) {
 	for i, c := range d.batch {
 		if v, ok := value.Cast(s.timeOf(c.Value), value.Timestamp); ok {
 			t, suspect := s.highest.trust(v.N, now)
-			if s.highest.time = max(s.highest.time, t); suspect && !s.distrusted {
+			s.highest.time = max(s.highest.time, t)
+			if suspect && !s.distrusted {
 				s.distrusted = true
 				s.run.Warn(futureWarning(s.topic, v.N, d.records[i]))
 			}
@@ -133,14 +140,21 @@ func (s *taskScan) observeAll(d *decoder, now int64) {
 // convert returns the batch in the form that decoders take.
 func (t *task) convert(batch []topology.Record) []*kgo.Record {
 	if len(t.records) < len(batch) {
-		t.records, t.pointers = make([]kgo.Record, len(batch)), nil
+		t.records = make([]kgo.Record, len(batch))
+		t.pointers = nil
 		for i := range t.records {
-			t.records[i].Partition, t.pointers = t.ctx.Partition(), append(t.pointers, &t.records[i])
+			t.records[i].Partition = t.ctx.Partition()
+			t.pointers = append(t.pointers, &t.records[i])
 		}
 	}
 	for i := range batch {
-		from, r := &batch[i], &t.records[i]
-		r.Key, r.Value, r.Offset, r.Timestamp, r.Headers = from.Key, from.Value, from.Offset, time.UnixMilli(from.Timestamp), r.Headers[:0]
+		from := &batch[i]
+		r := &t.records[i]
+		r.Key = from.Key
+		r.Value = from.Value
+		r.Offset = from.Offset
+		r.Timestamp = time.UnixMilli(from.Timestamp)
+		r.Headers = r.Headers[:0]
 		for _, h := range from.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader(h))
 		}
@@ -191,9 +205,11 @@ func (t *task) Flush() (err error) {
 	defer contain(&err)
 	env := t.run.env
 	err = env.Flush()
-	if env.Budget.SetLimit(2 * t.ctx.CacheBytes()); env.Late > 0 {
+	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
+	if env.Late > 0 {
 		t.ctx.Late(env.Late)
-		if env.Late = 0; !t.late {
+		env.Late = 0
+		if !t.late {
 			t.late = true
 			t.run.Warn("rows were late, and may be missing from the result; SHOW QUERIES counts them, and the options grace and idle set how long to wait")
 		}
@@ -203,7 +219,9 @@ func (t *task) Flush() (err error) {
 		var cause string
 		for _, s := range t.scans {
 			if n := s.decoders[0].bad[kind].count - s.counted[kind]; n > 0 {
-				s.counted[kind], most, cause = s.counted[kind]+n, max(most, n), cmp.Or(cause, s.badRecordWarning(kind))
+				s.counted[kind] = s.counted[kind] + n
+				most = max(most, n)
+				cause = cmp.Or(cause, s.badRecordWarning(kind))
 			}
 		}
 		t.countBad(most, cause)

@@ -36,7 +36,10 @@ type exchangeWriter struct {
 }
 
 func newExchangeWriter(t *task, output int, x *exchange) sink {
-	const recordBytes, pendingBytes = 32 << 10, 1 << 20
+	const (
+		recordBytes  = 32 << 10
+		pendingBytes = 1 << 20
+	)
 	w := &exchangeWriter{task: t, output: output, pending: make([][]byte, x.partitions), limit: min(recordBytes, pendingBytes/int(x.partitions))}
 	if len(x.keys) > 0 {
 		w.key = (&aggregator{keys: compiler{layout: x.layout}.all(x.keys), stars: x.stars, key: make(value.Row, len(x.keys))}).appendKey
@@ -57,7 +60,8 @@ func (w *exchangeWriter) Push(batch []Change) error {
 			w.buf = w.key(w.buf[:0], c.Value)
 			p = int(xxh3.Hash(w.buf) % uint64(len(w.pending)))
 		}
-		kind, before := byte(rowAdded), len(w.pending[p])
+		kind := byte(rowAdded)
+		before := len(w.pending[p])
 		if c.Retract {
 			kind = rowRetracted
 		}
@@ -76,7 +80,8 @@ func (w *exchangeWriter) Push(batch []Change) error {
 
 func (w *exchangeWriter) send(partition int) error {
 	r := topology.Record{Value: w.pending[partition], Time: w.task.ctx.Now()}
-	if w.pending[partition] = r.Value[:0]; len(r.Value) == 0 {
+	w.pending[partition] = r.Value[:0]
+	if len(r.Value) == 0 {
 		return nil
 	}
 	return w.task.ctx.EmitTo(w.output, &r, int32(partition))
@@ -97,16 +102,20 @@ type exchangeReader struct {
 }
 
 func (r *exchangeReader) read(records []topology.Record) error {
-	r.values, r.batch = r.values[:0], r.batch[:0]
+	r.values = r.values[:0]
+	r.batch = r.batch[:0]
 	for i := range records {
 		for data := view(records[i].Value); data != ""; {
 			kind := data[0]
-			if data = data[1:]; kind != rowAdded && kind != rowRetracted {
+			data = data[1:]
+			if kind != rowAdded && kind != rowRetracted {
 				return errors.New("corrupt record in a repartition topic")
 			}
 			for range r.width {
 				v, rest, err := value.Decode(data)
-				if r.values, data = append(r.values, v), rest; err != nil {
+				r.values = append(r.values, v)
+				data = rest
+				if err != nil {
 					return err
 				}
 			}
@@ -127,7 +136,8 @@ func (r *exchangeReader) push() (err error) {
 		err = r.out.Push(r.batch)
 	}
 	clear(r.values)
-	r.values, r.batch = r.values[:0], r.batch[:0]
+	r.values = r.values[:0]
+	r.batch = r.batch[:0]
 	return err
 }
 
@@ -150,7 +160,8 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{c.Name, c.Star} })
 	w := &resultWriter{task: t, output: output, values: NewEncoder(columns)}
 	if p.output.Keyed {
-		w.values, w.index = newEncoder(columns), map[string]int{}
+		w.values = newEncoder(columns)
+		w.index = map[string]int{}
 		w.keys = newEncoder(each(p.keyNames, func(name string) Column { return Column{Name: name} }))
 		t.run.env.OnFlush(w.flush)
 	}
@@ -166,8 +177,11 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 			if r := w.values.Encode(c.Value); w.fits(len(r.Key) + len(r.Value) + len(r.Kinds)) {
 				err = w.emit(r)
 			}
-		} else if w.update(c); w.bytes > maxPending && !c.Retract {
-			err = w.flush()
+		} else {
+			w.update(c)
+			if w.bytes > maxPending && !c.Retract {
+				err = w.flush()
+			}
 		}
 		if err != nil {
 			return err
@@ -190,16 +204,22 @@ func (w *resultWriter) update(c Change) {
 	}
 	i, known := w.index[string(key)]
 	if !known {
-		i, w.pending = len(w.pending), append(w.pending, upsert{key: string(key)})
-		w.index[w.pending[i].key], w.bytes = i, w.bytes+len(key)+96
+		i = len(w.pending)
+		w.pending = append(w.pending, upsert{key: string(key)})
+		w.index[w.pending[i].key] = i
+		w.bytes = w.bytes + len(key) + 96
 	}
 	u := &w.pending[i]
-	w.bytes, u.value, u.kinds = w.bytes-len(u.value), "", ""
+	w.bytes = w.bytes - len(u.value)
+	u.value = ""
+	u.kinds = ""
 	if c.Retract {
 		return
 	}
 	if r := w.values.Encode(c.Value); w.fits(len(key) + len(r.Value) + len(r.Kinds)) {
-		w.bytes, u.value, u.kinds = w.bytes+len(r.Value), string(r.Value), string(r.Kinds)
+		w.bytes = w.bytes + len(r.Value)
+		u.value = string(r.Value)
+		u.kinds = string(r.Kinds)
 	}
 }
 
@@ -223,14 +243,20 @@ func (w *resultWriter) flush() error {
 	}
 	clear(w.index)
 	clear(w.pending)
-	w.pending, w.bytes = w.pending[:0], 0
+	w.pending = w.pending[:0]
+	w.bytes = 0
 	return nil
 }
 
 func (w *resultWriter) emit(e *Encoded) error {
-	r, now := &w.record, w.task.ctx.Now()
+	r := &w.record
+	now := w.task.ctx.Now()
 	const maxAhead = value.Hour // the default of message.timestamp.after.max.ms
-	if r.Key, r.Value, r.Time, r.Headers = e.Key, e.Value, e.Timestamp, r.Headers[:0]; e.Timestamp < 0 {
+	r.Key = e.Key
+	r.Value = e.Value
+	r.Time = e.Timestamp
+	r.Headers = r.Headers[:0]
+	if e.Timestamp < 0 {
 		r.Time = now
 	} else if e.Timestamp >= now+maxAhead {
 		r.Time = now

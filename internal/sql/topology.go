@@ -33,11 +33,14 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 		s := &stage{outputs: queue[:1:1]}
 		s.collect(p.top(queue[0]))
 		for _, x := range s.inputs {
-			queue, t.Repartitions = append(queue, x), append(t.Repartitions, topology.Repartition{Name: x.topic, Partitions: int32(x.partitions)})
+			queue = append(queue, x)
+			t.Repartitions = append(t.Repartitions, topology.Repartition{Name: x.topic, Partitions: int32(x.partitions)})
 		}
 		t.Watermarks = t.Watermarks || s.timed
-		if i := slices.IndexFunc(stages, func(other *stage) bool { return s.topic != "" && other.topic == s.topic }); i >= 0 {
-			stages[i].outputs, stages[i].stores = append(stages[i].outputs, queue[0]), append(stages[i].stores, s.stores...)
+		i := slices.IndexFunc(stages, func(other *stage) bool { return s.topic != "" && other.topic == s.topic })
+		if i >= 0 {
+			stages[i].outputs = append(stages[i].outputs, queue[0])
+			stages[i].stores = append(stages[i].stores, s.stores...)
 		} else {
 			stages = append(stages, s)
 		}
@@ -80,7 +83,8 @@ func (s *stage) collect(n node) {
 		s.inputs = append(s.inputs, n)
 		return
 	case *scan:
-		s.topic, s.timed = n.topic, n.time != nil
+		s.topic = n.topic
+		s.timed = n.time != nil
 	}
 	_, f := n.stored()
 	if store, ok := f["store"].(*string); ok && *store != "" {

@@ -60,7 +60,8 @@ func (v view) start(tb testing.TB, cfg driver.Config) *driver.Driver {
 	tb.Helper()
 	plan, err := sql.DecodePlan(v.Plan)
 	must(tb, err)
-	cfg.Now, cfg.DefaultPartitions = wallClock.UnixMilli(), cmp.Or(cfg.DefaultPartitions, 3)
+	cfg.Now = wallClock.UnixMilli()
+	cfg.DefaultPartitions = cmp.Or(cfg.DefaultPartitions, 3)
 	d, err := driver.New(plan.Topology(sql.TaskOptions{Grace: disorder.Milliseconds(), Warn: func(string) {}}), cfg)
 	must(tb, err)
 	tb.Cleanup(d.Close)
@@ -101,7 +102,8 @@ func (v view) materialize(tb testing.TB, data topics, r *rand.Rand) []*kgo.Recor
 	}
 	for len(left) > 0 {
 		topic := slices.Sorted(maps.Keys(left))[r.IntN(len(left))]
-		if write(tb, d, topic, left[topic][0]); len(left[topic]) == 1 {
+		write(tb, d, topic, left[topic][0])
+		if len(left[topic]) == 1 {
 			delete(left, topic)
 		} else {
 			left[topic] = left[topic][1:]
@@ -115,7 +117,8 @@ func (v view) materialize(tb testing.TB, data topics, r *rand.Rand) []*kgo.Recor
 			must(tb, d.Restart())
 		}
 	}
-	if must(tb, d.End()); d.Counts().Late > 0 {
+	must(tb, d.End())
+	if d.Counts().Late > 0 {
 		tb.Errorf("%d late rows in\n%s", d.Counts().Late, v.explain)
 	}
 	return read(d, v.table.Topic)
@@ -186,7 +189,8 @@ func TestViewsOfViews(t *testing.T) {
 				}
 			}
 		}
-		if r := (setup{}).must(t, data, "SELECT count(*) FROM v"); !strings.Contains(fmt.Sprint(r.warnings), "changes of a materialized view") {
+		r := (setup{}).must(t, data, "SELECT count(*) FROM v")
+		if !strings.Contains(fmt.Sprint(r.warnings), "changes of a materialized view") {
 			t.Errorf("without the catalog: %q", r.warnings)
 		}
 	}
@@ -197,7 +201,8 @@ func TestViewWithAllFieldsAndMore(t *testing.T) {
 	v, err := planView(t, data, nil, `CREATE MATERIALIZED VIEW v AS SELECT *, a / 1.0 AS b FROM t`)
 	must(t, err)
 	data["v"] = v.materialize(t, data, rand.New(rand.NewPCG(1, 1)))
-	if r := (setup{tables: []sql.Table{v.table}}).must(t, data, `SELECT *, b / 2 FROM v`); r.String() != `{"a":1,"b":1} 0.5` {
+	r := (setup{tables: []sql.Table{v.table}}).must(t, data, `SELECT *, b / 2 FROM v`)
+	if r.String() != `{"a":1,"b":1} 0.5` {
 		t.Errorf("got %s", r)
 	}
 }
@@ -278,7 +283,8 @@ func TestDeclaredTable(t *testing.T) {
 	must(t, err)
 	data := topics{"raw": jsonTopic(`{"id": "1", "name": 5}`, `{"id": 2}`, `{"ID": 1, "Name": "a", "at": 0, "tags": [1]}`, ``, `{"name": "c"}`, `{"id": 4}`, ``, `{}`)}
 	for i, key := range map[int]string{3: `2`, 4: `3`, 6: `{"id": 4}`} {
-		if data["raw"][i].Key = []byte(key); i != 4 {
+		data["raw"][i].Key = []byte(key)
+		if i != 4 {
 			data["raw"][i].Value = nil
 		}
 	}
@@ -356,7 +362,8 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 	run := func(s stored) stored {
 		var plan struct{ Output sql.Table }
 		must(t, json.Unmarshal(s.Plan, &plan))
-		plan.Output.Name, s.Topics = "v", map[string][]storedRecord{}
+		plan.Output.Name = "v"
+		s.Topics = map[string][]storedRecord{}
 		d := view{Plan: s.Plan}.start(t, driver.Config{DefaultPartitions: 2})
 		for records := range slices.Chunk(data["t"], 6) {
 			for _, r := range records {
@@ -367,7 +374,8 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 		var results []*kgo.Record
 		for _, topic := range d.Layout().Topics {
 			for _, r := range read(d, topic.Name) {
-				if s.Topics[topic.Name] = append(s.Topics[topic.Name], storedRecord{r.Partition, r.Key, r.Value}); topic.Name == "v" {
+				s.Topics[topic.Name] = append(s.Topics[topic.Name], storedRecord{r.Partition, r.Key, r.Value})
+				if topic.Name == "v" {
 					results = append(results, r)
 				}
 			}
@@ -393,7 +401,8 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 		var want stored
 		must(t, json.Unmarshal([]byte(line), &want))
 		got := run(want)
-		if rows := (setup{}).must(t, data, want.Text).rows(t, false); !slices.Equal(got.Rows, rows) || !slices.Equal(want.Rows, rows) {
+		rows := (setup{}).must(t, data, want.Text).rows(t, false)
+		if !slices.Equal(got.Rows, rows) || !slices.Equal(want.Rows, rows) {
 			t.Errorf("%s\n%s", want.Text, difference(got.Rows, rows))
 		}
 		for topic, records := range want.Topics {
@@ -405,7 +414,8 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 			for _, r := range records {
 				b = append(b, text(r))
 			}
-			if slices.Sort(a); !slices.Equal(a, slices.Sorted(slices.Values(b))) {
+			slices.Sort(a)
+			if !slices.Equal(a, slices.Sorted(slices.Values(b))) {
 				t.Errorf("%s: the records of %s have changed: %s", want.Text, topic, difference(a, slices.Sorted(slices.Values(b))))
 			}
 		}

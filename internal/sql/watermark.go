@@ -26,10 +26,12 @@ type latestRecord struct {
 // only if the next record of the partition confirms it.
 func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
 	previous := l.suspect
-	if l.suspect = engine.Start; t <= max(now, l.time)+maxLead {
+	l.suspect = engine.Start
+	if t <= max(now, l.time)+maxLead {
 		return t, false
 	}
-	if l.suspect = t; previous == engine.Start || t-previous > maxLead {
+	l.suspect = t
+	if previous == engine.Start || t-previous > maxLead {
 		t = previous
 	}
 	return t, previous == engine.Start
@@ -54,7 +56,8 @@ func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 		in.run.Warn(futureWarning(in.topic, given, r))
 	}
 	if t > latest.time {
-		latest.offset, latest.time = r.Offset, t
+		latest.offset = r.Offset
+		latest.time = t
 		in.clock.Observe(r.Partition, t)
 	}
 }

@@ -71,7 +71,8 @@ func (w *window) describe(q *Query) (string, []node) {
 	case w.slide != w.size:
 		text = fmt.Sprintf("Hopping windows of %s every %s", interval(w.size), interval(w.slide))
 	}
-	if text += " on " + q.text("", []*expr{w.time}); len(w.keys) > 0 {
+	text += " on " + q.text("", []*expr{w.time})
+	if len(w.keys) > 0 {
 		text += " for each " + q.text(", ", w.keys)
 	}
 	switch {
@@ -105,7 +106,8 @@ func windowTime(r *run, layout []*column, e *expr) func(value.Row) (int64, bool)
 }
 
 func (w *window) start(r *run, out sink) {
-	c, time := r.compiler(w.from), windowTime(r, w.from, w.time)
+	c := r.compiler(w.from)
+	time := windowTime(r, w.from, w.time)
 	if w.slide > w.size {
 		text := fmt.Sprintf("the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; the order is HOP(table, time, slide, size)",
 			interval(w.slide), interval(w.size))
@@ -166,7 +168,9 @@ func (w *window) pane() int64 {
 // merger returns the function that merges the partial states of two stored rows.
 func (w *window) merger(r *run) engine.Merger {
 	f := &aggregator{problems: r.problems, calls: each(w.calls, func(e *expr) fold { return fold{expr: e} })}
-	at, sum, added := slices.Index(w.from, w.state), accumulator{slots: make([]slot, len(w.calls))}, make([]slot, len(w.calls))
+	at := slices.Index(w.from, w.state)
+	sum := accumulator{slots: make([]slot, len(w.calls))}
+	added := make([]slot, len(w.calls))
 	cut := func(row string) (before, state, after string, err error) {
 		var v value.Value
 		after = row

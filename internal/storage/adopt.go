@@ -72,7 +72,11 @@ const maxOldMessage = 64 << 20
 // size counts the bytes after it, and the CRC-32 (IEEE) covers the bytes after the CRC. The
 // checksum ensures that neither a torn tail nor zeros are mistaken for a message.
 func oldMessage(f vfs.File, pos, size int64) error {
-	const head, least = 17, 14 // least: CRC, magic, attributes and two lengths
+	// least: CRC, magic, attributes and two lengths
+	const (
+		head  = 17
+		least = 14
+	)
 	var b [head]byte
 	if size-pos < head {
 		return nil

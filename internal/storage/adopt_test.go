@@ -72,7 +72,8 @@ func TestUnadoptableLogDirIsNotModified(t *testing.T) {
 			if data, err := vfs.ReadFile(mem, log, 1000); err != nil || !slices.Equal(data, c.segment) {
 				t.Errorf("the segment has %d bytes, %v", len(data), err)
 			}
-			if text, err := vfs.ReadFile(mem, filepath.Join(testRoot, format.MetaName), 1000); err != nil || string(text) != c.meta {
+			text, err := vfs.ReadFile(mem, filepath.Join(testRoot, format.MetaName), 1000)
+			if err != nil || string(text) != c.meta {
 				t.Errorf("meta.properties is %q, %v", text, err)
 			}
 			if _, err := mem.Stat(filepath.Join(testRoot, format.MarkerName)); err == nil {

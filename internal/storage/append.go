@@ -124,7 +124,8 @@ func (l *Log) AppendAll(as ...*Append) {
 		return
 	}
 	for i, a := range as[1:] {
-		as[i].next, a.prev = a, as[i]
+		as[i].next = a
+		a.prev = as[i]
 	}
 	l.push(as[0], as[len(as)-1])
 }
@@ -154,7 +155,8 @@ func (l *Log) drain() {
 func (l *Log) serve(list *Append) {
 	for list != nil {
 		a := list
-		list, a.next = a.next, nil
+		list = a.next
+		a.next = nil
 		if a.op != nil {
 			l.commit()
 			a.op(l)
@@ -180,8 +182,11 @@ func (l *Log) passOn(list *Append) {
 
 // stage validates one append and adds it to the pending write.
 func (l *Log) stage(a *Append) {
-	a.Base, a.End, a.Start = model.NoOffset, model.NoOffset, l.StartOffset()
-	a.Duplicate, a.AppendTime = false, -1
+	a.Base = model.NoOffset
+	a.End = model.NoOffset
+	a.Start = l.StartOffset()
+	a.Duplicate = false
+	a.AppendTime = -1
 	w := l.writer
 	if w == nil {
 		w = &writer{}
@@ -294,7 +299,10 @@ func (l *Log) checkProducer(a *Append) error {
 			return l.producers.CheckEpoch(b.Producer())
 		}
 		if dup, ok := l.producers.Duplicate(b); ok {
-			a.Duplicate, a.Base, a.End, a.AppendTime = true, dup.Base, dup.End, dup.Timestamp
+			a.Duplicate = true
+			a.Base = dup.Base
+			a.End = dup.End
+			a.AppendTime = dup.Timestamp
 			return nil
 		}
 		if a.Verify && b.Transactional() {
@@ -312,7 +320,8 @@ func (l *Log) checkProducer(a *Append) error {
 
 // place assigns offsets to an accepted batch and adds it to the pending write.
 func (l *Log) place(a *Append) {
-	w, b := l.writer, a.Batch
+	w := l.writer
+	b := a.Batch
 	if !a.Replica {
 		b.SetBaseOffset(a.Base)
 		b.SetLeaderEpoch(a.Epoch)
@@ -386,7 +395,8 @@ func (l *Log) commit() {
 // write writes the staged batches to the segment file. After an error, the file contains none of
 // them.
 func (l *Log) write() error {
-	w, s := l.writer, l.active()
+	w := l.writer
+	s := l.active()
 	if err := l.disk.admit(w.bytes, l.vital()); err != nil {
 		return err
 	}
@@ -442,14 +452,17 @@ func (l *Log) markDirty(s *segment, h *handle) {
 // publish makes the written batches visible to readers. It reports whether the flushed offset
 // advanced too, and whether a sync is due.
 func (l *Log) publish() (flushed, sync bool) {
-	w, s := l.writer, l.active()
-	from, end := l.EndOffset(), w.next
+	w := l.writer
+	s := l.active()
+	from := l.EndOffset()
+	end := w.next
 	l.mu.Lock()
 	s.writing = false
 	records := int64(0)
 	for _, v := range w.vecs {
 		b := batch.Batch(v)
-		size, last := int64(len(b)), b.LastOffset()
+		size := int64(len(b))
+		last := b.LastOffset()
 		s.noteTime(b.MaxTimestamp(), last)
 		s.addIndexLocked(last, s.size, size, int64(l.cfg.IndexInterval))
 		s.size += size
@@ -483,10 +496,13 @@ func (l *Log) publish() (flushed, sync bool) {
 	switch {
 	case journaled:
 		if sync = w.unsyncedBytes >= maxUnsynced; sync {
-			w.unsynced, w.unsyncedBytes = 0, 0
+			w.unsynced = 0
+			w.unsyncedBytes = 0
 		}
 	case sync || l.cfg.FlushMs == 0:
-		sync, w.unsynced, w.unsyncedBytes = true, 0, 0
+		sync = true
+		w.unsynced = 0
+		w.unsyncedBytes = 0
 	case l.cfg.FlushMs != Never && !w.flushing:
 		l.flushLater(w)
 	}
@@ -518,7 +534,11 @@ func (l *Log) failStaged(err error) {
 	end := l.EndOffset()
 	for _, a := range l.writer.staged {
 		if a.Err == nil && a.End > end { // includes duplicates of staged batches
-			a.Base, a.End, a.AppendTime, a.Duplicate, a.Err = model.NoOffset, model.NoOffset, -1, false, err
+			a.Base = model.NoOffset
+			a.End = model.NoOffset
+			a.AppendTime = -1
+			a.Duplicate = false
+			a.Err = err
 		}
 	}
 }
@@ -527,8 +547,10 @@ func (l *Log) failStaged(err error) {
 func (l *Log) report() {
 	w := l.writer
 	clear(w.vecs)
-	w.vecs, w.bytes = w.vecs[:0], 0
-	w.txns, w.done = w.txns[:0], w.done[:0]
+	w.vecs = w.vecs[:0]
+	w.bytes = 0
+	w.txns = w.txns[:0]
+	w.done = w.done[:0]
 	for i, a := range w.staged {
 		w.staged[i] = nil
 		if a.Done != nil {

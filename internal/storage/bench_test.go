@@ -90,7 +90,8 @@ func BenchmarkAppend(b *testing.B) {
 
 func benchAppend(b *testing.B, flush int64, size, parts int) {
 	f := benchLogDir(b, b.TempDir())
-	logs, wait := make([]*Log, parts), make([]*waiters, parts)
+	logs := make([]*Log, parts)
+	wait := make([]*waiters, parts)
 	for i := range logs {
 		wait[i] = &waiters{}
 		l, err := f.Open(model.TopicPartition{Topic: "t", Partition: int32(i)}, testTopic,
@@ -113,7 +114,8 @@ func benchAppend(b *testing.B, flush int64, size, parts int) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			l, ws := logs[i%parts], wait[i%parts]
+			l := logs[i%parts]
+			ws := wait[i%parts]
 			w := &waiter{wake: make(chan struct{}, 1)}
 			w.Batch = sized(size)
 			w.Done = func(*Append) {
@@ -172,7 +174,9 @@ func (x *baselineFile) place(b *testing.B, n int64) (vfs.File, int64) {
 			b.Fatal(err)
 		}
 		b.Cleanup(func() { _ = f.Close() })
-		x.f, x.end, x.n = f, 0, x.n+1
+		x.f = f
+		x.end = 0
+		x.n = x.n + 1
 	}
 	x.end += n
 	return x.f, x.end - n
@@ -311,7 +315,10 @@ func TestSteadyAppendsDoNotAllocate(t *testing.T) {
 
 // produced3 sets the batch's base sequence in place.
 func produced3(b batch.Batch, seq int32) batch.Batch {
-	b[53], b[54], b[55], b[56] = byte(seq>>24), byte(seq>>16), byte(seq>>8), byte(seq)
+	b[53] = byte(seq >> 24)
+	b[54] = byte(seq >> 16)
+	b[55] = byte(seq >> 8)
+	b[56] = byte(seq)
 	return b
 }
 
@@ -332,7 +339,8 @@ func TestReadsDoNotAllocate(t *testing.T) {
 	for range 4000 {
 		lead(t, l, plain(10, 1, "value"))
 	}
-	from, buf := model.Offset(0), make([]byte, 4<<10)
+	from := model.Offset(0)
+	buf := make([]byte, 4<<10)
 	n := testing.AllocsPerRun(1000, func() {
 		from = (from + 7919) % l.EndOffset()
 		c, err := l.Read(from, l.EndOffset()-3, int64(len(buf)), true)

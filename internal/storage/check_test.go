@@ -145,7 +145,8 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 	if err != nil {
 		return err
 	}
-	did, said := make(map[string]bool), make(map[string]bool)
+	did := make(map[string]bool)
+	said := make(map[string]bool)
 	out := func(name string) bool { return strings.HasSuffix(name, format.DeletedSuffix) } // such files are unlinked in the background
 	for name := range before {
 		if out(name) {

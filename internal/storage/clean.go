@@ -113,7 +113,8 @@ func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more boo
 	slices.SortStableFunc(due, func(a, b job) int { return cmp.Compare(b.dirt.Ratio, a.dirt.Ratio) })
 	for _, j := range due {
 		done, err2 := c.Clean(ctx, j.Log, j.Cleanup, j.dirt, c.f.disk.now())
-		more, err = more || done, errors.Join(err, err2)
+		more = more || done
+		err = errors.Join(err, err2)
 		if ctx.Err() != nil {
 			return false, nil
 		}
@@ -250,7 +251,8 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	case err == nil:
 		log.Info("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped, "took", time.Since(began))
 	case errors.Is(err, errMoved), errors.Is(err, ErrClosed), ctx.Err() != nil:
-		result, err = "put_off", nil
+		result = "put_off"
+		err = nil
 	case errors.Is(err, ErrFull), errors.Is(err, ErrFailed):
 		result = "put_off"
 	default:
@@ -288,7 +290,8 @@ func (f *LogDir) setCleaned(l *Log, to model.Offset, gen uint32) error {
 		f.mu.Unlock()
 		return errMoved
 	}
-	f.points.cleaned[l.tp], f.compacted = to, true
+	f.points.cleaned[l.tp] = to
+	f.compacted = true
 	f.mu.Unlock()
 	return f.write(format.CleanerName)
 }

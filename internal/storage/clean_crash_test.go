@@ -204,7 +204,8 @@ func (c *cleanCrash) append() {
 		}
 		records = append(records, r)
 	}
-	txn, abort := c.rng.IntN(3) == 0, c.rng.IntN(2) == 0
+	txn := c.rng.IntN(3) == 0
+	abort := c.rng.IntN(2) == 0
 	o := batch.Plain(0, 0)
 	if txn {
 		o = idempotent(7, c.seq, true)
@@ -313,7 +314,8 @@ func (c *cleanCrash) verify(mem *vfs.Mem) error {
 				}
 			}
 		}
-		if cerr := f.Close(3); err == nil {
+		cerr := f.Close(3)
+		if err == nil {
 			err = cerr
 		}
 		if err != nil {

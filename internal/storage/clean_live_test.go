@@ -43,7 +43,8 @@ func TestReadersDoNotNoticeACompaction(t *testing.T) {
 				o = idempotent(3, seq, true)
 				seq++
 			}
-			if a := put(l, &Append{Batch: keyed(o, int64(i+1), kv{fmt.Sprint("k", i%13), fmt.Sprint(txn)})}); a.Err != nil {
+			a := put(l, &Append{Batch: keyed(o, int64(i+1), kv{fmt.Sprint("k", i%13), fmt.Sprint(txn)})})
+			if a.Err != nil {
 				fail("append: %v", a.Err)
 			}
 			if txn {
@@ -56,7 +57,8 @@ func TestReadersDoNotNoticeACompaction(t *testing.T) {
 		c := f.NewCleaner(CleanerConfig{IOBuffer: 4096})
 		for now := int64(1000); !stop.Load(); now += 700 {
 			p := compacting()
-			p.Delete, p.RetentionBytes = true, 20_000
+			p.Delete = true
+			p.RetentionBytes = 20_000
 			more, err := c.Round(t.Context(), slices.Values([]Candidate{{Log: l, Cleanup: p, Stable: l.LastStable(l.EndOffset())}}))
 			err = errors.Join(err, l.Expire(p, time.UnixMilli(now), l.EndOffset()), f.Trim())
 			if err != nil {
@@ -76,7 +78,8 @@ func TestReadersDoNotNoticeACompaction(t *testing.T) {
 func readConcurrently(l *Log, seed uint64, stop *atomic.Bool, fail func(string, ...any)) {
 	rng := rand.New(rand.NewPCG(seed, 9))
 	for !stop.Load() {
-		start, end := l.StartOffset(), l.LastStable(l.EndOffset())
+		start := l.StartOffset()
+		end := l.LastStable(l.EndOffset())
 		if end <= start {
 			continue
 		}
@@ -102,7 +105,8 @@ func readConcurrently(l *Log, seed uint64, stop *atomic.Bool, fail func(string, 
 			if !slices.ContainsFunc(aborted, func(t format.AbortedTxn) bool { return t.First <= b.BaseOffset() && t.Last > b.LastOffset() }) {
 				// Another compaction may have removed the batch and its index entry in the
 				// meantime.
-				if again, _ := readGaps(l, b.BaseOffset(), b.NextOffset()); len(again) > 0 && again[0].BaseOffset() == b.BaseOffset() && again[0].Count() > 0 {
+				again, _ := readGaps(l, b.BaseOffset(), b.NextOffset())
+				if len(again) > 0 && again[0].BaseOffset() == b.BaseOffset() && again[0].Count() > 0 {
 					fail("batch %d is aborted and not listed", b.BaseOffset())
 					return
 				}
@@ -137,7 +141,8 @@ func TestNeitherSegmentSizeNorRestartsMatterToCompaction(t *testing.T) {
 			c = f.NewCleaner(CleanerConfig{})
 		}
 		open()
-		rng, chance := rand.New(rand.NewPCG(seed, 5)), rand.New(rand.NewPCG(seed, uint64(restarts)))
+		rng := rand.New(rand.NewPCG(seed, 5))
+		chance := rand.New(rand.NewPCG(seed, uint64(restarts)))
 		seq := map[int64]int32{}
 		for i := range 300 {
 			id := int64(rng.IntN(3))
@@ -352,7 +357,8 @@ func TestRetentionWaitsForACompaction(t *testing.T) {
 		lead(t, l, keyed(batch.Plain(0, 0), int64(i), kv{fmt.Sprint("k", i%5), fmt.Sprint(i)}))
 	}
 	p := compacting()
-	p.Delete, p.RetentionBytes = true, 400
+	p.Delete = true
+	p.RetentionBytes = 400
 	retain := func() error { return errors.Join(l.Expire(p, time.UnixMilli(100), 8), f.Trim()) }
 	once := sync.OnceFunc(func() {
 		if err := retain(); err != nil {

@@ -88,7 +88,8 @@ func describe(b batch.Batch) (string, error) {
 		}
 		rec := mRecord{r.Offset, string(r.Key), string(r.Value), r.Timestamp}
 		if b.Control() {
-			rec.key, rec.value = "", ""
+			rec.key = ""
+			rec.value = ""
 		}
 		m.records = append(m.records, rec)
 	}
@@ -149,7 +150,10 @@ func (m *cleanModel) append(rt *rapid.T) {
 			m.txns++
 			p.txn = m.txns
 		}
-		b.id, b.epoch, b.seq, b.txn = id, p.epoch, p.seq, p.txn
+		b.id = id
+		b.epoch = p.epoch
+		b.seq = p.seq
+		b.txn = p.txn
 		o = batch.BuilderOptions{Producer: model.Producer{ID: id, Epoch: p.epoch}, Sequence: p.seq, Transactional: p.txn > 0}
 	}
 	o.Codec = rapid.SampledFrom([]batch.Codec{batch.None, batch.None, batch.Snappy, batch.LZ4, batch.Zstd}).Draw(rt, "codec")
@@ -191,9 +195,12 @@ func (m *cleanModel) put(rt *rapid.T, b *mBatch, bytes batch.Batch) {
 func (m *cleanModel) endTxn(rt *rapid.T) {
 	id := rapid.Int64Range(0, 2).Draw(rt, "producer")
 	if p := m.producers[id]; p != nil && p.txn > 0 {
-		commit, bump := rapid.Bool().Draw(rt, "commit"), rapid.Bool().Draw(rt, "new epoch")
+		commit := rapid.Bool().Draw(rt, "commit")
+		bump := rapid.Bool().Draw(rt, "new epoch")
 		if bump {
-			p.epoch, p.seq, p.lastData = p.epoch+1, 0, -1
+			p.epoch = p.epoch + 1
+			p.seq = 0
+			p.lastData = -1
 		}
 		b := &mBatch{base: m.end, id: id, epoch: p.epoch, seq: -1, txn: p.txn, marker: true, maxTime: m.now}
 		b.records = []mRecord{{offset: m.end, ts: m.now}}
@@ -286,7 +293,8 @@ func (m *cleanModel) newest(from, to model.Offset) int64 {
 }
 
 func (m *cleanModel) newestOfEachKey(to model.Offset) (newest map[string]model.Offset, upper, mark model.Offset) {
-	newest, upper = map[string]model.Offset{}, m.dirty
+	newest = map[string]model.Offset{}
+	upper = m.dirty
 	for _, b := range m.batches {
 		if b.last < m.dirty || b.base >= to {
 			continue
@@ -333,7 +341,8 @@ func (m *cleanModel) apply(newest map[string]model.Offset, upper, limit, to mode
 			}
 		}
 		rebuilt := len(keep) < len(b.records)
-		if p := m.producers[b.id]; len(keep) == 0 {
+		p := m.producers[b.id]
+		if len(keep) == 0 {
 			needed := b.last+1 == upper || b.last+1 == to
 			if p != nil && p.lastData >= 0 {
 				needed = needed || p.lastData == b.last

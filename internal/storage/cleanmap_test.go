@@ -12,7 +12,8 @@ import (
 func TestKeyMapAgainstAMap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		slots := rapid.IntRange(16, 3000).Draw(rt, "slots")
-		m, want := newKeyMap(int64(slots*slotSize), 0.9), map[string]model.Offset{}
+		m := newKeyMap(int64(slots*slotSize), 0.9)
+		want := map[string]model.Offset{}
 		room := int(0.9 * float64(slots))
 		keys := rapid.IntRange(1, 2*slots).Draw(rt, "keys")
 		step := rapid.IntRange(1, 7).Draw(rt, "step")
@@ -29,7 +30,8 @@ func TestKeyMapAgainstAMap(t *testing.T) {
 		}
 		for i := range keys {
 			key := fmt.Sprint(i)
-			if offset, known := want[key]; known && m.get([]byte(key)) != offset || !known && m.get([]byte(key)) != model.NoOffset {
+			offset, known := want[key]
+			if known && m.get([]byte(key)) != offset || !known && m.get([]byte(key)) != model.NoOffset {
 				rt.Fatalf("key %s is at %d, want %d", key, m.get([]byte(key)), want[key])
 			}
 		}

@@ -89,11 +89,13 @@ func (r *cleaning) verifyAborted(ctx context.Context, aborted []format.AbortedTx
 	if len(aborted) == 0 {
 		return nil
 	}
-	txns, wrong := newTxnRules(aborted), error(nil)
+	txns := newTxnRules(aborted)
+	wrong := error(nil)
 	for _, s := range r.within(aborted[0].First, r.to) {
 		err := r.each(ctx, s, func(b batch.Batch) error {
 			if t := txns.open[b.Producer().ID]; t != nil && t.data && b.Control() {
-				if kind, _, ok := r.l.marker(b); ok && (kind == batch.Commit || kind == batch.Abort && t.Last != b.LastOffset()) {
+				kind, _, ok := r.l.marker(b)
+				if ok && (kind == batch.Commit || kind == batch.Abort && t.Last != b.LastOffset()) {
 					wrong = fmt.Errorf("%w: the transaction index entry for offsets %d to %d contradicts the marker at offset %d", format.ErrCorrupt, t.First, t.Last, b.LastOffset())
 					return errStop
 				}
@@ -197,7 +199,8 @@ func (r *cleaning) each(ctx context.Context, s *segment, f func(b batch.Batch) e
 	}
 	defer h.unpin()
 	l.mu.Lock()
-	want, limit := l.expectLocked(), l.limit(l.findLocked(s.base))
+	want := l.expectLocked()
+	limit := l.limit(l.findLocked(s.base))
 	want.epochs = slices.Clone(want.epochs)
 	l.mu.Unlock()
 	reader := batches{f: h.f, size: s.size, window: r.reader.window, buf: r.reader.buf[:0], from: -1}
@@ -250,7 +253,8 @@ func (r *cleaning) pay(ctx context.Context, n int64) error {
 	if r.unpaid += n; r.unpaid < step {
 		return nil
 	}
-	n, r.unpaid = r.unpaid, 0
+	n = r.unpaid
+	r.unpaid = 0
 	return r.c.cfg.Throttle.take(ctx, n)
 }
 
@@ -282,11 +286,15 @@ func (r *cleaning) groups() ([][]*segment, error) {
 			times+t <= int64(cfg.IndexBytes) && int64(end-1-groups[n-1][0].base) <= math.MaxInt32
 		if joins {
 			groups[n-1] = append(groups[n-1], s)
-			bytes, index, times = bytes+s.size, index+i, times+t
+			bytes = bytes + s.size
+			index = index + i
+			times = times + t
 			continue
 		}
 		groups = append(groups, []*segment{s})
-		bytes, index, times = s.size, i, t
+		bytes = s.size
+		index = i
+		times = t
 	}
 	return groups, nil
 }

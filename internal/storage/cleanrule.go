@@ -63,7 +63,8 @@ func (r *rules) judge(b batch.Batch) (v verdict, newHorizon bool, err error) {
 	if b.Control() {
 		gone = idle && b.HasHorizon() && b.BaseTimestamp() <= r.now
 	}
-	kept, tombstones := 0, false
+	kept := 0
+	tombstones := false
 	if !gone {
 		if kept, tombstones, err = r.records(b); err != nil {
 			return 0, false, err
@@ -135,9 +136,11 @@ func (r *rules) needed(b batch.Batch) bool {
 func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v verdict, newHorizon bool) (batch.Batch, error) {
 	o := batch.Like(b)
 	if v == emptyBatch {
-		o.HasHorizon, o.Horizon = false, 0
+		o.HasHorizon = false
+		o.Horizon = 0
 	} else if newHorizon {
-		o.HasHorizon, o.Horizon = true, math.MaxInt64
+		o.HasHorizon = true
+		o.Horizon = math.MaxInt64
 		if r.delay < math.MaxInt64-r.now {
 			o.Horizon = r.now + r.delay
 		}

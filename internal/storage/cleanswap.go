@@ -53,7 +53,10 @@ var outputFiles = [...]string{format.LogSuffix, format.IndexSuffix, format.TimeS
 
 func (l *Log) newOutput(base model.Offset, room int) (*output, error) {
 	o := &output{l: l, s: newSegment(base, l.disk.now().UnixMilli()), bufSize: room}
-	o.s.index.count, o.s.times.count, o.s.txns.count, o.s.known = 0, 0, 0, true
+	o.s.index.count = 0
+	o.s.times.count = 0
+	o.s.txns.count = 0
+	o.s.known = true
 	h, err := o.create(&o.s.file, format.LogSuffix)
 	if err != nil {
 		return nil, err
@@ -102,7 +105,8 @@ func (o *output) flush() error {
 
 // finish completes and syncs the files under their .cleaned names.
 func (o *output) finish(mod time.Time) error {
-	s, l := o.s, o.l
+	s := o.s
+	l := o.l
 	if err := o.flush(); err != nil {
 		return err
 	}
@@ -133,7 +137,8 @@ func (o *output) finish(mod time.Time) error {
 		if err := h.f.Sync(); err != nil {
 			return l.disk.fail(err)
 		}
-		x.t.count, x.t.tail = int32(len(x.t.tail)/x.size), nil
+		x.t.count = int32(len(x.t.tail) / x.size)
+		x.t.tail = nil
 	}
 	if err := l.disk.fs.Chtimes(l.name(s.base, format.LogSuffix+format.CleanedSuffix), mod); err != nil {
 		return err
@@ -181,7 +186,8 @@ func (l *Log) replace(group []*segment, o *output, gen uint32) error {
 			return err
 		}
 		l.mu.Lock()
-		i, moved := slices.Index(l.segments, group[0]), l.gen != gen || l.copying.Load() > 0
+		i := slices.Index(l.segments, group[0])
+		moved := l.gen != gen || l.copying.Load() > 0
 		l.mu.Unlock()
 		if moved {
 			return errMoved

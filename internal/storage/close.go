@@ -47,7 +47,8 @@ func (l *Log) releaseIdle() error {
 		l.mu.Lock()
 		l.hints = nil
 		for _, s := range l.segments {
-			s.index.tail, s.times.tail = nil, nil
+			s.index.tail = nil
+			s.times.tail = nil
 		}
 		spares := l.dropSparesLocked()
 		l.mu.Unlock()
@@ -118,7 +119,8 @@ func (l *Log) retire() {
 // log directory has failed.
 func (l *Log) abort() error {
 	return l.doHere(func() error {
-		if l.stalled = false; !l.alive.Load() {
+		l.stalled = false
+		if !l.alive.Load() {
 			return errors.Join(ErrClosed)
 		}
 		_ = l.leaveJournal(false) // a stray keeps its records, and a crash may undo a deletion

@@ -48,7 +48,8 @@ func TestReadersNeverSeeWhatIsNotThere(t *testing.T) {
 				t.Fatal(a.Err)
 			}
 		case r < 94:
-			start, end := l.StartOffset(), l.EndOffset()
+			start := l.StartOffset()
+			end := l.EndOffset()
 			if err := l.TruncateTo(max(start, end-model.Offset(rng.IntN(30)))); err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +62,8 @@ func TestReadersNeverSeeWhatIsNotThere(t *testing.T) {
 				t.Fatal(err)
 			}
 		default:
-			start, end := l.StartOffset(), l.EndOffset()
+			start := l.StartOffset()
+			end := l.EndOffset()
 			if err := l.AdvanceStart(start + (end-start)/3); err != nil {
 				t.Fatal(err)
 			}
@@ -75,7 +77,9 @@ func TestReadersNeverSeeWhatIsNotThere(t *testing.T) {
 // was truncated concurrently.
 func readSomewhere(l *Log, rng *rand.Rand) error {
 	l.mu.Lock()
-	gen, start, end := l.gen, l.StartOffset(), l.EndOffset()
+	gen := l.gen
+	start := l.StartOffset()
+	end := l.EndOffset()
 	l.mu.Unlock()
 	if start == end {
 		return nil
@@ -117,7 +121,8 @@ func readSomewhere(l *Log, rng *rand.Rand) error {
 		if !strings.Contains(string(one.Body()), fmt.Sprintf("at %d;", one.BaseOffset())) {
 			return fmt.Errorf("batch at %d has the records %q", one.BaseOffset(), one.Body())
 		}
-		first, b = false, b[size:]
+		first = false
+		b = b[size:]
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ type victim struct {
 func newVictim(t *testing.T) *victim {
 	v := &victim{t: t, mem: sampleLogDir(t)}
 	v.open()
-	v.batches, v.epochs = contents(t, v.l, 0, 1000), slices.Clone(v.l.epochs)
+	v.batches = contents(t, v.l, 0, 1000)
+	v.epochs = slices.Clone(v.l.epochs)
 	v.aborted, _ = v.l.Aborted(0, 54)
 	return v
 }
@@ -130,7 +131,8 @@ func (v *victim) whole() {
 	if err := equalBatches(contents(v.t, v.l, 0, 1000), v.batches); err != nil {
 		v.t.Fatal(err)
 	}
-	if aborted, err := v.l.Aborted(0, 54); err != nil || !slices.Equal(aborted, v.aborted) || !slices.Equal(v.l.epochs, v.epochs) {
+	aborted, err := v.l.Aborted(0, 54)
+	if err != nil || !slices.Equal(aborted, v.aborted) || !slices.Equal(v.l.epochs, v.epochs) {
 		v.t.Fatalf("aborted %v, %v, want %v; epochs %v, want %v", aborted, err, v.aborted, v.l.epochs, v.epochs)
 	}
 }
@@ -255,7 +257,8 @@ func TestAnyFlippedByteCostsAtMostItsBatch(t *testing.T) {
 		for at := 0; at < len(readFile(t, whole.mem, damageAt(t, whole.mem, file))); at += step {
 			t.Run(fmt.Sprint(file, " ", at), func(t *testing.T) {
 				v := *whole
-				v.t, v.mem = t, whole.mem.CrashClone(nil)
+				v.t = t
+				v.mem = whole.mem.CrashClone(nil)
 				v.open()
 				v.suffer([]string{"running", "clean stop", "crash"}[at%3], v.change(file, func(b []byte) []byte { b[at] ^= 1 << (at % 7); return b }))
 				if lost := v.lost(); len(lost) > 1 {
@@ -393,7 +396,8 @@ func TestPowerFailureDuringSalvageAndPatch(t *testing.T) {
 	for i := 0; len(clones) > 0; i++ {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			c := *v
-			c.t, c.mem = t, <-clones
+			c.t = t
+			c.mem = <-clones
 			c.open()
 			if lost := c.lost(); len(lost) > 10 {
 				t.Fatalf("offsets %v are lost", lost)
@@ -438,7 +442,8 @@ func TestARefillingLogStaysIncomplete(t *testing.T) {
 
 // Offset gaps are normal in a compacted log, but a missing segment is still detected.
 func TestAMissingSegmentOfACompactedLog(t *testing.T) {
-	mem, cfg := vfs.NewMem(), LogConfig{SegmentBytes: 300, Compact: true, DeleteDelayMs: -1}
+	mem := vfs.NewMem()
+	cfg := LogConfig{SegmentBytes: 300, Compact: true, DeleteDelayMs: -1}
 	f := openLogDir(t, mem)
 	l := openPart(t, f, cfg)
 	for i := range 40 {
@@ -447,7 +452,8 @@ func TestAMissingSegmentOfACompactedLog(t *testing.T) {
 	if !compact(t, f.NewCleaner(CleanerConfig{}), l, compacting(), 100) {
 		t.Fatal("not compacted")
 	}
-	from, to := l.segments[1].base, l.segments[2].base
+	from := l.segments[1].base
+	to := l.segments[2].base
 	closeLogDir(t, f)
 	if l := openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg); l.Loss() != nil || l.Scrub(context.Background(), nil) != nil {
 		t.Fatalf("the intact log has lost %+v", l.Loss())
@@ -471,7 +477,8 @@ func TestExtentsThatAnEarlierReleaseLeftBehindAreIgnored(t *testing.T) {
 	v.mem = v.mem.CrashClone(nil)
 	sink(t, v.mem, filepath.Join(testRoot, format.DurableName), stale)
 	sink(t, v.mem, filepath.Join(testRoot, format.IncarnationName), []byte(`{"version":0,"brokerEpoch":20,"boot":"","synced":true}`))
-	if v.open(); v.l.Loss() != nil || v.l.EndOffset() != 30 {
+	v.open()
+	if v.l.Loss() != nil || v.l.EndOffset() != 30 {
 		t.Errorf("loss %+v, end %d", v.l.Loss(), v.l.EndOffset())
 	}
 }
@@ -518,7 +525,8 @@ func TestAnEmptiedLogKeepsItsOffsetsWithoutItsDirectory(t *testing.T) {
 	for _, when := range []string{"clean stop", "crash"} {
 		t.Run(when, func(t *testing.T) {
 			v := newVictim(t)
-			if err := errors.Join(v.l.Expire(Cleanup{Delete: true, RetentionMs: -1}, time.UnixMilli(0), 54), v.f.Trim(v.l)); err != nil || v.l.StartOffset() != 54 {
+			err := errors.Join(v.l.Expire(Cleanup{Delete: true, RetentionMs: -1}, time.UnixMilli(0), 54), v.f.Trim(v.l))
+			if err != nil || v.l.StartOffset() != 54 {
 				t.Fatalf("the log starts at %d: %v", v.l.StartOffset(), err)
 			}
 			v.suffer(when, v.remove(""))
@@ -530,7 +538,8 @@ func TestAnEmptiedLogKeepsItsOffsetsWithoutItsDirectory(t *testing.T) {
 }
 
 func TestTheSizeOfALogIsRecordedAgainAfterCompaction(t *testing.T) {
-	mem, cfg := vfs.NewMem(), LogConfig{SegmentBytes: 300, Compact: true, DeleteDelayMs: -1}
+	mem := vfs.NewMem()
+	cfg := LogConfig{SegmentBytes: 300, Compact: true, DeleteDelayMs: -1}
 	f := openLogDir(t, mem)
 	l := openPart(t, f, cfg)
 	for i := range 40 {

@@ -155,7 +155,8 @@ func (c *crashTest) openAll() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.f, c.l = f, l
+	c.f = f
+	c.l = l
 	c.lead()
 	c.mu.Lock()
 	c.log = l
@@ -226,7 +227,8 @@ func (c *crashTest) append(n int) {
 		case id < 0:
 			b = plain(records, int64(c.rng.IntN(1000)), fmt.Sprint("plain ", end))
 		case id == 2 || c.open[id]:
-			b, c.open[id] = transacted(id, 0, c.next[id], records, int64(c.rng.IntN(1000))), true
+			b = transacted(id, 0, c.next[id], records, int64(c.rng.IntN(1000)))
+			c.open[id] = true
 		default:
 			b = produced(id, 0, c.next[id], records, int64(c.rng.IntN(1000)))
 		}
@@ -241,7 +243,8 @@ func (c *crashTest) append(n int) {
 
 // put records the expected batches first, and then appends them.
 func (c *crashTest) put(list []*Append) {
-	epoch, end := c.l.leader, c.l.EndOffset()
+	epoch := c.l.leader
+	end := c.l.EndOffset()
 	c.mu.Lock()
 	for _, a := range list {
 		b := slices.Clone(a.Batch)
@@ -278,7 +281,8 @@ func (c *crashTest) marker() {
 }
 
 func (c *crashTest) truncate() {
-	start, end := c.l.StartOffset(), c.l.EndOffset()
+	start := c.l.StartOffset()
+	end := c.l.EndOffset()
 	if end == start {
 		return
 	}
@@ -291,8 +295,10 @@ func (c *crashTest) truncate() {
 	for len(kept) > 0 && kept[len(kept)-1].LastOffset() >= off {
 		kept = kept[:len(kept)-1]
 	}
-	c.before, c.want = c.want, kept
-	c.floor, c.low = 0, 0
+	c.before = c.want
+	c.want = kept
+	c.floor = 0
+	c.low = 0
 	if n := len(kept); n > 0 {
 		c.floor = kept[n-1].NextOffset()
 	}
@@ -301,19 +307,24 @@ func (c *crashTest) truncate() {
 		c.t.Fatal(err)
 	}
 	c.mu.Lock()
-	c.before, c.floor = nil, 1<<62
-	c.start, c.low = min(c.start, c.l.EndOffset()), 0
+	c.before = nil
+	c.floor = 1 << 62
+	c.start = min(c.start, c.l.EndOffset())
+	c.low = 0
 	c.mu.Unlock()
 	c.lead()
 	// Reset the test's producers to match the truncated log.
-	c.next, c.open = map[int64]int32{}, map[int64]bool{}
+	c.next = map[int64]int32{}
+	c.open = map[int64]bool{}
 	for _, p := range naive(c.want).List() {
-		c.next[p.Producer.ID], c.open[p.Producer.ID] = p.LastSequence+1, p.TxnStart >= 0
+		c.next[p.Producer.ID] = p.LastSequence + 1
+		c.open[p.Producer.ID] = p.TxnStart >= 0
 	}
 }
 
 func (c *crashTest) advance() {
-	start, end := c.l.StartOffset(), c.l.EndOffset()
+	start := c.l.StartOffset()
+	end := c.l.EndOffset()
 	if end == start {
 		return
 	}
@@ -339,8 +350,11 @@ func (c *crashTest) advance() {
 func (c *crashTest) reset() {
 	start := max(0, c.l.EndOffset()-20+model.Offset(c.rng.IntN(60)))
 	c.mu.Lock()
-	c.before, c.want, c.floor = c.want, nil, 0
-	c.start, c.low = max(c.start, start), min(c.low, start)
+	c.before = c.want
+	c.want = nil
+	c.floor = 0
+	c.start = max(c.start, start)
+	c.low = min(c.low, start)
 	c.mu.Unlock()
 	if err := c.l.TruncateAll(start); err != nil {
 		c.t.Fatal(err)
@@ -349,18 +363,28 @@ func (c *crashTest) reset() {
 		c.t.Fatalf("reset to %d: the log has [%d, %d)", start, c.l.StartOffset(), c.l.EndOffset())
 	}
 	c.mu.Lock()
-	c.before, c.floor, c.start, c.low, c.acked = nil, 1<<62, start, start, start
+	c.before = nil
+	c.floor = 1 << 62
+	c.start = start
+	c.low = start
+	c.acked = start
 	c.mu.Unlock()
 	c.lead()
-	c.next, c.open = map[int64]int32{}, map[int64]bool{}
+	c.next = map[int64]int32{}
+	c.open = map[int64]bool{}
 }
 
 // recreate deletes the topic and recreates it under the same name.
 func (c *crashTest) recreate() {
 	c.mu.Lock()
-	c.log, c.acked, c.low = nil, 0, 0
-	c.before, c.want, c.start = c.want, nil, max(c.start, 0)
-	c.oldID, c.id = c.id, model.UUID{0: c.id[0] + 1, 1: 5}
+	c.log = nil
+	c.acked = 0
+	c.low = 0
+	c.before = c.want
+	c.want = nil
+	c.start = max(c.start, 0)
+	c.oldID = c.id
+	c.id = model.UUID{0: c.id[0] + 1, 1: 5}
 	c.mu.Unlock()
 	if err := c.f.Delete(c.l); err != nil {
 		c.t.Fatal(err)
@@ -374,13 +398,17 @@ func (c *crashTest) recreate() {
 	}
 	c.l = l
 	c.lead()
-	c.next, c.open = map[int64]int32{}, map[int64]bool{}
+	c.next = map[int64]int32{}
+	c.open = map[int64]bool{}
 	c.append(1)
 	if err := l.Sync(context.Background()); err != nil { // after this sync, the old log cannot reappear
 		c.t.Fatal(err)
 	}
 	c.mu.Lock()
-	c.log, c.before, c.oldID, c.start = l, nil, model.ZeroUUID, 0
+	c.log = l
+	c.before = nil
+	c.oldID = model.ZeroUUID
+	c.start = 0
 	c.mu.Unlock()
 }
 
@@ -554,7 +582,8 @@ func checkState(l *Log, got []batch.Batch) error {
 	}
 	all, err := readAll(l, l.segments[0].base, l.EndOffset(), 1<<20)
 	if l.StartOffset() > l.segments[0].base { // Read cannot return batches below the log start offset
-		all, err = got, nil
+		all = got
+		err = nil
 	}
 	if err != nil {
 		return err

@@ -36,7 +36,8 @@ func (f *LogDir) Delete(l *Log) error {
 // name. It closes the log if it is open, and deletes nothing.
 func (f *LogDir) MarkStray(tp model.TopicPartition) error {
 	f.mu.Lock()
-	l, d := f.logs[tp], f.dirs[tp]
+	l := f.logs[tp]
+	d := f.dirs[tp]
 	f.mu.Unlock()
 	if d == nil {
 		return fmt.Errorf("marking %s as a stray: %s has no such partition", tp, f.path)

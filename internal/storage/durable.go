@@ -132,7 +132,8 @@ const stillOpen = "open"
 // still accurate, and removed otherwise.
 func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	f.mu.Lock()
-	now, logs := maps.Clone(f.unopened), maps.Clone(f.logs)
+	now := maps.Clone(f.unopened)
+	logs := maps.Clone(f.logs)
 	f.mu.Unlock()
 	for tp, l := range logs {
 		if l == nil {
@@ -149,7 +150,8 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	path := filepath.Join(f.path, format.DurableName)
 	err := vfs.WriteFileSync(f.disk.fs, path, appendExtents(now, f.boot, closedBy), 0o644)
 	if err == nil {
-		f.recorded, f.closedBy = now, closedBy
+		f.recorded = now
+		f.closedBy = closedBy
 		return nil
 	}
 	f.disk.changed.Store(true)
@@ -224,7 +226,8 @@ func (f *LogDir) Reidentify(d PartitionDir) error {
 	f.disk.corruptions.Inc()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.dirs[d.TopicPartition].TopicID, f.dirs[d.TopicPartition].summary = model.ZeroUUID, nil
+	f.dirs[d.TopicPartition].TopicID = model.ZeroUUID
+	f.dirs[d.TopicPartition].summary = nil
 	return nil
 }
 
@@ -242,7 +245,9 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 	case err != nil:
 		return err
 	case file.current(c.FS, c.Path, f.last, f.clean, f.epoch):
-		f.recorded, f.closedBy, f.sameBoot = file.logs, file.closedBy, file.sameBoot(c.FS, c.Path, c.Boot)
+		f.recorded = file.logs
+		f.closedBy = file.closedBy
+		f.sameBoot = file.sameBoot(c.FS, c.Path, c.Boot)
 		for tp, e := range file.logs {
 			f.unopened[tp] = e.surviving(f.sameBoot)
 		}
@@ -255,7 +260,8 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 // restart.
 func (e extent) surviving(sameBoot bool) extent {
 	if !sameBoot {
-		e.written, e.writtenEpoch = e.synced, e.syncedEpoch
+		e.written = e.synced
+		e.writtenEpoch = e.syncedEpoch
 	}
 	return e
 }
@@ -377,9 +383,15 @@ func parseExtent(line string) (tp model.TopicPartition, e extent, ok bool) {
 	}
 	tp, ok = format.ParsePartition(next())
 	id, err := model.ParseUUID(next())
-	e.id, e.start, e.synced, e.syncedEpoch = id, model.Offset(number(64)), model.Offset(number(64)), model.Epoch(number(32))
-	e.written, e.writtenEpoch = model.Offset(number(64)), model.Epoch(number(32))
-	e.sealed, e.bytes, e.refill = model.Offset(number(64)), number(64), model.Offset(number(64))
+	e.id = id
+	e.start = model.Offset(number(64))
+	e.synced = model.Offset(number(64))
+	e.syncedEpoch = model.Epoch(number(32))
+	e.written = model.Offset(number(64))
+	e.writtenEpoch = model.Epoch(number(32))
+	e.sealed = model.Offset(number(64))
+	e.bytes = number(64)
+	e.refill = model.Offset(number(64))
 	return tp, e, ok && err == nil
 }
 

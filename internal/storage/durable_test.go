@@ -39,7 +39,8 @@ func TestExtentsAreIgnoredAfterKafkaHasCrashed(t *testing.T) {
 				if err := errors.Join(v.l.Sync(t.Context()), v.f.SaveExtents()); err != nil {
 					t.Fatal(err)
 				}
-				if v.suffer("crash", v.remove(format.SegmentName(9, format.LogSuffix))); v.l.Loss() == nil {
+				v.suffer("crash", v.remove(format.SegmentName(9, format.LogSuffix)))
+				if v.l.Loss() == nil {
 					t.Error("a missing segment is not noticed")
 				}
 			})

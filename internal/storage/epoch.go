@@ -124,6 +124,7 @@ func (l *Log) refillEpochs(q *recoveryCheck, start, end model.Offset) error {
 	for _, e := range l.epochs {
 		found.assign(e.Epoch, e.Start)
 	}
-	l.epochs, l.sync.epochs = found, true
+	l.epochs = found
+	l.sync.epochs = true
 	return nil
 }

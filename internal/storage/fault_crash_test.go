@@ -79,7 +79,8 @@ var faultOps = []struct {
 }
 
 func TestEveryOperationMayFailAndThePowerToo(t *testing.T) {
-	met, clones := map[string]int{}, 0
+	met := map[string]int{}
+	clones := 0
 	for seed := range seeds(39, 6000249) {
 		r := &faultRun{
 			t: t, mem: vfs.NewMem(), now: 10_000, seq: 1,
@@ -227,7 +228,8 @@ func (r *faultRun) open() error {
 func (r *faultRun) live(l *Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.l, r.at = l, slices.Index(r.f[:], l.logDir)
+	r.l = l
+	r.at = slices.Index(r.f[:], l.logDir)
 }
 
 // meant returns the contents that the log should have if every operation took effect.
@@ -244,8 +246,12 @@ func (r *faultRun) adopt() error {
 	end := r.l.EndOffset()
 	h.partial = h.partial || end < h.cleaned && end < model.Offset(len(h.records))
 	h.records = slices.Clone(h.records[:end])
-	h.acked, h.low, h.top, h.deleted = end, r.l.StartOffset(), r.l.StartOffset(), false
-	if r.may = append(r.may, h); r.l.Size() > 0 { // an empty log need not be on disk
+	h.acked = end
+	h.low = r.l.StartOffset()
+	h.top = r.l.StartOffset()
+	h.deleted = false
+	r.may = append(r.may, h)
+	if r.l.Size() > 0 { // an empty log need not be on disk
 		r.may = []history{h}
 	}
 	r.seq = 0
@@ -379,7 +385,8 @@ func (r *faultRun) raise(to model.Offset, durable bool, f func() error) error {
 func (r *faultRun) retain() error {
 	p := Cleanup{Delete: true, RetentionMs: -1, RetentionBytes: int64(r.rng.IntN(3000))}
 	if r.rng.IntN(2) == 0 {
-		p.RetentionMs, p.RetentionBytes = int64(r.rng.IntN(4000)), -1
+		p.RetentionMs = int64(r.rng.IntN(4000))
+		p.RetentionBytes = -1
 	}
 	return r.raise(r.l.EndOffset(), r.hits == 0, func() error {
 		return errors.Join(r.l.Expire(p, time.UnixMilli(r.now), r.l.EndOffset()), r.l.logDir.Trim())
@@ -387,7 +394,8 @@ func (r *faultRun) retain() error {
 }
 
 func (r *faultRun) deleteRecords() error {
-	start, end := r.l.StartOffset(), r.l.EndOffset()
+	start := r.l.StartOffset()
+	end := r.l.EndOffset()
 	to := start + model.Offset(r.rng.Int64N(int64(end-start)+1))
 	return r.raise(to, true, func() error { return errors.Join(r.l.RaiseStart(to), r.l.logDir.Trim(r.l)) })
 }
@@ -412,7 +420,8 @@ func (r *faultRun) compact() error {
 // truncate truncates the log, but not into the compacted range, whose removed records cannot be
 // restored.
 func (r *faultRun) truncate() error {
-	start, end := max(r.l.StartOffset(), r.meant().cleaned), r.l.EndOffset()
+	start := max(r.l.StartOffset(), r.meant().cleaned)
+	end := r.l.EndOffset()
 	if start >= end {
 		return nil
 	}
@@ -423,7 +432,8 @@ func (r *faultRun) truncate() error {
 	for base < end && h.records[base].inner {
 		base--
 	}
-	h.acked, h.low = min(h.acked, base), min(h.low, base)
+	h.acked = min(h.acked, base)
+	h.low = min(h.low, base)
 	r.mu.Unlock()
 	err := r.l.TruncateTo(to)
 	if err != nil {
@@ -431,7 +441,8 @@ func (r *faultRun) truncate() error {
 	}
 	r.mu.Lock()
 	h = r.meant()
-	h.records, h.acked = h.records[:r.l.EndOffset()], min(h.acked, r.l.EndOffset())
+	h.records = h.records[:r.l.EndOffset()]
+	h.acked = min(h.acked, r.l.EndOffset())
 	h.top = min(h.top, r.l.EndOffset())
 	h.low = min(h.low, h.top)
 	r.seq = 0
@@ -449,7 +460,10 @@ func (r *faultRun) reset() error {
 	r.mu.Unlock()
 	r.change(func(h *history) {
 		h.records = slices.Grow(h.records, int(to))[:to]
-		h.acked, h.low, h.top, h.cleaned = to, to, to, to
+		h.acked = to
+		h.low = to
+		h.top = to
+		h.cleaned = to
 	})
 	err := r.settle(r.l.TruncateAll(to))
 	if err != nil {
@@ -474,7 +488,8 @@ func (r *faultRun) deleteTopic() error {
 	if err != nil {
 		return err
 	}
-	r.seq, r.l = 0, l
+	r.seq = 0
+	r.l = l
 	if err := r.lead(); err != nil {
 		return err
 	}
@@ -533,7 +548,8 @@ func (r *faultRun) recover() error {
 	hook := r.handle != nil
 	r.mem.OnOp(nil)
 	mem := r.mem.CrashClone(rand.New(rand.NewPCG(r.rng.Uint64(), 13)))
-	_, _ = r.f[0].Close(-1), r.f[1].Close(-1)
+	_ = r.f[0].Close(-1)
+	_ = r.f[1].Close(-1)
 	r.f = [2]*LogDir{}
 	r.plug(mem)
 	if hook {
@@ -548,7 +564,8 @@ func (r *faultRun) recover() error {
 func (r *faultRun) plug(mem *vfs.Mem) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mem, r.in = mem, vfs.Inject(mem)
+	r.mem = mem
+	r.in = vfs.Inject(mem)
 }
 
 // hook is called before each mutating file system call.
@@ -595,6 +612,7 @@ func (r *faultRun) examine(mem *vfs.Mem, check bool) error {
 			return fmt.Errorf("CHECK 4, after a start at %d: %w", end, err)
 		}
 	}
-	_, _ = x.f[0].Close(-1), x.f[1].Close(-1)
+	_ = x.f[0].Close(-1)
+	_ = x.f[1].Close(-1)
 	return nil
 }

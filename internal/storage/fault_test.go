@@ -274,7 +274,8 @@ func failAt(t *testing.T, n int, cause error, short bool) bool {
 			}
 		}
 	}
-	flushed, failed := l.FlushedOffset(), f.Failed()
+	flushed := l.FlushedOffset()
+	failed := f.Failed()
 	_ = f.Close(1)
 	hits := 0
 	for _, r := range rules {

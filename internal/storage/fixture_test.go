@@ -65,7 +65,8 @@ func sampleLogDir(t testing.TB) *vfs.Mem {
 			seq++
 		}
 	}
-	if err := f.CheckpointHighWatermarks(maps.All(map[model.TopicPartition]model.Offset{testPart: l.EndOffset()})); err != nil {
+	err := f.CheckpointHighWatermarks(maps.All(map[model.TopicPartition]model.Offset{testPart: l.EndOffset()}))
+	if err != nil {
 		t.Fatal(err)
 	}
 	closeLogDir(t, f)

@@ -38,7 +38,8 @@ func TestFilesAfterACleanStop(t *testing.T) {
 	l := openPart(t, f, LogConfig{})
 	lead(t, l, produced(7, 2, 0, 3, 1000))
 	lead(t, l, plain(1, 900, "older"))
-	if err := f.CheckpointHighWatermarks(func(yield func(model.TopicPartition, model.Offset) bool) { yield(testPart, 4) }); err != nil {
+	err := f.CheckpointHighWatermarks(func(yield func(model.TopicPartition, model.Offset) bool) { yield(testPart, 4) })
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := l.AdvanceStart(2); err != nil {
@@ -94,7 +95,8 @@ func TestIndexBytes(t *testing.T) {
 	stamps := []int64{5, 9, 3, 30, 30, 12, 40, 2}
 	for i := range 120 {
 		b := plain(1+i%4, stamps[i%len(stamps)]+int64(i), strings.Repeat("v", i%50))
-		size, n := int64(len(b)), int64(1+i%4)
+		size := int64(len(b))
+		n := int64(1 + i%4)
 		var s *seg
 		if len(segs) > 0 {
 			s = segs[len(segs)-1]
@@ -111,7 +113,8 @@ func TestIndexBytes(t *testing.T) {
 		}
 		last := end + n - 1
 		if b.MaxTimestamp() > s.maxTime {
-			s.maxTime, s.maxAt = b.MaxTimestamp(), last
+			s.maxTime = b.MaxTimestamp()
+			s.maxAt = last
 		}
 		if s.since > interval {
 			s.index, _ = binary.Append(s.index, binary.BigEndian, [2]int32{int32(last - s.base), int32(s.size)})
@@ -203,7 +206,8 @@ func TestTxnIndexBytes(t *testing.T) {
 	// A committed transaction has no index entry.
 	lead(t, l, transacted(3, 0, 1, 1, 5))
 	lead(t, l, batch.EndTxnMarker(model.Producer{ID: 3}, true, 0, 6))
-	if got, err := l.Aborted(0, 100); err != nil || len(got) != 1 || got[0].Producer != 3 || got[0].First != 12 || got[0].Last != 13 {
+	got, err := l.Aborted(0, 100)
+	if err != nil || len(got) != 1 || got[0].Producer != 3 || got[0].First != 12 || got[0].Last != 13 {
 		t.Errorf("aborted %+v", got)
 	}
 	if got, err := l.Aborted(14, 100); err != nil || len(got) != 0 {

@@ -130,7 +130,8 @@ func (c *Future) align() error {
 			c.refills = n
 			return c.restart(base)
 		}
-		end, start := c.log.EndOffset(), c.src.StartOffset()
+		end := c.log.EndOffset()
+		start := c.src.StartOffset()
 		// Epochs cannot validate the batch that contains the log start offset: the copy's version
 		// may be older.
 		if c.log.first() > base || end < base || base < end && end <= start {
@@ -182,7 +183,8 @@ func (c *Future) advanceStart() error {
 
 // step copies one chunk of the log.
 func (c *Future) step() (int64, error) {
-	from, end := c.log.EndOffset(), c.src.EndOffset()
+	from := c.log.EndOffset()
+	end := c.src.EndOffset()
 	if from >= end {
 		return 0, nil
 	}

@@ -63,7 +63,8 @@ func TestAMoveDropsRecordsThatTheLogHasReplaced(t *testing.T) {
 			must(t, err)
 			change(t, l, c)
 			want := contents(t, l, 0, 1<<20)
-			if got := contents(t, finishMove(t, c), 0, 1<<20); !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
+			got := contents(t, finishMove(t, c), 0, 1<<20)
+			if !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
 				t.Error("the moved log has records that the log no longer had")
 			}
 		})

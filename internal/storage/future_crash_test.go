@@ -50,14 +50,16 @@ type moveCrash struct {
 }
 
 func TestPowerFailureAtAnyMomentOfAMoveLosesNothing(t *testing.T) {
-	clones, twins := 0, 0
+	clones := 0
+	twins := 0
 	for seed := range seeds(30, 5000043) {
 		m := &moveCrash{
 			t: t, rng: rand.New(rand.NewPCG(seed, 1)), hookRng: rand.New(rand.NewPCG(seed, 2)),
 			mem: vfs.NewMem(), cfg: LogConfig{SegmentBytes: 700, IndexInterval: 150, DeleteDelayMs: -1}, floor: 1 << 62,
 		}
 		m.run(seed)
-		clones, twins = clones+m.clones, twins+m.twins
+		clones = clones + m.clones
+		twins = twins + m.twins
 	}
 	t.Logf("%d power failures, %d of them between the two renames of a swap", clones, twins)
 	if twins == 0 && clones > 200 {
@@ -106,7 +108,9 @@ func (m *moveCrash) close() {
 		}
 	}
 	m.mu.Lock()
-	m.acked, m.watch, m.c = m.l.EndOffset(), nil, nil
+	m.acked = m.l.EndOffset()
+	m.watch = nil
+	m.c = nil
 	m.mu.Unlock()
 }
 
@@ -164,12 +168,14 @@ func (m *moveCrash) swap() {
 	err := m.c.Swap(LogOptions{Config: m.cfg}, 1<<20, func(l *Log) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.l, m.watch = l, l
+		m.l = l
+		m.watch = l
 	})
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.at, m.c = 1-m.at, nil
+	m.at = 1 - m.at
+	m.c = nil
 }
 
 func (m *moveCrash) append() {
@@ -181,19 +187,22 @@ func (m *moveCrash) append() {
 	b.SetLeaderEpoch(m.term)
 	m.want = append(m.want, slices.Clone(b))
 	m.mu.Unlock()
-	if put(m.l, a); a.Err != nil {
+	put(m.l, a)
+	if a.Err != nil {
 		m.t.Fatal(a.Err)
 	}
 }
 
 func (m *moveCrash) truncate() {
-	start, end := m.l.StartOffset(), m.l.EndOffset()
+	start := m.l.StartOffset()
+	end := m.l.EndOffset()
 	if end == start {
 		return
 	}
 	off := max(start, end-model.Offset(m.rng.IntN(8)))
 	m.mu.Lock()
-	m.floor, m.before = off, m.want
+	m.floor = off
+	m.before = m.want
 	m.want = slices.Clone(m.want)
 	for len(m.want) > 0 && m.want[len(m.want)-1].LastOffset() >= off {
 		m.floor = min(off, m.want[len(m.want)-1].BaseOffset())
@@ -205,13 +214,15 @@ func (m *moveCrash) truncate() {
 		m.t.Fatal(err)
 	}
 	m.mu.Lock()
-	m.before, m.floor = nil, 1<<62
+	m.before = nil
+	m.floor = 1 << 62
 	m.mu.Unlock()
 	m.lead() // as a newly elected leader would
 }
 
 func (m *moveCrash) advance() {
-	start, end := m.l.StartOffset(), m.l.FlushedOffset()
+	start := m.l.StartOffset()
+	end := m.l.FlushedOffset()
 	if end <= start {
 		return
 	}
@@ -236,7 +247,9 @@ func (m *moveCrash) hook(op vfs.Op) {
 	m.busy = true
 	m.clones++
 	acked := max(m.acked, min(m.watch.FlushedOffset(), m.floor))
-	want, before, start := m.want, m.before, m.start
+	want := m.want
+	before := m.before
+	start := m.start
 	clone := m.mem.CrashClone(rand.New(rand.NewPCG(m.hookRng.Uint64(), 3)))
 	m.mu.Unlock()
 	twins, err := m.verify(clone, acked, want, before, start)
@@ -264,7 +277,8 @@ func (m *moveCrash) verify(disk *vfs.Mem, acked model.Offset, want, before []bat
 		if acked > 0 {
 			return false, fmt.Errorf("no folder has the partition; %d records were acknowledged", acked)
 		}
-		_, _ = f[0].Close(1), f[1].Close(1)
+		_ = f[0].Close(1)
+		_ = f[1].Close(1)
 		return false, nil
 	}
 	l, err := OpenOne(have, nil, testPart, testTopic, LogOptions{Config: m.cfg})

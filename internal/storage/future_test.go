@@ -98,8 +98,10 @@ func TestAMoveTakesEverythingAlong(t *testing.T) {
 	if err := l.AdvanceStart(5); err != nil {
 		t.Fatal(err)
 	}
-	end, stable := l.EndOffset(), l.LastStable(l.EndOffset())
-	want, producers := contents(t, l, 5, 1<<20), l.Producers()
+	end := l.EndOffset()
+	stable := l.LastStable(l.EndOffset())
+	want := contents(t, l, 5, 1<<20)
+	producers := l.Producers()
 	aborted, err := l.Aborted(0, end)
 	if err != nil || len(aborted) != 1 {
 		t.Fatalf("%v, %v", aborted, err)
@@ -110,7 +112,8 @@ func TestAMoveTakesEverythingAlong(t *testing.T) {
 		if n.EndOffset() != end || n.FlushedOffset() != end || n.StartOffset() != 5 || n.LastStable(end) != stable {
 			t.Errorf("%s: [%d, %d) flushed %d stable %d, want [5, %d) stable %d", what, n.StartOffset(), n.EndOffset(), n.FlushedOffset(), n.LastStable(end), end, stable)
 		}
-		if got := contents(t, n, 5, 1<<20); !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
+		got := contents(t, n, 5, 1<<20)
+		if !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
 			t.Errorf("%s: %d batches, want the %d there were", what, len(got), len(want))
 		}
 		if got := n.Producers(); len(got) != len(producers) {
@@ -164,7 +167,10 @@ func TestAppendsDuringAMoveKeepTheirOrder(t *testing.T) {
 	mem := vfs.NewMem()
 	from, to := openTwo(t, mem)
 	l := openPart(t, from, LogConfig{SegmentBytes: 20_000, IndexInterval: 200})
-	const writers, each = 4, 300
+	const (
+		writers = 4
+		each    = 300
+	)
 	var wg sync.WaitGroup
 	start := make(chan struct{})
 	for w := range int64(writers) {
@@ -203,7 +209,9 @@ func TestAppendsDuringAMoveKeepTheirOrder(t *testing.T) {
 		}
 	}()
 	close(start)
-	cur, other, back := l, to, from
+	cur := l
+	other := to
+	back := from
 	for range 6 {
 		cur = move(t, cur, other)
 		other, back = back, other
@@ -285,7 +293,8 @@ func TestACopyFollowsTruncationsAndDeletions(t *testing.T) {
 	if n.StartOffset() != 500 || n.EndOffset() != 505 {
 		t.Errorf("[%d, %d)", n.StartOffset(), n.EndOffset())
 	}
-	if got := contents(t, n, 500, 1<<20); !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
+	got := contents(t, n, 500, 1<<20)
+	if !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
 		t.Error("other records")
 	}
 	if e, ok := n.LatestEpoch(); !ok || e != 4 {
@@ -419,7 +428,8 @@ func TestMoveSurvivesFailureOfEitherLogDir(t *testing.T) {
 					t.Errorf("folders: %v, %v", from.Failed(), to.Failed())
 				}
 			}
-			_, _ = from.Close(1), to.Close(1)
+			_ = from.Close(1)
+			_ = to.Close(1)
 		})
 	}
 }
@@ -431,7 +441,10 @@ func TestGapsOfALogThatWasCompactedOnceAreNoLosses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
 			from, to := openTwo(t, mem)
-			defer func() { _, _ = from.Close(-1), to.Close(-1) }()
+			defer func() {
+				_ = from.Close(-1)
+				_ = to.Close(-1)
+			}()
 			cfg := LogConfig{SegmentBytes: 200, FlushMessages: Never, DeleteDelayMs: -1}
 			l := openPart(t, from, cfg)
 			for i := range 40 {
@@ -443,7 +456,8 @@ func TestGapsOfALogThatWasCompactedOnceAreNoLosses(t *testing.T) {
 			if !compact(t, from.NewCleaner(CleanerConfig{}), l, compacting(), 100) {
 				t.Fatal("not compacted")
 			}
-			want, end := records(t, l), l.EndOffset()
+			want := records(t, l)
+			end := l.EndOffset()
 			if moves {
 				l = move(t, l, to)
 			}
@@ -452,10 +466,12 @@ func TestGapsOfALogThatWasCompactedOnceAreNoLosses(t *testing.T) {
 				t.Fatal(err)
 			}
 			clone := mem.CrashClone(nil)
-			if err := clone.Remove(filepath.Join(l.logDir.path, format.RecoveryName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			err := clone.Remove(filepath.Join(l.logDir.path, format.RecoveryName))
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				t.Fatal(err)
 			}
-			_, _ = from.Close(-1), to.Close(-1)
+			_ = from.Close(-1)
+			_ = to.Close(-1)
 			from, to = openTwo(t, clone)
 			at := from
 			if moves {
@@ -480,7 +496,9 @@ func TestCompactionDuringMoves(t *testing.T) {
 	c := [2]*Cleaner{f[0].NewCleaner(CleanerConfig{}), f[1].NewCleaner(CleanerConfig{})}
 	p := compacting()
 	p.DeleteRetentionMs = 0 // the second compaction removes tombstones
-	want, n, compactions := map[string]string{}, 0, 0
+	want := map[string]string{}
+	n := 0
+	compactions := 0
 	write := func(l *Log) {
 		for range 60 {
 			r := kv{key: string(rune('a' + n*7%20))}
@@ -494,7 +512,8 @@ func TestCompactionDuringMoves(t *testing.T) {
 	}
 	for round := range 24 {
 		write(l)
-		from, to := round%2, (round+1)%2
+		from := round % 2
+		to := (round + 1) % 2
 		now := time.UnixMilli(int64(1000 + n))
 		d, err := c[from].Inspect(l, p, l.EndOffset(), now)
 		if err != nil || !d.Due {
@@ -502,7 +521,9 @@ func TestCompactionDuringMoves(t *testing.T) {
 		}
 		// The move starts at varying points of the compaction. In every fourth round it starts
 		// after the compaction has finished, because a move aborts a running compaction.
-		begin, ops, moment := make(chan struct{}), 0, 1+12*round
+		begin := make(chan struct{})
+		ops := 0
+		moment := 1 + 12*round
 		if round%4 == 3 {
 			moment = math.MaxInt
 		}
@@ -535,7 +556,10 @@ func TestCompactionDuringMoves(t *testing.T) {
 		}
 		next := l
 		for swapped := false; err == nil && !swapped; {
-			err = x.Swap(LogOptions{Config: cfg}, 1<<20, func(n *Log) { next, swapped = n, true })
+			err = x.Swap(LogOptions{Config: cfg}, 1<<20, func(n *Log) {
+				next = n
+				swapped = true
+			})
 		}
 		if err != nil {
 			t.Fatal("move:", err)

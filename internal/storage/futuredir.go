@@ -87,17 +87,24 @@ func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) 
 	if err := f.forgetExtent(tp); err != nil {
 		return nil, false, err
 	}
-	o.TopicID, o.Clean, o.RecoveryPoint, o.Start, o.Notify = l.id, false, 0, 0, nil
+	o.TopicID = l.id
+	o.Clean = false
+	o.RecoveryPoint = 0
+	o.Start = 0
+	o.Notify = nil
 	if found {
 		f.mu.Lock()
-		o.Clean, o.RecoveryPoint, o.Start = f.clean, f.points.recovery[tp], f.points.start[tp]
+		o.Clean = f.clean
+		o.RecoveryPoint = f.points.recovery[tp]
+		o.Start = f.points.start[tp]
 		f.mu.Unlock()
 	} else {
 		base, err := l.firstBase()
 		if err != nil {
 			return nil, false, err
 		}
-		d.Path, o.Start = f.asideName(tp, format.FutureSuffix), base
+		d.Path = f.asideName(tp, format.FutureSuffix)
+		o.Start = base
 		if err := f.forget(tp); err != nil {
 			return nil, false, err
 		}

@@ -50,7 +50,8 @@ func (c *Future) Swap(o LogOptions, max int64, taken func(*Log)) error {
 }
 
 func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
-	l, f := c.src, c.f
+	l := c.src
+	f := c.f
 	if err := l.usable(); err != nil {
 		return nil, err
 	}
@@ -128,18 +129,24 @@ func (c *Future) inherit() error {
 // inheritFrom copies the leader epochs and completed transactions of another log.
 func (l *Log) inheritFrom(of *Log) {
 	of.mu.Lock()
-	e, done := slices.Clone(of.epochs), slices.Clone(of.done)
+	e := slices.Clone(of.epochs)
+	done := slices.Clone(of.done)
 	of.mu.Unlock()
 	l.mu.Lock()
-	l.epochs, l.done, l.sync.epochs = e, done, true
+	l.epochs = e
+	l.done = done
+	l.sync.epochs = true
 	l.mu.Unlock()
 	l.publishOpenTxns()
 }
 
 // promote renames the closed copy to the regular partition name and opens it.
 func (c *Future) promote(o LogOptions) (*Log, error) {
-	l, f, tp := c.src, c.f, c.src.tp
-	end, start := c.log.EndOffset(), c.log.StartOffset()
+	l := c.src
+	f := c.f
+	tp := c.src.tp
+	end := c.log.EndOffset()
+	start := c.log.StartOffset()
 	path := filepath.Join(f.path, tp.String())
 	f.mu.Lock()
 	delete(f.copies, tp)
@@ -151,7 +158,10 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 	if err != nil {
 		return nil, f.disk.fail(fmt.Errorf("renaming %s to %s: %w", c.log.dir, path, err))
 	}
-	o.TopicID, o.Clean, o.RecoveryPoint, o.Start = l.id, true, end, start
+	o.TopicID = l.id
+	o.Clean = true
+	o.RecoveryPoint = end
+	o.Start = start
 	n, err := openLog(f.disk, f, path, tp, o)
 	if err != nil {
 		// The original log stays in use, so a restart must not find the copy under the same name.
@@ -163,7 +173,9 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 		return nil, err
 	}
 	_ = n.do(func(n *Log) error { // the new log is not shared yet
-		n.producers, n.leader, n.term = l.producers.Clone(), l.leader, l.term
+		n.producers = l.producers.Clone()
+		n.leader = l.leader
+		n.term = l.term
 		n.inheritFrom(l)
 		n.mu.Lock()
 		n.gen = l.gen + 2 // invalidates anything cached about the old log

@@ -241,7 +241,9 @@ func TestASnapshotHasProducersWithoutSequence(t *testing.T) {
 	}
 	var ps producer.State
 	ps.Restore(entries)
-	if got, want := ps.List(), l.Producers(); !slices.Equal(got, want) || got[0].LastSequence != -1 || got[0].TxnStart != 0 {
+	got := ps.List()
+	want := l.Producers()
+	if !slices.Equal(got, want) || got[0].LastSequence != -1 || got[0].TxnStart != 0 {
 		t.Errorf("the snapshot has %+v, the log %+v", got, want)
 	}
 }

@@ -57,7 +57,8 @@ func pick(may []history, l *Log) (history, error) {
 
 // fits returns an error unless the log matches the history.
 func (h *history) fits(l *Log) error {
-	start, end := l.StartOffset(), l.EndOffset()
+	start := l.StartOffset()
+	end := l.EndOffset()
 	if int(end) > len(h.records) || end < h.acked || start < h.low || start > h.top {
 		return fmt.Errorf("the log has [%d, %d), want from %d to %d up to %d or, at most, %d", start, end, h.low, h.top, h.acked, len(h.records))
 	}
@@ -69,8 +70,10 @@ func (h *history) fits(l *Log) error {
 	if err != nil {
 		return err
 	}
-	stable, there := l.LastStable(end), model.Offset(0)
-	got, seq := map[string]string{}, int32(-1)
+	stable := l.LastStable(end)
+	there := model.Offset(0)
+	got := map[string]string{}
+	seq := int32(-1)
 	for _, b := range all {
 		if err := found(l, b); err != nil {
 			return err

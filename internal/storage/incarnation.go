@@ -68,7 +68,8 @@ func readIncarnation(fsys vfs.FS, path string) (*incarnation, error) {
 
 // writeIncarnation writes .ottla_life. The caller holds incarnationMu.
 func (s *Syncer) writeIncarnation() error {
-	s.current.Synced, s.current.Journal = !s.loose && !s.journaling, !s.loose && s.journaling
+	s.current.Synced = !s.loose && !s.journaling
+	s.current.Journal = !s.loose && s.journaling
 	return writeIncarnation(s.fs, s.path, s.current)
 }
 
@@ -76,7 +77,8 @@ func (s *Syncer) writeIncarnation() error {
 func (s *Syncer) noteJournal(inUse bool) error {
 	s.incarnationMu.Lock()
 	defer s.incarnationMu.Unlock()
-	if s.journaling = inUse; s.current == nil || s.loose {
+	s.journaling = inUse
+	if s.current == nil || s.loose {
 		return nil
 	}
 	return s.writeIncarnation()

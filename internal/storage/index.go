@@ -69,7 +69,9 @@ func (t *table) searchTail(size int, key func([]byte) int64, target int64) ([]by
 // evenly, so the search interpolates, and falls back to binary search after a few misses.
 func searchFile(f io.ReaderAt, n, near int, key func([]byte) int64, target int64, entry, page []byte) (int, error) {
 	size := len(entry)
-	low, high := 0, n // keys before low are at most target, those from high on are larger
+	// keys before low are at most target, those from high on are larger
+	low := 0
+	high := n
 	for guesses := 3; low < high; guesses-- {
 		count := min(high-low, len(page)/size)
 		from := max(low, min(near-count/2, high-count))
@@ -226,6 +228,7 @@ func (s *segment) noteTime(ts int64, last model.Offset) {
 		s.firstTime = ts
 	}
 	if ts > s.maxTime {
-		s.maxTime, s.maxOffset = ts, last
+		s.maxTime = ts
+		s.maxOffset = last
 	}
 }

@@ -15,8 +15,10 @@ import (
 func TestIndexesAreSearchedByPages(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		var file []byte
-		n, key := rapid.IntRange(0, 100).Draw(r, "entries"), int64(0)
-		want, target := int64(-1), rapid.Int64Range(-1, 210).Draw(r, "target")
+		n := rapid.IntRange(0, 100).Draw(r, "entries")
+		key := int64(0)
+		want := int64(-1)
+		target := rapid.Int64Range(-1, 210).Draw(r, "target")
 		for i := range n {
 			key += rapid.Int64Range(0, 3).Draw(r, "step")
 			if key <= target {
@@ -24,7 +26,8 @@ func TestIndexesAreSearchedByPages(t *testing.T) {
 			}
 			file = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(file, uint32(key)), uint32(i))
 		}
-		entry, page := make([]byte, format.IndexEntrySize), make([]byte, format.IndexEntrySize*rapid.IntRange(1, 120).Draw(r, "page"))
+		entry := make([]byte, format.IndexEntrySize)
+		page := make([]byte, format.IndexEntrySize*rapid.IntRange(1, 120).Draw(r, "page"))
 		at, err := searchFile(bytes.NewReader(file), n, rapid.IntRange(-1, 200).Draw(r, "near"), format.IndexOffset, target, entry, page)
 		if err != nil || int64(at) != want || at >= 0 && format.IndexPos(entry) != want {
 			r.Fatalf("found %d, %x, %v; want %d", at, entry, err, want)

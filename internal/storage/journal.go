@@ -134,7 +134,9 @@ type demand struct {
 // logs are active.
 func (d *demand) note(seen *uint32, want int) bool {
 	if d.writes >= demandWindow*want || d.window == 0 {
-		d.window, d.writes, d.logs, d.previous = d.window+1, 0, 0, d.logs
+		d.window = d.window + 1
+		d.writes = 0
+		d.logs, d.previous = 0, d.logs
 	}
 	if *seen != d.window {
 		*seen = d.window
@@ -241,12 +243,15 @@ func (j *journal) wakeLocked() {
 func (j *journal) flush() {
 	defer j.tasks.Done()
 	j.mu.Lock()
-	starting, aged := j.state == journalStarting, j.aged
+	starting := j.state == journalStarting
+	aged := j.aged
 	var f *frame
 	if j.due {
-		f, j.pending = j.pending, nil
+		f = j.pending
+		j.pending = nil
 	}
-	j.due, j.aged = false, false
+	j.due = false
+	j.aged = false
 	j.mu.Unlock()
 
 	if starting {
@@ -260,7 +265,8 @@ func (j *journal) flush() {
 	}
 
 	j.mu.Lock()
-	if j.flushing = false; j.due || j.aged {
+	j.flushing = false
+	if j.due || j.aged {
 		j.wakeLocked()
 	}
 	j.mu.Unlock()
@@ -303,7 +309,9 @@ func (j *journal) commit(f *frame) {
 func (j *journal) sweep() (again bool) {
 	j.mu.Lock()
 	used := j.used
-	j.used, j.demand.sinceSweep, j.blocked = false, 0, false
+	j.used = false
+	j.demand.sinceSweep = 0
+	j.blocked = false
 	idle := j.state == journalOn && !used && !j.closed && !j.flushing && !j.cleaning && j.pending == nil &&
 		j.current().end == format.JournalBlock && j.disk.Failed() == nil
 	switch {
@@ -311,7 +319,9 @@ func (j *journal) sweep() (again bool) {
 		j.state = journalPaused
 		j.tasks.Add(1)
 	case j.state == journalOn:
-		j.aged, j.due = true, j.pending != nil // an entry's caller may be stuck on another disk
+		// an entry's caller may be stuck on another disk
+		j.aged = true
+		j.due = j.pending != nil
 		j.wakeLocked()
 	case j.state == journalPaused:
 		j.state = journalOff

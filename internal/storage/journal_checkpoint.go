@@ -28,7 +28,8 @@ func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog
 // makeRoom switches files if the current one is due for a checkpoint, and reports whether n more bytes
 // then fit. While the other file is not reusable, the current one may grow to its capacity.
 func (j *journal) makeRoom(n int64) bool {
-	end, limit := j.current().end+n, min(j.checkpointAt(len(j.current().logs)), j.capacity)
+	end := j.current().end + n
+	limit := min(j.checkpointAt(len(j.current().logs)), j.capacity)
 	if end <= limit/2 || end > limit && j.rotate(false) {
 		return true
 	}
@@ -50,12 +51,16 @@ func (j *journal) rotate(aged bool) bool {
 		j.overdue = j.overdue || aged
 		return false
 	}
-	file, span := j.current(), min(time.Since(j.switched)/2, maxCheckpointSpan)
-	j.active, j.switched = (j.active+1)%len(j.files), time.Now()
+	file := j.current()
+	span := min(time.Since(j.switched)/2, maxCheckpointSpan)
+	j.active = (j.active + 1) % len(j.files)
+	j.switched = time.Now()
 	j.sequence++
 	sequence := j.sequence
 	hurry := make(chan struct{})
-	if j.cleaning, j.hurry = true, hurry; j.blocked {
+	j.cleaning = true
+	j.hurry = hurry
+	if j.blocked {
 		j.hurryLocked()
 	}
 	j.tasks.Go(func() { j.checkpoint(file, sequence, span, hurry) })
@@ -65,7 +70,8 @@ func (j *journal) rotate(aged bool) bool {
 // checkpoint syncs the segments that a file covers, and then empties the file (invariant J1). It spreads
 // the syncs over span, because many at once would delay the journal's frames, until hurry is closed.
 func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Duration, hurry <-chan struct{}) {
-	began, step := time.Now(), min(span/time.Duration(max(len(file.logs), 1)), maxCheckpointStep)
+	began := time.Now()
+	step := min(span/time.Duration(max(len(file.logs), 1)), maxCheckpointStep)
 	errs := make([]error, len(file.logs))
 	each(checkpointSyncs, len(file.logs), func(i int) {
 		if l := file.logs[i]; l.needsJournal() {
@@ -85,9 +91,11 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Durat
 	if err == nil {
 		j.checkpoints.Inc()
 		j.mu.Lock()
-		j.cleaning, j.blocked = false, false
+		j.cleaning = false
+		j.blocked = false
 		if j.overdue {
-			j.aged, j.overdue = true, false
+			j.aged = true
+			j.overdue = false
 			j.wakeLocked()
 		}
 		j.mu.Unlock()

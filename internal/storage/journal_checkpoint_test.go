@@ -53,7 +53,8 @@ func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
 				}
 				last := r.logs[len(r.logs)-1]
 				l, err := openLogDir(t, r.mem.CrashClone(nil)).Open(last.tp, testTopic, LogOptions{})
-				if r.must(err); l.EndOffset() != last.EndOffset() {
+				r.must(err)
+				if l.EndOffset() != last.EndOffset() {
 					t.Fatalf("after a power failure the last log ends at %d, want %d", l.EndOffset(), last.EndOffset())
 				}
 				time.Sleep(step)
@@ -141,7 +142,8 @@ func TestASegmentThatOutgrewItsPreallocationIsTruncatedWhenItsLogCloses(t *testi
 			truncated.Store(true)
 		}
 	})
-	if r.must(r.f.Close(-1)); !truncated.Load() {
+	r.must(r.f.Close(-1))
+	if !truncated.Load() {
 		t.Error("the segment was not truncated")
 	}
 }

@@ -100,7 +100,8 @@ func TestPowerFailureWithTheJournal(t *testing.T) {
 }
 
 func (c *journalCrash) run() error {
-	c.fs, c.bytes = vfs.Inject(c.mem), int64(6+2*c.rng.IntN(12))*format.JournalBlock
+	c.fs = vfs.Inject(c.mem)
+	c.bytes = int64(6+2*c.rng.IntN(12)) * format.JournalBlock
 	c.open()
 	c.mem.OnOp(c.hook)
 	for range 70 {
@@ -126,7 +127,8 @@ func (c *journalCrash) must(err error) {
 func openJournaled(fsys vfs.FS, bytes int64) (dirs []*LogDir, err error) {
 	for _, path := range []string{"/a", "/b"} {
 		cfg := testLogDirConfig(fsys)
-		cfg.Path, cfg.Journal = path, JournalConfig{Bytes: bytes, MinPartitions: 1}
+		cfg.Path = path
+		cfg.Journal = JournalConfig{Bytes: bytes, MinPartitions: 1}
 		f, err := OpenLogDir(cfg)
 		if err != nil {
 			return dirs, err
@@ -157,7 +159,10 @@ func (c *journalCrash) open() {
 	for i := range c.parts {
 		l, err := openAnywhere(c.dirs, i)
 		c.must(err)
-		c.change(i, func(p *journalPart) { p.l, p.limit = l, noLimit })
+		c.change(i, func(p *journalPart) {
+			p.l = l
+			p.limit = noLimit
+		})
 		c.must(l.SetLeaderEpoch(c.parts[i].epoch))
 	}
 }
@@ -177,7 +182,8 @@ func (c *journalCrash) change(i int, f func(*journalPart)) {
 // hook runs before every change to the disk. It also delays syncs, so that they finish in any order.
 func (c *journalCrash) hook(op vfs.Op) {
 	c.mu.Lock()
-	oneIn, delay := c.oneIn, 0
+	oneIn := c.oneIn
+	delay := 0
 	if format.KindOf(op.Path) == format.JournalFile || format.IsGuard(filepath.Base(op.Path)) {
 		oneIn = max(1, oneIn/4)
 	}
@@ -251,7 +257,8 @@ func awaitFlushed(t testing.TB, l *Log) {
 func eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	for i, deadline := 0, time.Now().Add(time.Minute); !done(); i++ {
-		if runtime.Gosched(); i > 1000 {
+		runtime.Gosched()
+		if i > 1000 {
 			time.Sleep(time.Millisecond)
 		}
 		if time.Now().After(deadline) {
@@ -261,7 +268,8 @@ func eventually(t testing.TB, what string, done func() bool) {
 }
 
 func (c *journalCrash) append(i int) {
-	p, size := c.parts[i], c.rng.IntN(900)
+	p := c.parts[i]
+	size := c.rng.IntN(900)
 	if i == 0 && c.rng.IntN(8) == 0 {
 		size = maxJournaled // bypasses the journal
 	}
@@ -294,7 +302,8 @@ func (c *journalCrash) truncate(i int) {
 	}
 	c.change(i, func(p *journalPart) {
 		p.batches = slices.DeleteFunc(slices.Clone(p.batches), func(b batch.Batch) bool { return all || b.BaseOffset() >= to })
-		p.limit, p.epoch = noLimit, p.epoch+1
+		p.limit = noLimit
+		p.epoch = p.epoch + 1
 	})
 	c.must(p.l.SetLeaderEpoch(p.epoch + 1))
 }
@@ -306,17 +315,29 @@ func (c *journalCrash) compact(i int) {
 	compact(c.t, l.logDir.NewCleaner(CleanerConfig{Memory: 16 * slotSize, IOBuffer: 2048}), l, compacting(), 5000)
 	left, err := readGaps(l, l.StartOffset(), l.EndOffset())
 	c.must(err)
-	c.change(i, func(p *journalPart) { p.batches, p.sparse = left, false })
+	c.change(i, func(p *journalPart) {
+		p.batches = left
+		p.sparse = false
+	})
 }
 
 // recreate deletes a log and creates it again with the same topic ID, as two reassignments would.
 func (c *journalCrash) recreate(i int) {
 	old := c.parts[i].l
-	c.change(i, func(p *journalPart) { p.limit, p.deleted, p.batches = 0, p.batches, nil })
+	c.change(i, func(p *journalPart) {
+		p.limit = 0
+		p.deleted = p.batches
+		p.batches = nil
+	})
 	c.must(old.logDir.Delete(old))
 	l, err := old.logDir.Open(old.tp, testTopic, journalOptions(i))
 	c.must(err)
-	c.change(i, func(p *journalPart) { p.l, p.limit, p.start, p.epoch = l, noLimit, 0, p.epoch+1 })
+	c.change(i, func(p *journalPart) {
+		p.l = l
+		p.limit = noLimit
+		p.start = 0
+		p.epoch = p.epoch + 1
+	})
 	c.must(l.SetLeaderEpoch(c.parts[i].epoch))
 	c.append(i)
 	awaitFlushed(c.t, l)

@@ -12,7 +12,8 @@ import (
 // On a real disk the journal bypasses the page cache, where a misaligned write fails.
 func TestTheJournalOnTheOperatingSystemsFiles(t *testing.T) {
 	cfg := testLogDirConfig(vfs.OS())
-	cfg.Path, cfg.Journal = t.TempDir(), JournalConfig{Bytes: 2 << 20, MinPartitions: 1}
+	cfg.Path = t.TempDir()
+	cfg.Journal = JournalConfig{Bytes: 2 << 20, MinPartitions: 1}
 	r := &journalRig{t: t}
 	var err error
 	r.f, err = OpenLogDir(cfg)

@@ -60,7 +60,8 @@ func (j *journal) start() {
 		j.closeFiles()
 	}
 	j.mu.Lock()
-	j.state, j.maxFrame = state, int(min(format.MaxFrame, j.capacity-format.JournalBlock))
+	j.state = state
+	j.maxFrame = int(min(format.MaxFrame, j.capacity-format.JournalBlock))
 	j.mu.Unlock()
 	j.disk.sweepLater()
 }
@@ -81,7 +82,8 @@ func (j *journal) create() error {
 			return err
 		}
 	}
-	j.active, j.switched = 0, time.Now()
+	j.active = 0
+	j.switched = time.Now()
 	for i := range j.files {
 		f, err := s.fs.OpenFile(filepath.Join(s.path, format.JournalName(i)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
@@ -112,7 +114,8 @@ func (j *journal) renew(file *journalFile, sequence uint64) error {
 		return j.disk.fail(err)
 	}
 	clear(file.logs)
-	file.end, file.logs = format.JournalBlock, file.logs[:0]
+	file.end = format.JournalBlock
+	file.logs = file.logs[:0]
 	return nil
 }
 
@@ -128,13 +131,15 @@ func (j *journal) write(f *frame) bool {
 	if j.disk.Failed() != nil || !j.makeRoom(n) {
 		return false
 	}
-	began, file := time.Now(), j.current()
+	began := time.Now()
+	file := j.current()
 	f.data = file.header.SealFrame(f.data)
 	synced, err := j.put(file, f.data)
 	if err != nil { // the next frame overwrites whatever part of this one was written
 		_ = j.disk.writeError(err)
 		j.mu.Lock()
-		j.blocked, j.aged = true, true
+		j.blocked = true
+		j.aged = true
 		j.hurryLocked()
 		j.mu.Unlock()
 		return false

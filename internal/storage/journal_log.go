@@ -40,17 +40,21 @@ func (l *Log) durableLocked() model.Offset { return max(l.sync.synced, l.journal
 // journalWrite offers the write that has just been published to the journal. from is the log end
 // offset before it. If journalWrite returns false, the caller must sync the segment.
 func (l *Log) journalWrite(from model.Offset) bool {
-	j, w, s := l.disk.journal, l.writer, l.active()
+	j := l.disk.journal
+	w := l.writer
+	s := l.active()
 	if j == nil || l.logDir == nil || w.bytes > maxJournaled || s.size > math.MaxInt32 || l.cfg.FlushMessages != 1 || l.disk.files.scarce() {
 		return false
 	}
 	l.mu.Lock()
-	y, guard := &l.sync, l.journal.guard
+	y := &l.sync
+	guard := l.journal.guard
 	ready := guard != 0 && !y.epochs && !y.dir && !y.fresh && !y.heavy // a running job may still be syncing metadata
 	synced := s.synced
 	l.mu.Unlock()
 	var e *format.JournalEntry
-	if pos := s.size - w.bytes; ready {
+	pos := s.size - w.bytes
+	if ready {
 		e = &format.JournalEntry{
 			TopicPartition: l.tp, TopicID: l.id, Epoch: batch.Batch(w.vecs[0]).LeaderEpoch(), Guard: guard,
 			Segment: s.base, Pos: pos, Synced: min(synced, pos), Size: w.bytes,
@@ -76,7 +80,8 @@ func (l *Log) createGuard(guard uint64) {
 	_ = f.Close() // nothing was written
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.journal.guard, l.sync.dir = guard, true
+	l.journal.guard = guard
+	l.sync.dir = true
 }
 
 // journaled records that a write is durable in the journal file with the given sequence number. The
@@ -88,7 +93,8 @@ func (l *Log) journaled(w *journaledWrite, sequence uint64) (raised, first bool)
 	if u.guard != w.guard || l.disk.failure.Load() != nil {
 		return false, false
 	}
-	first, u.sequence = u.sequence != sequence, sequence
+	first = u.sequence != sequence
+	u.sequence = sequence
 	if u.heldTo != w.from { // the sync that was requested for the writes in between also covers the held ones
 		u.heldFrom = w.from
 	}
@@ -103,7 +109,8 @@ func (l *Log) releaseHeldLocked() bool {
 	if u.heldFrom == u.heldTo || l.durableLocked() < u.heldFrom {
 		return false
 	}
-	u.end, u.heldFrom = max(u.end, u.heldTo), u.heldTo
+	u.end = max(u.end, u.heldTo)
+	u.heldFrom = u.heldTo
 	return l.raiseLocked(u.end)
 }
 

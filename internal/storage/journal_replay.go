@@ -118,7 +118,8 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		if !announced {
 			return nil
 		}
-		last.Journal, last.Synced = false, len(r.Corrupt) == 0 && !clean
+		last.Journal = false
+		last.Synced = len(r.Corrupt) == 0 && !clean
 		return writeIncarnation(fsys, path, last)
 	})
 }
@@ -164,7 +165,8 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 		found = true
 		h, err := format.ReadJournalHeader(f)
 		if err == nil {
-			files, sequence[f] = append(files, f), h.Sequence
+			files = append(files, f)
+			sequence[f] = h.Sequence
 			continue
 		}
 		_ = f.Close() // the file is read-only
@@ -191,7 +193,8 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		errs := make([]error, len(segments))
 		each(defaultSyncs, len(segments), func(i int) {
 			if s := segments[i]; s.entries != nil {
-				errs[i], s.entries = r.replay(fsys, s, preview), nil
+				errs[i] = r.replay(fsys, s, preview)
+				s.entries = nil
 			}
 		})
 		indexed = 0
@@ -202,7 +205,8 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 			s := index[key{e.Guard, e.Segment}]
 			if s == nil {
 				s = &segmentReplay{dir: filepath.Join(path, e.TopicPartition.String()), guard: e.Guard, base: e.Segment}
-				index[key{e.Guard, e.Segment}], segments = s, append(segments, s)
+				index[key{e.Guard, e.Segment}] = s
+				segments = append(segments, s)
 			}
 			s.entries = append(s.entries, replayEntry{f, at, uint32(e.Pos), uint32(e.Synced), uint32(e.Size)})
 			if indexed += e.Space(); indexed >= window*max(1, len(segments)/windowSegments) {
@@ -219,7 +223,8 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 	err := apply()
 	for _, s := range segments {
 		r.Unreplayed += s.unreplayed
-		if r.Entries += s.applied; s.restored > 0 {
+		r.Entries += s.applied
+		if s.restored > 0 {
 			r.Segments = append(r.Segments, ReplayedSegment{format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored})
 		}
 	}
@@ -267,14 +272,16 @@ func (s *segmentReplay) apply(f vfs.File, preview bool) error {
 		// The bytes before the entry may belong to a write that bypassed the journal. If they are
 		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
 		// Writing it would make a torn tail look like corruption.
-		pos, err := int64(e.pos), error(nil)
+		pos := int64(e.pos)
+		err := error(nil)
 		if s.valid, err = validUpTo(f, max(s.valid, int64(e.synced)), pos); err != nil {
 			return err
 		}
 		if s.valid < pos {
 			continue
 		}
-		want, have = slices.Grow(want[:0], int(e.size))[:e.size], slices.Grow(have[:0], int(e.size))[:e.size]
+		want = slices.Grow(want[:0], int(e.size))[:e.size]
+		have = slices.Grow(have[:0], int(e.size))[:e.size]
 		if _, err := e.file.ReadAt(want, e.at); err != nil {
 			return err
 		}

@@ -191,7 +191,8 @@ func TestTheJournalIsUsedOnlyForSmallAppendsToManyLogs(t *testing.T) {
 		r.round()
 	}
 	r.segmentSyncs.Store(0)
-	if r.round(); r.segmentSyncs.Load() != 1 {
+	r.round()
+	if r.segmentSyncs.Load() != 1 {
 		t.Error("a single active log still uses the journal")
 	}
 }
@@ -229,7 +230,8 @@ func TestAJournalEntryDoesNotOvertakeADirectWrite(t *testing.T) {
 	lead(t, l, plain(1, 1000, "small"))
 	lead(t, r.logs[1], plain(1, 1000, "small"))
 	awaitFlushed(t, r.logs[1]) // frames are committed in order
-	flushed, disk := l.FlushedOffset(), r.mem.CrashClone(nil)
+	flushed := l.FlushedOffset()
+	disk := r.mem.CrashClone(nil)
 	r.gate.Unlock()
 	if flushed != before {
 		t.Errorf("the flushed offset is %d before the large batch at %d is synced", flushed, before)
@@ -246,7 +248,8 @@ func TestAJournalEntryDoesNotOvertakeTheCreationOfItsSegment(t *testing.T) {
 	l := r.logs[0]
 	r.must(l.do(func(l *Log) error { return l.seal(l.active(), l.EndOffset()) }))
 	r.must(l.Sync(t.Context())) // now the roll syncs the directory only after it has created the segment
-	before, syncs := l.EndOffset(), r.dirSyncs.Load()
+	before := l.EndOffset()
+	syncs := r.dirSyncs.Load()
 	r.dirGate.Lock()
 	defer r.dirGate.Unlock()
 	r.must(l.do(func(l *Log) error { return l.roll(before, before) }))
@@ -369,7 +372,8 @@ func TestAJournalIsKeptIfAnotherProgramStartedWithoutItsRecords(t *testing.T) {
 	} {
 		for _, powerFailed := range []bool{false, true} {
 			r := usingJournal(t, 1, 1<<20)
-			if r.round(); !powerFailed {
+			r.round()
+			if !powerFailed {
 				r.must(r.logs[0].Sync(t.Context()))
 			}
 			disk := r.mem.CrashClone(nil)
@@ -416,7 +420,8 @@ func TestACorruptJournalMakesTheLogDirectoryIncomplete(t *testing.T) {
 			r.must(r.f.SaveExtents())
 			disk := r.mem.CrashClone(nil)
 			r.must(corrupt(disk))
-			if err := ChecksHealthy(disk, testRoot); err == nil || !strings.Contains(err.Error(), "damaged "+format.JournalName(0)) {
+			err := ChecksHealthy(disk, testRoot)
+			if err == nil || !strings.Contains(err.Error(), "damaged "+format.JournalName(0)) {
 				t.Errorf("the check reports %v", err)
 			}
 			if l, whole := r.reopened(disk); whole || l.Loss() == nil {

@@ -90,7 +90,8 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 
 // swap replaces the source segments of a compaction with its output.
 func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remove func(string) error) error {
-	from, to := model.Offset(math.MaxInt64), model.Offset(0)
+	from := model.Offset(math.MaxInt64)
+	to := model.Offset(0)
 	for _, name := range swaps {
 		base, suffix, _ := format.ParseName(name)
 		if suffix != format.LogSuffix+format.SwapSuffix {
@@ -101,7 +102,9 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 			return err
 		}
 		q.all = q.all || !valid
-		from, to = min(from, base), max(to, next, base+1) // always replace the first segment, even if the output is empty
+		// always replace the first segment, even if the output is empty
+		from = min(from, base)
+		to = max(to, next, base+1)
 	}
 	for name := range names {
 		base, suffix, ok := format.ParseName(name)
@@ -141,7 +144,8 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 // whether the whole file is valid. The segments below that offset are deleted, so it must not
 // come from a corrupt header.
 func (l *Log) endOfSwap(names map[string]bool, base model.Offset) (end model.Offset, valid bool, err error) {
-	end, valid = base, true
+	end = base
+	valid = true
 	err = format.WithFile(l.disk.fs, l.name(base, format.LogSuffix+format.SwapSuffix), func(f vfs.File, size int64) error {
 		for v := newVerifier(f, base, size, noLimit, &expectation{epoch: model.NoEpoch}); v.pos < size; {
 			b, err := v.next()

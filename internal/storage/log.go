@@ -59,7 +59,9 @@ func (c LogConfig) withDefaults() LogConfig {
 	set(&c.FlushMs, Never)
 	set(&c.ProducerExpireMs, 24*3600*1000)
 	set(&c.DeleteDelayMs, 60*1000)
-	c.IndexInterval, c.FlushMs, c.DeleteDelayMs = max(c.IndexInterval, 0), max(c.FlushMs, 0), max(c.DeleteDelayMs, 0)
+	c.IndexInterval = max(c.IndexInterval, 0)
+	c.FlushMs = max(c.FlushMs, 0)
+	c.DeleteDelayMs = max(c.DeleteDelayMs, 0)
 	return c
 }
 
@@ -381,7 +383,8 @@ func (l *Log) setEpoch(e model.Epoch, leads bool) error {
 		if e < l.term {
 			return ErrFenced
 		}
-		l.leader, l.term = model.NoEpoch, e
+		l.leader = model.NoEpoch
+		l.term = e
 		return nil
 	}
 	l.mu.Lock()
@@ -392,7 +395,8 @@ func (l *Log) setEpoch(e model.Epoch, leads bool) error {
 	// The epoch is checkpointed with its first record (publish). Otherwise a node would write a
 	// file for each partition at every shutdown, only to discard the entry at startup.
 	l.epochs.assign(e, model.Offset(l.end.Load()))
-	l.leader, l.term = e, e
+	l.leader = e
+	l.term = e
 	return nil
 }
 

@@ -236,7 +236,8 @@ func TestAppendsOfAnotherEpochAreFenced(t *testing.T) {
 			t.Errorf("epoch %d: %v", e, a.Err)
 		}
 	}
-	if a := put(l, &Append{Batch: plain(1, 1, "x"), Epoch: 3}); a.Err != nil || a.Batch.LeaderEpoch() != 3 || a.Base != 1 {
+	a := put(l, &Append{Batch: plain(1, 1, "x"), Epoch: 3})
+	if a.Err != nil || a.Batch.LeaderEpoch() != 3 || a.Base != 1 {
 		t.Errorf("epoch 3: %v", a.Err)
 	}
 	if err := l.SetLeaderEpoch(2); !errors.Is(err, ErrFenced) {
@@ -396,7 +397,10 @@ func TestManyAppendersShareWritesAndKeepTheirOrder(t *testing.T) {
 	if err := l.SetLeaderEpoch(0); err != nil {
 		t.Fatal(err)
 	}
-	const appenders, each = 8, 200
+	const (
+		appenders = 8
+		each      = 200
+	)
 	var wg sync.WaitGroup
 	bases := make([][]model.Offset, appenders)
 	for i := range appenders {
@@ -464,7 +468,8 @@ func TestStartsAgreeOnAnEpochWhoseRecordsAreDeleted(t *testing.T) {
 		mem := vfs.NewMem()
 		f := openLogDir(t, mem)
 		l := openPart(t, f, LogConfig{})
-		first, next := l.name(0, format.LogSuffix), l.name(1, format.LogSuffix)
+		first := l.name(0, format.LogSuffix)
+		next := l.name(1, format.LogSuffix)
 		closeLogDir(t, f)
 		if err := mem.Remove(filepath.Join(testRoot, format.CleanName)); err != nil {
 			t.Fatal(err)

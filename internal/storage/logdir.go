@@ -296,7 +296,8 @@ func writeIdentity(c LogDirConfig, m format.Meta) (format.Meta, error) {
 		return m, err
 	}
 	if m.DirectoryID == model.ZeroUUID {
-		if m.DirectoryID = reserved; reserved == model.ZeroUUID {
+		m.DirectoryID = reserved
+		if reserved == model.ZeroUUID {
 			m.DirectoryID = c.NewID()
 		}
 	}
@@ -320,9 +321,11 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		f.noteFuture(fsys, name)
 		return
 	}
-	stem, stray := name, false
+	stem := name
+	stray := false
 	if i := strings.LastIndexByte(name, '.'); i >= 0 && strings.HasSuffix(name, format.StraySuffix) {
-		stem, stray = name[:i], true
+		stem = name[:i]
+		stray = true
 	} else if strings.HasSuffix(name, format.DeleteSuffix) && i >= 0 {
 		f.obsolete = append(f.obsolete, path)
 		return
@@ -420,7 +423,8 @@ func (f *LogDir) TakeHighWatermark(tp model.TopicPartition) (model.Offset, bool)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	high, ok := f.highs[tp]
-	if delete(f.highs, tp); len(f.highs) == 0 {
+	delete(f.highs, tp)
+	if len(f.highs) == 0 {
 		f.highs = nil // free the memory, since a Go map never shrinks
 	}
 	return high, ok
@@ -444,8 +448,13 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	f.logs[tp] = nil
 	d := f.dirs[tp]
-	o.TopicID, o.Clean, o.RecoveryPoint, o.Start, o.Cleaned = id, f.clean, 0, 0, 0
-	o.partition, o.sameBoot = true, f.sameBoot
+	o.TopicID = id
+	o.Clean = f.clean
+	o.RecoveryPoint = 0
+	o.Start = 0
+	o.Cleaned = 0
+	o.partition = true
+	o.sameBoot = f.sameBoot
 	if e := f.unopened[tp]; e.id == id {
 		o.recorded = e
 	}
@@ -453,8 +462,11 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		o.recorded.refill = 1
 	}
 	if d != nil {
-		o.found, o.summary, d.summary = d.TopicID, d.summary, nil
-		o.RecoveryPoint, o.Start = f.points.recovery[tp], f.points.start[tp]
+		o.found = d.TopicID
+		o.summary = d.summary
+		d.summary = nil
+		o.RecoveryPoint = f.points.recovery[tp]
+		o.Start = f.points.start[tp]
 		o.Cleaned = f.points.cleaned[tp] // regardless of the current cleanup.policy
 	}
 	f.mu.Unlock()
@@ -481,7 +493,8 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	f.logs[tp] = l
 	f.dirs[tp] = &PartitionDir{TopicPartition: tp, TopicID: l.id, Path: l.dir}
-	if delete(f.unopened, tp); len(f.unopened) == 0 {
+	delete(f.unopened, tp)
+	if len(f.unopened) == 0 {
 		f.unopened = make(map[model.TopicPartition]extent) // free the memory, since a Go map never shrinks
 	}
 	f.mu.Unlock()
@@ -543,7 +556,8 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 		err = vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644)
 	}
 	lockName := filepath.Join(f.path, format.LockName)
-	if rerr := removeFile(f.disk.fs, lockName); err == nil {
+	rerr := removeFile(f.disk.fs, lockName)
+	if err == nil {
 		err = rerr
 	}
 	return errors.Join(err, f.lock.Close())

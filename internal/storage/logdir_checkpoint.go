@@ -58,7 +58,8 @@ func (f *LogDir) Checkpoint() error {
 // calls it after a truncation.
 func (f *LogDir) lower(l *Log) error {
 	f.mu.Lock()
-	recovery, start := f.points.recovery[l.tp], f.points.start[l.tp]
+	recovery := f.points.recovery[l.tp]
+	start := f.points.start[l.tp]
 	dirty := f.points.cleaned[l.tp] > l.EndOffset()
 	if dirty {
 		f.points.cleaned[l.tp] = l.EndOffset()
@@ -85,7 +86,8 @@ func (f *LogDir) write(files ...string) error {
 	}
 	f.mu.Lock()
 	points := checkpoints{recovery: maps.Clone(f.points.recovery), start: maps.Clone(f.points.start), cleaned: maps.Clone(f.points.cleaned)}
-	logs, compacted := maps.Clone(f.logs), f.compacted
+	logs := maps.Clone(f.logs)
+	compacted := f.compacted
 	maps.Copy(logs, f.copies) // a log directory never has both a partition and its future replica
 	f.mu.Unlock()
 	for tp, l := range logs {
@@ -93,7 +95,10 @@ func (f *LogDir) write(files ...string) error {
 			continue
 		}
 		l.mu.Lock()
-		recovery, start, first, dropping := l.recoveryLocked(), l.StartOffset(), l.segments[0].base, l.dropping
+		recovery := l.recoveryLocked()
+		start := l.StartOffset()
+		first := l.segments[0].base
+		dropping := l.dropping
 		l.mu.Unlock()
 		points.recovery[tp] = recovery
 		if start > first || dropping > 0 {
@@ -141,7 +146,8 @@ func (f *LogDir) noteCleaned(tp model.TopicPartition, to model.Offset) error {
 		return nil
 	}
 	f.mu.Lock()
-	f.points.cleaned[tp], f.compacted = to, true
+	f.points.cleaned[tp] = to
+	f.compacted = true
 	f.mu.Unlock()
 	return f.write(format.CleanerName)
 }

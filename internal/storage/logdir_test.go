@@ -292,7 +292,8 @@ func TestAnIdlePartitionIsSmall(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	for i := range n {
-		if logs[i], err = f.Open(model.TopicPartition{Topic: "some-topic", Partition: int32(i)}, testTopic, LogOptions{}); err != nil {
+		logs[i], err = f.Open(model.TopicPartition{Topic: "some-topic", Partition: int32(i)}, testTopic, LogOptions{})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -416,7 +417,8 @@ func TestLeftoversOfACompaction(t *testing.T) {
 	t.Run("to be swapped in", func(t *testing.T) {
 		mem, bases, _ := make(t)
 		// The first two segments were merged into one that keeps only the first and last batch.
-		first, second := readFile(t, mem, name(0, format.LogSuffix)), readFile(t, mem, name(bases[1], format.LogSuffix))
+		first := readFile(t, mem, name(0, format.LogSuffix))
+		second := readFile(t, mem, name(bases[1], format.LogSuffix))
 		size := be32(first[8:]) + 12
 		swap := append(slices.Clone(first[:size]), second[int32(len(second))-size:]...)
 		if err := vfs.WriteFileSync(mem, name(0, ".log.swap"), swap, 0o644); err != nil {

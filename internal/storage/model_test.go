@@ -207,13 +207,17 @@ func (m *logModel) tryProduce(rt *rapid.T, id int64, epoch int16, seq int32, n i
 	m.wrote(rt, a)
 	m.known[id] = p
 	if epoch != p.epoch {
-		p.epoch, p.wrote, p.unsure = epoch, nil, 0
+		p.epoch = epoch
+		p.wrote = nil
+		p.unsure = 0
 	}
 	p.wrote = append(p.wrote, modelBatch{seq, last, a.Base, a.End, ts})
 	if len(p.wrote) > 5 {
-		p.wrote, p.unsure = p.wrote[1:], max(p.unsure-1, 0)
+		p.wrote = p.wrote[1:]
+		p.unsure = max(p.unsure-1, 0)
 	}
-	p.lastSeq, p.timestamp = last, ts
+	p.lastSeq = last
+	p.timestamp = ts
 	if txn && p.txn < 0 {
 		p.txn = a.Base
 	}
@@ -253,9 +257,13 @@ func (m *logModel) marker(rt *rapid.T) {
 // ended applies a transaction marker to the model.
 func (m *logModel) ended(p *modelProducer, b batch.Batch, commit bool, coordinator int32) {
 	if e := b.Producer().Epoch; e != p.epoch {
-		p.epoch, p.wrote, p.unsure, p.lastSeq = e, nil, 0, -1
+		p.epoch = e
+		p.wrote = nil
+		p.unsure = 0
+		p.lastSeq = -1
 	}
-	p.coordinator, p.timestamp = coordinator, b.MaxTimestamp()
+	p.coordinator = coordinator
+	p.timestamp = b.MaxTimestamp()
 	if p.txn < 0 {
 		return
 	}
@@ -274,7 +282,8 @@ func (m *logModel) ended(p *modelProducer, b batch.Batch, commit bool, coordinat
 // rebuild recomputes the model's producers from the remaining batches. After a truncation the log
 // has no other source of producer state, except a snapshot.
 func (m *logModel) rebuild(rt *rapid.T) {
-	m.known, m.aborted = map[int64]*modelProducer{}, nil
+	m.known = map[int64]*modelProducer{}
+	m.aborted = nil
 	for _, b := range m.batches {
 		id := b.Producer().ID
 		if id < 0 {
@@ -291,13 +300,15 @@ func (m *logModel) rebuild(rt *rapid.T) {
 			continue
 		}
 		if e := b.Producer().Epoch; e != p.epoch {
-			p.epoch, p.wrote = e, nil
+			p.epoch = e
+			p.wrote = nil
 		}
 		p.wrote = append(p.wrote, modelBatch{b.BaseSequence(), b.LastSequence(), b.BaseOffset(), b.NextOffset(), b.MaxTimestamp()})
 		if len(p.wrote) > 5 {
 			p.wrote = p.wrote[1:]
 		}
-		p.lastSeq, p.timestamp = b.LastSequence(), b.MaxTimestamp()
+		p.lastSeq = b.LastSequence()
+		p.timestamp = b.MaxTimestamp()
 		if b.Transactional() && p.txn < 0 {
 			p.txn = b.BaseOffset()
 		}
@@ -308,7 +319,8 @@ func (m *logModel) rebuild(rt *rapid.T) {
 // forget models a restart, after which only each producer's last batch is guaranteed to be known.
 func (m *logModel) forget() {
 	for _, p := range m.known {
-		p.unsure, p.restarted = max(len(p.wrote)-1, 0), true
+		p.unsure = max(len(p.wrote)-1, 0)
+		p.restarted = true
 	}
 }
 

@@ -52,7 +52,9 @@ func ReadExtents(fsys vfs.FS, path string) (Extents, error) {
 // Apply sets the options so that the log is recovered as a partition's log and checked against its
 // entry in .ottla_durable.
 func (x Extents) Apply(tp model.TopicPartition, o *LogOptions) {
-	o.partition, o.recorded, o.sameBoot = true, x.logs[tp], x.sameBoot
+	o.partition = true
+	o.recorded = x.logs[tp]
+	o.sameBoot = x.sameBoot
 	if o.recorded.written > 0 {
 		o.Start = o.recorded.start
 	}

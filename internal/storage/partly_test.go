@@ -53,7 +53,9 @@ func TestARejectedWriteLeavesNoGap(t *testing.T) {
 	lead(t, l, plain(1, 1, "x"))
 	in.Add(vfs.Rule{Kind: vfs.OpCreate, Path: "*.snapshot", Err: syscall.ENOSPC, Times: 1})
 	in.Add(vfs.Rule{Kind: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
-	refused, rolls, last := &Append{Batch: plain(3, 1, "x")}, &Append{Batch: plain(80, 1, "x")}, &Append{Batch: plain(1, 1, "x")}
+	refused := &Append{Batch: plain(3, 1, "x")}
+	rolls := &Append{Batch: plain(80, 1, "x")}
+	last := &Append{Batch: plain(1, 1, "x")}
 	together(l, refused, rolls, last)
 	if !errors.Is(refused.Err, ErrFull) || !errors.Is(rolls.Err, ErrFull) || last.Err != nil {
 		t.Fatalf("%v, %v, %v", refused.Err, rolls.Err, last.Err)

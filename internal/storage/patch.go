@@ -65,7 +65,9 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 	}
 	l.mu.Lock()
 	i := l.findLocked(b.BaseOffset())
-	s, size, limit := l.segments[i], l.segments[i].size, l.limit(i)
+	s := l.segments[i]
+	size := l.segments[i].size
+	limit := l.limit(i)
 	l.mu.Unlock()
 	n := len(p.ranges)
 	if b.BaseOffset() < max(h.From, s.base) || b.NextOffset() > min(h.To, limit) || b.LeaderEpoch() > h.Epoch || n > 0 && b.BaseOffset() < p.ranges[n-1].to ||
@@ -89,7 +91,9 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 		p.ranges = append(p.ranges, patchRange{from: b.BaseOffset(), epoch: b.LeaderEpoch(), pos: p.size, s: s})
 	}
 	r := &p.ranges[len(p.ranges)-1]
-	r.to, r.size, p.size = b.NextOffset(), r.size+int64(len(b)), p.size+int64(len(b))
+	r.to = b.NextOffset()
+	r.size = r.size + int64(len(b))
+	p.size = p.size + int64(len(b))
 	return nil
 }
 
@@ -112,7 +116,8 @@ func (p *Patch) touches(s *segment) bool {
 // merge rewrites the segments of the closed log with the staged batches. The list of lost offsets
 // is updated last, so that after a crash the same records are restored again.
 func (p *Patch) merge(q *recoveryCheck) error {
-	l, old := p.l, p.l.loss.Load()
+	l := p.l
+	old := p.l.loss.Load()
 	// Retention may have removed segments since the batches were staged.
 	p.ranges = slices.DeleteFunc(p.ranges, func(r patchRange) bool { return !slices.Contains(l.segments, r.s) })
 	if old == nil || len(p.ranges) == 0 {
@@ -143,8 +148,10 @@ func (p *Patch) merge(q *recoveryCheck) error {
 // invalidate removes the files that were derived from the log while it lacked the lost records: the
 // indexes of later segments, producer snapshots and leader epochs. Recovery rebuilds them.
 func (p *Patch) invalidate(q *recoveryCheck) error {
-	l, first := p.l, p.ranges[0]
-	q.recorded.bytes, q.recorded.syncedEpoch = -1, model.NoEpoch
+	l := p.l
+	first := p.ranges[0]
+	q.recorded.bytes = -1
+	q.recorded.syncedEpoch = model.NoEpoch
 	l.compacting.Store(true) // the sizes of its segments are about to change (invariant D10)
 	if err := l.retract(); err != nil {
 		return err
@@ -154,7 +161,8 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 			return err
 		}
 	}
-	if err := errors.Join(l.dropSnapshots(func(at model.Offset) bool { return at > first.from }), l.disk.fs.SyncDir(l.dir)); err != nil {
+	err := errors.Join(l.dropSnapshots(func(at model.Offset) bool { return at > first.from }), l.disk.fs.SyncDir(l.dir))
+	if err != nil {
 		return err
 	}
 	kept := slices.Clone(l.epochs)
@@ -169,7 +177,8 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	var rest []batch.Batch
 	p.l.mu.Lock()
-	want, limit := p.l.expectLocked(), p.l.limit(p.l.findLocked(s.base))
+	want := p.l.expectLocked()
+	limit := p.l.limit(p.l.findLocked(s.base))
 	p.l.mu.Unlock()
 	err := p.l.rewrite(s.base, func(w io.Writer, src vfs.File) (err error) {
 		if src == nil {
@@ -226,18 +235,22 @@ func (m *merger) take(b batch.Batch) error {
 		if err := m.flush(b.BaseOffset()); err != nil {
 			return err
 		}
-		from, to, epoch := max(m.end, b.BaseOffset()), b.NextOffset(), b.LeaderEpoch()
+		from := max(m.end, b.BaseOffset())
+		to := b.NextOffset()
+		epoch := b.LeaderEpoch()
 		if from >= to {
 			return nil
 		}
 		if len(m.ranges) > 0 {
-			to, epoch = min(to, m.ranges[0].from), min(epoch, m.ranges[0].epoch)
+			to = min(to, m.ranges[0].from)
+			epoch = min(epoch, m.ranges[0].epoch)
 		}
 		part := b
 		if from != b.BaseOffset() || to != b.NextOffset() || b.Count() == 0 && b.Producer().ID < 0 {
 			part = Placeholder(from, to, epoch)
 		}
-		m.end, m.rest = to, append(m.rest, part)
+		m.end = to
+		m.rest = append(m.rest, part)
 		if m.alone && len(m.ranges) == 0 {
 			m.rest[len(m.rest)-1] = slices.Clone(part)
 			continue

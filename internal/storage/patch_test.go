@@ -9,7 +9,8 @@ func TestAPatchDoesNotHideATruncatedSegment(t *testing.T) {
 	v := newVictim(t)
 	v.suffer("running", v.change("last.log", flipAt(66)))
 	v.change(".log", firstBatch)()
-	p, h := v.l.NewPatch(), v.l.Loss().Holes[0]
+	p := v.l.NewPatch()
+	h := v.l.Loss().Holes[0]
 	defer p.Close()
 	if err := p.Add(h, v.batches[h.From]); err != nil {
 		t.Fatal(err)

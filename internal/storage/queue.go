@@ -59,7 +59,8 @@ func (q *queue) pass(list *Append, to *Log) {
 			go to.drain()
 		}
 	}
-	q.head, q.tail = nil, nil
+	q.head = nil
+	q.tail = nil
 }
 
 // take removes and returns all queued appends. If it returns nil, the caller is no longer the
@@ -68,7 +69,8 @@ func (q *queue) take() *Append {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	list := q.head
-	q.head, q.tail = nil, nil
+	q.head = nil
+	q.tail = nil
 	if list == nil {
 		q.busy = false
 	}

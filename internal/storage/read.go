@@ -107,7 +107,8 @@ func (l *Log) findHintLocked(s *segment, offset model.Offset) (near hint, ok boo
 		case !h.last && h.offset == offset:
 			return *h, true
 		case h.last && h.offset >= offset && (!ok || h.offset < near.offset):
-			near, ok = *h, true
+			near = *h
+			ok = true
 		}
 	}
 	return near, ok
@@ -150,7 +151,9 @@ func (l *Log) read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk
 		return Chunk{}, ErrClosed
 	}
 	l.mu.Lock()
-	gen, start, end := l.gen, model.Offset(l.start.Load()), model.Offset(l.end.Load())
+	gen := l.gen
+	start := model.Offset(l.start.Load())
+	end := model.Offset(l.end.Load())
 	if from < start || from > end {
 		l.mu.Unlock()
 		return Chunk{}, &RangeError{Offset: from, Start: start, End: end}
@@ -311,12 +314,14 @@ func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	at, skips := v.size, false
+	at := v.size
+	skips := false
 	err = l.scan(h, pos, v.size, func(b batch.Batch, p int64) bool {
 		if b.LastOffset() < offset {
 			return true
 		}
-		at, skips = p, p == pos && pos > 0 && b.BaseOffset() > offset
+		at = p
+		skips = p == pos && pos > 0 && b.BaseOffset() > offset
 		return false
 	})
 	if skips {
@@ -369,7 +374,11 @@ func (l *Log) scan(h *handle, pos, size int64, f func(b batch.Batch, pos int64) 
 // scan implements Log.scan and keeps its buffer for the next call. It reads ahead only after a
 // small batch, because copying the records of large batches costs more than another system call.
 func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (more bool)) error {
-	const glance, small = 256, 4 << 10 // bytes
+	// bytes
+	const (
+		glance = 256
+		small  = 4 << 10
+	)
 	for ahead := int64(glance); pos < size; {
 		head, err := r.at(pos, batch.HeaderSize, min(size, pos+ahead))
 		if err != nil {
@@ -385,7 +394,8 @@ func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (mor
 		if !f(batch.Batch(head), pos) {
 			return nil
 		}
-		pos, ahead = pos+int64(n), glance
+		pos = pos + int64(n)
+		ahead = glance
 		if n < small {
 			ahead = scanBuffer
 		}

@@ -55,7 +55,8 @@ func TestLongChunksAreReadSequentially(t *testing.T) {
 		if len(disk.reads) > 0 && !slices.Equal(disk.reads, []int64{pos}) {
 			t.Fatalf("for the chunk at %d the segment was read at %v", pos, disk.reads)
 		}
-		from, pos = from+10*model.Offset(c.Len()/int64(len(one))), pos+c.Len()
+		from = from + 10*model.Offset(c.Len()/int64(len(one)))
+		pos = pos + c.Len()
 		c.Close()
 	}
 }
@@ -76,7 +77,8 @@ func TestLongChunksAreCompleteBatchesFromTheRequestedOffset(t *testing.T) {
 			if at = max(0, at-src.IntN(2)); at == len(all) || src.IntN(8) == 0 {
 				at = src.IntN(len(all))
 			}
-			from, most := all[at].BaseOffset()+model.Offset(src.Int32N(all[at].Count())), src.Int64N(4*longChunk)
+			from := all[at].BaseOffset() + model.Offset(src.Int32N(all[at].Count()))
+			most := src.Int64N(4 * longChunk)
 			c, err := l.Read(from, l.EndOffset(), most, false)
 			if err != nil {
 				t.Fatal(err)

@@ -73,7 +73,8 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 			return false
 		}
 		batches = append(batches, s)
-		end.offset, end.pos = b.NextOffset(), after
+		end.offset = b.NextOffset()
+		end.pos = after
 		resume = hint{offset: s.Last, pos: at, s: c.s, last: true}
 		return s.Last < r.Through
 	})
@@ -81,15 +82,18 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 		err = fmt.Errorf("%w: the offsets of a batch in segment %d are out of order", format.ErrCorrupt, c.s.base)
 	}
 	if err != nil {
-		if l.waitTruncation(); l.moved(c.gen) {
+		l.waitTruncation()
+		if l.moved(c.gen) {
 			return nil, errMoved
 		}
 		return nil, l.readError(c.s, fmt.Errorf("reading %s at %d: %w", l.dir, r.From, err))
 	}
-	c.n, c.next = end.pos-c.off, end.offset
+	c.n = end.pos - c.off
+	c.next = end.offset
 	l.mu.Lock()
 	if l.gen == c.gen && c.n > 0 {
-		if l.hintLocked(end); resume.offset > r.Through {
+		l.hintLocked(end)
+		if resume.offset > r.Through {
 			l.hintLocked(resume)
 		}
 	}

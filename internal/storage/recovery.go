@@ -111,7 +111,8 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 			return err
 		}
 	}
-	q.unsure, q.whole = noLimit, max(o.RecoveryPoint, o.Start, o.Cleaned)
+	q.unsure = noLimit
+	q.whole = max(o.RecoveryPoint, o.Start, o.Cleaned)
 	if o.Clean {
 		q.whole = noLimit
 	} else if !fresh {
@@ -188,7 +189,8 @@ func (l *Log) names() (map[string]bool, error) {
 func (l *Log) openTopicID(names map[string]bool, found model.UUID) error {
 	name := l.dir + "/" + format.TopicIDName
 	if names[format.TopicIDName] {
-		id, unread := found, error(nil)
+		id := found
+		unread := error(nil)
 		if found == model.ZeroUUID {
 			text, err := vfs.ReadFile(l.disk.fs, name, format.MaxMeta)
 			if err != nil {
@@ -246,9 +248,13 @@ func (l *Log) listSegments(names map[string]bool) (fresh bool) {
 // createFirst creates the first segment of an empty log. The first sync job syncs the directory.
 func (l *Log) createFirst(base model.Offset) error {
 	s := newSegment(base, l.disk.now().UnixMilli())
-	s.index.count, s.times.count, s.txns.count, s.known = 0, 0, 0, true
+	s.index.count = 0
+	s.times.count = 0
+	s.txns.count = 0
+	s.known = true
 	l.segments = []*segment{s}
-	l.sync.dir, l.sync.fresh = true, true
+	l.sync.dir = true
+	l.sync.fresh = true
 	return l.createFile(base)
 }
 
@@ -276,7 +282,9 @@ func (l *Log) loadEpochs(names map[string]bool, q *recoveryCheck) error {
 		}
 	}
 	if q.rebuild {
-		l.epochs, l.sync.epochs, q.all = nil, true, true
+		l.epochs = nil
+		l.sync.epochs = true
+		q.all = true
 	}
 	return nil
 }
@@ -361,7 +369,8 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 		l.disk.toScan.Add(-1)
 		switch {
 		case !q.walks(s):
-			next, err = model.NoOffset, l.syncWalked(i)
+			next = model.NoOffset
+			err = l.syncWalked(i)
 		case q.guarded && s.base < next && next <= q.durable:
 			err = errSalvage
 		case next != model.NoOffset && (s.base < next || s.base > next && s.base > q.whole && !l.cfg.Compact && l.cfg.FlushMessages != 1):
@@ -414,7 +423,8 @@ func (l *Log) syncWalked(i int) error {
 			return l.disk.fail(err)
 		}
 		s.dirty.unpin()
-		s.dirty, s.synced = nil, s.size
+		s.dirty = nil
+		s.synced = s.size
 	}
 	return nil
 }
@@ -473,7 +483,8 @@ func (l *Log) settleOpen(o LogOptions, q *recoveryCheck, end model.Offset, scann
 	l.sync.synced = end
 	l.flushed.Store(int64(end))
 	if !o.Clean || l.Size() == 0 { // directory entries may be only in the page cache
-		l.sync.fresh, l.sync.dir = true, true
+		l.sync.fresh = true
+		l.sync.dir = true
 	}
 	if fresh || scanned == 0 || l.Size() == 0 && !l.wasCut {
 		l.mu.Lock()

@@ -44,14 +44,17 @@ func newRecoveryCheck(o *LogOptions) *recoveryCheck {
 	q.expectation = expectation{exact: o.Clean, epoch: model.NoEpoch, epochLimit: o.EpochLimit, dense: !o.Config.Compact && o.Cleaned == 0}
 	switch e := o.recorded; {
 	case e.written > 0:
-		q.recorded, q.durable, q.epoch = e, e.written, e.writtenEpoch
+		q.recorded = e
+		q.durable = e.written
+		q.epoch = e.writtenEpoch
 		q.epochsTo = e.synced
 		o.Start = e.start // unlike Kafka's log start offset checkpoint, .ottla_durable has a checksum
 	case o.partition && o.Clean:
 		q.durable = o.RecoveryPoint
 	}
 	if q.durable <= o.Start {
-		q.durable, q.epoch = 0, model.NoEpoch
+		q.durable = 0
+		q.epoch = model.NoEpoch
 	}
 	return q
 }
@@ -71,7 +74,8 @@ func (q *recoveryCheck) compare(l *Log) error {
 	}
 	if e.bytes >= 0 {
 		if n := l.bytesWithin(e.start, e.sealed); n != e.bytes {
-			q.shrunk, q.all = n < e.bytes, true
+			q.shrunk = n < e.bytes
+			q.all = true
 		}
 	}
 	if first := l.segments[0].base; first > e.start && e.start < q.durable {

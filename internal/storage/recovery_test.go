@@ -97,7 +97,8 @@ func TestACheckKnowsThatCompactionForgetsTransactions(t *testing.T) {
 	lead(t, l, batch.EndTxnMarker(model.Producer{ID: 7}, false, 0, 10))
 	roll()
 	lead(t, l, keyed(idempotent(7, 1, false), 10, kv{"a", "2"}))
-	clean, limit := f.NewCleaner(CleanerConfig{}), *l.cfg
+	clean := f.NewCleaner(CleanerConfig{})
+	limit := *l.cfg
 	limit.SegmentBytes = 100 // keep compaction from merging the segments
 	l.SetConfig(limit)
 	for range 2 { // the first pass removes the records, the second the index entry

@@ -50,7 +50,8 @@ func (l *Log) suspect(s *segment, cause error) error {
 		l.suspicion = new(suspicion)
 	}
 	x := l.suspicion
-	x.all, x.epochs = x.all || s == nil, x.epochs || errors.Is(cause, errEpochs)
+	x.all = x.all || s == nil
+	x.epochs = x.epochs || errors.Is(cause, errEpochs)
 	if s != nil && !slices.Contains(x.segments, s.base) {
 		x.segments = append(x.segments, s.base)
 	}
@@ -195,7 +196,8 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 	f := l.logDir
 	// If this sync fails, recovery syncs the data.
 	if !l.stalled {
-		if err := l.await(context.Background(), l.wantSync(false)); err != nil && !errors.Is(err, ErrFull) && !errors.Is(err, ErrCorrupt) {
+		err := l.await(context.Background(), l.wantSync(false))
+		if err != nil && !errors.Is(err, ErrFull) && !errors.Is(err, ErrCorrupt) {
 			return nil, err
 		}
 	}
@@ -205,8 +207,12 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 	f.mu.Lock()
 	o.Cleaned = f.points.cleaned[l.tp]
 	f.mu.Unlock()
-	o.TopicID, o.Clean, o.RecoveryPoint, o.Start = l.id, false, l.RecoveryPoint(), l.StartOffset()
-	o.partition, o.recorded = true, l.extent()
+	o.TopicID = l.id
+	o.Clean = false
+	o.RecoveryPoint = l.RecoveryPoint()
+	o.Start = l.StartOffset()
+	o.partition = true
+	o.recorded = l.extent()
 	l.quit()
 	l.retire()
 	l.mu.Lock()
@@ -216,7 +222,8 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 	q := newRecoveryCheck(&o)
 	q.exact = true
 	if x != nil {
-		q.all, q.rebuild = x.all, x.epochs
+		q.all = x.all
+		q.rebuild = x.epochs
 		for _, base := range x.segments {
 			q.walk[base] = true
 		}
@@ -245,7 +252,8 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 // inherit copies the leader epoch and term from the log that l replaces. If producers is true it
 // also copies the producer state, which covers the lost batches.
 func (l *Log) inherit(old *Log, producers bool) {
-	l.leader, l.term = old.leader, old.term
+	l.leader = old.leader
+	l.term = old.term
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.gen = old.gen + 2
@@ -253,7 +261,9 @@ func (l *Log) inherit(old *Log, producers bool) {
 		l.epochs.assign(l.leader, l.EndOffset())
 	}
 	if producers && l.EndOffset() == old.EndOffset() {
-		l.producers, l.done, l.brief = old.producers.Clone(), slices.Clone(old.done), old.brief
+		l.producers = old.producers.Clone()
+		l.done = slices.Clone(old.done)
+		l.brief = old.brief
 		l.publishOpenTxns()
 	}
 }

@@ -67,7 +67,8 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 			return err
 		}
 		l.producers.Restore(entries)
-		l.snapshot, from = max(l.snapshot, at), max(first, at)
+		l.snapshot = max(l.snapshot, at)
+		from = max(first, at)
 	}
 	if back > 0 && first == 0 && l.bytesFrom(0) <= back { // the log's entire history is small enough to replay
 		l.producers.Clear()
@@ -89,7 +90,8 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 // see one.
 func (l *Log) backfillProducers() {
 	l.brief = false
-	i, left := len(l.segments)-1, int64(backfillBytes)
+	i := len(l.segments) - 1
+	left := int64(backfillBytes)
 	for ; i > 0 && l.segments[i].size < left; i-- {
 		left -= l.segments[i].size
 	}

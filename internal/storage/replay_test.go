@@ -10,7 +10,8 @@ import (
 // A crash can lose the responses to all five in-flight batches of a producer, which then retries
 // them. They must be detected as duplicates even if, as here, the log rolled after each one.
 func TestRetriesAreDeduplicatedAfterACrash(t *testing.T) {
-	mem, cfg := vfs.NewMem(), LogConfig{SegmentBytes: 100}
+	mem := vfs.NewMem()
+	cfg := LogConfig{SegmentBytes: 100}
 	l := openPart(t, openLogDir(t, mem), cfg)
 	const n = 20
 	for seq := range int32(n) {
@@ -21,7 +22,8 @@ func TestRetriesAreDeduplicatedAfterACrash(t *testing.T) {
 	}
 	l = openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg)
 	for seq := int32(n - 5); seq < n; seq++ {
-		if a := put(l, &Append{Batch: produced(7, 0, seq, 1, 1000)}); a.Err != nil || !a.Duplicate || a.Base != model.Offset(seq) {
+		a := put(l, &Append{Batch: produced(7, 0, seq, 1, 1000)})
+		if a.Err != nil || !a.Duplicate || a.Base != model.Offset(seq) {
 			t.Errorf("batch %d again: duplicate %v at %d, %v", seq, a.Duplicate, a.Base, a.Err)
 		}
 	}

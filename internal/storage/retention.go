@@ -116,7 +116,8 @@ func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
 			return err
 		}
 		l.mu.Lock()
-		moved, base := l.gen != p.gen, l.active().base
+		moved := l.gen != p.gen
+		base := l.active().base
 		l.mu.Unlock()
 		if moved {
 			return nil // the segments changed; retry at the next retention check

@@ -25,7 +25,8 @@ const (
 // mustRoll reports whether a new segment must be rolled before appending b, whose last offset would
 // be last. It is called by the writer.
 func (l *Log) mustRoll(b batch.Batch, last model.Offset) bool {
-	s, w := l.active(), l.writer
+	s := l.active()
+	w := l.writer
 	size := s.size + w.bytes
 	if size == 0 {
 		_, fits := s.relative(last)
@@ -71,7 +72,8 @@ func (l *Log) jitter(base model.Offset) int64 {
 //     recovery point does not pass the old segment (invariant D2), and no record in the new segment
 //     counts as flushed before its directory entry is durable (invariant D1).
 func (l *Log) roll(base, last model.Offset) error {
-	old, end := l.active(), l.EndOffset()
+	old := l.active()
+	end := l.EndOffset()
 	if int64(last-end) <= math.MaxInt32 {
 		base = end
 	}
@@ -90,7 +92,10 @@ func (l *Log) roll(base, last model.Offset) error {
 		}
 	}
 	s := newSegment(base, l.disk.now().UnixMilli())
-	s.index.count, s.times.count, s.txns.count, s.known = 0, 0, 0, true
+	s.index.count = 0
+	s.times.count = 0
+	s.txns.count = 0
+	s.known = true
 	h, err := l.disk.files.acquire(&s.file, l.name(base, format.LogSuffix), os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
@@ -183,7 +188,8 @@ func (l *Log) reserveAhead(s *segment) {
 		return
 	}
 	l.disk.reserved.Add(step - w.step)
-	w.step, w.allocated = step, from+step
+	w.step = step
+	w.allocated = from + step
 }
 
 // release frees the blocks beyond the end of the segment. Any write may leave some: XFS allocates
@@ -194,7 +200,10 @@ func (l *Log) release(s *segment) error {
 		return nil
 	}
 	l.disk.reserved.Add(-w.step)
-	w.step, w.allocated, w.warm, w.written = 0, 0, false, false
+	w.step = 0
+	w.allocated = 0
+	w.warm = false
+	w.written = false
 	h, err := l.acquire(&s.file, s.base, format.LogSuffix, 0)
 	if err != nil {
 		return err

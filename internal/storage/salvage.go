@@ -73,7 +73,9 @@ func (l *Log) salvage(q *recoveryCheck) error {
 		}
 		flaws = flaws[n:]
 	}
-	q.recorded.bytes, q.recorded.syncedEpoch, q.shrunk = -1, model.NoEpoch, false
+	q.recorded.bytes = -1
+	q.recorded.syncedEpoch = model.NoEpoch
+	q.shrunk = false
 	return l.disk.fs.SyncDir(filepath.Dir(l.dir)) // the partition's directory may be new
 }
 
@@ -128,7 +130,8 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		if err := oldMessage(h.f, v.pos, size); err != nil {
 			return nil, err
 		}
-		f, whole := flaw{s: s, pos: v.pos, hole: Hole{From: v.end}, before: last.epoch, cause: cause}, v.wholeLast()
+		f := flaw{s: s, pos: v.pos, hole: Hole{From: v.end}, before: last.epoch, cause: cause}
+		whole := v.wholeLast()
 		valid, err := v.skip()
 		if err != nil {
 			return nil, err
@@ -136,7 +139,8 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		f.size = v.pos - f.pos
 		if valid {
 			next := v.following()
-			f.hole.To, f.hole.Epoch = next.BaseOffset(), next.LeaderEpoch()
+			f.hole.To = next.BaseOffset()
+			f.hole.Epoch = next.LeaderEpoch()
 			if e, _ := q.epochs.at(f.hole.To); e == f.hole.Epoch { // the leader epoch checkpoint covers all of the lost offsets
 				if e, ok := q.epochs.at(f.hole.To - 1); ok {
 					f.hole.Epoch = e
@@ -154,7 +158,8 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		if f.size == 0 {
 			f.cause = errMissing
 		}
-		f.hole.Epoch, f.trailing = q.epochBefore(f.hole.To), true
+		f.hole.Epoch = q.epochBefore(f.hole.To)
+		f.trailing = true
 		if v.limit == noLimit && !q.exact && f.hole.To != v.end+whole {
 			// The log may have extended beyond its recorded end offset, so restoring the records in
 			// this hole would not make the log complete.
@@ -189,7 +194,8 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 			h.Epoch = model.NoEpoch
 		}
 		if f.s == l.active() && f.trailing && q.refill > q.durable { // the leader epochs up to the refill's target offset are unknown
-			h.Epoch, x.Refill = model.NoEpoch, 0
+			h.Epoch = model.NoEpoch
+			x.Refill = 0
 		}
 		if h.To > h.From {
 			x.Holes = with(x.Holes, h)
@@ -201,7 +207,8 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 // quarantine logs one instance of corruption, and saves the invalid bytes and a report in the
 // quarantine directory.
 func (l *Log) quarantine(f flaw) error {
-	dir, base := filepath.Join(l.dir, format.QuarantineDir), f.hole.From
+	dir := filepath.Join(l.dir, format.QuarantineDir)
+	base := f.hole.From
 	if f.s != nil {
 		base = f.s.base
 	}
@@ -238,7 +245,8 @@ func (l *Log) quarantine(f flaw) error {
 // excise rewrites one segment without its invalid bytes, and covers its lost offsets with empty
 // placeholder batches (step 4 of salvage).
 func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
-	s, last := flaws[0].s, flaws[len(flaws)-1]
+	s := flaws[0].s
+	last := flaws[len(flaws)-1]
 	var aborted []format.AbortedTxn
 	if s != nil {
 		text, _ := vfs.ReadFile(l.disk.fs, l.name(s.base, format.TxnSuffix), math.MaxInt32)
@@ -268,7 +276,8 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 	}
 	for end := last.hole.To; last.trailing && last.hole.From < end; last.hole.From = last.hole.To {
 		last.hole.To = min(end, last.hole.From+math.MaxInt32)
-		if err := l.rewrite(last.hole.From, func(w io.Writer, _ vfs.File) error { return q.fill(w, last, aborted) }); err != nil {
+		err := l.rewrite(last.hole.From, func(w io.Writer, _ vfs.File) error { return q.fill(w, last, aborted) })
+		if err != nil {
 			return err
 		}
 	}
@@ -295,12 +304,14 @@ func (q *recoveryCheck) fill(w io.Writer, f flaw, aborted []format.AbortedTxn) e
 		}
 		b := Placeholder(from, to, epoch)
 		if i >= 0 && aborted[i].Last == from {
-			b, to = abortMarker(aborted[i].Producer, from, epoch), from+1
+			b = abortMarker(aborted[i].Producer, from, epoch)
+			to = from + 1
 		}
 		if _, err := w.Write(b); err != nil {
 			return err
 		}
-		from, f.before = to, epoch
+		from = to
+		f.before = epoch
 	}
 	return nil
 }
@@ -315,7 +326,14 @@ func abortMarker(id int64, at model.Offset, epoch model.Epoch) batch.Batch {
 // Placeholder returns a batch without records that spans the offsets in [from, to), like
 // those that compaction leaves. Consumers skip it and followers replicate it.
 func Placeholder(from, to model.Offset, epoch model.Epoch) batch.Batch {
-	const lengthAt, magicAt, crcAt, lastDeltaAt, timestampsAt, countAt = 8, 16, 17, 23, 27, 57
+	const (
+		lengthAt     = 8
+		magicAt      = 16
+		crcAt        = 17
+		lastDeltaAt  = 23
+		timestampsAt = 27
+		countAt      = 57
+	)
 	b := make(batch.Batch, batch.HeaderSize)
 	b.SetBaseOffset(from)
 	binary.BigEndian.PutUint32(b[lengthAt:], batch.HeaderSize-batch.LengthEnd)
@@ -333,12 +351,16 @@ func Placeholder(from, to model.Offset, epoch model.Epoch) batch.Batch {
 // file, nil if there is none. The segment loses its indexes first, so that the next attempt
 // to open the log rebuilds them.
 func (l *Log) rewrite(base model.Offset, write func(w io.Writer, src vfs.File) error) error {
-	fsys, name := l.disk.fs, l.name(base, format.LogSuffix)
+	fsys := l.disk.fs
+	name := l.name(base, format.LogSuffix)
 	src, err := fsys.Open(name)
 	if err == nil {
 		defer src.Close()
-	} else if src = nil; !errors.Is(err, os.ErrNotExist) {
-		return err
+	} else {
+		src = nil
+		if !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
 	}
 	if err := errors.Join(removeFile(fsys, l.name(base, format.IndexSuffix)), fsys.SyncDir(l.dir)); err != nil {
 		return err

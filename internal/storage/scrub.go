@@ -30,7 +30,8 @@ func (l *Log) Scrub(ctx context.Context, pace *Throttle) error {
 	var found error
 	for at := l.StartOffset(); l.usable() == nil; {
 		l.mu.Lock()
-		gen, i := l.gen, l.findLocked(at)
+		gen := l.gen
+		i := l.findLocked(at)
 		l.mu.Unlock()
 		v, ok := l.viewAt(gen, i)
 		if !ok {
@@ -86,7 +87,8 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 		return err
 	}
 	l.mu.Lock()
-	want, closed := l.expectLocked(), v.s != l.active() && v.size == v.s.size
+	want := l.expectLocked()
+	closed := v.s != l.active() && v.size == v.s.size
 	want.epochs = slices.Clone(want.epochs)
 	c := &indexCheck{base: v.s.base, maxTime: noTime, counts: [...]int32{v.s.index.count, v.s.times.count, v.s.txns.count}}
 	l.mu.Unlock()
@@ -163,7 +165,9 @@ func (c *indexCheck) load(l *Log, txns bool) error {
 		}
 		files[i] = text[:n*x.size]
 	}
-	c.index, c.times, c.lastTime = files[0], files[1], noTime
+	c.index = files[0]
+	c.times = files[1]
+	c.lastTime = noTime
 	if txns {
 		c.open = make(map[int64]model.Offset)
 	}
@@ -176,7 +180,8 @@ func (c *indexCheck) load(l *Log, txns bool) error {
 func (c *indexCheck) take(l *Log, b batch.Batch, pos int64) error {
 	c.maxTime = max(c.maxTime, b.MaxTimestamp())
 	for ; len(c.index) > 0 && format.IndexPos(c.index) <= pos; c.index = c.index[format.IndexEntrySize:] {
-		if at := c.base + model.Offset(format.IndexOffset(c.index)); format.IndexPos(c.index) != pos || at < b.BaseOffset() {
+		at := c.base + model.Offset(format.IndexOffset(c.index))
+		if format.IndexPos(c.index) != pos || at < b.BaseOffset() {
 			return fmt.Errorf("%w: offset index entry for offset %d at byte %d", format.ErrCorrupt, at, format.IndexPos(c.index))
 		}
 	}
@@ -257,7 +262,8 @@ func (l *Log) verifySkipped(r *readCheck, gen uint32, offset model.Offset) error
 	if err == nil {
 		return nil
 	}
-	if l.waitTruncation(); l.moved(gen) {
+	l.waitTruncation()
+	if l.moved(gen) {
 		return nil
 	}
 	return l.readError(v.s, err)
@@ -279,7 +285,9 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	own := r.want.epochs[:0]
 	r.want = l.expectLocked()
 	r.want.epochs = append(own, r.want.epochs...)
-	gen, i, gaps := l.gen, l.findLocked(c.s.base), c.s.gaps
+	gen := l.gen
+	i := l.findLocked(c.s.base)
+	gaps := c.s.gaps
 	l.mu.Unlock()
 	v, ok := l.viewAt(c.gen, i)
 	if !ok || v.s != c.s || gen != c.gen {
@@ -296,12 +304,14 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	for r.pos < c.off+c.n {
 		b, err := r.next()
 		if err != nil {
-			if l.waitTruncation(); l.moved(c.gen) {
+			l.waitTruncation()
+			if l.moved(c.gen) {
 				return nil
 			}
 			return l.readError(v.s, fmt.Errorf("segment %d at byte %d: %w", v.s.base, r.pos, err))
 		}
-		gap, from = gap || b.BaseOffset() > from || b.NextOffset() <= from, b.NextOffset()
+		gap = gap || b.BaseOffset() > from || b.NextOffset() <= from
+		from = b.NextOffset()
 	}
 	if !gap || gaps || !r.want.dense {
 		return nil

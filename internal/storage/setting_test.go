@@ -157,7 +157,8 @@ func TestIndexInterval(t *testing.T) {
 			lead(t, l, sized(100))
 		}
 		closeLogDir(t, f)
-		if got := len(readFile(t, f.disk.fs, partDir(), "00000000000000000000.index")) / format.IndexEntrySize; got != want {
+		got := len(readFile(t, f.disk.fs, partDir(), "00000000000000000000.index")) / format.IndexEntrySize
+		if got != want {
 			t.Errorf("index.interval.bytes=%d: %d entries, want %d", interval, got, want)
 		}
 	}
@@ -305,7 +306,8 @@ func TestAnEmptyPolicyKeepsEverythingButWhatIsDeleted(t *testing.T) {
 	for range 6 {
 		lead(t, l, sized(300))
 	}
-	if err := l.Expire(Cleanup{RetentionMs: 0, RetentionBytes: 0}, time.UnixMilli(math.MaxInt32), l.EndOffset()); err != nil {
+	err := l.Expire(Cleanup{RetentionMs: 0, RetentionBytes: 0}, time.UnixMilli(math.MaxInt32), l.EndOffset())
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Trim(); err != nil {

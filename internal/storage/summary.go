@@ -52,7 +52,8 @@ func stampOf(fsys vfs.FS, dir string, segments []*segment) (stamp int64, ok bool
 	}
 	stamp = info.ModTime().UnixNano()
 	for _, s := range segments {
-		if info, err = fsys.Stat(format.SegmentPath(dir, s.base, format.LogSuffix)); err != nil || info.Size() != s.size {
+		info, err = fsys.Stat(format.SegmentPath(dir, s.base, format.LogSuffix))
+		if err != nil || info.Size() != s.size {
 			return 0, false
 		}
 		stamp += info.ModTime().UnixNano()
@@ -105,7 +106,8 @@ func hasFile(sorted []string, s *segment, suffix string) bool {
 
 // summarize encodes the state of a closed log. It returns nil if the log must be opened from its files.
 func (l *Log) summarize() []byte {
-	end, active := l.EndOffset(), l.active()
+	end := l.EndOffset()
+	active := l.active()
 	if !l.sync.sealed || l.sync.epochs || l.suspicion != nil || l.Loss() != nil || l.noProducers || !active.known ||
 		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
 		return nil
@@ -142,24 +144,35 @@ func (l *Log) summarize() []byte {
 
 // parseSummary decodes the summary of one log. It returns nil if b is invalid.
 func parseSummary(b []byte, now int64) *logSummary {
-	x, bad := new(logSummary), len(b) < len(model.UUID{})
+	x := new(logSummary)
+	bad := len(b) < len(model.UUID{})
 	b = b[copy(x.id[:], b):]
 	next := func() int64 {
 		v, n := binary.Varint(b)
-		bad, b = bad || n <= 0, b[max(n, 0):]
+		bad = bad || n <= 0
+		b = b[max(n, 0):]
 		return v
 	}
-	x.stamp, x.start, x.end, x.snapshot = next(), model.Offset(next()), model.Offset(next()), model.Offset(next())
+	x.stamp = next()
+	x.start = model.Offset(next())
+	x.end = model.Offset(next())
+	x.snapshot = model.Offset(next())
 	for n := next(); n > 0 && !bad; n-- {
 		s := newSegment(model.Offset(next()), now)
-		s.size, s.txns.count = next(), int32(next())
-		s.synced, x.segments = s.size, append(x.segments, s)
+		s.size = next()
+		s.txns.count = int32(next())
+		s.synced = s.size
+		x.segments = append(x.segments, s)
 	}
 	if len(x.segments) == 0 {
 		return nil
 	}
 	s := x.segments[len(x.segments)-1]
-	s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known = next(), next(), next(), model.Offset(next()), true
+	s.firstTime = next()
+	s.maxTime = next()
+	s.lastTime = next()
+	s.maxOffset = model.Offset(next())
+	s.known = true
 	for n := next(); n > 0 && !bad; n-- {
 		x.epochs = append(x.epochs, format.EpochStart{Epoch: model.Epoch(next()), Start: model.Offset(next())})
 	}
@@ -172,11 +185,13 @@ func parseSummary(b []byte, now int64) *logSummary {
 
 // restore opens the log from its summary, if it has one that agrees with .ottla_durable.
 func (l *Log) restore(o LogOptions) bool {
-	x, e := o.summary, o.recorded
+	x := o.summary
+	e := o.recorded
 	if x == nil || x.id != l.id || x.start != e.start || x.end != e.written || e.refill > 0 {
 		return false
 	}
-	l.segments, l.epochs = x.segments, x.epochs
+	l.segments = x.segments
+	l.epochs = x.epochs
 	l.hasTxns = slices.ContainsFunc(x.segments, func(s *segment) bool { return s.txns.count != 0 })
 	l.start.Store(int64(x.start))
 	l.end.Store(int64(x.end))
@@ -185,11 +200,13 @@ func (l *Log) restore(o LogOptions) bool {
 	cut := l.epochs.cutStart(x.start)
 	l.sync.epochs = l.epochs.cutEnd(x.end) || cut // as in settleOpen
 	if l.Size() == 0 {
-		l.sync.fresh, l.sync.dir = true, true
+		l.sync.fresh = true
+		l.sync.dir = true
 	}
 	if x.snapshot != model.NoOffset {
 		l.producers.Restore(x.producers)
-		l.snapshot, l.brief = x.snapshot, true
+		l.snapshot = x.snapshot
+		l.brief = true
 	}
 	l.producers.Begin()
 	l.publishOpenTxns()
@@ -224,7 +241,8 @@ func (f *LogDir) writeSummary(logs []*Log, epoch model.BrokerEpoch) error {
 	each(f.disk.syncs, len(logs), func(i int) { all[i] = logs[i].summarize() })
 	b := binary.AppendVarint([]byte{summaryVersion}, int64(epoch))
 	for i, l := range logs {
-		if name := filepath.Base(l.dir); all[i] != nil && len(b) < format.MaxCheckpoint-2*maxLogSummary {
+		name := filepath.Base(l.dir)
+		if all[i] != nil && len(b) < format.MaxCheckpoint-2*maxLogSummary {
 			b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
 			b = append(binary.AppendUvarint(b, uint64(len(all[i]))), all[i]...)
 		}
@@ -265,7 +283,8 @@ func (f *LogDir) takeSummary(fsys vfs.FS) (map[string][]byte, error) {
 			b = nil
 			return nil
 		}
-		value, b = b[size:][:length], b[size:][length:]
+		value = b[size:][:length]
+		b = b[size:][length:]
 		return value
 	}
 	logs := make(map[string][]byte, len(f.unopened))
@@ -281,7 +300,8 @@ func (d *PartitionDir) identify(c LogDirConfig, summary []byte) {
 	if summary != nil {
 		if x := parseSummary(summary, c.Now().UnixMilli()); x != nil {
 			if stamp, ok := stampOf(c.FS, d.Path, x.segments); ok && stamp == x.stamp {
-				d.TopicID, d.summary = x.id, x
+				d.TopicID = x.id
+				d.summary = x
 				return
 			}
 		}

@@ -20,7 +20,8 @@ func summaryConfig() LogConfig {
 
 // summarized writes a random history over two runs, each of which ends with a summary.
 func summarized(t *testing.T, seed uint64, steps int) *vfs.Mem {
-	mem, rng := vfs.NewMem(), rand.New(rand.NewPCG(seed, 1))
+	mem := vfs.NewMem()
+	rng := rand.New(rand.NewPCG(seed, 1))
 	for range 2 {
 		f := openLogDir(t, mem)
 		f.summarizeFrom = 1
@@ -28,7 +29,9 @@ func summarized(t *testing.T, seed uint64, steps int) *vfs.Mem {
 		epoch := max(0, latest(l))
 		for range steps {
 			var err error
-			switch r, ts := rng.IntN(12), 1000+rng.Int64N(500); {
+			r := rng.IntN(12)
+			ts := 1000 + rng.Int64N(500)
+			switch {
 			case r < 5:
 				err = put(l, &Append{Batch: produced(rng.Int64(), 0, 0, 2, ts), Epoch: epoch}).Err
 			case r < 8:
@@ -39,7 +42,8 @@ func summarized(t *testing.T, seed uint64, steps int) *vfs.Mem {
 			case r == 8:
 				err = l.AdvanceStart(min(l.EndOffset(), l.StartOffset()+3))
 			default:
-				if epoch++; r == 9 {
+				epoch++
+				if r == 9 {
 					err = l.TruncateTo(max(l.StartOffset(), l.EndOffset()-2))
 				}
 				if err == nil {
@@ -85,14 +89,16 @@ func TestALogOpensTheSameFromItsSummaryAndFromItsFiles(t *testing.T) {
 		if got != want {
 			t.Fatalf("seed %d: from the summary:\n%s\nfrom the files:\n%s", seed, got, want)
 		}
-		if err := equalBatches(contents(t, fast, fast.StartOffset(), 300), contents(t, slow, slow.StartOffset(), 300)); err != nil {
+		err := equalBatches(contents(t, fast, fast.StartOffset(), 300), contents(t, slow, slow.StartOffset(), 300))
+		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if ok {
 			restored++
 		}
 	}
-	if t.Logf("%d logs were restored", restored); restored == 0 {
+	t.Logf("%d logs were restored", restored)
+	if restored == 0 {
 		t.Error("no log was opened from its summary")
 	}
 }
@@ -108,7 +114,8 @@ func TestASummarizedLogOpensNoFile(t *testing.T) {
 }
 
 func TestASummarizedLogRollsWhenItsIndexIsFull(t *testing.T) {
-	mem, c := vfs.NewMem(), LogConfig{IndexInterval: 1, IndexBytes: 120}
+	mem := vfs.NewMem()
+	c := LogConfig{IndexInterval: 1, IndexBytes: 120}
 	for range 8 {
 		f := openLogDir(t, mem)
 		f.summarizeFrom = 1

@@ -114,7 +114,8 @@ func (l *Log) startLocked() bool {
 		y.again = true
 		return false
 	}
-	y.queued, y.again = true, false
+	y.queued = true
+	y.again = false
 	return true
 }
 
@@ -245,7 +246,9 @@ func (l *Log) takeJob(j *syncJob) bool {
 	}
 	y.running++
 	y.heavy = heavy
-	j.gen, j.end, j.ticket = l.gen, model.Offset(l.end.Load()), y.asked
+	j.gen = l.gen
+	j.end = model.Offset(l.end.Load())
+	j.ticket = y.asked
 	j.active = l.active().base
 	for i := len(l.segments) - 1; i >= 0; i-- {
 		s := l.segments[i]
@@ -261,10 +264,16 @@ func (l *Log) takeJob(j *syncJob) bool {
 	if y.epochs {
 		j.epochs = append(make([]format.EpochStart, 0, len(l.epochs)), l.epochs.begun(j.end)...)
 	}
-	j.dir, j.fresh, j.full = y.dir || y.fresh, y.fresh, y.full
-	y.epochs, y.dir, y.fresh, y.full = false, false, false, false
+	j.dir = y.dir || y.fresh
+	j.fresh = y.fresh
+	j.full = y.full
+	y.epochs = false
+	y.dir = false
+	y.fresh = false
+	y.full = false
 	if j.full {
-		j.aux, l.aux = l.aux, nil
+		j.aux = l.aux
+		l.aux = nil
 		for _, a := range j.aux {
 			if a.t != nil {
 				a.t.stale = false
@@ -308,7 +317,8 @@ func (l *Log) openSpares(j *syncJob) {
 	}
 	l.mu.Lock()
 	if l.active().base == j.active {
-		y.spares, spares = spares, nil
+		y.spares = spares
+		spares = nil
 	}
 	l.mu.Unlock()
 	closeAll(spares)
@@ -418,7 +428,8 @@ func (l *Log) settle(j *syncJob, err error) (raised bool) {
 				f.s.dirty = nil
 			}
 		}
-		l.sync.synced, l.sync.stuck = max(l.sync.synced, j.end), nil
+		l.sync.synced = max(l.sync.synced, j.end)
+		l.sync.stuck = nil
 		raised = l.cfg.FlushMessages == 1 && l.raiseLocked(j.end)
 		raised = l.releaseHeldLocked() || raised
 	}
@@ -437,7 +448,10 @@ func (l *Log) postpone(j *syncJob, err error) {
 		j.files[i].h.unpin() // a job that writes leader epochs runs alone and uses no spare descriptors
 	}
 	y := &l.sync
-	y.epochs, y.dir, y.fresh, y.full = true, y.dir || j.dir, y.fresh || j.fresh, y.full || j.full
+	y.epochs = true
+	y.dir = y.dir || j.dir
+	y.fresh = y.fresh || j.fresh
+	y.full = y.full || j.full
 	for _, a := range j.aux {
 		if a.t != nil && a.t.stale { // the index was queued for syncing again in the meantime
 			a.h.unpin()
@@ -449,7 +463,9 @@ func (l *Log) postpone(j *syncJob, err error) {
 		l.aux = append(l.aux, a)
 	}
 	y.running--
-	y.heavy, y.again, y.stuck = false, false, err
+	y.heavy = false
+	y.again = false
+	y.stuck = err
 	l.wakeLocked()
 	l.mu.Unlock()
 	l.disk.scheduler.after(retryEvery, func() { l.wantSync(false) })
@@ -468,7 +484,9 @@ func (l *Log) endJob(j *syncJob, err error) {
 			y.rolled = j.active // the log rolled during the job
 		}
 	} else if j.full && err == nil {
-		y.full, y.again = true, true // the segment list changed during the job
+		// the segment list changed during the job
+		y.full = true
+		y.again = true
 	}
 	y.served = max(y.served, j.ticket)
 	y.running--

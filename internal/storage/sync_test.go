@@ -83,7 +83,8 @@ func TestASyncDoesNotMissTheFailureOfAnother(t *testing.T) {
 		durable := l.EndOffset()
 		lead(t, l, plain(1, 1, "lost"))
 		in.Add(vfs.Rule{Kind: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
-		a, b := &syncJob{}, &syncJob{}
+		a := &syncJob{}
+		b := &syncJob{}
 		if !l.takeJob(a) {
 			t.Fatal("no job")
 		}
@@ -291,7 +292,8 @@ func TestAWriteWaitsForReadersNoLongerThanTheyRead(t *testing.T) {
 				chunks[i].Close()
 			}
 		})
-		l, began := openOrders(t, f, 10, LogConfig{}), time.Now()
+		l := openOrders(t, f, 10, LogConfig{})
+		began := time.Now()
 		lead(t, l, plain(1, 1, "y"))
 		if waited := time.Since(began); waited > time.Second {
 			t.Errorf("waited %v for files that were read for a second", waited)
@@ -307,7 +309,8 @@ func TestReadersOfManyLogsLeaveFilesToWriters(t *testing.T) {
 		f := openWithFewFiles(t)
 		var chunks []Chunk
 		for i := range int32(20) {
-			l, began := openOrders(t, f, i, LogConfig{}), time.Now()
+			l := openOrders(t, f, i, LogConfig{})
+			began := time.Now()
 			lead(t, l, plain(1, 1, "x"))
 			c, err := l.Read(0, 1, 1<<20, len(chunks) == 0)
 			if err != nil || c.Len() == 0 && !c.More() {

@@ -165,7 +165,9 @@ func NewSyncer(c SyncerConfig) *Syncer {
 	if c.Scans > 0 {
 		s.scans = make(chan struct{}, c.Scans)
 	}
-	s.logs, s.active, s.configs = make(map[*Log]struct{}), make(map[*Log]struct{}), make(map[LogConfig]*LogConfig)
+	s.logs = make(map[*Log]struct{})
+	s.active = make(map[*Log]struct{})
+	s.configs = make(map[LogConfig]*LogConfig)
 	if s.codecs == nil {
 		s.codecs = batch.NewCodecs()
 	}
@@ -517,7 +519,8 @@ func (r *sequential) at(pos int64, n int, limit int64) ([]byte, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	got, err := r.f.ReadAt(r.buf[:want], pos)
-	r.from, r.n = pos, got
+	r.from = pos
+	r.n = got
 	if got >= n {
 		return r.buf[:n], nil
 	}

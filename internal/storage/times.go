@@ -26,7 +26,10 @@ func (l *Log) OffsetForTime(ts int64, limit model.Offset) (found OffsetTime, ok 
 			found, ok, err = next.OffsetForTime(ts, limit)
 		}
 	}()
-	err = l.search(func() { found, ok = OffsetTime{}, false }, func(v view) error {
+	err = l.search(func() {
+		found = OffsetTime{}
+		ok = false
+	}, func(v view) error {
 		if ok || v.s.base >= limit {
 			return errStop
 		}
@@ -70,7 +73,12 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 	if err := l.lostBelow(limit); err != nil {
 		return found, false, err
 	}
-	begin := func() { best, bestTime, found, ok = view{}, noTime, OffsetTime{}, false }
+	begin := func() {
+		best = view{}
+		bestTime = noTime
+		found = OffsetTime{}
+		ok = false
+	}
 	err = l.search(begin, func(v view) error {
 		if v.s.base < limit {
 			maxTime, at, err := l.times(v.s)
@@ -78,7 +86,8 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 				maxTime, err = l.maxBelow(v, limit)
 			}
 			if err == nil && maxTime > bestTime {
-				best, bestTime = v, maxTime
+				best = v
+				bestTime = maxTime
 			}
 			if err != nil || v.next < min(limit, l.EndOffset()) {
 				return err
@@ -102,7 +111,9 @@ func (l *Log) search(begin func(), f func(v view) error) error {
 	for range maxRetries {
 		begin()
 		l.mu.Lock()
-		gen, n, i := l.gen, len(l.segments), l.findLocked(model.Offset(l.start.Load()))
+		gen := l.gen
+		n := len(l.segments)
+		i := l.findLocked(model.Offset(l.start.Load()))
 		l.mu.Unlock()
 		var err error
 		var last *segment
@@ -112,7 +123,8 @@ func (l *Log) search(begin func(), f func(v view) error) error {
 				err = errMoved
 				break
 			}
-			last, err = v.s, f(v)
+			last = v.s
+			err = f(v)
 		}
 		if err != nil && !errors.Is(err, errStop) {
 			l.waitTruncation() // a truncation may be the cause
@@ -149,18 +161,22 @@ func (l *Log) times(s *segment) (maxTime int64, at model.Offset, err error) {
 			return noTime, s.base, err
 		}
 	}
-	maxTime, at = noTime, s.base
+	maxTime = noTime
+	at = s.base
 	if n > 0 {
 		var e [format.TimeEntrySize]byte
 		if _, err := h.f.ReadAt(e[:], int64(n-1)*format.TimeEntrySize); err != nil {
 			return noTime, s.base, err
 		}
-		maxTime, at = format.TimeOf(e[:]), s.base+model.Offset(format.TimeOffset(e[:]))
+		maxTime = format.TimeOf(e[:])
+		at = s.base + model.Offset(format.TimeOffset(e[:]))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !s.known {
-		s.maxTime, s.maxOffset, s.known = maxTime, at, true
+		s.maxTime = maxTime
+		s.maxOffset = at
+		s.known = true
 	}
 	return maxTime, at, nil
 }
@@ -178,7 +194,8 @@ func (l *Log) firstSince(v view, ts int64, limit model.Offset) (found OffsetTime
 	}
 	start := l.StartOffset()
 	for pos < v.size && !ok {
-		candidate, next := int64(-1), v.size
+		candidate := int64(-1)
+		next := v.size
 		err = l.scan(h, pos, v.size, func(b batch.Batch, p int64) bool {
 			if b.BaseOffset() >= limit {
 				return false
@@ -186,7 +203,8 @@ func (l *Log) firstSince(v view, ts int64, limit model.Offset) (found OffsetTime
 			if b.MaxTimestamp() < ts || b.LastOffset() < start {
 				return true
 			}
-			candidate, next = p, p+int64(b.Length())+batch.LengthEnd
+			candidate = p
+			next = p + int64(b.Length()) + batch.LengthEnd
 			return false
 		})
 		if err != nil || candidate < 0 {

@@ -14,7 +14,8 @@ import (
 func WasUsed(fsys vfs.FS, path string) bool {
 	names, _ := vfs.Names(fsys, path)
 	for _, name := range names {
-		if tp, ok := format.ParsePartition(name); ok && tp.Topic != model.MetadataTopic || name == format.IncarnationName || strings.HasSuffix(name, format.FutureSuffix) {
+		tp, ok := format.ParsePartition(name)
+		if ok && tp.Topic != model.MetadataTopic || name == format.IncarnationName || strings.HasSuffix(name, format.FutureSuffix) {
 			return true
 		}
 	}

@@ -104,7 +104,8 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 	// Find the truncation point: the start of the batch that contains off.
 	l.mu.Lock()
 	i := l.findLocked(off)
-	s, v := l.segments[i], view{s: l.segments[i], size: l.segments[i].size, next: min(l.limit(i), l.EndOffset())}
+	s := l.segments[i]
+	v := view{s: l.segments[i], size: l.segments[i].size, next: min(l.limit(i), l.EndOffset())}
 	r := &readCheck{want: l.expectLocked()}
 	l.mu.Unlock()
 	h, err := l.acquire(&s.file, s.base, format.LogSuffix, 0)
@@ -112,7 +113,8 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 		return 0, err
 	}
 	defer h.unpin()
-	end, pos := off, int64(0)
+	end := off
+	pos := int64(0)
 	if off > s.base { // otherwise the whole segment is emptied, so its content does not matter
 		if end, pos, err = l.boundary(r, h, v, off); err != nil {
 			return 0, err
@@ -201,7 +203,8 @@ func (l *Log) shorten(i int, pos int64, end model.Offset) []*segment {
 	clear(l.segments[i+1:])
 	l.segments = l.segments[:i+1]
 	s := l.segments[i]
-	s.size, s.synced = pos, min(s.synced, pos)
+	s.size = pos
+	s.synced = min(s.synced, pos)
 	l.cutLocked(end)
 	return gone
 }
@@ -213,7 +216,8 @@ func (l *Log) cutLocked(end model.Offset) {
 	l.hints = nil
 	l.end.Store(int64(end))
 	l.flushed.Store(min(l.flushed.Load(), int64(end)))
-	l.sync.synced, l.journal.end = min(l.sync.synced, end), min(l.journal.end, end)
+	l.sync.synced = min(l.sync.synced, end)
+	l.journal.end = min(l.journal.end, end)
 	if l.sync.rolled > l.active().base {
 		l.sync.rolled = model.NoOffset
 	}
@@ -316,7 +320,8 @@ func (l *Log) cutTable(s *segment, t *table, suffix string, size int, key func([
 	if err != nil {
 		return err
 	}
-	keep, e := n, make([]byte, size)
+	keep := n
+	e := make([]byte, size)
 	for ; keep > 0; keep-- {
 		if _, err := h.f.ReadAt(e, int64(keep-1)*int64(size)); err != nil {
 			return err
@@ -348,7 +353,12 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	l.mu.Lock()
 	v := view{s: s, size: s.size}
 	if v.size == 0 {
-		s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.since, s.known = noTime, noTime, noTime, s.base, 0, true
+		s.firstTime = noTime
+		s.maxTime = noTime
+		s.lastTime = noTime
+		s.maxOffset = s.base
+		s.since = 0
+		s.known = true
 		l.mu.Unlock()
 		return s.base, nil
 	}
@@ -358,14 +368,18 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 		return 0, err
 	}
 	defer h.unpin()
-	first, maxTime, lastTime, maxOffset := int64(noTime), int64(noTime), int64(noTime), s.base
+	first := int64(noTime)
+	maxTime := int64(noTime)
+	lastTime := int64(noTime)
+	maxOffset := s.base
 	var e [format.TimeEntrySize]byte
 	ok, err := l.lookup(s, &s.times, format.TimeSuffix, format.TimeEntrySize, format.TimeOf, 1<<63-1, e[:])
 	if err != nil {
 		return 0, err
 	}
 	if ok {
-		lastTime, maxOffset = format.TimeOf(e[:]), s.base+model.Offset(format.TimeOffset(e[:]))
+		lastTime = format.TimeOf(e[:])
+		maxOffset = s.base + model.Offset(format.TimeOffset(e[:]))
 		maxTime = lastTime
 	}
 	pos, err := l.indexed(v, maxOffset)
@@ -385,7 +399,8 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	end = s.base
 	err = r.scan(pos, v.size, func(b batch.Batch, _ int64) bool {
 		if b.MaxTimestamp() > maxTime {
-			maxTime, maxOffset = b.MaxTimestamp(), b.LastOffset()
+			maxTime = b.MaxTimestamp()
+			maxOffset = b.LastOffset()
 		}
 		end = b.NextOffset()
 		return true
@@ -395,7 +410,12 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.since, s.known = first, maxTime, lastTime, maxOffset, 0, true
+	s.firstTime = first
+	s.maxTime = maxTime
+	s.lastTime = lastTime
+	s.maxOffset = maxOffset
+	s.since = 0
+	s.known = true
 	return end, err
 }
 
@@ -461,7 +481,10 @@ func (l *Log) removeDerivedFiles() error {
 func (l *Log) rebase(start model.Offset) error {
 	old := l.active()
 	s := newSegment(start, l.disk.now().UnixMilli())
-	s.index.count, s.times.count, s.txns.count, s.known = 0, 0, 0, true
+	s.index.count = 0
+	s.times.count = 0
+	s.txns.count = 0
+	s.known = true
 	l.dropAux(old)
 	old.doom()
 	if start != old.base {
@@ -475,9 +498,12 @@ func (l *Log) rebase(start model.Offset) error {
 	l.end.Store(int64(start))
 	l.start.Store(int64(start))
 	l.flushed.Store(int64(start))
-	l.sync.synced, l.sync.rolled = start, model.NoOffset
-	l.done, l.hasTxns = nil, false
-	l.epochs, l.sync.epochs = nil, true
+	l.sync.synced = start
+	l.sync.rolled = model.NoOffset
+	l.done = nil
+	l.hasTxns = false
+	l.epochs = nil
+	l.sync.epochs = true
 	l.mu.Unlock()
 	l.producers.Clear()
 	l.publishOpenTxns()

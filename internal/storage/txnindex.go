@@ -47,7 +47,8 @@ func (l *Log) Aborted(from, to model.Offset) ([]format.AbortedTxn, error) {
 			l.mu.Unlock()
 			return nil, nil
 		}
-		gen, segments := l.gen, slices.Clone(l.segments[l.findLocked(from):])
+		gen := l.gen
+		segments := slices.Clone(l.segments[l.findLocked(from):])
 		l.mu.Unlock()
 		found, bad, err := l.abortedIn(segments, from, to)
 		if err != nil {

@@ -63,7 +63,8 @@ func TestTruncationRemovesACorruptBatchAboveItsOffset(t *testing.T) {
 	if err := v.l.TruncateTo(50); err != nil {
 		t.Fatal(err)
 	}
-	if err := equalBatches(contents(t, v.l, 0, 1000), v.batches[:50]); err != nil || v.l.Scrub(context.Background(), nil) != nil {
+	err := equalBatches(contents(t, v.l, 0, 1000), v.batches[:50])
+	if err != nil || v.l.Scrub(context.Background(), nil) != nil {
 		t.Fatalf("the log is not the first 50 batches: %v", err)
 	}
 }
@@ -142,7 +143,8 @@ func TestCompactionDoesNotTrustACorruptTransactionIndex(t *testing.T) {
 	}
 	before := contents(t, l, 0, 1000)
 	alter(t, mem, l.name(0, format.TxnSuffix), func(b []byte) []byte { b[17] = 0; return b }) // corrupt the entry's first offset, which was 2
-	c, now := f.NewCleaner(CleanerConfig{}), time.UnixMilli(100)
+	c := f.NewCleaner(CleanerConfig{})
+	now := time.UnixMilli(100)
 	d, err := c.Inspect(l, compacting(), 4, now)
 	if err != nil || !d.Due {
 		t.Fatalf("compaction is not due: %v", err)

@@ -59,12 +59,15 @@ func (v *verifier) next() (batch.Batch, error) {
 		v.pos = pos
 		return nil, err
 	}
-	v.end, v.epoch, v.adjacent = b.NextOffset(), b.LeaderEpoch(), true
+	v.end = b.NextOffset()
+	v.epoch = b.LeaderEpoch()
+	v.adjacent = true
 	return b, nil
 }
 
 func (v *verifier) checkOrder(b batch.Batch) error {
-	base, last := b.BaseOffset(), b.LastOffset()
+	base := b.BaseOffset()
+	last := b.LastOffset()
 	if base < v.end || last < base || last-v.base > math.MaxInt32 || v.want != nil && base > v.end && v.misplaced(b) {
 		return fmt.Errorf("%w: offsets %d to %d after %d", format.ErrCorrupt, base, last, v.end)
 	}
@@ -79,7 +82,9 @@ func (v *verifier) misplaced(b batch.Batch) bool {
 	if b.NextOffset() > v.limit {
 		return true
 	}
-	x, skipped := v.want, !v.adjacent && v.pos > int64(len(b)) // invalid bytes before b may explain the gap
+	// invalid bytes before b may explain the gap
+	x := v.want
+	skipped := !v.adjacent && v.pos > int64(len(b))
 	if v.limit == noLimit && v.end < x.durable && b.NextOffset() > x.durable && (!skipped || x.exact) {
 		return true
 	}
@@ -96,7 +101,8 @@ const lookahead = 4
 // offsets for b and the batches in between. Those may have corrupt base offsets too. Because the later
 // batch could be the corrupt one instead, any but the first must leave no gap or agree with its successor.
 func (v *verifier) overtaken(b batch.Batch) bool {
-	least, pos := v.end+b.NextOffset()-b.BaseOffset(), v.pos
+	least := v.end + b.NextOffset() - b.BaseOffset()
+	pos := v.pos
 	confirm := model.NoOffset // end offset of the previous batch, if that needs confirmation
 	for i := range lookahead {
 		n := v.header(pos)
@@ -108,17 +114,20 @@ func (v *verifier) overtaken(b batch.Batch) bool {
 		if early && (i == 0 || base == least) || base == confirm && confirm != model.NoOffset {
 			return true
 		}
-		if confirm = model.NoOffset; early {
+		confirm = model.NoOffset
+		if early {
 			confirm = n.NextOffset()
 		}
-		least, pos = least+n.NextOffset()-base, pos+batch.LengthEnd+int64(n.Length())
+		least = least + n.NextOffset() - base
+		pos = pos + batch.LengthEnd + int64(n.Length())
 	}
 	return false
 }
 
 // wrongEpoch reports whether b, which seems to start an epoch, has a corrupt leader epoch.
 func (v *verifier) wrongEpoch(b batch.Batch) bool {
-	e, x := b.LeaderEpoch(), v.want
+	e := b.LeaderEpoch()
+	x := v.want
 	if e < v.epoch {
 		return true
 	}
@@ -161,20 +170,26 @@ func (v *verifier) header(pos int64) batch.Batch {
 // skip moves from invalid bytes to the next valid batch and reports whether there is one.
 // Otherwise pos is the end of the file.
 func (v *verifier) skip() (bool, error) {
-	bad, within, exact := v.pos, int64(0), model.NoOffset
+	bad := v.pos
+	within := int64(0)
+	exact := model.NoOffset
 	if h := v.following(); h != nil {
 		after := bad + batch.LengthEnd + int64(h.Length())
 		if h.BaseOffset() == v.end {
 			// The invalid batch's header may be intact, and its record values may look like
 			// batches. Within the length that the header declares, accept only a batch that
 			// continues at the expected offset.
-			within, exact = after, h.NextOffset()
+			within = after
+			exact = h.NextOffset()
 		}
 		if ok, err := v.validAt(after, model.NoOffset); ok || err != nil {
 			return ok, err
 		}
 	}
-	const magicAt, magic = 16, 2
+	const (
+		magicAt = 16
+		magic   = 2
+	)
 	for pos := bad + 1; pos+batch.HeaderSize <= v.size; pos++ {
 		v.pos = pos
 		head, err := v.at(batch.HeaderSize)
@@ -198,15 +213,20 @@ func (v *verifier) skip() (bool, error) {
 // validAt moves to pos and reports whether a valid batch starts there. Unless exact is NoOffset,
 // the batch's base offset must equal exact.
 func (v *verifier) validAt(pos int64, exact model.Offset) (bool, error) {
-	v.pos, v.adjacent = pos, false
+	v.pos = pos
+	v.adjacent = false
 	h := v.following()
 	if h == nil || h.BaseOffset() < v.end || h.BaseOffset()-v.base > math.MaxInt32 || exact != model.NoOffset && h.BaseOffset() != exact ||
 		h.Count() < 0 || int64(h.Count()) > int64(h.LastOffsetDelta())+1 {
 		return false, nil
 	}
-	end, epoch := v.end, v.epoch
+	end := v.end
+	epoch := v.epoch
 	_, err := v.next()
-	v.pos, v.end, v.epoch, v.adjacent = pos, end, epoch, false
+	v.pos = pos
+	v.end = end
+	v.epoch = epoch
+	v.adjacent = false
 	if corrupt(err) {
 		return false, nil
 	}
@@ -248,10 +268,12 @@ type epochCheck struct {
 }
 
 func (c *epochCheck) contradicted(b batch.Batch) bool {
-	e, base := b.LeaderEpoch(), b.BaseOffset()
+	e := b.LeaderEpoch()
+	base := b.BaseOffset()
 	noted, _ := c.epochs.at(base)
 	odd := e >= 0 && e != noted && base >= c.from && base < c.to
 	twice := odd && c.odd && e == c.last
-	c.odd, c.last = odd, e
+	c.odd = odd
+	c.last = e
 	return twice
 }

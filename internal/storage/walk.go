@@ -22,12 +22,19 @@ func (l *Log) walk(q *recoveryCheck, i int) (whole bool, end model.Offset, err e
 	}
 	defer h.unpin()
 	size := s.size
-	s.size, s.synced, s.since, s.known = 0, 0, 0, true
-	s.maxTime, s.firstTime, s.lastTime, s.maxOffset = noTime, noTime, noTime, s.base
+	s.size = 0
+	s.synced = 0
+	s.since = 0
+	s.known = true
+	s.maxTime = noTime
+	s.firstTime = noTime
+	s.lastTime = noTime
+	s.maxOffset = s.base
 	s.dirty = h.share()
 	end = s.base
 	var txns []format.AbortedTxn
-	r, noted := q.verifier(l, i, h, size), q.epochCheck()
+	r := q.verifier(l, i, h, size)
+	noted := q.epochCheck()
 	for {
 		b, err := r.next()
 		if err != nil {

@@ -79,8 +79,18 @@ func descend(message []byte, path []protowire.Number, f func([]byte) error) erro
 
 // decode calls emit for each sample. It skips histograms, which Kafka's clients do not send.
 func decode(payload []byte, emit func(Sample)) error {
-	const name, gauge, sum = 1, 5, 7                   // fields of Metric
-	const dataPoints, temporality, monotonic = 1, 2, 3 // fields of Gauge and Sum
+	// fields of Metric
+	const (
+		name  = 1
+		gauge = 5
+		sum   = 7
+	)
+	// fields of Gauge and Sum
+	const (
+		dataPoints  = 1
+		temporality = 2
+		monotonic   = 3
+	)
 	const cumulative = 2
 	return descend(payload, []protowire.Number{1, 2, 2}, func(metric []byte) error { // resource_metrics, scope_metrics, metrics
 		var s Sample
@@ -117,7 +127,11 @@ func decode(payload []byte, emit func(Sample)) error {
 }
 
 func decodePoint(point []byte) (value float64, labels string, err error) {
-	const asDouble, asInt, attributes = 4, 6, 7
+	const (
+		asDouble   = 4
+		asInt      = 6
+		attributes = 7
+	)
 	var pairs []string
 	err = eachField(point, func(v field) error {
 		switch v.number {
@@ -137,7 +151,11 @@ func decodePoint(point []byte) (value float64, labels string, err error) {
 }
 
 func decodeAttribute(attribute []byte) (string, error) {
-	const asString, asBool, asInt = 1, 2, 3
+	const (
+		asString = 1
+		asBool   = 2
+		asInt    = 3
+	)
 	var key, value string
 	err := eachField(attribute, func(v field) error {
 		if v.number == 1 {

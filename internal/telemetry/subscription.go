@@ -93,8 +93,10 @@ func orderFor(all []subscription, c *Client) Order {
 		if !applies {
 			continue
 		}
-		if o.Prefixes = append(o.Prefixes, s.prefixes...); !matched || s.interval < o.Interval {
-			o.Interval, matched = s.interval, true
+		o.Prefixes = append(o.Prefixes, s.prefixes...)
+		if !matched || s.interval < o.Interval {
+			o.Interval = s.interval
+			matched = true
 		}
 	}
 	slices.Sort(o.Prefixes)

@@ -48,7 +48,8 @@ type client struct {
 // current returns the subscriptions of img, or of a newer image. The caller holds mu.
 func (r *Receiver) current(img *image.Image) []subscription {
 	if next := img.Offset() + 1; next > r.offset {
-		r.offset, r.subscriptions = next, subscriptionsOf(img)
+		r.offset = next
+		r.subscriptions = subscriptionsOf(img)
 	}
 	return r.subscriptions
 }
@@ -92,7 +93,8 @@ func (r *Receiver) Push(img *image.Image, now time.Time, c Client, order int32, 
 		case len(samples) == MaxClientSamples:
 			dropped++
 		default:
-			seen[key], samples = true, append(samples, s)
+			seen[key] = true
+			samples = append(samples, s)
 		}
 	})
 	if malformed != nil {
@@ -122,14 +124,17 @@ func (r *Receiver) admit(now time.Time, c *Client, o *Order, order int32, termin
 	case state == nil && len(r.clients) >= MaxClients, state != nil && !terminating && now.Before(state.next):
 		return nil, kerr.ThrottlingQuotaExceeded
 	case state == nil:
-		if state = new(client); r.clients == nil {
+		state = new(client)
+		if r.clients == nil {
 			r.clients = map[model.UUID]*client{}
 		}
 		r.clients[c.Instance] = state
 	}
 	state.id = strings.ToValidUTF8(strings.Clone(c.ID[:min(len(c.ID), maxText)]), "?")
 	// Half of the interval allows for delays of the previous push.
-	state.next, state.stale, state.terminated = now.Add(o.Interval/2), now.Add(max(time.Minute, 3*o.Interval)), terminating
+	state.next = now.Add(o.Interval / 2)
+	state.stale = now.Add(max(time.Minute, 3*o.Interval))
+	state.terminated = terminating
 	if terminating {
 		state.stale = now.Add(time.Minute)
 	}

@@ -45,7 +45,8 @@ func samples(r *Receiver, now time.Time) (all []string, dropped int64) {
 
 func TestSubscribeAndPush(t *testing.T) {
 	var r Receiver
-	now, c := time.Unix(1000, 0), Client{Instance: model.UUID{1}, ID: "billing-1"}
+	now := time.Unix(1000, 0)
+	c := Client{Instance: model.UUID{1}, ID: "billing-1"}
 	if r.Active(image.Empty()) {
 		t.Error("active without a subscription")
 	}
@@ -67,7 +68,8 @@ func TestSubscribeAndPush(t *testing.T) {
 	push(order.ID, false, payload, kerr.ThrottlingQuotaExceeded)
 	now = now.Add(order.Interval)
 	push(order.ID, false, payload[:len(payload)-1], kerr.InvalidRecord)
-	if got, dropped := samples(&r, now); !slices.Equal(got, []string{"billing-1 {producer.rate topic=t 1.5 false}"}) || dropped != 1 {
+	got, dropped := samples(&r, now)
+	if !slices.Equal(got, []string{"billing-1 {producer.rate topic=t 1.5 false}"}) || dropped != 1 {
 		t.Errorf("%q, %d dropped", got, dropped)
 	}
 	push(order.ID, true, payload, nil)
@@ -82,7 +84,8 @@ func TestSubscribeAndPush(t *testing.T) {
 
 func TestSamplesAreBounded(t *testing.T) {
 	var r Receiver
-	img, now := subscribed(t, image.Empty(), "all", "metrics", "*"), time.Unix(1000, 0)
+	img := subscribed(t, image.Empty(), "all", "metrics", "*")
+	now := time.Unix(1000, 0)
 	var payload []byte
 	for i := range MaxClientSamples + 1 {
 		payload = append(payload, gauge("m", fmt.Sprint(i), 1)...)
@@ -102,7 +105,9 @@ func TestSamplesAreBounded(t *testing.T) {
 // Work for each data point in proportion to the name would exceed the timeout of the test.
 func TestALongNameCostsNothingPerDataPoint(t *testing.T) {
 	var r Receiver
-	img, now, c := subscribed(t, image.Empty(), "all", "metrics", "*"), time.Unix(1000, 0), Client{Instance: model.UUID{1}}
+	img := subscribed(t, image.Empty(), "all", "metrics", "*")
+	now := time.Unix(1000, 0)
+	c := Client{Instance: model.UUID{1}}
 	const points = 1 << 20
 	long := nested(1, nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))))
 	if err := r.Push(img, now, c, r.Subscribe(img, c).ID, false, append(gauge("m", "t", 1), long...)); err != nil {
@@ -117,7 +122,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add(gauge("m", "t", 1))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		n := 0
-		if _ = decode(payload, func(Sample) { n++ }); n > len(payload)/2 {
+		_ = decode(payload, func(Sample) { n++ })
+		if n > len(payload)/2 {
 			t.Errorf("%d samples from %d bytes", n, len(payload))
 		}
 	})

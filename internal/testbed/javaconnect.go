@@ -33,7 +33,8 @@ func WorkerProperties(bootstrap, group string) map[string]string {
 		props[kind+".storage.topic"] = group + "-" + kind
 		props[kind+".storage.replication.factor"] = "1"
 	}
-	props["offset.storage.partitions"], props["status.storage.partitions"] = "2", "2"
+	props["offset.storage.partitions"] = "2"
+	props["status.storage.partitions"] = "2"
 	return props
 }
 

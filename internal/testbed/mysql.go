@@ -33,9 +33,11 @@ func StartMySQLVersion(tb testing.TB, version string, options ...string) *MySQL 
 	SkipIfShort(tb)
 	pkg := "mysql-server=" + version
 	if version == "5.7" {
-		pkg, options = "mysql=5.7", append([]string{"--log-bin=binlog", "--log-slave-updates"}, options...)
+		pkg = "mysql=5.7"
+		options = append([]string{"--log-bin=binlog", "--log-slave-updates"}, options...)
 	}
-	mysqld, dir := filepath.Join(Conda(tb, pkg), "bin", "mysqld"), tb.TempDir()
+	mysqld := filepath.Join(Conda(tb, pkg), "bin", "mysqld")
+	dir := tb.TempDir()
 	common := []string{mysqld, "--no-defaults"}
 	if os.Geteuid() == 0 {
 		common = append(common, "--user=root")

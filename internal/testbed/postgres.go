@@ -62,7 +62,8 @@ func StartPostgres(tb testing.TB, settings ...string) *Postgres {
 // PostgreSQL does not run as root.
 func (p *Postgres) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(p.bin, name), args...)
-	cmd.Dir, cmd.SysProcAttr = p.dir, &syscall.SysProcAttr{}
+	cmd.Dir = p.dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	if os.Geteuid() == 0 {
 		nobody, err := user.Lookup("nobody")
 		check(p.tb, err)

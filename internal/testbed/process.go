@@ -44,7 +44,8 @@ func SkipIfShort(tb testing.TB) {
 // Eventually polls until try succeeds, and fails the test with its last error after Timeout.
 func Eventually(tb testing.TB, what string, try func() error) {
 	tb.Helper()
-	deadline, pause := time.Now().Add(Timeout), 5*time.Millisecond
+	deadline := time.Now().Add(Timeout)
+	pause := 5 * time.Millisecond
 	for err := try(); err != nil; err = try() {
 		if time.Now().After(deadline) {
 			tb.Fatalf("timeout waiting for %s: %v", what, err)
@@ -68,7 +69,8 @@ func Start(tb testing.TB, cmd *exec.Cmd) *Process {
 	out, err := os.Create(p.log)
 	check(tb, err)
 	defer out.Close()
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
@@ -80,7 +82,8 @@ func Start(tb testing.TB, cmd *exec.Cmd) *Process {
 	}()
 	tb.Cleanup(func() {
 		p.Kill()
-		if text := p.Output(); tb.Failed() {
+		text := p.Output()
+		if tb.Failed() {
 			tb.Logf("the output of %s ends:\n%s", filepath.Base(cmd.Path), text[max(0, len(text)-6000):])
 		}
 	})

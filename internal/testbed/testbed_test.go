@@ -10,7 +10,8 @@ import (
 )
 
 func TestDatabasesKeepTheirDataAcrossACrash(t *testing.T) {
-	pg, my := testbed.StartPostgres(t), testbed.StartMySQL(t)
+	pg := testbed.StartPostgres(t)
+	my := testbed.StartMySQL(t)
 	pg.Exec("postgres", "CREATE TABLE t (id int)")
 	my.Exec("", "CREATE DATABASE d", "CREATE TABLE d.t (id int)")
 	pg.Stop()
@@ -29,7 +30,8 @@ func TestJavaConnectRunsAConnector(t *testing.T) {
 		t.Fatal(err)
 	}
 	java.Put("lines", map[string]string{"connector.class": "FileStreamSource", "file": file, "topic": "lines"})
-	if got := string(testbed.Consume(t, bootstrap, "lines", 1)[0].Value); got != `{"schema":{"type":"string","optional":false},"payload":"a"}` {
+	got := string(testbed.Consume(t, bootstrap, "lines", 1)[0].Value)
+	if got != `{"schema":{"type":"string","optional":false},"payload":"a"}` {
 		t.Error(got)
 	}
 }

@@ -85,7 +85,8 @@ func number(cell string, mark rune, declared bool) (string, bool) {
 	}
 	sign := ""
 	if rest, ok := strings.CutPrefix(strings.Replace(cell, "−", "-", 1), "-"); ok {
-		sign, cell = "-", rest
+		sign = "-"
+		cell = rest
 	} else if declared {
 		cell = strings.TrimPrefix(cell, "+")
 	}

@@ -51,7 +51,8 @@ func (d *decoder) Read(p []byte) (int, error) {
 		if d.err != nil {
 			return 0, d.err
 		}
-		d.out, d.off = d.out[:0], 0
+		d.out = d.out[:0]
+		d.off = 0
 		d.fill()
 		if !d.started {
 			d.err = d.start()
@@ -71,7 +72,8 @@ func (d *decoder) Read(p []byte) (int, error) {
 func (d *decoder) fill() {
 	d.in = slices.Grow(d.in, bufferSize)
 	n, err := d.src.Read(d.in[len(d.in):cap(d.in)])
-	d.in, d.readErr = d.in[:len(d.in)+n], err
+	d.in = d.in[:len(d.in)+n]
+	d.readErr = err
 }
 
 // needMore reports whether head, the start of the input, is too short to detect the encoding. A
@@ -93,7 +95,8 @@ func (d *decoder) start() error {
 	keep := d.enc.name == "" && d.opts.Invalid == Keep
 	if e, ok := sniff(d.in, keep); ok {
 		if rest, marked := bytes.CutPrefix(d.in, []byte(e.mark)); marked || d.enc.name == "" {
-			d.enc, d.in = e, rest
+			d.enc = e
+			d.in = rest
 			if keep && !marked {
 				d.opts.Warn(problem(1, SetBinary, "looks like %s without a byte-order mark; converting the input to UTF-8", strings.ToUpper(e.name)))
 			}
@@ -118,7 +121,8 @@ func (d *decoder) convert() error {
 	}
 	in := d.in
 	for len(in) > 0 {
-		r, size := rune(in[0]), 1
+		r := rune(in[0])
+		size := 1
 		if r < utf8.RuneSelf && d.enc.unit == 0 {
 			d.run = 0
 		} else {
@@ -137,7 +141,8 @@ func (d *decoder) convert() error {
 		if r == '\r' || r == '\n' && d.last != '\r' {
 			d.lines++
 		}
-		d.out, d.last = utf8.AppendRune(d.out, r), r
+		d.out = utf8.AppendRune(d.out, r)
+		d.last = r
 	}
 	d.in = d.in[:copy(d.in, in)]
 	return nil

@@ -69,7 +69,8 @@ func Encodings() (names []string) {
 func lookupEncoding(name string) (encoding, error) {
 	plain := strings.NewReplacer("-", "", "_", "", "windows", "cp")
 	want := plain.Replace(strings.ToLower(name))
-	if alias, ok := map[string]string{"latin1": "iso88591", "utf16": "utf16le", "utf32": "utf32le", "macroman": "macintosh"}[want]; ok {
+	alias, ok := map[string]string{"latin1": "iso88591", "utf16": "utf16le", "utf32": "utf32le", "macroman": "macintosh"}[want]
+	if ok {
 		want = alias
 	}
 	for _, e := range encodings() {

@@ -41,7 +41,8 @@ func splitAll(raw []rawRow, sep string, keepSpaces bool) (rows []row, first erro
 		case r.empty(split):
 			gap = true
 		default:
-			split.gap, gap = gap, false
+			split.gap = gap
+			gap = false
 			rows = append(rows, split)
 		}
 	}
@@ -53,14 +54,17 @@ func splitAll(raw []rawRow, sep string, keepSpaces bool) (rows []row, first erro
 // of cells.
 func detectSeparator(raw []rawRow) string {
 	raw = raw[:min(len(raw), dialectRows)]
-	best, bestRows, bestCells := ",", 0, 0
+	best := ","
+	bestRows := 0
+	bestCells := 0
 	for _, r := range separators {
 		rows, err := splitAll(raw, string(r), false)
 		if len(rows) == 0 {
 			continue
 		}
 		rows = rows[findHeader(rows):]
-		cells, alike := len(rows[0].cells), 0
+		cells := len(rows[0].cells)
+		alike := 0
 		for _, r := range rows {
 			if len(r.cells) == cells {
 				alike++
@@ -71,7 +75,9 @@ func detectSeparator(raw []rawRow) string {
 		case r == ',' && err == nil && alike == len(rows) && alike > 1 && rows[0].line == raw[0].line:
 			return ","
 		case alike > bestRows, alike == bestRows && cells > bestCells:
-			best, bestRows, bestCells = string(r), alike, cells
+			best = string(r)
+			bestRows = alike
+			bestCells = cells
 		}
 	}
 	return best
@@ -164,7 +170,8 @@ func columnsOf(header row, data []row) (names []string, index []int, err error) 
 			return nil, nil, problem(header.line, SetHeaderLine, "is treated as the header, but has the duplicate column name %q", clip(name))
 		}
 		seen[name] = true
-		names, index = append(names, name), append(index, i)
+		names = append(names, name)
+		index = append(index, i)
 	}
 	return names, index, nil
 }

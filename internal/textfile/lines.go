@@ -35,7 +35,8 @@ func (s *scanner) fill(deadline <-chan time.Time) bool {
 	if errors.Is(err, errIdle) {
 		return false
 	}
-	s.buf, s.err = append(s.buf, chunk...), err
+	s.buf = append(s.buf, chunk...)
+	s.err = err
 	return true
 }
 
@@ -59,13 +60,16 @@ func (s *scanner) next() (line []byte, end byte, err error) {
 			return nil, 0, tooLong(s.line+1, s.limit)
 		case i >= 0:
 			i += from
-			line, end, s.buf = s.buf[:i:i], s.buf[i], s.buf[i+1:]
+			line = s.buf[:i:i]
+			end = s.buf[i]
+			s.buf = s.buf[i+1:]
 			s.afterCR = end == '\r'
 		case s.err == nil:
 			from = len(s.buf)
 			continue
 		case len(s.buf) > 0 && errors.Is(s.err, io.EOF):
-			line, s.buf = slices.Clip(s.buf), nil
+			line = slices.Clip(s.buf)
+			s.buf = nil
 		default:
 			return nil, 0, s.err
 		}
@@ -103,7 +107,8 @@ func NewLines(src io.Reader, o Options) (*Lines, error) {
 // Next returns the next line without its line end, or io.EOF. The caller may keep the line.
 func (l *Lines) Next() ([]byte, error) {
 	if !l.started && !l.binary {
-		l.started, l.scan.cr = true, l.endsInCR()
+		l.started = true
+		l.scan.cr = l.endsInCR()
 		if l.scan.cr && l.opts.Invalid == Keep {
 			l.opts.Warn(problem(1, SetBinary, "ends in CR without LF; reading every CR as a line end"))
 		}
@@ -130,7 +135,8 @@ func (l *Lines) Next() ([]byte, error) {
 // SkipLong discards the next line if Next has just failed because that line exceeds the limit, and
 // reports whether it has.
 func (l *Lines) SkipLong() bool {
-	s, ends := l.scan, "\n"
+	s := l.scan
+	ends := "\n"
 	if s.cr {
 		ends = "\r\n"
 	}
@@ -142,10 +148,12 @@ func (l *Lines) SkipLong() bool {
 		s.buf = nil
 		s.fill(nil)
 	}
-	if s.line++; i < 0 {
+	s.line++
+	if i < 0 {
 		s.buf = nil
 	} else {
-		s.afterCR, s.buf = s.buf[i] == '\r', s.buf[i+1:]
+		s.afterCR = s.buf[i] == '\r'
+		s.buf = s.buf[i+1:]
 	}
 	return true
 }

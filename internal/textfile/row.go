@@ -26,7 +26,8 @@ type row struct {
 // readRow reads lines until no quoted cell is open. seps are the possible separators.
 func readRow(s *scanner, seps string) (rawRow, error) {
 	var text []byte
-	start, quotes := s.line+1, quoteState{atStart: true}
+	start := s.line + 1
+	quotes := quoteState{atStart: true}
 	for {
 		line, end, err := s.next()
 		if errors.Is(err, io.EOF) && quotes.open {
@@ -41,7 +42,8 @@ func readRow(s *scanner, seps string) (rawRow, error) {
 		if len(text)+len(line) > s.limit {
 			return rawRow{}, tooLong(start, s.limit)
 		}
-		if quotes.scan(line, seps); !quotes.open {
+		quotes.scan(line, seps)
+		if !quotes.open {
 			return rawRow{start, string(text) + string(line)}, nil
 		}
 		text = append(append(text, line...), end)
@@ -65,7 +67,8 @@ func (q *quoteState) scan(line []byte, seps string) {
 		case q.open:
 			q.open = r != '"'
 		case r == '"':
-			q.open, q.atStart = q.atStart, false
+			q.open = q.atStart
+			q.atStart = false
 		case strings.ContainsRune(seps, r):
 			q.atStart = true
 		case r != ' ':
@@ -86,7 +89,8 @@ func (r rawRow) split(sep string, keepSpaces bool) (row, error) {
 		var cell string
 		quoted, ok := strings.CutPrefix(strings.TrimLeft(rest, pad), `"`)
 		if !ok {
-			if cell, rest, more = strings.Cut(rest, sep); !keepSpaces {
+			cell, rest, more = strings.Cut(rest, sep)
+			if !keepSpaces {
 				cell = strings.Trim(cell, pad)
 			}
 			out.cells = append(out.cells, cell)

@@ -100,7 +100,8 @@ func NewTable(src io.Reader, o TableOptions) (*Table, error) {
 }
 
 func (t *Table) setSeparator(sep string) {
-	if t.sep = sep; sep == "" {
+	t.sep = sep
+	if sep == "" {
 		sep = separators
 	}
 	t.seps.Store(&sep)
@@ -115,7 +116,9 @@ func (t *Table) Next() (Row, error) {
 	if !t.started {
 		t.started = true
 		if err := t.start(); err != nil {
-			t.queue, t.bad, t.err = nil, nil, err
+			t.queue = nil
+			t.bad = nil
+			t.err = err
 		}
 	}
 	for len(t.queue)+len(t.bad) == 0 && t.err == nil {
@@ -127,7 +130,8 @@ func (t *Table) Next() (Row, error) {
 		if err == nil {
 			rows, err = t.check(rows)
 		}
-		t.queue, t.err = rows, err
+		t.queue = rows
+		t.err = err
 	}
 	if len(t.bad) > 0 && (len(t.queue) == 0 || t.bad[0].Line < t.queue[0].line) {
 		p := t.bad[0]
@@ -171,7 +175,8 @@ func (t *Table) lookAhead(enough int) (rows []rawRow, err error) {
 		if bare && len(rows) == 0 && enough > 1 {
 			continue
 		}
-		rows, size = append(rows, r), size+len(r.text)
+		rows = append(rows, r)
+		size = size + len(r.text)
 		if n++; bare && n <= enough && n < maxTitleRows {
 			enough++
 		} else if n == enough {
@@ -215,7 +220,8 @@ func (t *Table) start() error {
 			return err
 		}
 	}
-	if t.header = rows[at]; at > 0 {
+	t.header = rows[at]
+	if at > 0 {
 		t.opts.Warn(problem(t.header.line, SetHeaderLine, "is treated as the header; skipping the text above it"))
 	}
 	for rows = rows[at+1:]; len(rows)+len(t.bad) == 0 && t.err == nil; { // a pipe or terminal paused after the header, so wait for the first data row
@@ -240,7 +246,8 @@ func (t *Table) start() error {
 
 // startWithNames is the rest of start for input without a header.
 func (t *Table) startWithNames(raw []rawRow) error {
-	t.header, t.opts.KeepSpaces = row{cells: t.opts.Names}, !t.opts.TrimSpaces
+	t.header = row{cells: t.opts.Names}
+	t.opts.KeepSpaces = !t.opts.TrimSpaces
 	for i, name := range t.opts.Names {
 		t.columns = append(t.columns, Column{Name: name, cell: i})
 	}
@@ -256,7 +263,8 @@ func (t *Table) startWithNames(raw []rawRow) error {
 
 // keepBad queues the problem of a malformed row, once.
 func (t *Table) keepBad(p *Problem) {
-	if i, found := slices.BinarySearchFunc(t.bad, p.Line, func(q *Problem, line int) int { return q.Line - line }); !found {
+	i, found := slices.BinarySearchFunc(t.bad, p.Line, func(q *Problem, line int) int { return q.Line - line })
+	if !found {
 		t.bad = slices.Insert(t.bad, i, p)
 	}
 }
@@ -394,15 +402,22 @@ func (t *Table) assignTypes() error {
 	}
 	fields := slices.Sorted(maps.Keys(t.opts.Schema))
 	for i := range t.columns {
-		c, key := &t.columns[i], names[i]
+		c := &t.columns[i]
+		key := names[i]
 		if f := Match(fields, c.Name); f >= 0 && Match(names, fields[f]) == i {
-			key, c.Type, c.declared, c.lenient = fields[f], t.opts.Schema[fields[f]], true, true
+			key = fields[f]
+			c.Type = t.opts.Schema[fields[f]]
+			c.declared = true
+			c.lenient = true
 		}
 		c.key = append(appendString(nil, key), ':')
 		if typ, ok := specified[i]; ok {
-			c.Type, c.declared, c.lenient = typ, true, false
+			c.Type = typ
+			c.declared = true
+			c.lenient = false
 		} else if typ, ok := t.opts.Types[AllColumns]; ok && !c.declared {
-			c.Type, c.declared = typ, true
+			c.Type = typ
+			c.declared = true
 		}
 		if !c.declared {
 			t.infer(c)
@@ -440,7 +455,8 @@ type Row struct {
 // Value returns the cell of the i-th column: a string, a json.Number, a bool or nil. A cell
 // that does not fit the column's type is an error.
 func (r Row) Value(i int) (any, error) {
-	c, o := &r.table.columns[i], &r.table.opts
+	c := &r.table.columns[i]
+	o := &r.table.opts
 	cell := r.cells[c.cell]
 	if o.isNull(cell) || c.Type != Text && blank(cell) {
 		return nil, nil
@@ -475,7 +491,8 @@ func (r Row) Value(i int) (any, error) {
 // value. It returns false if an option (Types, Nulls or DecimalMark) specifies how to convert the
 // cell.
 func (r Row) Verbatim(i int) (cell string, ok bool) {
-	c, o := &r.table.columns[i], &r.table.opts
+	c := &r.table.columns[i]
+	o := &r.table.opts
 	cell = r.cells[c.cell]
 	return cell, (!c.declared || c.lenient) && !o.isNull(cell) && (o.DecimalMark == 0 || c.Type != Number)
 }

@@ -151,14 +151,16 @@ func TestEncodingsThatCannotBeGuessedAreErrors(t *testing.T) {
 	} {
 		check(t, fmt.Sprintf("%q", c.in), lines, textfile.Options{Encoding: c.encoding}, c.in, c.want, c.message)
 	}
-	if _, err := textfile.Decode([]byte("a=1\n" + wide("secret=hunter2\n", binary.LittleEndian))); err == nil || !strings.HasPrefix(err.Error(), "line 2 contains a NUL byte") {
+	_, err := textfile.Decode([]byte("a=1\n" + wide("secret=hunter2\n", binary.LittleEndian)))
+	if err == nil || !strings.HasPrefix(err.Error(), "line 2 contains a NUL byte") {
 		t.Errorf("UTF-16 appended to UTF-8: %v", err)
 	}
 }
 
 func TestBinaryLinesKeepTheirBytes(t *testing.T) {
 	for _, in := range []string{"\xff\xfe\x00\x01\x02\n\x80", "a\x00b\x00\nc", "\x08\x0d\n\x08\x0d", "\x1f\x8b\x08\r\x00", "10%\r20%\ndone", "\x80\n\x90\r\nA\r", "\x01\n\r\nA", "\x00\n\x01\nA"} {
-		if got, _ := readAll(lines, strings.NewReader(in), textfile.Options{Invalid: textfile.Keep}); got != strings.ReplaceAll(in, "\n", "|") {
+		got, _ := readAll(lines, strings.NewReader(in), textfile.Options{Invalid: textfile.Keep})
+		if got != strings.ReplaceAll(in, "\n", "|") {
 			t.Errorf("%q became %q", in, got)
 		}
 	}
@@ -344,7 +346,8 @@ func TestALiveSourceDoesNotStall(t *testing.T) {
 
 func TestRowsBeforeAFailureOfTheSourceAreReturned(t *testing.T) {
 	src := io.MultiReader(strings.NewReader("n\n1\n2"), iotest.ErrReader(errors.New("interrupt")))
-	if got, messages := readAll(table(textfile.TableOptions{}), src, textfile.Options{}); got != `{"n":1}` || messages != "error: interrupt" {
+	got, messages := readAll(table(textfile.TableOptions{}), src, textfile.Options{})
+	if got != `{"n":1}` || messages != "error: interrupt" {
 		t.Errorf("%s, %s", got, messages)
 	}
 }

@@ -70,7 +70,8 @@ func NewValues(src io.Reader, o Options, arrays Arrays) (*Values, error) {
 		return nil, err
 	}
 	v := &Values{opts: o, arrays: arrays, src: &limited{src: d, limit: o.MaxRecord}}
-	v.dec, v.items.read = json.NewDecoder(v.src), v.read
+	v.dec = json.NewDecoder(v.src)
+	v.items.read = v.read
 	return v, nil
 }
 
@@ -80,7 +81,8 @@ func (v *Values) Next() ([]byte, error) {
 		var it item
 		switch {
 		case len(v.queue) > 0:
-			it, v.queue = v.queue[0], v.queue[1:]
+			it = v.queue[0]
+			v.queue = v.queue[1:]
 		case v.err != nil:
 			return nil, v.err
 		default:
@@ -102,7 +104,8 @@ func (v *Values) Next() ([]byte, error) {
 func (v *Values) decide(first item) {
 	whole, objects, err := v.collect(first)
 	if err != nil {
-		v.queue, v.err = nil, err
+		v.queue = nil
+		v.err = err
 		return
 	}
 	if whole == nil {
@@ -113,7 +116,9 @@ func (v *Values) decide(first item) {
 	v.items.read = v.readWhole // any later arrays are returned whole
 	after, err := v.items.next(v.opts.deadline())
 	if objects && errors.Is(err, io.EOF) {
-		if v.arrays, v.err = SplitArrays, err; first.end {
+		v.arrays = SplitArrays
+		v.err = err
+		if first.end {
 			v.opts.Warn(problem(0, SetArrays, "the input is an empty JSON array; there is nothing to read"))
 		}
 		return
@@ -160,7 +165,8 @@ func (v *Values) read() (item, error) {
 		if _, err := v.dec.Token(); err != nil {
 			return item{}, err
 		}
-		v.inArray, more = true, v.dec.More()
+		v.inArray = true
+		more = v.dec.More()
 	}
 	v.opened = true
 	if !v.inArray {
@@ -173,7 +179,8 @@ func (v *Values) read() (item, error) {
 		it.element = true
 	} else {
 		_, err = v.dec.Token()
-		v.inArray, it.end = false, true
+		v.inArray = false
+		it.end = true
 	}
 	if errors.Is(err, io.EOF) {
 		err = problem(0, NoRemedy, "the input ends inside a JSON array")

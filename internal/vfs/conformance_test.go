@@ -340,7 +340,8 @@ func conformRemoved(t *testing.T, fsys FS, dir string) {
 }
 
 func conformRename(t *testing.T, fsys FS, dir string) {
-	a, b := filepath.Join(dir, "a"), filepath.Join(dir, "b")
+	a := filepath.Join(dir, "a")
+	b := filepath.Join(dir, "b")
 	put(t, fsys, a, "of a")
 	put(t, fsys, b, "of b")
 	held := open(t, fsys, b, os.O_RDONLY)
@@ -349,10 +350,11 @@ func conformRename(t *testing.T, fsys FS, dir string) {
 	wantContents(t, fsys, a, "<missing>")
 	wantContents(t, fsys, b, "of a")
 	buf := make([]byte, 4)
-	if _, err := held.ReadAt(buf, 0); string(buf) != "of b" {
+	_, err := held.ReadAt(buf, 0)
+	if string(buf) != "of b" {
 		t.Fatalf("the holder of the replaced file reads %q, %v", buf, err)
 	}
-	_, err := moved.WriteAt([]byte("OF"), 0)
+	_, err = moved.WriteAt([]byte("OF"), 0)
 	must(t, err)
 	wantContents(t, fsys, b, "OF a")
 	must(t, fsys.Rename(b, b))
@@ -360,7 +362,9 @@ func conformRename(t *testing.T, fsys FS, dir string) {
 }
 
 func conformRenameErrors(t *testing.T, fsys FS, dir string) {
-	f, d, e := filepath.Join(dir, "f"), filepath.Join(dir, "d"), filepath.Join(dir, "e")
+	f := filepath.Join(dir, "f")
+	d := filepath.Join(dir, "d")
+	e := filepath.Join(dir, "e")
 	put(t, fsys, f, "f")
 	must(t, fsys.Mkdir(d, 0o755))
 	must(t, fsys.Mkdir(e, 0o755))
@@ -373,7 +377,8 @@ func conformRenameErrors(t *testing.T, fsys FS, dir string) {
 }
 
 func conformRenameDir(t *testing.T, fsys FS, dir string) {
-	d, e := filepath.Join(dir, "d"), filepath.Join(dir, "e")
+	d := filepath.Join(dir, "d")
+	e := filepath.Join(dir, "e")
 	must(t, fsys.Mkdir(d, 0o755))
 	put(t, fsys, filepath.Join(d, "f"), "f")
 	f := open(t, fsys, filepath.Join(d, "f"), os.O_RDWR)
@@ -459,7 +464,11 @@ func conformSpace(t *testing.T, fsys FS, dir string) {
 
 func conformConcurrent(t *testing.T, fsys FS, dir string) {
 	f := open(t, fsys, filepath.Join(dir, "f"), os.O_RDWR|os.O_CREATE)
-	const workers, each, size = 8, 20, 100
+	const (
+		workers = 8
+		each    = 20
+		size    = 100
+	)
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {

@@ -167,7 +167,8 @@ func (n *fileNode) survivor(r *rand.Rand) image {
 		level = 0
 		m = func(int64) int { return 0 }
 	case 1:
-		level, all = levels, true
+		level = levels
+		all = true
 		m = allWrites
 	case 2: // crash between two writes
 		m = func(int64) int { return level }
@@ -227,7 +228,8 @@ func (n *fileNode) torn(m crashPoint, size int64) image {
 			if m(off/sector) >= level {
 				out.put(b[:k], off)
 			}
-			off, b = off+int64(k), b[k:]
+			off = off + int64(k)
+			b = b[k:]
 		}
 	}
 	out.resize(size)

@@ -78,7 +78,8 @@ func TestSyncedDataAndNamesSurvive(t *testing.T) {
 
 func TestUnsyncedWriteMayBeKeptLostOrTorn(t *testing.T) {
 	m := newMem(t, "/d")
-	old, new := strings.Repeat("o", 4*sector), strings.Repeat("n", 4*sector)
+	old := strings.Repeat("o", 4*sector)
+	new := strings.Repeat("n", 4*sector)
 	put(t, m, "/d/f", old)
 	must(t, m.SyncDir("/d"))
 	f := open(t, m, "/d/f", os.O_RDWR)
@@ -231,7 +232,8 @@ func list(t testing.TB, m *Mem, dir string) []string {
 
 func TestWriteFileSyncNeverLeavesAMixture(t *testing.T) {
 	m := newMem(t)
-	old, new := strings.Repeat("o", 3000), strings.Repeat("n", 2000)
+	old := strings.Repeat("o", 3000)
+	new := strings.Repeat("n", 2000)
 	must(t, WriteFileSync(m, "/f", []byte(old), 0o644))
 	steps := 0
 	m.OnOp(func(op Op) {
@@ -407,7 +409,8 @@ func TestCloneSeesAllFilesAtOneMoment(t *testing.T) {
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
 	wg.Go(func() { // write and sync a, then z, so z is never ahead of a
-		a, z := open(t, m, "/a", os.O_RDWR), open(t, m, "/z", os.O_RDWR)
+		a := open(t, m, "/a", os.O_RDWR)
+		z := open(t, m, "/z", os.O_RDWR)
 		for i := byte(0); ; i++ {
 			select {
 			case <-stop:

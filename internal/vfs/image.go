@@ -70,7 +70,8 @@ func (m *image) ownRoot(n int) {
 		m.owner = new(owner)
 	}
 	if m.rootOwner != m.owner {
-		m.root, m.rootOwner = append(make([]*leaf, 0, max(n, len(m.root))), m.root...), m.owner
+		m.root = append(make([]*leaf, 0, max(n, len(m.root))), m.root...)
+		m.rootOwner = m.owner
 	}
 	for len(m.root) < n {
 		m.root = append(m.root, nil)
@@ -79,7 +80,8 @@ func (m *image) ownRoot(n int) {
 
 // ownPage returns a writable page number i, allocating it if it is a hole.
 func (m *image) ownPage(i int64) *page {
-	l, p := int(i/leafPages), int(i%leafPages)
+	l := int(i / leafPages)
+	p := int(i % leafPages)
 	m.ownRoot(l + 1)
 	lf := m.root[l]
 	switch {
@@ -147,7 +149,8 @@ func (m *image) read(b []byte, off int64) int {
 			got = copy(rest[:n], pg.data[at:])
 		}
 		clear(rest[got:n])
-		rest, off = rest[n:], off+int64(n)
+		rest = rest[n:]
+		off = off + int64(n)
 	}
 	return len(b)
 }

@@ -374,7 +374,8 @@ func (f *injectedFile) Allocate(off, n int64) error {
 // Close closes the file even if a rule injects an error, as close(2) does on Linux.
 func (f *injectedFile) Close() error {
 	err := f.in.fail(Op{Kind: OpClose, Path: f.Name()})
-	if cerr := f.File.Close(); err == nil {
+	cerr := f.File.Close()
+	if err == nil {
 		err = cerr
 	}
 	return err

@@ -109,7 +109,8 @@ func (m *Mem) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	case os.O_WRONLY:
 		f.write = true
 	default:
-		f.read, f.write = true, true
+		f.read = true
+		f.write = true
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -118,7 +119,8 @@ func (m *Mem) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 		return nil, pathError("open", name, err)
 	}
 	n.opens++
-	f.n, f.seenFailures = n, n.failures
+	f.n = n
+	f.seenFailures = n.failures
 	return f, nil
 }
 
@@ -285,7 +287,8 @@ func (m *Mem) renameLocked(oldname, newname string) error {
 	if oldbase == "" || newbase == "" {
 		return syscall.EBUSY
 	}
-	n, existing := from.entries[oldbase], to.entries[newbase]
+	n := from.entries[oldbase]
+	existing := to.entries[newbase]
 	if n == nil {
 		return syscall.ENOENT
 	}

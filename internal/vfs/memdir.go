@@ -170,7 +170,8 @@ func (m *Mem) parentLocked(name string) (d *dirNode, base string, err error) {
 		case *fileNode:
 			return nil, "", syscall.ENOTDIR
 		case *dirNode:
-			d, rest = n, more
+			d = n
+			rest = more
 		}
 	}
 }

@@ -86,7 +86,9 @@ func (n *fileNode) fold(size int64) {
 		n.low = min(n.low, c.size)
 	}
 	mid := n.intended()
-	n.mid, n.log, n.logBytes = &mid, nil, 0
+	n.mid = &mid
+	n.log = nil
+	n.logBytes = 0
 }
 
 // intended returns the contents that a Sync would make durable: the current contents without the
@@ -238,7 +240,8 @@ func (f *memFile) Truncate(size int64) error {
 
 // setSize truncates the node. The caller must hold n.mu, or Mem.mu for writing.
 func (m *Mem) setSize(n *fileNode, size int64) {
-	old, used := n.cur.size, n.usage()
+	old := n.cur.size
+	used := n.usage()
 	n.cur.resize(size)
 	n.reserved = 0
 	m.used.Add(n.usage() - used)
@@ -268,7 +271,9 @@ func (f *memFile) Sync() error {
 	n := f.n
 	if len(n.log) > 0 || n.mid != nil {
 		n.disk = n.intended()
-		n.mid, n.log, n.logBytes = nil, nil, 0
+		n.mid = nil
+		n.log = nil
+		n.logBytes = 0
 	}
 	if f.seenFailures != n.failures {
 		f.seenFailures = n.failures
@@ -287,7 +292,10 @@ func (f *memFile) loseUnsynced() {
 	defer f.n.mu.Unlock()
 	n := f.n
 	if n.dirty() {
-		n.mid, n.log, n.logBytes, n.lost = nil, nil, 0, true
+		n.mid = nil
+		n.log = nil
+		n.logBytes = 0
+		n.lost = true
 	}
 	n.failures++
 	f.seenFailures = n.failures

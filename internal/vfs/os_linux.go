@@ -74,7 +74,8 @@ func setDirect(f *os.File, on bool) error {
 	if err != nil {
 		return err
 	}
-	if flags &^= unix.O_DIRECT; on {
+	flags &^= unix.O_DIRECT
+	if on {
 		flags |= unix.O_DIRECT
 	}
 	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags)
@@ -159,13 +160,15 @@ func (f *osFile) WriteVec(bufs [][]byte, off int64) (int64, error) {
 		return 0, &fs.PathError{Op: "pwritev", Path: f.f.Name(), Err: errors.New("negative offset")}
 	}
 	c := f.fsys.calls.Get().(*call)
-	c.do, c.n = pwritev, 0
+	c.do = pwritev
+	c.n = 0
 	var err error
 	for len(bufs) > 0 && err == nil {
 		chunk := bufs[:min(len(bufs), maxVec)]
 		bufs = bufs[len(chunk):]
 		vecs := vectors(c.vecs[:0], chunk)
-		c.vecs, c.off = vecs, off+c.n
+		c.vecs = vecs
+		c.off = off + c.n
 		err = f.invoke(c, "pwritev")
 		clear(vecs) // a pooled call must not keep the caller's buffers alive
 		c.vecs = vecs[:0]
@@ -242,7 +245,9 @@ func fdatasync(c *call, fd int) {
 
 func (f *osFile) Allocate(off, n int64) error {
 	c := f.fsys.calls.Get().(*call)
-	c.do, c.off, c.len = fallocate, off, n
+	c.do = fallocate
+	c.off = off
+	c.len = n
 	err := f.invoke(c, "fallocate")
 	f.fsys.calls.Put(c)
 	if errors.Is(err, errors.ErrUnsupported) {

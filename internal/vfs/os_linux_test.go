@@ -219,7 +219,8 @@ func TestBypassCache(t *testing.T) {
 		_, err = f.WriteAt(want, DirectBlock)
 		must(t, err)
 		got, err := os.ReadFile(f.Name())
-		if must(t, err); !bytes.Equal(got[DirectBlock:], want) {
+		must(t, err)
+		if !bytes.Equal(got[DirectBlock:], want) {
 			t.Fatalf("a write of %d blocks is not visible through another descriptor", blocks)
 		}
 	}
@@ -241,7 +242,8 @@ func TestWriteThroughLeavesNothingUnsynced(t *testing.T) {
 		t.Skip("the file system is neither ext4 nor XFS")
 	}
 	done, err := WriteThrough(f, make([]byte, 4*DirectBlock), 0)
-	if must(t, err); !done {
+	must(t, err)
+	if !done {
 		t.Skip("the kernel rejects RWF_DSYNC")
 	}
 	if n := dirtyPages(t, f); n != 0 {

@@ -205,7 +205,8 @@ func (o *Overlay) Rename(oldname, newname string) error {
 		return &os.LinkError{Op: "rename", Old: oldname, New: newname, Err: cause(err)}
 	}
 	if filepath.Clean(oldname) != filepath.Clean(newname) {
-		o.over[filepath.Clean(oldname)], o.over[filepath.Clean(newname)] = nil, n
+		o.over[filepath.Clean(oldname)] = nil
+		o.over[filepath.Clean(newname)] = n
 	}
 	return nil
 }
@@ -325,7 +326,9 @@ func (n *overNode) truncate(size int64) {
 			clear(p[size-at:])
 		}
 	}
-	n.size, n.limit, n.mod = size, min(n.limit, size), time.Now()
+	n.size = size
+	n.limit = min(n.limit, size)
+	n.mod = time.Now()
 }
 
 // overFile is an open file of an Overlay.
@@ -383,7 +386,8 @@ func (n *overNode) readLocked(base File, p []byte, off int64) (done int, err err
 			part = part[:min(int64(len(part)), overPage-off%overPage)]
 			clear(part)
 		}
-		done, off = done+len(part), off+int64(len(part))
+		done = done + len(part)
+		off = off + int64(len(part))
 	}
 	if done < len(p) {
 		return done, io.EOF
@@ -413,7 +417,8 @@ func (f *overFile) WriteAt(p []byte, off int64) (int, error) {
 			n.pages[i] = page
 		}
 		k := copy(page[off%overPage:], p[done:])
-		done, off = done+k, off+int64(k)
+		done = done + k
+		off = off + int64(k)
 		n.size = max(n.size, off)
 	}
 	n.mod = time.Now()
@@ -545,7 +550,8 @@ func (o *Overlay) isPrefixOfBase(path string, n *overNode) (bool, error) {
 		}
 		defer from.Close()
 	}
-	a, b := make([]byte, 16*overPage), make([]byte, 16*overPage)
+	a := make([]byte, 16*overPage)
+	b := make([]byte, 16*overPage)
 	for off := int64(0); off < n.size; off += int64(len(a)) {
 		k := min(int64(len(a)), n.size-off)
 		if got, err := n.readLocked(from, a[:k], off); int64(got) < k {

@@ -13,7 +13,8 @@ import (
 func TestOverlayMatchesPlainFS(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		baseFile, twin := NewMem(), NewMem()
+		baseFile := NewMem()
+		twin := NewMem()
 		names := []string{"/d/a", "/d/b", "/d/c", "/d/e"}
 		for _, m := range []*Mem{baseFile, twin} {
 			must(t, m.MkdirAll("/d", 0o755))
@@ -51,11 +52,13 @@ func TestOverlayMatchesPlainFS(t *testing.T) {
 		var got []string
 		for _, c := range list {
 			got = append(got, c.Path)
-			now, was := contents(twin, c.Path), before[c.Path]
+			now := contents(twin, c.Path)
+			was := before[c.Path]
 			if existing := now != "<missing>"; existing != (c.Size >= 0) || existing && c.Size != int64(len(now)) {
 				t.Fatalf("seed %d: %+v, the file has %d bytes", seed, c, len(now))
 			}
-			if begins := len(now) <= len(was) && was[:len(now)] == now; c.Was >= 0 && c.Size >= 0 && c.Truncated != begins {
+			begins := len(now) <= len(was) && was[:len(now)] == now
+			if c.Was >= 0 && c.Size >= 0 && c.Truncated != begins {
 				t.Fatalf("seed %d: %+v, cut %v", seed, c, begins)
 			}
 		}
@@ -72,8 +75,10 @@ func TestOverlayMatchesPlainFS(t *testing.T) {
 
 // overlayStep returns a random file system operation.
 func overlayStep(rng *rand.Rand, names []string) func(FS) {
-	name, other := names[rng.IntN(len(names))], names[rng.IntN(len(names))]
-	off, n := rng.Int64N(35_000), rng.IntN(9000)
+	name := names[rng.IntN(len(names))]
+	other := names[rng.IntN(len(names))]
+	off := rng.Int64N(35_000)
+	n := rng.IntN(9000)
 	b := byte(rng.IntN(256))
 	open := func(fsys FS, flag int, f func(File)) {
 		if file, err := fsys.OpenFile(name, os.O_RDWR|flag, 0o644); err == nil {

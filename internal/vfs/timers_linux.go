@@ -46,7 +46,8 @@ func (ts *Timers) get() (t timer, err error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if last := len(ts.free) - 1; last >= 0 {
-		t, ts.free = ts.free[last], ts.free[:last]
+		t = ts.free[last]
+		ts.free = ts.free[:last]
 	} else if t.fd, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC); err == nil {
 		t.file = os.NewFile(uintptr(t.fd), "timerfd")
 	}

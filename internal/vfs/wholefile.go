@@ -32,7 +32,8 @@ func ReadFile(fsys FS, name string, max int64) ([]byte, error) {
 		return nil, err
 	}
 	data, err := readAll(f, max)
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err != nil {
@@ -103,7 +104,8 @@ func writeSync(fsys FS, name string, data []byte, perm fs.FileMode) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	return err

@@ -130,7 +130,8 @@ func TestBudgetGrantsAllChargesWithinItsLimit(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if used, overflow := b.Used(); used != 0 || overflow || b.Waiting() != 0 || b.small.head != nil || b.large.head != nil {
+		used, overflow := b.Used()
+		if used != 0 || overflow || b.Waiting() != 0 || b.small.head != nil || b.large.head != nil {
 			rt.Fatalf("at the end: used %d, side %v, %d wait", used, overflow, b.Waiting())
 		}
 	})

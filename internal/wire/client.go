@@ -82,7 +82,8 @@ func Dial(ctx context.Context, dial func(ctx context.Context, network, addr stri
 		c.Close()
 		return nil, fmt.Errorf("wire: ApiVersions request to %s: %w", addr, err)
 	}
-	c.addr, c.versions = addr, versions
+	c.addr = addr
+	c.versions = versions
 	return c, nil
 }
 
@@ -210,14 +211,16 @@ func (c *Client) write(w *call, write func([]byte) []byte) error {
 		return c.broken()
 	}
 	c.correlation++
-	w.correlation, w.sent = c.correlation, time.Now()
+	w.correlation = c.correlation
+	w.sent = time.Now()
 	c.calls = append(c.calls, w)
 	c.mu.Unlock()
 
 	frame := appendRequestHeader(c.out[:0], w.key, w.version, w.correlation, c.cfg.ClientID)
 	frame = write(frame)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-lengthSize))
-	if c.out = frame; cap(frame) > scratchSize {
+	c.out = frame
+	if cap(frame) > scratchSize {
 		c.out = nil
 	}
 	_ = c.nc.SetWriteDeadline(time.Now().Add(c.cfg.WriteTimeout))
@@ -343,7 +346,8 @@ func (f *FrameReader) Next() ([]byte, error) {
 		return nil, fmt.Errorf("%w: response length %d is outside the range 0 to %d", ErrMalformed, n, f.max)
 	}
 	f.r += lengthSize
-	if f.small++; int(n) > len(f.buf)/4 {
+	f.small++
+	if int(n) > len(f.buf)/4 {
 		f.small = 0
 	}
 	if err := f.need(int(n)); err != nil {
@@ -371,7 +375,9 @@ func (f *FrameReader) need(n int) error {
 	case size != len(f.buf) && have <= size:
 		grown := make([]byte, size)
 		copy(grown, f.buf[f.r:f.w])
-		f.buf, f.r, f.w = grown, 0, have
+		f.buf = grown
+		f.r = 0
+		f.w = have
 	case f.r+n > len(f.buf) || have == 0:
 		f.w = copy(f.buf, f.buf[f.r:f.w])
 		f.r = 0

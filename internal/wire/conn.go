@@ -145,7 +145,8 @@ func (c *Conn) close(err error) {
 		c.mu.Unlock()
 		return
 	}
-	c.closed, c.cause = true, err
+	c.closed = true
+	c.cause = err
 	dead := c.queue.detach()
 	c.wake.Broadcast()
 	c.mu.Unlock()
@@ -215,11 +216,14 @@ func (q *queue) detach() (dead *Request) {
 		next := r.next
 		r.next = nil
 		if r.done {
-			r.next, dead = dead, r
+			r.next = dead
+			dead = r
 		}
 		r = next
 	}
-	q.head, q.tail, q.serving = nil, nil, nil
+	q.head = nil
+	q.tail = nil
+	q.serving = nil
 	return dead
 }
 

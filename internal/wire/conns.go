@@ -36,7 +36,8 @@ func (c *Conns) Get(ctx context.Context, addr string) (*Client, error) {
 	cl, err := Dial(ctx, c.dial, addr, c.cfg)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if delete(c.dialing, &cancel); err != nil {
+	delete(c.dialing, &cancel)
+	if err != nil {
 		return nil, err
 	}
 	if c.closed {
@@ -98,7 +99,8 @@ func (c *Conns) Forget(addr string) {
 func (c *Conns) Close() {
 	c.mu.Lock()
 	all := c.clients
-	c.clients, c.closed = make(map[string]*Client), true
+	c.clients = make(map[string]*Client)
+	c.closed = true
 	c.mu.Unlock()
 	for _, cl := range all {
 		cl.Close()

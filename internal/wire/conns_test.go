@@ -26,7 +26,8 @@ func TestConnsKeepsOneConnectionUntilItIsDroppedOrBroken(t *testing.T) {
 		}
 		return cl
 	}
-	a, b := get("a:1"), get("b:1")
+	a := get("a:1")
+	b := get("b:1")
 	if get("a:1") != a || get("b:1") != b || a == b || dials.Load() != 2 {
 		t.Fatalf("%d dials for two addresses", dials.Load())
 	}

@@ -53,7 +53,8 @@ func (c *cork) Write(record []byte) (int, error) {
 	c.coming.Store(0)
 	_, err := c.Conn.Write(all)
 	c.pool.put(c.held)
-	c.held, c.used = nil, 0
+	c.held = nil
+	c.used = 0
 	if err != nil {
 		return 0, err
 	}

@@ -27,12 +27,16 @@ func TestTheRecordsOfAWriteLeaveTogether(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		_ = far.SetDeadline(time.Now().Add(time.Minute))
-		socket, trust := &writeCounter{Conn: near}, clientTLS(t).Clone()
+		socket := &writeCounter{Conn: near}
+		trust := clientTLS(t).Clone()
 		trust.MaxVersion = version
 		c := &cork{Conn: socket, pool: new(pool)}
-		server, client := tls.Server(c, serverTLS(t)), tls.Client(far, trust)
+		server := tls.Server(c, serverTLS(t))
+		client := tls.Client(far, trust)
 		for _, size := range []int{1, copyChunk, copyChunk, tlsRecord, tlsRecord + 1, 3*tlsRecord + 1, 1, copyChunk - 1, copyChunk} {
-			sent, got, wrote := make([]byte, size), make([]byte, size), make(chan error, 1)
+			sent := make([]byte, size)
+			got := make([]byte, size)
+			wrote := make(chan error, 1)
 			_, _ = rand.Read(sent)
 			socket.writes = 0
 			go func() {

@@ -302,7 +302,8 @@ func TestClosedConnectionsNotifyHandlers(t *testing.T) {
 		if released != 1 {
 			t.Fatalf("an answer nobody will read was released %d times", released)
 		}
-		if r.Conn().Software(); string(r.Body) != "" {
+		r.Conn().Software()
+		if string(r.Body) != "" {
 			t.Fatal("the request is no longer the handler's")
 		}
 		r.Reply(nil)
@@ -367,7 +368,8 @@ func TestLargeResponseReachesHalfClosedPeer(t *testing.T) {
 		got := 0
 		for b := make([]byte, size/8); ; time.Sleep(time.Second) {
 			n, err := io.ReadFull(c, b)
-			if got += n; err != nil {
+			got += n
+			if err != nil {
 				break
 			}
 		}

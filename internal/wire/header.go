@@ -80,7 +80,8 @@ func parseHeader(p []byte) (h header, body []byte, err error) {
 	case n > len(p):
 		return h, nil, fmt.Errorf("%w: client ID length %d exceeds the remaining %d bytes", ErrMalformed, n, len(p))
 	case n >= 0: // as in Kafka, any negative length means null
-		h.clientID, p = p[:n:n], p[n:]
+		h.clientID = p[:n:n]
+		p = p[n:]
 	}
 	if Flexible(h.key, h.version) {
 		if p, err = skipTags(p); err != nil {

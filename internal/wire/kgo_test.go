@@ -39,7 +39,8 @@ func TestARealClientIsServed(t *testing.T) {
 	})})
 	h, p, _ := net.SplitHostPort(s.Addr().String())
 	n, _ := strconv.Atoi(p)
-	host, port = h, int32(n)
+	host = h
+	port = int32(n)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.Addr().String()), kgo.DialTLSConfig(clientTLS(t)))
 	if err != nil {
 		t.Fatal(err)

@@ -136,7 +136,8 @@ func (l *Limits) enter(s *Server, protected bool) bool {
 	excess := 0
 	var others []*Server
 	if full() {
-		excess, others = 1, l.evictableLocked()
+		excess = 1
+		others = l.evictableLocked()
 	}
 	l.count++
 	l.mu.Unlock()

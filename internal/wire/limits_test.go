@@ -42,7 +42,8 @@ func TestPerIPLimitRejectsConnections(t *testing.T) {
 			t.Fatalf("got %d", id)
 		}
 	}
-	first, second := dial(t, s), dial(t, s)
+	first := dial(t, s)
+	second := dial(t, s)
 	ping(first)
 	ping(second)
 	wantClosed(t, dial(t, s))
@@ -96,7 +97,8 @@ func TestHostsThatConnectTooQuicklyAreClosedLater(t *testing.T) {
 		good := dial()
 		send(t, good, frame(0, 0, 1, ""))
 		wantResponse(t, good, 1)
-		late, begin := dial(), time.Now()
+		late := dial()
+		begin := time.Now()
 		send(t, late, frame(0, 0, 1, "")) // the server never reads it
 		wantClosed(t, late)
 		if took := time.Since(begin); took != 700*time.Millisecond {
@@ -135,7 +137,8 @@ func TestProtectedListenerEvictsOtherConnections(t *testing.T) {
 		defer stop()
 		brokers, stop := open("server:9093", true)
 		defer stop()
-		idle, busy := clients(), clients()
+		idle := clients()
+		busy := clients()
 		time.Sleep(time.Minute)
 		send(t, busy, frame(0, 0, 1, ""))
 		wantResponse(t, busy, 1)
@@ -168,9 +171,12 @@ func TestRaisedLimitsLetWaitingConnectionsIn(t *testing.T) {
 }
 
 func TestLoweredLimitsCloseWhatIsIdle(t *testing.T) {
-	shared, own := NewLimits(LimitsConfig{}), NewLimits(LimitsConfig{})
+	shared := NewLimits(LimitsConfig{})
+	own := NewLimits(LimitsConfig{})
 	bubble(t, Config{Own: own, Limits: []*Limits{shared}}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		_, _, busy := dial(), dial(), dial()
+		_ = dial()
+		_ = dial()
+		busy := dial()
 		time.Sleep(time.Minute)
 		send(t, busy, frame(0, 0, 1, ""))
 		wantResponse(t, busy, 1)
@@ -194,7 +200,8 @@ func TestLoweredLimitsCloseWhatIsIdle(t *testing.T) {
 func TestTheBrokersListenerKeepsItsOwnLimit(t *testing.T) {
 	own := NewLimits(LimitsConfig{MaxConns: 1})
 	bubble(t, Config{Own: own, Limits: []*Limits{NewLimits(LimitsConfig{})}, Protected: true}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		first, second := dial(), dial()
+		first := dial()
+		second := dial()
 		synctest.Wait()
 		if n := len(s.list()); n != 1 {
 			t.Errorf("%d connections", n)

@@ -40,7 +40,8 @@ func (c *Conn) reserve(f *pendingFrame, size int) error {
 	if g.overflow {
 		size = f.n
 	}
-	f.grant, f.reserved = g, size
+	f.grant = g
+	f.reserved = size
 	return nil
 }
 
@@ -69,6 +70,7 @@ func (c *Conn) receive(f *pendingFrame) (frame *buf, payload []byte, err error) 
 		copy(grown.b, payload)
 		pool.put(frame)
 		c.srv.cfg.Budget.release(old)
-		frame, payload = grown, grown.b[:f.reserved:f.reserved]
+		frame = grown
+		payload = grown.b[:f.reserved:f.reserved]
 	}
 }

@@ -41,7 +41,10 @@ func newPipe() *pipe {
 	return p
 }
 
-func (p *pipe) close() { _, _ = unix.Close(p.r), unix.Close(p.w) }
+func (p *pipe) close() {
+	_ = unix.Close(p.r)
+	_ = unix.Close(p.w)
+}
 
 // fill splices up to n bytes of a file into the empty pipe and advances off. If it gets nothing,
 // the caller falls back to sendfile, which either succeeds or reports the error.
@@ -81,7 +84,8 @@ func (ps *pipes) get(maxN int) (p *pipe) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if last := len(ps.free) - 1; last >= 0 {
-		p, ps.free = ps.free[last], ps.free[:last]
+		p = ps.free[last]
+		ps.free = ps.free[:last]
 	} else if ps.inUse < maxN && !ps.exhausted {
 		p = newPipe()
 		ps.exhausted = p == nil
@@ -115,5 +119,7 @@ func (ps *pipes) sweep(last bool) {
 	for _, p := range ps.free {
 		p.close()
 	}
-	ps.free, ps.exhausted, ps.closed = nil, false, last
+	ps.free = nil
+	ps.exhausted = false
+	ps.closed = last
 }

@@ -26,7 +26,8 @@ func largeResponses(t *testing.T) (s *Server, stop func(), check func(net.Conn))
 	t.Cleanup(stop)
 	var probe pipes
 	defer probe.sweep(true)
-	a, b := probe.get(maxPipes), probe.get(maxPipes)
+	a := probe.get(maxPipes)
+	b := probe.get(maxPipes)
 	probe.put(a)
 	probe.put(b)
 	if b == nil {

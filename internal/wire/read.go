@@ -69,7 +69,9 @@ func (rd *reader) shrink(p *pool) {
 	n := rd.buffered()
 	if n == 0 {
 		p.put(rd.in)
-		rd.in, rd.r, rd.w = nil, 0, 0
+		rd.in = nil
+		rd.r = 0
+		rd.w = 0
 		return
 	}
 	if n <= len(rd.in.b)/2 && len(rd.in.b) > minBuf {
@@ -80,7 +82,8 @@ func (rd *reader) shrink(p *pool) {
 // readBuffer returns the non-empty slice for the next read. If tight is true, the next frame may
 // have to wait for memory, so the slice is only large enough for its prefix.
 func (rd *reader) readBuffer(p *pool, tight bool) []byte {
-	size, limit := scratchSize, scratchSize
+	size := scratchSize
+	limit := scratchSize
 	switch {
 	case tight || rd.last > guessMax:
 		limit = rd.buffered() + peekSize
@@ -90,7 +93,9 @@ func (rd *reader) readBuffer(p *pool, tight bool) []byte {
 	}
 	switch {
 	case rd.in == nil:
-		rd.in, rd.r, rd.w = p.get(size), 0, 0
+		rd.in = p.get(size)
+		rd.r = 0
+		rd.w = 0
 	case len(rd.in.b) < size:
 		rd.move(p, size)
 	case rd.r > 0:
@@ -126,7 +131,9 @@ func (rd *reader) take(p *pool, n int) (frame *buf, payload []byte, have int) {
 	have = min(rd.w, end) - start
 	payload = frame.b[start:end:end]
 	over := rd.in.b[start+have : rd.w]
-	rd.in, rd.r, rd.w = nil, 0, 0
+	rd.in = nil
+	rd.r = 0
+	rd.w = 0
 	if len(over) > 0 {
 		rd.in = p.get(len(over))
 		rd.w = copy(rd.in.b, over)
@@ -235,7 +242,9 @@ func (c *Conn) next() (*Request, error) {
 	if r == nil {
 		r = new(Request)
 	}
-	r.conn, r.frame, r.grant = c, frame, f.grant
+	r.conn = c
+	r.frame = frame
+	r.grant = f.grant
 	if err == nil {
 		err = r.parse(payload)
 	}
@@ -251,14 +260,19 @@ func (c *Conn) next() (*Request, error) {
 func (r *Request) parse(payload []byte) error {
 	c := r.conn
 	if c.bare.Load() {
-		r.Key, r.Version, r.Body = rawFrameKey, -1, payload
+		r.Key = rawFrameKey
+		r.Version = -1
+		r.Body = payload
 		return nil
 	}
 	h, body, err := parseHeader(payload)
 	if err != nil {
 		return err
 	}
-	r.Key, r.Version, r.CorrelationID, r.Body = h.key, h.version, h.correlation, body
+	r.Key = h.key
+	r.Version = h.version
+	r.CorrelationID = h.correlation
+	r.Body = body
 	if h.clientID == nil {
 		return nil
 	}
@@ -283,7 +297,8 @@ func (c *Conn) begin() (f pendingFrame, err error) {
 	if size < 0 || size > c.maxFrame.Load() {
 		return f, otherProtocol(rd.in.b[rd.r:], fmt.Errorf("%w: length %d is outside the range 0 to %d (socket.request.max.bytes, or sasl.server.max.receive.size before authentication)", ErrMalformed, size, c.maxFrame.Load()))
 	}
-	f.n, f.factor = int(size), 1
+	f.n = int(size)
+	f.factor = 1
 	key := rawFrameKey
 	if !c.bare.Load() {
 		if size < minPayload {
@@ -389,7 +404,8 @@ func (c *Conn) readBody(p []byte) error {
 		if c.sock != nil {
 			rd.dst = p
 			if err = c.sock.Read(rd.readFn); err == nil {
-				n, err = rd.n, rd.err
+				n = rd.n
+				err = rd.err
 			}
 			rd.dst = nil
 		} else {

@@ -82,7 +82,9 @@ func (r *Request) Release() {
 	srv := r.conn.srv
 	srv.pool.put(r.frame)
 	srv.cfg.Budget.release(r.grant)
-	r.frame, r.grant, r.Body = nil, grant{}, nil
+	r.frame = nil
+	r.grant = grant{}
+	r.Body = nil
 }
 
 // Reply completes the request with response body b, with files inserted at their positions. It adds
@@ -117,7 +119,8 @@ func (r *Request) Close(err error) {
 // are started, and the connection closes once the response is written. It is used after failed
 // authentication.
 func (r *Request) CloseAfter(err error) {
-	r.last, r.cause = true, err
+	r.last = true
+	r.cause = err
 	r.Barrier()
 }
 

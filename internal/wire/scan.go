@@ -64,7 +64,8 @@ func (s *Server) scanLoop() {
 func (c *Conn) scan(now time.Time) {
 	cfg := &c.srv.cfg
 	c.mu.Lock()
-	outstanding, writing := c.queue.count, c.queue.writing
+	outstanding := c.queue.count
+	writing := c.queue.writing
 	if p := c.progress.Load(); p != c.seen.progress || c.seen.since.IsZero() {
 		c.seen = watch{p, now}
 	}

@@ -228,7 +228,10 @@ func (s *Server) list() []*Conn {
 
 // acceptLoop accepts until the server stops.
 func (s *Server) acceptLoop() error {
-	const firstPause, lastPause = 5 * time.Millisecond, time.Second
+	const (
+		firstPause = 5 * time.Millisecond
+		lastPause  = time.Second
+	)
 	pause := firstPause
 	for !s.stopped() {
 		nc, err := s.cfg.Listener.Accept()

@@ -46,7 +46,8 @@ func (c *Conn) readSocket(fd uintptr) bool {
 		return false
 	}
 	if rd.err != nil {
-		rd.n, rd.err = 0, os.NewSyscallError("read", rd.err)
+		rd.n = 0
+		rd.err = os.NewSyscallError("read", rd.err)
 	} else if rd.n == 0 {
 		rd.err = io.EOF
 	}
@@ -112,7 +113,10 @@ func (w *writer) sendFile(p *FilePart) error {
 		w.c.cold--
 		runtime.Gosched()
 	}
-	w.off, w.left, w.pipe, w.err = p.Off, p.N, nil, nil
+	w.off = p.Off
+	w.left = p.N
+	w.pipe = nil
+	w.err = nil
 	if p.N >= longFile {
 		w.pipe = w.c.srv.pipes.get(w.c.srv.cfg.Pipes)
 		defer w.c.srv.pipes.put(w.pipe)
@@ -155,7 +159,9 @@ func (w *writer) sendSocket(fd uintptr) bool {
 
 // sendSome sends the next bytes of the file. It returns 0 at the end of the file.
 func (w *writer) sendSome(socket uintptr) (int, error) {
-	p, began, maxN := w.pipe, time.Now(), int(min(w.left, sendChunk))
+	p := w.pipe
+	began := time.Now()
+	maxN := int(min(w.left, sendChunk))
 	if p != nil && p.has == 0 {
 		p.fill(w.file, &w.off, maxN)
 		w.c.noteFileRead(began)

@@ -125,7 +125,8 @@ func apiIndex(key int16) int {
 func (s *stats) request(r *Request) {
 	a := s.api(apiIndex(r.Key))
 	if n := a.started.Add(1); n <= allTimed || n%sampled == 0 {
-		r.timed, r.started = a, time.Since(s.began)
+		r.timed = a
+		r.started = time.Since(s.began)
 	}
 	s.in.Add(float64(len(r.Body)))
 }

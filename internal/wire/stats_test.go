@@ -82,7 +82,8 @@ func TestFewOfManyRequestsAreTimed(t *testing.T) {
 	timed := 0
 	for range allTimed + 10*sampled {
 		r := &Request{Key: 3}
-		if s.stats.request(r); r.timed != nil {
+		s.stats.request(r)
+		if r.timed != nil {
 			timed++
 		}
 	}

@@ -28,7 +28,10 @@ func Text(b []byte) string {
 // which does not start with a valid one. As in Java, an encoded UTF-16 surrogate counts as one
 // sequence.
 func invalidPrefix(b []byte) int {
-	low, high, more := byte(0x80), byte(0xbf), 0 // valid range of the second byte, and number of continuation bytes
+	// valid range of the second byte, and number of continuation bytes
+	low := byte(0x80)
+	high := byte(0xbf)
+	more := 0
 	switch lead := b[0]; {
 	case lead >= 0xc2 && lead <= 0xdf:
 		more = 1
@@ -47,7 +50,8 @@ func invalidPrefix(b []byte) int {
 	}
 	n := 1
 	for ; n <= more && n < len(b) && b[n] >= low && b[n] <= high; n++ {
-		low, high = 0x80, 0xbf
+		low = 0x80
+		high = 0xbf
 	}
 	return n
 }

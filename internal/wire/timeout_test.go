@@ -121,7 +121,8 @@ func TestPeerThatDoesNotReadTimesOut(t *testing.T) {
 		total := 0
 		for buf := make([]byte, 128<<10); total < 8+1<<20; {
 			n, err := slow.Read(buf)
-			if total += n; err != nil {
+			total += n
+			if err != nil {
 				t.Fatalf("after %d bytes: %v", total, err)
 			}
 			time.Sleep(20 * time.Second)
@@ -132,7 +133,9 @@ func TestPeerThatDoesNotReadTimesOut(t *testing.T) {
 func TestShutdownFinishesWhatIsStarted(t *testing.T) {
 	l := new(recorder)
 	bubble(t, Config{Handler: l}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		idle, busy, half := dial(), dial(), dial()
+		idle := dial()
+		busy := dial()
+		half := dial()
 		send(t, busy, frame(0, 0, 1, ""), frame(0, 0, 2, ""))
 		send(t, half, frame(0, 0, 3, "")[:7])
 		l.want(t, 1, 2)

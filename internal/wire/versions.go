@@ -140,7 +140,8 @@ func (c *Client) choose(key int16, ours VersionRange) (int16, error) {
 	if c.versions == nil {
 		return ours.Max, nil
 	}
-	n, api := c.cfg.Negotiator, peerAPI{c.addr, key}
+	n := c.cfg.Negotiator
+	api := peerAPI{c.addr, key}
 	peer, ok := c.versions[key]
 	version := min(ours.Max, peer.Max)
 	if ok && version >= max(ours.Min, peer.Min) {

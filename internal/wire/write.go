@@ -40,7 +40,9 @@ type writer struct {
 
 func newWriter() *writer {
 	w := new(writer)
-	w.writeFn, w.sendFn, w.controlFn = w.writeSocket, w.sendSocket, w.controlFile
+	w.writeFn = w.writeSocket
+	w.sendFn = w.sendSocket
+	w.controlFn = w.controlFile
 	return w
 }
 
@@ -66,9 +68,11 @@ func (c *Conn) write() {
 		if err == nil {
 			c.srv.stats.written(batch)
 		}
-		count, bytes := 0, 0
+		count := 0
+		bytes := 0
 		for r := batch; r != nil; r = r.next {
-			count, bytes = count+1, bytes+r.size()
+			count = count + 1
+			bytes = bytes + r.size()
 		}
 		freeAll(batch)
 		if err != nil {
@@ -114,7 +118,11 @@ func (w *writer) reset() {
 		w.held[i] = nil
 	}
 	clear(w.iov[:w.count])
-	w.join, w.held, w.used, w.count, w.open = nil, w.held[:0], 0, 0, false
+	w.join = nil
+	w.held = w.held[:0]
+	w.used = 0
+	w.count = 0
+	w.open = false
 }
 
 // addResponse gathers one response. Large file parts are sent immediately.
@@ -181,7 +189,8 @@ func (w *writer) copy(p []byte) error {
 		}
 	}
 	if w.join == nil {
-		w.join, w.used = w.c.srv.pool.get(gatherLen), 0
+		w.join = w.c.srv.pool.get(gatherLen)
+		w.used = 0
 	}
 	if !w.open {
 		last := w.count - 1
@@ -233,7 +242,8 @@ func (w *writer) part(p *FilePart) error {
 		if err != nil {
 			return err
 		}
-		off, left = off+int64(n), left-int64(n)
+		off = off + int64(n)
+		left = left - int64(n)
 		if left > 0 {
 			if err := w.flush(true); err != nil {
 				return err
@@ -248,7 +258,8 @@ func (w *writer) flush(more bool) error {
 	if w.count == 0 {
 		return nil
 	}
-	w.more, w.err = more, nil
+	w.more = more
+	w.err = nil
 	if w.c.sock != nil {
 		if err := w.c.sock.Write(w.writeFn); err != nil {
 			return err
@@ -264,7 +275,9 @@ func (w *writer) flush(more bool) error {
 		pool.put(b)
 		w.held[i] = nil
 	}
-	w.held, w.used, w.open = w.held[:0], 0, false
+	w.held = w.held[:0]
+	w.used = 0
+	w.open = false
 	return nil
 }
 
@@ -303,7 +316,8 @@ func (w *writer) flatten() {
 		n += copy(b.b[n:], p)
 	}
 	clear(w.iov[:w.count])
-	w.iov[0], w.count = b.b[:n], 1
+	w.iov[0] = b.b[:n]
+	w.count = 1
 }
 
 // wrote advances past n gathered bytes that have been written.

@@ -47,7 +47,8 @@ func (r *rig) awaitMember(old string) (id string) {
 func TestAZombieThatHasJoinedAgainCannotCommit(t *testing.T) {
 	r := newRig(t)
 	var starts atomic.Int32
-	found, rejoined := make(chan bool, 8), make(chan struct{})
+	found := make(chan bool, 8)
+	rejoined := make(chan struct{})
 	w := workertest.Start(t, with(r.props, "offset.flush.interval.ms", "600000"), script(func(ctx context.Context, task connect.SourceTask) error {
 		stored, err := task.Offset(ctx, `{}`, new(counted))
 		first := starts.Add(1) == 1
@@ -55,7 +56,8 @@ func TestAZombieThatHasJoinedAgainCannotCommit(t *testing.T) {
 			task.Advance(connect.Position{Partition: `{}`, Offset: counted{1}})
 		}
 		found <- stored
-		if <-ctx.Done(); first {
+		<-ctx.Done()
+		if first {
 			<-rejoined
 		}
 		return err
@@ -66,7 +68,8 @@ func TestAZombieThatHasJoinedAgainCannotCommit(t *testing.T) {
 	cl, _ := kgo.NewClient(kgo.SeedBrokers(r.bootstrap))
 	defer cl.Close()
 	leave := kmsg.NewPtrLeaveGroupRequest()
-	leave.Group, leave.Members = "g", []kmsg.LeaveGroupRequestMember{{MemberID: old}}
+	leave.Group = "g"
+	leave.Members = []kmsg.LeaveGroupRequestMember{{MemberID: old}}
 	_, err := leave.RequestWith(t.Context(), cl)
 	equal(t, err, nil)
 	r.awaitMember(old)
@@ -112,7 +115,8 @@ func TestASinkThatStartsAtTheEndSkipsNothingLater(t *testing.T) {
 func TestAnOpenConfigTransactionDoesNotBlockATakeover(t *testing.T) {
 	testbed.SkipIfShort(t)
 	r := newRig(t)
-	a, b := r.start("session.timeout.ms", "3000"), r.start()
+	a := r.start("session.timeout.ms", "3000")
+	b := r.start()
 	a.Put("c", counter("tasks.max", "2"))
 	awaitStatus(a, "c", spread(map[*workertest.Worker]int{a: 1, b: 1}))
 	crashed, _ := kgo.NewClient(kgo.SeedBrokers(r.bootstrap), kgo.TransactionalID("crashed"), kgo.TransactionTimeout(2*testbed.Timeout))
@@ -138,7 +142,8 @@ func TestAnOffsetIsNotDeletedWhileTheWorkersTopicKeepsIt(t *testing.T) {
 		Operations(kadm.OpRead, kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
 	equal(t, err, nil)
 	testbed.Eventually(t, "the ACLs are in force", func() error {
-		if acls, _ := r.admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("g-offset").Allow().AllowHosts().Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)); len(acls) == 0 || len(acls[0].Described) == 0 {
+		acls, _ := r.admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("g-offset").Allow().AllowHosts().Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+		if len(acls) == 0 || len(acls[0].Described) == 0 {
 			return errors.New("not yet")
 		}
 		return nil

@@ -140,7 +140,9 @@ func TestAZombieCannotCommitItsTransaction(t *testing.T) {
 	emit := func(ctx context.Context, task connect.SourceTask, value string) error {
 		return task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: "out", Value: value}, Position: connect.Position{Partition: `{}`, Offset: props{"by": value}}})
 	}
-	written, replaced, result := make(chan struct{}), make(chan struct{}), make(chan string)
+	written := make(chan struct{})
+	replaced := make(chan struct{})
+	result := make(chan string)
 	go func() {
 		result <- r.runScript(config, func(ctx context.Context, task connect.SourceTask) error {
 			emit(ctx, task, "zombie")
@@ -231,7 +233,8 @@ func TestConcurrentWritesOnDifferentWorkersAreSerialized(t *testing.T) {
 		wg.Go(func() {
 			codes[i], _ = call(t, w.URL, "POST", "/connectors", `{"name":"c","initial_state":"PAUSED","config":{"connector.class":"Counter"}}`)
 			for j := range 3 {
-				if code, body := call(t, w.URL, "PATCH", "/connectors/c/config", fmt.Sprintf(`{"p%d%d":1}`, i, j)); code != 200 {
+				code, body := call(t, w.URL, "PATCH", "/connectors/c/config", fmt.Sprintf(`{"p%d%d":1}`, i, j))
+				if code != 200 {
 					t.Error(body)
 				}
 			}
@@ -249,12 +252,16 @@ func TestAWorkerDoesNotJoinJavaWorkers(t *testing.T) {
 	cl, _ := kgo.NewClient(kgo.SeedBrokers(r.bootstrap))
 	defer cl.Close()
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "connect", 600000, 600000
+	join.Group = "g"
+	join.ProtocolType = "connect"
+	join.SessionTimeoutMillis = 600000
+	join.RebalanceTimeoutMillis = 600000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sessioned"}}
 	testbed.Eventually(t, "a Java worker has joined", func() error {
 		resp, err := join.RequestWith(t.Context(), cl)
 		if err == nil && resp.ErrorCode != 0 {
-			join.MemberID, err = resp.MemberID, fmt.Errorf("error code %d", resp.ErrorCode)
+			join.MemberID = resp.MemberID
+			err = fmt.Errorf("error code %d", resp.ErrorCode)
 		}
 		return err
 	})

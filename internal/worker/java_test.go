@@ -27,7 +27,8 @@ func TestWithJavaConnect(t *testing.T) {
 	t.Run("the REST responses are the same", func(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "rest"), []byte("a\n"), 0o600)
 		ottla := workertest.Start(t, with(r.props, "group.id", "o", "config.storage.topic", "o1", "offset.storage.topic", "o2", "status.storage.topic", "o3"), r.plugins())
-		want, got := transcript(t, java.URL, dir), transcript(t, ottla.URL, dir)
+		want := transcript(t, java.URL, dir)
+		got := transcript(t, ottla.URL, dir)
 		for i := range want {
 			if got[i] != want[i] {
 				t.Errorf("Java:  %.1500s\nOttla: %.1500s", want[i], got[i])
@@ -36,7 +37,9 @@ func TestWithJavaConnect(t *testing.T) {
 	})
 
 	// Each worker copies one more line from in to out, through a topic.
-	in, out, lines := filepath.Join(dir, "in"), filepath.Join(dir, "out"), ""
+	in := filepath.Join(dir, "in")
+	out := filepath.Join(dir, "out")
+	lines := ""
 	copyLine := func(line string) {
 		t.Helper()
 		f, _ := os.OpenFile(in, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
@@ -152,7 +155,8 @@ shape GET /admin/loggers/root`, "DIR", dir)) {
 		f := strings.Fields(line + ` ""`)
 		mode := ""
 		if f[0] == "until" || f[0] == "shape" {
-			mode, f = f[0], f[1:]
+			mode = f[0]
+			f = f[1:]
 		}
 		var awaited []string
 		if mode == "until" {
@@ -186,7 +190,8 @@ func normalize(v any, shape bool) any {
 		delete(v, "ottla")
 		delete(v, "head_crc32") // with which the file source detects a replaced file
 		for name, member := range maps.Clone(v) {
-			if v[name] = normalize(member, shape); slices.Contains([]string{"version", "commit", "worker_id", "message"}, name) || shape && name == "config" {
+			v[name] = normalize(member, shape)
+			if slices.Contains([]string{"version", "commit", "worker_id", "message"}, name) || shape && name == "config" {
 				v[name] = "…"
 			}
 		}

@@ -93,7 +93,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	for _, r := range c.runners() {
-		s, name, task := r.status(), r.unit.Connector, strconv.Itoa(r.unit.Task)
+		s := r.status()
+		name := r.unit.Connector
+		task := strconv.Itoa(r.unit.Task)
 		for _, state := range []string{store.Running, store.Failed, store.Paused, store.Stopped, store.Unassigned} {
 			v := 0.0
 			if s.State == state {

@@ -21,7 +21,8 @@ func (f failingOnce) Put(_ context.Context, records []*connect.SinkRecord) (err 
 	f.locked(func() {
 		for i, record := range records {
 			if record.Value == "c" && !*f.failed {
-				*f.failed, err = true, connect.PartialError{Written: i, Err: errors.New("unavailable")}
+				*f.failed = true
+				err = connect.PartialError{Written: i, Err: errors.New("unavailable")}
 				return
 			}
 			f.received = append(f.received, record.Value.(string))

@@ -77,7 +77,8 @@ func (rt *runtime) resolve(raw map[string]string) (props map[string]string, secr
 	props = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
 		props[name] = reference.ReplaceAllStringFunc(raw[name], func(ref string) string {
-			providers["reference"], hint = ref, ""
+			providers["reference"] = ref
+			hint = ""
 			resolved, err := config.Resolve(providers, from)
 			if err != nil {
 				problems = append(problems, connect.Problem{Property: name, Message: "cannot resolve the " + err.Error() + hint})

@@ -132,7 +132,8 @@ func (w *Worker) reconcileLoop(ctx context.Context) {
 // outdated.
 func (w *Worker) reconcile() (generation int32, rebalance bool) {
 	connectors, revision := w.configs.All()
-	units, byName := unitsOf(connectors), map[string]store.Connector{}
+	units := unitsOf(connectors)
+	byName := map[string]store.Connector{}
 	for _, c := range connectors {
 		byName[c.Name] = c
 	}

@@ -85,7 +85,9 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		r.Body = http.MaxBytesReader(rw, r.Body, maxBody)
-		code, body, err := 0, any(nil), reject(http.StatusNotFound, "HTTP 404 Not Found")
+		code := 0
+		body := any(nil)
+		err := reject(http.StatusNotFound, "HTTP 404 Not Found")
 		if e := methods[strings.Replace(r.Method, "HEAD", "GET", 1)]; e != nil {
 			code, body, err = e(request{r.WithContext(ctx), rw.Header()})
 		} else if methods != nil {
@@ -95,7 +97,8 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 		if err != nil {
 			e := restError{http.StatusInternalServerError, err.Error()}
 			errors.As(err, &e)
-			code, body = e.Code, e
+			code = e.Code
+			body = e
 		}
 		if body == nil {
 			rw.WriteHeader(code)
@@ -183,7 +186,8 @@ func (w *Worker) putLogger(r request) (int, any, error) {
 	if err := r.decode(&body); err != nil {
 		return 0, nil, err
 	}
-	logger, level := r.PathValue("logger"), strings.ToUpper(body.Level)
+	logger := r.PathValue("logger")
+	level := strings.ToUpper(body.Level)
 	if level == "" {
 		return 0, nil, reject(http.StatusBadRequest, "the request body has no level")
 	}

@@ -89,9 +89,11 @@ func (w *Worker) listConnectors(r request) (int, any, error) {
 	w.catchUp(r)
 	connectors, _ := w.configs.All()
 	expand := r.URL.Query()["expand"]
-	names, expanded := []string{}, map[string]map[string]any{}
+	names := []string{}
+	expanded := map[string]map[string]any{}
 	for _, c := range connectors {
-		names, expanded[c.Name] = append(names, c.Name), map[string]any{}
+		names = append(names, c.Name)
+		expanded[c.Name] = map[string]any{}
 		if slices.Contains(expand, "status") {
 			expanded[c.Name]["status"] = w.status(c)
 		}

@@ -108,7 +108,8 @@ func (w *Worker) alterOffsets(r request) (int, any, error) {
 		if err := r.decode(&body); err != nil {
 			return 0, nil, err
 		}
-		if verb = "altered"; len(body.Offsets) == 0 {
+		verb = "altered"
+		if len(body.Offsets) == 0 {
 			return 0, nil, reject(http.StatusBadRequest, "the request has no offsets")
 		}
 	}
@@ -200,7 +201,8 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 	var set kadm.Offsets
 	var remove kadm.TopicsSet
 	for _, o := range changes {
-		topic, partition := member(o.Partition, "kafka_topic"), member(o.Partition, "kafka_partition")
+		topic := member(o.Partition, "kafka_topic")
+		partition := member(o.Partition, "kafka_partition")
 		p, err := strconv.ParseUint(partition, 10, 31)
 		if err != nil || topic == "" {
 			return reject(http.StatusBadRequest, "a sink's partition must have kafka_topic and an integer kafka_partition")

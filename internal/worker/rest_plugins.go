@@ -17,7 +17,8 @@ type pluginInfo struct {
 }
 
 func (w *Worker) listPlugins(r request) (int, any, error) {
-	all, plugins := []pluginInfo{}, w.cfg.Plugins
+	all := []pluginInfo{}
+	plugins := w.cfg.Plugins
 	add := func(class, kind string) { all = append(all, pluginInfo{class, kind, w.cfg.Version}) }
 	for _, c := range plugins.Connectors {
 		add(c.Class, w.kind(map[string]string{"connector.class": c.Class}))
@@ -62,7 +63,8 @@ func nonEmpty(text string) *string {
 
 // definitions describes the properties of def, except families.
 func definitions(def connect.ConfigDef) []definition {
-	all, order := []definition{}, map[string]int{}
+	all := []definition{}
+	order := map[string]int{}
 	for _, p := range def {
 		if strings.Contains(p.Name, "*") || slices.ContainsFunc(all, func(d definition) bool { return d.Name == p.Name }) {
 			continue
@@ -85,7 +87,8 @@ func definitions(def connect.ConfigDef) []definition {
 }
 
 func (w *Worker) getPluginConfig(r request) (int, any, error) {
-	class, plugins := r.PathValue("class"), w.cfg.Plugins
+	class := r.PathValue("class")
+	plugins := w.cfg.Plugins
 	if c, err := spec.FindConnector(plugins.Connectors, class); err == nil {
 		return http.StatusOK, definitions(slices.Concat(c.Config, spec.Common(c.Sink != nil))), nil
 	}
@@ -155,8 +158,11 @@ func validation(p *prepared, raw map[string]string) Validation {
 	for _, d := range definitions(def) {
 		property, _ := def.Lookup(d.Name)
 		c := ValidatedProperty{Definition: d}
-		c.Value.Name, c.Value.Value, c.Value.Visible = d.Name, d.DefaultValue, true
-		c.Value.Recommended, c.Value.Errors = append([]string{}, property.Values...), []string{}
+		c.Value.Name = d.Name
+		c.Value.Value = d.DefaultValue
+		c.Value.Visible = true
+		c.Value.Recommended = append([]string{}, property.Values...)
+		c.Value.Errors = []string{}
 		if value, set := raw[d.Name]; set && property.Type == connect.PropertyPassword {
 			c.Value.Value = new(spec.Hidden)
 		} else if set {

@@ -101,7 +101,8 @@ func TestOffsetsOfASink(t *testing.T) {
 
 func TestBadRequests(t *testing.T) {
 	r := newRig(t)
-	allowed, outside := t.TempDir(), t.TempDir()
+	allowed := t.TempDir()
+	outside := t.TempDir()
 	os.WriteFile(filepath.Join(outside, "secrets"), []byte("key=value"), 0o600)
 	w := workertest.Start(t, with(r.props, "connector.client.config.override.policy", "Allowlist",
 		"connector.client.config.override.allowlist", "security.protocol,ssl.truststore.location,ssl.truststore.type,linger.ms"), r.plugins(),

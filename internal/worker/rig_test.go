@@ -119,7 +119,10 @@ func (r *rig) count(ctx context.Context, env connect.Env, task connect.SourceTas
 	for ctx.Err() == nil {
 		var limit int
 		var broken error
-		r.locked(func() { limit, broken = r.limit, r.broken })
+		r.locked(func() {
+			limit = r.limit
+			broken = r.broken
+		})
 		switch {
 		case broken != nil:
 			env.Log.Warn("logging in with "+env.Config.String("pass"), "password", env.Config.String("pass"))
@@ -132,7 +135,8 @@ func (r *rig) count(ctx context.Context, env connect.Env, task connect.SourceTas
 		}
 		record := connect.Record{Topic: env.Config.String("topic"), Key: id, Value: fmt.Sprintf("%s:%d", id, at.Next)}
 		at.Next++
-		if err := task.Emit(ctx, &connect.SourceRecord{Record: record, Position: connect.Position{Partition: partition, Offset: at}}); err != nil {
+		err := task.Emit(ctx, &connect.SourceRecord{Record: record, Position: connect.Position{Partition: partition, Offset: at}})
+		if err != nil {
 			return err
 		}
 	}
@@ -196,7 +200,8 @@ func (r *rig) awaitReceived(want ...string) {
 	r.Helper()
 	var got []string
 	testbed.Eventually(r.T, "the sink has received the records", func() error {
-		if r.locked(func() { got = slices.Clone(r.received) }); len(got) < len(want) {
+		r.locked(func() { got = slices.Clone(r.received) })
+		if len(got) < len(want) {
 			return fmt.Errorf("got %q", got)
 		}
 		return nil

@@ -165,7 +165,8 @@ func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []ma
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	f.configs, f.tasks = configs, nil
+	f.configs = configs
+	f.tasks = nil
 	always := func(context.Context) error { return nil }
 	for i, config := range configs {
 		f.tasks = append(f.tasks, f.start(store.Unit{Connector: p.name, Task: i}, store.Running, f.notify, func(ctx context.Context, r *runner) error {

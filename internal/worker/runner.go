@@ -70,7 +70,8 @@ func (r *runner) log() *slog.Logger {
 }
 
 func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner) error) {
-	first, longest := r.rt.settings.Millis("ottla.restart.backoff.ms"), r.rt.settings.Millis("ottla.restart.backoff.max.ms")
+	first := r.rt.settings.Millis("ottla.restart.backoff.ms")
+	longest := r.rt.settings.Millis("ottla.restart.backoff.max.ms")
 	for wait := first; ; wait = min(2*wait, max(first, longest)) {
 		started := time.Now()
 		err := r.try(ctx, attempt)
@@ -118,9 +119,11 @@ func (r *runner) fail(err error, restart time.Time) {
 	defer r.notify()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.state, r.trace = store.Failed, fmt.Sprintf("%.8000s", r.redact(err.Error()))
+	r.state = store.Failed
+	r.trace = fmt.Sprintf("%.8000s", r.redact(err.Error()))
 	r.details.Failures++
-	r.details.RestartTime, r.details.FailedRecord = restart.UnixMilli(), ""
+	r.details.RestartTime = restart.UnixMilli()
+	r.details.FailedRecord = ""
 	if record := (*task.RecordError)(nil); errors.As(err, &record) {
 		r.details.FailedRecord = fmt.Sprintf("%.1000s", r.redact(record.Position))
 	}
@@ -131,7 +134,10 @@ func (r *runner) fail(err error, restart time.Time) {
 func (r *runner) healthy() {
 	r.mu.Lock()
 	recovered := r.state == store.Failed
-	r.state, r.trace, r.details.RestartTime, r.details.FailedRecord = r.resting, "", 0, ""
+	r.state = r.resting
+	r.trace = ""
+	r.details.RestartTime = 0
+	r.details.FailedRecord = ""
 	r.mu.Unlock()
 	if recovered {
 		r.log().Info("recovered")
@@ -143,8 +149,12 @@ func (r *runner) status() store.State {
 	d := r.meter.Details()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	d.Failures, d.RestartTime, d.FailedRecord, d.Finished = r.details.Failures, r.details.RestartTime, r.details.FailedRecord, r.details.Finished
-	d.LastError, d.Activity = fmt.Sprintf("%.1000s", r.redact(d.LastError)), r.redact(d.Activity)
+	d.Failures = r.details.Failures
+	d.RestartTime = r.details.RestartTime
+	d.FailedRecord = r.details.FailedRecord
+	d.Finished = r.details.Finished
+	d.LastError = fmt.Sprintf("%.1000s", r.redact(d.LastError))
+	d.Activity = r.redact(d.Activity)
 	d.Warnings = slices.Concat(r.warnings, d.Warnings)
 	for i := range d.Warnings {
 		d.Warnings[i] = r.redact(d.Warnings[i])
@@ -179,7 +189,8 @@ func (r *runner) runTask(ctx context.Context, raw map[string]string, confirm, fe
 	if err := confirm(ctx); err != nil {
 		return err
 	}
-	rt, s := r.rt, r.rt.settings
+	rt := r.rt
+	s := r.rt.settings
 	r.meter.Report(connect.Progress{})
 	cfg := task.Config{
 		Spec: p.Spec, Env: rt.env(p, r.unit.Task, &r.meter), Meter: &r.meter, Redact: p.redact,

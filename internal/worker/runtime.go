@@ -35,7 +35,8 @@ func openRuntime(ctx context.Context, cfg Config) (_ *runtime, err error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	cfg.Version, cfg.WorkerID = cmp.Or(cfg.Version, "unknown"), cmp.Or(cfg.WorkerID, "localhost")
+	cfg.Version = cmp.Or(cfg.Version, "unknown")
+	cfg.WorkerID = cmp.Or(cfg.WorkerID, "localhost")
 	rt := &runtime{cfg: cfg, levels: &levels{}}
 	if rt.settings, err = parseSettings(cfg, cfg.Log); err != nil {
 		return nil, err
@@ -97,7 +98,8 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 
 // client describes a Kafka client of a connector.
 func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, err error) {
-	overrides, props := p.Common.WithPrefix(kind+".override."), rt.settings.WithPrefix(kind+".")
+	overrides := p.Common.WithPrefix(kind + ".override.")
+	props := rt.settings.WithPrefix(kind + ".")
 	maps.Copy(props, overrides)
 	c.Config, _ = task.ClientDef(kind).Parse(props) // both parts have been checked
 	id := fmt.Sprintf("connector-%s-%s-%d", strings.Replace(kind, "admin", "adminclient", 1), p.name, max(taskID, 0))

@@ -85,7 +85,8 @@ type settings struct {
 }
 
 func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
-	def, props := Properties(), map[string]string{}
+	def := Properties()
+	props := map[string]string{}
 	for _, name := range []string{"config.providers", "key.converter", "value.converter", "header.converter"} {
 		p, _ := def.Lookup(name)
 		props[name] = p.Default

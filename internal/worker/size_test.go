@@ -21,7 +21,8 @@ import (
 
 // noise returns texts of 10 kB that hardly compress.
 func noise(n int) (values []string) {
-	random, b := rand.NewChaCha8([32]byte{}), make([]byte, 5000)
+	random := rand.NewChaCha8([32]byte{})
+	b := make([]byte, 5000)
 	for range n {
 		random.Read(b)
 		values = append(values, hex.EncodeToString(b))
@@ -31,7 +32,8 @@ func noise(n int) (values []string) {
 
 func (r *rig) createTopic(name, maxMessageBytes string) {
 	r.Helper()
-	if _, err := r.admin.CreateTopic(r.Context(), 1, 1, map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name); err != nil {
+	_, err := r.admin.CreateTopic(r.Context(), 1, 1, map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name)
+	if err != nil {
 		r.Fatal(err)
 	}
 }
@@ -47,7 +49,8 @@ func TestARaisedRequestSizeDoesNotEnlargeBatches(t *testing.T) {
 				values[70] = strings.Repeat("x", 2<<20) // fits only when compressed, and alone
 			}
 			for _, value := range values {
-				if err := task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: topic, Value: value}}); err != nil {
+				err := task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: topic, Value: value}})
+				if err != nil {
 					return err
 				}
 			}
@@ -116,25 +119,31 @@ func TestASinkLimitsItsDecompressedBytes(t *testing.T) {
 func TestReusedRecordsKeepNothingOfEarlierOnes(t *testing.T) {
 	const n = 400
 	record := func(i int) (r connect.Record, want string) {
-		r.Topic, want = "reused", "-"
+		r.Topic = "reused"
+		want = "-"
 		if i%3 > 0 {
-			r.Key, want = int64(i), strconv.Itoa(i)
+			r.Key = int64(i)
+			want = strconv.Itoa(i)
 		}
-		if text := strings.Repeat(string(rune('a'+i%26)), i*37%900); i%7 > 0 {
-			r.Value, want = text, want+` "`+text+`"`
+		text := strings.Repeat(string(rune('a'+i%26)), i*37%900)
+		if i%7 > 0 {
+			r.Value = text
+			want = want + ` "` + text + `"`
 		} else {
 			want += " -"
 		}
 		for h := range i % 4 {
 			text := strings.Repeat("h", (i+h)%3)
-			r.Headers, want = append(r.Headers, connect.Header{Name: "h", Value: text}), want+" h="+text
+			r.Headers = append(r.Headers, connect.Header{Name: "h", Value: text})
+			want = want + " h=" + text
 		}
 		return r, want
 	}
 	r := newRig(t)
 	config := props{"producer.override.buffer.memory": "16000", "producer.override.linger.ms": "0"}
 	for _, part := range []string{"key", "value"} {
-		config[part+".converter"], config[part+".converter.schemas.enable"] = "JsonConverter", "false"
+		config[part+".converter"] = "JsonConverter"
+		config[part+".converter.schemas.enable"] = "false"
 	}
 	r.runScript(config, func(ctx context.Context, task connect.SourceTask) (err error) {
 		for i := 0; i < n && err == nil; i++ {

@@ -40,7 +40,9 @@ func (w *Worker) state(c store.Connector, task int) State {
 	w.mu.Lock()
 	owner, owned := w.plan.Workers[w.plan.Owners[u]]
 	if a := w.local[u]; a != nil {
-		status, owner, owned = store.Status{State: a.status(), Revision: a.revision}, w.cfg.WorkerID, true
+		status = store.Status{State: a.status(), Revision: a.revision}
+		owner = w.cfg.WorkerID
+		owned = true
 	}
 	w.mu.Unlock()
 	switch {
@@ -75,11 +77,13 @@ func (w *Worker) statusLoop(ctx context.Context) {
 // publishStatuses writes the statuses that differ from those in the topic, which also repairs what
 // a zombie has overwritten, and deletes those of units that no longer exist.
 func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
-	stored, changes := w.statuses.All(), map[store.Unit]*store.Status{}
+	stored := w.statuses.All()
+	changes := map[store.Unit]*store.Status{}
 	connectors, _ := w.configs.All()
 	w.mu.Lock()
 	for u, a := range w.local {
-		now, old := store.Status{State: a.status(), Generation: w.plan.Generation, Revision: a.revision}, stored[u]
+		now := store.Status{State: a.status(), Generation: w.plan.Generation, Revision: a.revision}
+		old := stored[u]
 		c, _ := w.configs.Get(u.Connector)
 		outdated := old.Revision < min(a.revision, max(a.goal.revision, c.Restart.Revision, c.TaskRestarts[u.Task]))
 		changed := now.State.State != old.State.State || now.Trace != old.Trace || now.WorkerID != old.WorkerID || now.Details.Finished != old.Details.Finished
@@ -127,12 +131,14 @@ func (w *Worker) publishTopics(ctx context.Context, runners []*runner) error {
 // publishUnassigned is the last write of a worker that shuts down.
 func (w *Worker) publishUnassigned(ctx context.Context, runners []*runner) {
 	connectors, _ := w.configs.All()
-	units, changes := unitsOf(connectors), map[store.Unit]*store.Status{}
+	units := unitsOf(connectors)
+	changes := map[store.Unit]*store.Status{}
 	w.mu.Lock()
 	generation := w.plan.Generation
 	w.mu.Unlock()
 	for _, r := range runners {
-		if changes[r.unit] = nil; slices.Contains(units, r.unit) {
+		changes[r.unit] = nil
+		if slices.Contains(units, r.unit) {
 			changes[r.unit] = &store.Status{State: State{State: store.Unassigned, WorkerID: w.cfg.WorkerID, Version: w.cfg.Version}, Generation: generation}
 		}
 	}

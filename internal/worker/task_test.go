@@ -97,7 +97,8 @@ func metric(t *testing.T, registry *prometheus.Registry, name, label string) flo
 
 func TestAFailedSourceRecoversAndRevealsNoSecret(t *testing.T) {
 	r := newRig(t)
-	r.limit, r.broken = 1, errors.New("access denied")
+	r.limit = 1
+	r.broken = errors.New("access denied")
 	secrets := filepath.Join(t.TempDir(), "secrets")
 	os.WriteFile(secrets, []byte("pw=from-the-file\n"), 0o600)
 	w := r.start()
@@ -237,7 +238,8 @@ func TestSourceErrors(t *testing.T) {
 		})
 		return at
 	}
-	good, large := connect.Record{Topic: "out", Value: "v"}, connect.Record{Topic: "out", Value: strings.Repeat("x", 2<<20)}
+	good := connect.Record{Topic: "out", Value: "v"}
+	large := connect.Record{Topic: "out", Value: strings.Repeat("x", 2<<20)}
 	t.Run("a record that is too large fails the task at its position", func(t *testing.T) {
 		r := newRig(t)
 		contains(t, r.runScript(props{}, emit(good, large, good)).Trace, `source partition {"p":1}, offset {"next":2}`, "record too large", "max.request.size")
@@ -281,7 +283,8 @@ func TestRunResumesAndUsesItsOwnOffsetsTopic(t *testing.T) {
 	config := counter("name", "c", "finish", "true")
 	for i, topic := range []string{"", "own-offsets", "own-offsets", ""} {
 		r.setLimit(i + 1)
-		if err := worker.Run(t.Context(), workertest.Config(r.props, r.plugins()), with(config, "offsets.storage.topic", topic), nil); err != nil {
+		err := worker.Run(t.Context(), workertest.Config(r.props, r.plugins()), with(config, "offsets.storage.topic", topic), nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

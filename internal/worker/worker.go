@@ -114,7 +114,8 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		return fmt.Errorf("cannot read the cluster's metadata: %w", err)
 	}
 	w.clusterID = cluster.Cluster
-	if w.configs, err = store.OpenConfigs(ctx, w.options, s.topic("config"), s.String("group.id"), w.log, w.levels.put); err != nil {
+	w.configs, err = store.OpenConfigs(ctx, w.options, s.topic("config"), s.String("group.id"), w.log, w.levels.put)
+	if err != nil {
 		return err
 	}
 	w.closers = append(w.closers, w.configs.Close)

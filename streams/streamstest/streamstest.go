@@ -46,13 +46,19 @@ func StartAt(now time.Time) Option { return func(s *settings) { s.driver.Now = n
 
 // Watermarks sets [streams.Config.Watermarks], and [streams.Config.Idle] to idle.
 func Watermarks(idle time.Duration) Option {
-	return func(s *settings) { s.watermarks, s.driver.Idle = true, idle.Milliseconds() }
+	return func(s *settings) {
+		s.watermarks = true
+		s.driver.Idle = idle.Milliseconds()
+	}
 }
 
 // Range sets [streams.Config.From] and [streams.Config.Until]. A zero time means no bound. The run ends
 // only with [Driver.End].
 func Range(from, until time.Time) Option {
-	return func(s *settings) { s.driver.From, s.driver.Until = max(from.UnixMilli(), 0), max(until.UnixMilli(), 0) }
+	return func(s *settings) {
+		s.driver.From = max(from.UnixMilli(), 0)
+		s.driver.Until = max(until.UnixMilli(), 0)
+	}
 }
 
 // A Driver runs a program.
@@ -84,11 +90,13 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	})
 	d.check(err)
 	d.driver, err = driver.New(t, s.driver)
-	if d.check(err); tb != nil {
+	d.check(err)
+	if tb != nil {
 		tb.Cleanup(d.driver.Close)
 	}
 	for topic := range s.driver.Partitions {
-		if layout := d.driver.Layout(); layout.Index(topic) < 0 || layout.Topics[layout.Index(topic)].Role != topology.UserRole {
+		layout := d.driver.Layout()
+		if layout.Index(topic) < 0 || layout.Topics[layout.Index(topic)].Role != topology.UserRole {
 			d.check(fmt.Errorf("invalid option Partitions: %q is no input or output topic of the program", topic))
 		}
 	}

@@ -29,7 +29,8 @@ type bid struct {
 }
 
 func build(job, input, output string) *streams.Builder {
-	b, out := streams.NewBuilder(), streams.NewTopic(output, streams.String, streams.Int64)
+	b := streams.NewBuilder()
+	out := streams.NewTopic(output, streams.String, streams.Int64)
 	if job == "windows" {
 		bids := streams.From(b, streams.NewTopic(input, streams.String, streams.JSON[bid]())).Filter(func(_ string, b bid) bool { return b.Price > 0 })
 		counts := bids.GroupByKey().Window(streams.Tumbling(10*time.Second, time.Second)).Count("counts").Coalesce()

@@ -32,7 +32,8 @@ type offset struct {
 
 // count emits the numbers after the stored offset. If it returns an error, the worker calls it again.
 func count(ctx context.Context, env connect.Env, task connect.SourceTask) error {
-	topic, limit := env.Config.String("topic"), env.Config.Int("limit")
+	topic := env.Config.String("topic")
+	limit := env.Config.Int("limit")
 	partition := connect.NewSourcePartition(map[string]any{"topic": topic})
 	var stored offset
 	if _, err := task.Offset(ctx, partition, &stored); err != nil {

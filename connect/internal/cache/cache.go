@@ -21,7 +21,8 @@ type Cache[K comparable, V any] struct {
 func (c *Cache[K, V]) Put(key K, value V, size int) {
 	size += entryOverhead
 	if c.Entries == nil || c.size+size > Limit {
-		c.Entries, c.size = map[K]V{}, 0
+		c.Entries = map[K]V{}
+		c.size = 0
 	}
 	c.Entries[key] = value
 	c.size += size

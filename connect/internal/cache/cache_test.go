@@ -7,7 +7,8 @@ func TestSizeIsBounded(t *testing.T) {
 	most := 0
 	for i := range 100 {
 		c.Put(i, i, Limit/10)
-		if most = max(most, len(c.Entries)); c.Entries[i] != i {
+		most = max(most, len(c.Entries))
+		if c.Entries[i] != i {
 			t.Fatalf("entry %d is missing", i)
 		}
 	}

@@ -39,7 +39,8 @@ func TestNames(t *testing.T) {
 		"avro_unicode": {"p.my_u005fapp.1_u005forder_u002d_u005f.Key", "b_u0020c", "_u0039v"},
 	} {
 		_, table := tableWith(t, map[string]string{"schema.name.adjustment.mode": mode, "field.name.adjustment.mode": mode}, TableID{"my app", "1 order-ü"}, text("b c", -1), text("9v", -1))
-		if got := []string{table.Key.Name, table.Key.Fields[0].Name, table.Value.Fields[1].Name}; !slices.Equal(got, want) || table.Topic != "p.my_app.1_order-_" {
+		got := []string{table.Key.Name, table.Key.Fields[0].Name, table.Value.Fields[1].Name}
+		if !slices.Equal(got, want) || table.Topic != "p.my_app.1_order-_" {
 			t.Errorf("%s: got %q in topic %s, want %q", mode, got, table.Topic, want)
 		}
 	}
@@ -90,7 +91,9 @@ func (r *recorder) Emit(_ context.Context, record *connect.SourceRecord) error {
 }
 
 func TestRecordsOfAChange(t *testing.T) {
-	a, b, nan := []any{"a"}, []any{"b"}, []any{math.NaN()}
+	a := []any{"a"}
+	b := []any{"b"}
+	nan := []any{math.NaN()}
 	for _, c := range []struct {
 		change Change
 		config map[string]string
@@ -110,8 +113,10 @@ func TestRecordsOfAChange(t *testing.T) {
 	} {
 		s, table := tableWith(t, c.config, TableID{"s", "t"}, text("id", -1))
 		task := &recorder{}
-		c.change.Table, c.change.Position = table, func(step Step) connect.Position { return connect.Position{Offset: step} }
-		if err := NewEmitter(s, "test", connect.Env{}, task).Change(t.Context(), &c.change); err != nil || task.records != c.want {
+		c.change.Table = table
+		c.change.Position = func(step Step) connect.Position { return connect.Position{Offset: step} }
+		err := NewEmitter(s, "test", connect.Env{}, task).Change(t.Context(), &c.change)
+		if err != nil || task.records != c.want {
 			t.Errorf("%c with %v: got %q and %v, want %q", c.change.Op, c.config, task.records, err, c.want)
 		}
 	}

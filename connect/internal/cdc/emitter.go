@@ -77,7 +77,8 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 	if s.cfg.Bool("extended.headers.enabled") {
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
-		id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+		id[6] = id[6]&0x0f | 0x40
+		id[8] = id[8]&0x3f | 0x80
 		text := &connect.Schema{Type: connect.TypeString}
 		for _, h := range [][2]string{{"connectorLogicalName", s.Prefix}, {"taskId", strconv.Itoa(env.Task)}, {"connectorName", connector}, {"runId", FormatUUID(id)}} {
 			e.headers = append(e.headers, connect.Header{Name: "__debezium.context." + h[0], Schema: text, Value: h[1]})
@@ -96,7 +97,9 @@ func FormatUUID(id [16]byte) string {
 // a key change those two and a create event.
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
 	t := c.Table
-	before, after, key := t.value(c.Before), t.value(c.After), t.key(c.After)
+	before := t.value(c.Before)
+	after := t.value(c.After)
+	key := t.key(c.After)
 	switch {
 	case c.Op == Delete:
 		return e.delete(ctx, c, t.key(c.Before), before, e.headers, false)
@@ -120,13 +123,16 @@ func (e *Emitter) withKey(name string, t *Table, key any) []connect.Header {
 
 // delete emits a delete event and its tombstone. more is set if a create event follows them.
 func (e *Emitter) delete(ctx context.Context, c *Change, key, before any, headers []connect.Header, more bool) error {
-	event, tombstone := StepDelete, StepTombstone
+	event := StepDelete
+	tombstone := StepTombstone
 	if !more || e.settings.Skips(Create) {
-		if tombstone = StepLast; !e.tombstones {
+		tombstone = StepLast
+		if !e.tombstones {
 			event = StepLast
 		}
 	}
-	if err := e.event(ctx, c, event, Delete, key, before, nil, headers); err != nil || !e.tombstones || e.settings.Skips(Delete) || tombstone <= c.Done {
+	err := e.event(ctx, c, event, Delete, key, before, nil, headers)
+	if err != nil || !e.tombstones || e.settings.Skips(Delete) || tombstone <= c.Done {
 		return err
 	}
 	return e.Emit(ctx, connect.Record{Topic: c.Table.Topic, KeySchema: c.Table.Key, Key: key, Headers: headers}, c.Position(tombstone))

@@ -16,7 +16,8 @@ type Patterns []*regexp.Regexp
 // belongs to its expression.
 func ParsePatterns(list string) (patterns Patterns, err error) {
 	var expressions []string
-	depth, start := 0, 0
+	depth := 0
+	start := 0
 	for i := 0; i < len(list); i++ {
 		switch list[i] {
 		case '\\':
@@ -27,7 +28,8 @@ func ParsePatterns(list string) (patterns Patterns, err error) {
 			depth--
 		case ',':
 			if depth <= 0 {
-				expressions, start = append(expressions, list[start:i]), i+1
+				expressions = append(expressions, list[start:i])
+				start = i + 1
 			}
 		}
 	}
@@ -63,7 +65,8 @@ type Filter struct{ Include, Exclude Patterns }
 
 // NewFilter reads the properties KIND.include.list and KIND.exclude.list.
 func NewFilter(cfg connect.Config, kind string) (f Filter, problems []connect.Problem) {
-	f.Include, f.Exclude = checked(cfg.String(kind+".include.list")), checked(cfg.String(kind+".exclude.list"))
+	f.Include = checked(cfg.String(kind + ".include.list"))
+	f.Exclude = checked(cfg.String(kind + ".exclude.list"))
 	if f.Include != nil && f.Exclude != nil {
 		problems = append(problems, connect.Problem{Property: kind + ".exclude.list", Message: "cannot be combined with " + kind + ".include.list; remove one of them"})
 	}

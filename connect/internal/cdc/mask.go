@@ -50,7 +50,8 @@ func parseMask(name string) (m mask, ok bool, err error) {
 		}
 	}
 	rest, ok = strings.CutSuffix(rest, ".chars")
-	if m.length, err = strconv.Atoi(rest); !ok || err != nil || m.length < 0 || m.length > maxMaskLength && !m.truncate {
+	m.length, err = strconv.Atoi(rest)
+	if !ok || err != nil || m.length < 0 || m.length > maxMaskLength && !m.truncate {
 		return m, true, fmt.Errorf("the name must end in N.chars, where N is a length from 0 to %d", maxMaskLength)
 	}
 	return m, true, nil
@@ -91,7 +92,8 @@ func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 		}
 		h := m.newHash()
 		h.Write(data)
-		if text = hex.EncodeToString(h.Sum(nil)); c.Length > 0 {
+		text = hex.EncodeToString(h.Sum(nil))
+		if c.Length > 0 {
 			return text[:min(len(text), c.Length)]
 		}
 		return text

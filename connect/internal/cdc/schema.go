@@ -64,7 +64,8 @@ func Enum(allowed string) *connect.Schema {
 // db, sequence, ts_us and ts_ns, then the connector's own fields.
 func SourceSchema(name string, own ...connect.Field) *connect.Schema {
 	snapshot := Enum("true,first,first_in_data_collection,last_in_data_collection,last,false,incremental")
-	snapshot.Optional, snapshot.Default = true, SnapshotFalse
+	snapshot.Optional = true
+	snapshot.Default = SnapshotFalse
 	return Struct(name, slices.Concat([]connect.Field{
 		Required("version", connect.TypeString), Required("connector", connect.TypeString), Required("name", connect.TypeString), Required("ts_ms", connect.TypeInt64),
 		{Name: "snapshot", Schema: snapshot},

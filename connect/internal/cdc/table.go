@@ -51,7 +51,9 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 		if t.Value.Index(field.Name) >= 0 {
 			return nil, fmt.Errorf("duplicate field %s in table %s; set field.name.adjustment.mode=avro_unicode or exclude a column", field.Name, id)
 		}
-		t.Value.Fields, t.values, t.masks = append(t.Value.Fields, field), append(t.values, i), append(t.masks, mask)
+		t.Value.Fields = append(t.Value.Fields, field)
+		t.values = append(t.values, i)
+		t.masks = append(t.masks, mask)
 		t.whole = t.whole && mask == nil
 	}
 	if t.KeyColumns = s.keyColumns(t.name, columns, primaryKey); len(t.KeyColumns) > 0 {
@@ -142,7 +144,8 @@ func (t *Table) value(row []any) any {
 	}
 	value := connect.NewStruct(t.Value)
 	for i, column := range t.values {
-		if value.Values[i] = row[column]; t.masks[i] != nil {
+		value.Values[i] = row[column]
+		if t.masks[i] != nil {
 			value.Values[i] = t.masks[i](row[column])
 		}
 	}

@@ -45,7 +45,8 @@ func (e *Emitter) Count(table, id string, block *connect.Schema) *connect.Struct
 	tx := &e.transaction
 	i := slices.IndexFunc(tx.counts, func(c Count) bool { return c.Table == table })
 	if i < 0 {
-		i, tx.counts = len(tx.counts), append(tx.counts, Count{Table: table})
+		i = len(tx.counts)
+		tx.counts = append(tx.counts, Count{Table: table})
 	}
 	tx.total++
 	tx.counts[i].Events++
@@ -65,7 +66,8 @@ func (e *Emitter) Counts() []Count { return slices.Clone(e.transaction.counts) }
 // Begin starts to count a transaction's events and emits its BEGIN record, unless an earlier run
 // has done that. It is called only if Transactions is set.
 func (e *Emitter) Begin(ctx context.Context, id string, at time.Time, done bool, p connect.Position) error {
-	e.transaction.total, e.transaction.counts = 0, nil
+	e.transaction.total = 0
+	e.transaction.counts = nil
 	if done {
 		return nil
 	}

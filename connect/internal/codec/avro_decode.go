@@ -21,7 +21,8 @@ type avroInput struct {
 }
 
 func (in *avroInput) fail(err error) {
-	if in.data = nil; in.err == nil {
+	in.data = nil
+	if in.err == nil {
 		in.err = err
 	}
 }
@@ -130,7 +131,8 @@ func (r *avroReader) schema(a *format.Avro) (s *connect.Schema, read avroValue, 
 	if err != nil {
 		return nil, nil, err
 	}
-	s.Name, s.Doc = cmp.Or(a.Props.String("connect.name"), s.Name), a.Props.String("connect.doc")
+	s.Name = cmp.Or(a.Props.String("connect.name"), s.Name)
+	s.Doc = a.Props.String("connect.doc")
 	if err := readVersionAndParameters(s, a.Props); err != nil {
 		return nil, nil, err
 	}
@@ -168,7 +170,8 @@ func (r *avroReader) record(a *format.Avro) (*connect.Schema, avroValue, error) 
 		if err != nil {
 			return nil, nil, r.innermost(f.Name, err)
 		}
-		s.Fields, fields = append(s.Fields, connect.Field{Name: f.Name, Schema: schema}), append(fields, read)
+		s.Fields = append(s.Fields, connect.Field{Name: f.Name, Schema: schema})
+		fields = append(fields, read)
 	}
 	return s, func(in *avroInput) any {
 		if !in.spend(len(fields)) {
@@ -219,8 +222,10 @@ func (r *avroReader) union(a *format.Avro) (*connect.Schema, avroValue, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		if member.Optional = true; s.Optional && len(a.Branches) == 2 {
-			s, branches[i] = member, read
+		member.Optional = true
+		if s.Optional && len(a.Branches) == 2 {
+			s = member
+			branches[i] = read
 			continue
 		}
 		position := len(s.Fields)

@@ -73,7 +73,8 @@ func (c avroCodec) branchEncoder(s *connect.Schema, a *format.Avro) (encoder, er
 			continue
 		}
 		encode, e := c.required(s, b)
-		if err = e; e == nil {
+		err = e
+		if e == nil {
 			best = func(dst []byte, v any) ([]byte, error) { return encode(binary.AppendVarint(dst, int64(i)), v) }
 		}
 	}
@@ -122,10 +123,12 @@ func (c avroCodec) recordEncoder(s *connect.Schema, a *format.Avro) (_ encoder, 
 	for i, f := range s.Fields {
 		index[c.name(f.Name)] = i
 	}
-	from, fields := make([]int, len(a.Fields)), make([]encoder, len(a.Fields))
+	from := make([]int, len(a.Fields))
+	fields := make([]encoder, len(a.Fields))
 	for i, f := range a.Fields {
 		j, ok := index[f.Name]
-		if from[i] = j; ok {
+		from[i] = j
+		if ok {
 			fields[i], err = c.nullable(s.Fields[j].Schema, f.Type)
 		} else {
 			from[i] = -1

@@ -86,7 +86,10 @@ func (d *avroDescriber) required(s *connect.Schema) (a *format.Avro, err error) 
 	}
 	if name := s.Parameter(avroEnum); name != "" && d.enhanced && s.Type == connect.TypeString {
 		_, simple := format.SplitName(s.Name)
-		a.Type, a.Name, a.Doc, a.Default = "enum", name, s.Parameter(avroEnumDoc+simple), s.Parameter(avroEnumOther+simple)
+		a.Type = "enum"
+		a.Name = name
+		a.Doc = s.Parameter(avroEnumDoc + simple)
+		a.Default = s.Parameter(avroEnumOther + simple)
 		for _, p := range s.Parameters {
 			if strings.HasPrefix(p.Name, avroEnum+".") {
 				a.Symbols = append(a.Symbols, p.Value)
@@ -94,7 +97,9 @@ func (d *avroDescriber) required(s *connect.Schema) (a *format.Avro, err error) 
 		}
 	}
 	if size, err := strconv.Atoi(s.Parameter(fixedSizeName)); err == nil && s.Type == connect.TypeBytes && s.Name != "" && s.Name != connect.DecimalName {
-		a.Type, a.Name, a.Size = "fixed", s.Name, size
+		a.Type = "fixed"
+		a.Name = s.Name
+		a.Size = size
 	}
 	if a.Name != "" {
 		if known := d.named[a.Name]; known != nil {
@@ -121,7 +126,8 @@ func (d *avroDescriber) mapType(a *format.Avro, s *connect.Schema) (err error) {
 	}
 	a.Type = "array"
 	if a.Elem, err = d.record(entry); err == nil {
-		if a.Elem.Props = nil; entry.Name != avroMapEntry {
+		a.Elem.Props = nil
+		if entry.Name != avroMapEntry {
 			a.Elem.Props = a.Elem.Props.With("connect.internal.type", "MapEntry")
 		}
 	}
@@ -142,18 +148,22 @@ func (d *avroDescriber) record(s *connect.Schema) (*format.Avro, error) {
 	}
 	name := d.fullName(s.Name)
 	if name == "" {
-		if name, d.unnamed = avroUnnamed, d.unnamed+1; d.unnamed > 1 {
+		name = avroUnnamed
+		d.unnamed = d.unnamed + 1
+		if d.unnamed > 1 {
 			name += strconv.Itoa(d.unnamed)
 		}
 	}
 	if known := d.named[name]; known != nil {
-		if other := d.origin[name]; other == nil || !slices.EqualFunc(other.Fields, s.Fields, func(a, b connect.Field) bool { return a.Name == b.Name && a.Schema.Equal(b.Schema) }) {
+		other := d.origin[name]
+		if other == nil || !slices.EqualFunc(other.Fields, s.Fields, func(a, b connect.Field) bool { return a.Name == b.Name && a.Schema.Equal(b.Schema) }) {
 			return nil, fmt.Errorf("two different schemas have the name %s", name)
 		}
 		return known, nil
 	}
 	a := &format.Avro{Type: "record", Name: name, Doc: s.Parameter(avroRecordDoc)}
-	d.named[name], d.origin[name] = a, s
+	d.named[name] = a
+	d.origin[name] = s
 	for _, f := range s.Fields {
 		field := format.AvroField{Name: d.name(f.Name), Doc: s.Parameter(avroFieldDoc + f.Name), HasDefault: f.Schema.Optional || f.Schema.Default != nil}
 		var err error
@@ -271,7 +281,8 @@ func (c avroCodec) primitiveFromAvro(a *format.Avro) (*connect.Schema, error) {
 	case "long timestamp-millis":
 		s = connect.TimestampSchema()
 	case "bytes decimal", "fixed decimal":
-		if s = connect.DecimalSchema(a.Props.Int("scale")); a.Props.Int("precision") != 64 {
+		s = connect.DecimalSchema(a.Props.Int("scale"))
+		if a.Props.Int("precision") != 64 {
 			setParameter(s, precisionName, strconv.Itoa(a.Props.Int("precision")))
 		}
 	}

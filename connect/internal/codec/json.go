@@ -47,7 +47,8 @@ func (c jsonCodec) schema(s *connect.Schema, index int) (format.Object, error) {
 		}
 		o = o.With("default", value)
 	}
-	if o = withVersionAndParameters(o, s); s.Optional {
+	o = withVersionAndParameters(o, s)
+	if s.Optional {
 		o = format.Object{}.With("oneOf", []any{format.Object{}.With("type", "null"), o})
 	}
 	if index >= 0 {
@@ -80,7 +81,8 @@ func (c jsonCodec) structure(s *connect.Schema) (format.Object, error) {
 	case s.Type != connect.TypeStruct:
 		return typed(strings.ToLower(s.Type.String())), nil
 	}
-	properties, branches := format.Object{}, []any{}
+	properties := format.Object{}
+	branches := []any{}
 	for i, f := range s.Fields {
 		member := f.Schema
 		if s.Name == jsonUnion {
@@ -91,7 +93,8 @@ func (c jsonCodec) structure(s *connect.Schema) (format.Object, error) {
 		if err != nil {
 			return nil, inField(f.Name, err)
 		}
-		properties, branches = properties.With(f.Name, o), append(branches, o)
+		properties = properties.With(f.Name, o)
+		branches = append(branches, o)
 	}
 	if s.Name == jsonUnion {
 		return format.Object{}.With("oneOf", branches), nil
@@ -189,7 +192,8 @@ func (r *jsonReader) read(j *js.Schema) (s *connect.Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Doc = cmp.Or(raw.String("description"), s.Doc); s.Name != jsonUnion {
+	s.Doc = cmp.Or(raw.String("description"), s.Doc)
+	if s.Name != jsonUnion {
 		s.Name = cmp.Or(raw.String("title"), s.Name)
 	}
 	if err := readVersionAndParameters(s, raw); err != nil {
@@ -258,14 +262,18 @@ func (r *jsonReader) typed(j *js.Schema, raw format.Object) (s *connect.Schema, 
 	items, _ := j.Items.(*js.Schema)
 	switch annotation := raw.String("connect.type"); {
 	case types[0] == "object" && (annotation == "map" || values != nil && j.Properties == nil):
-		s.Type, s.Key = connect.TypeMap, &connect.Schema{Type: connect.TypeString}
+		s.Type = connect.TypeMap
+		s.Key = &connect.Schema{Type: connect.TypeString}
 		s.Value, err = r.read(values)
 	case types[0] == "object":
 		s, err = r.object(j, raw)
 	case types[0] == "array":
 		s.Type = connect.TypeArray
-		if s.Value, err = r.read(cmp.Or(items, j.Items2020)); err == nil && annotation == "map" && len(s.Value.Fields) == 2 {
-			s.Type, s.Key, s.Value = connect.TypeMap, s.Value.Fields[0].Schema, s.Value.Fields[1].Schema
+		s.Value, err = r.read(cmp.Or(items, j.Items2020))
+		if err == nil && annotation == "map" && len(s.Value.Fields) == 2 {
+			s.Type = connect.TypeMap
+			s.Key = s.Value.Fields[0].Schema
+			s.Value = s.Value.Fields[1].Schema
 		}
 	default:
 		s.Type = map[string]connect.Type{"integer": connect.TypeInt64, "number": connect.TypeFloat64, "boolean": connect.TypeBoolean, "string": connect.TypeString}[types[0]]

@@ -58,7 +58,9 @@ func (c protoCodec) decoder(source format.Schema) (decoder, error) {
 		read   protoValueReader
 		err    error
 	}
-	file, plans, values := source.(*format.Protobuf), map[pr.FullName]plan{}, new(allowance)
+	file := source.(*format.Protobuf)
+	plans := map[pr.FullName]plan{}
+	values := new(allowance)
 	return func(data []byte) (*connect.Schema, any, error) {
 		desc, data, err := indexedMessage(file.File(), data)
 		if err != nil {
@@ -165,7 +167,8 @@ func (r *protoReader) message(m pr.MessageDescriptor, params map[string]string, 
 			if err != nil {
 				return nil, nil, err
 			}
-			s.Fields, readers = append(s.Fields, field), append(readers, read)
+			s.Fields = append(s.Fields, field)
+			readers = append(readers, read)
 		}
 	}
 	members, err := r.fields(s, m.Fields(), false)
@@ -189,7 +192,8 @@ func (r *protoReader) structReader(s *connect.Schema, fields []protoFieldReader)
 }
 
 func (r *protoReader) oneof(o pr.OneofDescriptor) (connect.Field, protoFieldReader, error) {
-	s, name := &connect.Schema{Type: connect.TypeStruct, Name: protoUnion + "." + string(o.Name()), Optional: true}, string(o.Name())
+	s := &connect.Schema{Type: connect.TypeStruct, Name: protoUnion + "." + string(o.Name()), Optional: true}
+	name := string(o.Name())
 	if r.unionIndex {
 		name += "_" + strconv.Itoa(o.Index())
 	}
@@ -269,7 +273,8 @@ func (r *protoReader) element(f pr.FieldDescriptor, params map[string]string) (*
 	if err := r.enter(); err != nil {
 		return nil, nil, err
 	}
-	s, read := &connect.Schema{}, protoValueReader(func(v pr.Value) (any, error) { return v.Interface(), nil })
+	s := &connect.Schema{}
+	read := protoValueReader(func(v pr.Value) (any, error) { return v.Interface(), nil })
 	switch f.Kind() {
 	case pr.MessageKind, pr.GroupKind:
 		return r.message(f.Message(), params, r.wrappers)
@@ -280,7 +285,8 @@ func (r *protoReader) element(f pr.FieldDescriptor, params map[string]string) (*
 	case pr.StringKind:
 		s.Type = connect.TypeString
 	case pr.BytesKind:
-		s.Type, read = connect.TypeBytes, func(v pr.Value) (any, error) { return append([]byte{}, v.Bytes()...), nil }
+		s.Type = connect.TypeBytes
+		read = func(v pr.Value) (any, error) { return append([]byte{}, v.Bytes()...), nil }
 	case pr.FloatKind:
 		s.Type = connect.TypeFloat32
 	case pr.DoubleKind:
@@ -288,7 +294,8 @@ func (r *protoReader) element(f pr.FieldDescriptor, params map[string]string) (*
 	case pr.Int64Kind, pr.Sint64Kind, pr.Sfixed64Kind:
 		s.Type = connect.TypeInt64
 	case pr.Uint32Kind, pr.Fixed32Kind, pr.Uint64Kind, pr.Fixed64Kind:
-		s.Type, read = connect.TypeInt64, func(v pr.Value) (any, error) { return int64(v.Uint()), nil }
+		s.Type = connect.TypeInt64
+		read = func(v pr.Value) (any, error) { return int64(v.Uint()), nil }
 	default:
 		s.Type = cmp.Or(map[string]connect.Type{"int8": connect.TypeInt8, "int16": connect.TypeInt16}[params["connect.type"]], connect.TypeInt32)
 		read = func(v pr.Value) (any, error) { return fromInteger(s, v.Int()) }

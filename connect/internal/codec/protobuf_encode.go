@@ -57,7 +57,8 @@ func (c protoCodec) describe(s *connect.Schema) (text, name string, err error) {
 	name = d.messageName(s)
 	pkg, simple := format.SplitName(name)
 	body, err := d.message(s, simple, "")
-	if text = syntax; pkg != "" {
+	text = syntax
+	if pkg != "" {
 		text += "package " + pkg + ";\n"
 	}
 	for _, file := range slices.Sorted(maps.Keys(d.imports)) {
@@ -88,10 +89,13 @@ func (d *protoDescriber) message(s *connect.Schema, name, indent string) (string
 	scope := &protoScope{indent: indent + "  ", bodies: map[string]string{}}
 	var text strings.Builder
 	for _, f := range s.Fields {
-		members, inner, closing := []connect.Field{f}, scope.indent, ""
+		members := []connect.Field{f}
+		inner := scope.indent
+		closing := ""
 		if isProtoUnion(f.Schema) {
 			fmt.Fprintf(&text, "%soneof %s {\n", inner, d.name(cmp.Or(strings.TrimPrefix(f.Schema.Name[len(protoUnion):], "."), f.Name)))
-			members, inner, closing = f.Schema.Fields, inner+"  ", inner+"}\n"
+			members = f.Schema.Fields
+			inner, closing = inner+"  ", inner+"}\n"
 		}
 		for _, m := range members {
 			line, err := d.field(scope, m, closing != "")
@@ -106,7 +110,8 @@ func (d *protoDescriber) message(s *connect.Schema, name, indent string) (string
 }
 
 func (d *protoDescriber) field(scope *protoScope, f connect.Field, inOneof bool) (string, error) {
-	s, element := f.Schema, f.Schema
+	s := f.Schema
+	element := f.Schema
 	if s.Type == connect.TypeArray || s.Type == connect.TypeMap {
 		element = s.Value
 	}
@@ -125,7 +130,8 @@ func (d *protoDescriber) field(scope *protoScope, f connect.Field, inOneof bool)
 	case !scalar || !s.Optional || inOneof:
 	case d.wrappers:
 		_, wrapper := protoScalar(s.Type)
-		typ, d.imports["google/protobuf/wrappers.proto"] = ".google.protobuf."+wrapper, true
+		typ = ".google.protobuf." + wrapper
+		d.imports["google/protobuf/wrappers.proto"] = true
 	case d.optionals:
 		typ = "optional " + typ
 	}
@@ -175,7 +181,8 @@ func (d *protoDescriber) typeName(scope *protoScope, s *connect.Schema) (string,
 	for name, n := base, 2; ; name, n = base+strconv.Itoa(n), n+1 {
 		body, err := d.message(s, name, scope.indent)
 		if other, taken := scope.bodies[name]; !taken {
-			scope.bodies[name], scope.nested = body, scope.nested+"\n"+body
+			scope.bodies[name] = body
+			scope.nested = scope.nested + "\n" + body
 		} else if other != body && err == nil {
 			continue
 		}
@@ -189,7 +196,8 @@ func (c protoCodec) encoder(s *connect.Schema, target format.Schema) (encoder, e
 		return nil, errors.New("it has no message")
 	}
 	_, name := format.SplitName(c.fullName(s.Name))
-	desc, index := cmp.Or(messages.ByName(pr.Name(name)), messages.Get(0)), []byte{0}
+	desc := cmp.Or(messages.ByName(pr.Name(name)), messages.Get(0))
+	index := []byte{0}
 	if desc.Index() > 0 {
 		index = binary.AppendVarint([]byte{2}, int64(desc.Index()))
 	}
@@ -224,7 +232,8 @@ func (c protoCodec) fill(m pr.Message, s *connect.Schema, v any) error {
 	desc := m.Descriptor()
 	t, isTime := v.(time.Time)
 	d, isDecimal := v.(connect.Decimal)
-	switch t = t.UTC(); {
+	t = t.UTC()
+	switch {
 	case isTime && desc.FullName() == "google.protobuf.Timestamp":
 		return c.setNumbered(m, t.Unix(), int64(t.Nanosecond()))
 	case isTime && desc.FullName() == "google.type.Date":
@@ -329,14 +338,16 @@ func (c protoCodec) protoValue(f pr.FieldDescriptor, s *connect.Schema, v any) (
 }
 
 func protoInteger(kind pr.Kind, n int64) (pr.Value, error) {
-	value, fits := pr.ValueOfInt32(int32(n)), n == int64(int32(n))
+	value := pr.ValueOfInt32(int32(n))
+	fits := n == int64(int32(n))
 	switch kind {
 	case pr.Int64Kind, pr.Sint64Kind, pr.Sfixed64Kind:
 		return pr.ValueOfInt64(n), nil
 	case pr.Uint64Kind, pr.Fixed64Kind:
 		return pr.ValueOfUint64(uint64(n)), nil
 	case pr.Uint32Kind, pr.Fixed32Kind:
-		value, fits = pr.ValueOfUint32(uint32(n)), n >= 0 && n <= math.MaxUint32
+		value = pr.ValueOfUint32(uint32(n))
+		fits = n >= 0 && n <= math.MaxUint32
 	case pr.EnumKind:
 		value = pr.ValueOfEnum(pr.EnumNumber(n))
 	}

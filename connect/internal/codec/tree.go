@@ -271,7 +271,8 @@ func (c treeCodec) unionValue(s *connect.Schema, tree any) (any, error) {
 		return nil, err
 	}
 	object, _ := tree.(format.Object)
-	st, best := connect.NewStruct(s), -1
+	st := connect.NewStruct(s)
+	best := -1
 	for i, f := range s.Fields {
 		matches := 0
 		for _, m := range object {
@@ -281,7 +282,8 @@ func (c treeCodec) unionValue(s *connect.Schema, tree any) (any, error) {
 		}
 		if v, err := c.value(f.Schema, tree); err == nil && matches > best {
 			clear(st.Values)
-			st.Values[i], best = v, matches
+			st.Values[i] = v
+			best = matches
 		}
 	}
 	if best < 0 {

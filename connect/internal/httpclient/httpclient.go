@@ -105,10 +105,12 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 	resp, err := c.transport.RoundTrip(req)
 	if err == nil {
 		defer resp.Body.Close()
-		out.Status, out.Header = resp.StatusCode, resp.Header
+		out.Status = resp.StatusCode
+		out.Header = resp.Header
 		out.Body, err = io.ReadAll(io.LimitReader(resp.Body, int64(r.MaxResponse)+1))
 	}
-	if u := req.URL; r.SecretURL && !out.OK() {
+	u := req.URL
+	if r.SecretURL && !out.OK() {
 		out.secrets = append([]string{u.RequestURI(), u.EscapedPath(), u.Path, u.RawQuery}, out.secrets...)
 	}
 	switch {
@@ -117,7 +119,8 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 	case err != nil:
 		return nil, fmt.Errorf("request to %s failed: %s", out.Origin, out.Redact(cmp.Or(context.Cause(ctx), err).Error()))
 	case len(out.Body) > r.MaxResponse:
-		out.Body, out.Truncated = out.Body[:r.MaxResponse], true
+		out.Body = out.Body[:r.MaxResponse]
+		out.Truncated = true
 	}
 	return out, nil
 }
@@ -192,7 +195,8 @@ func BasicAuth(user, password string) string {
 // Authorization header, or "" if there are none.
 func TakeUser(u *url.URL) string {
 	user := u.User
-	if u.User = nil; user == nil {
+	u.User = nil
+	if user == nil {
 		return ""
 	}
 	password, _ := user.Password()

@@ -30,12 +30,14 @@ func serve(t *testing.T, handler http.HandlerFunc) string {
 }
 
 func do(t *testing.T, o Options, r Request) (*Response, error) {
-	if o.ConnectTimeout = time.Minute; o.Timeout == 0 {
+	o.ConnectTimeout = time.Minute
+	if o.Timeout == 0 {
 		o.Timeout = time.Minute
 	}
 	c := New(o)
 	defer c.Close()
-	r.Method, r.MaxResponse = "POST", 1000
+	r.Method = "POST"
+	r.MaxResponse = 1000
 	return c.Do(t.Context(), r)
 }
 
@@ -57,7 +59,8 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 		http.Error(w, fmt.Sprintln("bad", r.Header.Get("Authorization"), password, "other"), http.StatusUnauthorized)
 	})
 	resp, err := do(t, Options{}, Request{URL: url + "/path", Header: http.Header{"Authorization": {BasicAuth("u", "hunter2")}}, Secrets: []string{"other"}})
-	if want := "HTTP 401 Unauthorized from " + url + ": bad [hidden] [hidden] [hidden]"; err != nil || resp.Err().Error() != want {
+	want := "HTTP 401 Unauthorized from " + url + ": bad [hidden] [hidden] [hidden]"
+	if err != nil || resp.Err().Error() != want {
 		t.Fatalf("got %v, %v", resp, err)
 	}
 	for _, u := range []string{url + "/hunter2?key=hunter2", url + "/%hunter2"} {
@@ -87,7 +90,8 @@ func TestSilentServerTimesOut(t *testing.T) {
 		<-r.Context().Done()
 	})
 	for _, path := range []string{"/header", "/body"} {
-		if _, err := do(t, Options{Timeout: 20 * time.Millisecond}, Request{URL: url + path}); err == nil || !strings.Contains(err.Error(), "timeout") {
+		_, err := do(t, Options{Timeout: 20 * time.Millisecond}, Request{URL: url + path})
+		if err == nil || !strings.Contains(err.Error(), "timeout") {
 			t.Errorf("%s: got %v", path, err)
 		}
 	}
@@ -126,7 +130,8 @@ func TestTLSFromProperties(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
-	key, trust := filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem")
+	key := filepath.Join(dir, "key.pem")
+	trust := filepath.Join(dir, "ca.pem")
 	pair, err := tls.X509KeyPair(pem, pem)
 	if err := errors.Join(err, os.WriteFile(key, pem, 0o600), os.WriteFile(trust, ca.CertificatePEM(), 0o600)); err != nil {
 		t.Fatal(err)
@@ -164,7 +169,8 @@ func TestDelay(t *testing.T) {
 	for header, want := range map[string]time.Duration{
 		"": time.Second, "0": time.Second, "soon": time.Second, "7": 7 * time.Second, "86400": maxRetryAfter, "Wed, 01 Jan 2020 00:00:30 GMT": 30 * time.Second,
 	} {
-		if got := (Backoff{Initial: time.Second, Constant: true}).Delay(5, &Response{Header: http.Header{"Retry-After": {header}}}, now); got != want {
+		got := (Backoff{Initial: time.Second, Constant: true}).Delay(5, &Response{Header: http.Header{"Retry-After": {header}}}, now)
+		if got != want {
 			t.Errorf("Retry-After %q: got %v, want %v", header, got, want)
 		}
 	}

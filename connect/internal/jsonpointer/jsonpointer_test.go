@@ -8,7 +8,8 @@ func TestText(t *testing.T) {
 		"/a/b~1c/0": "1", "/a/b~1c/1": "two", "/a/~01": "12345678901234567890",
 		"/a/b~1c/2": "", "/a/b~1c/-1": "", "/a": "", "/n": "", "/n/x": "", "/t": "", "/missing/x": "",
 	} {
-		if got, ok := Parse(pointer).Text([]byte(document)); got != want || ok != (want != "") || Check(pointer) != nil {
+		got, ok := Parse(pointer).Text([]byte(document))
+		if got != want || ok != (want != "") || Check(pointer) != nil {
 			t.Errorf("%s: got %q, %v, want %q", pointer, got, ok, want)
 		}
 	}

@@ -40,7 +40,8 @@ func Properties(prefix string) connect.ConfigDef {
 		def = append(def, connect.Property{Name: name, Ignored: true, Doc: "A setting of Java's TLS library."})
 	}
 	for i := range def {
-		def[i].Name, def[i].Group = prefix+"ssl."+def[i].Name, "TLS"
+		def[i].Name = prefix + "ssl." + def[i].Name
+		def[i].Group = "TLS"
 	}
 	return def
 }

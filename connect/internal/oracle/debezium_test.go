@@ -17,7 +17,8 @@ func event(columns []string, op, before, after string) string {
 func debeziumExamples() (all []example) {
 	add := func(spec string, values ...string) {
 		for _, e := range transformed("io.debezium.transforms.", spec, values...) {
-			e.Key, e.Source = []byte(typed(structOf("db.shop.orders.Key", "id", "int32"), `{"id":1}`)), true
+			e.Key = []byte(typed(structOf("db.shop.orders.Key", "id", "int32"), `{"id":1}`))
+			e.Source = true
 			all = append(all, e)
 		}
 	}
@@ -26,7 +27,10 @@ func debeziumExamples() (all []example) {
 		event(columns, "c", "null", `{"id":1,"name":"new"}`), event(columns, "u", `{"id":1,"name":"old"}`, `{"id":1}`), event(columns, "d", `{"id":1,"name":"old"}`, "null"),
 		event(columns, "t", "null", "null"), "", typed(structOf("Heartbeat", "ts_ms", "int64"), `{"ts_ms":1}`),
 	}
-	const unwrap, mode = "ExtractNewRecordState", "|delete.tombstone.handling.mode="
+	const (
+		unwrap = "ExtractNewRecordState"
+		mode   = "|delete.tombstone.handling.mode="
+	)
 	for _, options := range []string{
 		"", mode + "drop", mode + "delete-to-tombstone|add.headers=op", mode + "rewrite", mode + "rewrite-with-tombstone|add.headers=op,db|replace.null.with.default=false",
 		mode + "rewrite|add.fields=op,table,source.ts_ms,ts_ms,snapshot,id,missing,source.db:database,source.op|add.headers=source.table:t,transaction.id",

@@ -82,10 +82,12 @@ func create[T any](plugins []connect.Plugin[T], p *plugin) (instance T, err erro
 // run returns what Oracle.java writes for the example. It runs it twice, the second time with
 // filled caches, and checks that the input stays unchanged.
 func run(t *testing.T, all connect.Plugins, e example) (result string, err error) {
-	from, to := must(create(all.Converters, e.From)), must(create(all.Converters, e.To))
+	from := must(create(all.Converters, e.From))
+	to := must(create(all.Converters, e.To))
 	show := func(schema *connect.Schema, value any) string {
 		data, encodeErr := to.Encode(context.Background(), connect.Target{}, schema, value)
-		if err = cmp.Or(err, encodeErr); data == nil {
+		err = cmp.Or(err, encodeErr)
+		if data == nil {
 			return "<nil>"
 		}
 		var text []byte
@@ -112,7 +114,10 @@ func run(t *testing.T, all connect.Plugins, e example) (result string, err error
 	}
 	var origin *connect.Origin
 	if !e.Source {
-		r.Partition, r.HasPartition, r.Timestamp, origin = 3, true, time.UnixMilli(1735600000123), &connect.Origin{Offset: 42}
+		r.Partition = 3
+		r.HasPartition = true
+		r.Timestamp = time.UnixMilli(1735600000123)
+		origin = &connect.Origin{Offset: 42}
 	}
 	if strings.Contains(e.Plugin.Class, "predicates") {
 		return fmt.Sprint(must(create(all.Predicates, e.Plugin)).Test(&r)), nil
@@ -137,7 +142,10 @@ func run(t *testing.T, all connect.Plugins, e example) (result string, err error
 }
 
 func describe(r connect.Record, show func(*connect.Schema, any) string) string {
-	var partition, timestamp any = "null", "null"
+	var (
+		partition any = "null"
+		timestamp any = "null"
+	)
 	if r.HasPartition {
 		partition = r.Partition
 	}
@@ -157,7 +165,9 @@ func lines(path string) []string {
 
 func TestRecordedResultsAreJavas(t *testing.T) {
 	testbed.SkipIfShort(t)
-	in, out, all := filepath.Join(t.TempDir(), "in"), filepath.Join(t.TempDir(), "out"), examples()
+	in := filepath.Join(t.TempDir(), "in")
+	out := filepath.Join(t.TempDir(), "out")
+	all := examples()
 	if err := os.WriteFile(in, must(json.Marshal(all)), 0o644); err != nil {
 		t.Fatal(err)
 	}

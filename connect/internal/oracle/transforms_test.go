@@ -14,7 +14,8 @@ func transformed(prefix, spec string, values ...string) (all []example) {
 			e.Value = []byte(value)
 		}
 		if strings.HasSuffix(parts[0], "$Key") {
-			e.Key, e.Value = e.Value, nil
+			e.Key = e.Value
+			e.Value = nil
 		}
 		all = append(all, e)
 	}

@@ -31,7 +31,8 @@ func Select(s *connect.Schema, keep func(connect.Field) bool) *Plan {
 	p := &Plan{Schema: Basics(s)}
 	for i, f := range s.Fields {
 		if keep == nil || keep(f) {
-			p.Schema.Fields, p.From = append(p.Schema.Fields, f), append(p.From, i)
+			p.Schema.Fields = append(p.Schema.Fields, f)
+			p.From = append(p.From, i)
 		}
 	}
 	return p
@@ -42,7 +43,8 @@ func (p *Plan) Add(name string, schema *connect.Schema, from int) error {
 	if p.Schema.Index(name) >= 0 {
 		return fmt.Errorf("duplicate field %q: the struct already has a field of that name", name)
 	}
-	p.Schema.Fields, p.From = append(p.Schema.Fields, connect.Field{Name: name, Schema: schema}), append(p.From, from)
+	p.Schema.Fields = append(p.Schema.Fields, connect.Field{Name: name, Schema: schema})
+	p.From = append(p.From, from)
 	return nil
 }
 

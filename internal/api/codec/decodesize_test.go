@@ -174,7 +174,8 @@ func TestDecodedSizeStaysWithinReservation(t *testing.T) {
 	}
 	worst := 0.0
 	for _, key := range slices.Sorted(maps.Keys(shapes)) {
-		shape, req := ShapeOf(key), key.Request()
+		shape := ShapeOf(key)
+		req := key.Request()
 		for version := oldestVersion[key]; version <= req.MaxVersion(); version++ {
 			req.SetVersion(version)
 			for _, into := range append(arrays(shape), nil) {

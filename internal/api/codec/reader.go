@@ -34,13 +34,15 @@ func (r *Reader) Flexible() bool { return r.flex }
 // FailIf marks the input as malformed if its argument is true.
 func (r *Reader) FailIf(wrong bool) {
 	if wrong {
-		r.bad, r.b = true, nil
+		r.bad = true
+		r.b = nil
 	}
 }
 
 func (r *Reader) take(n int) []byte {
 	if n < 0 || n > len(r.b) {
-		r.bad, r.b = true, nil
+		r.bad = true
+		r.b = nil
 		return nil
 	}
 	v := r.b[:n:n]
@@ -84,7 +86,8 @@ func (r *Reader) UUID() (id model.UUID) {
 func (r *Reader) uvarint() uint32 {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 || v > 1<<31-1 {
-		r.bad, r.b = true, nil
+		r.bad = true
+		r.b = nil
 		return 0
 	}
 	r.b = r.b[n:]
@@ -157,7 +160,8 @@ func (r *Reader) arrayOrNull(min int) (n int, ok bool) {
 		return 0, n == 0
 	}
 	if n > MaxElements || n > len(r.b)/min {
-		r.bad, r.b = true, nil
+		r.bad = true
+		r.b = nil
 		return 0, true
 	}
 	return n, true

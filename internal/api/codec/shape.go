@@ -156,15 +156,19 @@ func parseFields(words []string) (fields []field, rest []string) {
 		f := field{kind: word[0]}
 		if strings.Contains("[{(<", word) {
 			f.each, words = parseFields(words)
-			word, words = words[0], words[1:] // the closing bracket, which carries the versions
+			// the closing bracket, which carries the versions
+			word = words[0]
+			words = words[1:]
 		}
 		kind, versions, _ := strings.Cut(word, ":")
 		kind, null, nullable := strings.Cut(kind, "?")
-		if f.nullTo = -1; nullable {
+		f.nullTo = -1
+		if nullable {
 			f.nullFrom, f.nullTo = parseVersions(null)
 		}
 		if n, err := strconv.Atoi(kind); err == nil {
-			f.kind, f.size = 'n', n
+			f.kind = 'n'
+			f.size = n
 		} else if n, err := strconv.Atoi(strings.TrimPrefix(kind, "#")); err == nil {
 			f.size = n
 		}

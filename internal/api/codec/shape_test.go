@@ -25,7 +25,8 @@ func BenchmarkShape(b *testing.B) {
 		t.Topic = &name
 		req.Topics = append(req.Topics, t)
 	}
-	body, shape := req.AppendTo(nil), parseShape(shapes[kmsg.Metadata])
+	body := req.AppendTo(nil)
+	shape := parseShape(shapes[kmsg.Metadata])
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, ok, _ := shape.Check(body, 12, true); !ok {

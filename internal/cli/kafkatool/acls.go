@@ -150,7 +150,8 @@ func (c *call) entries(kind kmsg.ACLResourceType) (entries []entry, err error) {
 					return nil, fmt.Errorf("invalid --operation %q", name)
 				}
 				for _, host := range hosts {
-					if e := (entry{strings.TrimSpace(principal), strings.TrimSpace(host), operation, permission}); !slices.Contains(entries, e) {
+					e := (entry{strings.TrimSpace(principal), strings.TrimSpace(host), operation, permission})
+					if !slices.Contains(entries, e) {
 						entries = append(entries, e)
 					}
 				}
@@ -182,7 +183,8 @@ func (c *call) addACLs(ctx context.Context, resources []resource) error {
 }
 
 func (c *call) removeACLs(ctx context.Context, resources []resource) error {
-	req, answers := kmsg.NewPtrDeleteACLsRequest(), bufio.NewScanner(c.In)
+	req := kmsg.NewPtrDeleteACLsRequest()
+	answers := bufio.NewScanner(c.In)
 	for _, r := range resources {
 		if !c.has("force") {
 			c.printf("Are you sure you want to remove ACLs: \n %s from resource filter `%s`? (y/n)", cmp.Or(r.lines(), "\t(all)\n"), r)
@@ -198,7 +200,10 @@ func (c *call) removeACLs(ctx context.Context, resources []resource) error {
 		}
 		for _, e := range r.entries {
 			f := all
-			f.Principal, f.Host, f.Operation, f.PermissionType = &e.principal, &e.host, e.operation, e.permission
+			f.Principal = &e.principal
+			f.Host = &e.host
+			f.Operation = e.operation
+			f.PermissionType = e.permission
 			req.Filters = append(req.Filters, f)
 		}
 	}
@@ -227,7 +232,9 @@ func (c *call) listACLs(ctx context.Context, filters []resource) error {
 			c.printf("ACLs for principal `%s`", principal)
 		}
 		for _, f := range filters {
-			if req.ResourceType, req.ResourcePatternType = f.kind, f.pattern; f.kind != kmsg.ACLResourceTypeAny {
+			req.ResourceType = f.kind
+			req.ResourcePatternType = f.pattern
+			if f.kind != kmsg.ACLResourceTypeAny {
 				req.ResourceName = &f.name
 			}
 			resp, err := req.RequestWith(ctx, c.client)

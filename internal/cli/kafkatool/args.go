@@ -40,7 +40,8 @@ func parseSpec(spec string) (options []option) {
 // abbreviated, and has its value after = or in the next word. spec lists the options, separated by
 // spaces: names joined by |, then = if a value is required or ? if it is optional.
 func parseArgs(spec string, words []string) (args, error) {
-	a, options := args{options: make(map[string][]string)}, parseSpec(spec)
+	a := args{options: make(map[string][]string)}
+	options := parseSpec(spec)
 	for i := 0; i < len(words); i++ {
 		if !strings.HasPrefix(words[i], "-") {
 			a.words = append(a.words, words[i])

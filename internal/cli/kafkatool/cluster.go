@@ -36,7 +36,8 @@ func (c *call) apiVersions(ctx context.Context) error {
 	for _, b := range meta.Brokers {
 		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.NodeID, orNull(b.Rack))
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "ottla", "1"
+		req.ClientSoftwareName = "ottla"
+		req.ClientSoftwareVersion = "1"
 		resp, err := req.RequestWith(ctx, c.client.Broker(int(b.NodeID)))
 		if err != nil {
 			c.printf("%s -> ERROR: %v", node, err)
@@ -99,9 +100,11 @@ func (c *call) cluster(ctx context.Context) error {
 		c.printf("Cluster ID: %s", resp.ClusterID)
 		return nil
 	}
-	host, rack := 0, 10
+	host := 0
+	rack := 10
 	for _, b := range resp.Brokers {
-		host, rack = max(host, len(b.Host)), max(rack, len(orNull(b.Rack)))
+		host = max(host, len(b.Host))
+		rack = max(rack, len(orNull(b.Rack)))
 	}
 	const format = "%-10v %-*s %-10v %-*s %-10s %-15s"
 	c.printf(format, "ID", host, "HOST", "PORT", rack, "RACK", "STATE", "ENDPOINT_TYPE")
@@ -150,7 +153,8 @@ func (c *call) quorum(ctx context.Context) error {
 		return cmp.Or(err, admin.ErrNoResult)
 	}
 	voters := q.Voters()
-	leader, slowest := voters[0], slices.MaxFunc(voters, func(a, b admin.QuorumReplica) int { return cmp.Compare(a.Lag, b.Lag) })
+	leader := voters[0]
+	slowest := slices.MaxFunc(voters, func(a, b admin.QuorumReplica) int { return cmp.Compare(a.Lag, b.Lag) })
 	lagTime := leader.LastCaughtUp - slowest.LastCaughtUp
 	if slowest.LastCaughtUp < 0 && slowest.ID != leader.ID {
 		lagTime = -1

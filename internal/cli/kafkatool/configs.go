@@ -36,7 +36,8 @@ func (c *call) entities() (entities []entity, err error) {
 		if i >= len(entities) || o.name == "entity-name" && o.value == "" {
 			return nil, errors.New("each --entity-name or --entity-default needs its own --entity-type, and a name cannot be empty")
 		}
-		entities[i].name, entities[i].isDefault = o.value, o.name == "entity-default"
+		entities[i].name = o.value
+		entities[i].isDefault = o.name == "entity-default"
 	}
 	for _, option := range []string{"topic", "broker", "group", "client-metrics", "user", "client", "ip"} {
 		if c.has(option) || c.has(option+"-defaults") {
@@ -52,7 +53,8 @@ func (c *call) entities() (entities []entity, err error) {
 
 // splitConfigs splits a list at the commas that are not in square brackets.
 func splitConfigs(list string) (items []string) {
-	depth, start := 0, 0
+	depth := 0
+	start := 0
 	for i, r := range list + "," {
 		switch {
 		case r == '[':
@@ -60,7 +62,8 @@ func splitConfigs(list string) (items []string) {
 		case r == ']':
 			depth--
 		case r == ',' && (depth <= 0 || i == len(list)):
-			items, start = append(items, list[start:i]), i+1
+			items = append(items, list[start:i])
+			start = i + 1
 		}
 	}
 	return slices.DeleteFunc(items, func(item string) bool { return strings.TrimSpace(item) == "" })

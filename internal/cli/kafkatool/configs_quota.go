@@ -80,7 +80,8 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 	if value == nil {
 		deletions = append(deletions, kadm.DeleteSCRAM{User: user, Mechanism: mechanism})
 	} else {
-		count, rest := "4096", *value
+		count := "4096"
+		rest := *value
 		if after, ok := strings.CutPrefix(rest, "iterations="); ok {
 			count, rest, _ = strings.Cut(after, ",")
 		}
@@ -106,7 +107,8 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 		if e.isDefault {
 			part.MatchType = kmsg.QuotasMatchTypeDefault
 		} else if e.name != "" {
-			part.MatchType, part.MatchName = kmsg.QuotasMatchTypeExact, &e.name
+			part.MatchType = kmsg.QuotasMatchTypeExact
+			part.MatchName = &e.name
 		}
 		filter = append(filter, part)
 	}
@@ -118,7 +120,8 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 		var owners, values []string
 		slices.SortFunc(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int { return strings.Compare(b.Type, a.Type) })
 		for _, part := range q.Entity {
-			if kind := strings.Replace(part.Type, "user", "user-principal", 1); part.Name == nil {
+			kind := strings.Replace(part.Type, "user", "user-principal", 1)
+			if part.Name == nil {
 				owners = append(owners, "the default "+kind)
 			} else {
 				owners = append(owners, kind+" '"+*part.Name+"'")

@@ -37,7 +37,8 @@ func (c *call) consume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	most, idle := c.number("max-messages", 64, -1), time.Duration(c.number("timeout-ms", 64, -1))*time.Millisecond
+	most := c.number("max-messages", 64, -1)
+	idle := time.Duration(c.number("timeout-ms", 64, -1)) * time.Millisecond
 	if err := c.connect(ctx, max(idle, 0)); err != nil {
 		return err
 	}
@@ -145,8 +146,10 @@ func commitLatest(readCommitted bool) []kgo.Opt {
 			ends, _ := list(ctx, topic) // the client finds a missing end itself
 			commit := make(map[int32]kgo.EpochOffset)
 			for p, offset := range partitions {
-				if end, ok := ends.Lookup(topic, p); ok && end.Err == nil && end.Offset >= 0 && offset.EpochOffset().Offset == latest {
-					partitions[p], commit[p] = kgo.NewOffset().At(end.Offset), kgo.EpochOffset{Epoch: -1, Offset: end.Offset}
+				end, ok := ends.Lookup(topic, p)
+				if ok && end.Err == nil && end.Offset >= 0 && offset.EpochOffset().Offset == latest {
+					partitions[p] = kgo.NewOffset().At(end.Offset)
+					commit[p] = kgo.EpochOffset{Epoch: -1, Offset: end.Offset}
 				}
 			}
 			if len(commit) > 0 {
@@ -161,9 +164,11 @@ func commitLatest(readCommitted bool) []kgo.Opt {
 // printRecords prints up to most records, and stops early if none arrives for the idle time. Negative
 // values mean no limit.
 func (c *call) printRecords(ctx context.Context, client *kgo.Client, f *formatter, most int64, idle time.Duration) (n int64, err error) {
-	out, warned := bufio.NewWriterSize(c.Out, 64<<10), ""
+	out := bufio.NewWriterSize(c.Out, 64<<10)
+	warned := ""
 	for n != most && err == nil {
-		poll, cancel := ctx, func() {}
+		poll := ctx
+		cancel := func() {}
 		if idle >= 0 {
 			poll, cancel = context.WithTimeout(ctx, idle)
 		}
@@ -189,10 +194,12 @@ func (c *call) printRecords(ctx context.Context, client *kgo.Client, f *formatte
 		for i, r := range records {
 			line, bad := f.append(out.AvailableBuffer(), r)
 			if bad != nil && !c.has("skip-message-on-error") {
-				err, records = bad, records[:i]
+				err = bad
+				records = records[:i]
 				break
 			}
-			if n++; bad != nil {
+			n++
+			if bad != nil {
 				fmt.Fprintf(c.Err, "ERROR Error processing message, skipping this message: %v\n", bad)
 			} else {
 				_, _ = out.Write(line) // Flush returns the error

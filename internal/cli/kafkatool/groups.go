@@ -205,12 +205,15 @@ func (c *call) printMembers(g *admin.Group) {
 	rows := [][]string{strings.Fields("GROUP CONSUMER-ID GROUP-INSTANCE-ID HOST CLIENT-ID #PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT")}
 	static := false
 	for _, m := range g.Members {
-		count, epoch, target := 0, "-", "-"
+		count := 0
+		epoch := "-"
+		target := "-"
 		for _, partitions := range m.Assigned {
 			count += len(partitions)
 		}
 		if g.Type == "consumer" {
-			epoch, target = strconv.Itoa(int(m.Epoch)), strconv.Itoa(int(g.TargetEpoch))
+			epoch = strconv.Itoa(int(m.Epoch))
+			target = strconv.Itoa(int(g.TargetEpoch))
 		}
 		static = static || m.Instance != ""
 		rows = append(rows, []string{g.Group, m.ID, m.Instance, m.Host, m.Client, strconv.Itoa(count), epoch, assignmentText(m.Assigned), target, assignmentText(m.Target)})
@@ -231,14 +234,17 @@ func (c *call) printState(ctx context.Context, g *admin.Group) error {
 	if coordinator.Err != nil {
 		return coordinator.Err
 	}
-	epoch, target := "-", "-"
+	epoch := "-"
+	target := "-"
 	if g.Type == "consumer" {
-		epoch, target = strconv.Itoa(int(g.Epoch)), strconv.Itoa(int(g.TargetEpoch))
+		epoch = strconv.Itoa(int(g.Epoch))
+		target = strconv.Itoa(int(g.TargetEpoch))
 	}
-	rows, widths := [][]string{
+	rows := [][]string{
 		{"GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"},
 		{g.Group, fmt.Sprintf("%s:%d  (%d)", coordinator.Host, coordinator.Port, coordinator.NodeID), cmp.Or(g.Protocol, "-"), g.State, epoch, target, strconv.Itoa(len(g.Members))},
-	}, []int{15, 25, 20, 20, 15, 25, 0}
+	}
+	widths := []int{15, 25, 20, 20, 15, 25, 0}
 	if !c.has("verbose") {
 		rows, widths = withoutColumns(rows, widths, 4, 6)
 	}

@@ -26,13 +26,16 @@ func parseISODuration(text string) (time.Duration, error) {
 	rest, ok := strings.CutPrefix(strings.ToUpper(text), "P")
 	days, clock, _ := strings.Cut(rest, "T")
 	var total time.Duration
-	if count, isDays := strings.CutSuffix(days, "D"); days != "" {
+	count, isDays := strings.CutSuffix(days, "D")
+	if days != "" {
 		n, err := strconv.ParseUint(count, 10, 16)
-		total, ok = time.Duration(n)*24*time.Hour, ok && isDays && err == nil
+		total = time.Duration(n) * 24 * time.Hour
+		ok = ok && isDays && err == nil
 	}
 	if clock != "" {
 		d, err := time.ParseDuration(strings.ToLower(clock))
-		total, ok = total+d, ok && err == nil
+		total = total + d
+		ok = ok && err == nil
 	}
 	if !ok || days+clock == "" {
 		return 0, fmt.Errorf("invalid --by-duration %q: expected the format PnDTnHnMnS", text)
@@ -54,9 +57,11 @@ func (c *call) resetSpec() (spec admin.ResetSpec, err error) {
 	case "to-current":
 		spec.Strategy = admin.ToCurrent
 	case "to-offset":
-		spec.Strategy, spec.Offset = admin.ToOffset, c.number(option, 64, 0)
+		spec.Strategy = admin.ToOffset
+		spec.Offset = c.number(option, 64, 0)
 	case "shift-by":
-		spec.Strategy, spec.Offset = admin.ShiftBy, c.number(option, 64, 0)
+		spec.Strategy = admin.ShiftBy
+		spec.Offset = c.number(option, 64, 0)
 	case "by-duration":
 		var ago time.Duration
 		ago, err = parseISODuration(c.get(option))

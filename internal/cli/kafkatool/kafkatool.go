@@ -106,7 +106,8 @@ func Run(ctx context.Context, env Env, name string, words []string) int {
 		fmt.Fprintf(env.Err, "%s is not supported. Ottla provides %s; Apache Kafka's own tools also work with it.\n", name, strings.Join(Names(), ", "))
 		return 1
 	}
-	t, c := tools()[at], &call{Env: env}
+	t := tools()[at]
+	c := &call{Env: env}
 	var err error
 	switch c.args, err = parseArgs(t.options+" help|h version", words); {
 	case err != nil:
@@ -153,7 +154,8 @@ func (c *call) connect(ctx context.Context, wait time.Duration) (err error) {
 	if err := c.check(); err != nil {
 		return err
 	}
-	if c.target, err = c.Connect(c.get("bootstrap-server"), c.get("command-config"), c.all("command-property")); err != nil {
+	c.target, err = c.Connect(c.get("bootstrap-server"), c.get("command-config"), c.all("command-property"))
+	if err != nil {
 		return err
 	}
 	timeout := defaultTimeout
@@ -163,7 +165,8 @@ func (c *call) connect(ctx context.Context, wait time.Duration) (err error) {
 	if c.client, err = c.target.Client(); err != nil {
 		return err
 	}
-	c.adm, c.admin = kadm.NewClient(c.client), admin.New(c.client, admin.Options{Timeout: timeout})
+	c.adm = kadm.NewClient(c.client)
+	c.admin = admin.New(c.client, admin.Options{Timeout: timeout})
 	if wait == 0 {
 		wait = timeout
 	}
@@ -184,11 +187,13 @@ func (c *call) await(ctx context.Context, wait time.Duration) error {
 				return err
 			}
 			// A broker that is starting closes connections, and so does a proxy in front of it.
-			if explained := c.explain(err); !errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(explained, new(admin.MismatchError)) {
+			explained := c.explain(err)
+			if !errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(explained, new(admin.MismatchError)) {
 				return explained
 			}
 		}
-		if last = err; !warned {
+		last = err
+		if !warned {
 			fmt.Fprintf(c.Err, "WARN Connection to %s could not be established; retrying for up to %v.\n", c.get("bootstrap-server"), wait)
 		}
 		select {

@@ -70,7 +70,8 @@ func (c *call) storage(ctx context.Context) error {
 	args := []string{"storage", "format"}
 	for _, name := range slices.Sorted(maps.Keys(c.options)) {
 		for _, value := range c.all(name) {
-			if args = append(args, "--"+name); value != "" {
+			args = append(args, "--"+name)
+			if value != "" {
 				args[len(args)-1] += "=" + value
 			} else if !slices.Contains([]string{"ignore-formatted", "standalone", "no-initial-controllers"}, name) {
 				return fmt.Errorf("--%s is empty", name)
@@ -112,7 +113,9 @@ func (c *call) storageInfo(dirs []LogDir) error {
 			problems = append(problems, d.Path+" does not exist")
 			continue
 		}
-		if found, meta = append(found, d.Path), cmp.Or(meta, d.Meta); d.Meta == nil {
+		found = append(found, d.Path)
+		meta = cmp.Or(meta, d.Meta)
+		if d.Meta == nil {
 			problems = append(problems, d.Path+" is not formatted.")
 		} else if d.Meta.ClusterID != meta.ClusterID || d.Meta.NodeID != meta.NodeID {
 			problems = append(problems, "Mismatched cluster or node IDs between storage directories.")
@@ -130,7 +133,8 @@ func (c *call) storageInfo(dirs []LogDir) error {
 	if meta != nil {
 		c.printf("Found metadata: {cluster.id=%s, directory.id=%s, node.id=%d, version=%d}\n", meta.ClusterID, meta.DirectoryID, meta.NodeID, meta.Version)
 	}
-	if list("problem", "problems", problems); len(problems) > 0 {
+	list("problem", "problems", problems)
+	if len(problems) > 0 {
 		return errReported
 	}
 	return nil

@@ -32,7 +32,8 @@ func parsePartitionFilter(text string) (f partitionFilter, err error) {
 	}
 	from, to, isRange := strings.Cut(numbers, "-")
 	f.from, err = strconv.ParseInt(cmp.Or(from, "0"), 10, 32)
-	if f.to = math.MaxInt32; to != "" && err == nil {
+	f.to = math.MaxInt32
+	if to != "" && err == nil {
 		f.to, err = strconv.ParseInt(to, 10, 32)
 	} else if !isRange && from != "" {
 		f.to = f.from + 1

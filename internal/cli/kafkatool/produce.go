@@ -198,14 +198,16 @@ func lineParser(props map[string]string) (func(line string) (*kgo.Record, error)
 				if !hasValue && !lenient || nullable(key) == nil {
 					return nil, fmt.Errorf("no header key found in pair '%s'", pair)
 				}
-				if r.Headers = append(r.Headers, kgo.RecordHeader{Key: key}); hasValue {
+				r.Headers = append(r.Headers, kgo.RecordHeader{Key: key})
+				if hasValue {
 					r.Headers[len(r.Headers)-1].Value = nullable(value)
 				}
 			}
 		}
 		if isTrue(props["parse.key"]) {
 			if key, rest, ok := strings.Cut(line, cmp.Or(props["key.separator"], "\t")); ok {
-				r.Key, line = nullable(key), rest
+				r.Key = nullable(key)
+				line = rest
 			} else if !lenient {
 				return nil, errors.New("no key separator found")
 			}

@@ -27,7 +27,8 @@ func (c *call) topics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	partitions, factor := c.number("partitions", 32, -1), c.number("replication-factor", 16, -1)
+	partitions := c.number("partitions", 32, -1)
+	factor := c.number("replication-factor", 16, -1)
 	switch {
 	case !c.has("topic") && action != "list" && action != "describe":
 		return errors.New(`missing required argument "[topic]"`)
@@ -73,7 +74,9 @@ func parseAssignment(text string) (assignment [][]int32, err error) {
 
 func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = c.get("topic"), partitions, factor
+	t.Topic = c.get("topic")
+	t.NumPartitions = partitions
+	t.ReplicationFactor = factor
 	if strings.ContainsAny(t.Topic, "._") {
 		c.printf("WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid issues it is best to use either, but not both.")
 	}

@@ -31,7 +31,8 @@ func (c *call) describeTopics(ctx context.Context, topics []kadm.TopicDetail, na
 	moves, _ := c.adm.ListPartitionReassignments(ctx, scope) // optional, as in Kafka: it needs a right on the cluster
 	byName := make(map[string]kadm.ResourceConfig)
 	for _, r := range configs {
-		if byName[r.Name] = r; r.Err != nil {
+		byName[r.Name] = r
+		if r.Err != nil {
 			return admin.WithMessage(r.Err, r.ErrMessage)
 		}
 	}
@@ -115,7 +116,8 @@ func (c *call) eligibleLeaders(ctx context.Context, names []string) (map[model.T
 			break
 		}
 		at, _ := slices.BinarySearch(names, resp.NextCursor.Topic)
-		names, next = names[at:], resp.NextCursor.Partition
+		names = names[at:]
+		next = resp.NextCursor.Partition
 	}
 	return columns, nil
 }

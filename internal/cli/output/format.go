@@ -22,7 +22,8 @@ func (f *Format) Set(word string) error {
 	case slices.Contains([]string{"text", "wide", "json", "yaml"}, word):
 		f.kind = word
 	case strings.Contains(word, "{"):
-		f.kind, f.layout = "layout", parseLayout(word)
+		f.kind = "layout"
+		f.layout = parseLayout(word)
 	default:
 		return errors.New("expected text, wide, json, yaml, or a layout with field names in braces")
 	}

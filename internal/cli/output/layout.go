@@ -116,7 +116,8 @@ func checkPath(t reflect.Type, path []string) error {
 		if !ok {
 			return &UnknownFieldError{path[0], slices.Sorted(maps.Keys(names))}
 		}
-		t, path = next, path[1:]
+		t = next
+		path = path[1:]
 	}
 	return nil
 }

@@ -78,7 +78,8 @@ func (p *ByteProgress) Show(done, total int64) {
 	if p.w == nil || total == 0 || now.Before(p.next) {
 		return
 	}
-	p.next, p.drawn = now.Add(200*time.Millisecond), true
+	p.next = now.Add(200 * time.Millisecond)
+	p.drawn = true
 	fmt.Fprintf(p.w, ClearLine+"%s: %d of %d MB, %d%%, %s", p.label, done>>20, total>>20, done*100/total, now.Sub(p.start).Round(time.Second))
 }
 

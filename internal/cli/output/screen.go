@@ -48,7 +48,8 @@ func (s *Screen) Show(width, height int) {
 		}
 		for n := 0; n < width && len(line) > 0; n++ {
 			_, size := utf8.DecodeRune(line)
-			out, line = append(out, line[:size]...), line[size:]
+			out = append(out, line[:size]...)
+			line = line[size:]
 		}
 		out = append(out, "\x1b[K"...) // erase the rest of the line
 	}

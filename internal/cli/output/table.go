@@ -50,7 +50,8 @@ func printTables(w io.Writer, items reflect.Value, wide bool) {
 	}
 	plain := slices.ContainsFunc(fields, func(f field) bool { return f.rows == "" })
 	for i := range items.Len() {
-		item, name := items.Index(i), ""
+		item := items.Index(i)
+		name := ""
 		if plain {
 			header, lines := table(items.Slice(i, i+1), wide)
 			name = lines[0][0]

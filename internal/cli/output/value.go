@@ -76,7 +76,8 @@ func (r Rate) String() string {
 type Bytes int64
 
 func (v Bytes) String() string {
-	size, unit := float64(v), 0
+	size := float64(v)
+	unit := 0
 	for ; size >= 999.5 && unit < len(units)-1; unit++ {
 		size /= 1000
 	}

@@ -59,7 +59,8 @@ func fileOf(address string) string {
 // referenced the files that their references read. Connectors may share such a file with the
 // worker, but only if the list of allowed paths names the file itself.
 func (p protected) access(props properties, referenced []string) worker.Access {
-	p.secret, p.trusted = slices.Clone(p.secret), slices.Clone(p.trusted)
+	p.secret = slices.Clone(p.secret)
+	p.trusted = slices.Clone(p.trusted)
 	p.add(props)
 	allowed := props.list("ottla.connect.allowed.paths")
 	for _, name := range referenced {

@@ -20,7 +20,8 @@ func (a action) apply(ctx context.Context, h cli.Host, c *rest, names []string) 
 	var errs []error
 	for _, name := range names {
 		r, err := c.do(ctx, a.method, connectorPath(name, a.path), nil, nil)
-		if errs = append(errs, err); err != nil && r.status != http.StatusNotFound {
+		errs = append(errs, err)
+		if err != nil && r.status != http.StatusNotFound {
 			break // the other requests would fail in the same way
 		}
 		if err == nil {
@@ -62,7 +63,8 @@ func newRestart(h cli.Host) *cobra.Command {
 			if *onlyFailed {
 				return cli.UsageErrorf("--task and --failed cannot be combined")
 			}
-			a.path, a.done = fmt.Sprintf("/tasks/%d/restart", *task), fmt.Sprintf("restarting task %d of", *task)
+			a.path = fmt.Sprintf("/tasks/%d/restart", *task)
+			a.done = fmt.Sprintf("restarting task %d of", *task)
 		}
 		return a.apply(cmd.Context(), h, c, names)
 	}

@@ -128,7 +128,8 @@ func parseConnector(text []byte) (c connectorFile, err error) {
 		if members = nil; json.Unmarshal(text, &outer) != nil || json.Unmarshal(inner, &members) != nil {
 			return c, errors.New(`"name" and "initial_state" must be strings, and "config" must be an object`)
 		}
-		c.Name, c.InitialState = strings.TrimSpace(outer.Name), outer.State
+		c.Name = strings.TrimSpace(outer.Name)
+		c.InitialState = outer.State
 	}
 	c.Config = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(members)) {

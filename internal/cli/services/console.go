@@ -79,7 +79,8 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 	}
 	listen := httpauth.Config{Listeners: []string{"http://" + f.listen}, FS: vfs.OS(), Log: f.cfg.Log}
 	if f.keystore != "" {
-		listen.Listeners[0], listen.SSL = "https://"+f.listen, map[string]string{"ssl.keystore.type": "PEM", "ssl.keystore.location": f.keystore}
+		listen.Listeners[0] = "https://" + f.listen
+		listen.SSL = map[string]string{"ssl.keystore.type": "PEM", "ssl.keystore.location": f.keystore}
 	}
 	listener, err := httpauth.Listen(listen)
 	if err != nil {
@@ -94,7 +95,8 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 	at, _ := netip.ParseAddrPort(bound) // a bound address is valid
 	address := browserURL(at, f.keystore != "")
 	if f.cfg.Key != "" {
-		if address += "?key=" + f.cfg.Key; !at.Addr().IsLoopback() {
+		address += "?key=" + f.cfg.Key
+		if !at.Addr().IsLoopback() {
 			return cli.UsageErrorf("--listen %s would share your credentials with the network: use a loopback address, or --login", f.listen)
 		}
 	}
@@ -121,8 +123,10 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 
 // configure completes f.cfg from the client properties.
 func (f *consoleFlags) configure(props properties) (err error) {
-	cfg, protocol := &f.cfg, strings.ToUpper(props["security.protocol"])
-	cfg.Name, cfg.Flags = props["bootstrap.servers"], []string{"-b", props["bootstrap.servers"]}
+	cfg := &f.cfg
+	protocol := strings.ToUpper(props["security.protocol"])
+	cfg.Name = props["bootstrap.servers"]
+	cfg.Flags = []string{"-b", props["bootstrap.servers"]}
 	if protocol != "" && protocol != "PLAINTEXT" {
 		cfg.Flags = append(cfg.Flags, "--command-config", "client.properties")
 	}
@@ -167,7 +171,8 @@ func (f *consoleFlags) logins(mechanism string) (*web.Login, error) {
 	if f.oidc.Issuer == "" {
 		return login, nil
 	}
-	f.oidc.ClientSecret, login.OIDC = os.Getenv(oidcSecretEnv), &f.oidc
+	f.oidc.ClientSecret = os.Getenv(oidcSecretEnv)
+	login.OIDC = &f.oidc
 	return login, f.oidc.Check()
 }
 

@@ -35,10 +35,12 @@ func TestConsoleCountsFailedLoginsOfClientsThatDisconnect(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 50 {
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(gone, http.MethodPost, "https://localhost/login", strings.NewReader("_csrf=t&user=alice&password=wrong"))
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(gone, http.MethodPost, "https://localhost/login", strings.NewReader("_csrf=t&user=alice&password=wrong"))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.Header.Set("Cookie", "__Host-ottla-login=t")
-		if n.console.server.ServeHTTP(w, r); w.Code == http.StatusTooManyRequests {
+		n.console.server.ServeHTTP(w, r)
+		if w.Code == http.StatusTooManyRequests {
 			return
 		}
 	}
@@ -56,9 +58,11 @@ func TestConsoleIsOffBehindAProxy(t *testing.T) {
 		changes["the machine's name"] = func(r *http.Request) { r.Host = machine }
 	}
 	for name, change := range changes {
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/static/icon.svg", nil)
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/static/icon.svg", nil)
 		change(r)
-		if n.console.server.ServeHTTP(w, r); (w.Code == http.StatusOK) != (name == "none") {
+		n.console.server.ServeHTTP(w, r)
+		if (w.Code == http.StatusOK) != (name == "none") {
 			t.Errorf("%s: status %d", name, w.Code)
 		}
 	}
@@ -78,7 +82,8 @@ func TestConsoleWithoutLoginLeavesOutAProtectedService(t *testing.T) {
 
 func TestConsoleSurvivesAPanicOfAService(t *testing.T) {
 	transport := inProcess{http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("fault") })}
-	if _, err := transport.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)); err == nil { //nolint:bodyclose // there is no response
+	_, err := transport.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+	if err == nil { //nolint:bodyclose // there is no response
 		t.Error("no error")
 	}
 }

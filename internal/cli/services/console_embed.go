@@ -150,7 +150,8 @@ func configuredHosts(s *config.Config) []string {
 // certificate only if asked to: on an SSL listener, that would give the console the node's principal.
 func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate bool) {
 	address := clientAddress(n, l)
-	cfg.Options, cfg.Flags = []kgo.Opt{kgo.SeedBrokers(address)}, nil
+	cfg.Options = []kgo.Opt{kgo.SeedBrokers(address)}
+	cfg.Flags = nil
 	if address != "127.0.0.1:9092" {
 		cfg.Flags = []string{"-b", address}
 	}
@@ -162,7 +163,8 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 			host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
 			c := store.Client(host)
 			if !certificate {
-				c.Certificates, c.GetClientCertificate = nil, nil
+				c.Certificates = nil
+				c.GetClientCertificate = nil
 			}
 			return (&tls.Dialer{Config: c}).DialContext(ctx, network, addr)
 		}))
@@ -171,7 +173,8 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 
 // requireLogin lets users log in as they would on the node's listeners.
 func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
-	s, login := n.Settings, &web.Login{ByHost: n.Running.HasHostACLs}
+	s := n.Settings
+	login := &web.Login{ByHost: n.Running.HasHostACLs}
 	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt {
 		i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
 		return []kgo.Opt{kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host))}
@@ -259,7 +262,8 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 		return nil, errors.New("it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
 	}
 	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
-	certificates, log := cfg.Login.Certificate != nil, cfg.Log
+	certificates := cfg.Login.Certificate != nil
+	log := cfg.Log
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if own { // the node reloads only the stores of its listeners
 			if _, err := store.Refresh(s); err != nil {
@@ -270,7 +274,8 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 		if err != nil || !optional {
 			return c, err
 		}
-		if c = c.Clone(); certificates {
+		c = c.Clone()
+		if certificates {
 			c.ClientAuth = tls.VerifyClientCertIfGiven
 		} else {
 			c.ClientAuth = tls.NoClientCert

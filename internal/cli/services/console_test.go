@@ -72,7 +72,8 @@ func (n *consoleNode) logged(text string) bool {
 }
 
 func startConsoleNode(t *testing.T, more map[string]string) *consoleNode {
-	n, props := &consoleNode{t: t}, config.Default()
+	n := &consoleNode{t: t}
+	props := config.Default()
 	maps.Copy(props, map[string]string{
 		"listeners": "PLAINTEXT://" + testbed.FreeAddr(t) + ",CONTROLLER://" + testbed.FreeAddr(t), "log.dirs": t.TempDir(),
 		"ottla.http.listener": "127.0.0.1:0", "connection.failed.authentication.delay.ms": "0",
@@ -214,10 +215,12 @@ func TestConsoleLoginWithPasswordsAndCertificates(t *testing.T) {
 
 func TestConsoleActsForAUserOnlyAsASuperUser(t *testing.T) {
 	n, _ := startSecureNode(t, map[string]string{"delegation.token.secret.key": "key"})
-	bob, host := model.Principal{Type: model.UserPrincipal, Name: "bob"}, netip.MustParseAddr("192.0.2.1")
+	bob := model.Principal{Type: model.UserPrincipal, Name: "bob"}
+	host := netip.MustParseAddr("192.0.2.1")
 	dial := func(user string) link.Dial { return (&tls.Dialer{Config: n.clientTLS(user)}).DialContext }
 	for name, d := range map[string]link.Dial{"another user": dial("alice"), "twice": link.Assume(dial("admin"), model.Principal{Type: model.UserPrincipal, Name: "node"}, host)} {
-		if _, err := link.Assume(d, bob, host)(t.Context(), "tcp", n.Addr("SSL")); err == nil || !strings.Contains(err.Error(), "super.users") {
+		_, err := link.Assume(d, bob, host)(t.Context(), "tcp", n.Addr("SSL"))
+		if err == nil || !strings.Contains(err.Error(), "super.users") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -230,7 +233,8 @@ func TestConsoleActsForAUserOnlyAsASuperUser(t *testing.T) {
 	if topics, err := kadm.NewClient(cl).ListTopics(t.Context()); err != nil || fmt.Sprint(topics.Names()) != "[open]" {
 		t.Errorf("bob at his address sees %v: %v", topics.Names(), err)
 	}
-	if token, _ := kadm.NewClient(cl).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{}); token.TokenID != "" {
+	token, _ := kadm.NewClient(cl).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{})
+	if token.TokenID != "" {
 		t.Error("an assumed principal got a delegation token")
 	}
 	if !n.logged(`msg="denied assuming a principal"`) || !n.logged(`msg="assumed a principal"`) {
@@ -277,13 +281,15 @@ func TestConsoleWithoutLogin(t *testing.T) {
 	n := startConsoleNode(t, nil)
 	for name, value := range map[string]string{"Host": "other.example", "Origin": "http://other.example", "Sec-Fetch-Site": "cross-site", "X-Forwarded-For": "192.0.2.1"} {
 		b := n.plainBrowser()
-		if b.Header.Set(name, value); b.Get("/topics").Status != http.StatusForbidden || b.Get("/metrics").Status != http.StatusOK {
+		b.Header.Set(name, value)
+		if b.Get("/topics").Status != http.StatusForbidden || b.Get("/metrics").Status != http.StatusOK {
 			t.Errorf("with %s: %s, the console must be forbidden, and the metrics not", name, value)
 		}
 	}
 	b := n.plainBrowser()
 	b.Post("/new/topic", "name", "x", "_csrf", "wrong").Has("Invalid CSRF token")
-	if policy := b.Get("/").Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
+	policy := b.Get("/").Header.Get("Content-Security-Policy")
+	if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 		t.Errorf("policy: %s", policy)
 	}
 	if got := b.Post("/healthz").Status; got != http.StatusMethodNotAllowed {
@@ -301,7 +307,8 @@ func TestConsoleIsOptInOffLoopback(t *testing.T) {
 	s, _, err := config.Load(config.Default())
 	noError(t, err)
 	for address, on := range map[string]bool{"127.0.0.1:8080": true, "[::1]:8080": true, "0.0.0.0:8080": false, "[::]:8080": false, "192.0.2.1:8080": false} {
-		if why := whyConsoleOff(s, netip.MustParseAddrPort(address)); (why == nil) != on || !on && !strings.Contains(why.Error(), "ottla.console.enable=true") {
+		why := whyConsoleOff(s, netip.MustParseAddrPort(address))
+		if (why == nil) != on || !on && !strings.Contains(why.Error(), "ottla.console.enable=true") {
 			t.Errorf("%s: %v", address, why)
 		}
 	}
@@ -321,7 +328,8 @@ func TestConsoleCommand(t *testing.T) {
 	}
 	run := func(args ...string) (address string) {
 		out := new(consoleNode)
-		cmd, done := newConsole(cli.Host{Out: out, Err: out}), make(chan error, 1)
+		cmd := newConsole(cli.Host{Out: out, Err: out})
+		done := make(chan error, 1)
 		cmd.SetArgs(append(args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"), "--listen", "127.0.0.1:0"))
 		go func() { done <- cmd.ExecuteContext(t.Context()) }()
 		t.Cleanup(func() { noError(t, <-done) })

@@ -21,7 +21,8 @@ func newCreate(h cli.Host) *cobra.Command {
 		Long:    "Validates a connector's config and starts the connector on the workers of a group.\n\n" + fileHelp,
 		Example: "  ottla connect create orders.json\n  ottla connect create orders.json --replace",
 	}
-	c, name := restFlags(cmd), nameFlag(cmd)
+	c := restFlags(cmd)
+	name := nameFlag(cmd)
 	replace := cmd.Flags().Bool("replace", false, "replace the config if the connector exists; its offsets and state stay")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readConnector(h, args[0], *name)
@@ -104,7 +105,9 @@ func newValidate(h cli.Host) *cobra.Command {
 		Use: "validate FILE", Short: "Check a connector's config", Long: validateLong, Args: cli.Arguments(1, 1),
 		Example: "  ottla connect validate orders.json",
 	}
-	c, name, format := restFlags(cmd), nameFlag(cmd), cli.OutputFlag(cmd)
+	c := restFlags(cmd)
+	name := nameFlag(cmd)
+	format := cli.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readConnector(h, args[0], *name)
 		if errors.As(err, new(invalidFile)) {

@@ -73,15 +73,20 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 	put := func(name, converter string, config map[string]string) error {
 		all := map[string]string{"connector.class": "DatagenConnector", "key.converter": "org.apache.kafka.connect.storage.StringConverter"}
 		if converter == "" {
-			all["value.converter"], all["value.converter.schemas.enable"] = "org.apache.kafka.connect.json.JsonConverter", "false"
+			all["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
+			all["value.converter.schemas.enable"] = "false"
 		} else {
-			all["value.converter"], all["value.converter.schema.registry.url"] = converter, "http://"+d.Registry
+			all["value.converter"] = converter
+			all["value.converter.schema.registry.url"] = "http://" + d.Registry
 		}
 		maps.Copy(all, config)
 		_, err := worker.do(ctx, http.MethodPut, connectorPath(name, "/config"), all, nil)
 		return err
 	}
-	const avro, protobuf = "io.confluent.connect.avro.AvroConverter", "io.confluent.connect.protobuf.ProtobufConverter"
+	const (
+		avro     = "io.confluent.connect.avro.AvroConverter"
+		protobuf = "io.confluent.connect.protobuf.ProtobufConverter"
+	)
 	orders := func(more string) error {
 		return put("shop-orders", avro, map[string]string{
 			"kafka.topic": "orders", "schema.string": fmt.Sprintf(demoOrder, more), "schema.keyfield": "customer", "max.interval": "200",
@@ -135,7 +140,8 @@ func createDemoTopics(ctx context.Context, broker string) error {
 		return err
 	}
 	defer client.Close()
-	adm, hour := kadm.NewClient(client), map[string]*string{"retention.ms": new("3600000"), "segment.ms": new("600000")}
+	adm := kadm.NewClient(client)
+	hour := map[string]*string{"retention.ms": new("3600000"), "segment.ms": new("600000")}
 	_, orders := adm.CreateTopic(ctx, 3, 1, hour, "orders")
 	_, pageviews := adm.CreateTopic(ctx, 6, 1, hour, "pageviews")
 	_, users := adm.CreateTopic(ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "users")
@@ -153,7 +159,8 @@ func (c demoConsumer) run(ctx context.Context, client *kgo.Client) {
 	for second := 0; ; second++ {
 		limit := 0 // none
 		if c.slow {
-			if limit = 15; second%90 >= 60 { // about 40 page views arrive each second
+			limit = 15
+			if second%90 >= 60 { // about 40 page views arrive each second
 				limit = 100
 			}
 		}

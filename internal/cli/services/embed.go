@@ -99,7 +99,8 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	if key := config.OttlaSQLStateDir; k.name == "sql" && s.IsSet(string(key)) {
 		props[string(key)] = s.String(key)
 	}
-	if dir := props[string(config.OttlaSQLStateDir)]; dir != "" && slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return contains(logDir, dir) }) {
+	dir := props[string(config.OttlaSQLStateDir)]
+	if dir != "" && slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return contains(logDir, dir) }) {
 		return nil, fmt.Errorf("%s must not be in a log directory, whose subdirectories are partitions", config.OttlaSQLStateDir)
 	}
 	resolved, err := props.resolved()
@@ -158,7 +159,8 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 	if method := props[key]; method != "" && !strings.EqualFold(method, "basic") {
 		return fmt.Errorf("%s must be basic, because the node requires authentication", key)
 	}
-	if props[key] = "basic"; props[key+".bootstrap.servers"] != "" {
+	props[key] = "basic"
+	if props[key+".bootstrap.servers"] != "" {
 		return nil
 	}
 	for _, p := range []string{protocol, "SASL_SSL", "SASL_PLAINTEXT"} {
@@ -170,7 +172,8 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 			return m != config.Plain && m != config.ScramSHA256 && m != config.ScramSHA512
 		})
 		if len(mechanisms) > 0 {
-			props[key+".bootstrap.servers"], props[key+".security.protocol"] = clientAddress(n, l), p
+			props[key+".bootstrap.servers"] = clientAddress(n, l)
+			props[key+".security.protocol"] = p
 			props[key+".sasl.mechanisms"] = cmp.Or(props[key+".sasl.mechanisms"], strings.Join(mechanisms, ","))
 			return nil
 		}
@@ -183,7 +186,8 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 func listenerWith(s *config.Config, protocol string) (found config.Listener, ok bool) {
 	for _, l := range s.BrokerListeners() {
 		if l.Protocol == protocol && (!ok || found.Name == s.InterBroker()) {
-			found, ok = l, true
+			found = l
+			ok = true
 		}
 	}
 	return found, ok

@@ -86,14 +86,16 @@ func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, erro
 // users returns the checker of passwords, or nil if authentication is off.
 func (k kind) users(props properties) (*httpauth.Users, error) {
 	// Confluent's authentication.method must not be ignored, or the listener would be open.
-	switch method := cmp.Or(props[k.prefix()+"authentication"], props["authentication.method"], "none"); strings.ToLower(method) {
+	method := cmp.Or(props[k.prefix()+"authentication"], props["authentication.method"], "none")
+	switch strings.ToLower(method) {
 	case "none":
 		return nil, nil //nolint:nilnil // no authentication is a valid setting
 	case "basic":
 	default:
 		return nil, fmt.Errorf("unsupported method %q: expected none or basic", method)
 	}
-	own, kafka := props.under(k.prefix()+"authentication."), props.under(k.clientPrefix)
+	own := props.under(k.prefix() + "authentication.")
+	kafka := props.under(k.clientPrefix)
 	protocol := strings.ToUpper(cmp.Or(own["security.protocol"], kafka["security.protocol"]))
 	if !config.UsesSASL(protocol) {
 		return nil, errors.New("passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +

@@ -223,7 +223,8 @@ func callWorker(ctx context.Context, rest http.Handler, method, path string, bod
 	}
 	var failure struct{ Message string }
 	_ = json.Unmarshal(resp.Bytes(), &failure) // every error has this form
-	if err = errors.New(failure.Message); resp.status == http.StatusBadRequest {
+	err = errors.New(failure.Message)
+	if resp.status == http.StatusBadRequest {
 		return invalidFlow{err}
 	}
 	return err

@@ -93,7 +93,8 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 	var errs []error
 	m.pairs(func(source, target string) {
 		name := source + "->" + target
-		if value := m.resolved[name+".enabled"]; value != "" && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
+		value := m.resolved[name+".enabled"]
+		if value != "" && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
 			errs = append(errs, fmt.Errorf("%s.enabled: must be true or false", name))
 		}
 		runs := m.flag(false, name+".enabled") || m.flag(true, name+".emit.heartbeats.enabled", "emit.heartbeats.enabled")
@@ -106,7 +107,8 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 				props := m.connectorProperties(source, target, class)
 				f.connectors[props["name"]] = props
 			}
-			flows, errs = append(flows, f), append(errs, m.check(f, source, target))
+			flows = append(flows, f)
+			errs = append(errs, m.check(f, source, target))
 		}
 	})
 	if err := errors.Join(errs...); err != nil {
@@ -201,7 +203,8 @@ func (m *mirrorFile) connectorProperties(source, target string, class connect.Co
 		}
 		return idle || own == mirrorHeartbeat && strings.HasPrefix(name, "source.")
 	})
-	props["name"], props["connector.class"] = own, class.Class
+	props["name"] = own
+	props["connector.class"] = class.Class
 	return props
 }
 
@@ -248,7 +251,8 @@ func (m *mirrorFile) warnings() (all []string) {
 		prefixes = append(prefixes, alias+".")
 	}
 	m.pairs(func(source, target string) {
-		prefixes, anyEnabled = append(prefixes, source+"->"+target+"."), anyEnabled || m.enabled(source, target)
+		prefixes = append(prefixes, source+"->"+target+".")
+		anyEnabled = anyEnabled || m.enabled(source, target)
 		identity := func(source, target string) bool {
 			class, own := m.resolved[source+"->"+target+".replication.policy.class"]
 			if !own {

@@ -126,7 +126,8 @@ func TestMirrorAgainstJava(t *testing.T) {
 		p.a.check(p.a.CreateACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app").Operations(kadm.OpAll, kadm.OpWrite, kadm.OpAlter)))
 		pairs[i] = p
 	}
-	theirs, ours := pairs[0], pairs[1]
+	theirs := pairs[0]
+	ours := pairs[1]
 	more := map[string]string{"a.plugin.discovery": "service_load", "b.plugin.discovery": "service_load", "b.scheduled.rebalance.max.delay.ms": "0"}
 	startJava := func() *testbed.Process {
 		return testbed.Start(t, mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker", testbed.WriteProperties(t, theirs.properties(more))))

@@ -32,7 +32,9 @@ func (p *mirrorProgress) unavailable(cause error, now time.Time) {
 
 // show prints the status of the flow's connectors, and returns the failure of one of them, if any.
 func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now time.Time) (failure error) {
-	state, gauges, warnings := "running", map[string]int64{}, 0
+	state := "running"
+	gauges := map[string]int64{}
+	warnings := 0
 	var tasks, local int
 	var waitingFor string
 	for _, s := range []worker.Status{source, checkpoints, heartbeats} {
@@ -42,7 +44,8 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 			state = "starting"
 		}
 		for _, t := range s.Tasks {
-			if tasks++; t.WorkerID == p.workerID {
+			tasks++
+			if t.WorkerID == p.workerID {
 				local++
 			}
 			waitingFor = cmp.Or(waitingFor, t.Details.WaitingFor)
@@ -74,7 +77,8 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 		text += "; " + human.Count(warnings, "warning", "warnings") + " in the log"
 	}
 	if failure != nil {
-		state, text = "failed", failure.Error()
+		state = "failed"
+		text = failure.Error()
 	} else if state == "starting" {
 		text = "waiting for " + cmp.Or(waitingFor, "the tasks")
 	} else if waitingFor != "" {
@@ -97,6 +101,9 @@ func (p *mirrorProgress) print(state, text string, records int64, now time.Time)
 		p.pause = time.Second
 	}
 	p.pause = min(2*p.pause, logInterval)
-	p.state, p.text, p.at, p.records = state, text, now, records
+	p.state = state
+	p.text = text
+	p.at = now
+	p.records = records
 	fmt.Fprintln(p.w, output.Escape(line))
 }

@@ -46,7 +46,8 @@ func startMirror(t *testing.T, props map[string]string, args ...string) *mirrorP
 		p.code = cli.RunContext(ctx, cli.Host{Args: args, Out: p, Err: p, Services: services.New(plugins)})
 	}()
 	t.Cleanup(func() {
-		if p.stop(); t.Failed() || testing.Verbose() {
+		p.stop()
+		if t.Failed() || testing.Verbose() {
 			t.Logf("the output of ottla connect mirror:\n%s", p.output())
 		}
 	})
@@ -168,7 +169,9 @@ func (p mirrorPair) properties(more map[string]string) map[string]string {
 		props[name+".interval.seconds"] = "1"
 	}
 	for _, alias := range []string{"a", "b"} { // a timeout on a loaded machine would cause duplicates
-		props[alias+".session.timeout.ms"], props[alias+".heartbeat.interval.ms"], props[alias+".task.shutdown.graceful.timeout.ms"] = "60000", "100", "30000"
+		props[alias+".session.timeout.ms"] = "60000"
+		props[alias+".heartbeat.interval.ms"] = "100"
+		props[alias+".task.shutdown.graceful.timeout.ms"] = "30000"
 	}
 	maps.Copy(props, more)
 	return props
@@ -209,7 +212,8 @@ func TestMirrorProcessesShareTheWork(t *testing.T) {
 	second.await(`^a->b running: .* [1-3] of 4 tasks in this process`)
 	pair.a.produce("orders", 10, 20)
 	pair.awaitCopy()
-	if code := first.stop(); code != 0 || !strings.HasSuffix(first.output(), "stopped cleanly\n") || strings.Contains(first.output(), "propert") {
+	code := first.stop()
+	if code != 0 || !strings.HasSuffix(first.output(), "stopped cleanly\n") || strings.Contains(first.output(), "propert") {
 		t.Errorf("exit code %d, or a warning about a property", code)
 	}
 	pair.a.produce("orders", 20, 30)
@@ -248,7 +252,8 @@ func TestMirrorRunsOtherFlowsWhileAClusterIsDown(t *testing.T) {
 
 func TestMirrorRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
-	a, b := testbed.FreeAddr(t), testbed.FreeAddr(t)
+	a := testbed.FreeAddr(t)
+	b := testbed.FreeAddr(t)
 	for _, c := range []struct {
 		args string
 		code int

@@ -55,7 +55,8 @@ func newOffsets(h cli.Host) *cobra.Command {
   ottla connect offsets orders --set offsets.json --execute
   ottla connect offsets orders --reset --execute`,
 	}
-	c, f := restFlags(cmd), offsetsFlags{format: cli.OutputFlag(cmd)}
+	c := restFlags(cmd)
+	f := offsetsFlags{format: cli.OutputFlag(cmd)}
 	cmd.Flags().StringVar(&f.set, "set", "", "set the offsets in this JSON `file`")
 	cmd.Flags().BoolVar(&f.reset, "reset", false, "delete all offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply --set or --reset")

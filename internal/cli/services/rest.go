@@ -53,7 +53,8 @@ type rest struct {
 }
 
 func restFlags(cmd *cobra.Command) *rest {
-	c, flags := &rest{url: os.Getenv(urlEnv), peer: workerPeer("--url")}, cmd.Flags()
+	c := &rest{url: os.Getenv(urlEnv), peer: workerPeer("--url")}
+	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func("url", "`URL` of a worker's REST interface (default http://127.0.0.1:8083; environment: "+urlEnv+")", func(url string) error {
 		c.url = url
@@ -76,7 +77,8 @@ func (c *rest) open() error {
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
 		return cli.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
 	}
-	c.login, base.User = base.User, nil
+	c.login = base.User
+	base.User = nil
 	if c.user != "" {
 		if os.Getenv(passwordEnv) == "" {
 			return cli.UsageErrorf("--user requires the password in the environment variable %s", passwordEnv)
@@ -99,7 +101,8 @@ func (c *rest) open() error {
 		}
 	}
 	// A redirect would turn a POST into a GET, which succeeds without doing anything.
-	c.base, c.http = base, &http.Client{Transport: transport, Timeout: c.timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c.base = base
+	c.http = &http.Client{Transport: transport, Timeout: c.timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	return nil
 }
 

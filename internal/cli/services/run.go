@@ -67,11 +67,13 @@ func (s services) run(ctx context.Context, h cli.Host, f *serviceFlags, props pr
 	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.level}))
 	cli.LimitMemory(log)
 	cfg := worker.Config{Properties: props, Plugins: s.plugins(), Log: log, Version: cli.Version(), Access: worker.Access{Unrestricted: true}}
-	cfg.ResetOffsets, cfg.Resuming = reset, func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
+	cfg.ResetOffsets = reset
+	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
 	var last worker.Status
 	var failure error
 	err = worker.Run(ctx, cfg, c.Config, func(status worker.Status) {
-		if last = status; ctx.Err() == nil { // stopping replaces the state FAILED
+		last = status
+		if ctx.Err() == nil { // stopping replaces the state FAILED
 			failure = failureOf(status)
 			p.show(status)
 		}
@@ -130,7 +132,8 @@ type progress struct {
 const (
 	logInterval = 10 * time.Second
 	// noWrap and wrap enclose the status line, because only one row of it can be erased.
-	noWrap, wrap = "\x1b[?7l", "\x1b[?7h"
+	noWrap = "\x1b[?7l"
+	wrap   = "\x1b[?7h"
 )
 
 func (p *progress) Write(b []byte) (int, error) {
@@ -156,7 +159,8 @@ func (p *progress) erase() {
 func (p *progress) show(status worker.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, now := status.Total(), p.now()
+	t := status.Total()
+	now := p.now()
 	for _, w := range t.Warnings {
 		if !slices.Contains(p.warned, w) {
 			p.erase()
@@ -164,7 +168,8 @@ func (p *progress) show(status worker.Status) {
 		}
 	}
 	p.warned = t.Warnings
-	counts, elapsed := counts(t), now.Sub(p.at)
+	counts := counts(t)
+	elapsed := now.Sub(p.at)
 	if t.State == p.state && (elapsed < 500*time.Millisecond || !p.terminal && (elapsed < logInterval || counts+t.Detail == p.counts)) {
 		return
 	}
@@ -175,8 +180,12 @@ func (p *progress) show(status worker.Status) {
 	if t.Detail != "" {
 		line += "; " + t.Detail
 	}
-	p.state, p.counts, p.at, p.records = t.State, counts+t.Detail, now, t.Records
-	if p.drawn = p.terminal; p.terminal {
+	p.state = t.State
+	p.counts = counts + t.Detail
+	p.at = now
+	p.records = t.Records
+	p.drawn = p.terminal
+	if p.terminal {
 		fmt.Fprint(p.w, output.ClearLine, noWrap, output.Escape(line), wrap)
 	} else {
 		fmt.Fprintln(p.w, output.Escape(line))

@@ -56,15 +56,18 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 	if err != nil {
 		return nil, err
 	}
-	own, metrics := prometheus.NewRegistry(), metric.New()
+	own := prometheus.NewRegistry()
+	metrics := metric.New()
 	metrics.Collector(own)
 	var b backend
-	if url := listeners.URLs()[0]; l.embedded {
+	url := listeners.URLs()[0]
+	if l.embedded {
 		b = supervise(log, func(ctx context.Context, waiting func(error)) (backend, error) { return open(ctx, url, own, waiting) })
 	} else if b, err = open(ctx, url, own, nil); err != nil {
 		return nil, errors.Join(err, listeners.Close(ctx))
 	}
-	scrape, rest := metrics.Handler(), b.Handler()
+	scrape := metrics.Handler()
+	rest := b.Handler()
 	for _, w := range listeners.Warnings() {
 		log.Warn(w)
 	}
@@ -136,7 +139,8 @@ type starter func(ctx context.Context, props properties, l launch) (*server, err
 
 // serve runs a worker or registry as a process of its own. args may name a properties file.
 func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []string, start starter) error {
-	began, file := time.Now(), strings.Join(args, "")
+	began := time.Now()
+	file := strings.Join(args, "")
 	props, err := f.load(file, k.clientPrefix)
 	if err != nil {
 		return err

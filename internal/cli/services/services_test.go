@@ -89,7 +89,8 @@ func request(ts *testscript.TestScript, _ bool, args []string) {
 		if args[4] != "" {
 			req.Header.Set(args[4], args[5])
 		}
-		req.Host, req.Close = req.Header.Get("Host"), true
+		req.Host = req.Header.Get("Host")
+		req.Close = true
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil && time.Now().Before(deadline) {
 			continue

@@ -99,7 +99,9 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 		return nil, err
 	}
 	s := &server{kind: sqlKind()}
-	if cfg.Log, cfg.Metrics = l.log, l.metrics; props["listeners"] != "" && !l.embedded {
+	cfg.Log = l.log
+	cfg.Metrics = l.metrics
+	if props["listeners"] != "" && !l.embedded {
 		if s.http, err = s.kind.listen(props, l.log); err != nil {
 			return nil, err
 		}
@@ -114,7 +116,8 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
 	cfg.Registry = lazyDecoder(requests, l.registry)
 	r, err := runner.Start(cfg)
-	if s.backend = (sqlBackend{r, cancel}); err != nil {
+	s.backend = (sqlBackend{r, cancel})
+	if err != nil {
 		cancel()
 		return nil, errors.Join(err, s.closeListeners(ctx))
 	}

@@ -51,7 +51,8 @@ func statusRows(s worker.Status) []statusRow {
 			Detail: state.Detail(), FailedRecord: d.FailedRecord, LastError: d.LastError, Warnings: d.Warnings, Trace: state.Trace,
 		}
 		if d.Records > 0 || d.Skipped > 0 {
-			r.Records, r.Skipped = &d.Records, &d.Skipped
+			r.Records = &d.Records
+			r.Skipped = &d.Skipped
 		}
 		if d.LastRecordTime > 0 {
 			r.LastRecord = new(human.Timestamp(d.LastRecordTime))
@@ -110,7 +111,8 @@ func newList(h cli.Host) *cobra.Command {
 		Long:    "Lists the connectors. The state is FAILED if the connector or any of its tasks has failed.",
 		Example: "  ottla connect list\n  ottla connect list --url https://connect1:8443 -o json",
 	}
-	c, format := restFlags(cmd), cli.OutputFlag(cmd)
+	c := restFlags(cmd)
+	format := cli.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		all, err := c.statuses(cmd.Context(), nil)
 		var rows []listRow
@@ -134,7 +136,8 @@ func newStatus(h cli.Host) *cobra.Command {
 		Use: "status [NAME…]", Short: "Show the status of connectors and their tasks", Long: statusLong, Args: cli.Arguments(0, -1),
 		Example: "  ottla connect status\n  ottla connect status orders -o json",
 	}
-	c, format := restFlags(cmd), cli.OutputFlag(cmd)
+	c := restFlags(cmd)
+	format := cli.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
 		all, err := c.statuses(cmd.Context(), names)
 		var rows []statusRow

@@ -83,13 +83,16 @@ func (s *supervisor) run(ctx context.Context, log *slog.Logger, open attempt) {
 func (s *supervisor) set(handler http.Handler, cause string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.handler, s.cause, s.attempt = handler, cause, time.Time{}
+	s.handler = handler
+	s.cause = cause
+	s.attempt = time.Time{}
 }
 
 func (s *supervisor) waiting(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cause, s.attempt = err.Error(), time.Time{}
+	s.cause = err.Error()
+	s.attempt = time.Time{}
 }
 
 // state returns the handler, or else why there is none.

@@ -82,7 +82,8 @@ func (c cluster) produce(client *kgo.Client, partition int32, seconds ...int64) 
 // start runs the command, and returns its output and functions that wait for its exit code.
 func (c cluster) start(args ...string) (out *screen, wait, interrupt func() int) {
 	ctx, cancel := context.WithTimeout(c.Context(), 2*time.Minute)
-	out, code := new(screen), make(chan int, 1)
+	out = new(screen)
+	code := make(chan int, 1)
 	go func() {
 		code <- cli.RunContext(ctx, cli.Host{Args: append([]string{"sql", "-b", c.broker}, args...), Out: out, Err: out, SQL: sqlcmd.New})
 	}()
@@ -105,7 +106,8 @@ func (c cluster) expect(query string, want ...string) {
 
 func TestHistoryEndsAtTheLastStableOffset(t *testing.T) {
 	c := newCluster(t, 1)
-	aborted, open := c.connect(kgo.TransactionalID("aborted")), c.connect(kgo.TransactionalID("open"))
+	aborted := c.connect(kgo.TransactionalID("aborted"))
+	open := c.connect(kgo.TransactionalID("open"))
 	c.produce(c.client, 0, 1)
 	check(t, aborted.BeginTransaction())
 	c.produce(aborted, 0, 2)
@@ -215,7 +217,8 @@ func (c cluster) open() sql.Reader {
 
 func TestPollDecompressesALimitedAmount(t *testing.T) {
 	c := newCluster(t, 2)
-	producer, zeros := c.connect(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(0)), make([]byte, 900<<10)
+	producer := c.connect(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(0))
+	zeros := make([]byte, 900<<10)
 	for i := range int32(60) {
 		check(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % 2, Value: zeros}).FirstErr())
 	}
@@ -223,7 +226,9 @@ func TestPollDecompressesALimitedAmount(t *testing.T) {
 	for r, remaining := c.open(), int64(1); remaining > 0; {
 		f, err := r.Poll(t.Context())
 		check(t, err)
-		if total, remaining = total+len(f.Records), f.Remaining; len(f.Records) > 20 {
+		total = total + len(f.Records)
+		remaining = f.Remaining
+		if len(f.Records) > 20 {
 			t.Errorf("a poll returned %d records", len(f.Records))
 		}
 	}

@@ -39,9 +39,11 @@ func newColumns(selected []sql.Column) *columns {
 	for i, s := range selected {
 		switch {
 		case s.Star:
-			c.fields[i], c.stars = map[string]int{}, c.stars+1
+			c.fields[i] = map[string]int{}
+			c.stars = c.stars + 1
 		case slices.Index(selected, s) == i:
-			c.indexes[i], c.all = len(c.all), append(c.all, heading{s.Name, i})
+			c.indexes[i] = len(c.all)
+			c.all = append(c.all, heading{s.Name, i})
 		default:
 			c.indexes[i] = c.add(s.Name, i)
 		}
@@ -55,7 +57,8 @@ func (c *columns) add(name string, selected int) int {
 	for n := 2; c.taken[unique]; n++ {
 		unique = fmt.Sprintf("%s_%d", name, n)
 	}
-	c.taken[unique], c.all = true, append(c.all, heading{unique, selected})
+	c.taken[unique] = true
+	c.all = append(c.all, heading{unique, selected})
 	return len(c.all) - 1
 }
 

@@ -117,7 +117,8 @@ func (c *csv) appendField(dst []byte, v value.Value, isOp bool) []byte {
 	if v.Kind != value.Text {
 		text = string(value.AppendText(nil, v))
 	}
-	if start := strings.TrimLeft(text, " "); start != "" && strings.IndexByte("=+-@\t\r\n", start[0]) >= 0 && (!isOp || len(text) > 1) {
+	start := strings.TrimLeft(text, " ")
+	if start != "" && strings.IndexByte("=+-@\t\r\n", start[0]) >= 0 && (!isOp || len(text) > 1) {
 		text = "'" + text
 	}
 	if strings.ContainsAny(text, ";\t\r\n") {

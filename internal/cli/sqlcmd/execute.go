@@ -24,12 +24,17 @@ const registryEnv = "OTTLA_REGISTRY_URL"
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
 func memoryLimits(total int64) (runtime, state int64) {
-	const program, working, least = 64e6, 64e6, 80e6
+	const (
+		program = 64e6
+		working = 64e6
+		least   = 80e6
+	)
 	return max(total-program, least), max(total/8, (total-program-working)/4*3)
 }
 
 func (c *command) executeAll(ctx context.Context, statements []syntax.Statement) error {
-	if limit, _ := memoryLimits(c.memory.bytes); os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
+	limit, _ := memoryLimits(c.memory.bytes)
+	if os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 		if os.Getenv("GOGC") == "" { // below the limit, fewer collections save CPU time
 			defer debug.SetGCPercent(debug.SetGCPercent(300))
@@ -86,14 +91,17 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 
 func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 	return c.withOptions(ctx, func(ctx context.Context, o sql.Options) error {
-		status, live, cluster := newStatusLine(c.host.Err), c.follow && s.Kind == syntax.SelectStatement, c.session()
+		status := newStatusLine(c.host.Err)
+		live := c.follow && s.Kind == syntax.SelectStatement
+		cluster := c.session()
 		if s.Kind != syntax.SelectStatement {
 			cluster.Owner = c.owner()
 		}
 		var warnings []string // which follow the rows, unless they may be a long way off
 		o.Progress = func(s sql.Status) { status.show(s, live) }
 		o.Warn = func(text string) {
-			if status.clear(); live || s.Query == nil && s.Kind != syntax.ShowQueries {
+			status.clear()
+			if live || s.Query == nil && s.Kind != syntax.ShowQueries {
 				c.host.Warn("%s", text)
 			} else {
 				warnings = append(warnings, text)
@@ -110,7 +118,8 @@ func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 		if p != nil {
 			err = p.finish(err)
 		}
-		if status.clear(); done != "" && c.format == textFormat {
+		status.clear()
+		if done != "" && c.format == textFormat {
 			_, err = fmt.Fprintln(c.host.Out, done)
 		} else if done != "" { // standard output has only rows
 			fmt.Fprintln(c.host.Err, done)

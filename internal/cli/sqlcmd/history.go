@@ -60,7 +60,8 @@ func (h *history) record(text string) {
 		if line = strings.TrimSpace(line); line == "" || h.Len() > 0 && h.At(0) == line {
 			continue
 		}
-		if h.entries = append(h.entries, line); h.path != "" {
+		h.entries = append(h.entries, line)
+		if h.path != "" {
 			if err := h.save(line); err != nil {
 				h.fail(err)
 			}

@@ -51,7 +51,8 @@ func (c *command) newPrinter(ctx context.Context, selected []sql.Column, retract
 		selected = slices.Concat([]sql.Column{{Name: "_op"}}, selected)
 	}
 	p := &printer{out: bufio.NewWriterSize(clearing{c.host.Out, status}, 64<<10), retracts: retracts, follow: follow}
-	columns, terminal := newColumns(selected), terminalOf(c.host.Out) != nil
+	columns := newColumns(selected)
+	terminal := terminalOf(c.host.Out) != nil
 	status.shared = terminal
 	switch {
 	case c.format == jsonFormat:

@@ -27,13 +27,15 @@ const maxLine = 4096
 func (c *command) prompt(ctx context.Context, in *os.File) error {
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	keys, past := &keyboard{in: in}, loadHistory(c.host.Warn)
+	keys := &keyboard{in: in}
+	past := loadHistory(c.host.Warn)
 	editor := term.NewTerminal(struct {
 		io.Reader
 		io.Writer
 	}{keys, c.host.Err}, "")
 	words := &completer{command: c, ctx: ctx, list: editor}
-	editor.History, editor.AutoCompleteCallback = past, words.complete
+	editor.History = past
+	editor.AutoCompleteCallback = words.complete
 	fmt.Fprintln(c.host.Err, promptHelp)
 	for {
 		text, err := readStatement(ctx, editor, keys)
@@ -116,7 +118,8 @@ func readStatement(ctx context.Context, editor *term.Terminal, keys *keyboard) (
 			keys.canceled = false
 			return "", nil
 		}
-		if text += line; len([]rune(line)) >= maxLine {
+		text += line
+		if len([]rune(line)) >= maxLine {
 			return "", fmt.Errorf("line too long: the prompt accepts fewer than %d characters in a line; split it, or pass the query as an argument", maxLine)
 		}
 		if shortcut(text) != "" || syntax.Complete(text) {
@@ -137,7 +140,9 @@ func (k *keyboard) Read(b []byte) (int, error) {
 	const ctrlC = 3
 	n, err := k.in.Read(b)
 	if bytes.IndexByte(b[:n], ctrlC) >= 0 {
-		b[0], n, k.canceled = '\r', 1, true
+		b[0] = '\r'
+		n = 1
+		k.canceled = true
 	}
 	for i := range n {
 		if b[i] == '\t' && i < n-1 {

@@ -29,8 +29,11 @@ func startPrompt(t *testing.T, vars []string) (cmd *exec.Cmd, converse func(keys
 	check(t, err)
 	defer terminal.Close()
 	cmd = exec.CommandContext(t.Context(), "ottla", "sql")
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), vars...), &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	cmd.Env = append(os.Environ(), vars...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	cmd.Stdin = terminal
+	cmd.Stdout = terminal
+	cmd.Stderr = terminal
 	check(t, cmd.Start())
 	out := new(screen)
 	go io.Copy(out, master)
@@ -43,12 +46,14 @@ func startPrompt(t *testing.T, vars []string) (cmd *exec.Cmd, converse func(keys
 		check(t, err)
 		// Completion has a timeout, which a loaded machine may exceed.
 		for i := 1; strings.HasSuffix(keys, "\t") && !strings.Contains(out.String(), want) && i < 6000; i++ {
-			if time.Sleep(10 * time.Millisecond); i%300 == 0 {
+			time.Sleep(10 * time.Millisecond)
+			if i%300 == 0 {
 				_, err = master.WriteString("\t")
 				check(t, err)
 			}
 		}
-		if out.await(t, want); strings.Contains(out.String(), "\x1b]") {
+		out.await(t, want)
+		if strings.Contains(out.String(), "\x1b]") {
 			t.Errorf("an escape sequence from a record reached the terminal: %q", out)
 		}
 	}

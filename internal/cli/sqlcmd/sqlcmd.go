@@ -173,7 +173,10 @@ func (s *size) String() string { return s.text }
 func (*size) Type() string     { return "size" }
 
 func (s *size) Set(text string) error {
-	const least, most = 16e3, 1 << 50
+	const (
+		least = 16e3
+		most  = 1 << 50
+	)
 	unit := strings.TrimLeft(text, "0123456789.")
 	n, err := strconv.ParseFloat(strings.TrimSuffix(text, unit), 64)
 	n *= map[string]float64{

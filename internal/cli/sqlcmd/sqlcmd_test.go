@@ -25,7 +25,10 @@ import (
 // TestMain makes the test binary act as `ottla`, and as its core build.
 func TestMain(m *testing.M) {
 	command := func(h cli.Host) func() {
-		h.Args, h.In, h.Out, h.Err = os.Args[1:], os.Stdin, os.Stdout, os.Stderr
+		h.Args = os.Args[1:]
+		h.In = os.Stdin
+		h.Out = os.Stdout
+		h.Err = os.Stderr
 		return func() { os.Exit(cli.Run(h)) }
 	}
 	full := cli.Host{SQL: sqlcmd.New, Services: services.New(func() connect.Plugins { return connect.Plugins{} })}
@@ -145,7 +148,8 @@ func TestPageIsTrue(t *testing.T) {
 	_, table, _ := strings.Cut(string(page), "| Example | Result |")
 	var examples, results []string
 	for _, m := range regexp.MustCompile("(?m)\\| `([^`]+)` \\| `([^`]+)` \\|$").FindAllStringSubmatch(table, -1) {
-		examples, results = append(examples, m[1]), append(results, m[2])
+		examples = append(examples, m[1])
+		results = append(results, m[2])
 	}
 	expect(strings.Join(results, "\t")+"\n", "ottla", "sql", "SELECT "+strings.Join(examples, ", "))
 	if len(commands) != strings.Count(string(page), "\n$ ") || len(examples) < 12 {

@@ -49,7 +49,9 @@ func (t *table) row(row value.Row) error {
 		cells[i] = cell{string(appendCell(nil, v)), v.IsNumber()}
 		t.bytes += len(cells[i].text)
 	}
-	if t.page, t.rows = append(t.page, cells), t.rows+1; len(t.page) == pageRows || t.bytes > pageBytes {
+	t.page = append(t.page, cells)
+	t.rows = t.rows + 1
+	if len(t.page) == pageRows || t.bytes > pageBytes {
 		t.pause()
 	}
 	return nil
@@ -72,7 +74,8 @@ func (t *table) end(complete bool) error {
 }
 
 func (t *table) printPage() {
-	header, widths := make([]cell, len(t.all)), make([]int, len(t.all))
+	header := make([]cell, len(t.all))
+	widths := make([]int, len(t.all))
 	copy(widths, t.widths)
 	for i, h := range t.all {
 		header[i].text = output.Escape(h.name)
@@ -83,7 +86,8 @@ func (t *table) printPage() {
 			cells = append(cells, cell{text: "NULL"})
 		}
 		for i, c := range cells {
-			widths[i], header[i].number = max(widths[i], min(displayWidth(c.text), maxPadded)), header[i].number || c.number
+			widths[i] = max(widths[i], min(displayWidth(c.text), maxPadded))
+			header[i].number = header[i].number || c.number
 		}
 		t.page[n] = cells
 	}
@@ -100,13 +104,15 @@ func (t *table) printPage() {
 	for _, cells := range t.page {
 		t.printLine(order, cells)
 	}
-	t.page, t.bytes = nil, 0
+	t.page = nil
+	t.bytes = 0
 }
 
 func (t *table) printLine(order []int, cells []cell) {
 	parts := make([]string, len(order))
 	for n, i := range order {
-		switch padding := strings.Repeat(" ", max(0, t.widths[i]-displayWidth(cells[i].text))); {
+		padding := strings.Repeat(" ", max(0, t.widths[i]-displayWidth(cells[i].text)))
+		switch {
 		case cells[i].number:
 			parts[n] = padding + cells[i].text
 		case n == len(order)-1:

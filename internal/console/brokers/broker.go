@@ -40,7 +40,9 @@ func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.
 		path := ui.Path("brokers", b.ID)
 		action := ui.Button{Label: "Drain", Danger: true, Href: path + "/drain", Disabled: r.Denied(kmsg.ACLOperationAlterConfigs)}
 		if b.Task == string(admin.Drain) {
-			action.Label, action.Danger, action.Href = "Cancel the drain", false, path+"/fill"
+			action.Label = "Cancel the drain"
+			action.Danger = false
+			action.Href = path + "/fill"
 		}
 		p := &ui.Page{
 			Title: "Broker " + r.Name("id"), Crumbs: crumbs(), Badges: badge(b), Actions: action, Refresh: 3 * time.Second,
@@ -88,7 +90,8 @@ func storageTab(r *web.Request, b admin.Broker) ui.Node {
 	type dir = kadm.DescribedLogDir
 	s, err := web.Soon(r, fmt.Sprint("brokers/storage/", b.ID), 2*time.Second, 40*time.Millisecond, func(ctx context.Context) (s storage, _ error) {
 		dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
-		s.dirs, s.replicas = dirs.Sorted(), dirs.SortedPartitions()
+		s.dirs = dirs.Sorted()
+		s.replicas = dirs.SortedPartitions()
 		slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
 		return s, err
 	})

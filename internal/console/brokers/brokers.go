@@ -77,7 +77,8 @@ func read(r *web.Request) (state, error) {
 }
 
 func fromMetadata(c *inventory.Cluster) []admin.Broker {
-	brokers, byID := make([]admin.Broker, len(c.Brokers)), map[int32]*admin.Broker{}
+	brokers := make([]admin.Broker, len(c.Brokers))
+	byID := map[int32]*admin.Broker{}
 	for i, b := range c.Brokers {
 		brokers[i], byID[b.NodeID] = admin.Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), State: "live"}, &brokers[i]
 		if b.Rack != nil {
@@ -88,7 +89,10 @@ func fromMetadata(c *inventory.Cluster) []admin.Broker {
 		for _, p := range t.Partitions {
 			for i, id := range p.Replicas {
 				if b := byID[id]; b != nil {
-					b.Replicas, b.Leaders, b.Preferred, b.Behind = b.Replicas+1, b.Leaders+count(p.Leader == id), b.Preferred+count(i == 0), b.Behind+count(!slices.Contains(p.ISR, id))
+					b.Replicas = b.Replicas + 1
+					b.Leaders = b.Leaders + count(p.Leader == id)
+					b.Preferred = b.Preferred + count(i == 0)
+					b.Behind = b.Behind + count(!slices.Contains(p.ISR, id))
 				}
 			}
 		}
@@ -134,7 +138,8 @@ func list(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	sizes, fullest := map[int32]*int64{}, map[int32]inventory.Disk{}
+	sizes := map[int32]*int64{}
+	fullest := map[int32]inventory.Disk{}
 	if usage, _ := inventory.Usage(r); usage != nil { // what is missing is marked in its cell
 		for _, d := range usage.Disks {
 			if sizes[d.Broker] == nil {

@@ -20,7 +20,8 @@ type config kmsg.DescribeConfigsResponseResourceConfig
 // readConfigs returns a broker's configs, by source and name: first those that are set.
 func readConfigs(r *web.Request, id int32) (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.IncludeDocumentation = true, true
+	req.IncludeSynonyms = true
+	req.IncludeDocumentation = true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: r.Name("id")}}
 	resp, err := req.RequestWith(r.Ctx, r.Kafka.Broker(int(id)))
 	if err != nil {
@@ -68,7 +69,8 @@ func configsTab(r *web.Request, b admin.Broker) ui.Node {
 	if err != nil {
 		return ui.Error(err)
 	}
-	denied, name := r.Denied(kmsg.ACLOperationAlterConfigs), func(c config) string { return c.Name }
+	denied := r.Denied(kmsg.ACLOperationAlterConfigs)
+	name := func(c config) string { return c.Name }
 	return ui.Table[config]{Label: "configs", URL: r.URL, Rows: configs, Key: name, Text: name, Columns: []ui.Column[config]{
 		{Title: "Config", Wrap: true, Compare: ui.By(name), Cell: func(c config) ui.Node {
 			return []ui.Node{ui.Mono(c.Name), ui.E("p.notes.wide", c.doc())}
@@ -126,14 +128,24 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	ids, target, scope, source := []int32{b.ID}, []string{"broker", r.Name("id")}, "broker "+r.Name("id"), kmsg.ConfigSourceDynamicBrokerConfig
+	ids := []int32{b.ID}
+	target := []string{"broker", r.Name("id")}
+	scope := "broker " + r.Name("id")
+	source := kmsg.ConfigSourceDynamicBrokerConfig
 	if r.Value("scope") == "Cluster" {
-		ids, target, scope, source = nil, []string{"cluster"}, "all brokers", kmsg.ConfigSourceDynamicDefaultBrokerConfig
+		ids = nil
+		target = []string{"cluster"}
+		scope = "all brokers"
+		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
 	value := r.Form.Get("value")
-	change, command, after := kadm.AlterConfig{Name: c.Name, Value: &value}, r.CommandOn("config set", append(target, c.Name+"="+value)), c.show(&value)
+	change := kadm.AlterConfig{Name: c.Name, Value: &value}
+	command := r.CommandOn("config set", append(target, c.Name+"="+value))
+	after := c.show(&value)
 	if r.Value("remove") != "" {
-		change, command, after = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}, r.CommandOn("config delete", append(target, c.Name)), "the inherited value"
+		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
+		command = r.CommandOn("config delete", append(target, c.Name))
+		after = "the inherited value"
 	} else if c.IsSensitive { // the command is audited
 		command = ""
 	}

@@ -53,9 +53,11 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 		var chosen []string
 		switch id := r.Name("id"); {
 		case task == admin.Drain:
-			chosen, p = []string{id}, &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
+			chosen = []string{id}
+			p = &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
 		case id != "":
-			chosen, p = []string{id}, &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
+			chosen = []string{id}
+			p = &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
 		}
 		s, err := r.Admin.DescribeCluster(r.Ctx)
 		if err != nil {
@@ -69,7 +71,8 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.Preview, p.Next = preview(r, s, plan), "/brokers"
+		p.Preview = preview(r, s, plan)
+		p.Next = "/brokers"
 		p.Apply = func() error {
 			if err := r.Admin.StartRebalance(r.Ctx, plan); err != nil {
 				return err
@@ -86,7 +89,8 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 }
 
 func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
-	replicas, leaders := map[int32]int{}, map[int32]int{}
+	replicas := map[int32]int{}
+	leaders := map[int32]int{}
 	usage, _ := inventory.Usage(r) // only for the estimate
 	cluster, _ := inventory.Topics(r)
 	var moves, brokers [][]ui.Node
@@ -97,7 +101,8 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		}
 		for _, id := range m.To {
 			replicas[id]++
-			if size := usage.Topic(m.Topic).Bytes; size > 0 && cluster != nil && cluster.Topic(m.Topic) != nil && !slices.Contains(m.From, id) {
+			size := usage.Topic(m.Topic).Bytes
+			if size > 0 && cluster != nil && cluster.Topic(m.Topic) != nil && !slices.Contains(m.From, id) {
 				bytes += size / int64(len(cluster.Topic(m.Topic).Partitions)*len(m.From))
 			}
 		}

@@ -66,9 +66,11 @@ func ParseCursor(text string) (c Cursor, err error) {
 			if size <= 0 || n >= 1<<62 {
 				return Cursor{}, invalid
 			}
-			fields[i], b = int64(n), b[size:]
+			fields[i] = int64(n)
+			b = b[size:]
 		}
-		if n := len(c.Ranges); n == MaxPartitions || fields[0] > math.MaxInt32 || n > 0 && int64(c.Ranges[n-1].Partition) >= fields[0] {
+		n := len(c.Ranges)
+		if n == MaxPartitions || fields[0] > math.MaxInt32 || n > 0 && int64(c.Ranges[n-1].Partition) >= fields[0] {
 			return Cursor{}, invalid
 		}
 		c.Ranges = append(c.Ranges, Range{int32(fields[0]), fields[1], fields[1] + fields[2]})

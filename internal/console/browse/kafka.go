@@ -96,7 +96,8 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 		p, err = f.request(ctx, t, partition, from, maxBytes, 0)
 	}
 	if errors.Is(err, kerr.OffsetOutOfRange) { // the records were deleted after the cursor was made, or do not exist yet
-		switch start := inventory.ListOffsets(ctx, f.client, []*inventory.Topic{t}, inventory.Earliest)[t.Name][partition].Offset; {
+		start := inventory.ListOffsets(ctx, f.client, []*inventory.Topic{t}, inventory.Earliest)[t.Name][partition].Offset
+		switch {
 		case start > from:
 			return nil, start, nil
 		case start >= 0:
@@ -121,7 +122,8 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 		return nil, 0, ErrBeyondEnd
 	}
 	committed := all
-	if opts.IsolationLevel = kgo.ReadCommitted(); len(p.AbortedTransactions) > 0 {
+	opts.IsolationLevel = kgo.ReadCommitted()
+	if len(p.AbortedTransactions) > 0 {
 		committed, _ = kgo.ProcessFetchPartition(opts, p, &allowance{Decompressor: f.decompressor}, nil)
 	}
 	return label(all.Records, committed.Records, state), next, nil
@@ -131,9 +133,11 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 func label(all, committed []*kgo.Record, state State) []*Record {
 	records := make([]*Record, len(all))
 	for i, r := range all {
-		if records[i] = (&Record{Record: *r}); r.Attrs.IsTransactional() {
+		records[i] = (&Record{Record: *r})
+		if r.Attrs.IsTransactional() {
 			records[i].State = state
-			if _, ok := slices.BinarySearchFunc(committed, r.Offset, func(c *kgo.Record, offset int64) int { return int(c.Offset - offset) }); !ok {
+			_, ok := slices.BinarySearchFunc(committed, r.Offset, func(c *kgo.Record, offset int64) int { return int(c.Offset - offset) })
+			if !ok {
 				records[i].State = Aborted
 			}
 		}
@@ -147,9 +151,14 @@ func (f *fetcher) request(ctx context.Context, t *inventory.Topic, partition int
 		return nil, kerr.LeaderNotAvailable
 	}
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, from, int32(maxBytes)
+	p.Partition = partition
+	p.FetchOffset = from
+	p.PartitionMaxBytes = int32(maxBytes)
 	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaID, req.SessionEpoch, req.MaxBytes, req.IsolationLevel = -1, -1, int32(maxBytes), isolation
+	req.ReplicaID = -1
+	req.SessionEpoch = -1
+	req.MaxBytes = int32(maxBytes)
+	req.IsolationLevel = isolation
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, err := req.RequestWith(ctx, f.client.Broker(int(leader)))
 	if err == nil {

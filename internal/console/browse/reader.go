@@ -100,8 +100,11 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 		return nil, err
 	}
 	p := r.queue[len(r.queue)-1]
-	r.queue, r.held = r.queue[:len(r.queue)-1], r.held-record.Size()
-	if p.buffer[0], p.buffer = nil, p.buffer[1:]; r.newest {
+	r.queue = r.queue[:len(r.queue)-1]
+	r.held = r.held - record.Size()
+	p.buffer[0] = nil
+	p.buffer = p.buffer[1:]
+	if r.newest {
 		p.High = record.Offset
 	} else {
 		p.Low = record.Offset + 1
@@ -148,7 +151,8 @@ func (r *Reader) fill(ctx context.Context) error {
 				r.held += record.Size()
 			}
 		}
-		if r.empty = r.empty[len(some):]; r.held > maxHeldBytes {
+		r.empty = r.empty[len(some):]
+		if r.held > maxHeldBytes {
 			return fmt.Errorf("the records are too large to merge %d partitions within %d MiB; choose fewer partitions", len(r.parts), maxHeldBytes>>20)
 		}
 	}
@@ -167,7 +171,8 @@ func (r *Reader) fillForward(ctx context.Context, p *part) error {
 		if err != nil {
 			return err
 		}
-		if p.buffer = r.keep(records); len(records) == 0 {
+		p.buffer = r.keep(records)
+		if len(records) == 0 {
 			p.Low = next
 		}
 	}
@@ -180,11 +185,13 @@ func (r *Reader) fillBackward(ctx context.Context, p *part) error {
 	growth := int64(8)
 window:
 	for len(p.buffer) == 0 && p.Low < p.High {
-		from, size := max(p.Low, p.High-p.step), 0
+		from := max(p.Low, p.High-p.step)
+		size := 0
 		var found []*Record
 		for at := from; at < p.High; {
 			if size > 2*r.budget {
-				p.step, growth = max(1, (p.High-at)/2), 1
+				p.step = max(1, (p.High-at)/2)
+				growth = 1
 				continue window
 			}
 			records, next, err := r.read(ctx, p, at)
@@ -194,12 +201,14 @@ window:
 			for _, record := range records {
 				size += record.Size() + recordOverhead
 			}
-			found, at = append(found, records...), next
+			found = append(found, records...)
+			at = next
 		}
 		slices.Reverse(found)
 		switch p.buffer = r.keep(found); {
 		case len(found) == 0:
-			p.High, p.step = from, min(p.step*growth, 1<<56)
+			p.High = from
+			p.step = min(p.step*growth, 1<<56)
 		case len(p.buffer) < len(found):
 			p.step = p.High - p.buffer[len(p.buffer)-1].Offset
 		default:
@@ -216,7 +225,9 @@ func (r *Reader) keep(records []*Record) (kept []*Record) {
 		if size += record.Size() + recordOverhead; size > r.budget && len(kept) > 0 {
 			break
 		}
-		record.Key, record.Value, record.Headers = bytes.Clone(record.Key), bytes.Clone(record.Value), slices.Clone(record.Headers)
+		record.Key = bytes.Clone(record.Key)
+		record.Value = bytes.Clone(record.Value)
+		record.Headers = slices.Clone(record.Headers)
 		for i, h := range record.Headers {
 			record.Headers[i].Value = bytes.Clone(h.Value)
 		}

@@ -27,7 +27,8 @@ func (l *logs) fetch(_ context.Context, p int32, from int64, _ int) (found []*Re
 		return nil, math.MaxInt64, nil
 	}
 	for _, r := range rest[:min(l.batch, len(rest))] {
-		found, next = append(found, &Record{Record: r}), r.Offset+1
+		found = append(found, &Record{Record: r})
+		next = r.Offset + 1
 	}
 	return found, next, nil
 }
@@ -75,7 +76,8 @@ func merge(left [][]kgo.Record, newest bool) (all []place) {
 		if best == nil {
 			return all
 		}
-		if all = append(all, place{best.Partition, best.Offset}); newest {
+		all = append(all, place{best.Partition, best.Offset})
+		if newest {
 			left[best.Partition] = left[best.Partition][:len(left[best.Partition])-1]
 		} else {
 			left[best.Partition] = left[best.Partition][1:]
@@ -87,7 +89,8 @@ func TestPagingNeitherSkipsNorRepeats(t *testing.T) {
 	large := make([]byte, 400_000)
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		l, c := &logs{batch: 1 + rng.IntN(9)}, Cursor{}
+		l := &logs{batch: 1 + rng.IntN(9)}
+		c := Cursor{}
 		var inside [][]kgo.Record
 		for p := range int32(1 + rng.IntN(6)) {
 			var records []kgo.Record
@@ -97,7 +100,8 @@ func TestPagingNeitherSkipsNorRepeats(t *testing.T) {
 				records = append(records, kgo.Record{Partition: p, Offset: offset, Timestamp: time.UnixMilli(int64(i + rng.IntN(5))), Value: large[:len(large)*(rng.IntN(12)/11)]})
 			}
 			r := Range{p, rng.Int64N(3), offset + 3 - rng.Int64N(6)}
-			l.records, c.Ranges = append(l.records, records), append(c.Ranges, r)
+			l.records = append(l.records, records)
+			c.Ranges = append(c.Ranges, r)
 			inside = append(inside, slices.DeleteFunc(slices.Clone(records), func(k kgo.Record) bool { return k.Offset < r.Low || k.Offset >= r.High }))
 		}
 		for _, newest := range []bool{true, false} {
@@ -112,7 +116,8 @@ func TestPagingNeitherSkipsNorRepeats(t *testing.T) {
 }
 
 func TestAGapBeforeManyRecordsTakesFewFetches(t *testing.T) {
-	l, value := &logs{records: make([][]kgo.Record, 1), batch: 100}, make([]byte, 10_000)
+	l := &logs{records: make([][]kgo.Record, 1), batch: 100}
+	value := make([]byte, 10_000)
 	for offset := range int64(100_000) {
 		l.records[0] = append(l.records[0], kgo.Record{Offset: offset, Value: value})
 	}

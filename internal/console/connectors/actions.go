@@ -23,7 +23,8 @@ func command(r *web.Request, verb, operand string, flags ...string) string {
 
 // planAction plans the actions that lose nothing, and so need no confirmation.
 func planAction(r *web.Request) (*web.Plan, error) {
-	name, verb := r.Name("name"), r.Name("action")
+	name := r.Name("name")
+	verb := r.Name("action")
 	a, ok := map[string]struct{ title, method, path, state, done string }{
 		"pause":   {"Pause", http.MethodPut, "/pause", "PAUSED", "Paused"},
 		"resume":  {"Resume", http.MethodPut, "/resume", "RUNNING", "Resumed"},
@@ -33,12 +34,15 @@ func planAction(r *web.Request) (*web.Plan, error) {
 	if !ok {
 		return nil, web.Errorf(http.StatusNotFound, "unknown action %q", verb)
 	}
-	unit, flags := "connector "+name, []string(nil)
+	unit := "connector " + name
+	flags := []string(nil)
 	if task := r.Value("task"); task != "" && verb == "restart" {
 		if _, err := strconv.ParseUint(task, 10, 31); err != nil {
 			return nil, web.Errorf(http.StatusBadRequest, "invalid task ID %q", task)
 		}
-		a.path, unit, flags = "/tasks/"+task+"/restart", "task "+task+" of "+name, []string{"--task", task}
+		a.path = "/tasks/" + task + "/restart"
+		unit = "task " + task + " of " + name
+		flags = []string{"--task", task}
 	}
 	return &web.Plan{
 		Title: a.title + " " + unit, Crumbs: crumbs(name), Button: a.title, Immediate: true, Command: command(r, verb, name, flags...), Done: a.done + " " + unit + ".",

@@ -27,7 +27,8 @@ func tab(body func(*web.Request, *Connector) ui.Node) func(*web.Request) (*ui.Pa
 		if err != nil {
 			return nil, err
 		}
-		c, path := &Connector{Status: s, Sum: s.Total()}, ui.Path("connectors", s.Name)
+		c := &Connector{Status: s, Sum: s.Total()}
+		path := ui.Path("connectors", s.Name)
 		all, _ := List(r) // only for the rates
 		if i := slices.IndexFunc(all, func(other *Connector) bool { return other.Name == s.Name }); i >= 0 {
 			c.Rates = all[i].Rates
@@ -44,7 +45,8 @@ func tab(body func(*web.Request, *Connector) ui.Node) func(*web.Request) (*ui.Pa
 func (c *Connector) figures() []ui.Figure {
 	var last, failures int64
 	for _, t := range c.Tasks {
-		last, failures = max(last, t.Details.LastRecordTime), failures+t.Details.Failures
+		last = max(last, t.Details.LastRecordTime)
+		failures = failures + t.Details.Failures
 	}
 	progress := ui.Figure{Label: "Last record", Value: lastRecord(last)}
 	if c.Type == "sink" {
@@ -72,7 +74,9 @@ func lastRecord(millis int64) ui.Node {
 }
 
 func (c *Connector) actions(r *web.Request) ui.Node {
-	path, why, state := ui.Path("connectors", c.Name), denied(r), c.Connector.State
+	path := ui.Path("connectors", c.Name)
+	why := denied(r)
+	state := c.Connector.State
 	post := func(label, icon, action string) ui.Node {
 		return ui.Button{Label: label, Icon: icon, Post: true, Href: path + "/do/" + action, Disabled: why}
 	}

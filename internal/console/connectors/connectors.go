@@ -94,26 +94,36 @@ type meter struct {
 // add sets the rates of the connectors. Other workers publish their counts only every five seconds, so
 // a rate covers the last several samples.
 func (m *meter) add(all []*Connector, now time.Time) {
-	const window, history = 6, 100
+	const (
+		window  = 6
+		history = 100
+	)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	counts, rates := map[string][]ui.Point{}, map[string][]ui.Point{}
+	counts := map[string][]ui.Point{}
+	rates := map[string][]ui.Point{}
 	for _, c := range all {
-		before, count := m.counts[c.Name], float64(c.Sum.Records)
+		before := m.counts[c.Name]
+		count := float64(c.Sum.Records)
 		if len(before) > 0 && count < before[len(before)-1].Value { // a task has restarted
-			before, m.rates[c.Name] = nil, nil
+			before = nil
+			m.rates[c.Name] = nil
 		}
-		if c.Rates = m.rates[c.Name]; len(before) > 0 && count > 0 && now.After(before[0].At) {
+		c.Rates = m.rates[c.Name]
+		if len(before) > 0 && count > 0 && now.After(before[0].At) {
 			c.Rates = inventory.Extend(c.Rates, ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history)
 		}
-		counts[c.Name], rates[c.Name] = inventory.Extend(before, ui.Point{At: now, Value: count}, window), c.Rates
+		counts[c.Name] = inventory.Extend(before, ui.Point{At: now, Value: count}, window)
+		rates[c.Name] = c.Rates
 	}
-	m.counts, m.rates = counts, rates
+	m.counts = counts
+	m.rates = rates
 }
 
 // List returns all connectors, sorted by name. It returns nothing if the console has no worker.
 func List(r *web.Request) ([]*Connector, error) {
-	worker, rates := r.Connect(), web.State[meter](r, "connectors/rates")
+	worker := r.Connect()
+	rates := web.State[meter](r, "connectors/rates")
 	if worker == nil {
 		return nil, nil
 	}

@@ -19,7 +19,8 @@ const (
 	fieldPrefix = "p."
 	otherField  = "other"
 	// The headings of the form that are not groups of the definition.
-	mainGroup, pluginGroup = "", "Connector"
+	mainGroup   = ""
+	pluginGroup = "Connector"
 )
 
 // editor converts between a connector's config and a form.
@@ -41,7 +42,8 @@ func newEditor(r *web.Request) (e *editor, err error) {
 	seen := map[string]bool{"": true, "connector.class": true, "name": e.name != ""}
 	for _, p := range def {
 		if !seen[p.Definition.Name] {
-			seen[p.Definition.Name], e.def = true, append(e.def, p)
+			seen[p.Definition.Name] = true
+			e.def = append(e.def, p)
 		}
 	}
 	e.shown = def.masked(e.stored)
@@ -70,9 +72,11 @@ func (e *editor) field(p property) ui.Field {
 		strings.HasSuffix(d.Name, ".certificate.chain") || strings.HasSuffix(d.Name, "keystore.key"):
 		f.Type = "textarea"
 	case d.Type == "PASSWORD":
-		f.Type, f.Placeholder = "password", ""
+		f.Type = "password"
+		f.Placeholder = ""
 	case len(values) > 0 && (d.Type == "LIST" || d.Type == "CLASS"):
-		f.Type, f.Options = "text", ui.Options(values...)
+		f.Type = "text"
+		f.Options = ui.Options(values...)
 	case len(values) > 0:
 		if f.Value != "" && !slices.Contains(values, f.Value) {
 			values = append(slices.Clone(values), f.Value)
@@ -153,7 +157,8 @@ func configForm(r *web.Request) (*ui.Form, error) {
 	if err != nil {
 		return nil, err
 	}
-	groups, byGroup := []string{mainGroup, pluginGroup}, map[string][]ui.Field{}
+	groups := []string{mainGroup, pluginGroup}
+	byGroup := map[string][]ui.Field{}
 	rank := func(p property) int { // the name, the plugin's own properties, the worker's, and the unimportant ones
 		_, source := spec.Common(false).Lookup(p.Definition.Name)
 		_, sink := spec.Common(true).Lookup(p.Definition.Name)
@@ -164,7 +169,8 @@ func configForm(r *web.Request) (*ui.Form, error) {
 		ranks[p.Definition.Name] = rank(p)
 	}
 	for _, p := range slices.SortedStableFunc(slices.Values(e.def), ui.By(func(p property) int { return ranks[p.Definition.Name] })) {
-		group, f := e.groupOf(p), e.field(p)
+		group := e.groupOf(p)
+		f := e.field(p)
 		if f.Type == "password" && r.Form.Has(f.Name) { // what the user has just typed must survive an error in another field
 			f.Value = r.Form.Get(f.Name)
 		}
@@ -214,7 +220,8 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 			return nil, web.FieldErrors{e.fieldOf(name): "To change " + name + ", also replace " + spec.Hidden + " with the secret."}
 		}
 	}
-	config["connector.class"], config["name"] = e.class, cmp.Or(e.name, strings.TrimSpace(config["name"]))
+	config["connector.class"] = e.class
+	config["name"] = cmp.Or(e.name, strings.TrimSpace(config["name"]))
 	return config, nil
 }
 
@@ -232,7 +239,8 @@ func (e *editor) check(r *web.Request, config map[string]string) (def definition
 	}
 	invalid := web.FieldErrors{}
 	for _, p := range def {
-		name, field := p.Value.Name, e.fieldOf(p.Value.Name)
+		name := p.Value.Name
+		field := e.fieldOf(p.Value.Name)
 		for _, text := range p.Value.Errors {
 			if field == otherField {
 				text = name + ": " + text
@@ -267,19 +275,25 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, shown := config["name"], def.masked(config)
+	name := config["name"]
+	shown := def.masked(config)
 	plan := &web.Plan{Title: "Create connector " + name, Button: "Create connector", Done: "Created connector " + name + ".", Command: command(r, "create", "connector.json")}
-	method, path, body := http.MethodPost, "/connectors", any(map[string]any{"name": name, "config": config})
+	method := http.MethodPost
+	path := "/connectors"
+	body := any(map[string]any{"name": name, "config": config})
 	if e.name != "" {
 		changes := differences(e.stored, config, def.masked(e.stored), shown)
 		if len(changes) == 0 {
 			return nil, errors.New("the config is unchanged")
 		}
 		plan = &web.Plan{Title: "Change the config of " + name, Button: "Save and restart", Done: "Saved the config.", Command: command(r, "create", "connector.json", "--replace")}
-		method, path, body = http.MethodPut, restPath(name, "/config"), config
+		method = http.MethodPut
+		path = restPath(name, "/config")
+		body = config
 		preview = append(preview, ui.Rows("changes", []string{"Property", "Before", "After"}, changes))
 	}
-	plan.Crumbs, plan.Next = e.crumbs(), ui.Path("connectors", name)
+	plan.Crumbs = e.crumbs()
+	plan.Next = ui.Path("connectors", name)
 	plan.Preview = []ui.Node{
 		ui.Notice(ui.Good, "The config is valid."), preview,
 		ui.E(".field", ui.E("span.label", "connector.json"), ui.Code(indented(struct {

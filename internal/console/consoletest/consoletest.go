@@ -49,7 +49,8 @@ func New(t testing.TB, bootstrap []string, cfg web.Config) *Browser {
 	t.Cleanup(func() { handler.Close(); server.Close() })
 	b := Open(t, server.URL, server.Client().Transport)
 	var err error
-	if b.Kafka, err = kgo.NewClient(append(cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...); err != nil {
+	b.Kafka, err = kgo.NewClient(append(cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Kafka.Close)
@@ -112,7 +113,8 @@ func (b *Browser) do(method, path, body string) *Page {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	req.Header, req.Host = b.Header.Clone(), b.Header.Get("Host")
+	req.Header = b.Header.Clone()
+	req.Host = b.Header.Get("Host")
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	resp, err := b.Client.Do(req)
 	if err != nil {
@@ -177,7 +179,8 @@ func (p *Page) Lacks(texts ...string) *Page {
 // Confirm confirms the preview of a change. name is what the user types, if the preview asks for it.
 func (p *Page) Confirm(name string) *Page {
 	p.browser.t.Helper()
-	form, plan := p.Find(`name="_form" value="([^"]*)"`), p.Find(`name="_plan" value="([^"]*)"`)
+	form := p.Find(`name="_form" value="([^"]*)"`)
+	plan := p.Find(`name="_plan" value="([^"]*)"`)
 	if len(form) != 1 || len(plan) != 1 {
 		p.browser.t.Fatalf("%s is not a preview:\n%.3000s", p.Path, p.Text)
 	}

@@ -9,10 +9,12 @@ import (
 
 // The geometry of a diagram, in pixels.
 const (
-	boxWidth, boxHeight = 228, 52
-	columnGap, rowGap   = 72, 14
-	margin              = 20
-	nameLength          = 23 // characters
+	boxWidth   = 228
+	boxHeight  = 52
+	columnGap  = 72
+	rowGap     = 14
+	margin     = 20
+	nameLength = 23 // characters
 )
 
 func focusPath(n *node) string { return "/flow?focus=" + url.QueryEscape(n.id()) }
@@ -23,10 +25,12 @@ func (b *box) y() int { return margin + int(b.row*(boxHeight+rowGap)) }
 func draw(s *selection, focus string) ui.Node {
 	all := s.boxes()
 	columns, rows := arrange(all)
-	width, height := 2*margin+columns*(boxWidth+columnGap)-columnGap, 2*margin+int(rows*(boxHeight+rowGap))-rowGap
+	width := 2*margin + columns*(boxWidth+columnGap) - columnGap
+	height := 2*margin + int(rows*(boxHeight+rowGap)) - rowGap
 	var links, boxes []ui.Node
 	for _, b := range all {
-		links, boxes = append(links, ui.Map(b.in, (*link).draw)), append(boxes, b.draw(focus))
+		links = append(links, ui.Map(b.in, (*link).draw))
+		boxes = append(boxes, b.draw(focus))
 	}
 	return []ui.Node{
 		ui.E(".diagram.wide", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "Data flow from left to right"),
@@ -74,7 +78,10 @@ func (n *node) figures(span string) ui.Node {
 }
 
 func (l *link) draw() ui.Node {
-	x1, y1, x2, y2 := l.from.x()+boxWidth, l.from.y()+boxHeight/2, l.to.x()-6, l.to.y()+boxHeight/2
+	x1 := l.from.x() + boxWidth
+	y1 := l.from.y() + boxHeight/2
+	x2 := l.to.x() - 6
+	y2 := l.to.y() + boxHeight/2
 	flowing := (l.from.rate > 0 || l.from.kind == view && l.to.rate > 0) && l.to.state == "" && l.to.kind != more
 	return ui.E("g.link", ui.If(flowing, ui.A("class", "flowing")),
 		ui.E("path", ui.A("d", fmt.Sprintf("M%d %dC%d %[2]d %[4]d %d %d %[5]d", x1, y1, x1+columnGap/2, x2-columnGap/2, y2, x2))),

@@ -62,7 +62,8 @@ func (b *builder) addTopics(r *web.Request, c *inventory.Cluster) {
 		}
 		n := b.add(node{kind: topic, name: t.Name, href: ui.Path("topics", t.Name), rate: usage.Topic(t.Name).Rate(), lag: -1})
 		if tone, health := t.Health(); tone != ui.Good {
-			n.tone, n.state = tone, health
+			n.tone = tone
+			n.state = health
 		}
 		b.topics[t.Name] = n
 	}
@@ -82,7 +83,8 @@ func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 				return err
 			})
 		}
-		err, used := g.Wait(), map[string][]string{}
+		err := g.Wait()
+		used := map[string][]string{}
 		for i, c := range all {
 			used[c.Name] = lists[i]
 		}
@@ -93,13 +95,15 @@ func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 	for _, c := range all {
 		n := b.add(node{kind: source, name: c.Name, href: ui.Path("connectors", c.Name), rate: c.Rate(), lag: -1})
 		if c.Type == "sink" {
-			n.kind, b.sinks["connect-"+c.Name] = sink, n
+			n.kind = sink
+			b.sinks["connect-"+c.Name] = n
 		}
 		if c.Sum.Lag != nil {
 			n.lag = *c.Sum.Lag
 		}
 		if tone, state := connectors.State(c.Sum.State); tone != ui.Good {
-			n.tone, n.state = tone, state
+			n.tone = tone
+			n.state = state
 		}
 		topics[n] = used[c.Name]
 	}
@@ -115,7 +119,8 @@ func (b *builder) addQueries(r *web.Request) {
 			n.lag = q.Lag
 		}
 		if tone, state := query.State(q); tone != ui.Good {
-			n.tone, n.state = tone, state
+			n.tone = tone
+			n.state = state
 		}
 		for _, name := range q.Inputs {
 			if t := b.topics[name]; t != nil {
@@ -149,9 +154,11 @@ func (b *builder) addGroups(r *web.Request, c *inventory.Cluster) {
 			if n.kind == group && g.State == "Empty" {
 				n.state = "Empty"
 			} else if n.kind == group && g.State == "NotReady" {
-				n.tone, n.state = ui.Warn, "Not ready"
+				n.tone = ui.Warn
+				n.state = "Not ready"
 			} else if n.kind == group && g.State != "Stable" && g.State != "" {
-				n.tone, n.state = ui.Warn, "Rebalancing"
+				n.tone = ui.Warn
+				n.state = "Rebalancing"
 			}
 			connect(b.topics[t.Name], n, g.Topics[t.Name])
 		}
@@ -189,8 +196,10 @@ func page(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	focus, filter := r.Form.Get("focus"), r.Value("q")
-	s, connected := choose(b.all, focus, filter), 0
+	focus := r.Form.Get("focus")
+	filter := r.Value("q")
+	s := choose(b.all, focus, filter)
+	connected := 0
 	for _, n := range b.all {
 		if len(n.in)+len(n.out) > 0 || s.chosen[n] {
 			connected++

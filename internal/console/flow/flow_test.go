@@ -21,9 +21,12 @@ func (b *builder) many(k kind, n int) (nodes []*node) {
 func TestBoxesNeverOverlapAndLinksPointRight(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := new(builder)
-		sources, topics, groups := b.many(source, 5), b.many(topic, 40), b.many(group, 90)
+		sources := b.many(source, 5)
+		topics := b.many(topic, 40)
+		groups := b.many(group, 90)
 		for range rapid.IntRange(0, 200).Draw(t, "edges") {
-			if at := rapid.SampledFrom(topics).Draw(t, "topic"); rapid.IntRange(0, 5).Draw(t, "side") == 0 {
+			at := rapid.SampledFrom(topics).Draw(t, "topic")
+			if rapid.IntRange(0, 5).Draw(t, "side") == 0 {
 				connect(rapid.SampledFrom(sources).Draw(t, "source"), at, -1)
 			} else {
 				connect(at, rapid.SampledFrom(groups).Draw(t, "group"), 0)
@@ -46,13 +49,15 @@ func TestBoxesNeverOverlapAndLinksPointRight(t *testing.T) {
 
 func TestALargeClusterShowsWhatIsUrgent(t *testing.T) {
 	b := new(builder)
-	topics, groups := b.many(topic, 10_000), b.many(group, 10_000)
+	topics := b.many(topic, 10_000)
+	groups := b.many(group, 10_000)
 	for i, g := range groups {
 		connect(topics[0], g, 0)
 		connect(topics[max(1, i)], g, 0)
 	}
 	late := groups[7777]
-	late.lag, late.in[1].lag = 5000, 5000
+	late.lag = 5000
+	late.in[1].lag = 5000
 	failed := b.add(node{kind: source, name: "zzz", tone: ui.Bad})
 	s := choose(b.all, "", "")
 	if !s.chosen[late] || !s.chosen[topics[7777]] || !s.chosen[failed] || len(s.nodes) != maxNodes {

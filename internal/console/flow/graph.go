@@ -56,7 +56,8 @@ func (e *edge) other(n *node) *node {
 
 func connect(from, to *node, lag int64) {
 	e := &edge{from, to, lag}
-	from.out, to.in = append(from.out, e), append(to.in, e)
+	from.out = append(from.out, e)
+	to.in = append(to.in, e)
 }
 
 // magnitude changes only when a figure changes tenfold, so that a refresh seldom changes what is selected.
@@ -120,7 +121,8 @@ func (s *selection) grow(start *node, limit int) {
 		if s.chosen[n] || len(s.nodes) >= maxNodes {
 			return false
 		}
-		s.chosen[n], s.nodes = true, append(s.nodes, n)
+		s.chosen[n] = true
+		s.nodes = append(s.nodes, n)
 		return true
 	}
 	add(start)
@@ -131,7 +133,8 @@ func (s *selection) grow(start *node, limit int) {
 			if side == 0 && !at.up || side == 1 && !at.down {
 				continue
 			}
-			room, neighbours := limit, make([]*node, len(edges))
+			room := limit
+			neighbours := make([]*node, len(edges))
 			for i, e := range edges {
 				if neighbours[i] = e.other(at.node); s.chosen[neighbours[i]] {
 					room--
@@ -142,7 +145,8 @@ func (s *selection) grow(start *node, limit int) {
 					break
 				}
 				if add(n) {
-					room, queue = room-1, append(queue, step{n, side == 0, side == 1})
+					room = room - 1
+					queue = append(queue, step{n, side == 0, side == 1})
 				}
 			}
 		}

@@ -25,13 +25,15 @@ type link struct {
 
 func join(from, to *box, lag int64) {
 	l := &link{from, to, lag}
-	from.out, to.in = append(from.out, l), append(to.in, l)
+	from.out = append(from.out, l)
+	to.in = append(to.in, l)
 }
 
 // boxes returns a box for each selected node, sorted by name, and one for the neighbours that are left
 // out on each side.
 func (s *selection) boxes() (all []*box) {
-	nodes, of := slices.SortedFunc(slices.Values(s.nodes), byName), map[*node]*box{}
+	nodes := slices.SortedFunc(slices.Values(s.nodes), byName)
+	of := map[*node]*box{}
 	for _, n := range nodes {
 		of[n] = &box{node: n}
 		all = append(all, of[n])
@@ -80,7 +82,8 @@ func arrange(all []*box) (columns int, rows float64) {
 			for _, l := range slices.Concat(part[i].in, part[i].out) {
 				for _, b := range []*box{l.from, l.to} {
 					if !seen[b] {
-						seen[b], part = true, append(part, b)
+						seen[b] = true
+						part = append(part, b)
 					}
 				}
 			}
@@ -92,7 +95,8 @@ func arrange(all []*box) (columns int, rows float64) {
 	}
 	for _, b := range all {
 		if !seen[b] { // a reader of which no topic is shown, or its placeholder
-			b.row, rows = rows, rows+1
+			b.row = rows
+			rows = rows + 1
 		}
 		columns = max(columns, b.column+1)
 	}
@@ -109,7 +113,8 @@ func assignColumns(all []*box) {
 		if visited[b] {
 			return
 		}
-		visited[b], b.column = true, first[b.kind]
+		visited[b] = true
+		b.column = first[b.kind]
 		for _, l := range b.in {
 			visit(l.from)
 			b.column = max(b.column, l.from.column+1)
@@ -139,7 +144,8 @@ func placeRows(part []*box, top float64) float64 {
 		for len(columns) <= b.column {
 			columns = append(columns, nil)
 		}
-		b.row, columns[b.column] = float64(len(columns[b.column])), append(columns[b.column], b)
+		b.row = float64(len(columns[b.column]))
+		columns[b.column] = append(columns[b.column], b)
 	}
 	for _, forward := range []bool{true, false, true, false} {
 		for i := range columns {
@@ -161,14 +167,16 @@ func placeRows(part []*box, top float64) float64 {
 func pull(column []*box, inputs bool) {
 	wanted := map[*box]float64{}
 	for _, b := range column {
-		links, sum := b.out, 0.0
+		links := b.out
+		sum := 0.0
 		if inputs {
 			links = b.in
 		}
 		for _, l := range links {
 			sum += l.from.row + l.to.row - b.row
 		}
-		if wanted[b] = b.row; len(links) > 0 {
+		wanted[b] = b.row
+		if len(links) > 0 {
 			wanted[b] = float64(int(sum/float64(len(links))*16)) / 16 // equal despite rounding errors
 		}
 	}
@@ -178,7 +186,8 @@ func pull(column []*box, inputs bool) {
 	})
 	displaced := 0.0
 	for i, b := range column {
-		if b.row = wanted[b]; i > 0 {
+		b.row = wanted[b]
+		if i > 0 {
 			b.row = max(b.row, column[i-1].row+1)
 		}
 		displaced += b.row - wanted[b]

@@ -28,7 +28,8 @@ func selectionFields(r *web.Request) ([]ui.Field, error) {
 
 // parseSelection returns the selected partitions and the flags that select the same.
 func parseSelection(r *web.Request, invalid web.FieldErrors) (admin.PartitionSet, []string) {
-	topic, list := r.Value("topic"), strings.FieldsFunc(r.Value("partitions"), func(c rune) bool { return c == ',' || c == ' ' })
+	topic := r.Value("topic")
+	list := strings.FieldsFunc(r.Value("partitions"), func(c rune) bool { return c == ',' || c == ' ' })
 	if topic == "" {
 		if len(list) > 0 {
 			invalid["topic"] = "Partitions require a topic."
@@ -78,7 +79,8 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		if spec.Offset, err = strconv.ParseInt(strings.ReplaceAll(text, ",", ""), 10, 64); err != nil {
 			invalid[to] = "Expected a whole number."
 		}
-		if spec.Strategy = admin.ToOffset; to == "offset" {
+		spec.Strategy = admin.ToOffset
+		if to == "offset" {
 			return "--to-offset=" + strconv.FormatInt(spec.Offset, 10)
 		}
 		spec.Strategy = admin.ShiftBy
@@ -93,11 +95,13 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		if err != nil || back < 0 {
 			invalid[to] = "Expected a duration such as 90m or 7d."
 		}
-		spec.Strategy, spec.Time = admin.ToTime, time.Now().Add(-back)
+		spec.Strategy = admin.ToTime
+		spec.Time = time.Now().Add(-back)
 		return "--by-duration=" + text
 	case "time":
 		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-			if spec.Time, err = time.Parse(layout, strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1)); err == nil {
+			spec.Time, err = time.Parse(layout, strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1))
+			if err == nil {
 				spec.Strategy = admin.ToTime
 				return "--to-time=" + spec.Time.Format(time.RFC3339Nano)
 			}
@@ -110,7 +114,8 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 }
 
 func planReset(r *web.Request) (*web.Plan, error) {
-	spec, invalid := admin.ResetSpec{Group: r.Name("group")}, web.FieldErrors{}
+	spec := admin.ResetSpec{Group: r.Name("group")}
+	invalid := web.FieldErrors{}
 	var flags []string
 	spec.Partitions, flags = parseSelection(r, invalid)
 	flags = append(flags, parseTarget(r, &spec, invalid), "--execute")
@@ -132,9 +137,11 @@ func planReset(r *web.Request) (*web.Plan, error) {
 		switch {
 		case c.From == nil:
 		case c.To < *c.From:
-			effect, replayed = "Replays "+ui.Int(*c.From-c.To), replayed+*c.From-c.To
+			effect = "Replays " + ui.Int(*c.From-c.To)
+			replayed = replayed + *c.From - c.To
 		case c.To > *c.From:
-			effect, skipped = "Skips "+ui.Int(c.To-*c.From), skipped+c.To-*c.From
+			effect = "Skips " + ui.Int(c.To-*c.From)
+			skipped = skipped + c.To - *c.From
 		default:
 			effect = "No change"
 		}
@@ -188,7 +195,8 @@ func deleteOffsetsForm(r *web.Request) (*ui.Form, error) {
 }
 
 func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
-	name, invalid := r.Name("group"), web.FieldErrors{}
+	name := r.Name("group")
+	invalid := web.FieldErrors{}
 	selection, flags := parseSelection(r, invalid)
 	if len(invalid) > 0 {
 		return nil, invalid

@@ -51,7 +51,8 @@ func (h *histories) add(group string, lag int64) []ui.Point {
 }
 
 func describe(r *web.Request) (*snapshot, error) {
-	name, history := r.Name("group"), web.State[histories](r, "groups/histories")
+	name := r.Name("group")
+	history := web.State[histories](r, "groups/histories")
 	return web.Cached(r, "groups/group/"+name, time.Second, func(ctx context.Context) (*snapshot, error) {
 		g, err := r.Admin.DescribeGroup(ctx, name)
 		if err != nil {
@@ -68,7 +69,8 @@ func describe(r *web.Request) (*snapshot, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		delays, ages := readDelays(ctx, r.Admin, map[string][]inventory.Commit{name: commits})
-		s.delay, s.ages = delays[name], ages
+		s.delay = delays[name]
+		s.ages = ages
 		return s, nil
 	})
 }
@@ -253,7 +255,8 @@ func assignment(set admin.PartitionSet) ui.Node {
 }
 
 func explain(r *web.Request) (ui.Node, error) {
-	name, interval := r.Name("group"), explainInterval
+	name := r.Name("group")
+	interval := explainInterval
 	if s, err := describe(r); err == nil && (len(s.Members) == 0 || s.Lag == 0 && s.State == "Stable") {
 		interval = 500 * time.Millisecond // there are no commits to wait for
 	}

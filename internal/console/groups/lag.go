@@ -42,13 +42,16 @@ func readDelays(ctx context.Context, a *admin.Client, groups map[string][]invent
 		slices.SortStableFunc(commits, func(a, b inventory.Commit) int { return cmp.Compare(b.Lag, a.Lag) })
 		for _, c := range commits[:min(len(commits), max(3, maxSamples/len(groups)))] {
 			if p := position(c); c.Lag > 0 && !seen[p] {
-				seen[p], positions = true, append(positions, p)
+				seen[p] = true
+				positions = append(positions, p)
 			}
 		}
 	}
-	found, now := ages{}, time.Now()
+	found := ages{}
+	now := time.Now()
 	for p, t := range a.RecordTimes(ctx, positions) {
-		if found[p] = 0; !t.IsZero() {
+		found[p] = 0
+		if !t.IsZero() {
 			found[p] = max(0, now.Sub(t))
 		}
 	}
@@ -60,7 +63,8 @@ func readDelays(ctx context.Context, a *admin.Client, groups map[string][]invent
 				d.behind++
 			}
 			if age, ok := found[position(c)]; ok && c.Lag > 0 {
-				d.longest, d.sampled = max(d.longest, age), d.sampled+1
+				d.longest = max(d.longest, age)
+				d.sampled = d.sampled + 1
 			}
 		}
 		delays[name] = d
@@ -106,8 +110,11 @@ func growth(points []ui.Point) (perSecond float64, known bool) {
 		meanV += (p.Value - points[0].Value) / float64(len(points))
 	}
 	for _, p := range points {
-		t, v := p.At.Sub(last).Seconds()-meanT, p.Value-points[0].Value-meanV
-		tt, tv, vv = tt+t*t, tv+t*v, vv+v*v
+		t := p.At.Sub(last).Seconds() - meanT
+		v := p.Value - points[0].Value - meanV
+		tt = tt + t*t
+		tv = tv + t*v
+		vv = vv + v*v
 	}
 	if tt == 0 || vv == 0 || math.Abs(tv) < 0.8*math.Sqrt(tt*vv) { // the correlation is weak
 		return 0, true

@@ -50,9 +50,11 @@ func list(r *web.Request) (*ui.Page, error) {
 		return nil, err
 	}
 	lags, _ := inventory.Lags(r) // what is missing is marked in its cell
-	filter, rows := r.Value("state"), make([]row, 0, len(groups))
+	filter := r.Value("state")
+	rows := make([]row, 0, len(groups))
 	for i, g := range groups {
-		next, idle := row{&groups[i], lags.Groups[g.Group]}, g.State == "Empty" || g.State == "Dead"
+		next := row{&groups[i], lags.Groups[g.Group]}
+		idle := g.State == "Empty" || g.State == "Dead"
 		if filter == "" || filter == "active" && !idle || filter == "empty" && idle ||
 			filter == "rebalancing" && !idle && g.State != "Stable" && g.State != "NotReady" || filter == "behind" && next.records() > 0 {
 			rows = append(rows, next)
@@ -69,7 +71,8 @@ func list(r *web.Request) (*ui.Page, error) {
 		},
 	}
 	if len(groups) == 0 {
-		table.Tools, table.Empty = nil, ui.Empty("groups", "No groups yet", ui.E("p", "A group appears when a consumer with a group.id starts."))
+		table.Tools = nil
+		table.Empty = ui.Empty("groups", "No groups yet", ui.E("p", "A group appears when a consumer with a group.id starts."))
 	}
 	d.load(r, table.Visible())
 	return &ui.Page{Title: "Groups", Refresh: 3 * time.Second, Body: []ui.Node{ui.Error(err), table}}, nil

@@ -81,11 +81,14 @@ func readLags(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.Li
 			}
 		}
 	}
-	ends, now := ListOffsets(ctx, cl, topics, Latest), time.Now() // after the commits, so that none is beyond its end
+	// after the commits, so that none is beyond its end
+	ends := ListOffsets(ctx, cl, topics, Latest)
+	now := time.Now()
 	for name, g := range l.Groups {
 		for i := range g.Commits {
 			commit := &g.Commits[i]
-			if end := ends[commit.Topic]; commit.Lag < 0 && int(commit.Partition) < len(end) && end[commit.Partition].Offset >= 0 {
+			end := ends[commit.Topic]
+			if commit.Lag < 0 && int(commit.Partition) < len(end) && end[commit.Partition].Offset >= 0 {
 				commit.Lag = max(0, end[commit.Partition].Offset-commit.Offset)
 			}
 			g.Partial = g.Partial || commit.Lag < 0
@@ -109,10 +112,12 @@ func readLags(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.Li
 func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup) map[string]*GroupLag {
 	ctx, cancel := context.WithTimeout(ctx, 2*brokerTimeout)
 	defer cancel()
-	listed, byCoordinator := map[string]admin.ListedGroup{}, map[int32][]kmsg.OffsetFetchRequestGroup{}
+	listed := map[string]admin.ListedGroup{}
+	byCoordinator := map[int32][]kmsg.OffsetFetchRequestGroup{}
 	shared := map[int32][]kmsg.DescribeShareGroupOffsetsRequestGroup{}
 	for _, g := range groups {
-		if listed[g.Group] = g; g.Type == "share" {
+		listed[g.Group] = g
+		if g.Type == "share" {
 			shared[g.Coordinator] = append(shared[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group})
 			continue
 		}
@@ -182,7 +187,8 @@ func newGroupLag(listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGrou
 		}
 		for _, p := range rt.Partitions {
 			if t != nil && p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 {
-				g.Commits, g.Topics[t.Name] = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset, Lag: -1}), 0
+				g.Commits = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset, Lag: -1})
+				g.Topics[t.Name] = 0
 			}
 		}
 	}
@@ -197,7 +203,8 @@ func newShareLag(listed admin.ListedGroup, topics []kmsg.DescribeShareGroupOffse
 			if p.ErrorCode != 0 {
 				g.Partial = true
 			} else if c.Topic(t.Topic) != nil && p.StartOffset >= 0 && p.Partition >= 0 {
-				g.Commits, g.Topics[t.Topic] = append(g.Commits, Commit{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset, Lag: p.Lag}), 0
+				g.Commits = append(g.Commits, Commit{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset, Lag: p.Lag})
+				g.Topics[t.Topic] = 0
 			}
 		}
 	}

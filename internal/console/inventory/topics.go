@@ -96,7 +96,8 @@ func NewTopic(m kmsg.MetadataResponseTopic) *Topic {
 
 // Topic returns the topic with a name, or nil.
 func (c *Cluster) Topic(name string) *Topic {
-	if i, ok := slices.BinarySearchFunc(c.Topics, name, func(t *Topic, name string) int { return cmp.Compare(t.Name, name) }); ok {
+	i, ok := slices.BinarySearchFunc(c.Topics, name, func(t *Topic, name string) int { return cmp.Compare(t.Name, name) })
+	if ok {
 		return c.Topics[i]
 	}
 	return nil

@@ -129,7 +129,8 @@ func ReadUsage(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []k
 func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp int64) map[string][]Offset {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
-	offsets, requests := make(map[string][]Offset, len(topics)), map[int32]*kmsg.ListOffsetsRequest{}
+	offsets := make(map[string][]Offset, len(topics))
+	requests := map[int32]*kmsg.ListOffsetsRequest{}
 	for _, t := range topics {
 		offsets[t.Name] = slices.Repeat([]Offset{{-1, -1}}, len(t.Partitions))
 		for _, p := range t.Partitions {
@@ -157,7 +158,8 @@ func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp
 			defer mu.Unlock()
 			for _, t := range resp.Topics {
 				for _, p := range t.Partitions {
-					if known := offsets[t.Topic]; p.ErrorCode == 0 && p.Partition >= 0 && int(p.Partition) < len(known) {
+					known := offsets[t.Topic]
+					if p.ErrorCode == 0 && p.Partition >= 0 && int(p.Partition) < len(known) {
 						known[p.Partition] = Offset{p.Offset, p.Timestamp}
 					}
 				}
@@ -174,12 +176,14 @@ func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*
 	defer cancel()
 	var only []kmsg.DescribeLogDirsRequestTopic // nil selects all
 	if len(topics) == 1 {
-		only, u.partitions = []kmsg.DescribeLogDirsRequestTopic{{Topic: topics[0].Name}}, map[int32]int64{}
+		only = []kmsg.DescribeLogDirsRequestTopic{{Topic: topics[0].Name}}
+		u.partitions = map[int32]int64{}
 		for _, p := range topics[0].Partitions {
 			only[0].Partitions = append(only[0].Partitions, p.Partition)
 		}
 	}
-	responses, errs := make([]*kmsg.DescribeLogDirsResponse, len(brokers)), make([]error, len(brokers))
+	responses := make([]*kmsg.DescribeLogDirsResponse, len(brokers))
+	errs := make([]error, len(brokers))
 	var wg sync.WaitGroup
 	for i, b := range brokers {
 		wg.Go(func() {
@@ -205,7 +209,8 @@ func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
 					sizes[t.Topic] += p.Size
-					if disk.Logs += p.Size; only != nil {
+					disk.Logs += p.Size
+					if only != nil {
 						u.partitions[p.Partition] = max(u.partitions[p.Partition], p.Size)
 					}
 				}
@@ -224,7 +229,9 @@ func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
 	}
 	total := 0.0
 	for _, t := range c.Topics {
-		now, before, added := u.topics[t.Name], previous.Topic(t.Name), int64(0)
+		now := u.topics[t.Name]
+		before := previous.Topic(t.Name)
+		added := int64(0)
 		if before.Ends == nil {
 			continue
 		}
@@ -234,7 +241,8 @@ func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
 			}
 		}
 		rate := float64(added) / u.At.Sub(previous.At).Seconds()
-		if now.Rates = Extend(before.Rates, ui.Point{At: u.At, Value: rate}, trendPoints); !t.Internal {
+		now.Rates = Extend(before.Rates, ui.Point{At: u.At, Value: rate}, trendPoints)
+		if !t.Internal {
 			total += rate
 		}
 	}

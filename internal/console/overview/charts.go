@@ -65,14 +65,16 @@ func quantile(q float64, before, now sample) float64 {
 		if n >= rank {
 			return low + (bound-low)*(rank-below)/(n-below)
 		}
-		low, below = bound, n
+		low = bound
+		below = n
 	}
 	return low
 }
 
 func (h history) add(s sample) *history {
 	if n := len(h.samples); n > 0 {
-		last, first := h.samples[n-1], h.samples[0]
+		last := h.samples[n-1]
+		first := h.samples[0]
 		extend := func(points *[]ui.Point, v float64) {
 			*points = inventory.Extend(*points, ui.Point{At: s.at, Value: max(0, v)}, chartPoints)
 		}

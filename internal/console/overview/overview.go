@@ -33,8 +33,11 @@ type totals struct{ topics, partitions, offline, underReplicated int }
 
 func count(c *inventory.Cluster) (n totals) {
 	for _, t := range c.Topics {
-		if n.offline, n.underReplicated = n.offline+t.Offline, n.underReplicated+t.UnderReplicated; !t.Internal {
-			n.topics, n.partitions = n.topics+1, n.partitions+len(t.Partitions)
+		n.offline = n.offline + t.Offline
+		n.underReplicated = n.underReplicated + t.UnderReplicated
+		if !t.Internal {
+			n.topics = n.topics + 1
+			n.partitions = n.partitions + len(t.Partitions)
 		}
 	}
 	return n
@@ -65,7 +68,9 @@ func page(r *web.Request) (*ui.Page, error) {
 	usage = cmp.Or(usage, &inventory.ClusterUsage{DisksErr: web.ErrPending})
 	lags, lagsErr := inventory.Lags(r)
 	unknown := ui.Missing("Not known")
-	rate, size, groups := unknown, unknown, unknown
+	rate := unknown
+	size := unknown
+	groups := unknown
 	if len(usage.Rates) > 0 {
 		rate = ui.Rate(usage.Rates[len(usage.Rates)-1].Value)
 	}
@@ -153,12 +158,16 @@ func disks(u *inventory.ClusterUsage) ui.Node {
 	for _, d := range u.Disks {
 		b := ui.Bar{Label: ui.Link(ui.Path("brokers", d.Broker), ui.A("title", d.Dir), "Broker ", d.Broker, ui.Muted(" …/", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:])), Text: ui.Bytes(d.Logs)}
 		if d.Err != nil {
-			b.Text, b.Fraction, b.Tone = ui.Badge(ui.Bad, "Offline"), 1, ui.Bad
+			b.Text = ui.Badge(ui.Bad, "Offline")
+			b.Fraction = 1
+			b.Tone = ui.Bad
 		} else if d.Total > 0 {
-			b.Text, b.Fraction = ui.Bytes(d.Usable)+" free", 1-float64(d.Usable)/float64(d.Total)
+			b.Text = ui.Bytes(d.Usable) + " free"
+			b.Fraction = 1 - float64(d.Usable)/float64(d.Total)
 		}
 		if d.Err == nil && b.Fraction >= 0.9 {
-			b.Tone, b.Text = ui.Warn, []ui.Node{"only ", b.Text}
+			b.Tone = ui.Warn
+			b.Text = []ui.Node{"only ", b.Text}
 		}
 		bars = append(bars, b)
 	}

@@ -47,7 +47,8 @@ func IsField(name string) bool {
 // Field returns the values of a field: none if it is missing, and several for a repeated header.
 func (m *Message) Field(name string) (values []string) {
 	root, path, nested := strings.Cut(name, ".")
-	p, tree := m.Value, &m.value
+	p := m.Value
+	tree := &m.value
 	switch root {
 	case "header":
 		for _, h := range m.Headers {
@@ -57,7 +58,8 @@ func (m *Message) Field(name string) (values []string) {
 		}
 		return values
 	case "key":
-		p, tree = m.Key, &m.key
+		p = m.Key
+		tree = &m.key
 	}
 	if !nested {
 		return []string{p.text()}
@@ -97,11 +99,14 @@ func ParseFilter(text string) (f Filter, err error) {
 		field, rest := word(text, " =!~<>")
 		for _, op := range []string{"!=", "<=", ">=", "=", "~", "<", ">"} {
 			if after, ok := strings.CutPrefix(strings.TrimLeft(rest, " "), op); ok && IsField(field) {
-				c.field, c.op, text = field, op, strings.TrimLeft(after, " ")
+				c.field = field
+				c.op = op
+				text = strings.TrimLeft(after, " ")
 				break
 			}
 		}
-		if c.operand, text = word(text, " "); c.field == "" || c.op == "~" {
+		c.operand, text = word(text, " ")
+		if c.field == "" || c.op == "~" {
 			c.operand = strings.ToLower(c.operand)
 		}
 		c.number = number(c.operand)

@@ -75,10 +75,12 @@ func (d *Decoder) Decode(data []byte, format Format) Payload {
 	case format == Registry && !framed:
 		p.Err = errors.New("no schema ID: the data does not start with the five-byte prefix of a schema registry serializer")
 	case format == Registry, format == Auto && framed && d.Registry != nil:
-		p.Format, p.Schema = Registry, binary.BigEndian.Uint32(data[1:])
+		p.Format = Registry
+		p.Schema = binary.BigEndian.Uint32(data[1:])
 		text, p.Err = d.withSchema(p.Schema, data)
 	case utf8.Valid(data) && json.Valid(data):
-		text, p.Format = data, JSON
+		text = data
+		p.Format = JSON
 	case format == JSON:
 		p.Err = errors.New("invalid JSON")
 	}
@@ -86,9 +88,11 @@ func (d *Decoder) Decode(data []byte, format Format) Payload {
 	case text != nil && p.Err == nil:
 		p.Text = string(text)
 	case format != Hex && IsText(data):
-		p.Format, p.Text = Text, string(data)
+		p.Format = Text
+		p.Text = string(data)
 	default:
-		p.Format, p.Text = Hex, hex.EncodeToString(data)
+		p.Format = Hex
+		p.Text = hex.EncodeToString(data)
 	}
 	return p
 }

@@ -149,7 +149,8 @@ func protobufMessage(data []byte, depth int) *Tree {
 			return nil
 		}
 		_, _, tag := protowire.ConsumeTag(data)
-		field, value := &Tree{Kind: Number}, data[tag:size]
+		field := &Tree{Kind: Number}
+		value := data[tag:size]
 		var n uint64
 		switch kind {
 		case protowire.VarintType:
@@ -168,10 +169,12 @@ func protobufMessage(data []byte, depth int) *Tree {
 		default:
 			return nil
 		}
-		if field.Name = strconv.Itoa(int(number)); field.Kind == Number {
+		field.Name = strconv.Itoa(int(number))
+		if field.Kind == Number {
 			field.Value = strconv.FormatUint(n, 10)
 		}
-		message.Children, data = append(message.Children, field), data[size:]
+		message.Children = append(message.Children, field)
+		data = data[size:]
 	}
 	return message
 }

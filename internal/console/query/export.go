@@ -29,13 +29,15 @@ func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
 		all.export = true
 		return all, nil
 	})
-	if r.Audit("SQL export: "+e.text, err); err != nil {
+	r.Audit("SQL export: "+e.text, err)
+	if err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="result.csv"`)
 	names, rows := all.view()
-	out, line := csv.NewWriter(w), make([]string, len(names))
+	out := csv.NewWriter(w)
+	line := make([]string, len(names))
 	defer out.Flush()
 	for i, name := range names {
 		line[i] = ui.SpreadsheetSafe(name)
@@ -43,7 +45,8 @@ func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
 	_ = out.Write(line) // fails only if the browser has disconnected
 	for _, r := range rows {
 		for i, v := range r {
-			if line[i] = ""; !v.IsNull() {
+			line[i] = ""
+			if !v.IsNull() {
 				line[i] = text(v)
 			}
 			if !v.IsNumber() {

@@ -35,7 +35,8 @@ func Persistent(r *web.Request, wait time.Duration) ([]session.Query, error) {
 
 // State returns the state of a persistent query as a tone and a word.
 func State(q session.Query) (ui.Tone, string) {
-	tone, state := cmp.Or(map[string]ui.Tone{catalog.Running: ui.Good, catalog.Failed: ui.Bad}[q.State], ui.Warn), cmp.Or(q.State, "unknown")
+	tone := cmp.Or(map[string]ui.Tone{catalog.Running: ui.Good, catalog.Failed: ui.Bad}[q.State], ui.Warn)
+	state := cmp.Or(q.State, "unknown")
 	return tone, strings.ToUpper(state[:1]) + state[1:]
 }
 
@@ -94,7 +95,8 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 	if i < 0 {
 		return nil, cmp.Or(err, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", r.Name("name")))
 	}
-	q, drop := all[i], "DROP QUERY "
+	q := all[i]
+	drop := "DROP QUERY "
 	if q.Kind == catalog.View {
 		drop = "DROP MATERIALIZED VIEW "
 	}
@@ -144,38 +146,53 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, flags := statement.Name.Text, []string(nil)
+	name := statement.Name.Text
+	flags := []string(nil)
 	p := &web.Plan{Crumbs: []ui.Ref{{Label: "SQL", Href: "/sql?q=" + url.QueryEscape(e.text)}}, Button: "Run the statement", Next: "/sql"}
 	effect := ""
 	switch kind := statement.Kind; {
 	case statement.Explain || kind == syntax.SelectStatement || kind == syntax.ShowQueries:
 		return nil, errors.New("this statement changes nothing; run it in the editor, and use EXPLAIN only before a statement with a query")
 	case kind == syntax.CreateView:
-		p.Title, effect = "Create the view "+name, "This creates a topic, which a runner keeps up to date until you drop the view."
+		p.Title = "Create the view " + name
+		effect = "This creates a topic, which a runner keeps up to date until you drop the view."
 	case kind == syntax.CreateTable:
-		p.Title, effect = "Create the table "+name, "This declares the columns of a topic for all queries."
+		p.Title = "Create the table " + name
+		effect = "This declares the columns of a topic for all queries."
 	case kind == syntax.Insert && e.live:
-		p.Title, effect, flags = "Keep inserting into "+name, "A runner writes the query's rows to the topic until you drop the query.", []string{"--follow"}
+		p.Title = "Keep inserting into " + name
+		effect = "A runner writes the query's rows to the topic until you drop the query."
+		flags = []string{"--follow"}
 	case kind == syntax.Insert:
-		p.Title, effect = "Insert into "+name, "This writes the query's rows to the topic in one transaction, which must end within 45 seconds."
+		p.Title = "Insert into " + name
+		effect = "This writes the query's rows to the topic in one transaction, which must end within 45 seconds."
 	case kind == syntax.DropView:
-		p.Title, effect, p.Danger = "Drop the view "+name, "This stops the view, and deletes its topic and its state.", true
+		p.Title = "Drop the view " + name
+		effect = "This stops the view, and deletes its topic and its state."
+		p.Danger = true
 	case kind == syntax.DropQuery:
-		p.Title, effect, p.Danger = "Drop the query "+name, "This stops the query and deletes its state. The records that it has written stay.", true
+		p.Title = "Drop the query " + name
+		effect = "This stops the query and deletes its state. The records that it has written stay."
+		p.Danger = true
 	default:
-		p.Title, effect, p.Danger = "Drop the table "+name, "This deletes the declaration. The topic stays.", true
+		p.Title = "Drop the table " + name
+		effect = "This deletes the declaration. The topic stays."
+		p.Danger = true
 	}
 	var plan ui.Node
 	tone := ui.Info
 	if p.Danger {
-		p.Button, p.Confirm, tone = "Drop", name, ui.Warn
+		p.Button = "Drop"
+		p.Confirm = name
+		tone = ui.Warn
 	} else if statement.Query != nil {
 		if plan, err = s.explain(e, statement); err != nil {
 			return nil, err
 		}
 		plan = ui.E(".field", ui.E("span.label", "Plan"), plan)
 	}
-	p.Preview, p.Command = []ui.Node{ui.Notice(tone, effect), plan}, r.CommandOn("sql", []string{e.text}, flags...)
+	p.Preview = []ui.Node{ui.Notice(tone, effect), plan}
+	p.Command = r.CommandOn("sql", []string{e.text}, flags...)
 	p.Apply = func() (err error) {
 		p.Done, err = s.run(e, statement, nil) // these statements have no rows
 		return err

@@ -68,7 +68,8 @@ func newResult(columns []sql.Column, retracts bool, query *syntax.Query, live bo
 	}
 	for i, c := range columns {
 		if !c.Star {
-			r.indexes[heading{i, c.Name}], r.headings = len(r.headings), append(r.headings, heading{i, c.Name})
+			r.indexes[heading{i, c.Name}] = len(r.headings)
+			r.headings = append(r.headings, heading{i, c.Name})
 		}
 	}
 	return r
@@ -82,23 +83,29 @@ func (r *result) Write(changes []sql.Change) error {
 		if err != nil {
 			return err
 		}
-		switch r.changed = true; {
+		r.changed = true
+		switch {
 		case r.retracts:
 			if err := r.apply(c, next); err != nil {
 				return err
 			}
 			continue
 		case r.export:
-			if r.rows, r.bytes = append(r.rows, next), r.bytes+next.bytes; r.bytes > maxExportBytes {
+			r.rows = append(r.rows, next)
+			r.bytes = r.bytes + next.bytes
+			if r.bytes > maxExportBytes {
 				return fmt.Errorf("result too large: the console exports at most %d MiB; use `ottla sql -o csv`", maxExportBytes>>20)
 			}
 			continue
 		case !r.live && (len(r.rows) == maxRows || r.bytes+next.bytes > maxResultBytes):
 			return errEnough
 		}
-		r.rows, r.bytes, r.count = append(r.rows, next), r.bytes+next.bytes, r.count+1
+		r.rows = append(r.rows, next)
+		r.bytes = r.bytes + next.bytes
+		r.count = r.count + 1
 		for len(r.rows) > maxRows || r.bytes > maxResultBytes {
-			r.bytes, r.rows[0] = r.bytes-r.rows[0].bytes, row{}
+			r.bytes = r.bytes - r.rows[0].bytes
+			r.rows[0] = row{}
 			r.rows = r.rows[1:]
 		}
 	}
@@ -111,7 +118,8 @@ func (r *result) apply(c sql.Change, next row) error {
 	for _, v := range c.Value {
 		encoded = value.AppendKey(encoded, v)
 	}
-	key, step := sha256.Sum256(encoded), 1
+	key := sha256.Sum256(encoded)
+	step := 1
 	if c.Retract {
 		step = -1
 	}
@@ -120,8 +128,10 @@ func (r *result) apply(c sql.Change, next row) error {
 	} else {
 		r.bytes += next.bytes
 	}
-	next.copies, r.count = next.copies+step, r.count+int64(step)
-	if r.current[key] = next; next.copies == 0 {
+	next.copies = next.copies + step
+	r.count = r.count + int64(step)
+	r.current[key] = next
+	if next.copies == 0 {
 		delete(r.current, key)
 		r.bytes -= next.bytes
 	}
@@ -136,17 +146,21 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 	set := func(h heading, v value.Value) {
 		i, known := r.indexes[h]
 		if !known {
-			h.name, i = strings.Clone(h.name), len(r.headings)
-			r.indexes[h], r.headings = i, append(r.headings, h)
+			h.name = strings.Clone(h.name)
+			i = len(r.headings)
+			r.indexes[h] = i
+			r.headings = append(r.headings, h)
 		}
 		if len(v.S) > maxCellBytes && !r.export {
 			text := value.AppendText(nil, v)
 			v = value.String(fmt.Sprintf("%s… (%d bytes)", strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text)))
 		}
 		for len(next.cells) <= i {
-			next.cells, next.bytes = append(next.cells, value.Value{}), next.bytes+cellOverhead
+			next.cells = append(next.cells, value.Value{})
+			next.bytes = next.bytes + cellOverhead
 		}
-		next.cells[i], next.bytes = v.Clone(), next.bytes+len(v.S)
+		next.cells[i] = v.Clone()
+		next.bytes = next.bytes + len(v.S)
 	}
 	for i, v := range values {
 		if !r.items[i].Star {
@@ -216,7 +230,8 @@ func (r *result) comparison(names []string) func(a, b value.Row) int {
 	var x, y []byte
 	return func(a, b value.Row) (order int) {
 		for _, t := range terms {
-			x, y = value.AppendSortKey(x[:0], a[t.column], t.descending, t.nullsFirst), value.AppendSortKey(y[:0], b[t.column], t.descending, t.nullsFirst)
+			x = value.AppendSortKey(x[:0], a[t.column], t.descending, t.nullsFirst)
+			y = value.AppendSortKey(y[:0], b[t.column], t.descending, t.nullsFirst)
 			if order = cmp.Compare(string(x), string(y)); order != 0 {
 				break
 			}

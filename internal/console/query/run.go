@@ -185,10 +185,12 @@ func (s *slots) show(e *execution) error {
 		return e.result, nil
 	})
 	if errors.Is(err, errEnough) {
-		e.warnings, err = append(e.warnings, ui.Notice(ui.Warn, "The result is incomplete: the console shows only its first "+ui.Count(len(e.result.rows), "row", "rows")+".",
-			ui.E("p", "This command prints all of it:"), ui.Command(e.CommandOn("sql", []string{e.text})))), nil
+		e.warnings = append(e.warnings, ui.Notice(ui.Warn, "The result is incomplete: the console shows only its first "+ui.Count(len(e.result.rows), "row", "rows")+".",
+			ui.E("p", "This command prints all of it:"), ui.Command(e.CommandOn("sql", []string{e.text}))))
+		err = nil
 	}
-	if e.exportable = statement.Query != nil; e.result != nil {
+	e.exportable = statement.Query != nil
+	if e.result != nil {
 		e.update(true, err == nil)
 	}
 	return err
@@ -207,7 +209,8 @@ func (e *execution) options(ctx context.Context) sql.Options {
 			}
 		},
 		Progress: func(s sql.Status) {
-			if e.status = s; e.result != nil && time.Since(e.updated) >= updateInterval {
+			e.status = s
+			if e.result != nil && time.Since(e.updated) >= updateInterval {
 				e.update(false, false)
 			}
 		},
@@ -238,7 +241,8 @@ func (e *execution) update(ended, succeeded bool) {
 		e.out.Replace(chartID, chart(names, rows))
 	}
 	e.out.Replace(notesID, e.warnings)
-	s, count := e.status, ui.Count(e.result.count, "row", "rows")
+	s := e.status
+	count := ui.Count(e.result.count, "row", "rows")
 	switch {
 	case ended:
 		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(succeeded && e.exportable && !e.live && !e.NoExport,

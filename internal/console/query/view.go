@@ -78,8 +78,10 @@ func chart(names []string, rows []value.Row) ui.Node {
 	if len(times) > 0 && slices.ContainsFunc(rows, func(r value.Row) bool { return r[times[0]] != rows[0][times[0]] }) {
 		return lines(names, rows, times[0], numbers, labels)
 	}
-	label, measure := slices.Concat(labels, times, numbers)[0], numbers[len(numbers)-1]
-	shown, largest := rows[:min(len(rows), maxBars)], 0.0
+	label := slices.Concat(labels, times, numbers)[0]
+	measure := numbers[len(numbers)-1]
+	shown := rows[:min(len(rows), maxBars)]
+	largest := 0.0
 	size := func(r value.Row) float64 {
 		if !r[measure].IsNumber() {
 			return 0
@@ -100,7 +102,8 @@ func chart(names []string, rows []value.Row) ui.Node {
 // numbers for each label.
 func lines(names []string, rows []value.Row, at int, numbers, labels []int) ui.Node {
 	rows = slices.SortedStableFunc(slices.Values(rows), ui.By(func(r value.Row) int64 { return r[at].N }))
-	title, omitted := "Over "+names[at], false
+	title := "Over " + names[at]
+	omitted := false
 	if len(labels) > 0 {
 		numbers = numbers[len(numbers)-1:]
 		title = names[numbers[0]] + " by " + names[labels[0]] + ", over " + names[at]

@@ -27,7 +27,10 @@ func registerForm(r *web.Request) (*ui.Form, error) {
 		if latest, err = getVersion(r.Ctx, r.Registry(), subject, 0); err != nil {
 			return nil, err
 		}
-		if f.Title, f.Crumbs, f.Fields = "New version", crumbs(subject), nil; len(latest.References) > 0 {
+		f.Title = "New version"
+		f.Crumbs = crumbs(subject)
+		f.Fields = nil
+		if len(latest.References) > 0 {
 			references, _ = json.Marshal(latest.References) // strings and numbers cannot fail
 		}
 	}
@@ -40,7 +43,8 @@ func registerForm(r *web.Request) (*ui.Form, error) {
 }
 
 func planRegister(r *web.Request) (*web.Plan, error) {
-	subject, next := cmp.Or(r.Name("subject"), r.Value("subject")), version{Type: r.Value("type"), Schema: r.Value("schema")}
+	subject := cmp.Or(r.Name("subject"), r.Value("subject"))
+	next := version{Type: r.Value("type"), Schema: r.Value("schema")}
 	if subject == "" {
 		return nil, web.FieldErrors{"subject": "A subject is required."}
 	}
@@ -122,7 +126,8 @@ func compatibilityForm(r *web.Request) (*ui.Form, error) {
 }
 
 func planCompatibility(r *web.Request) (*web.Plan, error) {
-	subject, level := r.Name("subject"), r.Value("level")
+	subject := r.Name("subject")
+	level := r.Value("level")
 	before, own, err := compatibility(r, subject)
 	switch {
 	case err != nil:
@@ -151,18 +156,25 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
 		return nil, err
 	}
-	what, path, plan := "subject "+subject, restPath(subject, ""), &web.Plan{Crumbs: crumbs(subject), Button: "Delete subject", Danger: true, Confirm: subject, Next: "/schemas"}
+	what := "subject " + subject
+	path := restPath(subject, "")
+	plan := &web.Plan{Crumbs: crumbs(subject), Button: "Delete subject", Danger: true, Confirm: subject, Next: "/schemas"}
 	if r.Form.Has("version") {
 		n, _ := strconv.Atoi(r.Value("version"))
 		if !slices.Contains(numbers, n) {
 			return nil, web.Errorf(http.StatusNotFound, "subject %s has no version %s", subject, r.Value("version"))
 		}
-		if plan.Button, plan.Confirm = "Delete version", ""; len(numbers) > 1 {
+		plan.Button = "Delete version"
+		plan.Confirm = ""
+		if len(numbers) > 1 {
 			plan.Next = ""
 		}
-		what, path, numbers = fmt.Sprintf("version %d of %s", n, subject), restPath(subject, "/versions/"+strconv.Itoa(n)), []int{n}
+		what = fmt.Sprintf("version %d of %s", n, subject)
+		path = restPath(subject, "/versions/"+strconv.Itoa(n))
+		numbers = []int{n}
 	}
-	plan.Title, plan.Done = "Delete "+what, "Deleted "+what+"."
+	plan.Title = "Delete " + what
+	plan.Done = "Deleted " + what + "."
 	plan.Preview = ui.Notice(ui.Warn, "This deletes "+ui.Count(len(numbers), "version", "versions")+".",
 		"Consumers can still fetch a deleted schema by its ID, so existing records stay readable. A producer that looks it up without registering it fails.")
 	plan.Apply = func() error { return r.Registry().Do(r.Ctx, http.MethodDelete, path, nil, nil) }

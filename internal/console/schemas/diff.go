@@ -26,7 +26,9 @@ func pretty(schema string) string {
 
 // indentedSize estimates the size of indented JSON, which is up to its size times its depth.
 func indentedSize(text string) int {
-	size, depth, quoted := len(text), 0, false
+	size := len(text)
+	depth := 0
+	quoted := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '"':
@@ -57,11 +59,15 @@ type edit struct {
 func compare(a, b []string) (script []edit) {
 	same := func(x, y string) bool { return strings.TrimSuffix(x, ",") == strings.TrimSuffix(y, ",") }
 	for len(a) > 0 && len(b) > 0 && same(a[0], b[0]) {
-		script, a, b = append(script, edit{' ', b[0]}), a[1:], b[1:]
+		script = append(script, edit{' ', b[0]})
+		a = a[1:]
+		b = b[1:]
 	}
 	var tail []edit
 	for len(a) > 0 && len(b) > 0 && same(a[len(a)-1], b[len(b)-1]) {
-		tail, a, b = append(tail, edit{' ', b[len(b)-1]}), a[:len(a)-1], b[:len(b)-1]
+		tail = append(tail, edit{' ', b[len(b)-1]})
+		a = a[:len(a)-1]
+		b = b[:len(b)-1]
 	}
 	slices.Reverse(tail)
 	width := len(b) + 1
@@ -70,7 +76,8 @@ func compare(a, b []string) (script []edit) {
 		common = make([]int32, (len(a)+1)*width)
 		for i := range slices.Backward(a) {
 			for j := range slices.Backward(b) {
-				if at := i*width + j; same(a[i], b[j]) {
+				at := i*width + j
+				if same(a[i], b[j]) {
 					common[at] = common[at+width+1] + 1
 				} else {
 					common[at] = max(common[at+width], common[at+1])
@@ -81,11 +88,15 @@ func compare(a, b []string) (script []edit) {
 	for i, j := 0, 0; i < len(a) || j < len(b); {
 		switch {
 		case i < len(a) && j < len(b) && same(a[i], b[j]):
-			script, i, j = append(script, edit{' ', b[j]}), i+1, j+1
+			script = append(script, edit{' ', b[j]})
+			i = i + 1
+			j = j + 1
 		case j == len(b) || i < len(a) && (common == nil || common[(i+1)*width+j] >= common[i*width+j+1]):
-			script, i = append(script, edit{'-', a[i]}), i+1
+			script = append(script, edit{'-', a[i]})
+			i = i + 1
 		default:
-			script, j = append(script, edit{'+', b[j]}), j+1
+			script = append(script, edit{'+', b[j]})
+			j = j + 1
 		}
 	}
 	return append(script, tail...)
@@ -102,7 +113,8 @@ func difference(before, after string) ui.Node {
 	skipped := 0
 	gap := func() {
 		if skipped > 0 {
-			lines, skipped = append(lines, ui.E("span.gap", ui.Count(skipped, "unchanged line", "unchanged lines"))), 0
+			lines = append(lines, ui.E("span.gap", ui.Count(skipped, "unchanged line", "unchanged lines")))
+			skipped = 0
 		}
 	}
 	for i, e := range script {

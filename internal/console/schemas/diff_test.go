@@ -11,7 +11,8 @@ import (
 func TestAnEditScriptHasBothTextsAndIsShort(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		lines := rapid.SliceOf(rapid.SampledFrom([]string{"a", "b", "c"}))
-		a, b := lines.Draw(t, "a"), lines.Draw(t, "b")
+		a := lines.Draw(t, "a")
+		b := lines.Draw(t, "b")
 		var before, after []string
 		for _, e := range compare(a, b) {
 			if e.op != '+' {

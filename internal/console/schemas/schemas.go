@@ -176,7 +176,8 @@ func latestVersions(r *web.Request, subjects []string) map[string]version {
 				return err
 			})
 		}
-		err, bySubject := g.Wait(), map[string]version{}
+		err := g.Wait()
+		bySubject := map[string]version{}
 		for i, v := range found {
 			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
 		}
@@ -193,7 +194,8 @@ func deniedAlter(r *web.Request) string {
 }
 
 func show(r *web.Request) (*ui.Page, error) {
-	subject, path := r.Name("subject"), ui.Path("schemas", r.Name("subject"))
+	subject := r.Name("subject")
+	path := ui.Path("schemas", r.Name("subject"))
 	var numbers []int
 	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
 		return nil, err
@@ -207,7 +209,8 @@ func show(r *web.Request) (*ui.Page, error) {
 	if name, own, err := compatibility(r, subject); err != nil {
 		level.Value = ui.Missing(err.Error())
 	} else {
-		level.Value, level.Note = name, ui.If(!own, "default")
+		level.Value = name
+		level.Note = ui.If(!own, "default")
 	}
 	cluster, _ := inventory.Topics(r) // only for a link
 	return &ui.Page{
@@ -230,7 +233,8 @@ func show(r *web.Request) (*ui.Page, error) {
 // versionBody shows a version, and its differences from another, which is by default the previous one.
 func versionBody(r *web.Request, subject string, v version, numbers []int) ui.Node {
 	base, _ := strconv.Atoi(r.Value("base"))
-	all, others := []ui.Option{{Label: "Latest version"}}, []ui.Option{{Label: "Compared with the previous one"}}
+	all := []ui.Option{{Label: "Latest version"}}
+	others := []ui.Option{{Label: "Compared with the previous one"}}
 	slices.Sort(numbers)
 	for _, n := range slices.Backward(numbers) {
 		all = append(all, ui.Option{Value: strconv.Itoa(n), Label: fmt.Sprintf("Version %d", n)})

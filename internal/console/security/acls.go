@@ -108,7 +108,8 @@ func aclForm(*web.Request) (*ui.Form, error) {
 	var types []ui.Option
 	operations := []acl.Operation{acl.All}
 	for _, t := range resourceTypes() {
-		types, operations = append(types, ui.Option{Value: t.String(), Label: t.label}), append(operations, acl.Operations(t.ResourceType)...)
+		types = append(types, ui.Option{Value: t.String(), Label: t.label})
+		operations = append(operations, acl.Operations(t.ResourceType)...)
 	}
 	slices.Sort(operations)
 	var names []string
@@ -128,7 +129,8 @@ func aclForm(*web.Request) (*ui.Form, error) {
 
 // parseACLs returns an ACL for each operation in the form.
 func parseACLs(r *web.Request) (all []acl.Binding, err error) {
-	b, invalid := acl.Binding{Principal: r.Value("principal"), Host: cmp.Or(r.Value("host"), acl.Wildcard), Name: r.Value("name")}, web.FieldErrors{}
+	b := acl.Binding{Principal: r.Value("principal"), Host: cmp.Or(r.Value("host"), acl.Wildcard), Name: r.Value("name")}
+	invalid := web.FieldErrors{}
 	note := func(field string, err error) {
 		if err != nil {
 			invalid[field] = err.Error()
@@ -143,7 +145,8 @@ func parseACLs(r *web.Request) (all []acl.Binding, err error) {
 	b.Type, err = acl.ParseResourceType(r.Value("type"))
 	note("type", err)
 	if b.Type == acl.Cluster {
-		b.Name, b.Pattern = acl.ClusterName, acl.Literal
+		b.Name = acl.ClusterName
+		b.Pattern = acl.Literal
 	} else if b.Name == "" {
 		invalid["name"] = "A name is required."
 	}
@@ -244,7 +247,8 @@ func planDeleteACL(r *web.Request) (*web.Plan, error) {
 	if i < 0 {
 		return nil, web.Errorf(http.StatusNotFound, "the ACL does not exist; it may have been removed already")
 	}
-	remove, effect := all[i:i+1], "Clients that rely on this ACL lose their access at once."
+	remove := all[i : i+1]
+	effect := "Clients that rely on this ACL lose their access at once."
 	if all[i].Permission == acl.Deny {
 		effect = "Clients that this ACL denies may gain access at once."
 	}

@@ -134,7 +134,11 @@ func (e quotaEdit) plan(before, after float64) *web.Plan {
 		},
 	}
 	if after == 0 {
-		p.Title, p.Button, p.Done, p.Danger, p.Command = "Remove quota", "Remove quota", "Removed the quota.", true, e.CommandOn("quota remove", []string{e.key}, flags...)
+		p.Title = "Remove quota"
+		p.Button = "Remove quota"
+		p.Done = "Removed the quota."
+		p.Danger = true
+		p.Command = e.CommandOn("quota remove", []string{e.key}, flags...)
 	}
 	return p
 }

@@ -52,7 +52,8 @@ func tab(action ui.Button, body ui.Node, err error, requires string) (*ui.Page, 
 	case err != nil:
 		body = ui.Error(err)
 	}
-	action.Icon, action.Primary = "plus", true
+	action.Icon = "plus"
+	action.Primary = true
 	return &ui.Page{
 		Title: "Security", Actions: action, Body: body, Refresh: 5 * time.Second,
 		Tabs: []ui.Ref{{Label: "Users", Href: usersPath}, {Label: "ACLs", Href: aclsPath}, {Label: "Quotas", Href: quotasPath}},

@@ -49,7 +49,8 @@ func userNames(r *web.Request) (refs []ui.Ref, err error) {
 
 func listUsers(r *web.Request) (*ui.Page, error) {
 	all, err := users(r)
-	denied, rules := r.Denied(kmsg.ACLOperationAlter), map[string]int{}
+	denied := r.Denied(kmsg.ACLOperationAlter)
+	rules := map[string]int{}
 	bindings, noACLs := acls(r)
 	for _, b := range bindings {
 		rules[b.Principal]++
@@ -107,7 +108,9 @@ func userForm(r *web.Request) (*ui.Form, error) {
 }
 
 func planUser(r *web.Request) (*web.Plan, error) {
-	password, name, created := r.Form.Get("password"), r.Name("user"), r.Name("user") == ""
+	password := r.Form.Get("password")
+	name := r.Name("user")
+	created := r.Name("user") == ""
 	if created {
 		name = r.Value("name")
 	}
@@ -125,7 +128,9 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	case created && err == nil:
 		return nil, web.FieldErrors{"name": "This user already exists."}
 	case created && web.Status(err) == http.StatusNotFound:
-		mechanisms, plan.Title, plan.Done = []string{r.Value("mechanism")}, "Create user "+name, "Created user "+name+"."
+		mechanisms = []string{r.Value("mechanism")}
+		plan.Title = "Create user " + name
+		plan.Done = "Created user " + name + "."
 	case err != nil:
 		return nil, err
 	}

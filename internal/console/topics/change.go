@@ -130,8 +130,10 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 	if at, err := parseTime(before); err == nil {
 		before = at.UTC().Format(time.RFC3339Nano)
 	}
-	scope, operand := kadm.TopicsSet{}, t.Name
-	if scope.Add(t.Name, chosen...); len(chosen) < len(t.Partitions) {
+	scope := kadm.TopicsSet{}
+	operand := t.Name
+	scope.Add(t.Name, chosen...)
+	if len(chosen) < len(t.Partitions) {
 		operand += ":" + strings.ReplaceAll(strings.Trim(fmt.Sprint(chosen), "[]"), " ", ",")
 	}
 	cut, err := admin.PlanDeleteRecords(t.r.Ctx, t.r.Kadm, scope, before)
@@ -140,7 +142,8 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	starts, total := t.offsets(inventory.Earliest), int64(0)
+	starts := t.offsets(inventory.Earliest)
+	total := int64(0)
 	var rows [][]ui.Node
 	for _, o := range cut.Sorted() {
 		start := starts[o.Partition].Offset

@@ -23,7 +23,8 @@ type config kmsg.DescribeConfigsResponseResourceConfig
 // readConfigs returns the topic's configs, its own first.
 func (t *topic) readConfigs() (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.IncludeDocumentation = true, true
+	req.IncludeSynonyms = true
+	req.IncludeDocumentation = true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name}}
 	resp, err := req.RequestWith(t.r.Ctx, t.r.Kafka)
 	if err != nil {
@@ -127,9 +128,13 @@ func (t *topic) planConfig() (*web.Plan, error) {
 		return nil, err
 	}
 	value := t.r.Value("value")
-	change, args, after := kadm.AlterConfig{Name: c.Name, Value: &value}, []string{"topic", "alter", "-c", c.Name + "=" + value}, configValue(c.Name, value)
+	change := kadm.AlterConfig{Name: c.Name, Value: &value}
+	args := []string{"topic", "alter", "-c", c.Name + "=" + value}
+	after := configValue(c.Name, value)
 	if t.r.Value("remove") != "" {
-		change, args, after = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}, []string{"topic", "alter", "--delete-config", c.Name}, "the default"
+		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
+		args = []string{"topic", "alter", "--delete-config", c.Name}
+		after = "the default"
 		if len(c.ConfigSynonyms) > 1 {
 			inherited := c.ConfigSynonyms[1]
 			after = []ui.Node{configValue(inherited.Name, text(inherited.Value)), ui.Muted(" from ", inherited.Name)}

@@ -37,7 +37,8 @@ func createForm(*web.Request) (*ui.Form, error) {
 }
 
 func planCreate(r *web.Request) (*web.Plan, error) {
-	name, invalid := r.Value("name"), web.FieldErrors{}
+	name := r.Value("name")
+	invalid := web.FieldErrors{}
 	args := []string{"topic", "create"}
 	number := func(field, flag string, bits int) int64 {
 		if r.Value(field) == "" {
@@ -50,7 +51,8 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 		args = append(args, flag, r.Value(field))
 		return n
 	}
-	partitions, replicas := int32(number("partitions", "-p", 32)), int16(number("replicas", "-r", 16))
+	partitions := int32(number("partitions", "-p", 32))
+	replicas := int16(number("replicas", "-r", 16))
 	configs := parseConfigs(r, invalid)
 	if len(invalid) > 0 {
 		return nil, invalid
@@ -67,7 +69,8 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 	}
 	facts := []ui.Node{"Name", name, "Partitions", known(int64(checked.NumPartitions), ui.Int), "Replication factor", known(int64(checked.ReplicationFactor), ui.Int)}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
-		args, facts = append(args, "-c", key+"="+*configs[key]), append(facts, ui.Mono(key), ui.Mono(*configs[key]))
+		args = append(args, "-c", key+"="+*configs[key])
+		facts = append(facts, ui.Mono(key), ui.Mono(*configs[key]))
 	}
 	return &web.Plan{
 		Title: "Create topic " + name, Crumbs: crumbs(), Preview: ui.Facts(facts...), Command: command(r, args, name), Button: "Create topic",

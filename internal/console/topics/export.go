@@ -39,13 +39,17 @@ func export(w http.ResponseWriter, r *web.Request) error {
 		return err
 	}
 	out := bufio.NewWriter(w)
-	name, kind, write := q.Name+".jsonl", "application/jsonl", func(record *browse.Record, _ *payload.Message) error {
+	name := q.Name + ".jsonl"
+	kind := "application/jsonl"
+	write := func(record *browse.Record, _ *payload.Message) error {
 		_, err := fmt.Fprintf(out, `{"topic":%s,"partition":%d,"offset":%d,"timestamp":%s,%s}`+"\n",
 			payload.Quote(q.Name), record.Partition, record.Offset, timestampJSON(record), recordFields(&record.Record))
 		return err
 	}
 	if r.Value("as") == "csv" {
-		name, kind, write = q.Name+".csv", "text/csv; charset=utf-8", q.csvWriter(out)
+		name = q.Name + ".csv"
+		kind = "text/csv; charset=utf-8"
+		write = q.csvWriter(out)
 	}
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`) // a topic name needs no escapes
@@ -53,7 +57,8 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	if err == nil {
 		err = out.Flush()
 	}
-	if r.Audit(fmt.Sprintf("export %d records of topic %s", n, q.Name), err); err != nil {
+	r.Audit(fmt.Sprintf("export %d records of topic %s", n, q.Name), err)
+	if err != nil {
 		panic(http.ErrAbortHandler) // the browser must not take a part for the whole file
 	}
 	return nil

@@ -24,7 +24,8 @@ func list(r *web.Request) (*ui.Page, error) {
 	usage, _ := inventory.Usage(r) // what is missing is marked in its cell
 	lags, _ := inventory.Lags(r)
 	internal := r.Value("internal") != ""
-	rows, partitions := make([]row, 0, len(c.Topics)), 0
+	rows := make([]row, 0, len(c.Topics))
+	partitions := 0
 	for _, t := range c.Topics {
 		if t.Internal && !internal {
 			continue
@@ -33,7 +34,8 @@ func list(r *web.Request) (*ui.Page, error) {
 		if readers := lags.ByTopic[t.Name]; len(readers) > 0 {
 			next.lag = readers[0].Topics[t.Name]
 		}
-		rows, partitions = append(rows, next), partitions+len(t.Partitions)
+		rows = append(rows, next)
+		partitions = partitions + len(t.Partitions)
 	}
 	var newest map[string][]inventory.Offset
 	create := ui.Button{Label: "Create topic", Icon: "plus", Href: "/new/topic", Primary: true, Disabled: r.DeniedIfReadOnly()}
@@ -55,9 +57,11 @@ func list(r *web.Request) (*ui.Page, error) {
 // newestRecords finds the greatest timestamps, which may take a broker a disk read for each partition.
 // It is therefore done only for the rows that are shown.
 func newestRecords(r *web.Request, shown []row) map[string][]inventory.Offset {
-	topics, key := make([]*inventory.Topic, len(shown)), []byte("topics/newest")
+	topics := make([]*inventory.Topic, len(shown))
+	key := []byte("topics/newest")
 	for i, t := range shown {
-		topics[i], key = t.Topic, append(append(key, '/'), t.Name...)
+		topics[i] = t.Topic
+		key = append(append(key, '/'), t.Name...)
 	}
 	newest, _ := web.Soon(r, string(key), 2*time.Second, 20*time.Millisecond, func(ctx context.Context) (map[string][]inventory.Offset, error) {
 		return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil

@@ -35,7 +35,8 @@ func (t *topic) messages() (*ui.Page, error) {
 }
 
 func (q *query) toolbar() ui.Node {
-	r, live := q.r, q.r.Value("live") != ""
+	r := q.r
+	live := q.r.Value("live") != ""
 	input := func(name, label, hint string) ui.Node {
 		return ui.E("label.prefixed", ui.E("span", label), ui.E("input", ui.A("name", name), ui.A("value", r.Value(name)), ui.A("placeholder", hint), ui.A("autocomplete", "off")))
 	}
@@ -62,9 +63,12 @@ func (q *query) exports() ui.Node {
 	if q.r.NoExport {
 		b.Disabled = "Export is turned off for this console"
 	}
-	lines, csv := b, b
-	lines.Label, lines.Href = "JSON lines", q.link(q.path("export"), "cursor", "")
-	csv.Label, csv.Href = "CSV", q.link(q.path("export"), "cursor", "", "as", "csv")
+	lines := b
+	csv := b
+	lines.Label = "JSON lines"
+	lines.Href = q.link(q.path("export"), "cursor", "")
+	csv.Label = "CSV"
+	csv.Href = q.link(q.path("export"), "cursor", "", "as", "csv")
 	return ui.E(".tools", ui.Muted("Export all"), lines, csv)
 }
 

@@ -53,7 +53,8 @@ func TestPagesAreStableWhileRecordsArrive(t *testing.T) {
 	var got []string
 	for next := []string{"/topics/orders"}; len(next) > 0; {
 		p := b.Get(next[0])
-		got, next = append(got, numbers(p)...), p.Find(`href="([^"]*)"[^>]*>Older`)
+		got = append(got, numbers(p)...)
+		next = p.Find(`href="([^"]*)"[^>]*>Older`)
 		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(`{"n":999}`)}).FirstErr())
 	}
 	if !slices.Equal(got, countdown(119, 0)) {

@@ -111,7 +111,9 @@ func (t *topic) encode(text, format, subject string) ([]byte, error) {
 
 // submitted returns the record of the form. Its partition is -1 unless one was chosen.
 func (t *topic) submitted() (*kgo.Record, error) {
-	r, record, invalid := t.r, &kgo.Record{Topic: t.Name, Partition: -1}, web.FieldErrors{}
+	r := t.r
+	record := &kgo.Record{Topic: t.Name, Partition: -1}
+	invalid := web.FieldErrors{}
 	var err error
 	if format := r.Value("key-as"); r.Form.Get("key") != "" || format != "text" && format != "" {
 		if record.Key, err = t.encode(r.Form.Get("key"), format, t.Name+"-key"); err != nil {
@@ -123,7 +125,8 @@ func (t *topic) submitted() (*kgo.Record, error) {
 	}
 	if text := r.Value("partition"); text != "" {
 		p, err := strconv.ParseUint(text, 10, 31)
-		if record.Partition = int32(p); err != nil || int(p) >= len(t.Partitions) {
+		record.Partition = int32(p)
+		if err != nil || int(p) >= len(t.Partitions) {
 			invalid["partition"] = "Expected a number from 0 to " + itoa(len(t.Partitions)-1) + "."
 		}
 	}
@@ -158,11 +161,14 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, args, where := q.decoder.Message(record, payload.Auto), []string{"produce", "--input", "records"}, "chosen by the key, as a Java producer would"
+	m := q.decoder.Message(record, payload.Auto)
+	args := []string{"produce", "--input", "records"}
+	where := "chosen by the key, as a Java producer would"
 	options := []kgo.Opt{kgo.ProducerBatchMaxBytes(32 << 20), kgo.RecordDeliveryTimeout(20 * time.Second), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	if record.Partition >= 0 {
 		where = itoa(record.Partition)
-		args, options = append(args, "--partition", where), append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		args = append(args, "--partition", where)
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	} else if record.Key == nil {
 		where = "any"
 	}

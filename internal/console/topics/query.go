@@ -75,7 +75,9 @@ func (q *query) link(path string, pairs ...string) string {
 		}
 	}
 	u := *q.r.URL
-	u.Path, u.RawPath, u.RawQuery = path, "", values.Encode()
+	u.Path = path
+	u.RawPath = ""
+	u.RawQuery = values.Encode()
 	return ui.With(&u, pairs...)
 }
 
@@ -127,7 +129,8 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 	}
 	at, err := parseTime(text)
 	if ago, notDuration := time.ParseDuration(strings.TrimSuffix(text, " ago")); notDuration == nil {
-		at, err = time.Now().Add(-ago.Abs()), nil
+		at = time.Now().Add(-ago.Abs())
+		err = nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text)
@@ -155,7 +158,8 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 	if err := errors.Join(badFrom, badTo); err != nil {
 		return c, nil, err
 	}
-	starts, ends := q.offsets(inventory.Earliest), q.offsets(inventory.Latest)
+	starts := q.offsets(inventory.Earliest)
+	ends := q.offsets(inventory.Latest)
 	locals := starts
 	if local && q.r.Value("remote") == "" {
 		locals = q.offsets(earliestLocal)
@@ -175,7 +179,8 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 			r.High = min(r.High, to[p].Offset)
 		}
 		if skip := min(locals[p].Offset, r.High) - r.Low; skip > 0 {
-			remote, r.Low = remote+skip, r.Low+skip
+			remote = remote + skip
+			r.Low = r.Low + skip
 		}
 		c.Ranges = append(c.Ranges, r)
 	}

@@ -95,7 +95,8 @@ func (d *detail) view(view, all string, content ...ui.Node) *ui.Element {
 }
 
 func (d *detail) content() ui.Node {
-	r, m := d.record, d.decoder.Message(&d.record.Record, d.format)
+	r := d.record
+	m := d.decoder.Message(&d.record.Record, d.format)
 	facts := []ui.Node{"Time", []ui.Node{timestamp(r), ui.Muted(" ", map[bool]string{true: "log append time", false: "create time"}[r.Attrs.TimestampType() == 1])}}
 	if r.ProducerID >= 0 {
 		facts = append(facts, "Producer", []ui.Node{"ID ", r.ProducerID, ", epoch ", r.ProducerEpoch})
@@ -123,7 +124,9 @@ func (d *detail) content() ui.Node {
 }
 
 func (d *detail) section(title string, p payload.Payload) ui.Node {
-	view, root, limit := d.r.Value("view"), strings.ToLower(title), previewBytes
+	view := d.r.Value("view")
+	root := strings.ToLower(title)
+	limit := previewBytes
 	if d.r.Value("all") != "" {
 		limit = 1 << 30
 	}
@@ -133,13 +136,15 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 	case len(p.Raw) == 0:
 		return ui.E("section", ui.E("header", ui.E("h2", title), brief(p)))
 	case view == "hex" || p.Format == payload.Hex:
-		body, clipped = ui.Code(hex.Dump(p.Raw[:min(len(p.Raw), limit/4)])).Add(ui.A("class", "hex")), len(p.Raw) > limit/4
+		body = ui.Code(hex.Dump(p.Raw[:min(len(p.Raw), limit/4)])).Add(ui.A("class", "hex"))
+		clipped = len(p.Raw) > limit/4
 	case view == "" && tree != nil && len(tree.Children) > 0:
 		body = ui.E(".tree", d.branches(tree, root, limit, &clipped))
 	case view == "" && len(p.Text) < cellBytes:
 		body = ui.E(".tree", d.leaf("", root, p.Text, payload.Clip(p.Text, limit)))
 	default:
-		body, clipped = ui.Code(payload.Clip(p.Text, limit)), len(p.Text) > limit
+		body = ui.Code(payload.Clip(p.Text, limit))
+		clipped = len(p.Text) > limit
 	}
 	var more ui.Node
 	if clipped && limit == previewBytes {
@@ -181,7 +186,8 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 			break
 		}
 		d.fields--
-		field, name := path+"."+child.Name, payload.Clip(child.Name, cellBytes)
+		field := path + "." + child.Name
+		name := payload.Clip(child.Name, cellBytes)
 		if len(field) > 1000 { // too deep for a link
 			field = field[:1000]
 		}

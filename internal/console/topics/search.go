@@ -47,13 +47,15 @@ func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Du
 			s.done = err == nil
 			return rows, err
 		}
-		s.records, s.bytes = s.records+1, s.bytes+int64(record.Size())
+		s.records = s.records + 1
+		s.bytes = s.bytes + int64(record.Size())
 		m := q.decoder.Message(&record.Record, q.format)
 		if m.Value.Err != nil {
 			s.undecodable++
 		}
 		if q.filter.Match(m) {
-			rows, s.matches = append(rows, q.row(record, m)), s.matches+1
+			rows = append(rows, q.row(record, m))
+			s.matches = s.matches + 1
 		}
 	}
 	return rows, nil
@@ -81,7 +83,8 @@ func (q *query) search(out *web.Stream) error {
 		switch rows, err = q.advance(ctx, s, searchMatches, progressInterval); {
 		case s.done:
 		case ctx.Err() != nil:
-			stopped, err = "stopped after "+ui.Duration(searchTime), nil
+			stopped = "stopped after " + ui.Duration(searchTime)
+			err = nil
 		case err != nil:
 			stopped = "stopped by an error"
 		case s.matches >= searchMatches:
@@ -146,7 +149,8 @@ func (q *query) live(out *web.Stream) error {
 			return err
 		}
 		if limit == liveBurst { // the first round is history
-			received, dropped = received+s.records, dropped+s.Cursor().Remaining()
+			received = received + s.records
+			dropped = dropped + s.Cursor().Remaining()
 		}
 		if len(rows) > 0 {
 			out.Prepend("records", liveRows, rows...)

@@ -130,7 +130,8 @@ func lastWrite(newest ...inventory.Offset) ui.Node {
 type partition = kmsg.MetadataResponseTopicPartition
 
 func (t *topic) partitions() (*ui.Page, error) {
-	u, newest := t.usage().Topic(t.Name), t.offsets(inventory.MaxTimestamp)
+	u := t.usage().Topic(t.Name)
+	newest := t.offsets(inventory.MaxTimestamp)
 	figure := func(title string, wide bool, value func(p int32) int64, format func(int64) string) ui.Column[partition] {
 		return ui.Column[partition]{
 			Title: title, Number: true, Wide: wide, Compare: ui.By(func(p partition) int64 { return value(p.Partition) }),

@@ -78,7 +78,8 @@ func list(r *web.Request) (*ui.Page, error) {
 	if len(all) == 0 && err != nil {
 		return nil, err
 	}
-	rows, onlyOpen := all, r.Value("open") != ""
+	rows := all
+	onlyOpen := r.Value("open") != ""
 	if onlyOpen {
 		rows = slices.DeleteFunc(slices.Clone(all), func(t row) bool { return !isOpen(t.State) })
 	}
@@ -97,7 +98,8 @@ func list(r *web.Request) (*ui.Page, error) {
 		},
 	}
 	if len(all) == 0 {
-		table.Tools, table.Empty = nil, ui.Empty("transactions", "No transactional IDs", ui.E("p", "They appear when a producer with a transactional.id starts."))
+		table.Tools = nil
+		table.Empty = ui.Empty("transactions", "No transactional IDs", ui.E("p", "They appear when a producer with a transactional.id starts."))
 	}
 	var ids []string
 	for _, t := range table.Visible() {

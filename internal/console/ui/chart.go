@@ -9,7 +9,10 @@ import (
 )
 
 // The size of a chart in SVG units. It is stretched to the size of its box.
-const chartWidth, chartHeight = 600, 100
+const (
+	chartWidth  = 600
+	chartHeight = 100
+)
 
 // Point is a value at a time.
 type Point struct {
@@ -46,7 +49,8 @@ func extentOf(series ...Series) (e extent) {
 				e.to = p.At
 			}
 			if finite(p.Value) {
-				e.low, e.high = min(e.low, p.Value), max(e.high, p.Value)
+				e.low = min(e.low, p.Value)
+				e.high = max(e.high, p.Value)
 			}
 		}
 	}
@@ -107,16 +111,19 @@ func (c Chart) Node() Node {
 	if !e.to.After(e.from) {
 		return E(".chart.waiting", E("p.loading", "Collecting data…"))
 	}
-	plot, legend := canvas("svg", c.Label).Add(E("path.rule", A("d", "M0 0H600M0 50H600M0 100H600"))), E("ul.legend")
+	plot := canvas("svg", c.Label).Add(E("path.rule", A("d", "M0 0H600M0 50H600M0 100H600")))
+	legend := E("ul.legend")
 	for i, s := range c.Series {
 		if len(s.Points) > 0 {
 			plot.Add(e.line(s.Points, i))
 			legend.Add(E("li", colourOf(i), s.Name, E("b", c.Format(s.Points[len(s.Points)-1].Value))))
 		}
 	}
-	layout, zone := "15:04:05", "clock"
+	layout := "15:04:05"
+	zone := "clock"
 	if e.to.Sub(e.from) > 12*time.Hour {
-		layout, zone = "2006-01-02 15:04", "day"
+		layout = "2006-01-02 15:04"
+		zone = "day"
 	}
 	clock := func(t time.Time) Node {
 		return E("time", A("datetime", t.UTC().Format(time.RFC3339)), A("data-zone", zone), t.UTC().Format(layout))

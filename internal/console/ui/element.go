@@ -105,7 +105,8 @@ func Path(segments ...any) string {
 func With(u *url.URL, pairs ...string) string {
 	q := u.Query()
 	for i := 0; i+1 < len(pairs); i += 2 {
-		if q.Del(pairs[i]); pairs[i+1] != "" {
+		q.Del(pairs[i])
+		if pairs[i+1] != "" {
 			q.Set(pairs[i], pairs[i+1])
 		}
 	}
@@ -154,7 +155,8 @@ func (r *renderer) text(s string) { r.WriteString(html.EscapeString(strings.ToVa
 
 func (r *renderer) element(e *Element) {
 	r.WriteString("<" + e.tag)
-	class, post := e.class, false
+	class := e.class
+	post := false
 	eachAttr(e.children, func(a Attr) {
 		post = post || a == Attr{"method", "post"}
 		if a.name == "class" {

@@ -49,7 +49,8 @@ func (f *Form) Fill(values url.Values) {
 	f.Fields = slices.Clone(f.Fields)
 	for i := range f.Fields {
 		if field := &f.Fields[i]; field.Type != "password" && (values.Has(field.Name) || field.Type == "checkbox") {
-			field.Value, field.values = values.Get(field.Name), values[field.Name]
+			field.Value = values.Get(field.Name)
+			field.values = values[field.Name]
 		}
 	}
 }

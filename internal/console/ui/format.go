@@ -43,7 +43,8 @@ func ByteRate(v float64) string { return Bytes(v) + "/s" }
 
 func scaled(v float64, units ...string) string {
 	for math.Abs(v) >= 999.5 && len(units) > 1 {
-		v, units = v/1000, units[1:]
+		v = v / 1000
+		units = units[1:]
 	}
 	digits := 0
 	if size := math.Abs(v); size < 10 {
@@ -81,7 +82,8 @@ func Time(t time.Time) Node {
 func Ago(t time.Time) Node {
 	text := "just now"
 	if d := time.Since(t); d.Abs() >= 5*time.Second {
-		if text = Duration(d.Round(time.Second)) + " ago"; d < 0 {
+		text = Duration(d.Round(time.Second)) + " ago"
+		if d < 0 {
 			text = "in " + Duration(-d.Round(time.Second))
 		}
 	}

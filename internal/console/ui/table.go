@@ -45,7 +45,8 @@ func (t Table[T]) Node() Node {
 	if len(t.Rows) == 0 && t.Empty != nil && t.Tools == nil {
 		return t.Empty
 	}
-	rows, pager := t.Rows, Node(nil)
+	rows := t.Rows
+	pager := Node(nil)
 	if t.URL != nil {
 		rows, pager = t.page(t.arrange())
 	}
@@ -75,10 +76,12 @@ func (c Column[T]) classes() Node {
 
 // arrange returns the indexes of the rows that match the filter, in the requested order.
 func (t Table[T]) arrange() []int {
-	words, order := strings.Fields(strings.ToLower(t.param("q"))), make([]int, 0, len(t.Rows))
+	words := strings.Fields(strings.ToLower(t.param("q")))
+	order := make([]int, 0, len(t.Rows))
 	for i, row := range t.Rows {
 		if t.Text != nil && len(words) > 0 {
-			if text := strings.ToLower(t.Text(row)); slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
+			text := strings.ToLower(t.Text(row))
+			if slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
 				continue
 			}
 		}
@@ -103,7 +106,8 @@ func (t Table[T]) page(order []int) (rows []T, pager Node) {
 	pages := max(1, (len(order)+pageRows-1)/pageRows)
 	page, _ := strconv.Atoi(t.param("page"))
 	page = min(max(page, 1), pages)
-	first, end := (page-1)*pageRows, min(page*pageRows, len(order))
+	first := (page - 1) * pageRows
+	end := min(page*pageRows, len(order))
 	for _, i := range order[first:end] {
 		rows = append(rows, t.Rows[i])
 	}

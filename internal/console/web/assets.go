@@ -27,7 +27,8 @@ func (s *Server) loadAssets() {
 	}
 	styles := []string{style}
 	for _, section := range s.sections {
-		if styles = append(styles, section.Style); section.Script != "" {
+		styles = append(styles, section.Style)
+		if section.Script != "" {
 			add(section.scriptName(), "text/javascript", section.Script)
 		}
 	}

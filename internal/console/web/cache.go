@@ -49,7 +49,8 @@ func Soon[T any](r *Request, key string, maxAge, wait time.Duration, load func(c
 	}
 	age := time.Since(e.at)
 	if e.loading == nil && age > min(max(maxAge, 4*e.took), maxStale/2) {
-		e.loading, e.began = make(chan struct{}), time.Now()
+		e.loading = make(chan struct{})
+		e.began = time.Now()
 		go c.fill(e, func(ctx context.Context) (any, error) { return load(ctx) })
 	}
 	if age < maxStale {

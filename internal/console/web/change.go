@@ -55,8 +55,10 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	if r.ReadOnly {
 		return Errorf(http.StatusForbidden, "%s, so it cannot make this change.", readOnlyMessage)
 	}
-	post, step := r.http.Method == http.MethodPost, r.http.PostForm.Get("_step")
-	previewed, typed := r.Value("_plan"), r.Value("_name")
+	post := r.http.Method == http.MethodPost
+	step := r.http.PostForm.Get("_step")
+	previewed := r.Value("_plan")
+	typed := r.Value("_name")
 	if step != "" { // the preview carries the form in one field, so that no value is altered
 		var err error
 		if r.Form, err = url.ParseQuery(r.Form.Get("_form")); err != nil {
@@ -85,7 +87,8 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	if p.Command != "" && !p.Private {
 		action += ": " + p.Command
 	}
-	if r.Audit(action, err); err != nil && p.Immediate {
+	r.Audit(action, err)
+	if err != nil && p.Immediate {
 		return c.showForm(w, r, err)
 	} else if err != nil {
 		return c.showPreview(w, r, p, err)
@@ -128,7 +131,8 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 			f.Fields[i].Error = fields[f.Fields[i].Name]
 			delete(fields, f.Fields[i].Name)
 		}
-		if problem = fields; len(fields) == 0 {
+		problem = fields
+		if len(fields) == 0 {
 			problem = errors.New("some values are invalid; see below")
 		}
 	}

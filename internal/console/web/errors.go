@@ -62,12 +62,15 @@ func Status(err error) int {
 }
 
 func errorPage(err error) *ui.Page {
-	title, icon := "The request failed", "alert"
+	title := "The request failed"
+	icon := "alert"
 	switch Status(err) {
 	case http.StatusForbidden:
-		title, icon = "Not authorized", "lock"
+		title = "Not authorized"
+		icon = "lock"
 	case http.StatusNotFound:
-		title, icon = "Not found", "search"
+		title = "Not found"
+		icon = "search"
 	case http.StatusServiceUnavailable:
 		title = "Not available"
 	}

@@ -32,7 +32,8 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
 	address, notAddress := netip.ParseAddr(host)
 	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
-	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	origin := r.Header.Get("Origin")
+	site := r.Header.Get("Sec-Fetch-Site")
 	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	problem := ""
 	switch {

@@ -164,7 +164,8 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 		s.loginPage(w, r, errors.New("the form has expired; try again"))
 		return
 	}
-	user, password := r.PostFormValue("user"), r.PostFormValue("password")
+	user := r.PostFormValue("user")
+	password := r.PostFormValue("password")
 	err := s.attempts.limit(clientAddress(r), user, func() error {
 		if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes || strings.Contains(user+password, "\x00") {
 			return errCredentials
@@ -219,12 +220,18 @@ func verify(ctx context.Context, options []kgo.Opt) error {
 
 // startSession starts the session of a user whose credentials a broker has accepted.
 func (s *Server) startSession(w http.ResponseWriter, r *http.Request, user string, credentials []kgo.Opt, password *url.Userinfo) error {
-	id, options, host := rand.Text(), credentials, netip.Addr{}
+	id := rand.Text()
+	options := credentials
+	host := netip.Addr{}
 	if s.byHost(user) {
 		host = clientAddress(r)
 		options = s.cfg.Login.Assume(model.Principal{Type: model.UserPrincipal, Name: user}, host)
 	}
-	_, err := s.addSession("cookie "+id, user, options, func(n *session) { n.credentials, n.password, n.host = credentials, password, host })
+	_, err := s.addSession("cookie "+id, user, options, func(n *session) {
+		n.credentials = credentials
+		n.password = password
+		n.host = host
+	})
 	if err == nil {
 		setCookie(w, sessionCookie, id, 0)
 	}
@@ -255,10 +262,12 @@ func (s *Server) auditLogin(r *http.Request, method, user string, err error) {
 }
 
 func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error) {
-	login, next := s.cfg.Login, nextPage(r.FormValue("next"))
+	login := s.cfg.Login
+	next := nextPage(r.FormValue("next"))
 	token := cmp.Or(cookie(r, loginCookie), rand.Text())
 	setCookie(w, loginCookie, token, 0)
-	passwords, status := len(login.Mechanisms) > 0, http.StatusOK
+	passwords := len(login.Mechanisms) > 0
+	status := http.StatusOK
 	if Status(problem) == http.StatusTooManyRequests {
 		status = http.StatusTooManyRequests
 		w.Header().Set("Retry-After", "60")

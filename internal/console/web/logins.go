@@ -52,7 +52,8 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 	own := 0
 	for _, n := range ss.all {
 		if n.user == user && n.ctx.Err() == nil {
-			if own++; oldest == nil || n.seen.Before(oldest.seen) {
+			own++
+			if oldest == nil || n.seen.Before(oldest.seen) {
 				oldest = n
 			}
 		}
@@ -64,8 +65,11 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, sessionLifetime)
 	n := newSession(ctx, user, options)
-	n.seen, n.checked, n.timeout = time.Now(), time.Now(), time.AfterFunc(sessionIdle, n.end)
-	if init(n); ss.all == nil {
+	n.seen = time.Now()
+	n.checked = time.Now()
+	n.timeout = time.AfterFunc(sessionIdle, n.end)
+	init(n)
+	if ss.all == nil {
 		ss.all = map[string]*session{}
 	}
 	ss.all[key] = n
@@ -74,7 +78,8 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 		n.disconnect(true)
 		ss.mu.Lock()
 		defer ss.mu.Unlock()
-		if n.timeout.Stop(); ss.all[key] == n {
+		n.timeout.Stop()
+		if ss.all[key] == n {
 			delete(ss.all, key)
 		}
 	})
@@ -89,7 +94,8 @@ func (s *session) recheck(interval time.Duration) bool {
 	defer s.checking.Unlock()
 	if s.ctx.Err() == nil && time.Since(s.checked) >= interval {
 		err := verify(s.ctx, s.credentials)
-		if s.checked = time.Now(); isRejected(err) || err != nil && s.host.IsValid() {
+		s.checked = time.Now()
+		if isRejected(err) || err != nil && s.host.IsValid() {
 			s.end()
 		}
 	}
@@ -119,7 +125,8 @@ func (a *attempts) limit(from netip.Addr, user string, login func() error) error
 	if a.failures == nil {
 		a.failures = map[any]*failures{}
 	}
-	keys, limits := []any{from, sha256.Sum256([]byte(user))}, []int{maxAddressFailures, maxUserFailures}
+	keys := []any{from, sha256.Sum256([]byte(user))}
+	limits := []int{maxAddressFailures, maxUserFailures}
 	blocked := a.running >= maxRunningLogins || len(a.failures) >= maxCounters
 	for i, key := range keys {
 		blocked = blocked || a.failures[key] != nil && a.failures[key].count >= limits[i]

@@ -28,7 +28,8 @@ func TestSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{}, nil)
 		defer s.Close()
-		idle, began := add(t, s, "idle", "alice"), time.Now()
+		idle := add(t, s, "idle", "alice")
+		began := time.Now()
 		add(t, s, "busy", "alice")
 		for range 20 {
 			time.Sleep(50 * time.Minute)
@@ -37,7 +38,8 @@ func TestSessionsExpire(t *testing.T) {
 				t.Errorf("wrong sessions after %s", age)
 			}
 		}
-		if synctest.Wait(); len(s.sessions.all) > 0 {
+		synctest.Wait()
+		if len(s.sessions.all) > 0 {
 			t.Error("expired sessions are kept")
 		}
 	})
@@ -111,14 +113,17 @@ func TestSessionOfAHostEndsIfItsPasswordCannotBeChecked(t *testing.T) {
 	down := kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("down") })
 	for _, host := range []netip.Addr{{}, netip.IPv6Loopback()} {
 		n := newSession(t.Context(), "alice", nil)
-		if n.credentials, n.host = []kgo.Opt{down}, host; n.recheck(0) == host.IsValid() {
+		n.credentials = []kgo.Opt{down}
+		n.host = host
+		if n.recheck(0) == host.IsValid() {
 			t.Errorf("wrong result for host %s", host)
 		}
 	}
 }
 
 func TestClaimIsTheBrokersNameOfTheUser(t *testing.T) {
-	if got := claim("h."+base64.RawURLEncoding.EncodeToString([]byte(`{"sub":" admin"}`))+".s", "sub"); got != " admin" {
+	got := claim("h."+base64.RawURLEncoding.EncodeToString([]byte(`{"sub":" admin"}`))+".s", "sub")
+	if got != " admin" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -110,7 +110,8 @@ func (s *Server) startOIDC(w http.ResponseWriter, r *http.Request) {
 		s.loginPage(w, r, err)
 		return
 	}
-	state, verifier := rand.Text(), oauth2.GenerateVerifier()
+	state := rand.Text()
+	verifier := oauth2.GenerateVerifier()
 	setCookie(w, oidcCookie, url.Values{"state": {state}, "verifier": {verifier}, "next": {r.FormValue("next")}}.Encode(), int(10*time.Minute/time.Second))
 	http.Redirect(w, r, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)), http.StatusSeeOther)
 }
@@ -131,7 +132,8 @@ func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 			return err
 		})
 	}
-	if s.auditLogin(r, "oidc", user, err); err != nil {
+	s.auditLogin(r, "oidc", user, err)
+	if err != nil {
 		s.loginPage(w, r, err)
 		return
 	}

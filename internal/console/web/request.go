@@ -106,7 +106,8 @@ func (r *Request) Denied(op kmsg.ACLOperation) string {
 func (r *Request) DeniedOnTopic(topic string, op kmsg.ACLOperation) string {
 	ops, err := Cached(r, "operations/"+topic, 5*time.Second, func(ctx context.Context) ([]kmsg.ACLOperation, error) {
 		req := kmsg.NewPtrMetadataRequest()
-		req.Topics, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+		req.IncludeTopicAuthorizedOperations = true
 		resp, err := req.RequestWith(ctx, r.Kafka)
 		if err != nil || len(resp.Topics) != 1 {
 			return nil, errors.Join(err, admin.ErrNoResult)

@@ -115,7 +115,8 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 	return s.conn, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.requests--; s.idle != nil {
+		s.requests--
+		if s.idle != nil {
 			s.idle.Stop()
 		}
 		if s.requests == 0 && s.conn != nil {
@@ -131,7 +132,8 @@ func (s *session) disconnect(force bool) {
 		s.mu.Unlock()
 		return
 	}
-	if s.conn = nil; s.idle != nil {
+	s.conn = nil
+	if s.idle != nil {
 		s.idle.Stop()
 	}
 	s.mu.Unlock()

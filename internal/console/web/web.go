@@ -84,7 +84,8 @@ type Server struct {
 // New returns a Server. It calls sections at the first request.
 func New(cfg Config, sections func() []Section) *Server {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	cfg.Audit, cfg.Idle = cmp.Or(cfg.Audit, cfg.Log), cmp.Or(cfg.Idle, 30*time.Second)
+	cfg.Audit = cmp.Or(cfg.Audit, cfg.Log)
+	cfg.Idle = cmp.Or(cfg.Idle, 30*time.Second)
 	cfg.Recheck = cmp.Or(cfg.Recheck, time.Minute)
 	s := &Server{cfg: cfg, list: sections}
 	s.ctx, s.stop = context.WithCancel(context.Background())
@@ -92,7 +93,8 @@ func New(cfg Config, sections func() []Section) *Server {
 }
 
 func (s *Server) build() {
-	s.sections, s.mux = s.list(), http.NewServeMux()
+	s.sections = s.list()
+	s.mux = http.NewServeMux()
 	s.loadAssets()
 	s.mux.HandleFunc("GET /static/{name}", s.serveAsset)
 	s.loginRoutes()

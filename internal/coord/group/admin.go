@@ -22,7 +22,8 @@ const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
 	id := req.Groups[0]
 	out := kmsg.NewDescribeGroupsResponseGroup()
-	out.Group, out.AuthorizedOperations = id, math.MinInt32
+	out.Group = id
+	out.AuthorizedOperations = math.MinInt32
 	g := m.get(id)
 	if g == nil || g.consumer != nil || g.other != nil {
 		out.State = "Dead"
@@ -31,7 +32,8 @@ func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
 			if g != nil {
 				why = fmt.Sprintf("Group %s is not a classic group.", id)
 			}
-			out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, &why
+			out.ErrorCode = kerr.GroupIDNotFound.Code
+			out.ErrorMessage = &why
 		}
 	} else {
 		describeClassic(&g.classic, &out)
@@ -45,14 +47,19 @@ func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
 }
 
 func describeClassic(c *classic, out *kmsg.DescribeGroupsResponseGroup) {
-	out.State, out.ProtocolType = c.state.String(), c.protocolType
+	out.State = c.state.String()
+	out.ProtocolType = c.protocolType
 	if c.state == stable {
 		out.Protocol = c.protocol
 	}
 	for _, m := range c.ordered() {
 		dm := kmsg.NewDescribeGroupsResponseGroupMember()
-		dm.MemberID, dm.InstanceID, dm.ClientID, dm.ClientHost = m.id, m.instance, m.clientID, m.clientHost
-		dm.ProtocolMetadata, dm.MemberAssignment = []byte{}, []byte{}
+		dm.MemberID = m.id
+		dm.InstanceID = m.instance
+		dm.ClientID = m.clientID
+		dm.ClientHost = m.clientHost
+		dm.ProtocolMetadata = []byte{}
+		dm.MemberAssignment = []byte{}
 		if c.state == stable { // no protocol is selected during a rebalance
 			dm.ProtocolMetadata = m.metadata(c.protocol)
 		}
@@ -73,7 +80,10 @@ func (m *Machine) list(req *kmsg.ListGroupsRequest) coord.Result {
 			continue
 		}
 		lg := kmsg.NewListGroupsResponseGroup()
-		lg.Group, lg.ProtocolType, lg.GroupState, lg.GroupType = id, g.protocolType(), state, g.kind()
+		lg.Group = id
+		lg.ProtocolType = g.protocolType()
+		lg.GroupState = state
+		lg.GroupType = g.kind()
 		r.Groups = append(r.Groups, lg)
 	}
 	return coord.Result{Response: r}
@@ -89,7 +99,8 @@ func (m *Machine) delete(env coord.Env, t coord.Token, req *kmsg.DeleteGroupsReq
 	id := req.Groups[0]
 	g := m.get(id)
 	op := m.begin(env, g)
-	op.About, op.Token = id, t
+	op.About = id
+	op.Token = t
 	var code int16
 	switch {
 	case g == nil:

@@ -82,7 +82,10 @@ type member struct {
 	deadline   deadline
 }
 
-func (c *classic) to(s state, now time.Time) { c.state, c.since = s, now.UnixMilli() }
+func (c *classic) to(s state, now time.Time) {
+	c.state = s
+	c.since = now.UnixMilli()
+}
 
 // add adds m to the group.
 func (c *classic) add(m *member) {
@@ -168,7 +171,8 @@ func (c *classic) setJoin(m *member, t coord.Token) {
 	if m.join != 0 {
 		c.joining--
 	}
-	if m.join = t; t != 0 {
+	m.join = t
+	if t != 0 {
 		c.joining++
 	}
 }
@@ -178,7 +182,8 @@ func (c *classic) setSynced(m *member, yes bool) {
 	if !m.synced {
 		c.unsynced--
 	}
-	if m.synced = yes; !yes {
+	m.synced = yes
+	if !yes {
 		c.unsynced++
 	}
 }

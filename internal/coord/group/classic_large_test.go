@@ -16,8 +16,12 @@ import (
 // joinClassic sends JoinGroup for the group g. got receives the response, possibly later.
 func (w *harness) joinClassic(id string, protocols []kmsg.JoinGroupRequestProtocol, got func(*kmsg.JoinGroupResponse)) {
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Group, r.MemberID, r.ProtocolType, r.Protocols = "g", id, consumerProtocol, protocols
-	r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = 30*60*1000, 60000
+	r.Group = "g"
+	r.MemberID = id
+	r.ProtocolType = consumerProtocol
+	r.Protocols = protocols
+	r.SessionTimeoutMillis = 30 * 60 * 1000
+	r.RebalanceTimeoutMillis = 60000
 	w.do(r, 3, func(resp kmsg.Response) { got(resp.(*kmsg.JoinGroupResponse)) })
 }
 
@@ -26,7 +30,8 @@ func subscribes(topics ...string) []kmsg.JoinGroupRequestProtocol {
 	sub := kmsg.NewConsumerMemberMetadata()
 	sub.Topics = topics
 	p := kmsg.NewJoinGroupRequestProtocol()
-	p.Name, p.Metadata = "range", sub.AppendTo(nil)
+	p.Name = "range"
+	p.Metadata = sub.AppendTo(nil)
 	return []kmsg.JoinGroupRequestProtocol{p}
 }
 
@@ -36,10 +41,13 @@ func (w *harness) settle(members []*kmsg.JoinGroupResponse, assignment string) m
 	codes := map[string]int{}
 	sync := func(j *kmsg.JoinGroupResponse) {
 		r := kmsg.NewPtrSyncGroupRequest()
-		r.Group, r.MemberID, r.Generation = "g", j.MemberID, j.Generation
+		r.Group = "g"
+		r.MemberID = j.MemberID
+		r.Generation = j.Generation
 		for _, m := range j.Members {
 			a := kmsg.NewSyncGroupRequestGroupAssignment()
-			a.MemberID, a.MemberAssignment = m.MemberID, []byte(assignment)
+			a.MemberID = m.MemberID
+			a.MemberAssignment = []byte(assignment)
 			r.GroupAssignment = append(r.GroupAssignment, a)
 		}
 		w.do(r, 5, func(resp kmsg.Response) { codes[code(resp.(*kmsg.SyncGroupResponse).ErrorCode)]++ })
@@ -227,17 +235,24 @@ func TestOversizedAssignmentIsRejected(t *testing.T) {
 
 // The number of offsets in a request is limited only by its size.
 func TestManyOffsetsInOneRequest(t *testing.T) {
-	const topics, partitions = 200, 100
+	const (
+		topics     = 200
+		partitions = 100
+	)
 	w := largeHarness(t, topics, partitions)
-	metadata, tooLong := "m", strings.Repeat("m", w.cfg.MaxMetadata+1)
+	metadata := "m"
+	tooLong := strings.Repeat("m", w.cfg.MaxMetadata+1)
 	r := kmsg.NewPtrOffsetCommitRequest()
-	r.Group, r.Generation = "g", -1
+	r.Group = "g"
+	r.Generation = -1
 	for i := range topics {
 		rt := kmsg.NewOffsetCommitRequestTopic()
 		rt.Topic = fmt.Sprint("t", i)
 		for p := range int32(partitions + 1) {
 			rp := kmsg.NewOffsetCommitRequestTopicPartition()
-			rp.Partition, rp.Offset, rp.Metadata = p, int64(p), &metadata
+			rp.Partition = p
+			rp.Offset = int64(p)
+			rp.Metadata = &metadata
 			if p == 0 {
 				rp.Metadata = &tooLong
 			}
@@ -261,7 +276,8 @@ func TestManyOffsetsInOneRequest(t *testing.T) {
 
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.MemberEpoch = "g", -1
+	g.Group = "g"
+	g.MemberEpoch = -1
 	fetch.Groups = append(fetch.Groups, g)
 	w.do(fetch, 8, func(resp kmsg.Response) {
 		n := 0
@@ -276,7 +292,10 @@ func TestManyOffsetsInOneRequest(t *testing.T) {
 
 // The expiry check of a large group must not parse every member's subscription for each offset.
 func TestOffsetsOfALargeGroupExpire(t *testing.T) {
-	const members, topics = 1000, 1000
+	const (
+		members = 1000
+		topics  = 1000
+	)
 	w := largeHarness(t, topics, 1)
 	var all []*kmsg.JoinGroupResponse
 	many := make([]string, 100)
@@ -292,8 +311,11 @@ func TestOffsetsOfALargeGroupExpire(t *testing.T) {
 	w.settle(all, "x")
 	for i := range topics {
 		r := kmsg.NewPtrOffsetCommitRequest()
-		r.Group, r.Generation, r.MemberID = "g", 1, all[0].MemberID
-		rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
+		r.Group = "g"
+		r.Generation = 1
+		r.MemberID = all[0].MemberID
+		rt := kmsg.NewOffsetCommitRequestTopic()
+		rp := kmsg.NewOffsetCommitRequestTopicPartition()
 		rt.Topic = fmt.Sprint("t", i)
 		rt.Partitions = append(rt.Partitions, rp)
 		r.Topics = append(r.Topics, rt)
@@ -316,7 +338,9 @@ func BenchmarkClassicHeartbeat(b *testing.B) {
 	w.advance(time.Minute)
 	w.settle([]*kmsg.JoinGroupResponse{joined}, "x")
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID, r.Generation = "g", joined.MemberID, joined.Generation
+	r.Group = "g"
+	r.MemberID = joined.MemberID
+	r.Generation = joined.Generation
 	r.SetVersion(4)
 	env := w.env()
 	b.ReportAllocs()
@@ -333,8 +357,11 @@ func BenchmarkCommit(b *testing.B) {
 	w.advance(time.Minute)
 	w.settle([]*kmsg.JoinGroupResponse{joined}, "x")
 	r := kmsg.NewPtrOffsetCommitRequest()
-	r.Group, r.Generation, r.MemberID = "g", joined.Generation, joined.MemberID
-	rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
+	r.Group = "g"
+	r.Generation = joined.Generation
+	r.MemberID = joined.MemberID
+	rt := kmsg.NewOffsetCommitRequestTopic()
+	rp := kmsg.NewOffsetCommitRequestTopicPartition()
 	rt.Topic = "t0"
 	rt.Partitions = append(rt.Partitions, rp)
 	r.Topics = append(r.Topics, rt)

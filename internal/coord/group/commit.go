@@ -52,7 +52,8 @@ func (op *operation) mayCommit(req *kmsg.OffsetCommitRequest) *kerr.Error {
 func (m *Machine) commit(env coord.Env, req *kmsg.OffsetCommitRequest) coord.Result {
 	r := kmsg.NewPtrOffsetCommitResponse()
 	op := m.begin(env, m.get(req.Group))
-	op.About, op.Response = req.Group, r
+	op.About = req.Group
+	op.Response = r
 	by := committer{err: op.mayCommit(req)}
 	if c := op.soft; c != nil {
 		by = c.mayCommit(req.MemberID, req.Generation, req.Version >= 9)
@@ -65,7 +66,8 @@ func (m *Machine) commit(env coord.Env, req *kmsg.OffsetCommitRequest) coord.Res
 	}
 	for _, rt := range req.Topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
 		topic, missing := resolve(env.Image, req.Version >= 10, rt.Topic, rt.TopicID)
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewOffsetCommitResponseTopicPartition()
@@ -111,8 +113,10 @@ func (op *operation) commitOffset(by *committer, group string, topic *image.Topi
 		by.err = by.why
 		return by.err
 	}
-	o.at, o.topicID = op.Now.UnixMilli(), topic.ID
-	if op.writeOffset(group, topic.Name, partition, o); op.full() {
+	o.at = op.Now.UnixMilli()
+	o.topicID = topic.ID
+	op.writeOffset(group, topic.Name, partition, o)
+	if op.full() {
 		by.err = kerr.UnknownServerError
 	}
 	return by.err
@@ -173,11 +177,14 @@ func (m *Machine) fetch(env coord.Env, req *kmsg.OffsetFetchRequest) coord.Resul
 	}
 	for _, rt := range ask.Topics {
 		t := kmsg.NewOffsetFetchResponseGroupTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
-		name, missing := rt.Topic, (*kerr.Error)(nil)
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
+		name := rt.Topic
+		missing := (*kerr.Error)(nil)
 		if req.Version >= 10 {
 			topic, err := resolve(env.Image, true, "", rt.TopicID)
-			if missing = err; err == nil {
+			missing = err
+			if err == nil {
 				name = topic.Name
 			}
 		}
@@ -221,7 +228,10 @@ func (m *Machine) fetchAll(env coord.Env, g *group, req *kmsg.OffsetFetchRequest
 // were committed for an earlier topic of the same name.
 func fetched(g *group, topic string, id model.UUID, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, new(string)
+	p.Partition = partition
+	p.Offset = -1
+	p.LeaderEpoch = -1
+	p.Metadata = new(string)
 	if g == nil {
 		return p
 	}
@@ -230,7 +240,9 @@ func fetched(g *group, topic string, id model.UUID, partition int32, stable bool
 		return p
 	}
 	if o, ok := g.offsets.topics[topic][partition]; ok && (id == model.ZeroUUID || !o.ofAnother(id)) {
-		p.Offset, p.LeaderEpoch, p.Metadata = o.offset, o.epoch, &o.metadata
+		p.Offset = o.offset
+		p.LeaderEpoch = o.epoch
+		p.Metadata = &o.metadata
 	}
 	return p
 }
@@ -240,7 +252,8 @@ func (m *Machine) deleteOffsets(env coord.Env, req *kmsg.OffsetDeleteRequest) co
 	r := kmsg.NewPtrOffsetDeleteResponse()
 	g := m.get(req.Group)
 	op := m.begin(env, g)
-	op.About, op.Response = req.Group, r
+	op.About = req.Group
+	op.Response = r
 	switch {
 	case req.Group == "":
 		r.ErrorCode = kerr.InvalidGroupID.Code
@@ -276,7 +289,9 @@ func (m *Machine) deleteOffsets(env coord.Env, req *kmsg.OffsetDeleteRequest) co
 		r.Topics = append(r.Topics, t)
 	}
 	if op.full() {
-		op.Records, r.Topics, r.ErrorCode = nil, nil, kerr.UnknownServerError.Code
+		op.Records = nil
+		r.Topics = nil
+		r.ErrorCode = kerr.UnknownServerError.Code
 	}
 	return op.Result
 }

@@ -23,7 +23,9 @@ func hardConsumer(c *consumer) (out []string) {
 	out = append(out, fmt.Sprintf("  epoch=%d hash=%d assignment=%d at=%d legacy=%v", c.epoch, c.hash, c.assignmentEpoch, c.assignedAt, c.legacy))
 	for _, id := range c.ids() {
 		m := *c.members[id]
-		instance, rack, assignor := text(m.instance), text(m.rack), text(m.assignor)
+		instance := text(m.instance)
+		rack := text(m.rack)
+		assignor := text(m.assignor)
 		classic := "-"
 		if m.classic != nil {
 			classic = fmt.Sprint(*m.classic)
@@ -90,14 +92,19 @@ func (w *harness) owned(s string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 func (w *harness) playHeartbeat(a args) {
 	name := a.words[0]
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.InstanceID, r.RackID, r.ServerAssignor = a.str("group", "g"), name, a.ptr("instance"), a.ptr("rack"), a.ptr("assignor")
+	r.Group = a.str("group", "g")
+	r.MemberID = name
+	r.InstanceID = a.ptr("instance")
+	r.RackID = a.ptr("rack")
+	r.ServerAssignor = a.ptr("assignor")
 	_, err := fmt.Sscan(a.words[1], &r.MemberEpoch)
 	if err != nil {
 		w.t.Fatalf("%v", err)
 	}
 	r.SubscribedTopicRegex = a.ptr("regex")
 	if r.MemberEpoch == 0 {
-		r.RebalanceTimeoutMillis, r.Topics = 30000, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		r.RebalanceTimeoutMillis = 30000
+		r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		if r.SubscribedTopicRegex == nil {
 			r.SubscribedTopicNames = []string{"t"}
 		}
@@ -158,7 +165,8 @@ func (w *harness) playGrow(a args) {
 	var recs []record.Metadata
 	for p := t.NumPartitions(); p < n; p++ {
 		r := record.NewPartitionRecord()
-		r.TopicID, r.PartitionID = t.ID, int32(p)
+		r.TopicID = t.ID
+		r.PartitionID = int32(p)
 		recs = append(recs, r)
 	}
 	w.change(recs...)
@@ -170,7 +178,10 @@ func (w *harness) playWait(a args) {
 	_, _ = fmt.Sscan(a.words[0], &n)
 	value := strings.Repeat("s", n) // the Settings function of newHarness reads the length as seconds
 	r := record.NewConfigRecord()
-	r.ResourceType, r.ResourceName, r.Name, r.Value = image.GroupConfig, a.str("group", "g"), "wait", &value
+	r.ResourceType = image.GroupConfig
+	r.ResourceName = a.str("group", "g")
+	r.Name = "wait"
+	r.Value = &value
 	w.change(r)
 }
 

@@ -16,7 +16,8 @@ import (
 // largeHarness returns a harness with the given topics and no limit on the group size.
 func largeHarness(t tb, topics, partitions int) *harness {
 	w := newHarness(t)
-	w.cfg.ConsumerSize, w.cfg.MaxSize = 1<<30, 1<<30
+	w.cfg.ConsumerSize = 1 << 30
+	w.cfg.MaxSize = 1 << 30
 	w.cfg.Settings = func(map[string]string) Settings {
 		return Settings{Session: 45 * time.Second, HeartbeatInterval: 5 * time.Second, AssignWait: time.Second}
 	}
@@ -31,7 +32,10 @@ func largeHarness(t tb, topics, partitions int) *harness {
 
 func joinRequest(id string, topics int) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.RebalanceTimeoutMillis, r.Topics = "g", id, 60000, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	r.Group = "g"
+	r.MemberID = id
+	r.RebalanceTimeoutMillis = 60000
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for i := range topics {
 		r.SubscribedTopicNames = append(r.SubscribedTopicNames, fmt.Sprint("t", i))
 	}
@@ -58,7 +62,9 @@ func TestSimultaneousJoinsShareOneTargetAssignment(t *testing.T) {
 	w.advance(time.Second)
 	began = time.Now()
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.MemberEpoch = "g", "m00001", 2
+	r.Group = "g"
+	r.MemberID = "m00001"
+	r.MemberEpoch = 2
 	w.ask(r)
 	t.Logf("%d joins took %v, their target %v", members, joined.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 	c := w.m.groups["g"].consumer
@@ -83,7 +89,9 @@ func TestHostileHeartbeats(t *testing.T) {
 		t.Errorf("many topics: %s", code(got.ErrorCode))
 	}
 	r = kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.MemberEpoch = "g", "A", 2
+	r.Group = "g"
+	r.MemberID = "A"
+	r.MemberEpoch = 2
 	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: w.topicID("t0"), Partitions: slices.Repeat([]int32{-1, 1 << 30}, 100_000)}}
 	if got := w.ask(r); got.ErrorCode != 0 {
 		t.Errorf("many partitions: %s", code(got.ErrorCode))
@@ -96,7 +104,8 @@ func TestHostileHeartbeats(t *testing.T) {
 		}
 	}
 	for i := range maxPatterns + 1 {
-		r, regex := joinRequest(fmt.Sprint("p", i), 0), fmt.Sprint("t", i)
+		r := joinRequest(fmt.Sprint("p", i), 0)
+		regex := fmt.Sprint("t", i)
 		r.SubscribedTopicRegex = &regex
 		if got := w.ask(r); (got.ErrorCode != 0) != (i == maxPatterns) {
 			t.Errorf("pattern %d: %s", i, code(got.ErrorCode))
@@ -109,7 +118,8 @@ func TestHostileHeartbeats(t *testing.T) {
 // requests are handled.
 func TestRegexLookupYields(t *testing.T) {
 	w := largeHarness(t, 3000, 1)
-	r, regex := joinRequest("A", 0), "(.*a.*|.*9.*|t1.*1){1,40}.*"
+	r := joinRequest("A", 0)
+	regex := "(.*a.*|.*9.*|t1.*1){1,40}.*"
 	r.SubscribedTopicRegex = &regex
 	w.ask(r)
 	slices := 0
@@ -132,9 +142,12 @@ func BenchmarkHeartbeat(b *testing.B) {
 	w := largeHarness(b, 10, 10)
 	w.ask(joinRequest("A", 10))
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.MemberEpoch = "g", "A", 2
+	r.Group = "g"
+	r.MemberID = "A"
+	r.MemberEpoch = 2
 	r.SetVersion(1)
-	env, sender := w.env(), coord.Client{ID: "cl", Host: "/h"}
+	env := w.env()
+	sender := coord.Client{ID: "cl", Host: "/h"}
 	b.ReportAllocs()
 	for b.Loop() {
 		w.m.Handle(env, 1, r, sender)
@@ -151,10 +164,12 @@ func TestExpensivePatternsDoNotHoldTheShard(t *testing.T) {
 	for i := range regexes {
 		regexes[i] = fmt.Sprintf("(?:.*a*.*a*){990}%d", i)
 	}
-	c, key := w.m.groups["g"].consumer, lookupTimer("g")
+	c := w.m.groups["g"].consumer
+	key := lookupTimer("g")
 	c.lookup = newLookup(coord.Client{}, regexes, 0)
 	c.lookup.work = lookupBurst - 10_000_000
-	turns, rests := 0, 0
+	turns := 0
+	rests := 0
 	for ; c.lookup != nil; turns++ {
 		for _, timer := range w.m.Timeout(w.env(), key).Timers {
 			if timer.Key == key && timer.At.After(w.now) {

@@ -45,13 +45,22 @@ type peer struct {
 }
 
 func (p *peer) forget() {
-	p.id, p.epoch, p.joined, p.synced, p.asked, p.led = "", 0, false, false, false, false
-	p.owned, p.revoking, p.assignment, p.full = map[model.TopicIDPartition]bool{}, map[model.TopicIDPartition]bool{}, map[model.TopicIDPartition]bool{}, true
+	p.id = ""
+	p.epoch = 0
+	p.joined = false
+	p.synced = false
+	p.asked = false
+	p.led = false
+	p.owned = map[model.TopicIDPartition]bool{}
+	p.revoking = map[model.TopicIDPartition]bool{}
+	p.assignment = map[model.TopicIDPartition]bool{}
+	p.full = true
 }
 
 // receive accepts an assignment. Owned partitions that are not in it must be revoked first.
 func (p *peer) receive(parts map[model.TopicIDPartition]bool) {
-	p.assignment, p.revoking = parts, map[model.TopicIDPartition]bool{}
+	p.assignment = parts
+	p.revoking = map[model.TopicIDPartition]bool{}
 	for tp := range p.owned {
 		if !parts[tp] {
 			p.revoking[tp] = true
@@ -108,9 +117,14 @@ func (p *peer) heartbeat(lost bool) {
 	if p.id == "" {
 		p.id = fmt.Sprintf("%s-%d", p.name, p.w.rand.Uint32())
 	}
-	r.Group, r.MemberID, r.MemberEpoch, r.InstanceID = "g", p.id, p.epoch, p.instance
+	r.Group = "g"
+	r.MemberID = p.id
+	r.MemberEpoch = p.epoch
+	r.InstanceID = p.instance
 	if p.full || p.epoch == 0 {
-		r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.SubscribedTopicRegex = 20000, p.topics, &p.regex
+		r.RebalanceTimeoutMillis = 20000
+		r.SubscribedTopicNames = p.topics
+		r.SubscribedTopicRegex = &p.regex
 	}
 	before := len(p.revoking)
 	p.release()
@@ -128,7 +142,8 @@ func (p *peer) heartbeat(lost bool) {
 		}
 		switch code(b.ErrorCode) {
 		case "ok":
-			p.epoch, p.full = b.MemberEpoch, false
+			p.epoch = b.MemberEpoch
+			p.full = false
 			if b.Assignment != nil {
 				parts := map[model.TopicIDPartition]bool{}
 				for _, t := range b.Assignment.Topics {
@@ -147,7 +162,8 @@ func (p *peer) heartbeat(lost bool) {
 
 func (p *peer) subscription() []byte {
 	m := kmsg.NewConsumerMemberMetadata()
-	m.Version, m.Topics = 1, p.topics
+	m.Version = 1
+	m.Topics = p.topics
 	by := map[string][]int32{}
 	for tp := range p.owned {
 		if t, ok := p.w.img.TopicByID(tp.ID); ok {
@@ -163,14 +179,23 @@ func (p *peer) subscription() []byte {
 func (p *peer) join() {
 	p.release()
 	if p.eager {
-		p.owned, p.assignment = map[model.TopicIDPartition]bool{}, map[model.TopicIDPartition]bool{}
+		p.owned = map[model.TopicIDPartition]bool{}
+		p.assignment = map[model.TopicIDPartition]bool{}
 	}
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.ProtocolType, r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = "g", p.id, p.instance, "consumer", 10000, 20000
+	r.Group = "g"
+	r.MemberID = p.id
+	r.InstanceID = p.instance
+	r.ProtocolType = "consumer"
+	r.SessionTimeoutMillis = 10000
+	r.RebalanceTimeoutMillis = 20000
 	jp := kmsg.NewJoinGroupRequestProtocol()
-	jp.Name, jp.Metadata = "range", p.subscription()
+	jp.Name = "range"
+	jp.Metadata = p.subscription()
 	r.Protocols = append(r.Protocols, jp)
-	p.asked, p.joined, p.synced = true, false, false
+	p.asked = true
+	p.joined = false
+	p.synced = false
 	p.w.do(r, 9, func(resp kmsg.Response) {
 		p.asked = false
 		j := resp.(*kmsg.JoinGroupResponse)
@@ -178,9 +203,14 @@ func (p *peer) join() {
 		case "MEMBER_ID_REQUIRED":
 			p.id = j.MemberID
 		case "ok":
-			p.id, p.epoch, p.joined, p.leads, p.others = j.MemberID, j.Generation, true, j.LeaderID == j.MemberID && !j.SkipAssignment, nil
+			p.id = j.MemberID
+			p.epoch = j.Generation
+			p.joined = true
+			p.leads = j.LeaderID == j.MemberID && !j.SkipAssignment
+			p.others = nil
 			p.led = p.led && j.LeaderID == ""
-			p.single, p.claims = j.LeaderID == "", map[string]map[string]bool{}
+			p.single = j.LeaderID == ""
+			p.claims = map[string]map[string]bool{}
 			for _, m := range j.Members {
 				p.others = append(p.others, m.MemberID)
 				p.claim(m.MemberID, m.ProtocolMetadata)
@@ -237,12 +267,16 @@ func (p *peer) spread() map[string]*kmsg.ConsumerMemberAssignment {
 
 func (p *peer) sync() {
 	r := kmsg.NewPtrSyncGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = "g", p.id, p.instance, p.epoch
+	r.Group = "g"
+	r.MemberID = p.id
+	r.InstanceID = p.instance
+	r.Generation = p.epoch
 	if p.leads && len(p.others) > 0 {
 		all := p.spread()
 		for _, id := range sortedKeys(all) {
 			a := kmsg.NewSyncGroupRequestGroupAssignment()
-			a.MemberID, a.MemberAssignment = id, all[id].AppendTo(nil)
+			a.MemberID = id
+			a.MemberAssignment = all[id].AppendTo(nil)
 			r.GroupAssignment = append(r.GroupAssignment, a)
 		}
 	}
@@ -252,7 +286,8 @@ func (p *peer) sync() {
 		s := resp.(*kmsg.SyncGroupResponse)
 		switch code(s.ErrorCode) {
 		case "ok":
-			p.joined, p.synced = false, true
+			p.joined = false
+			p.synced = true
 			parts := map[model.TopicIDPartition]bool{}
 			var a kmsg.ConsumerMemberAssignment
 			if len(s.MemberAssignment) > 0 {
@@ -270,7 +305,8 @@ func (p *peer) sync() {
 			p.receive(parts)
 			p.led = p.led || p.single && len(p.revoking) == 0
 			if len(p.revoking) > 0 { // a cooperative consumer revokes and rejoins
-				p.joined, p.synced = false, false
+				p.joined = false
+				p.synced = false
 			}
 		case "REBALANCE_IN_PROGRESS":
 			p.joined = false
@@ -282,12 +318,16 @@ func (p *peer) sync() {
 
 func (p *peer) classicHeartbeat() {
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = "g", p.id, p.instance, p.epoch
+	r.Group = "g"
+	r.MemberID = p.id
+	r.InstanceID = p.instance
+	r.Generation = p.epoch
 	p.w.do(r, 4, func(resp kmsg.Response) {
 		switch code(resp.(*kmsg.HeartbeatResponse).ErrorCode) {
 		case "ok":
 		case "REBALANCE_IN_PROGRESS":
-			p.joined, p.synced = false, false
+			p.joined = false
+			p.synced = false
 		default:
 			p.forget()
 		}
@@ -303,12 +343,16 @@ func (p *peer) leave(back bool) {
 		r := kmsg.NewPtrLeaveGroupRequest()
 		r.Group = "g"
 		m := kmsg.NewLeaveGroupRequestMember()
-		m.MemberID, m.InstanceID = p.id, p.instance
+		m.MemberID = p.id
+		m.InstanceID = p.instance
 		r.Members = append(r.Members, m)
 		p.w.do(r, 5, func(kmsg.Response) {})
 	} else {
 		r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		r.Group, r.MemberID, r.MemberEpoch, r.InstanceID = "g", p.id, leaveEpoch, p.instance
+		r.Group = "g"
+		r.MemberID = p.id
+		r.MemberEpoch = leaveEpoch
+		r.InstanceID = p.instance
 		if back && p.instance != nil {
 			r.MemberEpoch = staticLeaveEpoch
 		}
@@ -363,7 +407,9 @@ func checkDisjoint(w *harness, peers []*peer) {
 // must converge.
 func consumerHistory(t *rapid.T, classics bool) {
 	w := newHarness(t)
-	w.cfg.ConsumerSize, w.cfg.MaxSize, w.cfg.InitialDelay = 10, 10, 0
+	w.cfg.ConsumerSize = 10
+	w.cfg.MaxSize = 10
+	w.cfg.InitialDelay = 0
 	wait := rapid.IntRange(0, 2).Draw(t, "interval")
 	w.cfg.Settings = func(map[string]string) Settings {
 		return Settings{Session: 15 * time.Second, HeartbeatInterval: 5 * time.Second, AssignWait: time.Duration(wait) * time.Second}
@@ -395,8 +441,10 @@ func consumerHistory(t *rapid.T, classics bool) {
 			changeTopics(t, w)
 		case 6:
 			if !p.asked {
-				p.topics, p.full = rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"t", "u"}), 0, 2, rapid.ID[string]).Draw(t, "topics"), true
-				p.joined, p.synced = false, false
+				p.topics = rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"t", "u"}), 0, 2, rapid.ID[string]).Draw(t, "topics")
+				p.full = true
+				p.joined = false
+				p.synced = false
 			}
 		case 7:
 			p.step(rapid.Bool().Draw(t, "lost"))
@@ -447,7 +495,9 @@ func converge(t *rapid.T, w *harness, peers []*peer) {
 	for _, p := range peers {
 		p.silent = false
 		if p.classic && len(p.topics) != 1 {
-			p.topics, p.joined, p.synced = []string{"t"}, false, false
+			p.topics = []string{"t"}
+			p.joined = false
+			p.synced = false
 		}
 	}
 	for range 30 {

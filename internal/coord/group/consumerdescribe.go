@@ -23,7 +23,8 @@ const (
 func (m *Machine) consumerDescribe(env coord.Env, req *kmsg.ConsumerGroupDescribeRequest) coord.Result {
 	id := req.Groups[0]
 	out := kmsg.NewConsumerGroupDescribeResponseGroup()
-	out.Group, out.AuthorizedOperations = id, math.MinInt32
+	out.Group = id
+	out.AuthorizedOperations = math.MinInt32
 	switch g := m.get(id); {
 	case id == "":
 		out.ErrorCode = kerr.InvalidGroupID.Code
@@ -32,7 +33,8 @@ func (m *Machine) consumerDescribe(env coord.Env, req *kmsg.ConsumerGroupDescrib
 		if g != nil {
 			why = fmt.Sprintf("Group %s is not a consumer group.", id)
 		}
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, &why
+		out.ErrorCode = kerr.GroupIDNotFound.Code
+		out.ErrorMessage = &why
 	default:
 		m.describeConsumer(env.Image, g.consumer, &out)
 		if req.IncludeAuthorizedOperations {
@@ -45,12 +47,22 @@ func (m *Machine) consumerDescribe(env coord.Env, req *kmsg.ConsumerGroupDescrib
 }
 
 func (m *Machine) describeConsumer(img *image.Image, c *consumer, out *kmsg.ConsumerGroupDescribeResponseGroup) {
-	out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = c.state(), c.epoch, c.assignmentEpoch, c.assignor(m)
+	out.State = c.state()
+	out.Epoch = c.epoch
+	out.AssignmentEpoch = c.assignmentEpoch
+	out.AssignorName = c.assignor(m)
 	for _, id := range c.ids() {
-		cm, regex := c.members[id], c.members[id].regex
+		cm := c.members[id]
+		regex := c.members[id].regex
 		dm := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		dm.MemberID, dm.InstanceID, dm.RackID, dm.MemberEpoch = id, cm.instance, cm.rack, cm.epoch
-		dm.ClientID, dm.ClientHost, dm.SubscribedTopics, dm.SubscribedTopicRegex = cm.clientID, cm.clientHost, cm.topics, &regex
+		dm.MemberID = id
+		dm.InstanceID = cm.instance
+		dm.RackID = cm.rack
+		dm.MemberEpoch = cm.epoch
+		dm.ClientID = cm.clientID
+		dm.ClientHost = cm.clientHost
+		dm.SubscribedTopics = cm.topics
+		dm.SubscribedTopicRegex = &regex
 		for _, topic := range cm.assigned.with(cm.revoking).topics() { // partitions pending revocation still count as assigned
 			describeParts(img, &dm.Assignment, topic, slices.Concat(sortedKeys(cm.assigned[topic]), sortedKeys(cm.revoking[topic])))
 		}

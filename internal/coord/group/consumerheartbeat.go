@@ -13,7 +13,8 @@ import (
 
 func heartbeatError(req *kmsg.ConsumerGroupHeartbeatRequest, err *rejection) coord.Result {
 	r := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	r.ErrorCode, r.ErrorMessage = err.Code, &err.message
+	r.ErrorCode = err.Code
+	r.ErrorMessage = &err.message
 	return coord.Result{About: req.Group, Response: r}
 }
 
@@ -91,7 +92,8 @@ func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 		return nil, err
 	}
 	epoch := op.advance(c, ch, bump)
-	was, now := ch.now, op.reconcile(c, ch, epoch, changed, ask)
+	now := op.reconcile(c, ch, epoch, changed, ask)
+	was := ch.now
 	if ch.old != nil {
 		was = ch.old
 	}
@@ -100,7 +102,9 @@ func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 	op.renewConsumerSession(c, ch, now.session(settings)) // must follow attach, which may set the session timers of all members
 
 	r := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	r.MemberID, r.MemberEpoch, r.HeartbeatIntervalMillis = &id, now.epoch, millis(settings.HeartbeatInterval)
+	r.MemberID = &id
+	r.MemberEpoch = now.epoch
+	r.HeartbeatIntervalMillis = millis(settings.HeartbeatInterval)
 	full := ask.joins || req.RebalanceTimeoutMillis != -1 && (req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil) && req.Topics != nil
 	if full || now != ch.now && !was.assigned.equal(now.assigned) {
 		r.Assignment = responseAssignment(now.assigned)
@@ -153,7 +157,9 @@ func (m *consumerMember) updated(req *kmsg.ConsumerGroupHeartbeatRequest, sender
 	if req.SubscribedTopicRegex != nil {
 		next.regex = *req.SubscribedTopicRegex
 	}
-	next.clientID, next.clientHost, next.classic = sender.ID, sender.Host, nil
+	next.clientID = sender.ID
+	next.clientHost = sender.Host
+	next.classic = nil
 	return &next
 }
 
@@ -253,7 +259,9 @@ func (op *operation) admitStatic(c *consumer, ask admission) (admitted, *rejecti
 			return admitted{}, reject(kerr.UnreleasedInstanceID, "Static member %s with instance id %s was not released by another member.", ask.id, *ask.instance)
 		}
 		next := *m
-		next.id, next.epoch, next.previous = ask.id, joinEpoch, joinEpoch
+		next.id = ask.id
+		next.epoch = joinEpoch
+		next.previous = joinEpoch
 		op.replaceMember(c, m, &next)
 		return admitted{becomes(m, &next), &next}, nil
 	}
@@ -337,7 +345,8 @@ func (op *operation) subscribe(c *consumer, ch admitted) (changed, bump bool, er
 // advance returns the group epoch after the change. It records a new epoch if bump is set or the
 // metadata of the subscribed topics has changed.
 func (op *operation) advance(c *consumer, ch admitted, bump bool) (epoch int32) {
-	epoch, bump = c.epoch, bump || op.unfinished
+	epoch = c.epoch
+	bump = bump || op.unfinished
 	if bump || op.soft.stale {
 		hash := op.m.topicsHash(op.Image, c.topicsAfter(ch.change, c.patterns))
 		if bump || hash != c.hash {
@@ -356,13 +365,15 @@ func (op *operation) advance(c *consumer, ch admitted, bump bool) (epoch int32) 
 // first computes a new target assignment if the group epoch has advanced and the assignment
 // interval has elapsed.
 func (op *operation) reconcile(c *consumer, ch admitted, epoch int32, changed bool, ask admission) *consumerMember {
-	reached, due := c.assignmentEpoch, epoch > c.assignmentEpoch && op.mayAssign(c)
+	reached := c.assignmentEpoch
+	due := epoch > c.assignmentEpoch && op.mayAssign(c)
 	if !due && !changed && ch.now.reached(reached) {
 		return ch.now // the common case: the heartbeat changes nothing
 	}
 	target := c.targetOf(ch.change, ch.now.id)
 	if due {
-		target, reached = op.makeTargets(c, ch.change, epoch), epoch
+		target = op.makeTargets(c, ch.change, epoch)
+		reached = epoch
 	}
 	r := reconciliation{
 		c: c, member: ch.now, epoch: reached, target: target, changed: changed, topics: op.topicIDs(c, ch.now),
@@ -387,7 +398,8 @@ func (op *operation) reconcile(c *consumer, ch admitted, epoch int32, changed bo
 // mayAssign reports whether the assignment interval has elapsed. An assignment timestamp in the
 // future, written by a coordinator whose clock was ahead, does not delay the next assignment.
 func (op *operation) mayAssign(c *consumer) bool {
-	wait, now := op.m.settings(op.Image, op.g.id).AssignWait.Milliseconds(), op.Now.UnixMilli()
+	wait := op.m.settings(op.Image, op.g.id).AssignWait.Milliseconds()
+	now := op.Now.UnixMilli()
 	return c.assignedAt == 0 || wait == 0 || now >= c.assignedAt+wait || now < c.assignedAt
 }
 
@@ -413,7 +425,8 @@ func (m *Machine) consumerLeave(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 		op.fence(c, member)
 	}
 	r := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	r.MemberID, r.MemberEpoch = &id, req.MemberEpoch
+	r.MemberID = &id
+	r.MemberEpoch = req.MemberEpoch
 	op.Response = r
 	return op, nil
 }
@@ -422,7 +435,9 @@ func (m *Machine) consumerLeave(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 // partitions are kept for its replacement, which may commit their offsets in any epoch.
 func (m *consumerMember) leftTemporarily() *consumerMember {
 	next := *m
-	next.epoch, next.revoking, next.assigned = staticLeaveEpoch, nil, parts{}
+	next.epoch = staticLeaveEpoch
+	next.revoking = nil
+	next.assigned = parts{}
 	for topic, list := range m.assigned {
 		for p := range list {
 			next.assigned.add(topic, p, 0)

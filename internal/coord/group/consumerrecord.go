@@ -189,7 +189,8 @@ func (m *Machine) consumerOf(id string, make bool) *consumer {
 		return nil
 	}
 	if g.consumer == nil {
-		g.consumer, g.other = newConsumer(), nil
+		g.consumer = newConsumer()
+		g.other = nil
 	}
 	return g.consumer
 }
@@ -203,7 +204,8 @@ func (m *Machine) replayEpoch(r coord.Record) {
 	}
 	if live {
 		c := m.consumerOf(k.GroupID, true)
-		c.epoch, c.hash = v.Epoch, v.MetadataHash
+		c.epoch = v.Epoch
+		c.hash = v.MetadataHash
 		return
 	}
 	if g := m.groups[k.GroupID]; g != nil {
@@ -239,8 +241,15 @@ func (m *Machine) replayMember(r coord.Record) {
 		return
 	}
 	next := c.copyOf(k.MemberID)
-	next.instance, next.rack, next.clientID, next.clientHost = v.InstanceID, v.RackID, v.ClientID, v.ClientHost
-	next.topics, next.regex, next.rebalance, next.assignor, next.classic = distinct(v.SubscribedTopicNames), "", v.RebalanceTimeoutMs, v.ServerAssignor, nil
+	next.instance = v.InstanceID
+	next.rack = v.RackID
+	next.clientID = v.ClientID
+	next.clientHost = v.ClientHost
+	next.topics = distinct(v.SubscribedTopicNames)
+	next.regex = ""
+	next.rebalance = v.RebalanceTimeoutMs
+	next.assignor = v.ServerAssignor
+	next.classic = nil
 	if v.SubscribedTopicRegex != nil {
 		next.regex = *v.SubscribedTopicRegex
 	}
@@ -280,9 +289,11 @@ func (m *Machine) replayTargets(r coord.Record) {
 	switch {
 	case c == nil:
 	case live:
-		c.assignmentEpoch, c.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp
+		c.assignmentEpoch = v.AssignmentEpoch
+		c.assignedAt = v.AssignmentTimestamp
 	default:
-		c.assignmentEpoch, c.assignedAt = firstEpoch, 0
+		c.assignmentEpoch = firstEpoch
+		c.assignedAt = 0
 	}
 }
 
@@ -321,10 +332,17 @@ func (m *Machine) replayCurrent(r coord.Record) {
 		return
 	}
 	next := c.copyOf(k.MemberID)
-	next.epoch, next.previous, next.state, next.assigned, next.revoking = leaveEpoch, leaveEpoch, settled, nil, nil
+	next.epoch = leaveEpoch
+	next.previous = leaveEpoch
+	next.state = settled
+	next.assigned = nil
+	next.revoking = nil
 	if live {
-		next.epoch, next.previous, next.state = v.MemberEpoch, v.PreviousMemberEpoch, memberState(v.State)
-		next.assigned, next.revoking = partsOf(v.AssignedPartitions, v.MemberEpoch), partsOf(v.PartitionsPendingRevocation, v.MemberEpoch)
+		next.epoch = v.MemberEpoch
+		next.previous = v.PreviousMemberEpoch
+		next.state = memberState(v.State)
+		next.assigned = partsOf(v.AssignedPartitions, v.MemberEpoch)
+		next.revoking = partsOf(v.PartitionsPendingRevocation, v.MemberEpoch)
 	}
 	c.put(next)
 }

@@ -22,7 +22,9 @@ func stableClassicMember(t *testing.T) stableMember {
 	w.settle([]*kmsg.JoinGroupResponse{j}, "a")
 	return stableMember{w, func() (code int16) {
 		r := kmsg.NewPtrHeartbeatRequest()
-		r.Group, r.MemberID, r.Generation = "g", j.MemberID, j.Generation
+		r.Group = "g"
+		r.MemberID = j.MemberID
+		r.Generation = j.Generation
 		w.do(r, 4, func(resp kmsg.Response) { code = resp.(*kmsg.HeartbeatResponse).ErrorCode })
 		return code
 	}, 30 * time.Minute}
@@ -33,7 +35,9 @@ func stableConsumerMember(t *testing.T) stableMember {
 	epoch := w.ask(joinRequest("A", 1)).MemberEpoch
 	return stableMember{w, func() (code int16) {
 		r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		r.Group, r.MemberID, r.MemberEpoch = "g", "A", epoch
+		r.Group = "g"
+		r.MemberID = "A"
+		r.MemberEpoch = epoch
 		return w.ask(r).ErrorCode
 	}, 45 * time.Second}
 }
@@ -88,7 +92,9 @@ func TestASessionMadeShorterEndsSooner(t *testing.T) {
 	epoch := w.ask(joinRequest("A", 1)).MemberEpoch
 	beat := func() int16 {
 		r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		r.Group, r.MemberID, r.MemberEpoch = "g", "A", epoch
+		r.Group = "g"
+		r.MemberID = "A"
+		r.MemberEpoch = epoch
 		return w.ask(r).ErrorCode
 	}
 	beat()

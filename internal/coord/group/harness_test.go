@@ -74,7 +74,9 @@ func newHarness(t tb) *harness {
 
 // load simulates a failover: parked requests and timers are dropped, and the log is replayed.
 func (w *harness) load() {
-	w.m, w.timers, w.parked = w.replayed(), map[string]time.Time{}, map[coord.Token]func(kmsg.Response){}
+	w.m = w.replayed()
+	w.timers = map[string]time.Time{}
+	w.parked = map[coord.Token]func(kmsg.Response){}
 	w.take(w.m.Loaded(w.env()), nil)
 }
 
@@ -147,7 +149,8 @@ func (w *harness) take(r coord.Result, done func(kmsg.Response)) {
 		fmt.Fprintf(&w.out, "  %s\n", w.named(show(rec)))
 	}
 	for _, t := range r.Timers {
-		if delete(w.timers, t.Key); !t.At.IsZero() {
+		delete(w.timers, t.Key)
+		if !t.At.IsZero() {
 			w.timers[t.Key] = t.At
 		}
 	}
@@ -209,11 +212,13 @@ func (w *harness) change(recs ...record.Metadata) {
 func (w *harness) create(name string, partitions int) []record.Metadata {
 	w.topics++
 	t := record.NewTopicRecord()
-	t.Name, t.TopicID = name, model.UUID{14: byte(w.topics >> 8), 15: byte(w.topics)}
+	t.Name = name
+	t.TopicID = model.UUID{14: byte(w.topics >> 8), 15: byte(w.topics)}
 	recs := []record.Metadata{t}
 	for p := range partitions {
 		r := record.NewPartitionRecord()
-		r.TopicID, r.PartitionID = t.TopicID, int32(p)
+		r.TopicID = t.TopicID
+		r.PartitionID = int32(p)
 		recs = append(recs, r)
 	}
 	return recs

@@ -21,7 +21,8 @@ func TestTheHashIsKafkas(t *testing.T) {
 	}
 	rack := "r1"
 	broker := record.NewRegisterBrokerRecord()
-	broker.BrokerID, broker.Rack = 1, &rack
+	broker.BrokerID = 1
+	broker.Rack = &rack
 	recs := []record.Metadata{broker}
 	for _, topic := range topics {
 		tr := record.NewTopicRecord()
@@ -32,7 +33,9 @@ func TestTheHashIsKafkas(t *testing.T) {
 		recs = append(recs, tr)
 		for p := range topic.partitions {
 			pr := record.NewPartitionRecord()
-			pr.TopicID, pr.PartitionID, pr.Replicas = tr.TopicID, p, []int32{1}
+			pr.TopicID = tr.TopicID
+			pr.PartitionID = p
+			pr.Replicas = []int32{1}
 			recs = append(recs, pr)
 		}
 	}

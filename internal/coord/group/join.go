@@ -18,7 +18,9 @@ const newMemberTimeout = 5 * time.Minute
 
 func joinError(req *kmsg.JoinGroupRequest, err *kerr.Error) coord.Result {
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.ErrorCode, r.Generation, r.MemberID = err.Code, -1, req.MemberID
+	r.ErrorCode = err.Code
+	r.Generation = -1
+	r.MemberID = req.MemberID
 	if err == kerr.GroupMaxSizeReached {
 		r.MemberID = ""
 	}
@@ -148,7 +150,9 @@ func (op *operation) joinNew(t coord.Token, req *kmsg.JoinGroupRequest, sender c
 	c.pending[id] = true
 	op.timer(pendingTimer(op.g.id, id), time.Duration(req.SessionTimeoutMillis)*time.Millisecond)
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.ErrorCode, r.Generation, r.MemberID = kerr.MemberIDRequired.Code, -1, id
+	r.ErrorCode = kerr.MemberIDRequired.Code
+	r.Generation = -1
+	r.MemberID = id
 	op.Response = r
 	return nil
 }
@@ -158,7 +162,8 @@ func (op *operation) newID(name string) string {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], op.Rand.Uint64())
 	binary.BigEndian.PutUint64(b[8:], op.Rand.Uint64())
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
+	b[6] = b[6]&0x0f | 0x40
+	b[8] = b[8]&0x3f | 0x80
 	if name == "" {
 		return base64.RawURLEncoding.EncodeToString(b[:])
 	}
@@ -196,7 +201,9 @@ func (op *operation) updateMember(m *member, t coord.Token, req *kmsg.JoinGroupR
 
 func joinFailed(m *member, err *kerr.Error) *kmsg.JoinGroupResponse {
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.ErrorCode, r.Generation, r.MemberID = err.Code, -1, m.id
+	r.ErrorCode = err.Code
+	r.Generation = -1
+	r.MemberID = m.id
 	return r
 }
 
@@ -213,7 +220,12 @@ func (op *operation) replaceStatic(old *member, id string, t coord.Token, req *k
 	op.cancel(sessionTimer(op.g.id, old.id))
 	leader := c.leader
 	m := *old
-	m.id, m.join, m.sync, m.clientID, m.clientHost, m.deadline = id, 0, 0, sender.ID, sender.Host, deadline{}
+	m.id = id
+	m.join = 0
+	m.sync = 0
+	m.clientID = sender.ID
+	m.clientHost = sender.Host
+	m.deadline = deadline{}
 	c.replace(old, &m)
 	same := m.same(req.Protocols)
 	op.updateMember(&m, t, req)
@@ -225,7 +237,9 @@ func (op *operation) replaceStatic(old *member, id string, t coord.Token, req *k
 	c.setJoin(&m, 0)
 	r := op.current(&m)
 	if leader == old.id && req.Version < 9 {
-		r.LeaderID, r.Members = leader, nil // report the old leader ID, so that the member does not compute an assignment
+		// report the old leader ID, so that the member does not compute an assignment
+		r.LeaderID = leader
+		r.Members = nil
 	} else if leader == old.id {
 		r.SkipAssignment = true
 	}
@@ -237,13 +251,19 @@ func (op *operation) replaceStatic(old *member, id string, t coord.Token, req *k
 func (op *operation) current(m *member) *kmsg.JoinGroupResponse {
 	c := &op.g.classic
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.Generation, r.LeaderID, r.MemberID = c.generation, c.leader, m.id
-	protocol, protocolType := c.protocol, c.protocolType
-	r.Protocol, r.ProtocolType = &protocol, &protocolType
+	r.Generation = c.generation
+	r.LeaderID = c.leader
+	r.MemberID = m.id
+	protocol := c.protocol
+	protocolType := c.protocolType
+	r.Protocol = &protocol
+	r.ProtocolType = &protocolType
 	if m.id == c.leader {
 		for _, other := range c.ordered() {
 			rm := kmsg.NewJoinGroupResponseMember()
-			rm.MemberID, rm.InstanceID, rm.ProtocolMetadata = other.id, other.instance, other.metadata(c.protocol)
+			rm.MemberID = other.id
+			rm.InstanceID = other.instance
+			rm.ProtocolMetadata = other.metadata(c.protocol)
 			r.Members = append(r.Members, rm)
 		}
 	}

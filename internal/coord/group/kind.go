@@ -85,7 +85,9 @@ func (gs Groups) Find(id string) (_ Membership, exists bool) {
 // to write the group's first record.
 func (gs Groups) Set(id string, to Membership) {
 	g := gs.m.make(id)
-	g.other, g.consumer, g.classic = to, nil, newClassic()
+	g.other = to
+	g.consumer = nil
+	g.classic = newClassic()
 }
 
 // Remove removes a group's Membership. Only Kind.Replay may call it.
@@ -115,7 +117,12 @@ func (op *Op) Put(keyType int16, key, value Appender) { (*operation)(op).put(key
 func (op *Op) Size() int { return op.bytes }
 
 // Discard drops the records, timers and effects of an operation that fails after all.
-func (op *Op) Discard() { op.Records, op.Timers, op.Effects, op.bytes = nil, nil, nil, 0 }
+func (op *Op) Discard() {
+	op.Records = nil
+	op.Timers = nil
+	op.Effects = nil
+	op.bytes = 0
+}
 
 // ReplaceEmptyClassic writes the tombstone of a classic group without members, so that a group of
 // another type can take over its ID and offsets. It reports false if the ID belongs to any other group.
@@ -167,7 +174,8 @@ func (op *Op) SessionExpired(group, member string, s *Session) bool {
 // DeleteResponse returns the response to a DeleteGroups request for one group.
 func DeleteResponse(id string, code int16) kmsg.Response {
 	out := kmsg.NewDeleteGroupsResponseGroup()
-	out.Group, out.ErrorCode = id, code
+	out.Group = id
+	out.ErrorCode = code
 	r := kmsg.NewPtrDeleteGroupsResponse()
 	r.Groups = append(r.Groups, out)
 	return r
@@ -180,7 +188,8 @@ func Decode(r coord.Record, key, value Reader) (live, ok bool) { return read(r, 
 // handleOther passes a request to the Kind that it belongs to.
 func (m *Machine) handleOther(env coord.Env, t coord.Token, req kmsg.Request, sender coord.Client) coord.Result {
 	op := m.begin(env, nil)
-	op.Token, op.sender = t, sender
+	op.Token = t
+	op.sender = sender
 	for _, k := range m.cfg.Kinds {
 		if k.Handle((*Op)(op), req) {
 			return op.Result

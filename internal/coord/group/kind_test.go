@@ -47,7 +47,8 @@ func (k toyKind) Replay(gs Groups, keyType int16, r coord.Record) {
 func (toyKind) Handle(op *Op, req kmsg.Request) bool {
 	r := kmsg.NewPtrShareGroupHeartbeatResponse()
 	g := &toyGroup{id: req.(*kmsg.ShareGroupHeartbeatRequest).GroupID}
-	op.About, op.Response = g.id, r
+	op.About = g.id
+	op.Response = r
 	if m, exists := op.Groups().Find(g.id); exists && m == nil && !op.ReplaceEmptyClassic(g.id) {
 		r.ErrorCode = kerr.GroupIDNotFound.Code
 		return true

@@ -19,11 +19,15 @@ func TestCommitsThatAreTooLargeAreRejectedAtomically(t *testing.T) {
 	group := strings.Repeat("g", 32_000)
 	commit := func(n int) (coord.Result, []kmsg.OffsetCommitResponseTopicPartition) {
 		req := kmsg.NewPtrOffsetCommitRequest()
-		rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		rt.Topic, rp.Offset = "t0", int64(n)
+		rt := kmsg.NewOffsetCommitRequestTopic()
+		rp := kmsg.NewOffsetCommitRequestTopicPartition()
+		rt.Topic = "t0"
+		rp.Offset = int64(n)
 		rt.Partitions = slices.Repeat([]kmsg.OffsetCommitRequestTopicPartition{rp}, n)
 		rt.Partitions[n-1].Partition = 1 // this partition does not exist
-		req.Group, req.Generation, req.Topics = group, -1, append(req.Topics, rt)
+		req.Group = group
+		req.Generation = -1
+		req.Topics = append(req.Topics, rt)
 		req.SetVersion(9)
 		r := w.m.Handle(w.env(), 1, req, coord.Client{})
 		return r, r.Response.(*kmsg.OffsetCommitResponse).Topics[0].Partitions
@@ -41,10 +45,14 @@ func TestCommitsThatAreTooLargeAreRejectedAtomically(t *testing.T) {
 	want("many", r, code(parts[0].ErrorCode), code(parts[79_999].ErrorCode), "UNKNOWN_SERVER_ERROR", false)
 
 	txn := kmsg.NewPtrTxnOffsetCommitRequest()
-	tt, tp := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	tt.Topic, tt.Partitions = "t0", slices.Repeat([]kmsg.TxnOffsetCommitRequestTopicPartition{tp}, 80_000)
+	tt := kmsg.NewTxnOffsetCommitRequestTopic()
+	tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+	tt.Topic = "t0"
+	tt.Partitions = slices.Repeat([]kmsg.TxnOffsetCommitRequestTopicPartition{tp}, 80_000)
 	tt.Partitions[79_999].Partition = 1
-	txn.Group, txn.Generation, txn.Topics = group, -1, append(txn.Topics, tt)
+	txn.Group = group
+	txn.Generation = -1
+	txn.Topics = append(txn.Topics, tt)
 	txn.SetVersion(5)
 	r = w.m.Handle(w.env(), 2, txn, coord.Client{})
 	got := r.Response.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions
@@ -52,10 +60,13 @@ func TestCommitsThatAreTooLargeAreRejectedAtomically(t *testing.T) {
 
 	del := kmsg.NewPtrOffsetDeleteRequest()
 	dt := kmsg.NewOffsetDeleteRequestTopic()
-	dt.Topic, dt.Partitions = "t0", make([]kmsg.OffsetDeleteRequestTopicPartition, 80_000)
-	del.Group, del.Topics = group, append(del.Topics, dt)
+	dt.Topic = "t0"
+	dt.Partitions = make([]kmsg.OffsetDeleteRequestTopicPartition, 80_000)
+	del.Group = group
+	del.Topics = append(del.Topics, dt)
 	r = w.m.Handle(w.env(), 3, del, coord.Client{})
-	if resp := r.Response.(*kmsg.OffsetDeleteResponse); code(resp.ErrorCode) != "UNKNOWN_SERVER_ERROR" || len(resp.Topics) > 0 || len(r.Records) > 0 {
+	resp := r.Response.(*kmsg.OffsetDeleteResponse)
+	if code(resp.ErrorCode) != "UNKNOWN_SERVER_ERROR" || len(resp.Topics) > 0 || len(r.Records) > 0 {
 		t.Errorf("deletions: %s, %d topics, %d records", code(resp.ErrorCode), len(resp.Topics), len(r.Records))
 	}
 	w.check()

@@ -216,14 +216,16 @@ func (m *Machine) begin(env coord.Env, g *group) *operation {
 	op := &m.operation
 	*op = operation{Env: env, m: m, g: g}
 	if g != nil {
-		op.About, op.soft = g.id, g.consumer
+		op.About = g.id
+		op.soft = g.consumer
 	}
 	return op
 }
 
 func (op *operation) record(key, value []byte) {
 	r := coord.Record{Key: key, Value: value}
-	op.Records, op.bytes = append(op.Records, r), op.bytes+r.Size()
+	op.Records = append(op.Records, r)
+	op.bytes = op.bytes + r.Size()
 }
 
 // full reports whether the records exceed what one client may store. A small request that repeats a

@@ -39,7 +39,8 @@ func (op *operation) upgrade() (*consumer, *rejection) {
 		return no("the group size exceeds the consumer group maximum size")
 	}
 	c := newConsumer()
-	c.epoch, c.assignmentEpoch = old.generation, old.generation
+	c.epoch = old.generation
+	c.assignmentEpoch = old.generation
 	owned := make(map[string]parts)
 	for _, m := range old.ordered() {
 		next, more, why := upgraded(op.Image, m, old)
@@ -71,7 +72,8 @@ func (op *operation) upgrade() (*consumer, *rejection) {
 		for _, m := range old.ordered() {
 			op.wake(m.join, joinFailed(m, kerr.RebalanceInProgress))
 			op.wake(m.sync, syncFailed(kerr.RebalanceInProgress))
-			m.join, m.sync = 0, 0
+			m.join = 0
+			m.sync = 0
 			op.timer(sessionTimer(op.g.id, m.id), m.session)
 		}
 	}
@@ -192,7 +194,8 @@ func (op *operation) writeConsumer(c *consumer) {
 // mayDowngrade reports whether the group becomes a classic group once the given members are
 // removed, which requires that only classic members remain.
 func (op *operation) mayDowngrade(c *consumer, removed []*consumerMember) bool {
-	left, classics := len(c.members)-len(removed), c.classics
+	left := len(c.members) - len(removed)
+	classics := c.classics
 	for _, m := range removed {
 		if m.classic != nil {
 			classics--
@@ -212,12 +215,15 @@ func (op *operation) mayDowngradeWith(c *consumer, old *consumerMember) bool {
 // stable, and each member is assigned its target.
 func (op *operation) downgrade(c *consumer, removed []*consumerMember, joining *consumerMember) {
 	next := newClassic()
-	next.protocolType, next.generation = consumerProtocol, c.epoch
+	next.protocolType = consumerProtocol
+	next.generation = c.epoch
 	ids := c.ids()
 	for i, id := range ids {
-		m, target := c.members[id], c.targets[id]
+		m := c.members[id]
+		target := c.targets[id]
 		if joining != nil && equalText(m.instance, joining.instance) {
-			m, ids[i] = joining, joining.id
+			m = joining
+			ids[i] = joining.id
 		}
 		if !slices.Contains(removed, m) {
 			next.add(op.downgraded(c, m, target))

@@ -18,7 +18,8 @@ import (
 // joinConsumer handles JoinGroup for a consumer group.
 func (op *operation) joinConsumer(req *kmsg.JoinGroupRequest, sender coord.Client) *kerr.Error {
 	op.sender = sender
-	c, id := op.soft, req.MemberID
+	c := op.soft
+	id := req.MemberID
 	unknown := id == ""
 	if unknown {
 		id = op.newID("")
@@ -28,7 +29,9 @@ func (op *operation) joinConsumer(req *kmsg.JoinGroupRequest, sender coord.Clien
 	}
 	if unknown && req.InstanceID == nil && req.Version >= 4 {
 		r := kmsg.NewPtrJoinGroupResponse()
-		r.ErrorCode, r.Generation, r.MemberID = kerr.MemberIDRequired.Code, -1, id
+		r.ErrorCode = kerr.MemberIDRequired.Code
+		r.Generation = -1
+		r.MemberID = id
 		op.Response = r
 		return nil
 	}
@@ -97,15 +100,22 @@ func (m *consumerMember) joined(req *kmsg.JoinGroupRequest, sub *kmsg.ConsumerMe
 	if req.Version >= 1 && req.RebalanceTimeoutMillis >= 0 {
 		next.rebalance = req.RebalanceTimeoutMillis
 	}
-	next.topics, next.regex, next.clientID, next.clientHost = distinct(sub.Topics), "", sender.ID, sender.Host
+	next.topics = distinct(sub.Topics)
+	next.regex = ""
+	next.clientID = sender.ID
+	next.clientHost = sender.Host
 	next.classic = &classicMetadata{session: req.SessionTimeoutMillis, protocols: supported(req.Protocols)}
 	return &next
 }
 
 func joinedConsumer(m *consumerMember) *kmsg.JoinGroupResponse {
 	r := kmsg.NewPtrJoinGroupResponse()
-	protocol, protocolType := m.classic.protocols[0].name, consumerProtocol
-	r.MemberID, r.Generation, r.Protocol, r.ProtocolType = m.id, m.epoch, &protocol, &protocolType
+	protocol := m.classic.protocols[0].name
+	protocolType := consumerProtocol
+	r.MemberID = m.id
+	r.Generation = m.epoch
+	r.Protocol = &protocol
+	r.ProtocolType = &protocolType
 	return r
 }
 
@@ -153,7 +163,9 @@ func (op *operation) syncConsumer(req *kmsg.SyncGroupRequest) *kerr.Error {
 		return kerr.RebalanceInProgress
 	}
 	r := kmsg.NewPtrSyncGroupResponse()
-	r.ProtocolType, r.Protocol, r.MemberAssignment = req.ProtocolType, req.Protocol, embedded(op.Image, m, targetsOf(m.assigned))
+	r.ProtocolType = req.ProtocolType
+	r.Protocol = req.Protocol
+	r.MemberAssignment = embedded(op.Image, m, targetsOf(m.assigned))
 	op.cancel(resyncTimer(op.g.id, m.id))
 	op.renewSession(m.id, &m.deadline, m.session(Settings{}))
 	op.Response = r
@@ -211,7 +223,8 @@ func (op *operation) leaveConsumer(leaving []kmsg.LeaveGroupRequestMember) (out 
 	for _, l := range leaving {
 		m, err := op.leavesConsumer(c, l)
 		r := kmsg.NewLeaveGroupResponseMember()
-		r.MemberID, r.InstanceID = l.MemberID, l.InstanceID
+		r.MemberID = l.MemberID
+		r.InstanceID = l.InstanceID
 		switch {
 		case err != nil:
 			r.ErrorCode = err.Code

@@ -48,7 +48,8 @@ func put(topics *map[string]map[int32]offset, topic string, partition int32, to 
 func (o *offsets) remove(topic string, partition int32) {
 	drop(o.topics, topic, partition)
 	for producer, topics := range o.pending {
-		if drop(topics, topic, partition); len(topics) == 0 {
+		drop(topics, topic, partition)
+		if len(topics) == 0 {
 			delete(o.pending, producer)
 		}
 	}
@@ -177,9 +178,14 @@ func (op *operation) writeOffset(group, topic string, partition int32, o offset)
 	v := kmsg.NewOffsetCommitValue()
 	v.Version = offsetValueVersion
 	if o.expires >= 0 {
-		v.Version, v.ExpireTimestamp = retentionVersion, o.expires
+		v.Version = retentionVersion
+		v.ExpireTimestamp = o.expires
 	}
-	v.Offset, v.LeaderEpoch, v.Metadata, v.CommitTimestamp, v.TopicID = o.offset, o.epoch, o.metadata, o.at, o.topicID
+	v.Offset = o.offset
+	v.LeaderEpoch = o.epoch
+	v.Metadata = o.metadata
+	v.CommitTimestamp = o.at
+	v.TopicID = o.topicID
 	op.record(offsetKey(group, topic, partition), v.AppendTo(nil))
 }
 
@@ -218,7 +224,8 @@ func (op *operation) expireGroup() {
 		return
 	}
 	o := &op.g.offsets
-	left, subscription := 0, op.g.subscription()
+	left := 0
+	subscription := op.g.subscription()
 	for _, topic := range slices.Sorted(maps.Keys(o.topics)) {
 		for _, p := range slices.Sorted(maps.Keys(o.topics[topic])) {
 			if op.expired(topic, o.topics[topic][p], subscription) && !o.isPending(topic, p) {
@@ -239,7 +246,8 @@ func (op *operation) expireGroup() {
 // topics expire, counted from the commit. Offsets of other groups with members never expire.
 func (op *operation) expired(topic string, o offset, subscription func(string) (yes, known bool)) bool {
 	c := &op.g.classic
-	since, members := o.at, op.g.consumer != nil || op.g.other != nil
+	since := o.at
+	members := op.g.consumer != nil || op.g.other != nil
 	switch {
 	case members || c.protocolType == "":
 	case c.state == empty:

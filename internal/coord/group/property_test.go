@@ -45,18 +45,25 @@ func (c *client) join(h *history) {
 		return
 	}
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.ProtocolType = "g", c.id, c.instance, "consumer"
-	r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = 10000, 20000
+	r.Group = "g"
+	r.MemberID = c.id
+	r.InstanceID = c.instance
+	r.ProtocolType = "consumer"
+	r.SessionTimeoutMillis = 10000
+	r.RebalanceTimeoutMillis = 20000
 	version := int16(9)
 	if c.old {
 		version = 3
 	}
 	for _, p := range c.protocols {
 		jp := kmsg.NewJoinGroupRequestProtocol()
-		jp.Name, jp.Metadata = p, []byte("meta "+p)
+		jp.Name = p
+		jp.Metadata = []byte("meta " + p)
 		r.Protocols = append(r.Protocols, jp)
 	}
-	c.asked, c.joined, c.synced = true, false, false
+	c.asked = true
+	c.joined = false
+	c.synced = false
 	asked := c.id
 	c.w.do(r, version, func(resp kmsg.Response) {
 		c.asked = false
@@ -71,7 +78,10 @@ func (c *client) join(h *history) {
 			if j.Generation < c.highest {
 				c.w.t.Errorf("%s was in generation %d and is in %d", c.name, c.highest, j.Generation)
 			}
-			c.gen, c.highest, c.joined, c.leads = j.Generation, j.Generation, true, j.LeaderID == j.MemberID && !j.SkipAssignment
+			c.gen = j.Generation
+			c.highest = j.Generation
+			c.joined = true
+			c.leads = j.LeaderID == j.MemberID && !j.SkipAssignment
 			c.others = nil
 			for _, m := range j.Members {
 				c.others = append(c.others, m.MemberID)
@@ -93,11 +103,15 @@ func (c *client) sync(h *history) {
 		return
 	}
 	r := kmsg.NewPtrSyncGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = "g", c.id, c.instance, c.gen
+	r.Group = "g"
+	r.MemberID = c.id
+	r.InstanceID = c.instance
+	r.Generation = c.gen
 	if c.leads {
 		for _, id := range c.others {
 			a := kmsg.NewSyncGroupRequestGroupAssignment()
-			a.MemberID, a.MemberAssignment = id, fmt.Appendf(nil, "gen %d by %s", c.gen, c.name)
+			a.MemberID = id
+			a.MemberAssignment = fmt.Appendf(nil, "gen %d by %s", c.gen, c.name)
 			r.GroupAssignment = append(r.GroupAssignment, a)
 		}
 	}
@@ -115,7 +129,8 @@ func (c *client) sync(h *history) {
 			}
 			h.assigned[key] = string(s.MemberAssignment)
 		case "UNKNOWN_MEMBER_ID", "FENCED_INSTANCE_ID":
-			c.id, c.joined = "", false
+			c.id = ""
+			c.joined = false
 		default:
 			c.joined = false
 		}
@@ -127,14 +142,20 @@ func (c *client) heartbeat() {
 		return
 	}
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = "g", c.id, c.instance, c.gen
+	r.Group = "g"
+	r.MemberID = c.id
+	r.InstanceID = c.instance
+	r.Generation = c.gen
 	c.w.do(r, 4, func(resp kmsg.Response) {
 		switch code(resp.(*kmsg.HeartbeatResponse).ErrorCode) {
 		case "ok":
 		case "UNKNOWN_MEMBER_ID", "FENCED_INSTANCE_ID":
-			c.id, c.joined, c.synced = "", false, false
+			c.id = ""
+			c.joined = false
+			c.synced = false
 		default:
-			c.joined, c.synced = false, false
+			c.joined = false
+			c.synced = false
 		}
 	})
 }
@@ -144,9 +165,15 @@ func (c *client) commit(h *history, p int32, at int64) {
 		return
 	}
 	r := kmsg.NewPtrOffsetCommitRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = "g", c.id, c.instance, c.gen
-	t, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-	t.Topic, rp.Partition, rp.Offset = "t", p, at
+	r.Group = "g"
+	r.MemberID = c.id
+	r.InstanceID = c.instance
+	r.Generation = c.gen
+	t := kmsg.NewOffsetCommitRequestTopic()
+	rp := kmsg.NewOffsetCommitRequestTopicPartition()
+	t.Topic = "t"
+	rp.Partition = p
+	rp.Offset = at
 	t.Partitions = append(t.Partitions, rp)
 	r.Topics = append(r.Topics, t)
 	c.w.do(r, 9, func(resp kmsg.Response) {
@@ -177,10 +204,13 @@ func (c *client) leave() {
 	r := kmsg.NewPtrLeaveGroupRequest()
 	r.Group = "g"
 	m := kmsg.NewLeaveGroupRequestMember()
-	m.MemberID, m.InstanceID = c.id, c.instance
+	m.MemberID = c.id
+	m.InstanceID = c.instance
 	r.Members = append(r.Members, m)
 	c.w.do(r, 5, func(kmsg.Response) {})
-	c.id, c.joined, c.synced = "", false, false
+	c.id = ""
+	c.joined = false
+	c.synced = false
 }
 
 func TestMembersAlwaysConverge(t *testing.T) {
@@ -216,7 +246,8 @@ func TestMembersAlwaysConverge(t *testing.T) {
 				}
 			case 3:
 				if !c.asked && c.instance != nil { // simulate a restart of a static member, which loses its member ID
-					c.id, c.joined = "", false
+					c.id = ""
+					c.joined = false
 				}
 			case 4:
 				w.advance(time.Duration(rapid.IntRange(1, 15000).Draw(t, "ms")) * time.Millisecond)
@@ -253,7 +284,8 @@ func TestMembersAlwaysConverge(t *testing.T) {
 				continue
 			}
 			live++
-			if m := w.m.groups["g"].classic.members[c.id]; !c.synced || m == nil || c.gen != w.m.groups["g"].classic.generation {
+			m := w.m.groups["g"].classic.members[c.id]
+			if !c.synced || m == nil || c.gen != w.m.groups["g"].classic.generation {
 				t.Errorf("%s is not in the group: %+v", c.name, c)
 			}
 		}
@@ -272,7 +304,8 @@ func (w *harness) failover(all []*client) {
 	w.load()
 	for _, c := range all {
 		if c.asked {
-			c.asked, c.joined = false, false
+			c.asked = false
+			c.joined = false
 		}
 		c.highest = 0 // the generation in progress was not written
 	}
@@ -289,8 +322,10 @@ func TestCommitsWithoutMembersSurvive(t *testing.T) {
 		want := map[string]commit{}
 		pending := map[int]map[string]commit{} // by producer
 		for step := range rapid.IntRange(1, 40).Draw(t, "steps") {
-			group, p := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "group"), rapid.IntRange(0, 3).Draw(t, "partition")
-			at, producer := rapid.Int64Range(-3, 1<<40).Draw(t, "offset"), rapid.IntRange(0, 1).Draw(t, "producer")
+			group := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "group")
+			p := rapid.IntRange(0, 3).Draw(t, "partition")
+			at := rapid.Int64Range(-3, 1<<40).Draw(t, "offset")
+			producer := rapid.IntRange(0, 1).Draw(t, "producer")
 			key := fmt.Sprint(group, p)
 			switch rapid.IntRange(0, 8).Draw(t, "what") {
 			case 0:
@@ -330,7 +365,8 @@ func TestCommitsWithoutMembersSurvive(t *testing.T) {
 				want[key] = commit{at, step}
 			}
 			w.check()
-			got, offsets := map[string]int64{}, map[string]int64{}
+			got := map[string]int64{}
+			offsets := map[string]int64{}
 			for id, g := range w.m.groups {
 				for p, o := range g.offsets.topics["t"] {
 					got[fmt.Sprint(id, p)] = o.offset

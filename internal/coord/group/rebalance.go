@@ -26,7 +26,8 @@ func (op *operation) prepare() {
 	c.initial = c.state == empty && op.m.cfg.InitialDelay > 0
 	c.to(preparing, op.Now)
 	if c.initial {
-		c.newcomers, c.remaining = false, max(0, c.rebalanceTimeout()-op.m.cfg.InitialDelay)
+		c.newcomers = false
+		c.remaining = max(0, c.rebalanceTimeout()-op.m.cfg.InitialDelay)
 		op.timer(joinTimer(op.g.id), op.m.cfg.InitialDelay)
 		return
 	}
@@ -51,7 +52,8 @@ func (op *operation) joinEnded() {
 	}
 	if c.initial && c.newcomers && c.remaining > 0 {
 		next := min(op.m.cfg.InitialDelay, c.remaining)
-		c.newcomers, c.remaining = false, c.remaining-next
+		c.newcomers = false
+		c.remaining = c.remaining - next
 		op.timer(joinTimer(op.g.id), next)
 		return
 	}
@@ -79,7 +81,8 @@ func (op *operation) completeJoin() {
 	op.cancel(joinTimer(op.g.id))
 	c.generation++
 	if len(c.members) == 0 {
-		c.protocol, c.leader = "", ""
+		c.protocol = ""
+		c.leader = ""
 		c.to(empty, op.Now)
 		op.writeGroup()
 		return
@@ -148,7 +151,8 @@ func (op *operation) removeMember(m *member) {
 		op.wake(m.join, r)
 	}
 	op.wake(m.sync, syncFailed(kerr.UnknownMemberID))
-	m.join, m.sync = 0, 0
+	m.join = 0
+	m.sync = 0
 }
 
 // afterRemoval starts or continues a rebalance after a member has been removed.

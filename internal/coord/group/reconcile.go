@@ -76,7 +76,8 @@ func (r *reconciliation) owns(some parts) bool {
 // waiting for a new target assignment.
 func (r *reconciliation) unsubscribe() *consumerMember {
 	m := r.member
-	keep, revoke := maps.Clone(m.assigned), maps.Clone(m.revoking)
+	keep := maps.Clone(m.assigned)
+	revoke := maps.Clone(m.revoking)
 	for topic, list := range m.assigned {
 		if r.topics[topic] {
 			continue
@@ -95,7 +96,8 @@ func (r *reconciliation) unsubscribe() *consumerMember {
 	next := m.withEpoch(m.epoch)
 	next.assigned = keep
 	if r.owns(revoke) {
-		next.state, next.revoking = unrevoked, revoke
+		next.state = unrevoked
+		next.revoking = revoke
 	}
 	return next
 }
@@ -104,7 +106,9 @@ func (r *reconciliation) unsubscribe() *consumerMember {
 // it assigns the target partitions that have no other owner.
 func (r *reconciliation) towards() *consumerMember {
 	m := r.member
-	keep, revoke, get := parts{}, parts{}, parts{}
+	keep := parts{}
+	revoke := parts{}
+	get := parts{}
 	waits := false
 	for topic, list := range m.assigned {
 		for p, since := range list {
@@ -128,11 +132,15 @@ func (r *reconciliation) towards() *consumerMember {
 	}
 	if len(revoke) > 0 && r.owns(revoke) {
 		next := m.withEpoch(m.epoch)
-		next.state, next.assigned, next.revoking = unrevoked, keep, revoke
+		next.state = unrevoked
+		next.assigned = keep
+		next.revoking = revoke
 		return next
 	}
 	next := m.withEpoch(r.epoch)
-	next.state, next.assigned, next.revoking = settled, keep, nil
+	next.state = settled
+	next.assigned = keep
+	next.revoking = nil
 	if waits {
 		next.state = unreleased
 	}
@@ -158,7 +166,8 @@ func contains(list []int32, partition int32) bool {
 // withEpoch returns a copy of the member that has moved to epoch.
 func (m *consumerMember) withEpoch(epoch int32) *consumerMember {
 	next := *m
-	next.previous, next.epoch = m.epoch, epoch
+	next.previous = m.epoch
+	next.epoch = epoch
 	return &next
 }
 

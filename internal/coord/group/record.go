@@ -40,16 +40,25 @@ func (op *operation) generation() coord.Record {
 	c := &op.g.classic
 	v := kmsg.NewGroupMetadataValue()
 	v.Version = groupValueVersion
-	v.ProtocolType, v.Generation, v.CurrentStateTimestamp = c.protocolType, c.generation, op.Now.UnixMilli()
+	v.ProtocolType = c.protocolType
+	v.Generation = c.generation
+	v.CurrentStateTimestamp = op.Now.UnixMilli()
 	if len(c.members) > 0 {
-		protocol, leader := c.protocol, c.leader
-		v.Protocol, v.Leader = &protocol, &leader
+		protocol := c.protocol
+		leader := c.leader
+		v.Protocol = &protocol
+		v.Leader = &leader
 	}
 	for _, m := range c.ordered() {
 		vm := kmsg.NewGroupMetadataValueMember()
-		vm.MemberID, vm.InstanceID, vm.ClientID, vm.ClientHost = m.id, m.instance, m.clientID, m.clientHost
-		vm.RebalanceTimeoutMillis, vm.SessionTimeoutMillis = millis(m.rebalance), millis(m.session)
-		vm.Subscription, vm.Assignment = m.metadata(c.protocol), m.assignment
+		vm.MemberID = m.id
+		vm.InstanceID = m.instance
+		vm.ClientID = m.clientID
+		vm.ClientHost = m.clientHost
+		vm.RebalanceTimeoutMillis = millis(m.rebalance)
+		vm.SessionTimeoutMillis = millis(m.session)
+		vm.Subscription = m.metadata(c.protocol)
+		vm.Assignment = m.assignment
 		if vm.Subscription == nil {
 			vm.Subscription = []byte{}
 		}
@@ -64,7 +73,8 @@ func (op *operation) generation() coord.Record {
 // writeEmpty writes the GroupMetadata record of a new, empty group.
 func (op *operation) writeEmpty() {
 	v := kmsg.NewGroupMetadataValue()
-	v.Version, v.CurrentStateTimestamp = groupValueVersion, op.Now.UnixMilli()
+	v.Version = groupValueVersion
+	v.CurrentStateTimestamp = op.Now.UnixMilli()
 	op.record(groupKey(op.g.id), v.AppendTo(nil))
 }
 
@@ -93,7 +103,9 @@ func (m *Machine) replayGroup(r coord.Record) {
 	}
 	c := newClassic()
 	c.pending = g.classic.pending
-	c.protocolType, c.generation, c.since = v.ProtocolType, v.Generation, v.CurrentStateTimestamp
+	c.protocolType = v.ProtocolType
+	c.generation = v.Generation
+	c.since = v.CurrentStateTimestamp
 	if v.Protocol != nil {
 		c.protocol = *v.Protocol
 	}

@@ -61,7 +61,8 @@ func newLookup(sender coord.Client, regexes []string, version int64) *lookup {
 // the member's expression changed, and resolved that the topics matching the new one are already
 // known.
 func (op *operation) patternsAfter(c *consumer, ch change) (updated, resolved bool, err *rejection) {
-	was, now := "", ch.now.regex
+	was := ""
+	now := ch.now.regex
 	if len(ch.removed) > 0 {
 		was = ch.removed[0].regex
 	}
@@ -95,9 +96,11 @@ func (op *operation) patternsAfter(c *consumer, ch change) (updated, resolved bo
 // mayLookUp starts resolving the group's regular expressions if that is due: an expression is new,
 // a topic was created, or the refresh interval has elapsed.
 func (op *operation) mayLookUp(c *consumer, ch change, needs bool) {
-	last, version := int64(math.MinInt64), int64(0)
+	last := int64(math.MinInt64)
+	version := int64(0)
 	for _, p := range c.patterns {
-		last, version = p.at, p.version
+		last = p.at
+		version = p.version
 		break
 	}
 	now := op.Now.UnixMilli()
@@ -149,14 +152,18 @@ func (op *operation) matchTopics(l *lookup, until int) bool {
 		}
 	}
 	p := l.pattern
-	defer func() { l.work, p.Work = l.work+p.Work, 0 }()
+	defer func() {
+		l.work = l.work + p.Work
+		p.Work = 0
+	}()
 	for t := range op.Image.TopicsFrom(l.from) {
 		if l.work+p.Work >= until {
 			l.from = t.Name
 			return false
 		}
 		p.Work += topicWork
-		if canDescribe := op.m.cfg.CanDescribe; p.MatchString(t.Name) && (canDescribe == nil || canDescribe(l.sender, t.Name)) {
+		canDescribe := op.m.cfg.CanDescribe
+		if p.MatchString(t.Name) && (canDescribe == nil || canDescribe(l.sender, t.Name)) {
 			l.found[l.at] = append(l.found[l.at], t.Name)
 		}
 	}
@@ -166,7 +173,8 @@ func (op *operation) matchTopics(l *lookup, until int) bool {
 // foundPatterns records the result of a lookup. It increments the group epoch if the matching
 // topics have changed.
 func (op *operation) foundPatterns(c *consumer, l *lookup) {
-	patterns, bump := maps.Clone(c.patterns), false
+	patterns := maps.Clone(c.patterns)
+	bump := false
 	for i, regex := range l.regexes {
 		if c.regexes[regex] == 0 {
 			continue // no member uses it any more

@@ -179,11 +179,15 @@ func (w *harness) play(line string) {
 func (w *harness) playJoin(a args) {
 	name := a.words[0]
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Group, r.MemberID, r.InstanceID = a.str("group", "g"), a.str("id", w.id(name)), a.ptr("instance")
+	r.Group = a.str("group", "g")
+	r.MemberID = a.str("id", w.id(name))
+	r.InstanceID = a.ptr("instance")
 	if r.MemberID == name || slices.Contains(a.words, "new") {
 		r.MemberID = a.str("id", "")
 	}
-	r.SessionTimeoutMillis, r.RebalanceTimeoutMillis, r.ProtocolType = a.ms("session", "10s"), a.ms("rebalance", "30s"), a.str("type", "consumer")
+	r.SessionTimeoutMillis = a.ms("session", "10s")
+	r.RebalanceTimeoutMillis = a.ms("rebalance", "30s")
+	r.ProtocolType = a.str("type", "consumer")
 	for _, p := range list(a.str("protocols", "range")) {
 		meta := kmsg.NewConsumerMemberMetadata()
 		meta.Topics = list(a.str("topics", "t"))
@@ -193,7 +197,8 @@ func (w *harness) playJoin(a args) {
 			meta.OwnedPartitions = append(meta.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: []int32{n}})
 		}
 		jp := kmsg.NewJoinGroupRequestProtocol()
-		jp.Name, jp.Metadata = p, meta.AppendTo(nil)
+		jp.Name = p
+		jp.Metadata = meta.AppendTo(nil)
 		r.Protocols = append(r.Protocols, jp)
 	}
 	w.do(r, int16(a.num("v", 9)), func(resp kmsg.Response) {
@@ -226,11 +231,16 @@ func (w *harness) playJoin(a args) {
 func (w *harness) playSync(a args) {
 	name := a.words[0]
 	r := kmsg.NewPtrSyncGroupRequest()
-	r.Group, r.MemberID, r.Generation, r.InstanceID = a.str("group", "g"), w.id(name), int32(a.num("gen", 1)), a.ptr("instance")
-	r.Protocol, r.ProtocolType = a.ptr("protocol"), a.ptr("type")
+	r.Group = a.str("group", "g")
+	r.MemberID = w.id(name)
+	r.Generation = int32(a.num("gen", 1))
+	r.InstanceID = a.ptr("instance")
+	r.Protocol = a.ptr("protocol")
+	r.ProtocolType = a.ptr("type")
 	for _, other := range a.words[1:] {
 		x := kmsg.NewSyncGroupRequestGroupAssignment()
-		x.MemberID, x.MemberAssignment = w.id(other), []byte("for "+other)
+		x.MemberID = w.id(other)
+		x.MemberAssignment = []byte("for " + other)
 		r.GroupAssignment = append(r.GroupAssignment, x)
 	}
 	w.do(r, 5, func(resp kmsg.Response) {
@@ -241,7 +251,10 @@ func (w *harness) playSync(a args) {
 
 func (w *harness) playClassicHeartbeat(a args) {
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID, r.Generation, r.InstanceID = a.str("group", "g"), w.id(a.words[0]), int32(a.num("gen", 1)), a.ptr("instance")
+	r.Group = a.str("group", "g")
+	r.MemberID = w.id(a.words[0])
+	r.Generation = int32(a.num("gen", 1))
+	r.InstanceID = a.ptr("instance")
 	w.do(r, 4, func(resp kmsg.Response) {
 		fmt.Fprintf(&w.out, "%s beat: %s\n", a.words[0], code(resp.(*kmsg.HeartbeatResponse).ErrorCode))
 	})
@@ -253,8 +266,10 @@ func (w *harness) playLeave(a args) {
 	r.Group = a.str("group", "g")
 	for _, name := range a.words {
 		m := kmsg.NewLeaveGroupRequestMember()
-		m.MemberID, m.InstanceID = w.id(name), a.ptr("instance")
-		r.Members, r.MemberID = append(r.Members, m), m.MemberID
+		m.MemberID = w.id(name)
+		m.InstanceID = a.ptr("instance")
+		r.Members = append(r.Members, m)
+		r.MemberID = m.MemberID
 	}
 	if len(a.words) == 0 && a.ptr("instance") != nil {
 		m := kmsg.NewLeaveGroupRequestMember()
@@ -293,16 +308,22 @@ func (w *harness) topicID(name string) (id model.UUID) {
 func (w *harness) playCommit(a args) {
 	r := kmsg.NewPtrOffsetCommitRequest()
 	version := int16(a.num("v", 9))
-	r.Group, r.MemberID, r.Generation, r.InstanceID = a.str("group", "g"), w.id(a.str("member", "")), int32(a.num("gen", -1)), a.ptr("instance")
+	r.Group = a.str("group", "g")
+	r.MemberID = w.id(a.str("member", ""))
+	r.Generation = int32(a.num("gen", -1))
+	r.InstanceID = a.ptr("instance")
 	if _, ok := a.keys["retention"]; ok {
 		r.RetentionTimeMillis = int64(a.ms("retention", ""))
 	}
 	for _, word := range a.words {
-		t, p := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
+		t := kmsg.NewOffsetCommitRequestTopic()
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		t.Topic, p.Partition, p.Offset = partition(word)
-		p.Metadata, p.LeaderEpoch = a.ptr("metadata"), int32(a.num("epoch", -1))
+		p.Metadata = a.ptr("metadata")
+		p.LeaderEpoch = int32(a.num("epoch", -1))
 		if version >= 10 {
-			t.TopicID, t.Topic = w.topicID(t.Topic), ""
+			t.TopicID = w.topicID(t.Topic)
+			t.Topic = ""
 		}
 		t.Partitions = append(t.Partitions, p)
 		r.Topics = append(r.Topics, t)
@@ -322,13 +343,16 @@ func (w *harness) playFetch(a args) {
 	r := kmsg.NewPtrOffsetFetchRequest()
 	version := int16(a.num("v", 9))
 	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, r.RequireStable = a.str("group", "g"), a.keys["stable"] == "true"
+	g.Group = a.str("group", "g")
+	r.RequireStable = a.keys["stable"] == "true"
 	for _, word := range a.words {
 		t := kmsg.NewOffsetFetchRequestGroupTopic()
 		name, p, _ := partition(word)
-		t.Topic, t.Partitions = name, []int32{p}
+		t.Topic = name
+		t.Partitions = []int32{p}
 		if version >= 10 {
-			t.TopicID, t.Topic = w.topicID(name), ""
+			t.TopicID = w.topicID(name)
+			t.Topic = ""
 		}
 		g.Topics = append(g.Topics, t)
 	}
@@ -362,7 +386,8 @@ func (w *harness) playDescribe(a args) {
 
 func (w *harness) playList(a args) {
 	r := kmsg.NewPtrListGroupsRequest()
-	r.StatesFilter, r.TypesFilter = list(a.str("states", "")), list(a.str("types", ""))
+	r.StatesFilter = list(a.str("states", ""))
+	r.TypesFilter = list(a.str("types", ""))
 	w.do(r, 5, func(resp kmsg.Response) {
 		l := resp.(*kmsg.ListGroupsResponse)
 		fmt.Fprintf(&w.out, "listed: %s\n", code(l.ErrorCode))
@@ -385,7 +410,8 @@ func (w *harness) playForget(a args) {
 	r := kmsg.NewPtrOffsetDeleteRequest()
 	r.Group = a.str("group", "g")
 	for _, word := range a.words {
-		t, p := kmsg.NewOffsetDeleteRequestTopic(), kmsg.NewOffsetDeleteRequestTopicPartition()
+		t := kmsg.NewOffsetDeleteRequestTopic()
+		p := kmsg.NewOffsetDeleteRequestTopicPartition()
 		t.Topic, p.Partition, _ = partition(word)
 		t.Partitions = append(t.Partitions, p)
 		r.Topics = append(r.Topics, t)
@@ -411,14 +437,22 @@ func (w *harness) playTxn(a args) {
 	}
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	version := int16(a.num("v", 5))
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch = "tx", by.ID, by.Epoch
-	r.Group, r.MemberID, r.Generation, r.InstanceID = a.str("group", "g"), w.id(a.str("member", "")), int32(a.num("gen", -1)), a.ptr("instance")
+	r.TransactionalID = "tx"
+	r.ProducerID = by.ID
+	r.ProducerEpoch = by.Epoch
+	r.Group = a.str("group", "g")
+	r.MemberID = w.id(a.str("member", ""))
+	r.Generation = int32(a.num("gen", -1))
+	r.InstanceID = a.ptr("instance")
 	for _, word := range a.words[1:] {
-		t, p := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		t := kmsg.NewTxnOffsetCommitRequestTopic()
+		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 		t.Topic, p.Partition, p.Offset = partition(word)
-		p.Metadata, p.LeaderEpoch = a.ptr("metadata"), int32(a.num("epoch", -1))
+		p.Metadata = a.ptr("metadata")
+		p.LeaderEpoch = int32(a.num("epoch", -1))
 		if version >= 6 {
-			t.TopicID, t.Topic = w.topicID(t.Topic), ""
+			t.TopicID = w.topicID(t.Topic)
+			t.Topic = ""
 		}
 		t.Partitions = append(t.Partitions, p)
 		r.Topics = append(r.Topics, t)

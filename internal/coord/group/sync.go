@@ -133,8 +133,11 @@ func (op *operation) hasSynced(m *member) {
 // assigned returns the SyncGroup response with the member's assignment.
 func (c *classic) assigned(m *member) *kmsg.SyncGroupResponse {
 	r := kmsg.NewPtrSyncGroupResponse()
-	protocol, protocolType := c.protocol, c.protocolType
-	r.Protocol, r.ProtocolType, r.MemberAssignment = &protocol, &protocolType, m.assignment
+	protocol := c.protocol
+	protocolType := c.protocolType
+	r.Protocol = &protocol
+	r.ProtocolType = &protocolType
+	r.MemberAssignment = m.assignment
 	return r
 }
 
@@ -177,7 +180,8 @@ func (m *Machine) leave(env coord.Env, req *kmsg.LeaveGroupRequest) coord.Result
 	r := kmsg.NewPtrLeaveGroupResponse()
 	g := m.get(req.Group)
 	op := m.begin(env, g)
-	op.About, op.Response = req.Group, r
+	op.About = req.Group
+	op.Response = r
 	if req.Group == "" {
 		r.ErrorCode = kerr.InvalidGroupID.Code
 		return op.Result
@@ -190,11 +194,13 @@ func (m *Machine) leave(env coord.Env, req *kmsg.LeaveGroupRequest) coord.Result
 	}
 	removed := false
 	if op.soft != nil {
-		r.Members, leaving = op.leaveConsumer(leaving), nil
+		r.Members = op.leaveConsumer(leaving)
+		leaving = nil
 	}
 	for _, l := range leaving {
 		out := kmsg.NewLeaveGroupResponseMember()
-		out.MemberID, out.InstanceID = l.MemberID, l.InstanceID
+		out.MemberID = l.MemberID
+		out.InstanceID = l.InstanceID
 		if err := op.leaveOne(l); err != nil {
 			out.ErrorCode = err.Code
 		} else {
@@ -203,7 +209,8 @@ func (m *Machine) leave(env coord.Env, req *kmsg.LeaveGroupRequest) coord.Result
 		r.Members = append(r.Members, out)
 	}
 	if req.Version < 3 {
-		r.ErrorCode, r.Members = r.Members[0].ErrorCode, nil
+		r.ErrorCode = r.Members[0].ErrorCode
+		r.Members = nil
 	}
 	if removed {
 		op.afterRemoval()

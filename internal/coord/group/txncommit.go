@@ -39,8 +39,10 @@ func (op *operation) mayCommitTxn(req *kmsg.TxnOffsetCommitRequest) *kerr.Error 
 func (m *Machine) commitTxn(env coord.Env, req *kmsg.TxnOffsetCommitRequest) coord.Result {
 	r := kmsg.NewPtrTxnOffsetCommitResponse()
 	op := m.begin(env, m.get(req.Group))
-	op.About, op.Response = req.Group, r
-	op.Txn, op.By = true, model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	op.About = req.Group
+	op.Response = r
+	op.Txn = true
+	op.By = model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	by := committer{err: op.mayCommitTxn(req)}
 	named := req.Generation != -1 || req.MemberID != "" || req.InstanceID != nil
 	if c := op.soft; c != nil && named {
@@ -50,7 +52,8 @@ func (m *Machine) commitTxn(env coord.Env, req *kmsg.TxnOffsetCommitRequest) coo
 	}
 	for _, rt := range req.Topics {
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
-		t.Topic, t.TopicID = rt.Topic, rt.TopicID
+		t.Topic = rt.Topic
+		t.TopicID = rt.TopicID
 		topic, missing := resolve(env.Image, req.Version >= 6, rt.Topic, rt.TopicID)
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewTxnOffsetCommitResponseTopicPartition()

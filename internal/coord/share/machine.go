@@ -91,7 +91,8 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 		m.states[key] = e
 	case keyType == updateType && r.Value != nil:
 		// If the update's snapshot has been pruned, a later snapshot or a tombstone supersedes both.
-		e, v := m.states[key], record.NewShareUpdateValue()
+		e := m.states[key]
+		v := record.NewShareUpdateValue()
 		if e == nil || v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
 			return
 		}
@@ -139,14 +140,16 @@ func (m *Machine) keys() []Key {
 // Timeout implements coord.Machine. One timer prunes the log, and the other rewrites old snapshots,
 // so that an idle share-partition does not prevent pruning.
 func (m *Machine) Timeout(env coord.Env, timer string) coord.Result {
-	keys, needed := m.keys(), m.end
+	keys := m.keys()
+	needed := m.end
 	if len(keys) > 0 {
 		needed = m.states[keys[0]].snapshotAt
 	}
 	if timer == pruneTimer {
 		r := coord.Result{Timers: []coord.Timer{{Key: timer, At: env.Now.Add(m.cfg.PruneInterval)}}}
 		if needed > m.pruned {
-			m.pruned, r.Effects = needed, []any{Prune{Before: needed, Needs: m.end}}
+			m.pruned = needed
+			r.Effects = []any{Prune{Before: needed, Needs: m.end}}
 		}
 		return r
 	}
@@ -165,9 +168,11 @@ func (m *Machine) Timeout(env coord.Env, timer string) coord.Result {
 
 // Handle implements coord.Machine. req is a *Request, and the response a *Response.
 func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord.Client) coord.Result {
-	ask, resp := req.(*Request), &Response{}
+	ask := req.(*Request)
+	resp := &Response{}
 	r := coord.Result{About: ask.Of.String(), Response: resp, Rejectable: true}
-	e, now := m.states[ask.Of], env.Now.UnixMilli()
+	e := m.states[ask.Of]
+	now := env.Now.UnixMilli()
 	if resp.Err, resp.Message = ask.check(e, env.Image); resp.Err != nil {
 		return r
 	}
@@ -183,7 +188,8 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 		to := ask.State
 		to.LeaderEpoch = e.LeaderEpoch
 		if to.Start < e.Start { // -1, or a write that its own retry has overtaken
-			to.Start, to.Complete = e.Start, e.Complete
+			to.Start = e.Start
+			to.Complete = e.Complete
 		} else if to.Start == e.Start {
 			to.Complete = max(to.Complete, e.Complete)
 		}
@@ -195,7 +201,8 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 	case Summarize:
 		resp.State = State{Start: model.NoOffset, Complete: -1}
 		if e != nil {
-			resp.State, resp.Ranges = e.State, nil
+			resp.State = e.State
+			resp.Ranges = nil
 		}
 	}
 	return r
@@ -203,7 +210,8 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 
 // check returns the error of a request, with a message if the error's own is not specific enough.
 func (r *Request) check(e *entry, img *image.Image) (_ *kerr.Error, message string) {
-	uses, writes := r.Op == Read || r.Op == Write, r.Op == Write || r.Op == Initialize
+	uses := r.Op == Read || r.Op == Write
+	writes := r.Op == Write || r.Op == Initialize
 	switch {
 	case r.Of.Partition < 0:
 		return kerr.InvalidRequest, "The partition id cannot be a negative number."
@@ -227,7 +235,8 @@ func (r *Request) check(e *entry, img *image.Image) (_ *kerr.Error, message stri
 }
 
 func initialize(ask *Request, e *entry, now int64) []coord.Record {
-	s, epoch := State{StateEpoch: ask.StateEpoch, LeaderEpoch: initialLeaderEpoch, Start: ask.Start}, int32(0)
+	s := State{StateEpoch: ask.StateEpoch, LeaderEpoch: initialLeaderEpoch, Start: ask.Start}
+	epoch := int32(0)
 	if ask.Start == model.NoOffset {
 		s.Complete = -1
 	}

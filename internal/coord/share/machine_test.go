@@ -19,7 +19,8 @@ import (
 func TestMergeKeepsTheLatestStageOfEachRecord(t *testing.T) {
 	for _, s := range seed.Each(500) {
 		rng := rand.New(rand.NewPCG(s, 0))
-		start, want := model.Offset(rng.IntN(10)), map[model.Offset]Range{}
+		start := model.Offset(rng.IntN(10))
+		want := map[model.Offset]Range{}
 		var stored []Range
 		for range 4 {
 			changes := make([]Range, rng.IntN(4))
@@ -59,8 +60,12 @@ type harness struct {
 var testTopic = model.UUID{15: 9}
 
 func newHarness(t *testing.T) *harness {
-	topic, partition := record.NewTopicRecord(), record.NewPartitionRecord()
-	topic.Name, topic.TopicID, partition.TopicID, partition.PartitionID = "t", testTopic, testTopic, 0
+	topic := record.NewTopicRecord()
+	partition := record.NewPartitionRecord()
+	topic.Name = "t"
+	topic.TopicID = testTopic
+	partition.TopicID = testTopic
+	partition.PartitionID = 0
 	img, _, err := image.Empty().Apply(0, 1, []record.Metadata{topic, partition})
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +146,8 @@ func TestAnIdleSharePartitionDoesNotPreventPruning(t *testing.T) {
 		t.Errorf("%d records are left, want 2; the log ended at %v, and must not grow while idle", left, sizes)
 	}
 	h.env.Image = image.Empty()
-	if h.take(h.m.Loaded(h.env)); len(h.m.states) != 0 {
+	h.take(h.m.Loaded(h.env))
+	if len(h.m.states) != 0 {
 		t.Error("the state of a deleted topic is kept")
 	}
 }

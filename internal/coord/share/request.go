@@ -101,7 +101,9 @@ func Split(req kmsg.Request) (out []*Request) {
 func Join(req kmsg.Request, ops []*Request, results []*Response) kmsg.Response {
 	resp := req.ResponseKind()
 	for i, op := range ops {
-		got, topic, n := results[i], op.Of.Topic, op.Of.Partition
+		got := results[i]
+		topic := op.Of.Topic
+		n := op.Of.Partition
 		code, why := got.Failure()
 		first := i == 0 || ops[i-1].Of.Topic != topic
 		switch r := resp.(type) {
@@ -125,8 +127,14 @@ func Join(req kmsg.Request, ops []*Request, results []*Response) kmsg.Response {
 			t.Partitions = append(t.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
 		case *kmsg.ReadShareGroupStateSummaryResponse:
 			p := kmsg.NewReadShareGroupStateSummaryResponseTopicPartition()
-			if p.Partition, p.ErrorCode, p.ErrorMessage = n, code, why; code == 0 {
-				p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount = got.StateEpoch, int32(got.LeaderEpoch), int64(got.Start), got.Complete
+			p.Partition = n
+			p.ErrorCode = code
+			p.ErrorMessage = why
+			if code == 0 {
+				p.StateEpoch = got.StateEpoch
+				p.LeaderEpoch = int32(got.LeaderEpoch)
+				p.StartOffset = int64(got.Start)
+				p.DeliveryCompleteCount = got.Complete
 			}
 			t := lastTopic(&r.Topics, first, kmsg.ReadShareGroupStateSummaryResponseTopic{TopicID: topic})
 			t.Partitions = append(t.Partitions, p)
@@ -145,7 +153,9 @@ func lastTopic[T any](topics *[]T, add bool, next T) *T {
 
 // Encode returns the request for a coordinator on another node.
 func (r *Request) Encode() kmsg.Request {
-	group, topic, n := r.Of.Group, r.Of.Topic, r.Of.Partition
+	group := r.Of.Group
+	topic := r.Of.Topic
+	n := r.Of.Partition
 	switch r.Op {
 	case Initialize:
 		return &kmsg.InitializeShareGroupStateRequest{GroupID: group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
@@ -181,7 +191,8 @@ func (r *Request) Encode() kmsg.Request {
 func Decode(resp kmsg.Response) *Response {
 	out := &Response{Err: kerr.UnknownServerError, Message: "the share coordinator's response has no partition"}
 	set := func(code int16, why *string, s State) {
-		if out = (&Response{Err: kerr.TypedErrorForCode(code), State: s}); why != nil {
+		out = (&Response{Err: kerr.TypedErrorForCode(code), State: s})
+		if why != nil {
 			out.Message = *why
 		}
 	}

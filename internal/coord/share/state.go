@@ -81,7 +81,8 @@ func (s State) with(leader model.Epoch, start model.Offset, complete int32, rang
 	if start != model.NoOffset {
 		s.Start = start
 	}
-	s.Complete, s.Ranges = complete, merge(s.Ranges, ranges, s.Start)
+	s.Complete = complete
+	s.Ranges = merge(s.Ranges, ranges, s.Start)
 	return s
 }
 
@@ -94,7 +95,8 @@ func merge(stored, changes []Range, start model.Offset) []Range {
 			continue
 		}
 		if len(run) > 0 && r.First <= run[len(run)-1].Last {
-			stored, run = overlay(stored, run, start), run[:0]
+			stored = overlay(stored, run, start)
+			run = run[:0]
 		}
 		run = append(run, r)
 	}
@@ -121,17 +123,21 @@ func overlay(a, b []Range, at model.Offset) (out []Range) {
 		if len(b) > 0 && b[0].First > r.First {
 			r.Last = min(r.Last, b[0].First-1)
 		} else if len(b) > 0 {
-			if r.Last = min(r.Last, b[0].Last); b[0].later(r) {
-				r.Status, r.Count = b[0].Status, b[0].Count
+			r.Last = min(r.Last, b[0].Last)
+			if b[0].later(r) {
+				r.Status = b[0].Status
+				r.Count = b[0].Count
 			}
 		}
-		out, at = Append(out, r), r.Last+1
+		out = Append(out, r)
+		at = r.Last + 1
 	}
 }
 
 // Append appends a range to an ascending list, extending the last one if r continues it.
 func Append(list []Range, r Range) []Range {
-	if n := len(list) - 1; n >= 0 && list[n].Last+1 == r.First && list[n].Status == r.Status && list[n].Count == r.Count {
+	n := len(list) - 1
+	if n >= 0 && list[n].Last+1 == r.First && list[n].Status == r.Status && list[n].Count == r.Count {
 		list[n].Last = r.Last
 		return list
 	}

@@ -46,15 +46,19 @@ func (k *Kind) alterOffsets(op *group.Op, req *kmsg.AlterShareGroupOffsetsReques
 		t := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rt.Topic, Partitions: make([]kmsg.AlterShareGroupOffsetsResponseTopicPartition, len(rt.Partitions))}
 		count := 0
 		if topic, ok := op.Image.Topic(rt.Topic); ok {
-			t.TopicID, count = topic.ID, topic.NumPartitions()
+			t.TopicID = topic.ID
+			count = topic.NumPartitions()
 		}
 		for i, rp := range rt.Partitions {
 			out := &t.Partitions[i]
-			switch out.Partition = rp.Partition; {
+			out.Partition = rp.Partition
+			switch {
 			case rp.Partition < 0 || int(rp.Partition) >= count:
-				out.ErrorCode, out.ErrorMessage = kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description
+				out.ErrorCode = kerr.UnknownTopicOrPartition.Code
+				out.ErrorMessage = &kerr.UnknownTopicOrPartition.Description
 			case rp.StartOffset < int64(model.NoOffset):
-				out.ErrorCode, out.ErrorMessage = kerr.InvalidRequest.Code, new("The start offset must be at least 0, or -1 to apply share.auto.offset.reset.")
+				out.ErrorCode = kerr.InvalidRequest.Code
+				out.ErrorMessage = new("The start offset must be at least 0, or -1 to apply share.auto.offset.reset.")
 			default:
 				task.Requests = append(task.Requests, g.initialization(t.TopicID, rp.Partition, g.epoch+1, model.Offset(rp.StartOffset)))
 				outs = append(outs, out)
@@ -93,11 +97,14 @@ func deleteOffsets(op *group.Op, req *kmsg.DeleteShareGroupOffsetsRequest) {
 		out := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rt.Topic}
 		switch t, ok := op.Image.Topic(rt.Topic); {
 		case !ok:
-			out.ErrorCode, out.ErrorMessage = kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description
+			out.ErrorCode = kerr.UnknownTopicOrPartition.Code
+			out.ErrorMessage = &kerr.UnknownTopicOrPartition.Description
 		case g.stored.initialized[t.ID] == nil && g.stored.initializing[t.ID] == nil && !g.stored.deleting[t.ID]:
-			out.ErrorCode, out.ErrorMessage = kerr.UnknownTopicOrPartition.Code, new("There is no offset information to delete.")
+			out.ErrorCode = kerr.UnknownTopicOrPartition.Code
+			out.ErrorMessage = new("There is no offset information to delete.")
 		default:
-			out.TopicID, topics = t.ID, append(topics, t.ID)
+			out.TopicID = t.ID
+			topics = append(topics, t.ID)
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
@@ -127,7 +134,8 @@ func (g *shareGroup) Delete(op *group.Op) bool {
 		op.Response = group.DeleteResponse(g.id, kerr.CoordinatorLoadInProgress.Code)
 		return false
 	}
-	topics, token := g.stored.topics(), op.Token
+	topics := g.stored.topics()
+	token := op.Token
 	if len(topics) == 0 {
 		return true
 	}

@@ -100,9 +100,11 @@ func (k *Kind) newGroup(id string) *shareGroup {
 func (k *Kind) Handle(op *group.Op, req kmsg.Request) bool {
 	switch req := req.(type) {
 	case *kmsg.ShareGroupHeartbeatRequest:
-		op.About, op.Response = req.GroupID, k.heartbeat(op, req)
+		op.About = req.GroupID
+		op.Response = k.heartbeat(op, req)
 	case *kmsg.ShareGroupDescribeRequest:
-		op.About, op.Response = req.GroupIDs[0], describe(op, req.GroupIDs[0])
+		op.About = req.GroupIDs[0]
+		op.Response = describe(op, req.GroupIDs[0])
 	case *kmsg.AlterShareGroupOffsetsRequest:
 		op.About = req.GroupID
 		k.alterOffsets(op, req)
@@ -114,11 +116,14 @@ func (k *Kind) Handle(op *group.Op, req kmsg.Request) bool {
 		if g, _ := find(op.Groups(), req.Group); g != nil {
 			resp.Partitions = g.stored.initialized
 		}
-		op.About, op.Response = req.Group, resp
+		op.About = req.Group
+		op.Response = resp
 	case *TaskResult:
-		op.About, op.Response = req.Task.Group, &PartitionsResponse{}
+		op.About = req.Task.Group
+		op.Response = &PartitionsResponse{}
 		if g, _ := find(op.Groups(), req.Task.Group); g != nil && g.task == req.Task {
-			g.task, g.settled = nil, false
+			g.task = nil
+			g.settled = false
 			req.Task.finish(op, req.Results)
 		}
 	default:

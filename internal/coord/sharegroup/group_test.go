@@ -34,14 +34,16 @@ func newHarness(t *testing.T) *harness {
 	h := &harness{T: t, env: coord.Env{Now: time.Unix(1000, 0), Image: image.Empty(), MaxBatch: 1 << 20}}
 	h.failOver()
 	topic := record.NewTopicRecord()
-	topic.Name, topic.TopicID = "t", model.UUID{15: 9}
+	topic.Name = "t"
+	topic.TopicID = model.UUID{15: 9}
 	h.change(topic, partition(0), partition(1))
 	return h
 }
 
 func partition(n int32) record.Metadata {
 	p := record.NewPartitionRecord()
-	p.TopicID, p.PartitionID = model.UUID{15: 9}, n
+	p.TopicID = model.UUID{15: 9}
+	p.PartitionID = n
 	return p
 }
 
@@ -59,7 +61,8 @@ func (h *harness) failOver() {
 	h.m = group.New(group.Config{OffsetsCheck: time.Hour, Kinds: []group.Kind{&Kind{MaxSize: 2, RetryInterval: time.Minute, Settings: func(map[string]string) config.GroupTimings {
 		return config.GroupTimings{SessionTimeout: 45 * time.Second, HeartbeatInterval: 5 * time.Second, AssignmentInterval: time.Second}
 	}}}})
-	h.timers, h.task = map[string]time.Time{}, nil
+	h.timers = map[string]time.Time{}
+	h.task = nil
 	for i, r := range h.log {
 		if r.Value != nil && !slices.ContainsFunc(h.log[i+1:], func(later coord.Record) bool { return string(later.Key) == string(r.Key) }) {
 			h.m.Replay(0, 0, model.NoProducer, r)
@@ -103,7 +106,8 @@ func (h *harness) advance(d time.Duration) {
 func (h *harness) finish(requests int, err *kerr.Error) {
 	h.Helper()
 	task := h.task
-	if h.task = nil; task == nil || len(task.Requests) != requests {
+	h.task = nil
+	if task == nil || len(task.Requests) != requests {
 		h.Fatalf("the task is %+v, want %d requests", task, requests)
 	}
 	h.do(&TaskResult{Task: task, Results: slices.Repeat([]*share.Response{{Err: err}}, requests)})
@@ -128,7 +132,8 @@ func TestPartitionsAreAssignedOnlyOnceInitialized(t *testing.T) {
 	h := newHarness(t)
 	h.heartbeat("a", "[]")
 	h.finish(2, kerr.CoordinatorNotAvailable)
-	if h.heartbeat("a", "[]"); h.task != nil {
+	h.heartbeat("a", "[]")
+	if h.task != nil {
 		t.Fatal("a failed initialization is repeated without a pause")
 	}
 	h.advance(time.Second)
@@ -176,7 +181,8 @@ func TestAFailedDeletionCanBeRepeated(t *testing.T) {
 		h.heartbeat("a", "COORDINATOR_LOAD_IN_PROGRESS")
 		h.finish(2, outcome)
 		h.failOver()
-		code, groups := h.woken.(*kmsg.DeleteGroupsResponse).Groups[0].ErrorCode, h.do(&kmsg.ListGroupsRequest{}).(*kmsg.ListGroupsResponse).Groups
+		code := h.woken.(*kmsg.DeleteGroupsResponse).Groups[0].ErrorCode
+		groups := h.do(&kmsg.ListGroupsRequest{}).(*kmsg.ListGroupsResponse).Groups
 		if kerr.TypedErrorForCode(code) != outcome || (len(groups) == 0) != (outcome == nil) {
 			t.Fatalf("the deletion returned %d and left %+v, want %v", code, groups, outcome)
 		}

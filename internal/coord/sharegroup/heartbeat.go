@@ -51,7 +51,8 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 	if why := invalid(req); why != "" {
 		return heartbeatError(kerr.InvalidRequest, "%s", why)
 	}
-	id, joins := req.MemberID, req.MemberEpoch == joinEpoch
+	id := req.MemberID
+	joins := req.MemberEpoch == joinEpoch
 	g, exists := find(op.Groups(), req.GroupID)
 	if g == nil {
 		if exists || !joins {
@@ -78,11 +79,13 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 
 // stay handles a valid heartbeat of a member, or of a client that joins if old is nil.
 func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, old *member) *kmsg.ShareGroupHeartbeatResponse {
-	id, settings := req.MemberID, g.settings(op)
+	id := req.MemberID
+	settings := g.settings(op)
 	var was member
 	var session *group.Session
 	if old != nil {
-		was, session = *old, &old.session
+		was = *old
+		session = &old.session
 	}
 	now := was.updated(req, op.Client().ID, op.Client().Host)
 	if old == nil || !now.equal(was.metadata) {
@@ -98,7 +101,8 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 	if unsettled {
 		next = g.advance(op, id, now.topics, resubscribed, settings.AssignmentInterval)
 	}
-	epoch, assigned := next.reached, was.assigned
+	epoch := next.reached
+	assigned := was.assigned
 	if epoch != was.epoch || resubscribed {
 		assigned = subscribed(op, next.target, now.topics)
 		previous := was.previous
@@ -109,7 +113,8 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 	}
 	if unsettled {
 		complete := g.initialize(op, next.epoch, next.topics)
-		if g.settled = complete && next.reached == next.epoch; !complete {
+		g.settled = complete && next.reached == next.epoch
+		if !complete {
 			next.wait = max(next.wait, g.backoff, eagerInterval)
 		}
 	}
@@ -134,7 +139,8 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 
 // updated returns the metadata after a heartbeat. Omitted fields keep their values.
 func (a metadata) updated(req *kmsg.ShareGroupHeartbeatRequest, clientID, clientHost string) metadata {
-	a.clientID, a.clientHost = clientID, clientHost
+	a.clientID = clientID
+	a.clientHost = clientHost
 	if req.RackID != nil {
 		a.rack = req.RackID
 	}
@@ -162,17 +168,22 @@ func (g *shareGroup) advance(op *group.Op, id string, topics []string, bump bool
 	for _, t := range g.targets {
 		inTargets = inTargets.With(t)
 	}
-	epoch, hash := g.epoch, op.TopicsHash(names)
+	epoch := g.epoch
+	hash := op.TopicsHash(names)
 	if bump || hash != g.hash || epoch == g.assignmentEpoch && len(ready.Without(inTargets)) > 0 {
 		epoch++
 		g.putEpoch(op, epoch, hash)
 	}
-	reached, target, wait := g.assignmentEpoch, g.targets[id], time.Duration(0)
+	reached := g.assignmentEpoch
+	target := g.targets[id]
+	wait := time.Duration(0)
 	if epoch > reached {
 		// The interval limits how often members are disturbed, which none are while nothing is assigned.
 		since := op.Now.Sub(time.UnixMilli(g.assignedAt))
 		if wait = interval - since; wait <= 0 || since < 0 || len(inTargets) == 0 {
-			reached, target, wait = epoch, g.retarget(op, epoch, subscriptions, ready)[id], 0
+			reached = epoch
+			target = g.retarget(op, epoch, subscriptions, ready)[id]
+			wait = 0
 		}
 	}
 	return progress{epoch, reached, names, target, wait}
@@ -226,9 +237,13 @@ func describe(op *group.Op, id string) kmsg.Response {
 	case id == "":
 		out.ErrorCode = kerr.InvalidGroupID.Code
 	case g == nil:
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new(notFound(id, exists))
+		out.ErrorCode = kerr.GroupIDNotFound.Code
+		out.ErrorMessage = new(notFound(id, exists))
 	default:
-		out.GroupState, out.GroupEpoch, out.AssignmentEpoch, out.Assignor = g.State(), g.epoch, g.assignmentEpoch, g.kind.Assignor
+		out.GroupState = g.State()
+		out.GroupEpoch = g.epoch
+		out.AssignmentEpoch = g.assignmentEpoch
+		out.Assignor = g.kind.Assignor
 		for _, id := range g.ids() {
 			m := g.members[id]
 			dm := kmsg.ShareGroupDescribeResponseGroupMember{MemberID: id, RackID: m.rack, MemberEpoch: m.epoch, ClientID: m.clientID, ClientHost: m.clientHost, SubscribedTopicNames: m.topics}

@@ -79,9 +79,11 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 	case keyType == storedType:
 		g.stored = storedOf(&state)
 	case keyType == targetsType:
-		g.assignmentEpoch, g.assignedAt = max(firstEpoch, targets.AssignmentEpoch), targets.AssignmentTimestamp
+		g.assignmentEpoch = max(firstEpoch, targets.AssignmentEpoch)
+		g.assignedAt = targets.AssignmentTimestamp
 	case live:
-		g.epoch, g.hash = epoch.Epoch, epoch.MetadataHash
+		g.epoch = epoch.Epoch
+		g.hash = epoch.MetadataHash
 	default:
 		gs.Remove(g.id)
 	}
@@ -111,7 +113,9 @@ func (k *Kind) replayMember(gs group.Groups, keyType int16, r coord.Record) {
 		delete(g.members, id)
 	case live:
 		m := g.member(id)
-		m.epoch, m.previous, m.assigned = current.MemberEpoch, current.PreviousMemberEpoch, partitionsOf(current.AssignedPartitions)
+		m.epoch = current.MemberEpoch
+		m.previous = current.PreviousMemberEpoch
+		m.assigned = partitionsOf(current.AssignedPartitions)
 	}
 }
 

@@ -85,7 +85,8 @@ func (s stored) marked(topics []model.UUID, deleting bool) stored {
 	next := map[model.UUID]bool{}
 	maps.Copy(next, s.deleting)
 	for _, topic := range topics {
-		if delete(next, topic); deleting {
+		delete(next, topic)
+		if deleting {
 			next[topic] = true
 		}
 	}
@@ -135,7 +136,8 @@ func whole(t *image.Topic) []int32 {
 
 // start starts a task once the operation's records are committed.
 func (g *shareGroup) start(op *group.Op, t *Task) {
-	t.Group, g.task = g.id, t
+	t.Group = g.id
+	g.task = t
 	op.Effects = append(op.Effects, t)
 }
 
@@ -195,9 +197,11 @@ func (g *shareGroup) startInitializing(op *group.Op, t *Task, then func(*group.O
 		g.putStored(op, s)
 	}
 	t.finish = func(op *group.Op, results []*share.Response) {
-		if done := partitions(func(i int) bool { return results[i].Err == nil }); len(done.Without(g.stored.initialized)) > 0 {
+		done := partitions(func(i int) bool { return results[i].Err == nil })
+		if len(done.Without(g.stored.initialized)) > 0 {
 			s := g.stored
-			s.initializing, s.initialized = s.initializing.Without(done), s.initialized.With(done)
+			s.initializing = s.initializing.Without(done)
+			s.initialized = s.initialized.With(done)
 			g.putStored(op, s)
 		}
 		then(op, results)
@@ -208,7 +212,8 @@ func (g *shareGroup) startInitializing(op *group.Op, t *Task, then func(*group.O
 // startDeleting records that the state of topics is being deleted, and starts to delete it. The
 // callback receives the first failure of each topic that has one.
 func (g *shareGroup) startDeleting(op *group.Op, topics []model.UUID, then func(*group.Op, map[model.UUID]*share.Response)) {
-	t, all := &Task{exclusive: true}, assign.Partitions{}
+	t := &Task{exclusive: true}
+	all := assign.Partitions{}
 	for _, id := range topics {
 		if topic, ok := op.Image.TopicByID(id); ok && all[id] == nil {
 			all[id] = whole(topic)
@@ -218,7 +223,8 @@ func (g *shareGroup) startDeleting(op *group.Op, topics []model.UUID, then func(
 		}
 	}
 	s := g.stored.marked(topics, true)
-	s.initializing, s.initialized = s.initializing.Without(all), s.initialized.Without(all)
+	s.initializing = s.initializing.Without(all)
+	s.initialized = s.initialized.Without(all)
 	g.putStored(op, s)
 	t.finish = func(op *group.Op, results []*share.Response) {
 		failed := map[model.UUID]*share.Response{}

@@ -106,8 +106,10 @@ func groupByProcess(members []*candidate) {
 }
 
 func assignActive(members []*candidate, all []task) map[task]*candidate {
-	base, extra := len(all)/len(members), len(all)%len(members)
-	owners, previous := make(map[task]*candidate, len(all)), map[task]*candidate{}
+	base := len(all) / len(members)
+	extra := len(all) % len(members)
+	owners := make(map[task]*candidate, len(all))
+	previous := map[task]*candidate{}
 	hasRoom := func(c *candidate) bool { return c.load() < base || c.load() == base && extra > 0 }
 	give := func(c *candidate, t task) {
 		if c.load() == base {

@@ -19,11 +19,16 @@ func describe(op *group.Op, id string) kmsg.Response {
 	case id == "":
 		out.ErrorCode = kerr.InvalidGroupID.Code
 	case g == nil && exists:
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new("Group "+id+" is not a streams group.")
+		out.ErrorCode = kerr.GroupIDNotFound.Code
+		out.ErrorMessage = new("Group " + id + " is not a streams group.")
 	case g == nil:
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new("Group "+id+" not found.")
+		out.ErrorCode = kerr.GroupIDNotFound.Code
+		out.ErrorMessage = new("Group " + id + " not found.")
 	default:
-		out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = g.State(), g.meta.Epoch, g.assignmentEpoch, new("sticky")
+		out.State = g.State()
+		out.Epoch = g.meta.Epoch
+		out.AssignmentEpoch = g.assignmentEpoch
+		out.AssignorName = new("sticky")
 		out.Topology = g.describeTopology(op)
 		for _, id := range g.ids() {
 			out.Members = append(out.Members, g.describeMember(id))

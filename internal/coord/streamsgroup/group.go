@@ -91,9 +91,11 @@ func (k *Kind) newGroup(id string) *streamsGroup {
 func (k *Kind) Handle(op *group.Op, req kmsg.Request) bool {
 	switch req := req.(type) {
 	case *kmsg.StreamsGroupHeartbeatRequest:
-		op.About, op.Response = req.Group, k.heartbeat(op, req)
+		op.About = req.Group
+		op.Response = k.heartbeat(op, req)
 	case *kmsg.StreamsGroupDescribeRequest:
-		op.About, op.Response = req.Groups[0], describe(op, req.Groups[0])
+		op.About = req.Groups[0]
+		op.Response = describe(op, req.Groups[0])
 	default:
 		return false
 	}

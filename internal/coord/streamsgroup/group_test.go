@@ -36,7 +36,10 @@ type world struct {
 	timers map[string]time.Time
 }
 
-const session, standbys = 45 * time.Second, 1
+const (
+	session  = 45 * time.Second
+	standbys = 1
+)
 
 func newWorld(t *testing.T, topics map[string]int32) *world {
 	w := &world{t: t, img: image.Empty(), now: time.Unix(1000, 0)}
@@ -56,7 +59,8 @@ func (w *world) failover() {
 	kind := &Kind{MaxSize: 1000, Settings: func(map[string]string) config.StreamsGroup {
 		return config.StreamsGroup{GroupTimings: config.GroupTimings{SessionTimeout: session, AssignmentInterval: time.Second}, Standbys: standbys}
 	}}
-	w.m, w.timers = group.New(group.Config{OffsetsRetention: time.Hour, OffsetsCheck: 1000 * time.Hour, Kinds: []group.Kind{kind}}), map[string]time.Time{}
+	w.m = group.New(group.Config{OffsetsRetention: time.Hour, OffsetsCheck: 1000 * time.Hour, Kinds: []group.Kind{kind}})
+	w.timers = map[string]time.Time{}
 	last := map[string]int{}
 	for i, r := range w.log {
 		last[string(r.Key)] = i
@@ -75,7 +79,8 @@ func (w *world) take(r coord.Result) kmsg.Response {
 		w.log = append(w.log, rec)
 	}
 	for _, timer := range r.Timers {
-		if w.timers[timer.Key] = timer.At; timer.At.IsZero() {
+		w.timers[timer.Key] = timer.At
+		if timer.At.IsZero() {
 			delete(w.timers, timer.Key)
 		}
 	}
@@ -94,11 +99,13 @@ func (w *world) wait(d time.Duration) {
 
 func (w *world) create(name string, partitions int32) {
 	t := record.NewTopicRecord()
-	t.Name, t.TopicID = name, model.UUID{0: 1, 15: byte(w.img.Offset() + 2)}
+	t.Name = name
+	t.TopicID = model.UUID{0: 1, 15: byte(w.img.Offset() + 2)}
 	recs := []record.Metadata{t}
 	for p := range partitions {
 		r := record.NewPartitionRecord()
-		r.TopicID, r.PartitionID = t.TopicID, p
+		r.TopicID = t.TopicID
+		r.PartitionID = p
 		recs = append(recs, r)
 	}
 	img, delta, err := w.img.Apply(w.img.Offset()+1, 1, recs)
@@ -119,18 +126,26 @@ type client struct {
 // beat sends a heartbeat. Unless the response is lost, the client adopts its assignment.
 func (w *world) beat(c *client, top *topology, lost bool) *HeartbeatResponse {
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch = "g", c.id, c.epoch
-	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = c.owns[active].list(), c.owns[standby].list(), c.owns[warmup].list()
+	req.Group = "g"
+	req.MemberID = c.id
+	req.MemberEpoch = c.epoch
+	req.ActiveTasks = c.owns[active].list()
+	req.StandbyTasks = c.owns[standby].list()
+	req.WarmupTasks = c.owns[warmup].list()
 	if c.epoch == joinEpoch {
-		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = top, &c.process, 600_000
+		req.Topology = top
+		req.ProcessID = &c.process
+		req.RebalanceTimeoutMillis = 600_000
 	}
 	r := w.take(w.m.Handle(w.env(), 1, req, coord.Client{})).(*HeartbeatResponse)
 	switch {
 	case lost:
 	case r.ErrorCode != 0:
-		c.epoch, c.owns = joinEpoch, assignment{}
+		c.epoch = joinEpoch
+		c.owns = assignment{}
 	default:
-		if c.epoch = r.MemberEpoch; r.ActiveTasks != nil {
+		c.epoch = r.MemberEpoch
+		if r.ActiveTasks != nil {
 			c.owns = *ownedOf(&kmsg.StreamsGroupHeartbeatRequest{ActiveTasks: r.ActiveTasks, StandbyTasks: r.StandbyTasks, WarmupTasks: r.WarmupTasks})
 		}
 	}
@@ -154,7 +169,8 @@ func wordCount() *topology {
 }
 
 func TestTopologyBecomesReady(t *testing.T) {
-	w, c := newWorld(t, map[string]int32{"words": 3}), &client{id: "a"}
+	w := newWorld(t, map[string]int32{"words": 3})
+	c := &client{id: "a"}
 	want := func(state, status string) *HeartbeatResponse {
 		t.Helper()
 		w.wait(time.Second)
@@ -178,7 +194,8 @@ func TestTopologyBecomesReady(t *testing.T) {
 	if !slices.Equal(missing, []string{"changelog 5 3 1", "shuffle 5 -1 0"}) {
 		t.Errorf("to create: %q", missing)
 	}
-	if want("Stable", ""); len(c.owns[active]) != 8 || len(c.owns[standby]) != 0 {
+	want("Stable", "")
+	if len(c.owns[active]) != 8 || len(c.owns[standby]) != 0 {
 		t.Errorf("the only member owns %v", c.owns)
 	}
 	w.wait(session)
@@ -190,16 +207,20 @@ func TestTopologyBecomesReady(t *testing.T) {
 func TestFaultyTopologies(t *testing.T) {
 	for want, change := range map[string]func(s []subtopology){
 		"same number of partitions: [{users=5, words=3}]": func(s []subtopology) {
-			s[0].SourceTopics, s[0].CopartitionGroups[0].SourceTopics = []string{"words", "users"}, []int16{0, 1}
+			s[0].SourceTopics = []string{"words", "users"}
+			s[0].CopartitionGroups[0].SourceTopics = []int16{0, 1}
 		},
 		"Number of partitions [7] of repartition topic [shuffle]": func(s []subtopology) { s[0].RepartitionSourceTopics[0].NumPartitions = 7 },
 		"Existing topic words has different number of partitions": func(s []subtopology) { s[0].StateChangelogTopics[0].Topic = "words" },
 		"more than 100000 tasks": func(s []subtopology) {
-			s[0].RepartitionSourceTopics[0].NumPartitions, s[0].CopartitionGroups = 1<<31-1, nil
+			s[0].RepartitionSourceTopics[0].NumPartitions = 1<<31 - 1
+			s[0].CopartitionGroups = nil
 		},
 		"more than 10000 references": func(s []subtopology) { s[1].SourceTopics = slices.Repeat([]string{"words"}, maxReferences) },
 		"more than 200000 input partitions": func(s []subtopology) {
-			s[0].SourceTopics, s[0].RepartitionSourceTopics[0].NumPartitions, s[0].CopartitionGroups = slices.Repeat([]string{"users"}, 300), 1000, nil
+			s[0].SourceTopics = slices.Repeat([]string{"users"}, 300)
+			s[0].RepartitionSourceTopics[0].NumPartitions = 1000
+			s[0].CopartitionGroups = nil
 		},
 		"ID has 256 bytes":           func(s []subtopology) { s[0].SubtopologyID = strings.Repeat("x", maxIDLength+1) },
 		"no subtopology writes it":   func(s []subtopology) { s[1].RepartitionSinkTopics = nil },
@@ -222,10 +243,13 @@ func TestFaultyTopologies(t *testing.T) {
 }
 
 func TestReportsOfAMemberAreBoundedByTheTopology(t *testing.T) {
-	w, c := newWorld(t, map[string]int32{"words": 3, "users": 5, "shuffle": 5, "changelog": 5}), &client{id: "a"}
+	w := newWorld(t, map[string]int32{"words": 3, "users": 5, "shuffle": 5, "changelog": 5})
+	c := &client{id: "a"}
 	w.beat(c, wordCount(), false)
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch = "g", c.id, c.epoch
+	req.Group = "g"
+	req.MemberID = c.id
+	req.MemberEpoch = c.epoch
 	send := func() *HeartbeatResponse {
 		return w.take(w.m.Handle(w.env(), 1, req, coord.Client{})).(*HeartbeatResponse)
 	}
@@ -234,23 +258,28 @@ func TestReportsOfAMemberAreBoundedByTheTopology(t *testing.T) {
 	}
 	req.TaskEndOffsets = req.TaskOffsets
 	send()
-	if m := w.describe().Members[0]; len(m.TaskOffsets) != 1 || len(m.TaskEndOffsets) != 1 || m.TaskOffsets[0].Partition != 4 || m.TaskOffsets[0].Offset != 7 {
+	m := w.describe().Members[0]
+	if len(m.TaskOffsets) != 1 || len(m.TaskEndOffsets) != 1 || m.TaskOffsets[0].Partition != 4 || m.TaskOffsets[0].Offset != 7 {
 		t.Errorf("the coordinator keeps %v and %v", m.TaskOffsets, m.TaskEndOffsets)
 	}
-	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: make([]int32, maxTasks+1)}}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	req.ActiveTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: make([]int32, maxTasks+1)}}
+	req.StandbyTasks = []kmsg.TaskIDs{}
+	req.WarmupTasks = []kmsg.TaskIDs{}
 	if r := send(); r.ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("too many owned tasks: error %d", r.ErrorCode)
 	}
 }
 
 func TestManyTasksLimitTheMembers(t *testing.T) {
-	w, top := newWorld(t, map[string]int32{"words": maxTasks / maxSubtopologies}), &topology{}
+	w := newWorld(t, map[string]int32{"words": maxTasks / maxSubtopologies})
+	top := &topology{}
 	for i := range maxSubtopologies {
 		top.Subtopologies = append(top.Subtopologies, subtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{"words"}})
 	}
 	for i := range maxPairs/maxTasks + 1 { // the clock stands still, so only the first member causes an assignment
 		r := w.beat(&client{id: fmt.Sprint(i)}, top, true)
-		if full := i == maxPairs/maxTasks; full != (r.ErrorCode == kerr.GroupMaxSizeReached.Code) || !full && r.ErrorCode != 0 {
+		full := i == maxPairs/maxTasks
+		if full != (r.ErrorCode == kerr.GroupMaxSizeReached.Code) || !full && r.ErrorCode != 0 {
 			t.Fatalf("member %d: error %d", i, r.ErrorCode)
 		}
 	}
@@ -321,12 +350,17 @@ func checkSettled(t *testing.T, seed uint64, w *world, clients []*client) {
 		return
 	}
 	var loads []int
-	actives, replicas, processes := 0, 0, map[string]bool{}
+	actives := 0
+	replicas := 0
+	processes := map[string]bool{}
 	for _, c := range clients {
-		loads, processes[c.process] = append(loads, len(c.owns[active])), true
-		actives, replicas = actives+len(c.owns[active]), replicas+len(c.owns[standby])
+		loads = append(loads, len(c.owns[active]))
+		processes[c.process] = true
+		actives = actives + len(c.owns[active])
+		replicas = replicas + len(c.owns[standby])
 	}
-	if g := w.describe(); g.State != "Stable" || len(g.Members) != len(clients) || actives != 8 || replicas != 5*min(standbys, len(processes)-1) || slices.Max(loads)-slices.Min(loads) > 1 {
+	g := w.describe()
+	if g.State != "Stable" || len(g.Members) != len(clients) || actives != 8 || replicas != 5*min(standbys, len(processes)-1) || slices.Max(loads)-slices.Min(loads) > 1 {
 		t.Fatalf("seed %d: %s with %d members; active tasks %v and %d standby tasks in %d processes", seed, g.State, len(g.Members), loads, replicas, len(processes))
 	}
 }

@@ -30,7 +30,9 @@ type HeartbeatResponse struct {
 // Failure returns a response with an error code, and a message unless format is empty.
 func Failure(code int16, format string, args ...any) *HeartbeatResponse {
 	r := &HeartbeatResponse{StreamsGroupHeartbeatResponse: kmsg.NewStreamsGroupHeartbeatResponse()}
-	if r.ErrorCode, r.Status = code, []kmsg.StreamsGroupHeartbeatResponseStatus{}; format != "" {
+	r.ErrorCode = code
+	r.Status = []kmsg.StreamsGroupHeartbeatResponseStatus{}
+	if format != "" {
 		r.ErrorMessage = new(fmt.Sprintf(format, args...))
 	}
 	return r
@@ -39,7 +41,8 @@ func Failure(code int16, format string, args ...any) *HeartbeatResponse {
 // invalid returns why a heartbeat is invalid regardless of the group's state, or "".
 func invalid(req *kmsg.StreamsGroupHeartbeatRequest) string {
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
-	joins, lists := req.MemberEpoch == joinEpoch, [roles][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks}
+	joins := req.MemberEpoch == joinEpoch
+	lists := [roles][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks}
 	switch {
 	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 }):
 		return "Regular expressions for source topics are not supported yet."
@@ -126,7 +129,8 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.StreamsGroupHeartbeatRequest) *
 // identify checks the sender of a heartbeat. It returns the ID under which the group knows the member:
 // "" for a new one, and that of its predecessor for a static member that has restarted.
 func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored string, failure *HeartbeatResponse) {
-	id, joins := req.MemberID, req.MemberEpoch == joinEpoch
+	id := req.MemberID
+	joins := req.MemberEpoch == joinEpoch
 	if g.members[id] != nil {
 		stored = id
 	}
@@ -150,7 +154,8 @@ func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored 
 		return "", Failure(kerr.GroupMaxSizeReached.Code, "The streams group has reached its maximum capacity of %d members.", g.kind.MaxSize)
 	case req.MemberEpoch <= joinEpoch || req.MemberEpoch == m.epoch:
 	default: // the last response may have been lost
-		if owned := ownedOf(req); req.MemberEpoch > m.epoch || req.MemberEpoch != m.previous || owned == nil || !owned.within(m.assigned) {
+		owned := ownedOf(req)
+		if req.MemberEpoch > m.epoch || req.MemberEpoch != m.previous || owned == nil || !owned.within(m.assigned) {
 			return "", Failure(kerr.FencedMemberEpoch.Code, "The member epoch is %d, but the coordinator expects %d. The member must abandon all its tasks and rejoin.", req.MemberEpoch, m.epoch)
 		}
 	}
@@ -176,6 +181,7 @@ func (g *streamsGroup) leave(op *group.Op, req *kmsg.StreamsGroupHeartbeatReques
 		op.CancelTimer(g.id, rebalanceTimer, id)
 	}
 	r := Failure(0, "")
-	r.MemberID, r.MemberEpoch = id, req.MemberEpoch
+	r.MemberID = id
+	r.MemberEpoch = req.MemberEpoch
 	return r
 }

@@ -41,7 +41,8 @@ func (c current) reconcile(epoch int32, target assignment, owned *assignment, ta
 		}
 	}
 	if !next.revoking.empty() && (owned == nil || owned.overlaps(next.revoking)) {
-		next.epoch, next.state = at, unrevoked
+		next.epoch = at
+		next.state = unrevoked
 		return next
 	}
 	next.revoking = assignment{}
@@ -68,7 +69,8 @@ func (g *streamsGroup) holders(self, process string) func(role int, t task) bool
 	var anywhere, inProcess map[task]bool
 	return func(role int, t task) bool {
 		if anywhere == nil { // most heartbeats never ask
-			anywhere, inProcess = map[task]bool{}, map[task]bool{}
+			anywhere = map[task]bool{}
+			inProcess = map[task]bool{}
 			for id, m := range g.members {
 				for r := range roles {
 					if id == self || r != active && m.meta.ProcessID != process {

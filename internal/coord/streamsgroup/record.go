@@ -72,7 +72,8 @@ func currentOf(v *record.StreamsGroupCurrentMemberAssignmentValue) current {
 				for i, p := range ids.Partitions {
 					var since int32
 					if role == active {
-						if since = v.MemberEpoch; i < len(ids.AssignmentEpochs) { // Kafka 4.1 stored none
+						since = v.MemberEpoch
+						if i < len(ids.AssignmentEpochs) { // Kafka 4.1 stored none
 							since = ids.AssignmentEpochs[i]
 						}
 					}
@@ -142,11 +143,16 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 	switch g := k.owner(gs, key.GroupID, live); {
 	case g == nil:
 	case keyType == topologyType:
-		if g.topology, g.readers, g.layout = nil, nil, nil; live && checkTopology(&topology) == nil {
-			g.topology, g.readers = &topology, readersOf(&topology)
+		g.topology = nil
+		g.readers = nil
+		g.layout = nil
+		if live && checkTopology(&topology) == nil {
+			g.topology = &topology
+			g.readers = readersOf(&topology)
 		}
 	case keyType == targetsType:
-		g.assignmentEpoch, g.assignedAt = max(firstEpoch, targets.AssignmentEpoch), targets.AssignmentTimestamp
+		g.assignmentEpoch = max(firstEpoch, targets.AssignmentEpoch)
+		g.assignedAt = targets.AssignmentTimestamp
 	case live:
 		g.meta = meta
 	default:

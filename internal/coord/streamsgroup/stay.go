@@ -38,8 +38,12 @@ func (h *heartbeat) status(code int8, format string, args ...any) {
 }
 
 func (h *heartbeat) stay() *HeartbeatResponse {
-	op, g, id := h.op, h.g, h.req.MemberID
-	h.settings, h.resp, h.was = g.settings(op), Failure(0, ""), *cmp.Or(g.members[h.stored], newMember())
+	op := h.op
+	g := h.g
+	id := h.req.MemberID
+	h.settings = g.settings(op)
+	h.resp = Failure(0, "")
+	h.was = *cmp.Or(g.members[h.stored], newMember())
 	bump := h.updateMember()
 	if failure := h.updateTopology(); failure != nil {
 		return failure
@@ -73,16 +77,21 @@ func (h *heartbeat) stay() *HeartbeatResponse {
 // updateMember writes the member's metadata if it has changed, and reports whether that calls for a
 // new assignment. Omitted fields keep their values.
 func (h *heartbeat) updateMember() (bump bool) {
-	req, id := h.req, h.req.MemberID
+	req := h.req
+	id := h.req.MemberID
 	h.now = h.was
 	m := &h.now.meta
-	m.ClientID, m.ClientHost = h.op.Client().ID, h.op.Client().Host
-	m.InstanceID, m.RackID, m.ProcessID = cmp.Or(req.InstanceID, m.InstanceID), cmp.Or(req.RackID, m.RackID), *cmp.Or(req.ProcessID, &m.ProcessID)
+	m.ClientID = h.op.Client().ID
+	m.ClientHost = h.op.Client().Host
+	m.InstanceID = cmp.Or(req.InstanceID, m.InstanceID)
+	m.RackID = cmp.Or(req.RackID, m.RackID)
+	m.ProcessID = *cmp.Or(req.ProcessID, &m.ProcessID)
 	if req.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
 	}
 	if req.Topology != nil {
-		m.TopologyEpoch, m.UserEndpoint = req.Topology.Epoch, nil
+		m.TopologyEpoch = req.Topology.Epoch
+		m.UserEndpoint = nil
 	}
 	if e := req.UserEndpoint; e != nil {
 		m.UserEndpoint = &record.StreamsEndpoint{Host: e.Host, Port: e.Port}
@@ -95,7 +104,9 @@ func (h *heartbeat) updateMember() (bump bool) {
 		slices.SortStableFunc(m.ClientTags, func(a, b record.StreamsKeyValue) int { return strings.Compare(a.Key, b.Key) })
 	}
 	if h.was.epoch == staticLeaveEpoch { // it resumes with the tasks that it left
-		h.now.epoch, h.now.previous, h.now.state = joinEpoch, joinEpoch, stable
+		h.now.epoch = joinEpoch
+		h.now.previous = joinEpoch
+		h.now.state = stable
 	}
 	if h.stored != "" && h.stored != id {
 		h.g.dropMember(h.op, h.stored)
@@ -117,14 +128,16 @@ func (h *heartbeat) updateMember() (bump bool) {
 // updateTopology stores the group's first topology, and computes the layout.
 func (h *heartbeat) updateTopology() (failure *HeartbeatResponse) {
 	g := h.g
-	h.topology, h.layout = g.topology, g.layout
+	h.topology = g.topology
+	h.layout = g.layout
 	if h.req.Topology != nil {
 		offered := topologyOf(h.req.Topology)
 		switch err := checkTopology(offered); {
 		case err != nil:
 			return Failure(kerr.StreamsInvalidTopology.Code, "%v", err)
 		case g.topology == nil:
-			h.topology, h.layout = offered, nil
+			h.topology = offered
+			h.layout = nil
 			g.put(h.op, topologyType, offered)
 		case offered.Epoch >= g.topology.Epoch && !sameTopology(offered, g.topology):
 			return Failure(kerr.InvalidRequest.Code, "Topology updates are not supported yet.")
@@ -171,8 +184,10 @@ func (h *heartbeat) updateOffsets() {
 		for _, o := range list[:min(len(list), maxTasks)] {
 			id, ok := ids[o.SubtopologyID]
 			// The number of tasks is unknown until the topology is ready.
-			if t := (task{id, o.Partition}); ok && !seen[t] && o.Partition >= 0 && (h.layout.status != nil || o.Partition < h.layout.tasks[id]) {
-				seen[t], out = true, append(out, kmsg.TaskOffset{SubtopologyID: id, Partition: o.Partition, Offset: o.Offset})
+			t := (task{id, o.Partition})
+			if ok && !seen[t] && o.Partition >= 0 && (h.layout.status != nil || o.Partition < h.layout.tasks[id]) {
+				seen[t] = true
+				out = append(out, kmsg.TaskOffset{SubtopologyID: id, Partition: o.Partition, Offset: o.Offset})
 			}
 		}
 		return out
@@ -209,7 +224,9 @@ func (h *heartbeat) checkOwned(owned *assignment) (failure *HeartbeatResponse) {
 func (h *heartbeat) updateEpoch(bump bool) int32 {
 	old := h.g.meta
 	meta := old
-	if meta.MetadataHash, meta.ValidatedTopologyEpoch = h.layout.hash, -1; h.layout.status == nil {
+	meta.MetadataHash = h.layout.hash
+	meta.ValidatedTopologyEpoch = -1
+	if h.layout.status == nil {
 		meta.ValidatedTopologyEpoch = h.topology.Epoch
 	}
 	meta.LastAssignmentConfigs = []record.StreamsKeyValue{{Key: "num.standby.replicas", Value: strconv.Itoa(h.settings.Standbys)}}
@@ -226,8 +243,10 @@ func (h *heartbeat) updateEpoch(bump bool) int32 {
 // retarget computes the target assignment of the group epoch if that is due. It returns the epoch of
 // the newest target assignment, and the member's part of it.
 func (h *heartbeat) retarget(epoch int32) (int32, assignment) {
-	op, g := h.op, h.g
-	if h.delayUntil = g.delayUntil; len(g.members) == 0 {
+	op := h.op
+	g := h.g
+	h.delayUntil = g.delayUntil
+	if len(g.members) == 0 {
 		h.delayUntil = op.Now.Add(h.settings.InitialDelay)
 	}
 	switch since := op.Now.Sub(time.UnixMilli(g.assignedAt)); {
@@ -276,7 +295,8 @@ func (h *heartbeat) assign() (members []*candidate) {
 	var all, stateful []task
 	for _, s := range h.topology.Subtopologies {
 		for p := range h.layout.tasks[s.SubtopologyID] {
-			if all = append(all, task{s.SubtopologyID, p}); len(s.StateChangelogTopics) > 0 {
+			all = append(all, task{s.SubtopologyID, p})
+			if len(s.StateChangelogTopics) > 0 {
 				stateful = append(stateful, task{s.SubtopologyID, p})
 			}
 		}
@@ -287,27 +307,40 @@ func (h *heartbeat) assign() (members []*candidate) {
 
 // commit updates the soft state.
 func (h *heartbeat) commit() {
-	g, req := h.g, h.req
-	g.layout, g.delayUntil = h.layout, h.delayUntil
+	g := h.g
+	req := h.req
+	g.layout = h.layout
+	g.delayUntil = h.delayUntil
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = req.MemberID
 	}
-	old, now := h.was.meta.UserEndpoint, h.now.meta.UserEndpoint
+	old := h.was.meta.UserEndpoint
+	now := h.now.meta.UserEndpoint
 	if (old == nil) != (now == nil) || now != nil && (*old != *now || !h.now.assigned.same(h.was.assigned)) {
 		g.endpointsEpoch++
 	}
 	m := g.member(req.MemberID) // for a new member, replay fills in the hard state
 	h.op.RenewSession(g.id, req.MemberID, &m.session, h.settings.SessionTimeout)
-	m.offsets, m.endOffsets = h.now.offsets, h.now.endOffsets
+	m.offsets = h.now.offsets
+	m.endOffsets = h.now.endOffsets
 }
 
 func (h *heartbeat) respond() {
-	r, g, s := h.resp, h.g, h.settings
-	r.MemberID, r.MemberEpoch, r.EndpointInformationEpoch = h.req.MemberID, h.now.epoch, g.endpointsEpoch
-	r.HeartbeatIntervalMillis, r.TaskOffsetIntervalMillis, r.AcceptableRecoveryLag = int32(s.HeartbeatInterval.Milliseconds()), int32(s.TaskOffsetInterval.Milliseconds()), s.AcceptableLag
+	r := h.resp
+	g := h.g
+	s := h.settings
+	r.MemberID = h.req.MemberID
+	r.MemberEpoch = h.now.epoch
+	r.EndpointInformationEpoch = g.endpointsEpoch
+	r.HeartbeatIntervalMillis = int32(s.HeartbeatInterval.Milliseconds())
+	r.TaskOffsetIntervalMillis = int32(s.TaskOffsetInterval.Milliseconds())
+	r.AcceptableRecoveryLag = s.AcceptableLag
 	// A member with the previous epoch, or one that reports all fields, may have missed a response.
-	if a := h.now.assigned; h.req.MemberEpoch != h.was.epoch || h.req.MemberEpoch == joinEpoch || !a.same(h.was.assigned) || h.missedResponse() {
-		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = a[active].list(), a[standby].list(), a[warmup].list()
+	a := h.now.assigned
+	if h.req.MemberEpoch != h.was.epoch || h.req.MemberEpoch == joinEpoch || !a.same(h.was.assigned) || h.missedResponse() {
+		r.ActiveTasks = a[active].list()
+		r.StandbyTasks = a[standby].list()
+		r.WarmupTasks = a[warmup].list()
 	}
 	if h.req.EndpointInformationEpoch != g.endpointsEpoch {
 		r.PartitionsByUserEndpoint = h.endpoints()

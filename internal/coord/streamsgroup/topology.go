@@ -98,7 +98,8 @@ func checkTopology(t *record.StreamsGroupTopologyValue) error {
 	if len(t.Subtopologies) > maxSubtopologies {
 		return fmt.Errorf("the topology has %d subtopologies, and the limit is %d", len(t.Subtopologies), maxSubtopologies)
 	}
-	seen, total := map[string]bool{}, 0
+	seen := map[string]bool{}
+	total := 0
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		if len(s.SubtopologyID) > maxIDLength {
@@ -179,7 +180,8 @@ func repartitionCounts(t *record.StreamsGroupTopologyValue, existing func(string
 		waiting = slices.DeleteFunc(waiting, func(s record.StreamsSubtopology) bool {
 			n := int32(0)
 			for _, topic := range s.RepartitionSourceTopics {
-				if n = max(n, counts[topic.Name]); strict && counts[topic.Name] == 0 {
+				n = max(n, counts[topic.Name])
+				if strict && counts[topic.Name] == 0 {
 					return false
 				}
 			}
@@ -240,7 +242,8 @@ func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(st
 			return err
 		}
 	}
-	internal, read := map[string]record.StreamsTopic{}, 0
+	internal := map[string]record.StreamsTopic{}
+	read := 0
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		for _, name := range inputs(s) {
@@ -257,7 +260,8 @@ func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(st
 			internal[topic.Name] = topic
 		}
 		for _, topic := range s.StateChangelogTopics {
-			internal[topic.Name], l.partitions[topic.Name] = topic, l.tasks[s.SubtopologyID]
+			internal[topic.Name] = topic
+			l.partitions[topic.Name] = l.tasks[s.SubtopologyID]
 		}
 	}
 	return l.findMissing(internal, existing)
@@ -267,26 +271,30 @@ func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(st
 // topics or, without one, of a topic with a fixed number, or else the highest.
 func (l *layout) copartition(s *record.StreamsSubtopology) error {
 	for _, c := range s.CopartitionGroups {
-		deciding, highest := map[string]int32{}, int32(0)
+		deciding := map[string]int32{}
+		highest := int32(0)
 		for _, i := range c.SourceTopics {
 			deciding[s.SourceTopics[i]] = l.partitions[s.SourceTopics[i]]
 		}
 		for _, i := range c.RepartitionSourceTopics {
 			topic := s.RepartitionSourceTopics[i]
-			if highest = max(highest, l.partitions[topic.Name]); topic.Partitions > 0 && len(c.SourceTopics) == 0 {
+			highest = max(highest, l.partitions[topic.Name])
+			if topic.Partitions > 0 && len(c.SourceTopics) == 0 {
 				deciding[topic.Name] = topic.Partitions
 			}
 		}
 		var pairs []string
 		for _, name := range slices.Sorted(maps.Keys(deciding)) {
-			pairs, highest = append(pairs, fmt.Sprintf("%s=%d", name, deciding[name])), deciding[name]
+			pairs = append(pairs, fmt.Sprintf("%s=%d", name, deciding[name]))
+			highest = deciding[name]
 		}
 		if len(slices.Compact(slices.Sorted(maps.Values(deciding)))) > 1 {
 			return mispartitioned("Following topics do not have the same number of partitions: [{%s}]", strings.Join(pairs, ", "))
 		}
 		for _, i := range c.RepartitionSourceTopics {
 			topic := s.RepartitionSourceTopics[i]
-			if l.partitions[topic.Name] = highest; topic.Partitions > 0 && topic.Partitions != highest {
+			l.partitions[topic.Name] = highest
+			if topic.Partitions > 0 && topic.Partitions != highest {
 				return mispartitioned("Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.", topic.Partitions, topic.Name, highest)
 			}
 		}
@@ -298,7 +306,8 @@ func (l *layout) copartition(s *record.StreamsSubtopology) error {
 func (l *layout) findMissing(internal map[string]record.StreamsTopic, existing func(string) int32) error {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(internal)) {
-		want, found := l.partitions[name], existing(name)
+		want := l.partitions[name]
+		found := existing(name)
 		if found > 0 && found != want {
 			l.missing = nil
 			return mispartitioned("Existing topic %s has different number of partitions: expected %d, found %d", name, want, found)
@@ -309,7 +318,8 @@ func (l *layout) findMissing(internal map[string]record.StreamsTopic, existing f
 		for _, c := range internal[name].TopicConfigs {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
 		}
-		l.missing, names = append(l.missing, topic), append(names, name)
+		l.missing = append(l.missing, topic)
+		names = append(names, name)
 	}
 	if len(names) > 0 {
 		return &statusError{MissingInternalTopics, "Internal topics are missing: " + summarize(names)}

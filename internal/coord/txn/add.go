@@ -99,7 +99,9 @@ func (op *operation) addTo(t *transaction, a addition) {
 	if t.state != ongoing {
 		to.started = op.now()
 	}
-	to.state, to.updated, to.version = ongoing, op.now(), a.version
+	to.state = ongoing
+	to.updated = op.now()
+	to.version = a.version
 	op.write(t.producer, &to)
 	op.watch()
 }
@@ -113,7 +115,8 @@ func addResponse(req *kmsg.AddPartitionsToTxnRequest, code func(model.TopicParti
 			t.Topic = rt.Topic
 			for _, rp := range rt.Partitions {
 				p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-				p.Partition, p.ErrorCode = rp, code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
+				p.Partition = rp
+				p.ErrorCode = code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
 				t.Partitions = append(t.Partitions, p)
 			}
 			r.Topics = append(r.Topics, t)
@@ -127,7 +130,8 @@ func addResponse(req *kmsg.AddPartitionsToTxnRequest, code func(model.TopicParti
 		t.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
-			p.Partition, p.ErrorCode = rp, code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
+			p.Partition = rp
+			p.ErrorCode = code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
 			t.Partitions = append(t.Partitions, p)
 		}
 		one.Topics = append(one.Topics, t)

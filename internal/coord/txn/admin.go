@@ -22,15 +22,19 @@ func (m *Machine) describe(req *kmsg.DescribeTransactionsRequest) coord.Result {
 	case t == nil:
 		out.ErrorCode = kerr.TransactionalIDNotFound.Code
 	default:
-		out.State, out.TimeoutMillis, out.StartTimestamp = t.state.String(), t.timeout, t.started
-		out.ProducerID, out.ProducerEpoch = t.producer, t.epoch
+		out.State = t.state.String()
+		out.TimeoutMillis = t.timeout
+		out.StartTimestamp = t.started
+		out.ProducerID = t.producer
+		out.ProducerEpoch = t.epoch
 		parts := t.parts
 		if t.state.prepared() {
 			parts = t.left
 		}
 		for _, topic := range byTopic(parts) {
 			ot := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
-			ot.Topic, ot.Partitions = topic.Topic, topic.PartitionIDs
+			ot.Topic = topic.Topic
+			ot.Partitions = topic.PartitionIDs
 			out.Topics = append(out.Topics, ot)
 		}
 	}
@@ -51,7 +55,9 @@ func (m *Machine) list(env coord.Env, req *List) coord.Result {
 		case req.DurationFilterMillis >= 0 && env.Now.UnixMilli()-t.started <= req.DurationFilterMillis:
 		default:
 			out := kmsg.NewListTransactionsResponseTransactionState()
-			out.TransactionalID, out.ProducerID, out.TransactionState = id, t.producer, t.state.String()
+			out.TransactionalID = id
+			out.ProducerID = t.producer
+			out.TransactionState = t.state.String()
 			r.TransactionStates = append(r.TransactionStates, out)
 		}
 	}

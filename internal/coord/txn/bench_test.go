@@ -18,7 +18,8 @@ func BenchmarkTransaction(b *testing.B) {
 	for i := range 10_000 {
 		id := fmt.Sprint("other-", i)
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = &id, 60000
+		req.TransactionalID = &id
+		req.TransactionTimeoutMillis = 60000
 		w.m.Replay(0, 0, model.NoProducer, w.m.Handle(w.env(), 0, &Init{req, int64(i)}, coord.Client{}).Records[0])
 	}
 	w.play("init a")
@@ -32,7 +33,10 @@ func BenchmarkTransaction(b *testing.B) {
 		return r
 	}
 	end := kmsg.NewPtrEndTxnRequest()
-	end.TransactionalID, end.ProducerID, end.Commit, end.Version = "a", by.ID, true, 5
+	end.TransactionalID = "a"
+	end.ProducerID = by.ID
+	end.Commit = true
+	end.Version = 5
 	b.ReportAllocs()
 	for b.Loop() {
 		if exhausted(by.Epoch) {

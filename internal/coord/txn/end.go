@@ -16,7 +16,8 @@ const endBumps = 5
 // end handles EndTxn.
 func (m *Machine) end(env coord.Env, req *End) coord.Result {
 	r := kmsg.NewPtrEndTxnResponse()
-	r.ProducerID, r.ProducerEpoch = none, none
+	r.ProducerID = none
+	r.ProducerEpoch = none
 	op := m.begin(env, req.TransactionalID)
 	op.Response = r
 	t := m.all[req.TransactionalID]
@@ -87,7 +88,8 @@ func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse
 	case !current && !retry:
 		return fenced(true)
 	case retry && t.state == complete:
-		r.ProducerID, r.ProducerEpoch = t.producer, t.epoch
+		r.ProducerID = t.producer
+		r.ProducerEpoch = t.epoch
 		return 0
 	case retry || t.state != ongoing && req.Commit:
 		return kerr.InvalidTxnState.Code
@@ -100,7 +102,8 @@ func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse
 		next = req.Fresh
 	}
 	to := op.prepare(t, prepared, bumps, next)
-	r.ProducerID, r.ProducerEpoch = to.producer, to.epoch
+	r.ProducerID = to.producer
+	r.ProducerEpoch = to.epoch
 	return 0
 }
 
@@ -144,7 +147,10 @@ func (op *operation) prepare(t *transaction, as state, version int16, next int64
 	if version >= bumps && to.epoch < maxEpoch {
 		to.epoch++
 	}
-	to.state, to.version, to.next, to.updated = as, version, next, op.now()
+	to.state = as
+	to.version = version
+	to.next = next
+	to.updated = op.now()
 	op.write(t.producer, &to)
 	to.left = to.parts
 	op.markers(&to)
@@ -179,7 +185,8 @@ func (m *Machine) markersWritten(env coord.Env, req *MarkersWritten) coord.Resul
 			left = append(left, p)
 		}
 	}
-	if t.left = left; len(left) == 0 {
+	t.left = left
+	if len(left) == 0 {
 		op.markers(t)
 	}
 	return op.Result

@@ -58,7 +58,8 @@ func newHarness(t tb) *harness {
 // level sets transaction.version of the cluster.
 func (w *harness) level(version int16) {
 	r := record.NewFeatureLevelRecord()
-	r.Name, r.FeatureLevel = feature.TransactionVersion, version
+	r.Name = feature.TransactionVersion
+	r.FeatureLevel = version
 	img, _, err := w.img.Apply(w.img.Offset()+1, 1, []record.Metadata{r})
 	if err != nil {
 		w.t.Fatalf("%v", err)
@@ -68,7 +69,9 @@ func (w *harness) level(version int16) {
 
 // load simulates a failover: the log is replayed, and timers and pending effects are dropped.
 func (w *harness) load() {
-	w.m, w.timers, w.pending = w.replayed(), map[string]time.Time{}, nil
+	w.m = w.replayed()
+	w.timers = map[string]time.Time{}
+	w.pending = nil
 	w.take(w.m.Loaded(w.env()))
 }
 
@@ -92,7 +95,8 @@ func (w *harness) take(r coord.Result) {
 		fmt.Fprintf(&w.out, "  %s\n", w.show(rec))
 	}
 	for _, t := range r.Timers {
-		if delete(w.timers, t.Key); !t.At.IsZero() {
+		delete(w.timers, t.Key)
+		if !t.At.IsZero() {
 			w.timers[t.Key] = t.At
 		}
 	}
@@ -248,7 +252,10 @@ func (w *harness) check() {
 func hard(m *Machine) (out []string) {
 	for _, id := range slices.Sorted(maps.Keys(m.all)) {
 		t := *m.all[id]
-		t.last, t.carried, t.left, t.seen = 0, 0, nil, 0
+		t.last = 0
+		t.carried = 0
+		t.left = nil
+		t.seen = 0
 		out = append(out, fmt.Sprintf("%+v", t))
 	}
 	return out

@@ -14,7 +14,8 @@ import (
 func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 	id := *req.TransactionalID
 	r := kmsg.NewPtrInitProducerIDResponse()
-	r.ProducerID, r.ProducerEpoch = none, none
+	r.ProducerID = none
+	r.ProducerEpoch = none
 	op := m.begin(env, id)
 	op.Response = r
 	t := m.all[id]
@@ -56,14 +57,18 @@ func (op *operation) initAgain(req *Init, t *transaction, known bool) {
 			op.Response = &NeedProducerID{}
 			return
 		}
-		to.producer, to.epoch, to.last = req.Fresh, 0, none
+		to.producer = req.Fresh
+		to.epoch = 0
+		to.last = none
 		if known {
 			to.last = req.ProducerEpoch
 		}
 	case !known:
-		to.epoch, to.last = t.epoch+1, none
+		to.epoch = t.epoch + 1
+		to.last = none
 	case req.ProducerEpoch == t.epoch:
-		to.epoch, to.last = t.epoch+1, t.epoch
+		to.epoch = t.epoch + 1
+		to.last = t.epoch
 	case req.ProducerEpoch == t.last && t.epoch < maxEpoch:
 		// The request is a retry, so the producer epoch has already been bumped.
 	default:
@@ -76,11 +81,16 @@ func (op *operation) initAgain(req *Init, t *transaction, known bool) {
 // initialize writes the Empty state of a transactional ID, and puts its producer ID and epoch in
 // the response.
 func (op *operation) initialize(req *Init, was int64, to *transaction) {
-	to.state, to.timeout, to.started, to.updated, to.parts = empty, req.TransactionTimeoutMillis, none, op.now(), nil
+	to.state = empty
+	to.timeout = req.TransactionTimeoutMillis
+	to.started = none
+	to.updated = op.now()
+	to.parts = nil
 	op.write(was, to)
 	op.watchExpiry()
 	r := op.Response.(*kmsg.InitProducerIDResponse)
-	r.ProducerID, r.ProducerEpoch = to.producer, to.epoch
+	r.ProducerID = to.producer
+	r.ProducerEpoch = to.epoch
 }
 
 // fenced returns the error code for a fenced producer. knows reports whether the client supports

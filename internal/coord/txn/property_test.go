@@ -47,9 +47,11 @@ func (h *history) given(c *client, by model.Producer) {
 // (KIP-360).
 func (c *client) init(known, lost bool) {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &c.id, 60000
+	req.TransactionalID = &c.id
+	req.TransactionTimeoutMillis = 60000
 	if known = known && c.by.ID != none; known {
-		req.ProducerID, req.ProducerEpoch = c.by.ID, c.by.Epoch
+		req.ProducerID = c.by.ID
+		req.ProducerEpoch = c.by.Epoch
 	}
 	r := c.w.do(5, func(fresh int64) kmsg.Request { return &Init{req, fresh} }).(*kmsg.InitProducerIDResponse)
 	if r.ErrorCode != 0 {
@@ -65,7 +67,8 @@ func (c *client) init(known, lost bool) {
 			other.fenced = true
 		}
 	}
-	c.fenced, c.added = false, nil
+	c.fenced = false
+	c.added = nil
 	if lost {
 		c.retry = func() { c.init(known, false) }
 		return
@@ -99,7 +102,10 @@ func (c *client) end(commit, lost bool) {
 		version = 4
 	}
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = c.id, c.by.ID, c.by.Epoch, commit
+	req.TransactionalID = c.id
+	req.ProducerID = c.by.ID
+	req.ProducerEpoch = c.by.Epoch
+	req.Commit = commit
 	from := len(c.w.log)
 	r := c.w.do(version, func(fresh int64) kmsg.Request { return &End{req, fresh} }).(*kmsg.EndTxnResponse)
 	if r.ErrorCode == kerr.ConcurrentTransactions.Code || r.ErrorCode == kerr.CoordinatorNotAvailable.Code { // the outcome is unknown, so the client must retry before doing anything else
@@ -123,7 +129,8 @@ func (c *client) end(commit, lost bool) {
 		c.retry = func() { c.end(commit, false) }
 		return
 	}
-	if c.added = nil; !c.old {
+	c.added = nil
+	if !c.old {
 		c.by = model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
 		c.h.given(c, c.by)
 	}
@@ -219,7 +226,8 @@ func transactions(t *rapid.T) {
 			w.advance(time.Duration(rapid.IntRange(1, 70).Draw(t, "seconds")) * time.Second)
 		case 2: // jump close to epoch exhaustion, which is otherwise too rare
 			for _, c := range h.clients {
-				if tx := w.m.all[c.id]; tx != nil && tx.by() == c.by && tx.state == empty && tx.epoch < maxEpoch-3 && c.retry == nil {
+				tx := w.m.all[c.id]
+				if tx != nil && tx.by() == c.by && tx.state == empty && tx.epoch < maxEpoch-3 && c.retry == nil {
 					w.play(fmt.Sprintf("epoch %s %d", c.id, rapid.IntRange(maxEpoch-3, maxEpoch-1).Draw(t, "epoch")))
 					c.by.Epoch = w.m.all[c.id].epoch
 					h.given(c, c.by)

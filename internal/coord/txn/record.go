@@ -24,13 +24,20 @@ func appendKey(id string) []byte {
 // appendValue encodes a transaction. A transaction that needs the tagged fields is written in value
 // version 1 even if the cluster's transaction.version calls for version 0.
 func appendValue(t *transaction, serverVersion int16) []byte {
-	v, version := record.NewTransactionLogValue(), int16(0)
+	v := record.NewTransactionLogValue()
+	version := int16(0)
 	if serverVersion >= 1 || t.version >= bumps {
 		version = lastValueVersion
-		v.PreviousProducerID, v.NextProducerID, v.ClientTransactionVersion = t.previous, t.next, t.version
+		v.PreviousProducerID = t.previous
+		v.NextProducerID = t.next
+		v.ClientTransactionVersion = t.version
 	}
-	v.ProducerID, v.ProducerEpoch, v.TransactionTimeoutMs, v.TransactionStatus = t.producer, t.epoch, t.timeout, int8(t.state)
-	v.TransactionLastUpdateTimestampMs, v.TransactionStartTimestampMs = t.updated, t.started
+	v.ProducerID = t.producer
+	v.ProducerEpoch = t.epoch
+	v.TransactionTimeoutMs = t.timeout
+	v.TransactionStatus = int8(t.state)
+	v.TransactionLastUpdateTimestampMs = t.updated
+	v.TransactionStartTimestampMs = t.started
 	if t.state != empty {
 		v.TransactionPartitions = byTopic(t.parts)
 	}

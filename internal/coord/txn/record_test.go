@@ -35,7 +35,8 @@ func TestRecordsAreKafkas(t *testing.T) {
 		one := *tx
 		one.version = c.ofTxn
 		if c.empty {
-			one.state, one.parts = empty, nil
+			one.state = empty
+			one.parts = nil
 		}
 		if got := hex.EncodeToString(appendValue(&one, c.server)); got != c.want {
 			t.Errorf("%s:\n%s, want\n%s", c.name, got, c.want)
@@ -80,9 +81,12 @@ func FuzzRecord(f *testing.F) {
 	for _, server := range []int16{0, 1, 2} {
 		tx := &transaction{id: "a", producer: 7, epoch: 3, previous: 5, next: none, timeout: 60000, state: ongoing, parts: []model.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "u", Partition: 0}}, started: 1, updated: 2}
 		f.Add(appendKey("a"), appendValue(tx, server))
-		tx.version, tx.state, tx.next = 2, prepareAbort, 9
+		tx.version = 2
+		tx.state = prepareAbort
+		tx.next = 9
 		f.Add(appendKey("a"), appendValue(tx, server))
-		tx.state, tx.parts = empty, nil
+		tx.state = empty
+		tx.parts = nil
 		f.Add(appendKey("a"), appendValue(tx, server))
 	}
 	f.Add(appendKey("a"), []byte(nil))

@@ -164,10 +164,12 @@ func (w *harness) play(line string) {
 // the current producer ID and epoch.
 func (w *harness) playInit(a args) {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &a.id, a.ms("timeout", "60s")
+	req.TransactionalID = &a.id
+	req.TransactionTimeoutMillis = a.ms("timeout", "60s")
 	if len(a.words) > 0 || a.keys["pid"] != "" {
 		by := w.by(a)
-		req.ProducerID, req.ProducerEpoch = by.ID, by.Epoch
+		req.ProducerID = by.ID
+		req.ProducerEpoch = by.Epoch
 	}
 	r := w.do(int16(a.num("v", 5)), func(fresh int64) kmsg.Request { return &Init{req, fresh} }).(*kmsg.InitProducerIDResponse)
 	by := model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
@@ -187,7 +189,8 @@ func partitions(words []string) (out []model.TopicPartition) {
 
 // The command "add ID t/0 … [v=5]" sends AddPartitionsToTxn. "verify" sends it with VerifyOnly.
 func (w *harness) playAdd(a args, verify bool) {
-	by, version := w.by(a), int16(a.num("v", 5))
+	by := w.by(a)
+	version := int16(a.num("v", 5))
 	req := addRequest(version, a.id, by, verify, partitions(a.words))
 	resp := w.do(version, func(int64) kmsg.Request { return req }).(*kmsg.AddPartitionsToTxnResponse)
 	fmt.Fprintf(&w.out, "%s added:", a.id)
@@ -200,14 +203,19 @@ func (w *harness) playAdd(a args, verify bool) {
 func addRequest(version int16, id string, by model.Producer, verify bool, list []model.TopicPartition) *kmsg.AddPartitionsToTxnRequest {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	if version < addPartitionsByBrokers {
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch = id, by.ID, by.Epoch
+		req.TransactionalID = id
+		req.ProducerID = by.ID
+		req.ProducerEpoch = by.Epoch
 		for _, p := range list {
 			req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: p.Topic, Partitions: []int32{p.Partition}})
 		}
 		return req
 	}
 	one := kmsg.NewAddPartitionsToTxnRequestTransaction()
-	one.TransactionalID, one.ProducerID, one.ProducerEpoch, one.VerifyOnly = id, by.ID, by.Epoch, verify
+	one.TransactionalID = id
+	one.ProducerID = by.ID
+	one.ProducerEpoch = by.Epoch
+	one.VerifyOnly = verify
 	for _, p := range list {
 		one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Partition}})
 	}
@@ -233,9 +241,13 @@ func addCodes(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 
 // The commands "commit ID [v=5]" and "abort ID [v=5]" send EndTxn.
 func (w *harness) playEnd(a args, commit bool) {
-	by, version := w.by(a), int16(a.num("v", 5))
+	by := w.by(a)
+	version := int16(a.num("v", 5))
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = a.id, by.ID, by.Epoch, commit
+	req.TransactionalID = a.id
+	req.ProducerID = by.ID
+	req.ProducerEpoch = by.Epoch
+	req.Commit = commit
 	r := w.do(version, func(fresh int64) kmsg.Request { return &End{req, fresh} }).(*kmsg.EndTxnResponse)
 	fmt.Fprintf(&w.out, "%s ended: %s", a.id, code(r.ErrorCode))
 	if version >= endBumps {

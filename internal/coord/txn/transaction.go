@@ -122,9 +122,12 @@ func (t *transaction) complete(now int64) transaction {
 		c.state = completeCommit
 	}
 	if t.version >= bumps && t.next != none {
-		c.producer, c.epoch = t.next, 0
+		c.producer = t.next
+		c.epoch = 0
 	}
-	c.next, c.parts, c.updated = none, []model.TopicPartition{}, now
+	c.next = none
+	c.parts = []model.TopicPartition{}
+	c.updated = now
 	return c
 }
 

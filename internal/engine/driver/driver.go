@@ -121,7 +121,8 @@ func (d *Driver) Close() {
 			t.Task = nil
 		}
 	}
-	d.pending, d.err = nil, errors.New("the driver is closed")
+	d.pending = nil
+	d.err = errors.New("the driver is closed")
 }
 
 // Restart simulates a crash and a start on another instance: uncommitted work is lost, stores are
@@ -146,10 +147,12 @@ func (d *Driver) open(t *running) (err error) {
 		},
 		Layout: d.layout, Sub: t.sub, Partition: t.partition, Positions: t.positions, Sink: (*sink)(d),
 	}
-	t.stores, t.pushed = nil, nil
+	t.stores = nil
+	t.pushed = nil
 	for i, changelog := range d.layout.Subs[t.sub].Changelogs {
 		m := &memory{}
-		t.stores, cfg.Bases = append(t.stores, m), append(cfg.Bases, m)
+		t.stores = append(t.stores, m)
+		cfg.Bases = append(cfg.Bases, m)
 		if changelog >= 0 {
 			spec := &d.layout.Topology.Subtopologies[t.sub].Stores[i]
 			if err := restore(spec, m, d.topics[changelog].partitions[t.partition]); err != nil {
@@ -316,7 +319,8 @@ func (d *Driver) commit() (wrote bool, err error) {
 	d.pending = nil
 	for _, p := range written {
 		r, loadErr := d.append(p.topic, p.Partition, p.Record)
-		if err = cmp.Or(err, loadErr); d.layout.Topics[p.topic].Role != topology.RepartitionRole || !task.IsMark(&r) {
+		err = cmp.Or(err, loadErr)
+		if d.layout.Topics[p.topic].Role != topology.RepartitionRole || !task.IsMark(&r) {
 			d.topics[p.topic].unread = append(d.topics[p.topic].unread, Output{r, p.Partition})
 		}
 	}

@@ -183,10 +183,13 @@ func TestInputsAreMergedByTimeAtAnyBatchSize(t *testing.T) {
 
 func TestStoreMatchesAMap(t *testing.T) {
 	d := open(t, shuffled(new(int64)), Config{})
-	rng, model := rand.New(rand.NewPCG(1, 2)), map[string]string{}
+	rng := rand.New(rand.NewPCG(1, 2))
+	model := map[string]string{}
 	key := func() string { return strconv.Itoa(100 + rng.IntN(200))[:rng.IntN(4)] }
 	for step := range 20_000 {
-		s, from, to := d.Store("counts", 0), key(), key()
+		s := d.Store("counts", 0)
+		from := key()
+		to := key()
 		inRange := func(k, _ string) bool { return k >= from && (to == "" || k < to) }
 		switch op := rng.IntN(100); {
 		case op < 50:
@@ -223,7 +226,8 @@ func TestStoreMatchesAMap(t *testing.T) {
 				return true, nil
 			}))
 			v, _, found, err := s.Get([]byte(from))
-			if wantV, wantFound := model[from]; !slices.Equal(got, want) || err != nil || found != wantFound || string(v) != wantV {
+			wantV, wantFound := model[from]
+			if !slices.Equal(got, want) || err != nil || found != wantFound || string(v) != wantV {
 				t.Fatalf("step %d, [%q, %q): scan %v, want %v; get %q %v %v", step, from, to, got, want, v, found, err)
 			}
 		}

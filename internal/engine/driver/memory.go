@@ -61,7 +61,8 @@ func (c *cursor) Next() (key, value []byte, time int64, ok bool) {
 	default:
 		ok = c.iter.Last()
 	}
-	if c.started = true; !ok || c.iter.Key() < c.from || c.to != "" && c.iter.Key() >= c.to {
+	c.started = true
+	if !ok || c.iter.Key() < c.from || c.to != "" && c.iter.Key() >= c.to {
 		return nil, nil, 0, false
 	}
 	return []byte(c.iter.Key()), c.iter.Value().value, c.iter.Value().time, true

@@ -81,8 +81,10 @@ func (c *Config) complete() error {
 		c.CommitInterval = cmp.Or(c.CommitInterval, time.Second)
 	}
 	c.CommitInterval = cmp.Or(c.CommitInterval, 100*time.Millisecond)
-	c.SessionTimeout, c.TransactionTimeout = cmp.Or(c.SessionTimeout, 10*time.Second), cmp.Or(c.TransactionTimeout, 30*time.Second)
-	c.Workers, c.ReplicationFactor = cmp.Or(c.Workers, 1), cmp.Or(c.ReplicationFactor, -1)
+	c.SessionTimeout = cmp.Or(c.SessionTimeout, 10*time.Second)
+	c.TransactionTimeout = cmp.Or(c.TransactionTimeout, 30*time.Second)
+	c.Workers = cmp.Or(c.Workers, 1)
+	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, -1)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	switch {
 	case c.Workers < 0 || c.Standbys < 0 || c.Memory < 0 || c.ReplicationFactor < -1:
@@ -119,7 +121,8 @@ func (a *App) Run(ctx context.Context) error {
 	case err == nil:
 		a.totals.State = Stopped
 	default:
-		a.totals.State, a.totals.LastError = Failed, err.Error()
+		a.totals.State = Failed
+		a.totals.LastError = err.Error()
 		return err
 	}
 	return nil

@@ -154,7 +154,8 @@ func (b *balancer) assign(w *candidate, t taskID) {
 	if len(w.Active) == len(b.tasks)/len(b.workers) {
 		b.larger--
 	}
-	b.owner[t], w.Active = w, append(w.Active, t)
+	b.owner[t] = w
+	w.Active = append(w.Active, t)
 	w.perSub[t.Sub]++
 }
 
@@ -201,7 +202,8 @@ func (b *balancer) best(cost func(*candidate) []int) (best *candidate) {
 	var lowest []int
 	for i := range b.workers {
 		if c := cost(&b.workers[i]); c != nil && (best == nil || slices.Compare(c, lowest) < 0) {
-			best, lowest = &b.workers[i], c
+			best = &b.workers[i]
+			lowest = c
 		}
 	}
 	return best
@@ -246,7 +248,8 @@ func (b *balancer) addStandbys(n int) {
 			if w == nil {
 				break
 			}
-			w.Standby, used[w.Instance] = append(w.Standby, t), true
+			w.Standby = append(w.Standby, t)
+			used[w.Instance] = true
 			pairs[pair{owner, w.Instance}]++
 		}
 	}

@@ -13,8 +13,10 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 		var subs []subInfo
 		total := 0
 		for i := range 1 + rng.IntN(3) {
-			name, n := strconv.Itoa(i), 1+rng.IntN(9)
-			subs, total = append(subs, subInfo{name, map[string]int32{name: int32(n)}, i != 1}), total+n
+			name := strconv.Itoa(i)
+			n := 1 + rng.IntN(9)
+			subs = append(subs, subInfo{name, map[string]int32{name: int32(n)}, i != 1})
+			total = total + n
 		}
 		var members []subscription
 		for step := range 8 {
@@ -23,7 +25,8 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 			} else {
 				members = append(members, subscription{Name: strconv.Itoa(step), Instance: strconv.Itoa(step / 2), Subs: subs, Standbys: 1})
 			}
-			a, owners := balance(&members[0], members), map[taskID]string{}
+			a := balance(&members[0], members)
+			owners := map[taskID]string{}
 			for i, w := range a.Workers {
 				if n := total / len(members); len(w.Active) != n && len(w.Active) != n+1 {
 					t.Fatalf("a worker has %d of %d tasks among %d", len(w.Active), total, len(members))
@@ -31,7 +34,8 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 				for _, id := range w.Active {
 					owners[id] = w.Instance
 				}
-				members[i].Active, members[i].Standby = w.Active, w.Standby
+				members[i].Active = w.Active
+				members[i].Standby = w.Standby
 			}
 			if len(owners) != total {
 				t.Fatalf("%d of %d tasks are assigned", len(owners), total)
@@ -49,7 +53,8 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 }
 
 func TestBalanceFollowsStateAndTopologies(t *testing.T) {
-	two, three := []subInfo{{"in", map[string]int32{"in": 2}, true}}, []subInfo{{"in", map[string]int32{"in": 3}, true}}
+	two := []subInfo{{"in", map[string]int32{"in": 2}, true}}
+	three := []subInfo{{"in", map[string]int32{"in": 3}, true}}
 	members := []subscription{
 		{Subs: two, Local: []localTask{{taskID{"in", 0}, 5}, {taskID{"in", 1}, 9}}},
 		{Subs: two, Local: []localTask{{taskID{"in", 0}, 8}}},

@@ -127,7 +127,8 @@ func (l *localStore) recreate(topicID [16]byte) error {
 	l.checkpoint = checkpoint{number: s.counter, topicID: topicID}
 	l.setNumber(s.counter)
 	b := s.db.NewBatch()
-	if err := errors.Join(b.Set([]byte{counterKey}, binary.BigEndian.AppendUint32(nil, s.counter), nil), l.save(b)); err != nil {
+	err := errors.Join(b.Set([]byte{counterKey}, binary.BigEndian.AppendUint32(nil, s.counter), nil), l.save(b))
+	if err != nil {
 		return err
 	}
 	return s.commit(b)
@@ -143,7 +144,8 @@ func (l *localStore) save(b *pebble.Batch) error {
 func (l *localStore) size() int64 {
 	const sample = 1000
 	onDisk, _ := l.storage.db.EstimateDiskUsage(l.lower, l.upper) // it is only a statistic
-	e, sum := newEntries(l.storage.db, l.number), 0
+	e := newEntries(l.storage.db, l.number)
+	sum := 0
 	defer e.release()
 	c := e.Cursor(nil, nil, false)
 	for i := 0; i < sample && onDisk == 0; i++ {

@@ -16,7 +16,8 @@ func (w *worker) commitIsDue() bool {
 	dirty := int64(0)
 	for _, s := range w.slots {
 		if s.task != nil {
-			if dirty += s.task.DirtyBytes(); s.task.WantsCommit() {
+			dirty += s.task.DirtyBytes()
+			if s.task.WantsCommit() {
 				return true
 			}
 		}
@@ -27,7 +28,8 @@ func (w *worker) commitIsDue() bool {
 // commit commits the outputs, changelog records and offsets of all tasks, and then updates the local stores.
 func (w *worker) commit() error {
 	defer func() { w.nextCommit = time.Now().Add(w.cfg.CommitInterval) }()
-	offsets, prepared := positions{}, map[*slot][]task.Position{}
+	offsets := positions{}
+	prepared := map[*slot][]task.Position{}
 	for _, s := range w.slots {
 		if s.task == nil {
 			continue
@@ -91,9 +93,12 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 			s.purge[i] = positions[i].Offset
 		}
 	}
-	counts, lastBad := s.task.Committed(), s.task.Status().LastBad
+	counts := s.task.Committed()
+	lastBad := s.task.Status().LastBad
 	w.count(func(s *Status) {
-		s.Processed, s.Late, s.Bad = s.Processed+counts.Processed, s.Late+counts.Late, s.Bad+counts.Bad
+		s.Processed = s.Processed + counts.Processed
+		s.Late = s.Late + counts.Late
+		s.Bad = s.Bad + counts.Bad
 		if counts.Bad > 0 && lastBad != nil {
 			s.LastBad = lastBad.Error()
 		}

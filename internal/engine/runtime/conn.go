@@ -214,8 +214,12 @@ func (c *conn) listOffset(ctx context.Context, p partitionID, timestamp int64, c
 		if leader.node < 0 {
 			return kerr.LeaderNotAvailable
 		}
-		req, part := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-		if part.Partition, part.Timestamp, part.CurrentLeaderEpoch = p.partition, timestamp, leader.epoch; committed {
+		req := kmsg.NewPtrListOffsetsRequest()
+		part := kmsg.NewListOffsetsRequestTopicPartition()
+		part.Partition = p.partition
+		part.Timestamp = timestamp
+		part.CurrentLeaderEpoch = leader.epoch
+		if committed {
 			req.IsolationLevel = 1
 		}
 		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part}}}
@@ -272,7 +276,8 @@ func (co *coordinator) call(ctx context.Context, f func(*kgo.Broker) error) erro
 		node := co.node.Load()
 		if node == nil {
 			req := kmsg.NewPtrFindCoordinatorRequest()
-			req.CoordinatorKey, req.CoordinatorType = co.key, co.kind
+			req.CoordinatorKey = co.key
+			req.CoordinatorType = co.kind
 			resp, err := send[*kmsg.FindCoordinatorResponse](co.conn.ctx, co.conn.cl, req)
 			if err == nil {
 				err = kerr.ErrorForCode(resp.ErrorCode)

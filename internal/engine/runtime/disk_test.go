@@ -41,7 +41,8 @@ func fill(s *Storage, n int64) error {
 		return err
 	}
 	defer store.release()
-	c, count := store.Cursor(nil, nil, false), int64(0)
+	c := store.Cursor(nil, nil, false)
+	count := int64(0)
 	for _, _, _, ok := c.Next(); ok; _, _, _, ok = c.Next() {
 		count++
 	}
@@ -100,9 +101,11 @@ func TestApplicationsShareAStorageAndItsFailure(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	top := wordCount()
-	top.Subtopologies[0].Inputs[0].Topic, top.Subtopologies[1].Outputs[0].Topic = "idle", "other"
+	top.Subtopologies[0].Inputs[0].Topic = "idle"
+	top.Subtopologies[1].Outputs[0].Topic = "other"
 	both := func() (*instance, *instance) {
-		first, second := b.start(wordCount(), Config{Storage: s}), b.start(top, Config{ID: "app2", Storage: s})
+		first := b.start(wordCount(), Config{Storage: s})
+		second := b.start(top, Config{ID: "app2", Storage: s})
 		first.await(runs(2, 0))
 		second.await(runs(2, 0))
 		return first, second
@@ -141,7 +144,8 @@ func TestApplicationsShareAStorageAndItsFailure(t *testing.T) {
 
 func TestUnusedLocalStateIsRemoved(t *testing.T) {
 	t.Parallel()
-	b, top := newBed(t, 1), wordCount()
+	b := newBed(t, 1)
+	top := wordCount()
 	s, err := OpenStorage(t.TempDir(), 0)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close()) })

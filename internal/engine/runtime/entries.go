@@ -41,7 +41,8 @@ func newEntries(r pebble.Reader, number uint32) *entries {
 }
 
 func (e *entries) setNumber(n uint32) {
-	e.lower, e.upper = binary.BigEndian.AppendUint32([]byte{dataKey}, n), binary.BigEndian.AppendUint32([]byte{dataKey}, n+1)
+	e.lower = binary.BigEndian.AppendUint32([]byte{dataKey}, n)
+	e.upper = binary.BigEndian.AppendUint32([]byte{dataKey}, n+1)
 }
 
 // bounds appends the keys in Pebble for a range of the store.
@@ -69,15 +70,19 @@ func (e *entries) Get(key []byte) (value []byte, time int64, found bool, err err
 func (e *entries) Cursor(from, to []byte, reverse bool) task.Cursor {
 	var c *cursor
 	if n := len(e.idle); n > 0 {
-		c, e.idle = e.idle[n-1], e.idle[:n-1]
+		c = e.idle[n-1]
+		e.idle = e.idle[:n-1]
 	} else {
 		c = &cursor{entries: e}
 	}
 	c.lower, c.upper = e.bounds(c.lower[:0], c.upper[:0], from, to)
-	c.reverse, c.started, c.gap = reverse, false, nil
+	c.reverse = reverse
+	c.started = false
+	c.gap = nil
 	for i := range e.gaps {
 		if g := &e.gaps[i]; g.contains(c.lower) {
-			c.lower, c.gap = append(c.lower[:0], g.to...), g
+			c.lower = append(c.lower[:0], g.to...)
+			c.gap = g
 		}
 	}
 	switch c.empty = bytes.Compare(c.lower, c.upper) >= 0; {
@@ -96,7 +101,8 @@ func (e *entries) release() {
 		if c.it != nil {
 			_ = c.it.Close() // cursor.Close has returned its error
 		}
-		c.it, c.err = nil, nil
+		c.it = nil
+		c.err = nil
 	}
 }
 
@@ -121,7 +127,8 @@ func (c *cursor) Next() (key, value []byte, time int64, ok bool) {
 	default:
 		ok = c.first()
 	}
-	if c.started = true; !ok {
+	c.started = true
+	if !ok {
 		return nil, nil, 0, false
 	}
 	if value, c.err = c.it.ValueAndErr(); c.err != nil {
@@ -141,7 +148,8 @@ func (c *cursor) first() bool {
 		return ok
 	}
 	if c.gap == nil {
-		c.gap, e.nextGap = &e.gaps[e.nextGap], (e.nextGap+1)%len(e.gaps)
+		c.gap = &e.gaps[e.nextGap]
+		e.nextGap = (e.nextGap + 1) % len(e.gaps)
 		c.gap.from = append(c.gap.from[:0], c.lower...)
 	}
 	end := c.upper
@@ -216,7 +224,8 @@ func (l *localStore) update(write func() error) error {
 		err = l.save(l.batch)
 	}
 	b := l.batch
-	if l.batch = nil; err != nil {
+	l.batch = nil
+	if err != nil {
 		return errors.Join(err, b.Close())
 	}
 	return l.storage.commit(b)

@@ -39,7 +39,9 @@ func (f *feed) add(r *fetched) {
 	for _, b := range r.batches {
 		f.bytes += int64(len(b))
 	}
-	f.batches, f.next, f.stable = append(f.batches, r.batches...), r.next, r.stable
+	f.batches = append(f.batches, r.batches...)
+	f.next = r.next
+	f.stable = r.stable
 	if len(f.batches) == 0 {
 		f.position = f.next
 	}
@@ -50,7 +52,8 @@ func (f *feed) add(r *fetched) {
 func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) error {
 	if f.resume == nil {
 		// A paused decompressor takes more memory than a few thousand records.
-		if b := f.batches[0]; b.Count() <= topology.MaxBatch || b.Codec() != batch.None && b.Count() <= 8*topology.MaxBatch {
+		b := f.batches[0]
+		if b.Count() <= topology.MaxBatch || b.Codec() != batch.None && b.Count() <= 8*topology.MaxBatch {
 			return f.decode(codecs, yield, func(error) bool { return true })
 		}
 		f.resume, f.stop = iter.Pull(func(pause func(error) bool) {
@@ -71,12 +74,14 @@ func (f *feed) release() {
 	if f.stop != nil {
 		f.stop()
 	}
-	f.resume, f.stop = nil, nil
+	f.resume = nil
+	f.stop = nil
 }
 
 // decode passes the records of the first batch to yield, and calls pause after each MaxBatch of them.
 func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, pause func(error) bool) error {
-	b, count := f.batches[0], 0
+	b := f.batches[0]
+	count := 0
 	var (
 		r       topology.Record
 		copies  slab
@@ -100,7 +105,8 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 			if len(headers) < n {
 				headers = make([]topology.Header, max(n, min(int(b.Count()), 256)))
 			}
-			r.Headers, headers = headers[:n:n], headers[n:]
+			r.Headers = headers[:n:n]
+			headers = headers[n:]
 			for i, h := range record.Headers {
 				r.Headers[i] = topology.Header{Key: h.Key, Value: copies.keep(h.Value)}
 			}
@@ -108,13 +114,17 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 		if err := yield(&r); err != nil {
 			return err
 		}
-		f.position, f.decoded = r.Offset+1, f.decoded+int64(len(r.Key)+len(r.Value))
+		f.position = r.Offset + 1
+		f.decoded = f.decoded + int64(len(r.Key)+len(r.Value))
 		if count++; count%topology.MaxBatch == 0 && !pause(nil) {
 			return nil
 		}
 	}
-	f.batches[0], f.batches, f.bytes = nil, f.batches[1:], f.bytes-int64(len(b))
-	if f.position = max(f.position, int64(b.NextOffset())); len(f.batches) == 0 {
+	f.batches[0] = nil
+	f.batches = f.batches[1:]
+	f.bytes = f.bytes - int64(len(b))
+	f.position = max(f.position, int64(b.NextOffset()))
+	if len(f.batches) == 0 {
 		f.position = f.next
 	}
 	return nil
@@ -149,7 +159,8 @@ type fetched struct {
 // parse takes the complete, committed batches from a response.
 func (r *fetched) parse(p *kmsg.FetchResponseTopicPartition) error {
 	r.stable = p.LastStableOffset
-	upcoming, aborting := p.AbortedTransactions, map[int64]bool{}
+	upcoming := p.AbortedTransactions
+	aborting := map[int64]bool{}
 	slices.SortFunc(upcoming, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 		return cmp.Compare(a.FirstOffset, b.FirstOffset)
 	})

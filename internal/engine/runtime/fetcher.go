@@ -115,7 +115,8 @@ func (f *fetcher) poll() {
 			case !wants(fd):
 				wait = min(wait, shortFetchWait)
 			default:
-				fd.fetching, results = true, append(results, fetched{feed: fd, next: fd.next, err: errNotInResponse})
+				fd.fetching = true
+				results = append(results, fetched{feed: fd, next: fd.next, err: errNotInResponse})
 				if fd.stable < 0 {
 					wait = 0
 				}
@@ -136,14 +137,20 @@ var errNotInResponse = transportError{errIncomplete}
 func (f *fetcher) fetch(leader int32, results []fetched, limit int32, wait time.Duration) {
 	c := f.loop.conn
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, 1
-	req.MaxBytes, req.SessionEpoch = int32(min(int64(limit)*int64(len(results)), 32<<20)), -1
+	req.MaxWaitMillis = int32(wait.Milliseconds())
+	req.MinBytes = 1
+	req.IsolationLevel = 1
+	req.MaxBytes = int32(min(int64(limit)*int64(len(results)), 32<<20))
+	req.SessionEpoch = -1
 	for _, r := range results {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != r.feed.topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: r.feed.topic, TopicID: r.feed.topicID})
 		}
-		p, t := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = r.feed.partition, r.next, limit
+		p := kmsg.NewFetchRequestTopicPartition()
+		t := &req.Topics[len(req.Topics)-1]
+		p.Partition = r.feed.partition
+		p.FetchOffset = r.next
+		p.PartitionMaxBytes = limit
 		t.Partitions = append(t.Partitions, p)
 	}
 	var err error = kerr.LeaderNotAvailable
@@ -189,7 +196,8 @@ func (f *fetcher) finish(leader int32, results []fetched) {
 	f.busy[leader] = false
 	for i := range results {
 		r := &results[i]
-		switch r.feed.fetching = false; {
+		r.feed.fetching = false
+		switch {
 		case r.err == nil:
 			if r.next > r.feed.next {
 				f.serial++

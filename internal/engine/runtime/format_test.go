@@ -54,7 +54,8 @@ func TestStateDirectoryVersion1(t *testing.T) {
 }
 
 func TestGroupMetadataVersion1(t *testing.T) {
-	one, two := []taskID{{"in", 1}}, []taskID{{"in", 2}}
+	one := []taskID{{"in", 1}}
+	two := []taskID{{"in", 2}}
 	const tasks = `"active":[{"sub":"in","partition":1}],"standby":[{"sub":"in","partition":2}]`
 	for fixture, value := range map[string]any{
 		`{"version":1,"name":"n","instance":"i","nonce":"x","address":"a","standbys":1,"subs":[{"name":"in","inputs":{"in":3},"logged":true}],` +

@@ -29,7 +29,9 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	followers, err := s.followGlobals(ctx, f)
 	for logged := time.Now(); err == nil && ctx.Err() == nil; {
 		f.poll()
-		wait, done, left := time.Second, int64(0), int64(0)
+		wait := time.Second
+		done := int64(0)
+		left := int64(0)
 		for _, fo := range followers {
 			progress, err := fo.step(s.codecs)
 			if errors.As(err, new(abortError)) { // retention has overtaken the store
@@ -42,7 +44,8 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 				wait = 0
 			}
 			d, n := fo.progress()
-			done, left = done+d, left+n
+			done = done + d
+			left = left + n
 		}
 		if loaded != nil && left == 0 {
 			s.publishGlobals(followers)
@@ -59,7 +62,8 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 
 func (s *session) followGlobals(ctx context.Context, f *fetcher) (followers []*follower, err error) {
 	for i, topic := range s.plan.Globals {
-		global, t := &s.plan.Topology.Globals[i], s.plan.Topics[topic]
+		global := &s.plan.Topology.Globals[i]
+		t := s.plan.Topics[topic]
 		ranges := make([]logRange, t.Partitions)
 		for p := range t.Partitions {
 			if ranges[p], err = f.loop.conn.listRange(ctx, partitionID{t.Name, p}, true); err != nil {

@@ -121,7 +121,9 @@ func (b *bed) consume(f func(*kgo.Record) bool) {
 // checkCounts checks that "out" counts each word that was sent 1, 2, 3 and so on.
 func (b *bed) checkCounts() {
 	b.Helper()
-	counts, want, n := map[string]int{}, map[string]int{}, 0
+	counts := map[string]int{}
+	want := map[string]int{}
+	n := 0
 	for i := range b.sent {
 		want[word(i+1)]++
 	}
@@ -177,7 +179,8 @@ func wordCount() *topology.Topology {
 		}, func(_ int, w int64) error { c.Advance(0, w); return nil }}, nil
 	}
 	count := func(c topology.Context) (topology.Task, error) {
-		s, buf := c.Store("counts"), []byte{}
+		s := c.Store("counts")
+		buf := []byte{}
 		return funcs{record: func(_ int, r *topology.Record) error {
 			v, _, found, err := s.Get(r.Key)
 			n := 0
@@ -211,11 +214,14 @@ type instance struct {
 
 func (b *bed) start(t *topology.Topology, cfg Config) *instance {
 	b.Helper()
-	if cfg.ID, cfg.Client = cmp.Or(cfg.ID, "app"), append(cfg.Client, b.seeds); cfg.StateDir == "" {
+	cfg.ID = cmp.Or(cfg.ID, "app")
+	cfg.Client = append(cfg.Client, b.seeds)
+	if cfg.StateDir == "" {
 		cfg.StateDir = b.TempDir()
 	}
 	// No timeout may pass merely because the machine is loaded.
-	cfg.SessionTimeout, cfg.TransactionTimeout = cmp.Or(cfg.SessionTimeout, timeout/3), cmp.Or(cfg.TransactionTimeout, timeout)
+	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, timeout/3)
+	cfg.TransactionTimeout = cmp.Or(cfg.TransactionTimeout, timeout)
 	if cfg.CommitInterval == 0 {
 		cfg.CommitInterval = 20 * time.Millisecond
 	}

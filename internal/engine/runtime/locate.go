@@ -70,7 +70,8 @@ func (w *worker) locateInputs(ctx context.Context, id taskID) (l location, err e
 		if err != nil {
 			return l, err
 		}
-		l.positions[i], l.stable[i] = position, r.end
+		l.positions[i] = position
+		l.stable[i] = r.end
 	}
 	return l, nil
 }

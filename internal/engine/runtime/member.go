@@ -49,13 +49,15 @@ func (m *member) explain(err error) error {
 // join takes part in rebalances until it has an assignment. continuous is false if the member has missed
 // the assignment of a generation, in which another one may have run its tasks.
 func (m *member) join(ctx context.Context, s subscription) (a assignment, mine share, continuous bool, err error) {
-	previous, continuous := m.generation, true
+	previous := m.generation
+	continuous = true
 	for {
 		s.Nonce = rand.Text()
 		a, err = m.joinOnce(ctx, &s)
 		switch {
 		case isAny(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
-			m.id, continuous = "", false
+			m.id = ""
+			continuous = false
 		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired):
 		case err != nil:
 			return a, mine, false, m.explain(err)
@@ -82,8 +84,12 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 	}
 	err = m.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.MemberID, req.InstanceID, req.ProtocolType = m.key, m.id, &m.name, "consumer"
-		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(m.sessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
+		req.Group = m.key
+		req.MemberID = m.id
+		req.InstanceID = &m.name
+		req.ProtocolType = "consumer"
+		req.SessionTimeoutMillis = int32(m.sessionTimeout.Milliseconds())
+		req.RebalanceTimeoutMillis = int32(rebalanceTimeout.Milliseconds())
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocolName, Metadata: metadata.AppendTo(nil)}}
 		joined, err := send[*kmsg.JoinGroupResponse](ctx, node, req)
 		if err != nil {
@@ -95,7 +101,8 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 		if err != nil {
 			return err
 		}
-		m.generation, m.leads = joined.Generation, joined.LeaderID == joined.MemberID
+		m.generation = joined.Generation
+		m.leads = joined.LeaderID == joined.MemberID
 		if a, err = m.sync(ctx, node, s, joined); retriable(err) {
 			m.node.Store(nil)
 			return kerr.RebalanceInProgress // the caller counts the generations
@@ -107,8 +114,12 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 
 func (m *member) sync(ctx context.Context, node *kgo.Broker, s *subscription, joined *kmsg.JoinGroupResponse) (a assignment, err error) {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
-	req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr(protocolName)
+	req.Group = m.key
+	req.Generation = m.generation
+	req.MemberID = m.id
+	req.InstanceID = &m.name
+	req.ProtocolType = kmsg.StringPtr("consumer")
+	req.Protocol = kmsg.StringPtr(protocolName)
 	if m.leads && !joined.SkipAssignment && len(joined.Members) > 0 {
 		if req.GroupAssignment, err = lead(s, joined.Members); err != nil {
 			return a, err
@@ -137,7 +148,8 @@ func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.Syn
 	subscriptions := make([]subscription, len(members))
 	for i, member := range members {
 		var metadata kmsg.ConsumerMemberMetadata
-		if err := cmp.Or(metadata.ReadFrom(member.ProtocolMetadata), json.Unmarshal(metadata.UserData, &subscriptions[i])); err != nil {
+		err := cmp.Or(metadata.ReadFrom(member.ProtocolMetadata), json.Unmarshal(metadata.UserData, &subscriptions[i]))
+		if err != nil {
 			return nil, fmt.Errorf("invalid subscription of member %s: %w", member.MemberID, err)
 		}
 	}
@@ -167,7 +179,8 @@ func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.Syn
 // heartbeats keeps the current generation alive until ctx ends. The first error reaches the loop through
 // signal. The heartbeats continue during a rebalance, while the worker finishes its commit.
 func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration, signal func(error)) {
-	id, generation := m.id, m.generation
+	id := m.id
+	generation := m.generation
 	l.background(func() func() error {
 		for signaled := false; sleep(ctx, interval) == nil; {
 			err := m.heartbeat(ctx, id, generation)
@@ -190,7 +203,10 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 func (m *member) heartbeat(ctx context.Context, id string, generation int32) error {
 	return m.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, generation, id, &m.name
+		req.Group = m.key
+		req.Generation = generation
+		req.MemberID = id
+		req.InstanceID = &m.name
 		resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, req)
 		if err != nil {
 			return err
@@ -205,7 +221,8 @@ func (m *member) leave() {
 	defer cancel()
 	_ = m.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group, req.Members = m.key, []kmsg.LeaveGroupRequestMember{{MemberID: m.id, InstanceID: &m.name}}
+		req.Group = m.key
+		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: m.id, InstanceID: &m.name}}
 		resp, err := send[*kmsg.LeaveGroupResponse](ctx, node, req)
 		if err != nil {
 			return err

@@ -29,7 +29,8 @@ func TestALostAssignmentEndsContinuity(t *testing.T) {
 			t.Errorf("join %d, generation %d: continuous is %v, %v", i, m.generation, continuous, err)
 		}
 	}
-	w, cause := &worker{conn: c, member: m}, errors.New("offset out of range")
+	w := &worker{conn: c, member: m}
+	cause := errors.New("offset out of range")
 	if err := w.unlessReplaced(cause); !errors.Is(err, cause) {
 		t.Errorf("a member got %v", err)
 	}

@@ -29,7 +29,8 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 	committed := positions{}
 	return committed, group.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrOffsetFetchRequest()
-		req.Group, req.RequireStable = group.key, stable
+		req.Group = group.key
+		req.RequireStable = stable
 		for topic, numbers := range byTopic(partitions) {
 			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: topic, Partitions: numbers})
 		}
@@ -42,7 +43,8 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				id := partitionID{t.Topic, p.Partition}
-				if err = worse(err, id.wrap(kerr.ErrorForCode(p.ErrorCode))); p.Offset >= 0 {
+				err = worse(err, id.wrap(kerr.ErrorForCode(p.ErrorCode)))
+				if p.Offset >= 0 {
 					position := task.Position{Offset: p.Offset}
 					if p.Metadata != nil {
 						position.Metadata = *p.Metadata
@@ -58,14 +60,20 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 // commitOffsets commits offsets without a transaction.
 func (m *member) commitOffsets(offsets positions) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
+	req.Group = m.key
+	req.Generation = m.generation
+	req.MemberID = m.id
+	req.InstanceID = &m.name
 	for id, position := range offsets {
 		i := slices.IndexFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return t.Topic == id.topic })
 		if i < 0 {
-			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: id.topic})
+			i = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: id.topic})
 		}
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.Metadata = id.partition, position.Offset, &position.Metadata
+		p.Partition = id.partition
+		p.Offset = position.Offset
+		p.Metadata = &position.Metadata
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
 	return classify(m.call(m.conn.ctx, func(node *kgo.Broker) error {
@@ -89,15 +97,23 @@ func (m *member) commitTransaction(t *transaction, offsets positions) error {
 		return err
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.key, t.id.ID, t.id.Epoch
-	req.Group, req.Generation, req.MemberID, req.InstanceID = m.key, m.generation, m.id, &m.name
+	req.TransactionalID = t.key
+	req.ProducerID = t.id.ID
+	req.ProducerEpoch = t.id.Epoch
+	req.Group = m.key
+	req.Generation = m.generation
+	req.MemberID = m.id
+	req.InstanceID = &m.name
 	for id, position := range offsets {
 		i := slices.IndexFunc(req.Topics, func(t kmsg.TxnOffsetCommitRequestTopic) bool { return t.Topic == id.topic })
 		if i < 0 {
-			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: id.topic})
+			i = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: id.topic})
 		}
 		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.Metadata = id.partition, position.Offset, &position.Metadata
+		p.Partition = id.partition
+		p.Offset = position.Offset
+		p.Metadata = &position.Metadata
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
 	err := m.call(m.conn.ctx, func(node *kgo.Broker) error {

@@ -56,7 +56,8 @@ func TestAPanicFailsOnlyItsApplication(t *testing.T) {
 			in.await(runs(2, 0))
 			in.cancel()
 		}
-		if in.fails("panic: in " + method); storage.tasks.Load() != 0 || storage.workers.Load() != 0 {
+		in.fails("panic: in " + method)
+		if storage.tasks.Load() != 0 || storage.workers.Load() != 0 {
 			t.Errorf("after a panic in %s, %d tasks and %d workers have a share of the memory", method, storage.tasks.Load(), storage.workers.Load())
 		}
 	}

@@ -69,7 +69,10 @@ func codecOf(cl *kgo.Client) batch.Codec {
 // init gets a new producer epoch, which ends any transaction of the previous one, and drops all records.
 func (p *producer) init() (err error) {
 	p.land()
-	p.partitions, p.touched, p.buffered, p.failed = make([][]*outPartition, len(p.plan.Topics)), nil, 0, nil
+	p.partitions = make([][]*outPartition, len(p.plan.Topics))
+	p.touched = nil
+	p.buffered = 0
+	p.failed = nil
 	if p.txn != nil {
 		p.id, err = p.txn.init()
 		return err
@@ -104,7 +107,8 @@ func (p *producer) Write(topic int, partition int32, r *topology.Record) error {
 	size := len(r.Key) + len(r.Value) + overhead
 	p.headers = p.headers[:0]
 	for _, h := range r.Headers {
-		p.headers, size = append(p.headers, batch.Header(h)), size+len(h.Key)+len(h.Value)+overhead
+		p.headers = append(p.headers, batch.Header(h))
+		size = size + len(h.Key) + len(h.Value) + overhead
 	}
 	out := p.partition(topic, partition)
 	if n := len(out.filling); n == 0 || out.filling[n-1].Size()+size > out.limit {
@@ -125,7 +129,8 @@ func (p *producer) startBatch(out *outPartition) {
 	opts := batch.BuilderOptions{Codec: p.codec, Epoch: -1, Producer: p.id, Sequence: out.sequence, Transactional: p.txn != nil}
 	if n := len(out.spare); n > 0 {
 		out.spare[n-1].Reset(opts)
-		out.filling, out.spare = append(out.filling, out.spare[n-1]), out.spare[:n-1]
+		out.filling = append(out.filling, out.spare[n-1])
+		out.spare = out.spare[:n-1]
 	} else {
 		out.filling = append(out.filling, p.codecs.NewBuilder(opts))
 	}
@@ -133,13 +138,17 @@ func (p *producer) startBatch(out *outPartition) {
 
 // launch starts to send the buffered records, once the previous ones have been acknowledged.
 func (p *producer) launch() {
-	if p.land(); p.failed != nil || len(p.touched) == 0 {
+	p.land()
+	if p.failed != nil || len(p.touched) == 0 {
 		return
 	}
 	for _, out := range p.touched {
-		p.flight, out.filling = append(p.flight, &shipment{to: out, builders: out.filling}), nil
+		p.flight = append(p.flight, &shipment{to: out, builders: out.filling})
+		out.filling = nil
 	}
-	p.touched, p.buffered, p.landed = p.touched[:0], 0, make(chan error, 1)
+	p.touched = p.touched[:0]
+	p.buffered = 0
+	p.landed = make(chan error, 1)
 	go func(flight []*shipment, landed chan<- error) { landed <- needs("Write", p.deliver(flight)) }(slices.Clone(p.flight), p.landed)
 }
 
@@ -186,7 +195,8 @@ func (p *producer) deliver(flight []*shipment) error {
 // round returns an error that is not retriable if there is one.
 func (p *producer) round(flight []*shipment) (err error) {
 	const maxRequest = 8 << 20
-	byLeader, sizes := map[int32][]*shipment{}, map[int32]int{}
+	byLeader := map[int32][]*shipment{}
+	sizes := map[int32]int{}
 	for _, s := range flight {
 		if s.built == nil {
 			if s.built, err = s.builders[s.sent].Build(); err != nil {
@@ -194,7 +204,8 @@ func (p *producer) round(flight []*shipment) (err error) {
 			}
 		}
 		if leader := p.conn.leader(s.to.partitionID); sizes[leader] < maxRequest {
-			byLeader[leader], sizes[leader] = append(byLeader[leader], s), sizes[leader]+len(s.built)
+			byLeader[leader] = append(byLeader[leader], s)
+			sizes[leader] = sizes[leader] + len(s.built)
 		}
 	}
 	var (
@@ -225,14 +236,17 @@ func (p *producer) produce(leader int32, shipments []*shipment) error {
 		return shipments[0].to.wrap(kerr.LeaderNotAvailable)
 	}
 	req := kmsg.NewPtrProduceRequest()
-	if req.Acks, req.TimeoutMillis = -1, 10_000; p.txn != nil {
+	req.Acks = -1
+	req.TimeoutMillis = 10_000
+	if p.txn != nil {
 		req.TransactionID = &p.txn.key
 	}
 	waiting := map[partitionID]*shipment{}
 	for _, s := range shipments {
 		i := slices.IndexFunc(req.Topics, func(t kmsg.ProduceRequestTopic) bool { return t.Topic == s.to.topic })
 		if i < 0 {
-			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.ProduceRequestTopic{Topic: s.to.topic})
+			i = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.ProduceRequestTopic{Topic: s.to.topic})
 		}
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, kmsg.ProduceRequestTopicPartition{Partition: s.to.partition, Records: s.built})
 		waiting[s.to.partitionID] = s
@@ -263,7 +277,8 @@ func (s *shipment) acknowledge(r *kmsg.ProduceResponseTopicPartition) error {
 		if err == nil && r.BaseOffset >= 0 {
 			s.end = r.BaseOffset + int64(s.built.Count())
 		}
-		s.sent, s.built = s.sent+1, nil
+		s.sent = s.sent + 1
+		s.built = nil
 		return nil
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%w (%d bytes); raise the topic's max.message.bytes", err, len(s.built))

@@ -43,7 +43,8 @@ func (a *App) snapshot(store string, partition int32, stale bool) (*pebble.Snaps
 	defer a.mu.Unlock()
 	var numbers []uint32
 	if s := a.current; s != nil && global >= 0 {
-		numbers, index = s.globals, global
+		numbers = s.globals
+		index = global
 	} else if s != nil {
 		c := s.claims[taskID{a.layout.Subs[sub].Name, partition}]
 		if c != nil && (stale || c.status.State == Running || c.status.State == Finished) {
@@ -99,11 +100,13 @@ func (a *App) Owners(store string) ([]Owner, error) {
 	}
 	owners := make([]Owner, s.plan.Subs[sub].Tasks)
 	for p := range owners {
-		id, o := taskID{s.plan.Subs[sub].Name, int32(p)}, &owners[p]
+		id := taskID{s.plan.Subs[sub].Name, int32(p)}
+		o := &owners[p]
 		o.Partition = id.Partition
 		for _, w := range s.shares {
 			if slices.Contains(w.Active, id) {
-				o.Address, o.Local = w.Address, w.Instance == a.storage.instance
+				o.Address = w.Address
+				o.Local = w.Instance == a.storage.instance
 			} else if slices.Contains(w.Standby, id) {
 				o.Standbys = append(o.Standbys, w.Address)
 			}

@@ -43,7 +43,8 @@ func isInternal(id, topic string) bool {
 
 // PlanReset finds the group and the internal topics of an application. It fails if instances are running.
 func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error) {
-	plan, adm := ResetPlan{ID: id}, kadm.NewClient(cl)
+	plan := ResetPlan{ID: id}
+	adm := kadm.NewClient(cl)
 	groups, err := adm.ListGroups(ctx)
 	if err != nil {
 		return plan, fmt.Errorf("cannot list the groups: %w", err)
@@ -53,7 +54,8 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 		return plan, fmt.Errorf("cannot read the offsets of group %q: %w", id, err)
 	}
 	group, listed := groups[id]
-	if plan.Group = listed || len(offsets) > 0; listed && group.State != "Empty" && group.State != "Dead" {
+	plan.Group = listed || len(offsets) > 0
+	if listed && group.State != "Empty" && group.State != "Dead" {
 		return plan, errRunning(id)
 	}
 	topics, err := listTopics(ctx, cl)

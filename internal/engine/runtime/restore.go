@@ -46,7 +46,8 @@ func (s *session) follow(f *fetcher, store *localStore, topic int, ranges []logR
 	for i, r := range ranges {
 		r.start = max(r.start, store.offsets[i])
 		id := partitionID{s.plan.Topics[topic].Name, max(store.id.partition, 0) + int32(i)}
-		fo.feeds, fo.ranges = append(fo.feeds, f.open(id, s.plan.info[topic].id, r.start)), append(fo.ranges, r)
+		fo.feeds = append(fo.feeds, f.open(id, s.plan.info[topic].id, r.start))
+		fo.ranges = append(fo.ranges, r)
 	}
 	return fo
 }
@@ -57,7 +58,8 @@ func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
 		if fd.err != nil {
 			return false, fd.err
 		}
-		if progress = progress || len(fd.batches) > 0; len(fd.batches) == 0 && fd.position == fo.store.offsets[i] {
+		progress = progress || len(fd.batches) > 0
+		if len(fd.batches) == 0 && fd.position == fo.store.offsets[i] {
 			continue
 		}
 		err := fo.store.update(func() error {
@@ -84,7 +86,8 @@ func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
 // progress returns the offsets that have been read, and those that remain until the store is restored.
 func (fo *follower) progress() (done, left int64) {
 	for i, fd := range fo.feeds {
-		done, left = done+fd.position-fo.ranges[i].start, left+max(fo.ranges[i].end-fd.position, 0)
+		done = done + fd.position - fo.ranges[i].start
+		left = left + max(fo.ranges[i].end-fd.position, 0)
 	}
 	return done, left
 }

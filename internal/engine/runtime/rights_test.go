@@ -14,7 +14,9 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
 		ottlatest.Property("allow.everyone.if.no.acl.found", "true"))
-	topics, groups, ids := (*kadm.ACLBuilder).Topics, (*kadm.ACLBuilder).Groups, (*kadm.ACLBuilder).TransactionalIDs
+	topics := (*kadm.ACLBuilder).Topics
+	groups := (*kadm.ACLBuilder).Groups
+	ids := (*kadm.ACLBuilder).TransactionalIDs
 	for i, c := range []struct {
 		kind      func(*kadm.ACLBuilder, ...string) *kadm.ACLBuilder
 		suffix    string
@@ -29,8 +31,10 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 		{ids, "-", kadm.OpAll, `Write on the transactional IDs with the prefix "a5-"`},
 		{topics, "-counts", kadm.OpCreate, "Create on the topic"},
 	} {
-		id, top := fmt.Sprint("a", i), wordCount()
-		top.Subtopologies[0].Inputs[0].Topic, top.Subtopologies[1].Outputs[0].Topic = id+"-in", id+"-out"
+		id := fmt.Sprint("a", i)
+		top := wordCount()
+		top.Subtopologies[0].Inputs[0].Topic = id + "-in"
+		top.Subtopologies[1].Outputs[0].Topic = id + "-out"
 		b.create(1, id+"-in", id+"-out")
 		b.produce(&kgo.Record{Topic: id + "-in", Value: []byte("word")})
 		acl := func(a *kadm.ACLBuilder) {

@@ -104,7 +104,8 @@ func TestPausedInstanceIsFenced(t *testing.T) {
 
 func TestLocalStateIsKeptUntilAReset(t *testing.T) {
 	t.Parallel()
-	b, dir := newBed(t, 2), t.TempDir()
+	b := newBed(t, 2)
+	dir := t.TempDir()
 	b.send(500, 2)
 	in := b.start(wordCount(), Config{StateDir: dir})
 	b.checkCounts()
@@ -167,7 +168,8 @@ func TestStandbysAndReads(t *testing.T) {
 	if len(o.Standbys) != 1 || o.Standbys[0] == o.Address || o.Local != (o.Address == "a") {
 		t.Fatalf("owner %+v", o)
 	}
-	active, standby := all[o.Address], all[o.Standbys[0]]
+	active := all[o.Address]
+	standby := all[o.Standbys[0]]
 	for in, stale := range map[*instance]bool{active: false, standby: true} {
 		eventually(t, func() error {
 			for i := range words {
@@ -217,7 +219,8 @@ func TestBoundedRunEndsOnAllInstances(t *testing.T) {
 	for p := range int32(3) {
 		b.produce(&kgo.Record{Topic: "out", Partition: p})
 	}
-	seen, ends := map[int]bool{}, 0
+	seen := map[int]bool{}
+	ends := 0
 	b.consume(func(r *kgo.Record) bool {
 		if n, _ := strconv.Atoi(string(r.Value)); r.Value == nil {
 			ends++
@@ -243,13 +246,15 @@ func TestRunEndsWhenTheClockPassesUntil(t *testing.T) {
 
 func TestStatusNamesThePartitionThatHoldsTimeBack(t *testing.T) {
 	t.Parallel()
-	b, top := newBed(t, 2), wordCount()
+	b := newBed(t, 2)
+	top := wordCount()
 	top.Watermarks = true
 	b.send(100, 1)
 	b.produce(&kgo.Record{Topic: "in", Partition: 1, Value: []byte("bad"), Timestamp: time.UnixMilli(40)})
 	in := b.start(top, Config{})
 	s := in.await(func(s Status) bool { return s.Watermark == 40 && s.Processed == 201 && runs(4, 0)(s) })
-	if want := (Holder{"in", 1}); s.Holder != want || s.Tasks[2].Holder != want || s.Bad != 1 || s.LastBad != "a bad word" {
+	want := (Holder{"in", 1})
+	if s.Holder != want || s.Tasks[2].Holder != want || s.Bad != 1 || s.LastBad != "a bad word" {
 		t.Errorf("status %+v", s)
 	}
 	in.stop()
@@ -288,7 +293,8 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 			},
 		}},
 	}
-	in, i := b.start(top, Config{Memory: 1 << 20}), 0
+	in := b.start(top, Config{Memory: 1 << 20})
+	i := 0
 	b.consume(func(r *kgo.Record) bool {
 		if want := fmt.Sprintf("%d %d global", i/2+1, i%2); string(r.Value) != want {
 			t.Fatalf("record %d is %q, want %q", i, r.Value, want)
@@ -341,7 +347,8 @@ func TestFailures(t *testing.T) {
 			b.create(3, "other")
 			top := wordCount()
 			sub := &top.Subtopologies[0]
-			sub.Inputs, sub.Copartitioned = append(sub.Inputs, topology.Input{Topic: "other"}), [][]int{{0, 1}}
+			sub.Inputs = append(sub.Inputs, topology.Input{Topic: "other"})
+			sub.Copartitioned = [][]int{{0, 1}}
 			return b.start(top, Config{})
 		},
 		"has cleanup.policy=delete, but the application needs compact": func(b *bed) *instance {
@@ -356,7 +363,8 @@ func TestFailures(t *testing.T) {
 		},
 		"committed offset 3 is below the log start offset 5": func(b *bed) *instance {
 			b.send(10, 1)
-			committed, start := kadm.Offsets{}, kadm.Offsets{}
+			committed := kadm.Offsets{}
+			start := kadm.Offsets{}
 			committed.AddOffset("in", 0, 3, -1)
 			start.AddOffset("in", 0, 5, -1)
 			_, err := b.adm.DeleteRecords(b.Context(), start)

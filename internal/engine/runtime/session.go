@@ -103,7 +103,9 @@ func (a *App) contain(f func() error) (err error) {
 // monitor watches the topics and the end of a bounded run, and looks after the local state.
 func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) error {
 	group := &coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}
-	unclaimed, strikes, pause := map[storeID]time.Time{}, 0, s.timing.check
+	unclaimed := map[storeID]time.Time{}
+	strikes := 0
+	pause := s.timing.check
 	if s.options.Bounded {
 		pause = min(pause, tickInterval)
 	}
@@ -244,7 +246,8 @@ func (s *session) unclaim(sl *slot) {
 func (s *session) setJoined(worker int, shares []share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.joined[worker] = shares != nil; shares != nil {
+	s.joined[worker] = shares != nil
+	if shares != nil {
 		s.shares = shares
 	}
 }
@@ -255,7 +258,8 @@ func (w *worker) publish() {
 	defer w.mu.Unlock()
 	for _, s := range w.slots {
 		if c := w.claims[s.id]; c != nil && c.slot == s {
-			c.status, c.stores = w.statusOf(s), c.stores[:0]
+			c.status = w.statusOf(s)
+			c.stores = c.stores[:0]
 			for _, store := range s.stores {
 				c.stores = append(c.stores, store.number)
 			}

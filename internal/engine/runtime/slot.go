@@ -52,7 +52,8 @@ func (w *worker) open(id taskID, standby bool) {
 			if s.ctx.Err() != nil {
 				return nil
 			}
-			if s.location = l; err != nil {
+			s.location = l
+			if err != nil {
 				return w.unlessReplaced(err)
 			}
 			return w.openStores(s)
@@ -114,11 +115,14 @@ func (w *worker) openStores(s *slot) error {
 		}
 		fo := w.follow(w.fetcher, store, topic, s.location.changelogs[i:i+1])
 		var buf []byte
-		fo.apply, fo.expired = func(r *topology.Record) error { return task.Restore(spec, store, r, &buf) }, spec.Expired
-		s.stores, s.followers = append(s.stores, store), append(s.followers, fo)
+		fo.apply = func(r *topology.Record) error { return task.Restore(spec, store, r, &buf) }
+		fo.expired = spec.Expired
+		s.stores = append(s.stores, store)
+		s.followers = append(s.followers, fo)
 	}
 	delete(w.fresh, s.id)
-	if s.state = Restoring; s.standby {
+	s.state = Restoring
+	if s.standby {
 		s.state = Standby
 	}
 	return nil
@@ -157,7 +161,8 @@ func (s *slot) restoreProgress() (done, left int64) {
 		if s.standby {
 			n = max(n, fo.behind())
 		}
-		done, left = done+d, left+n
+		done = done + d
+		left = left + n
 	}
 	return done + s.restored, left
 }
@@ -186,11 +191,13 @@ func (w *worker) start(s *slot) (err error) {
 	w.stopFollowing(s)
 	cfg := task.Config{Options: w.options, Layout: w.plan.Layout, Sub: s.sub, Partition: s.id.Partition, Positions: s.location.positions, Sink: w.producer}
 	for _, store := range s.stores {
-		store.findGaps, cfg.Bases = true, append(cfg.Bases, store)
+		store.findGaps = true
+		cfg.Bases = append(cfg.Bases, store)
 	}
 	for _, number := range w.globals {
 		g := newEntries(w.storage.db, number)
-		s.globals, cfg.Globals = append(s.globals, g), append(cfg.Globals, g)
+		s.globals = append(s.globals, g)
+		cfg.Globals = append(cfg.Globals, g)
 	}
 	w.storage.tasks.Add(1)
 	err = w.contain(func() (err error) {
@@ -202,7 +209,9 @@ func (w *worker) start(s *slot) (err error) {
 		return err
 	}
 	inputs := w.plan.inputs(s.id)
-	s.feeds, s.purge, s.state = make([]*feed, len(inputs)), make([]int64, len(inputs)), Running
+	s.feeds = make([]*feed, len(inputs))
+	s.purge = make([]int64, len(inputs))
+	s.state = Running
 	for i, p := range inputs {
 		if p.topic != "" {
 			s.feeds[i] = w.fetcher.open(p, w.plan.info[w.plan.Subs[s.sub].Inputs[i]].id, s.location.positions[i].Offset)
@@ -261,7 +270,8 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 			return false, fd.err
 		}
 		// Only an empty input is filled, so that records do not pile up while the task waits for another one.
-		empty, limit := s.task.Buffered(i) == 0, fd.decoded+256<<10
+		empty := s.task.Buffered(i) == 0
+		limit := fd.decoded + 256<<10
 		for empty && len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch && fd.decoded < limit {
 			if err := fd.read(w.codecs, func(r *topology.Record) error { s.task.Push(i, r); return nil }); err != nil {
 				return false, err
@@ -279,7 +289,8 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		if !more || err != nil {
 			return progress, err
 		}
-		if progress = true; now.After(w.nextCommit) || s.task.WantsCommit() || s.task.DirtyBytes() > w.storage.dirtyBytes() {
+		progress = true
+		if now.After(w.nextCommit) || s.task.WantsCommit() || s.task.DirtyBytes() > w.storage.dirtyBytes() {
 			return true, nil
 		}
 	}
@@ -292,7 +303,8 @@ func (w *worker) statusOf(s *slot) TaskStatus {
 	for i, position := range s.location.positions {
 		end := s.location.stable[i]
 		if s.task != nil {
-			if position.Offset = s.task.Position(i); s.task.End(i) >= 0 {
+			position.Offset = s.task.Position(i)
+			if s.task.End(i) >= 0 {
 				end = s.task.End(i)
 			} else if s.feeds[i] != nil {
 				end = max(end, s.feeds[i].stable)
@@ -302,7 +314,11 @@ func (w *worker) statusOf(s *slot) TaskStatus {
 	}
 	if s.task != nil {
 		t := s.task.Status()
-		status.StreamTime, status.Watermark, status.Holder, status.Late, status.Bad = t.StreamTime, t.Watermark, Holder(t.Holder), t.Late, t.Bad
+		status.StreamTime = t.StreamTime
+		status.Watermark = t.Watermark
+		status.Holder = Holder(t.Holder)
+		status.Late = t.Late
+		status.Bad = t.Bad
 		if s.task.Ended() {
 			status.State = Finished
 		}

@@ -80,7 +80,8 @@ func (a *App) Status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	status := a.totals
-	if status.Watermark = topology.Start; status.State == Finished {
+	status.Watermark = topology.Start
+	if status.State == Finished {
 		status.Watermark = topology.End
 	}
 	if a.current == nil {
@@ -89,8 +90,10 @@ func (a *App) Status() Status {
 	status.State = a.current.state()
 	var active []TaskStatus
 	for _, c := range a.current.claims {
-		if status.Tasks = append(status.Tasks, c.status); !c.slot.standby {
-			active, status.Lag = append(active, c.status), status.Lag+c.status.Lag
+		status.Tasks = append(status.Tasks, c.status)
+		if !c.slot.standby {
+			active = append(active, c.status)
+			status.Lag = status.Lag + c.status.Lag
 		}
 	}
 	order := func(x, y TaskStatus) int {
@@ -99,7 +102,8 @@ func (a *App) Status() Status {
 	slices.SortFunc(status.Tasks, order)
 	if len(active) > 0 {
 		lowest := slices.MinFunc(active, func(x, y TaskStatus) int { return cmp.Or(cmp.Compare(x.Watermark, y.Watermark), order(x, y)) })
-		status.Watermark, status.Holder = lowest.Watermark, lowest.Holder
+		status.Watermark = lowest.Watermark
+		status.Holder = lowest.Holder
 	}
 	return status
 }

@@ -100,7 +100,8 @@ func (s *Storage) openDB() (err error) {
 		s.db = nil
 		return cmp.Or(s.failure(), s.explain(err))
 	}
-	s.stop, s.stopped = make(chan struct{}), make(chan struct{})
+	s.stop = make(chan struct{})
+	s.stopped = make(chan struct{})
 	go s.syncLoop()
 	if err = s.identify(); err != nil || s.failure() != nil {
 		return cmp.Or(s.closeDB(), err)
@@ -171,7 +172,8 @@ func (s *Storage) identify() error {
 		if string(version) != storageVersion || len(counter) != 4 {
 			return fmt.Errorf("state directory %s has format version %q, which is not supported; upgrade, or delete the directory", s.dir, version)
 		}
-		s.instance, s.counter = string(instance), binary.BigEndian.Uint32(counter)
+		s.instance = string(instance)
+		s.counter = binary.BigEndian.Uint32(counter)
 		return nil
 	}
 	s.instance = rand.Text()
@@ -261,7 +263,8 @@ func (s *Storage) enter(id string) error {
 func (s *Storage) leave(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.running, id); len(s.running) == 0 && s.failure() != nil {
+	delete(s.running, id)
+	if len(s.running) == 0 && s.failure() != nil {
 		_ = s.closeDB() // or it would keep retrying its compactions
 	}
 }

@@ -19,10 +19,13 @@ func TestLocalStoreMatchesAMap(t *testing.T) {
 	must(t, err)
 	must(t, store.recreate([16]byte{1}))
 	store.findGaps = true
-	rng, model, gaps := rand.New(rand.NewPCG(1, 2)), map[string]bool{}, 0
+	rng := rand.New(rand.NewPCG(1, 2))
+	model := map[string]bool{}
+	gaps := 0
 	bound := func() []byte { return fmt.Appendf(nil, "%03d", rng.IntN(500))[:3*min(rng.IntN(4), 1)] }
 	for step := range 1500 {
-		from, to := bound(), bound()
+		from := bound()
+		to := bound()
 		inRange := func(k string, _ bool) bool { return k >= string(from) && (len(to) == 0 || k < string(to)) }
 		must(t, store.update(func() error {
 			switch rng.IntN(10) {
@@ -46,9 +49,11 @@ func TestLocalStoreMatchesAMap(t *testing.T) {
 			return nil
 		}))
 		for i := range 4 {
-			from, to = bound(), bound()
+			from = bound()
+			to = bound()
 			var got []string
-			reader, want := task.NewReader("s", store), slices.Sorted(maps.Keys(model))
+			reader := task.NewReader("s", store)
+			want := slices.Sorted(maps.Keys(model))
 			want = slices.DeleteFunc(want, func(k string) bool { return !inRange(k, true) })
 			scan := reader.Scan
 			if i == 3 {

@@ -37,7 +37,8 @@ func (p *plan) sub(t taskID) int {
 func (p *plan) inputs(t taskID) []partitionID {
 	var inputs []partitionID
 	for _, i := range p.Subs[p.sub(t)].Inputs {
-		if inputs = append(inputs, partitionID{}); t.Partition < p.Topics[i].Partitions {
+		inputs = append(inputs, partitionID{})
+		if t.Partition < p.Topics[i].Partitions {
 			inputs[len(inputs)-1] = partitionID{p.Topics[i].Name, t.Partition}
 		}
 	}
@@ -51,7 +52,8 @@ func resolve(c *conn, l *topology.Layout) (*topology.Layout, error) {
 
 // makePlan checks the user topics, and creates and checks the internal ones.
 func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) (*plan, error) {
-	p, attempts := &plan{}, 0
+	p := &plan{}
+	attempts := 0
 	err := c.retry(ctx, func() (err error) {
 		if err := c.refresh(); err != nil {
 			return err
@@ -128,7 +130,8 @@ func (p *plan) describe(c *conn) error {
 		return err
 	}
 	for _, r := range resp.Resources {
-		i, err := p.Index(r.ResourceName), kerr.ErrorForCode(r.ErrorCode)
+		i := p.Index(r.ResourceName)
+		err := kerr.ErrorForCode(r.ErrorCode)
 		if i < 0 || errors.Is(err, kerr.TopicAuthorizationFailed) {
 			continue
 		} else if err != nil {

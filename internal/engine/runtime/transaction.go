@@ -50,10 +50,12 @@ func unrepeatable(err error) error {
 func (t *transaction) init() (model.Producer, error) { return t.initUntil(t.conn.ctx) }
 
 func (t *transaction) initUntil(ctx context.Context) (model.Producer, error) {
-	t.added, t.open = map[partitionID]bool{}, false
+	t.added = map[partitionID]bool{}
+	t.open = false
 	err := t.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = &t.key, int32(t.timeout.Milliseconds())
+		req.TransactionalID = &t.key
+		req.TransactionTimeoutMillis = int32(t.timeout.Milliseconds())
 		resp, err := send[*kmsg.InitProducerIDResponse](t.conn.ctx, node, req)
 		if err != nil {
 			return err
@@ -69,15 +71,19 @@ func (t *transaction) initUntil(ctx context.Context) (model.Producer, error) {
 
 func (t *transaction) addPartitions(flight []*shipment) error {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.key, t.id.ID, t.id.Epoch
+	req.TransactionalID = t.key
+	req.ProducerID = t.id.ID
+	req.ProducerEpoch = t.id.Epoch
 	for _, s := range flight {
 		if t.added[s.to.partitionID] {
 			continue
 		}
-		t.added[s.to.partitionID], t.open = true, true
+		t.added[s.to.partitionID] = true
+		t.open = true
 		i := slices.IndexFunc(req.Topics, func(rt kmsg.AddPartitionsToTxnRequestTopic) bool { return rt.Topic == s.to.topic })
 		if i < 0 {
-			i, req.Topics = len(req.Topics), append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.to.topic})
+			i = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.to.topic})
 		}
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, s.to.partition)
 	}
@@ -105,7 +111,10 @@ func (t *transaction) addOffsets(group string) error {
 	t.open = true
 	return classify(t.call(t.conn.ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = t.key, t.id.ID, t.id.Epoch, group
+		req.TransactionalID = t.key
+		req.ProducerID = t.id.ID
+		req.ProducerEpoch = t.id.Epoch
+		req.Group = group
 		resp, err := send[*kmsg.AddOffsetsToTxnResponse](t.conn.ctx, node, req)
 		if err != nil {
 			return err
@@ -123,7 +132,10 @@ func (t *transaction) end(commit bool) error {
 	t.open = false
 	return classify(t.call(t.conn.ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = t.key, t.id.ID, t.id.Epoch, commit
+		req.TransactionalID = t.key
+		req.ProducerID = t.id.ID
+		req.ProducerEpoch = t.id.Epoch
+		req.Commit = commit
 		resp, err := send[*kmsg.EndTxnResponse](t.conn.ctx, node, req)
 		if err != nil {
 			return unrepeatable(err)

@@ -56,7 +56,8 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
 	defer func() {
-		if w.shutDown(); w.failure != nil && (err == nil || errors.Is(err, context.Canceled) || errors.As(err, new(abortError))) {
+		w.shutDown()
+		if w.failure != nil && (err == nil || errors.Is(err, context.Canceled) || errors.As(err, new(abortError))) {
 			err = w.failure
 		}
 	}()
@@ -93,7 +94,8 @@ func (w *worker) shutDown() {
 	defer timer.Stop()
 	w.stopHeartbeats()
 	w.closeAll()
-	if w.producer.land(); w.producer.txn != nil {
+	w.producer.land()
+	if w.producer.txn != nil {
 		_ = w.producer.txn.end(false) // otherwise it times out
 	}
 	w.member.leave()
@@ -112,14 +114,16 @@ func (w *worker) iterate(ctx context.Context) error {
 		return w.rebalance(ctx)
 	}
 	w.fetcher.poll()
-	progress, due := false, false
+	progress := false
+	due := false
 	for range w.slots {
 		w.turn = (w.turn + 1) % len(w.slots)
 		worked, err := w.work(w.slots[w.turn])
 		if err = cmp.Or(err, w.producer.failed); err != nil {
 			return err
 		}
-		if progress = progress || worked; worked && w.commitIsDue() {
+		progress = progress || worked
+		if worked && w.commitIsDue() {
 			due = true
 			break
 		}
@@ -304,7 +308,8 @@ func (w *worker) subscribe() (subscription, error) {
 		}
 		id := taskID{w.plan.Subs[sub].Name, store.id.partition}
 		if _, ok := index[id]; !ok {
-			index[id], s.Local = len(s.Local), append(s.Local, localTask{taskID: id})
+			index[id] = len(s.Local)
+			s.Local = append(s.Local, localTask{taskID: id})
 		}
 		s.Local[index[id]].Offsets += store.offsets[0]
 	}

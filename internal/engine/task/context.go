@@ -75,7 +75,8 @@ func (c *taskContext) Save(state []byte) error {
 		return fmt.Errorf("the saved state of a task has %d bytes; the limit is %d", len(state), topology.MaxSaved)
 	}
 	if string(state) != string(c.state.saved) {
-		c.state.saved, c.changed = append([]byte(nil), state...), true
+		c.state.saved = append([]byte(nil), state...)
+		c.changed = true
 	}
 	return nil
 }
@@ -89,5 +90,6 @@ func (c *taskContext) Late(n int64) {
 func (c *taskContext) Bad(cause error) {
 	c.state.bad++
 	c.counts.Bad++
-	c.lastBad, c.changed = cause, true
+	c.lastBad = cause
+	c.changed = true
 }

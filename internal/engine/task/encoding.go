@@ -37,7 +37,8 @@ type decoder struct {
 func (d *decoder) int() int64 {
 	v, n := binary.Varint(d.b)
 	if n <= 0 {
-		d.b, d.failed = nil, true
+		d.b = nil
+		d.failed = true
 		return 0
 	}
 	d.b = d.b[n:]
@@ -48,7 +49,8 @@ func (d *decoder) int() int64 {
 func (d *decoder) count(limit int) int {
 	n := d.int()
 	if n < 0 || n > int64(limit) {
-		d.b, d.failed = nil, true
+		d.b = nil
+		d.failed = true
 		return 0
 	}
 	return int(n)
@@ -57,7 +59,9 @@ func (d *decoder) count(limit int) int {
 func (d *decoder) bytes() []byte {
 	n := d.count(maxSenders)
 	if n > len(d.b) {
-		d.b, d.failed, n = nil, true, 0
+		d.b = nil
+		d.failed = true
+		n = 0
 	}
 	b := d.b[:n]
 	d.b = d.b[n:]
@@ -93,7 +97,8 @@ func decodeMark(value []byte) (writer, partition int, m mark, err error) {
 	if v := d.int(); v != markVersion && !d.failed {
 		return 0, 0, m, fmt.Errorf("watermark record version %d is not supported; upgrade this instance", v)
 	}
-	writer, partition = d.count(maxSenders), d.count(maxSenders)
+	writer = d.count(maxSenders)
+	partition = d.count(maxSenders)
 	m = mark{d.int(), d.int() != 0, d.holder()}
 	if d.failed {
 		return 0, 0, m, errors.New("corrupt watermark record")
@@ -150,8 +155,10 @@ func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
 					break
 				}
 			}
-			if b = appendInts(b, int64(n)*markKinds+k); k <= idleMark {
-				b, previous = appendInts(b, time-previous), time
+			b = appendInts(b, int64(n)*markKinds+k)
+			if k <= idleMark {
+				b = appendInts(b, time-previous)
+				previous = time
 			}
 			marks = marks[n:]
 		}
@@ -171,7 +178,9 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	if v := d.int(); v != metadataVersion && !d.failed {
 		return fmt.Errorf("offset metadata version %d is not supported; upgrade this instance", v)
 	}
-	in.watermark, in.highest, in.end = d.int(), d.int(), d.int()
+	in.watermark = d.int()
+	in.highest = d.int()
+	in.end = d.int()
 	if d.int() != 0 {
 		*s = state{d.int(), d.int(), d.int(), d.bytes()}
 	}
@@ -196,7 +205,8 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 }
 
 func (d *decoder) marks() [][]mark {
-	writers, previous := make([][]mark, d.count(len(d.b))), int64(0)
+	writers := make([][]mark, d.count(len(d.b)))
+	previous := int64(0)
 	for w := range writers {
 		for total := d.count(maxSenders); len(writers[w]) < total && !d.failed; {
 			run := d.count((total-len(writers[w])+1)*markKinds - 1)

@@ -16,20 +16,25 @@ func TestMetadataRoundTripAndTruncation(t *testing.T) {
 	in := repartitioned(
 		[]mark{{time: 7, holder: Holder{"t", 3}}, {time: 9}, {time: 9}, {time: 2, idle: true}},
 		[]mark{{time: topology.End}, {time: topology.Start, idle: true}})
-	in.watermark, in.highest, in.end, in.own = 7, topology.Start, -1, in.lowestMark()
+	in.watermark = 7
+	in.highest = topology.Start
+	in.end = -1
+	in.own = in.lowestMark()
 	want := state{5, 1, 2, []byte("saved")}
 	metadata := encodeMetadata(in, &want)
 	for n := len(metadataPrefix); n <= len(metadata); n++ {
 		var s state
 		got := repartitioned(nil, nil)
 		err := decodeMetadata(metadata[:n], got, &s)
-		if got.own = got.lowestMark(); n < len(metadata) && err == nil {
+		got.own = got.lowestMark()
+		if n < len(metadata) && err == nil {
 			t.Errorf("%d of %d bytes were accepted", n, len(metadata))
 		} else if n == len(metadata) && (err != nil || !reflect.DeepEqual(got, in) || !reflect.DeepEqual(s, want)) {
 			t.Errorf("decoded %+v and %+v, %v", got, s, err)
 		}
 	}
-	if err := decodeMetadata(metadataPrefix+"BA", in, &want); err == nil || !strings.Contains(err.Error(), "version 2") {
+	err := decodeMetadata(metadataPrefix+"BA", in, &want)
+	if err == nil || !strings.Contains(err.Error(), "version 2") {
 		t.Errorf("a later version: %v", err)
 	}
 }
@@ -39,8 +44,10 @@ func TestMetadataOfManyWritersFitsTheBrokersLimit(t *testing.T) {
 	for i := range int64(2000) {
 		marks = append(marks, mark{time: i * 1_000_003})
 	}
-	metadata, got := encodeMetadata(repartitioned(marks), &state{saved: make([]byte, topology.MaxSaved)}), repartitioned(nil)
-	if err := decodeMetadata(metadata, got, &state{}); err != nil || len(metadata) > 4096 || len(got.marks[0]) != len(marks) || got.marks[0][0] != marks[0] {
+	metadata := encodeMetadata(repartitioned(marks), &state{saved: make([]byte, topology.MaxSaved)})
+	got := repartitioned(nil)
+	err := decodeMetadata(metadata, got, &state{})
+	if err != nil || len(metadata) > 4096 || len(got.marks[0]) != len(marks) || got.marks[0][0] != marks[0] {
 		t.Errorf("%d bytes, %v", len(metadata), err)
 	}
 }

@@ -15,7 +15,8 @@ func TestWatermarkRecordVersion1(t *testing.T) {
 	if writer, partition, m, err := decodeMark([]byte(fixture)); writer != 1 || partition != 3 || m != want {
 		t.Errorf("decoded %d, %d, %+v, %v", writer, partition, m, err)
 	}
-	if got := encodeMark(1, 3, want); string(got) != fixture || !IsMark(&topology.Record{Headers: []topology.Header{{Key: "ottla.watermark"}}}) {
+	got := encodeMark(1, 3, want)
+	if string(got) != fixture || !IsMark(&topology.Record{Headers: []topology.Header{{Key: "ottla.watermark"}}}) {
 		t.Errorf("encoded %q with the header %q", got, MarkHeader)
 	}
 }
@@ -37,8 +38,10 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 			t.Errorf("encoded %s, want %s", got, c.fixture)
 		}
 		c.in.spec = &topology.Input{Internal: len(c.in.marks) > 0}
-		got, s := input{spec: c.in.spec, own: c.in.own, marks: make([][]mark, len(c.in.marks))}, &state{}
-		if err := decodeMetadata(c.fixture, &got, s); err != nil || !reflect.DeepEqual(got, c.in) || c.state != nil && !reflect.DeepEqual(s, c.state) {
+		got := input{spec: c.in.spec, own: c.in.own, marks: make([][]mark, len(c.in.marks))}
+		s := &state{}
+		err := decodeMetadata(c.fixture, &got, s)
+		if err != nil || !reflect.DeepEqual(got, c.in) || c.state != nil && !reflect.DeepEqual(s, c.state) {
 			t.Errorf("%s decoded as %+v and %+v, %v", c.fixture, got, s, err)
 		}
 	}

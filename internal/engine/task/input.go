@@ -29,7 +29,8 @@ type input struct {
 }
 
 func (t *Task) openInput(i int) error {
-	in, pos := &t.inputs[i], t.cfg.Positions[i]
+	in := &t.inputs[i]
+	pos := t.cfg.Positions[i]
 	*in = input{
 		spec: &t.spec.Inputs[i], topic: &t.cfg.Layout.Topics[t.layout.Inputs[i]], feedback: t.layout.Feedback[i],
 		next: pos.Offset, committed: pos.Offset, end: -1, emptySince: t.now, heard: t.now,
@@ -51,7 +52,8 @@ func (t *Task) openInput(i int) error {
 	}
 	in.own = in.lowestMark()
 	if !t.cfg.Bounded {
-		if in.end = -1; in.watermark == topology.End {
+		in.end = -1
+		if in.watermark == topology.End {
 			return fmt.Errorf("application %q has ended a bounded run and closed its windows; %s, or use another ID",
 				t.cfg.Layout.ID, t.cfg.Layout.ResetAdvice())
 		}
@@ -86,7 +88,8 @@ func (t *Task) End(input int) int64 { return t.inputs[input].end }
 // SetEnd sets the offset at which a user input ends. Records that have been pushed are still processed.
 func (t *Task) SetEnd(input int, offset int64) {
 	in := &t.inputs[input]
-	in.end, t.changed = max(offset, in.next), true
+	in.end = max(offset, in.next)
+	t.changed = true
 }
 
 // Push adds a record with its Timestamp and Offset to an input. The task keeps the record's bytes.
@@ -95,11 +98,13 @@ func (t *Task) Push(input int, r *topology.Record) {
 	if r.Offset < in.next || in.end >= 0 && r.Offset >= in.end {
 		return
 	}
-	in.next, in.drained = r.Offset+1, false
+	in.next = r.Offset + 1
+	in.drained = false
 	if in.head > 0 && len(in.queue) == cap(in.queue) {
 		n := copy(in.queue, in.queue[in.head:])
 		clear(in.queue[n:])
-		in.queue, in.head = in.queue[:n], 0
+		in.queue = in.queue[:n]
+		in.head = 0
 	}
 	in.queue = append(in.queue, *r)
 	q := &in.queue[len(in.queue)-1]
@@ -124,13 +129,15 @@ func (t *Task) Fetched(input int, next int64, drained bool) {
 	if in.end >= 0 {
 		next = min(next, in.end)
 	}
-	in.next, in.drained = max(in.next, next), drained
+	in.next = max(in.next, next)
+	in.drained = drained
 }
 
 // choose returns the input with the oldest first record, and how many of its records precede those of
 // the other inputs. A watermark record is a run of its own.
 func (t *Task) choose() (first, n int) {
-	first, second := -1, -1
+	first = -1
+	second := -1
 	headTime := func(i int) int64 { return t.inputs[i].queue[t.inputs[i].head].Time }
 	for i := range t.inputs {
 		switch in := &t.inputs[i]; {
@@ -147,13 +154,15 @@ func (t *Task) choose() (first, n int) {
 	if first < 0 {
 		return 0, 0
 	}
-	in, limit := &t.inputs[first], topology.End
+	in := &t.inputs[first]
+	limit := topology.End
 	run := in.queue[in.head:min(len(in.queue), in.head+t.cfg.Batch)]
 	if in.isMark(&run[0]) {
 		return first, 1
 	}
 	if second >= 0 {
-		if limit = headTime(second); second < first {
+		limit = headTime(second)
+		if second < first {
 			limit-- // no overflow: the first record of the run is older
 		}
 	}

@@ -116,7 +116,8 @@ func (s *Store) errReadOnly() error { return fmt.Errorf("store %q is read-only",
 func (s *Store) set(key, value []byte, time int64) {
 	time = max(time, 0) // a record cannot have a negative timestamp
 	if i, ok := s.index.Get(view(key)); ok {
-		s.writes[i].value, s.writes[i].time = value, time
+		s.writes[i].value = value
+		s.writes[i].time = time
 		return
 	}
 	key = s.arena.copy(key)
@@ -171,7 +172,8 @@ func (s *Store) ReverseScan(from, to []byte, f topology.Visitor) error {
 
 // seek returns the first write in r that follows the key after (if that is not nil), or -1.
 func (s *Store) seek(r keyRange, after []byte, reverse bool) int32 {
-	found, pivot := int32(-1), after
+	found := int32(-1)
+	pivot := after
 	visit := func(key string, i int32) bool {
 		if after != nil && key == view(after) || reverse && len(r.to) > 0 && key == view(r.to) {
 			return true
@@ -215,7 +217,8 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err err
 	}
 	c := s.base.Cursor(from, to, reverse)
 	defer func() { // also after a panic of the visitor, from which a reader's caller may recover
-		if closeErr := c.Close(); err == nil {
+		closeErr := c.Close()
+		if err == nil {
 			err = closeErr
 		}
 	}()
@@ -231,11 +234,13 @@ func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) er
 		if !ok {
 			order = 1
 		} else if next >= 0 {
-			if order = bytes.Compare(key, s.writes[next].key); reverse {
+			order = bytes.Compare(key, s.writes[next].key)
+			if reverse {
 				order = -order
 			}
 		}
-		w, version := write{key, value, time}, s.version
+		w := write{key, value, time}
+		version := s.version
 		if order >= 0 {
 			w = s.writes[next]
 		}
@@ -268,7 +273,9 @@ func (s *Store) log(sink Sink, topic int, partition int32) error {
 		if w.key == nil {
 			continue
 		}
-		r.Key, r.Value, r.Time = w.key, w.value, w.time
+		r.Key = w.key
+		r.Value = w.value
+		r.Time = w.time
 		if s.spec.ChangelogKey != nil {
 			buf = s.spec.ChangelogKey(buf[:0], w.key)
 			r.Key = buf
@@ -319,7 +326,8 @@ func (a *arena) copy(b []byte) []byte {
 	}
 	if a.chunk == nil || len(b) > cap(a.chunk)-len(a.chunk) {
 		if n := len(a.free); n > 0 {
-			a.chunk, a.free = a.free[n-1], a.free[:n-1]
+			a.chunk = a.free[n-1]
+			a.free = a.free[:n-1]
 		} else {
 			a.chunk = make([]byte, 0, chunkSize)
 		}
@@ -348,7 +356,8 @@ func Restore(spec *topology.StoreSpec, w Writer, r *topology.Record, buf *[]byte
 
 // Load applies a record of a global topic to its store.
 func Load(g *topology.Global, w Writer, r *topology.Record) error {
-	key, value := r.Key, r.Value
+	key := r.Key
+	value := r.Value
 	if g.Entry != nil {
 		var err error
 		if key, value, err = g.Entry(r); err != nil {

@@ -133,13 +133,16 @@ func (t *Task) Step(now int64) (bool, error) {
 	}
 	clear(batch) // releases the fetched bytes
 	if in.head == len(in.queue) {
-		in.queue, in.head, in.emptySince = in.queue[:0], 0, now
+		in.queue = in.queue[:0]
+		in.head = 0
+		in.emptySince = now
 	}
 	return true, t.advance()
 }
 
 func (t *Task) process(i int, batch []topology.Record) error {
-	in, highest := &t.inputs[i], topology.Start
+	in := &t.inputs[i]
+	highest := topology.Start
 	for j := range batch {
 		highest = max(highest, batch[j].Time)
 	}
@@ -218,10 +221,12 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 	if !t.changed {
 		return nil, nil
 	}
-	positions, shared := make([]Position, len(t.inputs)), &t.state
+	positions := make([]Position, len(t.inputs))
+	shared := &t.state
 	for i := range t.inputs {
 		if in := &t.inputs[i]; in.present {
-			positions[i], shared = Position{in.position(), encodeMetadata(in, shared)}, nil
+			positions[i] = Position{in.position(), encodeMetadata(in, shared)}
+			shared = nil
 		}
 	}
 	return positions, nil
@@ -234,7 +239,8 @@ func (t *Task) Committed() Counts {
 		t.inputs[i].committed = t.inputs[i].position()
 	}
 	counts := t.counts
-	t.counts, t.changed = Counts{}, false
+	t.counts = Counts{}
+	t.changed = false
 	return counts
 }
 

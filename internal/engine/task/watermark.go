@@ -98,14 +98,17 @@ func (t *Task) advance() error {
 	if !continuous && !t.cfg.Bounded {
 		return nil
 	}
-	floor, idle, external := topology.End, false, false
+	floor := topology.End
+	idle := false
+	external := false
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		if !in.spec.Internal {
 			in.own = t.userMark(in)
 		}
 		external = external || !in.feedback
-		if idle = idle || in.own.idle; in.own.counts() && !in.feedback {
+		idle = idle || in.own.idle
+		if in.own.counts() && !in.feedback {
 			floor = min(floor, in.own.time)
 		}
 	}
@@ -119,7 +122,8 @@ func (t *Task) advance() error {
 		if w <= in.watermark || !continuous && w != topology.End {
 			continue
 		}
-		in.watermark, t.changed = w, t.changed || w == topology.End
+		in.watermark = w
+		t.changed = t.changed || w == topology.End
 		if err := t.front.Advance(i, w); err != nil {
 			return err
 		}
@@ -189,7 +193,10 @@ func (t *Task) sendMarks() error {
 				return err
 			}
 		}
-		out.sent, out.sentAt, out.announced, t.changed = m, t.now, true, true
+		out.sent = m
+		out.sentAt = t.now
+		out.announced = true
+		t.changed = true
 	}
 	return nil
 }

@@ -10,10 +10,12 @@ import (
 // or 0 if it does not exist. User topics must exist, and internal topics that exist must fit.
 func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	r := *l
-	r.Topics, r.Subs = slices.Clone(l.Topics), slices.Clone(l.Subs)
+	r.Topics = slices.Clone(l.Topics)
+	r.Subs = slices.Clone(l.Subs)
 	for i := range r.Topics {
 		t := &r.Topics[i]
-		if t.Partitions = 0; t.Role == UserRole {
+		t.Partitions = 0
+		if t.Role == UserRole {
 			if t.Partitions = existing(t.Name); t.Partitions == 0 {
 				return nil, fmt.Errorf("topic %q does not exist; create it first", t.Name)
 			}
@@ -49,7 +51,9 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 		if err := l.copartition(); err != nil {
 			return err
 		}
-		best, bestRank, count := -1, 0, int32(0)
+		best := -1
+		bestRank := 0
+		count := int32(0)
 		for i := range l.Topology.Repartitions {
 			if l.Topics[i].Partitions != 0 {
 				continue
@@ -59,12 +63,15 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 			n, complete := l.upstreamTasks(i)
 			rank := 1
 			if have := existing(l.Topics[i].Name); have > 0 {
-				n, rank = have, 3
+				n = have
+				rank = 3
 			} else if complete {
 				rank = 2
 			}
 			if n > 0 && (rank > bestRank || rank == bestRank && n > count) {
-				best, bestRank, count = i, rank, n
+				best = i
+				bestRank = rank
+				count = n
 			}
 		}
 		if best < 0 {
@@ -112,7 +119,8 @@ func (l *Layout) copartition() error {
 					switch t := &l.Topics[l.Subs[i].Inputs[in]]; {
 					case known == nil:
 					case t.Partitions == 0:
-						t.Partitions, changed = known.Partitions, true
+						t.Partitions = known.Partitions
+						changed = true
 					case t.Partitions != known.Partitions:
 						return fmt.Errorf("topics %q and %q are not co-partitioned: they have %d and %d partitions; repartition one of them",
 							known.Name, t.Name, known.Partitions, t.Partitions)

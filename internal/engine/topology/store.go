@@ -65,7 +65,8 @@ func (s *Strings) Put(key, value string) error {
 	if s.err != nil {
 		return s.err
 	}
-	s.key, s.value = append(s.key[:0], key...), append(s.value[:0], value...)
+	s.key = append(s.key[:0], key...)
+	s.value = append(s.value[:0], value...)
 	return s.Store.Put(s.key, s.value, s.now())
 }
 

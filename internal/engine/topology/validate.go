@@ -34,7 +34,8 @@ func validate(id string, t *Topology) error {
 	if len(t.Subtopologies)+len(t.Globals) == 0 {
 		errs = append(errs, errors.New("the topology reads no topic"))
 	}
-	repartitions, stores := names{}, names{}
+	repartitions := names{}
+	stores := names{}
 	for _, r := range t.Repartitions {
 		errs = append(errs, repartitions.define("repartition", r.Name))
 		if r.Partitions < 0 {
@@ -44,7 +45,8 @@ func validate(id string, t *Topology) error {
 	for _, g := range t.Globals {
 		errs = append(errs, stores.define("store", g.Store))
 	}
-	read, written := map[Output]bool{}, map[Output]bool{}
+	read := map[Output]bool{}
+	written := map[Output]bool{}
 	for i, sub := range t.Subtopologies {
 		errs = append(errs, validateSub(i, sub, stores))
 		for _, in := range sub.Inputs {

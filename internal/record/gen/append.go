@@ -91,7 +91,8 @@ func (e *emitter) appendTags() {
 
 // tagCond returns a Go expression that is true if the tagged field is encoded.
 func (e *emitter) tagCond(f *field) string {
-	x, cond := "r."+goName(f.name), ""
+	x := "r." + goName(f.name)
+	cond := ""
 	switch {
 	case f.emptyStruct():
 		cond = fmt.Sprintf("%s == nil || !%s.isDefault()", x, x)

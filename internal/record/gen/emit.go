@@ -103,7 +103,8 @@ func lowerFirst(s string) string {
 // constructor generates a function that returns the record with its defaults. It is exported if the
 // record is.
 func (e *emitter) constructor() {
-	r, prefix := e.rec, "New"
+	r := e.rec
+	prefix := "New"
 	if r.name != upperFirst(r.name) {
 		prefix = "new"
 	}

@@ -73,7 +73,8 @@ func (p *parser) parse(file, text string) error {
 	var top *record
 	for n, line := range strings.Split(text, "\n") {
 		fail := func(err error) error { return fmt.Errorf("%s.txt:%d: %w", file, n+1, err) }
-		body, indent := strings.TrimLeft(line, " "), len(line)-len(strings.TrimLeft(line, " "))
+		body := strings.TrimLeft(line, " ")
+		indent := len(line) - len(strings.TrimLeft(line, " "))
 		switch {
 		case body == "" || body[0] == '#':
 		case indent == 0 && body[0] == '|':
@@ -86,7 +87,9 @@ func (p *parser) parse(file, text string) error {
 			if err != nil {
 				return fail(err)
 			}
-			r.file, top, stack = file, r, []scope{{rec: r}}
+			r.file = file
+			top = r
+			stack = []scope{{rec: r}}
 		default:
 			var err error
 			if stack, err = p.line(stack, indent, body); err != nil {
@@ -275,7 +278,9 @@ func (p *parser) parseType(owner *record, s string) (typ, error) {
 func parseVersions(s string) (versions, error) {
 	lo, hi, ranged := strings.Cut(s, "-")
 	if from, open := strings.CutSuffix(s, "+"); open {
-		lo, hi, ranged = from, strconv.Itoa(noMax), true
+		lo = from
+		hi = strconv.Itoa(noMax)
+		ranged = true
 	}
 	if !ranged {
 		hi = lo

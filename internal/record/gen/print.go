@@ -20,7 +20,8 @@ func (e *emitter) printFunc() {
 }
 
 func (e *emitter) printField(f *field) {
-	x, name := "r."+goName(f.name), jsonName(f.name)
+	x := "r." + goName(f.name)
+	name := jsonName(f.name)
 	switch {
 	case f.typ.array:
 		null := e.isNull(x, f.versions.cond(f.typ.nullable))

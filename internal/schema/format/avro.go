@@ -117,7 +117,8 @@ func (p *avroParser) parse(v any, namespace string) (*Avro, error) {
 }
 
 func (p *avroParser) union(branches []any, namespace string) (*Avro, error) {
-	a, seen := &Avro{Type: "union"}, map[string]bool{}
+	a := &Avro{Type: "union"}
+	seen := map[string]bool{}
 	for _, e := range branches {
 		b, err := p.parse(e, namespace)
 		if err != nil {
@@ -130,7 +131,8 @@ func (p *avroParser) union(branches []any, namespace string) (*Avro, error) {
 		if seen[name] {
 			return nil, fmt.Errorf("duplicate type %s in a union", name)
 		}
-		seen[name], a.Branches = true, append(a.Branches, b)
+		seen[name] = true
+		a.Branches = append(a.Branches, b)
 	}
 	return a, nil
 }
@@ -174,7 +176,9 @@ func (p *avroParser) define(a *Avro, o Object, namespace string) (err error) {
 	if s, ok := o.Get("namespace").(string); ok {
 		namespace = s
 	}
-	a.Name, a.Doc, a.imported = qualify(o.String("name"), namespace), o.String("doc"), p.importing
+	a.Name = qualify(o.String("name"), namespace)
+	a.Doc = o.String("doc")
+	a.imported = p.importing
 	namespace, name := SplitName(a.Name)
 	if err := checkAvroName("name", name); err != nil {
 		return err
@@ -198,7 +202,8 @@ func (p *avroParser) define(a *Avro, o Object, namespace string) (err error) {
 		}
 		return nil
 	}
-	a.isError, a.Type = a.Type == "error", "record"
+	a.isError = a.Type == "error"
+	a.Type = "record"
 	return p.fields(a, o, namespace)
 }
 
@@ -216,7 +221,9 @@ func parseEnum(a *Avro, o Object) (err error) {
 		}
 		seen[s] = true
 	}
-	if a.Default, a.Props = o.String("default"), a.Props.without("default"); a.Default != "" && !seen[a.Default] {
+	a.Default = o.String("default")
+	a.Props = a.Props.without("default")
+	if a.Default != "" && !seen[a.Default] {
 		return fmt.Errorf("the default %s is not a symbol", a.Default)
 	}
 	return nil
@@ -248,7 +255,8 @@ func (p *avroParser) fields(a *Avro, o Object, namespace string) (err error) {
 		}
 		f.Default, f.HasDefault = o.Lookup("default")
 		f.Props = o.without("name", "type", "doc", "default", "order", "aliases")
-		seen[f.Name], a.Fields = true, append(a.Fields, f)
+		seen[f.Name] = true
+		a.Fields = append(a.Fields, f)
 	}
 	return nil
 }

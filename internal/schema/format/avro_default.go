@@ -11,15 +11,18 @@ import (
 // CheckDefaults returns an error if the default of a field does not have the field's type. Like
 // Apache Avro for Java, it accepts any string for an enum or a fixed. Dependencies are not checked.
 func (a *Avro) CheckDefaults() error {
-	check, seen := defaultCheck{findings: &findings{}}, map[*Avro]bool{}
+	check := defaultCheck{findings: &findings{}}
+	seen := map[*Avro]bool{}
 	for queue := []*Avro{a}; len(queue) > 0; queue = queue[1:] {
 		t := queue[0]
 		if t == nil || t.imported || seen[t] {
 			continue
 		}
-		seen[t], queue = true, append(append(queue, t.Elem), t.Branches...)
+		seen[t] = true
+		queue = append(append(queue, t.Elem), t.Branches...)
 		for _, f := range t.Fields {
-			if queue = append(queue, f.Type); !f.HasDefault || check.fits(f.Type, f.Default) {
+			queue = append(queue, f.Type)
+			if !f.HasDefault || check.fits(f.Type, f.Default) {
 				continue
 			}
 			if check.exhausted {

@@ -118,11 +118,14 @@ func (a *assumptions[K]) once(f *findings, pair K, run func()) {
 	if a.held == nil {
 		a.held = map[K]bool{}
 	}
-	found, mark := len(f.list), len(a.order)
-	a.held[pair], a.order = true, append(a.order, pair)
+	found := len(f.list)
+	mark := len(a.order)
+	a.held[pair] = true
+	a.order = append(a.order, pair)
 	f.depth++
 	run()
-	if f.depth--; len(f.list) > found {
+	f.depth--
+	if len(f.list) > found {
 		for _, p := range a.order[mark:] {
 			delete(a.held, p)
 		}

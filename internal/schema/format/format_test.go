@@ -27,7 +27,8 @@ type change struct{ writer, reader, want string }
 func checkChanges(t *testing.T, schemaType, template string, changes []change) {
 	t.Helper()
 	for _, c := range changes {
-		w, r := mustParse(t, schemaType, fmt.Sprintf(template, c.writer)), mustParse(t, schemaType, fmt.Sprintf(template, c.reader))
+		w := mustParse(t, schemaType, fmt.Sprintf(template, c.writer))
+		r := mustParse(t, schemaType, fmt.Sprintf(template, c.reader))
 		got := ""
 		if found := r.CanRead(w); len(found) > 0 {
 			got = found[0].Type
@@ -40,7 +41,8 @@ func checkChanges(t *testing.T, schemaType, template string, changes []change) {
 		}
 		// The library infers a default of null, which the specification and Java do not.
 		if schemaType == TypeAvro && c.want != "READER_FIELD_MISSING_DEFAULT_VALUE" {
-			if err := avro.CheckCompatibility(avro.MustParse(w.Text(false)), avro.MustParse(r.Text(false))); (err == nil) != (c.want == "") {
+			err := avro.CheckCompatibility(avro.MustParse(w.Text(false)), avro.MustParse(r.Text(false)))
+			if (err == nil) != (c.want == "") {
 				t.Errorf("%s → %s: the Avro library disagrees: %v", c.writer, c.reader, err)
 			}
 		}
@@ -114,7 +116,10 @@ func TestProtobufCompatibility(t *testing.T) {
 }
 
 func TestJSONCompatibility(t *testing.T) {
-	const a, closed = `"properties":{"a":{"type":"string"}}`, `"additionalProperties":false`
+	const (
+		a      = `"properties":{"a":{"type":"string"}}`
+		closed = `"additionalProperties":false`
+	)
 	const list = `"type":"object","properties":{"next":{"oneOf":[{"type":"null"},{"$ref":"#"}]}}`
 	const tree = `"type":"object","properties":{"next":{"$ref":"#"},"n":{"$ref":"#/definitions/n"}},"definitions":{"n":{"type":"%s"}}`
 	checkChanges(t, TypeJSON, `{%s}`, []change{
@@ -211,7 +216,8 @@ func TestInvalidSchemas(t *testing.T) {
 // messageIndexes returns the index path of each message other than a map entry.
 func messageIndexes(s protoScope, prefix string, paths map[string]string) map[string]string {
 	for i, m := range each(s.Messages()) {
-		if path := fmt.Sprint(prefix, "/", i); !m.IsMapEntry() {
+		path := fmt.Sprint(prefix, "/", i)
+		if !m.IsMapEntry() {
 			paths[string(m.FullName())] = path
 			messageIndexes(m, path, paths)
 		}
@@ -244,7 +250,10 @@ func TestPrintedProtobufKeepsMessageIndexes(t *testing.T) {
 			}
 		}
 	}
-	const a, b = `map<string, string> a = 1;`, `map<string, string> b = 2;`
+	const (
+		a = `map<string, string> a = 1;`
+		b = `map<string, string> b = 2;`
+	)
 	if got, want := parse(b+"message A {}"+a).Identity(true), parse(a+"message A {}"+b).Identity(true); got != want {
 		t.Errorf("maps are not sorted: got\n%s\nwant\n%s", got, want)
 	}

@@ -99,7 +99,9 @@ func (c *jsonComparison) keywords(r, w *js.Schema, at string) {
 	c.alternatives(r.OneOf, w.OneOf, w, at)
 	c.alternatives(r.AnyOf, slices.Concat(w.AnyOf, w.OneOf), w, at)
 	c.conditions(r, w, at)
-	if allowed, written := enumOf(r), enumOf(w); allowed != nil && (written == nil || len(c.missing(written, allowed)) > 0) {
+	allowed := enumOf(r)
+	written := enumOf(w)
+	if allowed != nil && (written == nil || len(c.missing(written, allowed)) > 0) {
 		c.add("ENUM_ARRAY_NARROWED", at, "the reader's enum or const lacks values that the writer allows")
 	}
 	accepted := typesOf(r)
@@ -222,7 +224,8 @@ func (c *jsonComparison) arrays(r, w *js.Schema, at string) {
 		c.counts("CONTAINS", r.MinContains, w.MinContains, r.MaxContains, w.MaxContains, at)
 		c.compare(r.Contains, w.Contains, at+"/contains")
 	}
-	readers, writers := itemsOf(r), itemsOf(w)
+	readers := itemsOf(r)
+	writers := itemsOf(w)
 	for i := range max(len(readers), len(writers)) {
 		c.compare(readers[min(i, len(readers)-1)], writers[min(i, len(writers)-1)], at+"/items")
 	}
@@ -259,7 +262,10 @@ func (c *jsonComparison) objects(r, w *js.Schema, at string) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(r.Properties)), maps.Keys(w.Properties))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		switch rp, wp, here := c.propertyOf(r, name), c.propertyOf(w, name), at+"/properties/"+name; {
+		rp := c.propertyOf(r, name)
+		wp := c.propertyOf(w, name)
+		here := at + "/properties/" + name
+		switch {
 		case wp == nil && !c.accepts(rp, nil):
 			c.add("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", here, "the writer allows any value for this property, because its additionalProperties is not false")
 		case rejectsAll(rp) && !rejectsAll(wp):

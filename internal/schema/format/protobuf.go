@@ -72,7 +72,8 @@ func protoSource(name, text string) (result protocompile.SearchResult, err error
 	if err := (proto.UnmarshalOptions{RecursionLimit: MaxDepth}).Unmarshal(raw, file); err != nil {
 		return result, fmt.Errorf("neither .proto text nor a serialized descriptor: %w", err)
 	}
-	file.Name, file.SourceCodeInfo = &name, nil
+	file.Name = &name
+	file.SourceCodeInfo = nil
 	// The compiler trusts a descriptor's structure, such as its indexes.
 	if _, err := (protodesc.FileOptions{AllowUnresolvable: true}).New(file, nil); err != nil {
 		return result, err

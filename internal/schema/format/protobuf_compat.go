@@ -34,7 +34,8 @@ type protoComparison struct {
 
 func (c *protoComparison) enqueue(r, w pr.MessageDescriptor) {
 	if !c.seen[w.FullName()] {
-		c.seen[w.FullName()], c.queue = true, append(c.queue, [2]pr.MessageDescriptor{r, w})
+		c.seen[w.FullName()] = true
+		c.queue = append(c.queue, [2]pr.MessageDescriptor{r, w})
 	}
 }
 
@@ -69,9 +70,11 @@ func (c *protoComparison) messages(readers, writers pr.MessageDescriptors) {
 
 func (c *protoComparison) message(r, w pr.MessageDescriptor) {
 	c.messages(r.Messages(), w.Messages())
-	readers, writers := byNumber(r), byNumber(w)
+	readers := byNumber(r)
+	writers := byNumber(w)
 	for _, wf := range each(w.Fields()) {
-		rf, at := readers[wf.Number()], string(wf.FullName())
+		rf := readers[wf.Number()]
+		at := string(wf.FullName())
 		if rf != nil {
 			c.field(rf, wf, at)
 		} else if wf.Cardinality() == pr.Required {
@@ -86,12 +89,14 @@ func (c *protoComparison) message(r, w pr.MessageDescriptor) {
 		}
 	}
 	for _, rf := range each(r.Fields()) {
-		if wf := writers[rf.Number()]; rf.Cardinality() == pr.Required && (wf == nil || wf.Cardinality() != pr.Required) {
+		wf := writers[rf.Number()]
+		if rf.Cardinality() == pr.Required && (wf == nil || wf.Cardinality() != pr.Required) {
 			c.add("REQUIRED_FIELD_ADDED", string(rf.FullName()), "the reader requires a field that the writer does not")
 		}
 	}
 	for _, o := range each(r.Oneofs()) {
-		moved, origins := 0, map[pr.OneofDescriptor]bool{}
+		moved := 0
+		origins := map[pr.OneofDescriptor]bool{}
 		for _, rf := range each(o.Fields()) {
 			if wf := writers[rf.Number()]; wf != nil && realOneof(wf) == nil {
 				moved++

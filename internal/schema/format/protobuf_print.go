@@ -72,7 +72,8 @@ func (w *protoPrinter) block(head string, body func()) {
 
 // ProtoString returns s as a string literal of a .proto file.
 func ProtoString(s string) string {
-	out, valid := []byte{'"'}, utf8.ValidString(s)
+	out := []byte{'"'}
+	valid := utf8.ValidString(s)
 	for _, c := range []byte(s) {
 		switch {
 		case c == '"' || c == '\\':
@@ -330,7 +331,8 @@ func protoMembers(m pr.Message, extension, separator string) (out []string) {
 	slices.SortFunc(fields, func(a, b pr.FieldDescriptor) int { return cmp.Compare(a.Number(), b.Number()) })
 	for _, f := range fields {
 		var values []string
-		switch v := m.Get(f); {
+		v := m.Get(f)
+		switch {
 		case f.IsMap():
 			v.Map().Range(func(k pr.MapKey, v pr.Value) bool {
 				values = append(values, fmt.Sprintf("{ key: %s, value: %s }", protoValue(f.MapKey(), k.Value()), protoValue(f.MapValue(), v)))

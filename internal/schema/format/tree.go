@@ -85,7 +85,9 @@ func readTree(d *json.Decoder, depth int) (any, error) {
 	if _, nested := token.(json.Delim); err != nil || !nested {
 		return token, err
 	}
-	list, object, index := []any{}, Object{}, map[any]int{}
+	list := []any{}
+	object := Object{}
+	index := map[any]int{}
 	for d.More() {
 		var name any
 		if token == json.Delim('{') {
@@ -102,10 +104,12 @@ func readTree(d *json.Decoder, depth int) (any, error) {
 		} else if i, repeated := index[s]; repeated {
 			object[i].Value = v
 		} else {
-			index[s], object = len(object), object.With(s, v)
+			index[s] = len(object)
+			object = object.With(s, v)
 		}
 	}
-	if _, err = d.Token(); token == json.Delim('{') {
+	_, err = d.Token()
+	if token == json.Delim('{') {
 		return object, err
 	}
 	return list, err

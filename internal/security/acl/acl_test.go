@@ -23,7 +23,8 @@ func (m *model) allows(principal, host string, op Operation, t ResourceType, nam
 	if slices.Contains(m.cfg.SuperUsers, principal) {
 		return true
 	}
-	covered, allowed := false, false
+	covered := false
+	allowed := false
 	for i := range m.bindings {
 		b := &m.bindings[i]
 		if b.Type != t || !covers(b, name) {
@@ -124,9 +125,11 @@ func TestAuthorizerMatchesReferenceModel(t *testing.T) {
 		if rapid.IntRange(0, 9).Draw(t, "super") == 0 {
 			cfg.SuperUsers = []string{"User:b"}
 		}
-		m, a := &model{cfg: cfg}, New(cfg)
+		m := &model{cfg: cfg}
+		a := New(cfg)
 		for range rapid.IntRange(1, 6).Draw(t, "updates") {
-			before, had := a, slices.Clone(m.bindings)
+			before := a
+			had := slices.Clone(m.bindings)
 			var removed []Binding
 			added := rapid.SliceOfN(rapid.Custom(drawBinding), 0, 4).Draw(t, "added")
 			for range rapid.IntRange(0, min(3, len(m.bindings))).Draw(t, "removals") {
@@ -155,7 +158,9 @@ func same(t *rapid.T, a *Authorizer, m *model) {
 			for _, kind := range []ResourceType{Topic, Cluster, Group} {
 				for op := Read; op <= AlterConfigs; op++ {
 					for _, name := range someNames {
-						if got, want := a.Explain(who, op, kind, name), m.allows(principal, host, op, kind, name); got.Allowed != want {
+						got := a.Explain(who, op, kind, name)
+						want := m.allows(principal, host, op, kind, name)
+						if got.Allowed != want {
 							t.Fatalf("%s %s %s %s %s: %+v, want %v\n%v", principal, host, op, kind, name, got, want, m.bindings)
 						} else if b := got.Binding; b != nil && !(covers(b, name) && fromHost(b.Host, host) && about(b, op) && (b.Permission == Allow) == want) {
 							t.Fatalf("%s %s %s %s %s: decided by %v, which is not about it", principal, host, op, kind, name, b)
@@ -254,13 +259,16 @@ func many(n int) []Binding {
 		b := Binding{Topic, fmt.Sprintf("team-%d.topic-%d", team, r.IntN(30)), Literal, fmt.Sprintf("User:team-%d-user-%d", team, r.IntN(10)), Wildcard, Read + Operation(r.IntN(6)), Allow}
 		switch r.IntN(10) {
 		case 0:
-			b.Type, b.Name = Group, "group-"+b.Name
+			b.Type = Group
+			b.Name = "group-" + b.Name
 		case 1:
-			b.Name, b.Pattern = b.Name[:strings.IndexByte(b.Name, '.')+1], Prefixed
+			b.Name = b.Name[:strings.IndexByte(b.Name, '.')+1]
+			b.Pattern = Prefixed
 		case 2:
 			b.Host = fmt.Sprintf("10.%d.0.0/16", team%256)
 		case 3:
-			b.Permission, b.Host = Deny, fmt.Sprintf("192.168.0.%d", r.IntN(256))
+			b.Permission = Deny
+			b.Host = fmt.Sprintf("192.168.0.%d", r.IntN(256))
 		}
 		out[b] = struct{}{}
 	}
@@ -287,7 +295,8 @@ func BenchmarkAsk(b *testing.B) {
 	names := make([]string, len(who))
 	for i := range who {
 		at := &all[i*len(all)/len(who)]
-		who[i], names[i] = NewSubject(at.Principal, ParseHost("10.3.0.7")), at.Name
+		who[i] = NewSubject(at.Principal, ParseHost("10.3.0.7"))
+		names[i] = at.Name
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {

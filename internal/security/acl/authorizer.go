@@ -140,12 +140,14 @@ func (a *Authorizer) Explain(who Subject, op Operation, t ResourceType, name str
 	x := a.indexes[t]
 	q := query{index: x, subject: who, op: op}
 	q.checkPattern(pattern{Wildcard, false}, wildcardHash)
-	h, done := noHash, 0
+	h := noHash
+	done := 0
 	for _, l := range x.lengths {
 		if l.bytes > len(name) || q.denied != nil {
 			break
 		}
-		h, done = h.add(name[done:l.bytes]), l.bytes
+		h = h.add(name[done:l.bytes])
+		done = l.bytes
 		q.checkPattern(pattern{name[:done], true}, h)
 	}
 	if q.denied == nil {
@@ -162,7 +164,10 @@ func (a *Authorizer) Explain(who Subject, op Operation, t ResourceType, name str
 	return Decision{Allowed: a.open, Rule: NoBindings}
 }
 
-var wildcardHash, everyoneHash = noHash.add(Wildcard), noHash.add(Everyone)
+var (
+	wildcardHash = noHash.add(Wildcard)
+	everyoneHash = noHash.add(Everyone)
+)
 
 // query holds the state of one Explain call.
 type query struct {

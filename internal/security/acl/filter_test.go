@@ -21,9 +21,14 @@ func TestFiltersFindPatternsByNameOrByWhatTheyCover(t *testing.T) {
 		return f
 	}
 	named := func(kind ResourceType, name string, p Pattern) Filter {
-		return with(func(f *Filter) { f.Type, f.Name, f.Pattern = kind, &name, p })
+		return with(func(f *Filter) {
+			f.Type = kind
+			f.Name = &name
+			f.Pattern = p
+		})
 	}
-	carol, host := "User:carol", "1.2.3.4"
+	carol := "User:carol"
+	host := "1.2.3.4"
 	for _, c := range []struct {
 		f    Filter
 		want string
@@ -35,7 +40,10 @@ func TestFiltersFindPatternsByNameOrByWhatTheyCover(t *testing.T) {
 		{named(Topic, "or", Prefixed), "bob"},
 		{named(AnyType, "orders", AnyPattern), "alice erin"},
 		{named(Topic, "zzz", Match), "carol"},
-		{with(func(f *Filter) { f.Type, f.Pattern = Topic, Match }), "alice bob carol dave"},
+		{with(func(f *Filter) {
+			f.Type = Topic
+			f.Pattern = Match
+		}), "alice bob carol dave"},
 		{with(func(f *Filter) { f.Principal = &carol }), "carol"},
 		{with(func(f *Filter) { f.Host = &host }), "dave"},
 		{with(func(f *Filter) { f.Operation = Write }), "bob"},
@@ -68,7 +76,8 @@ func TestCompareGroupsBindingsByPattern(t *testing.T) {
 	for i := range list {
 		k, _, _ := keys(&list[i])
 		p := pattern{list[i].Type.String() + k.name, k.prefixed}
-		if before := i > 0 && list[i-1].Type == list[i].Type && list[i-1].Name == list[i].Name && list[i-1].Pattern == list[i].Pattern; seen[p] && !before {
+		before := i > 0 && list[i-1].Type == list[i].Type && list[i-1].Name == list[i].Name && list[i-1].Pattern == list[i].Pattern
+		if seen[p] && !before {
 			t.Fatalf("%v stands apart from its like", list[i])
 		}
 		seen[p] = true

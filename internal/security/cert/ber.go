@@ -35,7 +35,9 @@ func parseElement(b []byte, depth int) (element, error) {
 		return element{}, errBER
 	}
 	e := element{tag: b[0]}
-	length, at, indefinite := int64(b[1]), 2, b[1] == 0x80
+	length := int64(b[1])
+	at := 2
+	indefinite := b[1] == 0x80
 	if b[1] > 0x80 {
 		if at += int(b[1] & 0x7f); at > min(6, len(b)) {
 			return element{}, errBER
@@ -52,7 +54,8 @@ func parseElement(b []byte, depth int) (element, error) {
 		b = b[:at+int(length)]
 	}
 	if e.tag&bitConstructed == 0 {
-		e.raw, e.content = b, b[at:]
+		e.raw = b
+		e.content = b[at:]
 		return e, nil
 	}
 	for at < len(b) || indefinite {
@@ -64,7 +67,8 @@ func parseElement(b []byte, depth int) (element, error) {
 		if err != nil {
 			return element{}, err
 		}
-		e.children, at = append(e.children, child), at+len(child.raw)
+		e.children = append(e.children, child)
+		at = at + len(child.raw)
 	}
 	e.raw = b[:at]
 	return e, nil

@@ -252,7 +252,8 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 	}
 	if in.key != nil {
 		password := own.String(config.SSLKeystorePassword)
-		if m.chains, err = parseKeystore(in.key, own.String(config.SSLKeystoreType), password, own.String(config.SSLKeyPassword), skip(in.keyName)); err != nil {
+		m.chains, err = parseKeystore(in.key, own.String(config.SSLKeystoreType), password, own.String(config.SSLKeyPassword), skip(in.keyName))
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.keyName, err)
 		}
 	}
@@ -330,7 +331,8 @@ func preferring(chains []tls.Certificate, usage x509.ExtKeyUsage) []tls.Certific
 
 // versions sets the enabled TLS versions and cipher suites in c.
 func versions(c *tls.Config, protocols, suites []string) error {
-	c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS13
+	c.MinVersion = tls.VersionTLS12
+	c.MaxVersion = tls.VersionTLS13
 	switch has12, has13 := slices.Contains(protocols, "TLSv1.2"), slices.Contains(protocols, "TLSv1.3"); {
 	case !has12 && !has13:
 		return errors.New("ssl.enabled.protocols must include TLSv1.2 or TLSv1.3")
@@ -342,7 +344,8 @@ func versions(c *tls.Config, protocols, suites []string) error {
 	if len(suites) == 0 {
 		return nil
 	}
-	all13, named13 := 0, 0
+	all13 := 0
+	named13 := 0
 	for _, s := range tls.CipherSuites() {
 		modern := slices.Contains(s.SupportedVersions, tls.VersionTLS13)
 		if modern {

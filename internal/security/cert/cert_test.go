@@ -93,7 +93,8 @@ func handshake(server, client *cert.Store, host string) (tls.ConnectionState, er
 	}
 	defer a.Close()
 	defer b.Close()
-	sc, cc := tls.Server(a, server.Server()), tls.Client(b, client.Client(host))
+	sc := tls.Server(a, server.Server())
+	cc := tls.Client(b, client.Client(host))
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	served := make(chan error, 1)
@@ -124,7 +125,8 @@ func open(t testing.TB, fs vfs.FS, props map[string]string) *cert.Store {
 }
 
 func TestServersAndClientsKnowEachOther(t *testing.T) {
-	ca, other := newCA(t), newCA(t)
+	ca := newCA(t)
+	other := newCA(t)
 	name := pkix.Name{CommonName: "kafka1", Organization: []string{"Example, Inc."}}
 	fs := disk(t, map[string][]byte{
 		"/node.pem": issue(t, ca, name, "kafka1", "127.0.0.1"), "/ca.pem": ca.CertificatePEM(),
@@ -184,20 +186,23 @@ func TestVersionsAndSuitesAreThoseThatAreEnabled(t *testing.T) {
 			t.Errorf("%v: version %x, suite %x, %v", props, state.Version, state.CipherSuite, err)
 		}
 	}
-	if _, err := handshake(open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.3"}), open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.2"}), "kafka1"); err == nil {
+	_, err := handshake(open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.3"}), open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.2"}), "kafka1")
+	if err == nil {
 		t.Error("two without a common version agree")
 	}
 	for suites, protocols := range map[string]string{
 		"TLS_AES_128_GCM_SHA256": "TLSv1.3", "TLS_RSA_WITH_RC4_128_SHA": "TLSv1.2", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "TLSv1.3", "NONE": "TLSv1.2",
 	} {
-		if _, err := cert.Open(fs, settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL"); err == nil || !strings.Contains(err.Error(), "ssl.cipher.suites") {
+		_, err := cert.Open(fs, settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL")
+		if err == nil || !strings.Contains(err.Error(), "ssl.cipher.suites") {
 			t.Errorf("%s with %s: %v", suites, protocols, err)
 		}
 	}
 }
 
 func TestNewFilesAreTakenWithoutARestart(t *testing.T) {
-	ca, next := newCA(t), newCA(t)
+	ca := newCA(t)
+	next := newCA(t)
 	name := pkix.Name{CommonName: "kafka1"}
 	fs := disk(t, map[string][]byte{"/node.pem": issue(t, ca, name, "kafka1"), "/ca.pem": ca.CertificatePEM(), "/next.pem": next.CertificatePEM()})
 	s := settings(t, nil)
@@ -340,7 +345,8 @@ func TestPrincipalsFollowTheRules(t *testing.T) {
 		}
 	}
 	for _, rules := range []string{"RULE:x", "RULE:(/x/", "RULE:x/y/Z", "rule:x/y/", "DEFAULT DEFAULT", "RULE:x/y/L junk"} {
-		if _, err := cert.Open(fs, settings(t, map[string]string{"ssl.principal.mapping.rules": rules}), "SSL"); err == nil {
+		_, err := cert.Open(fs, settings(t, map[string]string{"ssl.principal.mapping.rules": rules}), "SSL")
+		if err == nil {
 			t.Errorf("%s was taken", rules)
 		}
 	}

@@ -76,7 +76,8 @@ func TestTheOnlyKeyOfAPKCS12FileGetsAllItsCertificates(t *testing.T) {
 func TestDisabledAndUnrelatedPEMBlocksAreIgnored(t *testing.T) {
 	ca, _ := authority(t, "current")
 	retired, der := authority(t, "retired")
-	good, old := string(ca.CertificatePEM()), string(retired.CertificatePEM())
+	good := string(ca.CertificatePEM())
+	old := string(retired.CertificatePEM())
 	marked := func(tag byte, use string) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: slices.Concat(der, tlv(tagSequence, tlv(tag, oidOf(t, use))))}))
 	}

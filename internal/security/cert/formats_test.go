@@ -30,7 +30,8 @@ func mutual(t *testing.T, fs vfs.FS, props map[string]string) (*cert.Store, erro
 }
 
 func TestPEMIsReadHoweverItWasSaved(t *testing.T) {
-	ca, other := newCA(t), newCA(t)
+	ca := newCA(t)
+	other := newCA(t)
 	node := string(issue(t, ca, pkix.Name{CommonName: "kafka1"}, "kafka1"))
 	lines := func(end string) func(string) string {
 		return func(s string) string { return strings.ReplaceAll(s, "\n", end) }
@@ -60,7 +61,8 @@ func TestPEMIsReadHoweverItWasSaved(t *testing.T) {
 	} {
 		for _, bundle := range [][2]*cert.CA{{ca, other}, {other, ca}} { // two saved files, concatenated
 			trust := save(string(bundle[0].CertificatePEM())) + save(string(bundle[1].CertificatePEM()))
-			if _, err := mutual(t, disk(t, map[string][]byte{"/node.pem": []byte(save(node)), "/ca.pem": []byte(trust)}), map[string]string{}); err != nil {
+			_, err := mutual(t, disk(t, map[string][]byte{"/node.pem": []byte(save(node)), "/ca.pem": []byte(trust)}), map[string]string{})
+			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -69,7 +71,8 @@ func TestPEMIsReadHoweverItWasSaved(t *testing.T) {
 
 func TestACorruptTruststoreIsReported(t *testing.T) {
 	ca := newCA(t)
-	good, node := ca.CertificatePEM(), issue(t, ca, pkix.Name{CommonName: "kafka1"}, "kafka1")
+	good := ca.CertificatePEM()
+	node := issue(t, ca, pkix.Name{CommonName: "kafka1"}, "kafka1")
 	try := func(more []byte) (*cert.Store, error) {
 		return mutual(t, disk(t, map[string][]byte{"/node.pem": node, "/ca.pem": append(bytes.Clone(good), more...)}), map[string]string{})
 	}
@@ -94,7 +97,8 @@ func TestFilesOfKeytoolAndOpenSSL(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "sh", "-e", script)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C.UTF-8")
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

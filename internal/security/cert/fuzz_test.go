@@ -45,7 +45,8 @@ func FuzzKeystore(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, password := range []string{"", "changeit"} { // without a password, the MAC check does not reject a corrupt file early
-			if chains, err := parseKeystore(b, "", password, "changeit", func(error) {}); err == nil && len(chains) == 0 {
+			chains, err := parseKeystore(b, "", password, "changeit", func(error) {})
+			if err == nil && len(chains) == 0 {
 				t.Fatal("neither a key nor an error")
 			}
 			if certs, err := parseTruststore(b, "", password, func(error) {}); err == nil && len(certs) == 0 {

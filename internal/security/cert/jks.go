@@ -19,7 +19,9 @@ const (
 	magicJKS   = "\xfe\xed\xfe\xed"
 	magicJCEKS = "\xce\xce\xce\xce"
 
-	entryKey, entryCertificate, entrySecret = 1, 2, 3
+	entryKey         = 1
+	entryCertificate = 2
+	entrySecret      = 3
 
 	oidJKSKey = "1.3.6.1.4.1.42.2.17.1.1"
 )
@@ -37,7 +39,8 @@ type jksReader struct {
 
 func (r *jksReader) take(n uint64) []byte {
 	if n > uint64(len(r.rest)) {
-		r.rest, r.short = nil, true
+		r.rest = nil
+		r.short = true
 		return nil
 	}
 	b := r.rest[:n]
@@ -88,7 +91,8 @@ func decodeJKS(b []byte, password string) (ks keystore, err error) {
 	if r.short {
 		return ks, errors.New("corrupt JKS file: it is truncated or has an unknown entry")
 	}
-	if got := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), signed)); password != "" && !bytes.Equal(got[:], want) { //nolint:gosec // see import
+	got := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), signed))
+	if password != "" && !bytes.Equal(got[:], want) { //nolint:gosec // see import
 		return ks, errPassword
 	}
 	return ks, nil
@@ -107,7 +111,8 @@ func openJKSKey(sealed []byte, password string) (crypto.PrivateKey, error) {
 	if info.at(0).at(0).oid() != oidJKSKey || len(data) < 2*sha1.Size {
 		return openPKCS8(info, password)
 	}
-	secret, mask := utf16BE(password), [sha1.Size]byte(data)
+	secret := utf16BE(password)
+	mask := [sha1.Size]byte(data)
 	plain := bytes.Clone(data[sha1.Size : len(data)-sha1.Size])
 	for chunk := range slices.Chunk(plain, sha1.Size) {
 		mask = sha1.Sum(slices.Concat(secret, mask[:]))

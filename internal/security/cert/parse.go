@@ -59,7 +59,8 @@ func parseKeystore(b []byte, kind, password, keyPassword string, skip func(error
 	ks, err := decodeStore(b, kind, "ssl.keystore.password", password)
 	if err != nil && keyPassword != "" && !isJKS(b) { // a PKCS#12 file may be protected by the key password instead of the keystore password
 		if other, e := decodeStore(b, kind, "ssl.key.password", keyPassword); e == nil {
-			ks, err = other, nil
+			ks = other
+			err = nil
 		}
 	}
 	if err != nil {
@@ -108,7 +109,8 @@ func newChain(key crypto.PrivateKey, certs [][]byte) (tls.Certificate, error) {
 			return c, fmt.Errorf("certificate %d: %w", i+1, err)
 		}
 		if c.Leaf == nil && matches(key, x) {
-			c.Leaf, c.Certificate = x, append([][]byte{der}, c.Certificate...)
+			c.Leaf = x
+			c.Certificate = append([][]byte{der}, c.Certificate...)
 			continue
 		}
 		c.Certificate = append(c.Certificate, der)

@@ -38,7 +38,9 @@ const (
 	maxIterations = 5_000_000
 
 	// The purpose IDs of derivePKCS12.
-	purposeKey, purposeIV, purposeMAC = 1, 2, 3
+	purposeKey = 1
+	purposeIV  = 2
+	purposeMAC = 3
 )
 
 // hashOf returns the hash of a digest or HMAC algorithm, or nil.
@@ -85,8 +87,10 @@ func openPKCS8(info element, password string) (crypto.PrivateKey, error) {
 // decrypt decrypts data whose plaintext must be an ASN.1 sequence. None of the encryption schemes
 // is authenticated, so any other plaintext is reported as a wrong password (errPassword).
 func decrypt(algorithm element, data []byte, password string) (plain []byte, err error) {
-	oid, params := algorithm.at(0).oid(), algorithm.at(1)
-	salt, iterations := params.at(0).octets(), params.at(1).count()
+	oid := algorithm.at(0).oid()
+	params := algorithm.at(1)
+	salt := params.at(0).octets()
+	iterations := params.at(1).count()
 	switch oid {
 	case oidPBES2:
 		plain, err = decryptPBES2(params, data, password)
@@ -115,7 +119,8 @@ func isSequence(b []byte) bool {
 
 func decryptPBES2(params element, data []byte, password string) ([]byte, error) {
 	scheme := params.at(1)
-	newCipher, size := aes.NewCipher, 0
+	newCipher := aes.NewCipher
+	size := 0
 	switch oid := scheme.at(0).oid(); oid {
 	case "2.16.840.1.101.3.4.1.2":
 		size = 16
@@ -124,7 +129,8 @@ func decryptPBES2(params element, data []byte, password string) ([]byte, error) 
 	case "2.16.840.1.101.3.4.1.42":
 		size = 32
 	case "1.2.840.113549.3.7":
-		newCipher, size = des.NewTripleDESCipher, 24
+		newCipher = des.NewTripleDESCipher
+		size = 24
 	default:
 		return nil, unsupported(oid)
 	}
@@ -139,7 +145,8 @@ func derivePBKDF2(kdf element, password string, size int) ([]byte, error) {
 	if oid := kdf.at(0).oid(); oid != oidPBKDF2 {
 		return nil, unsupported(oid)
 	}
-	params, newHash := kdf.at(1), sha1.New
+	params := kdf.at(1)
+	newHash := sha1.New
 	for _, field := range params.children {
 		if oid := field.at(0).oid(); oid != "" { // the optional PRF
 			if newHash = hashOf(oid); newHash == nil {
@@ -236,7 +243,8 @@ func derivePKCS12(newHash func() hash.Hash, purpose byte, password, salt []byte,
 		for block := range slices.Chunk(input, v) { // block += addend + 1
 			for i, carry := v-1, 1; i >= 0; i-- {
 				carry += int(block[i]) + int(addend[i])
-				block[i], carry = byte(carry), carry>>8
+				block[i] = byte(carry)
+				carry = carry >> 8
 			}
 		}
 	}

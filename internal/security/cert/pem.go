@@ -121,7 +121,8 @@ func openPEMKey(block *pem.Block, password string) (key crypto.PrivateKey, err e
 		}
 		return openPKCS8(info, password)
 	}
-	der, unreadable := block.Bytes, errKeyType
+	der := block.Bytes
+	unreadable := errKeyType
 	if block.Headers["DEK-Info"] != "" {
 		unreadable = errPassword // encrypted PEM has no integrity check, so a wrong password looks like a malformed key
 		//nolint:staticcheck // deprecated for its padding oracle, which a local file does not offer

@@ -69,14 +69,17 @@ func decodePKCS12(b []byte, password string) (keystore, error) {
 }
 
 func verifyMAC(mac element, content []byte, password string) error {
-	algorithm, want := mac.at(0).at(0), mac.at(0).at(1).octets()
-	newHash, size := hashOf(algorithm.at(0).oid()), 0
+	algorithm := mac.at(0).at(0)
+	want := mac.at(0).at(1).octets()
+	newHash := hashOf(algorithm.at(0).oid())
+	size := 0
 	var key []byte
 	var err error
 	switch {
 	case algorithm.at(0).oid() == oidPBMAC1: // RFC 9579
 		kdf := algorithm.at(1).at(0)
-		newHash, size = hashOf(algorithm.at(1).at(1).at(0).oid()), kdf.at(1).at(2).count()
+		newHash = hashOf(algorithm.at(1).at(1).at(0).oid())
+		size = kdf.at(1).at(2).count()
 		if newHash == nil || size < 20 || size > 128 {
 			return errors.New("unsupported PBMAC1 parameters")
 		}
@@ -130,7 +133,8 @@ func assemble(bags []element) (ks keystore, err error) {
 		}
 	}
 	for _, bag := range bags {
-		entry, value := keyEntry{}, bag.at(1).at(0)
+		entry := keyEntry{}
+		value := bag.at(1).at(0)
 		switch bag.at(0).oid() {
 		case oidKeyBag:
 			entry.open = func(string) (crypto.PrivateKey, error) { return parsePKCS8(value.raw) }

@@ -87,7 +87,8 @@ func (a *Acceptor) verify(req *messages.APReq, now time.Time) error {
 		return fmt.Errorf("cannot decrypt a ticket for %.256s@%.256s (key version %d, encryption type %d) with the keytab of %s@%s",
 			req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, req.Ticket.EncPart.KVNO, req.Ticket.EncPart.EType, a.name, a.realm)
 	}
-	ticket, auth := &req.Ticket.DecryptedEncPart, &req.Authenticator
+	ticket := &req.Ticket.DecryptedEncPart
+	auth := &req.Authenticator
 	if err := checkEncryption(ticket.Key.KeyType); err != nil {
 		return err
 	}
@@ -128,7 +129,8 @@ func (c *ReplayCache) add(authenticator []byte, now time.Time, keep time.Duratio
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.keep = max(c.keep, keep); c.young == nil || now.Sub(c.rotated) > c.keep {
-		c.young, c.old, c.rotated = make(map[[16]byte]bool), c.young, now
+		c.young, c.old = make(map[[16]byte]bool), c.young
+		c.rotated = now
 	}
 	known = c.young[id] || c.old[id]
 	c.young[id] = true
@@ -185,8 +187,10 @@ func (s *Server) establish(token []byte) ([]byte, error) {
 	if err := s.acceptor.verify(&req, time.Now()); err != nil {
 		return nil, err
 	}
-	ticket, auth := &req.Ticket.DecryptedEncPart, &req.Authenticator
-	if s.user, err = shortName(s.acceptor.rules, s.acceptor.defaultRealm, ticket.CName.NameString, ticket.CRealm); err != nil {
+	ticket := &req.Ticket.DecryptedEncPart
+	auth := &req.Authenticator
+	s.user, err = shortName(s.acceptor.rules, s.acceptor.defaultRealm, ticket.CName.NameString, ticket.CRealm)
+	if err != nil {
 		return nil, err
 	}
 	established := &session{key: ticket.Key, flags: sentByAcceptor, sequence: uint64(uint32(auth.SeqNumber))}

@@ -49,7 +49,9 @@ func (c *Config) realms() (*krbconfig.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid Kerberos configuration %s: %w", cmp.Or(named, "/etc/krb5.conf"), err)
 	}
-	if realm, kdc := c.System["java.security.krb5.realm"], c.System["java.security.krb5.kdc"]; realm != "" && kdc != "" {
+	realm := c.System["java.security.krb5.realm"]
+	kdc := c.System["java.security.krb5.kdc"]
+	if realm != "" && kdc != "" {
 		if !strings.Contains(kdc, ":") {
 			kdc += ":88"
 		}

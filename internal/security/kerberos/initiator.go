@@ -134,7 +134,8 @@ func (i *Initiator) ticket(ctx context.Context, host string) (*ticket, error) {
 	if t = cmp.Or(fresh, t); t == nil {
 		return nil, err
 	}
-	t.checked, i.tickets[host] = time.Now(), t
+	t.checked = time.Now()
+	i.tickets[host] = t
 	return t, nil
 }
 
@@ -200,7 +201,8 @@ func (c *Client) Next(challenge []byte) (msg []byte, done bool, err error) {
 	case 1:
 		msg, err = c.request()
 	case 2:
-		msg, err = []byte{}, c.verifyReply(challenge)
+		msg = []byte{}
+		err = c.verifyReply(challenge)
 	case 3:
 		var offer []byte
 		if offer, err = c.session.unwrap(challenge); err != nil {
@@ -224,7 +226,8 @@ func (c *Client) request() (token []byte, err error) {
 	sum := make([]byte, checksumSize)
 	binary.LittleEndian.PutUint32(sum, 16) // the length of the channel bindings, which are zero
 	binary.LittleEndian.PutUint32(sum[20:], flagMutual|flagIntegrity)
-	c.auth.Cksum, c.auth.SeqNumber = types.Checksum{CksumType: checksumGSSAPI, Checksum: sum}, newSequence()
+	c.auth.Cksum = types.Checksum{CksumType: checksumGSSAPI, Checksum: sum}
+	c.auth.SeqNumber = newSequence()
 	c.session = session{key: c.ticket.key, sequence: uint64(c.auth.SeqNumber)}
 	req, err := messages.NewAPReq(c.ticket.Ticket, c.ticket.key, c.auth)
 	if err != nil {
@@ -254,7 +257,8 @@ func (c *Client) verifyReply(token []byte) error {
 		return errors.New("mutual authentication failed: the server did not prove that it has the service's key")
 	}
 	if len(part.Subkey.KeyValue) > 0 {
-		c.session.key, c.session.flags = part.Subkey, acceptorSubkey
+		c.session.key = part.Subkey
+		c.session.flags = acceptorSubkey
 	}
 	return nil
 }

@@ -66,7 +66,8 @@ func (r *realm) acceptor(t *testing.T) *Acceptor {
 
 // client returns a client with a ticket for alice in a realm, which ends after left.
 func (r *realm) client(t *testing.T, from, service string, left time.Duration) *Client {
-	alice, start := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, "alice"), time.Now().UTC().Add(-2*time.Hour)
+	alice := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, "alice")
+	start := time.Now().UTC().Add(-2 * time.Hour)
 	issued, key, err := messages.NewTicket(alice, from, types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, service), "HOME",
 		types.NewKrbFlags(), r.keys, aes, 1, start, start, time.Now().UTC().Add(left), start)
 	check(t, err)
@@ -135,7 +136,8 @@ func TestOnlyAValidTicketAuthenticates(t *testing.T) {
 		}
 	}
 	long := valid()
-	long.ticket.Realm, long.ticket.EncPart.Cipher = strings.Repeat("R", 10000), make([]byte, 100)
+	long.ticket.Realm = strings.Repeat("R", 10000)
+	long.ticket.EncPart.Cipher = make([]byte, 100)
 	if _, err := authenticate(long, a.Begin(), nil); err == nil || len(err.Error()) > 1000 {
 		t.Errorf("a long unauthenticated name is not shortened for the log: %.100v", err)
 	}
@@ -149,7 +151,8 @@ func TestOnlyAValidTicketAuthenticates(t *testing.T) {
 func TestKeytabErrorsNameThePrincipalsAndNoKeys(t *testing.T) {
 	r := newRealm(t)
 	r.cfg.Options["principal"] = "kafka/other@HOME"
-	if _, err := NewAcceptor(r.cfg, nil, nil); err == nil || !strings.Contains(err.Error(), "no AES key for kafka/other@HOME; it has AES keys for [kafka/host@HOME") {
+	_, err := NewAcceptor(r.cfg, nil, nil)
+	if err == nil || !strings.Contains(err.Error(), "no AES key for kafka/other@HOME; it has AES keys for [kafka/host@HOME") {
 		t.Error(err)
 	}
 	write(t, r.cfg.FS, "/keytab", []byte("\x05\x02\x00\x00\x10\x00hunter2"))

@@ -99,8 +99,10 @@ func (s *session) unwrap(token []byte) ([]byte, error) {
 	if err != nil || len(token) <= wrapHeader || token[0] != 5 || token[1] != 4 || token[2]&sentByAcceptor == s.flags&sentByAcceptor {
 		return nil, invalid
 	}
-	header, body := bytes.Clone(token[:wrapHeader]), token[wrapHeader:]
-	extra, rotated := int(binary.BigEndian.Uint16(header[4:])), int(binary.BigEndian.Uint16(header[6:]))%len(body)
+	header := bytes.Clone(token[:wrapHeader])
+	body := token[wrapHeader:]
+	extra := int(binary.BigEndian.Uint16(header[4:]))
+	rotated := int(binary.BigEndian.Uint16(header[6:])) % len(body)
 	body = slices.Concat(body[rotated:], body[:rotated])
 	clear(header[6:8])
 	if header[2]&sealed != 0 {
@@ -114,7 +116,8 @@ func (s *session) unwrap(token []byte) ([]byte, error) {
 		return nil, invalid
 	}
 	clear(header[4:6])
-	payload, sum := body[:len(body)-extra], body[len(body)-extra:]
+	payload := body[:len(body)-extra]
+	sum := body[len(body)-extra:]
 	if !cipher.VerifyChecksum(s.key.KeyValue, slices.Concat(payload, header), sum, usage(header[2])) {
 		return nil, invalid
 	}

@@ -66,7 +66,8 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 		maxRetry: config.Span(s.Long(config.SASLOAuthBearerJWKSEndpointRetryBackoffMaxMs), time.Millisecond),
 		now:      cfg.Now, log: cfg.Log, wanted: make(chan struct{}, 1),
 	}
-	if login := cfg.Settings.Login(cfg.Listener, config.OAuthBearer); login != nil && cfg.ClientTLS != nil && u.Scheme != "file" {
+	login := cfg.Settings.Login(cfg.Listener, config.OAuthBearer)
+	if login != nil && cfg.ClientTLS != nil && u.Scheme != "file" {
 		k.tls = func() (*tls.Config, error) { return cfg.ClientTLS(login.Options) }
 		if _, err := k.tls(); err != nil {
 			return nil, fmt.Errorf("ssl options in the sasl.jaas.config of OAUTHBEARER: %w", err)
@@ -113,7 +114,8 @@ func redirected(next *http.Request, via []*http.Request) error {
 
 // run refreshes the keys periodically until ctx is done.
 func (k *keySet) run(ctx context.Context) {
-	wait, failures := time.Duration(0), 0
+	wait := time.Duration(0)
+	failures := 0
 	if k.url.Scheme == "file" {
 		wait = max(k.refresh, time.Millisecond)
 	}

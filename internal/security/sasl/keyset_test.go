@@ -13,7 +13,8 @@ const set = `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k","x":"11qYAYKxCrfVS_
 
 func TestRedirectFromHTTPSToHTTPIsRejected(t *testing.T) {
 	show := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(set)) })
-	plain, secure := httptest.NewServer(show), httptest.NewTLSServer(show)
+	plain := httptest.NewServer(show)
+	secure := httptest.NewTLSServer(show)
 	defer plain.Close()
 	defer secure.Close()
 	for _, c := range []struct {

@@ -150,7 +150,8 @@ func TestValidTokensAuthenticate(t *testing.T) {
 }
 
 func TestInvalidTokensAreRejected(t *testing.T) {
-	i, other := newIssuer(t, "k1"), newIssuer(t, "k1")
+	i := newIssuer(t, "k1")
+	other := newIssuer(t, "k1")
 	s := tokenServer(t, i.URL)
 	good := i.token(t, "k1", nil)
 	eventually(t, s, good)

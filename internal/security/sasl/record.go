@@ -30,8 +30,12 @@ func ScramName(number int8) string {
 // Record returns the metadata record that stores the credential for a user and mechanism.
 func (c Credential) Record(user, mechanism string) *record.UserScramCredentialRecord {
 	r := record.NewUserScramCredentialRecord()
-	r.Name, r.Mechanism, r.Iterations = user, ScramNumber(mechanism), int32(c.Iterations)
-	r.Salt, r.StoredKey, r.ServerKey = c.Salt, c.StoredKey, c.ServerKey
+	r.Name = user
+	r.Mechanism = ScramNumber(mechanism)
+	r.Iterations = int32(c.Iterations)
+	r.Salt = c.Salt
+	r.StoredKey = c.StoredKey
+	r.ServerKey = c.ServerKey
 	return r
 }
 

@@ -122,7 +122,8 @@ func TestCorrectPasswordAuthenticates(t *testing.T) {
 		if m == config.Plain {
 			continue
 		}
-		if identity, err := converse(s, m, "ünï,=code", "päss,=word"); err != nil || identity.Principal.Name != "ünï,=code" {
+		identity, err := converse(s, m, "ünï,=code", "päss,=word")
+		if err != nil || identity.Principal.Name != "ünï,=code" {
 			t.Errorf("%s with a name that must be escaped: %+v, %v", m, identity, err)
 		}
 	}
@@ -151,7 +152,8 @@ func TestPlainErrorsMatchKafka(t *testing.T) {
 		}
 	}
 	x, _ := s.Begin(config.Plain)
-	if _, identity, done, err := x.Next([]byte("alice\x00alice\x00wonder land")); err != nil || !done || identity.Principal.Name != "alice" {
+	_, identity, done, err := x.Next([]byte("alice\x00alice\x00wonder land"))
+	if err != nil || !done || identity.Principal.Name != "alice" {
 		t.Errorf("the user as authorization id: %+v %v %v", identity, done, err)
 	}
 }
@@ -200,16 +202,19 @@ func saltAndRounds(t *testing.T, serverFirst string) string {
 
 func TestSCRAMPreventsUserEnumeration(t *testing.T) {
 	u := someUsers()
-	here, there := server(t, u), server(t, u)
+	here := server(t, u)
+	there := server(t, u)
 	for _, m := range []string{config.ScramSHA256, config.ScramSHA512} {
 		for _, name := range []string{"alice", "nobody", "nobody2"} {
 			msg := "n,,n=" + name + ",r=abc"
-			a, b := saltAndRounds(t, first(t, here, m, msg)), saltAndRounds(t, first(t, there, m, msg))
+			a := saltAndRounds(t, first(t, here, m, msg))
+			b := saltAndRounds(t, first(t, there, m, msg))
 			if a != b {
 				t.Errorf("%s: %s has %s on one node and %s on another", m, name, a, b)
 			}
 		}
-		one, two := saltAndRounds(t, first(t, here, m, "n,,n=nobody,r=abc")), saltAndRounds(t, first(t, here, m, "n,,n=nobody2,r=abc"))
+		one := saltAndRounds(t, first(t, here, m, "n,,n=nobody,r=abc"))
+		two := saltAndRounds(t, first(t, here, m, "n,,n=nobody2,r=abc"))
 		if one == two {
 			t.Errorf("%s: two who do not exist have the same salt", m)
 		}
@@ -384,7 +389,8 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 	u.credentials["alice SCRAM-SHA-256"] = sasl.NewCredential(config.ScramSHA256, "wonder land", sasl.NewSalt(), 2*sasl.MinIterations)
 	s := server(t, u, "delegation.token.secret.key", "s3cret")
 	for _, id := range []string{"id-1", "id-2", "id-3"} { // valid, expired and unknown
-		if got := saltAndRounds(t, first(t, s, config.ScramSHA256, "n,,n="+id+",r=abc,tokenauth=true")); !strings.HasSuffix(got, ",i=4096") {
+		got := saltAndRounds(t, first(t, s, config.ScramSHA256, "n,,n="+id+",r=abc,tokenauth=true"))
+		if !strings.HasSuffix(got, ",i=4096") {
 			t.Errorf("token %s is told apart by %s", id, got)
 		}
 	}
@@ -404,7 +410,8 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 			}
 		}
 	}
-	if identity, err := login("id-1", "aG1hYw=="); err != nil || identity.Principal != owner || !identity.Token || !identity.Expires.Equal(ends) {
+	identity, err := login("id-1", "aG1hYw==")
+	if err != nil || identity.Principal != owner || !identity.Token || !identity.Expires.Equal(ends) {
 		t.Errorf("%+v %v", identity, err)
 	}
 	for _, c := range [][2]string{{"id-1", "wrong"}, {"id-2", "aG1hYw=="}, {"id-3", "aG1hYw=="}, {"alice", "wonder land"}} {

@@ -210,7 +210,8 @@ func (x *scramExchange) lookup(name string, byToken bool) {
 	x.credential = x.s.decoy(name)
 	if !byToken {
 		if real, ok := x.s.users.Credential(name, x.s.mechanism); ok {
-			x.known, x.credential = true, real
+			x.known = true
+			x.credential = real
 		}
 		return
 	}
@@ -221,7 +222,9 @@ func (x *scramExchange) lookup(name string, byToken bool) {
 	// for an unknown token, so that both take equally long.
 	secret := string(x.credential.ServerKey)
 	if t, ok := x.s.users.Token(name); ok && x.s.now().Before(t.Expires) {
-		x.token, x.known, secret = &t, true, t.Secret
+		x.token = &t
+		x.known = true
+		secret = t.Secret
 	}
 	x.credential = NewCredential(x.s.mechanism, secret, x.credential.Salt, MinIterations)
 }

@@ -28,7 +28,8 @@ func TestTokenEndsAtTheSoonerTime(t *testing.T) {
 		expires, most, now int64
 		want               bool
 	}{{100, 200, 100, false}, {100, 200, 101, true}, {200, 100, 101, true}, {200, 100, 100, false}} {
-		r.ExpirationTimestamp, r.MaxTimestamp = c.expires, c.most
+		r.ExpirationTimestamp = c.expires
+		r.MaxTimestamp = c.most
 		if got := token.Expired(r, time.UnixMilli(c.now)); got != c.want {
 			t.Errorf("expires %d, at most %d, at %d: expired %v", c.expires, c.most, c.now, got)
 		}
@@ -38,7 +39,9 @@ func TestTokenEndsAtTheSoonerTime(t *testing.T) {
 // The token is also visible to its requester.
 func TestOwnerAndRenewersHoldAToken(t *testing.T) {
 	r := record.NewDelegationTokenRecord()
-	r.Owner, r.Requester, r.Renewers = "User:a", "User:b", []string{"User:c"}
+	r.Owner = "User:a"
+	r.Requester = "User:b"
+	r.Renewers = []string{"User:c"}
 	for name, want := range map[string]bool{"a": true, "b": false, "c": true, "d": false} {
 		if got := token.IsOwnerOrRenewer(r, model.Principal{Type: "User", Name: name}); got != want {
 			t.Errorf("%s holds it: %v", name, got)

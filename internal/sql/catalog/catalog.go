@@ -78,14 +78,17 @@ type Catalog struct {
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
 func (c *Catalog) Apply(r *kgo.Record) error {
-	if c.Next = r.Offset + 1; c.byKey == nil {
+	c.Next = r.Offset + 1
+	if c.byKey == nil {
 		c.byKey = map[string]Entry{}
 	}
-	key, e := string(r.Key), Entry{first: r.Offset}
+	key := string(r.Key)
+	e := Entry{first: r.Offset}
 	if old, known := c.byKey[key]; known {
 		e.first = old.first
 	}
-	if delete(c.byKey, key); r.Value == nil {
+	delete(c.byKey, key)
+	if r.Value == nil {
 		return nil
 	}
 	err := json.Unmarshal(r.Value, &e)

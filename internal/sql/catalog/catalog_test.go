@@ -31,9 +31,11 @@ func TestTheEarlierEntryOfANameWins(t *testing.T) {
 		if step.value != "" {
 			r.Value = []byte(step.value)
 		}
-		err, got := c.Apply(r), ""
+		err := c.Apply(r)
+		got := ""
 		for _, e := range c.Entries() {
-			if got += fmt.Sprint(e.Application(), " ", e.Dropping); e.Settings.Grace != 5 || !c.Tables()[0].Keyed || c.Tables()[0].Name != "v" {
+			got += fmt.Sprint(e.Application(), " ", e.Dropping)
+			if e.Settings.Grace != 5 || !c.Tables()[0].Keyed || c.Tables()[0].Name != "v" {
 				t.Errorf("step %d: %+v", i, e)
 			}
 		}

@@ -63,11 +63,13 @@ const (
 
 // ReadReports returns the latest report of each runner that is running.
 func ReadReports(ctx context.Context, source sql.Source, now time.Time) ([]Report, error) {
-	req, byRunner := Request(ReportTopic), map[string]Report{}
+	req := Request(ReportTopic)
+	byRunner := map[string]Report{}
 	req.Since = now.Add(-ReportLife).UnixMilli()
 	err := readAll(ctx, source, req, func(r *kgo.Record) {
 		var report Report
-		if delete(byRunner, string(r.Key)); json.Unmarshal(r.Value, &report) == nil {
+		delete(byRunner, string(r.Key))
+		if json.Unmarshal(r.Value, &report) == nil {
 			byRunner[string(r.Key)] = report
 		}
 	})

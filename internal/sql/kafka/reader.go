@@ -85,15 +85,18 @@ func (r *reader) update(meta kmsg.MetadataResponseTopic) {
 			r.partitions = append(r.partitions, p)
 		}
 		if p != nil {
-			p.leader, p.epoch = m.Leader, m.LeaderEpoch
+			p.leader = m.Leader
+			p.epoch = m.LeaderEpoch
 		}
 	}
-	r.known, r.refreshed = max(r.known, len(meta.Partitions)), time.Now()
+	r.known = max(r.known, len(meta.Partitions))
+	r.refreshed = time.Now()
 }
 
 func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	failing := slices.ContainsFunc(r.partitions, func(p *partition) bool { return p.err != nil || p.flying })
-	if age := time.Since(r.refreshed); r.lookup != nil || failing && age >= retryBackoff || r.Follow && age >= metadataAge {
+	age := time.Since(r.refreshed)
+	if r.lookup != nil || failing && age >= retryBackoff || r.Follow && age >= metadataAge {
 		if err := r.refresh(ctx); err != nil {
 			return sql.Fetch{}, err
 		}
@@ -114,9 +117,14 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 			}
 		}
 		responded = responded || p.fetched && p.err == nil
-		f.Records, f.Remaining = append(f.Records, p.records...), f.Remaining+max(0, p.end-p.next)
+		f.Records = append(f.Records, p.records...)
+		f.Remaining = f.Remaining + max(0, p.end-p.next)
 		f.Partitions = append(f.Partitions, sql.PartitionState{ID: p.id, Active: len(p.records) > 0, AtEnd: p.atEnd})
-		p.records, p.bytes, p.memory, p.advanced, p.stalled = nil, 0, 0, false, false
+		p.records = nil
+		p.bytes = 0
+		p.memory = 0
+		p.advanced = false
+		p.stalled = false
 	}
 	if !responded && (r.Follow || f.Remaining > 0) {
 		select {
@@ -124,7 +132,8 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 		case <-ctx.Done():
 		}
 	}
-	f.Warnings, r.warnings = r.warnings, nil
+	f.Warnings = r.warnings
+	r.warnings = nil
 	return f, nil
 }
 
@@ -132,7 +141,8 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 func (r *reader) adjustBytes() {
 	var fetched, memory int64
 	for _, p := range r.partitions {
-		fetched, memory = fetched+int64(p.bytes), memory+int64(p.memory)
+		fetched = fetched + int64(p.bytes)
+		memory = memory + int64(p.memory)
 	}
 	if memory > 0 {
 		r.bytes = min(int(min(pollMemory*fetched/memory, pollMemory)), 2*max(r.bytes, minFetchBytes))
@@ -162,7 +172,9 @@ func (r *reader) skipDeleted(ctx context.Context, p *partition) {
 	starts, err := admin.ListOffsets(ctx, kadm.NewClient(r.client).ListStartOffsets, r.Topic, []int32{p.id})
 	if start := starts[p.id]; err == nil && start > p.next {
 		r.warnings = append(r.warnings, fmt.Sprintf("%s-%d: offsets %d to %d were deleted after the query started, and are not in the result", r.Topic, p.id, p.next, start-1))
-		p.next, p.err, p.behind = start, nil, true
+		p.next = start
+		p.err = nil
+		p.behind = true
 	}
 }
 
@@ -184,13 +196,22 @@ func (a *allowance) Decompress(src []byte, codec kgo.CompressionCodecType) ([]by
 // fetch sets the result of the round in the partitions of one leader.
 func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, bytes int, memory *allowance) {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch, req.IsolationLevel = int32(wait.Milliseconds()), 1, int32(bytes), -1, 1
+	req.MaxWaitMillis = int32(wait.Milliseconds())
+	req.MinBytes = 1
+	req.MaxBytes = int32(bytes)
+	req.SessionEpoch = -1
+	req.IsolationLevel = 1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.Topic, TopicID: r.topicID}}
 	byID := make(map[int32]*partition, len(partitions))
 	for _, p := range partitions {
 		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = p.id, p.next, p.epoch, int32(bytes)
-		req.Topics[0].Partitions, byID[p.id], p.behind = append(req.Topics[0].Partitions, rp), p, false
+		rp.Partition = p.id
+		rp.FetchOffset = p.next
+		rp.CurrentLeaderEpoch = p.epoch
+		rp.PartitionMaxBytes = int32(bytes)
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, rp)
+		byID[p.id] = p
+		p.behind = false
 	}
 	broker := r.broker(leader)
 	var resp *kmsg.FetchResponse
@@ -220,8 +241,11 @@ func (r *reader) receive(p *partition, resp *kmsg.FetchResponseTopicPartition, m
 	options := kgo.ProcessFetchPartitionOpts{Offset: p.next, IsolationLevel: kgo.ReadCommitted(), Topic: r.Topic, Partition: p.id}
 	memory.stopped = false
 	got, next := kgo.ProcessFetchPartition(options, resp, memory, func(m kgo.FetchBatchMetrics) {
-		if size := m.UncompressedBytes + recordMemory*m.NumRecords; !memory.stopped {
-			p.bytes, p.memory, memory.left = p.bytes+batchHeader+m.CompressedBytes, p.memory+size, memory.left-size
+		size := m.UncompressedBytes + recordMemory*m.NumRecords
+		if !memory.stopped {
+			p.bytes = p.bytes + batchHeader + m.CompressedBytes
+			p.memory = p.memory + size
+			memory.left = memory.left - size
 		}
 	})
 	if memory.stopped && resp.ErrorCode == 0 {
@@ -236,15 +260,19 @@ func (r *reader) receive(p *partition, resp *kmsg.FetchResponseTopicPartition, m
 	if !r.Follow && next == p.next && got.HighWatermark <= next { // it is retried, as a new leader may catch up
 		p.err = fmt.Errorf("the log ends at offset %d, but ended at %d when the query started", got.HighWatermark, p.end)
 	}
-	p.advanced, p.stalled, p.started = next > p.next, next == p.next, p.started || next > p.next
-	p.records, p.next = got.Records, next
+	p.advanced = next > p.next
+	p.stalled = next == p.next
+	p.started = p.started || next > p.next
+	p.records = got.Records
+	p.next = next
 	for !r.Follow && len(p.records) > 0 && p.records[len(p.records)-1].Offset >= p.end {
 		p.records = p.records[:len(p.records)-1]
 	}
 	if n := len(p.records); n > 0 {
 		p.last = lastRecord{end: p.records[n-1].Offset + 1, epoch: p.records[n-1].LeaderEpoch, confirmed: p.epoch}
 	}
-	p.behind, p.atEnd = next < got.LastStableOffset && (p.advanced || memory.stopped), next >= got.HighWatermark
+	p.behind = next < got.LastStableOffset && (p.advanced || memory.stopped)
+	p.atEnd = next >= got.HighWatermark
 }
 
 // checkPartition decides what follows from a partition's error.
@@ -256,7 +284,8 @@ func (r *reader) checkPartition(p *partition, now time.Time) error {
 		if p.warned {
 			r.warnings = append(r.warnings, name+" can be read again")
 		}
-		p.failingSince, p.warned = time.Time{}, false
+		p.failingSince = time.Time{}
+		p.warned = false
 		return nil
 	case errors.Is(p.err, kerr.CorruptMessage):
 		return fmt.Errorf("%s, offset %d: %w\n`ottla doctor` shows the lost offsets and the options", name, p.next, p.err)
@@ -271,7 +300,8 @@ func (r *reader) checkPartition(p *partition, now time.Time) error {
 	case failing && !r.Follow:
 		return fmt.Errorf("cannot read %s: %w", name, p.err)
 	case failing && !p.warned:
-		p.warned, r.warnings = true, append(r.warnings, fmt.Sprintf("cannot read %s: %v; retrying", name, p.err))
+		p.warned = true
+		r.warnings = append(r.warnings, fmt.Sprintf("cannot read %s: %v; retrying", name, p.err))
 	}
 	return nil
 }

@@ -53,10 +53,13 @@ func await(ctx context.Context, done <-chan struct{}) {
 
 // assign returns the partitions to fetch by their leaders, and how long a leader may wait for records.
 func (r *reader) assign() (map[int32][]*partition, time.Duration) {
-	byLeader, busy, wait := map[int32][]*partition{}, map[int32]bool{}, maxWait
+	byLeader := map[int32][]*partition{}
+	busy := map[int32]bool{}
+	wait := maxWait
 	for _, f := range r.flights {
 		for i, p := range f.originals {
-			if busy[f.copies[i].leader] = true; p.leader != f.copies[i].leader {
+			busy[f.copies[i].leader] = true
+			if p.leader != f.copies[i].leader {
 				f.cancel()
 			}
 		}
@@ -64,14 +67,19 @@ func (r *reader) assign() (map[int32][]*partition, time.Duration) {
 	r.round++
 	for i := range r.partitions {
 		p := r.partitions[(i+r.round)%len(r.partitions)] // a response has room for only the first few
-		if p.fetched, p.atEnd = false, false; p.flying || busy[p.leader] || !r.Follow && p.next >= p.end {
+		p.fetched = false
+		p.atEnd = false
+		if p.flying || busy[p.leader] || !r.Follow && p.next >= p.end {
 			continue
 		}
-		if p.fetched, p.err = true, nil; p.leader < 0 {
+		p.fetched = true
+		p.err = nil
+		if p.leader < 0 {
 			p.err = kerr.LeaderNotAvailable
 			continue
 		}
-		if byLeader[p.leader] = append(byLeader[p.leader], p); p.behind {
+		byLeader[p.leader] = append(byLeader[p.leader], p)
+		if p.behind {
 			wait = 0 // a broker without records must not delay the others
 		}
 	}
@@ -79,9 +87,12 @@ func (r *reader) assign() (map[int32][]*partition, time.Duration) {
 }
 
 func (r *reader) takeOff(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, leaders int) *flight {
-	f, bytes := &flight{originals: partitions, done: make(chan struct{})}, max(r.bytes/leaders, minFetchBytes)
+	f := &flight{originals: partitions, done: make(chan struct{})}
+	bytes := max(r.bytes/leaders, minFetchBytes)
 	for _, p := range partitions {
-		f.copies, p.flying, p.fetched = append(f.copies, new(*p)), true, false
+		f.copies = append(f.copies, new(*p))
+		p.flying = true
+		p.fetched = false
 	}
 	ctx, f.cancel = context.WithCancel(ctx)
 	go func() {
@@ -102,8 +113,11 @@ func (r *reader) land(f *flight, fresh bool) {
 	}
 	for i, p := range f.originals {
 		result := f.copies[i]
-		result.leader, result.epoch, result.atEnd = p.leader, p.epoch, result.atEnd && fresh
-		result.flying, result.fetched = false, true
+		result.leader = p.leader
+		result.epoch = p.epoch
+		result.atEnd = result.atEnd && fresh
+		result.flying = false
+		result.fetched = true
 		*p = *result
 	}
 }

@@ -16,7 +16,8 @@ import (
 type leader struct{ ready chan struct{} }
 
 func (l leader) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if await(ctx, l.ready); ctx.Err() != nil {
+	await(ctx, l.ready)
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	p := req.(*kmsg.FetchRequest).Topics[0].Partitions[0]
@@ -56,12 +57,14 @@ func TestBrokerThatHangsDoesNotDelayOtherPartitions(t *testing.T) {
 				}
 			}
 		}
-		if readUntil(3); moved {
+		readUntil(3)
+		if moved {
 			r.partitions[1].leader = 0
 		} else {
 			close(leaders[1].ready)
 		}
-		if readUntil(0); next != [2]int64{3, 3} {
+		readUntil(0)
+		if next != [2]int64{3, 3} {
 			t.Errorf("read up to %v", next)
 		}
 	}

@@ -62,7 +62,8 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	}
 	r.topicID = meta.TopicID
 	r.update(meta)
-	r.selected, r.counted = len(r.partitions), r.known
+	r.selected = len(r.partitions)
+	r.counted = r.known
 	if err := s.position(ctx, r); err != nil {
 		return nil, err
 	}
@@ -100,7 +101,9 @@ func (s *Source) position(ctx context.Context, r *reader) (err error) {
 	}
 	// The high watermarks come before the last stable offsets, so that they are higher only if a
 	// transaction is open. The times come last: without a match, the result is the end of the log.
-	starts, highWatermarks, ends := list(adm.ListStartOffsets), list(adm.ListEndOffsets), list(adm.ListCommittedOffsets)
+	starts := list(adm.ListStartOffsets)
+	highWatermarks := list(adm.ListEndOffsets)
+	ends := list(adm.ListCommittedOffsets)
 	var since map[int32]int64
 	if r.Since >= 0 {
 		since = list(admin.OffsetsAt(adm, time.UnixMilli(r.Since)))
@@ -136,7 +139,8 @@ func (s *Source) position(ctx context.Context, r *reader) (err error) {
 // describe returns the current metadata of a topic.
 func describe(ctx context.Context, cl *kgo.Client, topic string) (kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &topic}}, false
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req.AllowAutoTopicCreation = false
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return kmsg.MetadataResponseTopic{}, err

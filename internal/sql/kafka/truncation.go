@@ -21,12 +21,15 @@ type lastRecord struct {
 // checkTruncation asks a new leader whether it has the records that were read (KIP-320), and sets
 // the error of each partition for which it does not confirm that.
 func checkTruncation(ctx context.Context, leader kmsg.Requestor, topic string, partitions []*partition) error {
-	req, byID := kmsg.NewPtrOffsetForLeaderEpochRequest(), map[int32]*partition{}
-	req.ReplicaID, req.Topics = -1, []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic}}
+	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	byID := map[int32]*partition{}
+	req.ReplicaID = -1
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic}}
 	for _, p := range partitions {
 		if p.last.end > 0 && p.last.epoch >= 0 && p.epoch > p.last.confirmed {
 			rp := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: p.id, CurrentLeaderEpoch: p.epoch, LeaderEpoch: p.last.epoch}
-			req.Topics[0].Partitions, byID[p.id] = append(req.Topics[0].Partitions, rp), p
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, rp)
+			byID[p.id] = p
 		}
 	}
 	if len(byID) == 0 {

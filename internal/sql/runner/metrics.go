@@ -43,7 +43,8 @@ func (r *Runner) registerMetrics() {
 			bad(s, float64(t.bad), q.Name)
 			commits(s, float64(t.commits), q.Name)
 			aborts(s, float64(t.aborts), q.Name)
-			if failures(s, float64(t.failures), q.Name); p.Watermark != nil {
+			failures(s, float64(t.failures), q.Name)
+			if p.Watermark != nil {
 				watermark(s, float64(*p.Watermark)/1000, q.Name)
 			}
 		}

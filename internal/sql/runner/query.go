@@ -95,13 +95,18 @@ func (q *query) attempt() (err error) {
 	}
 	if err == nil {
 		q.mu.Lock()
-		q.app, q.timed = app, timed
+		q.app = app
+		q.timed = timed
 		q.mu.Unlock()
 		err = q.runWatched(app)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.app, q.failure, q.recovered, q.stopping = nil, err, false, false; app != nil {
+	q.app = nil
+	q.failure = err
+	q.recovered = false
+	q.stopping = false
+	if app != nil {
 		q.totals = q.totals.plus(app.Status())
 	}
 	if err != nil {
@@ -131,7 +136,9 @@ func (q *query) runWatched(app *runtime.App) error {
 			before := seen // one broker's metadata may be behind
 			if seen = errors.As(err, new(topicError)); seen && before {
 				q.mu.Lock()
-				lost, q.failure, q.stopping = err, err, true
+				lost = err
+				q.failure = err
+				q.stopping = true
 				q.mu.Unlock()
 				return
 			}
@@ -139,7 +146,8 @@ func (q *query) runWatched(app *runtime.App) error {
 	})
 	err := app.Run(ctx)
 	cancel()
-	if watcher.Wait(); lost == nil && err != nil {
+	watcher.Wait()
+	if lost == nil && err != nil {
 		lost = q.checkTopics(q.ctx)
 	}
 	if errors.As(lost, new(topicError)) {
@@ -167,7 +175,9 @@ func (q *query) checkTopics(ctx context.Context) error {
 		if t.Topic == nil {
 			continue
 		}
-		switch own, missing := q.Kind == catalog.View && *t.Topic == output, t.ErrorCode == kerr.UnknownTopicOrPartition.Code; {
+		own := q.Kind == catalog.View && *t.Topic == output
+		missing := t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+		switch {
 		case own && !q.Owns(t.TopicID):
 			return topicError{fmt.Errorf("topic %s is not the one that was created for the view; drop the view, which keeps the topic", q.Name)}
 		case own && missing:
@@ -216,7 +226,8 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 func (q *query) progress() (catalog.Progress, totals) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p, s := catalog.Progress{State: catalog.Starting}, runtime.Status{}
+	p := catalog.Progress{State: catalog.Starting}
+	s := runtime.Status{}
 	if q.app != nil {
 		s = q.app.Status()
 	}
@@ -230,18 +241,25 @@ func (q *query) progress() (catalog.Progress, totals) {
 		p.State = catalog.Rebalancing
 	}
 	if q.failure != nil {
-		if p.LastError = q.failure.Error(); !q.recovered && s.State != runtime.Restoring {
+		p.LastError = q.failure.Error()
+		if !q.recovered && s.State != runtime.Restoring {
 			p.State = catalog.Failed
 		}
 	}
-	p.Lag, p.StateBytes, p.LastBad, p.LastError = s.Lag, s.StateBytes, shortened(s.LastBad), shortened(cmp.Or(s.LastError, p.LastError))
+	p.Lag = s.Lag
+	p.StateBytes = s.StateBytes
+	p.LastBad = shortened(s.LastBad)
+	p.LastError = shortened(cmp.Or(s.LastError, p.LastError))
 	if q.stopping {
-		p.State, p.LastError = catalog.Failed, shortened(q.failure.Error())
+		p.State = catalog.Failed
+		p.LastError = shortened(q.failure.Error())
 	}
 	p.Counts = map[string]catalog.Counts{}
 	for _, t := range s.Tasks {
 		if t.State != runtime.Standby {
-			p.Tasks, p.Late, p.Bad = p.Tasks+1, p.Late+t.Late, p.Bad+t.Bad
+			p.Tasks = p.Tasks + 1
+			p.Late = p.Late + t.Late
+			p.Bad = p.Bad + t.Bad
 			if t.Late+t.Bad > 0 {
 				p.Counts[fmt.Sprintf("%d_%d", t.Subtopology, t.Partition)] = catalog.Counts{Late: t.Late, Bad: t.Bad}
 			}

@@ -164,10 +164,12 @@ func (r *Runner) follow(ctx context.Context, running *sync.WaitGroup) error {
 
 // apply starts the queries of the catalog, and stops all others.
 func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.WaitGroup) {
-	wanted, applications := map[string]catalog.Entry{}, map[string]bool{}
+	wanted := map[string]catalog.Entry{}
+	applications := map[string]bool{}
 	for _, e := range c.Entries() {
 		if e.Kind != catalog.Table && !e.Dropping {
-			wanted[e.Key()], applications[e.Application()] = e, true
+			wanted[e.Key()] = e
+			applications[e.Application()] = true
 		}
 	}
 	current, _, _ := r.snapshot()
@@ -193,7 +195,8 @@ func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.Wa
 			r.requestReport()
 		})
 	}
-	r.applied, r.readErr = c.Next, nil
+	r.applied = c.Next
+	r.readErr = nil
 	r.mu.Unlock()
 	r.requestReport()
 }
@@ -232,7 +235,9 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 			continue
 		}
 		data, err := json.Marshal(report)
-		if sent, last = time.Now(), report; err == nil {
+		sent = time.Now()
+		last = report
+		if err == nil {
 			err = r.produce(ctx, id, data)
 		}
 		if err != nil && !failing && ctx.Err() == nil {

@@ -28,7 +28,8 @@ func (c *call) access(ctx context.Context, topic string) (access, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req.IncludeTopicAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return access{}, err

@@ -105,8 +105,11 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 
 func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (_ string, err error) {
 	e := c.newEntry(catalog.View, s, q.Table())
-	if e.Inputs, e.Settings = q.Inputs(), q.Settings; s.Kind == syntax.Insert {
-		e.Kind, e.Name = catalog.Insert, "insert_"+e.ID
+	e.Inputs = q.Inputs()
+	e.Settings = q.Settings
+	if s.Kind == syntax.Insert {
+		e.Kind = catalog.Insert
+		e.Name = "insert_" + e.ID
 	} else if err := checkName(s, e.Name); err != nil {
 		return "", err
 	}
@@ -147,7 +150,8 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 				"to avoid that, put both into one query with WITH", topic))
 		}
 	}
-	if c.awaitRunner(ctx, first); e.Kind == catalog.Insert {
+	c.awaitRunner(ctx, first)
+	if e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
 	}
 	return fmt.Sprintf("Created materialized view %s.", e.Name), nil

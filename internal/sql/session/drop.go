@@ -57,7 +57,8 @@ func resolve(entries []catalog.Entry, name syntax.Name) (catalog.Entry, bool) {
 	if e, found := find(entries, name.Text); found || name.Quoted {
 		return e, found
 	}
-	if similar := slices.DeleteFunc(slices.Clone(entries), func(e catalog.Entry) bool { return !strings.EqualFold(e.Name, name.Text) }); len(similar) == 1 {
+	similar := slices.DeleteFunc(slices.Clone(entries), func(e catalog.Entry) bool { return !strings.EqualFold(e.Name, name.Text) })
+	if len(similar) == 1 {
 		return similar[0], true
 	}
 	return catalog.Entry{}, false
@@ -104,9 +105,11 @@ func (c *call) deleteTopic(ctx context.Context, e catalog.Entry) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TopicNames, req.Topics = []string{e.Name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &e.Name}}
+	req.TopicNames = []string{e.Name}
+	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &e.Name}}
 	if len(e.TopicID) > 0 {
-		req.TopicNames, req.Topics[0].Topic = nil, nil
+		req.TopicNames = nil
+		req.Topics[0].Topic = nil
 		copy(req.Topics[0].TopicID[:], e.TopicID)
 	}
 	resp, err := req.RequestWith(ctx, c.client)

@@ -93,7 +93,8 @@ func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Dur
 		if _, _, err = client.ProducerID(ctx); err == nil {
 			return client, timeout, nil
 		}
-		if client.Close(); errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+		client.Close()
+		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 			return nil, 0, fmt.Errorf("permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix)
 		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
 			return nil, 0, fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
@@ -128,10 +129,16 @@ func (w *topicWriter) copy(b []byte) []byte {
 }
 
 func (w *topicWriter) Write(rows []sql.Change) error {
-	records, now := make([]kgo.Record, len(rows)), time.Now()
+	records := make([]kgo.Record, len(rows))
+	now := time.Now()
 	for i, c := range rows {
-		e, r := w.encoder.Encode(c.Value), &records[i]
-		if r.Topic, r.Key, r.Value, r.Timestamp = w.topic, w.copy(e.Key), w.copy(e.Value), now; e.Timestamp >= 0 {
+		e := w.encoder.Encode(c.Value)
+		r := &records[i]
+		r.Topic = w.topic
+		r.Key = w.copy(e.Key)
+		r.Value = w.copy(e.Value)
+		r.Timestamp = now
+		if e.Timestamp >= 0 {
 			r.Timestamp = time.UnixMilli(e.Timestamp)
 		}
 		if len(e.Kinds) > 0 {

@@ -59,13 +59,16 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 		return nil, err
 	}
 	c := &call{s, client, o}
-	if c.options.Source, c.options.Tables = c.source(), c.tables; o.Now.IsZero() {
+	c.options.Source = c.source()
+	c.options.Tables = c.tables
+	if o.Now.IsZero() {
 		c.options.Now = time.Now()
 	}
 	if o.Warn == nil {
 		c.options.Warn = func(string) {}
 	}
-	if c.options.Memory = cmp.Or(o.Memory, defaultMemory); o.TempFile == nil {
+	c.options.Memory = cmp.Or(o.Memory, defaultMemory)
+	if o.TempFile == nil {
 		c.options.TempFile = func() (engine.File, error) {
 			return nil, fmt.Errorf("the state of the query exceeds its memory limit of %d bytes", c.options.Memory)
 		}
@@ -121,7 +124,8 @@ func (s *Session) Execute(ctx context.Context, statement syntax.Statement, o sql
 }
 
 func writeRows(open Opener, names []string, rows []value.Row) error {
-	columns, changes := make([]sql.Column, len(names)), make([]sql.Change, len(rows))
+	columns := make([]sql.Column, len(names))
+	changes := make([]sql.Change, len(rows))
 	for i, name := range names {
 		columns[i].Name = name
 	}

@@ -73,29 +73,41 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 
 func summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
-	q, timed := Query{Entry: e}, true
+	q := Query{Entry: e}
+	timed := true
 	counted := map[string]catalog.Counts{}
 	for _, r := range reports {
 		p, found := r.Queries[e.Key()]
 		if !found {
 			continue
 		}
-		if q.Runners++; q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
-			q.State, q.LastError = p.State, cmp.Or(p.LastError, q.LastError)
+		q.Runners++
+		if q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
+			q.State = p.State
+			q.LastError = cmp.Or(p.LastError, q.LastError)
 		}
-		q.Tasks, q.Lag, q.Late, q.Bad, q.StateBytes = q.Tasks+p.Tasks, q.Lag+p.Lag, q.Late+p.Late, q.Bad+p.Bad, q.StateBytes+p.StateBytes
+		q.Tasks = q.Tasks + p.Tasks
+		q.Lag = q.Lag + p.Lag
+		q.Late = q.Late + p.Late
+		q.Bad = q.Bad + p.Bad
+		q.StateBytes = q.StateBytes + p.StateBytes
 		for task, n := range p.Counts { // a task that several runners report counts once
 			was := counted[task]
-			q.Late, q.Bad = q.Late-min(was.Late, n.Late), q.Bad-min(was.Bad, n.Bad)
+			q.Late = q.Late - min(was.Late, n.Late)
+			q.Bad = q.Bad - min(was.Bad, n.Bad)
 			counted[task] = catalog.Counts{Late: max(was.Late, n.Late), Bad: max(was.Bad, n.Bad)}
 		}
-		q.LastError, q.LastBad = cmp.Or(q.LastError, p.LastError), cmp.Or(q.LastBad, p.LastBad)
+		q.LastError = cmp.Or(q.LastError, p.LastError)
+		q.LastBad = cmp.Or(q.LastBad, p.LastBad)
 		switch {
 		case p.Tasks == 0 || !timed:
 		case p.Watermark == nil:
-			q.Watermark, q.Holder, timed = nil, p.Holder, false
+			q.Watermark = nil
+			q.Holder = p.Holder
+			timed = false
 		case q.Watermark == nil || *p.Watermark < *q.Watermark:
-			q.Watermark, q.Holder = p.Watermark, p.Holder
+			q.Watermark = p.Watermark
+			q.Holder = p.Holder
 		}
 	}
 	switch {
@@ -124,7 +136,10 @@ func (c *call) show(ctx context.Context, open Opener) error {
 	for _, q := range queries {
 		var lag, watermark, late, bad, size value.Value
 		if q.Tasks > 0 {
-			lag, late, bad, size = value.Int(q.Lag), value.Int(q.Late), value.Int(q.Bad), value.Int(q.StateBytes)
+			lag = value.Int(q.Lag)
+			late = value.Int(q.Late)
+			bad = value.Int(q.Bad)
+			size = value.Int(q.StateBytes)
 		}
 		if q.Watermark != nil && value.ValidTime(*q.Watermark) {
 			watermark = value.Time(*q.Watermark)

@@ -39,7 +39,8 @@ func (e *Error) Error() string {
 	const context = 60 // characters on either side
 	start := strings.LastIndexByte(e.Source[:e.Start], '\n') + 1
 	line, _, _ := strings.Cut(e.Source[e.Start:], "\n")
-	before, rest := []rune(e.Source[start:e.Start]), []rune(strings.TrimSuffix(line, "\r"))
+	before := []rune(e.Source[start:e.Start])
+	rest := []rune(strings.TrimSuffix(line, "\r"))
 	if len(before) > context {
 		before = append([]rune("…"), before[len(before)-context:]...)
 	}

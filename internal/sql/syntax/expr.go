@@ -56,7 +56,8 @@ func (p *parser) binary(least int) *Expr {
 	e := p.unary()
 	for prec := p.precedence(); prec >= least; prec = p.precedence() {
 		p.descend()
-		switch op := p.peek().key; prec {
+		op := p.peek().key
+		switch prec {
 		case precOr, precAnd:
 			args := []*Expr{e}
 			for p.accept(op) {
@@ -88,7 +89,8 @@ func (p *parser) negateIf(negated bool, e *Expr) *Expr {
 func (p *parser) test(start int, e *Expr) *Expr {
 	p.next()
 	negated := p.accept("not")
-	switch key := p.peek().key; {
+	key := p.peek().key
+	switch {
 	case p.accept("null"), p.accept("true"), p.accept("false"):
 		e = p.operator(start, "is "+key, e)
 	case p.accept("distinct"):
@@ -102,7 +104,8 @@ func (p *parser) test(start int, e *Expr) *Expr {
 
 func (p *parser) predicate(start int, e *Expr) *Expr {
 	negated := p.accept("not")
-	op, args := p.peek().key, []*Expr{e}
+	op := p.peek().key
+	args := []*Expr{e}
 	switch {
 	case p.accept("between"):
 		args = append(args, p.binary(precLike+1))
@@ -114,7 +117,8 @@ func (p *parser) predicate(start int, e *Expr) *Expr {
 		args = append(args, list(p, p.expr)...)
 		p.expect(")")
 	case p.accept("like"), p.accept("ilike"):
-		if args = append(args, p.binary(precLike+1)); p.accept("escape") {
+		args = append(args, p.binary(precLike+1))
+		if p.accept("escape") {
 			args = append(args, p.binary(precLike+1))
 		}
 	default:
@@ -217,7 +221,8 @@ func (p *parser) primary() *Expr {
 
 // literal reads a type and a string, such as TIMESTAMP '2026-01-01' or INTERVAL '5' MINUTE.
 func (p *parser) literal() *Expr {
-	name, text := p.label(), p.primary()
+	name := p.label()
+	text := p.primary()
 	if strings.EqualFold(name.Text, "interval") && slices.Contains([]string{"second", "minute", "hour", "day", "month", "year"}, p.peek().key) {
 		text.Text += " " + p.next().key
 	}
@@ -225,14 +230,17 @@ func (p *parser) literal() *Expr {
 }
 
 func (p *parser) caseExpr(start int) *Expr {
-	op, args := "case", []*Expr(nil)
+	op := "case"
+	args := []*Expr(nil)
 	if !p.is("when") {
-		op, args = "case of", append(args, p.expr())
+		op = "case of"
+		args = append(args, p.expr())
 	}
 	for p.expect("when"); ; {
 		args = append(args, p.expr())
 		p.expect("then")
-		if args = append(args, p.expr()); !p.accept("when") {
+		args = append(args, p.expr())
+		if !p.accept("when") {
 			break
 		}
 	}
@@ -277,10 +285,12 @@ func (p *parser) call() *Expr {
 	}
 	if p.accept("over") {
 		p.expect("(")
-		if e.Over = new(Over); p.accept("partition", "by") {
+		e.Over = new(Over)
+		if p.accept("partition", "by") {
 			e.Over.PartitionBy = list(p, p.expr)
 		}
-		if e.Over.OrderBy = p.orderBy(); p.is("rows") || p.is("range") {
+		e.Over.OrderBy = p.orderBy()
+		if p.is("rows") || p.is("range") {
 			p.unsupported("a window frame")
 		}
 		p.expect(")")

@@ -61,7 +61,8 @@ func lex(source string) (tokens []token, open bool, err error) {
 	for at := 0; ; {
 		rest := strings.TrimLeftFunc(source[at:], unicode.IsSpace)
 		at = len(source) - len(rest)
-		t, n := token{}, 0
+		t := token{}
+		n := 0
 		switch {
 		case rest == "":
 			end := 0
@@ -98,7 +99,8 @@ func lex(source string) (tokens []token, open bool, err error) {
 			}
 		}
 		t.Span = Span{at, at + n}
-		tokens, at = append(tokens, t), at+n
+		tokens = append(tokens, t)
+		at = at + n
 	}
 }
 
@@ -117,9 +119,12 @@ func commentLength(s string) int {
 	for i, depth := 0, 0; i+1 < len(s); i++ {
 		switch s[i : i+2] {
 		case "/*":
-			depth, i = depth+1, i+1
+			depth = depth + 1
+			i = i + 1
 		case "*/":
-			if depth, i = depth-1, i+1; depth == 0 {
+			depth = depth - 1
+			i = i + 1
+			if depth == 0 {
 				return i + 1
 			}
 		}
@@ -130,7 +135,8 @@ func commentLength(s string) int {
 // quoted reads a string or a quoted name, in which a doubled quote stands for one.
 func quoted(s string) (t token, length int) {
 	quote := s[:1]
-	if t.kind = stringToken; quote == `"` {
+	t.kind = stringToken
+	if quote == `"` {
 		t.kind = quotedToken
 	}
 	for i := 1; i < len(s); i++ {

@@ -26,7 +26,8 @@ func Parse(source string) ([]Statement, error) {
 		if p.accept(";") {
 			continue
 		}
-		if all = append(all, p.statement()); p.peek().kind != endToken && !p.is(";") {
+		all = append(all, p.statement())
+		if p.peek().kind != endToken && !p.is(";") {
 			p.unexpected("the end of the query")
 		}
 	}
@@ -128,7 +129,8 @@ func (p *parser) atName() bool {
 }
 
 func (p *parser) name(expected string) Name {
-	if t := p.peek(); !p.atName() {
+	t := p.peek()
+	if !p.atName() {
 		if t.kind == wordToken {
 			expected += fmt.Sprintf("; as a name, %s needs double quotes", t.text)
 		}
@@ -199,7 +201,8 @@ func (p *parser) query() *Query {
 		q.Parts = append(q.Parts, p.term())
 		q.Span = p.since(start)
 	}
-	q.With, q.OrderBy = with, p.orderBy()
+	q.With = with
+	q.OrderBy = p.orderBy()
 	for range 2 {
 		if q.Limit == nil && p.accept("limit") && !p.accept("all") {
 			q.Limit = p.expr()
@@ -272,7 +275,8 @@ func (p *parser) orderBy() []Order {
 	p.expect("by")
 	return list(p, func() Order {
 		o := Order{Expr: p.expr(), Descending: !p.accept("asc") && p.accept("desc")}
-		if o.NullsFirst = o.Descending; p.accept("nulls") {
+		o.NullsFirst = o.Descending
+		if p.accept("nulls") {
 			if o.NullsFirst = p.accept("first"); !o.NullsFirst && !p.accept("last") {
 				p.unexpected("FIRST or LAST")
 			}
@@ -310,7 +314,8 @@ func (p *parser) joins(left *Table) *Table {
 		case "left", "right", "full":
 			p.next()
 			p.accept("outer")
-			j.KeepLeft, j.KeepRight = kind != "right", kind != "left"
+			j.KeepLeft = kind != "right"
+			j.KeepRight = kind != "left"
 		case "inner", "cross":
 			p.next()
 		case "join":
@@ -319,7 +324,8 @@ func (p *parser) joins(left *Table) *Table {
 		}
 		p.expect("join")
 		p.descend()
-		if j.Right = p.table(); kind != "cross" {
+		j.Right = p.table()
+		if kind != "cross" {
 			p.expect("on")
 			j.On = p.expr()
 		}
@@ -341,7 +347,8 @@ func (p *parser) table() *Table {
 		p.expect(")")
 		return t
 	case p.accept("("):
-		t.Kind, t.Query = Subquery, p.query()
+		t.Kind = Subquery
+		t.Query = p.query()
 		p.expect(")")
 	case p.atName() && p.ahead(1).key == "(":
 		p.tableFunction(t)
@@ -366,7 +373,8 @@ func (p *parser) atSubquery() bool {
 func (p *parser) topic() Name {
 	name := p.name("a topic")
 	rest := p.source[name.End:]
-	if n := len(rest) - len(strings.TrimLeft(rest, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")); n > 0 && !name.Quoted && !strings.HasPrefix(rest, "--") {
+	n := len(rest) - len(strings.TrimLeft(rest, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"))
+	if n > 0 && !name.Quoted && !strings.HasPrefix(rest, "--") {
 		whole := name.Text + rest[:n]
 		if strings.EqualFold(name.Text, "information_schema") || strings.EqualFold(name.Text, "pg_catalog") {
 			p.fail(name.Span, "%s is not supported; %s", name.Text, catalogHint)
@@ -381,9 +389,11 @@ func (p *parser) tableFunction(t *Table) {
 	p.next()
 	switch strings.ToLower(t.Name.Text) {
 	case "unnest":
-		t.Kind, t.Args = Unnest, []*Expr{p.expr()}
+		t.Kind = Unnest
+		t.Args = []*Expr{p.expr()}
 	case "tumble", "hop", "session":
-		t.Kind, t.Left = Window, p.table()
+		t.Kind = Window
+		t.Left = p.table()
 		p.expect(",")
 		t.Args = list(p, p.expr)
 	default:

@@ -47,7 +47,8 @@ var faults = []struct{ text, word, message string }{
 func TestErrorsMarkTheOffendingWord(t *testing.T) {
 	for _, c := range faults {
 		_, err := syntax.Parse(c.text)
-		if e, ok := err.(*syntax.Error); !ok || c.text[e.Start:e.End] != c.word || !strings.Contains(e.Message, c.message) {
+		e, ok := err.(*syntax.Error)
+		if !ok || c.text[e.Start:e.End] != c.word || !strings.Contains(e.Message, c.message) {
 			t.Errorf("%s\ngot %v\nwant %q at %q", c.text, err, c.message, c.word)
 		}
 	}
@@ -63,11 +64,13 @@ func TestNestingIsLimited(t *testing.T) {
 		"SELECT 1 FROM ": "(", "SELECT 1 FROM a": ",a", "SELECT 2 FROM a": " JOIN a ON true", "SELECT 2 FROM ": "hop(", " ": "WITH a AS (",
 		"SELECT 3": " UNION SELECT 1 UNION ALL SELECT 1",
 	} {
-		if _, err := syntax.Parse(start + strings.Repeat(repeated, 20000)); err == nil || !strings.Contains(err.Error(), "too deeply nested") {
+		_, err := syntax.Parse(start + strings.Repeat(repeated, 20000))
+		if err == nil || !strings.Contains(err.Error(), "too deeply nested") {
 			t.Errorf("%s%s…: got %.100v", start, repeated, err)
 		}
 	}
-	if _, err := syntax.Parse("SELECT a IN (1" + strings.Repeat(",1", 20000) + ")" + strings.Repeat(" OR a = 1", 20000)); err != nil {
+	_, err := syntax.Parse("SELECT a IN (1" + strings.Repeat(",1", 20000) + ")" + strings.Repeat(" OR a = 1", 20000))
+	if err != nil {
 		t.Errorf("long lists are not nesting: %.100v", err)
 	}
 }

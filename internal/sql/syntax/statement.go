@@ -47,14 +47,17 @@ func (p *parser) statement() Statement {
 	s := Statement{Source: p.source, Explain: p.accept("explain")}
 	switch {
 	case p.accept("create", "materialized", "view"):
-		s.Kind, s.Conditional = CreateView, p.accept("if", "not", "exists")
+		s.Kind = CreateView
+		s.Conditional = p.accept("if", "not", "exists")
 		s.Name = p.topic()
 		s.Columns = p.columnNames()
 		s.Options = p.options()
 		p.expect("as")
 		s.Query = p.query()
 	case p.accept("insert", "into"):
-		if s.Kind, s.Name = Insert, p.topic(); !p.atSubquery() {
+		s.Kind = Insert
+		s.Name = p.topic()
+		if !p.atSubquery() {
 			s.Columns = p.columnNames()
 		}
 		if p.is("values") {
@@ -102,8 +105,10 @@ func (p *parser) rejectOtherStatements() {
 }
 
 func (p *parser) drop(s *Statement, kind StatementKind) {
-	s.Kind, s.Conditional = kind, p.accept("if", "exists")
-	if s.Name = p.topic(); p.is("cascade") {
+	s.Kind = kind
+	s.Conditional = p.accept("if", "exists")
+	s.Name = p.topic()
+	if p.is("cascade") {
 		p.unsupported("CASCADE")
 	}
 	p.accept("restrict")
@@ -131,8 +136,10 @@ func (p *parser) options() []Option {
 }
 
 func (p *parser) createTable(s *Statement) {
-	s.Kind, s.Conditional = CreateTable, p.accept("if", "not", "exists")
-	if s.Name = p.topic(); p.is("as") {
+	s.Kind = CreateTable
+	s.Conditional = p.accept("if", "not", "exists")
+	s.Name = p.topic()
+	if p.is("as") {
 		p.fail(p.peek().Span, "CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
 	}
 	primaryKey := func() bool {
@@ -150,7 +157,8 @@ func (p *parser) createTable(s *Statement) {
 			return none
 		}
 		name := p.label()
-		s.Columns, s.Types = append(s.Columns, name), append(s.Types, p.typeName())
+		s.Columns = append(s.Columns, name)
+		s.Types = append(s.Types, p.typeName())
 		if p.is("not", "null") || p.is("default") || p.is("unique") || p.is("references") || p.is("check") {
 			p.unsupported("a constraint other than PRIMARY KEY")
 		}

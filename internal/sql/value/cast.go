@@ -122,7 +122,8 @@ func parseTime(s string) (int64, bool) {
 
 // parseInterval reads amounts with units and times of day, such as "1.5 hours" or "2 days 01:30:00".
 func parseInterval(s string) (int64, bool) {
-	total, parts := 0.0, 0
+	total := 0.0
+	parts := 0
 	for s, ago := strings.CutSuffix(s, " ago"); ; parts++ {
 		if s = strings.TrimLeft(s, " "); s == "" {
 			if ago {
@@ -161,7 +162,8 @@ func parseClock(s string) (seconds float64, ok bool) {
 		if !ok || n < 0 || i > 2 || i > 0 && n >= 60 || i < 2 && n != math.Floor(n) {
 			return 0, false
 		}
-		seconds, scale = seconds+n*scale, scale/60
+		seconds = seconds + n*scale
+		scale = scale / 60
 	}
 	if negative {
 		seconds = -seconds

@@ -28,7 +28,8 @@ func AppendKey(dst []byte, v Value) []byte {
 		if f < 0 {
 			bits = ^bits
 		}
-		if dst = binary.BigEndian.AppendUint64(dst, bits); math.Abs(f) >= 1<<63 {
+		dst = binary.BigEndian.AppendUint64(dst, bits)
+		if math.Abs(f) >= 1<<63 {
 			return appendDigitsKey(dst, v)
 		}
 		return binary.BigEndian.AppendUint16(dst, uint16(rest+1<<15))
@@ -52,7 +53,8 @@ func appendDigitsKey(dst []byte, v Value) []byte {
 		digits = strconv.FormatFloat(v.Float(), 'f', 0, 64)
 	}
 	start := len(dst)
-	if dst = append(binary.BigEndian.AppendUint16(dst, uint16(len(digits))), digits...); digits[0] == '-' {
+	dst = append(binary.BigEndian.AppendUint16(dst, uint16(len(digits))), digits...)
+	if digits[0] == '-' {
 		for i := start; i < len(dst); i++ {
 			dst[i] = ^dst[i]
 		}
@@ -98,7 +100,8 @@ func AppendSortKey(dst []byte, v Value, descending, nullsFirst bool) []byte {
 		return append(dst, 0xff)
 	}
 	start := len(dst)
-	if dst = AppendKey(dst, v); descending {
+	dst = AppendKey(dst, v)
+	if descending {
 		for i := start; i < len(dst); i++ {
 			dst[i] = ^dst[i]
 		}
@@ -111,7 +114,8 @@ func Append(dst []byte, v Value) []byte {
 	if v.Kind == Double && v.S != "" {
 		return Append(append(dst, storedDigits), String(v.S))
 	}
-	switch dst = append(dst, byte(v.Kind)); v.Kind {
+	dst = append(dst, byte(v.Kind))
+	switch v.Kind {
 	case Null:
 		return dst
 	case Text, Array, Object:
@@ -136,7 +140,9 @@ func Decode(data string) (v Value, rest string, err error) {
 	if data == "" || Kind(data[0]) > Object {
 		return v, "", errCorrupt
 	}
-	if v.Kind, data = Kind(data[0]), data[1:]; v.Kind == Null {
+	v.Kind = Kind(data[0])
+	data = data[1:]
+	if v.Kind == Null {
 		return v, data, nil
 	}
 	n, size := binary.Varint([]byte(data[:min(len(data), binary.MaxVarintLen64)]))

@@ -53,13 +53,15 @@ func AppendQuoted(dst []byte, s string) []byte {
 	for plain < len(s) && s[plain]-' ' < 0x7f-' ' && s[plain] != '"' && s[plain] != '\\' {
 		plain++
 	}
-	dst, s = append(dst, s[:plain]...), s[plain:]
+	dst = append(dst, s[:plain]...)
+	s = s[plain:]
 	done := 0
 	for i, r := range s {
 		if r >= ' ' && r < 0x7f && r != '"' && r != '\\' || r >= 0x7f && !unicode.IsControl(r) {
 			continue
 		}
-		dst, done = append(dst, s[done:i]...), i+utf8.RuneLen(r)
+		dst = append(dst, s[done:i]...)
+		done = i + utf8.RuneLen(r)
 		if short := strings.IndexRune("\"\\\n\r\t", r); short >= 0 {
 			dst = append(dst, '\\', `"\nrt`[short])
 		} else {
@@ -102,9 +104,11 @@ func (v Value) Time() time.Time { return time.UnixMilli(v.N).UTC() }
 
 // appendInterval uses PostgreSQL's default style, such as "2 days 01:00:00.5".
 func appendInterval(dst []byte, ms int64) []byte {
-	days, rest := ms/Day, ms%Day
+	days := ms / Day
+	rest := ms % Day
 	if days != 0 {
-		if dst = append(strconv.AppendInt(dst, days, 10), " day"...); days != 1 {
+		dst = append(strconv.AppendInt(dst, days, 10), " day"...)
+		if days != 1 {
 			dst = append(dst, 's')
 		}
 		if rest == 0 {
@@ -113,7 +117,8 @@ func appendInterval(dst []byte, ms int64) []byte {
 		dst = append(dst, ' ')
 	}
 	if rest < 0 {
-		dst, rest = append(dst, '-'), -rest
+		dst = append(dst, '-')
+		rest = -rest
 	}
 	dst = fmt.Appendf(dst, "%02d:%02d:%02d", rest/Hour, rest/Minute%60, rest/Second%60)
 	if rest%Second != 0 {

@@ -51,7 +51,8 @@ func (it *Items) Valid() bool { return it.at >= 0 && skipSpace(it.text, it.at+1)
 
 // Next moves to the next item.
 func (it *Items) Next() bool {
-	s, i := it.text, it.at
+	s := it.text
+	i := it.at
 	if i < 0 || s[i] == it.closing {
 		return false
 	}
@@ -63,12 +64,14 @@ func (it *Items) Next() bool {
 		it.at = i
 		return false
 	}
-	if it.started = true; it.closing == '}' {
+	it.started = true
+	if it.closing == '}' {
 		end, plain := skipString(s, i)
 		if end < 0 {
 			return false
 		}
-		it.name, it.plainName = s[i+1:end-1], plain
+		it.name = s[i+1 : end-1]
+		it.plainName = plain
 		if i = skipSpace(s, end); i == len(s) || s[i] != ':' {
 			return false
 		}
@@ -174,9 +177,11 @@ func skipString(s string, i int) (end int, plain bool) {
 			plain = false
 		case c != '\\':
 		case i+1 < len(s) && strings.IndexByte(`"\/bfnrt`, s[i+1]) >= 0:
-			plain, i = false, i+1
+			plain = false
+			i = i + 1
 		case hexEscape(s[i:]) >= 0:
-			plain, i = false, i+5
+			plain = false
+			i = i + 5
 		default:
 			return -1, false
 		}
@@ -187,7 +192,10 @@ func skipString(s string, i int) (end int, plain bool) {
 // skipPlain skips ASCII other than control characters, quotes and backslashes, eight bytes at a time.
 // It may stop early within the last eight bytes.
 func skipPlain(s string, i int) int {
-	const ones, highs = 0x0101010101010101, 0x8080808080808080
+	const (
+		ones  = 0x0101010101010101
+		highs = 0x8080808080808080
+	)
 	for ; i+8 <= len(s); i += 8 {
 		b := s[i : i+8]
 		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 | uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
@@ -317,13 +325,16 @@ func unquote(s string) string {
 	}
 	out := make([]byte, 0, len(s))
 	for ; i >= 0; i = strings.IndexByte(s, '\\') {
-		out, s = append(out, s[:i]...), s[i:]
+		out = append(out, s[:i]...)
+		s = s[i:]
 		if s[1] != 'u' {
-			out, s = append(out, "\"\\/\b\f\n\r\t"[strings.IndexByte(`"\/bfnrt`, s[1])]), s[2:]
+			out = append(out, "\"\\/\b\f\n\r\t"[strings.IndexByte(`"\/bfnrt`, s[1])])
+			s = s[2:]
 			continue
 		}
 		r := hexEscape(s)
-		if s = s[6:]; utf16.IsSurrogate(r) {
+		s = s[6:]
+		if utf16.IsSurrogate(r) {
 			if r = utf16.DecodeRune(r, hexEscape(s)); r != utf8.RuneError {
 				s = s[6:]
 			}
@@ -352,7 +363,8 @@ func (v Value) Member(name string, exact bool) (member Value, found bool) {
 	raw := ""
 	for it := v.Items(); it.Next(); {
 		if n := it.Name(); n == name {
-			raw, exact = it.raw, true
+			raw = it.raw
+			exact = true
 		} else if !exact && strings.EqualFold(n, name) {
 			raw = it.raw
 		}

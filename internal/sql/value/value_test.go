@@ -96,7 +96,8 @@ func TestKeysSortAsValuesDo(t *testing.T) {
 	}
 	for i, as := range ascending {
 		for j, bs := range ascending {
-			a, b := as[0], bs[len(bs)-1]
+			a := as[0]
+			b := bs[len(bs)-1]
 			order, _ := value.Compare(a, b)
 			up := bytes.Compare(value.AppendKey(nil, a), value.AppendKey(nil, b))
 			down := bytes.Compare(value.AppendSortKey(nil, a, true, false), value.AppendSortKey(nil, b, true, false))

@@ -171,7 +171,8 @@ func New(c Options) (*Checker, error) {
 		k.Workers = 2
 	}
 	if k.isLog() {
-		k.only, k.Path = k.Path, filepath.Dir(k.Path)
+		k.only = k.Path
+		k.Path = filepath.Dir(k.Path)
 		k.alone = !k.isLogDir()
 	} else if !k.isLogDir() { // otherwise a repair would turn any directory named like a partition into a log
 		return nil, fmt.Errorf("%s is not a log directory: it has no %s, lock file or offset checkpoint", k.Path, format.MetaName)
@@ -187,7 +188,8 @@ func New(c Options) (*Checker, error) {
 	case errors.Is(err, vfs.ErrLocked):
 		return nil, fmt.Errorf("log directory %s: %w", k.Path, storage.ErrLocked)
 	case errors.Is(err, syscall.EROFS): // a read-only file system needs no lock
-		k.lock, k.ownLock = nil, false
+		k.lock = nil
+		k.ownLock = false
 	case err != nil:
 		return nil, fmt.Errorf("log directory %s: %w", k.Path, err)
 	}
@@ -297,8 +299,13 @@ func (k *Checker) checkLog(ctx context.Context, t checkTask) (*Log, error) {
 	if now.err != nil {
 		return nil, now.err
 	}
-	c.Segments, c.Bytes, c.Batches, c.Records, c.Found = now.segments, now.bytes, now.batches, now.records, now.next
-	c.Findings, c.More = now.findings, now.more
+	c.Segments = now.segments
+	c.Bytes = now.bytes
+	c.Batches = now.batches
+	c.Records = now.records
+	c.Found = now.next
+	c.Findings = now.findings
+	c.More = now.more
 
 	over := vfs.NewOverlay(k.FS)
 	s, err := k.start(ctx, over, t.dir, t.options)
@@ -308,7 +315,8 @@ func (k *Checker) checkLog(ctx context.Context, t checkTask) (*Log, error) {
 		}
 		c.Fails = err
 	} else {
-		c.Start, c.End = s.Start, s.End
+		c.Start = s.Start
+		c.End = s.End
 		if c.Changes, err = k.changes(over, t, s, &Repair{}); err != nil {
 			return nil, err
 		}
@@ -327,7 +335,8 @@ func (k *Checker) checkLog(ctx context.Context, t checkTask) (*Log, error) {
 
 // noteLoss adds a finding for each range of lost offsets.
 func (c *Log) noteLoss(x *storage.Loss) {
-	if c.Loss = x; x == nil {
+	c.Loss = x
+	if x == nil {
 		return
 	}
 	for _, h := range x.Holes[:min(len(x.Holes), maxFindings)] {
@@ -350,7 +359,8 @@ func (w *logWalk) mark(before []Finding) {
 	for i := range before {
 		f := &before[i]
 		if f.Severity == Corrupt && !left[key{f.File, f.CorruptionError}] {
-			f.Severity, f.Repair = Recoverable, "the next startup or a repair fixes it"
+			f.Severity = Recoverable
+			f.Repair = "the next startup or a repair fixes it"
 		}
 	}
 }
@@ -359,7 +369,8 @@ func (w *logWalk) mark(before []Finding) {
 // directory. If cut is set, it runs the Log.Cut plan where there is one. r must be the result of the
 // immediately preceding Run.
 func (k *Checker) Repair(ctx context.Context, r *LogDir, cut bool) error {
-	if k.FS = k.disk; !k.alone { // recovery revokes a log's journal entries, so replay them first
+	k.FS = k.disk
+	if !k.alone { // recovery revokes a log's journal entries, so replay them first
 		if _, err := storage.ReplayJournal(k.disk, k.Path, false); err != nil {
 			return err
 		}
@@ -393,7 +404,8 @@ func (k *Checker) repair(ctx context.Context, c *Log, plan *Repair) error {
 	if err != nil {
 		return err
 	}
-	c.Start, c.End = s.Start, s.End
+	c.Start = s.Start
+	c.End = s.End
 	return nil
 }
 

@@ -24,10 +24,12 @@ func TestACheckFindsNothingOnHealthyLogs(t *testing.T) {
 	if text := formatResult(r); text != "" || r.Severity() != Note || len(r.Logs) != 1 {
 		t.Errorf("a healthy folder: %v\n%s", r.Severity(), text)
 	}
-	if c := r.Logs[0]; c.Segments < 4 || c.Records != 54 || c.End != 54 || c.Found != 54 || c.Repair != nil || c.Cut != nil {
+	c := r.Logs[0]
+	if c.Segments < 4 || c.Records != 54 || c.End != 54 || c.Found != 54 || c.Repair != nil || c.Cut != nil {
 		t.Errorf("%+v", c)
 	}
-	if names, _ := mem.ReadDir(testRoot); slices.ContainsFunc(names, func(e os.DirEntry) bool { return e.Name() == format.LockName }) {
+	names, _ := mem.ReadDir(testRoot)
+	if slices.ContainsFunc(names, func(e os.DirEntry) bool { return e.Name() == format.LockName }) {
 		t.Error("the check left its lock behind")
 	}
 }

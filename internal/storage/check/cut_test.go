@@ -25,7 +25,8 @@ func storedBatches(t *testing.T, fsys vfs.FS) (all []batch.Batch) {
 	for name, content := range files {
 		for rest := []byte(content); strings.HasSuffix(name, format.LogSuffix) && len(rest) > 0; {
 			size := batch.LengthEnd + int(binary.BigEndian.Uint32(rest[batch.LengthEnd-4:]))
-			all, rest = append(all, rest[:size]), rest[size:]
+			all = append(all, rest[:size])
+			rest = rest[size:]
 		}
 	}
 	return all
@@ -72,7 +73,8 @@ func checkCut(t *testing.T, mem *vfs.Mem) {
 	var predicted, discarded struct{ bytes, records int64 }
 	var text string
 	for _, x := range r.Logs[0].Cut.Changes {
-		predicted.bytes, predicted.records = predicted.bytes+x.Bytes, predicted.records+x.Records
+		predicted.bytes = predicted.bytes + x.Bytes
+		predicted.records = predicted.records + x.Records
 		if strings.HasSuffix(x.File, format.LogSuffix) {
 			text += fmt.Sprintf("\n%s %s", filepath.Base(x.File), x.What)
 		}

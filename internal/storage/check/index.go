@@ -65,7 +65,8 @@ func (c *entryCursor[E]) advance(w *logWalk) {
 			w.fault(c.path, c.repair, err)
 			continue
 		}
-		c.e, c.ok = e, ok
+		c.e = e
+		c.ok = ok
 		return
 	}
 }

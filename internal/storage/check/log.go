@@ -65,7 +65,8 @@ func (k *Checker) scanLog(ctx context.Context, fsys vfs.FS, t checkTask, count b
 	slices.Sort(bases)
 	w.segments = len(bases)
 	if len(bases) > 0 {
-		w.first, w.next = bases[0], bases[0]
+		w.first = bases[0]
+		w.next = bases[0]
 	}
 	w.topicID()
 	w.epochs.open(w)
@@ -128,7 +129,8 @@ func (w *logWalk) path(name string) string { return filepath.Join(w.task.dir, na
 // name reports an unrecognized file in the log's directory as an informational finding.
 func (w *logWalk) name(e fs.DirEntry) {
 	name := e.Name()
-	if _, ok := leftover(name); ok || format.KindOf(name) != format.OtherFile || name == format.LostName || name == format.QuarantineDir {
+	_, ok := leftover(name)
+	if ok || format.KindOf(name) != format.OtherFile || name == format.LostName || name == format.QuarantineDir {
 		return
 	}
 	// The metadata log's directory also contains the Raft quorum's files.
@@ -256,7 +258,9 @@ func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 	bad := func(offset model.Offset, means, text string, args ...any) {
 		w.add(Corrupt, w.segment, format.Corruptf(b.Pos, offset, means, text, args...), "no repair is possible: the CRC is valid, so the batch was written this way")
 	}
-	next, n, newest := h.BaseOffset(), int32(0), batch.NoTimestamp
+	next := h.BaseOffset()
+	n := int32(0)
+	newest := batch.NoTimestamp
 	for r, err := range w.k.Codecs.Records(all, maxCheckBody) {
 		if errors.Is(err, batch.ErrTooLarge) {
 			w.add(Note, w.segment, &format.CorruptionError{Pos: b.Pos, Offset: h.BaseOffset(), What: "the decompressed batch is too large to check all its records"}, "")
@@ -270,7 +274,9 @@ func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 			bad(r.Offset, "consumers may skip records or receive duplicates", "a record has offset %d, expected %d to %d", r.Offset, next, h.LastOffset())
 			return
 		}
-		next, n, newest = r.Offset+1, n+1, max(newest, r.Timestamp)
+		next = r.Offset + 1
+		n = n + 1
+		newest = max(newest, r.Timestamp)
 	}
 	if n != h.Count() {
 		bad(h.BaseOffset(), "consumers fail to read the batch", "the batch header has a record count of %d, but the batch contains %d", h.Count(), n)

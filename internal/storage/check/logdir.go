@@ -71,7 +71,8 @@ func (k *Checker) survey(r *LogDir) ([]checkTask, error) {
 // previewJournal replays the log directory's journal on an overlay, as startup does before it opens
 // any log. The logs are then checked on that overlay.
 func (k *Checker) previewJournal(r *LogDir) error {
-	if k.FS = k.disk; k.alone {
+	k.FS = k.disk
+	if k.alone {
 		return nil
 	}
 	over := vfs.NewOverlay(k.disk)
@@ -79,7 +80,8 @@ func (k *Checker) previewJournal(r *LogDir) error {
 	if err != nil || replay == nil {
 		return err
 	}
-	k.FS, r.Journal = over, true
+	k.FS = over
+	r.Journal = true
 	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
 		r.add(Corrupt, name, *replay.Corrupt[name], "if an intact copy of the file exists, put it back before anything else; startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica")
 	}
@@ -145,7 +147,8 @@ func (k *Checker) identity(r *LogDir) error {
 		return err
 	}
 	name = filepath.Join(k.Path, format.CleanName)
-	if d := (*format.CorruptionError)(nil); r.Clean {
+	d := (*format.CorruptionError)(nil)
+	if r.Clean {
 		if _, err := format.InspectClean(k.FS, name); errors.As(err, &d) {
 			r.add(Note, name, *d, "")
 		}
@@ -180,7 +183,8 @@ func (k *Checker) offsets(r *LogDir, file string) (map[model.TopicPartition]mode
 		if seen[e.TopicPartition] {
 			r.add(Corrupt, name, *format.Corruptf(-1, model.NoOffset, "the last entry takes effect", "duplicate entry for %s", e.TopicPartition), "no repair is needed: a running node rewrites it")
 		}
-		seen[e.TopicPartition], found[e.TopicPartition] = true, e.Offset
+		seen[e.TopicPartition] = true
+		found[e.TopicPartition] = e.Offset
 	}
 	return found, nil
 }
@@ -261,7 +265,8 @@ func (k *Checker) checkPoints(r *LogDir) {
 			case x.file == format.RecoveryName:
 				f.Repair = "it is lowered to the log end offset"
 			case f.Severity == Corrupt:
-				f.Means, f.Repair = "records that consumers may have read are lost", "startup or a repair lowers it to the log end offset"
+				f.Means = "records that consumers may have read are lost"
+				f.Repair = "startup or a repair lowers it to the log end offset"
 			case x.file == format.HighWatermarkName:
 				f.Means = "this replica lost unflushed records in a crash, but other replicas may have them; startup lowers the high watermark"
 			}
@@ -281,14 +286,17 @@ func (k *Checker) lowerPoints(r *LogDir) error {
 	}{{format.RecoveryName, k.points.recovery}, {format.CleanerName, k.points.cleaned}, {format.HighWatermarkName, k.highs}} {
 		changed := false
 		for _, c := range r.Logs {
-			if at, ok := x.offsets[c.TopicPartition]; ok && c.Fails == nil && at > c.End && filepath.Base(c.Dir) == c.TopicPartition.String() {
-				x.offsets[c.TopicPartition], changed = c.End, true
+			at, ok := x.offsets[c.TopicPartition]
+			if ok && c.Fails == nil && at > c.End && filepath.Base(c.Dir) == c.TopicPartition.String() {
+				x.offsets[c.TopicPartition] = c.End
+				changed = true
 			}
 		}
 		if !changed {
 			continue
 		}
-		if err := vfs.WriteFileSync(k.FS, filepath.Join(k.Path, x.file), format.AppendOffsets(nil, x.offsets), 0o644); err != nil {
+		err := vfs.WriteFileSync(k.FS, filepath.Join(k.Path, x.file), format.AppendOffsets(nil, x.offsets), 0o644)
+		if err != nil {
 			return err
 		}
 	}

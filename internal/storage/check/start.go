@@ -41,7 +41,8 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 		kept, cut := r.keeps(c.Path)
 		switch kind := format.KindOf(name); {
 		case format.IsGuard(name):
-			x.Severity, x.What = Note, "is removed: it marks the log's entries in the journal as valid until they have been replayed"
+			x.Severity = Note
+			x.What = "is removed: it marks the log's entries in the journal as valid until they have been replayed"
 		case name == format.LostName:
 			x.What = "lists the lost offsets"
 		case kind == format.SegmentFile && cut: // recovery may have refilled or recreated it, so its size does not show the loss
@@ -52,7 +53,8 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 		case kind == format.SegmentFile && !gone && s.Loss != nil && strings.HasSuffix(c.From, format.TmpSuffix), kind == format.SegmentFile && s.Loss != nil && c.Was < 0:
 			x.What = "is rewritten with its valid batches, and empty batches for the lost offsets"
 		case strings.HasSuffix(name, format.TmpSuffix), gone && strings.HasSuffix(name, format.DeletedSuffix):
-			x.Severity, x.What = Note, "is removed: it is a temporary file or was already marked for deletion"
+			x.Severity = Note
+			x.What = "is removed: it is a temporary file or was already marked for deletion"
 		case strings.HasSuffix(name, format.DeletedSuffix): // renamed for deletion; reported under its old name
 			continue
 		case strings.HasSuffix(name, format.CleanedSuffix):
@@ -84,7 +86,8 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 		if err != nil {
 			return nil, err
 		}
-		if kind := format.KindOf(name); t.options.NoProducers && (kind == format.IndexFile || kind == format.TimeIndexFile) && t.indexesOnly(list) {
+		kind := format.KindOf(name)
+		if t.options.NoProducers && (kind == format.IndexFile || kind == format.TimeIndexFile) && t.indexesOnly(list) {
 			x.Severity = Note // every startup scans this log and rebuilds its indexes
 		}
 		out = append(out, x)
@@ -120,7 +123,9 @@ func (k *Checker) segmentChange(x *Change, c vfs.Changed, renamed bool) error {
 	case c.Was < 0:
 		x.What = "is created empty: the log has no segments"
 	case c.Size >= 0 && !c.Truncated:
-		x.Pos, x.Bytes, x.What = c.Size, max(c.Was-c.Size, 0), "is changed"
+		x.Pos = c.Size
+		x.Bytes = max(c.Was-c.Size, 0)
+		x.What = "is changed"
 	default:
 		return k.discard(x, c, max(c.Size, 0))
 	}
@@ -129,7 +134,8 @@ func (k *Checker) segmentChange(x *Change, c vfs.Changed, renamed bool) error {
 
 // discard fills in x for a segment file that loses its content from position pos on.
 func (k *Checker) discard(x *Change, c vfs.Changed, pos int64) (err error) {
-	x.Pos, x.Bytes = pos, c.Was-pos
+	x.Pos = pos
+	x.Bytes = c.Was - pos
 	if x.Batches, x.Records, err = format.CountBatches(k.FS, c.Path, x.Pos); err != nil {
 		return err
 	}
@@ -251,7 +257,8 @@ func (k *Checker) try(ctx context.Context, c *Log, r *Repair) (storage.Recovered
 	if err != nil {
 		return s, err
 	}
-	r.Start, r.End = s.Start, s.End
+	r.Start = s.Start
+	r.End = s.End
 	r.Changes, err = k.changes(over, c.task, s, r)
 	return s, err
 }
@@ -274,7 +281,8 @@ func (r *Repair) cutHere(w *logWalk, at *Finding, m rebuildPlan) {
 	base, _ := format.BaseOf(at.File)
 	var bases []model.Offset
 	for name := range w.names {
-		if b, suffix, ok := format.ParseName(name); ok && suffix == format.LogSuffix && (b > base || b == base && at.Pos < 0) {
+		b, suffix, ok := format.ParseName(name)
+		if ok && suffix == format.LogSuffix && (b > base || b == base && at.Pos < 0) {
 			bases = append(bases, b)
 		}
 	}
@@ -283,7 +291,8 @@ func (r *Repair) cutHere(w *logWalk, at *Finding, m rebuildPlan) {
 		r.Removes = append(r.Removes, w.path(format.SegmentName(b, format.LogSuffix)))
 	}
 	if at.Pos >= 0 {
-		r.cut, r.cutAt = at.File, at.Pos
+		r.cut = at.File
+		r.cutAt = at.Pos
 	}
 	for _, name := range m.removes {
 		if b, named := format.BaseOf(name); !named || b <= base {
@@ -317,7 +326,8 @@ type rebuildPlan struct {
 func (m rebuildPlan) walkIn(o *storage.LogOptions) {
 	o.Config.Compact = true // allow offset gaps, so that recovery deletes no segment because of one
 	if m.walk != model.NoOffset {
-		o.Clean, o.RecoveryPoint = false, m.walk
+		o.Clean = false
+		o.RecoveryPoint = m.walk
 	}
 }
 

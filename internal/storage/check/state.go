@@ -22,7 +22,8 @@ type epochWalk struct {
 }
 
 func (e *epochWalk) open(w *logWalk) {
-	e.path, e.reported = w.path(format.EpochName), make(map[[2]model.Epoch]bool)
+	e.path = w.path(format.EpochName)
+	e.reported = make(map[[2]model.Epoch]bool)
 	list, err := format.InspectEpochs(w.fs, e.path)
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -31,7 +32,8 @@ func (e *epochWalk) open(w *logWalk) {
 		w.fault(e.path, repairEpochs, err)
 		return
 	}
-	e.have, e.loaded = list, true
+	e.have = list
+	e.loaded = true
 }
 
 func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
@@ -40,7 +42,8 @@ func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
 	if h.LeaderEpoch() < 0 || at > h.LastOffset() || !e.loaded && w.names[format.EpochName] {
 		return
 	}
-	have, n := model.NoEpoch, sort.Search(len(e.have), func(i int) bool { return e.have[i].Start > at })
+	have := model.NoEpoch
+	n := sort.Search(len(e.have), func(i int) bool { return e.have[i].Start > at })
 	ok := n > 0
 	if ok {
 		have = e.have[n-1].Epoch
@@ -85,7 +88,8 @@ func (s *stateWalk) open(w *logWalk) {
 	if s.off = w.task.options.NoProducers; s.off {
 		return
 	}
-	s.from, s.begun = w.first, make(map[int64]model.Offset)
+	s.from = w.first
+	s.begun = make(map[int64]model.Offset)
 	s.snapshots = format.SnapshotsIn(maps.Keys(w.names))
 	// The newest snapshot at or below the first segment's base offset provides the initial state.
 	n := 0
@@ -145,7 +149,8 @@ func (s *stateWalk) batch(w *logWalk, b batch.Batch) {
 	}
 	here := s.wrote(by.ID)
 	begun, ok := s.begun[by.ID]
-	if delete(s.begun, by.ID); !ok {
+	delete(s.begun, by.ID)
+	if !ok {
 		begun = b.BaseOffset()
 	}
 	t, ended := s.ps.ApplyMarker(b, epoch)
@@ -196,7 +201,8 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 			}
 			continue
 		}
-		last, seq := p.LastOffset, p.LastSequence
+		last := p.LastOffset
+		seq := p.LastSequence
 		switch {
 		case e.Producer.Epoch != p.Producer.Epoch:
 			return fmt.Sprintf("producer %d has epoch %d in the snapshot, but %d in the log", id, e.Producer.Epoch, p.Producer.Epoch)

@@ -128,7 +128,8 @@ func parseLines(text []byte, line func(fields []string) error) error {
 	if len(text) == 0 {
 		return nil
 	}
-	n, want := 0, int64(math.MinInt64)
+	n := 0
+	want := int64(math.MinInt64)
 	for raw := range bytes.Lines(text) {
 		n++
 		if raw[len(raw)-1] != '\n' {

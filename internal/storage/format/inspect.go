@@ -232,7 +232,8 @@ func (w *batchWalk) order(b *BatchAt) error {
 			return err
 		}
 	}
-	w.next, w.epoch = h.NextOffset(), max(w.epoch, h.LeaderEpoch())
+	w.next = h.NextOffset()
+	w.epoch = max(w.epoch, h.LeaderEpoch())
 	return nil
 }
 

@@ -313,7 +313,9 @@ func (w *headerWalk) advance() {
 		if errors.As(err, &d) {
 			continue
 		}
-		w.b, w.err, w.ok = b, err, ok && err == nil
+		w.b = b
+		w.err = err
+		w.ok = ok && err == nil
 		return
 	}
 }

@@ -63,7 +63,8 @@ func inspected(fsys vfs.FS, name string) (out []string) {
 
 func TestInspectBatchesSeesEveryBatchAndWhatIsWrong(t *testing.T) {
 	whole := laid(5, 2, plain(3, 100, "a"), plain(2, 200, "b"), plain(1, 300, "c"))
-	one, two := len(plain(3, 100, "a")), len(plain(2, 200, "b"))
+	one := len(plain(3, 100, "a"))
+	two := len(plain(2, 200, "b"))
 	change := func(at int, bit byte) func([]byte) []byte {
 		return func(b []byte) []byte { b[at] ^= bit; return b }
 	}
@@ -134,7 +135,8 @@ func TestInspectOfAMissingFileIsAnErrorOfTheDisk(t *testing.T) {
 		t.Errorf("an index that is not there was verified: %v", err)
 	}
 	for err := range VerifyTxns(fsys, "/none.txnindex", "/none.log") {
-		if n++; !errors.Is(err, fs.ErrNotExist) {
+		n++
+		if !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -131,9 +131,14 @@ func parseJournalEntry(b []byte) (e JournalEntry, ok bool) {
 		return e, false
 	}
 	u32 := func(at int) uint32 { return binary.BigEndian.Uint32(b[at:]) }
-	e.Guard, e.TopicID = binary.BigEndian.Uint64(b), model.UUID(b[8:24])
-	e.Partition, e.Epoch, e.Segment = int32(u32(24)), model.Epoch(u32(28)), model.Offset(binary.BigEndian.Uint64(b[32:]))
-	e.Pos, e.Synced, e.Size = int64(u32(40)), int64(u32(44)), int64(u32(48))
+	e.Guard = binary.BigEndian.Uint64(b)
+	e.TopicID = model.UUID(b[8:24])
+	e.Partition = int32(u32(24))
+	e.Epoch = model.Epoch(u32(28))
+	e.Segment = model.Offset(binary.BigEndian.Uint64(b[32:]))
+	e.Pos = int64(u32(40))
+	e.Synced = int64(u32(44))
+	e.Size = int64(u32(48))
 	e.Topic = string(b[entryHeaderSize:][:b[entryHeaderSize-1]])
 	return e, e.Size <= MaxFrame && e.Space() <= len(b) && e.Synced <= e.Pos && e.Segment >= 0 && e.Partition >= 0 &&
 		e.Topic != "" && !strings.ContainsAny(e.Topic, "/\x00")
@@ -180,7 +185,8 @@ func ScanJournal(f vfs.File, visit func(e JournalEntry, batches []byte, at int64
 			continue
 		}
 		if pos != next && retried != next { // a running node may have written both frames since the first was read
-			pos, retried = next, next
+			pos = next
+			retried = next
 			continue
 		}
 		if pos != next && corrupt == nil {

@@ -73,7 +73,9 @@ func (ps *State) Verify(by model.Producer, first int32, bumps bool, now int64) G
 		ps.guards[by.ID] = g
 	}
 	if by.Epoch > g.epoch || by.Epoch == g.epoch && first < g.lowest {
-		g.epoch, g.lowest, g.bumps = by.Epoch, first, bumps
+		g.epoch = by.Epoch
+		g.lowest = first
+		g.bumps = bumps
 	}
 	return g.token
 }

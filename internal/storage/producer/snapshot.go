@@ -44,7 +44,10 @@ func (ps *State) Restore(entries []format.ProducerEntry) {
 	ps.byID = make(map[int64]*producer, len(entries))
 	for _, e := range entries {
 		p := newProducer()
-		p.epoch, p.timestamp, p.coordinator, p.txn = e.Producer.Epoch, e.Timestamp, e.CoordinatorEpoch, max(e.TxnStart, model.NoOffset)
+		p.epoch = e.Producer.Epoch
+		p.timestamp = e.Timestamp
+		p.coordinator = e.CoordinatorEpoch
+		p.txn = max(e.TxnStart, model.NoOffset)
 		if e.LastOffset >= 0 {
 			p.push(span{last: e.LastOffset, timestamp: e.Timestamp, lastSeq: e.LastSequence, delta: e.OffsetDelta})
 		}
@@ -74,7 +77,9 @@ func (ps *State) Backfill(scan func(add func(batch.Batch)) error) error {
 	for id, f := range found {
 		p := ps.byID[id] // compaction may have removed its last batch
 		if p.count > 0 && f.count > p.count && f.lastSpan().last == p.lastSpan().last {
-			p.batches, p.count, p.next = f.batches, f.count, f.next
+			p.batches = f.batches
+			p.count = f.count
+			p.next = f.next
 		}
 	}
 	return nil

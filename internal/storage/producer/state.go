@@ -83,7 +83,9 @@ func (p *producer) find(epoch int16, firstSeq, lastSeq int32) *span {
 
 func (p *producer) setEpoch(epoch int16) {
 	if epoch != p.epoch {
-		p.epoch, p.count, p.next = epoch, 0, 0
+		p.epoch = epoch
+		p.count = 0
+		p.next = 0
 	}
 }
 
@@ -129,7 +131,8 @@ type undoProducer struct {
 // Begin starts a write. Later changes can be rolled back until the next call to Begin.
 func (ps *State) Begin() {
 	ps.stamp++
-	ps.undo, ps.spent = ps.undo[:0], ps.spent[:0]
+	ps.undo = ps.undo[:0]
+	ps.spent = ps.spent[:0]
 }
 
 // Rollback undoes all changes since Begin.
@@ -147,7 +150,8 @@ func (ps *State) Rollback() {
 	for _, s := range ps.spent {
 		ps.guards[s.producer] = s.guard
 	}
-	ps.undo, ps.spent = ps.undo[:0], ps.spent[:0]
+	ps.undo = ps.undo[:0]
+	ps.spent = ps.spent[:0]
 }
 
 // reopen rebuilds the list of open transactions from the producers.
@@ -268,7 +272,8 @@ func (ps *State) ApplyMarker(b batch.Batch, coordinatorEpoch int32) (done Comple
 	ps.spend(by.ID)
 	p := ps.save(by.ID)
 	p.setEpoch(by.Epoch)
-	p.coordinator, p.timestamp = coordinatorEpoch, b.MaxTimestamp()
+	p.coordinator = coordinatorEpoch
+	p.timestamp = b.MaxTimestamp()
 	if p.txn == model.NoOffset {
 		return CompletedTxn{}, false
 	}
@@ -351,7 +356,10 @@ func (ps *State) OldestTxn() int64 {
 }
 
 // Release frees the undo buffers of an idle log.
-func (ps *State) Release() { ps.undo, ps.spent = nil, nil }
+func (ps *State) Release() {
+	ps.undo = nil
+	ps.spent = nil
+}
 
 // Clone returns a deep copy of the state, including verifications in progress.
 func (ps *State) Clone() State {

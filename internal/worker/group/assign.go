@@ -64,7 +64,8 @@ func Assign(units []store.Unit, claims map[string]Claim) Plan {
 }
 
 func spread(units []store.Unit, members []string, claimants map[store.Unit][]string, owners map[store.Unit]string) {
-	quota, extra := len(units)/len(members), len(units)%len(members)
+	quota := len(units) / len(members)
+	extra := len(units) % len(members)
 	load := map[string]int{}
 	var free []store.Unit
 	for _, u := range units {

@@ -116,7 +116,8 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 	warn := time.Now().Add(3 * time.Second) // a new cluster first creates the topic
 	for wait := 20 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = m.cfg.Group, []string{m.cfg.Group}
+		req.CoordinatorKey = m.cfg.Group
+		req.CoordinatorKeys = []string{m.cfg.Group}
 		resp, err := req.RequestWith(ctx, broker)
 		if err != nil {
 			return
@@ -128,7 +129,8 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 			return
 		}
 		err = store.Use{Group: m.cfg.Group}.Explain(kerr.CoordinatorNotAvailable)
-		if m.waiting(err); time.Now().After(warn) {
+		m.waiting(err)
+		if time.Now().After(warn) {
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			warn = time.Now().Add(30 * time.Second)
 		}
@@ -180,8 +182,10 @@ func (m *Member) joinOnce(ctx context.Context) error {
 		return err
 	}
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.ProtocolType = m.cfg.Group, protocolType
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(m.cfg.Session.Milliseconds()), int32(m.cfg.Rebalance.Milliseconds())
+	join.Group = m.cfg.Group
+	join.ProtocolType = protocolType
+	join.SessionTimeoutMillis = int32(m.cfg.Session.Milliseconds())
+	join.RebalanceTimeoutMillis = int32(m.cfg.Rebalance.Milliseconds())
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocol, Metadata: claim}}
 	m.mu.Lock()
 	join.MemberID = m.id
@@ -203,8 +207,11 @@ func (m *Member) joinOnce(ctx context.Context) error {
 
 func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err error) {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.Generation, req.MemberID = m.cfg.Group, joined.Generation, joined.MemberID
-	req.ProtocolType, req.Protocol = kmsg.StringPtr(protocolType), kmsg.StringPtr(protocol)
+	req.Group = m.cfg.Group
+	req.Generation = joined.Generation
+	req.MemberID = joined.MemberID
+	req.ProtocolType = kmsg.StringPtr(protocolType)
+	req.Protocol = kmsg.StringPtr(protocol)
 	if joined.LeaderID == joined.MemberID {
 		if req.GroupAssignment, err = m.lead(ctx, joined.Members); err != nil {
 			return err
@@ -228,7 +235,9 @@ func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err 
 	case <-m.rejoin: // requested for the previous generation
 	default:
 	}
-	m.generation, m.joined, m.confirmed = joined.Generation, true, later(m.confirmed, sent)
+	m.generation = joined.Generation
+	m.joined = true
+	m.confirmed = later(m.confirmed, sent)
 	plan.Lease = m.lease
 	m.cfg.Apply(plan)
 	return nil
@@ -268,8 +277,11 @@ func (m *Member) lead(ctx context.Context, members []kmsg.JoinGroupResponseMembe
 func (m *Member) Confirm(ctx context.Context) error {
 	req := kmsg.NewPtrHeartbeatRequest()
 	m.mu.Lock()
-	req.Group, req.MemberID, req.Generation = m.cfg.Group, m.id, m.generation
-	joined, expiry := m.joined, m.confirmed.Add(m.cfg.Session)
+	req.Group = m.cfg.Group
+	req.MemberID = m.id
+	req.Generation = m.generation
+	joined := m.joined
+	expiry := m.confirmed.Add(m.cfg.Session)
 	m.mu.Unlock()
 	if !joined {
 		return ErrNotMember
@@ -287,7 +299,8 @@ func (m *Member) Confirm(ctx context.Context) error {
 	case !m.joined || m.id != req.MemberID:
 		return ErrNotMember
 	case err == nil, errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
-		if m.confirmed = later(m.confirmed, sent); err != nil && req.Generation == m.generation {
+		m.confirmed = later(m.confirmed, sent)
+		if err != nil && req.Generation == m.generation {
 			m.wake()
 		}
 		return nil
@@ -326,7 +339,9 @@ func (m *Member) lose(reason string) {
 func (m *Member) Leave(ctx context.Context) {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	m.mu.Lock()
-	req.Group, req.MemberID, req.Members = m.cfg.Group, m.id, []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
+	req.Group = m.cfg.Group
+	req.MemberID = m.id
+	req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
 	m.joined = false
 	m.mu.Unlock()
 	if req.MemberID != "" {

@@ -14,7 +14,10 @@ const MaxTasks = 1024
 
 // Common returns the properties that the worker defines for every source or sink.
 func Common(sink bool) connect.ConfigDef {
-	const common, errs = "Common", "Error Handling"
+	const (
+		common = "Common"
+		errs   = "Error Handling"
+	)
 	def := connect.ConfigDef{
 		{Name: "name", Required: true, Check: checkName, Group: common, Doc: "The unique name of the connector."},
 		{Name: "connector.class", Required: true, Group: common, Doc: "The class of the connector, or its simple name."},

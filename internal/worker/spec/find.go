@@ -27,10 +27,12 @@ func find[T any](all []T, class string, names func(T) (string, []string)) (found
 		if name == class || slices.Contains(aliases, class) {
 			return plugin, nil
 		}
-		available, spellings = append(available, name), append(append(spellings, name), aliases...)
+		available = append(available, name)
+		spellings = append(append(spellings, name), aliases...)
 		matchesSimple := func(full string) bool { return isSimpleName(class, full) }
 		if !slices.Contains(matches, name) && (matchesSimple(name) || slices.ContainsFunc(aliases, matchesSimple)) {
-			found, matches = plugin, append(matches, name)
+			found = plugin
+			matches = append(matches, name)
 		}
 	}
 	switch len(matches) {

@@ -24,7 +24,8 @@ func Secrets(def connect.ConfigDef, props map[string]string) (secrets []string) 
 	named := regexp.MustCompile(`(?i)(password|passwd|secret|secret\.(access\.)?key|token|jaas\.config|user\.info|keystore\.key|api\.key)$`)
 	within := regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`)
 	for name, value := range props {
-		if p, _ := def.Lookup(name); p.Type == connect.PropertyPassword || named.MatchString(name) && p.Type != connect.PropertyBoolean {
+		p, _ := def.Lookup(name)
+		if p.Type == connect.PropertyPassword || named.MatchString(name) && p.Type != connect.PropertyBoolean {
 			secrets = append(secrets, value)
 		}
 		for _, match := range within.FindAllStringSubmatch(value, -1) {
@@ -41,7 +42,8 @@ func Redactor(secrets []string) func(string) string {
 	var forms []string
 	for _, secret := range secrets {
 		if secret = strings.TrimSpace(secret); len(secret) >= minSecret {
-			quoted, truncated := strconv.Quote(secret), strconv.Quote(string([]rune(secret)[:min(200, len([]rune(secret)))]))
+			quoted := strconv.Quote(secret)
+			truncated := strconv.Quote(string([]rune(secret)[:min(200, len([]rune(secret)))]))
 			forms = append(forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1], url.QueryEscape(secret))
 		}
 	}

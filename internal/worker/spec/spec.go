@@ -101,7 +101,8 @@ func (s *Spec) parse(prefix string, def connect.ConfigDef, props map[string]stri
 		s.Problems = append(s.Problems, p)
 	}
 	for _, p := range def {
-		p.Name, p.Aliases = prefix+p.Name, slices.Clone(p.Aliases)
+		p.Name = prefix + p.Name
+		p.Aliases = slices.Clone(p.Aliases)
 		for i := range p.Aliases {
 			p.Aliases[i] = prefix + p.Aliases[i]
 		}
@@ -122,7 +123,8 @@ func instance[T any](s *Spec, plugins []connect.Plugin[T], property, class, pref
 }
 
 func (s *Spec) converter(plugins connect.Plugins, property string, worker map[string]string) Instance[connect.Converter] {
-	class, props := s.Common.String(property), s.Common.WithPrefix(property+".")
+	class := s.Common.String(property)
+	props := s.Common.WithPrefix(property + ".")
 	if class != "" {
 		return instance(s, plugins.Converters, property, class, property+".", props)
 	}
@@ -171,7 +173,8 @@ func (s *Spec) aliases(property string) (unique []string) {
 }
 
 func (s *Spec) parseTopics() {
-	topics, expr := s.Common.List("topics"), s.Common.String("topics.regex")
+	topics := s.Common.List("topics")
+	expr := s.Common.String("topics.regex")
 	dead := s.Common.String("errors.deadletterqueue.topic.name")
 	var err error
 	switch {

@@ -153,8 +153,10 @@ func (c *Configs) apply(r *kgo.Record) {
 		return
 	}
 	next := c.connectors[name].with(kind, task, v, r.Value == nil, c.revision)
-	next.Name, next.Target = name, cmp.Or(next.Target, Started)
-	if c.connectors[name] = next; r.Value == nil && next.Config == nil && next.FencedTasks == 0 && next.Target == Started {
+	next.Name = name
+	next.Target = cmp.Or(next.Target, Started)
+	c.connectors[name] = next
+	if r.Value == nil && next.Config == nil && next.FencedTasks == 0 && next.Target == Started {
 		delete(c.connectors, name)
 	}
 }
@@ -165,23 +167,28 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 	case kind == "connector-" && deleted:
 		return Connector{FencedTasks: c.FencedTasks}
 	case kind == "target-state-":
-		c.Target, c.TargetRevision = cmp.Or(v.StateV2, v.State), revision
+		c.Target = cmp.Or(v.StateV2, v.State)
+		c.TargetRevision = revision
 	case deleted:
 	case kind == "connector-":
-		c.Config, c.Revision = v.Properties, revision
+		c.Config = v.Properties
+		c.Revision = revision
 	case kind == "task-":
 		c.staged = withEntry(c.staged, task, v.Properties)
 	case kind == "commit-":
-		c.Tasks, c.TasksRevision = nil, revision
+		c.Tasks = nil
+		c.TasksRevision = revision
 		for i := range v.Tasks {
 			if c.staged[i] == nil { // compaction removed it; the connector's owner writes a new set
-				c.Tasks, c.TasksRevision = nil, 0
+				c.Tasks = nil
+				c.TasksRevision = 0
 				break
 			}
 			c.Tasks = append(c.Tasks, c.staged[i])
 		}
 	case kind == "tasks-fencing-":
-		c.FencedTasks, c.FencedRevision = v.TaskCount, revision
+		c.FencedTasks = v.TaskCount
+		c.FencedRevision = revision
 	case kind == "restart-connector-":
 		c.Restart = Restart{v.IncludeTasks, v.OnlyFailed, revision}
 	case kind == "restart-task-":
@@ -338,7 +345,8 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 	}
 	if err = producer.BeginTransaction(); err == nil {
 		err = producer.ProduceSync(ctx, batch.records...).FirstErr()
-		if end := producer.EndTransaction(ctx, kgo.TransactionEndTry(err == nil)); err == nil {
+		end := producer.EndTransaction(ctx, kgo.TransactionEndTry(err == nil))
+		if err == nil {
 			err = end
 		}
 	}

@@ -20,7 +20,9 @@ func (l *log) skipGap(ctx context.Context, partition int32, from int64) {
 		return
 	}
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, from, 64<<10
+	p.Partition = partition
+	p.FetchOffset = from
+	p.PartitionMaxBytes = 64 << 10
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = 1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: l.topic, TopicID: topics[l.topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}

@@ -86,7 +86,10 @@ type log struct {
 // open creates the topic if it is missing and starts to read it. It calls apply, with l.mu held,
 // for each record.
 func (l *log) open(ctx context.Context, opts []kgo.Opt, t Topic, apply func(*kgo.Record)) (err error) {
-	l.topic, l.next, l.changed, l.done = t.Name, map[int32]int64{}, make(chan struct{}), make(chan struct{})
+	l.topic = t.Name
+	l.next = map[int32]int64{}
+	l.changed = make(chan struct{})
+	l.done = make(chan struct{})
 	l.client, err = kgo.NewClient(slices.Concat(opts, []kgo.Opt{
 		kgo.DefaultProduceTopic(t.Name), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.AllowIdempotentProduceCancellation(),
@@ -167,7 +170,9 @@ func (l *log) Sync(ctx context.Context) error {
 	for partition, end := range ends {
 		for {
 			l.mu.Lock()
-			next, changed, err := l.next[partition], l.changed, l.err
+			next := l.next[partition]
+			changed := l.changed
+			err := l.err
 			l.mu.Unlock()
 			if next >= end.Offset {
 				break

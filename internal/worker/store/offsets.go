@@ -54,7 +54,8 @@ func (o *Offsets) apply(r *kgo.Record) {
 	}
 	partition := canonical(key[1])
 	if r.Value == nil || string(r.Value) == "null" {
-		if delete(o.connectors[name], partition); len(o.connectors[name]) == 0 {
+		delete(o.connectors[name], partition)
+		if len(o.connectors[name]) == 0 {
 			delete(o.connectors, name)
 		}
 		return

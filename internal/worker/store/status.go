@@ -95,7 +95,8 @@ func (s *Statuses) apply(r *kgo.Record) {
 		if s.topics[name] == nil {
 			s.topics[name] = map[string]bool{}
 		}
-		if s.topics[name][topic] = true; r.Value == nil {
+		s.topics[name][topic] = true
+		if r.Value == nil {
 			delete(s.topics[name], topic)
 		}
 		return

@@ -100,7 +100,8 @@ func ConsumerGroup(connector string, consumer connect.Config) string {
 }
 
 func consumerOptions(c Config) []kgo.Opt {
-	cfg, session := c.Consumer.Config, c.Session
+	cfg := c.Consumer.Config
+	session := c.Session
 	if cfg.String("session.timeout.ms") != "" {
 		session = cfg.Millis("session.timeout.ms")
 	}

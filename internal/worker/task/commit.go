@@ -60,7 +60,9 @@ func (s *source) writing(topic string) store.Use {
 
 // acknowledged is the promise of a record. The producer calls promises one at a time.
 func (s *source) acknowledged(o *outgoing, err error) {
-	r, e, done := &o.Record, o.epoch, o.done
+	r := &o.Record
+	e := o.epoch
+	done := o.done
 	if err != nil {
 		err = s.abort(fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))))
 	} else {

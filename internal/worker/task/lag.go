@@ -35,7 +35,8 @@ func (l *lag) update(partitions map[connect.TopicPartition]*partition) {
 	for tp, p := range partitions {
 		spans[tp] = span{p.next, p.end}
 	}
-	l.spans, l.updated = spans, time.Now()
+	l.spans = spans
+	l.updated = time.Now()
 	l.report()
 }
 

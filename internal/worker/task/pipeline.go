@@ -38,7 +38,9 @@ func Check(s *spec.Spec, env connect.Env) error {
 func newPipeline(cfg Config) (_ *pipeline, err error) {
 	s := cfg.Spec
 	p := &pipeline{cfg: cfg, tolerant: s.Common.String("errors.tolerance") == "all", retryTimeout: s.Common.Millis("errors.retry.timeout")}
-	p.key, p.value, p.header = open(s.Key, cfg.Env, &err), open(s.Value, cfg.Env, &err), open(s.Header, cfg.Env, &err)
+	p.key = open(s.Key, cfg.Env, &err)
+	p.value = open(s.Value, cfg.Env, &err)
+	p.header = open(s.Header, cfg.Env, &err)
 	for _, st := range s.Steps {
 		p.steps = append(p.steps, step{st, open(st.Transform, cfg.Env, &err), open(st.Predicate, cfg.Env, &err)})
 	}
@@ -89,7 +91,8 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	}
 	var err error
 	out.space = out.space[:0] // this may be a retry
-	if out.Key, err = out.encode(ctx, p.key, connect.Target{Role: connect.RoleKey, Topic: r.Topic}, r.KeySchema, r.Key); err != nil {
+	out.Key, err = out.encode(ctx, p.key, connect.Target{Role: connect.RoleKey, Topic: r.Topic}, r.KeySchema, r.Key)
+	if err != nil {
 		return false, p.converterError(connect.RoleKey, err)
 	}
 	if out.Value, err = out.encode(ctx, p.value, connect.Target{Topic: r.Topic}, r.ValueSchema, r.Value); err != nil {
@@ -99,11 +102,14 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	out.Headers = out.headers
 	for i, h := range r.Headers {
 		out.Headers[i].Key = h.Name
-		if out.Headers[i].Value, err = out.encode(ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic}, h.Schema, h.Value); err != nil {
+		out.Headers[i].Value, err = out.encode(ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic}, h.Schema, h.Value)
+		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
 	}
-	out.Topic, out.Timestamp, out.Partition = r.Topic, r.Timestamp, -1
+	out.Topic = r.Topic
+	out.Timestamp = r.Timestamp
+	out.Partition = -1
 	if r.HasPartition {
 		out.Partition = r.Partition
 	}
@@ -119,22 +125,26 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	}
 	var raw []connect.RawHeader
 	if len(in.Headers) > 0 {
-		raw, r.Headers = make([]connect.RawHeader, len(in.Headers)), make([]connect.Header, len(in.Headers))
+		raw = make([]connect.RawHeader, len(in.Headers))
+		r.Headers = make([]connect.Header, len(in.Headers))
 	}
 	for i, h := range in.Headers {
 		raw[i] = connect.RawHeader{Name: h.Key, Value: h.Value}
 	}
 	var err error
-	if r.KeySchema, r.Key, err = p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key); err != nil {
+	r.KeySchema, r.Key, err = p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key)
+	if err != nil {
 		return false, p.converterError(connect.RoleKey, err)
 	}
-	if r.ValueSchema, r.Value, err = p.value.Decode(ctx, connect.Target{Topic: in.Topic, Headers: raw}, in.Value); err != nil {
+	r.ValueSchema, r.Value, err = p.value.Decode(ctx, connect.Target{Topic: in.Topic, Headers: raw}, in.Value)
+	if err != nil {
 		return false, p.converterError(connect.RoleValue, err)
 	}
 	for i := range raw {
 		h := &r.Headers[i]
 		h.Name = raw[i].Name
-		if h.Schema, h.Value, err = p.header.Decode(ctx, connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value); err != nil {
+		h.Schema, h.Value, err = p.header.Decode(ctx, connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value)
+		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
 	}
@@ -143,7 +153,8 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 
 // retry repeats an operation that failed with a retriable error, within errors.retry.timeout.
 func (p *pipeline) retry(ctx context.Context, failure *RecordError, again func() (bool, *RecordError)) (keep bool, _ *RecordError) {
-	start, longest := time.Now(), max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
+	start := time.Now()
+	longest := max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
 	for wait := min(300*time.Millisecond, longest); failure != nil && isRetriable(failure.Err); wait = min(2*wait, longest) {
 		if p.retryTimeout >= 0 {
 			wait = min(wait, p.retryTimeout-time.Since(start))

@@ -104,8 +104,10 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 }
 
 func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
-	most, budget := int(s.Consumer.Config.Int("max.poll.records")), s.Consumer.Config.Millis("max.poll.interval.ms")/4
-	limit, lastCommit := most, time.Now()
+	most := int(s.Consumer.Config.Int("max.poll.records"))
+	budget := s.Consumer.Config.Millis("max.poll.interval.ms") / 4
+	limit := most
+	lastCommit := time.Now()
 	for ctx.Err() == nil {
 		poll, cancel := context.WithTimeout(ctx, min(time.Second, max(s.CommitInterval, 50*time.Millisecond)))
 		fetches := consumer.PollRecords(poll, limit)
@@ -146,10 +148,12 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 			return
 		}
 		tp := connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}
-		if first := f.Records[0].Offset; s.partitions[tp] == nil {
+		first := f.Records[0].Offset
+		if s.partitions[tp] == nil {
 			s.partitions[tp] = &partition{next: first, safe: first, committed: -1}
 		}
-		s.partitions[tp].end, s.active = f.HighWatermark, now
+		s.partitions[tp].end = f.HighWatermark
+		s.active = now
 		s.Meter.use(f.Topic, &s.partitions[tp].use, now.UnixMilli())
 	})
 	idle := !s.active.IsZero() && now.Sub(s.active) > settleTime/2
@@ -166,7 +170,8 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		}
 	}
 	for len(records) > 0 {
-		n, bytes := 0, int64(0)
+		n := 0
+		bytes := int64(0)
 		for ; n < len(records) && bytes < maxPutBytes; n++ {
 			bytes += size(records[n])
 		}
@@ -243,14 +248,20 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
 	records, n, bad := s.convert(ctx, batch)
 	if len(records) > 0 {
-		s.batch, s.index = batch, nil
-		count, bytes, first, skipped := len(records), totalSize(records), records[0].Origin, s.Meter.skipped.Load()
+		s.batch = batch
+		s.index = nil
+		count := len(records)
+		bytes := totalSize(records)
+		first := records[0].Origin
+		skipped := s.Meter.skipped.Load()
 		err := s.put(ctx, records)
-		s.batch, s.index = nil, nil
+		s.batch = nil
+		s.index = nil
 		if written := s.keepWritten(records, err); written > 0 {
 			s.countWritten(written, totalSize(records[:written]), skipped)
 			if written < count {
-				count, first = count-written, records[written].Origin
+				count = count - written
+				first = records[written].Origin
 			}
 		}
 		if failure := (*RecordError)(nil); errors.As(err, &failure) {
@@ -271,7 +282,8 @@ func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
 	if err := s.flush(ctx); err != nil {
 		return err
 	}
-	if s.lag.update(s.partitions); bad == nil {
+	s.lag.update(s.partitions)
+	if bad == nil {
 		s.Healthy()
 	}
 	return bad
@@ -294,13 +306,15 @@ func (s *sink) countWritten(records, bytes int, skipped int64) {
 // keepWritten makes the records that a failed Put has written safe to commit, and returns their number.
 func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
 	var partial connect.PartialError
-	if _, buffered := s.sink.(connect.BufferedSink); buffered || !errors.As(err, &partial) || s.awaitDeadLetters() != nil {
+	_, buffered := s.sink.(connect.BufferedSink)
+	if buffered || !errors.As(err, &partial) || s.awaitDeadLetters() != nil {
 		return 0
 	}
 	written := records[:max(0, min(partial.Written, len(records)))]
 	for _, r := range written {
 		p := s.partitions[r.Origin.TopicPartition]
-		p.next, p.safe = r.Origin.Offset+1, r.Origin.Offset+1
+		p.next = r.Origin.Offset + 1
+		p.safe = r.Origin.Offset + 1
 	}
 	return len(written)
 }
@@ -346,7 +360,8 @@ func (s *sink) commit(consumer *kgo.Client) error {
 	}
 	var failed error
 	consumer.CommitOffsetsSync(s.life, offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			return
 		}
 		for _, t := range resp.Topics {

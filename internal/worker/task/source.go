@@ -201,7 +201,8 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 	if err := s.usable(); err != nil {
 		return err
 	}
-	out, original := s.newOutgoing(), r.Record
+	out := s.newOutgoing()
+	original := r.Record
 	keep, failure := s.pipeline.encode(ctx, &r.Record, out)
 	if failure != nil {
 		keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
@@ -262,7 +263,8 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 			if err != nil {
 				return nil, err
 			}
-			s.last, s.topics[r.Topic] = t, t
+			s.last = t
+			s.topics[r.Topic] = t
 		}
 	}
 	if n := batchSize(r); n > s.last.record {
@@ -307,7 +309,9 @@ func (s *source) produce(o *outgoing, done func(connect.Origin, error)) error {
 	if err := s.begin(); err != nil {
 		return err
 	}
-	o.epoch, o.done, o.memory = s.epoch, done, o.footprint()
+	o.epoch = s.epoch
+	o.done = done
+	o.memory = o.footprint()
 	o.epoch.pending.Add(1)
 	s.buffer.used.Add(o.memory)
 	s.producer.Produce(s.life, &o.Record, o.promise)
@@ -327,7 +331,8 @@ func (s *source) advance(p connect.Position) {
 		s.dangling = s.positioned
 		return
 	}
-	s.positioned, s.dangling = true, false
+	s.positioned = true
+	s.dangling = false
 	if e := s.epoch; e.latest.Partition != p.Partition {
 		e.stash()
 	}

@@ -166,7 +166,8 @@ func (m *Meter) Report(p connect.Progress) {
 			gauges[name] = value
 		}
 	}
-	p.Gauges, p.Warnings = gauges, append([]string(nil), p.Warnings...)
+	p.Gauges = gauges
+	p.Warnings = append([]string(nil), p.Warnings...)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.progress = p
@@ -193,7 +194,8 @@ func (m *Meter) Details() store.Details {
 		d.Gauges = m.progress.Gauges
 	}
 	if w := m.waiting.Load(); w != nil && time.Since(w.since) > time.Second {
-		d.WaitingFor, d.WaitingSince = w.what, w.since.UnixMilli()
+		d.WaitingFor = w.what
+		d.WaitingSince = w.since.UnixMilli()
 	}
 	if b := m.buffer.Load(); b != nil {
 		d.BufferedBytes = b.used.Load()

@@ -41,12 +41,14 @@ func Start(tb testing.TB, props map[string]string, plugins connect.Plugins, opti
 	tb.Cleanup(server.Close)
 	w := &Worker{ID: server.Listener.Addr().String(), log: &logBuffer{}}
 	cfg := Config(props, plugins)
-	cfg.WorkerID, cfg.Log = w.ID, slog.New(slog.NewTextHandler(w.log, nil))
+	cfg.WorkerID = w.ID
+	cfg.Log = slog.New(slog.NewTextHandler(w.log, nil))
 	for _, option := range options {
 		option(&cfg)
 	}
 	tb.Cleanup(func() {
-		if log := w.Log(); tb.Failed() {
+		log := w.Log()
+		if tb.Failed() {
 			tb.Logf("log of worker %s:\n%s", w.ID, log[max(0, len(log)-8000):])
 		}
 	})

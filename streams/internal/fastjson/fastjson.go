@@ -109,11 +109,13 @@ func (d *Decoder) object(data []byte, i int, v reflect.Value) int {
 		if i = space(data, end); !is(data, i, ':') {
 			return -1
 		}
-		if i = space(data, i+1); n < 0 {
+		i = space(data, i+1)
+		if n < 0 {
 			i = skip(data, i)
 		} else {
 			f := &d.fields[n]
-			i, guess = f.decode(data, i, v.Field(f.index)), n+1
+			i = f.decode(data, i, v.Field(f.index))
+			guess = n + 1
 		}
 		if i < 0 {
 			return -1

@@ -55,7 +55,8 @@ func (b *Builder) Describe() (string, error) {
 			for _, table := range n.Reads {
 				facts = append(facts, fmt.Sprint("looks up ", table.id+1))
 			}
-			if facts = append(facts, n.stores()...); n.Sink != nil {
+			facts = append(facts, n.stores()...)
+			if n.Sink != nil {
 				facts = append(facts, "to "+topicLabel(n.Sink.Topic, n.Sink.Internal))
 			}
 			fmt.Fprintf(&text, "  %d. %s: %s\n", n.id+1, n.label(), strings.Join(facts, ", "))

@@ -97,8 +97,10 @@ func (b *Builder) change() {
 // Add adds a node, whose parents have been added.
 func (b *Builder) Add(n *Node) *Node {
 	b.change()
-	n.id, n.At = len(b.nodes), Caller()
-	n.Parents, n.Reads = b.own(n.Step, n.Parents), b.own(n.Step, n.Reads)
+	n.id = len(b.nodes)
+	n.At = Caller()
+	n.Parents = b.own(n.Step, n.Parents)
+	n.Reads = b.own(n.Step, n.Reads)
 	for _, p := range n.Parents {
 		p.children = append(p.children, n)
 	}

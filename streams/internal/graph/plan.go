@@ -51,7 +51,8 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 	users := map[string]*Node{}
 	for i, n := range b.nodes {
 		root[i] = i
-		linked, resources := slices.Concat(n.Parents, n.Reads), slices.Clone(n.Shares)
+		linked := slices.Concat(n.Parents, n.Reads)
+		resources := slices.Clone(n.Shares)
 		if n.Source != nil {
 			resources = append(resources, topicLabel(n.Source.Topic, n.Source.Internal))
 		}
@@ -62,7 +63,8 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 			users[r] = n
 		}
 		for _, other := range linked {
-			x, y := find(i), find(other.id)
+			x := find(i)
+			y := find(other.id)
 			root[max(x, y)] = min(x, y)
 		}
 	}
@@ -108,7 +110,8 @@ func (p *plan) complete(o Options, batch int) {
 	p.setStoreInputs()
 	// The runtime needs the time of a record in advance only to merge inputs and to bound a run.
 	if in := &p.Inputs[0]; len(p.Inputs) == 1 && in.Time != nil && !o.Bounded {
-		in.Time, in.Observed = nil, true
+		in.Time = nil
+		in.Observed = true
 	}
 	for i := range p.Inputs {
 		if p.converges(i) {
@@ -168,7 +171,8 @@ func (p *plan) above(n *Node, seen map[*Node]bool, inputs []int) []int {
 // converges reports whether two paths from an input reach the same node, store or topic. The order of
 // their records would then depend on the size of the batches, so the task needs batches of one.
 func (p *plan) converges(input int) bool {
-	reached, used := map[*Node]bool{}, map[string]bool{}
+	reached := map[*Node]bool{}
+	used := map[string]bool{}
 	for _, n := range p.nodes {
 		paths := 0
 		for _, parent := range n.Parents {
@@ -182,7 +186,8 @@ func (p *plan) converges(input int) bool {
 		if paths == 0 {
 			continue
 		}
-		if reached[n] = true; paths > 1 || slices.ContainsFunc(n.Reads, func(table *Node) bool { return reached[table] }) {
+		reached[n] = true
+		if paths > 1 || slices.ContainsFunc(n.Reads, func(table *Node) bool { return reached[table] }) {
 			return true
 		}
 		resources := slices.Clone(n.Shares)

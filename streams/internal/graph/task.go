@@ -137,7 +137,8 @@ func (t *Task) Advance(input int, watermark int64) (err error) {
 	t.inputs[input] = watermark
 	outputs := slices.Repeat([]int64{topology.End}, len(t.plan.Outputs))
 	for _, n := range t.plan.nodes {
-		w, h := topology.End, t.hooks[n]
+		w := topology.End
+		h := t.hooks[n]
 		if n.Source != nil {
 			w = t.inputs[t.plan.input(n)]
 		}
@@ -145,7 +146,8 @@ func (t *Task) Advance(input int, watermark int64) (err error) {
 			w = min(w, engine.Add(t.hooks[parent].watermark, -parent.Delay))
 		}
 		if w > h.watermark {
-			if h.watermark = w; h.Advance != nil {
+			h.watermark = w
+			if h.Advance != nil {
 				if err := h.Advance(w); err != nil {
 					return err
 				}

@@ -82,12 +82,15 @@ func sqliteCatalog() catalogQueries {
 
 // Describe returns a table, or nil if it does not exist. In MySQL, id must have a schema.
 func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
-	queries, args := sqliteCatalog(), []any{id.Name}
+	queries := sqliteCatalog()
+	args := []any{id.Name}
 	switch c.Dialect {
 	case Postgres:
-		queries, args = postgresCatalog(), []any{c.QuoteTable(id)}
+		queries = postgresCatalog()
+		args = []any{c.QuoteTable(id)}
 	case MySQL:
-		queries, args = mysqlCatalog(), []any{id.Schema, id.Name}
+		queries = mysqlCatalog()
+		args = []any{id.Schema, id.Name}
 	}
 	rows, err := texts(ctx, c, queries.columns, args...)
 	if err != nil || len(rows) == 0 {
@@ -110,7 +113,8 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 	if rows, err = texts(ctx, c, queries.traits, args...); err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	t.View, t.Related = rows[0][0] == "1", rows[0][1] == "1"
+	t.View = rows[0][0] == "1"
+	t.Related = rows[0][1] == "1"
 	return t, nil
 }
 

@@ -24,7 +24,10 @@ func ZoneProperty(name, group, doc string, aliases ...string) connect.Property {
 
 // ConfluentProperties defines the properties that Confluent's source and sink have in common.
 func ConfluentProperties() connect.ConfigDef {
-	const group, restarts = "Connection", "The worker restarts a task that cannot connect, with back-off."
+	const (
+		group    = "Connection"
+		restarts = "The worker restarts a task that cannot connect, with back-off."
+	)
 	return connect.ConfigDef{
 		URLProperty(),
 		{Name: "connection.user", Group: group, Doc: "The database user."},
@@ -58,7 +61,8 @@ func ConfluentTarget(cfg connect.Config, timeout time.Duration) (*Target, error)
 	for _, own := range []string{"url", "attempts", "backoff.ms"} {
 		delete(properties, own)
 	}
-	properties["user"], properties["password"] = cfg.String("connection.user"), cfg.String("connection.password")
+	properties["user"] = cfg.String("connection.user")
+	properties["password"] = cfg.String("connection.password")
 	return ParseURL(cfg.String("connection.url"), properties, timeout)
 }
 

@@ -24,7 +24,8 @@ func TestParseURL(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		if got := fmt.Sprintf("%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"], d.tlsMode, d.timeout, d.Warnings); got != want {
+		got := fmt.Sprintf("%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"], d.tlsMode, d.timeout, d.Warnings)
+		if got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
@@ -47,7 +48,8 @@ func TestInvalidURLsKeepTheirSecrets(t *testing.T) {
 		"jdbc:sqlite:a.db?vfs=secret":                         "not supported",
 		"jdbc:sqlite:a.db?journal_mode=wal);secret":           "must be one of",
 	} {
-		if _, err := ParseURL(text, nil, 0); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		_, err := ParseURL(text, nil, 0)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: got the error %v, want %q", text, err, want)
 		}
 	}

@@ -83,7 +83,8 @@ func (s *driverSession) withRows(ctx context.Context, sql string, args []any, us
 
 func (s *driverSession) Query(ctx context.Context, sql string, args []any, row func([]any) error) error {
 	return s.withRows(ctx, sql, args, func(rows driver.Rows) error {
-		raw, values := make([]driver.Value, len(rows.Columns())), make([]any, len(rows.Columns()))
+		raw := make([]driver.Value, len(rows.Columns()))
+		values := make([]any, len(rows.Columns()))
 		for {
 			if err := rows.Next(raw); err == io.EOF { // a wrapped EOF is a broken connection
 				return nil
@@ -110,7 +111,8 @@ func (s *driverSession) Fields(ctx context.Context, from string) (fields []Field
 				_, _ = fmt.Sscanf(strings.ReplaceAll(size, " ", ""), "%d,%d", &f.Precision, &f.Scale) // both are optional
 			} else if f.Type == "decimal" {
 				precision, scale, _ := rows.(driver.RowsColumnTypePrecisionScale).ColumnTypePrecisionScale(i)
-				f.Precision, f.Scale = int(precision), int(scale)
+				f.Precision = int(precision)
+				f.Scale = int(scale)
 			}
 			fields = append(fields, f)
 		}
@@ -139,7 +141,8 @@ func (s *driverSession) Write(ctx context.Context, batches []Batch) ([]int64, er
 			if err != nil {
 				return nil, err
 			}
-			matched[i], rows = matched[i]+count, rows[n:]
+			matched[i] = matched[i] + count
+			rows = rows[n:]
 		}
 	}
 	return matched, nil
@@ -154,7 +157,8 @@ func (s *driverSession) chunk(statement *Statement, rows [][]any) int {
 	} else if s.dialect == SQLite { // it has no round trips to save
 		limit = min(limit, 16)
 	}
-	n, size := 0, 0
+	n := 0
+	size := 0
 	for ; n < limit && size <= maxStatementBytes; n++ {
 		for _, v := range rows[n] {
 			switch v := v.(type) {

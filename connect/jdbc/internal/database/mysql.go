@@ -68,10 +68,18 @@ func (t *Target) openMySQL(ctx context.Context, env connect.Env, access Access) 
 }
 
 func (t *Target) openMySQLHost(ctx context.Context, env connect.Env, address string, access Access) (_ session, err error) {
-	l, c := &link{timeout: t.timeout}, mysql.NewConfig()
-	c.User, c.Passwd, c.Net, c.Addr, c.DBName = t.params["user"], t.params["password"], "tcp", address, t.Database
-	c.DialFunc, c.Logger = l.dial, slog.NewLogLogger(env.Log.Handler(), slog.LevelWarn)
-	c.ClientFoundRows, c.MaxAllowedPacket, c.AllowFallbackToPlaintext = true, 0, t.tlsMode == "prefer"
+	l := &link{timeout: t.timeout}
+	c := mysql.NewConfig()
+	c.User = t.params["user"]
+	c.Passwd = t.params["password"]
+	c.Net = "tcp"
+	c.Addr = address
+	c.DBName = t.Database
+	c.DialFunc = l.dial
+	c.Logger = slog.NewLogLogger(env.Log.Handler(), slog.LevelWarn)
+	c.ClientFoundRows = true
+	c.MaxAllowedPacket = 0
+	c.AllowFallbackToPlaintext = t.tlsMode == "prefer"
 	host, _, _ := net.SplitHostPort(address)
 	if c.TLS, err = t.tlsConfig(env, host); err != nil {
 		return nil, err
@@ -83,9 +91,11 @@ func (t *Target) openMySQLHost(ctx context.Context, env connect.Env, address str
 		setup = append(setup, fmt.Sprintf("SET SESSION wait_timeout = %d", max(60, int(t.timeout.Seconds()))))
 	}
 	if t.CreatesDatabase() && access == ReadWrite {
-		c.DBName, setup = "", append(setup, "CREATE DATABASE IF NOT EXISTS "+MySQL.Quote(t.Database), "USE "+MySQL.Quote(t.Database))
+		c.DBName = ""
+		setup = append(setup, "CREATE DATABASE IF NOT EXISTS "+MySQL.Quote(t.Database), "USE "+MySQL.Quote(t.Database))
 	}
-	if zone := cmp.Or(t.params["connectiontimezone"], t.params["servertimezone"]); t.isTrue("forceconnectiontimezonetosession") && zone != "SERVER" {
+	zone := cmp.Or(t.params["connectiontimezone"], t.params["servertimezone"])
+	if t.isTrue("forceconnectiontimezonetosession") && zone != "SERVER" {
 		if zone == "UTC" || zone == "LOCAL" || zone == "" { // a server knows names only if its time zone tables are loaded
 			zone = "+00:00"
 		}

@@ -61,8 +61,12 @@ func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, er
 		return nil, err
 	}
 	l := &link{timeout: t.timeout}
-	c.User, c.Password, c.Database = t.params["user"], t.params["password"], t.Database
-	c.DialFunc, c.ConnectTimeout, c.ChannelBinding = l.dial, t.connectTimeout, cmp.Or(t.params["channelbinding"], "prefer")
+	c.User = t.params["user"]
+	c.Password = t.params["password"]
+	c.Database = t.Database
+	c.DialFunc = l.dial
+	c.ConnectTimeout = t.connectTimeout
+	c.ChannelBinding = cmp.Or(t.params["channelbinding"], "prefer")
 	c.RuntimeParams = map[string]string{
 		"application_name": cmp.Or(t.params["applicationname"], "Ottla "+env.Connector), "client_encoding": "UTF8", "DateStyle": "ISO", "TimeZone": "UTC",
 	}
@@ -80,7 +84,8 @@ func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, er
 	for _, address := range t.hosts {
 		host, portText, _ := net.SplitHostPort(address) // parseAddress has checked both
 		port, _ := strconv.ParseUint(portText, 10, 16)
-		plain, secure := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}, &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
+		plain := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
+		secure := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
 		if secure.TLSConfig, err = t.tlsConfig(env, host); err != nil {
 			return nil, err
 		}
@@ -93,7 +98,10 @@ func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, er
 			attempts = append(attempts, secure)
 		}
 	}
-	c.Host, c.Port, c.TLSConfig, c.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
+	c.Host = attempts[0].Host
+	c.Port = attempts[0].Port
+	c.TLSConfig = attempts[0].TLSConfig
+	c.Fallbacks = attempts[1:]
 	c.BuildContextWatcherHandler = func(*pgconn.PgConn) ctxwatch.Handler { return l }
 	conn, err := pgconn.ConnectConfig(ctx, c)
 	if err != nil {
@@ -184,7 +192,8 @@ func appendTextArray(dst []byte, rows [][]any, column int) []byte {
 	}
 	for _, row := range rows {
 		dst = binary.BigEndian.AppendUint32(dst, math.MaxUint32) // the length of null
-		if start := len(dst); row[column] != nil {
+		start := len(dst)
+		if row[column] != nil {
 			dst = AppendPostgres(dst, row[column])
 			binary.BigEndian.PutUint32(dst[start-4:], uint32(len(dst)-start))
 		}
@@ -242,7 +251,8 @@ func (s *postgresSession) Fields(ctx context.Context, from string) ([]Field, err
 		case row[1] == "S" || row[1] == "E": // the categories of strings and enumerations
 			f.Type = "text"
 		case f.Type == "numeric" && d.TypeModifier >= 4: // the scale is a signed number of 11 bits
-			f.Precision, f.Scale = int(d.TypeModifier-4)>>16, (int(d.TypeModifier-4)&0x7ff^1024)-1024
+			f.Precision = int(d.TypeModifier-4) >> 16
+			f.Scale = (int(d.TypeModifier-4)&0x7ff ^ 1024) - 1024
 		}
 		f.Precision = max(f.Precision, 0)
 		fields[i] = f

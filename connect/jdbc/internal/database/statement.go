@@ -72,10 +72,13 @@ func (s *Statement) onConflict(d Dialect) string {
 // postgresSQL returns the statement with one array parameter per column.
 func (s *Statement) postgresSQL() string {
 	const d = Postgres
-	table, n := d.QuoteTable(s.Table), len(s.Columns)
-	arrays, names := make([]string, n), make([]string, n)
+	table := d.QuoteTable(s.Table)
+	n := len(s.Columns)
+	arrays := make([]string, n)
+	names := make([]string, n)
 	for i := range n {
-		arrays[i], names[i] = "$"+strconv.Itoa(i+1)+"::text[]", "c"+strconv.Itoa(i)
+		arrays[i] = "$" + strconv.Itoa(i+1) + "::text[]"
+		names[i] = "c" + strconv.Itoa(i)
 	}
 	rows := "unnest(" + strings.Join(arrays, ", ") + ") AS u(" + strings.Join(names, ", ") + ")"
 	switch s.Op {
@@ -91,7 +94,8 @@ func (s *Statement) postgresSQL() string {
 
 // valuesSQL returns the statement with one parameter per value. An update has one row.
 func (s *Statement) valuesSQL(d Dialect, rows int) string {
-	table, n := d.QuoteTable(s.Table), len(s.Columns)
+	table := d.QuoteTable(s.Table)
+	n := len(s.Columns)
 	repeat := func(text, separator string) string { return strings.Repeat(text+separator, rows-1) + text }
 	where := s.each(d, 0, s.Keys, "%[1]s = %[2]s", " AND ")
 	switch {

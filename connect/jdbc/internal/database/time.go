@@ -97,7 +97,9 @@ func ParseClock(text string) (clock, offset time.Duration, zoned, ok bool) {
 		if !valid && text[i:] != "Z" {
 			return 0, 0, false, false
 		}
-		text, offset, zoned = text[:i], time.Duration(seconds)*time.Second, true
+		text = text[:i]
+		offset = time.Duration(seconds) * time.Second
+		zoned = true
 	}
 	text, fraction, _ := strings.Cut(text, ".")
 	for unit := time.Hour; text != ""; unit /= 60 {

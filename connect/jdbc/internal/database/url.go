@@ -81,7 +81,8 @@ func (t *Target) String() string {
 
 // parseAddress parses "//host:port,host:port/database" or "database".
 func (t *Target) parseAddress(text, defaultPort string) (err error) {
-	hosts, database := "", text
+	hosts := ""
+	database := text
 	if rest, ok := strings.CutPrefix(text, "//"); ok {
 		hosts, database, _ = strings.Cut(rest, "/")
 	}
@@ -94,7 +95,8 @@ func (t *Target) parseAddress(text, defaultPort string) (err error) {
 	for address := range strings.SplitSeq(hosts, ",") {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
-			host, port = strings.Trim(address, "[]"), defaultPort
+			host = strings.Trim(address, "[]")
+			port = defaultPort
 		}
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return errors.New("invalid port in the URL; it must be a number from 1 to 65535")
@@ -160,7 +162,9 @@ func (t *Target) tlsConfig(env connect.Env, host string) (*tls.Config, error) {
 			}
 		}
 	}
-	roots, cert, key := files[0], files[1], files[2]
+	roots := files[0]
+	cert := files[1]
+	key := files[2]
 	c := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, InsecureSkipVerify: t.tlsMode != "verify-full"} //nolint:gosec // as the URL specifies
 	if roots != nil {
 		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(roots) {

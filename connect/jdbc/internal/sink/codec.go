@@ -101,7 +101,8 @@ func (s *sink) encoder(schema *connect.Schema, column *database.Column) encoder 
 }
 
 func (s *sink) primitiveEncoder(column *database.Column) encoder {
-	d, text := s.target.Dialect, isText(column.Type)
+	d := s.target.Dialect
+	text := isText(column.Type)
 	numericBool := !text && !strings.HasPrefix(column.Type, "json")
 	// MySQL compares a text column with a number as numbers, so that 1 would match the key '1st'.
 	stringify := d == database.MySQL && text
@@ -178,7 +179,8 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 		length, _ := strconv.Atoi(schema.Parameter("length"))
 		return typed(func(littleEndian []byte) (any, error) {
 			b := append([]byte{}, littleEndian...)
-			if slices.Reverse(b); s.target.Dialect != database.Postgres {
+			slices.Reverse(b)
+			if s.target.Dialect != database.Postgres {
 				return b, nil
 			}
 			digits := connect.DecimalFromBytes(append([]byte{0}, b...), 0).Unscaled.Text(2)
@@ -198,10 +200,12 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 // arrayEncoder returns an encoder of PostgreSQL's array literals.
 func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
 	element := *column
-	if element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]"); schema.Value.Type != connect.TypeArray {
+	element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]")
+	if schema.Value.Type != connect.TypeArray {
 		element.FullType = strings.TrimRight(column.FullType, "[]")
 	}
-	encode, nested := s.encoder(schema.Value, &element), schema.Value.Type == connect.TypeArray
+	encode := s.encoder(schema.Value, &element)
+	nested := schema.Value.Type == connect.TypeArray
 	if encode == nil {
 		return nil
 	}

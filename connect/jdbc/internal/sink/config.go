@@ -158,14 +158,19 @@ func commonSettings(cfg connect.Config) *settings {
 func confluentSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s := commonSettings(cfg)
 	s.names = propertyNames{"pk.mode", "pk.fields", "table.name.format", "auto.create=true", "auto.evolve=true"}
-	s.foldCase, s.create, s.evolve = cfg.String("quote.sql.identifiers") == "never", cfg.Bool("auto.create"), cfg.Bool("auto.evolve")
-	s.retries, s.backoff = int(cfg.Int("max.retries")), cfg.Millis("retry.backoff.ms")
-	s.nullIsDefault, s.julian = cfg.Bool("replace.null.with.default"), cfg.String("date.calendar.system") == "LEGACY"
+	s.foldCase = cfg.String("quote.sql.identifiers") == "never"
+	s.create = cfg.Bool("auto.create")
+	s.evolve = cfg.Bool("auto.evolve")
+	s.retries = int(cfg.Int("max.retries"))
+	s.backoff = cfg.Millis("retry.backoff.ms")
+	s.nullIsDefault = cfg.Bool("replace.null.with.default")
+	s.julian = cfg.String("date.calendar.system") == "LEGACY"
 	s.zone, _ = database.Zone(cfg.String("db.timezone")) // Parse has checked it
 	if cfg.String("date.timezone") == "DB_TIMEZONE" {
 		s.dateZone = s.zone
 	}
-	s.timestampFields, s.timestampUnit = cfg.List("timestamp.fields.list"), time.Microsecond
+	s.timestampFields = cfg.List("timestamp.fields.list")
+	s.timestampUnit = time.Microsecond
 	if cfg.String("timestamp.precision.mode") == "nanoseconds" {
 		s.timestampUnit = time.Nanosecond
 	}
@@ -178,13 +183,20 @@ func confluentSettings(cfg connect.Config) (*settings, []connect.Problem) {
 
 func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s := commonSettings(cfg)
-	s.debezium, s.names = true, propertyNames{"primary.key.mode", "primary.key.fields", "collection.name.format", "schema.evolution=basic", "schema.evolution=basic"}
-	s.foldCase, s.truncates, s.reduce = !cfg.Bool("quote.identifiers"), cfg.Bool("truncate.enabled"), cfg.Bool("use.reduction.buffer")
-	s.create, s.checkTables = cfg.String("schema.evolution") == "basic", cfg.String("schema.evolution") == "validate-only"
-	s.evolve, s.postgisHome = s.create, cfg.String("dialect.postgres.postgis.schema")
-	s.retries, s.backoff = int(cfg.Int("flush.max.retries")), cfg.Millis("flush.retry.delay.ms")
+	s.debezium = true
+	s.names = propertyNames{"primary.key.mode", "primary.key.fields", "collection.name.format", "schema.evolution=basic", "schema.evolution=basic"}
+	s.foldCase = !cfg.Bool("quote.identifiers")
+	s.truncates = cfg.Bool("truncate.enabled")
+	s.reduce = cfg.Bool("use.reduction.buffer")
+	s.create = cfg.String("schema.evolution") == "basic"
+	s.checkTables = cfg.String("schema.evolution") == "validate-only"
+	s.evolve = s.create
+	s.postgisHome = cfg.String("dialect.postgres.postgis.schema")
+	s.retries = int(cfg.Int("flush.max.retries"))
+	s.backoff = cfg.Millis("flush.retry.delay.ms")
 	s.zone, _ = database.Zone(cfg.String("use.time.zone")) // Parse has checked it
-	include, exclude := cfg.List("field.include.list"), cfg.List("field.exclude.list")
+	include := cfg.List("field.include.list")
+	exclude := cfg.List("field.exclude.list")
 	s.includes = func(topic, field string) bool {
 		in := func(list []string) bool {
 			return slices.Contains(list, field) || slices.Contains(list, topic+":"+field)
@@ -192,7 +204,8 @@ func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		return !in(exclude) && (len(include) == 0 || in(include))
 	}
 	properties := cfg.WithPrefix("hibernate.connection.")
-	properties["user"], properties["password"] = cfg.String("connection.username"), cfg.String("connection.password")
+	properties["user"] = cfg.String("connection.username")
+	properties["password"] = cfg.String("connection.password")
 	var err error
 	s.target, err = database.ParseURL(cfg.String("connection.url"), properties, timeout)
 	problems := s.finish(cfg, err)
@@ -204,7 +217,9 @@ func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 
 // finish reads the properties in s.names, and checks the combinations.
 func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.Problem) {
-	s.keyMode, s.keyFields, s.tableFormat = cfg.String(s.names.keyMode), cfg.List(s.names.keyFields), cfg.String(s.names.tableFormat)
+	s.keyMode = cfg.String(s.names.keyMode)
+	s.keyFields = cfg.List(s.names.keyFields)
+	s.tableFormat = cfg.String(s.names.tableFormat)
 	add := func(property, message string) {
 		problems = append(problems, connect.Problem{Property: property, Message: message})
 	}

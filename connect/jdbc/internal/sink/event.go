@@ -60,7 +60,8 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		if e.row, ok = value.Get("after").(*connect.Struct); !ok {
 			return e, false, badRecordf("the change event with op=%v has no struct in the field after", op)
 		}
-		e.op, e.created = s.op, op != "u"
+		e.op = s.op
+		e.created = op != "u"
 		return e, true, nil
 	}
 }
@@ -91,7 +92,8 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 
 // headerKey returns the headers as a struct, whose schema is reused while it is the same.
 func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) {
-	schema, values := &connect.Schema{Type: connect.TypeStruct}, []any(nil)
+	schema := &connect.Schema{Type: connect.TypeStruct}
+	values := []any(nil)
 	for _, h := range r.Headers {
 		if len(s.keyFields) > 0 && !slices.Contains(s.keyFields, h.Name) {
 			continue
@@ -99,7 +101,8 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 		if h.Schema == nil {
 			return nil, nil, badRecordf("the header %q has no schema, which %s=record_header needs", h.Name, s.names.keyMode)
 		}
-		schema.Fields, values = append(schema.Fields, connect.Field{Name: h.Name, Schema: h.Schema}), append(values, h.Value)
+		schema.Fields = append(schema.Fields, connect.Field{Name: h.Name, Schema: h.Schema})
+		values = append(values, h.Value)
 	}
 	if !schema.Equal(s.headerSchema) {
 		s.headerSchema = schema
@@ -127,7 +130,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		return change{}, err
 	}
 	if e.op == s.op {
-		id.value, row = e.row.Schema, e.row.Values
+		id.value = e.row.Schema
+		row = e.row.Values
 	}
 	sh, err := s.shape(ctx, id)
 	if err != nil || sh.statement == nil {
@@ -136,7 +140,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	c := change{record: r, statement: sh.statement, values: make([]any, 0, len(sh.fields))}
 	var unavailable []int
 	for i := range sh.fields {
-		f, from := &sh.fields[i], row
+		f := &sh.fields[i]
+		from := row
 		if i < sh.keys {
 			from = key
 		} else if f.isPlaceholder != nil && f.isPlaceholder(row[f.index]) {
@@ -152,7 +157,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		}
 		c.values = append(c.values, v)
 	}
-	if c.key, c.movable = sh.identify(c.values[:sh.keys]); unavailable != nil {
+	c.key, c.movable = sh.identify(c.values[:sh.keys])
+	if unavailable != nil {
 		c.statement = s.partial(sh, unavailable, e.created)
 	}
 	return c, nil
@@ -174,9 +180,11 @@ func (s *sink) encode(f *field, v any) (_ any, err error) {
 // identify returns a key as text, and whether its change is movable. Collations and rounding make
 // different values equal, so only integers and plain ASCII qualify.
 func (sh *shape) identify(key []any) (text string, movable bool) {
-	b, movable := make([]byte, 0, 64), sh.independent
+	b := make([]byte, 0, 64)
+	movable = sh.independent
 	for _, i := range sh.keyOrder {
-		v, start := key[i], len(b)
+		v := key[i]
+		start := len(b)
 		b = database.AppendPostgres(b, v)
 		switch v := v.(type) {
 		case int64:
@@ -195,7 +203,8 @@ func expandSource(format string, source *connect.Struct) (string, error) {
 	var b strings.Builder
 	for {
 		before, rest, found := strings.Cut(format, "${source.")
-		if b.WriteString(before); !found {
+		b.WriteString(before)
+		if !found {
 			return b.String(), nil
 		}
 		var name string

@@ -52,7 +52,8 @@ func plainJSON(v any) any {
 func encodeHstore(m connect.Map) (any, error) {
 	var b []byte
 	for _, e := range m {
-		if b = append(appendQuoted(b, fmt.Sprint(e.Key)), "=>"...); e.Value == nil {
+		b = append(appendQuoted(b, fmt.Sprint(e.Key)), "=>"...)
+		if e.Value == nil {
 			b = append(b, "NULL,"...)
 		} else {
 			b = append(appendQuoted(b, fmt.Sprint(e.Value)), ',')
@@ -105,12 +106,16 @@ func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (a
 
 // outline returns a line string, or a polygon with one ring, as one of PostgreSQL's own types.
 func outline(wkb []byte, columnType string, closed bool) (any, error) {
-	const lineString, polygon = 2, 3
+	const (
+		lineString = 2
+		polygon    = 3
+	)
 	var order binary.ByteOrder = binary.LittleEndian
 	if len(wkb) > 0 && wkb[0] == 0 {
 		order = binary.BigEndian
 	}
-	isPolygon, header := columnType == "box" || columnType == "polygon", 9
+	isPolygon := columnType == "box" || columnType == "polygon"
+	header := 9
 	if isPolygon {
 		header += 4 // the number of rings
 	}

@@ -24,7 +24,8 @@ func placeholderTest(schema *connect.Schema, placeholder string) func(any) bool 
 	switch schema.Type {
 	case connect.TypeString:
 		// An hstore in JSON is an object with the placeholder as its key and value.
-		object, uuid := `{"`+placeholder+`":"`+placeholder+`"}`, nameUUID(placeholder)
+		object := `{"` + placeholder + `":"` + placeholder + `"}`
+		uuid := nameUUID(placeholder)
 		return func(v any) bool {
 			text, _ := v.(string)
 			return text == placeholder || text == object || text == uuid
@@ -58,6 +59,7 @@ func placeholderTest(schema *connect.Schema, placeholder string) func(any) bool 
 // nameUUID returns the version 3 UUID of a name, which is the placeholder in an array of UUIDs.
 func nameUUID(name string) string {
 	id := md5.Sum([]byte(name)) //nolint:gosec // not for security
-	id[6], id[8] = id[6]&0x0f|0x30, id[8]&0x3f|0x80
+	id[6] = id[6]&0x0f | 0x30
+	id[8] = id[8]&0x3f | 0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }

@@ -36,17 +36,20 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 		floor int            // no change may join an earlier batch
 		last  map[string]int // the batch with the latest change of each key
 	}
-	tables, open := map[database.TableID]*tableState{}, map[*statement][]int{}
+	tables := map[database.TableID]*tableState{}
+	open := map[*statement][]int{}
 	for _, c := range changes {
 		t := tables[c.statement.Table]
 		if t == nil {
 			t = &tableState{last: map[string]int{}}
 			tables[c.statement.Table] = t
 		}
-		key, earliest := strings.ToLower(c.key), t.floor
+		key := strings.ToLower(c.key)
+		earliest := t.floor
 		if previous, ok := t.last[key]; ok && key != "" {
 			// One statement cannot change a row twice, but it can delete or insert a key twice.
-			if earliest = max(earliest, previous); c.statement.Op == database.Upsert || c.statement.Op == database.Update {
+			earliest = max(earliest, previous)
+			if c.statement.Op == database.Upsert || c.statement.Op == database.Update {
 				earliest = max(earliest, previous+1)
 			}
 		}
@@ -58,14 +61,16 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 		i, _ := slices.BinarySearch(candidates, earliest)
 		if i == len(candidates) {
 			candidates = append(candidates, len(batches))
-			batches, statements = append(batches, database.Batch{Statement: &c.statement.Statement}), append(statements, c.statement)
+			batches = append(batches, database.Batch{Statement: &c.statement.Statement})
+			statements = append(statements, c.statement)
 			open[c.statement] = candidates
 		}
 		index := candidates[i]
 		if batches[index].Rows = append(batches[index].Rows, c.values); len(batches[index].Rows) == limit {
 			open[c.statement] = slices.Delete(candidates, i, i+1)
 		}
-		if t.last[key] = index; !movable {
+		t.last[key] = index
+		if !movable {
 			t.floor = index
 		}
 	}
@@ -78,11 +83,13 @@ func reduce(changes []change) []change {
 		table database.TableID
 		key   string
 	}
-	next, kept := map[rowID]*statement{}, make([]change, 0, len(changes))
+	next := map[rowID]*statement{}
+	kept := make([]change, 0, len(changes))
 	for _, c := range slices.Backward(changes) {
 		id := rowID{c.statement.Table, c.key}
 		if later := next[id]; c.key == "" || later == nil || later != c.statement && later.Op != database.Delete {
-			next[id], kept = c.statement, append(kept, c)
+			next[id] = c.statement
+			kept = append(kept, c)
 		}
 	}
 	slices.Reverse(kept)

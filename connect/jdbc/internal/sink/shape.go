@@ -116,7 +116,8 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 	if sh.fields, err = s.selectKey(id); err != nil {
 		return err
 	}
-	if sh.keys = len(sh.fields); id.value == nil {
+	sh.keys = len(sh.fields)
+	if id.value == nil {
 		return nil
 	}
 	for i, f := range id.value.Fields {
@@ -209,7 +210,8 @@ func (s *sink) statement(op database.Op, table database.TableID, fields []field,
 // partial returns the statement for a row without its unavailable fields. An upsert that omits a
 // required column fails even if the row exists, so it becomes an update.
 func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
-	op, table := sh.statement.Op, sh.statement.Table
+	op := sh.statement.Op
+	table := sh.statement.Table
 	fields := make([]field, 0, len(sh.fields))
 	for i, f := range sh.fields {
 		if !slices.Contains(unavailable, i) {

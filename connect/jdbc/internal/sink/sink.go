@@ -84,7 +84,8 @@ func (s *sink) Close() error {
 	if s.conn != nil {
 		s.conn.Close()
 	}
-	s.conn, s.catalog = nil, catalog{}
+	s.conn = nil
+	s.catalog = catalog{}
 	return nil
 }
 
@@ -92,7 +93,8 @@ func (s *sink) Close() error {
 // again, because the table may have been altered, and makes one more attempt, which isolates bad rows.
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	s.rejected = map[*connect.SinkRecord]bool{}
-	mode, failures := batched, 0
+	mode := batched
+	failures := 0
 	for {
 		reused := s.conn != nil
 		err := s.attempt(ctx, records, mode)
@@ -131,7 +133,8 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 // reset undoes a failed attempt. It keeps the connection only if the cause is a record.
 func (s *sink) reset(ctx context.Context, cause error) {
 	_, beforeBegin := errors.AsType[badRecord](cause)
-	if s.catalog = (catalog{}); s.conn == nil || !beforeBegin && (!database.IsBadRow(cause) || s.conn.Exec(ctx, "ROLLBACK") != nil) {
+	s.catalog = (catalog{})
+	if s.conn == nil || !beforeBegin && (!database.IsBadRow(cause) || s.conn.Exec(ctx, "ROLLBACK") != nil) {
 		_ = s.Close()
 	}
 }
@@ -196,7 +199,8 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode mode) ([]change, error) {
 	stale := s.shapes != nil
 	if !stale || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
-		s.catalog, stale = newCatalog(), false
+		s.catalog = newCatalog()
+		stale = false
 	}
 	changes := make([]change, 0, len(records))
 	for _, r := range records {

@@ -46,7 +46,8 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 	if s.debezium {
 		topic = strings.ReplaceAll(topic, ".", "_")
 	}
-	name, d := strings.ReplaceAll(format, "${topic}", topic), s.target.Dialect
+	name := strings.ReplaceAll(format, "${topic}", topic)
+	d := s.target.Dialect
 	parts := strings.Split(name, ".")
 	if len(parts) == 3 && d == database.Postgres && parts[0] == s.target.Database {
 		parts = parts[1:]
@@ -128,7 +129,8 @@ func (s *sink) ensureTable(ctx context.Context, id database.TableID, sh *shape, 
 		if err != nil {
 			return nil, err
 		}
-		if table, err = s.alter(ctx, id, name, "ALTER TABLE "+s.conn.QuoteTable(id)+" ADD COLUMN "+definition); err != nil {
+		table, err = s.alter(ctx, id, name, "ALTER TABLE "+s.conn.QuoteTable(id)+" ADD COLUMN "+definition)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -160,7 +162,8 @@ func (s *sink) alter(ctx context.Context, id database.TableID, column, ddl strin
 			s.env.Log.Info("changed the database's schema", "statement", ddl)
 		}
 		// Deletes that found no table now have one.
-		s.tables[id], s.shapes = table, map[shapeID]*shape{}
+		s.tables[id] = table
+		s.shapes = map[shapeID]*shape{}
 		return table, nil
 	}
 	return nil, fmt.Errorf("cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)))

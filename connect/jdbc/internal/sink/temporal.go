@@ -22,7 +22,8 @@ const (
 // are written unchanged to a numeric column.
 func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
 	name := cmp.Or(s.semantic(schema), schema.Name)
-	if e := s.logicalEncoder(name); e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
+	e := s.logicalEncoder(name)
+	if e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
 		return e
 	}
 	counted := func(f func(int64) (any, error)) encoder {
@@ -188,7 +189,8 @@ func (s *sink) infinity(negative, withTime bool) string {
 func formatClock(d time.Duration) string {
 	sign := ""
 	if d < 0 {
-		sign, d = "-", -d
+		sign = "-"
+		d = -d
 	}
 	return fmt.Sprintf("%s%02d:%02d:%02d.%06d", sign, d/time.Hour, d/time.Minute%60, d/time.Second%60, d/time.Microsecond%1e6)
 }

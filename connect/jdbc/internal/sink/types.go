@@ -27,7 +27,8 @@ func (s *sink) semantic(schema *connect.Schema) string {
 
 // columnDefinition returns the SQL that defines the column of a field.
 func (s *sink) columnDefinition(f field, isKey bool) (string, error) {
-	d, sqlType := s.target.Dialect, s.confluentType(f.schema, isKey)
+	d := s.target.Dialect
+	sqlType := s.confluentType(f.schema, isKey)
 	if s.debezium {
 		sqlType = s.debeziumType(f.schema, isKey)
 	}
@@ -155,7 +156,8 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 		return s.pick("json", "json", "TEXT")
 	case schema.Type == connect.TypeArray:
 		items := schema.Value
-		if name, ok := strings.CutPrefix(source, "_"); ok && (name == "jsonb" || items.Name == "" && items.Type == connect.TypeString) {
+		name, ok := strings.CutPrefix(source, "_")
+		if ok && (name == "jsonb" || items.Name == "" && items.Type == connect.TypeString) {
 			items = items.Clone()
 			items.Parameters = append(items.Parameters, connect.Parameter{Name: "__debezium.source.column.type", Value: name})
 		}
@@ -223,7 +225,8 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		}
 	case "data.Bits":
 		n, _ := strconv.Atoi(schema.Parameter("length"))
-		switch size := "(" + strconv.Itoa(n) + ")"; {
+		size := "(" + strconv.Itoa(n) + ")"
+		switch {
 		case n <= 0 || n == math.MaxInt32:
 			return s.pick("varbit", "", "")
 		case source == "varbit" || n > 64:
@@ -253,7 +256,8 @@ func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
 	source, length, _ := sourceColumn(schema)
 	is := func(names string) bool { return slices.Contains(strings.Split(names, ","), source) }
 	isString := schema.Type == connect.TypeString
-	switch size := "(" + strconv.Itoa(length) + ")"; {
+	size := "(" + strconv.Itoa(length) + ")"
+	switch {
 	case isString && length > 0 && length <= 255 && is("char,character,bpchar,nchar"):
 		return "char" + size
 	case isString && length > 0 && is("varchar,varchar2,character varying,nvarchar,nvarchar2"):

@@ -43,7 +43,10 @@ func tableProperties() connect.ConfigDef {
 }
 
 func modeProperties() connect.ConfigDef {
-	const group, restarts = "Mode", "The worker restarts a task whose query fails, with back-off."
+	const (
+		group    = "Mode"
+		restarts = "The worker restarts a task whose query fails, with back-off."
+	)
 	return connect.ConfigDef{
 		{Name: "mode", Required: true, Values: []string{"bulk", "incrementing", "timestamp", "timestamp+incrementing"}, Group: group, Doc: "How to find the rows that are new or changed."},
 		{Name: "incrementing.column.name", Group: group, Doc: "An integer column that grows with each row; by default the table's auto-increment column."},

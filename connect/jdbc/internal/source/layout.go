@@ -92,7 +92,8 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 			return fmt.Errorf("two columns have the name %q; rename one with AS", f.Name)
 		}
 		schema.Optional = fields[i].Nullable
-		l.schema.Fields, l.columns = append(l.schema.Fields, connect.Field{Name: f.Name, Schema: schema}), append(l.columns, column{i, decode})
+		l.schema.Fields = append(l.schema.Fields, connect.Field{Name: f.Name, Schema: schema})
+		l.columns = append(l.columns, column{i, decode})
 	}
 	if t.incrementing {
 		if l.idColumn, err = t.incrementingColumn(fields, described); err != nil {
@@ -129,7 +130,8 @@ func (t *table) checkNotNull(nullable bool, names ...string) error {
 
 func (t *table) incrementingColumn(fields []database.Field, described *database.Table) (string, error) {
 	names := t.columnsFor(t.id, t.incrementingBy, "incrementing.column.name")
-	if i := slices.IndexFunc(described.Columns, func(c database.Column) bool { return c.AutoIncrement }); len(names) == 0 && i >= 0 {
+	i := slices.IndexFunc(described.Columns, func(c database.Column) bool { return c.AutoIncrement })
+	if len(names) == 0 && i >= 0 {
 		names = []string{described.Columns[i].Name}
 	}
 	if len(names) != 1 {
@@ -146,11 +148,13 @@ func (t *table) incrementingColumn(fields []database.Field, described *database.
 }
 
 func (t *table) timestampColumn(fields []database.Field) (string, error) {
-	names, nullable := t.columnsFor(t.id, t.timeBy, "timestamp.column.name"), true
+	names := t.columnsFor(t.id, t.timeBy, "timestamp.column.name")
+	nullable := true
 	if len(names) == 0 {
 		return "", errors.New("no entry of timestamp.columns.mapping matches it; add one, or exclude the table")
 	}
-	quoted, d := make([]string, len(names)), t.target.Dialect
+	quoted := make([]string, len(names))
+	d := t.target.Dialect
 	for i, name := range names {
 		f, err := findField(fields, name, "timestamp.column.name")
 		if err != nil {
@@ -159,7 +163,8 @@ func (t *table) timestampColumn(fields []database.Field) (string, error) {
 		if d != database.SQLite && !strings.HasPrefix(f.Type, "timestamp") && f.Type != "datetime" {
 			return "", fmt.Errorf("the timestamp column %q has the type %s; it must be a timestamp or datetime", f.Name, f.Type)
 		}
-		quoted[i], nullable = "q."+d.Quote(f.Name), nullable && f.Nullable
+		quoted[i] = "q." + d.Quote(f.Name)
+		nullable = nullable && f.Nullable
 	}
 	sql := quoted[0]
 	if len(quoted) > 1 {
@@ -204,7 +209,8 @@ func (t *table) decodeCursor(values []any) (c cursor, err error) {
 		if c.time, err = t.instant(values[0], t.zone); err != nil {
 			return c, fmt.Errorf("timestamp column: %w", err)
 		}
-		c.hasTime, values = true, values[1:]
+		c.hasTime = true
+		values = values[1:]
 	}
 	if t.incrementing {
 		if c.id, err = toInt(values[0], 64); err != nil {

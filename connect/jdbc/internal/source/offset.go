@@ -31,17 +31,21 @@ func (c cursor) MarshalJSON() ([]byte, error) {
 		o.Incrementing = &c.id
 	}
 	if c.hasTime {
-		o.Timestamp, o.Nanos = new(c.time.UnixMilli()), new(int64(c.time.Nanosecond()))
+		o.Timestamp = new(c.time.UnixMilli())
+		o.Nanos = new(int64(c.time.Nanosecond()))
 	}
 	return json.Marshal(o)
 }
 
 func (o storedOffset) cursor() (c cursor) {
 	if o.Incrementing != nil {
-		c.hasID, c.id = true, *o.Incrementing
+		c.hasID = true
+		c.id = *o.Incrementing
 	}
 	if o.Timestamp != nil {
-		if c.hasTime, c.time = true, time.UnixMilli(*o.Timestamp).UTC(); o.Nanos != nil {
+		c.hasTime = true
+		c.time = time.UnixMilli(*o.Timestamp).UTC()
+		if o.Nanos != nil {
 			c.time = time.Unix(c.time.Unix(), *o.Nanos).UTC()
 		}
 	}
@@ -71,7 +75,8 @@ func (t *table) loadOffset(ctx context.Context, task connect.SourceTask) error {
 		if found, err := task.Offset(ctx, p, &o); err != nil {
 			return fmt.Errorf("offset of %s: %w", p, err)
 		} else if found {
-			t.partition, t.cursor = p, o.cursor()
+			t.partition = p
+			t.cursor = o.cursor()
 			break
 		}
 	}
@@ -87,7 +92,8 @@ func checkOffset(_ connect.Config, partition, offset []byte) error {
 	if len(offset) == 0 {
 		return nil
 	}
-	if err := json.Unmarshal(offset, &o); err != nil || o != nil && (o.Incrementing == nil && o.Timestamp == nil || o.Nanos != nil && (*o.Nanos < 0 || *o.Nanos >= 1e9)) {
+	err := json.Unmarshal(offset, &o)
+	if err != nil || o != nil && (o.Incrementing == nil && o.Timestamp == nil || o.Nanos != nil && (*o.Nanos < 0 || *o.Nanos >= 1e9)) {
 		return errors.New("invalid offset: it needs the integer incrementing, timestamp (in milliseconds) or both, and may have timestamp_nanos from 0 to 999999999")
 	}
 	return nil

@@ -34,14 +34,16 @@ func (c *conditions) sql() string { return " WHERE " + strings.Join(c.parts, " A
 // nextQuery returns the query for the rows after the cursor, or "" if there are none. Its columns
 // are the table's, then the parts of the cursor.
 func (t *table) nextQuery(ctx context.Context, conn *database.Conn, task connect.SourceTask, now time.Time) (sql string, args []any, err error) {
-	l, suffix := t.layout, "\n"+t.String("query.suffix")
+	l := t.layout
+	suffix := "\n" + t.String("query.suffix")
 	switch {
 	case !t.incrementing && !t.timestamped && t.query != "":
 		return t.query + suffix, nil, nil
 	case !t.incrementing && !t.timestamped:
 		return "SELECT * FROM " + t.from() + suffix, nil, nil
 	}
-	where, order := &conditions{dialect: conn.Dialect}, strings.Join(l.order(), ", ")
+	where := &conditions{dialect: conn.Dialect}
+	order := strings.Join(l.order(), ", ")
 	if t.timestamped {
 		end, err := t.end(ctx, task, now)
 		if err != nil {
@@ -66,7 +68,8 @@ func (t *table) nextQuery(ctx context.Context, conn *database.Conn, task connect
 }
 
 func (t *table) afterCursor(where *conditions) {
-	l, c := t.layout, t.cursor
+	l := t.layout
+	c := t.cursor
 	switch {
 	case !t.incrementing:
 		where.add(l.timeColumn + " > " + where.bind(t.bound(c.time)))

@@ -111,7 +111,8 @@ func (p *poller) round(ctx context.Context) error {
 		if err == nil {
 			continue
 		}
-		if p.close(); ctx.Err() != nil {
+		p.close()
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", t.label(), err))
@@ -180,7 +181,9 @@ func (p *poller) poll(ctx context.Context, t *table) error {
 		if err == nil && count > 0 {
 			err = p.emit(ctx, t, held, next.cursor != held.cursor)
 		}
-		if held, count = next, count+1; count%10000 == 0 {
+		held = next
+		count = count + 1
+		if count%10000 == 0 {
 			p.report("reading "+t.label(), count)
 		}
 		return err
@@ -194,11 +197,13 @@ func (p *poller) poll(ctx context.Context, t *table) error {
 func (p *poller) emit(ctx context.Context, t *table, r row, advances bool) error {
 	var position connect.Position
 	if advances && (t.incrementing || t.timestamped) {
-		t.cursor, position = r.cursor, connect.Position{Partition: t.partition, Offset: r.cursor}
+		t.cursor = r.cursor
+		position = connect.Position{Partition: t.partition, Offset: r.cursor}
 	}
 	if r.err != nil {
 		where := "a row of " + t.label()
-		if text, _ := json.Marshal(r.cursor); r.cursor != (cursor{}) {
+		text, _ := json.Marshal(r.cursor)
+		if r.cursor != (cursor{}) {
 			where += " at " + string(text)
 		}
 		if err := p.task.Reject(where, r.err); err != nil {
@@ -238,9 +243,11 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	for _, w := range warnings {
 		problems = append(problems, connect.Problem{Property: "db.timezone", Message: w, Warning: true})
 	}
-	a, property := assignment{Tables: []database.TableID{{}}}, "query"
+	a := assignment{Tables: []database.TableID{{}}}
+	property := "query"
 	if s.query == "" {
-		if property = "table.whitelist"; len(s.include) > 0 {
+		property = "table.whitelist"
+		if len(s.include) > 0 {
 			property = "table.include.list"
 		}
 		if a, err = s.discover(ctx, p.conn); err != nil {

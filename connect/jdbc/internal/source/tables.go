@@ -47,7 +47,8 @@ func like(pattern, name string) bool {
 
 // selects reports whether the filters select a table, whatever its type.
 func (s *settings) selects(id database.TableID) bool {
-	names, whitelist := s.names(id), s.List("table.whitelist")
+	names := s.names(id)
+	whitelist := s.List("table.whitelist")
 	if containsAny(s.List("table.blacklist"), names) || matchesAny(s.exclude, names) {
 		return false
 	}
@@ -77,7 +78,8 @@ func (s *settings) discover(ctx context.Context, conn *database.Conn) (a assignm
 	if err != nil {
 		return a, fmt.Errorf("cannot list the tables: %w", err)
 	}
-	byName, names := map[string]database.TableID{}, []string(nil)
+	byName := map[string]database.TableID{}
+	names := []string(nil)
 	for _, t := range listed {
 		if !slices.ContainsFunc(s.List("table.types"), func(kind string) bool { return strings.EqualFold(kind, t.Type) }) || !s.selects(t.TableID) {
 			continue
@@ -85,7 +87,9 @@ func (s *settings) discover(ctx context.Context, conn *database.Conn) (a assignm
 		if other, ok := byName[t.Name]; ok {
 			return a, fmt.Errorf("the tables %v and %v would share a topic; select one of them by its qualified name, or with schema.pattern or catalog.pattern", other, t.TableID)
 		}
-		byName[t.Name], a.Tables, names = t.TableID, append(a.Tables, t.TableID), append(names, s.names(t.TableID)...)
+		byName[t.Name] = t.TableID
+		a.Tables = append(a.Tables, t.TableID)
+		names = append(names, s.names(t.TableID)...)
 	}
 	const remedy = "check its spelling and case, the user's privileges, and table.types"
 	for _, entry := range s.List("table.whitelist") {

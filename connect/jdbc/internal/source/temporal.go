@@ -13,8 +13,10 @@ import (
 
 // The values that PostgreSQL's Java driver has for infinity.
 const (
-	infinityMillis, minusInfinityMillis = 9223372036825200000, -9223372036832400000
-	infinityDays, minusInfinityDays     = 2146033979, -2147472691
+	infinityMillis      = 9223372036825200000
+	minusInfinityMillis = -9223372036832400000
+	infinityDays        = 2146033979
+	minusInfinityDays   = -2147472691
 )
 
 const day = 24 * time.Hour
@@ -83,7 +85,8 @@ func (s *settings) temporalType(f database.Field) (*connect.Schema, decoder) {
 func (s *settings) decodeClock(v any) (any, error) {
 	clock, offset, zoned, ok := database.ParseClock(database.Text(v))
 	if millis, isNumber := v.(int64); isNumber {
-		clock, ok = time.Duration(millis)*time.Millisecond, true
+		clock = time.Duration(millis) * time.Millisecond
+		ok = true
 	}
 	if !ok || clock < 0 || clock > day {
 		return nil, fmt.Errorf("%.40q is not a time of day; cast the column to text in a view or in query", database.Text(v))
@@ -101,9 +104,11 @@ func (s *settings) decodeClock(v any) (any, error) {
 // granularity returns the schema and the conversion for timestamp.granularity.
 func (s *settings) granularity() (*connect.Schema, func(time.Time) (any, error)) {
 	unitName, form, _ := strings.Cut(s.String("timestamp.granularity"), "_")
-	unit, layout := time.Microsecond, "2006-01-02T15:04:05.000000"
+	unit := time.Microsecond
+	layout := "2006-01-02T15:04:05.000000"
 	if unitName == "nanos" {
-		unit, layout = time.Nanosecond, layout+"000"
+		unit = time.Nanosecond
+		layout = layout + "000"
 	}
 	count := func(t time.Time) *big.Int {
 		n := big.NewInt(t.Unix())

@@ -149,7 +149,8 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 	if f.Type != "numeric" {
 		mapping = ""
 	}
-	bestFit, scale := strings.HasPrefix(mapping, "best_fit"), f.Scale
+	bestFit := strings.HasPrefix(mapping, "best_fit")
+	scale := f.Scale
 	if f.Precision == 0 {
 		scale = unconstrainedScale
 	}

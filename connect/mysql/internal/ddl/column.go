@@ -47,11 +47,14 @@ func (p *parser) attribute(d *definition) {
 	case p.accept("NULL"):
 		d.Optional = true
 	case p.accept("DEFAULT"):
-		d.HasDefault, d.Default = true, p.literal()
+		d.HasDefault = true
+		d.Default = p.literal()
 	case p.accept("AUTO_INCREMENT"), p.accept("ON", "UPDATE"):
 		d.AutoIncrement = true
 	case p.accept("SERIAL", "DEFAULT", "VALUE"):
-		d.Optional, d.AutoIncrement, d.unique = false, true, true
+		d.Optional = false
+		d.AutoIncrement = true
+		d.unique = true
 	case p.accept("UNIQUE"):
 		p.accept("KEY")
 		d.unique = true
@@ -124,32 +127,43 @@ func jdbcType(name string) int32 {
 
 func (p *parser) dataType(d *definition) {
 	// The name is the longest sequence of words that is a type.
-	name, end := "", p.at
+	name := ""
+	end := p.at
 	for start := p.at; p.at < start+3 && p.word() != ""; {
 		name = strings.TrimSpace(name + " " + p.word())
-		if p.at++; jdbcType(name) != 0 {
-			d.Type, d.JDBCType, end = name, jdbcType(name), p.at
+		p.at++
+		if jdbcType(name) != 0 {
+			d.Type = name
+			d.JDBCType = jdbcType(name)
+			end = p.at
 		}
 	}
-	if p.at = end; d.Type == "" {
+	p.at = end
+	if d.Type == "" {
 		p.fail("unknown type of column %s at %.40q", d.Name, p.rest())
 	}
 	switch d.JDBCType {
 	case Decimal, Numeric:
-		d.Length, d.Scale = 10, 0
+		d.Length = 10
+		d.Scale = 0
 	case Bit:
 		d.Length = 1
 	case NChar:
-		d.Length, d.Charset = 1, "utf8"
+		d.Length = 1
+		d.Charset = "utf8"
 	case NVarChar:
 		d.Charset = "utf8"
 	}
 	switch {
 	case d.Type == "SERIAL":
-		d.Type, d.Optional, d.AutoIncrement, d.unique = "BIGINT UNSIGNED", false, true, true
+		d.Type = "BIGINT UNSIGNED"
+		d.Optional = false
+		d.AutoIncrement = true
+		d.unique = true
 	case d.Type == "ENUM" || d.Type == "SET":
 		p.list(func() { d.Labels = append(d.Labels, p.label()) })
-		if d.Length = 1; d.Type == "SET" {
+		d.Length = 1
+		if d.Type == "SET" {
 			d.Length = 2*len(d.Labels) - 1
 		}
 	case p.sees("("):
@@ -176,7 +190,8 @@ func (p *parser) dimensions(d *definition) {
 }
 
 func (p *parser) modifiers(d *definition) {
-	sign, binary := "", ""
+	sign := ""
+	binary := ""
 	for {
 		switch {
 		case p.accept("ZEROFILL"):
@@ -212,8 +227,11 @@ func (p *parser) label() string {
 	if t.quote == 0 {
 		base, digits := p.binaryLiteral()
 		text = string(bytesOf(base, digits))
-	} else if p.next(); t.quote == '\'' && !p.NoBackslashEscapes {
-		return p.SQL[t.start:t.end]
+	} else {
+		p.next()
+		if t.quote == '\'' && !p.NoBackslashEscapes {
+			return p.SQL[t.start:t.end]
+		}
 	}
 	return "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`).Replace(text) + "'"
 }
@@ -226,7 +244,8 @@ func (p *parser) binaryLiteral() (base int, digits string) {
 		p.next()
 		digits = p.next().text
 	case strings.HasPrefix(word, "0X") || strings.HasPrefix(word, "0B"):
-		word, digits = word[1:2], p.next().text[2:]
+		word = word[1:2]
+		digits = p.next().text[2:]
 	default:
 		return 0, ""
 	}

@@ -83,7 +83,8 @@ func TestErrorLeavesCatalog(t *testing.T) {
 		c := NewCatalog(1, "utf8mb4")
 		_, _ = c.Apply(Statement{SQL: base, Database: "D"})
 		before := describe(c.Table(id))
-		if _, err := c.Apply(Statement{SQL: sql, Database: "d"}); err == nil || err.Table != id || !strings.Contains(err.Error(), want) {
+		_, err := c.Apply(Statement{SQL: sql, Database: "d"})
+		if err == nil || err.Table != id || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got the error %+v, want %q", sql, err, want)
 		}
 		if after := describe(c.Table(id)); after != before || before == "none" {
@@ -106,7 +107,8 @@ func TestClass(t *testing.T) {
 
 // checkEnds checks that a text ends in changes or an error.
 func checkEnds(t *testing.T, sql string) {
-	c, s := NewCatalog(0, "utf8mb4"), Statement{SQL: sql}
+	c := NewCatalog(0, "utf8mb4")
+	s := Statement{SQL: sql}
 	_, _ = c.Apply(Statement{SQL: base})
 	s.Class()
 	c.Altered(s)

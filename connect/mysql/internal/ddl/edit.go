@@ -38,8 +38,11 @@ func (p *parser) alterTable() []Change {
 		if p.accept("RENAME") && !p.sees("COLUMN", "INDEX", "KEY") {
 			_ = p.accept("TO") || p.accept("AS") || p.accept("=")
 			e.table.ID = p.tableID()
-		} else if p.at = start; old == nil || !e.clause() {
-			p.skip()
+		} else {
+			p.at = start
+			if old == nil || !e.clause() {
+				p.skip()
+			}
 		}
 	}
 	change := Change{Kind: Alter, ID: e.table.ID}
@@ -59,7 +62,8 @@ func (e *edit) clause() bool {
 	inherited := e.catalog.charsetOf(e.old.ID.Namespace)
 	switch {
 	case e.accept("ADD"):
-		if e.accept("COLUMN"); e.sees("(") {
+		e.accept("COLUMN")
+		if e.sees("(") {
 			e.list(func() { e.element(false) })
 		} else if !e.sees("PARTITION") {
 			e.element(false)
@@ -112,7 +116,8 @@ func (e *edit) redefine() {
 	}
 	d := e.column()
 	d.AutoIncrement = d.AutoIncrement || renames && c.AutoIncrement // as in Debezium
-	if *c = d.Column; d.first || d.after != "" {
+	*c = d.Column
+	if d.first || d.after != "" {
 		d.moved = true
 		e.placed = append(e.placed, d)
 	}
@@ -124,10 +129,13 @@ func (e *edit) redefine() {
 func (e *edit) alterColumn() {
 	if !e.sees("INDEX", "CHECK", "CONSTRAINT") {
 		e.accept("COLUMN")
-		if c := e.existing(); e.accept("SET", "DEFAULT") {
-			c.HasDefault, c.Default = true, e.literal()
+		c := e.existing()
+		if e.accept("SET", "DEFAULT") {
+			c.HasDefault = true
+			c.Default = e.literal()
 		} else if e.accept("DROP", "DEFAULT") {
-			c.HasDefault, c.Default = false, nil
+			c.HasDefault = false
+			c.Default = nil
 		}
 	}
 	e.skipItem()
@@ -145,7 +153,8 @@ func (e *edit) element(creating bool) {
 		e.skipItem()
 	default:
 		d := e.column()
-		if e.placed = append(e.placed, d); d.primary || d.unique && creating {
+		e.placed = append(e.placed, d)
+		if d.primary || d.unique && creating {
 			e.keys = append(e.keys, key{[]string{d.Name}, d.primary, true})
 		}
 	}
@@ -156,7 +165,8 @@ func (e *edit) index(primary bool) {
 	for e.inItem() && !e.sees("(") {
 		e.next()
 	}
-	k, plain := key{primary: primary}, true
+	k := key{primary: primary}
+	plain := true
 	e.list(func() {
 		if plain = plain && !e.sees("("); plain {
 			k.columns = append(k.columns, e.name())
@@ -195,7 +205,8 @@ func (e *edit) result() *Table {
 func (e *edit) place(d definition) {
 	t := e.table
 	if i := t.Index(d.Name); i >= 0 {
-		if t.Columns = slices.Delete(t.Columns, i, i+1); !d.moved {
+		t.Columns = slices.Delete(t.Columns, i, i+1)
+		if !d.moved {
 			e.fail("the known definition of %s already has a column %s", e.old.ID, d.Name)
 		}
 	}
@@ -222,8 +233,10 @@ func (e *edit) applyKey(k key) {
 			return
 		}
 		c := &t.Columns[i]
-		if k.columns[n] = c.Name; k.primary && c.Optional {
-			c.Optional, c.HasDefault = false, c.Default != nil
+		k.columns[n] = c.Name
+		if k.primary && c.Optional {
+			c.Optional = false
+			c.HasDefault = c.Default != nil
 		} else if c.Optional && !k.nullable {
 			return
 		}

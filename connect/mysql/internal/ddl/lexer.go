@@ -23,19 +23,22 @@ func isWordByte(b byte) bool {
 func scan(sql string, backslashes bool, limit int) (tokens []token, err error) {
 	versioned := false
 	for i := 0; i < len(sql) && len(tokens) < limit; {
-		rest, n := sql[i:], 1
+		rest := sql[i:]
+		n := 1
 		switch b := rest[0]; {
 		case b <= ' ':
 		case b == '#', strings.HasPrefix(rest, "--") && (len(rest) == 2 || rest[2] <= ' '):
 			line, _, _ := strings.Cut(rest, "\n")
 			n = len(line)
 		case strings.HasPrefix(rest, "/*!"):
-			versioned, n = true, len(rest)-len(strings.TrimLeft(rest[3:], "0123456789"))
+			versioned = true
+			n = len(rest) - len(strings.TrimLeft(rest[3:], "0123456789"))
 		case strings.HasPrefix(rest, "/*"):
 			comment, _, _ := strings.Cut(rest[2:], "*/")
 			n = len(comment) + 4
 		case versioned && strings.HasPrefix(rest, "*/"):
-			versioned, n = false, 2
+			versioned = false
+			n = 2
 		case b == '\'' || b == '"' || b == '`':
 			var text string
 			if text, n = unquote(rest, backslashes && b != '`'); n < 0 {
@@ -172,7 +175,8 @@ func (p *parser) skip() {
 		} else if p.sees(")") {
 			depth--
 		}
-		if p.next(); depth <= 0 {
+		p.next()
+		if depth <= 0 {
 			return
 		}
 	}

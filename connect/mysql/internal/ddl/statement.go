@@ -107,7 +107,8 @@ func (c *Catalog) Apply(s Statement) ([]Change, *Error) {
 	for i := range changes {
 		change := &changes[i]
 		if change.Kind == Unknown {
-			change.ID, change.SQL = cmp.Or(change.ID, cdc.TableID{Namespace: s.Database}), strings.TrimSpace(s.SQL)
+			change.ID = cmp.Or(change.ID, cdc.TableID{Namespace: s.Database})
+			change.SQL = strings.TrimSpace(s.SQL)
 		}
 		change.SQL = cmp.Or(change.SQL, p.text(0, len(p.tokens)))
 		if old := c.Table(change.Previous); old != nil && change.Table == nil {
@@ -192,7 +193,8 @@ func (p *parser) tableID() cdc.TableID {
 
 func (p *parser) createDatabase() []Change {
 	conditional := p.accept("IF", "NOT", "EXISTS")
-	name, server := p.name(), cmp.Or(p.ServerCharset, p.catalog.serverCharset)
+	name := p.name()
+	server := cmp.Or(p.ServerCharset, p.catalog.serverCharset)
 	charset := cmp.Or(p.options(server), server)
 	if key := p.catalog.fold(name); p.err == nil && (!conditional || p.catalog.databases[key] == "") {
 		p.catalog.databases[key] = charset
@@ -221,10 +223,13 @@ func (p *parser) charsetOption(charset *string, inherited string) bool {
 	p.accept("=")
 	if p.accept("DEFAULT") {
 		*charset = cmp.Or(*charset, inherited)
-	} else if name := p.name(); !collation {
-		*charset = name
-	} else if *charset == "" {
-		*charset, _, _ = strings.Cut(name, "_")
+	} else {
+		name := p.name()
+		if !collation {
+			*charset = name
+		} else if *charset == "" {
+			*charset, _, _ = strings.Cut(name, "_")
+		}
 	}
 	return true
 }

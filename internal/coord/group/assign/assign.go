@@ -129,6 +129,7 @@ func (r *run) nextRange() []int32 {
 	for i := range parts {
 		parts[i] = r.next + int32(i)
 	}
-	r.next, r.members = r.next+n, r.members-1
+	r.next = r.next + n
+	r.members = r.members - 1
 	return parts
 }

@@ -33,7 +33,8 @@ func drawGroup(t *rapid.T) Group {
 			if homogeneous || rapid.Bool().Draw(t, "subscribed") {
 				m.Topics = append(m.Topics, id(k))
 			}
-			if parts := rapid.SliceOfNDistinct(rapid.Int32Range(-1, 10), 0, 5, rapid.ID[int32]).Draw(t, "has"); len(parts) > 0 {
+			parts := rapid.SliceOfNDistinct(rapid.Int32Range(-1, 10), 0, 5, rapid.ID[int32]).Draw(t, "has")
+			if len(parts) > 0 {
 				slices.Sort(parts)
 				m.Has[id(k)] = parts
 			}
@@ -138,7 +139,9 @@ func TestUniformIsSticky(t *testing.T) {
 // departed members' partitions move.
 func TestUniformMovesOnlyWhatItMust(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		parts, before, after := rapid.Int32Range(0, 60).Draw(t, "partitions"), rapid.IntRange(1, 8).Draw(t, "before"), rapid.IntRange(1, 8).Draw(t, "after")
+		parts := rapid.Int32Range(0, 60).Draw(t, "partitions")
+		before := rapid.IntRange(1, 8).Draw(t, "before")
+		after := rapid.IntRange(1, 8).Draw(t, "after")
 		g := Group{Topics: map[model.UUID]int32{id(1): parts}}
 		for n := range before {
 			g.Members = append(g.Members, Member{ID: fmt.Sprint(n), Topics: []model.UUID{id(1)}})
@@ -152,7 +155,8 @@ func TestUniformMovesOnlyWhatItMust(t *testing.T) {
 			g.Members = append(g.Members, Member{ID: fmt.Sprint(n), Topics: []model.UUID{id(1)}})
 		}
 		g.Members = g.Members[:after]
-		moved, must := 0, 0
+		moved := 0
+		must := 0
 		have := owners(t, g, Uniform(g))
 		for tp, i := range have {
 			if had[tp] != i {
@@ -169,7 +173,8 @@ func TestUniformMovesOnlyWhatItMust(t *testing.T) {
 }
 
 func TestRangeIsKafkas(t *testing.T) {
-	a, b := "a", "b"
+	a := "a"
+	b := "b"
 	g := Group{
 		Topics: map[model.UUID]int32{id(1): 3, id(2): 5, id(3): 1},
 		Members: []Member{
@@ -217,7 +222,10 @@ func large(members, partitions int, homogeneous bool) Group {
 // Most members of a very large group get no partition of most topics. Allocating space for every
 // topic per member would cost hundreds of megabytes for each assignment.
 func TestAssignorsAllocateOnlyForAssignedPartitions(t *testing.T) {
-	const members, partitions = 5000, 1000
+	const (
+		members    = 5000
+		partitions = 1000
+	)
 	g := large(members, partitions, true)
 	for _, name := range []string{"uniform", "range"} {
 		f, _ := Find(name)

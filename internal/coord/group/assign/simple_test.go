@@ -17,14 +17,19 @@ func TestSimpleCoversAllPartitionsAndMembersEvenly(t *testing.T) {
 		var members []Member
 		for n := 1; n <= 30; n++ {
 			members = append(members, Member{ID: fmt.Sprintf("m%02d", n), Topics: []model.UUID{topic}})
-			got, all := Simple(members, available), Partitions{}
-			least, most := partitions, 0
+			got := Simple(members, available)
+			all := Partitions{}
+			least := partitions
+			most := 0
 			for i, m := range members {
 				own := got[m.ID]
 				if n <= partitions && i < n-1 && len(own.Without(m.Has)) > 0 {
 					t.Errorf("%d partitions: member %d gained partitions when member %d joined", partitions, i, n)
 				}
-				least, most, all, members[i].Has = min(least, own.Len()), max(most, own.Len()), all.With(own), own
+				least = min(least, own.Len())
+				most = max(most, own.Len())
+				all = all.With(own)
+				members[i].Has = own
 			}
 			if least == 0 || most > least+1 || !all.Equal(available) {
 				t.Fatalf("%d partitions, %d members: %v", partitions, n, got)

@@ -56,7 +56,8 @@ func newUniform(g Group) *uniform {
 			t := u.byID[id]
 			if t == nil {
 				t = &topic{id: id, owner: slices.Repeat([]int{unassigned}, int(g.Topics[id]))}
-				u.byID[id], u.topics = t, append(u.topics, t)
+				u.byID[id] = t
+				u.topics = append(u.topics, t)
 			}
 			t.count++
 			for _, p := range m.Has[id] {
@@ -104,7 +105,8 @@ func (u *uniform) share() {
 	for _, t := range u.topics {
 		total += len(t.owner)
 	}
-	least, extra := total/len(u.load), total%len(u.load)
+	least := total / len(u.load)
+	extra := total % len(u.load)
 	quota := make([]int, len(u.load))
 	for _, aboveMinimum := range []bool{true, false} {
 		for i, n := range u.load {
@@ -192,7 +194,8 @@ func (u *uniform) balanceTopic(t *topic) bool {
 	if !u.uneven(t, owners) {
 		return false
 	}
-	least, most := newRanks(t.subs, u.load, 1), newRanks(owners, u.load, -1)
+	least := newRanks(t.subs, u.load, 1)
+	most := newRanks(owners, u.load, -1)
 	moved := false
 	for {
 		to, ok := least.top(u.load, nil)
@@ -216,7 +219,8 @@ func (u *uniform) balanceTopic(t *topic) bool {
 
 // uneven is a cheap check for whether the topic has a partition that could be moved.
 func (u *uniform) uneven(t *topic, owners []int) bool {
-	least, most := -1, 0
+	least := -1
+	most := 0
 	for _, i := range t.subs {
 		if least < 0 || u.load[i] < least {
 			least = u.load[i]
@@ -291,7 +295,8 @@ func (r *ranks) Pop() any {
 }
 
 func (r *ranks) Less(i, j int) bool {
-	a, b := r.list[i], r.list[j]
+	a := r.list[i]
+	b := r.list[j]
 	if a.load != b.load {
 		return (a.load-b.load)*r.sign < 0
 	}
