@@ -160,7 +160,8 @@ func TestFilesCiteOnlyPagesThatExist(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		for i, line := range strings.Split(files[name], "\n") {
 			for _, page := range missingPages(line, files) {
-				t.Errorf("%s:%d: %s is not in the repository; state the fact, or cite a KIP or an existing page", name, i+1, page)
+				t.Errorf("%s:%d: %s is not in the repository; state the fact, or cite a KIP or an existing page",
+					name, i+1, page)
 			}
 		}
 	}
@@ -255,7 +256,8 @@ func TestNoProductionCodeIsMarkedUnfinished(t *testing.T) {
 		}
 		for i, line := range strings.Split(text, "\n") {
 			if m := unfinished.FindString(line); m != "" {
-				t.Errorf("%s:%d: %q: finish the code, return an error for the unsupported case, or file an issue", name, i+1, m)
+				t.Errorf("%s:%d: %q: finish the code, return an error for the unsupported case, or file an issue",
+					name, i+1, m)
 			}
 		}
 	}
@@ -309,7 +311,8 @@ var loadTextFiles = sync.OnceValues(func() (map[string]string, error) {
 			return nil
 		}
 		info, err := d.Info()
-		if err != nil || !info.Mode().IsRegular() || info.Size() > largest || d.Name() == "go.sum" || slices.Contains(skip, name) {
+		if err != nil || !info.Mode().IsRegular() || info.Size() > largest || d.Name() == "go.sum" ||
+			slices.Contains(skip, name) {
 			return err
 		}
 		text, err := os.ReadFile(name)

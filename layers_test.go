@@ -91,10 +91,12 @@ type fence struct {
 }
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
-const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... internal/load internal/cli/... " +
+const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
+	"internal/load internal/cli/... " +
 	"internal/client/fetch internal/engine/runtime " +
 	"internal/sql/catalog internal/sql/session internal/sql/runner " +
-	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... connect/... compat bench/..."
+	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
+	"connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -103,7 +105,8 @@ var fences = []fence{
 	},
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
-		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link internal/audit internal/broker internal/tier internal/queue internal/api/... " +
+		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link " +
+			"internal/audit internal/broker internal/tier internal/queue internal/api/... " +
 			"internal/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
@@ -117,23 +120,49 @@ var fences = []fence{
 		kafkaClients,
 		"the broker must not depend on a Kafka client",
 	},
-	{"github.com/klauspost/compress/...", "internal/batch connect/...", "in the broker, only the batch package may depend on compression libraries"},
-	{"github.com/jcmturner/...", "internal/security/kerberos", "only the kerberos package may depend on the Kerberos library"},
+	{
+		"github.com/klauspost/compress/...",
+		"internal/batch connect/...",
+		"in the broker, only the batch package may depend on compression libraries",
+	},
+	{
+		"github.com/jcmturner/...",
+		"internal/security/kerberos",
+		"only the kerberos package may depend on the Kerberos library",
+	},
 	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
-	{module + "/internal/schema/...", "internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...", "its libraries are too large for the core build"},
+	{
+		module + "/internal/schema/...",
+		"internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...",
+		"its libraries are too large for the core build",
+	},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
-	{"github.com/spf13/cobra", "internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...", "command-line parsing belongs in the CLI"},
-	{module + "/internal/sql/...", "internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services", "SQL is not part of the core build"},
+	{
+		"github.com/spf13/cobra",
+		"internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...",
+		"command-line parsing belongs in the CLI",
+	},
+	{
+		module + "/internal/sql/...",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services",
+		"SQL is not part of the core build",
+	},
 	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
-	{"testing/...", "internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest connect/connecttest ottlatest streams/streamstest", "production code must not import the testing packages"},
+	{
+		"testing/...",
+		"internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest " +
+			"connect/connecttest ottlatest streams/streamstest",
+		"production code must not import the testing packages",
+	},
 	{module + "/internal/leak", "", "only tests may import it"},
 	{module + "/internal/seed", "", "only tests may import it"},
 }
 
 // directDiskAccess lists the packages that may access files without going through vfs.
-const directDiskAccess = "internal/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/testbed internal/worker/... connect/... ottlatest cmd/... internal/record/gen compat bench/... release"
+const directDiskAccess = "internal/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/testbed " +
+	"internal/worker/... connect/... ottlatest cmd/... internal/record/gen compat bench/... release"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,
 // errors and flags of os.
@@ -378,7 +407,8 @@ func TestPurePackagesHaveNoClockRandomnessOrIO(t *testing.T) {
 			for imp, banned := range impureCalls {
 				uses(f, imp, func(name string, at token.Pos) {
 					if banned[name] {
-						t.Errorf("%s: %s is pure and uses %s.%s; take it as an argument", fset.Position(at), p.dir, packageName(imp), name)
+						t.Errorf("%s: %s is pure and uses %s.%s; take it as an argument",
+							fset.Position(at), p.dir, packageName(imp), name)
 					}
 				})
 			}

@@ -44,7 +44,9 @@ func TestOpenResolvesReferences(t *testing.T) {
 
 func TestOpenRejectsServicesThatItCannotRun(t *testing.T) {
 	for _, key := range []string{"ottla.connect.enable", "ottla.registry.enable", "ottla.sql.enable"} {
-		_, err := ottla.Open(t.Context(), ottla.Config{Properties: map[string]string{key: "true", "log.dirs": t.TempDir()}})
+		_, err := ottla.Open(t.Context(), ottla.Config{
+			Properties: map[string]string{key: "true", "log.dirs": t.TempDir()},
+		})
 		if err == nil || !strings.Contains(err.Error(), "supported only by `ottla serve`") {
 			t.Errorf("%s: %v", key, err)
 		}

@@ -103,7 +103,10 @@ func (r *scriptRepo) passed() string {
 
 func TestScriptRecordsOnlyACompletePassOnACleanTree(t *testing.T) {
 	r := newScriptRepo(t)
-	for _, command := range []string{"./test quick", "./test lint", "OTTLA_SEED=7 ./test", "GOFLAGS=-run=Nothing ./test", "touch new && ./test && rm new"} {
+	for _, command := range []string{
+		"./test quick", "./test lint", "OTTLA_SEED=7 ./test", "GOFLAGS=-run=Nothing ./test",
+		"touch new && ./test && rm new",
+	} {
 		r.mustRun(command)
 		if r.passed() != "" {
 			t.Fatalf("%s recorded a pass", command)
@@ -121,7 +124,11 @@ func TestScriptRecordsOnlyACompletePassOnACleanTree(t *testing.T) {
 
 func TestScriptListsSkippedTestsWithTheirReasons(t *testing.T) {
 	r := newScriptRepo(t)
-	r.tool("gotestsum", `printf '=== Skipped\n=== SKIP: internal/a TestA (0.00s)\n    a_test.go:1: a log line\n    a_test.go:2: needs root\n\nDONE 2 tests\n'`)
+	r.tool(
+		"gotestsum",
+		`printf '=== Skipped\n=== SKIP: internal/a TestA (0.00s)\n    a_test.go:1: a log line\n`+
+			`    a_test.go:2: needs root\n\nDONE 2 tests\n'`,
+	)
 	out := r.mustRun("./test unit")
 	if !strings.Contains(out, "Skipped, by reason\n  needs root\n      internal/a TestA\n") {
 		t.Error(out)
@@ -134,7 +141,8 @@ func TestScriptWithoutRootSkipsWhatItCannotInstall(t *testing.T) {
 	r.standIn(r.bin, "python3", "exit 1")
 	r.tool("gotestsum", `echo "missing: $OTTLA_COMPAT_MISSING"`)
 	out := r.mustRun("./test")
-	if !strings.Contains(out, "install them from here: python3 python3-venv") || !strings.Contains(out, "missing: python3") || r.passed() != "" {
+	if !strings.Contains(out, "install them from here: python3 python3-venv") ||
+		!strings.Contains(out, "missing: python3") || r.passed() != "" {
 		t.Errorf("recorded %q\n%s", r.passed(), out)
 	}
 	r.standIn(r.bin, "id", "echo 0")

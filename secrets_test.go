@@ -11,7 +11,9 @@ import (
 // secretForms are the patterns of private keys and access tokens. Passwords have no recognizable
 // pattern; gosec finds those in Go code (.golangci.yml).
 var secretForms = map[string]*regexp.Regexp{
-	"private key":   regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----\s+(?:[A-Za-z-]+: .*\s+)*[A-Za-z0-9+/=]{40}`),
+	"private key": regexp.MustCompile(
+		`-----BEGIN [A-Z ]*PRIVATE KEY-----\s+(?:[A-Za-z-]+: .*\s+)*[A-Za-z0-9+/=]{40}`,
+	),
 	"signed token":  regexp.MustCompile(`\beyJ[A-Za-z0-9_-]{10,}\.eyJ[A-Za-z0-9_-]{10,}\.[A-Za-z0-9_-]{20,}`),
 	"AWS key":       regexp.MustCompile(`\b(?:AKIA|ASIA)[0-9A-Z]{16}\b`),
 	"Google key":    regexp.MustCompile(`\bAIza[0-9A-Za-z_-]{35}\b`),
@@ -24,7 +26,8 @@ func TestNoSecretsAreCommitted(t *testing.T) {
 	for name, text := range textFiles(t) {
 		for what, form := range secretForms {
 			if at := form.FindStringIndex(text); at != nil {
-				t.Errorf("%s:%d looks like a secret (%s): remove it and revoke it", name, 1+strings.Count(text[:at[0]], "\n"), what)
+				t.Errorf("%s:%d looks like a secret (%s): remove it and revoke it",
+					name, 1+strings.Count(text[:at[0]], "\n"), what)
 			}
 		}
 	}
@@ -33,8 +36,13 @@ func TestNoSecretsAreCommitted(t *testing.T) {
 func TestSecretsAreKnownByTheirForm(t *testing.T) {
 	x := func(n int) string { return strings.Repeat("A1", n/2) }
 	examples := map[string]string{ // each example secret is split into parts, so that the scan does not flag this file
-		"private key": "-----BEGIN RSA PRIVATE" + " KEY-----\n" + x(64), "signed token": "eyJ" + x(20) + ".eyJ" + x(40) + "." + x(40), "AWS key": "AKIA" + x(16),
-		"Google key": "AIza" + x(34) + "x", "GitHub token": "ghp_" + x(36), "Slack token": "xoxb-" + x(12), "password, URL": "https://me:" + "hunter22@host",
+		"private key":   "-----BEGIN RSA PRIVATE" + " KEY-----\n" + x(64),
+		"signed token":  "eyJ" + x(20) + ".eyJ" + x(40) + "." + x(40),
+		"AWS key":       "AKIA" + x(16),
+		"Google key":    "AIza" + x(34) + "x",
+		"GitHub token":  "ghp_" + x(36),
+		"Slack token":   "xoxb-" + x(12),
+		"password, URL": "https://me:" + "hunter22@host",
 	}
 	if !slices.Equal(slices.Sorted(maps.Keys(examples)), slices.Sorted(maps.Keys(secretForms))) {
 		t.Fatal("each form needs an example")

@@ -109,15 +109,19 @@ func (b *broker) launch(t *testing.T) {
 	t.Helper()
 	log := filepath.Join(b.dir, "output")
 	if b.kind == "kafka" {
-		b.process = launch(t, log, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-cp", jars(t, "kafka_2.13", serverVersion),
-			"-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.properties())
+		b.process = launch(
+			t, log, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-cp", jars(t, "kafka_2.13", serverVersion),
+			"-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.properties(),
+		)
 		return
 	}
 	exe := b.exe
 	if exe == "" {
 		exe = program(t)
 	}
-	args := append(b.in[:len(b.in):len(b.in)], exe, "serve", b.properties(), "--set", "ottla.http.listener="+freeAddr(t))
+	args := append(
+		b.in[:len(b.in):len(b.in)], exe, "serve", b.properties(), "--set", "ottla.http.listener="+freeAddr(t),
+	)
 	b.process = launch(t, log, args[0], args[1:]...)
 }
 
@@ -137,7 +141,14 @@ var buildOnce = sync.OnceValues(func() (string, error) {
 })
 
 func build(bin string, flags ...string) error {
-	_, err := try("env", slices.Concat([]string{"CGO_ENABLED=0", "go", "build", "-trimpath", "-ldflags=-s -w"}, flags, []string{"-o", bin, "ottla.dev/ottla/cmd/ottla"})...)
+	_, err := try(
+		"env",
+		slices.Concat(
+			[]string{"CGO_ENABLED=0", "go", "build", "-trimpath", "-ldflags=-s -w"},
+			flags,
+			[]string{"-o", bin, "ottla.dev/ottla/cmd/ottla"},
+		)...,
+	)
 	return err
 }
 

@@ -52,7 +52,10 @@ type testClient struct {
 
 func everyClientInEveryClientOut(t *testing.T, b *broker) {
 	producers := []testClient{
-		{name: "franz-go-acks1", peer: goPeer{[]kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck())}}},
+		{
+			name: "franz-go-acks1",
+			peer: goPeer{[]kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck())}},
+		},
 		{name: "franz-go-acks0", peer: goPeer{[]kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.NoAck())}}},
 	}
 	consumers := []testClient{{name: "franz-go-without-sessions", peer: goPeer{[]kgo.Opt{kgo.DisableFetchSessions()}}}}

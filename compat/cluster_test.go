@@ -304,11 +304,14 @@ func loseNothing(t *testing.T, in *network, faults func(nodes []*broker, rng *ra
 		t.Skip("three JVMs are not what is tested here")
 	}
 	seed := faultSeed(t)
-	nodes := newClusterIn(t, 3, in, "log.segment.bytes=4194304", "log.retention.ms=-1", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500")
+	nodes := newClusterIn(t, 3, in, "log.segment.bytes=4194304",
+		"log.retention.ms=-1", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500")
 	loseNothingOn(t, nodes, seed, faults)
 }
 
-func loseNothingOn(t *testing.T, nodes []*broker, seed uint64, faults func(nodes []*broker, rng *rand.Rand, topics []string) []fault) {
+func loseNothingOn(
+	t *testing.T, nodes []*broker, seed uint64, faults func(nodes []*broker, rng *rand.Rand, topics []string) []fault,
+) {
 	t.Helper()
 	ledgers := []*ledger{newLedger("once", true), newLedger("atleastonce", false)}
 	topics := []string{"once", "atleastonce", "rdkafka"}
@@ -356,7 +359,8 @@ func rdkafka(t *testing.T, nodes []*broker, topic string) (stop func() int) {
 	}
 	args := []string{
 		"-P", "-E", "-b", strings.Join(addrs, ","), "-t", topic, "-p", "0",
-		"-X", "enable.idempotence=true", "-X", "message.timeout.ms=120000", "-X", "queue.buffering.max.messages=100", "-X", "linger.ms=2",
+		"-X", "enable.idempotence=true", "-X", "message.timeout.ms=120000", "-X", "queue.buffering.max.messages=100",
+		"-X", "linger.ms=2",
 	}
 	cmd := exec.Command(need(t, "kcat"), append(args, run.authFor(addrs[0]).kcat...)...)
 	dieWithParent(cmd)

@@ -34,7 +34,8 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		p.awaitMetadata(t)
 		cmd := exec.Command("sh", "-ec", line)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+b.addr, "HOME="+dir, "XDG_CONFIG_HOME="+filepath.Join(dir, ".config"))
+		cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+b.addr,
+			"HOME="+dir, "XDG_CONFIG_HOME="+filepath.Join(dir, ".config"))
 		out, err := cmd.CombinedOutput()
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v; it printed\n%s\nand should %q", line, err, out, want)
@@ -45,18 +46,22 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		"./ottla consume orders --end --output '{partition}/{offset} {key}: {value}'": "1/0 anna: 3 apples\n",
 		"./ottla consume people --end --value-as json --output '{value.who}'":         "anna\notto\n",
 		"./ottla consume load --end --from 10m --count 5 --output json":               `"offset":4,`,
-		"./ottla consume __consumer_offsets --end":                                    "OffsetCommit group=readers topic=orders partition=0: offset=0",
-		"./ottla topic list --profile test":                                           "copy\t1\t1\nload\t1\t1\norders\t3\t1\npeople\t1\t1\n",
-		"./ottla top --every 1s":                                                      "\ntopic\tload\t1\t",
-		"./ottla doctor ottla-data":                                                   "checked: 1 broker, ",
-		"./ottla group list":                                                          "readers\tclassic\t-\tEmpty\t1\n",
-		"./ottla group describe billing":                                              "group\tbilling\tclassic\tEmpty\t-\t1\t102\t0\t3\n",
-		"./ottla group reset-offsets billing --all-topics --shift-by 10 --execute":    "\t0\t10\n", // the offset moves only in the partition that has the 100 records
-		"./ottla group explain billing":                                               "The group has no members, so it is not consuming; it is 9",
-		"./ottla dump -r ottla-data/__consumer_offsets-*":                             " OffsetCommit group=billing topic=orders partition=0: offset=",
-		"./ottla group delete billing":                                                "deleted billing\n",
-		"./ottla config describe topic clicks":                                        "retention.ms\t86400000\ttopic\t604800000\n",
-		"./ottla topic delete clicks":                                                 "deleted clicks\n",
+		"./ottla consume __consumer_offsets --end": "OffsetCommit group=readers " +
+			"topic=orders partition=0: offset=0",
+		"./ottla topic list --profile test": "copy\t1\t1\nload\t1\t1\n" +
+			"orders\t3\t1\npeople\t1\t1\n",
+		"./ottla top --every 1s":         "\ntopic\tload\t1\t",
+		"./ottla doctor ottla-data":      "checked: 1 broker, ",
+		"./ottla group list":             "readers\tclassic\t-\tEmpty\t1\n",
+		"./ottla group describe billing": "group\tbilling\tclassic\tEmpty\t-\t1\t102\t0\t3\n",
+		"./ottla group reset-offsets billing --all-topics --shift-by 10 --execute": "\t0\t10\n", // the offset moves only in the partition that has the 100 records
+		"./ottla group explain billing": "The group has no members, " +
+			"so it is not consuming; it is 9",
+		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=billing " +
+			"topic=orders partition=0: offset=",
+		"./ottla group delete billing":         "deleted billing\n",
+		"./ottla config describe topic clicks": "retention.ms\t86400000\ttopic\t604800000\n",
+		"./ottla topic delete clicks":          "deleted clicks\n",
 	}
 	for _, page := range []string{"command-line.md", "groups.md", "retention.md"} {
 		for _, line := range commandsOnPage(t, page) {
@@ -83,7 +88,10 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		{"./ottla txn explain people-0", "people-0 has no open transaction"},
 
 		{"./ottla topic alter orders --config retention.ms=86400000", "topic orders: retention.ms is 86400000\n"},
-		{"./ottla topic describe orders", "config\torders\tretention.ms\t86400000\ttopic\t604800000\npartition\torders\t0\t1\t"},
+		{
+			"./ottla topic describe orders",
+			"config\torders\tretention.ms\t86400000\ttopic\t604800000\npartition\torders\t0\t1\t",
+		},
 		{"./ottla config set cluster log.cleaner.threads=2", "cluster: log.cleaner.threads is 2\n"},
 		{"./ottla config describe broker 1 log.cleaner.threads", "log.cleaner.threads\t2\tcluster\t"},
 		{"./ottla cluster status", "broker\t1\t" + b.addr + "\t-\tlive\t"},
@@ -95,7 +103,10 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		{"echo 'wonder land' | ./ottla user create alice", "alice can log in with SCRAM-SHA-512\n"},
 		{"./ottla user list", "alice\tSCRAM-SHA-512\t4096\n"},
 		{"./ottla user delete alice", "deleted 1 credential of alice\n"},
-		{"./ottla quota set --user alice producer_byte_rate=1048576", "set producer_byte_rate of {user=alice} to 1048576\n"},
+		{
+			"./ottla quota set --user alice producer_byte_rate=1048576",
+			"set producer_byte_rate of {user=alice} to 1048576\n",
+		},
 		{"./ottla quota list", "alice\t-\t-\tproducer_byte_rate\t1048576\n"},
 		{"./ottla quota remove --user alice producer_byte_rate", "removed producer_byte_rate of {user=alice}\n"},
 

@@ -56,12 +56,14 @@ func TestConfigTools(t *testing.T) {
 		metrics + "--list",
 
 		config + "--alter --entity-type users --entity-name alice --add-config producer_byte_rate=1000,request_percentage=50",
-		config + "--alter --entity-type users --entity-name alice --entity-type clients --entity-name app --add-config consumer_byte_rate=2000",
+		config +
+			"--alter --entity-type users --entity-name alice --entity-type clients --entity-name app --add-config consumer_byte_rate=2000",
 		config + "--alter --entity-type clients --entity-default --add-config controller_mutation_rate=3",
 		config + "--alter --entity-type ips --entity-name 10.1.2.3 --add-config connection_creation_rate=4",
 		config + "--describe --entity-type users --entity-name alice --entity-type clients --entity-name app",
 		config + "--describe --entity-type clients --entity-default",
 		config + "--describe --entity-type ips",
-		config + "--alter --entity-type users --entity-name alice --delete-config producer_byte_rate,request_percentage",
+		config +
+			"--alter --entity-type users --entity-name alice --delete-config producer_byte_rate,request_percentage",
 	})
 }

@@ -21,8 +21,11 @@ import (
 // settings.
 func connect(t *testing.T, class string, settings ...string) []string {
 	t.Helper()
-	path := jars(t, "connect-mirror", toolsVersion) + string(os.PathListSeparator) + jars(t, "connect-file", toolsVersion)
-	return append(javaClass{jars: path, name: "org.apache.kafka.connect." + class}.process(t), connectProperties(t, settings))
+	path := jars(t, "connect-mirror", toolsVersion) + string(os.PathListSeparator) +
+		jars(t, "connect-file", toolsVersion)
+	return append(
+		javaClass{jars: path, name: "org.apache.kafka.connect." + class}.process(t), connectProperties(t, settings),
+	)
 }
 
 // connectProperties writes a properties file and returns its path.
@@ -44,10 +47,21 @@ func TestKafkaConnect(t *testing.T) {
 	dir := t.TempDir()
 	rest := freeAddr(t)
 	worker := connect(t, "cli.ConnectDistributed",
-		"bootstrap.servers="+b.addr, "group.id=workers", "listeners=http://"+rest, "exactly.once.source.support=enabled", "offset.flush.interval.ms=500",
-		"key.converter=org.apache.kafka.connect.storage.StringConverter", "value.converter=org.apache.kafka.connect.storage.StringConverter",
-		"config.storage.topic=configs", "offset.storage.topic=offsets", "status.storage.topic=states", "plugin.discovery=service_load",
-		"config.storage.replication.factor=1", "offset.storage.replication.factor=1", "status.storage.replication.factor=1", "offset.storage.partitions=3")
+		"bootstrap.servers="+b.addr,
+		"group.id=workers",
+		"listeners=http://"+rest,
+		"exactly.once.source.support=enabled",
+		"offset.flush.interval.ms=500",
+		"key.converter=org.apache.kafka.connect.storage.StringConverter",
+		"value.converter=org.apache.kafka.connect.storage.StringConverter",
+		"config.storage.topic=configs",
+		"offset.storage.topic=offsets",
+		"status.storage.topic=states",
+		"plugin.discovery=service_load",
+		"config.storage.replication.factor=1",
+		"offset.storage.replication.factor=1",
+		"status.storage.replication.factor=1",
+		"offset.storage.partitions=3")
 	from := filepath.Join(dir, "from")
 	to := filepath.Join(dir, "to")
 	lines := func(n int) string {
@@ -76,8 +90,18 @@ func TestKafkaConnect(t *testing.T) {
 	write(1000)
 	p := launch(t, filepath.Join(dir, "output"), worker[0], worker[1:]...)
 	for name, settings := range map[string]map[string]string{
-		"source": {"connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector", "file": from, "topic": "lines", "transaction.boundary": "poll"},
-		"sink":   {"connector.class": "org.apache.kafka.connect.file.FileStreamSinkConnector", "file": to, "topics": "lines", "consumer.override.auto.offset.reset": "earliest"},
+		"source": {
+			"connector.class":      "org.apache.kafka.connect.file.FileStreamSourceConnector",
+			"file":                 from,
+			"topic":                "lines",
+			"transaction.boundary": "poll",
+		},
+		"sink": {
+			"connector.class":                     "org.apache.kafka.connect.file.FileStreamSinkConnector",
+			"file":                                to,
+			"topics":                              "lines",
+			"consumer.override.auto.offset.reset": "earliest",
+		},
 	} {
 		config, err := json.Marshal(settings)
 		if err != nil {
@@ -126,7 +150,8 @@ func mirrorOnPage(t *testing.T, from, to string) string {
 	if !ok {
 		t.Fatal("the page has no file for MirrorMaker")
 	}
-	return strings.NewReplacer("kafka-1:9092,kafka-2:9092", from, "node-1:9092,node-2:9092", to, "replication.factor=3", "replication.factor=1").Replace(file)
+	return strings.NewReplacer("kafka-1:9092,kafka-2:9092",
+		from, "node-1:9092,node-2:9092", to, "replication.factor=3", "replication.factor=1").Replace(file)
 }
 
 // Ottla and MirrorMaker 2 each copy topics with every codec, and a group's committed offsets, from
@@ -182,8 +207,13 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	}
 
 	mirror := command(mirrorOnPage(t, kafka.addr, ottla.addr), "plugin.discovery=service_load",
-		"checkpoints.topic.replication.factor=1", "heartbeats.topic.replication.factor=1", "offset-syncs.topic.replication.factor=1",
-		"offset.storage.replication.factor=1", "status.storage.replication.factor=1", "config.storage.replication.factor=1", "offset.storage.partitions=3",
+		"checkpoints.topic.replication.factor=1",
+		"heartbeats.topic.replication.factor=1",
+		"offset-syncs.topic.replication.factor=1",
+		"offset.storage.replication.factor=1",
+		"status.storage.replication.factor=1",
+		"config.storage.replication.factor=1",
+		"offset.storage.partitions=3",
 		"sync.group.offsets.interval.seconds=1", "emit.checkpoints.interval.seconds=1", "offset.lag.max=0")
 	launch(t, filepath.Join(t.TempDir(), "output"), mirror[0], mirror[1:]...)
 	cl := newClient(t, ottla.addr)

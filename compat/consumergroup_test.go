@@ -20,7 +20,9 @@ import (
 // not take seconds.
 var fastGroupSettings = []string{
 	"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=200",
-	"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=20000", "group.consumer.assignment.interval.ms=0",
+	"group.consumer.min.session.timeout.ms=1000",
+	"group.consumer.session.timeout.ms=20000",
+	"group.consumer.assignment.interval.ms=0",
 	"group.min.session.timeout.ms=1000",
 }
 
@@ -64,8 +66,17 @@ func franzGroup(t *testing.T, b *broker) {
 	defer cancel()
 	values := map[string]int{}
 	join := func() *kgo.Client {
-		return newClient(t, b.addr, kgo.ConsumerGroup("franz"), kgo.ConsumeTopics("modern"), kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()),
-			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50*time.Millisecond), kgo.AutoCommitMarks())
+		return newClient(
+			t,
+			b.addr,
+			kgo.ConsumerGroup("franz"),
+			kgo.ConsumeTopics("modern"),
+			kgo.ServerSideBalancer(),
+			kgo.Balancers(kgo.StickyBalancer()),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+			kgo.FetchMaxWait(50*time.Millisecond),
+			kgo.AutoCommitMarks(),
+		)
 	}
 	poll := func(cls ...*kgo.Client) {
 		for _, cl := range cls {
@@ -75,7 +86,10 @@ func franzGroup(t *testing.T, b *broker) {
 			if err := fetches.Err(); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
-			fetches.EachRecord(func(r *kgo.Record) { values[string(r.Value)]++; cl.MarkCommitRecords(r) })
+			fetches.EachRecord(func(r *kgo.Record) {
+				values[string(r.Value)]++
+				cl.MarkCommitRecords(r)
+			})
 		}
 	}
 	// shares waits until the group is stable, with the given number of members and the given number
@@ -132,12 +146,28 @@ func TestConsumerGroupCommand(t *testing.T) {
 	fullOnly(t)
 	// Use long session timeouts: the members send no further heartbeats, and a tool command may
 	// take seconds.
-	kafka, ottla := startPeers(t, "group.consumer.session.timeout.ms=1800000", "group.consumer.max.session.timeout.ms=1800000")
+	kafka, ottla := startPeers(t, "group.consumer.session.timeout.ms=1800000",
+		"group.consumer.max.session.timeout.ms=1800000")
 	commands := []string{
-		"--list", "--list --state", "--list --type", "--list --type consumer", "--list --state stable,empty", "--list --type classic --state empty",
-		"--describe --group modern", "--describe --group modern --members", "--describe --group modern --members --verbose", "--describe --group modern --state",
-		"--describe --group modern --state --verbose", "--describe --group modern --verbose", "--describe --group empty", "--describe --group simple --verbose",
-		"--describe --all-groups --state", "--delete --group modern", "--delete --group empty", "--delete-offsets --group modern --topic t:0", "--delete-offsets --group simple --topic t:0",
+		"--list",
+		"--list --state",
+		"--list --type",
+		"--list --type consumer",
+		"--list --state stable,empty",
+		"--list --type classic --state empty",
+		"--describe --group modern",
+		"--describe --group modern --members",
+		"--describe --group modern --members --verbose",
+		"--describe --group modern --state",
+		"--describe --group modern --state --verbose",
+		"--describe --group modern --verbose",
+		"--describe --group empty",
+		"--describe --group simple --verbose",
+		"--describe --all-groups --state",
+		"--delete --group modern",
+		"--delete --group empty",
+		"--delete-offsets --group modern --topic t:0",
+		"--delete-offsets --group simple --topic t:0",
 		"--reset-offsets --group simple --topic t --to-earliest --execute", "--describe --group nobody",
 	}
 	var texts [2]string
@@ -210,7 +240,8 @@ func groupsFor(p *peerBroker) error {
 		}
 	}
 	return errors.Join(
-		beat("modern", "A", 0), beat("modern", "B", 0), beat("modern", "A", 2), beat("modern", "A", 2, 0, 1), beat("modern", "B", 3), commit("modern", "A", 3),
+		beat("modern", "A", 0), beat("modern", "B", 0), beat("modern", "A", 2), beat("modern", "A", 2, 0, 1),
+		beat("modern", "B", 3), commit("modern", "A", 3),
 		beat("empty", "A", 0), commit("empty", "A", 2), beat("empty", "A", -1), commit("simple", "", -1))
 }
 
@@ -220,7 +251,8 @@ func toolOutputs(t *testing.T, p *peerBroker, commands []string) (out []string) 
 	t.Helper()
 	spaces := regexp.MustCompile(`[ \t]+`)
 	for _, line := range commands {
-		text, err := kafkaTool(t, "consumer.group.ConsumerGroupCommand").try(t, append([]string{"--bootstrap-server", p.addr}, strings.Fields(line)...)...)
+		text, err := kafkaTool(t, "consumer.group.ConsumerGroupCommand").
+			try(t, append([]string{"--bootstrap-server", p.addr}, strings.Fields(line)...)...)
 		if err != nil {
 			text += "failed"
 		}
@@ -245,7 +277,9 @@ func TestVerifiableClients(t *testing.T) {
 	b := newBroker(t, fastGroupSettings...)
 	b.createTopic(t, "verified", 3)
 	tool := func(class string, args ...string) string {
-		return kafkaTool(t, class).run(t, append([]string{"--bootstrap-server", b.addr, "--topic", "verified"}, args...)...)
+		return kafkaTool(t, class).run(
+			t, append([]string{"--bootstrap-server", b.addr, "--topic", "verified"}, args...)...,
+		)
 	}
 	sent := tool("VerifiableProducer", "--max-messages", "500", "--acks", "-1")
 	if got := strings.Count(sent, `"name":"producer_send_success"`); got != 500 {
@@ -253,9 +287,16 @@ func TestVerifiableClients(t *testing.T) {
 	}
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
-			args := []string{"--group-id", protocol, "--group-protocol", protocol, "--max-messages", "500", "--reset-policy", "earliest"}
+			args := []string{
+				"--group-id", protocol, "--group-protocol", protocol, "--max-messages", "500", "--reset-policy",
+				"earliest",
+			}
 			if protocol == "classic" {
-				args = append(args, "--session-timeout", "60000", "--assignment-strategy", "org.apache.kafka.clients.consumer.RangeAssignor")
+				args = append(
+					args,
+					"--session-timeout", "60000",
+					"--assignment-strategy", "org.apache.kafka.clients.consumer.RangeAssignor",
+				)
 			}
 			said := tool("VerifiableConsumer", args...)
 			received := 0
@@ -277,7 +318,8 @@ func TestVerifiableClients(t *testing.T) {
 					}
 				}
 			}
-			if received != 500 || !strings.Contains(said, `"partitions_assigned"`) || !strings.Contains(said, `"offsets_committed"`) || !strings.Contains(said, `"shutdown_complete"`) {
+			if received != 500 || !strings.Contains(said, `"partitions_assigned"`) ||
+				!strings.Contains(said, `"offsets_committed"`) || !strings.Contains(said, `"shutdown_complete"`) {
 				t.Errorf("%d of 500 records were received:\n%.2000s", received, said)
 			}
 		})

@@ -32,7 +32,9 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	defer stopProducing()
 	var producer, copiers sync.WaitGroup
 	producer.Go(func() {
-		cl := newClient(t, nodes[0].addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(200))
+		cl := newClient(
+			t, nodes[0].addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(200),
+		)
 		defer cl.Close()
 		for producing.Err() == nil {
 			n := sent.Load()
@@ -67,7 +69,9 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 99))
 	topics := []string{"from", "to", "__consumer_offsets", "__transaction_state"}
 	await(t, w.total, 100)
-	injectFaults(t, nodes, processFaults(t, nodes, rng, topics...), rng, topics, func() { await(t, w.total, 10+rng.Int64N(100)) })
+	injectFaults(t, nodes, processFaults(t, nodes, rng, topics...), rng, topics, func() {
+		await(t, w.total, 10+rng.Int64N(100))
+	})
 	stopProducing()
 	producer.Wait()
 	eventually(t, 2*time.Minute, func() error {
@@ -93,7 +97,9 @@ func copyAll(ctx context.Context, nodes []*broker, id string) error {
 	s, err := kgo.NewGroupTransactSession(
 		seeds(nodes), kgo.TransactionalID(id), kgo.ConsumerGroup("copy"), kgo.ConsumeTopics("from"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.SessionTimeout(6*time.Second), kgo.MetadataMinAge(50*time.Millisecond), kgo.TransactionTimeout(20*time.Second),
+		kgo.SessionTimeout(6*time.Second),
+		kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.TransactionTimeout(20*time.Second),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	)
 	if err != nil {
@@ -145,9 +151,14 @@ func readCommitted(t *testing.T, nodes []*broker, topic string, each func(*kgo.R
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var ends map[int32]int64
-	eventually(t, time.Minute, func() (err error) { ends, err = listEnds(ctx, cl, topic); return err })
-	reader := newClient(t, nodes[0].addr, seeds(nodes), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	eventually(t, time.Minute, func() (err error) {
+		ends, err = listEnds(ctx, cl, topic)
+		return err
+	})
+	reader := newClient(
+		t, nodes[0].addr, seeds(nodes), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+	)
 	defer reader.Close()
 	left := make(map[int32]int64)
 	for p, end := range ends {

@@ -99,7 +99,12 @@ func TestCommitsFindWhatGoesBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		then  kadm.OffsetResponses
 		fault bool
-	}{"goes on": {at(6), false}, "stays": {at(5), false}, "goes back": {at(4), true}, "is lost": {kadm.OffsetResponses{}, true}} {
+	}{
+		"goes on":   {at(6), false},
+		"stays":     {at(5), false},
+		"goes back": {at(4), true},
+		"is lost":   {kadm.OffsetResponses{}, true},
+	} {
 		var w commits
 		w.look(at(5))
 		w.look(c.then)
@@ -198,7 +203,11 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 			}
 		}
 		await(sent)
-		t.Logf("kill -9 of %s: all is copied after %v", []string{"a copier", "the other copier", "the broker", "everything"}[what], time.Since(began).Round(100*time.Millisecond))
+		t.Logf(
+			"kill -9 of %s: all is copied after %v",
+			[]string{"a copier", "the other copier", "the broker", "everything"}[what],
+			time.Since(began).Round(100*time.Millisecond),
+		)
 	}
 	for _, c := range copiers {
 		c.signal(syscall.SIGKILL)

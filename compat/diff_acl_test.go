@@ -56,10 +56,20 @@ func rights() (all []right) {
 	)
 	add("nothing")
 	for kind, ops := range map[kmsg.ACLResourceType][]kmsg.ACLOperation{
-		cluster: {every, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, describe, kmsg.ACLOperationClusterAction, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs, kmsg.ACLOperationIdempotentWrite},
-		topic:   {every, read, write, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, describe, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs},
-		group:   {every, read, kmsg.ACLOperationDelete, describe, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs},
-		txn:     {every, write, describe},
+		cluster: {
+			every, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, describe,
+			kmsg.ACLOperationClusterAction, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs,
+			kmsg.ACLOperationIdempotentWrite,
+		},
+		topic: {
+			every, read, write, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, describe,
+			kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs,
+		},
+		group: {
+			every, read, kmsg.ACLOperationDelete, describe, kmsg.ACLOperationDescribeConfigs,
+			kmsg.ACLOperationAlterConfigs,
+		},
+		txn: {every, write, describe},
 	} {
 		name := map[kmsg.ACLResourceType]string{topic: "$t", group: "$g", txn: "$x"}[kind]
 		for _, op := range ops {
@@ -68,7 +78,11 @@ func rights() (all []right) {
 	}
 	add("all topics DESCRIBE", on(topic, "*", describe))
 	add("all groups DESCRIBE", on(group, "*", describe))
-	add("prefixed READ", grant{topic, "$t", kmsg.ACLResourcePatternTypePrefixed, read, false}, grant{group, "$g", kmsg.ACLResourcePatternTypePrefixed, read, false})
+	add(
+		"prefixed READ",
+		grant{topic, "$t", kmsg.ACLResourcePatternTypePrefixed, read, false},
+		grant{group, "$g", kmsg.ACLResourcePatternTypePrefixed, read, false},
+	)
 	add("group and topic READ", on(group, "$g", read), on(topic, "$t", read))
 	add("group and topic DESCRIBE", on(group, "$g", describe), on(topic, "$t", describe))
 	add("group DELETE, topic READ", on(group, "$g", kmsg.ACLOperationDelete), on(topic, "$t", read))
@@ -77,9 +91,12 @@ func rights() (all []right) {
 	add("txn WRITE, group and topic READ", on(txn, "$x", write), on(group, "$g", read), on(topic, "$t", read))
 	everything := []grant{on(topic, "*", every), on(group, "*", every), on(txn, "*", every), on(cluster, "", every)}
 	add("everything", everything...)
-	add("everything but topic READ", append(slices.Clone(everything), grant{topic, "$t", kmsg.ACLResourcePatternTypeLiteral, read, true})...)
-	add("everything but topic ALL", append(slices.Clone(everything), grant{topic, "$t", kmsg.ACLResourcePatternTypePrefixed, every, true})...)
-	add("everything but cluster ALL", append(slices.Clone(everything), grant{cluster, "", kmsg.ACLResourcePatternTypeLiteral, every, true})...)
+	add("everything but topic READ",
+		append(slices.Clone(everything), grant{topic, "$t", kmsg.ACLResourcePatternTypeLiteral, read, true})...)
+	add("everything but topic ALL",
+		append(slices.Clone(everything), grant{topic, "$t", kmsg.ACLResourcePatternTypePrefixed, every, true})...)
+	add("everything but cluster ALL",
+		append(slices.Clone(everything), grant{cluster, "", kmsg.ACLResourcePatternTypeLiteral, every, true})...)
 	slices.SortStableFunc(all, func(a, b right) int { return strings.Compare(a.name, b.name) })
 	return all
 }
@@ -99,9 +116,16 @@ func TestDiffACLs(t *testing.T) {
 		t.Fatalf("cases.txt:%v", err)
 	}
 	known := loadKnown(t, "../acl/differences.txt")
-	p := startPair(t, "acls", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true",
-		"auto.create.topics.enable=true", "default.replication.factor=3", // one broker cannot satisfy this replication factor, so auto-creation always fails
-		"log.retention.ms=-1", "log.flush.interval.messages=9223372036854775807")
+	p := startPair(
+		t,
+		"acls",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+		"auto.create.topics.enable=true",
+		"default.replication.factor=3", // one broker cannot satisfy this replication factor, so auto-creation always fails
+		"log.retention.ms=-1",
+		"log.flush.interval.messages=9223372036854775807",
+	)
 	for _, b := range p.running() {
 		if err := b.secure(rights()); err != nil {
 			t.Fatalf("%s: %v", b.kind, err)
@@ -113,7 +137,8 @@ func TestDiffACLs(t *testing.T) {
 		some := rights()
 		if one.version != slices.Max(one.c.sweep(p.ranges, one.on)) { // authorization is the same in all versions; only the formats differ
 			some = slices.DeleteFunc(some, func(r right) bool {
-				return r.name != "nothing" && r.name != "everything" && r.name != "group READ" && r.name != "everything but topic READ"
+				return r.name != "nothing" && r.name != "everything" && r.name != "group READ" &&
+					r.name != "everything but topic READ"
 			})
 		}
 		c.compare(t, p, one, some)
@@ -166,14 +191,19 @@ case CreateACLs written
 // compares the authorization of delegation token APIs on a SASL listener.
 var noACLRequired = map[kmsg.Key]bool{
 	kmsg.ApiVersions: true, kmsg.SASLHandshake: true, kmsg.SASLAuthenticate: true,
-	kmsg.CreateDelegationToken: true, kmsg.RenewDelegationToken: true, kmsg.ExpireDelegationToken: true, kmsg.DescribeDelegationToken: true,
+	kmsg.CreateDelegationToken:   true,
+	kmsg.RenewDelegationToken:    true,
+	kmsg.ExpireDelegationToken:   true,
+	kmsg.DescribeDelegationToken: true,
 }
 
 // completeACLs checks that there is a case for each API on each listener.
 func completeACLs(t *testing.T, cases []*diffCase, ottla *peerBroker) {
 	for at, keys := range ottla.ranges {
 		for key := range keys {
-			has := slices.ContainsFunc(cases, func(c *diffCase) bool { return c.api == key && slices.Contains(c.on, at) })
+			has := slices.ContainsFunc(cases, func(c *diffCase) bool {
+				return c.api == key && slices.Contains(c.on, at)
+			})
 			if key == kmsg.DescribeUserSCRAMCredentials && at == "controller" {
 				continue // Apache Kafka advertises this API on this listener but cannot handle it
 			}
@@ -223,11 +253,15 @@ func (c *aclComparison) compare(t *testing.T, p *pair, one caseRun, some []right
 	responses, found := p.compare(t, trial{
 		caseRun: one,
 		inputs:  some,
-		play:    func(s *side) ([]*normalizedResponse, error) { return s.playAsUsers(one.c, one.version, one.on, some) },
+		play: func(s *side) ([]*normalizedResponse, error) {
+			return s.playAsUsers(one.c, one.version, one.on, some)
+		},
 		unexpected: func(kafka, ottla []*normalizedResponse) []located {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			found, _ := c.known.unexpected(kafka, ottla, func(at int) string { return one.String() + " " + requests[at].right })
+			found, _ := c.known.unexpected(kafka, ottla, func(at int) string {
+				return one.String() + " " + requests[at].right
+			})
 			return found
 		},
 	})
@@ -251,14 +285,17 @@ func (c *aclComparison) compare(t *testing.T, p *pair, one caseRun, some []right
 	c.answers += len(responses)
 	for _, f := range found {
 		r := requests[f.at]
-		text := fmt.Sprintf("%s/%s, line %d: %s\n  Kafka %s\n  Ottla %s", one.c.api.Name(), one.c.name, r.line, f.path, f.kafka, f.ottla)
+		text := fmt.Sprintf("%s/%s, line %d: %s\n  Kafka %s\n  Ottla %s",
+			one.c.api.Name(), one.c.name, r.line, f.path, f.kafka, f.ottla)
 		c.found[text] = append(c.found[text], fmt.Sprintf("v%d-%s %s", one.version, one.on, r.right))
 		t.Fail()
 	}
 }
 
 // playAsUsers runs a case: first the administrator's steps, then the other steps as each user.
-func (s *side) playAsUsers(c *diffCase, version int16, listener string, some []right) (out []*normalizedResponse, err error) {
+func (s *side) playAsUsers(
+	c *diffCase, version int16, listener string, some []right,
+) (out []*normalizedResponse, err error) {
 	defer s.close()
 	rest := *c
 	rest.steps = slices.DeleteFunc(slices.Clone(c.steps), func(step diffStep) bool { return step.swept })
@@ -302,7 +339,9 @@ func (p *peerBroker) secure(all []right) error {
 		if kind == kmsg.ACLResourceTypeCluster {
 			name = ""
 		}
-		admin = append(admin, s.creation(grant{kind, name, kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationAll, false}, "127.0.0.1"))
+		admin = append(admin, s.creation(
+			grant{kind, name, kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationAll, false}, "127.0.0.1",
+		))
 	}
 	if err := s.create(admin); err != nil {
 		return err

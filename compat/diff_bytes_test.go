@@ -72,7 +72,9 @@ var resigns = map[kmsg.Key]bool{kmsg.ControllerRegistration: true, kmsg.Incremen
 func (d *corruptionRun) compare(t *testing.T, p *pair, name string, to requestKind) {
 	req := kmsg.RequestForKey(int16(to.api))
 	req.SetVersion(to.version)
-	bodies := slices.DeleteFunc(corruptBodies(req), func(b corruptBody) bool { return resigns[to.api] && !strings.HasPrefix(b.what, "cut ") })
+	bodies := slices.DeleteFunc(corruptBodies(req), func(b corruptBody) bool {
+		return resigns[to.api] && !strings.HasPrefix(b.what, "cut ")
+	})
 	rec := recording{fingerprint: fingerprintOf(bodies), responses: make([]*normalizedResponse, len(bodies))}
 	var kafka *side
 	if p.kafka == nil {
@@ -100,7 +102,8 @@ func (d *corruptionRun) compare(t *testing.T, p *pair, name string, to requestKi
 			if same && settled || try >= enough && (same || settled) || try == attempts-1 {
 				d.count(rec.responses[i])
 				for _, diff := range unlike {
-					t.Errorf("%s: %x: %s\n  Kafka %s\n  Ottla %s", b.what, b.body[:min(len(b.body), 200)], diff.path, diff.kafka, diff.ottla)
+					t.Errorf("%s: %x: %s\n  Kafka %s\n  Ottla %s",
+						b.what, b.body[:min(len(b.body), 200)], diff.path, diff.kafka, diff.ottla)
 				}
 				break
 			}
@@ -140,13 +143,17 @@ func (d *corruptionRun) unlike(to requestKind, b corruptBody, answers [2]*normal
 	if hasFailed(answers[0]) && answers[1].text["(outcome)"] == "" {
 		return nil // Kafka had an internal error, so any response is acceptable
 	}
-	return slices.DeleteFunc(differences(answers[0], answers[1]), func(f fieldDifference) bool { return d.expected(to, b, f.path) })
+	return slices.DeleteFunc(differences(answers[0], answers[1]), func(f fieldDifference) bool {
+		return d.expected(to, b, f.path)
+	})
 }
 
 // hasFailed reports whether Apache Kafka returned UNKNOWN_SERVER_ERROR, which means an unexpected
 // exception.
 func hasFailed(a *normalizedResponse) bool {
-	return slices.ContainsFunc(a.paths, func(p string) bool { return first(a.text[p]) == "-1" && strings.HasSuffix(p, "ErrorCode") })
+	return slices.ContainsFunc(a.paths, func(p string) bool {
+		return first(a.text[p]) == "-1" && strings.HasSuffix(p, "ErrorCode")
+	})
 }
 
 // isTransient reports whether Apache Kafka returned a transient error: a controller election was in
@@ -337,7 +344,9 @@ func (s *side) coordinators() error {
 		id := "a b"
 		init.TransactionalID = &id
 		init.TransactionTimeoutMillis = 60000
-		err := errors.Join(s.roundTrip("broker", 4, find, kmsg.NewPtrFindCoordinatorResponse()), s.roundTrip("broker", 4, init, found))
+		err := errors.Join(
+			s.roundTrip("broker", 4, find, kmsg.NewPtrFindCoordinatorResponse()), s.roundTrip("broker", 4, init, found),
+		)
 		if err == nil && found.ErrorCode == 0 {
 			return s.coordinator("a b")
 		}

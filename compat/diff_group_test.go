@@ -63,14 +63,17 @@ func (s *side) known(group string) bool {
 	left := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	err = s.roundTrip("broker", 1, r, joined)
 	r.MemberEpoch = -1
-	return errors.Join(err, s.roundTrip("broker", 1, r, left)) == nil && joined.Assignment != nil && len(joined.Assignment.Topics) == len(s.ids)
+	return errors.Join(err, s.roundTrip("broker", 1, r, left)) == nil && joined.Assignment != nil &&
+		len(joined.Assignment.Topics) == len(s.ids)
 }
 
 // log returns the group's records in __consumer_offsets since the previous call in this run, one
 // line per record. Consecutive records of one type are sorted, because Kafka writes members and
 // topics in hash map order.
 func (s *side) log(group string) (*normalizedResponse, error) {
-	all, err := s.readLog(model.OffsetsTopic, group, func(key, value []byte) string { return s.showRecord(group, key, value) })
+	all, err := s.readLog(model.OffsetsTopic, group, func(key, value []byte) string {
+		return s.showRecord(group, key, value)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -258,11 +261,13 @@ func groupRecord(typ int16) (key, value coordinatorRecord) {
 	case 5:
 		return record.NewConsumerGroupMemberMetadataKey(), record.NewConsumerGroupMemberMetadataValue()
 	case 6:
-		return record.NewConsumerGroupTargetAssignmentMetadataKey(), record.NewConsumerGroupTargetAssignmentMetadataValue()
+		return record.NewConsumerGroupTargetAssignmentMetadataKey(),
+			record.NewConsumerGroupTargetAssignmentMetadataValue()
 	case 7:
 		return record.NewConsumerGroupTargetAssignmentMemberKey(), record.NewConsumerGroupTargetAssignmentMemberValue()
 	case 8:
-		return record.NewConsumerGroupCurrentMemberAssignmentKey(), record.NewConsumerGroupCurrentMemberAssignmentValue()
+		return record.NewConsumerGroupCurrentMemberAssignmentKey(),
+			record.NewConsumerGroupCurrentMemberAssignmentValue()
 	case 10:
 		return record.NewShareGroupMemberKey(), record.NewShareGroupMemberMetadataValue()
 	case 11:
@@ -385,8 +390,11 @@ func showOffset(what string, key, value []byte) string {
 	if v.Version == 1 {
 		kept = fmt.Sprint(v.ExpireTimestamp - v.CommitTimestamp)
 	}
-	return fmt.Sprintf("%s v%d offset=%d leaderEpoch=%d metadata=%s committed=%d kept=%s id=%v tags=%d", what, v.Version, v.Offset, v.LeaderEpoch,
-		short([]byte(v.Metadata)), min(v.CommitTimestamp, 1), kept, model.UUID(v.TopicID), v.UnknownTags.Len())
+	return fmt.Sprintf(
+		"%s v%d offset=%d leaderEpoch=%d metadata=%s committed=%d kept=%s id=%v tags=%d", what, v.Version, v.Offset,
+		v.LeaderEpoch,
+		short([]byte(v.Metadata)), min(v.CommitTimestamp, 1), kept, model.UUID(v.TopicID), v.UnknownTags.Len(),
+	)
 }
 
 func (s *side) showClassic(what string, key, value []byte) string {
@@ -401,12 +409,19 @@ func (s *side) showClassic(what string, key, value []byte) string {
 	if len(v.Members) > 1 && s.converted[string(key[4:])] {
 		leader = "any"
 	}
-	text := fmt.Sprintf("%s v%d type=%q gen=%d protocol=%v leader=%v since=%d tags=%d", what, v.Version, v.ProtocolType, v.Generation, show(v.Protocol), leader,
-		min(v.CurrentStateTimestamp, 1), v.UnknownTags.Len())
+	text := fmt.Sprintf(
+		"%s v%d type=%q gen=%d protocol=%v leader=%v since=%d tags=%d", what, v.Version, v.ProtocolType, v.Generation,
+		show(v.Protocol), leader,
+		min(v.CurrentStateTimestamp, 1), v.UnknownTags.Len(),
+	)
 	var members []string // Kafka returns these in hash map order, so they are sorted before the comparison
 	for _, m := range v.Members {
-		members = append(members, s.normalizeText(fmt.Sprintf(" {%s instance=%s %s%s rebalance=%d session=%d subscription=%x assignment=%x tags=%d}", m.MemberID, show(m.InstanceID),
-			m.ClientID, m.ClientHost, m.RebalanceTimeoutMillis, m.SessionTimeoutMillis, m.Subscription, m.Assignment, m.UnknownTags.Len())))
+		members = append(members, s.normalizeText(fmt.Sprintf(
+			" {%s instance=%s %s%s rebalance=%d session=%d subscription=%x assignment=%x tags=%d}", m.MemberID,
+			show(m.InstanceID),
+			m.ClientID, m.ClientHost, m.RebalanceTimeoutMillis, m.SessionTimeoutMillis, m.Subscription, m.Assignment,
+			m.UnknownTags.Len(),
+		)))
 	}
 	slices.Sort(members)
 	return text + strings.Join(members, "")

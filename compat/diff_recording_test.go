@@ -111,7 +111,9 @@ func (r *recordings) prune(suite string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for api, fresh := range r.fresh {
-		maps.DeleteFunc(r.files[api], func(name string, _ recording) bool { return strings.HasPrefix(name, suite+"/") && !fresh[name] })
+		maps.DeleteFunc(r.files[api], func(name string, _ recording) bool {
+			return strings.HasPrefix(name, suite+"/") && !fresh[name]
+		})
 	}
 }
 
@@ -192,7 +194,11 @@ func decodeRecordings(compressed []byte) (map[string]recording, error) {
 				err = errors.New("no such response")
 			}
 			if err == nil {
-				rec.responses = append(rec.responses, &normalizedResponse{to: to, paths: distinct[n].paths, text: distinct[n].text})
+				rec.responses = append(rec.responses, &normalizedResponse{
+					to:    to,
+					paths: distinct[n].paths,
+					text:  distinct[n].text,
+				})
 				runs[name] = rec
 			}
 		}
@@ -211,13 +217,17 @@ func TestRecordingsKeepResponsesAndRejectStaleCases(t *testing.T) {
 	dir := t.TempDir()
 	written := &recordings{dir: dir}
 	for _, name := range []string{"cases/kept", "cases/deleted", "acls/other"} {
-		err := written.put(kmsg.Fetch, name, recording{"f1", "d1x-0-", []*normalizedResponse{response, outcome("no reply"), response}})
+		err := written.put(kmsg.Fetch, name, recording{
+			"f1", "d1x-0-", []*normalizedResponse{response, outcome("no reply"), response},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	again := &recordings{dir: dir}
-	if err := errors.Join(written.save(), again.put(kmsg.Fetch, "cases/kept", recording{"f2", "d2x-0-", []*normalizedResponse{outcome("no reply"), response}})); err != nil {
+	if err := errors.Join(written.save(), again.put(kmsg.Fetch, "cases/kept", recording{
+		"f2", "d2x-0-", []*normalizedResponse{outcome("no reply"), response},
+	})); err != nil {
 		t.Fatal(err)
 	}
 	again.prune("cases")
@@ -238,7 +248,8 @@ func TestRecordingsKeepResponsesAndRejectStaleCases(t *testing.T) {
 		t.Errorf("pruning one suite dropped another: %v", err)
 	}
 	for name, fingerprint := range map[string]string{"cases/kept": "f1", "cases/deleted": "f1", "cases/new": "f2"} {
-		if _, err := read.get(kmsg.Fetch, name, fingerprint); err == nil || !strings.Contains(err.Error(), "./test record") {
+		if _, err := read.get(kmsg.Fetch, name, fingerprint); err == nil ||
+			!strings.Contains(err.Error(), "./test record") {
 			t.Errorf("%s with fingerprint %s: %v", name, fingerprint, err)
 		}
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var recordKafka = flag.Bool("record", false, "write Apache Kafka's responses in the differential tests to testdata/recorded")
+var recordKafka = flag.Bool(
+	"record", false, "write Apache Kafka's responses in the differential tests to testdata/recorded",
+)
 
 // A pair is Ottla and the reference that one differential suite compares it with: a live
 // Apache Kafka or, with -short, its recorded responses.
@@ -37,7 +39,10 @@ func startPair(t *testing.T, suite string, properties ...string) *pair {
 		p.kafka = startPeer(t, "kafka", properties...)
 		p.ranges = p.kafka.ranges
 		if flagRun() == "" {
-			p.record(t, kmsg.ApiVersions, name, recording{fingerprint: fingerprint, responses: []*normalizedResponse{rangesAsResponse(p.ranges)}})
+			p.record(t, kmsg.ApiVersions, name, recording{
+				fingerprint: fingerprint,
+				responses:   []*normalizedResponse{rangesAsResponse(p.ranges)},
+			})
 		} else if *recordKafka { // re-recording single cases requires that the existing recordings used the same properties
 			p.recorded(t, kmsg.ApiVersions, name, fingerprint)
 		}

@@ -209,7 +209,9 @@ func stringField(v reflect.Value, name string) string {
 
 // generatedMemberID matches the member IDs that brokers generate: a name followed by a UUID, or a
 // base64 UUID.
-var generatedMemberID = regexp.MustCompile(`^(.*-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[A-Za-z0-9_-]{22})$`)
+var generatedMemberID = regexp.MustCompile(
+	`^(.*-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[A-Za-z0-9_-]{22})$`,
+)
 
 // otherRunsOnly marks a list in a response whose elements all belong to other test runs. It
 // compares equal to an empty list.
@@ -224,12 +226,20 @@ func (s *side) key(v reflect.Value) (key string, ok bool) {
 	}
 	if v.NumField() == 3 && v.FieldByName("Type").IsValid() && v.FieldByName("Name").IsValid() { // a resource or a quota entity, identified by its type and name
 		name := stringField(v, "Name")
-		return fmt.Sprint(v.FieldByName("Type").Interface(), "=", s.roles.Replace(name)), !otherRunName.MatchString(s.roles.Replace(name))
+		return fmt.Sprint(
+			v.FieldByName("Type").Interface(), "=", s.roles.Replace(name),
+		), !otherRunName.MatchString(s.roles.Replace(name))
 	}
 	if principal := v.FieldByName("Principal"); principal.IsValid() && v.FieldByName("PermissionType").IsValid() { // an ACL
-		return fmt.Sprint(principal, " ", v.FieldByName("Host"), " ", v.FieldByName("Operation").Interface(), " ", v.FieldByName("PermissionType").Interface()), true
+		return fmt.Sprint(
+			principal, " ", v.FieldByName("Host"), " ", v.FieldByName("Operation").Interface(), " ",
+			v.FieldByName("PermissionType").Interface(),
+		), true
 	}
-	for _, name := range []string{"Topic", "ResourceName", "Name", "TopicID", "ApiKey", "Partition", "NodeID", "MemberID", "Group", "Key", "TransactionalID"} {
+	for _, name := range []string{
+		"Topic", "ResourceName", "Name", "TopicID", "ApiKey", "Partition", "NodeID", "MemberID", "Group", "Key",
+		"TransactionalID",
+	} {
 		f := v.FieldByName(name)
 		if !f.IsValid() || f.Kind() == reflect.Pointer && f.IsNil() {
 			continue
@@ -277,7 +287,9 @@ func (s *side) walk(a *normalizedResponse, path string, v reflect.Value) {
 				if tags := v.Field(i).Interface().(kmsg.Tags); tags.Len() > 0 {
 					a.add(join(path, name), fmt.Sprint(tags.Len()), nil)
 				}
-			case (name == "RecordBatches" || name == "Records" && v.Type() == reflect.TypeFor[kmsg.ShareFetchResponseTopicPartition]()) && v.Field(i).Len() > 0:
+			case (name == "RecordBatches" ||
+				name == "Records" && v.Type() == reflect.TypeFor[kmsg.ShareFetchResponseTopicPartition]()) &&
+				v.Field(i).Len() > 0:
 				s.walkBatches(a, join(path, name), v.Field(i).Bytes())
 			default:
 				s.walk(a, join(path, name), v.Field(i))
@@ -471,8 +483,12 @@ func (s *side) walkBatch(a *normalizedResponse, at string, batch *kmsg.RecordBat
 		if batch.Attributes&deleteHorizon != 0 && time.UnixMilli(batch.FirstTimestamp).Year() > 2000 { // an older timestamp means that the test case set the attribute, not compaction
 			when = s.scalar("", reflect.ValueOf(batch.FirstTimestamp+r.TimestampDelta64))
 		}
-		a.add(fmt.Sprintf("%s.Records[%d]", at, i), fmt.Sprintf("time %s offset +%d attributes %d key %s value %s headers %q",
-			when, r.OffsetDelta, r.Attributes, short(r.Key), short(r.Value), r.Headers), nil)
+		a.add(
+			fmt.Sprintf("%s.Records[%d]", at, i),
+			fmt.Sprintf("time %s offset +%d attributes %d key %s value %s headers %q",
+				when, r.OffsetDelta, r.Attributes, short(r.Key), short(r.Value), r.Headers),
+			nil,
+		)
 		records = records[n:]
 	}
 }

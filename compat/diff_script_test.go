@@ -200,7 +200,9 @@ func apiKey(name string) (kmsg.Key, error) {
 	return 0, fmt.Errorf("there is no API %q", name)
 }
 
-var verbs = []string{"topic", "put", "let", "until", "close", "coordinator", "epoch", "log", "txnlog", "sharelog", "metalog", "reply"}
+var verbs = []string{
+	"topic", "put", "let", "until", "close", "coordinator", "epoch", "log", "txnlog", "sharelog", "metalog", "reply",
+}
 
 // answers reports whether the step produces a response that is compared.
 func (s *diffStep) answers() bool {
@@ -277,7 +279,10 @@ func parseStep(line string, c *diffCase) (diffStep, error) {
 // partValue maps each API to the request field that the third argument of a script's part(…) call
 // sets.
 var partValue = map[kmsg.Key]string{
-	kmsg.Produce: "Records", kmsg.Fetch: "FetchOffset", kmsg.ListOffsets: "Timestamp", kmsg.OffsetForLeaderEpoch: "LeaderEpoch",
+	kmsg.Produce:              "Records",
+	kmsg.Fetch:                "FetchOffset",
+	kmsg.ListOffsets:          "Timestamp",
+	kmsg.OffsetForLeaderEpoch: "LeaderEpoch",
 }
 
 // addPart expands a script's part(…) call into the request fields for one partition.
@@ -290,7 +295,10 @@ func (s *diffStep) addPart(call node) error {
 		part.fields = append(part.fields, member{"PartitionMaxBytes", node{kind: 'w', text: "1000000"}})
 	}
 	part.fields = append(part.fields, call.fields...)
-	topic := node{kind: '{', fields: []member{{"On", call.list[0]}, {"Partitions", node{kind: '[', list: []node{part}}}}}
+	topic := node{
+		kind:   '{',
+		fields: []member{{"On", call.list[0]}, {"Partitions", node{kind: '[', list: []node{part}}}},
+	}
 	for i := range s.fields {
 		if s.fields[i].name == "Topics" {
 			topics := &s.fields[i].value

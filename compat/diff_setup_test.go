@@ -17,7 +17,8 @@ import (
 // It reads the broker's applied metadata offset from the finalized features epoch in ApiVersions.
 func (s *side) settle(api kmsg.Key) error {
 	switch api {
-	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.AlterClientQuotas, kmsg.UpdateFeatures, kmsg.CreateACLs, kmsg.DeleteACLs:
+	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs,
+		kmsg.AlterClientQuotas, kmsg.UpdateFeatures, kmsg.CreateACLs, kmsg.DeleteACLs:
 	default:
 		return nil
 	}

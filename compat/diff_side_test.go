@@ -69,7 +69,9 @@ func newPeer(b *broker) (*peerBroker, error) {
 	defer s.close()
 	for at := range p.listeners {
 		resp := kmsg.NewPtrApiVersionsResponse()
-		if err := s.roundTrip(at, 3, &kmsg.ApiVersionsRequest{ClientSoftwareName: "diff", ClientSoftwareVersion: "1"}, resp); err != nil {
+		if err := s.roundTrip(
+			at, 3, &kmsg.ApiVersionsRequest{ClientSoftwareName: "diff", ClientSoftwareVersion: "1"}, resp,
+		); err != nil {
 			return nil, err
 		}
 		p.ranges[at] = map[kmsg.Key][2]int16{}
@@ -88,9 +90,17 @@ func newPeer(b *broker) (*peerBroker, error) {
 
 func (p *peerBroker) side(prefix string) *side {
 	s := &side{
-		peerBroker: p, prefix: prefix, ports: map[int64]string{}, conns: map[string]net.Conn{},
-		ids: map[string][16]byte{}, names: map[[16]byte]string{}, pids: map[int64]int{}, sessions: map[int64]int{},
-		vars: map[string]any{"cluster": p.cluster, "folder": p.dir}, converted: map[string]bool{}, parked: map[string]parked{},
+		peerBroker: p,
+		prefix:     prefix,
+		ports:      map[int64]string{},
+		conns:      map[string]net.Conn{},
+		ids:        map[string][16]byte{},
+		names:      map[[16]byte]string{},
+		pids:       map[int64]int{},
+		sessions:   map[int64]int{},
+		vars:       map[string]any{"cluster": p.cluster, "folder": p.dir},
+		converted:  map[string]bool{},
+		parked:     map[string]parked{},
 	}
 	pairs := []string{p.dir, "(folder)", prefix, "$"}
 	if p.cluster != "" {
@@ -132,7 +142,9 @@ var (
 )
 
 // exchange sends one request body and returns the response body, without headers.
-func (s *side) exchange(at string, key kmsg.Key, version int16, flexible bool, body []byte, wait time.Duration) ([]byte, error) {
+func (s *side) exchange(
+	at string, key kmsg.Key, version int16, flexible bool, body []byte, wait time.Duration,
+) ([]byte, error) {
 	s.corr++
 	if err := s.send(at, key, version, flexible, body); err != nil {
 		return nil, err
@@ -269,7 +281,8 @@ func (s *side) playCase(c *diffCase, version int16, listener string) (answers []
 				break
 			}
 			if time.Now().After(deadline) {
-				return answers, fmt.Errorf("line %d: until %s=%s: never so, the reply has %q", step.line, until[0], until[1], s.last.text)
+				return answers, fmt.Errorf("line %d: until %s=%s: never so, the reply has %q",
+					step.line, until[0], until[1], s.last.text)
 			}
 			time.Sleep(20 * time.Millisecond)
 		}

@@ -23,7 +23,12 @@ import (
 func TestDiff(t *testing.T) {
 	t.Parallel()
 	cases := loadCases(t)
-	r := &comparison{known: loadKnown(t, "differences.txt"), rows: map[kmsg.Key]*compareRow{}, found: map[finding][]string{}, heard: map[requestKind]verdict{}}
+	r := &comparison{
+		known: loadKnown(t, "differences.txt"),
+		rows:  map[kmsg.Key]*compareRow{},
+		found: map[finding][]string{},
+		heard: map[requestKind]verdict{},
+	}
 	p := startPair(t, "cases", peerProperties()...)
 	r.all = p.eachRun(t, cases, 8, func(t *testing.T, one caseRun) { r.compare(t, p, one) })
 	r.print(t)
@@ -32,7 +37,19 @@ func TestDiff(t *testing.T) {
 
 // peerProperties returns the server.properties settings shared by the two brokers under comparison.
 func peerProperties(more ...string) []string {
-	return append([]string{"log.dirs=(folder)/data,(folder)/data2,(folder)/data3", "cordoned.log.dirs=(folder)/data3", "log.retention.ms=-1", "auto.create.topics.enable=true", "broker.rack=r1", "group.consumer.assignment.interval.ms=0", "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000", "log.cleaner.backoff.ms=200"}, more...)
+	return append(
+		[]string{
+			"log.dirs=(folder)/data,(folder)/data2,(folder)/data3",
+			"cordoned.log.dirs=(folder)/data3",
+			"log.retention.ms=-1",
+			"auto.create.topics.enable=true",
+			"broker.rack=r1",
+			"group.consumer.assignment.interval.ms=0",
+			"transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+			"log.cleaner.backoff.ms=200",
+		},
+		more...,
+	)
 }
 
 // startPeers starts the two brokers under comparison, Apache Kafka and Ottla.
@@ -104,7 +121,12 @@ func loadKnown(t *testing.T, file string) knownDifferences {
 		if len(parts) != 3 {
 			t.Fatalf("%s:%d: want case | field | reason", file, i+1)
 		}
-		k := &knownDifference{file: file, where: strings.TrimSpace(parts[0]), field: strings.TrimSpace(parts[1]), reason: strings.TrimSpace(parts[2])}
+		k := &knownDifference{
+			file:   file,
+			where:  strings.TrimSpace(parts[0]),
+			field:  strings.TrimSpace(parts[1]),
+			reason: strings.TrimSpace(parts[2]),
+		}
 		known = append(known, k)
 	}
 	return known
@@ -190,7 +212,9 @@ func (r *comparison) compare(t *testing.T, p *pair, one caseRun) {
 // next attempt, since on a busy machine it sometimes returns transient errors from background work.
 // The callback tell runs the case and returns Kafka's responses, the differences, and whether the
 // result is final.
-func retryWhileDifferent(t *testing.T, tell func(try int) (kafka []*normalizedResponse, found []located, final bool)) (found []located) {
+func retryWhileDifferent(
+	t *testing.T, tell func(try int) (kafka []*normalizedResponse, found []located, final bool),
+) (found []located) {
 	deadline := time.Now().Add(time.Minute)
 	for try := 0; ; try++ {
 		before := found
@@ -200,7 +224,9 @@ func retryWhileDifferent(t *testing.T, tell func(try int) (kafka []*normalizedRe
 			return found
 		}
 		if len(found) == 0 {
-			return slices.DeleteFunc(before, func(d located) bool { return d.at < 0 || !kafka[d.at].says(d.path, d.kafka) })
+			return slices.DeleteFunc(before, func(d located) bool {
+				return d.at < 0 || !kafka[d.at].says(d.path, d.kafka)
+			})
 		}
 		t.Logf("time %d: %+v", try+1, found)
 		if late := time.Now().After(deadline); late || try >= 2 && !unsettled(kafka) {
@@ -218,7 +244,9 @@ type located struct {
 
 // unexpected returns the differences that are not listed as known, and counts those that are. The
 // callback where returns the script location of a response.
-func (known knownDifferences) unexpected(kafka, ottla []*normalizedResponse, where func(at int) string) (found []located, expected int) {
+func (known knownDifferences) unexpected(
+	kafka, ottla []*normalizedResponse, where func(at int) string,
+) (found []located, expected int) {
 	for i, k := range kafka {
 		for _, d := range differences(k, ottla[i]) {
 			if known.expect(where(i), d.path) {
@@ -262,7 +290,9 @@ type finding struct {
 // on a busy machine, can last a while, and do not reflect its normal behavior.
 func unsettled(answers []*normalizedResponse) bool {
 	return slices.ContainsFunc(answers, func(a *normalizedResponse) bool {
-		return slices.ContainsFunc(a.paths, func(p string) bool { return strings.HasPrefix(a.text[p], "41 ") || strings.HasPrefix(a.text[p], "19 ") })
+		return slices.ContainsFunc(a.paths, func(p string) bool {
+			return strings.HasPrefix(a.text[p], "41 ") || strings.HasPrefix(a.text[p], "19 ")
+		})
 	})
 }
 
@@ -333,14 +363,16 @@ func (r *comparison) print(t *testing.T) {
 		if len(where) > 3 {
 			where = []string{where[0], "…", where[len(where)-1], fmt.Sprintf("(%d)", len(where))}
 		}
-		fmt.Fprintf(&text, "%s/%s %s, line %d: %s\n  Kafka %s\n  Ottla %s\n", f.c.api.Name(), f.c.name, strings.Join(where, " "), f.line, f.path, f.kafka, f.ottla)
+		fmt.Fprintf(&text, "%s/%s %s, line %d: %s\n  Kafka %s\n  Ottla %s\n",
+			f.c.api.Name(), f.c.name, strings.Join(where, " "), f.line, f.path, f.kafka, f.ottla)
 	}
 	fmt.Fprintf(&text, "\n%-26s%8s%10s%10s%8s  differ\n", "API", "cases", "tellings", "fields", "known")
 	sum := compareRow{cases: map[string]bool{}, differ: map[string]bool{}}
 	for _, k := range slices.Sorted(maps.Keys(r.rows)) {
 		row := r.rows[k]
 		names := slices.Sorted(maps.Keys(row.differ))
-		fmt.Fprintf(&text, "%-26s%8d%10d%10d%8d  %s\n", k.Name(), len(row.cases), row.tellings, row.fields, row.known, strings.Join(names, " "))
+		fmt.Fprintf(&text, "%-26s%8d%10d%10d%8d  %s\n",
+			k.Name(), len(row.cases), row.tellings, row.fields, row.known, strings.Join(names, " "))
 		for name := range row.cases {
 			sum.cases[k.Name()+name] = true
 		}
@@ -351,7 +383,8 @@ func (r *comparison) print(t *testing.T) {
 		sum.fields = sum.fields + row.fields
 		sum.known = sum.known + row.known
 	}
-	fmt.Fprintf(&text, "%-26s%8d%10d%10d%8d  %d cases\n", "all", len(sum.cases), sum.tellings, sum.fields, sum.known, len(sum.differ))
+	fmt.Fprintf(&text, "%-26s%8d%10d%10d%8d  %d cases\n",
+		"all", len(sum.cases), sum.tellings, sum.fields, sum.known, len(sum.differ))
 	t.Log("\n" + text.String())
 	if r.told == r.all {
 		r.known.unused(t, false)
@@ -373,7 +406,8 @@ func (r *comparison) complete(t *testing.T, p *pair) {
 				continue
 			}
 			if versions != both {
-				t.Errorf("%s is offered from version %d to %d, by Apache Kafka from %d to %d", key.Name(), versions[0], versions[1], both[0], both[1])
+				t.Errorf("%s is offered from version %d to %d, by Apache Kafka from %d to %d",
+					key.Name(), versions[0], versions[1], both[0], both[1])
 			}
 			for v := versions[0]; v <= versions[1]; v++ {
 				heard := r.heard[requestKind{key, v, at}]

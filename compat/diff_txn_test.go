@@ -35,7 +35,8 @@ func (s *side) txnLog(id, state string) (*normalizedResponse, error) {
 			return a, nil
 		}
 		if time.Now().After(deadline) {
-			return nil, fmt.Errorf("txnlog %s: the last record is not in state %s, since the last time there are %q", id, state, a.text)
+			return nil, fmt.Errorf("txnlog %s: the last record is not in state %s, since the last time there are %q",
+				id, state, a.text)
 		}
 	}
 }
@@ -90,9 +91,24 @@ func (s *side) showTxn(id string, key, value []byte) string {
 		}
 	}
 	slices.Sort(parts)
-	return fmt.Sprintf("key %d v%d %s %s epoch=%d previous=%s next=%s timeout=%d version=%d partitions=%v null=%v started=%d updated=%d tags=%d bytes=%d",
-		k.Version, v.Version, v.State, producer(v.ProducerID), v.ProducerEpoch, producer(v.PreviousProducerID), producer(v.NextProducerID), v.TimeoutMillis,
-		v.ClientTransactionVersion, parts, v.Topics == nil, min(v.StartTimestamp, 1), min(v.LastUpdateTimestamp, 1), v.UnknownTags.Len(), len(value))
+	return fmt.Sprintf(
+		"key %d v%d %s %s epoch=%d previous=%s next=%s timeout=%d version=%d partitions=%v null=%v started=%d updated=%d tags=%d bytes=%d",
+		k.Version,
+		v.Version,
+		v.State,
+		producer(v.ProducerID),
+		v.ProducerEpoch,
+		producer(v.PreviousProducerID),
+		producer(v.NextProducerID),
+		v.TimeoutMillis,
+		v.ClientTransactionVersion,
+		parts,
+		v.Topics == nil,
+		min(v.StartTimestamp, 1),
+		min(v.LastUpdateTimestamp, 1),
+		v.UnknownTags.Len(),
+		len(value),
+	)
 }
 
 // TestEpochsUsedUp ends transactions with one transactional ID until its producer epochs are

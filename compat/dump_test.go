@@ -59,8 +59,10 @@ func kindOf(path string, size int64) (dumpKind, bool) {
 
 // complaint matches the tool's error reports about a file. (For every segment but a partition's
 // first, the tool also reports that offset -1 is followed by another, which is not an error.)
-var complaint = regexp.MustCompile(`isvalid: false|isValid: false|Exception|Mismatches in|\s\d+ is followed by|not found in|` +
-	`out of order timestamp|timestamp mismatch|invalid bytes|Error at|Failed to|Unknown record type|Ignoring unknown|[Cc]orrupt`)
+var complaint = regexp.MustCompile(
+	`isvalid: false|isValid: false|Exception|Mismatches in|\s\d+ is followed by|not found in|` +
+		`out of order timestamp|timestamp mismatch|invalid bytes|Error at|Failed to|Unknown record type|Ignoring unknown|[Cc]orrupt`,
+)
 
 // complaints runs Apache Kafka's dump tool on every log, index, snapshot and checkpoint under dir.
 // It returns the reported problems and the number of files read.
@@ -102,7 +104,9 @@ func complaints(t *testing.T, dir string) (found []string, files int) {
 		for some := range slices.Chunk(byKind[kind], 200) {
 			found = append(found, dump(t, string(kind), some)...)
 			if kind == dumpIndex {
-				indexes := slices.DeleteFunc(slices.Clone(some), func(f string) bool { return !strings.HasSuffix(f, "index") })
+				indexes := slices.DeleteFunc(slices.Clone(some), func(f string) bool {
+					return !strings.HasSuffix(f, "index")
+				})
 				found = append(found, dump(t, "--index-sanity-check", indexes)...)
 			}
 		}
@@ -208,8 +212,15 @@ func dumpToolFindsCorruption(t *testing.T, partition string) {
 		damage func([]byte) []byte
 		check  func(string) []string
 	}{
-		{"00000000000000000000.log", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, with(dumpLog)},
-		{"00000000000000000000.index", func(b []byte) []byte { return append(b, 0, 0, 0, 9, 0, 0, 0, 9) }, with(dumpIndex)},
+		{"00000000000000000000.log", func(b []byte) []byte {
+			b[len(b)/2] ^= 1
+			return b
+		}, with(dumpLog)},
+		{
+			"00000000000000000000.index",
+			func(b []byte) []byte { return append(b, 0, 0, 0, 9, 0, 0, 0, 9) },
+			with(dumpIndex),
+		},
 		{"leader-epoch-checkpoint", func([]byte) []byte { return []byte("0\n2\n0 0\n") }, checkpoint},
 	} {
 		dir := filepath.Join(t.TempDir(), filepath.Base(partition))

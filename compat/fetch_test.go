@@ -48,7 +48,9 @@ func newFetcher(t *testing.T, b *broker, topic string, version int16) *fetcher {
 
 // fetch sends one Fetch request, which adds the given partitions to the session at the given
 // offsets and removes the forgotten ones.
-func (f *fetcher) fetch(t *testing.T, wait time.Duration, session, epoch int32, add map[int32]int64, forget ...int32) *kmsg.FetchResponse {
+func (f *fetcher) fetch(
+	t *testing.T, wait time.Duration, session, epoch int32, add map[int32]int64, forget ...int32,
+) *kmsg.FetchResponse {
 	t.Helper()
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis = int32(wait.Milliseconds())
@@ -117,7 +119,9 @@ func fetchSessions(t *testing.T, b *broker) {
 			b.createTopic(t, topic, 4)
 			f := newFetcher(t, b, topic, version)
 			send := func(partition int32) {
-				goPeer{}.produce(t, b.addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}}, []string{topic + "=none"})
+				goPeer{}.produce(
+					t, b.addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}}, []string{topic + "=none"},
+				)
 			}
 			check := func(step string, r *kmsg.FetchResponse, want string) {
 				t.Helper()
@@ -149,8 +153,13 @@ func fetchSessions(t *testing.T, b *broker) {
 			if closed.SessionID != 0 {
 				t.Errorf("closed, but session %d is named", closed.SessionID)
 			}
-			check("a closed session is unknown", f.fetch(t, short, session, 6, nil), kerr.FetchSessionIDNotFound.Message)
-			check("past the end", f.fetch(t, short, 0, -1, map[int32]int64{1: 5}), "[1:"+kerr.OffsetOutOfRange.Message+"]")
+			check("a closed session is unknown",
+				f.fetch(t, short, session, 6, nil), kerr.FetchSessionIDNotFound.Message)
+			check(
+				"past the end",
+				f.fetch(t, short, 0, -1, map[int32]int64{1: 5}),
+				"[1:"+kerr.OffsetOutOfRange.Message+"]",
+			)
 		})
 	}
 }

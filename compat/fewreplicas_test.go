@@ -46,7 +46,9 @@ func requireSameOutput(t *testing.T, tell func(t *testing.T, kind string) string
 // returns the responses that the broker then sends.
 func fewInSync(t *testing.T, kind string) string {
 	home := newBrokerIn(t, kind, dynamicQuorum, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1",
-		"transaction.state.log.replication.factor=2", "transaction.state.log.num.partitions=1", "transaction.state.log.min.isr=2",
+		"transaction.state.log.replication.factor=2",
+		"transaction.state.log.num.partitions=1",
+		"transaction.state.log.min.isr=2",
 		"offsets.commit.timeout.ms=3000", "broker.session.timeout.ms=60000")
 	guest := newGuestOf(t, home, kind, 2)
 	home.create(t, "t", []int32{1}, []int32{1})

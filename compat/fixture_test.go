@@ -45,9 +45,20 @@ func fixture() []*kgo.Record {
 	rs = add(rs, []byte("key"), nil)
 	rs = add(rs, nil, []byte("value"))
 	rs = add(rs, []byte("ключ"), []byte("значение 値 🦦"))
-	rs = add(rs, nil, []byte("headers"), kgo.RecordHeader{Key: "a", Value: []byte("1")}, kgo.RecordHeader{Key: "a", Value: []byte("2")},
-		kgo.RecordHeader{Key: "empty", Value: []byte{}}, kgo.RecordHeader{Key: "null"}, kgo.RecordHeader{Key: "имя", Value: blob(300)})
-	rs = add(rs, nil, []byte("header"), kgo.RecordHeader{Key: "имя", Value: blob(300)}, kgo.RecordHeader{Key: "", Value: []byte{}})
+	rs = add(
+		rs,
+		nil,
+		[]byte("headers"),
+		kgo.RecordHeader{Key: "a", Value: []byte("1")},
+		kgo.RecordHeader{Key: "a", Value: []byte("2")},
+		kgo.RecordHeader{Key: "empty", Value: []byte{}},
+		kgo.RecordHeader{Key: "null"},
+		kgo.RecordHeader{Key: "имя", Value: blob(300)},
+	)
+	rs = add(
+		rs, nil, []byte("header"), kgo.RecordHeader{Key: "имя", Value: blob(300)},
+		kgo.RecordHeader{Key: "", Value: []byte{}},
+	)
 	rs = add(rs, blob(1), blob(1))
 	rs = add(rs, blob(5_000), blob(100_000))
 	rs = add(rs, nil, make([]byte, 200_000))
@@ -67,7 +78,10 @@ func recordLine(r *kgo.Record, offset int64) string {
 	if offset >= 0 {
 		where += fmt.Sprintf("\t%d", offset)
 	}
-	return fmt.Sprintf("%s\t%d\t%s\t%s\t%s\n", where, r.Timestamp.UnixMilli(), hexOrNull(r.Key), hexOrNull(r.Value), strings.Join(headers, ","))
+	return fmt.Sprintf(
+		"%s\t%d\t%s\t%s\t%s\n", where, r.Timestamp.UnixMilli(), hexOrNull(r.Key), hexOrNull(r.Value),
+		strings.Join(headers, ","),
+	)
 }
 
 func hexOrNull(b []byte) string {

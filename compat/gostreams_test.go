@@ -27,7 +27,11 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			var records []*kgo.Record
 			for i := range 100 {
-				records = append(records, &kgo.Record{Topic: "words", Key: []byte(strconv.Itoa(i)), Value: []byte(strconv.Itoa(i % 10))})
+				records = append(records, &kgo.Record{
+					Topic: "words",
+					Key:   []byte(strconv.Itoa(i)),
+					Value: []byte(strconv.Itoa(i % 10)),
+				})
 			}
 			if err := errors.Join(writer.BeginTransaction(), writer.ProduceSync(t.Context(), records...).FirstErr(),
 				writer.EndTransaction(t.Context(), commit)); err != nil {
@@ -36,7 +40,14 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 		}
 		sent += 100
 	}
-	cfg := streams.Config{ID: "count", Client: []kgo.Opt{kgo.SeedBrokers(b.addr)}, Workers: 2, Standbys: 1, Watermarks: true, Logger: slog.New(slog.DiscardHandler)}
+	cfg := streams.Config{
+		ID:         "count",
+		Client:     []kgo.Opt{kgo.SeedBrokers(b.addr)},
+		Workers:    2,
+		Standbys:   1,
+		Watermarks: true,
+		Logger:     slog.New(slog.DiscardHandler),
+	}
 	var stops []func()
 	for range 2 {
 		app, stop := startGoCounter(t, cfg)
@@ -86,7 +97,8 @@ func startGoCounter(t *testing.T, cfg streams.Config) (app *streams.App, stop fu
 	b := streams.NewBuilder()
 	words := streams.From(b, streams.NewTopic("words", streams.String, streams.String))
 	counts := streams.GroupBy(words, "by-word", func(_, word string) string { return word }).Count("counts").Stream()
-	streams.MapValues(counts, func(n int64) string { return strconv.FormatInt(n, 10) }).To(streams.NewTopic("counts", streams.String, streams.String))
+	streams.MapValues(counts, func(n int64) string { return strconv.FormatInt(n, 10) }).
+		To(streams.NewTopic("counts", streams.String, streams.String))
 	cfg.StateDir = t.TempDir()
 	app, err := streams.New(b, cfg)
 	if err != nil {
@@ -100,7 +112,10 @@ func startGoCounter(t *testing.T, cfg streams.Config) (app *streams.App, stop fu
 			t.Error(err)
 		}
 	}()
-	stop = func() { cancel(); <-done }
+	stop = func() {
+		cancel()
+		<-done
+	}
 	t.Cleanup(stop)
 	return app, stop
 }

@@ -30,7 +30,11 @@ func TestGroup(t *testing.T) {
 	for i := range 3 * each {
 		value := fmt.Sprintf("value %02d", i)
 		want = append(want, value)
-		err := cl.ProduceSync(ctx, &kgo.Record{Topic: "shared", Partition: int32(i % parts), Value: []byte(value)}).FirstErr()
+		err := cl.ProduceSync(ctx, &kgo.Record{
+			Topic:     "shared",
+			Partition: int32(i % parts),
+			Value:     []byte(value),
+		}).FirstErr()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -58,7 +58,8 @@ func groupProtocols(t *testing.T, b *broker) string {
 	c := newCoordinatorProbe(t, b)
 	defer c.cl.Close()
 	for _, k := range c.ask(apiVersions()).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if k.ApiKey == int16(kmsg.JoinGroup) || k.ApiKey == int16(kmsg.ConsumerGroupHeartbeat) || k.ApiKey == int16(kmsg.ConsumerGroupDescribe) {
+		if k.ApiKey == int16(kmsg.JoinGroup) || k.ApiKey == int16(kmsg.ConsumerGroupHeartbeat) ||
+			k.ApiKey == int16(kmsg.ConsumerGroupDescribe) {
 			fmt.Fprintf(&c.told, "%s is offered from %d to %d\n", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion)
 		}
 	}
@@ -67,7 +68,8 @@ func groupProtocols(t *testing.T, b *broker) string {
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
 	describe.Groups = []string{"modern", "nobody"}
 	for _, g := range c.ask(describe).(*kmsg.ConsumerGroupDescribeResponse).Groups {
-		fmt.Fprintf(&c.told, "ConsumerGroupDescribe of %s: %v %q %d\n", g.Group, kerrOf(g.ErrorCode), text(g.ErrorMessage), g.AuthorizedOperations)
+		fmt.Fprintf(&c.told, "ConsumerGroupDescribe of %s: %v %q %d\n",
+			g.Group, kerrOf(g.ErrorCode), text(g.ErrorMessage), g.AuthorizedOperations)
 	}
 	join := kmsg.NewPtrJoinGroupRequest()
 	p := kmsg.NewJoinGroupRequestProtocol()

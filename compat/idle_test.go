@@ -35,7 +35,8 @@ type footprint struct {
 // excess describes the resources in f that exceed the limits for an idle node.
 func (f footprint) excess() (parts []string) {
 	if len(f.goroutines) > idleGoroutines {
-		parts = append(parts, fmt.Sprintf("%d goroutines, the limit is %d; created by\n  %s", len(f.goroutines), idleGoroutines, strings.Join(f.goroutines, "\n  ")))
+		parts = append(parts, fmt.Sprintf("%d goroutines, the limit is %d; created by\n  %s",
+			len(f.goroutines), idleGoroutines, strings.Join(f.goroutines, "\n  ")))
 	}
 	if f.sockets > idleSockets {
 		parts = append(parts, fmt.Sprintf("%d sockets, the limit is %d", f.sockets, idleSockets))
@@ -69,8 +70,12 @@ func TestUnusedFeaturesStartNothing(t *testing.T) {
 	})
 	t.Run("the check notices a feature in use", func(t *testing.T) {
 		b := defaultNode(t, program(t))
-		httpAddr := launchDefault(t, b, "listeners=PLAINTEXT://"+b.addr+",SECOND://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECOND:PLAINTEXT,CONTROLLER:PLAINTEXT")
+		httpAddr := launchDefault(
+			t,
+			b,
+			"listeners=PLAINTEXT://"+b.addr+",SECOND://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECOND:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		)
 		awaitReady(t, httpAddr)
 		b.createTopic(t, "used", 1)
 		excess := strings.Join(observe(t, b, httpAddr).excess(), "\n")

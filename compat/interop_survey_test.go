@@ -93,7 +93,8 @@ func surveyTopic(ctx context.Context, t *testing.T, adm *kadm.Client, addr strin
 		for _, p := range d.Partitions.Sorted() {
 			start, _ := starts.Lookup(d.Topic, p.Partition)
 			end, _ := ends.Lookup(d.Topic, p.Partition)
-			fmt.Fprintf(&text, "committed=%t partition %d: [%d, %d)\n", committed, p.Partition, start.Offset, end.Offset)
+			fmt.Fprintf(&text, "committed=%t partition %d: [%d, %d)\n",
+				committed, p.Partition, start.Offset, end.Offset)
 			for _, r := range readAll(t, addr, d.Topic, p.Partition, start.Offset, end.Offset, committed) {
 				epochs[r.LeaderEpoch] = true
 				fmt.Fprintf(&text, "  epoch %d attributes %s %s", r.LeaderEpoch, attributes(r), recordLine(r, r.Offset))
@@ -109,7 +110,8 @@ func surveyTopic(ctx context.Context, t *testing.T, adm *kadm.Client, addr strin
 
 func attributes(r *kgo.Record) string {
 	a := r.Attrs
-	return fmt.Sprintf("codec=%d,times=%d,txn=%t,control=%t", a.CompressionType(), a.TimestampType(), a.IsTransactional(), a.IsControl())
+	return fmt.Sprintf("codec=%d,times=%d,txn=%t,control=%t",
+		a.CompressionType(), a.TimestampType(), a.IsTransactional(), a.IsControl())
 }
 
 // surveyTimes looks up offsets by timestamp, within and beyond the range of interopTime.
@@ -129,7 +131,8 @@ func surveyTimes(ctx context.Context, t *testing.T, adm *kadm.Client, d kadm.Top
 		}
 		for _, o := range found.Offsets()[d.Topic] {
 			l, _ := found.Lookup(d.Topic, o.Partition)
-			fmt.Fprintf(text, "time %d partition %d: offset %d of time %d, %v\n", ms, o.Partition, l.Offset, l.Timestamp, l.Err)
+			fmt.Fprintf(text, "time %d partition %d: offset %d of time %d, %v\n",
+				ms, o.Partition, l.Offset, l.Timestamp, l.Err)
 		}
 	}
 	lines := strings.Split(text.String(), "\n")
@@ -140,7 +143,9 @@ func surveyTimes(ctx context.Context, t *testing.T, adm *kadm.Client, d kadm.Top
 }
 
 // surveyEpochs queries the end offset of each leader epoch that has records.
-func surveyEpochs(ctx context.Context, t *testing.T, adm *kadm.Client, d kadm.TopicDetail, epochs []int32, text *strings.Builder) {
+func surveyEpochs(
+	ctx context.Context, t *testing.T, adm *kadm.Client, d kadm.TopicDetail, epochs []int32, text *strings.Builder,
+) {
 	t.Helper()
 	for _, epoch := range epochs {
 		req := kadm.OffsetForLeaderEpochRequest{}
@@ -168,8 +173,14 @@ func readAll(t *testing.T, addr, topic string, partition int32, start, end int64
 	if committed {
 		level = kgo.ReadCommitted()
 	}
-	cl := newClient(t, addr, kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().At(start)}}))
+	cl := newClient(
+		t,
+		addr,
+		kgo.FetchIsolationLevel(level),
+		kgo.KeepControlRecords(),
+		kgo.FetchMaxWait(100*time.Millisecond),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().At(start)}}),
+	)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -214,7 +225,8 @@ func surveyGroups(ctx context.Context, t *testing.T, adm *kadm.Client, modern bo
 			}
 			fmt.Fprintf(&text, "group %s: %s %s\n", g.Group, g.ProtocolType, g.State)
 			for _, o := range offsets.Sorted() {
-				fmt.Fprintf(&text, "  %s-%d: %d of epoch %d, %q\n", o.Topic, o.Partition, o.At, o.LeaderEpoch, o.Metadata)
+				fmt.Fprintf(&text, "  %s-%d: %d of epoch %d, %q\n",
+					o.Topic, o.Partition, o.At, o.LeaderEpoch, o.Metadata)
 			}
 		}
 		return nil

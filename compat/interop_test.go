@@ -197,7 +197,11 @@ func sendOnce(t *testing.T, b *broker, topic string) *repeated {
 	}
 	r := &repeated{topic: topic}
 	for seq := range int32(3) {
-		build := batch.NewCodecs().NewBuilder(batch.BuilderOptions{Producer: model.Producer{ID: id.ProducerID, Epoch: id.ProducerEpoch}, Sequence: seq, Epoch: -1})
+		build := batch.NewCodecs().NewBuilder(batch.BuilderOptions{
+			Producer: model.Producer{ID: id.ProducerID, Epoch: id.ProducerEpoch},
+			Sequence: seq,
+			Epoch:    -1,
+		})
 		build.Add(time.Now().UnixMilli(), nil, // producer state expires a day after its last timestamp
 			fmt.Append(nil, "sent once ", seq))
 		whole, err := build.Build()
@@ -281,7 +285,10 @@ func fillData(t *testing.T, b *broker) *repeated {
 	b.createTopic(t, "retained", 1, "segment.ms=100000", "retention.bytes=1", "retention.ms=-1")
 	produceSome(t, b, "retained", 0, 60, kgo.GzipCompression())
 	fillCompacted(t, b, "compacted", "cleanup.policy=compact", "delete.retention.ms=400")
-	fillCompacted(t, b, "compacted-deleted", "cleanup.policy=compact,delete", "delete.retention.ms=100000000", "retention.ms=-1", "retention.bytes=20000")
+	fillCompacted(
+		t, b, "compacted-deleted", "cleanup.policy=compact,delete", "delete.retention.ms=100000000",
+		"retention.ms=-1", "retention.bytes=20000",
+	)
 	fillGroups(t, b)
 	deleteRecords(t, b, "deleted-records", 27)
 	eventually(t, time.Minute, func() error { return startsAfter(t, b, "retained", 40) })
@@ -294,7 +301,11 @@ func fillData(t *testing.T, b *broker) *repeated {
 
 func codecOf(name string) kgo.CompressionCodec {
 	return map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}[name]
 }
 
@@ -314,7 +325,9 @@ func produceSome(t *testing.T, b *broker, topic string, from, n int, codec kgo.C
 	cl := newClient(t, b.addr, kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	for i := range n {
-		r := interopRecord(topic, from+i, fmt.Sprintf("key-%d", i%5), strings.Repeat(fmt.Sprint("value ", from+i, " "), 20))
+		r := interopRecord(
+			topic, from+i, fmt.Sprintf("key-%d", i%5), strings.Repeat(fmt.Sprint("value ", from+i, " "), 20),
+		)
 		if err := cl.ProduceSync(context.Background(), r).FirstErr(); err != nil {
 			t.Fatalf("produce to %s: %v", topic, err)
 		}
@@ -322,12 +335,25 @@ func produceSome(t *testing.T, b *broker, topic string, from, n int, codec kgo.C
 }
 
 func interopRecord(topic string, n int, key, value string) *kgo.Record {
-	return &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value), Timestamp: interopTime(n), Headers: []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, n)}}}
+	return &kgo.Record{
+		Topic:     topic,
+		Key:       []byte(key),
+		Value:     []byte(value),
+		Timestamp: interopTime(n),
+		Headers:   []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, n)}},
+	}
 }
 
 func produceAll(t *testing.T, b *broker, rs []*kgo.Record, opts ...kgo.Opt) {
 	t.Helper()
-	cl := newClient(t, b.addr, append([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20 * time.Millisecond)}, opts...)...)
+	cl := newClient(
+		t,
+		b.addr,
+		append(
+			[]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20 * time.Millisecond)},
+			opts...,
+		)...,
+	)
 	defer cl.Close()
 	if err := cl.ProduceSync(context.Background(), rs...).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -345,7 +371,9 @@ func fillCompacted(t *testing.T, b *broker, topic string, settings ...string) {
 	for round := range 15 {
 		var rs []*kgo.Record
 		for k := range compactKeys {
-			r := interopRecord(topic, round*compactKeys+k, fmt.Sprintf("key-%d", k), fmt.Sprintf("round %d of key %d", round, k))
+			r := interopRecord(
+				topic, round*compactKeys+k, fmt.Sprintf("key-%d", k), fmt.Sprintf("round %d of key %d", round, k),
+			)
 			if round > 5 && k%4 == 0 {
 				r.Value = nil
 			}
@@ -422,7 +450,8 @@ func alterTopic(t *testing.T, b *broker, topic, name, value string) {
 	t.Helper()
 	cl := newClient(t, b.addr)
 	defer cl.Close()
-	resp, err := kadm.NewClient(cl).AlterTopicConfigs(context.Background(), []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
+	resp, err := kadm.NewClient(cl).
+		AlterTopicConfigs(context.Background(), []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
 	if err == nil {
 		err = resp[0].Err
 	}
@@ -460,7 +489,9 @@ func startsAfter(t *testing.T, b *broker, topic string, offset int64) error {
 // fillGroups commits offsets, both as a member of a classic group and without membership.
 func fillGroups(t *testing.T, b *broker) {
 	t.Helper()
-	cl := newClient(t, b.addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"), kgo.DisableAutoCommit())
+	cl := newClient(
+		t, b.addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"), kgo.DisableAutoCommit(),
+	)
 	read := 0
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -482,7 +513,10 @@ func fillGroups(t *testing.T, b *broker) {
 func fillModernGroup(t *testing.T, b *broker) {
 	t.Helper()
 	modern := context.WithValue(context.Background(), "opt_in_kafka_next_gen_balancer_beta", true) //nolint:staticcheck // the library's key is a string
-	cl := newClient(t, b.addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"), kgo.DisableAutoCommit())
+	cl := newClient(
+		t, b.addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"),
+		kgo.DisableAutoCommit(),
+	)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -514,14 +548,25 @@ func fillTransactions(t *testing.T, b *broker) {
 	t.Helper()
 	b.createTopic(t, "transactions", 2)
 	produceSome(t, b, "transactions", 0, 3, kgo.NoCompression())
-	cl := newClient(t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for i, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryAbort} {
+	cl := newClient(
+		t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
+	for i, end := range []kgo.TransactionEndTry{
+		kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryAbort,
+	} {
 		transact(t, cl, i*10, end)
 		if i == 2 {
 			produceSome(t, b, "transactions", 500, 3, kgo.NoCompression())
 		}
 	}
-	open := newClient(t, b.addr, kgo.TransactionalID("left open"), kgo.TransactionTimeout(14*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	open := newClient(
+		t,
+		b.addr,
+		kgo.TransactionalID("left open"),
+		kgo.TransactionTimeout(14*time.Minute),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	if err := open.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
@@ -589,7 +634,10 @@ func writeMore(t *testing.T, b *broker, life int) {
 				fillTransactions(t, b)
 			}
 		}
-		w := newClient(t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		w := newClient(
+			t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		)
 		defer w.Close()
 		transact(t, w, from, kgo.TryCommit)
 		transact(t, w, from+10, kgo.TryAbort)

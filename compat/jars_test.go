@@ -54,8 +54,11 @@ func jars(t *testing.T, artifact, version string) string {
 	dir := filepath.Join(run.cache, artifact+"-"+version)
 	installed(t, dir, func(tmp string) error {
 		t.Logf("fetching %s %s with Maven", artifact, version)
-		return fetch(need(t, "mvn"), "-q", "-B", "-f", repoFile(t, "java/pom.xml"), "-Dkafka.artifact="+artifact, "-Dkafka.version="+version,
-			"dependency:copy-dependencies", "-DoutputDirectory="+tmp)
+		return fetch(
+			need(t, "mvn"), "-q", "-B", "-f", repoFile(t, "java/pom.xml"), "-Dkafka.artifact="+artifact,
+			"-Dkafka.version="+version,
+			"dependency:copy-dependencies", "-DoutputDirectory="+tmp,
+		)
 	})
 	return filepath.Join(dir, "*")
 }
@@ -93,6 +96,10 @@ func formatKafka(t *testing.T, b *broker, options ...string) {
 func formatAs(t *testing.T, cluster string, b *broker, options ...string) {
 	t.Helper()
 	path := jars(t, "kafka_2.13", serverVersion)
-	tool := javaClass{jars: path, own: filepath.Join(filepath.Dir(path), "kafka_2.13-"+serverVersion+".jar"), name: "kafka.tools.StorageTool"}
+	tool := javaClass{
+		jars: path,
+		own:  filepath.Join(filepath.Dir(path), "kafka_2.13-"+serverVersion+".jar"),
+		name: "kafka.tools.StorageTool",
+	}
 	tool.run(t, append([]string{"format", "-t", cluster, "-c", b.properties()}, options...)...)
 }

@@ -29,7 +29,10 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	for _, via := range []*broker{home, guest} {
 		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
-			err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr()
+			err := cl.ProduceSync(t.Context(), &kgo.Record{
+				Partition: p,
+				Value:     fmt.Appendf(nil, "%s %d", via.kind, p),
+			}).FirstErr()
 			if err != nil {
 				t.Fatalf("partition %d by way of %s: %v", p, via.kind, err)
 			}
@@ -123,7 +126,10 @@ func (b *broker) create(t *testing.T, name string, assignment ...[]int32) {
 	want := map[int32]int32{}
 	for i, replicas := range assignment {
 		want[int32(i)] = replicas[0]
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
+		topic.ReplicaAssignment = append(
+			topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas},
+		)
 	}
 	req.Topics = append(req.Topics, topic)
 	resp := ask[*kmsg.CreateTopicsResponse](t, b, req)
@@ -252,7 +258,13 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 			})
 		}
 		for _, via := range []*broker{home, guest} {
-			cl := newClient(t, via.addr, kgo.DefaultProduceTopic(topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+			cl := newClient(
+				t,
+				via.addr,
+				kgo.DefaultProduceTopic(topic),
+				kgo.RequiredAcks(kgo.AllISRAcks()),
+				kgo.ProducerBatchCompression(kgo.ZstdCompression()),
+			)
 			for range 20 {
 				err := cl.ProduceSync(t.Context(), &kgo.Record{Value: fmt.Appendf(nil, "%d", written)}).FirstErr()
 				if err != nil {
@@ -282,7 +294,9 @@ func TestOttlaBrokerJoinsKafka(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("the guest is Ottla's here")
 	}
-	for _, release := range []struct{ version, quorum string }{{"3.9.1", staticQuorum}, {"4.2.0", dynamicQuorum}, {serverVersion, dynamicQuorum}} {
+	for _, release := range []struct{ version, quorum string }{
+		{"3.9.1", staticQuorum}, {"4.2.0", dynamicQuorum}, {serverVersion, dynamicQuorum},
+	} {
 		t.Run(release.version, func(t *testing.T) { joinKafka(t, newKafkaRelease(t, release.version, release.quorum)) })
 	}
 }
@@ -294,7 +308,10 @@ func joinKafka(t *testing.T, home *broker) {
 	for _, via := range []*broker{home, guest} {
 		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
-			err := cl.ProduceSync(t.Context(), &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%s %d", via.kind, p)}).FirstErr()
+			err := cl.ProduceSync(t.Context(), &kgo.Record{
+				Partition: p,
+				Value:     fmt.Appendf(nil, "%s %d", via.kind, p),
+			}).FirstErr()
 			if err != nil {
 				t.Fatalf("partition %d by way of %s: %v", p, via.kind, err)
 			}
@@ -336,9 +353,13 @@ func forwardedVersionsMatch(t *testing.T, home, guest *broker) {
 	}
 	want := newest(home)
 	got := newest(guest)
-	for _, key := range []kmsg.Key{kmsg.CreateTopics, kmsg.UpdateFeatures, kmsg.AlterPartitionAssignments, kmsg.AddRaftVoter, kmsg.UnregisterController} {
+	for _, key := range []kmsg.Key{
+		kmsg.CreateTopics, kmsg.UpdateFeatures, kmsg.AlterPartitionAssignments, kmsg.AddRaftVoter,
+		kmsg.UnregisterController,
+	} {
 		if got[key] != want[key] {
-			t.Errorf("%s: the guest offers up to version %d, Apache Kafka up to %d", key.Name(), got[key]-1, want[key]-1)
+			t.Errorf("%s: the guest offers up to version %d, Apache Kafka up to %d",
+				key.Name(), got[key]-1, want[key]-1)
 		}
 	}
 }
@@ -358,7 +379,10 @@ func commitAcross(t *testing.T, guest *broker) {
 	coordinators := map[int32]bool{}
 	for i := range transactions {
 		id := fmt.Sprint("across-", i)
-		cl := newClient(t, guest.addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(topic))
+		cl := newClient(
+			t, guest.addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.DefaultProduceTopic(topic),
+		)
 		err := cl.BeginTransaction()
 		if err == nil {
 			err = cl.ProduceSync(ctx, &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1}).FirstErr()

@@ -39,9 +39,13 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 		produceSome(t, b, "orders", written, 20, kgo.NoCompression())
 		written += 20
 	}
-	eventually(t, time.Minute, func() error { write(); return b.checkJournalFiles(2, 1) })
+	eventually(t, time.Minute, func() error {
+		write()
+		return b.checkJournalFiles(2, 1)
+	})
 	write()
-	if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil || !strings.Contains(string(life), `"synced":false`) {
+	if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil ||
+		!strings.Contains(string(life), `"synced":false`) {
 		t.Errorf("while the journal is in use, .ottla_life is %s (%v)", life, err)
 	}
 	left := 0

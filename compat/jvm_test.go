@@ -90,11 +90,13 @@ func startJVM(java, javac, path string) (*jvm, error) {
 		return nil, err
 	}
 	defer log.Close()
-	cmd := exec.Command(java, "-Xmx768m", "-XX:+UseSerialGC", "-Dlog4j2.configurationFile="+filepath.Join("java", "log4j2.xml"),
+	cmd := exec.Command(
+		java, "-Xmx768m", "-XX:+UseSerialGC", "-Dlog4j2.configurationFile="+filepath.Join("java", "log4j2.xml"),
 		// Log4j's direct encoders write a line in two steps, so the output of one command could
 		// receive log output from a concurrent command.
 		"-Dlog4j2.enable.direct.encoders=false",
-		"-cp", classes+string(os.PathListSeparator)+path, "Host")
+		"-cp", classes+string(os.PathListSeparator)+path, "Host",
+	)
 	dieWithParent(cmd)
 	cmd.Stderr = log
 	out, err := cmd.StdoutPipe()
@@ -196,7 +198,8 @@ func (c javaClass) callAlone(t *testing.T, stdin string, out, err io.Writer, arg
 func (c javaClass) process(t *testing.T) []string {
 	t.Helper()
 	return []string{
-		java(t), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"),
+		java(t), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		"-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"),
 		"-cp", c.own + string(os.PathListSeparator) + c.jars, c.name,
 	}
 }
@@ -207,7 +210,9 @@ func (c javaClass) try(t *testing.T, args ...string) (string, error) {
 	var out, both bytes.Buffer
 	if err := c.call(t, "", io.MultiWriter(&out, &both), &both, args...); err != nil {
 		said := strings.TrimSpace(both.String())
-		return out.String(), fmt.Errorf("%s %s: %w\n%s", c.name, strings.Join(args, " "), err, said[max(0, len(said)-4000):])
+		return out.String(), fmt.Errorf(
+			"%s %s: %w\n%s", c.name, strings.Join(args, " "), err, said[max(0, len(said)-4000):],
+		)
 	}
 	return out.String(), nil
 }
@@ -239,5 +244,10 @@ func kafkaTool(t *testing.T, name string) javaClass {
 	t.Helper()
 	path := jars(t, "kafka-tools", toolsVersion)
 	own := filepath.Join(filepath.Dir(path), "kafka-tools-"+toolsVersion+".jar")
-	return javaClass{jars: path, own: own, name: "org.apache.kafka.tools." + name, alone: strings.HasPrefix(name, "Verifiable")}
+	return javaClass{
+		jars:  path,
+		own:   own,
+		name:  "org.apache.kafka.tools." + name,
+		alone: strings.HasPrefix(name, "Verifiable"),
+	}
 }

@@ -50,14 +50,20 @@ func kcatCan(t *testing.T, b *broker) {
 	}
 	l.try(t, seek, func() string {
 		from := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(2), "-e")
-		between := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o", "e"+at(3), "-e")
+		between := output(
+			t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o", "e"+at(3), "-e",
+		)
 		return difference(from+between, "c\nd\nb\nc\n")
 	})
 	l.try(t, refusals, func() string {
 		for want, args := range map[string][]string{
-			"Broker: Message size too large":     {"-P", "-t", "kcat-small", "-l", textFile(t, strings.Repeat("x", 5000)+"\n")},
+			"Broker: Message size too large": {
+				"-P", "-t", "kcat-small", "-l", textFile(t, strings.Repeat("x", 5000)+"\n"),
+			},
 			"Broker: Unknown topic or partition": {"-C", "-t", "kcat-nowhere", "-e"},
-			"Broker: Offset out of range":        {"-C", "-t", "kcat-times", "-p", "0", "-o", "999", "-e", "-X", "auto.offset.reset=error"},
+			"Broker: Offset out of range": {
+				"-C", "-t", "kcat-times", "-p", "0", "-o", "999", "-e", "-X", "auto.offset.reset=error",
+			},
 		} {
 			if _, err := try(kcat, append(args, "-b", b.addr)...); err == nil || !strings.Contains(err.Error(), want) {
 				return fmt.Sprintf("%s: %v", want, err)
@@ -101,16 +107,25 @@ func kcatTransactions(t *testing.T, b *broker, kcat string, l library) {
 	b.createTopic(t, "kcat-paid", 1)
 	read := func(level string) string {
 		awaitTransactions(t, b.addr)
-		return output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-paid", "-p", "0", "-e", "-X", "isolation.level="+level)
+		return output(
+			t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-paid", "-p", "0", "-e", "-X", "isolation.level="+level,
+		)
 	}
 	l.try(t, transactions, func() string {
-		output(t, kcat, "-P", "-b", b.addr, "-t", "kcat-paid", "-X", "transactional.id=kcat", "-l", textFile(t, "one\ntwo\n"))
+		output(
+			t, kcat, "-P", "-b", b.addr, "-t", "kcat-paid", "-X", "transactional.id=kcat",
+			"-l", textFile(t, "one\ntwo\n"),
+		)
 		return difference(read("read_committed"), "one\ntwo\n")
 	})
 	cl := newClient(t, b.addr, kgo.TransactionalID("kcat-rival"), kgo.DefaultProduceTopic("kcat-paid"))
 	ctx := context.Background()
 	defer cl.Close()
-	err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(ctx, kgo.StringRecord("never")).FirstErr(), cl.EndTransaction(ctx, kgo.TryAbort))
+	err := errors.Join(
+		cl.BeginTransaction(),
+		cl.ProduceSync(ctx, kgo.StringRecord("never")).FirstErr(),
+		cl.EndTransaction(ctx, kgo.TryAbort),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,29 +143,44 @@ func kcatLines(t *testing.T, b *broker, kcat string) {
 	for _, codec := range codecs {
 		topic := "kcat-" + codec
 		b.createTopic(t, topic, 1)
-		output(t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", "0", "-z", codec, "-X", "enable.idempotence=true", "-l", file)
+		output(
+			t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", "0", "-z", codec, "-X", "enable.idempotence=true",
+			"-l", file,
+		)
 		got := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", topic, "-p", "0", "-o", "beginning", "-e")
 		if d := difference(got, text.String()); d != "" {
 			t.Errorf("%s, %s", topic, d)
 		}
 	}
-	got := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n")
+	got := output(
+		t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n",
+	)
 	want := "4000 33\n4001 34\n"
 	if got != want {
 		t.Errorf("from the middle: %q, want %q", got, want)
 	}
-	if got, want := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-none", "-p", "0", "-o", "-3", "-e", "-f", "%o\n"), "4997\n4998\n4999\n"; got != want {
+	if got, want := output(
+		t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-none", "-p", "0", "-o", "-3", "-e", "-f", "%o\n",
+	), "4997\n4998\n4999\n"; got != want {
 		t.Errorf("the last three: %q, want %q", got, want)
 	}
-	if got, want := output(t, kcat, "-Q", "-b", b.addr, "-t", "kcat-none:0:-1"), "kcat-none [0] offset 5000\n"; got != want {
+	if got, want := output(
+		t, kcat, "-Q", "-b", b.addr, "-t", "kcat-none:0:-1",
+	), "kcat-none [0] offset 5000\n"; got != want {
 		t.Errorf("kcat -Q says %q, want %q", got, want)
 	}
-	if got := output(t, kcat, "-L", "-b", b.addr); !strings.Contains(got, `topic "kcat-lz4" with 1 partitions`) || !strings.Contains(got, "broker 1 at "+b.addr) {
+	if got := output(t, kcat, "-L", "-b", b.addr); !strings.Contains(got, `topic "kcat-lz4" with 1 partitions`) ||
+		!strings.Contains(got, "broker 1 at "+b.addr) {
 		t.Errorf("kcat -L says %q", got)
 	}
 	b.createTopic(t, "kcat-keys", 1)
-	output(t, kcat, "-P", "-b", b.addr, "-t", "kcat-keys", "-K", ":", "-Z", "-H", "h=v", "-l", textFile(t, "a:1\nb:\nc:3\n"))
-	if got, want := output(t, kcat, "-C", "-q", "-Z", "-b", b.addr, "-t", "kcat-keys", "-p", "0", "-e", "-f", "%k=%s %h\n"), "a=1 h=v\nb=NULL h=v\nc=3 h=v\n"; got != want {
+	output(
+		t, kcat, "-P", "-b", b.addr, "-t", "kcat-keys", "-K", ":", "-Z", "-H", "h=v",
+		"-l", textFile(t, "a:1\nb:\nc:3\n"),
+	)
+	if got, want := output(
+		t, kcat, "-C", "-q", "-Z", "-b", b.addr, "-t", "kcat-keys", "-p", "0", "-e", "-f", "%k=%s %h\n",
+	), "a=1 h=v\nb=NULL h=v\nc=3 h=v\n"; got != want {
 		t.Errorf("keys, nulls and headers: %q, want %q", got, want)
 	}
 }

@@ -46,10 +46,19 @@ func newKDC(t *testing.T, principals ...string) *kdc {
 	k := &kdc{dir: t.TempDir()}
 	k.env = []string{
 		"KRB5CCNAME=FILE:" + k.path("cache"),
-		"KRB5_CONFIG=" + k.write(t, "krb5.conf", "[libdefaults]\n default_realm = OTTLA.TEST\n dns_lookup_kdc = false\n dns_lookup_realm = false\n"+
-			" dns_canonicalize_hostname = false\n rdns = false\n qualify_shortname = \"\"\n udp_preference_limit = 1\n[realms]\n OTTLA.TEST = {\n  kdc = "+addr+"\n }\n"),
-		"KRB5_KDC_PROFILE=" + k.write(t, "kdc.conf", fmt.Sprintf("[kdcdefaults]\n kdc_listen = %[1]s\n kdc_tcp_listen = %[1]s\n"+
-			"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr, k.dir)),
+		"KRB5_CONFIG=" +
+			k.write(
+				t,
+				"krb5.conf",
+				"[libdefaults]\n default_realm = OTTLA.TEST\n dns_lookup_kdc = false\n dns_lookup_realm = false\n"+
+					" dns_canonicalize_hostname = false\n rdns = false\n qualify_shortname = \"\"\n"+
+					" udp_preference_limit = 1\n[realms]\n OTTLA.TEST = {\n  kdc = "+
+					addr+"\n }\n",
+			),
+		"KRB5_KDC_PROFILE=" +
+			k.write(t, "kdc.conf", fmt.Sprintf("[kdcdefaults]\n kdc_listen = %[1]s\n kdc_tcp_listen = %[1]s\n"+
+				"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr,
+				k.dir)),
 	}
 	k.must(t, need(t, "kdb5_util"), "create", "-s", "-P", "master")
 	for _, p := range principals {
@@ -64,12 +73,20 @@ func newKDC(t *testing.T, principals ...string) *kdc {
 // login returns the JAAS login module of a principal.
 func (k *kdc) login(principal string) string {
 	name, _, _ := strings.Cut(principal, "/")
-	return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s" principal="%s@OTTLA.TEST";`, k.path(name+".keytab"), principal)
+	return fmt.Sprintf(
+		`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s" principal="%s@OTTLA.TEST";`,
+		k.path(name+".keytab"),
+		principal,
+	)
 }
 
 // client returns a client properties file for a principal.
 func (k *kdc) client(t *testing.T, principal string) string {
-	return k.write(t, principal+".properties", "security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+k.login(principal)+"\n")
+	return k.write(
+		t,
+		principal+".properties",
+		"security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+k.login(principal)+"\n",
+	)
 }
 
 // node writes the properties of a combined node whose listeners all use Kerberos.
@@ -80,12 +97,16 @@ func (k *kdc) node(t *testing.T, kind string, id int, controllers []string) *bro
 	}
 	b := &broker{kind: kind, addr: onLocalhost(t), dir: t.TempDir()}
 	text := strings.Join([]string{
-		"process.roles=broker,controller", fmt.Sprint("node.id=", id), "controller.quorum.voters=" + strings.Join(voters, ","),
+		"process.roles=broker,controller",
+		fmt.Sprint("node.id=", id),
+		"controller.quorum.voters=" + strings.Join(voters, ","),
 		"listeners=CLIENTS://" + b.addr + ",CONTROLLER://" + controllers[id-1], "controller.listener.names=CONTROLLER",
-		"listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=CLIENTS",
+		"listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name=CLIENTS",
 		"log.dirs=" + b.data(), "sasl.kerberos.service.name=kafka", "connections.max.reauth.ms=3000",
 		"sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](Alice@OTTLA.TEST)s/@.*///L,DEFAULT",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:kafka;User:alice",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:kafka;User:alice",
 	}, "\n")
 	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
@@ -104,7 +125,8 @@ func TestKerberos(t *testing.T) {
 		t.Skip("slow: runs in ./test full")
 	}
 	k := newKDC(t, "kafka/localhost", "Alice", "bob")
-	jaas := "-Djava.security.auth.login.config=" + k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")
+	jaas := "-Djava.security.auth.login.config=" +
+		k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")
 	krb5 := "-Djava.security.krb5.conf=" + k.path("krb5.conf")
 	ottla := program(t)
 	alice := k.client(t, "Alice")
@@ -117,12 +139,18 @@ func TestKerberos(t *testing.T) {
 	}
 	// The topic needs both brokers, and acks=all needs replication between them.
 	eventually(t, 2*time.Minute, func() error {
-		_, err := k.run(ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.addr, "--command-config", alice)
+		_, err := k.run(
+			ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.addr,
+			"--command-config", alice,
+		)
 		return err
 	})
 	t.Run("librdkafka", func(t *testing.T) {
 		k.must(t, need(t, "kinit"), "-kt", k.path("Alice.keytab"), "Alice")
-		kcat := []string{need(t, "kcat"), "-b", b.addr, "-t", "t", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.min.time.before.relogin=0"}
+		kcat := []string{
+			need(t, "kcat"), "-b", b.addr, "-t", "t", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+			"sasl.kerberos.min.time.before.relogin=0",
+		}
 		k.must(t, append(kcat, "-P", "-l", k.write(t, "input", "from kcat\n"))...)
 		if out := k.must(t, append(kcat, "-C", "-e", "-q")...); !strings.Contains(out, "from kcat") {
 			t.Errorf("kcat consumed %q", out)
@@ -135,7 +163,13 @@ func TestKerberos(t *testing.T) {
 	})
 	t.Run("Java", func(t *testing.T) { // runs for longer than a session
 		args := slices.Insert(kafkaTool(t, "VerifiableProducer").process(t), 1, krb5)
-		out := k.must(t, append(args, "--bootstrap-server", b.addr, "--topic", "t", "--max-messages", "10", "--throughput", "2", "--producer.config", alice)...)
+		out := k.must(
+			t,
+			append(
+				args, "--bootstrap-server", b.addr, "--topic", "t", "--max-messages", "10", "--throughput", "2",
+				"--producer.config", alice,
+			)...,
+		)
 		if n := strings.Count(out, "producer_send_success"); n != 10 {
 			t.Errorf("%d of 10 records were acknowledged:\n%s", n, out)
 		}
@@ -149,8 +183,12 @@ func TestKerberos(t *testing.T) {
 	t.Run("against Apache Kafka", func(t *testing.T) {
 		b := k.node(t, "kafka", 1, []string{onLocalhost(t)})
 		formatKafka(t, b)
-		b.process = launch(t, filepath.Join(b.dir, "output"), java(t), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", jaas, krb5,
-			"-cp", jars(t, "kafka_2.13", serverVersion), "-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.properties())
+		b.process = launch(
+			t, filepath.Join(b.dir, "output"), java(t), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			jaas, krb5,
+			"-cp", jars(t, "kafka_2.13", serverVersion), "-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"),
+			"kafka.Kafka", b.properties(),
+		)
 		b.awaitPort(t, b.addr)
 		eventually(t, 2*time.Minute, func() error {
 			_, err := k.run(ottla, "topic", "create", "t", "-b", b.addr, "--command-config", alice)

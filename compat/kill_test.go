@@ -74,7 +74,8 @@ func (l *ledger) produce(ctx context.Context, cl *kgo.Client, rng *rand.Rand) er
 				return
 			}
 			if other, ok := l.acked[r.Partition][r.Offset]; ok {
-				l.fault("%d and %d were both acknowledged at offset %d of partition %d", other, count, r.Offset, r.Partition)
+				l.fault("%d and %d were both acknowledged at offset %d of partition %d",
+					other, count, r.Offset, r.Partition)
 			}
 			l.acked[r.Partition][r.Offset] = count
 		})
@@ -162,7 +163,8 @@ func TestKillMinusNineLosesNothing(t *testing.T) {
 	}
 	awaitAcks(t, ledgers, 200)
 	stop()
-	t.Logf("killed %d times, mean time to serve again %v", run.rounds, (down / time.Duration(max(1, run.rounds))).Round(time.Millisecond))
+	t.Logf("killed %d times, mean time to serve again %v",
+		run.rounds, (down / time.Duration(max(1, run.rounds))).Round(time.Millisecond))
 	check(t, "after the last kill", b.addr, ledgers)
 	b.stop(t)
 	t.Run("KafkaReadsTheDisk", func(t *testing.T) { dumpAll(t, b.data()) })
@@ -189,9 +191,16 @@ func work(t *testing.T, seed uint64, ledgers []*ledger, acks kgo.Acks, addr stri
 		return cl
 	}
 	for i, l := range ledgers {
-		opts := []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(2 * time.Millisecond), kgo.MaxBufferedRecords(500), kgo.ProduceRequestTimeout(5 * time.Second)}
+		opts := []kgo.Opt{
+			kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerLinger(2 * time.Millisecond),
+			kgo.MaxBufferedRecords(500),
+			kgo.ProduceRequestTimeout(5 * time.Second),
+		}
 		if !l.once {
-			opts = append(opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks), kgo.MaxProduceRequestsInflightPerBroker(5))
+			opts = append(
+				opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks), kgo.MaxProduceRequestsInflightPerBroker(5),
+			)
 		}
 		producer := client(opts...)
 		producers.Go(func() {

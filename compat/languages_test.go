@@ -54,7 +54,11 @@ func TestLanguages(t *testing.T) {
 	cl := newClient(t, b.addr)
 	for _, topic := range []string{"times", "trimmed"} {
 		for i := range 10 {
-			r := &kgo.Record{Topic: topic, Timestamp: time.UnixMilli(int64(1000 + 10*i)), Value: fmt.Appendf(nil, "r%d", i)}
+			r := &kgo.Record{
+				Topic:     topic,
+				Timestamp: time.UnixMilli(int64(1000 + 10*i)),
+				Value:     fmt.Appendf(nil, "r%d", i),
+			}
 			if err := cl.ProduceSync(context.Background(), r).FirstErr(); err != nil {
 				t.Fatal(err)
 			}

@@ -25,7 +25,8 @@ func TestLibrdkafka(t *testing.T) {
 	dir := filepath.Join(run.cache, "librdkafka-"+strings.ReplaceAll(librdkafkaSource, "@", "-"))
 	installed(t, dir, func(tmp string) error { return buildLibrdkafka(t, tmp) })
 	const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-	nodes := newCluster(t, 3, "auto.create.topics.enable=true", "num.partitions=4", authorizer, "super.users=User:ANONYMOUS")
+	nodes := newCluster(t, 3, "auto.create.topics.enable=true",
+		"num.partitions=4", authorizer, "super.users=User:ANONYMOUS")
 	// The authorization tests need a broker on which clients are not super users.
 	strict := newBroker(t, "auto.create.topics.enable=true", authorizer, "allow.everyone.if.no.acl.found=true")
 	denied := []string{"0109", "0115", "0119"}
@@ -70,7 +71,8 @@ func TestLibrdkafka(t *testing.T) {
 			ended[how] = append(ended[how], number)
 		})
 	}
-	t.Logf("%d tests pass, %d fail, %d skip themselves: %s", len(ended["pass"]), len(ended["fail"]), len(ended["skip"]), strings.Join(ended["skip"], " "))
+	t.Logf("%d tests pass, %d fail, %d skip themselves: %s",
+		len(ended["pass"]), len(ended["fail"]), len(ended["skip"]), strings.Join(ended["skip"], " "))
 	if len(ended["pass"]) < 60 {
 		t.Errorf("only %d tests ran", len(ended["pass"]))
 	}
@@ -126,7 +128,8 @@ func toolScripts(t *testing.T) string {
 		t.Fatal(err)
 	}
 	for script, class := range map[string]string{"kafka-topics.sh": "TopicCommand", "kafka-acls.sh": "AclCommand"} {
-		text := fmt.Sprintf("#!/bin/sh\nexec '%s' -Xmx128m -cp '%s' org.apache.kafka.tools.%s \"$@\"\n", java(t), jars(t, "kafka-tools", toolsVersion), class)
+		text := fmt.Sprintf("#!/bin/sh\nexec '%s' -Xmx128m -cp '%s' org.apache.kafka.tools.%s \"$@\"\n",
+			java(t), jars(t, "kafka-tools", toolsVersion), class)
 		if err := os.WriteFile(filepath.Join(home, "bin", script), []byte(text), 0o755); err != nil {
 			t.Fatal(err)
 		}

@@ -77,7 +77,14 @@ func launchDefault(t *testing.T, b *broker, properties ...string) (httpAddr stri
 	t.Helper()
 	httpAddr = freeAddr(t)
 	args := slices.Concat(b.in, []string{b.exe, "serve"})
-	for _, p := range append([]string{"listeners=PLAINTEXT://" + b.addr + ",CONTROLLER://127.0.0.1:0", "ottla.http.listener=" + httpAddr, "log.dirs=" + b.data()}, properties...) {
+	for _, p := range append(
+		[]string{
+			"listeners=PLAINTEXT://" + b.addr + ",CONTROLLER://127.0.0.1:0",
+			"ottla.http.listener=" + httpAddr,
+			"log.dirs=" + b.data(),
+		},
+		properties...,
+	) {
 		args = append(args, "--set", p)
 	}
 	b.process = launch(t, filepath.Join(b.dir, "output"), args[0], args[1:]...)
@@ -149,7 +156,9 @@ func firstAck(t *testing.T, b *broker) time.Duration {
 	launchDefault(t, b)
 	b.awaitPort(t, b.addr)
 	cl := newClient(t, b.addr, kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("first"), kgo.ProducerLinger(0),
-		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration {
+			return time.Millisecond
+		}))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -123,7 +123,15 @@ func readTopic(t *testing.T, addr, topic string, yield func(*kgo.Record), opts .
 			left[p] = end
 		}
 	}
-	cl := newClient(t, addr, append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}), kgo.FetchMaxWait(100*time.Millisecond))...)
+	cl := newClient(
+		t,
+		addr,
+		append(
+			opts,
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}),
+			kgo.FetchMaxWait(100*time.Millisecond),
+		)...,
+	)
 	defer cl.Close()
 	at := map[int32]int64{}
 	for len(left) > 0 {

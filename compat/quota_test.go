@@ -35,13 +35,19 @@ func newGuarded(t *testing.T, kind string) *peerBroker {
 	login := freeAddr(t)
 	controller := freeAddr(t)
 	text := strings.Join([]string{
-		"process.roles=broker,controller", "node.id=1", dynamicQuorum + controller, "controller.listener.names=CONTROLLER",
+		"process.roles=broker,controller",
+		"node.id=1",
+		dynamicQuorum + controller,
+		"controller.listener.names=CONTROLLER",
 		"listeners=PLAINTEXT://" + b.addr + ",LOGIN://" + login + ",CONTROLLER://" + controller,
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
-		`listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="admin-secret" user_alice="wonder";`,
+		`listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required ` +
+			`user_admin="admin-secret" user_alice="wonder";`,
 		`listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;`,
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:ANONYMOUS",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:admin;User:ANONYMOUS",
 		"delegation.token.secret.key=s3cret", "log.dirs=" + b.data(), quickIdle,
 	}, "\n") + "\n"
 	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
@@ -76,7 +82,8 @@ func TestSecurityTools(t *testing.T) {
 	t.Run("commands", func(t *testing.T) {
 		admin := filepath.Join(t.TempDir(), "admin.properties")
 		if err := os.WriteFile(admin, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
-			`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";`+"\n"), 0o600); err != nil {
+			`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";`+
+			"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		acls := "AclCommand --bootstrap-server $login --command-config " + admin
@@ -105,7 +112,9 @@ func TestSecurityTools(t *testing.T) {
 					if strings.Contains(command, "$hmac") {
 						hmac = p.onlyToken(t)
 					}
-					text := p.tool(t, strings.NewReplacer("$login", p.listeners["login"], "$hmac", hmac).Replace(command))
+					text := p.tool(
+						t, strings.NewReplacer("$login", p.listeners["login"], "$hmac", hmac).Replace(command),
+					)
 					out[i] = anyID.ReplaceAllString(anyTime.ReplaceAllString(text, "(time)"), "(id)")
 				})
 			}
@@ -182,8 +191,13 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	allow := func(op kmsg.ACLOperation) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
-			ResourceType: kmsg.ACLResourceTypeUser, ResourceName: "User:bob", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: "User:alice", Host: "*", Operation: op, PermissionType: kmsg.ACLPermissionTypeAllow,
+			ResourceType:        kmsg.ACLResourceTypeUser,
+			ResourceName:        "User:bob",
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal:           "User:alice",
+			Host:                "*",
+			Operation:           op,
+			PermissionType:      kmsg.ACLPermissionTypeAllow,
 		}}
 		if r := ask(admin, req).(*kmsg.CreateACLsResponse).Results[0]; r.ErrorCode != 0 {
 			t.Fatalf("%s: %+v", p.kind, r)
@@ -192,7 +206,9 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	describe := func(cl *kgo.Client, owners ...string) string {
 		req := kmsg.NewPtrDescribeDelegationTokenRequest()
 		for _, o := range owners {
-			req.Owners = append(req.Owners, kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: "User", PrincipalName: o})
+			req.Owners = append(
+				req.Owners, kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: "User", PrincipalName: o},
+			)
 		}
 		resp := ask(cl, req).(*kmsg.DescribeDelegationTokenResponse)
 		all := []string{fmt.Sprintf("tokens of %v: error %d", owners, resp.ErrorCode)}
@@ -211,7 +227,8 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 		})
 	}
 	made := create(alice)
-	fmt.Fprintf(&told, "create: error %d, %s by %s\n%s", made.ErrorCode, made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice, "bob"))
+	fmt.Fprintf(&told, "create: error %d, %s by %s\n%s",
+		made.ErrorCode, made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice, "bob"))
 	allow(kmsg.ACLOperationCreateTokens)
 	eventually(t, 10*time.Second, func() error {
 		made = create(alice)
@@ -219,7 +236,10 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	})
 	create(admin)
 	until(admin, "bob by admin, bob by alice")
-	fmt.Fprintf(&told, "create: %s by %s\n%s%s%s", made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice), describe(alice, "bob"), describe(alice, "alice"))
+	fmt.Fprintf(
+		&told, "create: %s by %s\n%s%s%s", made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice),
+		describe(alice, "bob"), describe(alice, "alice"),
+	)
 	renew := kmsg.NewPtrRenewDelegationTokenRequest()
 	expire := kmsg.NewPtrExpireDelegationTokenRequest()
 	renew.HMAC = made.HMAC
@@ -249,7 +269,10 @@ func (p *peerBroker) tokensLogIn(t *testing.T) {
 		return kadm.NewClient(p.logIn(t, scram.Auth{User: id, Pass: password, IsToken: true}.AsSha256Mechanism()))
 	}
 	holder := by(made.TokenID, token.Secret("s3cret").Password(made.TokenID))
-	eventually(t, 10*time.Second, func() error { _, err := holder.BrokerMetadata(ctx); return err })
+	eventually(t, 10*time.Second, func() error {
+		_, err := holder.BrokerMetadata(ctx)
+		return err
+	})
 	if _, err := holder.CreateDelegationToken(ctx, kadm.CreateDelegationToken{}); err == nil {
 		t.Error("a token makes a token")
 	}
@@ -323,7 +346,9 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 	limit.Entries = []kmsg.AlterClientQuotasRequestEntry{{
 		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: &anonymous}},
 		Ops: []kmsg.AlterClientQuotasRequestEntryOp{
-			{Key: "producer_byte_rate", Value: 20000}, {Key: "consumer_byte_rate", Value: 20000}, {Key: "controller_mutation_rate", Value: 2},
+			{Key: "producer_byte_rate", Value: 20000},
+			{Key: "consumer_byte_rate", Value: 20000},
+			{Key: "controller_mutation_rate", Value: 2},
 		},
 	}}
 	ask(1, limit, kmsg.NewPtrAlterClientQuotasResponse())
@@ -343,7 +368,11 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 	if err := s.settle(kmsg.AlterClientQuotas); err != nil {
 		t.Errorf("%s: %v", p.kind, err)
 	}
-	b := batch.NewCodecs().NewBuilder(batch.BuilderOptions{Epoch: model.NoEpoch, Producer: model.NoProducer, Sequence: -1})
+	b := batch.NewCodecs().NewBuilder(batch.BuilderOptions{
+		Epoch:    model.NoEpoch,
+		Producer: model.NoProducer,
+		Sequence: -1,
+	})
 	b.Add(time.Now().UnixMilli(), []byte("k"), make([]byte, 110_000))
 	records, err := b.Build()
 	if err != nil {
@@ -358,7 +387,9 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 		resp := kmsg.NewPtrProduceResponse()
 		req.Acks = -1
 		req.TimeoutMillis = 10000
-		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "quota", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+		req.Topics = []kmsg.ProduceRequestTopic{
+			{Topic: "quota", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}},
+		}
 		ask(9, req, resp)
 		tell(resp.ThrottleMillis, 0)
 	}

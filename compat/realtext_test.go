@@ -57,7 +57,10 @@ func TestRealTextComesBackByteForByte(t *testing.T) {
 	b.createTopic(t, topic, int32(len(parts)), "segment.bytes=134217728")
 	began := time.Now()
 	for p, file := range parts {
-		output(t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p], "-X", "enable.idempotence=true", "-l", file)
+		output(
+			t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p],
+			"-X", "enable.idempotence=true", "-l", file,
+		)
 	}
 	t.Logf("in with kcat in %v", time.Since(began).Round(time.Millisecond))
 	check := func(when string) {
@@ -146,7 +149,8 @@ func textRoots(t *testing.T) []string {
 	t.Helper()
 	roots := strings.Fields(output(t, "go", "env", "GOROOT", "GOMODCACHE"))
 	for _, pattern := range []string{
-		"/var/lib/apt/lists", "/var/lib/dpkg/info", "/usr/share", "/usr/include", "/usr/lib/python3*", "/usr/lib/node_modules", "/usr/local/lib",
+		"/var/lib/apt/lists", "/var/lib/dpkg/info", "/usr/share", "/usr/include", "/usr/lib/python3*",
+		"/usr/lib/node_modules", "/usr/local/lib",
 		filepath.Join(run.cache, "python-*"),
 	} {
 		found, err := filepath.Glob(pattern)
@@ -155,7 +159,10 @@ func textRoots(t *testing.T) []string {
 		}
 		roots = append(roots, found...)
 	}
-	return slices.DeleteFunc(roots, func(r string) bool { _, err := os.Stat(r); return err != nil })
+	return slices.DeleteFunc(roots, func(r string) bool {
+		_, err := os.Stat(r)
+		return err != nil
+	})
 }
 
 // A textWriter distributes lines of text over the per-partition files until the size limit is

@@ -34,7 +34,14 @@ func newKafkaRelease(t *testing.T, version, quorum string) *broker {
 	if err := os.WriteFile(b.properties(), []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	jvm := []string{"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars(t, "kafka_2.13", version), "-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml")}
+	jvm := []string{
+		"-Xmx512m",
+		"-XX:+UseSerialGC",
+		"-XX:TieredStopAtLevel=1",
+		"-cp",
+		jars(t, "kafka_2.13", version),
+		"-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"),
+	}
 	jvm = jvm[:len(jvm):len(jvm)]
 	format := append(jvm, "kafka.tools.StorageTool", "format", "-t", kafkaCluster, "-c", b.properties())
 	if quorum == dynamicQuorum {

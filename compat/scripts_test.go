@@ -98,16 +98,28 @@ kafka-topics $B --list --exclude-internal`
 func TestScriptsMatchKafkasTools(t *testing.T) {
 	fullOnly(t)
 	dir := t.TempDir()
-	for name, text := range map[string]string{"plain": "one\r\nfour\n\nlast", "full": "h:1,i:-\tkey\tvalue\n-\t-\t-\nh:\t\tä\tb\n", "keyed": "a:1\nb:2\nc:3\nd:4\n"} {
+	for name, text := range map[string]string{
+		"plain": "one\r\nfour\n\nlast",
+		"full":  "h:1,i:-\tkey\tvalue\n-\t-\t-\nh:\t\tä\tb\n",
+		"keyed": "a:1\nb:2\nc:3\nd:4\n",
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var brokers [2]*broker
 	for i := range brokers {
-		brokers[i] = newBrokerOf(t, "ottla", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+		brokers[i] = newBrokerOf(
+			t,
+			"ottla",
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+			"super.users=User:ANONYMOUS",
+		)
 		brokers[i].createTopic(t, "watched", 1)
-		live := newClient(t, brokers[i].addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"), kgo.Balancers(kgo.RangeBalancer()))
+		live := newClient(
+			t, brokers[i].addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
+			kgo.Balancers(kgo.RangeBalancer()),
+		)
 		eventually(t, time.Minute, func() error {
 			if _, generation := live.GroupMetadata(); generation < 1 {
 				return errors.New("the member has not joined")
@@ -123,8 +135,12 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 		var out [2]string
 		var failed [2]bool
 		for i, runTool := range []func(*testing.T, string, []string) (string, error){runKafkasTool, runOttlasTool} {
-			text, err := runTool(t, input, strings.Fields(strings.Replace(command, "$B", "--bootstrap-server "+brokers[i].addr, 1)))
-			out[i] = comparableOutput(command, strings.ReplaceAll(text, brokers[i].addr[strings.Index(brokers[i].addr, ":")+1:], "(port)"))
+			text, err := runTool(t, input, strings.Fields(strings.Replace(
+				command, "$B", "--bootstrap-server "+brokers[i].addr, 1,
+			)))
+			out[i] = comparableOutput(
+				command, strings.ReplaceAll(text, brokers[i].addr[strings.Index(brokers[i].addr, ":")+1:], "(port)"),
+			)
 			failed[i] = err != nil
 		}
 		if d := difference(out[1], out[0]); d != "" {
@@ -140,13 +156,21 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 func runKafkasTool(t *testing.T, input string, words []string) (string, error) {
 	t.Helper()
 	tool := kafkaTool(t, map[string]string{
-		"kafka-topics": "TopicCommand", "kafka-console-producer": "ConsoleProducer", "kafka-console-consumer": "consumer.ConsoleConsumer",
-		"kafka-get-offsets": "GetOffsetShell", "kafka-consumer-groups": "consumer.group.ConsumerGroupCommand", "kafka-cluster": "ClusterTool",
-		"kafka-metadata-quorum": "MetadataQuorumCommand", "kafka-acls": "AclCommand",
+		"kafka-topics":           "TopicCommand",
+		"kafka-console-producer": "ConsoleProducer",
+		"kafka-console-consumer": "consumer.ConsoleConsumer",
+		"kafka-get-offsets":      "GetOffsetShell",
+		"kafka-consumer-groups":  "consumer.group.ConsumerGroupCommand",
+		"kafka-cluster":          "ClusterTool",
+		"kafka-metadata-quorum":  "MetadataQuorumCommand", "kafka-acls": "AclCommand",
 	}[words[0]])
 	if words[0] == "kafka-configs" {
 		path := jars(t, "kafka_2.13", toolsVersion)
-		tool = javaClass{jars: path, own: filepath.Join(filepath.Dir(path), "kafka_2.13-"+toolsVersion+".jar"), name: "kafka.admin.ConfigCommand"}
+		tool = javaClass{
+			jars: path,
+			own:  filepath.Join(filepath.Dir(path), "kafka_2.13-"+toolsVersion+".jar"),
+			name: "kafka.admin.ConfigCommand",
+		}
 	}
 	tool.alone = words[0] == "kafka-console-producer" // it flushes in a shutdown hook
 	var out, errs bytes.Buffer
@@ -173,8 +197,12 @@ func runOttlasTool(t *testing.T, input string, words []string) (string, error) {
 }
 
 var (
-	varyingValues = regexp.MustCompile(`(TopicId: |Cluster ?I[Dd]: +|"directoryId": "|CreateTime:|HighWatermark: +|kgo-|CONTROLLER://127.0.0.1:)[\w-]+`)
-	toolLogLine   = regexp.MustCompile(`(?m)^.* (ERROR|WARN) .*\n(?:(?:\tat |\t\.\.\. |Caused by: |java\.|org\.apache\.).*\n)*\n?`)
+	varyingValues = regexp.MustCompile(
+		`(TopicId: |Cluster ?I[Dd]: +|"directoryId": "|CreateTime:|HighWatermark: +|kgo-|CONTROLLER://127.0.0.1:)[\w-]+`,
+	)
+	toolLogLine = regexp.MustCompile(
+		`(?m)^.* (ERROR|WARN) .*\n(?:(?:\tat |\t\.\.\. |Caused by: |java\.|org\.apache\.).*\n)*\n?`,
+	)
 	// Ottla's consumer joins no group unless one is named, and a reset has no note about empty partitions.
 	onlyKafkas = regexp.MustCompile(`(?m)^console-consumer-\d+\n|\nWarn: Partition .*\n`)
 )
@@ -182,7 +210,9 @@ var (
 func comparableOutput(command, text string) string {
 	text = onlyKafkas.ReplaceAllString(text, "")
 	lines := strings.Split(varyingValues.ReplaceAllString(toolLogLine.ReplaceAllString(text, ""), "$1(any)"), "\n")
-	for _, unordered := range []string{"kafka-acls", "--topics-with-overrides", "--reset-offsets", "kafka-consumer-groups $B --list"} {
+	for _, unordered := range []string{
+		"kafka-acls", "--topics-with-overrides", "--reset-offsets", "kafka-consumer-groups $B --list",
+	} {
 		if strings.Contains(command, unordered) {
 			for i := range lines {
 				lines[i] = strings.TrimPrefix(lines[i], " ")

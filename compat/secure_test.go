@@ -42,13 +42,23 @@ type secureBroker struct {
 
 func newSecureBroker(t *testing.T) *secureBroker {
 	t.Helper()
-	s := &secureBroker{addrs: make(map[string]string), tls: filepath.Join(t.TempDir(), "tls"), token: make(map[string]string)}
+	s := &secureBroker{
+		addrs: make(map[string]string),
+		tls:   filepath.Join(t.TempDir(), "tls"),
+		token: make(map[string]string),
+	}
 	output(t, program(t), "tls", "init", s.tls, "--node", "node=localhost,127.0.0.1", "--client", "alice")
 	output(t, program(t), "tls", "init", s.tls+"-other", "--node", "node=localhost,127.0.0.1", "--client", "mallory")
 	s.issueTokens(t)
 	listeners := ""
 	protocols := ""
-	for _, l := range []struct{ name, protocol string }{{"PLAINTEXT", "PLAINTEXT"}, {"CONTROLLER", "PLAINTEXT"}, {"LOGIN", "SASL_PLAINTEXT"}, {"SECRET", "SASL_SSL"}, {"MUTUAL", "SSL"}} {
+	for _, l := range []struct{ name, protocol string }{
+		{"PLAINTEXT", "PLAINTEXT"},
+		{"CONTROLLER", "PLAINTEXT"},
+		{"LOGIN", "SASL_PLAINTEXT"},
+		{"SECRET", "SASL_SSL"},
+		{"MUTUAL", "SSL"},
+	} {
 		s.addrs[l.name] = freeAddr(t)
 		listeners += "," + l.name + "://" + s.addrs[l.name]
 		protocols += "," + l.name + ":" + l.protocol
@@ -56,15 +66,33 @@ func newSecureBroker(t *testing.T) *secureBroker {
 	const jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"wonder land\";"
 	b := &broker{kind: "ottla", addr: s.addrs["PLAINTEXT"], dir: t.TempDir()}
 	text := strings.Join([]string{
-		"process.roles=broker,controller", "node.id=1", "controller.quorum.voters=1@" + s.addrs["CONTROLLER"], "controller.listener.names=CONTROLLER",
-		"listeners=" + listeners[1:], "listener.security.protocol.map=" + protocols[1:], "inter.broker.listener.name=PLAINTEXT",
-		"log.dirs=" + b.data(), "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0",
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + s.tls + "/node.pem", "ssl.truststore.type=PEM", "ssl.truststore.location=" + s.tls + "/ca.pem",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true",
+		"process.roles=broker,controller",
+		"node.id=1",
+		"controller.quorum.voters=1@" + s.addrs["CONTROLLER"],
+		"controller.listener.names=CONTROLLER",
+		"listeners=" + listeners[1:],
+		"listener.security.protocol.map=" + protocols[1:],
+		"inter.broker.listener.name=PLAINTEXT",
+		"log.dirs=" + b.data(),
+		"offsets.topic.replication.factor=1",
+		"offsets.topic.num.partitions=1",
+		"group.initial.rebalance.delay.ms=0",
+		"ssl.keystore.type=PEM",
+		"ssl.keystore.location=" + s.tls + "/node.pem",
+		"ssl.truststore.type=PEM",
+		"ssl.truststore.location=" + s.tls + "/ca.pem",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS",
+		"allow.everyone.if.no.acl.found=true",
 		"listener.name.mutual.ssl.client.auth=required", "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/",
-		"listener.name.login.sasl.enabled.mechanisms=PLAIN", "listener.name.login.plain.sasl.jaas.config=" + jaas, "listener.name.login.connections.max.reauth.ms=20000",
-		"listener.name.secret.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER", "listener.name.secret.plain.sasl.jaas.config=" + jaas,
-		"sasl.oauthbearer.jwks.endpoint.url=file://" + s.tls + "/keys.json", "sasl.oauthbearer.expected.issuer=https://issuer", "sasl.oauthbearer.expected.audience=kafka",
+		"listener.name.login.sasl.enabled.mechanisms=PLAIN",
+		"listener.name.login.plain.sasl.jaas.config=" + jaas,
+		"listener.name.login.connections.max.reauth.ms=20000",
+		"listener.name.secret.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		"listener.name.secret.plain.sasl.jaas.config=" + jaas,
+		"sasl.oauthbearer.jwks.endpoint.url=file://" + s.tls + "/keys.json",
+		"sasl.oauthbearer.expected.issuer=https://issuer",
+		"sasl.oauthbearer.expected.audience=kafka",
 	}, "\n") + "\n"
 	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
@@ -109,13 +137,20 @@ func (s *secureBroker) issueTokens(t *testing.T) {
 		return file
 	}
 	coordinate := func(n *big.Int) string { return base64.RawURLEncoding.EncodeToString(n.FillBytes(make([]byte, 32))) }
-	write("keys.json", fmt.Sprintf(`{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":%q,"y":%q}]}`, coordinate(key.X), coordinate(key.Y)))
+	write(
+		"keys.json",
+		fmt.Sprintf(`{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":%q,"y":%q}]}`,
+			coordinate(key.X), coordinate(key.Y)),
+	)
 	for name, c := range map[string]struct {
 		key  *ecdsa.PrivateKey
 		life time.Duration
 	}{"good": {key, time.Hour}, "expired": {key, -time.Hour}, "forged": {other, time.Hour}} {
 		now := time.Now()
-		tok := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now.Add(-2 * time.Hour).Unix(), "exp": now.Add(c.life).Unix()})
+		tok := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{
+			"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now.Add(-2 * time.Hour).Unix(),
+			"exp": now.Add(c.life).Unix(),
+		})
 		tok.Header["kid"] = "k"
 		text, err := tok.SignedString(c.key)
 		if err != nil {
@@ -136,7 +171,11 @@ type authCase struct {
 func (s *secureBroker) authCases(client string) []authCase {
 	ca := s.tls + "/ca.pem"
 	at := func(name, listener, protocol string, in bool, args ...string) authCase {
-		w := authCase{client + "-" + name, map[bool]string{true: "ok", false: "refused"}[in], map[string]string{"addr": s.addrs[listener], "protocol": protocol}}
+		w := authCase{
+			client + "-" + name,
+			map[bool]string{true: "ok", false: "refused"}[in],
+			map[string]string{"addr": s.addrs[listener], "protocol": protocol},
+		}
 		w.args["name"] = w.name
 		for i := 0; i < len(args); i += 2 {
 			w.args[args[i]] = args[i+1]
@@ -148,14 +187,21 @@ func (s *secureBroker) authCases(client string) []authCase {
 		return w
 	}
 	login := func(name, listener, protocol, mechanism, password string) authCase {
-		return at(name, listener, protocol, password == "wonder land", "mechanism", mechanism, "user", "alice", "password", password)
+		return at(
+			name, listener, protocol, password == "wonder land", "mechanism", mechanism, "user", "alice",
+			"password", password,
+		)
 	}
 	again := login("again", "LOGIN", "SASL_PLAINTEXT", "PLAIN", "wonder land") // outlasts the SASL session; clients reauthenticate at up to 95% of its lifetime
 	again.args["seconds"] = "25"
 	denied := login("denied", "SECRET", "SASL_SSL", "SCRAM-SHA-512", "wonder land")
 	denied.want = "denied"
 	if testing.Short() {
-		return []authCase{denied, login("scram256", "SECRET", "SASL_SSL", "SCRAM-SHA-256", "wonder land"), login("scram256-wrong", "SECRET", "SASL_SSL", "SCRAM-SHA-256", "wonderland")}
+		return []authCase{
+			denied,
+			login("scram256", "SECRET", "SASL_SSL", "SCRAM-SHA-256", "wonder land"),
+			login("scram256-wrong", "SECRET", "SASL_SSL", "SCRAM-SHA-256", "wonderland"),
+		}
 	}
 	return []authCase{
 		again, denied,
@@ -182,8 +228,13 @@ func (s *secureBroker) topicFor(t *testing.T, w authCase) {
 		defer cl.Close()
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
-			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: w.name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationAll, PermissionType: kmsg.ACLPermissionTypeDeny,
+			ResourceType:        kmsg.ACLResourceTypeTopic,
+			ResourceName:        w.name,
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal:           "User:alice",
+			Host:                "*",
+			Operation:           kmsg.ACLOperationAll,
+			PermissionType:      kmsg.ACLPermissionTypeDeny,
 		}}
 		if resp, err := req.RequestWith(t.Context(), cl); err != nil || resp.Results[0].ErrorCode != 0 {
 			t.Fatalf("%+v, %v", resp, err)
@@ -251,8 +302,17 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 		group.run("kcat", func(t *testing.T) {
 			for password, in := range map[string]bool{"wonder land": true, "wonderland": false} {
 				patience := map[bool]string{true: "60", false: "5"}[in]
-				out, err := try(need(t, "kcat"), "-L", "-m", patience, "-b", s.addrs["SECRET"], "-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location="+s.tls+"/ca.pem",
-					"-X", "sasl.mechanism=SCRAM-SHA-512", "-X", "sasl.username=alice", "-X", "sasl.password="+password)
+				out, err := try(
+					need(t, "kcat"),
+					"-L",
+					"-m", patience,
+					"-b", s.addrs["SECRET"],
+					"-X", "security.protocol=SASL_SSL",
+					"-X", "ssl.ca.location="+s.tls+"/ca.pem",
+					"-X", "sasl.mechanism=SCRAM-SHA-512",
+					"-X", "sasl.username=alice",
+					"-X", "sasl.password="+password,
+				)
 				if (err == nil && strings.Contains(out, "1 brokers")) != in {
 					t.Errorf("with %q: %v\n%s", password, err, out)
 				}
@@ -262,7 +322,9 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	for result, want := range map[string]func(float64) bool{"success": func(n float64) bool { return n > 20 }, "failure": func(n float64) bool { return n > 5 }} {
+	for result, want := range map[string]func(float64) bool{
+		"success": func(n float64) bool { return n > 20 }, "failure": func(n float64) bool { return n > 5 },
+	} {
 		allWaysRan := !testing.Short() && os.Getenv("OTTLA_COMPAT_MISSING") == ""
 		n := s.metric(t, `ottla_logins_total{listener="SECRET",result="`+result+`"}`)
 		if n == 0 || allWaysRan && !want(n) {
@@ -347,7 +409,13 @@ func franzSecure(t *testing.T, c map[string]string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opts := []kgo.Opt{kgo.DefaultProduceTopic(c["name"]), kgo.RecordDeliveryTimeout(patience), kgo.RetryTimeout(patience), kgo.ConsumeTopics(c["name"]), kgo.FetchMaxWait(50 * time.Millisecond)}
+	opts := []kgo.Opt{
+		kgo.DefaultProduceTopic(c["name"]),
+		kgo.RecordDeliveryTimeout(patience),
+		kgo.RetryTimeout(patience),
+		kgo.ConsumeTopics(c["name"]),
+		kgo.FetchMaxWait(50 * time.Millisecond),
+	}
 	if ca := c["ca"]; ca != "" {
 		pem, err := os.ReadFile(ca)
 		if err != nil {

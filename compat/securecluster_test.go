@@ -62,18 +62,31 @@ func (s *security) properties(i int) []string {
 		return nil
 	}
 	lines := []string{
-		"listener.security.protocol.map=SECURE:" + s.protocol + ",CONTROLLER:" + s.protocol, "inter.broker.listener.name=SECURE",
+		"listener.security.protocol.map=SECURE:" + s.protocol + ",CONTROLLER:" + s.protocol,
+		"inter.broker.listener.name=SECURE",
 		"ssl.keystore.type=PEM", fmt.Sprintf("ssl.keystore.location=%s/n%d.pem", s.tls, i+1),
 		"ssl.truststore.type=PEM", "ssl.truststore.location=" + s.tls + "/ca.pem",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	}
 	if s.protocol == "SSL" {
-		return append(lines, "ssl.client.auth=required", "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", "super.users=User:n1;User:n2;User:n3;User:alice")
+		return append(lines, "ssl.client.auth=required",
+			"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", "super.users=User:n1;User:n2;User:n3;User:alice")
 	}
-	login := fmt.Sprintf(`.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`, s.node, passwordOf(s.node))
-	return append(lines, "sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
-		"listener.name.secure"+login, "listener.name.controller"+login, "connections.max.reauth.ms=5000",
-		"super.users=User:node;User:node-2;User:alice;User:alice-2;User:carol")
+	login := fmt.Sprintf(
+		`.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`,
+		s.node,
+		passwordOf(s.node),
+	)
+	return append(
+		lines,
+		"sasl.enabled.mechanisms=SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
+		"sasl.mechanism.controller.protocol=SCRAM-SHA-512",
+		"listener.name.secure"+login,
+		"listener.name.controller"+login,
+		"connections.max.reauth.ms=5000",
+		"super.users=User:node;User:node-2;User:alice;User:alice-2;User:carol",
+	)
 }
 
 // connect reloads the certificates for each connection, because the test renews them.
@@ -98,16 +111,26 @@ func (s *security) connect(ctx context.Context, network, addr string) (net.Conn,
 // clientOptions returns the options that clients need to connect.
 func (s *security) clientOptions() clientAuth {
 	// To franz-go, a node that dies during a handshake looks like a node without TLS.
-	in := clientAuth{franz: []kgo.Opt{kgo.Dialer(s.connect), kgo.AlwaysRetryEOF()}, kcat: []string{"-X", "security.protocol=" + s.protocol, "-X", "ssl.ca.location=" + s.tls + "/ca.pem"}}
+	in := clientAuth{
+		franz: []kgo.Opt{kgo.Dialer(s.connect), kgo.AlwaysRetryEOF()},
+		kcat:  []string{"-X", "security.protocol=" + s.protocol, "-X", "ssl.ca.location=" + s.tls + "/ca.pem"},
+	}
 	if s.protocol == "SSL" {
-		in.kcat = append(in.kcat, "-X", "ssl.certificate.location="+s.tls+"/alice.pem", "-X", "ssl.key.location="+s.tls+"/alice.pem")
+		in.kcat = append(
+			in.kcat, "-X", "ssl.certificate.location="+s.tls+"/alice.pem", "-X", "ssl.key.location="+s.tls+"/alice.pem",
+		)
 		return in
 	}
 	in.franz = append(in.franz, kgo.SASL(scram.Sha512(func(context.Context) (scram.Auth, error) {
 		user := *s.client.Load()
 		return scram.Auth{User: user, Pass: passwordOf(user)}, nil
 	})))
-	in.kcat = append(in.kcat, "-X", "sasl.mechanism=SCRAM-SHA-512", "-X", "sasl.username=carol", "-X", "sasl.password="+passwordOf("carol"))
+	in.kcat = append(
+		in.kcat,
+		"-X", "sasl.mechanism=SCRAM-SHA-512",
+		"-X", "sasl.username=carol",
+		"-X", "sasl.password="+passwordOf("carol"),
+	)
 	return in
 }
 
@@ -123,7 +146,9 @@ func newSecureCluster(t *testing.T, s *security, extra ...string) []*broker {
 		}
 		args := []string{"storage", "format", "-c", b.properties(), "-t", kafkaCluster}
 		for _, user := range []string{"node", "alice", "carol"} {
-			args = append(args, "--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, passwordOf(user)))
+			args = append(
+				args, "--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, passwordOf(user)),
+			)
 		}
 		output(t, program(t), args...)
 	}
@@ -133,10 +158,14 @@ func newSecureCluster(t *testing.T, s *security, extra ...string) []*broker {
 
 // shown returns the serial number of the certificate that a node presents.
 func (s *security) shown(addr string) (string, error) {
-	c, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(s.tls+"/alice.pem", s.tls+"/alice.pem")
-		return &pair, err
-	}})
+	c, err := tls.Dial("tcp", addr, &tls.Config{
+		InsecureSkipVerify: true,
+		MaxVersion:         tls.VersionTLS12,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			pair, err := tls.LoadX509KeyPair(s.tls+"/alice.pem", s.tls+"/alice.pem")
+			return &pair, err
+		},
+	})
 	if err != nil {
 		return "", err
 	}
@@ -171,8 +200,14 @@ func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...st
 	t.Helper()
 	user := *s.client.Load()
 	file := filepath.Join(t.TempDir(), "client.properties")
-	text := "security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=" + s.tls + "/ca.pem\nsasl.mechanism=SCRAM-SHA-512\n" +
-		fmt.Sprintf(`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`, user, passwordOf(user)) + "\n"
+	text := "security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=" + s.tls +
+		"/ca.pem\nsasl.mechanism=SCRAM-SHA-512\n" +
+		fmt.Sprintf(
+			`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`,
+			user,
+			passwordOf(user),
+		) +
+		"\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +219,11 @@ func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...st
 func (s *security) known(t *testing.T, nodes []*broker, user string) {
 	t.Helper()
 	for _, b := range nodes {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.Dialer(s.connect), kgo.SASL(scram.Auth{User: user, Pass: passwordOf(user)}.AsSha512Mechanism()))
+		cl, err := kgo.NewClient(
+			kgo.SeedBrokers(b.addr),
+			kgo.Dialer(s.connect),
+			kgo.SASL(scram.Auth{User: user, Pass: passwordOf(user)}.AsSha512Mechanism()),
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,7 +253,9 @@ func (s *security) rotateCredentials(t *testing.T, nodes []*broker, restart func
 		if err != nil {
 			t.Fatal(err)
 		}
-		renamed := strings.NewReplacer(`username="`+old[0]+`"`, `username="`+next[0]+`"`, passwordOf(old[0]), passwordOf(next[0])).Replace(string(text))
+		renamed := strings.NewReplacer(
+			`username="`+old[0]+`"`, `username="`+next[0]+`"`, passwordOf(old[0]), passwordOf(next[0]),
+		).Replace(string(text))
 		if err := os.WriteFile(b.properties(), []byte(renamed), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -239,7 +280,9 @@ func TestASecuredClusterLosesNothing(t *testing.T) {
 	for name, protocol := range map[string]string{"certificates": "SSL", "passwords": "SASL_SSL"} {
 		group.run(name, func(t *testing.T) {
 			s := newSecurity(t, protocol)
-			nodes := newSecureCluster(t, s, "log.retention.ms=-1", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500")
+			nodes := newSecureCluster(
+				t, s, "log.retention.ms=-1", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500",
+			)
 			s.survive(t, nodes)
 		})
 	}

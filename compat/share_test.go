@@ -32,16 +32,23 @@ func newShareQueue(t *testing.T, addr, name string, opts ...kgo.Opt) *shareQueue
 	t.Helper()
 	q := &shareQueue{t, name, addr, newClient(t, addr, append(opts, kgo.DefaultProduceTopic(name))...)}
 	t.Cleanup(q.cl.Close)
-	group := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name}
+	group := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: name,
+	}
 	for key, value := range map[string]string{
 		"share.auto.offset.reset": "earliest", "share.delivery.count.limit": strconv.Itoa(shareLimit),
 		"errors.deadletterqueue.topic.name": "dlq." + name, "errors.deadletterqueue.copy.record.enable": "true",
 	} {
-		group.Configs = append(group.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+		group.Configs = append(
+			group.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value},
+		)
 	}
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{group, {
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "dlq." + name,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "errors.deadletterqueue.group.enable", Value: new("true")}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "errors.deadletterqueue.group.enable", Value: new("true")},
+		},
 	}}}).RequestWith(t.Context(), q.cl)
 	if err != nil || resp.Resources[0].ErrorCode != 0 || resp.Resources[1].ErrorCode != 0 {
 		t.Fatalf("%+v, %v", resp, err)
@@ -79,12 +86,17 @@ func (q *shareQueue) consume(client clientDriver, want string) {
 
 // finished returns an error unless the group has no lag.
 func (q *shareQueue) finished() error {
-	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: q.name}}}).RequestWith(q.Context(), q.cl)
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{
+		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: q.name}},
+	}).RequestWith(q.Context(), q.cl)
 	if err != nil {
 		return err
 	}
 	if topics := resp.Groups[0].Topics; len(topics) == 0 ||
-		slices.ContainsFunc(topics[0].Partitions, func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool { return p.Lag != 0 }) {
+		slices.ContainsFunc(
+			topics[0].Partitions,
+			func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool { return p.Lag != 0 },
+		) {
 		return fmt.Errorf("the group has not finished: %+v", resp.Groups[0])
 	}
 	return nil
@@ -96,10 +108,19 @@ func (q *shareQueue) wantLetters(want ...[4]string) {
 	q.Helper()
 	eventually(q.T, time.Minute, q.finished)
 	var got, expected []string
-	readTopic(q.T, q.addr, "dlq."+q.name, func(r *kgo.Record) { got = append(got, fmt.Sprintf("%s %s", r.Value, r.Headers)) })
+	readTopic(q.T, q.addr, "dlq."+q.name, func(r *kgo.Record) {
+		got = append(got, fmt.Sprintf("%s %s", r.Value, r.Headers))
+	})
 	for _, l := range want {
-		expected = append(expected, fmt.Sprintf("%s [{__dlq.errors.topic %s} {__dlq.errors.partition 0} {__dlq.errors.offset %s} {__dlq.errors.group %[2]s} "+
-			"{__dlq.errors.delivery.count %[4]s} {__dlq.errors.message %[5]s}]", l[0], q.name, l[1], l[2], l[3]))
+		expected = append(expected, fmt.Sprintf(
+			"%s [{__dlq.errors.topic %s} {__dlq.errors.partition 0} {__dlq.errors.offset %s} {__dlq.errors.group %[2]s} "+
+				"{__dlq.errors.delivery.count %[4]s} {__dlq.errors.message %[5]s}]",
+			l[0],
+			q.name,
+			l[1],
+			l[2],
+			l[3],
+		))
 	}
 	if !slices.Equal(got, expected) {
 		q.Errorf("got the dead letters\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(expected, "\n"))
@@ -116,8 +137,11 @@ const (
 // their groups, and Kafka's dump tool reads the records that result.
 func TestShareConsumers(t *testing.T) {
 	fullOnly(t)
-	b := newBroker(t, "share.coordinator.state.topic.num.partitions=2", "share.coordinator.snapshot.update.records.per.snapshot=2")
-	for name, client := range map[string]clientDriver{"java": newestJava().class(t, "Share"), "librdkafka": pythonScript("share.py", "confluent")} {
+	b := newBroker(t, "share.coordinator.state.topic.num.partitions=2",
+		"share.coordinator.snapshot.update.records.per.snapshot=2")
+	for name, client := range map[string]clientDriver{
+		"java": newestJava().class(t, "Share"), "librdkafka": pythonScript("share.py", "confluent"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			q := b.shareQueue(t, name)
 			q.produce("a reject slow release b")
@@ -140,7 +164,8 @@ func TestShareConsumers(t *testing.T) {
 			{groups, "--group tools --delete", `successful`},
 			{"GroupsCommand", "--list --share", `java +Share +share`},
 		} {
-			out := kafkaTool(t, step.tool).combinedOutput(t, "", append(strings.Fields(step.args), "--bootstrap-server", b.addr)...)
+			out := kafkaTool(t, step.tool).
+				combinedOutput(t, "", append(strings.Fields(step.args), "--bootstrap-server", b.addr)...)
 			if !regexp.MustCompile(step.want).MatchString(out) {
 				t.Errorf("%s %s: the output does not match %s:\n%s", step.tool, step.args, step.want, out)
 			}
@@ -163,16 +188,28 @@ func (q *shareQueue) leaveUnfinished(b *broker, first int64) {
 	if err != nil {
 		q.Fatal(err)
 	}
-	req := &kmsg.ShareFetchRequest{GroupID: &q.name, MemberID: new("raw"), MaxWaitMillis: 15_000, MaxBytes: 1 << 20, MaxRecords: 3, BatchSize: 3}
-	req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: topics[q.name].ID, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)}}
+	req := &kmsg.ShareFetchRequest{
+		GroupID:       &q.name,
+		MemberID:      new("raw"),
+		MaxWaitMillis: 15_000,
+		MaxBytes:      1 << 20,
+		MaxRecords:    3,
+		BatchSize:     3,
+	}
+	req.Topics = []kmsg.ShareFetchRequestTopic{
+		{TopicID: topics[q.name].ID, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)},
+	}
 	for range 2 {
 		resp := kmsg.NewPtrShareFetchResponse()
-		if err := conn.roundTrip("broker", 2, req, resp); err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].AcknowledgeErrorCode != 0 {
+		if err := conn.roundTrip("broker", 2, req, resp); err != nil || len(resp.Topics) == 0 ||
+			resp.Topics[0].Partitions[0].AcknowledgeErrorCode != 0 {
 			q.Fatalf("%+v, %v", resp, err)
 		}
 		req.ShareSessionEpoch = 1
 		req.MaxRecords = 0
-		req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{FirstOffset: first, LastOffset: first + 2, AcknowledgeTypes: []int8{1, 2, 1}}}
+		req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+			{FirstOffset: first, LastOffset: first + 2, AcknowledgeTypes: []int8{1, 2, 1}},
+		}
 	}
 }
 
@@ -183,7 +220,12 @@ func TestInteropShareGroup(t *testing.T) {
 	if run.target == "kafka" {
 		t.Skip("it runs both brokers already")
 	}
-	b := newBrokerOf(t, "kafka", "share.coordinator.state.topic.num.partitions=2", "share.coordinator.snapshot.update.records.per.snapshot=2")
+	b := newBrokerOf(
+		t,
+		"kafka",
+		"share.coordinator.state.topic.num.partitions=2",
+		"share.coordinator.snapshot.update.records.per.snapshot=2",
+	)
 	q := b.shareQueue(t, "jobs")
 	client := newestJava().class(t, "Share")
 	q.produce("a reject")
@@ -242,8 +284,15 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("three JVMs are not what is tested here")
 	}
-	nodes := newCluster(t, 3, "share.coordinator.state.topic.num.partitions=3", "share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2",
-		"group.share.record.lock.duration.ms=3000", "group.share.min.record.lock.duration.ms=3000")
+	nodes := newCluster(
+		t,
+		3,
+		"share.coordinator.state.topic.num.partitions=3",
+		"share.coordinator.state.topic.replication.factor=3",
+		"share.coordinator.state.topic.min.isr=2",
+		"group.share.record.lock.duration.ms=3000",
+		"group.share.min.record.lock.duration.ms=3000",
+	)
 	rng := rand.New(rand.NewPCG(faultSeed(t), 0))
 	topics := []string{"jobs", "dlq.jobs"}
 	for _, topic := range topics {
@@ -254,10 +303,21 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	working, stopWorking := context.WithCancel(t.Context())
 	producing, stopProducing := context.WithCancel(working)
 	var workers, producer sync.WaitGroup
-	defer func() { stopWorking(); stopProducing(); workers.Wait(); producer.Wait() }()
+	defer func() {
+		stopWorking()
+		stopProducing()
+		workers.Wait()
+		producer.Wait()
+	}()
 	for range 4 {
-		cl := newClient(t, q.addr, seeds(nodes), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(200*time.Millisecond))
-		workers.Go(func() { defer cl.Close(); l.work(working, cl) })
+		cl := newClient(
+			t, q.addr, seeds(nodes), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"),
+			kgo.FetchMaxWait(200*time.Millisecond),
+		)
+		workers.Go(func() {
+			defer cl.Close()
+			l.work(working, cl)
+		})
 	}
 	producer.Go(func() {
 		for i, tick := 0, time.Tick(time.Millisecond); producing.Err() == nil; i++ {
@@ -303,7 +363,8 @@ func (l *shareLedger) check(q *shareQueue) {
 		value := string(r.Value)
 		changes := int(details[q.name].Partitions[r.Partition].LeaderEpoch)
 		if !l.accepted[value] && !dead[value] {
-			q.Errorf("record %s was neither accepted nor dead-lettered, after %d deliveries", value, l.deliveries[value])
+			q.Errorf("record %s was neither accepted nor dead-lettered, after %d deliveries",
+				value, l.deliveries[value])
 		}
 		if l.deliveries[value] > shareLimit+changes {
 			q.Errorf("record %s was delivered %d times, with %d leader changes", value, l.deliveries[value], changes)
@@ -321,7 +382,8 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	nodes := prepareCluster(t, 3, nil, "share.coordinator.state.topic.num.partitions=3", "share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2")
+	nodes := prepareCluster(t, 3, nil, "share.coordinator.state.topic.num.partitions=3",
+		"share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2")
 	old := nodes[2]
 	old.exe = oldProgram(t)
 	launchAll(t, nodes)
@@ -345,9 +407,17 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	l := &shareLedger{deliveries: map[string]int{}, accepted: map[string]bool{}}
 	working, stop := context.WithCancel(t.Context())
 	var workers sync.WaitGroup
-	defer func() { stop(); workers.Wait() }()
-	worker := newClient(t, q.addr, seeds(nodes), kgo.ShareGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(200*time.Millisecond))
-	workers.Go(func() { defer worker.Close(); l.work(working, worker) })
+	defer func() {
+		stop()
+		workers.Wait()
+	}()
+	worker := newClient(
+		t, q.addr, seeds(nodes), kgo.ShareGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(200*time.Millisecond),
+	)
+	workers.Go(func() {
+		defer worker.Close()
+		l.work(working, worker)
+	})
 	eventually(t, time.Minute, func() error {
 		if ends, err := listEnds(t.Context(), cl, "__share_group_state"); err != nil || ends[0]+ends[1]+ends[2] == 0 {
 			return fmt.Errorf("no state is stored: %v", err)

@@ -30,7 +30,12 @@ func newStreamsApp(t *testing.T, b *broker, name string, settings ...string) *st
 	t.Helper()
 	dir := t.TempDir()
 	class := javaPeer{"kafka-streams", serverVersion}.class(t, "Streams")
-	a := &streamsApp{log: filepath.Join(dir, "output"), args: append(append(class.process(t), b.addr, "counter", "words", "counts", filepath.Join(dir, name)), settings...)}
+	a := &streamsApp{
+		log: filepath.Join(dir, "output"),
+		args: append(
+			append(class.process(t), b.addr, "counter", "words", "counts", filepath.Join(dir, name)), settings...,
+		),
+	}
 	return a
 }
 
@@ -62,8 +67,12 @@ func TestStreamsGroupCountsExactlyOnce(t *testing.T) {
 // quickStreamsGroups are the properties of a broker whose streams groups rebalance quickly.
 func quickStreamsGroups() []string {
 	return []string{
-		"group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000", "group.streams.initial.rebalance.delay.ms=0",
-		"group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500", "group.streams.num.standby.replicas=1",
+		"group.streams.min.session.timeout.ms=6000",
+		"group.streams.session.timeout.ms=6000",
+		"group.streams.initial.rebalance.delay.ms=0",
+		"group.streams.min.heartbeat.interval.ms=500",
+		"group.streams.heartbeat.interval.ms=500",
+		"group.streams.num.standby.replicas=1",
 	}
 }
 
@@ -71,7 +80,14 @@ func countThroughFaults(t *testing.T, settings ...string) {
 	t.Helper()
 	seed := faultSeed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))
-	b := newBroker(t, append(quickStreamsGroups(), "log.retention.ms=-1", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")...)
+	b := newBroker(
+		t,
+		append(
+			quickStreamsGroups(),
+			"log.retention.ms=-1",
+			"transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+		)...,
+	)
 	b.createTopic(t, "words", 3)
 	b.createTopic(t, "counts", 3)
 	apps := []*streamsApp{newStreamsApp(t, b, "a", settings...), newStreamsApp(t, b, "b", settings...)}
@@ -105,10 +121,26 @@ func countThroughFaults(t *testing.T, settings ...string) {
 		what string
 		do   func()
 	}{
-		{"kill -9 of the broker", func() { b.kill(); b.start(t) }},
-		{"kill -9 of a process", func() { apps[0].kill(); apps[0].start(t) }},
-		{"kill -9 of the broker, again", func() { b.kill(); b.start(t) }},
-		{"a process stops and comes back", func() { apps[1].signal(syscall.SIGTERM); <-apps[1].done; apps[1].start(t) }},
+		{"kill -9 of the broker", func() {
+			b.kill()
+			b.start(t)
+		}},
+		{"kill -9 of a process", func() {
+			apps[0].kill()
+			apps[0].start(t)
+		}},
+		{"kill -9 of the broker, again", func() {
+			b.kill()
+			b.start(t)
+		}},
+		{
+			"a process stops and comes back",
+			func() {
+				apps[1].signal(syscall.SIGTERM)
+				<-apps[1].done
+				apps[1].start(t)
+			},
+		},
 		{"kill -9 of everything", func() {
 			b.kill()
 			apps[0].kill()
@@ -153,8 +185,15 @@ type counts struct {
 func newCounts(t *testing.T, b *broker) *counts {
 	t.Helper()
 	return &counts{
-		kind: b.kind, cl: newClient(t, b.addr, kgo.ConsumeTopics("counts"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-			kgo.FetchMaxWait(100*time.Millisecond)),
+		kind: b.kind,
+		cl: newClient(
+			t,
+			b.addr,
+			kgo.ConsumeTopics("counts"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+			kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxWait(100*time.Millisecond),
+		),
 		of: map[string]int{},
 	}
 }
@@ -230,7 +269,8 @@ func (c *counts) explain(t *testing.T) (hanging []string) {
 		if p.CurrentTxnStartOffset < 0 {
 			return
 		}
-		text := fmt.Sprintf("%s-%d from offset %d on by producer %d in epoch %d", p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch)
+		text := fmt.Sprintf("%s-%d from offset %d on by producer %d in epoch %d",
+			p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch)
 		t.Logf("  %s, last record at %v", text, time.UnixMilli(p.LastTimestamp).Format(time.TimeOnly))
 		if !known[p.ProducerID] {
 			hanging = append(hanging, text)
@@ -240,7 +280,8 @@ func (c *counts) explain(t *testing.T) (hanging []string) {
 	t.Logf("the group: %v", err)
 	lags.Each(func(g kadm.DescribedGroupLag) {
 		for _, l := range g.Lag.Sorted() {
-			t.Logf("  %s with %d members, %s-%d: committed %d of %d", g.State, len(g.Members), l.Topic, l.Partition, l.Commit.At, l.End.Offset)
+			t.Logf("  %s with %d members, %s-%d: committed %d of %d",
+				g.State, len(g.Members), l.Topic, l.Partition, l.Commit.At, l.End.Offset)
 		}
 	})
 	return hanging
@@ -276,9 +317,12 @@ func TestStreamsGroupMovesBetweenBrokers(t *testing.T) {
 		}
 		g := resp.Groups[0]
 		state := fmt.Sprintf("%+v", *g.Topology)
-		for _, m := range slices.SortedFunc(slices.Values(g.Members), func(a, b kmsg.StreamsGroupDescribeResponseGroupMember) int {
-			return strings.Compare(a.MemberID, b.MemberID)
-		}) {
+		for _, m := range slices.SortedFunc(
+			slices.Values(g.Members),
+			func(a, b kmsg.StreamsGroupDescribeResponseGroupMember) int {
+				return strings.Compare(a.MemberID, b.MemberID)
+			},
+		) {
 			state += " " + m.MemberID
 		}
 		if first = cmp.Or(first, state); state != first {

@@ -15,11 +15,22 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 	fullOnly(t)
 	b := newBrokerOf(t, "ottla")
 	b.createTopic(t, "watched", 1)
-	output(t, program(t), "config", "set", "client-metrics", "lag", "metrics=org.apache.kafka.consumer.fetch.manager.", "interval.ms=200", "-b", b.addr)
-	consumer := append(kafkaTool(t, "consumer.ConsoleConsumer").process(t), "--bootstrap-server", b.addr, "--topic", "watched", "--command-property", "enable.metrics.push=true")
+	output(
+		t, program(t), "config", "set", "client-metrics", "lag", "metrics=org.apache.kafka.consumer.fetch.manager.",
+		"interval.ms=200", "-b", b.addr,
+	)
+	consumer := append(
+		kafkaTool(t, "consumer.ConsoleConsumer").process(t),
+		"--bootstrap-server", b.addr,
+		"--topic", "watched",
+		"--command-property", "enable.metrics.push=true",
+	)
 	launch(t, t.TempDir()+"/output", consumer[0], consumer[1:]...)
 	url := regexp.MustCompile(`http://\S+/metrics`).FindString(b.output())
-	want := regexp.MustCompile(`(?m)^ottla_client_metric_total\{client_id="console-consumer",client_instance_id="\S+",labels="",metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`)
+	want := regexp.MustCompile(
+		`(?m)^ottla_client_metric_total\{client_id="console-consumer",client_instance_id="\S+",labels="",` +
+			`metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`,
+	)
 	eventually(t, 2*time.Minute, func() error {
 		resp, err := http.Get(url)
 		if err != nil {
@@ -31,7 +42,8 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 			t.Fatal("a metric that no subscription names is exported")
 		}
 		if !want.Match(page) {
-			return fmt.Errorf("the client's fetch counter is not among %q", regexp.MustCompile(`ottla_client_metric.*`).FindAll(page, 40))
+			return fmt.Errorf("the client's fetch counter is not among %q",
+				regexp.MustCompile(`ottla_client_metric.*`).FindAll(page, 40))
 		}
 		return nil
 	})

@@ -19,8 +19,12 @@ func TestClientsKnowThatTheyAreThrottled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	slow := "slow"
-	rates := []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 20000}, {Key: "consumer_byte_rate", Value: 20000}}
-	done, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &slow}}, Ops: rates}})
+	rates := []kadm.AlterClientQuotaOp{
+		{Key: "producer_byte_rate", Value: 20000}, {Key: "consumer_byte_rate", Value: 20000},
+	}
+	done, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{
+		{Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &slow}}, Ops: rates},
+	})
 	if err != nil || done[0].Err != nil {
 		t.Fatal(done, err)
 	}
@@ -28,7 +32,10 @@ func TestClientsKnowThatTheyAreThrottled(t *testing.T) {
 		"java":       newestJava().class(t, "Throttled"),
 		"librdkafka": pythonScript("throttled.py", "confluent"),
 	} {
-		for client, want := range map[string]string{slow: "produce: throttled\nfetch: throttled\n", "free": "produce: not throttled\nfetch: not throttled\n"} {
+		for client, want := range map[string]string{
+			slow:   "produce: throttled\nfetch: throttled\n",
+			"free": "produce: not throttled\nfetch: not throttled\n",
+		} {
 			topic := name + "-" + client
 			b.createTopic(t, topic, 1)
 			if d := difference(c.run(t, b.addr, topic, client, "25"), want); d != "" {

@@ -20,12 +20,20 @@ import (
 func TestTools(t *testing.T) {
 	fullOnly(t)
 	moves := filepath.Join(t.TempDir(), "moves.json")
-	err := os.WriteFile(moves, []byte(`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`), 0o644)
+	err := os.WriteFile(
+		moves,
+		[]byte(
+			`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`,
+		),
+		0o644,
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
 	broken := filepath.Join(t.TempDir(), "broken.json")
-	if err := os.WriteFile(broken, []byte(`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[2]}]}`), 0o644); err != nil {
+	if err := os.WriteFile(
+		broken, []byte(`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[2]}]}`), 0o644,
+	); err != nil {
 		t.Fatal(err)
 	}
 	commands := []string{
@@ -47,7 +55,8 @@ func TestTools(t *testing.T) {
 		"MetadataQuorumCommand --bootstrap-server $broker describe --status",
 		"MetadataQuorumCommand --bootstrap-controller $controller describe --status",
 		"MetadataQuorumCommand --bootstrap-server $broker describe --replication",
-		"MetadataQuorumCommand --bootstrap-server $broker remove-controller --controller-id 7 --controller-directory-id AAAAAAAAAAAAAAAAAAAAdw",
+		"MetadataQuorumCommand --bootstrap-server $broker remove-controller --controller-id 7 " +
+			"--controller-directory-id AAAAAAAAAAAAAAAAAAAAdw",
 		"ClusterTool cluster-id --bootstrap-server $broker",
 		"ClusterTool cluster-id --bootstrap-controller $controller",
 		"ClusterTool unregister --bootstrap-server $broker --id 77",
@@ -118,9 +127,11 @@ const quickIdle = "metadata.max.idle.interval.ms=100"
 
 var (
 	folderID = regexp.MustCompile(`\b[A-Za-z0-9_-]{21}[AQgw](?:\b|$|\s)`)
-	moving   = regexp.MustCompile(`(?m)(Epoch: |HighWatermark:\s+|Offset: |"endOffset": |MaxFollowerLag(?:TimeMs)?:\s+)\d+`)
-	endOff   = regexp.MustCompile(`(?m)^(\d+ \(id\) )\d+( .*(?:Leader|Follower|Observer))`)
-	logDirs  = regexp.MustCompile(`("log_dirs":\["\(folder\)/)\w+`) // the broker may choose either log directory when both have the same number of partitions
+	moving   = regexp.MustCompile(
+		`(?m)(Epoch: |HighWatermark:\s+|Offset: |"endOffset": |MaxFollowerLag(?:TimeMs)?:\s+)\d+`,
+	)
+	endOff  = regexp.MustCompile(`(?m)^(\d+ \(id\) )\d+( .*(?:Leader|Follower|Observer))`)
+	logDirs = regexp.MustCompile(`("log_dirs":\["\(folder\)/)\w+`) // the broker may choose either log directory when both have the same number of partitions
 	// These match log directories in the output of LogDirsCommand, which is in hash map order.
 	logDirList = regexp.MustCompile(`"logDirs":\[.*?"\}\]\}`)
 	logDir     = regexp.MustCompile(`\{"partitions":\[.*?\],"error":[^}]*\}`)
@@ -135,7 +146,10 @@ var (
 // stdin.
 func (p *peerBroker) tool(t *testing.T, command string) string {
 	t.Helper()
-	words := strings.Fields(strings.NewReplacer("$broker", p.listeners["broker"], "$controller", p.listeners["controller"]).Replace(command))
+	words := strings.Fields(
+		strings.NewReplacer("$broker", p.listeners["broker"], "$controller", p.listeners["controller"]).
+			Replace(command),
+	)
 	input := ""
 	if n := len(words) - 2; n > 0 && words[n] == "<" {
 		input = words[n+1]
@@ -144,7 +158,11 @@ func (p *peerBroker) tool(t *testing.T, command string) string {
 	tool := kafkaTool(t, words[0])
 	if words[0] == "ConfigCommand" { // ConfigCommand is still in the broker's jar, not in the tools jar
 		path := jars(t, "kafka_2.13", toolsVersion)
-		tool = javaClass{jars: path, own: filepath.Join(filepath.Dir(path), "kafka_2.13-"+toolsVersion+".jar"), name: "kafka.admin.ConfigCommand"}
+		tool = javaClass{
+			jars: path,
+			own:  filepath.Join(filepath.Dir(path), "kafka_2.13-"+toolsVersion+".jar"),
+			name: "kafka.admin.ConfigCommand",
+		}
 	}
 	said := tool.combinedOutput(t, input, words[1:]...) // many commands are expected to exit with an error
 	if strings.Contains(said, "ClassNotFoundException") {
@@ -195,7 +213,10 @@ func sortedDirs(list string) string {
 
 // offeredByBoth keeps only the lines of BrokerApiVersionsCommand for APIs that Ottla supports.
 func offeredByBoth(kafka, ottla string) (string, string) {
-	api := func(line string) string { name, _, _ := strings.Cut(line, ":"); return name }
+	api := func(line string) string {
+		name, _, _ := strings.Cut(line, ":")
+		return name
+	}
 	offered := map[string]bool{}
 	for line := range strings.Lines(ottla) {
 		if !strings.Contains(line, "UNSUPPORTED") {

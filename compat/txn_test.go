@@ -36,7 +36,11 @@ func TestTransactions(t *testing.T) {
 	for i := range len(copiers) * each {
 		value := fmt.Sprintf("value %03d", i)
 		want = append(want, value)
-		err := cl.ProduceSync(ctx, &kgo.Record{Topic: "from", Partition: int32(i % parts), Value: []byte(value)}).FirstErr()
+		err := cl.ProduceSync(ctx, &kgo.Record{
+			Topic:     "from",
+			Partition: int32(i % parts),
+			Value:     []byte(value),
+		}).FirstErr()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +48,10 @@ func TestTransactions(t *testing.T) {
 	for _, l := range all {
 		t.Run(l.topic(), func(t *testing.T) {
 			l.try(t, transactions, func() string {
-				return difference(l.run(t, "copy", b.addr, l.topic(), "copiers", "from", "to", fmt.Sprint(each)), fmt.Sprintf("copied %d, aborted 3\n", each))
+				return difference(
+					l.run(t, "copy", b.addr, l.topic(), "copiers", "from", "to", fmt.Sprint(each)),
+					fmt.Sprintf("copied %d, aborted 3\n", each),
+				)
 			})
 			awaitTransactions(t, b.addr)
 		})
@@ -117,7 +124,8 @@ goes on: KafkaException
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	got := javaOut(t, "read", "fenced", "read_committed")
-	if !strings.Contains(got, "of the second\n") || strings.Contains(got, "not committed") || strings.Contains(got, "too late") {
+	if !strings.Contains(got, "of the second\n") || strings.Contains(got, "not committed") ||
+		strings.Contains(got, "too late") {
 		t.Errorf("committed is %q", got)
 	}
 }
@@ -129,7 +137,9 @@ func transactionLog(t *testing.T, b *broker, copiers []library) {
 		t.Fatal(files, err)
 	}
 	var lines []string
-	for line := range strings.Lines(kafkaTool(t, "DumpLogSegments").run(t, "--files", strings.Join(files, ","), string(dumpTxns))) {
+	for line := range strings.Lines(kafkaTool(t, "DumpLogSegments").run(
+		t, "--files", strings.Join(files, ","), string(dumpTxns),
+	)) {
 		lines = append(lines, line)
 	}
 	ids := []string{"rivals"}
@@ -139,9 +149,11 @@ func transactionLog(t *testing.T, b *broker, copiers []library) {
 	for _, id := range ids {
 		for status := range 6 {
 			if !slices.ContainsFunc(lines, func(line string) bool {
-				return strings.Contains(line, `"transactionalId":"`+id+`"`) && strings.Contains(line, fmt.Sprintf(`"transactionStatus":%d,`, status))
+				return strings.Contains(line, `"transactionalId":"`+id+`"`) &&
+					strings.Contains(line, fmt.Sprintf(`"transactionStatus":%d,`, status))
 			}) {
-				t.Errorf("the dump tool shows no record of %s in state %d:\n%.4000s", id, status, strings.Join(lines, ""))
+				t.Errorf("the dump tool shows no record of %s in state %d:\n%.4000s",
+					id, status, strings.Join(lines, ""))
 				return
 			}
 		}
@@ -191,11 +203,16 @@ func TestTransactionsCommand(t *testing.T) {
 	}
 	var commands []string
 	for _, line := range []string{
-		"list", "list --duration-filter 1000000", "list --transactional-id-pattern open.*", "list --transactional-id-pattern (",
+		"list",
+		"list --duration-filter 1000000",
+		"list --transactional-id-pattern open.*",
+		"list --transactional-id-pattern (",
 		"describe --transactional-id open", "describe --transactional-id nobody",
 		"describe-producers --topic t --partition 0",
 		"find-hanging --broker-id 1", "find-hanging --topic t --max-transaction-timeout 0", "find-hanging --topic none",
-		"abort --topic t --partition 1 --start-offset 7", "abort --topic t --partition 1 --start-offset 3", "find-hanging --broker-id 1",
+		"abort --topic t --partition 1 --start-offset 7",
+		"abort --topic t --partition 1 --start-offset 3",
+		"find-hanging --broker-id 1",
 		"abort --topic t --partition 1 --start-offset 0", "describe-producers --topic t --partition 1",
 		"abort --topic t --partition 0 --producer-id 77 --producer-epoch 0 --coordinator-epoch 0",
 		"forceTerminateTransaction --transactionalId open", "forceTerminateTransaction --transactionalId nobody",

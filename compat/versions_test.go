@@ -49,7 +49,9 @@ func oldProgram(t *testing.T) string {
 		if _, err := try("tar", "-xf", packed, "-C", source); err != nil {
 			return err
 		}
-		build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(tmp, "ottla"), "./cmd/ottla")
+		build := exec.Command(
+			"go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(tmp, "ottla"), "./cmd/ottla",
+		)
 		build.Dir = source
 		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if text, err := build.CombinedOutput(); err != nil {
@@ -105,7 +107,8 @@ func atLevel(t *testing.T, nodes []*broker, want int16) {
 // release.
 func newClusterAt(t *testing.T, release, exe string) []*broker {
 	t.Helper()
-	nodes := prepareCluster(t, 3, nil, "log.segment.bytes=4194304", "log.retention.ms=-1", "metadata.log.max.record.bytes.between.snapshots=4000")
+	nodes := prepareCluster(t, 3, nil, "log.segment.bytes=4194304",
+		"log.retention.ms=-1", "metadata.log.max.record.bytes.between.snapshots=4000")
 	for _, b := range nodes {
 		formatKafka(t, b, "--release-version", release)
 		b.exe = exe
@@ -129,7 +132,9 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 		t.Helper()
 		tool.broker = nodes[2]
 		tool.listeners["broker"] = nodes[2].addr
-		if text := tool.tool(t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " ")); !strings.Contains(text, said) {
+		if text := tool.tool(
+			t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " "),
+		); !strings.Contains(text, said) {
 			t.Errorf("%v printed: %s", args, text)
 		}
 		atLevel(t, nodes, want)
@@ -214,7 +219,8 @@ func TestMetadataShell(t *testing.T) {
 	}
 	shown := []string{"leaderRecoveryState=RECOVERED"}
 	for _, p := range resp.Topics[0].Partitions {
-		shown = append(shown, fmt.Sprintf("%d:\n  PartitionRegistration(replicas=%s,", p.Partition, strings.ReplaceAll(fmt.Sprint(p.Replicas), " ", ", ")))
+		shown = append(shown, fmt.Sprintf("%d:\n  PartitionRegistration(replicas=%s,",
+			p.Partition, strings.ReplaceAll(fmt.Sprint(p.Replicas), " ", ", ")))
 	}
 	for _, b := range nodes {
 		b.process.stop(t) // the shell locks the log directory
@@ -228,7 +234,13 @@ func TestMetadataShell(t *testing.T) {
 		for _, file := range []string{files[len(files)-1], filepath.Join(log, "00000000000000000000.log")} {
 			shellShows(t, file, []string{"tree", "/image/topics/byName/shown-9"}, shown...)
 			shellShows(t, file, []string{"cat", "/image/features/metadataVersion"}, "4.3-IV0")
-			shellShows(t, file, []string{"ls", "/image/cluster/brokers", "/image/cluster/controllers"}, "brokers:\n1\n2\n3\n", "controllers:\n1\n2\n3\n")
+			shellShows(
+				t,
+				file,
+				[]string{"ls", "/image/cluster/brokers", "/image/cluster/controllers"},
+				"brokers:\n1\n2\n3\n",
+				"controllers:\n1\n2\n3\n",
+			)
 		}
 	}
 }
@@ -239,7 +251,8 @@ func shellShows(t *testing.T, file string, command []string, want ...string) {
 	t.Helper()
 	args := append([]string{
 		"-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars(t, "kafka-shell", toolsVersion),
-		"-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"), "org.apache.kafka.shell.MetadataShell", "--snapshot", file,
+		"-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"), "org.apache.kafka.shell.MetadataShell",
+		"--snapshot", file,
 	}, command...)
 	eventually(t, 2*time.Minute, func() error {
 		got, err := try(java(t), args...)

@@ -75,12 +75,22 @@ func votersByTool(t *testing.T, kind string) string {
 	}
 	step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
 	step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
-	step("--bootstrap-server", home.addr, "remove-controller", "--controller-id", "2", "--controller-directory-id", ids[1])
-	step("--bootstrap-controller", more.addr, "remove-controller", "--controller-id", "2", "--controller-directory-id", ids[2])
+	step(
+		"--bootstrap-server", home.addr, "remove-controller", "--controller-id", "2",
+		"--controller-directory-id", ids[1],
+	)
+	step(
+		"--bootstrap-controller", more.addr, "remove-controller", "--controller-id", "2",
+		"--controller-directory-id", ids[2],
+	)
 	same := said.String()
 	if kind == "ottla" { // in Apache Kafka, a broker whose co-located controller was removed does not find the new leader
 		step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
-		step("--bootstrap-server", home.addr, "remove-controller", "--controller-id", "1", "--controller-directory-id", ids[1]) // the current leader
+		// the current leader
+		step(
+			"--bootstrap-server", home.addr, "remove-controller", "--controller-id", "1",
+			"--controller-directory-id", ids[1],
+		)
 		if voters, err := votersOf(home); err != nil || fmt.Sprint(voters) != "[2]" {
 			t.Errorf("after the leader was removed: voters %v, %v", voters, err)
 		}
@@ -228,7 +238,8 @@ func TestKafkasDumpReadsVoters(t *testing.T) {
 			t.Fatal(err)
 		}
 		snaps, _ := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
-		text := kafkaTool(t, "DumpLogSegments").run(t, "--cluster-metadata-decoder", "--files", strings.Join(append(files, snaps...), ","))
+		text := kafkaTool(t, "DumpLogSegments").run(t, "--cluster-metadata-decoder",
+			"--files", strings.Join(append(files, snaps...), ","))
 		if n := strings.Count(text, "KRaftVoters"); n == 0 || len(snaps) == 0 {
 			t.Errorf("%d snapshots, voters named %d times:\n%.2000s", len(snaps), n, text)
 		}

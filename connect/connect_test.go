@@ -32,7 +32,9 @@ func TestDecimalTextAndBytes(t *testing.T) {
 			t.Errorf("%s: scale %d, bytes %x, text %s", c.in, d.Scale, d.Bytes(), back)
 		}
 	}
-	for _, in := range []string{"", ".", "1.2.3", ".-5", "NaN", "1e", "1e999999999", "1e-9223372036854775808", "1_000"} {
+	for _, in := range []string{
+		"", ".", "1.2.3", ".-5", "NaN", "1e", "1e999999999", "1e-9223372036854775808", "1_000",
+	} {
 		if d, err := connect.ParseDecimal(in); err == nil {
 			t.Errorf("%q was parsed with scale %d", in, d.Scale)
 		}
@@ -56,15 +58,21 @@ func TestParseConfig(t *testing.T) {
 		{Name: "signals", Unsupported: "signals are not read"},
 		{Name: "mask.*.chars", Type: connect.PropertyBoolean},
 	}
-	cfg, problems := def.Parse(map[string]string{"server.name": " p ", "mode": "UPSERT", "operations": "C, d,", "mask.3.chars": "TRUE", "other": "x"})
+	cfg, problems := def.Parse(map[string]string{
+		"server.name": " p ", "mode": "UPSERT", "operations": "C, d,", "mask.3.chars": "TRUE", "other": "x",
+	})
 	if problems != nil {
 		t.Fatal(problems)
 	}
 	if cfg.String("topic.prefix") != "p" || cfg.String("mode") != "upsert" || cfg.Int("batch.size") != 10 ||
-		!slices.Equal(cfg.List("operations"), []string{"c", "d"}) || cfg.WithPrefix("mask.")["3.chars"] != "TRUE" || cfg.IsSet("batch.size") {
+		!slices.Equal(cfg.List("operations"), []string{"c", "d"}) || cfg.WithPrefix("mask.")["3.chars"] != "TRUE" ||
+		cfg.IsSet("batch.size") {
 		t.Errorf("parsed as %+v", cfg)
 	}
-	_, problems = def.Parse(map[string]string{"mode": "merge", "batch.size": "0", "operations": "u", "password": "hunter2", "signals": "t", "mask.3.chars": "2"})
+	_, problems = def.Parse(map[string]string{
+		"mode": "merge", "batch.size": "0", "operations": "u", "password": "hunter2", "signals": "t",
+		"mask.3.chars": "2",
+	})
 	var names []string
 	for _, p := range problems {
 		names = append(names, p.Property)
@@ -74,7 +82,8 @@ func TestParseConfig(t *testing.T) {
 		t.Errorf("problems with %v, want %v", names, want)
 	}
 	text := connect.Errors(problems).Error()
-	if strings.Contains(text, "hunter2") || !strings.Contains(text, `invalid value "merge": must be one of: insert, upsert`) {
+	if strings.Contains(text, "hunter2") ||
+		!strings.Contains(text, `invalid value "merge": must be one of: insert, upsert`) {
 		t.Error(text)
 	}
 }

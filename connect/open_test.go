@@ -28,7 +28,10 @@ func TestOpenFileFollowsNoLinkThatAppearsAfterTheCheck(t *testing.T) {
 	for _, element := range []string{"a", "a/b", "a/b/file"} {
 		root := t.TempDir()
 		for _, tree := range []string{"allowed", "secret"} {
-			err := errors.Join(os.MkdirAll(filepath.Join(root, tree, "a/b"), 0o700), os.WriteFile(filepath.Join(root, tree, "a/b/file"), []byte(tree), 0o600))
+			err := errors.Join(
+				os.MkdirAll(filepath.Join(root, tree, "a/b"), 0o700),
+				os.WriteFile(filepath.Join(root, tree, "a/b/file"), []byte(tree), 0o600),
+			)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -60,10 +63,14 @@ func TestReadFileLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(f.Truncate(connect.MaxReadFileBytes+1), f.Close(), syscall.Mkfifo(dir+"/pipe", 0o600)); err != nil {
+	if err := errors.Join(
+		f.Truncate(connect.MaxReadFileBytes+1), f.Close(), syscall.Mkfifo(dir+"/pipe", 0o600),
+	); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"large": "too large", "pipe": "not a regular file", ".": "not a regular file"} {
+	for name, want := range map[string]string{
+		"large": "too large", "pipe": "not a regular file", ".": "not a regular file",
+	} {
 		if _, err := connect.ReadFile(host, dir+"/"+name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}

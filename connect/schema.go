@@ -27,7 +27,9 @@ const (
 
 // String returns the name that Kafka Connect uses for the type, such as "INT32".
 func (t Type) String() string {
-	names := [...]string{"INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64", "BOOLEAN", "STRING", "BYTES", "ARRAY", "MAP", "STRUCT"}
+	names := [...]string{
+		"INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64", "BOOLEAN", "STRING", "BYTES", "ARRAY", "MAP", "STRUCT",
+	}
 	if t < TypeInt8 || t > TypeStruct {
 		return "Type(" + strconv.Itoa(int(t)) + ")"
 	}
@@ -71,7 +73,12 @@ type Field struct {
 
 // DecimalSchema returns a new schema of the logical type Decimal.
 func DecimalSchema(scale int) *Schema {
-	return &Schema{Type: TypeBytes, Name: DecimalName, Version: 1, Parameters: []Parameter{{"scale", strconv.Itoa(scale)}}}
+	return &Schema{
+		Type:       TypeBytes,
+		Name:       DecimalName,
+		Version:    1,
+		Parameters: []Parameter{{"scale", strconv.Itoa(scale)}},
+	}
 }
 
 // DateSchema returns a new schema of the logical type Date.
@@ -121,8 +128,11 @@ func (s *Schema) Equal(o *Schema) bool {
 	if s == o || s == nil || o == nil {
 		return s == o
 	}
-	return s.Type == o.Type && s.Optional == o.Optional && s.Name == o.Name && s.Version == o.Version && s.Doc == o.Doc &&
+	return s.Type == o.Type && s.Optional == o.Optional && s.Name == o.Name && s.Version == o.Version &&
+		s.Doc == o.Doc &&
 		slices.Equal(s.Parameters, o.Parameters) && reflect.DeepEqual(s.Default, o.Default) &&
 		s.Key.Equal(o.Key) && s.Value.Equal(o.Value) &&
-		slices.EqualFunc(s.Fields, o.Fields, func(a, b Field) bool { return a.Name == b.Name && a.Schema.Equal(b.Schema) })
+		slices.EqualFunc(s.Fields, o.Fields, func(a, b Field) bool {
+			return a.Name == b.Name && a.Schema.Equal(b.Schema)
+		})
 }

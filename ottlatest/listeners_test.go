@@ -11,6 +11,7 @@ func TestNodeStartsWithSeveralBrokerListeners(t *testing.T) {
 	t.Parallel()
 	q := startQueue(t, ottlatest.Property("ottla.http.listener", "127.0.0.1:0"),
 		ottlatest.Property("listeners", "PLAINTEXT://127.0.0.1:0,OTHER://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
-		ottlatest.Property("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT"))
+		ottlatest.Property("listener.security.protocol.map",
+			"PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT"))
 	q.check(q.cl.Ping(q.ctx))
 }

@@ -21,12 +21,18 @@ func TestRecordsSurviveStopsAndRestarts(t *testing.T) {
 			defer cancel()
 			c := ottlatest.NewCluster(t, ottlatest.Nodes(nodes))
 			addrs := c.Bootstrap()
-			client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic("t"), kgo.ConsumeTopics("t"), kgo.MetadataMinAge(20*time.Millisecond))
+			client, err := kgo.NewClient(
+				kgo.SeedBrokers(addrs...),
+				kgo.DefaultProduceTopic("t"),
+				kgo.ConsumeTopics("t"),
+				kgo.MetadataMinAge(20*time.Millisecond),
+			)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer client.Close()
-			if created, err := kadm.NewClient(client).CreateTopic(ctx, 1, -1, nil, "t"); err != nil || int(created.ReplicationFactor) != nodes || len(addrs) != nodes {
+			if created, err := kadm.NewClient(client).CreateTopic(ctx, 1, -1, nil, "t"); err != nil ||
+				int(created.ReplicationFactor) != nodes || len(addrs) != nodes {
 				t.Fatalf("%+v, %v; addresses %v", created, err, addrs)
 			}
 			var want, got []string

@@ -29,9 +29,12 @@ func (o *options) nodeProperties(tb testing.TB) ([]map[string]string, error) {
 		}
 		return []map[string]string{props}, nil
 	}
-	for _, key := range []string{"node.id", "listeners", "advertised.listeners", "log.dirs", "controller.quorum.voters"} {
+	for _, key := range []string{
+		"node.id", "listeners", "advertised.listeners", "log.dirs", "controller.quorum.voters",
+	} {
 		if o.props[key] != "" {
-			return nil, fmt.Errorf("property %s cannot be set with several nodes, because each needs its own value", key)
+			return nil, fmt.Errorf("property %s cannot be set with several nodes, because each needs its own value",
+				key)
 		}
 	}
 	var voters []string

@@ -21,14 +21,18 @@ type rawMember struct {
 }
 
 func (q *queue) raw(name string) *rawMember {
-	conn, err := wire.Dial(q.ctx, new(net.Dialer).DialContext, q.cluster.Bootstrap()[0], wire.ClientConfig{ClientID: name})
+	conn, err := wire.Dial(
+		q.ctx, new(net.Dialer).DialContext, q.cluster.Bootstrap()[0], wire.ClientConfig{ClientID: name},
+	)
 	q.check(err)
 	q.Cleanup(func() { conn.Close() })
 	topics, err := q.adm.ListTopics(q.ctx, "jobs")
 	q.check(err)
 	return &rawMember{q, conn, kmsg.ShareFetchRequest{
 		Version: 2, GroupID: new("g"), MemberID: &name, MaxWaitMillis: 100_000, MaxBytes: 1 << 20, MaxRecords: 100,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topics["jobs"].ID, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)}},
+		Topics: []kmsg.ShareFetchRequestTopic{
+			{TopicID: topics["jobs"].ID, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)},
+		},
 	}}
 }
 
@@ -96,7 +100,9 @@ func TestShareResetReachesASessionThatResumes(t *testing.T) {
 	m := q.raw("returning")
 	m.acquire("0-2/1")
 	subscribed := m.req
-	m.req.Topics, m.req.ForgottenTopicsData = nil, []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: m.req.Topics[0].TopicID, Partitions: []int32{0}}}
+	m.req.Topics, m.req.ForgottenTopicsData = nil, []kmsg.ShareFetchRequestForgottenTopicsData{
+		{TopicID: m.req.Topics[0].TopicID, Partitions: []int32{0}},
+	}
 	m.acquire()
 	q.check(q.reset(1))
 	q.produce(q.cl, 3, 4)
@@ -111,22 +117,42 @@ func TestShareResetReachesASessionThatResumes(t *testing.T) {
 }
 
 func TestShareDeadLetterTopicRequiresWritePermission(t *testing.T) {
-	q := newQueue(t, 1, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-		ottlatest.Property("allow.everyone.if.no.acl.found", "true"))
-	created, err := q.adm.CreateACLs(q.ctx, kadm.NewACLs().Topics("dlq.other").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:other").Operations(kadm.OpWrite))
+	q := newQueue(
+		t,
+		1,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
+	created, err := q.adm.CreateACLs(
+		q.ctx,
+		kadm.NewACLs().
+			Topics("dlq.other").
+			ResourcePatternType(kadm.ACLPatternLiteral).
+			Allow("User:other").
+			Operations(kadm.OpWrite),
+	)
 	q.check(err)
 	q.check(created[0].Err)
 	const (
 		key   = "errors.deadletterqueue.topic.name"
 		group = kmsg.ConfigResourceTypeGroupConfig
 	)
-	for topic, want := range map[string]int16{"dlq.other": kerr.TopicAuthorizationFailed.Code, " dlq.other": kerr.TopicAuthorizationFailed.Code, "dlq.own": 0, "": 0} {
+	for topic, want := range map[string]int16{
+		"dlq.other":  kerr.TopicAuthorizationFailed.Code,
+		" dlq.other": kerr.TopicAuthorizationFailed.Code,
+		"dlq.own":    0,
+		"":           0,
+	} {
 		set, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: group, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
+			ResourceType: group,
+			ResourceName: "g",
+			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
 		}}}).RequestWith(q.ctx, q.cl)
 		q.check(err)
 		replaced, err := (&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
-			ResourceType: group, ResourceName: "g", Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
+			ResourceType: group,
+			ResourceName: "g",
+			Configs:      []kmsg.AlterConfigsRequestResourceConfig{{Name: key, Value: &topic}},
 		}}}).RequestWith(q.ctx, q.cl)
 		q.check(err)
 		if a, b := set.Resources[0].ErrorCode, replaced.Resources[0].ErrorCode; a != want || b != want {
@@ -151,7 +177,8 @@ func TestShareFetchWaitsForMinBytesAndIsThrottled(t *testing.T) {
 	<-done
 
 	_, err := q.adm.AlterClientQuotas(q.ctx, []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("slow")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1}},
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("slow")}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1}},
 	}})
 	q.check(err)
 	q.produce(q.cl, 2, 3)

@@ -55,7 +55,9 @@ func (q *queue) check(err error) {
 }
 
 func (q *queue) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(q.cluster.Bootstrap()...), kgo.FetchMaxWait(50*time.Millisecond))...)
+	cl, err := kgo.NewClient(append(
+		opts, kgo.SeedBrokers(q.cluster.Bootstrap()...), kgo.FetchMaxWait(50*time.Millisecond),
+	)...)
 	q.check(err)
 	q.Cleanup(cl.Close)
 	return cl
@@ -72,7 +74,9 @@ func (q *queue) create(topic string, partitions int32, configs map[string]*strin
 
 func (q *queue) configure(name, value string) {
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: "g",
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
 	}}}
 	resp, err := req.RequestWith(q.ctx, q.cl)
 	q.check(err)
@@ -127,7 +131,9 @@ func (q *queue) eventually(what string, f func() bool) {
 
 // position returns the sums of the group's start offsets and lags.
 func (q *queue) position() (start, lag int64) {
-	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}}).RequestWith(q.ctx, q.cl)
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{
+		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}},
+	}).RequestWith(q.ctx, q.cl)
 	q.check(err)
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
@@ -150,9 +156,12 @@ func (q *queue) reset(offset int64) error {
 	var resp *kmsg.AlterShareGroupOffsetsResponse
 	q.eventually("the group coordinator", func() bool { // the client does not retry this request while it loads
 		var err error
-		resp, err = (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-			Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
-		}}}).RequestWith(q.ctx, q.cl)
+		resp, err = (&kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: "g",
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+				Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
+			}},
+		}).RequestWith(q.ctx, q.cl)
 		q.check(err)
 		return !kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))
 	})
@@ -215,7 +224,8 @@ func TestShareDeadLetters(t *testing.T) {
 			letters = append(letters, text)
 		}
 	}
-	q.want(letters, "0=0 jobs 0 0 g 1 Offset rejected by client.", "2=2 jobs 0 2 g 2 Offset delivery count exceeded the threshold.")
+	q.want(letters, "0=0 jobs 0 0 g 1 Offset rejected by client.",
+		"2=2 jobs 0 2 g 2 Offset delivery count exceeded the threshold.")
 }
 
 func TestShareGroupContinuesWithAnUnusableDeadLetterTopic(t *testing.T) {

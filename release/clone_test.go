@@ -17,7 +17,9 @@ func newRepository(t *testing.T) (url, commit string) {
 	t.Helper()
 	tree := files{}
 	dir := t.TempDir()
-	for _, name := range strings.Split(mustRun(t, "..", nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"), "\x00") {
+	for _, name := range strings.Split(
+		mustRun(t, "..", nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"), "\x00",
+	) {
 		if info, err := os.Stat(filepath.Join("..", name)); err == nil && info.Mode().IsRegular() {
 			check(t, tree.read("..", name))
 		}
@@ -55,7 +57,13 @@ func TestReadmeInstallCommands(t *testing.T) {
 		"GOPATH="+filepath.Join(home, "go"), "GOMODCACHE="+mustRun(t, ".", nil, "go", "env", "GOMODCACHE"))
 	use := func(t *testing.T, bin string) {
 		t.Helper()
-		contains(t, "ottla version", mustRun(t, bin, nil, "./ottla", "version"), "ottla v0.0.0-20260102010405-"+commit[:12]+" (", ")\ncommit="+commit)
+		contains(
+			t,
+			"ottla version",
+			mustRun(t, bin, nil, "./ottla", "version"),
+			"ottla v0.0.0-20260102010405-"+commit[:12]+" (",
+			")\ncommit="+commit,
+		)
 		runQuickStart(t, bin)
 	}
 	installed := mustRun(t, home, env, "sh", "-ec", blocks[0]+"command -v ottla")
@@ -98,11 +106,22 @@ func TestAnotherModuleDependsOnAGitURL(t *testing.T) {
 		"[protocol]\nallow = never\n[protocol \"file\"]\nallow = always\n", url)}.write(home))
 	// Use a separate module cache, to keep the test's snapshot of Ottla out of the user's cache.
 	// The user's cache serves as the first module proxy.
-	proxies := strings.FieldsFunc(mustRun(t, ".", nil, "go", "env", "GOPROXY"), func(r rune) bool { return r == ',' || r == '|' })
+	proxies := strings.FieldsFunc(mustRun(t, ".", nil, "go", "env", "GOPROXY"), func(r rune) bool {
+		return r == ',' || r == '|'
+	})
 	proxies = slices.DeleteFunc(proxies, func(p string) bool { return p == "direct" })
 	proxies = slices.Insert(proxies, 0, "file://"+mustRun(t, ".", nil, "go", "env", "GOMODCACHE")+"/cache/download")
-	env := append(gitEnv(), "GIT_CONFIG_GLOBAL="+filepath.Join(home, "gitconfig"), "OTTLA_GIT_URL="+url, "GOWORK=off", "CGO_ENABLED=0",
-		"GOFLAGS=-trimpath -modcacherw", "GOMODCACHE="+filepath.Join(home, "mod"), "GOPROXY="+strings.Join(proxies, ","), "GOSUMDB=off")
+	env := append(
+		gitEnv(),
+		"GIT_CONFIG_GLOBAL="+filepath.Join(home, "gitconfig"),
+		"OTTLA_GIT_URL="+url,
+		"GOWORK=off",
+		"CGO_ENABLED=0",
+		"GOFLAGS=-trimpath -modcacherw",
+		"GOMODCACHE="+filepath.Join(home, "mod"),
+		"GOPROXY="+strings.Join(proxies, ","),
+		"GOSUMDB=off",
+	)
 	for i, name := range []string{"server", "clone"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

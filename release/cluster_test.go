@@ -45,7 +45,10 @@ func newEngine(t *testing.T, hosts []string) *engine {
 	e := &engine{bridge: newNetns(t), hosts: hosts, published: map[string]string{}}
 	e.bridge.ip(t, "link add br0 type bridge", "addr add 10.77.0.1/24 dev br0", "link set br0 up")
 	e.binary = filepath.Join(unpack(t, releaseFile(t, "*.tar.gz")), "ottla")
-	contains(t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n", "\nENV OTTLA_CONTAINER=true\n")
+	contains(
+		t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n",
+		"\nENV OTTLA_CONTAINER=true\n",
+	)
 	return e
 }
 
@@ -54,9 +57,16 @@ func containerIP(index int) string { return fmt.Sprintf("10.77.0.%d", 10+index) 
 // create makes the container with the name hosts[index].
 func (e *engine) create(t *testing.T, index int) *container {
 	t.Helper()
-	c := &container{sandbox: sandbox{net: newNetns(t), root: t.TempDir(), dir: "/", env: []string{"OTTLA_CONTAINER=true"}}, ip: containerIP(index)}
-	e.bridge.ip(t, fmt.Sprintf("link add veth%d type veth peer name eth0 netns /proc/%d/fd/%d", index, os.Getpid(), c.net.handle.Fd()),
-		fmt.Sprintf("link set veth%d master br0 up", index))
+	c := &container{
+		sandbox: sandbox{net: newNetns(t), root: t.TempDir(), dir: "/", env: []string{"OTTLA_CONTAINER=true"}},
+		ip:      containerIP(index),
+	}
+	e.bridge.ip(
+		t,
+		fmt.Sprintf("link add veth%d type veth peer name eth0 netns /proc/%d/fd/%d",
+			index, os.Getpid(), c.net.handle.Fd()),
+		fmt.Sprintf("link set veth%d master br0 up", index),
+	)
 	c.net.ip(t, "addr add "+c.ip+"/24 dev eth0", "link set eth0 up")
 	hosts := []byte("127.0.0.1 localhost\n")
 	for i, name := range e.hosts {
@@ -85,7 +95,15 @@ func (e *engine) client(t *testing.T, seeds []string, opts ...kgo.Opt) *kgo.Clie
 		}
 		return nil, fmt.Errorf("%s is not reachable for this client", addr)
 	}
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.MetadataMinAge(100*time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	client, err := kgo.NewClient(
+		append(
+			opts,
+			kgo.SeedBrokers(seeds...),
+			kgo.Dialer(dial),
+			kgo.MetadataMinAge(100*time.Millisecond),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+		)...,
+	)
 	check(t, err)
 	t.Cleanup(client.Close)
 	return client
@@ -111,7 +129,8 @@ func inSync(ctx context.Context, client *kgo.Client, id int32, topics ...string)
 		}
 		for _, p := range topic.Partitions {
 			if !slices.Contains(p.ISR, id) {
-				return fmt.Errorf("%w: node %d is not in the ISR %v of %s-%d", errOutOfSync, id, p.ISR, *topic.Topic, p.Partition)
+				return fmt.Errorf("%w: node %d is not in the ISR %v of %s-%d",
+					errOutOfSync, id, p.ISR, *topic.Topic, p.Partition)
 			}
 		}
 	}
@@ -147,13 +166,17 @@ func (r rollout) run(t *testing.T) {
 	client := r.engine.client(t, r.seeds, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	admin := kadm.NewClient(client)
 	throttle := func(op kadm.IncrementalOp) {
-		resp, err := admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: op, Name: "follower.replication.throttled.rate", Value: new("1024")}})
+		resp, err := admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{
+			{Op: op, Name: "follower.replication.throttled.rate", Value: new("1024")},
+		})
 		check(t, err)
 		check(t, resp[0].Err)
 	}
 	_, err := admin.CreateTopic(ctx, 6, -1, nil, "events")
 	check(t, err)
-	_, err = admin.CreateTopic(ctx, 1, -1, map[string]*string{"follower.replication.throttled.replicas": new("*")}, "backlog")
+	_, err = admin.CreateTopic(
+		ctx, 1, -1, map[string]*string{"follower.replication.throttled.replicas": new("*")}, "backlog",
+	)
 	check(t, err)
 	throttle(kadm.SetConfig)
 	finish := produceNumbers(ctx, client, "events")
@@ -169,7 +192,9 @@ func (r rollout) run(t *testing.T) {
 		}
 		c.run(t)
 		if i == 0 {
-			c.process.await(t, "the unthrottled topic to be in sync", func() error { return inSync(ctx, client, c.id, "events") })
+			c.process.await(t, "the unthrottled topic to be in sync", func() error {
+				return inSync(ctx, client, c.id, "events")
+			})
 			closed := r.gate(c, next)
 			if inSync(ctx, client, c.id, "backlog") == nil {
 				t.Fatal("the throttle did not keep the replica out of the ISR")
@@ -183,7 +208,9 @@ func (r rollout) run(t *testing.T) {
 	}
 	acknowledged, err := finish()
 	check(t, err)
-	consumeNumbers(ctx, t, r.engine.client(t, r.seeds, kgo.ConsumeTopics("events"), kgo.ConsumerGroup("audit")), acknowledged)
+	consumeNumbers(
+		ctx, t, r.engine.client(t, r.seeds, kgo.ConsumeTopics("events"), kgo.ConsumerGroup("audit")), acknowledged,
+	)
 }
 
 // produceNumbers produces the values 0, 1, 2, … until the returned function, finish, is called.

@@ -38,7 +38,9 @@ type composeProject struct {
 func TestCompose(t *testing.T) {
 	slowReleaseTest(t)
 	var project composeProject
-	config := mustRun(t, "../deploy/compose", nil, tool(t, "docker-compose", "docker-compose=5"), "config", "--format", "json")
+	config := mustRun(
+		t, "../deploy/compose", nil, tool(t, "docker-compose", "docker-compose=5"), "config", "--format", "json",
+	)
 	check(t, json.Unmarshal([]byte(config), &project))
 	names := slices.Sorted(maps.Keys(project.Services))
 	e := newEngine(t, names)
@@ -86,8 +88,13 @@ func TestCompose(t *testing.T) {
 			return err
 		})
 	}
-	rollout{engine: e, seeds: slices.Sorted(maps.Keys(e.published)), order: containers, gate: func(_, next *container) error {
-		_, err := next.exec("", "/ottla", "cluster", "restart-check", fmt.Sprint(next.id))
-		return err
-	}}.run(t)
+	rollout{
+		engine: e,
+		seeds:  slices.Sorted(maps.Keys(e.published)),
+		order:  containers,
+		gate: func(_, next *container) error {
+			_, err := next.exec("", "/ottla", "cluster", "restart-check", fmt.Sprint(next.id))
+			return err
+		},
+	}.run(t)
 }

@@ -26,17 +26,33 @@ func (b *builder) deb(p platform, content files) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, target := range map[string]string{"ottla.service": "usr/lib/systemd/system", "server.properties": "etc/ottla"} {
+	for name, target := range map[string]string{
+		"ottla.service": "usr/lib/systemd/system", "server.properties": "etc/ottla",
+	} {
 		if tree[path.Join(target, name)], err = os.ReadFile(filepath.Join(own, name)); err != nil {
 			return nil, err
 		}
 	}
 	stage := filepath.Join(b.work, "deb_"+p.arch)
 	config, err := json.Marshal(object{
-		"name": "ottla", "platform": p.os, "arch": p.arch, "version": debianVersion(b.version), "version_schema": "none",
-		"section": "net", "maintainer": "The Ottla authors", "license": "Apache-2.0", "description": debDescription,
-		"depends": []string{"passwd"}, "mtime": b.time, "disable_globbing": true, "contents": debContents(stage, tree),
-		"scripts": object{"postinstall": filepath.Join(own, "postinst"), "preremove": filepath.Join(own, "prerm"), "postremove": filepath.Join(own, "postrm")},
+		"name":             "ottla",
+		"platform":         p.os,
+		"arch":             p.arch,
+		"version":          debianVersion(b.version),
+		"version_schema":   "none",
+		"section":          "net",
+		"maintainer":       "The Ottla authors",
+		"license":          "Apache-2.0",
+		"description":      debDescription,
+		"depends":          []string{"passwd"},
+		"mtime":            b.time,
+		"disable_globbing": true,
+		"contents":         debContents(stage, tree),
+		"scripts": object{
+			"postinstall": filepath.Join(own, "postinst"),
+			"preremove":   filepath.Join(own, "prerm"),
+			"postremove":  filepath.Join(own, "postrm"),
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -47,7 +63,10 @@ func (b *builder) deb(p platform, content files) ([]byte, error) {
 	}
 	target := filepath.Join(stage, "ottla.deb")
 	env := append(hostPlatform().env(), fmt.Sprint("SOURCE_DATE_EPOCH=", b.time.Unix()))
-	if _, err := run(filepath.Join(b.root, "release", "nfpm"), env, "go", "tool", "nfpm", "package", "--config", filepath.Join(stage, "nfpm.json"), "--target", target); err != nil {
+	if _, err := run(
+		filepath.Join(b.root, "release", "nfpm"), env, "go", "tool", "nfpm", "package",
+		"--config", filepath.Join(stage, "nfpm.json"), "--target", target,
+	); err != nil {
 		return nil, err
 	}
 	return os.ReadFile(target)
@@ -89,7 +108,9 @@ func debContents(stage string, tree files) []object {
 		} else if strings.HasPrefix(name, "etc/") {
 			kind = "config|noreplace"
 		}
-		contents = append(contents, object{"src": filepath.Join(stage, name), "dst": "/" + name, "type": kind, "file_info": object{"mode": mode}})
+		contents = append(contents, object{
+			"src": filepath.Join(stage, name), "dst": "/" + name, "type": kind, "file_info": object{"mode": mode},
+		})
 	}
 	return contents
 }

@@ -63,7 +63,14 @@ func archive(dir string, content files, modified time.Time) ([]byte, error) {
 	var buf bytes.Buffer
 	w := tar.NewWriter(&buf)
 	for _, name := range content.names() {
-		header := &tar.Header{Name: path.Join(dir, name), Size: int64(len(content[name])), Mode: 0o644, ModTime: modified, Uname: "root", Gname: "root"}
+		header := &tar.Header{
+			Name:    path.Join(dir, name),
+			Size:    int64(len(content[name])),
+			Mode:    0o644,
+			ModTime: modified,
+			Uname:   "root",
+			Gname:   "root",
+		}
 		if name == "ottla" {
 			header.Mode = 0o755
 		}

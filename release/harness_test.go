@@ -143,7 +143,10 @@ func tool(t *testing.T, name, pkg string) string {
 	if _, err := exec.LookPath("micromamba"); err != nil {
 		t.Skipf("neither %s nor micromamba is installed", name)
 	}
-	mustRun(t, ".", nil, "micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", pkg)
+	mustRun(
+		t, ".", nil, "micromamba", "create", "--yes", "--quiet", "--prefix", prefix,
+		"--override-channels", "--channel", "conda-forge", pkg,
+	)
 	return path
 }
 

@@ -216,7 +216,9 @@ func (c *chart) probe(e *engine, pod *container, p probe) error {
 func (c *chart) awaitReady(t *testing.T, e *engine, pods ...*container) {
 	t.Helper()
 	for _, pod := range pods {
-		pod.process.await(t, "the readiness probe", func() error { return c.probe(e, pod, c.container().ReadinessProbe) })
+		pod.process.await(t, "the readiness probe", func() error {
+			return c.probe(e, pod, c.container().ReadinessProbe)
+		})
 	}
 }
 
@@ -225,7 +227,8 @@ func (c *chart) awaitReady(t *testing.T, e *engine, pods ...*container) {
 func TestChartObjects(t *testing.T) {
 	slowReleaseTest(t)
 	c := render(t, "")
-	if c.set.PodManagementPolicy != "Parallel" || c.set.UpdateStrategy.Type != "RollingUpdate" || c.budget.MaxUnavailable != 1 {
+	if c.set.PodManagementPolicy != "Parallel" || c.set.UpdateStrategy.Type != "RollingUpdate" ||
+		c.budget.MaxUnavailable != 1 {
 		t.Errorf("pods must start together and stop one at a time: %+v, %+v", c.set, c.budget)
 	}
 	if s := c.services[c.set.ServiceName]; s.ClusterIP != "None" || !s.PublishNotReadyAddresses {
@@ -294,17 +297,23 @@ func TestChartCluster(t *testing.T) {
 	c = render(t, changed)
 	observer := e.client(t, seeds)
 	slices.Reverse(pods)
-	rollout{engine: e, seeds: seeds, order: pods, update: func(pod *container) { c.apply(t, pod) }, gate: func(pod, _ *container) error {
-		if err := c.probe(e, pod, c.container().ReadinessProbe); err != nil {
-			return err
-		}
-		if err := inSync(t.Context(), observer, pod.id, "events", "backlog"); errors.Is(err, errOutOfSync) {
-			t.Errorf("the pod is ready, but %v", err)
-		} else if err != nil {
-			return err
-		}
-		return nil
-	}}.run(t)
+	rollout{
+		engine: e,
+		seeds:  seeds,
+		order:  pods,
+		update: func(pod *container) { c.apply(t, pod) },
+		gate: func(pod, _ *container) error {
+			if err := c.probe(e, pod, c.container().ReadinessProbe); err != nil {
+				return err
+			}
+			if err := inSync(t.Context(), observer, pod.id, "events", "backlog"); errors.Is(err, errOutOfSync) {
+				t.Errorf("the pod is ready, but %v", err)
+			} else if err != nil {
+				return err
+			}
+			return nil
+		},
+	}.run(t)
 
 	c = render(t, changed+"replicas: 4")
 	pods = append(pods, c.startPod(t, e, 3))
@@ -326,8 +335,18 @@ extraEnv: [{name: PARTITIONS, value: "5"}]
 	e := newEngine(t, c.hosts(1))
 	pod := c.startPod(t, e, 0)
 	c.awaitReady(t, e, pod)
-	contains(t, "the new topic", pod.mustExec(t, "", "/ottla", "topic", "create", "orders"), "5 partitions, replication factor 1")
-	contains(t, "the configuration", pod.mustExec(t, "", "/ottla", "config", "describe", "broker", "0", "auto.create.topics.enable"), "\tfalse\t")
+	contains(
+		t,
+		"the new topic",
+		pod.mustExec(t, "", "/ottla", "topic", "create", "orders"),
+		"5 partitions, replication factor 1",
+	)
+	contains(
+		t,
+		"the configuration",
+		pod.mustExec(t, "", "/ottla", "config", "describe", "broker", "0", "auto.create.topics.enable"),
+		"\tfalse\t",
+	)
 	pod.mustExec(t, "an order\n", "/ottla", "produce", "orders")
 	contains(t, "the topic", pod.mustExec(t, "", "/ottla", "consume", "orders", "--end"), "an order\n")
 	pod.process.stop(t, pod.grace)

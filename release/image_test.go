@@ -28,8 +28,11 @@ func TestImageScripts(t *testing.T) {
 	}
 	run := func(command, want string) {
 		cmd := &exec.Cmd{
-			Path: "/usr/bin/ottla-entrypoint", Args: append([]string{"entrypoint"}, strings.Fields(command)...), Dir: "/",
-			Env: []string{"PATH=/usr/bin:/bin", "KAFKA_NODE_ID_COMMAND=echo 4"}, SysProcAttr: &syscall.SysProcAttr{Chroot: root},
+			Path:        "/usr/bin/ottla-entrypoint",
+			Args:        append([]string{"entrypoint"}, strings.Fields(command)...),
+			Dir:         "/",
+			Env:         []string{"PATH=/usr/bin:/bin", "KAFKA_NODE_ID_COMMAND=echo 4"},
+			SysProcAttr: &syscall.SysProcAttr{Chroot: root},
 		}
 		if out, err := cmd.CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != want {
 			t.Errorf("%q: got %q, %v; want %q", command, out, err, want)
@@ -53,7 +56,8 @@ func TestImageScripts(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(root, generated), []byte("# appended\n\nsuper.users=User:a"), 0o600))
 	run("/etc/confluent/docker/launch", "/ottla serve "+generated+" 4")
 	run("serve", "/ottla serve 4")
-	run("/opt/bitnami/scripts/kafka/run.sh --override a=b", "/ottla serve /opt/bitnami/kafka/config/server.properties --override a=b 4")
+	run("/opt/bitnami/scripts/kafka/run.sh --override a=b",
+		"/ottla serve /opt/bitnami/kafka/config/server.properties --override a=b 4")
 	for dir, want := range map[string]uint32{"var/lib/kafka/data": 1000, "bitnami/kafka/data": 1001, "data": 0} {
 		info, err := os.Stat(filepath.Join(root, dir))
 		check(t, err)

@@ -34,7 +34,10 @@ func (p platform) String() string { return p.os + "/" + p.arch }
 // env returns the environment variables for building for platform p. It overrides any of the
 // caller's settings that would change the binary or raise its CPU requirements.
 func (p platform) env() []string {
-	return []string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off", "GOFLAGS=-trimpath -buildvcs=false"}
+	return []string{
+		"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
+		"GOFLAGS=-trimpath -buildvcs=false",
+	}
 }
 
 func supportedPlatforms() []platform {
@@ -73,7 +76,8 @@ type builder struct {
 // directory only after every file has been built.
 func release(dir, out string, platforms []platform, progress io.Writer) error {
 	if !slices.Contains(supportedPlatforms(), hostPlatform()) {
-		return fmt.Errorf("unsupported platform %s: build the release on one of %v", hostPlatform(), supportedPlatforms())
+		return fmt.Errorf("unsupported platform %s: build the release on one of %v",
+			hostPlatform(), supportedPlatforms())
 	}
 	src, err := readSource(dir)
 	if err != nil {
@@ -139,7 +143,8 @@ func (b *builder) compile(p platform) (string, error) {
 		return binary, nil
 	}
 	fmt.Fprintf(b.progress, "compiling ottla %s for %s\n", b.version, p)
-	ldflags := fmt.Sprintf("-ldflags=-s -w -X %[1]s.releaseVersion=%[2]s -X %[1]s.releaseCommit=%[3]s", "ottla.dev/ottla/internal/cli", b.version, b.commit)
+	ldflags := fmt.Sprintf("-ldflags=-s -w -X %[1]s.releaseVersion=%[2]s -X %[1]s.releaseCommit=%[3]s",
+		"ottla.dev/ottla/internal/cli", b.version, b.commit)
 	_, err := run(b.root, p.env(), "go", "build", ldflags, "-pgo=cmd/ottla/release.pgo", "-o", binary, "./cmd/ottla")
 	return binary, err
 }
@@ -166,7 +171,13 @@ func (b *builder) commonFiles() (files, error) {
 		}
 		common["completions/"+name] = []byte(script + "\n")
 	}
-	return common, common.read(b.root, "LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "docs/users", "deploy", "release/deb/ottla.service", "release/deb/server.properties")
+	return common, common.read(
+		b.root,
+		"LICENSE", "README.md",
+		"CHANGELOG.md", "SECURITY.md",
+		"docs/users", "deploy",
+		"release/deb/ottla.service", "release/deb/server.properties",
+	)
 }
 
 // removeRelease deletes the files that an earlier run listed in dir's checksum file, so that

@@ -85,7 +85,9 @@ func (b *builder) components(p platform) (map[string]component, error) {
 // their parent directories up to the module root. Subdirectories matter because modules keep the
 // licence of copied code next to that code.
 func (c component) licences() (files, error) {
-	legal := regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_][a-z0-9.-]+|\.(txt|md|rst|mit|bsd|apache))?$`)
+	legal := regexp.MustCompile(
+		`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_][a-z0-9.-]+|\.(txt|md|rst|mit|bsd|apache))?$`,
+	)
 	dirs := map[string]bool{".": true}
 	for _, pkg := range c.packages {
 		dir, err := filepath.Rel(c.root, pkg)

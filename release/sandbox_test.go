@@ -139,7 +139,13 @@ type sandbox struct {
 }
 
 func (s *sandbox) command(args ...string) *exec.Cmd {
-	return &exec.Cmd{Path: args[0], Args: args, Dir: s.dir, Env: append([]string{"HOME=/"}, s.env...), SysProcAttr: &syscall.SysProcAttr{Chroot: s.root, Credential: &s.user}}
+	return &exec.Cmd{
+		Path:        args[0],
+		Args:        args,
+		Dir:         s.dir,
+		Env:         append([]string{"HOME=/"}, s.env...),
+		SysProcAttr: &syscall.SysProcAttr{Chroot: s.root, Credential: &s.user},
+	}
 }
 
 func (s *sandbox) start(t *testing.T, args ...string) *process {

@@ -21,7 +21,9 @@ type source struct {
 func readSource(dir string) (source, error) {
 	root, err := run(dir, nil, "git", "rev-parse", "--show-toplevel")
 	if err != nil {
-		return source{}, fmt.Errorf("no Git checkout: a release takes its version from Git, so run this in a clone: %w", err)
+		return source{}, fmt.Errorf(
+			"no Git checkout: a release takes its version from Git, so run this in a clone: %w", err,
+		)
 	}
 	head, err := run(root, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
 	if err != nil {
@@ -58,7 +60,9 @@ const versionTag = `^(v\d+\.\d+\.)(\d+)(-[0-9A-Za-z.-]+)?$`
 // latestTag returns the highest version tag among those that a `git tag` filter option selects for
 // HEAD.
 func latestTag(root, filter string) (tag string, found bool, err error) {
-	tags, err := run(root, nil, "git", "-c", "versionsort.suffix=-", "tag", "--list", "--sort=-version:refname", filter, "HEAD")
+	tags, err := run(
+		root, nil, "git", "-c", "versionsort.suffix=-", "tag", "--list", "--sort=-version:refname", filter, "HEAD",
+	)
 	valid := regexp.MustCompile(versionTag)
 	for _, tag := range strings.Fields(tags) {
 		if valid.MatchString(tag) {

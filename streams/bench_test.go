@@ -33,7 +33,10 @@ func (discard) Expire(_, _ []byte) error                          { return nil }
 // BenchmarkSteps reports the time for one input record, with 1,024 keys and a commit after 16 batches.
 func BenchmarkSteps(b *testing.B) {
 	windowed := func(p builder) streams.WindowedTable[string, int64] {
-		return streams.From(p, streams.NewTopic("l", streams.String, streams.JSON[bid]())).GroupByKey().Window(streams.Tumbling(10*time.Second, 0)).Count("s")
+		return streams.From(p, streams.NewTopic("l", streams.String, streams.JSON[bid]())).
+			GroupByKey().
+			Window(streams.Tumbling(10*time.Second, 0)).
+			Count("s")
 	}
 	out := streams.NewTopic("o", streams.WindowedKeys(streams.String, 10*time.Second), streams.Int64)
 	for _, c := range []struct {
@@ -41,11 +44,17 @@ func BenchmarkSteps(b *testing.B) {
 		build       func(builder)
 	}{
 		{"split", "to be or not", func(p builder) {
-			streams.SelectKey(streams.FlatMapValues(left(p), strings.Fields), func(_, w string) string { return w }).To(text("o"))
+			streams.SelectKey(streams.FlatMapValues(left(p), strings.Fields), func(_, w string) string {
+				return w
+			}).To(text("o"))
 		}},
 		{"count", "to", func(p builder) { left(p).GroupByKey().Count("s").Stream().To(numbers("o")) }},
 		{"windowed count", bidJSON, func(p builder) { streams.WindowedStream(windowed(p)).To(out) }},
-		{"coalesced windowed count", bidJSON, func(p builder) { streams.WindowedStream(windowed(p).Coalesce()).To(out) }},
+		{
+			"coalesced windowed count",
+			bidJSON,
+			func(p builder) { streams.WindowedStream(windowed(p).Coalesce()).To(out) },
+		},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			p := streams.NewBuilder()

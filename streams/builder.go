@@ -175,7 +175,9 @@ func withKeys[K2, V2, K, V any](in *port[K, V], n *graph.Node) *port[K2, V2] {
 }
 
 // connect makes f the step between two ports, and returns the second.
-func connect[K, V, K2, V2 any](in *port[K, V], out *port[K2, V2], f func(*graph.Task, *engine.Event[K, V], *engine.Outlet[K2, V2]) error) *port[K2, V2] {
+func connect[K, V, K2, V2 any](
+	in *port[K, V], out *port[K2, V2], f func(*graph.Task, *engine.Event[K, V], *engine.Outlet[K2, V2]) error,
+) *port[K2, V2] {
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		o := engine.NewOutlet(t.Scope, out.flow(t))
 		return engine.Each(o, func(e *engine.Event[K, V]) error { return f(t, e, o) })

@@ -272,7 +272,11 @@ func ExampleDeadLetters() {
 func ExampleTable_Get() {
 	b := streams.NewBuilder()
 	clicks := streams.From(b, streams.NewTopic("clicks", streams.String, streams.Bytes)).GroupByKey().Count("clicks")
-	app, err := streams.New(b, streams.Config{ID: "clicks", Client: []kgo.Opt{kgo.SeedBrokers("localhost:9092")}, Address: "10.0.0.7:8080"})
+	app, err := streams.New(b, streams.Config{
+		ID:      "clicks",
+		Client:  []kgo.Opt{kgo.SeedBrokers("localhost:9092")},
+		Address: "10.0.0.7:8080",
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

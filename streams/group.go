@@ -49,7 +49,12 @@ func reducing[V any](serde Serde[V], reduce func(V, V) V) folding[V, V] {
 		}
 		return reduce(acc, v)
 	}
-	return folding[V, V]{step: "Reduce", serde: serde, functions: []any{reduce}, Fold: engine.Fold[V, V]{Add: add, Merge: reduce, Aliases: true}}
+	return folding[V, V]{
+		step:      "Reduce",
+		serde:     serde,
+		functions: []any{reduce},
+		Fold:      engine.Fold[V, V]{Add: add, Merge: reduce, Aliases: true},
+	}
 }
 
 func aggregating[V, A any](serde Serde[V], add func(A, V) A) folding[V, A] {
@@ -72,7 +77,9 @@ func (f folding[V, A]) subtracting(subtract func(A, V) A) folding[V, A] {
 
 func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[K, A] {
 	in = partitioned(in, name, serdeOr(in.b, in.keys))
-	out := withValues[A](in, in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: plainStores(in.b, name)}, f.functions...))
+	out := withValues[A](
+		in, in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: plainStores(in.b, name)}, f.functions...),
+	)
 	out.values = f.serde
 	table, rows := stored(out, name)
 	f.Format = formatOf(out.values)
@@ -117,10 +124,19 @@ func Cogroup[K, V, A any](g Grouped[K, V], add func(acc A, value V) A) Cogrouped
 				return nil
 			}
 			v := e.Value
-			return o.Add(engine.Event[K, func(A) A]{Key: e.Key, Value: func(acc A) A { return add(acc, v) }, Meta: e.Derived()})
+			return o.Add(engine.Event[K, func(A) A]{
+				Key:   e.Key,
+				Value: func(acc A) A { return add(acc, v) },
+				Meta:  e.Derived(),
+			})
 		})
 	}
-	return Cogrouped[K, A]{b: g.port.b, keys: g.port.keys, fixed: !g.port.rekeyed, parts: append(Cogrouped[K, A]{}.parts, part)}
+	return Cogrouped[K, A]{
+		b:     g.port.b,
+		keys:  g.port.keys,
+		fixed: !g.port.rekeyed,
+		parts: append(Cogrouped[K, A]{}.parts, part),
+	}
 }
 
 // And returns the contributions of c and of other.
@@ -161,7 +177,9 @@ func (c Cogrouped[K, A]) AggregateWindows(name string, w Windows) WindowedTable[
 }
 
 // AggregateSessions returns the aggregate of each key and session. merge is as for [AggregateSessions].
-func (c Cogrouped[K, A]) AggregateSessions(name string, s Sessions, merge func(earlier, later A) A) WindowedTable[K, A] {
+func (c Cogrouped[K, A]) AggregateSessions(
+	name string, s Sessions, merge func(earlier, later A) A,
+) WindowedTable[K, A] {
 	return aggregateWindows(c.merged(name), name, s.windows, applying[A]().merging(merge))
 }
 

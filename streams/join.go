@@ -21,23 +21,36 @@ func Between(before, after, grace time.Duration) JoinWindow { return JoinWindow{
 
 // Join returns a record for each pair of records with equal keys in a window. Its time is the later
 // one. The stores and repartition topics of the join start with name.
-func Join[K, L, R, V any](left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, R) V) Stream[K, V] {
-	return joinStreams(left.port, right.port, "Join", name, w, engine.Sides{}, join, func(l *L, r *R) V { return join(*l, *r) })
+func Join[K, L, R, V any](
+	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, R) V,
+) Stream[K, V] {
+	return joinStreams(left.port, right.port, "Join", name, w, engine.Sides{}, join, func(l *L, r *R) V {
+		return join(*l, *r)
+	})
 }
 
 // LeftJoin is like [Join], but also has a result for each left record without a partner, for which
 // the right argument is nil. That result has the record's own time. It comes when the window and the
 // grace period have passed, or at once if the key is null or the record arrives after its window.
-func LeftJoin[K, L, R, V any](left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, *R) V) Stream[K, V] {
-	return joinStreams(left.port, right.port, "LeftJoin", name, w, engine.Sides{Left: true}, join, func(l *L, r *R) V { return join(*l, r) })
+func LeftJoin[K, L, R, V any](
+	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, *R) V,
+) Stream[K, V] {
+	return joinStreams(left.port, right.port, "LeftJoin", name, w, engine.Sides{Left: true}, join, func(l *L, r *R) V {
+		return join(*l, r)
+	})
 }
 
 // OuterJoin is like [LeftJoin] for the records of both sides.
-func OuterJoin[K, L, R, V any](left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(*L, *R) V) Stream[K, V] {
+func OuterJoin[K, L, R, V any](
+	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(*L, *R) V,
+) Stream[K, V] {
 	return joinStreams(left.port, right.port, "OuterJoin", name, w, engine.Sides{Left: true, Right: true}, join, join)
 }
 
-func joinStreams[K, L, R, V any](left *port[K, L], right *port[K, R], step, name string, w JoinWindow, outer engine.Sides, given any, combine func(*L, *R) V) Stream[K, V] {
+func joinStreams[K, L, R, V any](
+	left *port[K, L], right *port[K, R], step, name string, w JoinWindow, outer engine.Sides, given any,
+	combine func(*L, *R) V,
+) Stream[K, V] {
 	b := left.b
 	keys := keysOf(left, right)
 	b.graph().CheckName("step", name)
@@ -45,12 +58,27 @@ func joinStreams[K, L, R, V any](left *port[K, L], right *port[K, R], step, name
 	right = partitioned(right, name+"-right", keys)
 	spec := engine.StreamJoin[K, L, R, V]{
 		JoinWindow: engine.JoinWindow{
-			Name: name, Outer: outer,
-			Before: millis(b, "join window", w.before, 0), After: millis(b, "join window", w.after, 0), Grace: millis(b, "grace period", w.grace, 0),
+			Name:   name,
+			Outer:  outer,
+			Before: millis(b, "join window", w.before, 0),
+			After:  millis(b, "join window", w.after, 0),
+			Grace:  millis(b, "grace period", w.grace, 0),
 		},
-		Keys: formatOf(keys), Lefts: formatOf(serdeOr(b, left.values)), Rights: formatOf(serdeOr(b, right.values)), Combine: combine,
+		Keys:    formatOf(keys),
+		Lefts:   formatOf(serdeOr(b, left.values)),
+		Rights:  formatOf(serdeOr(b, right.values)),
+		Combine: combine,
 	}
-	n := left.add(graph.Node{Step: step, Name: name, Parents: []*graph.Node{right.node}, Keyed: true, Stores: claimStores(b, spec.Stores)}, given)
+	n := left.add(
+		graph.Node{
+			Step:    step,
+			Name:    name,
+			Parents: []*graph.Node{right.node},
+			Keyed:   true,
+			Stores:  claimStores(b, spec.Stores),
+		},
+		given,
+	)
 	if outer.Left {
 		n.Delay = spec.Delay()
 	}
@@ -84,12 +112,19 @@ func LeftJoinTable[K, V, R, Out any](s Stream[K, V], t Table[K, R], join func(V,
 	return joinTable(s.port, t, "LeftJoinTable", true, join, join)
 }
 
-func joinTable[K, V, R, Out any](in *port[K, V], table Table[K, R], step string, left bool, given any, combine func(V, *R) Out) Stream[K, Out] {
+func joinTable[K, V, R, Out any](
+	in *port[K, V], table Table[K, R], step string, left bool, given any, combine func(V, *R) Out,
+) Stream[K, Out] {
 	if in.rekeyed {
-		in.b.graph().Errorf("%s: an earlier step has computed the keys of the stream: call Repartition first, or MarkPartitioned if the keys are unchanged", step)
+		in.b.graph().Errorf(
+			"%s: an earlier step has computed the keys of the stream: call Repartition first, or MarkPartitioned if the keys are unchanged",
+			step,
+		)
 	}
 	checkKeys(in, table.port, step)
-	out := withValues[Out](in, in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given))
+	out := withValues[Out](
+		in, in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given),
+	)
 	key := func(e *engine.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		return engine.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
@@ -107,16 +142,23 @@ func checkKeys[K, L, R any](left *port[K, L], right *port[K, R], step string) {
 
 // JoinGlobal joins each record with the row whose key the function key returns, and drops the records
 // without one. The stream needs no particular partitioning.
-func JoinGlobal[K, V, GK, R, Out any](s Stream[K, V], t GlobalTable[GK, R], key func(K, V) GK, join func(V, R) Out) Stream[K, Out] {
+func JoinGlobal[K, V, GK, R, Out any](
+	s Stream[K, V], t GlobalTable[GK, R], key func(K, V) GK, join func(V, R) Out,
+) Stream[K, Out] {
 	return joinGlobal(s.port, t, "JoinGlobal", false, key, join, func(v V, r *R) Out { return join(v, *r) })
 }
 
 // LeftJoinGlobal is like [JoinGlobal], but passes nil for a missing row.
-func LeftJoinGlobal[K, V, GK, R, Out any](s Stream[K, V], t GlobalTable[GK, R], key func(K, V) GK, join func(V, *R) Out) Stream[K, Out] {
+func LeftJoinGlobal[K, V, GK, R, Out any](
+	s Stream[K, V], t GlobalTable[GK, R], key func(K, V) GK, join func(V, *R) Out,
+) Stream[K, Out] {
 	return joinGlobal(s.port, t, "LeftJoinGlobal", true, key, join, join)
 }
 
-func joinGlobal[K, V, GK, R, Out any](in *port[K, V], table GlobalTable[GK, R], step string, left bool, key func(K, V) GK, given any, combine func(V, *R) Out) Stream[K, Out] {
+func joinGlobal[K, V, GK, R, Out any](
+	in *port[K, V], table GlobalTable[GK, R], step string, left bool, key func(K, V) GK, given any,
+	combine func(V, *R) Out,
+) Stream[K, Out] {
 	if table.b != in.b {
 		in.b.graph().Errorf("%s: the inputs belong to different builders", step)
 	}
@@ -140,7 +182,9 @@ func JoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(L
 
 // LeftJoinTables is like [JoinTables], but has a row for each key of the left table. A missing row is nil.
 func LeftJoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(L, *R) V) Table[K, V] {
-	return joinTables(left, right, "LeftJoinTables", engine.Sides{Left: true}, join, func(l *L, r *R) V { return join(*l, r) })
+	return joinTables(left, right, "LeftJoinTables", engine.Sides{Left: true}, join, func(l *L, r *R) V {
+		return join(*l, r)
+	})
 }
 
 // OuterJoinTables is like [JoinTables], but has a row for each key of either table. A missing row is nil.
@@ -148,16 +192,22 @@ func OuterJoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join f
 	return joinTables(left, right, "OuterJoinTables", engine.Sides{Left: true, Right: true}, join, join)
 }
 
-func joinTables[K, L, R, V any](left Table[K, L], right Table[K, R], step string, outer engine.Sides, given any, combine func(*L, *R) V) Table[K, V] {
+func joinTables[K, L, R, V any](
+	left Table[K, L], right Table[K, R], step string, outer engine.Sides, given any, combine func(*L, *R) V,
+) Table[K, V] {
 	keys := left.port.keys
 	checkKeys(left.port, right.port, step)
-	out := withValues[V](left.port, left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given))
+	out := withValues[V](
+		left.port, left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given),
+	)
 	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
 		return engine.JoinChanges(t.Scope, right.lookup(t, keys), outer, combine, out.flow(t))
 	})
 	recode(right.port, keys, right.port.values).read(func(t *graph.Task) engine.Flow[K, R] {
 		flipped := func(r *R, l *L) V { return combine(l, r) }
-		return engine.JoinChanges(t.Scope, left.open(t), engine.Sides{Left: outer.Right, Right: outer.Left}, flipped, out.flow(t))
+		return engine.JoinChanges(
+			t.Scope, left.open(t), engine.Sides{Left: outer.Right, Right: outer.Left}, flipped, out.flow(t),
+		)
 	})
 	return Table[K, V]{port: out, open: func(t *graph.Task) engine.Lookup[K, V] {
 		return engine.LookupJoin(left.open(t), right.lookup(t, keys), outer, combine)
@@ -170,17 +220,26 @@ func joinTables[K, L, R, V any](left Table[K, L], right Table[K, R], step string
 //
 // The result is in the store name, and the join's other store and its two internal topics start with
 // name. A result that is replaced while it passes through those topics may be skipped.
-func JoinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, R) V) Table[K, V] {
+func JoinForeignKey[K, L, F, R, V any](
+	left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, R) V,
+) Table[K, V] {
 	spec := &engine.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: func(l L, r *R) V { return join(l, *r) }}
 	return joinForeignKey(left, right, "JoinForeignKey", name, join, spec)
 }
 
 // LeftJoinForeignKey is like [JoinForeignKey], but has a row for each left row. A missing row is nil.
-func LeftJoinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, *R) V) Table[K, V] {
-	return joinForeignKey(left, right, "LeftJoinForeignKey", name, join, &engine.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true})
+func LeftJoinForeignKey[K, L, F, R, V any](
+	left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, *R) V,
+) Table[K, V] {
+	return joinForeignKey(
+		left, right, "LeftJoinForeignKey", name, join,
+		&engine.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true},
+	)
 }
 
-func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step, name string, given any, j *engine.ForeignJoin[K, L, F, R, V]) Table[K, V] {
+func joinForeignKey[K, L, F, R, V any](
+	left Table[K, L], right Table[F, R], step, name string, given any, j *engine.ForeignJoin[K, L, F, R, V],
+) Table[K, V] {
 	b := left.port.b
 	g := left.port.b.graph()
 	j.Keys = formatOf(left.port.keys)
@@ -192,7 +251,9 @@ func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step
 	g.AddRepartition(topology.Repartition{Name: subscriptions.Topic})
 	g.AddRepartition(topology.Repartition{Name: responses.Topic})
 
-	direct := withValues[V](left.port, left.port.add(graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions}, j.ForeignKey, given))
+	direct := withValues[V](
+		left.port, left.port.add(graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions}, j.ForeignKey, given),
+	)
 	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
 		return j.Subscriber(t.Scope, t.Output(subscriptions), direct.flow(t))
 	})
@@ -201,37 +262,63 @@ func joinForeignKey[K, L, F, R, V any](left Table[K, L], right Table[F, R], step
 	responder := func(t *graph.Task) (func(*topology.Record) error, engine.Flow[F, R]) {
 		return j.Responder(t.Scope, store, right.open(t), t.Output(responses))
 	}
-	from := g.Add(&graph.Node{Step: "From", Source: rawSource(subscriptions, func(t *graph.Task) (func(*topology.Record) error, func() error) {
-		subscribe, _ := responder(t)
-		return subscribe, func() error { return nil }
-	})})
-	g.Add(&graph.Node{Step: "Respond", Name: name, Parents: []*graph.Node{from, right.port.node}, Keyed: true, Stores: plainStores(b, store), Sink: &responses})
+	from := g.Add(&graph.Node{
+		Step: "From",
+		Source: rawSource(subscriptions, func(t *graph.Task) (func(*topology.Record) error, func() error) {
+			subscribe, _ := responder(t)
+			return subscribe, func() error { return nil }
+		}),
+	})
+	g.Add(&graph.Node{
+		Step:    "Respond",
+		Name:    name,
+		Parents: []*graph.Node{from, right.port.node},
+		Keyed:   true,
+		Stores:  plainStores(b, store),
+		Sink:    &responses,
+	})
 	right.port.read(func(t *graph.Task) engine.Flow[F, R] {
 		_, changes := responder(t)
 		return changes
 	})
 
 	resolved := withValues[V](left.port, nil)
-	resolved.node = g.Add(&graph.Node{Step: "Resolve", Name: name, Reads: []*graph.Node{left.port.node}, Keyed: true, Source: rawSource(responses,
-		func(t *graph.Task) (func(*topology.Record) error, func() error) {
-			out := engine.NewOutlet(t.Scope, resolved.flow(t))
-			return j.Resolver(left.open(t), out), out.Flush
-		})})
+	resolved.node = g.Add(&graph.Node{
+		Step:  "Resolve",
+		Name:  name,
+		Reads: []*graph.Node{left.port.node},
+		Keyed: true,
+		Source: rawSource(responses,
+			func(t *graph.Task) (func(*topology.Record) error, func() error) {
+				out := engine.NewOutlet(t.Scope, resolved.flow(t))
+				return j.Resolver(left.open(t), out), out.Flush
+			}),
+	})
 	return materialize(merge("Merge", []*port[K, V]{direct, resolved}), step, name, true)
 }
 
 // rawSource returns the source of an internal topic with its own format. open returns the functions
 // that handle a record and end a batch.
-func rawSource(topic topology.Output, open func(*graph.Task) (func(*topology.Record) error, func() error)) *graph.Source {
-	return &graph.Source{Input: topology.Input{Topic: topic.Topic, Internal: true}, Open: func(t *graph.Task) func([]topology.Record) error {
-		handle, flush := open(t)
-		return func(records []topology.Record) error {
-			for i := range records {
-				if err := handle(&records[i]); err != nil {
-					return &RecordError{Topic: t.Topic(), Partition: t.Context.Partition(), Offset: records[i].Offset, Err: err}
+func rawSource(
+	topic topology.Output, open func(*graph.Task) (func(*topology.Record) error, func() error),
+) *graph.Source {
+	return &graph.Source{
+		Input: topology.Input{Topic: topic.Topic, Internal: true},
+		Open: func(t *graph.Task) func([]topology.Record) error {
+			handle, flush := open(t)
+			return func(records []topology.Record) error {
+				for i := range records {
+					if err := handle(&records[i]); err != nil {
+						return &RecordError{
+							Topic:     t.Topic(),
+							Partition: t.Context.Partition(),
+							Offset:    records[i].Offset,
+							Err:       err,
+						}
+					}
 				}
+				return flush()
 			}
-			return flush()
-		}
-	}}
+		},
+	}
 }

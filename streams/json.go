@@ -40,7 +40,8 @@ func converts[Marshaler, Unmarshaler any](t reflect.Type) bool {
 
 // lostInJSON describes a part of a type that does not survive encoding and decoding, or returns "".
 func lostInJSON(t reflect.Type, seen map[reflect.Type]bool) string {
-	if seen[t] || converts[json.Marshaler, json.Unmarshaler](t) || converts[encoding.TextMarshaler, encoding.TextUnmarshaler](t) {
+	if seen[t] || converts[json.Marshaler, json.Unmarshaler](t) ||
+		converts[encoding.TextMarshaler, encoding.TextUnmarshaler](t) {
 		return ""
 	}
 	seen[t] = true

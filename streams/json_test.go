@@ -59,18 +59,25 @@ func sameAsStandard[T any](t *testing.T, serde streams.Serde[T], data []byte) {
 
 func FuzzJSONIsEncodingJSON(f *testing.F) {
 	values := []string{
-		`"a"`, `"é"`, "\"\xff\"", `"\u00e9\n"`, `"\x"`, "\"\t\"", `"a`, `"2026-11-01T10:00:00Z"`, `"10.0.0.1"`, `"YQ=="`, `"1"`,
-		`1`, `-0`, `01`, `-`, `1.`, `1.5`, `1e2`, `1e`, `128`, `1e999`, `9223372036854775808`, `+1`, `true`, `false`, `tru`, `null`, `nul`, `nullx`,
-		`{}`, `{"x":1,"y":["a"]}`, `{"X":1,}`, `{"a":1} `, `[]`, `[1,{"a":"]"}]`, `[1`, `1 2`, ``, strings.Repeat("[", 200) + strings.Repeat("]", 200),
+		`"a"`, `"é"`, "\"\xff\"", `"\u00e9\n"`, `"\x"`, "\"\t\"", `"a`, `"2026-11-01T10:00:00Z"`, `"10.0.0.1"`,
+		`"YQ=="`, `"1"`,
+		`1`, `-0`, `01`, `-`, `1.`, `1.5`, `1e2`, `1e`, `128`, `1e999`, `9223372036854775808`, `+1`, `true`, `false`,
+		`tru`, `null`, `nul`, `nullx`,
+		`{}`, `{"x":1,"y":["a"]}`, `{"X":1,}`, `{"a":1} `, `[]`, `[1,{"a":"]"}]`, `[1`, `1 2`, ``,
+		strings.Repeat("[", 200) + strings.Repeat("]", 200),
 	}
 	// The Kelvin sign folds to k.
-	for _, key := range strings.Fields("\u212a " + `s S i small U F f32 B k K \u006b Hidden - Nested P M Any At Addr Number Raw Data other`) {
+	for _, key := range strings.Fields(
+		"\u212a " + `s S i small U F f32 B k K \u006b Hidden - Nested P M Any At Addr Number Raw Data other`,
+	) {
 		for _, value := range values {
 			f.Add(fmt.Appendf(nil, `{"%s":%s}`, key, value))
 		}
 		f.Add(fmt.Appendf(nil, ` { "%[1]s" : 1 , "%[1]s" : null } `, key))
 	}
-	for _, text := range append(values, `{`, `{"s"}`, `{"s":"a"}x`, `{"s":"a",}`, `{,}`, `{"M":{"a":1},"M":{"b":2}}`, "{\v}") {
+	for _, text := range append(
+		values, `{`, `{"s"}`, `{"s":"a"}x`, `{"s":"a",}`, `{,}`, `{"M":{"a":1},"M":{"b":2}}`, "{\v}",
+	) {
 		f.Add([]byte(text))
 	}
 	a := streams.JSON[everything]()
@@ -84,7 +91,8 @@ func FuzzJSONIsEncodingJSON(f *testing.F) {
 }
 
 func TestJSONIsEncodingJSONForDamagedInput(t *testing.T) {
-	const valid = `{"s":"a\n","i":-12,"Small":7,"F":1.5e3,"B":true,"k":"é","Nested":{"X":0,"Y":["a"]},"P":null,"other":[{"a":"}"}],"M":{"a":1}}`
+	const valid = `{"s":"a\n","i":-12,"Small":7,"F":1.5e3,"B":true,"k":"é","Nested":{"X":0,"Y":["a"]},"P":null,` +
+		`"other":[{"a":"}"}],"M":{"a":1}}`
 	const alphabet = "{}[]\",:\\ \t-+.01e9ntfKS\xff"
 	serde := streams.JSON[everything]()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -108,7 +116,8 @@ type bid struct {
 	Time    int64  `json:"time"`
 }
 
-const bidJSON = `{"auction":100423,"bidder":20931,"price":734021,"channel":"channel-17","url":"https://example.com/a/b/item?q=1","time":1793527205000}`
+const bidJSON = `{"auction":100423,"bidder":20931,"price":734021,"channel":"channel-17",` +
+	`"url":"https://example.com/a/b/item?q=1","time":1793527205000}`
 
 func TestJSONDecodesOrdinaryObjectsWithOneAllocationForEachString(t *testing.T) {
 	serde := streams.JSON[bid]()
@@ -123,7 +132,8 @@ func BenchmarkJSON(b *testing.B) {
 	data := []byte(bidJSON)
 	v := new(bid)
 	for name, decode := range map[string]func([]byte, *bid) error{
-		"serde": streams.JSON[bid]().Decode, "standard": func(data []byte, v *bid) error { return json.Unmarshal(data, v) },
+		"serde":    streams.JSON[bid]().Decode,
+		"standard": func(data []byte, v *bid) error { return json.Unmarshal(data, v) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {

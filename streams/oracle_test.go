@@ -55,7 +55,13 @@ func readScripts(t *testing.T, name string) (scripts [][]step) {
 
 func (l line) record() streams.Record[string, string] {
 	ms, _ := strconv.ParseInt(l.time, 10, 64)
-	return streams.Record[string, string]{Key: l.key, Value: l.value, NullKey: l.key == "-", Tombstone: l.value == "-", Time: time.UnixMilli(ms)}
+	return streams.Record[string, string]{
+		Key:       l.key,
+		Value:     l.value,
+		NullKey:   l.key == "-",
+		Tombstone: l.value == "-",
+		Time:      time.UnixMilli(ms),
+	}
 }
 
 func escape(data string, null bool) string {
@@ -78,7 +84,9 @@ func escape(data string, null bool) string {
 
 func readLines(d *streamstest.Driver, topic string) (lines []line) {
 	for _, r := range streamstest.Read(d, text(topic)) {
-		lines = append(lines, line{topic, escape(r.Key, r.NullKey), escape(r.Value, r.Tombstone), fmt.Sprint(r.Time.UnixMilli())})
+		lines = append(lines, line{
+			topic, escape(r.Key, r.NullKey), escape(r.Value, r.Tombstone), fmt.Sprint(r.Time.UnixMilli()),
+		})
 	}
 	return lines
 }
@@ -176,9 +184,13 @@ func TestOutputsAreThoseOfKafkaStreams(t *testing.T) {
 					t.Errorf("script %d has no output", i)
 				}
 				for _, size := range []int{1, 2, 7, 1024} {
-					t.Run(fmt.Sprintf("script %d batch %d", i, size), func(t *testing.T) { replay(t, name, script, size, false) })
+					t.Run(fmt.Sprintf("script %d batch %d", i, size), func(t *testing.T) {
+						replay(t, name, script, size, false)
+					})
 				}
-				t.Run(fmt.Sprintf("script %d with restarts", i), func(t *testing.T) { replay(t, name, script, 1, true) })
+				t.Run(fmt.Sprintf("script %d with restarts", i), func(t *testing.T) {
+					replay(t, name, script, 1, true)
+				})
 			}
 		})
 	}
@@ -186,7 +198,8 @@ func TestOutputsAreThoseOfKafkaStreams(t *testing.T) {
 
 // ownLayout reports whether the values of an internal topic have a layout of our own.
 func ownLayout(program, topic string) bool {
-	return strings.Contains(topic, "-shared-join-store") || strings.Contains(topic, "-subscription-") || topic == "app-q-store-changelog" ||
+	return strings.Contains(topic, "-shared-join-store") || strings.Contains(topic, "-subscription-") ||
+		topic == "app-q-store-changelog" ||
 		strings.Contains(program, "versioned") && (topic == "app-l-changelog" || topic == "app-r-changelog")
 }
 
@@ -198,7 +211,8 @@ func TestInternalTopicsAreThoseOfKafkaStreams(t *testing.T) {
 			for _, s := range script {
 				for _, l := range s.outputs {
 					// Final needs no buffer.
-					if strings.HasPrefix(l.topic, "app-") && !(strings.HasSuffix(name, "-final") && l.topic == "app-q-store-changelog") {
+					if strings.HasPrefix(l.topic, "app-") &&
+						!(strings.HasSuffix(name, "-final") && l.topic == "app-q-store-changelog") {
 						topics[l.topic] = true
 					}
 				}

@@ -21,7 +21,9 @@ import (
 //
 // Errors go to the [ErrorPolicy]. Skipping a record does not take back what the function has forwarded or
 // stored for it.
-func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource) Stream[K2, V2] {
+func Process[K, V, K2, V2 any](
+	s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource,
+) Stream[K2, V2] {
 	b := s.port.b
 	n := graph.Node{Step: "Process", Name: name}
 	b.graph().Claim("processor", name)
@@ -46,7 +48,9 @@ func Process[K, V, K2, V2 any](s Stream[K, V], name string, open func(*Context[K
 	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open, listed)}
 }
 
-func process[K, V, K2, V2 any](in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error, uses []*declaration) *port[K2, V2] {
+func process[K, V, K2, V2 any](
+	in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error, uses []*declaration,
+) *port[K2, V2] {
 	out := withKeys[K2, V2](in, n)
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		c := &Context[K2, V2]{p: &processor{task: t, node: n, uses: uses}, out: engine.NewOutlet(t.Scope, out.flow(t))}
@@ -189,7 +193,11 @@ func (p *processor) fire() error {
 
 func (p *processor) newPeriodic(interval time.Duration, f func(time.Time) error) *periodic {
 	if interval < time.Millisecond || f == nil {
-		_ = p.check(fmt.Errorf("%s: invalid periodic call: it needs a function and an interval of at least 1 ms, not %v", graph.Caller(), interval))
+		_ = p.check(fmt.Errorf(
+			"%s: invalid periodic call: it needs a function and an interval of at least 1 ms, not %v",
+			graph.Caller(),
+			interval,
+		))
 	}
 	return &periodic{interval: max(interval.Milliseconds(), 1), f: f}
 }
@@ -215,7 +223,11 @@ func (c *Context[K, V]) Forward(r Record[K, V]) {
 	if p.fatal != nil {
 		return
 	}
-	e := engine.Event[K, V]{Key: r.Key, Value: r.Value, Meta: engine.Meta{Time: p.time, Source: p.source, NullKey: r.NullKey, Null: r.Tombstone}}
+	e := engine.Event[K, V]{
+		Key:   r.Key,
+		Value: r.Value,
+		Meta:  engine.Meta{Time: p.time, Source: p.source, NullKey: r.NullKey, Null: r.Tombstone},
+	}
 	if !r.Time.IsZero() {
 		e.Time = r.Time.UnixMilli()
 	}

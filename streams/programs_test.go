@@ -73,7 +73,9 @@ func statelessPrograms() map[string]func(builder) {
 	o := text("o")
 	return map[string]func(builder){
 		"filter-map-values": func(b builder) { streams.MapValues(left(b).Filter(low), shout).To(o) },
-		"map":               func(b builder) { streams.Map(left(b), func(k, v string) (string, string) { return v, k + "!" }).To(o) },
+		"map": func(b builder) {
+			streams.Map(left(b), func(k, v string) (string, string) { return v, k + "!" }).To(o)
+		},
 		"flat-map": func(b builder) {
 			streams.FlatMap(left(b), func(k, v string, emit func(string, string)) {
 				if low(k, v) {
@@ -92,11 +94,13 @@ func statelessPrograms() map[string]func(builder) {
 			s := left(b).DropTombstones()
 			streams.FlatMapValues(s, chars).Merge(streams.MapValues(s, shout)).To(o)
 		},
-		"merge":                   func(b builder) { left(b).Merge(right(b)).To(o) },
-		"table-filter-map-values": func(b builder) { streams.MapTableValues(tableOf(b, "l").Filter(low), shout).Stream().To(o) },
-		"to-table":                func(b builder) { streams.SelectKey(left(b), letter).ToTable("t").Stream().To(o) },
-		"versioned":               func(b builder) { versioned(b, "l").Stream().To(o) },
-		"process":                 func(b builder) { batcher(left(b)).To(o) },
+		"merge": func(b builder) { left(b).Merge(right(b)).To(o) },
+		"table-filter-map-values": func(b builder) {
+			streams.MapTableValues(tableOf(b, "l").Filter(low), shout).Stream().To(o)
+		},
+		"to-table":  func(b builder) { streams.SelectKey(left(b), letter).ToTable("t").Stream().To(o) },
+		"versioned": func(b builder) { versioned(b, "l").Stream().To(o) },
+		"process":   func(b builder) { batcher(left(b)).To(o) },
 	}
 }
 
@@ -144,9 +148,11 @@ func countByLetter(t table) {
 func aggregationPrograms() map[string]func(builder) {
 	o := text("o")
 	return map[string]func(builder){
-		"count":              func(b builder) { left(b).GroupByKey().Count("s").Stream().To(numbers("o")) },
-		"reduce":             func(b builder) { left(b).GroupByKey().Reduce("s", concat).Stream().To(o) },
-		"group-by-aggregate": func(b builder) { streams.Aggregate(streams.GroupBy(left(b), "g", letter), "s", concat).Stream().To(o) },
+		"count":  func(b builder) { left(b).GroupByKey().Count("s").Stream().To(numbers("o")) },
+		"reduce": func(b builder) { left(b).GroupByKey().Reduce("s", concat).Stream().To(o) },
+		"group-by-aggregate": func(b builder) {
+			streams.Aggregate(streams.GroupBy(left(b), "g", letter), "s", concat).Stream().To(o)
+		},
 		"word-count": func(b builder) {
 			streams.FlatMap(left(b), func(_, v string, emit func(string, string)) {
 				emit(v[:1], v)
@@ -186,23 +192,34 @@ func windowPrograms() map[string]func(builder) {
 	sliding := streams.Sliding(size, grace)
 	return map[string]func(builder){
 		"tumbling-count": func(b builder) {
-			streams.WindowedStream(left(b).GroupByKey().Window(tumbling).Count("s")).To(streams.NewTopic("o", timeKeys, streams.Int64))
+			streams.WindowedStream(left(b).GroupByKey().Window(tumbling).Count("s")).
+				To(streams.NewTopic("o", timeKeys, streams.Int64))
 		},
-		"tumbling-no-grace": func(b builder) { toWindows(left(b).GroupByKey().Window(streams.Tumbling(size, 0)).Reduce("s", concat)) },
-		"tumbling-final":    func(b builder) { toWindows(in(b, tumbling).Final()) },
-		"hopping":           func(b builder) { toWindows(in(b, hopping)) },
-		"hopping-final":     func(b builder) { toWindows(in(b, hopping).Final()) },
-		"sliding":           func(b builder) { toWindows(in(b, sliding)) },
-		"sliding-final":     func(b builder) { toWindows(in(b, sliding).Final()) },
-		"session":           func(b builder) { toSessions(streams.AggregateSessions(sessions(b), "s", concat, concat)) },
+		"tumbling-no-grace": func(b builder) {
+			toWindows(left(b).GroupByKey().Window(streams.Tumbling(size, 0)).Reduce("s", concat))
+		},
+		"tumbling-final": func(b builder) { toWindows(in(b, tumbling).Final()) },
+		"hopping":        func(b builder) { toWindows(in(b, hopping)) },
+		"hopping-final":  func(b builder) { toWindows(in(b, hopping).Final()) },
+		"sliding":        func(b builder) { toWindows(in(b, sliding)) },
+		"sliding-final":  func(b builder) { toWindows(in(b, sliding).Final()) },
+		"session": func(b builder) {
+			toSessions(streams.AggregateSessions(sessions(b), "s", concat, concat))
+		},
 		"session-count": func(b builder) {
 			counts := left(b).GroupByKey().Sessions(streams.Session(gap, 0)).Count("s")
 			streams.WindowedStream(counts).To(streams.NewTopic("o", sessionKeys, streams.Int64))
 		},
-		"session-reduce":   func(b builder) { toSessions(sessions(b).Reduce("s", concat)) },
-		"session-final":    func(b builder) { toSessions(streams.AggregateSessions(sessions(b), "s", concat, concat).Final()) },
-		"cogroup-tumbling": func(b builder) { toWindows(cogroup(b).AggregateWindows("s", streams.Tumbling(size, 30*ms))) },
-		"cogroup-session":  func(b builder) { toSessions(cogroup(b).AggregateSessions("s", streams.Session(gap, 30*ms), concat)) },
+		"session-reduce": func(b builder) { toSessions(sessions(b).Reduce("s", concat)) },
+		"session-final": func(b builder) {
+			toSessions(streams.AggregateSessions(sessions(b), "s", concat, concat).Final())
+		},
+		"cogroup-tumbling": func(b builder) {
+			toWindows(cogroup(b).AggregateWindows("s", streams.Tumbling(size, 30*ms)))
+		},
+		"cogroup-session": func(b builder) {
+			toSessions(cogroup(b).AggregateSessions("s", streams.Session(gap, 30*ms), concat))
+		},
 	}
 }
 
@@ -213,8 +230,10 @@ func joinPrograms() map[string]func(builder) {
 	leftJoin := func(b builder) { streams.LeftJoin(left(b), right(b), "j", window, leftPair).To(o) }
 	outerJoin := func(b builder) { streams.OuterJoin(left(b), right(b), "j", window, outerPair).To(o) }
 	return map[string]func(builder){
-		"join":                func(b builder) { streams.Join(left(b), right(b), "j", window, pair).To(o) },
-		"join-asymmetric":     func(b builder) { streams.Join(left(b), right(b), "j", streams.Between(ms, size, grace), pair).To(o) },
+		"join": func(b builder) { streams.Join(left(b), right(b), "j", window, pair).To(o) },
+		"join-asymmetric": func(b builder) {
+			streams.Join(left(b), right(b), "j", streams.Between(ms, size, grace), pair).To(o)
+		},
 		"left-join":           leftJoin,
 		"left-join-in-grace":  leftJoin,
 		"outer-join":          outerJoin,
@@ -231,16 +250,28 @@ func joinPrograms() map[string]func(builder) {
 			streams.LeftJoinTable(left(b), streams.MapTableValues(tableOf(b, "r").Filter(low), shout), leftPair).To(o)
 		},
 		"join-versioned": func(b builder) { streams.LeftJoinTable(left(b), versioned(b, "r"), leftPair).To(o) },
-		"join-global":    func(b builder) { streams.JoinGlobal(left(b), streams.GlobalTableOf(b, text("r")), letter, pair).To(o) },
+		"join-global": func(b builder) {
+			streams.JoinGlobal(left(b), streams.GlobalTableOf(b, text("r")), letter, pair).To(o)
+		},
 		"left-join-global": func(b builder) {
 			streams.LeftJoinGlobal(left(b), streams.GlobalTableOf(b, text("r")), letter, leftPair).To(o)
 		},
 
-		"table-join":           func(b builder) { streams.JoinTables(tableOf(b, "l"), tableOf(b, "r"), pair).Stream().To(o) },
-		"table-left-join":      func(b builder) { streams.LeftJoinTables(tableOf(b, "l"), tableOf(b, "r"), leftPair).Stream().To(o) },
-		"table-outer-join":     func(b builder) { streams.OuterJoinTables(tableOf(b, "l"), tableOf(b, "r"), outerPair).Stream().To(o) },
-		"versioned-table-join": func(b builder) { streams.JoinTables(versioned(b, "l"), versioned(b, "r"), pair).Stream().To(o) },
-		"table-join-count":     func(b builder) { countByLetter(streams.LeftJoinTables(tableOf(b, "l"), tableOf(b, "r"), leftPair)) },
+		"table-join": func(b builder) {
+			streams.JoinTables(tableOf(b, "l"), tableOf(b, "r"), pair).Stream().To(o)
+		},
+		"table-left-join": func(b builder) {
+			streams.LeftJoinTables(tableOf(b, "l"), tableOf(b, "r"), leftPair).Stream().To(o)
+		},
+		"table-outer-join": func(b builder) {
+			streams.OuterJoinTables(tableOf(b, "l"), tableOf(b, "r"), outerPair).Stream().To(o)
+		},
+		"versioned-table-join": func(b builder) {
+			streams.JoinTables(versioned(b, "l"), versioned(b, "r"), pair).Stream().To(o)
+		},
+		"table-join-count": func(b builder) {
+			countByLetter(streams.LeftJoinTables(tableOf(b, "l"), tableOf(b, "r"), leftPair))
+		},
 		"foreign-key-join": func(b builder) {
 			streams.JoinForeignKey(tableOf(b, "l"), tableOf(b, "r"), "j", foreignKey, pair).Stream().To(o)
 		},

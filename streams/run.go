@@ -101,11 +101,24 @@ func New(b *Builder, cfg Config) (*App, error) {
 		cfg.Logger = slog.Default()
 	}
 	app, err := runtime.New(t, runtime.Config{
-		ID: cfg.ID, Client: cfg.Client, StateDir: cfg.StateDir, Memory: cfg.Memory, Workers: cfg.Workers,
-		Standbys: cfg.Standbys, ReplicationFactor: cfg.ReplicationFactor, Address: cfg.Address,
-		AtLeastOnce: cfg.AtLeastOnce, CommitInterval: cfg.CommitInterval,
-		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout,
-		From: cfg.From, Until: cfg.Until, ToEnd: cfg.ToEnd, Idle: cfg.Idle, MaxTaskIdle: cfg.MaxTaskIdle, Logger: cfg.Logger,
+		ID:                 cfg.ID,
+		Client:             cfg.Client,
+		StateDir:           cfg.StateDir,
+		Memory:             cfg.Memory,
+		Workers:            cfg.Workers,
+		Standbys:           cfg.Standbys,
+		ReplicationFactor:  cfg.ReplicationFactor,
+		Address:            cfg.Address,
+		AtLeastOnce:        cfg.AtLeastOnce,
+		CommitInterval:     cfg.CommitInterval,
+		SessionTimeout:     cfg.SessionTimeout,
+		TransactionTimeout: cfg.TransactionTimeout,
+		From:               cfg.From,
+		Until:              cfg.Until,
+		ToEnd:              cfg.ToEnd,
+		Idle:               cfg.Idle,
+		MaxTaskIdle:        cfg.MaxTaskIdle,
+		Logger:             cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
@@ -179,8 +192,16 @@ func (a *App) Status() Status {
 	}
 	for _, t := range s.Tasks {
 		status.Tasks = append(status.Tasks, TaskStatus{
-			Subtopology: t.Subtopology, Partition: t.Partition, Phase: Phase(t.State), Lag: t.Lag, Restored: t.Restored, ToRestore: t.ToRestore,
-			StreamTime: timeOrZero(t.StreamTime), Watermark: timeOrZero(t.Watermark), HeldByTopic: t.Holder.Topic, HeldByPartition: t.Holder.Partition,
+			Subtopology:     t.Subtopology,
+			Partition:       t.Partition,
+			Phase:           Phase(t.State),
+			Lag:             t.Lag,
+			Restored:        t.Restored,
+			ToRestore:       t.ToRestore,
+			StreamTime:      timeOrZero(t.StreamTime),
+			Watermark:       timeOrZero(t.Watermark),
+			HeldByTopic:     t.Holder.Topic,
+			HeldByPartition: t.Holder.Partition,
 		})
 	}
 	return status
@@ -242,7 +263,8 @@ func Reset(ctx context.Context, cfg Config) (deleted []string, err error) {
 		return nil, err
 	}
 	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
-		cmp.Or(cfg.Logger, slog.Default()).Warn("topic not deleted: it may belong to another application", "topic", topic, "application", plan.Kept[topic])
+		cmp.Or(cfg.Logger, slog.Default()).Warn("topic not deleted: it may belong to another application",
+			"topic", topic, "application", plan.Kept[topic])
 	}
 	return plan.Topics, nil
 }

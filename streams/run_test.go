@@ -26,7 +26,11 @@ type cluster struct {
 }
 
 func newCluster(t *testing.T, topics ...string) cluster {
-	node := ottlatest.NewCluster(t, ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1"))
+	node := ottlatest.NewCluster(
+		t,
+		ottlatest.Property("offsets.topic.num.partitions", "1"),
+		ottlatest.Property("transaction.state.log.num.partitions", "1"),
+	)
 	c := cluster{T: t, seeds: kgo.SeedBrokers(node.Bootstrap()...)}
 	c.client = c.connect()
 	created, err := kadm.NewClient(c.client).CreateTopics(t.Context(), 2, 1, nil, topics...)
@@ -42,7 +46,13 @@ func (c cluster) connect(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (c cluster) config() streams.Config {
-	return streams.Config{ID: "app", Client: []kgo.Opt{c.seeds}, StateDir: c.TempDir(), CommitInterval: 10 * ms, Logger: slog.New(slog.DiscardHandler)}
+	return streams.Config{
+		ID:             "app",
+		Client:         []kgo.Opt{c.seeds},
+		StateDir:       c.TempDir(),
+		CommitInterval: 10 * ms,
+		Logger:         slog.New(slog.DiscardHandler),
+	}
 }
 
 // produce writes pairs such as "key=value".
@@ -50,7 +60,12 @@ func (c cluster) produce(topic string, timestamp time.Time, pairs string) {
 	var records []*kgo.Record
 	for _, pair := range strings.Fields(pairs) {
 		key, value, _ := strings.Cut(pair, "=")
-		records = append(records, &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value), Timestamp: timestamp})
+		records = append(records, &kgo.Record{
+			Topic:     topic,
+			Key:       []byte(key),
+			Value:     []byte(value),
+			Timestamp: timestamp,
+		})
 	}
 	must(c, c.client.ProduceSync(c.Context(), records...).FirstErr())
 }
@@ -103,7 +118,9 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	c := newCluster(t, "l", "r", "o", "dead")
 	b := streams.NewBuilder()
 	b.OnError(streams.DeadLetters("dead"))
-	joined := streams.JoinForeignKey(tableOf(b, "l"), tableOf(b, "r"), "j", func(_, v string) (string, bool) { return v[:1], true }, pair)
+	joined := streams.JoinForeignKey(
+		tableOf(b, "l"), tableOf(b, "r"), "j", func(_, v string) (string, bool) { return v[:1], true }, pair,
+	)
 	checked := streams.TryMapValues(left(b), func(v string) (string, error) {
 		if v == "bad" {
 			return "", errors.New("bad value")
@@ -117,7 +134,10 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	has := func(app *streams.App, want map[string]string) func() error {
 		return func() error {
 			got := map[string]string{}
-			err := joined.Scan(app.State(), func(k, v string) bool { got[k] = v; return true })
+			err := joined.Scan(app.State(), func(k, v string) bool {
+				got[k] = v
+				return true
+			})
 			if err != nil || maps.Equal(got, want) {
 				return err
 			}
@@ -152,8 +172,13 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 
 	deleted, err := streams.Reset(t.Context(), cfg)
 	must(t, err)
-	equal(t, "deleted topics", deleted, strings.Fields(`app-g-repartition app-j-changelog app-j-subscription-registration-topic
-		app-j-subscription-response-topic app-j-subscription-store-changelog app-l-changelog app-r-changelog app-w-changelog`))
+	equal(
+		t,
+		"deleted topics",
+		deleted,
+		strings.Fields(`app-g-repartition app-j-changelog app-j-subscription-registration-topic
+		app-j-subscription-response-topic app-j-subscription-store-changelog app-l-changelog app-r-changelog app-w-changelog`),
+	)
 }
 
 func TestRunReadsStoresOfASmallerInput(t *testing.T) {
@@ -167,7 +192,10 @@ func TestRunReadsStoresOfASmallerInput(t *testing.T) {
 	app, _ := c.start(b, c.config())
 	c.eventually(func() error {
 		n := 0
-		if err := rows.Scan(app.State(), func(_, _ string) bool { n++; return true }); err != nil || n == 8 {
+		if err := rows.Scan(app.State(), func(_, _ string) bool {
+			n++
+			return true
+		}); err != nil || n == 8 {
 			return err
 		}
 		return fmt.Errorf("%d of 8 rows", n)
@@ -215,7 +243,10 @@ func TestRunStopsAtABadRecordAndAtChangedWindows(t *testing.T) {
 	c := newCluster(t, "l")
 	program := func(size time.Duration) (builder, streams.WindowedTable[string, int64]) {
 		b := streams.NewBuilder()
-		return b, streams.From(b, streams.NewTopic("l", streams.String, streams.JSON[int]())).GroupByKey().Window(streams.Tumbling(size, 0)).Count("w")
+		return b, streams.From(b, streams.NewTopic("l", streams.String, streams.JSON[int]())).
+			GroupByKey().
+			Window(streams.Tumbling(size, 0)).
+			Count("w")
 	}
 	cfg := c.config()
 	now := time.Now()

@@ -178,7 +178,8 @@ func serdeOr[T any](b *Builder, known Serde[T]) Serde[T] {
 		}
 	}
 	if lost := lostInJSON(t, map[reflect.Type]bool{}); lost != "" && !checked {
-		g.Errorf("the default JSON serde cannot store %v, because it would lose %s: change the type, or call UseSerde", t, lost)
+		g.Errorf("the default JSON serde cannot store %v, because it would lose %s: change the type, or call UseSerde",
+			t, lost)
 	}
 	return JSON[T]()
 }

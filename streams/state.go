@@ -163,13 +163,27 @@ func (s Store[K, V]) Scan(state *State, f func(K, V) bool) error { return s.read
 // [Table.Get] does.
 func (t WindowedTable[K, V]) Fetch(s *State, key K, from, to time.Time) (windows []Record[Windowed[K], V], err error) {
 	values := formatOf(t.port.values)
-	err = reading[K, V]{store: t.store.name, keys: t.store.keys}.at(s, key, func(store topology.Reader, raw []byte) error {
-		return t.store.windows.Fetch(store, raw, max(from.UnixMilli(), 0), to.UnixMilli(), func(start, end, at int64, data []byte) error {
-			value, err := values.Parse(data)
-			windows = append(windows, Record[Windowed[K], V]{Key: windowed(key, start, end), Value: value, Time: timeOf(at)})
-			return err
-		})
-	})
+	err = reading[K, V]{store: t.store.name, keys: t.store.keys}.at(
+		s,
+		key,
+		func(store topology.Reader, raw []byte) error {
+			return t.store.windows.Fetch(
+				store,
+				raw,
+				max(from.UnixMilli(), 0),
+				to.UnixMilli(),
+				func(start, end, at int64, data []byte) error {
+					value, err := values.Parse(data)
+					windows = append(windows, Record[Windowed[K], V]{
+						Key:   windowed(key, start, end),
+						Value: value,
+						Time:  timeOf(at),
+					})
+					return err
+				},
+			)
+		},
+	)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,11 @@ func TestJoinsOfDifferentKeySerdes(t *testing.T) {
 	l := left(b)
 	r := streams.From(b, quoted)
 	streams.Join(l, r, "j", streams.Within(size, 0), pair).To(text("o"))
-	streams.Cogroup(l.GroupByKey(), concat).And(streams.Cogroup(r.GroupByKey(), concat)).Aggregate("c").Stream().To(text("c"))
+	streams.Cogroup(l.GroupByKey(), concat).
+		And(streams.Cogroup(r.GroupByKey(), concat)).
+		Aggregate("c").
+		Stream().
+		To(text("c"))
 	d := streamstest.New(t, b, streamstest.Partitions(5))
 	joined := map[string]string{}
 	cogrouped := map[string]string{}
@@ -48,7 +52,8 @@ func TestJoinsOfDifferentKeySerdes(t *testing.T) {
 	streams.JoinTable(left(b), rows, pair)
 	streams.JoinTables(tableOf(b, "t"), rows, pair)
 	_, err := b.Describe()
-	mentions(t, err, "JoinTable: the inputs have different key serdes", "JoinTables: the inputs have different key serdes")
+	mentions(t, err, "JoinTable: the inputs have different key serdes",
+		"JoinTables: the inputs have different key serdes")
 }
 
 func TestWindowedKeysAreFoundInTheirPartitions(t *testing.T) {
@@ -88,7 +93,12 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 	}
 	streams.Process(in, "p1", put(shared), shared)
 	streams.Process(in, "p2", put(shared), shared)
-	streams.Process(in, "p3", func(*streams.Context[string, string]) func(record) error { return func(record) error { return nil } }, wide)
+	streams.Process(
+		in,
+		"p3",
+		func(*streams.Context[string, string]) func(record) error { return func(record) error { return nil } },
+		wide,
+	)
 	streams.Process(right(b), "p4", put(wide), wide)
 	repartitioned := right(b).Repartition("narrow", 3)
 	repartitioned.Merge(in)
@@ -99,10 +109,12 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 		}
 	}
 	reads := map[string]func(*streams.State, string) (string, bool, error){
-		"table":         rows.Get,
-		"versioned":     versions.Get,
-		"aggregate":     in.GroupByKey().Reduce("reduced", first).Get,
-		"foreign key":   streams.JoinForeignKey(rows, right(b).ToTable("right"), "j", func(k, _ string) (string, bool) { return k, true }, first).Get,
+		"table":     rows.Get,
+		"versioned": versions.Get,
+		"aggregate": in.GroupByKey().Reduce("reduced", first).Get,
+		"foreign key": streams.JoinForeignKey(
+			rows, right(b).ToTable("right"), "j", func(k, _ string) (string, bool) { return k, true }, first,
+		).Get,
 		"repartitioned": repartitioned.ToTable("three").Get,
 		"shared store":  shared.Get,
 		"wide store":    wide.Get,
@@ -144,14 +156,21 @@ func TestScanReadsAllTasks(t *testing.T) {
 	d := streamstest.New(t, b, streamstest.Partitions(2), streamstest.Partitions(5, "r"))
 	rows := 0
 	streamstest.Write(d, text("l"), "a", "v")
-	must(t, store.Scan(d.State(), func(_, _ string) bool { rows++; return true }))
+	must(t, store.Scan(d.State(), func(_, _ string) bool {
+		rows++
+		return true
+	}))
 	equal(t, "rows", rows, 5)
 }
 
 func TestAPanicStopsTheProgramWithAnError(t *testing.T) {
 	for want, program := range map[string]func(builder){
-		"topic l, partition 0, offsets 0 to 1: panic: step": func(b builder) { left(b).Peek(func(_, _ string) { panic("step") }) },
-		"partition 0: panic: commit":                        func(b builder) { tableOf(b, "l").Coalesce().Stream().Peek(func(_, _ string) { panic("commit") }) },
+		"topic l, partition 0, offsets 0 to 1: panic: step": func(b builder) {
+			left(b).Peek(func(_, _ string) { panic("step") })
+		},
+		"partition 0: panic: commit": func(b builder) {
+			tableOf(b, "l").Coalesce().Stream().Peek(func(_, _ string) { panic("commit") })
+		},
 		"panic: time": func(b builder) {
 			streams.From(b, text("l").WithTime(func(_, _ string) time.Time { panic("time") })).Merge(right(b))
 		},
@@ -182,7 +201,8 @@ func TestTypesThatARestoreWouldLoseAreRejected(t *testing.T) {
 	streams.Process(left(b), "p", func(*streams.Context[string, string]) func(record) error { return nil },
 		streams.NewStore("s", streams.String, streams.JSON[writeOnly]()))
 	_, err = b.Describe()
-	mentions(t, err, "writeOnly, because it would lose the unexported field n", "a value of type error", "a map key of type bool", `store "s" cannot hold`)
+	mentions(t, err, "writeOnly, because it would lose the unexported field n",
+		"a value of type error", "a map key of type bool", `store "s" cannot hold`)
 }
 
 type dropsDst struct{ streams.Serde[string] }
@@ -192,7 +212,11 @@ func (dropsDst) Append(_ []byte, v string) ([]byte, error) { return []byte(v), n
 func TestASerdeThatDoesNotAppendCorruptsNoStore(t *testing.T) {
 	b := streams.NewBuilder()
 	streams.TableOf(b, streams.Topic[string, string]{Name: "l", Key: streams.String, Value: dropsDst{streams.String}})
-	mentions(t, streamstest.TryWrite(streamstest.New(t, b), text("l"), record{Value: "more than eight bytes"}), "must start with dst")
+	mentions(
+		t,
+		streamstest.TryWrite(streamstest.New(t, b), text("l"), record{Value: "more than eight bytes"}),
+		"must start with dst",
+	)
 }
 
 func TestARetainedSessionHidesNoOpenOne(t *testing.T) {
@@ -217,12 +241,18 @@ func TestLateAndDeletedKeysLeaveNoState(t *testing.T) {
 		value := []byte("v")
 		now := (i + 5) * 30_000
 		must(t, errors.Join(
-			d.Write("l", topology.Record{Key: key, Value: value, Time: now}), d.Write("l", topology.Record{Key: key, Value: value, Time: 1}),
-			d.Write("v", topology.Record{Key: key, Value: value, Time: now}), d.Write("v", topology.Record{Key: key, Time: now + 1}), d.Commit()))
+			d.Write("l", topology.Record{Key: key, Value: value, Time: now}),
+			d.Write("l", topology.Record{Key: key, Value: value, Time: 1}),
+			d.Write("v", topology.Record{Key: key, Value: value, Time: now}),
+			d.Write("v", topology.Record{Key: key, Time: now + 1}),
+			d.Commit()))
 	}
 	for _, store := range []string{"j-this-join-store", "v"} {
 		entries := 0
-		must(t, d.Store(store, 0).Scan(nil, nil, func(_, _ []byte, _ int64) (bool, error) { entries++; return true, nil }))
+		must(t, d.Store(store, 0).Scan(nil, nil, func(_, _ []byte, _ int64) (bool, error) {
+			entries++
+			return true, nil
+		}))
 		if entries > 12 {
 			t.Errorf("store %s has %d entries", store, entries)
 		}

@@ -29,7 +29,8 @@ func problemOf[T any](serde Serde[T]) string {
 	}
 	if _, isJSON := serde.(*jsonSerde[T]); isJSON {
 		if lost := lostInJSON(reflect.TypeFor[T](), map[reflect.Type]bool{}); lost != "" {
-			return fmt.Sprintf("cannot hold %v as JSON, because it would lose %s: change the type or the serde", reflect.TypeFor[T](), lost)
+			return fmt.Sprintf("cannot hold %v as JSON, because it would lose %s: change the type or the serde",
+				reflect.TypeFor[T](), lost)
 		}
 	}
 	return ""
@@ -40,7 +41,8 @@ func (d *declaration) listedBy(p *processor) error {
 	if slices.Contains(p.uses, d) {
 		return nil
 	}
-	return p.check(fmt.Errorf("%s: the store or timers must be among the last arguments of Process at %s", graph.Caller(), p.node.At))
+	return p.check(fmt.Errorf("%s: the store or timers must be among the last arguments of Process at %s",
+		graph.Caller(), p.node.At))
 }
 
 // A Store declares a key-value store for [Process]. Each task has its own part of it. Writes are

@@ -25,7 +25,9 @@ func (s Stream[K, V]) To(topic Topic[K, V]) {
 
 // Filter returns the records for which keep returns true, and all tombstones.
 func (s Stream[K, V]) Filter(keep func(K, V) bool) Stream[K, V] {
-	return s.where(s.port.add(graph.Node{Step: "Filter"}, keep), func(e *engine.Event[K, V]) bool { return e.Null || keep(e.Key, e.Value) })
+	return s.where(s.port.add(graph.Node{Step: "Filter"}, keep), func(e *engine.Event[K, V]) bool {
+		return e.Null || keep(e.Key, e.Value)
+	})
 }
 
 // DropTombstones returns the records whose values are not null.
@@ -45,12 +47,18 @@ func (s Stream[K, V]) Peek(f func(K, V)) Stream[K, V] {
 }
 
 func (s Stream[K, V]) where(n *graph.Node, keep func(*engine.Event[K, V]) bool) Stream[K, V] {
-	return Stream[K, V]{connect(s.port, withValues[V](s.port, n), func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
-		if !keep(e) {
-			return nil
-		}
-		return o.Add(*e)
-	})}
+	return Stream[K, V]{
+		connect(
+			s.port,
+			withValues[V](s.port, n),
+			func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+				if !keep(e) {
+					return nil
+				}
+				return o.Add(*e)
+			},
+		),
+	}
 }
 
 // Branch splits the stream into the records for which match returns true, and the rest, which includes
@@ -137,44 +145,54 @@ func TryMapValues[K, V, V2 any](s Stream[K, V], f func(V) (V2, error)) Stream[K,
 }
 
 func mapValues[K, V, V2 any](s Stream[K, V], n *graph.Node, f func(V) (V2, error)) Stream[K, V2] {
-	return Stream[K, V2]{connect(s.port, withValues[V2](s.port, n), func(t *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
-		if e.Null {
-			return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
-		}
-		v, err := f(e.Value)
-		if err != nil {
-			return fail(t, n, e.Source, err)
-		}
-		return o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()})
-	})}
+	return Stream[K, V2]{
+		connect(
+			s.port,
+			withValues[V2](s.port, n),
+			func(t *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
+				if e.Null {
+					return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
+				}
+				v, err := f(e.Value)
+				if err != nil {
+					return fail(t, n, e.Source, err)
+				}
+				return o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()})
+			},
+		),
+	}
 }
 
 // FlatMapValues replaces each record with one record for each value that f returns.
 func FlatMapValues[K, V, V2 any](s Stream[K, V], f func(V) []V2) Stream[K, V2] {
 	out := withValues[V2](s.port, s.port.add(graph.Node{Step: "FlatMapValues"}, f))
-	return Stream[K, V2]{connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
-		if e.Null {
-			return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
-		}
-		for _, v := range f(e.Value) {
-			if err := o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()}); err != nil {
-				return err
+	return Stream[K, V2]{
+		connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
+			if e.Null {
+				return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
 			}
-		}
-		return nil
-	})}
+			for _, v := range f(e.Value) {
+				if err := o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()}); err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
+	}
 }
 
 // Map replaces each key and value with the results of f. It drops tombstones.
 func Map[K, V, K2, V2 any](s Stream[K, V], f func(K, V) (K2, V2)) Stream[K2, V2] {
 	out := withKeys[K2, V2](s.port, s.port.add(graph.Node{Step: "Map"}, f))
-	return Stream[K2, V2]{connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K2, V2]) error {
-		if e.Null {
-			return nil
-		}
-		k, v := f(e.Key, e.Value)
-		return o.Add(engine.Event[K2, V2]{Key: k, Value: v, Meta: e.Rekeyed()})
-	})}
+	return Stream[K2, V2]{
+		connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K2, V2]) error {
+			if e.Null {
+				return nil
+			}
+			k, v := f(e.Key, e.Value)
+			return o.Add(engine.Event[K2, V2]{Key: k, Value: v, Meta: e.Rekeyed()})
+		}),
+	}
 }
 
 // SelectKey replaces each key with the result of f. It drops tombstones.
@@ -221,7 +239,9 @@ func FlatMap[K, V, K2, V2 any](s Stream[K, V], f func(key K, value V, emit func(
 // Transform is the general step without state. f sees whole records, including nulls, times and
 // headers, and may emit any number of records. An emitted record with a zero Time gets that of the
 // input. An error goes to the [ErrorPolicy], and does not take back what f has emitted.
-func Transform[K, V, K2, V2 any](s Stream[K, V], f func(r Record[K, V], emit func(Record[K2, V2])) error) Stream[K2, V2] {
+func Transform[K, V, K2, V2 any](
+	s Stream[K, V], f func(r Record[K, V], emit func(Record[K2, V2])) error,
+) Stream[K2, V2] {
 	n := s.port.add(graph.Node{Step: "Transform"}, f)
 	return Stream[K2, V2]{process(s.port, n, func(c *Context[K2, V2]) func(Record[K, V]) error {
 		emit := c.Forward

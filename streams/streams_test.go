@@ -63,7 +63,11 @@ func TestBuildErrorsNameTheirLines(t *testing.T) {
 	streams.Join(s, s, "j", streams.Within(0, -ms), pair)
 	want = append(want, nextLine()+"JoinTable: an earlier step has computed the keys")
 	streams.JoinTable(streams.SelectKey(s, letter), tableOf(b, "r"), pair)
-	want = append(want, nextLine()+"the default JSON serde cannot store streams_test.private, because it would lose the unexported field sum")
+	want = append(
+		want,
+		nextLine()+
+			"the default JSON serde cannot store streams_test.private, because it would lose the unexported field sum",
+	)
 	streams.Aggregate(s.GroupByKey(), "private", func(p private, _ string) private { return private{p.sum + 1} })
 	want = append(want, nextLine()+"UseSerde: call it once")
 	streams.UseSerde(b, streams.JSON[private]())
@@ -100,11 +104,19 @@ func TestErrorPolicies(t *testing.T) {
 		return streamstest.New(t, b)
 	}
 	header := []streams.Header{{Key: "h", Value: []byte("1")}}
-	input := []record{{Value: "2"}, {Value: "-1", Headers: header}, {Value: "x"}, {Value: "0"}, {Value: "1", Time: at(-5)}, {Value: "4"}}
+	input := []record{
+		{Value: "2"},
+		{Value: "-1", Headers: header},
+		{Value: "x"},
+		{Value: "0"},
+		{Value: "1", Time: at(-5)},
+		{Value: "4"},
+	}
 
 	err := streamstest.TryWrite(start(streams.Stop()), text("l"), input...)
 	e, ok := errors.AsType[*streams.RecordError](err)
-	if !ok || e.Topic != "l" || e.Offset != 1 || !errors.Is(err, failure) || !strings.Contains(err.Error(), "streams_test.go:") {
+	if !ok || e.Topic != "l" || e.Offset != 1 || !errors.Is(err, failure) ||
+		!strings.Contains(err.Error(), "streams_test.go:") {
 		t.Errorf("Stop: %v, want the error of offset 1 with its step", err)
 	}
 	for _, p := range []streams.ErrorPolicy{streams.Skip(), streams.DeadLetters("dead")} {
@@ -123,7 +135,9 @@ func TestErrorPolicies(t *testing.T) {
 func TestAnInvalidGlobalRowFailsOnlyItsRecords(t *testing.T) {
 	b := streams.NewBuilder()
 	b.OnError(streams.Skip())
-	streams.JoinGlobal(left(b), streams.GlobalTableOf(b, numbers("r")), letter, func(_ string, n int64) int64 { return n }).To(numbers("o"))
+	streams.JoinGlobal(left(b), streams.GlobalTableOf(b, numbers("r")), letter, func(_ string, n int64) int64 {
+		return n
+	}).To(numbers("o"))
 	d := streamstest.New(t, b)
 	streamstest.Write(d, text("r"), "a", "no number")
 	streamstest.Write(d, numbers("r"), "b", 7)
@@ -135,8 +149,11 @@ func TestAnInvalidGlobalRowFailsOnlyItsRecords(t *testing.T) {
 func TestUntouchedBytesAndHeadersAreForwarded(t *testing.T) {
 	const raw = `{"total": 5, "unknown": [1]}`
 	b := streams.NewBuilder()
-	s := streams.From(b, streams.NewTopic("l", streams.String, streams.JSON[Order]())).Filter(func(_ string, o Order) bool { return o.Total > 0 })
-	streams.SelectKey(s, func(string, Order) string { return "" }).Repartition("p", 0).To(streams.NewTopic("o", streams.JSON[string](), streams.JSON[Order]()))
+	s := streams.From(b, streams.NewTopic("l", streams.String, streams.JSON[Order]())).
+		Filter(func(_ string, o Order) bool { return o.Total > 0 })
+	streams.SelectKey(s, func(string, Order) string { return "" }).
+		Repartition("p", 0).
+		To(streams.NewTopic("o", streams.JSON[string](), streams.JSON[Order]()))
 	d := streamstest.New(t, b)
 	in := record{Key: "k", Value: raw, Time: at(7), Headers: []streams.Header{{Key: "h", Value: []byte("1")}}}
 	streamstest.WriteRecords(d, text("l"), in)
@@ -214,7 +231,10 @@ func TestTablesConverge(t *testing.T) {
 		want := joinFinal(final["l"], final["r"])
 		for name, table := range counts {
 			got := map[string]int64{}
-			must(t, table.Scan(d.state(), func(k string, n int64) bool { got[k] = n; return true }))
+			must(t, table.Scan(d.state(), func(k string, n int64) bool {
+				got[k] = n
+				return true
+			}))
 			maps.DeleteFunc(got, func(_ string, n int64) bool { return n == 0 })
 			equal(t, fmt.Sprint(name, " with seed ", seed), got, want[name])
 		}
@@ -232,7 +252,9 @@ func joinFinal(l, r map[string]string) map[string]map[string]int64 {
 	for key, v := range l {
 		want["left"][leftPair(v, find(r, v[:1]))]++
 		want["coalesced"][leftPair(v, find(r, key))]++
-		for name, match := range map[string]*string{"foreign": find(r, v[:1]), "self": find(l, v[:1]), "suppress": find(r, key)} {
+		for name, match := range map[string]*string{
+			"foreign": find(r, v[:1]), "self": find(l, v[:1]), "suppress": find(r, key),
+		} {
 			if match != nil {
 				want[name][leftPair(v, match)]++
 			}
@@ -294,7 +316,9 @@ func TestWatermarksKeepAReplayComplete(t *testing.T) {
 		first := streams.WindowedStream(windows(streams.GroupBy(left(b), "g", letter)).Final())
 		all := streams.GroupBy(first, "all", func(streams.Windowed[string], int64) string { return "all" })
 		sums := all.Window(streams.Tumbling(time.Second, 0)).Reduce("second", func(a, b int64) int64 { return a + b })
-		streams.SelectKey(streams.WindowedStream(sums.Final()), func(w streams.Windowed[string], _ int64) string { return w.Key }).To(numbers("o"))
+		streams.SelectKey(streams.WindowedStream(sums.Final()), func(w streams.Windowed[string], _ int64) string {
+			return w.Key
+		}).To(numbers("o"))
 		for _, watermarks := range []bool{true, false} {
 			d := newRawDriverWith(t, b, graph.Options{Watermarks: watermarks}, driver.Config{DefaultPartitions: 3})
 			for partition := range int32(3) {
@@ -314,7 +338,8 @@ func TestWatermarksKeepAReplayComplete(t *testing.T) {
 				total += n
 			}
 			if late := d.Counts().Late; early == 0 || watermarks != (total == 600) || watermarks != (late == 0) {
-				t.Errorf("%s, watermarks %v: %d of 600 records counted, %d late, %d results before the end", name, watermarks, total, late, early)
+				t.Errorf("%s, watermarks %v: %d of 600 records counted, %d late, %d results before the end",
+					name, watermarks, total, late, early)
 			}
 		}
 	}
@@ -325,7 +350,9 @@ func TestStateIsReadable(t *testing.T) {
 	grouped := left(b).GroupByKey()
 	hour := time.Hour
 	windowed := map[string]streams.WindowedTable[string, int64]{
-		"[0 10]=2 [100000 100010]=1":         grouped.Window(streams.Tumbling(size, 0).Retain(hour)).Count("tumbling").Final(),
+		"[0 10]=2 [100000 100010]=1": grouped.Window(streams.Tumbling(size, 0).Retain(hour)).
+			Count("tumbling").
+			Final(),
 		"[0 10]=2 [2 12]=1 [99990 100000]=1": grouped.Window(streams.Sliding(size, 0).Retain(hour)).Count("sliding"),
 		"[1 3]=2 [100000 100000]=1":          grouped.Sessions(streams.Session(gap, 0).Retain(hour)).Count("sessions"),
 	}
@@ -336,9 +363,16 @@ func TestStateIsReadable(t *testing.T) {
 	stored := computed.Materialize("stored")
 	d := streamstest.New(t, b, streamstest.Partitions(3))
 	for _, topic := range []string{"l", "r", "g"} {
-		streamstest.WriteRecords(d, text(topic), record{Key: "a", Value: "1", Time: at(1)}, record{Key: "a", Value: "2", Time: at(3)},
-			record{Key: "b", Value: "3", Time: at(4)}, record{Key: "c", Value: "4", Time: at(4)}, record{Key: "c", Tombstone: true, Time: at(5)},
-			record{Key: "a", Value: "5", Time: at(100_000)})
+		streamstest.WriteRecords(
+			d,
+			text(topic),
+			record{Key: "a", Value: "1", Time: at(1)},
+			record{Key: "a", Value: "2", Time: at(3)},
+			record{Key: "b", Value: "3", Time: at(4)},
+			record{Key: "c", Value: "4", Time: at(4)},
+			record{Key: "c", Tombstone: true, Time: at(5)},
+			record{Key: "a", Value: "5", Time: at(100_000)},
+		)
 	}
 	d.Restart()
 	for i, table := range []interface {
@@ -347,7 +381,10 @@ func TestStateIsReadable(t *testing.T) {
 	}{rows, versions, global, stored} {
 		got := map[string]string{}
 		suffix := strings.Repeat("!", i/3)
-		must(t, table.Scan(d.State(), func(k, v string) bool { got[k] = v; return true }))
+		must(t, table.Scan(d.State(), func(k, v string) bool {
+			got[k] = v
+			return true
+		}))
 		equal(t, "rows", got, map[string]string{"a": "5" + suffix, "b": "3" + suffix})
 		equal(t, "row a", fmt.Sprint(table.Get(d.State(), "a")), fmt.Sprint("5"+suffix, true, nil))
 		equal(t, "row c", fmt.Sprint(table.Get(d.State(), "c")), fmt.Sprint("", false, nil))
@@ -376,18 +413,29 @@ func TestStateIsReadable(t *testing.T) {
 }
 
 func TestExpiredStateIsDeleted(t *testing.T) {
-	for _, name := range []string{"hopping-final", "sliding-final", "session-final", "outer-join", "versioned", "suppress"} {
+	for _, name := range []string{
+		"hopping-final", "sliding-final", "session-final", "outer-join", "versioned", "suppress",
+	} {
 		for _, replay := range []bool{false, true} {
 			b := streams.NewBuilder()
 			programs()[name](b)
 			d := newRawDriverWith(t, b, graph.Options{Bounded: replay}, driver.Config{})
 			for i := range int64(300) {
-				must(t, errors.Join(d.Write("l", topology.Record{Key: []byte("a"), Value: []byte("v"), Time: i * 30_000}), d.Commit()))
+				must(
+					t,
+					errors.Join(
+						d.Write("l", topology.Record{Key: []byte("a"), Value: []byte("v"), Time: i * 30_000}),
+						d.Commit(),
+					),
+				)
 			}
 			must(t, d.Restart())
 			for _, spec := range d.Layout().Topology.Subtopologies[0].Stores {
 				entries := 0
-				must(t, d.Store(spec.Name, 0).Scan(nil, nil, func(_, _ []byte, _ int64) (bool, error) { entries++; return true, nil }))
+				must(t, d.Store(spec.Name, 0).Scan(nil, nil, func(_, _ []byte, _ int64) (bool, error) {
+					entries++
+					return true, nil
+				}))
 				if entries > 12 {
 					t.Errorf("%s, replay %v: store %s has %d entries", name, replay, spec.Name, entries)
 				}

@@ -31,7 +31,9 @@ func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) engine.Lookup[K, V]
 // TableOf returns the table of a topic. Its store has the name of the topic. A record replaces the row
 // of its key, whatever its time, and a tombstone deletes the row.
 func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
-	return materialize(source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name, false)
+	return materialize(
+		source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name, false,
+	)
 }
 
 // VersionedTableOf is like [TableOf], but the table keeps each value for history after a later one has
@@ -40,7 +42,11 @@ func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
 // history behind the table's stream time is late.
 func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Duration) Table[K, V] {
 	in := source(b, "From", topic.checked(b), topology.Input{Table: true}, nil)
-	out := withValues[V](in, in.add(graph.Node{Step: "VersionedTable", Name: topic.Name, Stores: plainStores(b, topic.Name)}))
+	out := withValues[V](in, in.add(graph.Node{
+		Step:   "VersionedTable",
+		Name:   topic.Name,
+		Stores: plainStores(b, topic.Name),
+	}))
 	retention := millis(b, "history", history, 0)
 	versions := func(t *graph.Task) *engine.Versions[K, V] {
 		return graph.Once(t, out.node, func() *engine.Versions[K, V] {
@@ -48,7 +54,12 @@ func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Dura
 		})
 	}
 	in.read(func(t *graph.Task) engine.Flow[K, V] { return versions(t).Writer(out.flow(t)) })
-	return Table[K, V]{port: out, open: func(t *graph.Task) engine.Lookup[K, V] { return versions(t).Lookup }, store: topic.Name, versioned: true}
+	return Table[K, V]{
+		port:      out,
+		open:      func(t *graph.Task) engine.Lookup[K, V] { return versions(t).Lookup },
+		store:     topic.Name,
+		versioned: true,
+	}
 }
 
 // ToTable returns the table with the latest value of each key of the stream, in the store name.
@@ -60,14 +71,19 @@ func (s Stream[K, V]) ToTable(name string) Table[K, V] {
 func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Task) *engine.Rows[V]) {
 	out.values = serdeOr(out.b, out.values)
 	rows := func(t *graph.Task) *engine.Rows[V] {
-		return graph.Once(t, out.node, func() *engine.Rows[V] { return engine.NewRows(t.Scope, name, formatOf(out.values)) })
+		return graph.Once(t, out.node, func() *engine.Rows[V] {
+			return engine.NewRows(t.Scope, name, formatOf(out.values))
+		})
 	}
 	open := func(t *graph.Task) engine.Lookup[K, V] { return engine.LookupRows(rows(t), formatOf(out.keys)) }
 	return Table[K, V]{port: out, open: open, store: name}, rows
 }
 
 func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[K, V] {
-	table, rows := stored(withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})), name)
+	table, rows := stored(
+		withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})),
+		name,
+	)
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		return engine.Materialize(t.Scope, rows(t), formatOf(in.keys), quiet, table.port.flow(t))
 	})
@@ -85,11 +101,17 @@ func (t Table[K, V]) Stream() Stream[K, V] {
 	if !t.versioned {
 		return Stream[K, V]{t.port}
 	}
-	return Stream[K, V]{connect(t.port, withValues[V](t.port, t.port.node), func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
-		change := *e
-		change.Stale = false
-		return o.Add(change)
-	})}
+	return Stream[K, V]{
+		connect(
+			t.port,
+			withValues[V](t.port, t.port.node),
+			func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+				change := *e
+				change.Stale = false
+				return o.Add(change)
+			},
+		),
+	}
 }
 
 // Filter returns the table with the rows for which keep returns true.
@@ -149,15 +171,25 @@ func view[K, V, V2 any](t Table[K, V], out *port[K, V2], row func(K, V) (V2, boo
 // <name>-store, and have no headers.
 func (t Table[K, V]) Suppress(name string, wait time.Duration) Table[K, V] {
 	out, open := suppress(t.port, name, wait)
-	return Table[K, V]{port: out, open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) }}
+	return Table[K, V]{
+		port: out,
+		open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
+	}
 }
 
-func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (*port[K, V], func(*graph.Task) *engine.Suppressor[K, V]) {
+func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (
+	*port[K, V], func(*graph.Task) *engine.Suppressor[K, V],
+) {
 	store := name + "-store"
 	ms := millis(in.b, "wait", wait, 0)
 	values := serdeOr(in.b, in.values)
 	in.b.graph().CheckName("step", name)
-	out := withValues[V](in, in.add(graph.Node{Step: "Suppress", Name: name, Delay: ms, Stores: plainStores(in.b, store, engine.TimersOf(store))}))
+	out := withValues[V](in, in.add(graph.Node{
+		Step:   "Suppress",
+		Name:   name,
+		Delay:  ms,
+		Stores: plainStores(in.b, store, engine.TimersOf(store)),
+	}))
 	open := func(t *graph.Task) *engine.Suppressor[K, V] {
 		return graph.Once(t, out.node, func() *engine.Suppressor[K, V] {
 			return engine.NewSuppressor(t.Scope, store, formatOf(in.keys), formatOf(values), ms)
@@ -176,13 +208,18 @@ func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (*port[
 // the earlier values appear depends on timing. The changes have no headers.
 func (t Table[K, V]) Coalesce() Table[K, V] {
 	out, open := coalesce(t.port)
-	return Table[K, V]{port: out, open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) }}
+	return Table[K, V]{
+		port: out,
+		open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
+	}
 }
 
 func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *engine.Coalescer[K, V]) {
 	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce"}))
 	open := func(t *graph.Task) *engine.Coalescer[K, V] {
-		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] { return engine.NewCoalescer[K, V](t.Scope, formatOf(in.keys)) })
+		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] {
+			return engine.NewCoalescer[K, V](t.Scope, formatOf(in.keys))
+		})
 	}
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		push, flush := open(t).Operator(out.flow(t))

@@ -73,7 +73,15 @@ func checkTime(ms int64) error {
 // decode sets all fields of e, which is the zero value. If changes is set, the value is a change of a
 // regrouped table.
 func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *engine.Event[K, V]) error {
-	e.Meta = engine.Meta{Time: r.Timestamp, RawKey: r.Key, RawValue: r.Value, Headers: r.Headers, Source: r, NullKey: r.Key == nil, Null: r.Value == nil}
+	e.Meta = engine.Meta{
+		Time:     r.Timestamp,
+		RawKey:   r.Key,
+		RawValue: r.Value,
+		Headers:  r.Headers,
+		Source:   r,
+		NullKey:  r.Key == nil,
+		Null:     r.Value == nil,
+	}
 	if !e.NullKey {
 		if err := t.Key.Decode(r.Key, &e.Key); err != nil {
 			return fmt.Errorf("cannot decode the key: %w", err)
@@ -96,7 +104,9 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 }
 
 // source adds a node that reads a topic.
-func source[K, V any](b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V]) *port[K, V] {
+func source[K, V any](
+	b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V],
+) *port[K, V] {
 	out := &port[K, V]{b: b, keys: topic.Key, values: topic.Value}
 	in.Topic = topic.Name
 	if topic.Time != nil {

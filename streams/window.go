@@ -54,11 +54,17 @@ func (s Sessions) Retain(d time.Duration) Sessions { return Sessions{s.windows.R
 const maxWindows = 100_000
 
 func (w Windows) checked(b *Builder) engine.Windows {
-	c := engine.Windows{Kind: w.kind, Size: millis(b, "window size", w.size, 1), Grace: millis(b, "grace period", w.grace, 0), Retain: millis(b, "retention", w.retain, 0)}
+	c := engine.Windows{
+		Kind:   w.kind,
+		Size:   millis(b, "window size", w.size, 1),
+		Grace:  millis(b, "grace period", w.grace, 0),
+		Retain: millis(b, "retention", w.retain, 0),
+	}
 	c.Slide = c.Size
 	if w.advance != w.size {
 		if c.Slide = millis(b, "window advance", w.advance, 1); c.Slide > c.Size || c.Size/c.Slide > maxWindows {
-			b.graph().Errorf("invalid window advance %v: it must be at most the size %v, and at least 1/%d of it", w.advance, w.size, maxWindows)
+			b.graph().Errorf("invalid window advance %v: it must be at most the size %v, and at least 1/%d of it",
+				w.advance, w.size, maxWindows)
 		}
 	}
 	return c
@@ -85,7 +91,9 @@ func (g GroupedWindows[K, V]) Reduce(name string, reduce func(acc, value V) V) W
 }
 
 // AggregateWindows is like [Aggregate] for each window.
-func AggregateWindows[K, V, A any](g GroupedWindows[K, V], name string, add func(acc A, value V) A) WindowedTable[K, A] {
+func AggregateWindows[K, V, A any](
+	g GroupedWindows[K, V], name string, add func(acc A, value V) A,
+) WindowedTable[K, A] {
 	return aggregateWindows(g.port, name, g.windows, aggregating(g.port.values, add))
 }
 
@@ -112,7 +120,9 @@ func (g GroupedSessions[K, V]) Reduce(name string, reduce func(acc, value V) V) 
 
 // AggregateSessions is like [Aggregate] for each session. merge combines the aggregates of two sessions
 // that a record connects.
-func AggregateSessions[K, V, A any](g GroupedSessions[K, V], name string, add func(acc A, value V) A, merge func(earlier, later A) A) WindowedTable[K, A] {
+func AggregateSessions[K, V, A any](
+	g GroupedSessions[K, V], name string, add func(acc A, value V) A, merge func(earlier, later A) A,
+) WindowedTable[K, A] {
 	return aggregateWindows(g.port, name, g.windows, aggregating(g.port.values, add).merging(merge))
 }
 
@@ -137,14 +147,21 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 	w := windows.checked(in.b)
 	in = partitioned(in, name, serdeOr(b, in.keys))
 	store := &windowStore[K, A]{name: name, windows: w, keys: in.keys}
-	stores := claimStores(b, func(p engine.Policy) []topology.StoreSpec { return w.Stores(name, p, store.finals != nil) })
+	stores := claimStores(b, func(p engine.Policy) []topology.StoreSpec {
+		return w.Stores(name, p, store.finals != nil)
+	})
 	n := in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: stores}, f.functions...)
 	keys := windowSerde[K]{key: in.keys, size: w.Size, session: w.Kind == engine.SessionWindows}
 	store.updates = &port[Windowed[K], A]{b: b, node: n, keys: keys, values: serdeOr(b, f.serde)}
 	f.Format = formatOf(store.updates.values)
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
 		spec := engine.Windowing[K, Windowed[K], V, A]{
-			Windows: w, Name: name, Keys: formatOf(in.keys), Fold: f.Fold, Wrap: windowed[K], Updates: store.updates.flow(t),
+			Windows: w,
+			Name:    name,
+			Keys:    formatOf(in.keys),
+			Fold:    f.Fold,
+			Wrap:    windowed[K],
+			Updates: store.updates.flow(t),
 		}
 		if store.finals != nil {
 			spec.Finals = store.finals.flow(t)

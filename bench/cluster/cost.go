@@ -371,6 +371,7 @@ func (c *cluster) create(ctx context.Context) error {
 			return err
 		}
 	}
-	fmt.Fprintf(c.b.out, "creation of %d partitions, 1 replica each\t%s\t%.2f s\t%.2f broker CPU s\n", c.b.partitions, c.side, time.Since(began).Seconds(), (c.cpu() - cpu).Seconds())
+	fmt.Fprintf(c.b.out, "creation of %d partitions, 1 replica each\t%s\t%.2f s\t%.2f broker CPU s\n",
+		c.b.partitions, c.side, time.Since(began).Seconds(), (c.cpu() - cpu).Seconds())
 	return nil
 }

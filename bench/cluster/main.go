@@ -50,21 +50,35 @@ type bench struct {
 }
 
 func main() {
-	b := &bench{rig: rig.New("cluster"), sides: []string{rig.Ottla, rig.Kafka}, out: tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)}
+	b := &bench{
+		rig:   rig.New("cluster"),
+		sides: []string{rig.Ottla, rig.Kafka},
+		out:   tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0),
+	}
 	list := func(name, split, usage string, to *[]string) {
 		flag.Func(name, usage, func(s string) error {
 			*to = strings.Split(s, split)
 			return nil
 		})
 	}
-	list("side", ",", "brokers to measure, in order; the suffix "+synced+" enables fsync before each acknowledgement (default ottla,kafka)", &b.sides)
+	list(
+		"side",
+		",",
+		"brokers to measure, in order; the suffix "+synced+
+			" enables fsync before each acknowledgement (default ottla,kafka)",
+		&b.sides,
+	)
 	list("set", ";", "additional properties for every node: key=value;…", &b.settings)
 	flag.IntVar(&b.rounds, "rounds", 3, "repetitions of each fault and each cost measurement")
 	flag.IntVar(&b.partitions, "partitions", 10000, "number of partitions to create, with one replica each")
 	flag.DurationVar(&b.warm, "warm", 10*time.Second, "warm-up before each cost measurement")
 	flag.DurationVar(&b.duration, "time", 10*time.Second, "duration of each cost measurement")
-	b.rig.Main(rig.Measurement{Name: "faults", Run: b.each((*cluster).faults)}, rig.Measurement{Name: "rates", Run: b.costs((*cluster).rates)},
-		rig.Measurement{Name: "full", Run: b.costs((*cluster).full)}, rig.Measurement{Name: "create", Run: b.each((*cluster).create)})
+	b.rig.Main(
+		rig.Measurement{Name: "faults", Run: b.each((*cluster).faults)},
+		rig.Measurement{Name: "rates", Run: b.costs((*cluster).rates)},
+		rig.Measurement{Name: "full", Run: b.costs((*cluster).full)},
+		rig.Measurement{Name: "create", Run: b.each((*cluster).create)},
+	)
 }
 
 // each returns a function that runs measure on a new cluster of each broker.

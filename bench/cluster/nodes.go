@@ -148,7 +148,9 @@ func (c *cluster) topic(ctx context.Context, name string, partitions int32, fact
 		return fmt.Errorf("creating %s: %w", name, err)
 	}
 	for i := range c.nodes {
-		if err := c.await(ctx, 5*time.Minute, func() error { return c.checkLeaders(ctx, i, name, int(partitions), int(factor)) }); err != nil {
+		if err := c.await(ctx, 5*time.Minute, func() error {
+			return c.checkLeaders(ctx, i, name, int(partitions), int(factor))
+		}); err != nil {
 			return err
 		}
 	}

@@ -38,7 +38,14 @@ type tracker struct {
 
 // probe starts one prober per partition of a topic. The probers run until ctx is cancelled.
 func (c *cluster) probe(ctx context.Context, topic string, partitions int) (*tracker, *sync.WaitGroup) {
-	t := &tracker{c: c, topic: topic, leaders: make([]atomic.Int32, partitions), last: make([]time.Time, partitions), gap: make([]time.Duration, partitions), fatal: map[string]int{}}
+	t := &tracker{
+		c:       c,
+		topic:   topic,
+		leaders: make([]atomic.Int32, partitions),
+		last:    make([]time.Time, partitions),
+		gap:     make([]time.Duration, partitions),
+		fatal:   map[string]int{},
+	}
 	var wg sync.WaitGroup
 	for p := range partitions {
 		t.leaders[p].Store(-1)

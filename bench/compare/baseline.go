@@ -173,7 +173,8 @@ func (s *server) produce(dst, correlation []byte, version int16, body []byte) ([
 		return nil, nil, err
 	}
 	resp := kmsg.ProduceResponse{Version: version, Topics: []kmsg.ProduceResponseTopic{{
-		Topic: req.Topics[0].Topic, Partitions: []kmsg.ProduceResponseTopicPartition{{Partition: part.Partition, BaseOffset: int64(base)}},
+		Topic:      req.Topics[0].Topic,
+		Partitions: []kmsg.ProduceResponseTopicPartition{{Partition: part.Partition, BaseOffset: int64(base)}},
 	}}}
 	at := len(dst)
 	dst = resp.AppendTo(append(append(dst, 0, 0, 0, 0), correlation...))
@@ -263,7 +264,8 @@ func (s *server) fetch(conn net.Conn, from *cursor, correlation []byte, version 
 	at := part.FetchOffset / records * each
 	n := min(size-at, max(each, int64(part.PartitionMaxBytes)/each*each))
 	resp := kmsg.FetchResponse{Version: version, Topics: []kmsg.FetchResponseTopic{{
-		Topic: req.Topics[0].Topic, Partitions: []kmsg.FetchResponseTopicPartition{{Partition: part.Partition, HighWatermark: int64(next)}},
+		Topic:      req.Topics[0].Topic,
+		Partitions: []kmsg.FetchResponseTopicPartition{{Partition: part.Partition, HighWatermark: int64(next)}},
 	}}}
 	head := resp.AppendTo(append(make([]byte, 4, 128), correlation...)) // the last field is the size of the records
 	binary.BigEndian.PutUint32(head, uint32(int64(len(head)-4)+n))

@@ -33,7 +33,10 @@ var durableRows = []scenario{
 	durableRow("16kb-100", "produce, 16 KB batches, 100 partitions", 100, 16<<10, 4, 1),
 	durableRow("64kb-6", "produce, 64 KB batches, 6 partitions", 6, 64<<10, 6, 1),
 	{
-		name: "p99-100", title: "end to end, 2,000 records/s of 1 KB, 100 partitions", kind: load.Latency, partitions: 100,
+		name:       "p99-100",
+		title:      "end to end, 2,000 records/s of 1 KB, 100 partitions",
+		kind:       load.Latency,
+		partitions: 100,
 		set: func(l *load.Load) {
 			l.Batch = 1
 			l.Connections = 6
@@ -138,7 +141,8 @@ func (b *bench) selectDurable() (rows []scenario, sides []string, err error) {
 	}
 	for name := range strings.SplitSeq(b.sides, ",") {
 		if !slices.Contains(durableSides, name) || name == rig.Before && b.rig.Before == "" {
-			return nil, nil, fmt.Errorf("invalid side %q in -sides; use %s, the last only with -before", name, strings.Join(durableSides, ", "))
+			return nil, nil, fmt.Errorf("invalid side %q in -sides; use %s, the last only with -before",
+				name, strings.Join(durableSides, ", "))
 		}
 		sides = append(sides, name)
 	}
@@ -153,7 +157,9 @@ func nodeDirs(dir string, nodes int) (dirs []string) {
 }
 
 // durableRow measures one row in alternating runs. The first run of each side is a warm-up.
-func (b *bench) durableRow(ctx context.Context, s scenario, sides []*durableSide, dir string, nodes int, last bool) (err error) {
+func (b *bench) durableRow(
+	ctx context.Context, s scenario, sides []*durableSide, dir string, nodes int, last bool,
+) (err error) {
 	began := time.Now()
 	for _, d := range sides {
 		d.topic = s.name + "-" + d.name
@@ -179,7 +185,10 @@ func (b *bench) durableRow(ctx context.Context, s scenario, sides []*durableSide
 	}
 	for _, d := range sides {
 		if !last && d.cluster.Leaders == nil {
-			err = errors.Join(err, d.admin(func(adm *kadm.Client) error { _, err := adm.DeleteTopic(ctx, d.topic); return err }))
+			err = errors.Join(err, d.admin(func(adm *kadm.Client) error {
+				_, err := adm.DeleteTopic(ctx, d.topic)
+				return err
+			}))
 		}
 	}
 	fmt.Fprintf(os.Stderr, "%s on %d nodes took %v\n", s.name, nodes, time.Since(began).Round(time.Second))

@@ -12,8 +12,10 @@ import (
 // durableSides lists the sides of the durable rows, in the order of the table's columns.
 var durableSides = []string{rig.Ottla, rig.Kafka, kafkaSynced, perFile, shared, rig.Before}
 
-const durableHeader = "| workload | nodes | metric | Ottla | Apache Kafka | Apache Kafka, flush.messages=1 | minimal, sync per file | minimal, journal | earlier binary | " +
-	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | target | met |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
+const durableHeader = "| workload | nodes | metric | Ottla | Apache Kafka | Apache Kafka, " +
+	"flush.messages=1 | minimal, sync per file | minimal, journal | earlier binary | " +
+	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | target | met |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 // nearMinimal is how far a row may be behind the minimal server if that server misses the target too.
 const nearMinimal = 0.15
@@ -27,15 +29,18 @@ func (b *bench) reportDurable(s scenario, sides []*durableSide, nodes int) error
 				runs[d.name] = append(runs[d.name], figure(w.figure, r))
 			}
 		}
-		fmt.Fprintf(&b.durable, "| %s | %d | %s | %s |\n", s.title, nodes, w.figure, strings.Join(durableCells(w, runs), " | "))
+		fmt.Fprintf(&b.durable, "| %s | %d | %s | %s |\n",
+			s.title, nodes, w.figure, strings.Join(durableCells(w, runs), " | "))
 	}
 	fmt.Printf("\n%s%s", durableHeader, &b.durable)
 	if b.out == "" {
 		return nil
 	}
 	return b.file("durable.md", fmt.Appendf(nil, "%s; Apache Kafka with -Xmx%s\n\n%s%s\n"+
-		"The data is on a disk, and the replication factor is the number of nodes. Ottla and the minimal server sync each record before they acknowledge it; "+
-		"Apache Kafka does so only with flush.messages=1. Figures are medians, and ratios are the median and range of the ratios within each run.\n",
+		"The data is on a disk, and the replication factor is the number of nodes. "+
+		"Ottla and the minimal server sync each record before they acknowledge it; "+
+		"Apache Kafka does so only with flush.messages=1. Figures are medians, "+
+		"and ratios are the median and range of the ratios within each run.\n",
 		b.origin(), b.rig.Heap, durableHeader, &b.durable))
 }
 

@@ -25,7 +25,9 @@ func congestion() (name string) {
 	}
 	defer conn.Close()
 	if raw, err := conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { name, _ = unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION) })
+		_ = raw.Control(func(fd uintptr) {
+			name, _ = unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+		})
 	}
 	return name
 }

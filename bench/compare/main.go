@@ -72,32 +72,59 @@ func main() {
 		os.Exit(profiledOttla())
 	}
 	b := &bench{rig: rig.New("compare")}
-	flag.StringVar(&b.disk, "disk", "", "data directory for synced and latency workloads (default: a temporary directory)")
+	flag.StringVar(
+		&b.disk, "disk", "", "data directory for synced and latency workloads (default: a temporary directory)",
+	)
 	flag.StringVar(&b.out, "out", "", "output directory for the table and plots (default: only print the table)")
 	flag.IntVar(&b.runs, "turns", 5, "number of measured runs per broker and workload")
-	flag.DurationVar(&b.warm, "warm", 15*time.Second, "initial warm-up of each workload on Apache Kafka, for its JIT compiler")
+	flag.DurationVar(
+		&b.warm, "warm", 15*time.Second, "initial warm-up of each workload on Apache Kafka, for its JIT compiler",
+	)
 	flag.DurationVar(&b.runWarmup, "again", 2*time.Second, "warm-up before each measured run")
-	flag.StringVar(&b.rig.Before, "before", "", "compare with this other Ottla binary instead of Apache Kafka and the baseline server")
+	flag.StringVar(
+		&b.rig.Before,
+		"before",
+		"",
+		"compare with this other Ottla binary instead of Apache Kafka and the baseline server",
+	)
 	flag.BoolVar(&b.profiling, "profile", false, "profile Ottla under each workload instead of comparing")
 	flag.DurationVar(&b.time, "time", 10*time.Second, "duration of each measured run")
-	flag.StringVar(&b.tools, "tools", filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"), "the class path of Apache Kafka's tools")
+	flag.StringVar(
+		&b.tools,
+		"tools",
+		filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"),
+		"the class path of Apache Kafka's tools",
+	)
 	var rows []string
 	for _, s := range durableRows {
 		rows = append(rows, s.name)
 	}
 	flag.StringVar(&b.rows, "rows", strings.Join(rows, ","), "workloads of durable-1 and durable-3")
-	flag.StringVar(&b.sides, "sides", strings.Join(durableSides[:len(durableSides)-1], ","), "systems that durable-1 and durable-3 compare; before is the binary of -before")
+	flag.StringVar(
+		&b.sides,
+		"sides",
+		strings.Join(durableSides[:len(durableSides)-1], ","),
+		"systems that durable-1 and durable-3 compare; before is the binary of -before",
+	)
 	var all []rig.Measurement
 	add := func(set string, scenarios []scenario) {
 		for _, s := range scenarios {
-			all = append(all, rig.Measurement{Name: s.name, Set: set, Run: func(ctx context.Context) error { return b.measure(ctx, s) }})
+			all = append(all, rig.Measurement{
+				Name: s.name,
+				Set:  set,
+				Run:  func(ctx context.Context) error { return b.measure(ctx, s) },
+			})
 		}
 	}
 	add("targets", targets)
 	add("survey", survey)
 	all = append(all, rig.Measurement{Name: "tools", Run: b.measureTools})
 	for _, nodes := range []int{1, 3} {
-		all = append(all, rig.Measurement{Name: fmt.Sprint("durable-", nodes), Set: "durable", Run: func(ctx context.Context) error { return b.measureDurable(ctx, nodes) }})
+		all = append(all, rig.Measurement{
+			Name: fmt.Sprint("durable-", nodes),
+			Set:  "durable",
+			Run:  func(ctx context.Context) error { return b.measureDurable(ctx, nodes) },
+		})
 	}
 	b.rig.Main(all...)
 }

@@ -243,7 +243,11 @@ func (c *minimalConn) respond() error {
 
 func (s *minimalServer) topicLocked(name string) *minimalTopic {
 	if s.topics[name] == nil {
-		s.topics[name] = &minimalTopic{next: map[int32]model.Offset{}, unread: map[int32][]byte{}, more: make(chan struct{}, 1)}
+		s.topics[name] = &minimalTopic{
+			next:   map[int32]model.Offset{},
+			unread: map[int32][]byte{},
+			more:   make(chan struct{}, 1),
+		}
 	}
 	return s.topics[name]
 }
@@ -280,10 +284,18 @@ func (c *minimalConn) fetch(correlation []byte, version int16, body []byte) erro
 	topic := kmsg.FetchResponseTopic{Topic: c.reads}
 	c.mu.Lock()
 	for p, data := range t.unread {
-		topic.Partitions = append(topic.Partitions, kmsg.FetchResponseTopicPartition{Partition: p, HighWatermark: int64(t.next[p]), RecordBatches: data})
+		topic.Partitions = append(topic.Partitions, kmsg.FetchResponseTopicPartition{
+			Partition:     p,
+			HighWatermark: int64(t.next[p]),
+			RecordBatches: data,
+		})
 	}
 	clear(t.unread)
 	c.mu.Unlock()
-	_, err := c.conn.Write(response(correlation, &kmsg.FetchResponse{Version: version, SessionID: 1, Topics: []kmsg.FetchResponseTopic{topic}}))
+	_, err := c.conn.Write(response(correlation, &kmsg.FetchResponse{
+		Version:   version,
+		SessionID: 1,
+		Topics:    []kmsg.FetchResponseTopic{topic},
+	}))
 	return err
 }

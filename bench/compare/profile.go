@@ -126,10 +126,14 @@ func (d *side) calls() uint64 {
 }
 
 // runProfiled runs a workload and saves one profile of each kind in dir, named after the kind.
-func (d *side) runProfiled(ctx context.Context, s scenario, span time.Duration, dir string, kinds ...string) (*load.Result, error) {
-	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(filepath.Dir(d.server.Data), profileSocket))
-	}}}
+func (d *side) runProfiled(
+	ctx context.Context, s scenario, span time.Duration, dir string, kinds ...string,
+) (*load.Result, error) {
+	client := http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(filepath.Dir(d.server.Data), profileSocket))
+		}},
+	}
 	defer client.CloseIdleConnections()
 	var all errgroup.Group
 	for _, kind := range kinds {
@@ -156,7 +160,10 @@ func (p *profiles) addCPU(ctx context.Context, title, dir string, r *load.Result
 		}
 		return ""
 	})
-	fmt.Fprintf(&p.cpu, "| %s | %s | %s | %s |", title, short(r.Brokers.PerRequest), short(r.Brokers.PerGB), short(float64(calls)/float64(r.Requests)))
+	fmt.Fprintf(
+		&p.cpu, "| %s | %s | %s | %s |", title, short(r.Brokers.PerRequest), short(r.Brokers.PerGB),
+		short(float64(calls)/float64(r.Requests)),
+	)
 	for _, u := range categories {
 		fmt.Fprintf(&p.cpu, " %.0f |", 100*times[u.name]/total)
 	}
@@ -204,8 +211,11 @@ func largest(times map[string]float64, whole float64) string {
 //	-----------+------------------
 //	      10ms   runtime.futex
 //	             runtime.notesleep (inline)
-func sumSamples(ctx context.Context, file string, key func(frames []string) string) (times map[string]float64, total float64, err error) {
-	text, err := exec.CommandContext(ctx, "go", "tool", "pprof", "-traces", "-unit=ns", "-symbolize=none", file).Output()
+func sumSamples(
+	ctx context.Context, file string, key func(frames []string) string,
+) (times map[string]float64, total float64, err error) {
+	text, err := exec.CommandContext(ctx, "go", "tool", "pprof", "-traces", "-unit=ns", "-symbolize=none", file).
+		Output()
 	if err != nil {
 		return nil, 0, fmt.Errorf("go tool pprof %s: %w", file, err)
 	}

@@ -159,8 +159,13 @@ var targets = []scenario{
 		want: []want{{median, rig.Kafka, 0, 0.5}, {median, baseline, 0, 0}, {tail, rig.Kafka, 0, 0.5}},
 	},
 	{
-		name: "synced", title: "produce, 64 KB batches, synced", kind: load.Produce, partitions: 4, baseline: true, synced: true,
-		want: []want{{throughput, rig.Kafka, 1, 0}, {throughput, baseline, 0.9, 0}}, // meeting either target is enough
+		name:       "synced",
+		title:      "produce, 64 KB batches, synced",
+		kind:       load.Produce,
+		partitions: 4,
+		baseline:   true,
+		synced:     true,
+		want:       []want{{throughput, rig.Kafka, 1, 0}, {throughput, baseline, 0.9, 0}}, // meeting either target is enough
 	},
 	{
 		name: "500", title: "produce, 4 KB batches, 500 connections", kind: load.Produce, partitions: 6,

@@ -38,7 +38,9 @@ var laggingConsumer = scenario{kind: load.Consume, partitions: 1, cold: true}
 
 // run applies a scenario's workload to the named topic, together with any cache eviction and
 // lagging consumer that the scenario specifies.
-func (d *side) run(ctx context.Context, s scenario, name string, warm, counted time.Duration) (r *load.Result, err error) {
+func (d *side) run(
+	ctx context.Context, s scenario, name string, warm, counted time.Duration,
+) (r *load.Result, err error) {
 	all, ctx := errgroup.WithContext(ctx)
 	running, over := context.WithCancel(ctx)
 	if s.cold {
@@ -113,7 +115,9 @@ func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side,
 	// would add load.
 	var settings []string
 	if s.partitions <= 100 {
-		settings = []string{"log.retention.check.interval.ms=100", "log.initial.task.delay.ms=100", "log.segment.delete.delay.ms=0"}
+		settings = []string{
+			"log.retention.check.interval.ms=100", "log.initial.task.delay.ms=100", "log.segment.delete.delay.ms=0",
+		}
 	}
 	if s.synced && name != rig.Kafka {
 		settings = append(settings, "log.flush.interval.messages=1")
@@ -131,7 +135,11 @@ func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side,
 	if err != nil {
 		return nil, err
 	}
-	side := &side{name: name, server: server, cluster: &load.Cluster{Options: append(options, kgo.SeedBrokers(server.Addr))}}
+	side := &side{
+		name:    name,
+		server:  server,
+		cluster: &load.Cluster{Options: append(options, kgo.SeedBrokers(server.Addr))},
+	}
 	if err := firstAck(ctx, side.cluster); err != nil {
 		return nil, errors.Join(err, server.Stop(true))
 	}
@@ -164,7 +172,8 @@ func firstAck(ctx context.Context, c *load.Cluster) error {
 // configuration for TLS. The cipher suites are listed in Go's order, because Java would otherwise
 // choose a more expensive one.
 func (b *bench) setUpTLS(ctx context.Context, dir string) (settings []string, trust *tls.Config, err error) {
-	if text, err := exec.CommandContext(ctx, b.rig.Ottla, "tls", "init", dir, "--node", "n=127.0.0.1").CombinedOutput(); err != nil {
+	if text, err := exec.CommandContext(ctx, b.rig.Ottla, "tls", "init", dir, "--node", "n=127.0.0.1").
+		CombinedOutput(); err != nil {
 		return nil, nil, fmt.Errorf("creating a certificate: %w\n%s", err, text)
 	}
 	ca := filepath.Join(dir, "ca.pem")

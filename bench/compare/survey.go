@@ -53,7 +53,11 @@ var survey = []scenario{
 		want: append(versusKafka(requests, perRequest), want{figure: requests, than: rig.OneCore}),
 	},
 	{
-		name: "1000-synced", title: "produce, single records, 1,000 partitions, synced", kind: load.Produce, partitions: 1000, synced: true,
+		name:       "1000-synced",
+		title:      "produce, single records, 1,000 partitions, synced",
+		kind:       load.Produce,
+		partitions: 1000,
+		synced:     true,
 		set: func(l *load.Load) {
 			l.Batch = 1
 			l.Record = 100
@@ -143,7 +147,11 @@ var survey = []scenario{
 		want: versusKafka(median, tail, perRequest),
 	},
 	{
-		name: "lagging", title: "end to end, 1,000 records/s, with a cold reader", kind: load.Latency, partitions: 1, lagging: true,
+		name:       "lagging",
+		title:      "end to end, 1,000 records/s, with a cold reader",
+		kind:       load.Latency,
+		partitions: 1,
+		lagging:    true,
 		set: func(l *load.Load) {
 			l.Batch = 1
 			l.Record = 100
@@ -157,8 +165,12 @@ var survey = []scenario{
 // compression.type is codec.
 func recompressed(codec string) scenario {
 	return scenario{
-		name: "to-" + codec, title: "produce, 64 KB batches, recompressed to " + codec, kind: load.Produce, partitions: 4, codec: codec,
-		want: versusKafka(perRequest),
+		name:       "to-" + codec,
+		title:      "produce, 64 KB batches, recompressed to " + codec,
+		kind:       load.Produce,
+		partitions: 4,
+		codec:      codec,
+		want:       versusKafka(perRequest),
 	}
 }
 

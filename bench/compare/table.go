@@ -51,7 +51,13 @@ func (t *table) addResults(s scenario, sides []*side) {
 	}
 }
 
-var names = map[string]string{rig.Ottla: "Ottla", rig.Kafka: "Apache Kafka", rig.OneCore: "Ottla on one core", rig.Before: "the earlier binary", baseline: "the baseline"}
+var names = map[string]string{
+	rig.Ottla:   "Ottla",
+	rig.Kafka:   "Apache Kafka",
+	rig.OneCore: "Ottla on one core",
+	rig.Before:  "the earlier binary",
+	baseline:    "the baseline",
+}
 
 // manyRuns is the number of runs from which a confidence interval replaces the minimum and maximum,
 // which would only show noise.
@@ -73,13 +79,20 @@ func (t *table) ratio(l line, side string) plot.Range {
 	if n := float64(len(all)); n >= manyRuns {
 		outside = int((n-1.96*math.Sqrt(n))/2) - 1
 	}
-	return plot.Range{Name: l.load + ": " + l.figure, Low: all[outside], Mid: all[len(all)/2], High: all[len(all)-1-outside]}
+	return plot.Range{
+		Name: l.load + ": " + l.figure,
+		Low:  all[outside],
+		Mid:  all[len(all)/2],
+		High: all[len(all)-1-outside],
+	}
 }
 
 // markdown formats the table as Markdown.
 func (t *table) markdown() string {
 	var b strings.Builder
-	b.WriteString("| workload | metric | Ottla | Apache Kafka | baseline | median and range | target | met |\n|---|---|---|---|---|---|---|---|\n")
+	b.WriteString(
+		"| workload | metric | Ottla | Apache Kafka | baseline | median and range | target | met |\n|---|---|---|---|---|---|---|---|\n",
+	)
 	for _, l := range t.lines {
 		fmt.Fprintf(&b, "| %s | %s |", l.load, l.figure)
 		for _, side := range []string{rig.Ottla, rig.Kafka, baseline} {
@@ -165,7 +178,8 @@ func (b *bench) page() error {
 		}
 	}
 	page := fmt.Sprintf("%s; Apache Kafka with -Xmx%s\n\n%s\n"+
-		"In synced workloads, Ottla and the baseline server sync each record before they acknowledge it; Apache Kafka never does. All other workloads run without fsync. Where a metric has two targets, meeting either is enough.\n\n"+
+		"In synced workloads, Ottla and the baseline server sync each record before they acknowledge it; "+
+		"Apache Kafka never does. All other workloads run without fsync. Where a metric has two targets, meeting either is enough.\n\n"+
 		"![ratios](ratios.svg)\n",
 		b.origin(), b.rig.Heap, b.table.markdown())
 	if b.runs >= manyRuns {
@@ -174,7 +188,10 @@ func (b *bench) page() error {
 	if len(b.plots) > 0 {
 		page += "\nLatency by percentile, and throughput over time: " + strings.Join(b.plots, "; ") + ".\n"
 	}
-	return errors.Join(b.file("README.md", []byte(page)), b.file("ratios.svg", plot.Ranges("Ratio of Ottla to Apache Kafka", ratios...)))
+	return errors.Join(
+		b.file("README.md", []byte(page)),
+		b.file("ratios.svg", plot.Ranges("Ratio of Ottla to Apache Kafka", ratios...)),
+	)
 }
 
 // origin returns the date, machine and command line for the top of a results page.

@@ -28,7 +28,8 @@ const brokerCPU = "broker CPU, s"
 var tools = []tool{
 	{
 		title: "kafka-producer-perf-test, 1 KB records", class: "ProducerPerformance",
-		args:    "--topic $topic --num-records 500000 --record-size 1024 --throughput -1 --producer-props bootstrap.servers=$broker acks=all",
+		args: "--topic $topic --num-records 500000 --record-size 1024 --throughput -1 --producer-props " +
+			"bootstrap.servers=$broker acks=all",
 		pattern: regexp.MustCompile(`records sent, .*\(([\d.]+) MB/sec\), ([\d.]+) ms avg latency.* (\d+) ms 99th`),
 		want:    []want{{"MB/s", rig.Kafka, 0, 0}, {"mean, ms", rig.Kafka, 0, 0}, {tail, rig.Kafka, 0, 0}},
 	},
@@ -44,34 +45,46 @@ var tools = []tool{
 		pattern: regexp.MustCompile(`(?s)Avg latency: ([\d.]+) ms.*99th = (\d+)`),
 		want:    []want{{"mean, ms", rig.Kafka, 0, 0}, {tail, rig.Kafka, 0, 0}},
 	},
-	{title: "kcat (librdkafka), writing 300,000 records of 1 KB", args: "yes $(printf %01024d 0) | head -n 300000 | kcat -P -b $broker -t $topic"},
+	{
+		title: "kcat (librdkafka), writing 300,000 records of 1 KB",
+		args:  "yes $(printf %01024d 0) | head -n 300000 | kcat -P -b $broker -t $topic",
+	},
 	{title: "kcat (librdkafka), reading them", args: "kcat -C -b $broker -t $topic -o -300000 -c 300000 -q -f ''"},
 }
 
 // measureTools runs each tool against both brokers in alternation. The first run warms up and fills
 // the topic, and is not counted.
 func (b *bench) measureTools(ctx context.Context) error {
-	return b.with(ctx, scenario{name: "tools", partitions: 1}, []string{rig.Ottla, rig.Kafka}, func(sides []*side) error {
-		for _, tool := range tools {
-			for run := range b.runs + 1 {
-				for _, side := range sides {
-					before := side.server.CPU()
-					figures, err := b.run(ctx, tool, side.server.Addr)
-					if err != nil {
-						return fmt.Errorf("%s: %s: %w", side.name, tool.title, err)
+	return b.with(
+		ctx,
+		scenario{name: "tools", partitions: 1},
+		[]string{rig.Ottla, rig.Kafka},
+		func(sides []*side) error {
+			for _, tool := range tools {
+				for run := range b.runs + 1 {
+					for _, side := range sides {
+						before := side.server.CPU()
+						figures, err := b.run(ctx, tool, side.server.Addr)
+						if err != nil {
+							return fmt.Errorf("%s: %s: %w", side.name, tool.title, err)
+						}
+						if run == 0 {
+							continue
+						}
+						for i, w := range tool.want {
+							b.table.add(line{tool.title, w}, side.name, figures[i])
+						}
+						b.table.add(
+							line{tool.title, want{brokerCPU, rig.Kafka, 0, 0}},
+							side.name,
+							(side.server.CPU() - before).Seconds(),
+						)
 					}
-					if run == 0 {
-						continue
-					}
-					for i, w := range tool.want {
-						b.table.add(line{tool.title, w}, side.name, figures[i])
-					}
-					b.table.add(line{tool.title, want{brokerCPU, rig.Kafka, 0, 0}}, side.name, (side.server.CPU() - before).Seconds())
 				}
 			}
-		}
-		return b.page()
-	})
+			return b.page()
+		},
+	)
 }
 
 func (b *bench) run(ctx context.Context, tool tool, addr string) ([]float64, error) {

@@ -51,7 +51,9 @@ func (c *clients) close() {
 // like. It calls the callback got with the frame's index and its response, concurrently from
 // several goroutines. Frame i uses connection i modulo the number of connections, and each
 // connection has up to c.window requests in flight.
-func (c *clients) round(ctx context.Context, frames []frame, like kmsg.Response, got func(i int, resp kmsg.Response) error) error {
+func (c *clients) round(
+	ctx context.Context, frames []frame, like kmsg.Response, got func(i int, resp kmsg.Response) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := context.AfterFunc(ctx, func() {
@@ -73,7 +75,9 @@ func (c *clients) round(ctx context.Context, frames []frame, like kmsg.Response,
 }
 
 // runConn performs connection n's part of a round.
-func (c *clients) runConn(n int, conn net.Conn, frames []frame, like kmsg.Response, got func(i int, resp kmsg.Response) error) error {
+func (c *clients) runConn(
+	n int, conn net.Conn, frames []frame, like kmsg.Response, got func(i int, resp kmsg.Response) error,
+) error {
 	r := reader{conn: conn, buf: make([]byte, 0, 64<<10)}
 	resp := kmsg.ResponseForKey(like.Key())
 	resp.SetVersion(like.GetVersion())

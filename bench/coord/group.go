@@ -58,11 +58,18 @@ func commitCode(resp kmsg.Response) int16 {
 
 // commit measures offset commits to groups without members.
 func (b *bench) commit(ctx context.Context) error {
-	b.head(fmt.Sprintf("OffsetCommit: %d groups without members, one partition each, %d connections with %d requests in flight", b.groups, b.conns, b.window))
+	b.head(fmt.Sprintf(
+		"OffsetCommit: %d groups without members, one partition each, %d connections with %d requests in flight",
+		b.groups,
+		b.conns,
+		b.window,
+	))
 	frames, like := b.commitFrames(noMember)
 	return b.each(ctx, func(side string, r *rig.Broker, c *clients) error {
 		from := takeSample(r)
-		err := c.round(ctx, frames, like, func(_ int, resp kmsg.Response) error { return kerr.ErrorForCode(commitCode(resp)) })
+		err := c.round(ctx, frames, like, func(_ int, resp kmsg.Response) error {
+			return kerr.ErrorForCode(commitCode(resp))
+		})
 		if err != nil {
 			return err
 		}
@@ -75,7 +82,8 @@ func (b *bench) commit(ctx context.Context) error {
 // printGrowth prints the growth of resident memory per group. For Apache Kafka, this only shows how
 // much more of the heap has been touched.
 func (b *bench) printGrowth(side, what string, from, to sample) {
-	fmt.Fprintf(b.out, "%s\tresident memory grew by %d bytes per %s\n", side, (to.memory-from.memory)/int64(b.groups), what)
+	fmt.Fprintf(b.out, "%s\tresident memory grew by %d bytes per %s\n",
+		side, (to.memory-from.memory)/int64(b.groups), what)
 	b.out.Flush()
 }
 
@@ -98,7 +106,11 @@ func (b *bench) classic(ctx context.Context) error {
 			heartbeat.Generation = 1
 			frames[i] = encode(heartbeat, heartbeatVersion)
 		}
-		if err := b.measureRounds(ctx, side, "heartbeats", r, c, frames, responseFor(heartbeat), func(resp kmsg.Response) int16 { return resp.(*kmsg.HeartbeatResponse).ErrorCode }); err != nil {
+		if err := b.measureRounds(
+			ctx, side, "heartbeats", r, c, frames, responseFor(heartbeat), func(resp kmsg.Response) int16 {
+				return resp.(*kmsg.HeartbeatResponse).ErrorCode
+			},
+		); err != nil {
 			return err
 		}
 		commits, like := b.commitFrames(func(i int) (string, int32) { return ids[i], 1 })
@@ -207,16 +219,19 @@ func (b *bench) consumer(ctx context.Context) error {
 				still = -1
 			}
 		}
-		return b.measureRounds(ctx, side, "heartbeats", r, c, frames, responseFor(alive), func(resp kmsg.Response) int16 {
-			return resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
-		})
+		return b.measureRounds(
+			ctx, side, "heartbeats", r, c, frames, responseFor(alive), func(resp kmsg.Response) int16 {
+				return resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
+			},
+		)
 	})
 }
 
 // load measures how long a coordinator takes to load a partition with many commits, by subtracting
 // the startup time with an empty partition.
 func (b *bench) load(ctx context.Context) error {
-	b.head(fmt.Sprintf("loading: one partition of __consumer_offsets with %d commits of %d groups", b.commits, b.groups))
+	b.head(fmt.Sprintf("loading: one partition of __consumer_offsets with %d commits of %d groups",
+		b.commits, b.groups))
 	none, err := b.fill(ctx, 1, nil)
 	if err != nil {
 		return err
@@ -224,7 +239,9 @@ func (b *bench) load(ctx context.Context) error {
 	frames, like := b.commitFrames(noMember)
 	full, err := b.fill(ctx, 1, func(c *clients) error {
 		for done := 0; done < b.commits; done += len(frames) {
-			err := c.round(ctx, frames[:min(len(frames), b.commits-done)], like, func(_ int, resp kmsg.Response) error { return kerr.ErrorForCode(commitCode(resp)) })
+			err := c.round(ctx, frames[:min(len(frames), b.commits-done)], like, func(_ int, resp kmsg.Response) error {
+				return kerr.ErrorForCode(commitCode(resp))
+			})
 			if err != nil {
 				return err
 			}
@@ -244,7 +261,13 @@ func (b *bench) load(ctx context.Context) error {
 				}
 			}
 			b.row(side, "start and load", b.commits, sample{at: began[1], own: ends[1].own}, ends[1])
-			b.row(side, "load only", b.commits, sample{at: began[1].Add(ends[0].at.Sub(began[0])), broker: ends[0].broker, own: ends[1].own}, ends[1])
+			b.row(
+				side,
+				"load only",
+				b.commits,
+				sample{at: began[1].Add(ends[0].at.Sub(began[0])), broker: ends[0].broker, own: ends[1].own},
+				ends[1],
+			)
 		}
 	}
 	return errors.Join(os.RemoveAll(none), os.RemoveAll(full))

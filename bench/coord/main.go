@@ -46,7 +46,11 @@ const (
 )
 
 func main() {
-	b := &bench{rig: rig.New("coord"), sides: []string{ottla, kafka, synced}, out: tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)}
+	b := &bench{
+		rig:   rig.New("coord"),
+		sides: []string{ottla, kafka, synced},
+		out:   tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0),
+	}
 	flag.Func("sides", "comma-separated brokers to measure, from "+strings.Join(b.sides, ","), func(s string) error {
 		b.sides = strings.Split(s, ",")
 		return nil

@@ -17,7 +17,9 @@ import (
 // settings apply to all brokers. They remove the initial rebalance delay, and keep sessions from
 // expiring during a run.
 var settings = []string{
-	"group.initial.rebalance.delay.ms=0", "group.consumer.max.session.timeout.ms=1800000", "group.consumer.session.timeout.ms=1800000",
+	"group.initial.rebalance.delay.ms=0",
+	"group.consumer.max.session.timeout.ms=1800000",
+	"group.consumer.session.timeout.ms=1800000",
 	"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
 }
 
@@ -56,7 +58,12 @@ func (b *bench) fill(ctx context.Context, partitions int, more func(c *clients) 
 	if err != nil {
 		return "", err
 	}
-	r, err := b.rig.Start(ctx, rig.Ottla, dir, append([]string{fmt.Sprintf("offsets.topic.num.partitions=%d", partitions)}, settings...)...)
+	r, err := b.rig.Start(
+		ctx,
+		rig.Ottla,
+		dir,
+		append([]string{fmt.Sprintf("offsets.topic.num.partitions=%d", partitions)}, settings...)...,
+	)
 	if err != nil {
 		return "", err
 	}
@@ -70,7 +77,9 @@ func (b *bench) fill(ctx context.Context, partitions int, more func(c *clients) 
 		t.ReplicationFactor = 1
 		create.Topics = append(create.Topics, t)
 		create.TimeoutMillis = 10000
-		err = c.one(create, 7, func(resp kmsg.Response) int16 { return resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode })
+		err = c.one(create, 7, func(resp kmsg.Response) int16 {
+			return resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
+		})
 	}
 	if err == nil {
 		err = c.awaitCoordinator(ctx, r, b.group(0))
@@ -106,11 +115,15 @@ func (c *clients) awaitCoordinator(ctx context.Context, r *rig.Broker, group str
 	g.MemberEpoch = -1
 	fetch.Groups = append(fetch.Groups, g)
 	return r.Poll(ctx, func() error {
-		err := c.one(find, 4, func(resp kmsg.Response) int16 { return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode })
+		err := c.one(find, 4, func(resp kmsg.Response) int16 {
+			return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode
+		})
 		if err != nil {
 			return err
 		}
-		return c.one(fetch, 8, func(resp kmsg.Response) int16 { return resp.(*kmsg.OffsetFetchResponse).Groups[0].ErrorCode })
+		return c.one(fetch, 8, func(resp kmsg.Response) int16 {
+			return resp.(*kmsg.OffsetFetchResponse).Groups[0].ErrorCode
+		})
 	})
 }
 
@@ -124,7 +137,11 @@ type sample struct {
 func takeSample(r *rig.Broker) sample { return sample{time.Now(), r.CPU(), rig.OwnCPU(), r.Resident()} }
 
 func (b *bench) head(text string) {
-	fmt.Fprintf(b.out, "\n%s\nside\twhat\trequests\twall\tper second\tbroker CPU\tper broker CPU second\tclient CPU\tresident\n", text)
+	fmt.Fprintf(
+		b.out,
+		"\n%s\nside\twhat\trequests\twall\tper second\tbroker CPU\tper broker CPU second\tclient CPU\tresident\n",
+		text,
+	)
 }
 
 // row prints the cost of n requests between two samples.
@@ -137,7 +154,10 @@ func (b *bench) row(side, what string, n int, from, to sample) {
 		}
 		return fmt.Sprintf("%.0f", float64(n)/d.Seconds())
 	}
-	fmt.Fprintf(b.out, "%s\t%s\t%d\t%.2f s\t%s\t%.2f s\t%s\t%.2f s\t%d MB\n", side, what, n, wall.Seconds(), rate(wall), cpu.Seconds(), rate(cpu), (to.own - from.own).Seconds(), to.memory/1e6)
+	fmt.Fprintf(
+		b.out, "%s\t%s\t%d\t%.2f s\t%s\t%.2f s\t%s\t%.2f s\t%d MB\n", side, what, n, wall.Seconds(), rate(wall),
+		cpu.Seconds(), rate(cpu), (to.own - from.own).Seconds(), to.memory/1e6,
+	)
 	b.out.Flush()
 }
 
@@ -172,7 +192,10 @@ func (b *bench) each(ctx context.Context, measure func(side string, r *rig.Broke
 }
 
 // measureRounds sends the same requests for the configured number of rounds and prints their cost.
-func (b *bench) measureRounds(ctx context.Context, side, what string, r *rig.Broker, c *clients, frames []frame, like kmsg.Response, code func(kmsg.Response) int16) error {
+func (b *bench) measureRounds(
+	ctx context.Context, side, what string, r *rig.Broker, c *clients, frames []frame, like kmsg.Response,
+	code func(kmsg.Response) int16,
+) error {
 	check := func(_ int, resp kmsg.Response) error { return kerr.ErrorForCode(code(resp)) }
 	// The first round warms up the JIT compiler and the buffers, and is not measured.
 	if err := c.round(ctx, frames, like, check); err != nil {

@@ -32,8 +32,15 @@ func (b *bench) fill(ctx context.Context, dir string, write func(*kgo.Client) er
 
 // writeTo calls write with a client that is connected to r.
 func writeTo(r *rig.Broker, write func(*kgo.Client) error) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(r.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerBatchMaxBytes(1_000_000), kgo.DisableIdempotentWrite(), kgo.MaxBufferedRecords(50_000), kgo.MetadataMinAge(100*time.Millisecond))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(r.Addr),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchMaxBytes(1_000_000),
+		kgo.DisableIdempotentWrite(),
+		kgo.MaxBufferedRecords(50_000),
+		kgo.MetadataMinAge(100*time.Millisecond),
+	)
 	if err != nil {
 		return err
 	}
@@ -52,7 +59,9 @@ func create(ctx context.Context, cl *kgo.Client, topic string, parts int32, sett
 
 // produce writes records of the given size to all partitions in round-robin order, until it has
 // written the given number of bytes. The values are random and incompressible.
-func produce(ctx context.Context, cl *kgo.Client, topic string, parts int32, bytes int64, size int, key func(n int) []byte) error {
+func produce(
+	ctx context.Context, cl *kgo.Client, topic string, parts int32, bytes int64, size int, key func(n int) []byte,
+) error {
 	rng := rand.New(rand.NewPCG(3, 4))
 	noise := make([]byte, 1<<20)
 	for i := 0; i < len(noise); i += 8 {

@@ -44,7 +44,11 @@ func main() {
 	flag.IntVar(&b.partitions, "partitions", 10000, "number of partitions for the partitions measurement")
 	flag.IntVar(&b.pairs, "pairs", 3, "number of runs per broker")
 	flag.BoolVar(&b.alone, "alone", false, "measure only Ottla, for sizes at which Apache Kafka would take hours")
-	b.rig.Main(rig.Measurement{Name: "recovery", Run: b.recovery}, rig.Measurement{Name: "compaction", Run: b.compaction}, rig.Measurement{Name: "partitions", Run: b.many})
+	b.rig.Main(
+		rig.Measurement{Name: "recovery", Run: b.recovery},
+		rig.Measurement{Name: "compaction", Run: b.compaction},
+		rig.Measurement{Name: "partitions", Run: b.many},
+	)
 }
 
 // sides returns the brokers to measure.
@@ -86,13 +90,16 @@ func (b *bench) row(what string, bytes int64, ottla, kafka series) {
 		return fmt.Sprintf("%.0f MB/s", float64(bytes)/1e6/d.Seconds())
 	}
 	o := ottla.median()
-	fmt.Fprintf(b.out, "%s\tottla\t%.3f s\t%.3f s\t%s\t%s\n", what, o.wall.Seconds(), o.cpu.Seconds(), rate(o.wall), spread(ottla))
+	fmt.Fprintf(b.out, "%s\tottla\t%.3f s\t%.3f s\t%s\t%s\n",
+		what, o.wall.Seconds(), o.cpu.Seconds(), rate(o.wall), spread(ottla))
 	if len(kafka) == 0 {
 		return
 	}
 	k := kafka.median()
-	fmt.Fprintf(b.out, "%s\tkafka\t%.3f s\t%.3f s\t%s\t%s\n", what, k.wall.Seconds(), k.cpu.Seconds(), rate(k.wall), spread(kafka))
-	fmt.Fprintf(b.out, "%s\tratio\t%.2f\t%.2f\t\t\n", what, o.wall.Seconds()/k.wall.Seconds(), o.cpu.Seconds()/k.cpu.Seconds())
+	fmt.Fprintf(b.out, "%s\tkafka\t%.3f s\t%.3f s\t%s\t%s\n",
+		what, k.wall.Seconds(), k.cpu.Seconds(), rate(k.wall), spread(kafka))
+	fmt.Fprintf(b.out, "%s\tratio\t%.2f\t%.2f\t\t\n",
+		what, o.wall.Seconds()/k.wall.Seconds(), o.cpu.Seconds()/k.cpu.Seconds())
 }
 
 // spread formats the range of the elapsed times.

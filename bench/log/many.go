@@ -80,7 +80,9 @@ func (b *bench) runLifecycle(ctx context.Context, kind string, topics []string, 
 			if err := create(ctx, cl, name, parts, nil); err != nil {
 				return err
 			}
-			if err := produce(ctx, cl, name, parts, int64(parts)*100, 100, func(int) []byte { return nil }); err != nil {
+			if err := produce(ctx, cl, name, parts, int64(parts)*100, 100, func(int) []byte {
+				return nil
+			}); err != nil {
 				return err
 			}
 		}
@@ -111,7 +113,8 @@ func (b *bench) runLifecycle(ctx context.Context, kind string, topics []string, 
 	if err != nil {
 		return err
 	}
-	to.notes = append(to.notes, fmt.Sprintf("%s; a produce takes %.2f ms, p99 %.2f ms", note, wrote.Latency.P50, wrote.Latency.P99))
+	to.notes = append(to.notes, fmt.Sprintf("%s; a produce takes %.2f ms, p99 %.2f ms",
+		note, wrote.Latency.P50, wrote.Latency.P99))
 	return restart(true, &to.unclean)
 }
 

@@ -109,13 +109,18 @@ func (b *bench) compaction(ctx context.Context) error {
 	keys := int(b.megabytes << 20 / 1000 / 5) // each key is written five times on average
 	err := b.fill(ctx, filled, func(cl *kgo.Client) error {
 		err := create(ctx, cl, topic, 1, map[string]string{
-			"segment.bytes": "104857600", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1.0", "compression.type": "producer",
+			"segment.bytes":             "104857600",
+			"cleanup.policy":            "compact",
+			"min.cleanable.dirty.ratio": "1.0",
+			"compression.type":          "producer",
 		})
 		if err != nil {
 			return err
 		}
 		rng := rand.New(rand.NewPCG(1, 2))
-		return produce(ctx, cl, topic, 1, b.megabytes<<20, 1000, func(int) []byte { return fmt.Appendf(nil, "key-%020d", rng.IntN(keys)) })
+		return produce(ctx, cl, topic, 1, b.megabytes<<20, 1000, func(int) []byte {
+			return fmt.Appendf(nil, "key-%020d", rng.IntN(keys))
+		})
 	})
 	if err != nil {
 		return err
@@ -160,7 +165,9 @@ func (b *bench) compact(ctx context.Context, kind, from, topic string) (result, 
 		}
 		if err == nil {
 			ratio := "0.0001"
-			_, err = kadm.NewClient(cl).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: &ratio}}, topic)
+			_, err = kadm.NewClient(cl).AlterTopicConfigs(
+				ctx, []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: &ratio}}, topic,
+			)
 		}
 	}
 	began := time.Now()

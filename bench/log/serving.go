@@ -14,7 +14,11 @@ import (
 // serving waits until every partition of the topics returns its end offset. It returns the elapsed
 // and CPU time since the broker started.
 func serving(ctx context.Context, r *rig.Broker, topics ...string) (result, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(r.Addr), kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(r.Addr),
+		kgo.MetadataMinAge(20*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+	)
 	if err != nil {
 		return result{}, err
 	}

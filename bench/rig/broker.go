@@ -62,10 +62,15 @@ func (g *Rig) StartAll(ctx context.Context, kind string, dirs []string, settings
 	for i, dir := range dirs {
 		b := &Broker{Addr: addrs[i], Data: filepath.Join(dir, "data"), output: filepath.Join(dir, "output-"+kind)}
 		lines := append([]string{
-			"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + addrs[i] + ",CONTROLLER://" + addrs[len(dirs)+i], "controller.listener.names=CONTROLLER",
+			"process.roles=broker,controller",
+			fmt.Sprint("node.id=", i+1),
+			"controller.quorum.voters=" + strings.Join(voters, ","),
+			"listeners=PLAINTEXT://" + addrs[i] + ",CONTROLLER://" + addrs[len(dirs)+i],
+			"controller.listener.names=CONTROLLER",
 			"log.dirs=" + b.Data, fmt.Sprint("offsets.topic.replication.factor=", len(dirs)), "log.retention.ms=-1",
-			"auto.create.topics.enable=false", fmt.Sprint("transaction.state.log.replication.factor=", len(dirs)), "transaction.state.log.min.isr=1",
+			"auto.create.topics.enable=false",
+			fmt.Sprint("transaction.state.log.replication.factor=", len(dirs)),
+			"transaction.state.log.min.isr=1",
 			"log.flush.interval.messages=9223372036854775807", // no fsync on either broker, which is Kafka's default
 		}, settings...)
 		if err := g.prepare(ctx, kind, dir, b, lines); err != nil {
@@ -122,7 +127,10 @@ func (g *Rig) prepare(ctx context.Context, kind, dir string, b *Broker, lines []
 	if _, err := os.Stat(filepath.Join(b.Data, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	format := exec.CommandContext(ctx, "java", "-Xmx128m", "-cp", g.Jars, "kafka.tools.StorageTool", "format", "-t", "AAAAAAAAAAAAAAAAAAAAAA", "-c", props)
+	format := exec.CommandContext(
+		ctx, "java", "-Xmx128m", "-cp", g.Jars, "kafka.tools.StorageTool", "format", "-t", "AAAAAAAAAAAAAAAAAAAAAA",
+		"-c", props,
+	)
 	if text, err := format.CombinedOutput(); err != nil {
 		return fmt.Errorf("formatting the log directory: %w\n%s", err, text)
 	}
@@ -174,7 +182,9 @@ func (b *Broker) Poll(ctx context.Context, f func() error) error {
 		select {
 		case <-b.done:
 			text, _ := os.ReadFile(b.output)
-			return fmt.Errorf("%w; last error: %w\n%s", errors.Join(b.ended, errExited), err, text[max(0, len(text)-2000):])
+			return fmt.Errorf(
+				"%w; last error: %w\n%s", errors.Join(b.ended, errExited), err, text[max(0, len(text)-2000):],
+			)
 		case <-ctx.Done():
 			return errors.Join(err, ctx.Err())
 		case <-tick.C:

@@ -50,13 +50,23 @@ type bench struct {
 
 func main() {
 	b := &bench{rig: rig.New("share")}
-	flag.StringVar(&b.sides, "sides", "kafka,ottla,ottla-synced", "brokers to measure; only ottla-synced, Ottla's default, syncs each acknowledgement to disk")
+	flag.StringVar(
+		&b.sides,
+		"sides",
+		"kafka,ottla,ottla-synced",
+		"brokers to measure; only ottla-synced, Ottla's default, syncs each acknowledgement to disk",
+	)
 	flag.IntVar(&b.records, "records", 2_000_000, "number of records in the topic")
 	flag.IntVar(&b.size, "size", 100, "bytes per record")
 	flag.IntVar(&b.partitions, "partitions", 4, "partitions")
 	flag.IntVar(&b.members, "members", 8, "clients")
 	flag.IntVar(&b.poll, "poll", 500, "records per request (max.poll.records)")
-	flag.IntVar(&b.maxBytes, "max-bytes", 1<<20, "fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB")
+	flag.IntVar(
+		&b.maxBytes,
+		"max-bytes",
+		1<<20,
+		"fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB",
+	)
 	flag.IntVar(&b.warmup, "warmup", 25, "rounds that are not counted")
 	flag.IntVar(&b.rounds, "rounds", 5, "measured rounds")
 	flag.IntVar(&b.groups, "groups", 200, "number of groups that hold records for the memory measurement")
@@ -80,7 +90,11 @@ type target struct {
 
 func (b *bench) measure(ctx context.Context, side string) error {
 	kind, synced := strings.CutSuffix(side, "-synced")
-	settings := []string{"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1", "log.flush.interval.messages=9223372036854775807"}
+	settings := []string{
+		"share.coordinator.state.topic.replication.factor=1",
+		"share.coordinator.state.topic.min.isr=1",
+		"log.flush.interval.messages=9223372036854775807",
+	}
 	if synced {
 		settings[2] = "log.flush.interval.messages=1"
 	}
@@ -94,7 +108,12 @@ func (b *bench) measure(ctx context.Context, side string) error {
 		return err
 	}
 	t := &target{bench: b, Broker: broker}
-	t.cl, err = kgo.NewClient(kgo.SeedBrokers(broker.Addr), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(16384), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	t.cl, err = kgo.NewClient(
+		kgo.SeedBrokers(broker.Addr),
+		kgo.DefaultProduceTopic(topic),
+		kgo.ProducerBatchMaxBytes(16384),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	)
 	if err != nil {
 		return err
 	}
@@ -109,13 +128,15 @@ func (b *bench) measure(ctx context.Context, side string) error {
 			return err
 		}
 		rate := float64(b.records) / cpu.Seconds()
-		fmt.Fprintf(os.Stderr, "%s: round %d: %.0f records per CPU second, %.0f per second\n", side, round+1, rate, float64(b.records)/took.Seconds())
+		fmt.Fprintf(os.Stderr, "%s: round %d: %.0f records per CPU second, %.0f per second\n",
+			side, round+1, rate, float64(b.records)/took.Seconds())
 		if round >= b.warmup {
 			rates = append(rates, rate)
 		}
 	}
 	slices.Sort(rates)
-	fmt.Printf("%s: %.0f records per broker CPU second (median; %.0f to %.0f)\n", side, rates[len(rates)/2], rates[0], rates[len(rates)-1])
+	fmt.Printf("%s: %.0f records per broker CPU second (median; %.0f to %.0f)\n",
+		side, rates[len(rates)/2], rates[0], rates[len(rates)-1])
 	return t.memory(ctx, side)
 }
 
@@ -137,9 +158,14 @@ func (t *target) fill(ctx context.Context) error {
 
 // create creates a share group that starts at offset 0.
 func (t *target) create(ctx context.Context, group string) error {
-	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}}}
+	req := &kmsg.AlterShareGroupOffsetsRequest{
+		GroupID: group,
+		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}},
+	}
 	for p := range int32(t.partitions) {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
+		req.Topics[0].Partitions = append(
+			req.Topics[0].Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p},
+		)
 	}
 	return t.Poll(ctx, func() error {
 		resp, err := req.RequestWith(ctx, t.cl)
@@ -165,11 +191,20 @@ type member struct {
 func (t *target) join(ctx context.Context, group, name string, partitions ...int32) (*member, error) {
 	conn, err := wire.Dial(ctx, new(net.Dialer).DialContext, t.Addr, wire.ClientConfig{ClientID: name})
 	m := &member{conn, &kmsg.ShareFetchRequest{
-		Version: 2, GroupID: &group, MemberID: &name, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: int32(t.maxBytes), MaxRecords: int32(t.poll), BatchSize: int32(t.poll),
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: t.id}},
+		Version:       2,
+		GroupID:       &group,
+		MemberID:      &name,
+		MaxWaitMillis: 100,
+		MinBytes:      1,
+		MaxBytes:      int32(t.maxBytes),
+		MaxRecords:    int32(t.poll),
+		BatchSize:     int32(t.poll),
+		Topics:        []kmsg.ShareFetchRequestTopic{{TopicID: t.id}},
 	}}
 	for _, p := range partitions {
-		m.req.Topics[0].Partitions = append(m.req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+		m.req.Topics[0].Partitions = append(
+			m.req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p},
+		)
 	}
 	return m, err
 }
@@ -194,7 +229,11 @@ func (m *member) fetch(ctx context.Context, decide func(n int64) []int8) (acquir
 				n := a.LastOffset - a.FirstOffset + 1
 				acquired += n
 				acks.AcknowledgementBatches = append(acks.AcknowledgementBatches,
-					kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.FirstOffset, LastOffset: a.LastOffset, AcknowledgeTypes: decide(n)})
+					kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+						FirstOffset:      a.FirstOffset,
+						LastOffset:       a.LastOffset,
+						AcknowledgeTypes: decide(n),
+					})
 			}
 			if len(acks.AcknowledgementBatches) > 0 {
 				next.Partitions = append(next.Partitions, acks)
@@ -273,6 +312,7 @@ func (t *target) memory(ctx context.Context, side string) error {
 		}
 	}
 	after := t.Resident()
-	fmt.Printf("%s: %d MB resident, then %d MB with %d records in flight: %d bytes each\n", side, before>>20, after>>20, held, (after-before)/max(1, held))
+	fmt.Printf("%s: %d MB resident, then %d MB with %d records in flight: %d bytes each\n",
+		side, before>>20, after>>20, held, (after-before)/max(1, held))
 	return nil
 }

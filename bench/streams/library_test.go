@@ -37,9 +37,16 @@ func (g *rig) libraries() []library {
 func (g *rig) fillWords(topic string, lines, vocabulary int) {
 	g.create(topic)
 	r := rand.New(rand.NewPCG(3, 4))
-	word := func() int { f := r.Float64(); return int(f * f * float64(vocabulary)) }
+	word := func() int {
+		f := r.Float64()
+		return int(f * f * float64(vocabulary))
+	}
 	g.fill(lines, func(i int) *kgo.Record {
-		return &kgo.Record{Topic: topic, Key: strconv.AppendInt(nil, int64(i), 10), Value: fmt.Appendf(nil, "word%d word%d word%d word%d", word(), word(), word(), word())}
+		return &kgo.Record{
+			Topic: topic,
+			Key:   strconv.AppendInt(nil, int64(i), 10),
+			Value: fmt.Appendf(nil, "word%d word%d word%d word%d", word(), word(), word(), word()),
+		}
 	})
 }
 
@@ -50,7 +57,10 @@ func BenchmarkLibrary(b *testing.B) {
 	bids := g.fillNexmark()
 	g.fillWords("words", *events/4, 10_000)
 	g.fillWords("rare", *events/8, 20_000_000)
-	fmt.Println("| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |")
+	fmt.Println(
+		"| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: " +
+			"Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |",
+	)
 	fmt.Println("|---|---|---|---|---|---|---|---|---|")
 	for _, j := range []struct {
 		name, job, input string
@@ -65,7 +75,9 @@ func BenchmarkLibrary(b *testing.B) {
 		}
 		ottla := g.serve(libraries[0].program, libraries[0].args...)
 		java := g.serve(libraries[1].program, libraries[1].args...)
-		runs := g.alternate(j.name, func() result { return g.count(ottla, j.job, j.input, j.total) }, func() result { return g.count(java, j.job, j.input, j.total) })
+		runs := g.alternate(j.name, func() result { return g.count(ottla, j.job, j.input, j.total) }, func() result {
+			return g.count(java, j.job, j.input, j.total)
+		})
 		ottla.Kill()
 		java.Kill()
 		pair := func(of func(result) time.Duration) string {
@@ -74,8 +86,20 @@ func BenchmarkLibrary(b *testing.B) {
 		}
 		ours := rate(j.records, runs[0])
 		theirs := rate(j.records, runs[1])
-		fmt.Printf("| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n", j.name, ours, theirs, ours/theirs, memory(runs[0]), memory(runs[1]), memory(runs[0])/memory(runs[1]),
-			pair(func(r result) time.Duration { return r.broker }), pair(func(r result) time.Duration { return r.first }))
+		fmt.Printf(
+			"| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n",
+			j.name,
+			ours,
+			theirs,
+			ours/theirs,
+			memory(runs[0]),
+			memory(runs[1]),
+			memory(runs[0])/memory(runs[1]),
+			pair(func(r result) time.Duration { return r.broker }),
+			pair(func(r result) time.Duration {
+				return r.first
+			}),
+		)
 	}
 }
 
@@ -130,7 +154,9 @@ func BenchmarkLatency(b *testing.B) {
 			for n, word := range words {
 				sent[word] = time.Now().Add(time.Duration(n) * 50 * time.Millisecond)
 				time.AfterFunc(time.Until(sent[word]), func() {
-					g.client.Produce(b.Context(), &kgo.Record{Topic: input, Key: []byte(word), Value: []byte(word)}, nil)
+					g.client.Produce(
+						b.Context(), &kgo.Record{Topic: input, Key: []byte(word), Value: []byte(word)}, nil,
+					)
 				})
 			}
 			g.poll(cl, func(r *kgo.Record) bool {
@@ -153,7 +179,8 @@ func BenchmarkLatency(b *testing.B) {
 		latencies := probe(words("live", 200)...)
 		s.Kill()
 		g.serve(l.program, l.args...).send("words", out, input, out)
-		fmt.Printf("| %s | %v | %v | %v |\n", l.name, latencies[len(latencies)/2], latencies[len(latencies)-1], probe("restarted")[0])
+		fmt.Printf("| %s | %v | %v | %v |\n",
+			l.name, latencies[len(latencies)/2], latencies[len(latencies)-1], probe("restarted")[0])
 		cl.Close()
 	}
 }

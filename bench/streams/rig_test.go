@@ -60,7 +60,9 @@ func (g *rig) must(err error) {
 }
 
 func (g *rig) newClient(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(g.broker.Addr), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	cl, err := kgo.NewClient(
+		append(opts, kgo.SeedBrokers(g.broker.Addr), kgo.ProducerBatchCompression(kgo.NoCompression()))...,
+	)
 	g.must(err)
 	return cl
 }
@@ -86,7 +88,9 @@ func (g *rig) discard(run string) {
 	adm := kadm.NewClient(g.client)
 	all, err := adm.ListTopics(g.b.Context())
 	g.must(err)
-	_, err = adm.DeleteTopics(g.b.Context(), slices.DeleteFunc(all.Names(), func(t string) bool { return t != run && !strings.HasPrefix(t, run+"-") })...)
+	_, err = adm.DeleteTopics(g.b.Context(), slices.DeleteFunc(all.Names(), func(t string) bool {
+		return t != run && !strings.HasPrefix(t, run+"-")
+	})...)
 	g.must(err)
 }
 
@@ -118,13 +122,15 @@ func (g *rig) fillNexmark() (bids int) {
 		case i%50 == 0:
 			topic = "person"
 			key = i / 50
-			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city %d","state":%q`, key, i, r.IntN(10), states[r.IntN(len(states))])
+			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city %d","state":%q`,
+				key, i, r.IntN(10), states[r.IntN(len(states))])
 		case i%50 <= 3:
 			topic = "auction"
 			key = i/50*3 + i%50
 			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, key, person, 10+r.IntN(5))
 		default:
-			fields = fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`, auction, person, 1+r.IntN(1e6), r.IntN(100))
+			fields = fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`,
+				auction, person, 1+r.IntN(1e6), r.IntN(100))
 			bids++
 		}
 		return &kgo.Record{
@@ -189,7 +195,11 @@ func (g *rig) java(class string, artifacts ...string) []string {
 		path = append(path, filepath.Join(testbed.Jars(g.b, artifact), "*"))
 	}
 	classPath := strings.Join(path, string(os.PathListSeparator))
-	testbed.Run(g.b, exec.Command(testbed.Program(g.b, "javac"), "-Xlint:all,-path,-classfile", "-Werror", "-proc:none", "-d", path[0], "-cp", classPath, filepath.Join("java", class+".java")))
+	testbed.Run(
+		g.b,
+		exec.Command(testbed.Program(g.b, "javac"), "-Xlint:all,-path,-classfile",
+			"-Werror", "-proc:none", "-d", path[0], "-cp", classPath, filepath.Join("java", class+".java")),
+	)
 	return []string{"-cp", classPath, class}
 }
 

@@ -23,9 +23,17 @@ type query struct{ name, columns, text string }
 
 func nexmark() []query {
 	return []query{
-		{"q0", "auction BIGINT, bidder BIGINT, price BIGINT, millis BIGINT, extra STRING", `SELECT auction, bidder, price, millis, extra FROM bid`},
-		{"q3", "name STRING, city STRING, state STRING, id BIGINT", `SELECT p.name, p.city, p.state, a.id FROM auction a JOIN person p ON a.seller = p.id
-			WHERE a.category = 10 AND p.state IN ('OR', 'ID', 'CA')`},
+		{
+			"q0",
+			"auction BIGINT, bidder BIGINT, price BIGINT, millis BIGINT, extra STRING",
+			`SELECT auction, bidder, price, millis, extra FROM bid`,
+		},
+		{
+			"q3",
+			"name STRING, city STRING, state STRING, id BIGINT",
+			`SELECT p.name, p.city, p.state, a.id FROM auction a JOIN person p ON a.seller = p.id
+			WHERE a.category = 10 AND p.state IN ('OR', 'ID', 'CA')`,
+		},
 		{"q5", "auction BIGINT, num BIGINT, window_end TIMESTAMP(3)", `SELECT auction, num, window_end FROM (
 			SELECT auction, num, window_end, row_number() OVER (PARTITION BY window_start, window_end ORDER BY num DESC, auction) AS r FROM (
 				SELECT auction, count(*) AS num, window_start, window_end FROM HOP(bid, millis, INTERVAL '2 seconds', INTERVAL '10 seconds')
@@ -34,29 +42,60 @@ func nexmark() []query {
 			(SELECT id, name, window_start, window_end FROM TUMBLE(person, millis, INTERVAL '10 seconds') GROUP BY id, name, window_start, window_end) p JOIN
 			(SELECT seller, window_start, window_end FROM TUMBLE(auction, millis, INTERVAL '10 seconds') GROUP BY seller, window_start, window_end) a
 			ON p.id = a.seller AND p.window_start = a.window_start AND p.window_end = a.window_end`},
-		{"q11", "bidder BIGINT, bids BIGINT, window_start TIMESTAMP(3), window_end TIMESTAMP(3)", `SELECT bidder, count(*) AS bids, window_start, window_end
-			FROM SESSION(bid, millis, INTERVAL '10 seconds', bidder) GROUP BY bidder, window_start, window_end`},
+		{
+			"q11",
+			"bidder BIGINT, bids BIGINT, window_start TIMESTAMP(3), window_end TIMESTAMP(3)",
+			`SELECT bidder, count(*) AS bids, window_start, window_end
+			FROM SESSION(bid, millis, INTERVAL '10 seconds', bidder) GROUP BY bidder, window_start, window_end`,
+		},
 	}
 }
 
 // flinkScript returns the statements that run a query in Flink, on the topics with a prefix.
 func (g *rig) flinkScript(q query, prefix, out string) string {
 	with := func(topic, options string) string {
-		return fmt.Sprintf(` WITH ('connector' = 'kafka', 'topic' = '%s', 'properties.bootstrap.servers' = '%s', 'format' = 'json', %s);`, topic, g.broker.Addr, options)
+		return fmt.Sprintf(
+			` WITH ('connector' = 'kafka', 'topic' = '%s', 'properties.bootstrap.servers' = '%s', 'format' = 'json', %s);`,
+			topic,
+			g.broker.Addr,
+			options,
+		)
 	}
 	var script strings.Builder
 	for table, columns := range map[string]string{
-		"person": "id BIGINT, name STRING, city STRING, state STRING", "auction": "id BIGINT, seller BIGINT, category BIGINT",
-		"bid": "auction BIGINT, bidder BIGINT, price BIGINT, channel STRING",
+		"person":  "id BIGINT, name STRING, city STRING, state STRING",
+		"auction": "id BIGINT, seller BIGINT, category BIGINT",
+		"bid":     "auction BIGINT, bidder BIGINT, price BIGINT, channel STRING",
 	} {
-		fmt.Fprintf(&script, `CREATE TABLE %s (%s, millis BIGINT, extra STRING, ts AS TO_TIMESTAMP_LTZ(millis, 3), WATERMARK FOR ts AS ts - INTERVAL '1' SECOND)`, table, columns)
-		script.WriteString(with(prefix+table, `'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'`))
+		fmt.Fprintf(
+			&script,
+			`CREATE TABLE %s (%s, millis BIGINT, extra STRING, ts AS TO_TIMESTAMP_LTZ(millis, 3), `+
+				`WATERMARK FOR ts AS ts - INTERVAL '1' SECOND)`,
+			table,
+			columns,
+		)
+		script.WriteString(with(
+			prefix+table, `'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'`,
+		))
 	}
-	script.WriteString("CREATE TABLE results (" + q.columns + ")" + with(out, `'json.timestamp-format.standard' = 'ISO-8601', 'sink.delivery-guarantee' = 'exactly-once',
-		'sink.transactional-id-prefix' = '`+out+`', 'properties.transaction.timeout.ms' = '600000'`))
+	script.WriteString(
+		"CREATE TABLE results (" + q.columns + ")" +
+			with(out, `'json.timestamp-format.standard' = 'ISO-8601', 'sink.delivery-guarantee' = 'exactly-once',
+		'sink.transactional-id-prefix' = '`+out+`', 'properties.transaction.timeout.ms' = '600000'`),
+	)
 	text := strings.NewReplacer(
-		"HOP(bid, millis", "HOP(TABLE bid, DESCRIPTOR(ts)", "TUMBLE(person, millis", "TUMBLE(TABLE person, DESCRIPTOR(ts)", "TUMBLE(auction, millis", "TUMBLE(TABLE auction, DESCRIPTOR(ts)",
-		"SESSION(bid, millis", "SESSION(TABLE bid PARTITION BY bidder, DESCRIPTOR(ts)", " seconds', bidder)", "' SECOND)", " seconds'", "' SECOND",
+		"HOP(bid, millis",
+		"HOP(TABLE bid, DESCRIPTOR(ts)",
+		"TUMBLE(person, millis",
+		"TUMBLE(TABLE person, DESCRIPTOR(ts)",
+		"TUMBLE(auction, millis",
+		"TUMBLE(TABLE auction, DESCRIPTOR(ts)",
+		"SESSION(bid, millis",
+		"SESSION(TABLE bid PARTITION BY bidder, DESCRIPTOR(ts)",
+		" seconds', bidder)",
+		"' SECOND)",
+		" seconds'",
+		"' SECOND",
 	).Replace(q.text)
 	return strings.Join(strings.Fields(script.String()+"INSERT INTO results "+text), " ")
 }
@@ -145,12 +184,16 @@ func BenchmarkSQL(b *testing.B) {
 	g.fillNexmark()
 	g.create("empty-person", "empty-auction", "empty-bid")
 	var artifacts []string
-	for _, name := range strings.Fields("clients table-planner-loader table-runtime table-api-java-bridge json connector-base") {
+	for _, name := range strings.Fields(
+		"clients table-planner-loader table-runtime table-api-java-bridge json connector-base",
+	) {
 		artifacts = append(artifacts, "org.apache.flink:flink-"+name+":2.2.0")
 	}
 	jvm := g.java("Queries", append(artifacts, "org.apache.flink:flink-sql-connector-kafka:5.0.0-2.2")...)
 	flink := g.serve(testbed.Program(b, "java"), append(append([]string{"-Xmx2g"}, jvm...), b.TempDir())...)
-	fmt.Println("| Query | Events per CPU second: INSERT | View | Flink | INSERT/Flink | View/Flink | Peak MB: view | Flink |")
+	fmt.Println(
+		"| Query | Events per CPU second: INSERT | View | Flink | INSERT/Flink | View/Flink | Peak MB: view | Flink |",
+	)
 	fmt.Println("|---|---|---|---|---|---|---|---|")
 	var logs [2]float64
 	var n float64
@@ -159,14 +202,20 @@ func BenchmarkSQL(b *testing.B) {
 			continue
 		}
 		var rows int
-		runs := g.alternate(q.name, func() result { return g.insert(q, &rows) }, func() result { return g.persistent(q, rows) }, func() result { return g.flink(flink, q, rows) })
+		runs := g.alternate(
+			q.name,
+			func() result { return g.insert(q, &rows) },
+			func() result { return g.persistent(q, rows) },
+			func() result { return g.flink(flink, q, rows) },
+		)
 		insert := rate(*events, runs[0])
 		view := rate(*events, runs[1])
 		theirs := rate(*events, runs[2])
 		logs[0] = logs[0] + math.Log(insert/theirs)
 		logs[1] = logs[1] + math.Log(view/theirs)
 		n = n + 1
-		fmt.Printf("| %s | %.0f | %.0f | %.0f | %.1f | %.1f | %.0f | %.0f |\n", q.name, insert, view, theirs, insert/theirs, view/theirs, memory(runs[1]), memory(runs[2]))
+		fmt.Printf("| %s | %.0f | %.0f | %.0f | %.1f | %.1f | %.0f | %.0f |\n",
+			q.name, insert, view, theirs, insert/theirs, view/theirs, memory(runs[1]), memory(runs[2]))
 	}
 	fmt.Printf("| Geometric mean | | | | %.1f | %.1f | | |\n", math.Exp(logs[0]/n), math.Exp(logs[1]/n))
 }
@@ -182,7 +231,12 @@ func BenchmarkScan(b *testing.B) {
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
 	runs := g.alternate("scan", func() result {
-		out, r := g.sql("-o", "json", "SELECT count(*) AS channels, sum(total) AS total FROM (SELECT channel, sum(price) AS total FROM bid WHERE price > 500000 GROUP BY channel) q")
+		out, r := g.sql(
+			"-o",
+			"json",
+			"SELECT count(*) AS channels, sum(total) AS total FROM (SELECT channel, "+
+				"sum(price) AS total FROM bid WHERE price > 500000 GROUP BY channel) q",
+		)
 		r.digest = strings.TrimSpace(out)
 		return r
 	}, func() result {

@@ -14,5 +14,15 @@ import (
 )
 
 func main() {
-	os.Exit(cli.Run(cli.Host{Program: os.Args[0], Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Schemas: schemas(), Services: newServices(), SQL: sqlCommand(), Streams: streamsCommand()}))
+	os.Exit(cli.Run(cli.Host{
+		Program:  os.Args[0],
+		Args:     os.Args[1:],
+		In:       os.Stdin,
+		Out:      os.Stdout,
+		Err:      os.Stderr,
+		Schemas:  schemas(),
+		Services: newServices(),
+		SQL:      sqlCommand(),
+		Streams:  streamsCommand(),
+	}))
 }

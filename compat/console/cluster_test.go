@@ -52,8 +52,12 @@ type cluster struct {
 
 func newCluster(t *testing.T) *cluster {
 	return &cluster{
-		t: t, broker: testbed.FreeAddr(t), console: "http://" + testbed.FreeAddr(t), files: t.TempDir(),
-		connect: testbed.REST{TB: t, URL: "http://" + testbed.FreeAddr(t)}, registry: testbed.REST{TB: t, URL: "http://" + testbed.FreeAddr(t)},
+		t:        t,
+		broker:   testbed.FreeAddr(t),
+		console:  "http://" + testbed.FreeAddr(t),
+		files:    t.TempDir(),
+		connect:  testbed.REST{TB: t, URL: "http://" + testbed.FreeAddr(t)},
+		registry: testbed.REST{TB: t, URL: "http://" + testbed.FreeAddr(t)},
 	}
 }
 
@@ -63,7 +67,9 @@ func hostPort(address string) string { return address[strings.LastIndexByte(addr
 func (c *cluster) services() []string {
 	return []string{
 		"ottla.http.listener=" + hostPort(c.console),
-		"ottla.connect.enable=true", "ottla.connect.listener=" + hostPort(c.connect.URL), "ottla.connect.allowed.paths=" + c.files,
+		"ottla.connect.enable=true",
+		"ottla.connect.listener=" + hostPort(c.connect.URL),
+		"ottla.connect.allowed.paths=" + c.files,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + hostPort(c.registry.URL),
 	}
 }
@@ -72,8 +78,12 @@ func (c *cluster) services() []string {
 func (c *cluster) serve(exe string, properties ...string) *testbed.Process {
 	props := map[string]string{}
 	for _, p := range slices.Concat([]string{
-		"process.roles=broker,controller", "controller.listener.names=CONTROLLER", "log.dirs=" + c.t.TempDir() + "," + c.t.TempDir(),
-		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=0",
+		"process.roles=broker,controller",
+		"controller.listener.names=CONTROLLER",
+		"log.dirs=" + c.t.TempDir() + "," + c.t.TempDir(),
+		"offsets.topic.num.partitions=3",
+		"transaction.state.log.num.partitions=3",
+		"group.initial.rebalance.delay.ms=0",
 		"log.flush.interval.messages=9223372036854775807", "broker.session.timeout.ms=600000",
 	}, properties) {
 		name, value, _ := strings.Cut(p, "=")
@@ -89,11 +99,14 @@ func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.O
 	for i, broker := range []string{c.broker, testbed.FreeAddr(t), testbed.FreeAddr(t)} {
 		props := append([]string{
 			fmt.Sprintf("node.id=%d", i+1), fmt.Sprintf("controller.quorum.voters=1@%s,2@%s,3@%s", controllers...),
-			fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol, broker, controllers[i]), "inter.broker.listener.name=" + protocol,
+			fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol, broker, controllers[i]),
+			"inter.broker.listener.name=" + protocol,
 			fmt.Sprintf("listener.security.protocol.map=%s:%[1]s,CONTROLLER:PLAINTEXT", protocol),
 		}, properties...)
 		if i == 0 {
-			runner := []string{fmt.Sprintf("ottla.sql.enable=%t", protocol == "PLAINTEXT"), "ottla.sql.state.dir=" + t.TempDir()}
+			runner := []string{
+				fmt.Sprintf("ottla.sql.enable=%t", protocol == "PLAINTEXT"), "ottla.sql.state.dir=" + t.TempDir(),
+			}
 			first = c.serve(exe, slices.Concat(props, c.services(), runner)...)
 		} else {
 			c.serve(exe, append(props, "broker.rack="+[]string{1: "zone-b", 2: markup}[i])...)
@@ -114,7 +127,9 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 	first := c.start(exe, "PLAINTEXT", []string{
 		"transaction.partition.verification.enable=false", // so that a transaction can hang
 		"transaction.max.timeout.ms=3600000", "share.coordinator.state.topic.num.partitions=1",
-		"group.streams.session.timeout.ms=3600000", "group.streams.max.session.timeout.ms=3600000", "group.streams.initial.rebalance.delay.ms=0",
+		"group.streams.session.timeout.ms=3600000",
+		"group.streams.max.session.timeout.ms=3600000",
+		"group.streams.initial.rebalance.delay.ms=0",
 	})
 	c.addTopics()
 	c.addGroups()
@@ -134,17 +149,24 @@ func startSecureCluster(t *testing.T, exe string) *cluster {
 	certificates := filepath.Join(t.TempDir(), "tls")
 	testbed.Run(t, exec.Command(exe, "tls", "init", certificates, "--node", "console=127.0.0.1"))
 	login := func(user string) string {
-		return fmt.Sprintf(`org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password="%[1]s-password"`, user)
+		return fmt.Sprintf(
+			`org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password="%[1]s-password"`,
+			user,
+		)
 	}
 	service := func(prefix string) string {
 		return testbed.WriteProperties(t, map[string]string{
-			prefix + "security.protocol": "SASL_PLAINTEXT", prefix + "sasl.mechanism": "PLAIN", prefix + "sasl.jaas.config": login("admin") + ";",
+			prefix + "security.protocol": "SASL_PLAINTEXT",
+			prefix + "sasl.mechanism":    "PLAIN",
+			prefix + "sasl.jaas.config":  login("admin") + ";",
 		})
 	}
 	first := c.start(exe, "SASL_PLAINTEXT", []string{
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.sasl_plaintext.plain.sasl.jaas.config=" + login("broker") + ` user_broker="broker-password" user_admin="admin-password" user_alice="alice-password";`,
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:broker;User:admin",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config=" + login("broker") +
+			` user_broker="broker-password" user_admin="admin-password" user_alice="alice-password";`,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS;User:broker;User:admin",
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + filepath.Join(certificates, "console.pem"),
 		"ottla.connect.config=" + service(""), "ottla.registry.config=" + service("kafkastore."),
 	}, kgo.SASL(plain.Auth{User: "admin", Pass: "admin-password"}.AsMechanism()))

@@ -47,8 +47,13 @@ func TestWalk(t *testing.T) {
 	}
 	exe := testbed.BuildOttla(t)
 	s := site{
-		Chromium: chromium, Only: os.Getenv("OTTLA_PAGES"), Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup,
-		Open: startOpenCluster(t, exe).console, Secure: startSecureCluster(t, exe).console, Login: startLoginNode(t, exe),
+		Chromium:    chromium,
+		Only:        os.Getenv("OTTLA_PAGES"),
+		Screenshots: os.Getenv("OTTLA_SCREENSHOTS"),
+		Markup:      markup,
+		Open:        startOpenCluster(t, exe).console,
+		Secure:      startSecureCluster(t, exe).console,
+		Login:       startLoginNode(t, exe),
 	}
 	argument, err := json.Marshal(s)
 	check(t, err)
@@ -103,7 +108,9 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 	tmp := t.TempDir()
 	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
 	p := testbed.Start(t, cmd)
-	p.Await(t, "the demo is ready", func() error { return unless(strings.Contains(p.Output(), "Stop with"), p.Output()) })
+	p.Await(t, "the demo is ready", func() error {
+		return unless(strings.Contains(p.Output(), "Stop with"), p.Output())
+	})
 	address := func(name string) string {
 		return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)$`).FindStringSubmatch(p.Output())[1]
 	}
@@ -127,7 +134,9 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 		})
 	}
 	p.Await(t, "the view has rows", func() error {
-		out, err := exec.Command(cmd.Path, "sql", "-b", address("clients"), "SELECT city FROM sales_by_city WHERE revenue > 0").CombinedOutput()
+		out, err := exec.Command(
+			cmd.Path, "sql", "-b", address("clients"), "SELECT city FROM sales_by_city WHERE revenue > 0",
+		).CombinedOutput()
 		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
 	})
 	p.Signal(syscall.SIGTERM)

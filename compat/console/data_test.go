@@ -37,8 +37,12 @@ func (c *cluster) addTopics() {
 	var records []*kgo.Record
 	for i := range 300 {
 		records = append(records, &kgo.Record{
-			Topic: "orders", Partition: int32(i % 3), Key: fmt.Appendf(nil, "customer-%d", i%17), Timestamp: time.Now().Add(time.Duration(i-300) * time.Minute),
-			Value: fmt.Appendf(nil, `{"id":%d,"city":%q,"total":%d.5}`, 9007199254740993+i, []string{"Lima", "Oslo", "Osaka", "Lima", "Accra"}[i%5], 10+i*i%90),
+			Topic:     "orders",
+			Partition: int32(i % 3),
+			Key:       fmt.Appendf(nil, "customer-%d", i%17),
+			Timestamp: time.Now().Add(time.Duration(i-300) * time.Minute),
+			Value: fmt.Appendf(nil, `{"id":%d,"city":%q,"total":%d.5}`,
+				9007199254740993+i, []string{"Lima", "Oslo", "Osaka", "Lima", "Accra"}[i%5], 10+i*i%90),
 		})
 	}
 	records = append(records, &kgo.Record{
@@ -54,16 +58,23 @@ func (c *cluster) commit(group string, offset int64) {
 	for p := range int32(3) {
 		offsets.Add(kadm.Offset{Topic: "orders", Partition: p, At: offset, LeaderEpoch: -1})
 	}
-	testbed.Eventually(c.t, "the offsets of "+group+" are committed", func() error { return c.adm.CommitAllOffsets(c.t.Context(), group, offsets) })
+	testbed.Eventually(c.t, "the offsets of "+group+" are committed", func() error {
+		return c.adm.CommitAllOffsets(c.t.Context(), group, offsets)
+	})
 }
 
 // addGroups creates groups without members, and two whose members never commit.
 func (c *cluster) addGroups() {
-	for group, offset := range map[string]int64{"billing": 40, "reports": 10, "archive": 100, "obsolete": 100, markup: 99, "..": 100} {
+	for group, offset := range map[string]int64{
+		"billing": 40, "reports": 10, "archive": 100, "obsolete": 100, markup: 99, "..": 100,
+	} {
 		c.commit(group, offset)
 	}
 	for group, id := range map[string]string{"billing": "billing-1", markup: markup} {
-		member := newClient(c.t, c.broker, kgo.ClientID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		member := newClient(
+			c.t, c.broker, kgo.ClientID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"),
+			kgo.DisableAutoCommit(),
+		)
 		check(c.t, member.PollRecords(c.t.Context(), 1).Err())
 	}
 }
@@ -75,7 +86,9 @@ func (c *cluster) addShareGroup() {
 	}}
 	testbed.Eventually(c.t, "the share group has a start offset", func() error {
 		resp, err := req.RequestWith(c.t.Context(), c.client)
-		return unless(err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0, []any{resp, err})
+		return unless(
+			err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0, []any{resp, err},
+		)
 	})
 }
 
@@ -91,9 +104,11 @@ func (c *cluster) addStreamsGroup() {
 	req.ActiveTasks = none
 	req.StandbyTasks = none
 	req.WarmupTasks = none
-	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-		{SubtopologyID: "0", SourceTopics: []string{"orders"}},
-	}}
+	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+		Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+			{SubtopologyID: "0", SourceTopics: []string{"orders"}},
+		},
+	}
 	coordinator := c.adm.FindGroupCoordinators(c.t.Context(), req.Group)[req.Group]
 	resp, err := req.RequestWith(c.t.Context(), c.client.Broker(int(coordinator.NodeID)))
 	check(c.t, err)
@@ -104,9 +119,15 @@ func (c *cluster) addStreamsGroup() {
 func (c *cluster) addTransactions() {
 	ctx := c.t.Context()
 	for _, id := range []string{"checkout-1", markup} {
-		producer := newClient(c.t, c.broker, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		producer := newClient(
+			c.t, c.broker, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Hour),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		)
 		check(c.t, producer.BeginTransaction())
-		check(c.t, producer.ProduceSync(ctx, &kgo.Record{Topic: "payments", Partition: 1, Value: []byte("{}")}).FirstErr())
+		check(
+			c.t,
+			producer.ProduceSync(ctx, &kgo.Record{Topic: "payments", Partition: 1, Value: []byte("{}")}).FirstErr(),
+		)
 	}
 	var b batch.Builder
 	b.Reset(batch.BuilderOptions{Producer: model.Producer{ID: 424242}, Transactional: true})
@@ -117,7 +138,9 @@ func (c *cluster) addTransactions() {
 	req.TransactionID = new("unknown")
 	req.Acks = -1
 	req.TimeoutMillis = 60_000
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "payments", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{
+		{Topic: "payments", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}},
+	}
 	topics, err := c.adm.ListTopics(ctx, "payments")
 	check(c.t, err)
 	old := newClient(c.t, c.broker, kgo.MaxVersions(kversion.V3_7_0())) // later versions of Produce always check with the coordinator
@@ -128,11 +151,20 @@ func (c *cluster) addTransactions() {
 
 func (c *cluster) addSchemas() {
 	register := func(subject, kind, schema string) {
-		c.registry.Do("POST", "/subjects/"+url.PathEscape(subject)+"/versions", map[string]string{"schemaType": kind, "schema": schema}, nil)
+		c.registry.Do(
+			"POST",
+			"/subjects/"+url.PathEscape(subject)+"/versions",
+			map[string]string{"schemaType": kind, "schema": schema},
+			nil,
+		)
 	}
 	const payment = `{"type":"record","name":"Payment","fields":[{"name":"id","type":"long"},{"name":"amount","type":%s}%s]}`
 	register("payments-value", "AVRO", fmt.Sprintf(payment, `"float"`, ""))
-	register("payments-value", "AVRO", fmt.Sprintf(payment, `"double"`, `,{"name":"currency","type":"string","default":"EUR"}`))
+	register(
+		"payments-value",
+		"AVRO",
+		fmt.Sprintf(payment, `"double"`, `,{"name":"currency","type":"string","default":"EUR"}`),
+	)
 	register("users-value", "PROTOBUF", "syntax = \"proto3\";\nmessage User {\n  string name = 1;\n}\n")
 	register(markup, "JSON", fmt.Sprintf(`{"type":"object","description":%s}`, quote(markup)))
 }
@@ -141,14 +173,26 @@ func (c *cluster) addSchemas() {
 func (c *cluster) addConnectors() {
 	const text = "org.apache.kafka.connect.storage.StringConverter"
 	c.connect.Put("generate-pageviews", map[string]string{
-		"connector.class": "DatagenConnector", "kafka.topic": "pageviews", "quickstart": "pageviews", "max.interval": "400", "key.converter": text,
-		"value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": c.registry.URL,
+		"connector.class":                     "DatagenConnector",
+		"kafka.topic":                         "pageviews",
+		"quickstart":                          "pageviews",
+		"max.interval":                        "400",
+		"key.converter":                       text,
+		"value.converter":                     "io.confluent.connect.avro.AvroConverter",
+		"value.converter.schema.registry.url": c.registry.URL,
 	})
 	c.connect.Put("export-orders", map[string]string{
-		"connector.class": "FileStreamSinkConnector", "topics": "orders", "file": filepath.Join(c.files, "orders.txt"), "key.converter": text, "value.converter": text,
+		"connector.class": "FileStreamSinkConnector",
+		"topics":          "orders",
+		"file":            filepath.Join(c.files, "orders.txt"),
+		"key.converter":   text,
+		"value.converter": text,
 	})
 	c.connect.Do("POST", "/connectors", map[string]any{"name": markup, "config": map[string]string{
-		"connector.class": "FileStreamSinkConnector", "topics": "notes", "file": filepath.Join(c.files, "notes.txt"), markup: markup,
-		"key.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter": text, // the key is not JSON
+		"connector.class": "FileStreamSinkConnector",
+		"topics":          "notes",
+		"file":            filepath.Join(c.files, "notes.txt"),
+		markup:            markup,
+		"key.converter":   "org.apache.kafka.connect.json.JsonConverter", "value.converter": text, // the key is not JSON
 	}}, nil)
 }

@@ -25,12 +25,17 @@ func startLoginNode(t *testing.T, exe string) string {
 	check(t, os.WriteFile(keystore, pem, 0o600))
 	p := c.serve(exe, "node.id=1", "controller.quorum.voters=1@"+controller, "ottla.http.listener="+hostPort(c.console),
 		"listeners=SASL_PLAINTEXT://"+c.broker+",CONTROLLER://"+controller, "inter.broker.listener.name=SASL_PLAINTEXT",
-		"listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		`listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required `+
 			`username="node" password="node-password" user_node="node-password" user_guest="guest-password";`,
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node;User:ANONYMOUS",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:node;User:ANONYMOUS",
 		"ssl.keystore.type=PEM", "ssl.keystore.location="+keystore)
 	address := "https://" + hostPort(c.console)
-	p.Await(t, "the node prints the console's address", func() error { return unless(strings.Contains(p.Output(), address), p.Output()) })
+	p.Await(t, "the node prints the console's address", func() error {
+		return unless(strings.Contains(p.Output(), address), p.Output())
+	})
 	return address
 }

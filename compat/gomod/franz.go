@@ -19,15 +19,25 @@ func (c franzClient) static() bool { return true }
 
 func (c franzClient) open(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.addr), kgo.FetchMaxWait(50 * time.Millisecond), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(c.addr),
+		kgo.FetchMaxWait(50 * time.Millisecond),
+		kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}, opts...)...)
 }
 
 func (c franzClient) produce(topic, codec string, rs []record) error {
-	cl, err := c.open(kgo.ProducerLinger(20*time.Millisecond), kgo.ProducerBatchCompression(map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}[codec]))
+	cl, err := c.open(
+		kgo.ProducerLinger(20*time.Millisecond),
+		kgo.ProducerBatchCompression(map[string]kgo.CompressionCodec{
+			"none":   kgo.NoCompression(),
+			"gzip":   kgo.GzipCompression(),
+			"snappy": kgo.SnappyCompression(),
+			"lz4":    kgo.Lz4Compression(),
+			"zstd":   kgo.ZstdCompression(),
+		}[codec]),
+	)
 	if err != nil {
 		return err
 	}
@@ -92,8 +102,11 @@ func franzRecord(r *kgo.Record) record {
 
 func franzBalancer(protocol string) kgo.GroupBalancer {
 	return map[string]kgo.GroupBalancer{
-		"range": kgo.RangeBalancer(), "roundrobin": kgo.RoundRobinBalancer(), "sticky": kgo.StickyBalancer(), "cooperative": kgo.CooperativeStickyBalancer(),
-		"consumer": kgo.StickyBalancer(), // franz-go derives the server-side assignor from this balancer
+		"range":       kgo.RangeBalancer(),
+		"roundrobin":  kgo.RoundRobinBalancer(),
+		"sticky":      kgo.StickyBalancer(),
+		"cooperative": kgo.CooperativeStickyBalancer(),
+		"consumer":    kgo.StickyBalancer(), // franz-go derives the server-side assignor from this balancer
 	}[protocol]
 }
 
@@ -110,7 +123,10 @@ func (c franzClient) join(group, topic, protocol, instance string) (*member, err
 		}
 	}
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.Balancers(franzBalancer(protocol)), kgo.DisableAutoCommit(),
+		kgo.ConsumerGroup(group),
+		kgo.ConsumeTopics(topic),
+		kgo.Balancers(franzBalancer(protocol)),
+		kgo.DisableAutoCommit(),
 		kgo.OnPartitionsAssigned(gain), kgo.OnPartitionsRevoked(lose), kgo.OnPartitionsLost(lose),
 		kgo.SessionTimeout(20 * time.Second), kgo.HeartbeatInterval(300 * time.Millisecond),
 	}
@@ -188,9 +204,17 @@ func (c franzClient) code(err error) int {
 
 // copy copies records in transactions, using franz-go's GroupTransactSession.
 func (c franzClient) copy(id, group, from, to string, n int) error {
-	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(c.addr), kgo.TransactionalID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50*time.Millisecond),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.Balancers(kgo.RangeBalancer()))
+	s, err := kgo.NewGroupTransactSession(
+		kgo.SeedBrokers(c.addr),
+		kgo.TransactionalID(id),
+		kgo.ConsumerGroup(group),
+		kgo.ConsumeTopics(from),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchMaxWait(50*time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.Balancers(kgo.RangeBalancer()),
+	)
 	if err != nil {
 		return err
 	}
@@ -209,9 +233,13 @@ func (c franzClient) copy(id, group, from, to string, n int) error {
 		}
 		var failed error // a produce error; read after End, which waits for all records
 		some.EachRecord(func(r *kgo.Record) {
-			s.Produce(ctx, &kgo.Record{Topic: to, Partition: r.Partition, Value: fmt.Appendf(nil, "%s %s", id, r.Value)}, func(_ *kgo.Record, err error) {
-				failed = errors.Join(failed, err)
-			})
+			s.Produce(
+				ctx,
+				&kgo.Record{Topic: to, Partition: r.Partition, Value: fmt.Appendf(nil, "%s %s", id, r.Value)},
+				func(_ *kgo.Record, err error) {
+					failed = errors.Join(failed, err)
+				},
+			)
 		})
 		end := kgo.TryCommit
 		if aborted < 3 && copied >= 4*aborted {

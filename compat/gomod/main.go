@@ -204,7 +204,8 @@ func consume(cl client, dir string, topics []string) error {
 			for i, h := range r.headers {
 				headers[i] = h.name + "=" + text(h.value)
 			}
-			fmt.Fprintf(&out, "%d\t%d\t%d\t%s\t%s\t%s\n", r.partition, r.offset, r.at.UnixMilli(), text(r.key), text(r.value), strings.Join(headers, ","))
+			fmt.Fprintf(&out, "%d\t%d\t%d\t%s\t%s\t%s\n",
+				r.partition, r.offset, r.at.UnixMilli(), text(r.key), text(r.value), strings.Join(headers, ","))
 		}
 		if err := os.WriteFile(filepath.Join(dir, topic), []byte(out.String()), 0o644); err != nil {
 			return err

@@ -335,7 +335,11 @@ func (h *saramaCopier) transact(batch []*sarama.ConsumerMessage) (bool, error) {
 	}
 	for _, m := range batch {
 		value := h.id + " " + string(m.Value)
-		_, _, err := h.p.SendMessage(&sarama.ProducerMessage{Topic: h.to, Partition: m.Partition, Value: sarama.StringEncoder(value)})
+		_, _, err := h.p.SendMessage(&sarama.ProducerMessage{
+			Topic:     h.to,
+			Partition: m.Partition,
+			Value:     sarama.StringEncoder(value),
+		})
 		if err != nil {
 			return false, err
 		}
@@ -365,7 +369,9 @@ func (c saramaClient) admin() (admin, error) {
 }
 
 func (a saramaAdmin) create(topic string, partitions, replicas int) (bool, error) {
-	err := a.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: int16(replicas)}, false)
+	err := a.CreateTopic(
+		topic, &sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: int16(replicas)}, false,
+	)
 	if errors.Is(err, sarama.ErrTopicAlreadyExists) {
 		return false, nil
 	}

@@ -258,7 +258,10 @@ func administer(cl client, name, group string) error {
 	if err != nil {
 		return err
 	}
-	empty := func() (bool, error) { state, err := a.state(group); return state == "Empty", err }
+	empty := func() (bool, error) {
+		state, err := a.state(group)
+		return state == "Empty", err
+	}
 	if err := until("the group is empty", empty); err != nil {
 		return err
 	}
@@ -274,7 +277,10 @@ func administer(cl client, name, group string) error {
 		return err
 	}
 	fmt.Println("delete True")
-	if err := until("it is gone", func() (bool, error) { there, err := listed(); return !there, err }); err != nil {
+	if err := until("it is gone", func() (bool, error) {
+		there, err := listed()
+		return !there, err
+	}); err != nil {
 		return err
 	}
 	fmt.Println("gone")

@@ -59,7 +59,9 @@ func (c segmentClient) ends(ctx context.Context, topic string) (map[int]int64, e
 	for _, p := range meta.Topics[0].Partitions {
 		ask = append(ask, kafka.LastOffsetOf(p.ID))
 	}
-	listed, err := c.client().ListOffsets(ctx, &kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: ask}})
+	listed, err := c.client().ListOffsets(ctx, &kafka.ListOffsetsRequest{
+		Topics: map[string][]kafka.OffsetRequest{topic: ask},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +73,15 @@ func (c segmentClient) ends(ctx context.Context, topic string) (map[int]int64, e
 }
 
 func (c segmentClient) reader(topic string, p int, level kafka.IsolationLevel) *kafka.Reader {
-	return kafka.NewReader(kafka.ReaderConfig{Brokers: []string{c.addr}, Topic: topic, Partition: p, MinBytes: 1, MaxBytes: 10e6, MaxWait: 50 * time.Millisecond, IsolationLevel: level})
+	return kafka.NewReader(kafka.ReaderConfig{
+		Brokers:        []string{c.addr},
+		Topic:          topic,
+		Partition:      p,
+		MinBytes:       1,
+		MaxBytes:       10e6,
+		MaxWait:        50 * time.Millisecond,
+		IsolationLevel: level,
+	})
 }
 
 func (c segmentClient) consume(topic, level string) (rs []record, err error) {
@@ -142,8 +152,14 @@ func (c segmentClient) join(group, topic, protocol, instance string) (*member, e
 		return nil, err
 	}
 	g, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{
-		ID: group, Brokers: []string{c.addr}, Topics: []string{topic}, GroupBalancers: []kafka.GroupBalancer{balancer},
-		HeartbeatInterval: 300 * time.Millisecond, SessionTimeout: 20 * time.Second, JoinGroupBackoff: 300 * time.Millisecond, StartOffset: kafka.FirstOffset,
+		ID:                group,
+		Brokers:           []string{c.addr},
+		Topics:            []string{topic},
+		GroupBalancers:    []kafka.GroupBalancer{balancer},
+		HeartbeatInterval: 300 * time.Millisecond,
+		SessionTimeout:    20 * time.Second,
+		JoinGroupBackoff:  300 * time.Millisecond,
+		StartOffset:       kafka.FirstOffset,
 	})
 	if err != nil {
 		return nil, err
@@ -250,7 +266,9 @@ type segmentAdmin struct{ cl *kafka.Client }
 func (c segmentClient) admin() (admin, error) { return segmentAdmin{c.client()}, nil }
 
 func (a segmentAdmin) create(topic string, partitions, replicas int) (bool, error) {
-	resp, err := a.cl.CreateTopics(context.Background(), &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{Topic: topic, NumPartitions: partitions, ReplicationFactor: replicas}}})
+	resp, err := a.cl.CreateTopics(context.Background(), &kafka.CreateTopicsRequest{
+		Topics: []kafka.TopicConfig{{Topic: topic, NumPartitions: partitions, ReplicationFactor: replicas}},
+	})
 	if err != nil {
 		return false, err
 	}

@@ -35,14 +35,24 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 	}
 	tenth := rows / 10
 	p := startPipeline(t, 3*tenth)
-	killWorker := func() (restart func()) { p.worker.Kill(); return p.worker.Start }
-	killBroker := func() (restart func()) { p.broker.Kill(); return p.broker.Start }
+	killWorker := func() (restart func()) {
+		p.worker.Kill()
+		return p.worker.Start
+	}
+	killBroker := func() (restart func()) {
+		p.broker.Kill()
+		return p.broker.Start
+	}
 	stopTarget := func() (restart func()) {
 		p.target.Stop()
-		return func() { p.awaitFailure("target"); p.target.Start() }
+		return func() {
+			p.awaitFailure("target")
+			p.target.Start()
+		}
 	}
 
-	t.Logf("kill -9 of the worker at offset %d of a snapshot of %d rows", p.broker.AwaitOffsets(topic, tenth/2), p.records)
+	t.Logf("kill -9 of the worker at offset %d of a snapshot of %d rows",
+		p.broker.AwaitOffsets(topic, tenth/2), p.records)
 	killWorker()()
 	for _, phase := range []struct {
 		fault    string
@@ -90,7 +100,9 @@ func startPipeline(t *testing.T, rows int64) *pipeline {
 	exe := testbed.BuildOttla(t)
 	registry := testbed.FreeAddr(t)
 	p := &pipeline{t: t, source: testbed.StartPostgres(t), target: testbed.StartPostgres(t)}
-	p.broker = testbed.StartBroker(t, exe, "num.partitions=3", "ottla.registry.enable=true", "ottla.registry.listener="+registry)
+	p.broker = testbed.StartBroker(
+		t, exe, "num.partitions=3", "ottla.registry.enable=true", "ottla.registry.listener="+registry,
+	)
 	props := testbed.WorkerProperties(p.broker.Addr, "connect")
 	props["ottla.restart.backoff.max.ms"] = "2000"
 	for _, part := range []string{"key", "value"} {
@@ -99,7 +111,10 @@ func startPipeline(t *testing.T, rows int64) *pipeline {
 	}
 	p.worker = testbed.StartWorker(t, exe, props)
 
-	p.source.Exec("postgres", "CREATE TABLE orders (id int8 PRIMARY KEY, version int NOT NULL, price numeric(12,2), note text, paid bool, at timestamptz)")
+	p.source.Exec(
+		"postgres",
+		"CREATE TABLE orders (id int8 PRIMARY KEY, version int NOT NULL, price numeric(12,2), note text, paid bool, at timestamptz)",
+	)
 	p.insert(0, rows)
 	p.put("source", map[string]string{
 		"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop",
@@ -202,7 +217,8 @@ func (p *pipeline) digest(db *testbed.Postgres) (d tableDigest) {
 		p.t.Fatal(err)
 	}
 	defer conn.Close(p.t.Context())
-	const query = `SELECT count(*), coalesce(sum(hashtextextended(row(id, version, price::numeric(12,2), note, paid, at)::text, 0)), 0)::text FROM orders`
+	const query = `SELECT count(*), coalesce(sum(hashtextextended(row(id, version, price::numeric(12,2), note, paid, ` +
+		`at)::text, 0)), 0)::text FROM orders`
 	if err := conn.QueryRow(p.t.Context(), query).Scan(&d.rows, &d.hash); err != nil {
 		p.t.Fatal(err)
 	}

@@ -24,8 +24,12 @@ func TestReadmeImportAndExport(t *testing.T) {
 	exe := testbed.BuildOttla(t)
 	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop")
-	pg.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(6,2), paid timestamptz DEFAULT now())",
-		"INSERT INTO orders VALUES (1, 'tea', 12.5, NULL), (2, 'Käse', 3, NULL)", "CREATE TABLE keyless AS SELECT 1 AS n")
+	pg.Exec(
+		"shop",
+		"CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(6,2), paid timestamptz DEFAULT now())",
+		"INSERT INTO orders VALUES (1, 'tea', 12.5, NULL), (2, 'Käse', 3, NULL)",
+		"CREATE TABLE keyless AS SELECT 1 AS n",
+	)
 
 	blocks := readmeBlocks(t, "Import and export")
 	commands := regexp.MustCompile(`\bottla (serve|connect) `).FindAllString(strings.Join(blocks, ""), -1)
@@ -44,7 +48,9 @@ func TestReadmeImportAndExport(t *testing.T) {
 		return cmd
 	}
 	flags := append(testbed.NodeFlags(t, testbed.FreeAddr(t)), "--set", "ottla.connect.listener="+rest)
-	node := testbed.Start(t, shell(strings.Replace(blocks[0], "ottla serve", "exec ottla serve "+strings.Join(flags, " "), 1)))
+	node := testbed.Start(t, shell(strings.Replace(
+		blocks[0], "ottla serve", "exec ottla serve "+strings.Join(flags, " "), 1,
+	)))
 	node.Await(t, "the node is ready", func() error {
 		if !strings.Contains(node.Output(), "ready after") {
 			return fmt.Errorf("it printed %q", node.Output())
@@ -59,7 +65,12 @@ func TestReadmeImportAndExport(t *testing.T) {
 		t.Errorf("the file lacks a readable decimal and a null: %s (%v)", text, err)
 	}
 	pg.Exec("shop", "UPDATE keyless SET n = 2") // fails if the table is published
-	pg.Exec("shop", "INSERT INTO orders VALUES (3, 'rice')", "UPDATE orders SET item = 'coffee' WHERE id = 1", "DELETE FROM orders WHERE id = 2")
+	pg.Exec(
+		"shop",
+		"INSERT INTO orders VALUES (3, 'rice')",
+		"UPDATE orders SET item = 'coffee' WHERE id = 1",
+		"DELETE FROM orders WHERE id = 2",
+	)
 	awaitEvents(t, file, "r 1 tea", "r 2 Käse", "c 3 rice", "u 1 coffee", "d 2 ", "tombstone")
 	if status := testbed.Run(t, shell("ottla connect status")); strings.Count(status, "RUNNING") < 2 {
 		t.Errorf("ottla connect status printed:\n%s", status)
@@ -71,7 +82,11 @@ func TestReadmeQuery(t *testing.T) {
 	broker := testbed.StartBroker(t, exe)
 	minute := time.Now().UTC().Truncate(time.Minute).Add(-time.Hour)
 	for _, second := range []time.Duration{0, 59, 60} {
-		testbed.Produce(t, broker.Addr, &kgo.Record{Topic: "hello", Value: []byte("Hello, Kafka"), Timestamp: minute.Add(second * time.Second)})
+		testbed.Produce(t, broker.Addr, &kgo.Record{
+			Topic:     "hello",
+			Value:     []byte("Hello, Kafka"),
+			Timestamp: minute.Add(second * time.Second),
+		})
 	}
 	query := exec.Command("sh", "-ec", strings.Join(readmeBlocks(t, "Query"), ""))
 	query.Env = []string{"PATH=" + filepath.Dir(exe), "HOME=" + t.TempDir(), "OTTLA_BOOTSTRAP_SERVER=" + broker.Addr}

@@ -75,7 +75,13 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 	}
 	b := startJoinBed(t)
 	killBroker := func(i int) func() func() {
-		return func() func() { b.brokers[i].Kill(); return func() { b.startBroker(i); b.awaitInSync() } }
+		return func() func() {
+			b.brokers[i].Kill()
+			return func() {
+				b.startBroker(i)
+				b.awaitInSync()
+			}
+		}
 	}
 	killInstance := func(i int, loseDisk bool) func() func() {
 		return func() func() {
@@ -97,7 +103,10 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 		{"an instance and a broker", func() func() {
 			instance := killInstance(2, false)()
 			broker := killBroker(2)()
-			return func() { instance(); broker() }
+			return func() {
+				instance()
+				broker()
+			}
 		}},
 	} {
 		b.awaitInstances()
@@ -121,7 +130,12 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 func startJoinBed(t *testing.T) *joinBed {
 	exe := testbed.BuildOttla(t)
 	// The times are recent, because changelogs of windows have a retention.
-	b := &joinBed{t: t, epoch: time.Now().Add(-time.Hour).UnixMilli(), rng: rand.New(rand.NewPCG(1, 2)), events: map[string]map[string][]joinEvent{"clicks": {}, "views": {}}}
+	b := &joinBed{
+		t:      t,
+		epoch:  time.Now().Add(-time.Hour).UnixMilli(),
+		rng:    rand.New(rand.NewPCG(1, 2)),
+		events: map[string]map[string][]joinEvent{"clicks": {}, "views": {}},
+	}
 	var controllers, voters []string
 	for i := range 3 {
 		b.addrs = append(b.addrs, testbed.FreeAddr(t))
@@ -132,11 +146,22 @@ func startJoinBed(t *testing.T) *joinBed {
 	for i := range 3 {
 		args := []string{exe, "serve"}
 		for _, property := range []string{
-			"process.roles=broker,controller", "node.id=" + strconv.Itoa(i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + b.addrs[i] + ",CONTROLLER://" + controllers[i], "controller.listener.names=CONTROLLER",
-			"ottla.http.listener=" + testbed.FreeAddr(t), "log.dirs=" + t.TempDir(), "default.replication.factor=3", "min.insync.replicas=2",
-			"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=3", "transaction.state.log.replication.factor=3",
-			"transaction.state.log.num.partitions=6", "group.min.session.timeout.ms=1000", "broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500",
+			"process.roles=broker,controller",
+			"node.id=" + strconv.Itoa(i+1),
+			"controller.quorum.voters=" + strings.Join(voters, ","),
+			"listeners=PLAINTEXT://" + b.addrs[i] + ",CONTROLLER://" + controllers[i],
+			"controller.listener.names=CONTROLLER",
+			"ottla.http.listener=" + testbed.FreeAddr(t),
+			"log.dirs=" + t.TempDir(),
+			"default.replication.factor=3",
+			"min.insync.replicas=2",
+			"offsets.topic.replication.factor=3",
+			"offsets.topic.num.partitions=3",
+			"transaction.state.log.replication.factor=3",
+			"transaction.state.log.num.partitions=6",
+			"group.min.session.timeout.ms=1000",
+			"broker.session.timeout.ms=4000",
+			"broker.heartbeat.interval.ms=500",
 		} {
 			args = append(args, "--set", property)
 		}
@@ -145,7 +170,8 @@ func startJoinBed(t *testing.T) *joinBed {
 	}
 	b.client = b.connect(kgo.MetadataMinAge(100 * time.Millisecond))
 	testbed.Eventually(t, "the topics", func() error {
-		created, err := kadm.NewClient(b.client).CreateTopics(t.Context(), joinPartitions, 3, nil, "clicks", "views", "pairs")
+		created, err := kadm.NewClient(b.client).
+			CreateTopics(t.Context(), joinPartitions, 3, nil, "clicks", "views", "pairs")
 		return errors.Join(err, created.Error())
 	})
 	for i := range 3 {
@@ -169,7 +195,9 @@ func (b *joinBed) startBroker(i int) {
 
 func (b *joinBed) startInstance(i int, toEnd bool) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestWindowedJoinThroughFaults$")
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.addrs, ","), b.dirs[i], toEnd))
+	cmd.Env = append(os.Environ(), fmt.Sprintf(
+		"%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.addrs, ","), b.dirs[i], toEnd,
+	))
 	b.instances[i] = testbed.Start(b.t, cmd)
 }
 
@@ -295,7 +323,11 @@ func (b *joinBed) batchJoin() (results map[string]bool, unmatched int) {
 
 // compare reads the output up to a last record that it writes to each partition.
 func (b *joinBed) compare() {
-	cl := b.connect(kgo.ConsumeTopics("pairs"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := b.connect(
+		kgo.ConsumeTopics("pairs"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	ctx, cancel := context.WithTimeout(b.t.Context(), testbed.Timeout)
 	defer cancel()
 	for p := range int32(joinPartitions) {
@@ -323,5 +355,6 @@ func (b *joinBed) compare() {
 	for result := range missing {
 		b.t.Fatalf("%d of %d results are missing, such as %q", len(missing), total, result)
 	}
-	b.t.Logf("%d input records gave the %d results of a batch join, %d of them without a partner", b.now, total, unmatched)
+	b.t.Logf("%d input records gave the %d results of a batch join, %d of them without a partner",
+		b.now, total, unmatched)
 }

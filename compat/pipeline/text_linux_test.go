@@ -40,11 +40,15 @@ func (c *corpus) write(text string, copy int64) {
 	size := 0
 	send := func() {
 		value, _ := json.Marshal(map[string]any{"at": 5_400_000, "copy": copy, "lines": lines})
-		c.client.Produce(c.Context(), &kgo.Record{Topic: "text", Partition: int32(c.files % 4), Value: value}, func(_ *kgo.Record, err error) {
-			if err != nil {
-				c.Error(err)
-			}
-		})
+		c.client.Produce(
+			c.Context(),
+			&kgo.Record{Topic: "text", Partition: int32(c.files % 4), Value: value},
+			func(_ *kgo.Record, err error) {
+				if err != nil {
+					c.Error(err)
+				}
+			},
+		)
 		lines = lines[:0]
 		size = 0
 	}
@@ -76,7 +80,8 @@ func (c *corpus) fill(size int64) (copies int64) {
 					return fs.SkipAll
 				}
 				if err == nil && entry.Type().IsRegular() && filepath.Ext(path) != ".zip" {
-					if text, err := os.ReadFile(path); err == nil && utf8.Valid(text) && !bytes.Contains(text, []byte{0}) {
+					if text, err := os.ReadFile(path); err == nil && utf8.Valid(text) &&
+						!bytes.Contains(text, []byte{0}) {
 						c.write(string(text), copies)
 					}
 				}
@@ -162,8 +167,19 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 	}
 	await(first + want)
 	peak, _, seconds := usage(t, query.Cmd.Process.Pid)
-	t.Logf("%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; %d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds",
-		history.bytes/1e6, copies, history.files, history.lines, c.lines-history.lines, groups, state/1e6, peak/1e6, seconds)
+	t.Logf(
+		"%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; "+
+			"%d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds",
+		history.bytes/1e6,
+		copies,
+		history.files,
+		history.lines,
+		c.lines-history.lines,
+		groups,
+		state/1e6,
+		peak/1e6,
+		seconds,
+	)
 	if peak == 0 || peak > budget || state <= budget {
 		t.Errorf("the peak memory must be within the budget of %.0f bytes, and the state beyond it", budget)
 	}

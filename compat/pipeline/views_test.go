@@ -73,7 +73,8 @@ func (c *sqlCluster) awaitRows(query string, want []string) {
 				i++
 			}
 			status, _ := c.rows("SHOW QUERIES")
-			err = fmt.Errorf("%d rows, want %d; from row %d: got %q, want %q\n%s", len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))], status)
+			err = fmt.Errorf("%d rows, want %d; from row %d: got %q, want %q\n%s",
+				len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))], status)
 			<-time.After(time.Second)
 		}
 		return err
@@ -114,14 +115,23 @@ func (s *shop) write(n int) {
 	var records []*kgo.Record
 	for range n {
 		id := int64(len(s.orders))
-		o := order{id: id, customer: s.random.Int64N(3000), total: s.random.Int64N(200) - 90, at: 1.7e12 + 10*id - s.random.Int64N(500)}
+		o := order{
+			id:       id,
+			customer: s.random.Int64N(3000),
+			total:    s.random.Int64N(200) - 90,
+			at:       1.7e12 + 10*id - s.random.Int64N(500),
+		}
 		records = append(records, &kgo.Record{
 			Topic: "orders", Partition: s.random.Int32N(shopPartitions),
 			Value: fmt.Appendf(nil, `{"id":%d,"customer":%d,"total":%d,"at":%d}`, o.id, o.customer, o.total, o.at),
 		})
 		if s.random.IntN(3) > 0 {
 			o.paid = o.at + s.random.Int64N(400)
-			records = append(records, &kgo.Record{Topic: "payments", Partition: s.random.Int32N(shopPartitions), Value: fmt.Appendf(nil, `{"id":%d,"at":%d}`, o.id, o.paid)})
+			records = append(records, &kgo.Record{
+				Topic:     "payments",
+				Partition: s.random.Int32N(shopPartitions),
+				Value:     fmt.Appendf(nil, `{"id":%d,"at":%d}`, o.id, o.paid),
+			})
 		}
 		s.orders = append(s.orders, o)
 	}
@@ -131,7 +141,11 @@ func (s *shop) write(n int) {
 // closeWindows moves the time of all partitions on, with records that the views filter out.
 func (s *shop) closeWindows() {
 	for p := range int32(2 * shopPartitions) {
-		s.produce(&kgo.Record{Topic: []string{"orders", "payments"}[p%2], Partition: p / 2, Value: []byte(`{"id":-1,"at":1710000000000}`)})
+		s.produce(&kgo.Record{
+			Topic:     []string{"orders", "payments"}[p%2],
+			Partition: p / 2,
+			Value:     []byte(`{"id":-1,"at":1710000000000}`),
+		})
 	}
 }
 
@@ -140,7 +154,11 @@ var shopViews = [][2]string{
 	{"by_count", `SELECT n, count(*) AS customers, sum(total) AS total FROM spent GROUP BY n`},
 	{"turnover", `SELECT extract(epoch FROM window_end)::bigint AS until, customer % 10 AS class, sum(total) AS total
 		FROM HOP(orders, at, INTERVAL '5 seconds', INTERVAL '10 seconds') WHERE id >= 0 GROUP BY window_end, class`},
-	{"paid", `SELECT o.id, p.at - o.at AS delay FROM orders o LEFT JOIN payments p ON p.id = o.id AND p.at BETWEEN o.at AND o.at + 300 WHERE o.id >= 0`},
+	{
+		"paid",
+		`SELECT o.id, p.at - o.at AS delay FROM orders o LEFT JOIN payments p ON p.id = o.id AND p.at BETWEEN o.at ` +
+			`AND o.at + 300 WHERE o.id >= 0`,
+	},
 }
 
 // expected computes the rows of the views without SQL.
@@ -180,7 +198,10 @@ func (s *shop) expected() map[string][]string {
 // Three runners share four views: one that changes, one over that view, hopping windows and an outer
 // interval join. Each fault strikes just after new input, as soon as some of its output has appeared.
 func TestViewsThroughFaults(t *testing.T) {
-	s := &shop{sqlCluster: startSQLCluster(t, shopPartitions, "orders", "payments"), random: rand.New(rand.NewPCG(25, 4))}
+	s := &shop{
+		sqlCluster: startSQLCluster(t, shopPartitions, "orders", "payments"),
+		random:     rand.New(rand.NewPCG(25, 4)),
+	}
 	var runners [3]*testbed.Process
 	var dirs [3]string
 	start := func(i int, keepState bool) {
@@ -194,18 +215,33 @@ func TestViewsThroughFaults(t *testing.T) {
 	}
 	s.write(5000)
 	for _, v := range shopViews {
-		testbed.Run(t, s.command(fmt.Sprintf("CREATE MATERIALIZED VIEW %s WITH (idle = 0, partitions = 3) AS %s", v[0], v[1])))
+		testbed.Run(t, s.command(fmt.Sprintf("CREATE MATERIALIZED VIEW %s WITH (idle = 0, partitions = 3) AS %s",
+			v[0], v[1])))
 	}
 	s.awaitQueries("three runners", func(q queryStatus) bool { return q.State == "running" && q.Runners == 3 })
-	killBroker := func() { s.broker.Kill(); s.broker.Start() }
+	killBroker := func() {
+		s.broker.Kill()
+		s.broker.Start()
+	}
 	for _, fault := range []struct {
 		name   string
 		inject func()
 	}{
-		{"a runner, which restarts with its state", func() { runners[0].Kill(); start(0, true) }},
+		{"a runner, which restarts with its state", func() {
+			runners[0].Kill()
+			start(0, true)
+		}},
 		{"the broker", killBroker},
 		{"a runner, which stays down", func() { runners[1].Kill() }},
-		{"a runner and the broker; two runners start without state", func() { runners[2].Kill(); killBroker(); start(1, false); start(2, false) }},
+		{
+			"a runner and the broker; two runners start without state",
+			func() {
+				runners[2].Kill()
+				killBroker()
+				start(1, false)
+				start(2, false)
+			},
+		},
 		{"all runners", func() {
 			for i := range runners {
 				runners[i].Kill()
@@ -227,5 +263,7 @@ func TestViewsThroughFaults(t *testing.T) {
 		s.awaitRows("SELECT * FROM "+v[0], want[v[0]])
 		t.Logf("%s: %d rows equal the batch computation over %d orders", v[0], len(want[v[0]]), len(s.orders))
 	}
-	s.awaitQueries("no late or bad records", func(q queryStatus) bool { return q.State == "running" && q.Late == 0 && q.Bad == 0 })
+	s.awaitQueries("no late or bad records", func(q queryStatus) bool {
+		return q.State == "running" && q.Late == 0 && q.Bad == 0
+	})
 }

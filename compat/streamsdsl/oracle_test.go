@@ -27,7 +27,10 @@ func TestCommittedResultsAreThoseOfKafkaStreams(t *testing.T) {
 	if *update {
 		fresh = committed
 	}
-	testbed.Run(t, exec.Command(testbed.Program(t, "javac"), "-Xlint:all", "-Werror", "-cp", jars, "-d", classes, "Oracle.java"))
+	testbed.Run(
+		t,
+		exec.Command(testbed.Program(t, "javac"), "-Xlint:all", "-Werror", "-cp", jars, "-d", classes, "Oracle.java"),
+	)
 	testbed.Run(t, exec.Command(testbed.Program(t, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 		"-cp", classes+string(os.PathListSeparator)+jars, "Oracle", fresh, t.TempDir()))
 
@@ -40,7 +43,8 @@ func TestCommittedResultsAreThoseOfKafkaStreams(t *testing.T) {
 		a, errA := os.ReadFile(path)
 		b, errB := os.ReadFile(filepath.Join(committed, filepath.Base(path)))
 		if errA != nil || errB != nil || !bytes.Equal(a, b) {
-			t.Errorf("%s differs from the output of Kafka Streams (%v, %v); run this test with -update", filepath.Base(path), errA, errB)
+			t.Errorf("%s differs from the output of Kafka Streams (%v, %v); run this test with -update",
+				filepath.Base(path), errA, errB)
 		}
 	}
 }

@@ -60,7 +60,8 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 		return cmp.Compare(strings.ToLower(a.Title), strings.ToLower(b.Title))
 	})
 	for _, c := range all.Connectors {
-		name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(c.Title), "-"), "-") + ".md"
+		name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(c.Title), "-"), "-") +
+			".md"
 		if _, taken := pages[name]; taken || c.Title == "" || c.Doc == "" {
 			t.Errorf("%s needs a Doc and a Title of its own", c.Class)
 		}
@@ -69,10 +70,16 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 			kind = "sink"
 		}
 		index += fmt.Sprintf("| [%s](%s) | %s | `%s` |\n", c.Title, name, kind, c.Class)
-		pages[name] = fmt.Sprintf("# %s\n\n%s%s\n\n## Properties\n\nThe [properties of all connectors](common.md) also apply.\n\n%s",
-			c.Title, classLine(c.Class, c.Aliases), strings.TrimSpace(c.Doc), propertyTables(c.Config, "###"))
+		pages[name] = fmt.Sprintf(
+			"# %s\n\n%s%s\n\n## Properties\n\nThe [properties of all connectors](common.md) also apply.\n\n%s",
+			c.Title,
+			classLine(c.Class, c.Aliases),
+			strings.TrimSpace(c.Doc),
+			propertyTables(c.Config, "###"),
+		)
 	}
-	pages["README.md"] = index + "\nSee also the [properties of all connectors](common.md), [converters](converters.md), " +
+	pages["README.md"] = index +
+		"\nSee also the [properties of all connectors](common.md), [converters](converters.md), " +
 		"[transforms](transforms.md),\n[predicates](predicates.md) and [worker properties](../connect.md#worker-properties).\n"
 	return pages
 }
@@ -127,7 +134,8 @@ func propertyTables(def connect.ConfigDef, heading string) (text string) {
 		}
 	}
 	if unsupported != "" {
-		text += "**Not supported.** A value other than the default is an error.\n\n| Property | Default | Reason |\n|---|---|---|\n" + unsupported + "\n"
+		text += "**Not supported.** A value other than the default is an error.\n\n| Property | Default | Reason |\n|---|---|---|\n" +
+			unsupported + "\n"
 	}
 	if len(ignored) > 0 {
 		text += "**Accepted without effect:** " + quoted(ignored, ", ") + ".\n\n"
@@ -143,7 +151,8 @@ func propertyRow(p connect.Property) string {
 	if len(p.Aliases) > 0 {
 		doc += " Also accepted as " + quoted(p.Aliases, ", ") + "."
 	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s |\n", p.Name, strings.ToLower(string(cmp.Or(p.Type, connect.PropertyString))), defaultOf(p), cell(doc))
+	return fmt.Sprintf("| `%s` | %s | %s | %s |\n",
+		p.Name, strings.ToLower(string(cmp.Or(p.Type, connect.PropertyString))), defaultOf(p), cell(doc))
 }
 
 func defaultOf(p connect.Property) string {

@@ -74,7 +74,12 @@ func Env(tb testing.TB, def connect.ConfigDef, properties map[string]string) con
 	if err := connect.Errors(problems); err != nil {
 		tb.Fatalf("invalid configuration: %v", err)
 	}
-	return connect.Env{Connector: "test", Config: cfg, Log: slog.New(slog.NewTextHandler(tb.Output(), nil)), Host: &Host{}}
+	return connect.Env{
+		Connector: "test",
+		Config:    cfg,
+		Log:       slog.New(slog.NewTextHandler(tb.Output(), nil)),
+		Host:      &Host{},
+	}
 }
 
 // New returns an instance of a converter, transform or predicate, or fails the test.

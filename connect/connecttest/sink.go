@@ -28,7 +28,10 @@ func SinkRecords(first int64, records ...connect.Record) []*connect.SinkRecord {
 	for i, r := range records {
 		r.HasPartition = true
 		partition := connect.TopicPartition{Topic: r.Topic, Partition: r.Partition}
-		out[i] = &connect.SinkRecord{Record: r, Origin: connect.Origin{TopicPartition: partition, Offset: first + int64(i)}}
+		out[i] = &connect.SinkRecord{
+			Record: r,
+			Origin: connect.Origin{TopicPartition: partition, Offset: first + int64(i)},
+		}
 	}
 	return out
 }

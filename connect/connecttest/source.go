@@ -40,7 +40,14 @@ type Source struct {
 // at the end of the test. Rejected input is not tolerated.
 func StartSource(tb testing.TB, c connect.Connector, env connect.Env, from Offsets) *Source {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Source{tb: tb, records: make(chan connect.SourceRecord), taken: make(chan struct{}), cancel: cancel, done: make(chan struct{}), offsets: Offsets{}}
+	s := &Source{
+		tb:      tb,
+		records: make(chan connect.SourceRecord),
+		taken:   make(chan struct{}),
+		cancel:  cancel,
+		done:    make(chan struct{}),
+		offsets: Offsets{},
+	}
 	maps.Copy(s.offsets, from)
 	go func() {
 		defer close(s.done)
@@ -48,7 +55,10 @@ func StartSource(tb testing.TB, c connect.Connector, env connect.Env, from Offse
 			s.err = err
 		}
 	}()
-	tb.Cleanup(func() { cancel(); <-s.done })
+	tb.Cleanup(func() {
+		cancel()
+		<-s.done
+	})
 	return s
 }
 
@@ -103,7 +113,13 @@ func (s *Source) Offsets() Offsets {
 
 func (s *Source) acknowledge(r connect.SourceRecord) {
 	if r.Done != nil {
-		r.Done(connect.Origin{TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Offset: s.next}, nil)
+		r.Done(
+			connect.Origin{
+				TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
+				Offset:         s.next,
+			},
+			nil,
+		)
 	}
 	s.next++
 	sourceTask{s}.Advance(r.Position)

@@ -27,9 +27,11 @@ func (bytesConverter) Encode(_ context.Context, _ connect.Target, schema *connec
 	b, ok := value.([]byte)
 	switch {
 	case schema != nil && schema.Type != connect.TypeBytes:
-		return nil, fmt.Errorf("ByteArrayConverter requires BYTES, but the schema's type is %v; use another converter", schema.Type)
+		return nil, fmt.Errorf("ByteArrayConverter requires BYTES, but the schema's type is %v; use another converter",
+			schema.Type)
 	case !ok && value != nil:
-		return nil, fmt.Errorf("ByteArrayConverter requires BYTES, but the value is %s; use another converter", Describe(value))
+		return nil, fmt.Errorf("ByteArrayConverter requires BYTES, but the value is %s; use another converter",
+			Describe(value))
 	case ok && b == nil:
 		return []byte{}, nil
 	}
@@ -66,7 +68,8 @@ func (c fixedConverter) Encode(_ context.Context, _ connect.Target, _ *connect.S
 		return nil, nil
 	}
 	if TypeOf(value) != c.schema.Type {
-		return nil, fmt.Errorf("%s requires %v, but the value is %s; convert it with the Cast transform", c.name, c.schema.Type, Describe(value))
+		return nil, fmt.Errorf("%s requires %v, but the value is %s; convert it with the Cast transform",
+			c.name, c.schema.Type, Describe(value))
 	}
 	if f, ok := value.(float64); ok && math.IsNaN(f) {
 		value = uint64(0x7ff8 << 48) // Java's only NaN

@@ -13,9 +13,12 @@ import (
 
 // The formats are compared with Java's in connect/internal/oracle.
 
-const sample = `{"schema":{"type":"struct","fields":[{"type":"int64","optional":false,"field":"id"},{"type":"string","optional":true,"field":"name"},` +
-	`{"type":"double","optional":true,"field":"ratio"},{"type":"bytes","optional":true,"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"},"field":"price"},` +
-	`{"type":"struct","fields":[{"type":"array","items":{"type":"int8","optional":false},"optional":false,"field":"list"}],"optional":true,"field":"in"}],"optional":false},` +
+const sample = `{"schema":{"type":"struct","fields":[{"type":"int64","optional":false,"field":"id"},{"type":"string",` +
+	`"optional":true,"field":"name"},` +
+	`{"type":"double","optional":true,"field":"ratio"},{"type":"bytes","optional":true,` +
+	`"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"},"field":"price"},` +
+	`{"type":"struct","fields":[{"type":"array","items":{"type":"int8","optional":false},"optional":false,` +
+	`"field":"list"}],"optional":true,"field":"in"}],"optional":false},` +
 	`"payload":{"id":123456789,"name":"Anne \"K\" Müller","ratio":1.0E-7,"price":"EtaH","in":{"list":[1,2]}}}`
 
 func decode(tb testing.TB, c connect.Converter, text string) (*connect.Schema, any) {
@@ -31,7 +34,9 @@ func TestJSONEncodesWithOneAllocation(t *testing.T) {
 	c := connecttest.New(t, JSON(), nil)
 	schema, value := decode(t, c, sample)
 	var data []byte
-	allocations := testing.AllocsPerRun(100, func() { data, _ = c.Encode(context.Background(), connect.Target{}, schema, value) })
+	allocations := testing.AllocsPerRun(100, func() {
+		data, _ = c.Encode(context.Background(), connect.Target{}, schema, value)
+	})
 	if string(data) != sample || allocations != 1 {
 		t.Errorf("%v allocations for %s", allocations, data)
 	}
@@ -57,7 +62,11 @@ func TestJSONErrorsNameTheCause(t *testing.T) {
 		{strings.Replace(sample, "[1,2]", "[1,200]", 1), `field "in.list": number does not fit the type INT8`},
 		{strings.Replace(sample, `"id":123456789,`, "", 1), `field "id": null value for a required INT64`},
 		{strings.Replace(sample, `"scale":"2"`, `"scale":"2000000000"`, 1), "invalid scale"},
-		{`{"schema":{"type":"array","items":{"type":"struct","fields":[` + wide[1:] + `]}},"payload":[` + strings.Repeat("{},", 5000) + `{}]}`, "leaves out more than the limit"},
+		{
+			`{"schema":{"type":"array","items":{"type":"struct","fields":[` + wide[1:] + `]}},"payload":[` +
+				strings.Repeat("{},", 5000) + `{}]}`,
+			"leaves out more than the limit",
+		},
 		{`{"id":1}`, "set schemas.enable=false"},
 		{"\x00\x00\x00\x00\x01\x02", "schema registry's wire format"},
 		{`{"schema":` + deep + `,"payload":[]}`, "limit of 100 levels"},
@@ -71,7 +80,10 @@ func TestJSONErrorsNameTheCause(t *testing.T) {
 }
 
 func TestJSONLimitsDefaults(t *testing.T) {
-	schema := &connect.Schema{Type: connect.TypeArray, Value: &connect.Schema{Type: connect.TypeString, Default: strings.Repeat("x", 1<<20)}}
+	schema := &connect.Schema{
+		Type:  connect.TypeArray,
+		Value: &connect.Schema{Type: connect.TypeString, Default: strings.Repeat("x", 1<<20)},
+	}
 	if _, err := AppendJSON(nil, schema, make([]any, 65)); !strings.Contains(fmt.Sprint(err), "exceed the limit") {
 		t.Errorf("got the error %v", err)
 	}

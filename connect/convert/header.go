@@ -21,7 +21,8 @@ func SimpleHeader() connect.Plugin[connect.Converter] {
 		Doc: "The default converter of headers. It writes strings and numbers as bare text, bytes in base64, times in ISO 8601 (UTC), " +
 			"and arrays, maps and structs in a form like JSON. When reading, it infers the type from the text.\n\n" +
 			"Text that only starts with a value, such as `12:30` or `[1] x`, stays a string; Kafka drops the rest of it. " +
-			"Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema. A time before 1970 keeps its date, which Kafka leaves out.",
+			"Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema. " +
+			"A time before 1970 keeps its date, which Kafka leaves out.",
 		Config: connect.ConfigDef{converterType()},
 		New:    func(connect.Env) (connect.Converter, error) { return headerConverter{newInference()}, nil },
 	}
@@ -36,7 +37,9 @@ func (headerConverter) Encode(_ context.Context, _ connect.Target, _ *connect.Sc
 	return AppendText([]byte{}, value), nil
 }
 
-func (headerConverter) AppendEncoded(_ context.Context, dst []byte, _ connect.Target, _ *connect.Schema, value any) ([]byte, error) {
+func (headerConverter) AppendEncoded(
+	_ context.Context, dst []byte, _ connect.Target, _ *connect.Schema, value any,
+) ([]byte, error) {
 	return AppendText(dst, value), nil
 }
 

@@ -35,11 +35,36 @@ func JSON() connect.Plugin[connect.Converter] {
 		Class: "org.apache.kafka.connect.json.JsonConverter",
 		Doc:   jsonDoc,
 		Config: connect.ConfigDef{
-			{Name: "schemas.enable", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether each message is an object with the members `schema` and `payload`. Set it to false for plain JSON."},
-			{Name: "schema.content", Doc: "The schema of all messages that a sink reads, in the form of the member `schema`. The messages are then plain JSON. It applies only with `schemas.enable=true`."},
-			{Name: "decimal.format", Default: "BASE64", Values: []string{"BASE64", "NUMERIC"}, Doc: "Whether a decimal is written as the base64 of its unscaled value or as a number. Both are read."},
-			{Name: "replace.null.with.default", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether a null field that has a default is written and read as that default."},
-			{Name: "schemas.cache.size", Type: connect.PropertyInt, Default: "1000", Ignored: true, Doc: "The caches of schemas are limited in bytes instead."},
+			{
+				Name:    "schemas.enable",
+				Type:    connect.PropertyBoolean,
+				Default: "true",
+				Doc:     "Whether each message is an object with the members `schema` and `payload`. Set it to false for plain JSON.",
+			},
+			{
+				Name: "schema.content",
+				Doc: "The schema of all messages that a sink reads, in the form of the member `schema`. " +
+					"The messages are then plain JSON. It applies only with `schemas.enable=true`.",
+			},
+			{
+				Name:    "decimal.format",
+				Default: "BASE64",
+				Values:  []string{"BASE64", "NUMERIC"},
+				Doc:     "Whether a decimal is written as the base64 of its unscaled value or as a number. Both are read.",
+			},
+			{
+				Name:    "replace.null.with.default",
+				Type:    connect.PropertyBoolean,
+				Default: "true",
+				Doc:     "Whether a null field that has a default is written and read as that default.",
+			},
+			{
+				Name:    "schemas.cache.size",
+				Type:    connect.PropertyInt,
+				Default: "1000",
+				Ignored: true,
+				Doc:     "The caches of schemas are limited in bytes instead.",
+			},
 			converterType(),
 		},
 		New: newJSON,
@@ -72,7 +97,9 @@ func newJSON(env connect.Env) (connect.Converter, error) {
 	return c, nil
 }
 
-func (c *jsonConverter) Encode(ctx context.Context, target connect.Target, schema *connect.Schema, value any) ([]byte, error) {
+func (c *jsonConverter) Encode(
+	ctx context.Context, target connect.Target, schema *connect.Schema, value any,
+) ([]byte, error) {
 	if schema == nil && value == nil {
 		return nil, nil
 	}
@@ -83,7 +110,9 @@ func (c *jsonConverter) Encode(ctx context.Context, target connect.Target, schem
 	return bytes.Clone(text), err
 }
 
-func (c *jsonConverter) AppendEncoded(_ context.Context, dst []byte, _ connect.Target, schema *connect.Schema, value any) (_ []byte, err error) {
+func (c *jsonConverter) AppendEncoded(
+	_ context.Context, dst []byte, _ connect.Target, schema *connect.Schema, value any,
+) (_ []byte, err error) {
 	if !c.envelope {
 		return c.encoder.Append(dst, schema, value)
 	}
@@ -126,13 +155,19 @@ func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte)
 // explain adds the likely cause to the error for a message that is not JSON at all.
 func explain(data []byte, err error) error {
 	if len(data) >= 5 && data[0] == 0 {
-		return fmt.Errorf("%w; the message starts like the schema registry's wire format, which needs the Avro, Protobuf or JSON Schema converter", err)
+		return fmt.Errorf(
+			"%w; the message starts like the schema registry's wire format, which needs the Avro, Protobuf or JSON Schema converter",
+			err,
+		)
 	}
 	return err
 }
 
 func errEnvelope() error {
-	return errors.New(`JsonConverter with schemas.enable=true requires an object with exactly the members "schema" and "payload"; for plain JSON, set schemas.enable=false in the converter's configuration`)
+	return errors.New(
+		`JsonConverter with schemas.enable=true requires an object with exactly the members "schema" and "payload"; ` +
+			`for plain JSON, set schemas.enable=false in the converter's configuration`,
+	)
 }
 
 func (c *jsonConverter) decodeEnvelope(r *reader) (schema *connect.Schema, value any, err error) {

@@ -99,7 +99,8 @@ func (r *reader) value(s *connect.Schema) (any, error) {
 		return r.schemaless(false)
 	case c == '{' && s.Type == connect.TypeStruct:
 		return r.structValue(s)
-	case s.Type == connect.TypeMap && (c == '{' && s.Key.Type == connect.TypeString || c == '[' && s.Key.Type != connect.TypeString):
+	case s.Type == connect.TypeMap &&
+		(c == '{' && s.Key.Type == connect.TypeString || c == '[' && s.Key.Type != connect.TypeString):
 		return r.mapValue(s)
 	case c == '[' && s.Type == connect.TypeArray:
 		elements := []any{}

@@ -139,7 +139,8 @@ func (e *JSONEncoder) appendStruct(dst []byte, s *connect.Schema, v *connect.Str
 		return nil, errors.New("mismatching schema: the struct has other fields than its declared schema")
 	}
 	if len(v.Values) != len(s.Fields) {
-		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields", len(v.Values), len(s.Fields))
+		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields",
+			len(v.Values), len(s.Fields))
 	}
 	names, ok := e.names.Entries[s]
 	if !ok {

@@ -108,9 +108,15 @@ func (r *reader) raw() (_ []byte, err error) {
 	start := r.pos
 	switch c {
 	case '{':
-		err = r.object(func([]byte) error { _, err := r.raw(); return err })
+		err = r.object(func([]byte) error {
+			_, err := r.raw()
+			return err
+		})
 	case '[':
-		err = r.array(func() error { _, err := r.raw(); return err })
+		err = r.array(func() error {
+			_, err := r.raw()
+			return err
+		})
 	case '"':
 		_, err = r.string()
 	case 't':
@@ -159,7 +165,8 @@ func (r *reader) number() (text []byte, whole bool, err error) {
 		return nil, false, r.expected("a value")
 	}
 	if r.pos-start > maxNumberLength {
-		return nil, false, fmt.Errorf("number at byte %d is longer than the limit of %d characters", start, maxNumberLength)
+		return nil, false, fmt.Errorf("number at byte %d is longer than the limit of %d characters",
+			start, maxNumberLength)
 	}
 	return r.data[start:r.pos], whole, nil
 }

@@ -15,7 +15,9 @@ func errSchemaDepth() error {
 }
 
 func jsonTypeName(t connect.Type) string {
-	return [...]string{"int8", "int16", "int32", "int64", "float", "double", "boolean", "string", "bytes", "array", "map", "struct"}[t-connect.TypeInt8]
+	return [...]string{
+		"int8", "int16", "int32", "int64", "float", "double", "boolean", "string", "bytes", "array", "map", "struct",
+	}[t-connect.TypeInt8]
 }
 
 // appendSchema appends the member "schema" of an envelope.
@@ -134,7 +136,11 @@ func (m members) schema(keepNulls bool, depth int) (_ *connect.Schema, err error
 	}
 	switch s.Type {
 	case 0:
-		err = fmt.Errorf("unknown schema type %.40q; the types are int8, int16, int32, int64, float, double, boolean, string, bytes, array, map and struct", name)
+		err = fmt.Errorf(
+			"unknown schema type %.40q; the types are int8, int16, int32, int64, float, double, boolean, string, "+
+				"bytes, array, map and struct",
+			name,
+		)
 	case connect.TypeArray:
 		s.Value = child("items")
 	case connect.TypeMap:

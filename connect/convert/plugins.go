@@ -25,7 +25,11 @@ func Plugins() connect.Plugins {
 }
 
 func converterType() connect.Property {
-	return connect.Property{Name: "converter.type", Ignored: true, Doc: "The worker determines whether a converter handles keys, values or headers."}
+	return connect.Property{
+		Name:    "converter.type",
+		Ignored: true,
+		Doc:     "The worker determines whether a converter handles keys, values or headers.",
+	}
 }
 
 // TypeOf returns the type of a value without a schema, or 0 if it has none: the value is null, of

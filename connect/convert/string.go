@@ -24,8 +24,13 @@ func String() connect.Plugin[connect.Converter] {
 			"Bytes are written in base64, where Java writes the array's address, and times are in UTC.",
 		Config: connect.ConfigDef{
 			{
-				Name: "converter.encoding", Default: "UTF-8", Doc: "The character set: UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE.",
-				Check: func(name string) error { _, err := parseCharset(name); return err },
+				Name:    "converter.encoding",
+				Default: "UTF-8",
+				Doc:     "The character set: UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE.",
+				Check: func(name string) error {
+					_, err := parseCharset(name)
+					return err
+				},
 			},
 			converterType(),
 		},
@@ -59,7 +64,9 @@ func parseCharset(name string) (charset, error) {
 	case "UTF16LE":
 		return charset{utf16: true, little: true}, nil
 	}
-	return charset{}, errors.New("unsupported character set; use UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE")
+	return charset{}, errors.New(
+		"unsupported character set; use UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE",
+	)
 }
 
 func (c charset) encode(text []byte) []byte {

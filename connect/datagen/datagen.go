@@ -35,10 +35,27 @@ func Plugins() connect.Plugins {
 			{Name: "quickstart", Values: slices.Sorted(maps.Keys(quickstarts())), Doc: "A built-in schema."},
 			{Name: "schema.string", Doc: "An Avro schema of a record."},
 			{Name: "schema.filename", Path: true, Doc: "A file with such a schema."},
-			{Name: "schema.keyfield", Doc: "The field whose value is the key. By default it is that of the quickstart, or the key is null."},
-			{Name: "max.interval", Type: connect.PropertyLong, Default: "500", Doc: "The longest of the random pauses between records, in milliseconds. With 0 there are none."},
-			{Name: "iterations", Type: connect.PropertyInt, Default: "-1", Doc: "The number of records of each task. Below 1 there is no limit."},
-			{Name: "random.seed", Type: connect.PropertyLong, Doc: "Makes the records repeatable. Each task has a different sequence."},
+			{
+				Name: "schema.keyfield",
+				Doc:  "The field whose value is the key. By default it is that of the quickstart, or the key is null.",
+			},
+			{
+				Name:    "max.interval",
+				Type:    connect.PropertyLong,
+				Default: "500",
+				Doc:     "The longest of the random pauses between records, in milliseconds. With 0 there are none.",
+			},
+			{
+				Name:    "iterations",
+				Type:    connect.PropertyInt,
+				Default: "-1",
+				Doc:     "The number of records of each task. Below 1 there is no limit.",
+			},
+			{
+				Name: "random.seed",
+				Type: connect.PropertyLong,
+				Doc:  "Makes the records repeatable. Each task has a different sequence.",
+			},
 			{Name: "task.id", Type: connect.PropertyInt, Default: "0", Doc: "Set by the connector for each task."},
 		},
 		Source: run,
@@ -91,7 +108,12 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	for reported := (time.Time{}); limit < 1 || at.Count < limit; {
 		if time.Since(reported) > time.Second {
 			reported = time.Now()
-			env.Host.Report(connect.Progress{Activity: "generating records", Done: at.Count, Total: max(0, limit), Unit: "records"})
+			env.Host.Report(connect.Progress{
+				Activity: "generating records",
+				Done:     at.Count,
+				Total:    max(0, limit),
+				Unit:     "records",
+			})
 		}
 		if interval > 0 {
 			select {

@@ -45,9 +45,14 @@ type generator struct {
 // newGenerator compiles the schema that the config names. Its error is a connect.Problem.
 func newGenerator(env connect.Env) (*generator, error) {
 	c := env.Config
-	sources := slices.DeleteFunc([]string{"quickstart", "schema.string", "schema.filename"}, func(name string) bool { return c.String(name) == "" })
+	sources := slices.DeleteFunc([]string{"quickstart", "schema.string", "schema.filename"}, func(name string) bool {
+		return c.String(name) == ""
+	})
 	if len(sources) != 1 {
-		return nil, connect.Problem{Property: "quickstart", Message: "exactly one of quickstart, schema.string and schema.filename must be set"}
+		return nil, connect.Problem{
+			Property: "quickstart",
+			Message:  "exactly one of quickstart, schema.string and schema.filename must be set",
+		}
 	}
 	property := sources[0]
 	text := c.String(sources[0])
@@ -80,7 +85,10 @@ func newGenerator(env connect.Env) (*generator, error) {
 		return g, nil
 	}
 	if g.key = slices.IndexFunc(schema.Fields, func(f format.AvroField) bool { return f.Name == key }); g.key < 0 {
-		return nil, connect.Problem{Property: "schema.keyfield", Message: fmt.Sprintf("the schema has no field %q", key)}
+		return nil, connect.Problem{
+			Property: "schema.keyfield",
+			Message:  fmt.Sprintf("the schema has no field %q", key),
+		}
 	}
 	g.keySchema = nil // derived from the first record
 	return g, nil
@@ -88,12 +96,13 @@ func newGenerator(env connect.Env) (*generator, error) {
 
 func (g *generator) parse(text string) (*format.Avro, error) {
 	// Avro's parser for Java allows comments.
-	text = regexp.MustCompile(`(?s)"(?:[^"\\]|\\.)*"|//[^\n]*|/\*.*?\*/`).ReplaceAllStringFunc(text, func(token string) string {
-		if token[0] == '"' {
-			return token
-		}
-		return " " + strings.Repeat("\n", strings.Count(token, "\n"))
-	})
+	text = regexp.MustCompile(`(?s)"(?:[^"\\]|\\.)*"|//[^\n]*|/\*.*?\*/`).
+		ReplaceAllStringFunc(text, func(token string) string {
+			if token[0] == '"' {
+				return token
+			}
+			return " " + strings.Repeat("\n", strings.Count(token, "\n"))
+		})
 	if err := textfile.CheckJSON([]byte(text)); err != nil {
 		return nil, err
 	}
@@ -105,7 +114,10 @@ func (g *generator) parse(text string) (*format.Avro, error) {
 		return nil, errors.New("the top-level type must be a record")
 	}
 	defaults, _ := connect.ConfigDef{
-		{Name: "scrub.invalid.names"}, {Name: "ignore.default.for.nullables"}, {Name: "connect.meta.data", Default: "true"}, {Name: "enhanced.avro.schema.support"},
+		{Name: "scrub.invalid.names"},
+		{Name: "ignore.default.for.nullables"},
+		{Name: "connect.meta.data", Default: "true"},
+		{Name: "enhanced.avro.schema.support"},
 	}.Parse(nil)
 	if g.decode, err = codec.Avro(defaults).Decoder(schema); err != nil { // it rejects recursion, which compile relies on
 		return nil, err
@@ -121,7 +133,11 @@ func (g *generator) next(seed int64, r *connect.Record) (_ int64, err error) {
 	data := g.root(make([]byte, 0, g.size)) // the value keeps parts of it
 	g.size = len(data)
 	if g.exceeded(data) {
-		return 0, fmt.Errorf("record too large: the limits are %d bytes and %d elements; lower the lengths in the schema", maxBytes, maxElements)
+		return 0, fmt.Errorf(
+			"record too large: the limits are %d bytes and %d elements; lower the lengths in the schema",
+			maxBytes,
+			maxElements,
+		)
 	}
 	if r.ValueSchema, r.Value, err = g.decode(data); err != nil {
 		return 0, err
@@ -168,11 +184,14 @@ func (g *generator) annotations(v any) (format.Object, error) {
 		return nil, errors.New("arg.properties and its keys must be objects")
 	}
 	for _, m := range args {
-		if !slices.Contains([]string{"options", "iteration", "range", "length", "regex", "prefix", "suffix", "keys", "odds"}, m.Name) {
+		if !slices.Contains(
+			[]string{"options", "iteration", "range", "length", "regex", "prefix", "suffix", "keys", "odds"}, m.Name,
+		) {
 			g.warn(fmt.Sprintf("unknown annotation %.40q in arg.properties: it is ignored", m.Name))
 		}
 		for _, exclusive := range []string{"options", "iteration"} {
-			if args.Get(exclusive) != nil && m.Name != exclusive && slices.Contains([]string{"iteration", "range", "length", "regex"}, m.Name) {
+			if args.Get(exclusive) != nil && m.Name != exclusive &&
+				slices.Contains([]string{"iteration", "range", "length", "regex"}, m.Name) {
 				return nil, fmt.Errorf("%s cannot be combined with %s", exclusive, m.Name)
 			}
 		}
@@ -202,7 +221,10 @@ func (g *generator) record(a *format.Avro) (_ node, err error) {
 	fields := make([]node, len(a.Fields))
 	for i, f := range a.Fields {
 		if f.Props.Get("arg.properties") != nil {
-			g.warn(fmt.Sprintf(`field %s: arg.properties is ignored; move it inside the field's type, as in {"type": {"type": "int", "arg.properties": …}}`, f.Name))
+			g.warn(fmt.Sprintf(
+				`field %s: arg.properties is ignored; move it inside the field's type, as in {"type": {"type": "int", "arg.properties": …}}`,
+				f.Name,
+			))
 		}
 		if fields[i], err = g.compile(f.Type); err != nil {
 			return nil, fmt.Errorf("field %s: %w", f.Name, err)

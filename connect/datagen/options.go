@@ -135,7 +135,9 @@ func encodeObject(dst []byte, a *format.Avro, v format.Object) (_ []byte, ok boo
 // encodeUnion accepts Avro's JSON form, {"string": "a"}, and otherwise takes the first type that fits.
 func encodeUnion(dst []byte, a *format.Avro, value any) ([]byte, bool) {
 	if o, _ := value.(format.Object); len(o) == 1 {
-		i := slices.IndexFunc(a.Branches, func(b *format.Avro) bool { return b.Name == o[0].Name || b.Name == "" && b.Type == o[0].Name })
+		i := slices.IndexFunc(a.Branches, func(b *format.Avro) bool {
+			return b.Name == o[0].Name || b.Name == "" && b.Type == o[0].Name
+		})
 		if i >= 0 {
 			return encode(binary.AppendVarint(dst, int64(i)), a.Branches[i], o[0].Value)
 		}

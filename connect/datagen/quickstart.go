@@ -83,7 +83,10 @@ func cycling(start, restart int) string {
 }
 
 func timestamps(step int) string {
-	return fmt.Sprintf(`{"type":"long","logicalType":"timestamp-millis","arg.properties":{"iteration":{"start":1700000000000,"step":%d}}}`, step)
+	return fmt.Sprintf(
+		`{"type":"long","logicalType":"timestamp-millis","arg.properties":{"iteration":{"start":1700000000000,"step":%d}}}`,
+		step,
+	)
 }
 
 func matching(expr string) string {
@@ -149,7 +152,12 @@ func ordersSchema() string {
 		"orderid", counting("int", 0, 1),
 		"itemid", matching(`Item_[1-4][0-9]{2}`),
 		"orderunits", between("double", 0.5, 12),
-		"address", record("address", "city", matching(`City_[1-9]{1,2}`), "state", matching(`State_[1-9]{1,2}`), "zipcode", between("long", 10001, 90000)),
+		"address", record(
+			"address",
+			"city", matching(`City_[1-9]{1,2}`),
+			"state", matching(`State_[1-9]{1,2}`),
+			"zipcode", between("long", 10001, 90000),
+		),
 	)
 }
 
@@ -172,7 +180,9 @@ func ratingsSchema() string {
 		"route_id", between("int", 100, 900),
 		"rating_time", counting("long", 1, 40),
 		"channel", oneOf("web", "app", "kiosk", "kiosk-test"),
-		"message", oneOf("Left on time.", "The seat was broken.", "Friendly crew.", "My bag is still missing.", "Would book again."),
+		"message", oneOf(
+			"Left on time.", "The seat was broken.", "Friendly crew.", "My bag is still missing.", "Would book again.",
+		),
 	)
 }
 

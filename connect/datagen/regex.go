@@ -65,7 +65,9 @@ func convertPattern(re *syntax.Regexp) (*pattern, error) {
 		}
 	case syntax.OpStar, syntax.OpPlus, syntax.OpQuest, syntax.OpRepeat:
 		p.op = syntax.OpRepeat
-		p.repeat = map[syntax.Op]span{syntax.OpStar: {0, -1}, syntax.OpPlus: {1, -1}, syntax.OpQuest: {0, 1}, syntax.OpRepeat: {re.Min, re.Max}}[re.Op]
+		p.repeat = map[syntax.Op]span{
+			syntax.OpStar: {0, -1}, syntax.OpPlus: {1, -1}, syntax.OpQuest: {0, 1}, syntax.OpRepeat: {re.Min, re.Max},
+		}[re.Op]
 		if p.repeat.high < 0 {
 			p.repeat.high = unbounded
 		}

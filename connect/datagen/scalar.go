@@ -41,7 +41,8 @@ func lengthOf(args format.Object) (span, error) {
 			return span{int(low), int(high - 1)}, nil
 		}
 	}
-	return span{}, fmt.Errorf("length must be a number from 0 to %d, or an object with min and a greater max", maxLength)
+	return span{}, fmt.Errorf("length must be a number from 0 to %d, or an object with min and a greater max",
+		maxLength)
 }
 
 // integer returns a member of an annotation, or fallback if it is missing.

@@ -156,7 +156,8 @@ func (e *expander) inferElements(name string, elements []any, depth int) (common
 }
 
 func errTooLarge() error {
-	return fmt.Errorf("it exceeds a limit: %d members in an object, %d values in all, or %d bytes in a path", maxExpandedFields, maxExpandedValues, maxExpandedPath)
+	return fmt.Errorf("it exceeds a limit: %d members in an object, %d values in all, or %d bytes in a path",
+		maxExpandedFields, maxExpandedValues, maxExpandedPath)
 }
 
 // merge adds the fields of b to a new struct schema. Bytes stand for null, and give way.

@@ -29,24 +29,77 @@ func eventRouter() plugin {
 			{Name: "table.field.event.id", Default: "id", Doc: "The column for the header `id`."},
 			{Name: "table.field.event.key", Default: "aggregateid", Doc: "The column for the key."},
 			{Name: "table.field.event.payload", Default: "payload", Doc: "The column for the value."},
-			{Name: "table.field.event.timestamp", Doc: "A timestamp column for the record's timestamp, which is otherwise the event's `ts_ms`."},
-			{Name: "table.field.event.schema.version", Doc: "An integer column for the version of the envelope's schema."},
+			{
+				Name: "table.field.event.timestamp",
+				Doc:  "A timestamp column for the record's timestamp, which is otherwise the event's `ts_ms`.",
+			},
+			{
+				Name: "table.field.event.schema.version",
+				Doc:  "An integer column for the version of the envelope's schema.",
+			},
 			{Name: "table.field.event.type", Default: "type", Ignored: true, Doc: "Debezium does not use it either."},
 			{Name: "table.field.event.payload.id", Ignored: true, Doc: "Debezium no longer uses it."},
 			{
 				Name: "table.fields.additional.placement", Type: connect.PropertyList,
-				Doc: "More columns, as `column:placement` or `column:placement:name`. The placement is `header`, `partition`, or `envelope`, which makes the value a struct of `payload` and those columns.",
+				Doc: "More columns, as `column:placement` or `column:placement:name`. " +
+					"The placement is `header`, `partition`, or `envelope`, which makes the value a struct of `payload` and those columns.",
 			},
-			{Name: "table.field.additional.missing", Default: "error", Values: []string{"error", "ignore"}, Doc: "What happens if the table lacks one of those columns."},
-			{Name: "table.expand.json.payload", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether a payload that is the text of a JSON object becomes a struct."},
-			{Name: "table.json.payload.null.behavior", Default: "ignore", Values: []string{"ignore", "optional_bytes"}, Doc: "Whether null members of an expanded payload are left out or become optional bytes."},
-			{Name: "table.json.payload.empty.array.behavior", Default: "ignore", Values: []string{"ignore", "optional_string"}, Doc: "Whether empty arrays in an expanded payload are left out or become arrays of optional strings."},
-			{Name: "field.name.adjustment.mode", Default: "none", Values: []string{"none", "avro"}, Doc: "With `avro`, characters that Avro does not allow in the names of an expanded payload become underscores."},
-			{Name: "table.op.invalid.behavior", Aliases: []string{"debezium.op.invalid.behavior"}, Default: "warn", Values: []string{"warn", "error", "fatal"}, Doc: "Whether an update of the outbox table is skipped with a warning, is skipped with an error in the log, or fails the record."},
+			{
+				Name:    "table.field.additional.missing",
+				Default: "error",
+				Values:  []string{"error", "ignore"},
+				Doc:     "What happens if the table lacks one of those columns.",
+			},
+			{
+				Name:    "table.expand.json.payload",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc:     "Whether a payload that is the text of a JSON object becomes a struct.",
+			},
+			{
+				Name:    "table.json.payload.null.behavior",
+				Default: "ignore",
+				Values:  []string{"ignore", "optional_bytes"},
+				Doc:     "Whether null members of an expanded payload are left out or become optional bytes.",
+			},
+			{
+				Name:    "table.json.payload.empty.array.behavior",
+				Default: "ignore",
+				Values:  []string{"ignore", "optional_string"},
+				Doc:     "Whether empty arrays in an expanded payload are left out or become arrays of optional strings.",
+			},
+			{
+				Name:    "field.name.adjustment.mode",
+				Default: "none",
+				Values:  []string{"none", "avro"},
+				Doc:     "With `avro`, characters that Avro does not allow in the names of an expanded payload become underscores.",
+			},
+			{
+				Name:    "table.op.invalid.behavior",
+				Aliases: []string{"debezium.op.invalid.behavior"},
+				Default: "warn",
+				Values:  []string{"warn", "error", "fatal"},
+				Doc: "Whether an update of the outbox table is skipped with a warning, " +
+					"is skipped with an error in the log, or fails the record.",
+			},
 			{Name: "route.by.field", Default: "aggregatetype", Doc: "The string column that selects the topic."},
-			{Name: "route.topic.regex", Default: "(?<routedByValue>.*)", Check: reshape.CheckPattern, Doc: "A regular expression for the whole value of that column."},
-			{Name: "route.topic.replacement", Default: "outbox.event.${routedByValue}", Doc: "The topic if the expression matches. Otherwise the topic is the column's value."},
-			{Name: "route.tombstone.on.empty.payload", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether a null or blank payload gives a tombstone."},
+			{
+				Name:    "route.topic.regex",
+				Default: "(?<routedByValue>.*)",
+				Check:   reshape.CheckPattern,
+				Doc:     "A regular expression for the whole value of that column.",
+			},
+			{
+				Name:    "route.topic.replacement",
+				Default: "outbox.event.${routedByValue}",
+				Doc:     "The topic if the expression matches. Otherwise the topic is the column's value.",
+			},
+			{
+				Name:    "route.tombstone.on.empty.payload",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc:     "Whether a null or blank payload gives a tombstone.",
+			},
 			{Name: "tracing.*", Ignored: true, Doc: "There is no tracing."},
 		},
 		New: newOutbox,
@@ -84,7 +137,11 @@ func newOutbox(env connect.Env) (_ connect.Transform, err error) {
 			parts = append(parts, parts[0])
 		}
 		if len(parts) != 3 || !slices.Contains([]string{"header", "envelope", "partition"}, strings.ToLower(parts[1])) {
-			return nil, fmt.Errorf("invalid element %q in table.fields.additional.placement: write column:placement or column:placement:name, with the placement header, envelope or partition", element)
+			return nil, fmt.Errorf(
+				"invalid element %q in table.fields.additional.placement: "+
+					"write column:placement or column:placement:name, with the placement header, envelope or partition",
+				element,
+			)
 		}
 		p := placement{parts[0], strings.ToLower(parts[1]), parts[2]}
 		t.additional = append(t.additional, p)
@@ -110,7 +167,12 @@ func (r *outboxRow) column(property string, defaults bool) (*connect.Schema, any
 		return r.Schema.Fields[i].Schema, reshape.Field(r.Struct, i, defaults)
 	}
 	if r.err == nil {
-		r.err = fmt.Errorf("%s has no column %q; correct %s, or limit the transform to the outbox table with a predicate", r.Schema.Name, r.cfg.String(property), property)
+		r.err = fmt.Errorf(
+			"%s has no column %q; correct %s, or limit the transform to the outbox table with a predicate",
+			r.Schema.Name,
+			r.cfg.String(property),
+			property,
+		)
 	}
 	return nil, nil
 }
@@ -137,7 +199,8 @@ func (t *outbox) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	if row.err != nil {
 		return false, row.err
 	} else if !ok {
-		return false, fmt.Errorf("route.by.field: column %q must be a string, but is %s", t.cfg.String("route.by.field"), convert.Describe(routeValue))
+		return false, fmt.Errorf("route.by.field: column %q must be a string, but is %s",
+			t.cfg.String("route.by.field"), convert.Describe(routeValue))
 	}
 	out.Topic, _ = t.router.Route(route)
 	reshape.AddHeader(&out, id)
@@ -197,10 +260,15 @@ func (t *outbox) place(out *connect.Record, row *connect.Struct) error {
 	for _, p := range t.additional {
 		switch i := row.Schema.Index(p.column); {
 		case i < 0 && t.cfg.String("table.field.additional.missing") == "error":
-			return fmt.Errorf("%s has no column %q; correct table.fields.additional.placement", row.Schema.Name, p.column)
+			return fmt.Errorf("%s has no column %q; correct table.fields.additional.placement",
+				row.Schema.Name, p.column)
 		case i < 0:
 		case p.place == "header":
-			reshape.AddHeader(out, connect.Header{Name: p.name, Schema: row.Schema.Fields[i].Schema, Value: reshape.Field(row, i, true)})
+			reshape.AddHeader(out, connect.Header{
+				Name:   p.name,
+				Schema: row.Schema.Fields[i].Schema,
+				Value:  reshape.Field(row, i, true),
+			})
 		case p.place == "partition" && row.Schema.Fields[i].Schema.Type != connect.TypeInt32:
 			return fmt.Errorf("column %q must be an INT32 to be the partition", p.column)
 		case p.place == "partition":
@@ -234,10 +302,13 @@ func (t *outbox) setValue(out *connect.Record, row *outboxRow, route string) err
 		_, version := row.column("table.field.event.schema.version", false)
 		var ok bool
 		if key.version, ok = version.(int32); !ok && version != nil {
-			return fmt.Errorf("table.field.event.schema.version: the column must be an INT32, but is %s", convert.Describe(version))
+			return fmt.Errorf("table.field.event.schema.version: the column must be an INT32, but is %s",
+				convert.Describe(version))
 		}
 	}
-	plan, err := t.envelopes.Get(key, key.payload, func(*connect.Schema) (*reshape.Plan, error) { return t.planEnvelope(key) })
+	plan, err := t.envelopes.Get(key, key.payload, func(*connect.Schema) (*reshape.Plan, error) {
+		return t.planEnvelope(key)
+	})
 	if err != nil {
 		return err
 	}

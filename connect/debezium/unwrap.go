@@ -31,25 +31,60 @@ func extractNewRecordState() plugin {
 		Doc:     unwrapDoc,
 		Config: connect.ConfigDef{
 			{
-				Name: "delete.tombstone.handling.mode", Default: "tombstone", Values: []string{"tombstone", "delete-to-tombstone", "drop", "rewrite", "rewrite-with-tombstone"},
-				Doc: "What becomes of delete events and tombstones.",
+				Name:    "delete.tombstone.handling.mode",
+				Default: "tombstone",
+				Values:  []string{"tombstone", "delete-to-tombstone", "drop", "rewrite", "rewrite-with-tombstone"},
+				Doc:     "What becomes of delete events and tombstones.",
 			},
 			{Name: "add.fields", Type: connect.PropertyList, Doc: list + "to the row."},
 			{Name: "add.fields.prefix", Default: "__", Doc: "The prefix of added fields."},
 			{Name: "add.headers", Type: connect.PropertyList, Doc: list + "as headers."},
 			{Name: "add.headers.prefix", Default: "__", Doc: "The prefix of added headers."},
-			{Name: "route.by.field", Doc: "A string field of the row that, unless it is null or blank, names the record's topic."},
-			{Name: "replace.null.with.default", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether the rewrite modes replace a null field with its default."},
+			{
+				Name: "route.by.field",
+				Doc:  "A string field of the row that, unless it is null or blank, names the record's topic.",
+			},
+			{
+				Name:    "replace.null.with.default",
+				Type:    connect.PropertyBoolean,
+				Default: "true",
+				Doc:     "Whether the rewrite modes replace a null field with its default.",
+			},
 			{Name: "drop.fields.header.name", Doc: "A header with an array of the names of fields to remove."},
-			{Name: "drop.fields.from.key", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether those fields are removed from the key too."},
-			{Name: "drop.fields.keep.schema.compatible", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether only optional fields are removed."},
+			{
+				Name:    "drop.fields.from.key",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc:     "Whether those fields are removed from the key too.",
+			},
+			{
+				Name:    "drop.fields.keep.schema.compatible",
+				Type:    connect.PropertyBoolean,
+				Default: "true",
+				Doc:     "Whether only optional fields are removed.",
+			},
 			{
 				Name: "delete.handling.mode", Default: "drop", Values: []string{"drop", "rewrite", "none"},
-				Doc: "An option of older Debezium versions: `none` gives a delete event a null value. If it or `drop.tombstones` is set and `delete.tombstone.handling.mode` is not, both apply. Debezium 3.7 ignores them.",
+				Doc: "An option of older Debezium versions: `none` gives a delete event a null value. " +
+					"If it or `drop.tombstones` is set and `delete.tombstone.handling.mode` is not, both apply. Debezium 3.7 ignores them.",
 			},
-			{Name: "drop.tombstones", Type: connect.PropertyBoolean, Default: "true", Doc: "An option of older Debezium versions: whether tombstones are dropped."},
-			{Name: "add.source.fields", Type: connect.PropertyList, Doc: "An option of older Debezium versions: fields of `source` to add with the prefix `__`."},
-			{Name: "operation.header", Type: connect.PropertyBoolean, Default: "false", Doc: "An option of older Debezium versions: whether to add the operation as the header `__debezium-operation`."},
+			{
+				Name:    "drop.tombstones",
+				Type:    connect.PropertyBoolean,
+				Default: "true",
+				Doc:     "An option of older Debezium versions: whether tombstones are dropped.",
+			},
+			{
+				Name: "add.source.fields",
+				Type: connect.PropertyList,
+				Doc:  "An option of older Debezium versions: fields of `source` to add with the prefix `__`.",
+			},
+			{
+				Name:    "operation.header",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc:     "An option of older Debezium versions: whether to add the operation as the header `__debezium-operation`.",
+			},
 		},
 		New: newUnwrapper,
 	}
@@ -162,7 +197,8 @@ func newUnwrapper(env connect.Env) (connect.Transform, error) {
 		dropFromKey: cfg.Bool("drop.fields.from.key"), dropRequired: !cfg.Bool("drop.fields.keep.schema.compatible"),
 	}
 	t.deletes, t.keepTombstones = strings.CutSuffix(cfg.String("delete.tombstone.handling.mode"), "-with-tombstone")
-	if !cfg.IsSet("delete.tombstone.handling.mode") && (cfg.IsSet("delete.handling.mode") || cfg.IsSet("drop.tombstones")) {
+	if !cfg.IsSet("delete.tombstone.handling.mode") &&
+		(cfg.IsSet("delete.handling.mode") || cfg.IsSet("drop.tombstones")) {
 		t.deletes = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1)
 		t.keepTombstones = !cfg.Bool("drop.tombstones")
 	}
@@ -213,7 +249,11 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	if r.Value == nil {
 		for _, h := range t.headers {
 			if h.field == "op" && t.keepTombstones {
-				reshape.AddHeader(r, connect.Header{Name: h.name, Schema: &connect.Schema{Type: connect.TypeString}, Value: "d"})
+				reshape.AddHeader(r, connect.Header{
+					Name:   h.name,
+					Schema: &connect.Schema{Type: connect.TypeString},
+					Value:  "d",
+				})
 			}
 		}
 		return t.keepTombstones, nil
@@ -260,7 +300,9 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	return true, t.dropFields(r)
 }
 
-func (t *unwrapper) newRow(plan *reshape.Plan, fields []located, event, row *connect.Struct, deleted bool) *connect.Struct {
+func (t *unwrapper) newRow(
+	plan *reshape.Plan, fields []located, event, row *connect.Struct, deleted bool,
+) *connect.Struct {
 	out := plan.Apply(row, t.defaults)
 	if t.deletes == "rewrite" {
 		out.Values[len(row.Values)] = "false"
@@ -298,18 +340,23 @@ func (t *unwrapper) dropFields(r *connect.Record) error {
 	}
 	names, ok := r.Headers[i].Value.([]any)
 	if !ok {
-		return fmt.Errorf("header %q must be an array of field names, but is %s", t.dropHeader, convert.Describe(r.Headers[i].Value))
+		return fmt.Errorf("header %q must be an array of field names, but is %s",
+			t.dropHeader, convert.Describe(r.Headers[i].Value))
 	}
 	drop := func(schema **connect.Schema, value *any) {
 		v, ok := (*value).(*connect.Struct)
 		if !ok {
 			return
 		}
-		plan, _ := t.drops.Get(dropKey{v.Schema, string(convert.AppendText(nil, names))}, v.Schema, func(s *connect.Schema) (*reshape.Plan, error) {
-			return reshape.Select(s, func(f connect.Field) bool {
-				return !f.Schema.Optional && !t.dropRequired || !slices.Contains(names, any(f.Name))
-			}), nil
-		})
+		plan, _ := t.drops.Get(
+			dropKey{v.Schema, string(convert.AppendText(nil, names))},
+			v.Schema,
+			func(s *connect.Schema) (*reshape.Plan, error) {
+				return reshape.Select(s, func(f connect.Field) bool {
+					return !f.Schema.Optional && !t.dropRequired || !slices.Contains(names, any(f.Name))
+				}), nil
+			},
+		)
 		if len(plan.From) < len(v.Values) || t.dropRequired && len(names) > 0 {
 			*schema = plan.Schema
 			*value = plan.Apply(v, true)

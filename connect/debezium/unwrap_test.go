@@ -14,12 +14,22 @@ import (
 
 func TestOptionsOfOlderVersions(t *testing.T) {
 	text := &connect.Schema{Type: connect.TypeString}
-	row := &connect.Schema{Type: connect.TypeStruct, Optional: true, Fields: []connect.Field{{Name: "table", Schema: text}}}
+	row := &connect.Schema{
+		Type:     connect.TypeStruct,
+		Optional: true,
+		Fields:   []connect.Field{{Name: "table", Schema: text}},
+	}
 	schema := &connect.Schema{Type: connect.TypeStruct, Name: "t.Envelope", Fields: []connect.Field{
-		{Name: "before", Schema: row}, {Name: "after", Schema: row}, {Name: "source", Schema: row}, {Name: "op", Schema: text},
+		{Name: "before", Schema: row},
+		{Name: "after", Schema: row},
+		{Name: "source", Schema: row},
+		{Name: "op", Schema: text},
 	}}
 	old := connect.NewStruct(row).Set("table", "t")
-	deletion := connect.Record{ValueSchema: schema, Value: connect.NewStruct(schema).Set("before", old).Set("source", old).Set("op", "d")}
+	deletion := connect.Record{
+		ValueSchema: schema,
+		Value:       connect.NewStruct(schema).Set("before", old).Set("source", old).Set("op", "d"),
+	}
 	for options, want := range map[string][]string{ // what remains of a delete event and its tombstone
 		"drop.tombstones=false":                                     {"null"},
 		"drop.tombstones=true":                                      nil,

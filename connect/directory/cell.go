@@ -115,7 +115,8 @@ func newTimes(c connect.Config, strict bool) (t times, err error) {
 func (t times) parse(s *connect.Schema, text string) (any, error) {
 	at, ok := t.instant(s, text)
 	if !ok {
-		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)", text, strings.ToLower(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
+		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)",
+			text, strings.ToLower(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
 	}
 	at = at.Truncate(time.Millisecond)
 	switch s.Name {
@@ -136,13 +137,18 @@ func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
 		case f.local != nil:
 			return at.In(t.zone), true
 		default:
-			return time.Date(at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), t.zone), true
+			return time.Date(
+				at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), t.zone,
+			), true
 		}
 	}
 	if !t.strict {
 		return time.Time{}, false
 	}
-	layouts := []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05", time.DateOnly, "2006-01-02T15:04", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
+	layouts := []string{
+		"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05", time.DateOnly, "2006-01-02T15:04",
+		"2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07",
+	}
 	if s.Name == connect.TimeName {
 		layouts = []string{time.TimeOnly, "15:04"}
 	}

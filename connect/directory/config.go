@@ -66,7 +66,9 @@ func commonDef(spool bool) connect.ConfigDef {
 		{Name: "topic", Required: true, Doc: "The topic to write to."},
 		{Name: "input.path", Required: true, Path: true, Doc: "The directory to read."},
 		{
-			Name: "input.file.pattern", Required: spool, Default: either("", `(?i)[^.].*\.(csv|tsv|jsonl|ndjson|json)(\.gz|\.bz2)?`),
+			Name:     "input.file.pattern",
+			Required: spool,
+			Default:  either("", `(?i)[^.].*\.(csv|tsv|jsonl|ndjson|json)(\.gz|\.bz2)?`),
 			Check: func(expr string) error {
 				_, err := java.Pattern(expr)
 				if err != nil && strings.HasPrefix(expr, "*") {
@@ -76,32 +78,78 @@ func commonDef(spool bool) connect.ConfigDef {
 			},
 			Doc: "A regular expression that must match the whole name of a file, without its directory.",
 		},
-		{Name: "input.path.walk.recursively", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether subdirectories are read too. Symbolic links to directories are not followed."},
-		{Name: "file.minimum.age.ms", Type: connect.PropertyLong, Default: either("0", "2000"), Check: connect.AtLeast(0), Doc: "How long a file must have been unchanged before it is read."},
 		{
-			Name: "files.sort.attributes", Type: connect.PropertyList, Default: "NameAsc", Doc: "The order in which waiting files are read.",
-			Values: []string{"NameAsc", "NameDesc", "LengthAsc", "LengthDesc", "LastModifiedAsc", "LastModifiedDesc"},
+			Name:    "input.path.walk.recursively",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether subdirectories are read too. Symbolic links to directories are not followed.",
 		},
-		{Name: "empty.poll.wait.ms", Type: connect.PropertyLong, Default: "500", Check: connect.AtLeast(1), Doc: "The time between scans of the directory."},
+		{
+			Name:    "file.minimum.age.ms",
+			Type:    connect.PropertyLong,
+			Default: either("0", "2000"),
+			Check:   connect.AtLeast(0),
+			Doc:     "How long a file must have been unchanged before it is read.",
+		},
+		{
+			Name:    "files.sort.attributes",
+			Type:    connect.PropertyList,
+			Default: "NameAsc",
+			Doc:     "The order in which waiting files are read.",
+			Values:  []string{"NameAsc", "NameDesc", "LengthAsc", "LengthDesc", "LastModifiedAsc", "LastModifiedDesc"},
+		},
+		{
+			Name:    "empty.poll.wait.ms",
+			Type:    connect.PropertyLong,
+			Default: "500",
+			Check:   connect.AtLeast(1),
+			Doc:     "The time between scans of the directory.",
+		},
 		{
 			Name: "cleanup.policy", Default: either(move, keep), Values: []string{keep, remove, move, moveByDate},
-			Doc: "What happens to a file once its offset is committed: it is kept, deleted, moved to `finished.path`, or moved to a subdirectory of that for its modification date.",
+			Doc: "What happens to a file once its offset is committed: it is kept, deleted, " +
+				"moved to `finished.path`, or moved to a subdirectory of that for its modification date.",
 		},
 		{Name: "finished.path", Path: true, Doc: "The directory for finished files, with `MOVE` and `MOVEBYDATE`."},
-		{Name: "error.path", Path: true, Required: spool, Doc: "The directory for files that were skipped in whole or in part."},
+		{
+			Name:     "error.path",
+			Path:     true,
+			Required: spool,
+			Doc:      "The directory for files that were skipped in whole or in part.",
+		},
 		{
 			Name: "halt.on.error", Type: connect.PropertyBoolean, Default: "true",
 			Doc: "With `false`, an error that `errors.tolerance` does not allow skips the rest of the file instead of failing the task.",
 		},
-		{Name: "max.line.bytes", Type: connect.PropertyInt, Default: "1048576", Check: connect.AtLeast(1), Doc: "The longest line, row or JSON value, as UTF-8."},
-		{Name: "task.index", Type: connect.PropertyInt, Default: "0", Check: connect.AtLeast(0), Doc: "Set by the connector for each task."},
-		{Name: "task.count", Type: connect.PropertyInt, Default: "1", Check: connect.AtLeast(1), Doc: "Set by the connector for each task."},
+		{
+			Name:    "max.line.bytes",
+			Type:    connect.PropertyInt,
+			Default: "1048576",
+			Check:   connect.AtLeast(1),
+			Doc:     "The longest line, row or JSON value, as UTF-8.",
+		},
+		{
+			Name:    "task.index",
+			Type:    connect.PropertyInt,
+			Default: "0",
+			Check:   connect.AtLeast(0),
+			Doc:     "Set by the connector for each task.",
+		},
+		{
+			Name:    "task.count",
+			Type:    connect.PropertyInt,
+			Default: "1",
+			Check:   connect.AtLeast(1),
+			Doc:     "Set by the connector for each task.",
+		},
 	}...)
 }
 
 func charsetProperty(name string) connect.Property {
 	return connect.Property{
-		Name: name, Doc: "The encoding, such as `windows-1251`. By default UTF-8, UTF-16, UTF-32 and Windows-1252 are detected. A byte-order mark takes precedence.",
+		Name: name,
+		Doc: "The encoding, such as `windows-1251`. By default UTF-8, UTF-16, UTF-32 and Windows-1252 are detected. " +
+			"A byte-order mark takes precedence.",
 		Check: func(value string) error {
 			if strings.EqualFold(value, textfile.Binary) {
 				return errors.New("the files must be text")
@@ -122,12 +170,19 @@ func encodingName(charset string) string {
 // commonSettings parses the properties of commonDef. charset is the name of that property.
 func commonSettings(c connect.Config, charset string) (*settings, error) {
 	s := &settings{
-		topic: c.String("topic"), input: c.String("input.path"), failed: c.String("error.path"),
-		recursive: c.Bool("input.path.walk.recursively"), halt: c.Bool("halt.on.error"), policy: c.String("cleanup.policy"),
-		order: c.List("files.sort.attributes"), minAge: c.Millis("file.minimum.age.ms"), poll: c.Millis("empty.poll.wait.ms"),
-		index: int(c.Int("task.index")), count: int(c.Int("task.count")),
-		text:   textfile.Options{Encoding: encodingName(c.String(charset)), MaxRecord: int(c.Int("max.line.bytes"))},
-		remedy: map[textfile.Remedy]string{textfile.SetEncoding: charset},
+		topic:     c.String("topic"),
+		input:     c.String("input.path"),
+		failed:    c.String("error.path"),
+		recursive: c.Bool("input.path.walk.recursively"),
+		halt:      c.Bool("halt.on.error"),
+		policy:    c.String("cleanup.policy"),
+		order:     c.List("files.sort.attributes"),
+		minAge:    c.Millis("file.minimum.age.ms"),
+		poll:      c.Millis("empty.poll.wait.ms"),
+		index:     int(c.Int("task.index")),
+		count:     int(c.Int("task.count")),
+		text:      textfile.Options{Encoding: encodingName(c.String(charset)), MaxRecord: int(c.Int("max.line.bytes"))},
+		remedy:    map[textfile.Remedy]string{textfile.SetEncoding: charset},
 	}
 	if s.policy == move || s.policy == moveByDate {
 		if s.finished = c.String("finished.path"); s.finished == "" {
@@ -167,7 +222,8 @@ func (s *settings) resolve(host connect.Host) error {
 		}
 		if input != nil || s.policy != keep || s.failed != "" {
 			if err := unix.Access(dir.Name(), unix.W_OK); err != nil {
-				return invalid(d.property, "directory %s is not writable (%v), so files cannot be moved or deleted", *d.path, err)
+				return invalid(d.property, "directory %s is not writable (%v), so files cannot be moved or deleted",
+					*d.path, err)
 			}
 		}
 		*d.path = dir.Name()
@@ -185,22 +241,52 @@ func ownDef() connect.ConfigDef {
 			Doc: "The format of the files. `auto` chooses by the extension: `.csv` and `.tsv`, `.jsonl` and `.ndjson`, or `.json`.",
 		},
 		charsetProperty("file.charset"),
-		{Name: "key.fields", Type: connect.PropertyList, Doc: "The column or top-level member whose value is the key. Several form a struct or an object. Without any, the key is null."},
+		{
+			Name: "key.fields",
+			Type: connect.PropertyList,
+			Doc:  "The column or top-level member whose value is the key. Several form a struct or an object. Without any, the key is null.",
+		},
 	}...), grouped("CSV", slices.Concat([]connect.Property{
-		{Name: "csv.delimiter", Doc: "One character, `tab` or `space`. By default a comma, semicolon, tab or vertical bar is detected."},
+		{
+			Name: "csv.delimiter",
+			Doc:  "One character, `tab` or `space`. By default a comma, semicolon, tab or vertical bar is detected.",
+		},
 		{Name: "csv.columns", Type: connect.PropertyList, Doc: "The column names of files that have no header."},
-		{Name: "csv.first.line", Type: connect.PropertyInt, Check: connect.AtLeast(1), Doc: "The number of the line with the header, or with `csv.columns` of the first row. By default titles above the header are detected."},
-		{Name: "csv.column.types", Type: connect.PropertyList, Doc: "Types by column, such as `id:int64,price:decimal(2),day:date`. Other columns are strings."},
+		{
+			Name:  "csv.first.line",
+			Type:  connect.PropertyInt,
+			Check: connect.AtLeast(1),
+			Doc: "The number of the line with the header, or with `csv.columns` of the first row. " +
+				"By default titles above the header are detected.",
+		},
+		{
+			Name: "csv.column.types",
+			Type: connect.PropertyList,
+			Doc:  "Types by column, such as `id:int64,price:decimal(2),day:date`. Other columns are strings.",
+		},
 		{Name: "csv.null.values", Type: connect.PropertyList, Doc: "The cells that mean null, such as `NULL,n/a`."},
-		{Name: "csv.decimal.mark", Values: []string{"point", "comma"}, Doc: "Allows numbers with this decimal mark and with thousands separators, such as `1.234,5` for `comma`."},
-		{Name: "csv.spaces", Default: "auto", Values: []string{"auto", "keep", "trim"}, Doc: "The spaces around unquoted cells. `auto` trims them if the header has a space at every delimiter."},
+		{
+			Name:   "csv.decimal.mark",
+			Values: []string{"point", "comma"},
+			Doc:    "Allows numbers with this decimal mark and with thousands separators, such as `1.234,5` for `comma`.",
+		},
+		{
+			Name:    "csv.spaces",
+			Default: "auto",
+			Values:  []string{"auto", "keep", "trim"},
+			Doc:     "The spaces around unquoted cells. `auto` trims them if the header has a space at every delimiter.",
+		},
 	}, timeDef("", "Java date patterns, such as `dd.MM.yyyy`, that are tried in order before ISO 8601."))...))
 }
 
 func timeDef(formats, doc string) connect.ConfigDef {
 	return connect.ConfigDef{
 		{Name: "parser.timestamp.date.formats", Type: connect.PropertyList, Default: formats, Doc: doc},
-		{Name: "parser.timestamp.timezone", Default: "UTC", Doc: "The time zone of timestamps that name none, such as `Europe/Paris`."},
+		{
+			Name:    "parser.timestamp.timezone",
+			Default: "UTC",
+			Doc:     "The time zone of timestamps that name none, such as `Europe/Paris`.",
+		},
 	}
 }
 
@@ -226,7 +312,9 @@ func ownSettings(c connect.Config) (*settings, error) {
 	s.open = func(in input) (reader, error) {
 		kind := format
 		if kind == "auto" {
-			kind = map[string]string{".csv": "csv", ".tsv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "json"}[in.extension]
+			kind = map[string]string{
+				".csv": "csv", ".tsv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "json",
+			}[in.extension]
 		}
 		switch kind {
 		case "csv":
@@ -243,7 +331,9 @@ func ownSettings(c connect.Config) (*settings, error) {
 	text := &connect.Schema{Type: connect.TypeString}
 	number := &connect.Schema{Type: connect.TypeInt64}
 	s.headers = func(f *file, e entry) []connect.Header {
-		return []connect.Header{{Name: "file.name", Schema: text, Value: f.name}, {Name: "file.offset", Schema: number, Value: e.number}}
+		return []connect.Header{
+			{Name: "file.name", Schema: text, Value: f.name}, {Name: "file.offset", Schema: number, Value: e.number},
+		}
 	}
 	return s, nil
 }

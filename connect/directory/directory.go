@@ -36,15 +36,33 @@ var (
 func Plugins() connect.Plugins {
 	const spool = "com.github.jcustenborder.kafka.connect.spooldir."
 	return connect.Plugins{Connectors: []connect.Connector{
-		connector("ottla.connect.directory.DirectorySourceConnector", "Directory source", ownDoc, ownDef(), ownSettings),
-		connector(spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc, spoolCSVDef(), spoolCSVSettings),
-		connector(spool+"SpoolDirSchemaLessJsonSourceConnector", "SpoolDir JSON source", spoolJSONDoc+"\n"+spoolDoc, spoolTextDef(), spoolText(newSpoolJSON, 0)),
-		connector(spool+"SpoolDirLineDelimitedSourceConnector", "SpoolDir line source", spoolLinesDoc+"\n"+spoolDoc, spoolTextDef(), spoolText(newLines, 1)),
+		connector("ottla.connect.directory.DirectorySourceConnector",
+			"Directory source", ownDoc, ownDef(), ownSettings),
+		connector(
+			spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc, spoolCSVDef(),
+			spoolCSVSettings,
+		),
+		connector(
+			spool+"SpoolDirSchemaLessJsonSourceConnector",
+			"SpoolDir JSON source",
+			spoolJSONDoc+"\n"+spoolDoc,
+			spoolTextDef(),
+			spoolText(newSpoolJSON, 0),
+		),
+		connector(
+			spool+"SpoolDirLineDelimitedSourceConnector",
+			"SpoolDir line source",
+			spoolLinesDoc+"\n"+spoolDoc,
+			spoolTextDef(),
+			spoolText(newLines, 1),
+		),
 	}}
 }
 
 // connector completes a class. The error of parse is a connect.Problem.
-func connector(class, title, doc string, def connect.ConfigDef, parse func(connect.Config) (*settings, error)) connect.Connector {
+func connector(
+	class, title, doc string, def connect.ConfigDef, parse func(connect.Config) (*settings, error),
+) connect.Connector {
 	prepare := func(env connect.Env) (*settings, error) {
 		s, err := parse(env.Config)
 		if err != nil {

@@ -37,9 +37,13 @@ func TestFilesAsUsersSaveThem(t *testing.T) {
 		lines = "{\"id\":1,\"name\":\"Zoë\"}\n{\"id\":2,\"name\":\"a,b\"}\n"
 	)
 	for name, text := range map[string]string{
-		"clean.csv": table, "UPPER.CSV": "\ufeff" + strings.ReplaceAll(table, "\n", "\r\n"), "cr.csv": strings.ReplaceAll(table, "\n", "\r"),
-		"wide.tsv": wide("id\tname\r\n1\tZoë\r\n2\ta,b"), "excel.csv": "sep=;\nID;name\n1.0;Zo\xeb\n;\n2;a,b\n", "packed.csv.gz": gzipped(table),
-		"title.csv": "Export\n\n" + table, "joined.csv": "id,name\n1,Zoë\nid,name\n2,\"a,b\"\n",
+		"clean.csv":     table,
+		"UPPER.CSV":     "\ufeff" + strings.ReplaceAll(table, "\n", "\r\n"),
+		"cr.csv":        strings.ReplaceAll(table, "\n", "\r"),
+		"wide.tsv":      wide("id\tname\r\n1\tZoë\r\n2\ta,b"),
+		"excel.csv":     "sep=;\nID;name\n1.0;Zo\xeb\n;\n2;a,b\n",
+		"packed.csv.gz": gzipped(table),
+		"title.csv":     "Export\n\n" + table, "joined.csv": "id,name\n1,Zoë\nid,name\n2,\"a,b\"\n",
 		"clean.jsonl": lines, "wide.ndjson": wide(strings.ReplaceAll(lines, "\n", "\r\n\r\n")), "lines.json": lines,
 		"array.json.gz": gzipped("[\n" + strings.Replace(lines, "\n", ",\n", 1) + "]"),
 	} {
@@ -50,12 +54,24 @@ func TestFilesAsUsersSaveThem(t *testing.T) {
 }
 
 func TestColumnTypes(t *testing.T) {
-	r := newRig(t, own, "csv.columns", "n,price,ok,day,at,clock,s", "csv.first.line", "2", "csv.delimiter", "\t", "key.fields", "s,n",
-		"csv.column.types", "n:int8,price:decimal(2),ok:boolean,day:date,at:timestamp,clock:time", "csv.decimal.mark", "comma", "csv.null.values", "n/a",
-		"parser.timestamp.date.formats", "dd.MM.yyyy")
+	r := newRig(
+		t,
+		own,
+		"csv.columns", "n,price,ok,day,at,clock,s",
+		"csv.first.line", "2",
+		"csv.delimiter", "\t",
+		"key.fields", "s,n",
+		"csv.column.types", "n:int8,price:decimal(2),ok:boolean,day:date,at:timestamp,clock:time",
+		"csv.decimal.mark", "comma",
+		"csv.null.values", "n/a",
+		"parser.timestamp.date.formats", "dd.MM.yyyy",
+	)
 	r.tolerant = true
-	r.write("a.csv", "a \"title\n007\t1.234,5\tTRUE\t2.1.1970\t1970-01-01 01:00:01.5+01:00\t00:01\t x\n1\t\tn/a\t\t\t\t\n"+
-		"300\t\t\t\t\t\tx\n1\t0,001\t\t\t\t\tx\n1\t\tyes\t\t\t\tx\n1\t\t\t31.02.2024\t\t\tx\n1\t2\n")
+	r.write(
+		"a.csv",
+		"a \"title\n007\t1.234,5\tTRUE\t2.1.1970\t1970-01-01 01:00:01.5+01:00\t00:01\t x\n1\t\tn/a\t\t\t\t\n"+
+			"300\t\t\t\t\t\tx\n1\t0,001\t\t\t\t\tx\n1\t\tyes\t\t\t\tx\n1\t\t\t31.02.2024\t\t\tx\n1\t2\n",
+	)
 	r.equal(r.run(), `{"s":" x","n":7}={"n":7,"price":"AeI6","ok":true,"day":1,"at":1500,"clock":60000,"s":" x"} `+
 		`{"s":"","n":1}={"n":1,"price":null,"ok":null,"day":null,"at":null,"clock":null,"s":""}`)
 	r.equal(r.rejected, "[a.csv, line 4 a.csv, line 5 a.csv, line 6 a.csv, line 7 a.csv, line 8]")
@@ -73,7 +89,9 @@ func TestResumeAfterEveryRecord(t *testing.T) {
 		{spoolJSON, "a", "1 2\n3"},
 		{spoolLines, "a", "1\n\n3"},
 	} {
-		r := newRig(t, c.class, "cleanup.policy", "NONE", "error.path", t.TempDir(), "schema.generation.enabled", "true")
+		r := newRig(
+			t, c.class, "cleanup.policy", "NONE", "error.path", t.TempDir(), "schema.generation.enabled", "true",
+		)
 		r.tolerant = true
 		r.write(c.name, c.text)
 		whole := r.run()
@@ -158,7 +176,11 @@ func TestDatePatternsAreStrict(t *testing.T) {
 	r := newRig(t, own, "csv.column.types", "at:timestamp", "parser.timestamp.timezone", "Europe/Paris",
 		"parser.timestamp.date.formats", "dd.MM.yyyy HH:mm XXX,dd.MM.yyyy HH:mm,yyyy-MM-dd'T'HH:mm:ss,MMM dd z yyyy")
 	r.tolerant = true
-	r.write("a.csv", "at\n01.01.1970 02:01 +02:00\n01.01.1970 01:02\n1970-01-01T00:00:03Z\n31.02.1970 00:00 +02:00\n01.01.1970 01:02 PM\nFeb 29 UTC 1972\n")
+	r.write(
+		"a.csv",
+		"at\n01.01.1970 02:01 +02:00\n01.01.1970 01:02\n1970-01-01T00:00:03Z\n31.02.1970 00:00 +02:00\n"+
+			"01.01.1970 01:02 PM\nFeb 29 UTC 1972\n",
+	)
 	r.equal(r.run(), `{"at":60000} {"at":120000} {"at":3000} {"at":68169600000}`)
 	r.equal(r.rejected, "[a.csv, line 5 a.csv, line 6]")
 }
@@ -166,7 +188,9 @@ func TestDatePatternsAreStrict(t *testing.T) {
 func TestCleanupFollowsTheCommit(t *testing.T) {
 	day := time.Date(2024, 5, 6, 12, 0, 0, 0, time.Local)
 	for policy, want := range map[string]string{
-		"DELETE": "[]", "MOVE": "[done/sub/a-1.jsonl done/sub/a.jsonl]", "MOVEBYDATE": "[done/2024-05-06/sub/a-1.jsonl done/2024-05-06/sub/a.jsonl]",
+		"DELETE":     "[]",
+		"MOVE":       "[done/sub/a-1.jsonl done/sub/a.jsonl]",
+		"MOVEBYDATE": "[done/2024-05-06/sub/a-1.jsonl done/2024-05-06/sub/a.jsonl]",
 	} {
 		r := newRig(t, own, "cleanup.policy", policy, "input.path.walk.recursively", "true")
 		for range 2 { // the same file again is new input
@@ -207,7 +231,10 @@ func TestBadInput(t *testing.T) {
 		{"a.csv", "PK\x03\x04....", "Excel workbook", "", ""},
 	} {
 		for _, mode := range []string{"fail", "skip the file", "tolerate", "tolerate in place"} {
-			r := newRig(t, own, "cleanup.policy", "DELETE", "max.line.bytes", "50", "halt.on.error", fmt.Sprint(mode != "skip the file"))
+			r := newRig(
+				t, own, "cleanup.policy", "DELETE", "max.line.bytes", "50",
+				"halt.on.error", fmt.Sprint(mode != "skip the file"),
+			)
 			r.tolerant = strings.HasPrefix(mode, "tolerate")
 			r.write(c.name, c.text)
 			r.write("z.jsonl", "0")

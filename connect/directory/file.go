@@ -236,13 +236,18 @@ func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 	case err != nil && !errors.Is(err, io.EOF) && (f.at.Offset == 0 || f.ioErr != nil || ctx.Err() != nil):
 		return nil, err
 	case err == nil && stored.Sum == 0:
-		f.warn(fmt.Sprintf("%s: continuing after offset %d, which has no checksum to show that it belongs to this file", f.name, stored.Offset))
+		f.warn(fmt.Sprintf(
+			"%s: continuing after offset %d, which has no checksum to show that it belongs to this file",
+			f.name,
+			stored.Offset,
+		))
 		return r, nil
 	case f.at.Offset == stored.Offset && f.at.Sum == stored.Sum:
 		f.at.Skipped = stored.Skipped
 		return r, nil
 	}
-	f.env.Log.Info("the file differs from the one that its offset belongs to; reading it from the start", "file", f.name, "offset", stored.Offset)
+	f.env.Log.Info("the file differs from the one that its offset belongs to; reading it from the start",
+		"file", f.name, "offset", stored.Offset)
 	return f.start()
 }
 

@@ -78,9 +78,14 @@ func (s *source) warn(text string) {
 func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err error) {
 	var done []*file
 	changed := false
-	for began := time.Now(); err == nil && n < min(len(ready), groupFiles) && (n == 0 || time.Since(began) < groupTime); n++ {
+	for began := time.Now(); err == nil && n < min(len(ready), groupFiles) &&
+		(n == 0 || time.Since(began) < groupTime); n++ {
 		s.waiting = len(ready) - n - 1
-		f := &file{source: s, known: ready[n], partition: connect.NewSourcePartition(map[string]any{"fileName": ready[n].name})}
+		f := &file{
+			source:    s,
+			known:     ready[n],
+			partition: connect.NewSourcePartition(map[string]any{"fileName": ready[n].name}),
+		}
 		switch err = f.read(ctx); {
 		case err == nil:
 			done = append(done, f)
@@ -124,7 +129,8 @@ func (s *source) finish(ctx context.Context, done []*file) error {
 		default:
 			f.settled = true
 			if f.at.damaged() {
-				f.warning = f.name + " was skipped in whole or in part, and has been left in input.path: repair or remove it"
+				f.warning = f.name +
+					" was skipped in whole or in part, and has been left in input.path: repair or remove it"
 			}
 		}
 	}

@@ -19,7 +19,11 @@ import (
 func spoolDef() connect.ConfigDef {
 	return slices.Concat(commonDef(true), grouped("Files", []connect.Property{
 		{Name: "processing.file.extension", Ignored: true, Doc: "No marker files are written or looked for."},
-		{Name: "cleanup.policy.maintain.relative.path", Ignored: true, Doc: "Subdirectories of `input.path` are never removed."},
+		{
+			Name:    "cleanup.policy.maintain.relative.path",
+			Ignored: true,
+			Doc:     "Subdirectories of `input.path` are never removed.",
+		},
 		{Name: "task.partitioner", Ignored: true, Doc: "Files are divided by name."},
 		{Name: "batch.size", Ignored: true, Doc: "Records are passed on as they are read."},
 		{Name: "file.buffer.size.bytes", Ignored: true, Doc: "The buffer has a fixed size."},
@@ -34,7 +38,13 @@ func spoolTextDef() connect.ConfigDef {
 func spoolCSVDef() connect.ConfigDef {
 	const model = "com.github.jcustenborder.kafka.connect.model."
 	character := func(name, code, doc string) connect.Property {
-		return connect.Property{Name: name, Type: connect.PropertyInt, Default: code, Check: connect.AtLeast(0), Doc: doc}
+		return connect.Property{
+			Name:    name,
+			Type:    connect.PropertyInt,
+			Default: code,
+			Check:   connect.AtLeast(0),
+			Doc:     doc,
+		}
 	}
 	flag := func(name, value, doc string) connect.Property {
 		return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
@@ -42,27 +52,66 @@ func spoolCSVDef() connect.ConfigDef {
 	return slices.Concat(spoolDef(), grouped("Records", slices.Concat([]connect.Property{
 		{Name: "key.schema", Doc: "The schema of the key, as JSON. Its fields are copied from the value."},
 		{Name: "value.schema", Doc: "The schema of the value, as JSON."},
-		flag("schema.generation.enabled", "false", "Unless both schemas are set, derives them from each file, with an optional string for each column."),
+		flag(
+			"schema.generation.enabled",
+			"false",
+			"Unless both schemas are set, derives them from each file, with an optional string for each column.",
+		),
 		{Name: "schema.generation.key.fields", Type: connect.PropertyList, Doc: "The columns of a generated key."},
 		{Name: "schema.generation.key.name", Default: model + "Key", Doc: "The name of a generated key schema."},
 		{Name: "schema.generation.value.name", Default: model + "Value", Doc: "The name of a generated value schema."},
-		{Name: "timestamp.mode", Default: "PROCESS_TIME", Values: []string{"FIELD", "FILE_TIME", "PROCESS_TIME"}, Doc: "The timestamp of a record: `timestamp.field`, the file's modification time, or the current time."},
+		{
+			Name:    "timestamp.mode",
+			Default: "PROCESS_TIME",
+			Values:  []string{"FIELD", "FILE_TIME", "PROCESS_TIME"},
+			Doc:     "The timestamp of a record: `timestamp.field`, the file's modification time, or the current time.",
+		},
 		{Name: "timestamp.field", Doc: "A required Timestamp field of `value.schema`."},
-	}, timeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss", "Java date patterns, which are tried in order."))...), grouped("CSV", []connect.Property{
-		flag("csv.first.row.as.header", "false", "Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order."),
-		{Name: "csv.skip.lines", Type: connect.PropertyInt, Default: "0", Check: connect.AtLeast(0), Doc: "The lines to skip at the start of each file."},
+	}, timeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss",
+		"Java date patterns, which are tried in order."))...), grouped("CSV", []connect.Property{
+		flag(
+			"csv.first.row.as.header",
+			"false",
+			"Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order.",
+		),
+		{
+			Name:    "csv.skip.lines",
+			Type:    connect.PropertyInt,
+			Default: "0",
+			Check:   connect.AtLeast(0),
+			Doc:     "The lines to skip at the start of each file.",
+		},
 		character("csv.separator.char", "44", "The code of the separator, such as 9 for a tab."),
 		character("csv.quote.char", "34", "The code of the quote."),
-		character("csv.escape.char", "92", "The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off."),
+		character(
+			"csv.escape.char",
+			"92",
+			"The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off.",
+		),
 		flag("csv.rfc.4180.parser.enabled", "false", "Reads RFC 4180, which has no escape character."),
 		flag("csv.strict.quotes", "false", "Drops the characters outside quotes."),
 		flag("csv.ignore.leading.whitespace", "true", "Drops the white space before an opening quote."),
 		flag("csv.ignore.quotations", "false", "Makes separators and line ends count inside quotes."),
-		{Name: "csv.null.field.indicator", Default: "NEITHER", Values: []string{"NEITHER", "EMPTY_SEPARATORS", "EMPTY_QUOTES", "BOTH"}, Doc: "Which empty cells are null: unquoted ones, quoted ones, both or neither."},
+		{
+			Name:    "csv.null.field.indicator",
+			Default: "NEITHER",
+			Values:  []string{"NEITHER", "EMPTY_SEPARATORS", "EMPTY_QUOTES", "BOTH"},
+			Doc:     "Which empty cells are null: unquoted ones, quoted ones, both or neither.",
+		},
 		charsetProperty("csv.file.charset"),
-		{Name: "csv.keep.carriage.return", Type: connect.PropertyBoolean, Default: "false", Unsupported: "CR LF is always a line end", Doc: "Keeps carriage returns."},
+		{
+			Name:        "csv.keep.carriage.return",
+			Type:        connect.PropertyBoolean,
+			Default:     "false",
+			Unsupported: "CR LF is always a line end",
+			Doc:         "Keeps carriage returns.",
+		},
 		{Name: "csv.verify.reader", Ignored: true, Doc: "It concerns Java's reader."},
-		{Name: "csv.case.sensitive.field.names", Ignored: true, Doc: "As in Java, column names must match the fields exactly."},
+		{
+			Name:    "csv.case.sensitive.field.names",
+			Ignored: true,
+			Doc:     "As in Java, column names must match the fields exactly.",
+		},
 	}...))
 }
 
@@ -80,7 +129,11 @@ func spoolHeaders(first int64) func(*file, entry) []connect.Header {
 			last = f
 			headers = []connect.Header{
 				{Name: "file.name", Schema: text, Value: name},
-				{Name: "file.name.without.extension", Schema: text, Value: strings.TrimSuffix(name, filepath.Ext(name))},
+				{
+					Name:   "file.name.without.extension",
+					Schema: text,
+					Value:  strings.TrimSuffix(name, filepath.Ext(name)),
+				},
 				{Name: "file.path", Schema: text, Value: path},
 				{Name: "file.parent.dir.name", Schema: text, Value: filepath.Base(filepath.Dir(path))},
 				{Name: "file.length", Schema: number, Value: f.size},
@@ -128,7 +181,9 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 		}
 	}
 	if f.generate = f.key == nil || f.value == nil; f.generate && !c.Bool("schema.generation.enabled") {
-		return nil, invalid("value.schema", "key.schema and value.schema must both be set, unless schema.generation.enabled is true")
+		return nil, invalid(
+			"value.schema", "key.schema and value.schema must both be set, unless schema.generation.enabled is true",
+		)
 	}
 	for i := 0; !f.generate && i < len(f.key.Fields); i++ {
 		k := f.key.Fields[i]
@@ -140,8 +195,11 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 		if !f.generate {
 			f.stamp = f.value.Index(c.String("timestamp.field"))
 		}
-		if f.stamp < 0 || f.value.Fields[f.stamp].Schema.Name != connect.TimestampName || f.value.Fields[f.stamp].Schema.Optional {
-			return nil, invalid("timestamp.field", "must name a field of value.schema that is a Timestamp and is not optional")
+		if f.stamp < 0 || f.value.Fields[f.stamp].Schema.Name != connect.TimestampName ||
+			f.value.Fields[f.stamp].Schema.Optional {
+			return nil, invalid(
+				"timestamp.field", "must name a field of value.schema that is a Timestamp and is not optional",
+			)
 		}
 	}
 	s.open = f.open
@@ -196,7 +254,10 @@ func parseSpoolSchema(text string) (*connect.Schema, error) {
 func (j spoolSchema) field() (s *connect.Schema, err error) {
 	s = j.schema()
 	want := map[string]connect.Type{
-		connect.DecimalName: connect.TypeBytes, connect.DateName: connect.TypeInt32, connect.TimeName: connect.TypeInt32, connect.TimestampName: connect.TypeInt64,
+		connect.DecimalName:   connect.TypeBytes,
+		connect.DateName:      connect.TypeInt32,
+		connect.TimeName:      connect.TypeInt32,
+		connect.TimestampName: connect.TypeInt64,
 	}[s.Name]
 	_, scaleErr := strconv.ParseInt(s.Parameter("scale"), 10, 8)
 	switch text := string(j.DefaultValue); {

@@ -68,7 +68,11 @@ func (r *spoolRows) readRow() (first int, _ error) {
 			first = r.line
 		}
 		if size += len(text); size > r.in.options.MaxRecord {
-			return 0, fmt.Errorf("line %d starts a row of more than %d bytes: close its quote, or raise max.line.bytes", first, r.in.options.MaxRecord)
+			return 0, fmt.Errorf(
+				"line %d starts a row of more than %d bytes: close its quote, or raise max.line.bytes",
+				first,
+				r.in.options.MaxRecord,
+			)
 		}
 		if r.dialect.scan(&r.row, []rune(string(text))) {
 			return first, nil
@@ -116,7 +120,8 @@ func (r *spoolRows) start() error {
 		if slices.Contains(r.fields, i) {
 			continue
 		}
-		missing := fmt.Errorf("missing column %q of value.schema; the columns are %.300s", f.Name, strings.Join(names, ", "))
+		missing := fmt.Errorf("missing column %q of value.schema; the columns are %.300s",
+			f.Name, strings.Join(names, ", "))
 		if !f.Schema.Optional && f.Schema.Default == nil {
 			return missing
 		}
@@ -141,7 +146,8 @@ func (r *spoolRows) generateSchemas(names []string) {
 	}
 	for _, name := range r.config.List("schema.generation.key.fields") {
 		if value.Index(name) < 0 {
-			r.in.options.Warn(fmt.Errorf("missing column %q of schema.generation.key.fields: the key is without it", name))
+			r.in.options.Warn(fmt.Errorf("missing column %q of schema.generation.key.fields: the key is without it",
+				name))
 		} else {
 			key.Fields = append(key.Fields, connect.Field{Name: name, Schema: text})
 		}

@@ -18,8 +18,11 @@ type dialect struct {
 func newDialect(c connect.Config) dialect {
 	nulls := c.String("csv.null.field.indicator")
 	d := dialect{
-		separator: rune(c.Int("csv.separator.char")), quote: rune(c.Int("csv.quote.char")), escape: -1,
-		nullWithQuotes: nulls == "BOTH" || nulls == "EMPTY_QUOTES", nullWithoutQuotes: nulls == "BOTH" || nulls == "EMPTY_SEPARATORS",
+		separator:         rune(c.Int("csv.separator.char")),
+		quote:             rune(c.Int("csv.quote.char")),
+		escape:            -1,
+		nullWithQuotes:    nulls == "BOTH" || nulls == "EMPTY_QUOTES",
+		nullWithoutQuotes: nulls == "BOTH" || nulls == "EMPTY_SEPARATORS",
 	}
 	if d.rfc = d.separator == 0 || c.Bool("csv.rfc.4180.parser.enabled"); d.rfc {
 		return d
@@ -46,7 +49,9 @@ type row struct {
 
 func (d dialect) endCell(r *row) {
 	r.cells = append(r.cells, string(r.cell))
-	r.null = append(r.null, len(r.cell) == 0 && (r.hasQuotes && d.nullWithQuotes || !r.hasQuotes && d.nullWithoutQuotes))
+	r.null = append(
+		r.null, len(r.cell) == 0 && (r.hasQuotes && d.nullWithQuotes || !r.hasQuotes && d.nullWithoutQuotes),
+	)
 	r.cell = r.cell[:0]
 	r.hasQuotes = false
 	r.inText = false
@@ -57,7 +62,8 @@ func (d dialect) scan(r *row, line []rune) (complete bool) {
 	for i := 0; i < len(line); i++ {
 		c := line[i]
 		quoted := r.open && !d.ignoreQuotes
-		escapes := i+1 < len(line) && (quoted || r.inText && !d.rfc) && (line[i+1] == d.quote || c == d.escape && line[i+1] == d.escape)
+		escapes := i+1 < len(line) && (quoted || r.inText && !d.rfc) &&
+			(line[i+1] == d.quote || c == d.escape && line[i+1] == d.escape)
 		switch {
 		case (c == d.escape || c == d.quote) && escapes:
 			i++

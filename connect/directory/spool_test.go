@@ -46,13 +46,27 @@ func TestSpoolDialect(t *testing.T) {
 
 func TestSpoolCSVWithSchemas(t *testing.T) {
 	const id = `"id":{"type":"INT64","isOptional":false}`
-	r := newRig(t, spoolCSV, "csv.first.row.as.header", "true", "csv.skip.lines", "1", "csv.separator.char", "59", "timestamp.mode", "FIELD", "timestamp.field", "at",
+	r := newRig(
+		t,
+		spoolCSV,
+		"csv.first.row.as.header",
+		"true",
+		"csv.skip.lines", "1",
+		"csv.separator.char", "59",
+		"timestamp.mode", "FIELD",
+		"timestamp.field", "at",
 		"key.schema", `{"name":"K","type":"STRUCT","fieldSchemas":{`+id+`}}`,
-		"value.schema", `{"name":"V","type":"STRUCT","fieldSchemas":{"ok":{"type":"BOOLEAN"},`+id+`,"n":{"type":"INT32","isOptional":true},
+		"value.schema", `{"name":"V","type":"STRUCT","fieldSchemas":{"ok":{"type":"BOOLEAN"},`+id+
+			`,"n":{"type":"INT32","isOptional":true},
 			"price":{"name":"org.apache.kafka.connect.data.Decimal","type":"BYTES","version":1,"parameters":{"scale":"2"}},
-			"at":{"name":"org.apache.kafka.connect.data.Timestamp","type":"INT64","version":1},"absent":{"type":"STRING","isOptional":true}}}`)
+			"at":{"name":"org.apache.kafka.connect.data.Timestamp","type":"INT64","version":1},"absent":{"type":"STRING","isOptional":true}}}`,
+	)
 	r.write("a.csv", "title\nid;unused;price;at;ok;n\n7;\"x\ny\";0.5;1970-01-01 00:00:02;yes;\n\n  \nx;;1;;;\n")
-	r.equal(r.run(), `{"id":7}={"ok":false,"id":7,"n":null,"price":"Mg==","at":2000,"absent":null} error: a.csv, line 7: column "id": "x" is not a valid int64`)
+	r.equal(
+		r.run(),
+		`{"id":7}={"ok":false,"id":7,"n":null,"price":"Mg==","at":2000,"absent":null} error: a.csv, line 7: `+
+			`column "id": "x" is not a valid int64`,
+	)
 	r.equal([]any{r.records[0].Timestamp.UnixMilli(), r.records[0].ValueSchema.Name}, "[2000 V]")
 	r.contains(r.stored, `{"fileName":"a.csv"}:{"offset":2,`) // Java counts lines, not rows
 	r.write("a.csv", "title\nid;price\n")
@@ -76,7 +90,11 @@ func TestSpoolRecordsAndHeaders(t *testing.T) {
 			text, _ := convert.AppendJSON(nil, h.Schema, h.Value)
 			headers = append(headers, h.Name+"="+strings.Trim(string(text), `"`))
 		}
-		r.equal(headers, "[file.name=a.b.txt file.name.without.extension=a.b file.path="+path+" file.parent.dir.name=in file.length=8 file.offset="+
-			c.offset+" file.last.modified=1000 file.relative.path=a.b.txt]")
+		r.equal(
+			headers,
+			"[file.name=a.b.txt file.name.without.extension=a.b file.path="+path+
+				" file.parent.dir.name=in file.length=8 file.offset="+
+				c.offset+" file.last.modified=1000 file.relative.path=a.b.txt]",
+		)
 	}
 }

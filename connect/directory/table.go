@@ -24,10 +24,15 @@ type tableFormat struct {
 
 func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 	t := &tableFormat{keys: c.List("key.fields"), options: textfile.TableOptions{
-		Separator: c.String("csv.delimiter"), HeaderLine: int(c.Int("csv.first.line")), Names: c.List("csv.columns"), KeepBadRows: true,
-		Nulls: c.List("csv.null.values"), DecimalMark: map[string]rune{"point": '.', "comma": ','}[c.String("csv.decimal.mark")],
-		KeepSpaces: c.String("csv.spaces") == "keep", TrimSpaces: c.String("csv.spaces") == "trim",
-		Types: map[string]textfile.Type{textfile.AllColumns: textfile.Text},
+		Separator:   c.String("csv.delimiter"),
+		HeaderLine:  int(c.Int("csv.first.line")),
+		Names:       c.List("csv.columns"),
+		KeepBadRows: true,
+		Nulls:       c.List("csv.null.values"),
+		DecimalMark: map[string]rune{"point": '.', "comma": ','}[c.String("csv.decimal.mark")],
+		KeepSpaces:  c.String("csv.spaces") == "keep",
+		TrimSpaces:  c.String("csv.spaces") == "trim",
+		Types:       map[string]textfile.Type{textfile.AllColumns: textfile.Text},
 	}}
 	switch raw := c.Original()["csv.delimiter"]; {
 	case raw == "\t", raw == `\t`, strings.EqualFold(t.options.Separator, "tab"):
@@ -47,8 +52,12 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 		name := strings.TrimSpace(declaration[:max(i, 0)])
 		schema := namedSchema(strings.TrimSpace(declaration[i+1:]))
 		if name == "" || schema == nil {
-			return nil, invalid("csv.column.types", "invalid element %q: expected NAME:TYPE with one of string, boolean, int8, int16, int32, int64, "+
-				"float32, float64, decimal(SCALE), date, time and timestamp", declaration)
+			return nil, invalid(
+				"csv.column.types",
+				"invalid element %q: expected NAME:TYPE with one of string, boolean, int8, int16, int32, int64, "+
+					"float32, float64, decimal(SCALE), date, time and timestamp",
+				declaration,
+			)
 		}
 		if names != nil && textfile.Match(names, name) < 0 {
 			return nil, invalid("csv.column.types", "%q is not in csv.columns", name)
@@ -73,7 +82,9 @@ func namedSchema(name string) *connect.Schema {
 			return connect.DecimalSchema(int(scale)).AsOptional()
 		}
 	}
-	s := map[string]*connect.Schema{"date": connect.DateSchema(), "time": connect.TimeSchema(), "timestamp": connect.TimestampSchema()}[name]
+	s := map[string]*connect.Schema{
+		"date": connect.DateSchema(), "time": connect.TimeSchema(), "timestamp": connect.TimestampSchema(),
+	}[name]
 	if s != nil {
 		return s.AsOptional()
 	}
@@ -135,7 +146,10 @@ func (t *table) start() error {
 	var names []string
 	for _, c := range t.rows.Columns() {
 		names = append(names, c.Name)
-		value.Fields = append(value.Fields, connect.Field{Name: c.Name, Schema: &connect.Schema{Type: connect.TypeString, Optional: true}})
+		value.Fields = append(value.Fields, connect.Field{
+			Name:   c.Name,
+			Schema: &connect.Schema{Type: connect.TypeString, Optional: true},
+		})
 	}
 	for _, f := range t.typed {
 		if i := textfile.Match(names, f.Name); i >= 0 { // the table has checked it
@@ -145,7 +159,8 @@ func (t *table) start() error {
 	for _, name := range t.keys {
 		i := textfile.Match(names, name)
 		if i < 0 {
-			return fmt.Errorf("missing column %q, which key.fields names; the columns are %.300s", name, strings.Join(names, ", "))
+			return fmt.Errorf("missing column %q, which key.fields names; the columns are %.300s",
+				name, strings.Join(names, ", "))
 		}
 		value.Fields[i].Name = name
 		t.keyFrom = append(t.keyFrom, i)
@@ -216,5 +231,11 @@ func (t *table) mismatch(column int) error {
 		expected += ", without thousands separators"
 		fix = "set csv.decimal.mark=point to read 1,234.5 or csv.decimal.mark=comma to read 1.234,5; otherwise "
 	}
-	return fmt.Errorf("column %q: invalid value %.40q: expected %s; %sadd the value to csv.null.values, or change the column's type in csv.column.types", f.Name, cell, expected, fix)
+	return fmt.Errorf(
+		"column %q: invalid value %.40q: expected %s; %sadd the value to csv.null.values, or change the column's type in csv.column.types",
+		f.Name,
+		cell,
+		expected,
+		fix,
+	)
 }

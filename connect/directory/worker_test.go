@@ -15,8 +15,17 @@ import (
 
 func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 	const rows = 20000
-	r := newRig(t, own, "connector.class", "DirectorySource", "cleanup.policy", "MOVE", "exactly.once.support", "required", "key.fields", "id",
-		"key.converter", "StringConverter", "empty.poll.wait.ms", "20", "producer.override.buffer.memory", "100000")
+	r := newRig(
+		t,
+		own,
+		"connector.class", "DirectorySource",
+		"cleanup.policy", "MOVE",
+		"exactly.once.support", "required",
+		"key.fields", "id",
+		"key.converter", "StringConverter",
+		"empty.poll.wait.ms", "20",
+		"producer.override.buffer.memory", "100000",
+	)
 	var text strings.Builder
 	for i := range rows {
 		fmt.Fprintf(&text, "%d,row\n", i)
@@ -25,8 +34,13 @@ func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	r.check(os.WriteFile(secret, []byte("id,name\nsecret,row\n"), 0o600))
 	r.check(os.Symlink(secret, filepath.Join(r.root, "in/0.csv")))
-	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("broker.session.timeout.ms", "600000"), ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
-		ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1")).Bootstrap()[0]
+	bootstrap := ottlatest.NewCluster(
+		t,
+		ottlatest.Property("broker.session.timeout.ms", "600000"),
+		ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+		ottlatest.Property("offsets.topic.num.partitions", "1"),
+		ottlatest.Property("transaction.state.log.num.partitions", "1"),
+	).Bootstrap()[0]
 	props := testbed.WorkerProperties(bootstrap, "g")
 	props["exactly.once.source.support"] = "enabled"
 	restrict := func(cfg *worker.Config) { cfg.Access = worker.Access{Paths: []string{r.root}} }
@@ -44,7 +58,8 @@ func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 	}
 	testbed.Eventually(t, "the files are moved, and the link is reported", func() error {
 		got := fmt.Sprint(r.files(), w.Status("c").Tasks)
-		if !strings.HasPrefix(got, "[done/a.csv done/b.csv in/0.csv]") || !strings.Contains(got, "0.csv is not read: access to") {
+		if !strings.HasPrefix(got, "[done/a.csv done/b.csv in/0.csv]") ||
+			!strings.Contains(got, "0.csv is not read: access to") {
 			return fmt.Errorf("%s", got)
 		}
 		return nil

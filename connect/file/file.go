@@ -31,19 +31,43 @@ func Plugins() connect.Plugins {
 		Title: "FileStream source",
 		Doc:   sourceDoc,
 		Config: connect.ConfigDef{
-			{Name: "file", Path: true, Doc: "The file to read. Without it, the worker's standard input is read, if the worker allows the path `/dev/stdin`."},
+			{
+				Name: "file",
+				Path: true,
+				Doc:  "The file to read. Without it, the worker's standard input is read, if the worker allows the path `/dev/stdin`.",
+			},
 			{Name: "topic", Required: true, Doc: "The topic to write to."},
-			{Name: "max.line.bytes", Type: connect.PropertyInt, Default: "1048576", Check: connect.AtLeast(1), Doc: "The longest line. A longer one fails the task, or is skipped with `errors.tolerance=all`. Kafka's connector has no limit."},
-			{Name: "batch.size", Type: connect.PropertyInt, Default: "2000", Ignored: true, Doc: "Lines are passed on as they are read."},
+			{
+				Name:    "max.line.bytes",
+				Type:    connect.PropertyInt,
+				Default: "1048576",
+				Check:   connect.AtLeast(1),
+				Doc: "The longest line. A longer one fails the task, or is skipped with `errors.tolerance=all`. " +
+					"Kafka's connector has no limit.",
+			},
+			{
+				Name:    "batch.size",
+				Type:    connect.PropertyInt,
+				Default: "2000",
+				Ignored: true,
+				Doc:     "Lines are passed on as they are read.",
+			},
 		},
 		Source:      runSource,
 		ExactlyOnce: func(cfg connect.Config) bool { return cfg.String("file") != "" },
 		CheckOffset: checkOffset,
 	}, {
-		Class:    "org.apache.kafka.connect.file.FileStreamSinkConnector",
-		Title:    "FileStream sink",
-		Doc:      sinkDoc,
-		Config:   connect.ConfigDef{{Name: "file", Path: true, Doc: "The file to append to. Without it, lines go to the worker's standard output, if the worker allows the path `/dev/stdout`."}},
+		Class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
+		Title: "FileStream sink",
+		Doc:   sinkDoc,
+		Config: connect.ConfigDef{
+			{
+				Name: "file",
+				Path: true,
+				Doc: "The file to append to. Without it, lines go to the worker's standard output, " +
+					"if the worker allows the path `/dev/stdout`.",
+			},
+		},
 		Sink:     openSink,
 		Validate: validateSink,
 	}}}

@@ -31,7 +31,9 @@ func add(t *testing.T, path, text string) {
 }
 
 func sourceEnv(t *testing.T, path string) connect.Env {
-	return connecttest.Env(t, Plugins().Connectors[0].Config, map[string]string{"file": path, "topic": "t", "max.line.bytes": "100000"})
+	return connecttest.Env(t, Plugins().Connectors[0].Config, map[string]string{
+		"file": path, "topic": "t", "max.line.bytes": "100000",
+	})
 }
 
 func start(t *testing.T, path string, from connecttest.Offsets) *connecttest.Source {
@@ -68,7 +70,13 @@ func TestSourceFollowsAndResumes(t *testing.T) {
 func TestSourceResumesAtKafkasOffset(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "in")
 	add(t, path, "a\nb\n")
-	expect(t, start(t, path, connecttest.Offsets{connect.NewSourcePartition(map[string]any{"filename": path}): `{"position":2}`}), "b")
+	expect(
+		t,
+		start(t, path, connecttest.Offsets{
+			connect.NewSourcePartition(map[string]any{"filename": path}): `{"position":2}`,
+		}),
+		"b",
+	)
 }
 
 func TestSourceSurvivesRotation(t *testing.T) {
@@ -122,9 +130,14 @@ func TestSourceLimitsLines(t *testing.T) {
 		t.Fatalf("got %d records and the error %v", len(records), err)
 	}
 	var rejected []string
-	s := connecttest.StartSource(t, connect.Connector{Source: func(ctx context.Context, env connect.Env, task connect.SourceTask) error {
-		return runSource(ctx, env, tolerant{task, &rejected})
-	}}, sourceEnv(t, path), nil)
+	s := connecttest.StartSource(
+		t,
+		connect.Connector{Source: func(ctx context.Context, env connect.Env, task connect.SourceTask) error {
+			return runSource(ctx, env, tolerant{task, &rejected})
+		}},
+		sourceEnv(t, path),
+		nil,
+	)
 	expect(t, s, "a", "b")
 	s.Stop()
 	if !slices.Equal(rejected, []string{path + " at byte 2"}) {
@@ -135,10 +148,21 @@ func TestSourceLimitsLines(t *testing.T) {
 func TestSinkAppendsAndReopens(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	add(t, path, "old\n")
-	s, err := openSink(t.Context(), connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path}), nil)
+	s, err := openSink(
+		t.Context(), connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path}), nil,
+	)
 	check(t, err)
-	row := connect.NewStruct(&connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "id"}, {Name: "s"}}}).Set("id", int32(1))
-	check(t, s.Put(t.Context(), connecttest.SinkRecords(0, connect.Record{Value: "a"}, connect.Record{}, connect.Record{Value: row})))
+	row := connect.NewStruct(&connect.Schema{
+		Type:   connect.TypeStruct,
+		Fields: []connect.Field{{Name: "id"}, {Name: "s"}},
+	}).Set("id", int32(1))
+	check(
+		t,
+		s.Put(
+			t.Context(),
+			connecttest.SinkRecords(0, connect.Record{Value: "a"}, connect.Record{}, connect.Record{Value: row}),
+		),
+	)
 	check(t, os.Rename(path, path+".1"))
 	check(t, s.Put(t.Context(), connecttest.SinkRecords(3, connect.Record{Value: connect.Map{{Key: "a", Value: 1.0}}})))
 	check(t, s.Close())
@@ -166,7 +190,9 @@ func TestPathsNeedPermission(t *testing.T) {
 }
 
 func TestCheckOffset(t *testing.T) {
-	for offset, valid := range map[string]bool{`{"position":0}`: true, `null`: true, `{}`: false, `{"position":-1}`: false, `{"position":"1"}`: false} {
+	for offset, valid := range map[string]bool{
+		`{"position":0}`: true, `null`: true, `{}`: false, `{"position":-1}`: false, `{"position":"1"}`: false,
+	} {
 		err := checkOffset(sourceEnv(t, "f").Config, []byte(`{"filename":"f"}`), []byte(offset))
 		if (err == nil) != valid {
 			t.Errorf("%s: %v", offset, err)
@@ -189,9 +215,12 @@ func TestSinkEndsAPartialLine(t *testing.T) {
 func TestSinkValidationWarnsAboutItsDirectory(t *testing.T) {
 	dir := t.TempDir()
 	c := Plugins().Connectors[1]
-	for path, want := range map[string]string{"missing/out.txt": "missing does not exist", ".": "is a directory", "out.txt": ""} {
+	for path, want := range map[string]string{
+		"missing/out.txt": "missing does not exist", ".": "is a directory", "out.txt": "",
+	} {
 		p := c.Validate(t.Context(), connecttest.Env(t, c.Config, map[string]string{"file": filepath.Join(dir, path)}))
-		if want == "" && p != nil || want != "" && (len(p) != 1 || !p[0].Warning || !strings.Contains(p[0].Message, want)) {
+		if want == "" && p != nil ||
+			want != "" && (len(p) != 1 || !p[0].Warning || !strings.Contains(p[0].Message, want)) {
 			t.Errorf("%s: got %+v, want a warning with %q", path, p, want)
 		}
 	}

@@ -94,7 +94,12 @@ func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) err
 		if err != nil {
 			return err
 		}
-		s.env.Host.Report(connect.Progress{Activity: "reading " + s.name, Done: s.at.Position, Total: size, Unit: "bytes"})
+		s.env.Host.Report(connect.Progress{
+			Activity: "reading " + s.name,
+			Done:     s.at.Position,
+			Total:    size,
+			Unit:     "bytes",
+		})
 		held := len(s.pending)
 		s.pending = slices.Grow(s.pending, readSize)
 		n, err := f.ReadAt(s.pending[held:held+readSize], s.at.Position+int64(held))

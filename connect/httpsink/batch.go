@@ -69,7 +69,9 @@ func (p *planner) add(e entry, to destination, err error) {
 }
 
 // render returns a record's destination and its part of the body.
-func (s *settings) render(r *connect.SinkRecord, encoder *convert.JSONEncoder) (to destination, body []byte, err error) {
+func (s *settings) render(
+	r *connect.SinkRecord, encoder *convert.JSONEncoder,
+) (to destination, body []byte, err error) {
 	if r.Value == nil && s.cfg.String("behavior.on.null.values") == "fail" {
 		return to, nil, errors.New("the record is a tombstone, and behavior.on.null.values is fail")
 	}

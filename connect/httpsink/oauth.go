@@ -71,7 +71,11 @@ func (s *sink) fetchToken(ctx context.Context) error {
 	value, _ := jsonpointer.Pointer{property}.Text(resp.Body)
 	if value == "" || strings.ContainsFunc(value, isControl) {
 		// The body is not quoted: it may hold a token under another name.
-		return tokenError{fmt.Errorf("the response (valid JSON: %t) has no token in the member %q; check oauth2.token.property", json.Valid(resp.Body), property), resp}
+		return tokenError{
+			fmt.Errorf("the response (valid JSON: %t) has no token in the member %q; check oauth2.token.property",
+				json.Valid(resp.Body), property),
+			resp,
+		}
 	}
 	s.token = token{value: value}
 	expiresIn, _ := jsonpointer.Pointer{"expires_in"}.Text(resp.Body)

@@ -68,7 +68,9 @@ func openReporter(ctx context.Context, env connect.Env) (_ *reporter, err error)
 	defer admin.Close()
 	for kind, name := range r.topics {
 		if err := r.createTopic(ctx, kadm.NewClient(admin), kind); err != nil {
-			return nil, fmt.Errorf("cannot create topic %s: %w; check reporter.bootstrap.servers and reporter.%s.topic.*", name, err, kind)
+			return nil, fmt.Errorf(
+				"cannot create topic %s: %w; check reporter.bootstrap.servers and reporter.%s.topic.*", name, err, kind,
+			)
 		}
 	}
 	r.client, err = connectTo(env, props, kgo.MaxBufferedRecords(math.MaxInt32)) // produce limits the bytes
@@ -92,7 +94,10 @@ func (r *reporter) createTopic(ctx context.Context, admin *kadm.Client, kind str
 	if topics, err := admin.ListTopics(ctx, name); err != nil || topics.Has(name) && topics[name].Err == nil {
 		return err
 	}
-	_, err := admin.CreateTopic(ctx, int32(r.cfg.Int(prefix+"partitions")), int16(min(r.cfg.Int(prefix+"replication.factor"), math.MaxInt16)), nil, name)
+	_, err := admin.CreateTopic(
+		ctx, int32(r.cfg.Int(prefix+"partitions")), int16(min(r.cfg.Int(prefix+"replication.factor"), math.MaxInt16)),
+		nil, name,
+	)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}
@@ -151,7 +156,8 @@ func (r *reporter) failures(ctx context.Context, s *settings, b *batch, resp *ht
 		payload = bytes.Clone(payload[:min(len(payload), maxPayloadBytes)])
 		r.produce(ctx, "error", e.record, formatted, header("error_message", message), header("exception", "null"),
 			header("response_content", content), header("status_code", status),
-			kgo.RecordHeader{Key: "payload", Value: payload}, header("reason_phrase", reason), header("url", s.url.origin))
+			kgo.RecordHeader{Key: "payload", Value: payload}, header("reason_phrase", reason),
+			header("url", s.url.origin))
 	}
 	return r.err()
 }
@@ -161,7 +167,9 @@ func (r *reporter) format(kind, part string, schema *connect.Schema, value any) 
 		return nil
 	}
 	if r.cfg.String("reporter."+kind+".topic."+part+".format") == "json" {
-		encoder := convert.JSONEncoder{NumericDecimals: r.cfg.String("reporter."+kind+".topic.key.format.decimal.format") == "NUMERIC"}
+		encoder := convert.JSONEncoder{
+			NumericDecimals: r.cfg.String("reporter."+kind+".topic.key.format.decimal.format") == "NUMERIC",
+		}
 		if encoded, err := encoder.Append(nil, schema, value); err == nil {
 			return encoded
 		}
@@ -170,7 +178,9 @@ func (r *reporter) format(kind, part string, schema *connect.Schema, value any) 
 }
 
 // produce blocks while the buffer is full. A report that is buffered outlives ctx, until flush gives up.
-func (r *reporter) produce(ctx context.Context, kind string, in *connect.SinkRecord, value []byte, more ...kgo.RecordHeader) {
+func (r *reporter) produce(
+	ctx context.Context, kind string, in *connect.SinkRecord, value []byte, more ...kgo.RecordHeader,
+) {
 	timestamp := "null"
 	if !in.Timestamp.IsZero() {
 		timestamp = strconv.FormatInt(in.Timestamp.UnixMilli(), 10)
@@ -181,8 +191,10 @@ func (r *reporter) produce(ctx context.Context, kind string, in *connect.SinkRec
 	r.client.Produce(context.WithoutCancel(ctx), &kgo.Record{
 		Topic: r.topics[kind], Key: r.format(kind, "key", in.KeySchema, in.Key), Value: value,
 		Headers: append([]kgo.RecordHeader{
-			header("input_record_offset", strconv.FormatInt(in.Origin.Offset, 10)), header("input_record_timestamp", timestamp),
-			header("input_record_partition", strconv.Itoa(int(in.Origin.Partition))), header("input_record_topic", in.Origin.Topic),
+			header("input_record_offset", strconv.FormatInt(in.Origin.Offset, 10)),
+			header("input_record_timestamp", timestamp),
+			header("input_record_partition", strconv.Itoa(int(in.Origin.Partition))),
+			header("input_record_topic", in.Origin.Topic),
 		}, more...),
 	}, func(record *kgo.Record, err error) {
 		if err != nil {

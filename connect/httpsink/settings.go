@@ -50,12 +50,21 @@ func readSettings(env connect.Env) *settings {
 	s := &settings{cfg: c, header: http.Header{}, batchKey: parseTemplate(c.String("batch.key.pattern"))}
 	s.client.ConnectTimeout = c.Millis("http.connect.timeout.ms")
 	s.client.Timeout = c.Millis("http.request.timeout.ms")
-	s.backoff = httpclient.Backoff{Retries: int(c.Int("max.retries")), Initial: c.Millis("retry.backoff.ms"), Constant: c.String("retry.backoff.policy") == "CONSTANT_VALUE"}
+	s.backoff = httpclient.Backoff{
+		Retries:  int(c.Int("max.retries")),
+		Initial:  c.Millis("retry.backoff.ms"),
+		Constant: c.String("retry.backoff.policy") == "CONSTANT_VALUE",
+	}
 	s.retryOn, _ = parseStatuses(c.String("retry.on.status.codes")) // Parse has checked it
 	var err error
 	s.url, err = parseURL(c.String("http.api.url"))
 	s.check("http.api.url", err)
-	s.client.Proxy, err = httpclient.Proxy(c.String("http.proxy.host"), c.Int("http.proxy.port"), c.String("http.proxy.user"), c.String("http.proxy.password"))
+	s.client.Proxy, err = httpclient.Proxy(
+		c.String("http.proxy.host"),
+		c.Int("http.proxy.port"),
+		c.String("http.proxy.user"),
+		c.String("http.proxy.password"),
+	)
 	s.check("http.proxy.host", err)
 	overrides := map[string]string{}
 	if !c.Bool("https.host.verifier.enabled") {
@@ -71,11 +80,13 @@ func readSettings(env connect.Env) *settings {
 	s.readBody()
 	s.readAuthentication()
 	if c.String("behavior.on.null.values") == "delete" && !slices.Contains(s.url.names(), "key") {
-		s.warn("behavior.on.null.values", "http.api.url has no ${key}, so a tombstone sends DELETE to the URL of all records")
+		s.warn("behavior.on.null.values",
+			"http.api.url has no ${key}, so a tombstone sends DELETE to the URL of all records")
 	}
 	for _, kind := range []string{"result", "error"} {
 		if topic := reportTopic(env, kind); topic != "" && consumes(c, topic) {
-			s.check("reporter."+kind+".topic.name", errors.New("the connector would consume its own reports; use another topic"))
+			s.check("reporter."+kind+".topic.name",
+				errors.New("the connector would consume its own reports; use another topic"))
 		}
 	}
 	return s
@@ -85,7 +96,8 @@ func readSettings(env connect.Env) *settings {
 func consumes(c connect.Config, topic string) bool {
 	props := c.Original()
 	pattern, err := java.Pattern(strings.TrimSpace(props["topics.regex"])) // the worker reports an error
-	return err == nil && pattern.MatchString(topic) || slices.Contains(strings.Split(strings.ReplaceAll(props["topics"], " ", ""), ","), topic)
+	return err == nil && pattern.MatchString(topic) ||
+		slices.Contains(strings.Split(strings.ReplaceAll(props["topics"], " ", ""), ","), topic)
 }
 
 // spaced returns a property that may consist of white space, which Config removes.
@@ -111,7 +123,14 @@ func (s *settings) readHeaders(into http.Header, property, separator string) {
 		value = strings.TrimSpace(value)
 		switch {
 		case !found || !httpclient.ValidHeaderName(name) || strings.ContainsFunc(value, isControl):
-			s.check(property, fmt.Errorf("header %d is invalid: it must have the form Name:value, without control characters; see %s", i+1, separator))
+			s.check(
+				property,
+				fmt.Errorf(
+					"header %d is invalid: it must have the form Name:value, without control characters; see %s",
+					i+1,
+					separator,
+				),
+			)
 		case name == "Content-Length" || name == "Transfer-Encoding":
 			s.check(property, fmt.Errorf("the connector sets %s itself; remove it", name))
 		case strings.Contains(value, "${"):
@@ -140,7 +159,9 @@ func (s *settings) readBody() {
 		}
 		for _, name := range []string{"batch.prefix", "batch.suffix", "batch.separator", "regex.patterns"} {
 			if c.IsSet(name) && c.String(name) != "" {
-				s.warn(name, "it has no effect with request.body.format=json; use the format string and StringConverter")
+				s.warn(
+					name, "it has no effect with request.body.format=json; use the format string and StringConverter",
+				)
 			}
 		}
 	} else {
@@ -161,7 +182,10 @@ func (s *settings) readReplacements() {
 	patterns := s.split("regex.patterns", "regex.separator")
 	texts := s.split("regex.replacements", "regex.separator")
 	if len(patterns) != len(texts) {
-		s.check("regex.replacements", fmt.Errorf("there are %d replacements for %d patterns; see regex.separator", len(texts), len(patterns)))
+		s.check(
+			"regex.replacements",
+			fmt.Errorf("there are %d replacements for %d patterns; see regex.separator", len(texts), len(patterns)),
+		)
 		return
 	}
 	for i, pattern := range patterns {
@@ -183,7 +207,9 @@ func (s *settings) readAuthentication() {
 	switch c.String("auth.type") {
 	case "BASIC":
 		require("connection.user")
-		s.header.Set("Authorization", httpclient.BasicAuth(c.String("connection.user"), c.String("connection.password")))
+		s.header.Set(
+			"Authorization", httpclient.BasicAuth(c.String("connection.user"), c.String("connection.password")),
+		)
 	case "OAUTH2":
 		require("oauth2.client.id", "oauth2.token.property")
 		_, err := httpclient.ParseURL(c.String("oauth2.token.url"))

@@ -116,7 +116,9 @@ func (s *sink) deliver(ctx context.Context, b *batch) error {
 	}
 	behavior := s.cfg.String("behavior.on.error")
 	if behavior == "fail" {
-		return s.bad.Fail(ctx, b.entries[0].record, fmt.Errorf("%w; to skip such records, set behavior.on.error=log", err))
+		return s.bad.Fail(
+			ctx, b.entries[0].record, fmt.Errorf("%w; to skip such records, set behavior.on.error=log", err),
+		)
 	}
 	for _, e := range b.entries {
 		if err := s.bad.Skip(ctx, e.record, err, behavior == "log"); err != nil {
@@ -128,7 +130,14 @@ func (s *sink) deliver(ctx context.Context, b *batch) error {
 
 // send returns the last response, if there is one, and an error unless its status is 2xx.
 func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error) {
-	request := httpclient.Request{Method: b.method, URL: b.url, Body: s.body(b), MaxResponse: maxResponseBytes, Secrets: s.secrets, SecretURL: true}
+	request := httpclient.Request{
+		Method:      b.method,
+		URL:         b.url,
+		Body:        s.body(b),
+		MaxResponse: maxResponseBytes,
+		Secrets:     s.secrets,
+		SecretURL:   true,
+	}
 	for retry := 0; ; retry++ {
 		resp, err := s.attempt(ctx, request)
 		retriable := err != nil

@@ -89,12 +89,16 @@ func parseURL(raw string) (t urlTemplate, _ error) {
 	scheme, rest, _ := strings.Cut(raw, "://")
 	end := strings.IndexAny(rest+"/", "/?")
 	if strings.Contains(scheme+rest[:end], "${") {
-		return t, errors.New("a placeholder may appear only in the path or the query, so that a record cannot select the server")
+		return t, errors.New(
+			"a placeholder may appear only in the path or the query, so that a record cannot select the server",
+		)
 	}
 	whole := parseTemplate(raw)
 	sample, err := whole.expand(func(name string) (string, error) {
 		if name == "" || strings.ContainsAny(name, ":/?") {
-			return "", errors.New("invalid placeholder: it must be ${topic}, ${key} or the name of a field, or refer to one of the worker's config.providers")
+			return "", errors.New(
+				"invalid placeholder: it must be ${topic}, ${key} or the name of a field, or refer to one of the worker's config.providers",
+			)
 		}
 		return "x", nil
 	})
@@ -151,7 +155,10 @@ func (t urlTemplate) expand(r *connect.SinkRecord) (string, error) {
 			return "", err
 		}
 		if len(parts) > 1 && !safeSegment(segment) {
-			return "", fmt.Errorf(`the value of ${%s} would change the path of http.api.url: it is empty, or has "." or ".." as a segment`, parts[1])
+			return "", fmt.Errorf(
+				`the value of ${%s} would change the path of http.api.url: it is empty, or has "." or ".." as a segment`,
+				parts[1],
+			)
 		}
 		out += "/" + segment
 	}
@@ -203,7 +210,9 @@ func parseReplacement(pattern, with string) (r replacement, err error) {
 
 // apply fails once the result exceeds maxRecordBytes, because each match can insert the key.
 func (p replacement) apply(r *connect.SinkRecord, body []byte) (out []byte, _ error) {
-	with, _ := p.with.expand(func(name string) (string, error) { return strings.ReplaceAll(text(lookup(r, name)), "$", "$$"), nil })
+	with, _ := p.with.expand(func(name string) (string, error) {
+		return strings.ReplaceAll(text(lookup(r, name)), "$", "$$"), nil
+	})
 	expansion := []byte(with)
 	end := 0
 	for _, match := range p.pattern.FindAllSubmatchIndex(body, -1) {

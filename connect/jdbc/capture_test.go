@@ -36,13 +36,28 @@ func replicate(t *testing.T, pg *testbed.Postgres) {
 	from.exec(capturedTable, capturedRows)
 	existing.exec(capturedTable)
 	created.exec("CREATE EXTENSION hstore")
-	worker := workertest.Start(t, testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "connect"), Plugins().With(postgres.Plugins()))
+	worker := workertest.Start(
+		t,
+		testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "connect"),
+		Plugins().With(postgres.Plugins()),
+	)
 	worker.Put("capture", props{
-		"connector.class": "PostgresConnector", "database.hostname": pg.Host, "database.port": pg.Port, "database.user": testbed.PostgresUser,
-		"database.password": testbed.Password, "database.dbname": "origin", "topic.prefix": "p", "column.propagate.source.type": ".*",
+		"connector.class":              "PostgresConnector",
+		"database.hostname":            pg.Host,
+		"database.port":                pg.Port,
+		"database.user":                testbed.PostgresUser,
+		"database.password":            testbed.Password,
+		"database.dbname":              "origin",
+		"topic.prefix":                 "p",
+		"column.propagate.source.type": ".*",
 	})
 	for _, to := range []*db{existing, created} {
-		config := props{"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "connection.url": to.url, "topics": "p.public.t", "collection.name.format": "${source.table}"}
+		config := props{
+			"connector.class":        "io.debezium.connector.jdbc.JdbcSinkConnector",
+			"connection.url":         to.url,
+			"topics":                 "p.public.t",
+			"collection.name.format": "${source.table}",
+		}
 		maps.Copy(config, replica())
 		worker.Put(to.name, config)
 	}

@@ -34,7 +34,8 @@ func Plugins() connect.Plugins {
 	}
 	return connect.Plugins{Connectors: []connect.Connector{
 		named(sink.Confluent(), "io.confluent.connect.jdbc.JdbcSinkConnector", "JDBC sink", sinkDoc+"\n"+writesDoc),
-		named(sink.Debezium(), "io.debezium.connector.jdbc.JdbcSinkConnector", "JDBC sink for change events", debeziumDoc+"\n"+writesDoc),
+		named(sink.Debezium(), "io.debezium.connector.jdbc.JdbcSinkConnector",
+			"JDBC sink for change events", debeziumDoc+"\n"+writesDoc),
 		named(source.Connector(), "io.confluent.connect.jdbc.JdbcSourceConnector", "JDBC source", sourceDoc),
 	}}
 }

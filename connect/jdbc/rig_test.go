@@ -29,24 +29,39 @@ type server struct {
 func sqliteServer() server {
 	return server{dialect: "sqlite", create: func(t testing.TB, name string) (string, string, string) {
 		path := filepath.Join(t.TempDir(), name+".db")
-		return "jdbc:sqlite:" + path + "?synchronous=off&journal_mode=wal", "sqlite", path + "?_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)&_pragma=synchronous(off)"
+		return "jdbc:sqlite:" + path + "?synchronous=off&journal_mode=wal", "sqlite", path +
+			"?_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)&_pragma=synchronous(off)"
 	}}
 }
 
 func postgresServer(pg *testbed.Postgres) server {
 	addr := net.JoinHostPort(pg.Host, pg.Port)
-	return server{dialect: "postgres", addr: addr, stop: pg.Stop, start: pg.Start, create: func(_ testing.TB, name string) (string, string, string) {
-		pg.Exec("postgres", "CREATE DATABASE "+name)
-		return fmt.Sprintf("jdbc:postgresql://%s/%s?user=%s&password=%s", addr, name, testbed.PostgresUser, testbed.Password), "pgx", pg.URL(name)
-	}}
+	return server{
+		dialect: "postgres",
+		addr:    addr,
+		stop:    pg.Stop,
+		start:   pg.Start,
+		create: func(_ testing.TB, name string) (string, string, string) {
+			pg.Exec("postgres", "CREATE DATABASE "+name)
+			return fmt.Sprintf("jdbc:postgresql://%s/%s?user=%s&password=%s",
+				addr, name, testbed.PostgresUser, testbed.Password), "pgx", pg.URL(name)
+		},
+	}
 }
 
 func mysqlServer(my *testbed.MySQL) server {
 	addr := net.JoinHostPort(my.Host, my.Port)
-	return server{dialect: "mysql", addr: addr, stop: my.Stop, start: my.Start, create: func(_ testing.TB, name string) (string, string, string) {
-		my.Exec("", "CREATE DATABASE "+name)
-		return fmt.Sprintf("jdbc:mysql://%s/%s?user=%s&password=%s", addr, name, testbed.MySQLUser, testbed.Password), "mysql", my.DSN(name)
-	}}
+	return server{
+		dialect: "mysql",
+		addr:    addr,
+		stop:    my.Stop,
+		start:   my.Start,
+		create: func(_ testing.TB, name string) (string, string, string) {
+			my.Exec("", "CREATE DATABASE "+name)
+			return fmt.Sprintf("jdbc:mysql://%s/%s?user=%s&password=%s",
+				addr, name, testbed.MySQLUser, testbed.Password), "mysql", my.DSN(name)
+		},
+	}
 }
 
 // db is an empty database for one test.
@@ -200,7 +215,11 @@ type topic struct {
 }
 
 func newTopic(name string, fields ...connect.Field) topic {
-	t := topic{name: name, key: &connect.Schema{Type: connect.TypeStruct, Fields: fields[:1]}, value: &connect.Schema{Type: connect.TypeStruct, Name: name + ".Value", Fields: fields}}
+	t := topic{
+		name:  name,
+		key:   &connect.Schema{Type: connect.TypeStruct, Fields: fields[:1]},
+		value: &connect.Schema{Type: connect.TypeStruct, Name: name + ".Value", Fields: fields},
+	}
 	source := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{field("table", connect.TypeString)}}
 	t.envelope = &connect.Schema{Type: connect.TypeStruct, Name: name + ".Envelope", Fields: []connect.Field{
 		named("before", t.value), named("after", t.value), named("source", source), field("op", connect.TypeString),
@@ -222,7 +241,11 @@ func values(list []any) []any {
 }
 
 func (t topic) tombstone(id any) connect.Record {
-	return connect.Record{Topic: t.name, KeySchema: t.key, Key: &connect.Struct{Schema: t.key, Values: values([]any{id})}}
+	return connect.Record{
+		Topic:     t.name,
+		KeySchema: t.key,
+		Key:       &connect.Struct{Schema: t.key, Values: values([]any{id})},
+	}
 }
 
 func (t topic) row(fields ...any) connect.Record {
@@ -245,9 +268,17 @@ func (t topic) event(op string, fields ...any) connect.Record {
 }
 
 func upserts() props {
-	return props{"insert.mode": "UPSERT", "pk.mode": "record_key", "delete.enabled": "true", "auto.create": "true", "auto.evolve": "true"}
+	return props{
+		"insert.mode": "UPSERT", "pk.mode": "record_key", "delete.enabled": "true", "auto.create": "true",
+		"auto.evolve": "true",
+	}
 }
 
 func replica() props {
-	return props{"insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic"}
+	return props{
+		"insert.mode":      "upsert",
+		"primary.key.mode": "record_key",
+		"delete.enabled":   "true",
+		"schema.evolution": "basic",
+	}
 }

@@ -26,7 +26,9 @@ func TestPostgres(t *testing.T) {
 	s := postgresServer(pg)
 	s.run(t, sinkTests())
 	s.run(t, sourceTests())
-	s.run(t, map[string]func(*db){"silent": silentServer, "deferred": deferredConstraint, "speed": speed, "limits": postgresLimits})
+	s.run(t, map[string]func(*db){
+		"silent": silentServer, "deferred": deferredConstraint, "speed": speed, "limits": postgresLimits,
+	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
 		d.url = strings.TrimSuffix(d.url, "&password="+testbed.Password)
@@ -42,7 +44,10 @@ func TestMySQL(t *testing.T) {
 	s := mysqlServer(testbed.StartMySQL(t))
 	s.run(t, sinkTests())
 	s.run(t, sourceTests())
-	s.run(t, map[string]func(*db){"silent": silentServer, "speed": speed, "tls": verifiesCertificate, "zones": mysqlTimestamps, "other": otherDatabase, "clock": sessionClock})
+	s.run(t, map[string]func(*db){
+		"silent": silentServer, "speed": speed, "tls": verifiesCertificate, "zones": mysqlTimestamps,
+		"other": otherDatabase, "clock": sessionClock,
+	})
 	outage(s.open(t, "outage"))
 }
 
@@ -50,15 +55,20 @@ func verifiesCertificate(d *db) {
 	d.url += "&sslMode=VERIFY_CA"
 	c, env := d.env(confluentSink)
 	d.wantError(connect.Errors(c.Validate(d.Context(), env)), "certificate")
-	d.sink(confluentSink, upserts(), props{"connection.serverSslCert": must(d.rows("SELECT concat(@@datadir, 'ca.pem')"))}).put(people("t").row(1, "a"))
+	d.sink(confluentSink, upserts(), props{
+		"connection.serverSslCert": must(d.rows("SELECT concat(@@datadir, 'ca.pem')")),
+	}).put(people("t").row(1, "a"))
 }
 
 // An instant keeps its meaning in a TIMESTAMP column, whatever the session's time zone is, and a
 // zero date is read as the URL specifies.
 func mysqlTimestamps(d *db) {
-	d.exec("CREATE TABLE t (id bigint PRIMARY KEY, at timestamp NULL)", "SET sql_mode = ''; INSERT INTO t VALUES (1, '0000-00-00')")
+	d.exec("CREATE TABLE t (id bigint PRIMARY KEY, at timestamp NULL)",
+		"SET sql_mode = ''; INSERT INTO t VALUES (1, '0000-00-00')")
 	t := newTopic("t", field("id", connect.TypeInt64), named("at", semantic(connect.TypeString, "time.ZonedTimestamp")))
-	d.sink(debeziumSink, replica(), props{"hibernate.connection.sessionVariables": "time_zone='+05:00'"}).put(t.event("c", 2, "1970-01-02T00:00:00Z"))
+	d.sink(debeziumSink, replica(), props{
+		"hibernate.connection.sessionVariables": "time_zone='+05:00'",
+	}).put(t.event("c", 2, "1970-01-02T00:00:00Z"))
 	d.want("SELECT unix_timestamp(at) FROM t WHERE id = 2", "86400")
 	_, err := d.source(nil, props{"mode": "incrementing", "incrementing.column.name": "id"}).Wait()
 	d.wantError(err, "zeroDateTimeBehavior")
@@ -80,7 +90,12 @@ func otherDatabase(d *db) {
 func sessionClock(d *db) {
 	d.createEvents()
 	for zone, warnings := range map[string]int{"UTC": 1, "Asia/Tokyo": 0} {
-		c, env := d.env(confluentSource, props{"mode": "timestamp", "timestamp.column.name": "created", "db.timezone": zone, "connection.sessionVariables": "time_zone='+09:00'"})
+		c, env := d.env(confluentSource, props{
+			"mode":                        "timestamp",
+			"timestamp.column.name":       "created",
+			"db.timezone":                 zone,
+			"connection.sessionVariables": "time_zone='+09:00'",
+		})
 		if problems := c.Validate(d.Context(), env); len(problems) != warnings || connect.Errors(problems) != nil {
 			d.Errorf("with db.timezone=%s, got the problems %v", zone, problems)
 		}
@@ -104,7 +119,8 @@ func postgresLimits(d *db) {
 }
 
 func deferredConstraint(d *db) {
-	d.exec("CREATE DOMAIN short AS varchar(1)", "CREATE TABLE t (id bigint PRIMARY KEY, name short UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+	d.exec("CREATE DOMAIN short AS varchar(1)",
+		"CREATE TABLE t (id bigint PRIMARY KEY, name short UNIQUE DEFERRABLE INITIALLY DEFERRED)")
 	t := people("t")
 	w := d.sink(confluentSink, upserts())
 	w.Tolerate = true
@@ -136,7 +152,10 @@ func proxy(d *db) (addr string, silence func()) {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	var generation atomic.Int32
 	var wg sync.WaitGroup
-	d.Cleanup(func() { _ = listener.Close(); wg.Wait() })
+	d.Cleanup(func() {
+		_ = listener.Close()
+		wg.Wait()
+	})
 	forward := func(to, from net.Conn, born int32) {
 		defer to.Close()
 		buffer := make([]byte, 1<<16)
@@ -186,11 +205,20 @@ func cpuTime() time.Duration {
 // speed writes interleaved inserts, updates and deletes, and logs the rate.
 func speed(d *db) {
 	const keys = 30000
-	t := newTopic("t", field("id", connect.TypeInt64), field("name", connect.TypeString), named("amount", connect.DecimalSchema(2)),
-		named("at", semantic(connect.TypeInt64, "time.MicroTimestamp")))
+	t := newTopic(
+		"t",
+		field("id", connect.TypeInt64),
+		field("name", connect.TypeString),
+		named("amount", connect.DecimalSchema(2)),
+		named("at", semantic(connect.TypeInt64, "time.MicroTimestamp")),
+	)
 	var records []connect.Record
 	for id := range keys {
-		records = append(records, t.event("c", id, fmt.Sprint("customer ", id), decimal("1.50"), id), t.event("u", id, "updated", decimal("2.50"), id))
+		records = append(
+			records,
+			t.event("c", id, fmt.Sprint("customer ", id), decimal("1.50"), id),
+			t.event("u", id, "updated", decimal("2.50"), id),
+		)
 		if id%3 == 0 {
 			records = append(records, t.event("d", id, nil, nil, nil), t.tombstone(id))
 		}
@@ -204,6 +232,7 @@ func speed(d *db) {
 			d.Fatal(err)
 		}
 	}
-	d.Logf("%.0f records per second, %.0f per CPU second of this process", float64(len(all))/time.Since(start).Seconds(), float64(len(all))/(cpuTime()-cpu).Seconds())
+	d.Logf("%.0f records per second, %.0f per CPU second of this process",
+		float64(len(all))/time.Since(start).Seconds(), float64(len(all))/(cpuTime()-cpu).Seconds())
 	d.want("SELECT count(*), sum(amount) FROM t", "20000|50000.00")
 }

@@ -15,19 +15,26 @@ const placeholder = "__debezium_unavailable_value"
 
 func sinkTests() map[string]func(*db) {
 	return map[string]func(*db){
-		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints, "evolve": evolution, "names": hostileNames,
-		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues, "bad": badRows, "setup": setUpErrors,
+		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
+		"evolve": evolution, "names": hostileNames,
+		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
+		"bad": badRows, "setup": setUpErrors,
 		"shared": tableOfAnotherTask, "json": structAsJSON,
 	}
 }
 
 func insertModes(d *db) {
 	t := people("t")
-	d.sink(confluentSink, upserts()).put(t.tombstone(9), t.row(1, "a"), t.row(2, "b"), t.row(1, "c"), t.tombstone(2), t.row(3, nil), t.row(9, ""), t.tombstone(9))
+	d.sink(confluentSink, upserts()).put(
+		t.tombstone(9), t.row(1, "a"), t.row(2, "b"), t.row(1, "c"), t.tombstone(2), t.row(3, nil), t.row(9, ""),
+		t.tombstone(9),
+	)
 	d.want("SELECT * FROM t ORDER BY id", "1|c 3|NULL")
 	d.sink(confluentSink, upserts(), props{"insert.mode": "update"}).put(t.row(3, "x"), t.row(4, "y"), t.row(3, "z"))
 	d.want("SELECT * FROM t ORDER BY id", "1|c 3|z")
-	d.sink(confluentSink, props{"auto.create": "true", "table.name.format": "log_${topic}", "fields.whitelist": "name"}).put(t.row(1, "a"), t.row(1, "a"))
+	d.sink(confluentSink, props{
+		"auto.create": "true", "table.name.format": "log_${topic}", "fields.whitelist": "name",
+	}).put(t.row(1, "a"), t.row(1, "a"))
 	d.want("SELECT * FROM log_t", "a a")
 }
 
@@ -35,14 +42,21 @@ func keyModes(d *db) {
 	t := people("t")
 	base := props{"auto.create": "true", "insert.mode": "upsert"}
 	for range 2 {
-		d.sink(confluentSink, base, props{"pk.mode": "kafka", "table.name.format": "k"}).put(t.row(1, "a"), t.row(1, "b"))
+		d.sink(confluentSink, base, props{"pk.mode": "kafka", "table.name.format": "k"}).
+			put(t.row(1, "a"), t.row(1, "b"))
 	}
 	d.want("SELECT __connect_topic, __connect_partition, __connect_offset, name FROM k ORDER BY 3", "t|0|0|a t|0|1|b")
-	d.sink(confluentSink, base, props{"pk.mode": "record_value", "pk.fields": "name", "table.name.format": "v"}).put(t.row(1, "a"), t.row(2, "a"))
+	d.sink(confluentSink, base, props{
+		"pk.mode": "record_value", "pk.fields": "name", "table.name.format": "v",
+	}).put(t.row(1, "a"), t.row(2, "a"))
 	d.want("SELECT id, name FROM v", "2|a")
-	d.sink(confluentSink, base, props{"pk.mode": "record_value", "table.name.format": "whole"}).put(t.row(1, "a"), t.row(1, "a"), t.row(1, "b"))
+	d.sink(confluentSink, base, props{
+		"pk.mode": "record_value", "table.name.format": "whole",
+	}).put(t.row(1, "a"), t.row(1, "a"), t.row(1, "b"))
 	d.want("SELECT * FROM whole ORDER BY name", "1|a 1|b")
-	d.sink(debeziumSink, replica(), props{"primary.key.mode": "record_value", "collection.name.format": "whole"}).put(t.event("d", 1, "a"), t.tombstone(1), t.event("d", 2, "b"))
+	d.sink(debeziumSink, replica(), props{
+		"primary.key.mode": "record_value", "collection.name.format": "whole",
+	}).put(t.event("d", 1, "a"), t.tombstone(1), t.event("d", 2, "b"))
 	d.want("SELECT * FROM whole", "1|b")
 
 	r := t.row(1, "a")
@@ -52,14 +66,21 @@ func keyModes(d *db) {
 	primitive := d.sink(confluentSink, upserts(), props{"pk.fields": "code", "table.name.format": "p"})
 	primitive.put(r, r, connect.Record{Topic: "t", KeySchema: &connect.Schema{Type: connect.TypeInt32}, Key: int32(1)})
 	d.want("SELECT code, id FROM p", "1st|1")
-	d.sink(debeziumSink, replica(), props{"primary.key.mode": "record_header", "primary.key.fields": "tenant", "collection.name.format": "h"}).put(r, r)
+	d.sink(debeziumSink, replica(), props{
+		"primary.key.mode": "record_header", "primary.key.fields": "tenant", "collection.name.format": "h",
+	}).put(r, r)
 	d.want("SELECT tenant, id FROM h", "x|1")
 }
 
 // keyOrder compares random changes of few keys with a map.
 func keyOrder(d *db) {
 	for i, extra := range []props{{"batch.size": "7"}, {}, {"use.reduction.buffer": "true"}} {
-		t := newTopic(fmt.Sprint("t", i), field("id", connect.TypeInt64), field("a", connect.TypeString), field("b", connect.TypeString))
+		t := newTopic(
+			fmt.Sprint("t", i),
+			field("id", connect.TypeInt64),
+			field("a", connect.TypeString),
+			field("b", connect.TypeString),
+		)
 		w := d.sink(debeziumSink, replica(), extra)
 		random := rand.New(rand.NewPCG(1, uint64(i)))
 		model := map[int][2]string{}
@@ -115,7 +136,8 @@ func evolution(d *db) {
 	}
 	w.put(people("t").row(1, "a"), newTopic("t", added...).row(2, 30, "n", nil), people("t").row(3, "c"))
 	d.want("SELECT * FROM t ORDER BY id", "1|a|NULL|"+text+"|7 2|NULL|30|n|7 3|c|NULL|"+text+"|7")
-	d.sink(confluentSink, upserts(), props{"replace.null.with.default": "false"}).put(newTopic("t", added...).row(2, 30, "n", nil))
+	d.sink(confluentSink, upserts(), props{"replace.null.with.default": "false"}).
+		put(newTopic("t", added...).row(2, 30, "n", nil))
 	d.want("SELECT score FROM t WHERE id = 2", "NULL")
 
 	required := newTopic("t", added[0], connect.Field{Name: "must", Schema: &connect.Schema{Type: connect.TypeInt64}})
@@ -148,12 +170,28 @@ func decimal(text string) connect.Decimal { return must(connect.ParseDecimal(tex
 
 func confluentTypes(d *db) {
 	at := time.Date(2024, 7, 1, 2, 3, 4, 5e6, time.UTC)
-	t := newTopic("t", named("id", connect.DecimalSchema(0)), field("i8", connect.TypeInt8), field("f32", connect.TypeFloat32), field("f64", connect.TypeFloat64),
-		field("flag", connect.TypeBoolean), field("raw", connect.TypeBytes), named("n", connect.DecimalSchema(2)),
-		named("d", connect.DateSchema()), named("tm", connect.TimeSchema()), named("ts", connect.TimestampSchema()), field("us", connect.TypeInt64))
-	w := d.sink(confluentSink, upserts(), props{"db.timezone": "America/New_York", "date.timezone": "UTC", "timestamp.fields.list": "us"})
+	t := newTopic(
+		"t",
+		named("id", connect.DecimalSchema(0)),
+		field("i8", connect.TypeInt8),
+		field("f32", connect.TypeFloat32),
+		field("f64", connect.TypeFloat64),
+		field("flag", connect.TypeBoolean),
+		field("raw", connect.TypeBytes),
+		named("n", connect.DecimalSchema(2)),
+		named("d", connect.DateSchema()),
+		named("tm", connect.TimeSchema()),
+		named("ts", connect.TimestampSchema()),
+		field("us", connect.TypeInt64),
+	)
+	w := d.sink(confluentSink, upserts(), props{
+		"db.timezone": "America/New_York", "date.timezone": "UTC", "timestamp.fields.list": "us",
+	})
 	for _, id := range []string{"9007199254740992", "9007199254740993"} { // equal as doubles
-		w.put(t.row(decimal(id), int8(-8), float32(0.1), 1.25, true, []byte("hi"), decimal("-12.50"), at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at, at.UnixMicro()+6))
+		w.put(t.row(
+			decimal(id), int8(-8), float32(0.1), 1.25, true, []byte("hi"), decimal("-12.50"),
+			at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at, at.UnixMicro()+6,
+		))
 	}
 	w.put(t.tombstone(decimal("9007199254740992")), t.tombstone(decimal("1")))
 	d.want(d.pick("SELECT t::text FROM t", "SELECT * FROM t", "SELECT * FROM t"), d.pick(
@@ -169,29 +207,57 @@ func semantic(t connect.Type, name string, parameters ...connect.Parameter) *con
 func semanticTypes(d *db) {
 	variable := semantic(connect.TypeStruct, "data.VariableScaleDecimal")
 	variable.Fields = []connect.Field{field("scale", connect.TypeInt32), field("value", connect.TypeBytes)}
-	t := newTopic("t", field("id", connect.TypeInt64), named("d", semantic(connect.TypeInt32, "time.Date")), named("tm", semantic(connect.TypeInt64, "time.MicroTime")),
-		named("ts", semantic(connect.TypeInt64, "time.MicroTimestamp")), named("tz", semantic(connect.TypeString, "time.ZonedTimestamp")),
-		named("j", semantic(connect.TypeString, "data.Json")), named("e", semantic(connect.TypeString, "data.Enum", connect.Parameter{Name: "allowed", Value: `a\,b,c'd`})),
-		named("b", semantic(connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: "15"})), named("v", variable),
-		named("list", &connect.Schema{Type: connect.TypeArray, Value: &connect.Schema{Type: connect.TypeString, Optional: true}}))
-	d.sink(debeziumSink, replica(), props{"use.time.zone": "+01:00"}).put(t.event("r", 1, int32(-1), 3723000004, -1, "2024-07-01T02:03:04.5+02:00", "[1]", "a,b", []byte("ab"),
-		&connect.Struct{Schema: variable, Values: []any{int32(3), []byte{0xff, 0}}}, []any{`"`, nil}))
-	d.want(d.pick("SELECT d::text, tm::text, ts::text, (tz AT TIME ZONE 'UTC')::text, j, e, b, v, list::text FROM t", "SELECT d, tm, ts, tz, j, e, b, v, replace(list, ' ', '') FROM t",
-		"SELECT d || '', tm, ts || '', tz || '', j, e, b, v, list FROM t"),
-		"1969-12-31|01:02:03.000004|1969-12-31 23:59:59.999999|"+d.pick(`2024-07-01 00:03:04.5|[1]|a,b|110001001100001|-0.256|{"\"",NULL}`,
-			`2024-07-01 01:03:04.500000|[1]|a,b|ba|-0.256|["\"",null]`, `2024-07-01 01:03:04.500|[1]|a,b|ab|-0.256|["\"",null]`))
+	t := newTopic(
+		"t",
+		field("id", connect.TypeInt64),
+		named("d", semantic(connect.TypeInt32, "time.Date")),
+		named("tm", semantic(connect.TypeInt64, "time.MicroTime")),
+		named("ts", semantic(connect.TypeInt64, "time.MicroTimestamp")),
+		named("tz", semantic(connect.TypeString, "time.ZonedTimestamp")),
+		named("j", semantic(connect.TypeString, "data.Json")),
+		named("e", semantic(connect.TypeString, "data.Enum", connect.Parameter{Name: "allowed", Value: `a\,b,c'd`})),
+		named("b", semantic(connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: "15"})),
+		named("v", variable),
+		named("list", &connect.Schema{
+			Type:  connect.TypeArray,
+			Value: &connect.Schema{Type: connect.TypeString, Optional: true},
+		}),
+	)
+	d.sink(debeziumSink, replica(), props{"use.time.zone": "+01:00"}).put(
+		t.event("r", 1, int32(-1), 3723000004, -1, "2024-07-01T02:03:04.5+02:00", "[1]", "a,b", []byte("ab"),
+			&connect.Struct{Schema: variable, Values: []any{int32(3), []byte{0xff, 0}}}, []any{`"`, nil}),
+	)
+	d.want(
+		d.pick(
+			"SELECT d::text, tm::text, ts::text, (tz AT TIME ZONE 'UTC')::text, j, e, b, v, list::text FROM t",
+			"SELECT d, tm, ts, tz, j, e, b, v, replace(list, ' ', '') FROM t",
+			"SELECT d || '', tm, ts || '', tz || '', j, e, b, v, list FROM t",
+		),
+		"1969-12-31|01:02:03.000004|1969-12-31 23:59:59.999999|"+
+			d.pick(`2024-07-01 00:03:04.5|[1]|a,b|110001001100001|-0.256|{"\"",NULL}`,
+				`2024-07-01 01:03:04.500000|[1]|a,b|ba|-0.256|["\"",null]`,
+				`2024-07-01 01:03:04.500|[1]|a,b|ab|-0.256|["\"",null]`),
+	)
 }
 
 func envelopes(d *db) {
 	t := people("shop.public.t")
-	d.sink(debeziumSink, replica(), props{"delete.enabled": "false"}).put(t.event("r", 1, "a"), t.event("d", 1, "a"), t.tombstone(1), t.event("t", nil, nil), t.event("u", 2, "b"))
+	d.sink(debeziumSink, replica(), props{"delete.enabled": "false"}).put(
+		t.event("r", 1, "a"), t.event("d", 1, "a"), t.tombstone(1), t.event("t", nil, nil), t.event("u", 2, "b"),
+	)
 	d.want("SELECT * FROM shop_public_t ORDER BY id", "1|a 2|b")
-	d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).put(t.event("c", 3, "c"), t.event("t", nil, nil), t.event("c", 4, "d"))
+	d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).
+		put(t.event("c", 3, "c"), t.event("t", nil, nil), t.event("c", 4, "d"))
 	d.want("SELECT * FROM shop_public_t", "4|d")
-	d.sink(debeziumSink, replica(), props{"table.name.format": "x_${source.table}", "field.exclude.list": "shop.public.t:name"}).put(
+	d.sink(debeziumSink, replica(), props{
+		"table.name.format": "x_${source.table}", "field.exclude.list": "shop.public.t:name",
+	}).put(
 		t.event("c", 1, "a"), t.event("c", 2, "a"), t.event("d", 2, nil), t.tombstone(2))
 	d.want("SELECT * FROM x_origin", "1")
-	d.wantError(d.sink(confluentSink, upserts(), props{"table.name.format": "raw"}).try(t.event("c", 1, "a")), "ExtractNewRecordState")
+	d.wantError(
+		d.sink(confluentSink, upserts(), props{"table.name.format": "raw"}).try(t.event("c", 1, "a")),
+		"ExtractNewRecordState",
+	)
 }
 
 func unavailableValues(d *db) {
@@ -210,15 +276,25 @@ func unavailableValues(d *db) {
 }
 
 func badRows(d *db) {
-	d.exec("CREATE TABLE t (id bigint CHECK (id > 0), name varchar(3) NOT NULL" + d.pick("", "", " CHECK (length(name) < 4)") + ")")
+	d.exec(
+		"CREATE TABLE t (id bigint CHECK (id > 0), name varchar(3) NOT NULL" +
+			d.pick("", "", " CHECK (length(name) < 4)") + ")",
+	)
 	t := people("t")
-	records := []connect.Record{t.row(1, "a"), t.row(2, "b"), t.row(3, "long"), t.row(4, "d"), t.row(-5, "e"), t.row(6, nil), t.row(7, "g")}
+	records := []connect.Record{
+		t.row(1, "a"), t.row(2, "b"), t.row(3, "long"), t.row(4, "d"), t.row(-5, "e"), t.row(6, nil), t.row(7, "g"),
+	}
 	d.wantError(d.sink(confluentSink).try(records...), "t-0 at offset 2", "table ")
 	d.want("SELECT count(*) FROM t", "0") // or else each restart would insert the first rows again
 
 	w := d.sink(confluentSink)
 	w.Tolerate = true
-	w.put(append(records, t.tombstone(1), connect.Record{Topic: "t", Value: connect.Map{}}, newTopic("t", field("unknown", connect.TypeInt64)).row(1))...)
+	w.put(append(
+		records,
+		t.tombstone(1),
+		connect.Record{Topic: "t", Value: connect.Map{}},
+		newTopic("t", field("unknown", connect.TypeInt64)).row(1),
+	)...)
 	d.want("SELECT * FROM t ORDER BY id", "1|a 2|b 4|d 7|g")
 	var offsets []int64
 	for _, r := range w.Rejected {
@@ -262,7 +338,12 @@ func tableOfAnotherTask(d *db) {
 func structAsJSON(d *db) {
 	d.exec("CREATE TABLE t (id bigint PRIMARY KEY, doc json, day int)")
 	inner := people("inner").row(1, "a")
-	t := newTopic("t", field("id", connect.TypeInt64), named("doc", inner.ValueSchema), named("day", semantic(connect.TypeInt32, "time.Date")))
+	t := newTopic(
+		"t",
+		field("id", connect.TypeInt64),
+		named("doc", inner.ValueSchema),
+		named("day", semantic(connect.TypeInt32, "time.Date")),
+	)
 	d.sink(debeziumSink, replica()).put(t.row(1, inner.Value, int32(7)))
 	d.want("SELECT replace("+d.pick("doc::text", "doc", "doc")+", ' ', ''), day FROM t", `{"id":1,"name":"a"}|7`)
 }

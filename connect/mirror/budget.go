@@ -34,7 +34,12 @@ type budget struct {
 
 func newBudget(fetchBytes, partitionBytes int64) *budget {
 	fetchBytes = min(max(fetchBytes, minFetchBytes), maxFetchBytes)
-	return &budget{Decompressor: kgo.DefaultDecompressor(), fetch: fetchBytes, highest: fetchBytes, partition: max(1, partitionBytes)}
+	return &budget{
+		Decompressor: kgo.DefaultDecompressor(),
+		fetch:        fetchBytes,
+		highest:      fetchBytes,
+		partition:    max(1, partitionBytes),
+	}
 }
 
 func (b *budget) options() []kgo.Opt {

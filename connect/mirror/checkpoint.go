@@ -26,14 +26,19 @@ func checkpointTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[
 	f := newFlow(env)
 	defer f.close()
 	if !f.Config.Bool("emit.offset-syncs.enabled") {
-		f.warn("syncs", "group offsets are not translated, because emit.offset-syncs.enabled=false; enable it, or set emit.checkpoints.enabled=false")
+		f.warn(
+			"syncs",
+			"group offsets are not translated, because emit.offset-syncs.enabled=false; enable it, or set emit.checkpoints.enabled=false",
+		)
 		f.report(connect.Progress{})
 		return nil, nil
 	}
 	if err := f.requireClusters(ctx); err != nil {
 		return nil, err
 	}
-	if err := f.createInternalTopic(ctx, target, f.checkpointsTopic(), "checkpoints.topic.replication.factor"); err != nil {
+	if err := f.createInternalTopic(
+		ctx, target, f.checkpointsTopic(), "checkpoints.topic.replication.factor",
+	); err != nil {
 		return nil, err
 	}
 	groups, err := f.findGroups(ctx)
@@ -68,7 +73,9 @@ func (f *flow) findGroups(ctx context.Context) ([]string, error) {
 	}), err
 }
 
-func (f *flow) fetchOffsets(ctx context.Context, side string, groups []string) (offsets kadm.FetchOffsetsResponses, _ error) {
+func (f *flow) fetchOffsets(
+	ctx context.Context, side string, groups []string,
+) (offsets kadm.FetchOffsetsResponses, _ error) {
 	err := f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) error {
 		offsets = kadm.NewClient(cl).FetchManyOffsets(ctx, groups...)
 		if !offsets.AllFailed() {
@@ -111,7 +118,11 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 		run   func(context.Context) error
 		due   time.Time
 	}{
-		{every: interval(t.Config, "refresh.groups"), run: t.refresh, due: time.Now().Add(interval(t.Config, "refresh.groups"))},
+		{
+			every: interval(t.Config, "refresh.groups"),
+			run:   t.refresh,
+			due:   time.Now().Add(interval(t.Config, "refresh.groups")),
+		},
 		{every: interval(t.Config, "emit.checkpoints"), run: t.translate},
 		{every: interval(t.Config, "sync.group.offsets"), run: t.syncGroups},
 	}
@@ -208,8 +219,14 @@ func (t *checkpointTask) readSyncs(ctx context.Context) (problems []string, err 
 	if t.current == nil { // the first round: the source connector may be starting too
 		return nil, nil
 	}
-	return []string{fmt.Sprintf("topic %s does not exist in %s, so no offsets are translated: run a source connector with the same aliases and offset-syncs.topic.location",
-		t.syncsTopic(location), t.cluster(location))}, nil
+	return []string{
+		fmt.Sprintf(
+			"topic %s does not exist in %s, so no offsets are translated: "+
+				"run a source connector with the same aliases and offset-syncs.topic.location",
+			t.syncsTopic(location),
+			t.cluster(location),
+		),
+	}, nil
 }
 
 // translate emits the checkpoints that have changed.
@@ -226,16 +243,26 @@ func (t *checkpointTask) translate(ctx context.Context) error {
 		}
 		for _, group := range groups {
 			if err := offsets[group].Err; errors.Is(err, kerr.GroupAuthorizationFailed) {
-				problems = append(problems, fmt.Sprintf("cannot read the offsets of group %s in %s: %v; grant DESCRIBE, or add it to groups.exclude", group, t.cluster(source), err))
+				problems = append(problems, fmt.Sprintf(
+					"cannot read the offsets of group %s in %s: %v; grant DESCRIBE, or add it to groups.exclude",
+					group,
+					t.cluster(source),
+					err,
+				))
 			} else if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-				problems = append(problems, fmt.Sprintf("cannot read the offsets of group %s in %s: %v; retrying", group, t.cluster(source), err))
+				problems = append(problems, fmt.Sprintf("cannot read the offsets of group %s in %s: %v; retrying",
+					group, t.cluster(source), err))
 			}
 			behind, err := t.translateGroup(ctx, group, offsets[group].Fetched)
 			if err != nil {
 				return err
 			}
 			if len(behind) > 0 {
-				problems = append(problems, fmt.Sprintf("the offset of group %s in partition %v cannot be translated until the group reaches the oldest offset sync", group, behind[0]))
+				problems = append(problems, fmt.Sprintf(
+					"the offset of group %s in partition %v cannot be translated until the group reaches the oldest offset sync",
+					group,
+					behind[0],
+				))
 			}
 		}
 	}
@@ -244,7 +271,9 @@ func (t *checkpointTask) translate(ctx context.Context) error {
 }
 
 // translateGroup returns the partitions in which the group's offset precedes all offset syncs.
-func (t *checkpointTask) translateGroup(ctx context.Context, group string, offsets kadm.OffsetResponses) (behind []topicPartition, _ error) {
+func (t *checkpointTask) translateGroup(
+	ctx context.Context, group string, offsets kadm.OffsetResponses,
+) (behind []topicPartition, _ error) {
 	var translated kadm.Offsets
 	for _, o := range offsets.Sorted() {
 		if o.Err != nil || o.At < 0 || !t.wanted(o.Topic) {
@@ -267,7 +296,13 @@ func (t *checkpointTask) translateGroup(ctx context.Context, group string, offse
 			}
 			t.emitted[key] = c
 		}
-		translated.Add(kadm.Offset{Topic: key.Topic, Partition: key.Partition, At: c.downstream, LeaderEpoch: -1, Metadata: c.metadata})
+		translated.Add(kadm.Offset{
+			Topic:       key.Topic,
+			Partition:   key.Partition,
+			At:          c.downstream,
+			LeaderEpoch: -1,
+			Metadata:    c.metadata,
+		})
 	}
 	if len(translated) > 0 {
 		t.current[group] = translated
@@ -296,10 +331,13 @@ func (t *checkpointTask) syncGroups(ctx context.Context) error {
 			return ctx.Err()
 		case errors.Is(err, context.DeadlineExceeded):
 			return err
-		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.RebalanceInProgress):
+		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.IllegalGeneration),
+			errors.Is(err, kerr.RebalanceInProgress):
 			// The group has become active, and the coordinator has rejected the commit.
 		case errors.Is(err, kerr.GroupAuthorizationFailed), isDenied(err):
-			problems = append(problems, fmt.Sprintf("cannot sync the offsets of group %s to %v; grant READ on the group and its topics", group, err))
+			problems = append(problems, fmt.Sprintf(
+				"cannot sync the offsets of group %s to %v; grant READ on the group and its topics", group, err,
+			))
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("cannot sync the offsets of group %s to %v", group, err))
 		}

@@ -60,7 +60,9 @@ func (f *flow) describeTopics(ctx context.Context, side string, names []string) 
 		}
 		for _, t := range resp.Topics {
 			if t.Topic != nil {
-				topics[*t.Topic] = topicInfo{topicID(t.TopicID), int32(len(t.Partitions)), kerr.ErrorForCode(t.ErrorCode)}
+				topics[*t.Topic] = topicInfo{
+					topicID(t.TopicID), int32(len(t.Partitions)), kerr.ErrorForCode(t.ErrorCode),
+				}
 			}
 		}
 		return nil
@@ -76,7 +78,9 @@ type span struct {
 }
 
 // spans returns the range of each partition. It fails only if the cluster is unreachable.
-func (f *flow) spans(ctx context.Context, side string, partitions []topicPartition, committed bool) (map[topicPartition]span, error) {
+func (f *flow) spans(
+	ctx context.Context, side string, partitions []topicPartition, committed bool,
+) (map[topicPartition]span, error) {
 	names := map[string]bool{}
 	for _, tp := range partitions {
 		names[tp.Topic] = true
@@ -101,7 +105,9 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 	list := func(timestamp int64, isolation int8, set func(*span, int64)) error {
 		return f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) error {
 			for topic, numbers := range existing { // a broker that is down delays only the first request
-				existing[topic] = slices.DeleteFunc(numbers, func(n int32) bool { return all[topicPartition{Topic: topic, Partition: n}].err != nil })
+				existing[topic] = slices.DeleteFunc(numbers, func(n int32) bool {
+					return all[topicPartition{Topic: topic, Partition: n}].err != nil
+				})
 			}
 			listOffsets(ctx, cl, existing, timestamp, isolation, func(tp topicPartition, offset int64, err error) {
 				if s := all[tp]; s.err == nil {
@@ -130,7 +136,10 @@ func (f *flow) spans(ctx context.Context, side string, partitions []topicPartiti
 }
 
 // listOffsets calls result for each partition.
-func listOffsets(ctx context.Context, cl *kgo.Client, partitions map[string][]int32, timestamp int64, isolation int8, result func(topicPartition, int64, error)) {
+func listOffsets(
+	ctx context.Context, cl *kgo.Client, partitions map[string][]int32, timestamp int64, isolation int8,
+	result func(topicPartition, int64, error),
+) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	missing := map[topicPartition]bool{}
 	req.IsolationLevel = isolation
@@ -171,7 +180,9 @@ func listOffsets(ctx context.Context, cl *kgo.Client, partitions map[string][]in
 }
 
 // createTopics creates topics and returns the error of each that neither exists nor was created.
-func (f *flow) createTopics(ctx context.Context, side string, topics []kmsg.CreateTopicsRequestTopic) (failed map[string]error, _ error) {
+func (f *flow) createTopics(
+	ctx context.Context, side string, topics []kmsg.CreateTopicsRequestTopic,
+) (failed map[string]error, _ error) {
 	failed = map[string]error{}
 	for chunk := range slices.Chunk(topics, requestItems) {
 		req := kmsg.NewPtrCreateTopicsRequest()
@@ -213,7 +224,11 @@ func (f *flow) createInternalTopic(ctx context.Context, side, name, property str
 	case errors.Is(cause, kerr.InvalidReplicationFactor):
 		return fmt.Errorf("cannot create topic %s in %s: %w; lower %s", name, f.cluster(side), cause, property)
 	case isDenied(cause), errors.Is(cause, kerr.PolicyViolation):
-		f.warn("internal topic", fmt.Sprintf("cannot create topic %s in %s: %v; create it with one partition and cleanup.policy=compact", name, f.cluster(side), cause))
+		f.warn(
+			"internal topic",
+			fmt.Sprintf("cannot create topic %s in %s: %v; create it with one partition and cleanup.policy=compact",
+				name, f.cluster(side), cause),
+		)
 		return nil
 	default:
 		return fmt.Errorf("cannot create topic %s in %s: %w", name, f.cluster(side), cause)

@@ -41,12 +41,20 @@ func flag(name, value, doc string) connect.Property {
 }
 
 func seconds(name, value, doc string) connect.Property {
-	return connect.Property{Name: name + ".interval.seconds", Type: connect.PropertyLong, Default: value, Doc: doc + " A negative value disables it."}
+	return connect.Property{
+		Name:    name + ".interval.seconds",
+		Type:    connect.PropertyLong,
+		Default: value,
+		Doc:     doc + " A negative value disables it.",
+	}
 }
 
 func replicas(name, value, of string) connect.Property {
 	return connect.Property{
-		Name: name, Type: connect.PropertyInt, Default: value, Doc: "The replication factor of " + of + "; -1 is the broker's default.",
+		Name:    name,
+		Type:    connect.PropertyInt,
+		Default: value,
+		Doc:     "The replication factor of " + of + "; -1 is the broker's default.",
 		Check: func(value string) error {
 			if n, err := strconv.ParseInt(value, 10, 16); err != nil || n < -1 || n == 0 {
 				return errors.New("must be between 1 and 32767, or -1 for the broker's default")
@@ -57,14 +65,27 @@ func replicas(name, value, of string) connect.Property {
 }
 
 func patterns(name, value, doc string, formerNames ...string) connect.Property {
-	return connect.Property{Name: name, Aliases: formerNames, Type: connect.PropertyList, Default: value, Doc: doc, Check: func(value string) error {
-		_, err := compileList(strings.Split(value, ","))
-		return err
-	}}
+	return connect.Property{
+		Name:    name,
+		Aliases: formerNames,
+		Type:    connect.PropertyList,
+		Default: value,
+		Doc:     doc,
+		Check: func(value string) error {
+			_, err := compileList(strings.Split(value, ","))
+			return err
+		},
+	}
 }
 
 func fixedClass(name, class, instead string) connect.Property {
-	return connect.Property{Name: name, Type: connect.PropertyClass, Default: class, Unsupported: noJava + instead, Doc: "A Java class that replaces the default."}
+	return connect.Property{
+		Name:        name,
+		Type:        connect.PropertyClass,
+		Default:     class,
+		Unsupported: noJava + instead,
+		Doc:         "A Java class that replaces the default.",
+	}
 }
 
 func ignored(name, doc string) connect.Property {
@@ -75,27 +96,71 @@ func ignored(name, doc string) connect.Property {
 func commonProperties() connect.ConfigDef {
 	const security = "Its `security.protocol`, `ssl.*` and `sasl.*` properties."
 	return slices.Concat(grouped("Clusters",
-		connect.Property{Name: "source.cluster.alias", Doc: "The name of the source cluster in topic names and offsets. It must be set, and may be empty."},
-		connect.Property{Name: "source.cluster.bootstrap.servers", Type: connect.PropertyList, Doc: "The brokers of the source cluster."},
+		connect.Property{
+			Name: "source.cluster.alias",
+			Doc:  "The name of the source cluster in topic names and offsets. It must be set, and may be empty.",
+		},
+		connect.Property{
+			Name: "source.cluster.bootstrap.servers",
+			Type: connect.PropertyList,
+			Doc:  "The brokers of the source cluster.",
+		},
 		connect.Property{Name: "source.cluster.*", Doc: security},
 		connect.Property{Name: "target.cluster.alias", Default: "target", Doc: "The name of the target cluster."},
-		connect.Property{Name: "target.cluster.bootstrap.servers", Type: connect.PropertyList, Doc: "The brokers of the target cluster. The default is the cluster to which the worker produces."},
+		connect.Property{
+			Name: "target.cluster.bootstrap.servers",
+			Type: connect.PropertyList,
+			Doc:  "The brokers of the target cluster. The default is the cluster to which the worker produces.",
+		},
 		connect.Property{Name: "target.cluster.*", Doc: security},
 		connect.Property{Name: "consumer.*", Doc: "Properties of the connector's consumers, for both clusters."},
-		connect.Property{Name: "producer.*", Doc: "Connection properties of the producer of offset syncs. For the producer of records, use `producer.override.*`."},
-		connect.Property{Name: "admin.*", Doc: "Connection properties of the connector's admin clients, for both clusters."},
-		connect.Property{Name: "*.consumer.*", Doc: "`source.consumer.*` and `target.consumer.*` override `consumer.*` for one cluster."},
-		connect.Property{Name: "*.producer.*", Doc: "`source.producer.*` and `target.producer.*` override `producer.*` for one cluster."},
-		connect.Property{Name: "*.admin.*", Doc: "`source.admin.*` and `target.admin.*` override `admin.*` for one cluster."},
-		connect.Property{Name: "admin.timeout.ms", Type: connect.PropertyLong, Default: "60000", Check: connect.AtLeast(1), Doc: "The timeout of an administrative step, such as finding topics."},
+		connect.Property{
+			Name: "producer.*",
+			Doc:  "Connection properties of the producer of offset syncs. For the producer of records, use `producer.override.*`.",
+		},
+		connect.Property{
+			Name: "admin.*",
+			Doc:  "Connection properties of the connector's admin clients, for both clusters.",
+		},
+		connect.Property{
+			Name: "*.consumer.*",
+			Doc:  "`source.consumer.*` and `target.consumer.*` override `consumer.*` for one cluster.",
+		},
+		connect.Property{
+			Name: "*.producer.*",
+			Doc:  "`source.producer.*` and `target.producer.*` override `producer.*` for one cluster.",
+		},
+		connect.Property{
+			Name: "*.admin.*",
+			Doc:  "`source.admin.*` and `target.admin.*` override `admin.*` for one cluster.",
+		},
+		connect.Property{
+			Name:    "admin.timeout.ms",
+			Type:    connect.PropertyLong,
+			Default: "60000",
+			Check:   connect.AtLeast(1),
+			Doc:     "The timeout of an administrative step, such as finding topics.",
+		},
 		fixedClass("forwarding.admin.class", "org.apache.kafka.clients.admin.ForwardingAdmin", ""),
 	), grouped("Topic names",
 		connect.Property{
-			Name: "replication.policy.class", Type: connect.PropertyClass, Default: defaultPolicy, Values: []string{defaultPolicy, identityPolicy},
-			Doc: "Whether remote topics have the source cluster's alias as a prefix (default) or keep their names (identity).",
+			Name:    "replication.policy.class",
+			Type:    connect.PropertyClass,
+			Default: defaultPolicy,
+			Values:  []string{defaultPolicy, identityPolicy},
+			Doc:     "Whether remote topics have the source cluster's alias as a prefix (default) or keep their names (identity).",
 		},
-		connect.Property{Name: "replication.policy.separator", Default: ".", Doc: "The text between the alias and the topic's name.", Check: checkName},
-		flag("replication.policy.internal.topic.separator.enabled", "true", "Whether the names of the checkpoints and offset-syncs topics use that separator instead of a dot."),
+		connect.Property{
+			Name:    "replication.policy.separator",
+			Default: ".",
+			Doc:     "The text between the alias and the topic's name.",
+			Check:   checkName,
+		},
+		flag(
+			"replication.policy.internal.topic.separator.enabled",
+			"true",
+			"Whether the names of the checkpoints and offset-syncs topics use that separator instead of a dot.",
+		),
 	), grouped("Other",
 		flag("enabled", "true", "Whether the source and checkpoint connectors run tasks."),
 		ignored("metric*", "The worker reports the metrics."),
@@ -110,48 +175,81 @@ func commonProperties() connect.ConfigDef {
 func mirroringProperties() connect.ConfigDef {
 	return slices.Concat(commonProperties(), grouped("Topics",
 		patterns("topics", ".*", "Names or regular expressions of the topics to mirror."),
-		patterns("topics.exclude", `mm2.*\.internal,.*\.replica,__.*`, "Names or regular expressions of topics to leave out.", "topics.blacklist"),
+		patterns(
+			"topics.exclude",
+			`mm2.*\.internal,.*\.replica,__.*`,
+			"Names or regular expressions of topics to leave out.",
+			"topics.blacklist",
+		),
 		fixedClass("topic.filter.class", javaPackage+"DefaultTopicFilter", "; use topics and topics.exclude"),
 	), grouped("Offset syncs",
-		flag("emit.offset-syncs.enabled", "true", "Whether the source connector writes offset syncs. Checkpoints need them."),
-		connect.Property{Name: "offset-syncs.topic.location", Default: source, Values: []string{source, target}, Doc: "The cluster that has the offset-syncs topic."},
+		flag("emit.offset-syncs.enabled",
+			"true", "Whether the source connector writes offset syncs. Checkpoints need them."),
+		connect.Property{
+			Name:    "offset-syncs.topic.location",
+			Default: source,
+			Values:  []string{source, target},
+			Doc:     "The cluster that has the offset-syncs topic.",
+		},
 	), grouped("Other", ignored("consumer.poll.timeout.ms", "The consumer does not poll at an interval.")))
 }
 
 func sourceProperties() connect.ConfigDef {
-	const excluded = `follower\.replication\.throttled\.replicas,leader\.replication\.throttled\.replicas,message\.timestamp\.difference\.max\.ms,` +
+	const excluded = `follower\.replication\.throttled\.replicas,leader\.replication\.throttled\.replicas,` +
+		`message\.timestamp\.difference\.max\.ms,` +
 		`message\.timestamp\.type,unclean\.leader\.election\.enable,min\.insync\.replicas`
 	return slices.Concat(mirroringProperties(), grouped("Topics",
 		replicas("replication.factor", "2", "new remote topics"),
-		flag("heartbeats.replication.enabled", "true", "Whether to mirror heartbeat topics even if the topic filter leaves them out."),
+		flag("heartbeats.replication.enabled",
+			"true", "Whether to mirror heartbeat topics even if the topic filter leaves them out."),
 		flag("refresh.topics.enabled", "true", "Whether to keep looking for new topics and partitions."),
 		seconds("refresh.topics", "600", "How often to look for them."),
 	), grouped("Topic configs and ACLs",
-		flag("sync.topic.configs.enabled", "true", "Whether to keep the configs of remote topics equal to those of their source."),
+		flag("sync.topic.configs.enabled",
+			"true", "Whether to keep the configs of remote topics equal to those of their source."),
 		seconds("sync.topic.configs", "600", "How often to sync them."),
-		patterns("config.properties.exclude", excluded, "Names or regular expressions of topic configs to leave out.", "config.properties.blacklist"),
-		connect.Property{Name: "use.defaults.from", Default: target, Values: []string{source, target}, Doc: "The cluster whose default applies to a config that the source topic does not set."},
-		fixedClass("config.property.filter.class", javaPackage+"DefaultConfigPropertyFilter", "; use config.properties.exclude"),
+		patterns("config.properties.exclude",
+			excluded, "Names or regular expressions of topic configs to leave out.", "config.properties.blacklist"),
+		connect.Property{
+			Name:    "use.defaults.from",
+			Default: target,
+			Values:  []string{source, target},
+			Doc:     "The cluster whose default applies to a config that the source topic does not set.",
+		},
+		fixedClass("config.property.filter.class",
+			javaPackage+"DefaultConfigPropertyFilter", "; use config.properties.exclude"),
 		ignored("use.incremental.alter.configs", "Configs are always altered incrementally."),
 		flag("sync.topic.acls.enabled", "true", "Whether to copy the ACLs of mirrored topics."),
 		seconds("sync.topic.acls", "600", "How often to copy them."),
 	), grouped("Offset syncs",
 		replicas("offset-syncs.topic.replication.factor", "3", "the offset-syncs topic"),
-		connect.Property{Name: "offset.lag.max", Type: connect.PropertyLong, Default: "100", Check: connect.AtLeast(0), Doc: "The number of records of a partition between two offset syncs."},
+		connect.Property{
+			Name:    "offset.lag.max",
+			Type:    connect.PropertyLong,
+			Default: "100",
+			Check:   connect.AtLeast(0),
+			Doc:     "The number of records of a partition between two offset syncs.",
+		},
 	))
 }
 
 func checkpointProperties() connect.ConfigDef {
 	return slices.Concat(mirroringProperties(), grouped("Groups",
 		patterns("groups", ".*", "Names or regular expressions of the consumer groups whose offsets to translate."),
-		patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*", "Names or regular expressions of groups to leave out.", "groups.blacklist"),
+		patterns(
+			"groups.exclude",
+			"console-consumer-.*,connect-.*,__.*",
+			"Names or regular expressions of groups to leave out.",
+			"groups.blacklist",
+		),
 		fixedClass("group.filter.class", javaPackage+"DefaultGroupFilter", "; use groups and groups.exclude"),
 		flag("refresh.groups.enabled", "true", "Whether to keep looking for new groups."),
 		seconds("refresh.groups", "600", "How often to look for them."),
 		flag("emit.checkpoints.enabled", "true", "Whether to translate offsets. If not, the connector has no tasks."),
 		seconds("emit.checkpoints", "60", "How often to translate them."),
 		replicas("checkpoints.topic.replication.factor", "3", "the checkpoints topic"),
-		flag("sync.group.offsets.enabled", "false", "Whether to commit the translated offsets for groups that have no members in the target cluster."),
+		flag("sync.group.offsets.enabled",
+			"false", "Whether to commit the translated offsets for groups that have no members in the target cluster."),
 		seconds("sync.group.offsets", "60", "How often to commit them."),
 	))
 }
@@ -169,7 +267,13 @@ func heartbeatProperties() connect.ConfigDef {
 func withSiblings(def connect.ConfigDef) connect.ConfigDef {
 	for _, p := range slices.Concat(sourceProperties(), checkpointProperties(), heartbeatProperties()) {
 		if !slices.ContainsFunc(def, func(own connect.Property) bool { return own.Name == p.Name }) {
-			def = append(def, connect.Property{Name: p.Name, Aliases: p.Aliases, Ignored: true, Group: "Other", Doc: "A property of another MirrorMaker connector."})
+			def = append(def, connect.Property{
+				Name:    p.Name,
+				Aliases: p.Aliases,
+				Ignored: true,
+				Group:   "Other",
+				Doc:     "A property of another MirrorMaker connector.",
+			})
 		}
 	}
 	return def
@@ -178,7 +282,8 @@ func withSiblings(def connect.ConfigDef) connect.ConfigDef {
 // checkName checks text that becomes part of topic names.
 func checkName(text string) error {
 	if strings.ContainsFunc(text, func(c rune) bool {
-		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-')
+		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' ||
+			c == '-')
 	}) {
 		return errors.New("must consist of letters, digits, '.', '_' and '-', because it becomes part of topic names")
 	}

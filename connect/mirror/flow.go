@@ -38,8 +38,12 @@ type flow struct {
 
 func newFlow(env connect.Env) *flow {
 	return &flow{
-		Env: env, policy: newPolicy(env.Config), admins: map[string]*kgo.Client{}, warnings: map[string][]string{},
-		required: &connect.Schema{Type: connect.TypeBytes}, optional: &connect.Schema{Type: connect.TypeBytes, Optional: true},
+		Env:      env,
+		policy:   newPolicy(env.Config),
+		admins:   map[string]*kgo.Client{},
+		warnings: map[string][]string{},
+		required: &connect.Schema{Type: connect.TypeBytes},
+		optional: &connect.Schema{Type: connect.TypeBytes, Optional: true},
 	}
 }
 
@@ -60,7 +64,8 @@ func (f *flow) connection(prefixes ...string) map[string]string {
 	props := map[string]string{}
 	for _, prefix := range prefixes {
 		for name, value := range f.Config.WithPrefix(prefix) {
-			if name == "bootstrap.servers" || name == "client.id" || name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
+			if name == "bootstrap.servers" || name == "client.id" || name == "security.protocol" ||
+				strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
 				props[name] = strings.TrimSpace(value)
 			}
 		}
@@ -74,7 +79,10 @@ func (f *flow) options(side, kind string) ([]kgo.Opt, error) {
 	props := f.connection(prefixes...)
 	if props["bootstrap.servers"] == "" {
 		if side == source {
-			return nil, connect.Problem{Property: "source.cluster.bootstrap.servers", Message: "must list the brokers of the source cluster"}
+			return nil, connect.Problem{
+				Property: "source.cluster.bootstrap.servers",
+				Message:  "must list the brokers of the source cluster",
+			}
 		}
 		props = f.connection(append([]string{"producer.override."}, prefixes...)...)
 	}
@@ -139,16 +147,26 @@ func (f *flow) report(p connect.Progress) {
 	}
 	f.mu.Unlock()
 	if n := len(p.Warnings); n > maxWarnings {
-		p.Warnings = append(p.Warnings[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log", n-maxWarnings))
+		p.Warnings = append(p.Warnings[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log",
+			n-maxWarnings))
 	}
 	f.Host.Report(p)
 }
 
 // emitInternal emits a heartbeat or a checkpoint.
-func (f *flow) emitInternal(ctx context.Context, task connect.SourceTask, topic string, partition map[string]any, at time.Time, key, value []byte) error {
+func (f *flow) emitInternal(
+	ctx context.Context, task connect.SourceTask, topic string, partition map[string]any, at time.Time,
+	key, value []byte,
+) error {
 	return task.Emit(ctx, &connect.SourceRecord{
 		Record: connect.Record{
-			Topic: topic, HasPartition: true, Timestamp: at, KeySchema: f.required, Key: key, ValueSchema: f.required, Value: value,
+			Topic:        topic,
+			HasPartition: true,
+			Timestamp:    at,
+			KeySchema:    f.required,
+			Key:          key,
+			ValueSchema:  f.required,
+			Value:        value,
 		},
 		Position: connect.Position{Partition: connect.NewSourcePartition(partition), Offset: storedOffset{}},
 	})

@@ -25,9 +25,16 @@ func TestLeaderChangesAndTruncation(t *testing.T) {
 			roles = "broker,controller"
 			listeners = listeners + ",CONTROLLER://" + controller
 		}
-		return ottlatest.NewCluster(t, ottlatest.Dir(fmt.Sprint(dir, "/", id)), ottlatest.Property("node.id", fmt.Sprint(id)),
-			ottlatest.Property("process.roles", roles), ottlatest.Property("listeners", listeners), ottlatest.Property("controller.listener.names", "CONTROLLER"),
-			ottlatest.Property("controller.quorum.voters", "3@"+controller), ottlatest.Property("broker.session.timeout.ms", "60000"))
+		return ottlatest.NewCluster(
+			t,
+			ottlatest.Dir(fmt.Sprint(dir, "/", id)),
+			ottlatest.Property("node.id", fmt.Sprint(id)),
+			ottlatest.Property("process.roles", roles),
+			ottlatest.Property("listeners", listeners),
+			ottlatest.Property("controller.listener.names", "CONTROLLER"),
+			ottlatest.Property("controller.quorum.voters", "3@"+controller),
+			ottlatest.Property("broker.session.timeout.ms", "60000"),
+		)
 	}
 	a := &cluster{t: t, addr: start(3).Bootstrap()[0]}
 	one := start(1)
@@ -39,7 +46,10 @@ func TestLeaderChangesAndTruncation(t *testing.T) {
 		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{
 			Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}},
-			Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "unclean.leader.election.enable", Value: new("true")}, {Name: "min.insync.replicas", Value: new("1")}},
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "unclean.leader.election.enable", Value: new("true")},
+				{Name: "min.insync.replicas", Value: new("1")},
+			},
 		})
 	}
 	for _, created := range must(req.RequestWith(t.Context(), a.client))(t).Topics {
@@ -68,9 +78,13 @@ func TestLeaderChangesAndTruncation(t *testing.T) {
 	// A partition without a leader must not restart the checkpoint task, which would lose its offset syncs.
 	two.Close()
 	awaitLeader(-1)
-	env := connecttest.Env(t, checkpointProperties(), (&rig{a: a, b: d.b}).config("Checkpoint", taskIndex+"=0", taskCount+"=1"))
+	env := connecttest.Env(
+		t, checkpointProperties(), (&rig{a: a, b: d.b}).config("Checkpoint", taskIndex+"=0", taskCount+"=1"),
+	)
 	checkpoints := connecttest.StartSource(t, Plugins().Connectors[1], env, nil)
-	await(t, "cannot read topic mm2-offset-syncs.b.internal", func() string { return fmt.Sprint(env.Host.(*connecttest.Host).Progress()) })
+	await(t, "cannot read topic mm2-offset-syncs.b.internal", func() string {
+		return fmt.Sprint(env.Host.(*connecttest.Host).Progress())
+	})
 	checkpoints.Stop()
 
 	// Node 1 has only two records. Its log first ends before the stored offset, and then after it.

@@ -47,7 +47,10 @@ func (f *flow) describeConfigs(ctx context.Context, side string, topics []string
 	for chunk := range slices.Chunk(topics, requestItems) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, topic := range chunk {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic})
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: topic,
+			})
 		}
 		if err := f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) error {
 			resp, err := req.RequestWith(ctx, cl)
@@ -134,7 +137,12 @@ func (f *flow) syncConfigsOf(ctx context.Context, topics []string) (problems []s
 			remedy = "grant DESCRIBE_CONFIGS in both clusters and ALTER_CONFIGS in the target cluster"
 		}
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it is new, or has been deleted
-			problems = append(problems, fmt.Sprintf("cannot sync the configs of topic %s: %v; %s, or set sync.topic.configs.enabled=false", remote, err, remedy))
+			problems = append(problems, fmt.Sprintf(
+				"cannot sync the configs of topic %s: %v; %s, or set sync.topic.configs.enabled=false",
+				remote,
+				err,
+				remedy,
+			))
 		}
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -147,7 +155,11 @@ func (f *flow) syncConfigsOf(ctx context.Context, topics []string) (problems []s
 		} else if remote.err != nil {
 			fail(names[i], remote.err)
 		} else if changes := rule.changes(from.entries, remote.entries); len(changes) > 0 {
-			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: names[i], Configs: changes})
+			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: names[i],
+				Configs:      changes,
+			})
 		}
 	}
 	if len(req.Resources) == 0 {
@@ -182,8 +194,13 @@ func (f *flow) remoteACLs(resources []kmsg.DescribeACLsResponseResource) (acls [
 				acl.Operation = kmsg.ACLOperationRead
 			}
 			acls = append(acls, kmsg.CreateACLsRequestCreation{
-				ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: f.remote(r.ResourceName), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-				Principal: acl.Principal, Host: acl.Host, Operation: acl.Operation, PermissionType: acl.PermissionType,
+				ResourceType:        kmsg.ACLResourceTypeTopic,
+				ResourceName:        f.remote(r.ResourceName),
+				ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+				Principal:           acl.Principal,
+				Host:                acl.Host,
+				Operation:           acl.Operation,
+				PermissionType:      acl.PermissionType,
 			})
 		}
 	}

@@ -36,8 +36,13 @@ var (
 // Plugins returns the source, checkpoint and heartbeat connectors of MirrorMaker 2.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
-		Class: javaPackage + "MirrorSourceConnector", Title: "MirrorMaker source", Doc: sourceDoc, Config: withSiblings(sourceProperties()),
-		Source: runSource, Validate: validateMirroring, Tasks: sourceTasks,
+		Class:         javaPackage + "MirrorSourceConnector",
+		Title:         "MirrorMaker source",
+		Doc:           sourceDoc,
+		Config:        withSiblings(sourceProperties()),
+		Source:        runSource,
+		Validate:      validateMirroring,
+		Tasks:         sourceTasks,
 		TasksInterval: func(cfg connect.Config) time.Duration { return interval(cfg, "refresh.topics") },
 		ExactlyOnce: func(cfg connect.Config) bool {
 			consumer, _ := consumerConfig(cfg) // validation reports the problems
@@ -45,13 +50,23 @@ func Plugins() connect.Plugins {
 		},
 		CheckOffset: checkOffset([]string{"cluster", "topic"}, true, math.MaxInt64-1),
 	}, {
-		Class: javaPackage + "MirrorCheckpointConnector", Title: "MirrorMaker checkpoints", Doc: checkpointDoc, Config: withSiblings(checkpointProperties()),
-		Source: runCheckpoints, Validate: validateMirroring, Tasks: checkpointTasks,
+		Class:         javaPackage + "MirrorCheckpointConnector",
+		Title:         "MirrorMaker checkpoints",
+		Doc:           checkpointDoc,
+		Config:        withSiblings(checkpointProperties()),
+		Source:        runCheckpoints,
+		Validate:      validateMirroring,
+		Tasks:         checkpointTasks,
 		TasksInterval: func(cfg connect.Config) time.Duration { return interval(cfg, "refresh.groups") },
 		CheckOffset:   checkOffset([]string{"group", "topic"}, true, 0),
 	}, {
-		Class: javaPackage + "MirrorHeartbeatConnector", Title: "MirrorMaker heartbeats", Doc: heartbeatDoc, Config: withSiblings(heartbeatProperties()),
-		Source: runHeartbeats, Validate: validateHeartbeats, Tasks: heartbeatTasks,
+		Class:       javaPackage + "MirrorHeartbeatConnector",
+		Title:       "MirrorMaker heartbeats",
+		Doc:         heartbeatDoc,
+		Config:      withSiblings(heartbeatProperties()),
+		Source:      runHeartbeats,
+		Validate:    validateHeartbeats,
+		Tasks:       heartbeatTasks,
 		CheckOffset: checkOffset([]string{"sourceClusterAlias", "targetClusterAlias"}, false, 0),
 	}}}
 }

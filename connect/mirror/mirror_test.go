@@ -20,9 +20,15 @@ import (
 func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {
 	r := newRig(t)
 	ctx := t.Context()
-	r.a.create("orders", 3, map[string]*string{"retention.ms": new("-1"), "segment.ms": new("99999999"), "message.timestamp.type": new("CreateTime")})
+	r.a.create("orders", 3, map[string]*string{
+		"retention.ms": new("-1"), "segment.ms": new("99999999"), "message.timestamp.type": new("CreateTime"),
+	})
 	sent := []*kgo.Record{
-		{Key: []byte("k"), Value: []byte{0, 255}, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{200}}, {Key: "h"}, {Key: "empty", Value: []byte{}}}},
+		{
+			Key:     []byte("k"),
+			Value:   []byte{0, 255},
+			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{200}}, {Key: "h"}, {Key: "empty", Value: []byte{}}},
+		},
 		{Key: []byte{}, Value: []byte{}},
 		{Key: []byte("tombstone")},
 	}
@@ -32,9 +38,14 @@ func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {
 		record.Timestamp = time.UnixMilli(int64(1000 * i))
 	}
 	r.a.produce(sent...)
-	r.Put("m", r.config("Source", "tasks.max=6", "refresh.topics.interval.seconds=0", "sync.topic.configs.interval.seconds=0"))
+	r.Put(
+		"m",
+		r.config("Source", "tasks.max=6", "refresh.topics.interval.seconds=0", "sync.topic.configs.interval.seconds=0"),
+	)
 	describe := func(r *kgo.Record) string {
-		return fmt.Sprintf("%d %d %d %#v %#v %#v", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+		return fmt.Sprintf(
+			"%d %d %d %#v %#v %#v", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers,
+		)
 	}
 	for i, got := range testbed.Consume(t, r.b.addr, "a.orders", len(sent)) {
 		if describe(got) != describe(sent[i]) {
@@ -45,7 +56,13 @@ func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {
 		t.Errorf("the remote topic has segment.ms=%s", got)
 	}
 
-	must(r.a.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.bytes", Value: new("123456789")}, {Op: kadm.DeleteConfig, Name: "segment.ms"}}, "orders"))(t)
+	must(r.a.AlterTopicConfigs(
+		ctx,
+		[]kadm.AlterConfig{
+			{Name: "retention.bytes", Value: new("123456789")}, {Op: kadm.DeleteConfig, Name: "segment.ms"},
+		},
+		"orders",
+	))(t)
 	must(r.a.UpdatePartitions(ctx, 5, "orders"))(t)
 	r.a.create("later", 1, nil)
 	r.a.produce(slices.Concat(numbered("orders", 4, "new", 0, 1), numbered("later", 0, "v", 0, 3))...)
@@ -67,7 +84,10 @@ func TestACLsAreMirroredWithoutWrite(t *testing.T) {
 	r := newRig(t)
 	r.a.create("orders", 1, nil)
 	for _, acl := range []*kadm.ACLBuilder{
-		kadm.NewACLs().Topics("orders").Allow("User:ANONYMOUS").Operations(kadm.OpDescribe, kadm.OpDescribeConfigs, kadm.OpRead),
+		kadm.NewACLs().
+			Topics("orders").
+			Allow("User:ANONYMOUS").
+			Operations(kadm.OpDescribe, kadm.OpDescribeConfigs, kadm.OpRead),
 		kadm.NewACLs().Topics("orders", "unselected").Allow("User:admin").Operations(kadm.OpAll),
 		kadm.NewACLs().Topics("orders").Allow("User:writer").Operations(kadm.OpWrite),
 		kadm.NewACLs().Topics("orders").Deny("User:banned").Operations(kadm.OpWrite),
@@ -78,7 +98,14 @@ func TestACLsAreMirroredWithoutWrite(t *testing.T) {
 	await(t, "[a.orders User:ANONYMOUS ALLOW DESCRIBE a.orders User:ANONYMOUS ALLOW DESCRIBE_CONFIGS a.orders User:ANONYMOUS ALLOW READ "+
 		"a.orders User:admin ALLOW READ a.orders User:banned DENY WRITE]", func() string {
 		var all []string
-		filter := kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Deny().DenyHosts().Operations(kadm.OpAny)
+		filter := kadm.NewACLs().
+			Topics().
+			ResourcePatternType(kadm.ACLPatternAny).
+			Allow().
+			AllowHosts().
+			Deny().
+			DenyHosts().
+			Operations(kadm.OpAny)
 		for _, result := range must(r.b.DescribeACLs(t.Context(), filter))(t) {
 			for _, acl := range result.Described {
 				all = append(all, fmt.Sprint(acl.Name, " ", acl.Principal, " ", acl.Permission, " ", acl.Operation))
@@ -95,14 +122,21 @@ func TestGroupOffsetsAreTranslatedAndSynced(t *testing.T) {
 	r.b.create("a.t", 1, nil)
 	r.b.produce(numbered("a.t", 0, "earlier", 0, 1000)...)
 	r.a.produce(numbered("t", 0, "v", 0, 250)...)
-	for group, offset := range map[string]int64{"at, the end": 250, "middle": 150, "active": 250, "further": 150, "connect-sink": 250} {
+	for group, offset := range map[string]int64{
+		"at, the end": 250, "middle": 150, "active": 250, "further": 150, "connect-sink": 250,
+	} {
 		r.a.commit(group, "t", offset)
 	}
 	r.b.commit("further", "a.t", 1200)
 	member := r.b.open(kgo.ConsumerGroup("active"), kgo.ConsumeTopics("a.t"), kgo.DisableAutoCommit())
 	member.PollRecords(t.Context(), 1)
 	r.Put("m", r.config("Source"))
-	r.Put("c", r.config("Checkpoint", "tasks.max=2", "sync.group.offsets.enabled=true", "sync.group.offsets.interval.seconds=0"))
+	r.Put(
+		"c",
+		r.config(
+			"Checkpoint", "tasks.max=2", "sync.group.offsets.enabled=true", "sync.group.offsets.interval.seconds=0",
+		),
+	)
 	awaitOffset := func(group, want string) {
 		t.Helper()
 		await(t, "<"+want+">", func() string { return "<" + r.b.committed(group, "a.t") + ">" })
@@ -133,7 +167,8 @@ func TestGroupOffsetsAreTranslatedAndSynced(t *testing.T) {
 		}))(t)
 		return latest
 	})
-	got := r.a.config("mm2-offset-syncs.b.internal", "cleanup.policy") + r.b.config("a.checkpoints.internal", "cleanup.policy")
+	got := r.a.config("mm2-offset-syncs.b.internal", "cleanup.policy") +
+		r.b.config("a.checkpoints.internal", "cleanup.policy")
 	if got != "compactcompact" {
 		t.Errorf("the internal topics have the cleanup policies %s", got)
 	}
@@ -151,7 +186,12 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 	}
 	transact("first", kgo.TryCommit)
 	transact("aborted", kgo.TryAbort)
-	config := r.config("Source", "exactly.once.support=required", "offset-syncs.topic.location=target", "replication.policy.class="+identityPolicy)
+	config := r.config(
+		"Source",
+		"exactly.once.support=required",
+		"offset-syncs.topic.location=target",
+		"replication.policy.class="+identityPolicy,
+	)
 	err := r.Try("PUT", "/connectors/m/config", config, nil)
 	if err == nil || !strings.Contains(err.Error(), "exactly.once.support") {
 		t.Fatalf("a consumer of uncommitted records was accepted: %v", err)
@@ -160,7 +200,9 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 	r.stop("m", "offset:7") // the marker of the aborted transaction
 	transact("second", kgo.TryCommit)
 	r.a.commit("g", "t", 12)
-	r.Worker = workertest.Start(t, with(testbed.WorkerProperties(r.b.addr, "mirror"), "exactly.once.source.support=enabled"), Plugins())
+	r.Worker = workertest.Start(
+		t, with(testbed.WorkerProperties(r.b.addr, "mirror"), "exactly.once.source.support=enabled"), Plugins(),
+	)
 	r.Put("c", r.config("Checkpoint", "offset-syncs.topic.location=target", "replication.policy.class="+identityPolicy,
 		"sync.group.offsets.enabled=true", "sync.group.offsets.interval.seconds=0"))
 	r.b.expect("t", numbered("", 0, "first", 0, 3), numbered("", 0, "second", 0, 3))
@@ -188,7 +230,9 @@ func TestSetUpProblemsAreReported(t *testing.T) {
 	r := newRig(t)
 	r.a.create("t", 1, nil)
 	for want, props := range map[string][]string{
-		"copied into itself":               {"source.cluster.bootstrap.servers=" + r.b.addr, "replication.policy.class=" + identityPolicy},
+		"copied into itself": {
+			"source.cluster.bootstrap.servers=" + r.b.addr, "replication.policy.class=" + identityPolicy,
+		},
 		"source.cluster.bootstrap.servers": {"source.cluster.bootstrap.servers="},
 		"source.consumer.isolation.level":  {"source.consumer.isolation.level=committed"},
 		"replication.policy.class":         {"replication.policy.class=com.example.Policy"},
@@ -215,16 +259,35 @@ func TestSetUpProblemsAreReported(t *testing.T) {
 		want  []string
 	}{
 		{"Source", []string{"topics=t", "replication.factor=2"}, []string{"FAILED", "lower replication.factor"}},
-		{"Heartbeat", []string{"heartbeats.topic.replication.factor=3"}, []string{"FAILED", "lower heartbeats.topic.replication.factor"}},
+		{
+			"Heartbeat",
+			[]string{"heartbeats.topic.replication.factor=3"},
+			[]string{"FAILED", "lower heartbeats.topic.replication.factor"},
+		},
 		{"Source", []string{"topics=typo"}, []string{"no topic of source cluster a2 matches"}},
-		{"Source", []string{"topics=typo", "target.cluster.bootstrap.servers=" + r.a.addr}, []string{"and not to the target cluster"}},
-		{"Checkpoint", []string{"target.cluster.alias=other"}, []string{"mm2-offset-syncs.other.internal does not exist"}},
+		{
+			"Source",
+			[]string{"topics=typo", "target.cluster.bootstrap.servers=" + r.a.addr},
+			[]string{"and not to the target cluster"},
+		},
+		{
+			"Checkpoint",
+			[]string{"target.cluster.alias=other"},
+			[]string{"mm2-offset-syncs.other.internal does not exist"},
+		},
 		{"Source", []string{"target.cluster.alias=denied", "sync.topic.acls.enabled=false"}, []string{
-			"xxx is not mirrored", "cannot read partition secret-0", "cannot write to topic mm2-offset-syncs.denied.internal",
+			"xxx is not mirrored",
+			"cannot read partition secret-0",
+			"cannot write to topic mm2-offset-syncs.denied.internal",
 		}},
 	} {
 		name := fmt.Sprint("a", i)
-		r.Do("PUT", "/connectors/"+name+"/config", r.config(c.kind, append(c.props, "source.cluster.alias="+name)...), nil)
+		r.Do(
+			"PUT",
+			"/connectors/"+name+"/config",
+			r.config(c.kind, append(c.props, "source.cluster.alias="+name)...),
+			nil,
+		)
 		defer func() {
 			for _, want := range c.want {
 				r.awaitStatus(name, want)
@@ -249,7 +312,13 @@ func newDirect(t *testing.T) *direct {
 }
 
 func (d *direct) start(from connecttest.Offsets, more ...string) {
-	env := connecttest.Env(d.a.t, sourceProperties(), (&rig{a: d.a, b: d.b}).config("Source", append(more, taskPartitions+"=t-0", "emit.offset-syncs.enabled=false")...))
+	env := connecttest.Env(
+		d.a.t,
+		sourceProperties(),
+		(&rig{a: d.a, b: d.b}).config(
+			"Source", append(more, taskPartitions+"=t-0", "emit.offset-syncs.enabled=false")...,
+		),
+	)
 	d.host = env.Host.(*connecttest.Host)
 	d.Source = connecttest.StartSource(d.a.t, Plugins().Connectors[0], env, from)
 }
@@ -357,13 +426,22 @@ func TestMemoryIsBoundedAfterDecompression(t *testing.T) {
 	producer := c.open(kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	value := make([]byte, size)
 	for i := range int32(batches) {
-		must(0, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % partitions, Value: value}).FirstErr())(t)
+		must(
+			0,
+			producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % partitions, Value: value}).
+				FirstErr(),
+		)(t)
 	}
 	memory := newBudget(4<<20, 1<<20)
 	consumer := c.open(append(memory.options(), kgo.ConsumeTopics("t"))...)
 	ctx, cancel := context.WithTimeout(t.Context(), testbed.Timeout)
 	defer cancel()
-	task := &sourceTask{flow: newFlow(sourceEnv(t)), task: discard{}, syncs: &syncWriter{}, partitions: map[topicPartition]*partition{}}
+	task := &sourceTask{
+		flow:       newFlow(sourceEnv(t)),
+		task:       discard{},
+		syncs:      &syncWriter{},
+		partitions: map[topicPartition]*partition{},
+	}
 	for n := range int32(partitions) {
 		tp := topicPartition{Topic: "t", Partition: n}
 		task.partitions[tp] = &partition{topicPartition: tp}

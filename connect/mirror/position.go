@@ -42,9 +42,17 @@ func (p position) resume(s span, reset string) (next, missed int64, gap string) 
 	case p.topicID != "" && s.id != "" && p.topicID != s.id:
 		return next, next, fmt.Sprintf("the topic was recreated (its ID changed from %s to %s)", p.topicID, s.id)
 	case p.next > s.end && !p.verifiable(): // otherwise the consumer finds where the logs diverge
-		return next, 0, fmt.Sprintf("the partition ends at offset %d, before the next offset to copy, %d, so the topic was recreated or its log was truncated", s.end, p.next)
+		return next, 0, fmt.Sprintf(
+			"the partition ends at offset %d, before the next offset to copy, %d, so the topic was recreated or its log was truncated",
+			s.end,
+			p.next,
+		)
 	case p.next < s.start:
-		return next, next - p.next, fmt.Sprintf("offsets %d to %d were deleted from the source cluster before they were copied; raise the topic's retention", p.next, s.start-1)
+		return next, next - p.next, fmt.Sprintf(
+			"offsets %d to %d were deleted from the source cluster before they were copied; raise the topic's retention",
+			p.next,
+			s.start-1,
+		)
 	}
 	return p.next, 0, ""
 }

@@ -16,7 +16,9 @@ const idleTimeout = 10 * time.Second
 // readTopic passes the committed records in partition 0 of one of MirrorMaker's own topics to
 // apply, from a position up to the current end, and returns the next position. Records that apply
 // rejects are skipped with a warning.
-func (f *flow) readTopic(ctx context.Context, side, topic string, from position, apply func(*kgo.Record) error) (position, error) {
+func (f *flow) readTopic(
+	ctx context.Context, side, topic string, from position, apply func(*kgo.Record) error,
+) (position, error) {
 	tp := topicPartition{Topic: topic}
 	fail := func(err error) error {
 		return fmt.Errorf("cannot read topic %s in %s: %w", topic, f.cluster(side), err)
@@ -35,8 +37,13 @@ func (f *flow) readTopic(ctx context.Context, side, topic string, from position,
 		return from, nil
 	}
 	memory := newBudget(1<<20, 1<<20)
-	cl, err := f.open(side, "consumer", append(memory.options(), kgo.KeepControlRecords(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.FetchMaxWait(minInterval), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(from.next)}}))...)
+	cl, err := f.open(
+		side,
+		"consumer",
+		append(memory.options(), kgo.KeepControlRecords(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxWait(minInterval),
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(from.next)}}))...,
+	)
 	if err != nil {
 		return from, err
 	}
@@ -53,7 +60,15 @@ func (f *flow) readTopic(ctx context.Context, side, topic string, from position,
 			}
 			if err := apply(r); err != nil && !warned {
 				warned = true
-				f.warn("invalid "+topic, fmt.Sprintf("skipping the record at offset %d of topic %s: it is %v; only MirrorMaker may write to this topic", r.Offset, topic, err))
+				f.warn(
+					"invalid "+topic,
+					fmt.Sprintf(
+						"skipping the record at offset %d of topic %s: it is %v; only MirrorMaker may write to this topic",
+						r.Offset,
+						topic,
+						err,
+					),
+				)
 			}
 		}
 		switch err := fetches.Err(); {

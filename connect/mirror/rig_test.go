@@ -44,7 +44,12 @@ func newCluster(t *testing.T) *cluster {
 }
 
 func (c *cluster) open(opts ...kgo.Opt) *kgo.Client {
-	cl := must(kgo.NewClient(append(opts, kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...))(c.t)
+	cl := must(kgo.NewClient(append(
+		opts,
+		kgo.SeedBrokers(c.addr),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)...))(c.t)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -136,13 +141,25 @@ func newRig(t *testing.T, workerProps ...string) *rig {
 func (r *rig) config(kind string, more ...string) map[string]string {
 	const bytes = "org.apache.kafka.connect.converters.ByteArrayConverter"
 	props := map[string]string{
-		"connector.class": "Mirror" + kind + "Connector", "key.converter": bytes, "value.converter": bytes, "header.converter": bytes,
-		"source.cluster.alias": "a", "source.cluster.bootstrap.servers": r.a.addr, "target.cluster.alias": "b", "target.cluster.bootstrap.servers": r.b.addr,
+		"connector.class":                  "Mirror" + kind + "Connector",
+		"key.converter":                    bytes,
+		"value.converter":                  bytes,
+		"header.converter":                 bytes,
+		"source.cluster.alias":             "a",
+		"source.cluster.bootstrap.servers": r.a.addr,
+		"target.cluster.alias":             "b",
+		"target.cluster.bootstrap.servers": r.b.addr,
 	}
 	return with(with(props, map[string][]string{
-		"Source":     {"replication.factor=1", "offset-syncs.topic.replication.factor=1", "consumer.fetch.max.wait.ms=50"},
-		"Checkpoint": {"checkpoints.topic.replication.factor=1", "emit.checkpoints.interval.seconds=0", "refresh.groups.interval.seconds=0"},
-		"Heartbeat":  {"heartbeats.topic.replication.factor=1", "emit.heartbeats.interval.seconds=0"},
+		"Source": {
+			"replication.factor=1", "offset-syncs.topic.replication.factor=1", "consumer.fetch.max.wait.ms=50",
+		},
+		"Checkpoint": {
+			"checkpoints.topic.replication.factor=1",
+			"emit.checkpoints.interval.seconds=0",
+			"refresh.groups.interval.seconds=0",
+		},
+		"Heartbeat": {"heartbeats.topic.replication.factor=1", "emit.heartbeats.interval.seconds=0"},
 	}[kind]...), more...)
 }
 

@@ -26,17 +26,25 @@ func with(base map[string]string, more ...string) map[string]string {
 }
 
 func sourceEnv(t *testing.T, more ...string) connect.Env {
-	return connecttest.Env(t, sourceProperties(), with(map[string]string{"source.cluster.alias": "a", "target.cluster.alias": "b"}, more...))
+	return connecttest.Env(
+		t,
+		sourceProperties(),
+		with(map[string]string{"source.cluster.alias": "a", "target.cluster.alias": "b"}, more...),
+	)
 }
 
 func TestTopicSelectionAndNames(t *testing.T) {
 	const identity = "replication.policy.class=" + identityPolicy
-	const topics = "orders b.orders c.orders c.b.orders b. heartbeats c.heartbeats b.heartbeats b_x __x x.replica mm2-offsets.c.internal c.checkpoints.internal app.internal"
+	const topics = "orders b.orders c.orders c.b.orders b. heartbeats c.heartbeats b.heartbeats b_x __x x.replica " +
+		"mm2-offsets.c.internal c.checkpoints.internal app.internal"
 	for _, c := range []struct{ props, want string }{
 		{"", "a.orders a.c.orders a.b. a.heartbeats a.c.heartbeats a.b_x a.app.internal"},
 		{"topics=orders,x.*", "a.orders a.heartbeats a.c.heartbeats"},
 		{"topics= heartbeats.replication.enabled=false", ""},
-		{"topics.blacklist=.*orders,b.*,app.* heartbeats.replication.enabled=false", "a.heartbeats a.c.heartbeats a.x.replica"},
+		{
+			"topics.blacklist=.*orders,b.*,app.* heartbeats.replication.enabled=false",
+			"a.heartbeats a.c.heartbeats a.x.replica",
+		},
 		{"topics=b.* replication.policy.separator=_", "a_b.orders a_b. a_heartbeats a_b.heartbeats"},
 		{"topics=.*orders source.cluster.alias= replication.policy.separator=", "orders b.orders c.orders c.b.orders"},
 		{identity, "orders b.orders c.orders c.b.orders b. a.heartbeats a.c.heartbeats b_x app.internal"},
@@ -60,7 +68,8 @@ func TestTopicSelectionAndNames(t *testing.T) {
 	} {
 		p := newPolicy(sourceEnv(t, strings.Fields(props)...).Config)
 		got := []string{p.checkpointsTopic(), p.syncsTopic(source), p.syncsTopic(target)}
-		if strings.Join(got, " ") != want || slices.ContainsFunc(got, func(name string) bool { return !p.isInternal(name) }) {
+		if strings.Join(got, " ") != want ||
+			slices.ContainsFunc(got, func(name string) bool { return !p.isInternal(name) }) {
 			t.Errorf("%s: got %v, want the internal topics %s", props, got, want)
 		}
 	}
@@ -101,7 +110,9 @@ func TestNewTopicsMoveNoPartition(t *testing.T) {
 	owners := func(topics map[string]int32) map[topicPartition]int {
 		all := map[topicPartition]int{}
 		for i, props := range assign(topics, 4) {
-			for _, tp := range must(assignedPartitions(sourceEnv(t, taskPartitions+"="+props[taskPartitions]).Config))(t) {
+			for _, tp := range must(assignedPartitions(
+				sourceEnv(t, taskPartitions+"="+props[taskPartitions]).Config,
+			))(t) {
 				all[tp] = i
 			}
 		}
@@ -235,11 +246,20 @@ func TestConfigChanges(t *testing.T) {
 		standard = kmsg.ConfigSourceDefaultConfig
 	)
 	from := []configEntry{
-		entry("same", "1", topic), entry("changed", "2", topic), entry("removed", "3", standard), entry("default", "4", standard),
-		entry("static", "5", kmsg.ConfigSourceStaticBrokerConfig), entry("dynamic", "6", kmsg.ConfigSourceDynamicDefaultBrokerConfig),
+		entry("same", "1", topic),
+		entry("changed", "2", topic),
+		entry("removed", "3", standard),
+		entry("default", "4", standard),
+		entry("static", "5", kmsg.ConfigSourceStaticBrokerConfig),
+		entry("dynamic", "6", kmsg.ConfigSourceDynamicDefaultBrokerConfig),
 		entry("min.insync.replicas", "7", topic),
 	}
-	remote := []configEntry{entry("same", "1", topic), entry("changed", "0", topic), entry("removed", "0", topic), entry("static", "0", topic)}
+	remote := []configEntry{
+		entry("same", "1", topic),
+		entry("changed", "0", topic),
+		entry("removed", "0", topic),
+		entry("static", "0", topic),
+	}
 	for props, want := range map[string]string{
 		"":                                "changed=2 -removed dynamic=6",
 		"use.defaults.from=source":        "changed=2 removed=3 default=4 dynamic=6",
@@ -260,8 +280,16 @@ func TestConfigChanges(t *testing.T) {
 }
 
 func TestClientPropertiesAreLayered(t *testing.T) {
-	f := newFlow(sourceEnv(t, "source.cluster.bootstrap.servers=s:1", "source.cluster.sasl.mechanism=cluster", "source.cluster.ssl.protocol=cluster",
-		"consumer.sasl.mechanism=kind", "consumer.security.protocol=kind", "source.consumer.security.protocol=side", "target.consumer.sasl.mechanism=other"))
+	f := newFlow(sourceEnv(
+		t,
+		"source.cluster.bootstrap.servers=s:1",
+		"source.cluster.sasl.mechanism=cluster",
+		"source.cluster.ssl.protocol=cluster",
+		"consumer.sasl.mechanism=kind",
+		"consumer.security.protocol=kind",
+		"source.consumer.security.protocol=side",
+		"target.consumer.sasl.mechanism=other",
+	))
 	got := fmt.Sprint(f.connection("source.cluster.", "consumer.", "source.consumer."))
 	want := "map[bootstrap.servers:s:1 sasl.mechanism:kind security.protocol:side ssl.protocol:cluster]"
 	if got != want {

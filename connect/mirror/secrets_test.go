@@ -13,7 +13,11 @@ func TestCopyingAConfigTopicWarns(t *testing.T) {
 	for _, topic := range []string{"connect-configs", "state", "connection-config"} {
 		r.a.create(topic, 1, nil)
 	}
-	r.a.produce(&kgo.Record{Topic: "state", Key: []byte("connector-shop"), Value: []byte(`{"properties":{"database.password":"x"}}`)})
+	r.a.produce(&kgo.Record{
+		Topic: "state",
+		Key:   []byte("connector-shop"),
+		Value: []byte(`{"properties":{"database.password":"x"}}`),
+	})
 	r.Put("m", r.config("Source"))
 	r.awaitStatus("m", "topic connect-configs looks like a Connect config topic")
 	r.awaitStatus("m", "topic state looks like a Connect config topic")

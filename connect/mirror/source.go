@@ -100,7 +100,9 @@ func (t *sourceTask) load(ctx context.Context) error {
 	for _, tp := range assigned {
 		p := &partition{
 			topicPartition: tp, remote: t.remote(tp.Topic),
-			key: connect.NewSourcePartition(map[string]any{"cluster": t.sourceAlias, "topic": tp.Topic, "partition": tp.Partition}),
+			key: connect.NewSourcePartition(map[string]any{
+				"cluster": t.sourceAlias, "topic": tp.Topic, "partition": tp.Partition,
+			}),
 		}
 		stored := storedOffset{Offset: -1}
 		if _, err := t.task.Offset(ctx, p.key, &stored); err != nil {
@@ -131,7 +133,10 @@ func (t *sourceTask) load(ctx context.Context) error {
 func (t *sourceTask) inspect(ctx context.Context) (map[topicPartition]span, error) {
 	all := slices.SortedFunc(maps.Keys(t.partitions), comparePartitions)
 	slow := time.AfterFunc(inspectInterval, func() { // the client retries for much longer
-		t.warn("unavailable", t.cluster(source)+" or one of its brokers does not respond, so the lag may be higher than reported")
+		t.warn(
+			"unavailable",
+			t.cluster(source)+" or one of its brokers does not respond, so the lag may be higher than reported",
+		)
 	})
 	spans, err := t.spans(ctx, source, all, t.committed)
 	slow.Stop()
@@ -145,9 +150,11 @@ func (t *sourceTask) inspect(ctx context.Context) (map[topicPartition]span, erro
 		case s.err == nil:
 			t.partitions[tp].end = s.readable
 		case errors.Is(s.err, kerr.UnknownTopicOrPartition):
-			problems = append(problems, fmt.Sprintf("partition %v no longer exists in %s; its remote topic is kept", tp, t.cluster(source)))
+			problems = append(problems, fmt.Sprintf("partition %v no longer exists in %s; its remote topic is kept",
+				tp, t.cluster(source)))
 		default:
-			problems = append(problems, fmt.Sprintf("partition %v of %s is unavailable: %v", tp, t.cluster(source), s.err))
+			problems = append(problems, fmt.Sprintf("partition %v of %s is unavailable: %v",
+				tp, t.cluster(source), s.err))
 		}
 	}
 	t.mu.Unlock()
@@ -183,14 +190,21 @@ func (t *sourceTask) reportProgress() {
 		highest = max(highest, behind)
 	}
 	gauges := map[string]float64{
-		"partitions": float64(len(t.partitions)), "lag_records": float64(lag), "max_partition_lag_records": float64(highest),
-		"missed_offsets": float64(t.missed), "offset_resets": float64(t.gaps),
+		"partitions":                float64(len(t.partitions)),
+		"lag_records":               float64(lag),
+		"max_partition_lag_records": float64(highest),
+		"missed_offsets":            float64(t.missed), "offset_resets": float64(t.gaps),
 	}
 	t.mu.Unlock()
 	if latency := t.syncs.latency.Load(); latency >= 0 {
 		gauges["replication_latency_ms"] = float64(latency)
 	}
-	t.report(connect.Progress{Activity: fmt.Sprintf("mirroring %s, lag %d", human.Count(int64(len(t.partitions)), "partition", "partitions"), lag), Gauges: gauges})
+	t.report(connect.Progress{
+		Activity: fmt.Sprintf(
+			"mirroring %s, lag %d", human.Count(int64(len(t.partitions)), "partition", "partitions"), lag,
+		),
+		Gauges: gauges,
+	})
 }
 
 // seek checks every position against its partition, and returns those of the next consumer.
@@ -209,7 +223,12 @@ func (t *sourceTask) seek(ctx context.Context) (map[string]map[int32]kgo.Offset,
 		}
 		next, missed, gap := p.resume(s, reset)
 		if gap != "" && reset == "none" {
-			return nil, fmt.Errorf("cannot continue in partition %v: %s. auto.offset.reset is none: to continue, stop the connector and change or reset its offset", tp, gap)
+			return nil, fmt.Errorf(
+				"cannot continue in partition %v: %s. auto.offset.reset is none: to continue, "+
+					"stop the connector and change or reset its offset",
+				tp,
+				gap,
+			)
 		}
 		// The end of the partition is no place to resume from: it moves while the task is stopped.
 		store := gap != "" || p.next < 0 && reset == "latest"
@@ -250,7 +269,10 @@ func (t *sourceTask) noteGap(p *partition, gap string, missed int64) {
 		t.missed = t.missed + missed
 		t.gaps = t.gaps + 1
 	})
-	t.warn("gap "+p.String(), fmt.Sprintf("partition %v: %s. Mirroring continues at offset %d", p.topicPartition, gap, p.next))
+	t.warn(
+		"gap "+p.String(),
+		fmt.Sprintf("partition %v: %s. Mirroring continues at offset %d", p.topicPartition, gap, p.next),
+	)
 }
 
 // consume runs one consumer. It returns nil if another must take its place.
@@ -265,8 +287,15 @@ func (t *sourceTask) consume(ctx context.Context) error {
 	t.reportProgress()
 	cfg := t.consumer
 	memory := newBudget(cfg.Int("fetch.max.bytes"), cfg.Int("max.partition.fetch.bytes"))
-	opts := append(memory.options(), kgo.ConsumePartitions(offsets), kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.KeepControlRecords(),
-		kgo.Rack(cfg.String("client.rack")), kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))), kgo.FetchMaxWait(max(10*time.Millisecond, cfg.Millis("fetch.max.wait.ms"))))
+	opts := append(
+		memory.options(),
+		kgo.ConsumePartitions(offsets),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.KeepControlRecords(),
+		kgo.Rack(cfg.String("client.rack")),
+		kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))),
+		kgo.FetchMaxWait(max(10*time.Millisecond, cfg.Millis("fetch.max.wait.ms"))),
+	)
 	if t.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
@@ -297,7 +326,9 @@ func (t *sourceTask) consume(ctx context.Context) error {
 }
 
 // handle copies what was fetched from a partition, and reports whether the consumer is still valid.
-func (t *sourceTask) handle(ctx context.Context, topic *kgo.FetchTopic, fetched *kgo.FetchPartition) (valid bool, _ error) {
+func (t *sourceTask) handle(
+	ctx context.Context, topic *kgo.FetchTopic, fetched *kgo.FetchPartition,
+) (valid bool, _ error) {
 	p := t.partitions[topicPartition{Topic: topic.Topic, Partition: fetched.Partition}]
 	if p == nil { // an error of the whole topic or client
 		if fetched.Err == nil || kerr.IsRetriable(fetched.Err) || isDenied(fetched.Err) {
@@ -307,7 +338,8 @@ func (t *sourceTask) handle(ctx context.Context, topic *kgo.FetchTopic, fetched 
 	}
 	if len(fetched.Records) > 0 {
 		id := topicID(topic.TopicID)
-		if id != "" && p.topicID != "" && id != p.topicID || fetched.Records[0].Offset > p.next && fetched.LogStartOffset > p.next {
+		if id != "" && p.topicID != "" && id != p.topicID ||
+			fetched.Records[0].Offset > p.next && fetched.LogStartOffset > p.next {
 			return false, nil
 		}
 		if err := t.copy(ctx, p, fetched); err != nil {
@@ -320,7 +352,12 @@ func (t *sourceTask) handle(ctx context.Context, topic *kgo.FetchTopic, fetched 
 		return true, nil
 	case errors.As(err, &truncated):
 		if next := truncated.ResetTo; next >= 0 && next < p.next {
-			gap := fmt.Sprintf("the source cluster lost offsets %d to %d after they were copied, so the remote topic has records that the source no longer has", next, p.next-1)
+			gap := fmt.Sprintf(
+				"the source cluster lost offsets %d to %d after they were copied, "+
+					"so the remote topic has records that the source no longer has",
+				next,
+				p.next-1,
+			)
 			t.update(func() {
 				p.next = next
 				p.epoch = new(truncated.ResetToEpoch)
@@ -341,7 +378,8 @@ func (t *sourceTask) handle(ctx context.Context, topic *kgo.FetchTopic, fetched 
 // suspend leaves out a partition that cannot be read, so that it does not hold up the others. It
 // returns an error if there are no others.
 func (t *sourceTask) suspend(p *partition, cause error) error {
-	err := fmt.Errorf("cannot read partition %v of %s at offset %d: %w", p.topicPartition, t.cluster(source), p.next, cause)
+	err := fmt.Errorf("cannot read partition %v of %s at offset %d: %w",
+		p.topicPartition, t.cluster(source), p.next, cause)
 	if isDenied(cause) {
 		err = fmt.Errorf("%w; grant READ, or add the topic to topics.exclude", err)
 	}
@@ -381,7 +419,11 @@ func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchP
 		if isConnectorConfig(r) {
 			t.warnOfConfigTopic(p)
 		}
-		out = connect.SourceRecord{Record: t.convert(p, r), Position: p.stored(next), Done: t.syncs.acknowledgement(p.topicPartition, r)}
+		out = connect.SourceRecord{
+			Record:   t.convert(p, r),
+			Position: p.stored(next),
+			Done:     t.syncs.acknowledgement(p.topicPartition, r),
+		}
 		if err := t.task.Emit(ctx, &out); err != nil {
 			return err
 		}

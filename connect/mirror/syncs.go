@@ -29,7 +29,8 @@ type syncQueue struct {
 // add notes an acknowledged record. It gets an offset sync if it is the first, if maxLag records
 // have passed since the last sync, or if it does not follow its predecessor.
 func (q *syncQueue) add(s offsetSync, maxLag int64) {
-	due := !q.started || s.downstream-q.synced.downstream > maxLag || s.upstream != q.latest.upstream+1 || s.downstream <= q.latest.downstream
+	due := !q.started || s.downstream-q.synced.downstream > maxLag || s.upstream != q.latest.upstream+1 ||
+		s.downstream <= q.latest.downstream
 	q.latest = s
 	q.started = true
 	if due {
@@ -76,9 +77,16 @@ func newSyncWriter(f *flow) (_ *syncWriter, err error) {
 	w.latency.Store(-1)
 	location := f.Config.String("offset-syncs.topic.location")
 	if f.Config.Bool("emit.offset-syncs.enabled") {
-		w.producer, err = f.open(location, "producer", kgo.DefaultProduceTopic(f.syncsTopic(location)), kgo.AllowAutoTopicCreation(),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-			kgo.AllowIdempotentProduceCancellation())
+		w.producer, err = f.open(
+			location,
+			"producer",
+			kgo.DefaultProduceTopic(f.syncsTopic(location)),
+			kgo.AllowAutoTopicCreation(),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerLinger(0),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.AllowIdempotentProduceCancellation(),
+		)
 	}
 	return w, err
 }
@@ -146,8 +154,16 @@ func (w *syncWriter) flush(ctx context.Context, all bool) {
 	w.due.Store(true)
 	if ctx.Err() == nil {
 		location := w.Config.String("offset-syncs.topic.location")
-		w.warn("offset syncs", fmt.Sprintf("cannot write to topic %s in %s, so group offsets cannot be translated: %v; grant WRITE, change offset-syncs.topic.location, or set emit.offset-syncs.enabled=false",
-			w.syncsTopic(location), w.cluster(location), err))
+		w.warn(
+			"offset syncs",
+			fmt.Sprintf(
+				"cannot write to topic %s in %s, so group offsets cannot be translated: %v; "+
+					"grant WRITE, change offset-syncs.topic.location, or set emit.offset-syncs.enabled=false",
+				w.syncsTopic(location),
+				w.cluster(location),
+				err,
+			),
+		)
 		sleep(ctx, time.Second)
 	}
 }

@@ -52,7 +52,11 @@ func sourceTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[stri
 		return nil, errors.New(slices.Min(problems))
 	}
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(wanted)), filter(f.Config, "topics")) {
-		problems = append(problems, fmt.Sprintf("no topic of %s matches topics=%s: check topics, topics.exclude and the DESCRIBE permission", f.cluster(source), f.Config.String("topics")))
+		problems = append(problems, fmt.Sprintf(
+			"no topic of %s matches topics=%s: check topics, topics.exclude and the DESCRIBE permission",
+			f.cluster(source),
+			f.Config.String("topics"),
+		))
 	}
 	f.warn("topics", problems...)
 	f.report(connect.Progress{Activity: "mirroring " + human.Count(int64(len(ready)), "topic", "topics")})
@@ -106,7 +110,8 @@ func (f *flow) findTopics(ctx context.Context) (map[string]int32, error) {
 		switch {
 		case !selected(name), errors.Is(t.err, kerr.UnknownTopicOrPartition):
 		case t.partitions == 0:
-			return nil, fmt.Errorf("%s: cannot describe topic %s: %w", f.cluster(source), name, errors.Join(t.err, errors.New("it has no partitions")))
+			return nil, fmt.Errorf("%s: cannot describe topic %s: %w",
+				f.cluster(source), name, errors.Join(t.err, errors.New("it has no partitions")))
 		default:
 			wanted[name] = t.partitions
 		}
@@ -116,7 +121,9 @@ func (f *flow) findTopics(ctx context.Context) (map[string]int32, error) {
 
 // prepareTopics creates the remote topics and partitions that are missing. It returns how many
 // partitions of each source topic have a remote partition, and why the others have none.
-func (f *flow) prepareTopics(ctx context.Context, wanted map[string]int32) (ready map[string]int32, problems []string, _ error) {
+func (f *flow) prepareTopics(ctx context.Context, wanted map[string]int32) (
+	ready map[string]int32, problems []string, _ error,
+) {
 	names := []string{}
 	for topic := range wanted {
 		names = append(names, f.remote(topic))
@@ -147,14 +154,18 @@ func (f *flow) prepareTopics(ctx context.Context, wanted map[string]int32) (read
 	}
 	for topic, cause := range failed {
 		ready[topic] = remotes[f.remote(topic)].partitions
-		problems = append(problems, fmt.Sprintf("only %d of the %d partitions of topic %s are mirrored: %v; add partitions to topic %s in %s",
-			ready[topic], wanted[topic], topic, cause, f.remote(topic), f.cluster(target)))
+		problems = append(problems, fmt.Sprintf(
+			"only %d of the %d partitions of topic %s are mirrored: %v; add partitions to topic %s in %s",
+			ready[topic], wanted[topic], topic, cause, f.remote(topic), f.cluster(target),
+		))
 	}
 	return ready, problems, nil
 }
 
 // createRemoteTopics creates the copies of source topics, with their configs.
-func (f *flow) createRemoteTopics(ctx context.Context, topics []string, partitions map[string]int32) (failed map[string]error, _ error) {
+func (f *flow) createRemoteTopics(
+	ctx context.Context, topics []string, partitions map[string]int32,
+) (failed map[string]error, _ error) {
 	configs, err := f.describeConfigs(ctx, source, topics)
 	if err != nil {
 		return nil, err
@@ -165,12 +176,17 @@ func (f *flow) createRemoteTopics(ctx context.Context, topics []string, partitio
 	for _, topic := range topics {
 		if err := configs[topic].err; err != nil {
 			if !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				err = fmt.Errorf("%w; grant DESCRIBE_CONFIGS, or create topic %s in %s", err, f.remote(topic), f.cluster(target))
+				err = fmt.Errorf("%w; grant DESCRIBE_CONFIGS, or create topic %s in %s",
+					err, f.remote(topic), f.cluster(target))
 			}
 			failed[topic] = fmt.Errorf("cannot read its configs: %w", err)
 			continue
 		}
-		t := kmsg.CreateTopicsRequestTopic{Topic: f.remote(topic), NumPartitions: partitions[topic], ReplicationFactor: int16(f.Config.Int("replication.factor"))}
+		t := kmsg.CreateTopicsRequestTopic{
+			Topic:             f.remote(topic),
+			NumPartitions:     partitions[topic],
+			ReplicationFactor: int16(f.Config.Int("replication.factor")),
+		}
 		for _, change := range rule.changes(configs[topic].entries, nil) {
 			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: change.Name, Value: change.Value})
 		}
@@ -192,20 +208,26 @@ func (f *flow) createRemoteTopics(ctx context.Context, topics []string, partitio
 		case errors.Is(cause, kerr.InvalidTopicException):
 			remedy = "add the topic to topics.exclude, or change the alias"
 		}
-		failed[topic] = fmt.Errorf("cannot create topic %s in %s: %w; %s", f.remote(topic), f.cluster(target), cause, remedy)
+		failed[topic] = fmt.Errorf("cannot create topic %s in %s: %w; %s",
+			f.remote(topic), f.cluster(target), cause, remedy)
 	}
 	return failed, err
 }
 
 // addPartitions gives the copies of source topics as many partitions as those have.
-func (f *flow) addPartitions(ctx context.Context, topics []string, partitions map[string]int32) (failed map[string]error, _ error) {
+func (f *flow) addPartitions(
+	ctx context.Context, topics []string, partitions map[string]int32,
+) (failed map[string]error, _ error) {
 	failed = map[string]error{}
 	for chunk := range slices.Chunk(topics, requestItems) {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		sources := map[string]string{}
 		for _, topic := range chunk {
 			sources[f.remote(topic)] = topic
-			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: f.remote(topic), Count: partitions[topic]})
+			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{
+				Topic: f.remote(topic),
+				Count: partitions[topic],
+			})
 		}
 		if err := f.withAdmin(ctx, target, func(ctx context.Context, cl *kgo.Client) error {
 			resp, err := req.RequestWith(ctx, cl)
@@ -214,7 +236,8 @@ func (f *flow) addPartitions(ctx context.Context, topics []string, partitions ma
 			}
 			for _, t := range resp.Topics {
 				// INVALID_PARTITIONS means that the topic has at least that many by now.
-				if err := responseError(t.ErrorCode, t.ErrorMessage); err != nil && !errors.Is(err, kerr.InvalidPartitions) {
+				if err := responseError(t.ErrorCode, t.ErrorMessage); err != nil &&
+					!errors.Is(err, kerr.InvalidPartitions) {
 					failed[sources[t.Topic]] = err
 				}
 			}

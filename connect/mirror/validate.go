@@ -32,7 +32,10 @@ func validateMirroring(ctx context.Context, env connect.Env) []connect.Problem {
 	f := newFlow(env)
 	defer f.close()
 	_, problems := consumerConfig(f.Config)
-	problems = slices.Concat(problems, f.checkClients(source), f.checkClients(target), f.checkNames(), f.checkConverters("key", "value", "header"))
+	problems = slices.Concat(
+		problems, f.checkClients(source), f.checkClients(target), f.checkNames(),
+		f.checkConverters("key", "value", "header"),
+	)
 	if connect.Errors(problems) != nil {
 		return problems
 	}
@@ -54,7 +57,9 @@ func (f *flow) checkClients(side string) (problems []connect.Problem) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(f.Config.WithPrefix(side + ".cluster." + kind + "."))) {
 			problems = append(problems, connect.Problem{
-				Property: side + ".cluster." + kind + "." + name, Warning: true, Message: "has no effect; use " + side + "." + kind + "." + name,
+				Property: side + ".cluster." + kind + "." + name,
+				Warning:  true,
+				Message:  "has no effect; use " + side + "." + kind + "." + name,
 			})
 		}
 	}
@@ -63,7 +68,10 @@ func (f *flow) checkClients(side string) (problems []connect.Problem) {
 
 func (f *flow) checkNames() (problems []connect.Problem) {
 	if !f.Config.IsSet("source.cluster.alias") {
-		problems = append(problems, connect.Problem{Property: "source.cluster.alias", Message: "is missing; set it to a name for the source cluster"})
+		problems = append(problems, connect.Problem{
+			Property: "source.cluster.alias",
+			Message:  "is missing; set it to a name for the source cluster",
+		})
 	}
 	for _, property := range []string{"source.cluster.alias", "target.cluster.alias"} {
 		alias := f.Config.String(property)
@@ -72,7 +80,11 @@ func (f *flow) checkNames() (problems []connect.Problem) {
 		} else if f.separator != "" && strings.Contains(alias, f.separator) && !f.identity {
 			problems = append(problems, connect.Problem{
 				Property: property, Warning: true,
-				Message: fmt.Sprintf("contains the separator %q, so a flow in the opposite direction would copy the remote topics back; change replication.policy.separator", f.separator),
+				Message: fmt.Sprintf(
+					"contains the separator %q, so a flow in the opposite direction would copy the remote topics "+
+						"back; change replication.policy.separator",
+					f.separator,
+				),
 			})
 		}
 	}
@@ -88,7 +100,9 @@ func (f *flow) checkConverters(roles ...string) (problems []connect.Problem) {
 				message = "is not set, and the worker's default converter may change the records"
 			}
 			problems = append(problems, connect.Problem{
-				Property: role + ".converter", Warning: true, Message: message + "; set it to org.apache.kafka.connect.converters.ByteArrayConverter",
+				Property: role + ".converter",
+				Warning:  true,
+				Message:  message + "; set it to org.apache.kafka.connect.converters.ByteArrayConverter",
 			})
 		}
 	}
@@ -114,12 +128,18 @@ func (f *flow) checkClusters(ctx context.Context) (problems []connect.Problem, _
 			ids[side], err = clusterID(ctx, cl)
 			return err
 		}); err != nil {
-			return nil, connect.Problem{Property: side + ".cluster.bootstrap.servers", Message: fmt.Sprintf("cannot connect to %v; check the address and the security properties", err)}
+			return nil, connect.Problem{
+				Property: side + ".cluster.bootstrap.servers",
+				Message:  fmt.Sprintf("cannot connect to %v; check the address and the security properties", err),
+			}
 		}
 	}
 	written, err := f.producerCluster(ctx)
 	if err != nil {
-		return nil, connect.Problem{Property: "producer.override.bootstrap.servers", Message: "cannot connect to the cluster that receives the records: " + err.Error()}
+		return nil, connect.Problem{
+			Property: "producer.override.bootstrap.servers",
+			Message:  "cannot connect to the cluster that receives the records: " + err.Error(),
+		}
 	}
 	const remedy = "run the connector on a worker of the target cluster, or set producer.override.bootstrap.servers"
 	switch {
@@ -127,12 +147,18 @@ func (f *flow) checkClusters(ctx context.Context) (problems []connect.Problem, _
 	case written == ids[source] && f.remote("topic") == "topic" && f.Config.Original()["transforms"] == "":
 		problems = append(problems, connect.Problem{
 			Property: "replication.policy.class",
-			Message:  "the worker produces to the source cluster, so each topic would be copied into itself without end; " + remedy,
+			Message: "the worker produces to the source cluster, so each topic would be copied into itself without end; " +
+				remedy,
 		})
 	case written != ids[target]:
 		problems = append(problems, connect.Problem{
 			Property: "target.cluster.bootstrap.servers", Warning: true,
-			Message: fmt.Sprintf("the records go to cluster %s, to which the worker produces, and not to the target cluster %s; %s", written, ids[target], remedy),
+			Message: fmt.Sprintf(
+				"the records go to cluster %s, to which the worker produces, and not to the target cluster %s; %s",
+				written,
+				ids[target],
+				remedy,
+			),
 		})
 	}
 	return problems, nil

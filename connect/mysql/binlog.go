@@ -112,7 +112,11 @@ type binlog struct {
 // startBinlog asks for the events after a GTID set, or if that is nil, from a position.
 func startBinlog(c *conn, serverID uint32, from offset, done *gtidSet, heartbeat time.Duration) (*binlog, error) {
 	// With the checksum NONE, the first event, which precedes the format description, has none.
-	err := c.exec(fmt.Sprintf("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeat))
+	err := c.exec(fmt.Sprintf(
+		"SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, "+
+			"@source_heartbeat_period = %[1]d",
+		heartbeat,
+	))
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +128,9 @@ func startBinlog(c *conn, serverID uint32, from offset, done *gtidSet, heartbeat
 		command = le.AppendUint32(le.AppendUint16(append(command, mysql.COM_BINLOG_DUMP_GTID), 0), serverID)
 		command = append(le.AppendUint32(le.AppendUint64(le.AppendUint32(command, 0), 4), uint32(len(set))), set...)
 	} else if from.pos > math.MaxUint32 {
-		return nil, fmt.Errorf("MySQL cannot resume at %s, beyond 4 GiB; set the offset to position 4 of the next file", from)
+		return nil, fmt.Errorf(
+			"MySQL cannot resume at %s, beyond 4 GiB; set the offset to position 4 of the next file", from,
+		)
 	} else {
 		command = le.AppendUint32(append(command, mysql.COM_BINLOG_DUMP), uint32(max(from.pos, 4)))
 		command = append(le.AppendUint32(le.AppendUint16(command, 0), serverID), from.file...)
@@ -176,7 +182,11 @@ func (b *binlog) nextOuter() (event, error) {
 		if status != mysql.ERR_HEADER || len(text) < 8 {
 			return event{}, errors.New("the server ended the binary log stream")
 		}
-		return event{}, &mysql.MyError{Code: binary.LittleEndian.Uint16(text), State: string(text[3:8]), Message: string(text[8:])}
+		return event{}, &mysql.MyError{
+			Code:    binary.LittleEndian.Uint16(text),
+			State:   string(text[3:8]),
+			Message: string(text[8:]),
+		}
 	}
 	e, size, err := b.readHeader(&b.message)
 	if err != nil {

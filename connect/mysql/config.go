@@ -17,43 +17,103 @@ const (
 )
 
 func properties() connect.ConfigDef {
-	own := slices.Concat(cdc.Group("Connection", connectionProperties()), cdc.Group("Snapshot and binary log", captureProperties()),
-		cdc.Group("Schema history", historyProperties()), cdc.Group("MySQL records", recordProperties()))
+	own := slices.Concat(
+		cdc.Group("Connection", connectionProperties()),
+		cdc.Group("Snapshot and binary log", captureProperties()),
+		cdc.Group("Schema history", historyProperties()),
+		cdc.Group("MySQL records", recordProperties()),
+	)
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		return slices.ContainsFunc(own, func(o connect.Property) bool { return o.Name == p.Name })
 	})
 	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), cdc.Ignored(
-		"connect.keep.alive", "connect.keep.alive.max.reconnect.attempts", "use.nongraceful.disconnect", "binlog.net.read.timeout", "min.row.count.to.stream.results",
-		"database.jdbc.driver", "database.connectionTimeZone", "database.serverTimezone", "database.allowPublicKeyRetrieval", "database.server.id.offset",
-		"driver.connectionTimeZone", "driver.allowPublicKeyRetrieval", "ddl.parser.type", "read.only", "snapshot.new.tables", "gtid.new.channel.position",
-		"event.deserialization.failure.handling.mode", historyPrefix+"memory.optimization", historyPrefix+"kafka.recovery.*", historyPrefix+"kafka.*.timeout.ms",
+		"connect.keep.alive",
+		"connect.keep.alive.max.reconnect.attempts",
+		"use.nongraceful.disconnect",
+		"binlog.net.read.timeout",
+		"min.row.count.to.stream.results",
+		"database.jdbc.driver",
+		"database.connectionTimeZone",
+		"database.serverTimezone",
+		"database.allowPublicKeyRetrieval",
+		"database.server.id.offset",
+		"driver.connectionTimeZone",
+		"driver.allowPublicKeyRetrieval",
+		"ddl.parser.type",
+		"read.only",
+		"snapshot.new.tables",
+		"gtid.new.channel.position",
+		"event.deserialization.failure.handling.mode",
+		historyPrefix+"memory.optimization",
+		historyPrefix+"kafka.recovery.*",
+		historyPrefix+"kafka.*.timeout.ms",
 		oldHistoryPrefix+"kafka.recovery.*", oldHistoryPrefix+"kafka.*.timeout.ms"))
 }
 
 func connectionProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		{Name: "database.hostname", Required: true, Check: checkHost, Doc: "The server's host name or IP address."},
-		{Name: "database.port", Type: connect.PropertyInt, Default: "3306", Check: checkUnsigned(16), Doc: "The server's port."},
-		{Name: "database.user", Required: true, Doc: "A user with the privileges SELECT, RELOAD, REPLICATION SLAVE and REPLICATION CLIENT."},
+		{
+			Name:    "database.port",
+			Type:    connect.PropertyInt,
+			Default: "3306",
+			Check:   checkUnsigned(16),
+			Doc:     "The server's port.",
+		},
+		{
+			Name:     "database.user",
+			Required: true,
+			Doc:      "A user with the privileges SELECT, RELOAD, REPLICATION SLAVE and REPLICATION CLIENT.",
+		},
 		{Name: "database.password", Type: connect.PropertyPassword, Doc: "The user's password."},
 		{
 			Name: "database.server.id", Type: connect.PropertyLong, Required: true, Check: checkUnsigned(32),
 			Doc: "The connector's ID as a replica. It must differ from that of the server, of its replicas and of other connectors.",
 		},
 		{
-			Name: "database.ssl.mode", Default: "preferred", Values: []string{"disabled", "preferred", "required", "verify_ca", "verify_identity"},
-			Doc: "Whether to use TLS, and whether to verify the server's certificate and its host name.",
+			Name:    "database.ssl.mode",
+			Default: "preferred",
+			Values:  []string{"disabled", "preferred", "required", "verify_ca", "verify_identity"},
+			Doc:     "Whether to use TLS, and whether to verify the server's certificate and its host name.",
 		},
-		{Name: "database.ssl.truststore", Path: true, Doc: "A PEM, PKCS #12 or JKS file with the trusted certificate authorities. By default they are the system's."},
-		{Name: "database.ssl.truststore.password", Type: connect.PropertyPassword, Doc: "The truststore's password."},
-		{Name: "database.ssl.keystore", Path: true, Doc: "A PEM, PKCS #12 or JKS file with the client's key and certificate."},
-		{Name: "database.ssl.keystore.password", Type: connect.PropertyPassword, Doc: "The keystore's password."},
-		{Name: "database.initial.statements", Doc: "Statements to run on each connection that does not read the binary log, separated by semicolons. `;;` stands for a semicolon."},
-		{Name: "connect.timeout.ms", Type: connect.PropertyInt, Default: "30000", Check: connect.AtLeast(1), Doc: "How long to wait for a connection."},
-		{Name: "database.query.timeout.ms", Type: connect.PropertyInt, Default: "600000", Check: connect.AtLeast(0), Doc: "How long the server may be silent during a query; 0 means for ever."},
 		{
-			Name: "connect.keep.alive.interval.ms", Type: connect.PropertyLong, Default: "60000", Check: connect.AtLeast(100),
-			Doc: "How long the binary log connection may be silent before the task restarts. An idle server sends a heartbeat at least every second.",
+			Name: "database.ssl.truststore",
+			Path: true,
+			Doc:  "A PEM, PKCS #12 or JKS file with the trusted certificate authorities. By default they are the system's.",
+		},
+		{Name: "database.ssl.truststore.password", Type: connect.PropertyPassword, Doc: "The truststore's password."},
+		{
+			Name: "database.ssl.keystore",
+			Path: true,
+			Doc:  "A PEM, PKCS #12 or JKS file with the client's key and certificate.",
+		},
+		{Name: "database.ssl.keystore.password", Type: connect.PropertyPassword, Doc: "The keystore's password."},
+		{
+			Name: "database.initial.statements",
+			Doc: "Statements to run on each connection that does not read the binary log, separated by semicolons. " +
+				"`;;` stands for a semicolon.",
+		},
+		{
+			Name:    "connect.timeout.ms",
+			Type:    connect.PropertyInt,
+			Default: "30000",
+			Check:   connect.AtLeast(1),
+			Doc:     "How long to wait for a connection.",
+		},
+		{
+			Name:    "database.query.timeout.ms",
+			Type:    connect.PropertyInt,
+			Default: "600000",
+			Check:   connect.AtLeast(0),
+			Doc:     "How long the server may be silent during a query; 0 means for ever.",
+		},
+		{
+			Name:    "connect.keep.alive.interval.ms",
+			Type:    connect.PropertyLong,
+			Default: "60000",
+			Check:   connect.AtLeast(100),
+			Doc: "How long the binary log connection may be silent before the task restarts. " +
+				"An idle server sends a heartbeat at least every second.",
 		},
 		{
 			Name: "binlog.net.write.timeout", Type: connect.PropertyLong, Default: "0", Check: connect.AtLeast(0),
@@ -64,29 +124,81 @@ func connectionProperties() connect.ConfigDef {
 
 func captureProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "database.include.list", Aliases: []string{"database.whitelist"}, Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the databases to capture."},
-		{Name: "database.exclude.list", Aliases: []string{"database.blacklist"}, Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the databases to leave out."},
-		{Name: "table.ignore.builtin", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether to leave out the databases mysql and sys."},
+		{
+			Name:    "database.include.list",
+			Aliases: []string{"database.whitelist"},
+			Check:   cdc.CheckPatterns,
+			Doc:     "Comma-separated regular expressions for the databases to capture.",
+		},
+		{
+			Name:    "database.exclude.list",
+			Aliases: []string{"database.blacklist"},
+			Check:   cdc.CheckPatterns,
+			Doc:     "Comma-separated regular expressions for the databases to leave out.",
+		},
+		{
+			Name:    "table.ignore.builtin",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc:     "Whether to leave out the databases mysql and sys.",
+		},
 		{
 			Name: "snapshot.mode", Default: "initial",
-			Values: []string{"initial", "always", "initial_only", "when_needed", "no_data", "schema_only", "recovery", "schema_only_recovery", "never"},
-			Doc: "When to read the existing rows: at the first start (`initial`), also after the binary log or the history was lost (`when_needed`), at each start (`always`), " +
-				"or once and without streaming (`initial_only`). `no_data` (`schema_only`) reads only the definitions, and `recovery` (`schema_only_recovery`) only those that the history lacks. " +
+			Values: []string{
+				"initial", "always", "initial_only", "when_needed", "no_data", "schema_only", "recovery",
+				"schema_only_recovery", "never",
+			},
+			Doc: "When to read the existing rows: at the first start (`initial`), " +
+				"also after the binary log or the history was lost (`when_needed`), at each start (`always`), " +
+				"or once and without streaming (`initial_only`). `no_data` (`schema_only`) reads only the " +
+				"definitions, and `recovery` (`schema_only_recovery`) only those that the history lacks. " +
 				"`never` starts at the oldest binary log, which must contain the creation of the tables.",
 		},
 		{
 			Name: "snapshot.locking.mode", Default: "minimal",
-			Values: []string{"minimal", "extended", "none", "minimal_at_least_once", "minimal_percona", "minimal_percona_no_table_locks"},
-			Doc:    "Whether a snapshot blocks writes while it reads the definitions (`minimal` and its variants), until its end (`extended`), or never (`none`).",
+			Values: []string{
+				"minimal", "extended", "none", "minimal_at_least_once", "minimal_percona",
+				"minimal_percona_no_table_locks",
+			},
+			Doc: "Whether a snapshot blocks writes while it reads the definitions (`minimal` and its variants), " +
+				"until its end (`extended`), or never (`none`).",
 		},
-		{Name: "snapshot.lock.timeout.ms", Type: connect.PropertyLong, Default: "10000", Check: connect.AtLeast(0), Doc: "How long a snapshot waits for a lock."},
-		{Name: "gtid.source.includes", Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the UUIDs of the servers whose transactions are captured."},
-		{Name: "gtid.source.excludes", Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the UUIDs of the servers whose transactions are left out."},
-		{Name: "gtid.source.filter.dml.events", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether those two filters drop row changes. Otherwise they only exempt servers from the check for purged transactions."},
-		{Name: "gtid.ignore.on.recovery", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether to resume by file and position although the offset has a GTID set."},
 		{
-			Name: "inconsistent.schema.handling.mode", Default: "fail", Values: []string{"fail", "warn", "skip", "ignore"},
-			Doc: "Whether a change to a captured table whose definition is not known fails the task, or is skipped with a warning in the status.",
+			Name:    "snapshot.lock.timeout.ms",
+			Type:    connect.PropertyLong,
+			Default: "10000",
+			Check:   connect.AtLeast(0),
+			Doc:     "How long a snapshot waits for a lock.",
+		},
+		{
+			Name:  "gtid.source.includes",
+			Check: cdc.CheckPatterns,
+			Doc:   "Comma-separated regular expressions for the UUIDs of the servers whose transactions are captured.",
+		},
+		{
+			Name:  "gtid.source.excludes",
+			Check: cdc.CheckPatterns,
+			Doc:   "Comma-separated regular expressions for the UUIDs of the servers whose transactions are left out.",
+		},
+		{
+			Name:    "gtid.source.filter.dml.events",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc: "Whether those two filters drop row changes. Otherwise they only exempt servers from the check " +
+				"for purged transactions.",
+		},
+		{
+			Name:    "gtid.ignore.on.recovery",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether to resume by file and position although the offset has a GTID set.",
+		},
+		{
+			Name:    "inconsistent.schema.handling.mode",
+			Default: "fail",
+			Values:  []string{"fail", "warn", "skip", "ignore"},
+			Doc: "Whether a change to a captured table whose definition is not known fails the task, " +
+				"or is skipped with a warning in the status.",
 		},
 	}
 }
@@ -94,21 +206,53 @@ func captureProperties() connect.ConfigDef {
 func historyProperties() connect.ConfigDef {
 	const class = "io.debezium.storage.kafka.history.KafkaSchemaHistory"
 	def := connect.ConfigDef{
-		{Name: "kafka.topic", Required: true, Doc: "The topic that stores the versions of the table definitions. Each connector needs its own."},
-		{Name: "kafka.bootstrap.servers", Doc: "The cluster of that topic. By default it is the worker's."},
-		{Name: "producer.*", Type: connect.PropertyPassword, Doc: "Kafka's client properties for that cluster: `security.protocol`, `ssl.*` and `sasl.*`. Others have no effect."},
-		{Name: "consumer.*", Type: connect.PropertyPassword, Doc: "The same, for reading the history."},
-		{Name: "skip.unparseable.ddl", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether to skip a statement about a captured table that cannot be applied, with a warning, and keep the old definition."},
 		{
-			Name: "store.only.captured.tables.ddl", Aliases: []string{oldHistoryPrefix + "store.only.monitored.tables.ddl"}, Type: connect.PropertyBoolean, Default: "false",
-			Doc: "Whether to leave tables that are not captured out of the history and the schema change topic. Capturing one later then needs `snapshot.mode=recovery`.",
+			Name:     "kafka.topic",
+			Required: true,
+			Doc:      "The topic that stores the versions of the table definitions. Each connector needs its own.",
 		},
-		{Name: "store.only.captured.databases.ddl", Type: connect.PropertyBoolean, Default: "false", Doc: "The same for databases that are not captured."},
-		{Name: "ddl.filter", Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for statements to ignore, in addition to those about accounts, routines, views and maintenance."},
+		{Name: "kafka.bootstrap.servers", Doc: "The cluster of that topic. By default it is the worker's."},
+		{
+			Name: "producer.*",
+			Type: connect.PropertyPassword,
+			Doc:  "Kafka's client properties for that cluster: `security.protocol`, `ssl.*` and `sasl.*`. Others have no effect.",
+		},
+		{Name: "consumer.*", Type: connect.PropertyPassword, Doc: "The same, for reading the history."},
+		{
+			Name:    "skip.unparseable.ddl",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc: "Whether to skip a statement about a captured table that cannot be applied, with a warning, " +
+				"and keep the old definition.",
+		},
+		{
+			Name:    "store.only.captured.tables.ddl",
+			Aliases: []string{oldHistoryPrefix + "store.only.monitored.tables.ddl"},
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc: "Whether to leave tables that are not captured out of the history and the schema change topic. " +
+				"Capturing one later then needs `snapshot.mode=recovery`.",
+		},
+		{
+			Name:    "store.only.captured.databases.ddl",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "The same for databases that are not captured.",
+		},
+		{
+			Name:  "ddl.filter",
+			Check: cdc.CheckPatterns,
+			Doc: "Comma-separated regular expressions for statements to ignore, " +
+				"in addition to those about accounts, routines, views and maintenance.",
+		},
 	}
 	for _, p := range slices.Clone(def) {
 		if strings.HasSuffix(p.Name, "*") {
-			def = append(def, connect.Property{Name: oldHistoryPrefix + p.Name, Type: p.Type, Doc: "The former name of `" + historyPrefix + p.Name + "`."})
+			def = append(def, connect.Property{
+				Name: oldHistoryPrefix + p.Name,
+				Type: p.Type,
+				Doc:  "The former name of `" + historyPrefix + p.Name + "`.",
+			})
 		}
 	}
 	for i := range def {
@@ -120,21 +264,47 @@ func historyProperties() connect.ConfigDef {
 		}
 	}
 	return append(def, connect.Property{
-		Name: "schema.history.internal", Aliases: []string{"database.history"}, Default: class, Values: []string{class, "io.debezium.relational.history.KafkaDatabaseHistory"},
-		Doc: "Where the history is stored. Only a Kafka topic is supported.",
+		Name:    "schema.history.internal",
+		Aliases: []string{"database.history"},
+		Default: class,
+		Values:  []string{class, "io.debezium.relational.history.KafkaDatabaseHistory"},
+		Doc:     "Where the history is stored. Only a Kafka topic is supported.",
 	})
 }
 
 func recordProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "include.schema.changes", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether to write DDL statements to the topic that is named like `topic.prefix`."},
-		{Name: "include.query", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether `source.query` has the statement, including the values of masked and excluded columns. It needs `binlog_rows_query_log_events=ON`."},
-		{Name: "bigint.unsigned.handling.mode", Default: "long", Values: []string{"long", "precise"}, Doc: "Whether BIGINT UNSIGNED is an int64, which is negative from 2^63 on, or a Connect decimal."},
 		{
-			Name: "time.precision.mode", Default: "adaptive_time_microseconds", Values: []string{"adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"},
-			Doc: "The types of DATE, TIME and DATETIME.",
+			Name:    "include.schema.changes",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc:     "Whether to write DDL statements to the topic that is named like `topic.prefix`.",
 		},
-		{Name: "enable.time.adjuster", Type: connect.PropertyBoolean, Default: "true", Doc: "Whether the years 0 to 69 become 2000 to 2069, and 70 to 99 become 1970 to 1999."},
+		{
+			Name:    "include.query",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc: "Whether `source.query` has the statement, including the values of masked and excluded columns. " +
+				"It needs `binlog_rows_query_log_events=ON`.",
+		},
+		{
+			Name:    "bigint.unsigned.handling.mode",
+			Default: "long",
+			Values:  []string{"long", "precise"},
+			Doc:     "Whether BIGINT UNSIGNED is an int64, which is negative from 2^63 on, or a Connect decimal.",
+		},
+		{
+			Name:    "time.precision.mode",
+			Default: "adaptive_time_microseconds",
+			Values:  []string{"adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"},
+			Doc:     "The types of DATE, TIME and DATETIME.",
+		},
+		{
+			Name:    "enable.time.adjuster",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc:     "Whether the years 0 to 69 become 2000 to 2069, and 70 to 99 become 1970 to 1999.",
+		},
 		{
 			Name: "unavailable.value.placeholder", Default: "__debezium_unavailable_value",
 			Doc: "What stands for a BLOB or TEXT value that `binlog_row_image=NOBLOB` leaves out. After `hex:` it is hexadecimal.",
@@ -149,10 +319,26 @@ func recordProperties() connect.ConfigDef {
 func unsupportedProperties() connect.ConfigDef {
 	const noClasses = "Java classes cannot be loaded"
 	def := connect.ConfigDef{
-		{Name: "topic.naming.strategy", Default: "io.debezium.schema.DefaultTopicNamingStrategy", Unsupported: noClasses + "; use the transform RegexRouter"},
-		{Name: "sourceinfo.struct.maker", Default: "io.debezium.connector.mysql.MySqlSourceInfoStructMaker", Unsupported: noClasses},
-		{Name: "database.protocol", Default: "jdbc:mysql", Unsupported: "only MySQL's own protocol is used; remove the property"},
-		{Name: "binlog.buffer.size", Default: "0", Unsupported: "transactions are not buffered to drop those that were rolled back; remove the property"},
+		{
+			Name:        "topic.naming.strategy",
+			Default:     "io.debezium.schema.DefaultTopicNamingStrategy",
+			Unsupported: noClasses + "; use the transform RegexRouter",
+		},
+		{
+			Name:        "sourceinfo.struct.maker",
+			Default:     "io.debezium.connector.mysql.MySqlSourceInfoStructMaker",
+			Unsupported: noClasses,
+		},
+		{
+			Name:        "database.protocol",
+			Default:     "jdbc:mysql",
+			Unsupported: "only MySQL's own protocol is used; remove the property",
+		},
+		{
+			Name:        "binlog.buffer.size",
+			Default:     "0",
+			Unsupported: "transactions are not buffered to drop those that were rolled back; remove the property",
+		},
 	}
 	for i := range def {
 		def[i].Doc = "Not supported: " + def[i].Unsupported + "."
@@ -190,8 +376,12 @@ type settings struct {
 func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	common, problems := cdc.NewSettings(cfg)
 	s := &settings{
-		Settings: common, cfg: cfg, mode: strings.NewReplacer("schema_only_recovery", "recovery", "schema_only", "no_data").Replace(cfg.String("snapshot.mode")),
-		onlyTables: cfg.Bool(historyPrefix + "store.only.captured.tables.ddl"), onlyDatabases: cfg.Bool(historyPrefix + "store.only.captured.databases.ddl"),
+		Settings: common,
+		cfg:      cfg,
+		mode: strings.NewReplacer("schema_only_recovery", "recovery", "schema_only", "no_data").
+			Replace(cfg.String("snapshot.mode")),
+		onlyTables:    cfg.Bool(historyPrefix + "store.only.captured.tables.ddl"),
+		onlyDatabases: cfg.Bool(historyPrefix + "store.only.captured.databases.ddl"),
 	}
 	var more []connect.Problem
 	s.databases, more = cdc.NewFilter(cfg, "database")
@@ -201,10 +391,16 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s.sources.Exclude, _ = cdc.ParsePatterns(cfg.String("gtid.source.excludes"))
 	s.ddlFilter, _ = cdc.ParsePatterns(cfg.String(historyPrefix + "ddl.filter"))
 	if s.sources.Include != nil && s.sources.Exclude != nil {
-		problems = append(problems, connect.Problem{Property: "gtid.source.excludes", Message: "cannot be combined with gtid.source.includes; remove one of them"})
+		problems = append(problems, connect.Problem{
+			Property: "gtid.source.excludes",
+			Message:  "cannot be combined with gtid.source.includes; remove one of them",
+		})
 	}
 	if cfg.String(historyPrefix+"kafka.topic") == s.Prefix && cfg.Bool("include.schema.changes") {
-		problems = append(problems, connect.Problem{Property: historyPrefix + "kafka.topic", Message: "must differ from topic.prefix, which names the schema change topic"})
+		problems = append(problems, connect.Problem{
+			Property: historyPrefix + "kafka.topic",
+			Message:  "must differ from topic.prefix, which names the schema change topic",
+		})
 	}
 	var err error
 	if s.types, err = newTypeMapper(cfg); err != nil {

@@ -72,11 +72,17 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		return nil, err
 	}
 	c, err := handshake(ctx, cfg, address, secure)
-	if err != nil && cfg.String("database.ssl.mode") == "preferred" && strings.Contains(err.Error(), "does not support TLS") {
+	if err != nil && cfg.String("database.ssl.mode") == "preferred" &&
+		strings.Contains(err.Error(), "does not support TLS") {
 		c, err = handshake(ctx, cfg, address, nil)
 	}
-	if err != nil && (strings.Contains(err.Error(), "protocol version") || strings.Contains(err.Error(), "handshake failure")) && strings.Contains(err.Error(), "tls: ") {
-		err = fmt.Errorf("%w; the server must support TLS 1.2 with ECDHE or RSA key exchange, so upgrade it, or set database.ssl.mode=disabled", err)
+	if err != nil &&
+		(strings.Contains(err.Error(), "protocol version") || strings.Contains(err.Error(), "handshake failure")) &&
+		strings.Contains(err.Error(), "tls: ") {
+		err = fmt.Errorf(
+			"%w; the server must support TLS 1.2 with ECDHE or RSA key exchange, so upgrade it, or set database.ssl.mode=disabled",
+			err,
+		)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to MySQL at %s: %w", address, err)
@@ -86,8 +92,13 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		writeTimeout = 3600
 	}
 	// A session that holds a lock or a snapshot is idle while another one works.
-	if err := c.exec(fmt.Sprintf("SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, autocommit = 1, "+
-		"wait_timeout = 2147483, net_write_timeout = %d /*!50708 , max_execution_time = 0 */ /*!80030 , show_gipk_in_create_table_and_information_schema = ON */", writeTimeout)); err != nil {
+	if err := c.exec(fmt.Sprintf(
+		"SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1, "+
+			"sql_select_limit = 18446744073709551615, autocommit = 1, "+
+			"wait_timeout = 2147483, net_write_timeout = %d /*!50708 , max_execution_time = 0 */ /*!80030 , "+
+			"show_gipk_in_create_table_and_information_schema = ON */",
+		writeTimeout,
+	)); err != nil {
 		c.close()
 		return nil, err
 	}
@@ -106,9 +117,19 @@ func handshake(ctx context.Context, cfg connect.Config, address string, secure *
 	if password := cfg.String("database.password"); secure == nil && password != "" {
 		c.socket.secret = password + "\x00"
 	}
-	c.client, err = client.ConnectWithDialer(ctx, "tcp", address, cfg.String("database.user"), cfg.String("database.password"), "",
+	c.client, err = client.ConnectWithDialer(
+		ctx,
+		"tcp",
+		address,
+		cfg.String("database.user"),
+		cfg.String("database.password"),
+		"",
 		func(context.Context, string, string) (net.Conn, error) { return &c.socket, nil },
-		func(c *client.Conn) error { c.SetTLSConfig(secure); return c.SetCollation("utf8mb4_general_ci") })
+		func(c *client.Conn) error {
+			c.SetTLSConfig(secure)
+			return c.SetCollation("utf8mb4_general_ci")
+		},
+	)
 	if err != nil {
 		defer c.close()
 		return nil, c.explain(err)
@@ -124,7 +145,9 @@ func open(ctx context.Context, env connect.Env) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	for statement := range strings.SplitSeq(strings.ReplaceAll(env.Config.String("database.initial.statements"), ";;", "\x00"), ";") {
+	for statement := range strings.SplitSeq(
+		strings.ReplaceAll(env.Config.String("database.initial.statements"), ";;", "\x00"), ";",
+	) {
 		if strings.TrimSpace(statement) == "" {
 			continue
 		}
@@ -159,7 +182,12 @@ func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
 	c.ServerName = host
 	c.InsecureSkipVerify = mode != "verify_identity"
 	// MySQL 5.7 usually lacks ECDHE, and Go lacks DHE. Go still prefers the suites with forward secrecy.
-	c.CipherSuites = []uint16{tls.TLS_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_RSA_WITH_AES_128_CBC_SHA, tls.TLS_RSA_WITH_AES_256_CBC_SHA}
+	c.CipherSuites = []uint16{
+		tls.TLS_RSA_WITH_AES_128_GCM_SHA256,
+		tls.TLS_RSA_WITH_AES_256_GCM_SHA384,
+		tls.TLS_RSA_WITH_AES_128_CBC_SHA,
+		tls.TLS_RSA_WITH_AES_256_CBC_SHA,
+	}
 	for _, suite := range tls.CipherSuites() {
 		c.CipherSuites = append(c.CipherSuites, suite.ID)
 	}
@@ -194,7 +222,10 @@ func (c *conn) close() {
 // explain names the cause of an error that arose in the socket.
 func (c *conn) explain(err error) error {
 	if err != nil && c.socket.exposed {
-		return errors.New("the server asks for the password in clear text, which needs TLS; enable TLS on the server, and set database.ssl.mode=verify_identity")
+		return errors.New(
+			"the server asks for the password in clear text, which needs TLS; " +
+				"enable TLS on the server, and set database.ssl.mode=verify_identity",
+		)
 	}
 	if err != nil && c.socket.silent {
 		return fmt.Errorf("timeout: MySQL sent nothing for %v (%s)", c.socket.timeout, c.socket.property)

@@ -26,7 +26,9 @@ func TestSameAsDebezium(t *testing.T) {
 	s := startServer(t)
 	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
-	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumMySQL).REST
+	java.REST = testbed.StartJavaConnect(
+		t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumMySQL,
+	).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	for _, line := range script("setup.sql") {
 		s.Exec("", line)
@@ -37,8 +39,20 @@ func TestSameAsDebezium(t *testing.T) {
 	s.disableGTIDs()
 	t.Run("records without GTIDs", func(t *testing.T) {
 		s.Exec("shop", "DELETE FROM zdone")
-		compareRecords(t, s, java, ours, map[string]map[string]string{"files": {"provide.transaction.metadata": "true", "table.include.list": "shop.zdone,shop.keyless"}},
-			[]string{"ALTER TABLE shop.keyless ADD v int", "UPDATE shop.keyless SET v = 1", "INSERT INTO shop.zdone VALUES (1)"})
+		compareRecords(
+			t,
+			s,
+			java,
+			ours,
+			map[string]map[string]string{
+				"files": {"provide.transaction.metadata": "true", "table.include.list": "shop.zdone,shop.keyless"},
+			},
+			[]string{
+				"ALTER TABLE shop.keyless ADD v int",
+				"UPDATE shop.keyless SET v = 1",
+				"INSERT INTO shop.zdone VALUES (1)",
+			},
+		)
 	})
 	t.Run("switch without GTIDs", func(t *testing.T) { switchWorkers(t, s, "positions", java, ours, java, ours) })
 }
@@ -56,7 +70,10 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 	for mode, extra := range modes {
 		var got [2]map[string][]*kgo.Record
 		for i, side := range []side{java, ours} {
-			awaitOffset(t, side, mode, testbed.Consume(t, side.bootstrap, mode+".shop.zdone", 1)[0], extra["provide.transaction.metadata"] != "")
+			awaitOffset(
+				t, side, mode, testbed.Consume(t, side.bootstrap, mode+".shop.zdone", 1)[0],
+				extra["provide.transaction.metadata"] != "",
+			)
 			got[i] = topics(t, side.bootstrap, mode)
 			side.Do("DELETE", "/connectors/"+mode, nil, nil)
 		}
@@ -95,7 +112,8 @@ func awaitOffset(t *testing.T, side side, name string, r *kgo.Record, ended bool
 		const beforeRow = 200 // bytes from BEGIN to the row
 		o := stored.Offsets[0].Offset
 		order, _ := o.compare(row)
-		if o.snapshot || order < 0 && (o.file != row.file || o.pos < row.pos-beforeRow || o.event < 2 || ended && o.event < 3) {
+		if o.snapshot ||
+			order < 0 && (o.file != row.file || o.pos < row.pos-beforeRow || o.event < 2 || ended && o.event < 3) {
 			return fmt.Errorf("the offset is %s, event %d, and the row is at %s", o, o.event, row)
 		}
 		return nil
@@ -153,9 +171,13 @@ func (s side) create(name string, config map[string]string) {
 // resume starts a stopped connector, from these offsets unless they are nil.
 func (s side) resume(t *testing.T, name string, offsets any) {
 	if offsets != nil {
-		testbed.Eventually(t, "the offsets are set", func() error { return s.Try("PATCH", "/connectors/"+name+"/offsets", offsets, nil) })
+		testbed.Eventually(t, "the offsets are set", func() error {
+			return s.Try("PATCH", "/connectors/"+name+"/offsets", offsets, nil)
+		})
 	}
-	testbed.Eventually(t, "the connector resumes", func() error { return s.Try("PUT", "/connectors/"+name+"/resume", nil, nil) })
+	testbed.Eventually(t, "the connector resumes", func() error {
+		return s.Try("PUT", "/connectors/"+name+"/resume", nil, nil)
+	})
 }
 
 // afterImages returns the operation and the new row of each record.
@@ -171,7 +193,9 @@ func afterImages(records []*kgo.Record) (images []string) {
 // runs and while none does, and each side must write exactly the rows since the other stopped.
 func switchWorkers(t *testing.T, s *server, name string, order ...side) {
 	s.Exec("", "CREATE DATABASE "+name, "CREATE TABLE "+name+".t (id int PRIMARY KEY, c0 int)")
-	config := s.config(order[0].bootstrap, name, map[string]string{"database.include.list": name, historyPrefix + "store.only.captured.databases.ddl": "true"})
+	config := s.config(order[0].bootstrap, name, map[string]string{
+		"database.include.list": name, historyPrefix + "store.only.captured.databases.ddl": "true",
+	})
 	var offsets any
 	want := map[string][]string{}
 	id := 0
@@ -230,7 +254,8 @@ func backInTransaction(t *testing.T, s *server, java side) {
 	d.oneByOne("t c [1]", "t c [2]")
 	java.create(d.name, d.config)
 	for partition, offset := range d.offsets {
-		java.resume(t, d.name, json.RawMessage(fmt.Sprintf(`{"offsets":[{"partition":%s,"offset":%s}]}`, partition, offset)))
+		java.resume(t, d.name, json.RawMessage(fmt.Sprintf(`{"offsets":[{"partition":%s,"offset":%s}]}`,
+			partition, offset)))
 	}
 	got := afterImages(testbed.Consume(t, java.bootstrap, "back.back.t", 2))
 	want := []string{`c{"id":3}`, `c{"id":4}`}

@@ -21,9 +21,12 @@ type counter struct {
 	records int
 }
 
-func (c *counter) Emit(context.Context, *connect.SourceRecord) error { c.records++; return nil }
-func (*counter) Advance(connect.Position)                            {}
-func (*counter) Reject(string, error) error                          { return nil }
+func (c *counter) Emit(context.Context, *connect.SourceRecord) error {
+	c.records++
+	return nil
+}
+func (*counter) Advance(connect.Position)   {}
+func (*counter) Reject(string, error) error { return nil }
 
 // fuzzColumns are a definition, its type code and metadata in a table map event, and a value.
 func fuzzColumns() [][4]string {
@@ -69,13 +72,34 @@ func FuzzEvents(f *testing.F) {
 	env := connect.Env{Config: settings.cfg, Log: slog.New(slog.DiscardHandler)}
 	decode := func(ctx context.Context, column, kind byte, other, tableMap, rows []byte) int {
 		worker := &counter{}
-		t := &task{settings: settings, env: env, worker: worker, emitter: cdc.NewEmitter(settings.Settings, "mysql", env, worker), sourceSchema: sourceSchema(), history: &history{}}
+		t := &task{
+			settings:     settings,
+			env:          env,
+			worker:       worker,
+			emitter:      cdc.NewEmitter(settings.Settings, "mysql", env, worker),
+			sourceSchema: sourceSchema(),
+			history:      &history{},
+		}
 		t.variables = variables{"gtid_mode": "ON"}
 		t.prepared = map[string]bool{}
 		t.resetCatalog()
 		_, _ = t.catalog.Apply(ddl.Statement{SQL: "CREATE TABLE d.t (c " + columns[int(column)%len(columns)][0] + ")"})
-		s := &stream{task: t, source: t.newSourceBlock(offset{}, cdc.SnapshotFalse), numbers: map[uint64]*mapping{}, mappings: map[cdc.TableID]*mapping{}}
-		packets := bytes.Join([][]byte{frame(kind, other), frame(eventQuery, begin), frame(eventTableMap, tableMap), frame(eventWrite+column>>6%3, rows), frame(eventXID, nil)}, nil)
+		s := &stream{
+			task:     t,
+			source:   t.newSourceBlock(offset{}, cdc.SnapshotFalse),
+			numbers:  map[uint64]*mapping{},
+			mappings: map[cdc.TableID]*mapping{},
+		}
+		packets := bytes.Join(
+			[][]byte{
+				frame(kind, other),
+				frame(eventQuery, begin),
+				frame(eventTableMap, tableMap),
+				frame(eventWrite+column>>6%3, rows),
+				frame(eventXID, nil),
+			},
+			nil,
+		)
 		s.log = &binlog{message: message{in: bufio.NewReader(bytes.NewReader(packets))}}
 		defer s.log.close()
 		for {
@@ -84,9 +108,14 @@ func FuzzEvents(f *testing.F) {
 			}
 		}
 	}
-	kinds := []byte{eventGTID, eventTaggedGTID, eventAnonymousGTID, eventQuery, eventRowsQuery, eventRotate, eventFormat, eventXAPrepare}
+	kinds := []byte{
+		eventGTID, eventTaggedGTID, eventAnonymousGTID, eventQuery, eventRowsQuery, eventRotate, eventFormat,
+		eventXAPrepare,
+	}
 	for i, c := range columns {
-		tableMap := unhex(number + "016400017400" + "01" + c[1] + hex.EncodeToString([]byte{byte(len(c[2]) / 2)}) + c[2] + "01")
+		tableMap := unhex(
+			number + "016400017400" + "01" + c[1] + hex.EncodeToString([]byte{byte(len(c[2]) / 2)}) + c[2] + "01",
+		)
 		rows := unhex(number + "0200" + "010100" + c[3])
 		if n := decode(f.Context(), byte(i), eventHeartbeat, nil, tableMap, rows); n != 1 {
 			f.Errorf("the seed of %s gives %d records", c[0], n)
@@ -94,8 +123,13 @@ func FuzzEvents(f *testing.F) {
 		f.Add(byte(i), kinds[i%len(kinds)], make([]byte, 56), tableMap, rows)
 	}
 	// A scale above the precision, and a decimal without digits in JSON.
-	f.Add(byte(4), byte(0), []byte{}, unhex(number+"016400017400"+"01f6020109"), unhex(number+"0200"+"010100"+"80000000"))
-	f.Add(byte(17), byte(0), []byte{}, unhex(number+"016400017400"+"01f50101"), unhex(number+"0200"+"010100"+"050ff6020000"))
+	f.Add(
+		byte(4), byte(0), []byte{}, unhex(number+"016400017400"+"01f6020109"), unhex(number+"0200"+"010100"+"80000000"),
+	)
+	f.Add(
+		byte(17), byte(0), []byte{}, unhex(number+"016400017400"+"01f50101"),
+		unhex(number+"0200"+"010100"+"050ff6020000"),
+	)
 	f.Fuzz(func(t *testing.T, column, kind byte, other, tableMap, rows []byte) {
 		if kind == eventPayload { // the events in it may claim 1 GiB each
 			t.Skip()

@@ -41,8 +41,14 @@ func openHistory(env connect.Env) (*history, error) {
 	if h.reading, err = historyOptions(env, "producer.", "consumer."); err != nil {
 		return nil, err
 	}
-	h.client, err = kgo.NewClient(append(writing, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.MetadataMinAge(100*time.Millisecond),
-		kgo.RecordDeliveryTimeout(historyTimeout), kgo.UnknownTopicRetries(-1))...)
+	h.client, err = kgo.NewClient(append(
+		writing,
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.RecordDeliveryTimeout(historyTimeout),
+		kgo.UnknownTopicRetries(-1),
+	)...)
 	return h, err
 }
 
@@ -73,12 +79,25 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 	admin := kadm.NewClient(h.client)
 	topics, err := admin.ListTopics(ctx, h.topic)
 	if err != nil {
-		return "", fmt.Errorf("cannot describe the schema history topic %s: %w; check %skafka.bootstrap.servers", h.topic, err, historyPrefix)
+		return "", fmt.Errorf("cannot describe the schema history topic %s: %w; check %skafka.bootstrap.servers",
+			h.topic, err, historyPrefix)
 	}
 	if !topics.Has(h.topic) {
-		_, err := admin.CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("delete"), "retention.ms": new("-1"), "retention.bytes": new("-1")}, h.topic)
+		_, err := admin.CreateTopic(
+			ctx,
+			1,
+			-1,
+			map[string]*string{
+				"cleanup.policy": new("delete"), "retention.ms": new("-1"), "retention.bytes": new("-1"),
+			},
+			h.topic,
+		)
 		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-			return "", fmt.Errorf("cannot create the schema history topic %s: %w; create it with one partition, retention.ms=-1 and retention.bytes=-1", h.topic, err)
+			return "", fmt.Errorf(
+				"cannot create the schema history topic %s: %w; create it with one partition, retention.ms=-1 and retention.bytes=-1",
+				h.topic,
+				err,
+			)
 		}
 		return "", nil
 	}
@@ -87,16 +106,26 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 		err = described[0].Err
 	}
 	if err != nil || len(described) == 0 {
-		return fmt.Sprintf("cannot check the retention of the schema history topic %s: %v; allow DESCRIBE_CONFIGS on it", h.topic, err), nil
+		return fmt.Sprintf(
+			"cannot check the retention of the schema history topic %s: %v; allow DESCRIBE_CONFIGS on it", h.topic, err,
+		), nil
 	}
-	remedy := fmt.Sprintf("run: ottla config set topic %s cleanup.policy=delete retention.ms=-1 retention.bytes=-1", h.topic)
+	remedy := fmt.Sprintf("run: ottla config set topic %s cleanup.policy=delete retention.ms=-1 retention.bytes=-1",
+		h.topic)
 	for _, c := range described[0].Configs {
 		n, _ := strconv.ParseInt(c.MaybeValue(), 10, 64) // only the numbers matter
 		if c.Key == "cleanup.policy" && strings.Contains(c.MaybeValue(), "compact") {
-			return "", fmt.Errorf("the schema history topic %s is compacted, but its records have no keys; %s", h.topic, remedy)
+			return "", fmt.Errorf("the schema history topic %s is compacted, but its records have no keys; %s",
+				h.topic, remedy)
 		}
 		if c.Key == "retention.ms" && n >= 0 && n < longRetention || c.Key == "retention.bytes" && n >= 0 {
-			warning = fmt.Sprintf("the schema history topic %s has %s=%d, and the connector cannot restart once a record has expired; %s", h.topic, c.Key, n, remedy)
+			warning = fmt.Sprintf(
+				"the schema history topic %s has %s=%d, and the connector cannot restart once a record has expired; %s",
+				h.topic,
+				c.Key,
+				n,
+				remedy,
+			)
 		}
 	}
 	return warning, nil
@@ -154,8 +183,13 @@ func (h *history) read(ctx context.Context, each func(historyRecord)) (truncated
 	if err != nil || next >= end {
 		return truncated, err
 	}
-	reader, err := kgo.NewClient(append(h.reading, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{h.topic: {0: kgo.NewOffset().At(next)}}),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.KeepControlRecords(), kgo.FetchMaxBytes(1<<20))...)
+	reader, err := kgo.NewClient(append(
+		h.reading,
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{h.topic: {0: kgo.NewOffset().At(next)}}),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.KeepControlRecords(),
+		kgo.FetchMaxBytes(1<<20),
+	)...)
 	if err != nil {
 		return false, err
 	}
@@ -174,8 +208,13 @@ func (h *history) read(ctx context.Context, each func(historyRecord)) (truncated
 			}
 			var record historyRecord
 			if err := json.Unmarshal(r.Value, &record); err != nil || record.Source.Server == "" {
-				return false, fmt.Errorf("invalid record at offset %d of the schema history topic %s: %w; the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
-					r.Offset, h.topic, cmp.Or(err, errors.New("it has no source")))
+				return false, fmt.Errorf(
+					"invalid record at offset %d of the schema history topic %s: %w; "+
+						"the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
+					r.Offset,
+					h.topic,
+					cmp.Or(err, errors.New("it has no source")),
+				)
 			}
 			each(record)
 		}

@@ -94,10 +94,18 @@ func newHistoryRecord(server string, at offset, change ddl.Change) historyRecord
 	at.serverUUID = ""
 	at.cursor = nil
 	at.step = 0
-	r := historyRecord{Position: at, Millis: time.Now().UnixMilli(), Database: change.ID.Namespace, DDL: change.SQL, Changes: []storedChange{}}
+	r := historyRecord{
+		Position: at,
+		Millis:   time.Now().UnixMilli(),
+		Database: change.ID.Namespace,
+		DDL:      change.SQL,
+		Changes:  []storedChange{},
+	}
 	r.Source.Server = server
 	if change.Table != nil || change.Kind == ddl.Drop {
-		r.Changes = append(r.Changes, storedChange{change.Kind, storedID(change.ID), storedID(change.Previous), newStoredTable(change.Table)})
+		r.Changes = append(r.Changes, storedChange{
+			change.Kind, storedID(change.ID), storedID(change.Previous), newStoredTable(change.Table),
+		})
 	}
 	return r
 }
@@ -115,8 +123,19 @@ func newStoredTable(t *ddl.Table) *storedTable {
 	stored := &storedTable{Charset: t.Charset, Key: append([]string{}, t.Key...)}
 	for i, c := range t.Columns {
 		column := storedColumn{
-			Name: c.Name, JDBCType: c.JDBCType, Type: c.Type, Expression: c.Type, Length: dimension(c.Length), Scale: dimension(c.Scale), Position: int32(i + 1), Optional: c.Optional,
-			AutoIncrement: c.AutoIncrement, Generated: c.AutoIncrement, HasDefault: c.HasDefault || c.Optional, Default: c.Default, Labels: append([]string{}, c.Labels...),
+			Name:          c.Name,
+			JDBCType:      c.JDBCType,
+			Type:          c.Type,
+			Expression:    c.Type,
+			Length:        dimension(c.Length),
+			Scale:         dimension(c.Scale),
+			Position:      int32(i + 1),
+			Optional:      c.Optional,
+			AutoIncrement: c.AutoIncrement,
+			Generated:     c.AutoIncrement,
+			HasDefault:    c.HasDefault || c.Optional,
+			Default:       c.Default,
+			Labels:        append([]string{}, c.Labels...),
 		}
 		if c.Charset != "" {
 			column.Charset = &c.Charset
@@ -130,8 +149,16 @@ func (s *storedTable) table(id cdc.TableID) *ddl.Table {
 	t := &ddl.Table{ID: id, Charset: s.Charset, Key: s.Key}
 	for _, c := range s.Columns {
 		column := ddl.Column{
-			Name: c.Name, Type: strings.ToUpper(c.Type), JDBCType: c.JDBCType, Length: -1, Scale: -1, Optional: c.Optional,
-			AutoIncrement: c.AutoIncrement, HasDefault: c.HasDefault, Default: c.Default, Labels: c.Labels,
+			Name:          c.Name,
+			Type:          strings.ToUpper(c.Type),
+			JDBCType:      c.JDBCType,
+			Length:        -1,
+			Scale:         -1,
+			Optional:      c.Optional,
+			AutoIncrement: c.AutoIncrement,
+			HasDefault:    c.HasDefault,
+			Default:       c.Default,
+			Labels:        c.Labels,
 		}
 		if c.Charset != nil {
 			column.Charset = *c.Charset

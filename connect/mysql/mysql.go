@@ -32,12 +32,18 @@ func Plugins() connect.Plugins {
 		Validate: validate,
 		// With these, a restart reads rows again, or the stream repeats changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {
-			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" && cfg.String("snapshot.locking.mode") != "none"
+			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" &&
+				cfg.String("snapshot.locking.mode") != "none"
 		},
 		CheckOffset: checkOffset,
 		Leftovers: func(cfg connect.Config) string {
 			topic := cfg.String(historyPrefix + "kafka.topic")
-			return fmt.Sprintf("The schema history topic %s is kept for ever. If no connector will resume from this one's offset, run: ottla topic delete %s", topic, topic)
+			return fmt.Sprintf(
+				"The schema history topic %s is kept for ever. If no connector will resume from this one's offset, "+
+					"run: ottla topic delete %s",
+				topic,
+				topic,
+			)
 		},
 	}}}
 }

@@ -18,7 +18,13 @@ import (
 
 // testSettings uses the property names from before Debezium 2.0.
 func testSettings(t testing.TB, extra map[string]string) *settings {
-	config := map[string]string{"database.hostname": "db", "database.user": "u", "database.server.id": "7", "database.server.name": "p", "database.history.kafka.topic": "h"}
+	config := map[string]string{
+		"database.hostname":            "db",
+		"database.user":                "u",
+		"database.server.id":           "7",
+		"database.server.name":         "p",
+		"database.history.kafka.topic": "h",
+	}
 	maps.Copy(config, extra)
 	s, problems := newSettings(connecttest.Env(t, properties(), config).Config)
 	must(0, connect.Errors(problems))
@@ -26,11 +32,22 @@ func testSettings(t testing.TB, extra map[string]string) *settings {
 }
 
 func TestFormerNames(t *testing.T) {
-	s := testSettings(t, map[string]string{"topic.naming.strategy": "io.debezium.schema.DefaultTopicNamingStrategy", "database.whitelist": "a,mysql", "table.blacklist": "a.x", "snapshot.mode": "schema_only_recovery", "database.history.store.only.monitored.tables.ddl": "true"})
+	s := testSettings(t, map[string]string{
+		"topic.naming.strategy": "io.debezium.schema.DefaultTopicNamingStrategy",
+		"database.whitelist":    "a,mysql",
+		"table.blacklist":       "a.x",
+		"snapshot.mode":         "schema_only_recovery",
+		"database.history.store.only.monitored.tables.ddl": "true",
+	})
 	if s.Prefix != "p" || s.mode != "recovery" || !s.onlyTables || s.cfg.String(historyPrefix+"kafka.topic") != "h" {
 		t.Errorf("got the settings %+v", s)
 	}
-	for id, want := range map[cdc.TableID]bool{{Namespace: "a", Name: "t"}: true, {Namespace: "a", Name: "x"}: false, {Namespace: "b", Name: "t"}: false, {Namespace: "mysql", Name: "user"}: false} {
+	for id, want := range map[cdc.TableID]bool{
+		{Namespace: "a", Name: "t"}:        true,
+		{Namespace: "a", Name: "x"}:        false,
+		{Namespace: "b", Name: "t"}:        false,
+		{Namespace: "mysql", Name: "user"}: false,
+	} {
 		if s.captures(id) != want {
 			t.Errorf("captures(%s) is %t", id, !want)
 		}
@@ -94,9 +111,18 @@ func TestInvalidJSON(t *testing.T) {
 // The expected values are Debezium's.
 func TestDefaults(t *testing.T) {
 	for definition, want := range map[string]string{
-		"boolean DEFAULT true": "true", "int DEFAULT '7'": "7", "decimal(5,2) DEFAULT 1.5": "1.50", "bit(9) DEFAULT b'100000011'": "[3 1]", "varchar(9) DEFAULT 'it''s'": "it''s",
-		"date NOT NULL DEFAULT '0000-00-00'": "0", "time DEFAULT '01:02:03'": "3723000000", "datetime(3) DEFAULT '2020-01-02 03:04:05.6'": "1577934245600", "datetime DEFAULT CURRENT_TIMESTAMP": "0",
-		"timestamp(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3)": "1970-01-01T00:00:00Z", "timestamp NULL DEFAULT CURRENT_TIMESTAMP": "<nil>", "int DEFAULT (1 + 2)": "<nil>",
+		"boolean DEFAULT true":                               "true",
+		"int DEFAULT '7'":                                    "7",
+		"decimal(5,2) DEFAULT 1.5":                           "1.50",
+		"bit(9) DEFAULT b'100000011'":                        "[3 1]",
+		"varchar(9) DEFAULT 'it''s'":                         "it''s",
+		"date NOT NULL DEFAULT '0000-00-00'":                 "0",
+		"time DEFAULT '01:02:03'":                            "3723000000",
+		"datetime(3) DEFAULT '2020-01-02 03:04:05.6'":        "1577934245600",
+		"datetime DEFAULT CURRENT_TIMESTAMP":                 "0",
+		"timestamp(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3)": "1970-01-01T00:00:00Z",
+		"timestamp NULL DEFAULT CURRENT_TIMESTAMP":           "<nil>",
+		"int DEFAULT (1 + 2)":                                "<nil>",
 	} {
 		if got := fmt.Sprint(fieldOf(t, definition).schema.Default); got != want {
 			t.Errorf("%s: got %s, want %s", definition, got, want)
@@ -106,16 +132,22 @@ func TestDefaults(t *testing.T) {
 
 // offsetOf parses the members of an offset, in which U stands for a server's UUID.
 func offsetOf(members string) (o offset) {
-	must(0, json.Unmarshal([]byte("{"+strings.ReplaceAll(members, "U", "e8932e07-00d7-11f2-ad5f-02fc00000001")+"}"), &o))
+	must(
+		0, json.Unmarshal([]byte("{"+strings.ReplaceAll(members, "U", "e8932e07-00d7-11f2-ad5f-02fc00000001")+"}"), &o),
+	)
 	return o
 }
 
 func TestOffset(t *testing.T) {
-	const debezium = `{"ts_sec":1798253796,"file":"binlog.000002","pos":10017,"gtids":"e8932e07-00d7-11f2-ad5f-02fc00000001:1-89","row":1,"server_id":1,"event":2}`
+	const debezium = `{"ts_sec":1798253796,"file":"binlog.000002","pos":10017,` +
+		`"gtids":"e8932e07-00d7-11f2-ad5f-02fc00000001:1-89","row":1,"server_id":1,"event":2}`
 	if got := must(json.Marshal(offsetOf(strings.Trim(debezium, "{}")))); string(got) != debezium {
 		t.Errorf("got %s, want %s", got, debezium)
 	}
-	for members, want := range map[string]bool{`"INITIAL"`: true, `true`: true, `"INITIAL","snapshot_completed":true`: false, `"BLOCKING"`: false, `false`: false} {
+	for members, want := range map[string]bool{
+		`"INITIAL"`: true, `true`: true, `"INITIAL","snapshot_completed":true`: false, `"BLOCKING"`: false,
+		`false`: false,
+	} {
 		if offsetOf(`"file":"b.1","snapshot":`+members).snapshot != want {
 			t.Errorf("snapshot %s: incomplete is %t", members, !want)
 		}

@@ -78,12 +78,29 @@ type storedCursor struct {
 }
 
 func (o offset) MarshalJSON() ([]byte, error) {
-	s := storedOffset{Seconds: o.seconds, File: o.file, Pos: o.pos, GTIDs: o.gtids, Row: o.row, ServerID: o.serverID, Event: o.event, Step: o.step, Stale: o.stale, ServerUUID: o.serverUUID}
+	s := storedOffset{
+		Seconds:    o.seconds,
+		File:       o.file,
+		Pos:        o.pos,
+		GTIDs:      o.gtids,
+		Row:        o.row,
+		ServerID:   o.serverID,
+		Event:      o.event,
+		Step:       o.step,
+		Stale:      o.stale,
+		ServerUUID: o.serverUUID,
+	}
 	if o.snapshot {
 		s.Snapshot = "INITIAL"
 	}
 	if c := o.cursor; c != nil {
-		stored := storedCursor{Database: c.table.Namespace, Table: c.table.Name, Columns: c.columns, Done: c.done, Filters: c.filters}
+		stored := storedCursor{
+			Database: c.table.Namespace,
+			Table:    c.table.Name,
+			Columns:  c.columns,
+			Done:     c.done,
+			Filters:  c.filters,
+		}
 		for _, value := range c.key {
 			stored.Key = append(stored.Key, []byte(value))
 		}
@@ -109,8 +126,16 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 	}
 	kind := strings.ToLower(fmt.Sprint(s.Snapshot))
 	*o = offset{
-		file: s.File, pos: s.Pos, gtids: s.GTIDs, stale: s.Stale, progress: progress{s.Event, s.Row, s.Step}, serverID: s.ServerID, seconds: s.Seconds, serverUUID: s.ServerUUID,
-		snapshot: (kind == "initial" || kind == "true") && fmt.Sprint(s.Completed) != "true", incremental: s.Collection != "",
+		file:        s.File,
+		pos:         s.Pos,
+		gtids:       s.GTIDs,
+		stale:       s.Stale,
+		progress:    progress{s.Event, s.Row, s.Step},
+		serverID:    s.ServerID,
+		seconds:     s.Seconds,
+		serverUUID:  s.ServerUUID,
+		snapshot:    (kind == "initial" || kind == "true") && fmt.Sprint(s.Completed) != "true",
+		incremental: s.Collection != "",
 	}
 	if s.Cursor == "" || !o.snapshot {
 		return nil
@@ -119,7 +144,12 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal([]byte(s.Cursor), &c); err != nil {
 		return fmt.Errorf("invalid ottla_snapshot in the offset: %w", err)
 	}
-	o.cursor = &cursor{table: cdc.TableID{Namespace: c.Database, Name: c.Table}, columns: c.Columns, done: c.Done, filters: c.Filters}
+	o.cursor = &cursor{
+		table:   cdc.TableID{Namespace: c.Database, Name: c.Table},
+		columns: c.Columns,
+		done:    c.Done,
+		filters: c.Filters,
+	}
 	for _, value := range c.Key {
 		o.cursor.key = append(o.cursor.key, string(value))
 	}

@@ -58,25 +58,44 @@ func resumesAfterEveryRecord(d *database) {
 	d.config["provide.transaction.metadata"] = "true"
 	d.config["include.schema.changes"] = "true"
 	for i, compression := range []string{"OFF", "ON"} {
-		d.exec("SET binlog_transaction_compression = "+compression, fmt.Sprintf("BEGIN; INSERT INTO a VALUES (1, %d), (2, NULL); UPDATE a SET id = 3 WHERE id = 2; DELETE FROM a; COMMIT", i))
-		d.oneByOne("BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone", "a c [3 <nil>]",
-			fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6")
+		d.exec(
+			"SET binlog_transaction_compression = "+compression,
+			fmt.Sprintf("BEGIN; INSERT INTO a VALUES (1, %d), (2, NULL); UPDATE a SET id = 3 WHERE id = 2; DELETE FROM a; COMMIT", i),
+		)
+		d.oneByOne(
+			"BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone",
+			"a c [3 <nil>]",
+			fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6",
+		)
 	}
 	// Applying the swap twice, or not at all, would give the rows the other table's columns.
-	d.exec("FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1); CREATE TABLE n AS SELECT id FROM a WHERE id = 1; INSERT INTO b VALUES (5, 6)")
+	d.exec(
+		"FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1); " +
+			"CREATE TABLE n AS SELECT id FROM a WHERE id = 1; INSERT INTO b VALUES (5, 6)",
+	)
 	d.oneByOne("RENAME TABLE a TO c", "RENAME TABLE b TO a", "RENAME TABLE c TO b", "BEGIN <nil>", "a c [1]", "END 1",
-		"BEGIN <nil>", "CREATE TABLE `n` (\n  `id` int NOT NULL\n) START TRANSACTION", "n c [1]", "END 1", "BEGIN <nil>", "b c [5 6]", "END 1")
+		"BEGIN <nil>", "CREATE TABLE `n` (\n  `id` int NOT NULL\n) START TRANSACTION", "n c [1]", "END 1",
+		"BEGIN <nil>", "b c [5 6]", "END 1")
 	d.exec("XA START 'x'; INSERT INTO a VALUES (8), (9); XA END 'x'; XA PREPARE 'x'; XA COMMIT 'x'; INSERT INTO a VALUES (10)")
 	d.oneByOne("BEGIN <nil>", "a c [8]", "a c [9]", "END 2", "BEGIN <nil>", "a c [10]")
 }
 
 func resumesSnapshot(d *database) {
-	d.exec("CREATE TABLE a (s varchar(5) CHARSET latin1, d decimal(3,1), b varbinary(2), t datetime(1), PRIMARY KEY (s, d, b, t)); CREATE TABLE b (id int PRIMARY KEY)",
-		"INSERT INTO a VALUES ('a', -1.5, 0xff, '1970-01-01 00:00:01'), ('É', 2, 0x80, '1970-01-01'), ('É', 2, 0x81, '1970-01-01'), ('É', 2, 0x81, '1970-01-01 00:00:00.5'), ('É', 10, '', '1970-01-01'), ('f', 0, '', '1970-01-01')",
-		"CREATE TABLE c (n int); INSERT INTO b VALUES (1), (2), (3), (4); INSERT INTO c VALUES (1), (2)")
-	d.oneByOne("a r [a -1.5 [255] 1000]", "a r [É 2.0 [128] 0]", "a r [É 2.0 [129] 0]", "a r [É 2.0 [129] 500]", "a r [É 10.0 [] 0]", "a r [f 0.0 [] 0]", "b r [1]", "b r [2]")
+	d.exec(
+		"CREATE TABLE a (s varchar(5) CHARSET latin1, d decimal(3,1), b varbinary(2), t datetime(1), PRIMARY KEY (s, "+
+			"d, b, t)); CREATE TABLE b (id int PRIMARY KEY)",
+		"INSERT INTO a VALUES ('a', -1.5, 0xff, '1970-01-01 00:00:01'), ('É', 2, 0x80, '1970-01-01'), ('É', 2, "+
+			"0x81, '1970-01-01'), ('É', 2, 0x81, '1970-01-01 00:00:00.5'), ('É', 10, '', '1970-01-01'), ('f', 0, '', '1970-01-01')",
+		"CREATE TABLE c (n int); INSERT INTO b VALUES (1), (2), (3), (4); INSERT INTO c VALUES (1), (2)",
+	)
+	d.oneByOne(
+		"a r [a -1.5 [255] 1000]", "a r [É 2.0 [128] 0]", "a r [É 2.0 [129] 0]", "a r [É 2.0 [129] 500]",
+		"a r [É 10.0 [] 0]", "a r [f 0.0 [] 0]", "b r [1]", "b r [2]",
+	)
 	d.exec("DELETE FROM b WHERE id IN (1, 3); INSERT INTO b VALUES (0), (5); ALTER TABLE c ADD m int DEFAULT 7")
-	d.oneByOne("b d [1]", "b tombstone", "b d [3]", "b tombstone", "b c [0]", "b c [5]", "b r [4]", "b r [5]", "c r [1 7]")
+	d.oneByOne(
+		"b d [1]", "b tombstone", "b d [3]", "b tombstone", "b c [0]", "b c [5]", "b r [4]", "b r [5]", "c r [1 7]",
+	)
 	if p := d.host.Progress(); p.Activity != "snapshot of "+d.name+".c" || p.Unit != "rows" {
 		d.Errorf("the progress is %+v", p)
 	}
@@ -115,7 +134,9 @@ func failsAfterPurge(d *database) {
 	d.awaitWarning("took a new snapshot")
 	d.config["snapshot.mode"] = "initial"
 	for partition, text := range d.offsets { // another server's offset
-		d.offsets[partition] = strings.ReplaceAll(text, d.server.value("SELECT @@server_uuid"), "00000000-0000-0000-0000-000000000001")
+		d.offsets[partition] = strings.ReplaceAll(
+			text, d.server.value("SELECT @@server_uuid"), "00000000-0000-0000-0000-000000000001",
+		)
 	}
 	d.expectFailure("00000000-0000-0000-0000-000000000001", "snapshot.mode=when_needed")
 }
@@ -134,7 +155,9 @@ func checksHistory(d *database) {
 			d.Errorf("the history has %s=%s", c.Key, c.MaybeValue())
 		}
 	}
-	must(admin.AlterTopicConfigs(d.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("86400000")}}, topic))
+	must(admin.AlterTopicConfigs(
+		d.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("86400000")}}, topic,
+	))
 	d.exec("INSERT INTO u VALUES (2)")
 	d.config["table.include.list"] = "history.t,history.u"
 	d.expectFailure("unknown table history.u", "snapshot.mode=recovery")
@@ -161,12 +184,18 @@ func checksDefinitions(d *database) {
 	d.config["table.exclude.list"] = "definitions.other"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int); INSERT INTO t VALUES (1)")
 	d.expect("t r [1] last")
-	d.exec("SET sql_log_bin = 0; ALTER TABLE other ADD x int; ALTER TABLE t ADD x int; SET sql_log_bin = 1; ALTER TABLE other DROP x; ALTER TABLE t DROP x; INSERT INTO t VALUES (2)")
+	d.exec(
+		"SET sql_log_bin = 0; ALTER TABLE other ADD x int; ALTER TABLE t ADD x int; SET sql_log_bin = 1; " +
+			"ALTER TABLE other DROP x; ALTER TABLE t DROP x; INSERT INTO t VALUES (2)",
+	)
 	d.expectFailure("cannot apply the DDL statement", "definitions.t has no column x", "skip.unparseable.ddl=true")
 	d.config[historyPrefix+"skip.unparseable.ddl"] = "true"
 	d.expect("t c [2]")
-	d.exec("SET NAMES latin1, sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'", "CREATE TABLE \"l\" (e enum('\xe9', 'a\\')) COLLATE latin1_bin; ALTER TABLE l CHARSET koi8r, ADD k char(1)",
-		"INSERT INTO l VALUES (1, 0xc1), (2, NULL)")
+	d.exec(
+		"SET NAMES latin1, sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'",
+		"CREATE TABLE \"l\" (e enum('\xe9', 'a\\')) COLLATE latin1_bin; ALTER TABLE l CHARSET koi8r, ADD k char(1)",
+		"INSERT INTO l VALUES (1, 0xc1), (2, NULL)",
+	)
 	d.oneByOne("l c [é а]", `l c [a\ <nil>]`)
 	d.exec("SET sql_log_bin = 0; ALTER TABLE t MODIFY id bigint; SET sql_log_bin = 1; INSERT INTO t VALUES (3)")
 	d.expectFailure("schema mismatch in table definitions.t", "column id is known as INT")
@@ -196,11 +225,14 @@ func reportsSessionSettings(d *database) {
 
 // validates runs the SQL that each problem names, and expects that to fix it.
 func validates(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE USER weak IDENTIFIED BY 'secret'; GRANT INSERT ON t TO weak",
-		"SET GLOBAL binlog_format = STATEMENT, GLOBAL binlog_row_image = MINIMAL, GLOBAL binlog_row_value_options = PARTIAL_JSON")
+	d.exec(
+		"CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE USER weak IDENTIFIED BY 'secret'; GRANT INSERT ON t TO weak",
+		"SET GLOBAL binlog_format = STATEMENT, GLOBAL binlog_row_image = MINIMAL, GLOBAL binlog_row_value_options = PARTIAL_JSON",
+	)
 	d.config["database.user"] = "weak"
 	d.config["database.password"] = "wrong-secret"
-	if problems := validate(d.Context(), d.env()); len(problems) != 1 || problems[0].Property != "database.user" || strings.Contains(problems[0].Message, "wrong-secret") {
+	if problems := validate(d.Context(), d.env()); len(problems) != 1 || problems[0].Property != "database.user" ||
+		strings.Contains(problems[0].Message, "wrong-secret") {
 		d.Errorf("a wrong password gives %v", problems)
 	}
 	d.config["database.password"] = "secret"
@@ -234,7 +266,11 @@ func verifiesCertificate(d *database) {
 	ca := filepath.Join(d.TempDir(), "ca.pem")
 	must(0, os.WriteFile(ca, must(os.ReadFile(filepath.Join(d.server.value("SELECT @@datadir"), "ca.pem"))), 0o600))
 	for _, c := range []struct{ mode, truststore, want string }{
-		{"disabled", "", ""}, {"required", "", ""}, {"verify_ca", "", "unknown authority"}, {"verify_ca", ca, ""}, {"verify_identity", ca, "x509"},
+		{"disabled", "", ""},
+		{"required", "", ""},
+		{"verify_ca", "", "unknown authority"},
+		{"verify_ca", ca, ""},
+		{"verify_identity", ca, "x509"},
 	} {
 		d.config["database.ssl.mode"] = c.mode
 		d.config["database.ssl.truststore"] = c.truststore
@@ -280,7 +316,11 @@ func timesOut(d *database) {
 	}()
 	d.exec("CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY)")
 	_, d.config["database.port"], _ = net.SplitHostPort(listener.Addr().String())
-	maps.Copy(d.config, map[string]string{"connect.keep.alive.interval.ms": "3000", "heartbeat.interval.ms": "3600000", "heartbeat.action.query": "INSERT INTO silence.t VALUES ()"})
+	maps.Copy(d.config, map[string]string{
+		"connect.keep.alive.interval.ms": "3000",
+		"heartbeat.interval.ms":          "3600000",
+		"heartbeat.action.query":         "INSERT INTO silence.t VALUES ()",
+	})
 	source := d.start()
 	got := []string{summary(source.Next()), summary(source.Next())}
 	if !slices.Equal(got, []string{"heartbeat", "t c [1]"}) {
@@ -308,7 +348,9 @@ func streamsLargeTransactions(d *database) {
 	}
 	d.config["database.ssl.mode"] = "disabled"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, b longblob)", fmt.Sprintf(
-		"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i, REPEAT('x', %d) FROM n", rows, size))
+		"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i, REPEAT('x', %d) FROM n",
+		rows,
+		size))
 	before := heap()
 	source := d.start()
 	length := func() int {
@@ -357,7 +399,11 @@ func startsAtOldestLog(d *database) {
 func exactlyOnce(d *database) {
 	const rows = 1000
 	insert := func(round int) {
-		d.exec(fmt.Sprintf("INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i + %d FROM n", rows, round*rows))
+		d.exec(fmt.Sprintf(
+			"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i + %d FROM n",
+			rows,
+			round*rows,
+		))
 	}
 	d.exec("CREATE TABLE t (id int PRIMARY KEY)")
 	insert(0)
@@ -368,9 +414,15 @@ func exactlyOnce(d *database) {
 		return strings.HasPrefix(name, historyPrefix) || name == "topic.prefix" || name == "database.include.list"
 	})
 	maps.Copy(d.config, map[string]string{
-		"database.server.name": "p", "database.history.kafka.topic": "p-history", "database.whitelist": d.name, "table.whitelist": d.name + ".t",
-		"exactly.once.support": "required", "transforms": "unwrap", "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
-		"value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "false",
+		"database.server.name":           "p",
+		"database.history.kafka.topic":   "p-history",
+		"database.whitelist":             d.name,
+		"table.whitelist":                d.name + ".t",
+		"exactly.once.support":           "required",
+		"transforms":                     "unwrap",
+		"transforms.unwrap.type":         "io.debezium.transforms.ExtractNewRecordState",
+		"value.converter":                "org.apache.kafka.connect.json.JsonConverter",
+		"value.converter.schemas.enable": "false",
 	})
 	workertest.Start(d, props, Plugins().With(debezium.Plugins())).Put(d.name, d.config)
 	topic := "p." + d.name + ".t"

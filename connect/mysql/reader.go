@@ -75,7 +75,10 @@ func (r *reader) flush(ctx context.Context, last bool) error {
 	}
 	r.source.values[sourceSnapshot] = cdc.SnapshotMark(row.first, row.firstInTable, row.cursor.done, last)
 	return r.emitter.Change(ctx, &cdc.Change{
-		Table: row.table.Table, Op: cdc.Read, After: row.values, Source: r.source.of(row.table.database, row.table.name),
+		Table:    row.table.Table,
+		Op:       cdc.Read,
+		After:    row.values,
+		Source:   r.source.of(row.table.database, row.table.name),
 		Position: func(cdc.Step) connect.Position { return r.moveTo(after) },
 	})
 }
@@ -84,7 +87,8 @@ func (r *reader) flush(ctx context.Context, last bool) error {
 func (r *reader) finish(ctx context.Context) error {
 	from := r.position.cursor
 	tables := slices.DeleteFunc(slices.Clone(r.view.tables), func(l listedTable) bool {
-		if from != nil && from.table.Name != "" && (r.compareTables(l.id, from.table) < 0 || l.id == from.table && from.done) {
+		if from != nil && from.table.Name != "" &&
+			(r.compareTables(l.id, from.table) < 0 || l.id == from.table && from.done) {
 			return true
 		}
 		return !r.readsRows() || !r.captures(l.id) || !r.SnapshotTables.Match(l.id.String())
@@ -126,7 +130,9 @@ func (r *reader) hold(ctx context.Context, l listedTable) error {
 	if same, err := c.stillHas(l); same || err != nil {
 		return err
 	}
-	return errors.New("the table was replaced or altered after the snapshot started; the snapshot continues when the task restarts")
+	return errors.New(
+		"the table was replaced or altered after the snapshot started; the snapshot continues when the task restarts",
+	)
 }
 
 // scan is the reading of one table.
@@ -145,7 +151,12 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 	}
 	rows := 0
 	report := func() {
-		r.report(connect.Progress{Activity: "snapshot of " + id.String(), Done: r.done, Total: max(r.total, r.done), Unit: "rows"})
+		r.report(connect.Progress{
+			Activity: "snapshot of " + id.String(),
+			Done:     r.done,
+			Total:    max(r.total, r.done),
+			Unit:     "rows",
+		})
 	}
 	report()
 	var failure error // of a callback, which the library would wrap
@@ -156,7 +167,11 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 				return failure
 			}
 		}
-		failure = r.addRow(ctx, s, values, heldRow{table: s.table, first: first && rows == 0, firstInTable: rows == 0 && (from == nil || from.table != id)})
+		failure = r.addRow(ctx, s, values, heldRow{
+			table:        s.table,
+			first:        first && rows == 0,
+			firstInTable: rows == 0 && (from == nil || from.table != id),
+		})
 		rows = rows + 1
 		r.done = r.done + 1
 		if rows%reportRows == 0 {
@@ -230,7 +245,11 @@ func (s *scan) bind(fields []*mysql.Field) error {
 	}
 	for i, f := range s.table.fields {
 		if f.used && !f.schema.Optional && f.schema.Default == nil && !slices.Contains(s.columns, i) {
-			return fmt.Errorf("the statement in snapshot.select.statement.overrides does not select the column %s, which is NOT NULL; select it or exclude it", f.column.Name)
+			return fmt.Errorf(
+				"the statement in snapshot.select.statement.overrides does not select the column %s, "+
+					"which is NOT NULL; select it or exclude it",
+				f.column.Name,
+			)
 		}
 	}
 	return nil
@@ -300,8 +319,13 @@ func (r *reader) orderedKey(t *table) (key []*field, err error) {
 		}
 		f := t.fields[i]
 		charset := strings.ToLower(f.column.Charset)
-		lossless := f.kind == kindText && (strings.HasPrefix(charset, "utf") || charset == "latin1" || charset == "ascii")
-		if !lossless && !slices.Contains([]kind{kindInteger, kindYear, kindDecimal, kindDate, kindTime, kindDateTime, kindTimestamp, kindBinary}, f.kind) {
+		lossless := f.kind == kindText &&
+			(strings.HasPrefix(charset, "utf") || charset == "latin1" || charset == "ascii")
+		if !lossless &&
+			!slices.Contains(
+				[]kind{kindInteger, kindYear, kindDecimal, kindDate, kindTime, kindDateTime, kindTimestamp, kindBinary},
+				f.kind,
+			) {
 			return nil, nil
 		}
 		key = append(key, f)

@@ -31,7 +31,11 @@ func parseStorage(b *buffer) ([]storage, error) {
 	columns := make([]storage, len(codes))
 	for i, code := range codes {
 		if columns[i] = readStorage(code, &meta); columns[i].size <= 0 {
-			return nil, fmt.Errorf("column %d has the type code %d, which is not supported; rebuild the table with ALTER TABLE … FORCE, or exclude it", i+1, code)
+			return nil, fmt.Errorf(
+				"column %d has the type code %d, which is not supported; rebuild the table with ALTER TABLE … FORCE, or exclude it",
+				i+1,
+				code,
+			)
 		}
 	}
 	return columns, errors.Join(b.err, meta.err)
@@ -60,7 +64,11 @@ func readStorage(code byte, meta *buffer) storage {
 		s.size = (int(meta.uint(1))+7)/8 + int(meta.uint(1))
 	case mysql.MYSQL_TYPE_TIME2, mysql.MYSQL_TYPE_TIMESTAMP2, mysql.MYSQL_TYPE_DATETIME2:
 		s.digits = min(int(meta.uint(1)), 6)
-		s.size = 3 + slices.Index([]byte{mysql.MYSQL_TYPE_TIME2, mysql.MYSQL_TYPE_TIMESTAMP2, mysql.MYSQL_TYPE_DATETIME2}, code) + (s.digits+1)/2
+		s.size = 3 +
+			slices.Index(
+				[]byte{mysql.MYSQL_TYPE_TIME2, mysql.MYSQL_TYPE_TIMESTAMP2, mysql.MYSQL_TYPE_DATETIME2}, code,
+			) +
+			(s.digits+1)/2
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_VECTOR:
 		s.size = int(meta.uint(1))
 		s.prefixed = true
@@ -100,10 +108,20 @@ func (s storage) holds(f *field) bool {
 		return f.kind == kindPoint || f.kind == kindGeometry
 	}
 	return f.kind == map[byte]kind{
-		mysql.MYSQL_TYPE_YEAR: kindYear, mysql.MYSQL_TYPE_BIT: kindBits, mysql.MYSQL_TYPE_NEWDECIMAL: kindDecimal, mysql.MYSQL_TYPE_DATE: kindDate,
-		mysql.MYSQL_TYPE_TIME2: kindTime, mysql.MYSQL_TYPE_DATETIME2: kindDateTime, mysql.MYSQL_TYPE_TIMESTAMP2: kindTimestamp,
-		mysql.MYSQL_TYPE_TIME: kindTime, mysql.MYSQL_TYPE_DATETIME: kindDateTime, mysql.MYSQL_TYPE_TIMESTAMP: kindTimestamp,
-		mysql.MYSQL_TYPE_ENUM: kindEnum, mysql.MYSQL_TYPE_SET: kindSet, mysql.MYSQL_TYPE_JSON: kindJSON, mysql.MYSQL_TYPE_VECTOR: kindVector,
+		mysql.MYSQL_TYPE_YEAR:       kindYear,
+		mysql.MYSQL_TYPE_BIT:        kindBits,
+		mysql.MYSQL_TYPE_NEWDECIMAL: kindDecimal,
+		mysql.MYSQL_TYPE_DATE:       kindDate,
+		mysql.MYSQL_TYPE_TIME2:      kindTime,
+		mysql.MYSQL_TYPE_DATETIME2:  kindDateTime,
+		mysql.MYSQL_TYPE_TIMESTAMP2: kindTimestamp,
+		mysql.MYSQL_TYPE_TIME:       kindTime,
+		mysql.MYSQL_TYPE_DATETIME:   kindDateTime,
+		mysql.MYSQL_TYPE_TIMESTAMP:  kindTimestamp,
+		mysql.MYSQL_TYPE_ENUM:       kindEnum,
+		mysql.MYSQL_TYPE_SET:        kindSet,
+		mysql.MYSQL_TYPE_JSON:       kindJSON,
+		mysql.MYSQL_TYPE_VECTOR:     kindVector,
 	}[s.code]
 }
 
@@ -114,7 +132,8 @@ func (t *table) matches(columns []storage) error {
 	}
 	for i, f := range t.fields {
 		if !columns[i].holds(f) {
-			return fmt.Errorf("column %s is known as %s, but has the type code %d in the binary log", f.column.Name, f.column.Type, columns[i].code)
+			return fmt.Errorf("column %s is known as %s, but has the type code %d in the binary log",
+				f.column.Name, f.column.Type, columns[i].code)
 		}
 	}
 	return nil
@@ -124,7 +143,9 @@ func isSet(bitmap []byte, i int) bool { return i/8 < len(bitmap) && bitmap[i/8]>
 
 // readRow reads a row image that has the columns in the bitmap present. failed decides about a value
 // that cannot be converted. If that rejects the row, readRow still consumes all of it.
-func (t *table) readRow(b *buffer, columns []storage, present []byte, failed func(*table, *field, error) error) (row []any, rejected error) {
+func (t *table) readRow(
+	b *buffer, columns []storage, present []byte, failed func(*table, *field, error) error,
+) (row []any, rejected error) {
 	count := 0
 	for i := range columns {
 		if isSet(present, i) {
@@ -138,8 +159,12 @@ func (t *table) readRow(b *buffer, columns []storage, present []byte, failed fun
 		f := t.fields[i]
 		if !isSet(present, i) {
 			if row[i] = f.unavailable(s); row[i] == nil && f.used && rejected == nil {
-				rejected = fmt.Errorf("the binary log lacks column %s, because binlog_row_image was not FULL in the session that wrote it; run: SET PERSIST binlog_row_image = 'FULL'; then take a new snapshot, "+
-					"or skip such rows with event.processing.failure.handling.mode=warn", f.column.Name)
+				rejected = fmt.Errorf(
+					"the binary log lacks column %s, because binlog_row_image was not FULL in the session that wrote "+
+						"it; run: SET PERSIST binlog_row_image = 'FULL'; then take a new snapshot, "+
+						"or skip such rows with event.processing.failure.handling.mode=warn",
+					f.column.Name,
+				)
 			}
 			continue
 		}

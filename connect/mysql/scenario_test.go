@@ -49,22 +49,47 @@ func modes() map[string]map[string]string {
 	return map[string]map[string]string{
 		"plain": {},
 		"doubles": {
-			"decimal.handling.mode": "double", "binary.handling.mode": "hex", "time.precision.mode": "connect", "bigint.unsigned.handling.mode": "precise",
-			"provide.transaction.metadata": "true", "skipped.operations": "none", "include.query": "true", "database.include.list": "shop",
+			"decimal.handling.mode":         "double",
+			"binary.handling.mode":          "hex",
+			"time.precision.mode":           "connect",
+			"bigint.unsigned.handling.mode": "precise",
+			"provide.transaction.metadata":  "true",
+			"skipped.operations":            "none",
+			"include.query":                 "true",
+			"database.include.list":         "shop",
 			"schema.history.internal.store.only.captured.databases.ddl": "true", "table.exclude.list": "shop.times.*",
 		},
 		"narrow": {
-			"decimal.handling.mode": "string", "table.include.list": "shop.zdone,shop.texts.*,shop.numbers.*,shop.grow,shop.defaults2", "column.exclude.list": "shop.texts.*.lb",
-			"column.mask.with.3.chars": "shop.texts.*.t", "column.propagate.source.type": "shop.numbers.*", "tombstones.on.delete": "false",
-			"message.key.columns": "shop.numbers:ti,id", "time.precision.mode": "connect",
+			"decimal.handling.mode":        "string",
+			"table.include.list":           "shop.zdone,shop.texts.*,shop.numbers.*,shop.grow,shop.defaults2",
+			"column.exclude.list":          "shop.texts.*.lb",
+			"column.mask.with.3.chars":     "shop.texts.*.t",
+			"column.propagate.source.type": "shop.numbers.*",
+			"tombstones.on.delete":         "false",
+			"message.key.columns":          "shop.numbers:ti,id", "time.precision.mode": "connect",
 		},
 		"only": {
-			"snapshot.mode": "no_data", "table.include.list": "shop.zdone,shop.pairs,shop.times,shop.grow", "schema.history.internal.store.only.captured.tables.ddl": "true",
+			"snapshot.mode":      "no_data",
+			"table.include.list": "shop.zdone,shop.pairs,shop.times,shop.grow",
+			"schema.history.internal.store.only.captured.tables.ddl": "true",
 			"enable.time.adjuster": "false",
 		},
-		"iso":   {"time.precision.mode": "isostring", "table.include.list": "shop.zdone,shop.defaults.*", "include.schema.changes": "false", "binary.handling.mode": "base64"},
-		"micro": {"time.precision.mode": "microseconds", "table.include.list": "shop.zdone,shop.times.*", "include.schema.changes": "false"},
-		"nano":  {"time.precision.mode": "nanoseconds", "table.include.list": "shop.zdone,shop.defaults.*", "include.schema.changes": "false"},
+		"iso": {
+			"time.precision.mode":    "isostring",
+			"table.include.list":     "shop.zdone,shop.defaults.*",
+			"include.schema.changes": "false",
+			"binary.handling.mode":   "base64",
+		},
+		"micro": {
+			"time.precision.mode":    "microseconds",
+			"table.include.list":     "shop.zdone,shop.times.*",
+			"include.schema.changes": "false",
+		},
+		"nano": {
+			"time.precision.mode":    "nanoseconds",
+			"table.include.list":     "shop.zdone,shop.defaults.*",
+			"include.schema.changes": "false",
+		},
 	}
 }
 
@@ -75,14 +100,25 @@ type server struct {
 }
 
 func startServer(t *testing.T) *server {
-	return &server{MySQL: testbed.StartMySQL(t, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--default-time-zone=+00:00", "--performance-schema=OFF")}
+	return &server{
+		MySQL: testbed.StartMySQL(
+			t, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--default-time-zone=+00:00",
+			"--performance-schema=OFF",
+		),
+	}
 }
 
 func (s *server) config(bootstrap, prefix string, extra map[string]string) map[string]string {
 	config := map[string]string{
-		"connector.class": "io.debezium.connector.mysql.MySqlConnector", "database.hostname": s.Host, "database.port": s.Port,
-		"database.user": testbed.MySQLUser, "database.password": testbed.Password, "database.server.id": fmt.Sprint(100 + s.lastID.Add(1)), "topic.prefix": prefix,
-		"schema.history.internal.kafka.topic": prefix + "-history", "schema.history.internal.kafka.bootstrap.servers": bootstrap,
+		"connector.class":                     "io.debezium.connector.mysql.MySqlConnector",
+		"database.hostname":                   s.Host,
+		"database.port":                       s.Port,
+		"database.user":                       testbed.MySQLUser,
+		"database.password":                   testbed.Password,
+		"database.server.id":                  fmt.Sprint(100 + s.lastID.Add(1)),
+		"topic.prefix":                        prefix,
+		"schema.history.internal.kafka.topic": prefix + "-history",
+		"schema.history.internal.kafka.bootstrap.servers": bootstrap,
 	}
 	maps.Copy(config, extra)
 	return config
@@ -136,7 +172,12 @@ func topics(t *testing.T, bootstrap, prefix string) map[string][]*kgo.Record {
 }
 
 func (s *server) disableGTIDs() {
-	s.Exec("", "SET GLOBAL gtid_mode = ON_PERMISSIVE", "SET GLOBAL gtid_mode = OFF_PERMISSIVE", "SET GLOBAL gtid_mode = OFF")
+	s.Exec(
+		"",
+		"SET GLOBAL gtid_mode = ON_PERMISSIVE",
+		"SET GLOBAL gtid_mode = OFF_PERMISSIVE",
+		"SET GLOBAL gtid_mode = OFF",
+	)
 }
 
 // database is a database with a connector that runs without a worker.
@@ -152,7 +193,9 @@ type database struct {
 func newDatabase(t *testing.T, s *server, bootstrap, name string, extra map[string]string) *database {
 	s.Exec("", "CREATE DATABASE "+name)
 	d := &database{T: t, server: s, name: name, config: s.config(bootstrap, name, map[string]string{
-		"database.include.list": name, "include.schema.changes": "false", historyPrefix + "store.only.captured.databases.ddl": "true",
+		"database.include.list":                             name,
+		"include.schema.changes":                            "false",
+		historyPrefix + "store.only.captured.databases.ddl": "true",
 	})}
 	maps.Copy(d.config, extra)
 	return d

@@ -12,7 +12,8 @@ import (
 	"ottla.dev/ottla/internal/java"
 )
 
-const newHistoryRemedy = "If no captured table has changed since the offset, name a new schema history topic and start once with snapshot.mode=recovery. " +
+const newHistoryRemedy = "If no captured table has changed since the offset, " +
+	"name a new schema history topic and start once with snapshot.mode=recovery. " +
 	"Otherwise delete the connector's offsets to take a new snapshot"
 
 // statement handles a query event that neither begins nor ends a transaction.
@@ -24,7 +25,8 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	var changes []ddl.Change
 	var err error
 	switch class := statement.Class(); {
-	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) && !strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
+	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) &&
+		!strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
 	case class == ddl.Data && !isRDSUpkeep(statement):
 		s.warn(statementWarning)
 	case class == ddl.Definition:
@@ -81,13 +83,19 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 		}
 		return changes, nil
 	case failure.Table.Name != "" && !t.captures(failure.Table):
-		t.env.Log.Warn("cannot track the definition of a table that is not captured", "table", failure.Table, "error", failure.Cause)
+		t.env.Log.Warn("cannot track the definition of a table that is not captured",
+			"table", failure.Table, "error", failure.Cause)
 		t.catalog.Remove(failure.Table)
 		// The history gets the statement, so that a restart forgets the table too.
 		return []ddl.Change{{ID: cdc.TableID{Namespace: statement.Database}, SQL: statement.SQL}}, nil
 	case !t.cfg.Bool(historyPrefix + "skip.unparseable.ddl"):
-		return nil, fmt.Errorf("cannot apply the DDL statement %.300q: %w. If it changes no captured columns, set %sskip.unparseable.ddl=true. "+
-			"Otherwise delete the connector's offsets to take a new snapshot", statement.SQL, failure.Cause, historyPrefix)
+		return nil, fmt.Errorf(
+			"cannot apply the DDL statement %.300q: %w. If it changes no captured columns, set %sskip.unparseable.ddl=true. "+
+				"Otherwise delete the connector's offsets to take a new snapshot",
+			statement.SQL,
+			failure.Cause,
+			historyPrefix,
+		)
 	}
 	t.warn(fmt.Sprintf("skipped the DDL statement %.100q: %v", statement.SQL, failure.Cause))
 	return nil, nil
@@ -104,7 +112,10 @@ func (t *task) resolveLike(ctx context.Context, change ddl.Change) ([]ddl.Change
 		return nil, fmt.Errorf("cannot resolve CREATE TABLE %s LIKE %s: %w", change.ID, change.Like, err)
 	}
 	columns := strings.TrimPrefix(model.SQL, "CREATE TABLE "+ddl.Quote(change.Like.Name))
-	return t.apply(ctx, ddl.Statement{SQL: "CREATE TABLE " + ddl.Quote(change.ID.Name) + columns, Database: change.ID.Namespace})
+	return t.apply(ctx, ddl.Statement{
+		SQL:      "CREATE TABLE " + ddl.Quote(change.ID.Name) + columns,
+		Database: change.ID.Namespace,
+	})
 }
 
 // publishes reports whether the schema change topic gets a change.
@@ -126,8 +137,10 @@ func (t *task) record(ctx context.Context, at offset, changes []ddl.Change) erro
 	var records []historyRecord
 	for _, c := range changes {
 		upper := strings.ToUpper(c.SQL)
-		altersDatabase := c.Kind == ddl.Unknown && (strings.Contains(upper, "ALTER DATABASE") || strings.Contains(upper, "ALTER SCHEMA"))
-		if t.publishes(c) || t.isCopy(c.ID) || c.Previous.Name != "" && t.captures(c.Previous) || altersDatabase && t.databases.Match(c.ID.Namespace) {
+		altersDatabase := c.Kind == ddl.Unknown &&
+			(strings.Contains(upper, "ALTER DATABASE") || strings.Contains(upper, "ALTER SCHEMA"))
+		if t.publishes(c) || t.isCopy(c.ID) || c.Previous.Name != "" && t.captures(c.Previous) ||
+			altersDatabase && t.databases.Match(c.ID.Namespace) {
 			if c.Table == nil && c.Previous.Name != "" { // the statement's names may be relative to another database
 				c.SQL = "RENAME TABLE " + ddl.QuoteTable(c.Previous) + " TO " + ddl.QuoteTable(c.ID)
 			}
@@ -214,7 +227,12 @@ func (t *task) emitChange(ctx context.Context, c ddl.Change, source *connect.Str
 	}
 	defer func(was bool) { t.emitter.Transactions = was }(t.emitter.Transactions)
 	t.emitter.Transactions = false // a truncation is not part of a transaction
-	return t.emitter.Change(ctx, &cdc.Change{Table: table.Table, Op: cdc.Truncate, Source: source, Position: func(cdc.Step) connect.Position { return p }})
+	return t.emitter.Change(ctx, &cdc.Change{
+		Table:    table.Table,
+		Op:       cdc.Truncate,
+		Source:   source,
+		Position: func(cdc.Step) connect.Position { return p },
+	})
 }
 
 // changeTopic holds the schemas of the schema change topic.
@@ -230,30 +248,68 @@ func newChangeTopic(name string, source *connect.Schema) changeTopic {
 		flag   = connect.TypeBoolean
 	)
 	array := func(name string, element *connect.Schema, optional bool) connect.Field {
-		return connect.Field{Name: name, Schema: &connect.Schema{Type: connect.TypeArray, Value: element, Optional: optional}}
+		return connect.Field{
+			Name:   name,
+			Schema: &connect.Schema{Type: connect.TypeArray, Value: element, Optional: optional},
+		}
 	}
-	t := changeTopic{name: name, key: cdc.Struct("io.debezium.connector.mysql.SchemaChangeKey", cdc.Required("databaseName", text))}
+	t := changeTopic{
+		name: name,
+		key:  cdc.Struct("io.debezium.connector.mysql.SchemaChangeKey", cdc.Required("databaseName", text)),
+	}
 	t.column = cdc.Struct("io.debezium.connector.schema.Column",
-		cdc.Required("name", text), cdc.Required("jdbcType", number), cdc.Optional("nativeType", number), cdc.Required("typeName", text), cdc.Optional("typeExpression", text),
-		cdc.Optional("charsetName", text), cdc.Optional("length", number), cdc.Optional("scale", number), cdc.Required("position", number), cdc.Optional("optional", flag),
-		cdc.Optional("autoIncremented", flag), cdc.Optional("generated", flag), cdc.Optional("comment", text), cdc.Optional("defaultValueExpression", text),
+		cdc.Required("name", text),
+		cdc.Required("jdbcType", number),
+		cdc.Optional("nativeType", number),
+		cdc.Required("typeName", text),
+		cdc.Optional("typeExpression", text),
+		cdc.Optional("charsetName", text),
+		cdc.Optional("length", number),
+		cdc.Optional("scale", number),
+		cdc.Required("position", number),
+		cdc.Optional("optional", flag),
+		cdc.Optional("autoIncremented", flag),
+		cdc.Optional("generated", flag),
+		cdc.Optional("comment", text),
+		cdc.Optional("defaultValueExpression", text),
 		array("enumValues", plain(text), true))
 	t.table = cdc.Struct("io.debezium.connector.schema.Table",
-		cdc.Optional("defaultCharsetName", text), array("primaryKeyColumnNames", plain(text), true), array("columns", t.column, false), cdc.Optional("comment", text)).AsOptional()
-	t.change = cdc.Struct("io.debezium.connector.schema.Change", cdc.Required("type", text), cdc.Required("id", text), connect.Field{Name: "table", Schema: t.table})
-	t.value = cdc.Struct("io.debezium.connector.mysql.SchemaChangeValue", connect.Field{Name: "source", Schema: source}, cdc.Required("ts_ms", connect.TypeInt64),
-		cdc.Optional("databaseName", text), cdc.Optional("schemaName", text), cdc.Optional("ddl", text), array("tableChanges", t.change, false))
+		cdc.Optional("defaultCharsetName", text),
+		array("primaryKeyColumnNames", plain(text), true),
+		array("columns", t.column, false),
+		cdc.Optional("comment", text)).AsOptional()
+	t.change = cdc.Struct("io.debezium.connector.schema.Change",
+		cdc.Required("type", text), cdc.Required("id", text), connect.Field{Name: "table", Schema: t.table})
+	t.value = cdc.Struct(
+		"io.debezium.connector.mysql.SchemaChangeValue",
+		connect.Field{Name: "source", Schema: source},
+		cdc.Required("ts_ms", connect.TypeInt64),
+		cdc.Optional("databaseName", text),
+		cdc.Optional("schemaName", text),
+		cdc.Optional("ddl", text),
+		array("tableChanges", t.change, false),
+	)
 	return t
 }
 
 func (t changeTopic) record(r historyRecord, source *connect.Struct) connect.Record {
 	changes := []any{}
 	for _, c := range r.Changes {
-		changes = append(changes, &connect.Struct{Schema: t.change, Values: []any{string(c.Type), c.ID.String(), t.tableValue(c.Table)}})
+		changes = append(changes, &connect.Struct{
+			Schema: t.change,
+			Values: []any{string(c.Type), c.ID.String(), t.tableValue(c.Table)},
+		})
 	}
 	return connect.Record{
-		Topic: t.name, HasPartition: true, KeySchema: t.key, Key: &connect.Struct{Schema: t.key, Values: []any{r.Database}},
-		ValueSchema: t.value, Value: &connect.Struct{Schema: t.value, Values: []any{source, r.Millis, r.Database, nil, r.DDL, changes}},
+		Topic:        t.name,
+		HasPartition: true,
+		KeySchema:    t.key,
+		Key:          &connect.Struct{Schema: t.key, Values: []any{r.Database}},
+		ValueSchema:  t.value,
+		Value: &connect.Struct{
+			Schema: t.value,
+			Values: []any{source, r.Millis, r.Database, nil, r.DDL, changes},
+		},
 	}
 }
 
@@ -268,7 +324,8 @@ func (t changeTopic) tableValue(table *storedTable) any {
 			labels = anyOf(c.Labels)
 		}
 		columns = append(columns, &connect.Struct{Schema: t.column, Values: []any{
-			c.Name, c.JDBCType, nil, c.Type, c.Expression, orNull(c.Charset), orNull(c.Length), orNull(c.Scale), c.Position, c.Optional, c.AutoIncrement, c.Generated, nil, orNull(c.Default), labels,
+			c.Name, c.JDBCType, nil, c.Type, c.Expression, orNull(c.Charset), orNull(c.Length), orNull(c.Scale),
+			c.Position, c.Optional, c.AutoIncrement, c.Generated, nil, orNull(c.Default), labels,
 		}})
 	}
 	return &connect.Struct{Schema: t.table, Values: []any{table.Charset, anyOf(table.Key), columns, nil}}

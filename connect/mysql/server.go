@@ -18,9 +18,13 @@ import (
 type variables map[string]string
 
 func (c *conn) variables() (variables, error) {
-	return c.queryMap("SHOW GLOBAL VARIABLES WHERE variable_name IN ('version', 'server_id', 'server_uuid', 'log_bin', 'binlog_format', 'binlog_row_image', " +
-		"'binlog_row_value_options', 'binlog_rows_query_log_events', 'gtid_mode', 'lower_case_table_names', 'character_set_server', 'collation_server', " +
-		"'log_replica_updates', 'log_slave_updates')")
+	return c.queryMap(
+		"SHOW GLOBAL VARIABLES WHERE variable_name IN ('version', 'server_id', 'server_uuid', 'log_bin', " +
+			"'binlog_format', 'binlog_row_image', " +
+			"'binlog_row_value_options', 'binlog_rows_query_log_events', 'gtid_mode', 'lower_case_table_names', " +
+			"'character_set_server', 'collation_server', " +
+			"'log_replica_updates', 'log_slave_updates')",
+	)
 }
 
 // either runs a statement, or on a server that does not know it yet, its former spelling.
@@ -77,7 +81,9 @@ type listedTable struct {
 
 // listTables returns the tables that the user can see and that keep selects, sorted by name.
 func (c *conn) listTables(keep func(cdc.TableID) bool) (tables []listedTable, err error) {
-	rows, err := c.query("SELECT table_schema, table_name, engine, table_rows, create_time FROM information_schema.tables WHERE table_type = 'BASE TABLE'")
+	rows, err := c.query(
+		"SELECT table_schema, table_name, engine, table_rows, create_time FROM information_schema.tables WHERE table_type = 'BASE TABLE'",
+	)
 	for _, row := range rows {
 		if id := (cdc.TableID{Namespace: row[0], Name: row[1]}); keep(id) {
 			n, _ := strconv.ParseInt(row[3], 10, 64) // 0 if there is no estimate
@@ -91,13 +97,21 @@ func (c *conn) listTables(keep func(cdc.TableID) bool) (tables []listedTable, er
 // stillHas reports whether a table's name has not passed to another table since it was listed. Some
 // ALTER TABLE statements count as that too.
 func (c *conn) stillHas(l listedTable) (bool, error) {
-	rows, err := c.query(fmt.Sprintf("SELECT create_time FROM information_schema.tables WHERE table_schema = _utf8mb4 X'%x' AND table_name = _utf8mb4 X'%x'", l.id.Namespace, l.id.Name))
+	rows, err := c.query(fmt.Sprintf(
+		"SELECT create_time FROM information_schema.tables WHERE table_schema = _utf8mb4 X'%x' AND table_name = _utf8mb4 X'%x'",
+		l.id.Namespace,
+		l.id.Name,
+	))
 	return slices.ContainsFunc(rows, func(row []string) bool { return row[0] == l.created }), err
 }
 
 // compareTables defines the order in which a snapshot reads tables.
 func (s *settings) compareTables(a, b cdc.TableID) int {
-	return cmp.Or(cmp.Compare(s.Tables.Include.Index(a.String()), s.Tables.Include.Index(b.String())), strings.Compare(a.String(), b.String()), strings.Compare(a.Name, b.Name))
+	return cmp.Or(
+		cmp.Compare(s.Tables.Include.Index(a.String()), s.Tables.Include.Index(b.String())),
+		strings.Compare(a.String(), b.String()),
+		strings.Compare(a.Name, b.Name),
+	)
 }
 
 // showCreate returns the statement that creates a table.
@@ -133,8 +147,12 @@ func (c *conn) locate(o *offset, byGTID bool, v variables, sources cdc.Filter) (
 		return c.locateGTIDs(o, sources)
 	}
 	if o.serverUUID != "" && o.serverUUID != v["server_uuid"] {
-		return fmt.Sprintf("the offset belongs to the server %s, but this is %s, and without GTIDs its position means nothing here "+
-			"(if this server has the same binary log files, remove ottla_server_uuid from the offset)", o.serverUUID, v["server_uuid"]), nil
+		return fmt.Sprintf(
+			"the offset belongs to the server %s, but this is %s, and without GTIDs its position means nothing here "+
+				"(if this server has the same binary log files, remove ottla_server_uuid from the offset)",
+			o.serverUUID,
+			v["server_uuid"],
+		), nil
 	}
 	files, err := c.query("SHOW BINARY LOGS")
 	if err != nil {
@@ -142,7 +160,8 @@ func (c *conn) locate(o *offset, byGTID bool, v variables, sources cdc.Filter) (
 	}
 	for _, file := range files {
 		if size, _ := strconv.ParseInt(file[1], 10, 64); file[0] == o.file && size < o.pos {
-			return fmt.Sprintf("the binary log %s ends at %d, before the offset's position %d", o.file, size, o.pos), nil
+			return fmt.Sprintf("the binary log %s ends at %d, before the offset's position %d",
+				o.file, size, o.pos), nil
 		} else if file[0] == o.file {
 			return "", nil
 		}
@@ -179,7 +198,12 @@ func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error
 	}
 	for id, seen := range *done {
 		if sources.Match(id.String()) && !executed.Contain(&gtidSet{id: seen}) {
-			return fmt.Sprintf("the offset has the transactions %s, but the server has executed only %q, so it is another server, a lagging replica or a restored one", done, executed), nil
+			return fmt.Sprintf(
+				"the offset has the transactions %s, but the server has executed only %q, so it is another server, "+
+					"a lagging replica or a restored one",
+				done,
+				executed,
+			), nil
 		}
 	}
 	return "", nil

@@ -107,7 +107,10 @@ func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 	case isDenied(err):
 		return fmt.Errorf("cannot lock the tables for the snapshot: %w; %s", err, lockRemedy(c.account()))
 	case err != nil:
-		return fmt.Errorf("cannot lock the tables for the snapshot: %w; end long-running statements, or raise snapshot.lock.timeout.ms", err)
+		return fmt.Errorf(
+			"cannot lock the tables for the snapshot: %w; end long-running statements, or raise snapshot.lock.timeout.ms",
+			err,
+		)
 	}
 	return nil
 }
@@ -171,14 +174,24 @@ func (t *task) resumeSnapshot(ctx context.Context) error {
 // readDefinitions returns the statements that create tables and their databases from scratch.
 func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, error) {
 	t.report(connect.Progress{Activity: "reading table definitions", Total: int64(len(tables)), Unit: "tables"})
-	options, err := c.queryMap("SELECT schema_name, CONCAT(' CHARSET ', default_character_set_name, ' COLLATE ', default_collation_name) FROM information_schema.schemata")
+	options, err := c.queryMap(
+		"SELECT schema_name, CONCAT(' CHARSET ', default_character_set_name, ' COLLATE ', " +
+			"default_collation_name) FROM information_schema.schemata",
+	)
 	if err != nil {
 		return nil, err
 	}
 	if t.onlyTables {
-		tables = slices.SortedFunc(slices.Values(tables), func(a, b listedTable) int { return t.compareTables(a.id, b.id) })
+		tables = slices.SortedFunc(slices.Values(tables), func(a, b listedTable) int {
+			return t.compareTables(a.id, b.id)
+		})
 	}
-	statements := []ddl.Statement{{SQL: fmt.Sprintf("SET character_set_server=%s, collation_server=%s", t.variables["character_set_server"], t.variables["collation_server"])}}
+	statements := []ddl.Statement{
+		{
+			SQL: fmt.Sprintf("SET character_set_server=%s, collation_server=%s",
+				t.variables["character_set_server"], t.variables["collation_server"]),
+		},
+	}
 	var databases []string
 	creations := map[string][]ddl.Statement{}
 	for _, l := range tables {
@@ -193,19 +206,28 @@ func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, 
 			databases = append(databases, db)
 		}
 		creations[db] = append(creations[db], create)
-		statements = append(statements, ddl.Statement{SQL: "DROP TABLE IF EXISTS " + ddl.QuoteTable(l.id), Database: db})
+		statements = append(statements, ddl.Statement{
+			SQL:      "DROP TABLE IF EXISTS " + ddl.QuoteTable(l.id),
+			Database: db,
+		})
 	}
 	for _, db := range databases {
 		name := ddl.Quote(db)
-		for _, sql := range []string{"DROP DATABASE IF EXISTS " + name, "CREATE DATABASE " + name + options[db], "USE " + name} {
+		for _, sql := range []string{
+			"DROP DATABASE IF EXISTS " + name, "CREATE DATABASE " + name + options[db], "USE " + name,
+		} {
 			statements = append(statements, ddl.Statement{SQL: sql, Database: db})
 		}
 		statements = append(statements, creations[db]...)
 	}
 	// Debezium leaves out databases without tables, but their future tables inherit the character set.
 	for _, db := range slices.Sorted(maps.Keys(options)) {
-		if creations[db] == nil && !t.isBuiltin(db) && t.databases.Match(db) && !strings.HasPrefix(options[db], " CHARSET "+t.variables["character_set_server"]+" ") {
-			statements = append(statements, ddl.Statement{SQL: "ALTER DATABASE " + ddl.Quote(db) + options[db], Database: db})
+		if creations[db] == nil && !t.isBuiltin(db) && t.databases.Match(db) &&
+			!strings.HasPrefix(options[db], " CHARSET "+t.variables["character_set_server"]+" ") {
+			statements = append(statements, ddl.Statement{
+				SQL:      "ALTER DATABASE " + ddl.Quote(db) + options[db],
+				Database: db,
+			})
 		}
 	}
 	return statements, nil
@@ -232,7 +254,9 @@ func (t *task) recoverDefinitions(ctx context.Context, all bool) error {
 	if all {
 		t.resetCatalog()
 	}
-	tables, err := t.conn.listTables(func(id cdc.TableID) bool { return all && t.tracks(id) || t.captures(id) && t.catalog.Table(id) == nil })
+	tables, err := t.conn.listTables(func(id cdc.TableID) bool {
+		return all && t.tracks(id) || t.captures(id) && t.catalog.Table(id) == nil
+	})
 	if err != nil {
 		return err
 	}
@@ -241,7 +265,9 @@ func (t *task) recoverDefinitions(ctx context.Context, all bool) error {
 		return err
 	}
 	if !all {
-		statements = slices.DeleteFunc(statements, func(s ddl.Statement) bool { return !strings.HasPrefix(s.SQL, "CREATE TABLE ") })
+		statements = slices.DeleteFunc(statements, func(s ddl.Statement) bool {
+			return !strings.HasPrefix(s.SQL, "CREATE TABLE ")
+		})
 	}
 	_, err = t.define(ctx, t.position, statements)
 	return err
@@ -250,7 +276,10 @@ func (t *task) recoverDefinitions(ctx context.Context, all bool) error {
 // filterHash identifies the properties that decide which tables a snapshot reads, and in what order.
 func (s *settings) filterHash() string {
 	h := sha256.New()
-	for _, name := range []string{"database.include.list", "database.exclude.list", "table.include.list", "table.exclude.list", "table.ignore.builtin", "snapshot.include.collection.list"} {
+	for _, name := range []string{
+		"database.include.list", "database.exclude.list", "table.include.list", "table.exclude.list",
+		"table.ignore.builtin", "snapshot.include.collection.list",
+	} {
 		fmt.Fprintf(h, "%q", s.cfg.String(name))
 	}
 	return fmt.Sprintf("%.8x", h.Sum(nil))

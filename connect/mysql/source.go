@@ -26,8 +26,14 @@ const (
 
 func sourceSchema() *connect.Schema {
 	return cdc.SourceSchema("io.debezium.connector.mysql.Source",
-		cdc.Optional("table", connect.TypeString), cdc.Required("server_id", connect.TypeInt64), cdc.Optional("gtid", connect.TypeString), cdc.Required("file", connect.TypeString),
-		cdc.Required("pos", connect.TypeInt64), cdc.Required("row", connect.TypeInt32), cdc.Optional("thread", connect.TypeInt64), cdc.Optional("query", connect.TypeString))
+		cdc.Optional("table", connect.TypeString),
+		cdc.Required("server_id", connect.TypeInt64),
+		cdc.Optional("gtid", connect.TypeString),
+		cdc.Required("file", connect.TypeString),
+		cdc.Required("pos", connect.TypeInt64),
+		cdc.Required("row", connect.TypeInt32),
+		cdc.Optional("thread", connect.TypeInt64),
+		cdc.Optional("query", connect.TypeString))
 }
 
 // sourceBlock holds the values that consecutive source blocks share.
@@ -39,7 +45,8 @@ type sourceBlock struct {
 // newSourceBlock returns the block at a position. snapshot is the value of source.snapshot.
 func (t *task) newSourceBlock(at offset, snapshot string) sourceBlock {
 	return sourceBlock{t.sourceSchema, [sourceFields]any{
-		cdc.Version, "mysql", t.Prefix, sourceSnapshot: snapshot, sourceServerID: int64(0), sourceFile: at.file, sourcePos: at.pos, sourceRow: int32(0),
+		cdc.Version, "mysql", t.Prefix, sourceSnapshot: snapshot, sourceServerID: int64(0), sourceFile: at.file,
+		sourcePos: at.pos, sourceRow: int32(0),
 	}}
 }
 

@@ -55,8 +55,12 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 		return err
 	}
 	s := &stream{
-		task: t, resume: t.position, read: offset{file: t.position.file, pos: t.position.pos}, source: t.newSourceBlock(t.position, cdc.SnapshotFalse),
-		numbers: map[uint64]*mapping{}, mappings: map[cdc.TableID]*mapping{},
+		task:     t,
+		resume:   t.position,
+		read:     offset{file: t.position.file, pos: t.position.pos},
+		source:   t.newSourceBlock(t.position, cdc.SnapshotFalse),
+		numbers:  map[uint64]*mapping{},
+		mappings: map[cdc.TableID]*mapping{},
 	}
 	if s.collations, err = c.queryMap("SELECT id, character_set_name FROM information_schema.collations"); err != nil {
 		return err
@@ -87,7 +91,8 @@ func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
 	}
 	for s.inGroup || !reached() {
 		e, err := s.log.next()
-		if hasCode(err, mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG) && strings.Contains(err.Error(), "same server_uuid/server_id") {
+		if hasCode(err, mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG) &&
+			strings.Contains(err.Error(), "same server_uuid/server_id") {
 			return fmt.Errorf("%w; give each connector its own database.server.id", err)
 		} else if err != nil {
 			return fmt.Errorf("cannot read the binary log after %s: %w", s.read, c.explain(err))
@@ -107,7 +112,10 @@ func (s *stream) goal(until *offset) (func() bool, error) {
 	if until == nil {
 		return func() bool { return false }, nil
 	}
-	byPosition := func() bool { order, _ := s.read.compare(*until); return order >= 0 }
+	byPosition := func() bool {
+		order, _ := s.read.compare(*until)
+		return order >= 0
+	}
 	if s.done == nil {
 		return byPosition, nil
 	}
@@ -128,7 +136,10 @@ func (s *stream) tick(ctx context.Context, e event) error {
 			lag = max(0, now.Sub(time.UnixMicro(s.micros)).Seconds())
 		}
 		s.reported = now
-		s.report(connect.Progress{Activity: "streaming from " + s.read.String(), Gauges: map[string]float64{"lag_seconds": lag}})
+		s.report(connect.Progress{
+			Activity: "streaming from " + s.read.String(),
+			Gauges:   map[string]float64{"lag_seconds": lag},
+		})
 	}
 	if s.inGroup && !s.inTransaction { // the position is settled after the statement
 		return nil
@@ -168,7 +179,9 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 		}
 		err = s.commit(ctx, e)
 	case eventIncident:
-		err = errors.New("incident in the binary log: the server could not log some changes; to take a new snapshot, delete the connector's offsets")
+		err = errors.New(
+			"incident in the binary log: the server could not log some changes; to take a new snapshot, delete the connector's offsets",
+		)
 	}
 	s.start.event++
 	// Without a commit time, a change has the time of the event before it, as in Debezium.
@@ -236,8 +249,13 @@ func (s *stream) beginGroup(e event) (err error) {
 // boundary returns the position after the last event, outside of a transaction.
 func (s *stream) boundary(e event) offset {
 	o := offset{
-		file: s.read.file, pos: s.read.pos, serverID: e.serverID, seconds: s.micros / 1e6, serverUUID: s.variables["server_uuid"],
-		snapshot: s.position.snapshot, cursor: s.position.cursor,
+		file:       s.read.file,
+		pos:        s.read.pos,
+		serverID:   e.serverID,
+		seconds:    s.micros / 1e6,
+		serverUUID: s.variables["server_uuid"],
+		snapshot:   s.position.snapshot,
+		cursor:     s.position.cursor,
 	}
 	if s.done != nil {
 		o.gtids = s.done.String()
@@ -261,7 +279,8 @@ func (s *stream) open(e event) {
 
 // resumesIn reports whether the stream started at this position of the current file.
 func (s *stream) resumesIn(pos int64) bool {
-	return s.resume.file == s.read.file && s.resume.pos == pos && (s.resume.serverUUID == "" || s.resume.serverUUID == s.variables["server_uuid"])
+	return s.resume.file == s.read.file && s.resume.pos == pos &&
+		(s.resume.serverUUID == "" || s.resume.serverUUID == s.variables["server_uuid"])
 }
 
 // close ends the group and returns the position after it.
@@ -277,7 +296,8 @@ func (s *stream) close(e event) offset {
 	return s.boundary(e)
 }
 
-const statementWarning = "changes were logged as statements and are not captured, because a session set binlog_format to STATEMENT or MIXED; set it to ROW there"
+const statementWarning = "changes were logged as statements and are not captured, " +
+	"because a session set binlog_format to STATEMENT or MIXED; set it to ROW there"
 
 func (s *stream) query(ctx context.Context, e event) error {
 	q, err := parseQuery(e)
@@ -296,7 +316,10 @@ func (s *stream) query(ctx context.Context, e event) error {
 	case starts("COMMIT"):
 		return s.commit(ctx, e)
 	case starts("ROLLBACK"), starts("XA ROLLBACK"):
-		s.warn(fmt.Sprintf("a transaction was rolled back at %s after its changes had been logged, so the topics can have changes that the tables do not", s.read))
+		s.warn(fmt.Sprintf(
+			"a transaction was rolled back at %s after its changes had been logged, so the topics can have changes that the tables do not",
+			s.read,
+		))
 		if starts("ROLLBACK TO") {
 			return nil
 		}
@@ -318,8 +341,12 @@ func (s *stream) trackXA(command string) {
 		s.prepared[xid] = true
 	case "COMMIT", "ROLLBACK":
 		if verb == "COMMIT" && !s.prepared[xid] {
-			s.warn(fmt.Sprintf("the changes of the XA transaction %s are not captured, because it was prepared before the snapshot and committed after it; "+
-				"if it changed captured tables, start once with snapshot.mode=always", xid))
+			s.warn(fmt.Sprintf(
+				"the changes of the XA transaction %s are not captured, "+
+					"because it was prepared before the snapshot and committed after it; "+
+					"if it changed captured tables, start once with snapshot.mode=always",
+				xid,
+			))
 		}
 		delete(s.prepared, xid)
 	}
@@ -421,7 +448,12 @@ func (s *stream) newMapping(id cdc.TableID, b *buffer) (m *mapping, err error) {
 		return nil, fmt.Errorf("table %s: %w", id, err)
 	}
 	if err := m.table.matches(m.columns); err != nil {
-		return nil, fmt.Errorf("schema mismatch in table %s: %w; the table was changed with sql_log_bin=0 or by a skipped statement. %s", id, err, newHistoryRemedy)
+		return nil, fmt.Errorf(
+			"schema mismatch in table %s: %w; the table was changed with sql_log_bin=0 or by a skipped statement. %s",
+			id,
+			err,
+			newHistoryRemedy,
+		)
 	}
 	return m, nil
 }
@@ -452,7 +484,8 @@ func (s *stream) rows(ctx context.Context, e event) error {
 		return nil
 	case e.kind == eventPartialUpdate:
 		return s.reject(fmt.Sprintf("update of %s at %s:%d", m.table.ID, s.read.file, e.start), errors.New(
-			"partial JSON updates are not supported; run: SET PERSIST binlog_row_value_options = ''; then take a new snapshot, or skip them with event.processing.failure.handling.mode=warn"))
+			"partial JSON updates are not supported; run: SET PERSIST binlog_row_value_options = ''; "+
+				"then take a new snapshot, or skip them with event.processing.failure.handling.mode=warn"))
 	}
 	s.locate(e, s.micros)
 	return s.changes(ctx, &b, m, op)
@@ -467,12 +500,17 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 		second = b.bytes(bitmapBytes)
 	}
 	at := progress{event: s.start.event}
-	c := cdc.Change{Table: m.table.Table, Op: op, TransactionID: s.transactionID, Position: func(step cdc.Step) connect.Position {
-		if step == cdc.StepLast {
-			return s.within(progress{at.event, at.row + 1, 0})
-		}
-		return s.within(progress{at.event, at.row, int64(step)})
-	}}
+	c := cdc.Change{
+		Table:         m.table.Table,
+		Op:            op,
+		TransactionID: s.transactionID,
+		Position: func(step cdc.Step) connect.Position {
+			if step == cdc.StepLast {
+				return s.within(progress{at.event, at.row + 1, 0})
+			}
+			return s.within(progress{at.event, at.row, int64(step)})
+		},
+	}
 	for failed := s.unconvertible; len(b.data) > 0; at.row++ {
 		var errBefore, errAfter error
 		left := len(b.data)
@@ -492,7 +530,10 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 		if rejected := cmp.Or(errBefore, errAfter); rejected == nil {
 			err = s.emitter.Change(ctx, &c)
 		} else if c.Done != cdc.StepLast {
-			err = s.reject(fmt.Sprintf("row %d of %s at %s:%d", at.row, m.table.ID, s.read.file, s.source.values[sourcePos]), rejected)
+			err = s.reject(
+				fmt.Sprintf("row %d of %s at %s:%d", at.row, m.table.ID, s.read.file, s.source.values[sourcePos]),
+				rejected,
+			)
 		}
 		if err != nil {
 			return err
@@ -518,5 +559,10 @@ func (s *stream) decodeStatement(q query) ddl.Statement {
 	if decode == nil {
 		decode = decodeUTF8
 	}
-	return ddl.Statement{SQL: decode(q.text), Database: q.database, ServerCharset: s.collations[fmt.Sprint(q.serverCollation)], NoBackslashEscapes: q.mode&noBackslashEscapes != 0}
+	return ddl.Statement{
+		SQL:                decode(q.text),
+		Database:           q.database,
+		ServerCharset:      s.collations[fmt.Sprint(q.serverCollation)],
+		NoBackslashEscapes: q.mode&noBackslashEscapes != 0,
+	}
 }

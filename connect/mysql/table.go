@@ -24,7 +24,14 @@ func (s *settings) newTable(definition *ddl.Table, source *connect.Schema) (*tab
 		c := &definition.Columns[i]
 		f := s.types.newField(c)
 		t.fields = append(t.fields, f)
-		columns[i] = cdc.Column{Name: c.Name, Schema: f.schema, TypeName: c.Type, Length: c.Length, Scale: c.Scale, Character: c.HasCharacters() && f.kind != kindBinary}
+		columns[i] = cdc.Column{
+			Name:      c.Name,
+			Schema:    f.schema,
+			TypeName:  c.Type,
+			Length:    c.Length,
+			Scale:     c.Scale,
+			Character: c.HasCharacters() && f.kind != kindBinary,
+		}
 	}
 	var err error
 	if t.Table, err = s.NewTable(id, columns, definition.Key, source); err != nil {
@@ -33,7 +40,12 @@ func (s *settings) newTable(definition *ddl.Table, source *connect.Schema) (*tab
 	values := t.Value.Fields
 	for i, f := range t.fields {
 		if f.used = t.Uses(i); f.used && f.kind == kindText && f.decode == nil {
-			return nil, fmt.Errorf("the character set %s of column %s.%s is not supported; add the column to column.exclude.list", f.column.Charset, id, f.column.Name)
+			return nil, fmt.Errorf(
+				"the character set %s of column %s.%s is not supported; add the column to column.exclude.list",
+				f.column.Charset,
+				id,
+				f.column.Name,
+			)
 		}
 		// A struct must have the very schema of its field, which NewTable has copied.
 		if s.IncludesColumn(id, f.column.Name) {

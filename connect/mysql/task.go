@@ -42,7 +42,14 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err := connect.Errors(problems); err != nil {
 		return err
 	}
-	t := &task{settings: s, env: env, worker: worker, emitter: cdc.NewEmitter(s.Settings, "mysql", env, worker), partition: partitionOf(env.Config), sourceSchema: sourceSchema()}
+	t := &task{
+		settings:     s,
+		env:          env,
+		worker:       worker,
+		emitter:      cdc.NewEmitter(s.Settings, "mysql", env, worker),
+		partition:    partitionOf(env.Config),
+		sourceSchema: sourceSchema(),
+	}
 	t.changeTopic = newChangeTopic(s.Prefix, t.sourceSchema)
 	defer func() {
 		t.endSession()
@@ -86,7 +93,9 @@ func (t *task) prepare(ctx context.Context) error {
 		t.warn(p.Message)
 	}
 	if t.position.incremental {
-		t.warn("Debezium's incremental snapshot was incomplete and is not continued; to read all rows, start once with snapshot.mode=always")
+		t.warn(
+			"Debezium's incremental snapshot was incomplete and is not continued; to read all rows, start once with snapshot.mode=always",
+		)
 	}
 	t.resetCatalog()
 	t.report(connect.Progress{Activity: "reading the schema history topic " + t.history.topic})
@@ -102,7 +111,11 @@ func (t *task) prepare(ctx context.Context) error {
 func (t *task) checkServer(c *conn) error {
 	v, err := c.variables()
 	if was, is := t.variables["server_uuid"], v["server_uuid"]; err == nil && is != was {
-		return fmt.Errorf("the server has changed from %s to %s since the task started; database.hostname must lead to one server at a time", was, is)
+		return fmt.Errorf(
+			"the server has changed from %s to %s since the task started; database.hostname must lead to one server at a time",
+			was,
+			is,
+		)
 	}
 	return err
 }
@@ -123,7 +136,10 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	case !hasOffset && t.mode == "never":
 		return t.startAtOldest()
 	case t.position.snapshot && (t.mode == "recovery" || t.mode == "never"):
-		return fmt.Errorf("the snapshot is incomplete, and snapshot.mode=%s cannot continue it; use snapshot.mode=initial or no_data", t.mode)
+		return fmt.Errorf(
+			"the snapshot is incomplete, and snapshot.mode=%s cannot continue it; use snapshot.mode=initial or no_data",
+			t.mode,
+		)
 	case !hasOffset, t.mode == "always", t.position.snapshot && t.position.cursor == nil:
 		return t.snapshot(ctx, nil)
 	case t.mode == "initial_only":
@@ -147,7 +163,8 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 // restore checks that the stream can resume at the offset, and reads the history up to there.
 func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	if lost, err = t.conn.locate(&t.position, t.byGTID(), t.variables, t.sources); lost != "" || err != nil {
-		return lost, "Changes may be lost. Set snapshot.mode=when_needed to take a new snapshot, and raise binlog_expire_logs_seconds (on Amazon RDS: binlog retention hours) if the log expired", err
+		return lost, "Changes may be lost. Set snapshot.mode=when_needed to take a new snapshot, " +
+			"and raise binlog_expire_logs_seconds (on Amazon RDS: binlog retention hours) if the log expired", err
 	}
 	r := restorer{catalog: t.catalog, server: t.Prefix, at: t.position, byGTID: t.byGTID()}
 	truncated, err := t.history.read(ctx, r.apply)
@@ -162,7 +179,8 @@ func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	if t.mode == "recovery" {
 		return "", "", t.recoverDefinitions(ctx, lost != "")
 	}
-	return lost, "If no captured table has changed since the offset, start once with snapshot.mode=recovery. Otherwise set snapshot.mode=when_needed to take a new snapshot", nil
+	return lost, "If no captured table has changed since the offset, start once with snapshot.mode=recovery. " +
+		"Otherwise set snapshot.mode=when_needed to take a new snapshot", nil
 }
 
 func (t *task) startAtOldest() error {

@@ -142,7 +142,9 @@ func (f *field) civil(c civil) (any, error) {
 		return int32(t.Unix() / (24 * 3600)), nil
 	case f.times == "nanoseconds":
 		if micros := t.UnixMicro(); micros > math.MaxInt64/1000 || micros < math.MinInt64/1000 {
-			return nil, errors.New("the date is outside the years 1678 to 2261, which nanoseconds can represent; change time.precision.mode")
+			return nil, errors.New(
+				"the date is outside the years 1678 to 2261, which nanoseconds can represent; change time.precision.mode",
+			)
 		}
 		return t.UnixNano(), nil
 	case f.inMicros():

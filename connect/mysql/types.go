@@ -50,8 +50,12 @@ type typeMapper struct {
 func newTypeMapper(cfg connect.Config) (m typeMapper, err error) {
 	placeholder := cfg.String("unavailable.value.placeholder")
 	m = typeMapper{
-		decimals: cfg.String("decimal.handling.mode"), binaries: cfg.String("binary.handling.mode"), times: cfg.String("time.precision.mode"),
-		preciseUnsigned: cfg.String("bigint.unsigned.handling.mode") == "precise", adjust: cfg.Bool("enable.time.adjuster"), placeholder: []byte(placeholder),
+		decimals:        cfg.String("decimal.handling.mode"),
+		binaries:        cfg.String("binary.handling.mode"),
+		times:           cfg.String("time.precision.mode"),
+		preciseUnsigned: cfg.String("bigint.unsigned.handling.mode") == "precise",
+		adjust:          cfg.Bool("enable.time.adjuster"),
+		placeholder:     []byte(placeholder),
 	}
 	if digits, ok := strings.CutPrefix(placeholder, "hex:"); ok {
 		if m.placeholder, err = hex.DecodeString(digits); err != nil {
@@ -93,7 +97,9 @@ func (f *field) describe() (kind, *connect.Schema) {
 	case "ENUM":
 		return kindEnum, cdc.Enum(f.readLabels())
 	case "SET":
-		return kindSet, cdc.Semantic(connect.TypeString, "data.EnumSet", connect.Parameter{Name: "allowed", Value: f.readLabels()})
+		return kindSet, cdc.Semantic(
+			connect.TypeString, "data.EnumSet", connect.Parameter{Name: "allowed", Value: f.readLabels()},
+		)
 	case "JSON":
 		return kindJSON, cdc.Semantic(connect.TypeString, "data.Json")
 	case "VECTOR":
@@ -101,15 +107,32 @@ func (f *field) describe() (kind, *connect.Schema) {
 		s.Value = plain(connect.TypeFloat32)
 		return kindVector, s
 	case "POINT":
-		s := cdc.Struct("io.debezium.data.geometry.Point", cdc.Required("x", connect.TypeFloat64), cdc.Required("y", connect.TypeFloat64),
-			cdc.Optional("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32))
+		s := cdc.Struct(
+			"io.debezium.data.geometry.Point",
+			cdc.Required("x", connect.TypeFloat64),
+			cdc.Required("y", connect.TypeFloat64),
+			cdc.Optional("wkb", connect.TypeBytes),
+			cdc.Optional("srid", connect.TypeInt32),
+		)
 		s.Doc = "Geometry (POINT)"
 		return kindPoint, s
 	}
 	switch c.JDBCType {
 	case ddl.Other:
-		s := cdc.Struct("io.debezium.data.geometry.Geometry", cdc.Required("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32),
-			connect.Field{Name: "extensions", Schema: &connect.Schema{Type: connect.TypeMap, Optional: true, Key: plain(connect.TypeString), Value: plain(connect.TypeString)}})
+		s := cdc.Struct(
+			"io.debezium.data.geometry.Geometry",
+			cdc.Required("wkb", connect.TypeBytes),
+			cdc.Optional("srid", connect.TypeInt32),
+			connect.Field{
+				Name: "extensions",
+				Schema: &connect.Schema{
+					Type:     connect.TypeMap,
+					Optional: true,
+					Key:      plain(connect.TypeString),
+					Value:    plain(connect.TypeString),
+				},
+			},
+		)
 		s.Version = 2
 		s.Doc = "Geometry"
 		return kindGeometry, s
@@ -137,7 +160,9 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 		return kindInteger, plain(connect.TypeBoolean)
 	case ddl.Bit:
 		if c.Length > 1 {
-			return kindBits, cdc.Semantic(connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(c.Length)})
+			return kindBits, cdc.Semantic(
+				connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(c.Length)},
+			)
 		}
 		return kindBits, plain(connect.TypeBoolean)
 	case ddl.Float, ddl.Real, ddl.Double:
@@ -175,7 +200,10 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 
 func decimalSchema(precision, scale int) *connect.Schema {
 	s := connect.DecimalSchema(scale)
-	s.Parameters = append(s.Parameters, connect.Parameter{Name: "connect.decimal.precision", Value: strconv.Itoa(precision)})
+	s.Parameters = append(s.Parameters, connect.Parameter{
+		Name:  "connect.decimal.precision",
+		Value: strconv.Itoa(precision),
+	})
 	return s
 }
 

@@ -45,7 +45,11 @@ func (in *inspection) fail(property, format string, args ...any) {
 }
 
 func (in *inspection) warn(property, format string, args ...any) {
-	in.problems = append(in.problems, connect.Problem{Property: property, Message: fmt.Sprintf(format, args...), Warning: true})
+	in.problems = append(in.problems, connect.Problem{
+		Property: property,
+		Message:  fmt.Sprintf(format, args...),
+		Warning:  true,
+	})
 }
 
 // inspect checks the server's set-up without changing it.
@@ -56,9 +60,16 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 	case err != nil:
 		in.fail("database.hostname", "%v", err)
 	case strings.Contains(v["version"], "MariaDB"):
-		in.fail("database.hostname", "MariaDB is not supported: the server's version is %s, and this connector needs MySQL 5.7 or later", v["version"])
+		in.fail(
+			"database.hostname",
+			"MariaDB is not supported: the server's version is %s, and this connector needs MySQL 5.7 or later",
+			v["version"],
+		)
 	case v["log_bin"] != "ON":
-		in.fail("database.hostname", "the binary log is disabled; remove skip-log-bin from the server's options, set log-bin and server-id, and restart it")
+		in.fail(
+			"database.hostname",
+			"the binary log is disabled; remove skip-log-bin from the server's options, set log-bin and server-id, and restart it",
+		)
 	default:
 		if s.mode != "initial_only" {
 			in.checkVariables(v)
@@ -72,28 +83,55 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 func (in *inspection) checkVariables(v variables) {
 	set := func(name, value string) string {
 		if strings.HasPrefix(v["version"], "5.") {
-			return fmt.Sprintf("run: SET GLOBAL %s = '%s'; set it in the server's options too, and reconnect the applications", name, value)
+			return fmt.Sprintf(
+				"run: SET GLOBAL %s = '%s'; set it in the server's options too, and reconnect the applications",
+				name,
+				value,
+			)
 		}
 		return fmt.Sprintf("run: SET PERSIST %s = '%s'; then reconnect the applications", name, value)
 	}
 	if format := cmp.Or(v["binlog_format"], "ROW"); format != "ROW" {
-		in.fail("database.hostname", "binlog_format is %s, so changes are not logged as rows; %s", format, set("binlog_format", "ROW"))
+		in.fail(
+			"database.hostname",
+			"binlog_format is %s, so changes are not logged as rows; %s",
+			format,
+			set("binlog_format", "ROW"),
+		)
 	}
 	if image := v["binlog_row_image"]; image != "FULL" && image != "NOBLOB" {
-		in.fail("database.hostname", "binlog_row_image is %s, so the binary log lacks columns; %s", image, set("binlog_row_image", "FULL"))
+		in.fail(
+			"database.hostname",
+			"binlog_row_image is %s, so the binary log lacks columns; %s",
+			image,
+			set("binlog_row_image", "FULL"),
+		)
 	}
 	if options := v["binlog_row_value_options"]; options != "" {
-		in.fail("database.hostname", "binlog_row_value_options is %s, so the binary log lacks whole JSON values; %s", options, set("binlog_row_value_options", ""))
+		in.fail(
+			"database.hostname",
+			"binlog_row_value_options is %s, so the binary log lacks whole JSON values; %s",
+			options,
+			set("binlog_row_value_options", ""),
+		)
 	}
 	if in.cfg.Bool("include.query") && v["binlog_rows_query_log_events"] != "ON" {
-		in.warn("include.query", "binlog_rows_query_log_events is OFF, so source.query is null; %s", set("binlog_rows_query_log_events", "ON"))
+		in.warn(
+			"include.query",
+			"binlog_rows_query_log_events is OFF, so source.query is null; %s",
+			set("binlog_rows_query_log_events", "ON"),
+		)
 	}
 	if v["server_id"] == in.cfg.String("database.server.id") {
 		in.fail("database.server.id", "%s is the server's own ID; choose another", v["server_id"])
 	}
 	if cmp.Or(v["log_replica_updates"], v["log_slave_updates"]) == "OFF" {
 		if channels, _ := in.conn.either("SHOW REPLICA STATUS", "SHOW SLAVE STATUS"); len(channels) > 0 { // checkPrivileges reports a denial
-			in.warn("database.hostname", "the server is a replica with log_replica_updates=OFF, so replicated changes are not captured; set it to ON in the server's options and restart it")
+			in.warn(
+				"database.hostname",
+				"the server is a replica with log_replica_updates=OFF, so replicated changes are not captured; "+
+					"set it to ON in the server's options and restart it",
+			)
 		}
 	}
 }
@@ -117,12 +155,20 @@ func (in *inspection) checkPrivileges(v variables) {
 		return
 	}
 	if strings.Contains(locking, "percona") {
-		in.warn("snapshot.locking.mode", "backup locks are not used, so a snapshot on MySQL %s takes the global read lock for a moment; to avoid it, set snapshot.locking.mode=none", v["version"])
+		in.warn(
+			"snapshot.locking.mode",
+			"backup locks are not used, so a snapshot on MySQL %s takes the global read lock for a moment; "+
+				"to avoid it, set snapshot.locking.mode=none",
+			v["version"],
+		)
 	}
 	grants, err := in.conn.query("SHOW GRANTS")
 	if err == nil && !slices.ContainsFunc(grants, func(row []string) bool {
 		privileges, _, _ := strings.Cut(row[0], " ON ")
-		return slices.ContainsFunc([]string{"ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES"}, func(p string) bool { return strings.Contains(privileges, p) })
+		return slices.ContainsFunc(
+			[]string{"ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES"},
+			func(p string) bool { return strings.Contains(privileges, p) },
+		)
 	}) {
 		in.warn("database.user", "missing privilege RELOAD, without which a snapshot fails; %s", lockRemedy(in.account))
 	}
@@ -140,12 +186,18 @@ func (in *inspection) checkTables() {
 	}
 	invisible := "or the user cannot see it; for that, run: GRANT SELECT ON database.table TO " + in.account + ";"
 	if len(tables) == 0 {
-		in.warn("table.include.list", "no table matches the filters, whose names have the form DATABASE.TABLE, %s", invisible)
+		in.warn(
+			"table.include.list",
+			"no table matches the filters, whose names have the form DATABASE.TABLE, %s",
+			invisible,
+		)
 		return
 	}
 	for i, pattern := range in.Tables.Include {
 		if !slices.ContainsFunc(tables, func(t listedTable) bool { return pattern.MatchString(t.id.String()) }) {
-			in.warn("table.include.list", "expression %d matches no table in the captured databases, %s", i+1, invisible)
+			in.warn(
+				"table.include.list", "expression %d matches no table in the captured databases, %s", i+1, invisible,
+			)
 		}
 	}
 	var only, ignored []string
@@ -160,7 +212,12 @@ func (in *inspection) checkTables() {
 		}
 		db := t.id.Namespace
 		if len(only) > 0 && !slices.Contains(only, db) || len(only) == 0 && slices.Contains(ignored, db) {
-			in.warn("database.include.list", "changes to %s are not captured, because binlog-do-db or binlog-ignore-db keeps its database out of the binary log; change that option and restart the server", t.id)
+			in.warn(
+				"database.include.list",
+				"changes to %s are not captured, because binlog-do-db or binlog-ignore-db keeps its database out of "+
+					"the binary log; change that option and restart the server",
+				t.id,
+			)
 		}
 		if in.readsRows() && in.SnapshotTables.Match(t.id.String()) {
 			in.checkReadable(t)
@@ -174,10 +231,22 @@ func isComma(r rune) bool { return r == ',' }
 func (in *inspection) checkReadable(t listedTable) {
 	err := in.conn.exec("SHOW CREATE TABLE "+ddl.QuoteTable(t.id), "SELECT 1 FROM "+ddl.QuoteTable(t.id)+" LIMIT 0")
 	if isDenied(err) {
-		in.warn("database.user", "missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;", t.id, ddl.QuoteTable(t.id), in.account)
+		in.warn(
+			"database.user",
+			"missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;",
+			t.id,
+			ddl.QuoteTable(t.id),
+			in.account,
+		)
 	}
 	if t.engine != "InnoDB" && in.cfg.String("snapshot.locking.mode") != "extended" {
-		in.warn("snapshot.locking.mode", "%s uses the engine %s, so its snapshot can contain changes that are then streamed again; set snapshot.locking.mode=extended, or run: ALTER TABLE %s ENGINE = InnoDB;",
-			t.id, t.engine, ddl.QuoteTable(t.id))
+		in.warn(
+			"snapshot.locking.mode",
+			"%s uses the engine %s, so its snapshot can contain changes that are then streamed again; "+
+				"set snapshot.locking.mode=extended, or run: ALTER TABLE %s ENGINE = InnoDB;",
+			t.id,
+			t.engine,
+			ddl.QuoteTable(t.id),
+		)
 	}
 }

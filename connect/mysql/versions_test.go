@@ -16,7 +16,12 @@ func TestOlderVersions(t *testing.T) {
 	for _, version := range []string{"5.7", "8.0"} {
 		t.Run(version, func(t *testing.T) {
 			start := func(id string) *server {
-				return &server{MySQL: testbed.StartMySQLVersion(t, version, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--performance-schema=OFF", "--server-id="+id)}
+				return &server{
+					MySQL: testbed.StartMySQLVersion(
+						t, version, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--performance-schema=OFF",
+						"--server-id="+id,
+					),
+				}
 			}
 			s := start("1")
 			bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
@@ -46,13 +51,25 @@ func TestOlderVersions(t *testing.T) {
 func failsOver(d *database, replica *server) {
 	const swap = "ALTER TABLE t CHANGE a b int, CHANGE b a int"
 	d.config["column.exclude.list"] = "failover.t.b"
-	replica.Exec("", "FLUSH BINARY LOGS", fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %s, MASTER_USER = '%s', MASTER_PASSWORD = '%s', MASTER_AUTO_POSITION = 1 /*!80000 , MASTER_SSL = 1 */",
-		d.server.Host, d.server.Port, testbed.MySQLUser, testbed.Password), "START SLAVE")
+	replica.Exec(
+		"",
+		"FLUSH BINARY LOGS",
+		fmt.Sprintf(
+			"CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %s, MASTER_USER = '%s', MASTER_PASSWORD = '%s', "+
+				"MASTER_AUTO_POSITION = 1 /*!80000 , MASTER_SSL = 1 */",
+			d.server.Host,
+			d.server.Port,
+			testbed.MySQLUser,
+			testbed.Password,
+		),
+		"START SLAVE",
+	)
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, a int, b int); INSERT INTO t VALUES (1, 10, 20)")
 	d.expect("t r [1 10] last")
 	d.exec(swap, "INSERT INTO t VALUES (2, 10, 20), (3, 10, 20)", swap)
 	d.expect("t c [2 20]")
-	got := replica.value(fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', 60)", d.server.value("SELECT @@global.gtid_executed")))
+	got := replica.value(fmt.Sprintf("SELECT WAIT_FOR_EXECUTED_GTID_SET('%s', 60)",
+		d.server.value("SELECT @@global.gtid_executed")))
 	if got != "0" {
 		d.Fatal("the replica does not catch up")
 	}
@@ -86,10 +103,15 @@ func followsOnlineChange(d *database) {
 	d.config["table.include.list"] = "online.t"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE TABLE __t_new (id int PRIMARY KEY, a int)")
 	d.expect("t r [1] last")
-	d.exec("RENAME TABLE t TO _t_old, __t_new TO t; DROP TABLE _t_old", "create /* gh-ost */ table `online`.`_t_gho` like `online`.`t`",
-		"alter /* gh-ost */ table `online`.`_t_gho` add b int first", "INSERT INTO _t_gho VALUES (0, 0, 0); INSERT INTO t VALUES (2, 3)")
+	d.exec(
+		"RENAME TABLE t TO _t_old, __t_new TO t; DROP TABLE _t_old",
+		"create /* gh-ost */ table `online`.`_t_gho` like `online`.`t`",
+		"alter /* gh-ost */ table `online`.`_t_gho` add b int first",
+		"INSERT INTO _t_gho VALUES (0, 0, 0); INSERT INTO t VALUES (2, 3)",
+	)
 	d.expect("t c [2 3]")
-	d.exec("rename /* gh-ost */ table `online`.`t` to `online`.`_t_del`, `online`.`_t_gho` to `online`.`t`", "INSERT INTO t VALUES (4, 5, 6), (7, 8, 9)")
+	d.exec("rename /* gh-ost */ table `online`.`t` to `online`.`_t_del`, `online`.`_t_gho` to `online`.`t`",
+		"INSERT INTO t VALUES (4, 5, 6), (7, 8, 9)")
 	d.oneByOne("t c [4 5 6]", "t c [7 8 9]")
 }
 
@@ -114,7 +136,8 @@ func warnsOfPreparedXA(d *database) {
 	d.exec("XA START 'a'; INSERT INTO t VALUES (2); XA END 'a'; XA PREPARE 'a'")
 	source := d.start()
 	got := summary(source.Next())
-	d.exec("XA START 'b'; INSERT INTO t VALUES (3); XA END 'b'; XA PREPARE 'b'; XA COMMIT 'b'", "XA START 'a2'; INSERT INTO t VALUES (4); XA END 'a2'; XA COMMIT 'a2' ONE PHASE")
+	d.exec("XA START 'b'; INSERT INTO t VALUES (3); XA END 'b'; XA PREPARE 'b'; XA COMMIT 'b'",
+		"XA START 'a2'; INSERT INTO t VALUES (4); XA END 'a2'; XA COMMIT 'a2' ONE PHASE")
 	d.exec("XA COMMIT 'a'")
 	if got += ", " + summary(source.Next()) + ", " + summary(source.Next()); got != "t r [1] last, t c [3], t c [4]" {
 		d.Errorf("got %s", got)
@@ -131,7 +154,9 @@ func capturesHiddenColumns(d *database) {
 	defer d.exec("SET GLOBAL show_gipk_in_create_table_and_information_schema = ON")
 	create := func(name string) {
 		d.exec("SET sql_generate_invisible_primary_key = ON",
-			"CREATE TABLE "+name+" (a int, v int AS (a + 1), s int AS (a + 2) STORED, i int INVISIBLE DEFAULT 9, KEY ((a * 2)))", "INSERT INTO "+name+" (a) VALUES (5)")
+			"CREATE TABLE "+name+
+				" (a int, v int AS (a + 1), s int AS (a + 2) STORED, i int INVISIBLE DEFAULT 9, KEY ((a * 2)))",
+			"INSERT INTO "+name+" (a) VALUES (5)")
 	}
 	create("t")
 	d.expect("t r [1 5 6 7 9] last")
@@ -142,12 +167,14 @@ func capturesHiddenColumns(d *database) {
 
 // authenticates also limits TLS to a cipher suite of MySQL 5.7.
 func authenticates(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY)", "SET GLOBAL tls_version = 'TLSv1.2', GLOBAL ssl_cipher = 'AES128-GCM-SHA256'; ALTER INSTANCE RELOAD TLS")
+	d.exec("CREATE TABLE t (id int PRIMARY KEY)",
+		"SET GLOBAL tls_version = 'TLSv1.2', GLOBAL ssl_cipher = 'AES128-GCM-SHA256'; ALTER INSTANCE RELOAD TLS")
 	defer d.exec("SET GLOBAL tls_version = DEFAULT, GLOBAL ssl_cipher = DEFAULT; ALTER INSTANCE RELOAD TLS")
 	for _, plugin := range []string{"mysql_native_password", "caching_sha2_password", "sha256_password"} {
 		for _, mode := range []string{"disabled", "required"} {
 			user := plugin + mode
-			d.exec("CREATE USER "+user+" IDENTIFIED WITH "+plugin+" BY 'a password of more than twenty bytes'", "GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+user)
+			d.exec("CREATE USER "+user+" IDENTIFIED WITH "+plugin+" BY 'a password of more than twenty bytes'",
+				"GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO "+user)
 			d.config["database.user"] = user
 			d.config["database.password"] = "a password of more than twenty bytes"
 			d.config["database.ssl.mode"] = mode
@@ -181,10 +208,21 @@ func TestClearPasswordNeedsTLS(t *testing.T) {
 			response, _ := io.ReadAll(io.LimitReader(c, int64(header[0])|int64(header[1])<<8))
 			return response
 		}
-		exchange(0, "\x0a8.0.0\x00\x01\x00\x00\x0012345678\x00\x00\x82\x2d\x00\x00\x08\x00\x15"+strings.Repeat("\x00", 10)+"123456789012\x00mysql_native_password\x00")
+		exchange(
+			0,
+			"\x0a8.0.0\x00\x01\x00\x00\x0012345678\x00\x00\x82\x2d\x00\x00\x08\x00\x15"+strings.Repeat("\x00", 10)+
+				"123456789012\x00mysql_native_password\x00",
+		)
 		received <- exchange(2, "\xfemysql_clear_password\x00")
 	}()
-	config := map[string]string{"database.user": "u", "database.password": "secret", "database.ssl.mode": "disabled", "database.server.id": "7", "topic.prefix": "p", historyPrefix + "kafka.topic": "h"}
+	config := map[string]string{
+		"database.user":               "u",
+		"database.password":           "secret",
+		"database.ssl.mode":           "disabled",
+		"database.server.id":          "7",
+		"topic.prefix":                "p",
+		historyPrefix + "kafka.topic": "h",
+	}
 	config["database.hostname"], config["database.port"], _ = net.SplitHostPort(listener.Addr().String())
 	_, err := dial(t.Context(), connecttest.Env(t, properties(), config))
 	if got := <-received; len(got) > 0 || !strings.Contains(fmt.Sprint(err), "clear text") {

@@ -33,7 +33,8 @@ type document struct{ index, id string }
 type errNotObject struct{ value string }
 
 func (e errNotObject) Error() string {
-	return "the value has the type " + e.value + ", but a document must be a JSON object; use a value.converter that parses it, such as JsonConverter, or the transform HoistField"
+	return "the value has the type " + e.value +
+		", but a document must be a JSON object; use a value.converter that parses it, such as JsonConverter, or the transform HoistField"
 }
 
 // topicSettings is the settings that depend on the topic.
@@ -141,7 +142,11 @@ func keyText(key any) (string, error) {
 		}
 	case nil:
 	default:
-		return "", fmt.Errorf("the key has the type %s, but it must be a string or an integer (take one field with the transform ExtractField$Key, or set key.ignore=true)", convert.Describe(key))
+		return "", fmt.Errorf(
+			"the key has the type %s, but it must be a string or an integer (take one field with the transform "+
+				"ExtractField$Key, or set key.ignore=true)",
+			convert.Describe(key),
+		)
 	}
 	return "", errors.New("the key is null or empty (set one with the transform ValueToKey, or set key.ignore=true)")
 }
@@ -163,7 +168,8 @@ func (b *builder) version(r *connect.SinkRecord) (int64, error) {
 		}
 		break
 	}
-	return 0, fmt.Errorf("the header %s of external.version.header is missing or is not a non-negative integer", b.versionHeader)
+	return 0, fmt.Errorf("the header %s of external.version.header is missing or is not a non-negative integer",
+		b.versionHeader)
 }
 
 func (b *builder) routing(r *connect.SinkRecord, source []byte) (string, error) {

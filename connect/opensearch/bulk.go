@@ -49,11 +49,13 @@ func (it item) outcome(a *action) outcome {
 			return written
 		}
 		return conflict
-	case strings.Contains(e.Reason, "no write index"), strings.Contains(e.Reason, "only write ops"), strings.Contains(e.Reason, "pipeline with id"):
+	case strings.Contains(e.Reason, "no write index"), strings.Contains(e.Reason, "only write ops"),
+		strings.Contains(e.Reason, "pipeline with id"):
 		return fatal // illegal_argument_exception, but every document would be skipped
 	}
 	switch e.Type {
-	case "mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception", "mapper_exception",
+	case "mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
+		"mapper_exception",
 		"illegal_argument_exception", "action_request_validation_exception":
 		return malformed
 	}
@@ -112,7 +114,8 @@ func (s *sink) bulk(ctx context.Context, actions []*action) error {
 			} else {
 				remaining = append(remaining, actions[i])
 				if reason == nil {
-					reason = fmt.Errorf("index %s: status %d: %w", actions[i].document.index, items[i].Status, items[i].Error)
+					reason = fmt.Errorf("index %s: status %d: %w",
+						actions[i].document.index, items[i].Status, items[i].Error)
 				}
 			}
 		}
@@ -166,7 +169,12 @@ func parseItems(resp *httpclient.Response, n int) (items []item, _ error) {
 		}
 	}
 	if err != nil || len(items) != n {
-		return nil, fmt.Errorf("invalid bulk response with %d results for %d actions; check that connection.url is the cluster's: %w", len(items), n, resp.Err())
+		return nil, fmt.Errorf(
+			"invalid bulk response with %d results for %d actions; check that connection.url is the cluster's: %w",
+			len(items),
+			n,
+			resp.Err(),
+		)
 	}
 	return items, nil
 }
@@ -178,7 +186,8 @@ func (s *sink) rejected(ctx context.Context, actions []*action, resp *httpclient
 	switch {
 	case resp.OK():
 		return fmt.Errorf("bulk response too large: more than %d bytes; lower batch.size", maxResponseBytes)
-	case resp.Status != http.StatusRequestEntityTooLarge && kind != "x_content_parse_exception" && kind != "json_parse_exception":
+	case resp.Status != http.StatusRequestEntityTooLarge && kind != "x_content_parse_exception" &&
+		kind != "json_parse_exception":
 		return failure(resp)
 	case len(actions) == 1:
 		return s.settle(ctx, actions[0], malformed, failure(resp))
@@ -203,13 +212,16 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 		s.conflicts.Add(1)
 	case o != conflict:
 	case s.onConflict == "fail":
-		err = s.bad.Fail(ctx, a.record, fmt.Errorf("%w; to keep the stored document, set behavior.on.version.conflict=warn", reason))
+		err = s.bad.Fail(
+			ctx, a.record, fmt.Errorf("%w; to keep the stored document, set behavior.on.version.conflict=warn", reason),
+		)
 	case s.onConflict == "report":
 		err = s.bad.Skip(ctx, a.record, reason, false)
 	default:
 		s.conflicts.Add(1)
 		if s.onConflict == "warn" {
-			s.env.Log.Warn("version conflict; keeping the stored document", "record", a.record.Origin.String(), "error", reason)
+			s.env.Log.Warn("version conflict; keeping the stored document",
+				"record", a.record.Origin.String(), "error", reason)
 		}
 	}
 	a.done = err == nil

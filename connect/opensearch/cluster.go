@@ -35,7 +35,13 @@ type cluster struct {
 
 func newCluster(s *settings, retried func(error)) *cluster {
 	backoff := httpclient.Backoff{Retries: int(s.cfg.Int("max.retries")), Initial: s.cfg.Millis("retry.backoff.ms")}
-	return &cluster{settings: s, http: httpclient.New(s.client), backoff: backoff, retried: retried, failed: make([]atomic.Pointer[time.Time], len(s.nodes))}
+	return &cluster{
+		settings: s,
+		http:     httpclient.New(s.client),
+		backoff:  backoff,
+		retried:  retried,
+		failed:   make([]atomic.Pointer[time.Time], len(s.nodes)),
+	}
 }
 
 // next returns the index of the node to try first.
@@ -171,7 +177,8 @@ func (c *cluster) create(ctx context.Context, name string) error {
 	}
 	err := c.put(ctx, "/_data_stream"+path, nil)
 	if err != nil && strings.Contains(err.Error(), "no matching index template") {
-		return fmt.Errorf("%w; create an index template with a data_stream object whose index_patterns match the name", err)
+		return fmt.Errorf("%w; create an index template with a data_stream object whose index_patterns match the name",
+			err)
 	}
 	return err
 }
@@ -257,7 +264,8 @@ func (c *cluster) checkVersion(ctx context.Context) error {
 	}
 	major, _, _ := strings.Cut(info.Version.Number, ".")
 	if n, _ := strconv.Atoi(major); n < 7 && info.Version.Distribution != "opensearch" {
-		return fmt.Errorf("version %.20s of Elasticsearch is not supported; version 7 or later is required", info.Version.Number)
+		return fmt.Errorf("version %.20s of Elasticsearch is not supported; version 7 or later is required",
+			info.Version.Number)
 	}
 	return nil
 }

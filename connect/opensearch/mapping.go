@@ -61,7 +61,10 @@ func (m *mapper) mapping(s *connect.Schema, depth int) object {
 func scalarMapping(s *connect.Schema) object {
 	kind := map[connect.Type]string{
 		connect.TypeInt8: "byte", connect.TypeInt16: "short", connect.TypeInt32: "integer", connect.TypeInt64: "long",
-		connect.TypeFloat32: "float", connect.TypeFloat64: "double", connect.TypeBoolean: "boolean", connect.TypeBytes: "binary",
+		connect.TypeFloat32: "float",
+		connect.TypeFloat64: "double",
+		connect.TypeBoolean: "boolean",
+		connect.TypeBytes:   "binary",
 	}[s.Type]
 	switch {
 	case s.Type == connect.TypeString:
@@ -130,7 +133,8 @@ type converter = func(*connect.Schema, any) (any, error)
 
 func structValue(v *connect.Struct, child converter) (any, error) {
 	if len(v.Values) != len(v.Schema.Fields) {
-		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields", len(v.Values), len(v.Schema.Fields))
+		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields",
+			len(v.Values), len(v.Schema.Fields))
 	}
 	members := make(connect.Map, len(v.Values))
 	for i, f := range v.Schema.Fields {

@@ -65,7 +65,14 @@ func (s *settings) warn(property, message string) {
 
 func commonSettings(env connect.Env, tlsPrefix string) *settings {
 	c := env.Config
-	s := &settings{cfg: c, keyID: idKey, otherID: idOffset, onConflict: "ignore", streamTimestamp: timestampField, renames: map[string]string{}}
+	s := &settings{
+		cfg:             c,
+		keyID:           idKey,
+		otherID:         idOffset,
+		onConflict:      "ignore",
+		streamTimestamp: timestampField,
+		renames:         map[string]string{},
+	}
 	s.client.ConnectTimeout = c.Millis("connection.timeout.ms")
 	s.client.Timeout = c.Millis("read.timeout.ms")
 	user := c.String("connection.username")
@@ -74,14 +81,19 @@ func commonSettings(env connect.Env, tlsPrefix string) *settings {
 		s.fail("connection.username", "connection.username and connection.password must be set together")
 	}
 	urls := c.List("connection.url")
-	secure := slices.ContainsFunc(urls, func(text string) bool { return strings.HasPrefix(strings.ToLower(text), "https:") })
+	secure := slices.ContainsFunc(urls, func(text string) bool {
+		return strings.HasPrefix(strings.ToLower(text), "https:")
+	})
 	for _, text := range urls {
 		if !strings.Contains(text, "://") && !strings.Contains(text, "@") {
 			text = "http://" + text
 		}
 		u, err := httpclient.ParseURL(text)
 		if err != nil || strings.Contains(text, "?") {
-			s.fail("connection.url", "invalid URL: each must have the form http://host:port or https://host:port, optionally with a path")
+			s.fail(
+				"connection.url",
+				"invalid URL: each must have the form http://host:port or https://host:port, optionally with a path",
+			)
 			return s
 		}
 		if secure {
@@ -114,11 +126,14 @@ func confluentSettings(env connect.Env) *settings {
 	s := commonSettings(env, "elastic.https.")
 	c := env.Config
 	var err error
-	s.client.Proxy, err = httpclient.Proxy(c.String("proxy.host"), c.Int("proxy.port"), c.String("proxy.username"), c.String("proxy.password"))
+	s.client.Proxy, err = httpclient.Proxy(
+		c.String("proxy.host"), c.Int("proxy.port"), c.String("proxy.username"), c.String("proxy.password"),
+	)
 	if err != nil {
 		s.fail("proxy.host", "%v", err)
 	}
-	if c.String("elastic.security.protocol") == "SSL" && slices.ContainsFunc(s.nodes, func(n node) bool { return !n.secure() }) {
+	if c.String("elastic.security.protocol") == "SSL" &&
+		slices.ContainsFunc(s.nodes, func(n node) bool { return !n.secure() }) {
 		s.fail("connection.url", "elastic.security.protocol=SSL requires URLs that start with https://")
 	}
 	s.upsert = c.String("write.method") == "UPSERT"
@@ -141,7 +156,11 @@ func confluentSettings(env connect.Env) *settings {
 		s.fail("data.stream.dataset", "data.stream.type and data.stream.dataset must be set together")
 	case len(c.List("topic.index.map")) > 0:
 		s.readRenames("topic.index.map")
-		s.warn("topic.index.map", "it applies here, but recent versions of the Java connector ignore it; remove it to keep writing to indexes named after the topics")
+		s.warn(
+			"topic.index.map",
+			"it applies here, but recent versions of the Java connector ignore it; "+
+				"remove it to keep writing to indexes named after the topics",
+		)
 	}
 	s.streamName = func(topic string) string {
 		namespace := strings.ReplaceAll(cmp.Or(c.String("data.stream.namespace"), "${topic}"), "${topic}", topic)
@@ -159,7 +178,8 @@ func aivenSettings(env connect.Env) *settings {
 	if c.Bool("connection.trust.all.certificates") && s.client.TLS != nil {
 		s.client.TLS.InsecureSkipVerify = true
 		s.client.TLS.VerifyConnection = nil
-		s.warn("connection.trust.all.certificates", "the server is not authenticated; set connection.ssl.truststore.location instead")
+		s.warn("connection.trust.all.certificates",
+			"the server is not authenticated; set connection.ssl.truststore.location instead")
 	}
 	s.upsert = c.String("index.write.method") == "upsert"
 	s.otherID = c.String("key.ignore.id.strategy")
@@ -213,7 +233,11 @@ func (s *settings) readRenames(property string) {
 		topic = strings.TrimSpace(topic)
 		name = strings.TrimSpace(name)
 		if err := checkName(name); err != nil || topic == "" || s.renames[topic] != "" {
-			s.fail(property, "invalid entry %.300q: each must be topic:name, with a valid lowercase index name and a topic of its own", pair)
+			s.fail(
+				property,
+				"invalid entry %.300q: each must be topic:name, with a valid lowercase index name and a topic of its own",
+				pair,
+			)
 		}
 		s.renames[topic] = name
 	}
@@ -228,7 +252,8 @@ func (s *settings) checkCombinations(writeMethod string) {
 	case s.stream && s.upsert:
 		s.fail(writeMethod, "a data stream is append-only, so it does not support upserts")
 	case s.stream && deletes:
-		s.fail("behavior.on.null.values", "a data stream is append-only, so it does not support deletes; use ignore or fail")
+		s.fail("behavior.on.null.values",
+			"a data stream is append-only, so it does not support deletes; use ignore or fail")
 	case deletes && (s.keyID != idKey || s.cfg.Bool("key.ignore") && s.otherID != idKey):
 		s.warn("behavior.on.null.values", "tombstones delete nothing, because document IDs are not record keys")
 	}
@@ -265,8 +290,11 @@ func indexName(topic string) string {
 func checkName(name string) error {
 	if name == "" || name == "." || name == ".." || len(name) > 255 || name != strings.ToLower(name) ||
 		strings.Contains("-_+", name[:1]) || strings.ContainsAny(name, `\/*?"<>|,#: `) {
-		return fmt.Errorf(`invalid index name %.300q: it must be lowercase, start with none of -_+ and contain no space and none of \/*?"<>|,#; `+
-			"rename the topic with a transform such as RegexRouter", name)
+		return fmt.Errorf(
+			`invalid index name %.300q: it must be lowercase, start with none of -_+ and contain no space and none of \/*?"<>|,#; `+
+				"rename the topic with a transform such as RegexRouter",
+			name,
+		)
 	}
 	return nil
 }

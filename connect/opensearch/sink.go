@@ -63,9 +63,13 @@ func (s *sink) report(activity string) {
 	p.Gauges["version_conflicts"] = float64(conflicts)
 	p.Gauges["retries"] = float64(s.retries.Load())
 	if conflicts > 0 {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("%d records were not written because of version conflicts. That is expected when records "+
-			"are repeated after a restart; if the number keeps growing, the topic was recreated or repartitioned and needs a new index, "+
-			"or keys repeat in a data stream, which needs key.ignore=true", conflicts))
+		p.Warnings = append(p.Warnings, fmt.Sprintf(
+			"%d records were not written because of version conflicts. That is expected when records "+
+				"are repeated after a restart; if the number keeps growing, "+
+				"the topic was recreated or repartitioned and needs a new index, "+
+				"or keys repeat in a data stream, which needs key.ignore=true",
+			conflicts,
+		))
 	}
 	if s.collision != "" {
 		p.Warnings = append(p.Warnings, s.collision)
@@ -113,8 +117,13 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		s.topics.Put(r.Topic, t, 3*len(r.Topic))
 	}
 	if t.id == idOffset && t.origin != r.Origin.Topic && s.collision == "" {
-		s.collision = fmt.Sprintf("topics %s and %s are both renamed to %s, so records with the same partition and offset get the same "+
-			"document ID and only one is kept; use keys as IDs, or map the topics to the index instead of renaming them", t.origin, r.Origin.Topic, r.Topic)
+		s.collision = fmt.Sprintf(
+			"topics %s and %s are both renamed to %s, so records with the same partition and offset get the same "+
+				"document ID and only one is kept; use keys as IDs, or map the topics to the index instead of renaming them",
+			t.origin,
+			r.Origin.Topic,
+			r.Topic,
+		)
 		s.env.Log.Warn(s.collision)
 	}
 	a, err := s.builder.build(r, t.topicSettings)
@@ -124,7 +133,9 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 	case err != nil && s.cfg.Bool("drop.invalid.message"):
 		return nil, s.bad.Skip(ctx, r, err, true)
 	case err != nil:
-		return nil, s.bad.Fail(ctx, r, fmt.Errorf("invalid record: %w; to skip such records, set drop.invalid.message=true", err))
+		return nil, s.bad.Fail(
+			ctx, r, fmt.Errorf("invalid record: %w; to skip such records, set drop.invalid.message=true", err),
+		)
 	case a == nil:
 		return nil, nil
 	}
@@ -137,7 +148,11 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 	schema := r.ValueSchema
 	if !t.mapped && !t.ignoreSchema && r.Value != nil && schema != nil && schema.Type == connect.TypeStruct {
 		if err := s.createMapping(ctx, t.index, schema); err != nil {
-			return nil, fmt.Errorf("cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true", t.index, err)
+			return nil, fmt.Errorf(
+				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
+				t.index,
+				err,
+			)
 		}
 		t.mapped = true
 	}
@@ -147,7 +162,12 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error) error {
 	behavior := s.cfg.String("behavior.on.malformed.documents")
 	if behavior == "fail" {
-		return s.bad.Fail(ctx, r, fmt.Errorf("malformed document: %w; to skip such documents, set behavior.on.malformed.documents=warn", cause))
+		return s.bad.Fail(
+			ctx,
+			r,
+			fmt.Errorf("malformed document: %w; to skip such documents, set behavior.on.malformed.documents=warn",
+				cause),
+		)
 	}
 	return s.bad.Skip(ctx, r, fmt.Errorf("malformed document: %w", cause), behavior == "warn")
 }

@@ -32,7 +32,9 @@ type task struct {
 }
 
 func properties(url string, more ...string) map[string]string {
-	props := map[string]string{"connection.url": url, "retry.backoff.ms": "1", "connection.timeout.ms": "120000", "read.timeout.ms": "120000"}
+	props := map[string]string{
+		"connection.url": url, "retry.backoff.ms": "1", "connection.timeout.ms": "120000", "read.timeout.ms": "120000",
+	}
 	for i := 0; i < len(more); i += 2 {
 		props[more[i]] = more[i+1]
 	}
@@ -44,7 +46,11 @@ func open(t *testing.T, class int, url string, more ...string) *task {
 	c := Plugins().Connectors[class]
 	props := properties(url, more...)
 	env := connecttest.Env(t, c.Config, props)
-	s := &task{T: t, host: env.Host.(*connecttest.Host), worker: connecttest.SinkTask{Tolerate: props["errors.tolerance"] == "all"}}
+	s := &task{
+		T:      t,
+		host:   env.Host.(*connecttest.Host),
+		worker: connecttest.SinkTask{Tolerate: props["errors.tolerance"] == "all"},
+	}
 	var err error
 	if s.Sink, err = c.Sink(t.Context(), env, &s.worker); err != nil {
 		t.Fatal(err)
@@ -176,9 +182,16 @@ func TestFailuresNeverCountAsWritten(t *testing.T) {
 		{[]any{307}, "redirects are not followed", 0},
 		{[]any{ok}, "1 results for 2 actions", 0},
 		{[]any{ok + ` {"index":{}}`}, "1 results for 2 actions", 0},
-		{[]any{ok + ` {"index":{"status":400,"error":{"type":"illegal_argument_exception","reason":"no write index is defined"}}}`}, "t-0 at offset 1", 1},
+		{
+			[]any{ok + ` {"index":{"status":400,"error":{"type":"illegal_argument_exception","reason":"no write index is defined"}}}`},
+			"t-0 at offset 1",
+			1,
+		},
 	} {
-		err := open(t, confluent, newScript(t, c.responses...).url, "max.retries", "1", "behavior.on.malformed.documents", "ignore").try(numbered("a", "b")...)
+		err := open(
+			t, confluent, newScript(t, c.responses...).url, "max.retries", "1",
+			"behavior.on.malformed.documents", "ignore",
+		).try(numbered("a", "b")...)
 		var partial connect.PartialError
 		contains(t, err, c.want)
 		equal(t, []any{errors.As(err, &partial), partial.Written}, []any{true, c.written})
@@ -187,19 +200,28 @@ func TestFailuresNeverCountAsWritten(t *testing.T) {
 
 func TestRequestsAreLimitedAndFailOver(t *testing.T) {
 	s := newScript(t, 413)
-	open(t, confluent, s.url, "batch.size", "4", "max.in.flight.requests", "1").put(numbered("a", "b", "c", "d", "e")...)
+	open(t, confluent, s.url, "batch.size", "4", "max.in.flight.requests", "1").
+		put(numbered("a", "b", "c", "d", "e")...)
 	equal(t, s.sent(), "[0123 01 23 4]")
 
 	s = newScript(t)
-	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		panic(http.ErrAbortHandler)
+	}))
 	defer down.Close()
-	open(t, confluent, down.URL+","+s.url, "bulk.size.bytes", "170", "max.retries", "0").put(numbered("a", "b", "c", "d", "e")...)
+	open(t, confluent, down.URL+","+s.url, "bulk.size.bytes", "170", "max.retries", "0").
+		put(numbered("a", "b", "c", "d", "e")...)
 	equal(t, s.sent(), "[01 23 4]")
 }
 
 func TestMalformedDocuments(t *testing.T) {
 	dead := []string{"errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead"}
-	contains(t, open(t, confluent, newScript(t, invalid).url, dead...).try(numbered("a")...), "t-0 at offset 0", "behavior.on.malformed.documents")
+	contains(
+		t,
+		open(t, confluent, newScript(t, invalid).url, dead...).try(numbered("a")...),
+		"t-0 at offset 0",
+		"behavior.on.malformed.documents",
+	)
 
 	s := open(t, aiven, newScript(t, invalid+" "+ok).url, append(dead, "behavior.on.malformed.documents", "report")...)
 	s.put(append(numbered("a", "b"), record("t", "c", `"text"`))...)
@@ -221,7 +243,11 @@ func TestInvalidRecords(t *testing.T) {
 		equal(t, s.sent(), "[0]")
 	}
 	for _, topic := range []string{"__all", "a,b", "a*", "a/_doc"} {
-		contains(t, open(t, confluent, newScript(t).url, "drop.invalid.message", "true").try(record(topic, "a", `{}`)), "invalid index name")
+		contains(
+			t,
+			open(t, confluent, newScript(t).url, "drop.invalid.message", "true").try(record(topic, "a", `{}`)),
+			"invalid index name",
+		)
 	}
 }
 
@@ -235,13 +261,43 @@ func TestActions(t *testing.T) {
 		want  string
 	}{
 		{confluent, nil, `{"index":{"_index":"my.topic","_id":"7","version_type":"external","version":0}} ` + value},
-		{confluent, []string{"external.version.header", "v", "topic.index.map", "_My.Topic:x"}, `{"index":{"_index":"x","_id":"7","version_type":"external","version":42}} ` + value},
-		{confluent, []string{"topic.key.ignore", "a,_My.Topic"}, `{"index":{"_index":"my.topic","_id":"_My.Topic+0+0"}} ` + value},
+		{
+			confluent,
+			[]string{"external.version.header", "v", "topic.index.map", "_My.Topic:x"},
+			`{"index":{"_index":"x","_id":"7","version_type":"external","version":42}} ` + value,
+		},
+		{
+			confluent,
+			[]string{"topic.key.ignore", "a,_My.Topic"},
+			`{"index":{"_index":"my.topic","_id":"_My.Topic+0+0"}} ` + value,
+		},
 		{confluent, []string{"use.autogenerated.ids", "true"}, `{"index":{"_index":"my.topic"}} ` + value},
-		{confluent, []string{"data.stream.type", "LOGS", "data.stream.dataset", "d"}, `{"create":{"_index":"logs-d-_my.topic","_id":"7"}} {"at":2,"@timestamp":1700000000000}`},
-		{confluent, []string{"external.resource.usage", "datastream", "topic.to.external.resource.mapping", "_My.Topic:s", "data.stream.timestamp.field", "x,at,@timestamp"}, `{"create":{"_index":"s","_id":"7"}} {"at":2,"@timestamp":2}`},
-		{aiven, []string{"data.stream.enabled", "true", "data.stream.prefix", "p"}, `{"create":{"_index":"p-my.topic","_id":"7"}} {"at":2,"@timestamp":1}`},
-		{aiven, []string{"key.ignore", "true", "key.ignore.id.strategy", "none", "routing.type", "value", "routing.type.record.value.path", "/at"}, `{"index":{"_index":"my.topic","routing":"2"}} ` + value},
+		{
+			confluent,
+			[]string{"data.stream.type", "LOGS", "data.stream.dataset", "d"},
+			`{"create":{"_index":"logs-d-_my.topic","_id":"7"}} {"at":2,"@timestamp":1700000000000}`,
+		},
+		{
+			confluent,
+			[]string{
+				"external.resource.usage", "datastream", "topic.to.external.resource.mapping", "_My.Topic:s",
+				"data.stream.timestamp.field", "x,at,@timestamp",
+			},
+			`{"create":{"_index":"s","_id":"7"}} {"at":2,"@timestamp":2}`,
+		},
+		{
+			aiven,
+			[]string{"data.stream.enabled", "true", "data.stream.prefix", "p"},
+			`{"create":{"_index":"p-my.topic","_id":"7"}} {"at":2,"@timestamp":1}`,
+		},
+		{
+			aiven,
+			[]string{
+				"key.ignore", "true", "key.ignore.id.strategy", "none", "routing.type", "value",
+				"routing.type.record.value.path", "/at",
+			},
+			`{"index":{"_index":"my.topic","routing":"2"}} ` + value,
+		},
 	} {
 		s := newScript(t)
 		open(t, c.class, s.url, c.props...).put(r)
@@ -310,12 +366,27 @@ func typed(topic string) connect.Record {
 	add("ts", connect.TimestampSchema(), time.UnixMilli(1700000000000))
 	add("day", connect.DateSchema(), time.Unix(19000*86400, 0))
 	add("list", &connect.Schema{Type: connect.TypeArray, Value: of(connect.TypeBoolean)}, []any{true})
-	add("names", &connect.Schema{Type: connect.TypeMap, Key: text, Value: of(connect.TypeInt64)}, connect.Map{{Key: "k", Value: int64(1)}})
-	add("ids", &connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: of(connect.TypeFloat64)}, connect.Map{{Key: int32(2), Value: 0.5}})
-	return connect.Record{Topic: topic, Key: "k", ValueSchema: value.Schema, Value: value, Timestamp: time.UnixMilli(1700000000000)}
+	add(
+		"names",
+		&connect.Schema{Type: connect.TypeMap, Key: text, Value: of(connect.TypeInt64)},
+		connect.Map{{Key: "k", Value: int64(1)}},
+	)
+	add(
+		"ids",
+		&connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: of(connect.TypeFloat64)},
+		connect.Map{{Key: int32(2), Value: 0.5}},
+	)
+	return connect.Record{
+		Topic:       topic,
+		Key:         "k",
+		ValueSchema: value.Schema,
+		Value:       value,
+		Timestamp:   time.UnixMilli(1700000000000),
+	}
 }
 
-const typedDocument = `{"i8":1,"i16":5,"f32":1.5,"s":"x","b":"aGk=","dec":12.5,"ts":1700000000000,"day":19000,"list":[true],"names":{"k":1},"ids":[{"key":2,"value":0.5}]}`
+const typedDocument = `{"i8":1,"i16":5,"f32":1.5,"s":"x","b":"aGk=","dec":12.5,"ts":1700000000000,"day":19000,` +
+	`"list":[true],"names":{"k":1},"ids":[{"key":2,"value":0.5}]}`
 
 func TestValues(t *testing.T) {
 	s := newScript(t)

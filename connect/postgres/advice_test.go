@@ -10,7 +10,8 @@ import (
 
 func TestLeftoversDoNotDropThePublication(t *testing.T) {
 	got := leftovers(settingsWith(t, "slot.name", "av").cfg)
-	if strings.Contains(got, "DROP PUBLICATION") || !strings.Contains(got, "may share it") || !strings.HasSuffix(got, "use the slot, run: "+dropSlotSQL("av")) {
+	if strings.Contains(got, "DROP PUBLICATION") || !strings.Contains(got, "may share it") ||
+		!strings.HasSuffix(got, "use the slot, run: "+dropSlotSQL("av")) {
 		t.Errorf("got %s", got)
 	}
 }
@@ -40,10 +41,14 @@ func TestNullsRemedy(t *testing.T) {
 func keylessTables(d *database) {
 	d.exec("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE audit AS SELECT 1 AS n",
 		"CREATE ROLE weak LOGIN REPLICATION PASSWORD 'weak'; GRANT SELECT ON orders, audit TO weak")
-	d.problem(true, `will reject UPDATE and DELETE on its tables without a replica identity; add a primary key, or run: ALTER TABLE "public"."audit"`)
+	d.problem(
+		true,
+		`will reject UPDATE and DELETE on its tables without a replica identity; add a primary key, or run: ALTER TABLE "public"."audit"`,
+	)
 	d.config["table.include.list"] = "public.orders"
 	p := d.problems()
-	if len(p) == 0 || p[0].Warning || !strings.Contains(p[0].Message, "not captured (public.audit); set publication.autocreate.mode=filtered") {
+	if len(p) == 0 || p[0].Warning ||
+		!strings.Contains(p[0].Message, "not captured (public.audit); set publication.autocreate.mode=filtered") {
 		d.Fatalf("got the problems %+v", p)
 	}
 	d.fails(nil, "public.audit")
@@ -51,7 +56,8 @@ func keylessTables(d *database) {
 	d.config["database.user"] = "weak"
 	d.config["database.password"] = "weak"
 	d.config["table.include.list"] = ""
-	if p := d.problems(); len(p) == 0 || p[0].Warning || !strings.Contains(p[0].Message, "makes UPDATE and DELETE fail on public.audit") {
+	if p := d.problems(); len(p) == 0 || p[0].Warning ||
+		!strings.Contains(p[0].Message, "makes UPDATE and DELETE fail on public.audit") {
 		d.Fatalf("got the problems %+v", p)
 	}
 	d.config["table.include.list"] = "public.orders"
@@ -94,7 +100,8 @@ func staleWarnings(d *database) {
 	d.awaitWarning("column public.gone.q is left out")
 	d.exec("DROP TABLE gone; CREATE TABLE later (id int PRIMARY KEY)")
 	testbed.Eventually(d, "only the new table has a warning", func() error {
-		if warnings := d.host.Progress().Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "lacks public.later") {
+		if warnings := d.host.Progress().Warnings; len(warnings) != 1 ||
+			!strings.Contains(warnings[0], "lacks public.later") {
 			return fmt.Errorf("the warnings are %q", warnings)
 		}
 		return nil

@@ -110,7 +110,8 @@ func (r relation) with(current relation) relation {
 		}
 	}
 	// With the default replica identity, the stream marks the primary key of its own time.
-	if r.identity == 'd' && identity != nil && !slices.Equal(slices.Sorted(slices.Values(identity)), slices.Sorted(slices.Values(r.key))) ||
+	if r.identity == 'd' && identity != nil &&
+		!slices.Equal(slices.Sorted(slices.Values(identity)), slices.Sorted(slices.Values(r.key))) ||
 		r.identity == 'i' && r.key == nil {
 		r.key = identity
 		for i := range r.columns {
@@ -221,7 +222,8 @@ func listTables(ctx context.Context, conn *pgx.Conn, s *settings) (tables []tabl
 		FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema') AND relname <> 'spatial_ref_sys'`) // ForEachRow returns the error
 	_, err = pgx.ForEachRow(rows, []any{
-		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified, &t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
+		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified,
+		&t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
 	}, func() error {
 		tables = append(tables, t)
 		t = tableInfo{}

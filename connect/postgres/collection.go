@@ -17,7 +17,12 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	element, typmod = element.resolve(typmod)
 	e := m.codec(element, typmod)
 	// Debezium leaves out arrays of these types.
-	if e.schema == nil || element.builtin && slices.Contains([]string{"money", "name", "interval", "bit", "varbit", "xml", "point", "box", "refcursor"}, element.name) {
+	if e.schema == nil ||
+		element.builtin &&
+			slices.Contains(
+				[]string{"money", "name", "interval", "bit", "varbit", "xml", "point", "box", "refcursor"},
+				element.name,
+			) {
 		return codec{}
 	}
 	items := e.schema
@@ -101,32 +106,41 @@ func (m typeMapper) hstore() codec {
 	schema := cdc.Semantic(connect.TypeString, "data.Json")
 	convert := hstoreJSON
 	if m.hstoreMap {
-		schema = &connect.Schema{Type: connect.TypeMap, Key: plain(connect.TypeString), Value: plain(connect.TypeString).AsOptional()}
+		schema = &connect.Schema{
+			Type:  connect.TypeMap,
+			Key:   plain(connect.TypeString),
+			Value: plain(connect.TypeString).AsOptional(),
+		}
 		convert = func(entries connect.Map) any { return entries }
 	}
-	return codec{schema: schema, zero: convert(connect.Map{}), unavailable: convert(connect.Map{{Key: m.placeholder, Value: m.placeholder}}), decode: func(text []byte) (any, error) {
-		entries := connect.Map{}
-		for len(text) > 0 {
-			key, rest := unquote(text)
-			rest, ok := bytes.CutPrefix(rest, []byte("=>"))
-			if !ok {
-				return nil, invalid("hstore")
+	return codec{
+		schema:      schema,
+		zero:        convert(connect.Map{}),
+		unavailable: convert(connect.Map{{Key: m.placeholder, Value: m.placeholder}}),
+		decode: func(text []byte) (any, error) {
+			entries := connect.Map{}
+			for len(text) > 0 {
+				key, rest := unquote(text)
+				rest, ok := bytes.CutPrefix(rest, []byte("=>"))
+				if !ok {
+					return nil, invalid("hstore")
+				}
+				entry := connect.Entry{Key: string(key)}
+				if text, ok = bytes.CutPrefix(rest, []byte("NULL")); !ok {
+					var value []byte
+					value, text = unquote(rest)
+					entry.Value = string(value)
+				}
+				entries = append(entries, entry)
+				text = bytes.TrimPrefix(text, []byte(", "))
 			}
-			entry := connect.Entry{Key: string(key)}
-			if text, ok = bytes.CutPrefix(rest, []byte("NULL")); !ok {
-				var value []byte
-				value, text = unquote(rest)
-				entry.Value = string(value)
-			}
-			entries = append(entries, entry)
-			text = bytes.TrimPrefix(text, []byte(", "))
-		}
-		java.HashOrder(entries, java.DefaultCapacity, func(e connect.Entry) int32 {
-			key, _ := e.Key.(string)
-			return java.HashCode(key)
-		})
-		return convert(entries), nil
-	}}
+			java.HashOrder(entries, java.DefaultCapacity, func(e connect.Entry) int32 {
+				key, _ := e.Key.(string)
+				return java.HashCode(key)
+			})
+			return convert(entries), nil
+		},
+	}
 }
 
 func hstoreJSON(entries connect.Map) any {

@@ -17,24 +17,46 @@ func properties() connect.ConfigDef {
 		_, own := signals.Lookup(p.Name)
 		return own
 	})
-	return slices.Concat(cdc.Group("Connection", connectionProperties()), cdc.Group("Replication", replicationProperties()),
-		cdc.Group("PostgreSQL records", recordProperties()), signals, common, cdc.Group("Not supported", unsupportedProperties()),
+	return slices.Concat(
+		cdc.Group("Connection", connectionProperties()),
+		cdc.Group("Replication", replicationProperties()),
+		cdc.Group("PostgreSQL records", recordProperties()),
+		signals,
+		common,
+		cdc.Group("Not supported", unsupportedProperties()),
 		cdc.Ignored("database.tcpKeepAlive", "lsn.flush.timeout.ms", "lsn.flush.timeout.action", "schema.refresh.mode",
-			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list"))
+			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list"),
+	)
 }
 
 func connectionProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		{Name: "database.hostname", Required: true, Check: checkHost, Doc: "The server's host name or IP address."},
-		{Name: "database.port", Type: connect.PropertyInt, Default: "5432", Check: checkPort, Doc: "The server's port."},
-		{Name: "database.user", Required: true, Doc: "A role with the REPLICATION attribute that can read the captured tables."},
+		{
+			Name:    "database.port",
+			Type:    connect.PropertyInt,
+			Default: "5432",
+			Check:   checkPort,
+			Doc:     "The server's port.",
+		},
+		{
+			Name:     "database.user",
+			Required: true,
+			Doc:      "A role with the REPLICATION attribute that can read the captured tables.",
+		},
 		{Name: "database.password", Type: connect.PropertyPassword, Doc: "The role's password."},
 		{Name: "database.dbname", Required: true, Doc: "The database to capture."},
 		{
-			Name: "database.sslmode", Default: "prefer", Values: []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"},
-			Doc: "Whether to use TLS and to verify the server's certificate, as in libpq.",
+			Name:    "database.sslmode",
+			Default: "prefer",
+			Values:  []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"},
+			Doc:     "Whether to use TLS and to verify the server's certificate, as in libpq.",
 		},
-		{Name: "database.sslrootcert", Path: true, Doc: "A PEM file with the trusted certificate authorities. By default they are the system's."},
+		{
+			Name: "database.sslrootcert",
+			Path: true,
+			Doc:  "A PEM file with the trusted certificate authorities. By default they are the system's.",
+		},
 		{Name: "database.sslcert", Path: true, Doc: "A PEM file with the client's certificate."},
 		{Name: "database.sslkey", Path: true, Doc: "The client's unencrypted private key, in PEM or in PKCS #8 DER."},
 		{
@@ -43,69 +65,210 @@ func connectionProperties() connect.ConfigDef {
 		},
 		{
 			Name: replicationTimeout, Type: connect.PropertyInt, Default: "180000", Check: connect.AtLeast(0),
-			Doc: "How long the replication connection may be silent before the task fails. 0 means no limit. The task requests a reply every second. Debezium lacks this property.",
+			Doc: "How long the replication connection may be silent before the task fails. 0 means no limit. " +
+				"The task requests a reply every second. Debezium lacks this property.",
 		},
-		{Name: "database.initial.statements", Doc: "Statements to run on each connection that is not used for replication, separated by semicolons. `;;` stands for a semicolon."},
+		{
+			Name: "database.initial.statements",
+			Doc: "Statements to run on each connection that is not used for replication, separated by semicolons. " +
+				"`;;` stands for a semicolon.",
+		},
 	}
 }
 
 func replicationProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "plugin.name", Default: "decoderbufs", Values: []string{"decoderbufs", "pgoutput"}, Doc: "Either value is accepted. The connector always uses `pgoutput`, which is part of PostgreSQL."},
-		{Name: "slot.name", Default: "debezium", Check: checkSlotName, Doc: "The replication slot. Each connector of a server needs its own."},
-		{Name: "slot.drop.on.stop", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether to drop the slot when the task stops, which loses the changes until it starts again. For tests only."},
-		{Name: "slot.failover", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether a new slot is synchronized to standbys. It takes effect on a primary with PostgreSQL 17 or later."},
-		{Name: "slot.stream.params", Values: []string{"origin=none", "origin=any"}, Doc: "With `origin=none`, PostgreSQL 16 and later leave out changes that were replicated into the database."},
-		{Name: "slot.max.retries", Type: connect.PropertyInt, Default: "6", Check: connect.AtLeast(0), Doc: "The task waits for a slot that is in use for this many times `slot.retry.delay.ms`."},
-		{Name: "slot.retry.delay.ms", Type: connect.PropertyInt, Default: "10000", Check: connect.AtLeast(0), Doc: "See `slot.max.retries`."},
+		{
+			Name:    "plugin.name",
+			Default: "decoderbufs",
+			Values:  []string{"decoderbufs", "pgoutput"},
+			Doc:     "Either value is accepted. The connector always uses `pgoutput`, which is part of PostgreSQL.",
+		},
+		{
+			Name:    "slot.name",
+			Default: "debezium",
+			Check:   checkSlotName,
+			Doc:     "The replication slot. Each connector of a server needs its own.",
+		},
+		{
+			Name:    "slot.drop.on.stop",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether to drop the slot when the task stops, which loses the changes until it starts again. For tests only.",
+		},
+		{
+			Name:    "slot.failover",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether a new slot is synchronized to standbys. It takes effect on a primary with PostgreSQL 17 or later.",
+		},
+		{
+			Name:   "slot.stream.params",
+			Values: []string{"origin=none", "origin=any"},
+			Doc:    "With `origin=none`, PostgreSQL 16 and later leave out changes that were replicated into the database.",
+		},
+		{
+			Name:    "slot.max.retries",
+			Type:    connect.PropertyInt,
+			Default: "6",
+			Check:   connect.AtLeast(0),
+			Doc:     "The task waits for a slot that is in use for this many times `slot.retry.delay.ms`.",
+		},
+		{
+			Name:    "slot.retry.delay.ms",
+			Type:    connect.PropertyInt,
+			Default: "10000",
+			Check:   connect.AtLeast(0),
+			Doc:     "See `slot.max.retries`.",
+		},
 		{Name: "publication.name", Default: "dbz_publication", Doc: "The publication whose changes the server sends."},
 		{
-			Name: "publication.autocreate.mode", Default: "all_tables", Values: []string{"all_tables", "filtered", "no_tables", "disabled"},
-			Doc: "How to create a missing publication. With `filtered`, each start also sets its tables to the captured ones.",
+			Name:    "publication.autocreate.mode",
+			Default: "all_tables",
+			Values:  []string{"all_tables", "filtered", "no_tables", "disabled"},
+			Doc:     "How to create a missing publication. With `filtered`, each start also sets its tables to the captured ones.",
 		},
-		{Name: "publish.via.partition.root", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether a new publication reports the changes of partitions as those of their partitioned table."},
-		{Name: "replica.identity.autoset.values", Doc: "Replica identities to set at the start, such as `public.a:FULL,public.b.*:INDEX b_code`. The tables are regular expressions."},
 		{
-			Name: "snapshot.mode", Default: "initial", Values: []string{"initial", "always", "initial_only", "no_data", "never", "when_needed"},
-			Doc: "When to read the existing rows: at the first start (`initial`), also after changes were lost (`when_needed`), at each start (`always`), " +
+			Name:    "publish.via.partition.root",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether a new publication reports the changes of partitions as those of their partitioned table.",
+		},
+		{
+			Name: "replica.identity.autoset.values",
+			Doc: "Replica identities to set at the start, such as `public.a:FULL,public.b.*:INDEX b_code`. " +
+				"The tables are regular expressions.",
+		},
+		{
+			Name:    "snapshot.mode",
+			Default: "initial",
+			Values:  []string{"initial", "always", "initial_only", "no_data", "never", "when_needed"},
+			Doc: "When to read the existing rows: at the first start (`initial`), " +
+				"also after changes were lost (`when_needed`), at each start (`always`), " +
 				"once and without streaming (`initial_only`), or not at all (`no_data`, `never`).",
 		},
-		{Name: "snapshot.locking.mode", Default: "none", Values: []string{"none", "shared"}, Doc: "With `shared`, a snapshot blocks schema changes to all its tables from its start, not only from when it reads each."},
-		{Name: "snapshot.lock.timeout.ms", Type: connect.PropertyInt, Default: "10000", Check: connect.AtLeast(0), Doc: "How long a snapshot with shared locking, or a change of a replica identity or publication, waits for a lock."},
 		{
-			Name: "offset.mismatch.strategy", Default: "no_validation", Values: []string{"no_validation", "trust_offset", "trust_slot", "trust_greater_lsn"},
-			Doc: "If the slot is missing or ahead of the stored offset, `trust_slot` and `trust_greater_lsn` continue from the slot with a warning. The other values fail the task.",
+			Name:    "snapshot.locking.mode",
+			Default: "none",
+			Values:  []string{"none", "shared"},
+			Doc:     "With `shared`, a snapshot blocks schema changes to all its tables from its start, not only from when it reads each.",
 		},
-		{Name: "status.update.interval.ms", Type: connect.PropertyInt, Default: "10000", Check: connect.AtLeast(1), Doc: "The longest time between status messages to the server. They are sent at least once a second."},
 		{
-			Name: "lsn.flush.mode", Default: "connector", Values: []string{"connector", "connector_and_driver", "manual"},
-			Doc: "With `manual`, the connector never advances the slot, and something else must.",
+			Name:    "snapshot.lock.timeout.ms",
+			Type:    connect.PropertyInt,
+			Default: "10000",
+			Check:   connect.AtLeast(0),
+			Doc:     "How long a snapshot with shared locking, or a change of a replica identity or publication, waits for a lock.",
 		},
-		{Name: "flush.lsn.source", Type: connect.PropertyBoolean, Default: "true", Doc: "`false` is the former way to set `lsn.flush.mode=manual`."},
+		{
+			Name:    "offset.mismatch.strategy",
+			Default: "no_validation",
+			Values:  []string{"no_validation", "trust_offset", "trust_slot", "trust_greater_lsn"},
+			Doc: "If the slot is missing or ahead of the stored offset, " +
+				"`trust_slot` and `trust_greater_lsn` continue from the slot with a warning. The other values fail the task.",
+		},
+		{
+			Name:    "status.update.interval.ms",
+			Type:    connect.PropertyInt,
+			Default: "10000",
+			Check:   connect.AtLeast(1),
+			Doc:     "The longest time between status messages to the server. They are sent at least once a second.",
+		},
+		{
+			Name:    "lsn.flush.mode",
+			Default: "connector",
+			Values:  []string{"connector", "connector_and_driver", "manual"},
+			Doc:     "With `manual`, the connector never advances the slot, and something else must.",
+		},
+		{
+			Name:    "flush.lsn.source",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc:     "`false` is the former way to set `lsn.flush.mode=manual`.",
+		},
 	}
 }
 
 func signalProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "signal.data.collection", Type: connect.PropertyList, Doc: "The table, as `SCHEMA.TABLE`, whose new rows are signals that start and stop incremental snapshots. Its changes are always captured, but the initial snapshot leaves it out."},
-		{Name: "signal.enabled.channels", Type: connect.PropertyList, Default: "source", Values: []string{"source"}, Doc: "Where signals come from. Only `source`, the table, is supported."},
-		{Name: "incremental.snapshot.chunk.size", Type: connect.PropertyInt, Default: "1024", Check: connect.AtLeast(1), Doc: "The most rows that an incremental snapshot reads at once. A chunk also ends at 4 MiB."},
+		{
+			Name: "signal.data.collection",
+			Type: connect.PropertyList,
+			Doc: "The table, as `SCHEMA.TABLE`, whose new rows are signals that start and stop incremental " +
+				"snapshots. Its changes are always captured, but the initial snapshot leaves it out.",
+		},
+		{
+			Name:    "signal.enabled.channels",
+			Type:    connect.PropertyList,
+			Default: "source",
+			Values:  []string{"source"},
+			Doc:     "Where signals come from. Only `source`, the table, is supported.",
+		},
+		{
+			Name:    "incremental.snapshot.chunk.size",
+			Type:    connect.PropertyInt,
+			Default: "1024",
+			Check:   connect.AtLeast(1),
+			Doc:     "The most rows that an incremental snapshot reads at once. A chunk also ends at 4 MiB.",
+		},
 	}
 }
 
 func recordProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "schema.include.list", Aliases: []string{"schema.whitelist"}, Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the schemas to capture."},
-		{Name: "schema.exclude.list", Aliases: []string{"schema.blacklist"}, Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the schemas to leave out."},
-		{Name: "message.prefix.include.list", Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the prefixes of the logical decoding messages to capture."},
-		{Name: "message.prefix.exclude.list", Check: cdc.CheckPatterns, Doc: "Comma-separated regular expressions for the prefixes of the logical decoding messages to leave out."},
-		{Name: "hstore.handling.mode", Default: "json", Values: []string{"json", "map"}, Doc: "Whether an hstore is a JSON string or a map."},
-		{Name: "interval.handling.mode", Default: "numeric", Values: []string{"numeric", "string"}, Doc: "Whether an interval is a number of microseconds or an ISO 8601 string."},
-		{Name: "money.fraction.digits", Type: connect.PropertyInt, Default: "2", Check: checkFractionDigits, Doc: "The scale of values of the type money."},
-		{Name: "include.unknown.datatypes", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether columns of unknown types are the bytes of their text. Otherwise they are left out, with a warning."},
 		{
-			Name: "unavailable.value.placeholder", Aliases: []string{"toasted.value.placeholder"}, Default: "__debezium_unavailable_value",
-			Doc: "What stands for a large value that an update did not change and the server did not send. After `hex:` it is hexadecimal.",
+			Name:    "schema.include.list",
+			Aliases: []string{"schema.whitelist"},
+			Check:   cdc.CheckPatterns,
+			Doc:     "Comma-separated regular expressions for the schemas to capture.",
+		},
+		{
+			Name:    "schema.exclude.list",
+			Aliases: []string{"schema.blacklist"},
+			Check:   cdc.CheckPatterns,
+			Doc:     "Comma-separated regular expressions for the schemas to leave out.",
+		},
+		{
+			Name:  "message.prefix.include.list",
+			Check: cdc.CheckPatterns,
+			Doc:   "Comma-separated regular expressions for the prefixes of the logical decoding messages to capture.",
+		},
+		{
+			Name:  "message.prefix.exclude.list",
+			Check: cdc.CheckPatterns,
+			Doc:   "Comma-separated regular expressions for the prefixes of the logical decoding messages to leave out.",
+		},
+		{
+			Name:    "hstore.handling.mode",
+			Default: "json",
+			Values:  []string{"json", "map"},
+			Doc:     "Whether an hstore is a JSON string or a map.",
+		},
+		{
+			Name:    "interval.handling.mode",
+			Default: "numeric",
+			Values:  []string{"numeric", "string"},
+			Doc:     "Whether an interval is a number of microseconds or an ISO 8601 string.",
+		},
+		{
+			Name:    "money.fraction.digits",
+			Type:    connect.PropertyInt,
+			Default: "2",
+			Check:   checkFractionDigits,
+			Doc:     "The scale of values of the type money.",
+		},
+		{
+			Name:    "include.unknown.datatypes",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether columns of unknown types are the bytes of their text. Otherwise they are left out, with a warning.",
+		},
+		{
+			Name:    "unavailable.value.placeholder",
+			Aliases: []string{"toasted.value.placeholder"},
+			Default: "__debezium_unavailable_value",
+			Doc: "What stands for a large value that an update did not change and the server did not send. " +
+				"After `hex:` it is hexadecimal.",
 		},
 	}
 }
@@ -113,10 +276,22 @@ func recordProperties() connect.ConfigDef {
 func unsupportedProperties() connect.ConfigDef {
 	const noClasses = "Java classes cannot be loaded"
 	def := connect.ConfigDef{
-		{Name: "topic.naming.strategy", Default: "io.debezium.schema.SchemaTopicNamingStrategy", Unsupported: noClasses + "; use the transform RegexRouter"},
-		{Name: "sourceinfo.struct.maker", Default: "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker", Unsupported: noClasses},
+		{
+			Name:        "topic.naming.strategy",
+			Default:     "io.debezium.schema.SchemaTopicNamingStrategy",
+			Unsupported: noClasses + "; use the transform RegexRouter",
+		},
+		{
+			Name:        "sourceinfo.struct.maker",
+			Default:     "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker",
+			Unsupported: noClasses,
+		},
 		{Name: "database.sslfactory", Unsupported: noClasses + "; use database.sslmode and database.sslrootcert"},
-		{Name: "database.sslpassword", Type: connect.PropertyPassword, Unsupported: "encrypted keys cannot be read; decrypt the key with openssl pkcs8"},
+		{
+			Name:        "database.sslpassword",
+			Type:        connect.PropertyPassword,
+			Unsupported: "encrypted keys cannot be read; decrypt the key with openssl pkcs8",
+		},
 		{Name: "xmin.fetch.interval.ms", Default: "0", Unsupported: "source.xmin is always null"},
 	}
 	for i := range def {
@@ -175,7 +350,13 @@ type identityRule struct {
 
 func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	common, problems := cdc.NewSettings(cfg)
-	s := &settings{Settings: common, cfg: cfg, slot: cfg.String("slot.name"), publication: cfg.String("publication.name"), mode: cfg.String("snapshot.mode")}
+	s := &settings{
+		Settings:    common,
+		cfg:         cfg,
+		slot:        cfg.String("slot.name"),
+		publication: cfg.String("publication.name"),
+		mode:        cfg.String("snapshot.mode"),
+	}
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")
 	s.messages, messages = cdc.NewFilter(cfg, "message.prefix")
@@ -189,7 +370,10 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		schema, table, _ := strings.Cut(strings.ReplaceAll(name, `"`, ""), ".")
 		s.signalTables = append(s.signalTables, cdc.TableID{Namespace: schema, Name: table})
 		if schema == "" || table == "" {
-			problems = append(problems, connect.Problem{Property: "signal.data.collection", Message: fmt.Sprintf("invalid table %q: it must have the form SCHEMA.TABLE", name)})
+			problems = append(problems, connect.Problem{
+				Property: "signal.data.collection",
+				Message:  fmt.Sprintf("invalid table %q: it must have the form SCHEMA.TABLE", name),
+			})
 		}
 	}
 	var err error
@@ -209,7 +393,9 @@ func parseIdentities(entries []string) (rules []identityRule, err error) {
 		rule := identityRule{clause: strings.ToUpper(kind)}
 		rule.code = map[string]string{"DEFAULT": "d", "FULL": "f", "NOTHING": "n", "INDEX": "i"}[rule.clause]
 		if i < 1 || rule.code == "" || (rule.code == "i") != (index != "") {
-			return nil, fmt.Errorf("invalid entry %q: it must be TABLE:DEFAULT, TABLE:FULL, TABLE:NOTHING or TABLE:INDEX NAME", entry)
+			return nil, fmt.Errorf(
+				"invalid entry %q: it must be TABLE:DEFAULT, TABLE:FULL, TABLE:NOTHING or TABLE:INDEX NAME", entry,
+			)
 		}
 		rule.index = strings.TrimSpace(index)
 		if index != "" {

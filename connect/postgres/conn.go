@@ -36,8 +36,11 @@ const (
 // connConfig returns the parameters of a connection. The library takes defaults from the
 // environment and from files in the home directory, so every one of them is replaced.
 func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
-	c, err := pgx.ParseConfig("host=localhost port=5432 user=x password=x dbname=x sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow " +
-		"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' min_protocol_version=3.0 max_protocol_version=3.0")
+	c, err := pgx.ParseConfig(
+		"host=localhost port=5432 user=x password=x dbname=x sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow " +
+			"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' " +
+			"min_protocol_version=3.0 max_protocol_version=3.0",
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +52,16 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	c.Database = cfg.String("database.dbname")
 	// The decoders rely on these formats, in the snapshot and in the stream.
 	c.RuntimeParams = map[string]string{
-		"application_name": "Ottla " + env.Connector, "client_encoding": "UTF8", "DateStyle": "ISO", "TimeZone": "UTC", "IntervalStyle": "postgres",
-		"extra_float_digits": "3", "bytea_output": "hex", "standard_conforming_strings": "on", "statement_timeout": "0", "idle_in_transaction_session_timeout": "0",
+		"application_name":                    "Ottla " + env.Connector,
+		"client_encoding":                     "UTF8",
+		"DateStyle":                           "ISO",
+		"TimeZone":                            "UTC",
+		"IntervalStyle":                       "postgres",
+		"extra_float_digits":                  "3",
+		"bytea_output":                        "hex",
+		"standard_conforming_strings":         "on",
+		"statement_timeout":                   "0",
+		"idle_in_transaction_session_timeout": "0",
 	}
 	mode := cfg.String("database.sslmode")
 	if mode == "disable" {
@@ -145,7 +156,8 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 	c.timer.Reset(c.limit)
 	n, err := c.Conn.Read(p)
 	if !c.timer.Stop() {
-		err = fmt.Errorf("timeout: the server sent nothing for %v; check the server and the network, or raise %s", c.limit, c.property)
+		err = fmt.Errorf("timeout: the server sent nothing for %v; check the server and the network, or raise %s",
+			c.limit, c.property)
 	}
 	return n, err
 }
@@ -201,12 +213,15 @@ func connectError(err error) error {
 		cause = fmt.Errorf("%w; %w", cause, next)
 	}
 	c := failed.Config
-	return fmt.Errorf("cannot connect to database %s at %s as %s: %w", c.Database, net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.User, cause)
+	return fmt.Errorf("cannot connect to database %s at %s as %s: %w",
+		c.Database, net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.User, cause)
 }
 
 // initialize runs database.initial.statements.
 func initialize(ctx context.Context, conn *pgx.Conn, cfg connect.Config) error {
-	for statement := range strings.SplitSeq(strings.ReplaceAll(cfg.String("database.initial.statements"), ";;", "\x00"), ";") {
+	for statement := range strings.SplitSeq(
+		strings.ReplaceAll(cfg.String("database.initial.statements"), ";;", "\x00"), ";",
+	) {
 		if strings.TrimSpace(statement) == "" {
 			continue
 		}

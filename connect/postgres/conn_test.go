@@ -19,7 +19,8 @@ func TestEnvironmentIsIgnored(t *testing.T) {
 		t.Setenv(name, "from-the-environment")
 	}
 	c := must(connConfig(connect.Env{Config: settingsWith(t).cfg}))
-	if c.Host != "db" || c.Password != "" || c.RuntimeParams["options"] != "" || c.TLSConfig.RootCAs != nil || len(c.Fallbacks) != 1 {
+	if c.Host != "db" || c.Password != "" || c.RuntimeParams["options"] != "" || c.TLSConfig.RootCAs != nil ||
+		len(c.Fallbacks) != 1 {
 		t.Errorf("got %+v", c.Config)
 	}
 }
@@ -30,7 +31,9 @@ func TestCertificateChecks(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	root := filepath.Join(t.TempDir(), "root.pem")
-	err := os.WriteFile(root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600)
+	err := os.WriteFile(
+		root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600,
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,9 +47,13 @@ func TestCertificateChecks(t *testing.T) {
 		{"verify-full", root, "db", false},
 		{"verify-full", root, "example.com", true},
 	} {
-		cfg := settingsWith(t, "database.sslmode", c.mode, "database.sslrootcert", c.root, "database.hostname", c.name).cfg
+		cfg := settingsWith(
+			t, "database.sslmode", c.mode, "database.sslrootcert", c.root, "database.hostname", c.name,
+		).cfg
 		config := must(connConfig(connect.Env{Config: cfg, Host: &connecttest.Host{}}))
-		conn, err := (&tls.Dialer{Config: config.TLSConfig}).DialContext(t.Context(), "tcp", server.Listener.Addr().String())
+		conn, err := (&tls.Dialer{Config: config.TLSConfig}).DialContext(
+			t.Context(), "tcp", server.Listener.Addr().String(),
+		)
 		if err == nil {
 			_ = conn.Close()
 		}

@@ -28,7 +28,9 @@ func TestSameAsDebezium(t *testing.T) {
 	pg := testbed.StartPostgres(t)
 	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
-	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumPostgres).REST
+	java.REST = testbed.StartJavaConnect(
+		t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumPostgres,
+	).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	t.Run("records", func(t *testing.T) { compareRecords(t, pg, java, ours) })
 	t.Run("switch", func(t *testing.T) { switchWorkers(t, pg, java, ours) })
@@ -51,7 +53,9 @@ func backInTransaction(t *testing.T, pg *testbed.Postgres, java side) {
 	java.Do("POST", "/connectors", map[string]any{"name": "back", "initial_state": "STOPPED", "config": d.config}, nil)
 	for partition, offset := range d.oneByOne(offsets, "t c [1]", "t c [2]", "t c [3]") {
 		body := json.RawMessage(fmt.Sprintf(`{"offsets":[{"partition":%s,"offset":%s}]}`, partition, offset))
-		testbed.Eventually(t, "the offsets are set", func() error { return java.Try("PATCH", "/connectors/back/offsets", body, nil) })
+		testbed.Eventually(t, "the offsets are set", func() error {
+			return java.Try("PATCH", "/connectors/back/offsets", body, nil)
+		})
 	}
 	java.Do("PUT", "/connectors/back/resume", nil, nil)
 	for i, r := range testbed.Consume(t, java.bootstrap, "back.public.t", 2) {
@@ -162,12 +166,25 @@ func switchWorkers(t *testing.T, pg *testbed.Postgres, java, ours side) {
 			insert(map[bool]string{true: "r", false: "c"}[turn == 0]) // while no connector runs
 			path := "/connectors/" + prefix
 			if turn < 2 {
-				s.Do("POST", "/connectors", map[string]any{"name": prefix, "initial_state": "STOPPED", "config": configFor(pg, "moving", prefix, prefix, nil)}, nil)
+				s.Do(
+					"POST",
+					"/connectors",
+					map[string]any{
+						"name":          prefix,
+						"initial_state": "STOPPED",
+						"config":        configFor(pg, "moving", prefix, prefix, nil),
+					},
+					nil,
+				)
 			}
 			if offsets != nil {
-				testbed.Eventually(t, "the offsets are set", func() error { return s.Try("PATCH", path+"/offsets", offsets, nil) })
+				testbed.Eventually(t, "the offsets are set", func() error {
+					return s.Try("PATCH", path+"/offsets", offsets, nil)
+				})
 			}
-			testbed.Eventually(t, "the connector resumes", func() error { return s.Try("PUT", path+"/resume", nil, nil) })
+			testbed.Eventually(t, "the connector resumes", func() error {
+				return s.Try("PUT", path+"/resume", nil, nil)
+			})
 			awaitStreaming(t, pg, prefix)
 			if turn > 0 { // the first hands over the offset of its snapshot
 				insert("c")

@@ -28,9 +28,21 @@ func geometrySchema(name, doc string, fields ...connect.Field) *connect.Schema {
 }
 
 func generalGeometry() *connect.Schema {
-	s := geometrySchema("Geometry", "Geometry", cdc.Required("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32), connect.Field{
-		Name: "extensions", Schema: &connect.Schema{Type: connect.TypeMap, Optional: true, Key: plain(connect.TypeString), Value: plain(connect.TypeString)},
-	})
+	s := geometrySchema(
+		"Geometry",
+		"Geometry",
+		cdc.Required("wkb", connect.TypeBytes),
+		cdc.Optional("srid", connect.TypeInt32),
+		connect.Field{
+			Name: "extensions",
+			Schema: &connect.Schema{
+				Type:     connect.TypeMap,
+				Optional: true,
+				Key:      plain(connect.TypeString),
+				Value:    plain(connect.TypeString),
+			},
+		},
+	)
 	s.Version = 2
 	return s
 }
@@ -38,13 +50,18 @@ func generalGeometry() *connect.Schema {
 // shape maps PostgreSQL's own geometric types.
 func shape(name string) codec {
 	number := func(name string) connect.Field { return cdc.Required(name, connect.TypeFloat64) }
-	point := geometrySchema("Point", "Geometry (POINT)", number("x"), number("y"), cdc.Optional("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32))
+	point := geometrySchema(
+		"Point", "Geometry (POINT)", number("x"), number("y"), cdc.Optional("wkb", connect.TypeBytes),
+		cdc.Optional("srid", connect.TypeInt32),
+	)
 	pointValues := func(v []float64) []any { return []any{v[0], v[1], wkb(wkbPoint, v[:2]), nil} }
 	// of builds a codec for a text with at least n numbers.
 	of := func(schema *connect.Schema, n int, fields func(v []float64, text []byte) []any) codec {
 		return structured(schema, "(0,0),(0,0)", func(text []byte) ([]any, error) {
 			var v []float64
-			for field := range bytes.FieldsFuncSeq(text, func(r rune) bool { return bytes.ContainsRune([]byte("()[]{}<>,"), r) }) {
+			for field := range bytes.FieldsFuncSeq(text, func(r rune) bool {
+				return bytes.ContainsRune([]byte("()[]{}<>,"), r)
+			}) {
 				f, err := strconv.ParseFloat(string(field), 64)
 				if err != nil {
 					return nil, invalid(name)
@@ -61,11 +78,21 @@ func shape(name string) codec {
 	case "point":
 		return of(point, 2, func(v []float64, _ []byte) []any { return pointValues(v) })
 	case "circle":
-		return of(geometrySchema("Circle", "Geometry (CIRCLE)", connect.Field{Name: "center", Schema: point}, number("radius")), 3, func(v []float64, _ []byte) []any {
-			return []any{&connect.Struct{Schema: point, Values: pointValues(v)}, v[2]}
-		})
+		return of(
+			geometrySchema(
+				"Circle", "Geometry (CIRCLE)", connect.Field{Name: "center", Schema: point}, number("radius"),
+			),
+			3,
+			func(v []float64, _ []byte) []any {
+				return []any{&connect.Struct{Schema: point, Values: pointValues(v)}, v[2]}
+			},
+		)
 	case "line":
-		return of(geometrySchema("Line", "Geometry (LINE)", number("a"), number("b"), number("c")), 3, func(v []float64, _ []byte) []any { return []any{v[0], v[1], v[2]} })
+		return of(
+			geometrySchema("Line", "Geometry (LINE)", number("a"), number("b"), number("c")),
+			3,
+			func(v []float64, _ []byte) []any { return []any{v[0], v[1], v[2]} },
+		)
 	case "box":
 		return of(generalGeometry(), 4, func(v []float64, text []byte) []any {
 			return outline(name, []float64{v[0], v[1], v[0], v[3], v[2], v[3], v[2], v[1]}, text)

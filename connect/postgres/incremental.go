@@ -74,7 +74,8 @@ func (n *incremental) remember(xid int64) {
 // must not be applied again: a later TRUNCATE or ALTER TABLE may have replaced its values.
 func (n *incremental) lacks(t *table, xid int64) bool {
 	return n.chunk != nil && n.table.relation.oid == t.relation.oid &&
-		(int32(xid-n.chunk.horizon) >= 0 || slices.ContainsFunc(n.chunk.running, func(r int64) bool { return uint32(r) == uint32(xid) }))
+		(int32(xid-n.chunk.horizon) >= 0 ||
+			slices.ContainsFunc(n.chunk.running, func(r int64) bool { return uint32(r) == uint32(xid) }))
 }
 
 // apply applies a change to the held chunk. before or after may be nil.
@@ -116,7 +117,8 @@ func indexKey(values []string) string { return strings.Join(values, "\x00") + "\
 // continueSnapshot emits the chunks that are due, now that the stream has had all transactions
 // that commit before reached. It is called between transactions.
 func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) {
-	for n := &s.incremental; err == nil && s.position.requests != nil && !s.position.requests.Paused && !s.resuming && s.until == 0; {
+	for n := &s.incremental; err == nil && s.position.requests != nil && !s.position.requests.Paused && !s.resuming &&
+		s.until == 0; {
 		switch {
 		case n.chunk == nil && time.Now().Before(n.retryAt), n.chunk != nil && reached < n.chunk.until:
 			return nil
@@ -161,7 +163,8 @@ func (s *stream) nextChunk(ctx context.Context) error {
 		n.waiting = ", waiting for a lock on the table"
 		n.retryAt = time.Now().Add(chunkRetry)
 	case failure != nil:
-		s.warn(fmt.Sprintf("the incremental snapshot of %s ended early, and needs a new signal: %v", q.Tables[0].id(), failure))
+		s.warn(fmt.Sprintf("the incremental snapshot of %s ended early, and needs a new signal: %v",
+			q.Tables[0].id(), failure))
 		n.chunk = nil
 		s.position.requests = q.next()
 		s.advance(s.position)
@@ -177,13 +180,16 @@ func (n *incremental) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 	for start := time.Now(); len(n.recent) > 0; {
 		var next int64
 		var running []int64
-		err := conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(s), array(SELECT txid_snapshot_xip(s)) FROM txid_current_snapshot() s").Scan(&next, &running)
+		err := conn.QueryRow(
+			ctx, "SELECT txid_snapshot_xmax(s), array(SELECT txid_snapshot_xip(s)) FROM txid_current_snapshot() s",
+		).Scan(&next, &running)
 		if err != nil {
 			return false, err
 		}
 		// The stream's IDs have 32 bits and wrap around, so one far ahead is an old one.
 		n.recent = slices.DeleteFunc(n.recent, func(xid uint32) bool {
-			return xid-uint32(next) > 1<<24 && !slices.ContainsFunc(running, func(r int64) bool { return uint32(r) == xid })
+			return xid-uint32(next) > 1<<24 &&
+				!slices.ContainsFunc(running, func(r int64) bool { return uint32(r) == xid })
 		})
 		if len(n.recent) > 0 && (time.Since(start) > maxChunkWait || sleep(ctx, 2*time.Millisecond) != nil) {
 			return false, ctx.Err()
@@ -201,8 +207,16 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	}
 	// The lock precedes the transaction's snapshot, so no rewrite or truncation comes in between. A
 	// slow statement fails before the connection does, and so ends only this table's snapshot.
-	_, err := conn.Exec(ctx, fmt.Sprintf("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = %d; SET LOCAL statement_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
-		maxChunkWait.Milliseconds(), s.cfg.Int(queryTimeout)/2, quoteTable(r.id())))
+	_, err := conn.Exec(
+		ctx,
+		fmt.Sprintf(
+			"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = %d; "+
+				"SET LOCAL statement_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
+			maxChunkWait.Milliseconds(),
+			s.cfg.Int(queryTimeout)/2,
+			quoteTable(r.id()),
+		),
+	)
 	var oid uint32
 	var rowSecurity bool
 	if err == nil { // the snapshot of a standby does not list the running transactions
@@ -215,7 +229,13 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 		return nil, err
 	}
 	if rowSecurity {
-		s.warn(fmt.Sprintf("row-level security may hide rows of %s from its incremental snapshot; run: ALTER ROLE %s BYPASSRLS;", r.id(), quote(s.cfg.String("database.user"))))
+		s.warn(
+			fmt.Sprintf(
+				"row-level security may hide rows of %s from its incremental snapshot; run: ALTER ROLE %s BYPASSRLS;",
+				r.id(),
+				quote(s.cfg.String("database.user")),
+			),
+		)
 	}
 	rel, err := describe(ctx, conn, oid)
 	if err != nil {
@@ -225,7 +245,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	c.key = rel.key
 	if !rel.primary {
 		if i := rel.column(r.Key); i < 0 || !rel.columns[i].notNull {
-			return nil, errors.New("it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key")
+			return nil, errors.New(
+				"it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key",
+			)
 		}
 		c.key = []string{r.Key}
 	}
@@ -237,7 +259,14 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	key, order := rel.orderBy(c.key)
 	if q.Order != order {
 		// Without an end, new rows could keep the snapshot going for ever.
-		last := conn.PgConn().ExecParams(ctx, "SELECT "+strings.Join(key, ", ")+" FROM "+quoteTable(rel.id)+" ORDER BY "+strings.Join(key, " DESC, ")+" DESC LIMIT 1", nil, nil, nil, nil).Read()
+		last := conn.PgConn().
+			ExecParams(
+				ctx,
+				"SELECT "+strings.Join(key, ", ")+" FROM "+quoteTable(rel.id)+" ORDER BY "+
+					strings.Join(key, " DESC, ")+" DESC LIMIT 1",
+				nil, nil, nil, nil,
+			).
+			Read()
 		c.progress = q
 		c.final = true
 		if last.Err != nil || len(last.Rows) == 0 {
@@ -291,7 +320,10 @@ func (n *incremental) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query 
 	}
 	_, err := rows.Close()
 	if err == nil && repeated {
-		err = fmt.Errorf("its key (%s) is not unique; add a primary key, or name a unique column as the signal's surrogate-key", strings.Join(c.key, ", "))
+		err = fmt.Errorf(
+			"its key (%s) is not unique; add a primary key, or name a unique column as the signal's surrogate-key",
+			strings.Join(c.key, ", "),
+		)
 	}
 	return err
 }
@@ -326,7 +358,8 @@ func (s *stream) emitChunk(ctx context.Context) error {
 		}
 	}
 	if c.final {
-		s.env.Log.Info("incremental snapshot completed", "table", t.ID.String(), "rows", c.progress.Rows+int64(len(c.rows)))
+		s.env.Log.Info("incremental snapshot completed",
+			"table", t.ID.String(), "rows", c.progress.Rows+int64(len(c.rows)))
 		s.position.requests = c.progress.next()
 		s.reported = time.Time{}
 	}

@@ -25,7 +25,11 @@ func signalSQL(kind, data string) string {
 // startWithSignals starts a task without a snapshot. It skips inserts, and so the records of the signals.
 func (d *database) startWithSignals(chunkSize string) *connecttest.Source {
 	maps.Copy(d.config, map[string]string{
-		"signal.data.collection": "public.signals", "table.include.list": `public\..`, "snapshot.mode": "no_data", "skipped.operations": "c", "incremental.snapshot.chunk.size": chunkSize,
+		"signal.data.collection":          "public.signals",
+		"table.include.list":              `public\..`,
+		"snapshot.mode":                   "no_data",
+		"skipped.operations":              "c",
+		"incremental.snapshot.chunk.size": chunkSize,
 	})
 	s := d.start(nil)
 	awaitStreaming(d.T, d.pg, d.name)
@@ -47,29 +51,44 @@ func signals(d *database) {
 
 	s := d.start(offsets)
 	for data, warning := range map[string]string{
-		`{`: "invalid data", `{}`: "data-collections is missing", `{"data-collections": ["public.a"], "type": "blocking"}`: `"blocking" is not supported`,
-		`{"data-collections": ["public.other"]}`: "not captured: public.other", `{"data-collections": ["public.k"]}`: "no primary key",
+		`{`:  "invalid data",
+		`{}`: "data-collections is missing",
+		`{"data-collections": ["public.a"], "type": "blocking"}`:                                      `"blocking" is not supported`,
+		`{"data-collections": ["public.other"]}`:                                                      "not captured: public.other",
+		`{"data-collections": ["public.k"]}`:                                                          "no primary key",
 		`{"data-collections": ["public.a"], "additional-condition": "nextval('signals_id_seq') > 0"}`: "read-only transaction",
 	} {
 		d.exec(signalSQL("execute-snapshot", data))
 		d.awaitWarning(warning)
 	}
-	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.k"], "surrogate-key": "n"}`)+signalSQL("pause-snapshot", ""), "UPDATE k SET n = 3 WHERE n = 2")
+	d.exec(
+		signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.k"], "surrogate-key": "n"}`)+
+			signalSQL("pause-snapshot", ""),
+		"UPDATE k SET n = 3 WHERE n = 2",
+	)
 	d.expect(s, "k u [2] [3]")
 	offsets = d.stop(s)
 	delete(d.config, "skipped.operations")
 	d.exec(signalSQL("stop-snapshot", `{"data-collections": ["public.a"]}`), signalSQL("resume-snapshot", ""))
-	offsets = d.oneByOne(offsets, `signals c [10, stop-snapshot, {"data-collections": ["public.a"]}]`, "signals c [11, resume-snapshot, ]", "k r [1] incremental", "k r [3] incremental")
+	offsets = d.oneByOne(offsets, `signals c [10, stop-snapshot, {"data-collections": ["public.a"]}]`,
+		"signals c [11, resume-snapshot, ]", "k r [1] incremental", "k r [3] incremental")
 	d.exec("DELETE FROM k WHERE n = 1")
 	d.oneByOne(offsets, "k d [1]")
 }
 
 // The chunk is read after the signal and before the stream has the changes, which are all committed.
 func changesInChunk(d *database) {
-	d.exec(signalTable, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 4) i")
+	d.exec(
+		signalTable,
+		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 4) i",
+	)
 	offsets := d.stop(d.startWithSignals("10"))
-	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`), "UPDATE t SET v = 1 WHERE id = 1", "UPDATE t SET v = 2 WHERE id = 1", "DELETE FROM t WHERE id = 2")
-	d.expect(d.start(offsets), "t u [1, 1]", "t u [1, 2]", "t d [2, null]", "t tombstone", "t r [1, 2] incremental", "t r [3, 0] incremental", "t r [4, 0] incremental")
+	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`), "UPDATE t SET v = 1 WHERE id = 1",
+		"UPDATE t SET v = 2 WHERE id = 1", "DELETE FROM t WHERE id = 2")
+	d.expect(
+		d.start(offsets), "t u [1, 1]", "t u [1, 2]", "t d [2, null]", "t tombstone", "t r [1, 2] incremental",
+		"t r [3, 0] incremental", "t r [4, 0] incremental",
+	)
 }
 
 // The stream is behind, and its updates precede statements that replace rows without an update.
@@ -87,10 +106,16 @@ func rewritesBeforeChunk(d *database) {
 
 // A snapshot that would miss rows has a warning.
 func gapsInChunks(d *database) {
-	d.exec(signalTable, "CREATE TABLE k (n int NOT NULL); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1), (2), (2)",
+	d.exec(
+		signalTable,
+		"CREATE TABLE k (n int NOT NULL); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1), (2), (2)",
 		"CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); ALTER TABLE t ENABLE ROW LEVEL SECURITY",
-		"CREATE ROLE chunk_reader LOGIN REPLICATION PASSWORD 'reader'; GRANT SELECT ON k, t TO chunk_reader; CREATE PUBLICATION everything FOR ALL TABLES")
-	maps.Copy(d.config, map[string]string{"database.user": "chunk_reader", "database.password": "reader", "publication.name": "everything"})
+		"CREATE ROLE chunk_reader LOGIN REPLICATION PASSWORD 'reader'; GRANT SELECT ON k, t TO chunk_reader; "+
+			"CREATE PUBLICATION everything FOR ALL TABLES",
+	)
+	maps.Copy(d.config, map[string]string{
+		"database.user": "chunk_reader", "database.password": "reader", "publication.name": "everything",
+	})
 	d.startWithSignals("2")
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.k", "public.t"], "surrogate-key": "n"}`))
 	d.awaitWarning("its key (n) is not unique")
@@ -99,7 +124,10 @@ func gapsInChunks(d *database) {
 
 // The offset has a request for a table that the filters no longer select.
 func excludedRequest(d *database) {
-	d.exec(signalTable, "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (3)")
+	d.exec(
+		signalTable,
+		"CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (3)",
+	)
 	offsets := d.stop(d.startWithSignals("10"))
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.b"]}`))
 	offsets = d.oneByOne(offsets, "a r [1] incremental")
@@ -130,7 +158,11 @@ func TestChunkIsReadAgainAfterUnknownKey(t *testing.T) {
 	rel := relation{columns: []attribute{{name: "id"}, {name: "code", inIdentity: true}}}
 	n := incremental{
 		table: &table{relation: rel, columns: make([]column, 2)},
-		chunk: &chunk{key: []string{"id"}, rows: []chunkRow{{values: [][]byte{[]byte("1"), []byte("a")}}}, index: map[string]int{indexKey([]string{"1"}): 0}},
+		chunk: &chunk{
+			key:   []string{"id"},
+			rows:  []chunkRow{{values: [][]byte{[]byte("1"), []byte("a")}}},
+			index: map[string]int{indexKey([]string{"1"}): 0},
+		},
 	}
 	n.apply(rel, cdc.Update, nil, &tuple{values: [][]byte{[]byte("2"), []byte("a")}})
 	if n.chunk != nil {
@@ -141,7 +173,8 @@ func TestChunkIsReadAgainAfterUnknownKey(t *testing.T) {
 // A transaction that waits for a synchronous standby is in the stream, but no query sees it.
 func invisibleTransaction(d *database) {
 	d.exec(signalTable, `CREATE TABLE t (id int PRIMARY KEY, v int, large text); ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
-		INSERT INTO t VALUES (1, 0, repeat('x', 3000)), (2, 0, '')`, "ALTER DATABASE "+d.name+" SET synchronous_commit = local")
+		INSERT INTO t VALUES (1, 0, repeat('x', 3000)), (2, 0, '')`, "ALTER DATABASE "+d.name+
+		" SET synchronous_commit = local")
 	offsets := d.stop(d.startWithSignals("10"))
 	d.exec("ALTER SYSTEM SET synchronous_standby_names = 'absent'", "SELECT pg_reload_conf()")
 	defer d.exec("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
@@ -156,7 +189,10 @@ func invisibleTransaction(d *database) {
 			closeConn(d.Context(), conn)
 		}()
 		awaitSQL(d.T, d.pg, "EXISTS (SELECT "+waiting+")")
-		return func() { d.exec("SELECT pg_cancel_backend(pid) " + waiting); <-done }
+		return func() {
+			d.exec("SELECT pg_cancel_backend(pid) " + waiting)
+			<-done
+		}
 	}
 	d.exec("CHECKPOINT") // whose process activates the setting
 	execute := signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`)
@@ -166,7 +202,8 @@ func invisibleTransaction(d *database) {
 	d.exec(execute)
 	release := commit("UPDATE t SET v = 1 WHERE id = 1; DELETE FROM t WHERE id = 2")
 	s := d.start(offsets)
-	d.expect(s, "t u [1, 1, __debezium_unavailable_value]", "t d [2, null, null]", "t tombstone", "t r [1, 1, "+large+"] incremental")
+	d.expect(s, "t u [1, 1, __debezium_unavailable_value]",
+		"t d [2, null, null]", "t tombstone", "t r [1, 1, "+large+"] incremental")
 	release()
 
 	// It precedes the signal, so the chunk waits while the stream continues.
@@ -182,12 +219,23 @@ func invisibleTransaction(d *database) {
 // Each row gets one r, and its values never go back, while a writer updates all rows.
 func chunksUnderLoad(d *database) {
 	const rows = 300
-	d.exec(signalTable, fmt.Sprintf("CREATE TABLE t (id int PRIMARY KEY, v int, large text); INSERT INTO t SELECT i, 0, repeat('x', 100000 * (i / 200)) FROM generate_series(1, %d) i", rows))
+	d.exec(
+		signalTable,
+		fmt.Sprintf(
+			"CREATE TABLE t (id int PRIMARY KEY, v int, large text); "+
+				"INSERT INTO t SELECT i, 0, repeat('x', 100000 * (i / 200)) FROM generate_series(1, %d) i",
+			rows,
+		),
+	)
 	s := d.startWithSignals("64")
 	writer := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
 	stopped := make(chan struct{})
 	ctx, cancel := context.WithCancel(d.Context())
-	defer func() { cancel(); <-stopped; closeConn(ctx, writer) }()
+	defer func() {
+		cancel()
+		<-stopped
+		closeConn(ctx, writer)
+	}()
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`))
 	go func() {
 		defer close(stopped)
@@ -208,7 +256,8 @@ func chunksUnderLoad(d *database) {
 			values[id]++
 		}
 		if v != values[id] || isRead && id != read {
-			d.Fatalf("got %s of row %d with the value %d, after %d updates and %d rows", envelope.Get("op"), id, v, values[id], read)
+			d.Fatalf("got %s of row %d with the value %d, after %d updates and %d rows",
+				envelope.Get("op"), id, v, values[id], read)
 		}
 	}
 }
@@ -219,14 +268,24 @@ func compareIncremental(t *testing.T, pg *testbed.Postgres, java, ours side) {
 	for i, s := range []side{java, ours} {
 		name := "signal_" + s.name
 		pg.Exec("postgres", "DROP DATABASE IF EXISTS signaled WITH (FORCE)", "CREATE DATABASE signaled")
-		pg.Exec("signaled", "CREATE TABLE signals (id text PRIMARY KEY, type text NOT NULL, data text); INSERT INTO signals VALUES ('0', 'log', '{}')",
-			"CREATE TABLE t (id int PRIMARY KEY, n numeric(5,2)); INSERT INTO t VALUES (1, 1.5), (2, NULL), (3, 3)")
+		pg.Exec(
+			"signaled",
+			"CREATE TABLE signals (id text PRIMARY KEY, type text NOT NULL, data text); INSERT INTO signals VALUES ('0', 'log', '{}')",
+			"CREATE TABLE t (id int PRIMARY KEY, n numeric(5,2)); INSERT INTO t VALUES (1, 1.5), (2, NULL), (3, 3)",
+		)
 		s.Do("PUT", "/connectors/signaled/config", configFor(pg, "signaled", "signaled", name, map[string]string{
-			"signal.data.collection": "public.signals", "table.include.list": "public.t", "incremental.snapshot.chunk.size": "2",
+			"signal.data.collection":          "public.signals",
+			"table.include.list":              "public.t",
+			"incremental.snapshot.chunk.size": "2",
 		}), nil)
 		awaitStreaming(t, pg, name)
-		pg.Exec("signaled", `INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.t"]}')`)
-		for _, r := range append(testbed.Consume(t, s.bootstrap, "signaled.public.t", 6), testbed.Consume(t, s.bootstrap, "signaled.public.signals", 1)[:1]...) {
+		pg.Exec(
+			"signaled", `INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.t"]}')`,
+		)
+		for _, r := range append(
+			testbed.Consume(t, s.bootstrap, "signaled.public.t", 6),
+			testbed.Consume(t, s.bootstrap, "signaled.public.signals", 1)[:1]...,
+		) {
 			got[i] = append(got[i], withoutPositions(stable(r)))
 		}
 		s.Do("DELETE", "/connectors/signaled", nil, nil)
@@ -234,7 +293,8 @@ func compareIncremental(t *testing.T, pg *testbed.Postgres, java, ours side) {
 	}
 	for i, want := range got[0] {
 		if got[1][i] != want {
-			t.Errorf("record %d:\nDebezium %s\nOttla    %s", i, want[strings.LastIndex(want, `"payload"`):], got[1][i][strings.LastIndex(got[1][i], `"payload"`):])
+			t.Errorf("record %d:\nDebezium %s\nOttla    %s",
+				i, want[strings.LastIndex(want, `"payload"`):], got[1][i][strings.LastIndex(got[1][i], `"payload"`):])
 		}
 	}
 }

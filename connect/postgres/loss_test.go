@@ -42,7 +42,10 @@ const partitionedTable = `CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE
 	CREATE TABLE t_b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id); CREATE TABLE t_b1 PARTITION OF t_b DEFAULT; INSERT INTO t VALUES (1)`
 
 func partitions(d *database) {
-	d.exec(partitionedTable, "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent)")
+	d.exec(
+		partitionedTable,
+		"CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent)",
+	)
 	d.config["table.include.list"] = "public.t"
 	d.problem(false, "set publish.via.partition.root=true")
 	d.config["table.include.list"] = "public.t,public.t_a"
@@ -78,7 +81,8 @@ func newPartition(d *database) {
 	d.config["table.include.list"] = "public.t,public.u"
 	s := d.start(nil)
 	d.expect(s, "u r [1] last")
-	d.exec("CREATE TABLE t_new PARTITION OF t DEFAULT; INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (2)", "ALTER TABLE u RENAME TO v; INSERT INTO v VALUES (3)")
+	d.exec("CREATE TABLE t_new PARTITION OF t DEFAULT; INSERT INTO t VALUES (1)",
+		"INSERT INTO u VALUES (2)", "ALTER TABLE u RENAME TO v; INSERT INTO v VALUES (3)")
 	d.expect(s, "u c [2]")
 	d.awaitWarning("changes of public.t are not captured, because the server sends them as changes of public.t_new")
 	d.awaitWarning("renamed to public.v")
@@ -94,13 +98,22 @@ func movedRow(d *database) {
 		"unpublished": {"DEFAULT", "publication.autocreate.mode", "no_tables"},
 	} {
 		d.config = maps.Clone(base)
-		maps.Copy(d.config, map[string]string{c.property: c.value, "slot.name": "moved_" + name, "publication.name": name})
-		d.exec("DROP TABLE IF EXISTS t; CREATE TABLE t (n int); INSERT INTO t VALUES (0), (1), (2), (3); DELETE FROM t WHERE n = 0; ALTER TABLE t REPLICA IDENTITY " + c.identity)
+		maps.Copy(d.config, map[string]string{
+			c.property: c.value, "slot.name": "moved_" + name, "publication.name": name,
+		})
+		d.exec(
+			"DROP TABLE IF EXISTS t; CREATE TABLE t (n int); INSERT INTO t VALUES (0), (1), (2), (3); " +
+				"DELETE FROM t WHERE n = 0; ALTER TABLE t REPLICA IDENTITY " +
+				c.identity,
+		)
 		d.exec("VACUUM t")
 		offsets := d.oneByOne(nil, "t r [1] first")
 		d.exec("UPDATE t SET n = n WHERE n = 3", "SELECT 1 / count(*) FROM t WHERE n = 3 AND ctid = '(0,1)'")
 		d.oneByOne(offsets, "t r [3] first_in_data_collection")
-		d.exec("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'moved_"+name+"'", "DROP PUBLICATION IF EXISTS "+quote(name))
+		d.exec(
+			"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'moved_"+name+"'",
+			"DROP PUBLICATION IF EXISTS "+quote(name),
+		)
 	}
 }
 
@@ -145,8 +158,14 @@ func silentServer(d *database) {
 				_ = client.Close()
 				continue
 			}
-			go func() { _, _ = io.Copy(server, client); _ = server.Close() }()
-			go func() { _, _ = io.Copy(silencer{client, silent}, server); _ = client.Close() }()
+			go func() {
+				_, _ = io.Copy(server, client)
+				_ = server.Close()
+			}()
+			go func() {
+				_, _ = io.Copy(silencer{client, silent}, server)
+				_ = client.Close()
+			}()
 		}
 	}()
 	offsets := d.oneByOne(nil, "t r [1] last")
@@ -165,7 +184,10 @@ func silentServer(d *database) {
 }
 
 func backfill(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int, m int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, NULL, 1), (2, 2, NULL)")
+	d.exec(
+		"CREATE TABLE t (id int PRIMARY KEY, n int, m int); ALTER TABLE t REPLICA IDENTITY FULL; " +
+			"INSERT INTO t VALUES (1, NULL, 1), (2, 2, NULL)",
+	)
 	d.config["skip.messages.without.change"] = "true"
 	offsets := d.oneByOne(nil, "t r [1, null, 1] first", "t r [2, 2, null] last")
 	d.exec("UPDATE t SET n = 0 WHERE n IS NULL; DELETE FROM t WHERE m IS NULL; ALTER TABLE t ALTER n SET NOT NULL, ALTER m SET NOT NULL")

@@ -16,10 +16,22 @@ type messageTopic struct {
 
 func newMessageTopic(s *settings, source *connect.Schema) messageTopic {
 	const prefix = "io.debezium.connector.postgresql."
-	m := messageTopic{name: s.Topic("message"), key: cdc.Struct(prefix+"MessageKey", cdc.Optional("prefix", connect.TypeString)), block: cdc.TransactionBlock()}
-	m.detail = cdc.Struct(prefix+"Message", cdc.Optional("prefix", connect.TypeString), cdc.Optional("content", s.types.binaryType()))
-	m.value = cdc.Struct(prefix+"MessageValue", cdc.Required("op", connect.TypeString), cdc.Optional("ts_ms", connect.TypeInt64),
-		connect.Field{Name: "source", Schema: source}, connect.Field{Name: "transaction", Schema: m.block}, connect.Field{Name: "message", Schema: m.detail})
+	m := messageTopic{
+		name:  s.Topic("message"),
+		key:   cdc.Struct(prefix+"MessageKey", cdc.Optional("prefix", connect.TypeString)),
+		block: cdc.TransactionBlock(),
+	}
+	m.detail = cdc.Struct(
+		prefix+"Message", cdc.Optional("prefix", connect.TypeString), cdc.Optional("content", s.types.binaryType()),
+	)
+	m.value = cdc.Struct(
+		prefix+"MessageValue",
+		cdc.Required("op", connect.TypeString),
+		cdc.Optional("ts_ms", connect.TypeInt64),
+		connect.Field{Name: "source", Schema: source},
+		connect.Field{Name: "transaction", Schema: m.block},
+		connect.Field{Name: "message", Schema: m.detail},
+	)
 	return m
 }
 
@@ -52,7 +64,13 @@ func (s *stream) message(ctx context.Context, r *reader, at lsn) error {
 	}
 	detail := &connect.Struct{Schema: m.detail, Values: []any{prefix, s.types.binary(append([]byte{}, content...))}}
 	return s.emitter.Emit(ctx, connect.Record{
-		Topic: m.name, KeySchema: m.key, Key: &connect.Struct{Schema: m.key, Values: []any{prefix}}, ValueSchema: m.value,
-		Value: &connect.Struct{Schema: m.value, Values: []any{"m", time.Now().UnixMilli(), s.source.at("", "", s.lastCommit, at), block, detail}},
+		Topic:       m.name,
+		KeySchema:   m.key,
+		Key:         &connect.Struct{Schema: m.key, Values: []any{prefix}},
+		ValueSchema: m.value,
+		Value: &connect.Struct{
+			Schema: m.value,
+			Values: []any{"m", time.Now().UnixMilli(), s.source.at("", "", s.lastCommit, at), block, detail},
+		},
 	}, s.at(s.position))
 }

@@ -25,7 +25,8 @@ func nullsRemedy(cfg connect.Config) string {
 	class := strings.ToLower(strings.TrimSpace(props["value.converter"]))
 	switch strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:], "converter") {
 	case "": // the worker's converter, whose properties a connector can neither see nor change
-		return "unless the worker's converter keeps nulls, set value.converter and " + jsonFix + " (for Avro, " + registryFix + ")"
+		return "unless the worker's converter keeps nulls, set value.converter and " + jsonFix + " (for Avro, " +
+			registryFix + ")"
 	case "json":
 		return unless(jsonFix)
 	case "avro", "protobuf", "jsonschema":
@@ -80,6 +81,11 @@ func (c *catalog) defaultedColumns(ctx context.Context, s *settings, tables []ta
 // nulls warns about the columns whose nulls the converter replaces.
 func (r *review) nulls() {
 	if r.server.defaulted != nil {
-		r.warn("value.converter", "NULL is written as the column's default (1970 for now()) in %s; to keep NULL, %s", enumerate(r.server.defaulted), nullsRemedy(r.cfg))
+		r.warn(
+			"value.converter",
+			"NULL is written as the column's default (1970 for now()) in %s; to keep NULL, %s",
+			enumerate(r.server.defaulted),
+			nullsRemedy(r.cfg),
+		)
 	}
 }

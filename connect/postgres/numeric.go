@@ -24,7 +24,10 @@ func (m typeMapper) numeric(typmod int) codec {
 	}
 	c := m.decimal(scale)
 	if m.decimals == "precise" {
-		c.schema.Parameters = append(c.schema.Parameters, connect.Parameter{Name: "connect.decimal.precision", Value: strconv.Itoa(precision)})
+		c.schema.Parameters = append(c.schema.Parameters, connect.Parameter{
+			Name:  "connect.decimal.precision",
+			Value: strconv.Itoa(precision),
+		})
 	}
 	return c
 }
@@ -106,7 +109,8 @@ func parseDecimal(text []byte) (connect.Decimal, error) {
 }
 
 func variableScale() codec {
-	schema := cdc.Struct("io.debezium.data.VariableScaleDecimal", cdc.Required("scale", connect.TypeInt32), cdc.Required("value", connect.TypeBytes))
+	schema := cdc.Struct("io.debezium.data.VariableScaleDecimal",
+		cdc.Required("scale", connect.TypeInt32), cdc.Required("value", connect.TypeBytes))
 	schema.Doc = "Variable scaled decimal"
 	return structured(schema, "0", func(text []byte) ([]any, error) {
 		if special(text) != "" {

@@ -84,7 +84,17 @@ func (o *offset) resume() mark {
 
 // boundary returns the offset between transactions at a position.
 func (o *offset) boundary(at lsn) offset {
-	return offset{kind: kindCommit, lsn: at, commit: at, xid: o.xid, micros: o.micros, snapshot: o.snapshot, after: o.after, rows: o.rows, requests: o.requests}
+	return offset{
+		kind:     kindCommit,
+		lsn:      at,
+		commit:   at,
+		xid:      o.xid,
+		micros:   o.micros,
+		snapshot: o.snapshot,
+		after:    o.after,
+		rows:     o.rows,
+		requests: o.requests,
+	}
 }
 
 const partialFormat = "%d:%d:%d:%d"
@@ -161,7 +171,13 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &m); err != nil {
 		return err
 	}
-	*o = offset{lsn: lsn(cmp.Or(m.Processed, m.LSN, m.Commit)), events: m.Events, xid: m.XID, micros: m.Micros, incremental: m.Incremental != ""}
+	*o = offset{
+		lsn:         lsn(cmp.Or(m.Processed, m.LSN, m.Commit)),
+		events:      m.Events,
+		xid:         m.XID,
+		micros:      m.Micros,
+		incremental: m.Incremental != "",
+	}
 	o.commit = cmp.Or(lsn(m.Commit), o.lsn)
 	if o.lsn == 0 {
 		return errors.New("missing member lsn")

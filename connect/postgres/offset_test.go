@@ -26,16 +26,34 @@ func TestOffsetsOfDebezium(t *testing.T) {
 		resume   mark
 		snapshot bool
 	}{
-		{`{"last_snapshot_record":true,"lsn":27588136,"txId":742,"ts_usec":5,"snapshot":"INITIAL","snapshot_completed":true}`, 27588136, mark{}, false},
-		{`{"lsn_proc":27614048,"lsn_events_processed":2,"messageType":"INSERT","lsn_commit":27613760,"lsn":27614048,"txId":752,"ts_usec":5}`, 27613760, mark{752, 27614048, 2, cdc.StepLast}, false},
-		{`{"lsn_proc":9007199254740993,"messageType":"COMMIT","lsn_commit":9007199254740993,"lsn":9007199254740993,"txId":749,"ts_usec":5}`, 1<<53 + 1, mark{}, false},
+		{
+			`{"last_snapshot_record":true,"lsn":27588136,"txId":742,"ts_usec":5,"snapshot":"INITIAL","snapshot_completed":true}`,
+			27588136,
+			mark{},
+			false,
+		},
+		{
+			`{"lsn_proc":27614048,"lsn_events_processed":2,"messageType":"INSERT","lsn_commit":27613760,` +
+				`"lsn":27614048,"txId":752,"ts_usec":5}`,
+			27613760,
+			mark{752, 27614048, 2, cdc.StepLast},
+			false,
+		},
+		{
+			`{"lsn_proc":9007199254740993,"messageType":"COMMIT","lsn_commit":9007199254740993,` +
+				`"lsn":9007199254740993,"txId":749,"ts_usec":5}`,
+			1<<53 + 1,
+			mark{},
+			false,
+		},
 	} {
 		o := parseOffset(t, c.text)
 		if o.commit != c.start || o.resume() != c.resume || (o.snapshot != nil) != c.snapshot {
 			t.Errorf("%s: got %+v", c.text, o)
 		}
 		var want, got map[string]json.RawMessage
-		if json.Unmarshal([]byte(c.text), &want) != nil || json.Unmarshal(must(json.Marshal(o)), &got) != nil || !reflect.DeepEqual(got, want) {
+		if json.Unmarshal([]byte(c.text), &want) != nil || json.Unmarshal(must(json.Marshal(o)), &got) != nil ||
+			!reflect.DeepEqual(got, want) {
 			t.Errorf("%s is written as %s", c.text, got)
 		}
 	}
@@ -52,7 +70,14 @@ func TestOwnMembersSurvive(t *testing.T) {
 	o := &offset{
 		kind: kindCommit, lsn: 8, commit: 8, xid: 2, partial: mark{3, 9, 1, cdc.StepDelete},
 		snapshot: &snapshotProgress{"1,", 2, "id:23,"}, after: []string{`a"`, "2"}, rows: 7,
-		requests: &requests{Tables: []request{{"s", "t", "n > 1", "k"}}, Paused: true, Order: "k:23,", After: []string{"1"}, Last: []string{"9"}, Rows: 1},
+		requests: &requests{
+			Tables: []request{{"s", "t", "n > 1", "k"}},
+			Paused: true,
+			Order:  "k:23,",
+			After:  []string{"1"},
+			Last:   []string{"9"},
+			Rows:   1,
+		},
 	}
 	if got := parseOffset(t, string(must(json.Marshal(o)))); !reflect.DeepEqual(got, o) {
 		t.Errorf("got %+v, want %+v", got, o)
@@ -62,7 +87,10 @@ func TestOwnMembersSurvive(t *testing.T) {
 func TestCheckOffset(t *testing.T) {
 	cfg := settingsWith(t).cfg
 	for input, valid := range map[[2]string]bool{
-		{`{"server":"p"}`, `{"lsn":1}`}: true, {`{"server":"q"}`, `{"lsn":1}`}: false, {`{"server":"p"}`, `{}`}: false, {`{"server":"p"}`, `{"lsn":"0/1"}`}: false,
+		{`{"server":"p"}`, `{"lsn":1}`}:     true,
+		{`{"server":"q"}`, `{"lsn":1}`}:     false,
+		{`{"server":"p"}`, `{}`}:            false,
+		{`{"server":"p"}`, `{"lsn":"0/1"}`}: false,
 	} {
 		if err := checkOffset(cfg, []byte(input[0]), []byte(input[1])); (err == nil) != valid {
 			t.Errorf("%s: got %v", input, err)
@@ -76,7 +104,12 @@ func TestNoGapIsSilent(t *testing.T) {
 	if err != nil || p != (plan{resume: true}) {
 		t.Errorf("without a gap: got %+v, %v", p, err)
 	}
-	for _, slot := range []slotState{{end: 99}, {exists: true, invalid: true, end: 99}, {exists: true, confirmed: 51, end: 99}, {exists: true, confirmed: 10, end: 49}} {
+	for _, slot := range []slotState{
+		{end: 99},
+		{exists: true, invalid: true, end: 99},
+		{exists: true, confirmed: 51, end: 99},
+		{exists: true, confirmed: 10, end: 49},
+	} {
 		for _, mode := range []string{"initial", "no_data"} {
 			if _, err := settingsWith(t, "snapshot.mode", mode).plan(o, slot); err == nil {
 				t.Errorf("%s continues with %+v", mode, slot)
@@ -86,18 +119,25 @@ func TestNoGapIsSilent(t *testing.T) {
 		if err != nil || !p.snapshot || p.resume || p.warning == "" {
 			t.Errorf("when_needed with %+v: got %+v, %v", slot, p, err)
 		}
-		if p, err := settingsWith(t, "offset.mismatch.strategy", "trust_slot").plan(o, slot); err != nil || p.snapshot || p.warning == "" {
+		if p, err := settingsWith(t, "offset.mismatch.strategy", "trust_slot").
+			plan(o, slot); err != nil || p.snapshot || p.warning == "" {
 			t.Errorf("trust_slot with %+v: got %+v, %v", slot, p, err)
 		}
 	}
 }
 
 func TestServerSettingsHaveFixes(t *testing.T) {
-	r := review{settings: settingsWith(t), user: `"app"`, server: server{version: 150000, walLevel: "replica", slots: 4, maxSlots: 4}}
+	r := review{
+		settings: settingsWith(t),
+		user:     `"app"`,
+		server:   server{version: 150000, walLevel: "replica", slots: 4, maxSlots: 4},
+	}
 	r.run()
 	got := connect.Errors(r.problems).Error()
 	for _, want := range []string{
-		"ALTER SYSTEM SET wal_level = logical;", "ALTER SYSTEM SET max_wal_senders = 10;", "ALTER SYSTEM SET max_replication_slots = 14;",
+		"ALTER SYSTEM SET wal_level = logical;",
+		"ALTER SYSTEM SET max_wal_senders = 10;",
+		"ALTER SYSTEM SET max_replication_slots = 14;",
 		`ALTER ROLE "app" REPLICATION;`, `CREATE PUBLICATION "dbz_publication" FOR ALL TABLES;`,
 	} {
 		if !strings.Contains(got, want) {

@@ -27,23 +27,51 @@ type database struct {
 func TestOperation(t *testing.T) {
 	pg := testbed.StartPostgres(t, "autovacuum=off")
 	for name, test := range map[string]func(*database){
-		"stop_in_snapshot": stopInSnapshot, "changes_in_snapshot": changesInSnapshot, "stop_in_transaction": stopInTransaction,
-		"rewritten": rewrittenTable, "idle": idleSlot, "gaps": gaps, "validation": validation, "late_catalog": lateCatalog, "options": options, "bad_value": badValue,
-		"keyless": keylessTables, "null_defaults": nullDefaults, "stale_warnings": staleWarnings,
+		"stop_in_snapshot":    stopInSnapshot,
+		"changes_in_snapshot": changesInSnapshot,
+		"stop_in_transaction": stopInTransaction,
+		"rewritten":           rewrittenTable,
+		"idle":                idleSlot,
+		"gaps":                gaps,
+		"validation":          validation,
+		"late_catalog":        lateCatalog,
+		"options":             options,
+		"bad_value":           badValue,
+		"keyless":             keylessTables, "null_defaults": nullDefaults, "stale_warnings": staleWarnings,
 		"crash": serverCrash, "exactly_once": exactlyOnce,
-		"partitions": partitions, "new_partition": newPartition, "moved_row": movedRow, "key_outside_identity": keyOutsideIdentity,
-		"silent_server": silentServer, "backfill": backfill, "heartbeat_position": heartbeatPosition, "identity_index": identityIndex,
-		"signals": signals, "chunk_changes": changesInChunk, "chunk_invisible": invisibleTransaction, "chunk_load": chunksUnderLoad,
-		"chunk_rewritten": rewritesBeforeChunk, "chunk_gaps": gapsInChunks, "chunk_excluded": excludedRequest, "chunk_locked": lockedChunk,
+		"partitions":           partitions,
+		"new_partition":        newPartition,
+		"moved_row":            movedRow,
+		"key_outside_identity": keyOutsideIdentity,
+		"silent_server":        silentServer,
+		"backfill":             backfill,
+		"heartbeat_position":   heartbeatPosition,
+		"identity_index":       identityIndex,
+		"signals":              signals,
+		"chunk_changes":        changesInChunk,
+		"chunk_invisible":      invisibleTransaction,
+		"chunk_load":           chunksUnderLoad,
+		"chunk_rewritten":      rewritesBeforeChunk,
+		"chunk_gaps":           gapsInChunks,
+		"chunk_excluded":       excludedRequest,
+		"chunk_locked":         lockedChunk,
 	} {
 		t.Run(name, func(t *testing.T) {
 			pg.Exec("postgres", "CREATE DATABASE "+name)
-			test(&database{T: t, pg: pg, name: name, config: configFor(pg, name, "p", name, map[string]string{"status.update.interval.ms": "20"})})
+			test(&database{
+				T:      t,
+				pg:     pg,
+				name:   name,
+				config: configFor(pg, name, "p", name, map[string]string{"status.update.interval.ms": "20"}),
+			})
 		})
 	}
 }
 
-func (d *database) exec(statements ...string) { d.Helper(); d.pg.Exec(d.name, statements...) }
+func (d *database) exec(statements ...string) {
+	d.Helper()
+	d.pg.Exec(d.name, statements...)
+}
 
 func (d *database) start(from connecttest.Offsets) *connecttest.Source {
 	c := Plugins().Connectors[0]
@@ -128,7 +156,10 @@ func stopInSnapshot(d *database) {
 	d.exec(`CREATE TABLE a (n int, s text, PRIMARY KEY (s, n)); INSERT INTO a VALUES (1, 'it''s'), (10, 'a'), (9, 'a');
 		CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE c (n int); INSERT INTO c VALUES (5), (5), (4); CREATE TABLE d (id int PRIMARY KEY); INSERT INTO d VALUES (1);
 		CREATE TABLE e (id int PRIMARY KEY); ANALYZE a, c, d`)
-	offsets := d.oneByOne(nil, "a r [9, a] first", "a r [10, a] true", "a r [1, it's] last_in_data_collection", "c r [5] first_in_data_collection")
+	offsets := d.oneByOne(
+		nil, "a r [9, a] first", "a r [10, a] true", "a r [1, it's] last_in_data_collection",
+		"c r [5] first_in_data_collection",
+	)
 	if p := d.host.Progress(); p.Done < 3 || p.Total != 7 || !strings.HasPrefix(p.Activity, "snapshot of public.") {
 		d.Errorf("the progress is %+v", p)
 	}
@@ -141,7 +172,8 @@ func stopInSnapshot(d *database) {
 func changesInSnapshot(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 5) i")
 	offsets := d.oneByOne(nil, "t r [1, 0] first", "t r [2, 0] true")
-	d.exec("UPDATE t SET v = 1 WHERE id = 4", "UPDATE t SET v = 2 WHERE id = 4; UPDATE t SET v = 1 WHERE id = 1", "DELETE FROM t WHERE id = 2")
+	d.exec("UPDATE t SET v = 1 WHERE id = 4",
+		"UPDATE t SET v = 2 WHERE id = 4; UPDATE t SET v = 1 WHERE id = 1", "DELETE FROM t WHERE id = 2")
 	offsets = d.oneByOne(offsets, "t u [4, 1]", "t u [4, 2]")
 	s := d.start(offsets)
 	d.expect(s, "t u [1, 1]")
@@ -164,7 +196,8 @@ func stopInTransaction(d *database) {
 	d.exec("SELECT pg_logical_emit_message(false, 'x', 'y')", "INSERT INTO u VALUES (1)")
 	want := []string{
 		"BEGIN <nil>", "t d [0] #1", "t tombstone", "t c [7] #2", "t d [7] #3", "t tombstone", "END 3",
-		"BEGIN <nil>", "t c [1] #1", "t c [2] #2", "t c [3] #3", "message m #4", "t t #5", "u t #6", "END 6", "message m", "BEGIN <nil>", "u c [1] #1",
+		"BEGIN <nil>", "t c [1] #1", "t c [2] #2", "t c [3] #3", "message m #4", "t t #5", "u t #6", "END 6",
+		"message m", "BEGIN <nil>", "u c [1] #1",
 	}
 	d.config["lsn.flush.mode"] = "manual" // so that the slot can be read twice
 	d.oneByOne(offsets, want...)
@@ -178,7 +211,10 @@ func stopInTransaction(d *database) {
 }
 
 func rewrittenTable(d *database) {
-	d.exec("CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)")
+	d.exec(
+		"CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3); " +
+			"CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)",
+	)
 	s := d.start(nil)
 	d.expect(s, "a r [1] first")
 	d.exec("ALTER TABLE b ALTER id TYPE int8")
@@ -192,8 +228,14 @@ func idleSlot(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY)")
 	s := d.start(nil)
 	awaitStreaming(d.T, d.pg, d.name)
-	d.pg.Exec("postgres", "CREATE TABLE elsewhere AS SELECT generate_series(1, 1000)", "CREATE TABLE written AS SELECT pg_current_wal_lsn() AS at")
-	awaitSQL(d.T, d.pg, "(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, written WHERE slot_name = 'idle')")
+	d.pg.Exec(
+		"postgres",
+		"CREATE TABLE elsewhere AS SELECT generate_series(1, 1000)",
+		"CREATE TABLE written AS SELECT pg_current_wal_lsn() AS at",
+	)
+	awaitSQL(
+		d.T, d.pg, "(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, written WHERE slot_name = 'idle')",
+	)
 	if _, ok := d.host.Progress().Gauges["retained_wal_bytes"]; !ok {
 		d.Errorf("the progress is %+v", d.host.Progress())
 	}
@@ -220,7 +262,8 @@ func gaps(d *database) {
 	// The server invalidates a slot that retains too much.
 	d.exec("ALTER SYSTEM SET max_slot_wal_keep_size = 0", "SELECT pg_reload_conf()")
 	testbed.Eventually(d, "the slot is lost", func() error {
-		d.exec("DELETE FROM t WHERE id > 1", "SELECT pg_logical_emit_message(false, 'x', 'y'), pg_switch_wal()", "CHECKPOINT")
+		d.exec("DELETE FROM t WHERE id > 1",
+			"SELECT pg_logical_emit_message(false, 'x', 'y'), pg_switch_wal()", "CHECKPOINT")
 		c := catalog{env: connecttest.Env(d, properties(), d.config)}
 		defer c.close(d.Context())
 		if slot := must(c.readSlot(d.Context())); !slot.invalid {
@@ -237,19 +280,26 @@ func gaps(d *database) {
 
 // The statements in the problems fix them.
 func validation(d *database) {
-	d.exec(`CREATE ROLE "the app" LOGIN PASSWORD 'right'; CREATE SCHEMA s; CREATE TABLE s."T" (n int); INSERT INTO s."T" VALUES (1); CREATE UNLOGGED TABLE u (id int PRIMARY KEY)`,
-		"SELECT pg_create_logical_replication_slot('validation', 'test_decoding')")
+	d.exec(
+		`CREATE ROLE "the app" LOGIN PASSWORD 'right'; CREATE SCHEMA s; CREATE TABLE s."T" (n int); `+
+			`INSERT INTO s."T" VALUES (1); CREATE UNLOGGED TABLE u (id int PRIMARY KEY)`,
+		"SELECT pg_create_logical_replication_slot('validation', 'test_decoding')",
+	)
 	d.config["database.user"] = "the app"
 	d.config["database.password"] = "hunter2"
 	check := func() []connect.Problem { return validate(d.Context(), connecttest.Env(d, properties(), d.config)) }
 	if p := check(); len(p) != 1 || p[0].Property != "database.password" || strings.Contains(p[0].Message, "hunter2") ||
-		strings.ContainsAny(p[0].Message, "\t\n") || strings.Contains(p[0].Message, "tls") || !strings.Contains(p[0].Message, "password authentication failed") {
+		strings.ContainsAny(p[0].Message, "\t\n") || strings.Contains(p[0].Message, "tls") ||
+		!strings.Contains(p[0].Message, "password authentication failed") {
 		d.Fatalf("a wrong password gives %v", p)
 	}
 	d.config["database.password"] = "right"
 	problems := check()
 	if len(problems) != 6 {
-		d.Fatalf("got the problems %v, want rights to read and to replicate, the slot, the publication, logging and replica identity", problems)
+		d.Fatalf(
+			"got the problems %v, want rights to read and to replicate, the slot, the publication, logging and replica identity",
+			problems,
+		)
 	}
 	for _, p := range problems {
 		d.exec(p.Message[strings.LastIndex(p.Message, ": ")+2:])
@@ -264,8 +314,13 @@ func validation(d *database) {
 func lateCatalog(d *database) {
 	d.exec("CREATE TYPE e AS ENUM ('a'); CREATE TABLE t (id int PRIMARY KEY, n int, e e); INSERT INTO t VALUES (1, 1, 'a')")
 	offsets := d.oneByOne(nil, "t r [1, 1, a] last")
-	d.exec("INSERT INTO t VALUES (2, NULL, 'a')", "UPDATE t SET n = 2 WHERE id = 2", "ALTER TABLE t ALTER n SET NOT NULL",
-		"CREATE TABLE gone (id int PRIMARY KEY); INSERT INTO gone VALUES (1)", "DROP TABLE gone")
+	d.exec(
+		"INSERT INTO t VALUES (2, NULL, 'a')",
+		"UPDATE t SET n = 2 WHERE id = 2",
+		"ALTER TABLE t ALTER n SET NOT NULL",
+		"CREATE TABLE gone (id int PRIMARY KEY); INSERT INTO gone VALUES (1)",
+		"DROP TABLE gone",
+	)
 	s := d.start(offsets)
 	d.expect(s, "t c [2, null, a]", "t u [2, 2, a]")
 	if r := s.Next(); r.Key == nil {
@@ -280,11 +335,14 @@ func lateCatalog(d *database) {
 }
 
 func options(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE beats (n int)")
+	d.exec(
+		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE beats (n int)",
+	)
 	base := maps.Clone(d.config)
 	maps.Copy(d.config, map[string]string{
 		"snapshot.mode": "initial_only", "snapshot.locking.mode": "shared",
-		"snapshot.select.statement.overrides": "public.t", "snapshot.select.statement.overrides.public.t": "SELECT v * 10 AS v, id FROM t WHERE id > 1",
+		"snapshot.select.statement.overrides":          "public.t",
+		"snapshot.select.statement.overrides.public.t": "SELECT v * 10 AS v, id FROM t WHERE id > 1",
 	})
 	s := d.start(nil)
 	if records, err := s.Wait(); err != nil || len(records) != 1 || brief(records[0]) != "t r [2, 20] last" {
@@ -295,7 +353,10 @@ func options(d *database) {
 	}
 	d.config = base
 	maps.Copy(d.config, map[string]string{
-		"snapshot.mode": "always", "table.include.list": "public.t", "publication.autocreate.mode": "filtered", "replica.identity.autoset.values": "public.t:FULL",
+		"snapshot.mode":                   "always",
+		"table.include.list":              "public.t",
+		"publication.autocreate.mode":     "filtered",
+		"replica.identity.autoset.values": "public.t:FULL",
 	})
 	s = d.start(nil)
 	d.expect(s, "t r [1, 1] first", "t r [2, 2] last")
@@ -304,7 +365,12 @@ func options(d *database) {
 	s = d.start(offsets)
 	d.expect(s, "t d [2, 2]", "t tombstone", "t r [1, 1] last")
 	offsets = d.stop(s)
-	maps.Copy(d.config, map[string]string{"snapshot.mode": "initial", "heartbeat.interval.ms": "1", "heartbeat.action.query": "INSERT INTO beats VALUES (1)", "slot.drop.on.stop": "true"})
+	maps.Copy(d.config, map[string]string{
+		"snapshot.mode":          "initial",
+		"heartbeat.interval.ms":  "1",
+		"heartbeat.action.query": "INSERT INTO beats VALUES (1)",
+		"slot.drop.on.stop":      "true",
+	})
 	s = d.start(offsets)
 	d.expect(s, "__debezium-heartbeat.p", "__debezium-heartbeat.p")
 	s.Stop()

@@ -78,7 +78,12 @@ func (r *reader) tuple(t *tuple, n int) {
 func (r *reader) relation() relation {
 	rel := relation{oid: r.uint32(), id: cdc.TableID{Namespace: r.string(), Name: r.string()}, identity: r.byte()}
 	for range r.uint16() {
-		rel.columns = append(rel.columns, attribute{inIdentity: r.byte()&1 != 0, name: r.string(), typ: r.uint32(), typmod: int(int32(r.uint32()))})
+		rel.columns = append(rel.columns, attribute{
+			inIdentity: r.byte()&1 != 0,
+			name:       r.string(),
+			typ:        r.uint32(),
+			typmod:     int(int32(r.uint32())),
+		})
 	}
 	return rel
 }

@@ -44,7 +44,13 @@ func leftovers(cfg connect.Config) string {
 		return ""
 	}
 	// No statement for the publication: nothing on the server shows who else uses it.
-	return fmt.Sprintf("Publication %s remains, and retains no WAL. Other connectors may share it: dropping it makes them fail until they get a new slot and a new snapshot. "+
-		"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",
-		quote(cfg.String("publication.name")), cfg.String("slot.name"), cfg.String("database.dbname"), dropSlotSQL(cfg.String("slot.name")))
+	return fmt.Sprintf(
+		"Publication %s remains, and retains no WAL. Other connectors may share it: "+
+			"dropping it makes them fail until they get a new slot and a new snapshot. "+
+			"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",
+		quote(cfg.String("publication.name")),
+		cfg.String("slot.name"),
+		cfg.String("database.dbname"),
+		dropSlotSQL(cfg.String("slot.name")),
+	)
 }

@@ -75,12 +75,25 @@ func (r *review) coverage(p *publication) {
 		return
 	}
 	name := quote(r.publication)
-	r.perTable(true, "publication.name", "publication "+name+" lacks captured tables, so their changes are not sent; exclude them, or run", func(t tableInfo) string {
-		return when(r.wanted(t) && !p.covers(t), r.addTableSQL(p, t))
-	})
-	if slices.ContainsFunc([]cdc.Op{cdc.Create, cdc.Update, cdc.Delete}, func(op cdc.Op) bool { return !r.Skips(op) && !slices.Contains([]cdc.Op(r.server.operations), op) }) {
-		r.problems = append(r.problems, connect.Problem{Property: "publication.name", Warning: true, Message: "publication " + name +
-			" does not send all operations; add the others to skipped.operations, or run: ALTER PUBLICATION " + name + " SET (publish = 'insert, update, delete, truncate');"})
+	r.perTable(
+		true,
+		"publication.name",
+		"publication "+name+" lacks captured tables, so their changes are not sent; exclude them, or run",
+		func(t tableInfo) string {
+			return when(r.wanted(t) && !p.covers(t), r.addTableSQL(p, t))
+		},
+	)
+	if slices.ContainsFunc([]cdc.Op{cdc.Create, cdc.Update, cdc.Delete}, func(op cdc.Op) bool {
+		return !r.Skips(op) && !slices.Contains([]cdc.Op(r.server.operations), op)
+	}) {
+		r.problems = append(r.problems, connect.Problem{
+			Property: "publication.name",
+			Warning:  true,
+			Message: "publication " + name +
+				" does not send all operations; add the others to skipped.operations, or run: ALTER PUBLICATION " +
+				name +
+				" SET (publish = 'insert, update, delete, truncate');",
+		})
 	}
 }
 
@@ -113,7 +126,9 @@ func (r *review) families(p *publication) {
 		}
 		all := len(dropped) == len(holders)
 		if !all {
-			dropped = slices.DeleteFunc(dropped, func(d tableInfo) bool { return r.Tables.Exclude.Match(d.id.String()) })
+			dropped = slices.DeleteFunc(dropped, func(d tableInfo) bool {
+				return r.Tables.Exclude.Match(d.id.String())
+			})
 		}
 		if len(dropped) == 0 {
 			continue
@@ -128,7 +143,11 @@ func (r *review) families(p *publication) {
 }
 
 func lostChanges(captured, sentAs cdc.TableID) string {
-	return fmt.Sprintf("changes of %s are not captured, because the server sends them as changes of %s; capture that table too", captured, sentAs)
+	return fmt.Sprintf(
+		"changes of %s are not captured, because the server sends them as changes of %s; capture that table too",
+		captured,
+		sentAs,
+	)
 }
 
 // familyFix returns the alternative to capturing the table under whose name the changes are sent.
@@ -141,7 +160,8 @@ func (r *review) familyFix(p *publication, t, sentAs tableInfo) string {
 	case !r.server.publication:
 		return fmt.Sprintf(", or set publish.via.partition.root=%t", viaRoot)
 	}
-	return ", or run: " + when(viaRoot && !p.member(t), r.addTableSQL(p, t)+" ") + fmt.Sprintf("%s SET (publish_via_partition_root = %t);", alter, viaRoot)
+	return ", or run: " + when(viaRoot && !p.member(t), r.addTableSQL(p, t)+" ") +
+		fmt.Sprintf("%s SET (publish_via_partition_root = %t);", alter, viaRoot)
 }
 
 // checkDropped warns if the first change of a table that is not captured belongs to a captured one.

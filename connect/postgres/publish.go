@@ -17,23 +17,38 @@ func (r *review) publish() *publication {
 			oids = append(oids, t.oid)
 		}
 	}
-	r.perTable(true, "table.include.list", "changes of unlogged tables cannot be captured; exclude them, or run", func(t tableInfo) string {
-		return when(r.captures(t.id) && t.unlogged, "ALTER TABLE "+quoteTable(t.id)+" SET LOGGED;")
-	})
+	r.perTable(
+		true,
+		"table.include.list",
+		"changes of unlogged tables cannot be captured; exclude them, or run",
+		func(t tableInfo) string {
+			return when(r.captures(t.id) && t.unlogged, "ALTER TABLE "+quoteTable(t.id)+" SET LOGGED;")
+		},
+	)
 	list := strings.Join(names, ", ")
 	if !srv.publication {
 		return r.createPublication(list)
 	}
 	if r.cfg.String("publication.autocreate.mode") != "filtered" || srv.allTables || names == nil || srv.standby {
-		return newPublication(srv.tables, func(t tableInfo) bool { return srv.members[t.oid] || srv.allTables && !t.unlogged }, srv.viaRoot)
+		return newPublication(
+			srv.tables,
+			func(t tableInfo) bool { return srv.members[t.oid] || srv.allTables && !t.unlogged },
+			srv.viaRoot,
+		)
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(oids)), slices.Sorted(slices.Values(srv.listed))) {
 		r.setup = append(r.setup, "ALTER PUBLICATION "+name+" SET TABLE "+list+";")
 	}
 	removed := r.tableNames(func(t tableInfo) bool { return !r.wanted(t) && slices.Contains(srv.listed, t.oid) })
 	if removed != "" {
-		r.warn("publication.name", "with publication.autocreate.mode=filtered, a start removes %s from publication %s, so a connector that shares it would miss their changes; "+
-			"give each connector its own publication.name", removed, name)
+		r.warn(
+			"publication.name",
+			"with publication.autocreate.mode=filtered, a start removes %s from publication %s, "+
+				"so a connector that shares it would miss their changes; "+
+				"give each connector its own publication.name",
+			removed,
+			name,
+		)
 	}
 	return newPublication(srv.tables, r.wanted, srv.viaRoot)
 }
@@ -46,8 +61,13 @@ func (r *review) unpublished() {
 	}
 	p := newPublication(srv.tables, func(t tableInfo) bool { return srv.members[t.oid] }, srv.viaRoot)
 	if missing := r.tableNames(func(t tableInfo) bool { return r.wanted(t) && !p.covers(t) }); missing != "" {
-		r.warn("publication.name", "publication %s lacks %s, so their changes are not sent; restart the task to add them, and give each connector its own publication.name",
-			quote(r.publication), missing)
+		r.warn(
+			"publication.name",
+			"publication %s lacks %s, so their changes are not sent; "+
+				"restart the task to add them, and give each connector its own publication.name",
+			quote(r.publication),
+			missing,
+		)
 	}
 }
 
@@ -62,8 +82,10 @@ func (r *review) createPublication(list string) *publication {
 	viaRoot := r.cfg.Bool("publish.via.partition.root")
 	allowed := srv.creates && (mode != "all_tables" || srv.superuser)
 	manual := mode == "disabled" || srv.standby || !allowed
-	filtered := slices.ContainsFunc([]string{"table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"},
-		func(property string) bool { return r.cfg.String(property) != "" })
+	filtered := slices.ContainsFunc(
+		[]string{"table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"},
+		func(property string) bool { return r.cfg.String(property) != "" },
+	)
 	all := mode == "all_tables" && (!manual || !filtered)
 
 	create := "CREATE PUBLICATION " + name + when(list != "", " FOR TABLE "+list)
@@ -80,16 +102,30 @@ func (r *review) createPublication(list string) *publication {
 
 	// The error has the caution too, because a rejected request shows no warnings.
 	broken := r.tableNames(func(t tableInfo) bool { return r.breaks(p, t) })
-	caution := when(broken != "", "creating it makes UPDATE and DELETE fail on "+broken+", so first give each a primary key or REPLICA IDENTITY FULL, and then ")
+	caution := when(
+		broken != "",
+		"creating it makes UPDATE and DELETE fail on "+broken+
+			", so first give each a primary key or REPLICA IDENTITY FULL, and then ",
+	)
 	others := r.tableNames(func(t tableInfo) bool { return r.breaks(p, t) && !r.captures(t.id) })
 	switch {
 	case mode == "disabled" || srv.standby:
 		r.fail("publication.name", "publication %s does not exist; %srun on the primary: %s", name, caution, create)
 	case !allowed:
-		r.fail("publication.name", "publication %s does not exist, and role %s may not create it; %srun as a superuser: %s", name, r.user, caution, create)
+		r.fail(
+			"publication.name",
+			"publication %s does not exist, and role %s may not create it; %srun as a superuser: %s", name, r.user,
+			caution, create,
+		)
 	case all && others != "":
-		r.fail("publication.autocreate.mode", "creating publication %s for all tables would make UPDATE and DELETE fail on tables that have no replica identity and are not captured (%s); "+
-			"set publication.autocreate.mode=filtered", name, others)
+		r.fail(
+			"publication.autocreate.mode",
+			"creating publication %s for all tables would make UPDATE and DELETE fail on tables that have no replica "+
+				"identity and are not captured (%s); "+
+				"set publication.autocreate.mode=filtered",
+			name,
+			others,
+		)
 	default:
 		r.setup = append(r.setup, create)
 	}
@@ -132,7 +168,10 @@ func (r *review) identity(p *publication) {
 	r.setup = append(first, r.setup...)
 	message := "PostgreSQL rejects UPDATE and DELETE on published tables without a replica identity; add a primary key, or run"
 	if !r.server.publication {
-		message = "once publication " + quote(r.publication) + " is created, PostgreSQL will reject UPDATE and DELETE on its tables without a replica identity; add a primary key, or run"
+		message = "once publication " + quote(r.publication) +
+			" is created, PostgreSQL will reject UPDATE and DELETE on its tables without a replica identity; add a primary key, or run"
 	}
-	r.perTable(true, "publication.name", message, func(t tableInfo) string { return when(r.breaks(p, t), fullIdentitySQL(t)) })
+	r.perTable(true, "publication.name", message, func(t tableInfo) string {
+		return when(r.breaks(p, t), fullIdentitySQL(t))
+	})
 }

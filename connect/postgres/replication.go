@@ -31,7 +31,11 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 		defer close(stopped)
 		t.sendStatus(statusCtx, conn)
 	}()
-	defer func() { cancel(); <-stopped; _ = conn.Conn().Close() }()
+	defer func() {
+		cancel()
+		<-stopped
+		_ = conn.Conn().Close()
+	}()
 
 	s := newStream(t, until)
 	for err = s.report(ctx); err == nil && !s.finished; {
@@ -45,7 +49,12 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 		case *pgproto3.ErrorResponse:
 			err = fmt.Errorf("replication from slot %s failed: %w", t.slot, pgconn.ErrorResponseToPgError(msg))
 			if msg.Code == "42704" && strings.Contains(msg.Message, t.publication) {
-				err = fmt.Errorf("%w; the slot has changes from before the publication was created, which cannot be read. Run %s and set snapshot.mode=when_needed", err, dropSlotSQL(t.slot))
+				err = fmt.Errorf(
+					"%w; the slot has changes from before the publication was created, which cannot be read. "+
+						"Run %s and set snapshot.mode=when_needed",
+					err,
+					dropSlotSQL(t.slot),
+				)
 			}
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 			err = errors.New("the server ended replication, usually because it is shutting down")
@@ -74,7 +83,9 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 		if err != nil {
 			return nil, err
 		}
-		err = pglogrepl.StartReplication(ctx, conn, quote(t.slot), t.position.commit, pglogrepl.StartReplicationOptions{PluginArgs: args})
+		err = pglogrepl.StartReplication(
+			ctx, conn, quote(t.slot), t.position.commit, pglogrepl.StartReplicationOptions{PluginArgs: args},
+		)
 		if err == nil {
 			return conn, nil
 		}

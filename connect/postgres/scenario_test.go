@@ -19,34 +19,65 @@ func modes() map[string]map[string]string {
 	return map[string]map[string]string{
 		"plain": {},
 		"strings": {
-			"decimal.handling.mode": "string", "binary.handling.mode": "hex", "interval.handling.mode": "string", "hstore.handling.mode": "map",
-			"time.precision.mode": "connect", "skipped.operations": "none", "provide.transaction.metadata": "true",
-			"schema.name.adjustment.mode": "avro", "field.name.adjustment.mode": "avro", "include.unknown.datatypes": "true",
-			"column.exclude.list": `public\.people\.gone`, "column.mask.with.3.chars": "public.people.secret", "column.truncate.to.4.chars": "public.people.note",
-			"column.mask.hash.SHA-256.with.salt.pepper": "public.people.email", "column.mask.hash.v2.MD5.with.salt.x": "public.people.name",
-			"message.key.columns": "public.keyless:a", "unavailable.value.placeholder": "?",
+			"decimal.handling.mode":  "string",
+			"binary.handling.mode":   "hex",
+			"interval.handling.mode": "string",
+			"hstore.handling.mode":   "map",
+			"time.precision.mode":    "connect", "skipped.operations": "none", "provide.transaction.metadata": "true",
+			"schema.name.adjustment.mode":               "avro",
+			"field.name.adjustment.mode":                "avro",
+			"include.unknown.datatypes":                 "true",
+			"column.exclude.list":                       `public\.people\.gone`,
+			"column.mask.with.3.chars":                  "public.people.secret",
+			"column.truncate.to.4.chars":                "public.people.note",
+			"column.mask.hash.SHA-256.with.salt.pepper": "public.people.email",
+			"column.mask.hash.v2.MD5.with.salt.x":       "public.people.name",
+			"message.key.columns":                       "public.keyless:a", "unavailable.value.placeholder": "?",
 		},
 		"doubles": {
-			"decimal.handling.mode": "double", "binary.handling.mode": "base64", "time.precision.mode": "adaptive_time_microseconds",
-			"tombstones.on.delete": "false", "skip.messages.without.change": "true", "extended.headers.enabled": "false",
-			"schema.name.adjustment.mode": "avro_unicode", "field.name.adjustment.mode": "avro_unicode", "column.propagate.source.type": `public\.(people|scalars|times|defaults)\..*`,
-			"value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.replace.null.with.default": "false",
+			"decimal.handling.mode":                     "double",
+			"binary.handling.mode":                      "base64",
+			"time.precision.mode":                       "adaptive_time_microseconds",
+			"tombstones.on.delete":                      "false",
+			"skip.messages.without.change":              "true",
+			"extended.headers.enabled":                  "false",
+			"schema.name.adjustment.mode":               "avro_unicode",
+			"field.name.adjustment.mode":                "avro_unicode",
+			"column.propagate.source.type":              `public\.(people|scalars|times|defaults)\..*`,
+			"value.converter":                           "org.apache.kafka.connect.json.JsonConverter",
+			"value.converter.replace.null.with.default": "false",
 		},
 		"iso": {
-			"time.precision.mode": "isostring", "table.include.list": "public.times,public.parts,public.required,public.zdone",
-			"publication.autocreate.mode": "filtered", "publish.via.partition.root": "true", "message.prefix.exclude.list": "app",
+			"time.precision.mode":         "isostring",
+			"table.include.list":          "public.times,public.parts,public.required,public.zdone",
+			"publication.autocreate.mode": "filtered",
+			"publish.via.partition.root":  "true",
+			"message.prefix.exclude.list": "app",
 		},
-		"nanos":  {"time.precision.mode": "nanoseconds", "table.include.list": "public.defaults,public.zdone", "snapshot.mode": "no_data"},
-		"micros": {"time.precision.mode": "microseconds", "table.include.list": "public.times,public.zdone", "skipped.operations": "u"},
+		"nanos": {
+			"time.precision.mode": "nanoseconds",
+			"table.include.list":  "public.defaults,public.zdone",
+			"snapshot.mode":       "no_data",
+		},
+		"micros": {
+			"time.precision.mode": "microseconds",
+			"table.include.list":  "public.times,public.zdone",
+			"skipped.operations":  "u",
+		},
 	}
 }
 
 // configFor returns a connector configuration with a slot and a publication of its own.
 func configFor(pg *testbed.Postgres, database, prefix, slot string, extra map[string]string) map[string]string {
 	config := map[string]string{
-		"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "topic.prefix": prefix,
-		"database.hostname": pg.Host, "database.port": pg.Port, "database.user": testbed.PostgresUser, "database.password": testbed.Password,
-		"database.dbname": database, "slot.name": slot, "publication.name": slot,
+		"connector.class":   "io.debezium.connector.postgresql.PostgresConnector",
+		"plugin.name":       "pgoutput",
+		"topic.prefix":      prefix,
+		"database.hostname": pg.Host,
+		"database.port":     pg.Port,
+		"database.user":     testbed.PostgresUser,
+		"database.password": testbed.Password,
+		"database.dbname":   database, "slot.name": slot, "publication.name": slot,
 	}
 	maps.Copy(config, extra)
 	return config
@@ -64,7 +95,13 @@ func script(name string) string { return string(must(os.ReadFile("testdata/" + n
 // awaitStreaming waits until a slot is in use by a replication stream.
 func awaitStreaming(t *testing.T, pg *testbed.Postgres, slot string) {
 	t.Helper()
-	awaitSQL(t, pg, "EXISTS (SELECT FROM pg_replication_slots s JOIN pg_stat_replication r ON r.pid = s.active_pid WHERE state = 'streaming' AND slot_name = '"+slot+"')")
+	awaitSQL(
+		t,
+		pg,
+		"EXISTS (SELECT FROM pg_replication_slots s JOIN pg_stat_replication r ON r.pid = s.active_pid WHERE state = "+
+			"'streaming' AND slot_name = '"+
+			slot+"')",
+	)
 }
 
 // awaitSQL waits until a condition holds.

@@ -106,7 +106,10 @@ func (q requests) execute(data signalData, captured []cdc.TableID) (_ *requests,
 		}
 	}
 	if text, _ := json.Marshal(tables); len(text) > maxRequestBytes { // strings always encode
-		return nil, nil, fmt.Errorf("the waiting snapshots would take more than %d bytes of the offset; send it again later, or with fewer tables", maxRequestBytes)
+		return nil, nil, fmt.Errorf(
+			"the waiting snapshots would take more than %d bytes of the offset; send it again later, or with fewer tables",
+			maxRequestBytes,
+		)
 	}
 	return q.withTables(tables), unmatched, nil
 }
@@ -132,7 +135,8 @@ func (q requests) stop(data signalData) *requests {
 // invalid signal is a warning, because failing would stop the capture for good.
 func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) error {
 	if len(row) != 3 {
-		s.warn(fmt.Sprintf("signals are ignored, because %s has %d columns; it must have id, type and data", table, len(row)))
+		s.warn(fmt.Sprintf("signals are ignored, because %s has %d columns; it must have id, type and data",
+			table, len(row)))
 		return nil
 	}
 	id := string(row[0])
@@ -160,7 +164,11 @@ func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) er
 		}
 		s.position.requests = next
 		if unmatched != nil {
-			s.warn(fmt.Sprintf("signal %.100q names tables that are not captured: %.500s; add them to table.include.list, and send it again", id, strings.Join(unmatched, ", ")))
+			s.warn(fmt.Sprintf(
+				"signal %.100q names tables that are not captured: %.500s; add them to table.include.list, and send it again",
+				id,
+				strings.Join(unmatched, ", "),
+			))
 		}
 	case "stop-snapshot":
 		s.position.requests = q.stop(data)

@@ -34,7 +34,9 @@ func (c *catalog) readSlot(ctx context.Context) (s slotState, err error) {
 		coalesce(plugin, ''), coalesce(database, ''), coalesce(active_pid, 0), coalesce(restart_lsn, '0/0')::text, coalesce(confirmed_flush_lsn, '0/0')::text, ` + currentLSN + `::text
 		FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1`
 	err = c.with(ctx, func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, query, c.env.Config.String("slot.name")).Scan(&s.exists, &s.invalid, &s.plugin, &s.database, &s.activePID, &s.restart, &s.confirmed, &s.end)
+		return conn.QueryRow(ctx, query, c.env.Config.String("slot.name")).Scan(
+			&s.exists, &s.invalid, &s.plugin, &s.database, &s.activePID, &s.restart, &s.confirmed, &s.end,
+		)
 	})
 	return s, err
 }
@@ -43,7 +45,10 @@ func (s slotState) gauges() map[string]float64 {
 	if s.restart == 0 {
 		return map[string]float64{}
 	}
-	return map[string]float64{"retained_wal_bytes": float64(s.end - min(s.restart, s.end)), "unconfirmed_wal_bytes": float64(s.end - min(s.confirmed, s.end))}
+	return map[string]float64{
+		"retained_wal_bytes":    float64(s.end - min(s.restart, s.end)),
+		"unconfirmed_wal_bytes": float64(s.end - min(s.confirmed, s.end)),
+	}
 }
 
 // gap returns the reason why the slot cannot continue from an offset, or "".
@@ -52,11 +57,21 @@ func (s slotState) gap(name string, o *offset) string {
 	case !s.exists:
 		return fmt.Sprintf("replication slot %s does not exist, but the stored offset is at %v", name, o.commit)
 	case s.invalid:
-		return fmt.Sprintf("replication slot %s was invalidated, usually because it exceeded max_slot_wal_keep_size", name)
+		return fmt.Sprintf("replication slot %s was invalidated, usually because it exceeded max_slot_wal_keep_size",
+			name)
 	case o.commit > s.end:
-		return fmt.Sprintf("the stored offset at %v is beyond the end of the server's WAL at %v, so the database was restored or is a different one", o.commit, s.end)
+		return fmt.Sprintf(
+			"the stored offset at %v is beyond the end of the server's WAL at %v, so the database was restored or is a different one",
+			o.commit,
+			s.end,
+		)
 	case s.confirmed > max(o.commit, o.lsn):
-		return fmt.Sprintf("replication slot %s is at %v, ahead of the stored offset at %v, so it was recreated, advanced or read by another client", name, s.confirmed, o.commit)
+		return fmt.Sprintf(
+			"replication slot %s is at %v, ahead of the stored offset at %v, so it was recreated, advanced or read by another client",
+			name,
+			s.confirmed,
+			o.commit,
+		)
 	}
 	return ""
 }
@@ -73,7 +88,12 @@ type plan struct {
 func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 	fresh := plan{snapshot: s.snapshots(), dropSlot: slot.invalid, createSlot: !slot.exists || slot.invalid}
 	if o == nil && slot.activePID != 0 {
-		return plan{}, fmt.Errorf("replication slot %s is in use by server process %d, and this connector has no offset for it; give each connector its own slot.name", s.slot, slot.activePID)
+		return plan{}, fmt.Errorf(
+			"replication slot %s is in use by server process %d, and this connector has no offset for it; "+
+				"give each connector its own slot.name",
+			s.slot,
+			slot.activePID,
+		)
 	}
 	if o == nil {
 		return fresh, nil
@@ -83,7 +103,8 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 	case gap == "":
 		return plan{resume: true, snapshot: s.mode == "always" || o.snapshot != nil && s.snapshots()}, nil
 	case s.mode == "always" || s.mode == "when_needed":
-		fresh.warning = gap + "; a new snapshot replaces the missing changes, but it cannot report rows that were deleted"
+		fresh.warning = gap +
+			"; a new snapshot replaces the missing changes, but it cannot report rows that were deleted"
 	case strategy == "trust_slot" || strategy == "trust_greater_lsn" || s.cfg.Bool("slot.drop.on.stop"):
 		fresh.snapshot = o.snapshot != nil && s.snapshots()
 		fresh.warning = gap + "; as configured, the connector continues without the changes in between"
@@ -94,7 +115,10 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 }
 
 func gapError(gap string) error {
-	return errors.New("changes may be missing: " + gap + ". To take a new snapshot, set snapshot.mode=when_needed. To continue without them, set offset.mismatch.strategy=trust_slot")
+	return errors.New(
+		"changes may be missing: " + gap +
+			". To take a new snapshot, set snapshot.mode=when_needed. To continue without them, set offset.mismatch.strategy=trust_slot",
+	)
 }
 
 // checkSlotAgain fails if the slot no longer matches the position.
@@ -128,7 +152,9 @@ func (t *task) createSlot(ctx context.Context, temporary bool) (s createdSlot, e
 	if s.conn, err = openReplication(ctx, t.env, queryTimeout); err != nil {
 		return s, err
 	}
-	result, err := pglogrepl.ParseCreateReplicationSlot(s.conn.Exec(ctx, "CREATE_REPLICATION_SLOT "+quote(s.name)+" "+options))
+	result, err := pglogrepl.ParseCreateReplicationSlot(s.conn.Exec(
+		ctx, "CREATE_REPLICATION_SLOT "+quote(s.name)+" "+options,
+	))
 	if err == nil {
 		s.snapshot = result.SnapshotName
 		s.start, err = pglogrepl.ParseLSN(result.ConsistentPoint)
@@ -138,7 +164,9 @@ func (t *task) createSlot(ctx context.Context, temporary bool) (s createdSlot, e
 	}
 	closeConn(ctx, s.conn)
 	if sqlState(err) == limitExceeded {
-		err = fmt.Errorf("%w; drop an unused slot, or raise max_replication_slots with ALTER SYSTEM and restart the server", err)
+		err = fmt.Errorf(
+			"%w; drop an unused slot, or raise max_replication_slots with ALTER SYSTEM and restart the server", err,
+		)
 	}
 	return s, fmt.Errorf("cannot create replication slot %s: %w", s.name, err)
 }

@@ -127,7 +127,8 @@ func (s *snapshot) begin(ctx context.Context, createSlot bool) (o offset, err er
 	_, err = s.conn.Exec(ctx, statements+"SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0")
 	if err == nil {
 		// Not txid_current: a transaction with an ID would block the creation of other slots.
-		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").Scan(&o.xid, &o.lsn)
+		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").
+			Scan(&o.xid, &o.lsn)
 	}
 	if err != nil {
 		return o, fmt.Errorf("cannot start the snapshot: %w", err)
@@ -166,7 +167,8 @@ func (s *snapshot) remaining(ctx context.Context) (tables []tableInfo, err error
 		return tables, nil
 	}
 	for _, t := range tables {
-		lock := fmt.Sprintf("SET lock_timeout = %d; SELECT FROM %s LIMIT 0; RESET lock_timeout", s.cfg.Int("snapshot.lock.timeout.ms"), quoteTable(t.id))
+		lock := fmt.Sprintf("SET lock_timeout = %d; SELECT FROM %s LIMIT 0; RESET lock_timeout",
+			s.cfg.Int("snapshot.lock.timeout.ms"), quoteTable(t.id))
 		if _, err := s.conn.Exec(ctx, lock); err != nil {
 			return nil, fmt.Errorf("cannot lock %s for the snapshot: %w", t.id, err)
 		}
@@ -185,7 +187,9 @@ func (s *snapshot) lock(ctx context.Context, info tableInfo) (file uint32, err e
 		WHERE oid = ANY (array(SELECT relid::oid FROM pg_partition_tree($1::oid)) || $1::oid) AND relfilenode <> 0 AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid))`,
 		info.oid, quoteTable(info.id)).Scan(&file, &changed)
 	if changed {
-		err = fmt.Errorf("table %s was rewritten or replaced during the snapshot, which continues when the task restarts", info.id)
+		err = fmt.Errorf(
+			"table %s was rewritten or replaced during the snapshot, which continues when the task restarts", info.id,
+		)
 	}
 	return file, err
 }
@@ -208,11 +212,14 @@ func sortKey(info tableInfo, rel relation, file uint32, movesStreamed bool) (col
 // can move a row that has not been read to a ctid that a resumed snapshot skips.
 func (s *snapshot) movesStreamed(ctx context.Context, info tableInfo) (streamed bool, err error) {
 	// Without a replica identity, PostgreSQL rejects the updates of a published table.
-	if !s.streams() || info.identified && (info.identity != "f" || s.Skips(cdc.Update) || s.cfg.Bool("skip.messages.without.change")) {
+	if !s.streams() ||
+		info.identified && (info.identity != "f" || s.Skips(cdc.Update) || s.cfg.Bool("skip.messages.without.change")) {
 		return false, nil
 	}
 	err = s.conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_publication_tables t JOIN pg_publication USING (pubname)
-		WHERE pubname = $1 AND pubupdate AND schemaname = $2 AND tablename = $3 AND to_json(t)->>'rowfilter' IS NULL)`, s.publication, info.id.Namespace, info.id.Name).Scan(&streamed)
+		WHERE pubname = $1 AND pubupdate AND schemaname = $2 AND tablename = $3 AND to_json(t)->>'rowfilter' IS NULL)`, s.publication,
+		info.id.Namespace,
+		info.id.Name).Scan(&streamed)
 	return streamed, err
 }
 
@@ -239,7 +246,9 @@ func selectRows(t *table, key []string, rows rowRange) (query string, args [][]b
 			parameters = append(parameters, "$"+strconv.Itoa(len(args)))
 		}
 		if parameters != nil {
-			conditions = append(conditions, "("+strings.Join(key, ", ")+") "+operator+" ("+strings.Join(parameters, ", ")+")")
+			conditions = append(
+				conditions, "("+strings.Join(key, ", ")+") "+operator+" ("+strings.Join(parameters, ", ")+")",
+			)
 		}
 	}
 	bound(">", rows.after)
@@ -359,7 +368,13 @@ func (s *snapshot) release(ctx context.Context, lastInTable, last bool) error {
 }
 
 func (s *snapshot) progress(activity string) {
-	p := connect.Progress{Activity: activity, Done: s.position.rows, Unit: "rows", Gauges: s.gauges, Warnings: s.warnings.list()}
+	p := connect.Progress{
+		Activity: activity,
+		Done:     s.position.rows,
+		Unit:     "rows",
+		Gauges:   s.gauges,
+		Warnings: s.warnings.list(),
+	}
 	if s.total > 0 {
 		p.Total = max(s.total, p.Done)
 	}

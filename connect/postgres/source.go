@@ -27,8 +27,13 @@ const (
 
 func sourceSchema() *connect.Schema {
 	return cdc.SourceSchema("io.debezium.connector.postgresql.Source",
-		cdc.Required("schema", connect.TypeString), cdc.Required("table", connect.TypeString), cdc.Optional("txId", connect.TypeInt64), cdc.Optional("lsn", connect.TypeInt64),
-		cdc.Optional("xmin", connect.TypeInt64), cdc.Optional("origin", connect.TypeString), cdc.Optional("origin_lsn", connect.TypeInt64))
+		cdc.Required("schema", connect.TypeString),
+		cdc.Required("table", connect.TypeString),
+		cdc.Optional("txId", connect.TypeInt64),
+		cdc.Optional("lsn", connect.TypeInt64),
+		cdc.Optional("xmin", connect.TypeInt64),
+		cdc.Optional("origin", connect.TypeString),
+		cdc.Optional("origin_lsn", connect.TypeInt64))
 }
 
 // sourceBlock holds the values that the source blocks of a transaction share.
@@ -38,7 +43,10 @@ type sourceBlock struct {
 }
 
 func (t *task) newSourceBlock() sourceBlock {
-	return sourceBlock{t.sourceSchema, [sourceFields]any{cdc.Version, "postgresql", t.Prefix, nil, nil, t.cfg.String("database.dbname")}}
+	return sourceBlock{
+		t.sourceSchema,
+		[sourceFields]any{cdc.Version, "postgresql", t.Prefix, nil, nil, t.cfg.String("database.dbname")},
+	}
 }
 
 // setTransaction starts a transaction. xid is 0 for a message outside of one.

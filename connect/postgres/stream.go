@@ -42,7 +42,14 @@ type stream struct {
 }
 
 func newStream(t *task, until lsn) *stream {
-	s := &stream{task: t, until: until, tables: map[uint32]*table{}, unchecked: map[uint32]cdc.TableID{}, resume: t.position.resume(), source: t.newSourceBlock()}
+	s := &stream{
+		task:      t,
+		until:     until,
+		tables:    map[uint32]*table{},
+		unchecked: map[uint32]cdc.TableID{},
+		resume:    t.position.resume(),
+		source:    t.newSourceBlock(),
+	}
 	s.resuming = s.resume.xid != 0
 	s.change.Position = s.positionAfter
 	if t.position.kind != "" && t.position.xid != 0 {
@@ -103,7 +110,8 @@ func (s *stream) keepalive(ctx context.Context, at lsn) error {
 // periodic emits a heartbeat and reports the status, if they are due.
 func (s *stream) periodic(ctx context.Context) error {
 	o := s.position
-	if s.inTransaction && s.emitter.Transactions && s.resume.done(s.current.xid, s.current.lsn, s.current.events) != cdc.StepLast {
+	if s.inTransaction && s.emitter.Transactions &&
+		s.resume.done(s.current.xid, s.current.lsn, s.current.events) != cdc.StepLast {
 		o.counts = s.emitter.Counts()
 	}
 	if sent, err := s.emitter.Heartbeat(ctx, s.at(o)); err != nil {
@@ -249,7 +257,11 @@ func (s *stream) relation(ctx context.Context, r *reader) (err error) {
 	}
 	if !s.captures(rel.id) {
 		if old, known := s.tables[rel.oid]; old != nil {
-			s.warn(fmt.Sprintf("changes of %s are no longer captured, because it was renamed to %s; capture that name too", old.ID, rel.id))
+			s.warn(fmt.Sprintf(
+				"changes of %s are no longer captured, because it was renamed to %s; capture that name too",
+				old.ID,
+				rel.id,
+			))
 		} else if !known {
 			s.unchecked[rel.oid] = rel.id
 		}

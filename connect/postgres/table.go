@@ -30,7 +30,13 @@ type column struct {
 }
 
 func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
-	result := &table{relation: rel, columns: make([]column, len(rel.columns)), namespace: rel.id.Namespace, name: rel.id.Name, keyInIdentity: true}
+	result := &table{
+		relation:      rel,
+		columns:       make([]column, len(rel.columns)),
+		namespace:     rel.id.Namespace,
+		name:          rel.id.Name,
+		keyInIdentity: true,
+	}
 	described := make([]cdc.Column, len(rel.columns))
 	var conditions []string
 	for i, a := range rel.columns {
@@ -40,7 +46,13 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		}
 		described[i], result.columns[i] = t.types.column(a, typ, rel.streamed)
 		if described[i].Schema == nil && t.IncludesColumn(rel.id, a.name) {
-			conditions = append(conditions, fmt.Sprintf("column %s.%s is left out, because its type %s is not supported; set include.unknown.datatypes=true, or add it to column.exclude.list", rel.id, a.name, typ.name))
+			conditions = append(conditions, fmt.Sprintf(
+				"column %s.%s is left out, because its type %s is not supported; "+
+					"set include.unknown.datatypes=true, or add it to column.exclude.list",
+				rel.id,
+				a.name,
+				typ.name,
+			))
 		}
 	}
 	var err error
@@ -56,14 +68,24 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		result.keyInIdentity = result.keyInIdentity && rel.columns[i].inIdentity
 	}
 	// Without any replica identity there are no deletes, and validation has warned.
-	if !result.keyInIdentity && !t.Skips(cdc.Delete) && slices.ContainsFunc(rel.columns, func(a attribute) bool { return a.inIdentity }) {
-		conditions = append(conditions, fmt.Sprintf("deletes of %s get a wrong key, because its replica identity lacks a key column; run: ALTER TABLE %s REPLICA IDENTITY FULL;", rel.id, quoteTable(rel.id)))
+	if !result.keyInIdentity && !t.Skips(cdc.Delete) &&
+		slices.ContainsFunc(rel.columns, func(a attribute) bool { return a.inIdentity }) {
+		conditions = append(conditions, fmt.Sprintf(
+			"deletes of %s get a wrong key, because its replica identity lacks a key column; run: ALTER TABLE %s REPLICA IDENTITY FULL;",
+			rel.id,
+			quoteTable(rel.id),
+		))
 	}
 	t.setConditions(rel.oid, conditions)
 	mode := t.cfg.String("event.converting.failure.handling.mode")
 	result.tolerate = func(column string, err error) bool {
 		if mode == "warn" {
-			t.warn(fmt.Sprintf("values of column %s.%s are replaced with null: %v; to stop instead, set event.converting.failure.handling.mode=fail", rel.id, column, err))
+			t.warn(fmt.Sprintf(
+				"values of column %s.%s are replaced with null: %v; to stop instead, set event.converting.failure.handling.mode=fail",
+				rel.id,
+				column,
+				err,
+			))
 		}
 		return mode != "fail"
 	}
@@ -86,7 +108,8 @@ func (t *table) decode(text *tuple) ([]any, error) {
 		}
 		if err == nil {
 			row[i] = v
-		} else if name := t.relation.columns[i].name; c.required || slices.Contains(t.KeyColumns, i) || !t.tolerate(name, err) {
+		} else if name := t.relation.columns[i].name; c.required || slices.Contains(t.KeyColumns, i) ||
+			!t.tolerate(name, err) {
 			return nil, fmt.Errorf("column %s: %w", name, err)
 		}
 	}

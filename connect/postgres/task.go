@@ -37,8 +37,12 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		return err
 	}
 	t := &task{
-		settings: s, catalog: catalog{env: env, initialized: true}, worker: worker, emitter: cdc.NewEmitter(s.Settings, "postgresql", env, worker),
-		partition: partitionOf(env.Config), sourceSchema: sourceSchema(),
+		settings:     s,
+		catalog:      catalog{env: env, initialized: true},
+		worker:       worker,
+		emitter:      cdc.NewEmitter(s.Settings, "postgresql", env, worker),
+		partition:    partitionOf(env.Config),
+		sourceSchema: sourceSchema(),
 	}
 	t.messageTopic = newMessageTopic(s, t.sourceSchema)
 	defer t.close(ctx)
@@ -134,7 +138,12 @@ func (t *task) startAtSlot(ctx context.Context, slot slotState, create bool) err
 		closeConn(ctx, created.conn)
 		slot.confirmed = created.start
 	}
-	t.advance(offset{lsn: slot.confirmed, commit: slot.confirmed, micros: time.Now().UnixMicro(), requests: t.position.requests})
+	t.advance(offset{
+		lsn:      slot.confirmed,
+		commit:   slot.confirmed,
+		micros:   time.Now().UnixMicro(),
+		requests: t.position.requests,
+	})
 	return t.worker.Commit(ctx)
 }
 
@@ -147,12 +156,18 @@ func (t *task) prepare(ctx context.Context) error {
 	t.noteReview(r, 0)
 	for _, statement := range r.setup {
 		// While a statement waits for a table's lock, the table's other users wait behind it.
-		err := t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", t.cfg.Int("snapshot.lock.timeout.ms"), statement))
+		err := t.exec(
+			ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", t.cfg.Int("snapshot.lock.timeout.ms"), statement),
+		)
 		switch {
 		case sqlState(err) == insufficientPrivilege:
 			return fmt.Errorf("%w; run as a superuser or as the owner: %s", err, statement)
 		case sqlState(err) == lockNotAvailable:
-			return fmt.Errorf("%w; end the transactions that use the table, or raise snapshot.lock.timeout.ms, so that this can run: %.200s", err, statement)
+			return fmt.Errorf(
+				"%w; end the transactions that use the table, or raise snapshot.lock.timeout.ms, so that this can run: %.200s",
+				err,
+				statement,
+			)
 		case err != nil:
 			return fmt.Errorf("%.200s: %w", statement, err)
 		}

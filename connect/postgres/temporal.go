@@ -109,7 +109,10 @@ func parseInstant(text []byte) (instant, error) {
 	if s.invalid || len(s.text) > 0 {
 		return instant{}, invalid("date or timestamp")
 	}
-	return instant{Time: time.Date(int(year), time.Month(month), int(day), 0, 0, 0, 0, time.UTC).Add(time.Duration(micros) * time.Microsecond)}, nil
+	return instant{
+		Time: time.Date(int(year), time.Month(month), int(day), 0, 0, 0, 0, time.UTC).
+			Add(time.Duration(micros) * time.Microsecond),
+	}, nil
 }
 
 // count returns the time since 1970 in a unit. Infinity is the largest or smallest number.
@@ -196,11 +199,17 @@ func (m typeMapper) date() codec {
 func (m typeMapper) timestamp(unit time.Duration, prefix string) codec {
 	switch m.times {
 	case "connect":
-		return instantCodec(connect.TimestampSchema(), func(t instant) (any, error) { return time.UnixMilli(t.UnixMilli()).UTC(), nil })
+		return instantCodec(connect.TimestampSchema(), func(t instant) (any, error) {
+			return time.UnixMilli(t.UnixMilli()).UTC(), nil
+		})
 	case "isostring":
-		return instantCodec(cdc.Semantic(connect.TypeString, "time.IsoTimestamp"), func(t instant) (any, error) { return isoTimestamp(t.Time, 0), nil })
+		return instantCodec(cdc.Semantic(connect.TypeString, "time.IsoTimestamp"), func(t instant) (any, error) {
+			return isoTimestamp(t.Time, 0), nil
+		})
 	}
-	return instantCodec(cdc.Semantic(connect.TypeInt64, prefix+"Timestamp"), func(t instant) (any, error) { return t.count(unit) })
+	return instantCodec(cdc.Semantic(connect.TypeInt64, prefix+"Timestamp"), func(t instant) (any, error) {
+		return t.count(unit)
+	})
 }
 
 func clockCodec(schema *connect.Schema, convert func(micros int64) any) codec {
@@ -221,9 +230,13 @@ func (m typeMapper) clock(unit time.Duration, prefix string) codec {
 	case m.times == "isostring":
 		return clockCodec(cdc.Semantic(connect.TypeString, "time.IsoTime"), isoClock)
 	case unit == time.Millisecond:
-		return clockCodec(cdc.Semantic(connect.TypeInt32, "time.Time"), func(micros int64) any { return int32(micros / 1000) })
+		return clockCodec(cdc.Semantic(connect.TypeInt32, "time.Time"), func(micros int64) any {
+			return int32(micros / 1000)
+		})
 	}
-	return clockCodec(cdc.Semantic(connect.TypeInt64, prefix+"Time"), func(micros int64) any { return micros * int64(time.Microsecond/unit) })
+	return clockCodec(cdc.Semantic(connect.TypeInt64, prefix+"Time"), func(micros int64) any {
+		return micros * int64(time.Microsecond/unit)
+	})
 }
 
 func isoClock(micros int64) any {
@@ -296,18 +309,28 @@ func parseInterval(text []byte) (v interval, err error) {
 
 func (m typeMapper) interval() codec {
 	if m.intervalText {
-		return codec{schema: cdc.Semantic(connect.TypeString, "time.Interval"), zero: "P0Y0M0DT0H0M0S", decode: func(text []byte) (any, error) {
-			v, err := parseInterval(text)
-			seconds := strconv.FormatFloat(float64(v.micros%60e6)/1e6, 'f', -1, 64)
-			return fmt.Sprintf("P%dY%dM%dDT%dH%dM%sS", v.years, v.months, v.days, v.micros/3600e6, v.micros/60e6%60, seconds), err
-		}}
-	}
-	return codec{schema: cdc.Semantic(connect.TypeInt64, "time.MicroDuration"), zero: int64(0), decode: func(text []byte) (any, error) {
-		v, err := parseInterval(text)
-		seconds := (v.years*12+v.months)*secondsPerMonth + v.days*secondsPerDay
-		if math.Abs(float64(seconds)*1e6+float64(v.micros)) >= math.MaxInt64 {
-			err = errors.New("the interval is out of range for 64 bits; set interval.handling.mode=string")
+		return codec{
+			schema: cdc.Semantic(connect.TypeString, "time.Interval"),
+			zero:   "P0Y0M0DT0H0M0S",
+			decode: func(text []byte) (any, error) {
+				v, err := parseInterval(text)
+				seconds := strconv.FormatFloat(float64(v.micros%60e6)/1e6, 'f', -1, 64)
+				return fmt.Sprintf(
+					"P%dY%dM%dDT%dH%dM%sS", v.years, v.months, v.days, v.micros/3600e6, v.micros/60e6%60, seconds,
+				), err
+			},
 		}
-		return seconds*1e6 + v.micros, err
-	}}
+	}
+	return codec{
+		schema: cdc.Semantic(connect.TypeInt64, "time.MicroDuration"),
+		zero:   int64(0),
+		decode: func(text []byte) (any, error) {
+			v, err := parseInterval(text)
+			seconds := (v.years*12+v.months)*secondsPerMonth + v.days*secondsPerDay
+			if math.Abs(float64(seconds)*1e6+float64(v.micros)) >= math.MaxInt64 {
+				err = errors.New("the interval is out of range for 64 bits; set interval.handling.mode=string")
+			}
+			return seconds*1e6 + v.micros, err
+		},
+	}
 }

@@ -40,10 +40,18 @@ type typeMapper struct {
 
 func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 	m := typeMapper{
-		decimals: cfg.String("decimal.handling.mode"), binaries: cfg.String("binary.handling.mode"), times: cfg.String("time.precision.mode"),
-		hstoreMap: cfg.String("hstore.handling.mode") == "map", intervalText: cfg.String("interval.handling.mode") == "string",
-		unknowns: cfg.Bool("include.unknown.datatypes"), moneyScale: int(cfg.Int("money.fraction.digits")), placeholder: cfg.String("unavailable.value.placeholder"),
-		function: regexp.MustCompile(`(?i)^\(?[\w.]+\(.*\)|^(current_(timestamp|time|date)|localtime|localtimestamp)$`), literal: regexp.MustCompile(`'((?:[^']|'')*)'`),
+		decimals:     cfg.String("decimal.handling.mode"),
+		binaries:     cfg.String("binary.handling.mode"),
+		times:        cfg.String("time.precision.mode"),
+		hstoreMap:    cfg.String("hstore.handling.mode") == "map",
+		intervalText: cfg.String("interval.handling.mode") == "string",
+		unknowns:     cfg.Bool("include.unknown.datatypes"),
+		moneyScale:   int(cfg.Int("money.fraction.digits")),
+		placeholder:  cfg.String("unavailable.value.placeholder"),
+		function: regexp.MustCompile(
+			`(?i)^\(?[\w.]+\(.*\)|^(current_(timestamp|time|date)|localtime|localtimestamp)$`,
+		),
+		literal: regexp.MustCompile(`'((?:[^']|'')*)'`),
 	}
 	if digits, ok := strings.CutPrefix(m.placeholder, "hex:"); ok {
 		b, err := hex.DecodeString(digits)
@@ -80,7 +88,8 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 		return d, column{}
 	}
 	d.Schema = c.schema.Clone()
-	d.Character = c.schema.Type == connect.TypeString && (typ.enum || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, typ.name))
+	d.Character = c.schema.Type == connect.TypeString &&
+		(typ.enum || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, typ.name))
 	d.Schema.Optional = !a.notNull
 	d.Schema.Default = m.defaultValue(a.expression, declared, c)
 	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
@@ -126,7 +135,11 @@ func plain(t connect.Type) *connect.Schema { return &connect.Schema{Type: t} }
 func (m typeMapper) builtin(name string, typmod int) codec {
 	switch name {
 	case "bool":
-		return codec{schema: plain(connect.TypeBoolean), zero: false, decode: func(text []byte) (any, error) { return len(text) > 0 && text[0] == 't', nil }}
+		return codec{
+			schema: plain(connect.TypeBoolean),
+			zero:   false,
+			decode: func(text []byte) (any, error) { return len(text) > 0 && text[0] == 't', nil },
+		}
 	case "int2":
 		return integer[int16](connect.TypeInt16)
 	case "int4":
@@ -141,10 +154,13 @@ func (m typeMapper) builtin(name string, typmod int) codec {
 		return m.numeric(typmod)
 	case "money":
 		return m.money()
-	case "text", "varchar", "bpchar", "char", "name", "inet", "cidr", "macaddr", "macaddr8", "int4range", "int8range", "numrange", "tsrange", "tstzrange", "daterange":
+	case "text", "varchar", "bpchar", "char", "name", "inet", "cidr", "macaddr", "macaddr8", "int4range", "int8range",
+		"numrange", "tsrange", "tstzrange", "daterange":
 		return m.text(plain(connect.TypeString))
 	case "uuid", "json", "jsonb", "xml", "tsvector":
-		return m.text(cdc.Semantic(connect.TypeString, "data."+strings.ToUpper(name[:1])+strings.TrimSuffix(name[1:], "b")))
+		return m.text(cdc.Semantic(
+			connect.TypeString, "data."+strings.ToUpper(name[:1])+strings.TrimSuffix(name[1:], "b"),
+		))
 	case "bytea":
 		return m.bytea()
 	case "bit", "varbit":
@@ -220,14 +236,19 @@ func (m typeMapper) binary(b []byte) any {
 }
 
 func (m typeMapper) bytea() codec {
-	c := codec{schema: plain(m.binaryType()), zero: m.binary([]byte{}), unavailable: m.placeholder, decode: func(text []byte) (any, error) {
-		digits := text[min(2, len(text)):] // after \x
-		b, err := hex.AppendDecode(make([]byte, 0, len(digits)/2), digits)
-		if err != nil {
-			return nil, invalid("bytea")
-		}
-		return m.binary(b), nil
-	}}
+	c := codec{
+		schema:      plain(m.binaryType()),
+		zero:        m.binary([]byte{}),
+		unavailable: m.placeholder,
+		decode: func(text []byte) (any, error) {
+			digits := text[min(2, len(text)):] // after \x
+			b, err := hex.AppendDecode(make([]byte, 0, len(digits)/2), digits)
+			if err != nil {
+				return nil, invalid("bytea")
+			}
+			return m.binary(b), nil
+		},
+	}
 	if m.binaries == "bytes" {
 		c.unavailable = []byte(m.placeholder)
 	}
@@ -237,12 +258,18 @@ func (m typeMapper) bytea() codec {
 // bits maps a bit string to a little-endian number without high zero bytes.
 func bits(length int) codec {
 	if length == 1 {
-		return codec{schema: plain(connect.TypeBoolean), zero: false, decode: func(text []byte) (any, error) { return string(text) == "1", nil }}
+		return codec{
+			schema: plain(connect.TypeBoolean),
+			zero:   false,
+			decode: func(text []byte) (any, error) { return string(text) == "1", nil },
+		}
 	}
 	if length < 0 {
 		length = math.MaxInt32
 	}
-	schema := cdc.Semantic(connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(length)})
+	schema := cdc.Semantic(
+		connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(length)},
+	)
 	return codec{schema: schema, zero: []byte{}, decode: func(text []byte) (any, error) {
 		for len(text) > 0 && text[0] == '0' {
 			text = text[1:]
@@ -267,11 +294,15 @@ func (m typeMapper) placeholderUUID() string {
 // it takes the first literal of an expression, and a zero value for a function call.
 func (m typeMapper) defaultValue(expression string, typ *dataType, c codec) any {
 	generated, ok := map[string]string{
-		"bool": "false", "int2": "0", "int4": "0", "int8": "0", "float4": "0", "float8": "0", "numeric": "0.0", "bit": "00", "varbit": "0",
-		"text": "", "varchar": "", "bpchar": "", "xml": "", "json": "{}", "jsonb": "{}", "uuid": "00000000-0000-0000-0000-000000000000",
-		"date": "1970-01-01", "time": "00:00:00", "timestamp": "1970-01-01 00:00:00", "timestamptz": "1970-01-01 00:00:00+00", "interval": "00:00:00",
+		"bool": "false", "int2": "0", "int4": "0", "int8": "0", "float4": "0", "float8": "0", "numeric": "0.0",
+		"bit": "00", "varbit": "0",
+		"text": "", "varchar": "", "bpchar": "", "xml": "", "json": "{}", "jsonb": "{}",
+		"uuid": "00000000-0000-0000-0000-000000000000",
+		"date": "1970-01-01", "time": "00:00:00", "timestamp": "1970-01-01 00:00:00",
+		"timestamptz": "1970-01-01 00:00:00+00", "interval": "00:00:00",
 	}[typ.name]
-	if expression == "" || strings.HasPrefix(expression, "NULL::") || c.schema.Type == connect.TypeStruct || !(ok && typ.builtin || typ.enum && expression[0] == '\'') {
+	if expression == "" || strings.HasPrefix(expression, "NULL::") || c.schema.Type == connect.TypeStruct ||
+		!(ok && typ.builtin || typ.enum && expression[0] == '\'') {
 		return nil
 	}
 	if m.function.MatchString(expression) {
@@ -291,7 +322,10 @@ func size(typ *dataType, typmod int, streamed bool) (length, scale int) {
 	if typ.element != nil {
 		typ, typmod = typ.element.resolve(typmod)
 	}
-	length, ok := map[string]int{"bool": 1, "char": 1, "int2": 5, "int4": 10, "oid": 10, "int8": 19, "float4": 8, "float8": 17, "date": 13, "interval": 49}[typ.name]
+	length, ok := map[string]int{
+		"bool": 1, "char": 1, "int2": 5, "int4": 10, "oid": 10, "int8": 19, "float4": 8, "float8": 17, "date": 13,
+		"interval": 49,
+	}[typ.name]
 	switch name := typ.name; {
 	case name == "float4" || name == "float8":
 		scale = length

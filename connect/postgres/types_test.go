@@ -11,7 +11,9 @@ import (
 
 // settingsWith returns valid settings with additional properties, given as names and values.
 func settingsWith(tb testing.TB, pairs ...string) *settings {
-	config := map[string]string{"database.hostname": "db", "database.user": "app", "database.dbname": "shop", "topic.prefix": "p"}
+	config := map[string]string{
+		"database.hostname": "db", "database.user": "app", "database.dbname": "shop", "topic.prefix": "p",
+	}
 	for i := 0; i < len(pairs); i += 2 {
 		maps.Copy(config, map[string]string{pairs[i]: pairs[i+1]})
 	}
@@ -58,9 +60,22 @@ func TestValues(t *testing.T) {
 		{"bytea", -1, `\x00ff`, `"AP8="`, nil},
 		{"bit", 10, "1000000011", `"AwI="`, nil},
 		{"bit", 10, "0000000000", `""`, nil},
-		{"hstore", -1, `"a"=>"1", "b"=>"2", "zz"=>NULL, "q\"x"=>"y"`, `"{\"zz\":null,\"a\":\"1\",\"b\":\"2\",\"q\\\"x\":\"y\"}"`, nil},
-		{"lseg", -1, "[(0,0),(1,2)]", `{"wkb":"AQIAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAPA/AAAAAAAAAEA=","srid":null,"extensions":{"type":"lseg"}}`, nil},
-		{"geometry", -1, "0107000020E610000000000000", `{"wkb":"AQcAACDmEAAAAAAAAA==","srid":4326,"extensions":null}`, nil}, // not observed
+		{
+			"hstore", -1, `"a"=>"1", "b"=>"2", "zz"=>NULL, "q\"x"=>"y"`,
+			`"{\"zz\":null,\"a\":\"1\",\"b\":\"2\",\"q\\\"x\":\"y\"}"`, nil,
+		},
+		{
+			"lseg",
+			-1,
+			"[(0,0),(1,2)]",
+			`{"wkb":"AQIAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAPA/AAAAAAAAAEA=","srid":null,"extensions":{"type":"lseg"}}`,
+			nil,
+		},
+		// not observed
+		{
+			"geometry", -1, "0107000020E610000000000000",
+			`{"wkb":"AQcAACDmEAAAAAAAAA==","srid":4326,"extensions":null}`, nil,
+		},
 		{"vector", -1, "[1,2.5]", `[1.0,2.5]`, nil}, // not observed
 		{"date", -1, "0044-03-15 BC", `-735160`, nil},
 		{"date", -1, "-infinity", `-2147472691`, nil},
@@ -75,10 +90,16 @@ func TestValues(t *testing.T) {
 		{"timestamptz", 0, "20000-01-01 00:00:00+00", `"+20000-01-01T00:00:00Z"`, nil},
 		{"timestamptz", -1, "0044-03-15 12:00:00+00 BC", `"-0043-03-15T12:00:00.000000Z"`, nil},
 		{"interval", -1, "1 year 2 mons 3 days 04:05:06.789", `37091106789000`, nil},
-		{"interval", -1, "-1 mons -2 days -00:00:01.5", `"P0Y-1M-2DT0H0M-1.5S"`, []string{"interval.handling.mode", "string"}},
+		{
+			"interval", -1, "-1 mons -2 days -00:00:01.5", `"P0Y-1M-2DT0H0M-1.5S"`,
+			[]string{"interval.handling.mode", "string"},
+		},
 		{"_text", -1, `{a,"b c","q\"\\","NULL",NULL,""}`, `["a","b c","q\"\\","NULL",null,""]`, nil},
 		{"_int4", -1, "[0:1]={7,8}", `[7,8]`, nil},
-		{"pg_lsn", -1, "0/10", `"302f3130"`, []string{"include.unknown.datatypes", "true", "binary.handling.mode", "hex"}},
+		{
+			"pg_lsn", -1, "0/10", `"302f3130"`,
+			[]string{"include.unknown.datatypes", "true", "binary.handling.mode", "hex"},
+		},
 	} {
 		codec := settingsWith(t, c.mode...).types.codec(typeNamed(c.typ), c.typmod)
 		value, err := codec.decode([]byte(c.text))

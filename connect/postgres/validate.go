@@ -76,10 +76,12 @@ func connectionProblem(s *settings, err error) connect.Problem {
 	switch sqlState(err) {
 	case "28P01":
 		property = "database.password"
-		fix = "; correct the user and password, or create the role: CREATE ROLE " + user + " LOGIN REPLICATION PASSWORD '…';"
+		fix = "; correct the user and password, or create the role: CREATE ROLE " + user +
+			" LOGIN REPLICATION PASSWORD '…';"
 	case "28000":
 		property = "database.user"
-		fix = "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE " + user + " LOGIN; SELECT pg_reload_conf();"
+		fix = "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE " + user +
+			" LOGIN; SELECT pg_reload_conf();"
 	case "3D000":
 		property = "database.dbname"
 		fix = "; to list the databases, run: SELECT datname FROM pg_database;"
@@ -101,8 +103,11 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 			p.oid IS NOT NULL, coalesce(puballtables, false), array(SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid),
 			coalesce(to_json(p)->>'pubviaroot' = 'true', false), concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END)
 		FROM pg_roles LEFT JOIN pg_publication p ON pubname = $1 WHERE rolname = current_user`, s.publication).
-		Scan(&srv.version, &srv.standby, &srv.walLevel, &srv.replicates, &srv.creates, &srv.superuser, &srv.slots, &srv.maxSlots, &srv.maxSenders,
-			&srv.publication, &srv.allTables, &srv.listed, &srv.viaRoot, &srv.operations)
+		Scan(
+			&srv.version, &srv.standby, &srv.walLevel, &srv.replicates, &srv.creates, &srv.superuser, &srv.slots,
+			&srv.maxSlots, &srv.maxSenders,
+			&srv.publication, &srv.allTables, &srv.listed, &srv.viaRoot, &srv.operations,
+		)
 	if err != nil || srv.version < oldestVersion {
 		return err
 	}
@@ -134,7 +139,11 @@ func (r *review) fail(property, format string, args ...any) {
 }
 
 func (r *review) warn(property, format string, args ...any) {
-	r.problems = append(r.problems, connect.Problem{Property: property, Message: fmt.Sprintf(format, args...), Warning: true})
+	r.problems = append(r.problems, connect.Problem{
+		Property: property,
+		Message:  fmt.Sprintf(format, args...),
+		Warning:  true,
+	})
 }
 
 // enumerate joins at most maxListed names.
@@ -168,7 +177,11 @@ func (r *review) perTable(warning bool, property, message string, fix func(t tab
 		statements = append(statements[:maxListed], fmt.Sprintf("-- and the same for %d more tables", n-maxListed))
 	}
 	if statements != nil {
-		r.problems = append(r.problems, connect.Problem{Property: property, Message: message + ": " + strings.Join(statements, " "), Warning: warning})
+		r.problems = append(r.problems, connect.Problem{
+			Property: property,
+			Message:  message + ": " + strings.Join(statements, " "),
+			Warning:  warning,
+		})
 	}
 }
 
@@ -181,22 +194,39 @@ func when(condition bool, statement string) string {
 
 func (r *review) run() {
 	if r.server.version < oldestVersion {
-		r.fail("database.hostname", "unsupported PostgreSQL version %d: the connector needs version 12 or later", r.server.version/10000)
+		r.fail(
+			"database.hostname",
+			"unsupported PostgreSQL version %d: the connector needs version 12 or later",
+			r.server.version/10000,
+		)
 		return
 	}
 	if !slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return r.captures(t.id) }) {
 		r.problems = append(r.problems, connect.Problem{
-			Property: "table.include.list", Warning: true, Message: "no table is captured; the table filters match whole names with their schema, such as public.orders",
+			Property: "table.include.list",
+			Warning:  true,
+			Message:  "no table is captured; the table filters match whole names with their schema, such as public.orders",
 		})
 	}
 	if r.snapshots() {
 		// Once the slot exists, the snapshot may be complete, and then the connector needs no such right.
-		r.perTable(r.server.slot.exists, "database.user", "permission denied for tables that a snapshot reads; run", func(t tableInfo) string {
-			return when(r.inSnapshot(t.id) && !t.readable, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", quote(t.id.Namespace), r.user, quoteTable(t.id)))
-		})
+		r.perTable(
+			r.server.slot.exists,
+			"database.user",
+			"permission denied for tables that a snapshot reads; run",
+			func(t tableInfo) string {
+				return when(
+					r.inSnapshot(t.id) && !t.readable,
+					fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;",
+						quote(t.id.Namespace), r.user, quoteTable(t.id)),
+				)
+			},
+		)
 		if slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return r.inSnapshot(t.id) && t.rowSecurity }) {
 			r.problems = append(r.problems, connect.Problem{
-				Property: "database.user", Warning: true, Message: "row-level security may hide rows from a snapshot; run: ALTER ROLE " + r.user + " BYPASSRLS;",
+				Property: "database.user",
+				Warning:  true,
+				Message:  "row-level security may hide rows from a snapshot; run: ALTER ROLE " + r.user + " BYPASSRLS;",
 			})
 		}
 	}
@@ -214,8 +244,15 @@ func (r *review) run() {
 func (r *review) signals() {
 	for _, id := range r.signalTables {
 		if !slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return t.id == id }) {
-			r.problems = append(r.problems, connect.Problem{Property: "signal.data.collection", Warning: true, Message: fmt.Sprintf(
-				"table %s does not exist, so no signal can be sent; run: CREATE TABLE %s (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data varchar(2048));", id, quoteTable(id))})
+			r.problems = append(r.problems, connect.Problem{
+				Property: "signal.data.collection",
+				Warning:  true,
+				Message: fmt.Sprintf(
+					"table %s does not exist, so no signal can be sent; "+
+						"run: CREATE TABLE %s (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data varchar(2048));",
+					id,
+					quoteTable(id)),
+			})
 		}
 	}
 }
@@ -224,24 +261,52 @@ func (r *review) replication() {
 	srv := &r.server
 	slot := r.server.slot
 	if srv.walLevel != "logical" {
-		r.fail("database.hostname", "wal_level is %s, but must be logical; run this and restart the server: ALTER SYSTEM SET wal_level = logical;", srv.walLevel)
+		r.fail(
+			"database.hostname",
+			"wal_level is %s, but must be logical; run this and restart the server: ALTER SYSTEM SET wal_level = logical;",
+			srv.walLevel,
+		)
 	}
 	if srv.standby && srv.version < 160000 {
-		r.fail("database.hostname", "the server is a standby, and logical decoding on a standby needs PostgreSQL 16; connect to the primary")
+		r.fail(
+			"database.hostname",
+			"the server is a standby, and logical decoding on a standby needs PostgreSQL 16; connect to the primary",
+		)
 	}
 	if srv.maxSenders == 0 {
-		r.fail("database.hostname", "max_wal_senders is 0; run this and restart the server: ALTER SYSTEM SET max_wal_senders = 10;")
+		r.fail(
+			"database.hostname",
+			"max_wal_senders is 0; run this and restart the server: ALTER SYSTEM SET max_wal_senders = 10;",
+		)
 	}
 	if !srv.replicates {
 		r.fail("database.user", "role %s lacks the REPLICATION attribute; run: ALTER ROLE %[1]s REPLICATION;", r.user)
 	}
 	switch {
 	case !slot.exists && srv.slots >= srv.maxSlots:
-		r.fail("slot.name", "all %d replication slots are in use; drop one, or run this and restart the server: ALTER SYSTEM SET max_replication_slots = %d;", srv.maxSlots, srv.maxSlots+10)
+		r.fail(
+			"slot.name",
+			"all %d replication slots are in use; drop one, or run this and restart the server: "+
+				"ALTER SYSTEM SET max_replication_slots = %d;",
+			srv.maxSlots,
+			srv.maxSlots+10,
+		)
 	case !slot.exists:
 	case slot.database != r.cfg.String("database.dbname"):
-		r.fail("slot.name", "replication slot %s does not belong to database %s; choose another slot.name, or if nothing uses the slot, run: %s", r.slot, r.cfg.String("database.dbname"), dropSlotSQL(r.slot))
+		r.fail(
+			"slot.name",
+			"replication slot %s does not belong to database %s; choose another slot.name, or if nothing uses the slot, run: %s",
+			r.slot,
+			r.cfg.String("database.dbname"),
+			dropSlotSQL(r.slot),
+		)
 	case slot.plugin != "pgoutput":
-		r.fail("slot.name", "replication slot %s uses the plugin %s, and only pgoutput is supported; set snapshot.mode=when_needed and run: %s", r.slot, slot.plugin, dropSlotSQL(r.slot))
+		r.fail(
+			"slot.name",
+			"replication slot %s uses the plugin %s, and only pgoutput is supported; set snapshot.mode=when_needed and run: %s",
+			r.slot,
+			slot.plugin,
+			dropSlotSQL(r.slot),
+		)
 	}
 }

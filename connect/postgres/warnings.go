@@ -84,7 +84,8 @@ func (t *task) noteReview(r *review, took time.Duration) {
 	}
 	t.setConditions(wholeSetup, messages)
 	for oid := range t.warnings.conditions {
-		if oid != wholeSetup && r.settings != nil && !slices.ContainsFunc(r.server.tables, func(table tableInfo) bool { return table.oid == oid }) {
+		if oid != wholeSetup && r.settings != nil &&
+			!slices.ContainsFunc(r.server.tables, func(table tableInfo) bool { return table.oid == oid }) {
 			t.setConditions(oid, nil)
 		}
 	}

@@ -19,8 +19,11 @@ func exactlyOnce(d *database) {
 	props := testbed.WorkerProperties(bootstrap, "connect")
 	props["exactly.once.source.support"] = "enabled"
 	maps.Copy(d.config, map[string]string{
-		"exactly.once.support": "required", "transforms": "unwrap", "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
-		"value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "false",
+		"exactly.once.support":           "required",
+		"transforms":                     "unwrap",
+		"transforms.unwrap.type":         "io.debezium.transforms.ExtractNewRecordState",
+		"value.converter":                "org.apache.kafka.connect.json.JsonConverter",
+		"value.converter.schemas.enable": "false",
 	})
 	workertest.Start(d, props, Plugins().With(debezium.Plugins())).Put(d.name, d.config)
 	for round := range 3 {
@@ -34,5 +37,9 @@ func exactlyOnce(d *database) {
 		}
 	}
 	d.pg.Exec("postgres", "CREATE TABLE reached AS SELECT pg_current_wal_insert_lsn() AS at")
-	awaitSQL(d.T, d.pg, "(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, reached WHERE slot_name = 'exactly_once')")
+	awaitSQL(
+		d.T,
+		d.pg,
+		"(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, reached WHERE slot_name = 'exactly_once')",
+	)
 }

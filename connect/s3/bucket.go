@@ -53,19 +53,27 @@ func awsHost(service, region string) string {
 func newBucket(env connect.Env) (b *bucket, err error) {
 	cfg := env.Config
 	b = &bucket{
-		name: cfg.String("s3.bucket.name"), log: env.Log,
-		retries: int(cfg.Int("s3.part.retries")), backoff: cfg.Millis("s3.retry.backoff.ms"), timeout: cfg.Millis("ottla.s3.timeout.ms"),
-		partSize: int(cfg.Int("s3.part.size")), conditional: cfg.Bool("enable.conditional.writes"),
-		acl: cfg.String("s3.acl.canned"), storageClass: cfg.String("ottla.s3.storage.class"),
+		name:         cfg.String("s3.bucket.name"),
+		log:          env.Log,
+		retries:      int(cfg.Int("s3.part.retries")),
+		backoff:      cfg.Millis("s3.retry.backoff.ms"),
+		timeout:      cfg.Millis("ottla.s3.timeout.ms"),
+		partSize:     int(cfg.Int("s3.part.size")),
+		conditional:  cfg.Bool("enable.conditional.writes"),
+		acl:          cfg.String("s3.acl.canned"),
+		storageClass: cfg.String("ottla.s3.storage.class"),
 		tagsOptional: cfg.String("s3.object.behavior.on.tagging.error") == "ignore",
 	}
 	b.keys = credentials.New(&provider{cfg: cfg, host: env.Host, timeout: &b.timeout})
 	switch {
 	case s3utils.CheckValidBucketName(b.name) != nil:
-		return nil, problem("s3.bucket.name", "invalid bucket name: give the name alone, and put a prefix in topics.dir")
+		return nil, problem(
+			"s3.bucket.name", "invalid bucket name: give the name alone, and put a prefix in topics.dir",
+		)
 	case (cfg.String("aws.access.key.id") == "") != (cfg.String("aws.secret.access.key") == ""):
 		return nil, problem("aws.secret.access.key", "set both aws.access.key.id and aws.secret.access.key, or neither")
-	case simpleName(cfg.String("s3.credentials.provider.class")) == assumeRoleClass && cfg.String("s3.credentials.provider.sts.role.arn") == "":
+	case simpleName(cfg.String("s3.credentials.provider.class")) == assumeRoleClass &&
+		cfg.String("s3.credentials.provider.sts.role.arn") == "":
 		return nil, problem("s3.credentials.provider.sts.role.arn", assumeRoleClass+" needs the ARN of a role")
 	}
 	if b.sse, err = encryption(cfg); err != nil {
@@ -83,10 +91,17 @@ func (b *bucket) connect(cfg connect.Config) error {
 		address = "https://" + address
 	}
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return problem("store.url", "invalid URL: use http://host:port or https://host:port, without credentials or a path")
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" ||
+		u.RawQuery != "" {
+		return problem(
+			"store.url", "invalid URL: use http://host:port or https://host:port, without credentials or a path",
+		)
 	}
-	b.transport = &http.Transport{MaxIdleConnsPerHost: parallelUploads, IdleConnTimeout: 15 * time.Second, DisableCompression: true}
+	b.transport = &http.Transport{
+		MaxIdleConnsPerHost: parallelUploads,
+		IdleConnTimeout:     15 * time.Second,
+		DisableCompression:  true,
+	}
 	if address := cfg.String("s3.proxy.url"); address != "" {
 		proxy, err := url.Parse(address)
 		if err != nil || proxy.Host == "" || proxy.Scheme != "http" && proxy.Scheme != "https" {
@@ -185,13 +200,16 @@ func retriable(err error) bool {
 		return false
 	}
 	// A status of 200 is a completion that failed after its response had started.
-	return r.StatusCode <= http.StatusOK || r.StatusCode == http.StatusRequestTimeout || r.StatusCode == http.StatusTooManyRequests ||
+	return r.StatusCode <= http.StatusOK || r.StatusCode == http.StatusRequestTimeout ||
+		r.StatusCode == http.StatusTooManyRequests ||
 		r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented
 }
 
 // request calls send until it succeeds or may not be retried. An attempt is canceled when it has
 // not called progress for the duration of the timeout.
-func (b *bucket) request(ctx context.Context, retries int, send func(ctx context.Context, progress func()) error) error {
+func (b *bucket) request(
+	ctx context.Context, retries int, send func(ctx context.Context, progress func()) error,
+) error {
 	for attempt, wait := 0, min(b.backoff, time.Minute); ; attempt, wait = attempt+1, min(2*wait, time.Minute) {
 		limited, cancel := context.WithCancel(ctx)
 		watchdog := time.AfterFunc(b.timeout, cancel)
@@ -228,11 +246,13 @@ func explain(err error) error {
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken":
 		remedy = "; check the credentials"
 	case "AccessDenied":
-		remedy = "; the credentials need s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and s3:ListBucket, and the permissions for any tags, ACL or KMS key"
+		remedy = "; the credentials need s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and s3:ListBucket, " +
+			"and the permissions for any tags, ACL or KMS key"
 	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
 		remedy = "; set s3.region to " + cmp.Or(r.Region, "the bucket's region")
 	case "NotImplemented":
-		remedy = "; remove the encryption, ACL or storage class that the store lacks, or set enable.conditional.writes=false if it has no conditional writes"
+		remedy = "; remove the encryption, ACL or storage class that the store lacks, " +
+			"or set enable.conditional.writes=false if it has no conditional writes"
 	}
 	return fmt.Errorf("%s (HTTP %d): %w%s", r.Code, r.StatusCode, err, remedy)
 }

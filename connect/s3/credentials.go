@@ -88,8 +88,11 @@ func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) 
 			return v, err
 		}
 	}
-	return credentials.Value{}, errors.New("no AWS credentials: set aws.access.key.id and aws.secret.access.key, or list the worker's AWS_* variables in its " +
-		"ottla.connect.allowed.env; an instance or container role is used only if the worker has the variable " + instanceRoleVariable + "=true and lists it there too")
+	return credentials.Value{}, errors.New(
+		"no AWS credentials: set aws.access.key.id and aws.secret.access.key, or list the worker's AWS_* variables in its " +
+			"ottla.connect.allowed.env; an instance or container role is used only if the worker has the variable " +
+			instanceRoleVariable + "=true and lists it there too",
+	)
 }
 
 func (p *provider) env(name string) string {
@@ -104,7 +107,9 @@ func (p *provider) environment(*credentials.CredContext) (credentials.Value, err
 		SessionToken:    p.env("AWS_SESSION_TOKEN"),
 	}
 	if v.AccessKeyID != "" && v.SecretAccessKey == "" {
-		return v, errors.New("AWS_SECRET_ACCESS_KEY is not set, or not listed in the worker's ottla.connect.allowed.env")
+		return v, errors.New(
+			"AWS_SECRET_ACCESS_KEY is not set, or not listed in the worker's ottla.connect.allowed.env",
+		)
 	}
 	return v, nil
 }
@@ -133,9 +138,17 @@ func (p *provider) profile(*credentials.CredContext) (v credentials.Value, _ err
 			found[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
 		}
 	}
-	v = credentials.Value{AccessKeyID: found["aws_access_key_id"], SecretAccessKey: found["aws_secret_access_key"], SessionToken: found["aws_session_token"]}
+	v = credentials.Value{
+		AccessKeyID:     found["aws_access_key_id"],
+		SecretAccessKey: found["aws_secret_access_key"],
+		SessionToken:    found["aws_session_token"],
+	}
 	if (explicit || len(found) > 0) && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
-		return v, fmt.Errorf("profile %s in %s has no aws_access_key_id and aws_secret_access_key; other kinds of profile are not supported", profile, name)
+		return v, fmt.Errorf(
+			"profile %s in %s has no aws_access_key_id and aws_secret_access_key; other kinds of profile are not supported",
+			profile,
+			name,
+		)
 	}
 	return v, nil
 }
@@ -162,7 +175,8 @@ func (p *provider) webIdentity(cc *credentials.CredContext) (v credentials.Value
 		},
 	}
 	if v, err = sts.RetrieveWithCredContext(cc); err != nil {
-		return v, fmt.Errorf("cannot assume the role %q of AWS_ROLE_ARN with the web identity token: %w", sts.RoleARN, err)
+		return v, fmt.Errorf("cannot assume the role %q of AWS_ROLE_ARN with the web identity token: %w",
+			sts.RoleARN, err)
 	}
 	return v, nil
 }
@@ -170,8 +184,13 @@ func (p *provider) webIdentity(cc *credentials.CredContext) (v credentials.Value
 func (p *provider) assumeRole(cc *credentials.CredContext, base credentials.Value) (credentials.Value, error) {
 	const prefix = "s3.credentials.provider.sts.role."
 	sts := credentials.STSAssumeRole{STSEndpoint: p.stsEndpoint(), Options: credentials.STSAssumeRoleOptions{
-		AccessKey: base.AccessKeyID, SecretKey: base.SecretAccessKey, SessionToken: base.SessionToken, Location: p.cfg.String("s3.region"),
-		RoleARN: p.cfg.String(prefix + "arn"), RoleSessionName: p.cfg.String(prefix + "session.name"), ExternalID: p.cfg.String(prefix + "external.id"),
+		AccessKey:       base.AccessKeyID,
+		SecretKey:       base.SecretAccessKey,
+		SessionToken:    base.SessionToken,
+		Location:        p.cfg.String("s3.region"),
+		RoleARN:         p.cfg.String(prefix + "arn"),
+		RoleSessionName: p.cfg.String(prefix + "session.name"),
+		ExternalID:      p.cfg.String(prefix + "external.id"),
 	}}
 	v, err := sts.RetrieveWithCredContext(cc)
 	if err != nil {
@@ -196,7 +215,12 @@ func (p *provider) instanceRole(cc *credentials.CredContext) (v credentials.Valu
 	if json.Unmarshal([]byte(text), &role) != nil || role.AccessKeyID == "" {
 		return v, errors.New("cannot get the credentials of the instance role: the response has no access key")
 	}
-	return credentials.Value{AccessKeyID: role.AccessKeyID, SecretAccessKey: role.SecretAccessKey, SessionToken: role.Token, Expiration: role.Expiration}, nil
+	return credentials.Value{
+		AccessKeyID:     role.AccessKeyID,
+		SecretAccessKey: role.SecretAccessKey,
+		SessionToken:    role.Token,
+		Expiration:      role.Expiration,
+	}, nil
 }
 
 func (p *provider) roleDocument(ctx context.Context) (string, error) {
@@ -216,7 +240,8 @@ func (p *provider) roleDocument(ctx context.Context) (string, error) {
 		return metadata(ctx, http.MethodGet, address, "Authorization", token)
 	}
 	address = strings.TrimSuffix(cmp.Or(p.env("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254"), "/")
-	token, err := metadata(ctx, http.MethodPut, address+"/latest/api/token", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
+	token, err := metadata(ctx, http.MethodPut, address+"/latest/api/token", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds",
+		"60")
 	if err != nil {
 		return "", err
 	}

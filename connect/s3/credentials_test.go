@@ -63,7 +63,8 @@ func TestCredentials(t *testing.T) {
 	}))
 	dir := t.TempDir()
 	r := newRig(t, startFake(t, false))
-	const profiles = "[default]\naws_access_key_id = file\naws_secret_access_key = s\n[other]\naws_access_key_id=other\naws_secret_access_key=s\n"
+	const profiles = "[default]\naws_access_key_id = file\naws_secret_access_key = s\n[other]\n" +
+		"aws_access_key_id=other\naws_secret_access_key=s\n"
 	for name, text := range map[string]string{"token": "jwt\n", "profiles": profiles, "denied": profiles} {
 		r.check(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
@@ -78,18 +79,40 @@ func TestCredentials(t *testing.T) {
 		calls               int64 // for two requests; the service's credentials have always expired
 	}{
 		{"", "", "no AWS credentials", 0},
-		{"", provider + "class=com.amazonaws.auth.InstanceProfileCredentialsProvider", "OTTLA_S3_INSTANCE_ROLE=true", 0},
+		{
+			"",
+			provider + "class=com.amazonaws.auth.InstanceProfileCredentialsProvider",
+			"OTTLA_S3_INSTANCE_ROLE=true",
+			0,
+		},
 		{"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service + "/container", "", "no AWS credentials", 0},
 		{keys, "", "Credential=env/", 0},
 		{keys, "aws.access.key.id=static aws.secret.access.key=s", "Credential=static/", 0},
 		{"AWS_SHARED_CREDENTIALS_FILE=DIR/profiles", "", "Credential=file/", 0},
-		{keys + " AWS_SHARED_CREDENTIALS_FILE=DIR/profiles AWS_PROFILE=other", provider + "class=ProfileCredentialsProvider", "Credential=other/", 0},
+		{
+			keys + " AWS_SHARED_CREDENTIALS_FILE=DIR/profiles AWS_PROFILE=other",
+			provider + "class=ProfileCredentialsProvider",
+			"Credential=other/",
+			0,
+		},
 		{"AWS_SHARED_CREDENTIALS_FILE=DIR/denied", "", "access is denied", 0},
 		{"AWS_WEB_IDENTITY_TOKEN_FILE=DIR/denied AWS_ROLE_ARN=arn", "", "access is denied", 0},
 		{"AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token AWS_ROLE_ARN=arn", "", "Credential=web/", 2},
-		{keys, provider + "class=" + assumeRoleClass + " " + provider + "sts.role.arn=arn " + provider + "sts.role.external.id=x", "Credential=assumed/", 2},
+		{
+			keys,
+			provider + "class=" + assumeRoleClass + " " + provider + "sts.role.arn=arn " + provider +
+				"sts.role.external.id=x",
+			"Credential=assumed/",
+			2,
+		},
 		{"OTTLA_S3_INSTANCE_ROLE=true", "", "Credential=instance/", 6},
-		{"OTTLA_S3_INSTANCE_ROLE=true AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=DIR/token AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service + "/container", "", "Credential=container/", 2},
+		{
+			"OTTLA_S3_INSTANCE_ROLE=true AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=DIR/token AWS_CONTAINER_CREDENTIALS_FULL_URI=" +
+				service + "/container",
+			"",
+			"Credential=container/",
+			2,
+		},
 	} {
 		// Every case has both addresses, so that not even a fault could reach a real service.
 		vars := map[string]string{"AWS_ENDPOINT_URL_STS": service, "AWS_EC2_METADATA_SERVICE_ENDPOINT": service}
@@ -110,7 +133,8 @@ func TestCredentials(t *testing.T) {
 		problems := append(s.check(t.Context(), 0), s.check(t.Context(), 0)...)
 		r.faults(nil)
 		if got += fmt.Sprint(problems); !strings.Contains(got, c.want) || calls.Load() != c.calls {
-			t.Errorf("%s %s: got %s after %d calls, want %s after %d", c.env, c.settings, got, calls.Load(), c.want, c.calls)
+			t.Errorf("%s %s: got %s after %d calls, want %s after %d",
+				c.env, c.settings, got, calls.Load(), c.want, c.calls)
 		}
 		s.Close()
 	}
@@ -130,7 +154,14 @@ func TestSilentCredentialsService(t *testing.T) {
 	const provider = "s3.credentials.provider."
 	r := newRig(t, startFake(t, false))
 	for _, class := range []string{assumeRoleClass, "InstanceProfileCredentialsProvider"} {
-		env := r.env("aws.access.key.id=", "aws.secret.access.key=", "ottla.s3.timeout.ms=400", provider+"class="+class, provider+"sts.role.arn=arn", provider+"sts.role.external.id=x")
+		env := r.env(
+			"aws.access.key.id=",
+			"aws.secret.access.key=",
+			"ottla.s3.timeout.ms=400",
+			provider+"class="+class,
+			provider+"sts.role.arn=arn",
+			provider+"sts.role.external.id=x",
+		)
 		env.Host = envHost{env.Host, map[string]string{
 			"AWS_ENDPOINT_URL_STS": service, "AWS_EC2_METADATA_SERVICE_ENDPOINT": service,
 			"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": "s", instanceRoleVariable: "true",

@@ -43,9 +43,13 @@ func (c chaos) run(r *rig, seed uint64) {
 		clock time.Time
 	}
 	start := func(offset int64) *task {
-		settings := append([]string{"store.kafka.keys=true", "keys.format.class=JsonFormat", "flush.size=6"}, c.settings...)
+		settings := append(
+			[]string{"store.kafka.keys=true", "keys.format.class=JsonFormat", "flush.size=6"}, c.settings...,
+		)
 		if !c.fixed {
-			settings = append(settings, fmt.Sprint("flush.size=", 2+random.IntN(12)), "rotate.schedule.interval.ms=1000")
+			settings = append(
+				settings, fmt.Sprint("flush.size=", 2+random.IntN(12)), "rotate.schedule.interval.ms=1000",
+			)
 		}
 		t := &task{r.open(settings...), offset, time.Unix(0, 0)}
 		t.now = func() time.Time {
@@ -87,7 +91,8 @@ func (c chaos) run(r *rig, seed uint64) {
 			continue
 		}
 		safe, err := step(owner)
-		if err != nil && !strings.Contains(err.Error(), "AccessDenied") && !strings.Contains(err.Error(), "write conflict") {
+		if err != nil && !strings.Contains(err.Error(), "AccessDenied") &&
+			!strings.Contains(err.Error(), "write conflict") {
 			r.Fatalf("seed %d: %v", seed, err)
 		}
 		if err == nil && (random.IntN(3) == 0 || safe == n) {
@@ -118,12 +123,21 @@ func byField() []string {
 }
 
 func crashes(t *testing.T, store testbed.S3, seeds uint64) {
-	byTime := []string{"partitioner.class=TimeBasedPartitioner", "timestamp.extractor=Record", "partition.duration.ms=4000", "path.format=mm/ss"}
+	byTime := []string{
+		"partitioner.class=TimeBasedPartitioner",
+		"timestamp.extractor=Record",
+		"partition.duration.ms=4000",
+		"path.format=mm/ss",
+	}
 	for name, c := range map[string]chaos{
-		"default":   {zombies: true},
-		"field":     {zombies: true, settings: byField()},
-		"time":      {zombies: true, settings: byTime},
-		"wallclock": {zombies: true, repeats: true, settings: []string{byTime[0], "partition.duration.ms=300", "path.format=mm/ss.SSS"}},
+		"default": {zombies: true},
+		"field":   {zombies: true, settings: byField()},
+		"time":    {zombies: true, settings: byTime},
+		"wallclock": {
+			zombies:  true,
+			repeats:  true,
+			settings: []string{byTime[0], "partition.duration.ms=300", "path.format=mm/ss.SSS"},
+		},
 		"overwrite": {zombies: true, fixed: true, settings: append(byField(), "enable.conditional.writes=false")},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -151,26 +165,31 @@ func TestFailedTaskLeavesNoUploadInFlight(t *testing.T) {
 	restarted := make(chan struct{})
 	applied := make(chan struct{})
 	var failed, delayed atomic.Bool
-	r := newRig(t, testbed.S3{Region: "us-east-1", AccessKey: "id", SecretKey: "password", URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		switch put := req.Method == http.MethodPut; {
-		case put && strings.Contains(req.URL.Path, "/g=0/") && !failed.Swap(true):
-			<-arrived
-			fail(w, http.StatusForbidden, "AccessDenied")
-		case put && strings.Contains(req.URL.Path, "/g=2/") && !delayed.Swap(true):
-			defer close(applied)
-			data, _ := io.ReadAll(req.Body)
-			req.Body = io.NopCloser(bytes.NewReader(data))
-			close(arrived)
-			select {
-			case <-req.Context().Done():
-				<-restarted
-			case <-time.After(250 * time.Millisecond): // the task is waiting for the response
+	r := newRig(t, testbed.S3{
+		Region:    "us-east-1",
+		AccessKey: "id",
+		SecretKey: "password",
+		URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			switch put := req.Method == http.MethodPut; {
+			case put && strings.Contains(req.URL.Path, "/g=0/") && !failed.Swap(true):
+				<-arrived
+				fail(w, http.StatusForbidden, "AccessDenied")
+			case put && strings.Contains(req.URL.Path, "/g=2/") && !delayed.Swap(true):
+				defer close(applied)
+				data, _ := io.ReadAll(req.Body)
+				req.Body = io.NopCloser(bytes.NewReader(data))
+				close(arrived)
+				select {
+				case <-req.Context().Done():
+					<-restarted
+				case <-time.After(250 * time.Millisecond): // the task is waiting for the response
+				}
+				fallthrough
+			default:
+				f.ServeHTTP(w, req)
 			}
-			fallthrough
-		default:
-			f.ServeHTTP(w, req)
-		}
-	}))})
+		})),
+	})
 	records := events(6, 3) // record 0 has g=0, and the others g=2
 	settings := append(byField(), "store.kafka.keys=true", "keys.format.class=JsonFormat")
 	_, err := r.put(r.open(append(settings, "flush.size=3")...), records)
@@ -229,7 +248,8 @@ func faultyStore(t *testing.T, store testbed.S3, f fault) {
 	tried := map[string]bool{}
 	injected := 0
 	r.faults(func(req *http.Request) fault {
-		key := req.Method + req.URL.Path + req.URL.Query().Get("partNumber") + fmt.Sprint(req.URL.Query().Has("uploads"))
+		key := req.Method + req.URL.Path + req.URL.Query().Get("partNumber") +
+			fmt.Sprint(req.URL.Query().Has("uploads"))
 		if tried[key] {
 			return pass
 		}
@@ -237,14 +257,23 @@ func faultyStore(t *testing.T, store testbed.S3, f fault) {
 		injected = injected + 1
 		return f
 	})
-	s := r.open("format.class=ByteArrayFormat", "flush.size=1", "s3.part.size=5242880", "s3.part.retries=1000", "ottla.s3.buffer.bytes=65536")
+	s := r.open("format.class=ByteArrayFormat",
+		"flush.size=1", "s3.part.size=5242880", "s3.part.retries=1000", "ottla.s3.buffer.bytes=65536")
 	if f == stalled || f == storedStalled {
 		s.bucket.timeout = time.Second
 	}
 	large := make([]byte, minPartSize+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
-	r.write(s, connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: large}, connect.Record{Topic: "t", Value: "small"}))
-	want := map[string]string{"topics/t/partition=0/t+0+0000000000.bin": string(large) + "\n", "topics/t/partition=0/t+0+0000000001.bin": "small\n"}
+	r.write(
+		s,
+		connecttest.SinkRecords(
+			0, connect.Record{Topic: "t", Value: large}, connect.Record{Topic: "t", Value: "small"},
+		),
+	)
+	want := map[string]string{
+		"topics/t/partition=0/t+0+0000000000.bin": string(large) + "\n",
+		"topics/t/partition=0/t+0+0000000001.bin": "small\n",
+	}
 	r.faults(nil)
 	if got := r.objects(); !maps.Equal(got, want) || injected < 6 {
 		t.Errorf("after %d faults, the %d objects differ from the records", injected, len(got))
@@ -258,7 +287,10 @@ func conflicts(t *testing.T, store testbed.S3) {
 	r := newRig(t, store)
 	records := events(6, 1)
 	const second = "topics/t/partition=0/t+0+0000000003.json"
-	_, err := r.client.PutObject(t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "", minio.PutObjectOptions{DisableContentSha256: true})
+	_, err := r.client.PutObject(
+		t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "",
+		minio.PutObjectOptions{DisableContentSha256: true},
+	)
 	r.check(err)
 	r.write(r.open(), records)
 	r.check(r.onceEach(6, false))
@@ -274,7 +306,9 @@ func conflicts(t *testing.T, store testbed.S3) {
 	r.wantError(err, "was written with other settings")
 
 	r = newRig(t, store) // two multipart uploads race
-	large := connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)}, connect.Record{Topic: "t", Value: "y"})
+	large := connecttest.SinkRecords(
+		0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)}, connect.Record{Topic: "t", Value: "y"},
+	)
 	slow := r.open("flush.size=2", "s3.part.size=5242880")
 	r.write(slow, large[:1])
 	r.write(r.open("flush.size=1", "s3.part.size=5242880"), large)
@@ -291,14 +325,22 @@ func TestConflicts(t *testing.T) { conflicts(t, startFake(t, false)) }
 func TestConflictingCompletion(t *testing.T) {
 	for _, status := range []int{http.StatusConflict, http.StatusOK} {
 		f := &fakeS3{objects: map[string]*fakeObject{}, uploads: map[string]*fakeObject{}}
-		r := newRig(t, testbed.S3{Region: "us-east-1", AccessKey: "id", SecretKey: "password", URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			if req.Method == http.MethodPost && req.URL.Query().Get("uploadId") == "0" {
-				fail(w, status, "ConditionalRequestConflict")
-			} else {
-				f.ServeHTTP(w, req)
-			}
-		}))})
-		r.write(r.open("flush.size=1", "s3.part.size=5242880"), connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)}))
+		r := newRig(t, testbed.S3{
+			Region:    "us-east-1",
+			AccessKey: "id",
+			SecretKey: "password",
+			URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+				if req.Method == http.MethodPost && req.URL.Query().Get("uploadId") == "0" {
+					fail(w, status, "ConditionalRequestConflict")
+				} else {
+					f.ServeHTTP(w, req)
+				}
+			})),
+		})
+		r.write(
+			r.open("flush.size=1", "s3.part.size=5242880"),
+			connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)}),
+		)
 		r.wantStarts(0)
 	}
 }
@@ -318,15 +360,26 @@ func throughWorker(t *testing.T, store testbed.S3, n int) {
 	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("num.partitions", "3")).Bootstrap()[0]
 	var records []*kgo.Record
 	for i := range n {
-		records = append(records, &kgo.Record{Topic: "t", Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, `{"n":%d,"g":%d}`, i, i%4)})
+		records = append(records, &kgo.Record{
+			Topic: "t",
+			Key:   fmt.Append(nil, i),
+			Value: fmt.Appendf(nil, `{"n":%d,"g":%d}`, i, i%4),
+		})
 	}
 	testbed.Produce(t, bootstrap, records...)
 	const json = "org.apache.kafka.connect.json.JsonConverter"
 	maps.Copy(r.config, map[string]string{
-		"connector.class": "io.confluent.connect.s3.S3SinkConnector", "topics": "t", "flush.size": fmt.Sprint(n / 10), "rotate.schedule.interval.ms": "200",
-		"partitioner.class": "io.confluent.connect.storage.partitioner.FieldPartitioner", "partition.field.name": "g",
-		"store.kafka.keys": "true", "keys.format.class": r.config["format.class"],
-		"key.converter": json, "key.converter.schemas.enable": "false", "value.converter": json, "value.converter.schemas.enable": "false",
+		"connector.class":             "io.confluent.connect.s3.S3SinkConnector",
+		"topics":                      "t",
+		"flush.size":                  fmt.Sprint(n / 10),
+		"rotate.schedule.interval.ms": "200",
+		"partitioner.class":           "io.confluent.connect.storage.partitioner.FieldPartitioner",
+		"partition.field.name":        "g",
+		"store.kafka.keys":            "true", "keys.format.class": r.config["format.class"],
+		"key.converter":                  json,
+		"key.converter.schemas.enable":   "false",
+		"value.converter":                json,
+		"value.converter.schemas.enable": "false",
 	})
 	props := testbed.WorkerProperties(bootstrap, "connect")
 	props["offset.flush.interval.ms"] = "100"

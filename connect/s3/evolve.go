@@ -88,7 +88,8 @@ func hasFieldsOf(a, b *connect.Schema) bool {
 
 // newProjection returns nil if some value of from has no equivalent in to.
 func newProjection(from, to *connect.Schema) projection {
-	if from.Name != to.Name || !slices.Equal(from.Parameters, to.Parameters) || from.Optional && !to.Optional && to.Default == nil {
+	if from.Name != to.Name || !slices.Equal(from.Parameters, to.Parameters) ||
+		from.Optional && !to.Optional && to.Default == nil {
 		return nil
 	}
 	project := requiredProjection(from, to)
@@ -126,7 +127,9 @@ func requiredProjection(from, to *connect.Schema) projection {
 		if key == nil || value == nil {
 			return nil
 		}
-		return eachOf[connect.Map](func(e connect.Entry) connect.Entry { return connect.Entry{Key: key(e.Key), Value: value(e.Value)} })
+		return eachOf[connect.Map](func(e connect.Entry) connect.Entry {
+			return connect.Entry{Key: key(e.Key), Value: value(e.Value)}
+		})
 	}
 	return unchanged
 }

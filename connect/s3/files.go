@@ -81,7 +81,11 @@ func (s *sink) account(p *partition, bytes int) {
 }
 
 func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.SinkRecord) (*file, error) {
-	f := &file{location: e.location, name: s.names.name(e.location, r.Origin), stamp: stamp{first: r.Origin, timestamp: r.Timestamp.UnixMilli()}}
+	f := &file{
+		location: e.location,
+		name:     s.names.name(e.location, r.Origin),
+		stamp:    stamp{first: r.Origin, timestamp: r.Timestamp.UnixMilli()},
+	}
 	for _, part := range e.parts {
 		f.streams = append(f.streams, &stream{format: part.format, layout: part.layout})
 	}
@@ -129,12 +133,19 @@ func (s *sink) adopt(ctx context.Context, f *file) error {
 		case !found.stamped:
 			return nil
 		case found.stamp.first != f.stamp.first || found.stamp.timestamp != f.stamp.timestamp:
-			return fmt.Errorf("name conflict: the object %s holds other records (%v) than %v, because the topic was recreated or several topics have one name; "+
-				"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them", name, found.stamp, f.stamp.first)
+			return fmt.Errorf(
+				"name conflict: the object %s holds other records (%v) than %v, "+
+					"because the topic was recreated or several topics have one name; "+
+					"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them",
+				name,
+				found.stamp,
+				f.stamp.first,
+			)
 		default:
 			st.skip = true
 			f.existing = &found.stamp
-			s.env.Log.Info("the object exists already; continuing after its last record", "object", name, "last_offset", found.stamp.last)
+			s.env.Log.Info("the object exists already; continuing after its last record",
+				"object", name, "last_offset", found.stamp.last)
 		}
 	}
 	return nil
@@ -145,8 +156,13 @@ func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error 
 	f.stamp.count = f.stamp.count + 1
 	f.stamp.last = at.Offset
 	if f.existing != nil && (f.stamp.count > f.existing.count || !f.accepts(e)) {
-		return fmt.Errorf("name conflict: the object %s (%v) was written with other settings and does not match the records up to %v; delete it and the later objects of this partition to write them again",
-			f.name+f.streams[0].format.extension, f.existing, at)
+		return fmt.Errorf(
+			"name conflict: the object %s (%v) was written with other settings and does not match the records up to "+
+				"%v; delete it and the later objects of this partition to write them again",
+			f.name+f.streams[0].format.extension,
+			f.existing,
+			at,
+		)
 	}
 	for i, st := range f.streams {
 		if !st.skip {
@@ -242,10 +258,16 @@ func (s *sink) upload(ctx context.Context, p *partition, f *file) (err error) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		o := object{name: f.name + st.format.extension, stamp: f.stamp, exclusive: i == 0 && s.bucket.conditional, size: st.size}
+		o := object{
+			name:      f.name + st.format.extension,
+			stamp:     f.stamp,
+			exclusive: i == 0 && s.bucket.conditional,
+			size:      st.size,
+		}
 		o.write = func(w io.Writer) error { return st.format.write(w, p.spool.reader(st), st.layout, o.name) }
 		if f.existing != nil && *f.existing != f.stamp {
-			s.env.Log.Warn("records have left the topic since their values were stored, so this object has fewer", "object", o.name, "records", f.stamp.count, "values", f.existing.count)
+			s.env.Log.Warn("records have left the topic since their values were stored, so this object has fewer",
+				"object", o.name, "records", f.stamp.count, "values", f.existing.count)
 		}
 		if err := s.bucket.put(ctx, o); err != nil {
 			return err
@@ -285,7 +307,9 @@ func (s *sink) limitMemory(ctx context.Context) error {
 	if s.memory <= s.memoryLimit {
 		return nil
 	}
-	largest := slices.SortedFunc(maps.Values(s.partitions), func(a, b *partition) int { return cmp.Compare(b.memory, a.memory) })
+	largest := slices.SortedFunc(maps.Values(s.partitions), func(a, b *partition) int {
+		return cmp.Compare(b.memory, a.memory)
+	})
 	for _, p := range largest {
 		if s.memory <= s.memoryLimit-s.memoryLimit/8 { // so that the next records fit too
 			break
@@ -326,7 +350,10 @@ func (s *sink) spill(p *partition) (shortage string) {
 				continue
 			}
 			if err := p.spool.spill(st); err != nil {
-				return fmt.Sprintf("the spool cannot be written (%v); give the worker a writable TMPDIR, or raise ottla.s3.buffer.bytes", err)
+				return fmt.Sprintf(
+					"the spool cannot be written (%v); give the worker a writable TMPDIR, or raise ottla.s3.buffer.bytes",
+					err,
+				)
 			}
 			p.tails -= int64(size)
 			s.account(p, extentBytes-size)

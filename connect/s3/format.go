@@ -74,7 +74,8 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 		default:
 			var err error
 			if f.separator, err = unescape(cfg.String("format.bytearray.separator")); err != nil {
-				return nil, problem("format.bytearray.separator", `invalid escape sequence: use \n, \r, \t, \\ or \u0000`)
+				return nil, problem("format.bytearray.separator",
+					`invalid escape sequence: use \n, \r, \t, \\ or \u0000`)
 			}
 			f.extension += cfg.String("format.bytearray.extension")
 		}
@@ -113,10 +114,17 @@ func (f *fileFormat) part(r *connect.SinkRecord) (*connect.Schema, any, error) {
 	}
 	if f.headers == nil {
 		text := &connect.Schema{Type: connect.TypeString}
-		f.header = &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "key", Schema: text}, {Name: "value", Schema: text.AsOptional()}}}
+		f.header = &connect.Schema{
+			Type:   connect.TypeStruct,
+			Fields: []connect.Field{{Name: "key", Schema: text}, {Name: "value", Schema: text.AsOptional()}},
+		}
 		f.headers = (&connect.Schema{Type: connect.TypeArray, Value: f.header})
 		if f.class != "AvroFormat" {
-			f.headers = &connect.Schema{Type: connect.TypeStruct, Name: "RecordHeaders", Fields: []connect.Field{{Name: "headers", Schema: f.headers}}}
+			f.headers = &connect.Schema{
+				Type:   connect.TypeStruct,
+				Name:   "RecordHeaders",
+				Fields: []connect.Field{{Name: "headers", Schema: f.headers}},
+			}
 		}
 	}
 	list := make([]any, len(r.Headers))
@@ -188,14 +196,25 @@ func (f *fileFormat) newLayout(s *connect.Schema) (*layout, error) {
 	}
 	if f.class == "ParquetFormat" { // a row must be a struct
 		if f.role == connect.RoleKey {
-			s = &connect.Schema{Type: connect.TypeStruct, Name: "RecordKey", Fields: []connect.Field{{Name: "key", Schema: s}}}
+			s = &connect.Schema{
+				Type:   connect.TypeStruct,
+				Name:   "RecordKey",
+				Fields: []connect.Field{{Name: "key", Schema: s}},
+			}
 		}
 		s = s.Clone()
 		s.Optional = false
 	}
-	a, encode, err := codec.AvroFile(s, f.cfg.Bool("connect.meta.data"), f.cfg.Bool("enhanced.avro.schema.support"), f.cfg.Bool("scrub.invalid.names"))
+	a, encode, err := codec.AvroFile(
+		s,
+		f.cfg.Bool("connect.meta.data"),
+		f.cfg.Bool("enhanced.avro.schema.support"),
+		f.cfg.Bool("scrub.invalid.names"),
+	)
 	if err != nil {
-		return nil, fmt.Errorf("the schema has no equivalent in %s (for invalid names, set scrub.invalid.names=true): %w", f.class, err)
+		return nil, fmt.Errorf(
+			"the schema has no equivalent in %s (for invalid names, set scrub.invalid.names=true): %w", f.class, err,
+		)
 	}
 	l.avro = a
 	l.text = a.Text(false)
@@ -231,7 +250,8 @@ func appendBytes(dst []byte, v any) ([]byte, error) {
 	case string:
 		return append(dst, v...), nil
 	}
-	return nil, fmt.Errorf("ByteArrayFormat cannot write %s; use ByteArrayConverter or another format", convert.Describe(v))
+	return nil, fmt.Errorf("ByteArrayFormat cannot write %s; use ByteArrayConverter or another format",
+		convert.Describe(v))
 }
 
 // write turns encoded records into an object. It may be called concurrently.

@@ -27,20 +27,40 @@ func everyType(n int) []*connect.SinkRecord {
 	text := of(connect.TypeString)
 	at := time.Date(2024, 2, 29, 12, 30, 0, 5e6, time.UTC)
 	list := func(s *connect.Schema) *connect.Schema { return &connect.Schema{Type: connect.TypeArray, Value: s} }
-	item := record("Item", "z", text, "z", "a", list(of(connect.TypeInt32).AsOptional()), []any{int32(1), nil, int32(3)})
+	item := record(
+		"Item", "z", text, "z", "a", list(of(connect.TypeInt32).AsOptional()), []any{int32(1), nil, int32(3)},
+	)
 	bare := &connect.Struct{Schema: item.Schema, Values: []any{"", []any{}}}
-	union := record("io.confluent.connect.avro.Union", "int", of(connect.TypeInt32).AsOptional(), nil, "string", text.AsOptional(), "u")
+	union := record("io.confluent.connect.avro.Union",
+		"int", of(connect.TypeInt32).AsOptional(), nil, "string", text.AsOptional(), "u")
 	const enum = "io.confluent.connect.avro.Enum"
 	full := record("Row",
-		"i8", of(connect.TypeInt8), int8(-8), "i64", of(connect.TypeInt64), int64(-1<<63), "f32", of(connect.TypeFloat32), float32(1.5), "f64", of(connect.TypeFloat64), -0.25,
+		"i8", of(connect.TypeInt8), int8(-8), "i64", of(connect.TypeInt64), int64(-1<<63), "f32",
+		of(connect.TypeFloat32), float32(1.5), "f64", of(connect.TypeFloat64), -0.25,
 		"b", of(connect.TypeBoolean), true, "s", text, "é", "raw", of(connect.TypeBytes), []byte{0, 255},
 		"dec", connect.DecimalSchema(2), connect.Decimal{Unscaled: big.NewInt(-12345), Scale: 2},
-		"date", connect.DateSchema(), at.Truncate(24*time.Hour), "time", connect.TimeSchema(), time.UnixMilli(3600001).UTC(), "at", connect.TimestampSchema(), at,
-		"enum", &connect.Schema{Type: connect.TypeString, Parameters: []connect.Parameter{{Name: enum, Value: "E"}, {Name: enum + ".A", Value: "A"}, {Name: enum + ".B", Value: "B"}}}, "B",
-		"fixed", &connect.Schema{Type: connect.TypeBytes, Name: "F", Parameters: []connect.Parameter{{Name: "connect.fixed.size", Value: "2"}}}, []byte("ab"),
+		"date", connect.DateSchema(), at.Truncate(24*time.Hour), "time", connect.TimeSchema(),
+		time.UnixMilli(3600001).UTC(), "at", connect.TimestampSchema(), at,
+		"enum",
+		&connect.Schema{
+			Type: connect.TypeString,
+			Parameters: []connect.Parameter{
+				{Name: enum, Value: "E"}, {Name: enum + ".A", Value: "A"}, {Name: enum + ".B", Value: "B"},
+			},
+		},
+		"B",
+		"fixed",
+		&connect.Schema{
+			Type:       connect.TypeBytes,
+			Name:       "F",
+			Parameters: []connect.Parameter{{Name: "connect.fixed.size", Value: "2"}},
+		},
+		[]byte("ab"),
 		"items", list(item.Schema.AsOptional()), []any{item, nil, bare, item},
-		"map", &connect.Schema{Type: connect.TypeMap, Key: text, Value: list(text)}, connect.Map{{Key: "k", Value: []any{"v", "w"}}, {Key: "l", Value: []any{}}},
-		"pairs", &connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: text}, connect.Map{{Key: int32(1), Value: "one"}},
+		"map", &connect.Schema{Type: connect.TypeMap, Key: text, Value: list(text)},
+		connect.Map{{Key: "k", Value: []any{"v", "w"}}, {Key: "l", Value: []any{}}},
+		"pairs", &connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: text},
+		connect.Map{{Key: int32(1), Value: "one"}},
 		"union", union.Schema, union)
 	for i, f := range full.Schema.Fields {
 		full.Schema.Fields[i].Schema = f.Schema.AsOptional()
@@ -49,8 +69,12 @@ func everyType(n int) []*connect.SinkRecord {
 	records := make([]connect.Record, n)
 	for i := range records {
 		records[i] = connect.Record{
-			Topic: "t", ValueSchema: full.Schema, Value: []any{full, empty, connect.NewStruct(full.Schema)}[i%3],
-			KeySchema: of(connect.TypeBytes), Key: []byte{'a' + byte(i%3)}, Headers: []connect.Header{{Name: "h", Value: "v"}, {Name: "n"}}[:i%3],
+			Topic:       "t",
+			ValueSchema: full.Schema,
+			Value:       []any{full, empty, connect.NewStruct(full.Schema)}[i%3],
+			KeySchema:   of(connect.TypeBytes),
+			Key:         []byte{'a' + byte(i%3)},
+			Headers:     []connect.Header{{Name: "h", Value: "v"}, {Name: "n"}}[:i%3],
 		}
 	}
 	return connecttest.SinkRecords(0, records...)
@@ -67,7 +91,8 @@ func TestContainers(t *testing.T) {
 	r.check(err)
 	var value any
 	r.check(reader.Decode(&value))
-	const schema = `{"type":"record","name":"R","fields":[{"name":"z","type":"long"},{"name":"a","type":["null","string"],"default":null}],"connect.name":"R"}`
+	const schema = `{"type":"record","name":"R","fields":[{"name":"z","type":"long"},{"name":"a","type":["null",` +
+		`"string"],"default":null}],"connect.name":"R"}`
 	if got := fmt.Sprint(value); got != "map[a:x z:7]" || !strings.Contains(objects[name+".avro"], schema) {
 		t.Errorf("read %s from %q", got, objects[name+".avro"])
 	}
@@ -77,8 +102,12 @@ func TestContainers(t *testing.T) {
 		t.Errorf("read the rows %v", got[:n])
 	}
 	for want, record := range map[string]*connect.SinkRecord{
-		"needs a schema":      events(1, 1)[0],
-		"needs a struct":      connecttest.SinkRecords(0, connect.Record{Topic: "t", ValueSchema: of(connect.TypeString), Value: "x"})[0],
+		"needs a schema": events(1, 1)[0],
+		"needs a struct": connecttest.SinkRecords(0, connect.Record{
+			Topic:       "t",
+			ValueSchema: of(connect.TypeString),
+			Value:       "x",
+		})[0],
 		"without fields":      structs(record("R"))[0],
 		"scrub.invalid.names": structs(record("R", "a-b", of(connect.TypeString), ""))[0],
 		"null in a required":  structs(record("R", "a", of(connect.TypeString), nil))[0],
@@ -90,7 +119,9 @@ func TestContainers(t *testing.T) {
 
 // The extensions are those of Apache Parquet's Java library.
 func TestParquetExtensions(t *testing.T) {
-	for codec, want := range map[string]string{"none": "", "snappy": ".snappy", "gzip": ".gz", "brotli": ".br", "lz4": ".lz4raw", "zstd": ".zstd"} {
+	for codec, want := range map[string]string{
+		"none": "", "snappy": ".snappy", "gzip": ".gz", "brotli": ".br", "lz4": ".lz4raw", "zstd": ".zstd",
+	} {
 		if _, got := parquetCodec(codec); got != want {
 			t.Errorf("%s has the extension %q, want %q", codec, got, want)
 		}
@@ -105,12 +136,28 @@ func independentReaders(t *testing.T, store testbed.S3) {
 	dir := t.TempDir()
 	records := everyType(n)
 	for format, codecs := range map[string][]string{
-		"Avro": {"null", "deflate", "snappy", "zstandard"}, "Parquet": {"none", "snappy", "gzip", "brotli", "lz4", "zstd"}, "Json": {"gzip"},
+		"Avro":    {"null", "deflate", "snappy", "zstandard"},
+		"Parquet": {"none", "snappy", "gzip", "brotli", "lz4", "zstd"},
+		"Json":    {"gzip"},
 	} {
-		property := map[string]string{"Avro": "avro.codec", "Parquet": "parquet.codec", "Json": "s3.compression.type"}[format]
+		property := map[string]string{
+			"Avro": "avro.codec", "Parquet": "parquet.codec", "Json": "s3.compression.type",
+		}[format]
 		for _, codec := range codecs {
-			r.write(r.open(fmt.Sprint("flush.size=", n), "ottla.s3.buffer.bytes=100000", "file.delim=-"+codec+"-", property+"="+codec, "store.kafka.keys=true", "store.kafka.headers=true",
-				"format.class="+format+"Format", "keys.format.class="+format+"Format", "headers.format.class="+format+"Format"), records)
+			r.write(
+				r.open(
+					fmt.Sprint("flush.size=", n),
+					"ottla.s3.buffer.bytes=100000",
+					"file.delim=-"+codec+"-",
+					property+"="+codec,
+					"store.kafka.keys=true",
+					"store.kafka.headers=true",
+					"format.class="+format+"Format",
+					"keys.format.class="+format+"Format",
+					"headers.format.class="+format+"Format",
+				),
+				records,
+			)
 		}
 	}
 	for name, data := range r.objects() {
@@ -122,19 +169,27 @@ func independentReaders(t *testing.T, store testbed.S3) {
 		t.Errorf("got %d objects, want 33", len(files))
 	}
 	const (
-		row = `[{"i8":-8,"i64":-9223372036854775808,"f32":1.5,"f64":-0.25,"b":true,"s":"é","raw":"b'\\x00\\xff'","dec":"-123.45","date":"2024-02-29","time":"01:00:00.001000",` +
-			`"at":"2024-02-29 12:30:00.005000+00:00","enum":"B","fixed":"b'ab'","items":[{"z":"z","a":[1,null,3]},null,{"z":"","a":[]},{"z":"z","a":[1,null,3]}],` +
+		row = `[{"i8":-8,"i64":-9223372036854775808,"f32":1.5,"f64":-0.25,"b":true,"s":"é","raw":"b'\\x00\\xff'",` +
+			`"dec":"-123.45","date":"2024-02-29","time":"01:00:00.001000",` +
+			`"at":"2024-02-29 12:30:00.005000+00:00","enum":"B","fixed":"b'ab'","items":[{"z":"z","a":[1,null,3]},` +
+			`null,{"z":"","a":[]},{"z":"z","a":[1,null,3]}],` +
 			`"map":{"k":["v","w"],"l":[]},"pairs":[{"key":1,"value":"one"}],"union":"u"},` +
-			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":false,"s":"","raw":null,"dec":null,"date":null,"time":null,"at":null,"enum":null,"fixed":null,"items":[],"map":{},"pairs":null,"union":null},` +
-			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":null,"s":null,"raw":null,"dec":null,"date":null,"time":null,"at":null,"enum":null,"fixed":null,"items":null,"map":null,"pairs":null,"union":null}]`
+			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":false,"s":"","raw":null,"dec":null,"date":null,` +
+			`"time":null,"at":null,"enum":null,"fixed":null,"items":[],"map":{},"pairs":null,"union":null},` +
+			`{"i8":null,"i64":null,"f32":null,"f64":null,"b":null,"s":null,"raw":null,"dec":null,"date":null,` +
+			`"time":null,"at":null,"enum":null,"fixed":null,"items":null,"map":null,"pairs":null,"union":null}]`
 		one = `[{"key":"h","value":"v"}]`
 		two = `[{"key":"h","value":"v"},{"key":"n","value":null}]`
 	)
 	want := map[string]string{
 		".avro": row, "keys.avro": `["b'a'","b'b'","b'c'"]`, "headers.avro": `[[],` + one + `,` + two + `]`,
-		".parquet":     strings.NewReplacer(`"union":"u"`, `"union":{"member0":null,"member1":"u"}`, `"B"`, `"b'B'"`).Replace(row),
-		"keys.parquet": `[{"key":"b'a'"},{"key":"b'b'"},{"key":"b'c'"}]`, "headers.parquet": `[{"headers":[]},{"headers":` + one + `},{"headers":` + two + `}]`,
-		".gz": `[{"i8":-8,"i64":-9223372036854775808,"f32":1.5,`, "keys.gz": `["YQ==","Yg==","Yw=="]`, "headers.gz": `[{"headers":[]},{"headers":` + one + `},{"headers":` + two + `}]`,
+		".parquet": strings.NewReplacer(`"union":"u"`, `"union":{"member0":null,"member1":"u"}`, `"B"`, `"b'B'"`).
+			Replace(row),
+		"keys.parquet":    `[{"key":"b'a'"},{"key":"b'b'"},{"key":"b'c'"}]`,
+		"headers.parquet": `[{"headers":[]},{"headers":` + one + `},{"headers":` + two + `}]`,
+		".gz":             `[{"i8":-8,"i64":-9223372036854775808,"f32":1.5,`,
+		"keys.gz":         `["YQ==","Yg==","Yw=="]`,
+		"headers.gz":      `[{"headers":[]},{"headers":` + one + `},{"headers":` + two + `}]`,
 	}
 	for name, got := range files {
 		kind := path.Ext(name)
@@ -159,7 +214,11 @@ func largeParquet(t *testing.T, store testbed.S3) {
 			values[i] = record("R", "s", of(connect.TypeString), strings.Repeat(fmt.Sprint(i), 1000))
 		}
 	}
-	r.write(r.open(fmt.Sprint("flush.size=", n), "format.class=ParquetFormat", "parquet.codec=none", "s3.object.tagging=true"), structs(values...))
+	r.write(
+		r.open(fmt.Sprint("flush.size=", n), "format.class=ParquetFormat",
+			"parquet.codec=none", "s3.object.tagging=true"),
+		structs(values...),
+	)
 	const name = "topics/t/partition=0/t+0+0000000000.parquet"
 	data := r.objects()[name]
 	r.check(os.WriteFile(filepath.Join(dir, "large.parquet"), []byte(data), 0o600))
@@ -183,7 +242,9 @@ func TestRealStore(t *testing.T) {
 	t.Run("crashes", func(t *testing.T) { crashes(t, store, 8) })
 	t.Run("conflicts", func(t *testing.T) { conflicts(t, store) })
 	t.Run("worker", func(t *testing.T) { throughWorker(t, store, 20000) })
-	for name, f := range map[string]fault{"503": unavailable, "lost": lost, "stalled": stalled, "stalled after storing": storedStalled} {
+	for name, f := range map[string]fault{
+		"503": unavailable, "lost": lost, "stalled": stalled, "stalled after storing": storedStalled,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			faultyStore(t, store, f)

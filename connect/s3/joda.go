@@ -33,7 +33,8 @@ func parsePathFormat(pattern string) (f pathFormat, _ error) {
 		default:
 			count := len(pattern) - i - len(strings.TrimLeft(pattern[i:], string(c)))
 			if strings.IndexByte("GCYxweEyDMdaKhHkmsSzZ", c) < 0 || c == 'z' && count > 3 {
-				return nil, fmt.Errorf("%q is not a supported field; put literal letters in single quotes", pattern[i:i+count])
+				return nil, fmt.Errorf("%q is not a supported field; put literal letters in single quotes",
+					pattern[i:i+count])
 			}
 			f = append(f, pathPart{letter: c, count: count})
 			i += count - 1
@@ -123,7 +124,11 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "Local" { // which may differ between workers
-		return nil, problem("timezone", fmt.Sprintf("unknown time zone %q: use a name such as UTC or Europe/Berlin, or an offset such as +05:30", name))
+		return nil, problem(
+			"timezone",
+			fmt.Sprintf("unknown time zone %q: use a name such as UTC or Europe/Berlin, or an offset such as +05:30",
+				name),
+		)
 	}
 	return zone, nil
 }

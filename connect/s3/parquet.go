@@ -47,8 +47,14 @@ func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) 
 		return err
 	}
 	compression, _ := parquetCodec(codec)
-	out := parquet.NewWriter(w, parquet.NewSchema(a.Name, t.root), parquet.Compression(compression), parquet.DataPageVersion(1),
-		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain), parquet.PageBufferSize(min(max(pageBufferBytes/len(t.columns), 1<<10), 256<<10)))
+	out := parquet.NewWriter(
+		w,
+		parquet.NewSchema(a.Name, t.root),
+		parquet.Compression(compression),
+		parquet.DataPageVersion(1),
+		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain),
+		parquet.PageBufferSize(min(max(pageBufferBytes/len(t.columns), 1<<10), 256<<10)),
+	)
 	size := 0
 	columns := out.ColumnWriters()
 	err = eachBlock(records, max(1, maxBlockCells/len(t.columns)), func(count int, data []byte) error {
@@ -138,7 +144,8 @@ func (t *table) node(a *format.Avro, depth int) (parquet.Node, shredder, error) 
 		scale := a.Props.Int("scale")
 		precision := a.Props.Int("precision")
 		if scale < 0 || precision < max(scale, 1) {
-			return nil, nil, fmt.Errorf("a decimal of precision %d and scale %d cannot be written as Parquet", precision, scale)
+			return nil, nil, fmt.Errorf("a decimal of precision %d and scale %d cannot be written as Parquet",
+				precision, scale)
 		}
 		node = parquet.Decimal(scale, precision, parquet.ByteArrayType)
 	}
@@ -153,7 +160,9 @@ func (t *table) primitive(a *format.Avro) (parquet.Node, func() parquet.Value) {
 	text := func() parquet.Value { return parquet.ByteArrayValue(t.take(int(t.long()))) }
 	switch a.Type {
 	case "boolean":
-		return parquet.Leaf(parquet.BooleanType), func() parquet.Value { return parquet.BooleanValue(t.take(1)[0] != 0) }
+		return parquet.Leaf(parquet.BooleanType), func() parquet.Value {
+			return parquet.BooleanValue(t.take(1)[0] != 0)
+		}
 	case "int":
 		return parquet.Leaf(parquet.Int32Type), func() parquet.Value { return parquet.Int32Value(int32(t.long())) }
 	case "long":
@@ -171,14 +180,18 @@ func (t *table) primitive(a *format.Avro) (parquet.Node, func() parquet.Value) {
 	case "enum":
 		return parquet.Enum(), func() parquet.Value { return parquet.ByteArrayValue([]byte(a.Symbols[t.long()])) }
 	case "fixed":
-		return parquet.Leaf(parquet.FixedLenByteArrayType(a.Size)), func() parquet.Value { return parquet.FixedLenByteArrayValue(t.take(a.Size)) }
+		return parquet.Leaf(parquet.FixedLenByteArrayType(a.Size)), func() parquet.Value {
+			return parquet.FixedLenByteArrayValue(t.take(a.Size))
+		}
 	}
 	return parquet.Leaf(parquet.ByteArrayType), text
 }
 
 func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error) {
 	if len(a.Fields) == 0 {
-		return nil, nil, errors.New("a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform")
+		return nil, nil, errors.New(
+			"a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform",
+		)
 	}
 	g := &orderedGroup{Group: parquet.Group{}}
 	fields := make([]shredder, len(a.Fields))

@@ -36,9 +36,13 @@ type partitioner struct {
 
 func newPartitioner(cfg connect.Config) (p *partitioner, err error) {
 	p = &partitioner{
-		delim: cfg.String("directory.delim"), fileDelim: cfg.String("file.delim"), width: int(cfg.Int("filename.offset.zero.pad.width")),
-		affix: cfg.String("s3.schema.partition.affix.type"), tombstones: cfg.String("tombstone.encoded.partition"),
-		extractor: cfg.String("timestamp.extractor"), timeField: strings.Split(cfg.String("timestamp.field"), "."),
+		delim:      cfg.String("directory.delim"),
+		fileDelim:  cfg.String("file.delim"),
+		width:      int(cfg.Int("filename.offset.zero.pad.width")),
+		affix:      cfg.String("s3.schema.partition.affix.type"),
+		tombstones: cfg.String("tombstone.encoded.partition"),
+		extractor:  cfg.String("timestamp.extractor"),
+		timeField:  strings.Split(cfg.String("timestamp.field"), "."),
 	}
 	if dir := cfg.String("topics.dir"); dir != "" {
 		p.prefix = dir + p.delim
@@ -82,8 +86,12 @@ func (p *partitioner) setPattern(pattern, locale string) (err error) {
 		return problem("path.format", "invalid pattern: "+err.Error())
 	case pattern == "":
 		return problem("path.format", "TimeBasedPartitioner needs a pattern, such as 'year'=YYYY/'month'=MM/'day'=dd")
-	case slices.ContainsFunc(p.pattern, pathPart.isWord) && locale != "" && locale != "US" && !strings.HasPrefix(locale, "en"):
-		return problem("locale", "path.format has names of months, days or zones, which are supported only in English; use en-US or numeric fields")
+	case slices.ContainsFunc(p.pattern, pathPart.isWord) && locale != "" && locale != "US" &&
+		!strings.HasPrefix(locale, "en"):
+		return problem(
+			"locale",
+			"path.format has names of months, days or zones, which are supported only in English; use en-US or numeric fields",
+		)
 	}
 	return nil
 }
@@ -107,7 +115,10 @@ type location struct{ topic, directory string }
 
 // name returns the name of an object without its extension.
 func (p *partitioner) name(l location, first connect.Origin) string {
-	return fmt.Sprintf("%s%s%s%s%s%s%s%d%s%0*d", p.prefix, l.topic, p.delim, l.directory, p.delim, l.topic, p.fileDelim, first.Partition, p.fileDelim, p.width, first.Offset)
+	return fmt.Sprintf(
+		"%s%s%s%s%s%s%s%d%s%0*d", p.prefix, l.topic, p.delim, l.directory, p.delim, l.topic, p.fileDelim,
+		first.Partition, p.fileDelim, p.width, first.Offset,
+	)
 }
 
 // directory returns the directory of a record that is not a tombstone, without the schema's name.
@@ -134,7 +145,8 @@ func (p *partitioner) directory(r *connect.SinkRecord, t time.Time) (string, err
 		case string, bool, int8, int16, int32, int64:
 			b = fmt.Append(b, v)
 		default:
-			return "", fmt.Errorf("partition.field.name: field %s is %s, not a string, integer or boolean", name, convert.Describe(v))
+			return "", fmt.Errorf("partition.field.name: field %s is %s, not a string, integer or boolean",
+				name, convert.Describe(v))
 		}
 	}
 	return string(b), nil
@@ -162,7 +174,9 @@ func (p *partitioner) timeDirectory(t time.Time) string {
 	if start := [2]int64{local, int64(offset)}; start != p.lastStart || p.lastPath == "" {
 		name, offset := time.UnixMilli(local - int64(offset)*1000).In(p.zone).Zone()
 		p.lastStart = start
-		p.lastPath = p.pattern.format(time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)), p.zone.String())
+		p.lastPath = p.pattern.format(
+			time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)), p.zone.String(),
+		)
 	}
 	return p.lastPath
 }
@@ -178,7 +192,8 @@ func field(value any, name string) (any, error) {
 			return found, nil
 		}
 	default:
-		return nil, fmt.Errorf("cannot read field %s of %s; the value must be a struct or a map", name, convert.Describe(value))
+		return nil, fmt.Errorf("cannot read field %s of %s; the value must be a struct or a map",
+			name, convert.Describe(value))
 	}
 	return nil, fmt.Errorf("the value has no field %s", name)
 }
@@ -219,5 +234,6 @@ func (p *partitioner) time(r *connect.SinkRecord, now time.Time) (_ time.Time, e
 			}
 		}
 	}
-	return now, fmt.Errorf("timestamp.field: the value of %s (%s) is not a timestamp, milliseconds or ISO 8601 text", strings.Join(p.timeField, "."), convert.Describe(v))
+	return now, fmt.Errorf("timestamp.field: the value of %s (%s) is not a timestamp, milliseconds or ISO 8601 text",
+		strings.Join(p.timeField, "."), convert.Describe(v))
 }

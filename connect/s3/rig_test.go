@@ -91,7 +91,8 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (f *fakeS3) create(w http.ResponseWriter, r *http.Request, o *fakeObject) {
 	old := f.objects[r.URL.Path]
 	match := r.Header.Get("If-Match")
-	if !f.ignoreConditions && old != nil && (r.Header.Get("If-None-Match") == "*" || match != "" && match != old.etag()) {
+	if !f.ignoreConditions && old != nil &&
+		(r.Header.Get("If-None-Match") == "*" || match != "" && match != old.etag()) {
 		fail(w, 412, "PreconditionFailed")
 		return
 	}
@@ -118,7 +119,11 @@ func serve(t *testing.T, h http.Handler) string {
 }
 
 func startFake(t *testing.T, ignoreConditions bool) testbed.S3 {
-	f := &fakeS3{objects: map[string]*fakeObject{}, uploads: map[string]*fakeObject{}, ignoreConditions: ignoreConditions}
+	f := &fakeS3{
+		objects:          map[string]*fakeObject{},
+		uploads:          map[string]*fakeObject{},
+		ignoreConditions: ignoreConditions,
+	}
 	return testbed.S3{URL: serve(t, f), Region: "us-east-1", AccessKey: "id", SecretKey: "password"}
 }
 
@@ -153,16 +158,27 @@ func newRig(t *testing.T, store testbed.S3) *rig {
 	r.check(err)
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
-	r.client, err = minio.NewCore(target.Host, &minio.Options{Creds: credentials.NewStaticV4(store.AccessKey, store.SecretKey, ""), Region: store.Region, Transport: transport})
+	r.client, err = minio.NewCore(target.Host, &minio.Options{
+		Creds:     credentials.NewStaticV4(store.AccessKey, store.SecretKey, ""),
+		Region:    store.Region,
+		Transport: transport,
+	})
 	r.check(err)
 	r.check(r.client.MakeBucket(t.Context(), r.bucket, minio.MakeBucketOptions{}))
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.Transport = transport
 	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
 	r.config = map[string]string{
-		"s3.bucket.name": r.bucket, "s3.region": store.Region, "aws.access.key.id": store.AccessKey, "aws.secret.access.key": store.SecretKey,
-		"format.class": "io.confluent.connect.s3.format.json.JsonFormat", "flush.size": "3", "s3.retry.backoff.ms": "1",
-		"store.url": serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { r.forward(proxy, w, req) })),
+		"s3.bucket.name":        r.bucket,
+		"s3.region":             store.Region,
+		"aws.access.key.id":     store.AccessKey,
+		"aws.secret.access.key": store.SecretKey,
+		"format.class":          "io.confluent.connect.s3.format.json.JsonFormat",
+		"flush.size":            "3",
+		"s3.retry.backoff.ms":   "1",
+		"store.url": serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			r.forward(proxy, w, req)
+		})),
 	}
 	return r
 }

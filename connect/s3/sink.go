@@ -57,16 +57,26 @@ func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
 	cfg := env.Config
 	all := env.Config.Original()
 	s = &sink{
-		env: env, task: task, now: time.Now, partitions: map[connect.TopicPartition]*partition{}, caughtUp: map[chain]bool{},
-		flushSize: int(cfg.Int("flush.size")), maxOpen: int(cfg.Int("partitioner.max.open.files")),
-		interval: cfg.Millis("rotate.interval.ms"), schedule: cfg.Millis("rotate.schedule.interval.ms"),
-		compatibility: cfg.String("schema.compatibility"), onNull: cfg.String("behavior.on.null.values"),
-		memoryLimit: cfg.Int("ottla.s3.buffer.bytes"), diskLimit: cfg.Int("ottla.s3.spool.bytes"),
-		reportNulls: cfg.Bool("report.null.values.to.dlq") && strings.TrimSpace(all["errors.deadletterqueue.topic.name"]) != "" &&
+		env:           env,
+		task:          task,
+		now:           time.Now,
+		partitions:    map[connect.TopicPartition]*partition{},
+		caughtUp:      map[chain]bool{},
+		flushSize:     int(cfg.Int("flush.size")),
+		maxOpen:       int(cfg.Int("partitioner.max.open.files")),
+		interval:      cfg.Millis("rotate.interval.ms"),
+		schedule:      cfg.Millis("rotate.schedule.interval.ms"),
+		compatibility: cfg.String("schema.compatibility"),
+		onNull:        cfg.String("behavior.on.null.values"),
+		memoryLimit:   cfg.Int("ottla.s3.buffer.bytes"),
+		diskLimit:     cfg.Int("ottla.s3.spool.bytes"),
+		reportNulls: cfg.Bool("report.null.values.to.dlq") &&
+			strings.TrimSpace(all["errors.deadletterqueue.topic.name"]) != "" &&
 			strings.EqualFold(strings.TrimSpace(all["errors.tolerance"]), "all"),
 	}
 	if s.onNull == "write" && !cfg.Bool("store.kafka.keys") {
-		return nil, problem("behavior.on.null.values", "write stores the keys of tombstones, so it needs store.kafka.keys=true")
+		return nil, problem("behavior.on.null.values",
+			"write stores the keys of tombstones, so it needs store.kafka.keys=true")
 	}
 	if s.names, err = newPartitioner(cfg); err != nil {
 		return nil, err
@@ -96,7 +106,12 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			s.partitions[r.Origin.TopicPartition] = p
 		}
 		if r.Origin.Offset <= p.last {
-			return fmt.Errorf("the offsets went back from %d to %v, so the log was truncated or the topic recreated; the task restarts at its committed offset", p.last, r.Origin)
+			return fmt.Errorf(
+				"the offsets went back from %d to %v, so the log was truncated or the topic recreated; "+
+					"the task restarts at its committed offset",
+				p.last,
+				r.Origin,
+			)
 		}
 		p.last = r.Origin.Offset
 		if err := s.put(ctx, p, r, now); err != nil {
@@ -122,7 +137,9 @@ func (s *sink) put(ctx context.Context, p *partition, r *connect.SinkRecord, now
 		if s.onNull == "fail" {
 			return fmt.Errorf("the record %v is a tombstone; set behavior.on.null.values to ignore or write", r.Origin)
 		} else if s.reportNulls {
-			return s.task.Reject(ctx, r, problem("behavior.on.null.values", "the record is a tombstone, which is ignored"))
+			return s.task.Reject(
+				ctx, r, problem("behavior.on.null.values", "the record is a tombstone, which is ignored"),
+			)
 		}
 		return nil
 	}
@@ -204,7 +221,8 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 // whether a record is rejected does not depend on where files start.
 func (s *sink) checkLocation(p *partition, e *entry, r *connect.SinkRecord) error {
 	if r.Value != nil && s.onNull == "write" && e.location.directory == s.names.tombstones {
-		return problem("tombstone.encoded.partition", "the directory of tombstones is also that of this record; choose another")
+		return problem("tombstone.encoded.partition",
+			"the directory of tombstones is also that of this record; choose another")
 	}
 	if p.files[e.location] != nil {
 		return nil
@@ -259,17 +277,24 @@ func (s *sink) report(activity string) {
 		spooled = spooled + p.spool.size
 	}
 	progress := connect.Progress{Activity: activity, Gauges: map[string]float64{
-		"open_files": float64(files), "buffered_records": float64(records), "buffered_bytes": float64(s.memory), "spooled_bytes": float64(spooled),
-		"uploaded_files": float64(s.uploaded), "adopted_files": float64(s.adopted),
+		"open_files":       float64(files),
+		"buffered_records": float64(records),
+		"buffered_bytes":   float64(s.memory),
+		"spooled_bytes":    float64(spooled),
+		"uploaded_files":   float64(s.uploaded), "adopted_files": float64(s.adopted),
 	}}
 	if activity == "" && records > 0 {
-		progress.Activity = fmt.Sprintf("holding %d records until flush.size or a rotation interval is reached", records)
+		progress.Activity = fmt.Sprintf("holding %d records until flush.size or a rotation interval is reached",
+			records)
 	}
 	if s.shortage != "" && s.now().Sub(s.shortageAt) < time.Hour {
 		progress.Warnings = append(progress.Warnings, s.shortage)
 	}
 	if s.bucket.tagsRejected.Load() {
-		progress.Warnings = append(progress.Warnings, "objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task")
+		progress.Warnings = append(
+			progress.Warnings,
+			"objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task",
+		)
 	}
 	s.env.Host.Report(progress)
 }

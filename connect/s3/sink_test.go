@@ -14,7 +14,13 @@ import (
 
 func TestKeysHeadersAndTombstones(t *testing.T) {
 	records := connecttest.SinkRecords(7,
-		connect.Record{Topic: "t", Partition: 2, Key: "a", Value: "x", Headers: []connect.Header{{Name: "h", Value: int8(1)}, {Name: "h"}}},
+		connect.Record{
+			Topic:     "t",
+			Partition: 2,
+			Key:       "a",
+			Value:     "x",
+			Headers:   []connect.Header{{Name: "h", Value: int8(1)}, {Name: "h"}},
+		},
 		connect.Record{Topic: "t", Partition: 2, Key: "b"},
 		connect.Record{Topic: "t", Partition: 2, Key: "c", Value: "z"})
 	r := newRig(t, startFake(t, false))
@@ -30,14 +36,24 @@ func TestKeysHeadersAndTombstones(t *testing.T) {
 	if pending, _ := s.Flush(t.Context()); len(pending) > 0 || s.memory != 0 {
 		t.Errorf("%v and %d bytes remain after Revoke", pending, s.memory)
 	}
-	r.write(r.open("behavior.on.null.values=write", "store.kafka.keys=true", "store.kafka.headers=true", "headers.format.class=JsonFormat",
-		"keys.format.class=ByteArrayFormat", `format.bytearray.separator=\t\u00e9`), records)
+	r.write(
+		r.open(
+			"behavior.on.null.values=write",
+			"store.kafka.keys=true",
+			"store.kafka.headers=true",
+			"headers.format.class=JsonFormat",
+			"keys.format.class=ByteArrayFormat",
+			`format.bytearray.separator=\t\u00e9`,
+		),
+		records,
+	)
 	r.wantObjects(map[string]string{
-		"topics/t/partition=2/t+2+0000000007.json":         "\"x\"\n\"z\"\n",
-		"topics/t/partition=2/t+2+0000000007.keys.bin":     "a\téc\té",
-		"topics/t/partition=2/t+2+0000000007.headers.json": `{"headers":[{"key":"h","value":"1"},{"key":"h","value":null}]}` + "\n" + `{"headers":[]}` + "\n",
-		"topics/t/tombstone/t+2+0000000008.keys.bin":       "b\té",
-		"topics/t/tombstone/t+2+0000000008.headers.json":   `{"headers":[]}` + "\n",
+		"topics/t/partition=2/t+2+0000000007.json":     "\"x\"\n\"z\"\n",
+		"topics/t/partition=2/t+2+0000000007.keys.bin": "a\téc\té",
+		"topics/t/partition=2/t+2+0000000007.headers.json": `{"headers":[{"key":"h","value":"1"},{"key":"h","value":null}]}` +
+			"\n" + `{"headers":[]}` + "\n",
+		"topics/t/tombstone/t+2+0000000008.keys.bin":     "b\té",
+		"topics/t/tombstone/t+2+0000000008.headers.json": `{"headers":[]}` + "\n",
 	})
 }
 
@@ -53,14 +69,47 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 		want     string // a name, or a part of an error
 	}{
 		{"topics.dir= file.delim=# directory.delim=_ filename.offset.zero.pad.width=3", 0, "t_partition=0_t#0#000"},
-		{"partitioner.class=HourlyPartitioner timestamp.extractor=Record timezone=Asia/Kolkata", 0, "topics/t/year=2024/month=12/day=31/hour=05/t+0+0000000000"},
-		{"partitioner.class=DailyPartitioner timestamp.extractor=Record timezone=-08:00", 0, "topics/t/year=2024/month=12/day=30/t+"},
-		{"partitioner.class=DailyPartitioner s3.schema.partition.affix.type=PREFIX", 0, "topics/t/schema_name=Order/year=2001/month=09/day=09/t+"},
-		{timed + "partition.duration.ms=900000 path.format=YYYY/xxxx-'W'ww-e/DDD/yy''MMM/EEEE/hha_mm/", "2024-12-30T13:59:59.5+0100", "/t/2024/2025-W01-1/365/24'Dec/Monday/12PM_45/t+"},
-		{timed + "partition.duration.ms=86400000 path.format=YYYYMMddZ timezone=Europe/Berlin", "2024-03-31T20:00:00Z", "/t/20240331+0100/t+"},
-		{timed + "partition.duration.ms=86400000 path.format=YYYYMMdd timezone=America/Sao_Paulo", "2018-11-04T20:00:00Z", "/t/20181104/t+"}, // a day without midnight
-		{timed + "partition.duration.ms=86400000 path.format=YYYYMMdd timezone=America/Sao_Paulo", "2018-02-18T20:00:00Z", "/t/20180218/t+"},
-		{timed + "partition.duration.ms=1000 path.format=YYYY-MM-dd'T'HHmmss.SSS", int64(-1), "/t/1969-12-31T235959.000/t+"},
+		{
+			"partitioner.class=HourlyPartitioner timestamp.extractor=Record timezone=Asia/Kolkata",
+			0,
+			"topics/t/year=2024/month=12/day=31/hour=05/t+0+0000000000",
+		},
+		{
+			"partitioner.class=DailyPartitioner timestamp.extractor=Record timezone=-08:00",
+			0,
+			"topics/t/year=2024/month=12/day=30/t+",
+		},
+		{
+			"partitioner.class=DailyPartitioner s3.schema.partition.affix.type=PREFIX",
+			0,
+			"topics/t/schema_name=Order/year=2001/month=09/day=09/t+",
+		},
+		{
+			timed + "partition.duration.ms=900000 path.format=YYYY/xxxx-'W'ww-e/DDD/yy''MMM/EEEE/hha_mm/",
+			"2024-12-30T13:59:59.5+0100",
+			"/t/2024/2025-W01-1/365/24'Dec/Monday/12PM_45/t+",
+		},
+		{
+			timed + "partition.duration.ms=86400000 path.format=YYYYMMddZ timezone=Europe/Berlin",
+			"2024-03-31T20:00:00Z",
+			"/t/20240331+0100/t+",
+		},
+		// a day without midnight
+		{
+			timed + "partition.duration.ms=86400000 path.format=YYYYMMdd timezone=America/Sao_Paulo",
+			"2018-11-04T20:00:00Z",
+			"/t/20181104/t+",
+		},
+		{
+			timed + "partition.duration.ms=86400000 path.format=YYYYMMdd timezone=America/Sao_Paulo",
+			"2018-02-18T20:00:00Z",
+			"/t/20180218/t+",
+		},
+		{
+			timed + "partition.duration.ms=1000 path.format=YYYY-MM-dd'T'HHmmss.SSS",
+			int64(-1),
+			"/t/1969-12-31T235959.000/t+",
+		},
 		{timed + "partition.duration.ms=1 path.format=YYYY", "yesterday", "at.v (STRING) is not a timestamp"},
 		{field + "v,paid", "DE", "topics/t/v=DE/paid=true/t+"},
 		{field + "v", nil, "topics/t/v=null/t+"},
@@ -75,9 +124,19 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 		if c.value == 0 {
 			c.value = ""
 		}
-		leaf := &connect.Schema{Type: map[string]connect.Type{"string": connect.TypeString, "<nil>": connect.TypeString, "int64": connect.TypeInt64, "float64": connect.TypeFloat64}[fmt.Sprintf("%T", c.value)], Optional: true}
+		leaf := &connect.Schema{
+			Type: map[string]connect.Type{
+				"string":  connect.TypeString,
+				"<nil>":   connect.TypeString,
+				"int64":   connect.TypeInt64,
+				"float64": connect.TypeFloat64,
+			}[fmt.Sprintf("%T", c.value)],
+			Optional: true,
+		}
 		at := record("At", "v", leaf, c.value)
-		records := structs(record("Order", "v", leaf, c.value, "paid", of(connect.TypeBoolean), true, "at", at.Schema, at))
+		records := structs(record(
+			"Order", "v", leaf, c.value, "paid", of(connect.TypeBoolean), true, "at", at.Schema, at,
+		))
 		records[0].Timestamp = time.Date(2024, 12, 30, 23, 45, 0, 0, time.UTC)
 		s := r.open(strings.Fields(c.settings)...)
 		s.now = func() time.Time { return time.Unix(1e9, 0) }
@@ -166,9 +225,10 @@ func TestSchemaCompatibility(t *testing.T) {
 func TestObjectOptions(t *testing.T) {
 	key := base64.StdEncoding.EncodeToString(make([]byte, 32))
 	for settings, want := range map[string]string{
-		"s3.ssea.name=AES256":                                                "PUT X-Amz-Server-Side-Encryption AES256",
-		"s3.ssea.name=aws:kms s3.sse.kms.key.id=k":                           "PUT X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id k",
-		"s3.ssea.name=AES256 s3.sse.customer.key=" + key:                     "HEAD X-Amz-Server-Side-Encryption-Customer-Key " + key,
+		"s3.ssea.name=AES256":                      "PUT X-Amz-Server-Side-Encryption AES256",
+		"s3.ssea.name=aws:kms s3.sse.kms.key.id=k": "PUT X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id k",
+		"s3.ssea.name=AES256 s3.sse.customer.key=" + key: "HEAD X-Amz-Server-Side-Encryption-Customer-Key " +
+			key,
 		"s3.acl.canned=bucket-owner-full-control":                            "PUT X-Amz-Acl bucket-owner-full-control",
 		"ottla.s3.storage.class=STANDARD_IA":                                 "PUT X-Amz-Storage-Class STANDARD_IA",
 		"s3.object.tagging=true s3.object.tagging.key.value.pairs=team:data": "PUT X-Amz-Tagging endOffset=2&recordCount=3&startOffset=0&team=data",
@@ -237,7 +297,9 @@ func TestProxy(t *testing.T) {
 		seen <- req.URL.Scheme + "://" + req.URL.Host + " " + req.Header.Get("Proxy-Authorization")
 		fail(w, 404, "NoSuchKey")
 	}))
-	r.check(connect.Errors(validate(t.Context(), r.env("s3.proxy.url="+proxy, "s3.proxy.user=u", "s3.proxy.password=p"))))
+	r.check(connect.Errors(validate(
+		t.Context(), r.env("s3.proxy.url="+proxy, "s3.proxy.user=u", "s3.proxy.password=p"),
+	)))
 	if want := r.config["store.url"] + " Basic dTpw"; len(seen) == 0 || <-seen != want {
 		t.Errorf("the proxy did not receive %s", want)
 	}

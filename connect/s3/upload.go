@@ -50,7 +50,9 @@ type stored struct {
 func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) {
 	var info minio.ObjectInfo
 	err := b.request(ctx, b.retries, func(ctx context.Context, _ func()) (err error) {
-		info, err = b.client.StatObject(ctx, b.name, name, minio.StatObjectOptions{ServerSideEncryption: b.customerKey()})
+		info, err = b.client.StatObject(
+			ctx, b.name, name, minio.StatObjectOptions{ServerSideEncryption: b.customerKey()},
+		)
 		return err
 	})
 	if response(err).StatusCode == http.StatusNotFound {
@@ -59,7 +61,10 @@ func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) 
 		return found, fmt.Errorf("cannot check for the object %s in bucket %s: %w", name, b.name, explain(err))
 	}
 	s := &found.stamp
-	_, err = fmt.Sscanf(info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition, &s.first.Offset, &s.last, &s.count, &s.timestamp)
+	_, err = fmt.Sscanf(
+		info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition, &s.first.Offset, &s.last,
+		&s.count, &s.timestamp,
+	)
 	found.etag = info.ETag
 	found.stamped = err == nil
 	return found, nil
@@ -83,15 +88,19 @@ func (b *bucket) put(ctx context.Context, o object) error {
 		err := b.upload(ctx, o, found.etag, tagged)
 		r := response(err)
 		conflict := r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict ||
-			slices.Contains([]string{"PreconditionFailed", "ConditionalRequestConflict", "NoSuchUpload", "NoSuchKey"}, r.Code) // a completion can fail with the status 200
+			slices.Contains(
+				[]string{"PreconditionFailed", "ConditionalRequestConflict", "NoSuchUpload", "NoSuchKey"}, r.Code,
+			) // a completion can fail with the status 200
 		switch {
 		case err == nil:
 			if b.tags != nil && !tagged {
 				b.tagsRejected.Store(true)
 			}
 			return nil
-		case tagged && b.tagsOptional && (r.Code == "AccessDenied" || r.Code == "InvalidTag" || r.Code == "NotImplemented"):
-			b.log.Warn("S3 rejected an object with tags; retrying without them", "object", o.name, "error", explain(err))
+		case tagged && b.tagsOptional &&
+			(r.Code == "AccessDenied" || r.Code == "InvalidTag" || r.Code == "NotImplemented"):
+			b.log.Warn("S3 rejected an object with tags; retrying without them",
+				"object", o.name, "error", explain(err))
 			tagged = false
 		case !conflict || attempt > b.retries+1:
 			return fmt.Errorf("cannot upload %s to bucket %s: %w", o.name, b.name, explain(err))
@@ -100,7 +109,11 @@ func (b *bucket) put(ctx context.Context, o object) error {
 				return err
 			}
 			if found.stamped {
-				return fmt.Errorf("write conflict: another task stored %s first (%v); this task restarts and continues after it", o.name, found.stamp)
+				return fmt.Errorf(
+					"write conflict: another task stored %s first (%v); this task restarts and continues after it",
+					o.name,
+					found.stamp,
+				)
 			}
 			if found.etag != "" {
 				b.log.Warn("replacing an object that another program wrote", "object", o.name)
@@ -123,7 +136,13 @@ type upload struct {
 }
 
 func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bool) error {
-	u := &upload{bucket: b, ctx: ctx, object: o.name, partSize: max(b.partSize, int(o.size/maxParts)), options: b.options(o.stamp, tagged)}
+	u := &upload{
+		bucket:   b,
+		ctx:      ctx,
+		object:   o.name,
+		partSize: max(b.partSize, int(o.size/maxParts)),
+		options:  b.options(o.stamp, tagged),
+	}
 	u.part = make([]byte, 0, min(o.size+4096, int64(u.partSize)))
 	err := o.write(u)
 	if u.err != nil {
@@ -134,8 +153,10 @@ func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bo
 	if err != nil && u.id != "" {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(b.timeout, 2*time.Second))
 		defer cancel()
-		if err := b.client.AbortMultipartUpload(ctx, b.name, o.name, u.id); err != nil && response(err).StatusCode != http.StatusNotFound {
-			b.log.Warn("cannot abort a multipart upload; its parts remain until a lifecycle rule removes them", "object", o.name, "error", explain(err))
+		if err := b.client.AbortMultipartUpload(ctx, b.name, o.name, u.id); err != nil &&
+			response(err).StatusCode != http.StatusNotFound {
+			b.log.Warn("cannot abort a multipart upload; its parts remain until a lifecycle rule removes them",
+				"object", o.name, "error", explain(err))
 		}
 	}
 	return err
@@ -143,7 +164,9 @@ func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bo
 
 func (b *bucket) options(s stamp, tagged bool) minio.PutObjectOptions {
 	options := minio.PutObjectOptions{
-		UserMetadata: map[string]string{stampHeader: s.String()}, ServerSideEncryption: b.sse, StorageClass: b.storageClass,
+		UserMetadata:         map[string]string{stampHeader: s.String()},
+		ServerSideEncryption: b.sse,
+		StorageClass:         b.storageClass,
 		DisableContentSha256: true, // not all stores decode chunked signatures
 	}
 	if b.acl != "" {
@@ -151,7 +174,9 @@ func (b *bucket) options(s stamp, tagged bool) minio.PutObjectOptions {
 	}
 	if tagged {
 		options.UserTags = maps.Clone(b.tags)
-		for name, n := range map[string]int64{"startOffset": s.first.Offset, "endOffset": s.last, "recordCount": s.count} {
+		for name, n := range map[string]int64{
+			"startOffset": s.first.Offset, "endOffset": s.last, "recordCount": s.count,
+		} {
 			options.UserTags[name] = strconv.FormatInt(n, 10)
 		}
 	}
@@ -182,8 +207,15 @@ func (u *upload) sendPart() error {
 		}
 	}
 	err := u.send(func(ctx context.Context, body io.Reader, md5, sha string) error {
-		options := minio.PutObjectPartOptions{Md5Base64: md5, Sha256Hex: sha, SSE: u.customerKey(), DisableContentSha256: true}
-		part, err := u.client.PutObjectPart(ctx, u.name, u.object, u.id, len(u.parts)+1, body, int64(len(u.part)), options)
+		options := minio.PutObjectPartOptions{
+			Md5Base64:            md5,
+			Sha256Hex:            sha,
+			SSE:                  u.customerKey(),
+			DisableContentSha256: true,
+		}
+		part, err := u.client.PutObjectPart(
+			ctx, u.name, u.object, u.id, len(u.parts)+1, body, int64(len(u.part)), options,
+		)
 		if err == nil {
 			u.parts = append(u.parts, minio.CompletePart{PartNumber: len(u.parts) + 1, ETag: part.ETag})
 		}

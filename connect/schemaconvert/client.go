@@ -27,7 +27,9 @@ func newClient(env connect.Env) (*sr.Client, error) {
 	for _, text := range c.List("schema.registry.url") {
 		u, err := url.Parse(text)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, errors.New("invalid schema.registry.url: each URL must have the form http://host:port or https://host:port")
+			return nil, errors.New(
+				"invalid schema.registry.url: each URL must have the form http://host:port or https://host:port",
+			)
 		}
 		if password, ok := u.User.Password(); ok && c.String("basic.auth.credentials.source") == "URL" {
 			opts = append(opts, sr.BasicAuth(u.User.Username(), password))
@@ -96,8 +98,10 @@ func registryError(action string, err error) error {
 	if !errors.As(err, &e) {
 		return connect.Retriable{Err: fmt.Errorf("schema registry: %s: %w", action, err)}
 	}
-	err = fmt.Errorf("schema registry: %s: HTTP %d, error code %d: %.1000s", action, e.StatusCode, e.ErrorCode, e.Error())
-	if e.ErrorCode/100 == http.StatusNotFound || e.StatusCode == http.StatusConflict || e.StatusCode == http.StatusUnprocessableEntity {
+	err = fmt.Errorf("schema registry: %s: HTTP %d, error code %d: %.1000s",
+		action, e.StatusCode, e.ErrorCode, e.Error())
+	if e.ErrorCode/100 == http.StatusNotFound || e.StatusCode == http.StatusConflict ||
+		e.StatusCode == http.StatusUnprocessableEntity {
 		return err
 	}
 	return connect.Retriable{Err: err}
@@ -122,7 +126,8 @@ func (c *converter) parse(ctx context.Context, s sr.Schema) (_ format.Schema, si
 			}
 			seen[r] = true
 			if len(seen) > format.MaxDependencies || size > format.MaxTotalBytes {
-				return fmt.Errorf("the schema has more than %d references or %d bytes", format.MaxDependencies, format.MaxTotalBytes)
+				return fmt.Errorf("the schema has more than %d references or %d bytes",
+					format.MaxDependencies, format.MaxTotalBytes)
 			}
 			dep, err := c.client.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), r.Subject, r.Version)
 			if err != nil {

@@ -91,7 +91,9 @@ func (r rig) text(s *connect.Schema, v any) string {
 }
 
 func (r rig) register(subject string, schemaType sr.SchemaType, text string, refs ...sr.SchemaReference) []byte {
-	id, err := r.client.RegisterSchema(r.Context(), subject, sr.Schema{Schema: text, Type: schemaType, References: refs}, -1, -1)
+	id, err := r.client.RegisterSchema(
+		r.Context(), subject, sr.Schema{Schema: text, Type: schemaType, References: refs}, -1, -1,
+	)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -104,7 +106,10 @@ func of(t connect.Type) *connect.Schema { return &connect.Schema{Type: t} }
 func record(name string, fields ...any) *connect.Struct {
 	st := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Name: name}}
 	for i := 0; i < len(fields); i += 3 {
-		st.Schema.Fields = append(st.Schema.Fields, connect.Field{Name: fields[i].(string), Schema: fields[i+1].(*connect.Schema)})
+		st.Schema.Fields = append(st.Schema.Fields, connect.Field{
+			Name:   fields[i].(string),
+			Schema: fields[i+1].(*connect.Schema),
+		})
 		st.Values = append(st.Values, fields[i+2])
 	}
 	return st
@@ -114,15 +119,20 @@ func everyType() *connect.Struct {
 	text := of(connect.TypeString)
 	row := record("shop.Row", "city", text, "Brno")
 	return record("shop.Order",
-		"i8", of(connect.TypeInt8), int8(-8), "i16", of(connect.TypeInt16), int16(16), "i32", of(connect.TypeInt32), int32(-32),
-		"i64", of(connect.TypeInt64), int64(1)<<60, "f32", of(connect.TypeFloat32), float32(1.5), "f64", of(connect.TypeFloat64), -2.25,
-		"yes", of(connect.TypeBoolean), true, "text", text, "é\n", "raw", of(connect.TypeBytes), []byte("ab"), "none", text.AsOptional(), nil,
+		"i8", of(connect.TypeInt8), int8(-8), "i16", of(connect.TypeInt16), int16(16), "i32", of(connect.TypeInt32),
+		int32(-32),
+		"i64", of(connect.TypeInt64), int64(1)<<60, "f32", of(connect.TypeFloat32), float32(1.5), "f64",
+		of(connect.TypeFloat64), -2.25,
+		"yes", of(connect.TypeBoolean), true, "text", text, "é\n", "raw", of(connect.TypeBytes), []byte("ab"), "none",
+		text.AsOptional(), nil,
 		"price", connect.DecimalSchema(2), connect.Decimal{Unscaled: big.NewInt(-1250), Scale: 2},
-		"day", connect.DateSchema(), time.Date(2024, 2, 29, 0, 0, 0, 0, time.UTC), "time", connect.TimeSchema(), time.UnixMilli(3_723_004).UTC(),
+		"day", connect.DateSchema(), time.Date(2024, 2, 29, 0, 0, 0, 0, time.UTC), "time", connect.TimeSchema(),
+		time.UnixMilli(3_723_004).UTC(),
 		"at", connect.TimestampSchema(), time.UnixMilli(1_700_000_000_123).UTC(),
 		"list", &connect.Schema{Type: connect.TypeArray, Value: text}, []any{"a", "b"},
 		"names", &connect.Schema{Type: connect.TypeMap, Key: text, Value: text}, connect.Map{{Key: "k", Value: "v"}},
-		"codes", &connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: text}, connect.Map{{Key: int32(1), Value: "v"}},
+		"codes", &connect.Schema{Type: connect.TypeMap, Key: of(connect.TypeInt32), Value: text},
+		connect.Map{{Key: int32(1), Value: "v"}},
 		"before", row.Schema.AsOptional(), nil, "after", row.Schema.AsOptional(), row)
 }
 
@@ -155,7 +165,9 @@ func TestRoundTrips(t *testing.T) {
 				}
 			}
 		}
-		key, err := reader.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, of(connect.TypeString), "k")
+		key, err := reader.Encode(
+			t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, of(connect.TypeString), "k",
+		)
 		if _, got := r.decode(reader, key); err != nil || got != `"k"` {
 			t.Errorf("%s: primitive key: got %s, %v", name, got, err)
 		}
@@ -165,12 +177,27 @@ func TestRoundTrips(t *testing.T) {
 func TestAvroSchemaAndBytes(t *testing.T) {
 	r := start(t)
 	value := record("db.t.Key", "id", &connect.Schema{Type: connect.TypeInt16, Default: int16(0)}, int16(1),
-		"snapshot", &connect.Schema{Type: connect.TypeString, Optional: true, Default: "false", Name: "io.debezium.data.Enum", Version: 1}, nil,
+		"snapshot",
+		&connect.Schema{
+			Type:     connect.TypeString,
+			Optional: true,
+			Default:  "false",
+			Name:     "io.debezium.data.Enum",
+			Version:  1,
+		},
+		nil,
 		"price", connect.DecimalSchema(2).AsOptional(), nil)
-	data := r.encode(r.converter(Avro(), "value.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"), "t", value)
+	data := r.encode(
+		r.converter(
+			Avro(), "value.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+		),
+		"t",
+		value,
+	)
 	const want = `{"type":"record","name":"Key","namespace":"db.t","fields":[` +
 		`{"name":"id","type":{"type":"int","connect.default":0,"connect.type":"int16"},"default":0},` +
-		`{"name":"snapshot","type":[{"type":"string","connect.version":1,"connect.default":"false","connect.name":"io.debezium.data.Enum"},"null"],"default":"false"},` +
+		`{"name":"snapshot","type":[{"type":"string","connect.version":1,"connect.default":"false",` +
+		`"connect.name":"io.debezium.data.Enum"},"null"],"default":"false"},` +
 		`{"name":"price","type":["null",{"type":"bytes","scale":2,"precision":64,"connect.version":1,"connect.parameters":{"scale":"2"},` +
 		`"connect.name":"org.apache.kafka.connect.data.Decimal","logicalType":"decimal"}],"default":null}],"connect.name":"db.t.Key"}`
 	if got, err := r.client.SchemaByVersion(t.Context(), "t-db.t.Key", 1); err != nil || got.Schema.Schema != want {
@@ -184,10 +211,17 @@ func TestAvroSchemaAndBytes(t *testing.T) {
 func TestSchemasOfOtherProducers(t *testing.T) {
 	r := start(t)
 	const color = `{"type":"enum","name":"Color","symbols":["RED","BLUE"]}`
-	const car = `{"type":"record","name":"Car","fields":[{"name":"color","type":COLOR},{"name":"u","type":["null","int","string"]},{"name":"n","type":"long","default":4}]}`
+	const car = `{"type":"record","name":"Car","fields":[{"name":"color","type":COLOR},{"name":"u","type":["null",` +
+		`"int","string"]},{"name":"n","type":"long","default":4}]}`
 	r.register("color", sr.TypeAvro, color)
-	header := r.register("cars-value", sr.TypeAvro, strings.Replace(car, "COLOR", `"Color"`, 1), sr.SchemaReference{Name: "Color", Subject: "color", Version: 1})
-	data, err := avro.MustParse(strings.Replace(car, "COLOR", color, 1)).AppendEncode(header, map[string]any{"color": "BLUE", "u": "x", "n": 4})
+	header := r.register(
+		"cars-value",
+		sr.TypeAvro,
+		strings.Replace(car, "COLOR", `"Color"`, 1),
+		sr.SchemaReference{Name: "Color", Subject: "color", Version: 1},
+	)
+	data, err := avro.MustParse(strings.Replace(car, "COLOR", color, 1)).
+		AppendEncode(header, map[string]any{"color": "BLUE", "u": "x", "n": 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,33 +229,52 @@ func TestSchemasOfOtherProducers(t *testing.T) {
 		t.Errorf("Avro: got %s", got)
 	}
 	value := record("Car", "u", of(connect.TypeString), "x", "color", of(connect.TypeString), "BLUE")
-	latest := r.converter(Avro(), "auto.register.schemas=false", "use.latest.version=true", "latest.compatibility.strict=false")
+	latest := r.converter(Avro(), "auto.register.schemas=false",
+		"use.latest.version=true", "latest.compatibility.strict=false")
 	if got := r.encode(latest, "cars", value); string(got) != string(data) {
 		t.Errorf("use.latest.version: got %x, want %x", got, data)
 	}
-	for _, c := range [][2]string{{"auto.register.schemas=true", "incompatible"}, {"auto.register.schemas=false", "40403"}} {
+	for _, c := range [][2]string{
+		{"auto.register.schemas=true", "incompatible"}, {"auto.register.schemas=false", "40403"},
+	} {
 		_, err := r.converter(Avro(), c[0]).Encode(t.Context(), connect.Target{Topic: "cars"}, value.Schema, value)
 		if err == nil || !strings.Contains(err.Error(), c[1]) || errors.As(err, new(connect.Retriable)) {
 			t.Errorf("%s: got %v", c[0], err)
 		}
 	}
 
-	header = r.register("p", sr.TypeProtobuf, `syntax = "proto3"; message A {} message B { message C { E e = 1; oneof o { uint32 x = 2; string y = 3; } } } enum E { Z = 0; ONE = 1; }`)
+	header = r.register(
+		"p",
+		sr.TypeProtobuf,
+		`syntax = "proto3"; message A {} message B { message C { E e = 1; oneof o { uint32 x = 2; string y = 3; `+
+			`} } } enum E { Z = 0; ONE = 1; }`,
+	)
 	_, got := r.decode(r.converter(Protobuf()), append(header, 4, 2, 0, 0x08, 1, 0x10, 9))
 	if got != `{"o_0":{"x":9,"y":null},"e":"ONE"}` {
 		t.Errorf("Protobuf: got %s", got)
 	}
 	r.register("n", sr.TypeJSON, `{"type":["integer","null"]}`)
-	header = r.register("j", sr.TypeJSON, `{"type":"object","properties":{"z":{"$ref":"n.json"},"a":{"type":"string"}}}`, sr.SchemaReference{Name: "n.json", Subject: "n", Version: 1})
-	if _, got := r.decode(r.converter(JSONSchema()), append(header, `{"z":1,"other":2}`...)); got != `{"z":1,"a":null}` {
+	header = r.register(
+		"j",
+		sr.TypeJSON,
+		`{"type":"object","properties":{"z":{"$ref":"n.json"},"a":{"type":"string"}}}`,
+		sr.SchemaReference{Name: "n.json", Subject: "n", Version: 1},
+	)
+	if _, got := r.decode(
+		r.converter(JSONSchema()), append(header, `{"z":1,"other":2}`...),
+	); got != `{"z":1,"a":null}` {
 		t.Errorf("JSON Schema: got %s", got)
 	}
 
 	for subject, c := range map[string][2]string{
-		"recursive":       {`{"type":"record","name":"L","fields":[{"name":"next","type":["null","L"]}]}`, "\x00"},
-		"too many values": {`{"type":"array","items":{"type":"record","name":"Empty","fields":[]}}`, "\xfe\xff\xff\xff\xff\x0f\x00"},
+		"recursive": {`{"type":"record","name":"L","fields":[{"name":"next","type":["null","L"]}]}`, "\x00"},
+		"too many values": {
+			`{"type":"array","items":{"type":"record","name":"Empty","fields":[]}}`, "\xfe\xff\xff\xff\xff\x0f\x00",
+		},
 	} {
-		_, _, err := r.converter(Avro()).Decode(t.Context(), connect.Target{}, append(r.register(subject, sr.TypeAvro, c[0]), c[1]...))
+		_, _, err := r.converter(Avro()).Decode(
+			t.Context(), connect.Target{}, append(r.register(subject, sr.TypeAvro, c[0]), c[1]...),
+		)
 		if err == nil || !strings.Contains(err.Error(), subject) {
 			t.Errorf("got %v, want %q", err, subject)
 		}
@@ -236,10 +289,18 @@ func TestEmptyStructsCannotExhaustMemory(t *testing.T) {
 		properties = append(properties, fmt.Sprintf(`"f%d":{"type":"boolean"}`, i))
 	}
 	for name, data := range map[string][]byte{
-		"protobuf": append(r.register("p", sr.TypeProtobuf, `syntax = "proto3"; message L { repeated W w = 1; } message W {`+strings.Join(fields, "")+"}"),
-			"\x00"+strings.Repeat("\x0a\x00", 2000)...),
-		"json": append(r.register("j", sr.TypeJSON, `{"type":"array","items":{"properties":{`+strings.Join(properties, ",")+"}}}"),
-			"["+strings.Repeat("{},", 2000)+"{}]"...),
+		"protobuf": append(
+			r.register(
+				"p",
+				sr.TypeProtobuf,
+				`syntax = "proto3"; message L { repeated W w = 1; } message W {`+strings.Join(fields, "")+"}",
+			),
+			"\x00"+strings.Repeat("\x0a\x00", 2000)...,
+		),
+		"json": append(
+			r.register("j", sr.TypeJSON, `{"type":"array","items":{"properties":{`+strings.Join(properties, ",")+"}}}"),
+			"["+strings.Repeat("{},", 2000)+"{}]"...,
+		),
 	} {
 		_, _, err := r.converter(formats()[name]).Decode(t.Context(), connect.Target{}, data)
 		if err == nil || !strings.Contains(err.Error(), "too many values") {
@@ -284,7 +345,9 @@ func TestAuthenticationAndOutage(t *testing.T) {
 		return err
 	}
 	if err := errors.Join(try("u:s3cret@", map[string]string{}),
-		try("", map[string]string{"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": "u:s3cret"})); err != nil {
+		try("", map[string]string{
+			"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": "u:s3cret",
+		})); err != nil {
 		t.Error(err)
 	}
 	denied := try("x:s3cret@", map[string]string{})

@@ -45,12 +45,16 @@ type registered struct {
 // expansion estimates the memory of a parsed schema per byte of its text.
 const expansion = 8
 
-func (c *converter) Encode(ctx context.Context, target connect.Target, schema *connect.Schema, value any) ([]byte, error) {
+func (c *converter) Encode(
+	ctx context.Context, target connect.Target, schema *connect.Schema, value any,
+) ([]byte, error) {
 	if value == nil {
 		return nil, nil
 	}
 	if schema == nil {
-		return nil, errors.New("a value without a schema cannot be written with a schema registry; use JsonConverter or StringConverter")
+		return nil, errors.New(
+			"a value without a schema cannot be written with a schema registry; use JsonConverter or StringConverter",
+		)
 	}
 	key := writerKey{schema, target.Topic, target.Role}
 	w := c.writers.Entries[key]
@@ -65,7 +69,9 @@ func (c *converter) Encode(ctx context.Context, target connect.Target, schema *c
 		}
 		c.writers.Put(key, w, r.size)
 	}
-	out, err := w.encode(binary.BigEndian.AppendUint32(make([]byte, 1, 16+w.lastSize+w.lastSize/8), uint32(w.id)), value)
+	out, err := w.encode(
+		binary.BigEndian.AppendUint32(make([]byte, 1, 16+w.lastSize+w.lastSize/8), uint32(w.id)), value,
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +113,11 @@ func (c *converter) resolve(ctx context.Context, key writerKey) (registered, err
 	}
 	own, err := format.Parse(c.schemaType, text, nil)
 	if err != nil {
-		return registered{}, fmt.Errorf("the record's schema is not valid as %s (for invalid names, set scrub.invalid.names=true): %w", c.schemaType, err)
+		return registered{}, fmt.Errorf(
+			"the record's schema is not valid as %s (for invalid names, set scrub.invalid.names=true): %w",
+			c.schemaType,
+			err,
+		)
 	}
 	r, err := c.register(ctx, subject, text, own)
 	if err == nil {
@@ -156,7 +166,8 @@ func (c *converter) register(ctx context.Context, subject, text string, own form
 	}
 	if strict != "" && c.config.Bool(strict) {
 		if problems := parsed.CanRead(own); len(problems) > 0 {
-			return r, fmt.Errorf("schema %d is incompatible with the record's schema: %v; see %s", found.ID, problems, strict)
+			return r, fmt.Errorf("schema %d is incompatible with the record's schema: %v; see %s",
+				found.ID, problems, strict)
 		}
 	}
 	return registered{found.ID, expansion * (size + len(text)), parsed}, nil
@@ -182,7 +193,9 @@ func splitID(target connect.Target, data []byte) (id, rest []byte, err error) {
 		size = 17
 	}
 	if len(source) < size || source[0] > 1 {
-		return nil, nil, errors.New("unknown magic byte: the data does not start with a schema ID, so it was not written by a schema registry serializer")
+		return nil, nil, errors.New(
+			"unknown magic byte: the data does not start with a schema ID, so it was not written by a schema registry serializer",
+		)
 	}
 	if inHeader {
 		return source[:size], slices.Concat(source[size:], data), nil

@@ -18,12 +18,15 @@ func TestAvroDocumentation(t *testing.T) {
 	number.Schema.Default = number
 	r.encode(r.converter(Avro()), "t", record("Key", "id", number.Schema, number))
 	const want = `{"type":"record","name":"Key","fields":[{"name":"id","type":["null",{"type":"record","name":"Number","namespace":"d",` +
-		`"fields":[{"name":"scale","type":"int"}],"connect.doc":"A number","connect.default":{"scale":1},"connect.name":"d.Number"}],"default":{"scale":1}}],"connect.name":"Key"}`
+		`"fields":[{"name":"scale","type":"int"}],"connect.doc":"A number","connect.default":{"scale":1},` +
+		`"connect.name":"d.Number"}],"default":{"scale":1}}],"connect.name":"Key"}`
 	if got, err := r.client.SchemaByVersion(t.Context(), "t-value", 1); err != nil || got.Schema.Schema != want {
 		t.Errorf("got  %s, %v\nwant %s", got.Schema.Schema, err, want)
 	}
 
-	header := r.register("in", sr.TypeAvro, `{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}]}`)
+	header := r.register(
+		"in", sr.TypeAvro, `{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}]}`,
+	)
 	s, _ := r.decode(r.converter(Avro()), append(header, 0))
 	r.encode(r.converter(Avro()), "out", &connect.Struct{Schema: s, Values: []any{int32(0)}})
 	const again = `{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}],` +
@@ -55,7 +58,16 @@ func TestKeysKeepTheirSchemaID(t *testing.T) {
 	for name, want := range map[string][]byte{
 		"json": append(r.register("json-key", sr.TypeJSON,
 			`{"type":"object","title":"db.t.Key","properties":{"id":{"type":"integer","connect.index":0,"connect.type":"int32"}}}`), `{"id":1}`...),
-		"protobuf": append(r.register("protobuf-key", sr.TypeProtobuf, `syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`), 0, 8, 1),
+		"protobuf": append(
+			r.register(
+				"protobuf-key",
+				sr.TypeProtobuf,
+				`syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`,
+			),
+			0,
+			8,
+			1,
+		),
 	} {
 		c := r.converter(formats()[name], "auto.register.schemas=false", "use.latest.version=true")
 		got, err := c.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, key.Schema, key)
@@ -67,11 +79,14 @@ func TestKeysKeepTheirSchemaID(t *testing.T) {
 
 func TestUnsetBranchesOfUnions(t *testing.T) {
 	r := start(t)
-	header := r.register("p", sr.TypeProtobuf, `syntax = "proto2"; message M { oneof o { int32 a = 1 [default = 5]; int32 b = 2; } }`)
+	header := r.register(
+		"p", sr.TypeProtobuf, `syntax = "proto2"; message M { oneof o { int32 a = 1 [default = 5]; int32 b = 2; } }`,
+	)
 	if _, got := r.decode(r.converter(Protobuf()), append(header, 0, 0x10, 7)); got != `{"o_0":{"a":null,"b":7}}` {
 		t.Errorf("Protobuf: got %s", got)
 	}
-	union := record("io.confluent.connect.json.OneOf", "a", of(connect.TypeString).AsOptional(), nil, "b", of(connect.TypeInt32).AsOptional(), nil)
+	union := record("io.confluent.connect.json.OneOf",
+		"a", of(connect.TypeString).AsOptional(), nil, "b", of(connect.TypeInt32).AsOptional(), nil)
 	got := r.encode(r.converter(JSONSchema()), "j", record("R", "u", union.Schema.AsOptional(), union))[5:]
 	if string(got) != `{"u":null}` {
 		t.Errorf("JSON Schema: got %s", got)

@@ -45,7 +45,9 @@ func ignored(name, doc string) connect.Property {
 	return connect.Property{Name: name, Doc: doc, Ignored: true}
 }
 
-func plugin(class, doc, schemaType string, own connect.ConfigDef, newCodec func(connect.Config) codec.Codec) connect.Plugin[connect.Converter] {
+func plugin(
+	class, doc, schemaType string, own connect.ConfigDef, newCodec func(connect.Config) codec.Codec,
+) connect.Plugin[connect.Converter] {
 	return connect.Plugin[connect.Converter]{
 		Class: class, Doc: doc + "\n" + registryDoc, Config: slices.Concat(commonConfig(), own),
 		New: func(env connect.Env) (connect.Converter, error) {
@@ -53,7 +55,12 @@ func plugin(class, doc, schemaType string, own connect.ConfigDef, newCodec func(
 			if err != nil {
 				return nil, err
 			}
-			return &converter{config: env.Config, client: client, schemaType: schemaType, codec: newCodec(env.Config)}, nil
+			return &converter{
+				config:     env.Config,
+				client:     client,
+				schemaType: schemaType,
+				codec:      newCodec(env.Config),
+			}, nil
 		},
 	}
 }
@@ -61,9 +68,15 @@ func plugin(class, doc, schemaType string, own connect.ConfigDef, newCodec func(
 // Avro returns io.confluent.connect.avro.AvroConverter.
 func Avro() connect.Plugin[connect.Converter] {
 	return plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
-		flag("connect.meta.data", "true", "Keep Connect's names, versions, parameters and types in `connect.*` attributes."),
-		flag("enhanced.avro.schema.support", "false", "Write enums as enums, and name the fields of a union by the full names of its types."),
-		unsupported("generalized.sum.type.support", "false", "Use the representation of unions that all formats share."),
+		flag(
+			"connect.meta.data",
+			"true",
+			"Keep Connect's names, versions, parameters and types in `connect.*` attributes.",
+		),
+		flag("enhanced.avro.schema.support",
+			"false", "Write enums as enums, and name the fields of a union by the full names of its types."),
+		unsupported("generalized.sum.type.support",
+			"false", "Use the representation of unions that all formats share."),
 		unsupported("flatten.singleton.unions", "false", "Read a union of one type as that type."),
 		unsupported("discard.type.doc.default", "false", "Leave out the documentation and defaults of types."),
 		unsupported("allow.optional.map.keys", "false", "Write a map with optional string keys as an Avro map."),
@@ -72,27 +85,49 @@ func Avro() connect.Plugin[connect.Converter] {
 
 // Protobuf returns io.confluent.connect.protobuf.ProtobufConverter.
 func Protobuf() connect.Plugin[connect.Converter] {
-	return plugin("io.confluent.connect.protobuf.ProtobufConverter", protobufDoc, format.TypeProtobuf, connect.ConfigDef{
-		flag("enhanced.protobuf.schema.support", "false", "Name structs by the full names of their messages."),
-		flag("optional.for.nullables", "false", "Write optional primitive fields with the label `optional`, which keeps nulls."),
-		flag("wrapper.for.nullables", "false", "Write optional primitive fields as wrapper messages, and read wrappers as primitives."),
-		flag("wrapper.for.raw.primitives", "true", "Read a wrapper message at the top level as a primitive."),
-		flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
-		flag("int.for.enums", "false", "Read enums as numbers instead of names."),
-		unsupported("generalized.sum.type.support", "false", "Use the representation of unions that all formats share."),
-		unsupported("generate.struct.for.nulls", "false", "Read a missing message as an empty struct."),
-		unsupported("flatten.unions", "false", "Read the fields of a oneof as fields of its message."),
-	}, codec.Protobuf)
+	return plugin(
+		"io.confluent.connect.protobuf.ProtobufConverter",
+		protobufDoc,
+		format.TypeProtobuf,
+		connect.ConfigDef{
+			flag("enhanced.protobuf.schema.support", "false", "Name structs by the full names of their messages."),
+			flag(
+				"optional.for.nullables",
+				"false",
+				"Write optional primitive fields with the label `optional`, which keeps nulls.",
+			),
+			flag(
+				"wrapper.for.nullables",
+				"false",
+				"Write optional primitive fields as wrapper messages, and read wrappers as primitives.",
+			),
+			flag("wrapper.for.raw.primitives", "true", "Read a wrapper message at the top level as a primitive."),
+			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
+			flag("int.for.enums", "false", "Read enums as numbers instead of names."),
+			unsupported("generalized.sum.type.support",
+				"false", "Use the representation of unions that all formats share."),
+			unsupported("generate.struct.for.nulls", "false", "Read a missing message as an empty struct."),
+			unsupported("flatten.unions", "false", "Read the fields of a oneof as fields of its message."),
+		},
+		codec.Protobuf,
+	)
 }
 
 // JSONSchema returns io.confluent.connect.json.JsonSchemaConverter.
 func JSONSchema() connect.Plugin[connect.Converter] {
 	return plugin("io.confluent.connect.json.JsonSchemaConverter", jsonDoc, format.TypeJSON, connect.ConfigDef{
-		{Name: "decimal.format", Default: "BASE64", Values: []string{"BASE64", "NUMERIC"}, Doc: "How decimals are written. Both forms are read."},
-		flag("object.additional.properties", "true", "If false, objects are closed, so that later versions can add optional fields."),
+		{
+			Name:    "decimal.format",
+			Default: "BASE64",
+			Values:  []string{"BASE64", "NUMERIC"},
+			Doc:     "How decimals are written. Both forms are read.",
+		},
+		flag("object.additional.properties",
+			"true", "If false, objects are closed, so that later versions can add optional fields."),
 		ignored("use.optional.for.nonrequired", "A property that is not required is always read as optional."),
 		flag("json.fail.invalid.schema", "false", "Validate each document against its schema."),
-		unsupported("generalized.sum.type.support", "false", "Use the representation of unions that all formats share."),
+		unsupported("generalized.sum.type.support",
+			"false", "Use the representation of unions that all formats share."),
 	}, codec.JSONSchema)
 }
 
@@ -109,31 +144,86 @@ func strategy(name, doc string) connect.Property {
 func commonConfig() connect.ConfigDef {
 	const prefix = "io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer"
 	return connect.ConfigDef{
-		{Name: "schema.registry.url", Type: connect.PropertyList, Required: true, Doc: "The URLs of the registry's instances, which are tried in order."},
 		{
-			Name: "basic.auth.credentials.source", Aliases: []string{"schema.registry.basic.auth.credentials.source"}, Default: "URL",
-			Values: []string{"URL", "USER_INFO"}, Doc: "Where the user and password are: in the URL, or in `basic.auth.user.info`.",
+			Name:     "schema.registry.url",
+			Type:     connect.PropertyList,
+			Required: true,
+			Doc:      "The URLs of the registry's instances, which are tried in order.",
 		},
-		{Name: "basic.auth.user.info", Aliases: []string{"schema.registry.basic.auth.user.info"}, Type: connect.PropertyPassword, Doc: "The credentials, as `user:password`."},
-		{Name: "bearer.auth.credentials.source", Default: "STATIC_TOKEN", Values: []string{"STATIC_TOKEN"}, Doc: "Where the bearer token is."},
+		{
+			Name:    "basic.auth.credentials.source",
+			Aliases: []string{"schema.registry.basic.auth.credentials.source"},
+			Default: "URL",
+			Values:  []string{"URL", "USER_INFO"},
+			Doc:     "Where the user and password are: in the URL, or in `basic.auth.user.info`.",
+		},
+		{
+			Name:    "basic.auth.user.info",
+			Aliases: []string{"schema.registry.basic.auth.user.info"},
+			Type:    connect.PropertyPassword,
+			Doc:     "The credentials, as `user:password`.",
+		},
+		{
+			Name:    "bearer.auth.credentials.source",
+			Default: "STATIC_TOKEN",
+			Values:  []string{"STATIC_TOKEN"},
+			Doc:     "Where the bearer token is.",
+		},
 		{Name: "bearer.auth.token", Type: connect.PropertyPassword, Doc: "A bearer token."},
-		{Name: "schema.registry.ssl.*", Type: connect.PropertyPassword, Doc: "Kafka's `ssl.*` client properties for HTTPS, such as `schema.registry.ssl.truststore.location`."},
-		{Name: "http.read.timeout.ms", Type: connect.PropertyInt, Default: "60000", Check: connect.AtLeast(1), Doc: "The timeout of a request to the registry."},
-		strategy("key.subject.name.strategy", "The subject of a key: `TopicNameStrategy`, `RecordNameStrategy` or `TopicRecordNameStrategy`, with or without its package."),
+		{
+			Name: "schema.registry.ssl.*",
+			Type: connect.PropertyPassword,
+			Doc:  "Kafka's `ssl.*` client properties for HTTPS, such as `schema.registry.ssl.truststore.location`.",
+		},
+		{
+			Name:    "http.read.timeout.ms",
+			Type:    connect.PropertyInt,
+			Default: "60000",
+			Check:   connect.AtLeast(1),
+			Doc:     "The timeout of a request to the registry.",
+		},
+		strategy(
+			"key.subject.name.strategy",
+			"The subject of a key: `TopicNameStrategy`, `RecordNameStrategy` or `TopicRecordNameStrategy`, with or without its package.",
+		),
 		strategy("value.subject.name.strategy", "The subject of a value, as for keys."),
-		flag("auto.register.schemas", "true", "Register a schema that its subject lacks. If false, the schema must exist."),
+		flag(
+			"auto.register.schemas",
+			"true",
+			"Register a schema that its subject lacks. If false, the schema must exist.",
+		),
 		flag("normalize.schemas", "false", "Normalize schemas when registering or looking them up."),
-		flag("use.latest.version", "false", "Without `auto.register.schemas`, write with the subject's latest schema, matching fields by name."),
-		{Name: "use.schema.id", Type: connect.PropertyInt, Default: "-1", Doc: "Without `auto.register.schemas`, write with the schema of this ID."},
+		flag(
+			"use.latest.version",
+			"false",
+			"Without `auto.register.schemas`, write with the subject's latest schema, matching fields by name.",
+		),
+		{
+			Name:    "use.schema.id",
+			Type:    connect.PropertyInt,
+			Default: "-1",
+			Doc:     "Without `auto.register.schemas`, write with the schema of this ID.",
+		},
 		flag("latest.compatibility.strict", "true", "Require that the latest schema can read the record's own schema."),
-		flag("id.compatibility.strict", "true", "Require that the schema of `use.schema.id` can read the record's own schema."),
-		flag("scrub.invalid.names", "false", "Replace characters that the format does not allow in names: `a-b` becomes `a_b`, `a$b` becomes `a_24b`, and `1a` becomes `x1a`."),
-		flag("ignore.default.for.nullables", "false", "Keep a null in an optional field that has a default, instead of using the default."),
+		flag("id.compatibility.strict",
+			"true", "Require that the schema of `use.schema.id` can read the record's own schema."),
+		flag(
+			"scrub.invalid.names",
+			"false",
+			"Replace characters that the format does not allow in names: `a-b` becomes `a_b`, `a$b` becomes `a_24b`, "+
+				"and `1a` becomes `x1a`.",
+		),
+		flag("ignore.default.for.nullables",
+			"false", "Keep a null in an optional field that has a default, instead of using the default."),
 		unsupported("use.latest.with.metadata", "", "Select a schema by its metadata."),
 		unsupported("rule.executors", "", "The executors of data contract rules."),
 		unsupported("context.name.strategy", "", "A class that selects a context."),
 		unsupported("proxy.host", "", "An HTTP proxy."),
-		unsupported("latest.cache.ttl.sec", "-1", "How long the latest version is cached. It is read once, when a task first needs it."),
+		unsupported(
+			"latest.cache.ttl.sec",
+			"-1",
+			"How long the latest version is cached. It is read once, when a task first needs it.",
+		),
 		unsupported("key.schema.id.serializer", prefix, "Where the schema ID of a key is written."),
 		unsupported("value.schema.id.serializer", prefix, "Where the schema ID of a value is written."),
 		ignored("schemas.enable", "A property of JsonConverter."),

@@ -21,7 +21,8 @@ func cast() []plugin {
 	return keyAndValue("Cast", doc, connect.ConfigDef{
 		{
 			Name: "spec", Type: connect.PropertyList, Required: true, Check: notEmpty,
-			Doc: "Pairs of the form `field:type`, or one type for the whole. The types are int8, int16, int32, int64, float32, float64, boolean and string.",
+			Doc: "Pairs of the form `field:type`, or one type for the whole. " +
+				"The types are int8, int16, int32, int64, float32, float64, boolean and string.",
 		},
 		replaceNullProperty(),
 	}, newCaster)
@@ -50,7 +51,9 @@ func newCaster(cfg connect.Config) (edit, error) {
 		name = strings.TrimSpace(name)
 		switch {
 		case to > connect.TypeString:
-			return nil, fmt.Errorf("invalid type %q in spec; use int8, int16, int32, int64, float32, float64, boolean or string", typeName)
+			return nil, fmt.Errorf(
+				"invalid type %q in spec; use int8, int16, int32, int64, float32, float64, boolean or string", typeName,
+			)
 		case isField:
 			t.names = append(t.names, name)
 			t.types[name] = to
@@ -229,7 +232,8 @@ func fromString(s string, to connect.Type) (any, error) {
 			s = s[:n-1]
 		}
 		f, err := strconv.ParseFloat(s, 32<<(to-connect.TypeFloat32))
-		if (err == nil || errors.Is(err, strconv.ErrRange)) && (word == "NaN" || word == "Infinity" || !strings.ContainsAny(s, "iInN_")) {
+		if (err == nil || errors.Is(err, strconv.ErrRange)) &&
+			(word == "NaN" || word == "Infinity" || !strings.ContainsAny(s, "iInN_")) {
 			return fromFloat(f, to), nil
 		}
 	default:

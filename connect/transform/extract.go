@@ -10,23 +10,33 @@ import (
 )
 
 func extractField() []plugin {
-	return keyAndValue("ExtractField", "Replaces a struct or map with one of its fields. Null stays null.", connect.ConfigDef{
-		{Name: "field", Required: true, Doc: "The name of the field."},
-		{Name: "field.syntax.version", Default: "V1", Values: []string{"V1", "V2"}, Doc: "With V2, dots separate the names of nested fields, and backticks enclose a name that contains dots."},
-		replaceNullProperty(),
-	}, func(cfg connect.Config) (_ edit, err error) {
-		path := []string{cfg.String("field")}
-		defaults := cfg.Bool(replaceNull)
-		if cfg.String("field.syntax.version") == "V2" {
-			path, err = splitPath(path[0])
-		}
-		return func(d datum, _ *connect.Record, _ *connect.Origin) (_ datum, err error) {
-			for i := 0; i < len(path) && err == nil; i++ {
-				d, err = extract(d, path[i], defaults || i < len(path)-1)
+	return keyAndValue(
+		"ExtractField",
+		"Replaces a struct or map with one of its fields. Null stays null.",
+		connect.ConfigDef{
+			{Name: "field", Required: true, Doc: "The name of the field."},
+			{
+				Name:    "field.syntax.version",
+				Default: "V1",
+				Values:  []string{"V1", "V2"},
+				Doc:     "With V2, dots separate the names of nested fields, and backticks enclose a name that contains dots.",
+			},
+			replaceNullProperty(),
+		},
+		func(cfg connect.Config) (_ edit, err error) {
+			path := []string{cfg.String("field")}
+			defaults := cfg.Bool(replaceNull)
+			if cfg.String("field.syntax.version") == "V2" {
+				path, err = splitPath(path[0])
 			}
-			return d, err
-		}, err
-	})
+			return func(d datum, _ *connect.Record, _ *connect.Origin) (_ datum, err error) {
+				for i := 0; i < len(path) && err == nil; i++ {
+					d, err = extract(d, path[i], defaults || i < len(path)-1)
+				}
+				return d, err
+			}, err
+		},
+	)
 }
 
 func extract(d datum, name string, defaults bool) (datum, error) {

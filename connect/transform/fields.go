@@ -12,7 +12,9 @@ import (
 )
 
 // project returns the struct that the plan for the schema of v makes of it.
-func project(plans *reshape.Plans, v *connect.Struct, defaults bool, build func(*connect.Schema) (*reshape.Plan, error)) (datum, error) {
+func project(
+	plans *reshape.Plans, v *connect.Struct, defaults bool, build func(*connect.Schema) (*reshape.Plan, error),
+) (datum, error) {
 	plan, err := plans.Get(v.Schema, build)
 	if err != nil {
 		return datum{}, err
@@ -22,30 +24,50 @@ func project(plans *reshape.Plans, v *connect.Struct, defaults bool, build func(
 
 func hoistField() []plugin {
 	def := connect.ConfigDef{{Name: "field", Required: true, Doc: "The name of the field."}}
-	return keyAndValue("HoistField", "Wraps the data in a struct with one field, or in a map if it has no schema.", def, func(cfg connect.Config) (edit, error) {
-		name := cfg.String("field")
-		var plans reshape.Plans
-		return func(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
-			if d.schema == nil {
-				return datum{nil, connect.Map{{Key: name, Value: d.value}}}, nil
-			}
-			plan, err := plans.Get(d.schema, func(s *connect.Schema) (*reshape.Plan, error) {
-				plan := &reshape.Plan{Schema: &connect.Schema{Type: connect.TypeStruct}}
-				return plan, plan.Add(name, s, reshape.New)
-			})
-			return datum{plan.Schema, &connect.Struct{Schema: plan.Schema, Values: []any{d.value}}}, err
-		}, nil
-	})
+	return keyAndValue(
+		"HoistField",
+		"Wraps the data in a struct with one field, or in a map if it has no schema.",
+		def,
+		func(cfg connect.Config) (edit, error) {
+			name := cfg.String("field")
+			var plans reshape.Plans
+			return func(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
+				if d.schema == nil {
+					return datum{nil, connect.Map{{Key: name, Value: d.value}}}, nil
+				}
+				plan, err := plans.Get(d.schema, func(s *connect.Schema) (*reshape.Plan, error) {
+					plan := &reshape.Plan{Schema: &connect.Schema{Type: connect.TypeStruct}}
+					return plan, plan.Add(name, s, reshape.New)
+				})
+				return datum{plan.Schema, &connect.Struct{Schema: plan.Schema, Values: []any{d.value}}}, err
+			}, nil
+		},
+	)
 }
 
 func replaceField() []plugin {
 	return keyAndValue("ReplaceField", "Removes and renames fields. Null passes unchanged.", connect.ConfigDef{
-		{Name: "exclude", Aliases: []string{"blacklist"}, Type: connect.PropertyList, Doc: "The fields to remove, even if `include` names them."},
-		{Name: "include", Aliases: []string{"whitelist"}, Type: connect.PropertyList, Doc: "If set, the only fields to keep."},
+		{
+			Name:    "exclude",
+			Aliases: []string{"blacklist"},
+			Type:    connect.PropertyList,
+			Doc:     "The fields to remove, even if `include` names them.",
+		},
+		{
+			Name:    "include",
+			Aliases: []string{"whitelist"},
+			Type:    connect.PropertyList,
+			Doc:     "If set, the only fields to keep.",
+		},
 		{Name: "renames", Type: connect.PropertyList, Doc: "Pairs of the form `old:new`."},
 		replaceNullProperty(),
 	}, func(cfg connect.Config) (edit, error) {
-		t := &replacer{exclude: cfg.List("exclude"), include: cfg.List("include"), renames: map[string]string{}, defaults: cfg.Bool(replaceNull)}
+		t := &replacer{
+			exclude:  cfg.List("exclude"),
+			include:  cfg.List("include"),
+			renames:  map[string]string{},
+			defaults: cfg.Bool(replaceNull),
+		}
 		for _, pair := range cfg.List("renames") {
 			parts := strings.Split(pair, ":")
 			if len(parts) != 2 || parts[1] == "" {
@@ -108,7 +130,13 @@ func valueToKey() plugin {
 		Class: classPrefix + "ValueToKey",
 		Doc:   "Replaces the key with a struct or map of some fields of the value.",
 		Config: connect.ConfigDef{
-			{Name: "fields", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the fields."},
+			{
+				Name:     "fields",
+				Type:     connect.PropertyList,
+				Required: true,
+				Check:    notEmpty,
+				Doc:      "The names of the fields.",
+			},
 			replaceNullProperty(),
 		},
 		New: func(env connect.Env) (connect.Transform, error) {
@@ -160,39 +188,44 @@ func (t *keyMaker) key(d datum) (datum, error) {
 }
 
 func setSchemaMetadata() []plugin {
-	return keyAndValue("SetSchemaMetadata", "Sets the name or the version of the schema. Unlike Kafka's, it also accepts a schema that is not a struct.", connect.ConfigDef{
-		{Name: "schema.name", Doc: "The new name."},
-		{Name: "schema.version", Type: connect.PropertyInt, Doc: "The new version; 0 removes it."},
-		replaceNullProperty(),
-	}, func(cfg connect.Config) (edit, error) {
-		if !cfg.IsSet("schema.name") && cfg.String("schema.version") == "" {
-			return nil, errors.New("set schema.name or schema.version")
-		}
-		build := func(s *connect.Schema) (*reshape.Plan, error) {
-			plan := reshape.Select(s, nil)
-			plan.Schema.Optional = s.Optional
-			plan.Schema.Default = s.Default
-			if cfg.IsSet("schema.name") {
-				plan.Schema.Name = cfg.String("schema.name")
+	return keyAndValue(
+		"SetSchemaMetadata",
+		"Sets the name or the version of the schema. Unlike Kafka's, it also accepts a schema that is not a struct.",
+		connect.ConfigDef{
+			{Name: "schema.name", Doc: "The new name."},
+			{Name: "schema.version", Type: connect.PropertyInt, Doc: "The new version; 0 removes it."},
+			replaceNullProperty(),
+		},
+		func(cfg connect.Config) (edit, error) {
+			if !cfg.IsSet("schema.name") && cfg.String("schema.version") == "" {
+				return nil, errors.New("set schema.name or schema.version")
 			}
-			if cfg.String("schema.version") != "" {
-				plan.Schema.Version = int(cfg.Int("schema.version"))
+			build := func(s *connect.Schema) (*reshape.Plan, error) {
+				plan := reshape.Select(s, nil)
+				plan.Schema.Optional = s.Optional
+				plan.Schema.Default = s.Default
+				if cfg.IsSet("schema.name") {
+					plan.Schema.Name = cfg.String("schema.name")
+				}
+				if cfg.String("schema.version") != "" {
+					plan.Schema.Version = int(cfg.Int("schema.version"))
+				}
+				return plan, nil
 			}
-			return plan, nil
-		}
-		var plans reshape.Plans
-		defaults := cfg.Bool(replaceNull)
-		return func(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
-			switch v, _ := d.value.(*connect.Struct); {
-			case d.schema == nil && d.value == nil:
-				return d, nil
-			case d.schema == nil:
-				return d, errors.New("the transform requires a schema, but the data has none")
-			case v != nil:
-				return project(&plans, v, defaults, build)
-			}
-			plan, err := plans.Get(d.schema, build)
-			return datum{plan.Schema, d.value}, err
-		}, nil
-	})
+			var plans reshape.Plans
+			defaults := cfg.Bool(replaceNull)
+			return func(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
+				switch v, _ := d.value.(*connect.Struct); {
+				case d.schema == nil && d.value == nil:
+					return d, nil
+				case d.schema == nil:
+					return d, errors.New("the transform requires a schema, but the data has none")
+				case v != nil:
+					return project(&plans, v, defaults, build)
+				}
+				plan, err := plans.Get(d.schema, build)
+				return datum{plan.Schema, d.value}, err
+			}, nil
+		},
+	)
 }

@@ -9,7 +9,8 @@ import (
 )
 
 func flatten() []plugin {
-	const doc = "Replaces nested structs, or nested maps without a schema, with fields whose names are their paths. Arrays are kept. A map with a schema is an error."
+	const doc = "Replaces nested structs, or nested maps without a schema, with fields whose names are their paths. " +
+		"Arrays are kept. A map with a schema is an error."
 	def := connect.ConfigDef{{Name: "delimiter", Default: ".", Doc: "The text between the names in a path."}}
 	return keyAndValue("Flatten", doc, def, func(cfg connect.Config) (edit, error) {
 		return (&flattener{delimiter: cfg.String("delimiter")}).apply, nil
@@ -49,7 +50,10 @@ func (t *flattener) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum,
 	if err != nil {
 		return d, err
 	}
-	return datum{plan.Schema, &connect.Struct{Schema: plan.Schema, Values: appendLeaves(make([]any, 0, len(plan.From)), d.schema, v)}}, nil
+	return datum{
+		plan.Schema,
+		&connect.Struct{Schema: plan.Schema, Values: appendLeaves(make([]any, 0, len(plan.From)), d.schema, v)},
+	}, nil
 }
 
 func (t *flattener) addEntries(b *convert.MapBuilder, prefix string, m connect.Map) {
@@ -64,7 +68,9 @@ func (t *flattener) addEntries(b *convert.MapBuilder, prefix string, m connect.M
 }
 
 // addFields adds the leaves of s, which inherit its optionality and its default.
-func (t *flattener) addFields(plan *reshape.Plan, prefix string, s *connect.Schema, optional bool, inherited any) (err error) {
+func (t *flattener) addFields(
+	plan *reshape.Plan, prefix string, s *connect.Schema, optional bool, inherited any,
+) (err error) {
 	parent, _ := inherited.(*connect.Struct)
 	for i, f := range s.Fields {
 		name := t.join(prefix, f.Name)

@@ -16,7 +16,10 @@ func insertHeader() plugin {
 		Doc:   "Adds a header with a fixed value.",
 		Config: connect.ConfigDef{
 			{Name: "header", Required: true, Doc: "The name of the header."},
-			{Name: "value.literal", Doc: "The value, which must be set but may be empty. Its type is inferred as by SimpleHeaderConverter."},
+			{
+				Name: "value.literal",
+				Doc:  "The value, which must be set but may be empty. Its type is inferred as by SimpleHeaderConverter.",
+			},
 		},
 		New: func(env connect.Env) (connect.Transform, error) {
 			if !env.Config.IsSet("value.literal") {
@@ -34,13 +37,23 @@ func insertHeader() plugin {
 
 func dropHeaders() plugin {
 	return plugin{
-		Class:  classPrefix + "DropHeaders",
-		Doc:    "Removes headers.",
-		Config: connect.ConfigDef{{Name: "headers", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the headers."}},
+		Class: classPrefix + "DropHeaders",
+		Doc:   "Removes headers.",
+		Config: connect.ConfigDef{
+			{
+				Name:     "headers",
+				Type:     connect.PropertyList,
+				Required: true,
+				Check:    notEmpty,
+				Doc:      "The names of the headers.",
+			},
+		},
 		New: func(env connect.Env) (connect.Transform, error) {
 			names := env.Config.List("headers")
 			return change(func(r *connect.Record, _ *connect.Origin) error {
-				r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h connect.Header) bool { return slices.Contains(names, h.Name) })
+				r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h connect.Header) bool {
+					return slices.Contains(names, h.Name)
+				})
 				return nil
 			}), nil
 		},
@@ -50,13 +63,30 @@ func dropHeaders() plugin {
 func headerFrom() []plugin {
 	return keyAndValue("HeaderFrom", "Moves or copies fields into headers.", connect.ConfigDef{
 		{Name: "fields", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the fields."},
-		{Name: "headers", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The name of the header for each field."},
-		{Name: "operation", Required: true, Values: []string{"move", "copy"}, Doc: "Whether the fields are removed or kept."},
+		{
+			Name:     "headers",
+			Type:     connect.PropertyList,
+			Required: true,
+			Check:    notEmpty,
+			Doc:      "The name of the header for each field.",
+		},
+		{
+			Name:     "operation",
+			Required: true,
+			Values:   []string{"move", "copy"},
+			Doc:      "Whether the fields are removed or kept.",
+		},
 		replaceNullProperty(),
 	}, func(cfg connect.Config) (edit, error) {
-		t := &fieldsToHeaders{fields: cfg.List("fields"), headers: cfg.List("headers"), move: cfg.String("operation") == "move", defaults: cfg.Bool(replaceNull)}
+		t := &fieldsToHeaders{
+			fields:   cfg.List("fields"),
+			headers:  cfg.List("headers"),
+			move:     cfg.String("operation") == "move",
+			defaults: cfg.Bool(replaceNull),
+		}
 		if len(t.fields) != len(t.headers) {
-			return nil, fmt.Errorf("fields has %d elements and headers has %d; name one header for each field", len(t.fields), len(t.headers))
+			return nil, fmt.Errorf("fields has %d elements and headers has %d; name one header for each field",
+				len(t.fields), len(t.headers))
 		}
 		return t.apply, nil
 	})
@@ -95,7 +125,11 @@ func (t *fieldsToHeaders) apply(d datum, r *connect.Record, _ *connect.Origin) (
 		if at < 0 {
 			return d, errUnknownField(name, v.Schema)
 		}
-		added[i] = connect.Header{Name: t.headers[i], Schema: v.Schema.Fields[at].Schema, Value: reshape.Field(v, at, t.defaults)}
+		added[i] = connect.Header{
+			Name:   t.headers[i],
+			Schema: v.Schema.Fields[at].Schema,
+			Value:  reshape.Field(v, at, t.defaults),
+		}
 	}
 	reshape.AddHeader(r, added...)
 	if !t.move {

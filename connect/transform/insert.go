@@ -12,15 +12,20 @@ import (
 
 func insertField() []plugin {
 	const suffix = " The field is optional, unless the name ends with `!`."
-	return keyAndValue("InsertField", "Adds fields with the record's metadata or a fixed string. Null passes unchanged.", connect.ConfigDef{
-		{Name: "topic.field", Doc: "The name of a field for the topic." + suffix},
-		{Name: "partition.field", Doc: "The name of a field for the partition." + suffix},
-		{Name: "offset.field", Doc: "The name of a field for the offset, in a sink only." + suffix},
-		{Name: "timestamp.field", Doc: "The name of a field for the record's timestamp." + suffix},
-		{Name: "static.field", Doc: "The name of a field for `static.value`." + suffix},
-		{Name: "static.value", Doc: "The value of `static.field`."},
-		replaceNullProperty(),
-	}, newInserter)
+	return keyAndValue(
+		"InsertField",
+		"Adds fields with the record's metadata or a fixed string. Null passes unchanged.",
+		connect.ConfigDef{
+			{Name: "topic.field", Doc: "The name of a field for the topic." + suffix},
+			{Name: "partition.field", Doc: "The name of a field for the partition." + suffix},
+			{Name: "offset.field", Doc: "The name of a field for the offset, in a sink only." + suffix},
+			{Name: "timestamp.field", Doc: "The name of a field for the record's timestamp." + suffix},
+			{Name: "static.field", Doc: "The name of a field for `static.value`." + suffix},
+			{Name: "static.value", Doc: "The value of `static.field`."},
+			replaceNullProperty(),
+		},
+		newInserter,
+	)
 }
 
 type insertion struct {
@@ -57,7 +62,9 @@ func newInserter(cfg connect.Config) (edit, error) {
 	}
 	switch {
 	case len(t.fields) == 0:
-		return nil, errors.New("no field to insert; set topic.field, partition.field, offset.field, timestamp.field or static.field")
+		return nil, errors.New(
+			"no field to insert; set topic.field, partition.field, offset.field, timestamp.field or static.field",
+		)
 	case cfg.String("static.field") != "" && !cfg.IsSet("static.value"):
 		return nil, errors.New("static.field is set without static.value")
 	}

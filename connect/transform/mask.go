@@ -14,7 +14,8 @@ import (
 )
 
 func maskField() []plugin {
-	const doc = "Replaces fields with the zero value of their type (0, false, the epoch, or an empty string, array or map), or with a given value. A null field stays null."
+	const doc = "Replaces fields with the zero value of their type (0, false, the epoch, or an empty string, " +
+		"array or map), or with a given value. A null field stays null."
 	return keyAndValue("MaskField", doc, connect.ConfigDef{
 		{Name: "fields", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the fields."},
 		{Name: "replacement", Doc: "The value to use instead of the zero value. It works for strings and numbers."},
@@ -85,7 +86,10 @@ func (t *masker) mask(value any) (any, error) {
 		}
 		return castValue(nil, number, kind)
 	case t.replacement != "":
-		return nil, fmt.Errorf("cannot mask a value of type %s with a replacement, which works for strings and numbers", convert.Describe(value))
+		return nil, fmt.Errorf(
+			"cannot mask a value of type %s with a replacement, which works for strings and numbers",
+			convert.Describe(value),
+		)
 	case kind == connect.TypeBoolean:
 		return false, nil
 	case kind == connect.TypeArray:
@@ -95,5 +99,6 @@ func (t *masker) mask(value any) (any, error) {
 	case isTime:
 		return time.UnixMilli(0).UTC(), nil
 	}
-	return nil, fmt.Errorf("cannot mask a value of type %s; remove the field with ReplaceField", convert.Describe(value))
+	return nil, fmt.Errorf("cannot mask a value of type %s; remove the field with ReplaceField",
+		convert.Describe(value))
 }

@@ -23,7 +23,8 @@ type plugin = connect.Plugin[connect.Transform]
 func Plugins() connect.Plugins {
 	return connect.Plugins{
 		Transforms: slices.Concat(
-			cast(), extractField(), flatten(), headerFrom(), hoistField(), insertField(), maskField(), replaceField(), setSchemaMetadata(), timestampConverter(),
+			cast(), extractField(), flatten(), headerFrom(), hoistField(), insertField(), maskField(), replaceField(),
+			setSchemaMetadata(), timestampConverter(),
 			[]plugin{dropHeaders(), filter(), insertHeader(), regexRouter(), timestampRouter(), valueToKey()},
 		),
 		Predicates: []connect.Plugin[connect.Predicate]{hasHeaderKey(), recordIsTombstone(), topicNameMatches()},
@@ -48,28 +49,35 @@ func (c change) Apply(r *connect.Record, from *connect.Origin) (bool, error) {
 }
 
 // keyAndValue returns the classes name$Key and name$Value.
-func keyAndValue(name, doc string, def connect.ConfigDef, newEdit func(connect.Config) (edit, error)) (plugins []plugin) {
+func keyAndValue(
+	name, doc string, def connect.ConfigDef, newEdit func(connect.Config) (edit, error),
+) (plugins []plugin) {
 	for _, side := range []string{"Key", "Value"} {
-		plugins = append(plugins, plugin{Class: classPrefix + name + "$" + side, Doc: doc, Config: def, New: func(env connect.Env) (connect.Transform, error) {
-			apply, err := newEdit(env.Config)
-			if err != nil {
-				return nil, err
-			}
-			return change(func(r *connect.Record, from *connect.Origin) error {
-				schema := &r.ValueSchema
-				value := &r.Value
-				if side == "Key" {
-					schema = &r.KeySchema
-					value = &r.Key
+		plugins = append(plugins, plugin{
+			Class:  classPrefix + name + "$" + side,
+			Doc:    doc,
+			Config: def,
+			New: func(env connect.Env) (connect.Transform, error) {
+				apply, err := newEdit(env.Config)
+				if err != nil {
+					return nil, err
 				}
-				d, err := apply(datum{*schema, *value}, r, from)
-				if err == nil {
-					*schema = d.schema
-					*value = d.value
-				}
-				return err
-			}), nil
-		}})
+				return change(func(r *connect.Record, from *connect.Origin) error {
+					schema := &r.ValueSchema
+					value := &r.Value
+					if side == "Key" {
+						schema = &r.KeySchema
+						value = &r.Key
+					}
+					d, err := apply(datum{*schema, *value}, r, from)
+					if err == nil {
+						*schema = d.schema
+						*value = d.value
+					}
+					return err
+				}), nil
+			},
+		})
 	}
 	return plugins
 }
@@ -77,7 +85,12 @@ func keyAndValue(name, doc string, def connect.ConfigDef, newEdit func(connect.C
 const replaceNull = "replace.null.with.default"
 
 func replaceNullProperty() connect.Property {
-	return connect.Property{Name: replaceNull, Type: connect.PropertyBoolean, Default: "true", Doc: "Whether a null field that has a default is replaced by that default."}
+	return connect.Property{
+		Name:    replaceNull,
+		Type:    connect.PropertyBoolean,
+		Default: "true",
+		Doc:     "Whether a null field that has a default is replaced by that default.",
+	}
 }
 
 func notEmpty(list string) error {

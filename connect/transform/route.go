@@ -40,8 +40,17 @@ func timestampRouter() plugin {
 		Class: classPrefix + "TimestampRouter",
 		Doc:   "Renames the topic of a record after its timestamp, for example to write to one table or index per day.",
 		Config: connect.ConfigDef{
-			{Name: "topic.format", Default: "${topic}-${timestamp}", Doc: "The new topic, with the placeholders `${topic}` and `${timestamp}`."},
-			{Name: "timestamp.format", Default: "yyyyMMdd", Check: checkDatePattern, Doc: "A pattern of Java's SimpleDateFormat, applied in UTC and in English."},
+			{
+				Name:    "topic.format",
+				Default: "${topic}-${timestamp}",
+				Doc:     "The new topic, with the placeholders `${topic}` and `${timestamp}`.",
+			},
+			{
+				Name:    "timestamp.format",
+				Default: "yyyyMMdd",
+				Check:   checkDatePattern,
+				Doc:     "A pattern of Java's SimpleDateFormat, applied in UTC and in English.",
+			},
 		},
 		New: func(env connect.Env) (connect.Transform, error) {
 			template := env.Config.String("topic.format")
@@ -50,7 +59,11 @@ func timestampRouter() plugin {
 				if r.Timestamp.IsZero() {
 					return errors.New("the record has no timestamp")
 				}
-				r.Topic = strings.ReplaceAll(strings.ReplaceAll(template, "${topic}", r.Topic), "${timestamp}", string(format.Append(nil, r.Timestamp.UTC())))
+				r.Topic = strings.ReplaceAll(
+					strings.ReplaceAll(template, "${topic}", r.Topic),
+					"${timestamp}",
+					string(format.Append(nil, r.Timestamp.UTC())),
+				)
 				return nil
 			}), err
 		},
@@ -75,9 +88,11 @@ func (t test) Test(r *connect.Record) bool { return t(r) }
 
 func topicNameMatches() connect.Plugin[connect.Predicate] {
 	return connect.Plugin[connect.Predicate]{
-		Class:  classPrefix + "predicates.TopicNameMatches",
-		Doc:    "Selects the records whose topic matches a regular expression.",
-		Config: connect.ConfigDef{{Name: "pattern", Required: true, Check: reshape.CheckPattern, Doc: "The regular expression." + patternDoc}},
+		Class: classPrefix + "predicates.TopicNameMatches",
+		Doc:   "Selects the records whose topic matches a regular expression.",
+		Config: connect.ConfigDef{
+			{Name: "pattern", Required: true, Check: reshape.CheckPattern, Doc: "The regular expression." + patternDoc},
+		},
 		New: func(env connect.Env) (connect.Predicate, error) {
 			router, err := reshape.NewRouter(env.Config.String("pattern"), "")
 			return test(func(r *connect.Record) bool {

@@ -13,16 +13,28 @@ import (
 )
 
 func timestampConverter() []plugin {
-	const doc = "Converts a time between a string, a Unix time in an INT64, and the types Date, Time and Timestamp. It works in UTC and keeps milliseconds."
+	const doc = "Converts a time between a string, a Unix time in an INT64, and the types Date, Time and Timestamp. " +
+		"It works in UTC and keeps milliseconds."
 	return keyAndValue("TimestampConverter", doc, connect.ConfigDef{
 		{Name: "field", Doc: "The field to convert. If it is empty, the whole key or value is converted."},
-		{Name: "target.type", Required: true, Values: []string{"string", "unix", "Date", "Time", "Timestamp"}, Doc: "The result's type."},
+		{
+			Name:     "target.type",
+			Required: true,
+			Values:   []string{"string", "unix", "Date", "Time", "Timestamp"},
+			Doc:      "The result's type.",
+		},
 		{
 			Name: "format", Check: checkDatePattern,
-			Doc: "A pattern of Java's SimpleDateFormat, in English, to write or parse strings. As in Java, `S` counts milliseconds and is not a fraction. " +
+			Doc: "A pattern of Java's SimpleDateFormat, in English, to write or parse strings. " +
+				"As in Java, `S` counts milliseconds and is not a fraction. " +
 				"A parsed zone is an offset, or an abbreviation such as UTC, CET or PST of Europe, Japan or the United States.",
 		},
-		{Name: "unix.precision", Default: "milliseconds", Values: []string{"seconds", "milliseconds", "microseconds", "nanoseconds"}, Doc: "The unit of Unix times."},
+		{
+			Name:    "unix.precision",
+			Default: "milliseconds",
+			Values:  []string{"seconds", "milliseconds", "microseconds", "nanoseconds"},
+			Doc:     "The unit of Unix times.",
+		},
 		replaceNullProperty(),
 	}, newTimeConverter)
 }
@@ -39,7 +51,9 @@ type timeConverter struct {
 
 func newTimeConverter(cfg connect.Config) (_ edit, err error) {
 	t := &timeConverter{field: cfg.String("field"), target: cfg.String("target.type"), defaults: cfg.Bool(replaceNull)}
-	t.perSecond = map[string]int64{"seconds": 1, "milliseconds": 1e3, "microseconds": 1e6, "nanoseconds": 1e9}[cfg.String("unix.precision")]
+	t.perSecond = map[string]int64{
+		"seconds": 1, "milliseconds": 1e3, "microseconds": 1e6, "nanoseconds": 1e9,
+	}[cfg.String("unix.precision")]
 	t.required = map[string]*connect.Schema{
 		"string": {Type: connect.TypeString}, "unix": {Type: connect.TypeInt64},
 		"Date": connect.DateSchema(), "Time": connect.TimeSchema(), "Timestamp": connect.TimestampSchema(),
@@ -129,7 +143,10 @@ func (t *timeConverter) convert(value any) (any, error) {
 		}
 		millis = parsed.UnixMilli()
 	default:
-		return nil, fmt.Errorf("cannot convert %s to a time; it must be a STRING, an INT64, a Date, a Time or a Timestamp", convert.Describe(value))
+		return nil, fmt.Errorf(
+			"cannot convert %s to a time; it must be a STRING, an INT64, a Date, a Time or a Timestamp",
+			convert.Describe(value),
+		)
 	}
 	const day = 24 * 60 * 60 * 1000
 	clock := (millis%day + day) % day

@@ -33,7 +33,11 @@ type authenticator struct {
 }
 
 func newAuthenticator(c connect.Config) (a authenticator, problems []connect.Problem) {
-	a = authenticator{kind: c.String("auth.type"), header: c.String("auth.header"), tolerance: c.Millis("auth.timestamp.tolerance.ms")}
+	a = authenticator{
+		kind:      c.String("auth.type"),
+		header:    c.String("auth.header"),
+		tolerance: c.Millis("auth.timestamp.tolerance.ms"),
+	}
 	for _, property := range []string{"auth.secret", "auth.previous.secret"} {
 		secret := []byte(c.String(property))
 		switch {
@@ -43,9 +47,14 @@ func newAuthenticator(c connect.Config) (a authenticator, problems []connect.Pro
 			secret = append([]byte(c.String("auth.username")+":"), secret...)
 		case a.kind == standard:
 			var err error
-			secret, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimPrefix(string(secret), "whsec_"), "="))
+			secret, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(
+				strings.TrimPrefix(string(secret), "whsec_"), "=",
+			))
 			if err != nil || len(secret) == 0 {
-				problems = append(problems, connect.Problem{Property: property, Message: "a Standard Webhooks secret must be base64, optionally after whsec_"})
+				problems = append(problems, connect.Problem{
+					Property: property,
+					Message:  "a Standard Webhooks secret must be base64, optionally after whsec_",
+				})
 			}
 		}
 		a.secrets = append(a.secrets, secret)

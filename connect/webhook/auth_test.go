@@ -28,12 +28,19 @@ func TestAuthentication(t *testing.T) {
 		{github, "", []string{"X-Hub-Signature-256", "sha256=" + plain}},
 		{github, "X-Gitea-Signature", []string{"X-Gitea-Signature", plain}},
 		{stripe, "", []string{"Stripe-Signature", "t=1700000000,v1=" + plain + ",v0=" + plain + ",v1=" + timestamped}},
-		{standard, "", []string{"Webhook-Id", "msg_1", "Webhook-Timestamp", "1700000000", "Webhook-Signature", "v1a,AAAA " + withID}},
+		{
+			standard,
+			"",
+			[]string{
+				"Webhook-Id", "msg_1", "Webhook-Timestamp", "1700000000", "Webhook-Signature", "v1a,AAAA " + withID,
+			},
+		},
 		{standard, "", []string{"Svix-Id", "msg_1", "Svix-Timestamp", "1700000000", "Svix-Signature", withID}},
 	} {
 		accepts := func(secret, previous, body string, now time.Time, headers []string) bool {
 			a, problems := newAuthenticator(connecttest.Env(t, config(), properties(
-				"auth.type", c.kind, "auth.header", c.header, "auth.username", "u", "auth.secret", secret, "auth.previous.secret", previous)).Config)
+				"auth.type", c.kind, "auth.header", c.header, "auth.username", "u", "auth.secret", secret,
+				"auth.previous.secret", previous)).Config)
 			equal(t, problems, "[]")
 			h := http.Header{}
 			for i := 0; i < len(headers); i += 2 {

@@ -28,9 +28,15 @@ type decoder struct {
 
 func newDecoder(c connect.Config) decoder {
 	d := decoder{
-		topic: c.String("topic"), format: c.String("value.format"), split: c.Bool("split.array"), maxRecords: int(c.Int("max.records.per.request")),
-		keyHeader: c.String("key.header"), keyField: jsonpointer.Parse(c.String("key.field")), headers: c.List("headers.include"),
-		text: &connect.Schema{Type: connect.TypeString, Optional: true}, bytes: &connect.Schema{Type: connect.TypeBytes, Optional: true},
+		topic:      c.String("topic"),
+		format:     c.String("value.format"),
+		split:      c.Bool("split.array"),
+		maxRecords: int(c.Int("max.records.per.request")),
+		keyHeader:  c.String("key.header"),
+		keyField:   jsonpointer.Parse(c.String("key.field")),
+		headers:    c.List("headers.include"),
+		text:       &connect.Schema{Type: connect.TypeString, Optional: true},
+		bytes:      &connect.Schema{Type: connect.TypeBytes, Optional: true},
 	}
 	d.keyRequired = c.Bool("key.required") && (d.keyHeader != "" || d.keyField != nil)
 	return d
@@ -100,7 +106,8 @@ func (d decoder) fill(r *connect.Record, h http.Header, part []byte) (err error)
 	default:
 		if r.Value, err = convert.ParseJSON(part); err != nil {
 			if strings.HasPrefix(h.Get("Content-Type"), "application/x-www-form-urlencoded") {
-				return fmt.Errorf("%w; forms are not supported, so set the sender's content type to application/json", err)
+				return fmt.Errorf("%w; forms are not supported, so set the sender's content type to application/json",
+					err)
 			}
 			return err
 		}

@@ -62,12 +62,16 @@ func failed(status int, message string) response { return response{status: statu
 func newServer(env connect.Env) (*server, []connect.Problem) {
 	c := env.Config
 	s := &server{
-		env: env, decoder: newDecoder(c),
-		slots: make(chan struct{}, c.Int("max.concurrent.requests")), queue: make(chan *request), stopped: make(chan struct{}),
+		env:     env,
+		decoder: newDecoder(c),
+		slots:   make(chan struct{}, c.Int("max.concurrent.requests")),
+		queue:   make(chan *request),
+		stopped: make(chan struct{}),
 	}
 	var problems []connect.Problem
 	s.auth, problems = newAuthenticator(c)
-	secure := c.String("ssl.keystore.location")+c.String("ssl.keystore.key")+c.String("ssl.keystore.certificate.chain") != ""
+	secure := c.String("ssl.keystore.location")+c.String("ssl.keystore.key")+
+		c.String("ssl.keystore.certificate.chain") != ""
 	if secure {
 		var err error
 		s.keys, err = keystore.Open(env, "", map[string]string{"ssl.client.auth": c.String("ssl.client.auth")})
@@ -88,7 +92,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", env.Config.String("listen.address"))
 	if err != nil {
-		return fmt.Errorf("%w; listen.address must be an address of this worker with a port that nothing else uses", err)
+		return fmt.Errorf("%w; listen.address must be an address of this worker with a port that nothing else uses",
+			err)
 	}
 	url := "http://" + listener.Addr().String() + env.Config.String("path")
 	if s.keys != nil {
@@ -126,13 +131,21 @@ func (s *server) supervise(ctx context.Context, activity string, ended <-chan er
 	for {
 		p := connect.Progress{Activity: activity, Gauges: map[string]float64{
 			"accepted_requests": float64(s.accepted.Load()), "unauthorized_requests": float64(s.unauthorized.Load()),
-			"invalid_requests": float64(s.invalid.Load()), "unavailable_requests": float64(s.unavailable.Load()), "connections": float64(s.connections.Load()),
+			"invalid_requests":     float64(s.invalid.Load()),
+			"unavailable_requests": float64(s.unavailable.Load()),
+			"connections":          float64(s.connections.Load()),
 		}}
 		if s.stalled() {
-			p.Warnings = append(p.Warnings, "requests are rejected with 503, because Kafka has not acknowledged records within ack.timeout.ms; check the cluster")
+			p.Warnings = append(
+				p.Warnings,
+				"requests are rejected with 503, because Kafka has not acknowledged records within ack.timeout.ms; check the cluster",
+			)
 		}
 		if n := s.unauthorized.Load() + s.invalid.Load(); n > 0 && s.accepted.Load() == 0 {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%d requests were rejected and none accepted; see the responses, and check the sender's URL and secret", n))
+			p.Warnings = append(p.Warnings, fmt.Sprintf(
+				"%d requests were rejected and none accepted; see the responses, and check the sender's URL and secret",
+				n,
+			))
 		}
 		s.env.Host.Report(p)
 		select {
@@ -198,7 +211,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *server) handle(w http.ResponseWriter, r *http.Request) response {
 	c := s.env.Config
 	signature, err := s.auth.checkHeaders(r.Header, time.Now())
-	tooLarge := failed(http.StatusRequestEntityTooLarge, "the body has more than "+c.String("max.body.bytes")+" bytes (max.body.bytes)")
+	tooLarge := failed(
+		http.StatusRequestEntityTooLarge,
+		"the body has more than "+c.String("max.body.bytes")+" bytes (max.body.bytes)",
+	)
 	switch encoding := r.Header.Get("Content-Encoding"); {
 	case r.URL.Path != c.String("path"):
 		return failed(http.StatusNotFound, "unknown path")

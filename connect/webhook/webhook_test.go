@@ -28,7 +28,10 @@ import (
 const phrase = "correct-horse-battery"
 
 func properties(more ...string) map[string]string {
-	props := map[string]string{"topic": "t", "auth.type": bearer, "auth.secret": phrase, "read.timeout.ms": "120000", "ack.timeout.ms": "120000"}
+	props := map[string]string{
+		"topic": "t", "auth.type": bearer, "auth.secret": phrase, "read.timeout.ms": "120000",
+		"ack.timeout.ms": "120000",
+	}
 	for i := 0; i < len(more); i += 2 {
 		props[more[i]] = more[i+1]
 	}
@@ -94,7 +97,8 @@ func (s sender) send(text string) func() string {
 const head = "POST / HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + phrase + "\r\n"
 
 func post(body string, headers ...string) string {
-	return fmt.Sprintf("%s%sContent-Length: %d\r\n\r\n%s", head, strings.Join(append(headers, ""), "\r\n"), len(body), body)
+	return fmt.Sprintf("%s%sContent-Length: %d\r\n\r\n%s",
+		head, strings.Join(append(headers, ""), "\r\n"), len(body), body)
 }
 
 // kafka is a task whose commits wait for the test if gate is set.
@@ -146,7 +150,10 @@ func start(t *testing.T, k *kafka, more ...string) (sender, func() error) {
 	ended := make(chan error, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { ended <- run(ctx, env, k) }()
-	stop := sync.OnceValue(func() error { cancel(); return <-ended })
+	stop := sync.OnceValue(func() error {
+		cancel()
+		return <-ended
+	})
 	t.Cleanup(func() { _ = stop() })
 	s.await()
 	return s, stop
@@ -160,13 +167,28 @@ func TestRecords(t *testing.T) {
 		response, records string
 	}{
 		{nil, post(`[1, {"a":2}]`, "Cookie: c", "X-Event: e"), `200 {"records":1}`, "<nil>=[1, {a=2}]"},
-		{[]string{"key.header", "x-id", "headers.include", "x-event,Absent"}, post(`1`, "X-Id: 7", "X-Event: a", "X-Event: b"), "200", "7=1;x-event:a;x-event:b"},
+		{
+			[]string{"key.header", "x-id", "headers.include", "x-event,Absent"},
+			post(`1`, "X-Id: 7", "X-Event: a", "X-Event: b"),
+			"200",
+			"7=1;x-event:a;x-event:b",
+		},
 		{[]string{"key.header", "X-Id"}, post(`1`), "no header X-Id", ""},
-		{[]string{"key.header", "X-Id", "key.required", "false", "value.format", "string"}, post(`a=b`), "200", "<nil>=a=b"},
+		{
+			[]string{"key.header", "X-Id", "key.required", "false", "value.format", "string"},
+			post(`a=b`),
+			"200",
+			"<nil>=a=b",
+		},
 		{[]string{"value.format", "bytes"}, post("\xff"), "200", "<nil>=/w=="},
 		{[]string{"value.format", "string"}, post("\xff"), "UTF-8", ""},
 		{split, post(` [{"id":1}, {"id":"b"}]`), `200 {"records":2}`, "1={id=1} b={id=b}"},
-		{append(split, "value.format", "string"), post(`[{"id": 123456789012345678901} ]`), "200", `123456789012345678901={"id": 123456789012345678901}`},
+		{
+			append(split, "value.format", "string"),
+			post(`[{"id": 123456789012345678901} ]`),
+			"200",
+			`123456789012345678901={"id": 123456789012345678901}`,
+		},
 		{split, post(`{"id":1}`), "200", "1={id=1}"},
 		{split, post(`[]`), `200 {"records":0}`, ""},
 		{split, post(`[{"id":1},{}]`), "element 1: the key is missing", ""},
@@ -179,7 +201,12 @@ func TestRecords(t *testing.T) {
 		{[]string{"path", "/hook"}, post(`1`), "404", ""},
 		{nil, strings.Replace(post(`1`), "POST", "GET", 1), "405", ""},
 		{nil, strings.Replace(post(`1`), phrase, "other", 1), "401", ""},
-		{[]string{"auth.type", github}, post(`1`, "X-Hub-Signature-256: sha256="+strings.Repeat("0", 64)), `401 {"records":0,"error":"the signature does not match"}`, ""},
+		{
+			[]string{"auth.type", github},
+			post(`1`, "X-Hub-Signature-256: sha256="+strings.Repeat("0", 64)),
+			`401 {"records":0,"error":"the signature does not match"}`,
+			"",
+		},
 		{[]string{"max.body.bytes", "3"}, post(`123`), "200", "<nil>=123"},
 		{[]string{"max.body.bytes", "3"}, head + "Content-Length: 4\r\n\r\n", "413", ""}, // without waiting for the body
 		{[]string{"max.body.bytes", "3"}, head + "Transfer-Encoding: chunked\r\n\r\n4\r\n1234\r\n0\r\n\r\n", "413", ""},
@@ -270,8 +297,16 @@ func TestTLS(t *testing.T) {
 	}
 	key, chain, _ := strings.Cut(string(pem), "-----BEGIN CERT")
 	k := new(kafka)
-	s, _ := start(t, k, "ssl.keystore.type", "PEM", "ssl.keystore.key", key, "ssl.keystore.certificate.chain", "-----BEGIN CERT"+chain,
-		"ssl.truststore.type", "PEM", "ssl.truststore.certificates", string(ca.CertificatePEM()), "ssl.client.auth", "required")
+	s, _ := start(
+		t,
+		k,
+		"ssl.keystore.type", "PEM",
+		"ssl.keystore.key", key,
+		"ssl.keystore.certificate.chain", "-----BEGIN CERT"+chain,
+		"ssl.truststore.type", "PEM",
+		"ssl.truststore.certificates", string(ca.CertificatePEM()),
+		"ssl.client.auth", "required",
+	)
 	s.send(post(`"plain"`))()
 	s.tls = &tls.Config{ServerName: "localhost", RootCAs: x509.NewCertPool()}
 	s.tls.RootCAs.AddCert(ca.Certificate)
@@ -283,11 +318,17 @@ func TestTLS(t *testing.T) {
 
 func TestValidation(t *testing.T) {
 	for want, more := range map[string][]string{
-		"authorization may hold": {"headers.include", "a,authorization"}, "X-Hub-Signature may hold": {"headers.include", "X-Hub-Signature"},
-		"X-Api-Key may hold": {"key.header", "X-Api-Key"}, "x-own may hold": {"auth.header", "X-Own", "headers.include", "x-own"},
-		"not the name": {"headers.include", "X-*"}, "only one": {"key.header", "A", "key.field", "/a"}, "auth.username": {"auth.type", basic},
-		"base64": {"auth.type", standard}, "acknowledges nothing": {"producer.override.acks", "0"}, "need a keystore": {"ssl.client.auth", "required"},
-		"not encrypted": {"listen.address", ":8084"},
+		"authorization may hold":   {"headers.include", "a,authorization"},
+		"X-Hub-Signature may hold": {"headers.include", "X-Hub-Signature"},
+		"X-Api-Key may hold":       {"key.header", "X-Api-Key"},
+		"x-own may hold":           {"auth.header", "X-Own", "headers.include", "x-own"},
+		"not the name":             {"headers.include", "X-*"},
+		"only one":                 {"key.header", "A", "key.field", "/a"},
+		"auth.username":            {"auth.type", basic},
+		"base64":                   {"auth.type", standard},
+		"acknowledges nothing":     {"producer.override.acks", "0"},
+		"need a keystore":          {"ssl.client.auth", "required"},
+		"not encrypted":            {"listen.address", ":8084"},
 	} {
 		_, problems := newServer(connecttest.Env(t, config(), properties(more...))) // it does not listen
 		contains(t, problems, want)
@@ -301,15 +342,30 @@ func TestWorker(t *testing.T) {
 	for _, support := range []string{"disabled", "enabled"} {
 		t.Run(support, func(t *testing.T) {
 			t.Parallel()
-			bootstrap := ottlatest.NewCluster(t, ottlatest.Property("group.initial.rebalance.delay.ms", "0"), ottlatest.Property("offsets.topic.num.partitions", "1"),
-				ottlatest.Property("transaction.state.log.num.partitions", "1")).Bootstrap()[0]
+			bootstrap := ottlatest.NewCluster(
+				t,
+				ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+				ottlatest.Property("offsets.topic.num.partitions", "1"),
+				ottlatest.Property("transaction.state.log.num.partitions", "1"),
+			).Bootstrap()[0]
 			props := testbed.WorkerProperties(bootstrap, "connect")
 			props["exactly.once.source.support"] = support
 			props["offset.flush.interval.ms"] = "600000"
 			s := sender{T: t, addr: testbed.FreeAddr(t)}
 			w := workertest.Start(t, props, Plugins())
-			w.Put("hook", properties("connector.class", "WebhookSource", "listen.address", s.addr, "split.array", "true", "transaction.boundary", "interval",
-				"key.converter", "StringConverter", "value.converter", "StringConverter", "producer.override.max.request.size", "2000", "errors.tolerance", "all"))
+			w.Put(
+				"hook",
+				properties(
+					"connector.class", "WebhookSource",
+					"listen.address", s.addr,
+					"split.array", "true",
+					"transaction.boundary", "interval",
+					"key.converter", "StringConverter",
+					"value.converter", "StringConverter",
+					"producer.override.max.request.size", "2000",
+					"errors.tolerance", "all",
+				),
+			)
 			s.await()
 			var responses []func() string
 			for i := range 20 {
@@ -318,7 +374,9 @@ func TestWorker(t *testing.T) {
 			for _, response := range responses {
 				equal(t, response(), `200 {"records":2}`)
 			}
-			contains(t, s.send(post(`["`+strings.Repeat("x", 3000)+`","last"]`))(), `422 {"records":1,"error":"element 0:`)
+			contains(
+				t, s.send(post(`["`+strings.Repeat("x", 3000)+`","last"]`))(), `422 {"records":1,"error":"element 0:`,
+			)
 			equal(t, string(testbed.Consume(t, bootstrap, "t", 41)[40].Value), "last")
 
 			w.Stop()

@@ -260,7 +260,9 @@ func TestTheAbortedTransactionIsWhatStorageWrites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, got := range map[string][]byte{"pay-0/00000000000000000000.log": marker, "pay-0/00000000000000000000.txnindex": index} {
+	for name, got := range map[string][]byte{
+		"pay-0/00000000000000000000.log": marker, "pay-0/00000000000000000000.txnindex": index,
+	} {
 		if len(all[name]) != 1 {
 			t.Errorf("no page shows %s:\n%s", name, hex.Dump(got))
 			continue
@@ -275,7 +277,8 @@ func TestTheMetadataExamplesDecode(t *testing.T) {
 	codecs := batch.NewCodecs()
 	batches := 0
 	for name, list := range examples(t) {
-		if !strings.HasPrefix(name, "__cluster_metadata-0/") || path.Ext(name) != ".log" && path.Ext(name) != ".checkpoint" {
+		if !strings.HasPrefix(name, "__cluster_metadata-0/") ||
+			path.Ext(name) != ".log" && path.Ext(name) != ".checkpoint" {
 			continue
 		}
 		for _, e := range list {
@@ -295,7 +298,8 @@ func TestTheMetadataExamplesDecode(t *testing.T) {
 					default:
 						m, version, err := record.DecodeFramed(r.Value)
 						if err != nil || !bytes.Equal(record.AppendFramed(nil, m, version), r.Value) {
-							t.Errorf("%s: the record at offset %d does not come out as it went in (%v)", e.page, r.Offset, err)
+							t.Errorf("%s: the record at offset %d does not come out as it went in (%v)",
+								e.page, r.Offset, err)
 						}
 					}
 				}
@@ -320,11 +324,15 @@ func TestTheQuorumStateIsAsThePageSays(t *testing.T) {
 	for i, s := range slots {
 		be := binary.BigEndian
 		b := s.data
-		if string(b[:4]) != "OQS1" || int(be.Uint32(b[4:])) != len(b)-20 || crc32.Checksum(b[12:], crc32.MakeTable(crc32.Castagnoli)) != be.Uint32(b[8:]) {
+		if string(b[:4]) != "OQS1" || int(be.Uint32(b[4:])) != len(b)-20 ||
+			crc32.Checksum(b[12:], crc32.MakeTable(crc32.Castagnoli)) != be.Uint32(b[8:]) {
 			t.Errorf("%s is no valid slot", s.page)
 		}
 		body := b[20:]
-		got := []uint64{be.Uint64(b[12:]), be.Uint64(body), be.Uint64(body[8:]), be.Uint64(body[16:]), be.Uint64(body[40:]), be.Uint64(body[52:]), uint64(be.Uint32(body[68:]))}
+		got := []uint64{
+			be.Uint64(b[12:]), be.Uint64(body), be.Uint64(body[8:]), be.Uint64(body[16:]), be.Uint64(body[40:]),
+			be.Uint64(body[52:]), uint64(be.Uint32(body[68:])),
+		}
 		// sequence, term, vote, commit, snapshot end, its entry, voters
 		want := [][]uint64{{9, 1, hash.Sum64(), 7, 20, 7, 1}, {12, 1, hash.Sum64(), 10, 20, 7, 1}}[i]
 		if !slices.Equal(got, want) {

@@ -27,11 +27,16 @@ func TestRunToTheEnd(t *testing.T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seed), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	must(err)
 	defer client.Close()
-	created, err := kadm.NewClient(client).CreateTopics(t.Context(), 2, 1, nil, "products", "orders", "turnover", rejectedOrders)
+	created, err := kadm.NewClient(client).
+		CreateTopics(t.Context(), 2, 1, nil, "products", "orders", "turnover", rejectedOrders)
 	must(errors.Join(err, created.Error()))
 	must(client.ProduceSync(t.Context(),
 		&kgo.Record{Topic: "products", Key: []byte("tea"), Value: []byte(`{"category": "drinks", "price": 4}`)},
-		&kgo.Record{Topic: "orders", Value: []byte(`{"product": "tea", "quantity": 3}`), Timestamp: time.Date(2020, 1, 1, 0, 0, 7, 0, time.UTC)},
+		&kgo.Record{
+			Topic:     "orders",
+			Value:     []byte(`{"product": "tea", "quantity": 3}`),
+			Timestamp: time.Date(2020, 1, 1, 0, 0, 7, 0, time.UTC),
+		},
 	).FirstErr())
 
 	must(run(t.Context(), []string{"-b", seed, "-http", "127.0.0.1:0", "-state", t.TempDir(), "-to-end"}, io.Discard))

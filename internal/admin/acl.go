@@ -15,7 +15,9 @@ import (
 // The functions in this file send raw requests, because kadm does not support the User resource type.
 
 // ErrNoAuthorizer is returned for ACL requests to a cluster that has no authorizer.
-var ErrNoAuthorizer = errors.New("the cluster has no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on its nodes")
+var ErrNoAuthorizer = errors.New(
+	"the cluster has no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on its nodes",
+)
 
 // aclError is ResponseError, with ErrNoAuthorizer for the code SECURITY_DISABLED.
 func aclError(code int16, message *string) error {
@@ -28,7 +30,10 @@ func aclError(code int16, message *string) error {
 // CheckOperation returns an error if an operation does not apply to a type of resource.
 func CheckOperation(op acl.Operation, t acl.ResourceType) error {
 	if op != acl.All && !slices.Contains(acl.Operations(t), op) {
-		return ArgumentError{fmt.Errorf("operation %s is not valid for resource type %s: expected one of %v or ALL", op, t, acl.Operations(t))}
+		return ArgumentError{
+			fmt.Errorf("operation %s is not valid for resource type %s: expected one of %v or ALL",
+				op, t, acl.Operations(t)),
+		}
 	}
 	return nil
 }
@@ -52,8 +57,13 @@ func (c *Client) ListACLs(ctx context.Context) (all []acl.Binding, err error) {
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {
 			all = append(all, acl.Binding{
-				Type: acl.ResourceType(r.ResourceType), Name: r.ResourceName, Pattern: acl.Pattern(r.ResourcePatternType),
-				Principal: a.Principal, Host: a.Host, Operation: acl.Operation(a.Operation), Permission: acl.Permission(a.PermissionType),
+				Type:       acl.ResourceType(r.ResourceType),
+				Name:       r.ResourceName,
+				Pattern:    acl.Pattern(r.ResourcePatternType),
+				Principal:  a.Principal,
+				Host:       a.Host,
+				Operation:  acl.Operation(a.Operation),
+				Permission: acl.Permission(a.PermissionType),
 			})
 		}
 	}
@@ -70,8 +80,13 @@ func (c *Client) CreateACLs(ctx context.Context, add []acl.Binding) ([]acl.Bindi
 	for i := range add {
 		b := &add[i]
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType: kmsg.ACLResourceType(b.Type), ResourceName: b.Name, ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-			Principal: b.Principal, Host: b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.Permission),
+			ResourceType:        kmsg.ACLResourceType(b.Type),
+			ResourceName:        b.Name,
+			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
+			Principal:           b.Principal,
+			Host:                b.Host,
+			Operation:           kmsg.ACLOperation(b.Operation),
+			PermissionType:      kmsg.ACLPermissionType(b.Permission),
 		})
 	}
 	resp, err := req.RequestWith(ctx, c.cl)
@@ -95,8 +110,13 @@ func (c *Client) DeleteACLs(ctx context.Context, remove []acl.Binding) ([]acl.Bi
 	for i := range remove {
 		b := &remove[i]
 		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-			ResourceType: kmsg.ACLResourceType(b.Type), ResourceName: &b.Name, ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-			Principal: &b.Principal, Host: &b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.Permission),
+			ResourceType:        kmsg.ACLResourceType(b.Type),
+			ResourceName:        &b.Name,
+			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
+			Principal:           &b.Principal,
+			Host:                &b.Host,
+			Operation:           kmsg.ACLOperation(b.Operation),
+			PermissionType:      kmsg.ACLPermissionType(b.Permission),
 		})
 	}
 	resp, err := req.RequestWith(ctx, c.cl)

@@ -72,14 +72,31 @@ func readMetadata(ctx context.Context, cl *kgo.Client) (kadm.Metadata, error) {
 	}
 	meta := kadm.Metadata{Cluster: deref(resp.ClusterID), Controller: resp.ControllerID, Topics: kadm.TopicDetails{}}
 	for _, b := range resp.Brokers {
-		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{
+			NodeID: b.NodeID,
+			Host:   b.Host,
+			Port:   b.Port,
+			Rack:   b.Rack,
+		})
 	}
 	for _, t := range resp.Topics {
-		d := kadm.TopicDetail{Topic: deref(t.Topic), ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
+		d := kadm.TopicDetail{
+			Topic:      deref(t.Topic),
+			ID:         t.TopicID,
+			IsInternal: t.IsInternal,
+			Partitions: kadm.PartitionDetails{},
+			Err:        kerr.ErrorForCode(t.ErrorCode),
+		}
 		for _, p := range t.Partitions {
 			d.Partitions[p.Partition] = kadm.PartitionDetail{
-				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
+				Topic:           d.Topic,
+				Partition:       p.Partition,
+				Leader:          p.Leader,
+				LeaderEpoch:     p.LeaderEpoch,
+				Replicas:        p.Replicas,
+				ISR:             p.ISR,
+				OfflineReplicas: p.OfflineReplicas,
+				Err:             kerr.ErrorForCode(p.ErrorCode),
 			}
 		}
 		meta.Topics[d.Topic] = d
@@ -89,7 +106,9 @@ func readMetadata(ctx context.Context, cl *kgo.Client) (kadm.Metadata, error) {
 
 // listReassignments lists all running reassignments. It builds the request itself, because kadm
 // sends no request for an empty set of topics.
-func listReassignments(ctx context.Context, cl *kgo.Client) (map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error) {
+func listReassignments(ctx context.Context, cl *kgo.Client) (
+	map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error,
+) {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl) // null topics selects all topics
 	if err == nil {
 		err = ResponseError(resp.ErrorCode, resp.ErrorMessage)
@@ -133,7 +152,11 @@ func (s *Cluster) readBrokers(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-func (s *Cluster) addPartitions(meta kadm.Metadata, minISR map[string]int, moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition) error {
+func (s *Cluster) addPartitions(
+	meta kadm.Metadata,
+	minISR map[string]int,
+	moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition,
+) error {
 	for _, t := range meta.Topics.Sorted() {
 		if t.Err != nil {
 			return TopicError(t.Topic, t.Err)
@@ -147,7 +170,9 @@ func (s *Cluster) addPartitions(meta kadm.Metadata, minISR map[string]int, moves
 				st.assigned = m.Replicas
 				st.Adding = m.AddingReplicas
 				st.Removing = m.RemovingReplicas
-				st.Replicas = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.AddingReplicas, id) })
+				st.Replicas = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool {
+					return slices.Contains(m.AddingReplicas, id)
+				})
 			}
 			s.Partitions = append(s.Partitions, st)
 		}
@@ -185,7 +210,8 @@ func minISRs(ctx context.Context, adm *kadm.Client, topics []string) (map[string
 	}
 	for _, r := range configs {
 		if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // a topic may have been deleted since it was listed
-			return nil, fmt.Errorf("reading min.insync.replicas of topic %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+			return nil, fmt.Errorf("reading min.insync.replicas of topic %s: %w",
+				r.Name, WithMessage(r.Err, r.ErrMessage))
 		}
 		for _, c := range r.Configs {
 			if c.Key == "min.insync.replicas" && c.Value != nil {
@@ -218,7 +244,8 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, meta kadm.Met
 			continue
 		}
 		if r.Err != nil {
-			s.TasksErr = fmt.Errorf("cannot read whether broker %s is being drained: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+			s.TasksErr = fmt.Errorf("cannot read whether broker %s is being drained: %w",
+				r.Name, WithMessage(r.Err, r.ErrMessage))
 		}
 		for _, c := range r.Configs {
 			if c.Key == controller.TaskKey && c.Value != nil {

@@ -10,7 +10,9 @@ import (
 
 // PlanDeleteRecords returns the new log start offsets for a DeleteRecords request. before is the first
 // record to keep: an offset, a time in RFC 3339 format, or "latest" to keep none.
-func PlanDeleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string) (kadm.Offsets, error) {
+func PlanDeleteRecords(
+	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string,
+) (kadm.Offsets, error) {
 	at, number := strconv.ParseInt(before, 10, 64)
 	t, timed := ParseTime(before)
 	var places kadm.ListedOffsets
@@ -21,7 +23,10 @@ func PlanDeleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsS
 	case timed == nil:
 		places, err = ListEach(ctx, OffsetsAt(adm, t), scope.Topics())
 	default:
-		return nil, ArgumentError{fmt.Errorf("invalid --before %q: expected an offset, latest, or a time such as 2026-11-01T00:00:00Z", before)}
+		return nil, ArgumentError{
+			fmt.Errorf("invalid --before %q: expected an offset, latest, or a time such as 2026-11-01T00:00:00Z",
+				before),
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -42,7 +47,14 @@ func PlanDeleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsS
 		}
 	}
 	if number == nil && at > last { // probably a mistake, and it would delete every record
-		return nil, ArgumentError{fmt.Errorf("--before %d is beyond the highest end offset, %d; write a time as 2026-11-01T00:00:00Z, or use latest to delete all records", at, last)}
+		return nil, ArgumentError{
+			fmt.Errorf(
+				"--before %d is beyond the highest end offset, %d; "+
+					"write a time as 2026-11-01T00:00:00Z, or use latest to delete all records",
+				at,
+				last,
+			),
+		}
 	}
 	return cut, nil
 }

@@ -57,8 +57,15 @@ func (s *Cluster) placement() (found []Problem) {
 	}
 	if len(single) > 0 {
 		found = append(found, Problem{
-			Warn, fmt.Sprintf("%s with replication factor 1 (first: %s): a broker outage makes partitions unavailable, and a disk failure loses their records", human.Count(len(single), "topic", "topics"), single[0]),
-			fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", single[0], min(3, len(s.Brokers))),
+			Warn,
+			fmt.Sprintf(
+				"%s with replication factor 1 (first: %s): a broker outage makes partitions unavailable, "+
+					"and a disk failure loses their records",
+				human.Count(len(single), "topic", "topics"),
+				single[0],
+			),
+			fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
+				single[0], min(3, len(s.Brokers))),
 		})
 	}
 	most := s.Brokers[0]
@@ -76,7 +83,9 @@ func (s *Cluster) placement() (found []Problem) {
 	}
 	if most.Leaders > 2*least.Leaders+2 {
 		found = append(found, Problem{
-			Warn, fmt.Sprintf("leader imbalance: broker %d leads %s and broker %d only %d", most.ID, human.Count(most.Leaders, "partition", "partitions"), least.ID, least.Leaders),
+			Warn,
+			fmt.Sprintf("leader imbalance: broker %d leads %s and broker %d only %d",
+				most.ID, human.Count(most.Leaders, "partition", "partitions"), least.ID, least.Leaders),
 			"preview a fix with `ottla cluster rebalance`, or with Apache Kafka use `ottla cluster reassign`",
 		})
 	}
@@ -97,14 +106,26 @@ func (s *Cluster) impossibleFactors() (found []Problem) {
 		level           Level
 		effect          string
 	}{
-		{"offsets.topic.replication.factor", model.OffsetsTopic, Bad, model.OffsetsTopic + " cannot be created, so consumer groups are unavailable"},
-		{"transaction.state.log.replication.factor", model.TxnTopic, Warn, model.TxnTopic + " cannot be created, so transactions are unavailable"},
+		{
+			"offsets.topic.replication.factor",
+			model.OffsetsTopic,
+			Bad,
+			model.OffsetsTopic + " cannot be created, so consumer groups are unavailable",
+		},
+		{
+			"transaction.state.log.replication.factor",
+			model.TxnTopic,
+			Warn,
+			model.TxnTopic + " cannot be created, so transactions are unavailable",
+		},
 		{"default.replication.factor", "", Warn, "a topic can be created only with an explicit replication factor"},
 	} {
 		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
 		if n := s.factors[c.property]; n > live && !exists {
 			found = append(found, Problem{
-				c.level, fmt.Sprintf("%s=%d exceeds the %s: %s", c.property, n, human.Count(live, "live broker", "live brokers"), c.effect),
+				c.level,
+				fmt.Sprintf("%s=%d exceeds the %s: %s",
+					c.property, n, human.Count(live, "live broker", "live brokers"), c.effect),
 				"start more brokers, or lower it in the brokers' properties and restart them",
 			})
 		}
@@ -121,7 +142,9 @@ func (c *Client) checkDisks(ctx context.Context) (found []Problem, err error) {
 		where := fmt.Sprintf("log directory %s of broker %d", d.Dir, d.Broker)
 		if d.Err != nil {
 			found = append(found, Problem{
-				Bad, fmt.Sprintf("%s is offline (%v): its partitions are unavailable unless other brokers have replicas", where, d.Err),
+				Bad,
+				fmt.Sprintf("%s is offline (%v): its partitions are unavailable unless other brokers have replicas",
+					where, d.Err),
 				"check the disk and the broker's log, then restart the broker",
 			})
 		} else {
@@ -143,7 +166,9 @@ func checkSpace(where string, total, usable int64) []Problem {
 		level = Bad
 	}
 	return []Problem{{
-		level, fmt.Sprintf("low disk space: %s has %d%% free (%d MB), and writes are rejected when it is full", where, usable*100/total, usable/1e6),
+		level,
+		fmt.Sprintf("low disk space: %s has %d%% free (%d MB), and writes are rejected when it is full",
+			where, usable*100/total, usable/1e6),
 		"lower retention.ms or retention.bytes of large topics, or enlarge the disk",
 	}}
 }
@@ -158,7 +183,12 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 	defer func() {
 		for _, g := range listed {
 			if err := unread[g.Group]; err != nil {
-				found = append(found, Problem{Warn, fmt.Sprintf("%s could not be checked (first: %s): %v", human.Count(len(unread), "group", "groups"), g.Group, err), ""})
+				found = append(found, Problem{
+					Warn,
+					fmt.Sprintf("%s could not be checked (first: %s): %v",
+						human.Count(len(unread), "group", "groups"), g.Group, err),
+					"",
+				})
 				return
 			}
 		}
@@ -224,7 +254,9 @@ func (g *Group) stuck(was *Group) string {
 	}
 	var still []string
 	for _, p := range g.Partitions {
-		i := slices.IndexFunc(was.Partitions, func(q GroupPartition) bool { return q.Topic == p.Topic && q.Partition == p.Partition })
+		i := slices.IndexFunc(was.Partitions, func(q GroupPartition) bool {
+			return q.Topic == p.Topic && q.Partition == p.Partition
+		})
 		if i < 0 || p.Lag == nil || was.Partitions[i].Lag == nil {
 			continue
 		}
@@ -233,7 +265,8 @@ func (g *Group) stuck(was *Group) string {
 			continue // it has finished with records after its start offset
 		}
 		// The partition has lag in both samples, and its committed offset has not changed.
-		if q := was.Partitions[i]; *q.Lag > 0 && *p.Lag > 0 && (p.Committed == nil) == (q.Committed == nil) && (p.Committed == nil || *p.Committed == *q.Committed) {
+		if q := was.Partitions[i]; *q.Lag > 0 && *p.Lag > 0 && (p.Committed == nil) == (q.Committed == nil) &&
+			(p.Committed == nil || *p.Committed == *q.Committed) {
 			still = append(still, p.name())
 		}
 	}
@@ -244,7 +277,8 @@ func (g *Group) stuck(was *Group) string {
 	if g.Type == shareGroup {
 		symptom = "finishes no records"
 	}
-	return fmt.Sprintf("is stalled on %s (first: %s): it has members and lag, but %s", human.Count(len(still), "partition", "partitions"), still[0], symptom)
+	return fmt.Sprintf("is stalled on %s (first: %s): it has members and lag, but %s",
+		human.Count(len(still), "partition", "partitions"), still[0], symptom)
 }
 
 // longTxn is how long a transaction may be open before it is reported as long-running. For
@@ -273,7 +307,9 @@ func (c *Client) checkTransactions(ctx context.Context, s *Cluster) (found []Pro
 			})
 		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:
 			found = append(found, Problem{
-				Warn, fmt.Sprintf("long-running transaction: transactional id %s has been in a transaction since %s, and %s", o.Txn.ID, o.Txn.Started, held),
+				Warn,
+				fmt.Sprintf("long-running transaction: transactional id %s has been in a transaction since %s, and %s",
+					o.Txn.ID, o.Txn.Started, held),
 				fmt.Sprintf("run `ottla txn explain %s` for details", human.ShellWord(o.Txn.ID)),
 			})
 		}

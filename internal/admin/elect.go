@@ -23,7 +23,9 @@ type Election struct {
 // PlanElections returns the selected partitions that are not led by their preferred replica or, if
 // unclean is set, that have no leader. Those without a possible candidate are returned as blocked. A
 // nil selection is all partitions.
-func (s *Cluster) PlanElections(selection PartitionSet, unclean bool) (plan []Election, blocked []model.TopicPartition, err error) {
+func (s *Cluster) PlanElections(selection PartitionSet, unclean bool) (
+	plan []Election, blocked []model.TopicPartition, err error,
+) {
 	if err := s.checkSelection(selection); err != nil {
 		return nil, nil, err
 	}

@@ -34,9 +34,16 @@ func (e *UnreachableError) Error() string {
 		why = op.Err
 	}
 	if dns := (*net.DNSError)(nil); errors.As(why, &dns) {
-		return fmt.Sprintf("broker %d cannot be reached at its advertised address %s: host %q does not resolve on this machine; set its advertised.listeners to an address that clients can reach", e.Broker, e.Address, dns.Name)
+		return fmt.Sprintf(
+			"broker %d cannot be reached at its advertised address %s: host %q does not resolve on this machine; "+
+				"set its advertised.listeners to an address that clients can reach",
+			e.Broker,
+			e.Address,
+			dns.Name,
+		)
 	}
-	return fmt.Sprintf("broker %d cannot be reached at %s, the address in its advertised.listeners: %v", e.Broker, e.Address, why)
+	return fmt.Sprintf("broker %d cannot be reached at %s, the address in its advertised.listeners: %v",
+		e.Broker, e.Address, why)
 }
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
@@ -45,7 +52,9 @@ func (e *UnreachableError) Unwrap() error { return e.Err }
 // error messages because kgo does not export these errors.
 func IsUnsupported(err error) bool {
 	return errors.Is(err, kerr.UnsupportedVersion) ||
-		err != nil && (strings.Contains(err.Error(), "broker is too old") || strings.Contains(err.Error(), "request key is unknown"))
+		err != nil &&
+			(strings.Contains(err.Error(), "broker is too old") ||
+				strings.Contains(err.Error(), "request key is unknown"))
 }
 
 // ErrNoResult is the error for an item that is missing from a response. Without this check, a
@@ -55,10 +64,18 @@ var ErrNoResult = errors.New("the broker's response has no result for it")
 // TopicError adds the topic name to err, and a hint for the most common errors.
 func TopicError(topic string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`, or create it with `ottla topic create %s`", topic, human.ShellWord(topic))
+		return fmt.Errorf(
+			"topic %s does not exist; list topics with `ottla topic list`, or create it with `ottla topic create %s`",
+			topic,
+			human.ShellWord(topic),
+		)
 	}
 	if errors.Is(err, kerr.LeaderNotAvailable) {
-		return fmt.Errorf("topic %s: %w\nIf this persists, the partition is offline; `ottla doctor` shows the cause and how to recover", topic, err)
+		return fmt.Errorf(
+			"topic %s: %w\nIf this persists, the partition is offline; `ottla doctor` shows the cause and how to recover",
+			topic,
+			err,
+		)
 	}
 	return fmt.Errorf("topic %s: %w", topic, err)
 }
@@ -78,9 +95,11 @@ func GroupError(name string, err error) error {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return noGroup(name)
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return fmt.Errorf("group %s has members: stop its consumers first; `ottla group describe %s` shows them", name, human.ShellWord(name))
+		return fmt.Errorf("group %s has members: stop its consumers first; `ottla group describe %s` shows them",
+			name, human.ShellWord(name))
 	case errors.Is(err, kerr.CoordinatorNotAvailable):
-		return fmt.Errorf("group %s has no coordinator; run `ottla group explain %s` for the cause", name, human.ShellWord(name))
+		return fmt.Errorf("group %s has no coordinator; run `ottla group explain %s` for the cause",
+			name, human.ShellWord(name))
 	case errors.Is(err, kerr.GroupSubscribedToTopic):
 		return fmt.Errorf("group %s has members that are subscribed to the topic: stop them first", name)
 	}
@@ -89,13 +108,17 @@ func GroupError(name string, err error) error {
 
 // noGroup returns the error for a group that does not exist.
 func noGroup(name string) error {
-	return WithMessage(kerr.GroupIDNotFound, fmt.Sprintf("group %s does not exist; list groups with `ottla group list`", name))
+	return WithMessage(
+		kerr.GroupIDNotFound, fmt.Sprintf("group %s does not exist; list groups with `ottla group list`", name),
+	)
 }
 
 // txnError adds the transactional ID to err, and a hint if the ID does not exist.
 func txnError(id string, err error) error {
 	if errors.Is(err, kerr.TransactionalIDNotFound) {
-		return WithMessage(err, fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id))
+		return WithMessage(
+			err, fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id),
+		)
 	}
 	return fmt.Errorf("transactional id %s: %w", id, err)
 }
@@ -153,5 +176,6 @@ func (e brokerError) Unwrap() error { return e.code }
 func IsTransientGroupError(err error) bool {
 	var code *kerr.Error
 	return !errors.As(err, &code) || code.Retriable ||
-		errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.RebalanceInProgress)
+		errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) ||
+		errors.Is(err, kerr.RebalanceInProgress)
 }

@@ -27,7 +27,9 @@ const (
 )
 
 // errUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
-var errUnsupportedGroupType = errors.New("unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type")
+var errUnsupportedGroupType = errors.New(
+	"unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type",
+)
 
 // ListedGroup is one group in a ListGroups response.
 type ListedGroup struct {
@@ -56,7 +58,9 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 			continue
 		}
 		for _, g := range resp.Groups {
-			groups = append(groups, ListedGroup{g.Group, strings.ToLower(g.GroupType), g.ProtocolType, g.GroupState, shard.Meta.NodeID})
+			groups = append(groups, ListedGroup{
+				g.Group, strings.ToLower(g.GroupType), g.ProtocolType, g.GroupState, shard.Meta.NodeID,
+			})
 		}
 	}
 	sortBy(groups, func(a, b ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
@@ -110,7 +114,11 @@ type GroupPartition struct {
 func (g *Group) LagErr() error {
 	for _, p := range g.Partitions {
 		if p.Committed != nil && p.End == nil {
-			return fmt.Errorf("the end offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader", p.name(), human.ShellWord(p.Topic))
+			return fmt.Errorf(
+				"the end offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader",
+				p.name(),
+				human.ShellWord(p.Topic),
+			)
 		}
 	}
 	return nil
@@ -166,7 +174,9 @@ func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error)
 
 // groupMembers is members for classic, consumer and share groups.
 func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, error) {
-	if err := awaitCoordinator(ctx, func() error { return adm.FindGroupCoordinators(ctx, name)[name].Err }); err != nil {
+	if err := awaitCoordinator(ctx, func() error {
+		return adm.FindGroupCoordinators(ctx, name)[name].Err
+	}); err != nil {
 		return nil, err
 	}
 	described, err := adm.DescribeConsumerGroups(ctx, name)
@@ -221,9 +231,15 @@ func awaitCoordinator(ctx context.Context, find func() error) error {
 
 func newConsumerGroup(g *kadm.DescribedConsumerGroup) *Group {
 	out := &Group{
-		Members: []Member{}, Partitions: []GroupPartition{},
-		Group: g.Group, Type: consumerGroup, State: g.State, Protocol: g.AssignorName, Coordinator: g.Coordinator.NodeID,
-		Epoch: g.Epoch, TargetEpoch: g.AssignmentEpoch,
+		Members:     []Member{},
+		Partitions:  []GroupPartition{},
+		Group:       g.Group,
+		Type:        consumerGroup,
+		State:       g.State,
+		Protocol:    g.AssignorName,
+		Coordinator: g.Coordinator.NodeID,
+		Epoch:       g.Epoch,
+		TargetEpoch: g.AssignmentEpoch,
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{
@@ -298,8 +314,11 @@ func (g *Group) readOffsets(ctx context.Context, adm *kadm.Client) error {
 	for _, t := range all.Sorted() {
 		for _, p := range t.Partitions {
 			s := GroupPartition{
-				Topic: t.Topic, Partition: p,
-				Start: LookupOffset(listed.Starts, t.Topic, p), Stable: LookupOffset(listed.Stable, t.Topic, p), End: LookupOffset(listed.Ends, t.Topic, p),
+				Topic:     t.Topic,
+				Partition: p,
+				Start:     LookupOffset(listed.Starts, t.Topic, p),
+				Stable:    LookupOffset(listed.Stable, t.Topic, p),
+				End:       LookupOffset(listed.Ends, t.Topic, p),
 			}
 			if o, ok := committed.Lookup(t.Topic, p); ok && o.Err == nil && o.At >= 0 {
 				s.Committed = &o.At

@@ -27,8 +27,11 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 		second, err = c.DescribeGroup(ctx, name)
 		switch {
 		case errors.Is(err, kerr.GroupIDNotFound):
-			return nil, fmt.Errorf("group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
-				"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`", name)
+			return nil, fmt.Errorf(
+				"group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
+					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`",
+				name,
+			)
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
 			return []Finding{{
 				"The group's coordinator has just started or changed, and is loading the group's offsets from the log.",
@@ -36,8 +39,10 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 			}}, nil
 		case errors.Is(err, kerr.CoordinatorNotAvailable):
 			return []Finding{{
-				"The group has no coordinator: the partition of " + model.OffsetsTopic + " that stores it has no leader, or that topic cannot be created.",
-				"check with `ottla topic describe " + model.OffsetsTopic + "`; start the brokers that are down, or as many brokers as offsets.topic.replication.factor requires",
+				"The group has no coordinator: the partition of " + model.OffsetsTopic +
+					" that stores it has no leader, or that topic cannot be created.",
+				"check with `ottla topic describe " + model.OffsetsTopic +
+					"`; start the brokers that are down, or as many brokers as offsets.topic.replication.factor requires",
 			}}, nil
 		case err != nil:
 			return nil, GroupError(name, err)
@@ -62,7 +67,8 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	}))
 	if unread != nil {
 		found = append(found, Finding{
-			fmt.Sprintf("The times of the last commit and rebalance are unknown, because %s cannot be read: %v.", model.OffsetsTopic, unread),
+			fmt.Sprintf("The times of the last commit and rebalance are unknown, because %s cannot be read: %v.",
+				model.OffsetsTopic, unread),
 			"run this command as a user with Read permission on that topic; if the topic is large, raise --timeout",
 		})
 	}
@@ -84,7 +90,9 @@ func (g *Group) compare(now *Group, interval time.Duration, readLog func() *grou
 	for i := range now.Partitions {
 		p := &now.Partitions[i]
 		var was *GroupPartition
-		j := slices.IndexFunc(g.Partitions, func(q GroupPartition) bool { return q.Topic == p.Topic && q.Partition == p.Partition })
+		j := slices.IndexFunc(g.Partitions, func(q GroupPartition) bool {
+			return q.Topic == p.Topic && q.Partition == p.Partition
+		})
 		if j >= 0 {
 			was = &g.Partitions[j]
 		}
@@ -107,21 +115,47 @@ func (g *Group) stateFindings(still bool, interval time.Duration, readLog func()
 			what += fmt.Sprintf("; it is %s behind", human.Count(lag, "record", "records"))
 		}
 		if g.Type == shareGroup {
-			return []Finding{{what + ".", "start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) + "`; if they are running, check their logs for why they cannot join"}}
+			return []Finding{
+				{
+					what + ".",
+					"start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) +
+						"`; if they are running, check their logs for why they cannot join",
+				},
+			}
 		}
-		return []Finding{{what + ".", "start its consumers, with group.id=" + g.Group + "; if they are running, check their logs for why they cannot join"}}
+		return []Finding{
+			{
+				what + ".",
+				"start its consumers, with group.id=" + g.Group +
+					"; if they are running, check their logs for why they cannot join",
+			},
+		}
 	case "PreparingRebalance":
 		return []Finding{{
-			fmt.Sprintf("The group is rebalancing%s: it is waiting for its members to rejoin, and consumption is paused. %s", long, g.describeAwaited(readLog(), time.Now())),
-			"a member rejoins on its next poll, so one that is slow to process a batch delays the whole group; it is removed after the group's longest max.poll.interval.ms (the rebalance timeout)",
+			fmt.Sprintf(
+				"The group is rebalancing%s: it is waiting for its members to rejoin, and consumption is paused. %s",
+				long,
+				g.describeAwaited(readLog(), time.Now()),
+			),
+			"a member rejoins on its next poll, so one that is slow to process a batch delays the whole group; " +
+				"it is removed after the group's longest max.poll.interval.ms (the rebalance timeout)",
 		}}
 	case "CompletingRebalance":
 		return []Finding{{
-			fmt.Sprintf("The group is rebalancing%s: all members have joined and are waiting for the group leader's assignment. Members: %s.", long, g.memberNames()),
+			fmt.Sprintf(
+				"The group is rebalancing%s: all members have joined and are waiting for the group leader's assignment. Members: %s.",
+				long,
+				g.memberNames(),
+			),
 			"if this persists, the group leader is stuck; it is removed after its session timeout",
 		}}
 	case "Assigning":
-		return []Finding{{fmt.Sprintf("The coordinator is computing the assignment for epoch %d%s.", g.Epoch, long), "wait; no action is needed"}}
+		return []Finding{
+			{
+				fmt.Sprintf("The coordinator is computing the assignment for epoch %d%s.", g.Epoch, long),
+				"wait; no action is needed",
+			},
+		}
 	}
 	return nil
 }
@@ -133,8 +167,13 @@ func (g *Group) describeAwaited(l *groupLog, now time.Time) string {
 	if len(before) == 0 {
 		return fmt.Sprintf("Known members: %s.", g.memberNames())
 	}
-	text := fmt.Sprintf("Brokers do not report which members have rejoined; first check the members of generation %d, formed at %s (%s): %s.",
-		l.generation.Generation, l.written, ago(l.written, now), strings.Join(before, "; "))
+	text := fmt.Sprintf(
+		"Brokers do not report which members have rejoined; first check the members of generation %d, formed at %s (%s): %s.",
+		l.generation.Generation,
+		l.written,
+		ago(l.written, now),
+		strings.Join(before, "; "),
+	)
 	if len(since) > 0 {
 		text += fmt.Sprintf(" New members since then: %s.", strings.Join(since, ", "))
 	}
@@ -188,8 +227,16 @@ func (g *Group) memberFindings() (found []Finding) {
 		switch {
 		case g.Type != classicGroup && surplus.count() > 0:
 			found = append(found, Finding{
-				fmt.Sprintf("Member %s has not yet revoked %s, which the target assignment gives to other members: its epoch is %d, and the group's is %d.", m.name(), surplus, m.Epoch, g.Epoch),
-				"it revokes them on its next poll; if this persists, check what it is processing: it is removed after its max.poll.interval.ms (the rebalance timeout)",
+				fmt.Sprintf(
+					"Member %s has not yet revoked %s, which the target assignment gives to other members: "+
+						"its epoch is %d, and the group's is %d.",
+					m.name(),
+					surplus,
+					m.Epoch,
+					g.Epoch,
+				),
+				"it revokes them on its next poll; if this persists, check what it is processing: " +
+					"it is removed after its max.poll.interval.ms (the rebalance timeout)",
 			})
 		case g.Type != classicGroup && missing.count() > 0:
 			found = append(found, Finding{
@@ -212,7 +259,8 @@ func (g *Group) idleFinding(m *Member) Finding {
 	}
 	if mine == 0 {
 		return Finding{
-			fmt.Sprintf("Member %s has no partitions: none of its subscribed topics exists.", m.name()), "check its subscription",
+			fmt.Sprintf("Member %s has no partitions: none of its subscribed topics exists.", m.name()),
+			"check its subscription",
 		}
 	}
 	return Finding{
@@ -241,18 +289,37 @@ func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration
 	switch {
 	case p.End == nil:
 		return []Finding{{
-			fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.", p.name()),
+			fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.",
+				p.name()),
 			fmt.Sprintf("check with `ottla topic describe %s`", human.ShellWord(p.Topic)),
 		}}
 	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
 		return []Finding{{
-			fmt.Sprintf("%s: the committed offset %d is before the log start offset %d: the records in between were deleted before they were consumed.", p.name(), *p.Committed, *p.Start),
-			"consumers reset their position according to auto.offset.reset, or fail if it is none; increase the retention to keep unconsumed records longer",
+			fmt.Sprintf(
+				"%s: the committed offset %d is before the log start offset %d: "+
+					"the records in between were deleted before they were consumed.",
+				p.name(),
+				*p.Committed,
+				*p.Start,
+			),
+			"consumers reset their position according to auto.offset.reset, or fail if it is none; " +
+				"increase the retention to keep unconsumed records longer",
 		}}
 	case p.Committed != nil && *p.Committed > *p.End:
 		return []Finding{{
-			fmt.Sprintf("%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.", p.name(), *p.Committed, *p.End),
-			fmt.Sprintf("consumers reset their position according to auto.offset.reset; to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`", human.ShellWord(g.Group), p.Topic, p.Partition),
+			fmt.Sprintf(
+				"%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.",
+				p.name(),
+				*p.Committed,
+				*p.End,
+			),
+			fmt.Sprintf(
+				"consumers reset their position according to auto.offset.reset; "+
+					"to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`",
+				human.ShellWord(g.Group),
+				p.Topic,
+				p.Partition,
+			),
 		}}
 	case g.State != "Stable" && g.State != "Reconciling":
 		return nil // stateFindings already explains why the group is not consuming
@@ -274,28 +341,62 @@ func (g *Group) lagFindings(was, p *GroupPartition, interval time.Duration, read
 	switch {
 	case p.Stable != nil && *p.Stable < *p.End && *begin >= *p.Stable:
 		return []Finding{{
-			fmt.Sprintf("%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.", p.name(), *p.Stable, *p.End),
+			fmt.Sprintf(
+				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
+				p.name(),
+				*p.Stable,
+				*p.End,
+			),
 			fmt.Sprintf("run `ottla txn explain %s` to identify its producer", p.name()),
 		}}
 	case moved && was.Committed == nil:
-		return []Finding{{fmt.Sprintf("%s is progressing: its first committed offset is %d, with a lag of %s.", p.name(), *begin, human.Count(*p.End-*begin, "record", "records")), ""}}
+		return []Finding{
+			{
+				fmt.Sprintf("%s is progressing: its first committed offset is %d, with a lag of %s.",
+					p.name(), *begin, human.Count(*p.End-*begin, "record", "records")),
+				"",
+			},
+		}
 	case moved:
-		return []Finding{{fmt.Sprintf("%s is progressing: %s committed in %v, with a remaining lag of %d.", p.name(), human.Count(*begin-*was.Committed, "record", "records"), interval, *p.End-*begin), ""}}
+		return []Finding{
+			{
+				fmt.Sprintf("%s is progressing: %s committed in %v, with a remaining lag of %d.",
+					p.name(), human.Count(*begin-*was.Committed, "record", "records"), interval, *p.End-*begin),
+				"",
+			},
+		}
 	case i < 0:
 		return []Finding{{
-			fmt.Sprintf("%s has a lag of %s and is not assigned to any member.", p.name(), human.Count(*p.End-*begin, "record", "records")),
+			fmt.Sprintf("%s has a lag of %s and is not assigned to any member.",
+				p.name(), human.Count(*p.End-*begin, "record", "records")),
 			"if a rebalance is in progress, it will assign the partition; otherwise no member subscribes to the topic any more",
 		}}
 	case p.Committed == nil:
 		return []Finding{{
-			fmt.Sprintf("%s: member %s owns it but has never committed an offset; the partition has %s.", p.name(), g.Members[i].name(), human.Count(*p.End-*begin, "record", "records")),
-			"with auto.offset.reset=latest it reads only new records; otherwise it is stuck on the first records, or does not commit (enable.auto.commit=false)",
+			fmt.Sprintf("%s: member %s owns it but has never committed an offset; the partition has %s.",
+				p.name(), g.Members[i].name(), human.Count(*p.End-*begin, "record", "records")),
+			"with auto.offset.reset=latest it reads only new records; " +
+				"otherwise it is stuck on the first records, or does not commit (enable.auto.commit=false)",
 		}}
 	}
 	return []Finding{{
-		fmt.Sprintf("%s: member %s owns it, is %s behind, and has committed nothing in %v: the committed offset is still %d.%s",
-			p.name(), g.Members[i].name(), human.Count(*p.End-*begin, "record", "records"), interval, *begin, readLog().lastCommit(p, time.Now())),
-		fmt.Sprintf("check this client: it is still processing the record at offset %d, cannot deserialize it, or does not commit; `ottla consume %s -p %d --from %d -n 1` shows the record", *begin, p.Topic, p.Partition, *begin),
+		fmt.Sprintf(
+			"%s: member %s owns it, is %s behind, and has committed nothing in %v: the committed offset is still %d.%s",
+			p.name(),
+			g.Members[i].name(),
+			human.Count(*p.End-*begin, "record", "records"),
+			interval,
+			*begin,
+			readLog().lastCommit(p, time.Now()),
+		),
+		fmt.Sprintf(
+			"check this client: it is still processing the record at offset %d, cannot deserialize it, "+
+				"or does not commit; `ottla consume %s -p %d --from %d -n 1` shows the record",
+			*begin,
+			p.Topic,
+			p.Partition,
+			*begin,
+		),
 	}}
 }
 
@@ -312,7 +413,11 @@ func pendingFindings(ctx context.Context, adm *kadm.Client, g *Group) ([]Finding
 		return nil, nil
 	}
 	found := []Finding{{
-		fmt.Sprintf("Offset commits for %s are pending in an open transaction: they are not in effect yet, and a consumer that starts now waits for them.", pending),
+		fmt.Sprintf(
+			"Offset commits for %s are pending in an open transaction: they are not in effect yet, "+
+				"and a consumer that starts now waits for them.",
+			pending,
+		),
 		"the transaction must commit or abort; see the following findings",
 	}}
 	details, err := adm.ListTopicsWithInternal(ctx, model.OffsetsTopic)

@@ -33,7 +33,11 @@ type groupLog struct {
 // readGroupLog reads the partition of __consumer_offsets that stores a group, within the client's
 // timeout.
 func (c *Client) readGroupLog(ctx context.Context, group string) *groupLog {
-	l := &groupLog{group: group, commits: make(map[model.TopicPartition]kmsg.OffsetCommitValue), open: make(map[int64][]batch.Record)}
+	l := &groupLog{
+		group:   group,
+		commits: make(map[model.TopicPartition]kmsg.OffsetCommitValue),
+		open:    make(map[int64][]batch.Record),
+	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	if err := l.read(ctx, c.cl); err != nil {
@@ -94,7 +98,9 @@ const firstBatch = 1
 // fetchRaw fetches a partition's raw batches, starting with the one that contains offset at. A
 // regular consumer is not used because it would wait forever for the end offset if compaction has
 // removed the last records.
-func fetchRaw(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64, maxBytes int32) ([]byte, error) {
+func fetchRaw(
+	ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64, maxBytes int32,
+) ([]byte, error) {
 	req := kmsg.NewPtrFetchRequest()
 	t := kmsg.NewFetchRequestTopic()
 	fp := kmsg.NewFetchRequestTopicPartition()
@@ -197,7 +203,9 @@ func (l *groupLog) lastGeneration(members []Member) (before, since []string) {
 	}
 	for i := range members {
 		m := &members[i]
-		at := slices.IndexFunc(l.generation.Members, func(was kmsg.GroupMetadataValueMember) bool { return was.MemberID == m.ID })
+		at := slices.IndexFunc(l.generation.Members, func(was kmsg.GroupMetadataValueMember) bool {
+			return was.MemberID == m.ID
+		})
 		if at < 0 {
 			since = append(since, m.name())
 			continue

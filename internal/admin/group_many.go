@@ -62,7 +62,10 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 		}
 	}
 	for coordinator, names := range streams { // the client does not split this request
-		resp, _ := (&kmsg.StreamsGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}).RequestWith(ctx, c.cl.Broker(int(coordinator)))
+		resp, _ := (&kmsg.StreamsGroupDescribeRequest{
+			Groups:                      names,
+			IncludeAuthorizedOperations: true,
+		}).RequestWith(ctx, c.cl.Broker(int(coordinator)))
 		for _, g := range deref(resp).Groups {
 			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
 		}

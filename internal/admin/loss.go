@@ -58,9 +58,17 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 	case meta.Leader >= 0 && (best < 0 || len(plan.Replicas[best].Lost) == 0):
 		return &Loss{Leader: meta.Leader}, nil
 	case best >= 0 && len(meta.ISR) > 1:
-		return nil, fmt.Errorf("%s: the leadership is moving from broker %d to a complete replica; retry in a few seconds", tp, meta.Leader)
+		return nil, fmt.Errorf(
+			"%s: the leadership is moving from broker %d to a complete replica; retry in a few seconds",
+			tp,
+			meta.Leader,
+		)
 	case len(plan.Replicas) == 0:
-		return nil, fmt.Errorf("%s: no replica is available: start one of the brokers %v (Apache Kafka brokers need kafka-leader-election.sh instead)", tp, plan.Unavailable)
+		return nil, fmt.Errorf(
+			"%s: no replica is available: start one of the brokers %v (Apache Kafka brokers need kafka-leader-election.sh instead)",
+			tp,
+			plan.Unavailable,
+		)
 	case best < 0:
 		var reports []broker.Integrity
 		for _, r := range plan.Replicas {
@@ -80,7 +88,8 @@ func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err 
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	if leader, err = makeLeader(ctx, c.cl, plan.Best); err != nil {
-		return -1, fmt.Errorf("%s: accepting the loss on broker %d: %w", plan.Best.TopicPartition, plan.Best.Broker, err)
+		return -1, fmt.Errorf("%s: accepting the loss on broker %d: %w",
+			plan.Best.TopicPartition, plan.Best.Broker, err)
 	}
 	return leader, nil
 }
@@ -116,7 +125,9 @@ func (r Replica) LostOffsets() string {
 
 // readIntegrity returns a broker's integrity report for one partition or, if only is nil, for all
 // of its replicas that are or were corrupt. Apache Kafka brokers return no reports.
-func readIntegrity(ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition) (found []Replica, err error) {
+func readIntegrity(
+	ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition,
+) (found []Replica, err error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.UnknownTags.Set(feature.IntegrityTag, nil)
 	if only != nil {
@@ -132,7 +143,9 @@ func readIntegrity(ctx context.Context, cl *kgo.Client, id int32, only *model.To
 	resp.UnknownTags.Each(func(tag uint32, dir []byte) {
 		if tag == feature.IntegrityTag {
 			found = append(found, Replica{
-				Integrity: broker.Integrity{Quarantine: string(dir)}, TopicPartition: model.TopicPartition{Topic: model.MetadataTopic}, Broker: id,
+				Integrity:      broker.Integrity{Quarantine: string(dir)},
+				TopicPartition: model.TopicPartition{Topic: model.MetadataTopic},
+				Broker:         id,
 			})
 		}
 	})
@@ -140,7 +153,11 @@ func readIntegrity(ctx context.Context, cl *kgo.Client, id int32, only *model.To
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
 				p.UnknownTags.Each(func(tag uint32, value []byte) {
-					r := Replica{TopicPartition: model.TopicPartition{Topic: t.Topic, Partition: p.Partition}, Broker: id, dir: d.Dir}
+					r := Replica{
+						TopicPartition: model.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+						Broker:         id,
+						dir:            d.Dir,
+					}
 					if tag == feature.IntegrityTag && json.Unmarshal(value, &r.Integrity) == nil {
 						found = append(found, r)
 					}
@@ -152,7 +169,9 @@ func readIntegrity(ctx context.Context, cl *kgo.Client, id int32, only *model.To
 }
 
 // PartitionMetadata returns a partition's current metadata, its topic's id and the ids of the live brokers.
-func PartitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (p kmsg.MetadataResponseTopicPartition, topic [16]byte, live []int32, err error) {
+func PartitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (
+	p kmsg.MetadataResponseTopicPartition, topic [16]byte, live []int32, err error,
+) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &tp.Topic}}
 	resp, err := req.RequestWith(ctx, cl)
@@ -181,7 +200,12 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 	if len(r.Lost) > 0 {
 		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 		req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
-		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: r.dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}}}}
+		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
+			{
+				Dir:    r.dir,
+				Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}},
+			},
+		}
 		resp, err := req.RequestWith(ctx, cl.Broker(int(r.Broker)))
 		if err != nil {
 			return -1, err
@@ -257,15 +281,29 @@ func (c *Client) checkCorruption(ctx context.Context, s *Cluster) (found []Probl
 }
 
 func (r Replica) problem(leader int32) Problem {
-	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s", r.TopicPartition, r.Broker, r.LostOffsets())
+	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
+		r.TopicPartition, r.Broker, r.LostOffsets())
 	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
 	switch {
 	case len(r.Lost) == 0:
-		return Problem{Warn, fmt.Sprintf("corruption was found in %s on broker %d, which is back in service", r.TopicPartition, r.Broker), "check the disk, then delete " + r.Quarantine}
+		return Problem{
+			Warn,
+			fmt.Sprintf("corruption was found in %s on broker %d, which is back in service",
+				r.TopicPartition, r.Broker),
+			"check the disk, then delete " + r.Quarantine,
+		}
 	case leader == r.Broker:
-		return Problem{Bad, what + ", and reading them fails", "restore the partition's directory from a backup, or skip them with " + command}
+		return Problem{
+			Bad,
+			what + ", and reading them fails",
+			"restore the partition's directory from a backup, or skip them with " + command,
+		}
 	case leader < 0:
-		return Problem{Bad, what + ", and no complete replica is available", "start the other replicas' brokers, or accept the loss with " + command}
+		return Problem{
+			Bad,
+			what + ", and no complete replica is available",
+			"start the other replicas' brokers, or accept the loss with " + command,
+		}
 	}
 	return Problem{Warn, fmt.Sprintf("%s and is being repaired from broker %d", what, leader), "check the disk"}
 }

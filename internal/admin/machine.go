@@ -41,9 +41,17 @@ func CheckMachine(dir string) (Machine, error) {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return Machine{}, fmt.Errorf("reading the open file limit: %w", err)
 	}
-	found := slices.Concat(checkSpace("directory "+dir+" on this machine", total, usable), checkFsync(dir, flush), checkFileLimit(limit.Max))
+	found := slices.Concat(
+		checkSpace("directory "+dir+" on this machine", total, usable),
+		checkFsync(dir, flush),
+		checkFileLimit(limit.Max),
+	)
 	if !clockSynchronized() {
-		found = append(found, Problem{Warn, "this machine's clock is not synchronized: retention, timestamps and token expiry depend on it", "run chrony or systemd-timesyncd"})
+		found = append(found, Problem{
+			Warn,
+			"this machine's clock is not synchronized: retention, timestamps and token expiry depend on it",
+			"run chrony or systemd-timesyncd",
+		})
 	}
 	return Machine{found, flush}, nil
 }
@@ -78,8 +86,11 @@ func checkFsync(dir string, took time.Duration) []Problem {
 		return nil
 	}
 	return []Problem{{
-		Warn, fmt.Sprintf("slow fsync: it takes %v in %s, and every acknowledgement waits for one", took.Round(time.Millisecond), dir),
-		"use a disk with a power-protected cache (under 1 ms), or set log.flush.interval.messages=9223372036854775807 to rely on replication instead, as Apache Kafka does",
+		Warn,
+		fmt.Sprintf("slow fsync: it takes %v in %s, and every acknowledgement waits for one",
+			took.Round(time.Millisecond), dir),
+		"use a disk with a power-protected cache (under 1 ms), " +
+			"or set log.flush.interval.messages=9223372036854775807 to rely on replication instead, as Apache Kafka does",
 	}}
 }
 
@@ -88,7 +99,9 @@ func checkFileLimit(limit uint64) []Problem {
 		return nil
 	}
 	return []Problem{{
-		Warn, fmt.Sprintf("the open file limit on this machine is %d, too low for a node with many partitions or clients", limit),
+		Warn,
+		fmt.Sprintf("the open file limit on this machine is %d, too low for a node with many partitions or clients",
+			limit),
 		fmt.Sprintf("set LimitNOFILE=%d in the systemd unit, or raise ulimit -n", wantedFiles),
 	}}
 }
@@ -104,7 +117,12 @@ func checkClockSkew(ahead time.Duration) []Problem {
 		which = "behind"
 	}
 	return []Problem{{
-		Warn, fmt.Sprintf("clock skew: the active controller's clock is %v %s this machine's, which affects timestamps and retention", ahead.Abs().Round(100*time.Millisecond), which),
+		Warn,
+		fmt.Sprintf(
+			"clock skew: the active controller's clock is %v %s this machine's, which affects timestamps and retention",
+			ahead.Abs().Round(100*time.Millisecond),
+			which,
+		),
 		"synchronize both clocks",
 	}}
 }

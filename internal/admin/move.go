@@ -41,12 +41,16 @@ type Progress struct {
 const pollInterval = 500 * time.Millisecond
 
 // ErrInterrupted is returned by the Await functions when their context is done.
-var ErrInterrupted = errors.New("interrupted; the moves that have started continue, and `ottla cluster status` shows them")
+var ErrInterrupted = errors.New(
+	"interrupted; the moves that have started continue, and `ottla cluster status` shows them",
+)
 
 // poll reads the cluster state until remaining reports completion, and returns the last state.
 // Completion must be seen twice in a row, because replica lists come from a broker, whose metadata
 // may lag behind the active controller, which lists the reassignments. progress may be nil.
-func (c *Client) poll(ctx context.Context, total int, progress func(Progress), remaining func(*Cluster) (int, bool)) (*Cluster, error) {
+func (c *Client) poll(
+	ctx context.Context, total int, progress func(Progress), remaining func(*Cluster) (int, bool),
+) (*Cluster, error) {
 	for wasDone := false; ; {
 		s, err := c.DescribeCluster(ctx)
 		if ctx.Err() != nil {

@@ -52,7 +52,12 @@ func ListEach(ctx context.Context, list ListFunc, topics []string) (kadm.ListedO
 				listed[t.Topic] = make(map[int32]kadm.ListedOffset)
 			}
 			for _, p := range t.Partitions {
-				listed[t.Topic][p.Partition] = kadm.ListedOffset{Topic: t.Topic, Partition: p.Partition, Offset: -1, Err: shard.Err}
+				listed[t.Topic][p.Partition] = kadm.ListedOffset{
+					Topic:     t.Topic,
+					Partition: p.Partition,
+					Offset:    -1,
+					Err:       shard.Err,
+				}
 			}
 		}
 	}
@@ -73,7 +78,8 @@ func OffsetOf(l kadm.ListedOffsets, topic string, p int32) (int64, error) {
 	case o.Err == nil:
 		return o.Offset, nil
 	}
-	return 0, fmt.Errorf("cannot list the offsets of %s-%d: %w; `ottla topic describe %[1]s` shows its leader", topic, p, o.Err)
+	return 0, fmt.Errorf("cannot list the offsets of %s-%d: %w; `ottla topic describe %[1]s` shows its leader",
+		topic, p, o.Err)
 }
 
 // LookupOffset is like OffsetOf, but returns nil if the offset is unknown.
@@ -140,7 +146,10 @@ func ListOffsets(ctx context.Context, list ListFunc, topic string, wanted []int3
 			out[o.Partition] = o.Offset
 		}
 	})
-	missing := func(p int32) bool { _, ok := out[p]; return !ok }
+	missing := func(p int32) bool {
+		_, ok := out[p]
+		return !ok
+	}
 	if err != nil && (len(wanted) == 0 || slices.ContainsFunc(wanted, missing)) {
 		return nil, TopicError(topic, err)
 	}
@@ -168,7 +177,9 @@ func ParseSelection(args []string) (PartitionSet, error) {
 		for number := range strings.SplitSeq(list, ",") {
 			p, err := strconv.ParseInt(number, 10, 32)
 			if err != nil {
-				return nil, ArgumentError{fmt.Errorf("invalid topic %q: expected TOPIC or TOPIC:PARTITIONS, as in orders:0,1", arg)}
+				return nil, ArgumentError{
+					fmt.Errorf("invalid topic %q: expected TOPIC or TOPIC:PARTITIONS, as in orders:0,1", arg),
+				}
 			}
 			selection[topic] = append(selection[topic], int32(p))
 		}
@@ -183,7 +194,9 @@ func ParseSelection(args []string) (PartitionSet, error) {
 
 // ParseTime parses a date, or a date with a time. Without a zone it is UTC, like all printed times.
 func ParseTime(s string) (t time.Time, err error) {
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly} {
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
+	} {
 		if t, err = time.Parse(layout, strings.Replace(s, " ", "T", 1)); err == nil {
 			break
 		}

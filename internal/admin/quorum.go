@@ -63,13 +63,18 @@ func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
 	endpoints := make(map[int32][]string)
 	for _, n := range resp.Nodes {
 		for _, l := range n.Listeners {
-			endpoints[n.NodeID] = append(endpoints[n.NodeID], l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
+			endpoints[n.NodeID] = append(
+				endpoints[n.NodeID], l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))),
+			)
 		}
 	}
 	q := &Quorum{Leader: p.LeaderID, Epoch: p.LeaderEpoch, HighWatermark: p.HighWatermark}
 	for i, s := range slices.Concat(p.CurrentVoters, p.Observers) {
 		id := model.UUID(s.ReplicaDirectoryID)
-		r := QuorumReplica{s.ReplicaID, RoleFollower, id, id.String(), s.LogEndOffset, 0, endpoints[s.ReplicaID], s.LastFetchTimestamp, s.LastCaughtUpTimestamp}
+		r := QuorumReplica{
+			s.ReplicaID, RoleFollower, id, id.String(), s.LogEndOffset, 0, endpoints[s.ReplicaID],
+			s.LastFetchTimestamp, s.LastCaughtUpTimestamp,
+		}
 		if i >= len(p.CurrentVoters) {
 			r.Role = RoleObserver
 			r.Endpoints = nil
@@ -134,7 +139,12 @@ func (q *Quorum) CheckRemoval(id int32) error {
 	case len(remaining) == 0:
 		return fmt.Errorf("node %d is the only voter and cannot be removed", id)
 	case 2*len(down) >= len(remaining):
-		return fmt.Errorf("the quorum would lose its majority without node %d, because the leader has no contact with the voters %v; start or remove those first", id, down)
+		return fmt.Errorf(
+			"the quorum would lose its majority without node %d, "+
+				"because the leader has no contact with the voters %v; start or remove those first",
+			id,
+			down,
+		)
 	}
 	return nil
 }
@@ -143,7 +153,8 @@ func (q *Quorum) CheckRemoval(id int32) error {
 // disk a node can be listed twice; the candidate is the replica that fetched last.
 func (q *Quorum) Candidate(id int32) (found QuorumReplica, err error) {
 	if _, err := q.Voter(id); err == nil {
-		return found, fmt.Errorf("node %d is already a voter; after a change of its disk, remove the old voter first", id)
+		return found, fmt.Errorf("node %d is already a voter; after a change of its disk, remove the old voter first",
+			id)
 	}
 	for _, r := range q.Replicas {
 		if r.ID == id && (found.Role == "" || r.LastFetch > found.LastFetch) {
@@ -151,7 +162,10 @@ func (q *Quorum) Candidate(id int32) (found QuorumReplica, err error) {
 		}
 	}
 	if found.Role == "" {
-		return found, fmt.Errorf("node %d is not an observer of the quorum; start it first, with the controller role and controller.quorum.bootstrap.servers", id)
+		return found, fmt.Errorf(
+			"node %d is not an observer of the quorum; start it first, with the controller role and controller.quorum.bootstrap.servers",
+			id,
+		)
 	}
 	return found, nil
 }
@@ -163,9 +177,16 @@ func ParseEndpoints(words []string) (listeners []kmsg.AddRaftVoterRequestListene
 		host, port, splitErr := net.SplitHostPort(addr)
 		n, portErr := strconv.ParseUint(port, 10, 16)
 		if errors.Join(splitErr, portErr) != nil || name == "" || host == "" || n == 0 {
-			return nil, ArgumentError{fmt.Errorf("invalid endpoint %q: expected LISTENER://host:port, such as CONTROLLER://node-4:9093", word)}
+			return nil, ArgumentError{
+				fmt.Errorf("invalid endpoint %q: expected LISTENER://host:port, such as CONTROLLER://node-4:9093",
+					word),
+			}
 		}
-		listeners = append(listeners, kmsg.AddRaftVoterRequestListener{Name: strings.ToUpper(name), Host: host, Port: uint16(n)})
+		listeners = append(listeners, kmsg.AddRaftVoterRequestListener{
+			Name: strings.ToUpper(name),
+			Host: host,
+			Port: uint16(n),
+		})
 	}
 	return listeners, nil
 }

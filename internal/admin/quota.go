@@ -71,7 +71,12 @@ func (c *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (items []Qu
 	sortBy(items, func(a, b Quota) int {
 		x := a.Entity()
 		y := b.Entity()
-		return cmp.Or(cmp.Compare(x.IP, y.IP), cmp.Compare(x.User, y.User), cmp.Compare(x.Client, y.Client), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(
+			cmp.Compare(x.IP, y.IP),
+			cmp.Compare(x.User, y.User),
+			cmp.Compare(x.Client, y.Client),
+			cmp.Compare(a.Key, b.Key),
+		)
 	})
 	return items, nil
 }

@@ -51,7 +51,8 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 		return nil, fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`", spec.Topic)
 	}
 	if len(parts) < len(spec.Partitions) {
-		return nil, fmt.Errorf("topic %s does not have all of the partitions %s", spec.Topic, human.IDs(spec.Partitions))
+		return nil, fmt.Errorf("topic %s does not have all of the partitions %s",
+			spec.Topic, human.IDs(spec.Partitions))
 	}
 	if err := s.checkBrokers(spec.To); err != nil {
 		return nil, err
@@ -113,7 +114,8 @@ func (c *Client) StartReassignment(ctx context.Context, plan *Reassignment) erro
 		}
 	}
 	if n := len(moves) - len(errs); len(errs) > 0 && n > 0 {
-		errs = append(errs, fmt.Errorf("the change was accepted for %s", human.Count(n, "other partition", "other partitions")))
+		errs = append(errs, fmt.Errorf("the change was accepted for %s",
+			human.Count(n, "other partition", "other partitions")))
 	}
 	return errors.Join(errs...)
 }
@@ -141,7 +143,10 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 		return missing, missing == 0 || time.Since(lastRunning) > c.timeout
 	})
 	if err == nil && missing > 0 {
-		return fmt.Errorf("the reassignment of %s ended without the requested replicas: it was cancelled or replaced, or the topic was deleted", human.Count(missing, "partition", "partitions"))
+		return fmt.Errorf(
+			"the reassignment of %s ended without the requested replicas: it was cancelled or replaced, or the topic was deleted",
+			human.Count(missing, "partition", "partitions"),
+		)
 	}
 	return err
 }
@@ -169,12 +174,14 @@ func (s *Cluster) withReplicationFactor(p *Partition, factor int, loads map[int3
 			if b.State != "live" || b.Task == controller.TaskDrain || slices.Contains(to, b.ID) {
 				continue
 			}
-			if best == nil || cmp.Or(cmp.Compare(have[b.Rack], have[best.Rack]), cmp.Compare(loads[b.ID], loads[best.ID])) < 0 {
+			if best == nil ||
+				cmp.Or(cmp.Compare(have[b.Rack], have[best.Rack]), cmp.Compare(loads[b.ID], loads[best.ID])) < 0 {
 				best = b
 			}
 		}
 		if best == nil {
-			return nil, fmt.Errorf("%s cannot have %d replicas: the number of available brokers is %d", p, factor, len(to))
+			return nil, fmt.Errorf("%s cannot have %d replicas: the number of available brokers is %d",
+				p, factor, len(to))
 		}
 		to = append(to, best.ID)
 		loads[best.ID]++

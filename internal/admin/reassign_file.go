@@ -40,7 +40,9 @@ func ParseReassignment(file []byte) (map[model.TopicPartition][]int32, error) {
 	case f.Version != 1:
 		return nil, fmt.Errorf("unsupported version %d: expected 1", f.Version)
 	case len(f.Partitions) == 0:
-		return nil, errors.New(`no partitions: expected {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}`)
+		return nil, errors.New(
+			`no partitions: expected {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}`,
+		)
 	}
 	targets := make(map[model.TopicPartition][]int32)
 	for i, e := range f.Partitions {
@@ -54,7 +56,9 @@ func ParseReassignment(file []byte) (map[model.TopicPartition][]int32, error) {
 		case len(slices.Compact(slices.Sorted(slices.Values(e.Replicas)))) < len(e.Replicas):
 			return nil, fmt.Errorf("%s lists a replica twice", tp)
 		case slices.ContainsFunc(e.LogDirs, func(dir string) bool { return dir != "any" }):
-			return nil, fmt.Errorf(`%s: log_dirs other than "any" are not supported by this command; use kafka-reassign-partitions.sh`, tp)
+			return nil, fmt.Errorf(
+				`%s: log_dirs other than "any" are not supported by this command; use kafka-reassign-partitions.sh`, tp,
+			)
 		}
 		targets[tp] = e.Replicas
 	}

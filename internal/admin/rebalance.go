@@ -55,12 +55,18 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 			continue
 		}
 		if b.State != "live" {
-			return nil, fmt.Errorf("broker %d is fenced, so replicas cannot be moved to or from it; if it is permanently lost, unregister it and run `ottla cluster rebalance --execute`", b.ID)
+			return nil, fmt.Errorf(
+				"broker %d is fenced, so replicas cannot be moved to or from it; "+
+					"if it is permanently lost, unregister it and run `ottla cluster rebalance --execute`",
+				b.ID,
+			)
 		}
 		after.Brokers[i].Task = string(task)
 	}
 	if len(plan.Brokers) == 0 { // with no IDs, kadm would set the task as the default of all brokers
-		return nil, errors.New("no broker can take replicas: all are fenced or being drained; `ottla cluster add BROKER --execute` cancels a drain")
+		return nil, errors.New(
+			"no broker can take replicas: all are fenced or being drained; `ottla cluster add BROKER --execute` cancels a drain",
+		)
 	}
 	if err := c.checkOttla(ctx, s); err != nil {
 		return nil, err
@@ -96,7 +102,9 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 // cannot be completed now returns an UnfinishedError.
 func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress func(Progress)) (stuck int, err error) {
 	planned := func(candidates []controller.PlanBroker) []controller.PlanBroker {
-		return slices.DeleteFunc(slices.Clone(candidates), func(candidate controller.PlanBroker) bool { return !slices.Contains(plan.Brokers, int32(candidate.ID)) })
+		return slices.DeleteFunc(slices.Clone(candidates), func(candidate controller.PlanBroker) bool {
+			return !slices.Contains(plan.Brokers, int32(candidate.ID))
+		})
 	}
 	s, err := c.poll(ctx, len(plan.Moves), progress, func(s *Cluster) (int, bool) {
 		candidates, parts := s.plannerInput()
@@ -120,8 +128,10 @@ func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress f
 		return stuck, UnfinishedError{err}
 	}
 	if s.blocked() {
-		return stuck, UnfinishedError{errors.New("the remaining moves wait for partitions that have no leader or a replica on a fenced broker, " +
-			"and continue when those recover; `ottla cluster health` shows them")}
+		return stuck, UnfinishedError{
+			errors.New("the remaining moves wait for partitions that have no leader or a replica on a fenced broker, " +
+				"and continue when those recover; `ottla cluster health` shows them"),
+		}
 	}
 	return stuck, nil
 }
@@ -131,7 +141,10 @@ func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress f
 func (s *Cluster) blocked() bool {
 	candidates, parts := s.plannerInput()
 	for i, p := range s.Partitions {
-		parts[i].Fixed = p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) != nil && s.Broker(id).State != "live" })
+		parts[i].Fixed = p.Leader < 0 ||
+			slices.ContainsFunc(p.Replicas, func(id int32) bool {
+				return s.Broker(id) != nil && s.Broker(id).State != "live"
+			})
 	}
 	if len(controller.Plan(candidates, parts, 1)) > 0 {
 		return false
@@ -177,7 +190,9 @@ func (s *Cluster) orphanFix(p *Partition) string {
 // orphans returns the reasons why a rebalance leaves replicas on unregistered brokers, or nil.
 func (s *Cluster) orphans() error {
 	var errs []error
-	for _, kind := range []struct{ why, fix string }{{"there is no leader to copy from", fixOffline}, {"there are too few brokers", fixTooFew}} {
+	for _, kind := range []struct{ why, fix string }{
+		{"there is no leader to copy from", fixOffline}, {"there are too few brokers", fixTooFew},
+	} {
 		var found []model.TopicPartition
 		for i := range s.Partitions {
 			if p := &s.Partitions[i]; s.orphanFix(p) == kind.fix {
@@ -185,8 +200,13 @@ func (s *Cluster) orphans() error {
 			}
 		}
 		if len(found) > 0 {
-			errs = append(errs, fmt.Errorf("replicas on unregistered brokers cannot be replaced in %s (first: %s), because %s: %s",
-				human.Count(len(found), "partition", "partitions"), found[0], kind.why, kind.fix))
+			errs = append(errs, fmt.Errorf(
+				"replicas on unregistered brokers cannot be replaced in %s (first: %s), because %s: %s",
+				human.Count(len(found), "partition", "partitions"),
+				found[0],
+				kind.why,
+				kind.fix,
+			))
 		}
 	}
 	return errors.Join(errs...)
@@ -217,7 +237,11 @@ func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 	}
 	for _, r := range resp {
 		if r.Err == nil {
-			return fmt.Errorf("broker %s is not an Ottla broker, so this cluster does not support automatic rebalancing; use `ottla cluster reassign`, which works with any Kafka cluster", r.Name)
+			return fmt.Errorf(
+				"broker %s is not an Ottla broker, so this cluster does not support automatic rebalancing; "+
+					"use `ottla cluster reassign`, which works with any Kafka cluster",
+				r.Name,
+			)
 		}
 		if !errors.Is(r.Err, kerr.InvalidConfig) && !errors.Is(r.Err, kerr.InvalidRequest) {
 			return fmt.Errorf("broker %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
@@ -228,7 +252,9 @@ func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 
 // undrained returns the number of replicas that remain on draining brokers after the moves, and the
 // number of partitions that they belong to.
-func (s *Cluster) undrained(candidates []controller.PlanBroker, parts []controller.Placement, moves []controller.Move) (replicas, partitions int) {
+func (s *Cluster) undrained(
+	candidates []controller.PlanBroker, parts []controller.Placement, moves []controller.Move,
+) (replicas, partitions int) {
 	targets := make(map[model.TopicPartition][]model.NodeID, len(moves))
 	for _, m := range slices.Backward(moves) {
 		targets[m.TopicPartition] = m.To
@@ -262,9 +288,12 @@ func (s *Cluster) plannerInput() (candidates []controller.PlanBroker, parts []co
 		})
 	}
 	for _, p := range s.Partitions {
-		placed := controller.Placement{TopicPartition: p.TopicPartition, Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
-			return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
-		})}
+		placed := controller.Placement{
+			TopicPartition: p.TopicPartition,
+			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
+				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
+			}),
+		}
 		for _, id := range p.target() {
 			placed.Replicas = append(placed.Replicas, model.NodeID(id))
 		}

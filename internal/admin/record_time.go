@@ -49,7 +49,9 @@ func (c *Client) RecordTimes(ctx context.Context, positions []Position) map[Posi
 }
 
 // recordTime fetches one batch at a time until it finds a record.
-func (c *Client) recordTime(ctx context.Context, codecs *batch.Codecs, topic kadm.TopicDetail, p Position) (time.Time, bool) {
+func (c *Client) recordTime(
+	ctx context.Context, codecs *batch.Codecs, topic kadm.TopicDetail, p Position,
+) (time.Time, bool) {
 	const maxBatches = 16
 	for range maxBatches {
 		data, err := fetchRaw(ctx, c.cl, topic, p.Partition, p.Offset, firstBatch)

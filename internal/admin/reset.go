@@ -112,7 +112,8 @@ func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.
 		m.To = spec.Offset
 	case ShiftBy:
 		if m.From == nil {
-			return fmt.Errorf("cannot shift the offset of %s-%d: group %s has not committed one", m.Topic, m.Partition, m.Group)
+			return fmt.Errorf("cannot shift the offset of %s-%d: group %s has not committed one",
+				m.Topic, m.Partition, m.Group)
 		}
 		m.To = shifted(*m.From, spec.Offset, end)
 	case ToTime:
@@ -129,7 +130,9 @@ func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.
 
 // selectOffsets returns the selected partitions and the group's committed offsets. A nil
 // selection means all partitions with a committed offset.
-func (c *Client) selectOffsets(ctx context.Context, group string, share bool, selection PartitionSet) (_ kadm.TopicsSet, committed kadm.OffsetResponses, err error) {
+func (c *Client) selectOffsets(
+	ctx context.Context, group string, share bool, selection PartitionSet,
+) (_ kadm.TopicsSet, committed kadm.OffsetResponses, err error) {
 	if share {
 		committed, err = c.shareStarts(ctx, group)
 	} else {
@@ -182,8 +185,13 @@ func (c *Client) checkInactive(ctx context.Context, group string) (*Group, error
 	case err != nil:
 		return nil, GroupError(group, err)
 	case len(g.Members) > 0 || g.State != "Empty" && g.State != "Dead":
-		return nil, fmt.Errorf("group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
-			group, g.State, human.Count(len(g.Members), "member", "members"), human.ShellWord(group))
+		return nil, fmt.Errorf(
+			"group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
+			group,
+			g.State,
+			human.Count(len(g.Members), "member", "members"),
+			human.ShellWord(group),
+		)
 	}
 	return g, nil
 }
@@ -235,7 +243,9 @@ func (c *Client) ResetOffsets(ctx context.Context, group string, changes []Offse
 
 // DeleteOffsets deletes committed offsets of a group; selection is as in ResetSpec. It returns the
 // partitions whose offsets were deleted, together with the errors of the others.
-func (c *Client) DeleteOffsets(ctx context.Context, group string, selection PartitionSet) (deleted []model.TopicPartition, err error) {
+func (c *Client) DeleteOffsets(
+	ctx context.Context, group string, selection PartitionSet,
+) (deleted []model.TopicPartition, err error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	g, err := c.members(ctx, group)

@@ -40,7 +40,12 @@ func shareMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{
-			ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: m.MemberEpoch, Subscribed: m.SubscribedTopicNames, Assigned: newPartitions(m.Assignment),
+			ID:         m.MemberID,
+			Client:     m.ClientID,
+			Host:       m.ClientHost,
+			Epoch:      m.MemberEpoch,
+			Subscribed: m.SubscribedTopicNames,
+			Assigned:   newPartitions(m.Assignment),
 		})
 	}
 	return out, nil
@@ -51,7 +56,9 @@ type sharePosition struct{ start, lag int64 }
 
 // sharePositions returns the positions of a share group in all partitions for which it has state.
 func (c *Client) sharePositions(ctx context.Context, name string) (map[model.TopicPartition]sharePosition, error) {
-	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: name}}}).RequestWith(ctx, c.cl)
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{
+		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: name}},
+	}).RequestWith(ctx, c.cl)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +71,8 @@ func (c *Client) sharePositions(ctx context.Context, name string) (map[model.Top
 			for _, p := range t.Partitions {
 				if err := ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
 					// Not wrapped: the error concerns the share coordinator, not the group's.
-					return nil, fmt.Errorf("cannot read the start offset of %s-%d: %s", t.Topic, p.Partition, err.Error())
+					return nil, fmt.Errorf("cannot read the start offset of %s-%d: %s",
+						t.Topic, p.Partition, err.Error())
 				}
 				all[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = sharePosition{p.StartOffset, p.Lag}
 			}
@@ -114,8 +122,11 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 	for _, t := range all.Sorted() {
 		for _, n := range t.Partitions {
 			p := GroupPartition{
-				Topic: t.Topic, Partition: n,
-				Start: LookupOffset(listed.Starts, t.Topic, n), Stable: LookupOffset(listed.Stable, t.Topic, n), End: LookupOffset(listed.Ends, t.Topic, n),
+				Topic:     t.Topic,
+				Partition: n,
+				Start:     LookupOffset(listed.Starts, t.Topic, n),
+				Stable:    LookupOffset(listed.Stable, t.Topic, n),
+				End:       LookupOffset(listed.Ends, t.Topic, n),
 			}
 			if at, ok := positions[model.TopicPartition{Topic: t.Topic, Partition: n}]; ok && at.start >= 0 {
 				p.Committed = &at.start
@@ -147,7 +158,9 @@ func (c *Client) alterShareOffsets(ctx context.Context, group string, changes []
 			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: m.Topic})
 		}
 		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: m.Partition, StartOffset: m.To})
+		t.Partitions = append(
+			t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: m.Partition, StartOffset: m.To},
+		)
 	}
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err == nil {
@@ -168,11 +181,19 @@ func (c *Client) alterShareOffsets(ctx context.Context, group string, changes []
 }
 
 // deleteShareOffsets is DeleteOffsets for a share group, whose state is deleted by whole topics.
-func (c *Client) deleteShareOffsets(ctx context.Context, group string, selection PartitionSet, scope kadm.TopicsSet) (deleted []model.TopicPartition, _ error) {
+func (c *Client) deleteShareOffsets(
+	ctx context.Context, group string, selection PartitionSet, scope kadm.TopicsSet,
+) (deleted []model.TopicPartition, _ error) {
 	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group}
 	for _, t := range scope.Sorted() {
 		if selection[t.Topic] != nil {
-			return nil, ArgumentError{fmt.Errorf("the offsets of share group %s can be deleted only for whole topics; specify %s without partitions", group, t.Topic)}
+			return nil, ArgumentError{
+				fmt.Errorf(
+					"the offsets of share group %s can be deleted only for whole topics; specify %s without partitions",
+					group,
+					t.Topic,
+				),
+			}
 		}
 		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: t.Topic})
 	}
@@ -198,7 +219,10 @@ func (c *Client) deleteShareOffsets(ctx context.Context, group string, selection
 
 // notShareGroup returns the error for a group of another type.
 func notShareGroup(g *Group) error {
-	return ArgumentError{fmt.Errorf("group %s is a %s group, not a share group; choose another name, or delete the group", g.Group, g.Type)}
+	return ArgumentError{
+		fmt.Errorf("group %s is a %s group, not a share group; choose another name, or delete the group",
+			g.Group, g.Type),
+	}
 }
 
 // CheckShareWorker returns an error if a worker could not consume a topic in a share group. skips
@@ -217,7 +241,8 @@ func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (ski
 	}
 	positions, err := c.sharePositions(ctx, group)
 	if IsUnsupported(err) {
-		return false, fmt.Errorf("the cluster does not support share groups, or its feature share.version is 0: %w", err)
+		return false, fmt.Errorf("the cluster does not support share groups, or its feature share.version is 0: %w",
+			err)
 	}
 	if _, started := positions[model.TopicPartition{Topic: topic}]; started || err != nil ||
 		c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)["share.auto.offset.reset"] != "latest" {
@@ -252,7 +277,9 @@ func (c *Client) ShareGroupFinished(ctx context.Context, group, topic string) (b
 
 // configValues returns the effective configs of a resource, or nil if they cannot be read.
 func (c *Client) configValues(ctx context.Context, kind kmsg.ConfigResourceType, name string) map[string]string {
-	resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}}).RequestWith(ctx, c.cl)
+	resp, err := (&kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
+	}).RequestWith(ctx, c.cl)
 	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
 		return nil
 	}
@@ -270,12 +297,18 @@ func (c *Client) shareProblems(ctx context.Context, was, now *Group) (found []Pr
 		return nil
 	}
 	idle := func(g *Group) bool {
-		return len(g.Members) > 0 && len(g.Partitions) > 0 && !slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool { return p.Member != "" || p.Committed != nil })
+		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
+			!slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool {
+				return p.Member != "" || p.Committed != nil
+			})
 	}
 	if idle(was) && idle(now) {
 		found = append(found, Problem{
-			Warn, fmt.Sprintf("share group %s has members but no assigned partitions: its state cannot be initialized in %s", now.Group, model.ShareStateTopic),
-			"check with `ottla topic describe " + model.ShareStateTopic + "`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
+			Warn,
+			fmt.Sprintf("share group %s has members but no assigned partitions: its state cannot be initialized in %s",
+				now.Group, model.ShareStateTopic),
+			"check with `ottla topic describe " + model.ShareStateTopic +
+				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
 		})
 	}
 	topic, _ := c.ShareSettings(ctx, now.Group)
@@ -323,7 +356,9 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 	default:
 		return found
 	}
-	return append(found, Problem{Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", group, topic, why), fix})
+	return append(found, Problem{
+		Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", group, topic, why), fix,
+	})
 }
 
 // explainShare returns the findings from two samples of a share group.
@@ -338,11 +373,15 @@ func (c *Client) explainShare(ctx context.Context, was, now *Group) []Finding {
 	case why != "":
 		found = append(found, Finding{
 			"The group " + why + ".",
-			"its consumers may be slow, or hold records without acknowledging them; at most share.partition.max.record.locks records follow the oldest unfinished one, " +
+			"its consumers may be slow, or hold records without acknowledging them; " +
+				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
 				"which is delivered again after share.record.lock.duration.ms",
 		})
 	case now.Lag > 0:
-		found = append(found, Finding{fmt.Sprintf("The group is making progress, and has %s left.", human.Count(now.Lag, "record", "records")), "add consumers to finish sooner; they may outnumber the partitions"})
+		found = append(found, Finding{
+			fmt.Sprintf("The group is making progress, and has %s left.", human.Count(now.Lag, "record", "records")),
+			"add consumers to finish sooner; they may outnumber the partitions",
+		})
 	}
 	if len(found) == 0 {
 		return []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State), ""}}

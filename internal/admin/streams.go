@@ -32,7 +32,10 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	if coordinator.Err != nil {
 		return nil, coordinator.Err
 	}
-	resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, c.cl.Broker(int(coordinator.NodeID))) // the client does not route it
+	// the client does not route it
+	resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(
+		ctx, c.cl.Broker(int(coordinator.NodeID)),
+	)
 	if err == nil && len(resp.Groups) != 1 {
 		err = ErrNoResult
 	}
@@ -73,17 +76,31 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 		return newPartitions(set)
 	}
 	out := &Group{
-		Members: []Member{}, Partitions: []GroupPartition{},
-		Group: name, Type: streamsGroup, State: g.State, Protocol: *cmp.Or(g.AssignorName, new("")), Coordinator: coordinator.NodeID,
-		Epoch: g.Epoch, TargetEpoch: g.AssignmentEpoch,
+		Members:     []Member{},
+		Partitions:  []GroupPartition{},
+		Group:       name,
+		Type:        streamsGroup,
+		State:       g.State,
+		Protocol:    *cmp.Or(g.AssignorName, new("")),
+		Coordinator: coordinator.NodeID,
+		Epoch:       g.Epoch,
+		TargetEpoch: g.AssignmentEpoch,
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{
-			ID: m.MemberID, Instance: *cmp.Or(m.InstanceID, new("")), Client: m.ClientID, Host: m.ClientHost, Epoch: m.MemberEpoch, Subscribed: topics,
-			Assigned: partitions(m.Assignment.ActiveTasks), Target: partitions(m.TargetAssignment.ActiveTasks),
+			ID:         m.MemberID,
+			Instance:   *cmp.Or(m.InstanceID, new("")),
+			Client:     m.ClientID,
+			Host:       m.ClientHost,
+			Epoch:      m.MemberEpoch,
+			Subscribed: topics,
+			Assigned:   partitions(m.Assignment.ActiveTasks),
+			Target:     partitions(m.TargetAssignment.ActiveTasks),
 		})
 	}
-	out.missing = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return len(existing[topic].Partitions) > 0 })
+	out.missing = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
+		return len(existing[topic].Partitions) > 0
+	})
 	return out, nil
 }
 
@@ -91,7 +108,8 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 func (g *Group) notReady() Finding {
 	if len(g.missing) > 0 {
 		return Finding{
-			fmt.Sprintf("The group gets no tasks, because its topology reads topics that do not exist: %s.", strings.Join(g.missing, ", ")),
+			fmt.Sprintf("The group gets no tasks, because its topology reads topics that do not exist: %s.",
+				strings.Join(g.missing, ", ")),
 			"create the source topics; the broker creates internal topics if the application is authorized to create them",
 		}
 	}

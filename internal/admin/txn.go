@@ -24,14 +24,18 @@ type ListedTransaction struct {
 // ListTransactions lists the transactional IDs that match the filters; an empty filter matches
 // all. State names are case-insensitive. If some brokers fail, it returns the IDs of the others
 // together with the error.
-func (c *Client) ListTransactions(ctx context.Context, producers []int64, states []string) (listed []ListedTransaction, err error) {
+func (c *Client) ListTransactions(
+	ctx context.Context, producers []int64, states []string,
+) (listed []ListedTransaction, err error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	var filter []string
 	for _, state := range states {
 		i := slices.IndexFunc(txnStates, func(s string) bool { return strings.EqualFold(s, state) })
 		if i < 0 {
-			return nil, ArgumentError{fmt.Errorf("invalid transaction state %q: expected one of %s", state, strings.Join(txnStates, ", "))}
+			return nil, ArgumentError{
+				fmt.Errorf("invalid transaction state %q: expected one of %s", state, strings.Join(txnStates, ", ")),
+			}
 		}
 		filter = append(filter, txnStates[i])
 	}
@@ -55,7 +59,9 @@ type Transaction struct {
 }
 
 // txnStates lists all states of a transactional ID.
-var txnStates = []string{"Empty", txnOngoing, txnPrepareCommit, txnPrepareAbort, "CompleteCommit", "CompleteAbort", "Dead", txnPrepareFence}
+var txnStates = []string{
+	"Empty", txnOngoing, txnPrepareCommit, txnPrepareAbort, "CompleteCommit", "CompleteAbort", "Dead", txnPrepareFence,
+}
 
 // The states in which a transaction is open or completing, as named by DescribeTransactions.
 const (
@@ -66,7 +72,9 @@ const (
 )
 
 func newTxnState(t *kadm.DescribedTransaction) Transaction {
-	s := Transaction{t.TxnID, t.State, t.ProducerID, t.ProducerEpoch, t.TimeoutMillis, nil, t.Coordinator, newPartitions(t.Topics)}
+	s := Transaction{
+		t.TxnID, t.State, t.ProducerID, t.ProducerEpoch, t.TimeoutMillis, nil, t.Coordinator, newPartitions(t.Topics),
+	}
 	switch t.State {
 	case txnOngoing, txnPrepareCommit, txnPrepareAbort, txnPrepareFence:
 		if t.StartTimestamp >= 0 {

@@ -29,9 +29,18 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction,
 	switch t.State {
 	case txnOngoing:
 	case txnPrepareCommit:
-		return nil, fmt.Errorf("transactional id %s: the transaction is already committing and cannot be aborted; `ottla txn explain %s` shows what it is waiting for", id, human.ShellWord(id))
+		return nil, fmt.Errorf(
+			"transactional id %s: the transaction is already committing and cannot be aborted; "+
+				"`ottla txn explain %s` shows what it is waiting for",
+			id,
+			human.ShellWord(id),
+		)
 	case txnPrepareAbort, txnPrepareFence:
-		return nil, fmt.Errorf("transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for", id, human.ShellWord(id))
+		return nil, fmt.Errorf(
+			"transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for",
+			id,
+			human.ShellWord(id),
+		)
 	default:
 		return nil, fmt.Errorf("transactional id %s has no open transaction: its state is %s", id, t.State)
 	}
@@ -84,8 +93,15 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 			starts = append(starts, strconv.FormatInt(o.Start, 10))
 			continue
 		case o.Hanging == "":
-			return nil, fmt.Errorf("the transaction at offset %d of %s-%d is not hanging: it belongs to transactional id %s; abort the whole transaction with `ottla txn abort %s`",
-				start, topic, p, o.Txn.ID, human.ShellWord(o.Txn.ID))
+			return nil, fmt.Errorf(
+				"the transaction at offset %d of %s-%d is not hanging: it belongs to transactional id %s; "+
+					"abort the whole transaction with `ottla txn abort %s`",
+				start,
+				topic,
+				p,
+				o.Txn.ID,
+				human.ShellWord(o.Txn.ID),
+			)
 		}
 		marker := kadm.TxnMarkers{
 			ProducerID: o.Producer, ProducerEpoch: o.Epoch, CoordinatorEpoch: max(o.Coordinator, 0), Topics: scope,
@@ -104,5 +120,11 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 	if len(starts) == 0 {
 		return nil, fmt.Errorf("%s-%d has no open transaction", topic, p)
 	}
-	return nil, fmt.Errorf("%s-%d has no open transaction that starts at offset %d; start offsets of open transactions: %s", topic, p, start, strings.Join(starts, ", "))
+	return nil, fmt.Errorf(
+		"%s-%d has no open transaction that starts at offset %d; start offsets of open transactions: %s",
+		topic,
+		p,
+		start,
+		strings.Join(starts, ", "),
+	)
 }

@@ -59,7 +59,10 @@ func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]Op
 		return nil, err
 	}
 	open = slices.DeleteFunc(open, func(o OpenTransaction) bool {
-		return o.Hanging != "" && !slices.ContainsFunc(still, func(s OpenTransaction) bool { return s.compare(&o) == 0 && s.Producer == o.Producer })
+		return o.Hanging != "" &&
+			!slices.ContainsFunc(still, func(s OpenTransaction) bool {
+				return s.compare(&o) == 0 && s.Producer == o.Producer
+			})
 	})
 	return open, failed
 }
@@ -101,8 +104,13 @@ func openProducers(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) 
 		for _, a := range p.ActiveProducers {
 			if a.CurrentTxnStartOffset >= 0 {
 				open = append(open, OpenTransaction{
-					Topic: p.Topic, Partition: p.Partition, Producer: a.ProducerID, Epoch: a.ProducerEpoch,
-					Start: a.CurrentTxnStartOffset, Last: human.Timestamp(a.LastTimestamp), Coordinator: a.CoordinatorEpoch,
+					Topic:       p.Topic,
+					Partition:   p.Partition,
+					Producer:    a.ProducerID,
+					Epoch:       a.ProducerEpoch,
+					Start:       a.CurrentTxnStartOffset,
+					Last:        human.Timestamp(a.LastTimestamp),
+					Coordinator: a.CoordinatorEpoch,
 				})
 			}
 		}

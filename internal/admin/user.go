@@ -27,7 +27,9 @@ func scramMechanism(name string) (kadm.ScramMechanism, error) {
 	case config.ScramSHA512:
 		return kadm.ScramSha512, nil
 	}
-	return 0, ArgumentError{fmt.Errorf("invalid mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)}
+	return 0, ArgumentError{
+		fmt.Errorf("invalid mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512),
+	}
 }
 
 // ListCredentials returns the SCRAM credentials of the given users, or of all users.
@@ -59,7 +61,9 @@ func (c *Client) SetPassword(ctx context.Context, of Credential, password string
 	defer cancel()
 	salt := sasl.NewSalt()
 	salted := sasl.SaltedPassword(of.Mechanism, password, salt, int(of.Iterations))
-	done, err := c.adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: of.User, Mechanism: m, Iterations: of.Iterations, Salt: salt, SaltedPassword: salted}})
+	done, err := c.adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{
+		{User: of.User, Mechanism: m, Iterations: of.Iterations, Salt: salt, SaltedPassword: salted},
+	})
 	if err != nil {
 		return err
 	}
@@ -93,7 +97,8 @@ func (c *Client) DeleteCredentials(ctx context.Context, user, mechanism string) 
 			err = alteredCredential(done, user)
 		}
 		if err != nil {
-			return i, fmt.Errorf("deleting the %s credential, with %d of %d deleted: %w", credential.Mechanism, i, len(remove), err)
+			return i, fmt.Errorf("deleting the %s credential, with %d of %d deleted: %w",
+				credential.Mechanism, i, len(remove), err)
 		}
 	}
 	return len(remove), nil

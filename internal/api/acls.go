@@ -18,12 +18,16 @@ func noAuthorizer(ending string) error {
 
 // errUnknownACL makes an ACL request undecodable, as in Kafka: its clients encode an enum value
 // that they do not recognize as 0 (UNKNOWN), which must not be treated as a real value.
-var errUnknownACL = errors.New("ACL request has a resource type, pattern type, operation or permission type of 0 (UNKNOWN)")
+var errUnknownACL = errors.New(
+	"ACL request has a resource type, pattern type, operation or permission type of 0 (UNKNOWN)",
+)
 
 // checkACLs returns errUnknownACL if an ACL request contains an UNKNOWN enum value.
 func checkACLs(req kmsg.Request) error {
 	unknown := false
-	inspect := func(t kmsg.ACLResourceType, p kmsg.ACLResourcePatternType, o kmsg.ACLOperation, a kmsg.ACLPermissionType) {
+	inspect := func(
+		t kmsg.ACLResourceType, p kmsg.ACLResourcePatternType, o kmsg.ACLOperation, a kmsg.ACLPermissionType,
+	) {
 		unknown = unknown || t == 0 || p == 0 || o == 0 || a == 0
 	}
 	switch req := req.(type) {
@@ -52,8 +56,13 @@ func (c call) describeACLs() {
 	req := c.msg.(*kmsg.DescribeACLsRequest)
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := acl.Filter{
-		Type: acl.ResourceType(req.ResourceType), Name: req.ResourceName, Pattern: acl.Pattern(req.ResourcePatternType),
-		Principal: req.Principal, Host: req.Host, Operation: acl.Operation(req.Operation), Permission: acl.Permission(req.PermissionType),
+		Type:       acl.ResourceType(req.ResourceType),
+		Name:       req.ResourceName,
+		Pattern:    acl.Pattern(req.ResourcePatternType),
+		Principal:  req.Principal,
+		Host:       req.Host,
+		Operation:  acl.Operation(req.Operation),
+		Permission: acl.Permission(req.PermissionType),
 	}
 	var err error
 	switch {
@@ -87,7 +96,10 @@ func (c call) describeACLs() {
 		}
 		r := &resp.Resources[len(resp.Resources)-1]
 		r.ACLs = append(r.ACLs, kmsg.DescribeACLsResponseResourceACL{
-			Principal: b.Principal, Host: b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.Permission),
+			Principal:      b.Principal,
+			Host:           b.Host,
+			Operation:      kmsg.ACLOperation(b.Operation),
+			PermissionType: kmsg.ACLPermissionType(b.Permission),
 		})
 	}
 	c.reply(resp)

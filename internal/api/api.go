@@ -141,7 +141,12 @@ func NewServer(cfg Config) *Server {
 	if cfg.Quotas == nil {
 		cfg.Quotas = quota.NewMeters(quota.Config{})
 	}
-	s := &Server{cfg: cfg, rand: cfg.Rand, errorCounter: newErrorCounter(cfg.Metrics), noTopicLog: rate.Sometimes{Interval: time.Minute}}
+	s := &Server{
+		cfg:          cfg,
+		rand:         cfg.Rand,
+		errorCounter: newErrorCounter(cfg.Metrics),
+		noTopicLog:   rate.Sometimes{Interval: time.Minute},
+	}
 	s.maxDecoded = cfg.Memory.Decoded(cfg.Settings)
 	s.oversized.Interval = 10 * time.Second
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -154,7 +159,9 @@ func NewServer(cfg Config) *Server {
 			}
 		}
 	}
-	s.sessions = newSessions(int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), cfg.Memory.Sessions(), s.random)
+	s.sessions = newSessions(
+		int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), cfg.Memory.Sessions(), s.random,
+	)
 	s.produces.New = func() any { return newProduce(s) }
 	s.fetches.New = func() any { return newFetch(s) }
 	s.usages.New = func() any { return new(timeUsage) }
@@ -194,7 +201,8 @@ func (s *Server) Serve(r *wire.Request) {
 		return
 	}
 	if (r.Version < e.min || r.Version > e.max) && e.key != kmsg.ApiVersions {
-		r.Close(fmt.Errorf("unsupported %s request version %d; supported versions are %d to %d", e.key.Name(), r.Version, e.min, e.max))
+		r.Close(fmt.Errorf("unsupported %s request version %d; supported versions are %d to %d",
+			e.key.Name(), r.Version, e.min, e.max))
 		return
 	}
 	c := call{s: s, Request: r, usage: s.begin(r)}
@@ -246,7 +254,11 @@ func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, err
 	}
 	memory, ok, sanitized := s.shapes[e.key].Check(body, version, req.IsFlexible())
 	if !ok {
-		return nil, fmt.Errorf("malformed %s request (version %d): a field is missing, or a length exceeds the remaining bytes", e.key.Name(), version)
+		return nil, fmt.Errorf(
+			"malformed %s request (version %d): a field is missing, or a length exceeds the remaining bytes",
+			e.key.Name(),
+			version,
+		)
 	}
 	if err := s.checkDecoded(e.key, len(body), memory); err != nil {
 		return nil, err

@@ -30,7 +30,8 @@ func (c call) apiVersions() {
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: int16(kmsg.ApiVersions), MaxVersion: 5}}
 		c.ReplyV0(resp.AppendTo(c.Buffer(64)))
 		return
-	case c.Version >= 3 && !(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)):
+	case c.Version >= 3 &&
+		!(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)):
 		resp.ErrorCode = kerr.InvalidRequest.Code
 	case c.Version >= 5 && c.misrouted(req) != nil:
 		resp.ErrorCode = c.misrouted(req).Code
@@ -95,13 +96,23 @@ func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, versi
 		if f.Name == feature.Liveness || version < 4 && f.Min == 0 {
 			continue
 		}
-		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: f.Name, MinVersion: f.Min, MaxVersion: f.Max})
+		resp.SupportedFeatures = append(
+			resp.SupportedFeatures,
+			kmsg.ApiVersionsResponseSupportedFeature{Name: f.Name, MinVersion: f.Min, MaxVersion: f.Max},
+		)
 	}
 	for name, level := range img.Features() {
-		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level})
+		resp.FinalizedFeatures = append(
+			resp.FinalizedFeatures,
+			kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level},
+		)
 	}
 	if kraft > 0 {
-		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature.KRaftVersion, MinVersionLevel: kraft, MaxVersionLevel: kraft})
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+			Name:            feature.KRaftVersion,
+			MinVersionLevel: kraft,
+			MaxVersionLevel: kraft,
+		})
 	}
 	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
 		if a.Name < b.Name {

@@ -68,7 +68,11 @@ type Authenticator struct {
 // NewAuthenticator returns an Authenticator for cfg.
 func NewAuthenticator(cfg AuthenticatorConfig) *Authenticator {
 	l := &Authenticator{cfg: cfg}
-	byResult := cfg.Metrics.Counter("ottla_logins_total", "Number of successful and failed SASL authentications, and of connections closed because their SASL session expired.", "listener", "result")
+	byResult := cfg.Metrics.Counter(
+		"ottla_logins_total", "Number of successful and failed SASL authentications, "+
+			"and of connections closed because their SASL session expired.",
+		"listener", "result",
+	)
 	for i, result := range []string{"success", "failure", "expired"} {
 		l.counts[i] = byResult.WithLabelValues(cfg.Listener, result)
 	}

@@ -84,11 +84,15 @@ func newGatewayInBubble(t *testing.T) *gateway {
 func newGatewayAt(t *testing.T, l net.Listener, dial func() (net.Conn, error)) *gateway {
 	t.Helper()
 	settings, _, err := config.Load(map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
+		"process.roles":                  "broker,controller",
+		"node.id":                        "1",
+		"log.dirs":                       "/d",
+		"controller.listener.names":      "CONTROLLER",
 		"listeners":                      "L://localhost:9092,CONTROLLER://localhost:9093",
 		"listener.security.protocol.map": "L:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "L",
 		"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN",
-		"listener.name.l.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="wonder land" user_alice="wonder land";`,
+		"listener.name.l.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required ` +
+			`username="alice" password="wonder land" user_alice="wonder land";`,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -99,11 +103,22 @@ func newGatewayAt(t *testing.T, l net.Listener, dial func() (net.Conn, error)) *
 	}
 	g := &gateway{t: t, dial: dial, budget: wire.NewBudget(4 << 20)}
 	login := api.NewAuthenticator(api.AuthenticatorConfig{
-		Listener: "L", Backend: stubBackend{}, SASL: func() *sasl.Server { return logins }, MaxReceive: 512 << 10, MaxFrame: 1 << 20,
-		FailureDelay: time.Hour, Metrics: metric.New(), Log: slog.New(slog.NewTextHandler(&g.log, nil)),
+		Listener:     "L",
+		Backend:      stubBackend{},
+		SASL:         func() *sasl.Server { return logins },
+		MaxReceive:   512 << 10,
+		MaxFrame:     1 << 20,
+		FailureDelay: time.Hour,
+		Metrics:      metric.New(),
+		Log:          slog.New(slog.NewTextHandler(&g.log, nil)),
 	})
 	s := wire.NewServer(wire.Config{
-		Listener: l, Handler: login, Budget: g.budget, Opened: login.Opened, Closed: login.Closed, MaxRequest: login.MaxRequest,
+		Listener:   l,
+		Handler:    login,
+		Budget:     g.budget,
+		Opened:     login.Opened,
+		Closed:     login.Closed,
+		MaxRequest: login.MaxRequest,
 	})
 	done := make(chan struct{})
 	go func() {
@@ -178,7 +193,9 @@ func TestFailedAuthenticationHoldsNoMemory(t *testing.T) {
 	bare := g.connect()
 	g.send(bare, hello, 0)
 	g.answered(bare)
-	_, err := bare.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))), guess.SASLAuthBytes...))
+	_, err := bare.Write(append(
+		binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))), guess.SASLAuthBytes...,
+	))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +232,10 @@ func TestUnauthenticatedRequestSizeLimits(t *testing.T) {
 	guess := kmsg.NewPtrSASLAuthenticateRequest()
 	guess.SASLAuthBytes = make([]byte, 600<<10)
 	for name, said := range map[string][]kmsg.Request{
-		"which versions there are": {versions}, "a mechanism": {long}, "a password": {hello, guess}, "another request": {kmsg.NewPtrMetadataRequest()},
+		"which versions there are": {versions},
+		"a mechanism":              {long},
+		"a password":               {hello, guess},
+		"another request":          {kmsg.NewPtrMetadataRequest()},
 	} {
 		c := g.connect()
 		for i, req := range said {
@@ -243,7 +263,9 @@ func TestAuthenticationTimeout(t *testing.T) {
 	versions := kmsg.NewPtrApiVersionsRequest()
 	hello.Mechanism = config.Plain
 	hello.SetVersion(1)
-	for name, said := range map[string]kmsg.Request{"silent": nil, "silent after the handshake": hello, "asking for versions again and again": versions} {
+	for name, said := range map[string]kmsg.Request{
+		"silent": nil, "silent after the handshake": hello, "asking for versions again and again": versions,
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGatewayInBubble(t)

@@ -120,7 +120,9 @@ const (
 const levelTrace = slog.LevelDebug - 4
 
 // logDecision writes the audit log line for one check.
-func (y *Authorizer) logDecision(d acl.Decision, t auditMode, who acl.Subject, op acl.Operation, kind acl.ResourceType, name, request string) {
+func (y *Authorizer) logDecision(
+	d acl.Decision, t auditMode, who acl.Subject, op acl.Operation, kind acl.ResourceType, name, request string,
+) {
 	level := slog.LevelInfo
 	msg := "denied"
 	if d.Allowed {
@@ -134,7 +136,9 @@ func (y *Authorizer) logDecision(d acl.Decision, t auditMode, who acl.Subject, o
 		return
 	}
 	y.audit.LogAttrs(context.Background(), level, msg,
-		slog.String("principal", who.Principal()), slog.String("operation", op.String()), slog.String("host", who.Host().String()),
+		slog.String("principal", who.Principal()),
+		slog.String("operation", op.String()),
+		slog.String("host", who.Host().String()),
 		slog.String("resourceType", kind.String()), slog.String("resource", strings.Clone(name)),
 		slog.String("request", request), slog.String("rule", d.String()))
 }

@@ -18,7 +18,10 @@ import (
 func (c call) listConfigResources() {
 	req := c.msg.(*kmsg.ListConfigResourcesRequest)
 	resp := kmsg.NewPtrListConfigResourcesResponse()
-	all := []int8{image.TopicConfig, image.BrokerConfig, int8(kmsg.ConfigResourceTypeBrokerLogger), image.ClientMetricsConfig, image.GroupConfig}
+	all := []int8{
+		image.TopicConfig, image.BrokerConfig, int8(kmsg.ConfigResourceTypeBrokerLogger), image.ClientMetricsConfig,
+		image.GroupConfig,
+	}
 	types := req.ResourceTypes
 	switch {
 	case req.Version == 0:
@@ -42,7 +45,9 @@ func (c call) listConfigResources() {
 			continue
 		}
 		for _, name := range resourceNames(img, t) {
-			resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t})
+			resp.ConfigResources = append(
+				resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t},
+			)
 		}
 	}
 	c.reply(resp)

@@ -105,7 +105,9 @@ func (c call) mayDescribeAssignments(g *kmsg.ConsumerGroupDescribeResponseGroup)
 	}
 	requested := make(map[string]bool)
 	for _, m := range g.Members {
-		for _, a := range [][]kmsg.AssignmentTopicPartition{m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions} {
+		for _, a := range [][]kmsg.AssignmentTopicPartition{
+			m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions,
+		} {
 			for _, t := range a {
 				if !requested[t.Topic] && !c.may(acl.Describe, acl.Topic, t.Topic) {
 					return false

@@ -48,12 +48,17 @@ func (c call) callGroup(group string, req kmsg.Request, got func(kmsg.Response, 
 // gather sends n requests to group coordinators and calls done after the last response. The
 // callback ask returns the i-th request and the ID that selects its coordinator. The callback got
 // receives the responses, one at a time.
-func (c call) gather(n int, ask func(i int) (id string, req kmsg.Request), got func(i int, resp kmsg.Response, err error), done func()) {
+func (c call) gather(
+	n int, ask func(i int) (id string, req kmsg.Request), got func(i int, resp kmsg.Response, err error), done func(),
+) {
 	c.gatherFrom(model.OffsetsTopic, n, ask, got, done)
 }
 
 // gatherFrom is like gather, for the coordinators of any internal topic.
-func (c call) gatherFrom(topic string, n int, ask func(i int) (id string, req kmsg.Request), got func(i int, resp kmsg.Response, err error), done func()) {
+func (c call) gatherFrom(
+	topic string, n int, ask func(i int) (id string, req kmsg.Request),
+	got func(i int, resp kmsg.Response, err error), done func(),
+) {
 	g := gathering{call: c, topic: topic, who: c.client(), n: n, ask: ask, got: got, done: done}
 	g.from(0)
 }
@@ -174,7 +179,10 @@ func (c call) findCoordinator() {
 			if k, ok := share.ParseKey(key); ok && c.Version >= 6 {
 				key = k.String()
 			} else {
-				err = reject(kerr.InvalidRequest, "a share coordinator's key needs version 6 and the form group:topicId:partition")
+				err = reject(
+					kerr.InvalidRequest,
+					"a share coordinator's key needs version 6 and the form group:topicId:partition",
+				)
 			}
 		}
 		if err == nil && topic == nil && rejected == nil { // look up the topic once, for the first authorized key
@@ -243,8 +251,13 @@ func (c call) coordinatorTopic(kind int8) (*image.Topic, error) {
 	c.usage.exclude(func() { err = c.s.ensureTopic(name) })
 	if err != nil {
 		c.s.noTopicLog.Do(func() {
-			c.s.cfg.Log.Warn("coordinator not available: cannot create its internal topic; offsets.topic.replication.factor, "+
-				"transaction.state.log.replication.factor and share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", name, "error", err)
+			c.s.cfg.Log.Warn(
+				"coordinator not available: cannot create its internal topic; offsets.topic.replication.factor, "+
+					"transaction.state.log.replication.factor and share.coordinator.state.topic.replication.factor "+
+					"must not exceed the number of brokers",
+				"topic", name,
+				"error", err,
+			)
 		})
 		return nil, reject(kerr.CoordinatorNotAvailable, "%v", err)
 	}
@@ -278,12 +291,16 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 
 // ensureTopic creates an internal topic if it does not exist.
 func (s *Server) ensureTopic(name string) error {
-	return EnsureTopic(s.ctx, s.cfg.Controller, s.cfg.Image(), s.cfg.Settings, kmsg.CreateTopicsRequestTopic{Topic: name})
+	return EnsureTopic(
+		s.ctx, s.cfg.Controller, s.cfg.Image(), s.cfg.Settings, kmsg.CreateTopicsRequestTopic{Topic: name},
+	)
 }
 
 // EnsureTopic creates a topic as this node unless img has it, and waits until the broker has applied
 // the change. An internal topic takes its settings from c.
-func EnsureTopic(ctx context.Context, controller Controller, img *image.Image, c *config.Config, t kmsg.CreateTopicsRequestTopic) error {
+func EnsureTopic(
+	ctx context.Context, controller Controller, img *image.Image, c *config.Config, t kmsg.CreateTopicsRequestTopic,
+) error {
 	if _, ok := img.Topic(t.Topic); ok {
 		return nil
 	}

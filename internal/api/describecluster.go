@@ -59,13 +59,16 @@ func (c call) describeCluster() {
 func checkEndpoint(want, here int8, version int16) error {
 	switch {
 	case want != typeBrokers && want != typeControllers:
-		return fmt.Errorf("%w: unknown endpoint type %d; use 1 for brokers or 2 for controllers", kerr.UnsupportedEndpointType, want)
+		return fmt.Errorf("%w: unknown endpoint type %d; use 1 for brokers or 2 for controllers",
+			kerr.UnsupportedEndpointType, want)
 	case want == here:
 		return nil
 	case version == 0: // version 0 can only request brokers
-		return fmt.Errorf("%w: DescribeCluster version 0 is not supported on a controller listener", kerr.InvalidRequest)
+		return fmt.Errorf("%w: DescribeCluster version 0 is not supported on a controller listener",
+			kerr.InvalidRequest)
 	}
-	return fmt.Errorf("%w: endpoint type %d was requested, but this listener serves type %d", kerr.MismatchedEndpointType, want, here)
+	return fmt.Errorf("%w: endpoint type %d was requested, but this listener serves type %d",
+		kerr.MismatchedEndpointType, want, here)
 }
 
 func (c call) brokers(resp *kmsg.DescribeClusterResponse, fenced bool) {
@@ -75,7 +78,13 @@ func (c call) brokers(resp *kmsg.DescribeClusterResponse, fenced bool) {
 			continue
 		}
 		if ep, ok := endpoint(img, b.ID, c.Conn().Listener()); ok {
-			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.ID), Host: ep.Host, Port: int32(ep.Port), Rack: b.Rack, IsFenced: b.Fenced})
+			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
+				NodeID:   int32(b.ID),
+				Host:     ep.Host,
+				Port:     int32(ep.Port),
+				Rack:     b.Rack,
+				IsFenced: b.Fenced,
+			})
 			if !b.Fenced && resp.ControllerID < 0 {
 				resp.ControllerID = int32(b.ID)
 			}

@@ -88,7 +88,10 @@ func (c call) describeTopicPartitions() {
 // mentions reports whether a request covers a topic, either by name or because it requests all
 // topics.
 func mentions(req *kmsg.DescribeTopicPartitionsRequest, topic string) bool {
-	return len(req.Topics) == 0 || slices.ContainsFunc(req.Topics, func(t kmsg.DescribeTopicPartitionsRequestTopic) bool { return t.Topic == topic })
+	return len(req.Topics) == 0 ||
+		slices.ContainsFunc(req.Topics, func(t kmsg.DescribeTopicPartitionsRequestTopic) bool {
+			return t.Topic == topic
+		})
 }
 
 // fail responds with the same error for every requested topic.
@@ -152,7 +155,9 @@ func describeTopic(t *image.Topic) kmsg.DescribeTopicPartitionsResponseTopic {
 	return dt
 }
 
-func (c call) describePartition(img *image.Image, index int32, p *image.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func (c call) describePartition(
+	img *image.Image, index int32, p *image.Partition,
+) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	listener := c.Conn().Listener()
 	dp.Partition = index

@@ -67,7 +67,9 @@ func (c call) rejectEnvelope(why *kerr.Error) {
 
 // Forward serves a request forwarded by the broker in the same process, as if it had arrived in an
 // Envelope.
-func (s *Server) Forward(ctx context.Context, req kmsg.Request, who controller.Requester) (resp kmsg.Response, err error) {
+func (s *Server) Forward(
+	ctx context.Context, req kmsg.Request, who controller.Requester,
+) (resp kmsg.Response, err error) {
 	e := s.offered(req.Key())
 	if e == nil || !e.forwarded {
 		return nil, fmt.Errorf("%s requests cannot be forwarded to the controller", kmsg.NameForKey(req.Key()))

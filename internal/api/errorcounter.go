@@ -22,7 +22,14 @@ type errorCounter struct {
 }
 
 func newErrorCounter(m *metric.Registry) *errorCounter {
-	return &errorCounter{errors: m.Counter("ottla_request_errors_total", "Number of error codes in responses. A response can have one for each topic, partition or other item in the request.", "api", "error")}
+	return &errorCounter{
+		errors: m.Counter(
+			"ottla_request_errors_total",
+			"Number of error codes in responses. A response can have one for each topic, partition or other item in the request.",
+			"api",
+			"error",
+		),
+	}
 }
 
 // add counts one error.

@@ -200,7 +200,8 @@ func (f *fetch) tryComplete() {
 	for {
 		bytes, urgent := f.read()
 		wait := time.Until(f.deadline)
-		if urgent || bytes >= min(int64(f.req.minBytes), f.byteCap) || wait <= 0 || len(f.items) == 0 || f.s.ctx.Err() != nil || f.abandoned() {
+		if urgent || bytes >= min(int64(f.req.minBytes), f.byteCap) || wait <= 0 || len(f.items) == 0 ||
+			f.s.ctx.Err() != nil || f.abandoned() {
 			f.respond()
 			return
 		}
@@ -235,7 +236,13 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 		it := &f.items[i]
 		it.got = 0
 		if it.err != nil {
-			it.slice = broker.Slice{High: model.NoOffset, Stable: model.NoOffset, Start: model.NoOffset, Nearest: model.NoNode, Err: it.err}
+			it.slice = broker.Slice{
+				High:    model.NoOffset,
+				Stable:  model.NoOffset,
+				Start:   model.NoOffset,
+				Nearest: model.NoNode,
+				Err:     it.err,
+			}
 			urgent = true
 			continue
 		}
@@ -251,7 +258,8 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 			urgent = true
 			continue
 		}
-		if it.want.Replica >= 0 && it.sess != nil && it.sentHigh != model.NoOffset && it.slice.High > it.sentHigh && f.s.cfg.Broker.Selects() {
+		if it.want.Replica >= 0 && it.sess != nil && it.sentHigh != model.NoOffset && it.slice.High > it.sentHigh &&
+			f.s.cfg.Broker.Selects() {
 			urgent = true // otherwise consumers of this follower would not see the new high watermark until its next fetch
 		}
 		it.got = it.slice.Chunk.Len()
@@ -426,7 +434,9 @@ func (f *fetch) release() {
 
 // leaderHint returns the current leader if the item's error means that the client should fetch from
 // another broker.
-func (it *fetchItem) leaderHint(img *image.Image, listener string) (node model.NodeID, epoch model.Epoch, ep image.Endpoint, ok bool) {
+func (it *fetchItem) leaderHint(img *image.Image, listener string) (
+	node model.NodeID, epoch model.Epoch, ep image.Endpoint, ok bool,
+) {
 	switch code(it.slice.Err) {
 	case kerr.NotLeaderForPartition.Code, kerr.FencedLeaderEpoch.Code:
 	default:

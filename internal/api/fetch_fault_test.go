@@ -14,7 +14,12 @@ func TestOldFetchVersionsGetNotLeaderForFailedLogDir(t *testing.T) {
 	w := newFixture(t, "t", nil, 1)
 	p := w.b.Topic("t").Partition(0)
 	p.Failed(p.Log(), errors.New("the disk is gone"))
-	for version, want := range map[int16]int16{4: kerr.NotLeaderForPartition.Code, 5: kerr.NotLeaderForPartition.Code, 6: kerr.KafkaStorageError.Code, 12: kerr.KafkaStorageError.Code} {
+	for version, want := range map[int16]int16{
+		4:  kerr.NotLeaderForPartition.Code,
+		5:  kerr.NotLeaderForPartition.Code,
+		6:  kerr.KafkaStorageError.Code,
+		12: kerr.KafkaStorageError.Code,
+	} {
 		req := kmsg.NewPtrFetchRequest()
 		rt := kmsg.NewFetchRequestTopic()
 		rp := kmsg.NewFetchRequestTopicPartition()

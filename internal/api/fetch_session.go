@@ -306,13 +306,15 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 		it := &items[i]
 		p := it.sess
 		sl := &it.slice
-		changed := it.got > 0 || sl.Err != nil || sl.Diverges || p.high != sl.High || p.start != sl.Start || sl.Nearest != model.NoNode
+		changed := it.got > 0 || sl.Err != nil || sl.Diverges || p.high != sl.High || p.start != sl.Start ||
+			sl.Nearest != model.NoNode
 		it.included = changed || !incremental
 		p.high = sl.High
 		p.start = sl.Start
 		p.idle = nil
 		at := p.read.Offset
-		if at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges && sl.Nearest == model.NoNode {
+		if at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges &&
+			sl.Nearest == model.NoNode {
 			p.idle = sl.Role
 		}
 		if sl.Err != nil {

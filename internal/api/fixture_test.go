@@ -43,7 +43,11 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 		t.Fatal(err)
 	}
 	logDir, err := storage.OpenLogDir(storage.LogDirConfig{
-		FS: vfs.NewMem(), Path: "/data", ClusterID: "any words", NodeID: 1, NewID: func() model.UUID { return model.UUID{2} },
+		FS:        vfs.NewMem(),
+		Path:      "/data",
+		ClusterID: "any words",
+		NodeID:    1,
+		NewID:     func() model.UUID { return model.UUID{2} },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +60,13 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 	if err := w.b.Load(w.img); err != nil {
 		t.Fatal(err)
 	}
-	w.s = NewServer(Config{Settings: settings, Current: func() *config.Config { return settings }, Broker: w.b, Image: w.b.Image, Log: log})
+	w.s = NewServer(Config{
+		Settings: settings,
+		Current:  func() *config.Config { return settings },
+		Broker:   w.b,
+		Image:    w.b.Image,
+		Log:      log,
+	})
 	network := memnet.New()
 	listener, err := network.Listen("node:9092")
 	if err != nil {

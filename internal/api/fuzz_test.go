@@ -99,7 +99,8 @@ func FuzzProduceParse(f *testing.F) {
 }
 
 func sameProduce(t *testing.T, p *produce, req *kmsg.ProduceRequest) {
-	if p.txn != (req.TransactionID != nil) || p.acks != req.Acks || p.timeout != time.Duration(req.TimeoutMillis)*time.Millisecond || len(p.topics) != len(req.Topics) {
+	if p.txn != (req.TransactionID != nil) || p.acks != req.Acks ||
+		p.timeout != time.Duration(req.TimeoutMillis)*time.Millisecond || len(p.topics) != len(req.Topics) {
 		t.Fatalf("txn %v acks %d timeout %v topics %d; kmsg has %+v", p.txn, p.acks, p.timeout, len(p.topics), req)
 	}
 	at := 0
@@ -111,7 +112,8 @@ func sameProduce(t *testing.T, p *produce, req *kmsg.ProduceRequest) {
 		for _, wp := range want.Partitions {
 			part := p.parts[at]
 			at++
-			if part.index != wp.Partition || !bytes.Equal(part.records, wp.Records) || (part.records == nil) != (wp.Records == nil) {
+			if part.index != wp.Partition || !bytes.Equal(part.records, wp.Records) ||
+				(part.records == nil) != (wp.Records == nil) {
 				t.Fatalf("topic %d: partition %d with % x, kmsg has %+v", i, part.index, part.records, wp)
 			}
 		}
@@ -190,8 +192,14 @@ func sameFetch(t *testing.T, q *fetchRequest, req *kmsg.FetchRequest) {
 	head := func(replica, wait, minBytes, maxBytes int32, committed bool, session, epoch int32, rack string) string {
 		return fmt.Sprintln(replica, max(wait, 0), minBytes, maxBytes, committed, session, epoch, rack)
 	}
-	got := head(int32(q.replica), int32(q.maxWait/time.Millisecond), q.minBytes, q.maxBytes, q.committed, q.sessionID, q.sessionEpoch, q.rack)
-	want := head(replica, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel == 1, req.SessionID, req.SessionEpoch, req.Rack)
+	got := head(
+		int32(q.replica), int32(q.maxWait/time.Millisecond), q.minBytes, q.maxBytes, q.committed, q.sessionID,
+		q.sessionEpoch, q.rack,
+	)
+	want := head(
+		replica, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel == 1, req.SessionID,
+		req.SessionEpoch, req.Rack,
+	)
 	if got != want {
 		t.Fatalf("version %d: got %s, kmsg has %s", req.Version, got, want)
 	}
@@ -205,9 +213,14 @@ func sameFetch(t *testing.T, q *fetchRequest, req *kmsg.FetchRequest) {
 			parts = append(parts, fetchPart{
 				key: partKey{rt.Topic, rt.TopicID, rp.Partition},
 				read: broker.Read{
-					Offset: model.Offset(rp.FetchOffset), Epoch: model.Epoch(rp.CurrentLeaderEpoch), LastEpoch: model.Epoch(rp.LastFetchedEpoch),
-					Replica: model.NodeID(replica), Broker: life, Committed: req.IsolationLevel == 1,
-					Start: model.Offset(rp.LogStartOffset), Anywhere: req.Version >= 11,
+					Offset:    model.Offset(rp.FetchOffset),
+					Epoch:     model.Epoch(rp.CurrentLeaderEpoch),
+					LastEpoch: model.Epoch(rp.LastFetchedEpoch),
+					Replica:   model.NodeID(replica),
+					Broker:    life,
+					Committed: req.IsolationLevel == 1,
+					Start:     model.Offset(rp.LogStartOffset),
+					Anywhere:  req.Version >= 11,
 				},
 				max: limit,
 			})
@@ -250,7 +263,10 @@ func newEncoder(t *testing.T) *encoder {
 	caught := make(catcher, 1)
 	s := wire.NewServer(wire.Config{Listener: l, Name: "PLAINTEXT", Handler: caught})
 	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(context.Background()) }()
+	go func() {
+		defer close(done)
+		_ = s.Serve(context.Background())
+	}()
 	c, err := network.Dial(context.Background(), "client", "node:9092")
 	if err != nil {
 		t.Fatal(err)
@@ -258,7 +274,11 @@ func newEncoder(t *testing.T) *encoder {
 	_, _ = c.Write([]byte{0, 0, 0, 10, 0, 1, 0, 4, 0, 0, 0, 1, 0xff, 0xff})
 	e := &encoder{req: <-caught, img: image.Empty()}
 	logDir, err := storage.OpenLogDir(storage.LogDirConfig{
-		FS: vfs.NewMem(), Path: "/data", ClusterID: "any words", NodeID: 1, NewID: func() model.UUID { return model.UUID{2} },
+		FS:        vfs.NewMem(),
+		Path:      "/data",
+		ClusterID: "any words",
+		NodeID:    1,
+		NewID:     func() model.UUID { return model.UUID{2} },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -289,7 +309,9 @@ func newEncoder(t *testing.T) *encoder {
 	for id := range int32(3) {
 		r := record.NewRegisterBrokerRecord()
 		r.BrokerID = id
-		r.EndPoints = []record.BrokerEndpoint{{Name: "PLAINTEXT", Host: fmt.Sprint("host-", id), Port: uint16(9000 + id)}}
+		r.EndPoints = []record.BrokerEndpoint{
+			{Name: "PLAINTEXT", Host: fmt.Sprint("host-", id), Port: uint16(9000 + id)},
+		}
 		recs = append(recs, r)
 	}
 	if e.img, _, err = e.img.Apply(0, 1, recs); err != nil {
@@ -310,7 +332,10 @@ func newEncoder(t *testing.T) *encoder {
 // item generates one partition of a response.
 func (e *encoder) item(r *rapid.T, topic int) fetchItem {
 	name := fmt.Sprint("topic-", topic)
-	it := fetchItem{key: partKey{name: name, id: model.UUID{byte(topic)}, partition: rapid.Int32Range(0, 9).Draw(r, "partition")}, name: name}
+	it := fetchItem{
+		key:  partKey{name: name, id: model.UUID{byte(topic)}, partition: rapid.Int32Range(0, 9).Draw(r, "partition")},
+		name: name,
+	}
 	it.included = rapid.IntRange(0, 4).Draw(r, "answered") > 0
 	it.local = &broker.Partition{}
 	it.want.Replica = model.NoNode
@@ -320,10 +345,15 @@ func (e *encoder) item(r *rapid.T, topic int) fetchItem {
 	s.High = model.Offset(rapid.Int64().Draw(r, "high"))
 	s.Stable = model.Offset(rapid.Int64().Draw(r, "stable"))
 	s.Start = model.Offset(rapid.Int64().Draw(r, "start"))
-	s.Role = &broker.Role{Leader: model.NodeID(rapid.IntRange(-1, 4).Draw(r, "leader")), Epoch: model.Epoch(rapid.Int32Range(0, 99).Draw(r, "epoch"))}
+	s.Role = &broker.Role{
+		Leader: model.NodeID(rapid.IntRange(-1, 4).Draw(r, "leader")),
+		Epoch:  model.Epoch(rapid.Int32Range(0, 99).Draw(r, "epoch")),
+	}
 	switch rapid.IntRange(0, 3).Draw(r, "kind") {
 	case 0:
-		s.Err = rapid.SampledFrom([]error{broker.ErrNotLeader, broker.ErrFencedEpoch, broker.ErrLogDir, kerr.UnknownTopicID, errors.New("?")}).Draw(r, "error")
+		s.Err = rapid.SampledFrom([]error{
+			broker.ErrNotLeader, broker.ErrFencedEpoch, broker.ErrLogDir, kerr.UnknownTopicID, errors.New("?"),
+		}).Draw(r, "error")
 	case 1:
 		s.Diverges = true
 		s.DivergeEpoch = 5
@@ -461,7 +491,8 @@ func (e *encoder) compare(r *rapid.T, resp *kmsg.FetchResponse, got responsePart
 		want.CurrentLeader.LeaderID = int32(s.Role.Leader)
 		want.CurrentLeader.LeaderEpoch = int32(s.Role.Epoch)
 		known := slices.ContainsFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool {
-			return b.NodeID == int32(s.Role.Leader) && b.Host == fmt.Sprint("host-", b.NodeID) && b.Port == 9000+b.NodeID
+			return b.NodeID == int32(s.Role.Leader) && b.Host == fmt.Sprint("host-", b.NodeID) &&
+				b.Port == 9000+b.NodeID
 		})
 		if exists := s.Role.Leader >= 0 && s.Role.Leader < 3; known != exists {
 			r.Fatalf("leader %d: named %v, exists %v: %+v", s.Role.Leader, known, exists, resp.Brokers)
@@ -507,7 +538,11 @@ func TestSessionCacheAgainstAModel(t *testing.T) {
 				q.sessionEpoch = m.epoch
 			}
 			for range rapid.IntRange(0, 12).Draw(r, "parts") {
-				q.parts = append(q.parts, fetchPart{key: drawKey(r), read: broker.Read{Offset: 1 + modelOffset(r)}, max: 10})
+				q.parts = append(q.parts, fetchPart{
+					key:  drawKey(r),
+					read: broker.Read{Offset: 1 + modelOffset(r)},
+					max:  10,
+				})
 			}
 			for range rapid.IntRange(0, 4).Draw(r, "forgotten") {
 				q.forget = append(q.forget, drawKey(r))
@@ -549,7 +584,10 @@ func TestSessionCacheAgainstAModel(t *testing.T) {
 }
 
 func drawKey(r *rapid.T) partKey {
-	return partKey{name: strings.Repeat("n", rapid.IntRange(1, 4).Draw(r, "name")), partition: rapid.Int32Range(0, 3).Draw(r, "index")}
+	return partKey{
+		name:      strings.Repeat("n", rapid.IntRange(1, 4).Draw(r, "name")),
+		partition: rapid.Int32Range(0, 3).Draw(r, "index"),
+	}
 }
 
 func modelOffset(r *rapid.T) model.Offset {
@@ -558,7 +596,9 @@ func modelOffset(r *rapid.T) model.Offset {
 
 // predict returns the expected result of a request and updates the model. It does not add a newly
 // created session, whose ID is not known yet.
-func predict(sessions map[int32]*sessionModel, slots int, q *fetchRequest, byIDs bool) (session bool, parts map[partKey]int64, err error) {
+func predict(
+	sessions map[int32]*sessionModel, slots int, q *fetchRequest, byIDs bool,
+) (session bool, parts map[partKey]int64, err error) {
 	direct := map[partKey]int64{}
 	for _, p := range q.parts {
 		direct[p.key] = int64(p.read.Offset)

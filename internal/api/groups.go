@@ -151,7 +151,9 @@ func (c call) offsetDelete() {
 	}
 	requested := *req
 	var rejected []kmsg.OffsetDeleteRequestTopic
-	requested.Topics, rejected = filter(req.Topics, func(t *kmsg.OffsetDeleteRequestTopic) bool { return c.may(acl.Read, acl.Topic, t.Topic) })
+	requested.Topics, rejected = filter(req.Topics, func(t *kmsg.OffsetDeleteRequestTopic) bool {
+		return c.may(acl.Read, acl.Topic, t.Topic)
+	})
 	for _, rt := range rejected {
 		t := kmsg.NewOffsetDeleteResponseTopic()
 		t.Topic = rt.Topic
@@ -242,7 +244,9 @@ func (c call) offsetFetch() {
 // hideOffsets removes unauthorized topics from a response that lists all of a group's offsets.
 // Requested topics that are unauthorized or have unknown IDs are appended last with an error, as in
 // Kafka.
-func (c call) hideOffsets(img *image.Image, g *kmsg.OffsetFetchResponseGroup, all bool, rejected []kmsg.OffsetFetchRequestGroupTopic) {
+func (c call) hideOffsets(
+	img *image.Image, g *kmsg.OffsetFetchResponseGroup, all bool, rejected []kmsg.OffsetFetchRequestGroupTopic,
+) {
 	if g.ErrorCode != 0 {
 		return
 	}
@@ -421,9 +425,13 @@ func (c call) listGroups() {
 		}
 	}, func() {
 		if !all {
-			resp.Groups, _ = filter(resp.Groups, func(g *kmsg.ListGroupsResponseGroup) bool { return c.mayQuiet(acl.Describe, acl.Group, g.Group) })
+			resp.Groups, _ = filter(resp.Groups, func(g *kmsg.ListGroupsResponseGroup) bool {
+				return c.mayQuiet(acl.Describe, acl.Group, g.Group)
+			})
 		}
-		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
+		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
+			return strings.Compare(a.Group, b.Group)
+		})
 		c.reply(resp)
 	})
 }

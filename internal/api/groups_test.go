@@ -32,10 +32,14 @@ func TestMembersSurviveCoordinatorLoad(t *testing.T) {
 	if got != kerr.RebalanceInProgress.Code {
 		t.Errorf("a sync has error %d, want %d", got, kerr.RebalanceInProgress.Code)
 	}
-	if got := w.request(kmsg.NewPtrJoinGroupRequest()).(*kmsg.JoinGroupResponse).ErrorCode; got != kerr.CoordinatorLoadInProgress.Code {
+	if got := w.request(
+		kmsg.NewPtrJoinGroupRequest(),
+	).(*kmsg.JoinGroupResponse).ErrorCode; got != kerr.CoordinatorLoadInProgress.Code {
 		t.Errorf("a join has error %d, want %d", got, kerr.CoordinatorLoadInProgress.Code)
 	}
-	for version, want := range map[int16]int16{1: kerr.CoordinatorNotAvailable.Code, 2: kerr.CoordinatorLoadInProgress.Code} {
+	for version, want := range map[int16]int16{
+		1: kerr.CoordinatorNotAvailable.Code, 2: kerr.CoordinatorLoadInProgress.Code,
+	} {
 		commit := kmsg.NewPtrTxnOffsetCommitRequest()
 		rt := kmsg.NewTxnOffsetCommitRequestTopic()
 		rt.Topic = model.OffsetsTopic

@@ -23,7 +23,8 @@ func TestUnreachableLeaderIsNotReported(t *testing.T) {
 			req.SetVersion(version)
 			p := w.request(req).(*kmsg.MetadataResponse).Topics[0].Partitions[0]
 			if p.ErrorCode != want || p.Leader != -1 {
-				t.Errorf("%s: Metadata version %d has error %d and leader %d, want %d and none", what, version, p.ErrorCode, p.Leader, want)
+				t.Errorf("%s: Metadata version %d has error %d and leader %d, want %d and none",
+					what, version, p.ErrorCode, p.Leader, want)
 			}
 		}
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()

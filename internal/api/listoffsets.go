@@ -22,7 +22,14 @@ const (
 )
 
 // specialSince maps each special timestamp to the first request version that supports it.
-var specialSince = map[int64]int16{tsLatest: 1, tsEarliest: 1, tsMax: 7, tsEarliestLocal: 8, tsLatestTiered: 9, tsEarliestPending: 11}
+var specialSince = map[int64]int16{
+	tsLatest:          1,
+	tsEarliest:        1,
+	tsMax:             7,
+	tsEarliestLocal:   8,
+	tsLatestTiered:    9,
+	tsEarliestPending: 11,
+}
 
 // listOffsets handles ListOffsets (key 2, versions 1 to 11), which looks up an offset by timestamp
 // or special value. v2 adds the isolation level, v4 leader epochs, and v7 to v11 more special
@@ -67,7 +74,13 @@ func (c call) listOffsets() {
 }
 
 // offset looks up the offset of one partition.
-func (c call) offset(img *image.Image, topic string, rp kmsg.ListOffsetsRequestTopicPartition, req *kmsg.ListOffsetsRequest, out *kmsg.ListOffsetsResponseTopicPartition) error {
+func (c call) offset(
+	img *image.Image,
+	topic string,
+	rp kmsg.ListOffsetsRequestTopicPartition,
+	req *kmsg.ListOffsetsRequest,
+	out *kmsg.ListOffsetsResponseTopicPartition,
+) error {
 	if rp.Timestamp < 0 {
 		if since, ok := specialSince[rp.Timestamp]; !ok || c.Version < since {
 			return kerr.UnsupportedVersion

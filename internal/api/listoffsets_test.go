@@ -41,7 +41,13 @@ func TestEndOffsetIsMonotonicAcrossLeaderChange(t *testing.T) {
 		end := p.Log().EndOffset()
 		fetched := make(chan error, 1)
 		go func() {
-			s := p.Read(broker.Read{Offset: end, Replica: 2, Broker: -1, Epoch: model.NoEpoch, LastEpoch: model.NoEpoch})
+			s := p.Read(broker.Read{
+				Offset:    end,
+				Replica:   2,
+				Broker:    -1,
+				Epoch:     model.NoEpoch,
+				LastEpoch: model.NoEpoch,
+			})
 			fetched <- s.Err
 		}()
 		var got kmsg.ListOffsetsResponseTopicPartition

@@ -31,7 +31,11 @@ type Loggers interface {
 func (c call) loggerEntries() []config.Entry {
 	var entries []config.Entry
 	for _, name := range c.s.cfg.Loggers.Names() {
-		entries = append(entries, config.Entry{Name: name, Value: c.s.cfg.Loggers.Level(name), Source: config.SourceLogger})
+		entries = append(entries, config.Entry{
+			Name:   name,
+			Value:  c.s.cfg.Loggers.Level(name),
+			Source: config.SourceLogger,
+		})
 	}
 	return entries
 }
@@ -76,7 +80,13 @@ func (c call) validateLogger(k kmsg.IncrementalAlterConfigsRequestResourceConfig
 		case unknown:
 			return reject(kerr.InvalidConfig, "Logger %s does not exist!", k.Name)
 		case !slices.Contains(loggers.Levels(), *k.Value):
-			return reject(kerr.InvalidConfig, "Cannot set the log level of %s to %s as it is not a supported log level. Valid log levels are %v", k.Name, *k.Value, loggers.Levels())
+			return reject(
+				kerr.InvalidConfig,
+				"Cannot set the log level of %s to %s as it is not a supported log level. Valid log levels are %v",
+				k.Name,
+				*k.Value,
+				loggers.Levels(),
+			)
 		}
 		return nil
 	case kmsg.IncrementalAlterConfigOpDelete:

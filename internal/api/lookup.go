@@ -59,7 +59,9 @@ func missing(img *image.Image, topic *broker.Topic, index int32) error {
 
 // leaderOf returns a partition's leader and leader epoch. It uses the local replica's role if there
 // is a live one, and the metadata image otherwise.
-func leaderOf(img *image.Image, role *broker.Role, name string, id model.UUID, index int32) (model.NodeID, model.Epoch) {
+func leaderOf(
+	img *image.Image, role *broker.Role, name string, id model.UUID, index int32,
+) (model.NodeID, model.Epoch) {
 	if role != nil && role.Dead == nil {
 		return role.Leader, role.Epoch
 	}

@@ -41,7 +41,12 @@ func (c call) metadata() {
 			continue
 		}
 		if ep, ok := endpoint(img, b.ID, listener); ok {
-			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.ID), Host: ep.Host, Port: int32(ep.Port), Rack: b.Rack})
+			resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{
+				NodeID: int32(b.ID),
+				Host:   ep.Host,
+				Port:   int32(ep.Port),
+				Rack:   b.Rack,
+			})
 		}
 	}
 	id := c.s.cfg.ClusterID.String()
@@ -79,11 +84,13 @@ func (c call) metadata() {
 			resp.Topics = append(resp.Topics, hidden(rt))
 		case t != nil:
 			resp.Topics = append(resp.Topics, c.topic(img, t, ops(t.Name)))
-		case missing.ErrorCode == kerr.UnknownTopicOrPartition.Code && c.autoCreates(req) && !c.mayCreate(*missing.Topic):
+		case missing.ErrorCode == kerr.UnknownTopicOrPartition.Code && c.autoCreates(req) &&
+			!c.mayCreate(*missing.Topic):
 			missing.ErrorCode = denied(acl.Topic).Code
 			resp.Topics = append(resp.Topics, missing)
 		default:
-			if missing.ErrorCode == kerr.UnknownTopicOrPartition.Code && c.autoCreates(req) && *missing.Topic != model.MetadataTopic {
+			if missing.ErrorCode == kerr.UnknownTopicOrPartition.Code && c.autoCreates(req) &&
+				*missing.Topic != model.MetadataTopic {
 				create = append(create, *missing.Topic)
 			}
 			if missing.Topic != nil {
@@ -147,7 +154,9 @@ func (c call) find(img *image.Image, rt kmsg.MetadataRequestTopic) (*image.Topic
 
 // byID reports whether a request identifies any topic by ID.
 func byID(req *kmsg.MetadataRequest) bool {
-	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil || t.TopicID != [16]byte{} })
+	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool {
+		return t.Topic == nil || t.TopicID != [16]byte{}
+	})
 }
 
 // rejectIDs rejects a lookup by topic ID in versions 10 and 11, which have the field but do not

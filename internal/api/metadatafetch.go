@@ -197,7 +197,9 @@ func (c call) fetchSnapshot() {
 	c.reply(resp)
 }
 
-func (c call) readSnapshot(p *kmsg.FetchSnapshotRequestTopicPartition, rp *kmsg.FetchSnapshotResponseTopicPartition, limit int64) error {
+func (c call) readSnapshot(
+	p *kmsg.FetchSnapshotRequestTopicPartition, rp *kmsg.FetchSnapshotResponseTopicPartition, limit int64,
+) error {
 	if err := c.checkLeader(p.CurrentLeaderEpoch); err != nil {
 		return err
 	}

@@ -90,9 +90,15 @@ var newRequest = map[kmsg.Key]func() kmsg.Request{
 	kmsg.AlterShareGroupOffsets:     func() kmsg.Request { return kmsg.NewPtrAlterShareGroupOffsetsRequest() },
 	kmsg.DeleteShareGroupOffsets:    func() kmsg.Request { return kmsg.NewPtrDeleteShareGroupOffsetsRequest() },
 
-	kmsg.GetTelemetrySubscriptions:             func() kmsg.Request { return kmsg.NewPtrGetTelemetrySubscriptionsRequest() },
-	kmsg.PushTelemetry:                         func() kmsg.Request { return kmsg.NewPtrPushTelemetryRequest() },
-	kmsg.StreamsGroupHeartbeat:                 func() kmsg.Request { return kmsg.NewPtrStreamsGroupHeartbeatRequest() },
-	kmsg.StreamsGroupDescribe:                  func() kmsg.Request { return kmsg.NewPtrStreamsGroupDescribeRequest() },
-	kmsg.StreamsGroupTopologyDescriptionUpdate: func() kmsg.Request { return kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest() },
+	kmsg.GetTelemetrySubscriptions: func() kmsg.Request {
+		return kmsg.NewPtrGetTelemetrySubscriptionsRequest()
+	},
+	kmsg.PushTelemetry: func() kmsg.Request { return kmsg.NewPtrPushTelemetryRequest() },
+	kmsg.StreamsGroupHeartbeat: func() kmsg.Request {
+		return kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	},
+	kmsg.StreamsGroupDescribe: func() kmsg.Request { return kmsg.NewPtrStreamsGroupDescribeRequest() },
+	kmsg.StreamsGroupTopologyDescriptionUpdate: func() kmsg.Request {
+		return kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest()
+	},
 }

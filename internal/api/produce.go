@@ -306,7 +306,8 @@ func (p *produce) explain(err error) int16 {
 		return c
 	}
 	switch c {
-	case kerr.ConcurrentTransactions.Code, kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code, kerr.NetworkException.Code:
+	case kerr.ConcurrentTransactions.Code, kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code,
+		kerr.NotCoordinator.Code, kerr.NetworkException.Code:
 		return kerr.NotEnoughReplicas.Code
 	}
 	return c

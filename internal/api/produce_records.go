@@ -40,7 +40,8 @@ func onlyBatch(records []byte) (size int, err error) {
 	case more > 0:
 		err = fmt.Errorf("%w: a produce request must have exactly one batch per partition", batch.ErrInvalid)
 	case size < batch.HeaderSize:
-		err = fmt.Errorf("%w: batch size %d is smaller than the header size %d", batch.ErrCorrupt, size, batch.HeaderSize)
+		err = fmt.Errorf("%w: batch size %d is smaller than the header size %d",
+			batch.ErrCorrupt, size, batch.HeaderSize)
 	}
 	return size, err
 }

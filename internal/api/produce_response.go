@@ -61,11 +61,13 @@ func (p *produce) failed(part *producePart, errCode int16) {
 // batches that the log itself validated and rejected.
 func (part *producePart) startAfterError(errCode int16) model.Offset {
 	var v *broker.VerifyError
-	if errors.As(part.Err, &v) || errCode == kerr.InvalidProducerEpoch.Code && part.sent && part.Verify && part.Batch.Transactional() {
+	if errors.As(part.Err, &v) ||
+		errCode == kerr.InvalidProducerEpoch.Code && part.sent && part.Verify && part.Batch.Transactional() {
 		return model.NoOffset // the error came from the transaction coordinator, or would in Kafka
 	}
 	switch errCode {
-	case kerr.InvalidRecord.Code, kerr.InvalidTimestamp.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidProducerEpoch.Code, kerr.InvalidTxnState.Code:
+	case kerr.InvalidRecord.Code, kerr.InvalidTimestamp.Code, kerr.OutOfOrderSequenceNumber.Code,
+		kerr.InvalidProducerEpoch.Code, kerr.InvalidTxnState.Code:
 		if part.sent {
 			return part.local.Log().StartOffset()
 		}
@@ -133,7 +135,8 @@ func encodeErrorMessage(w *codec.Writer, err error, errCode int16) {
 	var v *broker.VerifyError
 	var words *string
 	switch verified := errors.As(err, &v); {
-	case verified && (errCode == kerr.InvalidTxnState.Code || errCode == kerr.NotEnoughReplicas.Code), errCode == kerr.InvalidProducerIDMapping.Code:
+	case verified && (errCode == kerr.InvalidTxnState.Code || errCode == kerr.NotEnoughReplicas.Code),
+		errCode == kerr.InvalidProducerIDMapping.Code:
 		words = errorMessage(err)
 	}
 	w.NullString(words)

@@ -95,7 +95,9 @@ func (s *saslSession) handshake(r *wire.Request) {
 	body := codec.NewReader(r.Body, false)
 	mechanism := strings.Clone(body.Text())
 	if body.Failed() || r.Version < 0 || r.Version > 1 || r.Version == 0 && s.authenticated {
-		r.Close(fmt.Errorf("SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version))
+		r.Close(fmt.Errorf(
+			"SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version,
+		))
 		return
 	}
 	server := s.auth.cfg.SASL()
@@ -106,7 +108,9 @@ func (s *saslSession) handshake(r *wire.Request) {
 	if !ok {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		s.failed(fmt.Errorf("SASL mechanism %q is not enabled", mechanism))
-		s.rejectDelayed(r, "client requested a SASL mechanism that is not enabled", func() { r.Reply(resp.AppendTo(nil)) })
+		s.rejectDelayed(r, "client requested a SASL mechanism that is not enabled", func() {
+			r.Reply(resp.AppendTo(nil))
+		})
 		return
 	}
 	if s.authenticated { // re-authentication has no timeout, because its response may queue behind slow requests
@@ -156,7 +160,10 @@ func (s *saslSession) authenticate(r *wire.Request) {
 	done := false
 	err := error(nil)
 	if s.otherMechanism {
-		err = &sasl.AuthError{Text: "SASL mechanism requested by client is not supported for re-authentication of mechanism " + s.mechanism}
+		err = &sasl.AuthError{
+			Text: "SASL mechanism requested by client is not supported for re-authentication of mechanism " +
+				s.mechanism,
+		}
 	} else {
 		response, who, done, err = s.exchange.Next(msg)
 	}
@@ -203,7 +210,8 @@ func (s *saslSession) failureMessage(err error) string {
 	if s.authenticated {
 		during = "re-authentication"
 	}
-	return fmt.Sprintf("Authentication failed during %s due to invalid credentials with SASL mechanism %s", during, s.mechanism)
+	return fmt.Sprintf("Authentication failed during %s due to invalid credentials with SASL mechanism %s",
+		during, s.mechanism)
 }
 
 // failed counts and logs an authentication failure. The caller then closes the connection.
@@ -213,7 +221,8 @@ func (s *saslSession) failed(err error) {
 	if len(why) > maxLogged {
 		why = strings.ToValidUTF8(why[:maxLogged], "") + "…"
 	}
-	s.auth.cfg.Log.Info("SASL authentication failed", "listener", s.conn.Listener(), "address", s.conn.Host(), "mechanism", s.mechanism, "error", why)
+	s.auth.cfg.Log.Info("SASL authentication failed",
+		"listener", s.conn.Listener(), "address", s.conn.Host(), "mechanism", s.mechanism, "error", why)
 }
 
 // maxLogged limits, in bytes, the error text that an unauthenticated client can cause to be logged.

@@ -58,7 +58,11 @@ func (c call) describeUserScram() {
 		var err error
 		switch _, ok := found[name]; {
 		case times > 1:
-			err = reject(kerr.DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", name)
+			err = reject(
+				kerr.DuplicateResource,
+				"Cannot describe SCRAM credentials for the same user twice in a single request: %s",
+				name,
+			)
 		case !ok:
 			err = reject(kerr.ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name)
 		default:
@@ -70,7 +74,9 @@ func (c call) describeUserScram() {
 		user.ErrorMessage = errorMessage(err)
 		resp.Results = append(resp.Results, user)
 	}
-	slices.SortFunc(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int { return cmp.Compare(a.User, b.User) })
+	slices.SortFunc(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int {
+		return cmp.Compare(a.User, b.User)
+	})
 	c.reply(resp)
 }
 
@@ -98,7 +104,10 @@ func (c call) alterUserScram() {
 		add := func(name string) {
 			if !seen[name] {
 				seen[name] = true
-				resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: code, ErrorMessage: why})
+				resp.Results = append(
+					resp.Results,
+					kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: code, ErrorMessage: why},
+				)
 			}
 		}
 		for _, d := range req.Deletions {

@@ -102,7 +102,8 @@ func TestShapesMatchEncodedRequests(t *testing.T) {
 				untagged(req)
 				body := req.AppendTo(nil)
 				if _, ok, _ := shape.Check(body, version, req.IsFlexible()); !ok {
-					t.Fatalf("%s version %d: a valid body of %d bytes is rejected\n%+v", e.key.Name(), version, len(body), req)
+					t.Fatalf("%s version %d: a valid body of %d bytes is rejected\n%+v",
+						e.key.Name(), version, len(body), req)
 				}
 				// The check also fails if the Shape describes fewer bytes than the body has.
 				if _, ok, _ := shape.Check(body[:max(0, len(body)-1)], version, req.IsFlexible()); ok && len(body) > 0 {

@@ -63,7 +63,9 @@ func (c call) shareFetchRequest(req *kmsg.ShareFetchRequest) (*queue.Request, er
 		return nil, err
 	}
 	if req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
-		return nil, reject(kerr.InvalidRequest, "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.")
+		return nil, reject(
+			kerr.InvalidRequest, "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.",
+		)
 	}
 	q.Fetch = true
 	q.Strict = req.ShareAcquireMode == recordLimitMode
@@ -76,7 +78,11 @@ func (c call) shareFetchRequest(req *kmsg.ShareFetchRequest) (*queue.Request, er
 		for _, p := range t.Partitions {
 			named := queue.Named{ID: model.TopicIDPartition{ID: t.TopicID, Partition: p.Partition}}
 			for _, b := range p.AcknowledgementBatches {
-				named.Acks = append(named.Acks, delivery.Acks{First: model.Offset(b.FirstOffset), Last: model.Offset(b.LastOffset), Types: b.AcknowledgeTypes})
+				named.Acks = append(named.Acks, delivery.Acks{
+					First: model.Offset(b.FirstOffset),
+					Last:  model.Offset(b.LastOffset),
+					Types: b.AcknowledgeTypes,
+				})
 			}
 			q.Partitions = append(q.Partitions, named)
 		}
@@ -257,7 +263,11 @@ func (c call) shareAcknowledge() {
 			for _, p := range t.Partitions {
 				named := queue.Named{ID: model.TopicIDPartition{ID: t.TopicID, Partition: p.Partition}}
 				for _, b := range p.AcknowledgementBatches {
-					named.Acks = append(named.Acks, delivery.Acks{First: model.Offset(b.FirstOffset), Last: model.Offset(b.LastOffset), Types: b.AcknowledgeTypes})
+					named.Acks = append(named.Acks, delivery.Acks{
+						First: model.Offset(b.FirstOffset),
+						Last:  model.Offset(b.LastOffset),
+						Types: b.AcknowledgeTypes,
+					})
 				}
 				q.Partitions = append(q.Partitions, named)
 			}
@@ -284,7 +294,11 @@ func (c call) acknowledged(results []queue.Result) *kmsg.ShareAcknowledgeRespons
 		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: partitions[0].ID.ID}
 		for i := range partitions {
 			r := &partitions[i]
-			p := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: r.ID.Partition, ErrorCode: code(r.AckErr), ErrorMessage: errorMessage(r.AckErr)}
+			p := kmsg.ShareAcknowledgeResponseTopicPartition{
+				Partition:    r.ID.Partition,
+				ErrorCode:    code(r.AckErr),
+				ErrorMessage: errorMessage(r.AckErr),
+			}
 			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = c.shareLeader(img, r, &hints)
 			t.Partitions = append(t.Partitions, p)
 		}
@@ -294,7 +308,12 @@ func (c call) acknowledged(results []queue.Result) *kmsg.ShareAcknowledgeRespons
 	for _, h := range hints {
 		if b, ok := img.Broker(h.id); ok && !listed[h.id] {
 			listed[h.id] = true
-			resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: int32(h.id), Host: h.ep.Host, Port: int32(h.ep.Port), Rack: b.Rack})
+			resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{
+				NodeID: int32(h.id),
+				Host:   h.ep.Host,
+				Port:   int32(h.ep.Port),
+				Rack:   b.Rack,
+			})
 		}
 	}
 	return resp

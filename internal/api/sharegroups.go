@@ -21,7 +21,9 @@ import (
 func (c call) shareProtocol() bool { return c.image().Feature(feature.ShareVersion) > 0 }
 
 func errNoShareGroups() error {
-	return reject(kerr.UnsupportedVersion, "share groups are disabled; upgrade the feature share.version to enable them")
+	return reject(
+		kerr.UnsupportedVersion, "share groups are disabled; upgrade the feature share.version to enable them",
+	)
 }
 
 const invalidShareMember = "Invalid member id in the request."
@@ -48,14 +50,18 @@ func (c call) shareGroupHeartbeat() {
 	case err != nil:
 	case !validShareMember(req.MemberID):
 		err = reject(kerr.InvalidRequest, invalidShareMember)
-	case slices.ContainsFunc(req.SubscribedTopicNames, func(topic string) bool { return !c.may(acl.Describe, acl.Topic, topic) }):
+	case slices.ContainsFunc(req.SubscribedTopicNames, func(topic string) bool {
+		return !c.may(acl.Describe, acl.Topic, topic)
+	}):
 		err = denied(acl.Topic)
 	}
 	if err != nil {
 		c.reply(&kmsg.ShareGroupHeartbeatResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)})
 		return
 	}
-	c.serveByGroup(req.GroupID, func(code int16) kmsg.Response { return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: code} })
+	c.serveByGroup(req.GroupID, func(code int16) kmsg.Response {
+		return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: code}
+	})
 }
 
 // shareGroupDescribe handles ShareGroupDescribe (key 77, version 1).
@@ -63,7 +69,12 @@ func (c call) shareGroupDescribe() {
 	req := c.msg.(*kmsg.ShareGroupDescribeRequest)
 	resp := &kmsg.ShareGroupDescribeResponse{Groups: make([]kmsg.ShareGroupDescribeResponseGroup, len(req.GroupIDs))}
 	failed := func(i int, err error) {
-		resp.Groups[i] = kmsg.ShareGroupDescribeResponseGroup{GroupID: req.GroupIDs[i], ErrorCode: code(err), ErrorMessage: errorMessage(err), AuthorizedOperations: opsOmitted}
+		resp.Groups[i] = kmsg.ShareGroupDescribeResponseGroup{
+			GroupID:              req.GroupIDs[i],
+			ErrorCode:            code(err),
+			ErrorMessage:         errorMessage(err),
+			AuthorizedOperations: opsOmitted,
+		}
 	}
 	var requested []int
 	for i, id := range req.GroupIDs {
@@ -87,7 +98,13 @@ func (c call) shareGroupDescribe() {
 		for _, m := range g.Members {
 			for _, t := range m.Assignment.TopicPartitions {
 				if allowed[t.Topic] = allowed[t.Topic] || c.may(acl.Describe, acl.Topic, t.Topic); !allowed[t.Topic] {
-					failed(i, reject(denied(acl.Topic), "the group has assigned topics that the client is not authorized to describe"))
+					failed(
+						i,
+						reject(
+							denied(acl.Topic),
+							"the group has assigned topics that the client is not authorized to describe",
+						),
+					)
 					return
 				}
 			}
@@ -121,14 +138,18 @@ func (c call) describeShareGroupOffsets() {
 
 // shareOffsets returns the offsets of one group. A request for all topics omits those that the client
 // may not describe.
-func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, err error) {
+func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (
+	topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, err error,
+) {
 	var list []model.TopicPartition
 	var hidden []queue.Position
 	if g.Topics == nil {
 		if list, err = c.s.cfg.Queue.Partitions(c.s.ctx, g.GroupID); err != nil {
 			return nil, err
 		}
-		list = slices.DeleteFunc(list, func(tp model.TopicPartition) bool { return !c.mayQuiet(acl.Describe, acl.Topic, tp.Topic) })
+		list = slices.DeleteFunc(list, func(tp model.TopicPartition) bool {
+			return !c.mayQuiet(acl.Describe, acl.Topic, tp.Topic)
+		})
 	}
 	for _, t := range g.Topics {
 		allowed := c.may(acl.Describe, acl.Topic, t.Topic)
@@ -137,7 +158,12 @@ func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (topics
 			if allowed {
 				list = append(list, tp)
 			} else {
-				hidden = append(hidden, queue.Position{TopicPartition: tp, Start: model.NoOffset, Lag: -1, Err: denied(acl.Topic)})
+				hidden = append(hidden, queue.Position{
+					TopicPartition: tp,
+					Start:          model.NoOffset,
+					Lag:            -1,
+					Err:            denied(acl.Topic),
+				})
 			}
 		}
 	}
@@ -151,7 +177,12 @@ func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (topics
 			t.TopicID = known.ID
 		}
 		t.Partitions = append(t.Partitions, kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{
-			Partition: p.Partition, StartOffset: int64(p.Start), LeaderEpoch: int32(p.LeaderEpoch), Lag: p.Lag, ErrorCode: code(p.Err), ErrorMessage: errorMessage(p.Err),
+			Partition:    p.Partition,
+			StartOffset:  int64(p.Start),
+			LeaderEpoch:  int32(p.LeaderEpoch),
+			Lag:          p.Lag,
+			ErrorCode:    code(p.Err),
+			ErrorMessage: errorMessage(p.Err),
 		})
 	}
 	return topics, nil
@@ -170,7 +201,11 @@ func (c call) alterShareGroupOffsets() {
 		for i := 0; i < len(rejected) && resp.ErrorCode == 0; i++ {
 			t := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rejected[i].Topic}
 			for _, p := range rejected[i].Partitions {
-				t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: why.Code, ErrorMessage: errorMessage(why)})
+				t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{
+					Partition:    p.Partition,
+					ErrorCode:    why.Code,
+					ErrorMessage: errorMessage(why),
+				})
 			}
 			resp.Topics = append(resp.Topics, t)
 		}
@@ -180,7 +215,9 @@ func (c call) alterShareGroupOffsets() {
 		respond(nil, err)
 		return
 	}
-	req.Topics, rejected = filter(req.Topics, func(t *kmsg.AlterShareGroupOffsetsRequestTopic) bool { return c.may(acl.Read, acl.Topic, t.Topic) })
+	req.Topics, rejected = filter(req.Topics, func(t *kmsg.AlterShareGroupOffsetsRequestTopic) bool {
+		return c.may(acl.Read, acl.Topic, t.Topic)
+	})
 	c.callGroup(req.GroupID, req, respond)
 }
 
@@ -195,7 +232,11 @@ func (c call) deleteShareGroupOffsets() {
 		resp := r.(*kmsg.DeleteShareGroupOffsetsResponse)
 		why := denied(acl.Topic)
 		for i := 0; i < len(rejected) && resp.ErrorCode == 0; i++ {
-			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rejected[i].Topic, ErrorCode: why.Code, ErrorMessage: errorMessage(why)})
+			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{
+				Topic:        rejected[i].Topic,
+				ErrorCode:    why.Code,
+				ErrorMessage: errorMessage(why),
+			})
 		}
 		c.reply(resp)
 	}
@@ -203,7 +244,9 @@ func (c call) deleteShareGroupOffsets() {
 		respond(nil, err)
 		return
 	}
-	req.Topics, rejected = filter(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) bool { return c.may(acl.Read, acl.Topic, t.Topic) })
+	req.Topics, rejected = filter(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) bool {
+		return c.may(acl.Read, acl.Topic, t.Topic)
+	})
 	c.callGroup(req.GroupID, req, respond)
 }
 

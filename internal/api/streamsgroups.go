@@ -21,8 +21,12 @@ import (
 // mayStreams returns an error unless streams groups are enabled and the client may perform op on a
 // group. As in Kafka, ApiVersions lists their APIs even when they are disabled.
 func (c call) mayStreams(op acl.Operation, group string) error {
-	if !slices.Contains(c.s.cfg.Settings.List(config.GroupCoordinatorRebalanceProtocols), streamsgroup.Type) || c.image().Feature(feature.StreamsVersion) == 0 {
-		return reject(kerr.UnsupportedVersion, "streams groups are disabled; they need the feature streams.version, and streams in group.coordinator.rebalance.protocols")
+	if !slices.Contains(c.s.cfg.Settings.List(config.GroupCoordinatorRebalanceProtocols), streamsgroup.Type) ||
+		c.image().Feature(feature.StreamsVersion) == 0 {
+		return reject(
+			kerr.UnsupportedVersion,
+			"streams groups are disabled; they need the feature streams.version, and streams in group.coordinator.rebalance.protocols",
+		)
 	}
 	if !c.may(op, acl.Group, group) {
 		return denied(acl.Group)
@@ -43,10 +47,16 @@ func subtopologyTopics(sources, sinks []string, internal ...[]kmsg.TopicInfo) []
 func (c call) checkTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) error {
 	var names []string
 	for _, s := range t.Subtopologies {
-		names = append(names, subtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics)...)
+		names = append(names, subtopologyTopics(
+			s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics,
+		)...)
 	}
 	if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 {
-		return reject(kerr.StreamsInvalidTopology, "Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.", names[at])
+		return reject(
+			kerr.StreamsInvalidTopology,
+			"Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.",
+			names[at],
+		)
 	}
 	if at := slices.IndexFunc(names, func(name string) bool { return model.CheckTopicName(name) != nil }); at >= 0 {
 		return reject(kerr.StreamsInvalidTopology, "Topic names %.300s are not valid topic names.", names[at])
@@ -90,7 +100,9 @@ func (c call) streamsGroupHeartbeat() {
 // createInternalTopics creates the internal topics of a topology with the client's rights. It returns
 // what to add to the status that reports them as missing.
 func (c call) createInternalTopics(missing []kmsg.CreateTopicsRequestTopic) (note string) {
-	permitted, forbidden := allowed(slices.Clone(missing), func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, c.mayCreate)
+	permitted, forbidden := allowed(
+		slices.Clone(missing), func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, c.mayCreate,
+	)
 	if len(forbidden) > 0 {
 		names := make([]string, len(forbidden))
 		for i, t := range forbidden {
@@ -133,7 +145,12 @@ func (c call) streamsGroupDescribe() {
 	req := c.msg.(*kmsg.StreamsGroupDescribeRequest)
 	resp := &kmsg.StreamsGroupDescribeResponse{Groups: make([]kmsg.StreamsGroupDescribeResponseGroup, len(req.Groups))}
 	failed := func(i int, err error) {
-		resp.Groups[i] = kmsg.StreamsGroupDescribeResponseGroup{Group: req.Groups[i], ErrorCode: code(err), ErrorMessage: errorMessage(err), AuthorizedOperations: opsOmitted}
+		resp.Groups[i] = kmsg.StreamsGroupDescribeResponseGroup{
+			Group:                req.Groups[i],
+			ErrorCode:            code(err),
+			ErrorMessage:         errorMessage(err),
+			AuthorizedOperations: opsOmitted,
+		}
 	}
 	var requested []int
 	for i, id := range req.Groups {
@@ -153,10 +170,18 @@ func (c call) streamsGroupDescribe() {
 			return
 		}
 		g := r.(*kmsg.StreamsGroupDescribeResponse).Groups[0]
-		if g.Topology != nil && slices.ContainsFunc(g.Topology.Subtopologies, func(s kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) bool {
-			names := subtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics)
-			return slices.ContainsFunc(names, func(name string) bool { return !c.may(acl.Describe, acl.Topic, name) })
-		}) {
+		if g.Topology != nil &&
+			slices.ContainsFunc(
+				g.Topology.Subtopologies,
+				func(s kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) bool {
+					names := subtopologyTopics(
+						s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics,
+					)
+					return slices.ContainsFunc(names, func(name string) bool {
+						return !c.may(acl.Describe, acl.Topic, name)
+					})
+				},
+			) {
 			failed(i, reject(denied(acl.Topic), "the group uses topics that the client is not authorized to describe"))
 			return
 		}
@@ -175,7 +200,9 @@ func (c call) streamsGroupDescribe() {
 func (c call) streamsGroupTopologyDescriptionUpdate() {
 	err := c.mayStreams(acl.Read, c.msg.(*kmsg.StreamsGroupTopologyDescriptionUpdateRequest).Group)
 	if err == nil {
-		err = reject(kerr.UnsupportedVersion, "topology descriptions are not supported: Kafka stores them with a Java plugin")
+		err = reject(
+			kerr.UnsupportedVersion, "topology descriptions are not supported: Kafka stores them with a Java plugin",
+		)
 	}
 	c.reply(&kmsg.StreamsGroupTopologyDescriptionUpdateResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)})
 }

@@ -18,7 +18,8 @@ import (
 // hidesTelemetry reports whether ApiVersions omits an API. Clients start to ask for subscriptions as
 // soon as a broker offers that, so it is offered only while one exists.
 func (s *Server) hidesTelemetry(key kmsg.Key) bool {
-	return (key == kmsg.GetTelemetrySubscriptions || key == kmsg.PushTelemetry) && (s.cfg.Telemetry == nil || !s.cfg.Telemetry.Active(s.cfg.Image()))
+	return (key == kmsg.GetTelemetrySubscriptions || key == kmsg.PushTelemetry) &&
+		(s.cfg.Telemetry == nil || !s.cfg.Telemetry.Active(s.cfg.Image()))
 }
 
 func (c call) telemetryClient(instance model.UUID) telemetry.Client {
@@ -37,8 +38,11 @@ func (c call) getTelemetrySubscriptions() {
 	}
 	order := c.s.cfg.Telemetry.Subscribe(c.image(), c.telemetryClient(instance))
 	c.reply(&kmsg.GetTelemetrySubscriptionsResponse{
-		ClientInstanceID: instance, SubscriptionID: order.ID, RequestedMetrics: order.Prefixes,
-		PushIntervalMillis: int32(order.Interval.Milliseconds()), TelemetryMaxBytes: c.s.cfg.Settings.Int(config.TelemetryMaxBytes),
+		ClientInstanceID:   instance,
+		SubscriptionID:     order.ID,
+		RequestedMetrics:   order.Prefixes,
+		PushIntervalMillis: int32(order.Interval.Milliseconds()),
+		TelemetryMaxBytes:  c.s.cfg.Settings.Int(config.TelemetryMaxBytes),
 	})
 }
 
@@ -52,7 +56,10 @@ func (c call) pushTelemetry() {
 	case len(req.Metrics) > int(c.s.cfg.Settings.Int(config.TelemetryMaxBytes)):
 		resp.ErrorCode = kerr.TelemetryTooLarge.Code
 	default:
-		err := c.s.cfg.Telemetry.Push(c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID), req.SubscriptionID, req.Terminating, req.Metrics)
+		err := c.s.cfg.Telemetry.Push(
+			c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID), req.SubscriptionID, req.Terminating,
+			req.Metrics,
+		)
 		if err != nil {
 			resp.ErrorCode = err.Code
 		}

@@ -128,10 +128,13 @@ func matchesOwners(req *kmsg.DescribeDelegationTokenRequest, t *record.Delegatio
 }
 
 func (c call) mayDescribeToken(t *record.DelegationTokenRecord) bool {
-	return token.VisibleTo(t, c.principal()) || c.mayQuiet(acl.Describe, acl.DelegationToken, t.TokenID) || c.mayQuiet(acl.DescribeTokens, acl.User, t.Owner)
+	return token.VisibleTo(t, c.principal()) || c.mayQuiet(acl.Describe, acl.DelegationToken, t.TokenID) ||
+		c.mayQuiet(acl.DescribeTokens, acl.User, t.Owner)
 }
 
-func describeToken(t *record.DelegationTokenRecord, secret token.Secret) kmsg.DescribeDelegationTokenResponseTokenDetail {
+func describeToken(
+	t *record.DelegationTokenRecord, secret token.Secret,
+) kmsg.DescribeDelegationTokenResponseTokenDetail {
 	out := kmsg.NewDescribeDelegationTokenResponseTokenDetail()
 	owner := principalOf(t.Owner)
 	requester := principalOf(t.Requester)
@@ -146,7 +149,10 @@ func describeToken(t *record.DelegationTokenRecord, secret token.Secret) kmsg.De
 	out.HMAC = secret.HMAC(t.TokenID)
 	for _, text := range t.Renewers {
 		p := principalOf(text)
-		out.Renewers = append(out.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: p.Type, PrincipalName: p.Name})
+		out.Renewers = append(
+			out.Renewers,
+			kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: p.Type, PrincipalName: p.Name},
+		)
 	}
 	return out
 }

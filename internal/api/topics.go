@@ -28,14 +28,20 @@ func (c call) createTopics() {
 	requested := *req
 	var rejected []kmsg.CreateTopicsRequestTopic
 	if c.onController() && !c.mayClusterQuiet(acl.Create) {
-		requested.Topics, rejected = allowed(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, func(name string) bool {
-			return name == model.MetadataTopic || c.may(acl.Create, acl.Topic, name) // the controller rejects the metadata topic's name regardless of ACLs
-		})
+		requested.Topics, rejected = allowed(
+			req.Topics,
+			func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic },
+			func(name string) bool {
+				return name == model.MetadataTopic || c.may(acl.Create, acl.Topic, name) // the controller rejects the metadata topic's name regardless of ACLs
+			},
+		)
 	}
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	c.msg = &requested
 	if len(rejected) == 0 || len(requested.Topics) > 0 {
-		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response { return failed(requested.Topics, code, why) }).(*kmsg.CreateTopicsResponse)
+		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
+			return failed(requested.Topics, code, why)
+		}).(*kmsg.CreateTopicsResponse)
 	}
 	why := denied(acl.Topic)
 	resp.Topics = append(resp.Topics, failed(rejected, why.Code, errorMessage(why)).Topics...)
@@ -111,10 +117,14 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 	}
 	why := make(map[string]error)
 	var removed []string
-	req.TopicNames, removed = allowed(req.TopicNames, func(name *string) string { return *name }, func(name string) bool {
-		why[name] = mayName(name)
-		return why[name] == nil
-	})
+	req.TopicNames, removed = allowed(
+		req.TopicNames,
+		func(name *string) string { return *name },
+		func(name string) bool {
+			why[name] = mayName(name)
+			return why[name] == nil
+		},
+	)
 	for _, name := range removed {
 		rejected = append(rejected, undeleted(&name, [16]byte{}, code(why[name]), errorMessage(why[name])))
 	}
@@ -160,14 +170,20 @@ func (c call) createPartitions() {
 	requested := *req
 	var rejected []kmsg.CreatePartitionsRequestTopic
 	if c.onController() {
-		requested.Topics, rejected = allowed(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, func(name string) bool {
-			return c.may(acl.Alter, acl.Topic, name)
-		})
+		requested.Topics, rejected = allowed(
+			req.Topics,
+			func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic },
+			func(name string) bool {
+				return c.may(acl.Alter, acl.Topic, name)
+			},
+		)
 	}
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	c.msg = &requested
 	if len(rejected) == 0 || len(requested.Topics) > 0 {
-		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response { return failed(requested.Topics, code, why) }).(*kmsg.CreatePartitionsResponse)
+		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
+			return failed(requested.Topics, code, why)
+		}).(*kmsg.CreatePartitionsResponse)
 	}
 	resp.Topics = append(resp.Topics, failed(rejected, denied(acl.Topic).Code, nil).Topics...)
 	c.reply(resp)

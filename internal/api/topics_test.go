@@ -29,15 +29,24 @@ func TestDeletingAnUnknownTopicNeedsPermission(t *testing.T) {
 		r.PermissionType = int8(acl.Allow)
 		return r
 	}
-	img, _, err := image.Empty().Apply(0, 1, []record.Metadata{entry(1, "seen", acl.Describe), entry(2, "own", acl.Delete)})
+	img, _, err := image.Empty().Apply(0, 1, []record.Metadata{
+		entry(1, "seen", acl.Describe), entry(2, "own", acl.Delete),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := func() *image.Image { return img }
 	alice := model.Principal{Type: model.UserPrincipal, Name: "alice"}
 	c := call{
-		s:       &Server{cfg: Config{Image: now, OnController: true, Authorizer: NewAuthorizer(acl.Config{}, now, slog.New(slog.DiscardHandler))}},
-		Request: &wire.Request{Key: int16(kmsg.DeleteTopics)}, sender: &sender{peer: newPeer(alice, false), host: "10.0.0.1"},
+		s: &Server{
+			cfg: Config{
+				Image:        now,
+				OnController: true,
+				Authorizer:   NewAuthorizer(acl.Config{}, now, slog.New(slog.DiscardHandler)),
+			},
+		},
+		Request: &wire.Request{Key: int16(kmsg.DeleteTopics)},
+		sender:  &sender{peer: newPeer(alice, false), host: "10.0.0.1"},
 	}
 	names := []string{"own", "seen", "hidden"}
 	byName := kmsg.NewPtrDeleteTopicsRequest()

@@ -147,7 +147,9 @@ func (c call) addPartitionsToTxn() {
 			return
 		}
 		code := code(err)
-		resp.Transactions = append(resp.Transactions, failedTxn(&requested[i].Transactions[0], func(string, int32) int16 { return code }))
+		resp.Transactions = append(
+			resp.Transactions, failedTxn(&requested[i].Transactions[0], func(string, int32) int16 { return code }),
+		)
 	}, func() { c.reply(resp) })
 }
 
@@ -208,7 +210,9 @@ func (c call) writable(topics []kmsg.AddPartitionsToTxnRequestTopic) func(topic 
 
 // missingPartitions returns nil if all partitions can be added to a transaction. Otherwise none is
 // added, and it returns a function that gives each partition's error code.
-func missingPartitions(img *image.Image, may func(topic string) bool, topics []kmsg.AddPartitionsToTxnRequestTopic) func(topic string, partition int32) int16 {
+func missingPartitions(
+	img *image.Image, may func(topic string) bool, topics []kmsg.AddPartitionsToTxnRequestTopic,
+) func(topic string, partition int32) int16 {
 	codes := func(topic string, partition int32) int16 {
 		if !may(topic) {
 			return kerr.TopicAuthorizationFailed.Code
@@ -231,7 +235,9 @@ func missingPartitions(img *image.Image, may func(topic string) bool, topics []k
 }
 
 // failedTxn builds the result for a transaction that the coordinator did not process.
-func failedTxn(rt *kmsg.AddPartitionsToTxnRequestTransaction, codes func(topic string, partition int32) int16) kmsg.AddPartitionsToTxnResponseTransaction {
+func failedTxn(
+	rt *kmsg.AddPartitionsToTxnRequestTransaction, codes func(topic string, partition int32) int16,
+) kmsg.AddPartitionsToTxnResponseTransaction {
 	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	out.TransactionalID = rt.TransactionalID
 	for _, topic := range rt.Topics {

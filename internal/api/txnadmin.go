@@ -23,7 +23,9 @@ func (c call) describeTransactions() {
 		t.ErrorCode = code
 		resp.TransactionStates = append(resp.TransactionStates, t)
 	}
-	requested, rejected := filter(req.TransactionalIDs, func(id *string) bool { return c.may(acl.Describe, acl.TransactionalID, *id) })
+	requested, rejected := filter(req.TransactionalIDs, func(id *string) bool {
+		return c.may(acl.Describe, acl.TransactionalID, *id)
+	})
 	for _, id := range rejected {
 		failed(id, denied(acl.TransactionalID).Code)
 	}
@@ -45,7 +47,11 @@ func (c call) describeTransactions() {
 		}
 		resp.TransactionStates = append(resp.TransactionStates, t)
 	}, func() {
-		inOrder(resp.TransactionStates, req.TransactionalIDs, func(t *kmsg.DescribeTransactionsResponseTransactionState) string { return t.TransactionalID })
+		inOrder(
+			resp.TransactionStates,
+			req.TransactionalIDs,
+			func(t *kmsg.DescribeTransactionsResponseTransactionState) string { return t.TransactionalID },
+		)
 		c.reply(resp)
 	})
 }
@@ -75,16 +81,21 @@ func (c call) listTransactions() {
 		if err != nil {
 			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		} else {
-			resp.TransactionStates = append(resp.TransactionStates, r.(*kmsg.ListTransactionsResponse).TransactionStates...)
+			resp.TransactionStates = append(
+				resp.TransactionStates, r.(*kmsg.ListTransactionsResponse).TransactionStates...,
+			)
 		}
 	}, func() {
 		if resp.ErrorCode != 0 {
 			resp.TransactionStates = nil
 		}
 		if c.s.cfg.Authorizer != nil {
-			resp.TransactionStates, _ = filter(resp.TransactionStates, func(t *kmsg.ListTransactionsResponseTransactionState) bool {
-				return c.mayQuiet(acl.Describe, acl.TransactionalID, t.TransactionalID)
-			})
+			resp.TransactionStates, _ = filter(
+				resp.TransactionStates,
+				func(t *kmsg.ListTransactionsResponseTransactionState) bool {
+					return c.mayQuiet(acl.Describe, acl.TransactionalID, t.TransactionalID)
+				},
+			)
 		}
 		slices.SortFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
 			return strings.Compare(a.TransactionalID, b.TransactionalID)
@@ -107,9 +118,12 @@ const maxListWork = 500_000_000
 // matchTransactions filters a ListTransactions response to the transactional IDs that match a
 // pattern. It rejects a pattern that is too expensive to match.
 func matchTransactions(resp *kmsg.ListTransactionsResponse, pattern *coord.Pattern) {
-	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-		return pattern.Work > maxListWork || !pattern.MatchString(t.TransactionalID)
-	})
+	resp.TransactionStates = slices.DeleteFunc(
+		resp.TransactionStates,
+		func(t kmsg.ListTransactionsResponseTransactionState) bool {
+			return pattern.Work > maxListWork || !pattern.MatchString(t.TransactionalID)
+		},
+	)
 	if pattern.Work > maxListWork {
 		resp.ErrorCode = kerr.InvalidRegularExpression.Code
 		resp.TransactionStates = nil

@@ -16,7 +16,9 @@ func (c call) txnOffsetCommit() {
 	req := c.msg.(*kmsg.TxnOffsetCommitRequest)
 	img := c.image()
 	if err := c.authorizeTxnCommit(req.TransactionalID, req.Group); err != nil {
-		c.reply(&kmsg.TxnOffsetCommitResponse{Topics: uncommittedTxn(req.Topics, func(*kmsg.TxnOffsetCommitRequestTopic) int16 { return err.Code })})
+		c.reply(&kmsg.TxnOffsetCommitResponse{
+			Topics: uncommittedTxn(req.Topics, func(*kmsg.TxnOffsetCommitRequestTopic) int16 { return err.Code }),
+		})
 		return
 	}
 	requested := *req
@@ -30,7 +32,10 @@ func (c call) txnOffsetCommit() {
 		known = known || c.checkCommitTopic(img, &requested.Topics[i]) == nil
 	}
 	response := func(resp *kmsg.TxnOffsetCommitResponse) {
-		resp.Topics = append(uncommittedTxn(rejected, func(*kmsg.TxnOffsetCommitRequestTopic) int16 { return denied(acl.Topic).Code }), resp.Topics...)
+		resp.Topics = append(
+			uncommittedTxn(rejected, func(*kmsg.TxnOffsetCommitRequestTopic) int16 { return denied(acl.Topic).Code }),
+			resp.Topics...,
+		)
 		c.reply(resp)
 	}
 	switch {
@@ -71,7 +76,9 @@ func (c call) checkCommitTopic(img *image.Image, t *kmsg.TxnOffsetCommitRequestT
 
 // txnOffsetsFailed builds a response with code for every partition, except that unknown topics get
 // their own error.
-func (c call) txnOffsetsFailed(img *image.Image, req *kmsg.TxnOffsetCommitRequest, code int16) *kmsg.TxnOffsetCommitResponse {
+func (c call) txnOffsetsFailed(
+	img *image.Image, req *kmsg.TxnOffsetCommitRequest, code int16,
+) *kmsg.TxnOffsetCommitResponse {
 	r := kmsg.NewPtrTxnOffsetCommitResponse()
 	r.Topics = uncommittedTxn(req.Topics, func(t *kmsg.TxnOffsetCommitRequestTopic) int16 {
 		if missing := c.checkCommitTopic(img, t); missing != nil {
@@ -83,7 +90,9 @@ func (c call) txnOffsetsFailed(img *image.Image, req *kmsg.TxnOffsetCommitReques
 }
 
 // uncommittedTxn builds results with one error code per topic for all its partitions.
-func uncommittedTxn(topics []kmsg.TxnOffsetCommitRequestTopic, code func(*kmsg.TxnOffsetCommitRequestTopic) int16) (out []kmsg.TxnOffsetCommitResponseTopic) {
+func uncommittedTxn(
+	topics []kmsg.TxnOffsetCommitRequestTopic, code func(*kmsg.TxnOffsetCommitRequestTopic) int16,
+) (out []kmsg.TxnOffsetCommitResponseTopic) {
 	for i := range topics {
 		rt := &topics[i]
 		t := kmsg.NewTxnOffsetCommitResponseTopic()

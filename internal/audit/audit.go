@@ -70,11 +70,18 @@ type line struct {
 
 // New returns a Writer. Lines are queued until Run is called.
 func New(cfg Config) *Writer {
-	lines := cfg.Metrics.Counter("ottla_audit_lines_total", "Number of audit lines written to ottla.audit.topic, or lost because the queue was full or the topic rejected them.", "result")
+	lines := cfg.Metrics.Counter(
+		"ottla_audit_lines_total",
+		"Number of audit lines written to ottla.audit.topic, or lost because the queue was full or the topic rejected them.",
+		"result",
+	)
 	return &Writer{
-		cfg: cfg, conns: wire.NewConns(cfg.Dial, wire.ClientConfig{ClientID: "audit", Negotiator: wire.NewNegotiator(cfg.Log)}),
-		written: lines.WithLabelValues("written"), lost: lines.WithLabelValues("lost"),
-		closing: make(chan struct{}), done: make(chan struct{}),
+		cfg:     cfg,
+		conns:   wire.NewConns(cfg.Dial, wire.ClientConfig{ClientID: "audit", Negotiator: wire.NewNegotiator(cfg.Log)}),
+		written: lines.WithLabelValues("written"),
+		lost:    lines.WithLabelValues("lost"),
+		closing: make(chan struct{}),
+		done:    make(chan struct{}),
 	}
 }
 
@@ -112,7 +119,8 @@ func (t *Writer) Run(ctx context.Context) error {
 			continue
 		}
 		if failures++; failures == warnAfter || last {
-			t.cfg.Log.Warn("cannot write to the audit topic; the audit lines are still in the node's log", "topic", t.cfg.Topic, "error", err)
+			t.cfg.Log.Warn("cannot write to the audit topic; the audit lines are still in the node's log",
+				"topic", t.cfg.Topic, "error", err)
 		}
 	}
 	return nil
@@ -127,7 +135,8 @@ func (t *Writer) flush(ctx context.Context) error {
 		case err == nil:
 			t.written.Add(float64(len(lines)))
 		case isFinal(err):
-			t.cfg.Log.Error("audit topic rejected a batch; the audit lines are still in the node's log", "topic", t.cfg.Topic, "lines", len(lines), "error", err)
+			t.cfg.Log.Error("audit topic rejected a batch; the audit lines are still in the node's log",
+				"topic", t.cfg.Topic, "lines", len(lines), "error", err)
 			t.lost.Add(float64(len(lines)))
 		default:
 			return err

@@ -67,7 +67,10 @@ func TestMissingTopicIsLogged(t *testing.T) {
 		w := newWriter(slog.NewTextHandler(log, nil))
 		fmt.Fprintln(w, "line")
 		go w.Run(t.Context())
-		warnings := func() int { synctest.Wait(); return strings.Count(log.String(), "topic audit does not exist") }
+		warnings := func() int {
+			synctest.Wait()
+			return strings.Count(log.String(), "topic audit does not exist")
+		}
 		time.Sleep(flushInterval * (warnAfter - 1))
 		if warnings() != 0 {
 			t.Errorf("it complains while the node starts: %s", log)

@@ -50,7 +50,8 @@ func (t *Writer) send(ctx context.Context, lines []line) error {
 
 // isFinal reports whether err is permanent, so that retrying the batch cannot succeed.
 func isFinal(err error) bool {
-	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) || errors.Is(err, kerr.InvalidRecord)
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) ||
+		errors.Is(err, kerr.InvalidRecord)
 }
 
 // leader returns this node's partition of the audit topic and the address of its leader.

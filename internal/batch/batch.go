@@ -96,7 +96,8 @@ func Peek(b []byte) (size int, err error) {
 		return 0, fmt.Errorf("%w: record batch has magic %d, only 2 is supported", ErrInvalid, m)
 	}
 	if length < HeaderSize-LengthEnd {
-		return 0, fmt.Errorf("%w: record batch length %d is below the minimum of %d", ErrCorrupt, length, HeaderSize-LengthEnd)
+		return 0, fmt.Errorf("%w: record batch length %d is below the minimum of %d",
+			ErrCorrupt, length, HeaderSize-LengthEnd)
 	}
 	return LengthEnd + int(length), nil
 }
@@ -105,7 +106,8 @@ func Peek(b []byte) (size int, err error) {
 // recovery and for followers. All its errors wrap [ErrCorrupt].
 func (b Batch) Check() error {
 	if len(b) < HeaderSize {
-		return fmt.Errorf("%w: %d bytes is too short for a record batch; the minimum is %d", ErrCorrupt, len(b), HeaderSize)
+		return fmt.Errorf("%w: %d bytes is too short for a record batch; the minimum is %d",
+			ErrCorrupt, len(b), HeaderSize)
 	}
 	if n := int64(b.Length()) + LengthEnd; n != int64(len(b)) {
 		return fmt.Errorf("%w: record batch declares %d bytes but has %d", ErrCorrupt, n, len(b))

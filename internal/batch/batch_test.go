@@ -87,7 +87,8 @@ func TestAccessors(t *testing.T) {
 	if !b.LogAppendTime() || !b.Transactional() || !b.Control() || !b.HasHorizon() {
 		t.Error("attributes are misread")
 	}
-	if b.Producer() != (model.Producer{ID: 1 << 45, Epoch: 12}) || b.BaseSequence() != math.MaxInt32-2 || b.LastSequence() != 4 {
+	if b.Producer() != (model.Producer{ID: 1 << 45, Epoch: 12}) || b.BaseSequence() != math.MaxInt32-2 ||
+		b.LastSequence() != 4 {
 		t.Errorf("producer is misread: %+v, %d to %d", b.Producer(), b.BaseSequence(), b.LastSequence())
 	}
 	b.SetBaseOffset(99)
@@ -96,14 +97,19 @@ func TestAccessors(t *testing.T) {
 		t.Error("offset and epoch must be free of the CRC")
 	}
 	plain := newDraft(rec(0, 0, nil, nil)).bytes(t)
-	if plain.Producer() != model.NoProducer || plain.LastSequence() != -1 || plain.LogAppendTime() || plain.Transactional() || plain.Control() || plain.HasHorizon() {
+	if plain.Producer() != model.NoProducer || plain.LastSequence() != -1 || plain.LogAppendTime() ||
+		plain.Transactional() || plain.Control() || plain.HasHorizon() {
 		t.Error("a plain batch is misread")
 	}
 }
 
 func TestValidateRenumbersOffsets(t *testing.T) {
 	for codec := None; codec < codecCount; codec++ {
-		d := newDraft(rec(-3, 5, []byte("a"), nil), rec(1<<40, 5, nil, []byte("b"), Header{"h", nil}), rec(0, -1, []byte("c"), []byte{}))
+		d := newDraft(
+			rec(-3, 5, []byte("a"), nil),
+			rec(1<<40, 5, nil, []byte("b"), Header{"h", nil}),
+			rec(0, -1, []byte("c"), []byte{}),
+		)
 		d.codec = codec
 		d.attributes = bitTransactional
 		d.producer = 9
@@ -125,7 +131,8 @@ func TestValidateRenumbersOffsets(t *testing.T) {
 		if got := collect(t, c, res.Batch); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %v, want %v", codec, got, want)
 		}
-		if res.Batch.Producer() != b.Producer() || res.Batch.BaseSequence() != 100 || !res.Batch.Transactional() || res.Batch.Codec() != codec {
+		if res.Batch.Producer() != b.Producer() || res.Batch.BaseSequence() != 100 || !res.Batch.Transactional() ||
+			res.Batch.Codec() != codec {
 			t.Errorf("%s: the header changed", codec)
 		}
 		if res.MaxTimestamp != 1000+1<<40 || res.OffsetOfMaxTimestamp != 1 {
@@ -190,8 +197,10 @@ func TestOffsetOfMaxTimestampIsTheFirst(t *testing.T) {
 	}
 	rules := liberal
 	rules.LogAppendTime = true
-	if res, err := c.Validate(bytes.Clone(b), rules); err != nil || res.MaxTimestamp != rules.Now || res.OffsetOfMaxTimestamp != 0 {
-		t.Errorf("LogAppendTime: %d at %d, %v; want %d at 0", res.MaxTimestamp, res.OffsetOfMaxTimestamp, err, rules.Now)
+	if res, err := c.Validate(bytes.Clone(b), rules); err != nil || res.MaxTimestamp != rules.Now ||
+		res.OffsetOfMaxTimestamp != 0 {
+		t.Errorf("LogAppendTime: %d at %d, %v; want %d at 0",
+			res.MaxTimestamp, res.OffsetOfMaxTimestamp, err, rules.Now)
 	}
 }
 
@@ -256,7 +265,8 @@ func TestTimestampErrorsIncludeBounds(t *testing.T) {
 	rules := Rules{Now: 5000, BeforeMax: 3999, AfterMax: 10, KeepCodec: true}
 	_, err := NewCodecs().Validate(newDraft(rec(1, 0, nil, nil), rec(0, 1, nil, nil)).bytes(t), rules)
 	var re *RecordErrors
-	if !errors.As(err, &re) || !errors.Is(err, ErrTimestamp) || errors.Is(err, ErrInvalid) || len(re.Errors) != 1 || re.Errors[0].Index != 1 {
+	if !errors.As(err, &re) || !errors.Is(err, ErrTimestamp) || errors.Is(err, ErrInvalid) || len(re.Errors) != 1 ||
+		re.Errors[0].Index != 1 {
 		t.Fatalf("got %v, want one ErrTimestamp at record 1", err)
 	}
 	if m := re.Errors[0].Message; !strings.Contains(m, "1000") || !strings.Contains(m, "3999") {
@@ -332,7 +342,9 @@ func TestARecompressedBatchHasBytesOfItsOwn(t *testing.T) {
 }
 
 func TestVarintLimits(t *testing.T) {
-	for _, v := range []int64{0, -1, 1, 63, -64, 64, 8191, -8192, 8192, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64} {
+	for _, v := range []int64{
+		0, -1, 1, 63, -64, 64, 8191, -8192, 8192, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64,
+	} {
 		b := appendVarint(nil, v)
 		if len(b) != varintSize(v) {
 			t.Errorf("%d takes %d bytes, varintSize says %d", v, len(b), varintSize(v))

@@ -35,8 +35,15 @@ func Plain(base model.Offset, epoch model.Epoch) BuilderOptions {
 // rebuild a batch.
 func Like(b Batch) BuilderOptions {
 	o := BuilderOptions{
-		Codec: b.Codec(), Base: b.BaseOffset(), Epoch: b.LeaderEpoch(), Producer: b.Producer(), Sequence: b.BaseSequence(),
-		Transactional: b.Transactional(), Control: b.Control(), LogAppendTime: b.LogAppendTime(), HasHorizon: b.HasHorizon(),
+		Codec:         b.Codec(),
+		Base:          b.BaseOffset(),
+		Epoch:         b.LeaderEpoch(),
+		Producer:      b.Producer(),
+		Sequence:      b.BaseSequence(),
+		Transactional: b.Transactional(),
+		Control:       b.Control(),
+		LogAppendTime: b.LogAppendTime(),
+		HasHorizon:    b.HasHorizon(),
 	}
 	if o.HasHorizon {
 		o.Horizon = b.BaseTimestamp()
@@ -92,7 +99,8 @@ func (b *Builder) Add(ts int64, key, value []byte, headers ...Header) {
 func (b *Builder) AddAt(off model.Offset, ts int64, key, value []byte, headers ...Header) {
 	delta := int64(off - b.opts.Base)
 	if off <= b.last || delta > math.MaxInt32 {
-		b.fail(fmt.Errorf("%w: offset %d cannot follow offset %d in a batch with base offset %d", ErrInvalid, off, b.last, b.opts.Base))
+		b.fail(fmt.Errorf("%w: offset %d cannot follow offset %d in a batch with base offset %d",
+			ErrInvalid, off, b.last, b.opts.Base))
 		return
 	}
 	if b.count == 0 && !b.opts.HasHorizon {
@@ -101,7 +109,8 @@ func (b *Builder) AddAt(off model.Offset, ts int64, key, value []byte, headers .
 	tsDelta := ts - b.base
 	size := bodySize(tsDelta, int32(delta), key, value, headers)
 	if len(b.buf)+size > MaxSize-5 {
-		b.fail(fmt.Errorf("%w: a record of %d bytes does not fit in a batch that already has %d records", ErrTooLarge, size, b.count))
+		b.fail(fmt.Errorf("%w: a record of %d bytes does not fit in a batch that already has %d records",
+			ErrTooLarge, size, b.count))
 		return
 	}
 	b.buf = appendRecord(b.buf, size, tsDelta, int32(delta), key, value, headers)
@@ -120,7 +129,13 @@ func (b *Builder) fail(err error) {
 // offset. This preserves the range of a compacted batch, and allows a batch without records.
 func (b *Builder) SetLastOffset(off model.Offset) {
 	if off < b.last || off < b.opts.Base || int64(off-b.opts.Base) > math.MaxInt32 {
-		b.fail(fmt.Errorf("%w: last offset %d is out of range for a batch with base offset %d and records up to offset %d", ErrInvalid, off, b.opts.Base, b.last))
+		b.fail(fmt.Errorf(
+			"%w: last offset %d is out of range for a batch with base offset %d and records up to offset %d",
+			ErrInvalid,
+			off,
+			b.opts.Base,
+			b.last,
+		))
 		return
 	}
 	b.last = off

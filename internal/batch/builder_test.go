@@ -23,7 +23,12 @@ func drawRecords(t *rapid.T, base model.Offset) []Record {
 	}
 	var out []Record
 	for range rapid.IntRange(1, 12).Draw(t, "records") {
-		r := Record{Offset: base, Timestamp: rapid.Int64Range(-1, 1<<42).Draw(t, "timestamp"), Key: blob("key"), Value: blob("value")}
+		r := Record{
+			Offset:    base,
+			Timestamp: rapid.Int64Range(-1, 1<<42).Draw(t, "timestamp"),
+			Key:       blob("key"),
+			Value:     blob("value"),
+		}
 		for range rapid.IntRange(0, 2).Draw(t, "headers") {
 			r.Headers = append(r.Headers, Header{rapid.StringN(0, 5, 20).Draw(t, "name"), blob("header")})
 		}
@@ -39,11 +44,15 @@ func TestBuiltBatchesReadBack(t *testing.T) {
 	b := c.NewBuilder(BuilderOptions{})
 	rapid.Check(t, func(t *rapid.T) {
 		o := BuilderOptions{
-			Codec: Codec(rapid.IntRange(0, 4).Draw(t, "codec")), Level: rapid.IntRange(-3, 25).Draw(t, "level"),
-			Base: model.Offset(rapid.Int64Range(0, 1<<50).Draw(t, "base")), Epoch: model.Epoch(rapid.Int32Range(-1, 100).Draw(t, "epoch")),
-			Producer: model.Producer{ID: rapid.Int64Range(-1, 5).Draw(t, "producer"), Epoch: 3}, Sequence: rapid.Int32Range(-1, math.MaxInt32).Draw(t, "sequence"),
-			Transactional: rapid.Bool().Draw(t, "transactional"), Control: rapid.Bool().Draw(t, "control"),
-			HasHorizon: rapid.Bool().Draw(t, "horizon"),
+			Codec:         Codec(rapid.IntRange(0, 4).Draw(t, "codec")),
+			Level:         rapid.IntRange(-3, 25).Draw(t, "level"),
+			Base:          model.Offset(rapid.Int64Range(0, 1<<50).Draw(t, "base")),
+			Epoch:         model.Epoch(rapid.Int32Range(-1, 100).Draw(t, "epoch")),
+			Producer:      model.Producer{ID: rapid.Int64Range(-1, 5).Draw(t, "producer"), Epoch: 3},
+			Sequence:      rapid.Int32Range(-1, math.MaxInt32).Draw(t, "sequence"),
+			Transactional: rapid.Bool().Draw(t, "transactional"),
+			Control:       rapid.Bool().Draw(t, "control"),
+			HasHorizon:    rapid.Bool().Draw(t, "horizon"),
 		}
 		if o.HasHorizon {
 			o.Horizon = rapid.Int64Range(0, 1<<42).Draw(t, "horizon at")
@@ -65,7 +74,8 @@ func TestBuiltBatchesReadBack(t *testing.T) {
 		if got := collect(t, c, x); !reflect.DeepEqual(got, records) {
 			t.Fatalf("got %v, want %v", got, records)
 		}
-		if x.LastOffset() != records[len(records)-1].Offset || x.MaxTimestamp() != latest || int(x.Count()) != b.Len() || x.LeaderEpoch() != o.Epoch {
+		if x.LastOffset() != records[len(records)-1].Offset || x.MaxTimestamp() != latest ||
+			int(x.Count()) != b.Len() || x.LeaderEpoch() != o.Epoch {
 			t.Fatal("the header does not say what the records are")
 		}
 		if o.Codec == None && b.Size() != len(x) {
@@ -122,7 +132,10 @@ func TestBuilderRejectsInvalidBatches(t *testing.T) {
 	}
 	for name, f := range map[string]func(){
 		"offset below base": func() { b.AddAt(9, 0, nil, nil) },
-		"offset twice":      func() { b.AddAt(10, 0, nil, nil); b.AddAt(10, 0, nil, nil) },
+		"offset twice": func() {
+			b.AddAt(10, 0, nil, nil)
+			b.AddAt(10, 0, nil, nil)
+		},
 		"delta above int32": func() { b.AddAt(10+1<<31, 0, nil, nil) },
 		"last below records": func() {
 			b.AddAt(15, 0, nil, nil)

@@ -21,7 +21,12 @@ func bodies() map[string][]byte {
 	for i := range random {
 		random[i] = byte(r.Uint32())
 	}
-	out := map[string][]byte{"one byte": {7}, "zeros": make([]byte, 500_000), "random": random, "mixed": append(bytes.Repeat([]byte("abcdefgh"), 20_000), random[:70_000]...)}
+	out := map[string][]byte{
+		"one byte": {7},
+		"zeros":    make([]byte, 500_000),
+		"random":   random,
+		"mixed":    append(bytes.Repeat([]byte("abcdefgh"), 20_000), random[:70_000]...),
+	}
 	for _, n := range []int{xerialBlock - 1, xerialBlock, xerialBlock + 1, lz4Block - 1, lz4Block, lz4Block + 1} {
 		out[fmt.Sprint(n, " bytes")] = random[:n]
 	}
@@ -50,7 +55,13 @@ func inflate(c *Codecs, codec Codec, compressed []byte, limit int64) ([]byte, er
 }
 
 func TestEveryLevelRoundTrips(t *testing.T) {
-	levels := map[Codec][]int{None: {0}, Gzip: {-1, 0, 1, 6, 9}, Snappy: {0}, LZ4: {0, 1, 5, 9, 17}, Zstd: {-131072, -1, 0, 1, 3, 9, 22}}
+	levels := map[Codec][]int{
+		None:   {0},
+		Gzip:   {-1, 0, 1, 6, 9},
+		Snappy: {0},
+		LZ4:    {0, 1, 5, 9, 17},
+		Zstd:   {-131072, -1, 0, 1, 3, 9, 22},
+	}
 	c := NewCodecs()
 	for name, body := range bodies() {
 		for codec := Gzip; codec < codecCount; codec++ {
@@ -61,7 +72,8 @@ func TestEveryLevelRoundTrips(t *testing.T) {
 				}
 				got, err := inflate(c, codec, z[len("before"):], maxBody)
 				if err != nil || !bytes.Equal(got, body) {
-					t.Errorf("%s, %s level %d: %d bytes came back as %d (%v)", name, codec, level, len(body), len(got), err)
+					t.Errorf("%s, %s level %d: %d bytes came back as %d (%v)",
+						name, codec, level, len(body), len(got), err)
 				}
 			}
 		}
@@ -73,7 +85,12 @@ func TestEveryLevelRoundTrips(t *testing.T) {
 func TestCodecsAgreeWithFranz(t *testing.T) {
 	c := NewCodecs()
 	theirs := kgo.DefaultDecompressor()
-	kinds := map[Codec]kgo.CompressionCodec{Gzip: kgo.GzipCompression(), Snappy: kgo.SnappyCompression(), LZ4: kgo.Lz4Compression(), Zstd: kgo.ZstdCompression()}
+	kinds := map[Codec]kgo.CompressionCodec{
+		Gzip:   kgo.GzipCompression(),
+		Snappy: kgo.SnappyCompression(),
+		LZ4:    kgo.Lz4Compression(),
+		Zstd:   kgo.ZstdCompression(),
+	}
 	for codec, kind := range kinds {
 		compressor, err := kgo.DefaultCompressor(kind)
 		if err != nil {
@@ -91,7 +108,8 @@ func TestCodecsAgreeWithFranz(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, err := theirs.Decompress(z, kgo.CompressionCodecType(codec)); err != nil || !bytes.Equal(got, body) {
+			if got, err := theirs.Decompress(z, kgo.CompressionCodecType(codec)); err != nil ||
+				!bytes.Equal(got, body) {
 				t.Errorf("%s, %s: kgo misreads our bytes: %v", codec, name, err)
 			}
 		}
@@ -107,9 +125,11 @@ func TestSnappyFraming(t *testing.T) {
 		want string
 	}{
 		"bare block, as librdkafka writes it": {bare, "bare"},
-		"framed twice":                        {append(bytes.Clone(framed), appendSnappy(nil, []byte(" two"), true)...), "one two"},
-		"framed without blocks":               {[]byte(xerialHeader), ""},
-		"framed with an empty block":          {append(bytes.Clone(framed), 0, 0, 0, 1, 0), "one"},
+		"framed twice": {
+			append(bytes.Clone(framed), appendSnappy(nil, []byte(" two"), true)...), "one two",
+		},
+		"framed without blocks":      {[]byte(xerialHeader), ""},
+		"framed with an empty block": {append(bytes.Clone(framed), 0, 0, 0, 1, 0), "one"},
 	} {
 		if got, err := inflate(c, Snappy, x.in, 1000); err != nil || string(got) != x.want {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, x.want)
@@ -158,7 +178,9 @@ func TestLZ4IsAsStrictAsKafka(t *testing.T) {
 func TestXXHash32(t *testing.T) {
 	// The expected hashes come from the self test of the XXH32 reference implementation, with seed
 	// 0.
-	for in, want := range map[string]uint32{"": 0x02cc5d05, "a": 0x550d7456, "abc": 0x32d153ff, "Nobody inspects the spammish repetition": 0xe2293b2f} {
+	for in, want := range map[string]uint32{
+		"": 0x02cc5d05, "a": 0x550d7456, "abc": 0x32d153ff, "Nobody inspects the spammish repetition": 0xe2293b2f,
+	} {
 		if got := xxhash32([]byte(in)); got != want {
 			t.Errorf("xxhash32(%q) = %08x, want %08x", in, got, want)
 		}

@@ -92,7 +92,10 @@ func newSink(codec Codec, slot int) *sink {
 		s.gz, err = gzip.NewWriterLevel(nil, level)
 	case Zstd:
 		s.zs, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevel(slot)), zstd.WithEncoderConcurrency(1),
-			zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(zstdSpan), zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
+			zstd.WithLowerEncoderMem(true),
+			zstd.WithWindowSize(zstdSpan),
+			zstd.WithEncoderCRC(false),
+			zstd.WithZeroFrames(true))
 	case Snappy:
 		s.raw = make([]byte, 0, xerialBlock)
 	case LZ4:

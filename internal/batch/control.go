@@ -23,7 +23,9 @@ const (
 
 // String returns the type's name as kafka-dump-log prints it.
 func (t ControlType) String() string {
-	names := [...]string{"ABORT", "COMMIT", "LEADER_CHANGE", "SNAPSHOT_HEADER", "SNAPSHOT_FOOTER", "KRAFT_VERSION", "KRAFT_VOTERS"}
+	names := [...]string{
+		"ABORT", "COMMIT", "LEADER_CHANGE", "SNAPSHOT_HEADER", "SNAPSHOT_FOOTER", "KRAFT_VERSION", "KRAFT_VOTERS",
+	}
 	if t < 0 || int(t) >= len(names) {
 		return fmt.Sprintf("control type %d", int16(t))
 	}

@@ -50,7 +50,8 @@ func (e *RecordErrors) Error() string {
 	if len(e.Errors) == 0 {
 		return "no record was rejected"
 	}
-	return fmt.Sprintf("%d records were rejected; the first is record %d: %s", e.Total, e.Errors[0].Index, e.Errors[0].Message)
+	return fmt.Sprintf("%d records were rejected; the first is record %d: %s",
+		e.Total, e.Errors[0].Index, e.Errors[0].Message)
 }
 
 // Is supports errors.Is with ErrTimestamp and ErrInvalid.

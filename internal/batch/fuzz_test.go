@@ -51,7 +51,11 @@ func FuzzBody(f *testing.F) {
 			f.Add(uint8(codec), uint16(b.Count()), []byte(b.Body()))
 		}
 	}
-	f.Add(uint8(Snappy), uint16(1), []byte("\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01\x00\x00\x00\x05\xff\xff\xff\xff\x0f"))
+	f.Add(
+		uint8(Snappy),
+		uint16(1),
+		[]byte("\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01\x00\x00\x00\x05\xff\xff\xff\xff\x0f"),
+	)
 	f.Add(uint8(Zstd), uint16(1), []byte{0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x88, 3, 0, 0x10, 'x'})
 	c := NewCodecs()
 	f.Fuzz(func(t *testing.T, codec uint8, count uint16, data []byte) {
@@ -72,8 +76,16 @@ func fuzzRules(data []byte) Rules {
 		seed = seed*31 + c
 	}
 	return Rules{
-		Now: 5000, BeforeMax: 1 << 62, AfterMax: 1 << 62, MaxDecompressed: fuzzLimit, MaxSize: fuzzLimit,
-		Compacted: seed&1 != 0, LogAppendTime: seed&2 != 0, KeepCodec: seed&4 != 0, AllowControl: seed&8 != 0, Compression: Codec(seed >> 4 % 5),
+		Now:             5000,
+		BeforeMax:       1 << 62,
+		AfterMax:        1 << 62,
+		MaxDecompressed: fuzzLimit,
+		MaxSize:         fuzzLimit,
+		Compacted:       seed&1 != 0,
+		LogAppendTime:   seed&2 != 0,
+		KeepCodec:       seed&4 != 0,
+		AllowControl:    seed&8 != 0,
+		Compression:     Codec(seed >> 4 % 5),
 	}
 }
 
@@ -96,7 +108,8 @@ func validateAndReread(t *testing.T, c *Codecs, b Batch, rules Rules) {
 	if err := res.Batch.Check(); err != nil {
 		t.Fatalf("a validated batch is corrupt: %v", err)
 	}
-	if res.Batch.LogAppendTime() != rules.LogAppendTime || res.Batch.HasHorizon() || !rules.KeepCodec && res.Batch.Codec() != rules.Compression {
+	if res.Batch.LogAppendTime() != rules.LogAppendTime || res.Batch.HasHorizon() ||
+		!rules.KeepCodec && res.Batch.Codec() != rules.Compression {
 		t.Fatalf("attributes %04x do not follow the rules %+v", res.Batch.Attributes(), rules)
 	}
 	var next model.Offset
@@ -112,7 +125,8 @@ func validateAndReread(t *testing.T, c *Codecs, b Batch, rules Rules) {
 		latest = max(latest, r.Timestamp)
 	}
 	if next != res.Batch.NextOffset() || latest != res.Batch.MaxTimestamp() || latest != res.MaxTimestamp {
-		t.Fatalf("batch to %d with timestamps to %d holds records to %d and %d", res.Batch.NextOffset(), res.Batch.MaxTimestamp(), next, latest)
+		t.Fatalf("batch to %d with timestamps to %d holds records to %d and %d",
+			res.Batch.NextOffset(), res.Batch.MaxTimestamp(), next, latest)
 	}
 	if rules.LogAppendTime { // producers must not set this bit
 		res.Batch.patch(res.Batch.Attributes()&^bitLogAppendTime, res.MaxTimestamp)

@@ -42,7 +42,10 @@ func verdicts(t *testing.T) []verdict {
 		}
 	}
 	one := func(name string, record []byte) {
-		add(name, func(d *draft, _ *Rules) { d.records = [][]byte{record}; d.maxTS = 1000 })
+		add(name, func(d *draft, _ *Rules) {
+			d.records = [][]byte{record}
+			d.maxTS = 1000
+		})
 	}
 	add("valid", func(*draft, *Rules) {})
 	add("wrong-max-timestamp", func(d *draft, _ *Rules) { d.maxTS = 77 })
@@ -68,7 +71,10 @@ func verdicts(t *testing.T) []verdict {
 	add("deltas-equal", func(d *draft, _ *Rules) {
 		d.records = [][]byte{rec(0, 0, k, v), rec(0, 0, k, v), rec(0, 0, k, v)}
 	})
-	add("deltas-negative", func(d *draft, _ *Rules) { d.records[0] = rec(0, -9, k, v); d.records[1] = rec(5, 1<<30, k, v) })
+	add("deltas-negative", func(d *draft, _ *Rules) {
+		d.records[0] = rec(0, -9, k, v)
+		d.records[1] = rec(5, 1<<30, k, v)
+	})
 	add("control", func(d *draft, _ *Rules) { d.attributes = bitControl })
 	add("transactional", func(d *draft, _ *Rules) {
 		d.attributes = bitTransactional
@@ -88,7 +94,10 @@ func verdicts(t *testing.T) []verdict {
 	add("sequence-no-producer", func(d *draft, _ *Rules) { d.sequence = 5 })
 	add("append-time-bit", func(d *draft, _ *Rules) { d.attributes = bitLogAppendTime })
 	add("append-time-topic", func(_ *draft, r *Rules) { r.LogAppendTime = true })
-	add("append-time-topic-odd-timestamps", func(d *draft, r *Rules) { r.LogAppendTime = true; d.baseTS = 1 << 50 })
+	add("append-time-topic-odd-timestamps", func(d *draft, r *Rules) {
+		r.LogAppendTime = true
+		d.baseTS = 1 << 50
+	})
 	add("horizon-bit", func(d *draft, _ *Rules) { d.attributes = bitHorizon })
 	add("horizon-bit-and-wrong-max", func(d *draft, _ *Rules) {
 		d.attributes = bitHorizon
@@ -100,8 +109,14 @@ func verdicts(t *testing.T) []verdict {
 		d.maxTS = 77
 	})
 	add("null-key", func(d *draft, _ *Rules) { d.records[1] = rec(5, 1, nil, v) })
-	add("null-key-compacted", func(d *draft, r *Rules) { d.records[1] = rec(5, 1, nil, v); r.Compacted = true })
-	add("empty-key-compacted", func(d *draft, r *Rules) { d.records[1] = rec(5, 1, []byte{}, v); r.Compacted = true })
+	add("null-key-compacted", func(d *draft, r *Rules) {
+		d.records[1] = rec(5, 1, nil, v)
+		r.Compacted = true
+	})
+	add("empty-key-compacted", func(d *draft, r *Rules) {
+		d.records[1] = rec(5, 1, []byte{}, v)
+		r.Compacted = true
+	})
 	add("too-old", func(_ *draft, r *Rules) { r.BeforeMax = 997 })
 	add("too-new", func(_ *draft, r *Rules) {
 		r.Now = 500
@@ -135,7 +150,10 @@ func verdicts(t *testing.T) []verdict {
 		d.after = []byte{1}
 	})
 	for _, target := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
-		add("to-"+target, func(_ *draft, r *Rules) { r.KeepCodec = false; r.Compression, _ = ParseCodec(target) })
+		add("to-"+target, func(_ *draft, r *Rules) {
+			r.KeepCodec = false
+			r.Compression, _ = ParseCodec(target)
+		})
 	}
 	add("to-zstd-deltas-txn-append-time", func(d *draft, r *Rules) {
 		d.attributes = bitTransactional
@@ -158,7 +176,9 @@ func verdicts(t *testing.T) []verdict {
 			d.records = append(d.records, rec(int64(i%7), i, k, bytes.Repeat([]byte{byte('a' + i%26)}, int(i%200))))
 		}
 	})
-	add("large-record", func(d *draft, _ *Rules) { d.records[1] = rec(5, 1, k, bytes.Repeat([]byte("0123456789"), 30000)) })
+	add("large-record", func(d *draft, _ *Rules) {
+		d.records[1] = rec(5, 1, k, bytes.Repeat([]byte("0123456789"), 30000))
+	})
 	one("null-value", rec(0, 0, k, nil))
 	one("record-attributes", body(byte(0x7f), 0, 0, 1, "k", 1, "v", 0))
 	one("key-length-minus-2", body(byte(0), 0, 0, -2, 1, "v", 0))
@@ -185,8 +205,14 @@ func verdicts(t *testing.T) []verdict {
 	one("varint-padded", body(byte(0), 0, []byte{0x80, 0x00}, 1, "k", 1, "v", 0))
 	one("varint-5-bytes-overflow", body(byte(0), 0, []byte{0x80, 0x80, 0x80, 0x80, 0x70}, 1, "k", 1, "v", 0))
 	one("varint-6-bytes", body(byte(0), 0, []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 1, "k", 1, "v", 0))
-	one("varlong-10-bytes", body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0))
-	one("varlong-11-bytes", body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0))
+	one(
+		"varlong-10-bytes",
+		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0),
+	)
+	one(
+		"varlong-11-bytes",
+		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0),
+	)
 	one("length-huge", append([]byte{0xfe, 0xff, 0xff, 0xff, 0x0f}, rec(0, 0, k, v)...))
 	for codec := Gzip; codec < codecCount; codec++ {
 		for _, garbage := range []string{"", "\x00", "garbage, not compressed at all"} {
@@ -195,7 +221,11 @@ func verdicts(t *testing.T) []verdict {
 			d.count = ptr(1)
 			d.last = ptr(0)
 			d.after = []byte(garbage)
-			out = append(out, verdict{name: fmt.Sprintf("garbage-%d/%s", len(garbage), codec), rules: rules, batch: d.bytes(t)})
+			out = append(out, verdict{
+				name:  fmt.Sprintf("garbage-%d/%s", len(garbage), codec),
+				rules: rules,
+				batch: d.bytes(t),
+			})
 		}
 	}
 	return out
@@ -218,7 +248,10 @@ func TestWriteVerdictCases(t *testing.T) {
 		if r.MaxDecompressed == 0 {
 			r.MaxDecompressed = 2147483639
 		}
-		fmt.Fprintln(&sb, v.name, r.Now, r.LogAppendTime, r.BeforeMax, r.AfterMax, r.Compacted, r.MaxDecompressed, codec, hex.EncodeToString(v.batch))
+		fmt.Fprintln(
+			&sb, v.name, r.Now, r.LogAppendTime, r.BeforeMax, r.AfterMax, r.Compacted, r.MaxDecompressed, codec,
+			hex.EncodeToString(v.batch),
+		)
 	}
 	if err := os.WriteFile(path, []byte(sb.String()), 0o600); err != nil {
 		t.Fatal(err)
@@ -252,7 +285,8 @@ func describe(c *Codecs, v verdict) string {
 		return err.Error()
 	}
 	b := res.Batch
-	s := fmt.Sprintf("ok max=%d attr=%02x last=%d base=%d maxts=%d count=%d", res.MaxTimestamp, uint16(b.Attributes()), b.LastOffsetDelta(), b.BaseTimestamp(), b.MaxTimestamp(), b.Count())
+	s := fmt.Sprintf("ok max=%d attr=%02x last=%d base=%d maxts=%d count=%d",
+		res.MaxTimestamp, uint16(b.Attributes()), b.LastOffsetDelta(), b.BaseTimestamp(), b.MaxTimestamp(), b.Count())
 	for r, err := range c.Records(b, 0) {
 		if err != nil {
 			return s + err.Error()
@@ -299,15 +333,17 @@ var deviations = map[string]struct{ ours, why string }{
 	"horizon-bit-and-wrong-max":      {"ok", "as horizon-bit"},
 	"to-lz4-base-delta":              {"ok", "Kafka takes the first timestamp for the base; the records' are the same"},
 	"codec-5":                        {"76", "Kafka: -1"},
-	"tail-after-body":                {"87", "Kafka ignores bytes after a gzip member or an LZ4 frame; other codecs: -1"},
-	"tail-zeros-after-body":          {"87", "as tail-after-body"},
-	"key-length-minus-2":             {"87", "Kafka reads every negative length as null; other consumers do not"},
-	"value-length-minus-2":           {"87", "as key-length-minus-2"},
-	"header-value-minus-2":           {"87", "as key-length-minus-2"},
-	"varint-5-bytes-overflow":        {"87", "Kafka drops the bits above 32"},
-	"garbage-0":                      {"87", "Kafka: -1"},
-	"garbage-1":                      {"87", "Kafka: -1"},
-	"garbage-30":                     {"87", "Kafka: -1"},
+	"tail-after-body": {
+		"87", "Kafka ignores bytes after a gzip member or an LZ4 frame; other codecs: -1",
+	},
+	"tail-zeros-after-body":   {"87", "as tail-after-body"},
+	"key-length-minus-2":      {"87", "Kafka reads every negative length as null; other consumers do not"},
+	"value-length-minus-2":    {"87", "as key-length-minus-2"},
+	"header-value-minus-2":    {"87", "as key-length-minus-2"},
+	"varint-5-bytes-overflow": {"87", "Kafka drops the bits above 32"},
+	"garbage-0":               {"87", "Kafka: -1"},
+	"garbage-1":               {"87", "Kafka: -1"},
+	"garbage-30":              {"87", "Kafka: -1"},
 }
 
 func readLines(t *testing.T, name string) map[string]string {
@@ -424,7 +460,12 @@ func TestBatchesOfKafkasClientAreRead(t *testing.T) {
 		if got, want := collect(t, c, b), goldenRecords(kind); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: records differ:\ngot  %v\nwant %v", name, got, want)
 		}
-		res, err := c.Validate(bytes.Clone(b), Rules{Now: b.MaxTimestamp(), BeforeMax: 1000, AfterMax: 1000, KeepCodec: true})
+		res, err := c.Validate(bytes.Clone(b), Rules{
+			Now:       b.MaxTimestamp(),
+			BeforeMax: 1000,
+			AfterMax:  1000,
+			KeepCodec: true,
+		})
 		if err != nil || !bytes.Equal(res.Batch, b) {
 			t.Errorf("%s: a valid batch does not pass unchanged: %v", name, err)
 		}
@@ -438,7 +479,8 @@ func TestTransactionalBatchOfKafkasClient(t *testing.T) {
 		t.Errorf("header is misread: %+v attributes %x", b.Producer(), b.Attributes())
 	}
 	if b.BaseSequence() != 1<<31-2 || b.LastSequence() != 0 {
-		t.Errorf("sequences are %d to %d, expected 2147483646 to 0: they wrap around", b.BaseSequence(), b.LastSequence())
+		t.Errorf("sequences are %d to %d, expected 2147483646 to 0: they wrap around",
+			b.BaseSequence(), b.LastSequence())
 	}
 }
 
@@ -457,7 +499,13 @@ func TestBuilderWritesWhatKafkasClientWrites(t *testing.T) {
 			t.Errorf("%s:\ngot  %x\nwant %s", name, got, golden[name])
 		}
 	}
-	b.Reset(BuilderOptions{Base: 100, Epoch: 6, Producer: model.Producer{ID: 4711, Epoch: 3}, Sequence: 9, Transactional: true})
+	b.Reset(BuilderOptions{
+		Base:          100,
+		Epoch:         6,
+		Producer:      model.Producer{ID: 4711, Epoch: 3},
+		Sequence:      9,
+		Transactional: true,
+	})
 	b.SetLastOffset(104)
 	b.SetMaxTimestamp(1700000000000)
 	if got, err := b.Build(); err != nil || hex.EncodeToString(got) != golden["empty/compacted"] {

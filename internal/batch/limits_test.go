@@ -22,7 +22,9 @@ func TestDecompressionFollowsTheLimits(t *testing.T) {
 		rules := liberal
 		rules.MaxDecompressed = c.maxRecord
 		_, err := NewCodecsWith(c.limits).Validate(b, rules)
-		if (err == nil) != c.accepted || err != nil && (!errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "ottla.decompression.max.ratio")) {
+		if (err == nil) != c.accepted ||
+			err != nil &&
+				(!errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "ottla.decompression.max.ratio")) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

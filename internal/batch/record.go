@@ -163,7 +163,9 @@ func bytesSize(b []byte) int {
 }
 
 // appendRecord appends a record, its length first.
-func appendRecord(dst []byte, size int, timestampDelta int64, offsetDelta int32, key, value []byte, headers []Header) []byte {
+func appendRecord(
+	dst []byte, size int, timestampDelta int64, offsetDelta int32, key, value []byte, headers []Header,
+) []byte {
 	dst = appendVarint(dst, int64(size))
 	dst = append(dst, 0)
 	dst = appendVarint(dst, timestampDelta)

@@ -68,7 +68,13 @@ func (c *Codecs) Validate(b Batch, r Rules) (Result, error) {
 	if err := r.header(b); err != nil {
 		return Result{}, err
 	}
-	k := check{rules: r, base: b.BaseTimestamp(), maxTimestamp: NoTimestamp, ordered: true, stamped: b.Attributes()&bitLogAppendTime != 0}
+	k := check{
+		rules:        r,
+		base:         b.BaseTimestamp(),
+		maxTimestamp: NoTimestamp,
+		ordered:      true,
+		stamped:      b.Attributes()&bitLogAppendTime != 0,
+	}
 	var err error
 	if b.Codec() == None {
 		err = k.plain(b.Body(), b.Count())
@@ -115,13 +121,15 @@ func (r *Rules) header(b Batch) error {
 	case b.Count() <= 0:
 		return fmt.Errorf("%w: a produced batch must have at least one record, not %d", ErrInvalid, b.Count())
 	case int64(b.LastOffsetDelta())+1 != int64(b.Count()):
-		return fmt.Errorf("%w: batch has %d records but its last offset delta is %d", ErrInvalid, b.Count(), b.LastOffsetDelta())
+		return fmt.Errorf("%w: batch has %d records but its last offset delta is %d",
+			ErrInvalid, b.Count(), b.LastOffsetDelta())
 	case b.Control() && !r.AllowControl:
 		return fmt.Errorf("%w: clients may not write control records", ErrInvalid)
 	case b.Transactional() && p.ID < 0:
 		return fmt.Errorf("%w: a transactional batch must have a producer id, not %d", ErrInvalid, p.ID)
 	case p.ID >= 0 && b.BaseSequence() < 0 && !r.AllowControl:
-		return fmt.Errorf("%w: a batch of producer %d must have a sequence number, not %d", ErrInvalid, p.ID, b.BaseSequence())
+		return fmt.Errorf("%w: a batch of producer %d must have a sequence number, not %d",
+			ErrInvalid, p.ID, b.BaseSequence())
 	case b.Codec() >= codecCount:
 		return fmt.Errorf("%w: %s", ErrCodec, b.Codec())
 	}
@@ -182,7 +190,12 @@ func (k *check) compressed(c *Codecs, b Batch) error {
 		switch {
 		case err != nil:
 		case int64(n) > limit:
-			err = fmt.Errorf("%w: decompressed record size %d exceeds the limit of %d bytes (max.decompressed.message.bytes)", ErrInvalid, n, limit)
+			err = fmt.Errorf(
+				"%w: decompressed record size %d exceeds the limit of %d bytes (max.decompressed.message.bytes)",
+				ErrInvalid,
+				n,
+				limit,
+			)
 		case n <= s.whole:
 			err = s.record(n, &f)
 		default:
@@ -241,6 +254,7 @@ func (k *check) reject(index int32, format string, args ...any) {
 }
 
 func (k *check) rejectTimestamp(index int32, ts int64) {
-	k.reject(index, "timestamp %d is out of range: it must be at most %d ms before and %d ms after %d", ts, k.rules.BeforeMax, k.rules.AfterMax, k.rules.Now)
+	k.reject(index, "timestamp %d is out of range: it must be at most %d ms before and %d ms after %d",
+		ts, k.rules.BeforeMax, k.rules.AfterMax, k.rules.Now)
 	k.errors.timestamp = true
 }

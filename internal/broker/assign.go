@@ -82,7 +82,8 @@ func (a *assigner) run() {
 		}
 		complete, err := a.send(batch)
 		if err != nil {
-			a.b.cfg.Log.Debug("failed to report log directory assignments to the controller; retrying", "replicas", len(batch), "error", err)
+			a.b.cfg.Log.Debug("failed to report log directory assignments to the controller; retrying",
+				"replicas", len(batch), "error", err)
 		}
 		if complete {
 			wait = 10 * time.Millisecond
@@ -132,7 +133,8 @@ func (a *assigner) send(batch map[model.TopicIDPartition]model.UUID) (complete b
 			for _, p := range t.Partitions {
 				tp := model.TopicIDPartition{ID: t.TopicID, Partition: p.Partition}
 				switch code := kerr.ErrorForCode(p.ErrorCode); code {
-				case nil, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition, kerr.InvalidRequest:
+				case nil, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition,
+					kerr.InvalidRequest:
 					// The assignment was accepted, or it is obsolete and a metadata update will
 					// follow.
 					if a.want[tp] == model.UUID(d.ID) {

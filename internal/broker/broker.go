@@ -186,7 +186,11 @@ func New(cfg Config) *Broker {
 	if cfg.Txns == nil {
 		b.verifier.coordinator = b
 	}
-	b.isrs = isrs{b: b, lag: config.Span(cfg.Settings.Long(config.ReplicaLagTimeMaxMs), time.Millisecond), pending: make(map[*Partition]struct{})}
+	b.isrs = isrs{
+		b:       b,
+		lag:     config.Span(cfg.Settings.Long(config.ReplicaLagTimeMaxMs), time.Millisecond),
+		pending: make(map[*Partition]struct{}),
+	}
 	b.fetchers = newFetchers(b)
 	b.selects = cfg.Settings.String(config.ReplicaSelectorClass) == rackAware
 	b.outbound = newQuota(cfg.Settings)
@@ -221,7 +225,12 @@ func (b *Broker) SetEpoch(e model.BrokerEpoch) {
 	}
 	for _, f := range b.cfg.LogDirs {
 		if err := f.Start(e); err != nil {
-			b.cfg.Log.Warn("cannot record the broker epoch in a log directory; after a crash, this broker will not be able to prove that it has all acknowledged records", "error", err)
+			b.cfg.Log.Warn(
+				"cannot record the broker epoch in a log directory; "+
+					"after a crash, this broker will not be able to prove that it has all acknowledged records",
+				"error",
+				err,
+			)
 		}
 	}
 }

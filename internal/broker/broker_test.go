@@ -209,7 +209,9 @@ func TestACoordinatorsAppendThatFailsInPartIsNotCommitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	landed := make(chan error, 1) // completes after all earlier waiters
-	log.Append([]batch.Batch{plainBatch(), plainBatch()}, 0, func(model.Offset, error) {}, func(err error) { landed <- err })
+	log.Append([]batch.Batch{plainBatch(), plainBatch()}, 0, func(model.Offset, error) {}, func(err error) {
+		landed <- err
+	})
 	if err := <-landed; err != nil {
 		t.Fatal(err)
 	}
@@ -302,7 +304,10 @@ func TestAFollowerAcceptsResponsesOfAnySize(t *testing.T) {
 	w := newFixture(t, nil)
 	ours, leaders := net.Pipe()
 	w.b.cfg.Dial = func(context.Context, string, string) (net.Conn, error) { return ours, nil }
-	leader := &record.RegisterBrokerRecord{BrokerID: 2, EndPoints: []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "leader", Port: 9092}}}
+	leader := &record.RegisterBrokerRecord{
+		BrokerID:  2,
+		EndPoints: []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "leader", Port: 9092}},
+	}
 	id := model.UUID{9}
 	w.apply(leader)
 	w.apply(topicRecord("t", id), partitionRecord(id, 0, 2, 1))

@@ -14,7 +14,9 @@ import (
 // partition is known to be part of the transaction (KIP-890). From version 5 the partition is added
 // to the transaction. In earlier versions it is only verified, and only if verify is set. CommitTxn
 // may block on the partition's log, and done may be called after it returns, as with Shard.Do.
-func (b *Broker) CommitTxn(req *kmsg.TxnOffsetCommitRequest, verify bool, who coord.Client, done func(kmsg.Response, error)) {
+func (b *Broker) CommitTxn(
+	req *kmsg.TxnOffsetCommitRequest, verify bool, who coord.Client, done func(kmsg.Response, error),
+) {
 	b.commitTxn(req, verify, who, commitTries, done)
 }
 
@@ -22,7 +24,9 @@ func (b *Broker) CommitTxn(req *kmsg.TxnOffsetCommitRequest, verify bool, who co
 // transaction invalidates a verification, which must then be repeated.
 const commitTries = 5
 
-func (b *Broker) commitTxn(req *kmsg.TxnOffsetCommitRequest, verify bool, who coord.Client, tries int, done func(kmsg.Response, error)) {
+func (b *Broker) commitTxn(
+	req *kmsg.TxnOffsetCommitRequest, verify bool, who coord.Client, tries int, done func(kmsg.Response, error),
+) {
 	p, s, err := b.groupCoordinator(req.Group)
 	if err != nil {
 		done(nil, err)

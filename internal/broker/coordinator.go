@@ -239,7 +239,9 @@ func Decide(s *coord.Shard, err error, req kmsg.Request, who coord.Client, done 
 type shardLog struct{ p *Partition }
 
 // Append appends batches; see coord.Log.
-func (l shardLog) Append(batches []batch.Batch, epoch model.Epoch, written func(model.Offset, error), committed func(error)) {
+func (l shardLog) Append(
+	batches []batch.Batch, epoch model.Epoch, written func(model.Offset, error), committed func(error),
+) {
 	left := len(batches)
 	var mu sync.Mutex
 	var failed error
@@ -262,7 +264,10 @@ func (l shardLog) Append(batches []batch.Batch, epoch model.Epoch, written func(
 	for i, b := range batches {
 		w := NewWrite(nil)
 		inFile := false
-		w.Written = func(w *Write) { inFile = true; one(w.End, nil) }
+		w.Written = func(w *Write) {
+			inFile = true
+			one(w.End, nil)
+		}
 		w.Finish = func(w *Write) {
 			switch {
 			case !inFile:

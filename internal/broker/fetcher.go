@@ -230,7 +230,11 @@ func (f *fetcher) connect() error {
 	name := fmt.Sprintf("broker-%d-fetcher-%d", f.b.cfg.NodeID, f.index) // the client ID that Kafka uses
 	// Do not limit the response size: one large batch that the leader accepted must not stop the
 	// replication of all partitions.
-	f.client, err = wire.Dial(ctx, f.b.cfg.Dial, addr, wire.ClientConfig{ClientID: name, MaxFrame: math.MaxInt32, Negotiator: f.b.peers.negotiator})
+	f.client, err = wire.Dial(ctx, f.b.cfg.Dial, addr, wire.ClientConfig{
+		ClientID:   name,
+		MaxFrame:   math.MaxInt32,
+		Negotiator: f.b.peers.negotiator,
+	})
 	f.fresh = true
 	f.resetSession()
 	return err

@@ -34,7 +34,8 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	// power.
 	for _, logDir := range f.starts {
 		if err := logDir.SaveStarts(); err != nil {
-			f.b.cfg.Log.Warn("cannot checkpoint log start offsets; deleted records may reappear after a crash", "leader", f.leader, "error", err)
+			f.b.cfg.Log.Warn("cannot checkpoint log start offsets; deleted records may reappear after a crash",
+				"leader", f.leader, "error", err)
 		}
 	}
 	f.starts = f.starts[:0]
@@ -60,12 +61,20 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 		end := model.Offset(rp.DivergingEpoch.EndOffset)
 		own, ownEnd := p.Log().EpochEnd(epoch)
 		to := replication.TruncationOffset(epoch, end, own, ownEnd, p.Log().EndOffset())
-		f.b.cfg.Log.Info("truncating log to the offset where it diverges from the leader", "partition", p.Name().String(), "leader", f.leader, "epoch", epoch, "offset", to, "end", p.Log().EndOffset())
+		f.b.cfg.Log.Info(
+			"truncating log to the offset where it diverges from the leader",
+			"partition", p.Name().String(),
+			"leader", f.leader,
+			"epoch", epoch,
+			"offset", to,
+			"end", p.Log().EndOffset(),
+		)
 		if err = p.Log().Truncate(it.epoch, to); err == nil {
 			p.lowerHigh()
 		}
 	case err == nil:
-		if p.follow(it.epoch, model.Offset(rp.HighWatermark), model.Offset(rp.LogStartOffset)) && !slices.Contains(f.starts, p.Log().LogDir()) {
+		if p.follow(it.epoch, model.Offset(rp.HighWatermark), model.Offset(rp.LogStartOffset)) &&
+			!slices.Contains(f.starts, p.Log().LogDir()) {
 			f.starts = append(f.starts, p.Log().LogDir())
 		}
 		it.behind = model.Offset(rp.HighWatermark) > p.Log().EndOffset()
@@ -88,7 +97,8 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 		}
 	}
 	if err != nil && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, storage.ErrClosed) {
-		f.b.cfg.Log.Debug("replica fetch failed for a partition; backing off", "partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", it.wait)
+		f.b.cfg.Log.Debug("replica fetch failed for a partition; backing off",
+			"partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", it.wait)
 		f.pause(it)
 	}
 	return nil
@@ -104,7 +114,8 @@ func (f *fetcher) realign(it *followed) error {
 		return err
 	}
 	if end < p.Log().EndOffset() {
-		f.b.cfg.Log.Warn("truncating log to the leader's log end offset, which is below the local one", "partition", p.Name().String(), "leader", f.leader, "offset", end, "end", p.Log().EndOffset())
+		f.b.cfg.Log.Warn("truncating log to the leader's log end offset, which is below the local one",
+			"partition", p.Name().String(), "leader", f.leader, "offset", end, "end", p.Log().EndOffset())
 		err = p.Log().Truncate(it.epoch, end)
 		p.lowerHigh()
 		return err
@@ -116,7 +127,13 @@ func (f *fetcher) realign(it *followed) error {
 	if start <= p.Log().EndOffset() {
 		return nil // the fetch offset is in range by now
 	}
-	f.b.cfg.Log.Warn("discarding log and restarting it at the leader's log start offset, which is above the local log end offset", "partition", p.Name().String(), "leader", f.leader, "offset", start, "end", p.Log().EndOffset())
+	f.b.cfg.Log.Warn(
+		"discarding log and restarting it at the leader's log start offset, which is above the local log end offset",
+		"partition", p.Name().String(),
+		"leader", f.leader,
+		"offset", start,
+		"end", p.Log().EndOffset(),
+	)
 	return p.Log().Restart(it.epoch, start)
 }
 

@@ -12,7 +12,9 @@ import (
 // awaitDisk waits until all records that the next request would acknowledge are on disk, and pauses
 // the partitions that are not synced in time. It returns the remaining ready partitions, and the
 // time at which the next paused one becomes ready.
-func (f *fetcher) awaitDisk(ready map[model.TopicIDPartition]*followed, next time.Time) (map[model.TopicIDPartition]*followed, time.Time) {
+func (f *fetcher) awaitDisk(
+	ready map[model.TopicIDPartition]*followed, next time.Time,
+) (map[model.TopicIDPartition]*followed, time.Time) {
 	var disk *pendingSyncs
 	f.each(ready, func(_ model.TopicIDPartition, it *followed) {
 		if end, ok := it.onDisk(); !ok {
@@ -30,7 +32,8 @@ func (f *fetcher) awaitDisk(ready map[model.TopicIDPartition]*followed, next tim
 	disk.wait(f.b.ctx, f.millis(config.ReplicaFetchWaitMaxMs))
 	f.each(ready, func(_ model.TopicIDPartition, it *followed) {
 		if end, ok := it.onDisk(); !ok && it.after.IsZero() {
-			f.b.cfg.Log.Debug("pausing replication of a partition until its log is synced", "partition", it.p.Name().String(), "leader", f.leader, "end", end, "synced", it.p.Log().FlushedOffset())
+			f.b.cfg.Log.Debug("pausing replication of a partition until its log is synced",
+				"partition", it.p.Name().String(), "leader", f.leader, "end", end, "synced", it.p.Log().FlushedOffset())
 			f.pause(it)
 		}
 	})

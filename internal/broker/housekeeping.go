@@ -16,11 +16,29 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 	s := b.cfg.Settings
 	ms := func(n int64) time.Duration { return config.Span(n, time.Millisecond) }
 	tasks := []*periodicTask{
-		{every: ms(s.Long(config.LogRetentionCheckIntervalMs)), do: func(now time.Time) error { return b.retain(f, now) }},
-		{every: ms(int64(s.Int(config.LogFlushOffsetCheckpointIntervalMs))), do: func(time.Time) error { return f.Checkpoint() }},
-		{every: ms(int64(s.Int(config.LogFlushStartOffsetCheckpointIntervalMs))), do: func(time.Time) error { return f.SaveStarts() }},
-		{every: ms(s.Long(config.ReplicaHighWatermarkCheckpointIntervalMs)), do: func(time.Time) error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) }},
-		{every: ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs))), do: func(now time.Time) error { b.expireProducers(f, now); return nil }},
+		{
+			every: ms(s.Long(config.LogRetentionCheckIntervalMs)),
+			do:    func(now time.Time) error { return b.retain(f, now) },
+		},
+		{
+			every: ms(int64(s.Int(config.LogFlushOffsetCheckpointIntervalMs))),
+			do:    func(time.Time) error { return f.Checkpoint() },
+		},
+		{
+			every: ms(int64(s.Int(config.LogFlushStartOffsetCheckpointIntervalMs))),
+			do:    func(time.Time) error { return f.SaveStarts() },
+		},
+		{
+			every: ms(s.Long(config.ReplicaHighWatermarkCheckpointIntervalMs)),
+			do:    func(time.Time) error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) },
+		},
+		{
+			every: ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs))),
+			do: func(now time.Time) error {
+				b.expireProducers(f, now)
+				return nil
+			},
+		},
 	}
 	start := time.Now().Add(ms(s.Long(config.LogInitialTaskDelayMs)))
 	for _, c := range tasks {

@@ -43,7 +43,8 @@ func TestALeaderThatHasLostRecordsMakesNoFollowerTruncate(t *testing.T) {
 			r.Epoch = 1
 			r.MaxBytes = 1000
 			if s := p.Read(r); s.Diverges || !errors.Is(s.Err, ErrNotLeader) {
-				t.Errorf("offset %d, last epoch %d: diverges %v, error %v; want %v", r.Offset, r.LastEpoch, s.Diverges, s.Err, ErrNotLeader)
+				t.Errorf("offset %d, last epoch %d: diverges %v, error %v; want %v",
+					r.Offset, r.LastEpoch, s.Diverges, s.Err, ErrNotLeader)
 			}
 		}
 	})

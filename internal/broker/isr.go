@@ -122,7 +122,8 @@ func (i *isrs) send(parts map[*Partition]struct{}) bool {
 				if rp.PartitionEpoch == versions[p] { // nothing changed, so no metadata update will follow
 					p.proposalRejected()
 				}
-			case kerr.InvalidUpdateVersion, kerr.FencedLeaderEpoch, kerr.NewLeaderElected, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition, kerr.InvalidRequest:
+			case kerr.InvalidUpdateVersion, kerr.FencedLeaderEpoch, kerr.NewLeaderElected, kerr.UnknownTopicID,
+				kerr.UnknownTopicOrPartition, kerr.InvalidRequest:
 				// A metadata update will resolve the pending ISR change, or already has. Until then
 				// the maximal ISR stays in effect. With NEW_LEADER_ELECTED the change was
 				// committed, and the new leader has only the records it has fetched: reverting to
@@ -144,7 +145,9 @@ func (i *isrs) send(parts map[*Partition]struct{}) bool {
 
 // request builds one request from the partitions' proposals. It also returns the partitions
 // included and the partition epochs that the proposals are based on.
-func (i *isrs) request(parts map[*Partition]struct{}) (*kmsg.AlterPartitionRequest, map[model.TopicIDPartition]*Partition, map[*Partition]int32) {
+func (i *isrs) request(parts map[*Partition]struct{}) (
+	*kmsg.AlterPartitionRequest, map[model.TopicIDPartition]*Partition, map[*Partition]int32,
+) {
 	b := i.b
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.SetVersion(3)
@@ -231,7 +234,8 @@ func (b *Broker) WatchFollowers(ctx context.Context) error {
 func (b *Broker) CatchingUp() (n int, one model.TopicPartition) {
 	for p := range b.partitions {
 		part, ok := b.current(p)
-		if ok && p.Log() != nil && part.Leader >= 0 && !slices.Contains(part.ISR, b.cfg.NodeID) && !slices.Contains(part.Adding, b.cfg.NodeID) {
+		if ok && p.Log() != nil && part.Leader >= 0 && !slices.Contains(part.ISR, b.cfg.NodeID) &&
+			!slices.Contains(part.Adding, b.cfg.NodeID) {
 			n = n + 1
 			one = p.Name()
 		}

@@ -23,8 +23,14 @@ const lagTimeout = 2 * time.Second
 
 func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 	count := t.Gauge("ottla_groups", "Number of groups that this node coordinates.", "type", "state")
-	members := t.Gauge("ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group")
-	lag := t.Gauge("ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, summed over the topic's partitions. For a share group, the records that it has not finished with.", "group", "topic")
+	members := t.Gauge(
+		"ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group",
+	)
+	lag := t.Gauge(
+		"ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, "+
+			"summed over the topic's partitions. For a share group, the records that it has not finished with.",
+		"group", "topic",
+	)
 	t.Register(func(s metric.Scrape) {
 		ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
 		defer cancel()

@@ -108,7 +108,8 @@ func (b *Broker) LogDir(path string) (f *storage.LogDir, known bool) {
 // allDirsOnline reports whether no log directory is offline. If so, a log that cannot be found does
 // not exist on this node.
 func (b *Broker) allDirsOnline() bool {
-	return len(b.cfg.Offline) == 0 && !slices.ContainsFunc(b.cfg.LogDirs, func(f *storage.LogDir) bool { return f.Failed() != nil })
+	return len(b.cfg.Offline) == 0 &&
+		!slices.ContainsFunc(b.cfg.LogDirs, func(f *storage.LogDir) bool { return f.Failed() != nil })
 }
 
 // reservedDirIDs is the number of directory IDs that Kafka reserves. They identify no real
@@ -205,7 +206,12 @@ func (b *Broker) place(tp model.TopicPartition, part *image.Partition) (*storage
 			return f, f.Failed()
 		}
 		// Like Kafka, assume that the disk was replaced. An unmounted disk looks the same.
-		b.cfg.Log.Warn("log directory of a replica not found; recreating the replica without records. If a disk is not mounted, stop this node and mount it", "partition", tp.String(), "directory_id", id.String())
+		b.cfg.Log.Warn(
+			"log directory of a replica not found; recreating the replica without records. "+
+				"If a disk is not mounted, stop this node and mount it",
+			"partition", tp.String(),
+			"directory_id", id.String(),
+		)
 	}
 	if f := b.moves.takePreferred(tp); f != nil && f.Failed() == nil {
 		return f, nil
@@ -302,9 +308,18 @@ func (b *Broker) replicas(want func(model.TopicPartition) bool) map[*storage.Log
 			continue
 		}
 		f := log.LogDir()
-		out[f] = append(out[f], ReplicaState{TopicPartition: tp, Size: log.Size(), Lag: max(p.High()-log.EndOffset(), 0)})
+		out[f] = append(out[f], ReplicaState{
+			TopicPartition: tp,
+			Size:           log.Size(),
+			Lag:            max(p.High()-log.EndOffset(), 0),
+		})
 		if c := copies[p]; c.of != nil && c.in != f {
-			out[c.in] = append(out[c.in], ReplicaState{TopicPartition: tp, Size: c.of.Size(), Lag: max(log.EndOffset()-c.of.End(), 0), Future: true})
+			out[c.in] = append(out[c.in], ReplicaState{
+				TopicPartition: tp,
+				Size:           c.of.Size(),
+				Lag:            max(log.EndOffset()-c.of.End(), 0),
+				Future:         true,
+			})
 		}
 	}
 	return out

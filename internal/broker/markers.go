@@ -99,7 +99,12 @@ func (m *markers) take(state model.TopicPartition, epoch model.Epoch, t txn.Mark
 // leader.
 func (m *markers) write(e *ending, list []model.TopicPartition) {
 	img := m.b.Image()
-	marker := coord.Marker{Producer: e.txn.Producer, Commit: e.txn.Commit, CoordinatorEpoch: int32(e.epoch), Version: e.txn.Version}
+	marker := coord.Marker{
+		Producer:         e.txn.Producer,
+		Commit:           e.txn.Commit,
+		CoordinatorEpoch: int32(e.epoch),
+		Version:          e.txn.Version,
+	}
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	for _, tp := range list {
 		var part *image.Partition
@@ -171,7 +176,8 @@ func (m *markers) written(e *ending, tp model.TopicPartition, err error) {
 	if errors.Is(err, producer.ErrProducerEpoch) || errors.Is(err, kerr.InvalidProducerEpoch) {
 		// The producer has written to the partition with a newer epoch, so this transaction is no
 		// longer open there.
-		m.log.Warn("skipping transaction marker: the partition has a newer producer epoch", "transactional.id", e.key.id, "partition", tp.String(), "error", err)
+		m.log.Warn("skipping transaction marker: the partition has a newer producer epoch",
+			"transactional.id", e.key.id, "partition", tp.String(), "error", err)
 		err = nil
 	}
 	m.mu.Lock()
@@ -184,7 +190,8 @@ func (m *markers) written(e *ending, tp model.TopicPartition, err error) {
 		// seen the metadata yet. Its remaining markers would be rejected too.
 		delete(m.txns, e.key)
 		m.mu.Unlock()
-		m.log.Warn("transaction coordinator fenced; a newer coordinator writes the markers", "transactional.id", e.key.id, "partition", tp.String(), "epoch", e.epoch, "error", err)
+		m.log.Warn("transaction coordinator fenced; a newer coordinator writes the markers",
+			"transactional.id", e.key.id, "partition", tp.String(), "epoch", e.epoch, "error", err)
 		return
 	}
 	if err != nil {
@@ -208,7 +215,8 @@ func (m *markers) retryLocked(e *ending, tp model.TopicPartition, err error) {
 	e.again = append(e.again, tp)
 	if e.pause = min(2*e.pause, markerPauseMax); e.pause == markerPauseMax && !e.warned {
 		e.warned = true
-		m.log.Warn("cannot write a transaction marker; retrying until it succeeds", "transactional.id", e.key.id, "partition", tp.String(), "error", err)
+		m.log.Warn("cannot write a transaction marker; retrying until it succeeds",
+			"transactional.id", e.key.id, "partition", tp.String(), "error", err)
 	}
 	m.wakeLocked(e.due)
 }
@@ -268,12 +276,23 @@ func (m *markers) complete(e *ending) {
 	generation := e.generation
 	m.mu.Unlock()
 	s, err := m.b.CoordinatorOf(e.key.state)
-	Decide(s, err, &txn.MarkersWritten{Generation: generation, TransactionalID: e.key.id, Producer: e.txn.Producer, Partitions: e.txn.Partitions}, coord.Client{},
+	Decide(
+		s,
+		err,
+		&txn.MarkersWritten{
+			Generation:      generation,
+			TransactionalID: e.key.id,
+			Producer:        e.txn.Producer,
+			Partitions:      e.txn.Partitions,
+		},
+		coord.Client{},
 		func(_ kmsg.Response, err error) {
 			if err != nil {
-				m.log.Debug("coordinator did not record the completion of a transaction", "transactional.id", e.key.id, "error", err)
+				m.log.Debug("coordinator did not record the completion of a transaction",
+					"transactional.id", e.key.id, "error", err)
 			}
-		})
+		},
+	)
 }
 
 // drop discards the transactions of a stopped coordinator. Its successor resubmits them.

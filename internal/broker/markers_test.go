@@ -18,8 +18,10 @@ import (
 // ending adds a transaction with unwritten markers to m.
 func (m *markers) ending(id string, parts ...model.TopicPartition) *ending {
 	e := &ending{
-		key: endingKey{model.TopicPartition{Topic: model.TxnTopic}, id}, txn: txn.Markers{TransactionalID: id, Partitions: parts},
-		left: make(map[model.TopicPartition]struct{}), pause: markerPause,
+		key:   endingKey{model.TopicPartition{Topic: model.TxnTopic}, id},
+		txn:   txn.Markers{TransactionalID: id, Partitions: parts},
+		left:  make(map[model.TopicPartition]struct{}),
+		pause: markerPause,
 	}
 	for _, tp := range parts {
 		e.left[tp] = struct{}{}
@@ -33,7 +35,9 @@ func (m *markers) ending(id string, parts ...model.TopicPartition) *ending {
 func TestMarkersOfAFencedCoordinatorAreDropped(t *testing.T) {
 	t0 := model.TopicPartition{Topic: "t", Partition: 0}
 	t1 := model.TopicPartition{Topic: "t", Partition: 1}
-	for _, err := range []error{fmt.Errorf("appending: %w", producer.ErrCoordinatorEpoch), kerr.TransactionCoordinatorFenced} {
+	for _, err := range []error{
+		fmt.Errorf("appending: %w", producer.ErrCoordinatorEpoch), kerr.TransactionCoordinatorFenced,
+	} {
 		m := &markers{log: slog.New(slog.NewTextHandler(t.Output(), nil)), txns: make(map[endingKey]*ending)}
 		e := m.ending("a", t0, t1)
 		other := m.ending("b", t0, t1)
@@ -94,7 +98,13 @@ func TestMarkersOfAReplacedMachineAreNotWritten(t *testing.T) {
 		tp := model.TopicPartition{Topic: "t"}
 		state := model.TopicPartition{Topic: model.TxnTopic}
 		for _, generation := range []uint64{2, 1} {
-			w.b.markers.take(state, 0, txn.Markers{Generation: generation, TransactionalID: "a", Producer: model.Producer{ID: 7}, Commit: true, Partitions: []model.TopicPartition{tp}})
+			w.b.markers.take(state, 0, txn.Markers{
+				Generation:      generation,
+				TransactionalID: "a",
+				Producer:        model.Producer{ID: 7},
+				Commit:          true,
+				Partitions:      []model.TopicPartition{tp},
+			})
 			synctest.Wait()
 			if end := w.b.partition(tp).Log().EndOffset(); end != 1 {
 				t.Fatalf("after the effect of generation %d the log ends at %d, want one marker", generation, end)

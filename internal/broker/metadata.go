@@ -207,8 +207,14 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		return
 	}
 	r := &Role{
-		Leader: part.Leader, Epoch: part.LeaderEpoch, Version: part.PartitionEpoch, Replicas: part.Replicas, ISR: part.ISR, Dirs: part.Dirs,
-		Recovering: part.RecoveryState == recovering, Moving: len(part.Adding)+len(part.Removing) > 0,
+		Leader:     part.Leader,
+		Epoch:      part.LeaderEpoch,
+		Version:    part.PartitionEpoch,
+		Replicas:   part.Replicas,
+		ISR:        part.ISR,
+		Dirs:       part.Dirs,
+		Recovering: part.RecoveryState == recovering,
+		Moving:     len(part.Adding)+len(part.Removing) > 0,
 	}
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
@@ -219,7 +225,8 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		ready, err = b.fence(p, r)
 	}
 	if err != nil {
-		b.cfg.Log.Error("cannot set the leader epoch of the log; the replica is offline", "partition", p.Name().String(), "leader", part.Leader, "epoch", part.LeaderEpoch, "error", err)
+		b.cfg.Log.Error("cannot set the leader epoch of the log; the replica is offline",
+			"partition", p.Name().String(), "leader", part.Leader, "epoch", part.LeaderEpoch, "error", err)
 		p.retire(fmt.Errorf("%w: %w", ErrLogDir, err))
 	} else {
 		p.setRole(r, int(p.Topic.Settings().MinInsync), ready)
@@ -275,9 +282,11 @@ func (b *Broker) markStrays(img *image.Image) {
 			if b.ours(img, d) || b.reidentify(img, f, d) {
 				continue
 			}
-			b.cfg.Log.Warn("found the log of a partition that is not assigned to this broker; keeping it as a stray", "log_dir", f.Path(), "partition", d.TopicPartition.String())
+			b.cfg.Log.Warn("found the log of a partition that is not assigned to this broker; keeping it as a stray",
+				"log_dir", f.Path(), "partition", d.TopicPartition.String())
 			if err := f.MarkStray(d.TopicPartition); err != nil {
-				b.cfg.Log.Error("cannot rename a stray log", "log_dir", f.Path(), "partition", d.TopicPartition.String(), "error", err)
+				b.cfg.Log.Error("cannot rename a stray log",
+					"log_dir", f.Path(), "partition", d.TopicPartition.String(), "error", err)
 			}
 		}
 	}
@@ -297,10 +306,12 @@ func (b *Broker) ours(img *image.Image, d storage.PartitionDir) bool {
 // metadata image.
 func (b *Broker) reidentify(img *image.Image, f *storage.LogDir, d storage.PartitionDir) bool {
 	topic, ok := img.Topic(d.TopicPartition.Topic)
-	if !ok || !f.Expects(d.TopicPartition, topic.ID) || !b.ours(img, storage.PartitionDir{TopicPartition: d.TopicPartition}) {
+	if !ok || !f.Expects(d.TopicPartition, topic.ID) ||
+		!b.ours(img, storage.PartitionDir{TopicPartition: d.TopicPartition}) {
 		return false
 	}
-	b.cfg.Log.Error("corrupt partition.metadata; rewriting it", "log", d.Path, "found", d.TopicID.String(), "topic_id", topic.ID.String())
+	b.cfg.Log.Error("corrupt partition.metadata; rewriting it",
+		"log", d.Path, "found", d.TopicID.String(), "topic_id", topic.ID.String())
 	return f.Reidentify(d) == nil
 }
 

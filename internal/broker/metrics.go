@@ -15,12 +15,22 @@ func (b *Broker) registerMetrics() {
 	if m == nil {
 		return
 	}
-	m.GaugeFunc("ottla_replication_throttled_sent_bytes_per_second", "Bytes per second that this node sends to throttled followers.", b.outbound.rate)
-	m.GaugeFunc("ottla_replication_throttled_fetched_bytes_per_second", "Bytes per second that this node fetches for throttled replicas.", b.inbound.rate)
+	m.GaugeFunc("ottla_replication_throttled_sent_bytes_per_second",
+		"Bytes per second that this node sends to throttled followers.", b.outbound.rate)
+	m.GaugeFunc("ottla_replication_throttled_fetched_bytes_per_second",
+		"Bytes per second that this node fetches for throttled replicas.", b.inbound.rate)
 	longest := time.Duration(b.cfg.Settings.Int(config.TransactionMaxTimeoutMs)) * time.Millisecond
-	m.GaugeFunc("ottla_partitions_with_late_transactions", "Number of partitions led by this node with a transaction that has been open for more than 5 minutes beyond transaction.max.timeout.ms.",
-		func() float64 { return float64(b.LateTransactions(time.Now(), longest)) })
-	m.GaugeFunc("ottla_broker_metadata_offset", "Offset after the last metadata record that the broker has applied.", func() float64 { return float64(b.Image().Offset() + 1) })
+	m.GaugeFunc(
+		"ottla_partitions_with_late_transactions",
+		"Number of partitions led by this node with a transaction that has been open for more than 5 minutes beyond "+
+			"transaction.max.timeout.ms.",
+		func() float64 { return float64(b.LateTransactions(time.Now(), longest)) },
+	)
+	m.GaugeFunc(
+		"ottla_broker_metadata_offset",
+		"Offset after the last metadata record that the broker has applied.",
+		func() float64 { return float64(b.Image().Offset() + 1) },
+	)
 	b.registerLogDirMetrics(m.NewCollector())
 	b.registerReplicaMetrics(m.NewCollector())
 	b.registerIntegrityMetrics(m.NewCollector())
@@ -45,14 +55,27 @@ func logDirGauge(t *metric.Collector, name, deprecated, help string, perDir bool
 }
 
 func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
-	offline := logDirGauge(t, "ottla_log_dirs_offline", "ottla_log_folders_offline", "Number of offline log directories.", false)
-	cordoned := logDirGauge(t, "ottla_log_dirs_cordoned", "ottla_log_folders_cordoned", "Number of cordoned log directories, which accept no new replicas.", false)
-	lost := logDirGauge(t, "ottla_log_dir_offline", "ottla_log_folder_offline", "1 if the log directory is offline, otherwise 0.", true)
-	total := logDirGauge(t, "ottla_log_dir_total_bytes", "ottla_log_folder_total_bytes", "Size in bytes of the log directory's file system.", true)
-	usable := logDirGauge(t, "ottla_log_dir_usable_bytes", "ottla_log_folder_usable_bytes", "Bytes available to Ottla on the log directory's file system.", true)
-	partitions := logDirGauge(t, "ottla_log_dir_partitions", "ottla_log_folder_partitions", "Number of partitions in the log directory, including future replicas.", true)
-	logs := t.Gauge("ottla_log_recovery_remaining_logs", "Number of logs in the log directory that are not open yet.", "folder")
-	segments := t.Gauge("ottla_log_recovery_remaining_segments", "Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.", "folder")
+	offline := logDirGauge(
+		t, "ottla_log_dirs_offline", "ottla_log_folders_offline", "Number of offline log directories.", false,
+	)
+	cordoned := logDirGauge(t, "ottla_log_dirs_cordoned",
+		"ottla_log_folders_cordoned", "Number of cordoned log directories, which accept no new replicas.", false)
+	lost := logDirGauge(
+		t, "ottla_log_dir_offline", "ottla_log_folder_offline", "1 if the log directory is offline, otherwise 0.", true,
+	)
+	total := logDirGauge(t, "ottla_log_dir_total_bytes",
+		"ottla_log_folder_total_bytes", "Size in bytes of the log directory's file system.", true)
+	usable := logDirGauge(t, "ottla_log_dir_usable_bytes",
+		"ottla_log_folder_usable_bytes", "Bytes available to Ottla on the log directory's file system.", true)
+	partitions := logDirGauge(t, "ottla_log_dir_partitions",
+		"ottla_log_folder_partitions", "Number of partitions in the log directory, including future replicas.", true)
+	logs := t.Gauge("ottla_log_recovery_remaining_logs",
+		"Number of logs in the log directory that are not open yet.", "folder")
+	segments := t.Gauge(
+		"ottla_log_recovery_remaining_segments",
+		"Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.",
+		"folder",
+	)
 	moves := t.Gauge("ottla_log_moves", "Number of replicas that are being moved to another log directory.")
 	t.Register(func(s metric.Scrape) {
 		off := len(b.cfg.Offline)
@@ -133,14 +156,22 @@ func (b *Broker) registerReplicaMetrics(t *metric.Collector) {
 	led := t.Gauge("ottla_replicas_leading", "Number of partitions that this node leads.")
 	lost := t.Gauge("ottla_replicas_offline", "Number of offline replicas on this node.")
 	moving := t.Gauge("ottla_replicas_reassigning", "Number of partitions led by this node that are being reassigned.")
-	under := t.Gauge("ottla_replicas_under_replicated", "Number of partitions led by this node that are under-replicated.")
-	underMin := t.Gauge("ottla_replicas_under_min_isr", "Number of partitions led by this node whose ISR is smaller than min.insync.replicas; they reject acks=all.")
-	atMin := t.Gauge("ottla_replicas_at_min_isr", "Number of partitions led by this node whose ISR has exactly min.insync.replicas members.")
-	lag := t.Gauge("ottla_replication_max_lag", "Largest follower lag, in offsets, among the partitions led by this node.")
-	missing := t.Gauge("ottla_partition_missing_replicas", "Number of out-of-sync replicas of each under-replicated partition led by this node.", "topic", "partition")
-	isr := t.Counter("ottla_isr_changes_total", "Number of ISR changes of partitions led by this node; change is shrink, expand or failed.", "change")
-	unclean := t.Counter("ottla_unclean_elections_total", "Number of unclean leader elections that made this node the leader; records may have been lost.")
-	bytes := t.Counter("ottla_replication_fetched_bytes_total", "Bytes of records that this node has fetched from leaders.")
+	under := t.Gauge("ottla_replicas_under_replicated",
+		"Number of partitions led by this node that are under-replicated.")
+	underMin := t.Gauge("ottla_replicas_under_min_isr",
+		"Number of partitions led by this node whose ISR is smaller than min.insync.replicas; they reject acks=all.")
+	atMin := t.Gauge("ottla_replicas_at_min_isr",
+		"Number of partitions led by this node whose ISR has exactly min.insync.replicas members.")
+	lag := t.Gauge("ottla_replication_max_lag",
+		"Largest follower lag, in offsets, among the partitions led by this node.")
+	missing := t.Gauge("ottla_partition_missing_replicas",
+		"Number of out-of-sync replicas of each under-replicated partition led by this node.", "topic", "partition")
+	isr := t.Counter("ottla_isr_changes_total",
+		"Number of ISR changes of partitions led by this node; change is shrink, expand or failed.", "change")
+	unclean := t.Counter("ottla_unclean_elections_total",
+		"Number of unclean leader elections that made this node the leader; records may have been lost.")
+	bytes := t.Counter("ottla_replication_fetched_bytes_total",
+		"Bytes of records that this node has fetched from leaders.")
 	t.Register(func(s metric.Scrape) {
 		var r replicas
 		lacking := b.cfg.Metrics.Largest()
@@ -168,11 +199,16 @@ func (b *Broker) registerReplicaMetrics(t *metric.Collector) {
 }
 
 func (b *Broker) registerIntegrityMetrics(t *metric.Collector) {
-	incomplete := t.Gauge("ottla_replicas_incomplete", "Number of replicas here that have lost records and are not repaired yet.")
-	restored := t.Counter("ottla_log_restored_bytes_total", "Bytes of lost batches that were patched in from other replicas.")
-	accepted := t.Counter("ottla_log_accepted_losses_total", "Number of times that the loss of a replica's records was accepted.")
-	unreadable := t.Counter("ottla_log_scrub_errors_total", "Number of logs that the scrub could not read because of an I/O error.")
-	completed := t.Gauge("ottla_log_scrub_completed_timestamp_seconds", "Unix time at which the scrub last completed a pass over the log directory; 0 before the first.", "log_dir")
+	incomplete := t.Gauge("ottla_replicas_incomplete",
+		"Number of replicas here that have lost records and are not repaired yet.")
+	restored := t.Counter("ottla_log_restored_bytes_total",
+		"Bytes of lost batches that were patched in from other replicas.")
+	accepted := t.Counter("ottla_log_accepted_losses_total",
+		"Number of times that the loss of a replica's records was accepted.")
+	unreadable := t.Counter("ottla_log_scrub_errors_total",
+		"Number of logs that the scrub could not read because of an I/O error.")
+	completed := t.Gauge("ottla_log_scrub_completed_timestamp_seconds",
+		"Unix time at which the scrub last completed a pass over the log directory; 0 before the first.", "log_dir")
 	t.Register(func(s metric.Scrape) {
 		n := 0
 		for p := range b.partitions {
@@ -215,19 +251,39 @@ func (t *topicMetrics) emit(s metric.Scrape, n *traffic, size int64, topic strin
 
 func (b *Broker) registerTopicMetrics(t *metric.Collector) {
 	metrics := topicMetrics{
-		records:      t.Counter("ottla_topic_records_in_total", "Number of records appended by this node as the leader.", "topic"),
-		bytesIn:      t.Counter("ottla_topic_bytes_in_total", "Bytes of records appended by this node as the leader, as stored.", "topic"),
-		bytesOut:     t.Counter("ottla_topic_bytes_out_total", "Bytes of records sent to consumers.", "topic"),
-		replicated:   t.Counter("ottla_topic_replicated_bytes_total", "Bytes of records sent to followers.", "topic"),
-		writes:       t.Counter("ottla_topic_writes_total", "Number of batches appended by this node as the leader.", "topic"),
-		writesFailed: t.Counter("ottla_topic_writes_failed_total", "Number of produced batches for which an error was returned.", "topic"),
-		reads:        t.Counter("ottla_topic_reads_total", "Number of partition reads that returned records to a consumer.", "topic"),
-		failed:       t.Counter("ottla_topic_reads_failed_total", "Number of partition reads that failed.", "topic"),
-		size:         t.Gauge("ottla_topic_log_bytes", "Size in bytes of the topic's replicas on this node.", "topic"),
+		records: t.Counter("ottla_topic_records_in_total",
+			"Number of records appended by this node as the leader.", "topic"),
+		bytesIn: t.Counter("ottla_topic_bytes_in_total",
+			"Bytes of records appended by this node as the leader, as stored.", "topic"),
+		bytesOut:   t.Counter("ottla_topic_bytes_out_total", "Bytes of records sent to consumers.", "topic"),
+		replicated: t.Counter("ottla_topic_replicated_bytes_total", "Bytes of records sent to followers.", "topic"),
+		writes: t.Counter("ottla_topic_writes_total",
+			"Number of batches appended by this node as the leader.", "topic"),
+		writesFailed: t.Counter("ottla_topic_writes_failed_total",
+			"Number of produced batches for which an error was returned.", "topic"),
+		reads: t.Counter("ottla_topic_reads_total",
+			"Number of partition reads that returned records to a consumer.", "topic"),
+		failed: t.Counter("ottla_topic_reads_failed_total", "Number of partition reads that failed.", "topic"),
+		size:   t.Gauge("ottla_topic_log_bytes", "Size in bytes of the topic's replicas on this node.", "topic"),
 	}
-	size := t.Gauge("ottla_partition_log_bytes", "Size in bytes of the replica on this node. Only the largest replicas have their own series.", "topic", "partition")
-	start := t.Gauge("ottla_partition_start_offset", "Log start offset of the replica on this node, for replicas that have their own size series.", "topic", "partition")
-	end := t.Gauge("ottla_partition_end_offset", "Log end offset of the replica on this node, for replicas that have their own size series.", "topic", "partition")
+	size := t.Gauge(
+		"ottla_partition_log_bytes",
+		"Size in bytes of the replica on this node. Only the largest replicas have their own series.",
+		"topic",
+		"partition",
+	)
+	start := t.Gauge(
+		"ottla_partition_start_offset",
+		"Log start offset of the replica on this node, for replicas that have their own size series.",
+		"topic",
+		"partition",
+	)
+	end := t.Gauge(
+		"ottla_partition_end_offset",
+		"Log end offset of the replica on this node, for replicas that have their own size series.",
+		"topic",
+		"partition",
+	)
 	t.Register(func(s metric.Scrape) {
 		b.totals.mu.Lock()
 		defer b.totals.mu.Unlock()

@@ -153,7 +153,8 @@ func (m *moves) start(p *Partition, to *storage.LogDir) {
 	if m.by[p] != nil {
 		return
 	}
-	m.b.cfg.Log.Info("moving replica to another log directory", "partition", p.Name().String(), "from", p.Log().LogDir().Path(), "to", to.Path())
+	m.b.cfg.Log.Info("moving replica to another log directory",
+		"partition", p.Name().String(), "from", p.Log().LogDir().Path(), "to", to.Path())
 	x := &move{p: p, to: to, pause: minMovePause, most: swapBytes}
 	m.by[p] = x
 	m.queue = append(m.queue, x)
@@ -315,7 +316,8 @@ func (m *moves) advance(x *move, done *bool) error {
 // moved reports a replica's new log directory to the controller and checkpoints its high watermark
 // there.
 func (m *moves) moved(x *move) {
-	m.b.cfg.Log.Info("moved replica to another log directory", "partition", x.p.Name().String(), "to", x.to.Path(), "end", int64(x.p.Log().EndOffset()))
+	m.b.cfg.Log.Info("moved replica to another log directory",
+		"partition", x.p.Name().String(), "to", x.to.Path(), "end", int64(x.p.Log().EndOffset()))
 	m.b.assigns.enqueue(x.p, x.to.ID())
 	x.p.advance() // the swap synced the whole log
 	if err := x.to.CheckpointHighWatermarks(m.b.highWatermarks(x.to)); err != nil {
@@ -374,7 +376,8 @@ func (m *moves) resume(img *image.Image) {
 			case p != nil && p.Log() == nil && !m.b.allDirsOnline():
 				continue
 			}
-			m.b.cfg.Log.Warn("deleting an obsolete future replica", "log_dir", f.Path(), "partition", d.TopicPartition.String())
+			m.b.cfg.Log.Warn("deleting an obsolete future replica",
+				"log_dir", f.Path(), "partition", d.TopicPartition.String())
 			if err := f.DropFuture(d.TopicPartition); err != nil {
 				m.b.cfg.Log.Warn("cannot delete a future replica", "error", err)
 			}

@@ -40,7 +40,10 @@ func TestAPendingMarkerDoesNotBlockOtherRequests(t *testing.T) {
 			if binary.BigEndian.Uint16(req) == uint16(kmsg.ApiVersions) {
 				versions := kmsg.NewPtrApiVersionsResponse()
 				versions.SetVersion(int16(binary.BigEndian.Uint16(req[2:])))
-				versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: int16(kmsg.ListOffsets), MaxVersion: 7}, {ApiKey: int16(kmsg.WriteTxnMarkers), MaxVersion: 2}}
+				versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{
+					{ApiKey: int16(kmsg.ListOffsets), MaxVersion: 7},
+					{ApiKey: int16(kmsg.WriteTxnMarkers), MaxVersion: 2},
+				}
 				body = versions.AppendTo(req[4:8:8])
 			}
 			if _, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)); err != nil {
@@ -55,7 +58,10 @@ func TestAPendingMarkerDoesNotBlockOtherRequests(t *testing.T) {
 		return ours, nil
 	}
 	w.b.peers = newPeers(w.b)
-	w.apply(&record.RegisterBrokerRecord{BrokerID: 2, EndPoints: []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "b", Port: 9092}}})
+	w.apply(&record.RegisterBrokerRecord{
+		BrokerID:  2,
+		EndPoints: []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "b", Port: 9092}},
+	})
 	tp := []model.TopicPartition{{Topic: "t"}}
 	w.b.peers.do(2, markersRequest(coord.Marker{}, tp), func(kmsg.Response, error) {})
 	<-marked
@@ -79,7 +85,11 @@ func TestRequestsToAFencedBrokerAreAborted(t *testing.T) {
 		return ours, nil
 	}
 	w.b.peers = newPeers(w.b)
-	w.apply(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 7, EndPoints: []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "b", Port: 9092}}})
+	w.apply(&record.RegisterBrokerRecord{
+		BrokerID:    2,
+		BrokerEpoch: 7,
+		EndPoints:   []record.BrokerEndpoint{{Name: w.b.cfg.Settings.InterBroker(), Host: "b", Port: 9092}},
+	})
 	tp := []model.TopicPartition{{Topic: "t"}}
 	notified := make(chan error)
 	for _, req := range []kmsg.Request{markersRequest(coord.Marker{}, tp), endsRequest(tp)} {

@@ -241,7 +241,10 @@ func (p *Partition) fetched(r Read, role *Role) {
 		p.mu.Unlock()
 		return
 	}
-	moved, join := p.lead.Fetched(replication.Fetch{ID: r.Replica, Broker: r.Broker, Offset: r.Offset, Start: r.Start, Eligible: eligible}, time.Now())
+	moved, join := p.lead.Fetched(
+		replication.Fetch{ID: r.Replica, Broker: r.Broker, Offset: r.Offset, Start: r.Start, Eligible: eligible},
+		time.Now(),
+	)
 	drops := take(p.drops)
 	p.settle(moved)
 	firePolls(drops)

@@ -35,7 +35,8 @@ func (b *Broker) reopenLater(p *Partition) {
 	}
 	u.running = true
 	b.tasks.Go(func() {
-		for pause := reopenPause; sleepUntil(b.ctx, time.Now().Add(pause)) && b.reopen(); pause = min(2*pause, reopenMost) {
+		for pause := reopenPause; sleepUntil(b.ctx, time.Now().Add(pause)) &&
+			b.reopen(); pause = min(2*pause, reopenMost) {
 		}
 	})
 }

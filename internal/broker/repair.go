@@ -183,7 +183,8 @@ func (b *Broker) reportsDirs() bool {
 func (r *repair) explain(err error) {
 	p := r.p
 	part, ok := r.b.current(p)
-	if !ok || time.Since(r.logged) < waitingEvery || time.Since(r.since) < waitingFirst && !errors.Is(err, storage.ErrFull) {
+	if !ok || time.Since(r.logged) < waitingEvery ||
+		time.Since(r.since) < waitingFirst && !errors.Is(err, storage.ErrFull) {
 		return
 	}
 	r.logged = time.Now()
@@ -193,10 +194,21 @@ func (r *repair) explain(err error) {
 	case x == nil || errors.Is(err, storage.ErrFull):
 		log.Error("corrupt replica cannot be repaired yet; retrying", "error", err)
 	case p.sole(part):
-		log.Error("records are lost on the only replica, and reading them fails; restore the partition's directory from a backup, or skip them with `"+command+"`", "lost_offsets", describeLoss(x))
+		log.Error(
+			"records are lost on the only replica, and reading them fails; "+
+				"restore the partition's directory from a backup, or skip them with `"+
+				command+"`",
+			"lost_offsets",
+			describeLoss(x),
+		)
 	default:
-		log.Error("partition has no complete replica and is waiting for one; start the other replicas' brokers, or accept the loss with `"+command+"` or unclean.leader.election.enable=true",
-			"lost_offsets", describeLoss(x), "replicas", part.Replicas, "eligible", part.ELR)
+		log.Error(
+			"partition has no complete replica and is waiting for one; start the other replicas' brokers, or accept the loss with `"+
+				command+"` or unclean.leader.election.enable=true",
+			"lost_offsets", describeLoss(x),
+			"replicas", part.Replicas,
+			"eligible", part.ELR,
+		)
 	}
 }
 
@@ -218,7 +230,11 @@ func describeLoss(x *storage.Loss) string {
 
 // logOptions returns the options for opening the partition's log.
 func (b *Broker) logOptions(p *Partition, part *image.Partition) storage.LogOptions {
-	return storage.LogOptions{Config: b.logConfig(p.Topic.Settings().Topic), Notify: p, EpochLimit: max(part.LeaderEpoch, p.Role().Epoch) + 1}
+	return storage.LogOptions{
+		Config:     b.logConfig(p.Topic.Settings().Topic),
+		Notify:     p,
+		EpochLimit: max(part.LeaderEpoch, p.Role().Epoch) + 1,
+	}
 }
 
 // recoverLog verifies and salvages the log while it is in use.
@@ -283,7 +299,8 @@ func (b *Broker) acceptLoss(p *Partition, reason string) error {
 		return err
 	}
 	b.events.accepted.Add(1)
-	b.cfg.Log.Error("data loss accepted: readers skip the lost offsets", "partition", p.Name().String(), "lost_offsets", describeLoss(x), "reason", reason)
+	b.cfg.Log.Error("data loss accepted: readers skip the lost offsets",
+		"partition", p.Name().String(), "lost_offsets", describeLoss(x), "reason", reason)
 	b.reassess(p)
 	return nil
 }

@@ -91,7 +91,14 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		data = data[size:]
 		a := &free[n]
 		n++
-		*a = storage.Append{Batch: b, Replica: true, FetchOffset: it.fetchOffset, Epoch: it.epoch, More: more, Done: done}
+		*a = storage.Append{
+			Batch:       b,
+			Replica:     true,
+			FetchOffset: it.fetchOffset,
+			Epoch:       it.epoch,
+			More:        more,
+			Done:        done,
+		}
 		list = append(list, a)
 	}
 	written.Add(len(list))

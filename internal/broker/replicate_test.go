@@ -12,7 +12,11 @@ import (
 // A refill truncates the log without a new leader epoch, possibly while a Fetch request is in flight.
 func TestAResponseToAFetchFromBeforeATruncationIsNotAppended(t *testing.T) {
 	w := newFixture(t, nil)
-	log, err := w.b.cfg.LogDirs[0].Open(model.TopicPartition{Topic: "t"}, model.UUID{1}, storage.LogOptions{Config: storage.LogConfig{SegmentBytes: 1 << 20}})
+	log, err := w.b.cfg.LogDirs[0].Open(
+		model.TopicPartition{Topic: "t"},
+		model.UUID{1},
+		storage.LogOptions{Config: storage.LogConfig{SegmentBytes: 1 << 20}},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,7 +68,8 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	if err != nil {
 		return false, err
 	}
-	r.b.cfg.Log.Warn("truncating an incomplete replica to refill it from the leader", "partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
+	r.b.cfg.Log.Warn("truncating an incomplete replica to refill it from the leader",
+		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
 	err = log.Refill(part.LeaderEpoch, from, end)
 	r.verified = verified{}
 	r.p.lowerHigh()
@@ -203,7 +204,8 @@ func (r *repair) patch(log *storage.Log, part *image.Partition, source model.Nod
 		return false, err
 	}
 	r.b.events.restored.Add(patch.Len())
-	r.b.cfg.Log.Info("restored lost records from another replica", "partition", r.p.Name().String(), "source", source, "bytes", patch.Len())
+	r.b.cfg.Log.Info("restored lost records from another replica",
+		"partition", r.p.Name().String(), "source", source, "bytes", patch.Len())
 	r.b.replaced(r.p)
 	return true, nil
 }
@@ -268,7 +270,8 @@ func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch
 	}
 	topics := resp.(*kmsg.FetchResponse).Topics
 	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("%w: node %d: fetch failed with error code %d", ErrPeer, source, resp.(*kmsg.FetchResponse).ErrorCode)
+		return nil, fmt.Errorf("%w: node %d: fetch failed with error code %d",
+			ErrPeer, source, resp.(*kmsg.FetchResponse).ErrorCode)
 	}
 	got := &topics[0].Partitions[0]
 	if got.ErrorCode == kerr.OffsetOutOfRange.Code || got.ErrorCode == 0 && got.DivergingEpoch.EndOffset >= 0 {

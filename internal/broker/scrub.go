@@ -80,7 +80,8 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 		err := log.Scrub(ctx, pace)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, storage.ErrCorrupt) && !errors.Is(err, storage.ErrClosed) {
 			b.events.unreadable.Add(1)
-			b.cfg.Log.Error("scrub cannot read a log; check the disk", "partition", p.Name().String(), "log_dir", f.Path(), "error", err)
+			b.cfg.Log.Error("scrub cannot read a log; check the disk",
+				"partition", p.Name().String(), "log_dir", f.Path(), "error", err)
 			// An unreadable replica must not lead or count as in sync. If it is the partition's
 			// only replica, it keeps serving the records that are still readable.
 			if part, ok := b.current(p); ok && !p.sole(part) {

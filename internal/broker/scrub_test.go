@@ -41,10 +41,16 @@ func TestMostComplete(t *testing.T) {
 		replicas []Integrity
 		want     int
 	}{
-		"a small hole beats a lag":         {[]Integrity{{End: 90, Epochs: one}, {End: 100, Epochs: one, Lost: [][2]model.Offset{{5, 6}}}}, 1},
-		"a lag beats a large hole":         {[]Integrity{{End: 100, Epochs: one, Lost: [][2]model.Offset{{0, 100}}}, {End: 90, Epochs: one}}, 1},
+		"a small hole beats a lag": {
+			[]Integrity{{End: 90, Epochs: one}, {End: 100, Epochs: one, Lost: [][2]model.Offset{{5, 6}}}}, 1,
+		},
+		"a lag beats a large hole": {
+			[]Integrity{{End: 100, Epochs: one, Lost: [][2]model.Offset{{0, 100}}}, {End: 90, Epochs: one}}, 1,
+		},
 		"overwritten records do not count": {[]Integrity{{End: 200, Epochs: one}, {End: 60, Epochs: two}}, 1},
-		"offsets to refill are not there":  {[]Integrity{{End: 10, Epochs: one, Lost: [][2]model.Offset{{10, 100}}}, {End: 9, Epochs: one}}, 0},
+		"offsets to refill are not there": {
+			[]Integrity{{End: 10, Epochs: one, Lost: [][2]model.Offset{{10, 100}}}, {End: 9, Epochs: one}}, 0,
+		},
 	} {
 		if got := MostComplete(c.replicas); got != c.want {
 			t.Errorf("%s: replica %d, want %d", name, got, c.want)

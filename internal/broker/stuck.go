@@ -47,7 +47,8 @@ func (b *Broker) within(f *storage.LogDir, work, late func()) bool {
 	case <-timer.C:
 	}
 	if b.stuck[f] == 0 {
-		b.cfg.Log.Error("log directory is unresponsive; applying metadata without waiting for it", "log_dir", f.Path(), "waited", wait)
+		b.cfg.Log.Error("log directory is unresponsive; applying metadata without waiting for it",
+			"log_dir", f.Path(), "waited", wait)
 	}
 	b.stuck[f]++
 	go func() {
@@ -103,7 +104,14 @@ func (b *Broker) fence(p *Partition, r *Role) (ready bool, err error) {
 // open creates a partition and opens its log. If the log cannot be opened, the partition is offline
 // and its operations return ErrLogDir.
 func (b *Broker) open(topic *Topic, index int32, part *image.Partition) *Partition {
-	p := &Partition{Topic: topic, Index: index, self: b.cfg.NodeID, isrs: &b.isrs, verifier: &b.verifier, outbound: b.outbound}
+	p := &Partition{
+		Topic:    topic,
+		Index:    index,
+		self:     b.cfg.NodeID,
+		isrs:     &b.isrs,
+		verifier: &b.verifier,
+		outbound: b.outbound,
+	}
 	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)
 	return p
@@ -137,7 +145,11 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 		b.opened(p, part, log, err)
 		return
 	}
-	p.role.Store(&Role{Leader: model.NoNode, Epoch: part.LeaderEpoch, Dead: fmt.Errorf("%w: %s is unresponsive", ErrLogDir, logDirs[0].Path())})
+	p.role.Store(&Role{
+		Leader: model.NoNode,
+		Epoch:  part.LeaderEpoch,
+		Dead:   fmt.Errorf("%w: %s is unresponsive", ErrLogDir, logDirs[0].Path()),
+	})
 }
 
 // opened installs a partition's log, or takes the partition offline if err is not nil.

@@ -25,7 +25,8 @@ func TestAnUnresponsiveDiskDoesNotBlockMetadata(t *testing.T) {
 	stuck := make(chan struct{}, 1)
 	release := make(chan struct{})
 	w.mem.OnOp(func(op vfs.Op) {
-		if op.Kind == vfs.OpWrite && strings.Contains(op.Path, "/first-0/") || op.Kind == vfs.OpRename && strings.Contains(op.Path, "/gone-0") ||
+		if op.Kind == vfs.OpWrite && strings.Contains(op.Path, "/first-0/") ||
+			op.Kind == vfs.OpRename && strings.Contains(op.Path, "/gone-0") ||
 			op.Kind == vfs.OpMkdir && strings.Contains(op.Path, "/new-0") {
 			select {
 			case stuck <- struct{}{}:
@@ -46,7 +47,12 @@ func TestAnUnresponsiveDiskDoesNotBlockMetadata(t *testing.T) {
 	w.apply(partitionRecord(first, 5, 1))
 	w.apply(&record.RemoveTopicRecord{TopicID: gone})
 	again := model.UUID{6}
-	w.apply(topicRecord("new", second), partitionRecord(second, 0, 1), topicRecord("gone", again), partitionRecord(again, 0, 1))
+	w.apply(
+		topicRecord("new", second),
+		partitionRecord(second, 0, 1),
+		topicRecord("gone", again),
+		partitionRecord(again, 0, 1),
+	)
 	if w.b.Topic("gone") == nil || w.b.Topic("gone").ID != again {
 		t.Error("the metadata is not followed")
 	}

@@ -93,7 +93,11 @@ type Settings struct {
 }
 
 func newSettings(t config.Topic, self model.NodeID) *Settings {
-	s := &Settings{Topic: t, leaderThrottled: newThrottled(t.LeaderThrottled, self), followerThrottled: newThrottled(t.FollowerThrottled, self)}
+	s := &Settings{
+		Topic:             t,
+		leaderThrottled:   newThrottled(t.LeaderThrottled, self),
+		followerThrottled: newThrottled(t.FollowerThrottled, self),
+	}
 	s.rules = batch.Rules{
 		LogAppendTime:   t.TimestampType == "LogAppendTime",
 		BeforeMax:       t.TimestampBeforeMax,

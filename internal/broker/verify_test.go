@@ -130,7 +130,12 @@ func (s *sends) write() *Write {
 	w.Bumps = s.add
 	w.TxnID = "tx"
 	s.all.Add(1)
-	b := batch.NewCodecs().NewBuilder(batch.BuilderOptions{Epoch: model.NoEpoch, Producer: s.by, Sequence: seq, Transactional: true})
+	b := batch.NewCodecs().NewBuilder(batch.BuilderOptions{
+		Epoch:         model.NoEpoch,
+		Producer:      s.by,
+		Sequence:      seq,
+		Transactional: true,
+	})
 	b.Add(time.Now().UnixMilli(), nil, []byte("x"))
 	records, err := b.Build()
 	if err != nil {
@@ -318,7 +323,9 @@ func TestConcurrentTransactionsIsRetried(t *testing.T) {
 		}
 		return 0
 	}
-	_, s := verifying(t, o, map[string]string{"add.partitions.to.txn.retry.backoff.ms": "1", "add.partitions.to.txn.retry.backoff.max.ms": "60000"})
+	_, s := verifying(t, o, map[string]string{
+		"add.partitions.to.txn.retry.backoff.ms": "1", "add.partitions.to.txn.retry.backoff.max.ms": "60000",
+	})
 	s.write()
 	s.write()
 	s.wantAll("0 at 0", "1 at 1")
@@ -327,7 +334,9 @@ func TestConcurrentTransactionsIsRetried(t *testing.T) {
 	}
 
 	o = &fakeCoordinator{code: func(model.TopicPartition) int16 { return kerr.ConcurrentTransactions.Code }}
-	_, s = verifying(t, o, map[string]string{"add.partitions.to.txn.retry.backoff.ms": "1", "add.partitions.to.txn.retry.backoff.max.ms": "5"})
+	_, s = verifying(t, o, map[string]string{
+		"add.partitions.to.txn.retry.backoff.ms": "1", "add.partitions.to.txn.retry.backoff.max.ms": "5",
+	})
 	s.write()
 	s.want("0 " + kerr.ConcurrentTransactions.Error())
 }

@@ -56,7 +56,13 @@ func (r *resources) bindings() (out []acl.Binding) {
 	for _, x := range []struct {
 		kind  acl.ResourceType
 		names []string
-	}{{acl.Topic, r.topics}, {acl.Group, r.groups}, {acl.TransactionalID, r.txns}, {acl.DelegationToken, r.tokens}, {acl.User, r.users}} {
+	}{
+		{acl.Topic, r.topics},
+		{acl.Group, r.groups},
+		{acl.TransactionalID, r.txns},
+		{acl.DelegationToken, r.tokens},
+		{acl.User, r.users},
+	} {
 		for _, name := range x.names {
 			out = append(out, acl.Binding{Type: x.kind, Name: name, Pattern: pattern})
 		}
@@ -70,10 +76,11 @@ func (r *resources) bindings() (out []acl.Binding) {
 func newACLAdd(h Host, c *cluster) *cobra.Command {
 	var e entries
 	cmd := &cobra.Command{
-		Use:     "add",
-		Short:   "Add ACLs that allow or deny operations",
-		Example: "  ottla acl add --principal User:alice --operation read --topic orders\n  ottla acl add --principal User:shop --operation write,describe --topic shop- --prefix",
-		Args:    arguments(0, 0),
+		Use:   "add",
+		Short: "Add ACLs that allow or deny operations",
+		Example: "  ottla acl add --principal User:alice --operation read --topic orders\n" +
+			"  ottla acl add --principal User:shop --operation write,describe --topic shop- --prefix",
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			add, err := e.bindings()
 			if err != nil {
@@ -104,8 +111,12 @@ func (e *entries) flags(cmd *cobra.Command) {
 	e.of.flags(cmd)
 	e.of.prefixFlag(cmd)
 	f := cmd.Flags()
-	f.StringSliceVar(&e.principals, "principal", nil, "principal, as `Type:name`; User:* matches all users (may be repeated)")
-	f.StringSliceVar(&e.hosts, "host", []string{acl.Wildcard}, "client IP `addresses` or ranges that the ACL applies to")
+	f.StringSliceVar(
+		&e.principals, "principal", nil, "principal, as `Type:name`; User:* matches all users (may be repeated)",
+	)
+	f.StringSliceVar(
+		&e.hosts, "host", []string{acl.Wildcard}, "client IP `addresses` or ranges that the ACL applies to",
+	)
 	f.StringSliceVar(&e.operations, "operation", nil, "`operation`, such as read or write (may be repeated)")
 	f.BoolVar(&e.deny, "deny", false, "use the deny permission, which takes precedence over allow")
 }
@@ -119,7 +130,9 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 	}
 	switch {
 	case len(of) == 0:
-		return nil, usageError{errors.New("missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster")}
+		return nil, usageError{
+			errors.New("missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster"),
+		}
 	case len(e.principals) == 0:
 		return nil, usageError{errors.New("missing principal: specify --principal User:name")}
 	case len(e.operations) == 0:
@@ -165,7 +178,9 @@ type aclListed struct {
 }
 
 func newACLListed(b *acl.Binding) aclListed {
-	return aclListed{b.Principal, b.Host, b.Permission.String(), b.Operation.String(), b.Type.String(), b.Pattern.String(), b.Name}
+	return aclListed{
+		b.Principal, b.Host, b.Permission.String(), b.Operation.String(), b.Type.String(), b.Pattern.String(), b.Name,
+	}
 }
 
 func newACLList(h Host, c *cluster) *cobra.Command {
@@ -208,7 +223,13 @@ func wanted(b *acl.Binding, of []acl.Binding, who string) bool {
 		return false
 	}
 	return len(of) == 0 || slices.ContainsFunc(of, func(r acl.Binding) bool {
-		f := acl.Filter{Type: r.Type, Name: &r.Name, Pattern: acl.Match, Operation: acl.AnyOperation, Permission: acl.AnyPermission}
+		f := acl.Filter{
+			Type:       r.Type,
+			Name:       &r.Name,
+			Pattern:    acl.Match,
+			Operation:  acl.AnyOperation,
+			Permission: acl.AnyPermission,
+		}
 		return f.Finds(b)
 	})
 }
@@ -272,7 +293,8 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 		Short: "Explain why an operation is allowed or denied",
 		Long: "Reports whether the cluster's ACLs allow a principal an operation, and which ACL decides.\n" +
 			"Columns: allowed or denied, principal, operation, resource type, resource name, reason.\n\n" +
-			"super.users and allow.everyone.if.no.acl.found are set in the nodes' configuration files, which\nclients cannot read. Pass their values with --super-user and --allow-everyone.",
+			"super.users and allow.everyone.if.no.acl.found are set in the nodes' configuration files, which\n" +
+			"clients cannot read. Pass their values with --super-user and --allow-everyone.",
 		Example: "  ottla acl explain --principal User:alice --operation read --topic orders --host 10.0.0.7",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -290,7 +312,14 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 				var items []explained
 				for _, b := range asked {
 					d := judge.Explain(acl.NewSubject(b.Principal, acl.ParseHost(b.Host)), b.Operation, b.Type, b.Name)
-					e := explained{Principal: b.Principal, Operation: b.Operation.String(), Type: b.Type.String(), Name: b.Name, Allowed: verdict(d.Allowed), Why: d.String()}
+					e := explained{
+						Principal: b.Principal,
+						Operation: b.Operation.String(),
+						Type:      b.Type.String(),
+						Name:      b.Name,
+						Allowed:   verdict(d.Allowed),
+						Why:       d.String(),
+					}
 					if d.Binding != nil {
 						e.ACL = new(newACLListed(d.Binding))
 					}
@@ -305,7 +334,9 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().StringVar(&from, "host", "127.0.0.1", "IP `address` of the client")
 	cmd.Flags().StringSliceVar(&operations, "operation", nil, "`operation`, such as read or write (may be repeated)")
 	cmd.Flags().StringSliceVar(&super, "super-user", nil, "principals in the nodes' super.users, as `Type:name`")
-	cmd.Flags().BoolVar(&open, "allow-everyone", false, "assume that the nodes have allow.everyone.if.no.acl.found=true")
+	cmd.Flags().BoolVar(
+		&open, "allow-everyone", false, "assume that the nodes have allow.everyone.if.no.acl.found=true",
+	)
 	f.flag(cmd)
 	return cmd
 }

@@ -47,11 +47,16 @@ type bench struct {
 
 func newBench(h Host) *cobra.Command {
 	c := new(cluster)
-	cmd := group(&cobra.Command{Use: "bench", Short: "Measure the throughput and latency of a cluster", Long: benchLong})
+	cmd := group(&cobra.Command{
+		Use:   "bench",
+		Short: "Measure the throughput and latency of a cluster",
+		Long:  benchLong,
+	})
 	c.flags(cmd)
 	produce := newBenchLoad(h, c, load.Produce, &cobra.Command{
 		Use: "produce [TOPIC]", Short: "Measure produce performance",
-		Example: "  ottla bench produce --batch 65536 --connections 4 --pid $(pidof ottla)\n  ottla bench produce orders --client franz-go -z zstd --svg orders.svg",
+		Example: "  ottla bench produce --batch 65536 --connections 4 --pid $(pidof ottla)\n" +
+			"  ottla bench produce orders --client franz-go -z zstd --svg orders.svg",
 	})
 	consume := newBenchLoad(h, c, load.Consume, &cobra.Command{
 		Use: "consume TOPIC", Short: "Measure consume performance by reading a topic repeatedly",
@@ -93,16 +98,34 @@ func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra
 		l.Record = 100
 		f.IntVar(&l.Consumers, "consumers", l.Consumers, "`number` of consumers, each of which reads every record")
 	} else {
-		f.IntVar(&l.Transaction, "transaction", 0, "`records` per transaction, with --client franz-go; 0 disables transactions")
+		f.IntVar(
+			&l.Transaction,
+			"transaction",
+			0,
+			"`records` per transaction, with --client franz-go; 0 disables transactions",
+		)
 	}
 	f.Float64VarP(&l.Rate, "rate", "r", l.Rate, "total `records` per second across all connections; 0 is unlimited")
 	f.IntVarP(&l.Record, "record", "s", l.Record, "record value size in `bytes`")
-	f.IntVar(&l.Batch, "batch", l.Batch, "maximum batch size in `bytes` before compression; a batch holds at least one record")
+	f.IntVar(
+		&l.Batch,
+		"batch",
+		l.Batch,
+		"maximum batch size in `bytes` before compression; a batch holds at least one record",
+	)
 	f.IntVar(&l.Depth, "depth", l.Depth, "maximum in-flight `requests` per connection")
 	f.StringVarP(&l.Compression, "compression", "z", l.Compression, "`codec`: "+strings.Join(codecs, ", "))
 	f.StringVar(&b.acks, "acks", "all", "`replicas` to wait for: all, 1 (the leader) or 0 (none)")
-	f.Int32VarP(&b.partitions, "partitions", "p", -1, "`number` of partitions if the topic is created; -1 uses the cluster default")
-	f.Int16Var(&b.factor, "replication-factor", -1, "replication `factor` if the topic is created; -1 uses the cluster default")
+	f.Int32VarP(
+		&b.partitions, "partitions", "p", -1,
+		"`number` of partitions if the topic is created; -1 uses the cluster default",
+	)
+	f.Int16Var(
+		&b.factor,
+		"replication-factor",
+		-1,
+		"replication `factor` if the topic is created; -1 uses the cluster default",
+	)
 	return cmd
 }
 
@@ -177,7 +200,8 @@ func benchProgress(w io.Writer, p load.Progress) {
 	if p.Warming {
 		what = "warming up, "
 	}
-	fmt.Fprintf(w, "%s%s%.0f of %.0f s: %.1f MB/s, %d records/s", output.ClearLine, what, p.At.Seconds(), p.Total.Seconds(), float64(p.Bytes)/1e6, p.Records)
+	fmt.Fprintf(w, "%s%s%.0f of %.0f s: %.1f MB/s, %d records/s",
+		output.ClearLine, what, p.At.Seconds(), p.Total.Seconds(), float64(p.Bytes)/1e6, p.Records)
 }
 
 // title describes the benchmark for the heading of its plots.
@@ -202,18 +226,32 @@ func benchLines(r *load.Result, w human.Wording) [][]string {
 		{"requests", fmt.Sprintf("%.0f /s", float64(r.Requests)/r.Seconds)},
 	}
 	if p := r.Latency; p.Count > 0 {
-		lines = append(lines, []string{"latency p50", ms(p.P50)}, []string{"latency p90", ms(p.P90)}, []string{"latency p99", ms(p.P99)},
-			[]string{"latency p99.9", ms(p.P999)}, []string{"latency max", ms(p.Max)})
+		lines = append(
+			lines,
+			[]string{"latency p50", ms(p.P50)},
+			[]string{"latency p90", ms(p.P90)},
+			[]string{"latency p99", ms(p.P99)},
+			[]string{"latency p99.9", ms(p.P999)},
+			[]string{"latency max", ms(p.Max)},
+		)
 	}
 	if r.Unanswered > 0 {
-		lines = append(lines, []string{w.Pick("no response", "unanswered"), fmt.Sprintf(w.Pick("%d requests: the target rate was not sustained", "%d requests: the rate was not held"), r.Unanswered)})
+		lines = append(lines, []string{
+			w.Pick("no response", "unanswered"),
+			fmt.Sprintf(
+				w.Pick("%d requests: the target rate was not sustained", "%d requests: the rate was not held"),
+				r.Unanswered,
+			),
+		})
 	}
 	cost := func(who string, c load.Cost) {
 		cpu := fmt.Sprintf("%.1f µs per request", c.PerRequest)
 		if r.Bytes > 4000*r.Requests { // report the cost per GB only for large requests, where size affects it
 			cpu += fmt.Sprintf(", %.3f s per GB", c.PerGB)
 		}
-		lines = append(lines, []string{who + " CPU", cpu}, []string{who + " memory", fmt.Sprintf("%.0f MB", float64(c.Memory)/1e6)})
+		lines = append(lines, []string{who + " CPU", cpu}, []string{
+			who + " memory", fmt.Sprintf("%.0f MB", float64(c.Memory)/1e6),
+		})
 	}
 	cost("client", r.Client)
 	if r.Brokers != nil {

@@ -32,7 +32,9 @@ state, task, replicas, leaders, preferred leaders, out-of-sync replicas.
 		Example: "  ottla broker list\n  ottla broker list -o '{broker} {state}'",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error { return f.Print(h.Out, s.Brokers) })
+			return c.withState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
+				return f.Print(h.Out, s.Brokers)
+			})
 		},
 	}
 	f.flag(cmd)
@@ -60,7 +62,9 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 		Example: "  ottla broker describe 1",
 		Args:    arguments(1, 1),
 
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(
+			cmd *cobra.Command, args []string, prefix string,
+		) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
@@ -78,7 +82,9 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 			})
 			if err == nil && d.Brokers[0].State == "live" {
 				err = c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-					described, err := describeConfigs(ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}}, nil)
+					described, err := describeConfigs(
+						ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}}, nil,
+					)
 					if err == nil {
 						d.Configs = changed(described[0])
 					}
@@ -100,7 +106,8 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unregister ID",
 		Short: "Remove a stopped broker from the cluster",
-		Long: "Removes the registration of a stopped broker. Drain it first with `ottla cluster drain`, unless\nthe broker is lost. If the node is also a voter, remove that with `ottla cluster voter remove`.\n\n" +
+		Long: "Removes the registration of a stopped broker. Drain it first with `ottla cluster drain`, unless\n" +
+			"the broker is lost. If the node is also a voter, remove that with `ottla cluster voter remove`.\n\n" +
 			"Without --execute, the change is only described.",
 		Example: "  ottla broker unregister 2 --execute",
 		Args:    arguments(1, 1),
@@ -115,9 +122,11 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 					return fmt.Errorf("broker %d is running; stop it first", b.ID)
 				}
 				if orphans := s.OrphansWithout(b.ID); b.Replicas > 0 && orphans != nil {
-					warning(h.Err, "broker %d still has %s; afterwards, %v", b.ID, human.Count(b.Replicas, "replica", "replicas"), orphans)
+					warning(h.Err, "broker %d still has %s; afterwards, %v",
+						b.ID, human.Count(b.Replicas, "replica", "replicas"), orphans)
 				} else if b.Replicas > 0 {
-					warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards", b.ID, human.Count(b.Replicas, "replica", "replicas"))
+					warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards",
+						b.ID, human.Count(b.Replicas, "replica", "replicas"))
 				}
 				if !execute {
 					fmt.Fprintf(h.Out, "would unregister broker %d (%s)\n", b.ID, b.Address)

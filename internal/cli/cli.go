@@ -86,7 +86,8 @@ func RunContext(ctx context.Context, h Host) int {
 		return 0
 	}
 	fmt.Fprintf(h.Err, "ottla: %v\n", err)
-	if errors.As(err, new(usageError)) || errors.As(err, new(admin.ArgumentError)) || errors.As(err, new(*output.UnknownFieldError)) {
+	if errors.As(err, new(usageError)) || errors.As(err, new(admin.ArgumentError)) ||
+		errors.As(err, new(*output.UnknownFieldError)) {
 		return 2
 	}
 	if own := (exitError{}); errors.As(err, &own) {
@@ -146,7 +147,11 @@ func newRoot(h Host) *cobra.Command {
 		}
 	}
 	in(runGroup, newServe(h), newDev(h), newTLS(h))
-	in(useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h))
+	in(
+		useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h),
+		newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h),
+		streamsCommand(h), newBench(h), newProfile(h),
+	)
 	in(serviceGroup, serviceCommands(h)...)
 	in(diskGroup, newStorage(h), newDump(h), newLog(h))
 	root.AddCommand(newVersion(h), newMan(h))

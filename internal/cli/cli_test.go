@@ -32,7 +32,14 @@ func TestMain(m *testing.M) {
 			if os.Getenv("CORE") != "" {
 				schemas = nil
 			}
-			os.Exit(cli.Run(cli.Host{Program: os.Getenv("PROGRAM"), Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Schemas: schemas}))
+			os.Exit(cli.Run(cli.Host{
+				Program: os.Getenv("PROGRAM"),
+				Args:    os.Args[1:],
+				In:      os.Stdin,
+				Out:     os.Stdout,
+				Err:     os.Stderr,
+				Schemas: schemas,
+			}))
 		},
 	})
 }
@@ -121,7 +128,8 @@ func (n *nodes) stop(ts *testscript.TestScript, _ bool, _ []string) {
 func tokenFile(ts *testscript.TestScript, _ bool, args []string) {
 	fields := strings.Split(ts.ReadFile(args[0]), "\t")
 	text := fmt.Sprintf("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"+
-		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q tokenauth=\"true\";\n", fields[0], fields[1])
+		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q tokenauth=\"true\";\n", fields[0],
+		fields[1])
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(text), 0o600))
 }
 

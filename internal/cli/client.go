@@ -55,10 +55,32 @@ type cluster struct {
 // flags adds the connection flags to cmd and its subcommands.
 func (c *cluster) flags(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
-	flags.StringVarP(&c.servers, "bootstrap-server", "b", cmp.Or(os.Getenv(serversEnv), defaultServer), "bootstrap brokers, as `host:port`,… (environment: "+serversEnv+")")
-	flags.StringVar(&c.config, "command-config", os.Getenv(configEnv), "Kafka client properties `file` with TLS and SASL settings (environment: "+configEnv+")")
-	flags.StringArrayVarP(&c.overrides, "command-property", "X", nil, "client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)")
-	flags.StringVar(&c.profile, "profile", os.Getenv(profileEnv), "`name` of a connection profile; see 'ottla profile' (environment: "+profileEnv+")")
+	flags.StringVarP(
+		&c.servers,
+		"bootstrap-server",
+		"b",
+		cmp.Or(os.Getenv(serversEnv), defaultServer),
+		"bootstrap brokers, as `host:port`,… (environment: "+serversEnv+")",
+	)
+	flags.StringVar(
+		&c.config,
+		"command-config",
+		os.Getenv(configEnv),
+		"Kafka client properties `file` with TLS and SASL settings (environment: "+configEnv+")",
+	)
+	flags.StringArrayVarP(
+		&c.overrides,
+		"command-property",
+		"X",
+		nil,
+		"client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)",
+	)
+	flags.StringVar(
+		&c.profile,
+		"profile",
+		os.Getenv(profileEnv),
+		"`name` of a connection profile; see 'ottla profile' (environment: "+profileEnv+")",
+	)
 	flags.DurationVar(&c.timeout, "timeout", 15*time.Second, "maximum `time` for a request, including connecting")
 	env := map[string]string{"bootstrap-server": serversEnv, "command-config": configEnv, "profile": profileEnv}
 	c.stderr = cmd.ErrOrStderr
@@ -112,7 +134,10 @@ func (c *cluster) resolve() (*clientConfig, error) {
 			named = found.Servers != ""
 		}
 		if !named && p.lostServers { // falling back to the default address could reach the wrong cluster
-			return nil, fmt.Errorf("%s\nno bootstrap server is specified: set bootstrap.servers in the file, or use --bootstrap-server", strings.Join(p.warnings, "\n"))
+			return nil, fmt.Errorf(
+				"%s\nno bootstrap server is specified: set bootstrap.servers in the file, or use --bootstrap-server",
+				strings.Join(p.warnings, "\n"),
+			)
 		}
 		c.warned.Do(func() {
 			for _, w := range p.warnings {
@@ -208,7 +233,9 @@ func (c *cluster) withClient(ctx context.Context, f func(context.Context, *kgo.C
 
 // withKadm is like withClient, but passes a kadm client.
 func (c *cluster) withKadm(ctx context.Context, f func(context.Context, *kadm.Client) error) error {
-	return c.withClient(ctx, func(ctx context.Context, client *kgo.Client) error { return f(ctx, kadm.NewClient(client)) })
+	return c.withClient(ctx, func(ctx context.Context, client *kgo.Client) error {
+		return f(ctx, kadm.NewClient(client))
+	})
 }
 
 // completeTopics returns a shell completion function for topic names.

@@ -86,7 +86,9 @@ func parseOverrides(pairs []string) (map[string]string, error) {
 
 // unusedOverrides returns a warning for each -X that neither a connection nor the command uses.
 func unusedOverrides(overrides map[string]string, taken []string) (warnings []string) {
-	used := slices.Concat(taken, clientKeys, []string{"metadata.broker.list", "sasl.mechanisms", "client.id", "client.rack"})
+	used := slices.Concat(taken, clientKeys, []string{
+		"metadata.broker.list", "sasl.mechanisms", "client.id", "client.rack",
+	})
 	for _, key := range slices.Sorted(maps.Keys(overrides)) {
 		switch meant := config.NearMiss(key, used); {
 		case slices.Contains(used, key):
@@ -165,7 +167,10 @@ func parseClientFile(text []byte, dir string, files *readFiles) (map[string]stri
 func applyOverrides(props, overrides map[string]string) {
 	for name, replaced := range map[string]string{ //nolint:gosec // property names, not credentials
 		"sasl.mechanisms": "sasl.mechanism", "sasl.username": "sasl.jaas.config", "sasl.password": "sasl.jaas.config",
-		"ssl.ca.location": "ssl.truststore.", "ssl.ca.pem": "ssl.truststore.", "ssl.key.location": "ssl.keystore.", "ssl.key.pem": "ssl.keystore.",
+		"ssl.ca.location":  "ssl.truststore.",
+		"ssl.ca.pem":       "ssl.truststore.",
+		"ssl.key.location": "ssl.keystore.",
+		"ssl.key.pem":      "ssl.keystore.",
 	} {
 		if _, ok := overrides[name]; ok {
 			maps.DeleteFunc(props, func(key, _ string) bool { return strings.HasPrefix(key, replaced) })
@@ -191,7 +196,10 @@ func newClientConfig(props map[string]string) (*clientConfig, error) {
 	if protocol := strings.ToUpper(props["security.protocol"]); protocol == "" || protocol == "PLAINTEXT" {
 		for key := range props {
 			if strings.HasPrefix(key, "sasl.") || strings.HasPrefix(key, "ssl.") {
-				return nil, fmt.Errorf("%s has no effect with security.protocol=PLAINTEXT; set security.protocol to SSL, SASL_PLAINTEXT or SASL_SSL", key)
+				return nil, fmt.Errorf(
+					"%s has no effect with security.protocol=PLAINTEXT; set security.protocol to SSL, SASL_PLAINTEXT or SASL_SSL",
+					key,
+				)
 			}
 		}
 	}

@@ -52,7 +52,8 @@ func (c *cluster) explain(err error) error {
 	var dns *net.DNSError
 	// A request that waits for one of the client's internal requests, such as broker discovery,
 	// fails with that request's error: a connection deadline or kgo.ErrClientClosed.
-	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed)
+	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) ||
+		errors.Is(err, kgo.ErrClientClosed)
 	late := unanswered || errors.Is(err, kgo.ErrRecordTimeout)
 	if late || isProtocolError(err) {
 		if mismatch := c.probe(); mismatch != nil {
@@ -72,21 +73,45 @@ func (c *cluster) explain(err error) error {
 	case errors.As(err, &dns):
 		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.servers, dns.Name)
 	case errors.As(err, &op) && op.Op == "dial":
-		return fmt.Errorf("cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b", c.servers, op.Err)
+		return fmt.Errorf(
+			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
+			c.servers,
+			op.Err,
+		)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		return fmt.Errorf("%s closed the connection without a response\nA broker does this while it starts, waits for an active controller or is at its connection limit; check its log", c.servers)
+		return fmt.Errorf(
+			"%s closed the connection without a response\nA broker does this while it starts, "+
+				"waits for an active controller or is at its connection limit; check its log",
+			c.servers,
+		)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("authentication to %s failed: %w", c.servers, err)
 	case errors.Is(err, kerr.UnknownTopicID):
 		return errors.New("the topic was deleted while the command was running")
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config", c.servers)
+		return fmt.Errorf(
+			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
+			c.servers,
+		)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Errorf("%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms", c.servers, err)
+		return fmt.Errorf(
+			"%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms",
+			c.servers,
+			err,
+		)
 	case errors.Is(err, kerr.IllegalSaslState):
-		return fmt.Errorf("%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL", c.servers, err)
+		return fmt.Errorf(
+			"%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL",
+			c.servers,
+			err,
+		)
 	case unanswered:
-		return fmt.Errorf("no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer", c.servers, c.timeout, err)
+		return fmt.Errorf(
+			"no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer",
+			c.servers,
+			c.timeout,
+			err,
+		)
 	}
 	return err
 }
@@ -102,7 +127,8 @@ func isProtocolError(err error) bool {
 		}
 	}
 	var op *net.OpError
-	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(err, new(tls.RecordHeaderError)) || admin.IsUnsupported(err) ||
+	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(err, new(tls.RecordHeaderError)) ||
+		admin.IsUnsupported(err) ||
 		errors.As(err, &op) && op.Op == "remote error" || // a TLS alert
 		strings.Contains(err.Error(), " response size ") // kgo exports no error for it
 }
@@ -118,7 +144,9 @@ func (c *cluster) probe() error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(c.timeout, 3*time.Second))
 	defer cancel()
 	hasKey := file.props["ssl.keystore.location"]+file.props["ssl.keystore.key"] != ""
-	return mismatch(*addr, client.Probe(ctx, *addr), cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT"), hasKey)
+	return mismatch(
+		*addr, client.Probe(ctx, *addr), cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT"), hasKey,
+	)
 }
 
 // mismatch returns the reason why a client with a security protocol cannot use a listener, or nil.
@@ -136,19 +164,36 @@ func mismatch(addr string, l client.Listener, protocol string, hasKey bool) erro
 	usesTLS := strings.HasSuffix(protocol, "SSL")
 	switch {
 	case l.HTTP:
-		return fmt.Errorf("%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with -b; the default is 9092", addr)
+		return fmt.Errorf(
+			"%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with -b; the default is 9092",
+			addr,
+		)
 	case l.Controller:
-		return fmt.Errorf("%s is a controller listener, which does not serve clients\nSpecify the port of a broker's listener with -b; the default is 9092", addr)
+		return fmt.Errorf(
+			"%s is a controller listener, which does not serve clients\n"+
+				"Specify the port of a broker's listener with -b; the default is 9092",
+			addr,
+		)
 	case l.TLS && l.ClientCert && !l.Kafka && !usesTLS:
-		return fmt.Errorf("%s expects TLS with a client certificate, but the client uses %s\nSet security.protocol=SSL and ssl.keystore.location %s", addr, protocol, where)
+		return fmt.Errorf(
+			"%s expects TLS with a client certificate, but the client uses %s\nSet security.protocol=SSL and ssl.keystore.location %s",
+			addr,
+			protocol,
+			where,
+		)
 	case l.TLS && l.ClientCert && !l.Kafka && !hasKey:
 		return fmt.Errorf("%s requires a client certificate\nSet ssl.keystore.location %s", addr, where)
 	case l.TLS && !usesTLS:
-		return fmt.Errorf("%s expects TLS, but the client uses %s\nSet security.protocol=%s%s %s", addr, protocol, needed, also, where)
+		return fmt.Errorf("%s expects TLS, but the client uses %s\nSet security.protocol=%s%s %s",
+			addr, protocol, needed, also, where)
 	case l.Kafka && !l.TLS && usesTLS:
-		return fmt.Errorf("%s does not use TLS, but the client uses %s\nCheck the port, or set security.protocol=%s%s %s", addr, protocol, needed, also, where)
+		return fmt.Errorf(
+			"%s does not use TLS, but the client uses %s\nCheck the port, or set security.protocol=%s%s %s", addr,
+			protocol, needed, also, where,
+		)
 	case len(l.Mechanisms) > 0 && !strings.HasPrefix(protocol, "SASL_"):
-		return fmt.Errorf("%s requires SASL authentication, but the client uses %s\nSet security.protocol=%s%s %s", addr, protocol, needed, also, where)
+		return fmt.Errorf("%s requires SASL authentication, but the client uses %s\nSet security.protocol=%s%s %s",
+			addr, protocol, needed, also, where)
 	}
 	return nil
 }

@@ -14,7 +14,10 @@ import (
 // Kafka's message for LEADER_NOT_AVAILABLE mentions only a leader election, but the partition may
 // also be offline until a complete replica returns.
 func TestTheErrorOfAnOfflinePartitionNamesDoctor(t *testing.T) {
-	err := admin.TopicError("t", &kadm.ShardErrors{Name: "ListOffsets", Errs: []kadm.ShardError{{Err: kerr.LeaderNotAvailable}}})
+	err := admin.TopicError("t", &kadm.ShardErrors{
+		Name: "ListOffsets",
+		Errs: []kadm.ShardError{{Err: kerr.LeaderNotAvailable}},
+	})
 	if !errors.Is(err, kerr.LeaderNotAvailable) || !strings.Contains(err.Error(), "`ottla doctor`") {
 		t.Errorf("the error is %q", err)
 	}

@@ -14,10 +14,14 @@ func newCluster(h Host) *cobra.Command {
 		Use:   "cluster",
 		Short: "Inspect a cluster, move replicas and leaders, and change voters and features",
 		Long: "Inspects a cluster and moves replicas between its brokers.\n\n" +
-			"Commands that move replicas print their plan; with --execute they apply it and show progress.\nA terminal gets tables and a progress bar; a pipe gets plain lines.",
+			"Commands that move replicas print their plan; with --execute they apply it and show progress.\n" +
+			"A terminal gets tables and a progress bar; a pipe gets plain lines.",
 	})
 	c.flags(cmd)
-	cmd.AddCommand(newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c), newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c))
+	cmd.AddCommand(
+		newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c),
+		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c),
+	)
 	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c))
 	return cmd
 }

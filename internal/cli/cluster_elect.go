@@ -60,7 +60,11 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 					printDryRun(h)
 				}
 				if len(blocked) > 0 {
-					return exitError{3, fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync", human.Count(len(blocked), "partition", "partitions"), blocked[0])}
+					return exitError{
+						3,
+						fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync",
+							human.Count(len(blocked), "partition", "partitions"), blocked[0]),
+					}
 				}
 				return nil
 			})

@@ -10,14 +10,19 @@ import (
 )
 
 func newClusterFeature(h Host, c *cluster) *cobra.Command {
-	cmd := group(&cobra.Command{Use: "feature", Aliases: []string{"features"}, Short: "List and change feature levels, such as metadata.version"})
+	cmd := group(&cobra.Command{
+		Use:     "feature",
+		Aliases: []string{"features"},
+		Short:   "List and change feature levels, such as metadata.version",
+	})
 	var f form
 	list := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List the features",
-		Long:    "Lists the features. Columns: name, the cluster's level, the lowest and highest level that one of\nthe brokers supports, and the name of the level of metadata.version.",
-		Args:    arguments(0, 0),
+		Long: "Lists the features. Columns: name, the cluster's level, the lowest and highest level that one of\n" +
+			"the brokers supports, and the name of the level of metadata.version.",
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				features, err := a.Features(ctx)
@@ -39,7 +44,8 @@ func newFeatureSet(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set FEATURE=LEVEL…",
 		Short: "Change feature levels",
-		Long: "Changes feature levels. Level 0 disables a feature, and metadata.version also takes a release\nsuch as 4.1. An upgrade of metadata.version usually cannot be undone.\n\n" +
+		Long: "Changes feature levels. Level 0 disables a feature, and metadata.version also takes a release\n" +
+			"such as 4.1. An upgrade of metadata.version usually cannot be undone.\n\n" +
 			"Without --execute, the controller only validates the changes.",
 		Example: "  ottla cluster feature set metadata.version=4.4 group.version=1 --execute",
 		Args:    arguments(1, -1),
@@ -55,7 +61,8 @@ func newFeatureSet(h Host, c *cluster) *cobra.Command {
 				}
 				for _, m := range changes {
 					if m.To < m.From && !downgrade {
-						return fmt.Errorf("%s is at level %d, so level %d is a downgrade; add --downgrade to allow it", m.Name, m.From, m.To)
+						return fmt.Errorf("%s is at level %d, so level %d is a downgrade; add --downgrade to allow it",
+							m.Name, m.From, m.To)
 					}
 				}
 				if err := a.UpdateFeatures(ctx, changes, !execute); err != nil {

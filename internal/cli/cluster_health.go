@@ -26,12 +26,17 @@ majority, or one that has voters down and would lose its majority with one more 
 				found := s.Health()
 				if len(found) == 0 && f.IsText() {
 					fmt.Fprintf(h.Out, h.wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
-						human.Count(len(s.Brokers), "broker", "brokers"), human.Count(len(s.Partitions), "partition", "partitions"))
+						human.Count(len(s.Brokers), "broker", "brokers"),
+						human.Count(len(s.Partitions), "partition", "partitions"))
 					return nil
 				}
 				err := printProblems(h.Out, f, found)
 				if err == nil && admin.AnyBad(found) {
-					return exitError{3, fmt.Errorf("the cluster is unhealthy: found %s", human.Count(len(found), "problem", "problems"))}
+					return exitError{
+						3,
+						fmt.Errorf("the cluster is unhealthy: found %s",
+							human.Count(len(found), "problem", "problems")),
+					}
 				}
 				return err
 			})

@@ -21,7 +21,9 @@ type moveFlags struct {
 
 func (f *moveFlags) flags(cmd *cobra.Command) {
 	executeFlag(cmd, &f.execute)
-	cmd.Flags().BoolVar(&f.detach, "detach", false, "with --execute, start the moves without waiting for them to finish")
+	cmd.Flags().BoolVar(
+		&f.detach, "detach", false, "with --execute, start the moves without waiting for them to finish",
+	)
 	f.flag(cmd)
 }
 
@@ -31,14 +33,16 @@ Without --execute, only the plan is printed: topic, partition, current and targe
 The cluster moves a few partitions at a time, and removes an old replica only after the new
 one is in sync. The moves continue after Ctrl-C or --detach; ` + "`ottla cluster status`" + ` shows them.`
 
-const fillLong = "\nWith --execute and without --detach, the exit code is 3 if some replicas cannot be moved now." + taskLong
+const fillLong = "\nWith --execute and without --detach, the exit code is 3 if some replicas cannot be moved now." +
+	taskLong
 
 func newClusterAdd(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "add BROKER…",
 		Short: "Move a fair share of replicas and leaders to brokers",
 		Long: "Moves a fair share of replicas and leaders to brokers. New brokers get theirs automatically;\n" +
-			"use this command for a broker that was drained, or joined while ottla.rebalance.enable was false." + fillLong,
+			"use this command for a broker that was drained, or joined while ottla.rebalance.enable was false." +
+			fillLong,
 		Example: "  ottla cluster add 4 --execute",
 		Args:    arguments(1, -1),
 	})
@@ -49,7 +53,9 @@ func newClusterDrain(h Host, c *cluster) *cobra.Command {
 		Use:   "drain BROKER…",
 		Short: "Move all replicas off brokers so that they can be removed",
 		Long: "Moves all replicas off brokers, and assigns them no new ones until `ottla cluster add`\ncancels the drain. " +
-			"A drained broker can be stopped and unregistered.\nWith --execute and without --detach, the exit code is 3 if some replicas cannot be moved now." + taskLong,
+			"A drained broker can be stopped and unregistered.\nWith --execute and without --detach, " +
+			"the exit code is 3 if some replicas cannot be moved now." +
+			taskLong,
 		Example: "  ottla cluster drain 2 --execute",
 		Args:    arguments(1, -1),
 	})
@@ -57,9 +63,10 @@ func newClusterDrain(h Host, c *cluster) *cobra.Command {
 
 func newClusterRebalance(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
-		Use:     "rebalance",
-		Short:   "Spread replicas and leaders evenly across all brokers",
-		Long:    "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible." + fillLong,
+		Use:   "rebalance",
+		Short: "Spread replicas and leaders evenly across all brokers",
+		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible." +
+			fillLong,
 		Example: "  ottla cluster rebalance --execute",
 		Args:    arguments(0, 0),
 	})
@@ -112,14 +119,20 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 		return exitError{3, err}
 	}
 	if stuck > 0 && plan.Task == admin.Drain {
-		return exitError{3, fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
-			cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " "))}
+		return exitError{
+			3,
+			fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
+				cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " ")),
+		}
 	}
 	return err
 }
 
 func cannotMove(replicas int) string {
-	return fmt.Sprintf("%s cannot be moved now: there are too few other brokers, or a replica is out of sync; the drain continues when that changes", human.Count(replicas, "replica", "replicas"))
+	return fmt.Sprintf(
+		"%s cannot be moved now: there are too few other brokers, or a replica is out of sync; the drain continues when that changes",
+		human.Count(replicas, "replica", "replicas"),
+	)
 }
 
 // printMoves prints the moves of a plan.
@@ -134,6 +147,11 @@ func printMoves(h Host, f form, moves []admin.Move) error {
 // showMoves returns a progress callback that updates bar.
 func showMoves(bar *output.Bar) func(admin.Progress) {
 	return func(p admin.Progress) {
-		bar.Show(p.Done, p.Total, fmt.Sprintf("%d of %s moved, %d in progress", p.Done, human.Count(p.Total, "partition", "partitions"), p.Running))
+		bar.Show(
+			p.Done,
+			p.Total,
+			fmt.Sprintf("%d of %s moved, %d in progress",
+				p.Done, human.Count(p.Total, "partition", "partitions"), p.Running),
+		)
 	}
 }

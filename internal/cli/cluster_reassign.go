@@ -64,8 +64,15 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	}
 	cmd.Flags().Int32SliceVar(&spec.Partitions, "partition", nil, "reassign only these `partitions`")
 	cmd.Flags().Int32SliceVar(&spec.To, "to", nil, "target `brokers`, with the preferred leader first")
-	cmd.Flags().IntVar(&spec.ReplicationFactor, "replication-factor", 0, "target `number` of replicas; new ones go to unused racks and the brokers with the fewest replicas")
-	cmd.Flags().BoolVar(&spec.Cancel, "cancel", false, "cancel an ongoing reassignment and restore the original replicas")
+	cmd.Flags().IntVar(
+		&spec.ReplicationFactor,
+		"replication-factor",
+		0,
+		"target `number` of replicas; new ones go to unused racks and the brokers with the fewest replicas",
+	)
+	cmd.Flags().BoolVar(
+		&spec.Cancel, "cancel", false, "cancel an ongoing reassignment and restore the original replicas",
+	)
 	cmd.Flags().StringVarP(&file, "file", "f", "", "Kafka's reassignment JSON `file`; - reads standard input")
 	cmd.Flags().BoolVar(&export, "export", false, "print the plan as Kafka's reassignment JSON")
 	f.flags(cmd)
@@ -73,12 +80,16 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 }
 
 // reassignPlanner checks the arguments of reassign, and returns the function that makes the plan.
-func reassignPlanner(h Host, spec admin.ReassignSpec, file string, args []string, changed func(flag string) bool) (func(*admin.Cluster) (*admin.Reassignment, error), error) {
+func reassignPlanner(
+	h Host, spec admin.ReassignSpec, file string, args []string, changed func(flag string) bool,
+) (func(*admin.Cluster) (*admin.Reassignment, error), error) {
 	if file == "" {
 		if len(args) == 0 {
 			return nil, usageError{errors.New("missing argument: specify a topic or --file")}
 		}
-		given := slices.DeleteFunc([]string{"to", "replication-factor", "cancel"}, func(name string) bool { return !changed(name) })
+		given := slices.DeleteFunc([]string{"to", "replication-factor", "cancel"}, func(name string) bool {
+			return !changed(name)
+		})
 		if len(given) != 1 {
 			return nil, usageError{errors.New("specify exactly one of --to, --replication-factor, --cancel")}
 		}
@@ -86,7 +97,9 @@ func reassignPlanner(h Host, spec admin.ReassignSpec, file string, args []string
 		return func(s *admin.Cluster) (*admin.Reassignment, error) { return s.PlanReassignment(spec) }, nil
 	}
 	if len(args) > 0 || changed("to") || changed("replication-factor") || changed("partition") {
-		return nil, usageError{errors.New("--file cannot be combined with a topic, --partition, --to or --replication-factor")}
+		return nil, usageError{
+			errors.New("--file cannot be combined with a topic, --partition, --to or --replication-factor"),
+		}
 	}
 	read := os.ReadFile
 	if file == "-" {
@@ -106,7 +119,8 @@ func reassignPlanner(h Host, spec admin.ReassignSpec, file string, args []string
 // reassign prints a plan and, with --execute, applies it.
 func reassign(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *admin.Reassignment) error {
 	if len(plan.Moves) == 0 && plan.Running > 0 {
-		fmt.Fprintf(h.Err, "the reassignment of %s is already running\n", human.Count(plan.Running, "partition", "partitions"))
+		fmt.Fprintf(h.Err, "the reassignment of %s is already running\n",
+			human.Count(plan.Running, "partition", "partitions"))
 	} else if err := printMoves(h, f.form, plan.Moves); err != nil {
 		return err
 	}

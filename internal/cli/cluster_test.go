@@ -104,32 +104,52 @@ func TestClusterCommands(t *testing.T) {
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
 	s.start(1)
 	s.run("topic create orders --partitions 6")
-	s.want("cluster status", 0, `broker\t1\t127\.0\.0\.1:\d+\track-1\tlive\t-\t6\t6\t6\t0\ncontroller\t1\tactive\t0\t0\n`, "")
+	s.want(
+		"cluster status",
+		0,
+		`broker\t1\t127\.0\.0\.1:\d+\track-1\tlive\t-\t6\t6\t6\t0\ncontroller\t1\tactive\t0\t0\n`,
+		"",
+	)
 	s.want("cluster health", 0, `all is well: 1 broker, 6 partitions\n`, "")
-	s.want("cluster restart-check 1", 3, `bad\t6 partitions would have no in-sync replica \(first: orders-0\)\n`, "ottla: node 1 should not be stopped now\n")
+	s.want(
+		"cluster restart-check 1",
+		3,
+		`bad\t6 partitions would have no in-sync replica \(first: orders-0\)\n`,
+		"ottla: node 1 should not be stopped now\n",
+	)
 
 	// A new broker automatically receives its share of the replicas.
 	s.start(2)
-	s.eventually("cluster status", `broker\t1\t\S+\track-1\tlive\t-\t3\t3\t3\t0\nbroker\t2\t\S+\track-2\tlive\t-\t3\t3\t3\t0\ncontroller.*`)
-	s.want("cluster rebalance", 0, "", "no replicas need to move\ndry run: nothing was changed; add --execute to apply\n")
+	s.eventually(
+		"cluster status",
+		`broker\t1\t\S+\track-1\tlive\t-\t3\t3\t3\t0\nbroker\t2\t\S+\track-2\tlive\t-\t3\t3\t3\t0\ncontroller.*`,
+	)
+	s.want(
+		"cluster rebalance", 0, "", "no replicas need to move\ndry run: nothing was changed; add --execute to apply\n",
+	)
 
 	// Raise the replication factor with reassign, which works with any Kafka cluster.
 	s.want("cluster reassign orders --replication-factor 2", 0, `(orders\t\d\t(1\t1,2|2\t2,1)\n){6}`, "dry run.*")
-	s.want("cluster reassign orders --replication-factor 2 --execute", 0, `(orders\t.*\n){6}`, `.*6 of 6 partitions moved, 0 in progress\n`)
+	s.want("cluster reassign orders --replication-factor 2 --execute",
+		0, `(orders\t.*\n){6}`, `.*6 of 6 partitions moved, 0 in progress\n`)
 	s.eventually("cluster restart-check 2", "node 2 may be stopped\n")
-	s.want("cluster reassign orders --replication-factor 3", 1, "", `ottla: orders-0 cannot have 3 replicas: the number of available brokers is 2\n`)
-	s.want("cluster reassign orders --partition 0,7 --to 2", 1, "", `ottla: topic orders does not have all of the partitions 0,7\n`)
+	s.want("cluster reassign orders --replication-factor 3",
+		1, "", `ottla: orders-0 cannot have 3 replicas: the number of available brokers is 2\n`)
+	s.want("cluster reassign orders --partition 0,7 --to 2",
+		1, "", `ottla: topic orders does not have all of the partitions 0,7\n`)
 	s.want("cluster reassign orders --to 2,9", 1, "", `ottla: broker 9 does not exist; registered brokers: 1,2\n`)
 	s.want("cluster reassign orders", 2, "", `ottla: specify exactly one of .*\n`)
 	s.want("cluster reassign orders --cancel", 0, "", `no replicas need to move.*`)
 
 	// Draining moves all replicas off a broker, or reports that there are too few other brokers.
 	s.want("cluster drain 2", 0, "", `6 replicas cannot be moved now.*`)
-	s.want("cluster drain 2 --execute", 3, "", `0 of 6 partitions moved, 0 in progress\nottla: 6 replicas cannot be moved now.*`)
+	s.want("cluster drain 2 --execute",
+		3, "", `0 of 6 partitions moved, 0 in progress\nottla: 6 replicas cannot be moved now.*`)
 	s.want("cluster add 2 --execute", 0, "", `.*`)
 	s.start(3)
 	s.eventually("cluster status", `.*broker\t3\t\S+\track-3\tlive\t-\t4\t.*`) // and the broker's fill task has finished
-	s.want("cluster drain 2 --execute", 0, `(orders\t\d\t\S+\t(1,3|3,1)\n)+`, `.*(\d) of \d partitions moved, 0 in progress\n`)
+	s.want("cluster drain 2 --execute",
+		0, `(orders\t\d\t\S+\t(1,3|3,1)\n)+`, `.*(\d) of \d partitions moved, 0 in progress\n`)
 	s.want("cluster status", 0, `broker\t1\t.*\nbroker\t2\t\S+\track-2\tlive\tdrain\t0\t0\t0\t0\nbroker\t3.*`, "")
 	s.want("cluster restart-check 2", 0, "node 2 may be stopped\n", "")
 	s.want("cluster add 2 --execute", 0, `(orders\t.*\n)+`, `.*partitions? moved, 0 in progress\n`)
@@ -137,7 +157,9 @@ func TestClusterCommands(t *testing.T) {
 
 	// The health check reports a stopped broker.
 	s.stop(3)
-	s.eventually("cluster health", `(warn\t.*\n)*warn\tbroker 3 at \S+ is fenced: it is registered but not serving clients\n`)
+	s.eventually(
+		"cluster health", `(warn\t.*\n)*warn\tbroker 3 at \S+ is fenced: it is registered but not serving clients\n`,
+	)
 	s.want("cluster restart-check 3", 0, `.*`, "")
 	s.want("cluster drain 3", 1, "", `ottla: broker 3 is fenced.*\n`)
 	s.want("cluster drain 9", 1, "", `ottla: broker 9 does not exist; registered brokers: 1,2,3\n`)
@@ -155,5 +177,10 @@ func TestClusterCommands(t *testing.T) {
 	}
 	s.eventually("cluster health", `(warn\t.*\n)*warn\t\d partitions with replicas on unregistered brokers.*`)
 	s.want("cluster rebalance --execute", 0, `(orders\t.*\n)+`, `.*partitions moved, 0 in progress\n`)
-	s.want("cluster status", 0, `broker\t1\t\S+\track-1\tlive\t-\t6\t\d\t3\t0\nbroker\t2\t\S+\track-2\tlive\t-\t6\t\d\t3\t0\ncontroller.*`, "")
+	s.want(
+		"cluster status",
+		0,
+		`broker\t1\t\S+\track-1\tlive\t-\t6\t\d\t3\t0\nbroker\t2\t\S+\track-2\tlive\t-\t6\t\d\t3\t0\ncontroller.*`,
+		"",
+	)
 }

@@ -18,16 +18,23 @@ becomes a voter again when it restarts; change its properties too. Change one vo
 end with an odd number. Without --execute, the change is only described.`
 
 func newClusterVoter(h Host, c *cluster) *cobra.Command {
-	cmd := group(&cobra.Command{Use: "voter", Aliases: []string{"voters"}, Short: "List, add and remove the voters of the controller quorum"})
+	cmd := group(&cobra.Command{
+		Use:     "voter",
+		Aliases: []string{"voters"},
+		Short:   "List, add and remove the voters of the controller quorum",
+	})
 	var f form
 	list := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List the voters and observers of the metadata log",
-		Long:    "Lists the replicas of the metadata log. Columns: node, role (leader, follower or observer),\ndirectory ID, end offset, lag in records, endpoints.",
-		Args:    arguments(0, 0),
+		Long: "Lists the replicas of the metadata log. Columns: node, role (leader, follower or observer),\n" +
+			"directory ID, end offset, lag in records, endpoints.",
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withQuorum(cmd.Context(), func(_ context.Context, _ *admin.Client, q *admin.Quorum) error { return f.Print(h.Out, q.Replicas) })
+			return c.withQuorum(cmd.Context(), func(_ context.Context, _ *admin.Client, q *admin.Quorum) error {
+				return f.Print(h.Out, q.Replicas)
+			})
 		},
 	}
 	f.flag(list)
@@ -57,9 +64,10 @@ func parseNodeID(word string) (int32, error) {
 func newVoterAdd(h Host, c *cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
-		Use:     "add ID LISTENER://HOST:PORT…",
-		Short:   "Make a running controller a voter",
-		Long:    "Makes a running controller a voter. The endpoints are its advertised controller listeners." + voterLong,
+		Use:   "add ID LISTENER://HOST:PORT…",
+		Short: "Make a running controller a voter",
+		Long: "Makes a running controller a voter. The endpoints are its advertised controller listeners." +
+			voterLong,
 		Example: "  ottla cluster voter add 4 CONTROLLER://node-4:9093 --execute",
 		Args:    arguments(2, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -76,7 +84,9 @@ func newVoterAdd(h Host, c *cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return changeVoter(h, execute, [2]string{"would add", "added"}, r, len(q.Voters())+1, func() error { return a.AddVoter(ctx, r, listeners) })
+				return changeVoter(h, execute, [2]string{"would add", "added"}, r, len(q.Voters())+1, func() error {
+					return a.AddVoter(ctx, r, listeners)
+				})
 			})
 		},
 	}
@@ -87,9 +97,11 @@ func newVoterAdd(h Host, c *cluster) *cobra.Command {
 func newVoterRemove(h Host, c *cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
-		Use:     "remove ID",
-		Short:   "Remove a voter from the quorum",
-		Long:    "Removes a voter from the quorum. If the controller is running, it becomes an observer.\nA majority of the remaining voters must be running." + voterLong,
+		Use:   "remove ID",
+		Short: "Remove a voter from the quorum",
+		Long: "Removes a voter from the quorum. If the controller is running, it becomes an observer.\n" +
+			"A majority of the remaining voters must be running." +
+			voterLong,
 		Example: "  ottla cluster voter remove 2 --execute",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -105,7 +117,11 @@ func newVoterRemove(h Host, c *cluster) *cobra.Command {
 				if err := q.CheckRemoval(id); err != nil {
 					return err
 				}
-				return changeVoter(h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1, func() error { return a.RemoveVoter(ctx, r.ID, r.Directory) })
+				return changeVoter(
+					h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1, func() error {
+						return a.RemoveVoter(ctx, r.ID, r.Directory)
+					},
+				)
 			})
 		},
 	}
@@ -123,7 +139,8 @@ func changeVoter(h Host, execute bool, verbs [2]string, r admin.QuorumReplica, v
 		}
 		verb = verbs[1]
 	}
-	fmt.Fprintf(h.Out, "%s voter %d (directory %s): a quorum of %d tolerates %s\n", verb, r.ID, r.DirectoryID, voters, human.Count((voters-1)/2, "failure", "failures"))
+	fmt.Fprintf(h.Out, "%s voter %d (directory %s): a quorum of %d tolerates %s\n",
+		verb, r.ID, r.DirectoryID, voters, human.Count((voters-1)/2, "failure", "failures"))
 	if !execute {
 		printDryRun(h)
 	}

@@ -26,9 +26,15 @@ file, built-in default.`
 
 func newConfig(h Host) *cobra.Command {
 	c := new(cluster)
-	cmd := group(&cobra.Command{Use: "config", Short: "Show and change configs of topics, brokers, groups and client metrics", Long: configLong})
+	cmd := group(&cobra.Command{
+		Use:   "config",
+		Short: "Show and change configs of topics, brokers, groups and client metrics",
+		Long:  configLong,
+	})
 	c.flags(cmd)
-	cmd.AddCommand(newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c), newConfigValidate(h))
+	cmd.AddCommand(
+		newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c), newConfigValidate(h),
+	)
 	return cmd
 }
 
@@ -46,7 +52,10 @@ func entityOf(args []string) (e entity, rest []string, err error) {
 			return entity{k.kind, args[1]}, args[2:], nil
 		}
 	}
-	return e, nil, usageError{fmt.Errorf("invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME", strings.Join(args, " "))}
+	return e, nil, usageError{
+		fmt.Errorf("invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
+			strings.Join(args, " ")),
+	}
 }
 
 // configSet is a row of `config list`: a dynamic config override.
@@ -64,7 +73,8 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 		Use:     "list [KIND]",
 		Aliases: []string{"ls"},
 		Short:   "List all dynamic config overrides",
-		Long:    "Lists the dynamic configs of topics, brokers, groups and client metrics, or of one KIND.\nValues from the brokers' properties files are not included. Columns: kind, name, config,\nvalue, default.",
+		Long: "Lists the dynamic configs of topics, brokers, groups and client metrics, or of one KIND.\n" +
+			"Values from the brokers' properties files are not included. Columns: kind, name, config,\nvalue, default.",
 		Example: "  ottla config list\n  ottla config list topic",
 		Args:    arguments(0, 1),
 
@@ -72,7 +82,9 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && !slices.Contains(kindNames(), args[0]) {
-				return usageError{fmt.Errorf("invalid entity kind %q: expected one of %s", args[0], strings.Join(kindNames(), ", "))}
+				return usageError{
+					fmt.Errorf("invalid entity kind %q: expected one of %s", args[0], strings.Join(kindNames(), ", ")),
+				}
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				of, err := configured(ctx, client, strings.Join(args, ""))
@@ -118,9 +130,11 @@ func newConfigDescribe(h Host, c *cluster) *cobra.Command {
 		Use:   "describe KIND [NAME] [CONFIG…]",
 		Short: "Show config values with their sources and defaults",
 		Long: "Shows the non-default configs, the named configs, or all configs (--all). Columns: config,\n" +
-			"value, source, default. The source is topic, broker, cluster, group or client-metrics for a\ndynamic config, and otherwise file or default. Sensitive values are not shown.",
-		Example: "  ottla config describe topic orders\n  ottla config describe broker 1 log.retention.ms num.io.threads\n  ottla config describe cluster",
-		Args:    arguments(1, -1),
+			"value, source, default. The source is topic, broker, cluster, group or client-metrics for a\n" +
+			"dynamic config, and otherwise file or default. Sensitive values are not shown.",
+		Example: "  ottla config describe topic orders\n  ottla config describe broker 1 log.retention.ms " +
+			"num.io.threads\n  ottla config describe cluster",
+		Args: arguments(1, -1),
 
 		ValidArgsFunction: c.completeEntity(""),
 
@@ -155,11 +169,12 @@ func newConfigDescribe(h Host, c *cluster) *cobra.Command {
 func newConfigSet(h Host, c *cluster) *cobra.Command {
 	var try bool
 	cmd := &cobra.Command{
-		Use:     "set KIND [NAME] CONFIG=VALUE…",
-		Short:   "Set configs atomically",
-		Long:    "Sets configs atomically. For a list config, += appends an element and -= removes one.",
-		Example: "  ottla config set topic orders retention.ms=86400000 cleanup.policy+=compact\n  ottla config set cluster log.retention.ms=86400000",
-		Args:    arguments(1, -1),
+		Use:   "set KIND [NAME] CONFIG=VALUE…",
+		Short: "Set configs atomically",
+		Long:  "Sets configs atomically. For a list config, += appends an element and -= removes one.",
+		Example: "  ottla config set topic orders retention.ms=86400000 cleanup.policy+=compact\n" +
+			"  ottla config set cluster log.retention.ms=86400000",
+		Args: arguments(1, -1),
 
 		ValidArgsFunction: c.completeEntity("="),
 

@@ -145,8 +145,14 @@ func describeConfigs(ctx context.Context, client *kgo.Client, of []entity, names
 
 func newConfigItem(of kmsg.ConfigResourceType, c *kmsg.DescribeConfigsResponseResourceConfig) configItem {
 	item := configItem{
-		Name: c.Name, Value: c.Value, Source: configSources[c.Source], Type: strings.ToLower(c.ConfigType.String()),
-		ReadOnly: human.Bool(c.ReadOnly), Sensitive: human.Bool(c.IsSensitive), Doc: deref(c.Documentation), Default: defaultOf(of, c.Name),
+		Name:      c.Name,
+		Value:     c.Value,
+		Source:    configSources[c.Source],
+		Type:      strings.ToLower(c.ConfigType.String()),
+		ReadOnly:  human.Bool(c.ReadOnly),
+		Sensitive: human.Bool(c.IsSensitive),
+		Doc:       deref(c.Documentation),
+		Default:   defaultOf(of, c.Name),
 	}
 	if c.Source == kmsg.ConfigSourceDefaultConfig {
 		item.Default = c.Value
@@ -233,7 +239,9 @@ func changesOf(set, unset []string) (changes []change, err error) {
 			op = kmsg.IncrementalAlterConfigOpSubtract
 		}
 		if !ok || key == "" {
-			return nil, usageError{fmt.Errorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word)}
+			return nil, usageError{
+				fmt.Errorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word),
+			}
 		}
 		changes = append(changes, change{key, op, &value})
 	}
@@ -277,17 +285,32 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 		}
 	}
 	if try {
-		fmt.Fprintf(h.Out, h.wording().Pick("%s: the changes are valid; nothing was changed\n", "%s: the changes are valid; nothing is changed\n"), e)
+		fmt.Fprintf(
+			h.Out,
+			h.wording().Pick("%s: the changes are valid; nothing was changed\n",
+				"%s: the changes are valid; nothing is changed\n"),
+			e,
+		)
 		return nil
 	}
 	for _, c := range changes {
 		switch c.op {
 		case kmsg.IncrementalAlterConfigOpDelete:
-			fmt.Fprintf(h.Out, h.wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"), e, c.name)
+			fmt.Fprintf(
+				h.Out,
+				h.wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
+				e,
+				c.name,
+			)
 		case kmsg.IncrementalAlterConfigOpAppend:
-			fmt.Fprintf(h.Out, h.wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.value, c.name)
+			fmt.Fprintf(
+				h.Out, h.wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.value, c.name,
+			)
 		case kmsg.IncrementalAlterConfigOpSubtract:
-			fmt.Fprintf(h.Out, h.wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.value, c.name)
+			fmt.Fprintf(
+				h.Out, h.wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.value,
+				c.name,
+			)
 		default:
 			fmt.Fprintf(h.Out, h.wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.name, *c.value)
 		}
@@ -304,5 +327,6 @@ func warnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic 
 
 // unknownConfigError returns the error for a config name that the entity does not have.
 func unknownConfigError(e entity, name string) error {
-	return fmt.Errorf("%s has no config %s; `ottla config describe %s --all` lists its configs: %w", e, name, e, kerr.InvalidConfig)
+	return fmt.Errorf("%s has no config %s; `ottla config describe %s --all` lists its configs: %w",
+		e, name, e, kerr.InvalidConfig)
 }

@@ -82,10 +82,17 @@ func newConsume(h Host) *cobra.Command {
 	registry = h.registryFlag(cmd, c, false)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` of keys, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` of values, see above (default text)")
-	cmd.Flags().StringVar(&f.from, "from", "earliest", "start `position`: earliest, latest, an offset, -N for the last N, a date or time (UTC by default), or an age such as 10m or 7d")
+	cmd.Flags().StringVar(
+		&f.from,
+		"from",
+		"earliest",
+		"start `position`: earliest, latest, an offset, -N for the last N, a date or time (UTC by default), or an age such as 10m or 7d",
+	)
 	cmd.Flags().BoolVar(&f.beginning, "from-beginning", false, "same as --from earliest, which is the default")
 	cmd.Flags().StringVarP(&f.group, "group", "g", "", "`name` of a consumer group to join, see above")
-	cmd.Flags().StringVar(&f.until, "until", "", "`position` to stop before, in the same format as --from; waits for a future offset")
+	cmd.Flags().StringVar(
+		&f.until, "until", "", "`position` to stop before, in the same format as --from; waits for a future offset",
+	)
 	cmd.Flags().IntVarP(&f.count, "count", "n", 0, "stop after this `number` of records")
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
 	cmd.Flags().Int32SliceVarP(&f.partitions, "partition", "p", nil, "consume only these `partitions`, as in 0,2")
@@ -114,7 +121,10 @@ func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error 
 			f.from = "latest"
 		}
 	default:
-		return usageError{fmt.Errorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions", reset)}
+		return usageError{
+			fmt.Errorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
+				reset),
+		}
 	}
 	switch {
 	case f.beginning && f.from != "earliest" && f.from != "beginning":
@@ -175,7 +185,13 @@ func consume(ctx context.Context, h Host, c *cluster, topics []string, f consume
 		return err
 	}
 	defer first.Close()
-	r := &reader{cluster: c, printer: p, topics: topics, spans: make(map[model.TopicPartition]span), left: make(map[model.TopicPartition]int64)}
+	r := &reader{
+		cluster: c,
+		printer: p,
+		topics:  topics,
+		spans:   make(map[model.TopicPartition]span),
+		left:    make(map[model.TopicPartition]int64),
+	}
 	for _, topic := range topics {
 		spans, err := f.spans(ctx, c, kadm.NewClient(first), topic)
 		if err != nil {
@@ -187,7 +203,11 @@ func consume(ctx context.Context, h Host, c *cluster, topics []string, f consume
 	}
 	err = errors.Join(r.run(ctx), p.finish())
 	if err == nil && f.held > 0 && (f.until == "latest" || f.until == "end") {
-		fmt.Fprintf(h.Err, "not read: %s at the end, blocked by an open transaction; `ottla txn list --state ongoing` shows it\n", human.Count(f.held, "record", "records"))
+		fmt.Fprintf(
+			h.Err,
+			"not read: %s at the end, blocked by an open transaction; `ottla txn list --state ongoing` shows it\n",
+			human.Count(f.held, "record", "records"),
+		)
 	}
 	return err
 }
@@ -251,7 +271,9 @@ func (f *consumeFlags) spans(ctx context.Context, c *cluster, adm *kadm.Client, 
 
 // place parses the value of --from or --until. It returns a function that computes a partition's
 // offset from its log start and end offsets.
-func (f *consumeFlags) place(ctx context.Context, adm *kadm.Client, topic, flag, word string) (func(p int32, start, end int64) int64, error) {
+func (f *consumeFlags) place(
+	ctx context.Context, adm *kadm.Client, topic, flag, word string,
+) (func(p int32, start, end int64) int64, error) {
 	switch word {
 	case "earliest", "beginning":
 		return func(_ int32, start, _ int64) int64 { return start }, nil
@@ -268,7 +290,14 @@ func (f *consumeFlags) place(ctx context.Context, adm *kadm.Client, topic, flag,
 	}
 	t, err := parseInstant(word, time.Now())
 	if err != nil {
-		return nil, usageError{fmt.Errorf("invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d", flag, word, timeExamples)}
+		return nil, usageError{
+			fmt.Errorf(
+				"invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d",
+				flag,
+				word,
+				timeExamples,
+			),
+		}
 	}
 	at, err := admin.ListOffsets(ctx, admin.OffsetsAt(adm, t), topic, f.partitions)
 	return func(p int32, _, end int64) int64 {

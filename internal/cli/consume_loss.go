@@ -67,7 +67,8 @@ func (r *reader) checkStalls(ctx context.Context, cl *kgo.Client) error {
 	if len(silent) == 0 {
 		r.failures = 0
 	} else if r.failures++; r.failures == lostAfter && ctx.Err() == nil {
-		r.reportLost(fmt.Sprintf("no response for %s (first: %s)", human.Count(len(silent), "partition", "partitions"), slices.Min(silent)))
+		r.reportLost(fmt.Sprintf("no response for %s (first: %s)",
+			human.Count(len(silent), "partition", "partitions"), slices.Min(silent)))
 	}
 	return nil
 }
@@ -111,14 +112,20 @@ func checkStall(ctx context.Context, cl *kgo.Client, tp model.TopicPartition, ne
 		p.Partition = tp.Partition
 		p.FetchOffset = next
 		p.PartitionMaxBytes = 1
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, TopicID: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+		req.Topics = []kmsg.FetchRequestTopic{
+			{Topic: tp.Topic, TopicID: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}},
+		}
 		resp, err := req.RequestWith(ctx, cl.Broker(int(meta.Leader)))
 		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return false, nil //nolint:nilerr // see above
 		}
 		got := resp.Topics[0].Partitions[0]
 		if got.ErrorCode == kerr.CorruptMessage.Code {
-			return false, fmt.Errorf("%s: CORRUPT_MESSAGE: the record at offset %d is lost; `ottla doctor` shows the lost offsets and the options", tp, next)
+			return false, fmt.Errorf(
+				"%s: CORRUPT_MESSAGE: the record at offset %d is lost; `ottla doctor` shows the lost offsets and the options",
+				tp,
+				next,
+			)
 		}
 		b := batch.Batch(got.RecordBatches)
 		if len(b) < batch.HeaderSize || b.Count() > 0 || int64(b.NextOffset()) <= next {

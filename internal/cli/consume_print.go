@@ -77,7 +77,15 @@ func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, er
 		return nil, err
 	}
 	hint := f.valueAs == "" && !strings.HasPrefix(topic, "__") && h.Services != nil && output.IsTerminal(h.Out)
-	return &recordPrinter{consumeFlags: f, key: key, value: value, out: bufio.NewWriterSize(h.Out, 64<<10), errs: h.Err, missing: f.form.NestedFields(), hint: hint}, nil
+	return &recordPrinter{
+		consumeFlags: f,
+		key:          key,
+		value:        value,
+		out:          bufio.NewWriterSize(h.Out, 64<<10),
+		errs:         h.Err,
+		missing:      f.form.NestedFields(),
+		hint:         hint,
+	}, nil
 }
 
 // isCoordinator reports whether the records of a topic are decoded as those of a coordinator.
@@ -104,13 +112,19 @@ func (p *recordPrinter) warnMissing() {
 		return
 	}
 	for _, path := range p.missing {
-		warning(p.errs, "no record has the field {%s} (%s read); `-o json` shows the fields", strings.Join(path, "."), human.Count(p.printed, "record", "records"))
+		warning(p.errs, "no record has the field {%s} (%s read); `-o json` shows the fields",
+			strings.Join(path, "."), human.Count(p.printed, "record", "records"))
 	}
 	p.missing = nil
 }
 
 func (p *recordPrinter) print(r *kgo.Record) error {
-	item := consumed{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: human.Timestamp(r.Timestamp.UnixMilli())}
+	item := consumed{
+		Topic:     r.Topic,
+		Partition: r.Partition,
+		Offset:    r.Offset,
+		Timestamp: human.Timestamp(r.Timestamp.UnixMilli()),
+	}
 	if err := p.decode(&item, r); err != nil {
 		p.bad = p.bad + 1
 		p.whyBad = err
@@ -137,7 +151,9 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		p.line = append(append(p.line, item.Value.text...), '\n')
 	case "wide":
 		p.line = fmt.Appendf(p.line, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Partition, r.Offset, item.Timestamp,
-			human.OrDash(output.Escape(item.Key.String())), human.OrDash(output.Escape(item.Value.String())), human.OrDash(output.Escape(item.Headers.String())))
+			human.OrDash(output.Escape(item.Key.String())),
+			human.OrDash(output.Escape(item.Value.String())),
+			human.OrDash(output.Escape(item.Headers.String())))
 	default:
 		if len(p.missing) > 0 {
 			p.missing = output.Missing(p.missing, reflect.ValueOf(item))

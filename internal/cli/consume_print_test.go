@@ -20,7 +20,11 @@ func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
 		out   io.Writer
 		value string
 		hints int
-	}{{output.OpenScreen(io.Discard), avro, 1}, {output.OpenScreen(io.Discard), long, 0}, {new(bytes.Buffer), avro, 0}} {
+	}{
+		{output.OpenScreen(io.Discard), avro, 1},
+		{output.OpenScreen(io.Discard), long, 0},
+		{new(bytes.Buffer), avro, 0},
+	} {
 		var errs strings.Builder
 		p, err := newRecordPrinter(Host{Out: c.out, Err: &errs, Services: struct{ Services }{}}, "t", new(consumeFlags))
 		if err != nil {

@@ -76,7 +76,8 @@ func (r *reader) run(ctx context.Context) error {
 		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cluster.timeout)
 		defer cancel()
 		if failed := client.CommitMarkedOffsets(commit); failed != nil && err == nil {
-			return fmt.Errorf("group %s: cannot commit the offsets, so records may be printed again: %w", p.group, failed)
+			return fmt.Errorf("group %s: cannot commit the offsets, so records may be printed again: %w",
+				p.group, failed)
 		}
 	}
 	return err
@@ -86,7 +87,10 @@ func (r *reader) run(ctx context.Context) error {
 func (r *reader) subscription() []kgo.Opt {
 	if r.printer.group != "" {
 		return []kgo.Opt{
-			kgo.ConsumerGroup(r.printer.group), kgo.ConsumeTopics(r.topics...), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll(),
+			kgo.ConsumerGroup(r.printer.group),
+			kgo.ConsumeTopics(r.topics...),
+			kgo.AutoCommitMarks(),
+			kgo.BlockRebalanceOnPoll(),
 			kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), // those of Java's and librdkafka's defaults
 			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { r.member.Store(nil) }),
 			kgo.OnPartitionsAssigned(r.onAssigned), kgo.AdjustFetchOffsetsFn(r.onOffsets),
@@ -122,7 +126,9 @@ func (r *reader) onAssigned(_ context.Context, client *kgo.Client, assignment ma
 }
 
 // onOffsets starts the partitions without a committed offset at the beginning of their spans.
-func (r *reader) onOffsets(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (r *reader) onOffsets(
+	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
+) (map[string]map[int32]kgo.Offset, error) {
 	if err := r.commitStarts(ctx, offsets); err != nil { // first, because advance may end the command
 		return nil, err
 	}
@@ -154,23 +160,30 @@ func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]
 			if starts[topic] == nil {
 				starts[topic] = make(map[int32]kgo.EpochOffset)
 			}
-			starts[topic][p] = kgo.EpochOffset{Epoch: -1, Offset: r.spans[model.TopicPartition{Topic: topic, Partition: p}].begin}
+			starts[topic][p] = kgo.EpochOffset{
+				Epoch:  -1,
+				Offset: r.spans[model.TopicPartition{Topic: topic, Partition: p}].begin,
+			}
 		}
 	}
 	if from := r.printer.from; len(starts) == 0 || client == nil || from == "earliest" || from == "beginning" {
 		return nil
 	}
-	client.CommitOffsetsSync(ctx, starts, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		failed = err
-		if err != nil {
-			return
-		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				failed = cmp.Or(failed, kerr.ErrorForCode(p.ErrorCode))
+	client.CommitOffsetsSync(
+		ctx,
+		starts,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			failed = err
+			if err != nil {
+				return
 			}
-		}
-	})
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					failed = cmp.Or(failed, kerr.ErrorForCode(p.ErrorCode))
+				}
+			}
+		},
+	)
 	return failed
 }
 
@@ -262,7 +275,11 @@ func (r *reader) groupError(err error) error {
 	group := r.printer.group
 	switch {
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
-		return fmt.Errorf("group %s uses another protocol or assignor (INCONSISTENT_GROUP_PROTOCOL), which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s", group)
+		return fmt.Errorf(
+			"group %s uses another protocol or assignor (INCONSISTENT_GROUP_PROTOCOL), "+
+				"which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s",
+			group,
+		)
 	case !admin.IsTransientGroupError(err):
 		return fmt.Errorf("group %s: %w", group, err)
 	case r.outside:

@@ -44,12 +44,16 @@ type shareWorker struct {
 }
 
 // addShareFlags adds --share and --exec to the command consume.
-func addShareFlags(cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, registry func(topic string) registryCoding) {
+func addShareFlags(
+	cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, registry func(topic string) registryCoding,
+) {
 	w := &shareWorker{h: h}
 	plain := cmd.RunE
 	cmd.Long += shareLong
 	cmd.Example += "\n  ottla consume jobs --share workers --exec ./resize.sh"
-	cmd.Flags().StringVar(&w.group, "share", "", "consume as a worker of this share `group`; --end then stops when the group has no lag")
+	cmd.Flags().StringVar(
+		&w.group, "share", "", "consume as a worker of this share `group`; --end then stops when the group has no lag",
+	)
 	cmd.Flags().StringVar(&w.command, "exec", "", "with --share, run this shell `command` for each record")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		isSet := cmd.Flags().Changed
@@ -67,11 +71,23 @@ func addShareFlags(cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, regi
 			if !isSet(flag) {
 				flag = "from-beginning"
 			}
-			return usageError{fmt.Errorf("--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`", flag, w.group)}
+			return usageError{
+				fmt.Errorf(
+					"--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`",
+					flag,
+					w.group,
+				),
+			}
 		case isSet("read-committed"):
-			return usageError{errors.New("--read-committed cannot be used with --share; set the group config share.isolation.level")}
+			return usageError{
+				errors.New("--read-committed cannot be used with --share; set the group config share.isolation.level"),
+			}
 		case isSet("until") || isSet("partition"):
-			return usageError{errors.New("--until and --partition cannot be used with --share, because the group chooses the records")}
+			return usageError{
+				errors.New(
+					"--until and --partition cannot be used with --share, because the group chooses the records",
+				),
+			}
 		}
 		w.topic = args[0]
 		f.registry = registry(args[0])
@@ -92,13 +108,26 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 			return err
 		}
 		if skips {
-			warning(w.h.Err, "share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
-				"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`", w.group, w.topic, w.group, w.topic)
+			warning(
+				w.h.Err,
+				"share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
+					"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`",
+				w.group,
+				w.topic,
+				w.group,
+				w.topic,
+			)
 		}
 		var deadLetters string
 		deadLetters, w.limit = a.ShareSettings(ctx, w.group)
 		warnDeadLetters(ctx, w.h, a, w.group, deadLetters)
-		opts := []kgo.Opt{kgo.ShareGroup(w.group), kgo.ConsumeTopics(w.topic), kgo.ShareAckCallback(w.acknowledged), kgo.FetchMaxWait(sharePoll), kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}
+		opts := []kgo.Opt{
+			kgo.ShareGroup(w.group),
+			kgo.ConsumeTopics(w.topic),
+			kgo.ShareAckCallback(w.acknowledged),
+			kgo.FetchMaxWait(sharePoll),
+			kgo.BrokerMaxReadBytes(2 * maxRequestBytes),
+		}
 		switch { // a record that is acquired but not processed uses up a delivery attempt; a strict client fetches only when polled
 		case w.command != "":
 			opts = append(opts, kgo.ShareMaxRecords(1), kgo.ShareMaxRecordsStrict())
@@ -116,7 +145,8 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 		}
 		w.client.Close()
 		if n := w.unconfirmed.Load(); n > 0 && err == nil {
-			err = fmt.Errorf("%s failed, so some records may be delivered again", human.Count(n, "acknowledgement", "acknowledgements"))
+			err = fmt.Errorf("%s failed, so some records may be delivered again",
+				human.Count(n, "acknowledgement", "acknowledgements"))
 		}
 		return errors.Join(err, w.printer.finish())
 	})
@@ -197,7 +227,9 @@ func (w *shareWorker) process(ctx context.Context, records []*kgo.Record) error 
 		if w.printer.bad > bad {
 			var outage interface{ Temporary() bool }
 			if errors.As(w.printer.whyBad, &outage) && outage.Temporary() { // continuing would reject every record
-				return errors.New("the schema registry is not available, so the worker released its records and stopped")
+				return errors.New(
+					"the schema registry is not available, so the worker released its records and stopped",
+				)
 			}
 			r.Ack(kgo.AckReject)
 		} else if w.command != "" {
@@ -260,7 +292,8 @@ func (w *shareWorker) conclude(ctx context.Context, r *kgo.Record, state *os.Pro
 		fmt.Fprintf(w.h.Err, "ottla: %s: rejected (%v)\n", where, err)
 		r.Ack(kgo.AckReject)
 	case w.limit > 0 && int(r.DeliveryCount()) >= w.limit:
-		fmt.Fprintf(w.h.Err, "ottla: %s: archived after attempt %d, the group's share.delivery.count.limit (%v)\n", where, r.DeliveryCount(), err)
+		fmt.Fprintf(w.h.Err, "ottla: %s: archived after attempt %d, the group's share.delivery.count.limit (%v)\n",
+			where, r.DeliveryCount(), err)
 		r.Ack(kgo.AckRelease)
 	default:
 		fmt.Fprintf(w.h.Err, "ottla: %s: released after attempt %d (%v)\n", where, r.DeliveryCount(), err)

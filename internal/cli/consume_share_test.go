@@ -22,7 +22,9 @@ func TestShareWorkerRejectsNothingWhileTheRegistryIsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.value = coding{kind: "schema", toJSON: func([]byte) ([]byte, error) { return nil, c.err }}
-		if err := (&shareWorker{printer: p}).process(t.Context(), []*kgo.Record{{Value: []byte("x")}}); (err != nil) != c.stops {
+		if err := (&shareWorker{printer: p}).process(
+			t.Context(), []*kgo.Record{{Value: []byte("x")}},
+		); (err != nil) != c.stops {
 			t.Errorf("after %q: got %v", c.err, err)
 		}
 	}

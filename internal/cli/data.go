@@ -20,7 +20,9 @@ import (
 // Schema reads a schema file. It returns a function that decodes a key or value to JSON, a function
 // that encodes JSON to a key or value, and the column types of the top-level fields (nil if the
 // schema is an array).
-type Schema func(spec string, read func(path string) ([]byte, error)) (toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error)
+type Schema func(spec string, read func(path string) ([]byte, error)) (
+	toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error,
+)
 
 // coding converts keys or values between their bytes in a record and their text form.
 type coding struct {
@@ -51,7 +53,9 @@ type registryCoding func(subject, part string) (coding, error)
 
 // registryFlag adds --registry to cmd. The function that it returns binds the flag to a topic.
 func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(topic string) registryCoding {
-	url := cmd.Flags().String("registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)")
+	url := cmd.Flags().String(
+		"registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)",
+	)
 	return func(topic string) registryCoding {
 		return func(subject, part string) (found coding, err error) {
 			found.kind = "schema"
@@ -60,7 +64,9 @@ func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(to
 			case h.Services == nil:
 				err = errCoreBuild("registry")
 			case writing:
-				found.fromJSON, found.fields, err = h.Services.Encoder(cmd.Context(), registry, cmp.Or(subject, topic+"-"+part))
+				found.fromJSON, found.fields, err = h.Services.Encoder(
+					cmd.Context(), registry, cmp.Or(subject, topic+"-"+part),
+				)
 			default:
 				found.toJSON, err = h.Services.Decoder(cmd.Context(), registry)
 			}
@@ -85,9 +91,13 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 	open, ok := h.Schemas[language]
 	if !ok || file == "" {
 		if (language == "avro" || language == "protobuf") && file != "" {
-			return coding{}, fmt.Errorf("--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word)
+			return coding{}, fmt.Errorf(
+				"--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word,
+			)
 		}
-		return coding{}, usageError{fmt.Errorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry", flag, word)}
+		return coding{}, usageError{
+			fmt.Errorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry", flag, word),
+		}
 	}
 	to, from, fields, err := open(file, os.ReadFile)
 	if err != nil {

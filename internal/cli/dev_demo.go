@@ -58,7 +58,13 @@ func newDevDemo(h Host) *cobra.Command {
 }
 
 func demoAddresses(free bool) (d Demo, err error) {
-	d = Demo{Broker: defaultServer, controller: "127.0.0.1:9093", Console: "127.0.0.1:8080", Connect: "127.0.0.1:8083", Registry: "127.0.0.1:8081"}
+	d = Demo{
+		Broker:     defaultServer,
+		controller: "127.0.0.1:9093",
+		Console:    "127.0.0.1:8080",
+		Connect:    "127.0.0.1:8083",
+		Registry:   "127.0.0.1:8081",
+	}
 	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry}
 	for i := 0; i < len(all) && !free; i++ {
 		l, err := net.Listen("tcp", *all[i])
@@ -112,8 +118,22 @@ func (d Demo) printReady(h Host, took time.Duration) {
 	if d.Broker != defaultServer {
 		to = " -b " + d.Broker
 	}
-	fmt.Fprintf(h.Out, "ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
-		version(), d.Console, d.Broker, d.Connect, d.Registry)
-	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n", took.Milliseconds())
-	fmt.Fprintf(h.Out, "  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n\nStop with Ctrl-C, which deletes the data.\n", h.ottla(), to)
+	fmt.Fprintf(
+		h.Out,
+		"ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
+		version(),
+		d.Console,
+		d.Broker,
+		d.Connect,
+		d.Registry,
+	)
+	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n",
+		took.Milliseconds())
+	fmt.Fprintf(
+		h.Out,
+		"  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n\n"+
+			"Stop with Ctrl-C, which deletes the data.\n",
+		h.ottla(),
+		to,
+	)
 }

@@ -38,7 +38,10 @@ func TestDevCluster(t *testing.T) {
 // need to authenticate.
 func tryDevCluster(t *testing.T, login string, args ...string) {
 	r := newReader(t)
-	cmd := exec.Command(filepath.Join(r.dir, "ottla"), append([]string{"dev", "cluster", "--port", "0", "--dir", "cluster"}, args...)...)
+	cmd := exec.Command(
+		filepath.Join(r.dir, "ottla"),
+		append([]string{"dev", "cluster", "--port", "0", "--dir", "cluster"}, args...)...,
+	)
 	cmd.Dir = r.dir
 	cmd.Stderr = &r.log
 	out, err := cmd.StdoutPipe()

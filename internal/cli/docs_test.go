@@ -38,7 +38,8 @@ func TestReadmeIsTrue(t *testing.T) {
 
 // The benchmark examples are run with a short warmup and duration.
 func TestBenchPageIsTrue(t *testing.T) {
-	page := regexp.MustCompile(`(?m)^ottla bench \w+`).ReplaceAllString(typed(t, "bench.md"), "$0 --warmup 100ms --time 300ms")
+	page := regexp.MustCompile(`(?m)^ottla bench \w+`).
+		ReplaceAllString(typed(t, "bench.md"), "$0 --warmup 100ms --time 300ms")
 	pageIsTrue(t, page, map[string]string{
 		"ottla bench consume --warmup 100ms --time 300ms orders --connections 6           # read what is there, again and again": "throughput\t",
 	})
@@ -52,7 +53,10 @@ func TestFromKafkaPageIsTrue(t *testing.T) {
 	if err := unpackKafka(filepath.Join(r.dir, "kafka")); err != nil {
 		t.Fatal(err)
 	}
-	r.run(t, "printf 'process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.dirs=kafka\n' >server.properties")
+	r.run(
+		t,
+		"printf 'process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.dirs=kafka\n' >server.properties",
+	)
 	for _, line := range examples(page) {
 		r.run(t, strings.NewReplacer("kafka-1:9092", r.addrs[0], "node-1:9092", r.addrs[0]).Replace(line))
 	}
@@ -66,10 +70,11 @@ func TestGroupsPageIsTrue(t *testing.T) {
 	pageIsTrue(t, typed(t, "groups.md"), map[string]string{
 		"./ottla group reset-offsets billing --topic orders --to-earliest": "billing\torders\t1\t-\t0\n",
 		"./ottla group describe billing":                                   "group\tbilling\tclassic\tEmpty\t-\t1\t100\t0\t2\n",
-		"./ottla group explain billing":                                    "The group has no members, so it is not consuming; it is 90 records behind.",
-		"./ottla txn explain orders-0":                                     "orders-0 has no open transaction",
-		"./ottla dump -r ottla-data/__consumer_offsets-*":                  " OffsetCommit group=billing topic=orders partition=0: offset=",
-		"./ottla group delete billing":                                     "deleted billing\n",
+		"./ottla group explain billing": "The group has no members, " +
+			"so it is not consuming; it is 90 records behind.",
+		"./ottla txn explain orders-0":                    "orders-0 has no open transaction",
+		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=billing topic=orders partition=0: offset=",
+		"./ottla group delete billing":                    "deleted billing\n",
 	})
 }
 
@@ -121,7 +126,13 @@ func TestCommandLinePageIsTrue(t *testing.T) {
 	r := newReader(t)
 	r.run(t, "./ottla serve")
 	out := r.follow(t, strings.ReplaceAll(page, "localhost:9092", r.addrs[0]))
-	for _, want := range []string{": 3 apples\n", "\nanna\notto\n", `"key":"user-1","value":"{\"n\": 1}","headers":[{"key":"source","value":"test"}]}`, "\norders has 1 of each\n", "\ntest\t" + r.addrs[0]} {
+	for _, want := range []string{
+		": 3 apples\n",
+		"\nanna\notto\n",
+		`"key":"user-1","value":"{\"n\": 1}","headers":[{"key":"source","value":"test"}]}`,
+		"\norders has 1 of each\n",
+		"\ntest\t" + r.addrs[0],
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in what the commands print:\n%s", want, out)
 		}
@@ -145,7 +156,8 @@ func TestSecurityPageIsTrue(t *testing.T) {
 		r := newReader(t)
 		r.addrs[0] = net + "1:9092"
 		out := r.follow(t, strings.ReplaceAll(certificates, "127.0.0.", net))
-		if !strings.Contains(out, "created orders: 1 partition, replication factor 3") || !strings.Contains(out, "an order\n") {
+		if !strings.Contains(out, "created orders: 1 partition, replication factor 3") ||
+			!strings.Contains(out, "an order\n") {
 			t.Errorf("the commands print\n%s", out)
 		}
 		if !strings.Contains(r.log.String(), " --command-config tls/admin.properties\n") {
@@ -160,7 +172,12 @@ func TestSecurityPageIsTrue(t *testing.T) {
 			passwords = strings.ReplaceAll(passwords, port, strings.Replace(r.addrs[i], "127.0.0.1", "localhost", 1))
 		}
 		out := r.follow(t, passwords)
-		for _, want := range []string{"\nan order\n", "denied\tUser:alice\tWRITE\tTOPIC\torders\t", "alice\t-\t-\tproducer_byte_rate\t1048576\n", "\nrefused\n{"} {
+		for _, want := range []string{
+			"\nan order\n",
+			"denied\tUser:alice\tWRITE\tTOPIC\torders\t",
+			"alice\t-\t-\tproducer_byte_rate\t1048576\n",
+			"\nrefused\n{",
+		} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%q is not in what the commands print:\n%s", want, out)
 			}
@@ -179,8 +196,13 @@ func TestSecurityPageIsTrue(t *testing.T) {
 // The server.properties examples in the docs load without errors or warnings.
 func TestPropertiesInDocsAreGood(t *testing.T) {
 	env := map[string]string{"OTTLA_NODE": "1", "OTTLA_HOST": "ottla-1"}
-	lookup := func(name string) (string, bool) { v, ok := env[name]; return v, ok }
-	for page, want := range map[string]int{"cluster.md": 2, "deploying.md": 1, "getting-started.md": 1, "containers.md": 1} {
+	lookup := func(name string) (string, bool) {
+		v, ok := env[name]
+		return v, ok
+	}
+	for page, want := range map[string]int{
+		"cluster.md": 2, "deploying.md": 1, "getting-started.md": 1, "containers.md": 1,
+	} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", "users", page))
 		if err != nil {
 			t.Fatal(err)
@@ -201,7 +223,9 @@ func TestPropertiesInDocsAreGood(t *testing.T) {
 			}
 			_, warnings, err := config.Load(props)
 			// Ignore warnings about publicly reachable listeners, which the pages also mention.
-			warnings = slices.DeleteFunc(warnings, func(w config.Warning) bool { return strings.Contains(w.Key, "listener") })
+			warnings = slices.DeleteFunc(warnings, func(w config.Warning) bool {
+				return strings.Contains(w.Key, "listener")
+			})
 			if err != nil || len(warnings) > 0 {
 				t.Errorf("%s: %v, warnings %v\n%s", page, err, warnings, block)
 			}
@@ -287,8 +311,13 @@ func newReader(t *testing.T) *reader {
 func (r *reader) command(line string) *exec.Cmd {
 	cmd := exec.Command("sh", "-c", line)
 	cmd.Dir = r.dir
-	cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+r.addrs[0], "HOME="+r.dir, "XDG_CONFIG_HOME="+filepath.Join(r.dir, ".config"),
-		"PATH="+r.dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Env = append(
+		os.Environ(),
+		"OTTLA_BOOTSTRAP_SERVER="+r.addrs[0],
+		"HOME="+r.dir,
+		"XDG_CONFIG_HOME="+filepath.Join(r.dir, ".config"),
+		"PATH="+r.dir+string(os.PathListSeparator)+os.Getenv("PATH"),
+	)
 	return cmd
 }
 
@@ -304,7 +333,12 @@ func (r *reader) run(t *testing.T, line string) string {
 		return string(out)
 	}
 	r.stop(t)
-	r.serve(t, line+fmt.Sprintf(" --set listeners=PLAINTEXT://%s,CONTROLLER://%s --set ottla.http.listener=%s", r.addrs[0], r.addrs[1], r.addrs[2]))
+	r.serve(
+		t,
+		line+
+			fmt.Sprintf(" --set listeners=PLAINTEXT://%s,CONTROLLER://%s --set ottla.http.listener=%s",
+				r.addrs[0], r.addrs[1], r.addrs[2]),
+	)
 	r.ready(t)
 	return ""
 }
@@ -325,7 +359,9 @@ func (r *reader) serve(t *testing.T, line string) {
 // ready waits until every started node has printed its ready line.
 func (r *reader) ready(t *testing.T) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); strings.Count(r.log.String(), "\nready after ") < r.started; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); strings.Count(
+		r.log.String(), "\nready after ",
+	) < r.started; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the nodes are not ready:\n%s", r.log.String())
 		}

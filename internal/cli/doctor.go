@@ -55,8 +55,15 @@ func newDoctor(h Host) *cobra.Command {
 	}
 	c.flags(cmd)
 	f.form.flag(cmd)
-	cmd.Flags().DurationVar(&f.over, "for", 6*time.Second, "`time` between the two samples; clients commit offsets every 5 s by default")
-	cmd.Flags().StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker whose connectors to check (environment: OTTLA_CONNECT_URL)")
+	cmd.Flags().DurationVar(
+		&f.over, "for", 6*time.Second, "`time` between the two samples; clients commit offsets every 5 s by default",
+	)
+	cmd.Flags().StringVar(
+		&f.connect,
+		"connect-url",
+		"",
+		"`URL` of a Connect worker whose connectors to check (environment: OTTLA_CONNECT_URL)",
+	)
 	return cmd
 }
 
@@ -71,7 +78,12 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 	checked := fmt.Sprintf("this machine (a 4 KB fsync takes %v)", machine.Fsync.Round(10*time.Microsecond))
 	var found []admin.Problem
 	err = c.withState(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
-		checked = fmt.Sprintf("%s, %s, %s", human.Count(len(s.Brokers), "broker", "brokers"), human.Count(len(s.Partitions), "partition", "partitions"), checked)
+		checked = fmt.Sprintf(
+			"%s, %s, %s",
+			human.Count(len(s.Brokers), "broker", "brokers"),
+			human.Count(len(s.Partitions), "partition", "partitions"),
+			checked,
+		)
 		found, err = a.Diagnose(ctx, s, f.over)
 		return err
 	})

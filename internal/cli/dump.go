@@ -51,9 +51,15 @@ func newDump(h Host) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&opts.Records, "records", "r", false, "print the records of each batch")
-	cmd.Flags().BoolVar(&opts.Metadata, "metadata", false, "decode records as cluster metadata, wherever the file is located")
+	cmd.Flags().BoolVar(
+		&opts.Metadata, "metadata", false, "decode records as cluster metadata, wherever the file is located",
+	)
 	cmd.Flags().BoolVar(&opts.Verify, "verify", false, "check indexes against their segments, and decode every batch")
-	cmd.Flags().StringVarP(&opts.Encoding, "format", "f", "text", "`format` of keys and values: text, hex, or json (prints valid JSON unquoted)")
+	cmd.Flags().StringVarP(
+		&opts.Encoding,
+		"format", "f",
+		"text", "`format` of keys and values: text, hex, or json (prints valid JSON unquoted)",
+	)
 	cmd.Flags().StringVarP(&format, "output", "o", "text", "output `format`: text, or json (one object per line)")
 	return cmd
 }

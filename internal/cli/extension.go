@@ -45,7 +45,9 @@ type Services interface {
 type Codecs interface {
 	// Encoder returns a function from JSON to a registry's wire format, for the latest schema of a
 	// subject, and the column types as Schema does.
-	Encoder(ctx context.Context, registry Endpoint, subject string) (func([]byte) ([]byte, error), map[string]textfile.Type, error)
+	Encoder(ctx context.Context, registry Endpoint, subject string) (
+		func([]byte) ([]byte, error), map[string]textfile.Type, error,
+	)
 	// Decoder returns a function from a registry's wire format to JSON.
 	Decoder(ctx context.Context, registry Endpoint) (func([]byte) ([]byte, error), error)
 	// TypedDecoder is like Decoder, but returns the typed JSON that SQL reads.
@@ -106,7 +108,9 @@ func errCoreBuild(what string) error {
 	if strings.Contains(what, "console") {
 		return fmt.Errorf("%s: this binary was built without the web console (-tags core); use the full build", what)
 	}
-	return fmt.Errorf("%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what)
+	return fmt.Errorf(
+		"%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what,
+	)
 }
 
 func serviceCommands(h Host) (commands []*cobra.Command) {
@@ -141,7 +145,9 @@ func streamsCommand(h Host) *cobra.Command {
 	return &cobra.Command{
 		Use: "streams", Short: "Not available in the core build", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return errors.New("streams: this binary was built without stream processing (-tags core); use the full build")
+			return errors.New(
+				"streams: this binary was built without stream processing (-tags core); use the full build",
+			)
 		},
 	}
 }
@@ -236,7 +242,8 @@ func (c *Connection) Apply(props map[string]string, prefix string) error {
 		props[key] = strings.Join(seeds, ",")
 	}
 	_, own := props[prefix+"security.protocol"]
-	if file.props == nil || own && !changed("command-config") && !changed("profile") && c.cluster.override("security.protocol") == "" ||
+	if file.props == nil ||
+		own && !changed("command-config") && !changed("profile") && c.cluster.override("security.protocol") == "" ||
 		c.cluster.config == "" && file.props["security.protocol"] == "" {
 		return nil
 	}

@@ -73,13 +73,19 @@ func TestTheDefaultAddressDoesNotReplaceAnIntendedOne(t *testing.T) {
 		{"linger.ms=5\n", "profile", "profile.invalid:1", ""},
 		{"bootstrap.servers=file.invalid:1\n", "profile", "file.invalid:1", ""},
 	} {
-		c := &cluster{servers: "flag.invalid:1", profile: "p", timeout: time.Second, config: saved(t, t.TempDir(), "c", tc.file)}
+		c := &cluster{
+			servers: "flag.invalid:1",
+			profile: "p",
+			timeout: time.Second,
+			config:  saved(t, t.TempDir(), "c", tc.file),
+		}
 		c.isSet = func(flag string) bool { return flag == "command-config" || flag == tc.flag }
 		client, err := c.client()
 		if err == nil {
 			client.Close()
 		}
-		if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) || err == nil && c.servers != tc.servers {
+		if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) ||
+			err == nil && c.servers != tc.servers {
 			t.Errorf("%q with --%s: servers %s, error %v", tc.file, tc.flag, c.servers, err)
 		}
 	}
@@ -88,19 +94,28 @@ func TestTheDefaultAddressDoesNotReplaceAnIntendedOne(t *testing.T) {
 func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 	t.Setenv("KAFKA_NUM_PARTITIONS", "hunter2")
 	var log bytes.Buffer
-	file := saved(t, t.TempDir(), "s", asUTF16("process.roles=broker,controller\r\nnode.id=7\r\ncontroller.listener.names=CONTROLLER\r\n"+
-		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\r\nssl.key.password=hunter2\r\n"))
+	file := saved(
+		t,
+		t.TempDir(),
+		"s",
+		asUTF16("process.roles=broker,controller\r\nnode.id=7\r\ncontroller.listener.names=CONTROLLER\r\n"+
+			"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\r\nssl.key.password=hunter2\r\n"),
+	)
 	s, err := (&settingsSource{file: file}).load(slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil || s.NodeID() != 7 {
 		t.Fatal(err)
 	}
-	if text := strings.ReplaceAll(log.String(), `\x00`, ""); strings.Contains(text, "hunter2") || !strings.Contains(text, "KAFKA_NUM_PARTITIONS") {
+	if text := strings.ReplaceAll(log.String(), `\x00`, ""); strings.Contains(text, "hunter2") ||
+		!strings.Contains(text, "KAFKA_NUM_PARTITIONS") {
 		t.Errorf("the log: %s", text)
 	}
 }
 
 func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
-	environ := []string{"KAFKA_NODE_ID=1", "KAFKA_CFG_LISTENERS=x", "KAFKA_HEAP_OPTS=x", "KAFKA_PORT_9092_TCP=x", "KAFKA_RACK=a", "HOME=/"}
+	environ := []string{
+		"KAFKA_NODE_ID=1", "KAFKA_CFG_LISTENERS=x", "KAFKA_HEAP_OPTS=x", "KAFKA_PORT_9092_TCP=x", "KAFKA_RACK=a",
+		"HOME=/",
+	}
 	got := config.PropertyVariables(environ, map[string]string{"broker.rack": "${env:KAFKA_RACK}"})
 	if !slices.Equal(got, []string{"KAFKA_CFG_LISTENERS", "KAFKA_NODE_ID"}) {
 		t.Error(got)
@@ -108,7 +123,9 @@ func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
 }
 
 func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
-	for _, in := range []string{"\ufeffsecret é\r\n", "secret \xe9\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00"} {
+	for _, in := range []string{
+		"\ufeffsecret é\r\n", "secret \xe9\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00",
+	} {
 		got, err := secret(t.Context(), Host{In: strings.NewReader(in), Err: io.Discard})
 		if err != nil || got != "secret é" {
 			t.Errorf("%q: %q, %v", in, got, err)
@@ -120,7 +137,12 @@ func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	saved(t, filepath.Dir(path), filepath.Base(path), asUTF16(`{"used":"p","profiles":{"p":{"bootstrap_server":"a.invalid:1"}}}`))
+	saved(
+		t,
+		filepath.Dir(path),
+		filepath.Base(path),
+		asUTF16(`{"used":"p","profiles":{"p":{"bootstrap_server":"a.invalid:1"}}}`),
+	)
 	if p, err := findProfile(""); err != nil || p.Servers != "a.invalid:1" {
 		t.Errorf("%+v, %v", p, err)
 	}

@@ -21,10 +21,14 @@ func newGroup(h Host) *cobra.Command {
 		Use:   "group",
 		Short: "Manage consumer groups and their offsets",
 		Long: "Inspects and manages consumer groups (classic and KIP-848), share and streams groups, and their offsets.\n\n" +
-			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. With -o json every line is an object.",
+			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
+			"With -o json every line is an object.",
 	})
 	c.flags(cmd)
-	cmd.AddCommand(newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c), newGroupDeleteOffsets(h, c), newGroupDelete(h, c))
+	cmd.AddCommand(
+		newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c),
+		newGroupDeleteOffsets(h, c), newGroupDelete(h, c),
+	)
 	return cmd
 }
 
@@ -47,8 +51,12 @@ func newGroupList(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Empty, Stable, PreparingRebalance, …")
-	cmd.Flags().StringSliceVar(&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, streams")
+	cmd.Flags().StringSliceVar(
+		&states, "state", nil, "list only groups in these `states`: Empty, Stable, PreparingRebalance, …",
+	)
+	cmd.Flags().StringSliceVar(
+		&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, streams",
+	)
 	f.flag(cmd)
 	return cmd
 }
@@ -61,9 +69,10 @@ func oneOf(filter []string, word string) bool {
 func newGroupDelete(h Host, c *cluster) *cobra.Command {
 	var lenient bool
 	cmd := &cobra.Command{
-		Use:     "delete GROUP…",
-		Short:   "Delete groups and their offsets",
-		Long:    "Deletes groups and their committed offsets. There is no confirmation prompt, and the deletion\ncannot be undone. A group that has members is not deleted.",
+		Use:   "delete GROUP…",
+		Short: "Delete groups and their offsets",
+		Long: "Deletes groups and their committed offsets. There is no confirmation prompt, and the deletion\n" +
+			"cannot be undone. A group that has members is not deleted.",
 		Example: "  ottla group delete billing",
 		Args:    arguments(1, -1),
 

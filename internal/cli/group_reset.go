@@ -49,16 +49,31 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error { return resetOffsets(ctx, h, a, spec, f) })
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				return resetOffsets(ctx, h, a, spec, f)
+			})
 		},
 	}
 	cmd.Flags().Bool("to-earliest", false, "reset to the earliest offset")
 	cmd.Flags().Bool("to-latest", false, "reset to the latest offset")
 	cmd.Flags().Int64Var(&f.offset, "to-offset", 0, "reset to this `offset`")
-	cmd.Flags().StringVar(&f.at, "to-time", "", "reset to the first record at or after this `time`, such as "+timeExamples+" (UTC by default)")
-	cmd.Flags().Var((*dayDuration)(&f.back), "by-duration", "reset to the first record within this `duration` before now, as in 90m or 7d")
-	cmd.Flags().Int64Var(&f.shift, "shift-by", 0, "shift the offsets by this `number` of records; negative values move back")
-	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)")
+	cmd.Flags().StringVar(
+		&f.at,
+		"to-time",
+		"",
+		"reset to the first record at or after this `time`, such as "+timeExamples+" (UTC by default)",
+	)
+	cmd.Flags().Var(
+		(*dayDuration)(&f.back),
+		"by-duration",
+		"reset to the first record within this `duration` before now, as in 90m or 7d",
+	)
+	cmd.Flags().Int64Var(
+		&f.shift, "shift-by", 0, "shift the offsets by this `number` of records; negative values move back",
+	)
+	cmd.Flags().StringArrayVar(
+		&f.topics, "topic", nil, "`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)",
+	)
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
 	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
@@ -90,7 +105,9 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	case "to-time":
 		spec.Strategy = admin.ToTime
 		if spec.Time, err = admin.ParseTime(f.at); err != nil {
-			return spec, usageError{fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)}
+			return spec, usageError{
+				fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at),
+			}
 		}
 	}
 	spec.Group = group
@@ -134,9 +151,10 @@ func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {
 	var topics []string
 	var all bool
 	cmd := &cobra.Command{
-		Use:     "delete-offsets GROUP",
-		Short:   "Delete committed offsets of a group",
-		Long:    "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\nthe group's members subscribe to cannot be deleted. A share group must have no members, and\nloses its state for whole topics.",
+		Use:   "delete-offsets GROUP",
+		Short: "Delete committed offsets of a group",
+		Long: "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\n" +
+			"the group's members subscribe to cannot be deleted. A share group must have no members, and\nloses its state for whole topics.",
 		Example: "  ottla group delete-offsets billing --topic orders\n  ottla group delete-offsets billing --topic orders:0",
 		Args:    arguments(1, 1),
 
@@ -150,13 +168,21 @@ func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				deleted, err := a.DeleteOffsets(ctx, args[0], selection)
 				for _, tp := range deleted {
-					fmt.Fprintf(h.Out, h.wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"), args[0], tp)
+					fmt.Fprintf(
+						h.Out, h.wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"),
+						args[0], tp,
+					)
 				}
 				return err
 			})
 		},
 	}
-	cmd.Flags().StringArrayVar(&topics, "topic", nil, "`topic` whose offsets to delete, optionally with partitions as in orders:0,1 (may be repeated)")
+	cmd.Flags().StringArrayVar(
+		&topics,
+		"topic",
+		nil,
+		"`topic` whose offsets to delete, optionally with partitions as in orders:0,1 (may be repeated)",
+	)
 	cmd.Flags().BoolVar(&all, "all-topics", false, "select all topics for which the group has committed offsets")
 	return cmd
 }

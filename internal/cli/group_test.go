@@ -73,7 +73,9 @@ func (c *clients) member(ts *testscript.TestScript, neg bool, args []string) {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer()))
 	}
 	assigned := make(chan struct{}, 16)
-	opts = append(opts, kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { assigned <- struct{}{} }))
+	opts = append(opts, kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
+		assigned <- struct{}{}
+	}))
 	client, err := kgo.NewClient(opts...)
 	ts.Check(err)
 	c.keep(ts, args[0], client)
@@ -111,7 +113,9 @@ func (c *clients) transaction(ts *testscript.TestScript, neg bool, args []string
 	}
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(ts.Getenv("OTTLA_BOOTSTRAP_SERVER")), kgo.TransactionalID(args[0]),
-		kgo.TransactionTimeout(5*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation(),
+		kgo.TransactionTimeout(5*time.Minute),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.AllowAutoTopicCreation(),
 	)
 	ts.Check(err)
 	c.keep(ts, args[0], client)
@@ -163,7 +167,9 @@ func (c *clients) hang(ts *testscript.TestScript, neg bool, args []string) {
 
 	// Use an older Produce version: from version 12 on, the broker always checks with the
 	// coordinator.
-	client, err := kgo.NewClient(kgo.SeedBrokers(ts.Getenv("OTTLA_BOOTSTRAP_SERVER")), kgo.MaxVersions(kversion.V3_7_0()))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(ts.Getenv("OTTLA_BOOTSTRAP_SERVER")), kgo.MaxVersions(kversion.V3_7_0()),
+	)
 	ts.Check(err)
 	defer client.Close()
 	req := kmsg.NewPtrProduceRequest()

@@ -64,8 +64,10 @@ func utf16LE(s string) string {
 func TestProduceReadsInputAsItIsSaved(t *testing.T) {
 	t.Parallel()
 	s := oneNode(t)
-	proto := "protobuf:" + writeFile(t, "p.proto", `syntax = "proto3"; message P { int32 n = 1; string code = 2; bool ok = 3; }`)
-	avro := "avro:" + writeFile(t, "a.avsc", `{"type":"record","name":"A","fields":[{"name":"n","type":["null","int"]},{"name":"code","type":"string"}]}`)
+	proto := "protobuf:" +
+		writeFile(t, "p.proto", `syntax = "proto3"; message P { int32 n = 1; string code = 2; bool ok = 3; }`)
+	avro := "avro:" +
+		writeFile(t, "a.avsc", `{"type":"record","name":"A","fields":[{"name":"n","type":["null","int"]},{"name":"code","type":"string"}]}`)
 	arrays := "avro:" + writeFile(t, "l.avsc", `{"type":"array","items":{"type":"map","values":"int"}}`)
 	for i, c := range []struct {
 		flags, in string // flags are separated by |
@@ -73,31 +75,70 @@ func TestProduceReadsInputAsItIsSaved(t *testing.T) {
 		stderr    string
 		code      int
 	}{
-		{"-i|records", `{"ts":1600000000000,"key":"k","payload":"v","headers":["h","1","h",null]}`, `{"timestamp":"2020-09-13T12:26:40.000Z","key":"k","value":"v","headers":[{"key":"h","value":"1"},{"key":"h","value":null}]`, "", 0},
-		{"-i|records", `{"key":"k","payload":null,"headers":{"h":"1"}}`, `{"key":"k","value":null,"headers":[{"key":"h","value":"1"}]`, "", 0},
+		{
+			"-i|records",
+			`{"ts":1600000000000,"key":"k","payload":"v","headers":["h","1","h",null]}`,
+			`{"timestamp":"2020-09-13T12:26:40.000Z","key":"k","value":"v","headers":[{"key":"h","value":"1"},{"key":"h","value":null}]`,
+			"",
+			0,
+		},
+		{
+			"-i|records",
+			`{"key":"k","payload":null,"headers":{"h":"1"}}`,
+			`{"key":"k","value":null,"headers":[{"key":"h","value":"1"}]`,
+			"",
+			0,
+		},
 		{"-i|records", `{"key":"k","body":"v"}`, "", `a tombstone needs "value": null`, 1},
 		{"-i|records", "{\"payload\":\"\xe9\"}", "", "line 1 is not UTF-8", 1},
 		{"-s|:|--null|-", "a:1\r\n\r\nb:-\r\n", `{"key":"b","value":null`, "", 0},
 		{"", utf16LE("né\r\nb\r\n"), "=né\n=b\n", "", 0},
 		{"--encoding|binary", "\xef\xbb\xbfa\r\n\xff\n", "=\xef\xbb\xbfa\r\n=\xff\n", "", 0},
 		{"", "\xe9\x00\r\n", "=\xe9\x00\r\n", "bytes are kept unchanged; --encoding", 0},
-		{`--value|{"s": "{line}", "v": {line}}`, "a\"\xe9\n7\n", `={"s": "a\"é", "v": "a\"é"}` + "\n" + `={"s": "7", "v": 7}` + "\n", "Windows-1252", 0},
+		{
+			`--value|{"s": "{line}", "v": {line}}`,
+			"a\"\xe9\n7\n",
+			`={"s": "a\"é", "v": "a\"é"}` + "\n" + `={"s": "7", "v": 7}` + "\n",
+			"Windows-1252",
+			0,
+		},
 		{`--value|[{line}] {a b}`, "x\"\n", "=[x\"] {a b}\n", "", 0},
 		{"-i|csv|-k|{Part No.}-{größe}", "Part No.;Größe\n5;2\n", `5-2={"Part No.":5,"Größe":2}` + "\n", "", 0},
 		{"-i|csv|-k|{Part Nr}", "Part No\n5\n", "", "unknown field {Part Nr}; available fields: Part No", 1},
-		{`-i|csv|--value|{"z": {z}, "n": {n}}`, "z,n\n10115,\n00501,1\n", `={"z": "10115", "n": null}` + "\n" + `={"z": "00501", "n": 1}` + "\n", "", 0},
+		{
+			`-i|csv|--value|{"z": {z}, "n": {n}}`,
+			"z,n\n10115,\n00501,1\n",
+			`={"z": "10115", "n": null}` + "\n" + `={"z": "00501", "n": 1}` + "\n",
+			"",
+			0,
+		},
 		{"-i|csv|-k|{b}", "a,b ,c\n x ,y ,z\n", `y ={"a":" x ","b ":"y ","c":"z"}` + "\n", "", 0},
 		{"-i|csv|--trim-spaces", "a,b\n x ,y \n", `={"a":"x","b":"y"}` + "\n", "", 0},
 		{"-i|csv|-k|{k}|--value|{v}", "k,v\nTRUE, 5\nFalse,6\n", "TRUE= 5\nFalse=6\n", "", 0},
 		{"-i|csv|-k|{k}|--value|{v}|--decimal-mark|,|--column-type|k=number", "k;v\n007;1,5\n", "7=1.5\n", "", 0},
 		{"-i|csv|-k|{n}|--value-as|" + avro, "n,code\n007,a\n", `007={"n":7,"code":"a"}` + "\n", "", 0},
-		{`-i|csv|--value|{"l": [{a}, {b}]}`, "a,b\nx,\ny,2\n", `={"l": ["x", null]}` + "\n" + `={"l": ["y", 2]}` + "\n", "", 0},
-		{`--value|{"l": [{line}]}`, "1,2\n\nx\n", `={"l": [1,2]}` + "\n" + `={"l": []}` + "\n" + `={"l": ["x"]}` + "\n", "", 0},
+		{
+			`-i|csv|--value|{"l": [{a}, {b}]}`, "a,b\nx,\ny,2\n",
+			`={"l": ["x", null]}` + "\n" + `={"l": ["y", 2]}` + "\n", "", 0,
+		},
+		{
+			`--value|{"l": [{line}]}`, "1,2\n\nx\n",
+			`={"l": [1,2]}` + "\n" + `={"l": []}` + "\n" + `={"l": ["x"]}` + "\n", "", 0,
+		},
 		{"-i|csv|--column-type|z=text", "z,n\n10115,1\n", `={"z":"10115","n":1}` + "\n", "", 0},
 		{"-i|csv|-k|{k}|--value|{v}|--null|", "k,v\na,x\nb,\n", `{"key":"a","value":"x"`, "", 0},
-		{"-i|csv|--value-as|" + proto, "n,code,ok\n007,10115,TRUE\n,true,\n", `={"n":7,"code":"10115","ok":true}` + "\n" + `={"n":0,"code":"true","ok":false}` + "\n", "", 0},
+		{
+			"-i|csv|--value-as|" + proto,
+			"n,code,ok\n007,10115,TRUE\n,true,\n",
+			`={"n":7,"code":"10115","ok":true}` + "\n" + `={"n":0,"code":"true","ok":false}` + "\n",
+			"",
+			0,
+		},
 		{"-i|csv|--value-as|" + avro, "N,Code\n,1.50\n", `={"n":null,"code":"1.50"}` + "\n", "", 0},
-		{"-i|json|-k|{a.b.c}", `[{"a.b":{"c":1}},{"a":{"b.c":2}}]`, `1={"a.b":{"c":1}}` + "\n" + `2={"a":{"b.c":2}}` + "\n", "", 0},
+		{
+			"-i|json|-k|{a.b.c}", `[{"a.b":{"c":1}},{"a":{"b.c":2}}]`,
+			`1={"a.b":{"c":1}}` + "\n" + `2={"a":{"b.c":2}}` + "\n", "", 0,
+		},
 		{"-i|json|--value-as|" + arrays, `[{"a":1}]`, `=[{"a":1}]` + "\n", "", 0},
 		{"-i|json|-k|{a}", "[{\"a\":1}]\n[{\"a\":2}]\n", "", "the value is an array", 1},
 	} {
@@ -117,7 +158,8 @@ func TestProduceReadsInputAsItIsSaved(t *testing.T) {
 		}
 		_, stderr, code := s.feed(t.Context(), openFile(t, c.in), args...)
 		got, _, _ := s.feed(t.Context(), nil, read...)
-		if got != c.want && (!partial || !strings.Contains(got, part)) || code != c.code || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
+		if got != c.want && (!partial || !strings.Contains(got, part)) || code != c.code ||
+			!strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
 			t.Errorf("%s <%q: exit code %d, %q, wrote\n%s\nwant\n%s", c.flags, c.in, code, stderr, got, c.want)
 		}
 	}
@@ -159,11 +201,13 @@ func TestLargeRecordsKeepTheirOrderWithoutAcks(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	got := ""
-	for deadline := time.Now().Add(time.Minute); len(got) < len(in) && time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); len(got) < len(in) &&
+		time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		got, _, _ = s.run("consume -e t")
 	}
 	if got != in {
-		t.Errorf("%d of %d bytes came back; the first large record is at byte %d, want %d", len(got), len(in), strings.Index(got, "L"), strings.Index(in, "L"))
+		t.Errorf("%d of %d bytes came back; the first large record is at byte %d, want %d",
+			len(got), len(in), strings.Index(got, "L"), strings.Index(in, "L"))
 	}
 }
 
@@ -189,7 +233,9 @@ func TestAnInterruptedProduceCountsWhatItWrote(t *testing.T) {
 	_, stderr, _ := s.feed(ctx, &interrupting{20, interrupt}, "produce", "t")
 	written := 0
 	unknown := 0
-	for pattern, n := range map[string]*int{`(\d+) records were written`: &written, `(\d+) records? w\w+ not acknowledged`: &unknown} {
+	for pattern, n := range map[string]*int{
+		`(\d+) records were written`: &written, `(\d+) records? w\w+ not acknowledged`: &unknown,
+	} {
 		if m := regexp.MustCompile(pattern).FindStringSubmatch(stderr); m != nil {
 			_, _ = fmt.Sscan(m[1], n)
 		}
@@ -207,12 +253,23 @@ func TestClientPropertiesAsTheyAreSaved(t *testing.T) {
 	s.want("topic create here", 0, "created.*", "")
 	addr := s.nodes[1].Addr("PLAINTEXT")
 	for _, c := range []struct{ file, stderr string }{
-		{"bootstrap.servers=PLAINTEXT://" + addr + " , " + addr + "\nsecurity.protocol=plaintext \t\nlinger.ms=5\n", ""},
-		{"bootstrap.servers=" + addr + "\nsecurity_protocol=SSL\n", `unknown property "security_protocol" is ignored; did you mean security.protocol?`},
+		{
+			"bootstrap.servers=PLAINTEXT://" + addr + " , " + addr + "\nsecurity.protocol=plaintext \t\nlinger.ms=5\n",
+			"",
+		},
+		{
+			"bootstrap.servers=" + addr + "\nsecurity_protocol=SSL\n",
+			`unknown property "security_protocol" is ignored; did you mean security.protocol?`,
+		},
 	} {
 		var stdout, stderr bytes.Buffer
-		cli.RunContext(t.Context(), cli.Host{Args: []string{"topic", "list", "--command-config", writeFile(t, "c.properties", c.file)}, Out: &stdout, Err: &stderr})
-		if !strings.HasPrefix(stdout.String(), "here\t") || !strings.Contains(stderr.String(), c.stderr) || c.stderr == "" && stderr.Len() > 0 {
+		cli.RunContext(t.Context(), cli.Host{
+			Args: []string{"topic", "list", "--command-config", writeFile(t, "c.properties", c.file)},
+			Out:  &stdout,
+			Err:  &stderr,
+		})
+		if !strings.HasPrefix(stdout.String(), "here\t") || !strings.Contains(stderr.String(), c.stderr) ||
+			c.stderr == "" && stderr.Len() > 0 {
 			t.Errorf("%q: %s%s", c.file, &stdout, &stderr)
 		}
 	}

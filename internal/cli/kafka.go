@@ -41,7 +41,10 @@ func (h Host) kafkaTool() (name string, args []string) {
 // fails instead of running as ottla.
 func isKafkaScript(name string) bool {
 	return strings.HasPrefix(name, "kafka-") || strings.HasPrefix(name, "zookeeper-") ||
-		slices.Contains([]string{"connect-distributed", "connect-standalone", "connect-mirror-maker", "connect-plugin-path"}, strings.TrimSuffix(name, ".sh"))
+		slices.Contains(
+			[]string{"connect-distributed", "connect-standalone", "connect-mirror-maker", "connect-plugin-path"},
+			strings.TrimSuffix(name, ".sh"),
+		)
 }
 
 func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {
@@ -79,7 +82,13 @@ func (l *lazyReader) Read(p []byte) (int, error) {
 
 // connectKafkaTool ignores profiles and Ottla's environment variables, like Kafka's tools.
 func (h Host) connectKafkaTool(servers, file string, overrides []string) (kafkatool.Cluster, error) {
-	c := &cluster{servers: servers, config: file, overrides: overrides, timeout: 30 * time.Second, changed: func(string) bool { return true }}
+	c := &cluster{
+		servers:   servers,
+		config:    file,
+		overrides: overrides,
+		timeout:   30 * time.Second,
+		changed:   func(string) bool { return true },
+	}
 	resolved, err := c.resolve()
 	if err != nil {
 		return kafkatool.Cluster{}, err
@@ -128,7 +137,13 @@ func (h Host) detach(args ...string) error {
 		return err
 	}
 	defer log.Close()
-	cmd := &exec.Cmd{Path: program, Args: append([]string{"ottla"}, args...), Stdout: log, Stderr: log, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+	cmd := &exec.Cmd{
+		Path:        program,
+		Args:        append([]string{"ottla"}, args...),
+		Stdout:      log,
+		Stderr:      log,
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}

@@ -83,8 +83,12 @@ func newLogCheck(h Host) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&c.repair, "repair", false, "run log recovery, and rebuild the files that are derived from the records")
-	cmd.Flags().BoolVar(&c.truncate, "cut", false, "with --repair, truncate logs at corrupt records, discarding all later records")
+	cmd.Flags().BoolVar(
+		&c.repair, "repair", false, "run log recovery, and rebuild the files that are derived from the records",
+	)
+	cmd.Flags().BoolVar(
+		&c.truncate, "cut", false, "with --repair, truncate logs at corrupt records, discarding all later records",
+	)
 	cmd.Flags().BoolVarP(&c.all, "all", "a", false, "also list healthy logs")
 	cmd.Flags().IntVar(&c.workers, "threads", 2, "number of logs to check in parallel")
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "output `format`: text, or json (one object per line)")
@@ -244,7 +248,10 @@ func (c *logCheck) json(row any) error {
 // report prints what a check found.
 func (c *logCheck) report(r *check.LogDir) error {
 	if c.output == "json" {
-		err := c.json(logDirRow{"folder", r.Path, r.Severity().String(), r.Clean, r.Meta.NodeID, r.Meta.ClusterID.String(), r.Meta.DirectoryID.String(), len(r.Logs)})
+		err := c.json(logDirRow{
+			"folder", r.Path, r.Severity().String(), r.Clean, r.Meta.NodeID, r.Meta.ClusterID.String(),
+			r.Meta.DirectoryID.String(), len(r.Logs),
+		})
 		if err != nil {
 			return err
 		}
@@ -272,7 +279,10 @@ func (c *logCheck) report(r *check.LogDir) error {
 
 func (c *logCheck) log(l *check.Log) error {
 	if c.output == "json" {
-		row := logRow{"log", l.Dir, l.Severity().String(), l.Segments, l.Bytes, l.Batches, l.Records, int64(l.Start), int64(l.End), "", l.More}
+		row := logRow{
+			"log", l.Dir, l.Severity().String(), l.Segments, l.Bytes, l.Batches, l.Records, int64(l.Start),
+			int64(l.End), "", l.More,
+		}
 		if l.Fails != nil {
 			row.Fails = l.Fails.Error()
 		}
@@ -281,7 +291,10 @@ func (c *logCheck) log(l *check.Log) error {
 		}
 	} else {
 		fmt.Fprintf(c.out, "%s: %s, %s in %s, offsets %d to %d after the next start\n", l.Dir, c.logLabel(l.Severity()),
-			human.Count(l.Records, "record", "records"), human.Count(int64(l.Segments), "segment", "segments"), l.Start, l.End)
+			human.Count(l.Records, "record", "records"),
+			human.Count(int64(l.Segments), "segment", "segments"),
+			l.Start,
+			l.End)
 	}
 	if err := c.printFindings(l.Dir, l.Findings, l.Changes); err != nil {
 		return err
@@ -297,8 +310,16 @@ func (c *logCheck) log(l *check.Log) error {
 	}
 	if l.Cut != nil {
 		n, bytes := lost(l.Cut)
-		fmt.Fprintf(c.out, c.words.Pick("  --repair --cut truncates the log at offset %d and discards %d bytes, including %s still intact\n",
-			"  a repair with --cut ends it at offset %d and loses %d bytes, with %s that are whole\n"), l.Cut.End, bytes, human.Count(n, "record", "records"))
+		fmt.Fprintf(
+			c.out,
+			c.words.Pick(
+				"  --repair --cut truncates the log at offset %d and discards %d bytes, including %s still intact\n",
+				"  a repair with --cut ends it at offset %d and loses %d bytes, with %s that are whole\n",
+			),
+			l.Cut.End,
+			bytes,
+			human.Count(n, "record", "records"),
+		)
 	}
 	return nil
 }
@@ -325,14 +346,23 @@ func (c *logCheck) logLabel(g check.Severity) string {
 
 // findingLabel returns the label of a finding's severity in the text output.
 func (c *logCheck) findingLabel(g check.Severity) string {
-	return c.words.Pick([...]string{check.Note: "note", check.Recoverable: "recoverable", check.Corrupt: "damaged"}[g], g.String())
+	return c.words.Pick(
+		[...]string{check.Note: "note", check.Recoverable: "recoverable", check.Corrupt: "damaged"}[g], g.String(),
+	)
 }
 
 // printFindings prints findings and changes. In the text output, file names are relative to dir.
 func (c *logCheck) printFindings(dir string, findings []check.Finding, changes []check.Change) error {
 	for _, f := range findings {
 		if c.output == "json" {
-			row := findingRow{Is: "finding", File: f.File, Grade: f.Severity.String(), What: f.What, Means: f.Means, Repair: f.Repair}
+			row := findingRow{
+				Is:     "finding",
+				File:   f.File,
+				Grade:  f.Severity.String(),
+				What:   f.What,
+				Means:  f.Means,
+				Repair: f.Repair,
+			}
 			if f.Pos >= 0 {
 				row.Position = &f.Pos
 			}
@@ -361,7 +391,10 @@ func (c *logCheck) changes(is, dir string, changes []check.Change) error {
 			}
 			continue
 		}
-		fmt.Fprintf(c.out, "  %s: %s %s\n", map[string]string{"start": "next start", "repair": "repair"}[is], below(dir, x.File), x.What)
+		fmt.Fprintf(
+			c.out, "  %s: %s %s\n", map[string]string{"start": "next start", "repair": "repair"}[is],
+			below(dir, x.File), x.What,
+		)
 	}
 	return nil
 }

@@ -21,19 +21,22 @@ func issuer(ts *testscript.TestScript, _ bool, args []string) {
 	public, private, err := ed25519.GenerateKey(nil)
 	ts.Check(err)
 	token := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
-		"iss": "https://issuer", "aud": "kafka", "sub": "anna", "scope": "read", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
+		"iss": "https://issuer", "aud": "kafka", "sub": "anna", "scope": "read", "iat": time.Now().Unix(),
+		"exp": time.Now().Add(time.Hour).Unix(),
 	})
 	token.Header["kid"] = "k1"
 	text, err := token.SignedString(private)
 	ts.Check(err)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k1", "use": "sig", "x": %q}]}`, base64.RawURLEncoding.EncodeToString(public))
+		fmt.Fprintf(w, `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k1", "use": "sig", "x": %q}]}`,
+			base64.RawURLEncoding.EncodeToString(public))
 	})
 	mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
 		id, secret, _ := r.BasicAuth()
 		w.Header().Set("Content-Type", "application/json")
-		if id != "till" || secret != "drawer" || r.PostFormValue("grant_type") != "client_credentials" || r.PostFormValue("scope") != "read" {
+		if id != "till" || secret != "drawer" || r.PostFormValue("grant_type") != "client_credentials" ||
+			r.PostFormValue("scope") != "read" {
 			w.WriteHeader(http.StatusUnauthorized)
 			fmt.Fprint(w, `{"error": "invalid_client"}`)
 			return

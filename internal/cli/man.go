@@ -65,7 +65,8 @@ func manual(cmd *cobra.Command) string {
 			fmt.Fprintf(&b, ".SH %s\n.nf\n%s\n.fi\n", title, roff(strings.TrimRight(text, "\n")))
 		}
 	}
-	fmt.Fprintf(&b, ".TH %s 1 \"\" \"ottla %s\"\n.SH NAME\n%s \\- %s\n", roff(strings.ToUpper(manualName(cmd))), version(), roff(manualName(cmd)), roff(cmd.Short))
+	fmt.Fprintf(&b, ".TH %s 1 \"\" \"ottla %s\"\n.SH NAME\n%s \\- %s\n",
+		roff(strings.ToUpper(manualName(cmd))), version(), roff(manualName(cmd)), roff(cmd.Short))
 	block("SYNOPSIS", cmd.UseLine())
 	block("DESCRIPTION", cmd.Long)
 	options := func(title string, flags *pflag.FlagSet) {

@@ -19,8 +19,10 @@ import (
 func (s *testCluster) finds(line string, code int, out, errOutput string) {
 	s.t.Helper()
 	gotOut, gotErr, gotCode := s.run(line)
-	if gotCode != code || !regexp.MustCompile(out).MatchString(gotOut) || !regexp.MustCompile(errOutput).MatchString(gotErr) {
-		s.t.Errorf("%s: exit code %d, output %q, errors %q; want %d, %q, %q", line, gotCode, gotOut, gotErr, code, out, errOutput)
+	if gotCode != code || !regexp.MustCompile(out).MatchString(gotOut) ||
+		!regexp.MustCompile(errOutput).MatchString(gotErr) {
+		s.t.Errorf("%s: exit code %d, output %q, errors %q; want %d, %q, %q",
+			line, gotCode, gotOut, gotErr, code, out, errOutput)
 	}
 }
 
@@ -54,9 +56,11 @@ func TestReassignFromFileElectAndUnregister(t *testing.T) {
 		return path
 	}
 	s.until("broker list", "(?m)^2.*live")
-	s.finds("cluster reassign t --partition 1 --to 2,1 --export", 0, `^\{"version":1,"partitions":\[\{"topic":"t","partition":1,"replicas":\[2,1\]\}\]\}\n$`, "^$")
+	s.finds("cluster reassign t --partition 1 --to 2,1 --export",
+		0, `^\{"version":1,"partitions":\[\{"topic":"t","partition":1,"replicas":\[2,1\]\}\]\}\n$`, "^$")
 	for text, problem := range map[string]string{
-		`{"partitions":[{"topic":"t","replicas":[1]}]}`:                                 "entry 1: topic, partition and replicas are required",
+		`{"partitions":[{"topic":"t","replicas":[1]}]}`: "entry 1: topic, " +
+			"partition and replicas are required",
 		`{"partitions":[{"topic":"t","partition":2,"replicas":[1]}]}`:                   "topic t has no partition 2",
 		`{"partitions":[{"topic":"t","partition":0,"replicas":[7]}]}`:                   "t-0: .*7",
 		`{"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":["/a"]}]}`: "log_dirs",
@@ -64,7 +68,9 @@ func TestReassignFromFileElectAndUnregister(t *testing.T) {
 	} {
 		s.finds("cluster reassign --execute --file "+file(text), 1, "^$", problem)
 	}
-	plan := file("\ufeff{\"version\":1,\r\n\"partitions\":[{\"topic\":\"t\",\"partition\":1,\"replicas\":[2,1],\"log_dirs\":[\"any\",\"any\"]}]}\r\n")
+	plan := file(
+		"\ufeff{\"version\":1,\r\n\"partitions\":[{\"topic\":\"t\",\"partition\":1,\"replicas\":[2,1],\"log_dirs\":[\"any\",\"any\"]}]}\r\n",
+	)
 	s.finds("cluster reassign --execute --file "+plan, 0, "t\t1\t1\t2,1", "")
 
 	s.finds("cluster elect", 0, "^t\t1\t1\t2\n$", "dry run")
@@ -142,7 +148,12 @@ func TestConsumeReportsALostBroker(t *testing.T) {
 	c := ottlatest.NewCluster(t)
 	produce := func(line string) {
 		var errs strings.Builder
-		if cli.RunContext(t.Context(), cli.Host{Args: []string{"produce", "t", "-b", c.Bootstrap()[0]}, In: strings.NewReader(line), Out: &errs, Err: &errs}) != 0 {
+		if cli.RunContext(t.Context(), cli.Host{
+			Args: []string{"produce", "t", "-b", c.Bootstrap()[0]},
+			In:   strings.NewReader(line),
+			Out:  &errs,
+			Err:  &errs,
+		}) != 0 {
 			t.Fatal(&errs)
 		}
 	}

@@ -36,7 +36,14 @@ func behindProxy(t *testing.T, props ...string) (*testCluster, *proxy) {
 			go p.serve(client, addr)
 		}
 	}()
-	return oneNode(t, append(props, "listeners", "PLAINTEXT://"+addr+",CONTROLLER://127.0.0.1:0", "advertised.listeners", "PLAINTEXT://"+l.Addr().String())...), p
+	return oneNode(
+		t,
+		append(
+			props,
+			"listeners", "PLAINTEXT://"+addr+",CONTROLLER://127.0.0.1:0",
+			"advertised.listeners", "PLAINTEXT://"+l.Addr().String(),
+		)...,
+	), p
 }
 
 func readFrame(r io.Reader) ([]byte, error) {
@@ -96,7 +103,12 @@ func changing[R kmsg.Response](p *proxy, change func(R)) {
 
 func TestTheErrorOfOneItemIsNotSuccess(t *testing.T) {
 	t.Parallel()
-	s, p := behindProxy(t, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:ANONYMOUS", "offsets.topic.num.partitions", "1")
+	s, p := behindProxy(
+		t,
+		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users", "User:ANONYMOUS",
+		"offsets.topic.num.partitions", "1",
+	)
 	want := func(line string, code int, stdout, stderr string) {
 		t.Helper()
 		s.want(line+" -b "+p.addr, code, stdout, stderr)
@@ -114,7 +126,8 @@ func TestTheErrorOfOneItemIsNotSuccess(t *testing.T) {
 			part.ErrorCode = failed
 		}
 	})
-	want("group reset-offsets g --topic t --to-time 2001-01-01T00:00:00Z --execute", 1, "", "ottla: cannot list the offsets of t-0: UNKNOWN_SERVER_ERROR.*")
+	want("group reset-offsets g --topic t --to-time 2001-01-01T00:00:00Z --execute",
+		1, "", "ottla: cannot list the offsets of t-0: UNKNOWN_SERVER_ERROR.*")
 	want("group describe g -o {lag}", 0, "1\n", "")
 
 	changing(p, func(r *kmsg.ListOffsetsResponse) { r.Topics[0].Partitions[0].ErrorCode = failed })
@@ -200,5 +213,6 @@ func TestUserDeleteRemovesBothMechanisms(t *testing.T) {
 func TestDoctorFindsAnOffsetsTopicThatCannotBeCreated(t *testing.T) {
 	t.Parallel()
 	s := oneNode(t, "offsets.topic.replication.factor", "3")
-	s.want("doctor --for 0s "+t.TempDir(), 3, `.*bad\toffsets.topic.replication.factor=3 exceeds the 1 live broker: .*`, ".*")
+	s.want("doctor --for 0s "+t.TempDir(),
+		3, `.*bad\toffsets.topic.replication.factor=3 exceeds the 1 live broker: .*`, ".*")
 }

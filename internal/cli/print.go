@@ -15,7 +15,9 @@ type form struct{ output.Format }
 
 // flag adds the -o flag to cmd.
 func (f *form) flag(cmd *cobra.Command) {
-	cmd.Flags().VarP(&f.Format, "output", "o", "output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'")
+	cmd.Flags().VarP(
+		&f.Format, "output", "o", "output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'",
+	)
 }
 
 // printFindings prints each finding, followed by its fix on an indented line.

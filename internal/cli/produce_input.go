@@ -104,14 +104,19 @@ func withRemedy(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, map[textfile.Remedy]string{
-		textfile.SetEncoding:    "--encoding specifies the encoding",
-		textfile.SetSeparator:   "--separator specifies the separator",
-		textfile.SetHeaderLine:  "--header-line specifies the line with the column names",
-		textfile.SetColumnType:  fmt.Sprintf("use --column-type '%s=TYPE' to set the type (text, number or boolean), or --null-cell to specify the text that means null", p.Column),
-		textfile.SetDecimalMark: "use --decimal-mark ',' to read numbers such as 1.234,5, or --decimal-mark '.' to read numbers such as 1,234.5",
-		textfile.SetArrays:      "--json-array split writes a record for each element, and --json-array keep writes the whole array as one record",
-		textfile.SetSpaces:      "--keep-spaces keeps the spaces, and --trim-spaces removes them without this warning",
-		textfile.SetBinary:      "--encoding binary splits the input at each newline (LF) and leaves the bytes unchanged",
+		textfile.SetEncoding:   "--encoding specifies the encoding",
+		textfile.SetSeparator:  "--separator specifies the separator",
+		textfile.SetHeaderLine: "--header-line specifies the line with the column names",
+		textfile.SetColumnType: fmt.Sprintf(
+			"use --column-type '%s=TYPE' to set the type (text, number or boolean), or --null-cell to specify the text that means null",
+			p.Column,
+		),
+		textfile.SetDecimalMark: "use --decimal-mark ',' to read numbers such as 1.234,5, " +
+			"or --decimal-mark '.' to read numbers such as 1,234.5",
+		textfile.SetArrays: "--json-array split writes a record for each element, " +
+			"and --json-array keep writes the whole array as one record",
+		textfile.SetSpaces: "--keep-spaces keeps the spaces, and --trim-spaces removes them without this warning",
+		textfile.SetBinary: "--encoding binary splits the input at each newline (LF) and leaves the bytes unchanged",
 	}[p.Remedy])
 }
 
@@ -149,12 +154,17 @@ func (f *inputFlags) open(h Host, valueAs coding, text bool) (input, error) {
 		o.Wait = lookAheadWait
 	}
 	separator := strings.ReplaceAll(f.separator, `\t`, "\t")
-	arrays, ok := map[string]textfile.Arrays{"auto": textfile.AutoArrays, "split": textfile.SplitArrays, "keep": textfile.KeepArrays}[cmp.Or(f.arrays, "auto")]
+	arrays, ok := map[string]textfile.Arrays{
+		"auto": textfile.AutoArrays, "split": textfile.SplitArrays, "keep": textfile.KeepArrays,
+	}[cmp.Or(f.arrays, "auto")]
 	switch c := f.csv; {
 	case !ok:
 		return nil, fmt.Errorf("invalid --json-array %q: expected auto, split or keep", f.arrays)
-	case f.input != "csv" && (c.types != nil || c.nulls != nil || c.headerLine != 0 || c.decimalMark != "" || c.keepSpaces || c.trimSpaces):
-		return nil, errors.New("--column-type, --null-cell, --header-line, --decimal-mark, --keep-spaces and --trim-spaces need --input csv")
+	case f.input != "csv" &&
+		(c.types != nil || c.nulls != nil || c.headerLine != 0 || c.decimalMark != "" || c.keepSpaces || c.trimSpaces):
+		return nil, errors.New(
+			"--column-type, --null-cell, --header-line, --decimal-mark, --keep-spaces and --trim-spaces need --input csv",
+		)
 	case c.keepSpaces && c.trimSpaces:
 		return nil, errors.New("--keep-spaces and --trim-spaces are mutually exclusive")
 	}
@@ -195,7 +205,13 @@ func (f *inputFlags) open(h Host, valueAs coding, text bool) (input, error) {
 }
 
 func (c *csvFlags) options() (o textfile.TableOptions, err error) {
-	o = textfile.TableOptions{HeaderLine: c.headerLine, Nulls: c.nulls, KeepSpaces: c.keepSpaces, TrimSpaces: c.trimSpaces, Types: map[string]textfile.Type{}}
+	o = textfile.TableOptions{
+		HeaderLine: c.headerLine,
+		Nulls:      c.nulls,
+		KeepSpaces: c.keepSpaces,
+		TrimSpaces: c.trimSpaces,
+		Types:      map[string]textfile.Type{},
+	}
 	switch c.decimalMark {
 	case "":
 	case ".", ",":

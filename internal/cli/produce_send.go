@@ -90,9 +90,13 @@ func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, 
 		}
 	}
 	p.newLarge = func() (*kgo.Client, error) {
-		return c.client(slices.Concat(acked, []kgo.Opt{kgo.ProducerBatchMaxBytes(maxRequestBytes), kgo.BrokerMaxWriteBytes(maxRequestBytes)})...)
+		return c.client(slices.Concat(acked, []kgo.Opt{
+			kgo.ProducerBatchMaxBytes(maxRequestBytes), kgo.BrokerMaxWriteBytes(maxRequestBytes),
+		})...)
 	}
-	p.client, err = c.client(slices.Concat(opts, []kgo.Opt{kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.MaxBufferedBytes(maxBuffered)})...)
+	p.client, err = c.client(slices.Concat(opts, []kgo.Opt{
+		kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.MaxBufferedBytes(maxBuffered),
+	})...)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +139,8 @@ func (p *producer) reportCreated(ctx context.Context, h Host, topic string) {
 	defer cancel()
 	var size string
 	if t, err := admin.TopicDetail(ctx, kadm.NewClient(p.client), topic); err == nil {
-		size = fmt.Sprintf(": %s, replication factor %d", human.Count(len(t.Partitions), "partition", "partitions"), t.Partitions.NumReplicas())
+		size = fmt.Sprintf(": %s, replication factor %d",
+			human.Count(len(t.Partitions), "partition", "partitions"), t.Partitions.NumReplicas())
 	}
 	fmt.Fprintf(h.Err, "created topic %s, which did not exist%s\n", topic, size)
 }
@@ -186,7 +191,11 @@ func (p *producer) send(r *kgo.Record) {
 			return
 		}
 		if p.unacked {
-			err := fmt.Errorf("record too large for --acks 0: it exceeds the batch size of %d bytes before compression, and could overtake earlier records; use --acks 1", p.batchBytes)
+			err := fmt.Errorf(
+				"record too large for --acks 0: it exceeds the batch size of %d bytes before compression, "+
+					"and could overtake earlier records; use --acks 1",
+				p.batchBytes,
+			)
 			p.first.CompareAndSwap(nil, &err)
 			return
 		}
@@ -246,7 +255,8 @@ func (p *producer) report(err error) error {
 		err = fmt.Errorf("%w\n%s written", err, human.Count(written, "record was", "records were"))
 	}
 	if unknown > 0 {
-		err = fmt.Errorf("%w\n%s not acknowledged, and may or may not be written", err, human.Count(unknown, "record was", "records were"))
+		err = fmt.Errorf("%w\n%s not acknowledged, and may or may not be written",
+			err, human.Count(unknown, "record was", "records were"))
 	}
 	return err
 }

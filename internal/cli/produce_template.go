@@ -31,7 +31,9 @@ func (e noFieldError) Error() string {
 }
 
 func noField(name string, names []string) error {
-	return noFieldError{name, "available fields: " + human.OrDash(strings.Join(slices.Sorted(slices.Values(names)), ", "))}
+	return noFieldError{
+		name, "available fields: " + human.OrDash(strings.Join(slices.Sorted(slices.Values(names)), ", ")),
+	}
 }
 
 // line is an input line as a source of template fields. Its only field is {line}.
@@ -129,7 +131,8 @@ func parseTemplate(s, input string) *template {
 		return nil
 	}
 	isName := func(name string) bool { // column names and JSON field names can be arbitrary text
-		return output.IsPlainName(name) || input != "lines" && name != "" && name == strings.TrimSpace(name) && !strings.ContainsAny(name, "{\"\\")
+		return output.IsPlainName(name) ||
+			input != "lines" && name != "" && name == strings.TrimSpace(name) && !strings.ContainsAny(name, "{\"\\")
 	}
 	t := new(template)
 	probe := ""
@@ -151,7 +154,8 @@ func parseTemplate(s, input string) *template {
 		if i+1 < len(l) {
 			after = strings.TrimSpace(l[i+1].Text)
 		}
-		member := !inString && before != "" && strings.LastIndexAny(before, ":[,") == len(before)-1 && strings.IndexAny(after, ",]}") == 0
+		member := !inString && before != "" && strings.LastIndexAny(before, ":[,") == len(before)-1 &&
+			strings.IndexAny(after, ",]}") == 0
 		list := member && strings.HasSuffix(before, "[") && after[0] == ']'
 		t.slots = append(t.slots, slot{t.tail, strings.Join(p.Path, "."), inString, member, list})
 		t.tail = ""

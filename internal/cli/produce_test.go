@@ -23,7 +23,12 @@ func TestInterruptEndsInteractiveProduce(t *testing.T) {
 	var errOutput bytes.Buffer
 	go func() {
 		defer close(ended)
-		cli.RunContext(ctx, cli.Host{Args: []string{"produce", "typed", "-b", s.nodes[1].Addr("PLAINTEXT")}, In: in, Out: io.Discard, Err: &errOutput})
+		cli.RunContext(ctx, cli.Host{
+			Args: []string{"produce", "typed", "-b", s.nodes[1].Addr("PLAINTEXT")},
+			In:   in,
+			Out:  io.Discard,
+			Err:  &errOutput,
+		})
 	}()
 	if _, err := io.WriteString(typed, "one\n"); err != nil {
 		t.Fatal(err)

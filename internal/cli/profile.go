@@ -90,9 +90,11 @@ func (p profiles) find(name string) (profile, error) {
 	case ok:
 		return found, nil
 	case len(p.Profiles) == 0:
-		return found, fmt.Errorf("profile %s not found, and no profiles exist; create one with `ottla profile add`", name)
+		return found, fmt.Errorf("profile %s not found, and no profiles exist; create one with `ottla profile add`",
+			name)
 	}
-	return found, fmt.Errorf("profile %s not found; existing profiles: %s. Create one with `ottla profile add`", name, strings.Join(slices.Sorted(maps.Keys(p.Profiles)), ", "))
+	return found, fmt.Errorf("profile %s not found; existing profiles: %s. Create one with `ottla profile add`",
+		name, strings.Join(slices.Sorted(maps.Keys(p.Profiles)), ", "))
 }
 
 // findProfile returns the named profile. For "" it returns the default profile, or the zero value
@@ -131,7 +133,9 @@ func newProfileAdd(h Host) *cobra.Command {
 		Args:    arguments(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if p.Servers == "" && p.Config == "" {
-				return usageError{errors.New("missing connection settings: specify --bootstrap-server, --command-config, or both")}
+				return usageError{
+					errors.New("missing connection settings: specify --bootstrap-server, --command-config, or both"),
+				}
 			}
 			if p.Config != "" {
 				var err error
@@ -217,12 +221,17 @@ func newProfileUse(h Host) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			return changeProfiles(func(all *profiles) error {
 				if all.Used = strings.Join(args, ""); all.Used == "" {
-					fmt.Fprintln(h.Out, h.wording().Pick("no default profile; commands connect to ", "commands mean ")+defaultServer)
+					fmt.Fprintln(
+						h.Out,
+						h.wording().Pick("no default profile; commands connect to ", "commands mean ")+defaultServer,
+					)
 					return nil
 				}
 				_, err := all.find(all.Used)
 				if err == nil {
-					fmt.Fprintf(h.Out, h.wording().Pick("the default profile is now %s\n", "commands mean %s\n"), all.Used)
+					fmt.Fprintf(
+						h.Out, h.wording().Pick("the default profile is now %s\n", "commands mean %s\n"), all.Used,
+					)
 				}
 				return err
 			})

@@ -23,7 +23,8 @@ func newQuota(h Host) *cobra.Command {
 			"  request_percentage        time spent on requests, in percent of one processor\n" +
 			"  controller_mutation_rate  partitions created and deleted per second\n" +
 			"  connection_creation_rate  connections per second (with --ip)\n\n" +
-			"The most specific quota applies: user with client ID, then user, then client ID. A named\nentity takes precedence over the default.",
+			"The most specific quota applies: user with client ID, then user, then client ID. A named\n" +
+			"entity takes precedence over the default.",
 	})
 	c.flags(cmd)
 	cmd.AddCommand(newQuotaList(h, c), newQuotaSet(h, c), newQuotaRemove(h, c))
@@ -34,9 +35,13 @@ func newQuota(h Host) *cobra.Command {
 type quotaOf struct{ admin.QuotaEntity }
 
 func (q *quotaOf) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&q.User, "user", "", "user `name`, or "+admin.DefaultEntity+" for users without their own quota")
+	cmd.Flags().StringVar(
+		&q.User, "user", "", "user `name`, or "+admin.DefaultEntity+" for users without their own quota",
+	)
 	cmd.Flags().StringVar(&q.Client, "client", "", "client `id`, or "+admin.DefaultEntity)
-	cmd.Flags().StringVar(&q.IP, "ip", "", "IP `address`, or "+admin.DefaultEntity+"; cannot be combined with --user or --client")
+	cmd.Flags().StringVar(
+		&q.IP, "ip", "", "IP `address`, or "+admin.DefaultEntity+"; cannot be combined with --user or --client",
+	)
 }
 
 // check returns a usage error unless the flags specify a valid, non-empty entity.
@@ -77,17 +82,20 @@ func newQuotaList(h Host, c *cluster) *cobra.Command {
 func newQuotaSet(h Host, c *cluster) *cobra.Command {
 	var of quotaOf
 	cmd := &cobra.Command{
-		Use:     "set QUOTA=VALUE…",
-		Short:   "Set quotas for a user, a client ID, both, or an IP address",
-		Example: "  ottla quota set --user alice producer_byte_rate=1048576\n  ottla quota set --user '<default>' --client '<default>' request_percentage=50",
-		Args:    arguments(1, -1),
+		Use:   "set QUOTA=VALUE…",
+		Short: "Set quotas for a user, a client ID, both, or an IP address",
+		Example: "  ottla quota set --user alice producer_byte_rate=1048576\n" +
+			"  ottla quota set --user '<default>' --client '<default>' request_percentage=50",
+		Args: arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ops []admin.QuotaChange
 			for _, a := range args {
 				key, text, _ := strings.Cut(a, "=")
 				value, err := strconv.ParseFloat(text, 64)
 				if err != nil || value <= 0 {
-					return usageError{fmt.Errorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a)}
+					return usageError{
+						fmt.Errorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a),
+					}
 				}
 				ops = append(ops, admin.QuotaChange{Key: key, Value: value})
 			}

@@ -67,7 +67,11 @@ func TestConsumeNamesDoctorIfTheGroupHasNoCoordinator(t *testing.T) {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		cli.RunContext(ctx, cli.Host{Args: []string{"consume", "t", "-g", "g", "--timeout", "3s", "-b", s.nodes[1].Addr("PLAINTEXT")}, Out: &out, Err: &errs})
+		cli.RunContext(ctx, cli.Host{
+			Args: []string{"consume", "t", "-g", "g", "--timeout", "3s", "-b", s.nodes[1].Addr("PLAINTEXT")},
+			Out:  &out,
+			Err:  &errs,
+		})
 	})
 	errs.await(t, "cannot join group g")
 	errs.await(t, "`ottla doctor` shows the cause")

@@ -81,7 +81,12 @@ func newServe(h Host) *cobra.Command {
 			}
 			limitMemory(log)
 			unmapInitPages()
-			return serve(cmd.Context(), h, Node{Settings: s, File: src.file, Referenced: append(src.referenced, s.Keytabs()...), Log: log}, quiet)
+			return serve(
+				cmd.Context(),
+				h,
+				Node{Settings: s, File: src.file, Referenced: append(src.referenced, s.Keytabs()...), Log: log},
+				quiet,
+			)
 		},
 	}
 	src.flags(cmd)
@@ -153,7 +158,8 @@ func recoveryProgress(w io.Writer, began time.Time) func(open, total int) {
 
 func printReady(h Host, s *config.Config, n *node.Node, services Embedded, took time.Duration) {
 	w := h.Out
-	fmt.Fprintf(w, "ottla %s, Apache Kafka %s protocol: node %d of cluster %s\n\n", version(), kafkaRelease, s.NodeID(), n.ClusterID())
+	fmt.Fprintf(w, "ottla %s, Apache Kafka %s protocol: node %d of cluster %s\n\n",
+		version(), kafkaRelease, s.NodeID(), n.ClusterID())
 	for _, l := range s.BrokerListeners() {
 		fmt.Fprintf(w, "  clients     %s (%s)\n", n.Addr(l.Name), l.Name)
 	}
@@ -185,11 +191,23 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, took 
 			to += " --command-config " + admin
 		} else if ls[0].Protocol != "PLAINTEXT" {
 			to += " --command-config client.properties"
-			login = fmt.Sprintf(h.wording().Pick("Create client.properties with the client settings for %s; see docs/users/security.md.\n",
-				"client.properties is yours to write: what a client needs for %s, as in docs/users/security.md.\n"), ls[0].Protocol)
+			login = fmt.Sprintf(
+				h.wording().Pick(
+					"Create client.properties with the client settings for %s; see docs/users/security.md.\n",
+					"client.properties is yours to write: what a client needs for %s, as in docs/users/security.md.\n",
+				),
+				ls[0].Protocol,
+			)
 		}
 	}
-	fmt.Fprintf(w, "  %[1]s topic create hello%[2]s\n  echo 'Hello, Kafka' | %[1]s produce hello%[2]s\n  %[1]s consume hello%[2]s\n\n%[3]sStop with Ctrl-C.\n", h.ottla(), to, login)
+	fmt.Fprintf(
+		w,
+		"  %[1]s topic create hello%[2]s\n  echo 'Hello, Kafka' | %[1]s produce hello%[2]s\n"+
+			"  %[1]s consume hello%[2]s\n\n%[3]sStop with Ctrl-C.\n",
+		h.ottla(),
+		to,
+		login,
+	)
 }
 
 // reachable returns an address that a local client can dial: a wildcard host is replaced with

@@ -39,7 +39,10 @@ func containerLogDir(fsys vfs.FS, bitnami, forKafka bool) string {
 	} else if forKafka {
 		usual = confluentDataDir
 	}
-	dirs := []string{usual, ottlaDataDir, confluentDataDir, bitnamiDataDir, "/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/ottla-data"}
+	dirs := []string{
+		usual, ottlaDataDir, confluentDataDir, bitnamiDataDir, "/tmp/kafka-logs", "/tmp/kraft-combined-logs",
+		"/ottla-data",
+	}
 	for _, dir := range dirs {
 		if _, err := fsys.Stat(filepath.Join(dir, format.MetaName)); err == nil {
 			return dir
@@ -58,7 +61,9 @@ func mountedDir(mountinfo string, dirs []string) string {
 			if len(f) < 5 || f[4] != dir && (dir != bitnamiDataDir || f[4] != "/bitnami" && f[4] != "/bitnami/kafka") {
 				continue
 			}
-			if !slices.ContainsFunc(strings.Split(f[3], "/"), func(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }) {
+			if !slices.ContainsFunc(strings.Split(f[3], "/"), func(s string) bool {
+				return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == ""
+			}) {
 				return dir
 			}
 		}
@@ -89,7 +94,12 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, log *slog.
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err == nil && id != "" && meta.ClusterID != id && !env.Bitnami: // Bitnami's image keeps the stored ID
-			return fmt.Errorf("cluster ID mismatch: CLUSTER_ID is %s, but %s belongs to cluster %s; correct the variable, or use an empty volume", id, path, meta.ClusterID)
+			return fmt.Errorf(
+				"cluster ID mismatch: CLUSTER_ID is %s, but %s belongs to cluster %s; correct the variable, or use an empty volume",
+				id,
+				path,
+				meta.ClusterID,
+			)
 		default:
 			return nil // the node reports any error
 		}
@@ -101,7 +111,11 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, log *slog.
 			begin.initial = "" // Bitnami's image accepts both, with the same controllers
 		}
 		for _, u := range env.Users {
-			begin.users = append(begin.users, sasl.NewCredential(u.Mechanism, u.Password, sasl.NewSalt(), sasl.MinIterations).Record(u.Name, u.Mechanism))
+			begin.users = append(
+				begin.users,
+				sasl.NewCredential(u.Mechanism, u.Password, sasl.NewSalt(), sasl.MinIterations).
+					Record(u.Name, u.Mechanism),
+			)
 		}
 	}
 	switch {
@@ -109,7 +123,9 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, log *slog.
 	case len(begin.users) == 0 && begin.initial == "":
 		return nil // the node generates an ID, or gets it from the controllers
 	case len(s.Voters()) > 1 || len(s.BootstrapServers()) > 1 || strings.Contains(begin.initial, ","):
-		return errors.New("KAFKA_CLUSTER_ID is not set; with SCRAM users or KAFKA_INITIAL_CONTROLLERS, set it to the same value on all controllers")
+		return errors.New(
+			"KAFKA_CLUSTER_ID is not set; with SCRAM users or KAFKA_INITIAL_CONTROLLERS, set it to the same value on all controllers",
+		)
 	default:
 		id = model.ClusterID(model.RandomUUID(randomUint64).String())
 	}
@@ -137,7 +153,8 @@ func becomeDataOwner(s *config.Config, log *slog.Logger) error {
 	// access(2) checks the permissions of the real user, while the effective user is still root.
 	for path, mode := range neededFiles(s) {
 		if err := syscall.Access(path, mode); errors.Is(err, fs.ErrPermission) {
-			log.Warn("running as root, because the owner of the log directory cannot use a file", "uid", uid, "file", path)
+			log.Warn("running as root, because the owner of the log directory cannot use a file",
+				"uid", uid, "file", path)
 			return errors.Join(syscall.Setreuid(0, 0), syscall.Setregid(0, 0))
 		}
 	}

@@ -40,21 +40,30 @@ func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 		t.Errorf("a plain serve leaves loopback: %v", s.Static())
 	}
 	file = os.DevNull
-	if s := load(); s.Advertised()[0].String() != "PLAINTEXT://localhost:9092" || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
+	if s := load(); s.Advertised()[0].String() != "PLAINTEXT://localhost:9092" ||
+		s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
 		t.Errorf("the image's defaults: %v", s.Static())
 	}
 	t.Setenv("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://host:9093")
-	if s := load(); s.Listeners()[0].String() != "PLAINTEXT://0.0.0.0:9093" || s.Int(config.OffsetsTopicReplicationFactor) != 1 || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
+	if s := load(); s.Listeners()[0].String() != "PLAINTEXT://0.0.0.0:9093" ||
+		s.Int(config.OffsetsTopicReplicationFactor) != 1 || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
 		t.Errorf("with an advertised listener: %v", s.Static())
 	}
-	for name, value := range map[string]string{"PROCESS_ROLES": "broker", "NODE_ID": "2", "CONTROLLER_LISTENER_NAMES": "C", "CONTROLLER_QUORUM_VOTERS": "1@c:1"} {
+	for name, value := range map[string]string{
+		"PROCESS_ROLES":             "broker",
+		"NODE_ID":                   "2",
+		"CONTROLLER_LISTENER_NAMES": "C",
+		"CONTROLLER_QUORUM_VOTERS":  "1@c:1",
+	} {
 		t.Setenv("KAFKA_"+name, value)
 	}
 	s := load()
 	if s.Int(config.OffsetsTopicReplicationFactor) != 3 || s.String(config.OttlaHTTPListener) != "" {
 		t.Errorf("a broker of a cluster: %v", s.Static())
 	}
-	for _, step := range []struct{ id, want string }{{"one", ""}, {"one", ""}, {"", ""}, {"two", "cluster ID mismatch"}} {
+	for _, step := range []struct{ id, want string }{
+		{"one", ""}, {"one", ""}, {"", ""}, {"two", "cluster ID mismatch"},
+	} {
 		err := formatFromEnvironment(s, &config.Environment{ClusterID: step.id}, slog.New(slog.DiscardHandler))
 		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
 			t.Errorf("CLUSTER_ID=%s: %v", step.id, err)

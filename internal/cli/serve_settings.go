@@ -37,13 +37,20 @@ type settingsSource struct {
 
 // flags adds the flags that override the file.
 func (src *settingsSource) flags(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&src.set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)")
+	cmd.Flags().StringArrayVar(
+		&src.set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)",
+	)
 	cmd.Flags().Var(cmd.Flags().Lookup("set").Value, "override", "same as --set `key=value`, as in kafka-server-start")
 	src.envFlag(cmd)
 }
 
 func (src *settingsSource) envFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&src.env, "env", inContainer(), "read the KAFKA_* variables and CLUSTER_ID as Kafka's container images do; on by default in Ottla's image")
+	cmd.Flags().BoolVar(
+		&src.env,
+		"env",
+		inContainer(),
+		"read the KAFKA_* variables and CLUSTER_ID as Kafka's container images do; on by default in Ottla's image",
+	)
 }
 
 // load builds and validates the configuration, and logs its warnings.
@@ -116,7 +123,8 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 		props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}
 	if names := config.PropertyVariables(os.Environ(), props); !src.env && len(names) > 0 {
-		log.Warn("KAFKA_* environment variables are ignored; pass --env to apply them", "variables", strings.Join(names, ","))
+		log.Warn("KAFKA_* environment variables are ignored; pass --env to apply them",
+			"variables", strings.Join(names, ","))
 	}
 	if src.env && inContainer() && props["log.dirs"] == "" && props["log.dir"] == "" {
 		props["log.dirs"] = containerLogDir(vfs.OS(), src.environment.Bitnami, whole)
@@ -143,7 +151,8 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 	}
 	text, err := os.ReadFile(src.file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("configuration file %s not found; docs/users/getting-started.md has a minimal example", src.file)
+		return nil, fmt.Errorf("configuration file %s not found; docs/users/getting-started.md has a minimal example",
+			src.file)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
@@ -176,7 +185,8 @@ start. It opens no port, contacts no cluster and does not read or write the log 
 				return err
 			}
 			warnSingleNode(h, s)
-			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n", s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
+			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n",
+				s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
 			return nil
 		},
 	}
@@ -186,12 +196,16 @@ start. It opens no port, contacts no cluster and does not read or write the log 
 
 // warnSingleNode warns of internal topics that need more brokers, if the node may be the whole cluster.
 func warnSingleNode(h Host, s *config.Config) {
-	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 || len(s.BootstrapServers()) > 1 {
+	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 ||
+		len(s.BootstrapServers()) > 1 {
 		return
 	}
 	check := func(key config.IntKey, feature string) {
 		if n := s.Int(key); n > 1 {
-			warning(h.Err, "%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1", key, n, feature, n)
+			warning(
+				h.Err, "%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
+				key, n, feature, n,
+			)
 		}
 	}
 	check(config.OffsetsTopicReplicationFactor, "consumer groups")

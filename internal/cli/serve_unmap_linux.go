@@ -38,7 +38,8 @@ func unmodifiedMappings(smaps, file string) (found []addressRange) {
 			start, startErr := strconv.ParseUint(from, 16, 64)
 			end, endErr := strconv.ParseUint(to, 16, 64)
 			current = addressRange{uintptr(start), uintptr(end)}
-			clean = startErr == nil && endErr == nil && (f[1] == "r--p" || f[1] == "r-xp") && strings.HasSuffix(line, " "+file+"\n")
+			clean = startErr == nil && endErr == nil && (f[1] == "r--p" || f[1] == "r-xp") &&
+				strings.HasSuffix(line, " "+file+"\n")
 		case f[0] == "Anonymous:":
 			clean = clean && f[1] == "0"
 		case f[0] == "Swap:" && f[1] == "0" && clean: // follows Anonymous

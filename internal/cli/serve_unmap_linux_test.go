@@ -7,7 +7,8 @@ import (
 
 func TestOnlyUnmodifiedPagesOfTheExecutableAreUnmapped(t *testing.T) {
 	mapping := func(header, anonymous, swap string) string {
-		return header + "\nRss: 64 kB\nAnonymous: " + anonymous + " kB\nSwap: " + swap + " kB\nSwapPss: 0 kB\nVmFlags: rd mr\n"
+		return header + "\nRss: 64 kB\nAnonymous: " + anonymous + " kB\nSwap: " + swap +
+			" kB\nSwapPss: 0 kB\nVmFlags: rd mr\n"
 	}
 	smaps := mapping("1000-2000 r-xp 00000000 fe:00 7   /my bin/ottla", "0", "0") +
 		mapping("2000-3000 r--p 00001000 fe:00 7   /my bin/ottla", "0", "0") +

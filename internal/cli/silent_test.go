@@ -28,7 +28,12 @@ func TestErrorNamesUnresponsiveNode(t *testing.T) {
 			t.Parallel()
 			var errOutput bytes.Buffer
 			args := append(strings.Fields(command), "-b", addr, "--timeout", "1s")
-			code := cli.RunContext(t.Context(), cli.Host{Args: args, In: strings.NewReader(""), Out: io.Discard, Err: &errOutput})
+			code := cli.RunContext(t.Context(), cli.Host{
+				Args: args,
+				In:   strings.NewReader(""),
+				Out:  io.Discard,
+				Err:  &errOutput,
+			})
 			got := errOutput.String()
 			waited := "ottla: no response from " + addr + " within 1s"
 			again := "ottla: cannot reach " + addr + ": i/o timeout"

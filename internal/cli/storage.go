@@ -22,7 +22,8 @@ func newStorage(h Host) *cobra.Command {
 	cmd := group(&cobra.Command{
 		Use:   "storage",
 		Short: "Format and inspect the log directories of a node",
-		Long:  "Formats and inspects the log directories of a node, like kafka-storage. A single node does not\nneed this: `ottla serve` formats empty directories automatically.",
+		Long: "Formats and inspects the log directories of a node, like kafka-storage. A single node does not\n" +
+			"need this: `ottla serve` formats empty directories automatically.",
 	})
 	cmd.AddCommand(newStorageFormat(h), newStorageInfo(h), newStorageRandom(h), newStorageRecover(h))
 	return cmd
@@ -51,8 +52,12 @@ func newStorageFormat(h Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "format",
 		Short: "Format the empty log directories of a node",
-		Long: "Formats the empty log directories of a node with the cluster ID, the node ID and a directory\nID. A directory that contains files is never formatted.\n\n" +
-			"If controller.quorum.voters is not set, choose how a controller bootstraps its quorum: as the\nonly voter (--standalone), as one of several voters with predefined directory IDs\n(--initial-controllers, the same on each), or by joining later (--no-initial-controllers).\n\nTo create SCRAM users for nodes and clients before the first start, pass --add-scram on each\ninitial controller.",
+		Long: "Formats the empty log directories of a node with the cluster ID, the node ID and a directory\nID. " +
+			"A directory that contains files is never formatted.\n\n" +
+			"If controller.quorum.voters is not set, choose how a controller bootstraps its quorum: as the\n" +
+			"only voter (--standalone), as one of several voters with predefined directory IDs\n" +
+			"(--initial-controllers, the same on each), or by joining later (--no-initial-controllers).\n\n" +
+			"To create SCRAM users for nodes and clients before the first start, pass --add-scram on each\ninitial controller.",
 		Example: `  ottla storage format --config server.properties --cluster-id $(ottla storage random-uuid)`,
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -71,15 +76,37 @@ func newStorageFormat(h Host) *cobra.Command {
 		},
 	}
 	src.envFlag(cmd)
-	cmd.Flags().StringVarP(&src.file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
+	cmd.Flags().StringVarP(
+		&src.file,
+		"config", "c",
+		"", "properties `file` of the node (default: the built-in configuration of 'ottla serve')",
+	)
 	cmd.Flags().StringVarP(&cluster, "cluster-id", "t", "", "`id` of the cluster")
 	cmd.Flags().BoolVarP(&ignore, "ignore-formatted", "g", false, "skip directories that are already formatted")
-	cmd.Flags().BoolVarP(&begin.standalone, "standalone", "s", false, "bootstrap a quorum with this controller as the only voter")
-	cmd.Flags().BoolVarP(&begin.noInitial, "no-initial-controllers", "N", false, "join a quorum that other controllers bootstrap")
-	cmd.Flags().StringVarP(&begin.initial, "initial-controllers", "I", "", "bootstrap a quorum with these voters: `id@host:port:directory,…`")
-	cmd.Flags().StringArrayVarP(&begin.scram, "add-scram", "S", nil, "initial SCRAM `credential`: SCRAM-SHA-512=[name=alice,password=secret] (may be repeated)")
-	cmd.Flags().StringVarP(&begin.release, "release-version", "r", "", "Kafka `release` whose feature levels the cluster starts with, such as 4.0 or 3.9-IV0 (default: the newest)")
-	cmd.Flags().StringArrayVarP(&begin.features, "feature", "f", nil, "initial feature level, as `name=level`, overriding that of the release (may be repeated)")
+	cmd.Flags().BoolVarP(
+		&begin.standalone, "standalone", "s", false, "bootstrap a quorum with this controller as the only voter",
+	)
+	cmd.Flags().BoolVarP(
+		&begin.noInitial, "no-initial-controllers", "N", false, "join a quorum that other controllers bootstrap",
+	)
+	cmd.Flags().StringVarP(
+		&begin.initial,
+		"initial-controllers", "I",
+		"", "bootstrap a quorum with these voters: `id@host:port:directory,…`",
+	)
+	cmd.Flags().StringArrayVarP(
+		&begin.scram, "add-scram", "S", nil,
+		"initial SCRAM `credential`: SCRAM-SHA-512=[name=alice,password=secret] (may be repeated)",
+	)
+	cmd.Flags().StringVarP(
+		&begin.release,
+		"release-version", "r",
+		"", "Kafka `release` whose feature levels the cluster starts with, such as 4.0 or 3.9-IV0 (default: the newest)",
+	)
+	cmd.Flags().StringArrayVarP(
+		&begin.features, "feature", "f", nil,
+		"initial feature level, as `name=level`, overriding that of the release (may be repeated)",
+	)
 	cmd.MarkFlagsMutuallyExclusive("standalone", "no-initial-controllers", "initial-controllers")
 	return cmd
 }
@@ -90,11 +117,18 @@ func formatLogDirs(h Host, begin *quorumBootstrap, id model.ClusterID, ignore bo
 		meta, err := format.PeekMeta(vfs.OS(), path)
 		switch {
 		case err == nil && !ignore:
-			return fmt.Errorf("%s is already formatted for cluster %s, so this command cannot add users or feature levels to it; pass --ignore-formatted to skip it, or remove it to start over", path, meta.ClusterID)
+			return fmt.Errorf(
+				"%s is already formatted for cluster %s, so this command cannot add users or feature levels to it; "+
+					"pass --ignore-formatted to skip it, or remove it to start over",
+				path,
+				meta.ClusterID,
+			)
 		case err == nil && meta.ClusterID != id:
 			return fmt.Errorf("%s belongs to cluster %s, not to %s", path, meta.ClusterID, id)
 		case err == nil:
-			fmt.Fprintf(h.Out, h.wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path)
+			fmt.Fprintf(
+				h.Out, h.wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path,
+			)
 			continue
 		case !errors.Is(err, fs.ErrNotExist):
 			return err
@@ -138,17 +172,24 @@ func newStorageInfo(h Host) *cobra.Command {
 				case err != nil:
 					return err
 				default:
-					fmt.Fprintf(h.Out, "%s: node %d of cluster %s, directory %s\n", path, meta.NodeID, meta.ClusterID, meta.DirectoryID)
+					fmt.Fprintf(h.Out, "%s: node %d of cluster %s, directory %s\n",
+						path, meta.NodeID, meta.ClusterID, meta.DirectoryID)
 				}
 			}
 			if bad {
-				return errors.New("some log directories are not formatted; run `ottla serve` for a single node, or `ottla storage format` otherwise")
+				return errors.New(
+					"some log directories are not formatted; run `ottla serve` for a single node, or `ottla storage format` otherwise",
+				)
 			}
 			return nil
 		},
 	}
 	src.envFlag(cmd)
-	cmd.Flags().StringVarP(&src.file, "config", "c", "", "properties `file` of the node (default: the built-in configuration of 'ottla serve')")
+	cmd.Flags().StringVarP(
+		&src.file,
+		"config", "c",
+		"", "properties `file` of the node (default: the built-in configuration of 'ottla serve')",
+	)
 	return cmd
 }
 

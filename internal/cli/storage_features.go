@@ -38,7 +38,9 @@ func (b *quorumBootstrap) checkFeatures() error {
 	dynamic := b.standalone || b.noInitial || b.initial != ""
 	switch kraft, set := given[feature.KRaftVersion]; {
 	case set && (kraft == 1) != dynamic:
-		return errors.New("kraft.version must be 1 with --standalone, --initial-controllers or --no-initial-controllers, and 0 without them")
+		return errors.New(
+			"kraft.version must be 1 with --standalone, --initial-controllers or --no-initial-controllers, and 0 without them",
+		)
 	case dynamic && metadata < metadataDynamic:
 		return fmt.Errorf("a dynamic quorum requires release 3.9 or later, not %s; use controller.quorum.voters", name)
 	case len(b.users) > 0 && metadata < metadataSCRAM:
@@ -52,7 +54,8 @@ func (b *quorumBootstrap) checkFeatures() error {
 	b.levels = []feature.Level{{Name: feature.MetadataVersion, Level: metadata}}
 	for _, f := range slices.Sorted(maps.Keys(levels)) {
 		if least := feature.Requires(f, levels[f]); metadata < least {
-			return fmt.Errorf("%s=%d requires release %s or later, not %s", f, levels[f], feature.MetadataVersionName(least), name)
+			return fmt.Errorf("%s=%d requires release %s or later, not %s",
+				f, levels[f], feature.MetadataVersionName(least), name)
 		}
 		if f != feature.MetadataVersion && f != feature.KRaftVersion && levels[f] > 0 {
 			b.levels = append(b.levels, feature.Level{Name: f, Level: levels[f]})
@@ -76,7 +79,9 @@ func parseFeatureLevels(flags []string) (map[string]int16, error) {
 		name, number, _ := strings.Cut(text, "=")
 		level, err := strconv.ParseInt(number, 10, 16)
 		if err != nil || name == feature.Liveness {
-			return nil, fmt.Errorf("invalid --feature %s: expected a Kafka feature as name=level, such as group.version=1", text)
+			return nil, fmt.Errorf(
+				"invalid --feature %s: expected a Kafka feature as name=level, such as group.version=1", text,
+			)
 		}
 		if err := feature.Check(name, int16(level)); err != nil {
 			return nil, fmt.Errorf("--feature: %w", err)

@@ -55,7 +55,10 @@ func (b *quorumBootstrap) check() error {
 	case !s.IsController() && !b.noInitial:
 		return errors.New("--standalone and --initial-controllers require the controller role in process.roles")
 	case len(s.Voters()) > 0:
-		return errors.New("controller.quorum.voters is set, which defines a static quorum; remove it to use --standalone, --initial-controllers or --no-initial-controllers")
+		return errors.New(
+			"controller.quorum.voters is set, which defines a static quorum; " +
+				"remove it to use --standalone, --initial-controllers or --no-initial-controllers",
+		)
 	case b.initial == "":
 		return nil
 	}
@@ -68,7 +71,10 @@ func (b *quorumBootstrap) check() error {
 		b.voters = append(b.voters, v)
 	}
 	if b.own() < 0 {
-		return fmt.Errorf("--initial-controllers does not include this node (node.id %d); use --no-initial-controllers for a controller that joins later", s.NodeID())
+		return fmt.Errorf(
+			"--initial-controllers does not include this node (node.id %d); use --no-initial-controllers for a controller that joins later",
+			s.NodeID(),
+		)
 	}
 	return nil
 }
@@ -94,9 +100,16 @@ func parseInitial(text, listener string) (v quorum.Voter, err error) {
 	if err != nil || port == 0 {
 		return v, fmt.Errorf("invalid port %q", addr[colon+1:])
 	}
-	v = quorum.Voter{ID: model.NodeID(n), Listener: listener, Host: strings.Trim(addr[:colon], "[]"), Port: uint16(port)}
+	v = quorum.Voter{
+		ID:       model.NodeID(n),
+		Listener: listener,
+		Host:     strings.Trim(addr[:colon], "[]"),
+		Port:     uint16(port),
+	}
 	if v.DirectoryID, err = model.ParseUUID(dir); err != nil || v.DirectoryID == model.ZeroUUID {
-		return v, fmt.Errorf("invalid directory ID %q; generate one for each controller with `ottla storage random-uuid`", dir)
+		return v, fmt.Errorf(
+			"invalid directory ID %q; generate one for each controller with `ottla storage random-uuid`", dir,
+		)
 	}
 	return v, nil
 }
@@ -170,8 +183,15 @@ part. Partitions that are missing from that part get the suffix -stray at the ne
 		},
 	}
 	src.envFlag(cmd)
-	cmd.Flags().StringVarP(&src.file, "config", "c", "", "`file` with the node's properties (default: the defaults of ottla serve)")
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "perform the recovery, accepting the loss of metadata that only the other controllers had")
+	cmd.Flags().StringVarP(
+		&src.file, "config", "c", "", "`file` with the node's properties (default: the defaults of ottla serve)",
+	)
+	cmd.Flags().BoolVar(
+		&accept,
+		"accept-loss",
+		false,
+		"perform the recovery, accepting the loss of metadata that only the other controllers had",
+	)
 	return cmd
 }
 
@@ -196,14 +216,25 @@ func recoverQuorum(h Host, s *config.Config, accept bool) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(h.Out, "node %d of cluster %s: last entry %d of term %d, metadata up to offset %d\n", meta.NodeID, meta.ClusterID, r.Entry, r.Term, r.End)
+	fmt.Fprintf(h.Out, "node %d of cluster %s: last entry %d of term %d, metadata up to offset %d\n",
+		meta.NodeID, meta.ClusterID, r.Entry, r.Term, r.End)
 	for _, v := range r.Voters {
 		fmt.Fprintf(h.Out, "  voter %d at %s, directory %s\n", v.ID, v.Address(), v.DirectoryID)
 	}
 	if !accept {
-		return errors.New("nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one")
+		return errors.New(
+			"nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one",
+		)
 	}
-	fmt.Fprintf(h.Out, h.wording().Pick("this node is now the only voter, starting at epoch %d\nNEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-		"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old folders: empty their metadata.log.dir first\n"), r.Epoch)
+	fmt.Fprintf(
+		h.Out,
+		h.wording().Pick(
+			"this node is now the only voter, starting at epoch %d\n"+
+				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
+			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old folders: "+
+				"empty their metadata.log.dir first\n",
+		),
+		r.Epoch,
+	)
 	return nil
 }

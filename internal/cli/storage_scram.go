@@ -26,7 +26,8 @@ func parseScram(text string) (*record.UserScramCredentialRecord, error) {
 	case !ok || !opened || !closed:
 		return nil, errors.New("expected MECHANISM=[name=…,password=…]")
 	case sasl.ScramNumber(mechanism) == 0:
-		return nil, fmt.Errorf("unknown mechanism %q: expected %s or %s", mechanism, config.ScramSHA256, config.ScramSHA512)
+		return nil, fmt.Errorf("unknown mechanism %q: expected %s or %s",
+			mechanism, config.ScramSHA256, config.ScramSHA512)
 	}
 	given := make(map[string]string)
 	for part := range strings.SplitSeq(rest, ",") {
@@ -38,7 +39,9 @@ func parseScram(text string) (*record.UserScramCredentialRecord, error) {
 			ok = false
 		}
 		if _, twice := given[key]; !ok || twice {
-			return nil, errors.New("unknown or duplicate field: expected name=, password= or saltedpassword=, and optionally iterations= and salt=")
+			return nil, errors.New(
+				"unknown or duplicate field: expected name=, password= or saltedpassword=, and optionally iterations= and salt=",
+			)
 		}
 		given[key] = strings.Trim(strings.TrimSpace(val), `"`)
 	}

@@ -73,7 +73,12 @@ func newTLSInit(h Host) *cobra.Command {
 			return c.make(h)
 		},
 	}
-	cmd.Flags().StringArrayVar(&c.nodes, "node", nil, "node name and its host names or IP addresses, as `name=host,…` (may be repeated; default: node=localhost,127.0.0.1,::1)")
+	cmd.Flags().StringArrayVar(
+		&c.nodes,
+		"node",
+		nil,
+		"node name and its host names or IP addresses, as `name=host,…` (may be repeated; default: node=localhost,127.0.0.1,::1)",
+	)
 	cmd.Flags().StringArrayVar(&c.clients, "client", nil, "client `name` (may be repeated)")
 	cmd.Flags().IntVar(&c.days, "days", leafDays, "validity period of the certificates, in days")
 	cmd.Flags().BoolVar(&c.renew, "renew", false, "overwrite existing certificates, but never the CA")
@@ -96,11 +101,19 @@ func (c *certificates) make(h Host) error {
 		}
 		hosts[name] = strings.Split(list, ",")
 		first := hosts[name][0]
-		members = append(members, member{name: name, clients: net.JoinHostPort(first, "9092"), controller: net.JoinHostPort(first, "9093"), data: name + "-data"})
+		members = append(members, member{
+			name:       name,
+			clients:    net.JoinHostPort(first, "9092"),
+			controller: net.JoinHostPort(first, "9093"),
+			data:       name + "-data",
+		})
 	}
 	for _, name := range c.clients {
 		if !fileName(name) {
-			return usageError{fmt.Errorf("invalid --client %s: the name must not be \"ca\", start with a dot or contain a slash", name)}
+			return usageError{
+				fmt.Errorf("invalid --client %s: the name must not be \"ca\", start with a dot or contain a slash",
+					name),
+			}
 		}
 	}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
@@ -154,15 +167,27 @@ func (c *certificates) describe(h Host, members []member, createsCluster bool) e
 	}
 	switch {
 	case createsCluster:
-		fmt.Fprint(h.Out, h.wording().Pick("\nCopy ca.pem and each node's own files to its machine, and start the nodes:\n\n",
-			"\nStart each node on its machine, with ca.pem and its own files from here:\n\n"))
+		fmt.Fprint(
+			h.Out,
+			h.wording().Pick("\nCopy ca.pem and each node's own files to its machine, and start the nodes:\n\n",
+				"\nStart each node on its machine, with ca.pem and its own files from here:\n\n"),
+		)
 		for _, m := range members {
 			fmt.Fprintf(h.Out, "  %s serve %s\n", h.ottla(), c.path(m.name+".properties"))
 		}
-		fmt.Fprintf(h.Out, "\n%s\n\n", h.wording().Pick("Then connect as the administrator:", "and then you may do everything:"))
-		fmt.Fprintf(h.Out, "  %s topic create hello --command-config %s\n", h.ottla(), c.path(administrator+".properties"))
+		fmt.Fprintf(
+			h.Out,
+			"\n%s\n\n",
+			h.wording().Pick("Then connect as the administrator:", "and then you may do everything:"),
+		)
+		fmt.Fprintf(h.Out, "  %s topic create hello --command-config %s\n",
+			h.ottla(), c.path(administrator+".properties"))
 	case len(members) > 0:
-		fmt.Fprintf(h.Out, h.wording().Pick("\nTLS properties for a node:\n\n  %s\n", "\nA node's properties:\n\n  %s\n"), strings.Join(c.identity(members[0].name), "\n  "))
+		fmt.Fprintf(
+			h.Out,
+			h.wording().Pick("\nTLS properties for a node:\n\n  %s\n", "\nA node's properties:\n\n  %s\n"),
+			strings.Join(c.identity(members[0].name), "\n  "),
+		)
 	}
 	return nil
 }
@@ -215,8 +240,15 @@ func (c *certificates) loadOrCreateCA(h Host) (fresh bool, err error) {
 	if err := create(c.path("ca.pem"), c.ca.CertificatePEM(), 0o644, false); err != nil {
 		return false, err
 	}
-	fmt.Fprintf(h.Out, h.wording().Pick("%s: the CA certificate, which nodes and clients trust\n%s: the CA key; do not copy it to the nodes\n",
-		"%s: the authority, whom nodes and clients trust\n%s: its key; keep it away from the nodes\n"), c.path("ca.pem"), c.path("ca.key"))
+	fmt.Fprintf(
+		h.Out,
+		h.wording().Pick(
+			"%s: the CA certificate, which nodes and clients trust\n%s: the CA key; do not copy it to the nodes\n",
+			"%s: the authority, whom nodes and clients trust\n%s: its key; keep it away from the nodes\n",
+		),
+		c.path("ca.pem"),
+		c.path("ca.key"),
+	)
 	return true, nil
 }
 

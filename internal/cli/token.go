@@ -21,7 +21,8 @@ func newToken(h Host) *cobra.Command {
 		Short: "Create, list, renew and expire delegation tokens",
 		Long: "Creates, lists, renews and expires delegation tokens. A token lets a client authenticate as\n" +
 			"its owner without the owner's password: it uses SCRAM with the token ID as username, the HMAC\n" +
-			"as password, and tokenauth=\"true\". These commands require an authenticated connection\n(--command-config) that does not itself use a token.",
+			"as password, and tokenauth=\"true\". These commands require an authenticated connection\n" +
+			"(--command-config) that does not itself use a token.",
 	})
 	c.flags(cmd)
 	cmd.AddCommand(newTokenCreate(h, c), newTokenList(h, c), newTokenRenew(h, c), newTokenExpire(h, c))
@@ -72,7 +73,9 @@ func principals(texts []string) (out []kadm.Principal, err error) {
 func tokenError(err error) error {
 	switch {
 	case errors.Is(err, kerr.DelegationTokenAuthDisabled):
-		return errors.New("delegation tokens are disabled: delegation.token.secret.key is not set on the cluster's nodes")
+		return errors.New(
+			"delegation tokens are disabled: delegation.token.secret.key is not set on the cluster's nodes",
+		)
 	case errors.Is(err, kerr.DelegationTokenRequestNotAllowed):
 		return errors.New("delegation token requests require authentication other than by token: pass credentials with --command-config")
 	case errors.Is(err, kerr.DelegationTokenNotFound):
@@ -119,7 +122,12 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&owner, "owner", "", "owner of the token, as `Type:name` (default: the authenticated user)")
-	cmd.Flags().StringSliceVar(&renewers, "renewer", nil, "additional principal that may renew or expire the token, as `Type:name` (may be repeated)")
+	cmd.Flags().StringSliceVar(
+		&renewers,
+		"renewer",
+		nil,
+		"additional principal that may renew or expire the token, as `Type:name` (may be repeated)",
+	)
 	cmd.Flags().Var((*dayDuration)(&life), "max-life", "maximum `lifetime` of the token; 0 uses the cluster's maximum")
 	f.flag(cmd)
 	return cmd
@@ -132,8 +140,9 @@ func newTokenList(h Host, c *cluster) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List the delegation tokens that you own or may describe",
-		Long:    "Lists delegation tokens. Columns: token ID, HMAC, owner, requester, renewers, issue time,\nexpiry time, and the time beyond which the token cannot be renewed.",
-		Args:    arguments(0, 0),
+		Long: "Lists delegation tokens. Columns: token ID, HMAC, owner, requester, renewers, issue time,\n" +
+			"expiry time, and the time beyond which the token cannot be renewed.",
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			of, err := principals(owners)
 			if err != nil {
@@ -174,7 +183,9 @@ func newTokenRenew(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var((*dayDuration)(&period), "period", "`time` until the token must be renewed again; 0 uses the cluster default")
+	cmd.Flags().Var(
+		(*dayDuration)(&period), "period", "`time` until the token must be renewed again; 0 uses the cluster default",
+	)
 	return cmd
 }
 

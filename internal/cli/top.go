@@ -107,7 +107,9 @@ func (t *top) run(ctx context.Context, h Host) error {
 			return nil
 		}
 		if err != nil { // keep polling: the cluster may recover
-			fmt.Fprintf(s, "%s: %s\n\n", human.Time(time.Now().UnixMilli()), strings.ReplaceAll(err.Error(), "\n", "; "))
+			fmt.Fprintf(
+				s, "%s: %s\n\n", human.Time(time.Now().UnixMilli()), strings.ReplaceAll(err.Error(), "\n", "; "),
+			)
 			continue
 		}
 		view = now.since(before)
@@ -262,7 +264,11 @@ func (l *topSample) since(before *topSample) topView {
 		v.Nodes = append(v.Nodes, n.since(before.nodes[i], g.over))
 	}
 	sortBy(v.Topics, func(a, b topTopic) int {
-		return cmp.Or(cmp.Compare(deref(b.Bytes), deref(a.Bytes)), cmp.Compare(deref(b.Records), deref(a.Records)), cmp.Compare(b.Size, a.Size))
+		return cmp.Or(
+			cmp.Compare(deref(b.Bytes), deref(a.Bytes)),
+			cmp.Compare(deref(b.Records), deref(a.Records)),
+			cmp.Compare(b.Size, a.Size),
+		)
 	})
 	sortBy(v.Brokers, func(a, b topBroker) int { return cmp.Compare(a.ID, b.ID) })
 	sortBy(v.Groups, func(a, b topGroup) int { return cmp.Compare(b.Lag, a.Lag) })

@@ -12,7 +12,12 @@ import (
 func seen(at time.Time, end, size, committed int64, isr ...int32) *topSample {
 	l := &topSample{at: at, ends: kadm.ListedOffsets{"t": {0: {Topic: "t", Offset: end}}}}
 	l.meta.Brokers = kadm.BrokerDetails{{NodeID: 2, Host: "b", Port: 9092}, {NodeID: 1, Host: "a", Port: 9092}}
-	l.meta.Topics = kadm.TopicDetails{"t": {Topic: "t", Partitions: kadm.PartitionDetails{0: {Topic: "t", Leader: 1, Replicas: []int32{1, 2}, ISR: isr}}}}
+	l.meta.Topics = kadm.TopicDetails{
+		"t": {
+			Topic:      "t",
+			Partitions: kadm.PartitionDetails{0: {Topic: "t", Leader: 1, Replicas: []int32{1, 2}, ISR: isr}},
+		},
+	}
 	l.disks = kadm.DescribedAllLogDirs{}
 	for _, id := range []int32{1, 2} {
 		log := kadm.DescribedLogDirPartition{Broker: id, Topic: "t", Size: size}
@@ -20,10 +25,18 @@ func seen(at time.Time, end, size, committed int64, isr ...int32) *topSample {
 		for _, dir := range []string{"x", "y"} { // two log directories on the same disk
 			l.disks[id][dir] = kadm.DescribedLogDir{Broker: id, Dir: dir, TotalBytes: 100, UsableBytes: 50}
 		}
-		l.disks[id]["x"] = kadm.DescribedLogDir{Broker: id, Dir: "x", TotalBytes: 100, UsableBytes: 50, Topics: kadm.DescribedLogDirTopics{"t": {0: log}}}
+		l.disks[id]["x"] = kadm.DescribedLogDir{
+			Broker:      id,
+			Dir:         "x",
+			TotalBytes:  100,
+			UsableBytes: 50,
+			Topics:      kadm.DescribedLogDirTopics{"t": {0: log}},
+		}
 	}
 	l.groups = kadm.ListedGroups{"g": {Group: "g", State: "Stable"}}
-	l.committed = kadm.FetchOffsetsResponses{"g": {Group: "g", Fetched: kadm.OffsetResponses{"t": {0: {Offset: kadm.Offset{Topic: "t", At: committed}}}}}}
+	l.committed = kadm.FetchOffsetsResponses{
+		"g": {Group: "g", Fetched: kadm.OffsetResponses{"t": {0: {Offset: kadm.Offset{Topic: "t", At: committed}}}}},
+	}
 	return l
 }
 
@@ -37,24 +50,36 @@ func TestTopShowsChangesSinceLastSample(t *testing.T) {
 		view topView
 		want string
 	}{
-		{"the first look knows no rates", first.since(first), `cluster	1970-01-01T00:16:40.000Z	1	0	-	-	5.0 kB
+		{
+			"the first look knows no rates",
+			first.since(first),
+			`cluster	1970-01-01T00:16:40.000Z	1	0	-	-	5.0 kB
 broker	1	a:9092	1	0	-	-	5.0 kB	50 B
 broker	2	b:9092	0	0	-	-	5.0 kB	50 B
 topic	t	1	0	-	-	5.0 kB
 group	g	Stable	10	-	t-0
-`},
-		{"written, and committed more", seen(now.Add(2*time.Second), 300, 9000, 296, 1).since(first), `cluster	1970-01-01T00:16:42.000Z	1	1	100	2.0 kB	9.0 kB
+`,
+		},
+		{
+			"written, and committed more",
+			seen(now.Add(2*time.Second), 300, 9000, 296, 1).since(first),
+			`cluster	1970-01-01T00:16:42.000Z	1	1	100	2.0 kB	9.0 kB
 broker	1	a:9092	1	0	100	2.0 kB	9.0 kB	50 B
 broker	2	b:9092	0	1	0	2.0 kB	9.0 kB	50 B
 topic	t	1	1	100	2.0 kB	9.0 kB
 group	g	Stable	4	-3.0	t-0
-`},
-		{"retention took more than was written", seen(now.Add(time.Second), 101, 1000, 101, 1, 2).since(first), `cluster	1970-01-01T00:16:41.000Z	1	0	1.0	0 B	1.0 kB
+`,
+		},
+		{
+			"retention took more than was written",
+			seen(now.Add(time.Second), 101, 1000, 101, 1, 2).since(first),
+			`cluster	1970-01-01T00:16:41.000Z	1	0	1.0	0 B	1.0 kB
 broker	1	a:9092	1	0	1.0	0 B	1.0 kB	50 B
 broker	2	b:9092	0	0	0	0 B	1.0 kB	50 B
 topic	t	1	0	1.0	0 B	1.0 kB
 group	g	Stable	0	-10	-
-`},
+`,
+		},
 	} {
 		out.Reset()
 		if err := form.Print(out, []topView{c.view}); err != nil || out.String() != c.want {

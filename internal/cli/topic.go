@@ -24,7 +24,10 @@ func newTopic(h Host) *cobra.Command {
 		Short: "Create, list, describe, alter and delete topics",
 	})
 	c.flags(cmd)
-	cmd.AddCommand(newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c), newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c))
+	cmd.AddCommand(
+		newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
+		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c),
+	)
 	cmd.AddCommand(newTopicAcceptLoss(h, c))
 	return cmd
 }
@@ -54,7 +57,14 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 					r := resp[name]
 					switch {
 					case r.Err == nil:
-						fmt.Fprintf(h.Out, "created %s: %s, replication factor %d, id %s\n", r.Topic, human.Count(int64(r.NumPartitions), "partition", "partitions"), r.ReplicationFactor, model.UUID(r.ID))
+						fmt.Fprintf(
+							h.Out,
+							"created %s: %s, replication factor %d, id %s\n",
+							r.Topic,
+							human.Count(int64(r.NumPartitions), "partition", "partitions"),
+							r.ReplicationFactor,
+							model.UUID(r.ID),
+						)
 					case lenient && errors.Is(r.Err, kerr.TopicAlreadyExists):
 						fmt.Fprintf(h.Out, "%s exists\n", r.Topic)
 					default:
@@ -66,7 +76,9 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", -1, "`number` of partitions; -1 uses the cluster default")
-	cmd.Flags().Int16VarP(&factor, "replication-factor", "r", -1, "`number` of replicas per partition; -1 uses the cluster default")
+	cmd.Flags().Int16VarP(
+		&factor, "replication-factor", "r", -1, "`number` of replicas per partition; -1 uses the cluster default",
+	)
 	cmd.Flags().StringArrayVarP(&configs, "config", "c", nil, "topic config, `key=value` (may be repeated)")
 	cmd.Flags().BoolVar(&lenient, "if-not-exists", false, "do not fail if a topic already exists")
 	return cmd
@@ -120,7 +132,10 @@ func newTopicList(h Host, c *cluster) *cobra.Command {
 						warning(h.Err, "topic %s: %v", t.Topic, t.Err)
 					}
 					if !t.IsInternal || internal {
-						items = append(items, topicListed{t.Topic, len(t.Partitions), t.Partitions.NumReplicas(), model.UUID(t.ID).String(), human.Bool(t.IsInternal)})
+						items = append(items, topicListed{
+							t.Topic, len(t.Partitions), t.Partitions.NumReplicas(), model.UUID(t.ID).String(),
+							human.Bool(t.IsInternal),
+						})
 					}
 				}
 				return f.Print(h.Out, items)
@@ -145,7 +160,10 @@ func newTopicDelete(h Host, c *cluster) *cobra.Command {
 		Args: arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 && !internal {
-				return fmt.Errorf("%s is an internal topic: deleting it loses committed offsets or transaction state; use --internal to delete it anyway", names[at])
+				return fmt.Errorf(
+					"%s is an internal topic: deleting it loses committed offsets or transaction state; use --internal to delete it anyway",
+					names[at],
+				)
 			}
 			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
 				resp, err := adm.DeleteTopics(ctx, names...)
@@ -161,7 +179,8 @@ func newTopicDelete(h Host, c *cluster) *cobra.Command {
 					case lenient && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
 						fmt.Fprintf(h.Out, "%s does not exist\n", r.Topic)
 					case errors.Is(r.Err, kerr.UnknownTopicOrPartition):
-						errs = append(errs, fmt.Errorf("topic %s does not exist; use --if-exists to ignore this", r.Topic))
+						errs = append(errs, fmt.Errorf("topic %s does not exist; use --if-exists to ignore this",
+							r.Topic))
 					default:
 						errs = append(errs, admin.TopicError(r.Topic, admin.WithMessage(r.Err, r.ErrMessage)))
 					}

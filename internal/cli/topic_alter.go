@@ -20,9 +20,10 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 	var set, unset []string
 	var partitions int32
 	cmd := &cobra.Command{
-		Use:     "alter TOPIC…",
-		Short:   "Change topic configs or the number of partitions",
-		Long:    "Changes topic configs. `ottla config` also handles brokers, groups and client metrics.\n\n--partitions raises the number of partitions to a total, like `ottla topic add-partitions`.",
+		Use:   "alter TOPIC…",
+		Short: "Change topic configs or the number of partitions",
+		Long: "Changes topic configs. `ottla config` also handles brokers, groups and client metrics.\n\n" +
+			"--partitions raises the number of partitions to a total, like `ottla topic add-partitions`.",
 		Example: "  ottla topic alter orders --config retention.ms=86400000 --delete-config cleanup.policy",
 		Args:    arguments(1, -1),
 
@@ -35,16 +36,24 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			}
 			resize := cmd.Flags().Changed("partitions")
 			if len(changes) == 0 && !resize {
-				return usageError{errors.New("nothing to change: specify --config key=value or --delete-config key, or --partitions number")}
+				return usageError{
+					errors.New(
+						"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
+					),
+				}
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				var errs []error
 				for _, name := range names {
 					if len(changes) > 0 {
-						errs = append(errs, alterConfigs(ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name}, changes, false))
+						errs = append(errs, alterConfigs(
+							ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name}, changes, false,
+						))
 					}
 					if resize {
-						errs = append(errs, resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int { return int(partitions) }))
+						errs = append(errs, resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int {
+							return int(partitions)
+						}))
 					}
 				}
 				return errors.Join(errs...)
@@ -124,8 +133,9 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 		Long: "Deletes the records before an offset or a time. There is no confirmation prompt, and the\n" +
 			"deletion cannot be undone. The topics remain, and their end offsets do not change.\n" +
 			"Columns: topic, partition, new log start offset.",
-		Example: "  ottla topic delete-records orders --before 2026-11-01T00:00:00Z\n  ottla topic delete-records orders:0,2 --before latest",
-		Args:    arguments(1, -1),
+		Example: "  ottla topic delete-records orders --before 2026-11-01T00:00:00Z\n" +
+			"  ottla topic delete-records orders:0,2 --before latest",
+		Args: arguments(1, -1),
 
 		ValidArgsFunction: c.completeTopics(0),
 
@@ -147,12 +157,19 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&before, "before", "", "first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records")
+	cmd.Flags().StringVar(
+		&before,
+		"before",
+		"",
+		"first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records",
+	)
 	f.flag(cmd)
 	return cmd
 }
 
-func deleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string) (items []trimmed, err error) {
+func deleteRecords(
+	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string,
+) (items []trimmed, err error) {
 	cut, err := admin.PlanDeleteRecords(ctx, adm, scope, before)
 	if err != nil {
 		return nil, err
@@ -162,7 +179,11 @@ func deleteRecords(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, 
 	for _, r := range resp.Sorted() {
 		switch {
 		case errors.Is(r.Err, kerr.PolicyViolation):
-			errs = append(errs, fmt.Errorf("%s-%d: cannot delete records from a compacted topic unless its cleanup.policy includes delete", r.Topic, r.Partition))
+			errs = append(errs, fmt.Errorf(
+				"%s-%d: cannot delete records from a compacted topic unless its cleanup.policy includes delete",
+				r.Topic,
+				r.Partition,
+			))
 		case r.Err != nil:
 			errs = append(errs, fmt.Errorf("%s-%d: %w", r.Topic, r.Partition, r.Err))
 		default:

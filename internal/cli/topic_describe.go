@@ -111,7 +111,8 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 		for _, p := range t.Partitions.Sorted() {
 			s.Partitions = append(s.Partitions, topicPartition{
 				p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR,
-				admin.LookupOffset(listed.Starts, t.Topic, p.Partition), admin.LookupOffset(listed.Ends, t.Topic, p.Partition),
+				admin.LookupOffset(listed.Starts, t.Topic, p.Partition),
+				admin.LookupOffset(listed.Ends, t.Topic, p.Partition),
 			})
 		}
 		items = append(items, s)

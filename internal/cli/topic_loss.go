@@ -24,23 +24,28 @@ complete leader is left unchanged.`
 func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
-		Use:     "accept-loss TOPIC-PARTITION…",
-		Short:   "Accept the loss of records and make a partition available again",
-		Long:    acceptLossLong,
-		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute\n  ottla topic accept-loss orders-{0..99}",
-		Args:    arguments(1, -1),
+		Use:   "accept-loss TOPIC-PARTITION…",
+		Short: "Accept the loss of records and make a partition available again",
+		Long:  acceptLossLong,
+		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute\n" +
+			"  ottla topic accept-loss orders-{0..99}",
+		Args: arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			var parts []model.TopicPartition
 			for _, name := range names {
 				topic, p, ok := admin.ParsePartition(name)
 				if !ok {
-					return usageError{fmt.Errorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)}
+					return usageError{
+						fmt.Errorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name),
+					}
 				}
 				parts = append(parts, model.TopicPartition{Topic: topic, Partition: p})
 			}
 			var errs []error
 			for _, tp := range parts {
-				errs = append(errs, c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error { return acceptLoss(ctx, h, a, tp, execute) }))
+				errs = append(errs, c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+					return acceptLoss(ctx, h, a, tp, execute)
+				}))
 			}
 			return errors.Join(errs...)
 		},
@@ -55,7 +60,12 @@ func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPart
 		return err
 	}
 	if !plan.Needed {
-		fmt.Fprintf(h.Out, "%s: no loss to accept: the leader, broker %d, reports none, and other replicas repair themselves from it\n", tp, plan.Leader)
+		fmt.Fprintf(
+			h.Out,
+			"%s: no loss to accept: the leader, broker %d, reports none, and other replicas repair themselves from it\n",
+			tp,
+			plan.Leader,
+		)
 		return nil
 	}
 	printLoss(h, plan)
@@ -80,7 +90,8 @@ func printLoss(h Host, plan *admin.Loss) {
 	}
 	for _, r := range plan.Replicas {
 		if r.Reached() > best.Reached() {
-			fmt.Fprintf(h.Out, "%s: offsets %d to %d of broker %d are given up and will be reused\n", tp, best.Reached(), r.Reached()-1, r.Broker)
+			fmt.Fprintf(h.Out, "%s: offsets %d to %d of broker %d are given up and will be reused\n",
+				tp, best.Reached(), r.Reached()-1, r.Broker)
 		}
 	}
 	for _, id := range plan.Unavailable {

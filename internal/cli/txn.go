@@ -17,10 +17,13 @@ func newTxn(h Host) *cobra.Command {
 		Use:   "txn",
 		Short: "Inspect transactions and abort hanging ones",
 		Long: "Inspects transactions and aborts hanging ones (KIP-664).\n\n" +
-			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. With -o json every line is an object.",
+			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
+			"With -o json every line is an object.",
 	})
 	c.flags(cmd)
-	cmd.AddCommand(newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c), newTxnAbort(h, c))
+	cmd.AddCommand(
+		newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c), newTxnAbort(h, c),
+	)
 	return cmd
 }
 
@@ -41,7 +44,9 @@ func newTxnList(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&states, "state", nil, "list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …")
+	cmd.Flags().StringSliceVar(
+		&states, "state", nil, "list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …",
+	)
 	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "list only transactions with these producer `ids`")
 	f.flag(cmd)
 	return cmd
@@ -50,9 +55,10 @@ func newTxnList(h Host, c *cluster) *cobra.Command {
 func newTxnDescribe(h Host, c *cluster) *cobra.Command {
 	var f form
 	cmd := &cobra.Command{
-		Use:     "describe ID…",
-		Short:   "Show the state, producer, start time and partitions of transactions",
-		Long:    "Shows transactions by transactional ID. Columns: transactional ID, state, producer ID,\nproducer epoch, timeout, start time, coordinator, partitions.",
+		Use:   "describe ID…",
+		Short: "Show the state, producer, start time and partitions of transactions",
+		Long: "Shows transactions by transactional ID. Columns: transactional ID, state, producer ID,\n" +
+			"producer epoch, timeout, start time, coordinator, partitions.",
 		Example: "  ottla txn describe till-1",
 		Args:    arguments(1, -1),
 
@@ -80,7 +86,9 @@ func newTxnDescribe(h Host, c *cluster) *cobra.Command {
 }
 
 // completeTxns is a shell completion function for transactional IDs.
-func (c *cluster) completeTxns(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (c *cluster) completeTxns(cmd *cobra.Command, _ []string, _ string) (
+	[]cobra.Completion, cobra.ShellCompDirective,
+) {
 	c.timeout = min(c.timeout, 2*time.Second) // keep shell completion responsive
 	var ids []string
 	_ = c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {

@@ -36,7 +36,9 @@ epoch, start offset, time of the last record, reason.
 		},
 	}
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "search only this `topic` (may be repeated)")
-	cmd.Flags().DurationVar(&older, "older-than", 0, "list only transactions that have been idle for this `duration`, as in 15m")
+	cmd.Flags().DurationVar(
+		&older, "older-than", 0, "list only transactions that have been idle for this `duration`, as in 15m",
+	)
 	f.flag(cmd)
 	return cmd
 }
@@ -64,20 +66,36 @@ func newTxnAbort(h Host, c *cluster) *cobra.Command {
 				return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 					t, err := a.AbortTransaction(ctx, args[0])
 					if err == nil {
-						fmt.Fprintf(h.Out, "aborted the transaction of %s, open since %s; producer %d epoch %d is fenced\n", t.ID, t.Started, t.Producer, t.Epoch)
+						fmt.Fprintf(
+							h.Out, "aborted the transaction of %s, open since %s; producer %d epoch %d is fenced\n",
+							t.ID, t.Started, t.Producer, t.Epoch,
+						)
 					}
 					return err
 				})
 			}
 			topic, p, ok := admin.ParsePartition(args[0])
 			if !ok {
-				return usageError{fmt.Errorf("invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0", args[0])}
+				return usageError{
+					fmt.Errorf("invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
+						args[0]),
+				}
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				o, err := a.AbortHanging(ctx, topic, p, start)
 				if err == nil {
-					fmt.Fprintf(h.Out, h.wording().Pick("aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
-						"aborted what producer %d epoch %d has open in %s-%d from offset %d on\n"), o.Producer, o.Epoch, topic, p, start)
+					fmt.Fprintf(
+						h.Out,
+						h.wording().Pick(
+							"aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
+							"aborted what producer %d epoch %d has open in %s-%d from offset %d on\n",
+						),
+						o.Producer,
+						o.Epoch,
+						topic,
+						p,
+						start,
+					)
 				}
 				return err
 			})

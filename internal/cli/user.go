@@ -33,7 +33,9 @@ func newUser(h Host) *cobra.Command {
 func mechanismFlag(name string) (string, error) {
 	m := strings.ToUpper(name)
 	if m != config.ScramSHA256 && m != config.ScramSHA512 {
-		return "", usageError{fmt.Errorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)}
+		return "", usageError{
+			fmt.Errorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512),
+		}
 	}
 	return m, nil
 }
@@ -43,7 +45,10 @@ const maxPassword = 64 << 10
 
 // secret reads a password from the first line of standard input.
 func secret(ctx context.Context, h Host) (string, error) {
-	lines, err := textfile.NewLines(until(ctx, h.In), textfile.Options{MaxRecord: maxPassword, Warn: func(err error) { warning(h.Err, "password: %v", err) }})
+	lines, err := textfile.NewLines(until(ctx, h.In), textfile.Options{
+		MaxRecord: maxPassword,
+		Warn:      func(err error) { warning(h.Err, "password: %v", err) },
+	})
 	if err != nil {
 		return "", err
 	}
@@ -77,7 +82,9 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 				return err
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				if err := a.SetPassword(ctx, admin.Credential{User: args[0], Mechanism: m, Iterations: iterations}, password); err != nil {
+				if err := a.SetPassword(
+					ctx, admin.Credential{User: args[0], Mechanism: m, Iterations: iterations}, password,
+				); err != nil {
 					return err
 				}
 				fmt.Fprintf(h.Out, "%s can log in with %s\n", args[0], m)
@@ -85,8 +92,12 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVarP(&mechanism, "mechanism", "m", config.ScramSHA512, "SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512")
-	cmd.Flags().Int32Var(&iterations, "iterations", sasl.MinIterations, "`number` of password hashing iterations: 4096 to 16384")
+	cmd.Flags().StringVarP(
+		&mechanism, "mechanism", "m", config.ScramSHA512, "SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512",
+	)
+	cmd.Flags().Int32Var(
+		&iterations, "iterations", sasl.MinIterations, "`number` of password hashing iterations: 4096 to 16384",
+	)
 	return cmd
 }
 
@@ -115,9 +126,10 @@ func newUserList(h Host, c *cluster) *cobra.Command {
 func newUserDelete(h Host, c *cluster) *cobra.Command {
 	var mechanism string
 	cmd := &cobra.Command{
-		Use:     "delete USER",
-		Short:   "Delete a user's SCRAM credentials",
-		Long:    "Deletes a user's credentials for all mechanisms, or for one. Existing connections stay open\nuntil they must reauthenticate.",
+		Use:   "delete USER",
+		Short: "Delete a user's SCRAM credentials",
+		Long: "Deletes a user's credentials for all mechanisms, or for one. Existing connections stay open\n" +
+			"until they must reauthenticate.",
 		Example: "  ottla user delete alice",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

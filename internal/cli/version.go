@@ -42,7 +42,8 @@ recorded neither: with "go run", with -buildvcs=false, or outside a Git clone.`,
 func describeVersion() string {
 	version, commit := buildVersion()
 	return fmt.Sprintf("%s (Apache Kafka %s, metadata version %s; %s %s/%s)\ncommit=%s",
-		version, kafkaRelease, feature.MetadataVersionName(feature.MetadataLatest), runtime.Version(), runtime.GOOS, runtime.GOARCH, commit)
+		version, kafkaRelease, feature.MetadataVersionName(feature.MetadataLatest), runtime.Version(), runtime.GOOS,
+		runtime.GOARCH, commit)
 }
 
 // version returns the version of this binary: a tag, a pseudo-version, or "dev".

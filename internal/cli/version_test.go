@@ -20,7 +20,8 @@ func TestVersionAndCommitFromBuildInfo(t *testing.T) {
 			info.Settings = []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}}
 		}
 		if version, commit := versionOf(info); version != c.version || commit != c.commit {
-			t.Errorf("module version %q, revision %q: got %s and %s, want %s and %s", c.module, c.revision, version, commit, c.version, c.commit)
+			t.Errorf("module version %q, revision %q: got %s and %s, want %s and %s",
+				c.module, c.revision, version, commit, c.version, c.commit)
 		}
 	}
 }

@@ -25,7 +25,11 @@ func TestOnlyTextOnATerminalHasTheStandardWording(t *testing.T) {
 	if err := os.Mkdir(logDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for path, data := range map[string]string{index: "", filepath.Join(logDir, "meta.properties"): meta, filepath.Join(logDir, "stray"): ""} {
+	for path, data := range map[string]string{
+		index:                                    "",
+		filepath.Join(logDir, "meta.properties"): meta,
+		filepath.Join(logDir, "stray"):           "",
+	} {
 		if err := os.WriteFile(path, []byte(data), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +49,8 @@ func TestOnlyTextOnATerminalHasTheStandardWording(t *testing.T) {
 			var stderr bytes.Buffer
 			code := cli.RunContext(t.Context(), cli.Host{Args: c.args, Out: out, Err: &stderr})
 			if code != 0 || !strings.Contains(out.String(), want) {
-				t.Errorf("%v to a %T: exit code %d, stdout %q, stderr %q; want %q", c.args, out, code, out, &stderr, want)
+				t.Errorf("%v to a %T: exit code %d, stdout %q, stderr %q; want %q",
+					c.args, out, code, out, &stderr, want)
 			}
 		}
 		check(clioutput.OpenScreen(io.Discard), c.terminal) // a Screen counts as a terminal

@@ -64,7 +64,9 @@ func Servers(list string) (addrs []string) {
 }
 
 // tlsDialer returns a dialer for the ssl.* properties, which are the same as a listener's.
-func tlsDialer(props map[string]string, fs vfs.FS) (func(ctx context.Context, network, addr string) (net.Conn, error), error) {
+func tlsDialer(props map[string]string, fs vfs.FS) (
+	func(ctx context.Context, network, addr string) (net.Conn, error), error,
+) {
 	all := config.Default()
 	for key, value := range props {
 		if strings.HasPrefix(key, "ssl.") {
@@ -92,7 +94,8 @@ func tlsDialer(props map[string]string, fs vfs.FS) (func(ctx context.Context, ne
 // saslMechanism returns the mechanism that sasl.mechanism and sasl.jaas.config describe.
 func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	mechanism := strings.ToUpper(props["sasl.mechanism"])
-	if mechanism == "" && (props["sasl.kerberos.service.name"] != "" || strings.Contains(props["sasl.jaas.config"], "Krb5LoginModule")) {
+	if mechanism == "" &&
+		(props["sasl.kerberos.service.name"] != "" || strings.Contains(props["sasl.jaas.config"], "Krb5LoginModule")) {
 		mechanism = config.GSSAPI // Kafka's default
 	}
 	switch mechanism {
@@ -102,9 +105,13 @@ func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	case config.GSSAPI:
 		return newGSSAPI(props, fs)
 	case "":
-		return nil, fmt.Errorf("sasl.mechanism is not set: expected %s, %s, %s, %s or %s", config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
+		return nil, fmt.Errorf("sasl.mechanism is not set: expected %s, %s, %s, %s or %s",
+			config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
 	default:
-		return nil, fmt.Errorf("unsupported sasl.mechanism %q: expected %s, %s, %s, %s or %s", props["sasl.mechanism"], config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
+		return nil, fmt.Errorf(
+			"unsupported sasl.mechanism %q: expected %s, %s, %s, %s or %s", props["sasl.mechanism"], config.Plain,
+			config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI,
+		)
 	}
 	m, err := loginModule(props, mechanism, fs)
 	if err != nil {

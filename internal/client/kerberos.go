@@ -15,7 +15,10 @@ import (
 
 // javaSettings returns the Java system properties in KAFKA_OPTS, and their JAAS file.
 func javaSettings(fs vfs.FS) config.JVM {
-	return config.ReadJVM(config.Sources{Env: os.LookupEnv, ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(fs, name, config.MaxFile) }})
+	return config.ReadJVM(config.Sources{
+		Env:      os.LookupEnv,
+		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(fs, name, config.MaxFile) },
+	})
 }
 
 // loginModule returns the module in sasl.jaas.config, or else that of the JAAS file's KafkaClient
@@ -40,7 +43,9 @@ type gssapi struct{ initiator *kerberos.Initiator }
 func newGSSAPI(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	cfg := kerberos.Config{
 		FS: fs, System: javaSettings(fs).Properties, Service: props["sasl.kerberos.service.name"],
-		Options: map[string]string{"keyTab": props["sasl.kerberos.keytab"], "principal": props["sasl.kerberos.principal"]},
+		Options: map[string]string{
+			"keyTab": props["sasl.kerberos.keytab"], "principal": props["sasl.kerberos.principal"],
+		},
 	}
 	m, err := loginModule(props, config.GSSAPI, fs)
 	if err != nil {

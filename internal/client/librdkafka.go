@@ -58,8 +58,10 @@ func TranslateLibrdkafka(props map[string]string, read func(path string) ([]byte
 		props["ssl.endpoint.identification.algorithm"] = ""
 	}
 	if strings.EqualFold(props["enable.ssl.certificate.verification"], "false") {
-		return errors.New("enable.ssl.certificate.verification=false is not supported: set ssl.ca.location to the broker's CA or certificate, " +
-			"and ssl.endpoint.identification.algorithm=none if the host name differs")
+		return errors.New(
+			"enable.ssl.certificate.verification=false is not supported: set ssl.ca.location to the broker's CA or certificate, " +
+				"and ssl.endpoint.identification.algorithm=none if the host name differs",
+		)
 	}
 	user, hasUser := take("sasl.username")
 	password, hasPassword := take("sasl.password")
@@ -77,6 +79,7 @@ func TranslateLibrdkafka(props map[string]string, read func(path string) ([]byte
 		module = "plain.PlainLoginModule"
 	}
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`).Replace
-	props["sasl.jaas.config"] = "org.apache.kafka.common.security." + module + ` required username="` + escape(user) + `" password="` + escape(password) + `";`
+	props["sasl.jaas.config"] = "org.apache.kafka.common.security." + module + ` required username="` + escape(user) +
+		`" password="` + escape(password) + `";`
 	return nil
 }

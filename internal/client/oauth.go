@@ -31,8 +31,10 @@ const tokenTimeout = 10 * time.Second
 func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	const property = "sasl.oauthbearer.token.endpoint.url"
 	endpoint, err := url.Parse(props[property])
-	if err != nil || endpoint.Scheme != "file" && endpoint.Scheme != "https" && endpoint.Scheme != "http" || endpoint.Path == "" {
-		return nil, fmt.Errorf("invalid %s: expected https://… for a token endpoint, or file:///… for a token file", property)
+	if err != nil || endpoint.Scheme != "file" && endpoint.Scheme != "https" && endpoint.Scheme != "http" ||
+		endpoint.Path == "" {
+		return nil, fmt.Errorf("invalid %s: expected https://… for a token endpoint, or file:///… for a token file",
+			property)
 	}
 	if endpoint.Scheme == "file" {
 		return TokenMechanism(func(context.Context) (oauth.Auth, error) {
@@ -59,14 +61,21 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 		Scopes:       strings.Fields(cmp.Or(props["sasl.oauthbearer.scope"], options["scope"])),
 	}
 	if credentials.ClientID == "" || credentials.ClientSecret == "" {
-		return nil, errors.New("OAUTHBEARER requires sasl.oauthbearer.client.credentials.client.id and .client.secret, or clientId and clientSecret in sasl.jaas.config")
+		return nil, errors.New(
+			"OAUTHBEARER requires sasl.oauthbearer.client.credentials.client.id and .client.secret, " +
+				"or clientId and clientSecret in sasl.jaas.config",
+		)
 	}
 	trust, err := cert.HTTPSClient(fs, options)
 	if err != nil {
 		return nil, fmt.Errorf("ssl options in sasl.jaas.config: %w", err)
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true}
-	tokens := credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: tokenTimeout}))
+	tokens := credentials.TokenSource(
+		context.WithValue(
+			context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: tokenTimeout},
+		),
+	)
 	return TokenMechanism(func(context.Context) (oauth.Auth, error) {
 		token, err := tokens.Token()
 		if err != nil {

@@ -30,7 +30,8 @@ func TestTheTokenEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 	for option, trusted := range map[string]bool{"": false, fmt.Sprintf("ssl.truststore.location=%q", ca): true} {
 		mechanism, err := oauthBearer(map[string]string{
 			"sasl.oauthbearer.token.endpoint.url": issuer.URL + "/token",
-			"sasl.jaas.config":                    "OAuthBearerLoginModule required clientId=a clientSecret=b " + option + ";",
+			"sasl.jaas.config": "OAuthBearerLoginModule required clientId=a clientSecret=b " +
+				option + ";",
 		}, vfs.OS())
 		if err != nil {
 			t.Fatal(err)

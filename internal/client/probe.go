@@ -61,7 +61,10 @@ func probe(ctx context.Context, addr string, secure bool, speak func(net.Conn, *
 	conn := tls.Client(raw, &tls.Config{
 		ServerName:         host,
 		InsecureSkipVerify: true, //nolint:gosec // nothing secret is sent, and the response only words an error
-		VerifyConnection:   func(tls.ConnectionState) error { l.TLS = true; return nil },
+		VerifyConnection: func(tls.ConnectionState) error {
+			l.TLS = true
+			return nil
+		},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			l.ClientCert = true
 			return new(tls.Certificate), nil
@@ -87,7 +90,9 @@ func speakKafka(conn net.Conn, l *Listener) {
 		return
 	}
 	l.Kafka = true
-	l.Controller = !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == int16(kmsg.Produce) })
+	l.Controller = !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey == int16(kmsg.Produce)
+	})
 	// A SASL listener rejects an unknown mechanism with its list; any other rejects the request itself.
 	handshake := kmsg.SASLHandshakeResponse{Version: 1}
 	err := roundTrip(conn, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PROBE"}, &handshake)
@@ -102,7 +107,9 @@ func roundTrip(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
 		correlation = 1
 		maxResponse = 1 << 16
 	)
-	_, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation))
+	_, err := conn.Write(
+		kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation),
+	)
 	if err != nil {
 		return err
 	}

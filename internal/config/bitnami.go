@@ -34,10 +34,13 @@ func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 // isBitnami reports whether the variables were written for Bitnami's image. A stray KAFKA_CFG_
 // variable in a complete configuration for another image does not count.
 func (vars variables) isBitnami() bool {
-	if vars["KAFKA_PROCESS_ROLES"] != "" && vars["KAFKA_CONTROLLER_LISTENER_NAMES"] != "" && vars["KAFKA_CFG_PROCESS_ROLES"] == "" {
+	if vars["KAFKA_PROCESS_ROLES"] != "" && vars["KAFKA_CONTROLLER_LISTENER_NAMES"] != "" &&
+		vars["KAFKA_CFG_PROCESS_ROLES"] == "" {
 		return false
 	}
-	return slices.ContainsFunc(slices.Collect(maps.Keys(vars)), func(name string) bool { return strings.HasPrefix(name, "KAFKA_CFG_") })
+	return slices.ContainsFunc(slices.Collect(maps.Keys(vars)), func(name string) bool {
+		return strings.HasPrefix(name, "KAFKA_CFG_")
+	})
 }
 
 // bitnamiSecrets replaces the _FILE variables with the contents of their files.
@@ -131,7 +134,8 @@ func (r *envReader) bitnami() {
 		protocol := cmp.Or(protocols[name], name)
 		if UsesTLS(protocol) {
 			tls = true
-			r.fallback("listener.name."+strings.ToLower(name)+".ssl.client.auth", r.vars["KAFKA_TLS_"+name+"_CLIENT_AUTH"])
+			r.fallback("listener.name."+strings.ToLower(name)+".ssl.client.auth",
+				r.vars["KAFKA_TLS_"+name+"_CLIENT_AUTH"])
 		}
 		if protocol == "SASL_PLAINTEXT" || protocol == "SASL_SSL" {
 			sasl = true
@@ -158,13 +162,16 @@ func (r *envReader) bitnamiOverFile() {
 		case auth && listener == "TLS":
 			r.Properties["ssl.client.auth"] = r.vars[name]
 		case auth && strings.HasPrefix(listener, "TLS_"):
-			r.Properties["listener.name."+strings.ToLower(strings.TrimPrefix(listener, "TLS_"))+".ssl.client.auth"] = r.vars[name]
+			r.Properties["listener.name."+strings.ToLower(strings.TrimPrefix(listener, "TLS_"))+
+				".ssl.client.auth"] = r.vars[name]
 		case rest != "MOUNTED_CONF_DIR" && slices.Contains(strings.Fields(bitnamiSettings), rest):
 			ignored = append(ignored, name)
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+", because a properties file defines the node")
+		r.Warnings = append(
+			r.Warnings, "ignoring "+strings.Join(ignored, ", ")+", because a properties file defines the node",
+		)
 	}
 	r.JAASFile = r.bitnamiFile("kafka_jaas.conf")
 	r.bitnamiProperties(true)
@@ -183,13 +190,20 @@ func (r *envReader) bitnamiProperties(overFile bool) {
 	names := r.vars.properties(r.Properties)
 	for _, name := range names {
 		if rest, ok := strings.CutPrefix(name, "KAFKA_CFG_"); ok {
-			r.set(strings.NewReplacer("sasl.ssl", "sasl_ssl", "sasl.plaintext", "sasl_plaintext").Replace(propertyName(rest)), name, r.vars[name])
+			r.set(
+				strings.NewReplacer("sasl.ssl", "sasl_ssl", "sasl.plaintext", "sasl_plaintext").
+					Replace(propertyName(rest)),
+				name,
+				r.vars[name],
+			)
 		}
 	}
 	// Bitnami's image neither starts without process.roles nor applies variables to a file, so such
 	// variables were written for another image, which needs no CFG_.
 	anyName := overFile || r.Properties["process.roles"] == "" && r.vars["KAFKA_PROCESS_ROLES"] == ""
-	renamed := map[string]string{"LOGS_DIRS": "log.dirs", "SEGMENT_BYTES": "log.segment.bytes", "MAX_MESSAGE_BYTES": "message.max.bytes"}
+	renamed := map[string]string{
+		"LOGS_DIRS": "log.dirs", "SEGMENT_BYTES": "log.segment.bytes", "MAX_MESSAGE_BYTES": "message.max.bytes",
+	}
 	for _, name := range names {
 		rest := strings.TrimPrefix(name, "KAFKA_")
 		_, known := Lookup(propertyName(rest))
@@ -198,14 +212,19 @@ func (r *envReader) bitnamiProperties(overFile bool) {
 		case strings.HasPrefix(rest, "CFG_"):
 		case renamed[rest] != "":
 			r.set(renamed[rest], name, r.vars[name])
-		case slices.Contains(strings.Fields(bitnamiAliases), rest), known && (anyName || strings.HasPrefix(rest, "OTTLA_")):
+		case slices.Contains(strings.Fields(bitnamiAliases), rest),
+			known && (anyName || strings.HasPrefix(rest, "OTTLA_")):
 			r.set(propertyName(rest), name, r.vars[name])
 		case known:
 			ignored = append(ignored, name)
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+": as in Bitnami's image, these variables need the prefix KAFKA_CFG_")
+		r.Warnings = append(
+			r.Warnings,
+			"ignoring "+strings.Join(ignored, ", ")+
+				": as in Bitnami's image, these variables need the prefix KAFKA_CFG_",
+		)
 	}
 	for key, val := range r.Properties { // the image copies mounted files into its own directory
 		if rest, ok := strings.CutPrefix(val, bitnamiConfigDir+"/"); ok && strings.HasSuffix(key, ".location") {
@@ -221,7 +240,8 @@ func (r *envReader) bitnamiTLS() {
 	find := func(name string) string {
 		path := r.bitnamiFile("certs/" + name)
 		if path == "" && r.Properties["ssl.keystore.location"] == "" {
-			r.errs = append(r.errs, fmt.Errorf("a listener uses TLS, but %s is not in %s/certs or %s/certs", name, r.bitnamiMountDir(), bitnamiConfigDir))
+			r.errs = append(r.errs, fmt.Errorf("a listener uses TLS, but %s is not in %s/certs or %s/certs",
+				name, r.bitnamiMountDir(), bitnamiConfigDir))
 		}
 		return path
 	}
@@ -260,7 +280,8 @@ func (r *envReader) bitnamiPassword(name string) string {
 	if password := r.vars[name]; password != "" {
 		return password
 	}
-	if text := name + " is not set, so the publicly known default password of Bitnami's image applies"; !slices.Contains(r.Warnings, text) {
+	if text := name +
+		" is not set, so the publicly known default password of Bitnami's image applies"; !slices.Contains(r.Warnings, text) {
 		r.Warnings = append(r.Warnings, text)
 	}
 	return "bitnami"
@@ -277,7 +298,8 @@ func (r *envReader) bitnamiClients() (users []ScramUser) {
 		passwords = split(r.bitnamiPassword("KAFKA_CLIENT_PASSWORDS"))
 	}
 	if len(names) != len(passwords) {
-		err := fmt.Errorf("KAFKA_CLIENT_USERS has %d users, but KAFKA_CLIENT_PASSWORDS has %d passwords", len(names), len(passwords))
+		err := fmt.Errorf("KAFKA_CLIENT_USERS has %d users, but KAFKA_CLIENT_PASSWORDS has %d passwords",
+			len(names), len(passwords))
 		if !slices.ContainsFunc(r.errs, func(e error) bool { return e != nil && e.Error() == err.Error() }) {
 			r.errs = append(r.errs, err)
 		}
@@ -298,11 +320,21 @@ func (r *envReader) bitnamiSASL(listener string) {
 	var clients []ScramUser
 	switch {
 	case slices.Contains(splitList(strings.ToUpper(r.Properties["controller.listener.names"])), listener):
-		own = &ScramUser{r.Properties["sasl.mechanism.controller.protocol"], cmp.Or(r.vars["KAFKA_CONTROLLER_USER"], "controller_user"), r.bitnamiPassword("KAFKA_CONTROLLER_PASSWORD")}
+		own = &ScramUser{
+			r.Properties["sasl.mechanism.controller.protocol"],
+			cmp.Or(r.vars["KAFKA_CONTROLLER_USER"], "controller_user"),
+			r.bitnamiPassword("KAFKA_CONTROLLER_PASSWORD"),
+		}
 		r.fallback(prefix+"sasl.enabled.mechanisms", own.Mechanism)
 		enabled = []string{own.Mechanism}
-	case listener == strings.ToUpper(cmp.Or(r.Properties["inter.broker.listener.name"], r.Properties["security.inter.broker.protocol"], "INTERNAL")):
-		own = &ScramUser{r.Properties["sasl.mechanism.inter.broker.protocol"], cmp.Or(r.vars["KAFKA_INTER_BROKER_USER"], "user"), r.bitnamiPassword("KAFKA_INTER_BROKER_PASSWORD")}
+	case listener == strings.ToUpper(cmp.Or(
+		r.Properties["inter.broker.listener.name"], r.Properties["security.inter.broker.protocol"], "INTERNAL",
+	)):
+		own = &ScramUser{
+			r.Properties["sasl.mechanism.inter.broker.protocol"],
+			cmp.Or(r.vars["KAFKA_INTER_BROKER_USER"], "user"),
+			r.bitnamiPassword("KAFKA_INTER_BROKER_PASSWORD"),
+		}
 		fallthrough
 	default:
 		clients = r.bitnamiClients()
@@ -339,14 +371,21 @@ func (r *envReader) bitnamiScram() {
 		}
 	}
 	if m := r.Properties["sasl.mechanism.inter.broker.protocol"]; isScram(m) {
-		r.addUser(ScramUser{m, cmp.Or(r.vars["KAFKA_INTER_BROKER_USER"], "user"), r.bitnamiPassword("KAFKA_INTER_BROKER_PASSWORD")})
+		r.addUser(ScramUser{
+			m, cmp.Or(r.vars["KAFKA_INTER_BROKER_USER"], "user"), r.bitnamiPassword("KAFKA_INTER_BROKER_PASSWORD"),
+		})
 	}
 }
 
 // addUser adds or replaces an initial user, if its mechanism is SCRAM.
 func (r *envReader) addUser(u ScramUser) {
 	if isScram(u.Mechanism) {
-		r.Users = append(slices.DeleteFunc(r.Users, func(o ScramUser) bool { return o.Name == u.Name && o.Mechanism == u.Mechanism }), u)
+		r.Users = append(
+			slices.DeleteFunc(r.Users, func(o ScramUser) bool {
+				return o.Name == u.Name && o.Mechanism == u.Mechanism
+			}),
+			u,
+		)
 	}
 }
 

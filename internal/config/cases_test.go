@@ -28,9 +28,12 @@ func TestFilesAreAcceptedAndRejectedAsInKafka(t *testing.T) {
 
 func runCase(t *testing.T, body string) {
 	props := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dirs": "/d",
-		"listeners":                "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
-		"controller.quorum.voters": "1@localhost:9093",
+		"process.roles":             "broker,controller",
+		"node.id":                   "1",
+		"controller.listener.names": "CONTROLLER",
+		"log.dirs":                  "/d",
+		"listeners":                 "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"controller.quorum.voters":  "1@localhost:9093",
 	}
 	kafka := ""
 	want := ""

@@ -32,8 +32,14 @@ func (l *loader) network() {
 	l.advertise(protocols)
 	l.interBroker()
 	for _, name := range splitList(c.get("early.start.listeners").text) {
-		if !slices.ContainsFunc(c.listeners, func(at Listener) bool { return at.Name == strings.ToUpper(name) }) && !c.isControllerName(strings.ToUpper(name)) {
-			l.fail("early.start.listeners", c.get("early.start.listeners").text, "listener %s is not defined in listeners", name)
+		if !slices.ContainsFunc(c.listeners, func(at Listener) bool { return at.Name == strings.ToUpper(name) }) &&
+			!c.isControllerName(strings.ToUpper(name)) {
+			l.fail(
+				"early.start.listeners",
+				c.get("early.start.listeners").text,
+				"listener %s is not defined in listeners",
+				name,
+			)
 		}
 	}
 	l.quorum()
@@ -60,7 +66,8 @@ func (l *loader) protocolMap() map[string]string {
 		case !ok || name == "":
 			l.fail(key, text, "invalid entry %q: expected LISTENER:PROTOCOL", e)
 		case !slices.Contains(protocols[:], protocol):
-			l.fail(key, text, "unknown security protocol %q; valid values: %s", protocol, strings.Join(protocols[:], ", "))
+			l.fail(key, text, "unknown security protocol %q; valid values: %s",
+				protocol, strings.Join(protocols[:], ", "))
 		case out[name] != "":
 			l.fail(key, text, "duplicate listener name %s", name)
 		}
@@ -73,7 +80,8 @@ func (l *loader) protocolMap() map[string]string {
 		name, _, _ := strings.Cut(strings.ToUpper(s), "://")
 		return name == "SSL" || strings.HasPrefix(name, "SASL_")
 	}
-	if !slices.ContainsFunc(l.c.List(Listeners), secure) && !slices.ContainsFunc(l.c.List(ControllerListenerNames), secure) {
+	if !slices.ContainsFunc(l.c.List(Listeners), secure) &&
+		!slices.ContainsFunc(l.c.List(ControllerListenerNames), secure) {
 		for _, name := range l.c.List(ControllerListenerNames) {
 			out[strings.ToUpper(name)] = "PLAINTEXT"
 		}
@@ -95,7 +103,12 @@ func (l *loader) listenerList(key string, elements []string, protocols map[strin
 		case slices.ContainsFunc(out, func(o Listener) bool { return o.Name == at.Name }):
 			l.fail(key, strings.Join(elements, ","), "duplicate listener name %s", at.Name)
 		case at.Protocol == "":
-			l.fail(key, strings.Join(elements, ","), "listener %s has no security protocol; add it to listener.security.protocol.map", at.Name)
+			l.fail(
+				key,
+				strings.Join(elements, ","),
+				"listener %s has no security protocol; add it to listener.security.protocol.map",
+				at.Name,
+			)
 		}
 		out = append(out, at)
 	}
@@ -109,7 +122,10 @@ func (l *loader) ports(list []Listener) {
 			if a.Port == 0 || a.Port != b.Port || differentIPFamilies(a.Host, b.Host) {
 				continue
 			}
-			l.fail("listeners", a.String(), "port %d is already used by listener %s; each listener needs its own port", a.Port, b.Name)
+			l.fail(
+				"listeners", a.String(), "port %d is already used by listener %s; each listener needs its own port",
+				a.Port, b.Name,
+			)
 		}
 	}
 }
@@ -131,11 +147,26 @@ func (l *loader) controllerNames(protocols map[string]string) {
 	case c.isController && len(here) == 0:
 		l.fail(key, names, "the controller role requires one of these listeners (%s) to be defined in listeners", names)
 	case !c.isController && len(here) > 0:
-		l.fail(key, names, "controller listener %s is defined in listeners, but process.roles does not include controller", here[0].Name)
+		l.fail(
+			key,
+			names,
+			"controller listener %s is defined in listeners, but process.roles does not include controller",
+			here[0].Name,
+		)
 	case !c.isBroker && len(here) < len(c.listeners):
-		l.fail("listeners", strings.Join(c.List(Listeners), ","), "process.roles does not include broker, so only the listeners in controller.listener.names=%s are allowed", names)
+		l.fail(
+			"listeners",
+			strings.Join(c.List(Listeners), ","),
+			"process.roles does not include broker, so only the listeners in controller.listener.names=%s are allowed",
+			names,
+		)
 	case c.isBroker && len(c.listeners) > 0 && len(here) == len(c.listeners):
-		l.fail("listeners", strings.Join(c.List(Listeners), ","), "the broker role needs a listener that is not in controller.listener.names=%s", names)
+		l.fail(
+			"listeners",
+			strings.Join(c.List(Listeners), ","),
+			"the broker role needs a listener that is not in controller.listener.names=%s",
+			names,
+		)
 	}
 	for _, n := range c.List(ControllerListenerNames) {
 		if protocols[strings.ToUpper(n)] == "" {
@@ -155,7 +186,13 @@ func (l *loader) advertise(protocols map[string]string) {
 		}
 		for _, a := range c.advertised {
 			if wildcard(a.Host) && a.Host != "" {
-				l.fail("listeners", a.String(), "cannot advertise the wildcard address %s; set advertised.listeners, or omit the host to advertise this machine's host name", a.Host)
+				l.fail(
+					"listeners",
+					a.String(),
+					"cannot advertise the wildcard address %s; set advertised.listeners, "+
+						"or omit the host to advertise this machine's host name",
+					a.Host,
+				)
 			}
 		}
 		return
@@ -170,7 +207,12 @@ func (l *loader) advertise(protocols map[string]string) {
 		case i < 0:
 			l.fail(key, given, "listener %s is not defined in listeners", a.Name)
 		case wildcard(a.Host) && a.Host != "":
-			l.fail(key, given, "cannot advertise the wildcard address %s; use a host name or an address that clients can reach", a.Host)
+			l.fail(
+				key,
+				given,
+				"cannot advertise the wildcard address %s; use a host name or an address that clients can reach",
+				a.Host,
+			)
 		case a.Port == 0 && c.listeners[i].Port != 0:
 			l.fail(key, given, "cannot advertise port 0; specify the port of listener %s", a.Name)
 		}
@@ -195,12 +237,15 @@ func (l *loader) interBroker() {
 	name := c.String(InterBrokerListenerName)
 	protocol := c.String(SecurityInterBrokerProtocol)
 	if c.IsSet("inter.broker.listener.name") && c.IsSet("security.inter.broker.protocol") {
-		l.fail("inter.broker.listener.name", name, "cannot be set together with security.inter.broker.protocol=%s; remove one of them", protocol)
+		l.fail("inter.broker.listener.name",
+			name, "cannot be set together with security.inter.broker.protocol=%s; remove one of them", protocol)
 	}
 	if name == "" {
 		name = protocol
-		if !c.IsSet("security.inter.broker.protocol") && len(c.advertised) > 0 && !slices.ContainsFunc(c.advertised, func(a Listener) bool { return a.Name == name }) {
-			l.fail("inter.broker.listener.name", "", "must be set to one of advertised.listeners, because there is no listener named %s", name)
+		if !c.IsSet("security.inter.broker.protocol") && len(c.advertised) > 0 &&
+			!slices.ContainsFunc(c.advertised, func(a Listener) bool { return a.Name == name }) {
+			l.fail("inter.broker.listener.name",
+				"", "must be set to one of advertised.listeners, because there is no listener named %s", name)
 			return
 		}
 	}
@@ -218,11 +263,14 @@ func (l *loader) quorum() {
 	in := slices.ContainsFunc(c.voters, func(v Voter) bool { return v.ID == c.nodeID })
 	switch {
 	case len(c.voters) > 0 && c.isController && !in:
-		l.fail("controller.quorum.voters", given, "process.roles includes controller, so node.id=%d must be among the voters", c.nodeID)
+		l.fail("controller.quorum.voters",
+			given, "process.roles includes controller, so node.id=%d must be among the voters", c.nodeID)
 	case in && !c.isController:
-		l.fail("controller.quorum.voters", given, "node.id=%d is a voter, but process.roles does not include controller", c.nodeID)
+		l.fail("controller.quorum.voters",
+			given, "node.id=%d is a voter, but process.roles does not include controller", c.nodeID)
 	case len(c.voters) == 0 && len(c.List(ControllerQuorumBootstrapServers)) == 0 && !c.isController:
-		l.fail("controller.quorum.bootstrap.servers", "", "must list at least one controller (host:port, …), because process.roles does not include controller")
+		l.fail("controller.quorum.bootstrap.servers",
+			"", "must list at least one controller (host:port, …), because process.roles does not include controller")
 	}
 }
 
@@ -233,7 +281,8 @@ func (l *loader) limits() {
 	l.atLeast("log.roll.jitter.ms", 0)
 	l.retention()
 	if v := c.Long(QueuedMaxRequestBytes); v > 0 && v < int64(c.Int(SocketRequestMaxBytes)) {
-		l.fail("queued.max.request.bytes", fmt.Sprint(v), "must be at least socket.request.max.bytes=%d, or -1", c.Int(SocketRequestMaxBytes))
+		l.fail("queued.max.request.bytes",
+			fmt.Sprint(v), "must be at least socket.request.max.bytes=%d, or -1", c.Int(SocketRequestMaxBytes))
 	}
 	seen := make(map[string]string)
 	for _, dir := range c.LogDirs() {
@@ -253,10 +302,19 @@ func (l *loader) limits() {
 		}
 	}
 	if c.Int(MaxConnectionsPerIP) == 0 && c.String(MaxConnectionsPerIPOverrides) == "" {
-		l.fail("max.connections.per.ip", "0", "would reject all connections; allow some addresses in max.connections.per.ip.overrides")
+		l.fail(
+			"max.connections.per.ip",
+			"0",
+			"would reject all connections; allow some addresses in max.connections.per.ip.overrides",
+		)
 	}
 	if heartbeat := c.Int(BrokerHeartbeatIntervalMs); heartbeat >= c.Int(BrokerSessionTimeoutMs) {
-		l.warn("broker.heartbeat.interval.ms", fmt.Sprintf("should be less than broker.session.timeout.ms=%d, or this broker will be fenced repeatedly", c.Int(BrokerSessionTimeoutMs)), false)
+		l.warn(
+			"broker.heartbeat.interval.ms",
+			fmt.Sprintf("should be less than broker.session.timeout.ms=%d, or this broker will be fenced repeatedly",
+				c.Int(BrokerSessionTimeoutMs)),
+			false,
+		)
 	}
 	l.order("replica.fetch.wait.max.ms", "replica.socket.timeout.ms")
 	l.order("replica.fetch.wait.max.ms", "replica.lag.time.max.ms")
@@ -341,7 +399,8 @@ func (l *loader) groups() {
 		heartbeat := l.c.get("group." + kind + ".heartbeat.interval.ms")
 		session := l.c.get("group." + kind + ".session.timeout.ms")
 		if heartbeat.num >= session.num {
-			l.fail("group."+kind+".heartbeat.interval.ms", heartbeat.text, "must be less than group.%s.session.timeout.ms=%s", kind, session.text)
+			l.fail("group."+kind+".heartbeat.interval.ms",
+				heartbeat.text, "must be less than group.%s.session.timeout.ms=%s", kind, session.text)
 		}
 	}
 	l.order("group.streams.num.standby.replicas", "group.streams.max.standby.replicas")

@@ -11,7 +11,10 @@ import (
 
 // clientSelectors are the attributes by which a client metrics subscription can match clients
 // (KIP-714).
-var clientSelectors = []string{"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"}
+var clientSelectors = []string{
+	"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address",
+	"client_source_port",
+}
 
 // The range of a subscription's interval.ms.
 const (
@@ -26,14 +29,18 @@ const (
 func ValidateClient(key, val string) error {
 	p, ok := clientTable().by[key]
 	if !ok {
-		return requestError{unknownKey(key, clientTable(), "a client metrics config", "Unknown client metrics configuration")}
+		return requestError{
+			unknownKey(key, clientTable(), "a client metrics config", "Unknown client metrics configuration"),
+		}
 	}
 	v, err := p.parse(val)
 	if err != nil {
 		return err
 	}
 	if key == "interval.ms" && (v.num < minPushInterval || v.num > maxPushInterval) {
-		return requestError{&ValueError{Key: key, Value: val, Want: fmt.Sprintf("must be %d to %d", minPushInterval, maxPushInterval)}}
+		return requestError{
+			&ValueError{Key: key, Value: val, Want: fmt.Sprintf("must be %d to %d", minPushInterval, maxPushInterval)},
+		}
 	}
 	if key != "match" {
 		return nil
@@ -41,7 +48,12 @@ func ValidateClient(key, val string) error {
 	for _, e := range v.list {
 		by, pattern, ok := strings.Cut(e, "=")
 		if !ok || strings.Contains(pattern, "=") || !slices.Contains(clientSelectors, by) {
-			return &ValueError{Key: key, Value: val, Want: strconv.Quote(e) + " is not of the form selector=pattern; valid selectors: " + strings.Join(clientSelectors, ", ")}
+			return &ValueError{
+				Key:   key,
+				Value: val,
+				Want: strconv.Quote(e) + " is not of the form selector=pattern; valid selectors: " +
+					strings.Join(clientSelectors, ", "),
+			}
 		}
 		if _, err := regexp.Compile(pattern); err != nil {
 			return &ValueError{Key: key, Value: val, Want: err.Error()}

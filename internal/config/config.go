@@ -82,7 +82,10 @@ func LoadOffline(props map[string]string) (*Config, []Warning, error) {
 }
 
 func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, error) {
-	l := &loader{offline: offline, c: &Config{jvm: jvm, static: maps.Clone(props), values: make(map[string]value, len(brokerTable().rows))}}
+	l := &loader{
+		offline: offline,
+		c:       &Config{jvm: jvm, static: maps.Clone(props), values: make(map[string]value, len(brokerTable().rows))},
+	}
 	if l.c.static == nil {
 		l.c.static = make(map[string]string)
 	}
@@ -137,7 +140,10 @@ func looksSecret(key string) bool {
 	key = strings.ToLower(key)
 	// Options of sasl.jaas.config start with user_. They are parsed as keys if the previous line
 	// lacks its continuation backslash.
-	return strings.Contains(key, "passw") || strings.Contains(key, "user_") || strings.Contains(key, "secret") || strings.Contains(key, "jaas") || strings.Contains(key, "token") || strings.Contains(key, "user.info") || strings.Contains(key, "license") || strings.Contains(key, "credential") || strings.HasSuffix(key, ".pem") || strings.HasSuffix(key, ".key")
+	return strings.Contains(key, "passw") || strings.Contains(key, "user_") || strings.Contains(key, "secret") ||
+		strings.Contains(key, "jaas") || strings.Contains(key, "token") || strings.Contains(key, "user.info") ||
+		strings.Contains(key, "license") || strings.Contains(key, "credential") || strings.HasSuffix(key, ".pem") ||
+		strings.HasSuffix(key, ".key")
 }
 
 // aliasBrokerID treats broker.id as an alias of node.id: setting either one sets both.
@@ -162,7 +168,11 @@ func (l *loader) unresolved() {
 	declared := splitList(strings.TrimSpace(l.c.static["config.providers"]))
 	for key, val := range l.c.static {
 		if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {
-			l.warn(key, fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]), false)
+			l.warn(
+				key,
+				fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]),
+				false,
+			)
 		}
 	}
 	for _, name := range declared {
@@ -193,7 +203,8 @@ func (l *loader) properties() {
 		v, err := p.parse(given)
 		if err != nil {
 			l.errs = append(l.errs, err)
-			l.skipNetwork = l.skipNetwork || p.Section == brokerTable().rows[0].Section || strings.HasPrefix(p.Name, "controller.")
+			l.skipNetwork = l.skipNetwork || p.Section == brokerTable().rows[0].Section ||
+				strings.HasPrefix(p.Name, "controller.")
 			continue
 		}
 		l.c.values[p.Name] = v

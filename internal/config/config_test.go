@@ -117,14 +117,23 @@ func TestTheFileThatKafkaShipsStartsANode(t *testing.T) {
 }
 
 func TestAllMistakesAreReportedAtOnceWithKeyValueAndWhatIsAllowed(t *testing.T) {
-	_, _, err := Load(profile("num.partitions", "0", "log.segment.bytes", "big", "authorizer.class.name", "x.Y", "super.users", "ann", "sasl.enabled.mechanims", "PLAIN", "ottla.http.listner", "x", "log.dirs", "/a,/b,/a/"))
+	_, _, err := Load(profile(
+		"num.partitions", "0",
+		"log.segment.bytes", "big",
+		"authorizer.class.name", "x.Y",
+		"super.users", "ann",
+		"sasl.enabled.mechanims", "PLAIN",
+		"ottla.http.listner", "x",
+		"log.dirs", "/a,/b,/a/",
+	))
 	if err == nil {
 		t.Fatal("taken")
 	}
 	for _, want := range []string{
 		"num.partitions=0: must be 1 or more",
 		"log.segment.bytes=big: must be an integer from -2147483648 to 2147483647",
-		`authorizer.class.name=x.Y: rejected: Java authorizer classes cannot be loaded, so their rules would not be enforced; use org.apache.kafka.metadata.authorizer.StandardAuthorizer`,
+		`authorizer.class.name=x.Y: rejected: Java authorizer classes cannot be loaded, ` +
+			`so their rules would not be enforced; use org.apache.kafka.metadata.authorizer.StandardAuthorizer`,
 		`super.users=ann: principal "ann": want type:name`,
 		"ottla.http.listner=x: unknown property; did you mean ottla.http.listener?",
 		"log.dirs=/a,/b,/a/: /a and /a/ are the same directory",
@@ -156,10 +165,25 @@ func TestWarnings(t *testing.T) {
 		{"ssl.enabled.mechanisms", "PLAIN", false, "unknown property, ignored"},
 		{"ssl.enabled.protocols", "TLSv1.2,TLSv1.1,TLSv1", false, "stay disabled"},
 		{"listener.name.other.ssl.keystore.password", "hunter2", false, "[hidden]: ignored: unknown listener OTHER"},
-		{"listener.name.plaintext.sasl.jaas.config", "hunter2", false, "[hidden]: ignored: the name must include a SASL mechanism"},
-		{"listener.name.sasl.ssl.plain.sasl.jaas.config", "hunter2", false, "write an underscore in a listener's name as __"},
+		{
+			"listener.name.plaintext.sasl.jaas.config",
+			"hunter2",
+			false,
+			"[hidden]: ignored: the name must include a SASL mechanism",
+		},
+		{
+			"listener.name.sasl.ssl.plain.sasl.jaas.config",
+			"hunter2",
+			false,
+			"write an underscore in a listener's name as __",
+		},
 		{"my.plugin.option", "x", false, "unknown property, ignored"},
-		{"listeners", "PLAINTEXT://10.0.0.1:9092,CONTROLLER://[::1]:9093", false, "anyone who can reach PLAINTEXT://10.0.0.1:9092 may read"},
+		{
+			"listeners",
+			"PLAINTEXT://10.0.0.1:9092,CONTROLLER://[::1]:9093",
+			false,
+			"anyone who can reach PLAINTEXT://10.0.0.1:9092 may read",
+		},
 		{"listeners", "PLAINTEXT://localhost:9092,CONTROLLER://127.0.0.2:9093", false, ""},
 		{"ottla.http.listener", ":8080", false, "anyone who can reach :8080 may read the metrics"},
 		{"broker.heartbeat.interval.ms", "9000", false, "will be fenced repeatedly"},
@@ -191,9 +215,20 @@ func TestRejectedPropertiesAreAllErrors(t *testing.T) {
 			continue
 		}
 		n++
-		val := map[Type]string{Boolean: "true", String: "x", Int: "7", Short: "7", Long: "7", Double: "0.7", List: "x", Class: "x.Y", Password: "x"}[p.Type]
+		val := map[Type]string{
+			Boolean:  "true",
+			String:   "x",
+			Int:      "7",
+			Short:    "7",
+			Long:     "7",
+			Double:   "0.7",
+			List:     "x",
+			Class:    "x.Y",
+			Password: "x",
+		}[p.Type]
 		_, _, err := Load(profile(p.Name, val))
-		if err == nil || !strings.Contains(err.Error(), p.Name+"=") || !strings.Contains(err.Error(), "rejected: "+p.Why) {
+		if err == nil || !strings.Contains(err.Error(), p.Name+"=") ||
+			!strings.Contains(err.Error(), "rejected: "+p.Why) {
 			t.Errorf("%s=%s: %v", p.Name, val, err)
 		}
 		if p.HasDefault && !p.Null {
@@ -232,7 +267,8 @@ func TestWithOverridesStaticValuesAndKeepsDynamicOnes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next.Int(NumPartitions) != 4 || next.Topic(nil).RetentionMs != 77 || c.Int(NumPartitions) != 1 {
-		t.Errorf("partitions %d, was %d, retention %d", next.Int(NumPartitions), c.Int(NumPartitions), next.Topic(nil).RetentionMs)
+		t.Errorf("partitions %d, was %d, retention %d",
+			next.Int(NumPartitions), c.Int(NumPartitions), next.Topic(nil).RetentionMs)
 	}
 	if _, _, err := c.With(map[string]string{"num.partitions": "x"}); err == nil {
 		t.Error("a bad override was taken")
@@ -265,7 +301,10 @@ func TestPrecedenceIsBrokerThenClusterThenFile(t *testing.T) {
 			t.Errorf("cluster %q broker %q: %d, want %d", c.cluster, c.broker, got, c.want)
 		}
 	}
-	c, err := file.Dynamic(map[string]string{"message.max.bytes": "2000", "log.segment.bytes": "3000000"}, map[string]string{"message.max.bytes": "-1"})
+	c, err := file.Dynamic(
+		map[string]string{"message.max.bytes": "2000", "log.segment.bytes": "3000000"},
+		map[string]string{"message.max.bytes": "-1"},
+	)
 	if err == nil || !strings.Contains(err.Error(), "message.max.bytes=-1") {
 		t.Errorf("a bad value was taken: %v", err)
 	}
@@ -308,7 +347,14 @@ func TestValidateBrokerRejectsReadOnlyProperties(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.key, err, c.want)
 		}
 	}
-	for _, c := range [][2]string{{"message.max.bytes", "-1"}, {"max.connection.creation.rate", "-1"}, {"listener.name.x.ssl.keystore.locatio", "f"}, {"listener.name.x.sasl.jaas.config", "f"}, {"listener.name.x.plain.sasl.jaas.config", "f"}, {"password.encoder.secret", "x"}} {
+	for _, c := range [][2]string{
+		{"message.max.bytes", "-1"},
+		{"max.connection.creation.rate", "-1"},
+		{"listener.name.x.ssl.keystore.locatio", "f"},
+		{"listener.name.x.sasl.jaas.config", "f"},
+		{"listener.name.x.plain.sasl.jaas.config", "f"},
+		{"password.encoder.secret", "x"},
+	} {
 		var v *ValueError
 		if err := ValidateBroker(c[0], c[1], false); !errors.As(err, &v) {
 			t.Errorf("%s=%s: %v", c[0], c[1], err)
@@ -348,7 +394,9 @@ func TestCheckDynamicMatchesKafka(t *testing.T) {
 			t.Errorf("own %v, %v: %v", x.own, x.next, err)
 		}
 	}
-	_, err := c.CheckDynamic(true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"}, []string{"message.max.bytes"})
+	_, err := c.CheckDynamic(
+		true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"}, []string{"message.max.bytes"},
+	)
 	if err != nil {
 		t.Errorf("what was there before is judged: %v", err)
 	}
@@ -384,7 +432,9 @@ func TestAnyValueLoadsConsistently(t *testing.T) {
 		for range rapid.IntRange(0, 5).Draw(t, "n") {
 			p := rapid.SampledFrom(rows).Draw(t, "property")
 			props[p.Name] = rapid.OneOf(
-				rapid.StringMatching(`-?[0-9]{1,20}`), rapid.SampledFrom([]string{"true", "false", "", " ", "PLAINTEXT://:1", "a,b", "1:2", "delete"}), rapid.String(),
+				rapid.StringMatching(`-?[0-9]{1,20}`),
+				rapid.SampledFrom([]string{"true", "false", "", " ", "PLAINTEXT://:1", "a,b", "1:2", "delete"}),
+				rapid.String(),
 			).Draw(t, "value")
 		}
 		given := maps.Clone(props)
@@ -411,7 +461,10 @@ func TestAnyValueLoadsConsistently(t *testing.T) {
 
 // Connections are counted by address, in the form that a socket reports.
 func TestPerIPOverridesNormalizeAddresses(t *testing.T) {
-	c := mustLoad(t, profile("max.connections.per.ip.overrides", "localhost:5, 127.0.0.2:7, 0:0:0:0:0:0:0:1:3, ::ffff:10.0.0.1:4"))
+	c := mustLoad(
+		t,
+		profile("max.connections.per.ip.overrides", "localhost:5, 127.0.0.2:7, 0:0:0:0:0:0:0:1:3, ::ffff:10.0.0.1:4"),
+	)
 	want := map[string]int{"127.0.0.1": 5, "127.0.0.2": 7, "::1": 3, "10.0.0.1": 4}
 	if got := c.PerIPOverrides(); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

@@ -27,13 +27,17 @@ var (
 	ErrPerBroker = errors.New("can only be set per broker, not cluster-wide")
 	// ErrPerListener is returned for keystore and truststore properties, which can be updated
 	// dynamically only with a listener prefix.
-	ErrPerListener = errors.New("can only be changed at run time per listener; add the prefix listener.name.NAME. to its name")
+	ErrPerListener = errors.New(
+		"can only be changed at run time per listener; add the prefix listener.name.NAME. to its name",
+	)
 )
 
 // perListener lists the properties for which ErrPerListener is returned.
 var perListener = []string{
-	"ssl.key.password", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.location", "ssl.keystore.password",
-	"ssl.keystore.type", "ssl.truststore.certificates", "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.type",
+	"ssl.key.password", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.keystore.location",
+	"ssl.keystore.password",
+	"ssl.keystore.type", "ssl.truststore.certificates", "ssl.truststore.location", "ssl.truststore.password",
+	"ssl.truststore.type",
 }
 
 // ValidateBroker validates a dynamic broker config; forAll means that it is set cluster-wide. Keys
@@ -141,11 +145,19 @@ func (c *Config) CheckDynamic(own bool, next map[string]string, changed []string
 			return nil, &ValueError{Key: key, Value: next[key], Want: "must be 1 or more"}
 		}
 		if is < was/2 || is > was*2 {
-			return nil, &ValueError{Key: key, Value: fmt.Sprint(is), Want: fmt.Sprintf("must be between half and double the current value, %d", was)}
+			return nil, &ValueError{
+				Key:   key,
+				Value: fmt.Sprint(is),
+				Want:  fmt.Sprintf("must be between half and double the current value, %d", was),
+			}
 		}
 	}
 	if slices.Contains(changed, string(MaxConnections)) && then.Int(MaxConnections) <= 0 {
-		return nil, &ValueError{Key: string(MaxConnections), Value: next[string(MaxConnections)], Want: "would reject all connections"}
+		return nil, &ValueError{
+			Key:   string(MaxConnections),
+			Value: next[string(MaxConnections)],
+			Want:  "would reject all connections",
+		}
 	}
 	return then, then.localRetention()
 }
@@ -153,8 +165,16 @@ func (c *Config) CheckDynamic(own bool, next map[string]string, changed []string
 // threadCounts lists the thread pool sizes, which Kafka allows to be at most halved or doubled in
 // one update.
 var threadCounts = []string{
-	"background.threads", "num.io.threads", "num.network.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "log.cleaner.threads",
-	"remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size", "remote.log.manager.expiration.thread.pool.size", "remote.log.manager.follower.thread.pool.size",
+	"background.threads",
+	"num.io.threads",
+	"num.network.threads",
+	"num.replica.fetchers",
+	"num.recovery.threads.per.data.dir",
+	"log.cleaner.threads",
+	"remote.log.reader.threads",
+	"remote.log.manager.copier.thread.pool.size",
+	"remote.log.manager.expiration.thread.pool.size",
+	"remote.log.manager.follower.thread.pool.size",
 }
 
 // localRetention checks that local retention does not exceed total retention.
@@ -163,9 +183,16 @@ func (c *Config) localRetention() error {
 	for _, x := range []struct {
 		key        string
 		local, all int64
-	}{{"log.local.retention.ms", t.LocalRetentionMs, t.RetentionMs}, {"log.local.retention.bytes", t.LocalRetentionBytes, t.RetentionBytes}} {
+	}{
+		{"log.local.retention.ms", t.LocalRetentionMs, t.RetentionMs},
+		{"log.local.retention.bytes", t.LocalRetentionBytes, t.RetentionBytes},
+	} {
 		if x.local != -2 && x.all != -1 && (x.local == -1 || x.local > x.all) {
-			return &ValueError{Key: x.key, Value: fmt.Sprint(x.local), Want: fmt.Sprintf("must not exceed the log retention of %d", x.all)}
+			return &ValueError{
+				Key:   x.key,
+				Value: fmt.Sprint(x.local),
+				Want:  fmt.Sprintf("must not exceed the log retention of %d", x.all),
+			}
 		}
 	}
 	return nil

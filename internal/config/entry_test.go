@@ -15,9 +15,13 @@ import (
 func kafkaNode(t testing.TB) (before, after *Config) {
 	t.Helper()
 	c := mustLoad(t, map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dirs": "/d",
-		"listeners": "PLAINTEXT://127.0.0.1:39092,CONTROLLER://127.0.0.1:40092", "controller.quorum.voters": "1@127.0.0.1:40092",
-		"log.retention.minutes": "100", "log.roll.hours": "24", "log.flush.interval.ms": "5000", "bogus.key": "1",
+		"process.roles":             "broker,controller",
+		"node.id":                   "1",
+		"controller.listener.names": "CONTROLLER",
+		"log.dirs":                  "/d",
+		"listeners":                 "PLAINTEXT://127.0.0.1:39092,CONTROLLER://127.0.0.1:40092",
+		"controller.quorum.voters":  "1@127.0.0.1:40092",
+		"log.retention.minutes":     "100", "log.roll.hours": "24", "log.flush.interval.ms": "5000", "bogus.key": "1",
 	})
 	// A cluster with eligible leader replicas always has a cluster-wide min.insync.replicas.
 	before, err := c.Dynamic(map[string]string{"min.insync.replicas": "1"}, nil)
@@ -25,7 +29,9 @@ func kafkaNode(t testing.TB) (before, after *Config) {
 		t.Fatal(err)
 	}
 	after, err = before.Dynamic(
-		map[string]string{"min.insync.replicas": "1", "log.segment.bytes": "3000000", "log.retention.ms": "77000", "custom.key": "x"},
+		map[string]string{
+			"min.insync.replicas": "1", "log.segment.bytes": "3000000", "log.retention.ms": "77000", "custom.key": "x",
+		},
 		map[string]string{"message.max.bytes": "555555"})
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +43,12 @@ func kafkaNode(t testing.TB) (before, after *Config) {
 // Apache Kafka 4.4.0, except for intentional differences.
 func TestTopicEntriesAreThoseOfKafka(t *testing.T) {
 	before, after := kafkaNode(t)
-	t1 := map[string]string{"segment.bytes": " 2000000 ", "cleanup.policy": "compact, delete", "min.cleanable.dirty.ratio": "1", "internal.segment.bytes": "2000000"}
+	t1 := map[string]string{
+		"segment.bytes":             " 2000000 ",
+		"cleanup.policy":            "compact, delete",
+		"min.cleanable.dirty.ratio": "1",
+		"internal.segment.bytes":    "2000000",
+	}
 	t1after := map[string]string{"retention.ms": "999"}
 	for k, v := range t1 {
 		t1after[k] = v
@@ -126,18 +137,23 @@ func TestBrokerEntriesAreThoseOfKafka(t *testing.T) {
 	for _, want := range []string{
 		"D 1 bogus.key value=<null> src 4 ro true sens true type 0 [bogus.key  4]",
 		"D 1 custom.key value=<null> src 3 ro true sens true type 0 [custom.key  3]",
-		"D 1 log.flush.interval.ms value=5000 src 4 ro false sens false type 5 [log.flush.interval.ms 5000 4] [log.flush.scheduler.interval.ms 9223372036854775807 5]",
+		"D 1 log.flush.interval.ms value=5000 src 4 ro false sens false type 5 [log.flush.interval.ms 5000 4] " +
+			"[log.flush.scheduler.interval.ms 9223372036854775807 5]",
 		"D 1 min.insync.replicas value=1 src 3 ro false sens false type 3 [min.insync.replicas 1 3] [min.insync.replicas 1 5]",
 		"D 1 message.max.bytes value=555555 src 2 ro false sens false type 3 [message.max.bytes 555555 2] [message.max.bytes 1048588 5]",
 		"D 1 node.id value=1 src 4 ro true sens false type 3 [node.id 1 4]",
-		"D 1 log.segment.bytes value=3000000 src 3 ro false sens false type 3 [log.segment.bytes 3000000 3] [log.segment.bytes 1073741824 5]",
+		"D 1 log.segment.bytes value=3000000 src 3 ro false sens false type 3 [log.segment.bytes 3000000 3] " +
+			"[log.segment.bytes 1073741824 5]",
 		"D 1 log.dirs value=/d src 4 ro true sens false type 7 [log.dirs /d 4]",
-		"D 1 log.retention.ms value=77000 src 3 ro false sens false type 5 [log.retention.ms 77000 3] [log.retention.minutes 100 4] [log.retention.hours 168 5]",
+		"D 1 log.retention.ms value=77000 src 3 ro false sens false type 5 [log.retention.ms 77000 3] " +
+			"[log.retention.minutes 100 4] [log.retention.hours 168 5]",
 		"D 1 log.roll.hours value=24 src 4 ro true sens false type 3 [log.roll.hours 24 4] [log.roll.hours 168 5]",
 		"D 1 ssl.keystore.password value=<null> src 5 ro false sens true type 9",
 		"D 1 process.roles value=broker,controller src 4 ro true sens false type 7 [process.roles broker,controller 4]",
-		"D 1 controller.quorum.voters value=1@127.0.0.1:40092 src 4 ro true sens false type 7 [controller.quorum.voters 1@127.0.0.1:40092 4] [controller.quorum.voters  5]",
-		"D 1 log.cleaner.io.max.bytes.per.second value=1.7976931348623157E308 src 5 ro false sens false type 6 [log.cleaner.io.max.bytes.per.second 1.7976931348623157E308 5]",
+		"D 1 controller.quorum.voters value=1@127.0.0.1:40092 src 4 ro true sens false type 7 " +
+			"[controller.quorum.voters 1@127.0.0.1:40092 4] [controller.quorum.voters  5]",
+		"D 1 log.cleaner.io.max.bytes.per.second value=1.7976931348623157E308 src 5 ro false sens false type 6 " +
+			"[log.cleaner.io.max.bytes.per.second 1.7976931348623157E308 5]",
 	} {
 		name := strings.Fields(want)[2]
 		i := slices.IndexFunc(entries, func(e Entry) bool { return e.Name == name })
@@ -194,7 +210,8 @@ func TestPasswordsAreNeverShown(t *testing.T) {
 func TestDoublesAreWrittenAsJavaWritesThem(t *testing.T) {
 	plain := regexp.MustCompile(`^-?\d+\.\d+(E-?\d+)?$`)
 	for in, want := range map[string]string{
-		"1": "1.0", "0": "0.0", ".25": "0.25", "1e7": "1.0E7", "9999999": "9999999.0", "0.001": "0.001", "0.0001": "1.0E-4",
+		"1": "1.0", "0": "0.0", ".25": "0.25", "1e7": "1.0E7", "9999999": "9999999.0", "0.001": "0.001",
+		"0.0001":     "1.0E-4",
 		"12345678.5": "1.23456785E7", "1.7976931348623157E308": "1.7976931348623157E308", "-2e-9": "-2.0E-9",
 	} {
 		v, err := parseValue(Double, in)

@@ -52,7 +52,9 @@ const (
 // ReadEnvironment applies environ, a list of NAME=value, to the properties of a file. If file is
 // empty, it uses the server.properties that is mounted where the images expect one, if any. The
 // variables are not overridden by anything that is derived from them.
-func ReadEnvironment(environ []string, file map[string]string, readFile func(name string) ([]byte, error)) (*Environment, error) {
+func ReadEnvironment(
+	environ []string, file map[string]string, readFile func(name string) ([]byte, error),
+) (*Environment, error) {
 	r := &envReader{vars: parseVariables(environ), readFile: readFile}
 	r.Properties = make(map[string]string)
 	maps.Copy(r.Properties, file)
@@ -141,7 +143,8 @@ func (vars variables) properties(props map[string]string) (names []string) {
 // instead of the broker.
 func forTheImage(name string) bool {
 	switch name {
-	case "HOME", "VERSION", "DEBUG", "DATA_DIRS", "CLUSTER_ID", "CFG_CLUSTER_ID", "KRAFT_CLUSTER_ID", "INITIAL_CONTROLLERS":
+	case "HOME", "VERSION", "DEBUG", "DATA_DIRS", "CLUSTER_ID", "CFG_CLUSTER_ID", "KRAFT_CLUSTER_ID",
+		"INITIAL_CONTROLLERS":
 		return true
 	}
 	return strings.HasSuffix(name, "OPTS") || strings.HasPrefix(name, "JMX_") || strings.Contains(name, "LOG4J_")
@@ -201,7 +204,11 @@ func (r *envReader) apache() {
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+": with KAFKA_PROCESS_ROLES, variables are named as in the apache/kafka image, without CFG_")
+		r.Warnings = append(
+			r.Warnings,
+			"ignoring "+strings.Join(ignored, ", ")+
+				": with KAFKA_PROCESS_ROLES, variables are named as in the apache/kafka image, without CFG_",
+		)
 	}
 	if advertised := r.vars["KAFKA_ADVERTISED_LISTENERS"]; advertised != "" && r.Properties["listeners"] == "" {
 		r.Properties["listeners"] = onAllInterfaces(advertised)

@@ -44,7 +44,10 @@ func ParseProperties(text []byte) (map[string]string, error) {
 		if wide && strings.ContainsFunc(rawKey, func(r rune) bool { return r > 0xff }) {
 			// ASCII text appended to a UTF-16 file decodes as such a key. The key then contains the
 			// value, so the error does not quote it.
-			return nil, fmt.Errorf("properties: mixed encodings: the file starts as UTF-16, but line %d is not UTF-16; save the file as UTF-8", r.started)
+			return nil, fmt.Errorf(
+				"properties: mixed encodings: the file starts as UTF-16, but line %d is not UTF-16; save the file as UTF-8",
+				r.started,
+			)
 		}
 		key, err := unescape(rawKey)
 		if err != nil {

@@ -9,12 +9,16 @@ import (
 )
 
 func TestPropertiesFilesAreReadAsJavaReadsThem(t *testing.T) {
-	got, err := ParseProperties([]byte("# comment\n! another\n\na=1\nb : 2\nc 3\n  d\t=\t4  \ne=x\\\n   y\nf=\\u00e4\\n\ng=\nh\ni=a=b:c\nj\\ k=l\na=9\r\nm=${env:X}\n\\:n=\\\\\nö=ü"))
+	got, err := ParseProperties([]byte(
+		"# comment\n! another\n\na=1\nb : 2\nc 3\n  d\t=\t4  \ne=x\\\n   y\nf=\\u00e4\\n\ng=\nh\ni=a=b:c\nj\\ k=l\n" +
+			"a=9\r\nm=${env:X}\n\\:n=\\\\\nö=ü",
+	))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]string{
-		"a": "9", "b": "2", "c": "3", "d": "4  ", "e": "xy", "f": "ä\n", "g": "", "h": "", "i": "a=b:c", "j k": "l", "m": "${env:X}", ":n": `\`, "ö": "ü",
+		"a": "9", "b": "2", "c": "3", "d": "4  ", "e": "xy", "f": "ä\n", "g": "", "h": "", "i": "a=b:c", "j k": "l",
+		"m": "${env:X}", ":n": `\`, "ö": "ü",
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
@@ -50,7 +54,9 @@ func TestContinuedLinesAndOddities(t *testing.T) {
 }
 
 func TestBadEscapesAreErrorsThatNameTheLineAndNoValue(t *testing.T) {
-	for in, line := range map[string]string{"a=1\n\n#\nb=x\\\nhunter2\\u00zz": "line 4", "\\u12": "line 1", "a=hunter2\\ud83d\\u1": "line 1"} {
+	for in, line := range map[string]string{
+		"a=1\n\n#\nb=x\\\nhunter2\\u00zz": "line 4", "\\u12": "line 1", "a=hunter2\\ud83d\\u1": "line 1",
+	} {
 		_, err := ParseProperties([]byte(in))
 		if err == nil || !strings.Contains(err.Error(), line) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", in, err)
@@ -142,7 +148,11 @@ func TestPropertiesFilesInEveryEncoding(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
-	for _, in := range []string{"n=1\n" + utf16LE("password=hunter2\n"), utf16LE("n=1\n") + "password=hunter2\n", utf16LE("n=1\n") + "password=hunter22\n"} {
+	for _, in := range []string{
+		"n=1\n" + utf16LE("password=hunter2\n"),
+		utf16LE("n=1\n") + "password=hunter2\n",
+		utf16LE("n=1\n") + "password=hunter22\n",
+	} {
 		got, err := ParseProperties([]byte(in))
 		if err == nil || !strings.Contains(err.Error(), "line 2") || !strings.Contains(err.Error(), "UTF-16") {
 			t.Errorf("mixed encodings %q: %q, %v", in, got, err)

@@ -96,7 +96,9 @@ var groupFields = map[string]func(*Group, value){
 }
 
 // harmlessGroups lists the group configs that have no field.
-var harmlessGroups = []string{"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable"}
+var harmlessGroups = []string{
+	"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable",
+}
 
 func (v value) millis() time.Duration { return time.Duration(v.num) * time.Millisecond }
 
@@ -239,7 +241,9 @@ func LookupGroup(name string) (*Property, bool) {
 func GroupProperties() iter.Seq[*Property] { return slices.Values(groupTable().rows) }
 
 // isoDuration matches the ISO 8601 durations that java.time.Duration parses.
-var isoDuration = regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`)
+var isoDuration = regexp.MustCompile(
+	`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`,
+)
 
 // parseReset reads share.auto.offset.reset.
 func parseReset(s string) (OffsetReset, error) {
@@ -252,7 +256,9 @@ func parseReset(s string) (OffsetReset, error) {
 	text, ok := strings.CutPrefix(s, "by_duration:")
 	m := isoDuration.FindStringSubmatch(text)
 	if !ok || m == nil || strings.EqualFold(m[3], "T") || m[2]+m[4]+m[5]+m[6] == "" {
-		return OffsetReset{}, errors.New("must be earliest, latest, or by_duration: followed by a duration such as P1DT2H3M4.5S")
+		return OffsetReset{}, errors.New(
+			"must be earliest, latest, or by_duration: followed by a duration such as P1DT2H3M4.5S",
+		)
 	}
 	// Floating point cannot overflow, and the loss of precision matters only for unrealistically
 	// long durations.

@@ -8,16 +8,27 @@ import (
 )
 
 func TestGroupOverridesTakePrecedenceWithinBrokerBounds(t *testing.T) {
-	c := mustLoad(t, profile("group.consumer.session.timeout.ms", "50000", "group.streams.num.standby.replicas", "1", "group.share.max.delivery.count.limit", "8"))
+	c := mustLoad(
+		t,
+		profile("group.consumer.session.timeout.ms",
+			"50000", "group.streams.num.standby.replicas", "1", "group.share.max.delivery.count.limit", "8"),
+	)
 	base := c.Group(nil)
-	if base.Consumer != (GroupTimings{50 * time.Second, 5 * time.Second, time.Second}) || base.Streams.Standbys != 1 || base.Streams.Assignor != "sticky" || base.Share.DeliveryLimit != 5 || base.Share.RecordLock != 30*time.Second {
+	if base.Consumer != (GroupTimings{50 * time.Second, 5 * time.Second, time.Second}) || base.Streams.Standbys != 1 ||
+		base.Streams.Assignor != "sticky" || base.Share.DeliveryLimit != 5 || base.Share.RecordLock != 30*time.Second {
 		t.Errorf("%+v", base)
 	}
 	got := c.Group(map[string]string{
-		"consumer.session.timeout.ms": "55000", "consumer.heartbeat.interval.ms": "99999999", "share.delivery.count.limit": "9",
-		"share.auto.offset.reset": "by_duration:P1DT2H3M4.5S", "share.isolation.level": "read_committed", "no.such": "1", "streams.num.standby.replicas": "x",
+		"consumer.session.timeout.ms":    "55000",
+		"consumer.heartbeat.interval.ms": "99999999",
+		"share.delivery.count.limit":     "9",
+		"share.auto.offset.reset":        "by_duration:P1DT2H3M4.5S",
+		"share.isolation.level":          "read_committed",
+		"no.such":                        "1",
+		"streams.num.standby.replicas":   "x",
 	})
-	if got.Consumer != (GroupTimings{55 * time.Second, 15 * time.Second, time.Second}) || got.Share.DeliveryLimit != 8 || !got.Share.ReadCommitted || got.Streams.Standbys != 1 {
+	if got.Consumer != (GroupTimings{55 * time.Second, 15 * time.Second, time.Second}) ||
+		got.Share.DeliveryLimit != 8 || !got.Share.ReadCommitted || got.Streams.Standbys != 1 {
 		t.Errorf("%+v", got)
 	}
 	want := (OffsetReset{ByTime: true, Back: 26*time.Hour + 3*time.Minute + 4500*time.Millisecond})
@@ -99,11 +110,16 @@ func TestValidateGroupMatchesKafka(t *testing.T) {
 }
 
 func TestGroupEntriesNameTheirOrigins(t *testing.T) {
-	c, err := mustLoad(t, profile("group.consumer.session.timeout.ms", "50000")).Dynamic(nil, map[string]string{"group.consumer.assignment.interval.ms": "2000"})
+	c, err := mustLoad(t, profile("group.consumer.session.timeout.ms", "50000")).
+		Dynamic(nil, map[string]string{"group.consumer.assignment.interval.ms": "2000"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	entries := c.GroupEntries(map[string]string{"consumer.session.timeout.ms": "51000", "consumer.assignor.offload.enable": "false", "streams.assignor.name": "sticky"})
+	entries := c.GroupEntries(map[string]string{
+		"consumer.session.timeout.ms":      "51000",
+		"consumer.assignor.offload.enable": "false",
+		"streams.assignor.name":            "sticky",
+	})
 	if len(entries) != 22 {
 		t.Errorf("%d entries", len(entries))
 	}
@@ -111,9 +127,16 @@ func TestGroupEntriesNameTheirOrigins(t *testing.T) {
 		var want []Synonym
 		switch e.Name {
 		case "consumer.session.timeout.ms":
-			want = []Synonym{{"consumer.session.timeout.ms", "51000", false, SourceGroup}, {"group.consumer.session.timeout.ms", "50000", false, SourceStatic}, {"group.consumer.session.timeout.ms", "45000", false, SourceDefault}}
+			want = []Synonym{
+				{"consumer.session.timeout.ms", "51000", false, SourceGroup},
+				{"group.consumer.session.timeout.ms", "50000", false, SourceStatic},
+				{"group.consumer.session.timeout.ms", "45000", false, SourceDefault},
+			}
 		case "consumer.assignment.interval.ms":
-			want = []Synonym{{"group.consumer.assignment.interval.ms", "2000", false, SourceBroker}, {"group.consumer.assignment.interval.ms", "1000", false, SourceDefault}}
+			want = []Synonym{
+				{"group.consumer.assignment.interval.ms", "2000", false, SourceBroker},
+				{"group.consumer.assignment.interval.ms", "1000", false, SourceDefault},
+			}
 		case "share.isolation.level":
 			want = []Synonym{{"share.isolation.level", "read_uncommitted", false, SourceDefault}}
 		default:
@@ -165,12 +188,27 @@ func TestErrorsUseKafkasMessages(t *testing.T) {
 		err  error
 		want string
 	}{
-		{ValidateTopic("min.cleanable.dirty.ratio", "1.1"), "Invalid value 1.1 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"},
-		{ValidateTopic("min.cleanable.dirty.ratio", "-0.5"), "Invalid value -0.5 for configuration min.cleanable.dirty.ratio: Value must be at least 0"},
+		{
+			ValidateTopic("min.cleanable.dirty.ratio", "1.1"),
+			"Invalid value 1.1 for configuration min.cleanable.dirty.ratio: Value must be no more than 1",
+		},
+		{
+			ValidateTopic("min.cleanable.dirty.ratio", "-0.5"),
+			"Invalid value -0.5 for configuration min.cleanable.dirty.ratio: Value must be at least 0",
+		},
 		{ValidateTopic("segment.ms", "0"), "Invalid value 0 for configuration segment.ms: Value must be at least 1"},
-		{ValidateTopic("compression.type", "zip"), "Invalid value zip for configuration compression.type: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer"},
-		{c.ValidateGroup("consumer.session.timeout.ms", "5"), "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."},
-		{ValidateTopic("cleanup.policy", "remove"), "Invalid value remove for configuration cleanup.policy: String must be one of: compact, delete"},
+		{
+			ValidateTopic("compression.type", "zip"),
+			"Invalid value zip for configuration compression.type: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer",
+		},
+		{
+			c.ValidateGroup("consumer.session.timeout.ms", "5"),
+			"consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.",
+		},
+		{
+			ValidateTopic("cleanup.policy", "remove"),
+			"Invalid value remove for configuration cleanup.policy: String must be one of: compact, delete",
+		},
 	} {
 		var bad *ValueError
 		if !errors.As(x.err, &bad) {

@@ -51,14 +51,20 @@ func (t *jaasText) module() (*LoginModule, error) {
 	m.Class = t.word()
 	switch flag := t.word(); {
 	case m.Class == "" || flag == "":
-		return nil, fmt.Errorf("%w: it must start with a class name and one of required, requisite, sufficient, optional", ErrJAAS)
-	case !strings.EqualFold(flag, "required") && !strings.EqualFold(flag, "requisite") && !strings.EqualFold(flag, "sufficient") && !strings.EqualFold(flag, "optional"):
-		return nil, fmt.Errorf("%w: the class name must be followed by one of required, requisite, sufficient, optional", ErrJAAS)
+		return nil, fmt.Errorf(
+			"%w: it must start with a class name and one of required, requisite, sufficient, optional", ErrJAAS,
+		)
+	case !strings.EqualFold(flag, "required") && !strings.EqualFold(flag, "requisite") &&
+		!strings.EqualFold(flag, "sufficient") && !strings.EqualFold(flag, "optional"):
+		return nil, fmt.Errorf(
+			"%w: the class name must be followed by one of required, requisite, sufficient, optional", ErrJAAS,
+		)
 	}
 	for !t.symbol(';') {
 		key, _ := t.value() // a name such as "user_a@b" is quoted
 		if key == "" || !t.symbol('=') {
-			return nil, fmt.Errorf("%w: option %d is not name=value, or the ; at the end is missing", ErrJAAS, len(m.Options)+1)
+			return nil, fmt.Errorf("%w: option %d is not name=value, or the ; at the end is missing",
+				ErrJAAS, len(m.Options)+1)
 		}
 		value, ok := t.value()
 		if !ok {

@@ -117,13 +117,15 @@ func (j JVM) whyNoLogin(listener, mechanism string) string {
 	case j.jaasErr != nil:
 		return "cannot use the " + j.jaasErr.Error()
 	case len(section) == 0:
-		return fmt.Sprintf("the JAAS file %s has no section KafkaServer or %s.KafkaServer", j.JAASFile(), strings.ToLower(listener))
+		return fmt.Sprintf("the JAAS file %s has no section KafkaServer or %s.KafkaServer",
+			j.JAASFile(), strings.ToLower(listener))
 	}
 	var classes []string
 	for _, m := range section {
 		classes = append(classes, m.Class)
 	}
-	return fmt.Sprintf("the JAAS file %s has no %s, only %s; other Java login modules cannot be loaded", j.JAASFile(), loginClasses[mechanism], strings.Join(classes, ", "))
+	return fmt.Sprintf("the JAAS file %s has no %s, only %s; other Java login modules cannot be loaded",
+		j.JAASFile(), loginClasses[mechanism], strings.Join(classes, ", "))
 }
 
 // parseJAASFile parses the sections of a JAAS file:

@@ -109,7 +109,9 @@ func (c *Config) MetadataLogDir() string {
 }
 
 func (c *Config) isControllerName(name string) bool {
-	return slices.ContainsFunc(c.List(ControllerListenerNames), func(n string) bool { return strings.ToUpper(n) == name })
+	return slices.ContainsFunc(c.List(ControllerListenerNames), func(n string) bool {
+		return strings.ToUpper(n) == name
+	})
 }
 
 // parseListener reads NAME://host:port.

@@ -8,19 +8,25 @@ import (
 // removed maps the properties that Kafka has removed to advice for the user. A key that ends in a
 // dot is a prefix. Kafka 4 ignores these properties, so they only cause a warning.
 var removed = map[string]string{
-	"zookeeper.":                              "ZooKeeper mode was removed in Kafka 4.0, and controllers store the metadata instead; remove this property and set process.roles, controller.listener.names and, for more than one controller, controller.quorum.bootstrap.servers",
-	"control.plane.listener.name":             "removed in Kafka 4.0: controller traffic uses the listeners in controller.listener.names",
-	"inter.broker.protocol.version":           "removed in Kafka 4.0 in favour of the metadata.version feature; remove this property",
-	"log.message.format.version":              "removed in Kafka 4.0: batches are always written in message format v2; remove this property",
-	"log.message.timestamp.difference.max.ms": "removed in Kafka 4.0: set log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms instead",
-	"offsets.commit.required.acks":            "removed in Kafka 4.0: offset commits always wait for all in-sync replicas; remove this property",
-	"delegation.token.master.key":             "removed in Kafka 4.0: set delegation.token.secret.key instead",
-	"password.encoder.":                       "removed in Kafka 4.0: it encrypted values in ZooKeeper; remove this property",
-	"reserved.broker.max.id":                  "removed in Kafka 4.0: broker IDs are never generated; remove this property",
-	"broker.id.generation.enable":             "removed in Kafka 4.0: set node.id instead",
-	"leader.imbalance.per.broker.percentage":  "removed in Kafka 4.0: leaders are rebalanced regardless of the imbalance ratio; remove this property",
-	"group.coordinator.new.enable":            "removed in Kafka 4.0: there is only one group coordinator; set group.coordinator.rebalance.protocols instead",
-	"auto.include.jmx.reporter":               "removed in Kafka 4.0: set metric.reporters instead",
+	"zookeeper.": "ZooKeeper mode was removed in Kafka 4.0, " +
+		"and controllers store the metadata instead; remove this property and set process.roles, " +
+		"controller.listener.names and, for more than one controller, controller.quorum.bootstrap.servers",
+	"control.plane.listener.name":   "removed in Kafka 4.0: controller traffic uses the listeners in controller.listener.names",
+	"inter.broker.protocol.version": "removed in Kafka 4.0 in favour of the metadata.version feature; remove this property",
+	"log.message.format.version":    "removed in Kafka 4.0: batches are always written in message format v2; remove this property",
+	"log.message.timestamp.difference.max.ms": "removed in Kafka 4.0: set log.message.timestamp.before.max.ms and " +
+		"log.message.timestamp.after.max.ms instead",
+	"offsets.commit.required.acks": "removed in Kafka 4.0: offset commits always wait for all in-sync " +
+		"replicas; remove this property",
+	"delegation.token.master.key": "removed in Kafka 4.0: set delegation.token.secret.key instead",
+	"password.encoder.":           "removed in Kafka 4.0: it encrypted values in ZooKeeper; remove this property",
+	"reserved.broker.max.id":      "removed in Kafka 4.0: broker IDs are never generated; remove this property",
+	"broker.id.generation.enable": "removed in Kafka 4.0: set node.id instead",
+	"leader.imbalance.per.broker.percentage": "removed in Kafka 4.0: leaders are rebalanced regardless of the " +
+		"imbalance ratio; remove this property",
+	"group.coordinator.new.enable": "removed in Kafka 4.0: there is only one group coordinator; " +
+		"set group.coordinator.rebalance.protocols instead",
+	"auto.include.jmx.reporter": "removed in Kafka 4.0: set metric.reporters instead",
 }
 
 // keys checks the keys that are not in the table. Kafka ignores them, so they cause only a warning,
@@ -44,8 +50,13 @@ func (l *loader) keys() {
 				val = "[hidden]"
 			}
 			l.fail(key, val, "unknown property%s", suggest(key, brokerTable()))
-		case strings.HasPrefix(key, "ssl.") && (strings.HasSuffix(key, ".filename") || strings.HasSuffix(key, ".credentials")):
-			l.warn(key, "ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir, false)
+		case strings.HasPrefix(key, "ssl.") &&
+			(strings.HasSuffix(key, ".filename") || strings.HasSuffix(key, ".credentials")):
+			l.warn(
+				key,
+				"ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir,
+				false,
+			)
 		case key == "sasl.mechanism", key == "security.protocol", key == "bootstrap.servers":
 			l.warn(key, "ignored: this is a client property", false)
 		default:
@@ -104,14 +115,21 @@ func (l *loader) listenerOverride(key, val string) {
 	}
 	switch {
 	case !known && (o.listener == "SASL" || o.listener == "PLAINTEXT") && !misspelt:
-		ignore("unknown property " + o.property + "; in an environment variable, write an underscore in a listener's name as __")
+		ignore(
+			"unknown property " + o.property +
+				"; in an environment variable, write an underscore in a listener's name as __",
+		)
 	case !known && !misspelt:
 		ignore("unknown property " + o.property + suggest(o.property, brokerTable()))
 	case known && p.Status != Harmless && !overridable(p):
 		ignore(o.property + " cannot be set for a single listener")
 	case o.property == string(SASLJAASConfig) && o.mechanism == "":
-		ignore("the name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) + ".plain.sasl.jaas.config")
-	case o.property == "sasl.login.callback.handler.class" && strings.Replace(strings.TrimSpace(val), ".secured.", ".", 1) == tokenLoginHandler:
+		ignore(
+			"the name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) +
+				".plain.sasl.jaas.config",
+		)
+	case o.property == "sasl.login.callback.handler.class" &&
+		strings.Replace(strings.TrimSpace(val), ".secured.", ".", 1) == tokenLoginHandler:
 		l.warn(key, "has no effect: nodes do not authenticate to each other with OAUTHBEARER", true)
 	default:
 		if note, err := checkOverride(key, val); err != nil {

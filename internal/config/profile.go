@@ -52,7 +52,8 @@ func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
 // mention controllers, as a compose file for a single node may.
 func AddController(props map[string]string) {
 	listeners := props["listeners"]
-	if listeners == "" || props["process.roles"] != "" || props["controller.listener.names"] != "" || strings.Contains(strings.ToUpper(listeners), "CONTROLLER://") {
+	if listeners == "" || props["process.roles"] != "" || props["controller.listener.names"] != "" ||
+		strings.Contains(strings.ToUpper(listeners), "CONTROLLER://") {
 		return
 	}
 	port := 9093

@@ -21,7 +21,17 @@ const (
 	Password Type = 9
 )
 
-var typeNames = [...]string{Boolean: "bool", String: "string", Int: "int", Short: "short", Long: "long", Double: "double", List: "list", Class: "class", Password: "password"}
+var typeNames = [...]string{
+	Boolean:  "bool",
+	String:   "string",
+	Int:      "int",
+	Short:    "short",
+	Long:     "long",
+	Double:   "double",
+	List:     "list",
+	Class:    "class",
+	Password: "password",
+}
 
 // String returns the type's name in the tables.
 func (t Type) String() string {

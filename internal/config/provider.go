@@ -91,7 +91,11 @@ func newProvider(name string, props map[string]string, from Sources) (*provider,
 	switch p.class {
 	case envProvider, fileProvider, dirProvider:
 	default:
-		return nil, &ValueError{Key: prefix + "class", Value: p.class, Want: fmt.Sprintf("must be one of: %s, %s, %s", envProvider, fileProvider, dirProvider)}
+		return nil, &ValueError{
+			Key:   prefix + "class",
+			Value: p.class,
+			Want:  fmt.Sprintf("must be one of: %s, %s, %s", envProvider, fileProvider, dirProvider),
+		}
 	}
 	if text := props[prefix+"param.allowlist.pattern"]; text != "" {
 		re, err := regexp.Compile("^(?:" + text + ")$")

@@ -15,7 +15,9 @@ var testSources = Sources{
 		return v, ok
 	},
 	ReadFile: func(name string) ([]byte, error) {
-		b, ok := map[string]string{"/etc/kafka/secrets": "user=alice\npassword=p:w=1\n", "/run/secrets/pin": "1234", "/bad": "a=\\u00zz"}[name]
+		b, ok := map[string]string{
+			"/etc/kafka/secrets": "user=alice\npassword=p:w=1\n", "/run/secrets/pin": "1234", "/bad": "a=\\u00zz",
+		}[name]
 		if !ok {
 			return nil, fs.ErrNotExist
 		}
@@ -69,9 +71,21 @@ func TestUnresolvableReferencesAreErrorsWithoutSecrets(t *testing.T) {
 		{"${file:/nosuch:x}", "", "not exist"},
 		{"${file:/bad:x}", "", "not a properties file"},
 		{"${directory:/run/secrets:../secrets/pin}", "", "invalid file name"},
-		{"${env:SECRET}", "config.providers.env.param.allowlist.pattern=ZO.*", "not allowed by config.providers.env.param.allowlist.pattern"},
-		{"${file:/etc/kafka/secrets:user}", "config.providers.file.param.allowed.paths=/etc/other,/etc/kaf", "not allowed by config.providers.file.param.allowed.paths"},
-		{"${file:/etc/kafka/../kafka/secrets:user}", "config.providers.file.param.allowed.paths=/run", "not allowed by config.providers.file.param.allowed.paths"},
+		{
+			"${env:SECRET}",
+			"config.providers.env.param.allowlist.pattern=ZO.*",
+			"not allowed by config.providers.env.param.allowlist.pattern",
+		},
+		{
+			"${file:/etc/kafka/secrets:user}",
+			"config.providers.file.param.allowed.paths=/etc/other,/etc/kaf",
+			"not allowed by config.providers.file.param.allowed.paths",
+		},
+		{
+			"${file:/etc/kafka/../kafka/secrets:user}",
+			"config.providers.file.param.allowed.paths=/run",
+			"not allowed by config.providers.file.param.allowed.paths",
+		},
 		{"x", "config.providers.file.param.allowed.paths=relative", "paths must be absolute"},
 		{"x", "config.providers.env.param.allowlist.pattern=(", "missing closing"},
 		{"x", "config.providers.env.class=my.Vault", "must be one of: " + envProvider},
@@ -85,7 +99,11 @@ func TestUnresolvableReferencesAreErrorsWithoutSecrets(t *testing.T) {
 			t.Errorf("%s %s: %v, want %q", c.ref, c.more, err, c.want)
 		}
 	}
-	props := map[string]string{"config.providers": "file", "config.providers.file.param.allowed.paths": "/etc/kafka", "broker.rack": "${file:/etc/kafka/secrets:user}"}
+	props := map[string]string{
+		"config.providers":                          "file",
+		"config.providers.file.param.allowed.paths": "/etc/kafka",
+		"broker.rack":                               "${file:/etc/kafka/secrets:user}",
+	}
 	if got, err := Resolve(props, testSources); err != nil || got["broker.rack"] != "alice" {
 		t.Errorf("an allowed path: %v %v", got, err)
 	}

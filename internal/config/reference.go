@@ -22,7 +22,11 @@ func HasReference(value string) bool { return reference.MatchString(value) }
 // readByController lists the dynamic broker configs that the controller reads from the metadata
 // itself. It resolves no references, so these cannot have any.
 var readByController = []string{
-	"min.insync.replicas", "unclean.leader.election.enable", "ottla.rebalance.enable", "ottla.rebalance.parallel", "ottla.rebalance.task",
+	"min.insync.replicas",
+	"unclean.leader.election.enable",
+	"ottla.rebalance.enable",
+	"ottla.rebalance.parallel",
+	"ottla.rebalance.task",
 }
 
 // deferred reports whether a dynamic value can be checked only after the broker has resolved it.
@@ -78,7 +82,10 @@ func resolveDeclared(text string, providers map[string]*provider) (string, error
 }
 
 func undeclared(name string) error {
-	return fmt.Errorf("config provider %q is not declared in config.providers of the broker's properties file; add it there and restart the broker", name)
+	return fmt.Errorf(
+		"config provider %q is not declared in config.providers of the broker's properties file; add it there and restart the broker",
+		name,
+	)
 }
 
 // checkProviders validates config.providers when it is set dynamically. Kafka requires that

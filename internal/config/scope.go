@@ -52,7 +52,8 @@ func overridable(p *Property) bool {
 	case string(ConnectionsMaxReauthMs), string(MaxConnections), string(MaxConnectionCreationRate):
 		return true
 	}
-	return strings.HasPrefix(p.Name, "ssl.") || strings.HasPrefix(p.Name, "sasl.") || p.Name == "principal.builder.class"
+	return strings.HasPrefix(p.Name, "ssl.") || strings.HasPrefix(p.Name, "sasl.") ||
+		p.Name == "principal.builder.class"
 }
 
 // For returns the configuration for one listener and, unless mechanism is "", one SASL mechanism on
@@ -142,11 +143,19 @@ func checkOverride(key, val string) (note bool, err error) {
 	p, known := Lookup(o.property)
 	switch {
 	case !known:
-		return false, &ValueError{Key: key, Value: "[hidden]", Want: o.property + " is an unknown property" + suggest(o.property, brokerTable())}
+		return false, &ValueError{
+			Key:   key,
+			Value: "[hidden]",
+			Want:  o.property + " is an unknown property" + suggest(o.property, brokerTable()),
+		}
 	case p.Status == Harmless:
 		return true, nil
 	case !overridable(p):
-		return false, &ValueError{Key: key, Value: "[hidden]", Want: o.property + " cannot be set for a single listener; remove the listener prefix or the property"}
+		return false, &ValueError{
+			Key:   key,
+			Value: "[hidden]",
+			Want:  o.property + " cannot be set for a single listener; remove the listener prefix or the property",
+		}
 	}
 	v, err := p.parse(val)
 	if err != nil {
@@ -157,7 +166,12 @@ func checkOverride(key, val string) (note bool, err error) {
 		return false, &ValueError{Key: key, Value: p.shown(val), Want: "rejected: " + p.Why}
 	case p.Name == string(SASLJAASConfig):
 		if o.mechanism == "" {
-			return false, &ValueError{Key: key, Value: p.shown(val), Want: "the property name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) + ".plain.sasl.jaas.config"}
+			return false, &ValueError{
+				Key:   key,
+				Value: p.shown(val),
+				Want: "the property name must include a SASL mechanism, as in listener.name." +
+					strings.ToLower(o.listener) + ".plain.sasl.jaas.config",
+			}
 		}
 		if _, err := ParseJAAS(val); err != nil {
 			return false, &ValueError{Key: key, Value: p.shown(val), Want: err.Error()}

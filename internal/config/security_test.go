@@ -14,9 +14,13 @@ const plainModule = "org.apache.kafka.common.security.plain.PlainLoginModule"
 // controllers.
 func secured(protocol string, more ...string) map[string]string {
 	props := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
+		"process.roles":                  "broker,controller",
+		"node.id":                        "1",
+		"log.dirs":                       "/d",
+		"controller.listener.names":      "CONTROLLER",
 		"listeners":                      "CLIENTS://localhost:9092,CONTROLLER://localhost:9093",
-		"listener.security.protocol.map": "CLIENTS:" + protocol + ",CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "CLIENTS",
+		"listener.security.protocol.map": "CLIENTS:" + protocol + ",CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name":     "CLIENTS",
 	}
 	for i := 0; i < len(more); i += 2 {
 		props[more[i]] = more[i+1]
@@ -35,33 +39,180 @@ func TestListenersThatCannotBeSecuredStopTheStart(t *testing.T) {
 	}{
 		{"a keystore", "SSL", []string{"ssl.keystore.location", "/k"}, ""},
 		{"no keystore", "SSL", nil, "needs a key and a certificate"},
-		{"another listener's keystore", "SSL", []string{"listener.name.controller.ssl.keystore.location", "/k"}, "needs a key and a certificate"},
+		{
+			"another listener's keystore",
+			"SSL",
+			[]string{"listener.name.controller.ssl.keystore.location", "/k"},
+			"needs a key and a certificate",
+		},
 		{"its own keystore", "SSL", []string{"listener.name.clients.ssl.keystore.location", "/k"}, ""},
-		{"a key in a property", "SSL", []string{"ssl.keystore.type", "PEM", "ssl.keystore.key", "k", "ssl.keystore.certificate.chain", "c"}, ""},
-		{"a key without PEM", "SSL", []string{"ssl.keystore.key", "k", "ssl.keystore.certificate.chain", "c"}, "must be PEM"},
-		{"a key without a chain", "SSL", []string{"ssl.keystore.type", "PEM", "ssl.keystore.key", "hunter2"}, "together"},
-		{"a key and a file", "SSL", []string{"ssl.keystore.location", "/k", "ssl.keystore.key", "hunter2", "ssl.keystore.certificate.chain", "c"}, "cannot use both"},
-		{"client certificates without trust", "SSL", []string{"ssl.keystore.location", "/k", "ssl.client.auth", "required"}, "to verify client certificates"},
-		{"client certificates", "SSL", []string{"ssl.keystore.location", "/k", "ssl.client.auth", "required", "ssl.truststore.location", "/t"}, ""},
+		{
+			"a key in a property",
+			"SSL",
+			[]string{"ssl.keystore.type", "PEM", "ssl.keystore.key", "k", "ssl.keystore.certificate.chain", "c"},
+			"",
+		},
+		{
+			"a key without PEM",
+			"SSL",
+			[]string{"ssl.keystore.key", "k", "ssl.keystore.certificate.chain", "c"},
+			"must be PEM",
+		},
+		{
+			"a key without a chain",
+			"SSL",
+			[]string{"ssl.keystore.type", "PEM", "ssl.keystore.key", "hunter2"},
+			"together",
+		},
+		{
+			"a key and a file",
+			"SSL",
+			[]string{
+				"ssl.keystore.location", "/k", "ssl.keystore.key", "hunter2", "ssl.keystore.certificate.chain", "c",
+			},
+			"cannot use both",
+		},
+		{
+			"client certificates without trust",
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "ssl.client.auth", "required"},
+			"to verify client certificates",
+		},
+		{
+			"client certificates",
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "ssl.client.auth", "required", "ssl.truststore.location", "/t"},
+			"",
+		},
 		{"an old TLS", "SSL", []string{"ssl.keystore.location", "/k", "ssl.enabled.protocols", "TLSv1.1"}, "TLSv1.2"},
-		{"a misspelt listener", "SSL", []string{"ssl.keystore.location", "/k", "listener.name.clinets.ssl.client.auth", "required"}, "unknown listener CLINETS"},
-		{"a misspelt property", "SSL", []string{"ssl.keystore.location", "/k", "listener.name.clients.ssl.client.auht", "required"}, "did you mean ssl.client.auth?"},
+		{
+			"a misspelt listener",
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "listener.name.clinets.ssl.client.auth", "required"},
+			"unknown listener CLINETS",
+		},
+		{
+			"a misspelt property",
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "listener.name.clients.ssl.client.auht", "required"},
+			"did you mean ssl.client.auth?",
+		},
 		{"PLAIN", "SASL_PLAINTEXT", plain, ""},
 		{"PLAIN without users", "SASL_PLAINTEXT", plain[:4], "must be set to define the PLAIN users"},
 		{"no mechanism", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", ""), "needs one of PLAIN"},
-		{"Kerberos", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "PLAIN,GSSAPI"), "gssapi.sasl.jaas.config=: must be set"},
-		{"brokers with another mechanism", "SASL_PLAINTEXT", append(plain, "sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"), "must be one of the sasl.enabled.mechanisms"},
-		{"brokers with a token", "SASL_PLAINTEXT", append(plain, "sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"), "for authentication between nodes"},
-		{"brokers without a login", "SASL_PLAINTEXT", append(plain, jaas, plainModule+` required user_admin="hunter2";`), "needs username and password"},
-		{"a login that is none", "SASL_PLAINTEXT", append(plain, jaas, plainModule+` required username="hunter2`), "invalid JAAS configuration"},
-		{"another mechanism's login", "SASL_PLAINTEXT", append(plain, jaas, strings.Replace(login, "plain.Plain", "scram.Scram", 1)), "the login module for PLAIN must be"},
-		{"a handler", "SASL_PLAINTEXT", append(plain, "sasl.server.callback.handler.class", "x.Y"), "Java classes cannot be loaded"},
-		{"tokens", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url", "https://i/keys", "sasl.oauthbearer.expected.issuer", "i", "sasl.oauthbearer.expected.audience", "kafka"), ""},
-		{"tokens with Kafka's handler", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url", "https://i/keys", "sasl.oauthbearer.expected.issuer", "i", "sasl.oauthbearer.allow.unverified.audience", "true", "listener.name.clients.oauthbearer.sasl.server.callback.handler.class", tokenHandler), ""},
-		{"unsigned tokens", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "OAUTHBEARER"), "unsigned tokens are not accepted"},
-		{"tokens of anyone", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url", "https://i/keys", "sasl.oauthbearer.expected.audience", "kafka"), "set the expected issuer"},
-		{"tokens for anyone", "SASL_PLAINTEXT", append(plain, "sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url", "https://i/keys", "sasl.oauthbearer.expected.issuer", "i"), "set the expected audience"},
-		{"controllers that ask for a login", "PLAINTEXT", []string{"listener.security.protocol.map", "CLIENTS:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.enabled.mechanisms", "SCRAM-SHA-512", "sasl.mechanism.controller.protocol", "SCRAM-SHA-512"}, "listener.name.controller.scram-sha-512.sasl.jaas.config=: must be set to define this node's credentials"},
+		{
+			"Kerberos",
+			"SASL_PLAINTEXT",
+			append(plain, "sasl.enabled.mechanisms", "PLAIN,GSSAPI"),
+			"gssapi.sasl.jaas.config=: must be set",
+		},
+		{
+			"brokers with another mechanism",
+			"SASL_PLAINTEXT",
+			append(plain, "sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"),
+			"must be one of the sasl.enabled.mechanisms",
+		},
+		{
+			"brokers with a token",
+			"SASL_PLAINTEXT",
+			append(plain, "sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
+			"for authentication between nodes",
+		},
+		{
+			"brokers without a login",
+			"SASL_PLAINTEXT",
+			append(plain, jaas, plainModule+` required user_admin="hunter2";`),
+			"needs username and password",
+		},
+		{
+			"a login that is none",
+			"SASL_PLAINTEXT",
+			append(plain, jaas, plainModule+` required username="hunter2`),
+			"invalid JAAS configuration",
+		},
+		{
+			"another mechanism's login",
+			"SASL_PLAINTEXT",
+			append(plain, jaas, strings.Replace(login, "plain.Plain", "scram.Scram", 1)),
+			"the login module for PLAIN must be",
+		},
+		{
+			"a handler",
+			"SASL_PLAINTEXT",
+			append(plain, "sasl.server.callback.handler.class", "x.Y"),
+			"Java classes cannot be loaded",
+		},
+		{
+			"tokens",
+			"SASL_PLAINTEXT",
+			append(
+				plain,
+				"sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER",
+				"sasl.oauthbearer.jwks.endpoint.url", "https://i/keys",
+				"sasl.oauthbearer.expected.issuer", "i",
+				"sasl.oauthbearer.expected.audience", "kafka",
+			),
+			"",
+		},
+		{
+			"tokens with Kafka's handler",
+			"SASL_PLAINTEXT",
+			append(
+				plain,
+				"sasl.enabled.mechanisms",
+				"PLAIN,OAUTHBEARER",
+				"sasl.oauthbearer.jwks.endpoint.url",
+				"https://i/keys",
+				"sasl.oauthbearer.expected.issuer",
+				"i",
+				"sasl.oauthbearer.allow.unverified.audience",
+				"true",
+				"listener.name.clients.oauthbearer.sasl.server.callback.handler.class",
+				tokenHandler,
+			),
+			"",
+		},
+		{
+			"unsigned tokens",
+			"SASL_PLAINTEXT",
+			append(plain, "sasl.enabled.mechanisms", "OAUTHBEARER"),
+			"unsigned tokens are not accepted",
+		},
+		{
+			"tokens of anyone",
+			"SASL_PLAINTEXT",
+			append(
+				plain,
+				"sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER",
+				"sasl.oauthbearer.jwks.endpoint.url", "https://i/keys",
+				"sasl.oauthbearer.expected.audience", "kafka",
+			),
+			"set the expected issuer",
+		},
+		{
+			"tokens for anyone",
+			"SASL_PLAINTEXT",
+			append(
+				plain,
+				"sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER",
+				"sasl.oauthbearer.jwks.endpoint.url", "https://i/keys",
+				"sasl.oauthbearer.expected.issuer", "i",
+			),
+			"set the expected audience",
+		},
+		{
+			"controllers that ask for a login",
+			"PLAINTEXT",
+			[]string{
+				"listener.security.protocol.map",
+				"CLIENTS:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+				"sasl.enabled.mechanisms",
+				"SCRAM-SHA-512",
+				"sasl.mechanism.controller.protocol",
+				"SCRAM-SHA-512",
+			},
+			"listener.name.controller.scram-sha-512.sasl.jaas.config=: must be set to define this node's credentials",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, warnings, err := Load(secured(c.protocol, c.more...))
@@ -81,8 +232,12 @@ func TestListenersThatCannotBeSecuredStopTheStart(t *testing.T) {
 }
 
 func TestAListenerHasValuesOfItsOwn(t *testing.T) {
-	props := secured("SSL", "ssl.keystore.location", "/all", "listener.name.clients.ssl.keystore.location", "/clients", "ssl.client.auth", "none",
-		"listener.name.clients.scram-sha-256.connections.max.reauth.ms", "7", "listener.name.clients.connections.max.reauth.ms", "8")
+	props := secured(
+		"SSL", "ssl.keystore.location", "/all", "listener.name.clients.ssl.keystore.location", "/clients",
+		"ssl.client.auth", "none",
+		"listener.name.clients.scram-sha-256.connections.max.reauth.ms", "7",
+		"listener.name.clients.connections.max.reauth.ms", "8",
+	)
 	c := mustLoad(t, props)
 	for listener, want := range map[string]string{"CLIENTS": "/clients", "CONTROLLER": "/all", "": "/all"} {
 		if got := c.For(listener, "").String(SSLKeystoreLocation); got != want {
@@ -94,7 +249,9 @@ func TestAListenerHasValuesOfItsOwn(t *testing.T) {
 			t.Errorf("mechanism %q: %d, want %d", m, got, want)
 		}
 	}
-	now, err := c.Dynamic(nil, map[string]string{"listener.name.clients.ssl.keystore.location": "/new", "ssl.keystore.location": "/other"})
+	now, err := c.Dynamic(nil, map[string]string{
+		"listener.name.clients.ssl.keystore.location": "/new", "ssl.keystore.location": "/other",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,9 +265,20 @@ func TestAListenerHasValuesOfItsOwn(t *testing.T) {
 
 // As in Kafka, ssl.client.auth without a listener prefix applies only to listeners without SASL.
 func TestSASLListenerIgnoresUnprefixedClientAuth(t *testing.T) {
-	props := secured("SASL_SSL", "ssl.keystore.location", "/k", "ssl.truststore.location", "/t", "sasl.enabled.mechanisms", "PLAIN",
-		"sasl.mechanism.inter.broker.protocol", "PLAIN", "listener.name.clients.plain.sasl.jaas.config", plainModule+` required username="a" password="b" user_a="b";`)
-	for _, c := range [][3]string{{"required", "", "none"}, {"required", "requested", "requested"}, {"none", "required", "required"}, {"required", "none", "none"}} {
+	props := secured(
+		"SASL_SSL",
+		"ssl.keystore.location", "/k",
+		"ssl.truststore.location", "/t",
+		"sasl.enabled.mechanisms", "PLAIN",
+		"sasl.mechanism.inter.broker.protocol", "PLAIN",
+		"listener.name.clients.plain.sasl.jaas.config", plainModule+` required username="a" password="b" user_a="b";`,
+	)
+	for _, c := range [][3]string{
+		{"required", "", "none"},
+		{"required", "requested", "requested"},
+		{"none", "required", "required"},
+		{"required", "none", "none"},
+	} {
 		props["ssl.client.auth"] = c[0]
 		delete(props, "listener.name.clients.ssl.client.auth")
 		if c[1] != "" {
@@ -154,15 +322,35 @@ func TestExposedListenersWithoutAuthenticationCauseWarnings(t *testing.T) {
 	}{
 		{"PLAINTEXT", nil, "has no authentication"},
 		{"SSL", []string{"ssl.keystore.location", "/k"}, "has no authentication"},
-		{"SSL", []string{"ssl.keystore.location", "/k", "ssl.truststore.location", "/t", "ssl.client.auth", "requested"}, "has no authentication"},
-		{"SSL", []string{"ssl.keystore.location", "/k", "ssl.truststore.location", "/t", "ssl.client.auth", "required"}, ""},
-		{"SASL_PLAINTEXT", []string{"sasl.enabled.mechanisms", "PLAIN", "sasl.mechanism.inter.broker.protocol", "PLAIN"}, "passwords are sent unencrypted"},
-		{"SASL_SSL", []string{"ssl.keystore.location", "/k", "sasl.enabled.mechanisms", "PLAIN", "sasl.mechanism.inter.broker.protocol", "PLAIN"}, ""},
+		{
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "ssl.truststore.location", "/t", "ssl.client.auth", "requested"},
+			"has no authentication",
+		},
+		{
+			"SSL",
+			[]string{"ssl.keystore.location", "/k", "ssl.truststore.location", "/t", "ssl.client.auth", "required"},
+			"",
+		},
+		{
+			"SASL_PLAINTEXT",
+			[]string{"sasl.enabled.mechanisms", "PLAIN", "sasl.mechanism.inter.broker.protocol", "PLAIN"},
+			"passwords are sent unencrypted",
+		},
+		{
+			"SASL_SSL",
+			[]string{
+				"ssl.keystore.location", "/k", "sasl.enabled.mechanisms", "PLAIN",
+				"sasl.mechanism.inter.broker.protocol", "PLAIN",
+			},
+			"",
+		},
 	} {
 		props := secured(c.protocol, c.more...)
 		props["listeners"] = "CLIENTS://10.0.0.1:9092,CONTROLLER://localhost:9093"
 		if UsesSASL(c.protocol) {
-			props["listener.name.clients.plain.sasl.jaas.config"] = plainModule + ` required username="a" password="b" user_a="b";`
+			props["listener.name.clients.plain.sasl.jaas.config"] = plainModule +
+				` required username="a" password="b" user_a="b";`
 		}
 		_, warnings, err := Load(props)
 		if err != nil {
@@ -192,7 +380,10 @@ func TestJAASIsReadAsJavaReadsIt(t *testing.T) {
 			t.Errorf("%s: %+v %v", text, m, err)
 		}
 	}
-	for _, text := range []string{"", "C", "C required", "C maybe;", `C required hunter2;`, `C required a="hunter2;`, `C required a=;`, `C required a="b"; D required;`, `C required = ;`, "C required a=\"hunter2\n\";"} {
+	for _, text := range []string{
+		"", "C", "C required", "C maybe;", `C required hunter2;`, `C required a="hunter2;`, `C required a=;`,
+		`C required a="b"; D required;`, `C required = ;`, "C required a=\"hunter2\n\";",
+	} {
 		m, err := ParseJAAS(text)
 		if !errors.Is(err, ErrJAAS) {
 			t.Errorf("%s is taken for %+v", text, m)
@@ -220,7 +411,9 @@ func FuzzJAAS(f *testing.F) {
 		var out strings.Builder
 		out.WriteString(m.Class + " required")
 		for _, key := range slices.Sorted(maps.Keys(m.Options)) {
-			out.WriteString(" " + key + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(m.Options[key]) + `"`)
+			out.WriteString(
+				" " + key + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(m.Options[key]) + `"`,
+			)
 		}
 		again, err := ParseJAAS(out.String() + ";")
 		if err != nil || !maps.Equal(again.Options, m.Options) {

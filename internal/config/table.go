@@ -132,7 +132,10 @@ func (t *table) status(p *Property, s string) error {
 			p.Status = st
 			p.Why = t.why[reason]
 			if (p.Why == "") != (st == Obeyed) || (reason == "") != (st == Obeyed) {
-				return fmt.Errorf("invalid status %q: obeyed takes no reason, and every other status needs a reason defined earlier in the table", s)
+				return fmt.Errorf(
+					"invalid status %q: obeyed takes no reason, and every other status needs a reason defined earlier in the table",
+					s,
+				)
 			}
 			return nil
 		}

@@ -30,7 +30,8 @@ func TestTableHasEveryPropertyOfKafka44(t *testing.T) {
 	// AbstractKafkaConfig.CONFIG_DEF has 379 keys, DescribeConfigs shows 350 of them, and
 	// DynamicBrokerConfig adds three.
 	if defined != 379 || internal != 29 || dynamic != 3 {
-		t.Errorf("%d properties, %d of them internal, and %d for run time only; want 379, 29, 3", defined, internal, dynamic)
+		t.Errorf("%d properties, %d of them internal, and %d for run time only; want 379, 29, 3",
+			defined, internal, dynamic)
 	}
 	topics := 0
 	for p := range TopicProperties() {
@@ -59,7 +60,8 @@ func TestEveryRowIsComplete(t *testing.T) {
 				if !ok {
 					t.Errorf("%s: no such broker property %s", p.Name, r.name)
 				} else if r.times == 1 && of.Default != p.Default && !of.Null && !p.Null {
-					t.Errorf("%s=%s and its broker property %s=%s have different defaults", p.Name, p.Default, of.Name, of.Default)
+					t.Errorf("%s=%s and its broker property %s=%s have different defaults",
+						p.Name, p.Default, of.Name, of.Default)
 				}
 			}
 		}
@@ -81,7 +83,17 @@ func TestConstantsMatchTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	getter := map[Type]string{Boolean: "BoolKey", Int: "IntKey", Short: "IntKey", Long: "LongKey", Double: "DoubleKey", String: "StringKey", Class: "StringKey", Password: "StringKey", List: "ListKey"}
+	getter := map[Type]string{
+		Boolean:  "BoolKey",
+		Int:      "IntKey",
+		Short:    "IntKey",
+		Long:     "LongKey",
+		Double:   "DoubleKey",
+		String:   "StringKey",
+		Class:    "StringKey",
+		Password: "StringKey",
+		List:     "ListKey",
+	}
 	named := make(map[string]bool)
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
@@ -164,8 +176,10 @@ func TestObeyedPropertiesAreRead(t *testing.T) {
 
 func TestMistakesInATableAreFound(t *testing.T) {
 	for _, bad := range []string{
-		"a int", "a what 1 - - obeyed", "a int 1 1-2 - obeyed", "a int 1 - - never", "a int 1 - - later:nosuch", "a int 1 - - obeyed:x",
-		"a int 1 - - obeyed\na int 1 - - obeyed", "\tno property", "a int 1 - - obeyed wat", "a int 1 - - obeyed <b*x", "a int 1 x.. - obeyed", "a int x - - obeyed", "a int 0 1.. - obeyed",
+		"a int", "a what 1 - - obeyed", "a int 1 1-2 - obeyed", "a int 1 - - never", "a int 1 - - later:nosuch",
+		"a int 1 - - obeyed:x",
+		"a int 1 - - obeyed\na int 1 - - obeyed", "\tno property", "a int 1 - - obeyed wat",
+		"a int 1 - - obeyed <b*x", "a int 1 x.. - obeyed", "a int x - - obeyed", "a int 0 1.. - obeyed",
 	} {
 		if _, err := parseTable(bad, nil); err == nil {
 			t.Errorf("%q was taken", bad)
@@ -175,9 +189,11 @@ func TestMistakesInATableAreFound(t *testing.T) {
 
 func TestValidatorsDescribeValidValues(t *testing.T) {
 	for notation, want := range map[string]string{
-		"-": "", "1..": "1 or more", "0..1": "0 to 1", "1..9|-1": "1 to 9, or -1", "{a,b}": "a, b", "{i:A,B}": "A, B (case-insensitive)",
-		"nonempty": "not empty", "list": "", "list+": "at least one", "list{a,b}": "any of a, b", "list+{a,b}": "one or more of a, b",
-		"voters": "id@host:port, …", "servers": "host:port, …", "replicas": "partition:broker, … or *",
+		"-": "", "1..": "1 or more", "0..1": "0 to 1", "1..9|-1": "1 to 9, or -1", "{a,b}": "a, b",
+		"{i:A,B}":  "A, B (case-insensitive)",
+		"nonempty": "not empty", "list": "", "list+": "at least one", "list{a,b}": "any of a, b",
+		"list+{a,b}": "one or more of a, b",
+		"voters":     "id@host:port, …", "servers": "host:port, …", "replicas": "partition:broker, … or *",
 	} {
 		v, err := parseValidator(notation)
 		if err != nil || v.String() != want {

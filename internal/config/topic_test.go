@@ -7,13 +7,25 @@ import (
 )
 
 func TestTopicOverridesTakePrecedence(t *testing.T) {
-	c := mustLoad(t, profile("log.segment.bytes", "2000000", "log.retention.minutes", "5", "log.retention.hours", "7", "log.roll.hours", "2"))
+	c := mustLoad(
+		t,
+		profile(
+			"log.segment.bytes", "2000000",
+			"log.retention.minutes", "5",
+			"log.retention.hours", "7",
+			"log.roll.hours", "2",
+		),
+	)
 	base := c.Topic(nil)
 	if base.SegmentBytes != 2000000 || base.RetentionMs != 5*60_000 || base.SegmentMs != 2*3_600_000 {
 		t.Errorf("%+v", base)
 	}
-	got := c.Topic(map[string]string{"segment.bytes": "3000000", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.1", "retention.ms": "-1", "no.such": "1", "segment.ms": "broken"})
-	if got.SegmentBytes != 3000000 || !got.Compact || got.Delete || got.MinDirtyRatio != 0.1 || got.RetentionMs != -1 || got.SegmentMs != base.SegmentMs {
+	got := c.Topic(map[string]string{
+		"segment.bytes": "3000000", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.1",
+		"retention.ms": "-1", "no.such": "1", "segment.ms": "broken",
+	})
+	if got.SegmentBytes != 3000000 || !got.Compact || got.Delete || got.MinDirtyRatio != 0.1 || got.RetentionMs != -1 ||
+		got.SegmentMs != base.SegmentMs {
 		t.Errorf("%+v", got)
 	}
 	if both := c.Topic(map[string]string{"cleanup.policy": "delete, compact"}); !both.Compact || !both.Delete {
@@ -33,18 +45,41 @@ func TestTopicOverridesTakePrecedence(t *testing.T) {
 func TestTopicDefaultsAreKafkasExceptForDurability(t *testing.T) {
 	got := mustLoad(t, Default()).Topic(nil)
 	want := Topic{
-		TopicLog{SegmentBytes: 1 << 30, SegmentMs: 604800000, IndexBytes: 10485760, IndexIntervalBytes: 4096, FlushMessages: 1, FlushMs: 1<<63 - 1, FileDeleteDelayMs: 60000},
+		TopicLog{
+			SegmentBytes:       1 << 30,
+			SegmentMs:          604800000,
+			IndexBytes:         10485760,
+			IndexIntervalBytes: 4096,
+			FlushMessages:      1,
+			FlushMs:            1<<63 - 1,
+			FileDeleteDelayMs:  60000,
+		},
 		TopicBatch{
-			MaxMessageBytes: 1048588, MaxDecompressed: 2147483639, CompressionType: "producer", GzipLevel: -1, LZ4Level: 9, ZstdLevel: 3,
-			TimestampType: "CreateTime", TimestampBeforeMax: 1<<63 - 1, TimestampAfterMax: 3600000,
+			MaxMessageBytes:    1048588,
+			MaxDecompressed:    2147483639,
+			CompressionType:    "producer",
+			GzipLevel:          -1,
+			LZ4Level:           9,
+			ZstdLevel:          3,
+			TimestampType:      "CreateTime",
+			TimestampBeforeMax: 1<<63 - 1,
+			TimestampAfterMax:  3600000,
 		},
 		TopicRetention{
-			Delete: true, RetentionMs: 604800000, RetentionBytes: -1, DeleteRetentionMs: 86400000, MaxCompactionLagMs: 1<<63 - 1, MinDirtyRatio: 0.5,
-			LocalRetentionMs: -2, LocalRetentionBytes: -2, RemoteCopyLagBytes: -1,
+			Delete:              true,
+			RetentionMs:         604800000,
+			RetentionBytes:      -1,
+			DeleteRetentionMs:   86400000,
+			MaxCompactionLagMs:  1<<63 - 1,
+			MinDirtyRatio:       0.5,
+			LocalRetentionMs:    -2,
+			LocalRetentionBytes: -2,
+			RemoteCopyLagBytes:  -1,
 		},
 		TopicReplica{MinInsync: 1},
 	}
-	if got.TopicLog != want.TopicLog || got.TopicBatch != want.TopicBatch || got.TopicRetention != want.TopicRetention || got.MinInsync != 1 || got.UncleanElection {
+	if got.TopicLog != want.TopicLog || got.TopicBatch != want.TopicBatch ||
+		got.TopicRetention != want.TopicRetention || got.MinInsync != 1 || got.UncleanElection {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 }
@@ -104,10 +139,15 @@ func TestValidateTopicMatchesKafka(t *testing.T) {
 
 func TestTopicConfigsAreValidatedTogether(t *testing.T) {
 	c := mustLoad(t, Default())
-	if err := c.ValidateTopicSet(map[string]string{"min.compaction.lag.ms": "10", "max.compaction.lag.ms": "5"}); err == nil || !strings.Contains(err.Error(), "must not exceed max.compaction.lag.ms=5") {
+	if err := c.ValidateTopicSet(map[string]string{
+		"min.compaction.lag.ms": "10", "max.compaction.lag.ms": "5",
+	}); err == nil ||
+		!strings.Contains(err.Error(), "must not exceed max.compaction.lag.ms=5") {
 		t.Error(err)
 	}
-	if err := c.ValidateTopicSet(map[string]string{"min.compaction.lag.ms": "5", "max.compaction.lag.ms": "5", "segment.bytes": "2000000"}); err != nil {
+	if err := c.ValidateTopicSet(map[string]string{
+		"min.compaction.lag.ms": "5", "max.compaction.lag.ms": "5", "segment.bytes": "2000000",
+	}); err != nil {
 		t.Error(err)
 	}
 	err := c.ValidateTopicSet(map[string]string{"segment.bytes": "1", "no.such": "x", "retention.ms": "y"})
@@ -125,7 +165,10 @@ func TestTopicWithoutOverridesCostsNoAllocation(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	_ = sink
-	if n := testing.AllocsPerRun(100, func() { _ = c.Int(NumPartitions); _ = c.Bool(AutoCreateTopicsEnable) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() {
+		_ = c.Int(NumPartitions)
+		_ = c.Bool(AutoCreateTopicsEnable)
+	}); n != 0 {
 		t.Errorf("getters: %v allocations", n)
 	}
 }

@@ -176,7 +176,9 @@ func (v Validator) check(got value) string {
 // specific message.
 func (v Validator) reply(got value) string {
 	switch {
-	case v.kind == oneOf, v.words != nil && slices.ContainsFunc(got.list, func(e string) bool { return e != "" && !slices.Contains(v.words, e) }):
+	case v.kind == oneOf,
+		v.words != nil &&
+			slices.ContainsFunc(got.list, func(e string) bool { return e != "" && !slices.Contains(v.words, e) }):
 		return "String must be one of: " + strings.Join(v.words, ", ")
 	case v.kind != numbers || len(v.also) > 0:
 		return ""

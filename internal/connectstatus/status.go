@@ -103,8 +103,10 @@ func Cause(trace string) string {
 // the SQL of a fix, are part of the message.
 func isFrame(line string) bool {
 	rest, indented := strings.CutPrefix(line, "\t")
-	return indented && (strings.Contains(rest, ".go:") || slices.ContainsFunc([]string{"at ", "... ", "\t", "Suppressed: ", "Caused by: "},
-		func(start string) bool { return strings.HasPrefix(rest, start) }))
+	return indented &&
+		(strings.Contains(rest, ".go:") ||
+			slices.ContainsFunc([]string{"at ", "... ", "\t", "Suppressed: ", "Caused by: "},
+				func(start string) bool { return strings.HasPrefix(rest, start) }))
 }
 
 // Total sums up the tasks of a connector.
@@ -118,7 +120,11 @@ type Total struct {
 
 // Total returns the sums of the connector's tasks.
 func (s Status) Total() Total {
-	t := Total{State: s.Connector.State, Detail: s.Connector.Detail(), Warnings: slices.Clone(s.Connector.Details.Warnings)}
+	t := Total{
+		State:    s.Connector.State,
+		Detail:   s.Connector.Detail(),
+		Warnings: slices.Clone(s.Connector.Details.Warnings),
+	}
 	for _, task := range s.Tasks {
 		d := task.Details
 		t.Records = t.Records + d.Records

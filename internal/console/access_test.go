@@ -7,19 +7,35 @@ import (
 )
 
 func TestUsersACLsAndQuotas(t *testing.T) {
-	s := newShop(t, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users", "User:ANONYMOUS")
+	s := newShop(
+		t,
+		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users", "User:ANONYMOUS",
+	)
 	user := func(repeated string) *consoletest.Page {
-		return s.Post("/new/user", "name", "alice", "mechanism", "SCRAM-SHA-256", "password", "correct horse", "repeated", repeated).Lacks("correct horse")
+		return s.Post(
+			"/new/user", "name", "alice", "mechanism", "SCRAM-SHA-256", "password", "correct horse",
+			"repeated", repeated,
+		).Lacks("correct horse")
 	}
 	user("wrong").Has("The passwords differ.")
 	user("correct horse").Has("Created user alice.", "alice SCRAM-SHA-256 0 ACLs")
 	user("correct horse").Has("This user already exists.")
 
 	add := func(operations ...string) *consoletest.Page {
-		return s.Post("/new/acl", append(operations, "principal", "User:alice", "permission", "ALLOW", "type", "GROUP", "pattern", "PREFIXED", "name", "a,"+consoletest.Markup)...)
+		return s.Post(
+			"/new/acl",
+			append(
+				operations, "principal", "User:alice", "permission", "ALLOW", "type", "GROUP", "pattern", "PREFIXED",
+				"name", "a,"+consoletest.Markup,
+			)...,
+		)
 	}
 	add("operation", "WRITE").Has("operation WRITE is not valid for resource type GROUP")
-	add("operation", "READ", "operation", "DESCRIBE_CONFIGS").Has(`--operation read,describe-configs '--group="a,<img src=x onerror=""alert(1)"">"' --prefix`).Confirm("").Has("Added 2 ACLs.")
+	add("operation", "READ", "operation", "DESCRIBE_CONFIGS").
+		Has(`--operation read,describe-configs '--group="a,<img src=x onerror=""alert(1)"">"' --prefix`).
+		Confirm("").
+		Has("Added 2 ACLs.")
 	remove := s.Get("/security/acls?q=READ").Find(`href="(/security/acls/delete[^"]+)"`)[0]
 	s.Get(remove).Confirm("").Has("Removed the ACL.", "DESCRIBE_CONFIGS").Lacks("operation=READ")
 	s.Get(remove).Has("the ACL does not exist")
@@ -29,7 +45,10 @@ func TestUsersACLsAndQuotas(t *testing.T) {
 	preview.Confirm("alice").Has("No SCRAM users")
 
 	quota := func(value string) *consoletest.Page {
-		return s.Post("/new/quota", "user", "<default>", "client", consoletest.Markup, "quota", "producer_byte_rate", "value", value)
+		return s.Post(
+			"/new/quota", "user", "<default>", "client", consoletest.Markup, "quota", "producer_byte_rate",
+			"value", value,
+		)
 	}
 	quota("NaN").Has("Expected a number greater than 0.")
 	quota("1000").Has("Before Not set After 1 kB/s").Confirm("")

@@ -37,7 +37,10 @@ func TestConsoleCostsNothingWhileNoPageIsOpen(t *testing.T) {
 	goleak.VerifyNone(t, before)
 
 	var c connections
-	b := consoletest.New(t, ottlatest.NewCluster(t).Bootstrap(), web.Config{Idle: time.Millisecond, Options: []kgo.Opt{kgo.WithHooks(&c)}})
+	b := consoletest.New(t, ottlatest.NewCluster(t).Bootstrap(), web.Config{
+		Idle:    time.Millisecond,
+		Options: []kgo.Opt{kgo.WithHooks(&c)},
+	})
 	if c.opened.Load() > 0 {
 		t.Error("connected before the first page")
 	}
@@ -64,7 +67,8 @@ func TestConsoleRequiresItsKey(t *testing.T) {
 // groups. first-ms is the first page of a new console, before it has connected; max-ms is the slowest
 // later one, while the figures are reloaded in the background. The target for both is 200 ms.
 func BenchmarkLists(b *testing.B) {
-	bootstrap := ottlatest.NewCluster(b, ottlatest.Property("log.flush.interval.messages", "9223372036854775807")).Bootstrap()
+	bootstrap := ottlatest.NewCluster(b, ottlatest.Property("log.flush.interval.messages", "9223372036854775807")).
+		Bootstrap()
 	fill(b, consoletest.New(b, bootstrap, web.Config{}).Kadm)
 	for _, c := range [][3]string{
 		{"topics", "/topics", "10,000"},

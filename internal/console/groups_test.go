@@ -26,7 +26,10 @@ type shop struct {
 
 func newShop(t *testing.T, properties ...string) *shop {
 	t.Parallel()
-	options := []ottlatest.Option{ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1")}
+	options := []ottlatest.Option{
+		ottlatest.Property("offsets.topic.num.partitions", "1"),
+		ottlatest.Property("transaction.state.log.num.partitions", "1"),
+	}
 	for i := 0; i < len(properties); i += 2 {
 		options = append(options, ottlatest.Property(properties[i], properties[i+1]))
 	}
@@ -37,7 +40,11 @@ func newShop(t *testing.T, properties ...string) *shop {
 	var records []*kgo.Record
 	for i := range 10 {
 		value := fmt.Appendf(nil, `{"id":%d,"city":%q}`, 9007199254740993+i, []string{"Lima", "Oslo", "Oslo"}[i%3])
-		records = append(records, &kgo.Record{Topic: "orders", Value: value, Timestamp: time.Now().Add(time.Duration(i-10) * time.Hour)})
+		records = append(records, &kgo.Record{
+			Topic:     "orders",
+			Value:     value,
+			Timestamp: time.Now().Add(time.Duration(i-10) * time.Hour),
+		})
 	}
 	s.must(s.Kafka.ProduceSync(t.Context(), records...).FirstErr())
 	return s
@@ -62,7 +69,9 @@ func (s *shop) client(opts ...kgo.Opt) *kgo.Client {
 
 func (s *shop) commit(group string, offset int64) {
 	s.t.Helper()
-	s.must(s.Kadm.CommitAllOffsets(s.t.Context(), group, kadm.Offsets{"orders": {0: {Topic: "orders", At: offset, LeaderEpoch: -1}}}))
+	s.must(s.Kadm.CommitAllOffsets(s.t.Context(), group, kadm.Offsets{
+		"orders": {0: {Topic: "orders", At: offset, LeaderEpoch: -1}},
+	}))
 }
 
 func (s *shop) wantOffset(group string, want int64) {
@@ -85,7 +94,13 @@ func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
 		t.Errorf("a missing group has the status %d", p.Status)
 	}
 
-	s.must(s.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("till"), kgo.DisableAutoCommit()).PollFetches(t.Context()).Err())
+	s.must(
+		s.client(
+			kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("till"), kgo.DisableAutoCommit(),
+		).
+			PollFetches(t.Context()).
+			Err(),
+	)
 	s.Await("/groups/billing/members", "till 127.0.0.1", "orders 0 6")
 	s.Post("/groups/billing/reset", "to", "earliest").Has("stop its consumers first")
 	s.Get("/groups/billing/delete").Has("stop its consumers first")
@@ -94,9 +109,12 @@ func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
 func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
 	s := newShop(t, "share.coordinator.state.topic.num.partitions", "1")
 	testbed.Eventually(t, "the share group has a start offset", func() error {
-		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "jobs", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-			{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 4}}},
-		}}).RequestWith(t.Context(), s.Kafka)
+		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: "jobs",
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+				{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 4}}},
+			},
+		}).RequestWith(t.Context(), s.Kafka)
 		if err != nil {
 			return err
 		} else if resp.ErrorCode != 0 {
@@ -138,7 +156,8 @@ func TestOffsetsChangeOnlyAfterThePreview(t *testing.T) {
 		preview.Confirm("").Has("Reset the offsets of 1 partition.")
 		s.wantOffset(name, c.want)
 	}
-	s.Post(path+"/reset", "to", "time", "time", "noon", "partitions", "0").Has("Expected a time", "Partitions require a topic")
+	s.Post(path+"/reset", "to", "time", "time", "noon", "partitions", "0").
+		Has("Expected a time", "Partitions require a topic")
 	s.Post(path+"/reset", "to", "earliest", "topic", "orders", "partitions", "7").Has("has no partition 7")
 
 	s.Post(path+"/delete-offsets", "topic", "orders").Has("This deletes 1 committed offset.").Confirm("")

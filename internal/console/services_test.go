@@ -20,7 +20,9 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s := newShop(t)
 	s.Get("/connectors").Has("This console has no Connect worker")
 	plugins := datagen.Plugins()
-	plugins.Connectors[0].Config = append(plugins.Connectors[0].Config, connect.Property{Name: "pin", Type: connect.PropertyPassword})
+	plugins.Connectors[0].Config = append(
+		plugins.Connectors[0].Config, connect.Property{Name: "pin", Type: connect.PropertyPassword},
+	)
 	w := workertest.Start(t, map[string]string{"bootstrap.servers": s.bootstrap[0]}, plugins)
 	s.open(web.Config{Connect: &web.Service{URL: w.URL}})
 	name := "a/" + consoletest.Markup
@@ -29,14 +31,22 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s.Get(form).Has("kafka.topic The topic to write to.", "stock_trades", "Default (none)")
 
 	submit := func(path string, more ...string) *consoletest.Page {
-		return s.Post(path, append(more, "p.kafka.topic", "orders", "p.quickstart", "users", "p.iterations", "5", "p.max.interval", "0")...)
+		return s.Post(
+			path,
+			append(
+				more, "p.kafka.topic", "orders", "p.quickstart", "users", "p.iterations", "5", "p.max.interval", "0",
+			)...,
+		)
 	}
 	submit(form, "p.name", name, "p.tasks.max", "many", "other", "transforms.x").Has("Expected key=value")
 	p := submit(form, "p.name", name, "p.tasks.max", "many")
 	if len(p.Find(`(aria-invalid)="true" name="p.tasks.max"`)) != 1 {
 		t.Errorf("the error is not at its field: %s", p.Text)
 	}
-	submit(form, "p.name", name, "p.pin", "s3cret-1", "other", "driver.url=db://me:s3cret-2@").Has(`"pin": "[hidden]"`).Confirm("").Has("Created connector")
+	submit(form, "p.name", name, "p.pin", "s3cret-1", "other", "driver.url=db://me:s3cret-2@").
+		Has(`"pin": "[hidden]"`).
+		Confirm("").
+		Has("Created connector")
 	s.Await(path, "Running tasks 1 of 1 Records 5", "Topics orders")
 	submit(form, "p.name", name).Has("already exists")
 	s.Await("/flow", "Source "+name, "Topic orders")
@@ -46,7 +56,10 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s.Get(path + "/edit").Lacks("s3cret")
 	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://you:[hidden]@").Has("also replace [hidden]")
 	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://me:[hidden]@").Has("the config is unchanged")
-	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://me:[hidden]@", "p.tasks.max", "2").Has("After tasks.max Not set 2 connector.json").Lacks("s3cret").Confirm("")
+	submit(path+"/edit", "p.pin", "[hidden]", "other", "driver.url=db://me:[hidden]@", "p.tasks.max", "2").
+		Has("After tasks.max Not set 2 connector.json").
+		Lacks("s3cret").
+		Confirm("")
 	var config map[string]string
 	w.Do("GET", path+"/config", nil, &config)
 	if config["pin"] != "s3cret-1" || config["driver.url"] != "db://me:s3cret-2@" || config["tasks.max"] != "2" {
@@ -67,28 +80,46 @@ func TestSchemaVersionsAndTheirDifferences(t *testing.T) {
 	r, err := registry.Open(t.Context(), registry.Config{ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.bootstrap...)}})
 	s.must(err)
 	server := httptest.NewServer(r.Handler())
-	defer func() { server.Close(); s.must(r.Close(t.Context())) }()
+	defer func() {
+		server.Close()
+		s.must(r.Close(t.Context()))
+	}()
 	s.open(web.Config{Registry: &web.Service{URL: server.URL}})
 
 	const path = "/schemas/orders-value"
 	register := func(fields string) *consoletest.Page {
-		return s.Post("/new/schema", "subject", "orders-value", "type", "AVRO", "schema", `{"type":"record","name":"Order","fields":[{"name":"city","type":"string"}`+fields+`]}`)
+		return s.Post(
+			"/new/schema",
+			"subject", "orders-value",
+			"type", "AVRO",
+			"schema", `{"type":"record","name":"Order","fields":[{"name":"city","type":"string"}`+fields+`]}`,
+		)
 	}
 	register(",{").Has("some values are invalid")
 	register("").Has("first version").Confirm("").Has("Registered the schema with ID 1.", "Topic orders")
 	register("").Has("already registered as version 1")
 	register(`,{"name":"id","type":"long"}`).Has("incompatible with earlier versions").Lacks("errorType")
-	page := register(`,{"name":"id","type":"long","default":9007199254740993}`).Confirm("").Has("Changes from version 1 to 2")
+	page := register(`,{"name":"id","type":"long","default":9007199254740993}`).
+		Confirm("").
+		Has("Changes from version 1 to 2")
 	added := strings.Join(page.Find(`<ins>\+ +([^<]*)`), "")
 	if added != `{"name": "id","type": "long","default": 9007199254740993}` || len(page.Find(`(<del>)`)) > 0 {
 		t.Errorf("added: %s", added)
 	}
 	s.Await("/schemas", "orders-value Avro orders 2 2")
 
-	s.must(s.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("\x00\x00\x00\x00\x01\x0aAccra")}).FirstErr())
+	s.must(
+		s.Kafka.ProduceSync(t.Context(), &kgo.Record{
+			Topic: "orders",
+			Value: []byte("\x00\x00\x00\x00\x01\x0aAccra"),
+		}).FirstErr(),
+	)
 	s.Post("/sql/run", "q", "SELECT city FROM orders WHERE _offset = 10").Has("city Accra")
 
-	s.Post(path+"/compatibility", "level", "NONE").Has("Before BACKWARD After NONE").Confirm("").Has("Compatibility NONE")
+	s.Post(path+"/compatibility", "level", "NONE").
+		Has("Before BACKWARD After NONE").
+		Confirm("").
+		Has("Compatibility NONE")
 	s.Post(path+"/compatibility", "level", "").Confirm("").Has("Compatibility BACKWARD default")
 	s.Get(path + "/delete?version=2").Confirm("").Has("Version 1 of 1 version")
 	s.Get(path + "/delete").Confirm("orders-value").Has("No schemas yet")

@@ -19,24 +19,29 @@ func TestQueriesAndTheirLimits(t *testing.T) {
 		big = "replace(" + big + ", 'a', 'aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa')"
 	}
 	for query, want := range map[string]string{
-		"SELECT * FROM orders LIMIT 1":                                             "id city 9007199254740993 Lima",
-		"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC":     "n by city Oslo 6 Lima 4",
-		"SELECT '" + consoletest.Markup + "' AS \"<img>\", NULL AS n":              "<img> n " + consoletest.Markup + " NULL",
-		"EXPLAIN SELECT id FROM orders":                                            "Scan orders",
-		"SELECT id FROM order_s":                                                   "Failed",
-		"SELECT 1; SELECT 2":                                                       "expected one statement",
-		"SELECT 1 / 0 FROM orders":                                                 "division by zero",
-		"SELECT a.id" + thousand + ", orders d":                                    "only its first 1,000 rows",
-		"SELECT " + big + " FROM orders":                                           "memory limit exceeded: expressions",
+		"SELECT * FROM orders LIMIT 1":                                         "id city 9007199254740993 Lima",
+		"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC": "n by city Oslo 6 Lima 4",
+		"SELECT '" + consoletest.Markup +
+			"' AS \"<img>\", NULL AS n": "<img> n " + consoletest.Markup + " NULL",
+		"EXPLAIN SELECT id FROM orders":         "Scan orders",
+		"SELECT id FROM order_s":                "Failed",
+		"SELECT 1; SELECT 2":                    "expected one statement",
+		"SELECT 1 / 0 FROM orders":              "division by zero",
+		"SELECT a.id" + thousand + ", orders d": "only its first 1,000 rows",
+		"SELECT " + big + " FROM orders":        "memory limit exceeded: expressions",
 		"SELECT 1 FROM orders" + strings.Repeat(" UNION SELECT 1 FROM orders", 12): "about 10 scans",
 		"SELECT 1 -- " + strings.Repeat("x", 20_000):                               "query too long",
-		"SELECT a.id, b.id, c.id, d.id, e.id, '" + strings.Repeat("x", 900) + "' || a.id AS wide" + thousand + ", orders d, orders e ORDER BY wide": "memory limit exceeded: the query",
+		"SELECT a.id, b.id, c.id, d.id, e.id, '" + strings.Repeat("x", 900) + "' || a.id AS wide" + thousand +
+			", orders d, orders e ORDER BY wide": "memory limit exceeded: the query",
 	} {
 		s.Post("/sql/run", "q", query).Has(want)
 	}
 	s.Post("/sql/run", "q", "SELECT a.id"+thousand).Has("1,000 rows in").Lacks("incomplete")
-	export := s.Post("/sql/export", "q", "SELECT a.id, '=1' AS formula, NULL AS n, -1 AS sign"+thousand+", orders d ORDER BY 1").HTML
-	if !strings.HasPrefix(export, "id,formula,n,sign\n9007199254740993,'=1,,-1\n") || strings.Count(export, "\n") != 10_001 {
+	export := s.Post(
+		"/sql/export", "q", "SELECT a.id, '=1' AS formula, NULL AS n, -1 AS sign"+thousand+", orders d ORDER BY 1",
+	).HTML
+	if !strings.HasPrefix(export, "id,formula,n,sign\n9007199254740993,'=1,,-1\n") ||
+		strings.Count(export, "\n") != 10_001 {
 		t.Errorf("the export has %d lines: %.100s", strings.Count(export, "\n"), export)
 	}
 }
@@ -69,7 +74,9 @@ func TestLiveQueriesAreLimitedInNumber(t *testing.T) {
 	var stop func() error
 	for range 4 {
 		resp, err := s.Client.PostForm(s.URL+"/sql/run", url.Values{
-			ui.TokenField: {token}, "live": {"true"}, "q": {"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC LIMIT 5"},
+			ui.TokenField: {token},
+			"live":        {"true"},
+			"q":           {"SELECT city, count(*) AS n FROM orders GROUP BY city ORDER BY n DESC LIMIT 5"},
 		})
 		s.must(err)
 		defer resp.Body.Close()

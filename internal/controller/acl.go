@@ -31,8 +31,13 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 	have := make(map[acl.Binding]bool, len(entries)) // whether each requested ACL exists
 	for i, want := range req.Creations {
 		entries[i] = record.AccessControlEntryRecord{
-			ResourceType: int8(want.ResourceType), ResourceName: want.ResourceName, PatternType: int8(want.ResourcePatternType),
-			Principal: want.Principal, Host: want.Host, Operation: int8(want.Operation), PermissionType: int8(want.PermissionType),
+			ResourceType:   int8(want.ResourceType),
+			ResourceName:   want.ResourceName,
+			PatternType:    int8(want.ResourcePatternType),
+			Principal:      want.Principal,
+			Host:           want.Host,
+			Operation:      int8(want.Operation),
+			PermissionType: int8(want.PermissionType),
 		}
 		have[acl.FromRecord(&entries[i])] = false
 	}
@@ -86,7 +91,8 @@ func checkACL(img *image.Image, r *record.AccessControlEntryRecord) *apiError {
 	case r.PermissionType != int8(acl.Deny) && r.PermissionType != int8(acl.Allow):
 		return reject(kerr.InvalidRequest, "Invalid permissionType %d", r.PermissionType)
 	case !strings.Contains(r.Principal, ":"): // as in Kafka, the type and the name may be empty
-		return reject(kerr.InvalidRequest, "expected a string in format principalType:principalName but got %s", r.Principal)
+		return reject(kerr.InvalidRequest, "expected a string in format principalType:principalName but got %s",
+			r.Principal)
 	}
 	return checkHost(img, r.Host)
 }
@@ -104,7 +110,8 @@ func checkHost(img *image.Image, host string) *apiError {
 		return reject(kerr.InvalidRequest, "Invalid host %s: %v", host, err)
 	}
 	if level := img.Feature(feature.MetadataVersion); level < cidrLevel {
-		return reject(kerr.UnsupportedVersion, "Host ranges need metadata.version %d, the cluster is at %d", cidrLevel, level)
+		return reject(kerr.UnsupportedVersion, "Host ranges need metadata.version %d, the cluster is at %d",
+			cidrLevel, level)
 	}
 	return nil
 }
@@ -130,8 +137,13 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 	for i := range req.Filters {
 		rf := &req.Filters[i]
 		f := acl.Filter{
-			Type: acl.ResourceType(rf.ResourceType), Name: rf.ResourceName, Pattern: acl.Pattern(rf.ResourcePatternType),
-			Principal: rf.Principal, Host: rf.Host, Operation: acl.Operation(rf.Operation), Permission: acl.Permission(rf.PermissionType),
+			Type:       acl.ResourceType(rf.ResourceType),
+			Name:       rf.ResourceName,
+			Pattern:    acl.Pattern(rf.ResourcePatternType),
+			Principal:  rf.Principal,
+			Host:       rf.Host,
+			Operation:  acl.Operation(rf.Operation),
+			Permission: acl.Permission(rf.PermissionType),
 		}
 		rr := kmsg.NewDeleteACLsResponseResult()
 		if !f.Known() {
@@ -164,7 +176,11 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 			}
 		}
 		slices.SortFunc(rr.MatchingACLs, func(a, b kmsg.DeleteACLsResponseResultMatchingACL) int {
-			return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.Principal, b.Principal))
+			return cmp.Or(
+				cmp.Compare(a.ResourceType, b.ResourceType),
+				cmp.Compare(a.ResourceName, b.ResourceName),
+				cmp.Compare(a.Principal, b.Principal),
+			)
 		})
 		resp.Results = append(resp.Results, rr)
 	}

@@ -53,8 +53,13 @@ func (c *Controller) alterPartition(env Env, req *kmsg.AlterPartitionRequest) Re
 }
 
 // alterOne handles one partition and fills in its response.
-func (c *Controller) alterOne(img *image.Image, b *image.Broker, t *image.Topic, want *kmsg.AlterPartitionRequestTopicPartition,
-	version int16, resp *kmsg.AlterPartitionResponseTopicPartition,
+func (c *Controller) alterOne(
+	img *image.Image,
+	b *image.Broker,
+	t *image.Topic,
+	want *kmsg.AlterPartitionRequestTopicPartition,
+	version int16,
+	resp *kmsg.AlterPartitionResponseTopicPartition,
 ) record.Metadata {
 	p, ok := t.Partition(want.Partition)
 	if !ok {
@@ -97,7 +102,10 @@ func (c *Controller) alterOne(img *image.Image, b *image.Broker, t *image.Topic,
 	if g.leader != b.ID {
 		// The change completes a reassignment that moves leadership away. It is applied, and the
 		// error tells the sender that it is no longer the leader.
-		*resp = kmsg.AlterPartitionResponseTopicPartition{Partition: want.Partition, ErrorCode: kerr.NewLeaderElected.Code}
+		*resp = kmsg.AlterPartitionResponseTopicPartition{
+			Partition: want.Partition,
+			ErrorCode: kerr.NewLeaderElected.Code,
+		}
 	}
 	return r
 }
@@ -237,12 +245,15 @@ func unknownElection(req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
 }
 
 // electOne elects the leader of one partition.
-func (c *Controller) electOne(img *image.Image, t *image.Topic, id int32, kind election, candidates ...model.NodeID) (record.Metadata, *apiError) {
+func (c *Controller) electOne(
+	img *image.Image, t *image.Topic, id int32, kind election, candidates ...model.NodeID,
+) (record.Metadata, *apiError) {
 	p, ok := t.Partition(id)
 	if !ok {
 		return nil, reject(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", t.Name, id)
 	}
-	if kind == preferred && len(p.Replicas) > 0 && p.Leader == p.Replicas[0] || kind == unclean && p.Leader != noLeader {
+	if kind == preferred && len(p.Replicas) > 0 && p.Leader == p.Replicas[0] ||
+		kind == unclean && p.Leader != noLeader {
 		return nil, reject(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
 	g := c.newChange(img, t, id, p)
@@ -252,12 +263,26 @@ func (c *Controller) electOne(img *image.Image, t *image.Topic, id int32, kind e
 	r := g.record()
 	if r == nil || r.Leader == noChange {
 		if kind == preferred {
-			return nil, reject(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available. Replica %d is not eligible to lead; the ISR is %s.", p.Replicas[0], listed(p.ISR))
+			return nil, reject(
+				kerr.PreferredLeaderNotAvailable,
+				"The preferred leader was not available. Replica %d is not eligible to lead; the ISR is %s.",
+				p.Replicas[0],
+				listed(p.ISR),
+			)
 		}
-		return nil, reject(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available. None of the replicas %s is online.", listed(p.Replicas))
+		return nil, reject(
+			kerr.EligibleLeadersNotAvailable,
+			"Eligible topic partition leaders are not available. None of the replicas %s is online.",
+			listed(p.Replicas),
+		)
 	}
 	if kind == preferred && g.leader != p.Replicas[0] {
-		return r, reject(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available. Replica %d is not eligible to lead; %d was elected instead.", p.Replicas[0], g.leader)
+		return r, reject(
+			kerr.PreferredLeaderNotAvailable,
+			"The preferred leader was not available. Replica %d is not eligible to lead; %d was elected instead.",
+			p.Replicas[0],
+			g.leader,
+		)
 	}
 	return r, nil
 }

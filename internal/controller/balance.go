@@ -211,7 +211,12 @@ func PlanBrokers(img *image.Image) []PlanBroker {
 	var out []PlanBroker
 	for b := range img.Brokers() {
 		task := Task(img, b.ID)
-		s := PlanBroker{ID: b.ID, Open: !b.Fenced && !b.InControlledShutdown && !allCordoned(b), Fill: task == TaskFill, Drain: task == TaskDrain}
+		s := PlanBroker{
+			ID:    b.ID,
+			Open:  !b.Fenced && !b.InControlledShutdown && !allCordoned(b),
+			Fill:  task == TaskFill,
+			Drain: task == TaskDrain,
+		}
 		if b.Rack != nil {
 			s.Rack = "=" + *b.Rack // the prefix distinguishes a rack named "" from no rack
 		}
@@ -225,7 +230,10 @@ func PlanBrokers(img *image.Image) []PlanBroker {
 func (c *Controller) survey(img *image.Image) (parts []Placement, external bool) {
 	for t := range img.Topics() {
 		for id, p := range t.Partitions() {
-			placed := Placement{TopicPartition: model.TopicPartition{Topic: t.Name, Partition: id}, Replicas: p.Replicas}
+			placed := Placement{
+				TopicPartition: model.TopicPartition{Topic: t.Name, Partition: id},
+				Replicas:       p.Replicas,
+			}
 			placed.Fixed = p.Leader == noLeader || slices.ContainsFunc(p.Replicas, func(r model.NodeID) bool {
 				return !slices.Contains(p.ISR, r) && registered(img, r)
 			})
@@ -252,7 +260,9 @@ func registered(img *image.Image, id model.NodeID) bool {
 // (fill or drain), or to move it off an unregistered broker.
 func Balances(img *image.Image, p *image.Partition) bool {
 	return slices.ContainsFunc(p.Adding, func(id model.NodeID) bool { return Task(img, id) == TaskFill }) ||
-		slices.ContainsFunc(p.Removing, func(id model.NodeID) bool { return Task(img, id) == TaskDrain || !registered(img, id) })
+		slices.ContainsFunc(p.Removing, func(id model.NodeID) bool {
+			return Task(img, id) == TaskDrain || !registered(img, id)
+		})
 }
 
 // cancelStalled cancels replica moves to brokers that are no longer active. Other brokers take
@@ -284,7 +294,8 @@ func (c *Controller) takeOver(img *image.Image) (recs []record.Metadata) {
 			continue
 		}
 		for tp, p := range img.PartitionsOn(b.ID) {
-			if p.Replicas[0] != b.ID || p.Leader == b.ID || moving(p) || !slices.Contains(p.ISR, b.ID) || len(recs) == maxRebalance {
+			if p.Replicas[0] != b.ID || p.Leader == b.ID || moving(p) || !slices.Contains(p.ISR, b.ID) ||
+				len(recs) == maxRebalance {
 				continue
 			}
 			t, _ := img.TopicByID(tp.ID)

@@ -48,10 +48,19 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 		r.InControlledShutdown = old.InControlledShutdown
 	}
 	for _, l := range req.Listeners {
-		r.EndPoints = append(r.EndPoints, record.BrokerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
+		r.EndPoints = append(r.EndPoints, record.BrokerEndpoint{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             l.Port,
+			SecurityProtocol: l.SecurityProtocol,
+		})
 	}
 	for _, f := range req.Features {
-		r.Features = append(r.Features, record.BrokerFeature{Name: f.Name, MinSupportedVersion: f.MinSupportedVersion, MaxSupportedVersion: f.MaxSupportedVersion})
+		r.Features = append(r.Features, record.BrokerFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.MinSupportedVersion,
+			MaxSupportedVersion: f.MaxSupportedVersion,
+		})
 	}
 	for _, d := range req.LogDirs {
 		r.LogDirs = append(r.LogDirs, d)
@@ -71,7 +80,9 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 		}
 		recs = m.appendTo(recs)
 	}
-	ours := slices.ContainsFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == feature.Liveness })
+	ours := slices.ContainsFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool {
+		return f.Name == feature.Liveness
+	})
 	s := c.touch(env, id, model.BrokerEpoch(r.BrokerEpoch), ours)
 	s.registered = env.Next
 	resp.BrokerEpoch = r.BrokerEpoch
@@ -90,7 +101,8 @@ func (c *Controller) checkRegistration(env Env, req *kmsg.BrokerRegistrationRequ
 		return kerr.BrokerIDNotRegistered
 	}
 	if old, ok := env.Image.Broker(id); ok && old.Incarnation != model.UUID(req.IncarnationID) &&
-		!old.InControlledShutdown && c.alive(old, env.Now) && !(requester.Local && sharesDir(old, req.LogDirs) && !c.uncertain(env.Image, id)) {
+		!old.InControlledShutdown && c.alive(old, env.Now) &&
+		!(requester.Local && sharesDir(old, req.LogDirs) && !c.uncertain(env.Image, id)) {
 		return kerr.DuplicateBrokerRegistration
 	}
 	if env.Image.Feature(feature.MetadataVersion) >= feature.MetadataDirs {
@@ -186,7 +198,8 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 	// A broker whose log directories have all failed is fenced, because no other metadata record
 	// can express that state. A broker with a full disk can still serve reads, so it is fenced only
 	// if other replicas can take over its partitions.
-	fence := req.WantFence || len(failed) > 0 && len(failed) == len(b.Dirs) || diskFull(req) && c.replaceable(env.Image, b.ID)
+	fence := req.WantFence || len(failed) > 0 && len(failed) == len(b.Dirs) ||
+		diskFull(req) && c.replaceable(env.Image, b.ID)
 	resp.IsCaughtUp = s.caughtUp(s.offset)
 	switch c.nextState(env, b, s, fence, req.WantShutdown) {
 	case stopping:
@@ -214,7 +227,9 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 	}
 	if len(failed) > 0 && len(failed) < len(b.Dirs) {
 		m.fail(b.ID, failed)
-		change.LogDirs = slices.DeleteFunc(slices.Clone(b.Dirs), func(d model.UUID) bool { return slices.Contains(failed, d) })
+		change.LogDirs = slices.DeleteFunc(slices.Clone(b.Dirs), func(d model.UUID) bool {
+			return slices.Contains(failed, d)
+		})
 	}
 	if req.CordonedLogDirs != nil && env.Image.Feature(feature.MetadataVersion) >= feature.MetadataCordoned {
 		dirs := make([]model.UUID, 0, len(req.CordonedLogDirs))
@@ -371,10 +386,19 @@ func (c *Controller) registerSelf(img *image.Image) record.Metadata {
 	r.ControllerID = int32(c.cfg.NodeID)
 	r.IncarnationID = c.cfg.Incarnation
 	for _, e := range c.cfg.Endpoints {
-		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
+		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{
+			Name:             e.Name,
+			Host:             e.Host,
+			Port:             e.Port,
+			SecurityProtocol: e.Protocol,
+		})
 	}
 	for _, f := range c.cfg.Supported {
-		r.Features = append(r.Features, record.ControllerFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		r.Features = append(r.Features, record.ControllerFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	return r
 }
@@ -403,7 +427,8 @@ func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistratio
 		}
 		if level < lo || level > hi {
 			resp.ErrorCode = kerr.UnsupportedVersion.Code
-			resp.ErrorMessage = text(fmt.Sprintf("Controller %d supports %s from %d to %d, but the cluster is at %d", req.ControllerID, name, lo, hi, level))
+			resp.ErrorMessage = text(fmt.Sprintf("Controller %d supports %s from %d to %d, but the cluster is at %d",
+				req.ControllerID, name, lo, hi, level))
 			return Result{Response: resp}
 		}
 	}
@@ -411,10 +436,19 @@ func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistratio
 	r.ControllerID = req.ControllerID
 	r.IncarnationID = req.IncarnationID
 	for _, l := range req.Listeners {
-		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
+		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             l.Port,
+			SecurityProtocol: l.SecurityProtocol,
+		})
 	}
 	for _, f := range req.Features {
-		r.Features = append(r.Features, record.ControllerFeature{Name: f.Name, MinSupportedVersion: f.MinSupportedVersion, MaxSupportedVersion: f.MaxSupportedVersion})
+		r.Features = append(r.Features, record.ControllerFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.MinSupportedVersion,
+			MaxSupportedVersion: f.MaxSupportedVersion,
+		})
 	}
 	return Result{Records: []record.Metadata{r}, Response: resp}
 }
@@ -461,7 +495,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 
 // assignDir assigns one replica to a log directory. If the directory is offline, the same record
 // removes the replica from the ISR and from leadership.
-func (c *Controller) assignDir(img *image.Image, b *image.Broker, tp model.TopicIDPartition, dir model.UUID) (record.Metadata, *kerr.Error) {
+func (c *Controller) assignDir(
+	img *image.Image, b *image.Broker, tp model.TopicIDPartition, dir model.UUID,
+) (record.Metadata, *kerr.Error) {
 	t, ok := img.TopicByID(tp.ID)
 	if !ok {
 		return nil, kerr.UnknownTopicID

@@ -135,7 +135,8 @@ func (c *Controller) checkResource(img *image.Image, res image.ConfigResource) *
 		}
 		id, ok := parseInt(res.Name)
 		if !ok || id < 0 || id > 1<<31-1 {
-			return reject(kerr.InvalidRequest, "Invalid broker name %q: a node id or the empty string is expected.", res.Name)
+			return reject(kerr.InvalidRequest, "Invalid broker name %q: a node id or the empty string is expected.",
+				res.Name)
 		}
 		if strconv.FormatInt(id, 10) != res.Name {
 			return reject(kerr.InvalidRequest, "The resource name of broker %d must be %d, not %q.", id, id, res.Name)
@@ -164,7 +165,9 @@ const (
 // Alter applies IncrementalAlterConfigs operations to a resource's configs, and returns the result
 // and the keys that were set. The error wraps a Kafka error code. Brokers call it to validate
 // changes to their own configs before forwarding them.
-func (c Configs) Alter(res image.ConfigResource, old map[string]string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (next map[string]string, set []string, err error) {
+func (c Configs) Alter(
+	res image.ConfigResource, old map[string]string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) (next map[string]string, set []string, err error) {
 	next, set, e := c.alter(res, old, ops)
 	if e != nil {
 		return nil, nil, e
@@ -172,7 +175,9 @@ func (c Configs) Alter(res image.ConfigResource, old map[string]string, ops []km
 	return next, set, nil
 }
 
-func (c Configs) alter(res image.ConfigResource, old map[string]string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (map[string]string, []string, *apiError) {
+func (c Configs) alter(
+	res image.ConfigResource, old map[string]string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) (map[string]string, []string, *apiError) {
 	if e := checkOps(ops); e != nil {
 		return nil, nil, e
 	}
@@ -238,7 +243,9 @@ func replaced(configs []kmsg.AlterConfigsRequestResourceConfig) (map[string]stri
 }
 
 // alterKey applies one operation to a resource's keys.
-func (c Configs) alterKey(res image.ConfigResource, next map[string]string, k kmsg.IncrementalAlterConfigsRequestResourceConfig) *apiError {
+func (c Configs) alterKey(
+	res image.ConfigResource, next map[string]string, k kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) *apiError {
 	switch k.Op {
 	case opSet:
 		next[k.Name] = *k.Value
@@ -292,7 +299,9 @@ func alterList(old, value string, add bool) string {
 // configChanges validates the new values of the named keys and appends their records. Unchanged
 // keys get no record, except for broker configs: as in Kafka, setting one again makes the broker
 // reload it.
-func (c *Controller) configChanges(img *image.Image, recs []record.Metadata, res image.ConfigResource, named []string, next map[string]string) ([]record.Metadata, *apiError) {
+func (c *Controller) configChanges(
+	img *image.Image, recs []record.Metadata, res image.ConfigResource, named []string, next map[string]string,
+) ([]record.Metadata, *apiError) {
 	old := img.Config(res)
 	elr := img.Feature(feature.EligibleLeaderVersion) > 0
 	var out []record.Metadata
@@ -317,9 +326,11 @@ func (c *Controller) configChanges(img *image.Image, recs []record.Metadata, res
 		switch {
 		case k != minInsyncKey || res.Type != image.BrokerConfig || !elr:
 		case res.Name != "":
-			return recs, reject(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncKey)
+			return recs, reject(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.",
+				minInsyncKey)
 		case !has:
-			return recs, reject(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInsyncKey)
+			return recs, reject(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.",
+				minInsyncKey)
 		}
 		out = append(out, r)
 	}
@@ -331,7 +342,11 @@ func tooLong(value string) *apiError {
 	if len(value) <= record.MaxString {
 		return nil
 	}
-	return reject(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", record.MaxString)
+	return reject(
+		kerr.InvalidConfig,
+		"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.",
+		record.MaxString,
+	)
 }
 
 // clearELR appends a ClearElrRecord for each record that sets min.insync.replicas, even to the same

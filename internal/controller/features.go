@@ -41,7 +41,9 @@ func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Re
 		}
 		if why := c.checkLevel(env.Image, u.Feature, now, u.MaxVersionLevel, kind, levels); why != "" {
 			resp.ErrorCode = kerr.InvalidUpdateVersion.Code
-			resp.ErrorMessage = text("The update failed for all features since the following feature had an error: " + why)
+			resp.ErrorMessage = text(
+				"The update failed for all features since the following feature had an error: " + why,
+			)
 			resp.Results = nil
 			return Result{Response: resp}
 		}
@@ -63,7 +65,9 @@ func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Re
 
 // checkLevel returns the reason why a feature cannot change from level now to next, or "" if it
 // can.
-func (c *Controller) checkLevel(img *image.Image, name string, now, next int16, kind int8, levels map[string]int16) string {
+func (c *Controller) checkLevel(
+	img *image.Image, name string, now, next int16, kind int8, levels map[string]int16,
+) string {
 	invalid := func(format string, args ...any) string {
 		return fmt.Sprintf("Invalid update version %d for feature %s. ", next, name) + fmt.Sprintf(format, args...)
 	}
@@ -86,7 +90,8 @@ func (c *Controller) checkLevel(img *image.Image, name string, now, next int16, 
 		return invalid("Can't upgrade the version of this feature with the upgrade type of a downgrade.")
 	}
 	if need := feature.Requires(name, next); levels[feature.MetadataVersion] < need {
-		return invalid("%s could not be set to %d because it depends on %s level %d", name, next, feature.MetadataVersion, need)
+		return invalid("%s could not be set to %d because it depends on %s level %d",
+			name, next, feature.MetadataVersion, need)
 	}
 	switch {
 	case name == feature.KRaftVersion && next < now:
@@ -98,9 +103,18 @@ func (c *Controller) checkLevel(img *image.Image, name string, now, next int16, 
 	case next >= now || feature.MetadataDowngradeSafe(now, next):
 		return ""
 	case kind == safeDowngrade:
-		return fmt.Sprintf("Unsupported metadata.version downgrade from %d to %d. Refusing to perform the requested downgrade because it might delete metadata information.", now, next)
+		return fmt.Sprintf(
+			"Unsupported metadata.version downgrade from %d to %d. "+
+				"Refusing to perform the requested downgrade because it might delete metadata information.",
+			now,
+			next,
+		)
 	}
-	return fmt.Sprintf("Unsupported metadata.version downgrade from %d to %d. Unsafe metadata downgrade is not supported in this version.", now, next)
+	return fmt.Sprintf(
+		"Unsupported metadata.version downgrade from %d to %d. Unsafe metadata downgrade is not supported in this version.",
+		now,
+		next,
+	)
 }
 
 // unsupportedBy returns a message that names a node (this controller, a broker or another

@@ -22,7 +22,9 @@ func TestOversizedListConfigIsRejected(t *testing.T) {
 		value := strings.Repeat(string(rune('a'+i)), record.MaxString/2+1)
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Op: opAppend, Value: &value}},
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: "cleanup.policy", Op: opAppend, Value: &value},
+			},
 		}}
 		r, err := w.c.Handle(w.env(), req, Requester{})
 		if err != nil || w.commit(r) != nil {

@@ -47,7 +47,8 @@ func (m *moves) removeUnclean(id model.NodeID, dirs [][16]byte) {
 // with, which means that all of its data is lost.
 func (m *moves) emptied(p *image.Partition, r model.NodeID) bool {
 	i := slices.Index(p.Replicas, r)
-	return m.lost[r] && i >= 0 && i < len(p.Dirs) && !reservedDir(p.Dirs[i]) && !slices.Contains(m.dirs, [16]byte(p.Dirs[i]))
+	return m.lost[r] && i >= 0 && i < len(p.Dirs) && !reservedDir(p.Dirs[i]) &&
+		!slices.Contains(m.dirs, [16]byte(p.Dirs[i]))
 }
 
 func (m *moves) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }

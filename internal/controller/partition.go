@@ -94,7 +94,10 @@ func (g *change) record() *record.PartitionChangeRecord {
 	r.PartitionID = g.id
 	r.TopicID = g.topic
 	empty := true
-	set := func(f func()) { f(); empty = false }
+	set := func(f func()) {
+		f()
+		empty = false
+	}
 
 	g.completeReassignment()
 	g.shrink()

@@ -101,7 +101,13 @@ func (p *placer) check(rf int) error {
 		if p.draining > 0 {
 			more = fmt.Sprintf(" %d more are being drained; run ottla cluster add to cancel the drain.", p.draining)
 		}
-		return fmt.Errorf("The target replication factor of %d cannot be reached because only %d broker(s) are registered.%s", rf, p.total, more) //nolint:staticcheck // Kafka's sentence
+		//nolint:staticcheck // Kafka's sentence
+		return fmt.Errorf(
+			"The target replication factor of %d cannot be reached because only %d broker(s) are registered.%s",
+			rf,
+			p.total,
+			more,
+		)
 	}
 	for _, k := range p.racks {
 		if len(k.leaders) > 0 {

@@ -34,7 +34,10 @@ func drawCluster(t *rapid.T) (seats []PlanBroker, parts []Placement) {
 	}
 	for i := range rapid.IntRange(0, 40).Draw(t, "partitions") {
 		list := rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1, min(n, 4), rapid.ID[int]).Draw(t, "replicas")
-		p := Placement{TopicPartition: model.TopicPartition{Topic: fmt.Sprint("t", i%3), Partition: int32(i / 3)}, Fixed: rapid.IntRange(0, 9).Draw(t, "fixed") == 0}
+		p := Placement{
+			TopicPartition: model.TopicPartition{Topic: fmt.Sprint("t", i%3), Partition: int32(i / 3)},
+			Fixed:          rapid.IntRange(0, 9).Draw(t, "fixed") == 0,
+		}
 		for _, id := range list {
 			p.Replicas = append(p.Replicas, model.NodeID(id))
 		}
@@ -91,7 +94,8 @@ func TestPlansKeepTheirRules(t *testing.T) {
 		for _, m := range moves {
 			i := slices.IndexFunc(parts, func(p Placement) bool { return p.TopicPartition == m.TopicPartition })
 			was := parts[i]
-			if seen[m.TopicPartition] || was.Fixed || slices.Equal(m.From, m.To) || len(m.To) != len(m.From) || hasDuplicates(m.To) {
+			if seen[m.TopicPartition] || was.Fixed || slices.Equal(m.From, m.To) || len(m.To) != len(m.From) ||
+				hasDuplicates(m.To) {
 				t.Fatalf("%+v: fixed %v, or twice, or nothing", m, was.Fixed)
 			}
 			seen[m.TopicPartition] = true
@@ -164,7 +168,10 @@ func checkDone(t *rapid.T, seats []PlanBroker, parts []Placement, now, before ma
 					t.Fatalf("%d fills and has %d replicas, %d has %d", s.ID, now[s.ID], o.ID, now[o.ID])
 				}
 			}
-			if !drained && now[s.ID] < before[s.ID] && slices.ContainsFunc(seats, func(o PlanBroker) bool { return now[o.ID] > before[o.ID] && now[o.ID] > now[s.ID]+1 }) {
+			if !drained && now[s.ID] < before[s.ID] &&
+				slices.ContainsFunc(seats, func(o PlanBroker) bool {
+					return now[o.ID] > before[o.ID] && now[o.ID] > now[s.ID]+1
+				}) {
 				t.Fatalf("%d gave what it should have kept", s.ID)
 			}
 		}

@@ -88,10 +88,15 @@ func history(t *rapid.T, cfg Config) {
 		},
 		func() string { return fmt.Sprintf("unregister %d", broker.Draw(t, "broker")) },
 		func() string {
-			return fmt.Sprintf("create t%d partitions=%d rf=%d", topic.Draw(t, "topic"), rapid.IntRange(1, 3).Draw(t, "partitions"), rapid.IntRange(1, 4).Draw(t, "rf"))
+			return fmt.Sprintf("create t%d partitions=%d rf=%d",
+				topic.Draw(t, "topic"), rapid.IntRange(1, 3).Draw(t, "partitions"), rapid.IntRange(1, 4).Draw(t, "rf"))
 		},
 		func() string {
-			return fmt.Sprintf("create t%d partitions=3 rf=3 config=min.insync.replicas:2 config=unclean.leader.election.enable:%t", topic.Draw(t, "topic"), rapid.Bool().Draw(t, "unclean"))
+			return fmt.Sprintf(
+				"create t%d partitions=3 rf=3 config=min.insync.replicas:2 config=unclean.leader.election.enable:%t",
+				topic.Draw(t, "topic"),
+				rapid.Bool().Draw(t, "unclean"),
+			)
 		},
 		func() string { return fmt.Sprintf("delete t%d", topic.Draw(t, "topic")) },
 		func() string { return fmt.Sprintf("isr %d %s to=%s", broker.Draw(t, "broker"), partition(), members()) },
@@ -101,7 +106,8 @@ func history(t *rapid.T, cfg Config) {
 			if p := w.partition(tp); p != nil && p.Leader > 0 {
 				leader = int(p.Leader)
 			}
-			return fmt.Sprintf("isr %d %s to=%s recovery=%d", leader, tp, members(), rapid.IntRange(0, 1).Draw(t, "recovery"))
+			return fmt.Sprintf("isr %d %s to=%s recovery=%d",
+				leader, tp, members(), rapid.IntRange(0, 1).Draw(t, "recovery"))
 		},
 		func() string { // all live followers have caught up
 			tp := partition()
@@ -122,17 +128,22 @@ func history(t *rapid.T, cfg Config) {
 			return fmt.Sprintf("reassign %s to=%s", partition(), members())
 		},
 		func() string {
-			task := rapid.SampledFrom([]string{"set=ottla.rebalance.task:fill", "set=ottla.rebalance.task:drain", "delete=ottla.rebalance.task"}).Draw(t, "task")
+			task := rapid.SampledFrom([]string{
+				"set=ottla.rebalance.task:fill", "set=ottla.rebalance.task:drain", "delete=ottla.rebalance.task",
+			}).Draw(t, "task")
 			return fmt.Sprintf("config 4:%d %s", broker.Draw(t, "broker"), task)
 		},
 		func() string { return "sleep 5s" },
 		func() string { return "tick" },
 		func() string {
 			id := broker.Draw(t, "broker")
-			return fmt.Sprintf("dirs %d %s to=%d%s", id, partition(), id, rapid.SampledFrom([]string{"a", "b"}).Draw(t, "dir"))
+			return fmt.Sprintf(
+				"dirs %d %s to=%d%s", id, partition(), id, rapid.SampledFrom([]string{"a", "b"}).Draw(t, "dir"),
+			)
 		},
 		func() string {
-			return fmt.Sprintf("config 2:t%d set=min.insync.replicas:%d", topic.Draw(t, "topic"), rapid.IntRange(1, 3).Draw(t, "min"))
+			return fmt.Sprintf("config 2:t%d set=min.insync.replicas:%d",
+				topic.Draw(t, "topic"), rapid.IntRange(1, 3).Draw(t, "min"))
 		},
 		func() string {
 			return fmt.Sprintf("add t%d count=%d", topic.Draw(t, "topic"), rapid.IntRange(1, 4).Draw(t, "count"))
@@ -184,7 +195,8 @@ func checkImage(t *rapid.T, before, after *image.Image, what string) {
 			if p.Leader != noLeader && (!slices.Contains(p.ISR, p.Leader) || !may(p.Leader)) {
 				fail("C2", "leader %d", p.Leader)
 			}
-			if !subset(p.ISR, p.Replicas) || !subset(p.ELR, p.Replicas) || hasDuplicates(append(slices.Clone(p.ISR), p.ELR...)) {
+			if !subset(p.ISR, p.Replicas) || !subset(p.ELR, p.Replicas) ||
+				hasDuplicates(append(slices.Clone(p.ISR), p.ELR...)) {
 				fail("C3", "isr %v elr %v", p.ISR, p.ELR)
 			}
 			for _, r := range p.ISR {
@@ -192,7 +204,8 @@ func checkImage(t *rapid.T, before, after *image.Image, what string) {
 					fail("C4", "%d is in sync", r)
 				}
 			}
-			if !subset(p.Adding, p.Replicas) || !subset(p.Removing, p.Replicas) || hasDuplicates(append(slices.Clone(p.Adding), p.Removing...)) {
+			if !subset(p.Adding, p.Replicas) || !subset(p.Removing, p.Replicas) ||
+				hasDuplicates(append(slices.Clone(p.Adding), p.Removing...)) {
 				fail("C9", "adding %v removing %v", p.Adding, p.Removing)
 			}
 			if p.Leader == noLeader {
@@ -215,17 +228,20 @@ func checkImage(t *rapid.T, before, after *image.Image, what string) {
 			if len(p.Adding) < len(p.Removing) {
 				awaited = without(p.Replicas, p.Removing...)
 			}
-			if strings.HasPrefix(what, "isr ") && p.PartitionEpoch != was.PartitionEpoch && len(p.Adding)+len(p.Removing) > 0 &&
+			if strings.HasPrefix(what, "isr ") && p.PartitionEpoch != was.PartitionEpoch &&
+				len(p.Adding)+len(p.Removing) > 0 &&
 				subset(awaited, p.ISR) && len(without(p.ISR, p.Removing...)) > 0 {
 				fail("C9", "not ended; was %+v", *was)
 			}
 			changed := p.Leader != was.Leader
-			if p.LeaderEpoch < was.LeaderEpoch || p.PartitionEpoch < was.PartitionEpoch || changed && p.LeaderEpoch == was.LeaderEpoch ||
+			if p.LeaderEpoch < was.LeaderEpoch || p.PartitionEpoch < was.PartitionEpoch ||
+				changed && p.LeaderEpoch == was.LeaderEpoch ||
 				!slices.Equal(p.ISR, was.ISR) && p.PartitionEpoch == was.PartitionEpoch {
 				fail("C5", "was %+v", *was)
 			}
 			complete := slices.Concat(was.ISR, was.ELR, vouched(what, was.Leader))
-			if changed && p.Leader != noLeader && p.RecoveryState != recovering && !slices.Contains(complete, p.Leader) {
+			if changed && p.Leader != noLeader && p.RecoveryState != recovering &&
+				!slices.Contains(complete, p.Leader) {
 				fail("C6", "was %+v", *was)
 			}
 		}

@@ -77,7 +77,9 @@ func quotaName(entity []record.EntityData) string {
 	return b.String()
 }
 
-func quotaRecords(entity []record.EntityData, ops []kmsg.AlterClientQuotasRequestEntryOp, have map[string]float64, name string) ([]record.Metadata, *apiError) {
+func quotaRecords(
+	entity []record.EntityData, ops []kmsg.AlterClientQuotasRequestEntryOp, have map[string]float64, name string,
+) ([]record.Metadata, *apiError) {
 	ip, e := checkEntity(entity)
 	if e != nil {
 		return nil, e
@@ -130,14 +132,22 @@ func checkEntity(entity []record.EntityData) (ip bool, e *apiError) {
 		case p.EntityName != nil && *p.EntityName == "":
 			return false, reject(kerr.InvalidRequest, "Empty %s not supported", p.EntityType)
 		case i > 0 && entity[i-1].EntityType == p.EntityType:
-			return false, reject(kerr.InvalidRequest, "Invalid client quota entity, contains duplicate entity type %s", p.EntityType)
+			return false, reject(kerr.InvalidRequest, "Invalid client quota entity, contains duplicate entity type %s",
+				p.EntityType)
 		case p.EntityType == "ip" && p.EntityName != nil && !isAddress(*p.EntityName):
-			return false, reject(kerr.InvalidRequest, "%s is not an IP address; host names are not accepted because their addresses can change", *p.EntityName)
+			return false, reject(
+				kerr.InvalidRequest,
+				"%s is not an IP address; host names are not accepted because their addresses can change",
+				*p.EntityName,
+			)
 		}
 		ip = ip || p.EntityType == "ip"
 	}
 	if ip && len(entity) > 1 {
-		return false, reject(kerr.InvalidRequest, "Invalid quota entity combination, IP entity should not be combined with User or ClientId")
+		return false, reject(
+			kerr.InvalidRequest,
+			"Invalid quota entity combination, IP entity should not be combined with User or ClientId",
+		)
 	}
 	return ip, nil
 }

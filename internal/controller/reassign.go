@@ -58,7 +58,9 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 }
 
 // reassign starts the reassignment of one partition, or cancels it if target is nil.
-func (c *Controller) reassign(img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool) (record.Metadata, *apiError) {
+func (c *Controller) reassign(
+	img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool,
+) (record.Metadata, *apiError) {
 	t, ok := img.Topic(tp.Topic)
 	if !ok {
 		return nil, reject(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", tp.Topic)
@@ -81,7 +83,11 @@ func (c *Controller) reassign(img *image.Image, tp model.TopicPartition, target 
 			return nil, reject(kerr.NoReassignmentInProgress, "No partition reassignment is in progress.")
 		}
 		if len(without(p.ISR, p.Adding...)) == 0 && len(p.ISR) > 0 && g.election != unclean {
-			return nil, reject(kerr.InvalidReplicaAssignment, "The reassignment cannot be cancelled: none of the original replicas %s is in sync.", listed(before))
+			return nil, reject(
+				kerr.InvalidReplicaAssignment,
+				"The reassignment cannot be cancelled: none of the original replicas %s is in sync.",
+				listed(before),
+			)
 		}
 		g.isr = without(p.ISR, p.Adding...)
 		g.adding = nil
@@ -92,7 +98,8 @@ func (c *Controller) reassign(img *image.Image, tp model.TopicPartition, target 
 			return nil, e
 		}
 		if sameFactor && len(assignment) != len(before) {
-			return nil, reject(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", len(before), len(assignment))
+			return nil, reject(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d",
+				len(before), len(assignment))
 		}
 		g.adding = without(assignment, before...)
 		g.removing = without(p.Replicas, assignment...)
@@ -111,10 +118,18 @@ func checkTarget(img *image.Image, target []model.NodeID) *apiError {
 	}
 	for i, r := range target {
 		if slices.Contains(target[:i], r) {
-			return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", r)
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.",
+				r,
+			)
 		}
 		if _, ok := img.Broker(r); !ok {
-			return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", r)
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.",
+				r,
+			)
 		}
 	}
 	return nil

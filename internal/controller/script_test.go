@@ -104,15 +104,24 @@ func newWorld(cfg Config) *world {
 	cfg.Incarnation = model.UUID{0xcc}
 	cfg.Endpoints = []image.Endpoint{{Name: "CONTROLLER", Host: "c", Port: 9093}}
 	cfg.Configs.CheckTopic = func(k, v string) error {
-		if k == "min.insync.replicas" || k == "cleanup.policy" || k == "unclean.leader.election.enable" || k == "retention.ms" {
+		if k == "min.insync.replicas" || k == "cleanup.policy" || k == "unclean.leader.election.enable" ||
+			k == "retention.ms" {
 			return nil
 		}
 		return fmt.Errorf("unknown topic config name: %s", k)
 	}
 	cfg.Configs.List = func(_ int8, k string) (bool, string) { return k == "cleanup.policy", "delete" }
 	w := &world{
-		c: New(cfg), img: image.Empty(), now: time.Unix(1000, 0), rand: rand.New(rand.NewPCG(1, 2)),
-		live: map[int]int{}, names: map[string]string{model.DirUnassigned.String(): "unassigned", model.DirLost.String(): "lost", model.UUID{0xcc}.String(): "c100"},
+		c:    New(cfg),
+		img:  image.Empty(),
+		now:  time.Unix(1000, 0),
+		rand: rand.New(rand.NewPCG(1, 2)),
+		live: map[int]int{},
+		names: map[string]string{
+			model.DirUnassigned.String(): "unassigned",
+			model.DirLost.String():       "lost",
+			model.UUID{0xcc}.String():    "c100",
+		},
 	}
 	return w
 }
@@ -128,7 +137,9 @@ func (w *world) commit(r Result) error {
 		return nil
 	}
 	if r.Txn {
-		recs = append(append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord())
+		recs = append(
+			append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord(),
+		)
 	}
 	img, delta, err := w.img.Apply(w.img.Offset()+1, 1, recs)
 	if err != nil {
@@ -258,7 +269,8 @@ func (w *world) play(t tb, line string) string {
 		topic, _ := w.img.Topic(tp[0])
 		p, _ := topic.Partition(int32(must(strconv.Atoi(tp[1]))))
 		fmt.Fprintf(&out, "replicas %v isr %v leader %d epoch %d/%d recovery %d elr %v last %v adding %v removing %v\n",
-			p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.RecoveryState, p.ELR, p.LastKnownELR, p.Adding, p.Removing)
+			p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.RecoveryState, p.ELR, p.LastKnownELR,
+			p.Adding, p.Removing)
 	default:
 		req, requester := w.request(t, name, a)
 		r, err := w.c.Handle(w.env(), req, requester)
@@ -383,7 +395,11 @@ func (w *world) registration(a args) *kmsg.BrokerRegistrationRequest {
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "h", Port: 9092}}
 	for _, r := range feature.Supported() {
 		if !slices.Contains(a.keys["without"], r.Name) {
-			req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: r.Name, MinSupportedVersion: r.Min, MaxSupportedVersion: r.Max})
+			req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+				Name:                r.Name,
+				MinSupportedVersion: r.Min,
+				MaxSupportedVersion: r.Max,
+			})
 		}
 	}
 	return req
@@ -426,7 +442,10 @@ func (w *world) create(a args) *kmsg.CreateTopicsRequest {
 		topic.ReplicationFactor = int16(a.num("rf", -1))
 		for _, s := range a.keys["assign"] {
 			p, list, _ := strings.Cut(s, ":")
-			topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: ints(p)[0], Replicas: ints(list)})
+			topic.ReplicaAssignment = append(
+				topic.ReplicaAssignment,
+				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: ints(p)[0], Replicas: ints(list)},
+			)
 		}
 		for _, s := range a.keys["config"] {
 			k, v, ok := strings.Cut(s, ":")
@@ -543,7 +562,9 @@ func (w *world) assign(a args) *kmsg.AssignReplicasToDirsRequest {
 		topic.TopicID = t.ID
 	}
 	topic.Partitions = []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: ints(number)[0]}}
-	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{ID: w.dir(a.keys["to"][0]), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{topic}}}
+	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{
+		{ID: w.dir(a.keys["to"][0]), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{topic}},
+	}
 	return req
 }
 
@@ -569,7 +590,8 @@ func respond(resp kmsg.Response) string {
 	case *kmsg.BrokerRegistrationResponse:
 		fmt.Fprintf(&b, "%s epoch %d", code(r.ErrorCode), r.BrokerEpoch)
 	case *kmsg.BrokerHeartbeatResponse:
-		fmt.Fprintf(&b, "%s caughtUp %t fenced %t shutdown %t", code(r.ErrorCode), r.IsCaughtUp, r.IsFenced, r.ShouldShutdown)
+		fmt.Fprintf(&b, "%s caughtUp %t fenced %t shutdown %t",
+			code(r.ErrorCode), r.IsCaughtUp, r.IsFenced, r.ShouldShutdown)
 	case *kmsg.UnregisterBrokerResponse:
 		b.WriteString(withMessage(r.ErrorCode, r.ErrorMessage))
 	case *kmsg.AllocateProducerIDsResponse:
@@ -578,7 +600,8 @@ func respond(resp kmsg.Response) string {
 		for _, t := range r.Topics {
 			fmt.Fprintf(&b, "%s: %s", t.Topic, withMessage(t.ErrorCode, t.ErrorMessage))
 			if t.ErrorCode == 0 {
-				fmt.Fprintf(&b, ", partitions %d, rf %d, id %s", t.NumPartitions, t.ReplicationFactor, model.UUID(t.TopicID))
+				fmt.Fprintf(&b, ", partitions %d, rf %d, id %s",
+					t.NumPartitions, t.ReplicationFactor, model.UUID(t.TopicID))
 			}
 			b.WriteString("\n")
 		}
@@ -598,7 +621,10 @@ func respond(resp kmsg.Response) string {
 		fmt.Fprintf(&b, "%s\n", code(r.ErrorCode))
 		for _, t := range r.Topics {
 			for _, p := range t.Partitions {
-				fmt.Fprintf(&b, "partition %d: %s leader %d epoch %d/%d isr %v recovery %d\n", p.Partition, code(p.ErrorCode), p.LeaderID, p.LeaderEpoch, p.PartitionEpoch, p.ISR, p.LeaderRecoveryState)
+				fmt.Fprintf(
+					&b, "partition %d: %s leader %d epoch %d/%d isr %v recovery %d\n", p.Partition, code(p.ErrorCode),
+					p.LeaderID, p.LeaderEpoch, p.PartitionEpoch, p.ISR, p.LeaderRecoveryState,
+				)
 			}
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:

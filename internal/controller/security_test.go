@@ -26,10 +26,17 @@ func handle[R kmsg.Response](t *testing.T, w *world, req kmsg.Request) (R, []rec
 	return r.Response.(R), r.Records
 }
 
-func entry(resource int8, name string, pattern int8, principal, host string, op, permission int8) kmsg.CreateACLsRequestCreation {
+func entry(
+	resource int8, name string, pattern int8, principal, host string, op, permission int8,
+) kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{
-		ResourceType: kmsg.ACLResourceType(resource), ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternType(pattern),
-		Principal: principal, Host: host, Operation: kmsg.ACLOperation(op), PermissionType: kmsg.ACLPermissionType(permission),
+		ResourceType:        kmsg.ACLResourceType(resource),
+		ResourceName:        name,
+		ResourcePatternType: kmsg.ACLResourcePatternType(pattern),
+		Principal:           principal,
+		Host:                host,
+		Operation:           kmsg.ACLOperation(op),
+		PermissionType:      kmsg.ACLPermissionType(permission),
 	}
 }
 
@@ -84,17 +91,21 @@ func TestTooManyACLsAreRejected(t *testing.T) {
 		return createACLs(list...)
 	}
 	resp, recs := handle[*kmsg.CreateACLsResponse](t, w, flood("a", MaxACLs+1))
-	if len(recs) != 0 || len(resp.Results) != MaxACLs+1 || resp.Results[0].ErrorCode != 44 || resp.Results[MaxACLs].ErrorCode != 44 {
+	if len(recs) != 0 || len(resp.Results) != MaxACLs+1 || resp.Results[0].ErrorCode != 44 ||
+		resp.Results[MaxACLs].ErrorCode != 44 {
 		t.Errorf("too many at once: %d records, %d answers", len(recs), len(resp.Results))
 	}
 	for _, team := range []string{"a", "b"} {
-		if resp, recs := handle[*kmsg.CreateACLsResponse](t, w, flood(team, MaxACLs)); resp.Results[0].ErrorCode != 0 || len(recs) != MaxACLs {
+		if resp, recs := handle[*kmsg.CreateACLsResponse](t, w, flood(team, MaxACLs)); resp.Results[0].ErrorCode != 0 ||
+			len(recs) != MaxACLs {
 			t.Errorf("as many as may be: error %d, %d records", resp.Results[0].ErrorCode, len(recs))
 		}
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Version = 3
-	req.Filters = []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}
+	req.Filters = []kmsg.DeleteACLsRequestFilter{
+		{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
+	}
 	gone, recs := handle[*kmsg.DeleteACLsResponse](t, w, req)
 	if r := gone.Results[0]; len(recs) != 0 || r.ErrorCode != 42 || len(r.MatchingACLs) != 0 {
 		t.Errorf("deleting more than may be: error %d, %d records", r.ErrorCode, len(recs))
@@ -113,7 +124,10 @@ func TestFiltersDeleteACLs(t *testing.T) {
 	))
 	filter := func(resource int8, name string, pattern int8) kmsg.DeleteACLsRequestFilter {
 		f := kmsg.DeleteACLsRequestFilter{
-			ResourceType: kmsg.ACLResourceType(resource), ResourcePatternType: kmsg.ACLResourcePatternType(pattern), Operation: 1, PermissionType: 1,
+			ResourceType:        kmsg.ACLResourceType(resource),
+			ResourcePatternType: kmsg.ACLResourcePatternType(pattern),
+			Operation:           1,
+			PermissionType:      1,
 		}
 		if name != "" {
 			f.ResourceName = &name
@@ -124,7 +138,8 @@ func TestFiltersDeleteACLs(t *testing.T) {
 	req.Version = 3
 	req.Filters = []kmsg.DeleteACLsRequestFilter{filter(2, "orders", 2), filter(2, "orders", 3), filter(0, "x", 3)}
 	resp, recs := handle[*kmsg.DeleteACLsResponse](t, w, req)
-	if len(resp.Results[0].MatchingACLs) != 3 || len(resp.Results[1].MatchingACLs) != 1 || resp.Results[2].ErrorCode != 42 || len(recs) != 3 {
+	if len(resp.Results[0].MatchingACLs) != 3 || len(resp.Results[1].MatchingACLs) != 1 ||
+		resp.Results[2].ErrorCode != 42 || len(recs) != 3 {
 		t.Errorf("%+v with %d records", resp.Results, len(recs))
 	}
 	w.checkReplay(t)
@@ -143,7 +158,9 @@ func TestScramMatchesRFC7677(t *testing.T) {
 		t.Fatal(err)
 	}
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "user", Mechanism: 1, Iterations: 4096, Salt: salt, SaltedPassword: salted}}
+	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+		{Name: "user", Mechanism: 1, Iterations: 4096, Salt: salt, SaltedPassword: salted},
+	}
 	resp, _ := handle[*kmsg.AlterUserSCRAMCredentialsResponse](t, w, req)
 	if resp.Results[0].ErrorCode != 0 {
 		t.Fatal(resp.Results)
@@ -164,12 +181,21 @@ func TestScramUsersAreAlteredWhollyOrNotAtAll(t *testing.T) {
 	w := newWorld(Config{})
 	w.play(t, "activate")
 	up := func(user string, mechanism int8, iterations int32) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
-		return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: mechanism, Iterations: iterations, Salt: []byte{1}, SaltedPassword: []byte{2}}
+		return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name:           user,
+			Mechanism:      mechanism,
+			Iterations:     iterations,
+			Salt:           []byte{1},
+			SaltedPassword: []byte{2},
+		}
 	}
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ghost", Mechanism: 1}, {Name: "half", Mechanism: 2}}
+	req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{
+		{Name: "ghost", Mechanism: 1}, {Name: "half", Mechanism: 2},
+	}
 	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-		up("good", 1, 4096), up("half", 1, 4096), up("few", 1, 4095), up("many", 1, 16385), up("what", 3, 4096), up("", 1, 4096),
+		up("good", 1, 4096), up("half", 1, 4096), up("few", 1, 4095), up("many", 1, 16385), up("what", 3, 4096),
+		up("", 1, 4096),
 		up("twice", 1, 4096), up("twice", 2, 5000),
 	}
 	resp, recs := handle[*kmsg.AlterUserSCRAMCredentialsResponse](t, w, req)
@@ -192,7 +218,9 @@ func TestQuotas(t *testing.T) {
 	empty := ""
 	set := func(key string, value float64, entity ...kmsg.AlterClientQuotasRequestEntryEntity) (int16, int) {
 		req := kmsg.NewPtrAlterClientQuotasRequest()
-		req.Entries = []kmsg.AlterClientQuotasRequestEntry{{Entity: entity, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value < 0}}}}
+		req.Entries = []kmsg.AlterClientQuotasRequestEntry{
+			{Entity: entity, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value < 0}}},
+		}
 		resp, recs := handle[*kmsg.AlterClientQuotasResponse](t, w, req)
 		return resp.Entries[0].ErrorCode, len(recs)
 	}
@@ -230,7 +258,8 @@ func TestQuotas(t *testing.T) {
 		{"nonsense", 5, []part{user}, 42, 0},
 	} {
 		if code, recs := set(test.key, test.value, test.entity...); code != test.code || recs != test.recs {
-			t.Errorf("%d: %s=%v: code %d with %d records, expected %d with %d", i, test.key, test.value, code, recs, test.code, test.recs)
+			t.Errorf("%d: %s=%v: code %d with %d records, expected %d with %d",
+				i, test.key, test.value, code, recs, test.code, test.recs)
 		}
 	}
 	w.checkReplay(t)

@@ -33,7 +33,9 @@ func TestFastHeartbeatsShortenTheSession(t *testing.T) {
 	}
 	_, a := parse("register 3")
 	req := w.registration(a)
-	req.Features = slices.DeleteFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == feature.Liveness })
+	req.Features = slices.DeleteFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool {
+		return f.Name == feature.Liveness
+	})
 	r, err := w.c.Handle(w.env(), req, Requester{})
 	if err != nil || w.commit(r) != nil {
 		t.Fatal(err)

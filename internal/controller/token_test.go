@@ -29,7 +29,9 @@ func as[R kmsg.Response](t *testing.T, w *world, user string, req kmsg.Request) 
 
 func tokenWorld(t *testing.T) *world {
 	t.Helper()
-	w := newWorld(Config{Tokens: TokenConfig{Secret: "key", MaxLifetime: 7 * 24 * time.Hour, Renew: 24 * time.Hour, Sweep: time.Hour}})
+	w := newWorld(Config{
+		Tokens: TokenConfig{Secret: "key", MaxLifetime: 7 * 24 * time.Hour, Renew: 24 * time.Hour, Sweep: time.Hour},
+	})
 	w.play(t, "activate")
 	return w
 }
@@ -45,7 +47,10 @@ func newToken(owner string, life time.Duration, renewers ...string) *kmsg.Create
 	}
 	for _, r := range renewers {
 		kind, name, _ := bytes.Cut([]byte(r), []byte(":"))
-		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: string(kind), PrincipalName: string(name)})
+		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{
+			PrincipalType: string(kind),
+			PrincipalName: string(name),
+		})
 	}
 	return req
 }
@@ -75,9 +80,16 @@ func TestCreateToken(t *testing.T) {
 	for _, c := range []struct {
 		life         time.Duration
 		most, expiry int64
-	}{{0, 168 * hour, 24 * hour}, {-1, 168 * hour, 24 * hour}, {time.Hour, hour, hour}, {48 * time.Hour, 48 * hour, 24 * hour}, {1000 * time.Hour, 168 * hour, 24 * hour}} {
+	}{
+		{0, 168 * hour, 24 * hour},
+		{-1, 168 * hour, 24 * hour},
+		{time.Hour, hour, hour},
+		{48 * time.Hour, 48 * hour, 24 * hour},
+		{1000 * time.Hour, 168 * hour, 24 * hour},
+	} {
 		resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("", c.life, "User:bob"))
-		if resp.ErrorCode != 0 || resp.MaxTimestamp != now+c.most || resp.ExpiryTimestamp != now+c.expiry || resp.IssueTimestamp != now {
+		if resp.ErrorCode != 0 || resp.MaxTimestamp != now+c.most || resp.ExpiryTimestamp != now+c.expiry ||
+			resp.IssueTimestamp != now {
 			t.Errorf("life %v: %+v", c.life, resp)
 		}
 		if !bytes.Equal(resp.HMAC, token.Secret("key").HMAC(resp.TokenID)) || len(resp.TokenID) != 22 {
@@ -90,10 +102,13 @@ func TestCreateToken(t *testing.T) {
 	}
 	resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("carol", 0))
 	r := recs[0].(*record.DelegationTokenRecord)
-	if r.Owner != "User:carol" || r.Requester != "User:alice" || resp.PrincipalName != "carol" || resp.TokenRequesterPrincipalName != "alice" {
+	if r.Owner != "User:carol" || r.Requester != "User:alice" || resp.PrincipalName != "carol" ||
+		resp.TokenRequesterPrincipalName != "alice" {
 		t.Errorf("for somebody else: %+v, %+v", resp, r)
 	}
-	if resp, recs := as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("", 0, "Group:x")); resp.ErrorCode != 67 || recs != nil {
+	if resp, recs := as[*kmsg.CreateDelegationTokenResponse](
+		t, w, "alice", newToken("", 0, "Group:x"),
+	); resp.ErrorCode != 67 || recs != nil {
 		t.Errorf("a renewer that is no user: error %d", resp.ErrorCode)
 	}
 }
@@ -121,7 +136,10 @@ func TestRenewAndExpireToken(t *testing.T) {
 		if resp.ErrorCode != want {
 			t.Errorf("%s renews: error %d, want %d", user, resp.ErrorCode, want)
 		}
-		if resp, _ := as[*kmsg.ExpireDelegationTokenResponse](t, w, user, expiry(made.HMAC, 1<<62)); resp.ErrorCode != want || want == 0 && resp.ExpiryTimestamp != made.MaxTimestamp {
+		if resp, _ := as[*kmsg.ExpireDelegationTokenResponse](
+			t, w, user, expiry(made.HMAC, 1<<62),
+		); resp.ErrorCode != want ||
+			want == 0 && resp.ExpiryTimestamp != made.MaxTimestamp {
 			t.Errorf("%s ends it late: %+v", user, resp)
 		}
 	}
@@ -130,10 +148,14 @@ func TestRenewAndExpireToken(t *testing.T) {
 		t.Errorf("a proof of nothing: error %d", resp.ErrorCode)
 	}
 	w.now = w.now.Add(47 * time.Hour)
-	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, "bob", renewal(made.HMAC, time.Hour/2)); resp.ExpiryTimestamp != w.now.Add(time.Hour/2).UnixMilli() {
+	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](
+		t, w, "bob", renewal(made.HMAC, time.Hour/2),
+	); resp.ExpiryTimestamp != w.now.Add(time.Hour/2).UnixMilli() {
 		t.Errorf("renewed for half an hour: %+v", resp)
 	}
-	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](t, w, "bob", renewal(made.HMAC, 0)); resp.ExpiryTimestamp != made.MaxTimestamp {
+	if resp, _ := as[*kmsg.RenewDelegationTokenResponse](
+		t, w, "bob", renewal(made.HMAC, 0),
+	); resp.ExpiryTimestamp != made.MaxTimestamp {
 		t.Errorf("renewed to its longest life: %+v", resp)
 	}
 	w.now = w.now.Add(2 * time.Hour)
@@ -141,7 +163,10 @@ func TestRenewAndExpireToken(t *testing.T) {
 		t.Errorf("renewed when it has expired: error %d", resp.ErrorCode)
 	}
 	made, _ = as[*kmsg.CreateDelegationTokenResponse](t, w, "alice", newToken("", 0))
-	if resp, recs := as[*kmsg.ExpireDelegationTokenResponse](t, w, "alice", expiry(made.HMAC, -1)); resp.ErrorCode != 0 || resp.ExpiryTimestamp != -1 || len(recs) != 1 {
+	if resp, recs := as[*kmsg.ExpireDelegationTokenResponse](
+		t, w, "alice", expiry(made.HMAC, -1),
+	); resp.ErrorCode != 0 ||
+		resp.ExpiryTimestamp != -1 || len(recs) != 1 {
 		t.Errorf("ended at once: %+v", resp)
 	}
 	if resp, _ := as[*kmsg.ExpireDelegationTokenResponse](t, w, "alice", expiry(made.HMAC, -1)); resp.ErrorCode != 62 {
@@ -200,7 +225,8 @@ func TestChangesOfTopicsHaveAQuota(t *testing.T) {
 	want := func(what string, resp *kmsg.CreateTopicsResponse, code int16, wait int32) {
 		t.Helper()
 		if resp.Topics[0].ErrorCode != code || resp.ThrottleMillis != wait {
-			t.Errorf("%s: error %d and a wait of %d ms, want %d and %d", what, resp.Topics[0].ErrorCode, resp.ThrottleMillis, code, wait)
+			t.Errorf("%s: error %d and a wait of %d ms, want %d and %d",
+				what, resp.Topics[0].ErrorCode, resp.ThrottleMillis, code, wait)
 		}
 	}
 	want("into debt", create("alice", "a", 16, 7), 0, 0)
@@ -222,7 +248,8 @@ func TestChangesOfTopicsHaveAQuota(t *testing.T) {
 	gone := kmsg.NewPtrDeleteTopicsRequest()
 	gone.Version = 5
 	gone.TopicNames = []string{"e"}
-	if resp, recs := as[*kmsg.DeleteTopicsResponse](t, w, "alice", gone); resp.Topics[0].ErrorCode != 89 || recs != nil {
+	if resp, recs := as[*kmsg.DeleteTopicsResponse](t, w, "alice", gone); resp.Topics[0].ErrorCode != 89 ||
+		recs != nil {
 		t.Errorf("deletion in debt: %+v", resp)
 	}
 	w.now = w.now.Add(2 * time.Second)

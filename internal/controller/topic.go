@@ -29,7 +29,12 @@ type creation struct {
 // createTopics handles CreateTopics v2-7.
 func (c *Controller) createTopics(env Env, req *kmsg.CreateTopicsRequest, requester Requester) Result {
 	resp := kmsg.NewPtrCreateTopicsResponse()
-	t := &creation{c: c, env: env, taken: map[string]string{}, limit: c.mutations.forRequest(env, requester, req.Version >= 6)}
+	t := &creation{
+		c:     c,
+		env:   env,
+		taken: map[string]string{},
+		limit: c.mutations.forRequest(env, requester, req.Version >= 6),
+	}
 	tooMany := c.tooManyPartitions(req)
 	for want, n := range distinct(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		var rt kmsg.CreateTopicsResponseTopic
@@ -144,7 +149,9 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 	n := want.NumPartitions
 	rf := want.ReplicationFactor
 	if rf < -1 || rf == 0 {
-		return nil, reject(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return nil, reject(
+			kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.",
+		)
 	}
 	if n < -1 || n == 0 {
 		return nil, reject(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
@@ -170,10 +177,15 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 
 func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID, *apiError) {
 	if want.ReplicationFactor != -1 {
-		return nil, reject(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
+		return nil, reject(
+			kerr.InvalidRequest,
+			"A manual partition assignment was specified, but replication factor was not set to -1.",
+		)
 	}
 	if want.NumPartitions != -1 {
-		return nil, reject(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
+		return nil, reject(
+			kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.",
+		)
 	}
 	list := slices.Clone(want.ReplicaAssignment)
 	slices.SortStableFunc(list, func(a, b kmsg.CreateTopicsRequestTopicReplicaAssignment) int {
@@ -182,10 +194,16 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 	out := make([][]model.NodeID, len(list))
 	for i, a := range list {
 		if i > 0 && a.Partition == list[i-1].Partition {
-			return nil, reject(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
+			return nil, reject(
+				kerr.InvalidReplicaAssignment,
+				"Found multiple manual partition assignments for partition %d",
+				a.Partition,
+			)
 		}
 		if a.Partition != int32(i) {
-			return nil, reject(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
+			return nil, reject(
+				kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence",
+			)
 		}
 		out[i] = nodes(a.Replicas)
 		if e := checkAssignment(t.env.Image, a.Partition, out[i], len(out[0])); e != nil {
@@ -203,18 +221,36 @@ func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int
 	anyActive := false
 	for i, r := range replicas {
 		if slices.Contains(replicas[:i], r) {
-			return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", r)
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.",
+				r,
+			)
 		}
 		if _, ok := img.Broker(r); !ok {
-			return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", r)
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.",
+				r,
+			)
 		}
 		anyActive = anyActive || active(img, r)
 	}
 	if len(replicas) != rf {
-		return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), rf)
+		return reject(
+			kerr.InvalidReplicaAssignment,
+			"The manual partition assignment includes a partition with %d replica(s), "+
+				"but this is not consistent with previous partitions, which have %d replica(s).",
+			len(replicas),
+			rf,
+		)
 	}
 	if !anyActive {
-		return reject(kerr.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", id)
+		return reject(
+			kerr.InvalidReplicaAssignment,
+			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.",
+			id,
+		)
 	}
 	return nil
 }
@@ -243,7 +279,9 @@ func newPartition(img *image.Image, topic model.UUID, id int32, replicas []model
 
 // newTopicConfigs validates the configs of a new topic and returns them as a map and as records in
 // request order. For a duplicate key the last value wins.
-func (c *Controller) newTopicConfigs(img *image.Image, want *kmsg.CreateTopicsRequestTopic) (map[string]string, []record.Metadata, *apiError) {
+func (c *Controller) newTopicConfigs(
+	img *image.Image, want *kmsg.CreateTopicsRequestTopic,
+) (map[string]string, []record.Metadata, *apiError) {
 	configs := make(map[string]string, len(want.Configs))
 	var keys []string
 	for _, k := range want.Configs {
@@ -358,7 +396,9 @@ func countDeletions(img *image.Image, list []kmsg.DeleteTopicsRequestTopic) map[
 	return count
 }
 
-func (c *Controller) deletable(img *image.Image, version int16, want kmsg.DeleteTopicsRequestTopic) (*image.Topic, *apiError) {
+func (c *Controller) deletable(
+	img *image.Image, version int16, want kmsg.DeleteTopicsRequestTopic,
+) (*image.Topic, *apiError) {
 	if c.cfg.TopicDeletionOff {
 		if version < 3 {
 			return nil, reject(kerr.InvalidRequest, "Topic deletion is disabled.")
@@ -435,11 +475,19 @@ func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestT
 	case want.Count == have:
 		return nil, reject(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case want.Count < have:
-		return nil, reject(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", want.Topic, have, want.Count)
+		return nil, reject(
+			kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.",
+			want.Topic, have, want.Count,
+		)
 	}
 	more := int(want.Count - have)
 	if want.Assignment != nil && len(want.Assignment) != more {
-		return nil, reject(kerr.InvalidReplicaAssignment, "Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", more, len(want.Assignment))
+		return nil, reject(
+			kerr.InvalidReplicaAssignment,
+			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
+			more,
+			len(want.Assignment),
+		)
 	}
 	first, ok := t.Partition(0)
 	if !ok {
@@ -450,7 +498,8 @@ func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestT
 	if want.Assignment == nil {
 		place = newPlacer(env.Image, env.Rand)
 		if err := place.check(rf); err != nil {
-			return nil, reject(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %v", rf, err)
+			return nil, reject(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %v",
+				rf, err)
 		}
 	}
 	recs := make([]record.Metadata, 0, more)

@@ -41,7 +41,9 @@ type memWait struct {
 	f  func(error)
 }
 
-func (l *memLog) Append(batches []batch.Batch, _ model.Epoch, written func(model.Offset, error), committed func(error)) {
+func (l *memLog) Append(
+	batches []batch.Batch, _ model.Epoch, written func(model.Offset, error), committed func(error),
+) {
 	l.mu.Lock()
 	if err := l.appendErr; err != nil {
 		l.mu.Unlock()
@@ -186,7 +188,12 @@ func (m *factory) new() Machine {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.machines++
-	m.current = &notes{lists: map[string][]string{}, parked: map[string][]Token{}, open: map[int64][]string{}, factory: m}
+	m.current = &notes{
+		lists:   map[string][]string{},
+		parked:  map[string][]Token{},
+		open:    map[int64][]string{},
+		factory: m,
+	}
 	return m.current
 }
 
@@ -300,8 +307,18 @@ func newFixture(t *testing.T, l *memLog) *fixture {
 
 func (b *fixture) open() {
 	b.shard = NewShard(ShardConfig{
-		Machine: b.made.new, Log: b.log, Epoch: 3, Image: image.Empty, Now: time.Now, Rand: rand.New(rand.NewPCG(1, 1)),
-		Ready: b.log.ready, Codecs: batch.NewCodecs(), BatchBytes: cmp.Or(b.batchBytes, 200), MaxResultBytes: 1000, CommitTimeout: time.Hour, Logger: slog.New(slog.NewTextHandler(b.t.Output(), nil)),
+		Machine:        b.made.new,
+		Log:            b.log,
+		Epoch:          3,
+		Image:          image.Empty,
+		Now:            time.Now,
+		Rand:           rand.New(rand.NewPCG(1, 1)),
+		Ready:          b.log.ready,
+		Codecs:         batch.NewCodecs(),
+		BatchBytes:     cmp.Or(b.batchBytes, 200),
+		MaxResultBytes: 1000,
+		CommitTimeout:  time.Hour,
+		Logger:         slog.New(slog.NewTextHandler(b.t.Output(), nil)),
 		Effect: func(e any) {
 			b.got("effect", e.(string))
 			if b.onEffect != nil {

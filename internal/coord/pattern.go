@@ -59,7 +59,11 @@ func ParsePattern(text string) (*Pattern, error) {
 	if err != nil {
 		return nil, fmt.Errorf("`%s` is not a valid regular expression: %w", text, err)
 	}
-	return &Pattern{prog: prog, visited: make([]int, len(prog.Inst)), Work: compileWork * (len(text) + len(prog.Inst))}, nil
+	return &Pattern{
+		prog:    prog,
+		visited: make([]int, len(prog.Inst)),
+		Work:    compileWork * (len(text) + len(prog.Inst)),
+	}, nil
 }
 
 // checkUnicode rejects expressions that would take long to parse.
@@ -79,7 +83,8 @@ func checkUnicode(text string) error {
 		}
 	}
 	if folds && ranges > maxFoldedRanges {
-		return fmt.Errorf("ignores case in %d ranges of non-ASCII characters, at most %d are allowed", ranges, maxFoldedRanges)
+		return fmt.Errorf("ignores case in %d ranges of non-ASCII characters, at most %d are allowed",
+			ranges, maxFoldedRanges)
 	}
 	return nil
 }

@@ -48,7 +48,10 @@ func TestPatternsMatchWholeNames(t *testing.T) {
 }
 
 func TestPatternsAgreeWithPackageRegexp(t *testing.T) {
-	parts := []string{"a", "b", ".", "(?s:.)", "[ab]", "[^a]", "(?i:A)", "é", `\b`, `\B`, "^", "$", "(?m:$)", "*", "+?", "?", "{2}", "{0,2}", "|", "(", ")", "(a|)"}
+	parts := []string{
+		"a", "b", ".", "(?s:.)", "[ab]", "[^a]", "(?i:A)", "é", `\b`, `\B`, "^", "$", "(?m:$)", "*", "+?", "?", "{2}",
+		"{0,2}", "|", "(", ")", "(a|)",
+	}
 	letters := []string{"a", "b", "A", "-", "é", "\n"}
 	r := rand.New(rand.NewPCG(1, 2))
 	draw := func(from []string, most int) (s string) {
@@ -73,7 +76,11 @@ func TestPatternsAgreeWithPackageRegexp(t *testing.T) {
 }
 
 func TestPatternsThatAreSlowToParseAreRejected(t *testing.T) {
-	for _, text := range []string{"(?si)" + strings.Repeat(`[B-\x{1E942}]`, 1000), "(?i)" + strings.Repeat("[B-\U0001E942]", 1000), "[" + strings.Repeat(`\pL`, 5000) + "]"} {
+	for _, text := range []string{
+		"(?si)" + strings.Repeat(`[B-\x{1E942}]`, 1000),
+		"(?i)" + strings.Repeat("[B-\U0001E942]", 1000),
+		"[" + strings.Repeat(`\pL`, 5000) + "]",
+	} {
 		if _, err := ParsePattern(text); err == nil || !strings.Contains(err.Error(), "are allowed") {
 			t.Errorf("%.30s: %v", text, err)
 		}

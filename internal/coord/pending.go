@@ -74,7 +74,9 @@ func (s *Shard) sendOrPark(free []independentResponse) {
 func (s *Shard) parkWith(end model.Offset, a pendingResponse) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, ok := slices.BinarySearchFunc(s.pending.list, end, func(f *pendingAppend, end model.Offset) int { return cmp.Compare(f.end, end) })
+	i, ok := slices.BinarySearchFunc(s.pending.list, end, func(f *pendingAppend, end model.Offset) int {
+		return cmp.Compare(f.end, end)
+	})
 	if ok {
 		s.pending.list[i].responses = append(s.pending.list[i].responses, a)
 	}

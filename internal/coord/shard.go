@@ -186,7 +186,8 @@ func (s *Shard) loadAndServe() {
 			return
 		case err != nil:
 			failed++
-			s.cfg.Logger.Error("coordinator failed to load its partition; retrying", "epoch", s.cfg.Epoch, "attempts", failed, "error", err)
+			s.cfg.Logger.Error("coordinator failed to load its partition; retrying",
+				"epoch", s.cfg.Epoch, "attempts", failed, "error", err)
 			s.awaitRetry(err, min(loadPauseMax, reloadPause<<min(failed-1, 10)))
 			continue
 		}
@@ -384,7 +385,13 @@ func reject(events []event, why error) {
 }
 
 func (s *Shard) env() Env {
-	return Env{Now: s.cfg.Now(), Image: s.cfg.Image(), Rand: s.cfg.Rand, MaxBatch: s.cfg.BatchBytes, MaxBytes: s.cfg.MaxResultBytes}
+	return Env{
+		Now:      s.cfg.Now(),
+		Image:    s.cfg.Image(),
+		Rand:     s.cfg.Rand,
+		MaxBatch: s.cfg.BatchBytes,
+		MaxBytes: s.cfg.MaxResultBytes,
+	}
 }
 
 // take replays the records of a Result and adds the Result to the drain.

@@ -102,7 +102,10 @@ func TestOneDrainIsOneAppend(t *testing.T) {
 		b.shard.mu.Lock() // keeps the queue from being drained
 		asked := make(chan struct{})
 		for i := range 10 {
-			go func() { b.do(fmt.Sprint(i), "g", "add x"); asked <- struct{}{} }()
+			go func() {
+				b.do(fmt.Sprint(i), "g", "add x")
+				asked <- struct{}{}
+			}()
 		}
 		b.shard.mu.Unlock()
 		for range 10 {
@@ -204,7 +207,12 @@ func TestFailedAppendLosesNoMetadataChange(t *testing.T) {
 
 func TestFailedWriteAfterLoadingIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{t: t, log: &memLog{auto: true, appendErr: errors.New("disk full")}, made: &factory{}, responses: map[string]string{}}
+		b := &fixture{
+			t:         t,
+			log:       &memLog{auto: true, appendErr: errors.New("disk full")},
+			made:      &factory{},
+			responses: map[string]string{},
+		}
 		b.made.onLoaded = func() Result { return Result{Records: []Record{note("g", "loaded")}} }
 		b.open()
 		time.Sleep(3*reloadPause + reloadPause/2)
@@ -288,7 +296,9 @@ func TestOversizedResultIsRejected(t *testing.T) {
 	play(t, l, func(b *fixture, wait func()) {
 		large := strings.Repeat("x", 1000)
 		b.shard.mu.Lock() // hold the lock so that the following requests are processed in one drain of the queue
-		for _, one := range [][3]string{{"before", "g", "add x"}, {"waits", "h", "park"}, {"large", "g", "add " + large}, {"after", "g", "add y"}} {
+		for _, one := range [][3]string{
+			{"before", "g", "add x"}, {"waits", "h", "park"}, {"large", "g", "add " + large}, {"after", "g", "add y"},
+		} {
 			r := kmsg.NewPtrHeartbeatRequest()
 			r.Group = one[1]
 			r.MemberID = one[2]

@@ -66,7 +66,10 @@ func TestAMarkerIsAdmittedAfterTheRecordsBeforeIt(t *testing.T) {
 	l := &memLog{auto: true}
 	play(t, l, func(b *fixture, wait func()) {
 		var ends []int
-		l.admit = func(batches int) error { ends = append(ends, batches); return nil }
+		l.admit = func(batches int) error {
+			ends = append(ends, batches)
+			return nil
+		}
 		b.shard.mu.Lock() // hold the lock so that the following requests are processed in one drain of the queue
 		asked := make(chan struct{})
 		go func() {

@@ -55,7 +55,9 @@ var (
 
 // Append behaves like package storage: a failure is reported immediately or later, and the
 // callbacks may run before Append returns.
-func (l *simLog) Append(batches []batch.Batch, epoch model.Epoch, written func(model.Offset, error), committed func(error)) {
+func (l *simLog) Append(
+	batches []batch.Batch, epoch model.Epoch, written func(model.Offset, error), committed func(error),
+) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := error(nil)
@@ -157,7 +159,9 @@ func (l *simLog) Read(from model.Offset, _ int64) ([]byte, error) {
 		l.broken--
 		return nil, errDisk
 	}
-	i, found := slices.BinarySearchFunc(l.data, from, func(b batch.Batch, at model.Offset) int { return cmp.Compare(b.BaseOffset(), at) })
+	i, found := slices.BinarySearchFunc(l.data, from, func(b batch.Batch, at model.Offset) int {
+		return cmp.Compare(b.BaseOffset(), at)
+	})
 	if !found && i > 0 && l.data[i-1].NextOffset() > from {
 		i--
 	}
@@ -170,8 +174,17 @@ func (l *simLog) Read(from model.Offset, _ int64) ([]byte, error) {
 func (l *simLog) Admit(model.Producer, uint64) error { return nil }
 func (l *simLog) AdmitMarker(m coord.Marker) error   { return nil }
 func (l *simLog) Start() model.Offset                { return 0 }
-func (l *simLog) End() model.Offset                  { l.mu.Lock(); defer l.mu.Unlock(); return l.end }
-func (l *simLog) set(f func(l *simLog))              { l.mu.Lock(); defer l.mu.Unlock(); f(l) }
+func (l *simLog) End() model.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end
+}
+
+func (l *simLog) set(f func(l *simLog)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f(l)
+}
 
 // simPart is one coordinator partition: its log and its current Shard.
 type simPart struct {
@@ -197,9 +210,18 @@ func (p *simPart) lead(epoch model.Epoch) {
 	old := p.shard
 	p.epoch = epoch
 	p.shard = coord.NewShard(coord.ShardConfig{
-		Machine: p.machine, Log: p.log, Epoch: epoch, Image: func() *image.Image { return s.img }, Now: time.Now, Rand: s.fork(),
-		Codecs: s.codecs, BatchBytes: 300, MaxResultBytes: 10000, CommitTimeout: 3 * time.Second, Logger: slog.New(slog.DiscardHandler),
-		Effect: func(e any) { s.mark(epoch, e.(txn.Markers)) },
+		Machine:        p.machine,
+		Log:            p.log,
+		Epoch:          epoch,
+		Image:          func() *image.Image { return s.img },
+		Now:            time.Now,
+		Rand:           s.fork(),
+		Codecs:         s.codecs,
+		BatchBytes:     300,
+		MaxResultBytes: 10000,
+		CommitTimeout:  3 * time.Second,
+		Logger:         slog.New(slog.DiscardHandler),
+		Effect:         func(e any) { s.mark(epoch, e.(txn.Markers)) },
 	})
 	p.mu.Unlock()
 	if old != nil {
@@ -258,9 +280,17 @@ func newSim(seed uint64) *sim {
 
 func newGroups() coord.Machine {
 	return group.New(group.Config{
-		InitialDelay: time.Second, MinSession: time.Second, MaxSession: time.Minute, MaxSize: 10, ConsumerSize: 10,
-		Assignors: []string{"uniform", "range"}, Migration: group.Migration{Upgrade: true, Downgrade: true}, RegexRefresh: time.Minute,
-		MaxMetadata: 100, OffsetsRetention: time.Hour, OffsetsCheck: 10 * time.Second,
+		InitialDelay:     time.Second,
+		MinSession:       time.Second,
+		MaxSession:       time.Minute,
+		MaxSize:          10,
+		ConsumerSize:     10,
+		Assignors:        []string{"uniform", "range"},
+		Migration:        group.Migration{Upgrade: true, Downgrade: true},
+		RegexRefresh:     time.Minute,
+		MaxMetadata:      100,
+		OffsetsRetention: time.Hour,
+		OffsetsCheck:     10 * time.Second,
 		Settings: func(map[string]string) group.Settings {
 			return group.Settings{Session: 6 * time.Second, HeartbeatInterval: time.Second, AssignWait: time.Second}
 		},
@@ -268,7 +298,12 @@ func newGroups() coord.Machine {
 }
 
 func newTxns() coord.Machine {
-	return txn.New(txn.Config{MaxTimeout: time.Minute, AbortCheck: 2 * time.Second, Expiration: time.Hour, ExpireCheck: 10 * time.Second})
+	return txn.New(txn.Config{
+		MaxTimeout:  time.Minute,
+		AbortCheck:  2 * time.Second,
+		Expiration:  time.Hour,
+		ExpireCheck: 10 * time.Second,
+	})
 }
 
 // fork returns a separate random source for a component that runs concurrently.
@@ -335,7 +370,11 @@ func (s *sim) complete(epoch model.Epoch, m txn.Markers) {
 		return
 	}
 	answered := s.once("MarkersWritten")
-	shard.Do(&txn.MarkersWritten{TransactionalID: m.TransactionalID, Producer: m.Producer, Partitions: m.Partitions}, coord.Client{}, func(kmsg.Response, error) { answered() })
+	shard.Do(
+		&txn.MarkersWritten{TransactionalID: m.TransactionalID, Producer: m.Producer, Partitions: m.Partitions},
+		coord.Client{},
+		func(kmsg.Response, error) { answered() },
+	)
 }
 
 func (s *sim) markData(m txn.Markers) {
@@ -351,10 +390,13 @@ func (s *sim) markOffsets(epoch model.Epoch, m txn.Markers) bool {
 	done := make(chan error, 1)
 	answered := s.once("EndTxn")
 	shard, _ := s.groups.now()
-	shard.EndTxn(coord.Marker{Producer: m.Producer, Commit: m.Commit, CoordinatorEpoch: int32(epoch), Version: m.Version}, func(err error) {
-		answered()
-		done <- err
-	})
+	shard.EndTxn(
+		coord.Marker{Producer: m.Producer, Commit: m.Commit, CoordinatorEpoch: int32(epoch), Version: m.Version},
+		func(err error) {
+			answered()
+			done <- err
+		},
+	)
 	return <-done == nil
 }
 
@@ -439,7 +481,8 @@ func (s *sim) play() {
 	time.Sleep(40 * time.Second)
 	for name, u := range users {
 		if u.served() <= before[name]+1 {
-			s.fail(fmt.Sprintf("%s is stuck: it was served %d times, %d times before the trouble was over", name, u.served(), before[name]))
+			s.fail(fmt.Sprintf("%s is stuck: it was served %d times, %d times before the trouble was over",
+				name, u.served(), before[name]))
 		}
 	}
 	stop()

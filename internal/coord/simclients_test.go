@@ -102,7 +102,8 @@ func offsetOf(at int64) []kmsg.OffsetCommitRequestTopic {
 // check compares the acknowledged commits with the coordinator's final state.
 func (c *committer) check() {
 	if got := c.s.fetched(c.name); got < c.acked || got > c.tried {
-		c.s.fail(fmt.Sprintf("%s: offset %d was acknowledged, %d asked for, %d is there", c.name, c.acked, c.tried, got))
+		c.s.fail(fmt.Sprintf("%s: offset %d was acknowledged, %d asked for, %d is there",
+			c.name, c.acked, c.tried, got))
 	}
 }
 
@@ -245,7 +246,9 @@ func (c *consumer) heartbeat() {
 		if r.Assignment != nil {
 			c.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			for _, t := range r.Assignment.Topics {
-				c.owned = append(c.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+				c.owned = append(
+					c.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions},
+				)
 			}
 		}
 	case kerr.UnknownMemberID, kerr.FencedMemberEpoch,
@@ -300,7 +303,9 @@ func (c *transactor) init() {
 }
 
 // retry sends a request until the coordinator returns a result that is not retriable.
-func (c *transactor) retry(p *simPart, version int16, ask func() kmsg.Request, code func(kmsg.Response) int16) (kmsg.Response, error) {
+func (c *transactor) retry(
+	p *simPart, version int16, ask func() kmsg.Request, code func(kmsg.Response) int16,
+) (kmsg.Response, error) {
 	for range 100 {
 		resp, err := c.s.call(p, ask(), version)
 		if err == nil {
@@ -319,7 +324,9 @@ func (c *transactor) transact(r *rand.Rand) bool {
 	topics := []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: data0.Topic, Partitions: []int32{0}}}
 	offsets := r.IntN(2) == 0
 	if offsets {
-		topics = append(topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: offsets0.Topic, Partitions: []int32{0}})
+		topics = append(
+			topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: offsets0.Topic, Partitions: []int32{0}},
+		)
 	}
 	_, err := c.retry(c.s.txns, 5, func() kmsg.Request {
 		req := kmsg.NewPtrAddPartitionsToTxnRequest()
@@ -386,7 +393,9 @@ func (c *transactor) check() {
 	c.s.mu.Lock()
 	for by, commit := range c.ends {
 		if got, ok := c.s.marked[by]; !ok || got != commit {
-			c.s.wrong = append(c.s.wrong, fmt.Sprintf("%s: %v was told that it commits=%v; a marker is there=%v, commits=%v", c.name, by, commit, ok, got))
+			c.s.wrong = append(c.s.wrong, fmt.Sprintf(
+				"%s: %v was told that it commits=%v; a marker is there=%v, commits=%v", c.name, by, commit, ok, got,
+			))
 		}
 	}
 	c.s.mu.Unlock()

@@ -27,7 +27,13 @@ func (h timerHeap) Swap(i, j int) {
 	h[i].at = i
 	h[j].at = j
 }
-func (h *timerHeap) Push(x any) { t := x.(*timer); t.at = len(*h); *h = append(*h, t) }
+
+func (h *timerHeap) Push(x any) {
+	t := x.(*timer)
+	t.at = len(*h)
+	*h = append(*h, t)
+}
+
 func (h *timerHeap) Pop() any {
 	old := *h
 	t := old[len(old)-1]

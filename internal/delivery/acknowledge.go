@@ -44,14 +44,19 @@ func Validate(list []Acks, renews bool) error {
 	previous := model.NoOffset
 	for _, a := range list {
 		if a.First > a.Last || a.First < previous {
-			return &Error{kerr.InvalidRequest, "The acknowledgement batches must be in ascending order and must not overlap."}
+			return &Error{
+				kerr.InvalidRequest, "The acknowledgement batches must be in ascending order and must not overlap.",
+			}
 		}
 		if n := len(a.Types); n == 0 || n > 1 && a.Last-a.First != model.Offset(n-1) {
 			return &Error{kerr.InvalidRequest, "An acknowledgement batch must have one type, or one for each offset."}
 		}
 		for _, t := range a.Types {
 			if t < Gap || t > Renew || t == Renew && !renews {
-				return &Error{kerr.InvalidRequest, "The acknowledgement type is unknown, or is a renewal in a request without IsRenewAck."}
+				return &Error{
+					kerr.InvalidRequest,
+					"The acknowledgement type is unknown, or is a renewal in a request without IsRenewAck.",
+				}
 			}
 		}
 		previous = a.Last
@@ -130,10 +135,16 @@ func (p *Partition) checkHeld(member string, edits []edit, rules Rules) error {
 		}
 		for i := 0; i < len(spans) && spans[i].first <= e.last; i++ {
 			if spans[i].status != share.Acquired {
-				return &Error{kerr.InvalidRecordState, "The record is not acquired; its lock may have expired (share.record.lock.duration.ms)."}
+				return &Error{
+					kerr.InvalidRecordState,
+					"The record is not acquired; its lock may have expired (share.record.lock.duration.ms).",
+				}
 			}
 			if spans[i].owner != member {
-				return &Error{kerr.InvalidRecordState, "The record is acquired by another member; this member's lock may have expired (share.record.lock.duration.ms)."}
+				return &Error{
+					kerr.InvalidRecordState,
+					"The record is acquired by another member; this member's lock may have expired (share.record.lock.duration.ms).",
+				}
 			}
 		}
 		if e.kind == Renew && !rules.Renew {

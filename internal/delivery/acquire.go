@@ -96,7 +96,9 @@ func (p *Partition) suspectShare(count int16, rules Rules) int64 {
 // Acquire locks records for a member, and returns them with their delivery counts. batches are the
 // consecutive batches that a read at offset from returned; there must be at least one. Offsets that
 // they skip, because compaction removed them or they have nothing to deliver, are archived.
-func (p *Partition) Acquire(want Want, from model.Offset, batches []Batch, rules Rules, now time.Time) (acquired []share.Range) {
+func (p *Partition) Acquire(
+	want Want, from model.Offset, batches []Batch, rules Rules, now time.Time,
+) (acquired []share.Range) {
 	first, through, exact := p.plan(from, want.Records, rules)
 	last := batches[len(batches)-1].Last
 	if first > through {

@@ -108,10 +108,14 @@ func decodeTxnKey(kind int16, key []byte) (name, text string, read valueDecoder)
 			return "", false
 		}
 		var out strings.Builder
-		fmt.Fprintf(&out, "%v producerId=%d producerEpoch=%d timeoutMs=%d updated=%s started=%s", v.State, v.ProducerID, v.ProducerEpoch,
-			v.TimeoutMillis, human.Time(v.LastUpdateTimestamp), human.Time(v.StartTimestamp))
+		fmt.Fprintf(
+			&out, "%v producerId=%d producerEpoch=%d timeoutMs=%d updated=%s started=%s", v.State, v.ProducerID,
+			v.ProducerEpoch,
+			v.TimeoutMillis, human.Time(v.LastUpdateTimestamp), human.Time(v.StartTimestamp),
+		)
 		if v.Version >= 1 {
-			fmt.Fprintf(&out, " previousProducerId=%d nextProducerId=%d transactionVersion=%d", v.PreviousProducerID, v.NextProducerID, v.ClientTransactionVersion)
+			fmt.Fprintf(&out, " previousProducerId=%d nextProducerId=%d transactionVersion=%d",
+				v.PreviousProducerID, v.NextProducerID, v.ClientTransactionVersion)
 		}
 		ps := make(map[string][]int32)
 		for _, t := range v.Topics {
@@ -141,11 +145,13 @@ func groupMessages(kind int16) (key, value message) {
 	case 5:
 		return record.NewConsumerGroupMemberMetadataKey(), record.NewConsumerGroupMemberMetadataValue()
 	case 6:
-		return record.NewConsumerGroupTargetAssignmentMetadataKey(), record.NewConsumerGroupTargetAssignmentMetadataValue()
+		return record.NewConsumerGroupTargetAssignmentMetadataKey(),
+			record.NewConsumerGroupTargetAssignmentMetadataValue()
 	case 7:
 		return record.NewConsumerGroupTargetAssignmentMemberKey(), record.NewConsumerGroupTargetAssignmentMemberValue()
 	case 8:
-		return record.NewConsumerGroupCurrentMemberAssignmentKey(), record.NewConsumerGroupCurrentMemberAssignmentValue()
+		return record.NewConsumerGroupCurrentMemberAssignmentKey(),
+			record.NewConsumerGroupCurrentMemberAssignmentValue()
 	case 10:
 		return record.NewShareGroupMemberKey(), record.NewShareGroupMemberMetadataValue()
 	case 11:
@@ -185,7 +191,8 @@ func decodeGroupKey(kind int16, key []byte) (name, text string, read valueDecode
 		if k.ReadFrom(key) != nil {
 			return "", "", nil
 		}
-		return "OffsetCommit", fmt.Sprintf("group=%s topic=%s partition=%d", quoteIfNeeded(k.Group), quoteIfNeeded(k.Topic), k.Partition), formatOffsetValue
+		return "OffsetCommit", fmt.Sprintf("group=%s topic=%s partition=%d",
+			quoteIfNeeded(k.Group), quoteIfNeeded(k.Topic), k.Partition), formatOffsetValue
 	case 2:
 		var k kmsg.GroupMetadataKey
 		if k.ReadFrom(key) != nil {
@@ -256,7 +263,14 @@ func formatGroupValue(b []byte) (string, bool) {
 		return "", false
 	}
 	var out strings.Builder
-	fmt.Fprintf(&out, "generation=%d protocolType=%s protocol=%s leader=%s", v.Generation, human.OrDash(quoteNonEmpty(v.ProtocolType)), human.OrDash(quoteNonEmpty(deref(v.Protocol))), human.OrDash(quoteNonEmpty(deref(v.Leader))))
+	fmt.Fprintf(
+		&out,
+		"generation=%d protocolType=%s protocol=%s leader=%s",
+		v.Generation,
+		human.OrDash(quoteNonEmpty(v.ProtocolType)),
+		human.OrDash(quoteNonEmpty(deref(v.Protocol))),
+		human.OrDash(quoteNonEmpty(deref(v.Leader))),
+	)
 	if v.Version >= 2 {
 		fmt.Fprintf(&out, " since=%s", human.Time(v.CurrentStateTimestamp))
 	}
@@ -265,7 +279,8 @@ func formatGroupValue(b []byte) (string, bool) {
 		if i > 0 {
 			out.WriteString(", ")
 		}
-		fmt.Fprintf(&out, "%s client=%s host=%s sessionTimeoutMs=%d", quoteIfNeeded(m.MemberID), quoteIfNeeded(m.ClientID), quoteIfNeeded(m.ClientHost), m.SessionTimeoutMillis)
+		fmt.Fprintf(&out, "%s client=%s host=%s sessionTimeoutMs=%d",
+			quoteIfNeeded(m.MemberID), quoteIfNeeded(m.ClientID), quoteIfNeeded(m.ClientHost), m.SessionTimeoutMillis)
 		if id := deref(m.InstanceID); id != "" {
 			fmt.Fprintf(&out, " instance=%s", quoteIfNeeded(id))
 		}

@@ -140,8 +140,12 @@ func known(path string) bool {
 // an I/O failure or an unsupported file name.
 func (d *dumper) file(path string, size int64) error {
 	if !known(path) {
-		return fmt.Errorf("%s: unsupported file name; expected a file from a log directory: NNN.log, .index, .timeindex, .txnindex or .snapshot, NNN-NNN.checkpoint, "+
-			"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown, .ottla_journal_N or quorum-state", path)
+		return fmt.Errorf(
+			"%s: unsupported file name; expected a file from a log directory: NNN.log, .index, .timeindex, "+
+				".txnindex or .snapshot, NNN-NNN.checkpoint, "+
+				"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown, .ottla_journal_N or quorum-state",
+			path,
+		)
 	}
 	d.path = path
 	d.corrupt = false
@@ -163,7 +167,9 @@ func (d *dumper) content(path string, size int64) error {
 		return d.segment(path, size, kind == format.SnapshotFile)
 	case format.IndexFile, format.TimeIndexFile, format.TxnIndexFile:
 		if !hasBase {
-			return errors.New("invalid index file name: it must be the segment's base offset in 20 digits, which is needed to decode the entries")
+			return errors.New(
+				"invalid index file name: it must be the segment's base offset in 20 digits, which is needed to decode the entries",
+			)
 		}
 		return d.index(path, size, kind, base)
 	case format.ProducerFile:

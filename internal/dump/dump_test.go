@@ -34,8 +34,17 @@ func TestFilesPrintsTheEntriesOfAJournal(t *testing.T) {
 	header := format.JournalHeader{Salt: 5, Sequence: 1}
 	data := header.Block()
 	for guard := range uint64(3) {
-		e := format.JournalEntry{TopicPartition: model.TopicPartition{Topic: "orders"}, Epoch: 4, Guard: guard, Pos: 100 * int64(guard), Size: int64(len(marker))}
-		data = append(data, header.SealFrame(format.AppendJournalEntry(make([]byte, format.FrameHeaderSize), &e, [][]byte{marker}))...)
+		e := format.JournalEntry{
+			TopicPartition: model.TopicPartition{Topic: "orders"},
+			Epoch:          4,
+			Guard:          guard,
+			Pos:            100 * int64(guard),
+			Size:           int64(len(marker)),
+		}
+		data = append(
+			data,
+			header.SealFrame(format.AppendJournalEntry(make([]byte, format.FrameHeaderSize), &e, [][]byte{marker}))...,
+		)
 	}
 	data[2*format.JournalBlock+50] ^= 1
 	root := t.TempDir()
@@ -43,7 +52,11 @@ func TestFilesPrintsTheEntriesOfAJournal(t *testing.T) {
 	put(t, vfs.OS(), filepath.Join(root, "orders-0", format.GuardName(0)), nil)
 	var out strings.Builder
 	got, err := Files(&out, []string{root}, Options{Encoding: "text"})
-	for _, want := range []string{"leader epoch 4: 78 bytes for position 0 of segment 0\n", "position 200 of segment 0 (revoked)\n", "invalid journal frame"} {
+	for _, want := range []string{
+		"leader epoch 4: 78 bytes for position 0 of segment 0\n",
+		"position 200 of segment 0 (revoked)\n",
+		"invalid journal frame",
+	} {
 		if err != nil || len(got.Corrupt) != 1 || !strings.Contains(out.String(), want) {
 			t.Errorf("got %+v, %v, want %q in\n%s", got, err, want, &out)
 		}

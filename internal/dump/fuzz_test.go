@@ -18,10 +18,21 @@ import (
 
 // dumpNames lists a path for each supported file type and kind of log.
 var dumpNames = []string{
-	"/d/00000000000000000000.log", "/__cluster_metadata-0/00000000000000000000.log", "/__cluster_metadata-0/raft/00000000000000000000.log",
-	"/d/00000000000000000000-0000000000.checkpoint", "/d/00000000000000000000.index", "/d/00000000000000000000.timeindex",
-	"/d/00000000000000000000.txnindex", "/d/00000000000000000000.snapshot", "/d/leader-epoch-checkpoint", "/d/recovery-point-offset-checkpoint",
-	"/d/partition.metadata", "/d/meta.properties", "/d/.kafka_cleanshutdown", "/d/quorum-state", "/d/ottla-quorum-state",
+	"/d/00000000000000000000.log",
+	"/__cluster_metadata-0/00000000000000000000.log",
+	"/__cluster_metadata-0/raft/00000000000000000000.log",
+	"/d/00000000000000000000-0000000000.checkpoint",
+	"/d/00000000000000000000.index",
+	"/d/00000000000000000000.timeindex",
+	"/d/00000000000000000000.txnindex",
+	"/d/00000000000000000000.snapshot",
+	"/d/leader-epoch-checkpoint",
+	"/d/recovery-point-offset-checkpoint",
+	"/d/partition.metadata",
+	"/d/meta.properties",
+	"/d/.kafka_cleanshutdown",
+	"/d/quorum-state",
+	"/d/ottla-quorum-state",
 	"/__consumer_offsets-7/00000000000000000000.log", "/__transaction_state-7/00000000000000000000.log",
 }
 
@@ -48,21 +59,44 @@ func FuzzDump(f *testing.F) {
 	f.Add(byte(0), []byte(batch.EndTxnMarker(model.Producer{ID: 1}, true, 2, 3)))
 	f.Add(byte(0), []byte(seal(batch.Plain(0, 0), []byte("k"), []byte(`{"a": 1}`))))
 	f.Add(byte(1), []byte(metadata))
-	f.Add(byte(1), []byte(seal(control, batch.ControlKey(batch.LeaderChange), record.NewLeaderChangeMessage().Append(nil, 1))))
+	f.Add(byte(1), []byte(seal(
+		control, batch.ControlKey(batch.LeaderChange), record.NewLeaderChangeMessage().Append(nil, 1),
+	)))
 	f.Add(byte(2), []byte(seal(batch.Plain(0, 1), nil, metadata)))
-	f.Add(byte(3), []byte(seal(control, batch.ControlKey(batch.SnapshotHeader), record.NewSnapshotHeaderRecord().Append(nil, 0))))
+	f.Add(byte(3), []byte(seal(
+		control, batch.ControlKey(batch.SnapshotHeader), record.NewSnapshotHeaderRecord().Append(nil, 0),
+	)))
 	f.Add(byte(4), []byte{0, 0, 0, 4, 0, 0, 0, 86})
 	f.Add(byte(7), append([]byte{0, 1, 0x48, 0x67, 0x4b, 0xc7}, 0, 0, 0, 0))
-	f.Add(byte(13), []byte(`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"currentVoters":[{"voterId":1}],"data_version":0}`))
+	f.Add(
+		byte(13),
+		[]byte(`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"currentVoters":[{"voterId":1}],"data_version":0}`),
+	)
 	f.Add(byte(14), append([]byte("OQS1\x00\x00\x00\x18\x00\x00\x00\x00"), make([]byte, 40)...))
 	offset := kmsg.OffsetCommitKey{Version: 1, Group: "billing", Topic: "orders"}
 	group := kmsg.GroupMetadataKey{Version: 2, Group: "billing"}
-	members := kmsg.GroupMetadataValue{Version: 3, ProtocolType: "consumer", Members: []kmsg.GroupMetadataValueMember{{MemberID: "m"}}}
+	members := kmsg.GroupMetadataValue{
+		Version:      3,
+		ProtocolType: "consumer",
+		Members:      []kmsg.GroupMetadataValueMember{{MemberID: "m"}},
+	}
 	member := record.ConsumerGroupMemberMetadataKey{GroupID: "audit", MemberID: "m"}
-	f.Add(byte(15), []byte(seal(batch.Plain(0, 0), offset.AppendTo(nil), (&kmsg.OffsetCommitValue{Version: 4}).AppendTo(nil), group.AppendTo(nil), members.AppendTo(nil))))
-	f.Add(byte(15), []byte(seal(batch.Plain(0, 0), member.Append([]byte{0, 5}, 0), record.NewConsumerGroupMemberMetadataValue().Append([]byte{0, 0}, 0))))
+	f.Add(byte(15), []byte(seal(
+		batch.Plain(0, 0),
+		offset.AppendTo(nil),
+		(&kmsg.OffsetCommitValue{Version: 4}).AppendTo(nil),
+		group.AppendTo(nil),
+		members.AppendTo(nil),
+	)))
+	f.Add(byte(15), []byte(seal(
+		batch.Plain(0, 0),
+		member.Append([]byte{0, 5}, 0),
+		record.NewConsumerGroupMemberMetadataValue().Append([]byte{0, 0}, 0),
+	)))
 	txn := kmsg.TxnMetadataKey{TransactionalID: "till"}
-	f.Add(byte(16), []byte(seal(batch.Plain(0, 0), txn.AppendTo(nil), (&kmsg.TxnMetadataValue{Version: 1}).AppendTo(nil))))
+	f.Add(byte(16), []byte(seal(
+		batch.Plain(0, 0), txn.AppendTo(nil), (&kmsg.TxnMetadataValue{Version: 1}).AppendTo(nil),
+	)))
 	f.Fuzz(func(t *testing.T, kind byte, data []byte) {
 		name := dumpNames[int(kind)%len(dumpNames)]
 		fsys := vfs.NewMem()

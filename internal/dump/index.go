@@ -15,14 +15,32 @@ func (d *dumper) index(path string, size int64, kind format.FileKind, base model
 	segment := segmentOf(path)
 	switch kind {
 	case format.IndexFile:
-		return d.table(d.opts.Wording.Pick("offset index", "index of offsets"), path, size, 8, toRows(format.InspectIndex(d.fs, path, base), newIndexRow),
-			format.VerifyIndex(d.fs, path, segment, base))
+		return d.table(
+			d.opts.Wording.Pick("offset index", "index of offsets"),
+			path,
+			size,
+			8,
+			toRows(format.InspectIndex(d.fs, path, base), newIndexRow),
+			format.VerifyIndex(d.fs, path, segment, base),
+		)
 	case format.TimeIndexFile:
-		return d.table(d.opts.Wording.Pick("time index", "index of times"), path, size, 12, toRows(format.InspectTimes(d.fs, path, base), newTimeRow),
-			format.VerifyTimes(d.fs, path, segment, base))
+		return d.table(
+			d.opts.Wording.Pick("time index", "index of times"),
+			path,
+			size,
+			12,
+			toRows(format.InspectTimes(d.fs, path, base), newTimeRow),
+			format.VerifyTimes(d.fs, path, segment, base),
+		)
 	}
-	return d.table(d.opts.Wording.Pick("transaction index", "index of aborted transactions"), path, size, 34, toRows(format.InspectTxns(d.fs, path), newTxnRow),
-		format.VerifyTxns(d.fs, path, segment))
+	return d.table(
+		d.opts.Wording.Pick("transaction index", "index of aborted transactions"),
+		path,
+		size,
+		34,
+		toRows(format.InspectTxns(d.fs, path), newTxnRow),
+		format.VerifyTxns(d.fs, path, segment),
+	)
 }
 
 // segmentOf returns the path of the segment that an index file belongs to.
@@ -128,5 +146,6 @@ func newTxnRow(t format.AbortedTxn) row {
 }
 
 func (r txnRow) text() string {
-	return fmt.Sprintf("producer %d aborted offsets %d to %d, marker at %d; last stable offset %d", r.Producer, r.First, r.Last-1, r.Last, r.Stable)
+	return fmt.Sprintf("producer %d aborted offsets %d to %d, marker at %d; last stable offset %d",
+		r.Producer, r.First, r.Last-1, r.Last, r.Stable)
 }

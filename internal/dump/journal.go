@@ -62,7 +62,8 @@ func newJournalRow(e format.JournalEntry, batches []byte, at int64) journalRow {
 }
 
 func (r journalRow) text() string {
-	s := fmt.Sprintf("%s %s, leader epoch %d: %d bytes for position %d of segment %d", r.Partition, formatRange(r.FirstOffset, r.LastOffset), r.LeaderEpoch, r.Bytes, r.SegmentPosition, r.Segment)
+	s := fmt.Sprintf("%s %s, leader epoch %d: %d bytes for position %d of segment %d",
+		r.Partition, formatRange(r.FirstOffset, r.LastOffset), r.LeaderEpoch, r.Bytes, r.SegmentPosition, r.Segment)
 	if !r.Valid {
 		s += " (revoked)"
 	}

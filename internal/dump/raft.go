@@ -61,7 +61,12 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 			err = batch.Batch(data[:n]).Check()
 		}
 		if err != nil {
-			return &format.CorruptionError{Pos: p.pos, Offset: r.Offset, What: fmt.Sprintf("entry %d does not contain valid record batches: %v", row.Index, err), Means: "the node stops when it applies the entry"}
+			return &format.CorruptionError{
+				Pos:    p.pos,
+				Offset: r.Offset,
+				What:   fmt.Sprintf("entry %d does not contain valid record batches: %v", row.Index, err),
+				Means:  "the node stops when it applies the entry",
+			}
 		}
 		if err := p.nested(data[:n], show); err != nil {
 			return err
@@ -75,7 +80,12 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 func (p *logPrinter) nested(b batch.Batch, show bool) error {
 	for r, err := range p.codecs.Records(b, maxDumpBody) {
 		if err != nil {
-			return &format.CorruptionError{Pos: p.pos, Offset: model.NoOffset, What: err.Error(), Means: "the node stops when it applies the entry"}
+			return &format.CorruptionError{
+				Pos:    p.pos,
+				Offset: model.NoOffset,
+				What:   err.Error(),
+				Means:  "the node stops when it applies the entry",
+			}
 		}
 		if b.Control() {
 			err = p.control(&r, show)
@@ -135,7 +145,11 @@ func (d *dumper) quorumState(path string, size int64) error {
 	}
 	row := quorumRow{LeaderID: -1, VotedID: -1}
 	if err := json.Unmarshal(text, &row); err != nil {
-		return d.reportCorruption(&format.CorruptionError{Pos: -1, What: fmt.Sprintf("invalid JSON: %v", err), Means: "the controller cannot start, because its vote is unknown"})
+		return d.reportCorruption(&format.CorruptionError{
+			Pos:   -1,
+			What:  fmt.Sprintf("invalid JSON: %v", err),
+			Means: "the controller cannot start, because its vote is unknown",
+		})
 	}
 	return d.emit(1, "quorum", row)
 }
@@ -150,7 +164,8 @@ type raftStateRow struct {
 }
 
 func (r raftStateRow) text() string {
-	return fmt.Sprintf("slot %d, written as number %d: term %d, vote for %s, commit index %d, CRC ok", r.Slot, r.Sequence, r.Term, r.Vote, r.Commit)
+	return fmt.Sprintf("slot %d, written as number %d: term %d, vote for %s, commit index %d, CRC ok",
+		r.Slot, r.Sequence, r.Term, r.Vote, r.Commit)
 }
 
 // raftState prints the two slots of ottla-quorum-state. The file is corrupt only if neither is
@@ -181,7 +196,11 @@ func (d *dumper) raftState(path string, size int64) error {
 	if good || len(all) == 0 {
 		return nil
 	}
-	return d.reportCorruption(&format.CorruptionError{Pos: -1, What: "neither slot can be read", Means: "the node's past votes are unknown, so it must rejoin the quorum with a new directory id"})
+	return d.reportCorruption(&format.CorruptionError{
+		Pos:   -1,
+		What:  "neither slot can be read",
+		Means: "the node's past votes are unknown, so it must rejoin the quorum with a new directory id",
+	})
 }
 
 func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
@@ -203,7 +222,13 @@ func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
 	if sum := crc32.Checksum(b[12:head+n], crc32.MakeTable(crc32.Castagnoli)); sum != be.Uint32(b[8:]) {
 		return raftStateRow{}, fmt.Errorf("CRC mismatch: stored %08x, computed %08x", be.Uint32(b[8:]), sum)
 	}
-	r := raftStateRow{Slot: i, Sequence: be.Uint64(b[12:]), Term: be.Uint64(b[20:]), Vote: w.Pick("none", "nobody"), Commit: be.Uint64(b[36:])}
+	r := raftStateRow{
+		Slot:     i,
+		Sequence: be.Uint64(b[12:]),
+		Term:     be.Uint64(b[20:]),
+		Vote:     w.Pick("none", "nobody"),
+		Commit:   be.Uint64(b[36:]),
+	}
 	if v := be.Uint64(b[28:]); v != 0 {
 		r.Vote = fmt.Sprintf("%016x", v)
 	}

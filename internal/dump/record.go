@@ -50,7 +50,9 @@ type headerRow struct {
 }
 
 func (p *logPrinter) newRecordRow(r *batch.Record) recordRow {
-	row := recordRow{int64(r.Offset), r.Timestamp, content{r.Key, p.opts.Encoding}, content{r.Value, p.opts.Encoding}, nil}
+	row := recordRow{
+		int64(r.Offset), r.Timestamp, content{r.Key, p.opts.Encoding}, content{r.Value, p.opts.Encoding}, nil,
+	}
 	for _, h := range r.Headers {
 		row.Headers = append(row.Headers, headerRow{h.Key, content{h.Value, p.opts.Encoding}})
 	}
@@ -143,7 +145,12 @@ func (p *logPrinter) metadata(r *batch.Record, show bool) error {
 	p.footer = false
 	m, version, err := record.DecodeFramed(r.Value)
 	if err != nil {
-		return &format.CorruptionError{Pos: p.pos, Offset: r.Offset, What: err.Error(), Means: "a node of this Ottla version stops at this record; if a newer version wrote it, dump it with that version"}
+		return &format.CorruptionError{
+			Pos:    p.pos,
+			Offset: r.Offset,
+			What:   err.Error(),
+			Means:  "a node of this Ottla version stops at this record; if a newer version wrote it, dump it with that version",
+		}
 	}
 	if !show {
 		return nil
@@ -169,7 +176,12 @@ func (p *logPrinter) control(r *batch.Record, show bool) error {
 		decoded, err = formatControlValue(kind, r.Value)
 	}
 	if err != nil {
-		return &format.CorruptionError{Pos: p.pos, Offset: r.Offset, What: fmt.Sprintf("control record: %v", err), Means: "reading the log fails at this record"}
+		return &format.CorruptionError{
+			Pos:    p.pos,
+			Offset: r.Offset,
+			What:   fmt.Sprintf("control record: %v", err),
+			Means:  "reading the log fails at this record",
+		}
 	}
 	p.header = p.header || p.seen == 1 && kind == batch.SnapshotHeader
 	p.footer = kind == batch.SnapshotFooter

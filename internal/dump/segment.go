@@ -138,7 +138,10 @@ func (p *logPrinter) checkFileName(b *format.BatchAt) error {
 		return nil
 	}
 	return p.reportCorruption(&format.CorruptionError{
-		Pos: b.Pos, Offset: first, What: fmt.Sprintf("the first batch starts at offset %d, before the base offset %d in the file name", first, base),
+		Pos:    b.Pos,
+		Offset: first,
+		What: fmt.Sprintf("the first batch starts at offset %d, before the base offset %d in the file name",
+			first, base),
 		Means: "the file was renamed, or belongs to another log",
 	})
 }
@@ -160,12 +163,20 @@ func (p *logPrinter) checkContinuity(b *format.BatchAt) error {
 	switch {
 	case first < was.next:
 		return p.reportCorruption(&format.CorruptionError{
-			Pos: b.Pos, Offset: first, What: fmt.Sprintf("overlapping segments: this one starts at offset %d, but the previous one ends at %d", first, was.next-1),
+			Pos:    b.Pos,
+			Offset: first,
+			What: fmt.Sprintf("overlapping segments: this one starts at offset %d, but the previous one ends at %d",
+				first, was.next-1),
 			Means: "offsets are duplicated; log recovery drops this segment",
 		})
 	case first > was.next:
-		return p.note(p.opts.Wording.Pick("gap between segments: offset %s; the records were removed by compaction, or lost",
-			"missing between the segments: offset %s; compacted away, or lost"), formatRange(int64(was.next), int64(first-1)))
+		return p.note(
+			p.opts.Wording.Pick("gap between segments: offset %s; the records were removed by compaction, or lost",
+				"missing between the segments: offset %s; compacted away, or lost"),
+			formatRange(
+				int64(was.next), int64(first-1),
+			),
+		)
 	}
 	return nil
 }
@@ -190,9 +201,20 @@ func (p *logPrinter) body(b *format.BatchAt, show bool) error {
 		case err != nil && !b.GoodCRC: // expected after a CRC mismatch, which is already reported
 			return p.note("its records cannot be read: %v", err)
 		case err != nil:
-			return &format.CorruptionError{Pos: b.Pos, Offset: h.BaseOffset(), What: err.Error(), Means: "the CRC is valid, so the batch was written malformed; consumers fail to read it"}
+			return &format.CorruptionError{
+				Pos:    b.Pos,
+				Offset: h.BaseOffset(),
+				What:   err.Error(),
+				Means:  "the CRC is valid, so the batch was written malformed; consumers fail to read it",
+			}
 		case r.Offset < next || r.Offset > h.LastOffset():
-			return &format.CorruptionError{Pos: b.Pos, Offset: r.Offset, What: fmt.Sprintf("record offset %d is out of range: expected %d to %d", r.Offset, next, h.LastOffset()), Means: "consumers skip records or receive duplicates"}
+			return &format.CorruptionError{
+				Pos:    b.Pos,
+				Offset: r.Offset,
+				What: fmt.Sprintf("record offset %d is out of range: expected %d to %d",
+					r.Offset, next, h.LastOffset()),
+				Means: "consumers skip records or receive duplicates",
+			}
 		}
 		next = r.Offset + 1
 		p.seen++
@@ -215,7 +237,12 @@ func (p *logPrinter) finish(path string, size int64, snapshot bool) error {
 		if p.header {
 			missing = "footer"
 		}
-		err := p.reportCorruption(&format.CorruptionError{Pos: p.end, Offset: -1, What: "the snapshot has no " + missing, Means: "the snapshot is incomplete, and no node will load it"})
+		err := p.reportCorruption(&format.CorruptionError{
+			Pos:    p.end,
+			Offset: -1,
+			What:   "the snapshot has no " + missing,
+			Means:  "the snapshot is incomplete, and no node will load it",
+		})
 		if err != nil {
 			return err
 		}
@@ -240,7 +267,8 @@ func (r endRow) text() string {
 	if r.Batches == 0 {
 		return "no batches"
 	}
-	return fmt.Sprintf("%s in %s, offsets %d to %d", human.Count(r.Records, "record", "records"), human.Count(r.Batches, "batch", "batches"), r.First, r.Last)
+	return fmt.Sprintf("%s in %s, offsets %d to %d",
+		human.Count(r.Records, "record", "records"), human.Count(r.Batches, "batch", "batches"), r.First, r.Last)
 }
 
 // batchRow is a batch's header.
@@ -273,9 +301,20 @@ type producedRow struct {
 func newBatchRow(b *format.BatchAt) batchRow {
 	h := b.Header
 	r := batchRow{
-		Position: b.Pos, Size: b.Size, BaseOffset: int64(h.BaseOffset()), LastOffset: int64(h.LastOffset()), Count: h.Count(),
-		Codec: h.Codec().String(), LeaderEpoch: int32(h.LeaderEpoch()), BaseTimestamp: h.BaseTimestamp(), MaxTimestamp: h.MaxTimestamp(),
-		LogAppendTime: h.LogAppendTime(), Transactional: h.Transactional(), Control: h.Control(), CRC: fmt.Sprintf("%08x", h.CRC()), CRCOK: b.GoodCRC,
+		Position:      b.Pos,
+		Size:          b.Size,
+		BaseOffset:    int64(h.BaseOffset()),
+		LastOffset:    int64(h.LastOffset()),
+		Count:         h.Count(),
+		Codec:         h.Codec().String(),
+		LeaderEpoch:   int32(h.LeaderEpoch()),
+		BaseTimestamp: h.BaseTimestamp(),
+		MaxTimestamp:  h.MaxTimestamp(),
+		LogAppendTime: h.LogAppendTime(),
+		Transactional: h.Transactional(),
+		Control:       h.Control(),
+		CRC:           fmt.Sprintf("%08x", h.CRC()),
+		CRCOK:         b.GoodCRC,
 	}
 	if p := h.Producer(); p.ID >= 0 {
 		r.Producer = &producedRow{p.ID, p.Epoch, h.BaseSequence(), h.LastSequence()}
@@ -289,7 +328,10 @@ func newBatchRow(b *format.BatchAt) batchRow {
 
 func (r batchRow) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: %s at position %d, %d bytes, %s, leader epoch %d", formatRange(r.BaseOffset, r.LastOffset), human.Count(int64(r.Count), "record", "records"), r.Position, r.Size, r.Codec, r.LeaderEpoch)
+	fmt.Fprintf(
+		&b, "%s: %s at position %d, %d bytes, %s, leader epoch %d", formatRange(r.BaseOffset, r.LastOffset),
+		human.Count(int64(r.Count), "record", "records"), r.Position, r.Size, r.Codec, r.LeaderEpoch,
+	)
 	if p := r.Producer; p != nil {
 		fmt.Fprintf(&b, ", producer %d epoch %d", p.ID, p.Epoch)
 		if p.FirstSequence >= 0 {
@@ -298,7 +340,8 @@ func (r batchRow) text() string {
 	}
 	switch {
 	case r.DeleteHorizon != nil:
-		fmt.Fprintf(&b, ", up to %s, may be dropped from %s on", human.Time(r.MaxTimestamp), human.Time(*r.DeleteHorizon))
+		fmt.Fprintf(&b, ", up to %s, may be dropped from %s on",
+			human.Time(r.MaxTimestamp), human.Time(*r.DeleteHorizon))
 	case r.MaxTimestamp != r.BaseTimestamp:
 		fmt.Fprintf(&b, ", %s to %s", human.Time(r.BaseTimestamp), human.Time(r.MaxTimestamp))
 	default:

@@ -47,7 +47,8 @@ type producerRow struct {
 
 func newProducerRow(e format.ProducerEntry) producerRow {
 	return producerRow{
-		e.Producer.ID, e.Producer.Epoch, e.LastSequence, int64(e.LastOffset), e.OffsetDelta, e.Timestamp, e.CoordinatorEpoch, int64(e.TxnStart),
+		e.Producer.ID, e.Producer.Epoch, e.LastSequence, int64(e.LastOffset), e.OffsetDelta, e.Timestamp,
+		e.CoordinatorEpoch, int64(e.TxnStart),
 	}
 }
 
@@ -55,7 +56,8 @@ func (r producerRow) text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "producer %d epoch %d: ", r.ID, r.Epoch)
 	if r.LastOffset >= 0 {
-		fmt.Fprintf(&b, "last batch %s, sequence up to %d", formatRange(r.LastOffset-int64(r.OffsetDelta), r.LastOffset), r.LastSequence)
+		fmt.Fprintf(&b, "last batch %s, sequence up to %d",
+			formatRange(r.LastOffset-int64(r.OffsetDelta), r.LastOffset), r.LastSequence)
 	} else {
 		b.WriteString("no batch in this epoch")
 	}
@@ -99,13 +101,21 @@ func (r epochRow) text() string { return fmt.Sprintf("epoch %d begins at offset 
 // offsets prints one of the offset checkpoint files of a log directory.
 func (d *dumper) offsets(path string, size int64) error {
 	what := map[string]string{
-		"recovery-point-offset-checkpoint": d.opts.Wording.Pick("recovery points: records below these offsets are flushed to disk",
-			"recovery points: what is below is on disk"),
-		"replication-offset-checkpoint": d.opts.Wording.Pick("high watermarks: records below these offsets are on all in-sync replicas",
-			"high watermarks: what is below is on all replicas in sync"),
-		"log-start-offset-checkpoint": d.opts.Wording.Pick("log start offsets: records below these offsets are deleted", "log starts: what is below is deleted"),
-		"cleaner-offset-checkpoint": d.opts.Wording.Pick("cleaner offsets: records below these offsets have been compacted",
-			"compaction: what is below has been cleaned"),
+		"recovery-point-offset-checkpoint": d.opts.Wording.Pick(
+			"recovery points: records below these offsets are flushed to disk",
+			"recovery points: what is below is on disk",
+		),
+		"replication-offset-checkpoint": d.opts.Wording.Pick(
+			"high watermarks: records below these offsets are on all in-sync replicas",
+			"high watermarks: what is below is on all replicas in sync",
+		),
+		"log-start-offset-checkpoint": d.opts.Wording.Pick(
+			"log start offsets: records below these offsets are deleted", "log starts: what is below is deleted",
+		),
+		"cleaner-offset-checkpoint": d.opts.Wording.Pick(
+			"cleaner offsets: records below these offsets have been compacted",
+			"compaction: what is below has been cleaned",
+		),
 	}[filepath.Base(path)]
 	if err := d.heading(what, size); err != nil {
 		return err
@@ -137,7 +147,9 @@ func (r offsetRow) text() string {
 
 // topicID prints a partition.metadata file.
 func (d *dumper) topicID(path string, size int64) error {
-	if err := d.heading(d.opts.Wording.Pick("topic id of the partition", "which topic the partition is of"), size); err != nil {
+	if err := d.heading(
+		d.opts.Wording.Pick("topic id of the partition", "which topic the partition is of"), size,
+	); err != nil {
 		return err
 	}
 	id, err := format.InspectTopicID(d.fs, path)
@@ -155,7 +167,9 @@ func (r topicRow) text() string { return "topic id " + r.TopicID }
 
 // meta prints a meta.properties file.
 func (d *dumper) meta(path string, size int64) error {
-	if err := d.heading(d.opts.Wording.Pick("identity of the log directory", "identity of the log folder"), size); err != nil {
+	if err := d.heading(
+		d.opts.Wording.Pick("identity of the log directory", "identity of the log folder"), size,
+	); err != nil {
 		return err
 	}
 	m, err := format.InspectMeta(d.fs, path)
@@ -177,7 +191,9 @@ func (r metaRow) text() string {
 
 // clean prints a .kafka_cleanshutdown file.
 func (d *dumper) clean(path string, size int64) error {
-	if err := d.heading(d.opts.Wording.Pick("the log directory was shut down cleanly", "the folder was closed in order"), size); err != nil {
+	if err := d.heading(
+		d.opts.Wording.Pick("the log directory was shut down cleanly", "the folder was closed in order"), size,
+	); err != nil {
 		return err
 	}
 	epoch, err := format.InspectClean(d.fs, path)

@@ -26,8 +26,16 @@ type cached[V any] struct {
 // cachedOverhead estimates the bytes of an entry and of its place in the map.
 const cachedOverhead = 112
 
-func newCache[V any](env *Env, store Store, encode func([]byte, *V) ([]byte, error), decode func(string, *V) (int, error)) *cache[V] {
-	return &cache[V]{store: store, share: env.Budget.share(), encode: encode, decode: decode, entries: map[string]*cached[V]{}}
+func newCache[V any](
+	env *Env, store Store, encode func([]byte, *V) ([]byte, error), decode func(string, *V) (int, error),
+) *cache[V] {
+	return &cache[V]{
+		store:   store,
+		share:   env.Budget.share(),
+		encode:  encode,
+		decode:  decode,
+		entries: map[string]*cached[V]{},
+	}
 }
 
 // get returns the entry of a key, which is valid until the next trim or evict.

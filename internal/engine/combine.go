@@ -20,7 +20,13 @@ type Combining[In, Acc, Out any] struct {
 // store. A record that is already due is emitted alone, so that a later step can count it as late.
 // The input must have no retractions.
 func Combine[In, Acc, Out any](env *Env, spec Combining[In, Acc, Out], out Sink[Out]) Sink[In] {
-	c := &combiner[In, Acc, Out]{Combining: spec, out: newEmitter(env, out), table: newTable[Acc](env), watermark: Start, due: End}
+	c := &combiner[In, Acc, Out]{
+		Combining: spec,
+		out:       newEmitter(env, out),
+		table:     newTable[Acc](env),
+		watermark: Start,
+		due:       End,
+	}
 	c.emit = func(v Out) error { return c.out.add(v, false, 0) }
 	env.OnFlush(c.flush)
 	return c

@@ -94,7 +94,9 @@ func (p *prefixed) Scan(from, to string, f func(key, value string) (bool, error)
 	if to == "" {
 		end = after(p.prefix)
 	}
-	return p.store.Scan(p.prefix+from, end, func(key, value string) (bool, error) { return f(key[len(p.prefix):], value) })
+	return p.store.Scan(p.prefix+from, end, func(key, value string) (bool, error) {
+		return f(key[len(p.prefix):], value)
+	})
 }
 
 func (p *prefixed) Clear() {

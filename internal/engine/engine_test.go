@@ -35,7 +35,9 @@ func (f *file) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func newScratch(limit int64, create func() *file) *engine.Scratch {
-	return engine.NewScratch(engine.NewBudget(limit), func() (engine.File, error) { return create(), nil }, func() error { return nil })
+	return engine.NewScratch(
+		engine.NewBudget(limit), func() (engine.File, error) { return create(), nil }, func() error { return nil },
+	)
 }
 
 func check(t *testing.T, err error) {
@@ -188,7 +190,11 @@ func TestJoinKeepsRecordsExactlyAsLongAsTheyCanMatch(t *testing.T) {
 	scratch := newScratch(5000, func() *file { return new(file) })
 	env := &engine.Env{Open: scratch.Open, Batch: 7}
 	out := new(recorder)
-	side := engine.JoinSide[int64]{Codec: timeCodec{}, Outer: true, Key: func(dst []byte, v int64) ([]byte, int64, bool) { return dst, v, true }}
+	side := engine.JoinSide[int64]{
+		Codec: timeCodec{},
+		Outer: true,
+		Key:   func(dst []byte, v int64) ([]byte, int64, bool) { return dst, v, true },
+	}
 	left, right := engine.Join(env, engine.Joining[int64, int64, string]{
 		Left: side, Right: side, Lower: 0, Upper: 10,
 		Combine: func(l, r *int64) (string, bool) {
@@ -247,8 +253,11 @@ func TestTopDoesNotReadItsResultForEachRecord(t *testing.T) {
 		changes := 0
 		env := &engine.Env{Open: func() engine.Store { return countingStore{scratch.Open(), &scanned} }, Batch: 7}
 		top := engine.Top(env, engine.Ordering[int64]{
-			Partition: func(dst []byte, _ int64) []byte { return dst }, Codec: timeCodec{}, Ranking: ranking, Limit: n / 2,
-			Order: func(dst []byte, v int64) []byte { return fmt.Appendf(dst, "%08d", v) },
+			Partition: func(dst []byte, _ int64) []byte { return dst },
+			Codec:     timeCodec{},
+			Ranking:   ranking,
+			Limit:     n / 2,
+			Order:     func(dst []byte, v int64) []byte { return fmt.Appendf(dst, "%08d", v) },
 		}, false, engine.Transform(func(batch []engine.Change[int64]) []engine.Change[string] {
 			changes += len(batch)
 			return nil

@@ -200,7 +200,9 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 // formatVersion is the first byte of the stored values whose layout is not that of Kafka Streams.
 const formatVersion = 1
 
-var errFormat = errors.New("unknown format of internal data: it is corrupt, or was written by another application or a newer version")
+var errFormat = errors.New(
+	"unknown format of internal data: it is corrupt, or was written by another application or a newer version",
+)
 
 // Counter returns a number that is stored with each commit under a name.
 func (s *Scope) Counter(name string, initial int64) *int64 {
@@ -218,7 +220,10 @@ func (s *Scope) Counter(name string, initial int64) *int64 {
 func (s *Scope) Pin(store string, shape ...int64) error {
 	sum := int64(crc32.ChecksumIEEE(fmt.Append(nil, shape)))
 	if *s.Counter(store+"/shape", sum) != sum {
-		return fmt.Errorf("the windows of %q differ from those of its stored state: give the step a new name, or reset the application", store)
+		return fmt.Errorf(
+			"the windows of %q differ from those of its stored state: give the step a new name, or reset the application",
+			store,
+		)
 	}
 	return nil
 }
@@ -239,7 +244,11 @@ func (s *Scope) Flush() error {
 		data = binary.AppendVarint(binary.BigEndian.AppendUint32(data, id), *s.counters[id])
 	}
 	if len(data) > topology.MaxSaved {
-		return fmt.Errorf("too many windows, joins and timers in one sub-topology (%d bytes of clocks, limit %d): split it with Repartition", len(data), topology.MaxSaved)
+		return fmt.Errorf(
+			"too many windows, joins and timers in one sub-topology (%d bytes of clocks, limit %d): split it with Repartition",
+			len(data),
+			topology.MaxSaved,
+		)
 	}
 	return s.Context.Save(data)
 }

@@ -58,7 +58,11 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 	var oldBuf, newBuf, value []byte
 	send := func(foreign, key []byte, partition int32, e *Event[K, L]) error {
 		value = append(binary.BigEndian.AppendUint32(append(value[:0], formatVersion), uint32(partition)), key...)
-		return s.Context.EmitBy(output, &topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time}, foreign[:len(foreign)-j.Unhashed])
+		return s.Context.EmitBy(
+			output,
+			&topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time},
+			foreign[:len(foreign)-j.Unhashed],
+		)
 	}
 	return Each(out, func(e *Event[K, L]) error {
 		key, err := keys.of(e.Key, &e.Meta)
@@ -89,7 +93,9 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 
 // Responder returns the operators of the task that owns the right rows: for the records of the
 // subscription topic, and for the changes of the right table. Both write responses to an output.
-func (j *ForeignJoin[K, L, F, R, V]) Responder(s *Scope, name string, right Lookup[F, R], output int) (func(*topology.Record) error, Flow[F, R]) {
+func (j *ForeignJoin[K, L, F, R, V]) Responder(
+	s *Scope, name string, right Lookup[F, R], output int,
+) (func(*topology.Record) error, Flow[F, R]) {
 	store := s.Context.Store(name)
 	keys := keyer[F]{scope: s, format: j.ForeignKeys}
 	var response, buf []byte
@@ -106,7 +112,11 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(s *Scope, name string, right Look
 		if len(header) < subscriptionHeader || header[0] != formatVersion {
 			return errFormat
 		}
-		return s.Context.EmitTo(output, &topology.Record{Key: key, Value: response, Headers: headers, Time: t}, int32(binary.BigEndian.Uint32(header[1:])))
+		return s.Context.EmitTo(
+			output,
+			&topology.Record{Key: key, Value: response, Headers: headers, Time: t},
+			int32(binary.BigEndian.Uint32(header[1:])),
+		)
 	}
 	subscribe := func(r *topology.Record) error {
 		if len(r.Value) < subscriptionHeader || r.Value[0] != formatVersion {
@@ -158,7 +168,8 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 	var buf []byte
 	return func(r *topology.Record) error {
 		const header = 1 + lengthSize
-		if len(r.Value) < header || r.Value[0] != formatVersion || int64(binary.BigEndian.Uint32(r.Value[1:])) >= int64(len(r.Value)-header) {
+		if len(r.Value) < header || r.Value[0] != formatVersion ||
+			int64(binary.BigEndian.Uint32(r.Value[1:])) >= int64(len(r.Value)-header) {
 			return errFormat
 		}
 		n := header + int(binary.BigEndian.Uint32(r.Value[1:]))
@@ -182,6 +193,11 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 			}
 			match = &value
 		}
-		return out.Add(j.result(key, row.Value, match, Meta{Time: r.Time, RawKey: r.Key, Headers: r.Headers, Source: r}))
+		return out.Add(j.result(key, row.Value, match, Meta{
+			Time:    r.Time,
+			RawKey:  r.Key,
+			Headers: r.Headers,
+			Source:  r,
+		}))
 	}
 }

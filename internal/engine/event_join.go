@@ -27,7 +27,8 @@ func (w JoinWindow) retention() int64 { return max(w.Before+w.After+w.Grace, w.D
 func (w JoinWindow) names() (left, right, unmatched string) {
 	switch {
 	case w.Outer.Right:
-		return w.Name + "-outer-this-join-store", w.Name + "-outer-other-join-store", w.Name + "-outer-shared-join-store"
+		return w.Name + "-outer-this-join-store", w.Name + "-outer-other-join-store", w.Name +
+			"-outer-shared-join-store"
 	case w.Outer.Left:
 		return w.Name + "-this-join-store", w.Name + "-outer-other-join-store", w.Name + "-left-shared-join-store"
 	default:
@@ -39,7 +40,8 @@ func (w JoinWindow) names() (left, right, unmatched string) {
 func (w JoinWindow) Stores(p Policy) []topology.StoreSpec {
 	left, right, unmatched := w.names()
 	stores := []topology.StoreSpec{
-		segmentedStore(left, p, w.Before+w.After, w.retention()), segmentedStore(right, p, w.Before+w.After, w.retention()),
+		segmentedStore(left, p, w.Before+w.After, w.retention()),
+		segmentedStore(right, p, w.Before+w.After, w.retention()),
 	}
 	if unmatched != "" {
 		stores = append(stores, topology.StoreSpec{Name: unmatched})
@@ -92,9 +94,17 @@ func newJoinBuffer[T any](s *Scope, w JoinWindow, name string, f Format[T]) *joi
 }
 
 // JoinStreams returns the inputs of a join, and the function that passes it a watermark.
-func JoinStreams[K, L, R, V any](s *Scope, spec StreamJoin[K, L, R, V], next Flow[K, V]) (Flow[K, L], Flow[K, R], func(int64) error, error) {
+func JoinStreams[K, L, R, V any](
+	s *Scope, spec StreamJoin[K, L, R, V], next Flow[K, V],
+) (Flow[K, L], Flow[K, R], func(int64) error, error) {
 	leftName, rightName, unmatchedName := spec.names()
-	j := &windowJoin[K, V]{JoinWindow: spec.JoinWindow, scope: s, clock: s.Clock(spec.Name + "/join"), keys: keyer[K]{scope: s, format: spec.Keys}, out: NewOutlet(s, next)}
+	j := &windowJoin[K, V]{
+		JoinWindow: spec.JoinWindow,
+		scope:      s,
+		clock:      s.Clock(spec.Name + "/join"),
+		keys:       keyer[K]{scope: s, format: spec.Keys},
+		out:        NewOutlet(s, next),
+	}
 	if unmatchedName != "" {
 		j.unmatched = s.schedule(unmatchedName)
 	}
@@ -118,10 +128,14 @@ func JoinStreams[K, L, R, V any](s *Scope, spec StreamJoin[K, L, R, V], next Flo
 		return j.out.Flush()
 	}
 	flipped := func(r *R, l *L) V { return spec.Combine(l, r) }
-	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(leftName, spec.Before, spec.After)
+	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(
+		leftName, spec.Before, spec.After,
+	)
 }
 
-func joinSide[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V) Flow[K, T] {
+func joinSide[K, T, O, V any](
+	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V,
+) Flow[K, T] {
 	j.alone[this.side] = func(data []byte) (v V, err error) {
 		value, err := this.format.Parse(data)
 		if err != nil {
@@ -190,7 +204,9 @@ func (b *joinBuffer[T]) unmatchedKey(stored string) string {
 }
 
 // probeBuffer emits the results of e with the events of the other side.
-func probeBuffer[K, T, O, V any](j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], key []byte, e *Event[K, T], combine func(*T, *O) V) (matched bool, err error) {
+func probeBuffer[K, T, O, V any](
+	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], key []byte, e *Event[K, T], combine func(*T, *O) V,
+) (matched bool, err error) {
 	from, to := matchRange(e.Time, this.lower, this.upper)
 	from = max(from, 0, Add(other.clock.Now(), 1-j.retention()))
 	err = other.events.between(delimit(key), from, to, func(stored, data string) (bool, error) {
@@ -223,7 +239,8 @@ func (j *windowJoin[K, V]) expire() error {
 		return nil
 	}
 	return j.unmatched.drain(Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
-		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix || id[timeSize] > 1 {
+		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix ||
+			id[timeSize] > 1 {
 			return errFormat
 		}
 		raw := []byte(id[timeSize+1 : len(id)-windowSuffix])
@@ -244,7 +261,10 @@ var ErrBadRow = errors.New("invalid row")
 
 // JoinLookup returns an operator that joins each event with the row of a table as of its time. key
 // returns the row's key, its encoded form or nil, and whether there is one. Tombstones are dropped.
-func JoinLookup[K, V, TK, R, Out any](s *Scope, key func(*Event[K, V]) (TK, []byte, bool), table Lookup[TK, R], left bool, combine func(V, *R) Out, next Flow[K, Out]) Flow[K, V] {
+func JoinLookup[K, V, TK, R, Out any](
+	s *Scope, key func(*Event[K, V]) (TK, []byte, bool), table Lookup[TK, R], left bool, combine func(V, *R) Out,
+	next Flow[K, Out],
+) Flow[K, V] {
 	out := NewOutlet(s, next)
 	return Each(out, func(e *Event[K, V]) error {
 		if e.Null {
@@ -279,7 +299,9 @@ func (f Found[V]) pointer() *V {
 
 // JoinChanges returns one input of a join of two tables. outer.Left refers to this input, and
 // outer.Right to the other table.
-func JoinChanges[K, T, O, V any](s *Scope, other Lookup[K, O], outer Sides, combine func(*T, *O) V, next Flow[K, V]) Flow[K, T] {
+func JoinChanges[K, T, O, V any](
+	s *Scope, other Lookup[K, O], outer Sides, combine func(*T, *O) V, next Flow[K, V],
+) Flow[K, T] {
 	out := NewOutlet(s, next)
 	return Each(out, func(e *Event[K, T]) error {
 		if e.Stale {
@@ -312,7 +334,9 @@ func JoinChanges[K, T, O, V any](s *Scope, other Lookup[K, O], outer Sides, comb
 }
 
 // LookupJoin returns the Lookup of a join of two tables.
-func LookupJoin[K, L, R, V any](left Lookup[K, L], right Lookup[K, R], outer Sides, combine func(*L, *R) V) Lookup[K, V] {
+func LookupJoin[K, L, R, V any](
+	left Lookup[K, L], right Lookup[K, R], outer Sides, combine func(*L, *R) V,
+) Lookup[K, V] {
 	return func(key K, raw []byte, _ int64) (Found[V], error) {
 		l, err := left(key, raw, End)
 		if err != nil {

@@ -73,7 +73,9 @@ func segmentedStore(name string, p Policy, span, retention int64) topology.Store
 			if n < 0 {
 				return nil, errFormat
 			}
-			return append(append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...), logged[n+timeSize:]...), nil
+			return append(
+				append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...), logged[n+timeSize:]...,
+			), nil
 		},
 	}, p, retention)
 }
@@ -88,11 +90,15 @@ func sessionLocalKey(dst, logged []byte) ([]byte, error) {
 	if n < 0 {
 		return nil, errFormat
 	}
-	return appendTime(appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:])), nil
+	return appendTime(
+		appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:]),
+	), nil
 }
 
 func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
-	spec := expiring(topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}, p, retention)
+	spec := expiring(
+		topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}, p, retention,
+	)
 	spec.Expired = nil // timers delete the sessions
 	return spec
 }
@@ -113,14 +119,21 @@ func (c committed) Scan(from, to string, f func(key, value string) (bool, error)
 }
 
 // Fetch calls f for the stored windows of a key whose starts are in [from, to], in order.
-func (w Windows) Fetch(r topology.Reader, key []byte, from, to int64, f func(start, end, time int64, value []byte) error) error {
+func (w Windows) Fetch(
+	r topology.Reader, key []byte, from, to int64, f func(start, end, time int64, value []byte) error,
+) error {
 	if w.Kind == SessionWindows {
-		return timeline{Store: committed{reader: r}}.between(delimit(key), from, End, func(stored, data string) (bool, error) {
-			if start, end := sessionBounds(stored); start >= from && start <= to {
-				return true, f(start, end, end, []byte(data[timeSize:]))
-			}
-			return true, nil
-		})
+		return timeline{Store: committed{reader: r}}.between(
+			delimit(key),
+			from,
+			End,
+			func(stored, data string) (bool, error) {
+				if start, end := sessionBounds(stored); start >= from && start <= to {
+					return true, f(start, end, end, []byte(data[timeSize:]))
+				}
+				return true, nil
+			},
+		)
 	}
 	// Keys start with the window or its segment. Seek from each one that exists to the next.
 	for next, more := from, true; more; {
@@ -136,10 +149,15 @@ func (w Windows) Fetch(r topology.Reader, key []byte, from, to int64, f func(sta
 		}
 		if w.Kind == SlidingWindows {
 			l := segmented(committed{reader: r}, 2*w.Size)
-			err = l.between(delimit(key), max(from, first-l.width+1), min(to, first), func(stored, data string) (bool, error) {
-				start := readTime(stored[len(stored)-windowSuffix:])
-				return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
-			})
+			err = l.between(
+				delimit(key),
+				max(from, first-l.width+1),
+				min(to, first),
+				func(stored, data string) (bool, error) {
+					start := readTime(stored[len(stored)-windowSuffix:])
+					return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
+				},
+			)
 		} else if first <= to {
 			value, t, found, getErr := r.Get(append(appendTime(nil, first), key...))
 			err = getErr

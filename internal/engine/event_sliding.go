@@ -31,7 +31,9 @@ func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
 	if w.Finals != nil {
 		s.timers = NewTimers(w.scope, TimersOf(w.Name))
 	}
-	w.scope.flushers = append(w.scope.flushers, func() error { return s.store.expire(Add(w.clock.Now(), -w.retention())) })
+	w.scope.flushers = append(w.scope.flushers, func() error {
+		return s.store.expire(Add(w.clock.Now(), -w.retention()))
+	})
 	return s
 }
 

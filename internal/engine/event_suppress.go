@@ -165,7 +165,12 @@ type coalesced[K, V any] struct {
 
 // NewCoalescer returns an empty Coalescer.
 func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
-	return &Coalescer[K, V]{scope: s, keys: keyer[K]{scope: s, format: keys}, share: s.env.Budget.share(), index: map[string]int{}}
+	return &Coalescer[K, V]{
+		scope: s,
+		keys:  keyer[K]{scope: s, format: keys},
+		share: s.env.Budget.share(),
+		index: map[string]int{},
+	}
 }
 
 // Operator returns the input, and the function that emits what is pending.

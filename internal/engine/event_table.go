@@ -198,17 +198,21 @@ func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[
 func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64) (found Found[V], err error) {
 	prefix := delimit(key)
 	found.Time = Start
-	err = r.ReverseScan([]byte(prefix), []byte(after(timeKey(prefix, asOf))), func(_, data []byte, t int64) (_ bool, err error) {
-		if len(data) < 2 || data[0] != formatVersion {
-			return false, errFormat
-		}
-		found.Time = t
-		found.OK = data[1] == 1
-		if found.OK {
-			found.Value, err = f.Parse(data[2:])
-		}
-		return false, err
-	})
+	err = r.ReverseScan(
+		[]byte(prefix),
+		[]byte(after(timeKey(prefix, asOf))),
+		func(_, data []byte, t int64) (_ bool, err error) {
+			if len(data) < 2 || data[0] != formatVersion {
+				return false, errFormat
+			}
+			found.Time = t
+			found.OK = data[1] == 1
+			if found.OK {
+				found.Value, err = f.Parse(data[2:])
+			}
+			return false, err
+		},
+	)
 	return found, err
 }
 
@@ -298,12 +302,16 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 // prune deletes the versions of a key that were replaced before the retention period.
 func (v *Versions[K, V]) prune(prefix string) error {
 	current := true
-	return v.store.ReverseScan([]byte(prefix), []byte(timeKey(prefix, *v.highest-v.retention)), func(stored, data []byte, _ int64) (bool, error) {
-		keep := current && len(data) > 1 && data[1] == 1
-		current = false
-		if keep {
-			return true, nil
-		}
-		return true, v.store.Delete(stored, *v.highest)
-	})
+	return v.store.ReverseScan(
+		[]byte(prefix),
+		[]byte(timeKey(prefix, *v.highest-v.retention)),
+		func(stored, data []byte, _ int64) (bool, error) {
+			keep := current && len(data) > 1 && data[1] == 1
+			current = false
+			if keep {
+				return true, nil
+			}
+			return true, v.store.Delete(stored, *v.highest)
+		},
+	)
 }

@@ -118,7 +118,10 @@ func (w *windower[K, W, V, A]) update(e *Event[K, V], start, end, t int64, value
 	if w.Updates == nil {
 		return nil
 	}
-	change := Event[W, A]{Key: w.Wrap(e.Key, start, end), Meta: Meta{Time: t, Headers: e.Headers, Source: e.Source, Null: value == nil}}
+	change := Event[W, A]{
+		Key:  w.Wrap(e.Key, start, end),
+		Meta: Meta{Time: t, Headers: e.Headers, Source: e.Source, Null: value == nil},
+	}
 	if value != nil {
 		change.Value = *value
 	}
@@ -144,7 +147,11 @@ type hopper[K, W, V, A any] struct {
 }
 
 func newHopper[K, W, V, A any](w *windower[K, W, V, A]) *hopper[K, W, V, A] {
-	h := &hopper[K, W, V, A]{windower: w, rows: NewRows(w.scope, w.Name, w.Fold.Format), open: w.scope.Counter(w.Name+"/open", 0)}
+	h := &hopper[K, W, V, A]{
+		windower: w,
+		rows:     NewRows(w.scope, w.Name, w.Fold.Format),
+		open:     w.scope.Counter(w.Name+"/open", 0),
+	}
 	w.scope.flushers = append(w.scope.flushers, h.sweep)
 	return h
 }
@@ -225,7 +232,12 @@ const (
 
 func newSessioner[K, W, V, A any](w *windower[K, W, V, A]) *sessioner[K, W, V, A] {
 	store := w.scope.open(w.Name)
-	return &sessioner[K, W, V, A]{windower: w, store: store, sessions: timeline{Store: store}, timers: NewTimers(w.scope, TimersOf(w.Name))}
+	return &sessioner[K, W, V, A]{
+		windower: w,
+		store:    store,
+		sessions: timeline{Store: store},
+		timers:   NewTimers(w.scope, TimersOf(w.Name)),
+	}
 }
 
 func sessionBounds(stored string) (start, end int64) {

@@ -26,7 +26,13 @@ const runNumberSize = 4
 
 func newMerging[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
 	return &merging[In, Acc, Out]{
-		Aggregation: spec, env: env, out: newEmitter(env, out), table: newTable[Acc](env), next: End, partials: newSchedule(env), watermark: Start,
+		Aggregation: spec,
+		env:         env,
+		out:         newEmitter(env, out),
+		table:       newTable[Acc](env),
+		next:        End,
+		partials:    newSchedule(env),
+		watermark:   Start,
 	}
 }
 

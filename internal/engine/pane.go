@@ -19,7 +19,10 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 	}
 	h.cache = newCache(env, h.panes.Store,
 		func(dst []byte, data *string) ([]byte, error) { return append(dst, *data...), nil },
-		func(data string, into *string) (int, error) { *into = data; return len(data), nil })
+		func(data string, into *string) (int, error) {
+			*into = data
+			return len(data), nil
+		})
 	env.keep(&h.done, &h.latest)
 	h.uncached = h.latest
 	env.OnFlush(h.cache.flush)

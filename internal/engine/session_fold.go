@@ -8,7 +8,14 @@ import (
 // FoldSessions is Session for records that are partial results. It merges those of a session as they
 // arrive, and emits one record for each session, so its state does not grow with the input.
 func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, out Sink[Out]) Sink[In] {
-	s := &foldedSessions[In, Out]{Sessions: spec, merge: merge, env: env, out: newEmitter(env, out), watermark: Start, forgotten: Start}
+	s := &foldedSessions[In, Out]{
+		Sessions:  spec,
+		merge:     merge,
+		env:       env,
+		out:       newEmitter(env, out),
+		watermark: Start,
+		forgotten: Start,
+	}
 	s.keys = newCache(env, env.Open(), encodeSessionKey, decodeSessionKey)
 	s.earlier = timeline{Store: env.Open()}
 	s.timers = newSchedule(env)
@@ -158,7 +165,9 @@ func (s *foldedSessions[In, Out]) putEarlier(e *cached[sessionKey], open span) e
 }
 
 // eachEarlier visits a key's earlier sessions whose last time is at least from, in order.
-func (s *foldedSessions[In, Out]) eachEarlier(e *cached[sessionKey], from int64, f func(stored string, open span) (bool, error)) error {
+func (s *foldedSessions[In, Out]) eachEarlier(
+	e *cached[sessionKey], from int64, f func(stored string, open span) (bool, error),
+) error {
 	if e.value.earlier == 0 {
 		return nil
 	}

@@ -56,7 +56,14 @@ func (r *ranker) next(ranking Ranking, order string) int64 {
 // must be the same for all its records. Records that tie keep their order of arrival. The input must
 // have no retractions.
 func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) Sink[T] {
-	s := &sorter[T]{Ordering: spec, env: env, closes: closes, out: newEmitter(env, out), records: newSchedule(env), watermark: Start}
+	s := &sorter[T]{
+		Ordering:  spec,
+		env:       env,
+		closes:    closes,
+		out:       newEmitter(env, out),
+		records:   newSchedule(env),
+		watermark: Start,
+	}
 	env.keep(&s.sequence)
 	if spec.Limit != End && spec.Ranking != DenseRank {
 		s.best = map[string]*keyHeap{}

@@ -118,7 +118,9 @@ func (t *top[T]) shiftsNoRank(order string) bool {
 
 // insert adds such a record without reading the whole result again.
 func (t *top[T]) insert(key string, split int, v T) error {
-	at, _ := slices.BinarySearchFunc(t.emitted, key, func(r ranked, key string) int { return strings.Compare(r.key, key) })
+	at, _ := slices.BinarySearchFunc(t.emitted, key, func(r ranked, key string) int {
+		return strings.Compare(r.key, key)
+	})
 	added := ranked{key: key, data: string(t.Codec.Append(nil, v))}
 	switch n := len(t.emitted); {
 	case t.Ranking != RowNumber:

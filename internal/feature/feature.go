@@ -120,7 +120,8 @@ func Check(name string, level int16) error {
 		return fmt.Errorf("unknown feature %q", name)
 	}
 	if level < r.Min || level > r.Max {
-		return fmt.Errorf("feature %s does not support level %d; the supported levels are %d to %d", name, level, r.Min, r.Max)
+		return fmt.Errorf("feature %s does not support level %d; the supported levels are %d to %d",
+			name, level, r.Min, r.Max)
 	}
 	return nil
 }

@@ -41,7 +41,9 @@ func TestSupportedIsSortedAndConsistent(t *testing.T) {
 }
 
 func TestCheckRejectsUnsupportedLevels(t *testing.T) {
-	for _, l := range []Level{{"metadata.version", 6}, {"metadata.version", 34}, {"share.version", 3}, {"kraft.version", -1}, {"no.such", 0}} {
+	for _, l := range []Level{
+		{"metadata.version", 6}, {"metadata.version", 34}, {"share.version", 3}, {"kraft.version", -1}, {"no.such", 0},
+	} {
 		if Check(l.Name, l.Level) == nil {
 			t.Errorf("%v was accepted", l)
 		}
@@ -77,7 +79,16 @@ func TestMetadataDowngradeStopsAtALevelThatChangedRecords(t *testing.T) {
 	for _, c := range []struct {
 		from, to int16
 		want     bool
-	}{{33, 33, true}, {33, 32, false}, {31, 30, true}, {31, 29, false}, {29, 24, true}, {29, 23, true}, {23, 22, false}, {40, 33, false}} {
+	}{
+		{33, 33, true},
+		{33, 32, false},
+		{31, 30, true},
+		{31, 29, false},
+		{29, 24, true},
+		{29, 23, true},
+		{23, 22, false},
+		{40, 33, false},
+	} {
 		if got := MetadataDowngradeSafe(c.from, c.to); got != c.want {
 			t.Errorf("%d to %d: %v", c.from, c.to, got)
 		}

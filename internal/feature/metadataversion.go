@@ -62,7 +62,8 @@ func ParseMetadataVersion(s string) (int16, error) {
 			return int16(i + MetadataMin), nil
 		}
 	}
-	return 0, fmt.Errorf("unknown metadata.version %q; the newest supported version is %s", s, MetadataVersionName(MetadataLatest))
+	return 0, fmt.Errorf("unknown metadata.version %q; the newest supported version is %s",
+		s, MetadataVersionName(MetadataLatest))
 }
 
 // MetadataDowngradeSafe reports whether a metadata.version downgrade loses no metadata, which is

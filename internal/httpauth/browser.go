@@ -37,7 +37,8 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 		return true
 	}
 	if !listed(s.cfg.Origins, origin) {
-		return reject(w, http.StatusForbidden, "Origin %.255q is not allowed: add it to access.control.allow.origin", origin)
+		return reject(w, http.StatusForbidden, "Origin %.255q is not allowed: add it to access.control.allow.origin",
+			origin)
 	}
 	method := r.Method
 	requested := r.Header.Get("Access-Control-Request-Method")
@@ -46,7 +47,12 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 		method = requested
 	}
 	if !listed(s.cfg.Methods, method) {
-		return reject(w, http.StatusForbidden, "Cross-origin method %.20q is not allowed: add it to access.control.allow.methods", method)
+		return reject(
+			w,
+			http.StatusForbidden,
+			"Cross-origin method %.20q is not allowed: add it to access.control.allow.methods",
+			method,
+		)
 	}
 	// Access-Control-Allow-Credentials is never set, so a page must supply the password itself.
 	w.Header().Set("Access-Control-Allow-Origin", origin)

@@ -60,7 +60,11 @@ func status(t *testing.T, method, url string, headers ...string) int {
 }
 
 func TestHostAndOrigin(t *testing.T) {
-	url := start(t, Config{Hosts: []string{"connect"}, Origins: []string{"https://ui.example"}, Methods: []string{"GET", "PUT"}})
+	url := start(t, Config{
+		Hosts:   []string{"connect"},
+		Origins: []string{"https://ui.example"},
+		Methods: []string{"GET", "PUT"},
+	})
 	for _, c := range []struct {
 		want    int
 		method  string
@@ -89,11 +93,18 @@ func TestHostAndOrigin(t *testing.T) {
 
 func TestPermissions(t *testing.T) {
 	for request, want := range map[string]Level{
-		"GET /health": Public, "POST /health": AlterCluster, "GET /": DescribeCluster, "GET /connectors/": DescribeCluster,
+		"GET /health":                   Public,
+		"POST /health":                  AlterCluster,
+		"GET /":                         DescribeCluster,
+		"GET /connectors/":              DescribeCluster,
 		"GET /connectors?expand=status": DescribeCluster, "GET /connectors?expand=status&expand=info": AlterCluster,
-		"GET /connectors/a/status": DescribeCluster, "GET /connectors/a%2Fstatus": AlterCluster, "GET /connectors/status": AlterCluster,
-		"GET /connectors/a/config": AlterCluster, "GET /connectors/a/tasks": AlterCluster, "GET /connectors/../status": AlterCluster,
-		"POST /connectors": AlterCluster, "PUT /connector-plugins/a/config/validate": AlterCluster,
+		"GET /connectors/a/status":   DescribeCluster,
+		"GET /connectors/a%2Fstatus": AlterCluster,
+		"GET /connectors/status":     AlterCluster,
+		"GET /connectors/a/config":   AlterCluster,
+		"GET /connectors/a/tasks":    AlterCluster,
+		"GET /connectors/../status":  AlterCluster,
+		"POST /connectors":           AlterCluster, "PUT /connector-plugins/a/config/validate": AlterCluster,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if got := ConnectPermission(httptest.NewRequest(method, path, nil)); got.Level != want {
@@ -101,9 +112,15 @@ func TestPermissions(t *testing.T) {
 		}
 	}
 	for request, want := range map[string]Permission{
-		"GET /schemas/ids/1": {Level: AnyUser}, "POST /subjects/a-value": {Level: AnyUser}, "POST /compatibility/subjects/a/versions/1": {Level: AnyUser},
-		"POST /subjects/a-key/versions": {WriteTopic, "a"}, "POST /subjects/a-key-value/versions": {WriteTopic, "a-key"},
-		"POST /subjects/a%2Fb.proto/versions": {}, "POST /subjects/:.ctx:a-value/versions": {}, "DELETE /subjects/a-value": {}, "PUT /config": {},
+		"GET /schemas/ids/1":                        {Level: AnyUser},
+		"POST /subjects/a-value":                    {Level: AnyUser},
+		"POST /compatibility/subjects/a/versions/1": {Level: AnyUser},
+		"POST /subjects/a-key/versions":             {WriteTopic, "a"},
+		"POST /subjects/a-key-value/versions":       {WriteTopic, "a-key"},
+		"POST /subjects/a%2Fb.proto/versions":       {},
+		"POST /subjects/:.ctx:a-value/versions":     {},
+		"DELETE /subjects/a-value":                  {},
+		"PUT /config":                               {},
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if got := RegistryPermission(httptest.NewRequest(method, path, nil)); got != want {
@@ -119,7 +136,8 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 		"listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name":     "PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="a" user_bob="b";`,
-		"authorizer.class.name":                               "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS;User:admin",
+		"authorizer.class.name":                               "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users":                                         "User:ANONYMOUS;User:admin",
 	}})
 	check(t, err)
 	t.Cleanup(func() { check(t, node.Close(context.Background())) })
@@ -129,7 +147,11 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	admin := kadm.NewClient(cl)
 	now := time.Unix(0, 0)
 	newUsers := func(listener string) *Users {
-		u, err := NewUsers(UsersConfig{Servers: []string{node.Addr(listener)}, Mechanisms: []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"}, CacheTime: time.Second})
+		u, err := NewUsers(UsersConfig{
+			Servers:    []string{node.Addr(listener)},
+			Mechanisms: []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"},
+			CacheTime:  time.Second,
+		})
 		check(t, err)
 		return u
 	}
@@ -157,15 +179,26 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	// A listener without SASL cannot check passwords, although it lets everyone do everything.
 	expect(503, "admin:a@", "GET", start(t, Config{Users: newUsers("PLAINTEXT"), Need: ConnectPermission}))
 
-	describe := kadm.NewACLs().Allow("User:bob").AllowHosts("*").Clusters().Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral)
-	write := kadm.NewACLs().Allow("User:bob").AllowHosts("*").Topics("orders").Operations(kadm.OpWrite).ResourcePatternType(kadm.ACLPatternLiteral)
+	describe := kadm.NewACLs().
+		Allow("User:bob").
+		AllowHosts("*").
+		Clusters().
+		Operations(kadm.OpDescribe).
+		ResourcePatternType(kadm.ACLPatternLiteral)
+	write := kadm.NewACLs().
+		Allow("User:bob").
+		AllowHosts("*").
+		Topics("orders").
+		Operations(kadm.OpWrite).
+		ResourcePatternType(kadm.ACLPatternLiteral)
 	for _, b := range []*kadm.ACLBuilder{describe, write} {
 		_, err = admin.CreateACLs(t.Context(), b)
 		check(t, err)
 	}
 	await := func(want int, method, url string) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); as("bob:b@", method, url) != want; time.Sleep(5 * time.Millisecond) {
+		for deadline := time.Now().
+			Add(time.Minute); as("bob:b@", method, url) != want; time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s %s: the status is never %d", method, url, want)
 			}
@@ -209,7 +242,9 @@ func TestTLS(t *testing.T) {
 	check(t, err)
 	r.Host = "rest.example"
 	r.Close = true
-	resp, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}).RoundTrip(r)
+	resp, err := (&http.Transport{
+		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+	}).RoundTrip(r)
 	check(t, err)
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

@@ -72,9 +72,15 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 		return challenge("Authentication failed: invalid user name or password")
 	case err != nil:
 		s.cfg.Log.Warn("cannot check a password with the cluster", "client", r.RemoteAddr, "error", err)
-		return reject(w, http.StatusServiceUnavailable, "Cannot check the password with the cluster; the server's log has the cause")
+		return reject(
+			w,
+			http.StatusServiceUnavailable,
+			"Cannot check the password with the cluster; the server's log has the cause",
+		)
 	case !allowed:
-		s.cfg.Log.Info("HTTP request denied", "user", user, "client", r.RemoteAddr, "method", r.Method, "requires", need.String())
+		s.cfg.Log.Info(
+			"HTTP request denied", "user", user, "client", r.RemoteAddr, "method", r.Method, "requires", need.String(),
+		)
 		return reject(w, http.StatusForbidden, "User %s is not authorized: the request requires %s", user, need)
 	}
 	return true
@@ -89,9 +95,11 @@ func ConnectPermission(r *http.Request) Permission {
 	switch path := segments(r); {
 	case path.is("health"):
 		return Permission{Level: Public}
-	case path.is("connectors") && !slices.ContainsFunc(r.URL.Query()["expand"], func(v string) bool { return v != "status" }),
+	case path.is("connectors") &&
+		!slices.ContainsFunc(r.URL.Query()["expand"], func(v string) bool { return v != "status" }),
 		path.is(""), path.is("metrics"), path.is("connector-plugins"), path.is("connector-plugins", "*", "config"),
-		path.is("connectors", "*", "status"), path.is("connectors", "*", "topics"), path.is("connectors", "*", "tasks", "*", "status"):
+		path.is("connectors", "*", "status"), path.is("connectors", "*", "topics"),
+		path.is("connectors", "*", "tasks", "*", "status"):
 		return Permission{Level: DescribeCluster}
 	}
 	return Permission{}
@@ -104,7 +112,9 @@ func RegistryPermission(r *http.Request) Permission {
 	post := r.Method == http.MethodPost
 	switch {
 	case r.Method == http.MethodGet, r.Method == http.MethodHead, post && path.is("subjects", "*"),
-		post && (path.is("compatibility", "subjects", "*", "versions") || path.is("compatibility", "subjects", "*", "versions", "*")):
+		post &&
+			(path.is("compatibility", "subjects", "*", "versions") ||
+				path.is("compatibility", "subjects", "*", "versions", "*")):
 		return Permission{Level: AnyUser}
 	case post && path.is("subjects", "*", "versions"):
 		topic, ok := strings.CutSuffix(path[1], "-value")

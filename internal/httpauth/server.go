@@ -91,8 +91,13 @@ func Listen(cfg Config) (*Server, error) {
 	cfg.Hosts = slices.Clone(cfg.Hosts)
 	s := &Server{cfg: cfg, stop: func() {}, failed: make(chan error, 1), conns: map[net.Conn]time.Time{}}
 	s.http = &http.Server{
-		ConnState: s.track, MaxHeaderBytes: maxHeaderBytes, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
-		ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
+		ConnState:         s.track,
+		MaxHeaderBytes:    maxHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       idleTimeout,
 	}
 	if len(cfg.Listeners) == 0 {
 		return nil, errors.New("no listener is configured: expected http://host:port or https://host:port")
@@ -176,7 +181,8 @@ func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 	switch {
 	case addr.Addr().IsLoopback():
 	case s.cfg.Users != nil && scheme == "http":
-		return "passwords are sent unencrypted to " + at + ": anyone on the network path can read them. Use an https listener"
+		return "passwords are sent unencrypted to " + at +
+			": anyone on the network path can read them. Use an https listener"
 	case s.cfg.Users == nil && (scheme == "http" || !strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")):
 		return "anyone who can reach " + at + " may " + s.cfg.Risk + ": the listener has no authentication. Set " +
 			s.cfg.Prefix + "authentication=basic, or use a loopback address"

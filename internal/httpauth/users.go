@@ -63,10 +63,17 @@ func NewUsers(cfg UsersConfig) (*Users, error) {
 	}
 	for _, name := range cfg.Mechanisms {
 		if Mechanism(name, "", "") == nil {
-			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s or %s", name, config.Plain, config.ScramSHA256, config.ScramSHA512)
+			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s or %s",
+				name, config.Plain, config.ScramSHA256, config.ScramSHA512)
 		}
 	}
-	return &Users{cfg: cfg, salt: rand.Text(), logins: make(chan struct{}, maxLogins), now: time.Now, cache: map[[sha256.Size]byte]grant{}}, nil
+	return &Users{
+		cfg:    cfg,
+		salt:   rand.Text(),
+		logins: make(chan struct{}, maxLogins),
+		now:    time.Now,
+		cache:  map[[sha256.Size]byte]grant{},
+	}, nil
 }
 
 // Mechanism returns the SASL mechanism with a name, or nil if it does not use passwords.
@@ -85,7 +92,8 @@ func Mechanism(name, user, password string) sasl.Mechanism {
 // allow reports whether a user has a permission. It returns errCredentials for a wrong password.
 func (u *Users) allow(ctx context.Context, user, password string, need Permission) (bool, error) {
 	// NUL separates the fields of a PLAIN message, and of the cache key.
-	if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes || strings.Contains(user+password, "\x00") {
+	if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes ||
+		strings.Contains(user+password, "\x00") {
 		return false, errCredentials
 	}
 	key := sha256.Sum256([]byte(strings.Join([]string{u.salt, user, password, need.Topic}, "\x00")))
@@ -149,11 +157,17 @@ func (u *Users) login(ctx context.Context, user, password, topic string) (ops op
 }
 
 // describe authenticates to one broker and returns the user's authorized operations.
-func (u *Users) describe(ctx context.Context, server string, m sasl.Mechanism, topic string) (ops operations, err error) {
+func (u *Users) describe(
+	ctx context.Context, server string, m sasl.Mechanism, topic string,
+) (ops operations, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	cl, err := kgo.NewClient(slices.Concat(u.cfg.Options, []kgo.Opt{
-		kgo.SeedBrokers(server), kgo.SASL(m), kgo.ClientID("ottla-http-authentication"), kgo.DisableClientMetrics(), kgo.WithContext(ctx),
+		kgo.SeedBrokers(server),
+		kgo.SASL(m),
+		kgo.ClientID("ottla-http-authentication"),
+		kgo.DisableClientMetrics(),
+		kgo.WithContext(ctx),
 	})...)
 	if err != nil {
 		return ops, err

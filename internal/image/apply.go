@@ -37,7 +37,8 @@ type builder struct {
 // new image takes ownership of the records.
 func (i *Image) Apply(base model.Offset, epoch model.Epoch, recs []record.Metadata) (*Image, *Delta, error) {
 	if base <= i.offset {
-		return nil, nil, fmt.Errorf("%w: records start at offset %d, but the image is already at offset %d", ErrInvalid, base, i.offset)
+		return nil, nil, fmt.Errorf("%w: records start at offset %d, but the image is already at offset %d",
+			ErrInvalid, base, i.offset)
 	}
 	b := &builder{Image: *i, edit: new(edit), delta: &Delta{From: i}}
 	if err := b.applyAll(base, recs); err != nil {

@@ -66,7 +66,8 @@ func (b *Broker) equal(o *Broker) bool {
 	return b == o || b.ID == o.ID && b.Epoch == o.Epoch && b.Incarnation == o.Incarnation && sameRack &&
 		b.Fenced == o.Fenced && b.InControlledShutdown == o.InControlledShutdown && b.MigratingZK == o.MigratingZK &&
 		slices.Equal(b.Endpoints, o.Endpoints) && slices.Equal(b.Features, o.Features) &&
-		slices.Equal(b.Dirs, o.Dirs) && slices.Equal(b.Cordoned, o.Cordoned) && (b.Cordoned == nil) == (o.Cordoned == nil)
+		slices.Equal(b.Dirs, o.Dirs) && slices.Equal(b.Cordoned, o.Cordoned) &&
+		(b.Cordoned == nil) == (o.Cordoned == nil)
 }
 
 func newBroker(r *record.RegisterBrokerRecord) *Broker {
@@ -132,10 +133,19 @@ func (b *Broker) record() *record.RegisterBrokerRecord {
 		CordonedLogDirs:      b.Cordoned, // null and empty are distinct, as in Kafka
 	}
 	for _, e := range b.Endpoints {
-		r.EndPoints = append(r.EndPoints, record.BrokerEndpoint{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
+		r.EndPoints = append(r.EndPoints, record.BrokerEndpoint{
+			Name:             e.Name,
+			Host:             e.Host,
+			Port:             e.Port,
+			SecurityProtocol: e.Protocol,
+		})
 	}
 	for _, f := range b.Features {
-		r.Features = append(r.Features, record.BrokerFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		r.Features = append(r.Features, record.BrokerFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	return r
 }
@@ -165,10 +175,19 @@ func (c *Controller) record() *record.RegisterControllerRecord {
 		ZKMigrationReady: c.ZKMigrationReady,
 	}
 	for _, e := range c.Endpoints {
-		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
+		r.EndPoints = append(r.EndPoints, record.ControllerEndpoint{
+			Name:             e.Name,
+			Host:             e.Host,
+			Port:             e.Port,
+			SecurityProtocol: e.Protocol,
+		})
 	}
 	for _, f := range c.Features {
-		r.Features = append(r.Features, record.ControllerFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		r.Features = append(r.Features, record.ControllerFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	return r
 }

@@ -183,7 +183,9 @@ func Diff(from, to *Image) *Delta {
 		}
 	}
 	d.Features = !same(from.features, to.features, func(a, b int16) bool { return a == b })
-	d.Controllers = !same(from.controllers, to.controllers, func(a, b *Controller) bool { return sameRecord(a.record(), b.record()) })
+	d.Controllers = !same(from.controllers, to.controllers, func(a, b *Controller) bool {
+		return sameRecord(a.record(), b.record())
+	})
 	d.ProducerIDs = from.nextPID != to.nextPID
 	d.ACLs = !same(from.acls, to.acls, sameRecord)
 	d.Scram = !same(from.scram, to.scram, sameRecord)

@@ -218,7 +218,10 @@ func (i *Image) Config(r ConfigResource) map[string]string {
 
 // BrokerConfigs returns the cluster-wide broker configs and those of one broker.
 func (i *Image) BrokerConfigs(id model.NodeID) (all, own map[string]string) {
-	return i.Config(ConfigResource{Type: BrokerConfig}), i.Config(ConfigResource{Type: BrokerConfig, Name: strconv.Itoa(int(id))})
+	return i.Config(ConfigResource{Type: BrokerConfig}), i.Config(ConfigResource{
+		Type: BrokerConfig,
+		Name: strconv.Itoa(int(id)),
+	})
 }
 
 // Configs yields all resources that have configs set, by type and name.

@@ -61,7 +61,12 @@ type facts struct {
 }
 
 func factsOf(i *Image) facts {
-	f := facts{map[model.UUID]string{}, map[model.TopicIDPartition]string{}, map[model.NodeID]string{}, map[ConfigResource]string{}}
+	f := facts{
+		map[model.UUID]string{},
+		map[model.TopicIDPartition]string{},
+		map[model.NodeID]string{},
+		map[ConfigResource]string{},
+	}
 	for topic := range i.Topics() {
 		f.topics[topic.ID] = topic.Name
 		for n, p := range topic.Partitions() {
@@ -258,7 +263,9 @@ func TestTransactionsTakeEffectAtOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole := append(append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord())
+		whole := append(
+			append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord(),
+		)
 		i := Empty()
 		for len(whole) > 0 {
 			n := rapid.IntRange(1, len(whole)).Draw(t, "cut")
@@ -295,7 +302,13 @@ func TestReadersRunConcurrentlyWithApply(t *testing.T) {
 		id := model.UUID{0: 'R', 1: n}
 		apply(&record.TopicRecord{Name: "r" + strings.Repeat("x", int(n)), TopicID: id})
 		for p := range int32(40) {
-			apply(&record.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1})
+			apply(&record.PartitionRecord{
+				PartitionID: p,
+				TopicID:     id,
+				Replicas:    []int32{1, 2},
+				ISR:         []int32{1, 2},
+				Leader:      1,
+			})
 		}
 	}
 	var wg sync.WaitGroup
@@ -317,7 +330,12 @@ func TestReadersRunConcurrentlyWithApply(t *testing.T) {
 					r.TopicID = topic.ID
 					r.Leader = 2
 					r.Replicas = []int32{2, int32(round % 5)}
-					apply(r, &record.ConfigRecord{ResourceType: TopicConfig, ResourceName: topic.Name, Name: "k", Value: new("v")})
+					apply(r, &record.ConfigRecord{
+						ResourceType: TopicConfig,
+						ResourceName: topic.Name,
+						Name:         "k",
+						Value:        new("v"),
+					})
 				}
 			}
 		}

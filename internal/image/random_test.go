@@ -55,8 +55,15 @@ func (pick chooser) record(i *Image, offset model.Offset) record.Metadata {
 		return r
 	case 9:
 		return choose[record.Metadata](pick,
-			&record.FeatureLevelRecord{Name: choose(pick, "group.version", "share.version"), FeatureLevel: int16(pick(2))},
-			&record.ProducerIdsRecord{BrokerID: 1, BrokerEpoch: -1, NextProducerID: i.NextProducerID() + int64(1+pick(2))*1000},
+			&record.FeatureLevelRecord{
+				Name:         choose(pick, "group.version", "share.version"),
+				FeatureLevel: int16(pick(2)),
+			},
+			&record.ProducerIdsRecord{
+				BrokerID:       1,
+				BrokerEpoch:    -1,
+				NextProducerID: i.NextProducerID() + int64(1+pick(2))*1000,
+			},
 			&record.NoOpRecord{})
 	}
 	return pick.security(i)
@@ -206,9 +213,11 @@ func (pick chooser) security(i *Image) record.Metadata {
 		user := record.EntityData{EntityType: "user", EntityName: new("u")}
 		client := record.EntityData{EntityType: "client-id"}
 		return &record.ClientQuotaRecord{
-			Entity: choose(pick, []record.EntityData{user}, []record.EntityData{client}, []record.EntityData{user, client}),
-			Key:    choose(pick, "producer_byte_rate", "consumer_byte_rate"),
-			Value:  float64(1 + pick(3)), Remove: pick(3) == 0,
+			Entity: choose(
+				pick, []record.EntityData{user}, []record.EntityData{client}, []record.EntityData{user, client},
+			),
+			Key:   choose(pick, "producer_byte_rate", "consumer_byte_rate"),
+			Value: float64(1 + pick(3)), Remove: pick(3) == 0,
 		}
 	}
 	id := choose(pick, "t1", "t2")

@@ -101,7 +101,12 @@ func (i *Image) configRecords() iter.Seq[record.Metadata] {
 		for res, m := range i.Configs() {
 			for _, key := range slices.Sorted(maps.Keys(m)) {
 				value := m[key]
-				if !yield(&record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key, Value: &value}) {
+				if !yield(&record.ConfigRecord{
+					ResourceType: res.Type,
+					ResourceName: res.Name,
+					Name:         key,
+					Value:        &value,
+				}) {
 					return
 				}
 			}

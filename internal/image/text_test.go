@@ -195,7 +195,9 @@ func dumpDelta(d *Delta) string {
 		if t.Deleted {
 			what = "deleted"
 		}
-		fmt.Fprintf(&b, "topic %s %s %s, partitions %v\n", t.Name, id, what, sorted(t.Partitions, func(a, b int32) int { return int(a) - int(b) }))
+		fmt.Fprintf(&b, "topic %s %s %s, partitions %v\n", t.Name, id, what, sorted(t.Partitions, func(a, b int32) int {
+			return int(a) - int(b)
+		}))
 	}
 	for _, id := range sorted(d.Brokers, func(a, b model.NodeID) int { return int(a) - int(b) }) {
 		fmt.Fprintf(&b, "broker %d\n", id)

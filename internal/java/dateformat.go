@@ -20,7 +20,8 @@ type datePart struct {
 }
 
 func (p datePart) numeric() bool {
-	return p.letter != 0 && (strings.IndexByte("yYwWDdFuHkKhmsS", p.letter) >= 0 || (p.letter == 'M' || p.letter == 'L') && p.count < 3)
+	return p.letter != 0 &&
+		(strings.IndexByte("yYwWDdFuHkKhmsS", p.letter) >= 0 || (p.letter == 'M' || p.letter == 'L') && p.count < 3)
 }
 
 // NewDateFormat compiles a pattern such as "yyyy-MM-dd'T'HH:mm:ss.SSSXXX".
@@ -39,7 +40,8 @@ func NewDateFormat(pattern string) (*DateFormat, error) {
 		default:
 			count := len(pattern) - i - len(strings.TrimLeft(pattern[i:], string(c)))
 			if strings.IndexByte("GyYMLwWDdFEuaHkKhmsSzZX", c) < 0 || c == 'X' && count > 3 {
-				return nil, fmt.Errorf("invalid date pattern: %q is not a field; put literal letters in single quotes", pattern[i:i+count])
+				return nil, fmt.Errorf("invalid date pattern: %q is not a field; put literal letters in single quotes",
+					pattern[i:i+count])
 			}
 			f.parts = append(f.parts, datePart{letter: c, count: count})
 			i += count - 1

@@ -56,7 +56,8 @@ func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 			n, length = parseName(p, rest)
 		}
 		if length == 0 {
-			return time.Time{}, fmt.Errorf("text does not match the date pattern at character %d", len(text)-len(rest)+1)
+			return time.Time{}, fmt.Errorf("text does not match the date pattern at character %d",
+				len(text)-len(rest)+1)
 		}
 		d.store(p.letter, n)
 		rest = rest[length:]

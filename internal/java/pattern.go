@@ -47,7 +47,9 @@ func translate(expr string) (string, error) {
 				return "", err
 			}
 		case inClass && (starts("[") || starts("&&")):
-			return "", errors.New("nested character classes and their intersections are not available; list the characters in one class")
+			return "", errors.New(
+				"nested character classes and their intersections are not available; list the characters in one class",
+			)
 		case inClass:
 			inClass = !starts("]")
 		case starts("["):
@@ -55,7 +57,9 @@ func translate(expr string) (string, error) {
 			n = len(rest) - len(strings.TrimPrefix(strings.TrimPrefix(rest[1:], "^"), "]"))
 			text = rest[:n]
 		case starts("(?=") || starts("(?!") || starts("(?<=") || starts("(?<!"):
-			return "", errors.New("lookahead and lookbehind are not available; use an exclude list or a negated predicate")
+			return "", errors.New(
+				"lookahead and lookbehind are not available; use an exclude list or a negated predicate",
+			)
 		case starts("(?>") || afterQuantifier && starts("+"):
 			return "", errors.New("atomic groups and possessive quantifiers are not available; use plain ones")
 		case starts("(?"):
@@ -104,7 +108,8 @@ func translateEscape(s string, inClass bool) (text string, n int, err error) {
 		name, _, _ := strings.Cut(s[3:], "}")
 		n = 4 + len(name)
 		switch name {
-		case "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl", "XDigit", "Space":
+		case "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl",
+			"XDigit", "Space":
 			if c == 'P' {
 				name = "^" + name
 			}
@@ -144,7 +149,9 @@ func Replacement(re *regexp.Regexp, replacement string) (template string, err er
 		default:
 			name, _, closed := strings.Cut(replacement[i+1:], "}")
 			if !closed || !strings.HasPrefix(name, "{") {
-				return "", errors.New(`invalid replacement: $ must be followed by a group number or {name}; write \$ for the character`)
+				return "", errors.New(
+					`invalid replacement: $ must be followed by a group number or {name}; write \$ for the character`,
+				)
 			}
 			if re.SubexpIndex(name[1:]) < 0 {
 				return "", fmt.Errorf("invalid replacement: the regular expression has no group named %q", name[1:])

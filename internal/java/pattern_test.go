@@ -29,7 +29,8 @@ func TestPatternMatchesWholeInput(t *testing.T) {
 
 func TestPatternNamesWhatItRejects(t *testing.T) {
 	for expr, want := range map[string]string{
-		`(?!a).*`: "lookahead", `(a)\1`: "backreferences", `a*+`: "possessive", `[a-z&&[^b]]`: "intersections", `(?x)a b`: "flags", `a)(b`: "invalid", `a\`: "invalid",
+		`(?!a).*`: "lookahead", `(a)\1`: "backreferences", `a*+`: "possessive", `[a-z&&[^b]]`: "intersections",
+		`(?x)a b`: "flags", `a)(b`: "invalid", `a\`: "invalid",
 	} {
 		if _, err := Pattern(expr); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got the error %v, want %q", expr, err, want)

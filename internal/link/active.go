@@ -60,7 +60,12 @@ type Active struct {
 // NewActive returns a new Active.
 func NewActive(cfg ActiveConfig) *Active {
 	client := clientConfig(cfg.Log)
-	return &Active{cfg: cfg, conns: wire.NewConns(cfg.Dial, client), forwards: wire.NewConns(cfg.Dial, client), negotiator: client.Negotiator}
+	return &Active{
+		cfg:        cfg,
+		conns:      wire.NewConns(cfg.Dial, client),
+		forwards:   wire.NewConns(cfg.Dial, client),
+		negotiator: client.Negotiator,
+	}
 }
 
 // Versions returns the API versions of the controller that was connected last, or nil if there
@@ -94,7 +99,9 @@ func (a *Active) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 func (a *Active) Forward(ctx context.Context, req kmsg.Request, requester controller.Requester) (kmsg.Response, error) {
 	return a.retry(ctx, req, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		if !a.cfg.Leads() {
-			resp, err := a.sendRemote(ctx, a.forwards, wrapEnvelope(req, requester), max(forwardTimeout, a.cfg.Timeouts.Forward))
+			resp, err := a.sendRemote(
+				ctx, a.forwards, wrapEnvelope(req, requester), max(forwardTimeout, a.cfg.Timeouts.Forward),
+			)
 			if err != nil {
 				return nil, err
 			}
@@ -119,14 +126,18 @@ func (a *Active) Committed(ctx context.Context) (model.Offset, error) {
 
 // retry repeats the attempt function once until it gets a response or a permanent error, or ctx is
 // done.
-func (a *Active) retry(ctx context.Context, req kmsg.Request, once func(context.Context, kmsg.Request) (kmsg.Response, error)) (kmsg.Response, error) {
+func (a *Active) retry(
+	ctx context.Context, req kmsg.Request, once func(context.Context, kmsg.Request) (kmsg.Response, error),
+) (kmsg.Response, error) {
 	for wait := minPause; ; wait = min(2*wait, maxPause) {
 		resp, err := once(ctx, req)
-		if err == nil || isMismatch(err) || errors.Is(err, errEnvelope) || errors.Is(err, quorum.ErrClosed) || errors.Is(err, quorum.ErrBusy) {
+		if err == nil || isMismatch(err) || errors.Is(err, errEnvelope) || errors.Is(err, quorum.ErrClosed) ||
+			errors.Is(err, quorum.ErrBusy) {
 			return resp, err
 		}
 		if ctx.Err() == nil {
-			a.cfg.Log.Debug("request to the active controller failed; retrying", "request", kmsg.NameForKey(req.Key()), "error", err)
+			a.cfg.Log.Debug("request to the active controller failed; retrying",
+				"request", kmsg.NameForKey(req.Key()), "error", err)
 		}
 		if !pause(ctx, max(wait, a.cfg.Timeouts.Backoff)) {
 			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(ctx.Err(), err))
@@ -155,7 +166,9 @@ func isHeartbeat(req kmsg.Request) bool { return req.Key() == int16(kmsg.BrokerH
 
 // sendRemote sends a request to the active controller on another node, and waits at most limit for
 // the response.
-func (a *Active) sendRemote(ctx context.Context, conns *wire.Conns, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
+func (a *Active) sendRemote(
+	ctx context.Context, conns *wire.Conns, req kmsg.Request, limit time.Duration,
+) (kmsg.Response, error) {
 	addr := a.cfg.Find()
 	if addr == "" {
 		return nil, errors.New("no active controller is known")

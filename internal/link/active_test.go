@@ -39,7 +39,9 @@ func silent(key kmsg.Key, asked *atomic.Int64) Dial {
 					asked.Add(1)
 				case kmsg.ApiVersions:
 					respond(there, frame, supporting(wire.Versions{
-						int16(kmsg.Envelope): {}, int16(kmsg.CreateTopics): {Max: 7}, int16(kmsg.BrokerHeartbeat): {Max: 2},
+						int16(kmsg.Envelope):        {},
+						int16(kmsg.CreateTopics):    {Max: 7},
+						int16(kmsg.BrokerHeartbeat): {Max: 2},
 					}))
 				}
 			}
@@ -52,7 +54,11 @@ func silent(key kmsg.Key, asked *atomic.Int64) Dial {
 var clients = map[string]func(Dial) controllerClient{
 	"by a node that is a controller too": func(dial Dial) controllerClient {
 		return NewActive(ActiveConfig{
-			Local: standby{}, Leads: func() bool { return false }, Find: func() string { return "a:1" }, Dial: dial, Log: slog.New(slog.DiscardHandler),
+			Local: standby{},
+			Leads: func() bool { return false },
+			Find:  func() string { return "a:1" },
+			Dial:  dial,
+			Log:   slog.New(slog.DiscardHandler),
 		})
 	},
 	"by a node that is only a broker": func(dial Dial) controllerClient {
@@ -176,7 +182,10 @@ func TestRequestIsNotResentWhileLeaderIsBrieflyUnknown(t *testing.T) {
 		var forwarded atomic.Int64
 		var deaf atomic.Bool
 		a := NewActive(ActiveConfig{
-			Local: standby{}, Leads: func() bool { return false }, Dial: silent(kmsg.Envelope, &forwarded), Log: slog.New(slog.DiscardHandler),
+			Local: standby{},
+			Leads: func() bool { return false },
+			Dial:  silent(kmsg.Envelope, &forwarded),
+			Log:   slog.New(slog.DiscardHandler),
 			Find: func() string {
 				if deaf.Load() {
 					return ""

@@ -22,7 +22,11 @@ func TestAssumeFailsIfTheBrokerIgnoresIt(t *testing.T) {
 		body := (&kmsg.ApiVersionsResponse{Version: 3}).AppendTo([]byte{0, 0, 0, 1})
 		_, _ = theirs.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))
 	}()
-	dial := Assume(func(context.Context, string, string) (net.Conn, error) { return ours, nil }, model.Anonymous(), netip.IPv6Loopback())
+	dial := Assume(
+		func(context.Context, string, string) (net.Conn, error) { return ours, nil },
+		model.Anonymous(),
+		netip.IPv6Loopback(),
+	)
 	if _, err := dial(t.Context(), "tcp", "broker"); err == nil || !strings.Contains(err.Error(), "upgrade all nodes") {
 		t.Errorf("got %v", err)
 	}

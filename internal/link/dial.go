@@ -122,7 +122,9 @@ func renewal(began time.Time, lifetime time.Duration) time.Time {
 
 // authenticate performs the SASL exchange and returns the session lifetime, or 0 if the session
 // does not expire.
-func (c *saslConn) authenticate(ctx context.Context, do func(kmsg.Request) (kmsg.Response, error)) (lifetime time.Duration, err error) {
+func (c *saslConn) authenticate(
+	ctx context.Context, do func(kmsg.Request) (kmsg.Response, error),
+) (lifetime time.Duration, err error) {
 	mechanism, user, password := c.secure.Login()
 	var client sasl.Conversation
 	if mechanism == config.GSSAPI {
@@ -142,7 +144,8 @@ func (c *saslConn) authenticate(ctx context.Context, do func(kmsg.Request) (kmsg
 	}
 	h := resp.(*kmsg.SASLHandshakeResponse)
 	if err := kerr.ErrorForCode(h.ErrorCode); err != nil {
-		return 0, fmt.Errorf("%w: mechanism %s, but the node supports %v: %w", ErrAuthentication, mechanism, h.SupportedMechanisms, err)
+		return 0, fmt.Errorf("%w: mechanism %s, but the node supports %v: %w",
+			ErrAuthentication, mechanism, h.SupportedMechanisms, err)
 	}
 	var challenge []byte
 	for {
@@ -162,7 +165,8 @@ func (c *saslConn) authenticate(ctx context.Context, do func(kmsg.Request) (kmsg
 		}
 		a := resp.(*kmsg.SASLAuthenticateResponse)
 		if err := kerr.ErrorForCode(a.ErrorCode); err != nil {
-			return 0, fmt.Errorf("%w: user %s, mechanism %s: %s", ErrAuthentication, user, mechanism, reasonText(a.ErrorMessage))
+			return 0, fmt.Errorf("%w: user %s, mechanism %s: %s",
+				ErrAuthentication, user, mechanism, reasonText(a.ErrorMessage))
 		}
 		challenge = a.SASLAuthBytes
 		lifetime = time.Duration(a.SessionLifetimeMillis) * time.Millisecond

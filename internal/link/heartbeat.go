@@ -152,7 +152,11 @@ func (l *Link) watchFailure(ctx context.Context) error {
 		reported := l.reportedFailures
 		l.mu.Unlock()
 		if n := len(l.cfg.LogDirs.FailedLogDirs()) - reported; n > 0 {
-			return fmt.Errorf("%d log directories have failed, and the controller could not be notified within %v (log.dir.failure.timeout.ms)", n, l.cfg.FailureTimeout)
+			return fmt.Errorf(
+				"%d log directories have failed, and the controller could not be notified within %v (log.dir.failure.timeout.ms)",
+				n,
+				l.cfg.FailureTimeout,
+			)
 		}
 	}
 }

@@ -196,9 +196,13 @@ func (l *Link) WaitCaughtUp(ctx context.Context) error {
 
 // committed requests the high watermark from the quorum's leader. It uses a short timeout, so that
 // a completed request is not held up by a leader that has since failed.
-func committed(ctx context.Context, do func(context.Context, kmsg.Request) (kmsg.Response, error), t quorum.Timeouts) (model.Offset, error) {
+func committed(
+	ctx context.Context, do func(context.Context, kmsg.Request) (kmsg.Response, error), t quorum.Timeouts,
+) (model.Offset, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: model.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{
+		{Topic: model.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+	}
 	ctx, cancel := context.WithTimeout(ctx, max(attemptTimeout, t.Request))
 	defer cancel()
 	resp, err := do(ctx, req)
@@ -210,7 +214,9 @@ func committed(ctx context.Context, do func(context.Context, kmsg.Request) (kmsg
 		return model.NoOffset, err
 	}
 	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
-		return model.NoOffset, fmt.Errorf("invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics))
+		return model.NoOffset, fmt.Errorf(
+			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics),
+		)
 	}
 	p := &r.Topics[0].Partitions[0]
 	return model.Offset(p.HighWatermark), kerr.ErrorForCode(p.ErrorCode)
@@ -352,7 +358,11 @@ func (l *Link) register(ctx context.Context) error {
 			return nil
 		}
 		if errors.Is(err, kerr.UnsupportedVersion) && !isMismatch(err) {
-			err = fmt.Errorf("%w: the cluster is at a level of metadata.version or another feature that this release does not support; run the release that raised it, or lower the level first", err)
+			err = fmt.Errorf(
+				"%w: the cluster is at a level of metadata.version or another feature that this release does not "+
+					"support; run the release that raised it, or lower the level first",
+				err,
+			)
 		}
 		if time.Now().After(deadline) || final(err) {
 			return fmt.Errorf("registering broker %d with the controller: %w", l.cfg.Registration.BrokerID, err)
@@ -366,7 +376,8 @@ func (l *Link) register(ctx context.Context) error {
 
 // final reports whether a registration error is not retriable.
 func final(err error) bool {
-	return errors.Is(err, kerr.InconsistentClusterID) || errors.Is(err, kerr.UnsupportedVersion) || errors.Is(err, kerr.InvalidRegistration)
+	return errors.Is(err, kerr.InconsistentClusterID) || errors.Is(err, kerr.UnsupportedVersion) ||
+		errors.Is(err, kerr.InvalidRegistration)
 }
 
 func pause(ctx context.Context, d time.Duration) bool {

@@ -82,8 +82,11 @@ func (c *cluster) Next(img *image.Image, _ int64) (*image.Image, *image.Delta, e
 	return img.Apply(img.Offset()+1, 1, []record.Metadata{record.NewNoOpRecord()})
 }
 
-func (c *cluster) SetEpoch(e model.BrokerEpoch)     { c.epoch.Store(int64(e)) }
-func (c *cluster) Load(*image.Image) error          { c.loaded.Store(true); return nil }
+func (c *cluster) SetEpoch(e model.BrokerEpoch) { c.epoch.Store(int64(e)) }
+func (c *cluster) Load(*image.Image) error {
+	c.loaded.Store(true)
+	return nil
+}
 func (c *cluster) Apply(*image.Image, *image.Delta) { c.applied.Add(1) }
 
 func (c *cluster) UsableLogDirs() []model.UUID   { return []model.UUID{{1: 1}} }

@@ -115,11 +115,13 @@ func (m *Member) update(ctx context.Context, epoch int32) error {
 func (m *Member) replace(ctx context.Context, old quorum.Voter) error {
 	if alive, err := m.alive(ctx, old); err != nil || alive {
 		if err == nil {
-			err = fmt.Errorf("duplicate node.id %d: a voter with that ID and directory %s is still running", old.ID, old.DirectoryID)
+			err = fmt.Errorf("duplicate node.id %d: a voter with that ID and directory %s is still running",
+				old.ID, old.DirectoryID)
 		}
 		return err
 	}
-	m.cfg.Log.Warn("replacing the voter that has this node.id and a different directory ID", "directory", old.DirectoryID)
+	m.cfg.Log.Warn("replacing the voter that has this node.id and a different directory ID",
+		"directory", old.DirectoryID)
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.ClusterID = kmsg.StringPtr(m.cfg.ClusterID.String())
 	req.VoterID = int32(old.ID)
@@ -153,7 +155,9 @@ func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 		return false, err
 	}
 	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
-		return false, fmt.Errorf("invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics))
+		return false, fmt.Errorf(
+			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics),
+		)
 	}
 	var heard, now int64 // both times are from the leader's clock
 	for _, s := range r.Topics[0].Partitions[0].CurrentVoters {

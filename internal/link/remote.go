@@ -120,7 +120,12 @@ func (r *Remote) conns() []*leaderConn { return []*leaderConn{&r.heartbeats, &r.
 
 // ClusterID requests the cluster ID from each controller in turn, until one responds or ctx is
 // done.
-func ClusterID(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), servers []string, t quorum.Timeouts) (model.ClusterID, error) {
+func ClusterID(
+	ctx context.Context,
+	dial func(ctx context.Context, network, addr string) (net.Conn, error),
+	servers []string,
+	t quorum.Timeouts,
+) (model.ClusterID, error) {
 	var last error
 	for wait := retryPause; ; wait = min(2*wait, time.Second) {
 		for _, addr := range servers {
@@ -136,12 +141,15 @@ func ClusterID(ctx context.Context, dial func(ctx context.Context, network, addr
 			last = err
 		}
 		if !pause(ctx, wait) {
-			return "", fmt.Errorf("controller.quorum.bootstrap.servers: requesting the cluster ID: %w", errors.Join(last, ctx.Err()))
+			return "", fmt.Errorf("controller.quorum.bootstrap.servers: requesting the cluster ID: %w",
+				errors.Join(last, ctx.Err()))
 		}
 	}
 }
 
-func requestClusterID(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string) (model.ClusterID, error) {
+func requestClusterID(
+	ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string,
+) (model.ClusterID, error) {
 	c, err := wire.Dial(ctx, dial, addr, clientConfig(nil))
 	if err != nil {
 		return "", err
@@ -172,7 +180,9 @@ func (r *Remote) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 
 // retry sends a request on a connection until it gets a response. It closes the connection if a
 // response takes longer than limit.
-func (r *Remote) retry(ctx context.Context, lc *leaderConn, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
+func (r *Remote) retry(
+	ctx context.Context, lc *leaderConn, req kmsg.Request, limit time.Duration,
+) (kmsg.Response, error) {
 	for {
 		c, err := r.connect(ctx, lc)
 		if err == nil {
@@ -324,18 +334,29 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		addr := r.addr
 		r.dropFetches()
 		if errors.Is(err, kerr.InconsistentClusterID) {
-			return got, fmt.Errorf("%w (cluster %s): %s responded with %w; check controller.quorum.bootstrap.servers and log.dirs", quorum.ErrOtherCluster, r.cfg.ClusterID, addr, err)
+			return got, fmt.Errorf(
+				"%w (cluster %s): %s responded with %w; check controller.quorum.bootstrap.servers and log.dirs",
+				quorum.ErrOtherCluster,
+				r.cfg.ClusterID,
+				addr,
+				err,
+			)
 		}
 		return got, fmt.Errorf("fetching the metadata log from %s: %w", r.addr, err)
 	}
 	if len(f.Topics) != 1 || len(f.Topics[0].Partitions) != 1 {
 		r.dropFetches()
-		return got, fmt.Errorf("fetching the metadata log from %s: invalid response with %d topics", r.addr, len(f.Topics))
+		return got, fmt.Errorf("fetching the metadata log from %s: invalid response with %d topics",
+			r.addr, len(f.Topics))
 	}
 	p := &f.Topics[0].Partitions[0]
 	for _, b := range f.Brokers {
 		if b.NodeID == p.CurrentLeader.LeaderID {
-			r.setLeader(leader{model.NodeID(b.NodeID), p.CurrentLeader.LeaderEpoch, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))})
+			r.setLeader(leader{
+				model.NodeID(b.NodeID),
+				p.CurrentLeader.LeaderEpoch,
+				net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))),
+			})
 		}
 	}
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -349,7 +370,10 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 	got.Data = p.RecordBatches
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
-		got.Snapshot = quorum.SnapshotID{End: model.Offset(p.SnapshotID.EndOffset), Epoch: model.Epoch(p.SnapshotID.Epoch)}
+		got.Snapshot = quorum.SnapshotID{
+			End:   model.Offset(p.SnapshotID.EndOffset),
+			Epoch: model.Epoch(p.SnapshotID.Epoch),
+		}
 	case p.DivergingEpoch.EndOffset >= 0:
 		got.Diverges = true
 		got.End = model.Offset(p.DivergingEpoch.EndOffset)
@@ -512,7 +536,8 @@ func (s *snapshotReader) next() error {
 		return err
 	}
 	if got.Position != s.at || len(got.Bytes) == 0 || s.at+int64(len(got.Bytes)) > got.Size {
-		return fmt.Errorf("received %d bytes at position %d of %d, expected position %d", len(got.Bytes), got.Position, got.Size, s.at)
+		return fmt.Errorf("received %d bytes at position %d of %d, expected position %d",
+			len(got.Bytes), got.Position, got.Size, s.at)
 	}
 	s.left = got.Bytes
 	s.size = got.Size

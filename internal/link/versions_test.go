@@ -23,7 +23,11 @@ import (
 func supporting(versions wire.Versions) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for key, r := range versions {
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: r.Min, MaxVersion: r.Max})
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{
+			ApiKey:     key,
+			MinVersion: r.Min,
+			MaxVersion: r.Max,
+		})
 	}
 	return resp
 }
@@ -85,7 +89,8 @@ func TestRequestsUseTheNewestCommonVersion(t *testing.T) {
 				req := heartbeatV2()
 				resp, err := c.Do(ctx, req)
 				if err != nil || resp.GetVersion() != want || req.Version != 2 {
-					t.Errorf("%s, controller up to version %d: response %+v, error %v, request left at version %d", name, peerMax, resp, err, req.Version)
+					t.Errorf("%s, controller up to version %d: response %+v, error %v, request left at version %d",
+						name, peerMax, resp, err, req.Version)
 				}
 			})
 		}
@@ -94,9 +99,15 @@ func TestRequestsUseTheNewestCommonVersion(t *testing.T) {
 
 func TestAVersionMismatchFailsAtOnce(t *testing.T) {
 	peers := map[string]wire.Versions{
-		"supports versions 0 to 0": {int16(kmsg.Envelope): {}, int16(kmsg.BrokerHeartbeat): {}, int16(kmsg.UpdateFeatures): {}},
-		"supports versions 5 to 6": {int16(kmsg.Envelope): {}, int16(kmsg.BrokerHeartbeat): {Min: 5, Max: 6}, int16(kmsg.UpdateFeatures): {Min: 5, Max: 6}},
-		"does not support it":      {int16(kmsg.Envelope): {}},
+		"supports versions 0 to 0": {
+			int16(kmsg.Envelope): {}, int16(kmsg.BrokerHeartbeat): {}, int16(kmsg.UpdateFeatures): {},
+		},
+		"supports versions 5 to 6": {
+			int16(kmsg.Envelope):        {},
+			int16(kmsg.BrokerHeartbeat): {Min: 5, Max: 6},
+			int16(kmsg.UpdateFeatures):  {Min: 5, Max: 6},
+		},
+		"does not support it": {int16(kmsg.Envelope): {}},
 	}
 	for name, open := range clients {
 		for want, versions := range peers {
@@ -110,7 +121,8 @@ func TestAVersionMismatchFailsAtOnce(t *testing.T) {
 				_, own := c.Do(ctx, heartbeatV2())
 				_, clients := c.Forward(ctx, forwarded, controller.Requester{})
 				for api, err := range map[string]error{"BrokerHeartbeat": own, "UpdateFeatures": clients} {
-					if !errors.Is(err, kerr.UnsupportedVersion) || !strings.Contains(err.Error(), api) || !strings.Contains(err.Error(), want) {
+					if !errors.Is(err, kerr.UnsupportedVersion) || !strings.Contains(err.Error(), api) ||
+						!strings.Contains(err.Error(), want) {
 						t.Errorf("%s: error %v, want one with %s and %q", name, err, api, want)
 					}
 				}
@@ -122,7 +134,10 @@ func TestAVersionMismatchFailsAtOnce(t *testing.T) {
 func TestAVersionMismatchIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		r := NewRemote(RemoteConfig{Dial: controllerWith(wire.Versions{int16(kmsg.BrokerHeartbeat): {}}), Log: slog.New(slog.NewTextHandler(&log, nil))})
+		r := NewRemote(RemoteConfig{
+			Dial: controllerWith(wire.Versions{int16(kmsg.BrokerHeartbeat): {}}),
+			Log:  slog.New(slog.NewTextHandler(&log, nil)),
+		})
 		defer r.Close()
 		r.setLeader(leader{1, 1, "a:1"})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

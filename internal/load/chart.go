@@ -19,7 +19,14 @@ func Charts(title string, results ...Named) []plot.Chart {
 	rate := plot.Chart{Title: "Throughput: " + title, X: "seconds", Y: "MB/s"}
 	// The percentile axis is logarithmic: 0 to 90 is as wide as 90 to 99, and so on.
 	place := func(percentile float64) float64 { return -math.Log10(1 - percentile/100) }
-	for _, t := range []plot.Tick{{At: 0, Name: "0"}, {At: 50, Name: "50"}, {At: 90, Name: "90"}, {At: 99, Name: "99"}, {At: 99.9, Name: "99.9"}, {At: 99.99, Name: "99.99"}} {
+	for _, t := range []plot.Tick{
+		{At: 0, Name: "0"},
+		{At: 50, Name: "50"},
+		{At: 90, Name: "90"},
+		{At: 99, Name: "99"},
+		{At: 99.9, Name: "99.9"},
+		{At: 99.99, Name: "99.99"},
+	} {
 		latency.Ticks = append(latency.Ticks, plot.Tick{At: place(t.At), Name: t.Name})
 	}
 	var percentiles, places []float64

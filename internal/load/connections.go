@@ -97,7 +97,9 @@ func (c *Cluster) describeTopic(ctx context.Context, name string) (*topic, error
 
 // Make creates a topic and waits until each partition has a leader. It leaves an existing topic
 // unchanged.
-func (c *Cluster) Make(ctx context.Context, name string, partitions int32, factor int16, configs map[string]*string) error {
+func (c *Cluster) Make(
+	ctx context.Context, name string, partitions int32, factor int16, configs map[string]*string,
+) error {
 	// By default the client would return cached metadata for several seconds.
 	client, err := kgo.NewClient(append(slices.Clip(c.Options), kgo.MetadataMinAge(10*time.Millisecond))...)
 	if err != nil {
@@ -177,7 +179,9 @@ func (l *Load) rawWorkers(ctx context.Context, c *Cluster, t *recorder) (*worker
 }
 
 // readers adds consumers that divide the partitions among themselves.
-func (l *Load) readers(t *recorder, topic *topic, connections int, sends *sendLog, add func(string, job, *pacer, int) error) error {
+func (l *Load) readers(
+	t *recorder, topic *topic, connections int, sends *sendLog, add func(string, job, *pacer, int) error,
+) error {
 	from := topic.start
 	if sends != nil {
 		from = topic.end
@@ -214,7 +218,12 @@ func (l *Load) writers(t *recorder, topic *topic, sends *sendLog, add func(strin
 		sends.writers.Store(int32(len(all)))
 	}
 	for i, p := range all {
-		err := add(p.addr, newProducer(l, t, p.parts, records, sends), t.pacer(l.Rate/float64(l.records()), i, len(all)), l.Depth)
+		err := add(
+			p.addr,
+			newProducer(l, t, p.parts, records, sends),
+			t.pacer(l.Rate/float64(l.records()), i, len(all)),
+			l.Depth,
+		)
 		if err != nil {
 			return err
 		}

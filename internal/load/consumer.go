@@ -49,7 +49,12 @@ func (b *sendLog) at(part int32, offset int64) (time.Duration, error) {
 	defer b.mu.Unlock()
 	i := (offset - b.first[part]) / b.records
 	if (offset-b.first[part])%b.records != 0 || i < 0 || i >= int64(len(b.due[part])) {
-		return 0, fmt.Errorf("unexpected batch in partition %d at offset %d: another producer is writing to the topic; use a dedicated topic to measure latency", part, offset)
+		return 0, fmt.Errorf(
+			"unexpected batch in partition %d at offset %d: another producer is writing to the topic; "+
+				"use a dedicated topic to measure latency",
+			part,
+			offset,
+		)
 	}
 	return b.due[part][i], nil
 }
@@ -70,7 +75,13 @@ type consumer struct {
 }
 
 func newConsumer(l *Load, t *recorder, at map[int32]int64, sends *sendLog) *consumer {
-	c := &consumer{t: t, sendLog: sends, req: kmsg.NewPtrFetchRequest(), at: at, format: kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))}
+	c := &consumer{
+		t:       t,
+		sendLog: sends,
+		req:     kmsg.NewPtrFetchRequest(),
+		at:      at,
+		format:  kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)),
+	}
 	c.req.SetVersion(fetchVersion)
 	c.resp.SetVersion(fetchVersion)
 	c.req.MaxWaitMillis = 500

@@ -54,7 +54,8 @@ func authenticate(ctx context.Context, conn net.Conn, addr string, m sasl.Mechan
 		return err
 	}
 	if h := resp.(*kmsg.SASLHandshakeResponse); h.ErrorCode != 0 {
-		return fmt.Errorf("%w: the broker does not enable %s; it supports %v", kerr.ErrorForCode(h.ErrorCode), m.Name(), h.SupportedMechanisms)
+		return fmt.Errorf("%w: the broker does not enable %s; it supports %v",
+			kerr.ErrorForCode(h.ErrorCode), m.Name(), h.SupportedMechanisms)
 	}
 	session, next, err := m.Authenticate(ctx, addr)
 	for done := false; err == nil && (!done || len(next) > 0); {
@@ -81,7 +82,9 @@ func authenticate(ctx context.Context, conn net.Conn, addr string, m sasl.Mechan
 // roundTrip sends req at version 1, whose headers have no tagged fields, and returns the response.
 func roundTrip(conn net.Conn, in *wire.FrameReader, req kmsg.Request) (kmsg.Response, error) {
 	req.SetVersion(1)
-	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 0)); err != nil {
+	if _, err := conn.Write(
+		kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 0),
+	); err != nil {
 		return nil, err
 	}
 	payload, err := in.Next()

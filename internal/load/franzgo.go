@@ -21,7 +21,9 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 	}
 	w := &workerPool{}
 	add := func(work func(context.Context, *kgo.Client) error, opts ...kgo.Opt) {
-		client, cerr := kgo.NewClient(slices.Concat(c.Options, []kgo.Opt{kgo.ClientID(clientID), kgo.WithHooks(hooks{t})}, opts)...)
+		client, cerr := kgo.NewClient(slices.Concat(
+			c.Options, []kgo.Opt{kgo.ClientID(clientID), kgo.WithHooks(hooks{t})}, opts,
+		)...)
 		if cerr != nil {
 			err = errors.Join(err, cerr)
 			return
@@ -43,7 +45,10 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 	}
 	r.writers.Store(int32(producers))
 	for i := range consumers {
-		add(func(ctx context.Context, client *kgo.Client) error { return r.consume(ctx, client, r.from(i, share)) }, kgo.FetchMaxPartitionBytes(l.Fetch))
+		add(
+			func(ctx context.Context, client *kgo.Client) error { return r.consume(ctx, client, r.from(i, share)) },
+			kgo.FetchMaxPartitionBytes(l.Fetch),
+		)
 	}
 	opts, oerr := l.producerOptions()
 	err = errors.Join(err, oerr)
@@ -71,18 +76,29 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 
 func (l *Load) producerOptions() ([]kgo.Opt, error) {
 	codec, ok := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}[l.Compression]
 	if !ok {
 		return nil, fmt.Errorf("unknown compression %q: use none, gzip, snappy, lz4 or zstd", l.Compression)
 	}
 	opts := []kgo.Opt{
-		kgo.DefaultProduceTopic(l.Topic), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(int32(max(l.Batch, l.Record+1000))),
+		kgo.DefaultProduceTopic(l.Topic),
+		kgo.ProducerBatchCompression(codec),
+		kgo.ProducerBatchMaxBytes(int32(max(l.Batch, l.Record+1000))),
 		kgo.MaxBufferedRecords(max(1000, 2*l.Depth*l.records())),
 	}
 	acks := map[int16]kgo.Acks{-1: kgo.AllISRAcks(), 1: kgo.LeaderAck(), 0: kgo.NoAck()}[l.Acks]
 	if !l.idempotent() {
-		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks), kgo.MaxProduceRequestsInflightPerBroker(l.Depth))
+		opts = append(
+			opts,
+			kgo.DisableIdempotentWrite(),
+			kgo.RequiredAcks(acks),
+			kgo.MaxProduceRequestsInflightPerBroker(l.Depth),
+		)
 	}
 	return opts, nil
 }

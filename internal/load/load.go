@@ -89,14 +89,21 @@ func (l *Load) check() error {
 	if _, err := batch.ParseCodec(l.Compression); err != nil {
 		return err
 	}
-	for name, n := range map[string]int{"record size": l.Record, "connections": l.Connections, "consumers": l.Consumers, "depth": l.Depth, "fetch size": int(l.Fetch)} {
+	for name, n := range map[string]int{
+		"record size": l.Record, "connections": l.Connections, "consumers": l.Consumers, "depth": l.Depth,
+		"fetch size": int(l.Fetch),
+	} {
 		if n < 1 {
 			return fmt.Errorf("invalid %s %d: must be at least 1", name, n)
 		}
 	}
 	switch {
 	case l.Time <= 0 || l.Warm < 0:
-		return fmt.Errorf("invalid duration %v or warm-up %v: the duration must be positive and the warm-up must not be negative", l.Time, l.Warm)
+		return fmt.Errorf(
+			"invalid duration %v or warm-up %v: the duration must be positive and the warm-up must not be negative",
+			l.Time,
+			l.Warm,
+		)
 	case l.Rate < 0:
 		return fmt.Errorf("invalid rate %g: specify records per second, or 0 for no limit", l.Rate)
 	case l.Acks < -1 || l.Acks > 1:
@@ -106,7 +113,8 @@ func (l *Load) check() error {
 	case l.Client != Raw && l.Client != Real:
 		return fmt.Errorf("unknown client %q: use %s or %s", l.Client, Raw, Real)
 	case l.Transaction < 0:
-		return fmt.Errorf("invalid transaction size %d: specify at least 1 record, or 0 for no transactions", l.Transaction)
+		return fmt.Errorf("invalid transaction size %d: specify at least 1 record, or 0 for no transactions",
+			l.Transaction)
 	case l.Transaction > 0 && (l.Kind != Produce || l.Client != Real || !l.idempotent()):
 		return fmt.Errorf("transactions require the %s client, acks=all and a depth of at most 5", Real)
 	}

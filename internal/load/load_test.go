@@ -124,7 +124,8 @@ func TestTransactionsAreCommittedAndTimedAsAWhole(t *testing.T) {
 	}
 	l.Client = load.Real
 	if r := run(t, l, c); r.Latency.Count != 10 || r.Unanswered != 0 {
-		t.Errorf("%d latencies, %d without an answer; want one for each of 10 transactions", r.Latency.Count, r.Unanswered)
+		t.Errorf("%d latencies, %d without an answer; want one for each of 10 transactions",
+			r.Latency.Count, r.Unanswered)
 	}
 	if got := written(t, adm); got < 48 || got > 50 { // each producer's last transaction marker may still be in flight
 		t.Errorf("the log ends at %d, want 40 records and 10 markers", got)
@@ -276,7 +277,8 @@ func TestAResultIsReadableJSON(t *testing.T) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		t.Fatal(err)
 	}
-	if r.Load.Kind != "produce" || r.Load.Client != "raw" || r.Seconds != 1 || r.Records == 0 || r.LatencyMs["p999"] == 0 || len(r.Series) != 1 || r.Series[0].Records == 0 {
+	if r.Load.Kind != "produce" || r.Load.Client != "raw" || r.Seconds != 1 || r.Records == 0 ||
+		r.LatencyMs["p999"] == 0 || len(r.Series) != 1 || r.Series[0].Records == 0 {
 		t.Errorf("%s", text)
 	}
 }

@@ -134,15 +134,20 @@ type values struct {
 
 func newValues() *values { return &values{rand: rand.New(rand.NewPCG(1, 2))} }
 
-var words = [...]string{"order", "created", "paid", "shipped", "returned", "Oslo", "Lima", "Turin", "Kyoto", "Accra", "red", "blue", "large", "small", "gift", "express"}
+var words = [...]string{
+	"order", "created", "paid", "shipped", "returned", "Oslo", "Lima", "Turin", "Kyoto", "Accra", "red", "blue",
+	"large", "small", "gift", "express",
+}
 
 // next returns a value of the given size, which is valid until the next call.
 func (v *values) next(size int) []byte {
 	v.buf = v.buf[:0]
 	word := func() string { return words[v.rand.IntN(len(words))] }
 	for len(v.buf) < size {
-		v.buf = fmt.Appendf(v.buf, `{"id":"%016x","customer":%d,"state":"%s","city":"%s","note":"%s %s","cents":%d}`+"\n",
-			v.rand.Uint64(), v.rand.IntN(100_000), word(), word(), word(), word(), v.rand.IntN(1_000_000))
+		v.buf = fmt.Appendf(
+			v.buf, `{"id":"%016x","customer":%d,"state":"%s","city":"%s","note":"%s %s","cents":%d}`+"\n",
+			v.rand.Uint64(), v.rand.IntN(100_000), word(), word(), word(), word(), v.rand.IntN(1_000_000),
+		)
 	}
 	return v.buf[:size]
 }

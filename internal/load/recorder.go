@@ -31,7 +31,13 @@ type recorder struct {
 }
 
 func newRecorder(l *Load) *recorder {
-	return &recorder{load: l, from: l.Warm, to: l.Warm + l.Time, latency: newHistogram(), series: make([]counts, int((l.Warm+l.Time)/time.Second)+1)}
+	return &recorder{
+		load:    l,
+		from:    l.Warm,
+		to:      l.Warm + l.Time,
+		latency: newHistogram(),
+		series:  make([]counts, int((l.Warm+l.Time)/time.Second)+1),
+	}
 }
 
 // newHistogram returns a histogram of microseconds, up to one hour, with three significant digits.

@@ -63,8 +63,14 @@ func (t *recorder) result(l *Load, usage [2]Usage, brokers bool) *Result {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := &Result{
-		Load: *l, Began: t.started.Add(t.from), Seconds: (t.to - t.from).Seconds(),
-		Requests: t.responses, Records: t.total.records, Bytes: t.total.bytes, Unanswered: t.unanswered, hist: t.latency,
+		Load:       *l,
+		Began:      t.started.Add(t.from),
+		Seconds:    (t.to - t.from).Seconds(),
+		Requests:   t.responses,
+		Records:    t.total.records,
+		Bytes:      t.total.bytes,
+		Unanswered: t.unanswered,
+		hist:       t.latency,
 	}
 	for i := int((t.from + time.Second - 1) / time.Second); i < int(t.to/time.Second); i++ {
 		r.Series = append(r.Series, Second{t.series[i].records, t.series[i].bytes})
@@ -72,7 +78,9 @@ func (t *recorder) result(l *Load, usage [2]Usage, brokers bool) *Result {
 	ms := func(us int64) float64 { return float64(us) / 1000 }
 	at := func(q float64) float64 { return ms(t.latency.ValueAtPercentile(q)) }
 	if n := t.latency.TotalCount(); n > 0 {
-		r.Latency = Percentiles{n, t.latency.Mean() / 1000, at(50), at(90), at(99), at(99.9), at(99.99), ms(t.latency.Max())}
+		r.Latency = Percentiles{
+			n, t.latency.Mean() / 1000, at(50), at(90), at(99), at(99.9), at(99.99), ms(t.latency.Max()),
+		}
 	}
 	r.Client = r.cost(usage[0])
 	if brokers {

@@ -48,7 +48,15 @@ type worker struct {
 }
 
 func newWorker(t *recorder, conn net.Conn, j job, c *pacer, depth int) *worker {
-	return &worker{t: t, conn: conn, job: j, pacer: c, depth: depth, slotFree: make(chan struct{}, 1), work: make(chan struct{}, 1)}
+	return &worker{
+		t:        t,
+		conn:     conn,
+		job:      j,
+		pacer:    c,
+		depth:    depth,
+		slotFree: make(chan struct{}, 1),
+		work:     make(chan struct{}, 1),
+	}
 }
 
 // run sends requests until the run ends, and waits for all responses. The first error stops both

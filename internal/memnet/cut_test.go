@@ -142,7 +142,10 @@ func serve(n *Network, addr string, h http.Handler) (client *http.Client, stop f
 	s := &http.Server{Handler: h}
 	go s.Serve(l)
 	tr := &http.Transport{DialContext: n.Dialer("client")}
-	return &http.Client{Transport: tr}, func() { tr.CloseIdleConnections(); s.Close() }, nil
+	return &http.Client{Transport: tr}, func() {
+		tr.CloseIdleConnections()
+		s.Close()
+	}, nil
 }
 
 func get(c *http.Client, url string) (string, error) {
@@ -247,7 +250,10 @@ func TestASlowLinkDeliversLaterAndInOrder(t *testing.T) {
 		delay = 3 * time.Second
 		send(t, a, "held")
 		n.Cut("a", "b", true)
-		read := mustBlock(t, "read", func() error { mustRead(t, b, "held"); return nil })
+		read := mustBlock(t, "read", func() error {
+			mustRead(t, b, "held")
+			return nil
+		})
 		time.Sleep(time.Minute)
 		n.Cut("a", "b", false)
 		must(t, read())

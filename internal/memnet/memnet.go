@@ -260,7 +260,9 @@ func (n *Network) CutWay(from, to string, cut bool) {
 // connsLocked returns the dialing ends of all connections, ordered by port. Map order would
 // wake their goroutines in a different order in each run of a simulation.
 func (n *Network) connsLocked() []*conn {
-	return slices.SortedFunc(maps.Keys(n.conns), func(a, b *conn) int { return cmp.Compare(a.local.Port, b.local.Port) })
+	return slices.SortedFunc(maps.Keys(n.conns), func(a, b *conn) int {
+		return cmp.Compare(a.local.Port, b.local.Port)
+	})
 }
 
 // setCutsLocked applies the current state of its link to a connection. c is the dialing end.

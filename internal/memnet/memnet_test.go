@@ -44,7 +44,10 @@ func pair(t testing.TB, n *Network) (a, b net.Conn) {
 	b, err = l.Accept()
 	must(t, err)
 	must(t, l.Close())
-	t.Cleanup(func() { a.Close(); b.Close() })
+	t.Cleanup(func() {
+		a.Close()
+		b.Close()
+	})
 	return a, b
 }
 
@@ -80,8 +83,15 @@ func mustBlock(t testing.TB, what string, f func() error) (result func() error) 
 	return func() error { return <-done }
 }
 
-func readOne(c net.Conn) error  { _, err := c.Read(make([]byte, 1)); return err }
-func writeOne(c net.Conn) error { _, err := c.Write([]byte{1}); return err }
+func readOne(c net.Conn) error {
+	_, err := c.Read(make([]byte, 1))
+	return err
+}
+
+func writeOne(c net.Conn) error {
+	_, err := c.Write([]byte{1})
+	return err
+}
 
 func fill(t testing.TB, c net.Conn) {
 	send(t, c, strings.Repeat("x", maxBuffer))
@@ -330,7 +340,10 @@ func TestCloseWakesBlockedCalls(t *testing.T) {
 
 		l, err := n.Listen("b:1")
 		must(t, err)
-		accepts := mustBlock(t, "accept", func() error { _, err := l.Accept(); return err })
+		accepts := mustBlock(t, "accept", func() error {
+			_, err := l.Accept()
+			return err
+		})
 		must(t, l.Close())
 		mustFail(t, accepts(), net.ErrClosed)
 	})
@@ -405,7 +418,9 @@ func TestTLS(t *testing.T) {
 	n := New()
 	l, err := n.Listen("127.0.0.1:443")
 	must(t, err)
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "secret") }))
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "secret")
+	}))
 	s.Listener.Close()
 	s.Listener = l
 	s.StartTLS()

@@ -77,7 +77,9 @@ func (r *Registry) Gauge(name, help string, labels ...string) *prometheus.GaugeV
 // metric's unit; nil means Prometheus's default buckets for seconds.
 func (r *Registry) Histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	check(name)
-	return register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
+	return register(
+		r, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels),
+	)
 }
 
 // GaugeFunc registers a gauge whose value f returns at each scrape. f may be called from any
@@ -104,7 +106,9 @@ func (r *Registry) Handler() http.Handler {
 	if r == nil {
 		return promhttp.HandlerFor(prometheus.NewRegistry(), promhttp.HandlerOpts{})
 	}
-	return promhttp.HandlerFor(prometheus.GathererFunc(r.gather), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+	return promhttp.HandlerFor(
+		prometheus.GathererFunc(r.gather), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError},
+	)
 }
 
 // Gather returns the current value of every metric.

@@ -24,7 +24,9 @@ func CheckTopicName(name string) error {
 		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-' {
 			continue
 		}
-		return fmt.Errorf("topic name %q contains the invalid character %q; the allowed characters are a-z A-Z 0-9 . _ -", name, c)
+		return fmt.Errorf(
+			"topic name %q contains the invalid character %q; the allowed characters are a-z A-Z 0-9 . _ -", name, c,
+		)
 	}
 	return nil
 }

@@ -38,8 +38,13 @@ func (c client) grant(principal, host, prefix string, op kmsg.ACLOperation) {
 	c.t.Helper()
 	req := kmsg.NewPtrCreateACLsRequest()
 	req.Creations = []kmsg.CreateACLsRequestCreation{{
-		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: prefix, ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
-		Principal: principal, Host: host, Operation: op, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        prefix,
+		ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
+		Principal:           principal,
+		Host:                host,
+		Operation:           op,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}}
 	if r := do[*kmsg.CreateACLsResponse](c, req, 3).Results[0]; r.ErrorCode != 0 {
 		c.t.Fatalf("ACL: error %d: %s", r.ErrorCode, *r.ErrorMessage)
@@ -134,7 +139,9 @@ func TestARemoteControllerAuthorizesForwardedRequests(t *testing.T) {
 		t.Errorf("ACLs are shown to her: %+v", got)
 	}
 	del := kmsg.NewPtrDeleteACLsRequest()
-	del.Filters = []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}
+	del.Filters = []kmsg.DeleteACLsRequestFilter{
+		{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
+	}
 	if got := do[*kmsg.DeleteACLsResponse](admin, del, 3); len(got.Results[0].MatchingACLs) != 2 {
 		t.Errorf("deleted: %+v", got)
 	}
@@ -158,7 +165,9 @@ func TestForwardingRequiresClusterAction(t *testing.T) {
 	}
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
 	heartbeat.BrokerID = 1
-	if got := do[*kmsg.BrokerHeartbeatResponse](c, heartbeat, 1); got.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
+	if got := do[*kmsg.BrokerHeartbeatResponse](
+		c, heartbeat, 1,
+	); got.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("a heartbeat: %+v", got)
 	}
 }
@@ -205,7 +214,8 @@ func TestDenialsAreAudited(t *testing.T) {
 		t.Fatalf("error %d", got)
 	}
 	do[*kmsg.MetadataResponse](alice, kmsg.NewPtrMetadataRequest(), 12)
-	want := `msg=denied principal=User:alice operation=DESCRIBE host=10.0.0.1 resourceType=TOPIC resource=secret request=ListOffsets rule="no ACL covers the resource"`
+	want := `msg=denied principal=User:alice operation=DESCRIBE host=10.0.0.1 resourceType=TOPIC resource=secret ` +
+		`request=ListOffsets rule="no ACL covers the resource"`
 	if got := log.with("principal=User:alice"); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("audited:\n%s\nwant\n%s", strings.Join(got, "\n"), want)
 	}
@@ -216,7 +226,9 @@ func TestDenialsAreAudited(t *testing.T) {
 	r.ResourceName = "1"
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "kafka.authorizer.logger", Value: &debug}}
 	levels.Resources = append(levels.Resources, r)
-	if got := do[*kmsg.IncrementalAlterConfigsResponse](alice, levels, 1).Resources[0].ErrorCode; got != kerr.ClusterAuthorizationFailed.Code {
+	if got := do[*kmsg.IncrementalAlterConfigsResponse](
+		alice, levels, 1,
+	).Resources[0].ErrorCode; got != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("alice changes what is audited: error %d", got)
 	}
 	admin, err := f.secure(config.Plain, "admin", "admin-secret")
@@ -229,7 +241,8 @@ func TestDenialsAreAudited(t *testing.T) {
 	if got := admin.tryCreate("t"); got != 0 {
 		t.Fatalf("creating a topic: error %d", got)
 	}
-	if got := log.with(`msg=allowed principal=User:admin operation=CREATE`); len(got) == 0 || !strings.Contains(got[0], "super.users") {
+	if got := log.with(`msg=allowed principal=User:admin operation=CREATE`); len(got) == 0 ||
+		!strings.Contains(got[0], "super.users") {
 		t.Errorf("what is allowed: %q", got)
 	}
 }

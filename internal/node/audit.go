@@ -34,6 +34,9 @@ func (n *Node) auditLog() *slog.Logger {
 	if n.auditWriter == nil {
 		return log
 	}
-	lines := slog.NewJSONHandler(n.auditWriter, nil).WithAttrs([]slog.Attr{slog.Int("node", int(n.cfg.Settings.NodeID()))})
-	return slog.New(slog.NewMultiHandler(log.Handler(), leveled{lines, n.loggers.by[auditLogger], n.loggers.by[rootLogger]}))
+	lines := slog.NewJSONHandler(n.auditWriter, nil).
+		WithAttrs([]slog.Attr{slog.Int("node", int(n.cfg.Settings.NodeID()))})
+	return slog.New(slog.NewMultiHandler(log.Handler(), leveled{
+		lines, n.loggers.by[auditLogger], n.loggers.by[rootLogger],
+	}))
 }

@@ -75,7 +75,8 @@ func TestTheAuditLogIsWrittenToItsTopic(t *testing.T) {
 	if err := json.Unmarshal([]byte(admin.audited(id, `"early"`)[0]), &line); err != nil {
 		t.Fatal(err)
 	}
-	if line.Msg != "denied" || line.Principal != "User:alice" || line.Operation != "DESCRIBE" || line.Host != "10.0.0.1" || line.ResourceType != "TOPIC" ||
+	if line.Msg != "denied" || line.Principal != "User:alice" || line.Operation != "DESCRIBE" ||
+		line.Host != "10.0.0.1" || line.ResourceType != "TOPIC" ||
 		line.Request != "ListOffsets" || line.Rule == "" || line.Node != 1 || time.Since(line.Time) > time.Hour {
 		t.Errorf("%+v", line)
 	}
@@ -105,7 +106,9 @@ func TestTheAuditLogIsWrittenToItsTopic(t *testing.T) {
 // Controllers authorize forwarded requests, and write their own records to the audit topic.
 func TestControllersWriteToTheAuditTopic(t *testing.T) {
 	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), withACLs(map[string]string{"listeners": "CONTROLLER://c:9093", "ottla.audit.topic": "audit"}))
+	f.controller(vfs.NewMem(), withACLs(map[string]string{
+		"listeners": "CONTROLLER://c:9093", "ottla.audit.topic": "audit",
+	}))
 	b := f.broker(1, vfs.NewMem(), withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
 	admin := f.login(b, "admin", "admin-secret", "10.0.0.1")
 	alice := f.login(b, "alice", "wonder land", "10.0.0.2")

@@ -13,7 +13,12 @@ import (
 func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	m := &host{c: c, id: 2, disk: vfs.NewMem(), props: map[string]string{"num.partitions": "3", "default.replication.factor": "2"}}
+	m := &host{
+		c:     c,
+		id:    2,
+		disk:  vfs.NewMem(),
+		props: map[string]string{"num.partitions": "3", "default.replication.factor": "2"},
+	}
 	c.nodes = append(c.nodes, m)
 	c.start(m)
 	cl := m.dial()
@@ -30,7 +35,8 @@ func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 			return false
 		}
 		if len(got.Partitions) != 3 || len(got.Partitions[0].Replicas) != 2 {
-			t.Fatalf("%d partitions with %d replicas, want 3 with 2", len(got.Partitions), len(got.Partitions[0].Replicas))
+			t.Fatalf("%d partitions with %d replicas, want 3 with 2",
+				len(got.Partitions), len(got.Partitions[0].Replicas))
 		}
 		return true
 	})

@@ -69,7 +69,11 @@ func hot(tb testing.TB) (c net.Conn, topic [16]byte) {
 func hotNode(tb testing.TB, props map[string]string) (dial func() net.Conn, topic [16]byte) {
 	tb.Helper()
 	network := memnet.New()
-	all := map[string]string{"log.dirs": tb.TempDir() + "/data", "log.flush.interval.messages": "9223372036854775807", "log.segment.bytes": "67108864"}
+	all := map[string]string{
+		"log.dirs":                    tb.TempDir() + "/data",
+		"log.flush.interval.messages": "9223372036854775807",
+		"log.segment.bytes":           "67108864",
+	}
 	maps.Copy(all, props)
 	n := open(tb, vfs.OS(), network, all)
 	var conns []net.Conn
@@ -230,7 +234,9 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 
 // The authorization result is cached from the second request on.
 func TestTheHotPathOfAnAuthorizerAllocatesNothing(t *testing.T) {
-	dial, id := hotNode(t, map[string]string{"authorizer.class.name": config.StandardAuthorizer, "allow.everyone.if.no.acl.found": "true"})
+	dial, id := hotNode(t, map[string]string{
+		"authorizer.class.name": config.StandardAuthorizer, "allow.everyone.if.no.acl.found": "true",
+	})
 	admin := client{t, wire.NewClient(dial(), wire.ClientConfig{})}
 	admin.grant("User:ANONYMOUS", "10.0.0.0/24", "t", kmsg.ACLOperationAll)
 	allocatesNothing(t, dial(), id)

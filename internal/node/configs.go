@@ -55,7 +55,10 @@ func (n *Node) configs() controller.Configs {
 // environment and files as for the properties file.
 func providerSources() config.Sources {
 	const maxFile = 4 << 20
-	return config.Sources{Env: os.LookupEnv, ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxFile) }}
+	return config.Sources{
+		Env:      os.LookupEnv,
+		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxFile) },
+	}
 }
 
 // reconfigured applies dynamic broker configs to the components outside package broker: connection
@@ -222,12 +225,19 @@ func assignors(list []string) (names []string) {
 
 func migration(policy string) group.Migration {
 	policy = strings.ToLower(policy)
-	return group.Migration{Upgrade: policy == "upgrade" || policy == "bidirectional", Downgrade: policy == "downgrade" || policy == "bidirectional"}
+	return group.Migration{
+		Upgrade:   policy == "upgrade" || policy == "bidirectional",
+		Downgrade: policy == "downgrade" || policy == "bidirectional",
+	}
 }
 
 // groupSettings returns a consumer group's config overrides on top of the broker's current
 // defaults.
 func (n *Node) groupSettings(configs map[string]string) group.Settings {
 	g := n.broker.Settings().Group(configs).Consumer
-	return group.Settings{Session: g.SessionTimeout, HeartbeatInterval: g.HeartbeatInterval, AssignWait: g.AssignmentInterval}
+	return group.Settings{
+		Session:           g.SessionTimeout,
+		HeartbeatInterval: g.HeartbeatInterval,
+		AssignWait:        g.AssignmentInterval,
+	}
 }

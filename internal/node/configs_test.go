@@ -158,7 +158,9 @@ func TestClientQuotasAreKeptAndFound(t *testing.T) {
 	set := func(value float64, entity ...part) {
 		t.Helper()
 		req := kmsg.NewPtrAlterClientQuotasRequest()
-		req.Entries = []kmsg.AlterClientQuotasRequestEntry{{Entity: entity, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "request_percentage", Value: value}}}}
+		req.Entries = []kmsg.AlterClientQuotasRequestEntry{
+			{Entity: entity, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "request_percentage", Value: value}}},
+		}
 		if code := do[*kmsg.AlterClientQuotasResponse](c, req, 1).Entries[0].ErrorCode; code != 0 {
 			t.Fatalf("error %d", code)
 		}
@@ -183,12 +185,20 @@ func TestClientQuotasAreKeptAndFound(t *testing.T) {
 	}{
 		{false, nil, map[float64]bool{1: true, 2: true, 3: true, 4: true}},
 		{true, nil, nil},
-		{false, []filter{{EntityType: "user", MatchType: exact, Match: &alice}}, map[float64]bool{1: true, 2: true, 3: true}},
+		{
+			false,
+			[]filter{{EntityType: "user", MatchType: exact, Match: &alice}},
+			map[float64]bool{1: true, 2: true, 3: true},
+		},
 		{true, []filter{{EntityType: "user", MatchType: exact, Match: &alice}}, map[float64]bool{1: true}},
 		{false, []filter{{EntityType: "user", MatchType: def}}, map[float64]bool{4: true}},
 		{true, []filter{{EntityType: "user", MatchType: any}}, map[float64]bool{1: true, 4: true}},
 		{false, []filter{{EntityType: "client-id", MatchType: def}}, map[float64]bool{3: true}},
-		{true, []filter{{EntityType: "client-id", MatchType: exact, Match: &app}, {EntityType: "user", MatchType: any}}, map[float64]bool{2: true}},
+		{
+			true,
+			[]filter{{EntityType: "client-id", MatchType: exact, Match: &app}, {EntityType: "user", MatchType: any}},
+			map[float64]bool{2: true},
+		},
 		{false, []filter{{EntityType: "ip", MatchType: any}}, nil},
 	} {
 		req := kmsg.NewPtrDescribeClientQuotasRequest()

@@ -36,7 +36,9 @@ func (n *Node) Certificates(listener string) *cert.Store { return n.security[lis
 
 // DialAs returns a dialer for the inter-broker listener. Its connections have the rights of a
 // principal at an address, whom the caller must have authenticated.
-func (n *Node) DialAs(who model.Principal, host netip.Addr) func(ctx context.Context, network, addr string) (net.Conn, error) {
+func (n *Node) DialAs(who model.Principal, host netip.Addr) func(
+	ctx context.Context, network, addr string,
+) (net.Conn, error) {
 	return link.Assume(n.dialBrokers(), who, host)
 }
 

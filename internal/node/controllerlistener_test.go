@@ -60,7 +60,12 @@ func TestRequestsInEnvelopesAreServed(t *testing.T) {
 	if _, code := inEnvelope(c, req, 6, nil); code != kerr.PrincipalDeserializationFailure.Code {
 		t.Errorf("nobody asks: %d", code)
 	}
-	for _, other := range []kmsg.Request{kmsg.NewPtrApiVersionsRequest(), kmsg.NewPtrEnvelopeRequest(), kmsg.NewPtrBrokerHeartbeatRequest(), kmsg.NewPtrMetadataRequest()} {
+	for _, other := range []kmsg.Request{
+		kmsg.NewPtrApiVersionsRequest(),
+		kmsg.NewPtrEnvelopeRequest(),
+		kmsg.NewPtrBrokerHeartbeatRequest(),
+		kmsg.NewPtrMetadataRequest(),
+	} {
 		if _, code := inEnvelope(c, other, other.MaxVersion(), anonymous); code != kerr.InvalidRequest.Code {
 			t.Errorf("%s in an envelope: %d", kmsg.NameForKey(other.Key()), code)
 		}

@@ -53,7 +53,9 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 	if !ok {
 		return nil
 	}
-	return api.NewAuthorizer(acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone}, img, n.auditLog())
+	return api.NewAuthorizer(
+		acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone}, img, n.auditLog(),
+	)
 }
 
 // Serve implements wire.Handler.
@@ -63,7 +65,9 @@ func (g *controllerHandler) Serve(r *wire.Request) {
 	}
 	if r.Key == quorum.Key {
 		if !g.authority.IsMember(r.Conn(), "Raft") {
-			r.Close(errors.New("peer is not authorized to join the quorum: its principal is not in super.users and lacks CLUSTER_ACTION on the cluster"))
+			r.Close(errors.New(
+				"peer is not authorized to join the quorum: its principal is not in super.users and lacks CLUSTER_ACTION on the cluster",
+			))
 			return
 		}
 		b, err := g.raft.Serve(r.Body, r.Buffer(64))
@@ -117,7 +121,10 @@ func (n *Node) otherBootstrapServers() (out []string) {
 			port := strconv.Itoa(int(ep.Port))
 			everywhere := ep.Host == "" || net.ParseIP(ep.Host).IsUnspecified()
 			return addr == n.asVoter(model.ZeroUUID).Address() || addr == net.JoinHostPort(ep.Host, port) ||
-				everywhere && slices.ContainsFunc([]string{shortHostname(), "localhost", "127.0.0.1"}, func(own string) bool { return addr == net.JoinHostPort(own, port) })
+				everywhere &&
+					slices.ContainsFunc([]string{shortHostname(), "localhost", "127.0.0.1"}, func(own string) bool {
+						return addr == net.JoinHostPort(own, port)
+					})
 		}) {
 			out = append(out, addr)
 		}
@@ -176,7 +183,9 @@ func (n *Node) findControllers(ctx context.Context) error {
 		return nil
 	}
 	path := n.metaDir
-	n.peers = quorum.NewPeers(n.dialControllers(), n.log(quorumLogger), func(v quorum.Voter) { n.raftHandler.Refused(v) })
+	n.peers = quorum.NewPeers(n.dialControllers(), n.log(quorumLogger), func(v quorum.Voter) {
+		n.raftHandler.Refused(v)
+	})
 	n.peers.Timeouts = quorumTimeouts(s)
 	has, err := quorum.HasState(n.cfg.FS, path)
 	if err != nil {
@@ -204,7 +213,10 @@ func (n *Node) findControllers(ctx context.Context) error {
 		return fmt.Errorf("reading the initial voters written by storage format: %w", err)
 	}
 	meta, err := format.PeekMeta(n.cfg.FS, path)
-	in := err == nil && slices.ContainsFunc(voters, func(v quorum.Voter) bool { return v.DirectoryID == meta.DirectoryID && v.ID == s.NodeID() })
+	in := err == nil &&
+		slices.ContainsFunc(voters, func(v quorum.Voter) bool {
+			return v.DirectoryID == meta.DirectoryID && v.ID == s.NodeID()
+		})
 	switch {
 	case in:
 		n.voters = voters
@@ -230,7 +242,11 @@ func (n *Node) formQuorum(ctx context.Context) error {
 		return fmt.Errorf("%w, and %w", err, n.metadataMissing())
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
-		n.log(nodeLogger).Warn("the quorum does not have this node's directory ID as a voter; joining it to replace the previous voter with this node ID", "error", err)
+		n.log(nodeLogger).Warn(
+			"the quorum does not have this node's directory ID as a voter; joining it to replace the previous voter with this node ID",
+			"error",
+			err,
+		)
 		n.joins = true
 		err = nil
 	}
@@ -238,7 +254,11 @@ func (n *Node) formQuorum(ctx context.Context) error {
 		return err
 	}
 	if n.clusterID != "" && n.clusterID != cluster {
-		return fmt.Errorf("cluster ID mismatch: log.dirs belong to cluster %s, but the other controllers belong to cluster %s", n.clusterID, cluster)
+		return fmt.Errorf(
+			"cluster ID mismatch: log.dirs belong to cluster %s, but the other controllers belong to cluster %s",
+			n.clusterID,
+			cluster,
+		)
 	}
 	n.voters = voters
 	n.clusterID = cluster

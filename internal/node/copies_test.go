@@ -115,13 +115,21 @@ func TestHotPathCopiesNothing(t *testing.T) {
 	c := &copies{FS: vfs.OS()}
 	props := config.Default()
 	maps.Copy(props, map[string]string{
-		"log.dirs": t.TempDir(), "ottla.http.listener": "", "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"log.dirs":            t.TempDir(),
+		"ottla.http.listener": "",
+		"listeners":           "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 	})
 	settings, _, err := config.Load(props)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(t.Context(), node.Config{Settings: settings, FS: c, Network: c, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seed: 7})
+	n, err := node.Open(t.Context(), node.Config{
+		Settings: settings,
+		FS:       c,
+		Network:  c,
+		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Seed:     7,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,7 +147,9 @@ func runCrashes(t *testing.T, seed uint64, rate int) (points, ops int) {
 	r.die()
 	r.mem.OnOp(nil)
 	for i, p := range r.points {
-		if !t.Run(fmt.Sprintf("seed %d point %d before %s", seed, i, p.op), func(t *testing.T) { p.check(t, seed, uint64(i)) }) {
+		if !t.Run(fmt.Sprintf("seed %d point %d before %s", seed, i, p.op), func(t *testing.T) {
+			p.check(t, seed, uint64(i))
+		}) {
 			break
 		}
 	}
@@ -189,7 +191,13 @@ func startSeeded(t *testing.T, disk vfs.FS, seed uint64, props map[string]string
 	f := &fixture{t: t, fs: disk, net: memnet.New()}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	f.node, err = node.Open(ctx, node.Config{Settings: settings, FS: disk, Network: f.net, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seed: seed})
+	f.node, err = node.Open(ctx, node.Config{
+		Settings: settings,
+		FS:       disk,
+		Network:  f.net,
+		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Seed:     seed,
+	})
 	if err != nil {
 		t.Fatalf("starting the node: %v", err)
 	}
@@ -268,7 +276,9 @@ func (r *crashRun) remove(t *topicLedger) {
 func (r *crashRun) plain(t *topicLedger) {
 	var values []string
 	for range 1 + r.rng.IntN(3) {
-		values = append(values, fmt.Sprintf("plain %d %s", len(t.sent)+len(values), strings.Repeat("x", r.rng.IntN(600))))
+		values = append(values, fmt.Sprintf(
+			"plain %d %s", len(t.sent)+len(values), strings.Repeat("x", r.rng.IntN(600)),
+		))
 	}
 	r.send(t, values, plain())
 }
@@ -369,7 +379,8 @@ func checkRecords(c client, t *topicLedger) {
 		last := t.batches - 1
 		p := c.produce(t.name, -1, build(t.options(last), idempotentValue(last)))
 		if p.ErrorCode != 0 {
-			c.t.Errorf("%s: sending batch %d again (%d acked): %v", t.name, last, t.ackedBatches, kerr.ErrorForCode(p.ErrorCode))
+			c.t.Errorf("%s: sending batch %d again (%d acked): %v",
+				t.name, last, t.ackedBatches, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
 	got, high := readAll(c, t)
@@ -472,7 +483,10 @@ func TestDuplicatesAreRecognisedAfterARestart(t *testing.T) {
 		mem := vfs.NewMem()
 		f := startSeeded(t, mem, 1, nil)
 		c := f.dial()
-		topic := &topicLedger{name: "t", producer: do[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest(), 5).ProducerID}
+		topic := &topicLedger{
+			name:     "t",
+			producer: do[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest(), 5).ProducerID,
+		}
 		topic.id = c.create("t", 1)
 		for i := range 4 {
 			if p := c.produce("t", -1, build(topic.options(i), idempotentValue(i))); p.ErrorCode != 0 {
@@ -490,7 +504,8 @@ func TestDuplicatesAreRecognisedAfterARestart(t *testing.T) {
 		for i := range 4 {
 			p := c.produce("t", -1, build(topic.options(i), idempotentValue(i)))
 			if p.ErrorCode != 0 || p.BaseOffset != int64(i) {
-				t.Errorf("clean %v: batch %d again: error %d at %d, want offset %d", clean, i, p.ErrorCode, p.BaseOffset, i)
+				t.Errorf("clean %v: batch %d again: error %d at %d, want offset %d",
+					clean, i, p.ErrorCode, p.BaseOffset, i)
 			}
 		}
 		if p := c.produce("t", -1, build(topic.options(5), "gap")); p.ErrorCode != kerr.OutOfOrderSequenceNumber.Code {

@@ -67,7 +67,8 @@ func TestWhatFollowsAFailedSyncSurvivesAPowerFailure(t *testing.T) {
 			c.c.Close()
 			f.stop()
 			names, err := mem.ReadDir("/data")
-			if err != nil || slices.ContainsFunc(names, func(e fs.DirEntry) bool { return strings.Contains(e.Name(), "failed") }) {
+			if err != nil ||
+				slices.ContainsFunc(names, func(e fs.DirEntry) bool { return strings.Contains(e.Name(), "failed") }) {
 				t.Errorf("after a stop in order there is still a mark: %v, %v", names, err)
 			}
 		})

@@ -216,7 +216,8 @@ func (f *fleet) electFirst(c client, one *node.Node, topic string) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.SetVersion(2)
 	req.TimeoutMillis = 10_000
-	for deadline := time.Now().Add(time.Minute); leaderOf(one, topic) != model.NodeID(1); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().
+		Add(time.Minute); leaderOf(one, topic) != model.NodeID(1); time.Sleep(5 * time.Millisecond) {
 		do[*kmsg.ElectLeadersResponse](c, req, 2)
 		if time.Now().After(deadline) {
 			f.t.Fatal("broker 1 does not lead")
@@ -237,8 +238,10 @@ func TestPowerFailsEverywhereAndADiskIsLost(t *testing.T) {
 				for i := range nodes {
 					props := map[string]string{
 						"process.roles": "broker,controller", "node.id": fmt.Sprint(i + 1),
-						"listeners":                fmt.Sprintf("PLAINTEXT://n%d:9092,CONTROLLER://n%d:9093", i+1, i+1),
-						"controller.quorum.voters": "1@n1:9093,2@n2:9093,3@n3:9093", "offsets.topic.replication.factor": "1",
+						"listeners": fmt.Sprintf("PLAINTEXT://n%d:9092,CONTROLLER://n%d:9093",
+							i+1, i+1),
+						"controller.quorum.voters":         "1@n1:9093,2@n2:9093,3@n3:9093",
+						"offsets.topic.replication.factor": "1",
 					}
 					all.Go(func() {
 						n, err := f.try(fmt.Sprintf("n%d", i+1), disks[i], props)

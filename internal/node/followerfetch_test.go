@@ -13,7 +13,9 @@ import (
 // cluster is in its own rack.
 func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"})
+	c := newCluster(t, 3, map[string]string{
+		"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+	})
 	id := c.replicated("r", "min.insync.replicas", "2")
 	for i := range 5 {
 		c.produceAll("r", fmt.Sprint(i))
@@ -49,15 +51,18 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 		{"too old to be sent away", "", 0, 10, -1, 5},
 	} {
 		p := ask(lead, k.rack, k.offset, k.version, 0)
-		if p.ErrorCode != 0 || p.PreferredReadReplica != k.prefer || len(values(t, p.RecordBatches, k.offset)) != k.records || p.HighWatermark != 5 {
-			t.Errorf("a consumer %s: error %d, replica %d, high watermark %d, %d bytes", k.name, p.ErrorCode, p.PreferredReadReplica, p.HighWatermark, len(p.RecordBatches))
+		if p.ErrorCode != 0 || p.PreferredReadReplica != k.prefer ||
+			len(values(t, p.RecordBatches, k.offset)) != k.records || p.HighWatermark != 5 {
+			t.Errorf("a consumer %s: error %d, replica %d, high watermark %d, %d bytes",
+				k.name, p.ErrorCode, p.PreferredReadReplica, p.HighWatermark, len(p.RecordBatches))
 		}
 	}
 
 	// The follower serves records up to its own high watermark.
 	c.eventually("the follower to serve all", func() bool {
 		p := ask(near, near.name(), 0, 12, 0)
-		return p.ErrorCode == 0 && p.PreferredReadReplica == -1 && strings.Join(values(t, p.RecordBatches, 0), " ") == "0 1 2 3 4"
+		return p.ErrorCode == 0 && p.PreferredReadReplica == -1 &&
+			strings.Join(values(t, p.RecordBatches, 0), " ") == "0 1 2 3 4"
 	})
 	if p := ask(near, "", 0, 10, 0); p.ErrorCode != kerr.NotLeaderForPartition.Code {
 		t.Errorf("a consumer that cannot be sent to a follower: error %d", p.ErrorCode)

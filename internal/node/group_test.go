@@ -33,7 +33,9 @@ func (f *fixture) kgo(opts ...kgo.Opt) *kgo.Client {
 	addr := f.node.Addr("PLAINTEXT")
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers("node:9092"),
-		kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) }),
+		kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return f.net.Dial(ctx, "10.0.0.1", addr)
+		}),
 		kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	}, opts...)...)
@@ -49,7 +51,11 @@ func fillTopic(t *testing.T, cl *kgo.Client, topic string, partitions, from, n i
 	t.Helper()
 	var records []*kgo.Record
 	for i := from; i < from+n; i++ {
-		records = append(records, &kgo.Record{Topic: topic, Partition: int32(i % partitions), Value: fmt.Append(nil, i)})
+		records = append(records, &kgo.Record{
+			Topic:     topic,
+			Partition: int32(i % partitions),
+			Value:     fmt.Append(nil, i),
+		})
 	}
 	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -71,9 +77,13 @@ func (f *fixture) consume(group, topic string, opts ...kgo.Opt) *member {
 	m := &member{done: make(chan struct{}), parts: map[int32]bool{}, got: map[string]int{}}
 	m.cl = f.kgo(append([]kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.HeartbeatInterval(100 * time.Millisecond), kgo.SessionTimeout(10 * time.Second), kgo.FetchMaxWait(100 * time.Millisecond),
+		kgo.HeartbeatInterval(100 * time.Millisecond),
+		kgo.SessionTimeout(10 * time.Second),
+		kgo.FetchMaxWait(100 * time.Millisecond),
 		kgo.AutoCommitInterval(100 * time.Millisecond), kgo.AutoCommitMarks(),
-		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, a map[string][]int32) { m.note(a[topic], true) }),
+		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, a map[string][]int32) {
+			m.note(a[topic], true)
+		}),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, cl *kgo.Client, r map[string][]int32) {
 			_ = cl.CommitMarkedOffsets(ctx)
 			m.note(r[topic], false)
@@ -297,7 +307,8 @@ func TestGroupsAreAdministered(t *testing.T) {
 	await(t, "10 records", func() bool { return m.count() == 10 })
 	described, err := adm.DescribeGroups(ctx, "g")
 	g := described["g"]
-	if err != nil || g.State != "Stable" || g.ProtocolType != "consumer" || len(g.Members) != 1 || g.Members[0].ClientHost != "/10.0.0.1" {
+	if err != nil || g.State != "Stable" || g.ProtocolType != "consumer" || len(g.Members) != 1 ||
+		g.Members[0].ClientHost != "/10.0.0.1" {
 		t.Errorf("described: %+v, %v", g, err)
 	}
 	if assigned := described.AssignedPartitions(); len(assigned["t"]) != 2 {
@@ -376,7 +387,9 @@ func TestTheConsumerProtocolMayBeLeftOut(t *testing.T) {
 	}
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
 	describe.Groups = []string{"g"}
-	if code := do[*kmsg.ConsumerGroupDescribeResponse](c, describe, 1).Groups[0].ErrorCode; code != kerr.UnsupportedVersion.Code {
+	if code := do[*kmsg.ConsumerGroupDescribeResponse](
+		c, describe, 1,
+	).Groups[0].ErrorCode; code != kerr.UnsupportedVersion.Code {
 		t.Errorf("a description: error %d, want %d", code, kerr.UnsupportedVersion.Code)
 	}
 	m := f.consume("g", "t")

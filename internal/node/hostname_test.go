@@ -22,11 +22,16 @@ func TestCanonicalName(t *testing.T) {
 		dns  fakeDNS
 		want string
 	}{
-		"a pod":                     {fakeDNS{"n0": {"fe80::1", "10.0.0.5"}, "10.0.0.5": {"n0.shop.svc.", "n0"}, "n0.shop.svc": addr}, "n0.shop.svc"},
+		"a pod": {
+			fakeDNS{"n0": {"fe80::1", "10.0.0.5"}, "10.0.0.5": {"n0.shop.svc.", "n0"}, "n0.shop.svc": addr},
+			"n0.shop.svc",
+		},
 		"no address":                {fakeDNS{}, "n0"},
 		"no reverse entry":          {fakeDNS{"n0": addr}, "n0"},
 		"an entry for another host": {fakeDNS{"n0": addr, "10.0.0.5": {"old.shop."}, "old.shop": {"10.0.0.6"}}, "n0"},
-		"an alias of localhost":     {fakeDNS{"n0": {"127.0.0.1"}, "127.0.0.1": {"localhost"}, "localhost": {"127.0.0.1"}}, "n0"},
+		"an alias of localhost": {
+			fakeDNS{"n0": {"127.0.0.1"}, "127.0.0.1": {"localhost"}, "localhost": {"127.0.0.1"}}, "n0",
+		},
 	} {
 		if got := canonicalName(t.Context(), c.dns, "n0"); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
@@ -49,7 +54,9 @@ func TestOnlyAChangedSocketBufferSizeIsApplied(t *testing.T) {
 		defer socket.Close()
 		(&Node{cfg: Config{Settings: s}}).sizeListener(socket)
 		raw, _ := socket.(*net.TCPListener).SyscallConn()
-		_ = raw.Control(func(fd uintptr) { bytes, _ = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF) })
+		_ = raw.Control(func(fd uintptr) {
+			bytes, _ = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF)
+		})
 		return bytes
 	}
 	automatic := size("-1")

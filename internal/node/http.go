@@ -46,7 +46,11 @@ func (n *Node) listenHTTP() error {
 		}
 		if !h.caught.Load() && n.broker != nil {
 			if behind, one := n.broker.CatchingUp(); behind > 0 {
-				http.Error(w, fmt.Sprintf("catching up: %d replicas are not in sync yet, including %s", behind, one), http.StatusServiceUnavailable)
+				http.Error(
+					w,
+					fmt.Sprintf("catching up: %d replicas are not in sync yet, including %s", behind, one),
+					http.StatusServiceUnavailable,
+				)
 				return
 			}
 			h.caught.Store(true)
@@ -59,7 +63,9 @@ func (n *Node) listenHTTP() error {
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(n.log(nodeLogger).Handler(), slog.LevelWarn),
 	}
-	clients := httpOnly{keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP"), h.servesTLS}
+	clients := httpOnly{
+		keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP"), h.servesTLS,
+	}
 	go func() { // exits after close
 		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
 		for vfs.Shortage(h.server.Serve(dualListener{clients, h})) {

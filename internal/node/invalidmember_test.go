@@ -116,7 +116,8 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 	says("an unknown member", alive("x", j.Generation), 4, kerr.UnknownMemberID)
 	says("an old generation", alive(j.MemberID, j.Generation-1), 4, kerr.IllegalGeneration)
 	says("a commit by an unknown member", commit("classic", "x", j.Generation, ""), 9, kerr.UnknownMemberID)
-	says("a commit with an old generation", commit("classic", j.MemberID, j.Generation-1, ""), 9, kerr.IllegalGeneration)
+	says("a commit with an old generation",
+		commit("classic", j.MemberID, j.Generation-1, ""), 9, kerr.IllegalGeneration)
 	says("a commit without a member ID", commit("classic", "", -1, ""), 9, kerr.UnknownMemberID)
 	leave := kmsg.NewPtrLeaveGroupRequest()
 	leave.Group = "classic"
@@ -127,8 +128,17 @@ func TestCoordinatorsRejectUnknownMembersAndStaleEpochs(t *testing.T) {
 
 	// Oversized and expensive requests.
 	says("metadata as large as may be", commit("simple", "", -1, strings.Repeat("x", 4096)), 9)
-	says("metadata that is too large", commit("simple", "", -1, strings.Repeat("x", 4097)), 9, kerr.OffsetMetadataTooLarge)
-	for _, regex := range []string{strings.Repeat("(", 3000), strings.Repeat("a{1000}", 500), "(a|" + strings.Repeat("(b|", 900) + strings.Repeat(")", 901), strings.Repeat("x", 1<<15-1), `\pN{1000}`, "a(?!b)", `(a)\1`} {
+	says("metadata that is too large",
+		commit("simple", "", -1, strings.Repeat("x", 4097)), 9, kerr.OffsetMetadataTooLarge)
+	for _, regex := range []string{
+		strings.Repeat("(", 3000),
+		strings.Repeat("a{1000}", 500),
+		"(a|" + strings.Repeat("(b|", 900) + strings.Repeat(")", 901),
+		strings.Repeat("x", 1<<15-1),
+		`\pN{1000}`,
+		"a(?!b)",
+		`(a)\1`,
+	} {
 		hostile := join("patterns", "m")
 		hostile.SubscribedTopicNames = nil
 		hostile.SubscribedTopicRegex = &regex

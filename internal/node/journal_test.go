@@ -47,7 +47,9 @@ func produceToAll() *kmsg.ProduceRequest {
 	req := produceRequest("t", [16]byte{}, -1, nil)
 	req.Topics[0].Partitions = nil
 	for p := range int32(journaledPartitions) {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: build(plain(), "x")})
+		req.Topics[0].Partitions = append(
+			req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: build(plain(), "x")},
+		)
 	}
 	return req
 }
@@ -57,7 +59,8 @@ func TestThePartitionsOfAProduceRequestShareOneSync(t *testing.T) {
 		f, syncs := journaling(t)
 		for _, got := range do[*kmsg.ProduceResponse](f.dial(), produceToAll(), 12).Topics[0].Partitions {
 			if got.ErrorCode != 0 || got.BaseOffset != 4 {
-				t.Errorf("partition %d: offset %d, error %d; want offset 4", got.Partition, got.BaseOffset, got.ErrorCode)
+				t.Errorf("partition %d: offset %d, error %d; want offset 4",
+					got.Partition, got.BaseOffset, got.ErrorCode)
 			}
 		}
 		if n := syncs.Load(); n != 1 {

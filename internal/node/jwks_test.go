@@ -19,15 +19,20 @@ import (
 func TestTheJWKSEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	issuer := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`, base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey)))
+		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`,
+			base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey)))
 	}))
 	defer issuer.Close()
-	token, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"iss": "i", "aud": "a", "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}).SignedString(key)
+	token, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
+		"iss": "i", "aud": "a", "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
+	}).SignedString(key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	fs := vfs.NewMem()
-	if err := vfs.WriteFileSync(fs, "/issuer.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600); err != nil {
+	if err := vfs.WriteFileSync(
+		fs, "/issuer.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o600,
+	); err != nil {
 		t.Fatal(err)
 	}
 	f := start(t, fs, withSASL(map[string]string{
@@ -38,7 +43,9 @@ func TestTheJWKSEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) { // the keys load in the background
 		c := f.dialTo("SASL_PLAINTEXT")
 		do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "OAUTHBEARER"}, 1)
-		resp := do[*kmsg.SASLAuthenticateResponse](c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")}, 1)
+		resp := do[*kmsg.SASLAuthenticateResponse](
+			c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")}, 1,
+		)
 		c.c.Close()
 		if resp.ErrorCode == 0 && len(resp.SASLAuthBytes) == 0 {
 			return

@@ -16,7 +16,11 @@ import (
 
 // kerberosConfig returns the Kerberos login of a listener.
 func kerberosConfig(fsys vfs.FS, s *config.Config, listener string) kerberos.Config {
-	cfg := kerberos.Config{FS: fsys, System: s.JVM().Properties, Service: s.For(listener, config.GSSAPI).String(config.SASLKerberosServiceName)}
+	cfg := kerberos.Config{
+		FS:      fsys,
+		System:  s.JVM().Properties,
+		Service: s.For(listener, config.GSSAPI).String(config.SASLKerberosServiceName),
+	}
 	if login := s.Login(listener, config.GSSAPI); login != nil {
 		cfg.Options = login.Options
 	}
@@ -28,7 +32,9 @@ func kerberosConfig(fsys vfs.FS, s *config.Config, listener string) kerberos.Con
 
 // kerberosAcceptor returns the function that starts a GSSAPI exchange on a listener, or nil if the
 // mechanism is not enabled.
-func kerberosAcceptor(fsys vfs.FS, s *config.Config, listener string, replays *kerberos.ReplayCache) (func() sasl.GSSContext, error) {
+func kerberosAcceptor(
+	fsys vfs.FS, s *config.Config, listener string, replays *kerberos.ReplayCache,
+) (func() sasl.GSSContext, error) {
 	if !slices.Contains(s.Mechanisms(listener), config.GSSAPI) {
 		return nil, nil
 	}

@@ -31,7 +31,9 @@ type largeGroup struct {
 func newLargeGroup(t *testing.T) *largeGroup {
 	leak.Check(t)
 	f := start(t, nil, map[string]string{
-		"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "1000",
+		"offsets.topic.num.partitions":      "1",
+		"offsets.topic.replication.factor":  "1",
+		"group.initial.rebalance.delay.ms":  "1000",
 		"group.consumer.session.timeout.ms": "600000", "group.consumer.max.session.timeout.ms": "600000", // a round of heartbeats is slow on a loaded machine
 	})
 	c := &largeGroup{fixture: f, n: largeGroupSize()}
@@ -124,7 +126,8 @@ func TestAClassicGroupOfTenThousand(t *testing.T) {
 		s := synced[i].(*kmsg.SyncGroupResponse)
 		b := heartbeats[i].(*kmsg.HeartbeatResponse)
 		if s.ErrorCode != 0 || string(s.MemberAssignment) != join(i).MemberID || b.ErrorCode != 0 {
-			t.Fatalf("member %d: synced with error %d to %q, heartbeat %d", i, s.ErrorCode, s.MemberAssignment, b.ErrorCode)
+			t.Fatalf("member %d: synced with error %d to %q, heartbeat %d",
+				i, s.ErrorCode, s.MemberAssignment, b.ErrorCode)
 		}
 	}
 	describe := kmsg.NewPtrDescribeGroupsRequest()
@@ -144,7 +147,8 @@ func TestAClassicGroupOfTenThousand(t *testing.T) {
 	if left.ErrorCode != 0 || len(left.Members) != c.n || left.Members[c.n-1].ErrorCode != 0 {
 		t.Errorf("leaving: %+v", left.ErrorCode)
 	}
-	if g := do[*kmsg.DescribeGroupsResponse](c.conns[0], describe, 5).Groups[0]; g.State != "Empty" || len(g.Members) != 0 {
+	if g := do[*kmsg.DescribeGroupsResponse](c.conns[0], describe, 5).Groups[0]; g.State != "Empty" ||
+		len(g.Members) != 0 {
 		t.Errorf("the group is %s with %d members", g.State, len(g.Members))
 	}
 	c.bounded(heap)
@@ -154,7 +158,11 @@ func TestAClassicGroupOfTenThousand(t *testing.T) {
 // all others.
 func TestAnAssignmentOfMegabytes(t *testing.T) {
 	leak.Check(t)
-	f := start(t, nil, map[string]string{"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "0"})
+	f := start(t, nil, map[string]string{
+		"offsets.topic.num.partitions":     "1",
+		"offsets.topic.replication.factor": "1",
+		"group.initial.rebalance.delay.ms": "0",
+	})
 	c := f.dial()
 	var joined *kmsg.JoinGroupResponse
 	await(t, "a member", func() bool {
@@ -224,7 +232,9 @@ func TestAConsumerGroupOfTenThousand(t *testing.T) {
 				req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			}
 			if len(has[i]) > 0 {
-				req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: has[i]})
+				req.Topics = append(
+					req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: has[i]},
+				)
 			}
 			return req
 		}) {

@@ -55,7 +55,12 @@ func (n *Node) listen(context.Context) error {
 			}
 			n.sizeListener(socket)
 			starting := newStartingListener(socket, l.Name, n.log(wireLogger))
-			n.ports = append(n.ports, &port{Listener: l, controller: controller, socket: starting, own: wire.NewLimits(listenerLimits(s, l.Name))})
+			n.ports = append(n.ports, &port{
+				Listener:   l,
+				controller: controller,
+				socket:     starting,
+				own:        wire.NewLimits(listenerLimits(s, l.Name)),
+			})
 		}
 		return nil
 	}
@@ -173,7 +178,12 @@ func (n *Node) Addr(name string) string {
 func (n *Node) endpoints(ls []config.Listener) []image.Endpoint {
 	var out []image.Endpoint
 	for _, l := range ls {
-		out = append(out, image.Endpoint{Name: l.Name, Host: l.Host, Port: n.boundPort(l), Protocol: config.ProtocolNumber(l.Protocol)})
+		out = append(out, image.Endpoint{
+			Name:     l.Name,
+			Host:     l.Host,
+			Port:     n.boundPort(l),
+			Protocol: config.ProtocolNumber(l.Protocol),
+		})
 	}
 	return out
 }

@@ -25,7 +25,9 @@ import (
 // twoLogDirs configures two log directories and a separate metadata directory. Such a node keeps
 // running when one log directory fails (KIP-858).
 
-var twoLogDirs = map[string]string{"log.dirs": "/a,/b", "metadata.log.dir": "/meta", "broker.heartbeat.interval.ms": "200"}
+var twoLogDirs = map[string]string{
+	"log.dirs": "/a,/b", "metadata.log.dir": "/meta", "broker.heartbeat.interval.ms": "200",
+}
 
 // produceTo sends a record to one partition and returns the error code.
 func (c client) produceTo(topic string, partition int32, value string) int16 {
@@ -214,7 +216,13 @@ func tryOpen(t *testing.T, disk vfs.FS, props map[string]string) (*node.Node, er
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return node.Open(ctx, node.Config{Settings: settings, FS: disk, Network: memnet.New(), Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seed: 3})
+	return node.Open(ctx, node.Config{
+		Settings: settings,
+		FS:       disk,
+		Network:  memnet.New(),
+		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Seed:     3,
+	})
 }
 
 func TestANodeWithoutUsableLogDirsFails(t *testing.T) {
@@ -378,9 +386,17 @@ func TestAMisconfiguredLogDirPreventsStartup(t *testing.T) {
 		"another node": {func(m *vfs.Mem) {
 			copyMeta(m, "/b", "/b", func(s string) string { return strings.Replace(s, "node.id=1", "node.id=2", 1) })
 		}, "node.id 2"},
-		"a copy":    {func(m *vfs.Mem) { copyMeta(m, "/a", "/b", func(s string) string { return s }) }, "is a copy of the other"},
-		"in use":    {func(m *vfs.Mem) { lock(t, m, "/b/.lock") }, "in use by another process"},
-		"no format": {func(m *vfs.Mem) { _ = m.Remove("/b/meta.properties"); touch(t, m, "/b/notes") }, "was not created by Ottla"},
+		"a copy": {
+			func(m *vfs.Mem) { copyMeta(m, "/a", "/b", func(s string) string { return s }) }, "is a copy of the other",
+		},
+		"in use": {func(m *vfs.Mem) { lock(t, m, "/b/.lock") }, "in use by another process"},
+		"no format": {
+			func(m *vfs.Mem) {
+				_ = m.Remove("/b/meta.properties")
+				touch(t, m, "/b/notes")
+			},
+			"was not created by Ottla",
+		},
 		"an empty metadata folder": {func(m *vfs.Mem) {
 			if err := m.RemoveAll("/meta"); err != nil {
 				t.Fatal(err)

@@ -24,7 +24,9 @@ const (
 	inherits      int32 = -1 << 31 // pseudo level: use the root logger's level
 )
 
-var loggerNames = []string{auditLogger, wireLogger, apiLogger, nodeLogger, brokerLogger, quorumLogger, linkLogger, storageLogger, rootLogger}
+var loggerNames = []string{
+	auditLogger, wireLogger, apiLogger, nodeLogger, brokerLogger, quorumLogger, linkLogger, storageLogger, rootLogger,
+}
 
 // levels maps Kafka's log level names to slog levels.
 var levels = []struct {

@@ -28,7 +28,9 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 	dir := t.TempDir()
 	props := config.Default()
 	for k, v := range map[string]string{
-		"log.dirs": dir + "/a," + dir + "/b", "ottla.http.listener": "", "log.flush.interval.messages": "9223372036854775807",
+		"log.dirs":                    dir + "/a," + dir + "/b",
+		"ottla.http.listener":         "",
+		"log.flush.interval.messages": "9223372036854775807",
 	} {
 		props[k] = v
 	}
@@ -42,7 +44,12 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 		}
 		starts++ // each incarnation needs a different seed
 		started := time.Now()
-		n, err := node.Open(context.Background(), node.Config{Settings: settings, FS: disk, Network: network, Seed: starts})
+		n, err := node.Open(context.Background(), node.Config{
+			Settings: settings,
+			FS:       disk,
+			Network:  network,
+			Seed:     starts,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +115,8 @@ type used struct {
 }
 
 func (u used) String() string {
-	return fmt.Sprintf("heap %.1f MiB, %d goroutines, %d files, %v of processor time", float64(u.heap)/(1<<20), u.goroutines, u.files, u.cpu.Round(time.Millisecond))
+	return fmt.Sprintf("heap %.1f MiB, %d goroutines, %d files, %v of processor time",
+		float64(u.heap)/(1<<20), u.goroutines, u.files, u.cpu.Round(time.Millisecond))
 }
 
 func usage() (u used) {

@@ -16,11 +16,15 @@ import (
 
 // unverified disables transaction verification, so that transactional records are accepted without
 // a coordinator, as in Kafka.
-var unverified = map[string]string{"transaction.partition.verification.enable": "false", "log.flush.interval.messages": "1"}
+var unverified = map[string]string{
+	"transaction.partition.verification.enable": "false", "log.flush.interval.messages": "1",
+}
 
 // transactional sends one transactional batch to partition 0 with Produce v11, which
 // leaves adding the partition to the transaction to the client.
-func (c client) transactional(topic string, p model.Producer, sequence int32, values ...string) kmsg.ProduceResponseTopicPartition {
+func (c client) transactional(
+	topic string, p model.Producer, sequence int32, values ...string,
+) kmsg.ProduceResponseTopicPartition {
 	c.t.Helper()
 	o := plain()
 	o.Producer = p
@@ -48,7 +52,8 @@ func (c client) mark(topic string, p model.Producer, commit bool, coordinator in
 	m.Topics = append(m.Topics, t)
 	req.Markers = append(req.Markers, m)
 	resp := do[*kmsg.WriteTxnMarkersResponse](c, req, 2)
-	if len(resp.Markers) != 1 || resp.Markers[0].ProducerID != p.ID || len(resp.Markers[0].Topics) != 1 || resp.Markers[0].Topics[0].Topic != topic {
+	if len(resp.Markers) != 1 || resp.Markers[0].ProducerID != p.ID || len(resp.Markers[0].Topics) != 1 ||
+		resp.Markers[0].Topics[0].Topic != topic {
 		c.t.Fatalf("markers: %+v", resp)
 	}
 	return resp.Markers[0].Topics[0].Partitions[0].ErrorCode
@@ -152,7 +157,8 @@ func TestReadCommittedSeesWholeTransactionsOnly(t *testing.T) {
 		t.Helper()
 		p, got := c.committed("t", 0)
 		if p.LastStableOffset != stable || c.stable("t") != stable || !slices.Equal(got, want) {
-			t.Fatalf("stable %d (ListOffsets %d), want %d; values %q, want %q", p.LastStableOffset, c.stable("t"), stable, got, want)
+			t.Fatalf("stable %d (ListOffsets %d), want %d; values %q, want %q",
+				p.LastStableOffset, c.stable("t"), stable, got, want)
 		}
 	}
 	c.produce("t", -1, build(plain(), "plain"))
@@ -214,8 +220,12 @@ func TestMarkersAreRejectedWithKafkasCodes(t *testing.T) {
 		version     int8
 		want        int16
 	}{
-		"unknown topic":                      {topic: "nope", p: p, want: kerr.UnknownTopicOrPartition.Code},
-		"older epoch":                        {topic: "t", p: model.Producer{ID: 7, Epoch: 2}, want: kerr.InvalidProducerEpoch.Code},
+		"unknown topic": {topic: "nope", p: p, want: kerr.UnknownTopicOrPartition.Code},
+		"older epoch": {
+			topic: "t",
+			p:     model.Producer{ID: 7, Epoch: 2},
+			want:  kerr.InvalidProducerEpoch.Code,
+		},
 		"the records' epoch, with version 2": {topic: "t", p: p, version: 2, want: kerr.InvalidProducerEpoch.Code},
 	} {
 		if got := c.mark(x.topic, x.p, true, x.coordinator, x.version); got != x.want {
@@ -268,7 +278,8 @@ func TestAHangingTransactionIsFoundAndEnded(t *testing.T) {
 		t.Fatalf("producers: %+v", d)
 	}
 	a := d.ActiveProducers[0]
-	if a.LastTimestamp != stamp || a.ProducerID != 9 || a.ProducerEpoch != 1 || a.LastSequence != 1 || a.CoordinatorEpoch != -1 || a.CurrentTxnStartOffset != 1 {
+	if a.LastTimestamp != stamp || a.ProducerID != 9 || a.ProducerEpoch != 1 || a.LastSequence != 1 ||
+		a.CoordinatorEpoch != -1 || a.CurrentTxnStartOffset != 1 {
 		t.Errorf("producer: %+v", a)
 	}
 	if n := f.metric("ottla_partitions_with_late_transactions"); n != "1" {

@@ -41,7 +41,11 @@ func (n *Node) findMetadata(context.Context) (err error) {
 		return err
 	}
 	if filepath.Clean(n.metaDir) != filepath.Clean(s.MetadataLogDir()) {
-		n.log(nodeLogger).Info("the metadata log is not in the first directory of log.dirs; using its current location", "log_dir", n.metaDir)
+		n.log(nodeLogger).Info(
+			"the metadata log is not in the first directory of log.dirs; using its current location",
+			"log_dir",
+			n.metaDir,
+		)
 	}
 	for _, dir := range n.ballast.dirs {
 		meta, err := format.PeekMeta(n.cfg.FS, dir)
@@ -83,7 +87,14 @@ func (n *Node) checkMetadata(context.Context) error {
 	if err != nil || !state && !log || meta.NodeID != n.cfg.Settings.NodeID() {
 		return nil // the directory is new, or the error is reported when it is opened
 	}
-	err = quorum.Verify(quorum.Config{FS: n.cfg.FS, Dir: n.metaDir, NodeID: meta.NodeID, DirectoryID: meta.DirectoryID, Reached: n.history.reached(), Codecs: n.codecs})
+	err = quorum.Verify(quorum.Config{
+		FS:          n.cfg.FS,
+		Dir:         n.metaDir,
+		NodeID:      meta.NodeID,
+		DirectoryID: meta.DirectoryID,
+		Reached:     n.history.reached(),
+		Codecs:      n.codecs,
+	})
 	if err != nil {
 		return cmp.Or(storage.InUse(n.cfg.FS, n.metaDir), err) // files that another process is writing look corrupt
 	}
@@ -103,9 +114,16 @@ func (n *Node) metadataMissing() error {
 	if p := n.history.mark.Path; p != "" {
 		where = " It was last in " + p + "."
 	}
-	return fmt.Errorf("metadata log not found: %s has no %s-0, but %s has been used by cluster %s.%s Nothing was changed. "+
-		"Mount the disk that has the log, add its directory to log.dirs or metadata.log.dir, or restore it from a backup. To start a new cluster, use empty log directories",
-		n.metaDir, model.MetadataTopic, n.history.usedDir, n.clusterID, where)
+	return fmt.Errorf(
+		"metadata log not found: %s has no %s-0, but %s has been used by cluster %s.%s Nothing was changed. "+
+			"Mount the disk that has the log, add its directory to log.dirs or metadata.log.dir, "+
+			"or restore it from a backup. To start a new cluster, use empty log directories",
+		n.metaDir,
+		model.MetadataTopic,
+		n.history.usedDir,
+		n.clusterID,
+		where,
+	)
 }
 
 // markMetadata records the metadata log's location and offset in every usable log directory.
@@ -118,7 +136,12 @@ func (n *Node) markMetadata() {
 		if f.Failed() != nil {
 			continue
 		}
-		text, err := json.Marshal(metadataMark{DirectoryID: f.ID().String(), Path: n.metaDir, EndOffset: img.Offset() + 1, Epoch: img.Epoch()})
+		text, err := json.Marshal(metadataMark{
+			DirectoryID: f.ID().String(),
+			Path:        n.metaDir,
+			EndOffset:   img.Offset() + 1,
+			Epoch:       img.Epoch(),
+		})
 		if err == nil {
 			err = vfs.WriteFileSync(n.cfg.FS, filepath.Join(f.Path(), format.MetadataMarkFile), text, 0o644)
 		}

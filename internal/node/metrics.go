@@ -9,11 +9,20 @@ import (
 func (n *Node) registerClusterMetrics() {
 	t := n.metrics.NewCollector()
 	active := t.Gauge("ottla_controller_active", "1 if this node is the active controller.")
-	brokers := t.Gauge("ottla_cluster_brokers", "Number of registered brokers; state is active, fenced or leaving (in controlled shutdown). Reported by the active controller only.", "state")
-	topics := t.Gauge("ottla_cluster_topics", "Number of topics in the cluster. Reported by the active controller only.")
-	partitions := t.Gauge("ottla_cluster_partitions", "Number of partitions in the cluster. Reported by the active controller only.")
-	offline := t.Gauge("ottla_cluster_partitions_offline", "Number of partitions without a leader. Reported by the active controller only.")
-	moved := t.Gauge("ottla_cluster_partitions_not_preferred", "Number of partitions whose leader is not the preferred replica. Reported by the active controller only.")
+	brokers := t.Gauge(
+		"ottla_cluster_brokers",
+		"Number of registered brokers; state is active, fenced or leaving (in controlled shutdown). Reported by the active controller only.",
+		"state",
+	)
+	topics := t.Gauge(
+		"ottla_cluster_topics", "Number of topics in the cluster. Reported by the active controller only.",
+	)
+	partitions := t.Gauge("ottla_cluster_partitions",
+		"Number of partitions in the cluster. Reported by the active controller only.")
+	offline := t.Gauge("ottla_cluster_partitions_offline",
+		"Number of partitions without a leader. Reported by the active controller only.")
+	moved := t.Gauge("ottla_cluster_partitions_not_preferred",
+		"Number of partitions whose leader is not the preferred replica. Reported by the active controller only.")
 	t.Register(func(s metric.Scrape) {
 		if !n.quorum.Status().Active {
 			active(s, 0)

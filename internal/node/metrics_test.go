@@ -36,7 +36,9 @@ func get(t *testing.T, network *memnet.Network, addr, path string) (status int, 
 	t.Helper()
 	hc := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return network.Dial(ctx, "10.0.0.1", addr) },
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return network.Dial(ctx, "10.0.0.1", addr)
+		},
 	}}
 	resp, err := hc.Get("http://node" + path)
 	if err != nil {
@@ -87,7 +89,9 @@ func newWatchedCluster(t *testing.T) *cluster {
 			"ottla.http.listener":    m.name() + ":8080",
 			"ottla.log.journal.mode": "on", // it has metrics, and is off by default in memory
 			// Enable the audit topic, which has its own metrics.
-			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS", "ottla.audit.topic": "audit",
+			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+			"super.users":           "User:ANONYMOUS",
+			"ottla.audit.topic":     "audit",
 		}
 	})
 }
@@ -101,14 +105,20 @@ func TestANodeIsReadyWhenItsReplicasAreInSync(t *testing.T) {
 	c.replicated("t")
 	last := c.nodes[2]
 	for _, m := range c.nodes {
-		c.eventually("a node is ready", func() bool { status, _ := get(t, c.net, m.HTTPAddr(), "/readyz"); return status == http.StatusOK })
+		c.eventually("a node is ready", func() bool {
+			status, _ := get(t, c.net, m.HTTPAddr(), "/readyz")
+			return status == http.StatusOK
+		})
 	}
 	c.stop(last)
 	for range 20 {
 		c.produceAll("t", strings.Repeat("x", 100_000))
 	}
 	c.start(last)
-	c.eventually("the node is ready again", func() bool { status, _ := get(t, c.net, last.HTTPAddr(), "/readyz"); return status == http.StatusOK })
+	c.eventually("the node is ready again", func() bool {
+		status, _ := get(t, c.net, last.HTTPAddr(), "/readyz")
+		return status == http.StatusOK
+	})
 	if isr := last.isr("t"); len(isr) != 3 {
 		t.Errorf("it is ready, and in sync are %v", isr)
 	}
@@ -176,7 +186,9 @@ func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
 }
 
 // monitoring lists the documentation files whose metric names must all exist.
-var monitoring = []string{"metrics.md", "monitoring/prometheus.yml", "monitoring/alerts.yml", "monitoring/dashboard.json"}
+var monitoring = []string{
+	"metrics.md", "monitoring/prometheus.yml", "monitoring/alerts.yml", "monitoring/dashboard.json",
+}
 
 var metricName = regexp.MustCompile(`\b(?:ottla|go|process)_[a-z0-9_]*[a-z0-9]`)
 
@@ -229,7 +241,8 @@ func everyMetric(t *testing.T) map[string]string {
 			heartbeat.RebalanceTimeoutMillis = 60000
 			heartbeat.SubscribedTopicNames = []string{"t"}
 			heartbeat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-			if cl.commit("members", "t", 1, 0) == 0 && do[*kmsg.ConsumerGroupHeartbeatResponse](cl, heartbeat, 1).ErrorCode == 0 {
+			if cl.commit("members", "t", 1, 0) == 0 &&
+				do[*kmsg.ConsumerGroupHeartbeatResponse](cl, heartbeat, 1).ErrorCode == 0 {
 				return true
 			}
 		}
@@ -245,7 +258,10 @@ func everyMetric(t *testing.T) map[string]string {
 			}
 		}
 		// The group's coordinator may have been on the stopped node and must load elsewhere.
-		for _, name := range []string{"ottla_partition_missing_replicas", "ottla_cluster_topics", "ottla_groups", "ottla_group_members", "ottla_group_lag"} {
+		for _, name := range []string{
+			"ottla_partition_missing_replicas", "ottla_cluster_topics", "ottla_groups", "ottla_group_members",
+			"ottla_group_lag",
+		} {
 			if served[name] == "" {
 				return false
 			}
@@ -272,7 +288,9 @@ func pushClientMetrics(t *testing.T, cl client, eventually func(string, func() b
 	eventually("a push of client metrics", func() bool {
 		got := do[*kmsg.GetTelemetrySubscriptionsResponse](cl, kmsg.NewPtrGetTelemetrySubscriptionsRequest(), 0)
 		push := &kmsg.PushTelemetryRequest{
-			ClientInstanceID: got.ClientInstanceID, SubscriptionID: got.SubscriptionID, Metrics: field(1, field(2, slices.Concat(gauge, counter)...)...),
+			ClientInstanceID: got.ClientInstanceID,
+			SubscriptionID:   got.SubscriptionID,
+			Metrics:          field(1, field(2, slices.Concat(gauge, counter)...)...),
 		}
 		return len(got.RequestedMetrics) > 0 && do[*kmsg.PushTelemetryResponse](cl, push, 0).ErrorCode == 0
 	})
@@ -280,7 +298,11 @@ func pushClientMetrics(t *testing.T, cl client, eventually func(string, func() b
 
 func TestSeriesWithClientChosenLabelsAreBounded(t *testing.T) {
 	const bound = 3
-	props := map[string]string{"ottla.http.listener": "127.0.0.1:8080", "ottla.metrics.series": fmt.Sprint(bound), "offsets.topic.num.partitions": "1"}
+	props := map[string]string{
+		"ottla.http.listener":          "127.0.0.1:8080",
+		"ottla.metrics.series":         fmt.Sprint(bound),
+		"offsets.topic.num.partitions": "1",
+	}
 	f := start(t, nil, props)
 	c := f.dial()
 	for i := range 8 {
@@ -330,7 +352,10 @@ func TestLogDirMetricsAreAlsoServedUnderTheirDeprecatedNames(t *testing.T) {
 	f.dial().create("t", 3)
 	p := scrape(t, f.net, f.node.HTTPAddr())
 	for _, series := range []string{
-		"ottla_log_dirs_offline", "ottla_log_dirs_cordoned", `ottla_log_dir_offline{log_dir="/data"}`, `ottla_log_dir_partitions{log_dir="/data"}`,
+		"ottla_log_dirs_offline",
+		"ottla_log_dirs_cordoned",
+		`ottla_log_dir_offline{log_dir="/data"}`,
+		`ottla_log_dir_partitions{log_dir="/data"}`,
 		`ottla_log_dir_total_bytes{log_dir="/data"}`, `ottla_log_dir_usable_bytes{log_dir="/data"}`,
 	} {
 		old := strings.NewReplacer("ottla_log_dir", "ottla_log_folder", "log_dir=", "folder=").Replace(series)

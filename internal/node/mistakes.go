@@ -17,9 +17,11 @@ import (
 
 // The log messages for clients that connect to the wrong port or with the wrong security protocol.
 const (
-	tlsOnPlaintext   = "client sent a TLS handshake to a listener without TLS; set the client's security.protocol to the listener's, or use a TLS listener's port"
-	plaintextOnTLS   = "client sent plaintext to a TLS listener; set the client's security.protocol to the listener's"
-	missingSASL      = "client sent a request without SASL authentication; set the client's security.protocol, sasl.mechanism and credentials"
+	tlsOnPlaintext = "client sent a TLS handshake to a listener without TLS; " +
+		"set the client's security.protocol to the listener's, or use a TLS listener's port"
+	plaintextOnTLS = "client sent plaintext to a TLS listener; set the client's security.protocol to the listener's"
+	missingSASL    = "client sent a request without SASL authentication; " +
+		"set the client's security.protocol, sasl.mechanism and credentials"
 	onControllerPort = "client connected to a controller listener; use the port of a broker listener"
 	httpOnKafka      = "client sent an HTTP request to a Kafka listener; metrics and health checks are on ottla.http.listener"
 	kafkaOnHTTP      = "client sent a Kafka request to the HTTP listener; use the port of a broker listener"
@@ -92,7 +94,9 @@ func (g *controllerHandler) admit(r *wire.Request) bool {
 	case kmsg.ApiVersions:
 		// Nodes connect ahead of their requests. Kafka's use their node ID or raft-client-ID.
 		id := r.ClientID
-		if id == nil || *id != "ottla-broker" && *id != "ottla-controller" && strings.Trim(strings.TrimPrefix(*id, "raft-client-"), "0123456789") != "" {
+		if id == nil ||
+			*id != "ottla-broker" && *id != "ottla-controller" &&
+				strings.Trim(strings.TrimPrefix(*id, "raft-client-"), "0123456789") != "" {
 			g.strangers.Store(r.Conn(), true)
 		}
 	default:

@@ -29,7 +29,9 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			"listeners":                      "PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:2,SASL://127.0.0.1:3,CONTROLLER://127.0.0.1:4",
 			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 			"ottla.http.listener":            "127.0.0.1:5", "sasl.enabled.mechanisms": "SCRAM-SHA-256",
-			"ssl.keystore.type": "PEM", "ssl.keystore.key": string(pem[:chain]), "ssl.keystore.certificate.chain": string(pem[chain:]),
+			"ssl.keystore.type":              "PEM",
+			"ssl.keystore.key":               string(pem[:chain]),
+			"ssl.keystore.certificate.chain": string(pem[chain:]),
 		}, slog.New(slog.NewTextHandler(log, nil)))
 		defer n.Close(context.Background())
 		frame := func(id string, req kmsg.Request) string {
@@ -56,7 +58,11 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			t.Errorf("correct clients caused %v", got)
 		}
 		for _, c := range []struct{ port, text, want string }{
-			{"1", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00\x00\x00", "TLS handshake to a listener without TLS"},
+			{
+				"1",
+				"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00\x00\x00",
+				"TLS handshake to a listener without TLS",
+			},
 			{"2", versions, "plaintext to a TLS listener"},
 			{"3", frame("app", kmsg.NewPtrMetadataRequest()), "without SASL authentication"},
 			{"4", versions, "connected to a controller listener"},

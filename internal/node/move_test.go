@@ -25,7 +25,9 @@ import (
 func (c client) move(topic string, partition int32, dir string) int16 {
 	c.t.Helper()
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{partition}}}}}
+	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
+		{Dir: dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{partition}}}},
+	}
 	return do[*kmsg.AlterReplicaLogDirsResponse](c, req, 2).Topics[0].Partitions[0].ErrorCode
 }
 
@@ -469,7 +471,8 @@ func TestDescribeLogDirsListsEveryLogDir(t *testing.T) {
 		a := resp.Dirs[0]
 		b := resp.Dirs[1]
 		gone := resp.Dirs[2]
-		if a.Dir != "/a" || a.ErrorCode != 0 || len(a.Topics) != 2 || a.Topics[0].Topic != "s" || len(a.Topics[1].Partitions) != 2 || a.Topics[1].Partitions[1].Size == 0 || a.IsCordoned {
+		if a.Dir != "/a" || a.ErrorCode != 0 || len(a.Topics) != 2 || a.Topics[0].Topic != "s" ||
+			len(a.Topics[1].Partitions) != 2 || a.Topics[1].Partitions[1].Size == 0 || a.IsCordoned {
 			t.Errorf("version %d: %+v", version, a)
 		}
 		if b.Dir != "/b" || b.ErrorCode != 0 || len(b.Topics) != 0 || b.IsCordoned != (version >= 5) {

@@ -129,7 +129,12 @@ type Node struct {
 // Open starts a node and returns when it serves clients. ctx applies only to the startup. After an
 // error, nothing is left running, listening or locked.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg, metrics: metric.New(), codecs: batch.NewCodecsWith(decompressionLimits(cfg.Settings)), failed: make(chan error, 8)}
+	n := &Node{
+		cfg:     cfg,
+		metrics: metric.New(),
+		codecs:  batch.NewCodecsWith(decompressionLimits(cfg.Settings)),
+		failed:  make(chan error, 8),
+	}
 	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
 	n.defaults()
 	s := cfg.Settings
@@ -149,7 +154,10 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.started.Store(true)
 	run, cancel := context.WithCancel(context.Background())
 	stop := n.stop
-	n.stop = func() { cancel(); stop() }
+	n.stop = func() {
+		cancel()
+		stop()
+	}
 	n.run(run, "log directory maintenance", n.upkeep)
 	return n, nil
 }
@@ -206,7 +214,10 @@ func (n *Node) defaults() {
 	n.shares = divideDescriptors(n.files, s.IsBroker(), s.IsController())
 	n.shortages.n = n
 	n.shortages.ended = make(chan struct{})
-	n.shortages.retries = n.metrics.Counter("ottla_resource_shortage_retries_total", "File operations that were retried because the process was out of file descriptors or memory.").WithLabelValues()
+	n.shortages.retries = n.metrics.Counter(
+		"ottla_resource_shortage_retries_total",
+		"File operations that were retried because the process was out of file descriptors or memory.",
+	).WithLabelValues()
 	n.ballast = &ballast{fs: vfs.Retry(n.cfg.FS, n.shortages.retry), dirs: append(s.LogDirs(), s.MetadataLogDir())}
 	n.cfg.FS = vfs.Retry(n.cfg.FS, func(path string, err error, failures int) bool {
 		return n.shortages.retry(path, err, failures) || !n.started.Load() && n.ballast.release(path, err, failures)
@@ -250,19 +261,25 @@ func (n *Node) startBroker(ctx context.Context) error {
 	s := n.cfg.Settings
 	n.authority = n.newAuthority(n.Image)
 	n.broker = broker.New(broker.Config{
-		NodeID:       s.NodeID(),
-		Settings:     s,
-		Memory:       n.cfg.Memory,
-		LogDirs:      n.logDirs,
-		Offline:      n.offline,
-		Codecs:       n.codecs,
-		Controller:   n,
-		Dial:         n.dialBrokers(),
-		Rand:         n.source(),
-		Metrics:      n.metrics,
-		Log:          n.log(brokerLogger),
-		Machines:     map[string]func() coord.Machine{model.OffsetsTopic: n.groups(), model.TxnTopic: n.transactions(), model.ShareStateTopic: n.shareStates()},
-		Effect:       func(tp model.TopicPartition, epoch model.Epoch, e any) bool { return n.queue.Effect(tp, epoch, e) },
+		NodeID:     s.NodeID(),
+		Settings:   s,
+		Memory:     n.cfg.Memory,
+		LogDirs:    n.logDirs,
+		Offline:    n.offline,
+		Codecs:     n.codecs,
+		Controller: n,
+		Dial:       n.dialBrokers(),
+		Rand:       n.source(),
+		Metrics:    n.metrics,
+		Log:        n.log(brokerLogger),
+		Machines: map[string]func() coord.Machine{
+			model.OffsetsTopic: n.groups(), model.TxnTopic: n.transactions(), model.ShareStateTopic: n.shareStates(),
+		},
+		Effect: func(
+			tp model.TopicPartition, epoch model.Epoch, e any,
+		) bool {
+			return n.queue.Effect(tp, epoch, e)
+		},
 		Survey:       func(ctx context.Context, groups []group.Summary) { n.queue.Survey(ctx, groups) },
 		Applied:      n.applied,
 		Reconfigured: n.reconfigured,
@@ -283,7 +300,10 @@ func (n *Node) startBroker(ctx context.Context) error {
 	})
 	run, cancel := context.WithCancel(context.Background())
 	stopQuorum := n.stop
-	n.stop = func() { cancel(); stopQuorum() }
+	n.stop = func() {
+		cancel()
+		stopQuorum()
+	}
 	n.run(run, "link", n.link.Run)
 	n.run(run, "log directory monitor", n.watchLogDirs)
 	if err := n.await(ctx, n.link.Loaded(), "the broker's partitions to open"); err != nil {
@@ -291,9 +311,13 @@ func (n *Node) startBroker(ctx context.Context) error {
 	}
 	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
 	for _, f := range n.logDirs {
-		n.run(run, "retention and checkpoints in "+f.Path(), func(ctx context.Context) error { return n.broker.Housekeep(ctx, f) })
+		n.run(run, "retention and checkpoints in "+f.Path(), func(ctx context.Context) error {
+			return n.broker.Housekeep(ctx, f)
+		})
 		n.run(run, "compaction in "+f.Path(), func(ctx context.Context) error { return n.broker.CleanLogs(ctx, f) })
-		n.run(run, "durable offsets of "+f.Path(), func(ctx context.Context) error { return n.broker.RecordExtents(ctx, f) })
+		n.run(run, "durable offsets of "+f.Path(), func(ctx context.Context) error {
+			return n.broker.RecordExtents(ctx, f)
+		})
 		n.run(run, "scrub of "+f.Path(), func(ctx context.Context) error { return n.broker.Scrub(ctx, f) })
 	}
 	return nil
@@ -317,7 +341,18 @@ func (n *Node) serve(context.Context) error {
 		if p.controller {
 			continue
 		}
-		p.start(n, n.server(api.Config{Authorizer: n.authority, Broker: n.broker, Queue: n.queue, Telemetry: receiver(), Controller: n.link, ControllerVersions: n.controllerVersions, Image: n.Image, Current: n.settings, CheckKeys: n.checkKeys, Quotas: n.quotas}))
+		p.start(n, n.server(api.Config{
+			Authorizer:         n.authority,
+			Broker:             n.broker,
+			Queue:              n.queue,
+			Telemetry:          receiver(),
+			Controller:         n.link,
+			ControllerVersions: n.controllerVersions,
+			Image:              n.Image,
+			Current:            n.settings,
+			CheckKeys:          n.checkKeys,
+			Quotas:             n.quotas,
+		}))
 	}
 	n.http.setReady(true)
 	return nil
@@ -332,8 +367,12 @@ func (n *Node) serveControllerAPI() {
 		if p.controller {
 			g := p.handler.(*controllerHandler)
 			g.api.Store(n.server(api.Config{
-				Authorizer: g.authority, Quorum: n.quorum, Controller: localQuorum{n.quorum}, Image: img, OnController: true,
-				Current: func() *config.Config { return n.dynamic.settings(n.cfg.Settings, img()) },
+				Authorizer:   g.authority,
+				Quorum:       n.quorum,
+				Controller:   localQuorum{n.quorum},
+				Image:        img,
+				OnController: true,
+				Current:      func() *config.Config { return n.dynamic.settings(n.cfg.Settings, img()) },
 			}))
 		}
 	}
@@ -376,7 +415,8 @@ func (n *Node) await(ctx context.Context, done <-chan struct{}, what string) err
 			} else if s := n.quorum.Status(); s.Leader != model.NoNode {
 				log.Info("waiting for "+what, "active_controller", s.Leader)
 			} else {
-				log.Warn("waiting for "+what+": no active controller; a majority of the controllers must be running", "controllers", members(s.Voters))
+				log.Warn("waiting for "+what+": no active controller; a majority of the controllers must be running",
+					"controllers", members(s.Voters))
 			}
 		}
 	}

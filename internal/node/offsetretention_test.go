@@ -18,8 +18,12 @@ import (
 // Operators often set the maximum value to keep offsets forever. It must not overflow.
 func TestOffsetsMayBeKeptForEver(t *testing.T) {
 	s, _, err := config.Load(map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
-		"listeners": "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093", "offsets.retention.minutes": "2147483647",
+		"process.roles":                       "broker,controller",
+		"node.id":                             "1",
+		"log.dirs":                            "/d",
+		"controller.listener.names":           "CONTROLLER",
+		"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"offsets.retention.minutes":           "2147483647",
 		"offsets.retention.check.interval.ms": "9223372036854775807",
 	})
 	if err != nil {
@@ -37,7 +41,13 @@ func TestOffsetsMayBeKeptForEver(t *testing.T) {
 	}
 	n := &Node{cfg: Config{Settings: s}}
 	m := n.groups()()
-	env := coord.Env{Now: time.Now(), Image: img, Rand: rand.New(rand.NewPCG(1, 1)), MaxBatch: math.MaxInt32, MaxBytes: math.MaxInt32}
+	env := coord.Env{
+		Now:      time.Now(),
+		Image:    img,
+		Rand:     rand.New(rand.NewPCG(1, 1)),
+		MaxBatch: math.MaxInt32,
+		MaxBytes: math.MaxInt32,
+	}
 	for _, timer := range m.Loaded(env).Timers {
 		if timer.At.Before(env.Now.AddDate(100, 0, 0)) {
 			t.Errorf("%s is due at %v", timer.Key, timer.At)

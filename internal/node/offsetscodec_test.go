@@ -27,7 +27,9 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 		}
 		c.findGroup("g0")
 		for before := range codec {
-			if at, code := c.groupOffset(fmt.Sprint("g", int(before)), "t", false); at != int64(before)+100 || code != 0 {
+			if at, code := c.groupOffset(
+				fmt.Sprint("g", int(before)), "t", false,
+			); at != int64(before)+100 || code != 0 {
 				t.Errorf("with %s, what was written with %s: offset %d, error %d", codec, before, at, code)
 			}
 		}
@@ -43,7 +45,9 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 		if code := do[*kmsg.OffsetCommitResponse](c, commit, 8).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			t.Fatalf("commit with %s: error %d", codec, code)
 		}
-		all := do[*kmsg.FetchResponse](c, fetchRequest(model.OffsetsTopic, [16]byte{}, 0), 12).Topics[0].Partitions[0].RecordBatches
+		all := do[*kmsg.FetchResponse](
+			c, fetchRequest(model.OffsetsTopic, [16]byte{}, 0), 12,
+		).Topics[0].Partitions[0].RecordBatches
 		var last batch.Batch
 		for len(all) > 0 {
 			n, err := batch.Peek(all)

@@ -35,7 +35,12 @@ func TestRequestsPipelinedAfterAProduceSeeItsRecords(t *testing.T) {
 		for n, r := range []struct {
 			req     kmsg.Request
 			version int16
-		}{{produceRequest("t", id, -1, build(plain(), "x")), 12}, {end, 7}, {produceRequest("t", id, 1, build(plain(), "y")), 12}, {read, 13}} {
+		}{
+			{produceRequest("t", id, -1, build(plain(), "x")), 12},
+			{end, 7},
+			{produceRequest("t", id, 1, build(plain(), "y")), 12},
+			{read, 13},
+		} {
 			r.req.SetVersion(r.version)
 			b = append(b, kmsg.NewRequestFormatter().AppendRequest(nil, r.req, int32(n))...)
 		}

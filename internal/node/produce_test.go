@@ -36,7 +36,8 @@ func TestProduceAndFetchAtEveryVersion(t *testing.T) {
 		resp := do[*kmsg.FetchResponse](c, fetchRequest("t", id, 3), v)
 		p := resp.Topics[0].Partitions[0]
 		if p.ErrorCode != 0 || p.HighWatermark != int64(len(want)) || p.LastStableOffset != int64(len(want)) {
-			t.Fatalf("fetch v%d: error %d, high watermark %d, stable %d", v, p.ErrorCode, p.HighWatermark, p.LastStableOffset)
+			t.Fatalf("fetch v%d: error %d, high watermark %d, stable %d",
+				v, p.ErrorCode, p.HighWatermark, p.LastStableOffset)
 		}
 		if got := values(t, p.RecordBatches, 3); !slices.Equal(got, want[3:]) {
 			t.Fatalf("fetch v%d: %q, want %q", v, got, want[3:])
@@ -131,7 +132,17 @@ func TestProduceIsRejectedWithKafkasCodes(t *testing.T) {
 		"null key, compacted": {"compacted", 1, unkeyed, 12, kerr.InvalidRecord},
 		"too far in future":   {"t", 1, future, 12, kerr.InvalidTimestamp},
 		"too large":           {"small", 1, build(plain(), string(make([]byte, 200))), 12, kerr.MessageTooLarge},
-		"zstd before v7":      {"t", 1, build(func() batch.BuilderOptions { o := plain(); o.Codec = batch.Zstd; return o }(), "x"), 6, kerr.UnsupportedCompressionType},
+		"zstd before v7": {
+			"t",
+			1,
+			build(func() batch.BuilderOptions {
+				o := plain()
+				o.Codec = batch.Zstd
+				return o
+			}(), "x"),
+			6,
+			kerr.UnsupportedCompressionType,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			resp := do[*kmsg.ProduceResponse](c, produceRequest(tt.topic, [16]byte{9}, tt.acks, tt.records), tt.version)
@@ -210,7 +221,9 @@ func TestLogAppendTime(t *testing.T) {
 
 // As in Kafka, clients cannot produce to the coordinators' internal topics.
 func TestProducingToInternalTopicsIsRejected(t *testing.T) {
-	c := start(t, nil, map[string]string{"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1"}).dial()
+	c := start(t, nil, map[string]string{
+		"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1",
+	}).dial()
 	c.findGroup("g")
 	if p := c.produce("__consumer_offsets", 1, build(plain(), "x")); p.ErrorCode != kerr.InvalidTopicException.Code {
 		t.Fatalf("error %d, want %d", p.ErrorCode, kerr.InvalidTopicException.Code)
@@ -225,7 +238,9 @@ func TestAWriteToAFollowerReturnsTheLeader(t *testing.T) {
 	c.produceAll("r", "known")
 	lead := c.leader("r")
 	other := c.nodes[lead.id%3]
-	c.eventually("the follower to know the leader", func() bool { return leaderOf(other.Node, "r") == model.NodeID(lead.id) })
+	c.eventually("the follower to know the leader", func() bool {
+		return leaderOf(other.Node, "r") == model.NodeID(lead.id)
+	})
 	for _, version := range []int16{9, 10, 13} {
 		resp := do[*kmsg.ProduceResponse](other.dial(), produceRequest("r", id, -1, build(plain(), "astray")), version)
 		p := resp.Topics[0].Partitions[0]
@@ -241,9 +256,11 @@ func TestAWriteToAFollowerReturnsTheLeader(t *testing.T) {
 		topic, _ := other.Image().Topic("r")
 		known, _ := topic.Partition(0)
 		if p.CurrentLeader.LeaderID != int32(lead.id) || p.CurrentLeader.LeaderEpoch != int32(known.LeaderEpoch) {
-			t.Errorf("version %d: node %d leads in epoch %d, want node %d in epoch %d", version, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, lead.id, known.LeaderEpoch)
+			t.Errorf("version %d: node %d leads in epoch %d, want node %d in epoch %d",
+				version, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, lead.id, known.LeaderEpoch)
 		}
-		if len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != int32(lead.id) || resp.Brokers[0].Host != lead.name() || resp.Brokers[0].Port != 9092 || resp.Brokers[0].Rack == nil || *resp.Brokers[0].Rack != lead.name() {
+		if len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != int32(lead.id) || resp.Brokers[0].Host != lead.name() ||
+			resp.Brokers[0].Port != 9092 || resp.Brokers[0].Rack == nil || *resp.Brokers[0].Rack != lead.name() {
 			t.Errorf("version %d: endpoints %+v", version, resp.Brokers)
 		}
 	}
@@ -264,19 +281,27 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	known, _ := topic.Partition(0)
 	check := func(what string, code int16, leader, epoch int32, nodes int, host string) {
 		t.Helper()
-		if code != kerr.NotLeaderForPartition.Code || leader != int32(lead.id) || epoch != int32(known.LeaderEpoch) || nodes != 1 || host != lead.name() {
-			t.Errorf("%s: error %d, node %d leads in epoch %d, %d endpoints, the first %q; want error %d, node %d, epoch %d and its endpoint",
-				what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.id, known.LeaderEpoch)
+		if code != kerr.NotLeaderForPartition.Code || leader != int32(lead.id) || epoch != int32(known.LeaderEpoch) ||
+			nodes != 1 || host != lead.name() {
+			t.Errorf(
+				"%s: error %d, node %d leads in epoch %d, %d endpoints, the first %q; want error %d, node %d, epoch %d and its endpoint",
+				what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.id, known.LeaderEpoch,
+			)
 		}
 	}
 	for _, version := range []int16{10, 13} {
-		resp := do[*kmsg.ProduceResponse](other.dial(), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version)
+		resp := do[*kmsg.ProduceResponse](
+			other.dial(), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version,
+		)
 		p := resp.Topics[0].Partitions[0]
 		host := ""
 		for _, b := range resp.Brokers {
 			host = b.Host
 		}
-		check(fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host)
+		check(
+			fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID,
+			p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
+		)
 	}
 	resp := do[*kmsg.FetchResponse](other.dial(), fetchRequest("r", topic.ID, 0), 16)
 	p := one(resp)
@@ -284,7 +309,9 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	for _, b := range resp.Brokers {
 		host = b.Host
 	}
-	check("Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host)
+	check(
+		"Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
+	)
 }
 
 // As in Kafka, a write that is waiting when the ISR falls below min.insync.replicas keeps waiting,
@@ -292,7 +319,9 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 func TestAWriteWaitsWhileReplicasAreTooFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// The write must arrive before the killed replica leaves the ISR, and time out after that.
-		c := newCluster(t, 3, map[string]string{"broker.session.timeout.ms": "4000", "broker.heartbeat.interval.ms": "200"})
+		c := newCluster(t, 3, map[string]string{
+			"broker.session.timeout.ms": "4000", "broker.heartbeat.interval.ms": "200",
+		})
 		c.replicated("r", "min.insync.replicas", "3")
 		c.produceAll("r", "all are there")
 		lead := c.leader("r")

@@ -18,7 +18,8 @@ import (
 const plainJAAS = "listener.name.sasl_plaintext.plain.sasl.jaas.config"
 
 func jaasWithBob(password string) string {
-	return plainModule + ` required username="admin" password="admin-secret" user_admin="admin-secret" user_bob="` + password + `";`
+	return plainModule + ` required username="admin" password="admin-secret" user_admin="admin-secret" user_bob="` +
+		password + `";`
 }
 
 func (f *fixture) admin() client {
@@ -78,7 +79,9 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "secrets")
 	writeSecrets(t, allowed, "size=2000\nhuge=777777\nword=hunter2\nwhole="+jaasWithBob("x"))
 	writeSecrets(t, other, "word=hunter2")
-	c := start(t, nil, withSASL(map[string]string{"config.providers": "file", "config.providers.file.param.allowed.paths": filepath.Dir(allowed)})).admin()
+	c := start(t, nil, withSASL(map[string]string{
+		"config.providers": "file", "config.providers.file.param.allowed.paths": filepath.Dir(allowed),
+	})).admin()
 	ref := func(key string) string { return "${file:" + allowed + ":" + key + "}" }
 	for _, tc := range []struct {
 		want    string
@@ -86,7 +89,12 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 	}{
 		{"is not declared", []string{plainJAAS, jaasWithBob("${env:HOME}")}},
 		{"is not declared", []string{plainJAAS, jaasWithBob("${env:HOME}"), "config.providers", "env"}},
-		{"path not allowed by config.providers.file.param.allowed.paths", []string{plainJAAS, jaasWithBob("${file:" + other + ":word}"), "config.providers.file.param.allowed.paths", "/"}},
+		{
+			"path not allowed by config.providers.file.param.allowed.paths",
+			[]string{
+				plainJAAS, jaasWithBob("${file:" + other + ":word}"), "config.providers.file.param.allowed.paths", "/",
+			},
+		},
 		{"key not found in the file", []string{plainJAAS, jaasWithBob(ref("missing"))}},
 		{"not valid", []string{plainJAAS, ref("word")}},
 		{"not valid", []string{"message.max.bytes", ref("word")}},
@@ -99,7 +107,10 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 		r.ResourceType = ofBroker
 		r.ResourceName = "1"
 		for i := 0; i < len(tc.configs); i += 2 {
-			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: tc.configs[i], Value: &tc.configs[i+1]})
+			r.Configs = append(
+				r.Configs,
+				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: tc.configs[i], Value: &tc.configs[i+1]},
+			)
 		}
 		req.Resources = append(req.Resources, r)
 		got := do[*kmsg.IncrementalAlterConfigsResponse](c, req, 1).Resources[0]
@@ -107,7 +118,8 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 		if got.ErrorMessage != nil {
 			message = *got.ErrorMessage
 		}
-		if (got.ErrorCode == 0) != (tc.want == "") || !strings.Contains(message, tc.want) || strings.Contains(message, "hunter2") || strings.Contains(message, "777777") {
+		if (got.ErrorCode == 0) != (tc.want == "") || !strings.Contains(message, tc.want) ||
+			strings.Contains(message, "hunter2") || strings.Contains(message, "777777") {
 			t.Errorf("%v: error %d %q, want %q", tc.configs, got.ErrorCode, message, tc.want)
 		}
 	}
@@ -125,7 +137,13 @@ func TestAnUnauthorizedClientCannotProbeFilesThroughConfigs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, ref := range []string{"file:" + secrets + ":size", "file:" + secrets + ":word", "file:" + secrets + ":none", "file:" + secrets + "2:size", "env:OTTLA_TEST_UNSET"} {
+	for _, ref := range []string{
+		"file:" + secrets + ":size",
+		"file:" + secrets + ":word",
+		"file:" + secrets + ":none",
+		"file:" + secrets + "2:size",
+		"env:OTTLA_TEST_UNSET",
+	} {
 		code := alice.alter(ofBroker, "1", "message.max.bytes", "${"+ref+"}")
 		if code != kerr.ClusterAuthorizationFailed.Code {
 			t.Errorf("%s: %v", ref, kerr.ErrorForCode(code))

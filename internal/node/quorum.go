@@ -47,7 +47,10 @@ func (n *Node) startQuorum(context.Context) error {
 			Renew:       config.Span(s.Long(config.DelegationTokenExpiryTimeMs), time.Millisecond),
 			Sweep:       config.Span(s.Long(config.DelegationTokenExpiryCheckIntervalMs), time.Millisecond),
 		},
-		Quotas:  quota.Config{Windows: int(s.Int(config.ControllerQuotaWindowNum)), Size: seconds(s.Int(config.ControllerQuotaWindowSizeSeconds))},
+		Quotas: quota.Config{
+			Windows: int(s.Int(config.ControllerQuotaWindowNum)),
+			Size:    seconds(s.Int(config.ControllerQuotaWindowSizeSeconds)),
+		},
 		Configs: n.configs(),
 	})
 	q, err := quorum.Open(n.quorumConfig(ctl))
@@ -60,11 +63,21 @@ func (n *Node) startQuorum(context.Context) error {
 		n.raftHandler = quorum.NewPeerHandler(s.NodeID(), n.meta.ID(), n.clusterID)
 	}
 	n.raftHandler.Attach(q)
-	n.active = link.NewActive(link.ActiveConfig{Local: q, Leads: n.leads, Listener: n.controllerListener, Find: n.findActive, Dial: n.dialControllers(), Timeouts: quorumTimeouts(s), Log: n.log(linkLogger)})
+	n.active = link.NewActive(link.ActiveConfig{
+		Local:    q,
+		Leads:    n.leads,
+		Listener: n.controllerListener,
+		Find:     n.findActive,
+		Dial:     n.dialControllers(),
+		Timeouts: quorumTimeouts(s),
+		Log:      n.log(linkLogger),
+	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
 	n.run(ctx, "quorum", func(ctx context.Context) error { return n.metadataDirError(q.Run(ctx)) })
-	n.run(ctx, "quorum discovery", func(ctx context.Context) error { return q.StayJoined(ctx, n.peers, n.controllers()) })
+	n.run(ctx, "quorum discovery", func(ctx context.Context) error {
+		return q.StayJoined(ctx, n.peers, n.controllers())
+	})
 	n.run(ctx, "quorum membership", link.NewMember(n.memberConfig(q)).Run)
 	n.run(ctx, "controller registration", n.registerController)
 	n.run(ctx, "broker liveness monitor", n.watchBrokers)

@@ -81,7 +81,9 @@ func TestAConnectionIsMutedForTheThrottleTime(t *testing.T) {
 		c := f.dial()
 		c.create("t", 1)
 		c.limit("*", "*", "producer_byte_rate", 100)
-		resp := do[*kmsg.ProduceResponse](c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 2000))), 9)
+		resp := do[*kmsg.ProduceResponse](
+			c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 2000))), 9,
+		)
 		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 			t.Fatalf("error %d", resp.Topics[0].Partitions[0].ErrorCode)
 		}
@@ -95,7 +97,9 @@ func TestAConnectionIsMutedForTheThrottleTime(t *testing.T) {
 			t.Errorf("the next answer came after %v, not the %v that were told", wait, reported)
 		}
 		c.limit("*", "*", "producer_byte_rate", 0) // a quota can be removed while it is in use
-		resp = do[*kmsg.ProduceResponse](c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 20000))), 9)
+		resp = do[*kmsg.ProduceResponse](
+			c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 20000))), 9,
+		)
 		if resp.ThrottleMillis != 0 {
 			t.Errorf("told to wait %d ms without a quota", resp.ThrottleMillis)
 		}
@@ -181,7 +185,8 @@ func TestThrottledFetchKeepsItsSession(t *testing.T) {
 		}
 		c.limit("ANONYMOUS", "*", "consumer_byte_rate", 200)
 		again := ask(opened.SessionID, 1, 0)
-		if again.ThrottleMillis == 0 || again.ErrorCode != 0 || again.SessionID != opened.SessionID || len(again.Topics) != 0 {
+		if again.ThrottleMillis == 0 || again.ErrorCode != 0 || again.SessionID != opened.SessionID ||
+			len(again.Topics) != 0 {
 			t.Fatalf("throttled within a session: %+v", again)
 		}
 		c.limit("ANONYMOUS", "*", "consumer_byte_rate", 100000)
@@ -203,7 +208,9 @@ func TestRequestQuotaThrottles(t *testing.T) {
 		id := c.create("t", 1)
 		c.limit("", "test", "request_percentage", 1e-9) // no time passes in the bubble, so each request counts as one nanosecond
 		for name, ask := range map[string]func() int32{
-			"metadata": func() int32 { return do[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest(), 9).ThrottleMillis },
+			"metadata": func() int32 {
+				return do[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest(), 9).ThrottleMillis
+			},
 			"api versions": func() int32 {
 				return do[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest(), 2).ThrottleMillis
 			},
@@ -295,8 +302,10 @@ func TestAddressOverItsConnectionRateIsDisconnected(t *testing.T) {
 func TestListenerHasLimitsOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, nil, map[string]string{
-			"listeners":                      "PLAINTEXT://127.0.0.1:9092,SLOW://127.0.0.1:9094,SLOWEST://127.0.0.1:9095,CONTROLLER://127.0.0.1:9093",
-			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SLOW:PLAINTEXT,SLOWEST:PLAINTEXT,CONTROLLER:PLAINTEXT",
+			"listeners": "PLAINTEXT://127.0.0.1:9092,SLOW://127.0.0.1:9094," +
+				"SLOWEST://127.0.0.1:9095,CONTROLLER://127.0.0.1:9093",
+			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SLOW:PLAINTEXT," +
+				"SLOWEST:PLAINTEXT,CONTROLLER:PLAINTEXT",
 			"listener.name.slow.max.connection.creation.rate":    "1",
 			"listener.name.slowest.max.connection.creation.rate": "0",
 		})

@@ -19,7 +19,10 @@ func (c *cluster) assigned(name string, partitions ...[]int32) {
 	topic.NumPartitions = -1
 	topic.ReplicationFactor = -1
 	for i, replicas := range partitions {
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
+		topic.ReplicaAssignment = append(
+			topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas},
+		)
 	}
 	req.Topics = append(req.Topics, topic)
 	req.TimeoutMillis = 10000
@@ -69,7 +72,8 @@ func TestReplicasMoveAndMultiply(t *testing.T) {
 					return false
 				}
 				p, ok := topic.Partition(0)
-				if !ok || len(p.Adding)+len(p.Removing) > 0 || len(p.Replicas) != len(to) || len(p.ISR) != len(to) || !slices.Contains(to, int32(p.Leader)) {
+				if !ok || len(p.Adding)+len(p.Removing) > 0 || len(p.Replicas) != len(to) || len(p.ISR) != len(to) ||
+					!slices.Contains(to, int32(p.Leader)) {
 					return false
 				}
 				for _, id := range to {

@@ -29,7 +29,11 @@ func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 		f.create(c, "free", 1, 2)
 		f.isr(c, "full", 1, 2)
 		f.isr(c, "free", 1, 2)
-		full := disk.Add(vfs.Rule{Kind: vfs.OpWrite, Path: "/data/full-0/leader-epoch-checkpoint*", Err: syscall.ENOSPC})
+		full := disk.Add(vfs.Rule{
+			Kind: vfs.OpWrite,
+			Path: "/data/full-0/leader-epoch-checkpoint*",
+			Err:  syscall.ENOSPC,
+		})
 		if p := c.produce("full", 1, build(plain(), "x")); p.ErrorCode != 0 {
 			t.Fatalf("error %d", p.ErrorCode)
 		}

@@ -54,7 +54,8 @@ func TestDeleteRecords(t *testing.T) {
 	} {
 		p := deleteRecords(c, int16(i%3), x.topic, x.to)
 		if p.ErrorCode != x.code || p.LowWatermark != x.low {
-			t.Errorf("%s to %d: error %d, low watermark %d; want %d, %d", x.topic, x.to, p.ErrorCode, p.LowWatermark, x.code, x.low)
+			t.Errorf("%s to %d: error %d, low watermark %d; want %d, %d",
+				x.topic, x.to, p.ErrorCode, p.LowWatermark, x.code, x.low)
 		}
 	}
 	after := func(c client, want int64) {
@@ -124,7 +125,9 @@ func TestExpiredRecordsAreRemoved(t *testing.T) {
 	}
 	c.alterTopic("sized", "retention.bytes", "500")
 	c.alterTopic("aged", "retention.ms", "1")
-	eventually(t, "sized keeps at least 500 bytes, but no whole segment more", func() bool { return segments("sized") == 4 })
+	eventually(t, "sized keeps at least 500 bytes, but no whole segment more", func() bool {
+		return segments("sized") == 4
+	})
 	eventually(t, "aged has an empty segment only", func() bool { return segments("aged") == 1 })
 	if n := segments("kept"); n != 20 {
 		t.Fatalf("kept has %d segments although its cleanup.policy is empty", n)

@@ -217,7 +217,9 @@ func TestABrokerThatComesLateTakesTheSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return slices.ContainsFunc(names, func(e fs.DirEntry) bool { return len(e.Name()) == len("00000000000000000000-0000000000.checkpoint") })
+		return slices.ContainsFunc(names, func(e fs.DirEntry) bool {
+			return len(e.Name()) == len("00000000000000000000-0000000000.checkpoint")
+		})
 	})
 	late := vfs.NewMem()
 	two := f.broker(2, late, nil)

@@ -28,11 +28,13 @@ const (
 // password is "wonder land".
 func withSASL(more map[string]string) map[string]string {
 	props := map[string]string{
-		"listeners":                      "SASL_PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093",
-		"listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"inter.broker.listener.name":     "SASL_PLAINTEXT",
-		"sasl.enabled.mechanisms":        "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol": "PLAIN",
-		"listener.name.sasl_plaintext.plain.sasl.jaas.config": plainModule + ` required username="admin" password="admin-secret" user_admin="admin-secret" user_alice="wonder land";`,
+		"listeners":                            "SASL_PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093",
+		"listener.security.protocol.map":       "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name":           "SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms":              "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol": "PLAIN",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config": plainModule +
+			` required username="admin" password="admin-secret" user_admin="admin-secret" user_alice="wonder land";`,
 	}
 	maps.Copy(props, more)
 	return props
@@ -45,7 +47,9 @@ func (f *fixture) secure(mechanism, user, password string) (client, error) {
 		Dial:  func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) },
 		Login: func() (string, string, string) { return mechanism, user, password },
 	}
-	c, err := wire.Dial(context.Background(), s.Connect, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"})
+	c, err := wire.Dial(
+		context.Background(), s.Connect, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"},
+	)
 	if err != nil {
 		return client{}, err
 	}
@@ -105,7 +109,9 @@ func TestNothingIsServedBeforeAuthentication(t *testing.T) {
 	f := start(t, nil, withSASL(nil))
 	port := func() client {
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) }
-		c, err := wire.Dial(context.Background(), dial, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"})
+		c, err := wire.Dial(
+			context.Background(), dial, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"},
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +214,9 @@ func (c client) authenticate(user, password string) *kmsg.SASLAuthenticateRespon
 
 func TestReauthenticationRequiresTheSamePrincipal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := start(t, nil, withSASL(map[string]string{"connections.max.reauth.ms": "60000", "connection.failed.authentication.delay.ms": "1"}))
+		f := start(t, nil, withSASL(map[string]string{
+			"connections.max.reauth.ms": "60000", "connection.failed.authentication.delay.ms": "1",
+		}))
 		c := f.authenticatedManually("alice", "wonder land")
 		if got := c.authenticate("alice", "wonder land"); got.ErrorCode != 0 || got.SessionLifetimeMillis != 60000 {
 			t.Errorf("logging in again: %+v", got)
@@ -221,7 +229,8 @@ func TestReauthenticationRequiresTheSamePrincipal(t *testing.T) {
 		do[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest(), 12)
 		c = f.authenticatedManually("alice", "wonder land")
 		got := c.authenticate("admin", "admin-secret")
-		if got.ErrorCode != kerr.SaslAuthenticationFailed.Code || !strings.Contains(*got.ErrorMessage, "Cannot change principals") {
+		if got.ErrorCode != kerr.SaslAuthenticationFailed.Code ||
+			!strings.Contains(*got.ErrorMessage, "Cannot change principals") {
 			t.Errorf("logging in as somebody else: %+v", got)
 		}
 		if _, err := c.try(kmsg.NewPtrMetadataRequest(), 12); !errors.Is(err, wire.ErrBroken) {

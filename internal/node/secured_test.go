@@ -22,7 +22,9 @@ import (
 // protocol. Clients use PLAINTEXT, so that the tests exercise only the connections between nodes.
 func (m *host) internalListeners(protocol string, more map[string]string) {
 	m.props = map[string]string{
-		"listeners":                      fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.name()),
+		"listeners": fmt.Sprintf(
+			"PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.name(),
+		),
 		"advertised.listeners":           fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094", m.name()),
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,BROKERS:" + protocol + ",CONTROLLER:" + protocol,
 		"inter.broker.listener.name":     "BROKERS",
@@ -66,7 +68,11 @@ func newCA(t *testing.T) *cert.CA {
 }
 
 var mutualTLS = map[string]string{
-	"ssl.keystore.type": "PEM", "ssl.keystore.location": "/tls/node.pem", "ssl.truststore.type": "PEM", "ssl.truststore.location": "/tls/ca.pem", "ssl.client.auth": "required",
+	"ssl.keystore.type":       "PEM",
+	"ssl.keystore.location":   "/tls/node.pem",
+	"ssl.truststore.type":     "PEM",
+	"ssl.truststore.location": "/tls/ca.pem",
+	"ssl.client.auth":         "required",
 }
 
 // checkFailover produces, kills the leader, produces again and restarts the old leader.
@@ -113,9 +119,10 @@ func TestNodesAuthenticateWithSCRAM(t *testing.T) {
 	c := newClusterOf(t, 3, nil, func(m *host) {
 		m.certified(ca, "SASL_SSL")
 		maps.Copy(m.props, map[string]string{
-			"ssl.principal.mapping.rules":          "RULE:^CN=nobody$/x/", // the principal comes from SASL, not from the certificate
-			"sasl.enabled.mechanisms":              config.ScramSHA512,
-			"sasl.mechanism.inter.broker.protocol": config.ScramSHA512, "sasl.mechanism.controller.protocol": config.ScramSHA512,
+			"ssl.principal.mapping.rules":                             "RULE:^CN=nobody$/x/", // the principal comes from SASL, not from the certificate
+			"sasl.enabled.mechanisms":                                 config.ScramSHA512,
+			"sasl.mechanism.inter.broker.protocol":                    config.ScramSHA512,
+			"sasl.mechanism.controller.protocol":                      config.ScramSHA512,
 			"listener.name.brokers.scram-sha-512.sasl.jaas.config":    login,
 			"listener.name.controller.scram-sha-512.sasl.jaas.config": login,
 		})
@@ -218,7 +225,9 @@ func TestCertificatesAndTheirCAAreRenewedUnderLoad(t *testing.T) {
 		m.certify(next)
 	}
 	for _, m := range c.nodes {
-		c.eventually("the new certificate", func() bool { return m.serial("BROKERS") != was[m] && m.serial("CONTROLLER") != was[m] })
+		c.eventually("the new certificate", func() bool {
+			return m.serial("BROKERS") != was[m] && m.serial("CONTROLLER") != was[m]
+		})
 		m.write("/tls/ca.pem", next.CertificatePEM())
 	}
 	for _, m := range c.nodes { // a restart makes each node connect with its new certificate
@@ -261,10 +270,12 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 	login := func(user string) map[string]string {
 		jaas := scramModule + ` required username="` + user + `" password="secret of ` + user + `";`
 		return map[string]string{
-			"sasl.enabled.mechanisms":              config.ScramSHA256,
-			"sasl.mechanism.inter.broker.protocol": config.ScramSHA256, "sasl.mechanism.controller.protocol": config.ScramSHA256,
-			"listener.name.brokers.scram-sha-256.sasl.jaas.config": jaas, "listener.name.controller.scram-sha-256.sasl.jaas.config": jaas,
-			"connection.failed.authentication.delay.ms": "1",
+			"sasl.enabled.mechanisms":                                 config.ScramSHA256,
+			"sasl.mechanism.inter.broker.protocol":                    config.ScramSHA256,
+			"sasl.mechanism.controller.protocol":                      config.ScramSHA256,
+			"listener.name.brokers.scram-sha-256.sasl.jaas.config":    jaas,
+			"listener.name.controller.scram-sha-256.sasl.jaas.config": jaas,
+			"connection.failed.authentication.delay.ms":               "1",
 		}
 	}
 	c := newClusterOf(t, 3, nil, func(m *host) { m.internalListeners("SASL_PLAINTEXT", login("first")) })

@@ -82,7 +82,12 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		return nil
 	}
 	s := n.cfg.Settings
-	g := &listenerSecurity{name: name, protocol: s.Protocol(name), stopSASL: func() {}, kerberosLog: rate.Sometimes{Interval: mistakeInterval}}
+	g := &listenerSecurity{
+		name:        name,
+		protocol:    s.Protocol(name),
+		stopSASL:    func() {},
+		kerberosLog: rate.Sometimes{Interval: mistakeInterval},
+	}
 	g.settings.Store(s)
 	if config.UsesTLS(g.protocol) {
 		store, err := cert.Open(n.cfg.FS, s, name)
@@ -175,7 +180,8 @@ func (n *Node) reconfigureSecurity(s *config.Config) {
 		}
 		if err := n.startSASL(g); err != nil {
 			g.settings.Store(before)
-			n.log(nodeLogger).Error("invalid SASL configuration for a listener; keeping the previous one", "listener", g.name, "error", err)
+			n.log(nodeLogger).Error("invalid SASL configuration for a listener; keeping the previous one",
+				"listener", g.name, "error", err)
 		}
 	}
 	n.reloadCertificates()
@@ -212,7 +218,8 @@ func (n *Node) reloadCertificates() {
 		}
 		switch renewed, err := g.certs.Refresh(g.settings.Load()); {
 		case err != nil:
-			n.log(nodeLogger).Error("cannot reload a listener's keystore or truststore; keeping the previous ones", "listener", g.name, "error", err)
+			n.log(nodeLogger).Error("cannot reload a listener's keystore or truststore; keeping the previous ones",
+				"listener", g.name, "error", err)
 		case renewed:
 			until := "never"
 			if leaf := g.certs.Leaf(); leaf != nil {
@@ -268,10 +275,13 @@ func (n *Node) authenticator(p *port, next handler) *api.Authenticator {
 	s := n.cfg.Settings
 	g := n.security[p.Name]
 	cfg := api.AuthenticatorConfig{
-		Listener: p.Name, Backend: next,
-		MaxReceive: s.For(p.Name, "").Int(config.SASLServerMaxReceiveSize), MaxFrame: s.Int(config.SocketRequestMaxBytes),
+		Listener:     p.Name,
+		Backend:      next,
+		MaxReceive:   s.For(p.Name, "").Int(config.SASLServerMaxReceiveSize),
+		MaxFrame:     s.Int(config.SocketRequestMaxBytes),
 		FailureDelay: millis(s.Int(config.ConnectionFailedAuthenticationDelayMs)),
-		Metrics:      n.metrics, Log: n.log(apiLogger),
+		Metrics:      n.metrics,
+		Log:          n.log(apiLogger),
 	}
 	if g.certs != nil {
 		cfg.Certificate = g.certs.Principal

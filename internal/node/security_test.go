@@ -13,10 +13,14 @@ import (
 func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	const jaas = "listener.name.l.plain.sasl.jaas.config"
 	login := func(more string) string {
-		return `org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b"` + more + ";"
+		return `org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b"` +
+			more + ";"
 	}
 	s, _, err := config.Load(map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
+		"process.roles":                  "broker,controller",
+		"node.id":                        "1",
+		"log.dirs":                       "/d",
+		"controller.listener.names":      "CONTROLLER",
 		"listeners":                      "L://localhost:9092,CONTROLLER://localhost:9093",
 		"listener.security.protocol.map": "L:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "L",
 		"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN", jaas: login(""),
@@ -24,7 +28,11 @@ func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{cfg: Config{Settings: s}, security: make(map[string]*listenerSecurity), loggers: newLoggers(slog.DiscardHandler)}
+	n := &Node{
+		cfg:      Config{Settings: s},
+		security: make(map[string]*listenerSecurity),
+		loggers:  newLoggers(slog.DiscardHandler),
+	}
 	n.background, n.stopBackground = context.WithCancel(t.Context())
 	if err := n.loadListenerSecurity("L", true); err != nil {
 		t.Fatal(err)

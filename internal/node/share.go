@@ -41,7 +41,11 @@ func (n *Node) shareStates() func() coord.Machine {
 // newQueue returns the broker's part of share groups.
 func (n *Node) newQueue() *queue.Service {
 	return queue.New(queue.Config{
-		Broker: n.broker, Codecs: n.codecs, SessionBytes: n.cfg.Memory.Sessions(), Metrics: n.metrics, Log: n.log(brokerLogger),
+		Broker:       n.broker,
+		Codecs:       n.codecs,
+		SessionBytes: n.cfg.Memory.Sessions(),
+		Metrics:      n.metrics,
+		Log:          n.log(brokerLogger),
 		CreateTopic: func(ctx context.Context, t kmsg.CreateTopicsRequestTopic) error {
 			return api.EnsureTopic(ctx, n.link, n.Image(), n.cfg.Settings, t)
 		},

@@ -67,7 +67,12 @@ func (s *shortages) retry(path string, err error, failures int) bool {
 	s.retries.Inc()
 	now := time.Now().UnixNano()
 	if last := s.warned.Load(); now-last >= int64(shortageWarnEvery) && s.warned.CompareAndSwap(last, now) {
-		s.n.log(nodeLogger).Warn("out of file descriptors or memory; retrying the file operation. If this persists, raise the open file limit (ulimit -n) or the memory limit", "path", path, "error", err)
+		s.n.log(nodeLogger).Warn(
+			"out of file descriptors or memory; retrying the file operation. "+
+				"If this persists, raise the open file limit (ulimit -n) or the memory limit",
+			"path", path,
+			"error", err,
+		)
 	}
 	t := time.NewTimer(min(time.Millisecond<<min(failures, 8), 250*time.Millisecond))
 	defer t.Stop()

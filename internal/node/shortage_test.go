@@ -22,7 +22,9 @@ func TestAShortageOfDescriptorsOrMemoryIsNoDiskFailure(t *testing.T) {
 	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
 		disk := vfs.Inject(vfs.NewMem())
-		for _, kind := range []vfs.OpKind{vfs.OpOpen, vfs.OpCreate, vfs.OpSyncDir, vfs.OpReadDir, vfs.OpRename, vfs.OpWrite, vfs.OpSpace} {
+		for _, kind := range []vfs.OpKind{
+			vfs.OpOpen, vfs.OpCreate, vfs.OpSyncDir, vfs.OpReadDir, vfs.OpRename, vfs.OpWrite, vfs.OpSpace,
+		} {
 			for i := range 30 {
 				disk.Add(vfs.Rule{Kind: kind, Err: errno, After: i, Times: 1})
 			}

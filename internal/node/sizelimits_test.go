@@ -27,10 +27,19 @@ func TestRequestsUpToSocketRequestMaxBytesAreServed(t *testing.T) {
 	f := start(t, nil, map[string]string{"socket.request.max.bytes": "21000000"})
 	f.dial().create("t", 1)
 	sync := func(size int) kmsg.Request {
-		return &kmsg.SyncGroupRequest{Group: "g", GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: make([]byte, size)}}}
+		return &kmsg.SyncGroupRequest{
+			Group:           "g",
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: make([]byte, size)}},
+		}
 	}
-	join := &kmsg.JoinGroupRequest{Group: "g", Protocols: []kmsg.JoinGroupRequestProtocol{{Metadata: make([]byte, 20e6)}}}
-	quotas := &kmsg.AlterClientQuotasRequest{ValidateOnly: true, Entries: make([]kmsg.AlterClientQuotasRequestEntry, 50_000)}
+	join := &kmsg.JoinGroupRequest{
+		Group:     "g",
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Metadata: make([]byte, 20e6)}},
+	}
+	quotas := &kmsg.AlterClientQuotasRequest{
+		ValidateOnly: true,
+		Entries:      make([]kmsg.AlterClientQuotasRequestEntry, 50_000),
+	}
 	for req, version := range map[kmsg.Request]int16{sync(20e6): 0, join: 0, quotas: 0, fetchOf(330_000): 4} {
 		if _, err := f.dial().try(req, version); err != nil {
 			t.Errorf("%s: %v", kmsg.NameForKey(req.Key()), err)
@@ -47,7 +56,9 @@ func TestTheDecodedSizeFollowsItsProperty(t *testing.T) {
 	for n, served := range map[int]bool{2000: true, 20_000: false} {
 		forget := fetchOf(1)
 		forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: "t", Partitions: make([]int32, n)}}
-		for req, version := range map[kmsg.Request]int16{fetchOf(n): 4, forget: 7, &kmsg.ListGroupsRequest{StatesFilter: make([]string, n)}: 4} {
+		for req, version := range map[kmsg.Request]int16{
+			fetchOf(n): 4, forget: 7, &kmsg.ListGroupsRequest{StatesFilter: make([]string, n)}: 4,
+		} {
 			if _, err := f.dial().try(req, version); (err == nil) != served {
 				t.Errorf("%s version %d with %d elements: %v", kmsg.NameForKey(req.Key()), version, n, err)
 			}
@@ -75,7 +86,9 @@ func TestTheLargestHostileRequestsTakeBoundedMemory(t *testing.T) {
 	const size = 96 << 20
 	groups := requestFrame(&kmsg.DescribeGroupsRequest{}, append([]byte{0x03, 0, 0, 0}, make([]byte, size)...)) // empty names
 	head := (&kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{{Topic: "t"}}}).AppendTo(nil)
-	fetch := requestFrame(&kmsg.FetchRequest{Version: 4}, append(append(head[:len(head)-4], 0, 0x60, 0, 0), make([]byte, size)...))
+	fetch := requestFrame(
+		&kmsg.FetchRequest{Version: 4}, append(append(head[:len(head)-4], 0, 0x60, 0, 0), make([]byte, size)...),
+	)
 	attackTest(t, nil, 800<<20, func(v victim) { // the limit includes uncollected garbage; decoded, each request would take gigabytes
 		for range 2 {
 			v.respondsOrCloses("DescribeGroups", groups)

@@ -46,7 +46,12 @@ func TestReadersNeverStall(t *testing.T) {
 	t.Run("over TCP", func(t *testing.T) {
 		n := openTCP(t)
 		stress(t, func() client {
-			c, err := wire.Dial(context.Background(), new(net.Dialer).DialContext, n.Addr("PLAINTEXT"), wire.ClientConfig{ClientID: "test"})
+			c, err := wire.Dial(
+				context.Background(),
+				new(net.Dialer).DialContext,
+				n.Addr("PLAINTEXT"),
+				wire.ClientConfig{ClientID: "test"},
+			)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +72,12 @@ func openTCP(t *testing.T) *node.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(context.Background(), node.Config{Settings: settings, FS: vfs.OS(), Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seed: 7})
+	n, err := node.Open(context.Background(), node.Config{
+		Settings: settings,
+		FS:       vfs.OS(),
+		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Seed:     7,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +126,14 @@ func stress(t *testing.T, dial func() client) {
 		producers.Go(func() { stressProduce(t, c, r, topics, batches, stop) })
 	}
 	for i := range 8 {
-		rd := &stallReader{t: t, c: dial(), topics: topics, r: rand.New(rand.NewPCG(2, uint64(i))), version: []int16{18, 13, 12, 7}[i%4], sessions: i != 7}
+		rd := &stallReader{
+			t:        t,
+			c:        dial(),
+			topics:   topics,
+			r:        rand.New(rand.NewPCG(2, uint64(i))),
+			version:  []int16{18, 13, 12, 7}[i%4],
+			sessions: i != 7,
+		}
 		rd.maxBytes = []int32{50 << 20, 1 << 20, 100_000, 1, 50 << 20, 2 << 20, 300_000, 50 << 20}[i]
 		rd.partBytes = []int32{1 << 20, 1 << 20, 50_000, 1, 10 << 20, 1000, 1 << 20, 1 << 20}[i]
 		rd.minBytes = []int32{1, 1, 1, 0, 200_000, 1 << 20, 100 << 20, 1}[i]
@@ -321,7 +338,8 @@ func (rd *stallReader) take(resp *kmsg.FetchResponse) error {
 					return err
 				}
 				if int64(b.BaseOffset()) != rd.at[key] {
-					return fmt.Errorf("%s-%d: batch of offset %d, want %d", rd.topics[i].name, p.Partition, b.BaseOffset(), rd.at[key])
+					return fmt.Errorf("%s-%d: batch of offset %d, want %d",
+						rd.topics[i].name, p.Partition, b.BaseOffset(), rd.at[key])
 				}
 				rd.at[key] = int64(b.NextOffset())
 				rd.progress = time.Now()

@@ -36,7 +36,8 @@ type startingListener struct {
 func newStartingListener(l net.Listener, name string, log *slog.Logger) *startingListener {
 	s := &startingListener{Listener: l, started: make(chan struct{}), held: make(chan net.Conn, 1)}
 	go s.reject(sync.OnceFunc(func() {
-		log.Warn("closing connections until the node has started; a broker serves once the controller has unfenced it", "listener", name)
+		log.Warn("closing connections until the node has started; a broker serves once the controller has unfenced it",
+			"listener", name)
 	}))
 	return s
 }

@@ -9,7 +9,9 @@ import (
 // streamsGroups returns the group coordinator's part of streams groups.
 func (n *Node) streamsGroups() group.Kind {
 	return &streamsgroup.Kind{
-		MaxSize:  int(n.cfg.Settings.Int(config.GroupStreamsMaxSize)),
-		Settings: func(configs map[string]string) config.StreamsGroup { return n.broker.Settings().Group(configs).Streams },
+		MaxSize: int(n.cfg.Settings.Int(config.GroupStreamsMaxSize)),
+		Settings: func(configs map[string]string) config.StreamsGroup {
+			return n.broker.Settings().Group(configs).Streams
+		},
 	}
 }

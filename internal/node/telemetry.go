@@ -13,9 +13,13 @@ func (n *Node) newTelemetry() *telemetry.Receiver {
 	r := new(telemetry.Receiver)
 	c := n.metrics.NewCollector()
 	labels := []string{"metric", "client_id", "client_instance_id", "labels"}
-	gauge := c.Gauge("ottla_client_metric", "The latest value of a gauge that a client has pushed (KIP-714).", labels...)
-	counter := c.Counter("ottla_client_metric_total", "The latest value of a counter that a client has pushed (KIP-714).", labels...)
-	dropped := c.Counter("ottla_client_metrics_dropped_total", "Pushed samples that were invalid or beyond the limit of series.")
+	gauge := c.Gauge(
+		"ottla_client_metric", "The latest value of a gauge that a client has pushed (KIP-714).", labels...,
+	)
+	counter := c.Counter("ottla_client_metric_total",
+		"The latest value of a counter that a client has pushed (KIP-714).", labels...)
+	dropped := c.Counter("ottla_client_metrics_dropped_total",
+		"Pushed samples that were invalid or beyond the limit of series.")
 	c.Register(func(out metric.Scrape) {
 		n := r.Each(time.Now(), func(clientID string, instance model.UUID, s telemetry.Sample) {
 			emit := gauge

@@ -44,7 +44,12 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 				}
 			default:
 				set(kmsg.ConfigResourceTypeBroker, "", rate, "1")
-				set(kmsg.ConfigResourceTypeTopic, "m", replicas, map[string]string{"leader": "0:1,0:2", "follower": "0:3"}[side])
+				set(
+					kmsg.ConfigResourceTypeTopic,
+					"m",
+					replicas,
+					map[string]string{"leader": "0:1,0:2", "follower": "0:3"}[side],
+				)
 				c.reassign("m", 1, 2, 3)
 			}
 			at := c.nodes[2]
@@ -71,7 +76,9 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 				t.Errorf("the throttled replica went on from %d bytes to %d", had, now)
 			}
 			set(kmsg.ConfigResourceTypeBroker, "", rate, "1000000000")
-			c.eventually("the third replica to be in sync", func() bool { return slices.Contains(c.leader("m").isr("m"), 3) })
+			c.eventually("the third replica to be in sync", func() bool {
+				return slices.Contains(c.leader("m").isr("m"), 3)
+			})
 		})
 	}
 }

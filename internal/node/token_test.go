@@ -30,10 +30,13 @@ func TestDelegationTokens(t *testing.T) {
 	made := make(map[int16]*kmsg.CreateDelegationTokenResponse)
 	for version := int16(1); version <= 3; version++ {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
-		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: "admin"})
+		req.Renewers = append(
+			req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: "admin"},
+		)
 		made[version] = do[*kmsg.CreateDelegationTokenResponse](alice, req, version)
 		r := made[version]
-		if r.ErrorCode != 0 || r.PrincipalName != "alice" || !bytes.Equal(r.HMAC, token.Secret("s3cret").HMAC(r.TokenID)) {
+		if r.ErrorCode != 0 || r.PrincipalName != "alice" ||
+			!bytes.Equal(r.HMAC, token.Secret("s3cret").HMAC(r.TokenID)) {
 			t.Errorf("version %d: %+v", version, r)
 		}
 	}
@@ -48,19 +51,23 @@ func TestDelegationTokens(t *testing.T) {
 		}
 		expire.HMAC = made[version].HMAC
 		expire.ExpiryPeriodMillis = -1
-		if r := do[*kmsg.ExpireDelegationTokenResponse](alice, expire, version); r.ErrorCode != 0 || r.ExpiryTimestamp != -1 {
+		if r := do[*kmsg.ExpireDelegationTokenResponse](alice, expire, version); r.ErrorCode != 0 ||
+			r.ExpiryTimestamp != -1 {
 			t.Errorf("expiry version %d: %+v", version, r)
 		}
 		made[1] = made[3]
 	}
 	for version := int16(1); version <= 3; version++ {
 		d := do[*kmsg.DescribeDelegationTokenResponse](admin, kmsg.NewPtrDescribeDelegationTokenRequest(), version)
-		if len(d.TokenDetails) != 1 || d.TokenDetails[0].TokenID != made[3].TokenID || d.TokenDetails[0].Renewers[0].PrincipalName != "admin" || !bytes.Equal(d.TokenDetails[0].HMAC, made[3].HMAC) {
+		if len(d.TokenDetails) != 1 || d.TokenDetails[0].TokenID != made[3].TokenID ||
+			d.TokenDetails[0].Renewers[0].PrincipalName != "admin" ||
+			!bytes.Equal(d.TokenDetails[0].HMAC, made[3].HMAC) {
 			t.Errorf("description version %d: %+v", version, d)
 		}
 		none := kmsg.NewPtrDescribeDelegationTokenRequest()
 		none.Owners = []kmsg.DescribeDelegationTokenRequestOwner{{PrincipalType: "User", PrincipalName: "nobody"}}
-		if d := do[*kmsg.DescribeDelegationTokenResponse](alice, none, version); d.ErrorCode != 0 || len(d.TokenDetails) != 0 {
+		if d := do[*kmsg.DescribeDelegationTokenResponse](alice, none, version); d.ErrorCode != 0 ||
+			len(d.TokenDetails) != 0 {
 			t.Errorf("tokens of nobody, version %d: %+v", version, d)
 		}
 	}
@@ -82,8 +89,13 @@ func TestATokenIsVisibleToItsRequester(t *testing.T) {
 	}
 	allow := kmsg.NewPtrCreateACLsRequest()
 	allow.Creations = []kmsg.CreateACLsRequestCreation{{
-		ResourceType: kmsg.ACLResourceTypeUser, ResourceName: "User:bob", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationCreateTokens, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        kmsg.ACLResourceTypeUser,
+		ResourceName:        "User:bob",
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:alice",
+		Host:                "*",
+		Operation:           kmsg.ACLOperationCreateTokens,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}}
 	if r := do[*kmsg.CreateACLsResponse](admin, allow, 3).Results[0]; r.ErrorCode != 0 {
 		t.Fatalf("%+v", r)
@@ -106,7 +118,9 @@ func TestATokenIsVisibleToItsRequester(t *testing.T) {
 	renew := kmsg.NewPtrRenewDelegationTokenRequest()
 	renew.HMAC = made.HMAC
 	renew.RenewTimeMillis = -1
-	if r := do[*kmsg.RenewDelegationTokenResponse](alice, renew, 2); r.ErrorCode != kerr.DelegationTokenOwnerMismatch.Code {
+	if r := do[*kmsg.RenewDelegationTokenResponse](
+		alice, renew, 2,
+	); r.ErrorCode != kerr.DelegationTokenOwnerMismatch.Code {
 		t.Errorf("renewal: %+v", r)
 	}
 }
@@ -120,10 +134,14 @@ func TestTokensRequireAuthentication(t *testing.T) {
 	if r := do[*kmsg.RenewDelegationTokenResponse](c, kmsg.NewPtrRenewDelegationTokenRequest(), 2); r.ErrorCode != 64 {
 		t.Errorf("renew: %+v", r)
 	}
-	if r := do[*kmsg.ExpireDelegationTokenResponse](c, kmsg.NewPtrExpireDelegationTokenRequest(), 2); r.ErrorCode != 64 {
+	if r := do[*kmsg.ExpireDelegationTokenResponse](
+		c, kmsg.NewPtrExpireDelegationTokenRequest(), 2,
+	); r.ErrorCode != 64 {
 		t.Errorf("expire: %+v", r)
 	}
-	if r := do[*kmsg.DescribeDelegationTokenResponse](c, kmsg.NewPtrDescribeDelegationTokenRequest(), 3); r.ErrorCode != 64 {
+	if r := do[*kmsg.DescribeDelegationTokenResponse](
+		c, kmsg.NewPtrDescribeDelegationTokenRequest(), 3,
+	); r.ErrorCode != 64 {
 		t.Errorf("describe: %+v", r)
 	}
 }
@@ -153,7 +171,9 @@ func (c client) scramLogin(login scram.Auth) {
 
 // A connection that reauthenticates with a password no longer counts as token-authenticated.
 func TestReauthenticationReplacesTokenAuthentication(t *testing.T) {
-	f := start(t, nil, withSASL(map[string]string{"delegation.token.secret.key": "s3cret", "connections.max.reauth.ms": "60000"}))
+	f := start(t, nil, withSASL(map[string]string{
+		"delegation.token.secret.key": "s3cret", "connections.max.reauth.ms": "60000",
+	}))
 	f.authenticatedManually("admin", "admin-secret").addUser(config.ScramSHA256, "alice", "wonder land", 4096)
 	create := func(c client) *kmsg.CreateDelegationTokenResponse {
 		return do[*kmsg.CreateDelegationTokenResponse](c, kmsg.NewPtrCreateDelegationTokenRequest(), 3)

@@ -169,35 +169,53 @@ var topicConfigs = map[string]struct {
 	shown string
 	value string
 }{
-	"cleanup.policy":            {with: append([]string{"min.cleanable.dirty.ratio", "0.01"}, small...), seen: func(x *inUse) { x.compacts(func() { x.set("cleanup.policy", "compact") }) }},
-	"min.cleanable.dirty.ratio": {with: append([]string{"min.cleanable.dirty.ratio", "1"}, smallCompacted...), seen: func(x *inUse) { x.compacts(func() { x.set("min.cleanable.dirty.ratio", "0.01") }) }},
-	"min.compaction.lag.ms":     {with: append([]string{"min.compaction.lag.ms", "3600000", "min.cleanable.dirty.ratio", "0.01"}, smallCompacted...), seen: func(x *inUse) { x.compacts(func() { x.set("min.compaction.lag.ms", "0") }) }},
-	"max.compaction.lag.ms":     {with: append([]string{"min.cleanable.dirty.ratio", "1"}, smallCompacted...), seen: func(x *inUse) { x.compacts(func() { x.set("max.compaction.lag.ms", "1000") }) }},
-	"delete.retention.ms": {with: append([]string{"delete.retention.ms", "0", "min.cleanable.dirty.ratio", "0.01"}, smallCompacted...), seen: func(x *inUse) {
-		tombstone := func(key string) {
-			x.send(at(time.Now(), key, ""))
-			for range 3 {
-				x.put(3, "filler", 150)
-				time.Sleep(5 * time.Minute)
-			}
-		}
-		there := func(key string) bool {
-			for _, b := range x.stored(0) {
-				for r := range batch.NewCodecs().Records(b, 0) {
-					if string(r.Key) == key {
-						return true
-					}
+	"cleanup.policy": {
+		with: append([]string{"min.cleanable.dirty.ratio", "0.01"}, small...),
+		seen: func(x *inUse) { x.compacts(func() { x.set("cleanup.policy", "compact") }) },
+	},
+	"min.cleanable.dirty.ratio": {
+		with: append([]string{"min.cleanable.dirty.ratio", "1"}, smallCompacted...),
+		seen: func(x *inUse) { x.compacts(func() { x.set("min.cleanable.dirty.ratio", "0.01") }) },
+	},
+	"min.compaction.lag.ms": {
+		with: append(
+			[]string{"min.compaction.lag.ms", "3600000", "min.cleanable.dirty.ratio", "0.01"}, smallCompacted...,
+		),
+		seen: func(x *inUse) { x.compacts(func() { x.set("min.compaction.lag.ms", "0") }) },
+	},
+	"max.compaction.lag.ms": {
+		with: append([]string{"min.cleanable.dirty.ratio", "1"}, smallCompacted...),
+		seen: func(x *inUse) { x.compacts(func() { x.set("max.compaction.lag.ms", "1000") }) },
+	},
+	"delete.retention.ms": {
+		with: append([]string{"delete.retention.ms", "0", "min.cleanable.dirty.ratio", "0.01"}, smallCompacted...),
+		seen: func(x *inUse) {
+			tombstone := func(key string) {
+				x.send(at(time.Now(), key, ""))
+				for range 3 {
+					x.put(3, "filler", 150)
+					time.Sleep(5 * time.Minute)
 				}
 			}
-			return false
-		}
-		tombstone("gone")
-		x.set("delete.retention.ms", "86400000")
-		tombstone("stays")
-		if there("gone") || !there("stays") {
-			x.Errorf("the tombstones are there: %v, which was to go at once, and %v, which was to stay", there("gone"), there("stays"))
-		}
-	}},
+			there := func(key string) bool {
+				for _, b := range x.stored(0) {
+					for r := range batch.NewCodecs().Records(b, 0) {
+						if string(r.Key) == key {
+							return true
+						}
+					}
+				}
+				return false
+			}
+			tombstone("gone")
+			x.set("delete.retention.ms", "86400000")
+			tombstone("stays")
+			if there("gone") || !there("stays") {
+				x.Errorf("the tombstones are there: %v, which was to go at once, and %v, which was to stay",
+					there("gone"), there("stays"))
+			}
+		},
+	},
 	"compression.type": {seen: func(x *inUse) {
 		x.put(1, "k", 500)
 		x.set("compression.type", "zstd")
@@ -206,9 +224,18 @@ var topicConfigs = map[string]struct {
 			x.Errorf("stored with %v, then with %v", b[0].Codec(), b[1].Codec())
 		}
 	}},
-	"compression.gzip.level": {with: []string{"compression.type", "gzip", "compression.gzip.level", "1"}, seen: func(x *inUse) { x.level("compression.gzip.level", "9") }},
-	"compression.lz4.level":  {with: []string{"compression.type", "lz4", "compression.lz4.level", "1"}, seen: func(x *inUse) { x.level("compression.lz4.level", "17") }},
-	"compression.zstd.level": {with: []string{"compression.type", "zstd", "compression.zstd.level", "1"}, seen: func(x *inUse) { x.level("compression.zstd.level", "19") }},
+	"compression.gzip.level": {
+		with: []string{"compression.type", "gzip", "compression.gzip.level", "1"},
+		seen: func(x *inUse) { x.level("compression.gzip.level", "9") },
+	},
+	"compression.lz4.level": {
+		with: []string{"compression.type", "lz4", "compression.lz4.level", "1"},
+		seen: func(x *inUse) { x.level("compression.lz4.level", "17") },
+	},
+	"compression.zstd.level": {
+		with: []string{"compression.type", "zstd", "compression.zstd.level", "1"},
+		seen: func(x *inUse) { x.level("compression.zstd.level", "19") },
+	},
 	"file.delete.delay.ms": {with: append([]string{"file.delete.delay.ms", "3600000"}, small...), seen: func(x *inUse) {
 		trim := func(to int64) int {
 			x.put(4, "k", 200)
@@ -283,9 +310,13 @@ var topicConfigs = map[string]struct {
 			x.Errorf("append time %d, want %d", p.LogAppendTime, time.Now().UnixMilli())
 		}
 	}},
-	"message.timestamp.after.max.ms":  {seen: func(x *inUse) { x.bound("message.timestamp.after.max.ms", 30*time.Minute) }},
-	"message.timestamp.before.max.ms": {seen: func(x *inUse) { x.bound("message.timestamp.before.max.ms", -30*time.Minute) }},
-	"min.insync.replicas":             {shown: "topicconfig_test.go: TestMinInsyncReplicasChangesWhileAReplicaIsAway"},
+	"message.timestamp.after.max.ms": {
+		seen: func(x *inUse) { x.bound("message.timestamp.after.max.ms", 30*time.Minute) },
+	},
+	"message.timestamp.before.max.ms": {
+		seen: func(x *inUse) { x.bound("message.timestamp.before.max.ms", -30*time.Minute) },
+	},
+	"min.insync.replicas": {shown: "topicconfig_test.go: TestMinInsyncReplicasChangesWhileAReplicaIsAway"},
 	"retention.ms": {with: append([]string{"retention.ms", "-1"}, small...), seen: func(x *inUse) {
 		x.put(10, "k", 200)
 		x.segments(10*time.Minute, 10, 10, "without a limit")
@@ -334,15 +365,17 @@ var topicConfigs = map[string]struct {
 	"leader.replication.throttled.replicas":   {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"follower.replication.throttled.replicas": {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"unclean.leader.election.enable":          {shown: "../controller/script_test.go: TestScripts"}, // testdata/elections.txt
-	"errors.deadletterqueue.group.enable":     {shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic"},
-	"preallocate":                             {value: "true"},
-	"local.retention.ms":                      {value: "-2"},
-	"local.retention.bytes":                   {value: "-2"},
-	"remote.copy.lag.ms":                      {value: "1"},
-	"remote.copy.lag.bytes":                   {value: "1"},
-	"remote.log.copy.disable":                 {value: "true"},
-	"remote.log.delete.on.disable":            {value: "true"},
-	"remote.storage.enable":                   {value: "true"},
+	"errors.deadletterqueue.group.enable": {
+		shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic",
+	},
+	"preallocate":                  {value: "true"},
+	"local.retention.ms":           {value: "-2"},
+	"local.retention.bytes":        {value: "-2"},
+	"remote.copy.lag.ms":           {value: "1"},
+	"remote.copy.lag.bytes":        {value: "1"},
+	"remote.log.copy.disable":      {value: "true"},
+	"remote.log.delete.on.disable": {value: "true"},
+	"remote.storage.enable":        {value: "true"},
 }
 
 // bound checks that changing a timestamp limit takes effect.
@@ -375,7 +408,9 @@ func TestEveryTopicConfigIsObeyedWhileTheTopicIsInUse(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				x := &inUse{T: t, mem: vfs.NewMem()}
-				f := startSeeded(t, x.mem, 1, map[string]string{"log.retention.check.interval.ms": "1000", "connections.max.idle.ms": "86400000"})
+				f := startSeeded(t, x.mem, 1, map[string]string{
+					"log.retention.check.interval.ms": "1000", "connections.max.idle.ms": "86400000",
+				})
 				defer f.stop()
 				x.c = f.dial()
 				defer x.c.c.Close()
@@ -427,7 +462,9 @@ func (x *inUse) without(p *config.Property, value string) {
 func TestAChangedCleanerBackoffAppliesImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &inUse{T: t, mem: vfs.NewMem()}
-		f := startSeeded(t, x.mem, 1, map[string]string{"log.cleaner.backoff.ms": "86400000", "connections.max.idle.ms": "86400000"})
+		f := startSeeded(t, x.mem, 1, map[string]string{
+			"log.cleaner.backoff.ms": "86400000", "connections.max.idle.ms": "86400000",
+		})
 		defer f.stop()
 		x.c = f.dial()
 		defer x.c.c.Close()

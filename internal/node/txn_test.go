@@ -148,7 +148,10 @@ func TestATransactionOverTopicsAndOffsets(t *testing.T) {
 	if _, got := c.committed("t", 0); !slices.Equal(got, []string{"t0", "t1"}) {
 		t.Errorf("committed: %q", got)
 	}
-	await(t, "the transaction's offset", func() bool { o, code := c.groupOffset("g", "t", true); return o == 5 && code == 0 })
+	await(t, "the transaction's offset", func() bool {
+		o, code := c.groupOffset("g", "t", true)
+		return o == 5 && code == 0
+	})
 	if x.by.ID != was.ID || x.by.Epoch != was.Epoch+1 {
 		t.Errorf("after %+v comes %+v", was, x.by)
 	}
@@ -280,7 +283,10 @@ func TestATransactionGoesOnAfterAStop(t *testing.T) {
 	want(x.end(true), "the commit")
 	restart()
 	c.settled("t") // with one or two markers: one may have been written before the restart
-	await(t, "its offset", func() bool { o, code := c.groupOffset("g", "t", true); return o == 7 && code == 0 })
+	await(t, "its offset", func() bool {
+		o, code := c.groupOffset("g", "t", true)
+		return o == 7 && code == 0
+	})
 	want(x.send("t", "3"), "the next transaction")
 	restart()
 	want(x.end(false), "its abort")

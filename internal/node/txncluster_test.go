@@ -31,7 +31,9 @@ func TestTransactionsOverTwoBrokers(t *testing.T) {
 	client := func(opts ...kgo.Opt) []kgo.Opt {
 		return append([]kgo.Opt{
 			kgo.SeedBrokers("b1:9092"),
-			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "client", addr) }),
+			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+				return f.net.Dial(ctx, "client", addr)
+			}),
 			kgo.MetadataMinAge(50 * time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -46,9 +48,14 @@ func TestTransactionsOverTwoBrokers(t *testing.T) {
 	fillTopic(t, producer, "in", 4, 0, records)
 	producer.Close()
 
-	s, err := kgo.NewGroupTransactSession(client(kgo.TransactionalID("tx"), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("in"),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.FetchMaxWait(100*time.Millisecond))...)
+	s, err := kgo.NewGroupTransactSession(client(
+		kgo.TransactionalID("tx"),
+		kgo.ConsumerGroup("g"),
+		kgo.ConsumeTopics("in"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchMaxWait(100*time.Millisecond),
+	)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,8 +94,14 @@ func TestTransactionsOverTwoBrokers(t *testing.T) {
 	}
 	s.Close()
 
-	reader, err := kgo.NewClient(client(kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+	reader, err := kgo.NewClient(
+		client(
+			kgo.ConsumeTopics("out"),
+			kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxWait(100*time.Millisecond),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		)...,
+	)
 	if err != nil {
 		t.Fatal(err)
 	}

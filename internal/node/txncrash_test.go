@@ -66,7 +66,9 @@ func TestPowerFailuresInTransactions(t *testing.T) {
 				return
 			}
 			reported := txnLedger{slices.Clone(reported.committed), reported.sent}
-			points = append(points, txnPoint{strings.ReplaceAll(fmt.Sprint(op.Kind, " ", op.Path), "/", "|"), mem.CrashClone(rng), reported})
+			points = append(points, txnPoint{
+				strings.ReplaceAll(fmt.Sprint(op.Kind, " ", op.Path), "/", "|"), mem.CrashClone(rng), reported,
+			})
 		})
 		for n := range 40 {
 			playTxn(t, x, n, n%5 == 3, func(f func(*txnLedger)) {
@@ -80,7 +82,9 @@ func TestPowerFailuresInTransactions(t *testing.T) {
 		f.stop()
 		points = append(points, txnPoint{"after the stop", mem, reported})
 		for i, p := range points {
-			if !t.Run(fmt.Sprintf("seed %d point %d before %s", seed, i, p.op), func(t *testing.T) { p.check(t, seed<<32|uint64(i+1)<<8, props) }) {
+			if !t.Run(fmt.Sprintf("seed %d point %d before %s", seed, i, p.op), func(t *testing.T) {
+				p.check(t, seed<<32|uint64(i+1)<<8, props)
+			}) {
 				return
 			}
 		}
@@ -148,7 +152,10 @@ func (p txnPoint) check(t *testing.T, seed uint64, props map[string]string) {
 	if len(got) > 0 {
 		last = int64(got[len(got)-1])
 	}
-	await(t, "a stable offset of the group", func() bool { _, code := c.groupOffset("g", "t", true); return code == 0 })
+	await(t, "a stable offset of the group", func() bool {
+		_, code := c.groupOffset("g", "t", true)
+		return code == 0
+	})
 	if offset, _ := c.groupOffset("g", "t", true); offset != last {
 		t.Errorf("the group is at %d, the last transaction was %d", offset, last)
 	}

@@ -88,7 +88,8 @@ func TestADynamicQuorumDetectsAnUnresponsiveNode(t *testing.T) {
 		for i := range 3 {
 			props := map[string]string{
 				"process.roles": "broker,controller", "node.id": fmt.Sprint(i + 1),
-				"listeners":                           fmt.Sprintf("PLAINTEXT://n%d:9092,CONTROLLER://n%d:9093", i+1, i+1),
+				"listeners": fmt.Sprintf("PLAINTEXT://n%d:9092,CONTROLLER://n%d:9093",
+					i+1, i+1),
 				"controller.quorum.bootstrap.servers": "n1:9093", "controller.quorum.auto.join.enable": "true",
 				"offsets.topic.replication.factor": "1",
 			}
@@ -144,7 +145,11 @@ func (f *fleet) controllers() map[string]string {
 	for i := range 3 {
 		starting.Go(func() { // forming a new quorum needs all voters
 			host := fmt.Sprint("c", i+1)
-			props := map[string]string{"process.roles": "controller", "node.id": fmt.Sprint(101 + i), "listeners": "CONTROLLER://" + host + ":9093"}
+			props := map[string]string{
+				"process.roles": "controller",
+				"node.id":       fmt.Sprint(101 + i),
+				"listeners":     "CONTROLLER://" + host + ":9093",
+			}
 			maps.Copy(props, quorum)
 			n, err := f.try(host, vfs.NewMem(), props)
 			if err != nil {
@@ -167,7 +172,9 @@ func TestBrokersOutliveASilentController(t *testing.T) {
 		var two *node.Node
 		for id := 1; id <= 2; id++ {
 			host := fmt.Sprint("b", id)
-			props := map[string]string{"process.roles": "broker", "node.id": fmt.Sprint(id), "listeners": "PLAINTEXT://" + host + ":9092"}
+			props := map[string]string{
+				"process.roles": "broker", "node.id": fmt.Sprint(id), "listeners": "PLAINTEXT://" + host + ":9092",
+			}
 			maps.Copy(props, quorum)
 			two = f.open(host, vfs.NewMem(), props)
 		}

@@ -19,7 +19,9 @@ func (m *host) quorumOf() (p *kmsg.DescribeQuorumResponseTopicPartition) {
 	m.c.t.Helper()
 	m.c.eventually("a voter that leads", func() bool {
 		p = m.describedQuorum()
-		return slices.ContainsFunc(p.CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return v.ReplicaID == p.LeaderID })
+		return slices.ContainsFunc(p.CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+			return v.ReplicaID == p.LeaderID
+		})
 	})
 	return p
 }
@@ -76,11 +78,15 @@ func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
 		m.disk = vfs.NewMem()
 		c.start(m)
 		c.eventually("the voter with the lost disk to leave the quorum", func() bool {
-			return !slices.ContainsFunc(m.quorumOf().CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
-				return v.ReplicaID == int32(m.id) && slices.ContainsFunc(old, func(o kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
-					return o.ReplicaDirectoryID == v.ReplicaDirectoryID
-				})
-			})
+			return !slices.ContainsFunc(
+				m.quorumOf().CurrentVoters,
+				func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+					return v.ReplicaID == int32(m.id) &&
+						slices.ContainsFunc(old, func(o kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+							return o.ReplicaDirectoryID == v.ReplicaDirectoryID
+						})
+				},
+			)
 		})
 		c.voterIs(m, "[1 2 3]", "[]")
 		now := m.quorumOf().CurrentVoters
@@ -120,9 +126,21 @@ func TestAControllerWithADuplicateNodeIDIsRejected(t *testing.T) {
 // voter automatically with controller.quorum.auto.join.enable, or through AddRaftVoter.
 func TestControllersJoinADynamicQuorum(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 0, map[string]string{"controller.quorum.bootstrap.servers": "n1:9093,n2:9093,n3:9093", "offsets.topic.replication.factor": "1"})
-	first := &host{c: c, id: 1, disk: vfs.NewMem(), props: map[string]string{"controller.quorum.bootstrap.servers": "n1:9093"}}
-	auto := &host{c: c, id: 2, disk: vfs.NewMem(), props: map[string]string{"controller.quorum.auto.join.enable": "true"}}
+	c := newCluster(t, 0, map[string]string{
+		"controller.quorum.bootstrap.servers": "n1:9093,n2:9093,n3:9093", "offsets.topic.replication.factor": "1",
+	})
+	first := &host{
+		c:     c,
+		id:    1,
+		disk:  vfs.NewMem(),
+		props: map[string]string{"controller.quorum.bootstrap.servers": "n1:9093"},
+	}
+	auto := &host{
+		c:     c,
+		id:    2,
+		disk:  vfs.NewMem(),
+		props: map[string]string{"controller.quorum.auto.join.enable": "true"},
+	}
 	asked := &host{c: c, id: 3, disk: vfs.NewMem()}
 	c.nodes = []*host{first, auto, asked}
 	c.start(first)

@@ -102,7 +102,8 @@ func TestSlowReadersOfManyPartitionsHoldLittleMemory(t *testing.T) {
 	}
 	for _, p := range resp.Topics[0].Partitions {
 		if !bytes.Contains(p.RecordBatches, []byte(wideValue(p.Partition, size))) {
-			t.Fatalf("partition %d: its record is not among %d bytes, error %d", p.Partition, len(p.RecordBatches), p.ErrorCode)
+			t.Fatalf("partition %d: its record is not among %d bytes, error %d",
+				p.Partition, len(p.RecordBatches), p.ErrorCode)
 		}
 	}
 }

@@ -207,8 +207,12 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 	leak.Check(t)
 	f := &fleet{t: t, net: memnet.New()}
 	props := map[string]string{
-		"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "8", "offsets.topic.replication.factor": "1",
-		"transaction.state.log.num.partitions": "8", "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
+		"group.initial.rebalance.delay.ms":         "0",
+		"offsets.topic.num.partitions":             "8",
+		"offsets.topic.replication.factor":         "1",
+		"transaction.state.log.num.partitions":     "8",
+		"transaction.state.log.replication.factor": "1",
+		"transaction.state.log.min.isr":            "1",
 	}
 	f.controller(vfs.NewMem(), props)
 	f.broker(1, vfs.NewMem(), props)
@@ -240,7 +244,9 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 		groups.Groups = []string{group}
 		txns.TransactionalIDs = []string{id}
 		return do[*kmsg.DescribeGroupsResponse](c[2], groups, 5).Groups[0].ErrorCode != kerr.NotCoordinator.Code &&
-			do[*kmsg.DescribeTransactionsResponse](c[2], txns, 0).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
+			do[*kmsg.DescribeTransactionsResponse](
+				c[2], txns, 0,
+			).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
 	})
 	const wrong = 16
 	for _, one := range coordinated {
@@ -267,7 +273,9 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 			t.Errorf("broker %d lists %v", broker, groups)
 		}
 		txns := c[broker].listTransactions(kmsg.NewPtrListTransactionsRequest())
-		if slices.ContainsFunc(txns, func(x kmsg.ListTransactionsResponseTransactionState) bool { return x.TransactionalID == id }) != want {
+		if slices.ContainsFunc(txns, func(x kmsg.ListTransactionsResponseTransactionState) bool {
+			return x.TransactionalID == id
+		}) != want {
 			t.Errorf("broker %d lists %v", broker, txns)
 		}
 	}

@@ -67,7 +67,14 @@ func SVG(charts ...Chart) []byte {
 // picture returns an SVG document of the given height, with the content that draw writes.
 func picture(height int, draw func(*bytes.Buffer)) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n", width, height, width, height)
+	fmt.Fprintf(
+		&b,
+		`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n",
+		width,
+		height,
+		width,
+		height,
+	)
 	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#ffffff"/>`+"\n", width, height)
 	draw(&b)
 	b.WriteString("</svg>\n")
@@ -98,7 +105,8 @@ func (c *Chart) draw(b *bytes.Buffer) {
 		b.WriteString("\"/>\n")
 		const each = 150
 		at := left + 100 + i*each
-		fmt.Fprintf(b, `<line x1="%d" y1="%d" x2="%d" y2="%d" stroke="%s" stroke-width="2"/>`+"\n", at, top-12, at+18, top-12, color)
+		fmt.Fprintf(b, `<line x1="%d" y1="%d" x2="%d" y2="%d" stroke="%s" stroke-width="2"/>`+"\n",
+			at, top-12, at+18, top-12, color)
 		text(b, float64(at+24), top-8, "", l.Name)
 	}
 }

@@ -33,8 +33,21 @@ func texts(t interface{ Fatalf(string, ...any) }, svg []byte) (all []string) {
 
 func TestChartLabels(t *testing.T) {
 	got := strings.Join(texts(t, plot.SVG(
-		plot.Chart{Title: "a < b & c", X: "seconds", Y: "MB/s", Lines: []plot.Line{{"one", []float64{0, 1, 2}, []float64{0, 30, 17}}, {"two", []float64{0, 2}, []float64{5, 5}}}},
-		plot.Chart{Title: "latency", Y: "ms", LogY: true, Ticks: []plot.Tick{{1, "p90"}}, Lines: []plot.Line{{"one", []float64{0, 1}, []float64{0.3, 45}}}},
+		plot.Chart{
+			Title: "a < b & c",
+			X:     "seconds",
+			Y:     "MB/s",
+			Lines: []plot.Line{
+				{"one", []float64{0, 1, 2}, []float64{0, 30, 17}}, {"two", []float64{0, 2}, []float64{5, 5}},
+			},
+		},
+		plot.Chart{
+			Title: "latency",
+			Y:     "ms",
+			LogY:  true,
+			Ticks: []plot.Tick{{1, "p90"}},
+			Lines: []plot.Line{{"one", []float64{0, 1}, []float64{0.3, 45}}},
+		},
 	)), "|")
 	want := "a < b & c|seconds|MB/s|0|5|10|15|20|25|30|0|0.5|1|1.5|2|one|two|latency|ms|0.1|1|10|100|p90|one"
 	if got != want {

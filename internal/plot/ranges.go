@@ -33,14 +33,16 @@ func Ranges(title string, all ...Range) []byte {
 				if at == 1 {
 					color = "#555555"
 				}
-				fmt.Fprintf(b, `<line x1="%.1f" y1="%d" x2="%.1f" y2="%d" stroke="%s"/>`+"\n", place, top-8, place, end, color)
+				fmt.Fprintf(b, `<line x1="%.1f" y1="%d" x2="%.1f" y2="%d" stroke="%s"/>`+"\n",
+					place, top-8, place, end, color)
 				text(b, place, float64(end+16), `text-anchor="middle"`, tick(at).Name)
 			}
 		}
 		for i, r := range all {
 			y := top + row*i + row/2
 			text(b, from-10, float64(y+4), `text-anchor="end"`, r.Name)
-			fmt.Fprintf(b, `<line x1="%.1f" y1="%d" x2="%.1f" y2="%d" stroke="%s" stroke-width="2"/>`+"\n", x.place(r.Low), y, x.place(r.High), y, colors[0])
+			fmt.Fprintf(b, `<line x1="%.1f" y1="%d" x2="%.1f" y2="%d" stroke="%s" stroke-width="2"/>`+"\n",
+				x.place(r.Low), y, x.place(r.High), y, colors[0])
 			fmt.Fprintf(b, `<circle cx="%.1f" cy="%d" r="4" fill="%s"/>`+"\n", x.place(r.Mid), y, colors[0])
 		}
 	})

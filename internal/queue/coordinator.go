@@ -19,7 +19,10 @@ import (
 )
 
 func unavailable(why error) *share.Response {
-	return &share.Response{Err: kerr.CoordinatorNotAvailable, Message: "the share coordinator is not available: " + why.Error()}
+	return &share.Response{
+		Err:     kerr.CoordinatorNotAvailable,
+		Message: "the share coordinator is not available: " + why.Error(),
+	}
 }
 
 // send sends a request to its share coordinator once. done may be called from any goroutine,
@@ -31,7 +34,10 @@ func (s *Service) send(req *share.Request, done func(*share.Response)) {
 		done(unavailable(broker.ErrNoCoordinator))
 		return
 	}
-	tp := model.TopicPartition{Topic: t.Name, Partition: broker.CoordinatorPartition(req.Of.String(), t.NumPartitions())}
+	tp := model.TopicPartition{
+		Topic:     t.Name,
+		Partition: broker.CoordinatorPartition(req.Of.String(), t.NumPartitions()),
+	}
 	got := func(resp kmsg.Response, err error) {
 		if err != nil {
 			done(unavailable(fmt.Errorf("%s: %w", tp, err)))
@@ -71,7 +77,8 @@ const quietFailures = 30
 func (s *Service) noteRetry(req *share.Request, r *share.Response, failures int) {
 	if failures >= quietFailures {
 		s.stateLog.Do(func() {
-			s.cfg.Log.Warn("share coordinator request failed; retrying", "share_partition", req.Of.String(), "error", failure(r))
+			s.cfg.Log.Warn("share coordinator request failed; retrying",
+				"share_partition", req.Of.String(), "error", failure(r))
 		})
 	}
 }
@@ -158,7 +165,8 @@ func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegr
 	if err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: model.ShareStateTopic}); err != nil {
 		s.stateLog.Do(func() {
 			s.cfg.Log.Warn("share coordinator not available: cannot create its internal topic; "+
-				"share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", model.ShareStateTopic, "error", err)
+				"share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", model.ShareStateTopic,
+				"error", err)
 		})
 		for range t.Requests {
 			result.Results = append(result.Results, unavailable(err))
@@ -191,7 +199,13 @@ func (s *Service) Partitions(ctx context.Context, id string) ([]model.TopicParti
 	}
 	got := make(chan outcome, 1)
 	shard, err := s.cfg.Broker.Coordinator(model.OffsetsTopic, id)
-	broker.Decide(shard, err, &sharegroup.PartitionsRequest{Group: id}, coord.Client{}, func(r kmsg.Response, err error) { got <- outcome{r, err} })
+	broker.Decide(
+		shard,
+		err,
+		&sharegroup.PartitionsRequest{Group: id},
+		coord.Client{},
+		func(r kmsg.Response, err error) { got <- outcome{r, err} },
+	)
 	select {
 	case <-ctx.Done():
 		return nil, coord.ErrFailed
@@ -224,7 +238,10 @@ func (s *Service) starts(ctx context.Context, id string, list []model.TopicParti
 	for i, tp := range list {
 		out[i] = Position{TopicPartition: tp, Start: model.NoOffset, Lag: -1}
 		if t, ok := img.Topic(tp.Topic); ok && used && tp.Partition >= 0 && int(tp.Partition) < t.NumPartitions() {
-			reqs = append(reqs, &share.Request{Op: share.Summarize, Of: share.Key{Group: id, Topic: t.ID, Partition: tp.Partition}})
+			reqs = append(reqs, &share.Request{
+				Op: share.Summarize,
+				Of: share.Key{Group: id, Topic: t.ID, Partition: tp.Partition},
+			})
 			asked = append(asked, &out[i])
 		}
 	}
@@ -277,7 +294,10 @@ func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
 		}
 		for _, p := range positions {
 			if p.Start >= 0 && !unknown[p.Topic] {
-				g.Committed = append(g.Committed, group.Committed{TopicPartition: p.TopicPartition, Offset: p.Start + model.Offset(max(0, p.complete))})
+				g.Committed = append(g.Committed, group.Committed{
+					TopicPartition: p.TopicPartition,
+					Offset:         p.Start + model.Offset(max(0, p.complete)),
+				})
 			}
 		}
 	}

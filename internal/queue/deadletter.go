@@ -49,12 +49,20 @@ func (p *partition) writeDeadLetters() {
 			p.s.counts.letters.Add(total(done))
 		case errors.Is(err, errUndeliverable):
 			p.s.counts.droppedLetters.Add(total(done))
-			p.s.cfg.Log.Error("share group archived records without dead letters", "group", p.key.Group, "partition", p.local.Name().String(),
-				"first_offset", done[0].First, "last_offset", done[len(done)-1].Last, "records", total(done), "error", err)
+			p.s.cfg.Log.Error(
+				"share group archived records without dead letters",
+				"group", p.key.Group,
+				"partition", p.local.Name().String(),
+				"first_offset", done[0].First,
+				"last_offset", done[len(done)-1].Last,
+				"records", total(done),
+				"error", err,
+			)
 		default:
 			if failures >= quietFailures {
 				p.s.letterLog.Do(func() {
-					p.s.cfg.Log.Warn("cannot write to the dead-letter topic; retrying", "group", p.key.Group, "partition", p.local.Name().String(), "error", err)
+					p.s.cfg.Log.Warn("cannot write to the dead-letter topic; retrying",
+						"group", p.key.Group, "partition", p.local.Name().String(), "error", err)
 				})
 			}
 			if !pause(p.s.ctx, backoff(failures)) {
@@ -92,8 +100,10 @@ func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.D
 	}
 	err = p.s.produce(ctx, topic, p.key.Partition%int32(topic.NumPartitions()), b)
 	var k *kerr.Error
-	if errors.As(err, &k) && (!k.Retriable || k == kerr.CorruptMessage) && k != kerr.UnknownServerError || errors.Is(err, broker.ErrTooLarge) ||
-		errors.Is(err, batch.ErrInvalid) || errors.Is(err, batch.ErrTimestamp) || errors.Is(err, batch.ErrTooLarge) || errors.Is(err, storage.ErrTooLarge) {
+	if errors.As(err, &k) && (!k.Retriable || k == kerr.CorruptMessage) && k != kerr.UnknownServerError ||
+		errors.Is(err, broker.ErrTooLarge) ||
+		errors.Is(err, batch.ErrInvalid) || errors.Is(err, batch.ErrTimestamp) || errors.Is(err, batch.ErrTooLarge) ||
+		errors.Is(err, storage.ErrTooLarge) {
 		err = fmt.Errorf("%w: %s rejected the records: %w", errUndeliverable, topic.Name, err)
 	}
 	return done, err
@@ -108,15 +118,23 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 		return nil, 0, fmt.Errorf("%w: the group no longer has one", errUndeliverable)
 	}
 	if !strings.HasPrefix(name, prefix) {
-		return nil, 0, fmt.Errorf("%w: the name %s does not start with %q (%s)", errUndeliverable, name, prefix, config.ErrorsDeadletterqueueTopicNamePrefix)
+		return nil, 0, fmt.Errorf("%w: the name %s does not start with %q (%s)",
+			errUndeliverable, name, prefix, config.ErrorsDeadletterqueueTopicNamePrefix)
 	}
 	if _, ok := b.Image().Topic(name); !ok {
 		if !b.Settings().Bool(config.ErrorsDeadletterqueueAutoCreateTopicsEnable) {
-			return nil, 0, fmt.Errorf("%w: %s does not exist; create it, or set %s=true", errUndeliverable, name, config.ErrorsDeadletterqueueAutoCreateTopicsEnable)
+			return nil, 0, fmt.Errorf("%w: %s does not exist; create it, or set %s=true",
+				errUndeliverable, name, config.ErrorsDeadletterqueueAutoCreateTopicsEnable)
 		}
-		err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1, Configs: []kmsg.CreateTopicsRequestTopicConfig{
-			{Name: "errors.deadletterqueue.group.enable", Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")},
-		}})
+		err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{
+			Topic:             name,
+			NumPartitions:     -1,
+			ReplicationFactor: -1,
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "errors.deadletterqueue.group.enable", Value: new("true")},
+				{Name: "message.timestamp.type", Value: new("CreateTime")},
+			},
+		})
 		if errors.Is(err, kerr.InvalidTopicException) {
 			err = fmt.Errorf("%w: creating %s: %w", errUndeliverable, name, err)
 		}
@@ -138,7 +156,9 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 
 // buildDeadLetters returns a batch for a leading part of letters, and that part. A record whose
 // original is missing or does not fit within limit gets a dead letter without key and value.
-func (p *partition) buildDeadLetters(letters []delivery.DeadLetter, copies bool, limit int) (_ batch.Batch, done []delivery.DeadLetter, err error) {
+func (p *partition) buildDeadLetters(
+	letters []delivery.DeadLetter, copies bool, limit int,
+) (_ batch.Batch, done []delivery.DeadLetter, err error) {
 	var originals map[model.Offset]batch.Record
 	end := letters[len(letters)-1].Last + 1
 	if copies {
@@ -198,7 +218,9 @@ func (p *partition) headers(l delivery.DeadLetter, at model.Offset) []batch.Head
 
 // originals reads the keys and values of the first of letters, except those larger than limit. The
 // result covers the offsets below end, which is above the first.
-func (p *partition) originals(letters []delivery.DeadLetter, limit int) (found map[model.Offset]batch.Record, end model.Offset, _ error) {
+func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
+	found map[model.Offset]batch.Record, end model.Offset, _ error,
+) {
 	from := letters[0].First
 	through := letters[len(letters)-1].Last
 	if err := p.leads(); err != nil {
@@ -211,7 +233,13 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (found m
 	if from >= high && !p.local.Settled() {
 		return nil, 0, errUnsettled
 	}
-	chunk, batches, err := p.local.ReadBatches(storage.BatchRead{From: min(from, high), Through: through, Limit: high, MaxBytes: letterBytes, MinOne: true})
+	chunk, batches, err := p.local.ReadBatches(storage.BatchRead{
+		From:     min(from, high),
+		Through:  through,
+		Limit:    high,
+		MaxBytes: letterBytes,
+		MinOne:   true,
+	})
 	if err != nil || len(batches) == 0 {
 		return nil, through + 1, err
 	}
@@ -267,9 +295,14 @@ func (s *Service) produce(ctx context.Context, t *image.Topic, index int32, reco
 		w.Acks = broker.AcksAll
 		local.Partition(index).Write(w, records, time.Now().UnixMilli())
 	default:
-		req := &kmsg.ProduceRequest{Version: 12, Acks: broker.AcksAll, TimeoutMillis: int32(s.writeTimeout().Milliseconds()), Topics: []kmsg.ProduceRequestTopic{{
-			Topic: t.Name, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: index, Records: records}},
-		}}}
+		req := &kmsg.ProduceRequest{
+			Version:       12,
+			Acks:          broker.AcksAll,
+			TimeoutMillis: int32(s.writeTimeout().Milliseconds()),
+			Topics: []kmsg.ProduceRequestTopic{{
+				Topic: t.Name, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: index, Records: records}},
+			}},
+		}
 		b.Send(part.Leader, req, func(resp kmsg.Response, err error) {
 			if r, ok := resp.(*kmsg.ProduceResponse); ok && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {
 				got <- kerr.ErrorForCode(r.Topics[0].Partitions[0].ErrorCode)

@@ -239,7 +239,10 @@ func (x *Exchange) awaitWrites(ctx context.Context, results []Result) {
 			durable, err := r.p.awaitWrite(x.wake, r.write)
 			if !durable && err == nil && late {
 				r.p.stopWaiting(x.wake)
-				err = &Error{Code: kerr.CoordinatorNotAvailable, Message: "The share coordinator did not store the acknowledgement in time. The records may be delivered again."}
+				err = &Error{
+					Code:    kerr.CoordinatorNotAvailable,
+					Message: "The share coordinator did not store the acknowledgement in time. The records may be delivered again.",
+				}
 			}
 			if durable || err != nil {
 				r.AckErr = err

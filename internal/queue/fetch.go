@@ -170,7 +170,9 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	rules := x.settings.rules
 	p.mu.Lock()
 	if !x.session.over() && p.alive() {
-		r.Acquired = p.state.Acquire(delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now)
+		r.Acquired = p.state.Acquire(
+			delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now,
+		)
 		p.armLocked(now.Add(rules.Lock))
 	}
 	p.commitLocked()

@@ -168,7 +168,9 @@ func (p *partition) failBy(r *share.Response) {
 }
 
 func (p *partition) read() *share.Response {
-	return p.s.call(p.s.ctx, &share.Request{Op: share.Read, Of: p.key, State: share.State{LeaderEpoch: p.epoch}}, p.alive)
+	return p.s.call(
+		p.s.ctx, &share.Request{Op: share.Read, Of: p.key, State: share.State{LeaderEpoch: p.epoch}}, p.alive,
+	)
 }
 
 // load reads the state from the share coordinator, which fences earlier leaders.

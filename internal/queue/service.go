@@ -128,7 +128,10 @@ func (s *Service) settings(img *image.Image, group string) *settings {
 	g := s.cfg.Broker.Settings().Group(img.Config(image.ConfigResource{Type: image.GroupConfig, Name: group}))
 	const deadLettersFrom = 2 // the share.version of KIP-1191
 	return &settings{Group: g, rules: delivery.Rules{
-		Lock: g.Share.RecordLock, Limit: g.Share.DeliveryLimit, Window: g.Share.PartitionMaxRecords, Renew: g.Share.RenewAcknowledge,
+		Lock:        g.Share.RecordLock,
+		Limit:       g.Share.DeliveryLimit,
+		Window:      g.Share.PartitionMaxRecords,
+		Renew:       g.Share.RenewAcknowledge,
 		DeadLetters: g.DeadLetterTopic != "" && img.Feature(feature.ShareVersion) >= deadLettersFrom,
 	}}
 }

@@ -62,7 +62,10 @@ func (n *session) over() bool {
 func (s *Service) session(req *Request) (*session, error) {
 	if req.Epoch == OpenEpoch && req.Fetch {
 		if req.hasAcks() {
-			return nil, &Error{Code: kerr.InvalidRequest, Message: "The request that opens a share session cannot have acknowledgements."}
+			return nil, &Error{
+				Code:    kerr.InvalidRequest,
+				Message: "The request that opens a share session cannot have acknowledgements.",
+			}
 		}
 		return s.open(req)
 	}
@@ -91,7 +94,12 @@ func (s *Service) session(req *Request) (*session, error) {
 // open returns a new, locked session. It takes over the records that the member holds in an earlier
 // one.
 func (s *Service) open(req *Request) (*session, error) {
-	n := &session{sessionKey: sessionKey{req.Group, req.Member}, ended: make(chan struct{}), epoch: 1, byID: map[model.TopicIDPartition]*entry{}}
+	n := &session{
+		sessionKey: sessionKey{req.Group, req.Member},
+		ended:      make(chan struct{}),
+		epoch:      1,
+		byID:       map[model.TopicIDPartition]*entry{},
+	}
 	n.mu.Lock()
 	s.mu.Lock()
 	old := s.sessions[n.sessionKey]
@@ -197,7 +205,10 @@ func (s *Service) update(n *session, req *Request) error {
 	defer s.mu.Unlock()
 	s.entries += int64(len(n.entries) - before)
 	if len(n.entries) > before && s.entries*entryBytes > s.cfg.SessionBytes {
-		return &Error{Code: kerr.ShareSessionLimitReached, Message: "The share sessions of this broker have too many partitions for its memory."}
+		return &Error{
+			Code:    kerr.ShareSessionLimitReached,
+			Message: "The share sessions of this broker have too many partitions for its memory.",
+		}
 	}
 	return nil
 }

@@ -64,7 +64,11 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 		return nil
 	}
 	if st.blank {
-		return fmt.Errorf("%w: a controller that joins an existing quorum needs an empty metadata.log.dir, but this one has a log up to offset %d", ErrUnsupported, f.end)
+		return fmt.Errorf(
+			"%w: a controller that joins an existing quorum needs an empty metadata.log.dir, but this one has a log up to offset %d",
+			ErrUnsupported,
+			f.end,
+		)
 	}
 	log := q.meta.log
 	if f.img.InTransaction() {
@@ -82,11 +86,20 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 	// Start above every index of an earlier Raft log, so that its entries cannot be mistaken for
 	// entries after the snapshot.
 	at := position{index: max(uint64(q.rlog.log.EndOffset()), st.commit, st.at.index) + 1, term: uint64(f.epoch)}
-	next := state{term: term, commit: at.index, trim: at, snapshot: id, at: at, members: members{voters: voters}, kraft: f.kraft}
+	next := state{
+		term:     term,
+		commit:   at.index,
+		trim:     at,
+		snapshot: id,
+		at:       at,
+		members:  members{voters: voters},
+		kraft:    f.kraft,
+	}
 	if err := q.writer.file.write(&next, true); err != nil {
 		return err
 	}
-	cfg.Log.Warn("took over the metadata log from Apache Kafka", "dir", q.dir, "offset", int64(f.end), "epoch", int32(f.epoch), "again", found)
+	cfg.Log.Warn("took over the metadata log from Apache Kafka",
+		"dir", q.dir, "offset", int64(f.end), "epoch", int32(f.epoch), "again", found)
 	*st = next
 	return nil
 }
@@ -97,7 +110,12 @@ func (q *Quorum) snapshotKafkaLog(f *kafkaLog, id SnapshotID, voters []Voter) er
 		return err // readKafkaLog has already validated an existing snapshot
 	}
 	_, err := writeSnapshot(q.cfg.FS, q.dir, q.cfg.Codecs, &snapshotJob{
-		id: id, img: f.img, members: members{voters: voters}, kraft: f.kraft, last: f.last, now: q.cfg.Now().UnixMilli(),
+		id:      id,
+		img:     f.img,
+		members: members{voters: voters},
+		kraft:   f.kraft,
+		last:    f.last,
+		now:     q.cfg.Now().UnixMilli(),
 	})
 	return err
 }

@@ -89,7 +89,12 @@ func (k *kafka) topic(name string, id byte) {
 	k.t.Helper()
 	uuid := model.UUID{0: 0xee, 15: id}
 	k.add(&record.TopicRecord{Name: name, TopicID: uuid}, &record.PartitionRecord{
-		TopicID: uuid, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, LeaderRecoveryState: 0, Directories: []model.UUID{{0: 0xdd, 15: 1}},
+		TopicID:             uuid,
+		Replicas:            []int32{1},
+		ISR:                 []int32{1},
+		Leader:              1,
+		LeaderRecoveryState: 0,
+		Directories:         []model.UUID{{0: 0xdd, 15: 1}},
 	})
 }
 
@@ -98,11 +103,20 @@ func (k *kafka) save() {
 	k.t.Helper()
 	name := filepath.Join(metaDir, fmt.Sprintf("%020d.log", int64(k.at)))
 	data := append(slices.Clone(k.old), k.w.out...)
-	state := fmt.Sprintf(`{"leaderId":1,"leaderEpoch":%d,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`, k.w.epoch)
+	state := fmt.Sprintf(
+		`{"leaderId":1,"leaderEpoch":%d,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
+		k.w.epoch,
+	)
 	if k.kraft == 0 {
-		state = fmt.Sprintf(`{"clusterId":"","leaderId":1,"leaderEpoch":%d,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`, k.w.epoch)
+		state = fmt.Sprintf(
+			`{"clusterId":"","leaderId":1,"leaderEpoch":%d,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`,
+			k.w.epoch,
+		)
 	}
-	err := errors.Join(vfs.WriteFileSync(k.fs, name, data, 0o644), vfs.WriteFileSync(k.fs, filepath.Join(metaDir, kafkaStateName), []byte(state), 0o644))
+	err := errors.Join(
+		vfs.WriteFileSync(k.fs, name, data, 0o644),
+		vfs.WriteFileSync(k.fs, filepath.Join(metaDir, kafkaStateName), []byte(state), 0o644),
+	)
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -114,7 +128,12 @@ func (k *kafka) snapshot() {
 	k.save()
 	f, err := readKafkaLog(k.fs, metaDir, testCodecs)
 	if err == nil {
-		_, err = writeSnapshot(k.fs, metaDir, testCodecs, &snapshotJob{id: SnapshotID{f.end, f.epoch}, img: f.img, members: members{voters: k.nodes}, kraft: k.kraft})
+		_, err = writeSnapshot(k.fs, metaDir, testCodecs, &snapshotJob{
+			id:      SnapshotID{f.end, f.epoch},
+			img:     f.img,
+			members: members{voters: k.nodes},
+			kraft:   k.kraft,
+		})
 	}
 	if err != nil {
 		k.t.Fatal(err)
@@ -153,9 +172,20 @@ func TestTakesOverWhatKafkaLeft(t *testing.T) {
 			k.snapshot()
 			k.topic("b", 2)
 		},
-		"snapshot at the end":     func(k *kafka) { k.topic("a", 1); k.snapshot() },
-		"open transaction":        func(k *kafka) { k.topic("a", 1); k.add(record.NewBeginTransactionRecord()); k.topic("half", 2) },
-		"transaction in snapshot": func(k *kafka) { k.snapshot(); k.add(record.NewBeginTransactionRecord()); k.topic("half", 2) },
+		"snapshot at the end": func(k *kafka) {
+			k.topic("a", 1)
+			k.snapshot()
+		},
+		"open transaction": func(k *kafka) {
+			k.topic("a", 1)
+			k.add(record.NewBeginTransactionRecord())
+			k.topic("half", 2)
+		},
+		"transaction in snapshot": func(k *kafka) {
+			k.snapshot()
+			k.add(record.NewBeginTransactionRecord())
+			k.topic("half", 2)
+		},
 	} {
 		for _, kraft := range []int16{0, 1} {
 			t.Run(fmt.Sprint(name, " kraft ", kraft), func(t *testing.T) {
@@ -172,7 +202,8 @@ func TestTakesOverWhatKafkaLeft(t *testing.T) {
 					t.Errorf("after the take-over\n%swanted is\n%s", contents(img), want)
 				}
 				if img.Epoch() <= led || img.InTransaction() || slices.Contains(topicNames(img), "half") {
-					t.Errorf("epoch %d, Kafka's was %d; in transaction %t; topics %q", img.Epoch(), led, img.InTransaction(), topicNames(img))
+					t.Errorf("epoch %d, Kafka's was %d; in transaction %t; topics %q",
+						img.Epoch(), led, img.InTransaction(), topicNames(img))
 				}
 				do[*kmsg.CreateTopicsResponse](n, createTopics("ours"))
 				n.close()
@@ -332,15 +363,28 @@ func TestUnsupportedKafkaLogIsNotModified(t *testing.T) {
 		want  error
 		says  string
 	}{
-		"three controllers":  {nodes: []Voter{voter(1), voter(2), voter(3)}, want: ErrUnsupported, says: "nodes 1, 2, 3"},
+		"three controllers": {
+			nodes: []Voter{voter(1), voter(2), voter(3)},
+			want:  ErrUnsupported,
+			says:  "nodes 1, 2, 3",
+		},
 		"another controller": {nodes: []Voter{voter(2)}, want: ErrUnsupported, says: "node 2"},
 		"tiered topic": {write: func(k *kafka) {
-			k.add(&record.ConfigRecord{ResourceType: 2, ResourceName: "far", Name: "remote.storage.enable", Value: &tiered})
+			k.add(&record.ConfigRecord{
+				ResourceType: 2,
+				ResourceName: "far",
+				Name:         "remote.storage.enable",
+				Value:        &tiered,
+			})
 		}, want: ErrUnsupported, says: `"far"`},
 		"newer metadata.version": {write: func(k *kafka) {
 			k.add(&record.FeatureLevelRecord{Name: feature.MetadataVersion, FeatureLevel: feature.MetadataLatest + 1})
 		}, want: ErrUnsupported, says: "metadata.version"},
-		"unknown feature": {write: func(k *kafka) { k.add(&record.FeatureLevelRecord{Name: "warp.version", FeatureLevel: 1}) }, want: ErrUnsupported, says: "warp.version"},
+		"unknown feature": {
+			write: func(k *kafka) { k.add(&record.FeatureLevelRecord{Name: "warp.version", FeatureLevel: 1}) },
+			want:  ErrUnsupported,
+			says:  "warp.version",
+		},
 		"unknown record": {write: func(k *kafka) {
 			b := testCodecs.NewBuilder(batch.Plain(k.w.next, k.w.epoch))
 			b.Add(1, nil, []byte{1, 120, 0, 0})
@@ -384,7 +428,8 @@ func TestUnsupportedKafkaLogIsNotModified(t *testing.T) {
 				err := Examine(fs, "/data", testCodecs, voter(1))
 				_, opened := tryStart(t, testConfig(fs, 1, 1))
 				for _, err := range []error{err, opened} {
-					if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+					if err == nil || c.want != nil && !errors.Is(err, c.want) ||
+						!strings.Contains(err.Error(), c.says) {
 						t.Errorf("%v, want %v and %q", err, c.want, c.says)
 					}
 				}
@@ -442,13 +487,22 @@ func TestFormattedDirectoryBootstrapsFromItsRecords(t *testing.T) {
 	recs := []record.Metadata{
 		&record.FeatureLevelRecord{Name: feature.MetadataVersion, FeatureLevel: 25},
 		&record.FeatureLevelRecord{Name: feature.TransactionVersion, FeatureLevel: 1},
-		&record.UserScramCredentialRecord{Name: "admin", Mechanism: 1, Salt: []byte("salt"), StoredKey: []byte("stored"), ServerKey: []byte("server"), Iterations: 4096},
+		&record.UserScramCredentialRecord{
+			Name:       "admin",
+			Mechanism:  1,
+			Salt:       []byte("salt"),
+			StoredKey:  []byte("stored"),
+			ServerKey:  []byte("server"),
+			Iterations: 4096,
+		},
 	}
 	img, err := image.Load(0, 0, slices.Values(recs))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{metaDir + "/00000000000000000000-0000000000.checkpoint", "/data/bootstrap.checkpoint"} {
+	for _, name := range []string{
+		metaDir + "/00000000000000000000-0000000000.checkpoint", "/data/bootstrap.checkpoint",
+	} {
 		fs := vfs.NewMem()
 		if err := fs.MkdirAll(metaDir, 0o755); err != nil {
 			t.Fatal(err)
@@ -488,7 +542,10 @@ func FuzzKafkaLog(f *testing.F) {
 		if err := fs.MkdirAll(metaDir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		err := errors.Join(vfs.WriteFileSync(fs, metaDir+fmt.Sprintf("/%020d.log", 0), log, 0o644), vfs.WriteFileSync(fs, metaDir+"/"+kafkaStateName, state, 0o644))
+		err := errors.Join(
+			vfs.WriteFileSync(fs, metaDir+fmt.Sprintf("/%020d.log", 0), log, 0o644),
+			vfs.WriteFileSync(fs, metaDir+"/"+kafkaStateName, state, 0o644),
+		)
 		if err != nil {
 			t.Fatal(err)
 		}

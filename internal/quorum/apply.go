@@ -114,7 +114,9 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 		}
 		b := batch.Batch(data[at : at+n])
 		if b.BaseOffset() != next || b.LeaderEpoch() != epoch {
-			return fmt.Errorf("BUG: batch at offset %d of epoch %d, expected %d of epoch %d", b.BaseOffset(), b.LeaderEpoch(), next, epoch) // invariant Q5
+			// invariant Q5
+			return fmt.Errorf("BUG: batch at offset %d of epoch %d, expected %d of epoch %d",
+				b.BaseOffset(), b.LeaderEpoch(), next, epoch)
 		}
 		at += n
 		next = b.NextOffset()

@@ -126,7 +126,11 @@ func votersRecord(voters []Voter) controlRecord {
 	for _, voter := range voters {
 		var endpoints []record.VotersRecordEndpoint
 		if voter.Listener != "" { // unknown after an offline recovery; Kafka cannot parse an endpoint without a name
-			endpoints = append(endpoints, record.VotersRecordEndpoint{Name: voter.Listener, Host: voter.Host, Port: voter.Port})
+			endpoints = append(endpoints, record.VotersRecordEndpoint{
+				Name: voter.Listener,
+				Host: voter.Host,
+				Port: voter.Port,
+			})
 		}
 		v.Voters = append(v.Voters, record.VotersRecordVoter{
 			VoterID: int32(voter.ID), VoterDirectoryID: voter.DirectoryID,

@@ -101,7 +101,9 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 	resp := kmsg.NewPtrAddRaftVoterResponse()
 	key := voterKey(req.VoterID, req.VoterDirectoryID)
 	v := Voter{ID: model.NodeID(req.VoterID), DirectoryID: req.VoterDirectoryID}
-	reach := slices.IndexFunc(req.Listeners, func(l kmsg.AddRaftVoterRequestListener) bool { return l.Name == q.self.Listener })
+	reach := slices.IndexFunc(req.Listeners, func(l kmsg.AddRaftVoterRequestListener) bool {
+		return l.Name == q.self.Listener
+	})
 	if reach >= 0 {
 		v.Listener = req.Listeners[reach].Name
 		v.Host = req.Listeners[reach].Host
@@ -119,15 +121,33 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 	case req.VoterID < 0 || req.VoterDirectoryID == model.ZeroUUID:
 		return reject(kerr.InvalidRequest, errorMessage("Add voter request didn't include a valid voter"))
 	case reach < 0:
-		return reject(kerr.InvalidRequest, errorMessage("Add voter request didn't include the endpoint for the default listener %s", q.self.Listener))
+		return reject(
+			kerr.InvalidRequest,
+			errorMessage("Add voter request didn't include the endpoint for the default listener %s", q.self.Listener),
+		)
 	case c.kraft == 0:
-		return reject(kerr.UnsupportedVersion, errorMessage("Cluster doesn't support adding voter because the kraft.version feature is 0"))
+		return reject(
+			kerr.UnsupportedVersion,
+			errorMessage("Cluster doesn't support adding voter because the kraft.version feature is 0"),
+		)
 	case known:
-		return reject(kerr.DuplicateVoter, errorMessage("The voter id for %s is already part of the set of voters %s.", key, q.voterKeys()))
+		return reject(
+			kerr.DuplicateVoter,
+			errorMessage("The voter id for %s is already part of the set of voters %s.", key, q.voterKeys()),
+		)
 	case find(c.learners, v.DirectoryID) < 0:
-		return reject(kerr.RequestTimedOut, errorMessage("Aborted add voter operation for %s: it is not following the quorum as an Ottla controller. Check that it is running and that its controller.quorum.bootstrap.servers points to this cluster.", key))
+		return reject(
+			kerr.RequestTimedOut,
+			errorMessage(
+				"Aborted add voter operation for %s: it is not following the quorum as an Ottla controller. "+
+					"Check that it is running and that its controller.quorum.bootstrap.servers points to this cluster.",
+				key,
+			),
+		)
 	case !q.caughtUp(v):
-		return reject(kerr.RequestTimedOut, errorMessage("Aborted add voter operation for %s since it is lagging behind", key))
+		return reject(
+			kerr.RequestTimedOut, errorMessage("Aborted add voter operation for %s since it is lagging behind", key),
+		)
 	}
 	next := c.promoted(v)
 	return resp, &next
@@ -163,7 +183,9 @@ func (q *Quorum) removeVoter(req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaft
 		resp.ErrorMessage = errorMessage("Remove voter request didn't include a valid voter")
 	case c.kraft == 0:
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
-		resp.ErrorMessage = errorMessage("Cluster doesn't support removing voter because the kraft.version feature is 0")
+		resp.ErrorMessage = errorMessage(
+			"Cluster doesn't support removing voter because the kraft.version feature is 0",
+		)
 	case !known || len(c.voters) == 1: // the last voter cannot be removed; Kafka returns the same error
 		resp.ErrorCode = kerr.VoterNotFound.Code
 		resp.ErrorMessage = errorMessage("Cannot remove voter %s from the set of voters %s", key, q.voterKeys())
@@ -188,7 +210,9 @@ func (q *Quorum) updateVoter(req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaft
 	resp.CurrentLeader.Host = q.self.Host
 	resp.CurrentLeader.Port = int32(q.self.Port)
 	v, known := q.voter(req.VoterID, req.VoterDirectoryID)
-	reach := slices.IndexFunc(req.Listeners, func(l kmsg.UpdateRaftVoterRequestListener) bool { return l.Name == q.self.Listener })
+	reach := slices.IndexFunc(req.Listeners, func(l kmsg.UpdateRaftVoterRequestListener) bool {
+		return l.Name == q.self.Listener
+	})
 	levels := req.KRaftVersionFeature
 	switch {
 	case q.otherCluster(req.ClusterID):

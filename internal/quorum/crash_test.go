@@ -22,7 +22,9 @@ type crash struct {
 
 // crashes runs a workload on a fresh disk and simulates a crash at every disk write after the first
 // response.
-func crashes(t *testing.T, cfg Config, seed uint64, work func(n *testNode, acknowledged func(topic string, nextPID int64))) []crash {
+func crashes(
+	t *testing.T, cfg Config, seed uint64, work func(n *testNode, acknowledged func(topic string, nextPID int64)),
+) []crash {
 	t.Helper()
 	fs := vfs.NewMem()
 	cfg.FS = fs
@@ -78,7 +80,8 @@ func (c *crash) check(t *testing.T, cfg Config) {
 		}
 	}
 	if img.NextProducerID() < c.nextPID {
-		t.Fatalf("crash at %s: producer ids below %d were given out, now %d is next", c.op, c.nextPID, img.NextProducerID())
+		t.Fatalf("crash at %s: producer ids below %d were given out, now %d is next",
+			c.op, c.nextPID, img.NextProducerID())
 	}
 	if live, log := dump(img), dump(rebuilt(t, m)); live != log {
 		t.Fatalf("crash at %s: live image\n%s\nfrom the log\n%s", c.op, live, log)
@@ -96,7 +99,12 @@ func (c *crash) again(t *testing.T, cfg Config, seed uint64) []crash {
 	c.disk.OnOp(func(op vfs.Op) {
 		mu.Lock()
 		defer mu.Unlock()
-		next := crash{op: c.op + ", then " + op.String(), disk: c.disk.CrashClone(r), acknowledged: c.acknowledged, nextPID: c.nextPID}
+		next := crash{
+			op:           c.op + ", then " + op.String(),
+			disk:         c.disk.CrashClone(r),
+			acknowledged: c.acknowledged,
+			nextPID:      c.nextPID,
+		}
 		out = append(out, next)
 	})
 	c.check(t, cfg)

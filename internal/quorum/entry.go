@@ -49,7 +49,8 @@ func decodeEntry(c *batch.Codecs, b batch.Batch) (*pb.Entry, error) {
 			return nil, fmt.Errorf("raft entry at offset %d: %w", b.BaseOffset(), err)
 		}
 		if e != nil || len(r.Key) > 1 || b.LeaderEpoch() < 0 {
-			return nil, fmt.Errorf("%w: the batch at offset %d of the raft log does not contain exactly one entry", ErrCorrupt, b.BaseOffset())
+			return nil, fmt.Errorf("%w: the batch at offset %d of the raft log does not contain exactly one entry",
+				ErrCorrupt, b.BaseOffset())
 		}
 		e = &pb.Entry{Index: new(uint64(r.Offset) + 1), Term: new(uint64(b.LeaderEpoch())), Type: pb.EntryNormal.Enum()}
 		if len(r.Key) == 1 {

@@ -21,7 +21,11 @@ var ErrNotVoter = errors.New("this directory is not a voter in the controller qu
 // state: the other voters rely on votes and acknowledged entries that this voter no longer has. A
 // node that crashed at the very end of its first start gets the same error, and the fix that the
 // error describes is safe in that case too.
-var ErrForgotten = errors.New("this voter's metadata log is missing: delete everything in metadata.log.dir, including meta.properties, so that it rejoins as a new voter" + checkReplicasFirst)
+var ErrForgotten = errors.New(
+	"this voter's metadata log is missing: delete everything in metadata.log.dir, including meta.properties, " +
+		"so that it rejoins as a new voter" +
+		checkReplicasFirst,
+)
 
 const (
 	formPause    = 20 * time.Millisecond // initial interval between polls of the other controllers
@@ -43,7 +47,9 @@ const (
 // stays the same after a crash during formation.
 //
 // If no controller has a cluster ID, one is derived from the directory IDs.
-func Form(ctx context.Context, d *PeerHandler, p *Peers, static []Voter) (voters []Voter, cluster model.ClusterID, err error) {
+func Form(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
+) (voters []Voter, cluster model.ClusterID, err error) {
 	return form(ctx, d, p, static, true)
 }
 
@@ -55,11 +61,15 @@ const findTimeout = 30 * time.Second
 
 // Find is like Form, for a node whose directories have already been part of a cluster. It never
 // forms a new quorum, because that would create an empty cluster with the old cluster ID.
-func Find(ctx context.Context, d *PeerHandler, p *Peers, static []Voter) (voters []Voter, cluster model.ClusterID, err error) {
+func Find(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
+) (voters []Voter, cluster model.ClusterID, err error) {
 	return form(ctx, d, p, static, false)
 }
 
-func form(ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCreate bool) (voters []Voter, cluster model.ClusterID, err error) {
+func form(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCreate bool,
+) (voters []Voter, cluster model.ClusterID, err error) {
 	incomplete := time.Now() // when a controller last did not respond
 	static = slices.Clone(static)
 	slices.SortFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
@@ -94,7 +104,8 @@ func form(ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCrea
 		}
 		sleep(ctx, pause)
 		if err := ctx.Err(); err != nil {
-			return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w", f.missing(static), err)
+			return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w",
+				f.missing(static), err)
 		}
 	}
 }
@@ -114,7 +125,12 @@ func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
 			continue
 		}
 		if cluster != "" && h.cluster != cluster {
-			return nil, cluster, fmt.Errorf("controller.quorum.voters: cluster ID mismatch: node %d belongs to cluster %s, but others belong to %s", h.node, h.cluster, cluster)
+			return nil, cluster, fmt.Errorf(
+				"controller.quorum.voters: cluster ID mismatch: node %d belongs to cluster %s, but others belong to %s",
+				h.node,
+				h.cluster,
+				cluster,
+			)
 		}
 		cluster = h.cluster
 	}
@@ -122,11 +138,15 @@ func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
 		if f.why[i] != nil || !h.state {
 			continue
 		}
-		if !slices.ContainsFunc(h.voters, func(v Voter) bool { return v.DirectoryID == f.me.dir && v.ID == f.me.node }) {
-			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d; node %d has the voters %v", ErrNotVoter, f.me.dir, f.me.node, h.node, h.voters)
+		if !slices.ContainsFunc(h.voters, func(v Voter) bool {
+			return v.DirectoryID == f.me.dir && v.ID == f.me.node
+		}) {
+			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d; node %d has the voters %v",
+				ErrNotVoter, f.me.dir, f.me.node, h.node, h.voters)
 		}
 		if f.me.cluster != "" && f.me.seen == nil {
-			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d is a voter according to node %d", ErrForgotten, f.me.dir, f.me.node, h.node)
+			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d is a voter according to node %d",
+				ErrForgotten, f.me.dir, f.me.node, h.node)
 		}
 		return h.voters, h.cluster, nil
 	}
@@ -190,4 +210,5 @@ func clusterOf(dirs []model.UUID) model.ClusterID {
 }
 
 // checkReplicasFirst is appended to every message that advises emptying metadata.log.dir.
-const checkReplicasFirst = " (if that directory is also in log.dirs, this deletes its partitions: first check that other brokers have complete replicas of them)"
+const checkReplicasFirst = " (if that directory is also in log.dirs, this deletes its partitions: " +
+	"first check that other brokers have complete replicas of them)"

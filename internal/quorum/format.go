@@ -18,7 +18,10 @@ import (
 // Kafka 4.4's storage tool: a snapshot at offset 0 with the cluster's initial feature levels,
 // voters and users. voters is empty for a controller that joins an existing quorum or takes its
 // voters from the configuration.
-func Format(fsys vfs.FS, metaDir string, voters []Voter, levels []feature.Level, users []*record.UserScramCredentialRecord, now int64) error {
+func Format(
+	fsys vfs.FS, metaDir string, voters []Voter, levels []feature.Level, users []*record.UserScramCredentialRecord,
+	now int64,
+) error {
 	if err := checkVoters(voters); err != nil {
 		return err
 	}
@@ -100,7 +103,12 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 	self.Listener = q.self.Listener
 	self.Host = q.self.Host
 	self.Port = q.self.Port
-	out = Recovered{Voters: st.voters, Epoch: epochOf(st.term), End: max(q.core.end, q.endAt(q.rlog.last)), Entry: q.rlog.last}
+	out = Recovered{
+		Voters: st.voters,
+		Epoch:  epochOf(st.term),
+		End:    max(q.core.end, q.endAt(q.rlog.last)),
+		Entry:  q.rlog.last,
+	}
 	if out.Term, err = q.rlog.Term(q.rlog.last); err != nil || !commit {
 		return out, err
 	}
@@ -122,7 +130,9 @@ func surveyForRecovery(cfg *Config) (*survey, error) {
 	}
 	if !has {
 		if log, err := HasLog(cfg.FS, cfg.Dir); err != nil || !log {
-			return nil, cmp.Or(err, fmt.Errorf("%s: %w: no controller has used this directory", stateName, fs.ErrNotExist))
+			return nil, cmp.Or(
+				err, fmt.Errorf("%s: %w: no controller has used this directory", stateName, fs.ErrNotExist),
+			)
 		}
 		return &survey{cfg: cfg, dir: join(cfg.Dir, metadataDirName), stateLost: true}, nil
 	}

@@ -34,7 +34,8 @@ func FuzzRaftEntry(f *testing.F) {
 			return
 		}
 		e, err := decodeEntry(testCodecs, b)
-		if err == nil && (e.GetIndex() != uint64(batch.Batch(b).BaseOffset())+1 && batch.Batch(b).LastOffsetDelta() == 0) {
+		if err == nil &&
+			(e.GetIndex() != uint64(batch.Batch(b).BaseOffset())+1 && batch.Batch(b).LastOffsetDelta() == 0) {
 			t.Fatalf("entry %d in the batch at %d", e.GetIndex(), batch.Batch(b).BaseOffset())
 		}
 	})
@@ -48,7 +49,12 @@ func FuzzFrame(f *testing.F) {
 	from := dirID(2)
 	to := dirID(1)
 	frame = append(append(frame, from[:]...), to[:]...)
-	m := &pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(voter(2).raftID()), To: new(voter(1).raftID()), Term: new(uint64(4))}
+	m := &pb.Message{
+		Type: pb.MsgHeartbeat.Enum(),
+		From: new(voter(2).raftID()),
+		To:   new(voter(1).raftID()),
+		Term: new(uint64(4)),
+	}
 	frame, err := proto.MarshalOptions{}.MarshalAppend(frame, m)
 	if err != nil {
 		f.Fatal(err)
@@ -85,7 +91,11 @@ func FuzzSnapshot(f *testing.F) {
 		f.Fatal(err)
 	}
 	id := SnapshotID{End: 2, Epoch: 1}
-	if _, err := writeSnapshot(fs, "/d", testCodecs, &snapshotJob{id: id, img: img, members: members{voters: []Voter{voter(1)}}}); err != nil {
+	if _, err := writeSnapshot(fs, "/d", testCodecs, &snapshotJob{
+		id:      id,
+		img:     img,
+		members: members{voters: []Voter{voter(1)}},
+	}); err != nil {
 		f.Fatal(err)
 	}
 	whole, err := vfs.ReadFile(fs, snapshotName("/d", id), 1<<20)

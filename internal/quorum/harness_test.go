@@ -29,7 +29,13 @@ const testCluster model.ClusterID = "any words"
 func dirID(node int) model.UUID { return model.UUID{0: 0xd1, 15: byte(node)} }
 
 func voter(node int) Voter {
-	return Voter{ID: model.NodeID(node), DirectoryID: dirID(node), Listener: "CONTROLLER", Host: fmt.Sprintf("c%d", node), Port: 9093}
+	return Voter{
+		ID:          model.NodeID(node),
+		DirectoryID: dirID(node),
+		Listener:    "CONTROLLER",
+		Host:        fmt.Sprintf("c%d", node),
+		Port:        9093,
+	}
 }
 
 // A testNode is a running Quorum and its file system.
@@ -140,7 +146,11 @@ func registration(broker int, incarnation byte) *kmsg.BrokerRegistrationRequest 
 	req.LogDirs = [][16]byte{{0: 0xdd, 15: byte(broker)}}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "b", Port: 9092}}
 	for _, r := range feature.Supported() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: r.Name, MinSupportedVersion: r.Min, MaxSupportedVersion: r.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                r.Name,
+			MinSupportedVersion: r.Min,
+			MaxSupportedVersion: r.Max,
+		})
 	}
 	return req
 }

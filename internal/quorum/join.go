@@ -74,7 +74,13 @@ func (j *joinResponse) encode(b []byte) []byte {
 
 func parseJoinResponse(b []byte) (j joinResponse, err error) {
 	f := &fields{b: b}
-	j = joinResponse{status: f.take(1)[0], cluster: model.UUID(f.take(16)), reason: f.text(), voters: f.voters(), leader: f.voters()}
+	j = joinResponse{
+		status:  f.take(1)[0],
+		cluster: model.UUID(f.take(16)),
+		reason:  f.text(),
+		voters:  f.voters(),
+		leader:  f.voters(),
+	}
 	if f.bad || len(f.b) > 0 || len(j.leader) > 1 {
 		return j, fmt.Errorf("malformed quorum join response of %d bytes", len(b))
 	}
@@ -95,9 +101,22 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 	}
 	switch {
 	case j.cluster != model.ZeroUUID && j.cluster != q.cluster:
-		respond(joinRejected, "cluster ID mismatch: node %d belongs to cluster %s, but these controllers belong to cluster %s", v.ID, j.cluster, q.cfg.ClusterID)
+		respond(
+			joinRejected,
+			"cluster ID mismatch: node %d belongs to cluster %s, but these controllers belong to cluster %s",
+			v.ID,
+			j.cluster,
+			q.cfg.ClusterID,
+		)
 	case known && j.kind == joinProbe:
-		respond(joinRejected, "directory %s of node %d is a member of the quorum, but its metadata log and its record of past votes are missing: delete everything in metadata.log.dir, including meta.properties, so that it rejoins as a new member"+checkReplicasFirst, v.DirectoryID, v.ID)
+		respond(
+			joinRejected,
+			"directory %s of node %d is a member of the quorum, but its metadata log and its record of past votes "+
+				"are missing: delete everything in metadata.log.dir, including meta.properties, so that it rejoins as a new member"+
+				checkReplicasFirst,
+			v.DirectoryID,
+			v.ID,
+		)
 	case c.kraft == 0:
 		respond(joinRejected, "this cluster has a static voter set (kraft.version 0), so node %d cannot be added", v.ID)
 	case known, j.kind == joinProbe:
@@ -112,14 +131,22 @@ func (q *Quorum) decideNewMember(v Voter, same func(Voter) bool, out joinRespons
 	c := &q.core
 	if i := slices.IndexFunc(c.voters, same); i >= 0 && q.alive(c.voters[i]) {
 		out.status = joinDuplicateID
-		out.reason = fmt.Sprintf("node.id %d is already in use by the voter at %s with directory %s; this node has directory %s. Change one of the node IDs or, to replace that voter, stop the controller at %s",
-			v.ID, c.voters[i].Address(), c.voters[i].DirectoryID, v.DirectoryID, c.voters[i].Address())
+		out.reason = fmt.Sprintf(
+			"node.id %d is already in use by the voter at %s with directory %s; this node has directory %s. "+
+				"Change one of the node IDs or, to replace that voter, stop the controller at %s",
+			v.ID,
+			c.voters[i].Address(),
+			c.voters[i].DirectoryID,
+			v.DirectoryID,
+			c.voters[i].Address(),
+		)
 		return out, nil
 	}
 	if i := slices.IndexFunc(c.learners, same); i >= 0 {
 		if q.alive(c.learners[i]) {
 			out.status = joinDuplicateID
-			out.reason = fmt.Sprintf("node.id %d is already in use by the controller with directory %s at %s", v.ID, c.learners[i].DirectoryID, c.learners[i].Address())
+			out.reason = fmt.Sprintf("node.id %d is already in use by the controller with directory %s at %s",
+				v.ID, c.learners[i].DirectoryID, c.learners[i].Address())
 			return out, nil
 		}
 		next := c.withoutLearner(c.learners[i])
@@ -320,10 +347,16 @@ func (p *Peers) join(ctx context.Context, addr string, j joinRequest) (got joinR
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, p.callTimeout())
 	defer cancel()
-	err = client.Call(ctx, Key, version, func(dst []byte) []byte { return j.encode(append(dst, opJoin)) }, func(body []byte) error {
-		got, err = parseJoinResponse(body)
-		return err
-	})
+	err = client.Call(
+		ctx,
+		Key,
+		version,
+		func(dst []byte) []byte { return j.encode(append(dst, opJoin)) },
+		func(body []byte) error {
+			got, err = parseJoinResponse(body)
+			return err
+		},
+	)
 	if err != nil {
 		return got, fmt.Errorf("controller at %s: %w", addr, err)
 	}

@@ -87,7 +87,9 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 		}
 	}
 	for i, base := range segments {
-		if err := f.readSegment(fsys, join(dir, fmt.Sprintf("%020d.log", int64(base))), codecs, i == len(segments)-1); err != nil {
+		if err := f.readSegment(
+			fsys, join(dir, fmt.Sprintf("%020d.log", int64(base))), codecs, i == len(segments)-1,
+		); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +114,8 @@ func checkEnd(fsys vfs.FS, dir string, end model.Offset) error {
 	if err != nil || f == nil || beyond == end {
 		return err
 	}
-	return fmt.Errorf("%w: %s, and valid records follow, from offset %d up to %d", ErrCorrupt, finding{flaw: *f}, end, beyond)
+	return fmt.Errorf("%w: %s, and valid records follow, from offset %d up to %d",
+		ErrCorrupt, finding{flaw: *f}, end, beyond)
 }
 
 func (f *kafkaLog) readSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotID) error {
@@ -148,7 +151,8 @@ func (f *kafkaLog) readSegment(fsys vfs.FS, name string, codecs *batch.Codecs, n
 			continue
 		}
 		if b.Header.BaseOffset() != f.end || b.Header.LeaderEpoch() < f.epoch {
-			return fmt.Errorf("%w: %s has offset %d of epoch %d where offset %d of epoch %d or later is expected", ErrCorrupt, name, b.Header.BaseOffset(), b.Header.LeaderEpoch(), f.end, f.epoch)
+			return fmt.Errorf("%w: %s has offset %d of epoch %d where offset %d of epoch %d or later is expected",
+				ErrCorrupt, name, b.Header.BaseOffset(), b.Header.LeaderEpoch(), f.end, f.epoch)
 		}
 		if b.Header.Control() {
 			if err := f.control(codecs, &b); err != nil {
@@ -227,9 +231,20 @@ func (f *kafkaLog) votersFor(self Voter) ([]Voter, error) {
 		for i, v := range f.voters {
 			ids[i] = fmt.Sprint(v.ID)
 		}
-		return nil, fmt.Errorf("%w: the controllers of this cluster are nodes %s; only a cluster with a single controller can be taken over", ErrUnsupported, strings.Join(ids, ", "))
+		return nil, fmt.Errorf(
+			"%w: the controllers of this cluster are nodes %s; only a cluster with a single controller can be taken over",
+			ErrUnsupported,
+			strings.Join(ids, ", "),
+		)
 	case v.ID != self.ID || v.DirectoryID != model.ZeroUUID && v.DirectoryID != self.DirectoryID:
-		return nil, fmt.Errorf("%w: the controller of this cluster is node %d with directory.id %s; this is node %d with %s", ErrUnsupported, v.ID, v.DirectoryID, self.ID, self.DirectoryID)
+		return nil, fmt.Errorf(
+			"%w: the controller of this cluster is node %d with directory.id %s; this is node %d with %s",
+			ErrUnsupported,
+			v.ID,
+			v.DirectoryID,
+			self.ID,
+			self.DirectoryID,
+		)
 	}
 	return []Voter{self}, nil
 }
@@ -249,7 +264,13 @@ func (f *kafkaLog) supported() error {
 	}
 	if len(tiered) > 0 {
 		slices.Sort(tiered)
-		return fmt.Errorf("%w: tiered storage is not supported, and topics %q have remote.storage.enable=true, so their older records are not stored locally; disable it with remote.log.delete.on.disable, or copy the topics over the network", ErrUnsupported, tiered[:min(len(tiered), 5)])
+		return fmt.Errorf(
+			"%w: tiered storage is not supported, and topics %q have remote.storage.enable=true, "+
+				"so their older records are not stored locally; disable it with remote.log.delete.on.disable, "+
+				"or copy the topics over the network",
+			ErrUnsupported,
+			tiered[:min(len(tiered), 5)],
+		)
 	}
 	return nil
 }
@@ -272,7 +293,8 @@ func readKafkaEpoch(fsys vfs.FS, dir string) (model.Epoch, error) {
 		return 0, fmt.Errorf("%w: %s: %q", ErrCorrupt, kafkaStateName, text[:min(len(text), 200)])
 	}
 	if s.DataVersion == nil || *s.DataVersion < 0 || *s.DataVersion > 1 {
-		return 0, fmt.Errorf("%w: %s must have data version 0 or 1: %q", ErrUnsupported, kafkaStateName, text[:min(len(text), 200)])
+		return 0, fmt.Errorf("%w: %s must have data version 0 or 1: %q",
+			ErrUnsupported, kafkaStateName, text[:min(len(text), 200)])
 	}
 	return s.LeaderEpoch, nil
 }
@@ -294,7 +316,9 @@ func InitialVoters(fsys vfs.FS, metaDir string, codecs *batch.Codecs) ([]Voter, 
 }
 
 // formatted reads the bootstrap records and voters that a directory was formatted with.
-func formatted(fsys vfs.FS, metaDir string, codecs *batch.Codecs) (recs []record.Metadata, logged loggedQuorum, err error) {
+func formatted(fsys vfs.FS, metaDir string, codecs *batch.Codecs) (
+	recs []record.Metadata, logged loggedQuorum, err error,
+) {
 	for _, name := range []string{
 		snapshotName(join(metaDir, metadataDirName), SnapshotID{}),
 		join(metaDir, "bootstrap"+checkpointSuffix),

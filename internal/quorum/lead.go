@@ -198,7 +198,14 @@ func (q *Quorum) announce() error {
 		return err
 	}
 	img := c.img.At(w.next-1, epochOf(l.term))
-	p := &proposal{base: c.end, end: w.next, data: w.out, last: w.now, img: img, delta: &image.Delta{From: c.img, To: img}}
+	p := &proposal{
+		base:  c.end,
+		end:   w.next,
+		data:  w.out,
+		last:  w.now,
+		img:   img,
+		delta: &image.Delta{From: c.img, To: img},
+	}
 	if err := q.propose(p); err != nil {
 		return err
 	}

@@ -44,9 +44,18 @@ func Locate(fsys vfs.FS, s *config.Config) (string, error) {
 	case len(found) == 0, explicit && (!s.IsController() || filepath.Clean(found[0]) == filepath.Clean(configured)):
 		return configured, nil
 	case explicit:
-		return "", fmt.Errorf("metadata.log.dir: %s has no metadata log, but %s has: set metadata.log.dir=%s, or remove the property", configured, found[0], found[0])
+		return "", fmt.Errorf(
+			"metadata.log.dir: %s has no metadata log, but %s has: set metadata.log.dir=%s, or remove the property",
+			configured,
+			found[0],
+			found[0],
+		)
 	case len(found) > 1 && s.IsController():
-		return "", fmt.Errorf("log.dirs: more than one metadata log, in %s: set metadata.log.dir to the directory with this cluster's topics (`ottla dump --records` shows them)", strings.Join(found, " and "))
+		return "", fmt.Errorf(
+			"log.dirs: more than one metadata log, in %s: set metadata.log.dir to the directory with this cluster's "+
+				"topics (`ottla dump --records` shows them)",
+			strings.Join(found, " and "),
+		)
 	}
 	return found[0], nil
 }

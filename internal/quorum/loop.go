@@ -227,14 +227,16 @@ func (q *Quorum) checkRollback(m *pb.Message) error {
 	if err != nil || m.GetType() != pb.MsgHeartbeat || m.GetTerm() < q.core.term || m.GetCommit() <= last {
 		return err
 	}
-	return fmt.Errorf("%w: the Raft log in %s ends at entry %d, but this voter has acknowledged entry %d", ErrRolledBack, q.dir, last, m.GetCommit())
+	return fmt.Errorf("%w: the Raft log in %s ends at entry %d, but this voter has acknowledged entry %d",
+		ErrRolledBack, q.dir, last, m.GetCommit())
 }
 
 // step passes a message to Raft. Raft's rejection of a message from the network is not an error for
 // this node.
 func (q *Quorum) step(m *pb.Message) error {
 	err := q.core.node.Step(m)
-	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) && !errors.Is(err, raft.ErrStepLocalMsg) {
+	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) &&
+		!errors.Is(err, raft.ErrStepLocalMsg) {
 		return fmt.Errorf("raft message %s from %x: %w", m.GetType(), m.GetFrom(), err)
 	}
 	return nil
@@ -280,7 +282,8 @@ func (q *Quorum) exposeHighWatermark() {
 func (q *Quorum) campaignIfSoleVoter() {
 	c := &q.core
 	v := c.conf.GetVoters()
-	if len(v) == 1 && v[0] == q.self.raftID() && !c.refilling.active() && c.node.BasicStatus().RaftState == raft.StateFollower {
+	if len(v) == 1 && v[0] == q.self.raftID() && !c.refilling.active() &&
+		c.node.BasicStatus().RaftState == raft.StateFollower {
 		_ = c.node.Campaign() // Raft ignores this while a membership change is unapplied
 	}
 }
@@ -305,7 +308,15 @@ func (q *Quorum) notLeader() error {
 // publishStatus updates the value that Status returns.
 func (q *Quorum) publishStatus() {
 	c := &q.core
-	s := &Status{Leader: q.nodeOf(c.lead), Epoch: epochOf(c.term), Voters: c.voters, Learners: c.learners, KRaft: c.kraft, Applied: c.applied.index, Incomplete: c.refilling.active()}
+	s := &Status{
+		Leader:     q.nodeOf(c.lead),
+		Epoch:      epochOf(c.term),
+		Voters:     c.voters,
+		Learners:   c.learners,
+		KRaft:      c.kraft,
+		Applied:    c.applied.index,
+		Incomplete: c.refilling.active(),
+	}
 	if l := c.leading; l != nil {
 		s.Active = l.phase == active
 		s.Progress = make([]uint64, len(c.voters))

@@ -102,7 +102,11 @@ func (m *members) steps(from *pb.ConfState) []*pb.ConfChangeSingle {
 	}
 	add(pb.ConfChangeAddNode, to.Voters, from.GetVoters())
 	add(pb.ConfChangeAddLearnerNode, to.Learners, from.GetLearners())
-	add(pb.ConfChangeRemoveNode, append(slices.Clone(from.GetVoters()), from.GetLearners()...), append(slices.Clone(to.Voters), to.Learners...))
+	add(
+		pb.ConfChangeRemoveNode,
+		append(slices.Clone(from.GetVoters()), from.GetLearners()...),
+		append(slices.Clone(to.Voters), to.Learners...),
+	)
 	return out
 }
 
@@ -127,15 +131,22 @@ func readEntry(e *pb.Entry) (data []byte, m *members, err error) {
 		}
 		f := &fields{b: cc.GetContext()}
 		if v := f.take(1)[0]; v != changeVersion {
-			return nil, nil, fmt.Errorf("raft entry %d: %w: membership change has version %d, which this release does not support", e.GetIndex(), ErrCorrupt, v)
+			return nil, nil, fmt.Errorf(
+				"raft entry %d: %w: membership change has version %d, which this release does not support",
+				e.GetIndex(),
+				ErrCorrupt,
+				v,
+			)
 		}
 		m := &members{voters: f.voters(), learners: f.voters(), changed: e.GetIndex()}
 		if f.bad || len(m.voters) == 0 {
-			return nil, nil, fmt.Errorf("raft entry %d: %w: malformed membership change of %d bytes", e.GetIndex(), ErrCorrupt, len(cc.GetContext()))
+			return nil, nil, fmt.Errorf("raft entry %d: %w: malformed membership change of %d bytes",
+				e.GetIndex(), ErrCorrupt, len(cc.GetContext()))
 		}
 		return bytes.Clone(f.b), m, nil
 	}
-	return nil, nil, fmt.Errorf("raft entry %d: %w: entry has type %s, which this release does not support", e.GetIndex(), ErrCorrupt, e.GetType())
+	return nil, nil, fmt.Errorf("raft entry %d: %w: entry has type %s, which this release does not support",
+		e.GetIndex(), ErrCorrupt, e.GetType())
 }
 
 // persistMembers makes a membership change and its commit index durable before the change takes
@@ -159,7 +170,8 @@ func (q *Quorum) applyMembers(m *members) {
 		c.conf = c.node.ApplyConfChange(&pb.ConfChangeV2{Changes: []*pb.ConfChangeSingle{s}})
 	}
 	q.setMembers(*m)
-	q.cfg.Log.Info("metadata quorum membership changed", "voters", keys(m.voters), "learners", keys(m.learners), "entry", m.changed)
+	q.cfg.Log.Info("metadata quorum membership changed",
+		"voters", keys(m.voters), "learners", keys(m.learners), "entry", m.changed)
 	q.updateRole() // this node may have been demoted
 	q.publishStatus()
 }

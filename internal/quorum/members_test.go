@@ -125,7 +125,8 @@ func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 		elsewhere.DirectoryID[3] = 7
 		eventually(t, "all to have all", func() bool {
 			end := s.active().Metadata().HighWatermark()
-			return s.nodes[1].run.q.Metadata().HighWatermark() == end && s.nodes[2].run.q.Metadata().HighWatermark() == end
+			return s.nodes[1].run.q.Metadata().HighWatermark() == end &&
+				s.nodes[2].run.q.Metadata().HighWatermark() == end
 		})
 		time.Sleep(time.Second) // let the leader learn their progress
 		for _, c := range []struct {
@@ -270,7 +271,8 @@ func TestKnownDirectoryWithoutItsLogIsRejected(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			err := run.q.StayJoined(ctx, tr, []string{"c1:9093"})
-			if err == nil || !strings.Contains(err.Error(), "its metadata log and its record of past votes are missing") {
+			if err == nil ||
+				!strings.Contains(err.Error(), "its metadata log and its record of past votes are missing") {
 				s.t.Errorf("%v", err)
 			}
 			if st := run.q.Status(); st.Epoch != 0 {
@@ -307,7 +309,9 @@ func TestOneControllerIsMadeTheQuorum(t *testing.T) {
 		for _, m := range s.nodes[:2] { // the others rejoin as new members
 			s.wipe(m)
 			s.start(m)
-			eventually(t, "it follows", func() bool { return find(s.active().Status().Learners, m.voter().DirectoryID) >= 0 })
+			eventually(t, "it follows", func() bool {
+				return find(s.active().Status().Learners, m.voter().DirectoryID) >= 0
+			})
 			eventually(t, "it votes", func() bool {
 				return s.request(addRequest(m.voter())).(*kmsg.AddRaftVoterResponse).ErrorCode == 0
 			})

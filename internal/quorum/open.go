@@ -65,8 +65,17 @@ func (q *Quorum) open() error {
 		return err
 	}
 	q.writer = &writer{
-		fs: cfg.FS, dir: q.dir, file: file, inbox: &q.inbox, log: cfg.Log,
-		send: q.send, onInstall: q.onInstall, onAdopt: q.onAdopt, onFull: q.onFull, ready: make(chan struct{}, 1), keep: uint64(cfg.KeepEntries),
+		fs:        cfg.FS,
+		dir:       q.dir,
+		file:      file,
+		inbox:     &q.inbox,
+		log:       cfg.Log,
+		send:      q.send,
+		onInstall: q.onInstall,
+		onAdopt:   q.onAdopt,
+		onFull:    q.onFull,
+		ready:     make(chan struct{}, 1),
+		keep:      uint64(cfg.KeepEntries),
 	}
 	var f *kafkaLog
 	if !found {
@@ -116,7 +125,8 @@ func checkVoters(voters []Voter) error {
 	seen := map[uint64]bool{}
 	for _, v := range voters {
 		if v.DirectoryID == model.ZeroUUID || seen[v.raftID()] {
-			return fmt.Errorf("voter %d has directory ID %s, but directory IDs must be non-zero and unique", v.ID, v.DirectoryID)
+			return fmt.Errorf("voter %d has directory ID %s, but directory IDs must be non-zero and unique",
+				v.ID, v.DirectoryID)
 		}
 		seen[v.raftID()] = true
 	}
@@ -153,14 +163,26 @@ func (q *Quorum) findSelf(m *members) error {
 		return nil
 	}
 	voters := m.voters
-	return fmt.Errorf("directory %s of node %d is not among the voters %v: a voter with a new disk is a new voter and must be added", q.cfg.DirectoryID, q.cfg.NodeID, voters)
+	return fmt.Errorf(
+		"directory %s of node %d is not among the voters %v: a voter with a new disk is a new voter and must be added",
+		q.cfg.DirectoryID,
+		q.cfg.NodeID,
+		voters,
+	)
 }
 
 func (q *Quorum) openLogs(raftDir string) error {
 	cfg := &q.cfg
 	q.disk = storage.NewSyncer(storage.SyncerConfig{
-		FS: cfg.FS, Path: cfg.Dir, Syncs: 2, Open: 64, Codecs: cfg.Codecs, Metrics: cfg.Metrics, Log: cfg.Log, Now: cfg.Now,
-		Mark: failedFile,
+		FS:      cfg.FS,
+		Path:    cfg.Dir,
+		Syncs:   2,
+		Open:    64,
+		Codecs:  cfg.Codecs,
+		Metrics: cfg.Metrics,
+		Log:     cfg.Log,
+		Now:     cfg.Now,
+		Mark:    failedFile,
 	})
 	rlog, err := storage.OpenLog(raftDir, logOptions(raftSegment), q.disk)
 	if err != nil {
@@ -218,7 +240,12 @@ func (q *Quorum) load(st *state) error {
 		return err
 	}
 	if dataEnd < c.end {
-		return fmt.Errorf("%w: the metadata log ends at offset %d, but the Raft log, which is synced first, ends at offset %d", ErrCorrupt, c.end, dataEnd)
+		return fmt.Errorf(
+			"%w: the metadata log ends at offset %d, but the Raft log, which is synced first, ends at offset %d",
+			ErrCorrupt,
+			c.end,
+			dataEnd,
+		)
 	}
 	c.applied = applied
 	// The metadata log contains only committed entries.
@@ -279,7 +306,8 @@ func (q *Quorum) loadMetadata(st *state) error {
 		at := c.end
 		err := readLog(log, c.end, log.EndOffset(), 4<<20, func(b batch.Batch) error {
 			if b.BaseOffset() != c.end {
-				return fmt.Errorf("%w: batch at offset %d of the metadata log, expected %d", ErrCorrupt, b.BaseOffset(), c.end)
+				return fmt.Errorf("%w: batch at offset %d of the metadata log, expected %d",
+					ErrCorrupt, b.BaseOffset(), c.end)
 			}
 			img, _, err := replayBatch(q.cfg.Codecs, c.img, b)
 			if err == nil && b.Control() {
@@ -295,7 +323,8 @@ func (q *Quorum) loadMetadata(st *state) error {
 			return nil
 		})
 		if err == nil && c.end == at {
-			err = fmt.Errorf("%w: no batch at offset %d of the metadata log, which ends at %d", ErrCorrupt, at, log.EndOffset())
+			err = fmt.Errorf("%w: no batch at offset %d of the metadata log, which ends at %d",
+				ErrCorrupt, at, log.EndOffset())
 		}
 		if err != nil {
 			return err
@@ -323,7 +352,8 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 				return err
 			}
 			if e.GetIndex() != uint64(at)+1 || len(l.terms) > 0 && l.terms[len(l.terms)-1].term > e.GetTerm() {
-				return fmt.Errorf("%w: raft entry %d of term %d where entry %d was expected", ErrCorrupt, e.GetIndex(), e.GetTerm(), at+1)
+				return fmt.Errorf("%w: raft entry %d of term %d where entry %d was expected",
+					ErrCorrupt, e.GetIndex(), e.GetTerm(), at+1)
 			}
 			at++
 			l.enterLocked(e)
@@ -374,7 +404,15 @@ func (q *Quorum) connectRaft(st *state) error {
 		}
 	}
 	if at := model.Offset(st.at.index); at > trim && (!connected || end < at) {
-		return fmt.Errorf("%w: the Raft log has entries %d to %d, but entries %d to %d are required: a voter that has lost entries must rejoin with a new directory ID", ErrCorrupt, start+1, end, trim+1, at)
+		return fmt.Errorf(
+			"%w: the Raft log has entries %d to %d, but entries %d to %d are required: "+
+				"a voter that has lost entries must rejoin with a new directory ID",
+			ErrCorrupt,
+			start+1,
+			end,
+			trim+1,
+			at,
+		)
 	}
 	if !connected {
 		return l.reset(st.trim)
@@ -435,17 +473,35 @@ func (q *Quorum) start(st *state) error {
 func (q *Quorum) registerMetrics() {
 	m := q.cfg.Metrics
 	corruptions(m)
-	m.GaugeFunc("ottla_quorum_incomplete", "1 while this controller is refetching a partly lost metadata log from the leader, otherwise 0.", func() float64 {
-		if q.status.Load().Incomplete {
-			return 1
-		}
-		return 0
+	m.GaugeFunc(
+		"ottla_quorum_incomplete",
+		"1 while this controller is refetching a partly lost metadata log from the leader, otherwise 0.",
+		func() float64 {
+			if q.status.Load().Incomplete {
+				return 1
+			}
+			return 0
+		},
+	)
+	m.GaugeFunc(
+		"ottla_quorum_epoch",
+		"Current leader epoch of the metadata quorum, as seen by this node.",
+		func() float64 { return float64(q.status.Load().Epoch) },
+	)
+	m.GaugeFunc("ottla_quorum_leader", "Node ID of the metadata quorum's leader, or -1 if unknown.", func() float64 {
+		return float64(q.status.Load().Leader)
 	})
-	m.GaugeFunc("ottla_quorum_epoch", "Current leader epoch of the metadata quorum, as seen by this node.", func() float64 { return float64(q.status.Load().Epoch) })
-	m.GaugeFunc("ottla_quorum_leader", "Node ID of the metadata quorum's leader, or -1 if unknown.", func() float64 { return float64(q.status.Load().Leader) })
-	m.GaugeFunc("ottla_quorum_voters", "Number of voters in the metadata quorum.", func() float64 { return float64(len(q.status.Load().Voters)) })
-	m.GaugeFunc("ottla_quorum_max_lag", "Lag of the slowest voter, in Raft entries; 0 if this node is not the leader.", func() float64 { return q.status.Load().lag() })
-	m.GaugeFunc("ottla_metadata_end_offset", "Offset after the last applied metadata record.", func() float64 { return float64(q.meta.end()) })
+	m.GaugeFunc("ottla_quorum_voters", "Number of voters in the metadata quorum.", func() float64 {
+		return float64(len(q.status.Load().Voters))
+	})
+	m.GaugeFunc(
+		"ottla_quorum_max_lag",
+		"Lag of the slowest voter, in Raft entries; 0 if this node is not the leader.",
+		func() float64 { return q.status.Load().lag() },
+	)
+	m.GaugeFunc("ottla_metadata_end_offset", "Offset after the last applied metadata record.", func() float64 {
+		return float64(q.meta.end())
+	})
 	m.GaugeFunc("ottla_metadata_snapshot_offset", "End offset of the newest metadata snapshot.", func() float64 {
 		id, _ := q.meta.LatestSnapshot()
 		return float64(id.End)

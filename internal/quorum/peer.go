@@ -60,7 +60,8 @@ func urgent(t pb.MessageType) bool {
 // not meant for this node; the caller should then close the connection.
 func (q *Quorum) Receive(frame []byte) error {
 	if len(frame) < frameHead || len(frame) > MaxFrame || frame[0] != frameVersion {
-		return fmt.Errorf("invalid raft frame of %d bytes: expected version %d with a header of %d bytes", len(frame), frameVersion, frameHead)
+		return fmt.Errorf("invalid raft frame of %d bytes: expected version %d with a header of %d bytes",
+			len(frame), frameVersion, frameHead)
 	}
 	if q.blank.Load() {
 		return fmt.Errorf("raft frame for directory %s, which has not joined the quorum yet", q.self.DirectoryID)
@@ -73,20 +74,27 @@ func (q *Quorum) Receive(frame []byte) error {
 		// cluster because its configuration lists no other controller. Clients that connect to it
 		// would trust its empty metadata.
 		q.otherClusterOnce.Do(func() {
-			q.cfg.Log.Error("the controllers of another cluster consider this node a member; if it has lost its disk, stop it, empty its log.dirs, "+
-				"and list those controllers in controller.quorum.bootstrap.servers before restarting it", "theirs", cluster, "cluster", q.cfg.ClusterID)
+			q.cfg.Log.Error(
+				"the controllers of another cluster consider this node a member; if it has lost its disk, stop it, empty its log.dirs, "+
+					"and list those controllers in controller.quorum.bootstrap.servers before restarting it",
+				"theirs", cluster,
+				"cluster", q.cfg.ClusterID,
+			)
 		})
 	}
 	if cluster != q.cluster || to != q.self.DirectoryID {
-		return fmt.Errorf("raft frame for directory %s of cluster %s was received by directory %s of cluster %s", to, cluster, q.self.DirectoryID, q.cfg.ClusterID)
+		return fmt.Errorf("raft frame for directory %s of cluster %s was received by directory %s of cluster %s",
+			to, cluster, q.self.DirectoryID, q.cfg.ClusterID)
 	}
 	m := &pb.Message{}
 	if err := proto.Unmarshal(frame[frameHead:], m); err != nil {
 		return fmt.Errorf("raft frame from %s: %w", from, err)
 	}
 	// Only the IDs in q.self may be read here. The loop goroutine modifies its other fields.
-	if m.Type == nil || m.GetFrom() != (Voter{DirectoryID: from}).raftID() || m.GetTo() != (Voter{DirectoryID: to}).raftID() || raft.IsLocalMsg(m.GetType()) {
-		return fmt.Errorf("raft frame from %s contains an invalid message: type %s from %x to %x", from, m.GetType(), m.GetFrom(), m.GetTo())
+	if m.Type == nil || m.GetFrom() != (Voter{DirectoryID: from}).raftID() ||
+		m.GetTo() != (Voter{DirectoryID: to}).raftID() || raft.IsLocalMsg(m.GetType()) {
+		return fmt.Errorf("raft frame from %s contains an invalid message: type %s from %x to %x",
+			from, m.GetType(), m.GetFrom(), m.GetTo())
 	}
 	q.inbox.fromPeer(m)
 	return nil
@@ -123,7 +131,8 @@ func (q *Quorum) Refused(v Voter) {
 		time.AfterFunc(time.Duration(turn)*campaignStagger, func() {
 			q.inbox.post(func() {
 				s := c.node.BasicStatus()
-				if s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower && !c.refilling.active() {
+				if s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower &&
+					!c.refilling.active() {
 					_ = c.node.Campaign() // Raft ignores this while a membership change is unapplied
 				}
 			})

@@ -68,7 +68,9 @@ type peerConn struct {
 
 // NewPeers returns a transport to the other voters. refused, if not nil, is called when a voter's
 // address refuses connections.
-func NewPeers(dial func(ctx context.Context, network, addr string) (net.Conn, error), log *slog.Logger, refused func(Voter)) *Peers {
+func NewPeers(
+	dial func(ctx context.Context, network, addr string) (net.Conn, error), log *slog.Logger, refused func(Voter),
+) *Peers {
 	p := &Peers{dial: dial, log: log, refused: refused, conns: make(map[connKey]*peerConn)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
@@ -216,10 +218,16 @@ func (p *Peers) greet(ctx context.Context, at Voter, me hello) (you hello, err e
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, p.callTimeout())
 	defer cancel()
-	err = client.Call(ctx, Key, version, func(dst []byte) []byte { return me.encode(append(dst, opHello)) }, func(body []byte) error {
-		you, err = parseHello(body)
-		return err
-	})
+	err = client.Call(
+		ctx,
+		Key,
+		version,
+		func(dst []byte) []byte { return me.encode(append(dst, opHello)) },
+		func(body []byte) error {
+			you, err = parseHello(body)
+			return err
+		},
+	)
 	return you, err
 }
 

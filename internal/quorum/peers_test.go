@@ -140,7 +140,10 @@ func activeOf(nodes []*netNode) *netNode {
 
 func awaitActive(t *testing.T, nodes []*netNode) (n *netNode) {
 	t.Helper()
-	eventually(t, "a controller that leads", func() bool { n = activeOf(nodes); return n != nil })
+	eventually(t, "a controller that leads", func() bool {
+		n = activeOf(nodes)
+		return n != nil
+	})
 	return n
 }
 
@@ -160,7 +163,9 @@ func TestControllersThatKnowOnlyAddressesBecomeAQuorum(t *testing.T) {
 		joinBroker(lead.testNode, 7, 1)
 		do[*kmsg.CreateTopicsResponse](lead.testNode, createTopics("one"))
 		for _, n := range nodes {
-			eventually(t, n.host()+" to have the topic", func() bool { return len(topicNames(n.q.Metadata().Image())) == 1 })
+			eventually(t, n.host()+" to have the topic", func() bool {
+				return len(topicNames(n.q.Metadata().Image())) == 1
+			})
 			if n.q.cfg.ClusterID != lead.q.cfg.ClusterID || n.q.cfg.ClusterID == "" {
 				t.Errorf("%s is in cluster %s, the leader in %s", n.host(), n.q.cfg.ClusterID, lead.q.cfg.ClusterID)
 			}
@@ -178,7 +183,9 @@ func TestControllersThatKnowOnlyAddressesBecomeAQuorum(t *testing.T) {
 		// The old leader restarts with its disk and catches up.
 		lead.listen()
 		lead.run(nil, lead.q.cfg.ClusterID, nil)
-		eventually(t, "the old leader to catch up", func() bool { return len(topicNames(lead.q.Metadata().Image())) == 2 })
+		eventually(t, "the old leader to catch up", func() bool {
+			return len(topicNames(lead.q.Metadata().Image())) == 2
+		})
 		for _, n := range nodes {
 			n.kill()
 		}
@@ -200,11 +207,16 @@ func TestAVoterThatMissedEverythingGetsASnapshotOverTheNetwork(t *testing.T) {
 		for i := range 60 {
 			do[*kmsg.CreateTopicsResponse](lead.testNode, createTopics(fmt.Sprintf("t%d", i)))
 		}
-		eventually(t, "a snapshot", func() bool { id, ok := lead.q.Metadata().LatestSnapshot(); return ok && id.End > 100 })
+		eventually(t, "a snapshot", func() bool {
+			id, ok := lead.q.Metadata().LatestSnapshot()
+			return ok && id.End > 100
+		})
 		late.fs = vfs.NewMem() // not a valid way to rejoin, but only the snapshot transfer is tested here
 		late.listen()
 		late.run(lead.q.Status().Voters, lead.q.cfg.ClusterID, tune)
-		eventually(t, "the late one to catch up", func() bool { return len(topicNames(late.q.Metadata().Image())) == 60 })
+		eventually(t, "the late one to catch up", func() bool {
+			return len(topicNames(late.q.Metadata().Image())) == 60
+		})
 		if dump(late.q.Metadata().Image()) != dump(lead.q.Metadata().Image()) {
 			t.Error("its image is another")
 		}
@@ -255,7 +267,13 @@ func TestFormStopsWithItsContextAndListsMissingControllers(t *testing.T) {
 }
 
 func FuzzPeerHandler(f *testing.F) {
-	h := hello{node: 3, dir: dirID(3), cluster: testCluster, voters: []Voter{voter(1), voter(2)}, seen: []model.UUID{dirID(1)}}
+	h := hello{
+		node:    3,
+		dir:     dirID(3),
+		cluster: testCluster,
+		voters:  []Voter{voter(1), voter(2)},
+		seen:    []model.UUID{dirID(1)},
+	}
 	f.Add(h.encode([]byte{opHello}))
 	f.Add([]byte{opFrames, 0, 0, 0, 1, 1})
 	f.Add([]byte{opSnapshot})

@@ -59,7 +59,8 @@ func (q *quarantine) dir() string { return filepath.Join(q.from, quarantineDirNa
 // corruptions registers the counter of corrupt metadata files, with a zero series for each kind of
 // file.
 func corruptions(m *metric.Registry) *prometheus.CounterVec {
-	c := m.Counter("ottla_metadata_corruptions_total", "Number of corrupt or missing metadata files found since startup.", "file")
+	c := m.Counter("ottla_metadata_corruptions_total",
+		"Number of corrupt or missing metadata files found since startup.", "file")
 	for _, kind := range []string{stateKind, raftKind, metadataKind, snapshotKind} {
 		c.WithLabelValues(kind)
 	}

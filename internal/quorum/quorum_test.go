@@ -98,7 +98,8 @@ func TestFirstRecordsAreThoseOfKafka(t *testing.T) {
 	}
 	want := []string{
 		"0 LEADER_CHANGE", "1 KRAFT_VERSION", "2 KRAFT_VOTERS",
-		"3 type 23", "4 type 12", "5 type 12", "6 type 4", "7 type 12", "8 type 12", "9 type 12", "10 type 12", "11 type 24",
+		"3 type 23", "4 type 12", "5 type 12", "6 type 4", "7 type 12", "8 type 12", "9 type 12", "10 type 12",
+		"11 type 24",
 		"12 type 27", "13 type 0", "14 type 17",
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
@@ -122,7 +123,9 @@ func TestManyRequestsShareASync(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range count {
 			wg.Go(func() {
-				resp, err := n.q.Do(context.Background(), createTopics(fmt.Sprintf("topic-%d", i)), controller.Requester{})
+				resp, err := n.q.Do(
+					context.Background(), createTopics(fmt.Sprintf("topic-%d", i)), controller.Requester{},
+				)
 				if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
 					t.Errorf("topic %d: %v %+v", i, err, resp)
 				}
@@ -209,7 +212,11 @@ func TestSnapshotsTrimTheLogs(t *testing.T) {
 		t.Errorf("from snapshot and log:\n%s\nlive:\n%s", got, want)
 	}
 	n.close()
-	q, err := Open(func() Config { c := cfg; c.Controller = testController(1); return c }())
+	q, err := Open(func() Config {
+		c := cfg
+		c.Controller = testController(1)
+		return c
+	}())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +248,9 @@ func TestTruncatedRaftLogIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Also remove the metadata log, so that it cannot supply the entries after the newest snapshot.
-	if err := errors.Join(f.Truncate(100), f.Close(), fs.Remove("/data/__cluster_metadata-0/00000000000000000000.log")); err != nil {
+	if err := errors.Join(
+		f.Truncate(100), f.Close(), fs.Remove("/data/__cluster_metadata-0/00000000000000000000.log"),
+	); err != nil {
 		t.Fatal(err)
 	}
 	cfg.Controller = testController(1)
@@ -298,7 +307,9 @@ func TestDoErrors(t *testing.T) {
 	}
 	gone, stop := context.WithCancel(ctx)
 	stop()
-	if _, err := n.q.Do(gone, createTopics("x"), controller.Requester{}); err != nil && !errors.Is(err, context.Canceled) {
+	if _, err := n.q.Do(
+		gone, createTopics("x"), controller.Requester{},
+	); err != nil && !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled: %v", err)
 	}
 	n.close()

@@ -359,7 +359,8 @@ func parseOffer(b []byte) (id SnapshotID, m members, err error) {
 	m.voters = f.voters()
 	m.learners = f.voters()
 	if f.bad || len(f.b) > 0 || id.End < 0 || id.Epoch < 0 || len(m.voters) == 0 {
-		return id, m, fmt.Errorf("%w: malformed snapshot message of %d bytes for offset %d, epoch %d", ErrCorrupt, len(b), id.End, id.Epoch)
+		return id, m, fmt.Errorf("%w: malformed snapshot message of %d bytes for offset %d, epoch %d",
+			ErrCorrupt, len(b), id.End, id.Epoch)
 	}
 	return id, m, nil
 }

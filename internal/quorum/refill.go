@@ -87,7 +87,12 @@ func (q *Quorum) endPoll() error {
 	r.need = position{term: term}
 	q.writer.submit(job{refill: new(r.refill)})
 	// Raft adopts the term of any message that has a higher one.
-	return q.step(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: new(c.voters[0].raftID()), To: new(q.self.raftID()), Term: new(term)})
+	return q.step(&pb.Message{
+		Type: pb.MsgHeartbeatResp.Enum(),
+		From: new(c.voters[0].raftID()),
+		To:   new(q.self.raftID()),
+		Term: new(term),
+	})
 }
 
 // refillWarnTicks is the number of ticks between two warnings that this node has not finished
@@ -107,11 +112,21 @@ func (q *Quorum) tickRefill() {
 		missing = q.unpolled()
 	}
 	for _, v := range missing { // a voter responds to a pre-vote of a past term with its own term
-		q.send(&pb.Message{Type: pb.MsgPreVote.Enum(), From: new(q.self.raftID()), To: new(v.raftID()), Term: new(uint64(1))})
+		q.send(&pb.Message{
+			Type: pb.MsgPreVote.Enum(),
+			From: new(q.self.raftID()),
+			To:   new(v.raftID()),
+			Term: new(uint64(1)),
+		})
 	}
 	if r.ticks++; r.ticks%refillWarnTicks == 0 && c.lead == raft.None {
-		q.cfg.Log.Error("this controller's metadata log is incomplete, and no leader is available to refill it. Start the other controllers. "+
-			"If all are running and this error continues, or if their data is permanently lost, run `ottla storage recover` on the controller with the most metadata", "voters", keys(c.voters), "not_responding", keys(missing))
+		q.cfg.Log.Error(
+			"this controller's metadata log is incomplete, and no leader is available to refill it. Start the other controllers. "+
+				"If all are running and this error continues, or if their data is permanently lost, "+
+				"run `ottla storage recover` on the controller with the most metadata",
+			"voters", keys(c.voters),
+			"not_responding", keys(missing),
+		)
 	}
 }
 

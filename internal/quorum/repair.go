@@ -46,7 +46,13 @@ func repairFiles(cfg *Config) (*survey, error) {
 func (s *survey) plan() (repair, error) {
 	st := s.file.state
 	if v := st.voters; len(v) == 1 && v[0].ID == s.cfg.NodeID && !s.sole(v) {
-		return repair{}, fmt.Errorf("it belongs to directory.id %s, but meta.properties has %s: move it back to the directory that it came from, or run `ottla storage recover --accept-loss` to use it here, which loses nothing", v[0].DirectoryID, s.cfg.DirectoryID)
+		return repair{}, fmt.Errorf(
+			"it belongs to directory.id %s, but meta.properties has %s: "+
+				"move it back to the directory that it came from, or run `ottla storage recover --accept-loss` to "+
+				"use it here, which loses nothing",
+			v[0].DirectoryID,
+			s.cfg.DirectoryID,
+		)
 	}
 	if !s.stateLost && !s.raftLost {
 		if !s.snapshotLost {
@@ -73,7 +79,8 @@ func (s *survey) plan() (repair, error) {
 		return repair{snapshot: &got, state: &next}, nil
 	case sole || len(next.voters) == 0 && s.stateLost:
 		return repair{}, s.cannotRebuild(got.end)
-	case complete && !s.stateLost && got.end == st.synced.end && st.commit == st.synced.last.index && s.raft.newest.index <= st.commit:
+	case complete && !s.stateLost && got.end == st.synced.end && st.commit == st.synced.last.index &&
+		s.raft.newest.index <= st.commit:
 		next.restartAt(st.synced.last, got.id())
 		return repair{snapshot: &got, state: &next}, nil
 	}
@@ -83,7 +90,12 @@ func (s *survey) plan() (repair, error) {
 	if s.stateLost || !s.file.tracked || got.end > want {
 		need = position{term: next.term} // the last durable entry is unknown, so only a later leader's log is certain to have all entries
 	}
-	next.refill = refill{since: next.term, need: later(need, st.refill.need), votesLost: s.stateLost || st.refill.votesLost, quarantine: st.refill.quarantine}
+	next.refill = refill{
+		since:      next.term,
+		need:       later(need, st.refill.need),
+		votesLost:  s.stateLost || st.refill.votesLost,
+		quarantine: st.refill.quarantine,
+	}
 	next.restartAt(position{}, SnapshotID{})
 	return repair{state: &next, restart: true}, nil
 }
@@ -116,7 +128,9 @@ func (s *survey) successor(got *salvaged) state {
 	case len(got.voters) > 0 && got.end >= s.raft.newestEnd || len(st.voters) == 0:
 		st.voters = got.voters
 	}
-	st.learners = slices.DeleteFunc(slices.Clone(st.learners), func(v Voter) bool { return find(st.voters, v.DirectoryID) >= 0 })
+	st.learners = slices.DeleteFunc(slices.Clone(st.learners), func(v Voter) bool {
+		return find(st.voters, v.DirectoryID) >= 0
+	})
 	st.changed = 0 // later entries restore the full membership
 	return st
 }
@@ -149,7 +163,14 @@ func (s *survey) apply(r repair) error {
 		if r.state != nil {
 			voters = r.state.voters
 		}
-		job := &snapshotJob{id: v.id(), img: v.img, members: members{voters: voters}, kraft: v.kraft, last: v.last, now: cfg.Now().UnixMilli()}
+		job := &snapshotJob{
+			id:      v.id(),
+			img:     v.img,
+			members: members{voters: voters},
+			kraft:   v.kraft,
+			last:    v.last,
+			now:     cfg.Now().UnixMilli(),
+		}
 		if _, err := writeSnapshot(cfg.FS, s.dir, cfg.Codecs, job); err != nil {
 			return err
 		}
@@ -215,7 +236,8 @@ func (s *survey) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 		}
 	}
 	if got.end == 0 {
-		return Recovered{}, fmt.Errorf("%w: no metadata is left to recover: restore %s from a backup", ErrCorrupt, s.dir)
+		return Recovered{}, fmt.Errorf("%w: no metadata is left to recover: restore %s from a backup",
+			ErrCorrupt, s.dir)
 	}
 	if got.end != s.raft.newestEnd || s.raft.gap {
 		last = position{term: uint64(got.img.Epoch())} // the Raft index is unknown, so surviving voters must be compared by metadata offset

@@ -134,7 +134,10 @@ func TestASingleVoterRebuildsAnyOneFile(t *testing.T) {
 				names = append(names, snapshot)
 			}
 			for _, name := range names {
-				for how, change := range map[string]func([]byte) []byte{"removed": remove, "halved": halve, "first batch": flip(30), "both ends": flip(70, -70), "last byte": flip(-40)} {
+				for how, change := range map[string]func([]byte) []byte{
+					"removed": remove, "halved": halve, "first batch": flip(30), "both ends": flip(70, -70),
+					"last byte": flip(-40),
+				} {
 					fs := disk.CrashClone(nil)
 					what := fmt.Sprint(name, ", ", how, ", snapshots ", snapshots)
 					alter(t, fs, name, change)
@@ -220,7 +223,8 @@ func TestASingleVoterThatCannotRebuildDoesNotStart(t *testing.T) {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "storage recover --accept-loss") {
 				t.Fatalf("%s: %v", what, err)
 			}
-			if _, err := Recover(fs, "/data", voter(1), false); err != nil || !maps.Equal(before, allFiles(t, fs, "/data")) {
+			if _, err := Recover(fs, "/data", voter(1), false); err != nil ||
+				!maps.Equal(before, allFiles(t, fs, "/data")) {
 				t.Errorf("%s: files changed, or %v", what, err)
 			}
 			if _, err := Recover(fs, "/data", voter(1), true); err != nil {

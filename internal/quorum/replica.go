@@ -105,13 +105,26 @@ func (r *Replica) open() error {
 		return err
 	}
 	if _, err := cfg.FS.Stat(join(r.dir, stateName)); err == nil {
-		return fmt.Errorf("%s exists: this directory holds a controller's metadata log; use a different metadata.log.dir for a node without the controller role", stateName)
+		return fmt.Errorf(
+			"%s exists: this directory holds a controller's metadata log; "+
+				"use a different metadata.log.dir for a node without the controller role",
+			stateName,
+		)
 	}
 	corruptions(cfg.Metrics)
 	if err := r.repairCopy(); err != nil {
 		return err
 	}
-	r.disk = storage.NewSyncer(storage.SyncerConfig{FS: cfg.FS, Path: cfg.Dir, Syncs: 2, Open: 64, Codecs: cfg.Codecs, Metrics: cfg.Metrics, Log: cfg.Log, Now: cfg.Now})
+	r.disk = storage.NewSyncer(storage.SyncerConfig{
+		FS:      cfg.FS,
+		Path:    cfg.Dir,
+		Syncs:   2,
+		Open:    64,
+		Codecs:  cfg.Codecs,
+		Metrics: cfg.Metrics,
+		Log:     cfg.Log,
+		Now:     cfg.Now,
+	})
 	meta, err := openMetadata(cfg.FS, r.dir, cfg.SegmentBytes, r.disk)
 	if err != nil {
 		return err
@@ -337,7 +350,16 @@ func (r *Replica) truncate(p Place) error {
 		end = min(end, until)
 	}
 	if end < r.applied {
-		return &finalError{fmt.Errorf("%w: the leader's log ends at offset %d in epoch %d, but offset %d was already committed; the leader may belong to another cluster", ErrCorrupt, p.End, p.Epoch, r.applied)}
+		return &finalError{
+			fmt.Errorf(
+				"%w: the leader's log ends at offset %d in epoch %d, but offset %d was already committed; "+
+					"the leader may belong to another cluster",
+				ErrCorrupt,
+				p.End,
+				p.Epoch,
+				r.applied,
+			),
+		}
 	}
 	if err := r.meta.log.TruncateTo(end); err != nil {
 		return &finalError{err}
@@ -373,7 +395,12 @@ func (r *Replica) snapshot() error {
 	id := SnapshotID{End: r.applied, Epoch: r.img.Epoch()}
 	r.grown = 0
 	if _, err := writeSnapshot(r.cfg.FS, r.dir, r.cfg.Codecs, &snapshotJob{
-		id: id, img: r.img, members: members{voters: r.logged.voters}, kraft: r.logged.kraft, last: r.last, now: r.cfg.Now().UnixMilli(),
+		id:      id,
+		img:     r.img,
+		members: members{voters: r.logged.voters},
+		kraft:   r.logged.kraft,
+		last:    r.last,
+		now:     r.cfg.Now().UnixMilli(),
 	}); err != nil {
 		r.cfg.Log.Error("cannot write a metadata snapshot", "error", err)
 		return nil

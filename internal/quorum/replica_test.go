@@ -149,7 +149,12 @@ func TestAReplicaHasWhatIsCommittedAndNoMore(t *testing.T) {
 func TestAReplicaOutlivesAFullDisk(t *testing.T) {
 	data, want, end := metadataLog(t, 100)
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.Inject(vfs.NewMem(), vfs.Rule{Kind: vfs.OpWrite, Path: "*.checkpoint.part", Times: 1, Err: syscall.ENOSPC})
+		disk := vfs.Inject(vfs.NewMem(), vfs.Rule{
+			Kind:  vfs.OpWrite,
+			Path:  "*.checkpoint.part",
+			Times: 1,
+			Err:   syscall.ENOSPC,
+		})
 		u := &upstream{data: data, high: end, most: largestBatch(data)}
 		err := runReplica(t, disk, u, 20, func(r *Replica) {
 			if got := dump(r.Metadata().Image()); got != want {

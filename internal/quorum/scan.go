@@ -247,7 +247,8 @@ func checkEntry(codecs *batch.Codecs, b batch.Batch) (at position, data []byte, 
 	}
 	return position{e.GetIndex(), e.GetTerm()}, data, m, eachBatch(data, func(in batch.Batch) error {
 		if in.LeaderEpoch() != b.LeaderEpoch() {
-			return fmt.Errorf("entry %d has term %d, its records have epoch %d", e.GetIndex(), e.GetTerm(), in.LeaderEpoch())
+			return fmt.Errorf("entry %d has term %d, its records have epoch %d",
+				e.GetIndex(), e.GetTerm(), in.LeaderEpoch())
 		}
 		return nil
 	})
@@ -266,7 +267,9 @@ func (st *state) admits(at position) bool {
 // epochAt returns the leader epoch of a metadata log offset, if an intact Raft entry contains that
 // offset.
 func (s *raftScan) epochAt(offset model.Offset) (model.Epoch, bool) {
-	i, found := slices.BinarySearchFunc(s.epochs, offset, func(e SnapshotID, o model.Offset) int { return int(e.End - o) })
+	i, found := slices.BinarySearchFunc(s.epochs, offset, func(e SnapshotID, o model.Offset) int {
+		return int(e.End - o)
+	})
 	if !found {
 		i--
 	}

@@ -547,7 +547,8 @@ func play(t *testing.T, seed uint64, size int, tune func(*Config), also func(*si
 		stop()
 		wg.Wait()
 		s.settle()
-		t.Logf("%d topics answered, %d epochs with a leader, %d snapshots copied", len(s.acked), len(s.leaders), s.snapshots.Load())
+		t.Logf("%d topics answered, %d epochs with a leader, %d snapshots copied",
+			len(s.acked), len(s.leaders), s.snapshots.Load())
 	})
 }
 

@@ -151,7 +151,9 @@ func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, erro
 	}
 	header := record.NewSnapshotHeaderRecord()
 	header.LastContainedLogTimestamp = job.last
-	head := append([]controlRecord{{batch.SnapshotHeader, header.Append(nil, 0)}}, votersRecords(job.voters, job.kraft)...)
+	head := append(
+		[]controlRecord{{batch.SnapshotHeader, header.Append(nil, 0)}}, votersRecords(job.voters, job.kraft)...,
+	)
 	if err := w.controls(head...); err != nil {
 		return 0, err
 	}
@@ -177,7 +179,9 @@ func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, erro
 }
 
 // loadSnapshot reads a snapshot file and returns its image and quorum configuration.
-func loadSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs, id SnapshotID) (img *image.Image, logged loggedQuorum, err error) {
+func loadSnapshot(
+	fsys vfs.FS, name string, codecs *batch.Codecs, id SnapshotID,
+) (img *image.Image, logged loggedQuorum, err error) {
 	f, err := fsys.Open(name)
 	if err != nil {
 		return nil, logged, fmt.Errorf("snapshot %s: %w", id, err)
@@ -197,7 +201,9 @@ func loadSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs, id SnapshotID)
 
 // receiveSnapshot stores a snapshot received from another node. The file gets its final name only
 // after it has been validated.
-func receiveSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotID, from io.Reader) (img *image.Image, logged loggedQuorum, err error) {
+func receiveSnapshot(
+	fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotID, from io.Reader,
+) (img *image.Image, logged loggedQuorum, err error) {
 	name := snapshotName(dir, id)
 	f, err := createPart(fsys, name)
 	if err != nil {
@@ -215,7 +221,9 @@ func receiveSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotI
 
 // snapshotRecords yields the metadata records of a snapshot of size bytes, and updates logged from
 // its control records. If it cannot read up to a valid footer, it stores the error in fail.
-func snapshotRecords(f io.ReaderAt, size int64, codecs *batch.Codecs, logged *loggedQuorum, fail *error) iter.Seq[record.Metadata] {
+func snapshotRecords(
+	f io.ReaderAt, size int64, codecs *batch.Codecs, logged *loggedQuorum, fail *error,
+) iter.Seq[record.Metadata] {
 	return func(yield func(record.Metadata) bool) {
 		var at int64
 		var buf []byte
@@ -253,7 +261,8 @@ func snapshotRecords(f io.ReaderAt, size int64, codecs *batch.Codecs, logged *lo
 			}
 		}
 		if !header || !footer || at != size {
-			*fail = fmt.Errorf("%w: incomplete snapshot: header %t, footer %t, %d of %d bytes read", ErrCorrupt, header, footer, at, size)
+			*fail = fmt.Errorf("%w: incomplete snapshot: header %t, footer %t, %d of %d bytes read",
+				ErrCorrupt, header, footer, at, size)
 		}
 	}
 }

@@ -220,7 +220,11 @@ func appendSlot(b []byte, seq uint64, st *state) ([]byte, error) {
 	b = binary.BigEndian.AppendUint64(b, seq)
 	b = appendState(b, st)
 	if len(b)+trailerSize > slotSize {
-		return b, fmt.Errorf("quorum state of %d bytes exceeds the limit of %d: too many voters, or host names too long", len(b)+trailerSize, slotSize)
+		return b, fmt.Errorf(
+			"quorum state of %d bytes exceeds the limit of %d: too many voters, or host names too long",
+			len(b)+trailerSize,
+			slotSize,
+		)
 	}
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-slotHead))
 	binary.BigEndian.PutUint32(b[8:], crc32.Checksum(b[12:], castagnoli))
@@ -268,7 +272,9 @@ func replaceState(fsys vfs.FS, dir string, st *state) error {
 		return err
 	}
 	second, _ := appendSlot(nil, 2, st) // same size as first, so it cannot fail
-	return vfs.WriteFileSync(fsys, join(dir, stateName), slices.Concat(first, make([]byte, slotSize-len(first)), second), 0o644)
+	return vfs.WriteFileSync(
+		fsys, join(dir, stateName), slices.Concat(first, make([]byte, slotSize-len(first)), second), 0o644,
+	)
 }
 
 func (s *stateFile) close() error { return s.f.Close() }
@@ -386,7 +392,12 @@ func parseState(body []byte) (state, error) {
 		flags := f.take(1)[0]
 		st.blank = flags&1 != 0
 		if flags&2 != 0 {
-			st.refill = refill{since: f.u64(), need: position{f.u64(), f.u64()}, votesLost: flags&4 != 0, quarantine: f.text()}
+			st.refill = refill{
+				since:      f.u64(),
+				need:       position{f.u64(), f.u64()},
+				votesLost:  flags&4 != 0,
+				quarantine: f.text(),
+			}
 		}
 	}
 	if f.bad || len(f.b) > 0 {

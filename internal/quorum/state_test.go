@@ -29,7 +29,12 @@ func TestStateSurvivesTornWrites(t *testing.T) {
 		}
 		var since []state // the last durable state and those written after it
 		for i := range rapid.IntRange(1, 20).Draw(t, "writes") {
-			st := state{term: uint64(i), commit: uint64(i * 10), members: members{voters: []Voter{voter(1), voter(2)}}, kraft: int16(i % 2)}
+			st := state{
+				term:    uint64(i),
+				commit:  uint64(i * 10),
+				members: members{voters: []Voter{voter(1), voter(2)}},
+				kraft:   int16(i % 2),
+			}
 			st.voters[0].Host = fmt.Sprintf("%0*d", rapid.IntRange(1, 2000).Draw(t, "host"), i)
 			durable := rapid.Bool().Draw(t, "durable")
 			if err := f.write(&st, durable); err != nil {
@@ -97,7 +102,14 @@ func TestTermsAreNeverUsedTwice(t *testing.T) {
 }
 
 func FuzzParseState(f *testing.F) {
-	f.Add(appendState(nil, &state{term: 3, vote: 4, commit: 5, members: members{voters: []Voter{voter(1)}}, snapshot: SnapshotID{7, 1}, at: position{9, 2}}))
+	f.Add(appendState(nil, &state{
+		term:     3,
+		vote:     4,
+		commit:   5,
+		members:  members{voters: []Voter{voter(1)}},
+		snapshot: SnapshotID{7, 1},
+		at:       position{9, 2},
+	}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		st, err := parseState(b)

@@ -81,7 +81,11 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 	}
 	s.raftLost = s.raftLost || !s.stateLost && s.meta.end > max(s.raft.end, st.snapshot.End)
 	if s.raftLost || s.stateLost && s.raft.flaw != nil {
-		s.note(raftKind, s.raft.flaw, "the Raft log has entries %d to %d, but %d to %d and metadata offset %d were durable", s.raft.first, s.raft.last, st.trim.index+1, durable, s.meta.end)
+		s.note(
+			raftKind, s.raft.flaw,
+			"the Raft log has entries %d to %d, but %d to %d and metadata offset %d were durable", s.raft.first,
+			s.raft.last, st.trim.index+1, durable, s.meta.end,
+		)
 	}
 	if st.snapshot.End > 0 && !s.stateLost {
 		f, err := checkSnapshot(cfg.FS, snapshotName(s.dir, st.snapshot), cfg.Codecs)
@@ -93,10 +97,13 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 			s.note(snapshotKind, f, "")
 		}
 	}
-	if end := max(s.raft.newestEnd, s.meta.end, st.snapshot.End, st.synced.end); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
+	if end := max(
+		s.raft.newestEnd, s.meta.end, st.snapshot.End, st.synced.end,
+	); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
 		end < cfg.Reached.End && (st.term <= uint64(cfg.Reached.Epoch) || end == 0 && s.sole(st.voters)) {
 		s.stateLost = true // the state file is as outdated as the logs
-		s.note(stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy", s.dir, end, cfg.Reached.End)
+		s.note(stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
+			s.dir, end, cfg.Reached.End)
 	}
 	return s, nil
 }
@@ -150,7 +157,8 @@ func (s *survey) readMetadata() (err error) {
 			newer++
 			appended = !has && b.Control() && b.BaseOffset() >= max(s.raft.newestEnd, st.snapshot.End, st.synced.end)
 		}
-		if has && b.BaseOffset() >= st.snapshot.End && epoch != b.LeaderEpoch() || int64(b.LeaderEpoch()) > int64(st.term) {
+		if has && b.BaseOffset() >= st.snapshot.End && epoch != b.LeaderEpoch() ||
+			int64(b.LeaderEpoch()) > int64(st.term) {
 			return fmt.Errorf("offset %d cannot have epoch %d", b.BaseOffset(), b.LeaderEpoch())
 		}
 		return nil
@@ -159,12 +167,14 @@ func (s *survey) readMetadata() (err error) {
 		return err
 	}
 	led, _ := readKafkaEpoch(s.cfg.FS, s.dir) // kafkaLed reports any read error
-	if !s.stateLost && len(st.voters) == 1 && len(st.learners) == 0 && (uint64(led) > st.term || newer > 1 || appended) {
+	if !s.stateLost && len(st.voters) == 1 && len(st.learners) == 0 &&
+		(uint64(led) > st.term || newer > 1 || appended) {
 		s.kafka = true
 		return nil
 	}
 	if f := s.meta.flaw; f != nil && !f.torn || max(s.meta.end, st.snapshot.End) < st.synced.closed {
-		s.note(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d", s.meta.end, st.synced.closed)
+		s.note(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d",
+			s.meta.end, st.synced.closed)
 	}
 	return nil
 }
@@ -200,11 +210,22 @@ func (s *survey) cannotRebuild(have model.Offset) error {
 	}
 	others := ""
 	if s.stateLost { // the voters may be unknown
-		others = ". If other controllers of this cluster have the metadata, empty this node's metadata.log.dir instead, so that it joins them as a new voter" + checkReplicasFirst
+		others = ". If other controllers of this cluster have the metadata, " +
+			"empty this node's metadata.log.dir instead, so that it joins them as a new voter" +
+			checkReplicasFirst
 	}
-	return fmt.Errorf("%w: %s. The intact files reach offset %d, the metadata had reached %s, and no other controller is known to have it. Nothing was changed. "+
-		"Restore %s from a backup that is up to date, or run `ottla storage recover --accept-loss` to continue with the intact part; partitions that it lacks are then renamed to -stray%s",
-		ErrCorrupt, strings.Join(found, "; "), have, want, s.dir, others)
+	return fmt.Errorf(
+		"%w: %s. The intact files reach offset %d, the metadata had reached %s, "+
+			"and no other controller is known to have it. Nothing was changed. "+
+			"Restore %s from a backup that is up to date, or run `ottla storage recover --accept-loss` to continue with "+
+			"the intact part; partitions that it lacks are then renamed to -stray%s",
+		ErrCorrupt,
+		strings.Join(found, "; "),
+		have,
+		want,
+		s.dir,
+		others,
+	)
 }
 
 // checkKafkaLog rejects a metadata log that has no state file and is shorter than it once was.
@@ -212,7 +233,13 @@ func checkKafkaLog(cfg *Config, f *kafkaLog) error {
 	if f.end >= cfg.Reached.End || f.end > 0 && f.led > cfg.Reached.Epoch {
 		return nil
 	}
-	return fmt.Errorf("%w: the metadata log ends at offset %d, but had reached offset %d, and %s and the Raft log are missing", ErrCorrupt, f.end, cfg.Reached.End, stateName)
+	return fmt.Errorf(
+		"%w: the metadata log ends at offset %d, but had reached offset %d, and %s and the Raft log are missing",
+		ErrCorrupt,
+		f.end,
+		cfg.Reached.End,
+		stateName,
+	)
 }
 
 // verifyKafkaLog implements Verify for a metadata log that is treated as written by Apache Kafka.
@@ -224,7 +251,11 @@ func verifyKafkaLog(cfg *Config, dir string) error {
 	if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrUnknownLog) && !errors.Is(err, batch.ErrCorrupt) {
 		return nil // other errors are not corruption; Examine or Open reports them
 	}
-	return fmt.Errorf("%w. Nothing was changed. Restore the directory from a backup that is up to date, or run `ottla storage recover --accept-loss` to continue with the intact part", err)
+	return fmt.Errorf(
+		"%w. Nothing was changed. Restore the directory from a backup that is up to date, "+
+			"or run `ottla storage recover --accept-loss` to continue with the intact part",
+		err,
+	)
 }
 
 // Verify returns the error that Open would return because of corrupt or outdated files, without

@@ -36,7 +36,8 @@ func IgnoreTrimmedEpochs(fsys vfs.FS, l *check.Log) {
 	l.Findings = slices.DeleteFunc(l.Findings, func(f check.Finding) bool {
 		return f.File == checkpoint && f.Offset >= 0 && f.Offset < start
 	})
-	if len(l.Findings) == found || slices.ContainsFunc(l.Findings, func(f check.Finding) bool { return f.Severity > check.Note }) {
+	if len(l.Findings) == found ||
+		slices.ContainsFunc(l.Findings, func(f check.Finding) bool { return f.Severity > check.Note }) {
 		return
 	}
 	for i, c := range l.Changes { // every start rebuilds these files

@@ -27,7 +27,9 @@ func TestEpochsTrimmedByASnapshotAreNoFinding(t *testing.T) {
 			"not at a snapshot's end": {format.EpochStart{Epoch: e.Epoch, Start: e.Start + 1}, false},
 		} {
 			fs := disk.CrashClone(nil)
-			alter(t, fs, checkpoint, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\n%d %d\n", c.entry.Epoch, c.entry.Start) })
+			alter(t, fs, checkpoint, func([]byte) []byte {
+				return fmt.Appendf(nil, "0\n1\n%d %d\n", c.entry.Epoch, c.entry.Start)
+			})
 			k, err := check.New(check.Options{FS: fs, Path: metaDir})
 			if err != nil {
 				t.Fatal(err)

@@ -73,7 +73,9 @@ func TestALeaderWhoseDiskIsFullGivesUpTheLead(t *testing.T) {
 			t.Errorf("error %d", r.Topics[0].ErrorCode)
 		}
 		lead.fs.SetSpace(1 << 30)
-		eventually(t, "the old leader to catch up", func() bool { return len(topicNames(lead.q.Metadata().Image())) == 2 })
+		eventually(t, "the old leader to catch up", func() bool {
+			return len(topicNames(lead.q.Metadata().Image())) == 2
+		})
 		for _, n := range nodes {
 			n.kill()
 		}
@@ -359,13 +361,20 @@ func TestOversizedResultIsRejected(t *testing.T) {
 	joinBroker(n, 1, 1)
 	name := kmsg.NewPtrCreateACLsRequest()
 	name.Creations = []kmsg.CreateACLsRequestCreation{{
-		ResourceType: kmsg.ACLResourceTypeGroup, ResourceName: strings.Repeat("x", record.MaxString+1), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:u", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        kmsg.ACLResourceTypeGroup,
+		ResourceName:        strings.Repeat("x", record.MaxString+1),
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:u",
+		Host:                "*",
+		Operation:           kmsg.ACLOperationRead,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}}
 	if _, err := n.q.Do(t.Context(), name, controller.Requester{}); err == nil {
 		t.Error("an access control entry with a name that is too long is made")
 	}
-	for _, want := range []struct{ configs, size int }{{1, record.MaxString + 1}, {maxResultBytes / record.MaxString, record.MaxString}} {
+	for _, want := range []struct{ configs, size int }{
+		{1, record.MaxString + 1}, {maxResultBytes / record.MaxString, record.MaxString},
+	} {
 		resp, err := n.q.Do(t.Context(), createLarge("large", want.configs, want.size), controller.Requester{})
 		if err == nil && resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0 {
 			t.Errorf("a topic with %d configs of %d bytes is made", want.configs, want.size)

@@ -28,7 +28,8 @@ func verifyBatches(data []byte, from model.Offset) error {
 			return err
 		}
 		if b.BaseOffset() > from || b.NextOffset() <= from {
-			return fmt.Errorf("%w: offsets %d to %d where %d was expected", batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
+			return fmt.Errorf("%w: offsets %d to %d where %d was expected",
+				batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
 		}
 		data = data[n:]
 		from = b.NextOffset()
@@ -91,5 +92,6 @@ func (r *Replica) repairCopy() error {
 }
 
 func (r *Replica) quarantine(f finding) error {
-	return newQuarantine(r.cfg.FS, r.dir, r.cfg.Now(), r.cfg.Log, r.cfg.Metrics).report(f, "fetching it again from the controllers")
+	return newQuarantine(r.cfg.FS, r.dir, r.cfg.Now(), r.cfg.Log, r.cfg.Metrics).
+		report(f, "fetching it again from the controllers")
 }

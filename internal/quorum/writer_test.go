@@ -30,22 +30,37 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 	joinBroker(other, 1, 1)
 	other.close()
 	img := other.q.Metadata().Image()
-	snap := &snapshotJob{id: SnapshotID{img.Offset() + 1, img.Epoch()}, at: position{10, 2}, img: img, members: three, kraft: kraftVersion}
+	snap := &snapshotJob{
+		id:      SnapshotID{img.Offset() + 1, img.Epoch()},
+		at:      position{10, 2},
+		img:     img,
+		members: three,
+		kraft:   kraftVersion,
+	}
 
 	for name, test := range map[string]struct {
 		next *pb.Message
 		last uint64
 	}{
 		"entries in the place of others": {
-			next: &pb.Message{Term: new(uint64(2)), Vote: new(uint64(0)), Commit: new(uint64(5)), Entries: entriesOf(2, 3, 5)},
+			next: &pb.Message{
+				Term:    new(uint64(2)),
+				Vote:    new(uint64(0)),
+				Commit:  new(uint64(5)),
+				Entries: entriesOf(2, 3, 5),
+			},
 			last: 5,
 		},
 		"a snapshot and what follows it": {
 			next: &pb.Message{
 				Term: new(uint64(2)), Vote: new(uint64(0)), Commit: new(uint64(12)), Entries: entriesOf(2, 11, 12),
 				Snapshot: &pb.Snapshot{
-					Data:     appendOffer(nil, snap.id, &three),
-					Metadata: &pb.SnapshotMetadata{ConfState: three.conf(), Index: new(uint64(10)), Term: new(uint64(2))},
+					Data: appendOffer(nil, snap.id, &three),
+					Metadata: &pb.SnapshotMetadata{
+						ConfState: three.conf(),
+						Index:     new(uint64(10)),
+						Term:      new(uint64(2)),
+					},
 				},
 			},
 			last: 12,
@@ -69,7 +84,12 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			write(&pb.Message{Term: new(uint64(1)), Vote: new(uint64(0)), Commit: new(uint64(2)), Entries: entriesOf(1, 1, 5)})
+			write(&pb.Message{
+				Term:    new(uint64(1)),
+				Vote:    new(uint64(0)),
+				Commit:  new(uint64(2)),
+				Entries: entriesOf(1, 1, 5),
+			})
 			disks := map[string]*vfs.Mem{}
 			luck := rand.New(rand.NewPCG(1, 1))
 			var mu sync.Mutex // the log syncs on goroutines of its own
@@ -100,7 +120,8 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 				commit := q.rlog.hard.GetCommit()
 				for i := max(q.rlog.trim.index, 2) + 1; i <= commit; i++ {
 					if term, err := q.rlog.Term(i); term != 2 || err != nil {
-						t.Errorf("crash at %s: entry %d of term %d counts as committed, which is one of term 2 (%v)", at, i, term, err)
+						t.Errorf("crash at %s: entry %d of term %d counts as committed, which is one of term 2 (%v)",
+							at, i, term, err)
 					}
 				}
 				if err := q.closeFiles(); err != nil {

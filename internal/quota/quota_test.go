@@ -128,7 +128,8 @@ func TestMostSpecificLimitWins(t *testing.T) {
 	}
 	for i := range all {
 		lines := slices.Clone(all[i:])
-		rand.New(rand.NewPCG(1, uint64(i))).Shuffle(len(lines), func(a, b int) { lines[a], lines[b] = lines[b], lines[a] })
+		rand.New(rand.NewPCG(1, uint64(i))).
+			Shuffle(len(lines), func(a, b int) { lines[a], lines[b] = lines[b], lines[a] })
 		most, ok := meters(lines...).MaxBurst(quota.Produce, "u", "c")
 		if want := float64(10 * (i + 1)); !ok || most != want {
 			t.Errorf("with %q and those below, at most %v, want %v", all[i], most, want)
@@ -241,7 +242,11 @@ func TestConnectionsOfAnAddressAreCounted(t *testing.T) {
 
 func TestUnknownQuotasAreIgnored(t *testing.T) {
 	for _, line := range []string{
-		"user=u later_rate 1", "team=x producer_byte_rate 1", "user=u producer_byte_rate 0", "ip=10.0.0.1 producer_byte_rate 1", "user=u connection_creation_rate 1",
+		"user=u later_rate 1",
+		"team=x producer_byte_rate 1",
+		"user=u producer_byte_rate 0",
+		"ip=10.0.0.1 producer_byte_rate 1",
+		"user=u connection_creation_rate 1",
 	} {
 		m := meters(line)
 		for _, k := range []quota.Kind{quota.Produce, quota.Fetch, quota.Request, quota.Mutation, quota.Connect} {
@@ -296,9 +301,14 @@ func TestTakeAllocatesNothing(t *testing.T) {
 
 func BenchmarkTake(b *testing.B) {
 	for name, m := range map[string]*quota.Meters{
-		"no limits":   meters(),
-		"user":        meters("user=u producer_byte_rate 1e12"),
-		"all levels":  meters("client-id=* producer_byte_rate 1e12", "user=v producer_byte_rate 1", "user=v client-id=c producer_byte_rate 1", "user=v client-id=* producer_byte_rate 1"),
+		"no limits": meters(),
+		"user":      meters("user=u producer_byte_rate 1e12"),
+		"all levels": meters(
+			"client-id=* producer_byte_rate 1e12",
+			"user=v producer_byte_rate 1",
+			"user=v client-id=c producer_byte_rate 1",
+			"user=v client-id=* producer_byte_rate 1",
+		),
 		"other kinds": meters("user=u consumer_byte_rate 1e12"),
 	} {
 		b.Run(name, func(b *testing.B) {

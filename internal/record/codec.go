@@ -136,7 +136,8 @@ func readWhole(name string, src []byte, version, lo, hi int16, read func(*reader
 		d.fail("%d bytes after the last field", len(d.src))
 	}
 	if d.err != nil {
-		return fmt.Errorf("%w: %s version %d: near byte %d of %d: %w", ErrCorrupt, name, version, len(src)-len(d.src), len(src), d.err)
+		return fmt.Errorf("%w: %s version %d: near byte %d of %d: %w",
+			ErrCorrupt, name, version, len(src)-len(d.src), len(src), d.err)
 	}
 	return nil
 }

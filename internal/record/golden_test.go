@@ -178,7 +178,8 @@ func TestBytesAndJSONAreKafkas(t *testing.T) {
 			line := golden[seen]
 			seen++
 			if line[0] != class || line[1] != strconv.Itoa(int(v)) {
-				t.Fatalf("testdata/kafka.txt line %d is %s %s, want %s %d: make it anew", seen, line[0], line[1], class, v)
+				t.Fatalf("testdata/kafka.txt line %d is %s %s, want %s %d: make it anew",
+					seen, line[0], line[1], class, v)
 			}
 			want, err := hex.DecodeString(line[2])
 			if err != nil {

@@ -75,7 +75,8 @@ func DecodeFramed(b []byte) (Metadata, int16, error) {
 	case d.err != nil:
 		return nil, 0, fmt.Errorf("%w: frame of a metadata record: %w", ErrCorrupt, d.err)
 	case frame != frameVersion:
-		return nil, 0, fmt.Errorf("%w: metadata record frame version %d; only version %d is supported", ErrUnsupported, frame, frameVersion)
+		return nil, 0, fmt.Errorf("%w: metadata record frame version %d; only version %d is supported",
+			ErrUnsupported, frame, frameVersion)
 	case typ > 1<<15-1 || version > 1<<15-1:
 		return nil, 0, fmt.Errorf("%w: metadata record type %d version %d", ErrUnsupported, typ, version)
 	}

@@ -208,16 +208,22 @@ func TestNewRecordsHaveKafkasDefaults(t *testing.T) {
 // The text format redacts secrets and quotes ambiguous strings.
 func TestTextHidesSecretsAndQuotes(t *testing.T) {
 	user := &UserScramCredentialRecord{Name: "a b", Salt: []byte("salt"), StoredKey: []byte("key")}
-	want := `UserScramCredentialRecord name="a b" mechanism=0 salt=(4 bytes hidden) storedKey=(3 bytes hidden) serverKey=(0 bytes hidden) iterations=0`
+	want := `UserScramCredentialRecord name="a b" mechanism=0 salt=(4 bytes hidden) storedKey=(3 bytes hidden) ` +
+		`serverKey=(0 bytes hidden) iterations=0`
 	if got := user.String(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	config := &ConfigRecord{Name: "k=1", Value: new("null")}
-	if got, want := config.String(), `ConfigRecord resourceType=0 resourceName="" name="k=1" value="null"`; got != want {
+	const wantConfig = `ConfigRecord resourceType=0 resourceName="" name="k=1" value="null"`
+	if got, want := config.String(), wantConfig; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	quota := &ClientQuotaRecord{Entity: []EntityData{{EntityType: "user"}, {EntityType: "ip", EntityName: new("::1")}}, Value: 1.5}
-	want = `{"type":"CLIENT_QUOTA_RECORD","version":0,"data":{"entity":[{"entityType":"user","entityName":null},{"entityType":"ip","entityName":"::1"}],"key":"","value":1.5,"remove":false}}`
+	quota := &ClientQuotaRecord{
+		Entity: []EntityData{{EntityType: "user"}, {EntityType: "ip", EntityName: new("::1")}},
+		Value:  1.5,
+	}
+	want = `{"type":"CLIENT_QUOTA_RECORD","version":0,"data":{"entity":[{"entityType":"user","entityName":null},` +
+		`{"entityType":"ip","entityName":"::1"}],"key":"","value":1.5,"remove":false}}`
 	if got := string(AppendJSON(nil, quota, 0)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -34,7 +34,8 @@ func (s *state) setConfig(subject string, req members) (any, []*kgo.Record, erro
 		case req[name] == nil:
 		case name == "compatibility" || name == "compatibilityLevel":
 			if !validLevel(level) {
-				return nil, nil, fail(codeInvalidLevel, "Invalid compatibility level %v. Valid values are %s", req[name], levels)
+				return nil, nil, fail(codeInvalidLevel, "Invalid compatibility level %v. Valid values are %s",
+					req[name], levels)
 			}
 			config["compatibilityLevel"] = level
 			response["compatibility"] = level
@@ -42,11 +43,18 @@ func (s *state) setConfig(subject string, req members) (any, []*kgo.Record, erro
 			config[name] = req[name]
 			response[name] = req[name]
 		case req[name] != false && req[name] != "":
-			return nil, nil, fail(codeUnsupported, "Setting %q is not supported; the settings are compatibility, and normalize and validateNewSchemas (true or false)", name)
+			return nil, nil, fail(
+				codeUnsupported,
+				"Setting %q is not supported; the settings are compatibility, and normalize and validateNewSchemas (true or false)",
+				name,
+			)
 		}
 	}
 	if len(response) == 0 {
-		return nil, nil, fail(codeInvalidLevel, "Invalid compatibility level: the request sets none of compatibility, normalize and validateNewSchemas")
+		return nil, nil, fail(
+			codeInvalidLevel,
+			"Invalid compatibility level: the request sets none of compatibility, normalize and validateNewSchemas",
+		)
 	}
 	return response, []*kgo.Record{record("CONFIG", subject, config)}, s.writable(subject)
 }
@@ -62,12 +70,19 @@ func (s *state) deleteConfig(subject string) (any, []*kgo.Record, error) {
 func (s *state) setMode(subject, mode string, force bool) (any, []*kgo.Record, error) {
 	mode = strings.ToUpper(mode)
 	if !slices.Contains([]string{"READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"}, mode) {
-		return nil, nil, fail(codeInvalidMode, "Invalid mode %q. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT", mode)
+		return nil, nil, fail(
+			codeInvalidMode,
+			"Invalid mode %q. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT",
+			mode,
+		)
 	}
-	if mode == "IMPORT" && !force && s.mode(subject) != mode && slices.ContainsFunc(s.all(false), func(v *version) bool {
-		return v.Subject == subject || contextOf(v.Subject) == subject
-	}) {
-		return nil, nil, fail(codeNotPermitted, "Cannot import since found existing subjects; set force=true to import anyway")
+	if mode == "IMPORT" && !force && s.mode(subject) != mode &&
+		slices.ContainsFunc(s.all(false), func(v *version) bool {
+			return v.Subject == subject || contextOf(v.Subject) == subject
+		}) {
+		return nil, nil, fail(
+			codeNotPermitted, "Cannot import since found existing subjects; set force=true to import anyway",
+		)
 	}
 	return members{"mode": mode}, []*kgo.Record{record("MODE", subject, members{"mode": mode})}, nil
 }

@@ -53,7 +53,8 @@ func (r *Registry) routes() http.Handler {
 		"/{$}":               constant(members{}),
 		"GET /schemas/types": constant([]string{"JSON", "PROTOBUF", "AVRO"}),
 		"GET /v1/metadata/id": constant(members{"id": r.store.clusterID, "scope": members{
-			"path": []string{}, "clusters": members{"kafka-cluster": r.store.clusterID, "schema-registry-cluster": "schema-registry"},
+			"path":     []string{},
+			"clusters": members{"kafka-cluster": r.store.clusterID, "schema-registry-cluster": "schema-registry"},
 		}}),
 		"GET /contexts":                  r.read(listContexts),
 		"GET /schemas":                   r.read(listSchemas),
@@ -76,16 +77,22 @@ func (r *Registry) routes() http.Handler {
 		"DELETE /subjects/{subject}": r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
 			return s.deleteSubject(q.subject, q.flag("permanent"))
 		}),
-		"DELETE /subjects/{subject}/versions/{version}": r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
-			return s.deleteVersion(q.subject, q.version, q.flag("permanent"))
-		}),
+		"DELETE /subjects/{subject}/versions/{version}": r.write(
+			func(s *state, q *request) (any, []*kgo.Record, error) {
+				return s.deleteVersion(q.subject, q.version, q.flag("permanent"))
+			},
+		),
 	} {
 		mux.Handle(pattern, r.serve(h))
 	}
 	for _, scope := range []string{"", "/{subject}"} {
-		mux.Handle("GET /config"+scope, r.serve(r.read(func(s *state, q *request) (any, error) { return s.config(q.subject, q.flag("defaultToGlobal")) })))
+		mux.Handle("GET /config"+scope, r.serve(r.read(func(s *state, q *request) (any, error) {
+			return s.config(q.subject, q.flag("defaultToGlobal"))
+		})))
 		mux.Handle("PUT /config"+scope, r.serve(r.write(putConfig)))
-		mux.Handle("DELETE /config"+scope, r.serve(r.write(func(s *state, q *request) (any, []*kgo.Record, error) { return s.deleteConfig(q.subject) })))
+		mux.Handle("DELETE /config"+scope, r.serve(r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
+			return s.deleteConfig(q.subject)
+		})))
 		mux.Handle("GET /mode"+scope, r.serve(r.read(getMode)))
 		mux.Handle("PUT /mode"+scope, r.serve(r.write(r.changeMode)))
 		mux.Handle("DELETE /mode"+scope, r.serve(r.write(r.changeMode)))
@@ -128,9 +135,15 @@ func (r *Registry) serve(h handler) http.Handler {
 
 func (r *Registry) parseRequest(w http.ResponseWriter, req *http.Request) (q *request, err error) {
 	q = &request{Request: req, query: req.URL.Query(), subject: strings.TrimPrefix(req.PathValue("subject"), ":.:")}
-	if len(q.subject) > maxSubjectBytes || !utf8.ValidString(q.subject) || strings.ContainsFunc(q.subject, unicode.IsControl) ||
+	if len(q.subject) > maxSubjectBytes || !utf8.ValidString(q.subject) ||
+		strings.ContainsFunc(q.subject, unicode.IsControl) ||
 		q.subject == contextOf(q.subject)+idsSubject {
-		return nil, fail(codeInvalidSubject, "Invalid subject: it must be UTF-8 of at most %d bytes without control characters, and not %s", maxSubjectBytes, idsSubject)
+		return nil, fail(
+			codeInvalidSubject,
+			"Invalid subject: it must be UTF-8 of at most %d bytes without control characters, and not %s",
+			maxSubjectBytes,
+			idsSubject,
+		)
 	}
 	if text := req.PathValue("version"); strings.EqualFold(text, "latest") {
 		q.version = latest
@@ -138,12 +151,20 @@ func (r *Registry) parseRequest(w http.ResponseWriter, req *http.Request) (q *re
 		n, err := strconv.ParseInt(text, 10, 32)
 		q.version = int(n)
 		if err != nil || n < 1 && n != latest {
-			return nil, fail(codeInvalidVersion, "Invalid version '%s'. Allowed values are between [1, 2^31-1] and the string \"latest\"", text)
+			return nil, fail(
+				codeInvalidVersion,
+				"Invalid version '%s'. Allowed values are between [1, 2^31-1] and the string \"latest\"",
+				text,
+			)
 		}
 	}
 	limit := 2 * int64(r.settings.maxBytes) // a request may have white space that is not stored
 	if q.body, err = io.ReadAll(http.MaxBytesReader(w, req.Body, limit)); errors.As(err, new(*http.MaxBytesError)) {
-		return nil, fail(http.StatusRequestEntityTooLarge, "Request too large: the limit is %d bytes, twice kafkastore.max.request.size", limit)
+		return nil, fail(
+			http.StatusRequestEntityTooLarge,
+			"Request too large: the limit is %d bytes, twice kafkastore.max.request.size",
+			limit,
+		)
 	} else if err != nil {
 		return nil, fail(codeBadRequest, "Cannot read the request body: %v", err)
 	}

@@ -38,7 +38,11 @@ func TestInvalidDefaults(t *testing.T) {
 		{"POST /subjects/s/versions", body(`{"type":"array","items":["null",` + invalid + `]}`), "!42201"},
 		{"POST /subjects/s/versions", body(avroRecord(`{"name":"r","type":"R","default":{}}`)), "!42201"},
 		{"POST /compatibility/subjects/s/versions", body(invalid), "!42201"},
-		{"POST /subjects/s/versions", body(avroRecord(`{"name":"u","type":["null","float"],"default":"NaN"}`)), `~"id":2,`},
+		{
+			"POST /subjects/s/versions",
+			body(avroRecord(`{"name":"u","type":["null","float"],"default":"NaN"}`)),
+			`~"id":2,`,
+		},
 		{"PUT /config", `{"validateNewSchemas":false}`, `{"validateNewSchemas":false}`},
 		{"POST /subjects/s/versions", body(invalid), "!409"},
 		{"POST /subjects/t/versions", body(invalid), `~"id":1,`},
@@ -50,7 +54,11 @@ func TestResolvedSchemaFindsVersionWithReferences(t *testing.T) {
 	with := func(typ string) string {
 		return avroRecord(`{"name":"a","type":` + typ + `},{"name":"b","type":"p.Color"}`)
 	}
-	r, _ := openOn(t, stored("color", 1, color), stored("s", 2, with(`"p.Color"`), `"references":[{"name":"p.Color","subject":"color","version":1}]`))
+	r, _ := openOn(
+		t,
+		stored("color", 1, color),
+		stored("s", 2, with(`"p.Color"`), `"references":[{"name":"p.Color","subject":"color","version":1}]`),
+	)
 	r.run([][3]string{
 		{"POST /subjects/s", body(with(color)), `~"version":1,"id":2,`},
 		{"POST /subjects/s/versions", body(with(color)), `~"version":1,"id":2,`},
@@ -71,7 +79,11 @@ func TestGUIDsAreConfluents(t *testing.T) {
 	const storedGUID = "00010203-0405-0607-0809-0a0b0c0d0e0f"
 	r, _ := openOn(t,
 		stored("a", 1, `"int"`, `"metadata":{"tags":{"f":["Y","X"]},"properties":{"k":"v","b":"c"},"sensitive":["k"]}`),
-		stored("b", 2, `"long"`, `"metadata":{},"ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION","mode":"WRITE","type":"CEL","expr":"e","disabled":true}]}`),
+		stored(
+			"b", 2,
+			`"long"`, `"metadata":{},"ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION","mode":"WRITE",`+
+				`"type":"CEL","expr":"e","disabled":true}]}`,
+		),
 		stored("c", 3, `"float"`, `"md5":"AAECAwQFBgcICQoLDA0ODw=="`))
 	r.run([][3]string{
 		{"GET /schemas/guids/" + guid("\"int\"\x01fXYbckvk") + "/ids", "", `~"id":1}`},

@@ -21,10 +21,15 @@ func TestConfluentPythonSerializers(t *testing.T) {
 	testbed.Run(t, exec.Command(python, "testdata/serializers.py", first.URL, second.URL))
 	// Python registered a descriptor. A client that sends text finds the same version.
 	reader.run([][3]string{
-		{"GET /subjects", "", `["address","address.json","avro-value","json-value","protobuf-value","shop/address.proto"]`},
+		{
+			"GET /subjects",
+			"",
+			`["address","address.json","avro-value","json-value","protobuf-value","shop/address.proto"]`,
+		},
 		{
 			"POST /subjects/shop%2Faddress.proto",
-			body(`syntax = "proto3"; package shop; message Address { string city = 1; }`, `"schemaType":"PROTOBUF"`), `~"version":1,`,
+			body(`syntax = "proto3"; package shop; message Address { string city = 1; }`, `"schemaType":"PROTOBUF"`),
+			`~"version":1,`,
 		},
 	})
 }

@@ -30,8 +30,12 @@ func sortedReferences(refs []reference) []reference {
 func fingerprintOf(c content, parsed format.Schema) *fingerprint {
 	hash := func(refs []reference, identity func(normalize bool) string) *fingerprint {
 		return &fingerprint{
-			exact:      sha256.Sum256(fmt.Appendf(nil, "%s %#v %s", c.Type, append([]reference{}, refs...), identity(false))),
-			normalized: sha256.Sum256(fmt.Appendf(nil, "%s %#v %s", c.Type, append([]reference{}, sortedReferences(refs)...), identity(true))),
+			exact: sha256.Sum256(fmt.Appendf(
+				nil, "%s %#v %s", c.Type, append([]reference{}, refs...), identity(false),
+			)),
+			normalized: sha256.Sum256(fmt.Appendf(
+				nil, "%s %#v %s", c.Type, append([]reference{}, sortedReferences(refs)...), identity(true),
+			)),
 		}
 	}
 	f := hash(c.References, parsed.Identity)
@@ -65,7 +69,8 @@ func (s *state) parse(subject string, c content) (format.Schema, error) {
 			}
 			v := s.find(r.Subject, r.Version)
 			if v == nil || v.Type != c.Type {
-				return fmt.Errorf("reference %s: subject %s has no version %d of type %s", r.Name, r.Subject, r.Version, c.schemaType())
+				return fmt.Errorf("reference %s: subject %s has no version %d of type %s",
+					r.Name, r.Subject, r.Version, c.schemaType())
 			}
 			if err := visit(v.Subject, v.References); err != nil {
 				return err
@@ -98,7 +103,8 @@ func (s *state) newCandidate(subject string, c content, normalize, lookup bool) 
 	for i, r := range c.References {
 		v, err := s.version(r.target(subject), r.Version, lookup && r.Version != latest)
 		if err != nil {
-			return nil, fail(codeInvalidSchema, "Invalid schema: reference %q to version %d of subject %q: %v", r.Name, r.Version, r.Subject, err)
+			return nil, fail(codeInvalidSchema, "Invalid schema: reference %q to version %d of subject %q: %v",
+				r.Name, r.Version, r.Subject, err)
 		}
 		c.References[i].Version = v.Version
 	}
@@ -115,11 +121,13 @@ func (s *state) newCandidate(subject string, c content, normalize, lookup bool) 
 
 // admits reports whether a version has the candidate's type, and its metadata and rules if it has any.
 func (c *candidate) admits(v *version) bool {
-	return v.Type == c.Type && (c.Metadata == nil || bytes.Equal(c.Metadata, v.Metadata)) && (c.RuleSet == nil || bytes.Equal(c.RuleSet, v.RuleSet))
+	return v.Type == c.Type && (c.Metadata == nil || bytes.Equal(c.Metadata, v.Metadata)) &&
+		(c.RuleSet == nil || bytes.Equal(c.RuleSet, v.RuleSet))
 }
 
 func (c *candidate) matches(stored *fingerprint) bool {
-	return stored != nil && (stored.exact == c.identity.exact || c.normalize && stored.normalized == c.identity.normalized)
+	return stored != nil &&
+		(stored.exact == c.identity.exact || c.normalize && stored.normalized == c.identity.normalized)
 }
 
 func (s *state) identity(v *version) *fingerprint {
@@ -158,7 +166,11 @@ func (s *state) lookup(subject string, c *candidate, deleted bool) (found *versi
 func (s *state) validate(subject string, c *candidate) error {
 	if avro, ok := c.parsed.(*format.Avro); ok && inherited(s.configs, subject, "validateNewSchemas") != false {
 		if err := avro.CheckDefaults(); err != nil {
-			return fail(codeInvalidSchema, "Invalid schema: %v; correct it, or set validateNewSchemas to false with PUT /config", err)
+			return fail(
+				codeInvalidSchema,
+				"Invalid schema: %v; correct it, or set validateNewSchemas to false with PUT /config",
+				err,
+			)
 		}
 	}
 	return nil
@@ -170,7 +182,8 @@ func (s *state) register(subject string, req schemaValue, normalize bool) (any, 
 	if err != nil {
 		return nil, nil, err
 	}
-	if v := s.lookup(subject, c, false); v != nil && (req.ID <= 0 || req.ID == v.ID) && (req.Version <= 0 || req.Version == v.Version) {
+	if v := s.lookup(subject, c, false); v != nil && (req.ID <= 0 || req.ID == v.ID) &&
+		(req.Version <= 0 || req.Version == v.Version) {
 		return v.schemaValue, nil, nil
 	}
 	if err := s.writable(subject); err != nil {
@@ -211,12 +224,17 @@ func (s *state) importVersion(v *schemaValue, c *candidate, req schemaValue) err
 	}
 	if holders := s.ids[schemaID{contextOf(v.Subject), v.ID}]; len(holders) > 0 {
 		if !s.same(c, holders[0]) {
-			return fail(codeNotPermitted, "Overwrite new schema with id %d is not permitted: the ID belongs to another schema", v.ID)
+			return fail(
+				codeNotPermitted,
+				"Overwrite new schema with id %d is not permitted: the ID belongs to another schema",
+				v.ID,
+			)
 		}
 		v.content = holders[0].content
 	}
 	if old := s.find(v.Subject, v.Version); old != nil && old.ID != v.ID {
-		return fail(codeNotPermitted, "Version %d of subject %s already has the schema with id %d", v.Version, v.Subject, old.ID)
+		return fail(codeNotPermitted, "Version %d of subject %s already has the schema with id %d",
+			v.Version, v.Subject, old.ID)
 	}
 	return nil
 }
@@ -226,7 +244,8 @@ func (s *state) nextVersion(v *schemaValue, c *candidate, req schemaValue) error
 	case req.ID > 0:
 		return fail(codeNotPermitted, "Subject %s is not in import mode, so the request cannot choose an id", v.Subject)
 	case req.Version > 0 && req.Version != v.Version:
-		return fail(codeInvalidSchema, "Invalid version %d: the next version of subject %s is %d", req.Version, v.Subject, v.Version)
+		return fail(codeInvalidSchema, "Invalid version %d: the next version of subject %s is %d",
+			req.Version, v.Subject, v.Version)
 	case c.RuleSet != nil:
 		return fail(codeUnsupported, "ruleSet is not supported, except in import mode")
 	}
@@ -235,8 +254,12 @@ func (s *state) nextVersion(v *schemaValue, c *candidate, req schemaValue) error
 	}
 	previous := visible(s.subjects[v.Subject], false)
 	if messages := s.incompatibilities(v.Subject, c, previous); len(messages) > 0 {
-		return fail(codeIncompatible, "Schema being registered is incompatible with an earlier schema for subject %q, details: [%s]",
-			v.Subject, strings.Join(messages, ", "))
+		return fail(
+			codeIncompatible,
+			"Schema being registered is incompatible with an earlier schema for subject %q, details: [%s]",
+			v.Subject,
+			strings.Join(messages, ", "),
+		)
 	}
 	if len(previous) > 0 { // a new version must not drop the rules that clients apply, such as encryption
 		last := previous[len(previous)-1]
@@ -250,7 +273,8 @@ func (s *state) nextVersion(v *schemaValue, c *candidate, req schemaValue) error
 	v.content = c.content
 	for id, holders := range s.ids {
 		h := holders[0]
-		if id.context == context && id.id < v.ID && bytes.Equal(h.Metadata, c.Metadata) && bytes.Equal(h.RuleSet, c.RuleSet) && s.same(c, h) {
+		if id.context == context && id.id < v.ID && bytes.Equal(h.Metadata, c.Metadata) &&
+			bytes.Equal(h.RuleSet, c.RuleSet) && s.same(c, h) {
 			v.ID = id.id
 			v.content = h.content
 		}
@@ -293,7 +317,9 @@ func (s *state) incompatibilities(subject string, c *candidate, previous []*vers
 			report(old.CanRead(c.parsed), "{reader: 'old schema', writer: 'new schema'}")
 		}
 		if len(messages) > 0 {
-			return append(messages, fmt.Sprintf("{oldSchemaVersion: %d}", v.Version), fmt.Sprintf("{compatibility: '%s'}", level))
+			return append(
+				messages, fmt.Sprintf("{oldSchemaVersion: %d}", v.Version), fmt.Sprintf("{compatibility: '%s'}", level),
+			)
 		}
 	}
 	return nil

@@ -55,7 +55,8 @@ func parseSettings(props map[string]string) (settings, error) {
 	number := func(name, fallback string, highest int) int {
 		n, err := strconv.Atoi(text(name, fallback))
 		if err != nil || n < 1 || n > highest {
-			errs = append(errs, fmt.Errorf("invalid %s %q: must be an integer from 1 to %d", name, props[name], highest))
+			errs = append(errs, fmt.Errorf("invalid %s %q: must be an integer from 1 to %d",
+				name, props[name], highest))
 		}
 		return n
 	}
@@ -67,9 +68,10 @@ func parseSettings(props map[string]string) (settings, error) {
 		return v == "true"
 	}
 	s := settings{
-		servers:        client.Servers(text("kafkastore.bootstrap.servers", "localhost:9092")),
-		topic:          text("kafkastore.topic", "_schemas"),
-		level:          strings.ToUpper(text("schema.compatibility.level", text("avro.compatibility.level", "BACKWARD"))),
+		servers: client.Servers(text("kafkastore.bootstrap.servers", "localhost:9092")),
+		topic:   text("kafkastore.topic", "_schemas"),
+		level: strings.ToUpper(text("schema.compatibility.level",
+			text("avro.compatibility.level", "BACKWARD"))),
 		replicas:       number("kafkastore.topic.replication.factor", "3", 1<<15-1),
 		maxBytes:       number("kafkastore.max.request.size", "1048576", 16<<20),
 		timeout:        time.Duration(number("kafkastore.timeout.ms", "30000", 1<<31-1)) * time.Millisecond,
@@ -126,7 +128,9 @@ func (r *Registry) registerMetrics() error {
 	}
 	for _, c := range []prometheus.Collector{
 		r.requests,
-		gauge("ottla_registry_subjects", "Number of subjects, including soft-deleted ones.", func(s *state) int { return len(s.subjects) }),
+		gauge("ottla_registry_subjects", "Number of subjects, including soft-deleted ones.", func(s *state) int {
+			return len(s.subjects)
+		}),
 		gauge("ottla_registry_schemas", "Number of schema IDs.", func(s *state) int { return len(s.ids) }),
 	} {
 		if err := r.metrics.Register(c); err != nil {

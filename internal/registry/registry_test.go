@@ -23,7 +23,11 @@ type instance struct {
 }
 
 func properties(bootstrap string) map[string]string {
-	return map[string]string{"kafkastore.bootstrap.servers": bootstrap, "kafkastore.timeout.ms": "300000", "kafkastore.init.timeout.ms": "300000"}
+	return map[string]string{
+		"kafkastore.bootstrap.servers": bootstrap,
+		"kafkastore.timeout.ms":        "300000",
+		"kafkastore.init.timeout.ms":   "300000",
+	}
 }
 
 func open(t *testing.T, bootstrap string) instance {
@@ -81,7 +85,11 @@ func TestRESTInterface(t *testing.T) {
 		{"POST /subjects/s/versions", body(" " + empty), `~"version":1,"id":1,`},
 		{"POST /subjects/a%2Fb/versions/", body(empty, `"schemaType":"AVRO"`), `~"subject":"a/b","version":1,"id":1,`},
 		{"POST /subjects/s/versions", body(required), "!409"},
-		{"POST /compatibility/subjects/s/versions/latest?verbose=true", body(required), "~READER_FIELD_MISSING_DEFAULT_VALUE"},
+		{
+			"POST /compatibility/subjects/s/versions/latest?verbose=true",
+			body(required),
+			"~READER_FIELD_MISSING_DEFAULT_VALUE",
+		},
 		{"POST /subjects/s/versions", body(optional), `~"version":2,"id":2,`},
 		{"POST /compatibility/subjects/s/versions", body(required), `{"is_compatible":true}`},
 		{"PUT /config/s", `{"compatibility":"backward_transitive"}`, `{"compatibility":"BACKWARD_TRANSITIVE"}`},
@@ -178,10 +186,18 @@ func TestStalledInstanceCannotCommit(t *testing.T) {
 		stalled := false
 		calls := 0
 		response, err := a.store.update(t.Context(), func(s *state) (any, []*kgo.Record, error) {
-			response, records, err := s.register(fmt.Sprint("a", round), schemaValue{content: content{Schema: schemas[0]}}, false)
+			response, records, err := s.register(
+				fmt.Sprint("a", round), schemaValue{content: content{Schema: schemas[0]}}, false,
+			)
 			if calls++; calls == 2 { // the first call only checks whether there is anything to write
 				stalled = true
-				b.run([][3]string{{fmt.Sprintf("POST /subjects/b%d/versions", round), body(schemas[1]), fmt.Sprintf(`~"id":%d,`, 2*round+1)}})
+				b.run([][3]string{
+					{
+						fmt.Sprintf("POST /subjects/b%d/versions", round),
+						body(schemas[1]),
+						fmt.Sprintf(`~"id":%d,`, 2*round+1),
+					},
+				})
 			}
 			return response, records, err
 		})
@@ -189,7 +205,9 @@ func TestStalledInstanceCannotCommit(t *testing.T) {
 			t.Fatalf("got %+v, %v; want id %d", response, err, 2*round+2)
 		}
 	}
-	open(t, bootstrap).run([][3]string{{"GET /schemas/ids/3/subjects", "", `["b1"]`}, {"GET /subjects/a1/versions", "", `[1]`}})
+	open(t, bootstrap).run([][3]string{
+		{"GET /schemas/ids/3/subjects", "", `["b1"]`}, {"GET /subjects/a1/versions", "", `[1]`},
+	})
 }
 
 func TestClusterOutage(t *testing.T) {
@@ -233,20 +251,26 @@ func TestExistingTopic(t *testing.T) {
 	}
 	defer cl.Close()
 	for topic, policy := range map[string]string{"_schemas": "compact", "expiring": "delete"} {
-		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": &policy}, topic); err != nil {
+		if _, err := kadm.NewClient(cl).
+			CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": &policy}, topic); err != nil {
 			t.Fatal(err)
 		}
 	}
 	props := properties(bootstrap)
 	props["kafkastore.topic"] = "expiring"
-	if _, err := Open(t.Context(), Config{Properties: props}); err == nil || !strings.Contains(err.Error(), "cleanup.policy is delete") {
+	if _, err := Open(t.Context(), Config{Properties: props}); err == nil ||
+		!strings.Contains(err.Error(), "cleanup.policy is delete") {
 		t.Errorf("a topic with retention: got %v", err)
 	}
 	const key = `{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}`
 	existing := [][2]string{
 		{`{"keytype":"NOOP","magic":0}`, ""},
 		{"not JSON", "x"},
-		{key, `{"subject":"s","version":1,"id":7,"schemaType":"PROTOBUF","schema":"syntax = \"proto3\";\n\nmessage M {\n  M m = 1;\n}\n","ts":5,"deleted":false}`},
+		{
+			key,
+			`{"subject":"s","version":1,"id":7,"schemaType":"PROTOBUF","schema":"syntax = \"proto3\";\n\n` +
+				`message M {\n  M m = 1;\n}\n","ts":5,"deleted":false}`,
+		},
 		{`{"keytype":"CONFIG","subject":null,"magic":0}`, `{"compatibilityLevel":"FULL"}`},
 	}
 	for _, r := range existing {
@@ -254,7 +278,11 @@ func TestExistingTopic(t *testing.T) {
 	}
 	open(t, bootstrap).run([][3]string{
 		{"GET /config", "", `{"compatibilityLevel":"FULL"}`},
-		{"POST /subjects/s/versions", body(`syntax="proto3"; message M { .M m=1; }`, `"schemaType":"PROTOBUF"`), `~"version":1,"id":7,`},
+		{
+			"POST /subjects/s/versions",
+			body(`syntax="proto3"; message M { .M m=1; }`, `"schemaType":"PROTOBUF"`),
+			`~"version":1,"id":7,`,
+		},
 		{"DELETE /subjects/s/versions/1", "", `1`},
 		{"POST /subjects/t/versions", body(`"int"`), `~"id":8,`},
 		{"DELETE /subjects/t", "", `[1]`},

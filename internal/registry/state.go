@@ -245,7 +245,8 @@ func (s *state) applySchema(subject string, number int, key, value []byte) error
 		v.GUID = cmp.Or(formatGUID(stored.MD5), v.GUID, v.guid()) // before tidy, because empty metadata counts
 		for _, h := range s.ids[schemaID{contextOf(subject), v.ID}] {
 			if h.Schema != v.Schema && (h.Subject != subject || h.Version != number) {
-				return fmt.Errorf("duplicate schema ID %d: it belongs to another schema, version %d of subject %s", v.ID, h.Version, h.Subject)
+				return fmt.Errorf("duplicate schema ID %d: it belongs to another schema, version %d of subject %s",
+					v.ID, h.Version, h.Subject)
 			}
 		}
 	}

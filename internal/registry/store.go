@@ -38,14 +38,27 @@ type store struct {
 
 func openStore(ctx context.Context, set settings, options []kgo.Opt, log *slog.Logger) (_ *store, err error) {
 	s := &store{
-		settings: set, log: log, state: newState(set.level),
-		options: slices.Concat([]kgo.Opt{kgo.SeedBrokers(set.servers...), kgo.ClientID("ottla-registry")}, options, []kgo.Opt{
-			kgo.DefaultProduceTopic(set.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-			kgo.ProducerBatchMaxBytes(int32(set.maxBytes) + 1024), kgo.MetadataMinAge(100 * time.Millisecond),
-		}),
-		done: make(chan struct{}), failed: make(chan error, 1), advanced: make(chan struct{}), turn: make(chan struct{}, 1),
+		settings: set,
+		log:      log,
+		state:    newState(set.level),
+		options: slices.Concat(
+			[]kgo.Opt{kgo.SeedBrokers(set.servers...), kgo.ClientID("ottla-registry")},
+			options,
+			[]kgo.Opt{
+				kgo.DefaultProduceTopic(set.topic),
+				kgo.RecordPartitioner(kgo.ManualPartitioner()),
+				kgo.ProducerLinger(0),
+				kgo.ProducerBatchMaxBytes(int32(set.maxBytes) + 1024), kgo.MetadataMinAge(100 * time.Millisecond),
+			},
+		),
+		done:     make(chan struct{}),
+		failed:   make(chan error, 1),
+		advanced: make(chan struct{}),
+		turn:     make(chan struct{}, 1),
 	}
-	s.reader, err = s.client(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
+	s.reader, err = s.client(
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond),
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +122,9 @@ func (s *store) prepareTopic(ctx context.Context) error {
 	topic := meta.Topics[s.topic]
 	if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
 		replicas := min(s.replicas, len(meta.Brokers))
-		_, err := admin.CreateTopic(ctx, 1, int16(replicas), map[string]*string{"cleanup.policy": new("compact")}, s.topic)
+		_, err := admin.CreateTopic(
+			ctx, 1, int16(replicas), map[string]*string{"cleanup.policy": new("compact")}, s.topic,
+		)
 		if err == nil {
 			s.log.Info("created the schema topic", "topic", s.topic, "replication_factor", replicas)
 		}
@@ -131,7 +146,10 @@ func (s *store) prepareTopic(ctx context.Context) error {
 	configs, err := all.On(s.topic, nil)
 	for _, c := range configs.Configs {
 		if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
-			return permanent{fmt.Errorf("cleanup.policy is %s, so retention would delete schemas; set it to compact", c.MaybeValue())}
+			return permanent{
+				fmt.Errorf("cleanup.policy is %s, so retention would delete schemas; set it to compact",
+					c.MaybeValue()),
+			}
 		}
 	}
 	return errors.Join(err, configs.Err)
@@ -146,7 +164,8 @@ func (s *store) follow() {
 			return
 		}
 		for _, e := range fetches.Errors() {
-			if errors.As(e.Err, new(*kgo.ErrDataLoss)) || errors.Is(e.Err, kerr.OffsetOutOfRange) || errors.Is(e.Err, kerr.UnknownTopicID) {
+			if errors.As(e.Err, new(*kgo.ErrDataLoss)) || errors.Is(e.Err, kerr.OffsetOutOfRange) ||
+				errors.Is(e.Err, kerr.UnknownTopicID) {
 				err := fmt.Errorf("schema registry: topic %s was truncated or deleted: %w", s.topic, e.Err)
 				s.stop(err)
 				s.failed <- err
@@ -161,7 +180,8 @@ func (s *store) follow() {
 				return
 			}
 			if err := s.state.apply(r.Key, r.Value); err != nil {
-				s.log.Warn("skipping an invalid record of the schema topic", "topic", s.topic, "offset", r.Offset, "error", err)
+				s.log.Warn("skipping an invalid record of the schema topic",
+					"topic", s.topic, "offset", r.Offset, "error", err)
 			}
 		})
 		close(s.advanced)
@@ -290,7 +310,12 @@ func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
 	}
 	for _, r := range records {
 		if n := len(r.Key) + len(r.Value); n > s.maxBytes {
-			return nil, fail(codeTooLarge, "Schema too large: its record has %d bytes, and kafkastore.max.request.size is %d", n, s.maxBytes)
+			return nil, fail(
+				codeTooLarge,
+				"Schema too large: its record has %d bytes, and kafkastore.max.request.size is %d",
+				n,
+				s.maxBytes,
+			)
 		}
 	}
 	if err := writer.BeginTransaction(); err != nil {

@@ -27,9 +27,13 @@ type client struct {
 func newClient(t *testing.T, opts ...kgo.Opt) *client {
 	t.Helper()
 	opts = append([]kgo.Opt{
-		kgo.MetadataMinAge(10 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.MetadataMinAge(10 * time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
 		kgo.RequestRetries(1000), kgo.UnknownTopicRetries(1000), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerLinger(0), kgo.FetchMaxWait(100 * time.Millisecond), kgo.DisableClientMetrics(), kgo.WithDecompressor(decompressor{}),
+		kgo.ProducerLinger(0),
+		kgo.FetchMaxWait(100 * time.Millisecond),
+		kgo.DisableClientMetrics(),
+		kgo.WithDecompressor(decompressor{}),
 	}, opts...)
 	cl, err := kgo.NewClient(opts...)
 	check(t, err)
@@ -71,13 +75,21 @@ func (c *client) checkCode(what string, code int16) {
 // produce writes one record with a header and returns its offset.
 func (c *client) produce(topic string, partition int32, key, value string) int64 {
 	c.t.Helper()
-	r := &kgo.Record{Topic: topic, Partition: partition, Key: []byte(key), Value: []byte(value), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte(key)}}}
+	r := &kgo.Record{
+		Topic:     topic,
+		Partition: partition,
+		Key:       []byte(key),
+		Value:     []byte(value),
+		Headers:   []kgo.RecordHeader{{Key: "h", Value: []byte(key)}},
+	}
 	check(c.t, c.kgo.ProduceSync(c.ctx, r).FirstErr())
 	return r.Offset
 }
 
 // read returns the records and control records of a partition from start up to end.
-func (c *client) read(topic string, partition int32, start, end int64, level kgo.IsolationLevel) (records []*kgo.Record) {
+func (c *client) read(
+	topic string, partition int32, start, end int64, level kgo.IsolationLevel,
+) (records []*kgo.Record) {
 	c.t.Helper()
 	if start >= end {
 		return nil
@@ -109,7 +121,8 @@ func (c *client) awaitTransaction(id, state string) (txn kadm.DescribedTransacti
 	eventually(c.t, func() error {
 		all, err := c.adm.DescribeTransactions(c.ctx, id)
 		if txn = all[id]; err != nil || txn.State != state {
-			return fmt.Errorf("transaction %s is in state %q, want %s (%w)", id, txn.State, state, errors.Join(err, txn.Err))
+			return fmt.Errorf("transaction %s is in state %q, want %s (%w)",
+				id, txn.State, state, errors.Join(err, txn.Err))
 		}
 		return nil
 	})
@@ -128,7 +141,9 @@ func (c *client) commit(group, member string, generation int32, topic string, of
 	req.Group = group
 	req.MemberID = member
 	req.Generation = generation
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{
+		{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}},
+	}
 	resp, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
 	c.checkCode("committing an offset of group "+group, resp.Topics[0].Partitions[0].ErrorCode)
@@ -150,7 +165,9 @@ func (c *client) joinClassic(group, topic string) (string, int32) {
 	check(c.t, err)
 	c.checkCode("JoinGroup", joined.ErrorCode)
 
-	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0}}}}
+	assignment := kmsg.ConsumerMemberAssignment{
+		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0}}},
+	}
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group = group
 	sync.InstanceID = join.InstanceID
@@ -158,7 +175,9 @@ func (c *client) joinClassic(group, topic string) (string, int32) {
 	sync.Generation = joined.Generation
 	sync.ProtocolType = joined.ProtocolType
 	sync.Protocol = joined.Protocol
-	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}}
+	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{
+		{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)},
+	}
 	synced, err := sync.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
 	c.checkCode("SyncGroup", synced.ErrorCode)

@@ -62,7 +62,8 @@ func (f fixture) rows(kind string) (rows [][]string) {
 func (f fixture) compacted() (kept fixture) {
 	for i, fields := range f {
 		sameKey := func(later []string) bool { return later[0] == "record" && slices.Equal(later[:4], fields[:4]) }
-		if fields[0] != "record" || fields[3] == "null" || fields[4] != "null" && !slices.ContainsFunc(f[i+1:], sameKey) {
+		if fields[0] != "record" || fields[3] == "null" ||
+			fields[4] != "null" && !slices.ContainsFunc(f[i+1:], sameKey) {
 			kept = append(kept, fields)
 		}
 	}
@@ -89,12 +90,19 @@ func (c *client) load(f fixture) {
 		return []byte(text)
 	}
 	for _, topic := range f.rows("topic") {
-		_, err := c.adm.CreateTopic(c.ctx, number(topic[1]), 1, map[string]*string{"cleanup.policy": &topic[2]}, topic[0])
+		_, err := c.adm.CreateTopic(
+			c.ctx, number(topic[1]), 1, map[string]*string{"cleanup.policy": &topic[2]}, topic[0],
+		)
 		check(c.t, err)
 	}
 	var records []*kgo.Record
 	for _, r := range f.rows("record") {
-		records = append(records, &kgo.Record{Topic: r[0], Partition: number(r[1]), Key: nullable(r[2]), Value: nullable(r[3])})
+		records = append(records, &kgo.Record{
+			Topic:     r[0],
+			Partition: number(r[1]),
+			Key:       nullable(r[2]),
+			Value:     nullable(r[3]),
+		})
 	}
 	check(c.t, c.kgo.ProduceSync(c.ctx, records...).FirstErr())
 	for _, o := range f.rows("offset") {
@@ -179,7 +187,11 @@ func TestConnectFormat1Opens(t *testing.T) {
 			writeFile(t, "paused.txt", pausedLines+"second\n")
 			addr, kafka := newCluster(t)
 			kafka.load(c.data)
-			w := workertest.Start(t, map[string]string{"bootstrap.servers": addr, "exactly.once.source.support": c.exactlyOnce}, file.Plugins())
+			w := workertest.Start(
+				t,
+				map[string]string{"bootstrap.servers": addr, "exactly.once.source.support": c.exactlyOnce},
+				file.Plugins(),
+			)
 			c.data.awaitResponses(t, w.REST)
 
 			f, err := os.OpenFile("running.txt", os.O_APPEND|os.O_WRONLY, 0)
@@ -213,7 +225,8 @@ type storedSchema struct {
 // register returns the ID that a registry has or assigns for a schema.
 func register(r testbed.REST, s storedSchema) (int, error) {
 	var response struct{ ID int }
-	err := r.Try(http.MethodPost, "/subjects/"+s.Subject+"/versions", storedSchema{Type: s.Type, Schema: s.Schema, References: s.References}, &response)
+	err := r.Try(http.MethodPost, "/subjects/"+s.Subject+"/versions",
+		storedSchema{Type: s.Type, Schema: s.Schema, References: s.References}, &response)
 	return response.ID, err
 }
 
@@ -237,7 +250,9 @@ func TestRegistryFormat1Opens(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			addr, kafka := newCluster(t)
 			kafka.load(data)
-			running, err := registry.Open(t.Context(), registry.Config{Properties: map[string]string{"kafkastore.bootstrap.servers": addr}})
+			running, err := registry.Open(t.Context(), registry.Config{
+				Properties: map[string]string{"kafkastore.bootstrap.servers": addr},
+			})
 			check(t, err)
 			defer func() { check(t, running.Close(context.Background())) }()
 			server := httptest.NewServer(running.Handler())

@@ -29,7 +29,10 @@ func TestRegenerateServices1(t *testing.T) {
 		t.Skip("rewrites testdata: runs only with -regenerate")
 	}
 	exe := buildCommit(t, services1Commit)
-	for name, write := range map[string]func(*testing.T, string) fixture{connect1Data: writeConnect1, registry1Data: writeRegistry1} {
+	for name, write := range map[string]func(*testing.T, string) fixture{
+		connect1Data:  writeConnect1,
+		registry1Data: writeRegistry1,
+	} {
 		path, err := filepath.Abs(name)
 		check(t, err)
 		t.Run(filepath.Base(name), func(t *testing.T) {
@@ -97,7 +100,10 @@ func writeConnect1(t *testing.T, exe string) (f fixture) {
 	check(t, err)
 	testbed.Produce(t, addr, &kgo.Record{Topic: "orders", Value: []byte("old")})
 	w := testbed.StartWorker(t, exe, map[string]string{
-		"bootstrap.servers": addr, "exactly.once.source.support": "enabled", "offset.flush.interval.ms": "100", "ottla.connect.allowed.paths": dir,
+		"bootstrap.servers":           addr,
+		"exactly.once.source.support": "enabled",
+		"offset.flush.interval.ms":    "100",
+		"ottla.connect.allowed.paths": dir,
 	})
 	changeConnectors(t, w.REST)
 	offsets, err := c.adm.FetchOffsets(c.ctx, "connect-sink")
@@ -121,7 +127,9 @@ func writeConnect1(t *testing.T, exe string) (f fixture) {
 // changeConnectors makes a worker write every kind of record, and waits until its state has settled.
 func changeConnectors(t *testing.T, w testbed.REST) {
 	put := func(name, class, topicKey, topic string) {
-		w.Put(name, map[string]string{"connector.class": class, "file": name + ".txt", topicKey: topic, "value.converter": "StringConverter"})
+		w.Put(name, map[string]string{
+			"connector.class": class, "file": name + ".txt", topicKey: topic, "value.converter": "StringConverter",
+		})
 	}
 	await := func(path, want string, count int) {
 		eventually(t, func() error {
@@ -163,16 +171,32 @@ func registry1Schemas() []storedSchema {
 	}
 	const avroOrder = `{"type":"record","name":"Order","fields":[{"name":"to","type":"Address"}%s]}`
 	return []storedSchema{
-		{Subject: "avro-address", Schema: `{"type":"record","name":"Address","fields":[{"name":"city","type":"string"}]}`},
+		{
+			Subject: "avro-address",
+			Schema:  `{"type":"record","name":"Address","fields":[{"name":"city","type":"string"}]}`,
+		},
 		{Subject: "avro-order", Schema: fmt.Sprintf(avroOrder, ""), References: refers("Address", "avro-address")},
-		{Subject: "avro-order", Schema: fmt.Sprintf(avroOrder, `,{"name":"note","type":"string","default":""}`), References: refers("Address", "avro-address")},
-		{Subject: "proto-address", Type: "PROTOBUF", Schema: "syntax = \"proto3\";\nmessage Address { string city = 1; }\n"},
+		{
+			Subject:    "avro-order",
+			Schema:     fmt.Sprintf(avroOrder, `,{"name":"note","type":"string","default":""}`),
+			References: refers("Address", "avro-address"),
+		},
+		{
+			Subject: "proto-address",
+			Type:    "PROTOBUF",
+			Schema:  "syntax = \"proto3\";\nmessage Address { string city = 1; }\n",
+		},
 		{
 			Subject: "proto-order", Type: "PROTOBUF", References: refers("address.proto", "proto-address"),
 			Schema: "syntax = \"proto3\";\nimport \"address.proto\";\nmessage Order { Address to = 1; }\n",
 		},
 		{Subject: "json-address", Type: "JSON", Schema: `{"type":"object","properties":{"city":{"type":"string"}}}`},
-		{Subject: "json-order", Type: "JSON", Schema: `{"type":"object","properties":{"to":{"$ref":"address.json"}}}`, References: refers("address.json", "json-address")},
+		{
+			Subject:    "json-order",
+			Type:       "JSON",
+			Schema:     `{"type":"object","properties":{"to":{"$ref":"address.json"}}}`,
+			References: refers("address.json", "json-address"),
+		},
 		{Subject: "strict", Schema: `"int"`},
 		{Subject: "frozen", Schema: `"string"`},
 		{Subject: "soft-deleted", Schema: `"boolean"`},

@@ -70,13 +70,15 @@ func (c *client) topicState(s *state) {
 	check(c.t, err)
 	producers.EachProducer(func(p kadm.DescribedProducer) {
 		if slices.Contains(names, p.Topic) {
-			s.add("producer %s-%d id=%d epoch=%d sequence=%d transaction-start=%d", p.Topic, p.Partition, p.ProducerID, p.ProducerEpoch, p.LastSequence, p.CurrentTxnStartOffset)
+			s.add("producer %s-%d id=%d epoch=%d sequence=%d transaction-start=%d",
+				p.Topic, p.Partition, p.ProducerID, p.ProducerEpoch, p.LastSequence, p.CurrentTxnStartOffset)
 		}
 	})
 }
 
 func describeRecord(r *kgo.Record) string {
-	text := fmt.Sprintf("time=%d codec=%d control=%t key=%q", r.Timestamp.UnixMilli(), r.Attrs.CompressionType(), r.Attrs.IsControl(), r.Key)
+	text := fmt.Sprintf("time=%d codec=%d control=%t key=%q",
+		r.Timestamp.UnixMilli(), r.Attrs.CompressionType(), r.Attrs.IsControl(), r.Key)
 	switch {
 	case r.Value == nil:
 		text += " value=null"
@@ -100,7 +102,8 @@ func (c *client) configState(s *state, kind kmsg.ConfigResourceType, name string
 	c.checkCode("DescribeConfigs of "+name, resp.Resources[0].ErrorCode)
 	for _, config := range resp.Resources[0].Configs {
 		if config.Source != kmsg.ConfigSourceStaticBrokerConfig && config.Source != kmsg.ConfigSourceDefaultConfig {
-			s.add("config type=%d name=%q source=%d %s=%s", kind, name, config.Source, config.Name, orNull(config.Value))
+			s.add("config type=%d name=%q source=%d %s=%s",
+				kind, name, config.Source, config.Name, orNull(config.Value))
 		}
 	}
 }
@@ -120,7 +123,8 @@ func (c *client) transactionState(s *state) {
 	})
 	for _, txn := range all {
 		check(c.t, txn.Err)
-		s.add("transaction %s state=%s producer=%d epoch=%d timeout=%d partitions=%s", txn.TxnID, txn.State, txn.ProducerID, txn.ProducerEpoch, txn.TimeoutMillis, partitionList(txn.Topics))
+		s.add("transaction %s state=%s producer=%d epoch=%d timeout=%d partitions=%s",
+			txn.TxnID, txn.State, txn.ProducerID, txn.ProducerEpoch, txn.TimeoutMillis, partitionList(txn.Topics))
 	}
 }
 
@@ -156,14 +160,16 @@ func (c *client) memberState(s *state, kind, group string) {
 		groups, err := c.adm.DescribeConsumerGroups(c.ctx, group)
 		check(c.t, errors.Join(err, groups.Error()))
 		for _, m := range groups[group].Members {
-			s.add("member %s %s epoch=%d subscribed=%s assigned=%s", group, m.MemberID, m.MemberEpoch, m.SubscribedTopics, partitionList(m.Assignment))
+			s.add("member %s %s epoch=%d subscribed=%s assigned=%s",
+				group, m.MemberID, m.MemberEpoch, m.SubscribedTopics, partitionList(m.Assignment))
 		}
 		return
 	}
 	groups, err := c.adm.DescribeGroups(c.ctx, group)
 	check(c.t, errors.Join(err, groups.Error()))
 	for _, m := range groups[group].Members {
-		s.add("member %s %s instance=%s protocol=%s assigned=%s", group, m.MemberID, orNull(m.InstanceID), groups[group].Protocol, partitionList(groups.AssignedPartitions()))
+		s.add("member %s %s instance=%s protocol=%s assigned=%s",
+			group, m.MemberID, orNull(m.InstanceID), groups[group].Protocol, partitionList(groups.AssignedPartitions()))
 	}
 }
 
@@ -186,7 +192,10 @@ func (c *client) securityState(s *state) {
 	c.checkCode("DescribeAcls", acls.ErrorCode)
 	for _, r := range acls.Resources {
 		for _, a := range r.ACLs {
-			s.add("acl %s host=%s permission=%d operation=%d type=%d pattern=%d name=%s", a.Principal, a.Host, a.PermissionType, a.Operation, r.ResourceType, r.ResourcePatternType, r.ResourceName)
+			s.add(
+				"acl %s host=%s permission=%d operation=%d type=%d pattern=%d name=%s", a.Principal, a.Host,
+				a.PermissionType, a.Operation, r.ResourceType, r.ResourcePatternType, r.ResourceName,
+			)
 		}
 	}
 

@@ -72,7 +72,10 @@ func checkFiles(t *testing.T, dir string, clean bool) {
 		t.Fatalf("the format marker is %q, want version 1 (%v)", marker, err)
 	}
 	for pattern, want := range map[string]bool{
-		".kafka_cleanshutdown": clean, "__cluster_metadata-0/*[1-9].checkpoint": true, "payments-0/*.txnindex": true, "compacted-0/*.snapshot": true,
+		".kafka_cleanshutdown":                   clean,
+		"__cluster_metadata-0/*[1-9].checkpoint": true,
+		"payments-0/*.txnindex":                  true,
+		"compacted-0/*.snapshot":                 true,
 	} {
 		found, err := filepath.Glob(filepath.Join(dir, "data", pattern))
 		if err != nil || (len(found) > 0) != want {
@@ -84,7 +87,8 @@ func checkFiles(t *testing.T, dir string, clean bool) {
 func compareState(t *testing.T, got, want state) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Fatalf("the stored state differs\nmissing:\n  %s\nunexpected:\n  %s", strings.Join(difference(want, got), "\n  "), strings.Join(difference(got, want), "\n  "))
+		t.Fatalf("the stored state differs\nmissing:\n  %s\nunexpected:\n  %s",
+			strings.Join(difference(want, got), "\n  "), strings.Join(difference(got, want), "\n  "))
 	}
 }
 
@@ -209,7 +213,9 @@ func openData(t *testing.T, dir string, seed uint64) *openedNode {
 }
 
 func (n *openedNode) client(listener string, opts ...kgo.Opt) *client {
-	return newClient(n.t, append(opts, kgo.SeedBrokers(n.node.Addr(listener)), kgo.Dialer(n.network.Dialer("127.0.0.1")))...)
+	return newClient(
+		n.t, append(opts, kgo.SeedBrokers(n.node.Addr(listener)), kgo.Dialer(n.network.Dialer("127.0.0.1")))...,
+	)
 }
 
 func (n *openedNode) close() {

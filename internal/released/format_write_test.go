@@ -24,7 +24,9 @@ import (
 // format1Commit is the first commit of disk format version 1.
 const format1Commit = "879409a"
 
-var regenerate = flag.Bool("regenerate", false, "rewrite the test data of a format with the program of its first commit")
+var regenerate = flag.Bool(
+	"regenerate", false, "rewrite the test data of a format with the program of its first commit",
+)
 
 // format1Properties is the server.properties template for the format 1 test data. Its arguments are
 // the addresses of the three listeners.
@@ -87,7 +89,10 @@ func TestRegenerateFormat1(t *testing.T) {
 		addrs = append(addrs, addr)
 	}
 	n.addr = addrs[0].(string)
-	check(t, os.WriteFile(filepath.Join(n.dir, "server.properties"), fmt.Appendf(nil, format1Properties, addrs...), 0o644))
+	check(
+		t,
+		os.WriteFile(filepath.Join(n.dir, "server.properties"), fmt.Appendf(nil, format1Properties, addrs...), 0o644),
+	)
 
 	c := n.start()
 	for line := range strings.Lines(format1Commands) {
@@ -118,7 +123,10 @@ func TestRegenerateFormat1(t *testing.T) {
 }
 
 func writeRecords(c *client) {
-	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
+	codecs := []kgo.CompressionCodec{
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
+	}
 	for p, codec := range codecs {
 		producer := c.with(kgo.ProducerBatchCompression(codec))
 		for i := range 3 {
@@ -171,7 +179,9 @@ func writeTransactions(c *client) {
 	req.Group = "simple"
 	req.ProducerID = txn.ProducerID
 	req.ProducerEpoch = txn.ProducerEpoch
-	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "trimmed", TopicID: topics["trimmed"].ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}}}
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{
+		{Topic: "trimmed", TopicID: topics["trimmed"].ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}},
+	}
 	resp, err := req.RequestWith(c.ctx, c.kgo)
 	check(c.t, err)
 	c.checkCode("TxnOffsetCommit", resp.Topics[0].Partitions[0].ErrorCode)
@@ -236,7 +246,12 @@ func pack(t *testing.T, archive *tar.Writer, prefix, dir string) {
 		check(t, err)
 		content, err := fs.ReadFile(files, name)
 		check(t, err)
-		check(t, archive.WriteHeader(&tar.Header{Name: prefix + "/" + name, Mode: 0o644, Size: int64(len(content)), ModTime: info.ModTime()}))
+		check(t, archive.WriteHeader(&tar.Header{
+			Name:    prefix + "/" + name,
+			Mode:    0o644,
+			Size:    int64(len(content)),
+			ModTime: info.ModTime(),
+		}))
 		_, err = archive.Write(content)
 		return err
 	}))

@@ -26,7 +26,8 @@ func publicNames(packages []*types.Package) surface {
 	}
 	for _, o := range objects {
 		if alias, ok := o.(*types.TypeName); ok && alias.IsAlias() {
-			if named, ok := types.Unalias(o.Type()).(*types.Named); ok && hidden(named.Obj()) && w.names[named.Obj()] == "" {
+			if named, ok := types.Unalias(o.Type()).(*types.Named); ok && hidden(named.Obj()) &&
+				w.names[named.Obj()] == "" {
 				w.names[named.Obj()] = qualified(o)
 			}
 		}
@@ -134,7 +135,10 @@ func (w *apiWriter) text(item string, t types.Type) string {
 	case *types.Map:
 		return "map[" + w.text(item, t.Key()) + "]" + w.text(item, t.Elem())
 	case *types.Chan:
-		return map[types.ChanDir]string{types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan "}[t.Dir()] + w.text(item, t.Elem())
+		return map[types.ChanDir]string{
+			types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan ",
+		}[t.Dir()] +
+			w.text(item, t.Elem())
 	case *types.Signature:
 		text := "func" + w.typeParams(item, t.TypeParams()) + w.tuple(item, t.Params(), t.Variadic())
 		if t.Results().Len() == 1 {

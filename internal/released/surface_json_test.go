@@ -83,7 +83,8 @@ func jsonFields(s *types.Struct) (fields []jsonField) {
 func jsonPaths(prefix string, t types.Type, outer []types.Type) (paths []string) {
 	t = deref(t)
 	methods := types.NewMethodSet(types.NewPointer(t))
-	if methods.Lookup(nil, "MarshalJSON") != nil || methods.Lookup(nil, "MarshalText") != nil || slices.Contains(outer, t) {
+	if methods.Lookup(nil, "MarshalJSON") != nil || methods.Lookup(nil, "MarshalText") != nil ||
+		slices.Contains(outer, t) {
 		return nil
 	}
 	outer = append(outer, t)

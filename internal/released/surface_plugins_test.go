@@ -71,7 +71,10 @@ func (m *module) addServiceProperties(s *surface) {
 
 	// No table defines the properties of the listeners, so each is listed while the source names it.
 	named := m.only("internal/cli/services").literals(`.`)
-	both := []string{"listeners", "listeners.https.", "access.control.allow.origin", "access.control.allow.methods", "authentication.method"}
+	both := []string{
+		"listeners", "listeners.https.", "access.control.allow.origin", "access.control.allow.methods",
+		"authentication.method",
+	}
 	for service, own := range map[string][]string{
 		"worker":   {"rest.host.name", "rest.port", "rest.advertised.host.name", "rest.advertised.port"},
 		"registry": {"host.name", "port", "kafkastore."},
@@ -105,7 +108,8 @@ func (m *module) addRegistryProperties(s *surface) {
 			}
 			if reader, ok := call.Fun.(*ast.Ident); ok && stringLiteral(call.Args[0]) != "" {
 				if types[reader.Name] == "" {
-					m.t.Errorf("%s: add the type of the properties that %s reads to surface_plugins_test.go", m.fset.Position(call.Pos()), reader.Name)
+					m.t.Errorf("%s: add the type of the properties that %s reads to surface_plugins_test.go",
+						m.fset.Position(call.Pos()), reader.Name)
 				}
 				s.add("property registry %s %s", stringLiteral(call.Args[0]), types[reader.Name])
 			}

@@ -72,7 +72,9 @@ func runProduct(t *testing.T, m *module, found *surface) {
 func (p *product) open(properties string) *ottla.Node {
 	props := map[string]string{
 		"log.dirs": p.t.TempDir(), "ottla.http.listener": "127.0.0.1:0", "ottla.rebalance.enable": "false",
-		"log.flush.interval.messages": "9223372036854775807", "broker.heartbeat.interval.ms": "100", "broker.session.timeout.ms": "120000",
+		"log.flush.interval.messages":  "9223372036854775807",
+		"broker.heartbeat.interval.ms": "100",
+		"broker.session.timeout.ms":    "120000",
 	}
 	for _, kv := range strings.Fields(properties) {
 		key, value, _ := strings.Cut(kv, "=")
@@ -172,7 +174,10 @@ func (p *product) checkAllPrinted(cmd *cobra.Command) {
 	}
 	f := cmd.Flag("output")
 	if f != nil && strings.Contains(f.Usage, "json") && !cmd.HasSubCommands() && !p.printed[cmd.CommandPath()] {
-		p.t.Errorf("the JSON keys of %q are not guarded: add a call of p.json to surface_run_test.go or surface_services_test.go", cmd.CommandPath())
+		p.t.Errorf(
+			"the JSON keys of %q are not guarded: add a call of p.json to surface_run_test.go or surface_services_test.go",
+			cmd.CommandPath(),
+		)
 	}
 	for _, sub := range cmd.Commands() {
 		p.checkAllPrinted(sub)
@@ -236,7 +241,9 @@ func hang(c *client, topic string) {
 	req.TransactionID = new("unknown")
 	req.Acks = -1
 	req.TimeoutMillis = 60_000
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}},
+	}
 	resp, err := req.RequestWith(c.ctx, c.with(kgo.MaxVersions(kversion.V3_7_0())).kgo) // with later request versions, the broker always verifies the transaction
 	check(c.t, err)
 	c.checkCode("Produce", resp.Topics[0].Partitions[0].ErrorCode)
@@ -267,7 +274,11 @@ func (p *product) telemetry() {
 	c := newClient(p.t, kgo.SeedBrokers(p.node.Addr("PLAINTEXT")), kgo.DisableClientMetrics())
 	order, err := kmsg.NewPtrGetTelemetrySubscriptionsRequest().RequestWith(c.ctx, c.kgo)
 	check(p.t, err)
-	push := &kmsg.PushTelemetryRequest{ClientInstanceID: order.ClientInstanceID, SubscriptionID: order.SubscriptionID, Metrics: field(1, field(2, slices.Concat(gauge, counter)...)...)}
+	push := &kmsg.PushTelemetryRequest{
+		ClientInstanceID: order.ClientInstanceID,
+		SubscriptionID:   order.SubscriptionID,
+		Metrics:          field(1, field(2, slices.Concat(gauge, counter)...)...),
+	}
 	resp, err := push.RequestWith(c.ctx, c.kgo)
 	check(p.t, err)
 	c.checkCode("PushTelemetry", resp.ErrorCode)
@@ -275,7 +286,10 @@ func (p *product) telemetry() {
 
 // cluster adds a second broker and stops it, which leaves a partition below its minimum ISR.
 func (p *product) cluster() {
-	second := p.open("process.roles=broker node.id=2 listeners=PLAINTEXT://127.0.0.1:0 controller.quorum.bootstrap.servers=" + p.node.Addr("CONTROLLER"))
+	second := p.open(
+		"process.roles=broker node.id=2 listeners=PLAINTEXT://127.0.0.1:0 controller.quorum.bootstrap.servers=" +
+			p.node.Addr("CONTROLLER"),
+	)
 	p.await("broker list -o {broker}={state}", "2=live")
 	p.must("topic create pair --replication-factor 2 --config min.insync.replicas=2")
 	p.await("broker list -o {broker}={replicas}", "2=1")
@@ -298,7 +312,9 @@ func (p *product) cluster() {
 	p.exit("replicas cannot be moved", "cluster drain 2 --execute")
 	p.close(second)
 	p.await("topic describe pair -o json", `"in_sync":[1]`)
-	for line, more := range map[string][]string{"cluster health": nil, "cluster restart-check 1": nil, "doctor --for 0s": {p.t.TempDir()}} {
+	for line, more := range map[string][]string{
+		"cluster health": nil, "cluster restart-check 1": nil, "doctor --for 0s": {p.t.TempDir()},
+	} {
 		p.json(line, more...)
 		p.exit("a partition is below its minimum ISR", line, more...)
 	}
@@ -369,7 +385,10 @@ func (p *product) metrics(url string, inSource []string) {
 			}
 		}
 		if missing := difference(inSource, served); len(missing) > 0 {
-			return fmt.Errorf("the source names metrics that are not served: %v; give them a series in surface_run_test.go or surface_services_test.go", missing)
+			return fmt.Errorf(
+				"the source names metrics that are not served: %v; give them a series in surface_run_test.go or surface_services_test.go",
+				missing,
+			)
 		}
 		return nil
 	})
@@ -391,7 +410,11 @@ func (p *product) routes(patterns []string) {
 		status, _ := p.request(method, "http://"+p.node.HTTPAddr()+path)
 		hasWildcard := strings.Contains(path, "{")
 		if status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !hasWildcard {
-			p.t.Errorf("the source registers %q, and the node responds with status %d; enable the route in surface_run_test.go", pattern, status)
+			p.t.Errorf(
+				"the source registers %q, and the node responds with status %d; enable the route in surface_run_test.go",
+				pattern,
+				status,
+			)
 			continue
 		}
 		p.found.add("route %s", pattern)

@@ -53,8 +53,11 @@ func (p *product) services(m *module) {
 		offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1`)
 	dir := p.t.TempDir()
 
-	url, stop := p.serve("connect worker --set offset.flush.interval.ms=100 --set session.timeout.ms=120000 --set heartbeat.interval.ms=100 "+
-		"--set offset.storage.partitions=1 --set ottla.restart.backoff.ms=60000 --set", "ottla.connect.allowed.paths="+dir)
+	url, stop := p.serve(
+		"connect worker --set offset.flush.interval.ms=100 --set session.timeout.ms=120000 --set heartbeat.interval.ms=100 "+
+			"--set offset.storage.partitions=1 --set ottla.restart.backoff.ms=60000 --set",
+		"ottla.connect.allowed.paths="+dir,
+	)
 	p.t.Setenv("OTTLA_CONNECT_URL", url)
 	p.connectors(dir)
 	p.metrics(url, p.workerMetrics())
@@ -70,7 +73,10 @@ func (p *product) services(m *module) {
 
 	p.must("topic create ticks")
 	newClient(p.t, kgo.SeedBrokers(p.node.Addr("PLAINTEXT"))).produce("ticks", 0, "key", "{}")
-	p.must("sql", "CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1")
+	p.must(
+		"sql",
+		"CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1",
+	)
 	url, stop = p.serve("sql serve --state-dir", p.t.TempDir())
 	p.metrics(url, append(m.only("internal/sql").literals(metricName), "ottla_sql_query_watermark_seconds"))
 	stop()
@@ -114,7 +120,10 @@ func (p *product) connectors(dir string) {
 
 	p.must("topic create lines")
 	p.exit("success", "connect create", source)
-	p.must("connect create", config("sink", "FileStreamSink", fmt.Sprintf(`"topics":"lines","file":%q`, file("out.txt", ""))))
+	p.must(
+		"connect create",
+		config("sink", "FileStreamSink", fmt.Sprintf(`"topics":"lines","file":%q`, file("out.txt", ""))),
+	)
 	p.must("connect create", config("gauge", "Probe", `"then":"run"`))
 	p.must("connect create", config("failing", "Probe", `"then":"fail"`))
 	p.exit("the connector exists", "connect create", source)

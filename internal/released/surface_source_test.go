@@ -38,11 +38,18 @@ type module struct {
 func loadModule(t *testing.T) *module {
 	t.Helper()
 	m := &module{t: t, fset: token.NewFileSet(), files: map[string][]*ast.File{}}
-	all, err := output(root, "go", "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
+	all, err := output(
+		root, "go", "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...",
+	)
 	check(t, err)
 	m.public = slices.DeleteFunc(strings.Fields(all), private.MatchString)
 
-	args := slices.Concat([]string{"list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Export"}, buildFlags(), m.public, []string{"./cmd/ottla"})
+	args := slices.Concat(
+		[]string{"list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Export"},
+		buildFlags(),
+		m.public,
+		[]string{"./cmd/ottla"},
+	)
 	listed, err := output(root, "go", args...)
 	check(t, err)
 	exports := map[string]string{}
@@ -62,7 +69,9 @@ func loadModule(t *testing.T) *module {
 			m.files[p.ImportPath] = append(m.files[p.ImportPath], f)
 		}
 	}
-	m.types = importer.ForCompiler(m.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	m.types = importer.ForCompiler(m.fset, "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(exports[path])
+	})
 	return m
 }
 
@@ -147,7 +156,8 @@ func (m *module) firstArguments(names ...string) (found []string) {
 		if !ok || len(call.Args) == 0 {
 			return
 		}
-		if sel, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains(names, sel.Sel.Name) && stringLiteral(call.Args[0]) != "" {
+		if sel, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains(names, sel.Sel.Name) &&
+			stringLiteral(call.Args[0]) != "" {
 			found = append(found, stringLiteral(call.Args[0]))
 		}
 	})
@@ -155,7 +165,9 @@ func (m *module) firstArguments(names ...string) (found []string) {
 }
 
 func (m *module) addEnvironment(s *surface) {
-	for _, name := range slices.Concat(m.literals(`^OTTLA_[A-Z0-9_]*[A-Z0-9]$`), m.firstArguments("Getenv", "LookupEnv")) {
+	for _, name := range slices.Concat(
+		m.literals(`^OTTLA_[A-Z0-9_]*[A-Z0-9]$`), m.firstArguments("Getenv", "LookupEnv"),
+	) {
 		s.add("env %s", name)
 	}
 }

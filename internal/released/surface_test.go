@@ -50,10 +50,12 @@ func TestSurface(t *testing.T) {
 		check(t, os.WriteFile(surfaceFile, []byte(strings.Join(listed, "\n")+"\n"), 0o644))
 	}
 	if gone := difference(listed, found); len(gone) > 0 {
-		t.Errorf("released items were removed or changed; restore them (docs/users/compatibility.md):\n  %s", strings.Join(gone, "\n  "))
+		t.Errorf("released items were removed or changed; restore them (docs/users/compatibility.md):\n  %s",
+			strings.Join(gone, "\n  "))
 	}
 	if added := sorted(difference(found, listed)); len(added) > 0 {
-		t.Errorf("new items are not in %s:\n  %s\nOnce listed they must stay. To list them, run:\n  %s", surfaceFile, strings.Join(added, "\n  "), appendCommand)
+		t.Errorf("new items are not in %s:\n  %s\nOnce listed they must stay. To list them, run:\n  %s",
+			surfaceFile, strings.Join(added, "\n  "), appendCommand)
 	}
 	if !slices.Equal(listed, sorted(listed)) {
 		t.Errorf("%s is not sorted, or has duplicates. Run:\n  %s", surfaceFile, appendCommand)
@@ -75,7 +77,10 @@ func TestListOnlyGrows(t *testing.T) {
 // longer in it.
 func deletedLines(t *testing.T, file string) []string {
 	t.Helper()
-	patches, err := output(filepath.Dir(file), "git", "log", "--follow", "--format=", "--patch", "--unified=0", "--no-color", "--no-ext-diff", "--", filepath.Base(file))
+	patches, err := output(
+		filepath.Dir(file), "git", "log", "--follow", "--format=", "--patch", "--unified=0",
+		"--no-color", "--no-ext-diff", "--", filepath.Base(file),
+	)
 	check(t, err)
 	var ever []string
 	for line := range strings.SplitSeq(patches, "\n") {
@@ -90,7 +95,10 @@ func addProperties(s *surface) {
 	// The indexes are the config type IDs in DescribeConfigs responses.
 	types := []string{1: "boolean", "string", "int", "short", "long", "double", "list", "class", "password"}
 	for scope, all := range map[string]iter.Seq[*config.Property]{
-		"broker": config.Properties(), "topic": config.TopicProperties(), "group": config.GroupProperties(), "client-metrics": config.ClientProperties(),
+		"broker":         config.Properties(),
+		"topic":          config.TopicProperties(),
+		"group":          config.GroupProperties(),
+		"client-metrics": config.ClientProperties(),
 	} {
 		for p := range all {
 			s.add("property %s %s %s", scope, p.Name, types[p.Type])

@@ -262,7 +262,8 @@ func (p *Leader) Nearest(offset model.Offset, near func(model.NodeID) bool) mode
 		if f.offset < offset || f.start > offset || !slices.Contains(p.state.ISR, f.id) || !near(f.id) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(best.offset, f.offset), best.caught.Compare(f.caught), cmp.Compare(best.id, f.id)) < 0 {
+		if best == nil ||
+			cmp.Or(cmp.Compare(best.offset, f.offset), best.caught.Compare(f.caught), cmp.Compare(best.id, f.id)) < 0 {
 			best = f
 		}
 	}

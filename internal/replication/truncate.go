@@ -9,7 +9,9 @@ import "ottla.dev/ottla/internal/model"
 // own is the follower's largest epoch that is not above epoch, and ownEnd is its end offset. If the
 // follower lacks that exact epoch, it truncates to the end of its older one, and the next fetch
 // checks again.
-func TruncationOffset(epoch model.Epoch, leaderEnd model.Offset, own model.Epoch, ownEnd, logEnd model.Offset) model.Offset {
+func TruncationOffset(
+	epoch model.Epoch, leaderEnd model.Offset, own model.Epoch, ownEnd, logEnd model.Offset,
+) model.Offset {
 	if own == model.NoEpoch { // all local epochs are newer than the leader's
 		return min(leaderEnd, logEnd)
 	}

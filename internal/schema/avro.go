@@ -34,12 +34,15 @@ type avroSchema struct {
 // logical lists the logical types that the Avro library would otherwise convert to Go types when
 // decoding.
 var logical = []string{
-	"decimal", "big-decimal", "date", "duration", "uuid", "time-millis", "time-micros", "timestamp-millis", "timestamp-micros", "timestamp-nanos",
+	"decimal", "big-decimal", "date", "duration", "uuid", "time-millis", "time-micros", "timestamp-millis",
+	"timestamp-micros", "timestamp-nanos",
 	"local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos",
 }
 
 // Avro parses the Avro schema in the file at path. See the package comment for the results.
-func Avro(path string, read ReadFile) (toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error) {
+func Avro(path string, read ReadFile) (
+	toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error,
+) {
 	text, err := readText(read, path)
 	if err != nil {
 		return nil, nil, nil, err
@@ -71,12 +74,13 @@ func parseAvro(text []byte) (_ *avroSchema, err error) {
 // withoutComments removes the comments that Avro's Java parser allows in a schema, such as a
 // licence header. Line numbers stay the same.
 func withoutComments(text []byte) []byte {
-	return regexp.MustCompile(`(?s)"(?:[^"\\]|\\.)*"|//[^\r\n]*|/\*.*?\*/`).ReplaceAllFunc(text, func(token []byte) []byte {
-		if token[0] == '"' {
-			return token
-		}
-		return append(bytes.Repeat([]byte("\n"), bytes.Count(token, []byte("\n"))), ' ')
-	})
+	return regexp.MustCompile(`(?s)"(?:[^"\\]|\\.)*"|//[^\r\n]*|/\*.*?\*/`).
+		ReplaceAllFunc(text, func(token []byte) []byte {
+			if token[0] == '"' {
+				return token
+			}
+			return append(bytes.Repeat([]byte("\n"), bytes.Count(token, []byte("\n"))), ' ')
+		})
 }
 
 // columns returns the CSV column type of each field of the root record. A field whose union allows

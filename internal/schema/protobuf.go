@@ -26,7 +26,9 @@ import (
 // the file defines several ("order.proto:shop.Order"). Imports are searched in the file's directory
 // and then in its parent directories, because import paths are relative to the root of a source
 // tree.
-func Protobuf(spec string, read ReadFile) (toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error) {
+func Protobuf(spec string, read ReadFile) (
+	toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error,
+) {
 	file := spec
 	name := ""
 	if i := strings.LastIndex(spec, ".proto:"); i >= 0 {
@@ -155,7 +157,9 @@ func findMessage(file protoreflect.FileDescriptor, name string) (protoreflect.Me
 
 // appendMessages appends the given Protobuf messages and their nested messages to a list, skipping
 // map entries.
-func appendMessages(of protoreflect.MessageDescriptors, to []protoreflect.MessageDescriptor) []protoreflect.MessageDescriptor {
+func appendMessages(
+	of protoreflect.MessageDescriptors, to []protoreflect.MessageDescriptor,
+) []protoreflect.MessageDescriptor {
 	for i := range of.Len() {
 		if m := of.Get(i); !m.IsMapEntry() {
 			to = appendMessages(m.Messages(), append(to, m))
@@ -191,5 +195,7 @@ func stripHeader(b []byte) ([]byte, error) {
 			return rest, nil
 		}
 	}
-	return nil, errors.New("invalid Protobuf message: it starts with a zero byte but has no complete schema registry header")
+	return nil, errors.New(
+		"invalid Protobuf message: it starts with a zero byte but has no complete schema registry header",
+	)
 }

@@ -142,7 +142,9 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 }
 
 // indexedMessage reads the message indexes at the start of b; see stripHeader.
-func indexedMessage(file protoreflect.FileDescriptor, b []byte) (of protoreflect.MessageDescriptor, body []byte, err error) {
+func indexedMessage(file protoreflect.FileDescriptor, b []byte) (
+	of protoreflect.MessageDescriptor, body []byte, err error,
+) {
 	r := bytes.NewReader(b)
 	count, err := binary.ReadVarint(r)
 	of = file.Messages().Get(0)
@@ -184,7 +186,9 @@ func registeredJSON(text string, deps []format.Dependency) (*Registered, error) 
 	}}
 	if root, _ := s.Tree.(format.Object); root.String("type") != "array" {
 		r.Fields = map[string]textfile.Type{}
-		types := map[string]textfile.Type{"string": textfile.Text, "integer": textfile.Number, "number": textfile.Number, "boolean": textfile.Boolean}
+		types := map[string]textfile.Type{
+			"string": textfile.Text, "integer": textfile.Number, "number": textfile.Number, "boolean": textfile.Boolean,
+		}
 		properties, _ := root.Get("properties").(format.Object)
 		for _, m := range properties {
 			property, _ := m.Value.(format.Object)

@@ -30,7 +30,8 @@ var files = map[string]string{
 	"shop/bytes.avsc": `"bytes"`,
 	"order.proto":     `syntax = "proto3"; message Wrong { int64 id = 1; }`,
 	"shop/lost.proto": `syntax = "proto3"; import "gone.proto"; message Lost { int64 id = 1; }`,
-	"shop/zeros.avsc": `{"type": "record", "name": "Zeros", "fields": [{"name": "a", "type": "string"}, {"name": "b", "type": "int"}, {"name": "c", "type": {"type": "array", "items": "string"}}]}`,
+	"shop/zeros.avsc": `{"type": "record", "name": "Zeros", "fields": [{"name": "a", "type": "string"}, {"name": ` +
+		`"b", "type": "int"}, {"name": "c", "type": {"type": "array", "items": "string"}}]}`,
 	"shop/order.proto": `syntax = "proto3"; package shop; import "money.proto"; import "google/protobuf/timestamp.proto";
 		message Order { int64 id = 1; string who = 2; Money price = 3; google.protobuf.Timestamp at = 4; }
 		message Refund { int64 order_id = 1; }`,
@@ -59,7 +60,9 @@ func read(path string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-type open = func(string, schema.ReadFile) (toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error)
+type open = func(string, schema.ReadFile) (
+	toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error,
+)
 
 func TestRoundTrip(t *testing.T) {
 	for _, c := range []struct {
@@ -71,25 +74,64 @@ func TestRoundTrip(t *testing.T) {
 		{schema.Avro, "shop/order.avsc", `{"id":0,"at":0}`, "\x00\x00\x00\x00\x2a", `{"id":0,"who":null,"at":0}`},
 		{schema.Avro, "shop/word.avsc", `anna`, "\x00\x00\x00\x00\x2a", `"anna"`},
 		{schema.Avro, "shop/word.avsc", `7`, "\x00\x00\x00\x00\x2a", `"7"`},
-		{schema.Avro, "shop/price.avsc", `{"article":"7","price":"12.50","before":"-0.125","steps":["1.000"],"tax":"1.9"}`, "\x00\x00\x00\x00\x2a", ""},
-		{schema.Avro, "shop/price.avsc", `{"article":7,"price":12.5}`, "\x00\x00\x00\x00\x2a", `{"article":"7","price":"12.50","before":null,"steps":[],"tax":"-6.6"}`},
+		{
+			schema.Avro,
+			"shop/price.avsc",
+			`{"article":"7","price":"12.50","before":"-0.125","steps":["1.000"],"tax":"1.9"}`,
+			"\x00\x00\x00\x00\x2a",
+			"",
+		},
+		{
+			schema.Avro,
+			"shop/price.avsc",
+			`{"article":7,"price":12.5}`,
+			"\x00\x00\x00\x00\x2a",
+			`{"article":"7","price":"12.50","before":null,"steps":[],"tax":"-6.6"}`,
+		},
 		{schema.Avro, "shop/either.avsc", `anna`, "\x00\x00\x00\x00\x2a", `{"string":"anna"}`},
 		{
-			schema.Avro, "shop/mixed.avsc", `{"p":"12.50","u":{"string":"x"},"d":"0.01","l":["0.01"],"r":{"shop.B":{"s":"7","t":"t"}},"next":{"p":"1.00","u":{"bytes":"1.5"},"d":null,"l":[],"r":{"shop.A":{"s":"a"}},"next":null,"m":{}},"m":{"a":{"long":1},"b":{"double":1.5},"c":"Y"}}`,
+			schema.Avro,
+			"shop/mixed.avsc",
+			`{"p":"12.50","u":{"string":"x"},"d":"0.01","l":["0.01"],"r":{"shop.B":{"s":"7","t":"t"}},` +
+				`"next":{"p":"1.00","u":{"bytes":"1.5"},"d":null,"l":[],"r":{"shop.A":{"s":"a"}},"next":null,"m":{}},` +
+				`"m":{"a":{"long":1},"b":{"double":1.5},"c":"Y"}}`,
 			"\x00\x00\x00\x00\x2a", "",
 		},
-		{schema.Avro, "shop/mixed.avsc", `{"p":12.5,"u":"x","next":{"p":"1","u":"y","r":{"shop.B":{"s":7}}}}`, "\x00\x00\x00\x00\x2a", `{"p":"12.50","u":{"string":"x"},"d":"0.01","l":["0.01"],"r":null,"next":{"p":"1.00","u":{"string":"y"},"d":"0.01","l":["0.01"],"r":{"shop.B":{"s":"7","t":""}},"next":null,"m":{}},"m":{}}`},
+		{
+			schema.Avro,
+			"shop/mixed.avsc",
+			`{"p":12.5,"u":"x","next":{"p":"1","u":"y","r":{"shop.B":{"s":7}}}}`,
+			"\x00\x00\x00\x00\x2a",
+			`{"p":"12.50","u":{"string":"x"},"d":"0.01","l":["0.01"],"r":null,"next":{"p":"1.00","u":{"string":"y"},` +
+				`"d":"0.01","l":["0.01"],"r":{"shop.B":{"s":"7","t":""}},"next":null,"m":{}},"m":{}}`,
+		},
 		{schema.Avro, "shop/word.avsc", `{"a":1}`, "\x00\x00\x00\x00\x2a", `"{\"a\":1}"`},
 		{schema.Avro, "shop/word.avsc", `7]`, "\x00\x00\x00\x00\x2a", `"7]"`},
 		{schema.Avro, "shop/bytes.avsc", `7`, "\x00\x00\x00\x00\x2a", `"7"`},
 		{schema.Avro, "shop/zeros.avsc", `{"a":"","b":-4,"c":["","","",""]}`, "\x00\x00\x00\x00\x2a", ""},
-		{schema.Protobuf, "shop/order.proto:shop.Order", `{"id":"7","who":"anna","price":{"cents":150},"at":"2023-11-14T22:13:20Z"}`, "\x00\x00\x00\x00\x2a\x00", ""},
+		{
+			schema.Protobuf,
+			"shop/order.proto:shop.Order",
+			`{"id":"7","who":"anna","price":{"cents":150},"at":"2023-11-14T22:13:20Z"}`,
+			"\x00\x00\x00\x00\x2a\x00",
+			"",
+		},
 		{schema.Protobuf, "shop/order.proto:Refund", `{"order_id":"7"}`, "\x00\x00\x00\x00\x2a\x02\x02", ""},
-		{schema.Protobuf, "proto/eu/shop/cart.proto:Cart.Item", `{"article":"pear","price":{"cents":5}}`, "\x00\x00\x00\x00\x2a\x04\x00\x00", ""},
+		{
+			schema.Protobuf,
+			"proto/eu/shop/cart.proto:Cart.Item",
+			`{"article":"pear","price":{"cents":5}}`,
+			"\x00\x00\x00\x00\x2a\x04\x00\x00",
+			"",
+		},
 		{schema.Protobuf, "proto/eu/shop/cart.proto:eu.money.Euro", `{"cents":5}`, "\x00\x00\x00\x00\x2a\x00", ""},
 		{
-			schema.Protobuf, "shop/event.proto", `{"details":[{"@type":"type.googleapis.com/shop.Event.Note","text":"own"},{"@type":"type.googleapis.com/shop.Refund","order_id":"7"},` +
-				`{"@type":"example.com/shop.Money","cents":5},{"@type":"type.googleapis.com/google.protobuf.Duration","value":"3s"}]}`, "\x00\x00\x00\x00\x2a\x00", "",
+			schema.Protobuf,
+			"shop/event.proto",
+			`{"details":[{"@type":"type.googleapis.com/shop.Event.Note","text":"own"},` +
+				`{"@type":"type.googleapis.com/shop.Refund","order_id":"7"},` +
+				`{"@type":"example.com/shop.Money","cents":5},{"@type":"type.googleapis.com/google.protobuf.Duration","value":"3s"}]}`, "\x00\x00\x00\x00\x2a\x00",
+			"",
 		},
 		{schema.Avro, "shop/marked.avsc", `"anna"`, "\x00\x00\x00\x00\x2a", ""},
 		{schema.Avro, "shop/comments.avsc", `7`, "\x00\x00\x00\x00\x2a", ""},
@@ -126,13 +168,25 @@ func TestErrorMessages(t *testing.T) {
 	}{
 		{schema.Avro, "shop/none.avsc", "none.avsc"},
 		{schema.Avro, "shop/bad.avsc", "shop/bad.avsc: "},
-		{schema.Avro, "shop/comma.avsc", "line 3: invalid character '}' looking for beginning of object key string: JSON allows no trailing comma"},
+		{
+			schema.Avro,
+			"shop/comma.avsc",
+			"line 3: invalid character '}' looking for beginning of object key string: JSON allows no trailing comma",
+		},
 		{schema.Protobuf, "shop/none.proto", "none.proto"},
 		{schema.Protobuf, "none/order.proto", "none/order.proto"},
 		{schema.Protobuf, "shop/lost.proto", "open shop/gone.proto"},
 		{schema.Protobuf, "shop/bad.proto", "shop/bad.proto: bad.proto:1:28"},
-		{schema.Protobuf, "shop/order.proto", "the file defines several messages (shop.Order, shop.Refund); select one with FILE.proto:MESSAGE"},
-		{schema.Protobuf, "proto/eu/shop/cart.proto:Item", "ambiguous message name Item; use one of eu.shop.Cart.Item, eu.shop.Wish.Item"},
+		{
+			schema.Protobuf,
+			"shop/order.proto",
+			"the file defines several messages (shop.Order, shop.Refund); select one with FILE.proto:MESSAGE",
+		},
+		{
+			schema.Protobuf,
+			"proto/eu/shop/cart.proto:Item",
+			"ambiguous message name Item; use one of eu.shop.Cart.Item, eu.shop.Wish.Item",
+		},
 		{schema.Protobuf, "shop/order.proto:Bill", "message Bill not found; the file defines shop.Order, shop.Refund"},
 	} {
 		if _, _, _, err := c.open(c.spec, read); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -150,7 +204,8 @@ func TestErrorMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := write([]byte(`{"id":1,"at":0}}{"id":2,"at":0}`)); err == nil || !strings.Contains(err.Error(), "unexpected data after the value that ends at byte 15") {
+	if _, err := write([]byte(`{"id":1,"at":0}}{"id":2,"at":0}`)); err == nil ||
+		!strings.Contains(err.Error(), "unexpected data after the value that ends at byte 15") {
 		t.Errorf("two values: %v", err)
 	}
 	protobuf, _, _, err := schema.Protobuf("shop/money.proto", read)

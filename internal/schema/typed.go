@@ -75,12 +75,15 @@ func (c protoCodec) appendTyped(out []byte, m protoreflect.Message) (_ []byte, e
 	if of.ParentFile().Package() == "google.protobuf" {
 		// A schema may redefine the well-known types, so their fields are checked.
 		is := func(i int, name protoreflect.Name) bool {
-			return i < fields.Len() && fields.Get(i).Name() == name && fields.Get(i).Cardinality() != protoreflect.Repeated
+			return i < fields.Len() && fields.Get(i).Name() == name &&
+				fields.Get(i).Cardinality() != protoreflect.Repeated
 		}
 		switch {
-		case of.Name() == "Timestamp" && is(0, "seconds") && is(1, "nanos") && fields.Get(0).Kind() == protoreflect.Int64Kind && fields.Get(1).Kind() == protoreflect.Int32Kind:
+		case of.Name() == "Timestamp" && is(0, "seconds") && is(1, "nanos") &&
+			fields.Get(0).Kind() == protoreflect.Int64Kind && fields.Get(1).Kind() == protoreflect.Int32Kind:
 			return appendTypedTime(out, m.Get(fields.Get(0)).Int()*1000+m.Get(fields.Get(1)).Int()/1e6), nil
-		case strings.HasSuffix(string(of.Name()), "Value") && fields.Len() == 1 && is(0, "value") && fields.Get(0).Message() == nil:
+		case strings.HasSuffix(string(of.Name()), "Value") && fields.Len() == 1 && is(0, "value") &&
+			fields.Get(0).Message() == nil:
 			return c.appendTypedValue(out, fields.Get(0), m.Get(fields.Get(0)))
 		}
 		text, err := c.marshal(m.Interface())
@@ -115,7 +118,9 @@ func comma(out []byte, index int) []byte {
 	return out
 }
 
-func (c protoCodec) appendTypedMap(out []byte, of protoreflect.FieldDescriptor, m protoreflect.Map) (_ []byte, err error) {
+func (c protoCodec) appendTypedMap(
+	out []byte, of protoreflect.FieldDescriptor, m protoreflect.Map,
+) (_ []byte, err error) {
 	var keys []protoreflect.MapKey
 	m.Range(func(key protoreflect.MapKey, _ protoreflect.Value) bool {
 		keys = append(keys, key)
@@ -131,7 +136,9 @@ func (c protoCodec) appendTypedMap(out []byte, of protoreflect.FieldDescriptor, 
 	return append(out, '}'), err
 }
 
-func (c protoCodec) appendTypedValue(out []byte, of protoreflect.FieldDescriptor, v protoreflect.Value) ([]byte, error) {
+func (c protoCodec) appendTypedValue(
+	out []byte, of protoreflect.FieldDescriptor, v protoreflect.Value,
+) ([]byte, error) {
 	switch of.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		return c.appendTyped(out, v.Message())

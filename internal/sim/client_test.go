@@ -46,7 +46,15 @@ func (w *world) client(ctx context.Context, name string) *client {
 	w.mu.Lock()
 	w.clients = append(w.clients, name)
 	w.mu.Unlock()
-	return &client{w: w, name: name, ctx: ctx, rng: w.stream("client", name), conns: map[string]net.Conn{}, leaders: map[part]leader{}, epoch: map[part]int32{}}
+	return &client{
+		w:       w,
+		name:    name,
+		ctx:     ctx,
+		rng:     w.stream("client", name),
+		conns:   map[string]net.Conn{},
+		leaders: map[part]leader{},
+		epoch:   map[part]int32{},
+	}
 }
 
 func (c *client) close() {

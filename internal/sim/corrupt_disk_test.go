@@ -79,7 +79,9 @@ func (w *world) host(id model.NodeID) *host {
 // corrupt corrupts one or several replicas of a partition: while they run, after a clean stop,
 // after a power failure, or when the replica is the last member of the ISR.
 func (w *world) corrupt() {
-	parts := append(w.parts(), part{model.OffsetsTopic, int32(w.rng.IntN(2))}, part{model.TxnTopic, int32(w.rng.IntN(2))})
+	parts := append(
+		w.parts(), part{model.OffsetsTopic, int32(w.rng.IntN(2))}, part{model.TxnTopic, int32(w.rng.IntN(2))},
+	)
 	p := parts[w.rng.IntN(len(parts))]
 	meta := w.partition(p)
 	if meta == nil || len(meta.Adding)+len(meta.Removing) > 0 {
@@ -220,7 +222,9 @@ func (w *world) corruptReplica(h *host, p part, replicas []*host, limit int64, l
 // reserve claims a range for corruption on one host. It returns false if the range overlaps a claim
 // for another host, or if no other replica has the batches durably on disk.
 func (w *world) reserve(p part, r corruptRange, lost []stored, replicas []*host) bool {
-	if slices.ContainsFunc(w.corruptions.ranges[p], func(o corruptRange) bool { return o.host != r.host && o.from < r.to && r.from < o.to }) {
+	if slices.ContainsFunc(w.corruptions.ranges[p], func(o corruptRange) bool {
+		return o.host != r.host && o.from < r.to && r.from < o.to
+	}) {
 		return false
 	}
 	if !slices.ContainsFunc(replicas, func(h *host) bool {
@@ -244,15 +248,23 @@ func (w *world) reserve(p part, r corruptRange, lost []stored, replicas []*host)
 func (w *world) destroy(h *host, b stored, kind int) (what string) {
 	switch kind {
 	case 0, 1, 2, 3:
-		at := []int{w.rng.IntN(len(b.Batch)), w.rng.IntN(8), 8 + w.rng.IntN(4), 12 + w.rng.IntN(batch.HeaderSize-12)}[kind]
-		h.edit(b.file, func(text []byte) []byte { text[b.pos+at] ^= byte(1 + w.rng.IntN(255)); return text })
+		at := []int{
+			w.rng.IntN(len(b.Batch)), w.rng.IntN(8), 8 + w.rng.IntN(4), 12 + w.rng.IntN(batch.HeaderSize-12),
+		}[kind]
+		h.edit(b.file, func(text []byte) []byte {
+			text[b.pos+at] ^= byte(1 + w.rng.IntN(255))
+			return text
+		})
 		return fmt.Sprintf("byte %d of the batch at %d is changed", at, b.pos)
 	case 4:
 		size := b.pos + w.rng.IntN(2)*w.rng.IntN(len(b.Batch))
 		h.edit(b.file, func(text []byte) []byte { return text[:size] })
 		return fmt.Sprint("truncated to ", size)
 	case 5:
-		h.edit(b.file, func(text []byte) []byte { clear(text[b.pos:]); return text })
+		h.edit(b.file, func(text []byte) []byte {
+			clear(text[b.pos:])
+			return text
+		})
 		return fmt.Sprint("zeroed from ", b.pos)
 	case 6:
 		h.edit(b.file, func([]byte) []byte { return nil })
@@ -271,7 +283,11 @@ func (w *world) corruptDerived(h *host, p part, segment string) {
 	stem := strings.TrimSuffix(segment, ".log")
 	dir := path.Dir(segment)
 	files := []string{
-		stem + ".index", stem + ".timeindex", stem + ".snapshot", dir + "/leader-epoch-checkpoint", dir + "/partition.metadata",
+		stem + ".index",
+		stem + ".timeindex",
+		stem + ".snapshot",
+		dir + "/leader-epoch-checkpoint",
+		dir + "/partition.metadata",
 		path.Dir(dir) + "/recovery-point-offset-checkpoint", path.Dir(dir) + "/log-start-offset-checkpoint",
 	}
 	file := files[w.rng.IntN(len(files))]
@@ -285,9 +301,15 @@ func (w *world) corruptDerived(h *host, p part, segment string) {
 	w.note("CORRUPTION on node %d: %s is %s", h.id, file, []string{"changed", "zeroed", "deleted"}[what])
 	switch what {
 	case 0:
-		h.edit(file, func(text []byte) []byte { text[w.rng.IntN(len(text))] ^= 1 << w.rng.IntN(3); return text })
+		h.edit(file, func(text []byte) []byte {
+			text[w.rng.IntN(len(text))] ^= 1 << w.rng.IntN(3)
+			return text
+		})
 	case 1:
-		h.edit(file, func(text []byte) []byte { clear(text); return text })
+		h.edit(file, func(text []byte) []byte {
+			clear(text)
+			return text
+		})
 	case 2:
 		h.delete(file)
 	}
@@ -350,7 +372,9 @@ func (w *world) operate(p part, meta *image.Partition) {
 	if len(reports[best].Lost) > 0 {
 		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 		req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
-		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: p.topic, Partitions: []int32{p.p}}}}}
+		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
+			{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: p.topic, Partitions: []int32{p.p}}}},
+		}
 		_, _ = w.admin.request(h.name+":9092", 2, req) // on failure the partition keeps waiting, and operate tries again
 		return
 	}

@@ -70,7 +70,15 @@ func (s *scenario) must(what string, ok func() string) {
 }
 
 func (s *scenario) produce(batches int) {
-	x := &writer{w: s.world, name: "w", part: s.p, acks: -1, c: s.admin, producer: model.NoProducer, records: int64(s.records)}
+	x := &writer{
+		w:        s.world,
+		name:     "w",
+		part:     s.p,
+		acks:     -1,
+		c:        s.admin,
+		producer: model.NoProducer,
+		records:  int64(s.records),
+	}
 	for range batches {
 		x.window = append(x.window, x.batch())
 		s.must("an ack", func() string {
@@ -122,7 +130,9 @@ const (
 )
 
 func TestAnIncompleteReplicaWaitsForAnEligibleOne(t *testing.T) {
-	for name, kind := range map[string]int{"flipped": flipped, "truncated": truncated, "deleted directory": deletedDirectory} {
+	for name, kind := range map[string]int{
+		"flipped": flipped, "truncated": truncated, "deleted directory": deletedDirectory,
+	} {
 		t.Run(name, func(t *testing.T) {
 			runScenario(t, nil, func(s *scenario) {
 				a := s.replicas[0]
@@ -212,7 +222,8 @@ func TestALossOnAllReplicasWaitsUntilItIsAccepted(t *testing.T) {
 				s.produce(1)
 				all, _ := s.admin.readAll(s.p, false)
 				if len(all) != s.records-int(lost.Count()) || all[len(all)-1].offset != int64(s.records-1) {
-					s.t.Errorf("%d of %d records are left, %d were lost: %s", len(all), s.records, lost.Count(), s.admin.lastErr)
+					s.t.Errorf("%d of %d records are left, %d were lost: %s",
+						len(all), s.records, lost.Count(), s.admin.lastErr)
 				}
 			})
 		})
@@ -299,18 +310,22 @@ func TestAnIncompleteReplicaIsNotElectedWithANewDisk(t *testing.T) {
 // A compacted log that has lost its tail is fetched again from its start. If it holds the only
 // intact copy of a batch, the other replicas must copy that batch first.
 func TestARefillKeepsTheLastIntactCopy(t *testing.T) {
-	runScenario(t, map[string]string{"log.cleanup.policy": "compact", "log.cleaner.min.compaction.lag.ms": "3600000"}, func(s *scenario) {
-		s.replicas[0].crash(nil)
-		s.watchFor(5 * time.Second)
-		s.corruptBatch(s.replicas[0], 58, truncated)
-		s.corruptBatch(s.replicas[1], 10, flipped)
-		s.corruptBatch(s.replicas[2], 10, flipped)
-		s.startAll()
-		s.intact()
-		if s.log.count("truncating an incomplete replica") == 0 {
-			s.t.Error("no replica was refilled")
-		}
-	})
+	runScenario(
+		t,
+		map[string]string{"log.cleanup.policy": "compact", "log.cleaner.min.compaction.lag.ms": "3600000"},
+		func(s *scenario) {
+			s.replicas[0].crash(nil)
+			s.watchFor(5 * time.Second)
+			s.corruptBatch(s.replicas[0], 58, truncated)
+			s.corruptBatch(s.replicas[1], 10, flipped)
+			s.corruptBatch(s.replicas[2], 10, flipped)
+			s.startAll()
+			s.intact()
+			if s.log.count("truncating an incomplete replica") == 0 {
+				s.t.Error("no replica was refilled")
+			}
+		},
+	)
 }
 
 func TestALeaderThatTheScrubCannotReadHandsOver(t *testing.T) {

@@ -408,7 +408,9 @@ func (w *world) create(name string, partitions int32) error {
 	rt.Topic = name
 	rt.NumPartitions = partitions
 	rt.ReplicationFactor = 3
-	for _, kv := range [][2]string{{"internal.segment.bytes", "3000"}, {"index.interval.bytes", "300"}, {"retention.ms", "-1"}} {
+	for _, kv := range [][2]string{
+		{"internal.segment.bytes", "3000"}, {"index.interval.bytes", "300"}, {"retention.ms", "-1"},
+	} {
 		e := kmsg.NewCreateTopicsRequestTopicConfig()
 		e.Name = kv[0]
 		e.Value = &kv[1]

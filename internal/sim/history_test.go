@@ -54,9 +54,15 @@ func (o outcome) String() string { return [...]string{"open", "ending", "committ
 
 func newHistory(w *world) *history {
 	return &history{
-		w: w, acked: map[part]map[int64]string{}, read: map[part]map[int64]string{}, readCommitted: map[part]map[int64]string{},
-		ends: map[part]reportedEnd{}, commits: map[string]int64{}, txns: map[string]*txnEntry{},
-		leaders: map[epochOf]model.NodeID{}, epochs: map[string]model.Epoch{},
+		w:             w,
+		acked:         map[part]map[int64]string{},
+		read:          map[part]map[int64]string{},
+		readCommitted: map[part]map[int64]string{},
+		ends:          map[part]reportedEnd{},
+		commits:       map[string]int64{},
+		txns:          map[string]*txnEntry{},
+		leaders:       map[epochOf]model.NodeID{},
+		epochs:        map[string]model.Epoch{},
 	}
 }
 
@@ -155,7 +161,8 @@ func (b *history) checkLeaders() {
 				}
 				at := epochOf{id, p.LeaderEpoch}
 				if other, ok := b.leaders[at]; ok && other != p.Leader {
-					b.w.violation("S5: epoch %d of %s-%d has two leaders, nodes %d and %d", p.LeaderEpoch, topic.Name, i, other, p.Leader)
+					b.w.violation("S5: epoch %d of %s-%d has two leaders, nodes %d and %d",
+						p.LeaderEpoch, topic.Name, i, other, p.Leader)
 				}
 				b.leaders[at] = p.Leader
 			}
@@ -181,7 +188,8 @@ func (b *history) verify(p part, all, visible []rec) {
 	compare := func(rule, what string, m map[int64]string) {
 		for _, offset := range slices.Sorted(maps.Keys(m)) {
 			if got, ok := at[offset]; !ok || got != m[offset] {
-				b.w.violation("%s: %s: offset %d was %s with %q and has %q (%t); the log ends at %d", rule, p, offset, what, m[offset], got, ok, len(all))
+				b.w.violation("%s: %s: offset %d was %s with %q and has %q (%t); the log ends at %d",
+					rule, p, offset, what, m[offset], got, ok, len(all))
 			}
 		}
 	}
@@ -246,7 +254,8 @@ func (b *history) checkAtomicity(visible map[part][]rec) (last map[string]int64)
 		case n == 0 && t.outcome != committed:
 		case t.records == 0:
 		default:
-			b.w.violation("S6: transaction %s is %v, and %d of its %d records can be read", name, t.outcome, n, t.records)
+			b.w.violation("S6: transaction %s is %v, and %d of its %d records can be read",
+				name, t.outcome, n, t.records)
 		}
 	}
 	return last

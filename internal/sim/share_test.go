@@ -45,7 +45,9 @@ func (w *world) configureShareGroup() string {
 	if err := w.create(letterTopic, 1); err != nil && err != kerr.TopicAlreadyExists {
 		return err.Error()
 	}
-	resource := func(kind kmsg.ConfigResourceType, name string, configs ...string) kmsg.IncrementalAlterConfigsRequestResource {
+	resource := func(
+		kind kmsg.ConfigResourceType, name string, configs ...string,
+	) kmsg.IncrementalAlterConfigsRequestResource {
 		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 		for _, c := range configs {
 			key, value, _ := strings.Cut(c, "=")
@@ -53,11 +55,24 @@ func (w *world) configureShareGroup() string {
 		}
 		return r
 	}
-	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, w.admin.anyBroker(), 1, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
-		resource(kmsg.ConfigResourceTypeTopic, letterTopic, "errors.deadletterqueue.group.enable=true", "internal.segment.bytes=1000000"),
-		resource(kmsg.ConfigResourceTypeGroupConfig, shareGroup, "share.auto.offset.reset=earliest", "share.record.lock.duration.ms=1000",
-			fmt.Sprint("share.delivery.count.limit=", shareLimit), "errors.deadletterqueue.topic.name="+letterTopic, "errors.deadletterqueue.copy.record.enable=true"),
-	}})
+	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](
+		w.admin,
+		w.admin.anyBroker(),
+		1,
+		&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+			resource(kmsg.ConfigResourceTypeTopic, letterTopic, "errors.deadletterqueue.group.enable=true",
+				"internal.segment.bytes=1000000"),
+			resource(
+				kmsg.ConfigResourceTypeGroupConfig,
+				shareGroup,
+				"share.auto.offset.reset=earliest",
+				"share.record.lock.duration.ms=1000",
+				fmt.Sprint("share.delivery.count.limit=", shareLimit),
+				"errors.deadletterqueue.topic.name="+letterTopic,
+				"errors.deadletterqueue.copy.record.enable=true",
+			),
+		}},
+	)
 	if err != nil || resp.Resources[0].ErrorCode != 0 || resp.Resources[1].ErrorCode != 0 {
 		return fmt.Sprint(resp, err)
 	}
@@ -107,7 +122,12 @@ func (x *sharer) heartbeat() {
 	if !ok {
 		return
 	}
-	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: shareGroup, MemberID: x.name, MemberEpoch: x.member, SubscribedTopicNames: []string{sharePart.topic}}
+	req := &kmsg.ShareGroupHeartbeatRequest{
+		GroupID:              shareGroup,
+		MemberID:             x.name,
+		MemberEpoch:          x.member,
+		SubscribedTopicNames: []string{sharePart.topic},
+	}
 	resp, err := one[*kmsg.ShareGroupHeartbeatResponse](x.c, addr, 1, req)
 	if err != nil || resp.ErrorCode != 0 {
 		x.c.failed("heartbeat: %v %+v", err, resp)
@@ -157,9 +177,21 @@ func (x *sharer) fetch() bool {
 	sent := time.Now()
 	lowest := x.epochAt(l.addr, 0)
 	resp, err := one[*kmsg.ShareFetchResponse](x.c, l.addr, 2, &kmsg.ShareFetchRequest{
-		GroupID: new(shareGroup), MemberID: &x.name, ShareSessionEpoch: x.session, MaxWaitMillis: 300, MaxBytes: 1 << 20,
-		MaxRecords: 1 + x.c.rng.Int32N(60), ShareAcquireMode: int8(x.c.rng.IntN(2)),
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: x.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: sharePart.p, AcknowledgementBatches: acks}}}},
+		GroupID:           new(shareGroup),
+		MemberID:          &x.name,
+		ShareSessionEpoch: x.session,
+		MaxWaitMillis:     300,
+		MaxBytes:          1 << 20,
+		MaxRecords:        1 + x.c.rng.Int32N(60),
+		ShareAcquireMode:  int8(x.c.rng.IntN(2)),
+		Topics: []kmsg.ShareFetchRequestTopic{
+			{
+				TopicID: x.topic,
+				Partitions: []kmsg.ShareFetchRequestTopicPartition{
+					{Partition: sharePart.p, AcknowledgementBatches: acks},
+				},
+			},
+		},
 	})
 	if err != nil || resp.ErrorCode != 0 {
 		x.c.failed("ShareFetch: %v %+v", err, resp)
@@ -204,10 +236,18 @@ func (x *sharer) delivered(offset int64, count int16, sent time.Time, lowest, hi
 	r.first = min(r.first, lowest)
 	r.last = max(r.last, highest)
 	if count > shareLimit || r.deliveries > shareLimit+int(r.last-r.first) {
-		x.w.violation("S10: offset %d has delivery count %d after %d deliveries in leader epochs %d to %d; the limit is %d", offset, count, r.deliveries, r.first, r.last, shareLimit)
+		x.w.violation(
+			"S10: offset %d has delivery count %d after %d deliveries in leader epochs %d to %d; the limit is %d",
+			offset, count, r.deliveries, r.first, r.last, shareLimit,
+		)
 	}
 	if !r.confirmed.IsZero() && r.confirmed.Before(sent) && r.confirmedIn <= lowest { // a deposed leader may not know the outcome
-		x.w.violation("S10: offset %d is delivered in leader epoch %d, after its acknowledgement succeeded in epoch %d", offset, lowest, r.confirmedIn)
+		x.w.violation(
+			"S10: offset %d is delivered in leader epoch %d, after its acknowledgement succeeded in epoch %d",
+			offset,
+			lowest,
+			r.confirmedIn,
+		)
 	}
 	outcome := delivery.Accept
 	switch n := x.c.rng.IntN(40); {
@@ -219,7 +259,11 @@ func (x *sharer) delivered(offset int64, count int16, sent time.Time, lowest, hi
 	case n == 2 || offset%29 == 0:
 		outcome = delivery.Release
 	}
-	x.pending = append(x.pending, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{outcome}})
+	x.pending = append(x.pending, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+		FirstOffset:      offset,
+		LastOffset:       offset,
+		AcknowledgeTypes: []int8{outcome},
+	})
 }
 
 // verifyShareGroup lets the group finish, and checks that every record was accepted or has a dead
@@ -230,7 +274,10 @@ func (w *world) verifyShareGroup(all []rec) {
 	finished := w.within(2*time.Minute, "the share group to finish", func() string {
 		x.step()
 		req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
-			GroupID: shareGroup, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: sharePart.topic, Partitions: []int32{sharePart.p}}},
+			GroupID: shareGroup,
+			Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{
+				{Topic: sharePart.topic, Partitions: []int32{sharePart.p}},
+			},
 		}}}
 		resp, err := one[*kmsg.DescribeShareGroupOffsetsResponse](x.c, x.c.anyBroker(), 1, req)
 		if err != nil || resp.Groups[0].Topics[0].Partitions[0].Lag != 0 {
@@ -239,7 +286,8 @@ func (w *world) verifyShareGroup(all []rec) {
 		return ""
 	})
 	letters := map[int64]string{}
-	if !finished || !w.within(time.Minute, "to read the dead letters", func() string { return w.readLetters(letters) }) {
+	if !finished ||
+		!w.within(time.Minute, "to read the dead letters", func() string { return w.readLetters(letters) }) {
 		return
 	}
 	for _, r := range all {
@@ -262,7 +310,10 @@ func (w *world) readLetters(letters map[int64]string) string {
 	for at := int64(0); ok && at < end.end; {
 		resp, err := one[*kmsg.FetchResponse](w.admin, w.admin.leaders[p].addr, 11, &kmsg.FetchRequest{
 			ReplicaID: -1, MaxBytes: 1 << 20, SessionEpoch: -1, Topics: []kmsg.FetchRequestTopic{{
-				Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: at, CurrentLeaderEpoch: -1, PartitionMaxBytes: 1 << 20}},
+				Topic: p.topic,
+				Partitions: []kmsg.FetchRequestTopicPartition{
+					{FetchOffset: at, CurrentLeaderEpoch: -1, PartitionMaxBytes: 1 << 20},
+				},
 			}},
 		})
 		if err != nil || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {

@@ -51,8 +51,13 @@ func runSeed(t *testing.T, seed uint64) {
 			w.save()
 		}
 		if t.Failed() {
-			t.Logf("the journal is in %s; keep a copy, because a seed does not determine goroutine scheduling and the failure may need many runs to recur:\n"+
-				"OTTLA_SEED=%d go test -run TestClusters -count 200 -failfast ./internal/sim", w.journalPath(), seed)
+			t.Logf(
+				"the journal is in %s; keep a copy, because a seed does not determine goroutine scheduling and the "+
+					"failure may need many runs to recur:\n"+
+					"OTTLA_SEED=%d go test -run TestClusters -count 200 -failfast ./internal/sim",
+				w.journalPath(),
+				seed,
+			)
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
@@ -64,7 +69,10 @@ func runSeed(t *testing.T, seed uint64) {
 		defer end.Stop()
 		w.simulate()
 		t.Logf("disk corruptions: %d, operator interventions: %d, journal replays: %d, of which restored nothing: %d",
-			w.log.count("==== CORRUPTION"), w.log.count("==== OPERATOR"), w.log.count("journal replayed"), w.log.count("restored_bytes=0 "))
+			w.log.count("==== CORRUPTION"),
+			w.log.count("==== OPERATOR"),
+			w.log.count("journal replayed"),
+			w.log.count("restored_bytes=0 "))
 	})
 }
 
@@ -288,7 +296,8 @@ func (w *world) compareReplicas() {
 				for n < min(len(first), len(b)) && first[n] == b[n] {
 					n++
 				}
-				w.violation("S7: %s: the replicas of nodes %d and %d have %d and %d bytes and differ from byte %d on", p, of.id, h.id, len(first), len(b), n)
+				w.violation("S7: %s: the replicas of nodes %d and %d have %d and %d bytes and differ from byte %d on",
+					p, of.id, h.id, len(first), len(b), n)
 			}
 		}
 	}

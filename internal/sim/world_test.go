@@ -87,7 +87,13 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 // build chooses the topology and the nodes' settings.
 func (w *world) build() {
-	topo := []topology{{combined: 3}, {combined: 3}, {controllers: 1, brokers: 3}, {controllers: 3, brokers: 3}, {combined: 3, brokers: 1}}[w.rng.IntN(5)]
+	topo := []topology{
+		{combined: 3},
+		{combined: 3},
+		{controllers: 1, brokers: 3},
+		{controllers: 3, brokers: 3},
+		{combined: 3, brokers: 1},
+	}[w.rng.IntN(5)]
 	add := func(id int, roles string) {
 		h := &host{w: w, id: id, name: fmt.Sprintf("n%d", id), roles: roles}
 		h.setDisk(vfs.NewMem())
@@ -110,11 +116,14 @@ func (w *world) build() {
 	}
 	pick := func(of ...string) string { return of[w.rng.IntN(len(of))] }
 	w.props = map[string]string{
-		"log.dirs": pick("/data", "/data1,/data2"), "ottla.http.listener": "", "controller.listener.names": "CONTROLLER",
+		"log.dirs":                  pick("/data", "/data1,/data2"),
+		"ottla.http.listener":       "",
+		"controller.listener.names": "CONTROLLER",
 		"controller.quorum.voters":  strings.Join(voters, ","),
 		"broker.session.timeout.ms": pick("1000", "3000"), "broker.heartbeat.interval.ms": pick("200", "500"),
-		"controller.quorum.election.timeout.ms": pick("300", "1000"), "metadata.max.idle.interval.ms": pick("500", "2000"),
-		"replica.lag.time.max.ms": pick("1500", "4000"), "replica.fetch.backoff.ms": "100",
+		"controller.quorum.election.timeout.ms": pick("300", "1000"),
+		"metadata.max.idle.interval.ms":         pick("500", "2000"),
+		"replica.lag.time.max.ms":               pick("1500", "4000"), "replica.fetch.backoff.ms": "100",
 		"log.flush.interval.messages": "1", "ottla.log.dir.reserve.bytes": "65536",
 		"leader.imbalance.check.interval.seconds": pick("5", "300"), "log.segment.delete.delay.ms": "1000",
 		"metadata.log.max.record.bytes.between.snapshots": pick("3000", "20971520"),
@@ -125,7 +134,8 @@ func (w *world) build() {
 		"group.initial.rebalance.delay.ms": "0", "log.initial.task.delay.ms": "1000",
 		"share.coordinator.state.topic.replication.factor": "3", "share.coordinator.state.topic.min.isr": "2",
 		"share.coordinator.state.topic.num.partitions": "1", "group.share.min.record.lock.duration.ms": "1000",
-		"share.coordinator.snapshot.update.records.per.snapshot": "10", "share.coordinator.state.topic.prune.interval.ms": "7000",
+		"share.coordinator.snapshot.update.records.per.snapshot": "10",
+		"share.coordinator.state.topic.prune.interval.ms":        "7000",
 	}
 	// Small journals are reused and overflow within a run. A separate stream keeps the other choices of a seed.
 	wal := w.stream("write-ahead journal")
@@ -201,7 +211,9 @@ func (h *host) open(limit time.Duration) bool {
 	}
 	n, err := node.Open(ctx, node.Config{
 		Settings: settings, FS: h.fs, Network: w.net, Dial: dial, Seed: w.seed<<20 + h.incarnation<<10 + uint64(h.id),
-		Log: slog.New(slog.NewTextHandler(&lines{w.log}, &slog.HandlerOptions{Level: w.level, ReplaceAttr: noTime})).With("on", h.id),
+		Log: slog.New(
+			slog.NewTextHandler(&lines{w.log}, &slog.HandlerOptions{Level: w.level, ReplaceAttr: noTime}),
+		).With("on", h.id),
 	})
 	if err != nil {
 		w.note("node %d did not start: %v", h.id, err)
@@ -278,7 +290,8 @@ func (w *world) inSync() (missing string) {
 		for topic := range img.Topics() {
 			for i, p := range topic.Partitions() {
 				if len(p.ISR) < len(p.Replicas) || len(p.Adding)+len(p.Removing) > 0 || p.Leader == model.NoNode {
-					return fmt.Sprintf("on node %d, %s-%d has leader %d, ISR %v, replicas %v, adding %v, removing %v", h.id, topic.Name, i, p.Leader, p.ISR, p.Replicas, p.Adding, p.Removing)
+					return fmt.Sprintf("on node %d, %s-%d has leader %d, ISR %v, replicas %v, adding %v, removing %v",
+						h.id, topic.Name, i, p.Leader, p.ISR, p.Replicas, p.Adding, p.Removing)
 				}
 			}
 		}

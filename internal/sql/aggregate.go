@@ -140,11 +140,18 @@ type aggregator struct {
 }
 
 // newAggregator returns an aggregator of rows with a layout. needsSet may be nil.
-func newAggregator(r *run, layout []*column, keys []*expr, stars []bool, calls []*expr, needsSet func(*expr) bool) *aggregator {
+func newAggregator(
+	r *run, layout []*column, keys []*expr, stars []bool, calls []*expr, needsSet func(*expr) bool,
+) *aggregator {
 	c := r.compiler(layout)
 	f := &aggregator{keys: c.all(keys), stars: stars, key: make(value.Row, len(keys)), problems: r.problems}
 	for _, e := range calls {
-		f.calls = append(f.calls, fold{expr: e, arg: c.compile(e.args[0]), filter: c.condition(conjuncts(e.args[1])...), set: needsSet != nil && needsSet(e)})
+		f.calls = append(f.calls, fold{
+			expr:   e,
+			arg:    c.compile(e.args[0]),
+			filter: c.condition(conjuncts(e.args[1])...),
+			set:    needsSet != nil && needsSet(e),
+		})
 	}
 	return f
 }
@@ -374,7 +381,9 @@ func (f *aggregator) appendSlots(dst []byte, slots []slot) []byte {
 		case "min", "max":
 			dst = value.Append(dst, s.extreme)
 		default:
-			for _, n := range [...]int64{s.count, s.floats, s.intervals, s.high, s.low, int64(math.Float64bits(s.floatSum))} {
+			for _, n := range [...]int64{
+				s.count, s.floats, s.intervals, s.high, s.low, int64(math.Float64bits(s.floatSum)),
+			} {
 				dst = value.Append(dst, value.Int(n))
 			}
 		}
@@ -409,7 +418,14 @@ func (f *aggregator) decodeSlots(data string, slots []slot) (err error) {
 		case "min", "max":
 			s.extreme = next().Clone()
 		default:
-			*s = slot{count: next().N, floats: next().N, intervals: next().N, high: next().N, low: next().N, floatSum: math.Float64frombits(uint64(next().N))}
+			*s = slot{
+				count:     next().N,
+				floats:    next().N,
+				intervals: next().N,
+				high:      next().N,
+				low:       next().N,
+				floatSum:  math.Float64frombits(uint64(next().N)),
+			}
 		}
 	}
 	return err

@@ -117,7 +117,13 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 	}
 	switch {
 	case len(order) > 0:
-		n := &sort{base: b.base(q.OrderBy[0].Expr.Span), input: p.node, order: order, offset: offset, limit: engine.Add(count, offset)}
+		n := &sort{
+			base:   b.base(q.OrderBy[0].Expr.Span),
+			input:  p.node,
+			order:  order,
+			offset: offset,
+			limit:  engine.Add(count, offset),
+		}
 		for _, o := range q.OrderBy {
 			n.directions = append(n.directions, direction{o.Descending, o.NullsFirst})
 		}
@@ -220,13 +226,21 @@ func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 		case e.Kind != syntax.Star && it.Alias.Text != "":
 			all = append(all, item{name: it.Alias.Text, expr: b.expr(s, e)})
 		case e.Kind != syntax.Star:
-			all = append(all, item{name: defaultName(e), expr: b.expr(s, e), derived: e.Kind != syntax.Column && e.Kind != syntax.Member})
+			all = append(all, item{
+				name:    defaultName(e),
+				expr:    b.expr(s, e),
+				derived: e.Kind != syntax.Column && e.Kind != syntax.Member,
+			})
 		case len(s) == 0:
 			b.fail(e.Span, "* needs a table in FROM")
 		case e.Name.Text == "":
 			all = append(all, itemsOf(s.outputs(), e.Span)...)
 		case len(s.table(e.Name)) == 0:
-			b.fail(e.Name.Span, "unknown table %q: only a table can precede .*; name the members of an object one by one", e.Name.Text)
+			b.fail(
+				e.Name.Span,
+				"unknown table %q: only a table can precede .*; name the members of an object one by one",
+				e.Name.Text,
+			)
 		default:
 			all = append(all, itemsOf(s.table(e.Name).outputs(), e.Span)...)
 		}
@@ -262,8 +276,14 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 	switch e.Kind {
 	case syntax.Number:
 		n, _ := value.ParseNumber(e.Text)
-		if n.Kind == value.Bigint && n.N > 0 && slices.ContainsFunc(list[:min(n.N, int64(len(list)))], func(it item) bool { return it.star }) {
-			return b.fail(e.Span, "%s position %s is unknown, because the fields of * differ from record to record; name the column", clause, e.Text)
+		if n.Kind == value.Bigint && n.N > 0 &&
+			slices.ContainsFunc(list[:min(n.N, int64(len(list)))], func(it item) bool { return it.star }) {
+			return b.fail(
+				e.Span,
+				"%s position %s is unknown, because the fields of * differ from record to record; name the column",
+				clause,
+				e.Text,
+			)
 		}
 		if n.Kind != value.Bigint || n.N < 1 || n.N > int64(len(list)) {
 			return b.fail(e.Span, "%s position %s is not in the select list", clause, e.Text)
@@ -277,7 +297,8 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 		}
 		found := named(list, e.Name, func(it item) string { return it.name })
 		if slices.ContainsFunc(found, func(it item) bool { return !it.expr.similar(found[0].expr) }) {
-			return b.fail(e.Span, "ambiguous %s %q: the select list has several columns of that name", clause, e.Name.Text)
+			return b.fail(e.Span, "ambiguous %s %q: the select list has several columns of that name",
+				clause, e.Name.Text)
 		}
 		if len(found) > 0 {
 			return found[0].expr
@@ -312,7 +333,11 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	if aggregated || len(sel.GroupBy) > 0 || sel.Having != nil {
 		var keys []*expr
 		for _, e := range sel.GroupBy {
-			keys = append(keys, b.without(b.without(b.key(s, e, list, "GROUP BY"), (*expr).isAggregate, "GROUP BY"), (*expr).isRanking, "GROUP BY"))
+			keys = append(keys, b.without(
+				b.without(b.key(s, e, list, "GROUP BY"), (*expr).isAggregate, "GROUP BY"),
+				(*expr).isRanking,
+				"GROUP BY",
+			))
 		}
 		const rule = "must appear in GROUP BY or be used in an aggregate"
 		g := b.grouping(n, q.Span, keys)
@@ -320,7 +345,9 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = b.grouped(g, rule, exprs...)
 		if sel.Having != nil {
 			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
-			n = filtered(n, conjuncts(b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]))
+			n = filtered(
+				n, conjuncts(b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]),
+			)
 		}
 	}
 	n, exprs = b.rankings(n, exprs)
@@ -398,8 +425,17 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			return results[i]
 		}
 		keys := len(e.args) - len(e.directions)
-		s := &sort{base: b.base(e.span), input: n, partition: e.args[:keys], order: e.args[keys:], directions: e.directions, limit: engine.End}
-		s.ranking = map[string]engine.Ranking{"row_number": engine.RowNumber, "rank": engine.Rank, "dense_rank": engine.DenseRank}[e.op]
+		s := &sort{
+			base:       b.base(e.span),
+			input:      n,
+			partition:  e.args[:keys],
+			order:      e.args[keys:],
+			directions: e.directions,
+			limit:      engine.End,
+		}
+		s.ranking = map[string]engine.Ranking{
+			"row_number": engine.RowNumber, "rank": engine.Rank, "dense_rank": engine.DenseRank,
+		}[e.op]
 		s.rank = s.newColumn()
 		n = s
 		calls = append(calls, e)

@@ -142,9 +142,14 @@ func canonicalType(name string) string {
 func (b *binder) typeNamed(name syntax.Name) string {
 	to := canonicalType(name.Text)
 	if strings.EqualFold(name.Text, "date") {
-		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day", name.Text)
+		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day",
+			name.Text)
 	} else if to == "" {
-		b.fail(name.Span, "unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", name.Text)
+		b.fail(
+			name.Span,
+			"unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json",
+			name.Text,
+		)
 	}
 	return to
 }
@@ -175,9 +180,12 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "current_date" && len(e.Args) == 0:
 		return b.apply("date_trunc", e.Span, constant(value.String("day"), e.Span), constant(value.Time(b.now), e.Span))
 	case !slices.Contains(Functions(), name):
-		return b.fail(e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))
+		return b.fail(
+			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())),
+		)
 	case e.Over != nil && !result.isRanking():
-		return b.fail(e.Name.Span, "%s with OVER is not supported; only row_number, rank and dense_rank take OVER", e.Name.Text)
+		return b.fail(e.Name.Span, "%s with OVER is not supported; only row_number, rank and dense_rank take OVER",
+			e.Name.Text)
 	case !result.isAggregate() && (e.Distinct || e.Filter != nil):
 		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER", e.Name.Text)
 	}

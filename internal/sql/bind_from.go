@@ -82,7 +82,8 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 func (b *binder) topicNamed(name syntax.Name, all []string) string {
 	switch found := named(all, name, func(topic string) string { return topic }); len(found) {
 	case 0:
-		b.fail(name.Span, "unknown topic %q: it does not exist, or you are not authorized to describe it%s", name.Text, suggest(name.Text, all))
+		b.fail(name.Span, "unknown topic %q: it does not exist, or you are not authorized to describe it%s",
+			name.Text, suggest(name.Text, all))
 	case 1:
 		return found[0]
 	default:
@@ -151,7 +152,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	w.slide = b.length(t.Args[1])
 	w.size = b.length(t.Args[lengths])
 	if w.size/w.slide > maxOverlap {
-		b.fail(t.Args[1].Span, "slide too short: a row would be in %d windows; the limit is %d", w.size/w.slide, maxOverlap)
+		b.fail(t.Args[1].Span, "slide too short: a row would be in %d windows; the limit is %d",
+			w.size/w.slide, maxOverlap)
 	}
 	for _, e := range t.Args[1+lengths:] {
 		w.keys = append(w.keys, b.scalar(s, e, kind))
@@ -159,7 +161,9 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	w.begin = w.newColumn()
 	w.end = w.newColumn()
 	r := s[0]
-	r.outputs = slices.DeleteFunc(r.outputs, func(o output) bool { return o.name == "window_start" || o.name == "window_end" })
+	r.outputs = slices.DeleteFunc(r.outputs, func(o output) bool {
+		return o.name == "window_start" || o.name == "window_end"
+	})
 	r.outputs = append(r.outputs, output{name: "window_start", col: w.begin}, output{name: "window_end", col: w.end})
 	return w, r
 }
@@ -172,6 +176,7 @@ func (b *binder) length(e *syntax.Expr) int64 {
 			return v.N
 		}
 	}
-	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute'", excerpt(b.source, e.Span))
+	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute'",
+		excerpt(b.source, e.Span))
 	return 1
 }

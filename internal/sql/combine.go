@@ -72,7 +72,15 @@ func (b *binder) usePanes(a *aggregate) *combine {
 		slices.ContainsFunc(a.keys, func(e *expr) bool { return !ofWindow(e) && !w.below(e) }) {
 		return nil
 	}
-	c := &combine{base: b.base(a.span), input: w.input, calls: a.calls, time: w.time, pane: w.pane(), lag: w.lag, session: w.session}
+	c := &combine{
+		base:    b.base(a.span),
+		input:   w.input,
+		calls:   a.calls,
+		time:    w.time,
+		pane:    w.pane(),
+		lag:     w.lag,
+		session: w.session,
+	}
 	for i, e := range w.keys {
 		w.keys[i] = c.key(e, false)
 	}

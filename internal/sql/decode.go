@@ -77,12 +77,19 @@ func newDecoder(s *scan, registry func([]byte) ([]byte, error)) *decoder {
 	d := &decoder{layout: layout, registry: registry, upserts: s.upserts}
 	for i, c := range layout {
 		if len(c.path) > 0 {
-			d.fields = append(d.fields, fieldSlot{index: i, name: c.path[0].Text, exact: c.path[0].Quoted, rest: c.path[1:], seen: c.optional})
+			d.fields = append(d.fields, fieldSlot{
+				index: i,
+				name:  c.path[0].Text,
+				exact: c.path[0].Quoted,
+				rest:  c.path[1:],
+				seen:  c.optional,
+			})
 		} else {
 			d.others = append(d.others, i)
 		}
 	}
-	d.parses = slices.ContainsFunc(layout, (*column).isField) || !slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
+	d.parses = slices.ContainsFunc(layout, (*column).isField) ||
+		!slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
 	return d
 }
 

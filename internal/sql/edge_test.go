@@ -10,8 +10,15 @@ func TestValuesThatLookAlikeStayApart(t *testing.T) {
 	data := topics{
 		"p": jsonTopic(`{"price": 1.2, "n": 1, "tags": ["a", "b"]}`, `{"price": 1.4, "n": 2, "tags": ["a", "c"]}`),
 		"s": jsonTopic(`{"a": 1}`, `{"b": null, "a": 1}`, `{"a": 1, "b": 2}`, `{}`, `text`),
-		"big": jsonTopic(`{"n": 18446744073709551615}`, `{"n": 18446744073709551614}`, `{"n": 18446744073709551615}`, `{"n": 9223372036854775808}`,
-			`{"n": 9223372036854775807}`, `{"n": -9223372036854775809}`, `{"n": -9223372036854775808}`),
+		"big": jsonTopic(
+			`{"n": 18446744073709551615}`,
+			`{"n": 18446744073709551614}`,
+			`{"n": 18446744073709551615}`,
+			`{"n": 9223372036854775808}`,
+			`{"n": 9223372036854775807}`,
+			`{"n": -9223372036854775809}`,
+			`{"n": -9223372036854775808}`,
+		),
 	}
 	for query, want := range map[string]string{
 		`SELECT price::bigint, count(*) FROM p GROUP BY price`:           `1 1; 1 1`,
@@ -64,7 +71,8 @@ func TestLiveWindowsSurviveOddRecords(t *testing.T) {
 			s.stayBusy = true
 			r := s.must(t, topics{"t": timed(c.times)}, c.query)
 			warnings := fmt.Sprint(r.warnings)
-			if r.String() != c.want || r.retracts || !strings.Contains(warnings, c.warning) || c.warning == "" && len(r.warnings) > 0 {
+			if r.String() != c.want || r.retracts || !strings.Contains(warnings, c.warning) ||
+				c.warning == "" && len(r.warnings) > 0 {
 				t.Errorf("%s over %s, %+v\n got %s %s\nwant %s %s", c.query, c.times, s, r, warnings, c.want, c.warning)
 			}
 		}
@@ -76,7 +84,8 @@ func TestLikelyMistakesGetOneWarning(t *testing.T) {
 		`{"at": "2026-11-01T01:00:00Z", "sec": 1793494800, "addr": {"zip": null}, "items": [{"sku": "A"}, {}]}`,
 		`{"at": "2026-11-01T03:00:00Z", "sec": 1793494801, "addr": {"city": "Oslo"}}`)}
 	for query, want := range map[string]string{
-		`SELECT 1 FROM t WHERE at > '2026-11-01 02:00'`:            "differed from that for timestamps 1 time; cast the field with ::timestamp",
+		`SELECT 1 FROM t WHERE at > '2026-11-01 02:00'`: "differed from that for timestamps 1 time; " +
+			"cast the field with ::timestamp",
 		`SELECT 1 FROM t WHERE '2026-11-01T02:00:00Z' < at`:        "",
 		`SELECT 1 FROM t WHERE at > now()`:                         "cast the text with ::timestamp",
 		`SELECT 1 FROM t WHERE _timestamp < '2026-13-45'`:          "not a valid time",

@@ -101,7 +101,8 @@ func nextMember(object []byte) []byte {
 
 // losesKind reports whether the JSON of v would be read as another kind.
 func losesKind(v value.Value) bool {
-	return v.Kind == value.Timestamp || v.Kind == value.Interval || v.Kind == value.Double && v.S == "" && v.Float() == math.Trunc(v.Float())
+	return v.Kind == value.Timestamp || v.Kind == value.Interval ||
+		v.Kind == value.Double && v.S == "" && v.Float() == math.Trunc(v.Float())
 }
 
 // restoreKinds applies the value of KindsHeader to the fields of a row.

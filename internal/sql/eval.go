@@ -374,7 +374,8 @@ func rounded(ms float64, kind value.Kind) (value.Value, error) {
 func isOperation(op string) bool {
 	_, isFunction := lookup(op)
 	return isFunction || slices.Contains([]string{
-		"and", "or", "not", "is true", "is false", "is null", "=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
+		"and", "or", "not", "is true", "is false", "is null", "=", "<>", "<", "<=", ">", ">=", "is distinct",
+		"nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce",
 	}, op)
 }

@@ -33,7 +33,9 @@ func (x *exchange) describe(q *Query) (string, []node) {
 	if len(x.keys) > 0 {
 		text += " by " + q.text(", ", x.keys)
 	}
-	return fmt.Sprintf("%s into %s (%s)", text, human.Count(x.partitions, "partition", "partitions"), x.topic), []node{x.input}
+	return fmt.Sprintf(
+		"%s into %s (%s)", text, human.Count(x.partitions, "partition", "partitions"), x.topic,
+	), []node{x.input}
 }
 
 func (x *exchange) start(r *run, out sink) { r.task.readExchange(x, out) }
@@ -117,7 +119,9 @@ func (d distributor) aggregate(a *aggregate) {
 		keys := w.keys
 		if w.session {
 			w.store = fmt.Sprint("sessions-", w.id)
-			if !slices.ContainsFunc(c.columns[:len(c.keys)], func(key *column) bool { return !slices.ContainsFunc(keys, ref(key, w.span).equal) }) {
+			if !slices.ContainsFunc(c.columns[:len(c.keys)], func(key *column) bool {
+				return !slices.ContainsFunc(keys, ref(key, w.span).equal)
+			}) {
 				// a session has one group
 				w.state = a.state
 				w.calls = a.calls
@@ -128,7 +132,9 @@ func (d distributor) aggregate(a *aggregate) {
 				w.state = a.state
 				w.calls = a.calls
 			}
-			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool { return e.col == nil || e.col.owner != c.id })
+			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool {
+				return e.col == nil || e.col.owner != c.id
+			})
 		}
 		w.input = d.exchange(c, keys, nil)
 		c.hold = true

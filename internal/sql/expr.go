@@ -132,8 +132,10 @@ func (e *expr) similar(other *expr) bool {
 }
 
 func (e *expr) matches(o *expr, same func(a, b *column) bool) bool {
-	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct && (e.col == nil || same(e.col, o.col)) &&
-		slices.Equal(e.directions, o.directions) && slices.EqualFunc(e.args, o.args, func(a, b *expr) bool { return a.matches(b, same) })
+	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct &&
+		(e.col == nil || same(e.col, o.col)) &&
+		slices.Equal(e.directions, o.directions) &&
+		slices.EqualFunc(e.args, o.args, func(a, b *expr) bool { return a.matches(b, same) })
 }
 
 // contains reports whether other is the field c, or lies inside it.

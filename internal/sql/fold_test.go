@@ -49,7 +49,8 @@ func TestWindowsThatMergeRowsTreatLateRowsAlike(t *testing.T) {
 		for _, s := range seed.Each(6) {
 			got, late := v.runDisordered(t, s)
 			if want, wantLate := v.unfolded(t).runDisordered(t, s); got != want || late != wantLate || late == 0 {
-				t.Errorf("seed %d: %s\n got %d late rows, and %s\nwant %d late rows, and %s", s, text, late, got, wantLate, want)
+				t.Errorf("seed %d: %s\n got %d late rows, and %s\nwant %d late rows, and %s",
+					s, text, late, got, wantLate, want)
 			}
 		}
 	}
@@ -62,7 +63,12 @@ func (v view) runDisordered(t *testing.T, s uint64) (records string, late int64)
 	d := v.start(t, driver.Config{DefaultPartitions: 1, CacheBytes: []int64{1, 2000, 1 << 20}[s%3]})
 	for i, now := 0, 0; i < 400; i++ {
 		now += 100*r.IntN(5) + 20_000*(r.IntN(100)/99)
-		write(t, d, "t", jsonTopic(fmt.Sprintf(`{"k":%d,"x":%d,"ms":%d}`, r.IntN(3), r.IntN(100), now-100*r.IntN(1+r.IntN(120))))[0])
+		write(
+			t,
+			d,
+			"t",
+			jsonTopic(fmt.Sprintf(`{"k":%d,"x":%d,"ms":%d}`, r.IntN(3), r.IntN(100), now-100*r.IntN(1+r.IntN(120))))[0],
+		)
 		if n := r.IntN(12); n == 0 {
 			must(t, cmp.Or(d.Commit(), d.Restart()))
 		} else if n < 3 {

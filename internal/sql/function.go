@@ -70,7 +70,9 @@ func lookup(name string) (function, bool) {
 	}
 	for kind := value.Text; kind <= value.Interval; kind++ {
 		if name == "::"+kind.String() {
-			return function{"a", 0, func(a []value.Value) (value.Value, error) { return checked(value.Cast(a[0], kind)) }}, true
+			return function{
+				"a", 0, func(a []value.Value) (value.Value, error) { return checked(value.Cast(a[0], kind)) },
+			}, true
 		}
 	}
 	return lookupText(name)

@@ -20,9 +20,13 @@ func lookupText(name string) (function, bool) {
 			return value.Int(int64(utf8.RuneCountInString(a[0].S))), nil
 		}}, true
 	case "lower":
-		return function{"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToLower(a[0].S)), nil }}, true
+		return function{
+			"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToLower(a[0].S)), nil },
+		}, true
 	case "upper":
-		return function{"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToUpper(a[0].S)), nil }}, true
+		return function{
+			"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToUpper(a[0].S)), nil },
+		}, true
 	case "trim", "btrim":
 		return function{"tt", 1, trim(strings.Trim)}, true
 	case "ltrim":
@@ -168,7 +172,8 @@ func array[T any](elements []T, appendJSON func([]byte, T) []byte) value.Value {
 func compileRegexp(pattern string) (*regexp.Regexp, error) {
 	re, err := regexp.Compile("(?s)" + pattern)
 	if err != nil {
-		return nil, settingErrorf("invalid pattern: %.200s", strings.Replace(strings.TrimPrefix(err.Error(), "error parsing regexp: "), "(?s)", "", 1))
+		return nil, settingErrorf("invalid pattern: %.200s",
+			strings.Replace(strings.TrimPrefix(err.Error(), "error parsing regexp: "), "(?s)", "", 1))
 	}
 	return re, nil
 }
@@ -242,7 +247,9 @@ func like(ignoreCase bool) implementation {
 		}
 		if compile == nil || escape != lastEscape {
 			lastEscape = strings.Clone(escape)
-			compile = cached(func(pattern string) (string, error) { return compileLike(pattern, lastEscape, ignoreCase) })
+			compile = cached(func(pattern string) (string, error) {
+				return compileLike(pattern, lastEscape, ignoreCase)
+			})
 		}
 		pattern, err := compile(a[1].S)
 		if ignoreCase {

@@ -22,7 +22,10 @@ func dateTrunc(a []value.Value) (value.Value, error) {
 	case "month":
 	default:
 		if value.Unit(unit) == 0 {
-			return value.Value{}, settingErrorf("unknown unit %.20q: expected millisecond, second, minute, hour, day, week, month, quarter or year", a[0].S)
+			return value.Value{}, settingErrorf(
+				"unknown unit %.20q: expected millisecond, second, minute, hour, day, week, month, quarter or year",
+				a[0].S,
+			)
 		}
 		// Truncate counts from January 1 of the year 1, which was a Monday.
 		return value.Time(t.Truncate(time.Duration(value.Unit(unit)) * time.Millisecond).UnixMilli()), nil
@@ -59,7 +62,11 @@ func extract(a []value.Value) (value.Value, error) {
 	n, ok := dateField(field, v.Time())
 	switch {
 	case !ok:
-		return value.Value{}, settingErrorf("unknown field %.20q: expected epoch, year, isoyear, quarter, month, week, day, doy, dow, isodow, hour, minute, second or millisecond", a[0].S)
+		return value.Value{}, settingErrorf(
+			"unknown field %.20q: expected epoch, year, isoyear, quarter, month, week, day, doy, dow, isodow, hour, "+
+				"minute, second or millisecond",
+			a[0].S,
+		)
 	case v.Kind == value.Timestamp:
 		return value.Float(float64(n)), nil
 	case field == "day":
@@ -111,7 +118,9 @@ func parseFormat(format string) (parts []formatPart, err error) {
 		if p.compact = len(s) > 2 && strings.EqualFold(s[:2], "FM"); p.compact {
 			s = s[2:]
 		}
-		i := slices.IndexFunc(patterns, func(p string) bool { return len(s) >= len(p) && strings.EqualFold(s[:len(p)], p) })
+		i := slices.IndexFunc(patterns, func(p string) bool {
+			return len(s) >= len(p) && strings.EqualFold(s[:len(p)], p)
+		})
 		switch {
 		case slices.Contains([]string{"SSSS", "IDDD"}, strings.ToUpper(s[:min(4, len(s))])): // not two shorter patterns
 			return nil, settingErrorf("unsupported pattern %s: expected one of %s", s[:4], formatPatterns)
@@ -122,7 +131,8 @@ func parseFormat(format string) (parts []formatPart, err error) {
 		case s[0] == '"':
 			p.text, s, _ = strings.Cut(s[1:], `"`)
 		case (s[0]|0x20)-'a' < 26:
-			return nil, settingErrorf("unsupported pattern at %.20q: expected one of %s, or text in double quotes", s, formatPatterns)
+			return nil, settingErrorf("unsupported pattern at %.20q: expected one of %s, or text in double quotes",
+				s, formatPatterns)
 		default:
 			p.text = s[:byteOffset(s, 1)]
 			s = s[byteOffset(s, 1):]
@@ -130,14 +140,19 @@ func parseFormat(format string) (parts []formatPart, err error) {
 		parts = append(parts, p)
 	}
 	if !slices.ContainsFunc(parts, func(p formatPart) bool { return p.pattern != "" }) {
-		return nil, settingErrorf("unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS", format)
+		return nil, settingErrorf(
+			"unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS", format,
+		)
 	}
 	return parts, nil
 }
 
 // number returns the value and the width of a numeric pattern, or a width of 0.
 func (p formatPart) number(t time.Time) (n, width int) {
-	date := func(field string) int { n, _ := dateField(field, t); return n }
+	date := func(field string) int {
+		n, _ := dateField(field, t)
+		return n
+	}
 	switch p.pattern {
 	case "YYYY":
 		return t.Year(), 4
@@ -225,7 +240,9 @@ func toTimestamp() implementation {
 		parts, err := parseFormat(format)
 		for _, p := range parts {
 			if !slices.Contains([]string{"", "YYYY", "MM", "MON", "DD", "HH24", "MI", "SS", "MS"}, p.pattern) {
-				return nil, settingErrorf("unsupported pattern %s: to_timestamp reads YYYY, MM, Mon, DD, HH24, MI, SS and MS", p.text)
+				return nil, settingErrorf(
+					"unsupported pattern %s: to_timestamp reads YYYY, MM, Mon, DD, HH24, MI, SS and MS", p.text,
+				)
 			}
 		}
 		return parts, err
@@ -280,6 +297,7 @@ func parseFormatted(s string, parts []formatPart) (value.Value, bool) {
 			got[p.pattern], _ = strconv.Atoi(digits)
 		}
 	}
-	text := fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02d.%03dZ", got["YYYY"], got["MM"], got["DD"], got["HH24"], got["MI"], got["SS"], got["MS"])
+	text := fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02d.%03dZ",
+		got["YYYY"], got["MM"], got["DD"], got["HH24"], got["MI"], got["SS"], got["MS"])
 	return value.Cast(value.String(text), value.Timestamp)
 }

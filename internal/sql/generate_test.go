@@ -42,14 +42,16 @@ var grammar = map[string]string{
 	"separator": `' ' ## 'a' ## ',' ## '' ## 'ë'`,
 	"regexp":    `'^a' ## '(.)b' ## '[a-z]+' ## '(x)|(a)' ## '.$' ## '\d+' ## 'a.b' ## '日.'`,
 	"pattern":   `'a%' ## '%b' ## '%a%b%' ## '_' ## '%_ë' ## '%' ## '' ## 'A_%' ## '%\%' ## '%\_%' ## '__語' ## '%!%' ESCAPE '!' ## 'ZOË'`,
-	"format":    `'YYYY-MM-DD HH24:MI:SS.MS' ## 'Dy, FMDD Mon YY' ## 'Month DAY' ## 'HH12:MI am' ## 'IYYY-IW-ID "Q"Q DDD D' ## 'FMMonth FMHH24'`,
+	"format": `'YYYY-MM-DD HH24:MI:SS.MS' ## 'Dy, FMDD Mon YY' ## 'Month DAY' ## 'HH12:MI am' ## 'IYYY-IW-ID "Q"Q ` +
+		`DDD D' ## 'FMMonth FMHH24'`,
 	"time": `@_timestamp ## «@at::timestamp¦@at» ## «@ms::timestamp¦@ms» ## TIMESTAMP '2026-01-01 00:00:10' ## TIMESTAMP '2024-02-29T23:59:59.5'
 		({time} + {interval}) ## ({time} - {interval} * {small}) ## date_trunc({unit}, {time}) ## coalesce({time}, {time})
 		to_timestamp(@id * 86400.5)::timestamp ## to_timestamp(to_char({time}, 'DD/MM/YYYY HH24:MI'), 'DD/MM/YYYY HH24:MI')::timestamp`,
-	"interval": `INTERVAL '5 seconds' ## INTERVAL '1.5 hours' ## INTERVAL '2 days 03:00:00' ## INTERVAL '250 ms' ## INTERVAL '-1 week' ## INTERVAL '3' MINUTE`,
-	"unit":     `'second' ## 'minute' ## 'hour' ## 'day' ## 'week' ## 'month' ## 'quarter' ## 'year'`,
-	"op":       `= ## <> ## < ## <= ## > ## >= ## !=`,
-	"not":      ` ## NOT`,
+	"interval": `INTERVAL '5 seconds' ## INTERVAL '1.5 hours' ## INTERVAL '2 days 03:00:00' ## INTERVAL '250 ms' ## ` +
+		`INTERVAL '-1 week' ## INTERVAL '3' MINUTE`,
+	"unit": `'second' ## 'minute' ## 'hour' ## 'day' ## 'week' ## 'month' ## 'quarter' ## 'year'`,
+	"op":   `= ## <> ## < ## <= ## > ## >= ## !=`,
+	"not":  ` ## NOT`,
 	"bool": `@b ## (@i > 0) ## (@s IS NOT NULL) ## (@_partition {op} 1) ## (@_offset {op} 6) ## (4 {op} @_offset) ## (@_timestamp {op} '2026-01-01 00:00:10') ## true
 		({int} {op} {int}) ## ({float} {op} {int}) ## ({text} {op} {text}) ## ({time} {op} {time}) ## ({bool} {op} {bool}) ## (NOT {bool})
 		({bool} AND {bool}) ## ({bool} OR {bool} AND NOT {bool}) ## ({any} IS {not} NULL) ## ({bool} IS {not} TRUE) ## ({bool} IS {not} FALSE)
@@ -61,16 +63,22 @@ var grammar = map[string]string{
 	"agg": `count(*) ## count({any}) ## count(DISTINCT {key}) ## sum({int}) ## sum({float}) ## sum(DISTINCT {int}) ## avg({int}) ## avg(DISTINCT {float})
 		min({int}) ## max({float}) ## min({text}) ## max({text}) ## max({time}) ## count(*) FILTER (WHERE {bool}) ## sum({int}) FILTER (WHERE {bool})
 		«sum(@m)¦sum(@m_number)» ## (count(*) * 2 + max({int})) ## sum(@_timestamp - TIMESTAMP '2026-01-01')`,
-	"where":   ` ## WHERE {bool} ## WHERE {bool} AND {bool}`,
-	"dir":     ` ## DESC ## ASC NULLS FIRST ## DESC NULLS LAST`,
-	"limit":   ` ## LIMIT 5 ## LIMIT 7 OFFSET 3 ## OFFSET 20 ## LIMIT 0 ## LIMIT 1`,
-	"join":    `JOIN ## LEFT JOIN ## RIGHT JOIN ## FULL JOIN`,
-	"equal":   `x.i = y.i ## y.j = x.i + 1 ## x.s = y.s ## x.d = y.i ## x.m = y.m ## x.i = y.j AND x.b = y.b`,
-	"and":     ` ## AND {bool} ## AND x.id < y.id`,
-	"rank":    `rank ## dense_rank`,
-	"cut":     `<= 2 ## < 4 ## = 1 ## = 2 ## > 3 ## <= 0 ## BETWEEN 2 AND 3`,
-	"near":    `y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '3 seconds' ## x._timestamp > y._timestamp - INTERVAL '2 seconds' AND x._timestamp - y._timestamp < INTERVAL '4 seconds' ## «y.ms BETWEEN x.ms + 1000 AND x.ms + 5000¦y.ms BETWEEN x.ms + INTERVAL '1 s' AND x.ms + INTERVAL '5 s'»`,
-	"windows": `«TUMBLE(t, _timestamp, INTERVAL '5 seconds')¦hop(5000, 5000)» ## «HOP(t, _timestamp, INTERVAL '2 seconds', INTERVAL '5 seconds')¦hop(2000, 5000)» ## «HOP(t, _timestamp, INTERVAL '4 seconds', INTERVAL '1 second')¦hop(4000, 1000)» ## «TUMBLE(t, at, INTERVAL '3 seconds')¦tumble_at(3000)» ## «SESSION(t, _timestamp, INTERVAL '2 seconds', b)¦session(2000)» ## «SESSION(t, _timestamp, INTERVAL '1 second', b)¦session(1000)»`,
+	"where": ` ## WHERE {bool} ## WHERE {bool} AND {bool}`,
+	"dir":   ` ## DESC ## ASC NULLS FIRST ## DESC NULLS LAST`,
+	"limit": ` ## LIMIT 5 ## LIMIT 7 OFFSET 3 ## OFFSET 20 ## LIMIT 0 ## LIMIT 1`,
+	"join":  `JOIN ## LEFT JOIN ## RIGHT JOIN ## FULL JOIN`,
+	"equal": `x.i = y.i ## y.j = x.i + 1 ## x.s = y.s ## x.d = y.i ## x.m = y.m ## x.i = y.j AND x.b = y.b`,
+	"and":   ` ## AND {bool} ## AND x.id < y.id`,
+	"rank":  `rank ## dense_rank`,
+	"cut":   `<= 2 ## < 4 ## = 1 ## = 2 ## > 3 ## <= 0 ## BETWEEN 2 AND 3`,
+	"near": `y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '3 seconds' ## x._timestamp > ` +
+		`y._timestamp - INTERVAL '2 seconds' AND x._timestamp - y._timestamp < INTERVAL '4 seconds' ## «y.ms ` +
+		`BETWEEN x.ms + 1000 AND x.ms + 5000¦y.ms BETWEEN x.ms + INTERVAL '1 s' AND x.ms + INTERVAL '5 s'»`,
+	"windows": `«TUMBLE(t, _timestamp, INTERVAL '5 seconds')¦hop(5000, 5000)» ## «HOP(t, _timestamp, ` +
+		`INTERVAL '2 seconds', INTERVAL '5 seconds')¦hop(2000, 5000)» ## «HOP(t, _timestamp, ` +
+		`INTERVAL '4 seconds', INTERVAL '1 second')¦hop(4000, 1000)» ## «TUMBLE(t, at, ` +
+		`INTERVAL '3 seconds')¦tumble_at(3000)» ## «SESSION(t, _timestamp, INTERVAL '2 seconds', ` +
+		`b)¦session(2000)» ## «SESSION(t, _timestamp, INTERVAL '1 second', b)¦session(1000)»`,
 }
 
 // A shape is a kind of query. If it is ordered, its ORDER BY decides the order of all rows.
@@ -82,32 +90,135 @@ type shape struct {
 var shapes = []shape{
 	{"expressions", "x", `SELECT id, {any}, {any}, {any}, {bool} FROM t x`, false, false},
 	{"filter", "x", `SELECT id, {key} FROM t x WHERE {bool} AND {bool}`, false, false},
-	{"order", "x", `SELECT {any} AS c1, {any} AS c2, id FROM t x {where} ORDER BY c1 {dir}, 2 {dir}, id {limit}`, true, true},
-	{"hidden order", "x", `SELECT id FROM t x ORDER BY ({any}) IS NULL, s {dir}, x.i + x.j {dir}, id DESC {limit}`, true, true},
+	{
+		"order", "x", `SELECT {any} AS c1, {any} AS c2, id FROM t x {where} ORDER BY c1 {dir}, 2 {dir}, id {limit}`,
+		true, true,
+	},
+	{
+		"hidden order", "x", `SELECT id FROM t x ORDER BY ({any}) IS NULL, s {dir}, x.i + x.j {dir}, id DESC {limit}`,
+		true, true,
+	},
 	{"total", "x", `SELECT {agg}, {agg}, {agg} FROM t x {where}`, false, true},
 	{"group", "x", `SELECT {key} AS k1, {key} AS k2, {agg}, {agg} FROM t x {where} GROUP BY k1, 2`, false, true},
-	{"having", "x", `SELECT i % 3 + 1 AS k, {agg} AS v FROM t x GROUP BY i % 3 HAVING count(*) > {count} ORDER BY v {dir}, k {limit}`, true, true},
+	{
+		"having",
+		"x",
+		`SELECT i % 3 + 1 AS k, {agg} AS v FROM t x GROUP BY i % 3 HAVING count(*) > {count} ORDER BY v {dir}, k {limit}`,
+		true,
+		true,
+	},
 	{"distinct", "x", `SELECT DISTINCT {key}, {key} FROM t x {where}`, false, true},
-	{"regroup", "x", `WITH g AS (SELECT {key} AS k, count(*) AS n, max({int}) AS v FROM t x GROUP BY 1) SELECT n, count(*), min(v), max(v), sum(v), avg(v), count(DISTINCT v), sum(DISTINCT v) FROM g GROUP BY n`, false, true},
+	{
+		"regroup",
+		"x",
+		`WITH g AS (SELECT {key} AS k, count(*) AS n, max({int}) AS v FROM t x GROUP BY 1) SELECT n, count(*), ` +
+			`min(v), max(v), sum(v), avg(v), count(DISTINCT v), sum(DISTINCT v) FROM g GROUP BY n`,
+		false,
+		true,
+	},
 	{"join", "x y", `SELECT x.id, y.id, {any} FROM t x {join} u y ON {equal} {and} {where}`, false, true},
-	{"comma join", "x y z", `SELECT x.id, y.id, z.id FROM t x, u y, u z WHERE {equal} AND z.j = y.i AND {bool}`, false, true},
-	{"two joins", "x y z", `SELECT x.id, y.id, z.id FROM t x {join} u y ON {equal} {join} u z ON z.i = y.j {and} {where}`, false, true},
-	{"join of subqueries", "x y", `SELECT x.id, y.one, {any} FROM (SELECT «*, _key, _partition, _offset, _timestamp¦*» FROM t WHERE i > 0) x {join} (SELECT «*, _key, _partition, _offset, _timestamp¦*», 1 AS one FROM u ORDER BY id LIMIT 9) y ON {equal} {where}`, false, true},
+	{
+		"comma join", "x y z", `SELECT x.id, y.id, z.id FROM t x, u y, u z WHERE {equal} AND z.j = y.i AND {bool}`,
+		false, true,
+	},
+	{
+		"two joins",
+		"x y z",
+		`SELECT x.id, y.id, z.id FROM t x {join} u y ON {equal} {join} u z ON z.i = y.j {and} {where}`,
+		false,
+		true,
+	},
+	{
+		"join of subqueries",
+		"x y",
+		`SELECT x.id, y.one, {any} FROM (SELECT «*, _key, _partition, _offset, ` +
+			`_timestamp¦*» FROM t WHERE i > 0) x {join} (SELECT «*, _key, _partition, _offset, _timestamp¦*», ` +
+			`1 AS one FROM u ORDER BY id LIMIT 9) y ON {equal} {where}`,
+		false,
+		true,
+	},
 	{"interval join", "x y", `SELECT x.id, y.id FROM t x {join} u y ON x.b = y.b AND {near} {where}`, false, true},
-	{"windows of a join", "x y", `SELECT window_end, count(*) FROM «TUMBLE((SELECT x._timestamp AS at FROM t x {join} u y ON x.b = y.b AND y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '9 seconds'), at, INTERVAL '2 seconds')¦» GROUP BY 1`, false, true},
-	{"windows", "x", `SELECT window_start, window_end, b, {agg}, {agg} FROM {windows} x {where} GROUP BY window_start, window_end, b`, false, true},
+	{
+		"windows of a join",
+		"x y",
+		`SELECT window_end, count(*) FROM «TUMBLE((SELECT x._timestamp AS at FROM t x {join} u y ON x.b = y.b AND ` +
+			`y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '9 seconds'), at, INTERVAL '2 seconds')¦» GROUP BY 1`,
+		false,
+		true,
+	},
+	{
+		"windows",
+		"x",
+		`SELECT window_start, window_end, b, {agg}, {agg} FROM {windows} x {where} GROUP BY window_start, window_end, b`,
+		false,
+		true,
+	},
 	{"window start", "x", `SELECT window_start, {agg} FROM {windows} x GROUP BY window_start`, false, true},
 	{"window rows", "x", `SELECT id, window_start, window_end FROM {windows} x {where}`, false, false},
-	{"window join", "x", `SELECT x.e, x.n, y.e, y.n FROM (SELECT window_end AS e, count(*) AS n FROM {windows} x GROUP BY 1) x {join} (SELECT window_end AS e, max(i) AS n FROM {windows} x {where} GROUP BY 1) y ON x.e = y.e`, false, true},
-	{"window ranks", "x", `SELECT * FROM (SELECT window_end, i, {rank}() OVER (PARTITION BY window_end ORDER BY count(*) {dir}) AS r FROM {windows} x GROUP BY window_end, i) q WHERE r {cut}`, false, true},
-	{"ranks", "x", `SELECT id, {rank}() OVER (PARTITION BY {key} ORDER BY {any} {dir}), row_number() OVER (ORDER BY {any} {dir}, _partition, _offset) FROM t x {where}`, false, true},
-	{"top ranks", "x", `SELECT id, r FROM (SELECT id, {rank}() OVER (PARTITION BY b ORDER BY {int} {dir}) AS r FROM t x) q WHERE r {cut}`, false, true},
-	{"top rows", "x", `SELECT id FROM (SELECT id, row_number() OVER (PARTITION BY {key} ORDER BY {any} {dir}, id DESC) AS r FROM t x) q WHERE r {cut}`, false, true},
-	{"top groups", "x", `SELECT n, r FROM (SELECT count(*) AS n, {rank}() OVER (PARTITION BY b ORDER BY count(*) {dir}) AS r FROM t x GROUP BY b, i) q WHERE r {cut}`, false, true},
-	{"union", "x", `SELECT v, count(*) FROM (SELECT {int} AS v, _offset AS o FROM t x {where} UNION ALL SELECT {int}, _offset FROM u x UNION ALL SELECT 1, 2) q WHERE o {op} 4 GROUP BY v`, false, true},
-	{"union distinct", "x", `SELECT {text} AS v FROM t x UNION SELECT {text} FROM u x {where} ORDER BY v {dir} {limit}`, true, true},
+	{
+		"window join",
+		"x",
+		`SELECT x.e, x.n, y.e, y.n FROM (SELECT window_end AS e, ` +
+			`count(*) AS n FROM {windows} x GROUP BY 1) x {join} (SELECT window_end AS e, ` +
+			`max(i) AS n FROM {windows} x {where} GROUP BY 1) y ON x.e = y.e`,
+		false,
+		true,
+	},
+	{
+		"window ranks",
+		"x",
+		`SELECT * FROM (SELECT window_end, i, {rank}() OVER (PARTITION BY window_end ORDER BY count(*) {dir}) AS r ` +
+			`FROM {windows} x GROUP BY window_end, i) q WHERE r {cut}`,
+		false,
+		true,
+	},
+	{
+		"ranks",
+		"x",
+		`SELECT id, {rank}() OVER (PARTITION BY {key} ORDER BY {any} {dir}), ` +
+			`row_number() OVER (ORDER BY {any} {dir}, _partition, _offset) FROM t x {where}`,
+		false,
+		true,
+	},
+	{
+		"top ranks",
+		"x",
+		`SELECT id, r FROM (SELECT id, {rank}() OVER (PARTITION BY b ORDER BY {int} {dir}) AS r FROM t x) q WHERE r {cut}`,
+		false,
+		true,
+	},
+	{
+		"top rows",
+		"x",
+		`SELECT id FROM (SELECT id, row_number() OVER (PARTITION BY {key} ORDER BY {any} {dir}, id DESC) AS r FROM t x) q WHERE r {cut}`,
+		false,
+		true,
+	},
+	{
+		"top groups",
+		"x",
+		`SELECT n, r FROM (SELECT count(*) AS n, {rank}() OVER (PARTITION BY b ORDER BY count(*) {dir}) AS r FROM t ` +
+			`x GROUP BY b, i) q WHERE r {cut}`,
+		false,
+		true,
+	},
+	{
+		"union",
+		"x",
+		`SELECT v, count(*) FROM (SELECT {int} AS v, _offset AS o FROM t x {where} UNION ALL SELECT {int}, ` +
+			`_offset FROM u x UNION ALL SELECT 1, 2) q WHERE o {op} 4 GROUP BY v`,
+		false,
+		true,
+	},
+	{
+		"union distinct", "x",
+		`SELECT {text} AS v FROM t x UNION SELECT {text} FROM u x {where} ORDER BY v {dir} {limit}`, true, true,
+	},
 	{"unnest", "x", `SELECT id, tag FROM t x, unnest(x.tags) AS tag WHERE tag IS NULL OR {bool}`, false, false},
-	{"outer unnest", "x", `SELECT e.tag, {agg} FROM t x LEFT JOIN unnest(x.tags) AS e(tag) ON true GROUP BY 1`, false, true},
+	{
+		"outer unnest", "x", `SELECT e.tag, {agg} FROM t x LEFT JOIN unnest(x.tags) AS e(tag) ON true GROUP BY 1`,
+		false, true,
+	},
 }
 
 var (
@@ -149,10 +260,14 @@ func (g *generator) pick(alternatives ...string) string {
 
 // records returns messy records in three partitions.
 func (g *generator) records(n int) (all []*kgo.Record) {
-	texts := []string{`"a"`, `"ab"`, `"A b"`, `""`, `" a,b "`, `"Zoë"`, `"zo\u00eb"`, `"日本語"`, `"\ud83d\ude00"`, `"50%"`, `"a_b"`, `"a\nb"`, `"\"q\""`, `"12"`, `"～"`}
+	texts := []string{
+		`"a"`, `"ab"`, `"A b"`, `""`, `" a,b "`, `"Zoë"`, `"zo\u00eb"`, `"日本語"`, `"\ud83d\ude00"`, `"50%"`, `"a_b"`,
+		`"a\nb"`, `"\"q\""`, `"12"`, `"～"`,
+	}
 	var offsets [3]int64
 	for id := range n {
-		at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(time.Duration(id-8)*500*time.Millisecond - time.Duration(g.IntN(4))*disorder/3)
+		at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).
+			Add(time.Duration(id-8)*500*time.Millisecond - time.Duration(g.IntN(4))*disorder/3)
 		members := []string{fmt.Sprintf(`"id": %d`, id)}
 		add := func(name, v string) {
 			switch g.IntN(8) {
@@ -172,18 +287,36 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 		add("b", g.pick("true", "false"))
 		add("ms", strconv.FormatInt(at.UnixMilli(), 10))
 		add("at", `"`+at.Format(time.RFC3339Nano)+`"`)
-		add("m", g.pick("3", "3.0", "2.5", "-1", `"3"`, `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`, `{"b":2, "a":1}`))
+		add(
+			"m",
+			g.pick(
+				"3", "3.0", "2.5", "-1", `"3"`, `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`, `{"b":2, "a":1}`,
+			),
+		)
 		add("tags", g.pick("[]", `["a"]`, `["a", null, "b"]`, "["+g.pick(texts...)+","+g.pick(texts...)+"]"))
-		add("addr", g.pick("{}", `{"city": "a"}`, "7", fmt.Sprintf(`{"geo":{"lat":%s,"zip":"%d"},"city":%s,"list":[1,"two",null]}`, float(), g.IntN(3), g.pick(texts...))))
+		add(
+			"addr",
+			g.pick(
+				"{}", `{"city": "a"}`,
+				"7", fmt.Sprintf(`{"geo":{"lat":%s,"zip":"%d"},"city":%s,"list":[1,"two",null]}`,
+					float(), g.IntN(3), g.pick(texts...)),
+			),
+		)
 		g.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-		r := &kgo.Record{Partition: int32(g.IntN(3)), Timestamp: at, Value: []byte("{" + strings.Join(members, g.pick(",", " ,\n")) + "}")}
+		r := &kgo.Record{
+			Partition: int32(g.IntN(3)),
+			Timestamp: at,
+			Value:     []byte("{" + strings.Join(members, g.pick(",", " ,\n")) + "}"),
+		}
 		r.Offset = offsets[r.Partition]
 		if g.IntN(3) > 0 {
 			r.Key = []byte(g.pick("a", "k1", "Zoë"))
 		}
 		offsets[r.Partition]++
 		if g.IntN(20) == 0 {
-			r.Value = [][]byte{nil, []byte("text"), []byte("[1]"), r.Value[:len(r.Value)-1], append(r.Value, '}')}[g.IntN(5)]
+			r.Value = [][]byte{
+				nil, []byte("text"), []byte("[1]"), r.Value[:len(r.Value)-1], append(r.Value, '}'),
+			}[g.IntN(5)]
 		}
 		all = append(all, r)
 	}

@@ -71,7 +71,8 @@ func (s *memorySource) Open(_ context.Context, req sql.Request) (sql.Reader, err
 			}
 			r.partitions = append(r.partitions, record.Partition)
 		}
-		reached[record.Partition] = reached[record.Partition] || req.Since < 0 || record.Timestamp.UnixMilli() >= req.Since
+		reached[record.Partition] = reached[record.Partition] || req.Since < 0 ||
+			record.Timestamp.UnixMilli() >= req.Since
 		if reached[record.Partition] && record.Offset >= req.FirstOffset && record.Offset <= req.LastOffset {
 			r.records = append(r.records, record)
 		}

@@ -176,7 +176,8 @@ func (in *input) warnIfHeld(now time.Time) {
 	const limit = 15 * time.Second
 	if partition, behind := in.clock.Holder(); behind && !in.warned && now.Sub(in.moved) >= limit {
 		in.warned = true
-		in.run.Warn(fmt.Sprintf("the watermark has not advanced for %v, because it waits for %s-%d; see --idle", limit, in.topic, partition))
+		in.run.Warn(fmt.Sprintf("the watermark has not advanced for %v, because it waits for %s-%d; see --idle",
+			limit, in.topic, partition))
 	}
 }
 
@@ -184,7 +185,8 @@ func (in *input) warnIfHeld(now time.Time) {
 func (in *input) bad(kind int) (all badRecords) {
 	for _, d := range in.decoders {
 		b := d.bad[kind]
-		if b.count > 0 && (all.count == 0 || b.partition < all.partition || b.partition == all.partition && b.offset < all.offset) {
+		if b.count > 0 &&
+			(all.count == 0 || b.partition < all.partition || b.partition == all.partition && b.offset < all.offset) {
 			b, all = all, b
 		}
 		all.count += b.count
@@ -199,10 +201,17 @@ func (in *input) badRecordWarning(kind int) string {
 		return ""
 	}
 	if kind == viewChange {
-		return fmt.Sprintf("topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
-			"reading the view as a table needs Read on the topic _ottla_sql", in.topic)
+		return fmt.Sprintf(
+			"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
+				"reading the view as a table needs Read on the topic _ottla_sql",
+			in.topic,
+		)
 	}
-	what := [badKinds]string{"a null value (tombstone)", "a value that is not a JSON object", "a value that cannot be decoded with the schema registry"}[kind]
+	what := [badKinds]string{
+		"a null value (tombstone)",
+		"a value that is not a JSON object",
+		"a value that cannot be decoded with the schema registry",
+	}[kind]
 	text := fmt.Sprintf("topic %s: %s %s, so all fields are NULL (for example partition %d, offset %d)",
 		in.topic, human.Count(b.count, "record has", "records have"), what, b.partition, b.offset)
 	if b.cause != nil {
@@ -225,7 +234,11 @@ func (in *input) missingFields() (all []warning) {
 	for i, f := range in.decoders[0].fields {
 		if in.records > 0 && !slices.ContainsFunc(in.decoders, func(d *decoder) bool { return d.fields[i].seen }) {
 			subject := fmt.Sprintf("topic %s: no record had the field %s", in.topic, in.layout[f.index].name())
-			all = append(all, warning{subject, fmt.Sprintf("%s, so it was always NULL (%s read)%s", subject, human.Count(in.records, "record", "records"), f.advice())})
+			all = append(all, warning{
+				subject,
+				fmt.Sprintf("%s, so it was always NULL (%s read)%s",
+					subject, human.Count(in.records, "record", "records"), f.advice()),
+			})
 		}
 	}
 	return all

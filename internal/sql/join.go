@@ -171,7 +171,10 @@ func (j *join) follow(b *binder) bool {
 	case b.persistent:
 		b.failLive(j.span, "a join of results that change must be an inner join with an equality")
 	default:
-		b.failLive(j.span, "a join of results that change is not supported; group by a window in each of them, or create a materialized view")
+		b.failLive(
+			j.span,
+			"a join of results that change is not supported; group by a window in each of them, or create a materialized view",
+		)
 	}
 	bounded := func(times [2]*expr, claim bool) (ok bool) {
 		if j.lags[left], ok = j.inputs[left].bound(times[left], claim); ok {
@@ -210,13 +213,17 @@ func (j *join) prune(needed []*column) []*column {
 	needed = withColumns(withColumns(needed, j.conds...), j.equalities...)
 	for side := range j.inputs {
 		j.inputs[side] = exact(j.inputs[side])
-		j.from[side] = j.inputs[side].prune(slices.DeleteFunc(slices.Clone(needed), func(c *column) bool { return j.side(c) != side }))
+		j.from[side] = j.inputs[side].prune(slices.DeleteFunc(slices.Clone(needed), func(c *column) bool {
+			return j.side(c) != side
+		}))
 	}
 	return slices.Concat(j.from[left], j.from[right])
 }
 
 func (j *join) describe(q *Query) (string, []node) {
-	text := map[[2]bool]string{{}: "Join", {true, false}: "Left join", {false, true}: "Right join", {true, true}: "Full join"}[j.outer]
+	text := map[[2]bool]string{
+		{}: "Join", {true, false}: "Left join", {false, true}: "Right join", {true, true}: "Full join",
+	}[j.outer]
 	if len(j.equalities) == 0 && j.times[left] == nil {
 		text += " of every pair of rows"
 	}
@@ -241,7 +248,10 @@ func (j *join) start(r *run, out sink) {
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 	var row value.Row // reused until a pair matches
 	leftSink, rightSink := engine.Join(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
-		Left: j.describeSide(r, left, classes[left]), Right: j.describeSide(r, right, classes[right]), Lower: j.lower, Upper: j.upper,
+		Left:  j.describeSide(r, left, classes[left]),
+		Right: j.describeSide(r, right, classes[right]),
+		Lower: j.lower,
+		Upper: j.upper,
 		Combine: func(a, b *value.Row) (result value.Row, ok bool) {
 			if row == nil || a == nil || b == nil {
 				row = make(value.Row, width)
@@ -306,8 +316,13 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 	}
 	for i, e := range j.equalities {
 		if a, b := classes[left][i], classes[right][i]; a != 0 && b != 0 && (a != b || a&(a-1) != 0) {
-			warnings = append(warnings, fmt.Sprintf("%v in %s (%s with %s): such rows did not join; a cast makes them comparable",
-				errIncomparable, q.text("", []*expr{e}), kinds(a), kinds(b)))
+			warnings = append(warnings, fmt.Sprintf(
+				"%v in %s (%s with %s): such rows did not join; a cast makes them comparable",
+				errIncomparable,
+				q.text("", []*expr{e}),
+				kinds(a),
+				kinds(b),
+			))
 		}
 	}
 	return warnings

@@ -42,10 +42,12 @@ func nexmarkEvents(n int, step time.Duration) topics {
 		person := max(i/50-r.IntN(1000)*r.IntN(2), 0)
 		auction := max(i*3/50-r.IntN(100)*r.IntN(2), 0)
 		topic := "bid"
-		fields := fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`, auction, person, r.IntN(1e6), r.IntN(100))
+		fields := fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`,
+			auction, person, r.IntN(1e6), r.IntN(100))
 		if i%50 == 0 {
 			topic = "person"
-			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city","state":%q`, i/50, i, []string{"OR", "WA", "CA"}[r.IntN(3)])
+			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city","state":%q`,
+				i/50, i, []string{"OR", "WA", "CA"}[r.IntN(3)])
 		} else if i%50 <= 3 {
 			topic = "auction"
 			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, i/50*3+i%50, person, 10+r.IntN(5))
@@ -107,7 +109,9 @@ func BenchmarkSpilledGroups(b *testing.B) {
 	}
 	data := topics{"t": jsonTopic(values...)}
 	for b.Loop() {
-		r := (setup{batch: 1024, memory: 96e6, discard: true}).must(b, data, `SELECT user, count(*), sum(total) FROM t GROUP BY 1`)
+		r := (setup{batch: 1024, memory: 96e6, discard: true}).must(
+			b, data, `SELECT user, count(*), sum(total) FROM t GROUP BY 1`,
+		)
 		if r.files == 0 {
 			b.Fatal("nothing was spilled")
 		}

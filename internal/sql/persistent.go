@@ -31,7 +31,8 @@ func (b *binder) options(given []syntax.Option, known map[string]func(syntax.Nam
 	for _, o := range given {
 		switch name := strings.ToLower(o.Name.Text); {
 		case known[name] == nil:
-			b.fail(o.Name.Span, "unknown option %q: expected one of %s", o.Name.Text, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+			b.fail(o.Name.Span, "unknown option %q: expected one of %s",
+				o.Name.Text, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		case seen[name]:
 			b.fail(o.Name.Span, "duplicate option %q", o.Name.Text)
 		default:
@@ -56,7 +57,8 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 			*into = d.N
 			if v.Text == "0" && least == 0 {
 				*into = 0
-			} else if _, err := strconv.ParseFloat(v.Text, 64); !ok || d.N < least || err == nil || d.N > math.MaxInt64/int64(time.Millisecond) {
+			} else if _, err := strconv.ParseFloat(v.Text, 64); !ok || d.N < least || err == nil ||
+				d.N > math.MaxInt64/int64(time.Millisecond) {
 				b.fail(v.Span, "invalid interval %q: expected a time such as '5 seconds'", v.Text)
 			}
 		}
@@ -64,7 +66,9 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 	b.options(given, map[string]func(syntax.Name){
 		"partitions":         func(v syntax.Name) { s.Partitions = int32(count(v, maxPartitions)) },
 		"replication_factor": func(v syntax.Name) { s.ReplicationFactor = int16(count(v, math.MaxInt16)) },
-		"grace":              duration(&s.Grace, 0), "idle": duration(&s.Idle, 0), "retention": duration(&s.Retention, 1),
+		"grace":              duration(&s.Grace, 0),
+		"idle":               duration(&s.Idle, 0),
+		"retention":          duration(&s.Retention, 1),
 	})
 	return s
 }
@@ -83,7 +87,10 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 		}
 	}
 	if stars > 1 {
-		b.fail(s.Name.Span, "* can be written to a topic from only one table, because fields of several could have the same name; name the columns")
+		b.fail(
+			s.Name.Span,
+			"* can be written to a topic from only one table, because fields of several could have the same name; name the columns",
+		)
 	}
 }
 

@@ -29,7 +29,9 @@ func (f *filter) stored() (string, fields) {
 }
 
 func (p *project) stored() (string, fields) {
-	return "project", fields{"input": &p.input, "columns": &p.columns, "values": &p.exprs, "from": &p.from, "layout": &p.layout}
+	return "project", fields{
+		"input": &p.input, "columns": &p.columns, "values": &p.exprs, "from": &p.from, "layout": &p.layout,
+	}
 }
 
 func (u *unnest) stored() (string, fields) {
@@ -37,21 +39,26 @@ func (u *unnest) stored() (string, fields) {
 }
 
 func (u *union) stored() (string, fields) {
-	return "union", fields{"inputs": &u.inputs, "columns": &u.columns, "values": &u.exprs, "from": &u.from, "layout": &u.layout}
+	return "union", fields{
+		"inputs": &u.inputs, "columns": &u.columns, "values": &u.exprs, "from": &u.from, "layout": &u.layout,
+	}
 }
 
 func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.input} }
 
 func (w *window) stored() (string, fields) {
 	return "window", fields{
-		"input": &w.input, "store": &w.store, "time": &w.time, "slide": &w.slide, "size": &w.size, "session": &w.session,
-		"keys": &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "state": &w.state, "calls": &w.calls, "from": &w.from,
+		"input": &w.input, "store": &w.store, "time": &w.time, "slide": &w.slide, "size": &w.size,
+		"session": &w.session,
+		"keys":    &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "state": &w.state, "calls": &w.calls,
+		"from": &w.from,
 	}
 }
 
 func (c *combine) stored() (string, fields) {
 	return "combine", fields{
-		"input": &c.input, "keys": &c.keys, "stars": &c.stars, "calls": &c.calls, "columns": &c.columns, "time": &c.time,
+		"input": &c.input, "keys": &c.keys, "stars": &c.stars, "calls": &c.calls, "columns": &c.columns,
+		"time": &c.time,
 		"pane": &c.pane, "lag": &c.lag, "session": &c.session, "closing": &c.closing, "hold": &c.hold, "from": &c.from,
 	}
 }
@@ -72,18 +79,27 @@ func (s *sort) stored() (string, fields) {
 }
 
 func (j *join) stored() (string, fields) {
-	f := fields{"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper}
+	f := fields{
+		"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper,
+	}
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{
-			name: &j.inputs[side], name + "_outer": &j.outer[side], name + "_keys": &j.keys[side], name + "_time": &j.times[side],
-			name + "_lag": &j.lags[side], name + "_retracts": &j.retracts[side], name + "_from": &j.from[side],
+			name:               &j.inputs[side],
+			name + "_outer":    &j.outer[side],
+			name + "_keys":     &j.keys[side],
+			name + "_time":     &j.times[side],
+			name + "_lag":      &j.lags[side],
+			name + "_retracts": &j.retracts[side],
+			name + "_from":     &j.from[side],
 		})
 	}
 	return "join", f
 }
 
 func (l *latest) stored() (string, fields) {
-	return "latest", fields{"input": &l.input, "store": &l.store, "keys": &l.keys, "deleted": &l.deleted, "from": &l.from}
+	return "latest", fields{
+		"input": &l.input, "store": &l.store, "keys": &l.keys, "deleted": &l.deleted, "from": &l.from,
+	}
 }
 
 func (o *occurrence) stored() (string, fields) {
@@ -91,7 +107,10 @@ func (o *occurrence) stored() (string, fields) {
 }
 
 func (x *exchange) stored() (string, fields) {
-	return "repartition", fields{"input": &x.input, "topic": &x.topic, "partitions": &x.partitions, "keys": &x.keys, "stars": &x.stars, "layout": &x.layout}
+	return "repartition", fields{
+		"input": &x.input, "topic": &x.topic, "partitions": &x.partitions, "keys": &x.keys, "stars": &x.stars,
+		"layout": &x.layout,
+	}
 }
 
 // newNode returns an empty node of a kind that a stored plan may have, or nil.
@@ -164,7 +183,12 @@ type storedClosing struct {
 // Encode returns the stored plan of a persistent query.
 func (q *Query) Encode() (json.RawMessage, error) {
 	e := &planEncoder{indexes: map[*column]int{}, statement: q.statement}
-	e.plan = storedPlan{Version: PlanVersion, Text: q.source[q.statement.Start:q.statement.End], Output: q.Table(), Key: q.keyNames}
+	e.plan = storedPlan{
+		Version: PlanVersion,
+		Text:    q.source[q.statement.Start:q.statement.End],
+		Output:  q.Table(),
+		Key:     q.keyNames,
+	}
 	e.node(q.root)
 	if e.err != nil {
 		return nil, e.err
@@ -264,7 +288,8 @@ type Plan struct {
 func DecodePlan(data []byte) (*Plan, error) {
 	var version struct{ Version int }
 	if err := json.Unmarshal(data, &version); err == nil && version.Version != PlanVersion {
-		return nil, fmt.Errorf("unsupported plan version %d: this runner supports version %d; upgrade it", version.Version, PlanVersion)
+		return nil, fmt.Errorf("unsupported plan version %d: this runner supports version %d; upgrade it",
+			version.Version, PlanVersion)
 	}
 	d := new(planDecoder)
 	d.err = json.Unmarshal(data, &d.plan)
@@ -361,7 +386,9 @@ func (d *planDecoder) field(field any, data json.RawMessage) {
 	case *[][]*expr:
 		*p = each(decoded[[][]*storedExpr](d, data), func(all []*storedExpr) []*expr { return each(all, d.expr) })
 	case *closing:
-		*p = each(decoded[[]storedClosing](d, data), func(k storedClosing) closingKey { return closingKey{d.expr(k.Key), k.Lag} })
+		*p = each(decoded[[]storedClosing](d, data), func(k storedClosing) closingKey {
+			return closingKey{d.expr(k.Key), k.Lag}
+		})
 	case *[]direction:
 		*p = each(decoded[[][2]bool](d, data), func(b [2]bool) direction { return direction{b[0], b[1]} })
 	default:

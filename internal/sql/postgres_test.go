@@ -65,7 +65,10 @@ func load(t *testing.T, conn *pgx.Conn, data topics) {
 	exec("TRUNCATE records, t, u")
 	for topic, records := range data {
 		for _, r := range records {
-			exec("INSERT INTO records VALUES ($1, $2, $3, $4, convert_from($5, 'UTF8'), parse(convert_from($6, 'UTF8')))", topic, r.Partition, r.Offset, r.Timestamp, r.Key, r.Value)
+			exec(
+				"INSERT INTO records VALUES ($1, $2, $3, $4, convert_from($5, 'UTF8'), parse(convert_from($6, 'UTF8')))",
+				topic, r.Partition, r.Offset, r.Timestamp, r.Key, r.Value,
+			)
 		}
 		exec("INSERT INTO "+topic+" SELECT * FROM typed WHERE topic = $1", topic)
 	}
@@ -139,7 +142,8 @@ func difference(got, want []string) string {
 	for i < len(got) && i < len(want) && got[i] == want[i] {
 		i++
 	}
-	return fmt.Sprintf("%d rows, want %d; from row %d:\n got %q\nwant %q", len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))])
+	return fmt.Sprintf("%d rows, want %d; from row %d:\n got %q\nwant %q",
+		len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))])
 }
 
 func TestGeneratedQueriesMatchPostgres(t *testing.T) {
@@ -175,7 +179,8 @@ func TestGeneratedQueriesMatchPostgres(t *testing.T) {
 			if got, plan, ok := asView(t, data, ours, faults); ok {
 				views++
 				if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
-					t.Errorf("seed %d, as a view: %s\n%s\n%s", s, ours, plan, difference(got, slices.Sorted(slices.Values(want))))
+					t.Errorf("seed %d, as a view: %s\n%s\n%s",
+						s, ours, plan, difference(got, slices.Sorted(slices.Values(want))))
 				}
 			}
 			for _, setup := range setups {
@@ -233,7 +238,10 @@ func TestLiveQueriesMatchHistory(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range []string{"group", "regroup", "interval join", "windows of a join", "windows", "window ranks", "top ranks", "top rows", "top groups", "union"} {
+	for _, name := range []string{
+		"group", "regroup", "interval join", "windows of a join", "windows", "window ranks", "top ranks", "top rows",
+		"top groups", "union",
+	} {
 		if !accepted[name] {
 			t.Errorf("no query of the shape %q ran live", name)
 		}

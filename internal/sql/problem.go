@@ -60,7 +60,12 @@ func (p *problems) charge(e *expr, v value.Value) value.Value {
 		return v
 	}
 	if p.err == nil {
-		p.err = syntax.Errorf(p.source, e.span, "memory limit exceeded: expressions built more than %d MB of text at once", p.maxBuilt/1e6)
+		p.err = syntax.Errorf(
+			p.source,
+			e.span,
+			"memory limit exceeded: expressions built more than %d MB of text at once",
+			p.maxBuilt/1e6,
+		)
 	}
 	return value.Value{}
 }
@@ -94,13 +99,20 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		for i, v := range values {
 			described[i] = v.Describe()
 		}
-		found = &problem{outcome: outcome, advice: advice(reason, values), first: fmt.Sprintf("%v in %s", reason, excerpt(p.source, e.span))}
+		found = &problem{
+			outcome: outcome,
+			advice:  advice(reason, values),
+			first:   fmt.Sprintf("%v in %s", reason, excerpt(p.source, e.span)),
+		}
 		if len(values) > 0 {
 			found.first += " (" + strings.Join(described, ", ") + ")"
 		}
 		p.byKey[key] = found
 		p.all = append(p.all, found)
-		if p.strict && p.err == nil && !slices.Contains([]error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}, reason) {
+		if p.strict && p.err == nil &&
+			!slices.Contains(
+				[]error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}, reason,
+			) {
 			p.err = syntax.Errorf(p.source, e.span, "%s", found.first)
 		}
 	}
@@ -109,7 +121,9 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 }
 
 func (p *problem) String() string {
-	return fmt.Sprintf("%s: %s %s%s", syntax.Printable(p.first), p.outcome, human.Count(p.count, "time", "times"), p.advice)
+	return fmt.Sprintf(
+		"%s: %s %s%s", syntax.Printable(p.first), p.outcome, human.Count(p.count, "time", "times"), p.advice,
+	)
 }
 
 // advice returns a clause that says how to avoid a problem, or "".
@@ -183,7 +197,8 @@ func (p *problems) missingMembers() (all []warning) {
 	}
 	for _, use := range p.members {
 		if use.objects > 0 && !found[use.at] {
-			text := fmt.Sprintf("no object had the member %s, so %s was always NULL", syntax.Printable(syntax.Quote(use.name)), excerpt(p.source, use.at))
+			text := fmt.Sprintf("no object had the member %s, so %s was always NULL",
+				syntax.Printable(syntax.Quote(use.name)), excerpt(p.source, use.at))
 			if strings.HasPrefix(p.source[use.at.End:], "-") && !strings.HasPrefix(p.source[use.at.End:], "->") {
 				text += "; a name with a hyphen needs double quotes"
 			}

@@ -67,7 +67,12 @@ type Query struct {
 // Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
 // caller must close the query. A fault in the statement is a *syntax.Error.
 func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
-	q := &Query{options: o, source: s.Source, statement: s.Span, Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow}
+	q := &Query{
+		options:    o,
+		source:     s.Source,
+		statement:  s.Span,
+		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
+	}
 	q.options.Follow = o.Follow || q.Persistent
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
@@ -88,7 +93,8 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 	})
 	if len(q.scans) > maxScans {
-		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics", maxScans)
+		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics",
+			maxScans)
 	}
 	for _, s := range q.scans {
 		if q.Persistent {

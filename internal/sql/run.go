@@ -171,7 +171,9 @@ func (r *run) readAll() error {
 	if r.Follow {
 		return r.read(r.inputs)
 	}
-	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), func(a, b *input) int { return cmp.Compare(a.remaining, b.remaining) }) {
+	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), func(a, b *input) int {
+		return cmp.Compare(a.remaining, b.remaining)
+	}) {
 		if err := r.read([]*input{in}); err != nil {
 			return err
 		}
@@ -275,7 +277,11 @@ func (r *run) report(now time.Time) {
 		for _, in := range r.inputs {
 			watermarks = append(watermarks, in.describeWatermark())
 		}
-		r.Warn(fmt.Sprintf("%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v)",
-			human.Count(r.env.Late, "row was", "rows were"), strings.Join(slices.Compact(watermarks), ""), r.Grace))
+		r.Warn(fmt.Sprintf(
+			"%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v)",
+			human.Count(r.env.Late, "row was", "rows were"),
+			strings.Join(slices.Compact(watermarks), ""),
+			r.Grace,
+		))
 	}
 }

@@ -58,7 +58,10 @@ func (s *sort) follow(b *binder) bool {
 	case s.rank == nil:
 		b.failLive(s.span, "ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
 	default:
-		b.failLive(s.span, "a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10")
+		b.failLive(
+			s.span,
+			"a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10",
+		)
 	}
 	return s.updating
 }

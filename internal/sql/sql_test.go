@@ -20,42 +20,92 @@ var small = topics{
 		`not JSON`,
 		`{"id": 3, "n": 0.5, "timestamp": 5, "big": 9223372036854775807}`),
 	"Orders.v1": jsonTopic(`{"id": 1}`),
-	"Mixed":     jsonTopic(`{"v": null}`, `{"v": {}}`, `{"v": [1]}`, `{"v": true}`, `{"v": 2}`, `{"v": -1.5}`, `{"v": "z"}`),
-	"empty":     nil,
+	"Mixed": jsonTopic(
+		`{"v": null}`, `{"v": {}}`, `{"v": [1]}`, `{"v": true}`, `{"v": 2}`, `{"v": -1.5}`, `{"v": "z"}`,
+	),
+	"empty": nil,
 }
 
 // These are the cases in which the dialect differs from PostgreSQL's, or has no counterpart there.
 func TestResults(t *testing.T) {
 	for _, c := range []struct{ query, want, warning string }{
-		{`SELECT name, "name", "NAME", addr.city, addr."city", user.name FROM t LIMIT 2`, `"a" null null "Oslo" null "ann"; "b" "b" "B" null null null`, ""},
+		{
+			`SELECT name, "name", "NAME", addr.city, addr."city", user.name FROM t LIMIT 2`,
+			`"a" null null "Oslo" null "ann"; "b" "b" "B" null null null`,
+			"",
+		},
 		{`SELECT timestamp FROM T WHERE _offset = 3`, `5`, ""},
-		{`SELECT id FROM t WHERE n > 15`, `1`, `comparison of different kinds in n > 15 (text "20", bigint 15): the result was NULL 1 time`},
+		{
+			`SELECT id FROM t WHERE n > 15`,
+			`1`,
+			`comparison of different kinds in n > 15 (text "20", bigint 15): the result was NULL 1 time`,
+		},
 		{`SELECT count(*) FROM t WHERE _partition = '0'`, `0`, "comparison of different kinds in _partition = '0'"},
 		{`SELECT current_date = date_trunc('day', now()), localtimestamp = now()`, `true true`, ""},
-		{`SELECT count(*), count(id) FROM t`, `4 3`, "topic t: 1 record has a value that is not a JSON object, so all fields are NULL (for example partition 0, offset 2)"},
+		{
+			`SELECT count(*), count(id) FROM t`,
+			`4 3`,
+			"topic t: 1 record has a value that is not a JSON object, so all fields are NULL (for example partition 0, offset 2)",
+		},
 		{`SELECT max(addr.town) FROM t`, `null`, "no record had the field addr.town"},
-		{`SELECT sum(n), avg(n) FROM t`, `20.5 10.25`, `wrong kind of value in sum(n) (text "20"): the value was skipped 1 time`},
+		{
+			`SELECT sum(n), avg(n) FROM t`,
+			`20.5 10.25`,
+			`wrong kind of value in sum(n) (text "20"): the value was skipped 1 time`,
+		},
 		{`SELECT big, big = 9007199254740992.0 FROM t WHERE id = 2`, `9007199254740993 false`, ""},
-		{`SELECT sum(big), sum(-big) FILTER (WHERE id = 3) FROM t`, `null -9223372036854775807`, "overflow in sum(big)"},
+		{
+			`SELECT sum(big), sum(-big) FILTER (WHERE id = 3) FROM t`,
+			`null -9223372036854775807`,
+			"overflow in sum(big)",
+		},
 		{`SELECT 7 / 2, 7 / 2.0, -7 % 3, 1 / 0`, `3 3.5 -1 null`, "division by zero in 1 / 0"},
-		{`SELECT 9223372036854775807 + 1, -9223372036854775808 / -1, 1e308 * 10, abs(-9223372036854775808), 4294967296 * 4294967296`, `null null null null null`, "overflow"},
-		{`SELECT 'x'::bigint, '0x10'::float8, 'NaN'::float8, ' 12 '::int, 'yes'::bool, 1e15, 0.00001`, `null null null 12 true 1e+15 1e-05`, "failed cast"},
+		{
+			`SELECT 9223372036854775807 + 1, -9223372036854775808 / -1, 1e308 * 10, abs(-9223372036854775808), 4294967296 * 4294967296`,
+			`null null null null null`,
+			"overflow",
+		},
+		{
+			`SELECT 'x'::bigint, '0x10'::float8, 'NaN'::float8, ' 12 '::int, 'yes'::bool, 1e15, 0.00001`,
+			`null null null 12 true 1e+15 1e-05`,
+			"failed cast",
+		},
 		{`SELECT round(2.5), round(2.675, 2), round(1250, -2), round(1.5, 9999999)`, `2 2.68 1300 1.5`, ""},
-		{`SELECT now(), 1500::timestamp, '2026-01-01T02:00:00+02:00'::timestamp, INTERVAL '36 hours' / 8`, `"2030-01-01T00:00:00.000Z" "1970-01-01T00:00:01.500Z" "2026-01-01T00:00:00.000Z" "04:30:00"`, ""},
+		{
+			`SELECT now(), 1500::timestamp, '2026-01-01T02:00:00+02:00'::timestamp, INTERVAL '36 hours' / 8`,
+			`"2030-01-01T00:00:00.000Z" "1970-01-01T00:00:01.500Z" "2026-01-01T00:00:00.000Z" "04:30:00"`,
+			"",
+		},
 		{`SELECT TIMESTAMP '9999-12-31' + INTERVAL '1 day'`, `null`, "overflow"},
 		{`SELECT v FROM mixed ORDER BY v`, `"z"; -1.5; 2; true; [1]; {}; null`, ""},
 		{`SELECT * FROM "Orders.v1"`, `{"id":1}`, ""},
-		{`SELECT s.id, tags[2], tags->0, tags->>-1, tags[0] FROM (SELECT * FROM t) s LIMIT 1`, `1 "y" "x" "y" null`, ""},
+		{
+			`SELECT s.id, tags[2], tags->0, tags->>-1, tags[0] FROM (SELECT * FROM t) s LIMIT 1`,
+			`1 "y" "x" "y" null`,
+			"",
+		},
 		{`SELECT id FROM (SELECT * FROM t UNION ALL SELECT * FROM "Orders.v1") u WHERE id = 1`, `1; 1`, ""},
 		{`SELECT addr.City, count(*) FROM t GROUP BY ADDR ORDER BY 2`, `"Oslo" 1; null 3`, ""},
-		{`SELECT upper(name) AS name, count(*) FROM t WHERE id < 3 GROUP BY name ORDER BY name DESC`, `"B" 1; "A" 1`, ""},
-		{`SELECT _value, _value->>'id', _headers, _key FROM t WHERE _offset = 2`, `"not JSON" null {} null`, "failed cast"},
+		{
+			`SELECT upper(name) AS name, count(*) FROM t WHERE id < 3 GROUP BY name ORDER BY name DESC`,
+			`"B" 1; "A" 1`,
+			"",
+		},
+		{
+			`SELECT _value, _value->>'id', _headers, _key FROM t WHERE _offset = 2`,
+			`"not JSON" null {} null`,
+			"failed cast",
+		},
 		{`SELECT count(*), sum(x) FROM empty`, `0 null`, ""},
 		{`SELECT x FROM empty GROUP BY x`, ``, ""},
 		{`SELECT count(*) FROM (SELECT id FROM t LIMIT 2) a, (SELECT 1 FROM t LIMIT 3 OFFSET 2) b`, `4`, ""},
 		{`SELECT count(*) FROM (SELECT id FROM t LIMIT 0) a`, `0`, ""},
 		{`SELECT count(*) FROM t a JOIN t b ON a.id::text = b.id`, `0`, "(text with number): such rows did not join"},
-		{`SELECT window_start, count(*) FROM TUMBLE(t, -id, INTERVAL '2 ms') GROUP BY 1`, `"1969-12-31T23:59:59.996Z" 1; "1969-12-31T23:59:59.998Z" 2`, "missing time in -id: the row was skipped 1 time"},
+		{
+			`SELECT window_start, count(*) FROM TUMBLE(t, -id, INTERVAL '2 ms') GROUP BY 1`,
+			`"1969-12-31T23:59:59.996Z" 1; "1969-12-31T23:59:59.998Z" 2`,
+			"missing time in -id: the row was skipped 1 time",
+		},
 		{`SELECT id, window_end FROM TUMBLE(t, name, INTERVAL '1 s')`, ``, `invalid time in name (text "a")`},
 	} {
 		r := setup{}.must(t, small, c.query)
@@ -120,11 +170,19 @@ func TestErrorsMarkTheOffendingWord(t *testing.T) {
 		{`SELECT id::money FROM t`, "money", "unknown type"},
 		{`SELECT 1 UNION ALL SELECT 1, 2`, "SELECT 1, 2", "same number of columns"},
 		{`SELECT 1 FROM TUMBLE(t, _timestamp, INTERVAL '0 s')`, "INTERVAL '0 s'", "positive interval"},
-		{`SELECT 1 FROM HOP(t, _timestamp, INTERVAL '1 ms', INTERVAL '1 day')`, "INTERVAL '1 ms'", "the limit is 10000"},
+		{
+			`SELECT 1 FROM HOP(t, _timestamp, INTERVAL '1 ms', INTERVAL '1 day')`,
+			"INTERVAL '1 ms'",
+			"the limit is 10000",
+		},
 		{`SELECT 1 FROM HOP(t, _timestamp, INTERVAL '1 s')`, "HOP", "HOP(table, time, slide, size)"},
 		{"SELECT 1 FROM t WHERE 1 IN (" + fields + ")", "t", "too many columns"},
 		{doubling + " SELECT * FROM q40", "", "query too large"},
-		{"SELECT " + strings.Repeat("(", 40) + "id" + strings.Repeat(" BETWEEN true AND true)", 40) + " FROM t", "", "too large"},
+		{
+			"SELECT " + strings.Repeat("(", 40) + "id" + strings.Repeat(" BETWEEN true AND true)", 40) + " FROM t",
+			"",
+			"too large",
+		},
 
 		{`live SELECT id FROM t ORDER BY id`, "id", "ORDER BY needs a LIMIT"},
 		{`live SELECT 1 FROM t a JOIN t b ON a.id = b.id`, "JOIN", "needs a time bound"},
@@ -193,15 +251,31 @@ func TestLiveResultsWaitForTheWatermark(t *testing.T) {
 		{query: tumble + " LIMIT 1", times: "1 10 20 30", want: "1 1"},
 		{query: sessions, times: "0 10 20", want: ""},
 		{query: sessions, times: "0 10 21", want: "0 2"},
-		{query: `SELECT count(*) FROM SESSION(t, ms, INTERVAL '10 ms', ms % 2) WHERE ms < 9 GROUP BY ms % 2, window_start`, times: "0 1 2 20", want: "1; 2"},
+		{
+			query: `SELECT count(*) FROM SESSION(t, ms, INTERVAL '10 ms', ms % 2) WHERE ms < 9 GROUP BY ms % 2, window_start`,
+			times: "0 1 2 20",
+			want:  "1; 2",
+		},
 		{query: sessions, times: "0 20 10 41", grace: 10, want: "0 3"},
 		{query: sessions, times: "0 9 18 27 1 40 2", want: "0 5", late: true},
-		{query: `SELECT sum(n) FROM TUMBLE(` + windows + `, e, INTERVAL '20 ms') GROUP BY window_end`, times: "1 2 11 21 39", want: "2; 2"},
-		{query: `SELECT a.n, b.n FROM ` + windows + ` a LEFT JOIN ` + windows + ` b ON a.e = b.e AND b.n > 1`, times: "1 2 11 20", want: "2 2; 1 null"},
+		{
+			query: `SELECT sum(n) FROM TUMBLE(` + windows + `, e, INTERVAL '20 ms') GROUP BY window_end`,
+			times: "1 2 11 21 39",
+			want:  "2; 2",
+		},
+		{
+			query: `SELECT a.n, b.n FROM ` + windows + ` a LEFT JOIN ` + windows + ` b ON a.e = b.e AND b.n > 1`,
+			times: "1 2 11 20",
+			want:  "2 2; 1 null",
+		},
 		{query: `SELECT count(*) FROM t`, times: "1 2", want: "0; - 0; 1; - 1; 2"},
 		{query: `SELECT DISTINCT ms FROM t`, times: "1 2 1", want: "1; 2"},
 		{query: `SELECT ms FROM t ORDER BY ms DESC LIMIT 2`, times: "5 3 1 7", want: "5; 3; - 3; 7"},
-		{query: `SELECT ms, count(*) FROM t GROUP BY ms ORDER BY 2 DESC, 1 LIMIT 1`, times: "1 2 1", want: "1 1; - 1 1; 1 2"},
+		{
+			query: `SELECT ms, count(*) FROM t GROUP BY ms ORDER BY 2 DESC, 1 LIMIT 1`,
+			times: "1 2 1",
+			want:  "1 1; - 1 1; 1 2",
+		},
 	} {
 		for _, s := range setups {
 			s.follow = true
@@ -218,8 +292,13 @@ func TestLiveResultsWaitForTheWatermark(t *testing.T) {
 }
 
 func TestPartitionThatHoldsTheWatermarkIsNamed(t *testing.T) {
-	for times, want := range map[string]string{"0:50 1:2 2:60": "[the watermark has not advanced for 15s, because it waits for t-1; see --idle]", "0:5 1:5": "[]"} {
-		r := setup{follow: true, stayBusy: true}.must(t, topics{"t": timed(times)}, `SELECT ms FROM TUMBLE(t, ms, INTERVAL '1 s')`)
+	for times, want := range map[string]string{
+		"0:50 1:2 2:60": "[the watermark has not advanced for 15s, because it waits for t-1; see --idle]",
+		"0:5 1:5":       "[]",
+	} {
+		r := setup{follow: true, stayBusy: true}.must(
+			t, topics{"t": timed(times)}, `SELECT ms FROM TUMBLE(t, ms, INTERVAL '1 s')`,
+		)
 		if got := fmt.Sprint(r.warnings); got != want {
 			t.Errorf("%s: got %s", times, got)
 		}
@@ -279,13 +358,18 @@ func FuzzQuery(f *testing.F) {
 func BenchmarkFilterAndAggregate(b *testing.B) {
 	values := make([]string, 100000)
 	for i := range values {
-		values[i] = fmt.Sprintf(`{"id":%d,"customer":"customer-%d","total":%d.%02d,"status":"shipped","addr":{"city":"city-%d","zip":"10115"},"paid":true}`, i, i%5000, i%200, i%100, i%50)
+		values[i] = fmt.Sprintf(
+			`{"id":%d,"customer":"customer-%d","total":%d.%02d,"status":"shipped","addr":{"city":"city-%d","zip":"10115"},"paid":true}`,
+			i, i%5000, i%200, i%100, i%50,
+		)
 	}
 	data := topics{"orders": jsonTopic(values...)}
 	b.SetBytes(int64(len(values) * len(values[len(values)/2])))
 	b.ReportAllocs()
 	for b.Loop() {
-		r := (setup{batch: 1024}).must(b, data, `SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`)
+		r := (setup{batch: 1024}).must(
+			b, data, `SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`,
+		)
 		if len(r.changes) != 50 {
 			b.Fatalf("got %d rows", len(r.changes))
 		}

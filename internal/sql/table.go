@@ -73,7 +73,12 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	var keys []*expr
 	for _, c := range t.Columns {
 		if c.Type != "" && c.Type != "json" && !isOperation("::"+c.Type) {
-			b.fail(name.Span, "unknown type %q in the stored definition of %q; if a newer release wrote it, upgrade this client", c.Type, t.Name)
+			b.fail(
+				name.Span,
+				"unknown type %q in the stored definition of %q; if a newer release wrote it, upgrade this client",
+				c.Type,
+				t.Name,
+			)
 			return &single{}, relation{}
 		}
 		col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted || c.Type == ""}})
@@ -88,7 +93,10 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 			isKey := slices.Contains(t.PrimaryKey, c.Name)
 			if isKey { // a tombstone has only the record's key
 				alone := constant(value.Bool(len(t.PrimaryKey) == 1), name.Span)
-				part := apply("key part", name.Span, ref(s.pseudoColumn("_key"), name.Span), constant(value.String(c.Name), name.Span), alone)
+				part := apply(
+					"key part", name.Span, ref(s.pseudoColumn("_key"), name.Span),
+					constant(value.String(c.Name), name.Span), alone,
+				)
 				e = apply("coalesce", name.Span, e, part)
 				col.optional = true
 			}
@@ -111,7 +119,13 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	if s.upserts = len(keys) > 0; !s.upserts {
 		return p, r
 	}
-	return &latest{base: b.base(name.Span), input: p, keys: keys, deleted: ref(s.pseudoColumn(deletedColumn), name.Span), local: t.Keyed}, r
+	return &latest{
+		base:    b.base(name.Span),
+		input:   p,
+		keys:    keys,
+		deleted: ref(s.pseudoColumn(deletedColumn), name.Span),
+		local:   t.Keyed,
+	}, r
 }
 
 // keyPart returns a member of a record's key if that is a JSON object, or else the whole key if the

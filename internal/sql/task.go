@@ -211,7 +211,10 @@ func (t *task) Flush() (err error) {
 		env.Late = 0
 		if !t.late {
 			t.late = true
-			t.run.Warn("rows were late, and may be missing from the result; SHOW QUERIES counts them, and the options grace and idle set how long to wait")
+			t.run.Warn(
+				"rows were late, and may be missing from the result; " +
+					"SHOW QUERIES counts them, and the options grace and idle set how long to wait",
+			)
 		}
 	}
 	for kind := range badKinds {

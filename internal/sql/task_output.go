@@ -40,9 +40,18 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 		recordBytes  = 32 << 10
 		pendingBytes = 1 << 20
 	)
-	w := &exchangeWriter{task: t, output: output, pending: make([][]byte, x.partitions), limit: min(recordBytes, pendingBytes/int(x.partitions))}
+	w := &exchangeWriter{
+		task:    t,
+		output:  output,
+		pending: make([][]byte, x.partitions),
+		limit:   min(recordBytes, pendingBytes/int(x.partitions)),
+	}
 	if len(x.keys) > 0 {
-		w.key = (&aggregator{keys: compiler{layout: x.layout}.all(x.keys), stars: x.stars, key: make(value.Row, len(x.keys))}).appendKey
+		w.key = (&aggregator{
+			keys:  compiler{layout: x.layout}.all(x.keys),
+			stars: x.stars,
+			key:   make(value.Row, len(x.keys)),
+		}).appendKey
 	}
 	t.run.env.OnFlush(func() (err error) {
 		for p := 0; p < len(w.pending) && err == nil; p++ {
@@ -68,7 +77,8 @@ func (w *exchangeWriter) Push(batch []Change) error {
 		w.pending[p] = value.RowCodec{}.Append(append(w.pending[p], kind), c.Value)
 		if size := len(w.pending[p]) - before; size > maxRowBytes {
 			w.pending[p] = slices.Clone(w.pending[p][:before])
-			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped", size, maxRowBytes))
+			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped",
+				size, maxRowBytes))
 		} else if len(w.pending[p]) >= w.limit {
 			if err := w.send(p); err != nil {
 				return err
@@ -192,7 +202,8 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 
 func (w *resultWriter) fits(size int) bool {
 	if size > MaxRecordBytes {
-		w.task.ctx.Bad(fmt.Errorf("row too large to write: %d bytes; the limit is %d, so it was skipped", size, MaxRecordBytes))
+		w.task.ctx.Bad(fmt.Errorf("row too large to write: %d bytes; the limit is %d, so it was skipped",
+			size, MaxRecordBytes))
 	}
 	return size <= MaxRecordBytes
 }
@@ -260,7 +271,9 @@ func (w *resultWriter) emit(e *Encoded) error {
 		r.Time = now
 	} else if e.Timestamp >= now+maxAhead {
 		r.Time = now
-		w.task.ctx.Bad(errors.New("_timestamp is more than an hour in the future, which brokers reject; the record got the current time"))
+		w.task.ctx.Bad(errors.New(
+			"_timestamp is more than an hour in the future, which brokers reject; the record got the current time",
+		))
 	}
 	if w.keys != nil {
 		r.Headers = append(r.Headers, topology.Header{Key: viewHeader})

@@ -34,7 +34,10 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 		s.collect(p.top(queue[0]))
 		for _, x := range s.inputs {
 			queue = append(queue, x)
-			t.Repartitions = append(t.Repartitions, topology.Repartition{Name: x.topic, Partitions: int32(x.partitions)})
+			t.Repartitions = append(t.Repartitions, topology.Repartition{
+				Name:       x.topic,
+				Partitions: int32(x.partitions),
+			})
 		}
 		t.Watermarks = t.Watermarks || s.timed
 		i := slices.IndexFunc(stages, func(other *stage) bool { return s.topic != "" && other.topic == s.topic })
@@ -46,7 +49,9 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 		}
 	}
 	for _, s := range stages {
-		sub := topology.Subtopology{Open: func(c topology.Context) (topology.Task, error) { return openTask(p, s, c, o) }}
+		sub := topology.Subtopology{
+			Open: func(c topology.Context) (topology.Task, error) { return openTask(p, s, c, o) },
+		}
 		if s.topic != "" {
 			sub.Inputs = []topology.Input{{Topic: s.topic, Observed: true, Delay: o.Grace}}
 		}
@@ -61,7 +66,10 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 			}
 		}
 		for _, name := range s.stores { // the key of a row can be several times as long as the row
-			sub.Stores = append(sub.Stores, topology.StoreSpec{Name: name, Configs: map[string]string{"max.message.bytes": "8388608"}})
+			sub.Stores = append(sub.Stores, topology.StoreSpec{
+				Name:    name,
+				Configs: map[string]string{"max.message.bytes": "8388608"},
+			})
 		}
 		t.Subtopologies = append(t.Subtopologies, sub)
 	}

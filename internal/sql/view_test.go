@@ -80,7 +80,13 @@ func write(tb testing.TB, d *driver.Driver, topic string, r *kgo.Record) {
 // read returns the new records of a topic.
 func read(d *driver.Driver, topic string) (records []*kgo.Record) {
 	for _, o := range d.Read(topic) {
-		r := &kgo.Record{Key: o.Key, Value: o.Value, Partition: o.Partition, Offset: o.Offset, Timestamp: time.UnixMilli(o.Timestamp)}
+		r := &kgo.Record{
+			Key:       o.Key,
+			Value:     o.Value,
+			Partition: o.Partition,
+			Offset:    o.Offset,
+			Timestamp: time.UnixMilli(o.Timestamp),
+		}
 		for _, h := range o.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader(h))
 		}
@@ -93,7 +99,10 @@ func read(d *driver.Driver, topic string) (records []*kgo.Record) {
 // points, and returns the records of its topic.
 func (v view) materialize(tb testing.TB, data topics, r *rand.Rand) []*kgo.Record {
 	tb.Helper()
-	d := v.start(tb, driver.Config{Batch: []int{1, 2, 7, 1024}[r.IntN(4)], CacheBytes: []int64{1, 2000, 1 << 20}[r.IntN(3)]})
+	d := v.start(tb, driver.Config{
+		Batch:      []int{1, 2, 7, 1024}[r.IntN(4)],
+		CacheBytes: []int64{1, 2000, 1 << 20}[r.IntN(3)],
+	})
 	left := topics{}
 	for _, topic := range v.inputs {
 		if len(data[topic]) > 0 {
@@ -131,7 +140,13 @@ func asView(t *testing.T, data topics, text string, r *rand.Rand) ([]string, str
 	for i := range (setup{}).must(t, data, text).columns {
 		names = append(names, fmt.Sprint("c", i))
 	}
-	v, err := planView(t, data, nil, fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s", strings.Join(names, ", "), 1+r.IntN(4), text))
+	v, err := planView(
+		t,
+		data,
+		nil,
+		fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s",
+			strings.Join(names, ", "), 1+r.IntN(4), text),
+	)
 	if err != nil {
 		if !strings.Contains(err.Error(), "a persistent query") {
 			t.Errorf("%s\n%v", text, err)
@@ -157,7 +172,8 @@ func TestViewsMatchHistory(t *testing.T) {
 		}
 	}
 	for _, shape := range shapes {
-		if !accepted[shape.name] && !slices.Contains([]string{"ranks", "join of subqueries", "union", "two joins"}, shape.name) {
+		if !accepted[shape.name] &&
+			!slices.Contains([]string{"ranks", "join of subqueries", "union", "two joins"}, shape.name) {
 			t.Errorf("no query of the shape %q ran as a view", shape.name)
 		}
 	}
@@ -178,12 +194,17 @@ func TestViewsOfViews(t *testing.T) {
 			`SELECT i, b FROM v ORDER BY n DESC, i, b LIMIT 3`,
 			`SELECT * FROM v WHERE n > 2`,
 		} {
-			want := setup{}.must(t, topics{"t": data["t"], "u": data["u"]}, "WITH v AS ("+first+") "+text).rows(t, false)
+			want := setup{}.must(t, topics{"t": data["t"], "u": data["u"]}, "WITH v AS ("+first+") "+text).
+				rows(t, false)
 			tables := []sql.Table{v.table}
 			w, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW w AS "+text)
 			must(t, err)
-			got := setup{tables: []sql.Table{w.table}}.must(t, topics{"w": w.materialize(t, data, g.Rand)}, "SELECT * FROM w")
-			for name, r := range map[string]*result{"view": got, "query": setup{tables: tables, memory: 500}.must(t, data, text)} {
+			got := setup{tables: []sql.Table{w.table}}.must(
+				t, topics{"w": w.materialize(t, data, g.Rand)}, "SELECT * FROM w",
+			)
+			for name, r := range map[string]*result{
+				"view": got, "query": setup{tables: tables, memory: 500}.must(t, data, text),
+			} {
 				if rows := r.rows(t, false); !slices.Equal(rows, want) || len(want) == 0 {
 					t.Errorf("seed %d, %s: %s\n%s", s, name, text, difference(rows, want))
 				}
@@ -227,13 +248,25 @@ func TestViewRecords(t *testing.T) {
 			`{"k":1} {"k":1.0} {}`, `{"k":1}={"k":1,"n":2} {"k":null}={"k":null,"n":1}`, `{"k":1}`, `{"k":1}=`,
 		}},
 		{query: `SELECT count(*) AS n FROM t`, steps: []string{``, `{}={"n":0}`, ``, ``, `{} {}`, `{}={"n":2}`}},
-		{query: `SELECT count(*) AS n FROM t GROUP BY k`, steps: []string{`{"k":{"b":1,"a":2.0}}`, `{"_1":{"a":2,"b":1}}={"n":1}`}},
-		{query: `SELECT k AS _key, 1 / k AS a, * FROM t`, steps: []string{`{"k":0,"a":5} text`, `0={"a":null,"k":0} ={"a":null}`}, bad: 2},
+		{
+			query: `SELECT count(*) AS n FROM t GROUP BY k`,
+			steps: []string{`{"k":{"b":1,"a":2.0}}`, `{"_1":{"a":2,"b":1}}={"n":1}`},
+		},
+		{
+			query: `SELECT k AS _key, 1 / k AS a, * FROM t`,
+			steps: []string{`{"k":0,"a":5} text`, `0={"a":null,"k":0} ={"a":null}`},
+			bad:   2,
+		},
 		{query: `SELECT s FROM t`, steps: []string{`{"s":"` + big + `"} {"s":1}`, `={"s":1}`}, bad: 1},
 		{query: `SELECT DISTINCT s FROM t`, steps: []string{`{"s":"` + big + `"} {"s":1} {"s":1}`, `={"s":1}`}, bad: 1},
-		{query: `SELECT count(*) AS n FROM HOP(t, ms, INTERVAL '5 s', INTERVAL '10 s') GROUP BY window_end`, steps: []string{
-			`{"ms":1} {"ms":2} {"ms":7999}`, ``, `{"ms":8000} {"ms":17980000000000}`, `={"n":2}`, `{"ms":3} {"ms":4} {"ms":13000}`, `={"n":6}`,
-		}, late: 2},
+		{
+			query: `SELECT count(*) AS n FROM HOP(t, ms, INTERVAL '5 s', INTERVAL '10 s') GROUP BY window_end`,
+			steps: []string{
+				`{"ms":1} {"ms":2} {"ms":7999}`, ``, `{"ms":8000} {"ms":17980000000000}`, `={"n":2}`,
+				`{"ms":3} {"ms":4} {"ms":13000}`, `={"n":6}`,
+			},
+			late: 2,
+		},
 	} {
 		v, err := planView(t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v AS "+c.query)
 		must(t, err)
@@ -255,9 +288,10 @@ func TestViewRecords(t *testing.T) {
 
 func TestQueriesThatCannotBePersistent(t *testing.T) {
 	for text, want := range map[string]string{
-		`CREATE MATERIALIZED VIEW v AS SELECT 1 AS a`:                                                        "needs a topic",
-		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t LIMIT 1`:                                             "need ORDER BY",
-		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t ORDER BY id`:                                         "in a persistent query, ORDER BY needs a LIMIT",
+		`CREATE MATERIALIZED VIEW v AS SELECT 1 AS a`:            "needs a topic",
+		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t LIMIT 1`: "need ORDER BY",
+		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t ORDER BY id`: "in a " +
+			"persistent query, ORDER BY needs a LIMIT",
 		`CREATE MATERIALIZED VIEW v AS SELECT id + 1 FROM t`:                                                 "column 1 has no name",
 		`CREATE MATERIALIZED VIEW v AS SELECT id, id FROM t`:                                                 "duplicate column",
 		`CREATE MATERIALIZED VIEW v AS SELECT * FROM t a JOIN t b ON a.id = b.id`:                            "only one table",
@@ -277,11 +311,18 @@ func TestQueriesThatCannotBePersistent(t *testing.T) {
 }
 
 func TestDeclaredTable(t *testing.T) {
-	statements, err := syntax.Parse(`CREATE TABLE users (id bigint PRIMARY KEY, name text, at timestamp, tags json) WITH (topic = 'raw')`)
+	statements, err := syntax.Parse(
+		`CREATE TABLE users (id bigint PRIMARY KEY, name text, at timestamp, tags json) WITH (topic = 'raw')`,
+	)
 	must(t, err)
 	table, err := sql.DeclareTable(statements[0], []string{"raw"})
 	must(t, err)
-	data := topics{"raw": jsonTopic(`{"id": "1", "name": 5}`, `{"id": 2}`, `{"ID": 1, "Name": "a", "at": 0, "tags": [1]}`, ``, `{"name": "c"}`, `{"id": 4}`, ``, `{}`)}
+	data := topics{
+		"raw": jsonTopic(
+			`{"id": "1", "name": 5}`, `{"id": 2}`, `{"ID": 1, "Name": "a", "at": 0, "tags": [1]}`, ``,
+			`{"name": "c"}`, `{"id": 4}`, ``, `{}`,
+		),
+	}
 	for i, key := range map[int]string{3: `2`, 4: `3`, 6: `{"id": 4}`} {
 		data["raw"][i].Key = []byte(key)
 		if i != 4 {
@@ -293,7 +334,9 @@ func TestDeclaredTable(t *testing.T) {
 	if r.String() != want || len(r.warnings) != 1 || !strings.HasPrefix(r.warnings[0], "missing primary key") {
 		t.Errorf("got %s %q", r, r.warnings)
 	}
-	v, err := planView(t, data, []sql.Table{table}, `CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS SELECT * FROM users`)
+	v, err := planView(
+		t, data, []sql.Table{table}, `CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS SELECT * FROM users`,
+	)
 	must(t, err)
 	records := v.materialize(t, data, rand.New(rand.NewPCG(1, 1)))
 	if r := (setup{tables: []sql.Table{v.table}}).must(t, topics{"v": records}, `SELECT * FROM v`); r.String() != want {
@@ -303,20 +346,33 @@ func TestDeclaredTable(t *testing.T) {
 
 func TestInvalidCatalogEntries(t *testing.T) {
 	table := sql.Table{Name: "d", Topic: "t", Columns: []sql.TableColumn{{Name: "id", Type: "decimal128"}}}
-	if _, err := planView(t, small, []sql.Table{table}, `CREATE MATERIALIZED VIEW v AS SELECT id FROM d`); err == nil || !strings.Contains(err.Error(), "unknown type") {
+	if _, err := planView(
+		t, small, []sql.Table{table}, `CREATE MATERIALIZED VIEW v AS SELECT id FROM d`,
+	); err == nil || !strings.Contains(err.Error(), "unknown type") {
 		t.Errorf("a table with an unknown type: got %v", err)
 	}
-	v, err := planView(t, small, nil, `CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, _timestamp, INTERVAL '1 s') GROUP BY window_end`)
+	v, err := planView(
+		t,
+		small,
+		nil,
+		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, _timestamp, INTERVAL '1 s') GROUP BY window_end`,
+	)
 	must(t, err)
 	for from, to := range map[string]string{`"partitions":1`: `"partitions":2000000001`, `"slide":`: `"slide":-`} {
-		if _, err := sql.DecodePlan([]byte(strings.Replace(string(v.Plan), from, to, 1))); err == nil || !strings.Contains(err.Error(), "invalid size") {
+		if _, err := sql.DecodePlan([]byte(strings.Replace(string(v.Plan), from, to, 1))); err == nil ||
+			!strings.Contains(err.Error(), "invalid size") {
 			t.Errorf("a plan with %s: got %v", to, err)
 		}
 	}
 }
 
 func TestLateRowsOfAViewAreLoggedOnce(t *testing.T) {
-	v, err := planView(t, topics{"t": nil}, nil, `CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, ms, INTERVAL '1 s') GROUP BY window_end`)
+	v, err := planView(
+		t,
+		topics{"t": nil},
+		nil,
+		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, ms, INTERVAL '1 s') GROUP BY window_end`,
+	)
 	must(t, err)
 	plan, err := sql.DecodePlan(v.Plan)
 	must(t, err)
@@ -356,7 +412,9 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 	data := topics{"t": nil}
 	for i := range 12 {
 		data["t"] = append(data["t"], &kgo.Record{
-			Partition: int32(i % 2), Timestamp: time.Unix(int64(2*i), 0), Value: fmt.Appendf(nil, `{"k": %d, "x": %d.5, "a": ["s%d"]}`, i%3, i, i%2),
+			Partition: int32(i % 2),
+			Timestamp: time.Unix(int64(2*i), 0),
+			Value:     fmt.Appendf(nil, `{"k": %d, "x": %d.5, "a": ["s%d"]}`, i%3, i, i%2),
 		})
 	}
 	run := func(s stored) stored {
@@ -381,7 +439,10 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 			}
 		}
 		must(t, d.End())
-		s.Rows = setup{tables: []sql.Table{plan.Output}}.must(t, topics{"v": append(results, read(d, "v")...)}, "SELECT * FROM v").rows(t, false)
+		s.Rows = setup{tables: []sql.Table{plan.Output}}.must(
+			t, topics{"v": append(results, read(d, "v")...)}, "SELECT * FROM v",
+		).
+			rows(t, false)
 		return s
 	}
 	if _, err := os.Stat(path); *update && err != nil {
@@ -416,11 +477,19 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 			}
 			slices.Sort(a)
 			if !slices.Equal(a, slices.Sorted(slices.Values(b))) {
-				t.Errorf("%s: the records of %s have changed: %s", want.Text, topic, difference(a, slices.Sorted(slices.Values(b))))
+				t.Errorf("%s: the records of %s have changed: %s",
+					want.Text, topic, difference(a, slices.Sorted(slices.Values(b))))
 			}
 		}
-		for from, to := range map[string]string{`"version":1`: `"version":2`, `"kind":"scan"`: `"kind":"other"`, `"layout"`: `"other"`, `"op":"column"`: `"op":"other"`} {
-			if _, err := sql.DecodePlan([]byte(strings.Replace(string(want.Plan), from, to, 1))); err == nil || !strings.Contains(err.Error(), "upgrade") {
+		for from, to := range map[string]string{
+			`"version":1`:   `"version":2`,
+			`"kind":"scan"`: `"kind":"other"`,
+			`"layout"`:      `"other"`,
+			`"op":"column"`: `"op":"other"`,
+		} {
+			if _, err := sql.DecodePlan([]byte(strings.Replace(
+				string(want.Plan), from, to, 1,
+			))); err == nil || !strings.Contains(err.Error(), "upgrade") {
 				t.Errorf("a plan with %s: got %v", to, err)
 			}
 		}
@@ -430,8 +499,10 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 var storedQueries = []string{
 	`SELECT k, count(*) AS n, sum(x) AS s, min(x) AS m FROM HOP(t, _timestamp, INTERVAL '4 s', INTERVAL '8 s') GROUP BY k, window_end`,
 	`SELECT k, count(DISTINCT e) AS n FROM SESSION(t, _timestamp, INTERVAL '3 s', k) s, unnest(s.a) e WHERE x > 1 GROUP BY k`,
-	`SELECT a.x, b.x AS y FROM t a LEFT JOIN t b ON a.k = b.k AND b._timestamp BETWEEN a._timestamp + INTERVAL '1 s' AND a._timestamp + INTERVAL '7 s'`,
-	`SELECT x FROM (SELECT x, rank() OVER (PARTITION BY window_end ORDER BY x DESC) AS r FROM TUMBLE(t, _timestamp, INTERVAL '5 s')) q WHERE r = 1`,
+	`SELECT a.x, b.x AS y FROM t a LEFT JOIN t b ON a.k = b.k AND b._timestamp BETWEEN a._timestamp + INTERVAL '1 s' ` +
+		`AND a._timestamp + INTERVAL '7 s'`,
+	`SELECT x FROM (SELECT x, rank() OVER (PARTITION BY window_end ORDER BY x DESC) AS r FROM TUMBLE(t, _timestamp, ` +
+		`INTERVAL '5 s')) q WHERE r = 1`,
 	`SELECT x FROM (SELECT x FROM t UNION ALL SELECT -x FROM t) q ORDER BY x LIMIT 2`,
 	`SELECT t.x, g.n FROM t JOIN (SELECT k, count(*) AS n FROM t GROUP BY k) g ON t.k = g.k`,
 	`SELECT k, count(*) AS n, max(x) AS m FROM SESSION(t, _timestamp, INTERVAL '1 s', k) GROUP BY k, window_start`,

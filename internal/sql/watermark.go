@@ -38,8 +38,14 @@ func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
 }
 
 func futureWarning(topic string, t int64, r *kgo.Record) string {
-	return fmt.Sprintf("topic %s: the time %s is more than a day in the future (partition %d, offset %d); a single such record does not advance the watermark",
-		topic, human.Time(t), r.Partition, r.Offset)
+	return fmt.Sprintf(
+		"topic %s: the time %s is more than a day in the future (partition %d, offset %d); "+
+			"a single such record does not advance the watermark",
+		topic,
+		human.Time(t),
+		r.Partition,
+		r.Offset,
+	)
 }
 
 // observe passes the time of a record to the clock.
@@ -66,7 +72,8 @@ func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 func (in *input) findOrigin() {
 	in.origin.partition = -1
 	for id, latest := range in.latest {
-		if engine.Add(latest.time, -in.run.Grace.Milliseconds()) == in.watermark && (in.origin.partition < 0 || id < in.origin.partition) {
+		if engine.Add(latest.time, -in.run.Grace.Milliseconds()) == in.watermark &&
+			(in.origin.partition < 0 || id < in.origin.partition) {
 			in.origin = *latest
 		}
 	}

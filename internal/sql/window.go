@@ -109,8 +109,12 @@ func (w *window) start(r *run, out sink) {
 	c := r.compiler(w.from)
 	time := windowTime(r, w.from, w.time)
 	if w.slide > w.size {
-		text := fmt.Sprintf("the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; the order is HOP(table, time, slide, size)",
-			interval(w.slide), interval(w.size))
+		text := fmt.Sprintf(
+			"the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; "+
+				"the order is HOP(table, time, slide, size)",
+			interval(w.slide),
+			interval(w.size),
+		)
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
 	if w.session {
@@ -152,7 +156,10 @@ func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) 
 			return append(row, value.Time(start), value.Time(end))
 		},
 	}, engine.Panes[value.Row]{
-		Width: w.pane(), Key: r.compiler(w.from).key(keys), Codec: value.RowCodec{Width: len(w.from), Spare: 2}, Merge: w.merger(r),
+		Width: w.pane(),
+		Key:   r.compiler(w.from).key(keys),
+		Codec: value.RowCodec{Width: len(w.from), Spare: 2},
+		Merge: w.merger(r),
 	}, out)
 }
 

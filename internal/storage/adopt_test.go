@@ -54,12 +54,25 @@ func TestUnadoptableLogDirIsNotModified(t *testing.T) {
 		want    error
 		says    string
 	}{
-		"format v0":       {meta: kafkaMeta(), segment: oldMessageOf(0, 0, "old"), want: ErrOldFormat, says: "magic 0"},
-		"format v1":       {meta: kafkaMeta(), segment: oldMessageOf(1, 0, "old"), want: ErrOldFormat, says: "00000000000000000000.log"},
-		"ZooKeeper":       {meta: "version=0\nbroker.id=1\ncluster.id=x\n", want: format.ErrForeign, says: "ZooKeeper"},
-		"adopt says no":   {meta: kafkaMeta(), adopt: no, want: no},
-		"another node's":  {meta: strings.Replace(kafkaMeta(), "node.id=1", "node.id=7", 1), want: ErrMismatch, says: "node.id 7"},
-		"another version": {meta: strings.Replace(kafkaMeta(), "version=1", "version=2", 1), want: format.ErrCorrupt, says: "version is"},
+		"format v0": {meta: kafkaMeta(), segment: oldMessageOf(0, 0, "old"), want: ErrOldFormat, says: "magic 0"},
+		"format v1": {
+			meta:    kafkaMeta(),
+			segment: oldMessageOf(1, 0, "old"),
+			want:    ErrOldFormat,
+			says:    "00000000000000000000.log",
+		},
+		"ZooKeeper":     {meta: "version=0\nbroker.id=1\ncluster.id=x\n", want: format.ErrForeign, says: "ZooKeeper"},
+		"adopt says no": {meta: kafkaMeta(), adopt: no, want: no},
+		"another node's": {
+			meta: strings.Replace(kafkaMeta(), "node.id=1", "node.id=7", 1),
+			want: ErrMismatch,
+			says: "node.id 7",
+		},
+		"another version": {
+			meta: strings.Replace(kafkaMeta(), "version=1", "version=2", 1),
+			want: format.ErrCorrupt,
+			says: "version is",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()

@@ -259,7 +259,8 @@ func (l *Log) check(a *Append) error {
 		return err
 	}
 	b := a.Batch
-	if len(b) < batch.HeaderSize || int64(b.Length())+batch.LengthEnd != int64(len(b)) || b.Magic() != 2 || b.LastOffsetDelta() < 0 {
+	if len(b) < batch.HeaderSize || int64(b.Length())+batch.LengthEnd != int64(len(b)) || b.Magic() != 2 ||
+		b.LastOffsetDelta() < 0 {
 		return fmt.Errorf("%w: %d bytes", ErrInvalid, len(b))
 	}
 	switch size := int64(len(b)); {
@@ -271,7 +272,8 @@ func (l *Log) check(a *Append) error {
 			return fmt.Errorf("%w: replicated in epoch %d, current epoch is %d", ErrFenced, a.Epoch, l.term)
 		}
 		if a.FetchOffset > l.writer.next {
-			return fmt.Errorf("%w: fetched at offset %d, but the log was truncated to %d", ErrFenced, a.FetchOffset, l.writer.next)
+			return fmt.Errorf("%w: fetched at offset %d, but the log was truncated to %d",
+				ErrFenced, a.FetchOffset, l.writer.next)
 		}
 		if base := b.BaseOffset(); base < l.writer.next {
 			return fmt.Errorf("%w: batch base offset is %d, log end offset is %d", ErrOffset, base, l.writer.next)

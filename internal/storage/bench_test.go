@@ -223,7 +223,9 @@ func BenchmarkRead(b *testing.B) {
 	for _, most := range []int64{1 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("%dK", most>>10), func(b *testing.B) {
 			f := benchLogDir(b, b.TempDir())
-			l, err := f.Open(testPart, testTopic, LogOptions{Config: LogConfig{FlushMessages: Never, SegmentBytes: 64 << 20}})
+			l, err := f.Open(testPart, testTopic, LogOptions{
+				Config: LogConfig{FlushMessages: Never, SegmentBytes: 64 << 20},
+			})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -367,7 +369,9 @@ func BenchmarkStart(b *testing.B) {
 			b.Fatal(err)
 		}
 		each(8, logs, func(i int) {
-			if _, err := f.Open(model.TopicPartition{Topic: "t", Partition: int32(i)}, testTopic, LogOptions{}); err != nil {
+			if _, err := f.Open(
+				model.TopicPartition{Topic: "t", Partition: int32(i)}, testTopic, LogOptions{},
+			); err != nil {
 				b.Error(err)
 			}
 		})

@@ -43,7 +43,11 @@ func init() { //nolint:gochecknoinits // the tests of package storage cannot imp
 
 // checked runs the offline check on a log directory that is not in use.
 func checked(fsys vfs.FS, path string, cfg storage.LogConfig) (*check.LogDir, error) {
-	k, err := check.New(check.Options{FS: fsys, Path: path, Config: func(model.TopicPartition) storage.LogConfig { return cfg }})
+	k, err := check.New(check.Options{
+		FS:     fsys,
+		Path:   path,
+		Config: func(model.TopicPartition) storage.LogConfig { return cfg },
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +143,8 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 		return err
 	}
 	if c.Fails != nil || l.StartOffset() != c.Start || l.EndOffset() != c.End {
-		return fmt.Errorf("the log has [%d, %d), the check says [%d, %d):\n%s", l.StartOffset(), l.EndOffset(), c.Start, c.End, checkReport(r))
+		return fmt.Errorf("the log has [%d, %d), the check says [%d, %d):\n%s",
+			l.StartOffset(), l.EndOffset(), c.Start, c.End, checkReport(r))
 	}
 	after, err := filesIn(disk, dir)
 	if err != nil {
@@ -171,7 +176,9 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 		return fmt.Errorf("the start changed %v, the check says\n%s", slices.Sorted(maps.Keys(did)), checkReport(r))
 	}
 	for _, x := range c.Findings {
-		if x.Severity == check.Corrupt || x.Severity == check.Recoverable && len(did) == 0 && filepath.Base(x.File) != format.TopicIDName && format.KindOf(x.File) != format.OffsetFile {
+		if x.Severity == check.Corrupt ||
+			x.Severity == check.Recoverable && len(did) == 0 && filepath.Base(x.File) != format.TopicIDName &&
+				format.KindOf(x.File) != format.OffsetFile {
 			return fmt.Errorf("the check says of a log that the start makes whole\n%s", checkReport(r))
 		}
 	}
@@ -182,7 +189,11 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 // that a check after the repair finds nothing.
 func repairMatchesRecovery(disk *vfs.Mem, root string, cfg storage.LogConfig) error {
 	other := disk.CrashClone(nil)
-	k, err := check.New(check.Options{FS: disk, Path: root, Config: func(model.TopicPartition) storage.LogConfig { return cfg }})
+	k, err := check.New(check.Options{
+		FS:     disk,
+		Path:   root,
+		Config: func(model.TopicPartition) storage.LogConfig { return cfg },
+	})
 	if err != nil {
 		return err
 	}
@@ -241,11 +252,14 @@ func opened(disk *vfs.Mem, root string, cfg storage.LogConfig) (string, error) {
 	for i, txn := range aborted {
 		// If a transaction's first batches were deleted, a rebuilt index lists the first remaining
 		// one. A consumer skips the same records either way.
-		first := slices.IndexFunc(all, func(b batch.Batch) bool { return b.Producer().ID == txn.Producer && b.LastOffset() >= txn.First })
+		first := slices.IndexFunc(all, func(b batch.Batch) bool {
+			return b.Producer().ID == txn.Producer && b.LastOffset() >= txn.First
+		})
 		if first >= 0 {
 			aborted[i].First = all[first].BaseOffset()
 		}
 	}
 	known := l.EpochStarts(math.MaxInt) // the next start forgets an epoch that has no records
-	return fmt.Sprintf("[%d, %d) epochs %v producers %+v aborted %v batches %x", l.StartOffset(), l.EndOffset(), known, l.Producers(), aborted, all), err
+	return fmt.Sprintf("[%d, %d) epochs %v producers %+v aborted %v batches %x",
+		l.StartOffset(), l.EndOffset(), known, l.Producers(), aborted, all), err
 }

@@ -57,18 +57,34 @@ type Cleaner struct {
 // NewCleaner creates a cleaner for the log directory.
 func (f *LogDir) NewCleaner(c CleanerConfig) *Cleaner {
 	r := c.Metrics
-	runs := r.Counter("ottla_log_compactions_total", "Number of log compactions, by result: done, put_off (postponed) or failed.", "folder", "result")
+	runs := r.Counter("ottla_log_compactions_total",
+		"Number of log compactions, by result: done, put_off (postponed) or failed.", "folder", "result")
 	for _, result := range []string{"done", "put_off", "failed"} {
 		runs.WithLabelValues(f.path, result) // export the series even while it is 0
 	}
 	cleaner := &Cleaner{
 		f: f, bad: make(map[*Log]error),
-		runs:         runs,
-		readBytes:    r.Counter("ottla_log_compaction_read_bytes_total", "Segment bytes read by compaction.", "folder").WithLabelValues(f.path),
-		writtenBytes: r.Counter("ottla_log_compaction_written_bytes_total", "Segment bytes written by compaction.", "folder").WithLabelValues(f.path),
-		seconds:      r.Histogram("ottla_log_compaction_seconds", "Duration of one log compaction, in seconds.", []float64{.01, .1, 1, 10, 60, 600, 3600}, "folder").WithLabelValues(f.path),
-		uncleanable:  r.Gauge("ottla_log_uncleanable_partitions", "Number of partitions that cannot be compacted. The node's log reports the cause.", "folder").WithLabelValues(f.path),
-		dirtiest:     r.Gauge("ottla_log_max_dirty_ratio", "Highest dirty ratio of any log: uncompacted bytes divided by cleanable bytes.", "folder").WithLabelValues(f.path),
+		runs: runs,
+		readBytes: r.Counter("ottla_log_compaction_read_bytes_total",
+			"Segment bytes read by compaction.", "folder").WithLabelValues(f.path),
+		writtenBytes: r.Counter("ottla_log_compaction_written_bytes_total",
+			"Segment bytes written by compaction.", "folder").WithLabelValues(f.path),
+		seconds: r.Histogram(
+			"ottla_log_compaction_seconds",
+			"Duration of one log compaction, in seconds.",
+			[]float64{.01, .1, 1, 10, 60, 600, 3600},
+			"folder",
+		).WithLabelValues(f.path),
+		uncleanable: r.Gauge(
+			"ottla_log_uncleanable_partitions",
+			"Number of partitions that cannot be compacted. The node's log reports the cause.",
+			"folder",
+		).WithLabelValues(f.path),
+		dirtiest: r.Gauge(
+			"ottla_log_max_dirty_ratio",
+			"Highest dirty ratio of any log: uncompacted bytes divided by cleanable bytes.",
+			"folder",
+		).WithLabelValues(f.path),
 	}
 	cleaner.Set(c)
 	return cleaner
@@ -135,7 +151,8 @@ type Dirtiness struct {
 // compaction failed earlier is never due. Neither is a log in another log directory: it may have
 // moved since it was listed, and that directory's cleaner handles it.
 func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time) (Dirtiness, error) {
-	if !p.Compact || l.logDir != c.f || c.bad[l] != nil || l.usable() != nil || l.copying.Load() > 0 || l.Loss() != nil {
+	if !p.Compact || l.logDir != c.f || c.bad[l] != nil || l.usable() != nil || l.copying.Load() > 0 ||
+		l.Loss() != nil {
 		return Dirtiness{}, nil
 	}
 	d := Dirtiness{first: c.f.firstDirty(l)}
@@ -249,7 +266,10 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	result := "done"
 	switch {
 	case err == nil:
-		log.Info("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped, "took", time.Since(began))
+		log.Info(
+			"log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
+			"took", time.Since(began),
+		)
 	case errors.Is(err, errMoved), errors.Is(err, ErrClosed), ctx.Err() != nil:
 		result = "put_off"
 		err = nil

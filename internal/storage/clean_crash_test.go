@@ -334,7 +334,8 @@ func (c *cleanCrash) check(l *Log) error {
 // A failed compaction leaves the log unchanged. A compaction that failed on a full disk is retried.
 func TestFaultsDuringCompaction(t *testing.T) {
 	for kind, pattern := range map[vfs.OpKind]string{
-		vfs.OpCreate: "*.cleaned", vfs.OpWrite: "*.cleaned", vfs.OpSync: "*.cleaned", vfs.OpChtimes: "*.cleaned", vfs.OpRename: "*.swap",
+		vfs.OpCreate: "*.cleaned", vfs.OpWrite: "*.cleaned", vfs.OpSync: "*.cleaned", vfs.OpChtimes: "*.cleaned",
+		vfs.OpRename: "*.swap",
 	} {
 		for _, fault := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(fmt.Sprint(kind, fault), func(t *testing.T) {
@@ -408,7 +409,8 @@ func TestCorruptLogIsNotCompacted(t *testing.T) {
 	_ = file.Close()
 	round := func() (bool, error) {
 		return c.Round(context.Background(), slices.Values([]Candidate{
-			{Log: l, Cleanup: compacting(), Stable: l.EndOffset()}, {Log: other, Cleanup: compacting(), Stable: other.EndOffset()},
+			{Log: l, Cleanup: compacting(), Stable: l.EndOffset()},
+			{Log: other, Cleanup: compacting(), Stable: other.EndOffset()},
 		}))
 	}
 	if more, err := round(); !more || !errors.Is(err, batch.ErrCorrupt) {

@@ -19,13 +19,31 @@ func FuzzCompactionRules(f *testing.F) {
 	for _, b := range []batch.Batch{
 		keyed(batch.Plain(3, 0), 10, kv{"a", "1"}, kv{"", "x"}, kv{"a", ""}),
 		keyed(idempotent(1, 0, true), 10, kv{"a", "1"}, kv{"b", ""}),
-		keyed(batch.BuilderOptions{Codec: batch.LZ4, Producer: model.NoProducer, Sequence: -1, HasHorizon: true, Horizon: 7}, 10, kv{"a", ""}, kv{"b", "2"}),
+		keyed(
+			batch.BuilderOptions{
+				Codec:      batch.LZ4,
+				Producer:   model.NoProducer,
+				Sequence:   -1,
+				HasHorizon: true,
+				Horizon:    7,
+			},
+			10,
+			kv{"a", ""},
+			kv{"b", "2"},
+		),
 	} {
 		f.Add([]byte(b), []byte(marker))
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		codecs := batch.NewCodecs()
-		r := rules{codecs: codecs, keys: newKeyMap(0, 0), now: 100, delay: 5, upper: 1 << 40, txns: newTxnRules([]format.AbortedTxn{{Producer: 1, First: 0, Last: 3}})}
+		r := rules{
+			codecs: codecs,
+			keys:   newKeyMap(0, 0),
+			now:    100,
+			delay:  5,
+			upper:  1 << 40,
+			txns:   newTxnRules([]format.AbortedTxn{{Producer: 1, First: 0, Last: 3}}),
+		}
 		w := codecs.NewBuilder(batch.Plain(0, 0))
 		r.keys.put([]byte("a"), 4)
 		for _, bytes := range [][]byte{first, second} {
@@ -50,7 +68,8 @@ func checkRebuilt(t *testing.T, codecs *batch.Codecs, b, out batch.Batch) {
 	if err := out.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if out.BaseOffset() != b.BaseOffset() || out.LastOffset() != b.LastOffset() || out.Producer() != b.Producer() || out.BaseSequence() != b.BaseSequence() {
+	if out.BaseOffset() != b.BaseOffset() || out.LastOffset() != b.LastOffset() || out.Producer() != b.Producer() ||
+		out.BaseSequence() != b.BaseSequence() {
 		t.Fatalf("%d to %d became %d to %d", b.BaseOffset(), b.LastOffset(), out.BaseOffset(), out.LastOffset())
 	}
 	times := map[model.Offset]int64{}

@@ -26,7 +26,13 @@ import (
 func TestReadersDoNotNoticeACompaction(t *testing.T) {
 	mem := vfs.NewMem()
 	f := openLogDir(t, mem)
-	l := openPart(t, f, LogConfig{SegmentBytes: 2000, IndexInterval: 200, Compact: true, DeleteDelayMs: -1, FlushMessages: Never})
+	l := openPart(t, f, LogConfig{
+		SegmentBytes:  2000,
+		IndexInterval: 200,
+		Compact:       true,
+		DeleteDelayMs: -1,
+		FlushMessages: Never,
+	})
 	var stop atomic.Bool
 	var cleanings atomic.Int64
 	var wg sync.WaitGroup
@@ -59,7 +65,9 @@ func TestReadersDoNotNoticeACompaction(t *testing.T) {
 			p := compacting()
 			p.Delete = true
 			p.RetentionBytes = 20_000
-			more, err := c.Round(t.Context(), slices.Values([]Candidate{{Log: l, Cleanup: p, Stable: l.LastStable(l.EndOffset())}}))
+			more, err := c.Round(t.Context(), slices.Values([]Candidate{
+				{Log: l, Cleanup: p, Stable: l.LastStable(l.EndOffset())},
+			}))
 			err = errors.Join(err, l.Expire(p, time.UnixMilli(now), l.EndOffset()), f.Trim())
 			if err != nil {
 				fail("housekeeping: %v", err)
@@ -102,7 +110,9 @@ func readConcurrently(l *Log, seed uint64, stop *atomic.Bool, fail func(string, 
 			if !b.Transactional() || b.Control() || b.Count() == 0 || b.BaseOffset() < l.StartOffset() {
 				continue
 			}
-			if !slices.ContainsFunc(aborted, func(t format.AbortedTxn) bool { return t.First <= b.BaseOffset() && t.Last > b.LastOffset() }) {
+			if !slices.ContainsFunc(aborted, func(t format.AbortedTxn) bool {
+				return t.First <= b.BaseOffset() && t.Last > b.LastOffset()
+			}) {
 				// Another compaction may have removed the batch and its index entry in the
 				// meantime.
 				again, _ := readGaps(l, b.BaseOffset(), b.NextOffset())
@@ -192,7 +202,8 @@ func TestNeitherSegmentSizeNorRestartsMatterToCompaction(t *testing.T) {
 		for _, size := range []int32{300, 1000, 5000, 20_000} {
 			for _, restarts := range []int{0, 20} {
 				if got := run(seed, size, restarts); !slices.Equal(got, want) {
-					t.Fatalf("seed %d: segments of %d bytes and %d restarts leave\n%s\nwant\n%s", seed, size, restarts, strings.Join(got, "\n"), strings.Join(want, "\n"))
+					t.Fatalf("seed %d: segments of %d bytes and %d restarts leave\n%s\nwant\n%s",
+						seed, size, restarts, strings.Join(got, "\n"), strings.Join(want, "\n"))
 				}
 			}
 		}
@@ -296,7 +307,9 @@ func TestALogThatChangesDuringItsCompaction(t *testing.T) {
 			return nil
 		},
 	} {
-		for _, moment := range []string{"", "00000000000000000000.log" + format.CleanedSuffix, "00000000000000000000.index" + format.CleanedSuffix} {
+		for _, moment := range []string{
+			"", "00000000000000000000.log" + format.CleanedSuffix, "00000000000000000000.index" + format.CleanedSuffix,
+		} {
 			t.Run(what, func(t *testing.T) {
 				mem := vfs.NewMem()
 				f := openLogDir(t, mem)

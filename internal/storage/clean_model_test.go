@@ -65,7 +65,8 @@ type mRecord struct {
 
 func (b *mBatch) String() string {
 	var s strings.Builder
-	fmt.Fprintf(&s, "%d-%d p%d/%d/%d txn %v marker %v horizon %d time %d:", b.base, b.last, b.id, b.epoch, b.seq, b.txn > 0, b.marker, b.horizon, b.maxTime)
+	fmt.Fprintf(&s, "%d-%d p%d/%d/%d txn %v marker %v horizon %d time %d:",
+		b.base, b.last, b.id, b.epoch, b.seq, b.txn > 0, b.marker, b.horizon, b.maxTime)
 	for _, r := range b.records {
 		fmt.Fprintf(&s, " %d %s=%s@%d", r.offset, r.key, r.value, r.ts)
 	}
@@ -75,7 +76,15 @@ func (b *mBatch) String() string {
 // describe formats a stored batch in the same way as mBatch.String.
 func describe(b batch.Batch) (string, error) {
 	by := b.Producer()
-	m := mBatch{base: b.BaseOffset(), last: b.LastOffset(), id: by.ID, epoch: by.Epoch, seq: b.BaseSequence(), marker: b.Control(), maxTime: b.MaxTimestamp()}
+	m := mBatch{
+		base:    b.BaseOffset(),
+		last:    b.LastOffset(),
+		id:      by.ID,
+		epoch:   by.Epoch,
+		seq:     b.BaseSequence(),
+		marker:  b.Control(),
+		maxTime: b.MaxTimestamp(),
+	}
 	if b.Transactional() {
 		m.txn = 1
 	}
@@ -101,12 +110,15 @@ func TestCompactionAndRetentionAgainstAModel(t *testing.T) {
 		m := newCleanModel(rt, int32(rapid.IntRange(400, 4000).Draw(rt, "segment")))
 		defer func() { _ = m.f.Close(-1) }()
 		rt.Repeat(map[string]func(*rapid.T){
-			"append":         m.append,
-			"append more":    m.append,
-			"append again":   m.append,
-			"end txn":        m.endTxn,
-			"compact":        m.compact,
-			"compact all":    func(rt *rapid.T) { m.roll(rt); m.compact(rt) },
+			"append":       m.append,
+			"append more":  m.append,
+			"append again": m.append,
+			"end txn":      m.endTxn,
+			"compact":      m.compact,
+			"compact all": func(rt *rapid.T) {
+				m.roll(rt)
+				m.compact(rt)
+			},
 			"expire":         m.expire,
 			"delete records": m.deleteRecords,
 			"configure":      m.configure,
@@ -154,9 +166,14 @@ func (m *cleanModel) append(rt *rapid.T) {
 		b.epoch = p.epoch
 		b.seq = p.seq
 		b.txn = p.txn
-		o = batch.BuilderOptions{Producer: model.Producer{ID: id, Epoch: p.epoch}, Sequence: p.seq, Transactional: p.txn > 0}
+		o = batch.BuilderOptions{
+			Producer:      model.Producer{ID: id, Epoch: p.epoch},
+			Sequence:      p.seq,
+			Transactional: p.txn > 0,
+		}
 	}
-	o.Codec = rapid.SampledFrom([]batch.Codec{batch.None, batch.None, batch.Snappy, batch.LZ4, batch.Zstd}).Draw(rt, "codec")
+	o.Codec = rapid.SampledFrom([]batch.Codec{batch.None, batch.None, batch.Snappy, batch.LZ4, batch.Zstd}).
+		Draw(rt, "codec")
 	o.LogAppendTime = rapid.IntRange(0, 4).Draw(rt, "append time") == 0
 	w := batch.NewCodecs().NewBuilder(o)
 	for i := range rapid.IntRange(1, 4).Draw(rt, "records") {
@@ -164,7 +181,9 @@ func (m *cleanModel) append(rt *rapid.T) {
 		if o.LogAppendTime {
 			r.ts = m.now
 		}
-		r.key = rapid.SampledFrom([]string{"", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q"}).Draw(rt, "key")
+		r.key = rapid.SampledFrom([]string{
+			"", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q",
+		}).Draw(rt, "key")
 		if rapid.IntRange(0, 3).Draw(rt, "tombstone") > 0 {
 			r.value = fmt.Sprint("v", r.offset, strings.Repeat("x", rapid.IntRange(0, 60).Draw(rt, "length")))
 		}
@@ -474,7 +493,8 @@ func (m *cleanModel) check(rt *rapid.T) {
 	}
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
-			rt.Fatalf("batch %d of the log:\n%s\nof the model:\n%s", i, strings.Join(got[min(i, len(got)):], "\n"), strings.Join(want[min(i, len(want)):], "\n"))
+			rt.Fatalf("batch %d of the log:\n%s\nof the model:\n%s",
+				i, strings.Join(got[min(i, len(got)):], "\n"), strings.Join(want[min(i, len(want)):], "\n"))
 		}
 	}
 	m.checkAborted(rt)
@@ -488,7 +508,9 @@ func (m *cleanModel) checkAborted(rt *rapid.T) {
 		if b.marker || b.txn == 0 || b.last < m.start {
 			continue
 		}
-		listed := slices.ContainsFunc(aborted, func(t format.AbortedTxn) bool { return t.Producer == b.id && t.First <= b.base && t.Last > b.last })
+		listed := slices.ContainsFunc(aborted, func(t format.AbortedTxn) bool {
+			return t.Producer == b.id && t.First <= b.base && t.Last > b.last
+		})
 		if listed != b.aborted {
 			rt.Fatalf("%v: aborted %v, but listed %v in %v", b, b.aborted, listed, aborted)
 		}

@@ -16,7 +16,14 @@ import (
 
 // compacting returns a cleanup policy that compacts a log with any dirty data.
 func compacting() Cleanup {
-	return Cleanup{Compact: true, RetentionMs: -1, RetentionBytes: -1, DeleteRetentionMs: 1000, MaxLagMs: math.MaxInt64, MinDirtyRatio: 0}
+	return Cleanup{
+		Compact:           true,
+		RetentionMs:       -1,
+		RetentionBytes:    -1,
+		DeleteRetentionMs: 1000,
+		MaxLagMs:          math.MaxInt64,
+		MinDirtyRatio:     0,
+	}
 }
 
 // kv is the key and value of a test record. An empty string represents null.
@@ -172,7 +179,8 @@ func TestCompactionKeepsTheNewestRecordOfEachKey(t *testing.T) {
 			want := []string{"1 b=2", "3 a=3", "5 c=5", "6 d=6"}
 			wantRecords(t, l, want...)
 			all, err := readGaps(l, 0, 7)
-			if err != nil || all[0].BaseOffset() != 0 || all[0].LastOffset() != 3 || all[0].Codec() != codec || all[0].MaxTimestamp() != 10 {
+			if err != nil || all[0].BaseOffset() != 0 || all[0].LastOffset() != 3 || all[0].Codec() != codec ||
+				all[0].MaxTimestamp() != 10 {
 				t.Errorf("first batch %d to %d, %v, %v", all[0].BaseOffset(), all[0].LastOffset(), all[0].Codec(), err)
 			}
 			if compact(t, c, l, compacting(), 100) {

@@ -96,7 +96,13 @@ func (r *cleaning) verifyAborted(ctx context.Context, aborted []format.AbortedTx
 			if t := txns.open[b.Producer().ID]; t != nil && t.data && b.Control() {
 				kind, _, ok := r.l.marker(b)
 				if ok && (kind == batch.Commit || kind == batch.Abort && t.Last != b.LastOffset()) {
-					wrong = fmt.Errorf("%w: the transaction index entry for offsets %d to %d contradicts the marker at offset %d", format.ErrCorrupt, t.First, t.Last, b.LastOffset())
+					wrong = fmt.Errorf(
+						"%w: the transaction index entry for offsets %d to %d contradicts the marker at offset %d",
+						format.ErrCorrupt,
+						t.First,
+						t.Last,
+						b.LastOffset(),
+					)
 					return errStop
 				}
 			}

@@ -123,7 +123,11 @@ func (o *output) finish(mod time.Time) error {
 		t      *table
 		suffix string
 		size   int
-	}{{&s.index, format.IndexSuffix, format.IndexEntrySize}, {&s.times, format.TimeSuffix, format.TimeEntrySize}, {&s.txns, format.TxnSuffix, format.TxnEntrySize}} {
+	}{
+		{&s.index, format.IndexSuffix, format.IndexEntrySize},
+		{&s.times, format.TimeSuffix, format.TimeEntrySize},
+		{&s.txns, format.TxnSuffix, format.TxnEntrySize},
+	} {
 		if len(x.t.tail) == 0 && x.t == &s.txns { // a transaction index is created only if it has entries
 			continue
 		}

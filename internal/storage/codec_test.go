@@ -50,7 +50,9 @@ func FuzzRecovery(f *testing.F) {
 		if err := mem.MkdirAll("/log", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		for name, data := range map[string][]byte{format.LogSuffix: log, format.IndexSuffix: index, format.TimeSuffix: times, format.SnapshotSuffix: snapshot} {
+		for name, data := range map[string][]byte{
+			format.LogSuffix: log, format.IndexSuffix: index, format.TimeSuffix: times, format.SnapshotSuffix: snapshot,
+		} {
 			if err := vfs.WriteFileSync(mem, "/log/00000000000000000000"+name, data, 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -100,7 +102,9 @@ func FuzzCleanStart(f *testing.F) {
 		if err := mem.MkdirAll("/log", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		for name, data := range map[string][]byte{format.LogSuffix: log, format.IndexSuffix: index, format.TimeSuffix: times, format.TxnSuffix: txns} {
+		for name, data := range map[string][]byte{
+			format.LogSuffix: log, format.IndexSuffix: index, format.TimeSuffix: times, format.TxnSuffix: txns,
+		} {
 			if err := vfs.WriteFileSync(mem, "/log/00000000000000000000"+name, data, 0o644); err != nil {
 				t.Fatal(err)
 			}

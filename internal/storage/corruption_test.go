@@ -98,7 +98,8 @@ func (v *victim) lost() (offsets []model.Offset) {
 		got, err := readAll(v.l, at, at+1, 1000)
 		if errors.Is(err, ErrCorrupt) && !v.l.Suspect() {
 			offsets = append(offsets, at)
-		} else if err != nil || len(got) != 1 || !bytes.Equal(got[0][batch.HeaderSize:], v.batches[at][batch.HeaderSize:]) || got[0].BaseOffset() != at {
+		} else if err != nil || len(got) != 1 ||
+			!bytes.Equal(got[0][batch.HeaderSize:], v.batches[at][batch.HeaderSize:]) || got[0].BaseOffset() != at {
 			v.t.Fatalf("offset %d: %d batches, %v", at, len(got), err)
 		}
 	}
@@ -156,7 +157,10 @@ func (v *victim) remove(files ...string) func() {
 }
 
 func flipAt(at int) func([]byte) []byte {
-	return func(b []byte) []byte { b[(at+len(b))%len(b)] ^= 0x40; return b }
+	return func(b []byte) []byte {
+		b[(at+len(b))%len(b)] ^= 0x40
+		return b
+	}
 }
 
 func zeroed(b []byte) []byte { return make([]byte, len(b)) }
@@ -174,22 +178,29 @@ func TestCorruptionCostsOnlyTheCorruptBatches(t *testing.T) {
 		damage func(v *victim) func()
 		lost   int
 	}{
-		"record":                   {func(v *victim) func() { return v.change(".log", flipAt(66)) }, 1},
-		"last record":              {func(v *victim) func() { return v.change("last.log", flipAt(-2)) }, 1},
-		"length":                   {func(v *victim) func() { return v.change(".log", flipAt(9)) }, 1},
-		"base offset":              {func(v *victim) func() { return v.change(".log", flipAt(6)) }, 1},
-		"active base offset":       {func(v *victim) func() { return v.change("last.log", flipAt(6)) }, 1},
-		"leader epoch":             {func(v *victim) func() { return v.change("last.log", flipAt(14)) }, 1},
-		"zeroed segment":           {func(v *victim) func() { return v.change(".log", zeroed) }, perSegment},
-		"zeroed active segment":    {func(v *victim) func() { return v.change("last.log", zeroed) }, perSegment},
-		"emptied segment":          {func(v *victim) func() { return v.change(".log", emptied) }, perSegment},
-		"emptied active segment":   {func(v *victim) func() { return v.change("last.log", emptied) }, perSegment},
-		"truncated segment":        {func(v *victim) func() { return v.change(".log", firstBatch) }, perSegment - 1},
-		"truncated active segment": {func(v *victim) func() { return v.change("last.log", firstBatch) }, perSegment - 1},
-		"deleted segment":          {func(v *victim) func() { return v.remove(".log", ".index", ".timeindex", ".txnindex", ".snapshot") }, perSegment},
-		"deleted first segment":    {func(v *victim) func() { return v.remove(format.SegmentName(0, format.LogSuffix)) }, perSegment},
-		"deleted active segment":   {func(v *victim) func() { return v.remove("last.log") }, perSegment},
-		"deleted directory":        {func(v *victim) func() { return v.remove("") }, 54},
+		"record":                 {func(v *victim) func() { return v.change(".log", flipAt(66)) }, 1},
+		"last record":            {func(v *victim) func() { return v.change("last.log", flipAt(-2)) }, 1},
+		"length":                 {func(v *victim) func() { return v.change(".log", flipAt(9)) }, 1},
+		"base offset":            {func(v *victim) func() { return v.change(".log", flipAt(6)) }, 1},
+		"active base offset":     {func(v *victim) func() { return v.change("last.log", flipAt(6)) }, 1},
+		"leader epoch":           {func(v *victim) func() { return v.change("last.log", flipAt(14)) }, 1},
+		"zeroed segment":         {func(v *victim) func() { return v.change(".log", zeroed) }, perSegment},
+		"zeroed active segment":  {func(v *victim) func() { return v.change("last.log", zeroed) }, perSegment},
+		"emptied segment":        {func(v *victim) func() { return v.change(".log", emptied) }, perSegment},
+		"emptied active segment": {func(v *victim) func() { return v.change("last.log", emptied) }, perSegment},
+		"truncated segment":      {func(v *victim) func() { return v.change(".log", firstBatch) }, perSegment - 1},
+		"truncated active segment": {
+			func(v *victim) func() { return v.change("last.log", firstBatch) }, perSegment - 1,
+		},
+		"deleted segment": {
+			func(v *victim) func() { return v.remove(".log", ".index", ".timeindex", ".txnindex", ".snapshot") },
+			perSegment,
+		},
+		"deleted first segment": {
+			func(v *victim) func() { return v.remove(format.SegmentName(0, format.LogSuffix)) }, perSegment,
+		},
+		"deleted active segment": {func(v *victim) func() { return v.remove("last.log") }, perSegment},
+		"deleted directory":      {func(v *victim) func() { return v.remove("") }, 54},
 		"appended garbage": {func(v *victim) func() {
 			return v.change(".log", func(b []byte) []byte { return append(b, "garbage"...) })
 		}, 0},
@@ -199,11 +210,19 @@ func TestCorruptionCostsOnlyTheCorruptBatches(t *testing.T) {
 		"no transaction index": {func(v *victim) func() { return v.remove(".txnindex") }, 0},
 		"producer snapshot":    {func(v *victim) func() { return v.change(".snapshot", flipAt(20)) }, 0},
 		"no epochs":            {func(v *victim) func() { return v.remove(format.EpochName) }, 0},
-		"wrong last epoch":     {func(v *victim) func() { return v.change(format.EpochName, replace("0\n3\n0 0\n1 18\n9 36\n")) }, 0},
-		"wrong epoch start":    {func(v *victim) func() { return v.change(format.EpochName, replace("0\n3\n0 0\n1 12\n2 36\n")) }, 0},
-		"wrong log start":      {func(v *victim) func() { return v.change("../"+format.StartName, replace("0\n1\norders 3 40\n")) }, 0},
-		"wrong recovery point": {func(v *victim) func() { return v.change("../"+format.RecoveryName, replace("0\n1\norders 3 94\n")) }, 0},
-		"recorded extents":     {func(v *victim) func() { return v.change("../"+format.DurableName, flipAt(-20)) }, 0},
+		"wrong last epoch": {
+			func(v *victim) func() { return v.change(format.EpochName, replace("0\n3\n0 0\n1 18\n9 36\n")) }, 0,
+		},
+		"wrong epoch start": {
+			func(v *victim) func() { return v.change(format.EpochName, replace("0\n3\n0 0\n1 12\n2 36\n")) }, 0,
+		},
+		"wrong log start": {
+			func(v *victim) func() { return v.change("../"+format.StartName, replace("0\n1\norders 3 40\n")) }, 0,
+		},
+		"wrong recovery point": {
+			func(v *victim) func() { return v.change("../"+format.RecoveryName, replace("0\n1\norders 3 94\n")) }, 0,
+		},
+		"recorded extents": {func(v *victim) func() { return v.change("../"+format.DurableName, flipAt(-20)) }, 0},
 	} {
 		for _, when := range []string{"running", "clean stop", "crash"} {
 			t.Run(name+", "+when, func(t *testing.T) {
@@ -260,7 +279,10 @@ func TestAnyFlippedByteCostsAtMostItsBatch(t *testing.T) {
 				v.t = t
 				v.mem = whole.mem.CrashClone(nil)
 				v.open()
-				v.suffer([]string{"running", "clean stop", "crash"}[at%3], v.change(file, func(b []byte) []byte { b[at] ^= 1 << (at % 7); return b }))
+				v.suffer([]string{"running", "clean stop", "crash"}[at%3], v.change(file, func(b []byte) []byte {
+					b[at] ^= 1 << (at % 7)
+					return b
+				}))
 				if lost := v.lost(); len(lost) > 1 {
 					t.Fatalf("offsets %v are lost", lost)
 				}
@@ -321,9 +343,11 @@ func TestTornTailOrCorruption(t *testing.T) {
 		end    model.Offset
 		holes  []Hole
 	}{
-		"torn last batch":                 {"", func(b []byte) []byte { return b[:len(b)-3] }, 2, nil},
-		"torn last batch, same boot":      {"boot", func(b []byte) []byte { return b[:len(b)-3] }, 2, nil},
-		"garbage at the end, same boot":   {"boot", func(b []byte) []byte { return append(b, bytes.Repeat([]byte{2}, 99)...) }, 3, nil},
+		"torn last batch":            {"", func(b []byte) []byte { return b[:len(b)-3] }, 2, nil},
+		"torn last batch, same boot": {"boot", func(b []byte) []byte { return b[:len(b)-3] }, 2, nil},
+		"garbage at the end, same boot": {
+			"boot", func(b []byte) []byte { return append(b, bytes.Repeat([]byte{2}, 99)...) }, 3, nil,
+		},
 		"invalid last batch":              {"", flipAt(-2), 2, nil},
 		"invalid last batch, same boot":   {"boot", flipAt(-2), 3, []Hole{{2, 3, model.NoEpoch}}},
 		"invalid batch before valid ones": {"", flipAt(size + 66), 3, []Hole{{1, 2, 0}}},
@@ -358,7 +382,8 @@ func TestTornTailOrCorruption(t *testing.T) {
 				holes = x.Holes
 			}
 			if l.EndOffset() != c.end || !slices.Equal(holes, c.holes) || (l.Quarantine() != "") != (c.holes != nil) {
-				t.Errorf("end %d, holes %v, quarantine %q; want %d, %v", l.EndOffset(), holes, l.Quarantine(), c.end, c.holes)
+				t.Errorf("end %d, holes %v, quarantine %q; want %d, %v",
+					l.EndOffset(), holes, l.Quarantine(), c.end, c.holes)
 			}
 		})
 	}
@@ -455,14 +480,18 @@ func TestAMissingSegmentOfACompactedLog(t *testing.T) {
 	from := l.segments[1].base
 	to := l.segments[2].base
 	closeLogDir(t, f)
-	if l := openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg); l.Loss() != nil || l.Scrub(context.Background(), nil) != nil {
+	if l := openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg); l.Loss() != nil ||
+		l.Scrub(context.Background(), nil) != nil {
 		t.Fatalf("the intact log has lost %+v", l.Loss())
 	}
 	if err := mem.Remove(damageAt(t, mem, ".log")); err != nil {
 		t.Fatal(err)
 	}
 	x := openPart(t, openLogDir(t, mem), cfg).Loss()
-	if x == nil || !slices.ContainsFunc(x.Holes, func(h Hole) bool { return h.From <= from && h.To == to && h.Epoch == model.NoEpoch }) {
+	if x == nil ||
+		!slices.ContainsFunc(x.Holes, func(h Hole) bool {
+			return h.From <= from && h.To == to && h.Epoch == model.NoEpoch
+		}) {
 		t.Errorf("offsets [%d, %d) are missing, the loss is %+v", from, to, x)
 	}
 }
@@ -476,7 +505,12 @@ func TestExtentsThatAnEarlierReleaseLeftBehindAreIgnored(t *testing.T) {
 	}
 	v.mem = v.mem.CrashClone(nil)
 	sink(t, v.mem, filepath.Join(testRoot, format.DurableName), stale)
-	sink(t, v.mem, filepath.Join(testRoot, format.IncarnationName), []byte(`{"version":0,"brokerEpoch":20,"boot":"","synced":true}`))
+	sink(
+		t,
+		v.mem,
+		filepath.Join(testRoot, format.IncarnationName),
+		[]byte(`{"version":0,"brokerEpoch":20,"boot":"","synced":true}`),
+	)
 	v.open()
 	if v.l.Loss() != nil || v.l.EndOffset() != 30 {
 		t.Errorf("loss %+v, end %d", v.l.Loss(), v.l.EndOffset())
@@ -531,7 +565,8 @@ func TestAnEmptiedLogKeepsItsOffsetsWithoutItsDirectory(t *testing.T) {
 			}
 			v.suffer(when, v.remove(""))
 			if v.l.StartOffset() != 54 || v.l.EndOffset() != 54 || v.l.Loss() != nil {
-				t.Errorf("the log has [%d, %d) and has lost %+v, want [54, 54)", v.l.StartOffset(), v.l.EndOffset(), v.l.Loss())
+				t.Errorf("the log has [%d, %d) and has lost %+v, want [54, 54)",
+					v.l.StartOffset(), v.l.EndOffset(), v.l.Loss())
 			}
 		})
 	}

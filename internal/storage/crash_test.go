@@ -471,7 +471,8 @@ func (c *crashTest) hook(op vfs.Op) {
 		}
 	}
 	if err != nil {
-		c.problem = fmt.Errorf("power failure %d, before %v %s (%d, %d), acked %d: %w", c.clones, op.Kind, op.Path, op.Off, op.Len, acked, err)
+		c.problem = fmt.Errorf("power failure %d, before %v %s (%d, %d), acked %d: %w",
+			c.clones, op.Kind, op.Path, op.Off, op.Len, acked, err)
 	}
 }
 
@@ -577,7 +578,11 @@ func prefix(got, want []batch.Batch, l *Log) error {
 func checkState(l *Log, got []batch.Batch) error {
 	for _, b := range got {
 		if e, ok := l.EpochOf(max(b.BaseOffset(), l.StartOffset())); !ok || e != b.LeaderEpoch() {
-			return fmt.Errorf("CHECK 3: epoch of %d is %d, the batch of %d has %d; all are %v, the log [%d, %d)", max(b.BaseOffset(), l.StartOffset()), e, b.BaseOffset(), b.LeaderEpoch(), l.epochs, l.StartOffset(), l.EndOffset())
+			return fmt.Errorf(
+				"CHECK 3: epoch of %d is %d, the batch of %d has %d; all are %v, the log [%d, %d)",
+				max(b.BaseOffset(), l.StartOffset()), e, b.BaseOffset(), b.LeaderEpoch(), l.epochs, l.StartOffset(),
+				l.EndOffset(),
+			)
 		}
 	}
 	all, err := readAll(l, l.segments[0].base, l.EndOffset(), 1<<20)
@@ -597,8 +602,10 @@ func checkState(l *Log, got []batch.Batch) error {
 		if !ok {
 			continue // this producer is known only from a snapshot; its batches are below the log start offset
 		}
-		if q.Producer.Epoch != p.Producer.Epoch || q.LastOffset >= 0 && q.LastSequence != p.LastSequence || q.LastOffset >= 0 && p.TxnStart != q.TxnStart && l.StartOffset() == 0 {
-			return fmt.Errorf("CHECK 3: producer %d: %+v, the batches say epoch %d, sequence %d, transaction %d", p.Producer.ID, p, q.Producer.Epoch, q.LastSequence, q.TxnStart)
+		if q.Producer.Epoch != p.Producer.Epoch || q.LastOffset >= 0 && q.LastSequence != p.LastSequence ||
+			q.LastOffset >= 0 && p.TxnStart != q.TxnStart && l.StartOffset() == 0 {
+			return fmt.Errorf("CHECK 3: producer %d: %+v, the batches say epoch %d, sequence %d, transaction %d",
+				p.Producer.ID, p, q.Producer.Epoch, q.LastSequence, q.TxnStart)
 		}
 		delete(want, p.Producer.ID)
 	}

@@ -44,8 +44,10 @@ type extent struct {
 // exceeds reports whether the recorded extent e claims offsets or bytes that the log no longer has.
 // now is the log's current extent. The zero extent never exceeds another.
 func (e extent) exceeds(now extent) bool {
-	return e != extent{} && (e.id != now.id || e.start != now.start || e.written > now.written || e.sealed > now.sealed || e.refill > now.refill ||
-		e.bytes >= 0 && (now.bytes < 0 || e.sealed == now.sealed && e.bytes != now.bytes))
+	return e != extent{} &&
+		(e.id != now.id || e.start != now.start || e.written > now.written || e.sealed > now.sealed ||
+			e.refill > now.refill ||
+			e.bytes >= 0 && (now.bytes < 0 || e.sealed == now.sealed && e.bytes != now.bytes))
 }
 
 // extents is a LogDir's in-memory state for .ottla_durable, the file that records the offset range
@@ -213,7 +215,9 @@ func (f *LogDir) Expects(tp model.TopicPartition, id model.UUID) bool {
 func (f *LogDir) ForgetMissing(keep func(model.TopicPartition, model.UUID) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.unopened, func(tp model.TopicPartition, e extent) bool { return f.dirs[tp] == nil && !keep(tp, e.id) })
+	maps.DeleteFunc(f.unopened, func(tp model.TopicPartition, e extent) bool {
+		return f.dirs[tp] == nil && !keep(tp, e.id)
+	})
 	f.disk.changed.Store(true)
 }
 
@@ -241,7 +245,8 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 		return nil
 	case errors.Is(err, format.ErrCorrupt):
 		f.unreadable = true
-		c.Log.Error("corrupt checkpoint: missing segments cannot be detected at this start", "log_dir", c.Path, "file", format.DurableName, "error", err)
+		c.Log.Error("corrupt checkpoint: missing segments cannot be detected at this start",
+			"log_dir", c.Path, "file", format.DurableName, "error", err)
 	case err != nil:
 		return err
 	case file.current(c.FS, c.Path, f.last, f.clean, f.epoch):
@@ -344,8 +349,10 @@ func appendExtents(logs map[model.TopicPartition]extent, boot, closedBy string) 
 	text := fmt.Appendf(nil, "0 %s %q\n", closedBy, boot)
 	for _, tp := range format.SortedPartitions(logs) {
 		e := logs[tp]
-		text = fmt.Appendf(text, "%s %s %d %d %d %d %d %d %d %d\n", tp, e.id, int64(e.start), int64(e.synced), int32(e.syncedEpoch),
-			int64(e.written), int32(e.writtenEpoch), int64(e.sealed), e.bytes, int64(e.refill))
+		text = fmt.Appendf(
+			text, "%s %s %d %d %d %d %d %d %d %d\n", tp, e.id, int64(e.start), int64(e.synced), int32(e.syncedEpoch),
+			int64(e.written), int32(e.writtenEpoch), int64(e.sealed), e.bytes, int64(e.refill),
+		)
 	}
 	return appendChecksum(text)
 }

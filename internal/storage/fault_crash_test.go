@@ -108,7 +108,8 @@ func TestEveryOperationMayFailAndThePowerToo(t *testing.T) {
 
 // faultKinds are the file system calls that can be made to fail.
 var faultKinds = []vfs.OpKind{
-	vfs.OpCreate, vfs.OpWrite, vfs.OpWrite, vfs.OpTruncate, vfs.OpAllocate, vfs.OpSync, vfs.OpSync, vfs.OpRename, vfs.OpRemove,
+	vfs.OpCreate, vfs.OpWrite, vfs.OpWrite, vfs.OpTruncate, vfs.OpAllocate, vfs.OpSync, vfs.OpSync, vfs.OpRename,
+	vfs.OpRemove,
 	vfs.OpSyncDir, vfs.OpChtimes, vfs.OpMkdir, vfs.OpOpen, vfs.OpRead, vfs.OpReadDir, vfs.OpStat, vfs.OpAny, vfs.OpAny,
 }
 
@@ -127,7 +128,12 @@ func (r *faultRun) run(op func(*faultRun) error) error {
 			return fmt.Errorf("before the fault: %w", err)
 		}
 	}
-	r.rule = vfs.Rule{Kind: faultKinds[r.rng.IntN(len(faultKinds))], Times: r.rng.IntN(2), Err: syscall.EIO, Short: r.rng.IntN(3) == 0}
+	r.rule = vfs.Rule{
+		Kind:  faultKinds[r.rng.IntN(len(faultKinds))],
+		Times: r.rng.IntN(2),
+		Err:   syscall.EIO,
+		Short: r.rng.IntN(3) == 0,
+	}
 	if r.rng.IntN(2) == 0 {
 		r.rule.Err = syscall.ENOSPC
 	}
@@ -159,7 +165,9 @@ func (r *faultRun) run(op func(*faultRun) error) error {
 	for until := time.Now().Add(time.Minute); errors.Is(r.sync(), ErrFull) && time.Now().Before(until); {
 		time.Sleep(time.Millisecond) // let the automatic retry run
 	}
-	for _, next := range []func(*faultRun) error{(*faultRun).append, (*faultRun).move, (*faultRun).append, (*faultRun).restart, (*faultRun).append} {
+	for _, next := range []func(*faultRun) error{
+		(*faultRun).append, (*faultRun).move, (*faultRun).append, (*faultRun).restart, (*faultRun).append,
+	} {
 		if err := next(r); err != nil {
 			return fmt.Errorf("after the fault: %w", err)
 		}
@@ -493,7 +501,9 @@ func (r *faultRun) deleteTopic() error {
 	if err := r.lead(); err != nil {
 		return err
 	}
-	if err := r.put(keyed(batch.Plain(0, 0), r.now, kv{"a", "first"}), func(h *history) { h.records = []written{{key: "a", value: "first"}} }); err != nil {
+	if err := r.put(keyed(batch.Plain(0, 0), r.now, kv{"a", "first"}), func(h *history) {
+		h.records = []written{{key: "a", value: "first"}}
+	}); err != nil {
 		return err
 	}
 	return r.sync()
@@ -602,7 +612,17 @@ func (r *faultRun) examine(mem *vfs.Mem, check bool) error {
 			}
 		}
 	}
-	x := &faultRun{t: r.t, rng: r.hookRng, mem: mem, in: vfs.Inject(mem), cfg: r.cfg, at: r.at, now: r.now, term: r.term, may: slices.Clone(r.may)}
+	x := &faultRun{
+		t:    r.t,
+		rng:  r.hookRng,
+		mem:  mem,
+		in:   vfs.Inject(mem),
+		cfg:  r.cfg,
+		at:   r.at,
+		now:  r.now,
+		term: r.term,
+		may:  slices.Clone(r.may),
+	}
 	if err := x.open(); err != nil {
 		return fmt.Errorf("CHECK 1, 2: %w", err)
 	}

@@ -241,10 +241,18 @@ func failAt(t *testing.T, n int, cause error, short bool) bool {
 		t.Fatal(err)
 	}
 	var rules []*vfs.Handle
-	for _, kind := range []vfs.OpKind{vfs.OpWrite, vfs.OpCreate, vfs.OpSync, vfs.OpTruncate, vfs.OpRename, vfs.OpSyncDir, vfs.OpRemove} {
+	for _, kind := range []vfs.OpKind{
+		vfs.OpWrite, vfs.OpCreate, vfs.OpSync, vfs.OpTruncate, vfs.OpRename, vfs.OpSyncDir, vfs.OpRemove,
+	} {
 		after := n - 40*int(kind)
 		if after >= 0 && after < 40 {
-			rules = append(rules, in.Add(vfs.Rule{Kind: kind, After: after, Times: 1, Err: cause, Short: short && kind == vfs.OpWrite}))
+			rules = append(rules, in.Add(vfs.Rule{
+				Kind:  kind,
+				After: after,
+				Times: 1,
+				Err:   cause,
+				Short: short && kind == vfs.OpWrite,
+			}))
 		}
 	}
 	var want []batch.Batch

@@ -47,7 +47,8 @@ func TestFilesAfterACleanStop(t *testing.T) {
 	}
 	closeLogDir(t, f)
 	if got, want := fileNames(t, mem, testRoot), []string{
-		".kafka_cleanshutdown", ".ottla", ".ottla_durable", "log-start-offset-checkpoint", "meta.properties", "orders-3",
+		".kafka_cleanshutdown", ".ottla", ".ottla_durable", "log-start-offset-checkpoint", "meta.properties",
+		"orders-3",
 		"recovery-point-offset-checkpoint", "replication-offset-checkpoint",
 	}; !slices.Equal(got, want) {
 		t.Errorf("folder has %q, want %q", got, want)

@@ -264,7 +264,9 @@ func (m *moveCrash) hook(op vfs.Op) {
 	}
 }
 
-func (m *moveCrash) verify(disk *vfs.Mem, acked model.Offset, want, before []batch.Batch, start model.Offset) (twins bool, err error) {
+func (m *moveCrash) verify(
+	disk *vfs.Mem, acked model.Offset, want, before []batch.Batch, start model.Offset,
+) (twins bool, err error) {
 	var f [2]*LogDir
 	f[0], f[1] = openTwo(m.t, disk)
 	var have []*LogDir
@@ -343,7 +345,8 @@ func agrees(l *Log, acked model.Offset, want, before []batch.Batch, start model.
 			return len(got) == 0
 		}
 		want = want[i:]
-		return len(got) <= len(want) && slices.EqualFunc(got, want[:len(got)], func(a, b batch.Batch) bool { return string(a) == string(b) })
+		return len(got) <= len(want) &&
+			slices.EqualFunc(got, want[:len(got)], func(a, b batch.Batch) bool { return string(a) == string(b) })
 	}
 	if !fits(want) && (before == nil || !fits(before)) {
 		return fmt.Errorf("[%d, %d) in %d batches is not what was appended", l.StartOffset(), l.EndOffset(), len(got))

@@ -110,7 +110,8 @@ func TestAMoveTakesEverythingAlong(t *testing.T) {
 	check := func(what string, n *Log) {
 		t.Helper()
 		if n.EndOffset() != end || n.FlushedOffset() != end || n.StartOffset() != 5 || n.LastStable(end) != stable {
-			t.Errorf("%s: [%d, %d) flushed %d stable %d, want [5, %d) stable %d", what, n.StartOffset(), n.EndOffset(), n.FlushedOffset(), n.LastStable(end), end, stable)
+			t.Errorf("%s: [%d, %d) flushed %d stable %d, want [5, %d) stable %d",
+				what, n.StartOffset(), n.EndOffset(), n.FlushedOffset(), n.LastStable(end), end, stable)
 		}
 		got := contents(t, n, 5, 1<<20)
 		if !slices.EqualFunc(got, want, func(a, b batch.Batch) bool { return string(a) == string(b) }) {
@@ -358,15 +359,29 @@ func TestMoveSurvivesFailureOfEitherLogDir(t *testing.T) {
 		rule vfs.Rule
 		want string // "moved", "stays" or "stays, gone on with"
 	}{
-		"the copy cannot be written":     {vfs.Rule{Kind: vfs.OpWrite, Path: otherRoot + "/*/*.log", Err: syscall.EIO}, "stays"},
-		"the copy finds no room":         {vfs.Rule{Kind: vfs.OpWrite, Path: otherRoot + "/*/*.log", Err: syscall.ENOSPC, Times: 1}, "moved"},
-		"the copy cannot be synced":      {vfs.Rule{Kind: vfs.OpSync, Path: otherRoot + "/*/*.log", Err: syscall.EIO}, "stays"},
-		"the copy cannot be renamed":     {vfs.Rule{Kind: vfs.OpRename, Path: otherRoot + "/*-future", Err: syscall.EIO}, "stays"},
-		"its new name is not durable":    {vfs.Rule{Kind: vfs.OpSyncDir, Path: otherRoot, Err: syscall.EIO}, "stays"},
-		"the log cannot be renamed":      {vfs.Rule{Kind: vfs.OpRename, Path: testRoot + "/*-delete", Err: syscall.EIO}, "moved"},
-		"its old name stays after all":   {vfs.Rule{Kind: vfs.OpSyncDir, Path: testRoot, Err: syscall.EIO}, "moved"},
-		"the log cannot be read":         {vfs.Rule{Kind: vfs.OpRead, Path: testRoot + "/*/*.log", Err: syscall.EIO}, "fails"},
-		"the log is damaged on the disk": {vfs.Rule{Kind: vfs.OpRead, Path: testRoot + "/*/*.log", Short: true, Times: 1}, "moved"},
+		"the copy cannot be written": {
+			vfs.Rule{Kind: vfs.OpWrite, Path: otherRoot + "/*/*.log", Err: syscall.EIO}, "stays",
+		},
+		"the copy finds no room": {
+			vfs.Rule{Kind: vfs.OpWrite, Path: otherRoot + "/*/*.log", Err: syscall.ENOSPC, Times: 1}, "moved",
+		},
+		"the copy cannot be synced": {
+			vfs.Rule{Kind: vfs.OpSync, Path: otherRoot + "/*/*.log", Err: syscall.EIO}, "stays",
+		},
+		"the copy cannot be renamed": {
+			vfs.Rule{Kind: vfs.OpRename, Path: otherRoot + "/*-future", Err: syscall.EIO}, "stays",
+		},
+		"its new name is not durable": {vfs.Rule{Kind: vfs.OpSyncDir, Path: otherRoot, Err: syscall.EIO}, "stays"},
+		"the log cannot be renamed": {
+			vfs.Rule{Kind: vfs.OpRename, Path: testRoot + "/*-delete", Err: syscall.EIO}, "moved",
+		},
+		"its old name stays after all": {vfs.Rule{Kind: vfs.OpSyncDir, Path: testRoot, Err: syscall.EIO}, "moved"},
+		"the log cannot be read": {
+			vfs.Rule{Kind: vfs.OpRead, Path: testRoot + "/*/*.log", Err: syscall.EIO}, "fails",
+		},
+		"the log is damaged on the disk": {
+			vfs.Rule{Kind: vfs.OpRead, Path: testRoot + "/*/*.log", Short: true, Times: 1}, "moved",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := vfs.Inject(vfs.NewMem())
@@ -617,7 +632,8 @@ func TestOnlyOwningLogDirCompactsLog(t *testing.T) {
 	}{{from, false}, {to, true}} {
 		d, err := x.f.NewCleaner(CleanerConfig{}).Inspect(l, compacting(), l.EndOffset(), time.UnixMilli(5000))
 		if err != nil || d.Due != x.due {
-			t.Errorf("the cleaner of %s finds a log of %s due: %v, %v; want %v", x.f.Path(), l.LogDir().Path(), d.Due, err, x.due)
+			t.Errorf("the cleaner of %s finds a log of %s due: %v, %v; want %v",
+				x.f.Path(), l.LogDir().Path(), d.Due, err, x.due)
 		}
 	}
 }

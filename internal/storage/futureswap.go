@@ -194,7 +194,9 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 // or the return of a directory that was considered lost. It keeps the most up-to-date log, or the
 // one in preferred on a tie. Each other log is deleted if the kept log contains all its records,
 // and marked as a stray otherwise.
-func OpenOne(logDirs []*LogDir, preferred *LogDir, tp model.TopicPartition, id model.UUID, o LogOptions) (_ *Log, err error) {
+func OpenOne(
+	logDirs []*LogDir, preferred *LogDir, tp model.TopicPartition, id model.UUID, o LogOptions,
+) (_ *Log, err error) {
 	var logs []*Log
 	defer func() {
 		if err == nil {
@@ -217,8 +219,15 @@ func OpenOne(logDirs []*LogDir, preferred *LogDir, tp model.TopicPartition, id m
 			continue
 		}
 		whole := best.contains(l) && best.Loss() == nil
-		l.disk.log.Warn("partition found in two log directories; keeping the most up-to-date log", "partition", tp.String(),
-			"kept", best.dir, "end", int64(best.EndOffset()), "other", l.dir, "other_end", int64(l.EndOffset()), "other_marked_stray", !whole)
+		l.disk.log.Warn(
+			"partition found in two log directories; keeping the most up-to-date log",
+			"partition", tp.String(),
+			"kept", best.dir,
+			"end", int64(best.EndOffset()),
+			"other", l.dir,
+			"other_end", int64(l.EndOffset()),
+			"other_marked_stray", !whole,
+		)
 		var err error
 		if whole {
 			err = l.logDir.Delete(l)

@@ -19,7 +19,10 @@ func verified(l *Log, epoch int16, seq int32, g producer.Guard, bumps bool) *App
 }
 
 func end(l *Log, epoch int16, version int16) error {
-	return put(l, &Append{Batch: batch.EndTxnMarker(model.Producer{ID: 1, Epoch: epoch}, true, 0, 1), TxnVersion: version}).Err
+	return put(l, &Append{
+		Batch:      batch.EndTxnMarker(model.Producer{ID: 1, Epoch: epoch}, true, 0, 1),
+		TxnVersion: version,
+	}).Err
 }
 
 // A transactional batch opens a transaction only after verification (KIP-890).
@@ -153,7 +156,9 @@ func TestCoordinatorAppendsAreAdmittedFirst(t *testing.T) {
 	if g, open, err = l.Verify(by, true); err != nil || !open || g != 0 {
 		t.Errorf("once it is open: guard %d, open %v, %v", g, open, err)
 	}
-	if err := l.AdmitTxn(model.Producer{ID: 1, Epoch: 2}, producer.Unchecked); !errors.Is(err, producer.ErrProducerEpoch) {
+	if err := l.AdmitTxn(
+		model.Producer{ID: 1, Epoch: 2}, producer.Unchecked,
+	); !errors.Is(err, producer.ErrProducerEpoch) {
 		t.Errorf("an older life of it: %v", err)
 	}
 	if err := l.AdmitMarker(by, 0, 2); !errors.Is(err, producer.ErrProducerEpoch) {

@@ -60,7 +60,8 @@ func (h *history) fits(l *Log) error {
 	start := l.StartOffset()
 	end := l.EndOffset()
 	if int(end) > len(h.records) || end < h.acked || start < h.low || start > h.top {
-		return fmt.Errorf("the log has [%d, %d), want from %d to %d up to %d or, at most, %d", start, end, h.low, h.top, h.acked, len(h.records))
+		return fmt.Errorf("the log has [%d, %d), want from %d to %d up to %d or, at most, %d",
+			start, end, h.low, h.top, h.acked, len(h.records))
 	}
 	aborted, err := l.Aborted(start, end)
 	if err != nil {

@@ -23,10 +23,29 @@ func TestLogDirCompleteAfterCrash(t *testing.T) {
 		want     bool
 	}{
 		{name: "the power failed, each record was synced", boot: "two", want: true},
-		{name: "the process was killed, records were in the page cache", cfg: LogConfig{FlushMessages: Never}, later: LogConfig{FlushMessages: Never}, boot: "one", want: true},
-		{name: "the power failed, records were in the page cache", cfg: LogConfig{FlushMessages: Never}, later: LogConfig{FlushMessages: Never}, boot: "two"},
-		{name: "the power failed, records were in the page cache for a while", later: LogConfig{FlushMessages: 5}, boot: "two"},
-		{name: "it is not known whether the power failed", cfg: LogConfig{FlushMessages: Never}, later: LogConfig{FlushMessages: Never}},
+		{
+			name:  "the process was killed, records were in the page cache",
+			cfg:   LogConfig{FlushMessages: Never},
+			later: LogConfig{FlushMessages: Never},
+			boot:  "one",
+			want:  true,
+		},
+		{
+			name:  "the power failed, records were in the page cache",
+			cfg:   LogConfig{FlushMessages: Never},
+			later: LogConfig{FlushMessages: Never},
+			boot:  "two",
+		},
+		{
+			name:  "the power failed, records were in the page cache for a while",
+			later: LogConfig{FlushMessages: 5},
+			boot:  "two",
+		},
+		{
+			name:  "it is not known whether the power failed",
+			cfg:   LogConfig{FlushMessages: Never},
+			later: LogConfig{FlushMessages: Never},
+		},
 		{name: "the broker crashed before it was registered", boot: "one", stranger: true},
 		{name: "the disk failed", boot: "one", damage: func(mem *vfs.Mem) {
 			f, err := mem.OpenFile(filepath.Join(testRoot, suspectFile), os.O_CREATE|os.O_WRONLY, 0o644)
@@ -36,7 +55,9 @@ func TestLogDirCompleteAfterCrash(t *testing.T) {
 			_ = f.Close()
 		}},
 		{name: "the file is torn", boot: "one", damage: func(mem *vfs.Mem) {
-			err := vfs.WriteFileSync(mem, filepath.Join(testRoot, format.IncarnationName), []byte(`{"version":0,"brokerEp`), 0o644)
+			err := vfs.WriteFileSync(
+				mem, filepath.Join(testRoot, format.IncarnationName), []byte(`{"version":0,"brokerEp`), 0o644,
+			)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -97,7 +97,9 @@ func searchFile(f io.ReaderAt, n, near int, key func([]byte) int64, target int64
 
 // lookup finds the last entry whose key is at most target in one of the indexes of s. The caller
 // must not hold l.mu, which is taken only to search the tail.
-func (l *Log) lookup(s *segment, t *table, suffix string, size int, key func([]byte) int64, target int64, entry []byte) (bool, error) {
+func (l *Log) lookup(
+	s *segment, t *table, suffix string, size int, key func([]byte) int64, target int64, entry []byte,
+) (bool, error) {
 	l.mu.Lock()
 	if e, ok := t.searchTail(size, key, target); ok {
 		copy(entry, e)

@@ -25,7 +25,9 @@ func TestInspectReadsWhatALogWrote(t *testing.T) {
 			t.Fatal(a.Err)
 		}
 	}
-	for _, b := range []batch.Batch{transacted(8, 0, 0, 2, 2000), batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001)} {
+	for _, b := range []batch.Batch{
+		transacted(8, 0, 0, 2, 2000), batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001),
+	} {
 		if a := put(l, &Append{Batch: b, Epoch: 3}); a.Err != nil {
 			t.Fatal(a.Err)
 		}
@@ -45,7 +47,8 @@ func TestInspectReadsWhatALogWrote(t *testing.T) {
 		t.Errorf("%d entries in the time index", n)
 	}
 	txns := collect(t, format.InspectTxns(fsys, dir+"/00000000000000000000.txnindex"))
-	if len(txns) != 1 || txns[0].Producer != 8 || txns[0].First != 30 || txns[0].Last != 32 || txns[0].StableOffset() != 33 {
+	if len(txns) != 1 || txns[0].Producer != 8 || txns[0].First != 30 || txns[0].Last != 32 ||
+		txns[0].StableOffset() != 33 {
 		t.Errorf("aborted transactions: %+v", txns)
 	}
 	for err := range format.VerifyIndex(fsys, dir+"/00000000000000000000.index", segment, 0) {
@@ -58,16 +61,19 @@ func TestInspectReadsWhatALogWrote(t *testing.T) {
 		t.Error(err)
 	}
 	producers := collect(t, format.InspectProducers(fsys, dir+"/00000000000000000033.snapshot"))
-	if len(producers) != 2 || producers[0].LastSequence != 29 || producers[0].LastOffset != 29 || producers[0].OffsetDelta != 2 || producers[1].CoordinatorEpoch != 1 {
+	if len(producers) != 2 || producers[0].LastSequence != 29 || producers[0].LastOffset != 29 ||
+		producers[0].OffsetDelta != 2 || producers[1].CoordinatorEpoch != 1 {
 		t.Errorf("producers: %+v", producers)
 	}
-	if e, err := format.InspectEpochs(fsys, dir+"/leader-epoch-checkpoint"); err != nil || !slices.Equal(e, []format.EpochStart{{Epoch: 3}}) {
+	if e, err := format.InspectEpochs(fsys, dir+"/leader-epoch-checkpoint"); err != nil ||
+		!slices.Equal(e, []format.EpochStart{{Epoch: 3}}) {
 		t.Errorf("epochs: %v, %v", e, err)
 	}
 	if id, err := format.InspectTopicID(fsys, dir+"/partition.metadata"); err != nil || id != testTopic {
 		t.Errorf("topic id: %v, %v", id, err)
 	}
-	if o, err := format.InspectOffsets(fsys, testRoot+"/recovery-point-offset-checkpoint"); err != nil || !slices.Equal(o, []format.PartitionOffset{{TopicPartition: testPart, Offset: 33}}) {
+	if o, err := format.InspectOffsets(fsys, testRoot+"/recovery-point-offset-checkpoint"); err != nil ||
+		!slices.Equal(o, []format.PartitionOffset{{TopicPartition: testPart, Offset: 33}}) {
 		t.Errorf("recovery points: %v, %v", o, err)
 	}
 	if m, err := format.InspectMeta(fsys, testRoot+"/meta.properties"); err != nil || m.ClusterID != testCluster {
@@ -81,10 +87,16 @@ func TestInspectReadsWhatALogWrote(t *testing.T) {
 func openLogDirForInspect(t *testing.T, fsys vfs.FS) *LogDir {
 	t.Helper()
 	id := byte(0)
-	f, err := OpenLogDir(LogDirConfig{FS: fsys, Path: testRoot, ClusterID: testCluster, NodeID: 1, NewID: func() model.UUID {
-		id++
-		return model.UUID{0: 1, 15: id}
-	}})
+	f, err := OpenLogDir(LogDirConfig{
+		FS:        fsys,
+		Path:      testRoot,
+		ClusterID: testCluster,
+		NodeID:    1,
+		NewID: func() model.UUID {
+			id++
+			return model.UUID{0: 1, 15: id}
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

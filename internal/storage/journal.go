@@ -159,12 +159,17 @@ func newJournal(c LogDirConfig, disk *Syncer) *journal {
 	counter := func(name, help string) prometheus.Counter {
 		return c.Metrics.Counter(name, help, "log_dir").WithLabelValues(c.Path)
 	}
-	j.syncSeconds = c.Metrics.Histogram("ottla_log_journal_sync_seconds", "Duration of a write and sync of the journal, in seconds.", syncBuckets(), "log_dir").WithLabelValues(c.Path)
-	j.written = counter("ottla_log_journal_written_bytes_total", "Bytes written to the journal, including headers and padding.")
+	j.syncSeconds = c.Metrics.Histogram("ottla_log_journal_sync_seconds",
+		"Duration of a write and sync of the journal, in seconds.", syncBuckets(), "log_dir").WithLabelValues(c.Path)
+	j.written = counter("ottla_log_journal_written_bytes_total",
+		"Bytes written to the journal, including headers and padding.")
 	j.appends = counter("ottla_log_journal_appends_total", "Number of writes to logs that the journal made durable.")
-	j.overflows = counter("ottla_log_journal_overflows_total", "Number of small writes that synced their segment because the journal had no space.")
-	j.checkpoints = counter("ottla_log_journal_checkpoints_total", "Number of times that a journal file became reusable because its segments were synced.")
-	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes", "Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
+	j.overflows = counter("ottla_log_journal_overflows_total",
+		"Number of small writes that synced their segment because the journal had no space.")
+	j.checkpoints = counter("ottla_log_journal_checkpoints_total",
+		"Number of times that a journal file became reusable because its segments were synced.")
+	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes",
+		"Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
 	return j
 }
 

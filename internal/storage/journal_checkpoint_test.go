@@ -44,7 +44,9 @@ func (r *journalRig) settledRound() {
 }
 
 func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
-	for inUse, step := range map[time.Duration]time.Duration{200 * time.Millisecond: 5 * time.Millisecond, time.Minute: maxCheckpointStep} {
+	for inUse, step := range map[time.Duration]time.Duration{
+		200 * time.Millisecond: 5 * time.Millisecond, time.Minute: maxCheckpointStep,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := checkpointing(t, inUse)
 			for want := int64(1); want <= 20; want++ {

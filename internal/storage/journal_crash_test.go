@@ -74,7 +74,14 @@ func journalPartition(i int) model.TopicPartition {
 }
 
 func journalOptions(i int) LogOptions {
-	return LogOptions{Config: LogConfig{SegmentBytes: []int32{1 << 20, 5000, 2000}[i], IndexInterval: 500, DeleteDelayMs: -1, Compact: i == compactedPart}}
+	return LogOptions{
+		Config: LogConfig{
+			SegmentBytes:  []int32{1 << 20, 5000, 2000}[i],
+			IndexInterval: 500,
+			DeleteDelayMs: -1,
+			Compact:       i == compactedPart,
+		},
+	}
 }
 
 func TestPowerFailureWithTheJournal(t *testing.T) {
@@ -85,7 +92,14 @@ func TestPowerFailureWithTheJournal(t *testing.T) {
 	var stats journalStats
 	seeds := seed.Each(n)
 	for _, s := range seeds {
-		c := &journalCrash{t: t, mem: vfs.NewMem(), rng: rand.New(rand.NewPCG(s, 1)), hookRng: rand.New(rand.NewPCG(s, 2)), oneIn: 48, stats: &stats}
+		c := &journalCrash{
+			t:       t,
+			mem:     vfs.NewMem(),
+			rng:     rand.New(rand.NewPCG(s, 1)),
+			hookRng: rand.New(rand.NewPCG(s, 2)),
+			oneIn:   48,
+			stats:   &stats,
+		}
 		if s%100 == 1 {
 			c.oneIn = 1
 		}
@@ -241,7 +255,13 @@ func (c *journalCrash) step() {
 	case r < 97:
 		c.must(errors.Join(p.l.logDir.SaveExtents(), p.l.logDir.Checkpoint()))
 	case r < 99:
-		c.fs.Add(vfs.Rule{Kind: vfs.OpWrite, Path: format.JournalName(c.rng.IntN(2)), Times: 1, Short: true, Err: syscall.ENOSPC})
+		c.fs.Add(vfs.Rule{
+			Kind:  vfs.OpWrite,
+			Path:  format.JournalName(c.rng.IntN(2)),
+			Times: 1,
+			Short: true,
+			Err:   syscall.ENOSPC,
+		})
 	default:
 		c.close()
 		c.open()
@@ -251,7 +271,9 @@ func (c *journalCrash) step() {
 // awaitFlushed waits for the flushed offset without requesting a sync of the segment.
 func awaitFlushed(t testing.TB, l *Log) {
 	t.Helper()
-	eventually(t, "the flushed offset reaches the log end offset", func() bool { return l.FlushedOffset() >= l.EndOffset() })
+	eventually(t, "the flushed offset reaches the log end offset", func() bool {
+		return l.FlushedOffset() >= l.EndOffset()
+	})
 }
 
 func eventually(t testing.TB, what string, done func() bool) {
@@ -276,7 +298,9 @@ func (c *journalCrash) append(i int) {
 	c.seq++
 	var builder batch.Builder
 	builder.Reset(batch.Plain(0, 0))
-	builder.Add(1000, fmt.Appendf(nil, "k%d", c.rng.IntN(3)), fmt.Appendf(bytes.Repeat([]byte{byte(c.seq)}, size), "%d", c.seq))
+	builder.Add(
+		1000, fmt.Appendf(nil, "k%d", c.rng.IntN(3)), fmt.Appendf(bytes.Repeat([]byte{byte(c.seq)}, size), "%d", c.seq),
+	)
 	b, err := builder.Build()
 	c.must(err)
 	b.SetBaseOffset(p.l.EndOffset())
@@ -301,7 +325,9 @@ func (c *journalCrash) truncate(i int) {
 		c.must(p.l.TruncateTo(to))
 	}
 	c.change(i, func(p *journalPart) {
-		p.batches = slices.DeleteFunc(slices.Clone(p.batches), func(b batch.Batch) bool { return all || b.BaseOffset() >= to })
+		p.batches = slices.DeleteFunc(slices.Clone(p.batches), func(b batch.Batch) bool {
+			return all || b.BaseOffset() >= to
+		})
 		p.limit = noLimit
 		p.epoch = p.epoch + 1
 	})
@@ -434,7 +460,8 @@ func (p journalPart) verify(dirs []*LogDir, i int) error {
 	for n, b := range p.batches {
 		removable := b.BaseOffset() < p.start || b.Count() == 0 || p.sparse && n < len(p.batches)-1
 		if b.BaseOffset() < need && !removable && !in(got, b) {
-			return fmt.Errorf("offset %d is missing: flushed %d, log end offset %d", b.BaseOffset(), need, l.EndOffset())
+			return fmt.Errorf("offset %d is missing: flushed %d, log end offset %d",
+				b.BaseOffset(), need, l.EndOffset())
 		}
 	}
 	return nil

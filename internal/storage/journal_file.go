@@ -53,7 +53,8 @@ func (j *journal) start() {
 	state := journalOn
 	if err := j.create(); err != nil {
 		state = journalPaused
-		j.disk.log.Warn("cannot create the journal; syncing each partition separately", "log_dir", j.disk.path, "error", err)
+		j.disk.log.Warn("cannot create the journal; syncing each partition separately",
+			"log_dir", j.disk.path, "error", err)
 		if errors.Is(j.disk.writeError(err), ErrFull) {
 			_ = j.remove() // the files have no entries, so it is harmless if they remain
 		}

@@ -43,7 +43,8 @@ func (l *Log) journalWrite(from model.Offset) bool {
 	j := l.disk.journal
 	w := l.writer
 	s := l.active()
-	if j == nil || l.logDir == nil || w.bytes > maxJournaled || s.size > math.MaxInt32 || l.cfg.FlushMessages != 1 || l.disk.files.scarce() {
+	if j == nil || l.logDir == nil || w.bytes > maxJournaled || s.size > math.MaxInt32 || l.cfg.FlushMessages != 1 ||
+		l.disk.files.scarce() {
 		return false
 	}
 	l.mu.Lock()

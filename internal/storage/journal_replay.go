@@ -104,7 +104,10 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		return nil, err
 	}
 	if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
-		return nil, fmt.Errorf("replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records", err)
+		return nil, fmt.Errorf(
+			"replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records",
+			err,
+		)
 	} else if err != nil {
 		return nil, fmt.Errorf("replaying the journal: %w", err)
 	}
@@ -155,7 +158,12 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 		f, err := fsys.Open(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			if required {
-				r.Corrupt[name] = format.Corruptf(-1, model.NoOffset, "after a power failure, acknowledged records may be missing from this log directory", "the journal file is missing")
+				r.Corrupt[name] = format.Corruptf(
+					-1,
+					model.NoOffset,
+					"after a power failure, acknowledged records may be missing from this log directory",
+					"the journal file is missing",
+				)
 			}
 			continue
 		}
@@ -225,7 +233,9 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		r.Unreplayed += s.unreplayed
 		r.Entries += s.applied
 		if s.restored > 0 {
-			r.Segments = append(r.Segments, ReplayedSegment{format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored})
+			r.Segments = append(r.Segments, ReplayedSegment{
+				format.SegmentPath(s.dir, s.base, format.LogSuffix), s.restored,
+			})
 		}
 	}
 	return err
@@ -337,19 +347,36 @@ func (f *LogDir) replay(c LogDirConfig) error {
 		return err
 	}
 	for name, fault := range r.Corrupt {
-		c.Log.Error("corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory", "file", name, "position", fault.Pos, "error", fault.What)
+		c.Log.Error(
+			"corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory",
+			"file", name,
+			"position", fault.Pos,
+			"error", fault.What,
+		)
 	}
 	if r.Unreplayed > 0 {
-		c.Log.Warn("another program opened this log directory before its journal was replayed; if the machine had lost power, acknowledged records are missing from it", "log_dir", c.Path, "bytes", r.Unreplayed)
+		c.Log.Warn(
+			"another program opened this log directory before its journal was replayed; "+
+				"if the machine had lost power, acknowledged records are missing from it",
+			"log_dir", c.Path,
+			"bytes", r.Unreplayed,
+		)
 	}
 	for _, name := range r.Quarantined {
-		c.Log.Warn("kept a journal file that could not be replayed in full; delete it when its records are no longer needed", "file", name)
+		c.Log.Warn(
+			"kept a journal file that could not be replayed in full; delete it when its records are no longer needed",
+			"file",
+			name,
+		)
 	}
 	var restored int64
 	for _, s := range r.Segments {
 		restored += s.Bytes
 	}
 	f.corruptJournal = len(r.Corrupt)
-	c.Log.Info("journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments), "restored_bytes", restored, "took", time.Since(began))
+	c.Log.Info(
+		"journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments),
+		"restored_bytes", restored, "took", time.Since(began),
+	)
 	return nil
 }

@@ -204,7 +204,10 @@ func TestAnIdleJournalIsRemovedAndStartsAgain(t *testing.T) {
 		if last, _ := readIncarnation(r.mem, testRoot); last.Synced || !last.Journal {
 			t.Fatalf("while the journal is in use, .ottla_life is %+v", last)
 		}
-		eventually(t, "the journal is removed", func() bool { r.f.disk.journal.sweep(); return r.state() == journalOff })
+		eventually(t, "the journal is removed", func() bool {
+			r.f.disk.journal.sweep()
+			return r.state() == journalOff
+		})
 		if last, _ := readIncarnation(r.mem, testRoot); !last.Synced || last.Journal || hasJournal(r.mem) {
 			t.Fatalf("after the journal was removed, .ottla_life is %+v", last)
 		}
@@ -274,7 +277,8 @@ func TestATruncationVoidsTheEntriesInFlight(t *testing.T) {
 	lead(t, r.logs[1], plain(1, 1000, "small"))
 	awaitFlushed(t, r.logs[1])
 	if after, _ := r.reopened(r.mem.CrashClone(nil)); l.FlushedOffset() != before || after.EndOffset() != before {
-		t.Errorf("flushed offset %d and log end offset %d after a power failure, want %d", l.FlushedOffset(), after.EndOffset(), before)
+		t.Errorf("flushed offset %d and log end offset %d after a power failure, want %d",
+			l.FlushedOffset(), after.EndOffset(), before)
 	}
 }
 
@@ -328,7 +332,10 @@ func TestAppendsContinueWhenTheJournalHasNoSpace(t *testing.T) {
 			r := newJournalRig(t, 2, JournalConfig{Bytes: 64 << 10, MinPartitions: 1})
 			rule.Err = syscall.ENOSPC
 			fault := r.fs.Add(rule)
-			eventually(t, "the fault occurs", func() bool { r.round(); return fault.Hits() > 0 })
+			eventually(t, "the fault occurs", func() bool {
+				r.round()
+				return fault.Hits() > 0
+			})
 			for range 20 {
 				r.round()
 				r.survives()
@@ -365,9 +372,13 @@ func TestReplaySkipsALogThatAnotherProgramHasOpened(t *testing.T) {
 
 func TestAJournalIsKeptIfAnotherProgramStartedWithoutItsRecords(t *testing.T) {
 	for what, leave := range map[string]func(vfs.FS) error{
-		"a release without a journal": func(disk vfs.FS) error { return writeIncarnation(disk, testRoot, &incarnation{}) },
+		"a release without a journal": func(disk vfs.FS) error {
+			return writeIncarnation(disk, testRoot, &incarnation{})
+		},
 		"a clean shutdown": func(disk vfs.FS) error {
-			return vfs.WriteFileSync(disk, filepath.Join(testRoot, format.CleanName), []byte(`{"version":0,"brokerEpoch":7}`), 0o644)
+			return vfs.WriteFileSync(
+				disk, filepath.Join(testRoot, format.CleanName), []byte(`{"version":0,"brokerEpoch":7}`), 0o644,
+			)
 		},
 	} {
 		for _, powerFailed := range []bool{false, true} {
@@ -387,7 +398,10 @@ func TestAJournalIsKeptIfAnotherProgramStartedWithoutItsRecords(t *testing.T) {
 			var kept []string
 			if powerFailed {
 				bytes = int64(len(plain(1, 1000, "small")))
-				kept = []string{filepath.Join(testRoot, ".ottla_journal_0.quarantine-2"), filepath.Join(testRoot, ".ottla_journal_1.quarantine-1")}
+				kept = []string{
+					filepath.Join(testRoot, ".ottla_journal_0.quarantine-2"),
+					filepath.Join(testRoot, ".ottla_journal_1.quarantine-1"),
+				}
 			}
 			if got.Entries != 0 || got.Unreplayed != bytes || !slices.Equal(got.Quarantined, kept) || hasJournal(disk) {
 				t.Errorf("%s, power failed = %t: %+v, want %d bytes in %q", what, powerFailed, got, bytes, kept)
@@ -443,7 +457,8 @@ func TestTheOfflineCheckReplaysTheJournal(t *testing.T) {
 	r.must(r.f.SaveExtents())
 	disk := r.mem.CrashClone(nil)
 	err := ChecksHealthy(disk, testRoot)
-	if err == nil || !strings.Contains(err.Error(), "only in the journal") || strings.Contains(err.Error(), "damaged") || !hasJournal(disk) {
+	if err == nil || !strings.Contains(err.Error(), "only in the journal") ||
+		strings.Contains(err.Error(), "damaged") || !hasJournal(disk) {
 		t.Fatalf("the check reports %v", err)
 	}
 	r.must(RepairOffline(disk, testRoot))
@@ -451,7 +466,8 @@ func TestTheOfflineCheckReplaysTheJournal(t *testing.T) {
 		t.Error("the repair left the journal")
 	}
 	if l, whole := r.reopened(disk.CrashClone(nil)); l.EndOffset() != r.logs[0].EndOffset() || !whole {
-		t.Errorf("after the repair the log ends at %d, want %d; complete = %t", l.EndOffset(), r.logs[0].EndOffset(), whole)
+		t.Errorf("after the repair the log ends at %d, want %d; complete = %t",
+			l.EndOffset(), r.logs[0].EndOffset(), whole)
 	}
 }
 

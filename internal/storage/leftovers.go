@@ -108,7 +108,8 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 	}
 	for name := range names {
 		base, suffix, ok := format.ParseName(name)
-		if !ok || base < from || base >= to || strings.HasSuffix(suffix, format.SwapSuffix) || suffix == format.SnapshotSuffix {
+		if !ok || base < from || base >= to || strings.HasSuffix(suffix, format.SwapSuffix) ||
+			suffix == format.SnapshotSuffix {
 			continue
 		}
 		if err := remove(name); err != nil {
@@ -146,26 +147,30 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 func (l *Log) endOfSwap(names map[string]bool, base model.Offset) (end model.Offset, valid bool, err error) {
 	end = base
 	valid = true
-	err = format.WithFile(l.disk.fs, l.name(base, format.LogSuffix+format.SwapSuffix), func(f vfs.File, size int64) error {
-		for v := newVerifier(f, base, size, noLimit, &expectation{epoch: model.NoEpoch}); v.pos < size; {
-			b, err := v.next()
-			if err == nil && b.BaseOffset() > end && v.pos == size { // no later batch confirms its offset
-				err = l.matchSource(names, base, b)
+	err = format.WithFile(
+		l.disk.fs,
+		l.name(base, format.LogSuffix+format.SwapSuffix),
+		func(f vfs.File, size int64) error {
+			for v := newVerifier(f, base, size, noLimit, &expectation{epoch: model.NoEpoch}); v.pos < size; {
+				b, err := v.next()
+				if err == nil && b.BaseOffset() > end && v.pos == size { // no later batch confirms its offset
+					err = l.matchSource(names, base, b)
+				}
+				if err == nil {
+					end = v.end
+					continue
+				}
+				if !corrupt(err) {
+					return err
+				}
+				valid = false
+				if _, err := v.skip(); err != nil {
+					return err
+				}
 			}
-			if err == nil {
-				end = v.end
-				continue
-			}
-			if !corrupt(err) {
-				return err
-			}
-			valid = false
-			if _, err := v.skip(); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+			return nil
+		},
+	)
 	return end, valid, err
 }
 
@@ -193,11 +198,13 @@ func (l *Log) matchSource(names map[string]bool, base model.Offset, b batch.Batc
 				return true
 			}
 			rebuilt := b.Count() < old.Count() || b.HasHorizon() && !old.HasHorizon()
-			matches = matches && old.BaseOffset() == b.BaseOffset() && old.LastOffset() == b.LastOffset() && (rebuilt || old.CRC() == b.CRC())
+			matches = matches && old.BaseOffset() == b.BaseOffset() && old.LastOffset() == b.LastOffset() &&
+				(rebuilt || old.CRC() == b.CRC())
 			return false
 		})
 		if err == nil && !matches {
-			err = fmt.Errorf("%w: the compacted batch at offset %d does not match segment %d", format.ErrCorrupt, b.BaseOffset(), source)
+			err = fmt.Errorf("%w: the compacted batch at offset %d does not match segment %d",
+				format.ErrCorrupt, b.BaseOffset(), source)
 		}
 		return err
 	})

@@ -114,7 +114,8 @@ func TestReadLimits(t *testing.T) {
 	} {
 		got, err := l.Read(c.from, c.limit, c.most, c.minOne)
 		if err != nil || got.Len() != c.want || got.More() != c.more {
-			t.Errorf("Read(%d, %d, %d, %v): %d bytes, more %v, %v; want %d, %v", c.from, c.limit, c.most, c.minOne, got.Len(), got.More(), err, c.want, c.more)
+			t.Errorf("Read(%d, %d, %d, %v): %d bytes, more %v, %v; want %d, %v",
+				c.from, c.limit, c.most, c.minOne, got.Len(), got.More(), err, c.want, c.more)
 		}
 		got.Close()
 	}
@@ -137,10 +138,14 @@ func TestIdempotence(t *testing.T) {
 		base model.Offset
 	}
 	for name, steps := range map[string][]step{
-		"any first sequence": {{b: produced(1, 0, 44, 1, 1)}, {b: produced(1, 0, 45, 3, 1), base: 1}, {b: produced(1, 0, 48, 1, 1), base: 4}},
-		"gap":                {{b: produced(1, 0, 0, 1, 1)}, {b: produced(1, 0, 2, 1, 1), want: producer.ErrSequence}},
-		"lower":              {{b: produced(1, 0, 5, 1, 1)}, {b: produced(1, 0, 4, 1, 1), want: producer.ErrSequence}},
-		"partial overlap":    {{b: produced(1, 0, 0, 3, 1)}, {b: produced(1, 0, 2, 3, 1), want: producer.ErrSequence}},
+		"any first sequence": {
+			{b: produced(1, 0, 44, 1, 1)},
+			{b: produced(1, 0, 45, 3, 1), base: 1},
+			{b: produced(1, 0, 48, 1, 1), base: 4},
+		},
+		"gap":             {{b: produced(1, 0, 0, 1, 1)}, {b: produced(1, 0, 2, 1, 1), want: producer.ErrSequence}},
+		"lower":           {{b: produced(1, 0, 5, 1, 1)}, {b: produced(1, 0, 4, 1, 1), want: producer.ErrSequence}},
+		"partial overlap": {{b: produced(1, 0, 0, 3, 1)}, {b: produced(1, 0, 2, 3, 1), want: producer.ErrSequence}},
 		"wrap": {
 			{b: produced(1, 0, maxSeq-1, 2, 1)},
 			{b: produced(1, 0, 0, 1, 1), base: 2},
@@ -161,10 +166,18 @@ func TestIdempotence(t *testing.T) {
 			{b: produced(1, 0, 5, 1, 1), dup: true, base: 5},
 			{b: produced(1, 0, 0, 1, 1), want: producer.ErrSequence},
 		},
-		"new epoch not from 0": {{b: produced(1, 0, 0, 1, 1)}, {b: produced(1, 1, 1, 1, 1), want: producer.ErrSequence}, {b: produced(1, 1, 0, 1, 1), base: 1}},
-		"older epoch":          {{b: produced(1, 4, 0, 1, 1)}, {b: produced(1, 3, 1, 1, 1), want: producer.ErrProducerEpoch}},
+		"new epoch not from 0": {
+			{b: produced(1, 0, 0, 1, 1)},
+			{b: produced(1, 1, 1, 1, 1), want: producer.ErrSequence},
+			{b: produced(1, 1, 0, 1, 1), base: 1},
+		},
+		"older epoch": {
+			{b: produced(1, 4, 0, 1, 1)}, {b: produced(1, 3, 1, 1, 1), want: producer.ErrProducerEpoch},
+		},
 		"plain batch inside of a transaction": {
-			{b: transacted(1, 0, 0, 1, 1)}, {b: produced(1, 0, 1, 1, 1), want: producer.ErrTxnState}, {b: transacted(1, 0, 1, 1, 1), base: 1},
+			{b: transacted(1, 0, 0, 1, 1)},
+			{b: produced(1, 0, 1, 1, 1), want: producer.ErrTxnState},
+			{b: transacted(1, 0, 1, 1, 1), base: 1},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -314,7 +327,9 @@ func TestTrySetEpoch(t *testing.T) {
 	f := openLogDir(t, vfs.NewMem())
 	defer closeLogDir(t, f)
 	var done bool
-	l, err := f.Open(testPart, testTopic, LogOptions{Notify: onWriter(func(l *Log) { done, _ = l.TrySetEpoch(9, true) })})
+	l, err := f.Open(testPart, testTopic, LogOptions{
+		Notify: onWriter(func(l *Log) { done, _ = l.TrySetEpoch(9, true) }),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -436,7 +451,8 @@ func TestManyAppendersShareWritesAndKeepTheirOrder(t *testing.T) {
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	if len(rec.flushed) == 0 || slices.Max(rec.flushed) != l.EndOffset() || slices.Max(rec.appended) != l.EndOffset() {
-		t.Fatalf("notifications end at %d and %d, the log at %d", slices.Max(rec.appended), slices.Max(rec.flushed), l.EndOffset())
+		t.Fatalf("notifications end at %d and %d, the log at %d",
+			slices.Max(rec.appended), slices.Max(rec.flushed), l.EndOffset())
 	}
 }
 

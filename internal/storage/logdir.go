@@ -201,7 +201,12 @@ func (f *LogDir) open(c LogDirConfig) error {
 	for _, x := range []struct {
 		name string
 		to   *map[model.TopicPartition]model.Offset
-	}{{format.RecoveryName, &f.points.recovery}, {format.StartName, &f.points.start}, {format.CleanerName, &f.points.cleaned}, {format.HighWatermarkName, &f.highs}} {
+	}{
+		{format.RecoveryName, &f.points.recovery},
+		{format.StartName, &f.points.start},
+		{format.CleanerName, &f.points.cleaned},
+		{format.HighWatermarkName, &f.highs},
+	} {
 		if *x.to, err = readOffsets(c, x.name); err != nil {
 			return err
 		}
@@ -246,20 +251,24 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 	}
 	ours := names[format.MarkerName]
 	delete(names, format.MarkerName)
-	for _, name := range []string{reservedFile, format.BallastFile, format.MetadataMarkFile, format.MetadataMarkFile + format.TmpSuffix} {
+	for _, name := range []string{
+		reservedFile, format.BallastFile, format.MetadataMarkFile, format.MetadataMarkFile + format.TmpSuffix,
+	} {
 		delete(names, name)
 	}
 	switch {
 	case names[format.MetaName] && (ours || c.Adopt != nil):
 	case names[format.MetaName]:
-		return format.Meta{}, fmt.Errorf("%w: it belongs to Apache Kafka; copy its data, or adopt it permanently", format.ErrForeign)
+		return format.Meta{}, fmt.Errorf("%w: it belongs to Apache Kafka; copy its data, or adopt it permanently",
+			format.ErrForeign)
 	case len(names) > 0:
 		var some []string
 		for name := range names {
 			some = append(some, name)
 		}
 		slices.Sort(some)
-		return format.Meta{}, fmt.Errorf("%w: it has no %s but contains %q; use an empty directory", format.ErrForeign, format.MetaName, some[:min(len(some), 3)])
+		return format.Meta{}, fmt.Errorf("%w: it has no %s but contains %q; use an empty directory",
+			format.ErrForeign, format.MetaName, some[:min(len(some), 3)])
 	default:
 		m := format.Meta{Version: 1, ClusterID: c.ClusterID, NodeID: c.NodeID}
 		return writeIdentity(c, m)
@@ -304,7 +313,9 @@ func writeIdentity(c LogDirConfig, m format.Meta) (format.Meta, error) {
 	if err := vfs.WriteFileSync(c.FS, filepath.Join(c.Path, format.MarkerName), []byte(markerText), 0o644); err != nil {
 		return m, err
 	}
-	if err := vfs.WriteFileSync(c.FS, filepath.Join(c.Path, format.MetaName), format.AppendMeta(nil, m, c.Now()), 0o644); err != nil {
+	if err := vfs.WriteFileSync(
+		c.FS, filepath.Join(c.Path, format.MetaName), format.AppendMeta(nil, m, c.Now()), 0o644,
+	); err != nil {
 		return m, err
 	}
 	if reserved != model.ZeroUUID {
@@ -335,7 +346,12 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		return
 	}
 	if stray {
-		f.strays = append(f.strays, PartitionDir{TopicPartition: tp, TopicID: format.ReadTopicID(fsys, path), Path: path, Stray: true})
+		f.strays = append(f.strays, PartitionDir{
+			TopicPartition: tp,
+			TopicID:        format.ReadTopicID(fsys, path),
+			Path:           path,
+			Stray:          true,
+		})
 		return
 	}
 	f.dirs[tp] = &PartitionDir{TopicPartition: tp, Path: path}
@@ -553,7 +569,9 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 		err = f.writeSummary(logs, epoch)
 	}
 	if err == nil && sound {
-		err = vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644)
+		err = vfs.WriteFileSync(
+			f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644,
+		)
 	}
 	lockName := filepath.Join(f.path, format.LockName)
 	rerr := removeFile(f.disk.fs, lockName)

@@ -85,7 +85,11 @@ func (f *LogDir) write(files ...string) error {
 		return err
 	}
 	f.mu.Lock()
-	points := checkpoints{recovery: maps.Clone(f.points.recovery), start: maps.Clone(f.points.start), cleaned: maps.Clone(f.points.cleaned)}
+	points := checkpoints{
+		recovery: maps.Clone(f.points.recovery),
+		start:    maps.Clone(f.points.start),
+		cleaned:  maps.Clone(f.points.cleaned),
+	}
 	logs := maps.Clone(f.logs)
 	compacted := f.compacted
 	maps.Copy(logs, f.copies) // a log directory never has both a partition and its future replica
@@ -110,7 +114,11 @@ func (f *LogDir) write(files ...string) error {
 	for _, x := range []struct {
 		name    string
 		to, now map[model.TopicPartition]model.Offset
-	}{{format.RecoveryName, f.points.recovery, points.recovery}, {format.StartName, f.points.start, points.start}, {format.CleanerName, nil, points.cleaned}} {
+	}{
+		{format.RecoveryName, f.points.recovery, points.recovery},
+		{format.StartName, f.points.start, points.start},
+		{format.CleanerName, nil, points.cleaned},
+	} {
 		if !slices.Contains(files, x.name) || x.name == format.CleanerName && !compacted {
 			continue
 		}

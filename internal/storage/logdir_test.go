@@ -31,7 +31,8 @@ func TestLogDirOwnership(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	kafka := "#\n#Mon Nov 23 2026\ncluster.id=" + testCluster.String() + "\nversion=1\ndirectory.id=" + testTopic.String() + "\nnode.id=1\n"
+	kafka := "#\n#Mon Nov 23 2026\ncluster.id=" + testCluster.String() + "\nversion=1\ndirectory.id=" +
+		testTopic.String() + "\nnode.id=1\n"
 	for name, c := range map[string]struct {
 		setUp func(*vfs.Mem)
 		adopt bool
@@ -43,10 +44,23 @@ func TestLogDirOwnership(t *testing.T) {
 			_ = m.MkdirAll(testRoot+"/.snapshot", 0o755)
 			_ = m.MkdirAll(testRoot+"/.gitkeep", 0o755)
 		}},
-		"lost+found only":  {setUp: func(m *vfs.Mem) { _ = m.MkdirAll(testRoot+"/lost+found", 0o755) }},
-		"half formatted":   {setUp: func(m *vfs.Mem) { write(m, format.MarkerName, markerText); write(m, "meta.properties.tmp", "x") }},
-		"some file":        {setUp: func(m *vfs.Mem) { write(m, "notes.txt", "x") }, want: format.ErrForeign, says: "notes.txt"},
-		"Kafka's":          {setUp: func(m *vfs.Mem) { write(m, format.MetaName, kafka) }, want: format.ErrForeign, says: "Apache Kafka"},
+		"lost+found only": {setUp: func(m *vfs.Mem) { _ = m.MkdirAll(testRoot+"/lost+found", 0o755) }},
+		"half formatted": {
+			setUp: func(m *vfs.Mem) {
+				write(m, format.MarkerName, markerText)
+				write(m, "meta.properties.tmp", "x")
+			},
+		},
+		"some file": {
+			setUp: func(m *vfs.Mem) { write(m, "notes.txt", "x") },
+			want:  format.ErrForeign,
+			says:  "notes.txt",
+		},
+		"Kafka's": {
+			setUp: func(m *vfs.Mem) { write(m, format.MetaName, kafka) },
+			want:  format.ErrForeign,
+			says:  "Apache Kafka",
+		},
 		"Kafka's, adopted": {setUp: func(m *vfs.Mem) { write(m, format.MetaName, kafka) }, adopt: true},
 		"another node": {setUp: func(m *vfs.Mem) {
 			write(m, format.MarkerName, markerText)
@@ -56,7 +70,13 @@ func TestLogDirOwnership(t *testing.T) {
 			write(m, format.MarkerName, markerText)
 			write(m, format.MetaName, strings.Replace(kafka, testCluster.String(), testTopic.String(), 1))
 		}, want: ErrMismatch, says: "cluster.id"},
-		"broken": {setUp: func(m *vfs.Mem) { write(m, format.MarkerName, markerText); write(m, format.MetaName, "version=9\n") }, want: format.ErrCorrupt},
+		"broken": {
+			setUp: func(m *vfs.Mem) {
+				write(m, format.MarkerName, markerText)
+				write(m, format.MetaName, "version=9\n")
+			},
+			want: format.ErrCorrupt,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
@@ -66,7 +86,8 @@ func TestLogDirOwnership(t *testing.T) {
 				cfg.Adopt = func(format.Meta) error { return nil }
 			}
 			f, err := OpenLogDir(cfg)
-			if !errors.Is(err, c.want) || c.want == nil && err != nil || err != nil && !strings.Contains(err.Error(), c.says) {
+			if !errors.Is(err, c.want) || c.want == nil && err != nil ||
+				err != nil && !strings.Contains(err.Error(), c.says) {
 				t.Fatalf("%v, want %v and %q", err, c.want, c.says)
 			}
 			if err != nil {
@@ -83,7 +104,8 @@ func TestLogDirOwnership(t *testing.T) {
 				t.Errorf("id %s", id)
 			}
 			closeLogDir(t, f)
-			if m, err := format.PeekMeta(mem, testRoot); err != nil || m.DirectoryID != id || m.NodeID != 1 || m.ClusterID != testCluster {
+			if m, err := format.PeekMeta(mem, testRoot); err != nil || m.DirectoryID != id || m.NodeID != 1 ||
+				m.ClusterID != testCluster {
 				t.Errorf("%+v, %v", m, err)
 			}
 			cfg.Adopt = nil
@@ -170,7 +192,8 @@ func TestStraysAreSetAsideAndKept(t *testing.T) {
 		t.Errorf("another topic's folder: %v", err)
 	}
 	dirs := f.Partitions()
-	if len(dirs) != 1 || dirs[0].TopicPartition != testPart || dirs[0].TopicID != testTopic || dirs[0].Stray || !f.Has(testPart) || f.Count() != 1 {
+	if len(dirs) != 1 || dirs[0].TopicPartition != testPart || dirs[0].TopicID != testTopic || dirs[0].Stray ||
+		!f.Has(testPart) || f.Count() != 1 {
 		t.Fatalf("%+v", dirs)
 	}
 	if err := f.MarkStray(testPart); err != nil {
@@ -178,7 +201,8 @@ func TestStraysAreSetAsideAndKept(t *testing.T) {
 	}
 	for range 2 {
 		dirs = f.Partitions()
-		if len(dirs) != 1 || !dirs[0].Stray || dirs[0].TopicPartition != testPart || dirs[0].TopicID != testTopic || f.Has(testPart) {
+		if len(dirs) != 1 || !dirs[0].Stray || dirs[0].TopicPartition != testPart || dirs[0].TopicID != testTopic ||
+			f.Has(testPart) {
 			t.Fatalf("%+v", dirs)
 		}
 		closeLogDir(t, f)
@@ -247,7 +271,11 @@ func TestDescriptorsAreEvictedButNeverWithUnsyncedData(t *testing.T) {
 	defer f.Close(-1)
 	var logs []*Log
 	for i := range 12 {
-		l, err := f.Open(model.TopicPartition{Topic: "t", Partition: int32(i)}, testTopic, LogOptions{Config: LogConfig{FlushMessages: Never}})
+		l, err := f.Open(
+			model.TopicPartition{Topic: "t", Partition: int32(i)},
+			testTopic,
+			LogOptions{Config: LogConfig{FlushMessages: Never}},
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -315,7 +343,9 @@ func TestLogsWithoutLogDir(t *testing.T) {
 	s := NewSyncer(SyncerConfig{FS: mem, Path: "/"})
 	defer s.Close()
 	open := func() *Log {
-		l, err := OpenLog("/raft", LogOptions{NoProducers: true, Config: LogConfig{SegmentBytes: 300, DeleteDelayMs: -1}}, s)
+		l, err := OpenLog(
+			"/raft", LogOptions{NoProducers: true, Config: LogConfig{SegmentBytes: 300, DeleteDelayMs: -1}}, s,
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -399,7 +429,12 @@ func TestLeftoversOfACompaction(t *testing.T) {
 	}
 	t.Run("not finished", func(t *testing.T) {
 		mem, bases, n := make(t)
-		for _, x := range []string{name(0, ".log.cleaned"), name(0, ".index.cleaned"), name(bases[2], ".log.swap"), name(bases[1], ".log.deleted")} {
+		for _, x := range []string{
+			name(0, ".log.cleaned"),
+			name(0, ".index.cleaned"),
+			name(bases[2], ".log.swap"),
+			name(bases[1], ".log.deleted"),
+		} {
 			if err := vfs.WriteFileSync(mem, x, []byte("anything"), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -429,8 +464,10 @@ func TestLeftoversOfACompaction(t *testing.T) {
 			t.Error("a segment that was replaced is left")
 		}
 		got := contents(t, l, 0, 1<<20)
-		if got[0].BaseOffset() != 0 || got[1].BaseOffset() != bases[2]-1 || got[2].BaseOffset() != bases[2] || l.EndOffset() != 30 {
-			t.Errorf("offsets %d, %d, %d, end %d", got[0].BaseOffset(), got[1].BaseOffset(), got[2].BaseOffset(), l.EndOffset())
+		if got[0].BaseOffset() != 0 || got[1].BaseOffset() != bases[2]-1 || got[2].BaseOffset() != bases[2] ||
+			l.EndOffset() != 30 {
+			t.Errorf("offsets %d, %d, %d, end %d",
+				got[0].BaseOffset(), got[1].BaseOffset(), got[2].BaseOffset(), l.EndOffset())
 		}
 		c, err := l.Read(3, 30, 10, true) // inside the gap
 		if err != nil || c.Len() == 0 {
@@ -441,7 +478,9 @@ func TestLeftoversOfACompaction(t *testing.T) {
 	t.Run("indexes without a log", func(t *testing.T) {
 		mem, bases, n := make(t)
 		last := bases[len(bases)-1]
-		for _, x := range []string{name(last+100, format.IndexSuffix), name(last+100, format.TimeSuffix), name(last+100, format.TxnSuffix)} {
+		for _, x := range []string{
+			name(last+100, format.IndexSuffix), name(last+100, format.TimeSuffix), name(last+100, format.TxnSuffix),
+		} {
 			if err := vfs.WriteFileSync(mem, x, []byte("x"), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -544,7 +583,11 @@ func TestRemovedLogDirFails(t *testing.T) {
 // If a deleted log cannot be renamed, its directory blocks the next log with that name, which must
 // go to another log directory.
 func TestLogDirFailsIfDeletedLogCannotBeRenamed(t *testing.T) {
-	f := openLogDir(t, vfs.Inject(vfs.NewMem(), vfs.Rule{Kind: vfs.OpRename, Path: testRoot + "/*-delete", Err: syscall.EACCES}))
+	f := openLogDir(t, vfs.Inject(vfs.NewMem(), vfs.Rule{
+		Kind: vfs.OpRename,
+		Path: testRoot + "/*-delete",
+		Err:  syscall.EACCES,
+	}))
 	if err := f.Delete(openPart(t, f, LogConfig{})); !errors.Is(err, ErrFailed) {
 		t.Errorf("%v, and the folder counts as usable", err)
 	}

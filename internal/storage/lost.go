@@ -65,7 +65,12 @@ func (x *Loss) readable(from, limit model.Offset) (model.Offset, error) {
 		case from < h.From:
 			return min(limit, h.From), nil
 		case from < h.To:
-			return from, fmt.Errorf("%w: offsets %d to %d are lost on this replica; restore them from another replica or run `ottla topic accept-loss`", ErrCorrupt, h.From, h.To-1)
+			return from, fmt.Errorf(
+				"%w: offsets %d to %d are lost on this replica; restore them from another replica or run `ottla topic accept-loss`",
+				ErrCorrupt,
+				h.From,
+				h.To-1,
+			)
 		}
 	}
 	return limit, nil

@@ -55,8 +55,12 @@ type modelBatch struct {
 func TestLogAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := &logModel{
-			mem:   vfs.NewMem(),
-			cfg:   LogConfig{SegmentBytes: int32(rapid.IntRange(250, 3000).Draw(rt, "segment")), IndexInterval: 150, DeleteDelayMs: -1},
+			mem: vfs.NewMem(),
+			cfg: LogConfig{
+				SegmentBytes:  int32(rapid.IntRange(250, 3000).Draw(rt, "segment")),
+				IndexInterval: 150,
+				DeleteDelayMs: -1,
+			},
 			known: map[int64]*modelProducer{}, epoch: -1, now: 1000,
 		}
 		if rapid.Bool().Draw(rt, "page cache") {
@@ -143,7 +147,10 @@ func (m *logModel) produceNext(rt *rapid.T) {
 		return
 	}
 	seq := int32(uint32(p.lastSeq+1) & math.MaxInt32)
-	m.tryProduce(rt, id, p.epoch, seq, rapid.IntRange(1, 4).Draw(rt, "records"), p.txn >= 0 || rapid.Bool().Draw(rt, "transaction"))
+	m.tryProduce(
+		rt, id, p.epoch, seq, rapid.IntRange(1, 4).Draw(rt, "records"),
+		p.txn >= 0 || rapid.Bool().Draw(rt, "transaction"),
+	)
 }
 
 // produceAgain repeats an earlier batch.
@@ -181,7 +188,8 @@ func (m *logModel) tryProduce(rt *rapid.T, id int64, epoch int16, seq int32, n i
 				// A snapshot stores one timestamp per producer, which a marker updates.
 				timeOK := a.AppendTime == w.timestamp || p.restarted && a.AppendTime >= 0
 				if a.Err != nil || !a.Duplicate || a.Base != w.base || a.End != w.end || !timeOK {
-					rt.Fatalf("copy of [%d, %d]: %v, duplicate %v at [%d, %d); want [%d, %d)", seq, last, a.Err, a.Duplicate, a.Base, a.End, w.base, w.end)
+					rt.Fatalf("copy of [%d, %d]: %v, duplicate %v at [%d, %d); want [%d, %d)",
+						seq, last, a.Err, a.Duplicate, a.Base, a.End, w.base, w.end)
 				}
 				return
 			}
@@ -199,7 +207,8 @@ func (m *logModel) tryProduce(rt *rapid.T, id int64, epoch int16, seq int32, n i
 		}
 		if want != nil {
 			if !errors.Is(a.Err, want) {
-				rt.Fatalf("producer %d at epoch %d, sequence %d: epoch %d, sequence %d: %v, want %v", id, p.epoch, p.lastSeq, epoch, seq, a.Err, want)
+				rt.Fatalf("producer %d at epoch %d, sequence %d: epoch %d, sequence %d: %v, want %v",
+					id, p.epoch, p.lastSeq, epoch, seq, a.Err, want)
 			}
 			return
 		}
@@ -274,7 +283,12 @@ func (m *logModel) ended(p *modelProducer, b batch.Batch, commit bool, coordinat
 				stable = min(stable, q.txn)
 			}
 		}
-		m.aborted = append(m.aborted, format.AbortedTxn{Producer: b.Producer().ID, First: p.txn, Last: b.BaseOffset(), Stable: stable})
+		m.aborted = append(m.aborted, format.AbortedTxn{
+			Producer: b.Producer().ID,
+			First:    p.txn,
+			Last:     b.BaseOffset(),
+			Stable:   stable,
+		})
 	}
 	p.txn = -1
 }
@@ -303,7 +317,9 @@ func (m *logModel) rebuild(rt *rapid.T) {
 			p.epoch = e
 			p.wrote = nil
 		}
-		p.wrote = append(p.wrote, modelBatch{b.BaseSequence(), b.LastSequence(), b.BaseOffset(), b.NextOffset(), b.MaxTimestamp()})
+		p.wrote = append(p.wrote, modelBatch{
+			b.BaseSequence(), b.LastSequence(), b.BaseOffset(), b.NextOffset(), b.MaxTimestamp(),
+		})
 		if len(p.wrote) > 5 {
 			p.wrote = p.wrote[1:]
 		}
@@ -421,7 +437,8 @@ func (m *logModel) checkProducers() error {
 	}
 	for _, s := range states {
 		p := m.known[s.Producer.ID]
-		if p == nil || p.epoch != s.Producer.Epoch || p.lastSeq != s.LastSequence || p.txn != s.TxnStart || p.coordinator != s.CoordinatorEpoch || p.timestamp != s.LastTimestamp {
+		if p == nil || p.epoch != s.Producer.Epoch || p.lastSeq != s.LastSequence || p.txn != s.TxnStart ||
+			p.coordinator != s.CoordinatorEpoch || p.timestamp != s.LastTimestamp {
 			return fmt.Errorf("producer %+v, want %+v", s, p)
 		}
 	}

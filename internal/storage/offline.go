@@ -69,7 +69,9 @@ type Recovered struct {
 
 // RecoverOffline opens a log and closes it again. Only recovery itself writes to the disk, so a log
 // directory that was shut down cleanly stays clean.
-func RecoverOffline(ctx context.Context, fsys vfs.FS, dir string, o LogOptions, codecs *batch.Codecs) (Recovered, error) {
+func RecoverOffline(
+	ctx context.Context, fsys vfs.FS, dir string, o LogOptions, codecs *batch.Codecs,
+) (Recovered, error) {
 	s := NewSyncer(SyncerConfig{FS: fsys, Path: filepath.Dir(dir), Syncs: 1, Open: 64, Codecs: codecs})
 	defer s.Close()
 	l, err := OpenLog(dir, o, s)

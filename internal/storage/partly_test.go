@@ -84,7 +84,8 @@ func TestAReplicaAppendsNothingAfterARejectedBatch(t *testing.T) {
 			list := fill(0, maxVec+10) // enough batches for two writes
 			together(l, list...)
 			if last := list[len(list)-1]; rule.Hits() != 1 || !errors.Is(last.Err, ErrFull) || l.EndOffset() != 0 {
-				t.Errorf("the first write was refused, the last batch is told %v, the log ends at %d", last.Err, l.EndOffset())
+				t.Errorf("the first write was refused, the last batch is told %v, the log ends at %d",
+					last.Err, l.EndOffset())
 			}
 			list = fill(l.EndOffset(), 2*maxVec)
 			together(l, list...)

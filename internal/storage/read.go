@@ -389,7 +389,8 @@ func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (mor
 			return err
 		}
 		if int64(n) > size-pos {
-			return fmt.Errorf("%w: batch of %d bytes at position %d does not fit a segment of %d bytes", format.ErrCorrupt, n, pos, size)
+			return fmt.Errorf("%w: batch of %d bytes at position %d does not fit a segment of %d bytes",
+				format.ErrCorrupt, n, pos, size)
 		}
 		if !f(batch.Batch(head), pos) {
 			return nil
@@ -411,7 +412,8 @@ func (l *Log) readBatch(h *handle, pos, size int64) (batch.Batch, error) {
 	}
 	n := int64(int32(binary.BigEndian.Uint32(head[8:]))) + batch.LengthEnd
 	if n < batch.HeaderSize || n > size-pos {
-		return nil, fmt.Errorf("%w: batch of %d bytes at position %d does not fit a segment of %d bytes", format.ErrCorrupt, n, pos, size)
+		return nil, fmt.Errorf("%w: batch of %d bytes at position %d does not fit a segment of %d bytes",
+			format.ErrCorrupt, n, pos, size)
 	}
 	b := make([]byte, n)
 	_, err := h.f.ReadAt(b, pos)

@@ -88,7 +88,8 @@ func TestLongChunksAreCompleteBatchesFromTheRequestedOffset(t *testing.T) {
 			for ; len(got) > 0; at++ {
 				var ok bool
 				if got, ok = bytes.CutPrefix(got, all[at]); !ok || c.next < all[at].NextOffset() {
-					t.Fatalf("seed %d: %d bytes from offset %d to %d do not have batch %d in its place", seed, most, from, c.next, at)
+					t.Fatalf("seed %d: %d bytes from offset %d to %d do not have batch %d in its place",
+						seed, most, from, c.next, at)
 				}
 			}
 			left := int64(0) // bytes that would have fit but were omitted
@@ -96,7 +97,8 @@ func TestLongChunksAreCompleteBatchesFromTheRequestedOffset(t *testing.T) {
 				left += int64(len(all[i]))
 			}
 			if c.Len() > most || left > interval || left > 0 && c.Len() < longChunk {
-				t.Fatalf("seed %d: %d of %d bytes from offset %d, and %d more would fit", seed, c.Len(), most, from, left)
+				t.Fatalf("seed %d: %d of %d bytes from offset %d, and %d more would fit",
+					seed, c.Len(), most, from, left)
 			}
 			c.Close()
 		}

@@ -63,7 +63,12 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 		if after-c.off > r.MaxBytes && (!r.MinOne || at > c.off) {
 			return false
 		}
-		s := BatchSummary{First: b.BaseOffset(), Last: b.LastOffset(), Empty: b.Control() || b.Count() == 0, producer: -1}
+		s := BatchSummary{
+			First:    b.BaseOffset(),
+			Last:     b.LastOffset(),
+			Empty:    b.Control() || b.Count() == 0,
+			producer: -1,
+		}
 		if b.Transactional() {
 			s.producer = b.Producer().ID
 		}

@@ -40,7 +40,9 @@ func openLog(s *Syncer, logDir *LogDir, dir string, tp model.TopicPartition, o L
 }
 
 // openAfter is like openLog, but uses the corruption that earlier attempts have recorded in q.
-func openAfter(q *recoveryCheck, s *Syncer, logDir *LogDir, dir string, tp model.TopicPartition, o LogOptions) (*Log, error) {
+func openAfter(
+	q *recoveryCheck, s *Syncer, logDir *LogDir, dir string, tp model.TopicPartition, o LogOptions,
+) (*Log, error) {
 	if err := s.Failed(); err != nil {
 		return nil, err
 	}
@@ -157,7 +159,8 @@ func (l *Log) loadLoss(names map[string]bool) (unknown bool, err error) {
 	x, err := readLoss(l.disk.fs, l.dir)
 	if errors.Is(err, format.ErrCorrupt) {
 		l.disk.corruptions.Inc()
-		l.disk.log.Error("corrupt list of lost offsets; treating the whole log as incomplete", "log", l.dir, "error", err)
+		l.disk.log.Error("corrupt list of lost offsets; treating the whole log as incomplete",
+			"log", l.dir, "error", err)
 		return true, nil
 	}
 	l.loss.Store(&x)
@@ -278,7 +281,8 @@ func (l *Log) loadEpochs(names map[string]bool, q *recoveryCheck) error {
 			l.epochs, err = format.ParseEpochs(text)
 		}
 		if q.rebuild = err != nil; q.rebuild {
-			l.disk.log.Warn("cannot read the leader epoch checkpoint; rebuilding it from the log", "log", l.dir, "error", err)
+			l.disk.log.Warn("cannot read the leader epoch checkpoint; rebuilding it from the log",
+				"log", l.dir, "error", err)
 		}
 	}
 	if q.rebuild {
@@ -302,14 +306,16 @@ func (l *Log) checkIndexes(names map[string]bool, q *recoveryCheck) error {
 		if q.walks(s) || s.size == 0 {
 			continue
 		}
-		if !names[format.SegmentName(s.base, format.IndexSuffix)] || !names[format.SegmentName(s.base, format.TimeSuffix)] {
+		if !names[format.SegmentName(s.base, format.IndexSuffix)] ||
+			!names[format.SegmentName(s.base, format.TimeSuffix)] {
 			l.disk.log.Warn("segment index is missing; rebuilding it", "log", l.dir, "segment", int64(s.base))
 			q.walk[s.base] = true
 			continue
 		}
 		if s.txns.count != 0 {
 			if _, err := l.readTxns(s); errors.Is(err, format.ErrCorrupt) {
-				l.disk.log.Warn("transaction index is corrupt; rebuilding it", "log", l.dir, "segment", int64(s.base), "error", err)
+				l.disk.log.Warn("transaction index is corrupt; rebuilding it",
+					"log", l.dir, "segment", int64(s.base), "error", err)
 				q.walk[s.base] = true
 			} else if err != nil {
 				return err
@@ -373,8 +379,10 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 			err = l.syncWalked(i)
 		case q.guarded && s.base < next && next <= q.durable:
 			err = errSalvage
-		case next != model.NoOffset && (s.base < next || s.base > next && s.base > q.whole && !l.cfg.Compact && l.cfg.FlushMessages != 1):
-			l.disk.log.Warn("segment is not contiguous with the previous one; deleting it and all later segments", "log", l.dir, "segment", int64(s.base), "expected", int64(next))
+		case next != model.NoOffset &&
+			(s.base < next || s.base > next && s.base > q.whole && !l.cfg.Compact && l.cfg.FlushMessages != 1):
+			l.disk.log.Warn("segment is not contiguous with the previous one; deleting it and all later segments",
+				"log", l.dir, "segment", int64(s.base), "expected", int64(next))
 			if err = l.dropFrom(i); err == nil {
 				err = q.judge(l, i-1, &verifier{end: next}, false)
 			}
@@ -388,7 +396,10 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 			end = next
 		}
 	}
-	l.disk.log.Info("log recovered", "log", l.dir, "from", int64(l.segments[from].base), "end", int64(end), "took", time.Since(began))
+	l.disk.log.Info(
+		"log recovered", "log", l.dir, "from", int64(l.segments[from].base), "end", int64(end),
+		"took", time.Since(began),
+	)
 	return end, len(l.segments) - from, nil
 }
 
@@ -409,7 +420,12 @@ func (l *Log) recoverSegment(q *recoveryCheck, i int, first bool) (model.Offset,
 			err = l.dropFrom(i + 1)
 		}
 	case end < q.whole:
-		l.disk.log.Error("flushed records are corrupt; this replica has lost them and the rest of the segment, but other replicas may have them", "log", l.dir, "segment", int64(s.base), "from", int64(end))
+		l.disk.log.Error(
+			"flushed records are corrupt; this replica has lost them and the rest of the segment, but other replicas may have them",
+			"log", l.dir,
+			"segment", int64(s.base),
+			"from", int64(end),
+		)
 	}
 	return end, err
 }
@@ -444,7 +460,9 @@ func (l *Log) dropFrom(i int) error {
 
 // settleOpen completes recovery: it makes the start offset, leader epochs and producer state
 // consistent with the log end offset, and syncs the scanned segments.
-func (l *Log) settleOpen(o LogOptions, q *recoveryCheck, end model.Offset, scanned int, fresh bool, snapshots []model.Offset) error {
+func (l *Log) settleOpen(
+	o LogOptions, q *recoveryCheck, end model.Offset, scanned int, fresh bool, snapshots []model.Offset,
+) error {
 	start := max(o.Start, l.segments[0].base)
 	l.end.Store(int64(end))
 	l.start.Store(int64(min(start, end)))

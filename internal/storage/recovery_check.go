@@ -40,8 +40,19 @@ type recoveryCheck struct {
 }
 
 func newRecoveryCheck(o *LogOptions) *recoveryCheck {
-	q := &recoveryCheck{guarded: o.partition, sameBoot: o.sameBoot, cleaned: o.Cleaned, refill: o.recorded.refill, walk: make(map[model.Offset]bool)}
-	q.expectation = expectation{exact: o.Clean, epoch: model.NoEpoch, epochLimit: o.EpochLimit, dense: !o.Config.Compact && o.Cleaned == 0}
+	q := &recoveryCheck{
+		guarded:  o.partition,
+		sameBoot: o.sameBoot,
+		cleaned:  o.Cleaned,
+		refill:   o.recorded.refill,
+		walk:     make(map[model.Offset]bool),
+	}
+	q.expectation = expectation{
+		exact:      o.Clean,
+		epoch:      model.NoEpoch,
+		epochLimit: o.EpochLimit,
+		dense:      !o.Config.Compact && o.Cleaned == 0,
+	}
 	switch e := o.recorded; {
 	case e.written > 0:
 		q.recorded = e
@@ -82,7 +93,8 @@ func (q *recoveryCheck) compare(l *Log) error {
 		return errSalvage
 	}
 	noted, known := l.epochs.at(e.synced - 1)
-	if !q.rebuild && e.synced > e.start && e.syncedEpoch != model.NoEpoch && noted != e.syncedEpoch && (known || len(l.epochs) == 0) {
+	if !q.rebuild && e.synced > e.start && e.syncedEpoch != model.NoEpoch && noted != e.syncedEpoch &&
+		(known || len(l.epochs) == 0) {
 		return errEpochs
 	}
 	return nil

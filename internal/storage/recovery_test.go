@@ -31,8 +31,15 @@ func TestCorruptionInAnOldSegmentAffectsNoOther(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				alter(t, mem, damageAt(t, mem, ".log"), func(b []byte) []byte { b[66] ^= 0x40; return b })
-				l := openPart(t, openLogDir(t, mem), LogConfig{SegmentBytes: 700, IndexInterval: 100, DeleteDelayMs: -1})
+				alter(t, mem, damageAt(t, mem, ".log"), func(b []byte) []byte {
+					b[66] ^= 0x40
+					return b
+				})
+				l := openPart(t, openLogDir(t, mem), LogConfig{
+					SegmentBytes:  700,
+					IndexInterval: 100,
+					DeleteDelayMs: -1,
+				})
 				if n := len(l.segments); n < 4 {
 					t.Fatalf("%d segments are left", n)
 				}

@@ -157,7 +157,8 @@ func (l *Log) checkSegmentSizes() error {
 	for _, v := range views {
 		info, err := l.disk.fs.Stat(l.name(v.s.base, format.LogSuffix))
 		if err == nil && info.Size() < v.size {
-			err = fmt.Errorf("%w: segment %d has %d bytes, expected %d", format.ErrCorrupt, v.s.base, info.Size(), v.size)
+			err = fmt.Errorf("%w: segment %d has %d bytes, expected %d",
+				format.ErrCorrupt, v.s.base, info.Size(), v.size)
 		}
 		switch {
 		case err == nil || v.size == 0:

@@ -57,7 +57,8 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 			continue
 		}
 		if errors.Is(err, format.ErrCorrupt) || errors.Is(err, vfs.ErrTooLarge) {
-			l.disk.log.Warn("producer snapshot is corrupt; falling back to an older one", "log", l.dir, "offset", int64(at), "error", err)
+			l.disk.log.Warn("producer snapshot is corrupt; falling back to an older one",
+				"log", l.dir, "offset", int64(at), "error", err)
 			if err := removeFile(l.disk.fs, name); err != nil {
 				return err
 			}
@@ -104,7 +105,8 @@ func (l *Log) backfillProducers() {
 		return nil
 	})
 	if err != nil {
-		l.disk.log.Warn("cannot read recent batches to restore producer state; retried batches may be rejected", "log", l.dir, "error", err)
+		l.disk.log.Warn("cannot read recent batches to restore producer state; retried batches may be rejected",
+			"log", l.dir, "error", err)
 	}
 }
 

@@ -43,8 +43,16 @@ type removed struct {
 
 func newRemoved(r *metric.Registry, logDir string) removed {
 	return removed{
-		removedSegments: r.Counter("ottla_log_removed_segments_total", "Number of segments deleted because they were below the log start offset.", "folder").WithLabelValues(logDir),
-		removedBytes:    r.Counter("ottla_log_removed_bytes_total", "Total size in bytes of the segments deleted because they were below the log start offset.", "folder").WithLabelValues(logDir),
+		removedSegments: r.Counter(
+			"ottla_log_removed_segments_total",
+			"Number of segments deleted because they were below the log start offset.",
+			"folder",
+		).WithLabelValues(logDir),
+		removedBytes: r.Counter(
+			"ottla_log_removed_bytes_total",
+			"Total size in bytes of the segments deleted because they were below the log start offset.",
+			"folder",
+		).WithLabelValues(logDir),
 	}
 }
 
@@ -176,7 +184,9 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 				return plan{to: model.NoOffset}, nil
 			}
 			if err != nil {
-				return p, l.readError(v.s, fmt.Errorf("reading the largest timestamp of segment %d of %s: %w", v.s.base, l.dir, err))
+				return p, l.readError(
+					v.s, fmt.Errorf("reading the largest timestamp of segment %d of %s: %w", v.s.base, l.dir, err),
+				)
 			}
 		}
 		if !large && !old {
@@ -309,7 +319,8 @@ func (f *LogDir) Trim(logs ...*Log) error {
 	if full == nil {
 		return errs
 	}
-	f.disk.log.Warn("no disk space for the log start offset checkpoint; deleted records may reappear after a crash", "log_dir", f.path, "error", full)
+	f.disk.log.Warn("no disk space for the log start offset checkpoint; deleted records may reappear after a crash",
+		"log_dir", f.path, "error", full)
 	if slices.ContainsFunc(named, (*Log).startsInside) {
 		errs = errors.Join(errs, f.SaveStarts()) // the deletions may have freed space
 	}

@@ -43,7 +43,12 @@ func TestRetentionByTime(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			f, l := many(t, vfs.NewMem(), 10)
-			p := Cleanup{Delete: c.policy == "delete", Compact: c.policy == "compact", RetentionMs: c.retention, RetentionBytes: -1}
+			p := Cleanup{
+				Delete:         c.policy == "delete",
+				Compact:        c.policy == "compact",
+				RetentionMs:    c.retention,
+				RetentionBytes: -1,
+			}
 			if err := errors.Join(l.Expire(p, time.UnixMilli(c.now), c.high), f.Trim()); err != nil {
 				t.Fatal(err)
 			}

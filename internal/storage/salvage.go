@@ -41,7 +41,12 @@ type flaw struct {
 func (l *Log) salvage(q *recoveryCheck) error {
 	var flaws []flaw
 	if e, first := q.recorded, l.segments[0].base; first > e.start && e.start < q.durable {
-		flaws = append(flaws, flaw{hole: Hole{e.start, first, q.epochBefore(first)}, before: model.NoEpoch, trailing: true, cause: errMissing})
+		flaws = append(flaws, flaw{
+			hole:     Hole{e.start, first, q.epochBefore(first)},
+			before:   model.NoEpoch,
+			trailing: true,
+			cause:    errMissing,
+		})
 	}
 	at := surveyed{epoch: model.NoEpoch}
 	for i, s := range l.segments {
@@ -216,14 +221,18 @@ func (l *Log) quarantine(f flaw) error {
 		return err
 	}
 	now := l.disk.now()
-	name := filepath.Join(dir, fmt.Sprintf("%d-%s", now.UnixMilli(), format.SegmentName(base, fmt.Sprintf("-%d", f.pos))))
+	name := filepath.Join(
+		dir, fmt.Sprintf("%d-%s", now.UnixMilli(), format.SegmentName(base, fmt.Sprintf("-%d", f.pos))),
+	)
 	if f.size > 0 {
 		src, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
 		if err != nil {
 			return err
 		}
 		defer src.Close()
-		if err := replaceFile(l.disk.fs, name+".bin", func(w io.Writer) error { return copyRange(w, src, f.pos, f.pos+f.size) }); err != nil {
+		if err := replaceFile(l.disk.fs, name+".bin", func(w io.Writer) error {
+			return copyRange(w, src, f.pos, f.pos+f.size)
+		}); err != nil {
 			return err
 		}
 	}
@@ -232,13 +241,26 @@ func (l *Log) quarantine(f flaw) error {
 		lost = fmt.Sprintf("%d to %d", int64(f.hole.From), int64(f.hole.To-1))
 	}
 	report := fmt.Sprintf("time: %s\nsegment: %s\nposition: %d\ninvalid bytes: %d\nlost offsets: %s\ncause: %v\n",
-		now.UTC().Format("2006-01-02T15:04:05Z"), format.SegmentName(base, format.LogSuffix), f.pos, f.size, lost, f.cause)
+		now.UTC().Format("2006-01-02T15:04:05Z"),
+		format.SegmentName(base, format.LogSuffix),
+		f.pos,
+		f.size,
+		lost,
+		f.cause)
 	if err := vfs.WriteFileSync(l.disk.fs, name+".txt", []byte(report), 0o644); err != nil {
 		return err
 	}
 	l.disk.corruptions.Inc()
-	l.disk.log.Error("corrupt log segment: intact batches are kept and invalid bytes are quarantined", "log", l.dir, "segment", int64(base),
-		"position", f.pos, "bytes", f.size, "lost_offsets", lost, "quarantine", dir, "error", f.cause)
+	l.disk.log.Error(
+		"corrupt log segment: intact batches are kept and invalid bytes are quarantined",
+		"log", l.dir,
+		"segment", int64(base),
+		"position", f.pos,
+		"bytes", f.size,
+		"lost_offsets", lost,
+		"quarantine", dir,
+		"error", f.cause,
+	)
 	return nil
 }
 

@@ -90,7 +90,11 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 	want := l.expectLocked()
 	closed := v.s != l.active() && v.size == v.s.size
 	want.epochs = slices.Clone(want.epochs)
-	c := &indexCheck{base: v.s.base, maxTime: noTime, counts: [...]int32{v.s.index.count, v.s.times.count, v.s.txns.count}}
+	c := &indexCheck{
+		base:    v.s.base,
+		maxTime: noTime,
+		counts:  [...]int32{v.s.index.count, v.s.times.count, v.s.txns.count},
+	}
 	l.mu.Unlock()
 	f, err := l.disk.fs.Open(l.name(v.s.base, format.LogSuffix))
 	if err != nil {
@@ -149,7 +153,11 @@ func (c *indexCheck) load(l *Log, txns bool) error {
 	for i, x := range [...]struct {
 		suffix string
 		size   int
-	}{{format.IndexSuffix, format.IndexEntrySize}, {format.TimeSuffix, format.TimeEntrySize}, {format.TxnSuffix, format.TxnEntrySize}} {
+	}{
+		{format.IndexSuffix, format.IndexEntrySize},
+		{format.TimeSuffix, format.TimeEntrySize},
+		{format.TxnSuffix, format.TxnEntrySize},
+	} {
 		if c.counts[i] == 0 {
 			continue
 		}
@@ -182,12 +190,15 @@ func (c *indexCheck) take(l *Log, b batch.Batch, pos int64) error {
 	for ; len(c.index) > 0 && format.IndexPos(c.index) <= pos; c.index = c.index[format.IndexEntrySize:] {
 		at := c.base + model.Offset(format.IndexOffset(c.index))
 		if format.IndexPos(c.index) != pos || at < b.BaseOffset() {
-			return fmt.Errorf("%w: offset index entry for offset %d at byte %d", format.ErrCorrupt, at, format.IndexPos(c.index))
+			return fmt.Errorf("%w: offset index entry for offset %d at byte %d",
+				format.ErrCorrupt, at, format.IndexPos(c.index))
 		}
 	}
-	for ; len(c.times) > 0 && c.base+model.Offset(format.TimeOffset(c.times)) <= b.LastOffset(); c.times = c.times[format.TimeEntrySize:] {
+	for ; len(c.times) > 0 &&
+		c.base+model.Offset(format.TimeOffset(c.times)) <= b.LastOffset(); c.times = c.times[format.TimeEntrySize:] {
 		if c.lastTime = format.TimeOf(c.times); c.lastTime != c.maxTime {
-			return fmt.Errorf("%w: time index entry with timestamp %d, expected %d", format.ErrCorrupt, c.lastTime, c.maxTime)
+			return fmt.Errorf("%w: time index entry with timestamp %d, expected %d",
+				format.ErrCorrupt, c.lastTime, c.maxTime)
 		}
 	}
 	if c.open == nil || !b.Transactional() {
@@ -225,7 +236,8 @@ func (c *indexCheck) end(closed bool) error {
 	case len(c.index) > 0, len(c.times) > 0, c.open != nil && len(c.txns) > 0:
 		return fmt.Errorf("%w: an index has entries beyond the end of the segment", format.ErrCorrupt)
 	case c.lastTime != c.maxTime:
-		return fmt.Errorf("%w: the time index ends with timestamp %d, expected %d", format.ErrCorrupt, c.lastTime, c.maxTime)
+		return fmt.Errorf("%w: the time index ends with timestamp %d, expected %d",
+			format.ErrCorrupt, c.lastTime, c.maxTime)
 	}
 	return nil
 }
@@ -351,7 +363,8 @@ func (l *Log) confirmAge(v view) error {
 		return true
 	})
 	if now, _, _ := l.times(v.s); err == nil && found > max(newest, now) {
-		err = fmt.Errorf("%w: the time index ends with timestamp %d, the segment has %d", format.ErrCorrupt, newest, found)
+		err = fmt.Errorf("%w: the time index ends with timestamp %d, the segment has %d",
+			format.ErrCorrupt, newest, found)
 	}
 	return err
 }

@@ -269,7 +269,8 @@ func (f *LogDir) takeSummary(fsys vfs.FS) (map[string][]byte, error) {
 		return nil, err
 	}
 	n := len(b) - crc32.Size
-	if n < 2 || b[0] != summaryVersion || binary.BigEndian.Uint32(b[n:]) != crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)) {
+	if n < 2 || b[0] != summaryVersion ||
+		binary.BigEndian.Uint32(b[n:]) != crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)) {
 		return nil, nil
 	}
 	epoch, size := binary.Varint(b[1:n])

@@ -37,7 +37,10 @@ func summarized(t *testing.T, seed uint64, steps int) *vfs.Mem {
 			case r < 8:
 				id := rng.Int64()
 				if err = put(l, &Append{Batch: transacted(id, 0, 0, 1, ts), Epoch: epoch}).Err; err == nil && r > 5 {
-					err = put(l, &Append{Batch: batch.EndTxnMarker(model.Producer{ID: id}, r == 6, 0, ts), Epoch: epoch}).Err
+					err = put(l, &Append{
+						Batch: batch.EndTxnMarker(model.Producer{ID: id}, r == 6, 0, ts),
+						Epoch: epoch,
+					}).Err
 				}
 			case r == 8:
 				err = l.AdvanceStart(min(l.EndOffset(), l.StartOffset()+3))
@@ -68,8 +71,11 @@ func openAndDescribe(t *testing.T, fsys vfs.FS) (l *Log, state string, restored 
 		t.Fatal(err)
 	}
 	s := l.active()
-	state = fmt.Sprintln(l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot, l.brief, l.Loss(), l.LastStable(l.EndOffset()),
-		s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known, l.sync.fresh, l.Producers())
+	state = fmt.Sprintln(
+		l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot, l.brief, l.Loss(),
+		l.LastStable(l.EndOffset()),
+		s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known, l.sync.fresh, l.Producers(),
+	)
 	for _, s := range l.segments {
 		state += fmt.Sprintln(s.base, s.size, s.synced)
 	}
@@ -104,7 +110,11 @@ func TestALogOpensTheSameFromItsSummaryAndFromItsFiles(t *testing.T) {
 }
 
 func TestASummarizedLogOpensNoFile(t *testing.T) {
-	fsys := vfs.Inject(summarized(t, 1, 1), vfs.Rule{Kind: vfs.OpOpen, Path: filepath.Join(partDir(), "*"), Err: syscall.EACCES})
+	fsys := vfs.Inject(summarized(t, 1, 1), vfs.Rule{
+		Kind: vfs.OpOpen,
+		Path: filepath.Join(partDir(), "*"),
+		Err:  syscall.EACCES,
+	})
 	if _, _, restored := openAndDescribe(t, fsys); !restored {
 		t.Error("the log was not opened from its summary")
 	}
@@ -148,11 +158,17 @@ func TestTheSummaryIsIgnoredAfterAChange(t *testing.T) {
 	}{
 		"missing segment":   {func(fsys vfs.FS) error { return fsys.Remove(segment) }, true},
 		"truncated segment": {cut(segment), true},
-		"missing index":     {func(fsys vfs.FS) error { return fsys.Remove(format.SegmentPath(partDir(), 0, format.IndexSuffix)) }, false},
-		"corrupt summary":   {cut(filepath.Join(testRoot, format.SummaryName)), false},
-		"crash":             {func(fsys vfs.FS) error { return fsys.Remove(filepath.Join(testRoot, format.CleanName)) }, false},
+		"missing index": {
+			func(fsys vfs.FS) error { return fsys.Remove(format.SegmentPath(partDir(), 0, format.IndexSuffix)) }, false,
+		},
+		"corrupt summary": {cut(filepath.Join(testRoot, format.SummaryName)), false},
+		"crash": {
+			func(fsys vfs.FS) error { return fsys.Remove(filepath.Join(testRoot, format.CleanName)) }, false,
+		},
 		"another shutdown": {func(fsys vfs.FS) error {
-			return vfs.WriteFileSync(fsys, filepath.Join(testRoot, format.CleanName), format.AppendClean(nil, 99), 0o644)
+			return vfs.WriteFileSync(
+				fsys, filepath.Join(testRoot, format.CleanName), format.AppendClean(nil, 99), 0o644,
+			)
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -186,14 +186,22 @@ func NewSyncer(c SyncerConfig) *Syncer {
 	if c.Files > 0 {
 		s.files.max = min(s.files.max, c.Files/2) // leave half of the limit for files being written
 	}
-	s.bufs.New = func() any { b := make([]byte, scanBuffer); return &b }
+	s.bufs.New = func() any {
+		b := make([]byte, scanBuffer)
+		return &b
+	}
 	s.spare.New = func() any { return &syncJob{} }
 	s.work = s.run
 	s.files.opened = s.sweepLater
-	s.syncSeconds = c.Metrics.Histogram("ottla_log_sync_seconds", "Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder").WithLabelValues(c.Path)
-	s.bytesOut = c.Metrics.Counter("ottla_log_written_bytes_total", "Bytes of record batches written to logs.", "folder").WithLabelValues(c.Path)
-	s.corruptions = c.Metrics.Counter("ottla_log_corruptions_total", "Number of corrupt or missing ranges and checkpoints found in logs.", "log_dir").WithLabelValues(c.Path)
-	s.scrubbed = c.Metrics.Counter("ottla_log_scrubbed_bytes_total", "Bytes of segments that the scrub has verified.", "log_dir").WithLabelValues(c.Path)
+	s.syncSeconds = c.Metrics.Histogram(
+		"ottla_log_sync_seconds", "Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder",
+	).WithLabelValues(c.Path)
+	s.bytesOut = c.Metrics.Counter("ottla_log_written_bytes_total",
+		"Bytes of record batches written to logs.", "folder").WithLabelValues(c.Path)
+	s.corruptions = c.Metrics.Counter("ottla_log_corruptions_total",
+		"Number of corrupt or missing ranges and checkpoints found in logs.", "log_dir").WithLabelValues(c.Path)
+	s.scrubbed = c.Metrics.Counter("ottla_log_scrubbed_bytes_total",
+		"Bytes of segments that the scrub has verified.", "log_dir").WithLabelValues(c.Path)
 	s.removed = newRemoved(c.Metrics, c.Path)
 	return s
 }
@@ -341,7 +349,8 @@ func (s *Syncer) admit(n int64, vital bool) error {
 		if vital && usable-reserve/2 >= n {
 			return nil
 		}
-		return fmt.Errorf("%w: %d bytes are available in %s, and %d bytes must be kept in reserve", ErrFull, usable, s.path, reserve)
+		return fmt.Errorf("%w: %d bytes are available in %s, and %d bytes must be kept in reserve",
+			ErrFull, usable, s.path, reserve)
 	}
 	// Allow only half of the free space before the next check, because the disk has other writers.
 	s.space.Store(min(spaceStep, max(free/2, n)) - n)

@@ -232,7 +232,9 @@ func (l *Log) before(v view, ts int64) (int64, error) {
 
 // firstInBatch returns the first record of the batch at pos that has a timestamp of ts or later and
 // an offset in [start, limit).
-func (l *Log) firstInBatch(h *handle, pos, size, ts int64, start, limit model.Offset) (found OffsetTime, ok bool, err error) {
+func (l *Log) firstInBatch(
+	h *handle, pos, size, ts int64, start, limit model.Offset,
+) (found OffsetTime, ok bool, err error) {
 	b, err := l.readBatch(h, pos, size)
 	if err != nil {
 		return found, false, err

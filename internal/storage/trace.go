@@ -15,7 +15,8 @@ func WasUsed(fsys vfs.FS, path string) bool {
 	names, _ := vfs.Names(fsys, path)
 	for _, name := range names {
 		tp, ok := format.ParsePartition(name)
-		if ok && tp.Topic != model.MetadataTopic || name == format.IncarnationName || strings.HasSuffix(name, format.FutureSuffix) {
+		if ok && tp.Topic != model.MetadataTopic || name == format.IncarnationName ||
+			strings.HasSuffix(name, format.FutureSuffix) {
 			return true
 		}
 	}

@@ -162,7 +162,8 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 		return 0, 0, err
 	}
 	if entry.pos >= v.size && entry.pos > 0 {
-		return 0, 0, fmt.Errorf("%w: index of segment %d points to byte %d of %d", format.ErrCorrupt, v.s.base, entry.pos, v.size)
+		return 0, 0, fmt.Errorf("%w: index of segment %d points to byte %d of %d",
+			format.ErrCorrupt, v.s.base, entry.pos, v.size)
 	}
 	r.start(h, v, entry.pos, scanBuffer)
 	for r.pos < v.size && r.end < off {
@@ -172,7 +173,8 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 		case err != nil:
 			return 0, 0, fmt.Errorf("segment %d at byte %d: %w", v.s.base, pos, err)
 		case pos > 0 && pos == entry.pos && b.BaseOffset() > entry.offset:
-			return 0, 0, fmt.Errorf("%w: index of segment %d points past offset %d", format.ErrCorrupt, v.s.base, entry.offset)
+			return 0, 0, fmt.Errorf("%w: index of segment %d points past offset %d",
+				format.ErrCorrupt, v.s.base, entry.offset)
 		case b.LastOffset() >= off:
 			return min(off, b.BaseOffset()), pos, nil
 		}
@@ -291,7 +293,10 @@ func (l *Log) cutTables(s *segment, end model.Offset) error {
 		return err
 	}
 	if l.hasTxns {
-		last := func(e []byte) int64 { t, _ := format.ParseTxn(e); return int64(t.Last) }
+		last := func(e []byte) int64 {
+			t, _ := format.ParseTxn(e)
+			return int64(t.Last)
+		}
 		if err := l.cutTable(s, &s.txns, format.TxnSuffix, format.TxnEntrySize, last, int64(end)); err != nil {
 			return err
 		}

@@ -106,7 +106,9 @@ func (l *Log) abortedOf(c *Chunk, from model.Offset) (txns []format.AbortedTxn, 
 	return txns, l.next.Load() == nil && !l.moved(c.gen), err
 }
 
-func (l *Log) abortedIn(segments []*segment, from, to model.Offset) (found []format.AbortedTxn, bad *segment, err error) {
+func (l *Log) abortedIn(segments []*segment, from, to model.Offset) (
+	found []format.AbortedTxn, bad *segment, err error,
+) {
 	for _, s := range segments {
 		txns, err := l.readTxns(s)
 		if err != nil {

@@ -142,7 +142,10 @@ func TestCompactionDoesNotTrustACorruptTransactionIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := contents(t, l, 0, 1000)
-	alter(t, mem, l.name(0, format.TxnSuffix), func(b []byte) []byte { b[17] = 0; return b }) // corrupt the entry's first offset, which was 2
+	alter(t, mem, l.name(0, format.TxnSuffix), func(b []byte) []byte {
+		b[17] = 0
+		return b
+	}) // corrupt the entry's first offset, which was 2
 	c := f.NewCleaner(CleanerConfig{})
 	now := time.UnixMilli(100)
 	d, err := c.Inspect(l, compacting(), 4, now)

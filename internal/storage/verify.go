@@ -44,7 +44,14 @@ type verifier struct {
 }
 
 func newVerifier(f io.ReaderAt, base model.Offset, size int64, limit model.Offset, want *expectation) *verifier {
-	return &verifier{batches: batches{f: f, size: size}, want: want, base: base, limit: limit, end: base, epoch: model.NoEpoch}
+	return &verifier{
+		batches: batches{f: f, size: size},
+		want:    want,
+		base:    base,
+		limit:   limit,
+		end:     base,
+		epoch:   model.NoEpoch,
+	}
 }
 
 // next returns the next batch, which is valid until the next call, or io.EOF. After an
@@ -72,7 +79,8 @@ func (v *verifier) checkOrder(b batch.Batch) error {
 		return fmt.Errorf("%w: offsets %d to %d after %d", format.ErrCorrupt, base, last, v.end)
 	}
 	if v.want != nil && b.LeaderEpoch() != v.epoch && v.wrongEpoch(b) {
-		return fmt.Errorf("%w: leader epoch %d at offset %d, after epoch %d", format.ErrCorrupt, b.LeaderEpoch(), base, v.epoch)
+		return fmt.Errorf("%w: leader epoch %d at offset %d, after epoch %d",
+			format.ErrCorrupt, b.LeaderEpoch(), base, v.epoch)
 	}
 	return nil
 }
@@ -216,7 +224,8 @@ func (v *verifier) validAt(pos int64, exact model.Offset) (bool, error) {
 	v.pos = pos
 	v.adjacent = false
 	h := v.following()
-	if h == nil || h.BaseOffset() < v.end || h.BaseOffset()-v.base > math.MaxInt32 || exact != model.NoOffset && h.BaseOffset() != exact ||
+	if h == nil || h.BaseOffset() < v.end || h.BaseOffset()-v.base > math.MaxInt32 ||
+		exact != model.NoOffset && h.BaseOffset() != exact ||
 		h.Count() < 0 || int64(h.Count()) > int64(h.LastOffsetDelta())+1 {
 		return false, nil
 	}
@@ -245,7 +254,9 @@ func (v *verifier) wholeLast() model.Offset {
 
 // corrupt reports whether an error means that a file's content is invalid.
 func corrupt(err error) bool {
-	for _, is := range [...]error{format.ErrCorrupt, batch.ErrCorrupt, batch.ErrInvalid, batch.ErrShort, io.ErrUnexpectedEOF} {
+	for _, is := range [...]error{
+		format.ErrCorrupt, batch.ErrCorrupt, batch.ErrInvalid, batch.ErrShort, io.ErrUnexpectedEOF,
+	} {
 		if errors.Is(err, is) {
 			return true
 		}

@@ -87,7 +87,8 @@ func (l *Log) endWalk(q *recoveryCheck, i int, h *handle, r *verifier, cause err
 	if err := q.judge(l, i, r, true); err != nil {
 		return false, err
 	}
-	l.disk.log.Warn("truncating the torn tail of a segment", "log", l.dir, "segment", int64(r.base), "at", pos, "bytes", r.size-pos, "error", cause)
+	l.disk.log.Warn("truncating the torn tail of a segment",
+		"log", l.dir, "segment", int64(r.base), "at", pos, "bytes", r.size-pos, "error", cause)
 	return false, nil
 }
 
@@ -100,7 +101,11 @@ func (l *Log) rewriteTables(s *segment, txns []format.AbortedTxn, settled bool) 
 		t      *table
 		suffix string
 		size   int
-	}{{&s.index, format.IndexSuffix, format.IndexEntrySize}, {&s.times, format.TimeSuffix, format.TimeEntrySize}, {&s.txns, format.TxnSuffix, format.TxnEntrySize}}
+	}{
+		{&s.index, format.IndexSuffix, format.IndexEntrySize},
+		{&s.times, format.TimeSuffix, format.TimeEntrySize},
+		{&s.txns, format.TxnSuffix, format.TxnEntrySize},
+	}
 	for _, x := range tables {
 		drop(&x.t.slot)
 		name := l.name(s.base, x.suffix)

@@ -61,7 +61,11 @@ func subscriptionsOf(img *image.Image) (all []subscription) {
 		if r.Type != image.ClientMetricsConfig {
 			continue
 		}
-		s := subscription{prefixes: list(configs["metrics"]), interval: defaultInterval, match: map[string]*regexp.Regexp{}}
+		s := subscription{
+			prefixes: list(configs["metrics"]),
+			interval: defaultInterval,
+			match:    map[string]*regexp.Regexp{},
+		}
 		if ms, err := strconv.Atoi(strings.TrimSpace(configs["interval.ms"])); err == nil && ms > 0 {
 			s.interval = time.Duration(ms) * time.Millisecond
 		}
@@ -108,5 +112,7 @@ func orderFor(all []subscription, c *Client) Order {
 }
 
 func (o *Order) wants(name string) bool {
-	return slices.ContainsFunc(o.Prefixes, func(prefix string) bool { return prefix == "*" || strings.HasPrefix(name, prefix) })
+	return slices.ContainsFunc(o.Prefixes, func(prefix string) bool {
+		return prefix == "*" || strings.HasPrefix(name, prefix)
+	})
 }

@@ -73,7 +73,9 @@ func (r *Receiver) Subscribe(img *image.Image, c Client) Order {
 
 // Push replaces the samples of a client with those of payload that its subscriptions ask for. order is
 // the ID of the Order that the client follows, and terminating marks its last push.
-func (r *Receiver) Push(img *image.Image, now time.Time, c Client, order int32, terminating bool, payload []byte) *kerr.Error {
+func (r *Receiver) Push(
+	img *image.Image, now time.Time, c Client, order int32, terminating bool, payload []byte,
+) *kerr.Error {
 	r.mu.Lock()
 	o := orderFor(r.current(img), &c)
 	state, err := r.admit(now, &c, &o, order, terminating)

@@ -29,7 +29,12 @@ func gauge(name, topic string, value float64) []byte {
 func subscribed(t testing.TB, img *image.Image, name string, configs ...string) *image.Image {
 	var recs []record.Metadata
 	for i := 0; i < len(configs); i += 2 {
-		recs = append(recs, &record.ConfigRecord{ResourceType: image.ClientMetricsConfig, ResourceName: name, Name: configs[i], Value: &configs[i+1]})
+		recs = append(recs, &record.ConfigRecord{
+			ResourceType: image.ClientMetricsConfig,
+			ResourceName: name,
+			Name:         configs[i],
+			Value:        &configs[i+1],
+		})
 	}
 	img, _, err := img.Apply(img.Offset()+1, 1, recs)
 	if err != nil {
@@ -50,7 +55,9 @@ func TestSubscribeAndPush(t *testing.T) {
 	if r.Active(image.Empty()) {
 		t.Error("active without a subscription")
 	}
-	img := subscribed(t, image.Empty(), "a", "metrics", "producer.", "interval.ms", "40000", "match", "client_id=billing-.*")
+	img := subscribed(
+		t, image.Empty(), "a", "metrics", "producer.", "interval.ms", "40000", "match", "client_id=billing-.*",
+	)
 	img = subscribed(t, img, "b", "metrics", "*", "interval.ms", "100", "match", "client_id=billing")
 	order := r.Subscribe(img, c)
 	if !r.Active(img) || !slices.Equal(order.Prefixes, []string{"producer."}) || order.Interval != 40*time.Second {
@@ -62,7 +69,12 @@ func TestSubscribeAndPush(t *testing.T) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
-	payload := slices.Concat(gauge("producer.rate", "t", 1.5), gauge("producer.rate", "t", 2), gauge("consumer.lag", "t", 3), gauge("producer.x", "\xff", 4))
+	payload := slices.Concat(
+		gauge("producer.rate", "t", 1.5),
+		gauge("producer.rate", "t", 2),
+		gauge("consumer.lag", "t", 3),
+		gauge("producer.x", "\xff", 4),
+	)
 	push(order.ID+1, false, payload, kerr.UnknownSubscriptionID)
 	push(order.ID, false, payload, nil)
 	push(order.ID, false, payload, kerr.ThrottlingQuotaExceeded)
@@ -109,7 +121,9 @@ func TestALongNameCostsNothingPerDataPoint(t *testing.T) {
 	now := time.Unix(1000, 0)
 	c := Client{Instance: model.UUID{1}}
 	const points = 1 << 20
-	long := nested(1, nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))))
+	long := nested(
+		1, nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))),
+	)
 	if err := r.Push(img, now, c, r.Subscribe(img, c).ID, false, append(gauge("m", "t", 1), long...)); err != nil {
 		t.Fatal(err)
 	}

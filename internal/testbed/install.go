@@ -46,7 +46,13 @@ func Program(tb testing.TB, name string) string {
 func Conda(tb testing.TB, pkg string) string {
 	tb.Helper()
 	return Cached(tb, filepath.Join("conda", strings.ReplaceAll(pkg, "=", "-")), func(dir string) {
-		Run(tb, exec.Command(Program(tb, "micromamba"), "create", "--yes", "--quiet", "--prefix", dir, "--override-channels", "--channel", "conda-forge", pkg))
+		Run(
+			tb,
+			exec.Command(
+				Program(tb, "micromamba"), "create", "--yes", "--quiet", "--prefix", dir,
+				"--override-channels", "--channel", "conda-forge", pkg,
+			),
+		)
 	})
 }
 

@@ -67,7 +67,11 @@ func StartJavaConnect(tb testing.TB, props map[string]string, plugins ...string)
 		classPath = append(classPath, Jars(tb, artifact, "org.slf4j")+"/*")
 	}
 	url := "http://" + FreeAddr(tb)
-	all := map[string]string{"listeners": url, "plugin.discovery": "service_load", "jvm": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx512m"}
+	all := map[string]string{
+		"listeners":        url,
+		"plugin.discovery": "service_load",
+		"jvm":              "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx512m",
+	}
 	maps.Copy(all, props)
 	args := strings.Fields(all["jvm"])
 	delete(all, "jvm")

@@ -24,14 +24,20 @@ func StartOpenSearch(tb testing.TB, settings ...string) REST {
 	check(tb, err)
 	tb.Cleanup(func() { _ = os.RemoveAll(dir) })
 	const home = "libexec/opensearch/"
-	for _, part := range []string{"lib", home + "bin", home + "lib", home + "agent", home + "modules/transport-netty4"} {
+	for _, part := range []string{
+		"lib", home + "bin", home + "lib", home + "agent", home + "modules/transport-netty4",
+	} {
 		check(tb, linkTree(filepath.Join(prefix, part), filepath.Join(dir, part)))
 	}
 	addr := FreeAddr(tb)
 	writable := configureOpenSearch(tb, filepath.Join(dir, home), addr, settings)
 	cmd := exec.Command(filepath.Join(dir, home, "bin", "opensearch"))
 	cmd.Dir = dir
-	cmd.Env = []string{"PATH=/usr/bin:/bin", "OPENSEARCH_JAVA_HOME=" + filepath.Join(dir, "lib", "jvm"), "OPENSEARCH_TMPDIR=" + filepath.Join(dir, home, "tmp")}
+	cmd.Env = []string{
+		"PATH=/usr/bin:/bin",
+		"OPENSEARCH_JAVA_HOME=" + filepath.Join(dir, "lib", "jvm"),
+		"OPENSEARCH_TMPDIR=" + filepath.Join(dir, home, "tmp"),
+	}
 	if os.Geteuid() == 0 {
 		nobody, err := user.Lookup("nobody")
 		check(tb, err)
@@ -59,7 +65,9 @@ func configureOpenSearch(tb testing.TB, home, addr string, settings []string) (w
 	host, port, _ := net.SplitHostPort(addr)
 	_, transport, _ := net.SplitHostPort(FreeAddr(tb))
 	config := fmt.Sprintf("network.host: %s\nhttp.port: %s\ntransport.port: %s\ndiscovery.type: single-node\n"+
-		"cluster.routing.allocation.disk.threshold_enabled: false\nindices.breaker.total.use_real_memory: false\n", host, port, transport)
+		"cluster.routing.allocation.disk.threshold_enabled: false\nindices.breaker.total.use_real_memory: false\n", host,
+		port,
+		transport)
 	for _, line := range settings {
 		config += line + "\n"
 	}
@@ -67,7 +75,8 @@ func configureOpenSearch(tb testing.TB, home, addr string, settings []string) (w
 		"opensearch.yml": config,
 		"jvm.options": "-Xms384m\n-Xmx384m\n-XX:+UseSerialGC\n-XX:TieredStopAtLevel=1\n-Djava.io.tmpdir=${OPENSEARCH_TMPDIR}\n" +
 			"-javaagent:agent/opensearch-agent.jar\n",
-		"log4j2.properties": "appender.console.type=Console\nappender.console.name=console\nrootLogger.level=warn\nrootLogger.appenderRef.console.ref=console\n",
+		"log4j2.properties": "appender.console.type=Console\nappender.console.name=console\nrootLogger.level=warn\n" +
+			"rootLogger.appenderRef.console.ref=console\n",
 	} {
 		check(tb, os.WriteFile(filepath.Join(home, "config", name), []byte(text), 0o644))
 	}

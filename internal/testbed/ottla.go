@@ -36,7 +36,12 @@ type Broker struct {
 // NodeFlags returns the flags with which `ottla serve` listens for clients on addr, and on no fixed port.
 func NodeFlags(tb testing.TB, addr string) []string {
 	tb.Helper()
-	return []string{"--set", "listeners=PLAINTEXT://" + addr + ",CONTROLLER://" + FreeAddr(tb), "--set", "ottla.http.listener=" + FreeAddr(tb)}
+	return []string{
+		"--set",
+		"listeners=PLAINTEXT://" + addr + ",CONTROLLER://" + FreeAddr(tb),
+		"--set",
+		"ottla.http.listener=" + FreeAddr(tb),
+	}
 }
 
 // StartBroker starts a node. Each of the properties has the form name=value.

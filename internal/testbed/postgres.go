@@ -49,7 +49,10 @@ func StartPostgres(tb testing.TB, settings ...string) *Postgres {
 	check(tb, err)
 	tb.Cleanup(func() { _ = os.RemoveAll(p.dir) })
 	check(tb, os.WriteFile(filepath.Join(p.dir, "password"), []byte(Password), 0o644))
-	initdb := p.command("initdb", "-D", "data", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256", "-E", "UTF8", "--no-locale", "--no-sync")
+	initdb := p.command(
+		"initdb", "-D", "data", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256", "-E", "UTF8",
+		"--no-locale", "--no-sync",
+	)
 	if c := initdb.SysProcAttr.Credential; c != nil {
 		check(tb, os.Chown(p.dir, int(c.Uid), int(c.Gid)))
 	}
@@ -78,7 +81,9 @@ func (p *Postgres) command(name string, args ...string) *exec.Cmd {
 func (p *Postgres) Start() {
 	p.tb.Helper()
 	args := []string{"-D", "data", "-h", p.Host, "-p", p.Port, "-k", ""}
-	for _, s := range append([]string{"wal_level=logical", "fsync=off", "max_replication_slots=50", "max_wal_senders=50"}, p.settings...) {
+	for _, s := range append(
+		[]string{"wal_level=logical", "fsync=off", "max_replication_slots=50", "max_wal_senders=50"}, p.settings...,
+	) {
 		args = append(args, "-c", s)
 	}
 	p.process = Start(p.tb, p.command("postgres", args...))
@@ -91,7 +96,8 @@ func (p *Postgres) Stop() { p.process.Signal(syscall.SIGQUIT) }
 
 // URL returns the connection URL of the superuser for a database.
 func (p *Postgres) URL(database string) string {
-	return fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable", PostgresUser, Password, net.JoinHostPort(p.Host, p.Port), database)
+	return fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable",
+		PostgresUser, Password, net.JoinHostPort(p.Host, p.Port), database)
 }
 
 // Exec runs statements in a database, each argument in a transaction of its own.

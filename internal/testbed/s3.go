@@ -19,13 +19,17 @@ func StartS3(tb testing.TB) S3 {
 	tb.Helper()
 	SkipIfShort(tb)
 	dir := Cached(tb, "versitygw-1.8.0", func(dir string) {
-		install := exec.Command(Program(tb, "go"), "install", "-ldflags=-s -w", "github.com/versity/versitygw/cmd/versitygw@v1.8.0")
+		install := exec.Command(
+			Program(tb, "go"), "install", "-ldflags=-s -w", "github.com/versity/versitygw/cmd/versitygw@v1.8.0",
+		)
 		install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 		Run(tb, install)
 	})
 	addr := FreeAddr(tb)
 	s := S3{URL: "http://" + addr, Region: "us-east-1", AccessKey: "testbed", SecretKey: "testbed-password"}
-	cmd := exec.Command(filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", tb.TempDir())
+	cmd := exec.Command(
+		filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", tb.TempDir(),
+	)
 	cmd.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKey, "ROOT_SECRET_KEY=" + s.SecretKey}
 	Start(tb, cmd).Await(tb, "versitygw to listen", func() error {
 		conn, err := net.Dial("tcp", addr)
@@ -45,7 +49,10 @@ func ArrowPython(tb testing.TB) string {
 	python := Program(tb, "python3")
 	dir := Cached(tb, "pyarrow-fastavro-1", func(dir string) {
 		Run(tb, exec.Command(python, "-m", "venv", dir))
-		pip := []string{"-m", "pip", "install", "--quiet", "--no-compile", "--only-binary=:all:", "pyarrow==21.0.0", "fastavro[snappy,zstandard]==1.12.0"}
+		pip := []string{
+			"-m", "pip", "install", "--quiet", "--no-compile", "--only-binary=:all:", "pyarrow==21.0.0",
+			"fastavro[snappy,zstandard]==1.12.0",
+		}
 		Run(tb, exec.Command(filepath.Join(dir, "bin", "python"), pip...))
 	})
 	return filepath.Join(dir, "bin", "python")

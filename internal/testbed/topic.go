@@ -11,8 +11,13 @@ import (
 // Consume returns the first n committed records of a topic, which need not exist yet.
 func Consume(tb testing.TB, bootstrap, topic string, n int) []*kgo.Record {
 	tb.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(250*time.Millisecond))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(bootstrap),
+		kgo.ConsumeTopics(topic),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.MetadataMaxAge(250*time.Millisecond),
+	)
 	check(tb, err)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(tb.Context(), Timeout)
@@ -30,7 +35,9 @@ func Consume(tb testing.TB, bootstrap, topic string, n int) []*kgo.Record {
 // Produce writes records and waits for their acknowledgements. The broker creates missing topics.
 func Produce(tb testing.TB, bootstrap string, records ...*kgo.Record) {
 	tb.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50*time.Millisecond))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(bootstrap), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50*time.Millisecond),
+	)
 	check(tb, err)
 	defer cl.Close()
 	check(tb, cl.ProduceSync(tb.Context(), records...).FirstErr())

@@ -177,7 +177,9 @@ func isAmount(cell string) bool {
 	if digits, unit, ok := strings.Cut(cell, " "); ok && len(unit) <= 4 && !strings.ContainsAny(unit, "0123456789") {
 		cell = digits
 	}
-	cell = strings.TrimFunc(cell, func(r rune) bool { return unicode.Is(unicode.Sc, r) || strings.ContainsRune("()-%", r) })
+	cell = strings.TrimFunc(cell, func(r rune) bool {
+		return unicode.Is(unicode.Sc, r) || strings.ContainsRune("()-%", r)
+	})
 	_, ok := number(cell, '.', false)
 	return ok
 }
@@ -185,7 +187,8 @@ func isAmount(cell string) bool {
 // infer returns the column type that fits every cell, and a warning if numeric-looking cells will
 // be treated as text.
 func (t *tally) infer(name string) (Type, *Problem) {
-	warning := problem(t.odd.line, SetColumnType, "has %q, which is not a plain number; reading column %q as text", clip(t.odd.text), name)
+	warning := problem(t.odd.line, SetColumnType, "has %q, which is not a plain number; reading column %q as text",
+		clip(t.odd.text), name)
 	warning.Column = name
 	switch {
 	case t.values == 0:
@@ -195,7 +198,9 @@ func (t *tally) infer(name string) (Type, *Problem) {
 	case t.numbers == t.values && (t.codes == 0 || t.fractions > 0):
 		return Number, nil
 	case t.numbers == t.values:
-		warning.Text = fmt.Sprintf("column %q has values like 12E3, which may be identifiers rather than numbers; reading it as text", name)
+		warning.Text = fmt.Sprintf(
+			"column %q has values like 12E3, which may be identifiers rather than numbers; reading it as text", name,
+		)
 	case t.padded:
 		return Text, nil
 	case t.numbers+t.formatted == t.values:
@@ -208,7 +213,9 @@ func (t *tally) infer(name string) (Type, *Problem) {
 
 // appendString appends s as a JSON string, without escaping HTML.
 func appendString(dst []byte, s string) []byte {
-	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' }) {
+	if !strings.ContainsFunc(s, func(r rune) bool {
+		return r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029'
+	}) {
 		return append(append(append(dst, '"'), s...), '"')
 	}
 	out := bytes.NewBuffer(dst)

@@ -80,7 +80,8 @@ func (d *decoder) fill() {
 // complete line is always enough, so that reading from a pipe or terminal does not stall.
 func needMore(head []byte) bool {
 	ascii := func(c byte) bool { return c > 0 && c < utf8.RuneSelf }
-	return len(head) < 8 && bytes.IndexByte(head, '\n') < 0 && (len(head) < 2 || !ascii(head[0]) || !ascii(head[1]) || bytes.HasPrefix([]byte("PK\x03"), head))
+	return len(head) < 8 && bytes.IndexByte(head, '\n') < 0 &&
+		(len(head) < 2 || !ascii(head[0]) || !ascii(head[1]) || bytes.HasPrefix([]byte("PK\x03"), head))
 }
 
 // start chooses the encoding. A byte-order mark overrides the encoding that was specified.
@@ -98,13 +99,22 @@ func (d *decoder) start() error {
 			d.enc = e
 			d.in = rest
 			if keep && !marked {
-				d.opts.Warn(problem(1, SetBinary, "looks like %s without a byte-order mark; converting the input to UTF-8", strings.ToUpper(e.name)))
+				d.opts.Warn(problem(
+					1,
+					SetBinary,
+					"looks like %s without a byte-order mark; converting the input to UTF-8",
+					strings.ToUpper(e.name),
+				))
 			}
 		}
 	}
 	d.unicode = d.enc.name != "" || d.opts.Invalid == Reject
 	d.verbatim = keep && d.enc.unit == 0
-	for magic, what := range map[string]string{"PK\x03\x04": "a ZIP archive or an Excel workbook", "\xd0\xcf\x11\xe0": "an Excel workbook", "\x1f\x8b": "compressed with gzip"} {
+	for magic, what := range map[string]string{
+		"PK\x03\x04":       "a ZIP archive or an Excel workbook",
+		"\xd0\xcf\x11\xe0": "an Excel workbook",
+		"\x1f\x8b":         "compressed with gzip",
+	} {
 		if !keep && bytes.HasPrefix(d.in, []byte(magic)) {
 			return problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", what)
 		}

@@ -69,7 +69,9 @@ func Encodings() (names []string) {
 func lookupEncoding(name string) (encoding, error) {
 	plain := strings.NewReplacer("-", "", "_", "", "windows", "cp")
 	want := plain.Replace(strings.ToLower(name))
-	alias, ok := map[string]string{"latin1": "iso88591", "utf16": "utf16le", "utf32": "utf32le", "macroman": "macintosh"}[want]
+	alias, ok := map[string]string{
+		"latin1": "iso88591", "utf16": "utf16le", "utf32": "utf32le", "macroman": "macintosh",
+	}[want]
 	if ok {
 		want = alias
 	}
@@ -78,7 +80,8 @@ func lookupEncoding(name string) (encoding, error) {
 			return e, nil
 		}
 	}
-	return encoding{}, fmt.Errorf("unsupported encoding %q: use one of %s, or convert the input to UTF-8", name, strings.Join(Encodings(), ", "))
+	return encoding{}, fmt.Errorf("unsupported encoding %q: use one of %s, or convert the input to UTF-8",
+		name, strings.Join(Encodings(), ", "))
 }
 
 // sniff detects a Unicode encoding from the first bytes of the input: by its byte-order
@@ -162,7 +165,9 @@ func decodeFile(file []byte, legacy *charmap.Charmap) (text []byte, err error) {
 		line = bytes.TrimPrefix(line, []byte(bom)) // strip it from every line, because concatenated files have one per file
 		switch {
 		case bytes.IndexByte(line, 0) >= 0:
-			return nil, problem(n, NoRemedy, "contains a NUL byte: the file is binary, or partly UTF-16; save it as UTF-8")
+			return nil, problem(
+				n, NoRemedy, "contains a NUL byte: the file is binary, or partly UTF-16; save it as UTF-8",
+			)
 		case utf8.Valid(line):
 			text = append(text, line...)
 		default:

@@ -160,14 +160,22 @@ func isPreamble(above []row, header row, below []row) bool {
 func columnsOf(header row, data []row) (names []string, index []int, err error) {
 	seen := make(map[string]bool, len(header.cells))
 	for i, name := range header.cells {
-		if blank(name) && !slices.ContainsFunc(data, func(r row) bool { return i < len(r.cells) && !blank(r.cells[i]) }) {
+		if blank(name) &&
+			!slices.ContainsFunc(data, func(r row) bool { return i < len(r.cells) && !blank(r.cells[i]) }) {
 			continue
 		}
 		switch {
 		case seen[name] && blank(name):
-			return nil, nil, problem(header.line, SetHeaderLine, "is treated as the header, but has no name for column %d", i+1)
+			return nil, nil, problem(
+				header.line, SetHeaderLine, "is treated as the header, but has no name for column %d", i+1,
+			)
 		case seen[name]:
-			return nil, nil, problem(header.line, SetHeaderLine, "is treated as the header, but has the duplicate column name %q", clip(name))
+			return nil, nil, problem(
+				header.line,
+				SetHeaderLine,
+				"is treated as the header, but has the duplicate column name %q",
+				clip(name),
+			)
 		}
 		seen[name] = true
 		names = append(names, name)

@@ -15,11 +15,17 @@ func TestKeepBadRowsAndNames(t *testing.T) {
 		input, want string
 	}{
 		{nil, "a,b\n1,2\n3\n\"4\"x,5\n6,7\n8,9,0\n", `{"a":1,"b":2} bad 3 bad 4 {"a":6,"b":7} bad 6 EOF`},
-		{nil, "\"a\"x,b\n1,2\n3,4\n", `line 1 has text after the closing quote of cell 1; a quote inside a quoted cell must be doubled ("")`},
+		{
+			nil,
+			"\"a\"x,b\n1,2\n3,4\n",
+			`line 1 has text after the closing quote of cell 1; a quote inside a quoted cell must be doubled ("")`,
+		},
 		{nil, late + "\"1\"x,2\n3\n4,5\n", `bad 10007 bad 10008 {"a":4,"b":5} EOF`},
 		{[]string{"x", "y"}, "1;2\n3\n4;5\n", `{"x":1,"y":2} bad 2 {"x":4,"y":5} EOF`},
 	} {
-		table, err := textfile.NewTable(strings.NewReader(c.input), textfile.TableOptions{Names: c.names, KeepBadRows: true})
+		table, err := textfile.NewTable(
+			strings.NewReader(c.input), textfile.TableOptions{Names: c.names, KeepBadRows: true},
+		)
 		var got strings.Builder
 		for err == nil {
 			var row textfile.Row
@@ -37,7 +43,10 @@ func TestKeepBadRowsAndNames(t *testing.T) {
 }
 
 func TestSkipLong(t *testing.T) {
-	lines, _ := textfile.NewLines(strings.NewReader("a\r\n12345678\r\nb\n"+strings.Repeat("x", 200000)+"\nc\n12345678"), textfile.Options{MaxRecord: 5})
+	lines, _ := textfile.NewLines(
+		strings.NewReader("a\r\n12345678\r\nb\n"+strings.Repeat("x", 200000)+"\nc\n12345678"),
+		textfile.Options{MaxRecord: 5},
+	)
 	got := ""
 	for {
 		line, err := lines.Next()

@@ -82,7 +82,8 @@ func NewTable(src io.Reader, o TableOptions) (*Table, error) {
 	case d.enc.name == Binary:
 		return nil, errors.New("the binary encoding is supported only for line input, not for CSV")
 	case utf8.RuneCountInString(o.Separator) > 1 || strings.ContainsAny(o.Separator, "\"\r\n"):
-		return nil, fmt.Errorf("invalid separator %q: expected one character other than a quote or a line break", o.Separator)
+		return nil, fmt.Errorf("invalid separator %q: expected one character other than a quote or a line break",
+			o.Separator)
 	}
 	t := &Table{opts: o}
 	t.setSeparator(o.Separator)
@@ -277,7 +278,9 @@ func (t *Table) detectSpaces(raw []rawRow, header row) bool {
 	}
 	i := slices.IndexFunc(raw, func(r rawRow) bool { return r.line == header.line })
 	if len(header.cells) > 1 && isPadded(raw[i].text, t.sep) {
-		t.opts.Warn(problem(header.line, SetSpaces, "has spaces around the column names; removing the spaces around all unquoted cells"))
+		t.opts.Warn(problem(
+			header.line, SetSpaces, "has spaces around the column names; removing the spaces around all unquoted cells",
+		))
 		return false
 	}
 	t.opts.KeepSpaces = true
@@ -325,7 +328,11 @@ func (t *Table) name(data []row) error {
 		return problem(t.header.line, SetSeparator, "has one column, %q", clip(only))
 	}
 	if t.header.hasNumber() && len(data) > 0 && isJSONNumber(t.header.cells[0]) {
-		t.opts.Warn(problem(t.header.line, NoRemedy, "is treated as the header, but looks like data: CSV input must start with the column names"))
+		t.opts.Warn(problem(
+			t.header.line,
+			NoRemedy,
+			"is treated as the header, but looks like data: CSV input must start with the column names",
+		))
 	}
 	names, index, err := columnsOf(t.header, data)
 	for i, name := range names {
@@ -358,9 +365,11 @@ func (t *Table) check(rows []row) ([]row, error) {
 			if r.line <= t.header.line+maxTitleRows && len(kept) == 0 {
 				remedy = SetHeaderLine
 			}
-			p := problem(r.line, remedy, "has %d cells separated by %q, but the header in line %d has %d", len(r.cells), t.sep, t.header.line, len(t.columns))
+			p := problem(r.line, remedy, "has %d cells separated by %q, but the header in line %d has %d",
+				len(r.cells), t.sep, t.header.line, len(t.columns))
 			if t.opts.Names != nil {
-				p = problem(r.line, NoRemedy, "has %d cells separated by %q, but %d columns are declared", len(r.cells), t.sep, len(t.columns))
+				p = problem(r.line, NoRemedy, "has %d cells separated by %q, but %d columns are declared",
+					len(r.cells), t.sep, len(t.columns))
 			}
 			if !t.opts.KeepBadRows {
 				return nil, p
@@ -397,7 +406,10 @@ func (t *Table) assignTypes() error {
 		if i := Match(names, name); i >= 0 {
 			specified[i] = t.opts.Types[name]
 		} else if name != AllColumns {
-			return problem(t.header.line, NoRemedy, "has no column %q, for which a type was specified; the columns are %s", name, strings.Join(names, ", "))
+			return problem(
+				t.header.line, NoRemedy, "has no column %q, for which a type was specified; the columns are %s", name,
+				strings.Join(names, ", "),
+			)
 		}
 	}
 	fields := slices.Sorted(maps.Keys(t.opts.Schema))
@@ -465,7 +477,13 @@ func (r Row) Value(i int) (any, error) {
 	case Text:
 		if c.unseen && isJSONNumber(cell) {
 			c.unseen = false
-			o.Warn(&Problem{r.Line, c.Name, fmt.Sprintf("has a number in column %q, which had no value in the first rows; reading it as text", c.Name), SetColumnType})
+			o.Warn(&Problem{
+				r.Line,
+				c.Name,
+				fmt.Sprintf("has a number in column %q, which had no value in the first rows; reading it as text",
+					c.Name),
+				SetColumnType,
+			})
 		}
 		return cell, nil
 	case Number:
@@ -484,7 +502,12 @@ func (r Row) Value(i int) (any, error) {
 	if c.declared {
 		why = "as specified"
 	}
-	return nil, &Problem{r.Line, c.Name, fmt.Sprintf("has %q in column %q, whose type is %s %s", clip(cell), c.Name, c.Type, why), SetColumnType}
+	return nil, &Problem{
+		r.Line,
+		c.Name,
+		fmt.Sprintf("has %q in column %q, whose type is %s %s", clip(cell), c.Name, c.Type, why),
+		SetColumnType,
+	}
 }
 
 // Verbatim returns the unconverted text of the i-th column's cell, for callers that need no typed

@@ -116,7 +116,11 @@ func TestEveryEncodingReadsAlike(t *testing.T) {
 	}{
 		{lines, "one café\n\ntwo\n", "one café||two"},
 		{values(textfile.AutoArrays), "{\"a\": \"café\"}\n{\n\"a\": 2}\n", `{"a":"café"}|{"a":2}`},
-		{table(textfile.TableOptions{}), "n,place\n1,café\n2,\"a, b\"\n", `{"n":1,"place":"café"}|{"n":2,"place":"a, b"}`},
+		{
+			table(textfile.TableOptions{}),
+			"n,place\n1,café\n2,\"a, b\"\n",
+			`{"n":1,"place":"café"}|{"n":2,"place":"a, b"}`,
+		},
 	} {
 		for name, saved := range encodedVariants(c.text) {
 			message := ""
@@ -158,16 +162,25 @@ func TestEncodingsThatCannotBeGuessedAreErrors(t *testing.T) {
 }
 
 func TestBinaryLinesKeepTheirBytes(t *testing.T) {
-	for _, in := range []string{"\xff\xfe\x00\x01\x02\n\x80", "a\x00b\x00\nc", "\x08\x0d\n\x08\x0d", "\x1f\x8b\x08\r\x00", "10%\r20%\ndone", "\x80\n\x90\r\nA\r", "\x01\n\r\nA", "\x00\n\x01\nA"} {
+	for _, in := range []string{
+		"\xff\xfe\x00\x01\x02\n\x80", "a\x00b\x00\nc", "\x08\x0d\n\x08\x0d", "\x1f\x8b\x08\r\x00", "10%\r20%\ndone",
+		"\x80\n\x90\r\nA\r", "\x01\n\r\nA", "\x00\n\x01\nA",
+	} {
 		got, _ := readAll(lines, strings.NewReader(in), textfile.Options{Invalid: textfile.Keep})
 		if got != strings.ReplaceAll(in, "\n", "|") {
 			t.Errorf("%q became %q", in, got)
 		}
 	}
 	check(t, "CR", lines, textfile.Options{Invalid: textfile.Keep}, "a\rb\r", "a|b", "reading every CR as a line end")
-	check(t, "Latin-1", lines, textfile.Options{Invalid: textfile.Keep}, "a\r\n\xe9\r\n", "a|\xe9", "line 2 is not UTF-8; its bytes are kept")
+	check(
+		t, "Latin-1", lines, textfile.Options{Invalid: textfile.Keep}, "a\r\n\xe9\r\n", "a|\xe9",
+		"line 2 is not UTF-8; its bytes are kept",
+	)
 	for name, in := range encodedVariants("café\nb\n") {
-		check(t, name, lines, textfile.Options{Encoding: textfile.Binary}, in, strings.ReplaceAll(strings.TrimSuffix(in, "\n"), "\n", "|"), "")
+		check(
+			t, name, lines, textfile.Options{Encoding: textfile.Binary}, in,
+			strings.ReplaceAll(strings.TrimSuffix(in, "\n"), "\n", "|"), "",
+		)
 	}
 }
 
@@ -201,21 +214,51 @@ func TestTables(t *testing.T) {
 		{opts{}, "Cities, 2026\n\nn;city\n1;Oslo\n2;Rome\n", two, "line 3 is treated as the header"},
 		{opts{}, "Cities,\nn,city\n1,Oslo\n2,Rome\n", two, "line 2 is treated as the header"},
 		{opts{}, "Cities\nn,city\n1,Oslo\n2,Rome\n", two, "line 2 is treated as the header"},
-		{opts{}, "By,anna\nOn,Monday\n\na,b,c\nx,y,z\n", `{"a":"x","b":"y","c":"z"}`, "line 4 is treated as the header"},
+		{
+			opts{},
+			"By,anna\nOn,Monday\n\na,b,c\nx,y,z\n",
+			`{"a":"x","b":"y","c":"z"}`,
+			"line 4 is treated as the header",
+		},
 		{opts{HeaderLine: 3}, "By,anna\n\"On,Monday\nn,city\n1,Oslo\n2,Rome\n", two, ""},
 		{opts{}, "who,city\nanna,Oslo, East\notto,Rome, West\n", "", "error: line 2 has 3 cells"},
 		{opts{}, "1,Oslo\n2,Rome\n", `{"1":2,"Oslo":"Rome"}`, "looks like data"},
 		// Cases for column types.
-		{opts{}, "zip,part\n10115,3E4\n00501,15E2\n", `{"zip":"10115","part":"3E4"}|{"zip":"00501","part":"15E2"}`, `column "part" has values like 12E3`},
-		{opts{}, "x,ok\n1.50,TRUE\n,\"\"\n-2e-3,\n1E3,false\n", `{"x":1.50,"ok":true}|{"x":-2e-3,"ok":null}|{"x":1E3,"ok":false}`, ""},
+		{
+			opts{},
+			"zip,part\n10115,3E4\n00501,15E2\n",
+			`{"zip":"10115","part":"3E4"}|{"zip":"00501","part":"15E2"}`,
+			`column "part" has values like 12E3`,
+		},
+		{
+			opts{},
+			"x,ok\n1.50,TRUE\n,\"\"\n-2e-3,\n1E3,false\n",
+			`{"x":1.50,"ok":true}|{"x":-2e-3,"ok":null}|{"x":1E3,"ok":false}`,
+			"",
+		},
 		{opts{}, "x,y\n1,a\nn/a,b\n", `{"x":"1","y":"a"}|{"x":"n/a","y":"b"}`, `line 3 has "n/a"`},
-		{opts{Nulls: []string{"n/a"}}, "x,y\n1,a\nn/a,b\n,c\n", `{"x":1,"y":"a"}|{"x":null,"y":"b"}|{"x":null,"y":"c"}`, ""},
+		{
+			opts{Nulls: []string{"n/a"}},
+			"x,y\n1,a\nn/a,b\n,c\n",
+			`{"x":1,"y":"a"}|{"x":null,"y":"b"}|{"x":null,"y":"c"}`,
+			"",
+		},
 		{opts{}, "x;y\n1,5;a\n2,5;b\n", `{"x":"1,5","y":"a"}|{"x":"2,5","y":"b"}`, `line 2 has "1,5"`},
 		{opts{DecimalMark: ','}, "x;y\n-1.234,5;1.5\n", `{"x":-1234.5,"y":"1.5"}`, `line 2 has "1.5"`},
-		{opts{Types: types{"*": textfile.Text, "N": textfile.Number}}, "n,m\n007,1\n+.5,2\n0,3\n", `{"n":7,"m":"1"}|{"n":0.5,"m":"2"}|{"n":0,"m":"3"}`, ""},
+		{
+			opts{Types: types{"*": textfile.Text, "N": textfile.Number}},
+			"n,m\n007,1\n+.5,2\n0,3\n",
+			`{"n":7,"m":"1"}|{"n":0.5,"m":"2"}|{"n":0,"m":"3"}`,
+			"",
+		},
 		{opts{Types: types{"n": textfile.Number}}, "n\nx\n", "", `error: line 2 has "x" in column "n"`},
 		{opts{Types: types{"m": textfile.Number}}, "n\n1\n", "", `error: line 1 has no column "m"`},
-		{opts{Schema: types{"zip": textfile.Text, "kind": textfile.Number}}, "ZIP,kind\n10115,RED\n", `{"zip":"10115","kind":"RED"}`, ""},
+		{
+			opts{Schema: types{"zip": textfile.Text, "kind": textfile.Number}},
+			"ZIP,kind\n10115,RED\n",
+			`{"zip":"10115","kind":"RED"}`,
+			"",
+		},
 		// Cases that must fail.
 		{opts{}, "a,b\n1,2\n3\n", "", "error: line 3 has 1 cells"},
 		{opts{}, "a,b\n1,\"2\n3,4\n", "", "error: line 2 has a quote that is never closed"},
@@ -230,8 +273,14 @@ func TestTables(t *testing.T) {
 }
 
 func TestACellAfterTheLookAheadMustFitItsColumn(t *testing.T) {
-	for rows, want := range map[int]string{textfile.LookAheadRows - 1: `{"zip":"10115"}`, textfile.LookAheadRows: `{"zip":10115}`} {
-		got, messages := readAll(table(textfile.TableOptions{}), strings.NewReader("zip\n"+strings.Repeat("10115\n", rows)+"00501\n"), textfile.Options{})
+	for rows, want := range map[int]string{
+		textfile.LookAheadRows - 1: `{"zip":"10115"}`, textfile.LookAheadRows: `{"zip":10115}`,
+	} {
+		got, messages := readAll(
+			table(textfile.TableOptions{}),
+			strings.NewReader("zip\n"+strings.Repeat("10115\n", rows)+"00501\n"),
+			textfile.Options{},
+		)
 		failed := strings.Contains(messages, fmt.Sprintf(`error: line %d has "00501" in column "zip"`, rows+2))
 		if strings.Count(got, want) != rows || failed != (rows == textfile.LookAheadRows) {
 			t.Errorf("%d rows before the odd one: %.40s, %s", rows, got, messages)
@@ -287,8 +336,14 @@ func TestEndlessInputIsReadWithinBounds(t *testing.T) {
 		{values(textfile.AutoArrays), "\"", "x", "exceeds the limit of 100000 bytes", 3 * limit},
 		{values(textfile.AutoArrays), "[", "1234567,", "exceeds the limit of 100000 bytes", 3 * limit},
 		{table(textfile.TableOptions{}), "a\n", "1\n", "", 3 * limit},
-		{table(textfile.TableOptions{}), "a\n", strings.Repeat("x", 9999) + "\n", "", textfile.LookAheadBytes + 3*limit},
-		{values(textfile.AutoArrays), "[", `{"a":"` + strings.Repeat("x", 9999) + `"},`, "", textfile.LookAheadBytes + 3*limit},
+		{
+			table(textfile.TableOptions{}), "a\n", strings.Repeat("x", 9999) + "\n", "",
+			textfile.LookAheadBytes + 3*limit,
+		},
+		{
+			values(textfile.AutoArrays), "[", `{"a":"` + strings.Repeat("x", 9999) + `"},`, "",
+			textfile.LookAheadBytes + 3*limit,
+		},
 	} {
 		src := &endless{text: c.more}
 		next, err := c.open(io.MultiReader(strings.NewReader(c.start), src), textfile.Options{MaxRecord: limit})
@@ -353,11 +408,18 @@ func TestRowsBeforeAFailureOfTheSourceAreReturned(t *testing.T) {
 }
 
 func FuzzReaders(f *testing.F) {
-	for _, s := range []string{"sep=;\nTitle\n\na;b\n1,5;\"x\"\"\n\"\n", "[{\"a\":1}]", "\xff\xfea\x00\n\x00", "a,,\n,,\n-,+,\xe9", "\"\",\"\"\n"} {
+	for _, s := range []string{
+		"sep=;\nTitle\n\na;b\n1,5;\"x\"\"\n\"\n", "[{\"a\":1}]", "\xff\xfea\x00\n\x00", "a,,\n,,\n-,+,\xe9",
+		"\"\",\"\"\n",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, in string) {
-		for _, open := range []reader{table(textfile.TableOptions{}), table(textfile.TableOptions{DecimalMark: ',', Schema: map[string]textfile.Type{"a": textfile.Number}}), values(textfile.AutoArrays)} {
+		for _, open := range []reader{
+			table(textfile.TableOptions{}),
+			table(textfile.TableOptions{DecimalMark: ',', Schema: map[string]textfile.Type{"a": textfile.Number}}),
+			values(textfile.AutoArrays),
+		} {
 			next, err := open(strings.NewReader(in), textfile.Options{})
 			for err == nil {
 				var b []byte

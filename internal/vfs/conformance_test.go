@@ -21,14 +21,20 @@ import (
 // systems lists the FS implementations that the conformance suite runs against. Each function
 // returns an FS and an empty working directory.
 var systems = map[string]func(t *testing.T) (FS, string){
-	"os":     func(t *testing.T) (FS, string) { return OS(), t.TempDir() },
-	"mem":    func(t *testing.T) (FS, string) { return memAt(t, NewMem()) },
-	"inject": func(t *testing.T) (FS, string) { m, dir := memAt(t, NewMem()); return Inject(m), dir },
+	"os":  func(t *testing.T) (FS, string) { return OS(), t.TempDir() },
+	"mem": func(t *testing.T) (FS, string) { return memAt(t, NewMem()) },
+	"inject": func(t *testing.T) (FS, string) {
+		m, dir := memAt(t, NewMem())
+		return Inject(m), dir
+	},
 	"injectos": func(t *testing.T) (FS, string) {
 		return Inject(OS(), Rule{Path: "no-such-file", Err: syscall.EIO}), t.TempDir()
 	},
-	"overlay": func(t *testing.T) (FS, string) { m, dir := memAt(t, NewMem()); return NewOverlay(m), dir },
-	"clone":   func(t *testing.T) (FS, string) { return memAt(t, NewMem().CrashClone(nil)) },
+	"overlay": func(t *testing.T) (FS, string) {
+		m, dir := memAt(t, NewMem())
+		return NewOverlay(m), dir
+	},
+	"clone": func(t *testing.T) (FS, string) { return memAt(t, NewMem().CrashClone(nil)) },
 }
 
 func memAt(t *testing.T, m *Mem) (FS, string) {
@@ -116,7 +122,10 @@ func TestConformance(t *testing.T) {
 	for name, make := range systems {
 		for _, b := range behaviours {
 			t.Run(name+"/"+b.name, func(t *testing.T) {
-				if name == "overlay" && slices.Contains([]string{"LockExcludes", "MissingParent", "RenameMovesDirectories", "RenameErrors"}, b.name) {
+				if name == "overlay" &&
+					slices.Contains(
+						[]string{"LockExcludes", "MissingParent", "RenameMovesDirectories", "RenameErrors"}, b.name,
+					) {
 					t.Skip("Overlay does not implement locking or directory renames")
 				}
 				fsys, dir := make(t)
@@ -516,7 +525,8 @@ func conformAnyWrites(t *testing.T, fsys FS, dir string) {
 			step(t, f, &model, ops, 1<<20, func() {})
 			got, err := readAll(f, 1<<30)
 			if err != nil || !bytes.Equal(got, model) {
-				t.Fatalf("file has %d bytes, model %d, first difference at %d, %v", len(got), len(model), differ(got, model), err)
+				t.Fatalf("file has %d bytes, model %d, first difference at %d, %v",
+					len(got), len(model), differ(got, model), err)
 			}
 		}
 	})
@@ -534,7 +544,8 @@ func base(fsys FS) FS {
 // offset of at most far. For a WriteVec, it calls between after applying the first of the two
 // buffers to the model. It returns the operation's name.
 func step(t *rapid.T, f File, model *[]byte, ops []string, far int, between func()) string {
-	off := rapid.SampledFrom([]int{0, 1, 511, 4095, 4096, 9000, far}).Draw(t, "base") + rapid.IntRange(0, 600).Draw(t, "off")
+	off := rapid.SampledFrom([]int{0, 1, 511, 4095, 4096, 9000, far}).Draw(t, "base") +
+		rapid.IntRange(0, 600).Draw(t, "off")
 	size := rapid.SampledFrom([]int{0, 1, 100, 512, 5000}).Draw(t, "len")
 	b := bytes.Repeat([]byte{byte(rapid.IntRange(1, 255).Draw(t, "fill"))}, size)
 	var err error

@@ -118,7 +118,10 @@ func TestLaterWriteMaySurviveWithoutEarlierOne(t *testing.T) {
 		_, err := f.WriteAt([]byte{byte('0' + i)}, at)
 		must(t, err)
 	}
-	got := outcomes(m, 300, func(c *Mem) string { s := contents(c, "/f"); return s[:1] + s[pageSize:pageSize+1] })
+	got := outcomes(m, 300, func(c *Mem) string {
+		s := contents(c, "/f")
+		return s[:1] + s[pageSize:pageSize+1]
+	})
 	wantOnlyOutcomes(t, got, "--", "0-", "-1", "01")
 }
 

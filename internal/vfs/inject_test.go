@@ -86,9 +86,12 @@ func TestEveryOperationCanFail(t *testing.T) {
 		return err
 	}
 	for kind, do := range map[OpKind]func() error{
-		OpCreate:   func() error { return openIt("/d/new", os.O_RDWR|os.O_CREATE) },
-		OpMkdir:    func() error { return in.MkdirAll("/e/f", 0o755) },
-		OpWrite:    func() error { _, err := f.WriteVec([][]byte{{1}, {2}}, 0); return err },
+		OpCreate: func() error { return openIt("/d/new", os.O_RDWR|os.O_CREATE) },
+		OpMkdir:  func() error { return in.MkdirAll("/e/f", 0o755) },
+		OpWrite: func() error {
+			_, err := f.WriteVec([][]byte{{1}, {2}}, 0)
+			return err
+		},
 		OpTruncate: func() error { return openIt("/d/f", os.O_RDWR|os.O_TRUNC) },
 		OpAllocate: func() error { return f.Allocate(0, 1) },
 		OpSync:     func() error { return f.Sync() },
@@ -104,8 +107,14 @@ func TestEveryOperationCanFail(t *testing.T) {
 			}
 			return nil
 		},
-		OpReadDir: func() error { _, err := in.ReadDir("/d"); return err },
-		OpStat:    func() error { _, err := f.Size(); return err },
+		OpReadDir: func() error {
+			_, err := in.ReadDir("/d")
+			return err
+		},
+		OpStat: func() error {
+			_, err := f.Size()
+			return err
+		},
 		OpLock: func() error {
 			l, err := in.Lock("/d/.lock")
 			if err == nil {
@@ -113,7 +122,10 @@ func TestEveryOperationCanFail(t *testing.T) {
 			}
 			return err
 		},
-		OpSpace: func() error { _, _, err := in.Space("/"); return err },
+		OpSpace: func() error {
+			_, _, err := in.Space("/")
+			return err
+		},
 		OpClose: func() error {
 			g, err := in.Open("/d/f")
 			if err != nil {

@@ -71,7 +71,14 @@ func (o *Overlay) find(name string) (*overNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &overNode{dir: info.IsDir(), from: name, size: info.Size(), limit: info.Size(), mode: info.Mode(), mod: info.ModTime()}
+	n := &overNode{
+		dir:   info.IsDir(),
+		from:  name,
+		size:  info.Size(),
+		limit: info.Size(),
+		mode:  info.Mode(),
+		mod:   info.ModTime(),
+	}
 	if !n.dir {
 		o.over[name] = n
 	}

@@ -25,7 +25,9 @@ func TestAPreciseSleepWaitsInThePoller(t *testing.T) {
 	}()
 	waiting := regexp.MustCompile(`\[IO wait.*\n(.+\n)+.*\(\*Timers\)\.Sleep`)
 	stacks := make([]byte, 4<<20)
-	for deadline := time.Now().Add(time.Minute); !waiting.Match(stacks[:runtime.Stack(stacks, true)]); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !waiting.Match(
+		stacks[:runtime.Stack(stacks, true)],
+	); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the sleeping goroutine does not wait in the poller")
 		}

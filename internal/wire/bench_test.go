@@ -233,7 +233,10 @@ func BenchmarkLargeIn(b *testing.B) {
 			measured(b, int64(size), func() { load(b, c, f, 8, b.N, 5) })
 		})
 		b.Run("wire/"+strconv.Itoa(size), func(b *testing.B) {
-			s := serve(b, Config{Budget: NewBudget(64 << 20), Handler: handlerFunc(func(r *Request) { r.Reply(r.Buffer(0)) })})
+			s := serve(b, Config{
+				Budget:  NewBudget(64 << 20),
+				Handler: handlerFunc(func(r *Request) { r.Reply(r.Buffer(0)) }),
+			})
 			c := dial(b, s)
 			c.SetDeadline(time.Time{})
 			measured(b, int64(size), func() { load(b, c, f, 8, b.N, 5) })

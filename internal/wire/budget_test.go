@@ -26,7 +26,10 @@ func take(b *Budget, n int64) (got *atomic.Pointer[grant], giveUp func()) {
 		}
 	}()
 	synctest.Wait()
-	return got, func() { close(done); synctest.Wait() }
+	return got, func() {
+		close(done)
+		synctest.Wait()
+	}
 }
 
 func TestBudgetAdmitsSmallChargesInOrder(t *testing.T) {

@@ -68,7 +68,12 @@ type call struct {
 
 // Dial connects to addr with dial (for example (&net.Dialer{}).DialContext, or
 // one that wraps its connection in TLS) and returns a Client.
-func Dial(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string, cfg ClientConfig) (*Client, error) {
+func Dial(
+	ctx context.Context,
+	dial func(ctx context.Context, network, addr string) (net.Conn, error),
+	addr string,
+	cfg ClientConfig,
+) (*Client, error) {
 	nc, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("wire: dial %s: %w", addr, err)
@@ -132,7 +137,9 @@ func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 // body's memory is reused after read returns, so a follower appends fetched batches to its log
 // inside read. Other responses on the connection wait while read runs. If Call returns an error
 // that did not come from read, read was not called.
-func (c *Client) Call(ctx context.Context, key, version int16, write func(dst []byte) []byte, read func(body []byte) error) error {
+func (c *Client) Call(
+	ctx context.Context, key, version int16, write func(dst []byte) []byte, read func(body []byte) error,
+) error {
 	w := &call{key: key, version: version, read: read, done: make(chan struct{})}
 	if err := c.send(ctx, w, write); err != nil {
 		return err

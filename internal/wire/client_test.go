@@ -178,7 +178,9 @@ func FuzzClient(f *testing.F) {
 		errs := make(chan error)
 		for range 3 {
 			go func() {
-				errs <- c.Call(context.Background(), 3, 9, func(dst []byte) []byte { return dst }, func([]byte) error { return nil })
+				errs <- c.Call(context.Background(), 3, 9, func(dst []byte) []byte { return dst }, func([]byte) error {
+					return nil
+				})
 			}()
 		}
 		go func() {

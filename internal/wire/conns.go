@@ -20,7 +20,12 @@ type Conns struct {
 
 // NewConns returns an empty pool.
 func NewConns(dial func(ctx context.Context, network, addr string) (net.Conn, error), cfg ClientConfig) *Conns {
-	return &Conns{dial: dial, cfg: cfg, clients: make(map[string]*Client), dialing: make(map[*context.CancelFunc]string)}
+	return &Conns{
+		dial:    dial,
+		cfg:     cfg,
+		clients: make(map[string]*Client),
+		dialing: make(map[*context.CancelFunc]string),
+	}
 }
 
 // Get returns the connection to an address, dialing it if necessary.

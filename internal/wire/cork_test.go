@@ -33,7 +33,9 @@ func TestTheRecordsOfAWriteLeaveTogether(t *testing.T) {
 		c := &cork{Conn: socket, pool: new(pool)}
 		server := tls.Server(c, serverTLS(t))
 		client := tls.Client(far, trust)
-		for _, size := range []int{1, copyChunk, copyChunk, tlsRecord, tlsRecord + 1, 3*tlsRecord + 1, 1, copyChunk - 1, copyChunk} {
+		for _, size := range []int{
+			1, copyChunk, copyChunk, tlsRecord, tlsRecord + 1, 3*tlsRecord + 1, 1, copyChunk - 1, copyChunk,
+		} {
 			sent := make([]byte, size)
 			got := make([]byte, size)
 			wrote := make(chan error, 1)

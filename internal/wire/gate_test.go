@@ -331,7 +331,9 @@ func TestAFileShorterThanPromisedClosesTheConnection(t *testing.T) {
 // Responses are still sent after a half-close, as in Kafka, which does not read further until it
 // has responded.
 func TestResponsesAreSentAfterHalfClose(t *testing.T) {
-	for name, after := range map[string][]byte{"nothing": nil, "half a frame": frame(1, 0, 4, "x")[:9], "nonsense": []byte("GET / HTTP/1.1\r\n\r\n")} {
+	for name, after := range map[string][]byte{
+		"nothing": nil, "half a frame": frame(1, 0, 4, "x")[:9], "nonsense": []byte("GET / HTTP/1.1\r\n\r\n"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			l := new(recorder)
 			bubble(t, Config{Handler: l}, func(t *testing.T, _ *Server, dial func() net.Conn) {

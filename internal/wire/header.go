@@ -72,7 +72,8 @@ func parseHeader(p []byte) (h header, body []byte, err error) {
 	h.version = int16(binary.BigEndian.Uint16(p[2:]))
 	h.correlation = int32(binary.BigEndian.Uint32(p[4:]))
 	if h.key < 0 || h.version < 0 {
-		return h, nil, fmt.Errorf("%w: negative API key or version (key %d, version %d)", ErrMalformed, h.key, h.version)
+		return h, nil, fmt.Errorf("%w: negative API key or version (key %d, version %d)",
+			ErrMalformed, h.key, h.version)
 	}
 	n := int(int16(binary.BigEndian.Uint16(p[8:])))
 	p = p[minPayload:]

@@ -30,7 +30,10 @@ func TestARealClientIsServed(t *testing.T) {
 		switch resp := resp.(type) {
 		case *kmsg.ApiVersionsResponse:
 			for _, k := range []int16{3, 18} {
-				resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: k, MaxVersion: kmsg.RequestForKey(k).MaxVersion()})
+				resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{
+					ApiKey:     k,
+					MaxVersion: kmsg.RequestForKey(k).MaxVersion(),
+				})
 			}
 		case *kmsg.MetadataResponse:
 			resp.Brokers = []kmsg.MetadataResponseBroker{{NodeID: 1, Host: host, Port: port}}

@@ -15,25 +15,34 @@ import (
 
 func TestConnectionsBeyondTheTotalWait(t *testing.T) {
 	var opened atomic.Int32
-	count := func(*Conn) error { opened.Add(1); return nil }
-	bubble(t, Config{Own: NewLimits(LimitsConfig{MaxConns: 2}), Opened: count}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		first := dial()
-		dial()
-		third := dial()
-		send(t, third, frame(0, 0, 3, ""))
-		synctest.Wait()
-		if n := opened.Load(); n != 2 {
-			t.Fatalf("%d connections opened", n)
-		}
-		first.Close()
-		wantResponse(t, third, 3)
-		dial() // this connection is still waiting to be accepted when the server stops
-		synctest.Wait()
-	})
+	count := func(*Conn) error {
+		opened.Add(1)
+		return nil
+	}
+	bubble(
+		t,
+		Config{Own: NewLimits(LimitsConfig{MaxConns: 2}), Opened: count},
+		func(t *testing.T, s *Server, dial func() net.Conn) {
+			first := dial()
+			dial()
+			third := dial()
+			send(t, third, frame(0, 0, 3, ""))
+			synctest.Wait()
+			if n := opened.Load(); n != 2 {
+				t.Fatalf("%d connections opened", n)
+			}
+			first.Close()
+			wantResponse(t, third, 3)
+			dial() // this connection is still waiting to be accepted when the server stops
+			synctest.Wait()
+		},
+	)
 }
 
 func TestPerIPLimitRejectsConnections(t *testing.T) {
-	s := serve(t, Config{Own: NewLimits(LimitsConfig{MaxConnsPerIP: 5, PerIPOverrides: map[string]int{"127.0.0.1": 2}})})
+	s := serve(t, Config{
+		Own: NewLimits(LimitsConfig{MaxConnsPerIP: 5, PerIPOverrides: map[string]int{"127.0.0.1": 2}}),
+	})
 	ping := func(c net.Conn) {
 		if _, err := c.Write(frame(0, 0, 1, "")); err != nil {
 			t.Fatal(err)
@@ -120,11 +129,16 @@ func TestProtectedListenerEvictsOtherConnections(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, stop = start(t, Config{Listener: l, Limits: []*Limits{limits}, Protected: protected, Closed: func(_ *Conn, err error) {
-				if errors.Is(err, ErrEvicted) {
-					why = err
-				}
-			}})
+			_, stop = start(t, Config{
+				Listener:  l,
+				Limits:    []*Limits{limits},
+				Protected: protected,
+				Closed: func(_ *Conn, err error) {
+					if errors.Is(err, ErrEvicted) {
+						why = err
+					}
+				},
+			})
 			return func() net.Conn {
 				c, err := network.Dial(context.Background(), "client", addr)
 				if err != nil {
@@ -157,17 +171,21 @@ func TestProtectedListenerEvictsOtherConnections(t *testing.T) {
 
 func TestRaisedLimitsLetWaitingConnectionsIn(t *testing.T) {
 	limits := NewLimits(LimitsConfig{MaxConns: 1})
-	bubble(t, Config{Limits: []*Limits{limits}, Opened: func(*Conn) error { return nil }}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		dial()
-		c := dial()
-		send(t, c, frame(0, 0, 1, ""))
-		synctest.Wait()
-		if n := len(s.list()); n != 1 {
-			t.Fatalf("%d connections", n)
-		}
-		limits.Set(LimitsConfig{MaxConns: 2})
-		wantResponse(t, c, 1)
-	})
+	bubble(
+		t,
+		Config{Limits: []*Limits{limits}, Opened: func(*Conn) error { return nil }},
+		func(t *testing.T, s *Server, dial func() net.Conn) {
+			dial()
+			c := dial()
+			send(t, c, frame(0, 0, 1, ""))
+			synctest.Wait()
+			if n := len(s.list()); n != 1 {
+				t.Fatalf("%d connections", n)
+			}
+			limits.Set(LimitsConfig{MaxConns: 2})
+			wantResponse(t, c, 1)
+		},
+	)
 }
 
 func TestLoweredLimitsCloseWhatIsIdle(t *testing.T) {
@@ -199,17 +217,21 @@ func TestLoweredLimitsCloseWhatIsIdle(t *testing.T) {
 // listener.
 func TestTheBrokersListenerKeepsItsOwnLimit(t *testing.T) {
 	own := NewLimits(LimitsConfig{MaxConns: 1})
-	bubble(t, Config{Own: own, Limits: []*Limits{NewLimits(LimitsConfig{})}, Protected: true}, func(t *testing.T, s *Server, dial func() net.Conn) {
-		first := dial()
-		second := dial()
-		synctest.Wait()
-		if n := len(s.list()); n != 1 {
-			t.Errorf("%d connections", n)
-		}
-		first.Close()
-		send(t, second, frame(0, 0, 1, ""))
-		wantResponse(t, second, 1)
-	})
+	bubble(
+		t,
+		Config{Own: own, Limits: []*Limits{NewLimits(LimitsConfig{})}, Protected: true},
+		func(t *testing.T, s *Server, dial func() net.Conn) {
+			first := dial()
+			second := dial()
+			synctest.Wait()
+			if n := len(s.list()); n != 1 {
+				t.Errorf("%d connections", n)
+			}
+			first.Close()
+			send(t, second, frame(0, 0, 1, ""))
+			wantResponse(t, second, 1)
+		},
+	)
 }
 
 func TestAFailedListenerEndsServe(t *testing.T) {

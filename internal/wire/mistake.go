@@ -20,7 +20,8 @@ var (
 const TLSHandshake = 0x16
 
 func isMistake(err error) bool {
-	return errors.Is(err, ErrTLSClient) || errors.Is(err, ErrHTTPClient) || errors.Is(err, ErrPlaintextClient) || errors.Is(err, ErrUnauthenticated)
+	return errors.Is(err, ErrTLSClient) || errors.Is(err, ErrHTTPClient) || errors.Is(err, ErrPlaintextClient) ||
+		errors.Is(err, ErrUnauthenticated)
 }
 
 // otherProtocol returns the error for an invalid frame whose length field starts a TLS handshake or

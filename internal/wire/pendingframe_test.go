@@ -94,7 +94,10 @@ func TestFramesReadInStepsArriveWhole(t *testing.T) {
 	if _, err := blocker.Write(partialFrame(1<<20, 100)); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the first half to be lent", func() bool { used, _ := budget.Used(); return used == 1<<20 })
+	waitFor(t, "the first half to be lent", func() bool {
+		used, _ := budget.Used()
+		return used == 1<<20
+	})
 	var body strings.Builder
 	for i := 0; body.Len() < 900_000; i++ {
 		body.WriteString(string(rune('a' + i%26)))

@@ -55,7 +55,10 @@ func (ps *pipes) counts() (lent, free int) {
 
 func waitForInUse(t *testing.T, s *Server, want int) {
 	t.Helper()
-	waitFor(t, "the pipes in use", func() bool { lent, _ := s.pipes.counts(); return lent == want })
+	waitFor(t, "the pipes in use", func() bool {
+		lent, _ := s.pipes.counts()
+		return lent == want
+	})
 }
 
 func TestSlowPeersWithAllPipesDoNotBlockOthers(t *testing.T) {

@@ -259,7 +259,9 @@ func (s *Server) acceptLoop() error {
 
 // transient reports whether an Accept error is temporary.
 func transient(err error) bool {
-	for _, e := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.ECONNABORTED, syscall.EINTR} {
+	for _, e := range []error{
+		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.ECONNABORTED, syscall.EINTR,
+	} {
 		if errors.Is(err, e) {
 			return true
 		}
@@ -296,7 +298,12 @@ func (s *Server) sleep(d time.Duration) bool {
 func (s *Server) accept(nc net.Conn) {
 	if tc, ok := nc.(*net.TCPConn); ok {
 		// Detect a dead peer within two minutes.
-		_ = tc.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 10 * time.Second, Count: 6})
+		_ = tc.SetKeepAliveConfig(net.KeepAliveConfig{
+			Enable:   true,
+			Idle:     time.Minute,
+			Interval: 10 * time.Second,
+			Count:    6,
+		})
 	}
 	host := hostOf(nc.RemoteAddr())
 	if s.throttleConn(nc, host) {
@@ -363,13 +370,18 @@ func (s *Server) admit(host string) bool {
 				l.leaveHost(host)
 			}
 			s.stats.rejected.Inc()
-			s.cfg.Log.Info("connection rejected: too many connections from this address (max.connections.per.ip)", "listener", s.cfg.Name, "address", host, "limit", limit)
+			s.cfg.Log.Info("connection rejected: too many connections from this address (max.connections.per.ip)",
+				"listener", s.cfg.Name, "address", host, "limit", limit)
 			return false
 		}
 	}
 	for i, l := range s.limits {
 		if count, ok := l.shouldWarn(time.Now()); ok {
-			s.cfg.Log.Warn("connection limit reached (max.connections or the open file limit); new connections wait until others close", "listener", s.cfg.Name, "connections", count)
+			s.cfg.Log.Warn(
+				"connection limit reached (max.connections or the open file limit); new connections wait until others close",
+				"listener", s.cfg.Name,
+				"connections", count,
+			)
 		}
 		if !l.enter(s, s.cfg.Protected && i > 0) { // even a protected listener is subject to its own limit
 			for _, l := range s.limits[:i] {
@@ -413,7 +425,9 @@ func (s *Server) forget(c *Conn) {
 	if errors.Is(c.cause, ErrMalformed) && !isMistake(c.cause) || errors.Is(c.cause, ErrStalled) {
 		level = slog.LevelInfo
 	}
-	s.cfg.Log.Log(context.Background(), level, "connection closed", "listener", s.cfg.Name, "address", c.host, "reason", c.cause)
+	s.cfg.Log.Log(
+		context.Background(), level, "connection closed", "listener", s.cfg.Name, "address", c.host, "reason", c.cause,
+	)
 	s.leave(c.host)
 	s.mu.Lock()
 	delete(s.conns, c)

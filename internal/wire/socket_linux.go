@@ -148,7 +148,8 @@ func (w *writer) sendSocket(fd uintptr) bool {
 			w.err = fmt.Errorf("wire: sending a file: %w", err)
 			return true
 		case n == 0:
-			w.err = fmt.Errorf("wire: file is %d bytes shorter than the response requires: %w", w.left, io.ErrUnexpectedEOF)
+			w.err = fmt.Errorf("wire: file is %d bytes shorter than the response requires: %w",
+				w.left, io.ErrUnexpectedEOF)
 			return true
 		}
 		w.left -= int64(n)

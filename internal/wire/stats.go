@@ -56,24 +56,40 @@ var buckets = []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05,
 
 func (s *Server) newStats(m *metric.Registry) *stats {
 	listener := s.cfg.Name
-	bytes := m.Counter("ottla_network_bytes_total", "Bytes of request bodies received and of responses sent.", "listener", "direction")
+	bytes := m.Counter("ottla_network_bytes_total",
+		"Bytes of request bodies received and of responses sent.", "listener", "direction")
 	st := &stats{
-		began:    time.Now(),
-		rejected: m.Counter("ottla_connections_refused_total", "Number of connections rejected because their address exceeded its connection limit or connection rate quota.", "listener").WithLabelValues(listener),
-		in:       bytes.WithLabelValues(listener, "in"),
-		out:      bytes.WithLabelValues(listener, "out"),
-		seconds: m.Histogram("ottla_request_seconds", "Time from the start of a request until its response is written.", buckets, "listener", "api").
+		began: time.Now(),
+		rejected: m.Counter(
+			"ottla_connections_refused_total",
+			"Number of connections rejected because their address exceeded its connection limit or connection rate quota.",
+			"listener",
+		).WithLabelValues(listener),
+		in:  bytes.WithLabelValues(listener, "in"),
+		out: bytes.WithLabelValues(listener, "out"),
+		seconds: m.Histogram(
+			"ottla_request_seconds", "Time from the start of a request until its response is written.", buckets,
+			"listener", "api",
+		).
 			MustCurryWith(prometheus.Labels{"listener": listener}).(*prometheus.HistogramVec),
-		sending: m.Counter("ottla_request_sending_seconds_total", "Part of ottla_request_seconds spent after the response was ready, waiting for earlier responses and for the client to read.", "listener", "api").
+		sending: m.Counter(
+			"ottla_request_sending_seconds_total",
+			"Part of ottla_request_seconds spent after the response was ready, waiting for earlier responses and for the client to read.",
+			"listener",
+			"api",
+		).
 			MustCurryWith(prometheus.Labels{"listener": listener}),
 	}
 	t := m.NewCollector("listener", listener)
 	conns := t.Gauge("ottla_connections", "Open connections.")
-	software := t.Gauge("ottla_connections_by_client", "Open connections by the client's reported software name and version (KIP-511).", "software", "version")
+	software := t.Gauge("ottla_connections_by_client",
+		"Open connections by the client's reported software name and version (KIP-511).", "software", "version")
 	requests := t.Counter("ottla_requests_total", "Requests started.", "api")
 	open := t.Gauge("ottla_requests_outstanding", "Requests that have started and not yet completed.", "api")
-	throttled := t.Counter("ottla_requests_throttled_total", "Requests that were throttled because the client exceeded a quota.", "api")
-	waits := t.Counter("ottla_request_throttled_seconds_total", "Total throttle time imposed on clients that exceeded a quota.", "api")
+	throttled := t.Counter("ottla_requests_throttled_total",
+		"Requests that were throttled because the client exceeded a quota.", "api")
+	waits := t.Counter("ottla_request_throttled_seconds_total",
+		"Total throttle time imposed on clients that exceeded a quota.", "api")
 	t.Register(func(out metric.Scrape) {
 		seen := s.survey()
 		conns(out, float64(seen.conns))

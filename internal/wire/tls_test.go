@@ -17,8 +17,15 @@ var testTLS = sync.OnceValues(func() (server, client *tls.Config) {
 	return &tls.Config{Certificates: h.TLS.Certificates}, &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}
 })
 
-func serverTLS(testing.TB) *tls.Config { s, _ := testTLS(); return s }
-func clientTLS(testing.TB) *tls.Config { _, c := testTLS(); return c }
+func serverTLS(testing.TB) *tls.Config {
+	s, _ := testTLS()
+	return s
+}
+
+func clientTLS(testing.TB) *tls.Config {
+	_, c := testTLS()
+	return c
+}
 
 func TestTLSHandshakeComesBeforeOpened(t *testing.T) {
 	states := make(chan *tls.ConnectionState, 1)

@@ -146,7 +146,8 @@ func (c *Client) choose(key int16, ours VersionRange) (int16, error) {
 	version := min(ours.Max, peer.Max)
 	if ok && version >= max(ours.Min, peer.Min) {
 		if version < ours.Max && n.isNew(api, peer) {
-			n.log.Info("using an older API version that the peer supports", "api", kmsg.NameForKey(key), "version", version, "preferred", ours.Max, "address", c.addr)
+			n.log.Info("using an older API version that the peer supports",
+				"api", kmsg.NameForKey(key), "version", version, "preferred", ours.Max, "address", c.addr)
 		}
 		return version, nil
 	}

@@ -38,11 +38,17 @@ func (a Access) Path(name string) (string, error) {
 	contains := func(dir string) bool { return within(resolved, dir) }
 	switch {
 	case err == nil && slices.ContainsFunc(a.Denied, contains):
-		return "", fmt.Errorf("access to %s is denied: connectors may never use log.dirs, or the properties and credentials of a node or worker", name)
+		return "", fmt.Errorf(
+			"access to %s is denied: connectors may never use log.dirs, or the properties and credentials of a node or worker",
+			name,
+		)
 	case err == nil && slices.ContainsFunc(a.Truststores, contains):
-		return "", fmt.Errorf("access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name)
+		return "", fmt.Errorf(
+			"access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name,
+		)
 	case !a.Unrestricted && (err != nil || !slices.ContainsFunc(a.Paths, contains)):
-		return "", fmt.Errorf("access to %s is denied: add its directory to the worker's ottla.connect.allowed.paths", name)
+		return "", fmt.Errorf("access to %s is denied: add its directory to the worker's ottla.connect.allowed.paths",
+			name)
 	}
 	return resolved, err
 }

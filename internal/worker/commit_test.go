@@ -21,7 +21,11 @@ import (
 func TestExactlyOnceWithTheWorkersProducersInAnotherCluster(t *testing.T) {
 	r := newRig(t)
 	other := newCluster(t).Bootstrap()[0]
-	cfg := workertest.Config(with(r.props, "exactly.once.source.support", "enabled", "producer.bootstrap.servers", other, "admin.bootstrap.servers", other), r.plugins())
+	cfg := workertest.Config(
+		with(r.props, "exactly.once.source.support",
+			"enabled", "producer.bootstrap.servers", other, "admin.bootstrap.servers", other),
+		r.plugins(),
+	)
 	for limit := 1; limit <= 2; limit++ {
 		r.setLimit(limit)
 		if err := worker.Run(t.Context(), cfg, counter("name", "c", "finish", "true"), nil); err != nil {
@@ -49,19 +53,23 @@ func TestAZombieThatHasJoinedAgainCannotCommit(t *testing.T) {
 	var starts atomic.Int32
 	found := make(chan bool, 8)
 	rejoined := make(chan struct{})
-	w := workertest.Start(t, with(r.props, "offset.flush.interval.ms", "600000"), script(func(ctx context.Context, task connect.SourceTask) error {
-		stored, err := task.Offset(ctx, `{}`, new(counted))
-		first := starts.Add(1) == 1
-		if first {
-			task.Advance(connect.Position{Partition: `{}`, Offset: counted{1}})
-		}
-		found <- stored
-		<-ctx.Done()
-		if first {
-			<-rejoined
-		}
-		return err
-	}))
+	w := workertest.Start(
+		t,
+		with(r.props, "offset.flush.interval.ms", "600000"),
+		script(func(ctx context.Context, task connect.SourceTask) error {
+			stored, err := task.Offset(ctx, `{}`, new(counted))
+			first := starts.Add(1) == 1
+			if first {
+				task.Advance(connect.Position{Partition: `{}`, Offset: counted{1}})
+			}
+			found <- stored
+			<-ctx.Done()
+			if first {
+				<-rejoined
+			}
+			return err
+		}),
+	)
 	w.Put("c", props{"connector.class": "Script"})
 	<-found
 	old := r.awaitMember("")
@@ -119,10 +127,19 @@ func TestAnOpenConfigTransactionDoesNotBlockATakeover(t *testing.T) {
 	b := r.start()
 	a.Put("c", counter("tasks.max", "2"))
 	awaitStatus(a, "c", spread(map[*workertest.Worker]int{a: 1, b: 1}))
-	crashed, _ := kgo.NewClient(kgo.SeedBrokers(r.bootstrap), kgo.TransactionalID("crashed"), kgo.TransactionTimeout(2*testbed.Timeout))
+	crashed, _ := kgo.NewClient(
+		kgo.SeedBrokers(r.bootstrap), kgo.TransactionalID("crashed"), kgo.TransactionTimeout(2*testbed.Timeout),
+	)
 	defer crashed.Close()
 	equal(t, crashed.BeginTransaction(), nil)
-	equal(t, crashed.ProduceSync(t.Context(), &kgo.Record{Topic: r.props["config.storage.topic"], Key: []byte("k")}).FirstErr(), nil)
+	equal(
+		t,
+		crashed.ProduceSync(t.Context(), &kgo.Record{
+			Topic: r.props["config.storage.topic"],
+			Key:   []byte("k"),
+		}).FirstErr(),
+		nil,
+	)
 	b.Stop()
 	r.setLimit(1)
 	r.values("out", 2) // one from each task
@@ -132,17 +149,28 @@ func TestAnOffsetIsNotDeletedWhileTheWorkersTopicKeepsIt(t *testing.T) {
 	r := newRigWithACLs(t)
 	r.props["exactly.once.source.support"] = "enabled"
 	store := func(offset any) string {
-		return r.runScript(props{"offsets.storage.topic": "own"}, func(_ context.Context, task connect.SourceTask) error {
-			task.Advance(connect.Position{Partition: `{}`, Offset: offset})
-			return nil
-		}).Trace
+		return r.runScript(
+			props{"offsets.storage.topic": "own"},
+			func(_ context.Context, task connect.SourceTask) error {
+				task.Advance(connect.Position{Partition: `{}`, Offset: offset})
+				return nil
+			},
+		).Trace
 	}
 	equal(t, store(counted{1}), "")
 	_, err := r.admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("g-offset").Allow("User:*").AllowHosts("*").
 		Operations(kadm.OpRead, kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
 	equal(t, err, nil)
 	testbed.Eventually(t, "the ACLs are in force", func() error {
-		acls, _ := r.admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("g-offset").Allow().AllowHosts().Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+		acls, _ := r.admin.DescribeACLs(
+			t.Context(),
+			kadm.NewACLs().
+				Topics("g-offset").
+				Allow().
+				AllowHosts().
+				Operations(kadm.OpRead).
+				ResourcePatternType(kadm.ACLPatternLiteral),
+		)
 		if len(acls) == 0 || len(acls[0].Described) == 0 {
 			return errors.New("not yet")
 		}
@@ -167,7 +195,10 @@ func TestRunReportsAFailedLastCommit(t *testing.T) {
 				<-ctx.Done()
 				return nil
 			}))
-			cfg := workertest.Config(with(r.props, "offset.flush.interval.ms", "600000", "task.shutdown.graceful.timeout.ms", "100"), plugins)
+			cfg := workertest.Config(
+				with(r.props, "offset.flush.interval.ms", "600000", "task.shutdown.graceful.timeout.ms", "100"),
+				plugins,
+			)
 			network.option(&cfg)
 			config := map[string]props{"source": {"connector.class": "Script"}, "sink": sink()}[kind]
 			err := worker.Run(ctx, cfg, with(config, "name", "c"), func(s worker.Status) {

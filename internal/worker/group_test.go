@@ -61,7 +61,9 @@ func spread(counts map[*workertest.Worker]int) func(worker.Status) bool {
 		total := 0
 		for w, n := range counts {
 			total += n
-			if len(slices.DeleteFunc(slices.Clone(s.Tasks), func(t worker.TaskStatus) bool { return t.WorkerID != w.ID })) != n {
+			if len(slices.DeleteFunc(slices.Clone(s.Tasks), func(t worker.TaskStatus) bool {
+				return t.WorkerID != w.ID
+			})) != n {
 				return false
 			}
 		}
@@ -138,7 +140,10 @@ func TestAZombieCannotCommitItsTransaction(t *testing.T) {
 	r.props["exactly.once.source.support"] = "enabled"
 	config := props{"transaction.boundary": "interval", "transaction.boundary.interval.ms": "600000"}
 	emit := func(ctx context.Context, task connect.SourceTask, value string) error {
-		return task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: "out", Value: value}, Position: connect.Position{Partition: `{}`, Offset: props{"by": value}}})
+		return task.Emit(ctx, &connect.SourceRecord{
+			Record:   connect.Record{Topic: "out", Value: value},
+			Position: connect.Position{Partition: `{}`, Offset: props{"by": value}},
+		})
 	}
 	written := make(chan struct{})
 	replaced := make(chan struct{})
@@ -158,7 +163,9 @@ func TestAZombieCannotCommitItsTransaction(t *testing.T) {
 		}
 		return nil
 	})
-	r.runScript(config, func(ctx context.Context, task connect.SourceTask) error { return emit(ctx, task, "successor") })
+	r.runScript(config, func(ctx context.Context, task connect.SourceTask) error {
+		return emit(ctx, task, "successor")
+	})
 	close(replaced)
 	contains(t, <-result, "fenced")
 	r.produce("out", "end")
@@ -171,7 +178,17 @@ func TestTasksResumeAfterKafkaWasUnreachable(t *testing.T) {
 	r := newRig(t)
 	var network link
 	defer network.set(true)
-	w := workertest.Start(t, with(r.props, "session.timeout.ms", "1500", "task.shutdown.graceful.timeout.ms", "500", "producer.buffer.memory", "10000"), r.plugins(), network.option)
+	w := workertest.Start(
+		t,
+		with(
+			r.props,
+			"session.timeout.ms", "1500",
+			"task.shutdown.graceful.timeout.ms", "500",
+			"producer.buffer.memory", "10000",
+		),
+		r.plugins(),
+		network.option,
+	)
 	r.setLimit(1)
 	w.Put("source", counter("topic", "in"))
 	w.Put("sink", sink())
@@ -203,17 +220,24 @@ func TestEmitBlocksWhileTheBufferIsFull(t *testing.T) {
 	var network link
 	defer network.set(true)
 	result := make(chan error, 1)
-	w := workertest.Start(t, with(r.props, "producer.buffer.memory", "100000"), script(func(ctx context.Context, task connect.SourceTask) (err error) {
-		for i := 0; i < 100 && err == nil; i++ {
-			if i == 1 {
-				err = task.Commit(ctx)
-				network.set(false)
+	w := workertest.Start(
+		t,
+		with(r.props, "producer.buffer.memory", "100000"),
+		script(func(ctx context.Context, task connect.SourceTask) (err error) {
+			for i := 0; i < 100 && err == nil; i++ {
+				if i == 1 {
+					err = task.Commit(ctx)
+					network.set(false)
+				}
+				err = errors.Join(err, task.Emit(ctx, &connect.SourceRecord{
+					Record: connect.Record{Topic: "out", Value: strings.Repeat("x", 10000)},
+				}))
 			}
-			err = errors.Join(err, task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: "out", Value: strings.Repeat("x", 10000)}}))
-		}
-		result <- err
-		return err
-	}), network.option)
+			result <- err
+			return err
+		}),
+		network.option,
+	)
 	w.Do("PUT", "/connectors/c/config", props{"connector.class": "Script"}, nil)
 	d := awaitStatus(w, "c", func(s worker.Status) bool {
 		return len(s.Tasks) == 1 && s.Tasks[0].Details.WaitingFor != "" && s.Tasks[0].Details.BufferedBytes >= 100000
@@ -231,7 +255,10 @@ func TestConcurrentWritesOnDifferentWorkersAreSerialized(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, w := range workers {
 		wg.Go(func() {
-			codes[i], _ = call(t, w.URL, "POST", "/connectors", `{"name":"c","initial_state":"PAUSED","config":{"connector.class":"Counter"}}`)
+			codes[i], _ = call(
+				t, w.URL, "POST", "/connectors",
+				`{"name":"c","initial_state":"PAUSED","config":{"connector.class":"Counter"}}`,
+			)
 			for j := range 3 {
 				code, body := call(t, w.URL, "PATCH", "/connectors/c/config", fmt.Sprintf(`{"p%d%d":1}`, i, j))
 				if code != 200 {
@@ -275,11 +302,16 @@ func TestExactlyOnceAcrossABrokerRestart(t *testing.T) {
 	r := newRig(t, dir)
 	var broker atomic.Value // the restarted broker has another port
 	broker.Store(r.bootstrap)
-	w := workertest.Start(t, with(r.props, "exactly.once.source.support", "enabled"), r.plugins(), func(cfg *worker.Config) {
-		cfg.ClientOptions = []kgo.Opt{kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, broker.Load().(string))
-		})}
-	})
+	w := workertest.Start(
+		t,
+		with(r.props, "exactly.once.source.support", "enabled"),
+		r.plugins(),
+		func(cfg *worker.Config) {
+			cfg.ClientOptions = []kgo.Opt{kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, network, broker.Load().(string))
+			})}
+		},
+	)
 	defer w.Stop() // before the second broker
 	r.setLimit(100)
 	w.Put("c", counter("tasks.max", "2"))
@@ -297,7 +329,10 @@ func TestExactlyOnceAcrossABrokerRestart(t *testing.T) {
 // deny makes the broker deny everything on some resources.
 func (r *rig) deny(resources *kadm.ACLBuilder) {
 	r.Helper()
-	results, err := r.admin.CreateACLs(r.Context(), resources.Deny("User:*").DenyHosts("*").Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral))
+	results, err := r.admin.CreateACLs(
+		r.Context(),
+		resources.Deny("User:*").DenyHosts("*").Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral),
+	)
 	if err != nil || results[0].Err != nil {
 		r.Fatal(err, results)
 	}
@@ -305,8 +340,11 @@ func (r *rig) deny(resources *kadm.ACLBuilder) {
 
 func newRigWithACLs(t *testing.T) *rig {
 	testbed.SkipIfShort(t)
-	return newRig(t, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-		ottlatest.Property("allow.everyone.if.no.acl.found", "true"))
+	return newRig(
+		t,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
 }
 
 func TestAWorkerWritesWithoutTheTransactionalID(t *testing.T) {

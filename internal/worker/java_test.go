@@ -19,14 +19,27 @@ import (
 func TestWithJavaConnect(t *testing.T) {
 	testbed.SkipIfShort(t)
 	r := newRig(t)
-	r.props = with(testbed.WorkerProperties(r.bootstrap, "g"), "exactly.once.source.support", "enabled", "scheduled.rebalance.max.delay.ms", "0",
-		"consumer.isolation.level", "read_committed", "value.converter", "org.apache.kafka.connect.storage.StringConverter")
+	r.props = with(
+		testbed.WorkerProperties(r.bootstrap, "g"),
+		"exactly.once.source.support",
+		"enabled",
+		"scheduled.rebalance.max.delay.ms", "0",
+		"consumer.isolation.level", "read_committed",
+		"value.converter", "org.apache.kafka.connect.storage.StringConverter",
+	)
 	dir := t.TempDir()
 	java := testbed.StartJavaConnect(t, r.props, testbed.ConnectFile)
 
 	t.Run("the REST responses are the same", func(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "rest"), []byte("a\n"), 0o600)
-		ottla := workertest.Start(t, with(r.props, "group.id", "o", "config.storage.topic", "o1", "offset.storage.topic", "o2", "status.storage.topic", "o3"), r.plugins())
+		ottla := workertest.Start(
+			t,
+			with(
+				r.props, "group.id", "o", "config.storage.topic", "o1", "offset.storage.topic", "o2",
+				"status.storage.topic", "o3",
+			),
+			r.plugins(),
+		)
 		want := transcript(t, java.URL, dir)
 		got := transcript(t, ottla.URL, dir)
 		for i := range want {
@@ -71,7 +84,16 @@ func TestWithJavaConnect(t *testing.T) {
 	ottla.Do("DELETE", "/connectors/paused", nil, nil)
 	ottla.Put("new", props{"connector.class": "FileStreamSource", "file": in, "topic": "new"})
 	ottla.Do("POST", "/connectors/new/tasks/0/restart", nil, nil)
-	ottla.Do("POST", "/connectors", map[string]any{"name": "stopped", "initial_state": "STOPPED", "config": props{"connector.class": "FileStreamSink", "topics": "other"}}, nil)
+	ottla.Do(
+		"POST",
+		"/connectors",
+		map[string]any{
+			"name":          "stopped",
+			"initial_state": "STOPPED",
+			"config":        props{"connector.class": "FileStreamSink", "topics": "other"},
+		},
+		nil,
+	)
 	r.values("new", 2)
 	ottla.Stop()
 
@@ -170,7 +192,8 @@ shape GET /admin/loggers/root`, "DIR", dir)) {
 		testbed.Eventually(t, "the response is final", func() error {
 			code, body = call(t, url, f[0], f[1], f[2])
 			rebalancing := code >= 409 && (strings.Contains(body, "rebalance") || strings.Contains(body, "stale"))
-			if rebalancing || slices.ContainsFunc(awaited, func(part string) bool { return !strings.Contains(body, part) }) {
+			if rebalancing ||
+				slices.ContainsFunc(awaited, func(part string) bool { return !strings.Contains(body, part) }) {
 				return fmt.Errorf("%s: %s", line, body)
 			}
 			return nil
@@ -191,7 +214,8 @@ func normalize(v any, shape bool) any {
 		delete(v, "head_crc32") // with which the file source detects a replaced file
 		for name, member := range maps.Clone(v) {
 			v[name] = normalize(member, shape)
-			if slices.Contains([]string{"version", "commit", "worker_id", "message"}, name) || shape && name == "config" {
+			if slices.Contains([]string{"version", "commit", "worker_id", "message"}, name) ||
+				shape && name == "config" {
 				v[name] = "…"
 			}
 		}

@@ -25,7 +25,8 @@ type levels struct {
 
 func parseLevel(name string) (slog.Level, bool) {
 	level, ok := map[string]slog.Level{
-		"ALL": -8, "TRACE": -8, "DEBUG": slog.LevelDebug, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn, "ERROR": slog.LevelError, "FATAL": 12, "OFF": 16,
+		"ALL": -8, "TRACE": -8, "DEBUG": slog.LevelDebug, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn,
+		"ERROR": slog.LevelError, "FATAL": 12, "OFF": 16,
 	}[name]
 	return level, ok
 }

@@ -37,42 +37,78 @@ func (rt *runtime) register(closers []func(), runners func() []*runner) ([]func(
 
 func newCollector(runners func() []*runner) *collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("ottla_connect_task_"+name, help, append([]string{"connector", "task"}, labels...), nil)
+		return prometheus.NewDesc("ottla_connect_task_"+name,
+			help, append([]string{"connector", "task"}, labels...), nil)
 	}
 	counter := func(name, help string, get func(Details) int64) taskMetric {
-		return taskMetric{desc(name, help), prometheus.CounterValue, func(d Details) (float64, bool) { return float64(get(d)), true }}
+		return taskMetric{
+			desc(name, help), prometheus.CounterValue, func(d Details) (float64, bool) { return float64(get(d)), true },
+		}
 	}
 	gauge := func(name, help string, get func(Details) (float64, bool)) taskMetric {
 		return taskMetric{desc(name, help), prometheus.GaugeValue, get}
 	}
 	return &collector{
-		runners:   runners,
-		connector: prometheus.NewDesc("ottla_connect_connector_state", "1 for the current state of a connector.", []string{"connector", "state"}, nil),
-		task:      desc("state", "1 for the current state of a task.", "state"),
-		gauge:     desc("gauge", "A connector's own measurement, such as retained_wal_bytes.", "name"),
+		runners: runners,
+		connector: prometheus.NewDesc("ottla_connect_connector_state",
+			"1 for the current state of a connector.", []string{"connector", "state"}, nil),
+		task:  desc("state", "1 for the current state of a task.", "state"),
+		gauge: desc("gauge", "A connector's own measurement, such as retained_wal_bytes.", "name"),
 		values: []taskMetric{
-			counter("records_total", "Records that Kafka acknowledged (source) or that the sink accepted.", func(d Details) int64 { return d.Records }),
-			counter("bytes_total", "Bytes of the keys, values and headers of those records.", func(d Details) int64 { return d.Bytes }),
-			counter("filtered_records_total", "Records that a transform dropped.", func(d Details) int64 { return d.Filtered }),
-			counter("skipped_records_total", "Records skipped under errors.tolerance=all.", func(d Details) int64 { return d.Skipped }),
-			counter("dead_letters_total", "Records written to the dead-letter topic.", func(d Details) int64 { return d.DeadLetters }),
-			counter("failures_total", "Failures of the task, each followed by a restart.", func(d Details) int64 { return d.Failures }),
-			gauge("buffered_bytes", "Bytes of a source's unacknowledged records.", func(d Details) (float64, bool) { return float64(d.BufferedBytes), true }),
-			gauge("last_record_timestamp_seconds", "When the task last processed a record.", func(d Details) (float64, bool) {
-				return float64(d.LastRecordTime) / 1000, d.LastRecordTime > 0
+			counter(
+				"records_total",
+				"Records that Kafka acknowledged (source) or that the sink accepted.",
+				func(d Details) int64 { return d.Records },
+			),
+			counter("bytes_total", "Bytes of the keys, values and headers of those records.", func(d Details) int64 {
+				return d.Bytes
 			}),
-			gauge("last_commit_timestamp_seconds", "When the task last committed offsets.", func(d Details) (float64, bool) {
-				return float64(d.LastCommitTime) / 1000, d.LastCommitTime > 0
+			counter("filtered_records_total", "Records that a transform dropped.", func(d Details) int64 {
+				return d.Filtered
 			}),
-			gauge("lag_records", "Records in a sink's partitions that it has not received yet.", func(d Details) (float64, bool) {
-				if d.Lag == nil {
-					return 0, false
-				}
-				return float64(*d.Lag), true
+			counter("skipped_records_total", "Records skipped under errors.tolerance=all.", func(d Details) int64 {
+				return d.Skipped
 			}),
-			gauge("progress_ratio", "The completed part of a finite activity, such as a snapshot.", func(d Details) (float64, bool) {
-				return min(1, float64(d.Done)/float64(max(1, d.Total))), d.Total > 0
+			counter("dead_letters_total", "Records written to the dead-letter topic.", func(d Details) int64 {
+				return d.DeadLetters
 			}),
+			counter("failures_total", "Failures of the task, each followed by a restart.", func(d Details) int64 {
+				return d.Failures
+			}),
+			gauge("buffered_bytes", "Bytes of a source's unacknowledged records.", func(d Details) (float64, bool) {
+				return float64(d.BufferedBytes), true
+			}),
+			gauge(
+				"last_record_timestamp_seconds",
+				"When the task last processed a record.",
+				func(d Details) (float64, bool) {
+					return float64(d.LastRecordTime) / 1000, d.LastRecordTime > 0
+				},
+			),
+			gauge(
+				"last_commit_timestamp_seconds",
+				"When the task last committed offsets.",
+				func(d Details) (float64, bool) {
+					return float64(d.LastCommitTime) / 1000, d.LastCommitTime > 0
+				},
+			),
+			gauge(
+				"lag_records",
+				"Records in a sink's partitions that it has not received yet.",
+				func(d Details) (float64, bool) {
+					if d.Lag == nil {
+						return 0, false
+					}
+					return float64(*d.Lag), true
+				},
+			),
+			gauge(
+				"progress_ratio",
+				"The completed part of a finite activity, such as a snapshot.",
+				func(d Details) (float64, bool) {
+					return min(1, float64(d.Done)/float64(max(1, d.Total))), d.Total > 0
+				},
+			),
 		},
 	}
 }

@@ -59,7 +59,9 @@ func TestSourceReceivesTheErrorOfARejectedRecord(t *testing.T) {
 		}
 		return task.Emit(ctx, &connect.SourceRecord{Record: connect.Record{Topic: "out", Value: outcome}})
 	}
-	w := workertest.Start(t, r.props, connect.Plugins{Connectors: []connect.Connector{{Class: "test.CounterConnector", Source: source}}})
+	w := workertest.Start(t, r.props, connect.Plugins{
+		Connectors: []connect.Connector{{Class: "test.CounterConnector", Source: source}},
+	})
 	w.Do("PUT", "/connectors/s/config", props{"connector.class": "Counter"}, nil)
 	if got := r.values("out", 1)[0]; !strings.Contains(got, "record too large") {
 		t.Errorf("got the outcome %q", got)

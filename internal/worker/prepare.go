@@ -44,7 +44,8 @@ func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 	p.Problems = append(problems, p.Problems...)
 	passwords := slices.DeleteFunc(spec.Secrets(p.Def, props), func(value string) bool { // an unresolved reference is no secret
 		value = strings.TrimSpace(value)
-		return strings.HasPrefix(value, "${") && slices.ContainsFunc(problems, func(q connect.Problem) bool { return strings.Contains(q.Message, value) })
+		return strings.HasPrefix(value, "${") &&
+			slices.ContainsFunc(problems, func(q connect.Problem) bool { return strings.Contains(q.Message, value) })
 	})
 	p.redact = spec.Redactor(slices.Concat(secrets, passwords, rt.settings.secrets))
 	rt.checkOverrides(p)
@@ -56,7 +57,9 @@ func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 
 // resolve replaces references with the worker's config providers, within Access. All that a
 // provider returns counts as secret.
-func (rt *runtime) resolve(raw map[string]string) (props map[string]string, secrets []string, problems []connect.Problem) {
+func (rt *runtime) resolve(raw map[string]string) (
+	props map[string]string, secrets []string, problems []connect.Problem,
+) {
 	providers := map[string]string{}
 	for name, value := range rt.settings.props {
 		if strings.HasPrefix(name, "config.providers") {
@@ -81,7 +84,10 @@ func (rt *runtime) resolve(raw map[string]string) (props map[string]string, secr
 			hint = ""
 			resolved, err := config.Resolve(providers, from)
 			if err != nil {
-				problems = append(problems, connect.Problem{Property: name, Message: "cannot resolve the " + err.Error() + hint})
+				problems = append(problems, connect.Problem{
+					Property: name,
+					Message:  "cannot resolve the " + err.Error() + hint,
+				})
 				return ref
 			}
 			if resolved["reference"] != ref {
@@ -99,8 +105,11 @@ func (rt *runtime) checkOverrides(p *prepared) {
 		overrides := p.Common.WithPrefix(prefix)
 		for _, name := range slices.Sorted(maps.Keys(overrides)) {
 			if !rt.settings.mayOverride(name) {
-				p.Fail(prefix+name, "the worker's connector.client.config.override.policy (%s) does not allow this override",
-					rt.settings.String("connector.client.config.override.policy"))
+				p.Fail(
+					prefix+name,
+					"the worker's connector.client.config.override.policy (%s) does not allow this override",
+					rt.settings.String("connector.client.config.override.policy"),
+				)
 			}
 		}
 		p.Problems = append(p.Problems, prefixed(prefix, checkClient(kind, overrides))...)
@@ -109,7 +118,9 @@ func (rt *runtime) checkOverrides(p *prepared) {
 
 func (rt *runtime) checkSource(p *prepared) {
 	if p.Common.String("transaction.boundary") == "connector" {
-		p.Fail("transaction.boundary", "connector-defined transaction boundaries are not supported; use poll or interval")
+		p.Fail(
+			"transaction.boundary", "connector-defined transaction boundaries are not supported; use poll or interval",
+		)
 	}
 	if p.Common.String("exactly.once.support") == "required" {
 		if !rt.settings.exactlyOnce() {
@@ -123,7 +134,10 @@ func (rt *runtime) checkSource(p *prepared) {
 		p.Fail("offsets.storage.topic", "must not be the worker's config or status topic")
 	}
 	if _, creates := p.NewTopic(""); creates && !rt.settings.Bool("topic.creation.enable") {
-		p.Warn("topic.creation.groups", "topic.creation.* has no effect, because the worker has topic.creation.enable=false")
+		p.Warn(
+			"topic.creation.groups",
+			"topic.creation.* has no effect, because the worker has topic.creation.enable=false",
+		)
 	}
 }
 
@@ -133,7 +147,13 @@ func (rt *runtime) env(p *prepared, taskID int, meter *task.Meter) connect.Env {
 	if taskID >= 0 {
 		log = log.With("task", taskID)
 	}
-	return connect.Env{Connector: p.name, Task: taskID, Config: p.Config, Log: log, Host: host{rt.cfg.Access, rt, p, meter}}
+	return connect.Env{
+		Connector: p.name,
+		Task:      taskID,
+		Config:    p.Config,
+		Log:       log,
+		Host:      host{rt.cfg.Access, rt, p, meter},
+	}
 }
 
 // validate adds the problems that only files, plugin instances and the other system reveal, and
@@ -187,7 +207,9 @@ func (p *prepared) warnings() (all []string) {
 }
 
 // divide returns the configs of a connector's tasks. They keep the references of raw unresolved.
-func (rt *runtime) divide(ctx context.Context, p *prepared, raw map[string]string, meter *task.Meter) (_ []map[string]string, err error) {
+func (rt *runtime) divide(
+	ctx context.Context, p *prepared, raw map[string]string, meter *task.Meter,
+) (_ []map[string]string, err error) {
 	limit := int(p.Common.Int("tasks.max"))
 	extras := make([]map[string]string, 1)
 	if p.Connector.Tasks != nil {

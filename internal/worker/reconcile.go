@@ -78,7 +78,8 @@ func (w *Worker) goalOf(c store.Connector, u store.Unit) goal {
 // restartRequested reports whether a request after revision applies to a unit.
 func restartRequested(c store.Connector, u store.Unit, revision int64, failed bool) bool {
 	r := c.Restart
-	return r.Revision > revision && (u.Task < 0 || r.IncludeTasks) && (failed || !r.OnlyFailed) || c.TaskRestarts[u.Task] > revision
+	return r.Revision > revision && (u.Task < 0 || r.IncludeTasks) && (failed || !r.OnlyFailed) ||
+		c.TaskRestarts[u.Task] > revision
 }
 
 func (w *Worker) claim() group.Claim {
@@ -148,7 +149,8 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 		case a.ended():
 			delete(w.local, u)
 		case a.stopping:
-		case !exists, u.Task >= taskCount(c), !w.plan.Mine(u), a.goal != w.goalOf(c, u), restartRequested(c, u, a.revision, a.status().State == store.Failed):
+		case !exists, u.Task >= taskCount(c), !w.plan.Mine(u), a.goal != w.goalOf(c, u),
+			restartRequested(c, u, a.revision, a.status().State == store.Failed):
 			a.stopping = true
 			a.stop()
 		default:
@@ -163,7 +165,11 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 		if w.plan.Mine(u) && w.local[u] == nil {
 			c := byName[u.Connector]
 			g := w.goalOf(c, u)
-			w.local[u] = &assigned{runner: w.start(u, g.state, func() { signal(w.wake) }, w.attempt(c, u, g)), goal: g, revision: revision}
+			w.local[u] = &assigned{
+				runner:   w.start(u, g.state, func() { signal(w.wake) }, w.attempt(c, u, g)),
+				goal:     g,
+				revision: revision,
+			}
 		}
 	}
 	draining := w.plan.Draining[w.plan.Member]
@@ -205,10 +211,14 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 	if w.settings.exactlyOnce() || w.kind(c.Config) != "source" {
 		return nil
 	}
-	deadline := time.Now().Add(w.settings.Millis("task.shutdown.graceful.timeout.ms") + w.settings.Millis("session.timeout.ms"))
+	deadline := time.Now().Add(
+		w.settings.Millis("task.shutdown.graceful.timeout.ms") + w.settings.Millis("session.timeout.ms"),
+	)
 	for w.hasEarlierTask(c) {
 		if time.Now().After(deadline) {
-			r.log().Warn("starting although a task of the previous config may not have stopped; records may be repeated")
+			r.log().Warn(
+				"starting although a task of the previous config may not have stopped; records may be repeated",
+			)
 			return nil
 		}
 		r.meter.Report(connect.Progress{Activity: "waiting for the tasks of the previous config to stop"})
@@ -231,7 +241,8 @@ func (w *Worker) hasEarlierTask(c store.Connector) bool {
 		}
 	}
 	earlier := func(u store.Unit) bool {
-		return u.Connector == c.Name && u.Task >= 0 && (u.Task >= len(c.Tasks) || w.statuses.Get(u).Revision < c.TasksRevision)
+		return u.Connector == c.Name && u.Task >= 0 &&
+			(u.Task >= len(c.Tasks) || w.statuses.Get(u).Revision < c.TasksRevision)
 	}
 	for u, member := range w.plan.Owners {
 		if member != "" && member != w.plan.Member && earlier(u) {
@@ -247,7 +258,9 @@ func (w *Worker) hasEarlierTask(c store.Connector) bool {
 }
 
 // runConnector keeps a connector's task configs up to date.
-func (w *Worker) runConnector(ctx context.Context, r *runner, c store.Connector, confirm func(context.Context) error) error {
+func (w *Worker) runConnector(
+	ctx context.Context, r *runner, c store.Connector, confirm func(context.Context) error,
+) error {
 	p, err := r.prepare(c.Config)
 	if err != nil {
 		return err
@@ -274,10 +287,13 @@ func (w *Worker) runConnector(ctx context.Context, r *runner, c store.Connector,
 }
 
 // putTasks stores task configs, unless they are stored already or c is outdated.
-func (w *Worker) putTasks(ctx context.Context, c store.Connector, tasks []map[string]string, confirm func(context.Context) error) error {
+func (w *Worker) putTasks(
+	ctx context.Context, c store.Connector, tasks []map[string]string, confirm func(context.Context) error,
+) error {
 	needed := func() bool {
 		now, _ := w.configs.Get(c.Name)
-		return now.Revision == c.Revision && now.TargetRevision == c.TargetRevision && (!now.TasksCurrent() || !sameTasks(now.Tasks, tasks))
+		return now.Revision == c.Revision && now.TargetRevision == c.TargetRevision &&
+			(!now.TasksCurrent() || !sameTasks(now.Tasks, tasks))
 	}
 	if !needed() {
 		return nil

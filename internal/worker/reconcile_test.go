@@ -15,7 +15,10 @@ import (
 // Source partition 1 moves from task 1, which is slow to stop, to task 0.
 func TestANewSourceTaskWaitsForTheCommitsOfEarlierOnes(t *testing.T) {
 	for name, c := range map[string]struct{ workers, tasks int }{
-		"one worker": {1, 2}, "one worker and fewer tasks": {1, 1}, "two workers": {2, 2}, "two workers and fewer tasks": {2, 1},
+		"one worker":                  {1, 2},
+		"one worker and fewer tasks":  {1, 1},
+		"two workers":                 {2, 2},
+		"two workers and fewer tasks": {2, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
@@ -24,7 +27,13 @@ func TestANewSourceTaskWaitsForTheCommitsOfEarlierOnes(t *testing.T) {
 			release := sync.OnceFunc(func() { close(held) })
 			defer release()
 			plugins := connect.Plugins{Connectors: []connect.Connector{{
-				Class: "test.CounterConnector", Config: connect.ConfigDef{{Name: "topic"}, {Name: "id"}, {Name: "ids", Type: connect.PropertyList}, {Name: "finish", Type: connect.PropertyBoolean}},
+				Class: "test.CounterConnector",
+				Config: connect.ConfigDef{
+					{Name: "topic"},
+					{Name: "id"},
+					{Name: "ids", Type: connect.PropertyList},
+					{Name: "finish", Type: connect.PropertyBoolean},
+				},
 				Tasks: func(_ context.Context, env connect.Env, _ int) (tasks []props, _ error) {
 					for _, id := range env.Config.List("ids") {
 						tasks = append(tasks, props{"id": id})
@@ -40,7 +49,8 @@ func TestANewSourceTaskWaitsForTheCommitsOfEarlierOnes(t *testing.T) {
 					return err
 				},
 			}}}
-			settings := with(r.props, "offset.flush.interval.ms", "600000", "task.shutdown.graceful.timeout.ms", "600000")
+			settings := with(r.props, "offset.flush.interval.ms",
+				"600000", "task.shutdown.graceful.timeout.ms", "600000")
 			var workers []*workertest.Worker
 			shares := map[*workertest.Worker]int{}
 			for i := range c.workers {
@@ -54,9 +64,16 @@ func TestANewSourceTaskWaitsForTheCommitsOfEarlierOnes(t *testing.T) {
 			}
 			r.expectCounts(2, 3)
 
-			w.Do("PUT", "/connectors/c/config", counter("tasks.max", strconv.Itoa(c.tasks), "ids", strings.Join([]string{"1", "0"}[:c.tasks], ",")), nil)
+			w.Do(
+				"PUT",
+				"/connectors/c/config",
+				counter("tasks.max", strconv.Itoa(c.tasks), "ids", strings.Join([]string{"1", "0"}[:c.tasks], ",")),
+				nil,
+			)
 			status := awaitStatus(w, "c", func(s worker.Status) bool {
-				return len(s.Tasks) > 0 && (s.Tasks[0].Details.Activity == "counting 1" || strings.HasPrefix(s.Tasks[0].Details.Activity, "waiting"))
+				return len(s.Tasks) > 0 &&
+					(s.Tasks[0].Details.Activity == "counting 1" ||
+						strings.HasPrefix(s.Tasks[0].Details.Activity, "waiting"))
 			})
 			contains(t, status.Tasks[0].Details.Activity, "waiting for the tasks of the previous config")
 			release()

@@ -49,12 +49,14 @@ func (w *Worker) Handler() http.Handler {
 	const connector = "/connectors/{name}"
 	mux := http.NewServeMux()
 	for path, methods := range map[string]map[string]endpoint{
-		"/":                                 nil,
-		"/{$}":                              {"GET": w.getRoot},
-		"/health":                           {"GET": w.getHealth},
-		"/connectors":                       {"GET": w.listConnectors, "POST": w.createConnector},
-		connector:                           {"GET": w.view(w.info), "DELETE": w.deleteConnector},
-		connector + "/config":               {"GET": w.view(func(c store.Connector) any { return c.Config }), "PUT": w.putConfig, "PATCH": w.patchConfig},
+		"/":           nil,
+		"/{$}":        {"GET": w.getRoot},
+		"/health":     {"GET": w.getHealth},
+		"/connectors": {"GET": w.listConnectors, "POST": w.createConnector},
+		connector:     {"GET": w.view(w.info), "DELETE": w.deleteConnector},
+		connector + "/config": {
+			"GET": w.view(func(c store.Connector) any { return c.Config }), "PUT": w.putConfig, "PATCH": w.patchConfig,
+		},
 		connector + "/status":               {"GET": w.getStatus},
 		connector + "/tasks":                {"GET": w.view(taskConfigs)},
 		connector + "/tasks/{task}/status":  {"GET": w.getTaskStatus},
@@ -65,12 +67,14 @@ func (w *Worker) Handler() http.Handler {
 		connector + "/stop":                 {"PUT": w.setTarget(store.Stopped, http.StatusNoContent)},
 		connector + "/topics":               {"GET": w.getTopics},
 		connector + "/topics/reset":         {"PUT": w.resetTopics},
-		connector + "/offsets":              {"GET": w.getOffsets, "PATCH": w.alterOffsets, "DELETE": w.alterOffsets},
-		"/connector-plugins":                {"GET": w.listPlugins},
-		"/connector-plugins/{class}/config": {"GET": w.getPluginConfig},
+		connector + "/offsets": {
+			"GET": w.getOffsets, "PATCH": w.alterOffsets, "DELETE": w.alterOffsets,
+		},
+		"/connector-plugins":                         {"GET": w.listPlugins},
+		"/connector-plugins/{class}/config":          {"GET": w.getPluginConfig},
 		"/connector-plugins/{class}/config/validate": {"PUT": w.validateConfig},
-		"/admin/loggers":          {"GET": w.listLoggers},
-		"/admin/loggers/{logger}": {"GET": w.getLogger, "PUT": w.putLogger},
+		"/admin/loggers":                             {"GET": w.listLoggers},
+		"/admin/loggers/{logger}":                    {"GET": w.getLogger, "PUT": w.putLogger},
 	} {
 		mux.Handle(path, serve(methods))
 		if path != "/" && path != "/{$}" {
@@ -117,7 +121,9 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 func (r request) decode(v any) error {
 	if header := r.Header.Get("Content-Type"); header != "" {
 		if kind, _, _ := mime.ParseMediaType(header); kind != "application/json" {
-			return reject(http.StatusUnsupportedMediaType, "HTTP 415 Unsupported Media Type: send Content-Type: application/json")
+			return reject(
+				http.StatusUnsupportedMediaType, "HTTP 415 Unsupported Media Type: send Content-Type: application/json",
+			)
 		}
 	}
 	text, err := io.ReadAll(r.Body)
@@ -131,9 +137,11 @@ func (r request) decode(v any) error {
 	var mismatch *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &syntax):
-		return reject(http.StatusBadRequest, "the request body is not valid JSON: syntax error at byte %d", syntax.Offset)
+		return reject(http.StatusBadRequest, "the request body is not valid JSON: syntax error at byte %d",
+			syntax.Offset)
 	case errors.As(err, &mismatch):
-		return reject(http.StatusBadRequest, "the request body has an unexpected JSON %s at byte %d", strings.Fields(mismatch.Value)[0], mismatch.Offset)
+		return reject(http.StatusBadRequest, "the request body has an unexpected JSON %s at byte %d",
+			strings.Fields(mismatch.Value)[0], mismatch.Offset)
 	case err != nil:
 		return reject(http.StatusBadRequest, "cannot read the request body: %v", err)
 	}
@@ -148,14 +156,18 @@ func (r request) flag(name string, otherwise bool) bool {
 }
 
 func (w *Worker) getRoot(request) (int, any, error) {
-	return http.StatusOK, map[string]string{"version": w.cfg.Version, "commit": "unknown", "kafka_cluster_id": w.clusterID}, nil
+	return http.StatusOK, map[string]string{
+		"version": w.cfg.Version, "commit": "unknown", "kafka_cluster_id": w.clusterID,
+	}, nil
 }
 
 func (w *Worker) getHealth(r request) (int, any, error) {
 	if err := w.member.Confirm(r.Context()); err != nil {
 		return http.StatusInternalServerError, map[string]string{"status": "unhealthy", "message": err.Error()}, nil
 	}
-	return http.StatusOK, map[string]string{"status": "healthy", "message": "Worker has completed startup and is ready to handle requests."}, nil
+	return http.StatusOK, map[string]string{
+		"status": "healthy", "message": "Worker has completed startup and is ready to handle requests.",
+	}, nil
 }
 
 func (w *Worker) listLoggers(r request) (int, any, error) {
@@ -192,7 +204,9 @@ func (w *Worker) putLogger(r request) (int, any, error) {
 		return 0, nil, reject(http.StatusBadRequest, "the request body has no level")
 	}
 	if _, ok := parseLevel(level); !ok {
-		return 0, nil, reject(http.StatusNotFound, "invalid log level %.50q: use TRACE, DEBUG, INFO, WARN, ERROR or OFF", body.Level)
+		return 0, nil, reject(
+			http.StatusNotFound, "invalid log level %.50q: use TRACE, DEBUG, INFO, WARN, ERROR or OFF", body.Level,
+		)
 	}
 	if strings.EqualFold(r.URL.Query().Get("scope"), "cluster") {
 		return http.StatusNoContent, nil, w.update(r.Context(), func(_ context.Context, b *store.Batch) error {

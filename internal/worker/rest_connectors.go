@@ -143,7 +143,9 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 			delete(config, name)
 			continue
 		case text == "null" || value[0] == '{' || value[0] == '[':
-			return nil, reject(http.StatusBadRequest, "the value of property %s must be a string, a number or a boolean", name)
+			return nil, reject(
+				http.StatusBadRequest, "the value of property %s must be a string, a number or a boolean", name,
+			)
 		case value[0] == '"':
 			_ = json.Unmarshal(value, &text) // it has been parsed once
 		}
@@ -155,7 +157,8 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 // accept adds the name to a config and validates it.
 func (w *Worker) accept(ctx context.Context, name string, config map[string]string) error {
 	if own, set := config["name"]; set && own != name {
-		return reject(http.StatusBadRequest, "the property name (%s) does not match the connector's name (%s)", own, name)
+		return reject(http.StatusBadRequest, "the property name (%s) does not match the connector's name (%s)",
+			own, name)
 	}
 	config["name"] = name
 	p, err := w.prepare(config)
@@ -165,7 +168,12 @@ func (w *Worker) accept(ctx context.Context, name string, config map[string]stri
 	w.validate(ctx, p)
 	problems := slices.DeleteFunc(p.Problems, func(p connect.Problem) bool { return p.Warning })
 	if len(problems) > 0 {
-		return reject(http.StatusBadRequest, "Connector configuration is invalid and contains the following %d error(s):\n%v", len(problems), connect.Errors(problems))
+		return reject(
+			http.StatusBadRequest,
+			"Connector configuration is invalid and contains the following %d error(s):\n%v",
+			len(problems),
+			connect.Errors(problems),
+		)
 	}
 	return nil
 }
@@ -185,7 +193,9 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 		return 0, nil, err
 	}
 	name := strings.TrimSpace(body.Name)
-	target, ok := map[string]string{"RUNNING": store.Started, "PAUSED": store.Paused, "STOPPED": store.Stopped}[strings.ToUpper(cmp.Or(body.InitialState, "RUNNING"))]
+	target, ok := map[string]string{
+		"RUNNING": store.Started, "PAUSED": store.Paused, "STOPPED": store.Stopped,
+	}[strings.ToUpper(cmp.Or(body.InitialState, "RUNNING"))]
 	if !ok {
 		return 0, nil, reject(http.StatusBadRequest, "initial_state must be RUNNING, PAUSED or STOPPED")
 	}
@@ -289,7 +299,10 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	}
 	if p, err := w.prepare(deleted.Config); err == nil && p.Connector.Leftovers != nil {
 		var notice string
-		_ = task.Protect(func() error { notice = p.redact(p.Connector.Leftovers(p.Config)); return nil }) // the connector is deleted anyway
+		_ = task.Protect(func() error {
+			notice = p.redact(p.Connector.Leftovers(p.Config))
+			return nil
+		}) // the connector is deleted anyway
 		if notice != "" {
 			w.log.Warn("connector deleted: "+notice, "connector", deleted.Name)
 			r.response.Set(NoticeHeader, strings.Join(strings.Fields(notice), " "))

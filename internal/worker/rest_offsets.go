@@ -124,11 +124,15 @@ func (w *Worker) alterOffsets(r request) (int, any, error) {
 			return err
 		}
 		if p.IsSink() {
-			return w.withGroup(p, func(admin *kadm.Client, group string) error { return alterSink(ctx, admin, group, body.Offsets) })
+			return w.withGroup(p, func(admin *kadm.Client, group string) error {
+				return alterSink(ctx, admin, group, body.Offsets)
+			})
 		}
 		return w.alterSource(ctx, p, c.FencedTasks, body.Offsets)
 	})
-	return http.StatusOK, map[string]string{"message": "The offsets for this connector have been " + verb + " successfully"}, err
+	return http.StatusOK, map[string]string{
+		"message": "The offsets for this connector have been " + verb + " successfully",
+	}, err
 }
 
 // awaitStopped waits until no worker runs a task of a stopped connector, whose last commit would
@@ -137,7 +141,11 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 	isTask := func(u store.Unit) bool { return u.Connector == name && u.Task >= 0 }
 	for {
 		if c, _ := w.configs.Get(name); c.Target != store.Stopped {
-			return reject(http.StatusBadRequest, "Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first", name)
+			return reject(
+				http.StatusBadRequest,
+				"Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first",
+				name,
+			)
 		}
 		busy := slices.ContainsFunc(w.claim().Units, isTask)
 		w.mu.Lock()
@@ -205,7 +213,9 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		partition := member(o.Partition, "kafka_partition")
 		p, err := strconv.ParseUint(partition, 10, 31)
 		if err != nil || topic == "" {
-			return reject(http.StatusBadRequest, "a sink's partition must have kafka_topic and an integer kafka_partition")
+			return reject(
+				http.StatusBadRequest, "a sink's partition must have kafka_topic and an integer kafka_partition",
+			)
 		}
 		if o.Offset == nil {
 			remove.Add(topic, int32(p))
@@ -213,7 +223,10 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		}
 		offset, err := strconv.ParseUint(member(o.Offset, "kafka_offset"), 10, 63)
 		if err != nil {
-			return reject(http.StatusBadRequest, "a sink's offset must be null or have an integer kafka_offset that is not negative")
+			return reject(
+				http.StatusBadRequest,
+				"a sink's offset must be null or have an integer kafka_offset that is not negative",
+			)
 		}
 		set.AddOffset(topic, int32(p), int64(offset), -1)
 	}
@@ -233,8 +246,10 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		}
 	}
 	switch err = ignoreMissingGroup(err); {
-	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.GroupSubscribedToTopic):
-		return fmt.Errorf("consumer group %s still has members: stop them, or retry after their session timeout (%w)", group, err)
+	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID),
+		errors.Is(err, kerr.GroupSubscribedToTopic):
+		return fmt.Errorf("consumer group %s still has members: stop them, or retry after their session timeout (%w)",
+			group, err)
 	case err != nil:
 		return fmt.Errorf("cannot change the offsets of consumer group %s: %w", group, use.Explain(err))
 	}

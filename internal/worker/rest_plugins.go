@@ -23,7 +23,9 @@ func (w *Worker) listPlugins(r request) (int, any, error) {
 	for _, c := range plugins.Connectors {
 		add(c.Class, w.kind(map[string]string{"connector.class": c.Class}))
 	}
-	slices.SortFunc(all, func(a, b pluginInfo) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Class, b.Class)) })
+	slices.SortFunc(all, func(a, b pluginInfo) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Class, b.Class))
+	})
 	if !r.flag("connectorsOnly", true) {
 		for _, p := range plugins.Transforms {
 			add(p.Class, "transformation")
@@ -66,7 +68,8 @@ func definitions(def connect.ConfigDef) []definition {
 	all := []definition{}
 	order := map[string]int{}
 	for _, p := range def {
-		if strings.Contains(p.Name, "*") || slices.ContainsFunc(all, func(d definition) bool { return d.Name == p.Name }) {
+		if strings.Contains(p.Name, "*") ||
+			slices.ContainsFunc(all, func(d definition) bool { return d.Name == p.Name }) {
 			continue
 		}
 		importance := "MEDIUM"
@@ -140,7 +143,8 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 	}
 	p, err := w.prepare(config)
 	if err != nil || p.Connector.Class != class.Class {
-		return 0, nil, reject(http.StatusBadRequest, "connector.class %s does not match the class %s in the path", config["connector.class"], r.PathValue("class"))
+		return 0, nil, reject(http.StatusBadRequest, "connector.class %s does not match the class %s in the path",
+			config["connector.class"], r.PathValue("class"))
 	}
 	w.validate(r.Context(), p)
 	return http.StatusOK, validation(p, config), nil

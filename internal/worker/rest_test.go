@@ -30,7 +30,8 @@ func TestLifecycleOfASource(t *testing.T) {
 	r.setLimit(2)
 	w := r.start()
 	expect(w, `POST /connectors/ {"name":"a/b","config":{"connector.class":"Counter","topic":"out","tasks.max":1,"_comment":true}}`, 201,
-		`{"name":"a/b","config":{"_comment":"true","connector.class":"Counter","name":"a/b","tasks.max":"1","topic":"out"},"tasks":[],"type":"source"}`)
+		`{"name":"a/b","config":{"_comment":"true","connector.class":"Counter","name":"a/b","tasks.max":"1",`+
+			`"topic":"out"},"tasks":[],"type":"source"}`)
 	const c = "/connectors/a%2Fb"
 	r.expectCounts(1, 2)
 	expect(w, "GET "+c+"/status", 200, "_comment: unknown property")
@@ -60,7 +61,8 @@ func TestLifecycleOfASource(t *testing.T) {
 	expect(w, "POST "+c+"/restart?includeTasks=true&onlyFailed=true", 202, `"id":0,"state":"RUNNING"`)
 
 	expect(w, "PUT "+c+"/stop", 204, "")
-	expect(w, "PATCH "+c+`/offsets {"offsets":[{"partition":{"id":"0"},"offset":{"next":[]}}]}`, 400, "must not be an array")
+	expect(w, "PATCH "+c+`/offsets {"offsets":[{"partition":{"id":"0"},"offset":{"next":[]}}]}`,
+		400, "must not be an array")
 	expect(w, "PATCH "+c+`/offsets {"offsets":[{"partition":{"id":"0"},"offset":{"next":10}}]}`, 200, "altered")
 	expect(w, "GET "+c+"/tasks", 200, "[]")
 	expect(w, "PUT "+c+"/resume", 202, "")
@@ -89,7 +91,8 @@ func TestOffsetsOfASink(t *testing.T) {
 	expect(w, "PUT /connectors/c/stop", 204, "")
 	expect(w, partition+`{"kafka_offset":-1}}]}`, 400, "kafka_offset")
 	expect(w, partition+`{"kafka_offset":1}}]}`, 200, "altered")
-	expect(w, "GET /connectors/c/offsets", 200, `{"offsets":[{"partition":{"kafka_partition":0,"kafka_topic":"in"},"offset":{"kafka_offset":1}}]}`)
+	expect(w, "GET /connectors/c/offsets",
+		200, `{"offsets":[{"partition":{"kafka_partition":0,"kafka_topic":"in"},"offset":{"kafka_offset":1}}]}`)
 	expect(w, "PUT /connectors/c/resume", 202, "")
 	r.awaitReceived("a", "b", "b")
 	for _, request := range []string{partition + `null}]}`, "DELETE /connectors/c/offsets"} {
@@ -105,7 +108,8 @@ func TestBadRequests(t *testing.T) {
 	outside := t.TempDir()
 	os.WriteFile(filepath.Join(outside, "secrets"), []byte("key=value"), 0o600)
 	w := workertest.Start(t, with(r.props, "connector.client.config.override.policy", "Allowlist",
-		"connector.client.config.override.allowlist", "security.protocol,ssl.truststore.location,ssl.truststore.type,linger.ms"), r.plugins(),
+		"connector.client.config.override.allowlist",
+		"security.protocol,ssl.truststore.location,ssl.truststore.type,linger.ms"), r.plugins(),
 		func(cfg *worker.Config) { cfg.Access = worker.Access{Paths: []string{allowed}} })
 	for config, message := range (props{
 		`"connector.class":"Nothing"`:                   "available classes are",
@@ -122,10 +126,14 @@ func TestBadRequests(t *testing.T) {
 		`"producer.override.linger.ms":-1`:              "producer.override.linger.ms: invalid value",
 		`"connector.class":"Memory"`:                    "exactly one of topics and topics.regex",
 		`"connector.class":"Memory","topics.regex":".*","errors.deadletterqueue.topic.name":"d"`: "must not match the dead-letter topic",
-		`"connector.class":"FileStreamSource","topic":"t","file":"` + outside + `/f"`:            "ottla.connect.allowed.paths",
-		`"topic":"${file:` + outside + `/secrets:key}"`:                                          "ottla.connect.allowed.paths",
+		`"connector.class":"FileStreamSource","topic":"t","file":"` + outside +
+			`/f"`: "ottla.connect.allowed.paths",
+		`"topic":"${file:` + outside +
+			`/secrets:key}"`: "ottla.connect.allowed.paths",
 		`"topic":"${env:PATH}"`: "ottla.connect.allowed.env",
-		`"producer.override.security.protocol":"SSL","producer.override.ssl.truststore.type":"PEM","producer.override.ssl.truststore.location":"` + outside + `/secrets"`: "ottla.connect.allowed.paths",
+		`"producer.override.security.protocol":"SSL","producer.override.ssl.truststore.type":"PEM",` +
+			`"producer.override.ssl.truststore.location":"` +
+			outside + `/secrets"`: "ottla.connect.allowed.paths",
 	}) {
 		expect(w, `PUT /connectors/c/config {"connector.class":"Counter",`+config+`}`, 400, message)
 	}
@@ -133,12 +141,17 @@ func TestBadRequests(t *testing.T) {
 	expect(w, `PUT /connectors/c/config []`, 400, "unexpected JSON array")
 	expect(w, `PUT /connectors/c/config {"a":"`+strings.Repeat("x", 512<<10)+`"}`, 413, "larger than")
 	expect(w, `POST /connectors {"config":{"connector.class":"Counter"}}`, 400, "name: missing")
-	for _, request := range []string{"GET /connectors/c", "DELETE /connectors/c", "PUT /connectors/c/pause", "GET /connectors/c/offsets", "PATCH /connectors/c/config {}", "GET /nothing"} {
+	for _, request := range []string{
+		"GET /connectors/c", "DELETE /connectors/c", "PUT /connectors/c/pause", "GET /connectors/c/offsets",
+		"PATCH /connectors/c/config {}", "GET /nothing",
+	} {
 		expect(w, request, 404, `{"error_code":404,"message":`)
 	}
 	expect(w, "DELETE /connectors", 405, `"error_code":405`)
-	expect(w, `PUT /connector-plugins/Counter/config/validate {"name":"c","pass":"hunter2","tasks.max":0}`, 200, `"error_count":1`)
-	expect(w, `PUT /connector-plugins/Counter/config/validate {"pass":"hunter2"}`, 200, `{"name":"pass","value":"[hidden]"`)
+	expect(w, `PUT /connector-plugins/Counter/config/validate {"name":"c","pass":"hunter2","tasks.max":0}`,
+		200, `"error_count":1`)
+	expect(w, `PUT /connector-plugins/Counter/config/validate {"pass":"hunter2"}`,
+		200, `{"name":"pass","value":"[hidden]"`)
 	expect(w, `PUT /admin/loggers/test?scope=cluster {"level":"debug"}`, 204, "")
 	expect(w, `GET /admin/loggers/test.CounterConnector`, 200, `"level":"DEBUG"`)
 	expect(w, `GET /admin/loggers/root`, 200, `{"level":"INFO","last_modified":null}`)
@@ -221,7 +234,9 @@ func TestAWorkerStartsOnATopicThatEndsInAGap(t *testing.T) {
 	if deleted, err := r.admin.DeleteRecords(t.Context(), before); err != nil || deleted.Error() != nil {
 		t.Fatal(err, deleted)
 	}
-	r.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "g-status")
+	r.admin.AlterTopicConfigs(
+		t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "g-status",
+	)
 	r.start().Put("c", sink())
 }
 
@@ -230,13 +245,20 @@ func TestAccess(t *testing.T) {
 	for _, dir := range []string{"data/logs", "data-other", "outside"} {
 		os.MkdirAll(filepath.Join(root, dir), 0o700)
 	}
-	for link, target := range (props{"data/out": "../outside", "data/dangling": "../outside/new", "data/loop": "loop", "alias": "data"}) {
+	for link, target := range (props{
+		"data/out": "../outside", "data/dangling": "../outside/new", "data/loop": "loop", "alias": "data",
+	}) {
 		os.Symlink(target, filepath.Join(root, link))
 	}
-	access := worker.Access{Paths: []string{root + "/alias"}, Denied: []string{root + "/data/logs"}, Env: []string{"WORKER_TEST_A*"}}
+	access := worker.Access{
+		Paths:  []string{root + "/alias"},
+		Denied: []string{root + "/data/logs"},
+		Env:    []string{"WORKER_TEST_A*"},
+	}
 	for name, want := range (props{
 		"data/new/file": "data/new/file", "alias/f": "data/f", "data": "data",
-		"data-other/f": "", "data/../outside/f": "", "data/out/f": "", "data/dangling": "", "data/loop": "", "data/logs/f": "", "alias/logs": "",
+		"data-other/f": "", "data/../outside/f": "", "data/out/f": "", "data/dangling": "", "data/loop": "",
+		"data/logs/f": "", "alias/logs": "",
 	}) {
 		got, err := access.Path(root + "/" + name)
 		if strings.TrimPrefix(got, root+"/") != want || (err != nil) != (want == "") {
@@ -245,7 +267,11 @@ func TestAccess(t *testing.T) {
 	}
 	t.Setenv("WORKER_TEST_A1", "a")
 	t.Setenv("WORKER_TEST_B", "b")
-	equal(t, fmt.Sprintln(access.LookupEnv("WORKER_TEST_A1"))+fmt.Sprintln(access.LookupEnv("WORKER_TEST_B")), "a true\n false\n")
+	equal(
+		t,
+		fmt.Sprintln(access.LookupEnv("WORKER_TEST_A1"))+fmt.Sprintln(access.LookupEnv("WORKER_TEST_B")),
+		"a true\n false\n",
+	)
 	access.Unrestricted = true
 	_, denied := access.Path(root + "/alias/logs/f")
 	_, err := access.Path(root + "/outside/f")

@@ -54,15 +54,24 @@ type rig struct {
 
 func newCluster(t *testing.T, options ...ottlatest.Option) *ottlatest.Cluster {
 	options = append(options, ottlatest.Property("broker.session.timeout.ms", "600000")) // a stalled broker must not be fenced
-	return ottlatest.NewCluster(t, append(options, ottlatest.Property("group.initial.rebalance.delay.ms", "0"), ottlatest.Property("group.min.session.timeout.ms", "100"),
-		ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1"))...)
+	return ottlatest.NewCluster(
+		t,
+		append(
+			options,
+			ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+			ottlatest.Property("group.min.session.timeout.ms", "100"),
+			ottlatest.Property("offsets.topic.num.partitions", "1"),
+			ottlatest.Property("transaction.state.log.num.partitions", "1"),
+		)...,
+	)
 }
 
 func newRig(t *testing.T, options ...ottlatest.Option) *rig {
 	t.Parallel()
 	cluster := newCluster(t, options...)
 	r := &rig{T: t, cluster: cluster, bootstrap: cluster.Bootstrap()[0], starts: map[string]int{}}
-	r.props = with(testbed.WorkerProperties(r.bootstrap, "g"), "offset.flush.interval.ms", "50", "key.converter", "StringConverter", "value.converter", "StringConverter")
+	r.props = with(testbed.WorkerProperties(r.bootstrap, "g"), "offset.flush.interval.ms",
+		"50", "key.converter", "StringConverter", "value.converter", "StringConverter")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.bootstrap), kgo.MetadataMinAge(10*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +94,12 @@ func (r *rig) start(more ...string) *workertest.Worker {
 }
 
 func (r *rig) plugins() connect.Plugins {
-	def := connect.ConfigDef{{Name: "topic"}, {Name: "id", Default: "0"}, {Name: "pass", Type: connect.PropertyPassword}, {Name: "finish", Type: connect.PropertyBoolean}}
+	def := connect.ConfigDef{
+		{Name: "topic"},
+		{Name: "id", Default: "0"},
+		{Name: "pass", Type: connect.PropertyPassword},
+		{Name: "finish", Type: connect.PropertyBoolean},
+	}
 	return file.Plugins().With(connect.Plugins{Connectors: []connect.Connector{
 		{
 			Class: "test.CounterConnector", Config: def, Source: r.count,
@@ -98,9 +112,12 @@ func (r *rig) plugins() connect.Plugins {
 				return tasks, nil
 			},
 		},
-		{Class: "test.MemoryConnector", Sink: func(_ context.Context, _ connect.Env, task connect.SinkTask) (connect.Sink, error) {
-			return memory{r, task}, nil
-		}},
+		{
+			Class: "test.MemoryConnector",
+			Sink: func(_ context.Context, _ connect.Env, task connect.SinkTask) (connect.Sink, error) {
+				return memory{r, task}, nil
+			},
+		},
 	}})
 }
 
@@ -135,7 +152,10 @@ func (r *rig) count(ctx context.Context, env connect.Env, task connect.SourceTas
 		}
 		record := connect.Record{Topic: env.Config.String("topic"), Key: id, Value: fmt.Sprintf("%s:%d", id, at.Next)}
 		at.Next++
-		err := task.Emit(ctx, &connect.SourceRecord{Record: record, Position: connect.Position{Partition: partition, Offset: at}})
+		err := task.Emit(ctx, &connect.SourceRecord{
+			Record:   record,
+			Position: connect.Position{Partition: partition, Offset: at},
+		})
 		if err != nil {
 			return err
 		}
@@ -264,6 +284,7 @@ func awaitStatus(w *workertest.Worker, name string, ok func(worker.Status) bool)
 // all reports whether a connector has n tasks, all in one state.
 func all(n int, state string) func(worker.Status) bool {
 	return func(s worker.Status) bool {
-		return len(s.Tasks) == n && !slices.ContainsFunc(s.Tasks, func(t worker.TaskStatus) bool { return t.State.State != state })
+		return len(s.Tasks) == n &&
+			!slices.ContainsFunc(s.Tasks, func(t worker.TaskStatus) bool { return t.State.State != state })
 	}
 }

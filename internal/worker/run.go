@@ -53,14 +53,20 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	}
 	connector := rt.start(store.Unit{Connector: p.name, Task: -1}, store.Running, f.notify, f.runConnector)
 	report := func() (finished bool) {
-		status := Status{Name: p.name, Connector: connector.status(), Tasks: []TaskStatus{}, Type: rt.kind(connectorConfig)}
+		status := Status{
+			Name:      p.name,
+			Connector: connector.status(),
+			Tasks:     []TaskStatus{},
+			Type:      rt.kind(connectorConfig),
+		}
 		for i, r := range f.runners() {
 			status.Tasks = append(status.Tasks, TaskStatus{ID: i, State: r.status()})
 		}
 		if onStatus != nil {
 			onStatus(status)
 		}
-		return len(status.Tasks) > 0 && !slices.ContainsFunc(status.Tasks, func(t TaskStatus) bool { return !t.Details.Finished })
+		return len(status.Tasks) > 0 &&
+			!slices.ContainsFunc(status.Tasks, func(t TaskStatus) bool { return !t.Details.Finished })
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -90,7 +96,9 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 	switch {
 	case rt.cfg.ResetOffsets && p.IsSink():
-		return rt.withGroup(p, func(admin *kadm.Client, group string) error { return alterSink(ctx, admin, group, nil) })
+		return rt.withGroup(p, func(admin *kadm.Client, group string) error {
+			return alterSink(ctx, admin, group, nil)
+		})
 	case rt.cfg.ResetOffsets:
 		return rt.alterSource(ctx, p, int(p.Common.Int("tasks.max")), nil)
 	case rt.cfg.Resuming == nil:
@@ -104,7 +112,10 @@ func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 	defer cancel()
 	if offsets, _ := rt.readOffsets(ctx, p); len(offsets) > 0 { // the tasks report errors
 		for i, o := range offsets {
-			offsets[i] = Offset{Partition: []byte(p.redact(string(o.Partition))), Offset: []byte(p.redact(string(o.Offset)))}
+			offsets[i] = Offset{
+				Partition: []byte(p.redact(string(o.Partition))),
+				Offset:    []byte(p.redact(string(o.Offset))),
+			}
 		}
 		rt.cfg.Resuming(offsets)
 	}
@@ -169,9 +180,17 @@ func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []ma
 	f.tasks = nil
 	always := func(context.Context) error { return nil }
 	for i, config := range configs {
-		f.tasks = append(f.tasks, f.start(store.Unit{Connector: p.name, Task: i}, store.Running, f.notify, func(ctx context.Context, r *runner) error {
-			return r.runTask(ctx, config, always, always)
-		}))
+		f.tasks = append(
+			f.tasks,
+			f.start(
+				store.Unit{Connector: p.name, Task: i},
+				store.Running,
+				f.notify,
+				func(ctx context.Context, r *runner) error {
+					return r.runTask(ctx, config, always, always)
+				},
+			),
+		)
 	}
 	f.notify()
 	return nil

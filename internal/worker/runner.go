@@ -35,7 +35,9 @@ type runner struct {
 }
 
 // start runs attempt until the runner is stopped. After attempt returns nil, the runner stays idle.
-func (rt *runtime) start(unit store.Unit, state string, notify func(), attempt func(context.Context, *runner) error) *runner {
+func (rt *runtime) start(
+	unit store.Unit, state string, notify func(), attempt func(context.Context, *runner) error,
+) *runner {
 	ctx, stop := context.WithCancel(context.Background())
 	r := &runner{
 		rt: rt, unit: unit, notify: notify, stop: stop, done: make(chan struct{}),
@@ -111,7 +113,9 @@ func (r *runner) try(ctx context.Context, attempt func(context.Context, *runner)
 	case err := <-result:
 		return err
 	case <-late.Done():
-		return &task.StopError{Err: errors.New("the connector did not stop within task.shutdown.graceful.timeout.ms and was abandoned")}
+		return &task.StopError{
+			Err: errors.New("the connector did not stop within task.shutdown.graceful.timeout.ms and was abandoned"),
+		}
 	}
 }
 
@@ -159,7 +163,13 @@ func (r *runner) status() store.State {
 	for i := range d.Warnings {
 		d.Warnings[i] = r.redact(d.Warnings[i])
 	}
-	return store.State{State: r.state, Trace: r.trace, WorkerID: r.rt.cfg.WorkerID, Version: r.rt.cfg.Version, Details: d}
+	return store.State{
+		State:    r.state,
+		Trace:    r.trace,
+		WorkerID: r.rt.cfg.WorkerID,
+		Version:  r.rt.cfg.Version,
+		Details:  d,
+	}
 }
 
 // prepare resolves a config for an attempt, so that a restart picks up rotated secrets.
@@ -181,7 +191,9 @@ func (r *runner) prepare(raw map[string]string) (*prepared, error) {
 }
 
 // runTask is one attempt of a task. confirm and fenced are those of task.Config.
-func (r *runner) runTask(ctx context.Context, raw map[string]string, confirm, fenced func(context.Context) error) error {
+func (r *runner) runTask(
+	ctx context.Context, raw map[string]string, confirm, fenced func(context.Context) error,
+) error {
 	p, err := r.prepare(raw)
 	if err != nil {
 		return err
@@ -198,7 +210,9 @@ func (r *runner) runTask(ctx context.Context, raw map[string]string, confirm, fe
 		Grace: s.Millis("task.shutdown.graceful.timeout.ms"), CreateTopics: s.Bool("topic.creation.enable"),
 		Confirm: confirm, Fenced: fenced, Healthy: r.healthy,
 	}
-	for kind, c := range map[string]*task.Client{"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin} {
+	for kind, c := range map[string]*task.Client{
+		"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin,
+	} {
 		if *c, err = rt.client(p, kind, r.unit.Task); err != nil {
 			return err
 		}

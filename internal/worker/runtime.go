@@ -77,7 +77,8 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 	ownSASL := len(spec.WithPrefix(overrides, "sasl.")) > 0
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		_, overridden := overrides[name]
-		return foreign || overridden && name != "bootstrap.servers" || ownSASL && strings.HasPrefix(name, "sasl.") && name != "sasl.mechanism"
+		return foreign || overridden && name != "bootstrap.servers" ||
+			ownSASL && strings.HasPrefix(name, "sasl.") && name != "sasl.mechanism"
 	})
 	if len(servers) == 0 {
 		servers = client.Servers(props["bootstrap.servers"])
@@ -88,8 +89,15 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 	if err != nil {
 		return nil, err
 	}
-	opts = append(opts, kgo.SeedBrokers(servers...), kgo.MetadataMinAge(100*time.Millisecond), kgo.DisableClientMetrics(),
-		kgo.ClientID(fmt.Sprintf("%.250s", cmp.Or(overrides["client.id"], rt.settings.props[kind+".client.id"], clientID))))
+	opts = append(
+		opts,
+		kgo.SeedBrokers(servers...),
+		kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.DisableClientMetrics(),
+		kgo.ClientID(fmt.Sprintf(
+			"%.250s", cmp.Or(overrides["client.id"], rt.settings.props[kind+".client.id"], clientID),
+		)),
+	)
 	if foreign {
 		return opts, nil
 	}
@@ -170,7 +178,8 @@ type host struct {
 
 func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 	overrides := map[string]string{}
-	if properties["bootstrap.servers"] == "" && h.prepared.Common.Original()["producer.override.bootstrap.servers"] == "" {
+	if properties["bootstrap.servers"] == "" &&
+		h.prepared.Common.Original()["producer.override.bootstrap.servers"] == "" {
 		overrides = h.prepared.Common.WithPrefix("producer.override.")
 	}
 	maps.Copy(overrides, properties)

@@ -25,7 +25,13 @@ const defaultGroup = "connect-cluster"
 // ottla.connect.*) belong to the caller.
 func Properties() connect.ConfigDef {
 	millis := func(name, value, doc string) connect.Property {
-		return connect.Property{Name: name, Type: connect.PropertyLong, Default: value, Check: spec.Between(1, math.MaxInt32), Doc: doc}
+		return connect.Property{
+			Name:    name,
+			Type:    connect.PropertyLong,
+			Default: value,
+			Check:   spec.Between(1, math.MaxInt32),
+			Doc:     doc,
+		}
 	}
 	count := func(name, value, doc string) connect.Property {
 		return connect.Property{Name: name, Type: connect.PropertyInt, Default: value, Check: spec.Replicas, Doc: doc}
@@ -35,41 +41,93 @@ func Properties() connect.ConfigDef {
 	}
 	const jsonConverter = "org.apache.kafka.connect.json.JsonConverter"
 	def := connect.ConfigDef{
-		{Name: "bootstrap.servers", Type: connect.PropertyList, Default: "localhost:9092", Doc: "The brokers to connect to."},
+		{
+			Name:    "bootstrap.servers",
+			Type:    connect.PropertyList,
+			Default: "localhost:9092",
+			Doc:     "The brokers to connect to.",
+		},
 		{Name: "group.id", Default: defaultGroup, Doc: "Workers with the same group ID share their connectors."},
 		{Name: "client.id", Doc: "The client ID of the worker's own Kafka clients."},
 		{Name: "config.storage.topic", Doc: "The topic of connector configs."},
 		{Name: "offset.storage.topic", Doc: "The topic of source offsets."},
 		{Name: "status.storage.topic", Doc: "The topic of statuses."},
-		count("*.storage.replication.factor", "-1", "The replication factor of a new internal topic; -1 is the broker's default."),
+		count("*.storage.replication.factor",
+			"-1", "The replication factor of a new internal topic; -1 is the broker's default."),
 		count("offset.storage.partitions", "5", "The partitions of a new offsets topic."),
 		count("status.storage.partitions", "1", "The partitions of a new status topic."),
-		{Name: "key.converter", Type: connect.PropertyClass, Default: jsonConverter, Doc: "The default converter of keys."},
-		{Name: "value.converter", Type: connect.PropertyClass, Default: jsonConverter, Doc: "The default converter of values."},
-		{Name: "header.converter", Type: connect.PropertyClass, Default: "org.apache.kafka.connect.storage.SimpleHeaderConverter", Doc: "The default converter of headers."},
+		{
+			Name:    "key.converter",
+			Type:    connect.PropertyClass,
+			Default: jsonConverter,
+			Doc:     "The default converter of keys.",
+		},
+		{
+			Name:    "value.converter",
+			Type:    connect.PropertyClass,
+			Default: jsonConverter,
+			Doc:     "The default converter of values.",
+		},
+		{
+			Name:    "header.converter",
+			Type:    connect.PropertyClass,
+			Default: "org.apache.kafka.connect.storage.SimpleHeaderConverter",
+			Doc:     "The default converter of headers.",
+		},
 		millis("offset.flush.interval.ms", "5000", "How often tasks commit offsets."),
-		millis("task.shutdown.graceful.timeout.ms", "5000", "How long a stopping task may take to finish its writes and commit."),
-		millis("session.timeout.ms", "6000", "How long after a worker's last heartbeat its tasks move to other workers."),
+		millis("task.shutdown.graceful.timeout.ms",
+			"5000", "How long a stopping task may take to finish its writes and commit."),
+		millis(
+			"session.timeout.ms", "6000", "How long after a worker's last heartbeat its tasks move to other workers.",
+		),
 		millis("heartbeat.interval.ms", "1000", "The time between heartbeats, at most a third of the session timeout."),
 		millis("rebalance.timeout.ms", "60000", "How long a rebalance waits for a worker."),
-		millis("ottla.restart.backoff.ms", "1000", "The wait before a failed connector or task restarts. It doubles with each failure."),
+		millis("ottla.restart.backoff.ms",
+			"1000", "The wait before a failed connector or task restarts. It doubles with each failure."),
 		millis("ottla.restart.backoff.max.ms", "60000", "The longest such wait."),
-		{Name: "exactly.once.source.support", Default: "disabled", Values: []string{"disabled", "preparing", "enabled"}, Doc: "Whether sources write records and offsets in transactions."},
-		{Name: "connector.client.config.override.policy", Default: "All", Doc: "Which client properties a connector may override: All, None, Principal or Allowlist."},
-		{Name: "connector.client.config.override.allowlist", Type: connect.PropertyList, Doc: "The client properties that the policy Allowlist allows."},
+		{
+			Name:    "exactly.once.source.support",
+			Default: "disabled",
+			Values:  []string{"disabled", "preparing", "enabled"},
+			Doc:     "Whether sources write records and offsets in transactions.",
+		},
+		{
+			Name:    "connector.client.config.override.policy",
+			Default: "All",
+			Doc:     "Which client properties a connector may override: All, None, Principal or Allowlist.",
+		},
+		{
+			Name: "connector.client.config.override.allowlist",
+			Type: connect.PropertyList,
+			Doc:  "The client properties that the policy Allowlist allows.",
+		},
 		flag("topic.creation.enable", "Whether sources create topics by their topic.creation.* properties."),
 		flag("topic.tracking.enable", "Whether to record the topics that each connector uses."),
 		flag("topic.tracking.allow.reset", "Whether that record may be reset."),
-		{Name: "config.providers", Type: connect.PropertyList, Default: "env,file,directory", Doc: "The providers of ${provider:...} references."},
-		{Name: "rest.extension.classes", Unsupported: "Java classes cannot be loaded, and the REST interface would be left unprotected; use Ottla's own authentication"},
+		{
+			Name:    "config.providers",
+			Type:    connect.PropertyList,
+			Default: "env,file,directory",
+			Doc:     "The providers of ${provider:...} references.",
+		},
+		{
+			Name:        "rest.extension.classes",
+			Unsupported: "Java classes cannot be loaded, and the REST interface would be left unprotected; use Ottla's own authentication",
+		},
 	}
-	for _, name := range []string{"config.providers.*", "*.converter.*", "*.storage.*", "producer.*", "consumer.*", "admin.*", "security.protocol", "ssl.*", "sasl.*"} {
+	for _, name := range []string{
+		"config.providers.*", "*.converter.*", "*.storage.*", "producer.*", "consumer.*", "admin.*",
+		"security.protocol", "ssl.*", "sasl.*",
+	} {
 		def = append(def, connect.Property{Name: name})
 	}
 	for _, name := range []string{
-		"listeners", "listeners.*", "rest.*", "ottla.*", "access.control.*", "response.http.headers.config", "plugin.*", "connect.protocol",
-		"scheduled.rebalance.max.delay.ms", "inter.worker.*", "worker.*", "offset.flush.timeout.ms", "metric*", "request.timeout.ms", "retry.*",
-		"reconnect.*", "metadata.*", "connections.max.idle.ms", "*.buffer.bytes", "client.dns.lookup", "socket.*", "internal.*",
+		"listeners", "listeners.*", "rest.*", "ottla.*", "access.control.*", "response.http.headers.config",
+		"plugin.*", "connect.protocol",
+		"scheduled.rebalance.max.delay.ms", "inter.worker.*", "worker.*", "offset.flush.timeout.ms", "metric*",
+		"request.timeout.ms", "retry.*",
+		"reconnect.*", "metadata.*", "connections.max.idle.ms", "*.buffer.bytes", "client.dns.lookup", "socket.*",
+		"internal.*",
 	} {
 		def = append(def, connect.Property{Name: name, Ignored: true})
 	}
@@ -102,7 +160,11 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 	problems = append(problems, s.check(cfg.Plugins)...)
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		if _, known := def.Lookup(name); !known {
-			problems = append(problems, connect.Problem{Property: name, Message: "unknown property; it has no effect", Warning: true})
+			problems = append(problems, connect.Problem{
+				Property: name,
+				Message:  "unknown property; it has no effect",
+				Warning:  true,
+			})
 		}
 	}
 	for _, p := range problems {
@@ -133,7 +195,9 @@ func (s *settings) check(plugins connect.Plugins) (problems []connect.Problem) {
 	}
 	const policy = "connector.client.config.override.policy"
 	class := s.String(policy)
-	s.policy = strings.ToLower(strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:], "ConnectorClientConfigOverridePolicy"))
+	s.policy = strings.ToLower(strings.TrimSuffix(
+		class[strings.LastIndexByte(class, '.')+1:], "ConnectorClientConfigOverridePolicy",
+	))
 	if !slices.Contains([]string{"all", "none", "principal", "allowlist"}, s.policy) {
 		fail(policy, "must be All, None, Principal or Allowlist")
 	}
@@ -165,7 +229,11 @@ func checkClient(kind string, props map[string]string) []connect.Problem {
 	_, problems := def.Parse(props)
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		if _, known := def.Lookup(name); !known && name != "listeners" {
-			problems = append(problems, connect.Problem{Property: name, Message: "unknown client property; it has no effect", Warning: true})
+			problems = append(problems, connect.Problem{
+				Property: name,
+				Message:  "unknown client property; it has no effect",
+				Warning:  true,
+			})
 		}
 	}
 	return problems
@@ -180,7 +248,10 @@ func (s *settings) topic(kind string) store.Topic {
 	}
 	name := prefix + map[string]string{"config": "-configs", "offset": "-offsets", "status": "-status"}[kind]
 	t := store.Topic{Name: cmp.Or(strings.TrimSpace(props["topic"]), name), Partitions: 1, Configs: props}
-	replicas, _ := connect.ConfigDef{{Name: "replication.factor", Type: connect.PropertyInt, Default: "-1"}}.Parse(props) // checked as a family
+	// checked as a family
+	replicas, _ := connect.ConfigDef{
+		{Name: "replication.factor", Type: connect.PropertyInt, Default: "-1"},
+	}.Parse(props)
 	t.ReplicationFactor = int16(replicas.Int("replication.factor"))
 	if kind != "config" {
 		t.Partitions = int32(s.Int(kind + ".storage.partitions"))

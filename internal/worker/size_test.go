@@ -32,7 +32,9 @@ func noise(n int) (values []string) {
 
 func (r *rig) createTopic(name, maxMessageBytes string) {
 	r.Helper()
-	_, err := r.admin.CreateTopic(r.Context(), 1, 1, map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name)
+	_, err := r.admin.CreateTopic(
+		r.Context(), 1, 1, map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name,
+	)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -42,7 +44,11 @@ func TestARaisedRequestSizeDoesNotEnlargeBatches(t *testing.T) {
 	r := newRig(t)
 	r.createTopic("small", "100000")
 	for topic, compression := range (props{"small": "lz4", "auto-created": "none"}) {
-		config := props{"producer.override.max.request.size": "10485760", "producer.override.compression.type": compression, "producer.override.linger.ms": "300"}
+		config := props{
+			"producer.override.max.request.size": "10485760",
+			"producer.override.compression.type": compression,
+			"producer.override.linger.ms":        "300",
+		}
 		task := r.runScript(config, func(ctx context.Context, task connect.SourceTask) error {
 			values := noise(150)
 			if compression != "none" {
@@ -65,10 +71,24 @@ func TestDeadLettersRespectTheLimitOfTheirTopic(t *testing.T) {
 	r.createTopic("dead", "25000")
 	r.produce("in", noise(10)...)
 	w := r.start()
-	w.Do("PUT", "/connectors/c/config", sink("value.converter", "JsonConverter", "errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead"), nil)
+	w.Do(
+		"PUT",
+		"/connectors/c/config",
+		sink(
+			"value.converter", "JsonConverter", "errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead",
+		),
+		nil,
+	)
 	awaitBody(t, w.URL, "/connectors/c/offsets", `{"kafka_offset":10}`)
 	r.produce("in", strings.Repeat("x", 30000))
-	contains(t, awaitStatus(w, "c", all(1, "FAILED")).Tasks[0].Trace, "dead-letter topic dead", "producer.override.max.request.size", "max.message.bytes", "in-0 at offset 10")
+	contains(
+		t,
+		awaitStatus(w, "c", all(1, "FAILED")).Tasks[0].Trace,
+		"dead-letter topic dead",
+		"producer.override.max.request.size",
+		"max.message.bytes",
+		"in-0 at offset 10",
+	)
 }
 
 // largestFetch measures the decompressed bytes of the fetches from topic in.
@@ -88,7 +108,11 @@ func (l *largestFetch) OnFetchRecordUnbuffered(r *kgo.Record, _ bool) {
 
 func TestASinkLimitsItsDecompressedBytes(t *testing.T) {
 	r := newRig(t)
-	producer, err := kgo.NewClient(kgo.SeedBrokers(r.bootstrap), kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(50000))
+	producer, err := kgo.NewClient(
+		kgo.SeedBrokers(r.bootstrap),
+		kgo.ProducerBatchCompression(kgo.ZstdCompression()),
+		kgo.ProducerBatchMaxBytes(50000),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +124,9 @@ func TestASinkLimitsItsDecompressedBytes(t *testing.T) {
 	}
 	equal(t, producer.ProduceSync(t.Context(), records...).FirstErr(), nil)
 	var fetches largestFetch
-	w := workertest.Start(t, r.props, r.plugins(), func(cfg *worker.Config) { cfg.ClientOptions = []kgo.Opt{kgo.WithHooks(&fetches)} })
+	w := workertest.Start(t, r.props, r.plugins(), func(cfg *worker.Config) {
+		cfg.ClientOptions = []kgo.Opt{kgo.WithHooks(&fetches)}
+	})
 	w.Put("c", sink("consumer.override.fetch.max.bytes", "200000"))
 	testbed.Eventually(t, "the sink has all records", func() (err error) {
 		r.locked(func() {

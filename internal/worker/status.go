@@ -86,7 +86,8 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 		old := stored[u]
 		c, _ := w.configs.Get(u.Connector)
 		outdated := old.Revision < min(a.revision, max(a.goal.revision, c.Restart.Revision, c.TaskRestarts[u.Task]))
-		changed := now.State.State != old.State.State || now.Trace != old.Trace || now.WorkerID != old.WorkerID || now.Details.Finished != old.Details.Finished
+		changed := now.State.State != old.State.State || now.Trace != old.Trace || now.WorkerID != old.WorkerID ||
+			now.Details.Finished != old.Details.Finished
 		if !a.stopping && (outdated || changed || periodic && !reflect.DeepEqual(now.State, old.State)) {
 			changes[u] = &now
 		}
@@ -139,7 +140,10 @@ func (w *Worker) publishUnassigned(ctx context.Context, runners []*runner) {
 	for _, r := range runners {
 		changes[r.unit] = nil
 		if slices.Contains(units, r.unit) {
-			changes[r.unit] = &store.Status{State: State{State: store.Unassigned, WorkerID: w.cfg.WorkerID, Version: w.cfg.Version}, Generation: generation}
+			changes[r.unit] = &store.Status{
+				State:      State{State: store.Unassigned, WorkerID: w.cfg.WorkerID, Version: w.cfg.Version},
+				Generation: generation,
+			}
 		}
 	}
 	err := w.statuses.Put(ctx, changes)

@@ -35,7 +35,8 @@ func TestSourceToSinkAcrossARestart(t *testing.T) {
 			r.setLimit(3)
 			w = r.start("exactly.once.source.support", support)
 			r.awaitReceived("0:0", "0:1", "0:2")
-			awaitBody(t, w.URL, "/connectors/source/offsets", `{"offsets":[{"partition":{"id":"0"},"offset":{"next":3}}]}`)
+			awaitBody(t, w.URL, "/connectors/source/offsets",
+				`{"offsets":[{"partition":{"id":"0"},"offset":{"next":3}}]}`)
 			awaitBody(t, w.URL, "/connectors/sink/topics", `{"sink":{"topics":["in"]}}`)
 			awaitBody(t, w.URL, "/connectors/sink/status", `"lag":0`)
 		})
@@ -49,7 +50,9 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	r.produce("in", `"a"`, `{bad`, `"reject"`, `"b"`)
 	config := sink("value.converter", "JsonConverter", "value.converter.schemas.enable", "false")
 	w.Do("PUT", "/connectors/c/config", config, nil)
-	task := awaitStatus(w, "c", func(s worker.Status) bool { return all(1, "FAILED")(s) && s.Tasks[0].Details.Failures > 1 }).Tasks[0]
+	task := awaitStatus(w, "c", func(s worker.Status) bool {
+		return all(1, "FAILED")(s) && s.Tasks[0].Details.Failures > 1
+	}).Tasks[0]
 	contains(t, task.Trace, "in-0 at offset 1", "VALUE_CONVERTER")
 	equal(t, []any{task.Details.FailedRecord, *task.Details.Lag}, []any{"in-0 at offset 1", 3})
 	testbed.Eventually(t, "the metrics show the failure", func() error {
@@ -60,7 +63,15 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	})
 	r.awaitReceived("a") // once, although the task has restarted
 
-	w.Put("c", with(config, "errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead", "errors.deadletterqueue.context.headers.enable", "true"))
+	w.Put(
+		"c",
+		with(
+			config,
+			"errors.tolerance", "all",
+			"errors.deadletterqueue.topic.name", "dead",
+			"errors.deadletterqueue.context.headers.enable", "true",
+		),
+	)
 	r.awaitReceived("a", "b")
 	var letters []string
 	for _, letter := range testbed.Consume(t, r.bootstrap, "dead", 2) {
@@ -68,7 +79,13 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 		for _, header := range letter.Headers {
 			h[strings.TrimPrefix(header.Key, "__connect.errors.")] = string(header.Value)
 		}
-		letters = append(letters, strings.Join([]string{string(letter.Value), h["topic"], h["partition"], h["offset"], h["connector.name"], h["task.id"], h["stage"]}, " "))
+		letters = append(letters, strings.Join(
+			[]string{
+				string(letter.Value), h["topic"], h["partition"], h["offset"], h["connector.name"], h["task.id"],
+				h["stage"],
+			},
+			" ",
+		))
 	}
 	equal(t, letters, []string{"{bad in 0 1 c 0 VALUE_CONVERTER", `"reject" in 0 2 c 0 TASK_PUT`})
 	awaitBody(t, w.URL, "/connectors/c/offsets", `{"kafka_offset":4}`)
@@ -130,18 +147,30 @@ func TestTransformsApplyInOrderUnderTheirPredicates(t *testing.T) {
 			Class: "test.Append", Config: connect.ConfigDef{{Name: "text"}},
 			New: func(env connect.Env) (connect.Transform, error) { return step(env.Config), nil },
 		}},
-		Predicates: []connect.Plugin[connect.Predicate]{{Class: "test.IsOne", New: func(connect.Env) (connect.Predicate, error) { return isOne{}, nil }}},
+		Predicates: []connect.Plugin[connect.Predicate]{
+			{Class: "test.IsOne", New: func(connect.Env) (connect.Predicate, error) { return isOne{}, nil }},
+		},
 	})
 	r.setLimit(3)
 	w := workertest.Start(t, r.props, plugins)
 	chain := []string{
 		"predicates", "one", "predicates.one.type", "IsOne", "transforms", "b,a",
-		"transforms.a.type", "Append", "transforms.a.text", "a", "transforms.a.predicate", "one", "transforms.a.negate", "true",
+		"transforms.a.type", "Append", "transforms.a.text", "a", "transforms.a.predicate", "one",
+		"transforms.a.negate", "true",
 		"transforms.b.type", "Append", "transforms.b.text", "b",
 	}
 	w.Put("source", with(counter(chain...), "topic", "in"))
 	equal(t, r.values("in", 3), []string{"0:0ba", "0:1b", "0:2ba"})
-	w.Put("sink", sink("predicates", "one", "predicates.one.type", "IsOne", "transforms", "drop", "transforms.drop.type", "Append", "transforms.drop.predicate", "one"))
+	w.Put(
+		"sink",
+		sink(
+			"predicates", "one",
+			"predicates.one.type", "IsOne",
+			"transforms", "drop",
+			"transforms.drop.type", "Append",
+			"transforms.drop.predicate", "one",
+		),
+	)
 	r.awaitReceived("0:0ba", "0:2ba")
 	awaitBody(t, w.URL, "/connectors/sink/status", `"filtered":1`)
 }
@@ -185,8 +214,12 @@ func TestTopicCreationAndPartitioning(t *testing.T) {
 	var mu sync.Mutex
 	partitions := map[string]int32{}
 	task := r.runScript(props{
-		"topic.creation.default.partitions": "2", "topic.creation.groups": "wide", "topic.creation.wide.include": "wide.*",
-		"topic.creation.wide.exclude": "wide-not", "topic.creation.wide.partitions": "7", "topic.creation.wide.max.message.bytes": "2000",
+		"topic.creation.default.partitions":     "2",
+		"topic.creation.groups":                 "wide",
+		"topic.creation.wide.include":           "wide.*",
+		"topic.creation.wide.exclude":           "wide-not",
+		"topic.creation.wide.partitions":        "7",
+		"topic.creation.wide.max.message.bytes": "2000",
 	}, func(ctx context.Context, task connect.SourceTask) error {
 		// Together, the records of one key exceed max.message.bytes many times.
 		for range 30 {
@@ -242,7 +275,8 @@ func TestSourceErrors(t *testing.T) {
 	large := connect.Record{Topic: "out", Value: strings.Repeat("x", 2<<20)}
 	t.Run("a record that is too large fails the task at its position", func(t *testing.T) {
 		r := newRig(t)
-		contains(t, r.runScript(props{}, emit(good, large, good)).Trace, `source partition {"p":1}, offset {"next":2}`, "record too large", "max.request.size")
+		contains(t, r.runScript(props{}, emit(good, large, good)).Trace, `source partition {"p":1}, offset {"next":2}`,
+			"record too large", "max.request.size")
 		equal(t, stored(r), counted{1})
 	})
 	t.Run("tolerated records advance the offset", func(t *testing.T) {
@@ -253,26 +287,46 @@ func TestSourceErrors(t *testing.T) {
 	t.Run("no offset is committed beyond a lost record", func(t *testing.T) {
 		r := newRig(t)
 		lost := connect.Record{Topic: "out", Partition: 9, HasPartition: true}
-		contains(t, r.runScript(props{"errors.tolerance": "all"}, emit(lost, good)).Trace, "cannot produce to topic out")
+		contains(
+			t, r.runScript(props{"errors.tolerance": "all"}, emit(lost, good)).Trace, "cannot produce to topic out",
+		)
 		equal(t, stored(r), counted{})
 	})
 	t.Run("a retriable error is never skipped", func(t *testing.T) {
-		contains(t, newRig(t).runScript(props{"errors.tolerance": "all"}, func(_ context.Context, task connect.SourceTask) error {
-			return task.Reject("row 1", connect.Retriable{Err: errors.New("unreachable")})
-		}).Trace, "row 1", "unreachable")
+		contains(
+			t,
+			newRig(t).runScript(
+				props{"errors.tolerance": "all"},
+				func(_ context.Context, task connect.SourceTask) error {
+					return task.Reject("row 1", connect.Retriable{Err: errors.New("unreachable")})
+				},
+			).Trace,
+			"row 1",
+			"unreachable",
+		)
 	})
 	t.Run("a panic fails only the task", func(t *testing.T) {
-		contains(t, newRig(t).runScript(props{}, func(context.Context, connect.SourceTask) error { panic("bug") }).Trace, "panic: bug")
+		contains(
+			t,
+			newRig(t).runScript(props{}, func(context.Context, connect.SourceTask) error { panic("bug") }).Trace,
+			"panic: bug",
+		)
 	})
 	t.Run("a transaction that ends without a position is aborted", func(t *testing.T) {
 		r := newRig(t)
 		r.props["exactly.once.source.support"] = "enabled"
 		var outcome error
-		r.runScript(props{"transaction.boundary": "interval", "transaction.boundary.interval.ms": "600000"}, func(ctx context.Context, task connect.SourceTask) error {
-			emit(good)(ctx, task)
-			task.Emit(ctx, &connect.SourceRecord{Record: good, Done: func(_ connect.Origin, err error) { outcome = err }})
-			return errors.New("crash")
-		})
+		r.runScript(
+			props{"transaction.boundary": "interval", "transaction.boundary.interval.ms": "600000"},
+			func(ctx context.Context, task connect.SourceTask) error {
+				emit(good)(ctx, task)
+				task.Emit(ctx, &connect.SourceRecord{
+					Record: good,
+					Done:   func(_ connect.Origin, err error) { outcome = err },
+				})
+				return errors.New("crash")
+			},
+		)
 		r.produce("out", "after")
 		equal(t, []any{r.values("out", 1), stored(r), outcome != nil}, []any{[]string{"after"}, counted{}, true})
 	})
@@ -283,7 +337,9 @@ func TestRunResumesAndUsesItsOwnOffsetsTopic(t *testing.T) {
 	config := counter("name", "c", "finish", "true")
 	for i, topic := range []string{"", "own-offsets", "own-offsets", ""} {
 		r.setLimit(i + 1)
-		err := worker.Run(t.Context(), workertest.Config(r.props, r.plugins()), with(config, "offsets.storage.topic", topic), nil)
+		err := worker.Run(
+			t.Context(), workertest.Config(r.props, r.plugins()), with(config, "offsets.storage.topic", topic), nil,
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -319,9 +375,14 @@ func (blocked) Put(ctx context.Context, _ []*connect.SinkRecord) error {
 func TestABlockedSinkReportsItsWaitAndAGrowingLag(t *testing.T) {
 	testbed.SkipIfShort(t)
 	r := newRig(t)
-	w := workertest.Start(t, with(r.props, "task.shutdown.graceful.timeout.ms", "100"), connect.Plugins{Connectors: []connect.Connector{{
-		Class: "Memory", Sink: func(context.Context, connect.Env, connect.SinkTask) (connect.Sink, error) { return blocked{}, nil },
-	}}})
+	w := workertest.Start(
+		t,
+		with(r.props, "task.shutdown.graceful.timeout.ms", "100"),
+		connect.Plugins{Connectors: []connect.Connector{{
+			Class: "Memory",
+			Sink:  func(context.Context, connect.Env, connect.SinkTask) (connect.Sink, error) { return blocked{}, nil },
+		}}},
+	)
 	r.produce("in", "a")
 	w.Put("c", props{"connector.class": "Memory", "topics.regex": "i."})
 	awaitBody(t, w.URL, "/connectors/c/status", `"lag":1,"waiting_for":"the connector, to write records"`)
@@ -343,7 +404,15 @@ func TestARetriableErrorIsRetriedFromTheOriginalRecord(t *testing.T) {
 	w := workertest.Start(t, r.props, r.plugins().With(connect.Plugins{Transforms: []connect.Plugin[connect.Transform]{{
 		Class: "Flaky", New: func(connect.Env) (connect.Transform, error) { return flaky, nil },
 	}}}))
-	w.Put("c", counter("transforms", "t", "transforms.t.type", "Flaky", "errors.retry.timeout", "-1", "errors.retry.delay.max.ms", "1"))
+	w.Put(
+		"c",
+		counter(
+			"transforms", "t",
+			"transforms.t.type", "Flaky",
+			"errors.retry.timeout", "-1",
+			"errors.retry.delay.max.ms", "1",
+		),
+	)
 	equal(t, []any{r.values("out", 1), w.Status("c").Tasks[0].Details.Failures}, []any{[]string{"0:0!"}, 0})
 }
 
@@ -354,7 +423,12 @@ func TestAnExactlyOnceSourceWritesToAnotherCluster(t *testing.T) {
 	cfg.ClientOptions = []kgo.Opt{kgo.SeedBrokers(r.bootstrap)} // would redirect the producer if it got them
 	for limit := 1; limit <= 2; limit++ {
 		r.setLimit(limit)
-		config := counter("name", "c", "finish", "true", "producer.override.bootstrap.servers", other, "admin.override.bootstrap.servers", other)
+		config := counter(
+			"name", "c",
+			"finish", "true",
+			"producer.override.bootstrap.servers", other,
+			"admin.override.bootstrap.servers", other,
+		)
 		if err := worker.Run(t.Context(), cfg, config, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -366,22 +440,31 @@ func TestAnExactlyOnceSourceWritesToAnotherCluster(t *testing.T) {
 func TestTheWorkersCredentialsGoOnlyToItsOwnCluster(t *testing.T) {
 	r := newRig(t)
 	var got []string
-	probe := connect.Connector{Class: "Probe", Source: r.count, Validate: func(_ context.Context, env connect.Env) []connect.Problem {
-		for _, properties := range []props{nil, {"bootstrap.servers": testbed.FreeAddr(t)}, {"sasl.mechanism": "SCRAM-SHA-256"}} {
-			opts, err := env.Host.KafkaOptions(properties)
-			if err != nil {
-				got = append(got, "error")
-				continue
+	probe := connect.Connector{
+		Class:  "Probe",
+		Source: r.count,
+		Validate: func(_ context.Context, env connect.Env) []connect.Problem {
+			for _, properties := range []props{
+				nil, {"bootstrap.servers": testbed.FreeAddr(t)}, {"sasl.mechanism": "SCRAM-SHA-256"},
+			} {
+				opts, err := env.Host.KafkaOptions(properties)
+				if err != nil {
+					got = append(got, "error")
+					continue
+				}
+				cl, _ := kgo.NewClient(opts...) // it does not connect before a request
+				mechanisms, _ := cl.OptValue(kgo.SASL).([]sasl.Mechanism)
+				got = append(got, fmt.Sprint(len(mechanisms)))
+				cl.Close()
 			}
-			cl, _ := kgo.NewClient(opts...) // it does not connect before a request
-			mechanisms, _ := cl.OptValue(kgo.SASL).([]sasl.Mechanism)
-			got = append(got, fmt.Sprint(len(mechanisms)))
-			cl.Close()
-		}
-		return []connect.Problem{{Property: "done"}}
-	}}
-	cfg := workertest.Config(with(r.props, "producer.security.protocol", "SASL_PLAINTEXT", "producer.sasl.mechanism", "PLAIN",
-		"producer.sasl.jaas.config", `org.apache.kafka.common.security.plain.PlainLoginModule required username="u" password="p";`), connect.Plugins{Connectors: []connect.Connector{probe}})
+			return []connect.Problem{{Property: "done"}}
+		},
+	}
+	cfg := workertest.Config(
+		with(r.props, "producer.security.protocol", "SASL_PLAINTEXT", "producer.sasl.mechanism", "PLAIN",
+			"producer.sasl.jaas.config", `org.apache.kafka.common.security.plain.PlainLoginModule required username="u" password="p";`),
+		connect.Plugins{Connectors: []connect.Connector{probe}},
+	)
 	contains(t, fmt.Sprint(worker.Run(t.Context(), cfg, props{"name": "c", "connector.class": "Probe"}, nil)), "done")
 	equal(t, got, []string{"1", "0", "error"})
 }

@@ -128,9 +128,15 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 	session := s.Millis("session.timeout.ms")
 	w.member = group.New(group.Config{
-		Client: w.kafka, Group: s.String("group.id"), Log: w.log,
-		Session: session, Heartbeat: min(s.Millis("heartbeat.interval.ms"), session/3), Rebalance: s.Millis("rebalance.timeout.ms"),
-		Claim: w.claim, Apply: w.applyPlan, Waiting: w.cfg.Waiting,
+		Client:    w.kafka,
+		Group:     s.String("group.id"),
+		Log:       w.log,
+		Session:   session,
+		Heartbeat: min(s.Millis("heartbeat.interval.ms"), session/3),
+		Rebalance: s.Millis("rebalance.timeout.ms"),
+		Claim:     w.claim,
+		Apply:     w.applyPlan,
+		Waiting:   w.cfg.Waiting,
 		Units: func(ctx context.Context) ([]store.Unit, int64, error) {
 			// The open transaction of a crashed writer blocks Sync for longer than the leader's
 			// session lasts. A plan that turns out to be outdated causes another rebalance.

@@ -73,7 +73,9 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	d := &Driver{tb: tb}
 	d.helper()()
 	s := settings{driver: driver.Config{
-		Partitions: map[string]int32{}, DefaultPartitions: 1, Now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
+		Partitions:        map[string]int32{},
+		DefaultPartitions: 1,
+		Now:               time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
 	}}
 	for _, opt := range opts {
 		opt(&s)
@@ -225,7 +227,9 @@ func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams
 func (d *Driver) write(topic string, r topology.Record, unhashed int) error {
 	layout := d.driver.Layout()
 	if i := layout.Index(topic); i >= 0 && r.Key != nil {
-		return d.driver.WriteTo(topic, topology.PartitionOf(r.Key[:len(r.Key)-unhashed], layout.Topics[i].Partitions), r)
+		return d.driver.WriteTo(
+			topic, topology.PartitionOf(r.Key[:len(r.Key)-unhashed], layout.Topics[i].Partitions), r,
+		)
 	}
 	return d.driver.Write(topic, r)
 }
@@ -238,7 +242,11 @@ func Read[K, V any](d *Driver, topic streams.Topic[K, V]) (records []streams.Rec
 		d.check(fmt.Errorf("the program does not use topic %q", topic.Name))
 	}
 	for _, raw := range d.driver.Read(topic.Name) {
-		r := streams.Record[K, V]{NullKey: raw.Key == nil, Tombstone: raw.Value == nil, Time: time.UnixMilli(raw.Time).UTC()}
+		r := streams.Record[K, V]{
+			NullKey:   raw.Key == nil,
+			Tombstone: raw.Value == nil,
+			Time:      time.UnixMilli(raw.Time).UTC(),
+		}
 		for _, h := range raw.Headers {
 			r.Headers = append(r.Headers, streams.Header(h))
 		}

@@ -32,15 +32,23 @@ func build(job, input, output string) *streams.Builder {
 	b := streams.NewBuilder()
 	out := streams.NewTopic(output, streams.String, streams.Int64)
 	if job == "windows" {
-		bids := streams.From(b, streams.NewTopic(input, streams.String, streams.JSON[bid]())).Filter(func(_ string, b bid) bool { return b.Price > 0 })
+		bids := streams.From(b, streams.NewTopic(input, streams.String, streams.JSON[bid]())).
+			Filter(func(_ string, b bid) bool { return b.Price > 0 })
 		counts := bids.GroupByKey().Window(streams.Tumbling(10*time.Second, time.Second)).Count("counts").Coalesce()
 		streams.SelectKey(streams.WindowedStream(counts), func(k streams.Windowed[string], _ int64) string {
 			return k.Key + "@" + strconv.FormatInt(k.Start.UnixMilli(), 10)
 		}).To(out)
 		return b
 	}
-	words := streams.FlatMapValues(streams.From(b, streams.NewTopic(input, streams.Bytes, streams.String)), func(line string) []string { return strings.Split(line, " ") })
-	streams.GroupBy(words, "words", func(_ []byte, word string) string { return word }).Count("counts").Coalesce().Stream().To(out)
+	words := streams.FlatMapValues(
+		streams.From(b, streams.NewTopic(input, streams.Bytes, streams.String)),
+		func(line string) []string { return strings.Split(line, " ") },
+	)
+	streams.GroupBy(words, "words", func(_ []byte, word string) string { return word }).
+		Count("counts").
+		Coalesce().
+		Stream().
+		To(out)
 	return b
 }
 
@@ -61,7 +69,11 @@ func main() {
 		}
 		go func() {
 			defer close(done)
-			cfg := streams.Config{ID: words[1], Client: []kgo.Opt{kgo.SeedBrokers(os.Args[1])}, StateDir: filepath.Join(os.Args[2], words[1])}
+			cfg := streams.Config{
+				ID:       words[1],
+				Client:   []kgo.Opt{kgo.SeedBrokers(os.Args[1])},
+				StateDir: filepath.Join(os.Args[2], words[1]),
+			}
 			if err := streams.Run(ctx, build(words[0], words[2], words[3]), cfg); err != nil && ctx.Err() == nil {
 				log.Fatal(err)
 			}

@@ -19,7 +19,13 @@ func plugins() connect.Plugins {
 		Title: "Counter source",
 		Config: connect.ConfigDef{
 			{Name: "topic", Required: true, Doc: "The topic to write to."},
-			{Name: "limit", Type: connect.PropertyLong, Default: "10", Check: connect.AtLeast(1), Doc: "The last number."},
+			{
+				Name:    "limit",
+				Type:    connect.PropertyLong,
+				Default: "10",
+				Check:   connect.AtLeast(1),
+				Doc:     "The last number.",
+			},
 		},
 		Source: count,
 	}}}

@@ -28,7 +28,12 @@ func tableWith(t *testing.T, config map[string]string, id TableID, columns ...Co
 }
 
 func text(name string, length int) Column {
-	return Column{Name: name, Schema: &connect.Schema{Type: connect.TypeString, Optional: true}, Length: length, Character: true}
+	return Column{
+		Name:      name,
+		Schema:    &connect.Schema{Type: connect.TypeString, Optional: true},
+		Length:    length,
+		Character: true,
+	}
 }
 
 // The names and values in these tests are those that Debezium 3.7.1 wrote.
@@ -38,7 +43,13 @@ func TestNames(t *testing.T) {
 		"avro":         {"p.my_app.1_order__.Key", "b_c", "_9v"},
 		"avro_unicode": {"p.my_u005fapp.1_u005forder_u002d_u005f.Key", "b_u0020c", "_u0039v"},
 	} {
-		_, table := tableWith(t, map[string]string{"schema.name.adjustment.mode": mode, "field.name.adjustment.mode": mode}, TableID{"my app", "1 order-ü"}, text("b c", -1), text("9v", -1))
+		_, table := tableWith(
+			t,
+			map[string]string{"schema.name.adjustment.mode": mode, "field.name.adjustment.mode": mode},
+			TableID{"my app", "1 order-ü"},
+			text("b c", -1),
+			text("9v", -1),
+		)
 		got := []string{table.Key.Name, table.Key.Fields[0].Name, table.Value.Fields[1].Name}
 		if !slices.Equal(got, want) || table.Topic != "p.my_app.1_order-_" {
 			t.Errorf("%s: got %q in topic %s, want %q", mode, got, table.Topic, want)
@@ -48,11 +59,15 @@ func TestNames(t *testing.T) {
 
 func TestMasks(t *testing.T) {
 	_, table := tableWith(t, map[string]string{
-		"column.mask.hash.v2.MD5.with.salt.x": "s.t.name", "column.mask.with.3.chars": "S.T.SECRET", "column.truncate.to.4.chars": `s\.t\.(note|secret)`,
+		"column.mask.hash.v2.MD5.with.salt.x":       "s.t.name",
+		"column.mask.with.3.chars":                  "S.T.SECRET",
+		"column.truncate.to.4.chars":                `s\.t\.(note|secret)`,
 		"column.mask.hash.SHA-256.with.salt.pepper": "s.t.email", "column.exclude.list": "s.t.x{1,2}",
 	}, TableID{"s", "t"}, text("name", 40), text("secret", -1), text("note", -1), text("email", 30), text("xx", -1))
 	for want, row := range map[string][]any{
-		"[c30bda183fad9b9347f67b694e6f32ca *** a lo 48f4b265899bbac95580a2475a2e76]": {"Ann", "s", "a long note", "a@example.com", "x"},
+		"[c30bda183fad9b9347f67b694e6f32ca *** a lo 48f4b265899bbac95580a2475a2e76]": {
+			"Ann", "s", "a long note", "a@example.com", "x",
+		},
 		"[<nil> *** <nil> <nil>]": make([]any, 5),
 	} {
 		if got, _ := table.value(row).(*connect.Struct); fmt.Sprint(got.Values) != want {
@@ -101,7 +116,11 @@ func TestRecordsOfAChange(t *testing.T) {
 	}{
 		{Change{Op: Update, Before: a, After: b}, nil, "d1-2c3"},
 		{Change{Op: Update, Before: a, After: b, Done: StepDelete}, nil, "-2c3"},
-		{Change{Op: Update, Before: a, After: b, Done: StepTombstone}, map[string]string{"tombstones.on.delete": "false"}, "c3"},
+		{
+			Change{Op: Update, Before: a, After: b, Done: StepTombstone},
+			map[string]string{"tombstones.on.delete": "false"},
+			"c3",
+		},
 		{Change{Op: Update, Before: a, After: b, PartialBefore: true}, nil, "u3"},
 		{Change{Op: Update, Before: nan, After: nan}, nil, "u3"},
 		{Change{Op: Update, Before: a, After: a}, map[string]string{"skip.messages.without.change": "true"}, ""},

@@ -80,7 +80,12 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
 		text := &connect.Schema{Type: connect.TypeString}
-		for _, h := range [][2]string{{"connectorLogicalName", s.Prefix}, {"taskId", strconv.Itoa(env.Task)}, {"connectorName", connector}, {"runId", FormatUUID(id)}} {
+		for _, h := range [][2]string{
+			{"connectorLogicalName", s.Prefix},
+			{"taskId", strconv.Itoa(env.Task)},
+			{"connectorName", connector},
+			{"runId", FormatUUID(id)},
+		} {
 			e.headers = append(e.headers, connect.Header{Name: "__debezium.context." + h[0], Schema: text, Value: h[1]})
 		}
 		e.headers = slices.Clip(e.headers)
@@ -135,10 +140,16 @@ func (e *Emitter) delete(ctx context.Context, c *Change, key, before any, header
 	if err != nil || !e.tombstones || e.settings.Skips(Delete) || tombstone <= c.Done {
 		return err
 	}
-	return e.Emit(ctx, connect.Record{Topic: c.Table.Topic, KeySchema: c.Table.Key, Key: key, Headers: headers}, c.Position(tombstone))
+	return e.Emit(
+		ctx,
+		connect.Record{Topic: c.Table.Topic, KeySchema: c.Table.Key, Key: key, Headers: headers},
+		c.Position(tombstone),
+	)
 }
 
-func (e *Emitter) event(ctx context.Context, c *Change, step Step, op Op, key, before, after any, headers []connect.Header) error {
+func (e *Emitter) event(
+	ctx context.Context, c *Change, step Step, op Op, key, before, after any, headers []connect.Header,
+) error {
 	if e.settings.Skips(op) {
 		return nil
 	}
@@ -156,7 +167,13 @@ func (e *Emitter) event(ctx context.Context, c *Change, step Step, op Op, key, b
 		values [8]any
 	}{values: [8]any{before, after, c.Source, block, op.value(), now / 1e6, now / 1e3, now}}
 	envelope.Struct = connect.Struct{Schema: c.Table.Envelope, Values: envelope.values[:]}
-	r := connect.Record{Topic: c.Table.Topic, Key: key, ValueSchema: c.Table.Envelope, Value: &envelope.Struct, Headers: headers}
+	r := connect.Record{
+		Topic:       c.Table.Topic,
+		Key:         key,
+		ValueSchema: c.Table.Envelope,
+		Value:       &envelope.Struct,
+		Headers:     headers,
+	}
 	if key != nil {
 		r.KeySchema = c.Table.Key
 	}

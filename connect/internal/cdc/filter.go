@@ -68,7 +68,10 @@ func NewFilter(cfg connect.Config, kind string) (f Filter, problems []connect.Pr
 	f.Include = checked(cfg.String(kind + ".include.list"))
 	f.Exclude = checked(cfg.String(kind + ".exclude.list"))
 	if f.Include != nil && f.Exclude != nil {
-		problems = append(problems, connect.Problem{Property: kind + ".exclude.list", Message: "cannot be combined with " + kind + ".include.list; remove one of them"})
+		problems = append(problems, connect.Problem{
+			Property: kind + ".exclude.list",
+			Message:  "cannot be combined with " + kind + ".include.list; remove one of them",
+		})
 	}
 	return f, problems
 }

@@ -39,7 +39,10 @@ func parseMask(name string) (m mask, ok bool, err error) {
 		algorithm, salt, _ := strings.Cut(rest, ".with.salt.")
 		m = mask{newHash: hashByName(algorithm), salt: salt, serialized: !v2}
 		if m.newHash == nil || salt == "" {
-			err = errors.New("the name must end in ALGORITHM.with.salt.SALT, with one of the algorithms MD5, SHA-1, SHA-224, SHA-256, SHA-384, SHA-512, SHA3-256 and SHA3-512")
+			err = errors.New(
+				"the name must end in ALGORITHM.with.salt.SALT, with one of the algorithms MD5, SHA-1, SHA-224, " +
+					"SHA-256, SHA-384, SHA-512, SHA3-256 and SHA3-512",
+			)
 		}
 		return m, true, err
 	}
@@ -59,7 +62,13 @@ func parseMask(name string) (m mask, ok bool, err error) {
 
 func hashByName(name string) func() hash.Hash {
 	return map[string]func() hash.Hash{
-		"MD5": md5.New, "SHA": sha1.New, "SHA1": sha1.New, "SHA224": sha256.New224, "SHA256": sha256.New, "SHA384": sha512.New384, "SHA512": sha512.New,
+		"MD5":     md5.New,
+		"SHA":     sha1.New,
+		"SHA1":    sha1.New,
+		"SHA224":  sha256.New224,
+		"SHA256":  sha256.New,
+		"SHA384":  sha512.New384,
+		"SHA512":  sha512.New,
 		"SHA3256": func() hash.Hash { return sha3.New256() }, "SHA3512": func() hash.Hash { return sha3.New512() },
 	}[strings.ReplaceAll(strings.ToUpper(name), "-", "")]
 }
@@ -70,7 +79,10 @@ func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 		if c.Length >= 0 && c.Length <= m.length {
 			return nil
 		}
-		schema.Parameters = append(schema.Parameters, connect.Parameter{Name: "truncateLength", Value: strconv.Itoa(m.length)})
+		schema.Parameters = append(schema.Parameters, connect.Parameter{
+			Name:  "truncateLength",
+			Value: strconv.Itoa(m.length),
+		})
 		return func(v any) any { return truncate(v, m.length) }
 	}
 	schema.Parameters = append(schema.Parameters, connect.Parameter{Name: "masked", Value: "true"})

@@ -67,7 +67,10 @@ func SourceSchema(name string, own ...connect.Field) *connect.Schema {
 	snapshot.Optional = true
 	snapshot.Default = SnapshotFalse
 	return Struct(name, slices.Concat([]connect.Field{
-		Required("version", connect.TypeString), Required("connector", connect.TypeString), Required("name", connect.TypeString), Required("ts_ms", connect.TypeInt64),
+		Required("version", connect.TypeString),
+		Required("connector", connect.TypeString),
+		Required("name", connect.TypeString),
+		Required("ts_ms", connect.TypeInt64),
 		{Name: "snapshot", Schema: snapshot},
 		Required("db", connect.TypeString), Optional("sequence", connect.TypeString),
 		Optional("ts_us", connect.TypeInt64), Optional("ts_ns", connect.TypeInt64),

@@ -28,10 +28,14 @@ type Settings struct {
 // NewSettings parses a configuration whose definition includes Properties.
 func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	s := &Settings{
-		cfg: cfg, Prefix: cfg.String("topic.prefix"), delimiter: cfg.String("topic.delimiter"),
-		schemaAdjustment: cfg.String("schema.name.adjustment.mode"), fieldAdjustment: cfg.String("field.name.adjustment.mode"),
+		cfg:              cfg,
+		Prefix:           cfg.String("topic.prefix"),
+		delimiter:        cfg.String("topic.delimiter"),
+		schemaAdjustment: cfg.String("schema.name.adjustment.mode"),
+		fieldAdjustment:  cfg.String("field.name.adjustment.mode"),
 		SnapshotTables:   Filter{Include: checked(cfg.String("snapshot.include.collection.list"))},
-		propagateColumns: checked(cfg.String("column.propagate.source.type")), propagateTypes: checked(cfg.String("datatype.propagate.source.type")),
+		propagateColumns: checked(cfg.String("column.propagate.source.type")),
+		propagateTypes:   checked(cfg.String("datatype.propagate.source.type")),
 	}
 	if operations := cfg.List("skipped.operations"); !slices.Contains(operations, "none") {
 		s.skipped = strings.Join(operations, "")
@@ -55,7 +59,10 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	}
 	for _, table := range cfg.List("snapshot.select.statement.overrides") {
 		if name := "snapshot.select.statement.overrides." + table; strings.TrimSpace(original[name]) == "" {
-			problems = append(problems, connect.Problem{Property: "snapshot.select.statement.overrides", Message: "missing statement for " + table + "; set " + name})
+			problems = append(problems, connect.Problem{
+				Property: "snapshot.select.statement.overrides",
+				Message:  "missing statement for " + table + "; set " + name,
+			})
 		}
 	}
 	return s, problems

@@ -49,7 +49,11 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 		}
 		field, mask := s.valueField(t.name, c)
 		if t.Value.Index(field.Name) >= 0 {
-			return nil, fmt.Errorf("duplicate field %s in table %s; set field.name.adjustment.mode=avro_unicode or exclude a column", field.Name, id)
+			return nil, fmt.Errorf(
+				"duplicate field %s in table %s; set field.name.adjustment.mode=avro_unicode or exclude a column",
+				field.Name,
+				id,
+			)
 		}
 		t.Value.Fields = append(t.Value.Fields, field)
 		t.values = append(t.values, i)
@@ -60,18 +64,34 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 		t.Key = &connect.Schema{Type: connect.TypeStruct, Name: s.SchemaName(t.Topic + ".Key")}
 		for _, i := range t.KeyColumns {
 			if columns[i].Schema == nil {
-				return nil, fmt.Errorf("unsupported type %s of key column %s.%s; set include.unknown.datatypes=true or message.key.columns", columns[i].TypeName, id, columns[i].Name)
+				return nil, fmt.Errorf(
+					"unsupported type %s of key column %s.%s; set include.unknown.datatypes=true or message.key.columns",
+					columns[i].TypeName,
+					id,
+					columns[i].Name,
+				)
 			}
-			t.Key.Fields = append(t.Key.Fields, connect.Field{Name: adjust(s.fieldAdjustment, columns[i].Name, false), Schema: columns[i].Schema})
+			t.Key.Fields = append(t.Key.Fields, connect.Field{
+				Name:   adjust(s.fieldAdjustment, columns[i].Name, false),
+				Schema: columns[i].Schema,
+			})
 		}
 	}
-	t.Envelope = &connect.Schema{Type: connect.TypeStruct, Name: s.SchemaName(t.Topic + ".Envelope"), Version: 2, Fields: []connect.Field{
-		{Name: "before", Schema: t.Value},
-		{Name: "after", Schema: t.Value},
-		{Name: "source", Schema: source},
-		{Name: "transaction", Schema: TransactionBlock()},
-		Required("op", connect.TypeString), Optional("ts_ms", connect.TypeInt64), Optional("ts_us", connect.TypeInt64), Optional("ts_ns", connect.TypeInt64),
-	}}
+	t.Envelope = &connect.Schema{
+		Type:    connect.TypeStruct,
+		Name:    s.SchemaName(t.Topic + ".Envelope"),
+		Version: 2,
+		Fields: []connect.Field{
+			{Name: "before", Schema: t.Value},
+			{Name: "after", Schema: t.Value},
+			{Name: "source", Schema: source},
+			{Name: "transaction", Schema: TransactionBlock()},
+			Required("op", connect.TypeString),
+			Optional("ts_ms", connect.TypeInt64),
+			Optional("ts_us", connect.TypeInt64),
+			Optional("ts_ns", connect.TypeInt64),
+		},
+	}
 	return t, nil
 }
 
@@ -103,7 +123,10 @@ func (s *Settings) valueField(table string, c Column) (connect.Field, func(any) 
 		apply = s.masks[i].apply(c, field.Schema)
 	} else if s.propagateColumns.Match(table+"."+c.Name) || s.propagateTypes.Match(table+"."+c.TypeName) {
 		add := func(name, value string) {
-			field.Schema.Parameters = append(field.Schema.Parameters, connect.Parameter{Name: "__debezium.source.column." + name, Value: value})
+			field.Schema.Parameters = append(field.Schema.Parameters, connect.Parameter{
+				Name:  "__debezium.source.column." + name,
+				Value: value,
+			})
 		}
 		add("type", strings.ToUpper(c.TypeName))
 		if c.Length >= 0 {

@@ -25,17 +25,30 @@ type transaction struct {
 
 // TransactionBlock returns the schema of the field "transaction" of an event.
 func TransactionBlock() *connect.Schema {
-	return Struct("event.block", Required("id", connect.TypeString), Required("total_order", connect.TypeInt64), Required("data_collection_order", connect.TypeInt64)).AsOptional()
+	return Struct(
+		"event.block",
+		Required("id", connect.TypeString),
+		Required("total_order", connect.TypeInt64),
+		Required("data_collection_order", connect.TypeInt64),
+	).AsOptional()
 }
 
 func newTransaction(s *Settings) transaction {
-	collection := Struct("event.collection", Required("data_collection", connect.TypeString), Required("event_count", connect.TypeInt64)).AsOptional()
+	collection := Struct(
+		"event.collection", Required("data_collection", connect.TypeString), Required("event_count", connect.TypeInt64),
+	).AsOptional()
 	return transaction{
 		topic: s.Topic(s.cfg.String("topic.transaction")),
 		key:   Struct("io.debezium.connector.common.TransactionMetadataKey", Required("id", connect.TypeString)),
 		value: Struct("io.debezium.connector.common.TransactionMetadataValue",
-			Required("status", connect.TypeString), Required("id", connect.TypeString), Optional("event_count", connect.TypeInt64),
-			connect.Field{Name: "data_collections", Schema: &connect.Schema{Type: connect.TypeArray, Optional: true, Value: collection}}, Required("ts_ms", connect.TypeInt64)),
+			Required("status", connect.TypeString),
+			Required("id", connect.TypeString),
+			Optional("event_count", connect.TypeInt64),
+			connect.Field{
+				Name:   "data_collections",
+				Schema: &connect.Schema{Type: connect.TypeArray, Optional: true, Value: collection},
+			},
+			Required("ts_ms", connect.TypeInt64)),
 	}
 }
 
@@ -55,8 +68,11 @@ func (e *Emitter) Count(table, id string, block *connect.Schema) *connect.Struct
 
 func (tx *transaction) record(status, id string, events, collections any, at time.Time) connect.Record {
 	return connect.Record{
-		Topic: tx.topic, KeySchema: tx.key, Key: &connect.Struct{Schema: tx.key, Values: []any{id}},
-		ValueSchema: tx.value, Value: &connect.Struct{Schema: tx.value, Values: []any{status, id, events, collections, at.UnixMilli()}},
+		Topic:       tx.topic,
+		KeySchema:   tx.key,
+		Key:         &connect.Struct{Schema: tx.key, Values: []any{id}},
+		ValueSchema: tx.value,
+		Value:       &connect.Struct{Schema: tx.value, Values: []any{status, id, events, collections, at.UnixMilli()}},
 	}
 }
 
@@ -80,7 +96,10 @@ func (e *Emitter) End(ctx context.Context, id string, at time.Time, p connect.Po
 	java.HashOrder(tx.counts, java.DefaultCapacity, func(c Count) int32 { return java.HashCode(c.Table) })
 	collections := []any{}
 	for _, c := range tx.counts {
-		collections = append(collections, &connect.Struct{Schema: tx.value.Fields[3].Schema.Value, Values: []any{c.Table, c.Events}})
+		collections = append(collections, &connect.Struct{
+			Schema: tx.value.Fields[3].Schema.Value,
+			Values: []any{c.Table, c.Events},
+		})
 	}
 	return e.Emit(ctx, tx.record("END", id, tx.total, collections, at), p)
 }

@@ -100,7 +100,9 @@ func (c avroCodec) unionEncoder(s *connect.Schema, a *format.Avro) (_ encoder, e
 		} else {
 			var encode encoder
 			encode, err = c.required(f.Schema, a.Branches[j])
-			members[i] = func(dst []byte, v any) ([]byte, error) { return encode(binary.AppendVarint(dst, int64(j)), v) }
+			members[i] = func(dst []byte, v any) ([]byte, error) {
+				return encode(binary.AppendVarint(dst, int64(j)), v)
+			}
 		}
 		if err != nil {
 			return nil, inField(f.Name, err)

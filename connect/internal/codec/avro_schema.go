@@ -96,7 +96,8 @@ func (d *avroDescriber) required(s *connect.Schema) (a *format.Avro, err error) 
 			}
 		}
 	}
-	if size, err := strconv.Atoi(s.Parameter(fixedSizeName)); err == nil && s.Type == connect.TypeBytes && s.Name != "" && s.Name != connect.DecimalName {
+	if size, err := strconv.Atoi(s.Parameter(fixedSizeName)); err == nil && s.Type == connect.TypeBytes &&
+		s.Name != "" && s.Name != connect.DecimalName {
 		a.Type = "fixed"
 		a.Name = s.Name
 		a.Size = size
@@ -119,7 +120,11 @@ func (d *avroDescriber) mapType(a *format.Avro, s *connect.Schema) (err error) {
 		a.Elem, err = d.schema(s.Value)
 		return err
 	}
-	entry := &connect.Schema{Type: connect.TypeStruct, Name: cmp.Or(s.Name, avroMapEntry), Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Value}}}
+	entry := &connect.Schema{
+		Type:   connect.TypeStruct,
+		Name:   cmp.Or(s.Name, avroMapEntry),
+		Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Value}},
+	}
 	if other := d.origin[entry.Name]; other != nil && !other.Equal(entry) {
 		d.entries++
 		entry.Name += strconv.Itoa(d.entries + 1)
@@ -156,7 +161,10 @@ func (d *avroDescriber) record(s *connect.Schema) (*format.Avro, error) {
 	}
 	if known := d.named[name]; known != nil {
 		other := d.origin[name]
-		if other == nil || !slices.EqualFunc(other.Fields, s.Fields, func(a, b connect.Field) bool { return a.Name == b.Name && a.Schema.Equal(b.Schema) }) {
+		if other == nil ||
+			!slices.EqualFunc(other.Fields, s.Fields, func(a, b connect.Field) bool {
+				return a.Name == b.Name && a.Schema.Equal(b.Schema)
+			}) {
 			return nil, fmt.Errorf("two different schemas have the name %s", name)
 		}
 		return known, nil
@@ -165,7 +173,11 @@ func (d *avroDescriber) record(s *connect.Schema) (*format.Avro, error) {
 	d.named[name] = a
 	d.origin[name] = s
 	for _, f := range s.Fields {
-		field := format.AvroField{Name: d.name(f.Name), Doc: s.Parameter(avroFieldDoc + f.Name), HasDefault: f.Schema.Optional || f.Schema.Default != nil}
+		field := format.AvroField{
+			Name:       d.name(f.Name),
+			Doc:        s.Parameter(avroFieldDoc + f.Name),
+			HasDefault: f.Schema.Optional || f.Schema.Default != nil,
+		}
 		var err error
 		if field.Type, err = d.schema(f.Schema); err == nil {
 			field.Default, err = d.defaults().tree(f.Schema, f.Schema.Default)
@@ -207,7 +219,10 @@ func (d *avroDescriber) annotate(a *format.Avro, s *connect.Schema) error {
 		}
 	}
 	if logical, ok := map[string]string{
-		connect.DecimalName: "decimal", connect.DateName: "date", connect.TimeName: "time-millis", connect.TimestampName: "timestamp-millis",
+		connect.DecimalName:   "decimal",
+		connect.DateName:      "date",
+		connect.TimeName:      "time-millis",
+		connect.TimestampName: "timestamp-millis",
 	}[s.Name]; ok {
 		a.Props = a.Props.With("logicalType", logical)
 	}
@@ -244,7 +259,10 @@ func readVersionAndParameters(s *connect.Schema, o format.Object) error {
 		setParameter(s, m.Name, fmt.Sprint(m.Value))
 	}
 	want, logical := map[string]connect.Type{
-		connect.DecimalName: connect.TypeBytes, connect.DateName: connect.TypeInt32, connect.TimeName: connect.TypeInt32, connect.TimestampName: connect.TypeInt64,
+		connect.DecimalName:   connect.TypeBytes,
+		connect.DateName:      connect.TypeInt32,
+		connect.TimeName:      connect.TypeInt32,
+		connect.TimestampName: connect.TypeInt64,
 	}[s.Name]
 	if logical && want != s.Type {
 		return fmt.Errorf("the logical type %s cannot have the type %s", s.Name, s.Type)
@@ -253,7 +271,8 @@ func readVersionAndParameters(s *connect.Schema, o format.Object) error {
 }
 
 func isMapEntry(a *format.Avro) bool {
-	return a.Type == "record" && len(a.Fields) == 2 && (a.Name == avroMapEntry || a.Props.String("connect.internal.type") == "MapEntry")
+	return a.Type == "record" && len(a.Fields) == 2 &&
+		(a.Name == avroMapEntry || a.Props.String("connect.internal.type") == "MapEntry")
 }
 
 // keep stores an attribute that Connect's schemas lack in a parameter.
@@ -266,8 +285,15 @@ func (c avroCodec) keep(s *connect.Schema, name, value string) {
 // primitiveFromAvro returns the Connect schema of a type that contains no other.
 func (c avroCodec) primitiveFromAvro(a *format.Avro) (*connect.Schema, error) {
 	s := &connect.Schema{Type: map[string]connect.Type{
-		"int": connect.TypeInt32, "long": connect.TypeInt64, "float": connect.TypeFloat32, "double": connect.TypeFloat64, "boolean": connect.TypeBoolean,
-		"string": connect.TypeString, "enum": connect.TypeString, "bytes": connect.TypeBytes, "fixed": connect.TypeBytes,
+		"int":     connect.TypeInt32,
+		"long":    connect.TypeInt64,
+		"float":   connect.TypeFloat32,
+		"double":  connect.TypeFloat64,
+		"boolean": connect.TypeBoolean,
+		"string":  connect.TypeString,
+		"enum":    connect.TypeString,
+		"bytes":   connect.TypeBytes,
+		"fixed":   connect.TypeBytes,
 	}[a.Type], Name: a.Name}
 	switch a.Type + " " + cmp.Or(a.Props.String("logicalType"), a.Props.String("connect.type")) {
 	case "int int8":

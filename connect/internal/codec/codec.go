@@ -64,14 +64,24 @@ func Protobuf(c connect.Config) Codec {
 	o := optionsOf(c)
 	o.noLeadingUnderscore = true
 	return Codec{protoCodec{
-		o, c.Bool("enhanced.protobuf.schema.support"), c.Bool("optional.for.nullables"), c.Bool("wrapper.for.nullables"),
+		o,
+		c.Bool("enhanced.protobuf.schema.support"),
+		c.Bool("optional.for.nullables"),
+		c.Bool("wrapper.for.nullables"),
 		c.Bool("wrapper.for.raw.primitives"), c.Bool("generate.index.for.unions"), c.Bool("int.for.enums"),
 	}}
 }
 
 // JSONSchema returns the codec for the properties of the JSON Schema converter.
 func JSONSchema(c connect.Config) Codec {
-	return Codec{jsonCodec{optionsOf(c), c.String("decimal.format") == "NUMERIC", c.Bool("object.additional.properties"), c.Bool("json.fail.invalid.schema")}}
+	return Codec{
+		jsonCodec{
+			optionsOf(c),
+			c.String("decimal.format") == "NUMERIC",
+			c.Bool("object.additional.properties"),
+			c.Bool("json.fail.invalid.schema"),
+		},
+	}
 }
 
 // AvroFile returns the schema that the Avro converter would register for s, and an encoder for the

@@ -76,7 +76,10 @@ func (c jsonCodec) structure(s *connect.Schema) (format.Object, error) {
 		values, err := c.schema(s.Value, -1)
 		return annotated("object").With("additionalProperties", values), err
 	case s.Type == connect.TypeMap:
-		items, err := c.structure(&connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Value}}})
+		items, err := c.structure(&connect.Schema{
+			Type:   connect.TypeStruct,
+			Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Value}},
+		})
 		return annotated("array").With("items", items), err
 	case s.Type != connect.TypeStruct:
 		return typed(strings.ToLower(s.Type.String())), nil
@@ -215,7 +218,9 @@ func (r *jsonReader) merged(j *js.Schema, raw format.Object) (*connect.Schema, e
 		if part, err = r.read(j.AllOf[i]); err != nil || part.Type != connect.TypeStruct || part.Name == jsonUnion {
 			return part, err
 		}
-		s.Fields = append(s.Fields, slices.DeleteFunc(part.Fields, func(f connect.Field) bool { return s.Index(f.Name) >= 0 })...)
+		s.Fields = append(s.Fields, slices.DeleteFunc(part.Fields, func(f connect.Field) bool {
+			return s.Index(f.Name) >= 0
+		})...)
 	}
 	return s, err
 }
@@ -232,7 +237,10 @@ func (r *jsonReader) union(branches []*js.Schema) (*connect.Schema, error) {
 			return nil, err
 		}
 		s.Optional = s.Optional || member.Optional
-		s.Fields = append(s.Fields, connect.Field{Name: fmt.Sprintf("%s.field.%d", jsonUnion, len(s.Fields)), Schema: member})
+		s.Fields = append(s.Fields, connect.Field{
+			Name:   fmt.Sprintf("%s.field.%d", jsonUnion, len(s.Fields)),
+			Schema: member,
+		})
 	}
 	if len(s.Fields) == 1 {
 		s.Fields[0].Schema.Optional = s.Optional
@@ -276,7 +284,12 @@ func (r *jsonReader) typed(j *js.Schema, raw format.Object) (s *connect.Schema, 
 			s.Value = s.Value.Fields[1].Schema
 		}
 	default:
-		s.Type = map[string]connect.Type{"integer": connect.TypeInt64, "number": connect.TypeFloat64, "boolean": connect.TypeBoolean, "string": connect.TypeString}[types[0]]
+		s.Type = map[string]connect.Type{
+			"integer": connect.TypeInt64,
+			"number":  connect.TypeFloat64,
+			"boolean": connect.TypeBoolean,
+			"string":  connect.TypeString,
+		}[types[0]]
 		for t := connect.TypeInt8; t <= connect.TypeBytes; t++ {
 			if strings.EqualFold(annotation, t.String()) {
 				s.Type = t
@@ -299,7 +312,9 @@ func (r *jsonReader) object(j *js.Schema, raw format.Object) (*connect.Schema, e
 		}
 		return len(properties)
 	}
-	for _, m := range slices.SortedStableFunc(slices.Values(properties), func(a, b format.Member) int { return cmp.Compare(index(a), index(b)) }) {
+	for _, m := range slices.SortedStableFunc(slices.Values(properties), func(a, b format.Member) int {
+		return cmp.Compare(index(a), index(b))
+	}) {
 		field, err := r.read(j.Properties[m.Name])
 		if err != nil {
 			return nil, r.innermost(m.Name, err)

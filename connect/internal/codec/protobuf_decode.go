@@ -68,14 +68,21 @@ func (c protoCodec) decoder(source format.Schema) (decoder, error) {
 		}
 		p, ok := plans[desc.FullName()]
 		if !ok {
-			p.schema, p.read, p.err = (&protoReader{protoCodec: c, source: file, values: values}).message(desc, nil, c.rawPrimitives)
+			p.schema, p.read, p.err = (&protoReader{
+				protoCodec: c,
+				source:     file,
+				values:     values,
+			}).message(desc, nil, c.rawPrimitives)
 			plans[desc.FullName()] = p
 		}
 		if p.err != nil {
 			return nil, nil, p.err
 		}
 		m := dynamicpb.NewMessage(desc)
-		if err := (proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: format.MaxDepth}).Unmarshal(data, m); err != nil {
+		if err := (proto.UnmarshalOptions{
+			DiscardUnknown: true,
+			RecursionLimit: format.MaxDepth,
+		}).Unmarshal(data, m); err != nil {
 			return nil, nil, fmt.Errorf("invalid Protobuf data: %w", err)
 		}
 		*values = allowanceFor(data)
@@ -127,7 +134,8 @@ func logicalFromProto(name pr.FullName, params map[string]string) (*connect.Sche
 		}
 	case "google.type.TimeOfDay":
 		return connect.TimeSchema(), func(v pr.Value) (any, error) {
-			return time.Date(1970, 1, 1, part(v, 1), part(v, 2), part(v, 3), part(v, 4), time.UTC).Truncate(time.Millisecond), nil
+			return time.Date(1970, 1, 1, part(v, 1), part(v, 2), part(v, 3), part(v, 4), time.UTC).
+				Truncate(time.Millisecond), nil
 		}
 	case "confluent.type.Decimal":
 		scale, err := strconv.Atoi(params["scale"])
@@ -147,7 +155,9 @@ func logicalFromProto(name pr.FullName, params map[string]string) (*connect.Sche
 	return nil, nil
 }
 
-func (r *protoReader) message(m pr.MessageDescriptor, params map[string]string, unwrap bool) (*connect.Schema, protoValueReader, error) {
+func (r *protoReader) message(
+	m pr.MessageDescriptor, params map[string]string, unwrap bool,
+) (*connect.Schema, protoValueReader, error) {
 	if s, read := logicalFromProto(m.FullName(), params); s != nil {
 		return s, read, nil
 	}
@@ -208,7 +218,9 @@ func (r *protoReader) oneof(o pr.OneofDescriptor) (connect.Field, protoFieldRead
 }
 
 // fields adds to s either the fields that are in a oneof or those that are not.
-func (r *protoReader) fields(s *connect.Schema, list pr.FieldDescriptors, inOneof bool) (readers []protoFieldReader, err error) {
+func (r *protoReader) fields(
+	s *connect.Schema, list pr.FieldDescriptors, inOneof bool,
+) (readers []protoFieldReader, err error) {
 	for i := range list.Len() {
 		f := list.Get(i)
 		if o := f.ContainingOneof(); inOneof != (o != nil && !o.IsSynthetic()) {
@@ -268,7 +280,9 @@ func (r *protoReader) mapField(f pr.FieldDescriptor) (*connect.Schema, protoValu
 	}, cmp.Or(keyErr, err)
 }
 
-func (r *protoReader) element(f pr.FieldDescriptor, params map[string]string) (*connect.Schema, protoValueReader, error) {
+func (r *protoReader) element(
+	f pr.FieldDescriptor, params map[string]string,
+) (*connect.Schema, protoValueReader, error) {
 	defer r.leave()
 	if err := r.enter(); err != nil {
 		return nil, nil, err
@@ -297,7 +311,10 @@ func (r *protoReader) element(f pr.FieldDescriptor, params map[string]string) (*
 		s.Type = connect.TypeInt64
 		read = func(v pr.Value) (any, error) { return int64(v.Uint()), nil }
 	default:
-		s.Type = cmp.Or(map[string]connect.Type{"int8": connect.TypeInt8, "int16": connect.TypeInt16}[params["connect.type"]], connect.TypeInt32)
+		s.Type = cmp.Or(
+			map[string]connect.Type{"int8": connect.TypeInt8, "int16": connect.TypeInt16}[params["connect.type"]],
+			connect.TypeInt32,
+		)
 		read = func(v pr.Value) (any, error) { return fromInteger(s, v.Int()) }
 	}
 	return s, read, nil
@@ -312,7 +329,10 @@ func (r *protoReader) enum(e pr.EnumDescriptor) (*connect.Schema, protoValueRead
 	r.nodes += e.Values().Len() / 8
 	for i := range e.Values().Len() {
 		v := e.Values().Get(i)
-		s.Parameters = append(s.Parameters, connect.Parameter{Name: protoEnum + "." + string(v.Name()), Value: strconv.Itoa(int(v.Number()))})
+		s.Parameters = append(s.Parameters, connect.Parameter{
+			Name:  protoEnum + "." + string(v.Name()),
+			Value: strconv.Itoa(int(v.Number())),
+		})
 	}
 	if r.intEnums {
 		s.Type = connect.TypeInt32

@@ -48,10 +48,12 @@ func (c protoCodec) describe(s *connect.Schema) (text, name string, err error) {
 	const syntax = "syntax = \"proto3\";\n"
 	if s.Type < connect.TypeArray && s.Name != connect.DecimalName {
 		scalar, wrapper := protoScalar(s.Type)
-		return fmt.Sprintf("%spackage google.protobuf;\n\nmessage %s {\n  %s value = 1;\n}\n", syntax, wrapper, scalar), "google.protobuf." + wrapper, nil
+		return fmt.Sprintf("%spackage google.protobuf;\n\nmessage %s {\n  %s value = 1;\n}\n",
+			syntax, wrapper, scalar), "google.protobuf." + wrapper, nil
 	}
 	if s.Type != connect.TypeStruct {
-		return "", "", fmt.Errorf("a Protobuf key or value must be a struct or a primitive, not %s", cmp.Or(s.Name, s.Type.String()))
+		return "", "", fmt.Errorf("a Protobuf key or value must be a struct or a primitive, not %s",
+			cmp.Or(s.Name, s.Type.String()))
 	}
 	d := protoDescriber{protoCodec: c, imports: map[string]bool{}}
 	name = d.messageName(s)
@@ -93,7 +95,9 @@ func (d *protoDescriber) message(s *connect.Schema, name, indent string) (string
 		inner := scope.indent
 		closing := ""
 		if isProtoUnion(f.Schema) {
-			fmt.Fprintf(&text, "%soneof %s {\n", inner, d.name(cmp.Or(strings.TrimPrefix(f.Schema.Name[len(protoUnion):], "."), f.Name)))
+			fmt.Fprintf(&text, "%soneof %s {\n", inner, d.name(cmp.Or(
+				strings.TrimPrefix(f.Schema.Name[len(protoUnion):], "."), f.Name,
+			)))
 			members = f.Schema.Fields
 			inner, closing = inner+"  ", inner+"}\n"
 		}
@@ -211,7 +215,8 @@ func (c protoCodec) encoder(s *connect.Schema, target format.Schema) (encoder, e
 }
 
 func isWrapper(m pr.MessageDescriptor) bool {
-	return m.FullName().Parent() == "google.protobuf" && m.Fields().Len() == 1 && m.Fields().Get(0).Name() == "value" && m.Fields().Get(0).Message() == nil
+	return m.FullName().Parent() == "google.protobuf" && m.Fields().Len() == 1 && m.Fields().Get(0).Name() == "value" &&
+		m.Fields().Get(0).Message() == nil
 }
 
 // setNumbered sets the fields of a well-known message, which are numbered from 1.

@@ -153,7 +153,9 @@ type budget struct{ nodes, depth int }
 func (b *budget) enter() error {
 	b.nodes++
 	if b.depth++; b.depth > 100 || b.nodes > 100_000 {
-		return errors.New("the schema is recursive, or has more than 100 levels or 100,000 fields, which is not supported")
+		return errors.New(
+			"the schema is recursive, or has more than 100 levels or 100,000 fields, which is not supported",
+		)
 	}
 	return nil
 }

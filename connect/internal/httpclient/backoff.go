@@ -56,5 +56,6 @@ func (b Backoff) Wait(ctx context.Context, retry int, resp *Response) error {
 
 // Transient reports whether a status usually means that the same request can succeed later.
 func Transient(status int) bool {
-	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests || status >= 500 && status != http.StatusNotImplemented
+	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
+		status >= 500 && status != http.StatusNotImplemented
 }

@@ -44,9 +44,13 @@ type Client struct {
 // New returns a client. It does not connect.
 func New(o Options) *Client {
 	return &Client{o, &http.Transport{
-		Proxy: http.ProxyURL(o.Proxy), TLSClientConfig: o.TLS, DialContext: (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
-		TLSHandshakeTimeout: max(o.ConnectTimeout, o.Timeout), IdleConnTimeout: 30 * time.Second,
-		MaxIdleConnsPerHost: 16, MaxResponseHeaderBytes: 256 << 10,
+		Proxy:                  http.ProxyURL(o.Proxy),
+		TLSClientConfig:        o.TLS,
+		DialContext:            (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
+		TLSHandshakeTimeout:    max(o.ConnectTimeout, o.Timeout),
+		IdleConnTimeout:        30 * time.Second,
+		MaxIdleConnsPerHost:    16,
+		MaxResponseHeaderBytes: 256 << 10,
 	}}
 }
 
@@ -81,10 +85,14 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	// The first period covers the connection, the proxy's tunnel and the handshake.
-	watchdog := time.AfterFunc(2*(c.options.ConnectTimeout+c.options.Timeout), func() { cancel(errTimeout{c.options.Timeout}) })
+	watchdog := time.AfterFunc(2*(c.options.ConnectTimeout+c.options.Timeout), func() {
+		cancel(errTimeout{c.options.Timeout})
+	})
 	defer watchdog.Stop()
 	progress := func() { watchdog.Reset(c.options.Timeout) }
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { progress() }})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { progress() },
+	})
 	req, err := http.NewRequestWithContext(traced, r.Method, r.URL, nil)
 	if err != nil {
 		return nil, errors.New("invalid request URL") // err contains it
@@ -101,7 +109,10 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 		req.Body, _ = req.GetBody()
 		req.ContentLength = int64(len(r.Body))
 	}
-	out := &Response{Origin: Origin(req.URL), secrets: slices.Concat(r.Secrets, credentials(r.Header.Get("Authorization")))}
+	out := &Response{
+		Origin:  Origin(req.URL),
+		secrets: slices.Concat(r.Secrets, credentials(r.Header.Get("Authorization"))),
+	}
 	resp, err := c.transport.RoundTrip(req)
 	if err == nil {
 		defer resp.Body.Close()
@@ -117,7 +128,8 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 	case err != nil && parent.Err() != nil:
 		return nil, parent.Err()
 	case err != nil:
-		return nil, fmt.Errorf("request to %s failed: %s", out.Origin, out.Redact(cmp.Or(context.Cause(ctx), err).Error()))
+		return nil, fmt.Errorf("request to %s failed: %s",
+			out.Origin, out.Redact(cmp.Or(context.Cause(ctx), err).Error()))
 	case len(out.Body) > r.MaxResponse:
 		out.Body = out.Body[:r.MaxResponse]
 		out.Truncated = true
@@ -128,7 +140,9 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 type errTimeout struct{ after time.Duration }
 
 func (e errTimeout) Error() string {
-	return fmt.Sprintf("timeout: no complete response within %v; raise the connector's timeout if the server needs longer", e.after)
+	return fmt.Sprintf(
+		"timeout: no complete response within %v; raise the connector's timeout if the server needs longer", e.after,
+	)
 }
 
 type watchedReader struct {
@@ -180,8 +194,11 @@ func Origin(u *url.URL) string { return u.Scheme + "://" + u.Host }
 // ParseURL parses an absolute HTTP or HTTPS URL. Its error does not contain the text.
 func ParseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(text, " #") {
-		return nil, errors.New("invalid URL: it must have the form http://host:port/path or https://host:port/path, with special characters percent-encoded")
+	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" ||
+		strings.ContainsAny(text, " #") {
+		return nil, errors.New(
+			"invalid URL: it must have the form http://host:port/path or https://host:port/path, with special characters percent-encoded",
+		)
 	}
 	return u, nil
 }

@@ -43,7 +43,9 @@ func do(t *testing.T, o Options, r Request) (*Response, error) {
 
 func TestRedirectsAreNotFollowed(t *testing.T) {
 	other := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("the redirect was followed") })
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other, http.StatusTemporaryRedirect) })
+	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, other, http.StatusTemporaryRedirect)
+	})
 	resp, err := do(t, Options{}, Request{URL: url, Body: []byte("x")})
 	if err != nil || resp.OK() || !strings.Contains(resp.Err().Error(), "not followed") {
 		t.Errorf("got %v, %v", resp, err)
@@ -58,7 +60,11 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 		_, password, _ := r.BasicAuth()
 		http.Error(w, fmt.Sprintln("bad", r.Header.Get("Authorization"), password, "other"), http.StatusUnauthorized)
 	})
-	resp, err := do(t, Options{}, Request{URL: url + "/path", Header: http.Header{"Authorization": {BasicAuth("u", "hunter2")}}, Secrets: []string{"other"}})
+	resp, err := do(t, Options{}, Request{
+		URL:     url + "/path",
+		Header:  http.Header{"Authorization": {BasicAuth("u", "hunter2")}},
+		Secrets: []string{"other"},
+	})
 	want := "HTTP 401 Unauthorized from " + url + ": bad [hidden] [hidden] [hidden]"
 	if err != nil || resp.Err().Error() != want {
 		t.Fatalf("got %v, %v", resp, err)
@@ -106,12 +112,15 @@ func TestProxyComesOnlyFromTheOptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp, err := do(t, Options{Proxy: proxy}, Request{URL: target + "/x"}); err != nil || string(resp.Body) != target+"/x Basic dTpw" {
+	if resp, err := do(t, Options{Proxy: proxy}, Request{URL: target + "/x"}); err != nil ||
+		string(resp.Body) != target+"/x Basic dTpw" {
 		t.Errorf("got %v, %v", resp, err)
 	}
 	// Go never uses the environment's proxy for a loopback address, so this request is not sent.
 	t.Setenv("HTTP_PROXY", address)
-	if u, err := New(Options{}).transport.Proxy(httptest.NewRequest("GET", "http://service.invalid/", nil)); u != nil || err != nil {
+	if u, err := New(Options{}).transport.Proxy(httptest.NewRequest(
+		"GET", "http://service.invalid/", nil,
+	)); u != nil || err != nil {
 		t.Errorf("got the proxy %v, %v", u, err)
 	}
 }
@@ -133,20 +142,31 @@ func TestTLSFromProperties(t *testing.T) {
 	key := filepath.Join(dir, "key.pem")
 	trust := filepath.Join(dir, "ca.pem")
 	pair, err := tls.X509KeyPair(pem, pem)
-	if err := errors.Join(err, os.WriteFile(key, pem, 0o600), os.WriteFile(trust, ca.CertificatePEM(), 0o600)); err != nil {
+	if err := errors.Join(
+		err, os.WriteFile(key, pem, 0o600), os.WriteFile(trust, ca.CertificatePEM(), 0o600),
+	); err != nil {
 		t.Fatal(err)
 	}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.TLS.PeerCertificates[0].Subject.CommonName)
 	}))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{pair},
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		ClientCAs:    x509.NewCertPool(),
+	}
 	server.TLS.ClientCAs.AddCert(ca.Certificate)
 	server.StartTLS()
 	defer server.Close()
-	for _, c := range []struct{ trust, algorithm, want string }{{trust, "", "peer"}, {trust, "https", "IP SANs"}, {"", "", "x509"}} {
+	for _, c := range []struct{ trust, algorithm, want string }{
+		{trust, "", "peer"}, {trust, "https", "IP SANs"}, {"", "", "x509"},
+	} {
 		env := connecttest.Env(t, keystore.ClientProperties("p."), map[string]string{
-			"p.ssl.keystore.location": key, "p.ssl.keystore.type": "PEM", "p.ssl.truststore.location": c.trust, "p.ssl.truststore.type": "PEM",
+			"p.ssl.keystore.location":                 key,
+			"p.ssl.keystore.type":                     "PEM",
+			"p.ssl.truststore.location":               c.trust,
+			"p.ssl.truststore.type":                   "PEM",
 			"p.ssl.endpoint.identification.algorithm": c.algorithm,
 		})
 		store, err := keystore.Open(env, "p.", nil)
@@ -167,9 +187,12 @@ func TestTLSFromProperties(t *testing.T) {
 func TestDelay(t *testing.T) {
 	now := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	for header, want := range map[string]time.Duration{
-		"": time.Second, "0": time.Second, "soon": time.Second, "7": 7 * time.Second, "86400": maxRetryAfter, "Wed, 01 Jan 2020 00:00:30 GMT": 30 * time.Second,
+		"": time.Second, "0": time.Second, "soon": time.Second, "7": 7 * time.Second, "86400": maxRetryAfter,
+		"Wed, 01 Jan 2020 00:00:30 GMT": 30 * time.Second,
 	} {
-		got := (Backoff{Initial: time.Second, Constant: true}).Delay(5, &Response{Header: http.Header{"Retry-After": {header}}}, now)
+		got := (Backoff{Initial: time.Second, Constant: true}).Delay(
+			5, &Response{Header: http.Header{"Retry-After": {header}}}, now,
+		)
 		if got != want {
 			t.Errorf("Retry-After %q: got %v, want %v", header, got, want)
 		}

@@ -15,7 +15,8 @@ type Pointer []string
 
 // Check is a connect.Property.Check for a pointer.
 func Check(text string) error {
-	if !strings.HasPrefix(text, "/") || strings.Count(text, "~") != strings.Count(text, "~0")+strings.Count(text, "~1") {
+	if !strings.HasPrefix(text, "/") ||
+		strings.Count(text, "~") != strings.Count(text, "~0")+strings.Count(text, "~1") {
 		return errors.New("must be a JSON Pointer such as /customer/id, with ~0 for ~ and ~1 for / in a name")
 	}
 	return nil
@@ -36,7 +37,8 @@ func (p Pointer) Text(document []byte) (string, bool) {
 		var array []json.RawMessage
 		if json.Unmarshal(document, &object) == nil {
 			document = object[step]
-		} else if i, err := strconv.ParseUint(step, 10, 31); err == nil && json.Unmarshal(document, &array) == nil && int(i) < len(array) {
+		} else if i, err := strconv.ParseUint(step, 10, 31); err == nil && json.Unmarshal(document, &array) == nil &&
+			int(i) < len(array) {
 			document = array[i]
 		} else {
 			return "", false

@@ -22,21 +22,40 @@ func Properties(prefix string) connect.ConfigDef {
 	const password = connect.PropertyPassword
 	formats := []string{"JKS", "PKCS12", "PEM"}
 	def := connect.ConfigDef{
-		{Name: "truststore.location", Path: true, Doc: "The file with the trusted CA certificates. A client without one trusts the system's."},
+		{
+			Name: "truststore.location",
+			Path: true,
+			Doc:  "The file with the trusted CA certificates. A client without one trusts the system's.",
+		},
 		{Name: "truststore.password", Type: password, Doc: "The password of the truststore."},
 		{Name: "truststore.type", Default: "JKS", Values: formats, Doc: "The format of the truststore."},
-		{Name: "truststore.certificates", Type: password, Doc: "The trusted CA certificates in PEM format, instead of a file."},
+		{
+			Name: "truststore.certificates",
+			Type: password,
+			Doc:  "The trusted CA certificates in PEM format, instead of a file.",
+		},
 		{Name: "keystore.location", Path: true, Doc: "The file with the connector's own key and certificate chain."},
 		{Name: "keystore.password", Type: password, Doc: "The password of the keystore."},
 		{Name: "keystore.type", Default: "JKS", Values: formats, Doc: "The format of the keystore."},
 		{Name: "keystore.key", Type: password, Doc: "The private key in PEM format, instead of a file."},
 		{Name: "keystore.certificate.chain", Type: password, Doc: "The certificate chain of that key in PEM format."},
 		{Name: "key.password", Type: password, Doc: "The password of the private key."},
-		{Name: "enabled.protocols", Type: connect.PropertyList, Default: "TLSv1.2,TLSv1.3", Doc: "The allowed versions of TLS."},
+		{
+			Name:    "enabled.protocols",
+			Type:    connect.PropertyList,
+			Default: "TLSv1.2,TLSv1.3",
+			Doc:     "The allowed versions of TLS.",
+		},
 		{Name: "cipher.suites", Type: connect.PropertyList, Doc: "The allowed cipher suites of TLS 1.2."},
-		{Name: "engine.factory.class", Unsupported: "Java classes cannot be loaded", Doc: "A Java class that creates TLS connections."},
+		{
+			Name:        "engine.factory.class",
+			Unsupported: "Java classes cannot be loaded",
+			Doc:         "A Java class that creates TLS connections.",
+		},
 	}
-	for _, name := range []string{"protocol", "provider", "keymanager.algorithm", "trustmanager.algorithm", "secure.random.implementation"} {
+	for _, name := range []string{
+		"protocol", "provider", "keymanager.algorithm", "trustmanager.algorithm", "secure.random.implementation",
+	} {
 		def = append(def, connect.Property{Name: name, Ignored: true, Doc: "A setting of Java's TLS library."})
 	}
 	for i := range def {
@@ -50,7 +69,8 @@ func Properties(prefix string) connect.ConfigDef {
 func ClientProperties(prefix string) connect.ConfigDef {
 	return slices.Insert(Properties(prefix), 0, connect.Property{
 		Name: prefix + "ssl.endpoint.identification.algorithm", Default: "https", Group: "TLS",
-		Doc: "With `https`, the server's certificate must be for its host name. An empty value turns that check off; the chain is still verified.",
+		Doc: "With `https`, the server's certificate must be for its host name. An empty value turns that check off; " +
+			"the chain is still verified.",
 	})
 }
 

@@ -133,7 +133,8 @@ func run(t *testing.T, all connect.Plugins, e example) (result string, err error
 			return "dropped", err
 		}
 		text := describe(out, show)
-		if i == 1 && text != result || describe(r, func(_ *connect.Schema, v any) string { return convert.ToString(v) }) != input {
+		if i == 1 && text != result ||
+			describe(r, func(_ *connect.Schema, v any) string { return convert.ToString(v) }) != input {
 			t.Errorf("%v changed its input, or its second result differs: %s", e.Plugin, text)
 		}
 		result = text
@@ -152,7 +153,10 @@ func describe(r connect.Record, show func(*connect.Schema, any) string) string {
 	if !r.Timestamp.IsZero() {
 		timestamp = r.Timestamp.UnixMilli()
 	}
-	parts := []string{fmt.Sprintf("%s %v %v key=%s value=%s", r.Topic, partition, timestamp, show(r.KeySchema, r.Key), show(r.ValueSchema, r.Value))}
+	parts := []string{
+		fmt.Sprintf("%s %v %v key=%s value=%s",
+			r.Topic, partition, timestamp, show(r.KeySchema, r.Key), show(r.ValueSchema, r.Value)),
+	}
 	for _, h := range r.Headers {
 		parts = append(parts, h.Name+"="+show(h.Schema, h.Value))
 	}
@@ -171,9 +175,11 @@ func TestRecordedResultsAreJavas(t *testing.T) {
 	if err := os.WriteFile(in, must(json.Marshal(all)), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	classPath := testbed.Jars(t, testbed.ConnectRuntime) + "/*:" + testbed.Jars(t, testbed.DebeziumPostgres, "org.slf4j") + "/*"
+	classPath := testbed.Jars(t, testbed.ConnectRuntime) + "/*:" +
+		testbed.Jars(t, testbed.DebeziumPostgres, "org.slf4j") + "/*"
 	testbed.Run(t, exec.Command(testbed.Program(t, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-Duser.timezone=UTC", "-Duser.language=en", "-Duser.country=US", "-cp", classPath, "testdata/Oracle.java", in, out))
+		"-Duser.timezone=UTC", "-Duser.language=en", "-Duser.country=US", "-cp", classPath, "testdata/Oracle.java",
+		in, out))
 	results := lines(out)
 	for i, e := range all {
 		results[i] = e.id() + " " + results[i]
@@ -219,7 +225,8 @@ func TestResultsEqualJavas(t *testing.T) {
 				same++
 			}
 			same = max(0, same-40)
-			t.Errorf("%v, value …%q, error %v\n got: %.200s\nwant: %.200s", *cmp.Or(e.Plugin, e.To), e.Value[max(0, len(e.Value)-100):], err, got[same:], want[same:])
+			t.Errorf("%v, value …%q, error %v\n got: %.200s\nwant: %.200s",
+				*cmp.Or(e.Plugin, e.To), e.Value[max(0, len(e.Value)-100):], err, got[same:], want[same:])
 		}
 	}
 	for _, p := range all.Transforms {

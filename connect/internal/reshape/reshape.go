@@ -22,7 +22,15 @@ const New = -1
 // Basics returns a required schema with the type, name, version, documentation and parameters of
 // s, and without its fields and default. Kafka's transforms keep only these.
 func Basics(s *connect.Schema) *connect.Schema {
-	return &connect.Schema{Type: s.Type, Name: s.Name, Version: s.Version, Doc: s.Doc, Parameters: s.Parameters, Key: s.Key, Value: s.Value}
+	return &connect.Schema{
+		Type:       s.Type,
+		Name:       s.Name,
+		Version:    s.Version,
+		Doc:        s.Doc,
+		Parameters: s.Parameters,
+		Key:        s.Key,
+		Value:      s.Value,
+	}
 }
 
 // Select returns a plan with the basics of s and the fields for which keep is true, or all of them

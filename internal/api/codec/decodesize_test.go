@@ -189,18 +189,23 @@ func TestDecodedSizeStaysWithinReservation(t *testing.T) {
 						x = min(x, again)
 					}
 					if x > bound {
-						t.Errorf("%s version %d with %d tags in each element takes %.0f times its size, expected were %.0f", key.Name(), version, tags, x, bound)
+						t.Errorf(
+							"%s version %d with %d tags in each element takes %.0f times its size, expected were %.0f",
+							key.Name(), version, tags, x, bound,
+						)
 					}
 					worst = max(worst, x)
 					if x > wire.DecodeFactor {
-						t.Errorf("%s version %d with %d tags in each element takes %.0f times its size, booked are %d", key.Name(), version, tags, x, wire.DecodeFactor)
+						t.Errorf("%s version %d with %d tags in each element takes %.0f times its size, booked are %d",
+							key.Name(), version, tags, x, wire.DecodeFactor)
 					}
 				}
 			}
 		}
 	}
 	if worst < wire.DecodeFactor*3/4 {
-		t.Errorf("the worst body takes %.0f times its size: booking %d is too careful, or these bodies are not greedy", worst, wire.DecodeFactor)
+		t.Errorf("the worst body takes %.0f times its size: booking %d is too careful, or these bodies are not greedy",
+			worst, wire.DecodeFactor)
 	}
 	t.Logf("the worst takes %.0f times its size", worst)
 }

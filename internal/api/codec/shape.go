@@ -138,7 +138,9 @@ type field struct {
 // parseShape parses the notation of shapes. It panics on trailing input, which is a bug that shows
 // at startup.
 func parseShape(text string) Shape {
-	text = strings.NewReplacer("[", " [ ", "]", " ]", "{", " { ", "}", " }", "(", " ( ", ")", " )", "<", " < ", ">", " >").Replace(text)
+	text = strings.NewReplacer(
+		"[", " [ ", "]", " ]", "{", " { ", "}", " }", "(", " ( ", ")", " )", "<", " < ", ">", " >",
+	).Replace(text)
 	fields, rest := parseFields(strings.Fields(text))
 	if len(rest) > 0 {
 		panic(fmt.Sprintf("BUG: codec: shape %q has trailing input %q", text, rest))

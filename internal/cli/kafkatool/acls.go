@@ -39,7 +39,8 @@ type entry struct {
 func (r resource) lines() string {
 	var text strings.Builder
 	for _, e := range r.entries {
-		fmt.Fprintf(&text, "\t(principal=%s, host=%s, operation=%s, permissionType=%s)\n", e.principal, e.host, e.operation, e.permission)
+		fmt.Fprintf(&text, "\t(principal=%s, host=%s, operation=%s, permissionType=%s)\n",
+			e.principal, e.host, e.operation, e.permission)
 	}
 	return text.String()
 }
@@ -54,16 +55,22 @@ func (c *call) acls(ctx context.Context) error {
 	case err != nil:
 		return err
 	case action != "list" && len(resources) == 0:
-		return errors.New("you must provide at least one resource: --topic, --cluster, --group, --transactional-id, --delegation-token or --user-principal")
+		return errors.New(
+			"you must provide at least one resource: --topic, --cluster, --group, --transactional-id, " +
+				"--delegation-token or --user-principal",
+		)
 	case c.has("idempotent") && !c.has("producer"):
 		return errors.New("--idempotent requires --producer")
 	case c.has("principal") && action != "list":
 		return errors.New("--principal requires --list; use --allow-principal or --deny-principal")
 	case c.has("producer") && !c.has("topic"), c.has("consumer") && (!c.has("topic") || !c.has("group")):
 		return errors.New("--producer requires --topic, and --consumer requires --topic and --group")
-	case (c.has("producer") || c.has("consumer")) && (c.has("operation") || c.has("deny-principal") || c.has("deny-host")):
+	case (c.has("producer") || c.has("consumer")) &&
+		(c.has("operation") || c.has("deny-principal") || c.has("deny-host")):
 		return errors.New("--producer and --consumer cannot be used with --operation, --deny-principal or --deny-host")
-	case (action == "add" || c.has("operation") || c.has("producer") || c.has("consumer") || c.has("allow-host") || c.has("deny-host")) && !c.has("allow-principal") && !c.has("deny-principal"):
+	case (action == "add" || c.has("operation") || c.has("producer") || c.has("consumer") || c.has("allow-host") ||
+		c.has("deny-host")) &&
+		!c.has("allow-principal") && !c.has("deny-principal"):
 		return errors.New("you must specify --allow-principal or --deny-principal")
 	}
 	if err := c.connect(ctx, 0); err != nil {
@@ -82,7 +89,8 @@ func (c *call) acls(ctx context.Context) error {
 func (c *call) resources() (resources []resource, err error) {
 	pattern, err := kmsg.ParseACLResourcePatternType(cmp.Or(c.get("resource-pattern-type"), "literal"))
 	if err != nil {
-		return nil, fmt.Errorf("invalid --resource-pattern-type %q: expected literal, prefixed, match or any", c.get("resource-pattern-type"))
+		return nil, fmt.Errorf("invalid --resource-pattern-type %q: expected literal, prefixed, match or any",
+			c.get("resource-pattern-type"))
 	}
 	for _, kind := range []struct {
 		option string
@@ -99,7 +107,11 @@ func (c *call) resources() (resources []resource, err error) {
 		}
 	}
 	if c.has("cluster") || c.has("idempotent") {
-		resources = append(resources, resource{kind: kmsg.ACLResourceTypeCluster, name: "kafka-cluster", pattern: kmsg.ACLResourcePatternTypeLiteral})
+		resources = append(resources, resource{
+			kind:    kmsg.ACLResourceTypeCluster,
+			name:    "kafka-cluster",
+			pattern: kmsg.ACLResourcePatternTypeLiteral,
+		})
 	}
 	for i := range resources {
 		if resources[i].entries, err = c.entries(resources[i].kind); err != nil {
@@ -187,14 +199,21 @@ func (c *call) removeACLs(ctx context.Context, resources []resource) error {
 	answers := bufio.NewScanner(c.In)
 	for _, r := range resources {
 		if !c.has("force") {
-			c.printf("Are you sure you want to remove ACLs: \n %s from resource filter `%s`? (y/n)", cmp.Or(r.lines(), "\t(all)\n"), r)
+			c.printf("Are you sure you want to remove ACLs: \n %s from resource filter `%s`? (y/n)",
+				cmp.Or(r.lines(), "\t(all)\n"), r)
 			if !answers.Scan() {
 				return errors.New("no confirmation on standard input, so nothing was removed; add --force")
 			} else if !strings.EqualFold(strings.TrimSpace(answers.Text()), "y") {
 				continue
 			}
 		}
-		all := kmsg.DeleteACLsRequestFilter{ResourceType: r.kind, ResourceName: &r.name, ResourcePatternType: r.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
+		all := kmsg.DeleteACLsRequestFilter{
+			ResourceType:        r.kind,
+			ResourceName:        &r.name,
+			ResourcePatternType: r.pattern,
+			Operation:           kmsg.ACLOperationAny,
+			PermissionType:      kmsg.ACLPermissionTypeAny,
+		}
 		if len(r.entries) == 0 {
 			req.Filters = append(req.Filters, all)
 		}

@@ -82,11 +82,15 @@ func findOption(options []option, name string) (option, error) {
 	case len(matches) == 1:
 		return matches[0], nil
 	case len(matches) > 1:
-		return option{}, fmt.Errorf("option --%s is ambiguous: it matches --%s and --%s", name, matches[0].names[0], matches[1].names[0])
+		return option{}, fmt.Errorf("option --%s is ambiguous: it matches --%s and --%s",
+			name, matches[0].names[0], matches[1].names[0])
 	case name == "zookeeper":
 		return option{}, errors.New("--zookeeper is not a recognized option, as in Kafka 4; use --bootstrap-server")
 	}
-	return option{}, fmt.Errorf("--%s is not a recognized option, or is not supported by Ottla's version of this tool; --help lists the options", name)
+	return option{}, fmt.Errorf(
+		"--%s is not a recognized option, or is not supported by Ottla's version of this tool; --help lists the options",
+		name,
+	)
 }
 
 func describeOptions(spec string) string {
@@ -96,7 +100,9 @@ func describeOptions(spec string) string {
 		for i, name := range names {
 			names[i] = "--"[:min(2, len(name))] + name
 		}
-		fmt.Fprintf(&text, "  %s%s\n", strings.Join(names, ", "), map[byte]string{'=': " VALUE", '?': " [VALUE]"}[o.value])
+		fmt.Fprintf(
+			&text, "  %s%s\n", strings.Join(names, ", "), map[byte]string{'=': " VALUE", '?': " [VALUE]"}[o.value],
+		)
 	}
 	return text.String()
 }

@@ -34,7 +34,8 @@ func (c *call) apiVersions(ctx context.Context) error {
 		return errors.New("the cluster has no active broker")
 	}
 	for _, b := range meta.Brokers {
-		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.NodeID, orNull(b.Rack))
+		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)",
+			net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.NodeID, orNull(b.Rack))
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName = "ottla"
 		req.ClientSoftwareVersion = "1"
@@ -50,14 +51,17 @@ func (c *call) apiVersions(ctx context.Context) error {
 
 func apiLines(keys []kmsg.ApiVersionsResponseApiKey) (lines []string) {
 	slices.SortFunc(keys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
-	kafkaNames := strings.NewReplacer("SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ID", "Id", "PartitionAssignments", "PartitionReassignments")
+	kafkaNames := strings.NewReplacer(
+		"SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ID", "Id", "PartitionAssignments", "PartitionReassignments",
+	)
 	for _, k := range keys {
 		versions := strconv.Itoa(int(k.MaxVersion))
 		if k.MinVersion != k.MaxVersion {
 			versions = fmt.Sprintf("%d to %d", k.MinVersion, k.MaxVersion)
 		}
 		if req := kmsg.RequestForKey(k.ApiKey); req != nil {
-			lines = append(lines, fmt.Sprintf("%s(%d): %s [usable: %d]", kafkaNames.Replace(kmsg.NameForKey(k.ApiKey)), k.ApiKey, versions, min(k.MaxVersion, req.MaxVersion())))
+			lines = append(lines, fmt.Sprintf("%s(%d): %s [usable: %d]",
+				kafkaNames.Replace(kmsg.NameForKey(k.ApiKey)), k.ApiKey, versions, min(k.MaxVersion, req.MaxVersion())))
 		} else {
 			lines = append(lines, fmt.Sprintf("UNKNOWN(%d): %s", k.ApiKey, versions))
 		}
@@ -109,7 +113,10 @@ func (c *call) cluster(ctx context.Context) error {
 	const format = "%-10v %-*s %-10v %-*s %-10s %-15s"
 	c.printf(format, "ID", host, "HOST", "PORT", rack, "RACK", "STATE", "ENDPOINT_TYPE")
 	for _, b := range resp.Brokers {
-		c.printf(format, b.NodeID, host, b.Host, b.Port, rack, orNull(b.Rack), map[bool]string{false: "unfenced", true: "fenced"}[b.IsFenced], "broker")
+		c.printf(
+			format, b.NodeID, host, b.Host, b.Port, rack, orNull(b.Rack),
+			map[bool]string{false: "unfenced", true: "fenced"}[b.IsFenced], "broker",
+		)
 	}
 	return nil
 }
@@ -161,8 +168,13 @@ func (c *call) quorum(ctx context.Context) error {
 	}
 	observers := q.Replicas[len(voters):]
 	slices.SortFunc(voters, func(a, b admin.QuorumReplica) int { return cmp.Compare(a.ID, b.ID) })
-	values := []any{cluster.ClusterID, q.Leader, q.Epoch, q.HighWatermark, slowest.Lag, lagTime, replicaList(voters), replicaList(observers)}
-	for i, name := range strings.Fields("ClusterId LeaderId LeaderEpoch HighWatermark MaxFollowerLag MaxFollowerLagTimeMs CurrentVoters CurrentObservers") {
+	values := []any{
+		cluster.ClusterID, q.Leader, q.Epoch, q.HighWatermark, slowest.Lag, lagTime, replicaList(voters),
+		replicaList(observers),
+	}
+	for i, name := range strings.Fields(
+		"ClusterId LeaderId LeaderEpoch HighWatermark MaxFollowerLag MaxFollowerLagTimeMs CurrentVoters CurrentObservers",
+	) {
 		c.printf("%-24s%v", name+":", values[i])
 	}
 	return nil
@@ -184,9 +196,13 @@ func replicaList(replicas []admin.QuorumReplica) string {
 }
 
 func (c *call) printReplication(q *admin.Quorum) {
-	rows := [][]string{strings.Fields("NodeId DirectoryId LogEndOffset Lag LastFetchTimestamp LastCaughtUpTimestamp Status")}
+	rows := [][]string{
+		strings.Fields("NodeId DirectoryId LogEndOffset Lag LastFetchTimestamp LastCaughtUpTimestamp Status"),
+	}
 	for _, r := range q.Replicas {
-		rows = append(rows, strings.Fields(fmt.Sprintln(r.ID, r.DirectoryID, r.End, r.Lag, r.LastFetch, r.LastCaughtUp, strings.ToUpper(r.Role[:1])+r.Role[1:])))
+		rows = append(rows, strings.Fields(fmt.Sprintln(
+			r.ID, r.DirectoryID, r.End, r.Lag, r.LastFetch, r.LastCaughtUp, strings.ToUpper(r.Role[:1])+r.Role[1:],
+		)))
 	}
 	widths := columnWidths(rows, make([]int, len(rows[0])))
 	for _, row := range rows {

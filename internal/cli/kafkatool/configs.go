@@ -32,9 +32,13 @@ func (c *call) entities() (entities []entity, err error) {
 	for _, kind := range c.all("entity-type") {
 		entities = append(entities, entity{kind: kind})
 	}
-	for i, o := range slices.DeleteFunc(slices.Clone(c.order), func(o occurrence) bool { return o.name != "entity-name" && o.name != "entity-default" }) {
+	for i, o := range slices.DeleteFunc(slices.Clone(c.order), func(o occurrence) bool {
+		return o.name != "entity-name" && o.name != "entity-default"
+	}) {
 		if i >= len(entities) || o.name == "entity-name" && o.value == "" {
-			return nil, errors.New("each --entity-name or --entity-default needs its own --entity-type, and a name cannot be empty")
+			return nil, errors.New(
+				"each --entity-name or --entity-default needs its own --entity-type, and a name cannot be empty",
+			)
 		}
 		entities[i].name = o.value
 		entities[i].isDefault = o.name == "entity-default"
@@ -95,7 +99,9 @@ func (c *call) configChanges() (map[string]*string, error) {
 		changes[name] = nil
 	}
 	if len(changes) == 0 {
-		return nil, errors.New("at least one of --add-config, --add-config-file or --delete-config must be specified with --alter")
+		return nil, errors.New(
+			"at least one of --add-config, --add-config-file or --delete-config must be specified with --alter",
+		)
 	}
 	return changes, nil
 }
@@ -116,7 +122,10 @@ func (c *call) configs(ctx context.Context) error {
 	}[e.kind]
 	switch {
 	case !isResource && quotaType(e.kind) == "":
-		return fmt.Errorf("unsupported entity type %q: expected topics, brokers, groups, client-metrics, users, clients or ips", e.kind)
+		return fmt.Errorf(
+			"unsupported entity type %q: expected topics, brokers, groups, client-metrics, users, clients or ips",
+			e.kind,
+		)
 	case isResource && e.isDefault && e.kind != "brokers":
 		return fmt.Errorf("--entity-default cannot be used with %s", e.kind)
 	case action == "alter" && slices.ContainsFunc(entities, func(e entity) bool { return !e.specified() }):
@@ -157,16 +166,24 @@ func (c *call) alterEntity(ctx context.Context, entities []entity, kind kmsg.Con
 	return nil
 }
 
-func (c *call) alterResource(ctx context.Context, kind kmsg.ConfigResourceType, name string, changes map[string]*string) error {
+func (c *call) alterResource(
+	ctx context.Context, kind kmsg.ConfigResourceType, name string, changes map[string]*string,
+) error {
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: changes[key]}
+		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name:  key,
+			Op:    kmsg.IncrementalAlterConfigOpSet,
+			Value: changes[key],
+		}
 		if change.Value == nil {
 			change.Op = kmsg.IncrementalAlterConfigOpDelete
 		}
 		r.Configs = append(r.Configs, change)
 	}
-	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}).RequestWith(ctx, c.client)
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{r},
+	}).RequestWith(ctx, c.client)
 	if err != nil || len(resp.Resources) != 1 {
 		return cmp.Or(err, admin.ErrNoResult)
 	}
@@ -204,7 +221,10 @@ func (c *call) describeResources(ctx context.Context, e entity, kind kmsg.Config
 		}
 	}
 	for _, name := range names {
-		req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}}
+		req := &kmsg.DescribeConfigsRequest{
+			IncludeSynonyms: true,
+			Resources:       []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
+		}
 		resp, err := req.RequestWith(ctx, c.client)
 		if err != nil || len(resp.Resources) != 1 {
 			return cmp.Or(err, admin.ErrNoResult)
@@ -238,9 +258,12 @@ func (c *call) printConfigs(configs []kmsg.DescribeConfigsResponseResourceConfig
 		}
 		return sources[s]
 	}
-	slices.SortFunc(configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
+		return strings.Compare(a.Name, b.Name)
+	})
 	for _, config := range configs {
-		own := strings.HasPrefix(source(config.Source), "DYNAMIC") && defaults == (config.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig)
+		own := strings.HasPrefix(source(config.Source), "DYNAMIC") &&
+			defaults == (config.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 		if !own && !c.has("all") {
 			continue
 		}
@@ -248,6 +271,7 @@ func (c *call) printConfigs(configs []kmsg.DescribeConfigsResponseResourceConfig
 		for _, s := range config.ConfigSynonyms {
 			synonyms = append(synonyms, source(s.Source)+":"+s.Name+"="+orNull(s.Value))
 		}
-		c.printf("  %s=%s sensitive=%t synonyms={%s}", config.Name, orNull(config.Value), config.IsSensitive, strings.Join(synonyms, ", "))
+		c.printf("  %s=%s sensitive=%t synonyms={%s}",
+			config.Name, orNull(config.Value), config.IsSensitive, strings.Join(synonyms, ", "))
 	}
 }

@@ -50,7 +50,8 @@ func (c *call) alterQuotas(ctx context.Context, entities []entity, changes map[s
 		}
 		change.Ops = append(change.Ops, op)
 	}
-	if len(mechanisms) > 0 && (len(change.Ops) > 0 || len(entities) > 1 || entities[0].kind != "users" || entities[0].isDefault) {
+	if len(mechanisms) > 0 &&
+		(len(change.Ops) > 0 || len(entities) > 1 || entities[0].kind != "users" || entities[0].isDefault) {
 		return errors.New("SCRAM credentials belong to one named user, and cannot be altered together with quotas")
 	}
 	for _, mechanism := range mechanisms { // a request can change one credential of a user
@@ -71,7 +72,9 @@ func (c *call) alterQuotas(ctx context.Context, entities []entity, changes map[s
 // alterCredential sets a credential from a value such as iterations=8192,password=secret, or deletes
 // it if value is nil.
 func (c *call) alterCredential(ctx context.Context, user, name string, value *string) error {
-	mechanism, ok := map[string]kadm.ScramMechanism{"SCRAM-SHA-256": kadm.ScramSha256, "SCRAM-SHA-512": kadm.ScramSha512}[name]
+	mechanism, ok := map[string]kadm.ScramMechanism{
+		"SCRAM-SHA-256": kadm.ScramSha256, "SCRAM-SHA-512": kadm.ScramSha512,
+	}[name]
 	if !ok {
 		return fmt.Errorf("unknown mechanism %s: expected SCRAM-SHA-256 or SCRAM-SHA-512", name)
 	}
@@ -88,9 +91,16 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 		iterations, err := strconv.ParseInt(count, 10, 32)
 		password, ok := strings.CutPrefix(rest, "password=")
 		if err != nil || !ok || password == "" {
-			return fmt.Errorf("invalid credential: expected %s=[iterations=NUMBER,password=TEXT] or %[1]s=[password=TEXT]", name)
+			return fmt.Errorf(
+				"invalid credential: expected %s=[iterations=NUMBER,password=TEXT] or %[1]s=[password=TEXT]", name,
+			)
 		}
-		upserts = append(upserts, kadm.UpsertSCRAM{User: user, Mechanism: mechanism, Iterations: int32(iterations), Password: password})
+		upserts = append(upserts, kadm.UpsertSCRAM{
+			User:       user,
+			Mechanism:  mechanism,
+			Iterations: int32(iterations),
+			Password:   password,
+		})
 	}
 	results, err := c.adm.AlterUserSCRAMs(ctx, deletions, upserts)
 	r, ok := results[user]
@@ -118,7 +128,9 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 	}
 	for _, q := range quotas {
 		var owners, values []string
-		slices.SortFunc(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int { return strings.Compare(b.Type, a.Type) })
+		slices.SortFunc(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int {
+			return strings.Compare(b.Type, a.Type)
+		})
 		for _, part := range q.Entity {
 			kind := strings.Replace(part.Type, "user", "user-principal", 1)
 			if part.Name == nil {
@@ -141,7 +153,9 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 
 // describeCredentials prints the credentials of a user, or of all users if the name is empty.
 func (c *call) describeCredentials(ctx context.Context, name string) error {
-	users, err := c.adm.DescribeUserSCRAMs(ctx, slices.DeleteFunc([]string{name}, func(s string) bool { return s == "" })...)
+	users, err := c.adm.DescribeUserSCRAMs(ctx, slices.DeleteFunc([]string{name}, func(s string) bool {
+		return s == ""
+	})...)
 	for _, u := range users.Sorted() {
 		if errors.Is(u.Err, kerr.ResourceNotFound) {
 			continue

@@ -78,7 +78,9 @@ func (c *call) startOffset() (kgo.Offset, error) {
 	default:
 		n, err := strconv.ParseUint(position, 10, 63)
 		if err != nil {
-			return kgo.Offset{}, fmt.Errorf("invalid offset %q: expected earliest, latest, or a number that is not negative", position)
+			return kgo.Offset{}, fmt.Errorf(
+				"invalid offset %q: expected earliest, latest, or a number that is not negative", position,
+			)
 		}
 		return kgo.NewOffset().At(int64(n)), nil
 	}
@@ -92,7 +94,11 @@ func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	opts = []kgo.Opt{kgo.ConsumeResetOffset(start), kgo.BrokerMaxReadBytes(2 * textfile.DefaultMaxRecord), kgo.FetchMaxWait(500 * time.Millisecond)}
+	opts = []kgo.Opt{
+		kgo.ConsumeResetOffset(start),
+		kgo.BrokerMaxReadBytes(2 * textfile.DefaultMaxRecord),
+		kgo.FetchMaxWait(500 * time.Millisecond),
+	}
 	if props["allow.auto.create.topics"] != "false" && c.has("topic") {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
@@ -121,7 +127,12 @@ func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
 	if group == "" {
 		return opts, false, nil
 	}
-	opts = append(opts, kgo.ConsumerGroup(group), kgo.BlockRebalanceOnPoll(), kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()))
+	opts = append(
+		opts,
+		kgo.ConsumerGroup(group),
+		kgo.BlockRebalanceOnPoll(),
+		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()),
+	)
 	if props["enable.auto.commit"] == "false" {
 		return append(opts, kgo.DisableAutoCommit()), false, nil
 	}
@@ -133,14 +144,18 @@ func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
 func commitLatest(readCommitted bool) []kgo.Opt {
 	var client *kgo.Client // the assignment precedes the offsets
 	assigned := func(_ context.Context, cl *kgo.Client, _ map[string][]int32) { client = cl }
-	adjust := func(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	adjust := func(
+		ctx context.Context, offsets map[string]map[int32]kgo.Offset,
+	) (map[string]map[int32]kgo.Offset, error) {
 		list := kadm.NewClient(client).ListEndOffsets
 		if readCommitted {
 			list = kadm.NewClient(client).ListCommittedOffsets
 		}
 		const latest = -1
 		for topic, partitions := range offsets {
-			if !slices.ContainsFunc(slices.Collect(maps.Values(partitions)), func(o kgo.Offset) bool { return o.EpochOffset().Offset == latest }) {
+			if !slices.ContainsFunc(slices.Collect(maps.Values(partitions)), func(o kgo.Offset) bool {
+				return o.EpochOffset().Offset == latest
+			}) {
 				continue
 			}
 			ends, _ := list(ctx, topic) // the client finds a missing end itself
@@ -163,7 +178,9 @@ func commitLatest(readCommitted bool) []kgo.Opt {
 
 // printRecords prints up to most records, and stops early if none arrives for the idle time. Negative
 // values mean no limit.
-func (c *call) printRecords(ctx context.Context, client *kgo.Client, f *formatter, most int64, idle time.Duration) (n int64, err error) {
+func (c *call) printRecords(
+	ctx context.Context, client *kgo.Client, f *formatter, most int64, idle time.Duration,
+) (n int64, err error) {
 	out := bufio.NewWriterSize(c.Out, 64<<10)
 	warned := ""
 	for n != most && err == nil {
@@ -181,7 +198,11 @@ func (c *call) printRecords(ctx context.Context, client *kgo.Client, f *formatte
 		for _, e := range fetches.Errors() {
 			switch {
 			case expired && errors.Is(e.Err, context.DeadlineExceeded):
-				fmt.Fprintf(c.Err, "ERROR Error processing message, terminating consumer process: TimeoutException: no message within %v\n", idle)
+				fmt.Fprintf(
+					c.Err,
+					"ERROR Error processing message, terminating consumer process: TimeoutException: no message within %v\n",
+					idle,
+				)
 				return n, nil // as in Kafka
 			case !admin.IsTransientGroupError(e.Err):
 				return n, e.Err

@@ -27,10 +27,16 @@ func TestAGroupThatStartsAtTheEndCommitsItsPosition(t *testing.T) {
 	if err := client.ProduceSync(ctx, kgo.StringRecord("old")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	env := Env{Out: io.Discard, Err: io.Discard, Connect: func(string, string, []string) (Cluster, error) { return Cluster{Client: connect}, nil }}
+	env := Env{
+		Out:     io.Discard,
+		Err:     io.Discard,
+		Connect: func(string, string, []string) (Cluster, error) { return Cluster{Client: connect}, nil },
+	}
 	code := make(chan int)
 	go func() {
-		code <- Run(ctx, env, "kafka-console-consumer", []string{"--bootstrap-server", servers[0], "--topic", "t", "--group", "g"})
+		code <- Run(ctx, env, "kafka-console-consumer", []string{
+			"--bootstrap-server", servers[0], "--topic", "t", "--group", "g",
+		})
 	}()
 	offset := int64(-1)
 	for offset < 0 && ctx.Err() == nil {

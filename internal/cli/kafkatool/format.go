@@ -26,13 +26,18 @@ func simpleName(class string) string { return class[strings.LastIndexByte(class,
 
 func (c *call) formatter() (*formatter, error) {
 	if class := c.get("formatter"); class != "" && simpleName(class) != "DefaultMessageFormatter" {
-		return nil, fmt.Errorf("the Java class %s is not supported; `ottla consume` decodes internal topics, Avro and Protobuf", class)
+		return nil, fmt.Errorf(
+			"the Java class %s is not supported; `ottla consume` decodes internal topics, Avro and Protobuf", class,
+		)
 	}
 	props, err := c.ownProperties("formatter")
 	if err != nil {
 		return nil, err
 	}
-	for name, value := range map[string]string{"print.value": "true", "key.separator": "\t", "line.separator": "\n", "headers.separator": ",", "null.literal": "null"} {
+	for name, value := range map[string]string{
+		"print.value": "true", "key.separator": "\t", "line.separator": "\n", "headers.separator": ",",
+		"null.literal": "null",
+	} {
 		if _, ok := props[name]; !ok {
 			props[name] = value
 		}
@@ -54,7 +59,10 @@ func newDeserializer(class string) (deserializer, error) {
 	}
 	size := map[string]int{"Short": 2, "Integer": 4, "Long": 8, "Float": 4, "Double": 8}[name]
 	if size == 0 {
-		return nil, fmt.Errorf("the Java class %s is not supported: expected Kafka's deserializer for String, Short, Integer, Long, Float or Double", class)
+		return nil, fmt.Errorf(
+			"the Java class %s is not supported: expected Kafka's deserializer for String, Short, Integer, Long, Float or Double",
+			class,
+		)
 	}
 	return func(dst, data []byte) ([]byte, error) {
 		if len(data) != size {
@@ -95,7 +103,12 @@ func (f *formatter) append(dst []byte, r *kgo.Record) (_ []byte, err error) {
 		}
 	}
 	if column("print.timestamp") {
-		dst = fmt.Appendf(dst, "%s:%d", [...]string{"CreateTime", "LogAppendTime"}[max(0, r.Attrs.TimestampType())], r.Timestamp.UnixMilli())
+		dst = fmt.Appendf(
+			dst,
+			"%s:%d",
+			[...]string{"CreateTime", "LogAppendTime"}[max(0, r.Attrs.TimestampType())],
+			r.Timestamp.UnixMilli(),
+		)
 	}
 	if column("print.partition") {
 		dst = fmt.Appendf(dst, "Partition:%d", r.Partition)

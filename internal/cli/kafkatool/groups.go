@@ -40,7 +40,9 @@ func (c *call) groups(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		listed = slices.DeleteFunc(listed, func(g admin.ListedGroup) bool { return g.Protocol != "" && g.Protocol != "consumer" })
+		listed = slices.DeleteFunc(listed, func(g admin.ListedGroup) bool {
+			return g.Protocol != "" && g.Protocol != "consumer"
+		})
 		if action == "list" {
 			c.listGroups(listed)
 			return nil
@@ -73,9 +75,12 @@ func title(word string) string {
 func (c *call) listGroups(groups []admin.ListedGroup) {
 	selects := func(option, value string) bool {
 		list := splitList(c.get(option))
-		return len(list) == 0 || slices.ContainsFunc(list, func(word string) bool { return strings.EqualFold(word, value) })
+		return len(list) == 0 ||
+			slices.ContainsFunc(list, func(word string) bool { return strings.EqualFold(word, value) })
 	}
-	groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool { return !selects("state", g.State) || !selects("type", g.Type) })
+	groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
+		return !selects("state", g.State) || !selects("type", g.Type)
+	})
 	if !c.has("state") && !c.has("type") {
 		for _, g := range groups {
 			c.printf("%s", g.Group)
@@ -124,7 +129,11 @@ func (c *call) describeGroups(ctx context.Context, names []string) error {
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		g, err := c.admin.DescribeGroup(ctx, name)
 		if errors.Is(err, kerr.GroupIDNotFound) {
-			return c.printError("Executing consumer group command failed due to %sGroupIdNotFoundException: Group %s not found.", exceptions, name)
+			return c.printError(
+				"Executing consumer group command failed due to %sGroupIdNotFoundException: Group %s not found.",
+				exceptions,
+				name,
+			)
 		} else if err != nil {
 			return err
 		}
@@ -155,7 +164,11 @@ func (c *call) printLag(ctx context.Context, g *admin.Group) error {
 	if err != nil {
 		return err
 	}
-	rows := [][]string{strings.Fields("GROUP TOPIC PARTITION LEADER-EPOCH CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID")}
+	rows := [][]string{
+		strings.Fields(
+			"GROUP TOPIC PARTITION LEADER-EPOCH CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID",
+		),
+	}
 	for _, p := range g.Partitions {
 		if p.Committed == nil && p.Member == "" {
 			continue
@@ -171,7 +184,10 @@ func (c *call) printLag(ctx context.Context, g *admin.Group) error {
 		if p.Committed != nil && p.End != nil {
 			lag = new(*p.End - *p.Committed)
 		}
-		rows = append(rows, []string{g.Group, p.Topic, strconv.Itoa(int(p.Partition)), orDash(epoch), orDash(p.Committed), orDash(p.End), orDash(lag), m.ID, m.Host, m.Client})
+		rows = append(rows, []string{
+			g.Group, p.Topic, strconv.Itoa(int(p.Partition)), orDash(epoch), orDash(p.Committed), orDash(p.End),
+			orDash(lag), m.ID, m.Host, m.Client,
+		})
 	}
 	widths := []int{15, 15, 10, 15, 15, 15, 15, 15, 15, 0}
 	if !c.has("verbose") {
@@ -202,7 +218,11 @@ func assignmentText(set admin.PartitionSet) string {
 }
 
 func (c *call) printMembers(g *admin.Group) {
-	rows := [][]string{strings.Fields("GROUP CONSUMER-ID GROUP-INSTANCE-ID HOST CLIENT-ID #PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT")}
+	rows := [][]string{
+		strings.Fields(
+			"GROUP CONSUMER-ID GROUP-INSTANCE-ID HOST CLIENT-ID #PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT",
+		),
+	}
 	static := false
 	for _, m := range g.Members {
 		count := 0
@@ -216,7 +236,10 @@ func (c *call) printMembers(g *admin.Group) {
 			target = strconv.Itoa(int(g.TargetEpoch))
 		}
 		static = static || m.Instance != ""
-		rows = append(rows, []string{g.Group, m.ID, m.Instance, m.Host, m.Client, strconv.Itoa(count), epoch, assignmentText(m.Assigned), target, assignmentText(m.Target)})
+		rows = append(rows, []string{
+			g.Group, m.ID, m.Instance, m.Host, m.Client, strconv.Itoa(count), epoch, assignmentText(m.Assigned),
+			target, assignmentText(m.Target),
+		})
 	}
 	widths := []int{15, 15, 17, 15, 15, 15, 15, 20, 15, 20}
 	if !c.has("verbose") {
@@ -241,8 +264,14 @@ func (c *call) printState(ctx context.Context, g *admin.Group) error {
 		target = strconv.Itoa(int(g.TargetEpoch))
 	}
 	rows := [][]string{
-		{"GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"},
-		{g.Group, fmt.Sprintf("%s:%d  (%d)", coordinator.Host, coordinator.Port, coordinator.NodeID), cmp.Or(g.Protocol, "-"), g.State, epoch, target, strconv.Itoa(len(g.Members))},
+		{
+			"GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH",
+			"#MEMBERS",
+		},
+		{
+			g.Group, fmt.Sprintf("%s:%d  (%d)", coordinator.Host, coordinator.Port, coordinator.NodeID),
+			cmp.Or(g.Protocol, "-"), g.State, epoch, target, strconv.Itoa(len(g.Members)),
+		},
 	}
 	widths := []int{15, 25, 20, 20, 15, 25, 0}
 	if !c.has("verbose") {

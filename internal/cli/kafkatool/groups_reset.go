@@ -44,7 +44,9 @@ func parseISODuration(text string) (time.Duration, error) {
 }
 
 func (c *call) resetSpec() (spec admin.ResetSpec, err error) {
-	option, err := c.oneOf("to-earliest", "to-latest", "to-current", "to-offset", "to-datetime", "by-duration", "shift-by")
+	option, err := c.oneOf(
+		"to-earliest", "to-latest", "to-current", "to-offset", "to-datetime", "by-duration", "shift-by",
+	)
 	if err != nil {
 		return spec, err
 	}
@@ -93,7 +95,11 @@ func (c *call) resetOffsets(ctx context.Context, groups []string) (failure error
 	rows := [][]string{strings.Fields("GROUP TOPIC PARTITION NEW-OFFSET")}
 	for _, spec.Group = range groups {
 		if g, err := c.admin.DescribeGroup(ctx, spec.Group); err == nil && len(g.Members) > 0 {
-			failure = c.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", g.Group, g.State)
+			failure = c.printError(
+				"Assignments can only be reset if the group '%s' is inactive, but the current state is %s.",
+				g.Group,
+				g.State,
+			)
 			continue
 		}
 		changes, err := c.admin.PlanReset(ctx, spec)

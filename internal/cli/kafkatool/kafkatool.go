@@ -103,7 +103,8 @@ func Run(ctx context.Context, env Env, name string, words []string) int {
 	name = strings.TrimSuffix(name, ".sh")
 	at := slices.Index(Names(), name)
 	if at < 0 {
-		fmt.Fprintf(env.Err, "%s is not supported. Ottla provides %s; Apache Kafka's own tools also work with it.\n", name, strings.Join(Names(), ", "))
+		fmt.Fprintf(env.Err, "%s is not supported. Ottla provides %s; Apache Kafka's own tools also work with it.\n",
+			name, strings.Join(Names(), ", "))
 		return 1
 	}
 	t := tools()[at]
@@ -114,7 +115,8 @@ func Run(ctx context.Context, env Env, name string, words []string) int {
 	case c.has("version"):
 		fmt.Fprintln(env.Out, env.Version)
 	case c.has("help") || len(words) == 0:
-		fmt.Fprintf(env.Err, "Ottla's %s takes these options of Apache Kafka's tool:\n%s", name, describeOptions(t.options))
+		fmt.Fprintf(env.Err, "Ottla's %s takes these options of Apache Kafka's tool:\n%s",
+			name, describeOptions(t.options))
 		return 1
 	default:
 		err = t.run(c, ctx)
@@ -194,7 +196,8 @@ func (c *call) await(ctx context.Context, wait time.Duration) error {
 		}
 		last = err
 		if !warned {
-			fmt.Fprintf(c.Err, "WARN Connection to %s could not be established; retrying for up to %v.\n", c.get("bootstrap-server"), wait)
+			fmt.Fprintf(c.Err, "WARN Connection to %s could not be established; retrying for up to %v.\n",
+				c.get("bootstrap-server"), wait)
 		}
 		select {
 		case <-ctx.Done():

@@ -63,7 +63,11 @@ func (c *call) storage(ctx context.Context) error {
 	}
 	for _, d := range dirs {
 		if d.Meta != nil && !c.has("ignore-formatted") {
-			fmt.Fprintf(c.Err, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.\n", d.Path)
+			fmt.Fprintf(
+				c.Err,
+				"Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.\n",
+				d.Path,
+			)
 			return errReported
 		}
 	}
@@ -100,7 +104,8 @@ func (c *call) reportFormatted(dirs []LogDir) {
 		} else if d.Metadata {
 			kind = "metadata"
 		}
-		c.printf("Formatting %s directory %s with metadata.version %s.", kind, d.Path, feature.MetadataVersionName(level))
+		c.printf("Formatting %s directory %s with metadata.version %s.",
+			kind, d.Path, feature.MetadataVersionName(level))
 	}
 }
 
@@ -131,7 +136,8 @@ func (c *call) storageInfo(dirs []LogDir) error {
 	}
 	list("log directory", "log directories", found)
 	if meta != nil {
-		c.printf("Found metadata: {cluster.id=%s, directory.id=%s, node.id=%d, version=%d}\n", meta.ClusterID, meta.DirectoryID, meta.NodeID, meta.Version)
+		c.printf("Found metadata: {cluster.id=%s, directory.id=%s, node.id=%d, version=%d}\n",
+			meta.ClusterID, meta.DirectoryID, meta.NodeID, meta.Version)
 	}
 	list("problem", "problems", problems)
 	if len(problems) > 0 {

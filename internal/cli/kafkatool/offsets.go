@@ -70,7 +70,10 @@ func (c *call) offsets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	timestamp := -1 - int64(slices.Index([]string{"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered"}, cmp.Or(c.get("time"), "latest")))
+	timestamp := -1 - int64(slices.Index(
+		[]string{"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered"},
+		cmp.Or(c.get("time"), "latest"),
+	))
 	if timestamp == 0 {
 		timestamp = c.number("time", 64, 0)
 	}
@@ -85,8 +88,14 @@ func (c *call) offsets(ctx context.Context) error {
 	for _, t := range topics.Sorted() {
 		r := kmsg.ListOffsetsRequestTopic{Topic: t.Topic}
 		for _, p := range t.Partitions.Numbers() {
-			if slices.ContainsFunc(filters, func(f partitionFilter) bool { return f.topic(t.Topic) && f.from <= int64(p) && int64(p) < f.to }) {
-				r.Partitions = append(r.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: timestamp})
+			if slices.ContainsFunc(filters, func(f partitionFilter) bool {
+				return f.topic(t.Topic) && f.from <= int64(p) && int64(p) < f.to
+			}) {
+				r.Partitions = append(r.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+					Partition:          p,
+					CurrentLeaderEpoch: -1,
+					Timestamp:          timestamp,
+				})
 			}
 		}
 		if len(r.Partitions) > 0 && (!t.IsInternal || !c.has("exclude-internal-topics")) {
@@ -108,7 +117,8 @@ func (c *call) printOffsets(resp *kmsg.ListOffsetsResponse) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := admin.ResponseError(p.ErrorCode, nil); err != nil {
-				fmt.Fprintf(c.Err, "Skip getting offsets for topic-partition %s-%d due to error: %v\n", t.Topic, p.Partition, err)
+				fmt.Fprintf(c.Err, "Skip getting offsets for topic-partition %s-%d due to error: %v\n",
+					t.Topic, p.Partition, err)
 			} else if p.Offset >= 0 {
 				found = append(found, kadm.Offset{Topic: t.Topic, Partition: p.Partition, At: p.Offset})
 			}

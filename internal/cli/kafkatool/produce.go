@@ -47,14 +47,27 @@ func (c *call) producerOptions() ([]kgo.Opt, error) {
 		name = cmp.Or(c.get("compression-codec"), "gzip")
 	}
 	codec, ok := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}[name]
 	if !ok {
 		return nil, fmt.Errorf("invalid compression codec %q: expected none, gzip, snappy, lz4 or zstd", name)
 	}
-	opts := []kgo.Opt{kgo.DefaultProduceTopic(c.get("topic")), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec), kgo.RecordDeliveryTimeout(2 * time.Minute)}
+	opts := []kgo.Opt{
+		kgo.DefaultProduceTopic(c.get("topic")),
+		kgo.AllowAutoTopicCreation(),
+		kgo.ProducerBatchCompression(codec),
+		kgo.RecordDeliveryTimeout(2 * time.Minute),
+	}
 	if size, err := strconv.ParseInt(props["max.request.size"], 10, 32); err == nil {
-		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(size)), kgo.BrokerMaxWriteBytes(max(int32(size), textfile.DefaultMaxRecord)))
+		opts = append(
+			opts,
+			kgo.ProducerBatchMaxBytes(int32(size)),
+			kgo.BrokerMaxWriteBytes(max(int32(size), textfile.DefaultMaxRecord)),
+		)
 	}
 	switch acks := cmp.Or(c.get("request-required-acks"), props["acks"], "all"); acks {
 	case "all", "-1":
@@ -101,7 +114,8 @@ func (c *call) produce(ctx context.Context) error {
 		}
 		client.Produce(sending, r, func(_ *kgo.Record, err error) {
 			if err != nil {
-				failure.CompareAndSwap(nil, new(fmt.Errorf("error when sending a message to topic %s: %w", c.get("topic"), err)))
+				failure.CompareAndSwap(nil, new(fmt.Errorf("error when sending a message to topic %s: %w",
+					c.get("topic"), err)))
 			}
 		})
 		if c.has("sync") || c.Terminal {

@@ -33,7 +33,9 @@ func (c *call) topics(ctx context.Context) error {
 	case !c.has("topic") && action != "list" && action != "describe":
 		return errors.New(`missing required argument "[topic]"`)
 	case len(c.all("topic")) > 1:
-		return errors.New("found multiple arguments for --topic, which takes one; in a pattern, separate names with commas")
+		return errors.New(
+			"found multiple arguments for --topic, which takes one; in a pattern, separate names with commas",
+		)
 	case c.has("config") && action != "create":
 		return fmt.Errorf("--config cannot be used with --%s; use kafka-configs", action)
 	case action == "alter" && !c.has("partitions"):
@@ -78,7 +80,10 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 	t.NumPartitions = partitions
 	t.ReplicationFactor = factor
 	if strings.ContainsAny(t.Topic, "._") {
-		c.printf("WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid issues it is best to use either, but not both.")
+		c.printf(
+			"WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could " +
+				"collide. To avoid issues it is best to use either, but not both.",
+		)
 	}
 	configs := make(map[string]string)
 	assignment, err := parseAssignment(c.get("replica-assignment"))
@@ -86,10 +91,16 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 		return err
 	}
 	for name, value := range configs {
-		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(strings.TrimSpace(value))})
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{
+			Name:  name,
+			Value: new(strings.TrimSpace(value)),
+		})
 	}
 	for p, replicas := range assignment {
-		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: replicas})
+		t.ReplicaAssignment = append(
+			t.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: replicas},
+		)
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, t)
@@ -128,7 +139,8 @@ func (c *call) selectTopics(ctx context.Context) ([]kadm.TopicDetail, error) {
 	}
 	all, err := c.adm.ListTopicsWithInternal(ctx)
 	return slices.DeleteFunc(all.Sorted(), func(t kadm.TopicDetail) bool {
-		return !matches(t.Topic) || t.IsInternal && c.has("exclude-internal") || c.has("topic-id") && model.UUID(t.ID).String() != c.get("topic-id")
+		return !matches(t.Topic) || t.IsInternal && c.has("exclude-internal") ||
+			c.has("topic-id") && model.UUID(t.ID).String() != c.get("topic-id")
 	}), err
 }
 

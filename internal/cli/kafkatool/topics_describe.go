@@ -36,19 +36,30 @@ func (c *call) describeTopics(ctx context.Context, topics []kadm.TopicDetail, na
 			return admin.WithMessage(r.Err, r.ErrMessage)
 		}
 	}
-	filtered := slices.ContainsFunc([]string{"under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions", "at-min-isr-partitions"}, c.has)
+	filtered := slices.ContainsFunc(
+		[]string{
+			"under-replicated-partitions",
+			"unavailable-partitions",
+			"under-min-isr-partitions",
+			"at-min-isr-partitions",
+		},
+		c.has,
+	)
 	for _, t := range topics {
 		overrides, minISR := summarizeConfigs(byName[t.Topic].Configs)
 		if !filtered && (overrides != "" || !c.has("topics-with-overrides")) {
 			factor := len(t.Partitions[0].Replicas) - len(moves[t.Topic][0].AddingReplicas)
-			c.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s", t.Topic, model.UUID(t.ID), len(t.Partitions), factor, overrides)
+			c.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s",
+				t.Topic, model.UUID(t.ID), len(t.Partitions), factor, overrides)
 		}
 		for _, p := range t.Partitions.Sorted() {
 			move := moves[t.Topic][p.Partition]
 			if c.has("topics-with-overrides") || filtered && !c.selectsPartition(p, len(move.AddingReplicas), minISR) {
 				continue
 			}
-			c.printf("%s", partitionLine(p, move, eligible[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}]))
+			c.printf(
+				"%s", partitionLine(p, move, eligible[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}]),
+			)
 		}
 	}
 	return nil
@@ -81,9 +92,11 @@ func partitionLine(p kadm.PartitionDetail, move kadm.ListPartitionReassignmentsR
 	if p.Leader >= 0 {
 		leader = strconv.Itoa(int(p.Leader))
 	}
-	line := fmt.Sprintf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", p.Topic, p.Partition, leader, joinIDs(p.Replicas), joinIDs(p.ISR))
+	line := fmt.Sprintf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
+		p.Topic, p.Partition, leader, joinIDs(p.Replicas), joinIDs(p.ISR))
 	if len(move.Replicas) > 0 {
-		line += fmt.Sprintf("\tAdding Replicas: %s\tRemoving Replicas: %s", joinIDs(move.AddingReplicas), joinIDs(move.RemovingReplicas))
+		line += fmt.Sprintf("\tAdding Replicas: %s\tRemoving Replicas: %s",
+			joinIDs(move.AddingReplicas), joinIDs(move.RemovingReplicas))
 	}
 	if eligible == "" {
 		eligible = "\tElr: N/A\tLastKnownElr: N/A"
@@ -109,7 +122,8 @@ func (c *call) eligibleLeaders(ctx context.Context, names []string) (map[model.T
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				columns[model.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = "\tElr: " + joinIDs(p.EligibleLeaderReplicas) + "\tLastKnownElr: " + joinIDs(p.LastKnownELR)
+				columns[model.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = "\tElr: " +
+					joinIDs(p.EligibleLeaderReplicas) + "\tLastKnownElr: " + joinIDs(p.LastKnownELR)
 			}
 		}
 		if resp.NextCursor == nil {

@@ -25,7 +25,15 @@ type pest struct {
 
 func fruits() []fruit {
 	return []fruit{
-		{Name: "apple", Grams: new(int64(150)), Colors: []string{"red", "green"}, Picked: 1_700_000_000_000, Ripe: true, Where: map[string]int{"tree": 3}, Pests: []pest{{"worm", 0}, {"moth", 6}}},
+		{
+			Name:   "apple",
+			Grams:  new(int64(150)),
+			Colors: []string{"red", "green"},
+			Picked: 1_700_000_000_000,
+			Ripe:   true,
+			Where:  map[string]int{"tree": 3},
+			Pests:  []pest{{"worm", 0}, {"moth", 6}},
+		},
 		{Name: "no\tname\x1b[2J"},
 	}
 }
@@ -33,8 +41,16 @@ func fruits() []fruit {
 func TestOneItemInEachForm(t *testing.T) {
 	for _, c := range []struct{ form, want string }{
 		{"text", "name\tapple\t150\tred,green\t2\npest\tapple\tworm\t0\npest\tapple\tmoth\t6\n"},
-		{"wide", "name\tapple\t150\tred,green\t2023-11-14T22:13:20.000Z\t2\npest\tapple\tworm\t0\npest\tapple\tmoth\t6\n"},
-		{"json", `{"name":"apple","grams":150,"colors":["red","green"],"picked":"2023-11-14T22:13:20.000Z","ripe":true,"where":{"tree":3},"pests":[{"kind":"worm","legs":0},{"kind":"moth","legs":6}]}` + "\n"},
+		{
+			"wide",
+			"name\tapple\t150\tred,green\t2023-11-14T22:13:20.000Z\t2\npest\tapple\tworm\t0\npest\tapple\tmoth\t6\n",
+		},
+		{
+			"json",
+			`{"name":"apple","grams":150,"colors":["red","green"],"picked":"2023-11-14T22:13:20.000Z","ripe":true,` +
+				`"where":{"tree":3},"pests":[{"kind":"worm","legs":0},{"kind":"moth","legs":6}]}` +
+				"\n",
+		},
 		{"yaml", `- name: apple
   grams: 150
   colors:
@@ -51,7 +67,10 @@ func TestOneItemInEachForm(t *testing.T) {
       legs: 6
 `},
 		{`{name}:\t{grams}g\\`, "apple:\t150g\\\n"},
-		{`{"name": "{name}", "pests": {pests}}`, `{"name": "apple", "pests": [{"kind":"worm","legs":0},{"kind":"moth","legs":6}]}` + "\n"},
+		{
+			`{"name": "{name}", "pests": {pests}}`,
+			`{"name": "apple", "pests": [{"kind":"worm","legs":0},{"kind":"moth","legs":6}]}` + "\n",
+		},
 		{`{pests.kind} {where.tree} {where.bush}.\c`, "worm,moth 3 ."},
 		{`\{name} {}{ {two words}{ripe}`, "{name} {}{ {two words}yes\n"},
 	} {

@@ -68,7 +68,12 @@ func (p protected) access(props properties, referenced []string) worker.Access {
 			p.secret = append(p.secret, name)
 		}
 	}
-	return worker.Access{Paths: allowed, Env: props.list("ottla.connect.allowed.env"), Denied: p.secret, Truststores: p.trusted}
+	return worker.Access{
+		Paths:       allowed,
+		Env:         props.list("ottla.connect.allowed.env"),
+		Denied:      p.secret,
+		Truststores: p.trusted,
+	}
 }
 
 func sameFile(a, b string) bool {

@@ -14,10 +14,15 @@ func TestConnectorsCannotUseTheWorkersCredentials(t *testing.T) {
 		}
 	}
 	props, referenced, err := properties{
-		"ottla.connect.allowed.paths": dir + "," + dir + "/shared", "a": "${directory:" + dir + ":private}", "b": "${file:" + dir + "/shared:k}",
-		"producer.ssl.keystore.location": dir + "/keystore", "listeners.https.ssl.truststore.location": dir + "/truststore",
-		"sasl.oauthbearer.token.endpoint.url": "file://" + dir + "/token", "sasl.oauthbearer.jwks.endpoint.url": "file:" + dir + "/jwks",
-		"sasl.jaas.config": `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.keystore.location="` + dir + `/jaas";`,
+		"ottla.connect.allowed.paths":    dir + "," + dir + "/shared",
+		"a":                              "${directory:" + dir + ":private}",
+		"b":                              "${file:" + dir + "/shared:k}",
+		"producer.ssl.keystore.location": dir + "/keystore",
+		"listeners.https.ssl.truststore.location": dir + "/truststore",
+		"sasl.oauthbearer.token.endpoint.url":     "file://" + dir + "/token",
+		"sasl.oauthbearer.jwks.endpoint.url":      "file:" + dir + "/jwks",
+		"sasl.jaas.config": `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.keystore.location="` +
+			dir + `/jaas";`,
 	}.resolve()
 	if err != nil {
 		t.Fatal(err)

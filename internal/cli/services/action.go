@@ -36,7 +36,12 @@ func (a action) apply(ctx context.Context, h cli.Host, c *rest, names []string) 
 
 func newActions(h cli.Host) []*cobra.Command {
 	command := func(name, short string, a action) *cobra.Command {
-		cmd := &cobra.Command{Use: name + " NAME…", Short: short, Example: "  ottla connect " + name + " orders", Args: cli.Arguments(1, -1)}
+		cmd := &cobra.Command{
+			Use:     name + " NAME…",
+			Short:   short,
+			Example: "  ottla connect " + name + " orders",
+			Args:    cli.Arguments(1, -1),
+		}
 		c := restFlags(cmd)
 		cmd.RunE = func(cmd *cobra.Command, names []string) error { return a.apply(cmd.Context(), h, c, names) }
 		return cmd
@@ -44,7 +49,11 @@ func newActions(h cli.Host) []*cobra.Command {
 	return []*cobra.Command{
 		command("pause", "Pause connectors", action{http.MethodPut, "/pause", "paused"}),
 		command("resume", "Resume paused or stopped connectors", action{http.MethodPut, "/resume", "resumed"}),
-		command("stop", "Stop connectors and remove their tasks, so that their offsets can be changed", action{http.MethodPut, "/stop", "stopped"}),
+		command(
+			"stop",
+			"Stop connectors and remove their tasks, so that their offsets can be changed",
+			action{http.MethodPut, "/stop", "stopped"},
+		),
 		command("delete", "Delete connectors; their topics and offsets stay", action{http.MethodDelete, "", "deleted"}),
 	}
 }

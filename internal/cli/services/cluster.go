@@ -25,7 +25,9 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 	if err != nil {
 		return nil, err
 	}
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID("ottla-cli"))...)
+	cl, err := kgo.NewClient(append(
+		opts, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID("ottla-cli"),
+	)...)
 	if err != nil {
 		return nil, err
 	}

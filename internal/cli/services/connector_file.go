@@ -98,7 +98,11 @@ func parseFile(data []byte, namedJSON bool) (connectorFile, error) {
 			}
 			return connectorFile{Config: props}, nil
 		case !namedJSON:
-			return connectorFile{}, cmp.Or(invalid, err, errors.New("the property connector.class is missing; expected a JSON object or a properties file"))
+			return connectorFile{}, cmp.Or(
+				invalid,
+				err,
+				errors.New("the property connector.class is missing; expected a JSON object or a properties file"),
+			)
 		case err != nil:
 			return connectorFile{}, err
 		}
@@ -135,7 +139,9 @@ func parseConnector(text []byte) (c connectorFile, err error) {
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		value := string(members[name])
 		if strings.ContainsAny(value[:1], "{[n") {
-			return c, fmt.Errorf("the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name)
+			return c, fmt.Errorf(
+				"the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name,
+			)
 		}
 		if value[0] == '"' {
 			_ = json.Unmarshal(members[name], &value) // it has been parsed once

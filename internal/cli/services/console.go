@@ -47,7 +47,10 @@ type consoleFlags struct {
 func newConsole(h cli.Host) *cobra.Command {
 	f := new(consoleFlags)
 	cmd := &cobra.Command{
-		Use: "console", Short: "Serve the web console for any Kafka cluster", Long: consoleLong, Args: cli.Arguments(0, 0),
+		Use:   "console",
+		Short: "Serve the web console for any Kafka cluster",
+		Long:  consoleLong,
+		Args:  cli.Arguments(0, 0),
 		Example: "  ottla console -b kafka.example.com:9092\n  ottla console --profile production --read-only\n" +
 			"  ottla console --profile production --login --listen :8443 --keystore console.pem",
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), h) },
@@ -56,14 +59,24 @@ func newConsole(h cli.Host) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:8090", "`address` of the console")
 	flags.StringVar(&f.keystore, "keystore", "", "PEM `file` with the private key and certificate chain for HTTPS")
-	flags.StringSliceVar(&f.cfg.Hosts, "allowed-hosts", nil, "host `names` under which browsers may open the console, in addition to IP addresses and localhost")
+	flags.StringSliceVar(
+		&f.cfg.Hosts,
+		"allowed-hosts",
+		nil,
+		"host `names` under which browsers may open the console, in addition to IP addresses and localhost",
+	)
 	flags.BoolVar(&f.cfg.ReadOnly, "read-only", false, "reject all changes")
 	flags.BoolVar(&f.cfg.NoExport, "no-export", false, "offer no downloads of records or query results")
 	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+urlEnv+")")
 	flags.StringVar(&f.registry, "registry", "", "`URL` of a schema registry (environment: OTTLA_REGISTRY_URL)")
 	flags.BoolVar(&f.login, "login", false, "require each user to log in")
 	flags.StringVar(&f.oidc.Issuer, "oidc-issuer", "", "`URL` of an OpenID Connect provider, for --login")
-	flags.StringVar(&f.oidc.ClientID, "oidc-client-id", "", "client `ID` at the provider, with the secret, if any, in "+oidcSecretEnv)
+	flags.StringVar(
+		&f.oidc.ClientID,
+		"oidc-client-id",
+		"",
+		"client `ID` at the provider, with the secret, if any, in "+oidcSecretEnv,
+	)
 	flags.StringSliceVar(&f.oidc.Scopes, "oidc-scopes", []string{"openid"}, "`scopes` of the access token")
 	return cmd
 }
@@ -97,7 +110,10 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 	if f.cfg.Key != "" {
 		address += "?key=" + f.cfg.Key
 		if !at.Addr().IsLoopback() {
-			return cli.UsageErrorf("--listen %s would share your credentials with the network: use a loopback address, or --login", f.listen)
+			return cli.UsageErrorf(
+				"--listen %s would share your credentials with the network: use a loopback address, or --login",
+				f.listen,
+			)
 		}
 	}
 	if !f.login {
@@ -135,7 +151,9 @@ func (f *consoleFlags) configure(props properties) (err error) {
 	transport := maps.Clone(props)
 	switch {
 	case f.login && !config.UsesSASL(protocol):
-		return cli.UsageErrorf("--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config")
+		return cli.UsageErrorf(
+			"--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config",
+		)
 	case f.login && f.keystore == "":
 		return cli.UsageErrorf("--login requires TLS: set --keystore")
 	case f.login:
@@ -187,7 +205,8 @@ func (f *consoleFlags) service(e cli.Endpoint) (*web.Service, error) {
 	}
 	ip, _ := netip.ParseAddr(c.base.Hostname())
 	if f.login && c.base.Scheme != "https" && !ip.IsLoopback() && c.base.Hostname() != "localhost" {
-		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL", c.base)
+		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL",
+			c.base)
 	}
 	transport, _ := c.http.Transport.(*http.Transport)
 	certificate := transport.TLSClientConfig != nil && transport.TLSClientConfig.GetClientCertificate != nil

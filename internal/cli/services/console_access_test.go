@@ -19,7 +19,11 @@ import (
 func TestConsoleActsForAUserOnlyAsASuperUserWithoutAnAuthorizer(t *testing.T) {
 	for super, allowed := range map[string]bool{"User:admin": false, "User:ANONYMOUS": true} {
 		n := startConsoleNode(t, map[string]string{"super.users": super})
-		dial := link.Assume(new(net.Dialer).DialContext, model.Principal{Type: model.UserPrincipal, Name: "admin"}, netip.IPv6Loopback())
+		dial := link.Assume(
+			new(net.Dialer).DialContext,
+			model.Principal{Type: model.UserPrincipal, Name: "admin"},
+			netip.IPv6Loopback(),
+		)
 		conn, err := dial(t.Context(), "tcp", n.Addr("PLAINTEXT"))
 		if (err == nil) != allowed {
 			t.Errorf("with super.users=%s: %v", super, err)
@@ -36,7 +40,8 @@ func TestConsoleCountsFailedLoginsOfClientsThatDisconnect(t *testing.T) {
 	cancel()
 	for range 50 {
 		w := httptest.NewRecorder()
-		r := httptest.NewRequestWithContext(gone, http.MethodPost, "https://localhost/login", strings.NewReader("_csrf=t&user=alice&password=wrong"))
+		r := httptest.NewRequestWithContext(gone, http.MethodPost, "https://localhost/login",
+			strings.NewReader("_csrf=t&user=alice&password=wrong"))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.Header.Set("Cookie", "__Host-ottla-login=t")
 		n.console.server.ServeHTTP(w, r)
@@ -70,12 +75,17 @@ func TestConsoleIsOffBehindAProxy(t *testing.T) {
 
 func TestConsoleWithoutLoginLeavesOutAProtectedService(t *testing.T) {
 	n := startConsoleNode(t, nil)
-	users, err := httpauth.NewUsers(httpauth.UsersConfig{Servers: []string{n.Addr("PLAINTEXT")}, Mechanisms: []string{config.Plain}})
+	users, err := httpauth.NewUsers(httpauth.UsersConfig{
+		Servers:    []string{n.Addr("PLAINTEXT")},
+		Mechanisms: []string{config.Plain},
+	})
 	noError(t, err)
 	listener, err := httpauth.Listen(httpauth.Config{Listeners: []string{"127.0.0.1:0"}, Users: users})
 	noError(t, err)
 	defer func() { noError(t, listener.Close(t.Context())) }()
-	if cfg, _, err := consoleConfig(n.host, []*server{{kind: workerKind(), http: listener}}); err != nil || cfg.Connect != nil {
+	if cfg, _, err := consoleConfig(n.host, []*server{
+		{kind: workerKind(), http: listener},
+	}); err != nil || cfg.Connect != nil {
 		t.Errorf("the console has the worker %v: %v", cfg.Connect, err)
 	}
 }

@@ -72,7 +72,10 @@ func whyConsoleOff(s *config.Config, at netip.AddrPort) error {
 	case !s.IsBroker():
 		return errors.New("this node is only a controller; open the console of a broker")
 	case mode != "true" && !at.Addr().IsLoopback():
-		return errors.New("the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; docs/users/console.md says who can then use it")
+		return errors.New(
+			"the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; " +
+				"docs/users/console.md says who can then use it",
+		)
 	}
 	return nil
 }
@@ -102,7 +105,11 @@ func openConsoleWarning(at netip.AddrPort, readOnly bool) string {
 	if readOnly {
 		risk = "read everything"
 	}
-	return fmt.Sprintf("anyone who can reach %s may %s: the web console has no login, because the cluster has no authentication", at, risk)
+	return fmt.Sprintf(
+		"anyone who can reach %s may %s: the web console has no login, because the cluster has no authentication",
+		at,
+		risk,
+	)
 }
 
 // consoleConfig returns the console's configuration and, if users must log in, that of its TLS.
@@ -110,11 +117,16 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 	s := n.Settings
 	machine, _ := os.Hostname()
 	_, authorizes := s.Authorizer()
-	login := authorizes || slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) })
+	login := authorizes ||
+		slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) })
 	cfg = web.Config{
-		Name: "Cluster " + n.Running.ClusterID().String(), ReadOnly: s.Bool(config.OttlaConsoleReadOnly), NoExport: !s.Bool(config.OttlaConsoleExportEnable),
-		Hosts: append(configuredHosts(s), machine), Metrics: n.Metrics.Gather,
-		Log: n.Log.With("service", "console"), Audit: n.Running.AuditLog(),
+		Name:     "Cluster " + n.Running.ClusterID().String(),
+		ReadOnly: s.Bool(config.OttlaConsoleReadOnly),
+		NoExport: !s.Bool(config.OttlaConsoleExportEnable),
+		Hosts:    append(configuredHosts(s), machine),
+		Metrics:  n.Metrics.Gather,
+		Log:      n.Log.With("service", "console"),
+		Audit:    n.Running.AuditLog(),
 	}
 	for _, l := range s.Advertised() {
 		cfg.Hosts = append(cfg.Hosts, l.Host)
@@ -124,7 +136,10 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 		switch {
 		case field == nil:
 		case !login && service.http.Authenticates():
-			cfg.Log.Warn("the web console leaves out " + service.kind.name + ", whose listener requires authentication, because the console has no login")
+			cfg.Log.Warn(
+				"the web console leaves out " + service.kind.name +
+					", whose listener requires authentication, because the console has no login",
+			)
 		default:
 			*field = &web.Service{URL: service.http.URLs()[0], Transport: inProcess{service.backend.Handler()}}
 		}
@@ -177,11 +192,15 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 	login := &web.Login{ByHost: n.Running.HasHostACLs}
 	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt {
 		i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
-		return []kgo.Opt{kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host))}
+		return []kgo.Opt{
+			kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host)),
+		}
 	}
 	var store *cert.Store
 	// The inter-broker listener is for users only if there is no other.
-	listeners := slices.DeleteFunc(slices.Clone(s.BrokerListeners()), func(l config.Listener) bool { return l.Name == s.InterBroker() })
+	listeners := slices.DeleteFunc(slices.Clone(s.BrokerListeners()), func(l config.Listener) bool {
+		return l.Name == s.InterBroker()
+	})
 	if !slices.ContainsFunc(listeners, func(l config.Listener) bool {
 		return config.UsesSASL(l.Protocol) || clientAuth(n, l) != tls.NoClientCert
 	}) {
@@ -197,7 +216,9 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 	if !hasSASL {
 		sasl, hasSASL = find(func(l config.Listener) bool { return l.Protocol == "SASL_PLAINTEXT" })
 	}
-	mutual, hasMutual := find(func(l config.Listener) bool { return l.Protocol == "SSL" && clientAuth(n, l) != tls.NoClientCert })
+	mutual, hasMutual := find(func(l config.Listener) bool {
+		return l.Protocol == "SSL" && clientAuth(n, l) != tls.NoClientCert
+	})
 	// If the SASL listener also requires a certificate, so does the console.
 	both := hasSASL && clientAuth(n, sasl) == tls.RequireAndVerifyClientCert
 	if hasMutual && !both {
@@ -213,7 +234,9 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 		return nil, err
 	}
 	if login.Certificate == nil && login.OIDC == nil && len(login.Mechanisms) == 0 {
-		return nil, errors.New("it requires login, but no listener has SCRAM, PLAIN or client certificates, and ottla.console.oidc.issuer is not set")
+		return nil, errors.New(
+			"it requires login, but no listener has SCRAM, PLAIN or client certificates, and ottla.console.oidc.issuer is not set",
+		)
 	}
 	cfg.Login = login
 	return consoleTLS(s, store, cfg, !both)
@@ -234,7 +257,9 @@ func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
 	if l.Name != "" {
 		enabled = s.For(l.Name, "").List(config.SASLEnabledMechanisms)
 	}
-	login.Mechanisms = slices.DeleteFunc(slices.Clone(enabled), func(m string) bool { return httpauth.Mechanism(m, "", "") == nil })
+	login.Mechanisms = slices.DeleteFunc(slices.Clone(enabled), func(m string) bool {
+		return httpauth.Mechanism(m, "", "") == nil
+	})
 	if s.String(config.OttlaConsoleOIDCIssuer) == "" {
 		return nil
 	}
@@ -242,8 +267,11 @@ func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
 		return errors.New("ottla.console.oidc.issuer requires OAUTHBEARER on the first SASL listener for clients")
 	}
 	login.OIDC = &web.OIDC{
-		Issuer: s.String(config.OttlaConsoleOIDCIssuer), ClientID: s.String(config.OttlaConsoleOIDCClientID), ClientSecret: s.String(config.OttlaConsoleOIDCClientSecret),
-		Scopes: s.List(config.OttlaConsoleOIDCScopes), NameClaim: s.For(l.Name, config.OAuthBearer).String(config.SASLOAuthBearerSubClaimName),
+		Issuer:       s.String(config.OttlaConsoleOIDCIssuer),
+		ClientID:     s.String(config.OttlaConsoleOIDCClientID),
+		ClientSecret: s.String(config.OttlaConsoleOIDCClientSecret),
+		Scopes:       s.List(config.OttlaConsoleOIDCScopes),
+		NameClaim:    s.For(l.Name, config.OAuthBearer).String(config.SASLOAuthBearerSubClaimName),
 	}
 	return login.OIDC.Check()
 }
@@ -259,29 +287,34 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 		}
 	}
 	if store.Leaf() == nil {
-		return nil, errors.New("it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
+		return nil, errors.New(
+			"it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location",
+		)
 	}
 	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
 	certificates := cfg.Login.Certificate != nil
 	log := cfg.Log
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if own { // the node reloads only the stores of its listeners
-			if _, err := store.Refresh(s); err != nil {
-				log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			if own { // the node reloads only the stores of its listeners
+				if _, err := store.Refresh(s); err != nil {
+					log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
+				}
 			}
-		}
-		c, err := store.Server().GetConfigForClient(hello)
-		if err != nil || !optional {
-			return c, err
-		}
-		c = c.Clone()
-		if certificates {
-			c.ClientAuth = tls.VerifyClientCertIfGiven
-		} else {
-			c.ClientAuth = tls.NoClientCert
-		}
-		return c, nil
-	}}, nil
+			c, err := store.Server().GetConfigForClient(hello)
+			if err != nil || !optional {
+				return c, err
+			}
+			c = c.Clone()
+			if certificates {
+				c.ClientAuth = tls.VerifyClientCertIfGiven
+			} else {
+				c.ClientAuth = tls.NoClientCert
+			}
+			return c, nil
+		},
+	}, nil
 }
 
 func (c *nodeConsole) printAddress(w io.Writer) {

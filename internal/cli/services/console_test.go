@@ -75,7 +75,8 @@ func startConsoleNode(t *testing.T, more map[string]string) *consoleNode {
 	n := &consoleNode{t: t}
 	props := config.Default()
 	maps.Copy(props, map[string]string{
-		"listeners": "PLAINTEXT://" + testbed.FreeAddr(t) + ",CONTROLLER://" + testbed.FreeAddr(t), "log.dirs": t.TempDir(),
+		"listeners":           "PLAINTEXT://" + testbed.FreeAddr(t) + ",CONTROLLER://" + testbed.FreeAddr(t),
+		"log.dirs":            t.TempDir(),
 		"ottla.http.listener": "127.0.0.1:0", "connection.failed.authentication.delay.ms": "0",
 	})
 	maps.Copy(props, more)
@@ -111,7 +112,10 @@ func (n *consoleNode) clientTLS(user string) *tls.Config {
 }
 
 func (n *consoleNode) browser(certificate string) *consoletest.Browser {
-	return consoletest.Open(n.t, "https://"+n.HTTPAddr(), &http.Transport{DisableKeepAlives: true, TLSClientConfig: n.clientTLS(certificate)})
+	return consoletest.Open(n.t, "https://"+n.HTTPAddr(), &http.Transport{
+		DisableKeepAlives: true,
+		TLSClientConfig:   n.clientTLS(certificate),
+	})
 }
 
 // startSecureNode has the topics open and secret. alice may read open, and so may bob, but only from
@@ -125,28 +129,56 @@ func startSecureNode(t *testing.T, more map[string]string) (*consoleNode, *kadm.
 	noError(t, os.WriteFile(filepath.Join(dir, "node.pem"), pem, 0o600))
 	noError(t, os.WriteFile(filepath.Join(dir, "ca.pem"), ca.CertificatePEM(), 0o600))
 	props := map[string]string{
-		"listeners":                      fmt.Sprintf("INNER://%s,SSL://%s,SASL_SSL://%s,CONTROLLER://%s", testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)),
-		"listener.security.protocol.map": "INNER:SSL,SSL:SSL,SASL_SSL:SASL_SSL,CONTROLLER:SSL", "inter.broker.listener.name": "INNER",
-		"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(dir, "node.pem"), "ssl.truststore.type": "PEM", "ssl.truststore.location": filepath.Join(dir, "ca.pem"),
-		"ssl.client.auth": "required", "ssl.principal.mapping.rules": "RULE:^CN=(.*)$/$1/", "sasl.enabled.mechanisms": "SCRAM-SHA-256,PLAIN",
+		"listeners": fmt.Sprintf("INNER://%s,SSL://%s,SASL_SSL://%s,CONTROLLER://%s",
+			testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)),
+		"listener.security.protocol.map":                        "INNER:SSL,SSL:SSL,SASL_SSL:SASL_SSL,CONTROLLER:SSL",
+		"inter.broker.listener.name":                            "INNER",
+		"ssl.keystore.type":                                     "PEM",
+		"ssl.keystore.location":                                 filepath.Join(dir, "node.pem"),
+		"ssl.truststore.type":                                   "PEM",
+		"ssl.truststore.location":                               filepath.Join(dir, "ca.pem"),
+		"ssl.client.auth":                                       "required",
+		"ssl.principal.mapping.rules":                           "RULE:^CN=(.*)$/$1/",
+		"sasl.enabled.mechanisms":                               "SCRAM-SHA-256,PLAIN",
 		"listener.name.sasl_ssl.plain.sasl.jaas.config":         `org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="a" user_alice="plain-password" user_bob="b";`,
 		"listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;",
-		"authorizer.class.name":                                 config.StandardAuthorizer, "super.users": "User:node;User:admin",
+		"authorizer.class.name":                                 config.StandardAuthorizer,
+		"super.users":                                           "User:node;User:admin",
 	}
 	maps.Copy(props, more)
 	n := startConsoleNode(t, props)
 	n.ca = ca
-	cl, err := kgo.NewClient(kgo.SeedBrokers(n.Addr("SASL_SSL")), kgo.DialTLSConfig(n.clientTLS("")), kgo.SASL(plain.Auth{User: "admin", Pass: "a"}.AsMechanism()), kgo.MetadataMinAge(10*time.Millisecond))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(n.Addr("SASL_SSL")),
+		kgo.DialTLSConfig(n.clientTLS("")),
+		kgo.SASL(plain.Auth{User: "admin", Pass: "a"}.AsMechanism()),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)
 	noError(t, err)
 	t.Cleanup(cl.Close)
 	adm := kadm.NewClient(cl)
 	_, err = adm.CreateTopics(t.Context(), 1, 1, nil, "open", "secret")
 	noError(t, err)
 	for user, host := range map[string]string{"alice": "*", "bob": "192.0.2.1"} {
-		_, err = adm.CreateACLs(t.Context(), kadm.NewACLs().Topics("open").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:"+user).AllowHosts(host).Operations(kadm.OpRead))
+		_, err = adm.CreateACLs(
+			t.Context(),
+			kadm.NewACLs().
+				Topics("open").
+				ResourcePatternType(kadm.ACLPatternLiteral).
+				Allow("User:"+user).
+				AllowHosts(host).
+				Operations(kadm.OpRead),
+		)
 		noError(t, err)
 	}
-	noError(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "open", Value: []byte("for-all")}, &kgo.Record{Topic: "secret", Value: []byte("classified")}).FirstErr())
+	noError(
+		t,
+		cl.ProduceSync(
+			t.Context(),
+			&kgo.Record{Topic: "open", Value: []byte("for-all")},
+			&kgo.Record{Topic: "secret", Value: []byte("classified")},
+		).FirstErr(),
+	)
 	return n, adm
 }
 
@@ -159,12 +191,20 @@ func checkRightsOfAlice(n *consoleNode, b *consoletest.Browser) {
 	if p := b.Get("/topics/open").Has("for-all"); !strings.Contains(p.HTML, "Requires DELETE on topic open") {
 		n.t.Error("the disabled button does not name the missing right")
 	}
-	for _, path := range []string{"", "/records/0/0", "/records/0/0/panel", "/search?filter=c", "/live", "/export", "/figures", "/configs"} {
+	for _, path := range []string{
+		"", "/records/0/0", "/records/0/0/panel", "/search?filter=c", "/live", "/export", "/figures", "/configs",
+	} {
 		b.Get("/topics/secret"+path).Lacks("classified", "Partitions")
 	}
 	b.Get("/topics/open/delete").Confirm("open").Has("Nothing changes until you confirm")
 	b.Get("/topics/open").Has("for-all")
-	for _, line := range []string{`msg="console login"`, `msg="console request denied"`, `msg="console action failed"`, "path=/topics/open", "principal=User:alice"} {
+	for _, line := range []string{
+		`msg="console login"`,
+		`msg="console request denied"`,
+		`msg="console action failed"`,
+		"path=/topics/open",
+		"principal=User:alice",
+	} {
 		if !n.logged(line) {
 			n.t.Errorf("the audit log lacks %s", line)
 		}
@@ -189,7 +229,9 @@ func TestConsoleLoginWithPasswordsAndCertificates(t *testing.T) {
 	b.Client.Jar.SetCookies(&url.URL{Scheme: "https", Host: n.HTTPAddr()}, cookies)
 	b.Get("/topics/open").Has("Log in")
 
-	_, err := adm.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "scram-password"}})
+	_, err := adm.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{
+		{User: "carol", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "scram-password"},
+	})
 	noError(t, err)
 	testbed.Eventually(t, "the broker knows carol", func() error {
 		all, err := adm.DescribeUserSCRAMs(t.Context(), "carol")
@@ -218,7 +260,10 @@ func TestConsoleActsForAUserOnlyAsASuperUser(t *testing.T) {
 	bob := model.Principal{Type: model.UserPrincipal, Name: "bob"}
 	host := netip.MustParseAddr("192.0.2.1")
 	dial := func(user string) link.Dial { return (&tls.Dialer{Config: n.clientTLS(user)}).DialContext }
-	for name, d := range map[string]link.Dial{"another user": dial("alice"), "twice": link.Assume(dial("admin"), model.Principal{Type: model.UserPrincipal, Name: "node"}, host)} {
+	for name, d := range map[string]link.Dial{
+		"another user": dial("alice"),
+		"twice":        link.Assume(dial("admin"), model.Principal{Type: model.UserPrincipal, Name: "node"}, host),
+	} {
 		_, err := link.Assume(d, bob, host)(t.Context(), "tcp", n.Addr("SSL"))
 		if err == nil || !strings.Contains(err.Error(), "super.users") {
 			t.Errorf("%s: %v", name, err)
@@ -252,19 +297,37 @@ func TestConsoleLoginWithOIDC(t *testing.T) {
 			challenge.Store(r.FormValue("code_challenge"))
 			http.Redirect(w, r, r.FormValue("redirect_uri")+"?code=c&state="+r.FormValue("state"), http.StatusFound)
 		case "/token":
-			token, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"iss": "i", "aud": audience.Load(), "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}).SignedString(key)
+			token, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
+				"iss": "i", "aud": audience.Load(), "sub": "alice", "iat": time.Now().Unix(),
+				"exp": time.Now().Add(time.Hour).Unix(),
+			}).SignedString(key)
 			if oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) == challenge.Load() {
 				fmt.Fprintf(w, `{"access_token":%q}`, token)
 			}
 		default:
-			fmt.Fprintf(w, `{"issuer":"http://%s","authorization_endpoint":"http://%[1]s/authorize","token_endpoint":"http://%[1]s/token"}`, r.Host)
+			fmt.Fprintf(
+				w,
+				`{"issuer":"http://%s","authorization_endpoint":"http://%[1]s/authorize","token_endpoint":"http://%[1]s/token"}`,
+				r.Host,
+			)
 		}
 	}))
 	defer provider.Close()
 	keys := filepath.Join(t.TempDir(), "keys.json")
-	noError(t, os.WriteFile(keys, fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`, base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey))), 0o600))
+	noError(
+		t,
+		os.WriteFile(
+			keys,
+			fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`,
+				base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey))),
+			0o600,
+		),
+	)
 	n, _ := startSecureNode(t, map[string]string{
-		"sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": "file://" + keys, "sasl.oauthbearer.expected.issuer": "i", "sasl.oauthbearer.expected.audience": "kafka",
+		"sasl.enabled.mechanisms":                             "PLAIN,OAUTHBEARER",
+		"sasl.oauthbearer.jwks.endpoint.url":                  "file://" + keys,
+		"sasl.oauthbearer.expected.issuer":                    "i",
+		"sasl.oauthbearer.expected.audience":                  "kafka",
 		"listener.name.sasl_ssl.oauthbearer.sasl.jaas.config": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
 		"ottla.console.oidc.issuer":                           provider.URL, "ottla.console.oidc.client.id": "console",
 	})
@@ -279,7 +342,12 @@ func TestConsoleLoginWithOIDC(t *testing.T) {
 
 func TestConsoleWithoutLogin(t *testing.T) {
 	n := startConsoleNode(t, nil)
-	for name, value := range map[string]string{"Host": "other.example", "Origin": "http://other.example", "Sec-Fetch-Site": "cross-site", "X-Forwarded-For": "192.0.2.1"} {
+	for name, value := range map[string]string{
+		"Host":            "other.example",
+		"Origin":          "http://other.example",
+		"Sec-Fetch-Site":  "cross-site",
+		"X-Forwarded-For": "192.0.2.1",
+	} {
 		b := n.plainBrowser()
 		b.Header.Set(name, value)
 		if b.Get("/topics").Status != http.StatusForbidden || b.Get("/metrics").Status != http.StatusOK {
@@ -296,17 +364,29 @@ func TestConsoleWithoutLogin(t *testing.T) {
 		t.Errorf("POST /healthz: %d", got)
 	}
 
-	b = startConsoleNode(t, map[string]string{"ottla.console.read.only": "true", "ottla.console.export.enable": "false"}).plainBrowser()
+	b = startConsoleNode(t, map[string]string{
+		"ottla.console.read.only": "true", "ottla.console.export.enable": "false",
+	}).plainBrowser()
 	b.Post("/new/topic", "name", "x", "_step", "apply", "_form", "name=x").Has("The console is read-only")
 	b.Get("/topics/x/export").Has("Export is turned off")
-	startConsoleNode(t, map[string]string{"ottla.console.enable": "false"}).plainBrowser().Get("/").Has("The web console is off")
-	startConsoleNode(t, map[string]string{"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS"}).plainBrowser().Get("/").Has("it requires login")
+	startConsoleNode(t, map[string]string{"ottla.console.enable": "false"}).
+		plainBrowser().
+		Get("/").
+		Has("The web console is off")
+	startConsoleNode(t, map[string]string{
+		"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS",
+	}).
+		plainBrowser().
+		Get("/").
+		Has("it requires login")
 }
 
 func TestConsoleIsOptInOffLoopback(t *testing.T) {
 	s, _, err := config.Load(config.Default())
 	noError(t, err)
-	for address, on := range map[string]bool{"127.0.0.1:8080": true, "[::1]:8080": true, "0.0.0.0:8080": false, "[::]:8080": false, "192.0.2.1:8080": false} {
+	for address, on := range map[string]bool{
+		"127.0.0.1:8080": true, "[::1]:8080": true, "0.0.0.0:8080": false, "[::]:8080": false, "192.0.2.1:8080": false,
+	} {
 		why := whyConsoleOff(s, netip.MustParseAddrPort(address))
 		if (why == nil) != on || !on && !strings.Contains(why.Error(), "ottla.console.enable=true") {
 			t.Errorf("%s: %v", address, why)
@@ -321,7 +401,8 @@ func TestConsoleCommand(t *testing.T) {
 	noError(t, err)
 	for name, text := range map[string]string{
 		"console.pem": string(pem), "ca.pem": string(n.ca.CertificatePEM()),
-		"client": "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location=" + filepath.Join(dir, "ca.pem") +
+		"client": "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location=" +
+			filepath.Join(dir, "ca.pem") +
 			"\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" password=\"a\";\n",
 	} {
 		noError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
@@ -330,7 +411,9 @@ func TestConsoleCommand(t *testing.T) {
 		out := new(consoleNode)
 		cmd := newConsole(cli.Host{Out: out, Err: out})
 		done := make(chan error, 1)
-		cmd.SetArgs(append(args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"), "--listen", "127.0.0.1:0"))
+		cmd.SetArgs(append(
+			args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"), "--listen", "127.0.0.1:0",
+		))
 		go func() { done <- cmd.ExecuteContext(t.Context()) }()
 		t.Cleanup(func() { noError(t, <-done) })
 		for !out.logged("Stop with") && len(done) == 0 {
@@ -348,6 +431,8 @@ func TestConsoleCommand(t *testing.T) {
 	b.Get("/?" + key).Has("offsets")
 	b.Get("/topics/secret").Has("classified")
 
-	b = consoletest.Open(t, strings.TrimSuffix(run("--login", "--keystore", filepath.Join(dir, "console.pem")), "/"), transport)
+	b = consoletest.Open(
+		t, strings.TrimSuffix(run("--login", "--keystore", filepath.Join(dir, "console.pem")), "/"), transport,
+	)
 	b.Post("/login", "user", "alice", "password", "plain-password", "next", "/topics").Has("open").Lacks("secret")
 }

@@ -23,7 +23,9 @@ func newCreate(h cli.Host) *cobra.Command {
 	}
 	c := restFlags(cmd)
 	name := nameFlag(cmd)
-	replace := cmd.Flags().Bool("replace", false, "replace the config if the connector exists; its offsets and state stay")
+	replace := cmd.Flags().Bool(
+		"replace", false, "replace the config if the connector exists; its offsets and state stay",
+	)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readConnector(h, args[0], *name)
 		if err != nil {

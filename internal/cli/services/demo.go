@@ -50,7 +50,13 @@ func (services) Demo(ctx context.Context, d cli.Demo, ready func()) error {
 		{group: "billing", client: "billing-2", topic: "orders"},
 		{group: "analytics", client: "analytics-1", topic: "pageviews", slow: true},
 	} {
-		client, err := kgo.NewClient(kgo.SeedBrokers(d.Broker), kgo.ClientID(c.client), kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topic), kgo.DisableAutoCommit())
+		client, err := kgo.NewClient(
+			kgo.SeedBrokers(d.Broker),
+			kgo.ClientID(c.client),
+			kgo.ConsumerGroup(c.group),
+			kgo.ConsumeTopics(c.topic),
+			kgo.DisableAutoCommit(),
+		)
 		if err != nil {
 			return err
 		}
@@ -71,7 +77,9 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 		return err
 	}
 	put := func(name, converter string, config map[string]string) error {
-		all := map[string]string{"connector.class": "DatagenConnector", "key.converter": "org.apache.kafka.connect.storage.StringConverter"}
+		all := map[string]string{
+			"connector.class": "DatagenConnector", "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+		}
 		if converter == "" {
 			all["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
 			all["value.converter.schemas.enable"] = "false"
@@ -89,14 +97,25 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 	)
 	orders := func(more string) error {
 		return put("shop-orders", avro, map[string]string{
-			"kafka.topic": "orders", "schema.string": fmt.Sprintf(demoOrder, more), "schema.keyfield": "customer", "max.interval": "200",
+			"kafka.topic":     "orders",
+			"schema.string":   fmt.Sprintf(demoOrder, more),
+			"schema.keyfield": "customer",
+			"max.interval":    "200",
 		})
 	}
 	if err := errors.Join(
 		orders(""),
-		put("shop-pageviews", "", map[string]string{"kafka.topic": "pageviews", "quickstart": "pageviews", "max.interval": "50"}),
-		put("shop-users", protobuf, map[string]string{"kafka.topic": "users", "quickstart": "users", "max.interval": "1000"}),
-		put("export-orders", avro, map[string]string{"connector.class": "FileStreamSinkConnector", "topics": "orders", "file": filepath.Join(d.Export, "orders.txt")}),
+		put("shop-pageviews", "", map[string]string{
+			"kafka.topic": "pageviews", "quickstart": "pageviews", "max.interval": "50",
+		}),
+		put("shop-users", protobuf, map[string]string{
+			"kafka.topic": "users", "quickstart": "users", "max.interval": "1000",
+		}),
+		put("export-orders", avro, map[string]string{
+			"connector.class": "FileStreamSinkConnector",
+			"topics":          "orders",
+			"file":            filepath.Join(d.Export, "orders.txt"),
+		}),
 	); err != nil {
 		return err
 	}
@@ -107,9 +126,12 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 }
 
 func createDemoView(ctx context.Context, broker string) error {
-	statements, err := syntax.Parse("CREATE MATERIALIZED VIEW sales_by_city AS\nSELECT city, count(*) AS orders, sum(total) AS revenue\nFROM orders\nGROUP BY city")
+	statements, err := syntax.Parse(
+		"CREATE MATERIALIZED VIEW sales_by_city AS\nSELECT city, count(*) AS orders, sum(total) AS revenue\nFROM orders\nGROUP BY city",
+	)
 	if err == nil {
-		_, err = session.New([]kgo.Opt{kgo.SeedBrokers(broker)}, demoTimeout).Execute(ctx, statements[0], sql.Options{}, nil)
+		_, err = session.New([]kgo.Opt{kgo.SeedBrokers(broker)}, demoTimeout).
+			Execute(ctx, statements[0], sql.Options{}, nil)
 	}
 	return err
 }

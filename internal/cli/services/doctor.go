@@ -21,19 +21,28 @@ func (services) Diagnose(ctx context.Context, e cli.Endpoint, cluster []admin.Pr
 	c := &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: workerPeer("--connect-url")}
 	all, err := c.statuses(ctx, nil)
 	if err != nil {
-		return append(found, admin.Problem{Level: admin.Bad, What: "Connect: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+		return append(found, admin.Problem{
+			Level: admin.Bad,
+			What:  "Connect: " + strings.ReplaceAll(err.Error(), "\n", "; "),
+		})
 	}
 	for group, name := range c.sinkGroups(ctx, all) {
 		for i, p := range found {
 			if strings.HasPrefix(p.What, "group "+group+" has no members") {
-				found[i].Fix = fmt.Sprintf("it holds the offsets of connector %s; run `ottla connect status %[1]s` for details", output.Escape(name))
+				found[i].Fix = fmt.Sprintf(
+					"it holds the offsets of connector %s; run `ottla connect status %[1]s` for details",
+					output.Escape(name),
+				)
 			}
 		}
 	}
 	for _, s := range all {
 		for _, r := range statusRows(s) {
 			add := func(level admin.Level, format string, a ...any) {
-				found = append(found, admin.Problem{Level: level, What: output.Escape(r.unit() + fmt.Sprintf(format, a...))})
+				found = append(found, admin.Problem{
+					Level: level,
+					What:  output.Escape(r.unit() + fmt.Sprintf(format, a...)),
+				})
 			}
 			switch {
 			case r.State == failed:
@@ -43,7 +52,8 @@ func (services) Diagnose(ctx context.Context, e cli.Endpoint, cluster []admin.Pr
 			case r.Skipped != nil && *r.Skipped > 0:
 				add(admin.Warn, " has skipped %d of its records; the last error was: %s", *r.Skipped, r.LastError)
 			case r.Failures > 0:
-				add(admin.Warn, " has restarted after a failure (%d in all)%s; the last error was: %s", r.Failures, r.position(), r.LastError)
+				add(admin.Warn, " has restarted after a failure (%d in all)%s; the last error was: %s",
+					r.Failures, r.position(), r.LastError)
 			}
 			for _, w := range r.Warnings {
 				add(admin.Warn, ": %s", connectstatus.Cause(w))

@@ -41,7 +41,11 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 		props, err := service.embeddedProperties(n)
 		if err == nil {
 			started, err = service.start(ctx, props, launch{
-				protected: files, log: n.Log.With("service", service.name), embedded: true, metrics: n.Metrics, registry: nodeRegistry(n.Settings),
+				protected: files,
+				log:       n.Log.With("service", service.name),
+				embedded:  true,
+				metrics:   n.Metrics,
+				registry:  nodeRegistry(n.Settings),
 			})
 		}
 		if err != nil {
@@ -101,7 +105,8 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	}
 	dir := props[string(config.OttlaSQLStateDir)]
 	if dir != "" && slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return contains(logDir, dir) }) {
-		return nil, fmt.Errorf("%s must not be in a log directory, whose subdirectories are partitions", config.OttlaSQLStateDir)
+		return nil, fmt.Errorf("%s must not be in a log directory, whose subdirectories are partitions",
+			config.OttlaSQLStateDir)
 	}
 	resolved, err := props.resolved()
 	if err != nil {
@@ -120,7 +125,12 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	if key := k.clientPrefix + "bootstrap.servers"; props[key] == "" {
 		l, ok := listenerWith(s, protocol)
 		if !ok {
-			return nil, fmt.Errorf("the node has no %s listener; set %ssecurity.protocol in the file that %sconfig names", protocol, k.clientPrefix, k.prefix())
+			return nil, fmt.Errorf(
+				"the node has no %s listener; set %ssecurity.protocol in the file that %sconfig names",
+				protocol,
+				k.clientPrefix,
+				k.prefix(),
+			)
 		}
 		props[key] = clientAddress(n, l)
 	}
@@ -128,14 +138,17 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 }
 
 func authenticates(s *config.Config, l config.Listener) bool {
-	return config.UsesSASL(l.Protocol) || l.Protocol == "SSL" && s.For(l.Name, "").String(config.SSLClientAuth) == "required"
+	return config.UsesSASL(l.Protocol) ||
+		l.Protocol == "SSL" && s.For(l.Name, "").String(config.SSLClientAuth) == "required"
 }
 
 // checkPrincipal checks that a service has credentials, and that they are not the broker's.
 func (k kind) checkPrincipal(s *config.Config, protocol string, kafka properties) error {
-	if !config.UsesSASL(protocol) && (protocol != "SSL" || kafka["ssl.keystore.location"]+kafka["ssl.keystore.key"] == "") {
+	if !config.UsesSASL(protocol) &&
+		(protocol != "SSL" || kafka["ssl.keystore.location"]+kafka["ssl.keystore.key"] == "") {
 		return fmt.Errorf("the node requires authentication, so the service needs a principal of its own: set %sconfig to a file with "+
-			"%[2]ssecurity.protocol and its credentials (%[2]ssasl.jaas.config or %[2]sssl.keystore.location)", k.prefix(), k.clientPrefix)
+			"%[2]ssecurity.protocol and its credentials (%[2]ssasl.jaas.config or %[2]sssl.keystore.location)", k.prefix(),
+			k.clientPrefix)
 	}
 	brokers := false
 	if login, err := config.ParseJAAS(kafka["sasl.jaas.config"]); err == nil && config.UsesSASL(protocol) {
@@ -148,7 +161,8 @@ func (k kind) checkPrincipal(s *config.Config, protocol string, kafka properties
 		})
 	}
 	if brokers {
-		return fmt.Errorf("the credentials in %sconfig are those of the broker; create a user for the service", k.prefix())
+		return fmt.Errorf("the credentials in %sconfig are those of the broker; create a user for the service",
+			k.prefix())
 	}
 	return nil
 }
@@ -168,9 +182,12 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 		if !ok || !config.UsesSASL(p) {
 			continue
 		}
-		mechanisms := slices.DeleteFunc(slices.Clone(n.Settings.For(l.Name, "").List(config.SASLEnabledMechanisms)), func(m string) bool {
-			return m != config.Plain && m != config.ScramSHA256 && m != config.ScramSHA512
-		})
+		mechanisms := slices.DeleteFunc(
+			slices.Clone(n.Settings.For(l.Name, "").List(config.SASLEnabledMechanisms)),
+			func(m string) bool {
+				return m != config.Plain && m != config.ScramSHA256 && m != config.ScramSHA512
+			},
+		)
 		if len(mechanisms) > 0 {
 			props[key+".bootstrap.servers"] = clientAddress(n, l)
 			props[key+".security.protocol"] = p
@@ -178,7 +195,10 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 			return nil
 		}
 	}
-	return errors.New("the node requires authentication, so REST requests need passwords, but no listener accepts them: add a SASL listener with SCRAM or PLAIN")
+	return errors.New(
+		"the node requires authentication, so REST requests need passwords, but no listener accepts them: " +
+			"add a SASL listener with SCRAM or PLAIN",
+	)
 }
 
 // listenerWith returns a broker listener with the given protocol, preferring one for clients to the

@@ -11,7 +11,9 @@ import (
 
 func TestClientsWithKafkaConnect(t *testing.T) {
 	testbed.SkipIfShort(t)
-	java := testbed.StartJavaConnect(t, testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "java"), testbed.ConnectFile)
+	java := testbed.StartJavaConnect(
+		t, testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "java"), testbed.ConnectFile,
+	)
 	p := params("testdata/java")
 	p.Setup = func(env *testscript.Env) error {
 		env.Setenv("OTTLA_CONNECT_URL", java.URL)

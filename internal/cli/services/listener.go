@@ -51,9 +51,15 @@ func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, erro
 	if err := props.checkNames(k.prefix(), k.known()); err != nil {
 		return nil, err
 	}
-	for _, name := range []string{"rest.servlet.initializor.classes", "resource.extension.class", "schema.registry.resource.extension.class"} {
+	for _, name := range []string{
+		"rest.servlet.initializor.classes", "resource.extension.class", "schema.registry.resource.extension.class",
+	} {
 		if props[name] != "" {
-			return nil, fmt.Errorf("%s is not supported: Java classes cannot be loaded, and the REST interface would be left unprotected; use %sauthentication", name, k.prefix())
+			return nil, fmt.Errorf(
+				"%s is not supported: Java classes cannot be loaded, and the REST interface would be left unprotected; use %sauthentication",
+				name,
+				k.prefix(),
+			)
 		}
 	}
 	users, err := k.users(props)
@@ -68,7 +74,9 @@ func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, erro
 		Origins: props.list("access.control.allow.origin"), Methods: props.list("access.control.allow.methods"),
 	}
 	if len(cfg.Listeners) == 0 {
-		cfg.Listeners = []string{net.JoinHostPort(cmp.Or(props[k.hostKey], "127.0.0.1"), cmp.Or(props[k.portKey], k.port))}
+		cfg.Listeners = []string{
+			net.JoinHostPort(cmp.Or(props[k.hostKey], "127.0.0.1"), cmp.Or(props[k.portKey], k.port)),
+		}
 	}
 	if len(cfg.SSL) == 0 { // as in Kafka Connect
 		cfg.SSL = props.under("")
@@ -98,8 +106,10 @@ func (k kind) users(props properties) (*httpauth.Users, error) {
 	kafka := props.under(k.clientPrefix)
 	protocol := strings.ToUpper(cmp.Or(own["security.protocol"], kafka["security.protocol"]))
 	if !config.UsesSASL(protocol) {
-		return nil, errors.New("passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +
-			k.prefix() + "authentication.bootstrap.servers, and .security.protocol to SASL_SSL or SASL_PLAINTEXT")
+		return nil, errors.New(
+			"passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +
+				k.prefix() + "authentication.bootstrap.servers, and .security.protocol to SASL_SSL or SASL_PLAINTEXT",
+		)
 	}
 	cfg := httpauth.UsersConfig{
 		Servers:    client.Servers(cmp.Or(own["bootstrap.servers"], kafka["bootstrap.servers"])),

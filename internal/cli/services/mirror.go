@@ -43,11 +43,18 @@ const mirrorStartTimeout = 2 * time.Minute
 
 func (s services) newMirror(h cli.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "mirror FILE", Short: "Mirror topics between clusters, as MirrorMaker 2 does", Long: mirrorLong, Args: cli.Arguments(1, -1),
+		Use:     "mirror FILE",
+		Short:   "Mirror topics between clusters, as MirrorMaker 2 does",
+		Long:    mirrorLong,
+		Args:    cli.Arguments(1, -1),
 		Example: "  ottla connect mirror mm2.properties\n  ottla connect mirror mm2.properties --clusters backup",
 	}
-	targets := cmd.Flags().StringSlice("clusters", nil, "run only the flows into these `aliases`, separated by commas or spaces (default all)")
-	set := cmd.Flags().StringArray("set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)")
+	targets := cmd.Flags().StringSlice(
+		"clusters", nil, "run only the flows into these `aliases`, separated by commas or spaces (default all)",
+	)
+	set := cmd.Flags().StringArray(
+		"set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)",
+	)
 	var level slog.Level
 	cmd.Flags().TextVar(&level, "log-level", slog.LevelWarn, "minimum log `level`: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -101,10 +108,18 @@ func runMirror(ctx context.Context, h cli.Host, file *mirrorFile, flows []mirror
 	errs := make([]error, len(flows))
 	for i, f := range flows {
 		cfg := worker.Config{
-			Properties: f.worker, Plugins: file.plugins, Log: log.With("flow", f.name), Version: cli.Version(), Access: worker.Access{Unrestricted: true},
-			WorkerID: fmt.Sprintf("%s/%s/%x", machine, f.name, time.Now().UnixNano()),
+			Properties: f.worker,
+			Plugins:    file.plugins,
+			Log:        log.With("flow", f.name),
+			Version:    cli.Version(),
+			Access:     worker.Access{Unrestricted: true},
+			WorkerID:   fmt.Sprintf("%s/%s/%x", machine, f.name, time.Now().UnixNano()),
 		}
-		r := &mirrorRunner{mirrorFlow: f, cfg: cfg, progress: mirrorProgress{w: stderr, flow: f.name, enabled: f.enabled, workerID: cfg.WorkerID}}
+		r := &mirrorRunner{
+			mirrorFlow: f,
+			cfg:        cfg,
+			progress:   mirrorProgress{w: stderr, flow: f.name, enabled: f.enabled, workerID: cfg.WorkerID},
+		}
 		running.Go(func() {
 			defer stop() // a flow ends early only if its config is invalid
 			if err := r.run(ctx); err != nil {
@@ -182,7 +197,9 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 	}()
 	rest := w.Handler()
 	for _, name := range slices.Sorted(maps.Keys(r.connectors)) {
-		if err := callWorker(ctx, rest, http.MethodPut, "/connectors/"+name+"/config", r.connectors[name], nil); err != nil {
+		if err := callWorker(
+			ctx, rest, http.MethodPut, "/connectors/"+name+"/config", r.connectors[name], nil,
+		); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -197,8 +214,14 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 		case <-tick.C:
 		}
 		var statuses map[string]struct{ Status worker.Status }
-		if callWorker(ctx, rest, http.MethodGet, "/connectors?expand=status", nil, &statuses) == nil && ctx.Err() == nil {
-			r.failure = r.progress.show(statuses[mirrorSource].Status, statuses[mirrorCheckpoint].Status, statuses[mirrorHeartbeat].Status, time.Now())
+		if callWorker(ctx, rest, http.MethodGet, "/connectors?expand=status", nil, &statuses) == nil &&
+			ctx.Err() == nil {
+			r.failure = r.progress.show(
+				statuses[mirrorSource].Status,
+				statuses[mirrorCheckpoint].Status,
+				statuses[mirrorHeartbeat].Status,
+				time.Now(),
+			)
 		}
 	}
 }

@@ -42,9 +42,16 @@ func parseMirrorFile(raw properties, plugins connect.Plugins) (*mirrorFile, erro
 	if err != nil {
 		return nil, err
 	}
-	m := &mirrorFile{raw: raw, resolved: resolved, clusters: slices.Compact(slices.Sorted(slices.Values(resolved.list("clusters")))), plugins: plugins}
+	m := &mirrorFile{
+		raw:      raw,
+		resolved: resolved,
+		clusters: slices.Compact(slices.Sorted(slices.Values(resolved.list("clusters")))),
+		plugins:  plugins,
+	}
 	if len(m.clusters) < 2 {
-		return nil, errors.New("the property clusters must list the aliases of at least two clusters, such as clusters=primary,backup")
+		return nil, errors.New(
+			"the property clusters must list the aliases of at least two clusters, such as clusters=primary,backup",
+		)
 	}
 	m.plugins.Connectors = nil
 	for _, name := range []string{mirrorSource, mirrorCheckpoint, mirrorHeartbeat} {
@@ -87,7 +94,8 @@ func (m *mirrorFile) enabled(source, target string) bool {
 func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 	for _, target := range targets {
 		if !slices.Contains(m.clusters, target) {
-			return nil, cli.UsageErrorf("unknown cluster %q in --clusters: expected one of %s", target, strings.Join(m.clusters, ", "))
+			return nil, cli.UsageErrorf("unknown cluster %q in --clusters: expected one of %s",
+				target, strings.Join(m.clusters, ", "))
 		}
 	}
 	var errs []error
@@ -97,11 +105,15 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 		if value != "" && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
 			errs = append(errs, fmt.Errorf("%s.enabled: must be true or false", name))
 		}
-		runs := m.flag(false, name+".enabled") || m.flag(true, name+".emit.heartbeats.enabled", "emit.heartbeats.enabled")
+		runs := m.flag(false, name+".enabled") ||
+			m.flag(true, name+".emit.heartbeats.enabled", "emit.heartbeats.enabled")
 		if runs && (len(targets) == 0 || slices.Contains(targets, target)) {
 			f := mirrorFlow{
-				name: name, enabled: m.enabled(source, target), servers: m.resolved.cluster(target)["bootstrap.servers"],
-				worker: m.workerProperties(source, target), connectors: map[string]properties{},
+				name:       name,
+				enabled:    m.enabled(source, target),
+				servers:    m.resolved.cluster(target)["bootstrap.servers"],
+				worker:     m.workerProperties(source, target),
+				connectors: map[string]properties{},
 			}
 			for _, class := range m.plugins.Connectors {
 				props := m.connectorProperties(source, target, class)
@@ -115,13 +127,18 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 		return nil, err
 	}
 	if len(flows) == 0 {
-		return nil, fmt.Errorf("no replication flow to run: enable one into a selected cluster, such as %s->%s.enabled=true", m.clusters[0], m.clusters[1])
+		return nil, fmt.Errorf(
+			"no replication flow to run: enable one into a selected cluster, such as %s->%s.enabled=true",
+			m.clusters[0],
+			m.clusters[1],
+		)
 	}
 	return flows, nil
 }
 
 func isConnectionProperty(name string) bool {
-	return name == "bootstrap.servers" || name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")
+	return name == "bootstrap.servers" || name == "security.protocol" || strings.HasPrefix(name, "ssl.") ||
+		strings.HasPrefix(name, "sasl.")
 }
 
 func hasAnyPrefix(name string, prefixes ...string) bool {
@@ -142,13 +159,21 @@ func (p properties) cluster(alias string) properties {
 
 // forEveryWorker reports whether a property without a prefix applies to the workers.
 func forEveryWorker(name string) bool {
-	return hasAnyPrefix(name, "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter", "header.converter", "task.", "worker.", "config.providers")
+	return hasAnyPrefix(
+		name,
+		"offset.storage.",
+		"config.storage.", "status.storage.",
+		"key.converter", "value.converter",
+		"header.converter", "task.",
+		"worker.", "config.providers",
+	)
 }
 
 // forEveryConnector reports whether a property without a prefix applies to the connectors. As in
 // Apache Kafka, those that only a source connector has in Connect do not.
 func (m *mirrorFile) forEveryConnector(name string) bool {
-	if hasAnyPrefix(name, "exactly.once.", "transaction.", "topic.creation.", "offsets.storage.") || slices.Contains([]string{"name", "connector.class", "use.defaults.from"}, name) {
+	if hasAnyPrefix(name, "exactly.once.", "transaction.", "topic.creation.", "offsets.storage.") ||
+		slices.Contains([]string{"name", "connector.class", "use.defaults.from"}, name) {
 		return false
 	}
 	def := spec.Common(false)
@@ -163,8 +188,12 @@ func (m *mirrorFile) workerProperties(source, target string) properties {
 	const bytes = "org.apache.kafka.connect.converters.ByteArrayConverter"
 	props := properties{
 		"client.id": source + "->" + target, "group.id": source + "-mm2",
-		"config.storage.topic": "mm2-configs." + source + ".internal", "offset.storage.topic": "mm2-offsets." + source + ".internal",
-		"status.storage.topic": "mm2-status." + source + ".internal", "key.converter": bytes, "value.converter": bytes, "header.converter": bytes,
+		"config.storage.topic": "mm2-configs." + source + ".internal",
+		"offset.storage.topic": "mm2-offsets." + source + ".internal",
+		"status.storage.topic": "mm2-status." + source + ".internal",
+		"key.converter":        bytes,
+		"value.converter":      bytes,
+		"header.converter":     bytes,
 	}
 	maps.Copy(props, m.raw.cluster(target))
 	delete(props, "alias")
@@ -261,19 +290,33 @@ func (m *mirrorFile) warnings() (all []string) {
 			return m.enabled(source, target) && strings.HasSuffix(class, "IdentityReplicationPolicy")
 		}
 		if source < target && identity(source, target) && identity(target, source) {
-			all = append(all, fmt.Sprintf("%s and %s mirror each other with IdentityReplicationPolicy: a topic that both flows select is copied back and forth without end", source, target))
+			all = append(all, fmt.Sprintf(
+				"%s and %s mirror each other with IdentityReplicationPolicy: "+
+					"a topic that both flows select is copied back and forth without end",
+				source,
+				target,
+			))
 		}
 	})
 	if !anyEnabled {
-		all = append(all, fmt.Sprintf("no flow is enabled, so only heartbeats are written; enable one, such as %s->%s.enabled=true", m.clusters[0], m.clusters[1]))
+		all = append(all, fmt.Sprintf(
+			"no flow is enabled, so only heartbeats are written; enable one, such as %s->%s.enabled=true",
+			m.clusters[0],
+			m.clusters[1],
+		))
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.raw)) {
 		switch {
-		case name == "clusters", hasAnyPrefix(name, prefixes...), isConnectionProperty(name), forEveryWorker(name), m.forEveryConnector(name):
+		case name == "clusters", hasAnyPrefix(name, prefixes...), isConnectionProperty(name), forEveryWorker(name),
+			m.forEveryConnector(name):
 		case strings.Contains(name, "->"):
-			all = append(all, fmt.Sprintf("%s has no effect: its prefix is not a flow between two of the clusters %s", name, strings.Join(m.clusters, ", ")))
+			all = append(all, fmt.Sprintf("%s has no effect: its prefix is not a flow between two of the clusters %s",
+				name, strings.Join(m.clusters, ", ")))
 		default:
-			all = append(all, name+" has no effect: a worker or client property needs the prefix of a cluster, and any other that of a flow")
+			all = append(
+				all,
+				name+" has no effect: a worker or client property needs the prefix of a cluster, and any other that of a flow",
+			)
 		}
 	}
 	return all

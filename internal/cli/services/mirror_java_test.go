@@ -34,9 +34,11 @@ public class Translate {
 `
 
 func mirrorJVM(t *testing.T, args ...string) *exec.Cmd {
-	classPath := testbed.Jars(t, testbed.ConnectRuntime) + "/*:" + testbed.Jars(t, "org.slf4j:slf4j-simple:1.7.36") + "/*:" + testbed.Jars(t, testbed.ConnectMirror, "org.slf4j") + "/*"
+	classPath := testbed.Jars(t, testbed.ConnectRuntime) + "/*:" + testbed.Jars(t, "org.slf4j:slf4j-simple:1.7.36") +
+		"/*:" + testbed.Jars(t, testbed.ConnectMirror, "org.slf4j") + "/*"
 	return exec.Command(testbed.Program(t, "java"), append([]string{
-		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classPath,
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+		"-cp", classPath,
 	}, args...)...)
 }
 
@@ -73,7 +75,9 @@ func (p mirrorPair) state() (lines []string) {
 			lines = append(lines, fmt.Sprint(name, " topic ", r.Name, " ", len(topics[r.Name].Partitions)))
 			for _, config := range r.Configs {
 				if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
-					lines = append(lines, fmt.Sprint(name, " config ", r.Name, " ", config.Key, "=", config.MaybeValue()))
+					lines = append(lines, fmt.Sprint(
+						name, " config ", r.Name, " ", config.Key, "=", config.MaybeValue(),
+					))
 				}
 			}
 		}
@@ -81,7 +85,17 @@ func (p mirrorPair) state() (lines []string) {
 		c.check(nil, err)
 		lines = append(lines, fmt.Sprint(name, " groups ", groups.Groups()))
 	}
-	acls, err := p.b.DescribeACLs(t.Context(), kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Deny().DenyHosts().Operations(kadm.OpAny))
+	acls, err := p.b.DescribeACLs(
+		t.Context(),
+		kadm.NewACLs().
+			Topics().
+			ResourcePatternType(kadm.ACLPatternAny).
+			Allow().
+			AllowHosts().
+			Deny().
+			DenyHosts().
+			Operations(kadm.OpAny),
+	)
 	p.b.check(nil, err)
 	for _, result := range acls {
 		for _, acl := range result.Described {
@@ -100,7 +114,10 @@ func (p mirrorPair) state() (lines []string) {
 	latest(p.b, "mm2-offsets.a.internal", "%s")
 	for _, topic := range []string{"heartbeats", "a.heartbeats"} {
 		r := testbed.Consume(t, p.b.addr, topic, 1)[0]
-		lines = append(lines, fmt.Sprintf("%s %q %q %d", topic, r.Key, r.Value[:2], int64(binary.BigEndian.Uint64(r.Value[2:]))-r.Timestamp.UnixMilli()))
+		lines = append(lines, fmt.Sprintf(
+			"%s %q %q %d", topic, r.Key, r.Value[:2],
+			int64(binary.BigEndian.Uint64(r.Value[2:]))-r.Timestamp.UnixMilli(),
+		))
 	}
 	topicID := regexp.MustCompile(`,"topic_id":"[\w-]{22}"|,"leader_epoch":\d+`)
 	for i := range lines {
@@ -119,18 +136,36 @@ func TestMirrorAgainstJava(t *testing.T) {
 	testbed.SkipIfShort(t)
 	var pairs [2]mirrorPair
 	for i := range pairs {
-		p := newMirrorPair(t, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-			ottlatest.Property("super.users", "User:ANONYMOUS"))
+		p := newMirrorPair(
+			t,
+			ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+			ottlatest.Property("super.users", "User:ANONYMOUS"),
+		)
 		p.a.produce("orders", 0, 500)
 		p.commit(250)
-		p.a.check(p.a.CreateACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app").Operations(kadm.OpAll, kadm.OpWrite, kadm.OpAlter)))
+		p.a.check(p.a.CreateACLs(
+			t.Context(),
+			kadm.NewACLs().
+				Topics("orders").
+				ResourcePatternType(kadm.ACLPatternLiteral).
+				Allow("User:app").
+				Operations(kadm.OpAll, kadm.OpWrite, kadm.OpAlter),
+		))
 		pairs[i] = p
 	}
 	theirs := pairs[0]
 	ours := pairs[1]
-	more := map[string]string{"a.plugin.discovery": "service_load", "b.plugin.discovery": "service_load", "b.scheduled.rebalance.max.delay.ms": "0"}
+	more := map[string]string{
+		"a.plugin.discovery":                 "service_load",
+		"b.plugin.discovery":                 "service_load",
+		"b.scheduled.rebalance.max.delay.ms": "0",
+	}
 	startJava := func() *testbed.Process {
-		return testbed.Start(t, mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker", testbed.WriteProperties(t, theirs.properties(more))))
+		return testbed.Start(
+			t,
+			mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker",
+				testbed.WriteProperties(t, theirs.properties(more))),
+		)
 	}
 	java := startJava()
 	ottla := startMirror(t, ours.properties(more))

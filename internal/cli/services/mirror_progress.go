@@ -55,20 +55,32 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 		}
 	}
 	// A source has nothing to show until it has found its topics, and each task its partitions.
-	if p.enabled && (source.Connector.Details.Activity == "" || slices.ContainsFunc(source.Tasks, func(t worker.TaskStatus) bool { return t.Details.Gauges == nil })) {
+	if p.enabled &&
+		(source.Connector.Details.Activity == "" ||
+			slices.ContainsFunc(source.Tasks, func(t worker.TaskStatus) bool { return t.Details.Gauges == nil })) {
 		state = "starting"
 	}
 	for _, s := range []worker.Status{source, checkpoints, heartbeats} {
 		if target := s.Connector.State; target == "PAUSED" || target == "STOPPED" {
-			p.print(strings.ToLower(target), s.Name+" was left in this state through a REST interface; resume it there", p.records, now)
+			p.print(
+				strings.ToLower(target),
+				s.Name+" was left in this state through a REST interface; resume it there",
+				p.records,
+				now,
+			)
 			return failure
 		}
 	}
 	sum := source.Total()
 	text := "heartbeats only"
 	if p.enabled {
-		text = fmt.Sprintf("%s, %s, lag %d, %s", human.Count(gauges["partitions"], "partition", "partitions"), counts(sum), gauges["lag_records"],
-			human.Count(gauges["groups"], "group", "groups"))
+		text = fmt.Sprintf(
+			"%s, %s, lag %d, %s",
+			human.Count(gauges["partitions"], "partition", "partitions"),
+			counts(sum),
+			gauges["lag_records"],
+			human.Count(gauges["groups"], "group", "groups"),
+		)
 	}
 	if local < tasks {
 		text += fmt.Sprintf("; %d of %d tasks in this process", local, tasks)

@@ -98,7 +98,11 @@ type mirrorCluster struct {
 func newMirrorCluster(t *testing.T, opts ...ottlatest.Option) *mirrorCluster {
 	c := &mirrorCluster{t: t, addr: ottlatest.NewCluster(t, opts...).Bootstrap()[0]}
 	var err error
-	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))
+	c.client, err = kgo.NewClient(
+		kgo.SeedBrokers(c.addr),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)
 	c.check(nil, err)
 	t.Cleanup(c.client.Close)
 	c.Client = kadm.NewClient(c.client)
@@ -116,9 +120,16 @@ func (c *mirrorCluster) check(_ any, err error) {
 func (c *mirrorCluster) produce(topic string, from, to int) {
 	var records []*kgo.Record
 	for i := from; i < to; i++ {
-		r := &kgo.Record{Topic: topic, Partition: int32(i % 2), Key: fmt.Append(nil, i), Timestamp: time.UnixMilli(1_700_000_000_000 + int64(i))}
+		r := &kgo.Record{
+			Topic:     topic,
+			Partition: int32(i % 2),
+			Key:       fmt.Append(nil, i),
+			Timestamp: time.UnixMilli(1_700_000_000_000 + int64(i)),
+		}
 		r.Value = [][]byte{nil, {}, {0, 255, byte(i)}}[i%3]
-		r.Headers = []kgo.RecordHeader{{Key: "h", Value: []byte{200}}, {Key: "h"}, {Key: "empty", Value: []byte{}}}[:i%4]
+		r.Headers = []kgo.RecordHeader{
+			{Key: "h", Value: []byte{200}}, {Key: "h"}, {Key: "empty", Value: []byte{}},
+		}[:i%4]
 		records = append(records, r)
 	}
 	c.check(nil, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
@@ -137,7 +148,9 @@ func (c *mirrorCluster) records(topic string) []*kgo.Record {
 func (c *mirrorCluster) dump(topic string) string {
 	var text strings.Builder
 	for _, r := range c.records(topic) {
-		fmt.Fprintf(&text, "%d %d %d %#v %#v %#v\n", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+		fmt.Fprintf(
+			&text, "%d %d %d %#v %#v %#v\n", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers,
+		)
 	}
 	return text.String()
 }
@@ -153,16 +166,28 @@ type mirrorPair struct{ a, b *mirrorCluster }
 
 func newMirrorPair(t *testing.T, opts ...ottlatest.Option) mirrorPair {
 	p := mirrorPair{newMirrorCluster(t, opts...), newMirrorCluster(t, opts...)}
-	p.a.check(p.a.CreateTopic(t.Context(), 2, 1, map[string]*string{"retention.ms": new("-1"), "min.insync.replicas": new("1")}, "orders"))
+	p.a.check(p.a.CreateTopic(
+		t.Context(), 2, 1, map[string]*string{"retention.ms": new("-1"), "min.insync.replicas": new("1")}, "orders",
+	))
 	return p
 }
 
 func (p mirrorPair) properties(more map[string]string) map[string]string {
 	props := map[string]string{
-		"clusters": "a, b", "a.bootstrap.servers": p.a.addr, "b.bootstrap.servers": p.b.addr, "a->b.enabled": "true", "tasks.max": "2",
-		"sync.group.offsets.enabled": "true", "offset.storage.partitions": "1", "status.storage.partitions": "1", "b.offset.flush.interval.ms": "200",
+		"clusters":                   "a, b",
+		"a.bootstrap.servers":        p.a.addr,
+		"b.bootstrap.servers":        p.b.addr,
+		"a->b.enabled":               "true",
+		"tasks.max":                  "2",
+		"sync.group.offsets.enabled": "true",
+		"offset.storage.partitions":  "1",
+		"status.storage.partitions":  "1",
+		"b.offset.flush.interval.ms": "200",
 	}
-	for _, name := range []string{"", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.", "status.storage."} {
+	for _, name := range []string{
+		"", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.",
+		"status.storage.",
+	} {
 		props[name+"replication.factor"] = "1"
 	}
 	for _, name := range []string{"refresh.topics", "refresh.groups", "emit.checkpoints", "sync.group.offsets"} {
@@ -187,7 +212,8 @@ func (p mirrorPair) awaitCopy() {
 			return fmt.Errorf("%d of %d records", strings.Count(got, "\n"), strings.Count(want, "\n"))
 		}
 		if got != want {
-			p.a.t.Fatalf("the copy differs: it has %d records, and the source %d:\n%.1000s", strings.Count(got, "\n"), strings.Count(want, "\n"), got)
+			p.a.t.Fatalf("the copy differs: it has %d records, and the source %d:\n%.1000s",
+				strings.Count(got, "\n"), strings.Count(want, "\n"), got)
 		}
 		return nil
 	})
@@ -200,8 +226,11 @@ func TestMirrorProcessesShareTheWork(t *testing.T) {
 	secrets := filepath.Join(t.TempDir(), "secrets")
 	pair.a.check(nil, os.WriteFile(secrets, []byte("servers="+pair.a.addr), 0o600))
 	props := pair.properties(map[string]string{
-		"config.providers": "vault", "config.providers.vault.class": "org.apache.kafka.common.config.provider.FileConfigProvider",
-		"a.bootstrap.servers": "${vault:" + secrets + ":servers}", "a->b.topics": "orders", "heartbeats.replication.enabled": "false",
+		"config.providers":               "vault",
+		"config.providers.vault.class":   "org.apache.kafka.common.config.provider.FileConfigProvider",
+		"a.bootstrap.servers":            "${vault:" + secrets + ":servers}",
+		"a->b.topics":                    "orders",
+		"heartbeats.replication.enabled": "false",
 	})
 	first := startMirror(t, props)
 	first.await(`^a->b running: 2 partitions, \d+ records`)
@@ -213,7 +242,8 @@ func TestMirrorProcessesShareTheWork(t *testing.T) {
 	pair.a.produce("orders", 10, 20)
 	pair.awaitCopy()
 	code := first.stop()
-	if code != 0 || !strings.HasSuffix(first.output(), "stopped cleanly\n") || strings.Contains(first.output(), "propert") {
+	if code != 0 || !strings.HasSuffix(first.output(), "stopped cleanly\n") ||
+		strings.Contains(first.output(), "propert") {
 		t.Errorf("exit code %d, or a warning about a property", code)
 	}
 	pair.a.produce("orders", 20, 30)
@@ -241,7 +271,10 @@ func TestMirrorRunsOtherFlowsWhileAClusterIsDown(t *testing.T) {
 	pair := newMirrorPair(t)
 	pair.a.produce("orders", 0, 4)
 	p := startMirror(t, pair.properties(map[string]string{
-		"clusters": "a,b,c", "c.bootstrap.servers": testbed.FreeAddr(t), "a->c.enabled": "true", "emit.heartbeats.enabled": "false",
+		"clusters":                "a,b,c",
+		"c.bootstrap.servers":     testbed.FreeAddr(t),
+		"a->c.enabled":            "true",
+		"emit.heartbeats.enabled": "false",
 	}))
 	pair.awaitCopy()
 	p.await(`^a->c unavailable: .*connection refused.*; retrying$`)
@@ -270,10 +303,20 @@ func TestMirrorRejectsInvalidFiles(t *testing.T) {
 		{"--set b.bootstrap.servers=${file:/missing/file:key}", 1, "b.bootstrap.servers"},
 		{"--set emit.heartbeats.enabled=false --clusters a", 1, "no replication flow"},
 		{"--set a->b.topics=( --set a->x.topics=t", 1, "a->x.topics has no effect"},
-		{"--set a->b.topics=( --set consumer.isolation.level=read_committed", 1, "consumer.isolation.level has no effect"},
+		{
+			"--set a->b.topics=( --set consumer.isolation.level=read_committed",
+			1,
+			"consumer.isolation.level has no effect",
+		},
 		{"--set b->a.enabled=true --set replication.policy.class=IdentityReplicationPolicy", 1, "back and forth"},
 	} {
-		p := startMirror(t, map[string]string{"clusters": "a,b", "a.bootstrap.servers": a, "b.bootstrap.servers": b, "a->b.enabled": "true"}, strings.Fields(c.args)...)
+		p := startMirror(
+			t,
+			map[string]string{
+				"clusters": "a,b", "a.bootstrap.servers": a, "b.bootstrap.servers": b, "a->b.enabled": "true",
+			},
+			strings.Fields(c.args)...,
+		)
 		p.await("^ottla: (?:[^w]|w[^a])")
 		if code := p.stop(); code != c.code || !strings.Contains(p.output(), c.want) {
 			t.Errorf("%s: exit code %d, want %d and %q", c.args, code, c.code, c.want)

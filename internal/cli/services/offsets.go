@@ -50,7 +50,10 @@ type offsetsFlags struct {
 
 func newOffsets(h cli.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "offsets NAME", Short: "Show, set or reset the offsets of a connector", Long: offsetsLong, Args: cli.Arguments(1, 1),
+		Use:   "offsets NAME",
+		Short: "Show, set or reset the offsets of a connector",
+		Long:  offsetsLong,
+		Args:  cli.Arguments(1, 1),
 		Example: `  ottla connect offsets orders -o json >offsets.json
   ottla connect offsets orders --set offsets.json --execute
   ottla connect offsets orders --reset --execute`,
@@ -73,7 +76,10 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 	path := connectorPath(name, "/offsets")
 	r, err := c.do(ctx, http.MethodGet, path, nil, &list)
 	if r.status == http.StatusNotFound {
-		return fmt.Errorf("%w\nFor a connector without a worker, `ottla connect run FILE` shows the offsets, and its --reset-offsets deletes them", err)
+		return fmt.Errorf(
+			"%w\nFor a connector without a worker, `ottla connect run FILE` shows the offsets, and its --reset-offsets deletes them",
+			err,
+		)
 	}
 	if err == nil && f.set != "" {
 		list, err = readOffsets(h, f.set)
@@ -95,7 +101,10 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 		_, err = c.do(ctx, http.MethodPatch, path, list, &result)
 	}
 	if err != nil && strings.Contains(err.Error(), "STOPPED state") { // also the words of Kafka Connect
-		return fmt.Errorf("connector %s is not stopped: run `ottla connect stop %[1]s` first, and `ottla connect resume %[1]s` afterwards", output.Escape(name))
+		return fmt.Errorf(
+			"connector %s is not stopped: run `ottla connect stop %[1]s` first, and `ottla connect resume %[1]s` afterwards",
+			output.Escape(name),
+		)
 	}
 	if err == nil {
 		fmt.Fprintln(h.Err, output.Escape(result.Message))

@@ -70,7 +70,8 @@ func (p properties) under(prefix string) properties {
 func (p properties) checkNames(prefix string, known []string) error {
 	for _, name := range slices.Sorted(maps.Keys(p.under(prefix))) {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("unknown property %s%s: expected %s followed by one of %s", prefix, name, prefix, strings.Join(known, ", "))
+			return fmt.Errorf("unknown property %s%s: expected %s followed by one of %s",
+				prefix, name, prefix, strings.Join(known, ", "))
 		}
 	}
 	return nil
@@ -85,7 +86,9 @@ type serviceFlags struct {
 
 func addServiceFlags(cmd *cobra.Command, level slog.Level) *serviceFlags {
 	f := &serviceFlags{Connection: cli.ConnectionFlags(cmd)}
-	cmd.Flags().StringArrayVar(&f.set, "set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)")
+	cmd.Flags().StringArrayVar(
+		&f.set, "set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)",
+	)
 	cmd.Flags().TextVar(&f.level, "log-level", level, "minimum log `level`: debug, info, warn or error")
 	return f
 }

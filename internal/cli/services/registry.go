@@ -55,7 +55,17 @@ func startRegistry(ctx context.Context, raw properties, l launch) (*server, erro
 	if err != nil {
 		return nil, err
 	}
-	return k.start(ctx, props, l, func(ctx context.Context, _ string, metrics prometheus.Registerer, _ func(error)) (backend, error) {
-		return registry.Open(ctx, registry.Config{Properties: props, ClientOptions: opts, Log: l.log, Metrics: metrics})
-	})
+	return k.start(
+		ctx,
+		props,
+		l,
+		func(ctx context.Context, _ string, metrics prometheus.Registerer, _ func(error)) (backend, error) {
+			return registry.Open(ctx, registry.Config{
+				Properties:    props,
+				ClientOptions: opts,
+				Log:           l.log,
+				Metrics:       metrics,
+			})
+		},
+	)
 }

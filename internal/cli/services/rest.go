@@ -56,13 +56,24 @@ func restFlags(cmd *cobra.Command) *rest {
 	c := &rest{url: os.Getenv(urlEnv), peer: workerPeer("--url")}
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
-	flags.Func("url", "`URL` of a worker's REST interface (default http://127.0.0.1:8083; environment: "+urlEnv+")", func(url string) error {
-		c.url = url
-		return nil
-	})
+	flags.Func(
+		"url",
+		"`URL` of a worker's REST interface (default http://127.0.0.1:8083; environment: "+urlEnv+")",
+		func(url string) error {
+			c.url = url
+			return nil
+		},
+	)
 	flags.StringVar(&c.user, "user", "", "user `name` for HTTP Basic authentication, with the password in "+passwordEnv)
-	flags.StringVar(&c.config, "command-config", os.Getenv(configEnv), "Kafka client properties `file` with the TLS settings, user name and password (environment: "+configEnv+")")
-	flags.DurationVar(&c.timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long")
+	flags.StringVar(
+		&c.config,
+		"command-config",
+		os.Getenv(configEnv),
+		"Kafka client properties `file` with the TLS settings, user name and password (environment: "+configEnv+")",
+	)
+	flags.DurationVar(
+		&c.timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long",
+	)
 	return c
 }
 
@@ -102,7 +113,11 @@ func (c *rest) open() error {
 	}
 	// A redirect would turn a POST into a GET, which succeeds without doing anything.
 	c.base = base
-	c.http = &http.Client{Transport: transport, Timeout: c.timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c.http = &http.Client{
+		Transport:     transport,
+		Timeout:       c.timeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	return nil
 }
 
@@ -166,11 +181,21 @@ func (c *rest) explain(err error) error {
 	var op *net.OpError
 	switch {
 	case errors.As(err, &op) && op.Op == "dial":
-		return fmt.Errorf("cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s", c.base, op.Err, c.peer.name, c.peer.start, c.peer.flag)
+		return fmt.Errorf(
+			"cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s", c.base,
+			op.Err, c.peer.name, c.peer.start, c.peer.flag,
+		)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config", c.base)
+		return fmt.Errorf(
+			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
+			c.base,
+		)
 	case os.IsTimeout(err):
-		return fmt.Errorf("no response from %s within %v; the request may still take effect. Increase --timeout to wait longer", c.base, c.timeout)
+		return fmt.Errorf(
+			"no response from %s within %v; the request may still take effect. Increase --timeout to wait longer",
+			c.base,
+			c.timeout,
+		)
 	}
 	return err
 }

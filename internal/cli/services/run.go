@@ -36,7 +36,9 @@ func (s services) newRun(h cli.Host) *cobra.Command {
 	f := addServiceFlags(cmd, slog.LevelWarn)
 	name := nameFlag(cmd)
 	file := cmd.Flags().String("worker-config", "", "`file` with worker properties")
-	reset := cmd.Flags().Bool("reset-offsets", false, "delete the connector's stored offsets first, so that it starts over")
+	reset := cmd.Flags().Bool(
+		"reset-offsets", false, "delete the connector's stored offsets first, so that it starts over",
+	)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := readConnector(h, args[0], *name)
 		if err != nil {
@@ -55,7 +57,9 @@ func nameFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("name", "", "`name` of the connector, instead of the one in FILE")
 }
 
-func (s services) run(ctx context.Context, h cli.Host, f *serviceFlags, props properties, c connectorFile, reset bool) error {
+func (s services) run(
+	ctx context.Context, h cli.Host, f *serviceFlags, props properties, c connectorFile, reset bool,
+) error {
 	resolved, err := props.resolved()
 	if err != nil {
 		return err
@@ -66,7 +70,13 @@ func (s services) run(ctx context.Context, h cli.Host, f *serviceFlags, props pr
 	p := &progress{w: h.Err, terminal: output.IsTerminal(h.Err), now: time.Now}
 	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.level}))
 	cli.LimitMemory(log)
-	cfg := worker.Config{Properties: props, Plugins: s.plugins(), Log: log, Version: cli.Version(), Access: worker.Access{Unrestricted: true}}
+	cfg := worker.Config{
+		Properties: props,
+		Plugins:    s.plugins(),
+		Log:        log,
+		Version:    cli.Version(),
+		Access:     worker.Access{Unrestricted: true},
+	}
 	cfg.ResetOffsets = reset
 	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
 	var last worker.Status
@@ -170,7 +180,8 @@ func (p *progress) show(status worker.Status) {
 	p.warned = t.Warnings
 	counts := counts(t)
 	elapsed := now.Sub(p.at)
-	if t.State == p.state && (elapsed < 500*time.Millisecond || !p.terminal && (elapsed < logInterval || counts+t.Detail == p.counts)) {
+	if t.State == p.state &&
+		(elapsed < 500*time.Millisecond || !p.terminal && (elapsed < logInterval || counts+t.Detail == p.counts)) {
 		return
 	}
 	line := fmt.Sprintf("%s %s: %s", status.Name, strings.ToLower(t.State), counts)

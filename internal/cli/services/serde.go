@@ -26,14 +26,17 @@ func (unavailableError) Temporary() bool { return true }
 
 func (c *rest) getSchema(ctx context.Context, path string, into any) error {
 	r, err := c.do(ctx, http.MethodGet, path, nil, into)
-	if err != nil && !slices.Contains([]int{http.StatusBadRequest, http.StatusNotFound, http.StatusUnprocessableEntity}, r.status) {
+	if err != nil &&
+		!slices.Contains([]int{http.StatusBadRequest, http.StatusNotFound, http.StatusUnprocessableEntity}, r.status) {
 		return unavailableError{err}
 	}
 	return err
 }
 
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject.
-func (services) Encoder(ctx context.Context, e cli.Endpoint, subject string) (func([]byte) ([]byte, error), map[string]textfile.Type, error) {
+func (services) Encoder(ctx context.Context, e cli.Endpoint, subject string) (
+	func([]byte) ([]byte, error), map[string]textfile.Type, error,
+) {
 	return lookup.Registry(registryClient(e).getSchema).Encoder(ctx, subject)
 }
 

@@ -62,7 +62,9 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 	var b backend
 	url := listeners.URLs()[0]
 	if l.embedded {
-		b = supervise(log, func(ctx context.Context, waiting func(error)) (backend, error) { return open(ctx, url, own, waiting) })
+		b = supervise(log, func(ctx context.Context, waiting func(error)) (backend, error) {
+			return open(ctx, url, own, waiting)
+		})
 	} else if b, err = open(ctx, url, own, nil); err != nil {
 		return nil, errors.Join(err, listeners.Close(ctx))
 	}
@@ -154,7 +156,10 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 	var s *server
 	logDirs, err := f.reach(ctx, h, resolved.under(k.clientPrefix))
 	if err == nil {
-		s, err = start(ctx, props, launch{protected: protected{secret: slices.Concat(logDirs, f.Files(), []string{file})}, log: log})
+		s, err = start(ctx, props, launch{
+			protected: protected{secret: slices.Concat(logDirs, f.Files(), []string{file})},
+			log:       log,
+		})
 	}
 	if err != nil && ctx.Err() != nil {
 		log.Info("stopped before startup completed", "cause", err)
@@ -162,7 +167,8 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 	} else if err != nil {
 		return err
 	}
-	fmt.Fprintf(h.Out, "ottla %s\n\n  %-12s%s\n", cli.Version(), "cluster", resolved[k.clientPrefix+"bootstrap.servers"])
+	fmt.Fprintf(h.Out, "ottla %s\n\n  %-12s%s\n",
+		cli.Version(), "cluster", resolved[k.clientPrefix+"bootstrap.servers"])
 	s.printAddresses(h.Out)
 	s.printWarnings(h.Out)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Stop with Ctrl-C.\n", time.Since(began).Milliseconds())

@@ -31,7 +31,10 @@ with Kafka Connect.`
 
 func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors := cli.Group(&cobra.Command{Use: "connect", Short: "Run and manage connectors", Long: connectLong})
-	connectors.AddCommand(s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h), newOffsets(h))
+	connectors.AddCommand(
+		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
+		newOffsets(h),
+	)
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(s.newMirror(h))
 	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})

@@ -47,11 +47,16 @@ func params(dir string) testscript.Params {
 			}
 			env.Setenv("OTTLA_BOOTSTRAP_SERVER", env.Getenv("BROKER"))
 			env.Setenv("OTTLA_CONNECT_URL", env.Getenv("CONNECT"))
-			return os.WriteFile(env.WorkDir+"/node.properties", []byte("process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"+
-				"listeners=PLAINTEXT://"+env.Getenv("BROKER")+",CONTROLLER://"+env.Getenv("CONTROLLER")+"\ncontroller.quorum.voters=1@"+env.Getenv("CONTROLLER")+
-				"\nlog.dirs=data\nlog.flush.interval.messages=9223372036854775807\ngroup.initial.rebalance.delay.ms=0\n"+
-				"broker.session.timeout.ms=600000\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n"+
-				"transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"), 0o600)
+			return os.WriteFile(
+				env.WorkDir+"/node.properties",
+				[]byte("process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"+
+					"listeners=PLAINTEXT://"+env.Getenv("BROKER")+",CONTROLLER://"+env.Getenv("CONTROLLER")+
+					"\ncontroller.quorum.voters=1@"+env.Getenv("CONTROLLER")+
+					"\nlog.dirs=data\nlog.flush.interval.messages=9223372036854775807\ngroup.initial.rebalance.delay.ms=0\n"+
+					"broker.session.timeout.ms=600000\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n"+
+					"transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"),
+				0o600,
+			)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"until": until, "http": request, "exits": exits},
 	}

@@ -47,9 +47,18 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 	}
 	f := addServiceFlags(cmd, slog.LevelInfo)
 	flags := map[string]*string{
-		"ottla.sql.state.dir": cmd.Flags().String("state-dir", "", "`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)"),
-		"listeners":           cmd.Flags().String("metrics", "", "`host:port` on which to serve /metrics (default: none)"),
-		"schema.registry.url": cmd.Flags().String("registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)"),
+		"ottla.sql.state.dir": cmd.Flags().String(
+			"state-dir",
+			"",
+			"`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)",
+		),
+		"listeners": cmd.Flags().
+			String("metrics", "", "`host:port` on which to serve /metrics (default: none)"),
+		"schema.registry.url": cmd.Flags().String(
+			"registry",
+			"",
+			"`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)",
+		),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for key, value := range flags {
@@ -57,11 +66,17 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 				f.set = append(f.set, key+"="+*value)
 			}
 		}
-		return sqlKind().serve(cmd.Context(), h, f, args, func(ctx context.Context, props properties, l launch) (*server, error) {
-			l.registry = f.Endpoint("", "OTTLA_REGISTRY_URL")
-			l.registry.CommandConfig = cmp.Or(l.registry.CommandConfig, strings.Join(args, ""))
-			return startSQL(ctx, props, l)
-		})
+		return sqlKind().serve(
+			cmd.Context(),
+			h,
+			f,
+			args,
+			func(ctx context.Context, props properties, l launch) (*server, error) {
+				l.registry = f.Endpoint("", "OTTLA_REGISTRY_URL")
+				l.registry.CommandConfig = cmp.Or(l.registry.CommandConfig, strings.Join(args, ""))
+				return startSQL(ctx, props, l)
+			},
+		)
 	}
 	return cmd
 }
@@ -128,12 +143,16 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 	number := func(key string, absent, least, most int64) int64 {
 		n, parseErr := strconv.ParseInt(cmp.Or(props[key], strconv.FormatInt(absent, 10)), 10, 64)
 		if parseErr != nil || n < least || n > most {
-			err = errors.Join(err, fmt.Errorf("invalid %s %q: expected an integer from %d to %d", key, props[key], least, most))
+			err = errors.Join(
+				err, fmt.Errorf("invalid %s %q: expected an integer from %d to %d", key, props[key], least, most),
+			)
 		}
 		return n
 	}
 	cfg = runner.Config{
-		StateDir: props["ottla.sql.state.dir"], Memory: number("ottla.sql.memory.bytes", 128<<20, 8<<20, 1<<50), Workers: int(number("ottla.sql.threads", 1, 1, 256)),
+		StateDir:       props["ottla.sql.state.dir"],
+		Memory:         number("ottla.sql.memory.bytes", 128<<20, 8<<20, 1<<50),
+		Workers:        int(number("ottla.sql.threads", 1, 1, 256)),
 		CommitInterval: time.Duration(number("commit.interval.ms", 100, 1, 10_000)) * time.Millisecond,
 		SessionTimeout: time.Duration(number("session.timeout.ms", 10_000, 100, 3_600_000)) * time.Millisecond,
 	}
@@ -148,7 +167,11 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 		cfg.StateDir = filepath.Join(cache, "ottla", "sql")
 	}
 	cfg.Client, err = client.Options(props, vfs.OS())
-	cfg.Client = append(cfg.Client, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")))
+	cfg.Client = append(
+		cfg.Client,
+		kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...),
+		kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")),
+	)
 	return cfg, err
 }
 

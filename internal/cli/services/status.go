@@ -47,8 +47,17 @@ func statusRows(s worker.Status) []statusRow {
 	row := func(task *int, state worker.State) statusRow {
 		d := state.Details
 		r := statusRow{
-			Connector: s.Name, Task: task, State: state.State, Worker: state.WorkerID, Lag: d.Lag, Failures: d.Failures,
-			Detail: state.Detail(), FailedRecord: d.FailedRecord, LastError: d.LastError, Warnings: d.Warnings, Trace: state.Trace,
+			Connector:    s.Name,
+			Task:         task,
+			State:        state.State,
+			Worker:       state.WorkerID,
+			Lag:          d.Lag,
+			Failures:     d.Failures,
+			Detail:       state.Detail(),
+			FailedRecord: d.FailedRecord,
+			LastError:    d.LastError,
+			Warnings:     d.Warnings,
+			Trace:        state.Trace,
 		}
 		if d.Records > 0 || d.Skipped > 0 {
 			r.Records = &d.Records
@@ -133,7 +142,10 @@ The exit code is 3 if a connector or task has failed.`
 
 func newStatus(h cli.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status [NAME…]", Short: "Show the status of connectors and their tasks", Long: statusLong, Args: cli.Arguments(0, -1),
+		Use:     "status [NAME…]",
+		Short:   "Show the status of connectors and their tasks",
+		Long:    statusLong,
+		Args:    cli.Arguments(0, -1),
 		Example: "  ottla connect status\n  ottla connect status orders -o json",
 	}
 	c := restFlags(cmd)

@@ -23,9 +23,23 @@ func TestProgressInAPipe(t *testing.T) {
 	p := &progress{w: &out, now: func() time.Time { return now }}
 	show := func(after time.Duration, task worker.State) {
 		now = now.Add(after)
-		p.show(worker.Status{Name: "orders", Connector: worker.State{State: "RUNNING"}, Tasks: []worker.TaskStatus{{State: task}}})
+		p.show(worker.Status{
+			Name:      "orders",
+			Connector: worker.State{State: "RUNNING"},
+			Tasks:     []worker.TaskStatus{{State: task}},
+		})
 	}
-	snapshot := worker.State{State: "RUNNING", Details: worker.Details{Records: 500, Activity: "snapshot", Done: 500, Total: 900, Unit: "rows", Warnings: []string{"slow"}}}
+	snapshot := worker.State{
+		State: "RUNNING",
+		Details: worker.Details{
+			Records:  500,
+			Activity: "snapshot",
+			Done:     500,
+			Total:    900,
+			Unit:     "rows",
+			Warnings: []string{"slow"},
+		},
+	}
 	show(0, worker.State{State: "RUNNING"})
 	show(time.Second, snapshot) // too early
 	show(9*time.Second, snapshot)

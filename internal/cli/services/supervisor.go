@@ -103,7 +103,11 @@ func (s *supervisor) state() (http.Handler, string) {
 	case s.cause == "":
 		return s.handler, "waiting for the cluster"
 	case !s.attempt.IsZero() && elapsed > staleAfter:
-		return s.handler, fmt.Sprintf("waiting for the cluster for %v; see the node's log. The previous error, which may no longer apply, was: %s", elapsed.Round(time.Second), s.cause)
+		return s.handler, fmt.Sprintf(
+			"waiting for the cluster for %v; see the node's log. The previous error, which may no longer apply, was: %s",
+			elapsed.Round(time.Second),
+			s.cause,
+		)
 	}
 	return s.handler, s.cause
 }
@@ -121,7 +125,10 @@ func (s *supervisor) Handler() http.Handler {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_ = json.NewEncoder(w).Encode(map[string]any{"error_code": http.StatusServiceUnavailable, "message": "The service is unavailable: " + cause}) // fails only if the client has disconnected
+		// fails only if the client has disconnected
+		_ = json.NewEncoder(w).Encode(map[string]any{
+			"error_code": http.StatusServiceUnavailable, "message": "The service is unavailable: " + cause,
+		})
 	})
 }
 

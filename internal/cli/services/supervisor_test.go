@@ -26,7 +26,11 @@ func TestUnavailableServiceShowsTheCurrentCause(t *testing.T) {
 		for _, step := range []struct {
 			after time.Duration
 			want  string
-		}{{time.Second, "denied"}, {30 * time.Second, "waiting for the cluster for 31s"}, {time.Hour, "no coordinator"}} {
+		}{
+			{time.Second, "denied"},
+			{30 * time.Second, "waiting for the cluster for 31s"},
+			{time.Hour, "no coordinator"},
+		} {
 			time.Sleep(step.after)
 			if _, cause := s.state(); !strings.HasPrefix(cause, step.want) {
 				t.Errorf("got %q, want %q", cause, step.want)

@@ -66,12 +66,23 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 	if _, set := props["admin.listeners"]; set {
 		l.log.Warn("admin.listeners has no effect; /admin is served by the same listeners as the rest")
 	}
-	return workerKind().start(ctx, props, l, func(ctx context.Context, url string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
-		return worker.Open(ctx, worker.Config{
-			Properties: raw, Plugins: s.plugins(), Log: l.log, Version: cli.Version(), WorkerID: workerID(props, url), Access: access, Metrics: metrics,
-			Waiting: waiting,
-		})
-	})
+	return workerKind().start(
+		ctx,
+		props,
+		l,
+		func(ctx context.Context, url string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
+			return worker.Open(ctx, worker.Config{
+				Properties: raw,
+				Plugins:    s.plugins(),
+				Log:        l.log,
+				Version:    cli.Version(),
+				WorkerID:   workerID(props, url),
+				Access:     access,
+				Metrics:    metrics,
+				Waiting:    waiting,
+			})
+		},
+	)
 }
 
 // keystores returns the files with private keys that props name.
@@ -94,5 +105,7 @@ func workerID(props properties, listener string) string {
 	if machine, err := os.Hostname(); err == nil && net.ParseIP(host).IsUnspecified() {
 		host = machine
 	}
-	return net.JoinHostPort(cmp.Or(props["rest.advertised.host.name"], host), cmp.Or(props["rest.advertised.port"], u.Port()))
+	return net.JoinHostPort(
+		cmp.Or(props["rest.advertised.host.name"], host), cmp.Or(props["rest.advertised.port"], u.Port()),
+	)
 }

@@ -58,13 +58,19 @@ func newCluster(t *testing.T, partitions int32) cluster {
 	t.Parallel()
 	c := cluster{T: t, broker: ottlatest.NewCluster(t).Bootstrap()[0]}
 	c.client = c.connect()
-	_, err := kadm.NewClient(c.client).CreateTopic(t.Context(), partitions, 1, map[string]*string{"retention.ms": new("-1")}, "t")
+	_, err := kadm.NewClient(c.client).
+		CreateTopic(t.Context(), partitions, 1, map[string]*string{"retention.ms": new("-1")}, "t")
 	check(t, err)
 	return c
 }
 
 func (c cluster) connect(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.broker), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)
+	client, err := kgo.NewClient(append(
+		opts,
+		kgo.SeedBrokers(c.broker),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)...)
 	check(c.T, err)
 	c.Cleanup(client.Close)
 	return client
@@ -74,7 +80,12 @@ func (c cluster) connect(opts ...kgo.Opt) *kgo.Client {
 func (c cluster) produce(client *kgo.Client, partition int32, seconds ...int64) {
 	var records []*kgo.Record
 	for _, s := range seconds {
-		records = append(records, &kgo.Record{Topic: "t", Partition: partition, Timestamp: time.Unix(s, 0), Value: fmt.Appendf(nil, `{"s": %d}`, s)})
+		records = append(records, &kgo.Record{
+			Topic:     "t",
+			Partition: partition,
+			Timestamp: time.Unix(s, 0),
+			Value:     fmt.Appendf(nil, `{"s": %d}`, s),
+		})
 	}
 	check(c.T, client.ProduceSync(c.Context(), records...).FirstErr())
 }
@@ -85,10 +96,18 @@ func (c cluster) start(args ...string) (out *screen, wait, interrupt func() int)
 	out = new(screen)
 	code := make(chan int, 1)
 	go func() {
-		code <- cli.RunContext(ctx, cli.Host{Args: append([]string{"sql", "-b", c.broker}, args...), Out: out, Err: out, SQL: sqlcmd.New})
+		code <- cli.RunContext(ctx, cli.Host{
+			Args: append([]string{"sql", "-b", c.broker}, args...),
+			Out:  out,
+			Err:  out,
+			SQL:  sqlcmd.New,
+		})
 	}()
 	wait = sync.OnceValue(func() int { return <-code })
-	interrupt = func() int { cancel(); return wait() }
+	interrupt = func() int {
+		cancel()
+		return wait()
+	}
 	c.Cleanup(func() { interrupt() })
 	return out, wait, interrupt
 }
@@ -209,8 +228,17 @@ func TestInterruptedQueryOverHistoryFails(t *testing.T) {
 
 // open returns a reader of the history of t.
 func (c cluster) open() sql.Reader {
-	source := &kafka.Source{Client: c.client, Connect: func() (*kgo.Client, error) { return c.connect(), nil }, Timeout: time.Minute}
-	r, err := source.Open(c.Context(), sql.Request{Topic: "t", Partition: func(int32) bool { return true }, LastOffset: math.MaxInt64, Since: -1})
+	source := &kafka.Source{
+		Client:  c.client,
+		Connect: func() (*kgo.Client, error) { return c.connect(), nil },
+		Timeout: time.Minute,
+	}
+	r, err := source.Open(c.Context(), sql.Request{
+		Topic:      "t",
+		Partition:  func(int32) bool { return true },
+		LastOffset: math.MaxInt64,
+		Since:      -1,
+	})
 	check(c.T, err)
 	return r
 }
@@ -248,7 +276,8 @@ func TestRecordsDeletedBeforeTheFirstPollAreReported(t *testing.T) {
 	first, err := r.Poll(t.Context())
 	check(t, err)
 	second, err := r.Poll(t.Context())
-	if err != nil || !strings.Contains(fmt.Sprint(first.Warnings), "offsets 0 to 1 were deleted") || len(second.Records) != 1 {
+	if err != nil || !strings.Contains(fmt.Sprint(first.Warnings), "offsets 0 to 1 were deleted") ||
+		len(second.Records) != 1 {
 		t.Errorf("got %q, %d records, %v", first.Warnings, len(second.Records), err)
 	}
 }
@@ -258,9 +287,13 @@ func TestLiveQueryContinuesAfterARestart(t *testing.T) {
 		t.Skip("slow: runs in ./test full")
 	}
 	c := cluster{T: t, broker: unusedAddr(t)}
-	options := []ottlatest.Option{ottlatest.Dir(t.TempDir()), ottlatest.Property("listeners", "PLAINTEXT://"+c.broker+",CONTROLLER://"+unusedAddr(t))}
+	options := []ottlatest.Option{
+		ottlatest.Dir(t.TempDir()),
+		ottlatest.Property("listeners", "PLAINTEXT://"+c.broker+",CONTROLLER://"+unusedAddr(t)),
+	}
 	node := ottlatest.NewCluster(t, options...)
-	_, err := kadm.NewClient(c.connect()).CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, "t")
+	_, err := kadm.NewClient(c.connect()).
+		CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, "t")
 	check(t, err)
 	c.produce(c.connect(), 0, 1)
 	out, wait, _ := c.start("--follow", "SELECT 'row', s FROM t LIMIT 2")

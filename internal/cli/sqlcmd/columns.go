@@ -32,7 +32,12 @@ type heading struct {
 }
 
 func newColumns(selected []sql.Column) *columns {
-	c := &columns{selected: selected, indexes: make([]int, len(selected)), fields: make([]map[string]int, len(selected)), taken: map[string]bool{}}
+	c := &columns{
+		selected: selected,
+		indexes:  make([]int, len(selected)),
+		fields:   make([]map[string]int, len(selected)),
+		taken:    map[string]bool{},
+	}
 	for _, s := range selected { // so that a suffix does not take the name of a later column
 		c.taken[s.Name] = !s.Star
 	}
@@ -100,7 +105,10 @@ func (c *columns) spread(cells, row value.Row) (value.Row, error) {
 			for it := v.Items(); it.Next(); {
 				index := c.field(i, it.Name())
 				if index >= maxColumns {
-					return nil, fmt.Errorf("too many columns: the records have more than %d different fields; name the columns, or use -o json", maxColumns)
+					return nil, fmt.Errorf(
+						"too many columns: the records have more than %d different fields; name the columns, or use -o json",
+						maxColumns,
+					)
 				}
 				if index == len(cells) {
 					cells = append(cells, value.Value{})

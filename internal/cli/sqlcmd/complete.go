@@ -45,7 +45,9 @@ func (c *completer) complete(line string, at int, key rune) (string, int, bool) 
 	if key != '\t' {
 		return "", 0, false
 	}
-	before := strings.TrimRightFunc(line[:at], func(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r) })
+	before := strings.TrimRightFunc(line[:at], func(r rune) bool {
+		return r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r)
+	})
 	if strings.Count(line[:at], `"`)%2 == 1 {
 		before = line[:strings.LastIndexByte(line[:at], '"')]
 	}
@@ -87,7 +89,8 @@ func (c *completer) candidates(line, before string) (all []string) {
 		c.names, _ = c.topics(ctx)
 	}
 	words := strings.FieldsFunc(strings.ToLower(before), func(r rune) bool { return r == ' ' || r == '(' })
-	wantsTopic := len(words) > 0 && slices.Contains([]string{"from", "into", "join", "tumble", "hop", "session"}, words[len(words)-1])
+	wantsTopic := len(words) > 0 &&
+		slices.Contains([]string{"from", "into", "join", "tumble", "hop", "session"}, words[len(words)-1])
 	if wantsTopic {
 		for _, topic := range c.names {
 			all = append(all, syntax.Quote(topic))

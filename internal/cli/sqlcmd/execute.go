@@ -81,7 +81,13 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 	defer fail(nil)
 	_, state := memoryLimits(c.memory.bytes)
 	err := f(ctx, sql.Options{
-		Registry: c.registryDecoder(ctx, fail), Strict: c.strict, Follow: c.follow, Grace: c.grace, Idle: c.idle, Memory: state, TempFile: tempFile,
+		Registry: c.registryDecoder(ctx, fail),
+		Strict:   c.strict,
+		Follow:   c.follow,
+		Grace:    c.grace,
+		Idle:     c.idle,
+		Memory:   state,
+		TempFile: tempFile,
 	})
 	if cause := context.Cause(ctx); errors.Is(err, context.Canceled) && !errors.Is(cause, context.Canceled) {
 		return cmp.Or(cause, err)
@@ -149,7 +155,9 @@ func (l lines) Write(rows []sql.Change) error {
 func tempFile() (engine.File, error) {
 	f, err := os.CreateTemp("", "ottla-sql-")
 	if err != nil {
-		return nil, fmt.Errorf("cannot create a temporary file: %w\nSet TMPDIR to a writable directory, or increase --memory", err)
+		return nil, fmt.Errorf(
+			"cannot create a temporary file: %w\nSet TMPDIR to a writable directory, or increase --memory", err,
+		)
 	}
 	if err := os.Remove(f.Name()); err != nil {
 		f.Close()

@@ -46,7 +46,9 @@ func (w clearing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *command) newPrinter(ctx context.Context, selected []sql.Column, retracts, follow bool, status *statusLine) (*printer, error) {
+func (c *command) newPrinter(
+	ctx context.Context, selected []sql.Column, retracts, follow bool, status *statusLine,
+) (*printer, error) {
 	if retracts {
 		selected = slices.Concat([]sql.Column{{Name: "_op"}}, selected)
 	}
@@ -58,7 +60,9 @@ func (c *command) newPrinter(ctx context.Context, selected []sql.Column, retract
 	case c.format == jsonFormat:
 		p.layout = &jsonLines{columns: columns, out: p.out}
 	case c.format == csvFormat && follow && columns.stars > 0:
-		return nil, errors.New("-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json")
+		return nil, errors.New(
+			"-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json",
+		)
 	case c.format == csvFormat:
 		p.layout = newCSV(ctx, columns, p.out, terminal)
 	case terminal:

@@ -54,7 +54,10 @@ func (c *command) prompt(ctx context.Context, in *os.File) error {
 		case word == `\?`:
 			fmt.Fprintln(c.host.Err, promptHelp)
 		case word != "":
-			err = fmt.Errorf("unknown command %q: \\d lists the topics, SELECT * FROM topic LIMIT 5; shows fields, and \\? shows help", word)
+			err = fmt.Errorf(
+				"unknown command %q: \\d lists the topics, SELECT * FROM topic LIMIT 5; shows fields, and \\? shows help",
+				word,
+			)
 		default:
 			err = c.runTyped(ctx, text)
 		}
@@ -120,7 +123,10 @@ func readStatement(ctx context.Context, editor *term.Terminal, keys *keyboard) (
 		}
 		text += line
 		if len([]rune(line)) >= maxLine {
-			return "", fmt.Errorf("line too long: the prompt accepts fewer than %d characters in a line; split it, or pass the query as an argument", maxLine)
+			return "", fmt.Errorf(
+				"line too long: the prompt accepts fewer than %d characters in a line; split it, or pass the query as an argument",
+				maxLine,
+			)
 		}
 		if shortcut(text) != "" || syntax.Complete(text) {
 			return text, nil

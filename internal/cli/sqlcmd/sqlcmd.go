@@ -76,12 +76,36 @@ func New(h cli.Host) *cobra.Command {
 	c.connection = cli.ConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.VarP(&c.format, "output", "o", "output `format`: text (a table), json or csv")
-	flags.BoolVarP(&c.follow, "follow", "f", false, "continue with new records after the history; makes INSERT INTO a persistent query")
-	flags.BoolVar(&c.strict, "strict", false, "fail on a failed cast, overflow, division by zero or an argument of the wrong kind")
-	flags.Var(&c.memory, "memory", "`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR")
-	flags.StringVar(&c.registry, "registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryEnv+")")
-	cli.DurationFlag(cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order")
-	cli.DurationFlag(cmd, &c.idle, "idle", "with --follow, the `time` after which a silent partition stops holding back windows; 0 for never")
+	flags.BoolVarP(
+		&c.follow, "follow", "f", false,
+		"continue with new records after the history; makes INSERT INTO a persistent query",
+	)
+	flags.BoolVar(
+		&c.strict,
+		"strict",
+		false,
+		"fail on a failed cast, overflow, division by zero or an argument of the wrong kind",
+	)
+	flags.Var(
+		&c.memory,
+		"memory",
+		"`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR",
+	)
+	flags.StringVar(
+		&c.registry,
+		"registry",
+		"",
+		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryEnv+")",
+	)
+	cli.DurationFlag(
+		cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order",
+	)
+	cli.DurationFlag(
+		cmd,
+		&c.idle,
+		"idle",
+		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never",
+	)
 	if h.Services != nil {
 		cmd.AddCommand(h.Services.SQLServe(h))
 	}

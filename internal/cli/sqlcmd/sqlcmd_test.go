@@ -54,7 +54,13 @@ func check(t *testing.T, err error) {
 // environment returns the variables that point commands at a cluster and away from the user's files.
 func environment(t *testing.T, broker, registry string) []string {
 	home := t.TempDir()
-	return []string{"OTTLA_BOOTSTRAP_SERVER=" + broker, "OTTLA_REGISTRY_URL=" + registry, "HOME=" + home, "XDG_CONFIG_HOME=" + home, "XDG_CACHE_HOME=" + home}
+	return []string{
+		"OTTLA_BOOTSTRAP_SERVER=" + broker,
+		"OTTLA_REGISTRY_URL=" + registry,
+		"HOME=" + home,
+		"XDG_CONFIG_HOME=" + home,
+		"XDG_CACHE_HOME=" + home,
+	}
 }
 
 // startRegistry serves two schemas, under the subjects and IDs 1 (Avro) and 2 (Protobuf). It fails for 3.
@@ -63,9 +69,13 @@ func startRegistry(t *testing.T) string {
 		"1": {"id": 1, "schema": `{"type": "record", "name": "A", "fields": [{"name": "n", "type": ["null", "int", "long"]}, {"name": "x", "type": "double"},
 			{"name": "at", "type": {"type": "long", "logicalType": "timestamp-micros"}},
 			{"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}}]}`},
-		"2": {"id": 2, "schemaType": "PROTOBUF", "schema": `syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "google/protobuf/wrappers.proto";
+		"2": {
+			"id":         2,
+			"schemaType": "PROTOBUF",
+			"schema": `syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "google/protobuf/wrappers.proto";
 			message P { int64 n = 1; double x = 2; google.protobuf.Timestamp at = 3; google.protobuf.Int64Value price = 4; map<string, P> more = 5;
-			enum E { NO = 0; YES = 1; } repeated E e = 6; }`},
+			enum E { NO = 0; YES = 1; } repeated E e = 6; }`,
+		},
 	}
 	mux := http.NewServeMux()
 	serve := func(w http.ResponseWriter, r *http.Request) {
@@ -90,10 +100,19 @@ func startRegistry(t *testing.T) string {
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	vars := append(environment(t, ottlatest.NewCluster(t).Bootstrap()[0], startRegistry(t)), "UNUSED="+unusedAddr(t))
-	testscript.Run(t, testscript.Params{Dir: "testdata", Cmds: map[string]func(*testscript.TestScript, bool, []string){"until": until, "scrape": scrape}, Setup: func(env *testscript.Env) error {
-		env.Vars = append(append(env.Vars, vars...), "BROKER="+unusedAddr(t), "CONTROLLER="+unusedAddr(t), "METRICS="+unusedAddr(t))
-		return nil
-	}})
+	testscript.Run(t, testscript.Params{
+		Dir:  "testdata",
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"until": until, "scrape": scrape},
+		Setup: func(env *testscript.Env) error {
+			env.Vars = append(
+				append(env.Vars, vars...),
+				"BROKER="+unusedAddr(t),
+				"CONTROLLER="+unusedAddr(t),
+				"METRICS="+unusedAddr(t),
+			)
+			return nil
+		},
+	})
 }
 
 // until implements `until PATTERN COMMAND…`, which repeats a command until its stdout matches.

@@ -71,8 +71,12 @@ func (r *reset) run(ctx context.Context, id string) error {
 		return r.connection.Explain(err)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
-		r.host.Warn("topic %s is not deleted, because it may belong to the application %s; if it does not, delete it with `%s topic delete`",
-			topic, plan.Kept[topic], r.host.Name())
+		r.host.Warn(
+			"topic %s is not deleted, because it may belong to the application %s; if it does not, delete it with `%s topic delete`",
+			topic,
+			plan.Kept[topic],
+			r.host.Name(),
+		)
 	}
 	var rows []deletion
 	if plan.Group {
@@ -91,7 +95,8 @@ func (r *reset) run(ctx context.Context, id string) error {
 	}
 	err = r.format.Print(r.host.Out, rows)
 	if len(plan.Inputs) > 0 {
-		fmt.Fprintf(r.host.Err, "after the reset, the application reads from the beginning: %s\n", strings.Join(plan.Inputs, ", "))
+		fmt.Fprintf(r.host.Err, "after the reset, the application reads from the beginning: %s\n",
+			strings.Join(plan.Inputs, ", "))
 	}
 	if !r.execute {
 		r.host.PrintDryRun()

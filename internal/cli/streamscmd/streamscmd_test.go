@@ -21,11 +21,14 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 	}
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	created, err := adm.CreateTopics(t.Context(), 1, 1, nil, "in", "app-out", "app-s-changelog", "app-r-repartition", "app-eu-s-changelog")
+	created, err := adm.CreateTopics(
+		t.Context(), 1, 1, nil, "in", "app-out", "app-s-changelog", "app-r-repartition", "app-eu-s-changelog",
+	)
 	offsets := kadm.Offsets{}
 	offsets.AddOffset("in", 0, 0, -1)
 	if err := errors.Join(err, created.Error(),
-		adm.CommitAllOffsets(t.Context(), "app", offsets), adm.CommitAllOffsets(t.Context(), "app-eu", offsets)); err != nil {
+		adm.CommitAllOffsets(t.Context(), "app", offsets),
+		adm.CommitAllOffsets(t.Context(), "app-eu", offsets)); err != nil {
 		t.Fatal(err)
 	}
 	const plan = "group\tapp\ntopic\tapp-r-repartition\ntopic\tapp-s-changelog\n"
@@ -43,7 +46,8 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 		var out, errs strings.Builder
 		args := append(strings.Fields(step.args), "-b", c.Bootstrap()[0])
 		code := cli.Run(cli.Host{Args: args, In: strings.NewReader(""), Out: &out, Err: &errs, Streams: New})
-		if code != step.code || out.String() != step.out || slices.ContainsFunc(step.errs, func(s string) bool { return !strings.Contains(errs.String(), s) }) {
+		if code != step.code || out.String() != step.out ||
+			slices.ContainsFunc(step.errs, func(s string) bool { return !strings.Contains(errs.String(), s) }) {
 			t.Errorf("%s: exit code %d, output %q, errors %q", step.args, code, &out, &errs)
 		}
 	}

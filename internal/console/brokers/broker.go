@@ -38,23 +38,44 @@ func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.
 			return nil, err
 		}
 		path := ui.Path("brokers", b.ID)
-		action := ui.Button{Label: "Drain", Danger: true, Href: path + "/drain", Disabled: r.Denied(kmsg.ACLOperationAlterConfigs)}
+		action := ui.Button{
+			Label:    "Drain",
+			Danger:   true,
+			Href:     path + "/drain",
+			Disabled: r.Denied(kmsg.ACLOperationAlterConfigs),
+		}
 		if b.Task == string(admin.Drain) {
 			action.Label = "Cancel the drain"
 			action.Danger = false
 			action.Href = path + "/fill"
 		}
 		p := &ui.Page{
-			Title: "Broker " + r.Name("id"), Crumbs: crumbs(), Badges: badge(b), Actions: action, Refresh: 3 * time.Second,
-			Lead: []ui.Node{ui.Mono(b.Address), ui.If(b.Rack != "", " in rack ", b.Rack)},
+			Title:   "Broker " + r.Name("id"),
+			Crumbs:  crumbs(),
+			Badges:  badge(b),
+			Actions: action,
+			Refresh: 3 * time.Second,
+			Lead:    []ui.Node{ui.Mono(b.Address), ui.If(b.Rack != "", " in rack ", b.Rack)},
 			Figures: []ui.Figure{
 				{Label: "Replicas", Value: ui.Int(b.Replicas)},
 				{Label: "Leaders", Value: ui.Int(b.Leaders)},
 				{Label: "Preferred", Value: ui.Int(b.Preferred)},
-				{Label: "Out of sync", Value: ui.Int(b.Behind), Tone: []ui.Tone{ui.Neutral, ui.Warn}[count(b.Behind > 0)]},
+				{
+					Label: "Out of sync",
+					Value: ui.Int(b.Behind),
+					Tone:  []ui.Tone{ui.Neutral, ui.Warn}[count(b.Behind > 0)],
+				},
 			},
 			Tabs: []ui.Ref{{Label: "Storage", Href: path}, {Label: "Configs", Href: path + "/configs"}},
-			Body: ui.Empty("alert", "The broker is fenced", ui.E("p", "It is registered, but has stopped or cannot reach the controller. Its log directories and configs are shown while it runs.")),
+			Body: ui.Empty(
+				"alert",
+				"The broker is fenced",
+				ui.E(
+					"p",
+					"It is registered, but has stopped or cannot reach the controller. "+
+						"Its log directories and configs are shown while it runs.",
+				),
+			),
 		}
 		if b.State == "live" {
 			p.Body = body(r, b)
@@ -77,7 +98,11 @@ func disk(total, usable int64) ui.Node {
 	}
 	fraction := used(total, usable)
 	tone := []ui.Tone{ui.Neutral, ui.Warn, ui.Bad}[count(fraction >= 0.85)+count(fraction >= 0.95)]
-	return ui.E(".gauge", ui.Meter("Disk usage", fraction, tone), fmt.Sprintf("%.0f%%, %s free", 100*fraction, ui.Bytes(usable)))
+	return ui.E(
+		".gauge",
+		ui.Meter("Disk usage", fraction, tone),
+		fmt.Sprintf("%.0f%%, %s free", 100*fraction, ui.Bytes(usable)),
+	)
 }
 
 // storage is the log directories of a broker, and its replicas with the largest first.
@@ -88,13 +113,19 @@ type storage struct {
 
 func storageTab(r *web.Request, b admin.Broker) ui.Node {
 	type dir = kadm.DescribedLogDir
-	s, err := web.Soon(r, fmt.Sprint("brokers/storage/", b.ID), 2*time.Second, 40*time.Millisecond, func(ctx context.Context) (s storage, _ error) {
-		dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
-		s.dirs = dirs.Sorted()
-		s.replicas = dirs.SortedPartitions()
-		slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
-		return s, err
-	})
+	s, err := web.Soon(
+		r,
+		fmt.Sprint("brokers/storage/", b.ID),
+		2*time.Second,
+		40*time.Millisecond,
+		func(ctx context.Context) (s storage, _ error) {
+			dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
+			s.dirs = dirs.Sorted()
+			s.replicas = dirs.SortedPartitions()
+			slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
+			return s, err
+		},
+	)
 	if errors.Is(err, web.ErrPending) {
 		return ui.E("p.loading", "Loading…")
 	} else if err != nil {
@@ -143,10 +174,19 @@ func replicas(r *web.Request, all []kadm.DescribedLogDirPartition, c *inventory.
 		return ui.Badge(ui.Warn, "Out of sync")
 	}
 	return ui.Table[row]{Label: "replicas", URL: r.URL, Rows: all, Key: name, Text: name, Columns: []ui.Column[row]{
-		{Title: "Topic", Compare: ui.By(func(p row) string { return p.Topic }), Cell: func(p row) ui.Node { return ui.TopicLink(p.Topic) }},
+		{
+			Title:   "Topic",
+			Compare: ui.By(func(p row) string { return p.Topic }),
+			Cell:    func(p row) ui.Node { return ui.TopicLink(p.Topic) },
+		},
 		{Title: "Partition", Number: true, Cell: func(p row) ui.Node { return p.Partition }},
 		{Title: "Role", Cell: role},
 		{Title: "Log directory", Wide: true, Cell: func(p row) ui.Node { return ui.Mono(p.Dir) }},
-		{Title: "Size", Number: true, Compare: ui.By(func(p row) int64 { return p.Size }), Cell: func(p row) ui.Node { return ui.Bytes(p.Size) }},
+		{
+			Title:   "Size",
+			Number:  true,
+			Compare: ui.By(func(p row) int64 { return p.Size }),
+			Cell:    func(p row) ui.Node { return ui.Bytes(p.Size) },
+		},
 	}}
 }

@@ -58,14 +58,20 @@ func read(r *web.Request) (state, error) {
 	// A broker responds in order, so what a page waits for is requested before the slow description.
 	c, unread := inventory.Topics(r)
 	r.Denied(kmsg.ACLOperationAlterConfigs)
-	s, err := web.Soon(r, "brokers", 1500*time.Millisecond, 40*time.Millisecond, func(ctx context.Context) (s state, _ error) {
-		c, err := r.Admin.DescribeCluster(ctx)
-		if err == nil {
-			s.Status = c.Status()
-			s.remaining, s.stuck = c.Remaining()
-		}
-		return s, err
-	})
+	s, err := web.Soon(
+		r,
+		"brokers",
+		1500*time.Millisecond,
+		40*time.Millisecond,
+		func(ctx context.Context) (s state, _ error) {
+			c, err := r.Admin.DescribeCluster(ctx)
+			if err == nil {
+				s.Status = c.Status()
+				s.remaining, s.stuck = c.Remaining()
+			}
+			return s, err
+		},
+	)
 	if err == nil {
 		return s, nil
 	}
@@ -80,7 +86,11 @@ func fromMetadata(c *inventory.Cluster) []admin.Broker {
 	brokers := make([]admin.Broker, len(c.Brokers))
 	byID := map[int32]*admin.Broker{}
 	for i, b := range c.Brokers {
-		brokers[i], byID[b.NodeID] = admin.Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), State: "live"}, &brokers[i]
+		brokers[i], byID[b.NodeID] = admin.Broker{
+			ID:      b.NodeID,
+			Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))),
+			State:   "live",
+		}, &brokers[i]
 		if b.Rack != nil {
 			brokers[i].Rack = *b.Rack
 		}
@@ -116,7 +126,8 @@ func (s state) notice() ui.Node {
 	if web.Status(s.partial) == http.StatusForbidden {
 		why = "They require DESCRIBE and DESCRIBE_CONFIGS on the cluster and its topics. The counts cover the topics that you may describe."
 	}
-	return ui.Notice(ui.Neutral, "Fenced brokers, controllers and moves are not shown.", ui.E("p.sentence", ui.Prose(why)))
+	return ui.Notice(ui.Neutral, "Fenced brokers, controllers and moves are not shown.",
+		ui.E("p.sentence", ui.Prose(why)))
 }
 
 func badge(b admin.Broker) ui.Node {
@@ -154,26 +165,63 @@ func list(r *web.Request) (*ui.Page, error) {
 	type row = admin.Broker
 	return &ui.Page{
 		Title: "Brokers", Refresh: 2 * time.Second,
-		Actions: ui.Button{Label: "Rebalance", Icon: "transactions", Href: "/brokers/rebalance", Disabled: r.Denied(kmsg.ACLOperationAlterConfigs)},
+		Actions: ui.Button{
+			Label:    "Rebalance",
+			Icon:     "transactions",
+			Href:     "/brokers/rebalance",
+			Disabled: r.Denied(kmsg.ACLOperationAlterConfigs),
+		},
 		Body: []ui.Node{s.notice(), progress(r, s), ui.Table[row]{
 			Label: "brokers", URL: r.URL, Rows: s.Brokers, Key: func(b row) string { return strconv.Itoa(int(b.ID)) },
 			Columns: []ui.Column[row]{
-				{Title: "Broker", Compare: ui.By(func(b row) int32 { return b.ID }), Cell: func(b row) ui.Node { return ui.Link(ui.Path("brokers", b.ID), "Broker ", b.ID) }},
+				{
+					Title:   "Broker",
+					Compare: ui.By(func(b row) int32 { return b.ID }),
+					Cell:    func(b row) ui.Node { return ui.Link(ui.Path("brokers", b.ID), "Broker ", b.ID) },
+				},
 				{Title: "State", Cell: badge},
 				{Title: "Address", Wide: true, Cell: func(b row) ui.Node { return ui.Mono(b.Address) }},
-				{Title: "Rack", Wide: true, Wrap: true, Compare: ui.By(func(b row) string { return b.Rack }), Cell: func(b row) ui.Node { return []ui.Node{b.Rack, ui.If(b.Rack == "", ui.Missing("Not set"))} }},
-				{Title: "Replicas", Number: true, Compare: ui.By(func(b row) int { return b.Replicas }), Cell: func(b row) ui.Node { return ui.Int(b.Replicas) }},
-				{Title: "Leaders", Number: true, Compare: ui.By(func(b row) int { return b.Leaders }), Cell: func(b row) ui.Node { return ui.Int(b.Leaders) }},
-				{Title: "Out of sync", Number: true, Wide: true, Compare: ui.By(func(b row) int { return b.Behind }), Cell: func(b row) ui.Node {
-					return ui.E("span", ui.If(b.Behind > 0, ui.A("class", "warn")), ui.Int(b.Behind))
-				}},
+				{
+					Title:   "Rack",
+					Wide:    true,
+					Wrap:    true,
+					Compare: ui.By(func(b row) string { return b.Rack }),
+					Cell: func(b row) ui.Node {
+						return []ui.Node{b.Rack, ui.If(b.Rack == "", ui.Missing("Not set"))}
+					},
+				},
+				{
+					Title:   "Replicas",
+					Number:  true,
+					Compare: ui.By(func(b row) int { return b.Replicas }),
+					Cell:    func(b row) ui.Node { return ui.Int(b.Replicas) },
+				},
+				{
+					Title:   "Leaders",
+					Number:  true,
+					Compare: ui.By(func(b row) int { return b.Leaders }),
+					Cell:    func(b row) ui.Node { return ui.Int(b.Leaders) },
+				},
+				{
+					Title:   "Out of sync",
+					Number:  true,
+					Wide:    true,
+					Compare: ui.By(func(b row) int { return b.Behind }),
+					Cell: func(b row) ui.Node {
+						return ui.E("span", ui.If(b.Behind > 0, ui.A("class", "warn")), ui.Int(b.Behind))
+					},
+				},
 				{Title: "Size", Number: true, Wide: true, Cell: func(b row) ui.Node {
 					if sizes[b.ID] == nil {
 						return ui.Missing("Not known")
 					}
 					return ui.Bytes(*sizes[b.ID])
 				}},
-				{Title: "Fullest disk", Wide: true, Cell: func(b row) ui.Node { return disk(fullest[b.ID].Total, fullest[b.ID].Usable) }},
+				{
+					Title: "Fullest disk",
+					Wide:  true,
+					Cell:  func(b row) ui.Node { return disk(fullest[b.ID].Total, fullest[b.ID].Usable) },
+				},
 			},
 		}, ui.If(len(s.Controllers) > 0, ui.Card("Controllers", nil, controllers(s.Controllers)))},
 	}, nil

@@ -22,7 +22,9 @@ func readConfigs(r *web.Request, id int32) (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
 	req.IncludeDocumentation = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: r.Name("id")}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: r.Name("id")},
+	}
 	resp, err := req.RequestWith(r.Ctx, r.Kafka.Broker(int(id)))
 	if err != nil {
 		return nil, err
@@ -35,7 +37,9 @@ func readConfigs(r *web.Request, id int32) (configs []config, err error) {
 			configs = append(configs, config(c))
 		}
 	}
-	slices.SortFunc(configs, func(a, b config) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(configs, func(a, b config) int {
+		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name))
+	})
 	return configs, nil
 }
 
@@ -43,13 +47,20 @@ func orEmpty(s *string) string { return *cmp.Or(s, new(string)) }
 
 func (c config) source() string {
 	return cmp.Or(map[kmsg.ConfigSource]string{
-		kmsg.ConfigSourceDynamicBrokerConfig: "Broker", kmsg.ConfigSourceDynamicDefaultBrokerConfig: "Cluster", kmsg.ConfigSourceStaticBrokerConfig: "File",
+		kmsg.ConfigSourceDynamicBrokerConfig:        "Broker",
+		kmsg.ConfigSourceDynamicDefaultBrokerConfig: "Cluster",
+		kmsg.ConfigSourceStaticBrokerConfig:         "File",
 	}[c.Source], "Default")
 }
 
 // doc returns the broker's explanation. That of Apache Kafka contains HTML tags.
 func (c config) doc() ui.Node {
-	return ui.Prose(strings.NewReplacer("<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ").Replace(orEmpty(c.Documentation)))
+	return ui.Prose(
+		strings.NewReplacer(
+			"<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<ul>", " ", "</ul>", " ",
+			"<li>", " ", "</li>", " ",
+		).Replace(orEmpty(c.Documentation)),
+	)
 }
 
 func (c config) show(value *string) ui.Node {
@@ -71,25 +82,37 @@ func configsTab(r *web.Request, b admin.Broker) ui.Node {
 	}
 	denied := r.Denied(kmsg.ACLOperationAlterConfigs)
 	name := func(c config) string { return c.Name }
-	return ui.Table[config]{Label: "configs", URL: r.URL, Rows: configs, Key: name, Text: name, Columns: []ui.Column[config]{
-		{Title: "Config", Wrap: true, Compare: ui.By(name), Cell: func(c config) ui.Node {
-			return []ui.Node{ui.Mono(c.Name), ui.E("p.notes.wide", c.doc())}
-		}},
-		{Title: "Value", Wrap: true, Cell: func(c config) ui.Node { return c.show(c.Value) }},
-		{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
-			if c.Source == kmsg.ConfigSourceDefaultConfig {
-				return ui.Muted(c.source())
-			}
-			return ui.Badge(ui.Info, c.source())
-		}},
-		{Cell: func(c config) ui.Node {
-			edit := ui.Button{Label: "Edit", Small: true, Href: ui.Path("brokers", b.ID, "configs", c.Name), Disabled: denied}
-			if c.ReadOnly {
-				edit.Disabled = "Change it in the broker's properties file, and restart the broker"
-			}
-			return ui.E(".tools", edit)
-		}},
-	}}
+	return ui.Table[config]{
+		Label: "configs",
+		URL:   r.URL,
+		Rows:  configs,
+		Key:   name,
+		Text:  name,
+		Columns: []ui.Column[config]{
+			{Title: "Config", Wrap: true, Compare: ui.By(name), Cell: func(c config) ui.Node {
+				return []ui.Node{ui.Mono(c.Name), ui.E("p.notes.wide", c.doc())}
+			}},
+			{Title: "Value", Wrap: true, Cell: func(c config) ui.Node { return c.show(c.Value) }},
+			{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
+				if c.Source == kmsg.ConfigSourceDefaultConfig {
+					return ui.Muted(c.source())
+				}
+				return ui.Badge(ui.Info, c.source())
+			}},
+			{Cell: func(c config) ui.Node {
+				edit := ui.Button{
+					Label:    "Edit",
+					Small:    true,
+					Href:     ui.Path("brokers", b.ID, "configs", c.Name),
+					Disabled: denied,
+				}
+				if c.ReadOnly {
+					edit.Disabled = "Change it in the broker's properties file, and restart the broker"
+				}
+				return ui.E(".tools", edit)
+			}},
+		},
+	}
 }
 
 // namedConfig returns the broker and the config in the path.
@@ -118,7 +141,15 @@ func configForm(r *web.Request) (*ui.Form, error) {
 	}
 	return &ui.Form{Title: "Edit " + c.Name, Crumbs: configCrumbs(r.Name("id")), Fields: []ui.Field{
 		value,
-		{Name: "scope", Label: "Applies to", Value: c.source(), Options: []ui.Option{{Value: "Broker", Label: "This broker"}, {Value: "Cluster", Label: "All brokers that have no value of their own"}}},
+		{
+			Name:  "scope",
+			Label: "Applies to",
+			Value: c.source(),
+			Options: []ui.Option{
+				{Value: "Broker", Label: "This broker"},
+				{Value: "Cluster", Label: "All brokers that have no value of their own"},
+			},
+		},
 		{Name: "remove", Type: "checkbox", Label: "Remove the value that is set there"},
 	}}, err
 }
@@ -160,12 +191,22 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 	return &web.Plan{
-		Title: "Change " + c.Name + " of " + scope, Crumbs: configCrumbs(r.Name("id")), Command: command, Button: "Change config", Done: "Changed " + c.Name + ".",
+		Title:   "Change " + c.Name + " of " + scope,
+		Crumbs:  configCrumbs(r.Name("id")),
+		Command: command,
+		Button:  "Change config",
+		Done:    "Changed " + c.Name + ".",
 		Preview: []ui.Node{
-			ui.Facts("Before", []ui.Node{c.show(c.Value), ui.Muted(" (", strings.ToLower(c.source()), ")")}, "After", after),
+			ui.Facts(
+				"Before", []ui.Node{c.show(c.Value), ui.Muted(" (", strings.ToLower(c.source()), ")")}, "After", after,
+			),
 			ui.If(c.Source < source, ui.Notice(ui.Info, "This broker keeps its own value.")),
 			ui.If(strings.HasPrefix(c.Name, "log.retention.") || c.Name == "log.cleanup.policy",
-				ui.Notice(ui.Warn, "This config decides which records are kept.", "In every topic that has no value of its own, the records that the new value does not keep are deleted.")),
+				ui.Notice(
+					ui.Warn,
+					"This config decides which records are kept.",
+					"In every topic that has no value of its own, the records that the new value does not keep are deleted.",
+				)),
 		},
 		Apply: func() error {
 			err := send(r.Kadm.AlterBrokerConfigs)

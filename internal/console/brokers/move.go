@@ -35,11 +35,24 @@ func progress(r *web.Request, s state) ui.Node {
 	done := total - int64(s.remaining)
 	var rows [][]ui.Node
 	for _, m := range s.Moves[:min(len(s.Moves), 10)] {
-		rows = append(rows, []ui.Node{partition(m.Topic, m.Partition), human.IDs(m.Replicas), human.OrDash(human.IDs(m.Adding)), human.OrDash(human.IDs(m.Removing))})
+		rows = append(rows, []ui.Node{
+			partition(m.Topic, m.Partition),
+			human.IDs(m.Replicas),
+			human.OrDash(human.IDs(m.Adding)),
+			human.OrDash(human.IDs(m.Removing)),
+		})
 	}
-	summary := ui.Muted(ui.Int(done), " of ", ui.Count(total, "partition", "partitions"), " moved, ", ui.Int(len(s.Moves)), " in progress")
-	return []ui.Node{stuckNotice(s.stuck), ui.Card("Moving replicas", summary, ui.Meter("Moved partitions", float64(done)/float64(total), ui.Neutral),
-		ui.If(len(rows) > 0, ui.Rows("running moves", []string{"Partition", "Replicas", "Adding", "Removing"}, rows)))}
+	summary := ui.Muted(
+		ui.Int(done), " of ", ui.Count(total, "partition", "partitions"), " moved, ", ui.Int(len(s.Moves)),
+		" in progress",
+	)
+	return []ui.Node{
+		stuckNotice(s.stuck),
+		ui.Card("Moving replicas", summary, ui.Meter("Moved partitions", float64(done)/float64(total), ui.Neutral),
+			ui.If(
+				len(rows) > 0, ui.Rows("running moves", []string{"Partition", "Replicas", "Adding", "Removing"}, rows),
+			)),
+	}
 }
 
 func partition(topic string, p int32) ui.Node {
@@ -49,15 +62,34 @@ func partition(topic string, p int32) ui.Node {
 // planTask plans a task for the broker in the path or, if there is none, for all brokers.
 func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 	return func(r *web.Request) (*web.Plan, error) {
-		p := &web.Plan{Title: "Rebalance the cluster", Button: "Rebalance", Crumbs: crumbs(), Command: r.Command("cluster", "rebalance", "--execute"), Done: "The rebalance has started."}
+		p := &web.Plan{
+			Title:   "Rebalance the cluster",
+			Button:  "Rebalance",
+			Crumbs:  crumbs(),
+			Command: r.Command("cluster", "rebalance", "--execute"),
+			Done:    "The rebalance has started.",
+		}
 		var chosen []string
 		switch id := r.Name("id"); {
 		case task == admin.Drain:
 			chosen = []string{id}
-			p = &web.Plan{Title: "Drain broker " + id, Button: "Drain broker", Danger: true, Crumbs: crumbs(id), Command: r.Command("cluster", "drain", id, "--execute"), Done: "The drain has started."}
+			p = &web.Plan{
+				Title:   "Drain broker " + id,
+				Button:  "Drain broker",
+				Danger:  true,
+				Crumbs:  crumbs(id),
+				Command: r.Command("cluster", "drain", id, "--execute"),
+				Done:    "The drain has started.",
+			}
 		case id != "":
 			chosen = []string{id}
-			p = &web.Plan{Title: "Move replicas to broker " + id, Button: "Move replicas", Crumbs: crumbs(id), Command: r.Command("cluster", "add", id, "--execute"), Done: "The broker takes replicas again."}
+			p = &web.Plan{
+				Title:   "Move replicas to broker " + id,
+				Button:  "Move replicas",
+				Crumbs:  crumbs(id),
+				Command: r.Command("cluster", "add", id, "--execute"),
+				Done:    "The broker takes replicas again.",
+			}
 		}
 		s, err := r.Admin.DescribeCluster(r.Ctx)
 		if err != nil {
@@ -80,7 +112,10 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 			totalMoves(r).Store(int64(len(plan.Moves)))
 			r.Settle(func() bool {
 				now, err := r.Admin.DescribeCluster(r.Ctx)
-				return err != nil || len(plan.Moves) == 0 && task == admin.Fill || slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool { return b.ID == plan.Brokers[0] && b.Task == string(task) })
+				return err != nil || len(plan.Moves) == 0 && task == admin.Fill ||
+					slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool {
+						return b.ID == plan.Brokers[0] && b.Task == string(task)
+					})
 			})
 			return nil
 		}
@@ -114,7 +149,9 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		return []ui.Node{ui.Int(before), ui.If(by != 0, " → ", ui.E("b", ui.Int(before+by)))}
 	}
 	for _, b := range s.Brokers {
-		brokers = append(brokers, []ui.Node{"Broker " + strconv.Itoa(int(b.ID)), change(b.Replicas, replicas[b.ID]), change(b.Preferred, leaders[b.ID])})
+		brokers = append(brokers, []ui.Node{
+			"Broker " + strconv.Itoa(int(b.ID)), change(b.Replicas, replicas[b.ID]), change(b.Preferred, leaders[b.ID]),
+		})
 	}
 	summary := ui.Notice(ui.Good, "No replicas need to move.")
 	if len(moves) > 0 {
@@ -122,11 +159,17 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		if bytes > 0 {
 			title += fmt.Sprintf(" and copies about %s", ui.Bytes(bytes))
 		}
-		summary = ui.Notice(ui.Info, title+".", "A few partitions move at a time, and an old replica is removed only after the new one is in sync. The moves continue if you leave the console.")
+		summary = ui.Notice(
+			ui.Info,
+			title+".",
+			"A few partitions move at a time, and an old replica is removed only after the new one is in sync. "+
+				"The moves continue if you leave the console.",
+		)
 	}
 	var orphans ui.Node
 	if plan.Orphans != nil {
-		orphans = ui.Notice(ui.Warn, "Some replicas will remain on unregistered brokers.", ui.E("p.sentence", ui.Prose(plan.Orphans.Error())))
+		orphans = ui.Notice(ui.Warn, "Some replicas will remain on unregistered brokers.",
+			ui.E("p.sentence", ui.Prose(plan.Orphans.Error())))
 	}
 	return []ui.Node{
 		ui.If(len(moves) > 0 || plan.Stuck == 0 && plan.Orphans == nil, summary), stuckNotice(plan.Stuck), orphans,

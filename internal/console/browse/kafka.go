@@ -73,7 +73,12 @@ func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxByt
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			return nil, 0, admin.WithMessage(err, "reading messages requires READ on topic "+t.Name)
 		case errors.Is(err, kgo.ErrMaxDecompress):
-			return nil, 0, fmt.Errorf("batch too large: that of %s-%d at offset %d decompresses to more than the console's limit; use `ottla consume`", t.Name, partition, from)
+			return nil, 0, fmt.Errorf(
+				"batch too large: that of %s-%d at offset %d decompresses to more than the console's limit; use `ottla consume`",
+				t.Name,
+				partition,
+				from,
+			)
 		case attempt == fetchAttempts, ctx.Err() != nil, errors.As(err, &code) && !code.Retriable:
 			return nil, 0, fmt.Errorf("cannot read %s-%d at offset %d: %w", t.Name, partition, from, err)
 		}
@@ -87,7 +92,9 @@ func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxByt
 	}
 }
 
-func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32, from int64, maxBytes int) ([]*Record, int64, error) {
+func (f *fetcher) once(
+	ctx context.Context, t *inventory.Topic, partition int32, from int64, maxBytes int,
+) ([]*Record, int64, error) {
 	// Only a read_committed response says which transactions were aborted, but it ends at the last stable offset.
 	state := Committed
 	p, err := f.request(ctx, t, partition, from, maxBytes, readCommitted)
@@ -96,7 +103,9 @@ func (f *fetcher) once(ctx context.Context, t *inventory.Topic, partition int32,
 		p, err = f.request(ctx, t, partition, from, maxBytes, 0)
 	}
 	if errors.Is(err, kerr.OffsetOutOfRange) { // the records were deleted after the cursor was made, or do not exist yet
-		start := inventory.ListOffsets(ctx, f.client, []*inventory.Topic{t}, inventory.Earliest)[t.Name][partition].Offset
+		start := inventory.ListOffsets(
+			ctx, f.client, []*inventory.Topic{t}, inventory.Earliest,
+		)[t.Name][partition].Offset
 		switch {
 		case start > from:
 			return nil, start, nil
@@ -136,7 +145,9 @@ func label(all, committed []*kgo.Record, state State) []*Record {
 		records[i] = (&Record{Record: *r})
 		if r.Attrs.IsTransactional() {
 			records[i].State = state
-			_, ok := slices.BinarySearchFunc(committed, r.Offset, func(c *kgo.Record, offset int64) int { return int(c.Offset - offset) })
+			_, ok := slices.BinarySearchFunc(committed, r.Offset, func(c *kgo.Record, offset int64) int {
+				return int(c.Offset - offset)
+			})
 			if !ok {
 				records[i].State = Aborted
 			}
@@ -145,7 +156,9 @@ func label(all, committed []*kgo.Record, state State) []*Record {
 	return records
 }
 
-func (f *fetcher) request(ctx context.Context, t *inventory.Topic, partition int32, from int64, maxBytes int, isolation int8) (*kmsg.FetchResponseTopicPartition, error) {
+func (f *fetcher) request(
+	ctx context.Context, t *inventory.Topic, partition int32, from int64, maxBytes int, isolation int8,
+) (*kmsg.FetchResponseTopicPartition, error) {
 	leader := t.Partitions[partition].Leader
 	if leader < 0 {
 		return nil, kerr.LeaderNotAvailable
@@ -159,7 +172,9 @@ func (f *fetcher) request(ctx context.Context, t *inventory.Topic, partition int
 	req.SessionEpoch = -1
 	req.MaxBytes = int32(maxBytes)
 	req.IsolationLevel = isolation
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{
+		{Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}},
+	}
 	resp, err := req.RequestWith(ctx, f.client.Broker(int(leader)))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)

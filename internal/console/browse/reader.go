@@ -45,7 +45,9 @@ func (r *Record) Size() int {
 
 // Fetch returns some records of a partition from an offset on, without transaction markers, and the
 // offset at which to continue, which is greater than from. It is called concurrently.
-type Fetch func(ctx context.Context, partition int32, from int64, maxBytes int) (records []*Record, next int64, err error)
+type Fetch func(
+	ctx context.Context, partition int32, from int64, maxBytes int,
+) (records []*Record, next int64, err error)
 
 // Reader returns the records of a Cursor in order.
 type Reader struct {
@@ -153,7 +155,11 @@ func (r *Reader) fill(ctx context.Context) error {
 		}
 		r.empty = r.empty[len(some):]
 		if r.held > maxHeldBytes {
-			return fmt.Errorf("the records are too large to merge %d partitions within %d MiB; choose fewer partitions", len(r.parts), maxHeldBytes>>20)
+			return fmt.Errorf(
+				"the records are too large to merge %d partitions within %d MiB; choose fewer partitions",
+				len(r.parts),
+				maxHeldBytes>>20,
+			)
 		}
 	}
 	return nil
@@ -162,7 +168,9 @@ func (r *Reader) fill(ctx context.Context) error {
 // read returns the records of one fetch that are before the end of the range.
 func (r *Reader) read(ctx context.Context, p *part, from int64) ([]*Record, int64, error) {
 	records, next, err := r.fetch(ctx, p.Partition, from, r.budget)
-	return slices.DeleteFunc(records, func(record *Record) bool { return record.Offset >= p.High }), min(next, p.High), err
+	return slices.DeleteFunc(records, func(record *Record) bool {
+		return record.Offset >= p.High
+	}), min(next, p.High), err
 }
 
 func (r *Reader) fillForward(ctx context.Context, p *part) error {

@@ -97,12 +97,19 @@ func TestPagingNeitherSkipsNorRepeats(t *testing.T) {
 			var offset int64
 			for i := range rng.IntN(60) {
 				offset += []int64{1, 1, 1, 1, 2, 1000, 1 << 33}[rng.IntN(7)]
-				records = append(records, kgo.Record{Partition: p, Offset: offset, Timestamp: time.UnixMilli(int64(i + rng.IntN(5))), Value: large[:len(large)*(rng.IntN(12)/11)]})
+				records = append(records, kgo.Record{
+					Partition: p,
+					Offset:    offset,
+					Timestamp: time.UnixMilli(int64(i + rng.IntN(5))),
+					Value:     large[:len(large)*(rng.IntN(12)/11)],
+				})
 			}
 			r := Range{p, rng.Int64N(3), offset + 3 - rng.Int64N(6)}
 			l.records = append(l.records, records)
 			c.Ranges = append(c.Ranges, r)
-			inside = append(inside, slices.DeleteFunc(slices.Clone(records), func(k kgo.Record) bool { return k.Offset < r.Low || k.Offset >= r.High }))
+			inside = append(inside, slices.DeleteFunc(slices.Clone(records), func(k kgo.Record) bool {
+				return k.Offset < r.Low || k.Offset >= r.High
+			}))
 		}
 		for _, newest := range []bool{true, false} {
 			want := merge(slices.Clone(inside), newest)

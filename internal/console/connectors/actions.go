@@ -45,7 +45,12 @@ func planAction(r *web.Request) (*web.Plan, error) {
 		flags = []string{"--task", task}
 	}
 	return &web.Plan{
-		Title: a.title + " " + unit, Crumbs: crumbs(name), Button: a.title, Immediate: true, Command: command(r, verb, name, flags...), Done: a.done + " " + unit + ".",
+		Title:     a.title + " " + unit,
+		Crumbs:    crumbs(name),
+		Button:    a.title,
+		Immediate: true,
+		Command:   command(r, verb, name, flags...),
+		Done:      a.done + " " + unit + ".",
 		Apply: func() error {
 			err := r.Connect().Do(r.Ctx, a.method, restPath(name, a.path), nil, nil)
 			if err == nil {
@@ -70,11 +75,17 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 		effect = "This stops " + ui.Count(len(s.Tasks), "task", "tasks") + " and deletes the connector's config."
 	}
 	return &web.Plan{
-		Title: "Delete connector " + s.Name, Crumbs: crumbs(s.Name), Button: "Delete connector", Danger: true, Confirm: s.Name,
+		Title:   "Delete connector " + s.Name,
+		Crumbs:  crumbs(s.Name),
+		Button:  "Delete connector",
+		Danger:  true,
+		Confirm: s.Name,
 		Preview: ui.Notice(ui.Warn, effect,
 			"Its topics and offsets stay, and so does what it has created in other systems, such as a replication slot."),
-		Command: command(r, "delete", s.Name), Done: "Deleted connector " + s.Name + ".", Next: "/connectors",
-		Apply: func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(s.Name, ""), nil, nil) },
+		Command: command(r, "delete", s.Name),
+		Done:    "Deleted connector " + s.Name + ".",
+		Next:    "/connectors",
+		Apply:   func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(s.Name, ""), nil, nil) },
 	}, err
 }
 
@@ -82,12 +93,18 @@ func planResetOffsets(r *web.Request) (*web.Plan, error) {
 	name := r.Name("name")
 	rows, err := offsets(r, name)
 	return &web.Plan{
-		Title: "Reset the offsets of " + name, Crumbs: crumbs(name), Button: "Reset offsets", Danger: true,
+		Title:  "Reset the offsets of " + name,
+		Crumbs: crumbs(name),
+		Button: "Reset offsets",
+		Danger: true,
 		Preview: []ui.Node{
-			ui.Notice(ui.Warn, "This deletes "+ui.Count(len(rows), "offset", "offsets")+".", "When the connector resumes, it starts from the beginning and may copy all records again."),
+			ui.Notice(ui.Warn, "This deletes "+ui.Count(len(rows), "offset", "offsets")+".",
+				"When the connector resumes, it starts from the beginning and may copy all records again."),
 			ui.FirstRows("offsets", []string{"Partition", "Offset"}, rows),
 		},
-		Command: command(r, "offsets", name, "--reset", "--execute"), Done: "Reset the offsets.", Next: ui.Path("connectors", name, "offsets"),
-		Apply: func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(name, "/offsets"), nil, nil) },
+		Command: command(r, "offsets", name, "--reset", "--execute"),
+		Done:    "Reset the offsets.",
+		Next:    ui.Path("connectors", name, "offsets"),
+		Apply:   func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(name, "/offsets"), nil, nil) },
 	}, err
 }

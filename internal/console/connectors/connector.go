@@ -34,10 +34,18 @@ func tab(body func(*web.Request, *Connector) ui.Node) func(*web.Request) (*ui.Pa
 			c.Rates = all[i].Rates
 		}
 		return &ui.Page{
-			Title: c.Name, Crumbs: crumbs(), Badges: []ui.Node{ui.Badge(State(c.Sum.State)), ui.Badge(ui.Neutral, c.Type)}, Refresh: 2 * time.Second, Actions: c.actions(r),
+			Title:   c.Name,
+			Crumbs:  crumbs(),
+			Badges:  []ui.Node{ui.Badge(State(c.Sum.State)), ui.Badge(ui.Neutral, c.Type)},
+			Refresh: 2 * time.Second,
+			Actions: c.actions(r),
 			Figures: c.figures(),
-			Tabs:    []ui.Ref{{Label: "Status", Href: path}, {Label: "Config", Href: path + "/config"}, {Label: "Offsets", Href: path + "/offsets"}},
-			Body:    body(r, c),
+			Tabs: []ui.Ref{
+				{Label: "Status", Href: path},
+				{Label: "Config", Href: path + "/config"},
+				{Label: "Offsets", Href: path + "/offsets"},
+			},
+			Body: body(r, c),
 		}, nil
 	}
 }
@@ -82,7 +90,8 @@ func (c *Connector) actions(r *web.Request) ui.Node {
 	}
 	idle := state == "PAUSED" || state == "STOPPED"
 	return []ui.Node{
-		ui.If(idle, post("Resume", "play", "resume")), ui.If(!idle, post("Pause", "pause", "pause"), post("Restart", "refresh", "restart")),
+		ui.If(idle, post("Resume", "play", "resume")),
+		ui.If(!idle, post("Pause", "pause", "pause"), post("Restart", "refresh", "restart")),
 		ui.If(state != "STOPPED", post("Stop", "stop", "stop")),
 		ui.Button{Label: "Edit", Icon: "edit", Href: path + "/edit", Disabled: why},
 		ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: why},
@@ -94,14 +103,27 @@ func (c *Connector) actions(r *web.Request) ui.Node {
 func addProblems(nodes []ui.Node, unit string, s connectstatus.State) []ui.Node {
 	d := s.Details
 	if s.Trace != "" {
-		nodes = slices.Insert[[]ui.Node, ui.Node](nodes, 0, ui.Notice(ui.Bad, unit+" has failed.", ui.E("p.lines", s.Detail()),
-			ui.If(d.RestartTime > 0, ui.E("p", "Next automatic restart: ", ui.Ago(time.UnixMilli(d.RestartTime)), ".")),
-			ui.If(s.Trace != connectstatus.Cause(s.Trace), ui.E("details", ui.E("summary", "Full trace"), ui.Code(s.Trace)))))
+		nodes = slices.Insert[[]ui.Node, ui.Node](
+			nodes,
+			0,
+			ui.Notice(ui.Bad, unit+" has failed.", ui.E("p.lines", s.Detail()),
+				ui.If(
+					d.RestartTime > 0,
+					ui.E("p", "Next automatic restart: ", ui.Ago(time.UnixMilli(d.RestartTime)), "."),
+				),
+				ui.If(
+					s.Trace != connectstatus.Cause(s.Trace),
+					ui.E("details", ui.E("summary", "Full trace"), ui.Code(s.Trace)),
+				)),
+		)
 	} else if d.LastError != "" {
 		nodes = append(nodes, ui.Notice(ui.Neutral, unit+" had an error earlier.", ui.E("p.lines", d.LastError)))
 	}
 	if d.WaitingFor != "" {
-		nodes = append(nodes, ui.Notice(ui.Warn, unit+" is waiting for "+d.WaitingFor+".", "It started to wait ", ui.Ago(time.UnixMilli(d.WaitingSince)), "."))
+		nodes = append(nodes, ui.Notice(
+			ui.Warn, unit+" is waiting for "+d.WaitingFor+".", "It started to wait ",
+			ui.Ago(time.UnixMilli(d.WaitingSince)), ".",
+		))
 	}
 	for _, w := range d.Warnings {
 		nodes = append(nodes, ui.Notice(ui.Warn, unit+" has a warning.", ui.E("p.lines", w)))
@@ -117,7 +139,8 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 		notices = addProblems(notices, fmt.Sprintf("Task %d", t.ID), t.State)
 	}
 	notices = addProblems(notices, "The connector", c.Connector)
-	topics, err := web.Cached(r, "connectors/topics/"+c.Name, 5*time.Second, func(ctx context.Context) ([]string, error) { return Topics(ctx, r.Connect(), c.Name) })
+	topics, err := web.Cached(r, "connectors/topics/"+c.Name,
+		5*time.Second, func(ctx context.Context) ([]string, error) { return Topics(ctx, r.Connect(), c.Name) })
 	used := ui.Node(ui.Join(ui.Map(topics, ui.TopicLink), ", "))
 	if err != nil {
 		used = ui.Muted(err.Error())
@@ -128,18 +151,51 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 	return []ui.Node{
 		notices[:min(len(notices), maxNotices)],
 		ui.Grid(
-			ui.If(c.Sum.Records > 0, ui.Card("Throughput", nil, ui.Chart{Label: "Records per second", Format: ui.Rate, Series: []ui.Series{{Name: "Records", Points: c.Rates}}})),
-			ui.Card("Details", nil, ui.Facts("Topics", used, "Worker", ui.Mono(c.Connector.WorkerID), "Plugin version", c.Connector.Version))),
+			ui.If(c.Sum.Records > 0, ui.Card("Throughput", nil, ui.Chart{
+				Label:  "Records per second",
+				Format: ui.Rate,
+				Series: []ui.Series{{Name: "Records", Points: c.Rates}},
+			})),
+			ui.Card(
+				"Details",
+				nil,
+				ui.Facts(
+					"Topics", used, "Worker", ui.Mono(c.Connector.WorkerID), "Plugin version", c.Connector.Version,
+				),
+			)),
 		ui.Table[row]{Label: "tasks", URL: r.URL, Rows: c.Tasks, Columns: []ui.Column[row]{
 			{Title: "Task", Cell: func(t row) ui.Node { return t.ID }},
-			{Title: "State", Compare: ui.By(func(t row) string { return t.State.State }), Cell: func(t row) ui.Node { return ui.Badge(State(t.State.State)) }},
+			{
+				Title:   "State",
+				Compare: ui.By(func(t row) string { return t.State.State }),
+				Cell:    func(t row) ui.Node { return ui.Badge(State(t.State.State)) },
+			},
 			{Title: "Worker", Wide: true, Cell: func(t row) ui.Node { return ui.Mono(t.WorkerID) }},
 			{Title: "Records", Number: true, Cell: func(t row) ui.Node { return records(t.Details.Records) }},
-			{Title: "Lag", Number: true, Wide: true, Cell: func(t row) ui.Node { return ui.Known(t.Details.Lag, "Only sinks report lag") }},
-			{Title: "Last record", Wide: true, Cell: func(t row) ui.Node { return lastRecord(t.Details.LastRecordTime) }},
-			{Title: "Detail", Wide: true, Cell: func(t row) ui.Node { return ui.Muted(ui.A("title", t.Detail()), t.Detail()) }},
+			{
+				Title:  "Lag",
+				Number: true,
+				Wide:   true,
+				Cell:   func(t row) ui.Node { return ui.Known(t.Details.Lag, "Only sinks report lag") },
+			},
+			{
+				Title: "Last record",
+				Wide:  true,
+				Cell:  func(t row) ui.Node { return lastRecord(t.Details.LastRecordTime) },
+			},
+			{
+				Title: "Detail",
+				Wide:  true,
+				Cell:  func(t row) ui.Node { return ui.Muted(ui.A("title", t.Detail()), t.Detail()) },
+			},
 			{Cell: func(t row) ui.Node {
-				return ui.E(".tools", ui.Button{Label: "Restart task", Small: true, Post: true, Href: fmt.Sprintf("%s/do/restart?task=%d", ui.Path("connectors", c.Name), t.ID), Disabled: why})
+				return ui.E(".tools", ui.Button{
+					Label:    "Restart task",
+					Small:    true,
+					Post:     true,
+					Href:     fmt.Sprintf("%s/do/restart?task=%d", ui.Path("connectors", c.Name), t.ID),
+					Disabled: why,
+				})
 			}},
 		}},
 	}
@@ -151,7 +207,8 @@ func configTab(r *web.Request, c *Connector) ui.Node {
 		return ui.Error(err)
 	}
 	class := config["connector.class"]
-	def, err := web.Cached(r, "connectors/definition/"+class, time.Minute, func(ctx context.Context) (definition, error) { return define(ctx, r.Connect(), class) })
+	def, err := web.Cached(r, "connectors/definition/"+class,
+		time.Minute, func(ctx context.Context) (definition, error) { return define(ctx, r.Connect(), class) })
 	if err != nil { // without it, a password might be shown
 		return ui.Error(err)
 	}
@@ -185,12 +242,21 @@ func offsetsTab(r *web.Request, c *Connector) ui.Node {
 	if err != nil {
 		return ui.Error(err)
 	}
-	reset := ui.Button{Label: "Reset offsets", Danger: true, Href: ui.Path("connectors", c.Name, "reset"), Disabled: denied(r)}
+	reset := ui.Button{
+		Label:    "Reset offsets",
+		Danger:   true,
+		Href:     ui.Path("connectors", c.Name, "reset"),
+		Disabled: denied(r),
+	}
 	if reset.Disabled == "" && c.Connector.State != "STOPPED" {
 		reset.Disabled = "Stop the connector first"
 	}
 	return []ui.Node{
-		ui.E(".toolbar", ui.Muted("The connector continues from these positions when it restarts."), ui.E("span.push", reset)),
+		ui.E(
+			".toolbar",
+			ui.Muted("The connector continues from these positions when it restarts."),
+			ui.E("span.push", reset),
+		),
 		ui.FirstRows("offsets", []string{"Partition", "Offset"}, rows),
 	}
 }

@@ -33,18 +33,26 @@ var (
 
 // Section returns the connector pages.
 func Section() web.Section {
-	return web.Section{Name: "Connectors", Path: "/connectors", Icon: "connectors", Names: names, Style: style, Script: script, Routes: func(m *web.Mux) {
-		m.Page("GET /connectors", list)
-		m.Page("GET /connectors/{name}", tab(statusTab))
-		m.Page("GET /connectors/{name}/config", tab(configTab))
-		m.Page("GET /connectors/{name}/offsets", tab(offsetsTab))
-		m.Page("GET /new/connector", plugins)
-		m.Change("/new/connector/{class}", web.Change{Form: configForm, Plan: planConfig})
-		m.Change("/connectors/{name}/edit", web.Change{Form: configForm, Plan: planConfig})
-		m.Change("/connectors/{name}/delete", web.Change{Plan: planDelete})
-		m.Change("/connectors/{name}/reset", web.Change{Plan: planResetOffsets})
-		m.Change("/connectors/{name}/do/{action}", web.Change{Plan: planAction})
-	}}
+	return web.Section{
+		Name:   "Connectors",
+		Path:   "/connectors",
+		Icon:   "connectors",
+		Names:  names,
+		Style:  style,
+		Script: script,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /connectors", list)
+			m.Page("GET /connectors/{name}", tab(statusTab))
+			m.Page("GET /connectors/{name}/config", tab(configTab))
+			m.Page("GET /connectors/{name}/offsets", tab(offsetsTab))
+			m.Page("GET /new/connector", plugins)
+			m.Change("/new/connector/{class}", web.Change{Form: configForm, Plan: planConfig})
+			m.Change("/connectors/{name}/edit", web.Change{Form: configForm, Plan: planConfig})
+			m.Change("/connectors/{name}/delete", web.Change{Plan: planDelete})
+			m.Change("/connectors/{name}/reset", web.Change{Plan: planResetOffsets})
+			m.Change("/connectors/{name}/do/{action}", web.Change{Plan: planAction})
+		},
+	}
 }
 
 func crumbs(name ...string) []ui.Ref {
@@ -81,7 +89,9 @@ func (c *Connector) Rate() float64 {
 
 // State returns a state of Connect as a tone and a word.
 func State(state string) (ui.Tone, string) {
-	tone := map[string]ui.Tone{"RUNNING": ui.Good, connectstatus.Failed: ui.Bad, "UNASSIGNED": ui.Warn, "RESTARTING": ui.Warn}[state]
+	tone := map[string]ui.Tone{
+		"RUNNING": ui.Good, connectstatus.Failed: ui.Bad, "UNASSIGNED": ui.Warn, "RESTARTING": ui.Warn,
+	}[state]
 	return tone, state[:min(1, len(state))] + strings.ToLower(state[min(1, len(state)):])
 }
 
@@ -111,7 +121,9 @@ func (m *meter) add(all []*Connector, now time.Time) {
 		}
 		c.Rates = m.rates[c.Name]
 		if len(before) > 0 && count > 0 && now.After(before[0].At) {
-			c.Rates = inventory.Extend(c.Rates, ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history)
+			c.Rates = inventory.Extend(
+				c.Rates, ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history,
+			)
 		}
 		counts[c.Name] = inventory.Extend(before, ui.Point{At: now, Value: count}, window)
 		rates[c.Name] = c.Rates
@@ -177,25 +189,78 @@ func list(r *web.Request) (*ui.Page, error) {
 	type row = *Connector
 	if r.Connect() == nil {
 		return &ui.Page{Title: "Connectors", Body: ui.Empty("connectors", "This console has no Connect worker",
-			ui.E("p", "Connectors import records from databases and files, or export them. Run a worker inside the node, or give the console the URL of one."),
+			ui.E(
+				"p",
+				"Connectors import records from databases and files, or export them. "+
+					"Run a worker inside the node, or give the console the URL of one.",
+			),
 			ui.Command(ui.Shell("serve", "--set", "ottla.connect.enable=true")))}, nil
 	}
 	all, err := List(r)
 	name := func(c row) string { return c.Name }
 	return &ui.Page{
-		Title: "Connectors", Refresh: 3 * time.Second, Actions: ui.Button{Label: "Create connector", Icon: "plus", Primary: true, Href: "/new/connector", Disabled: denied(r)},
+		Title:   "Connectors",
+		Refresh: 3 * time.Second,
+		Actions: ui.Button{
+			Label:    "Create connector",
+			Icon:     "plus",
+			Primary:  true,
+			Href:     "/new/connector",
+			Disabled: denied(r),
+		},
 		Body: ui.Table[row]{
-			Label: "connectors", URL: r.URL, Rows: all, Key: name, Text: func(c row) string { return c.Name + " " + c.Type + " " + c.Sum.State },
-			Empty: ui.Empty("connectors", "No connectors yet", ui.E("p", "A source imports records into topics, and a sink exports them.")),
+			Label: "connectors",
+			URL:   r.URL,
+			Rows:  all,
+			Key:   name,
+			Text:  func(c row) string { return c.Name + " " + c.Type + " " + c.Sum.State },
+			Empty: ui.Empty(
+				"connectors",
+				"No connectors yet",
+				ui.E("p", "A source imports records into topics, and a sink exports them."),
+			),
 			Columns: []ui.Column[row]{
-				{Title: "Connector", Compare: ui.By(name), Cell: func(c row) ui.Node { return ui.Link(ui.Path("connectors", c.Name), c.Name) }},
-				{Title: "State", Compare: ui.By(func(c row) string { return c.Sum.State }), Cell: func(c row) ui.Node { return ui.Badge(State(c.Sum.State)) }},
-				{Title: "Type", Wide: true, Compare: ui.By(func(c row) string { return c.Type }), Cell: func(c row) ui.Node { return c.Type }},
-				{Title: "Tasks", Number: true, Wide: true, Cell: func(c row) ui.Node { return []ui.Node{c.Sum.Running, " of ", len(c.Tasks)} }},
-				{Title: "Records", Number: true, Wide: true, Compare: ui.By(func(c row) int64 { return c.Sum.Records }), Cell: func(c row) ui.Node { return records(c.Sum.Records) }},
+				{
+					Title:   "Connector",
+					Compare: ui.By(name),
+					Cell:    func(c row) ui.Node { return ui.Link(ui.Path("connectors", c.Name), c.Name) },
+				},
+				{
+					Title:   "State",
+					Compare: ui.By(func(c row) string { return c.Sum.State }),
+					Cell:    func(c row) ui.Node { return ui.Badge(State(c.Sum.State)) },
+				},
+				{
+					Title:   "Type",
+					Wide:    true,
+					Compare: ui.By(func(c row) string { return c.Type }),
+					Cell:    func(c row) ui.Node { return c.Type },
+				},
+				{
+					Title:  "Tasks",
+					Number: true,
+					Wide:   true,
+					Cell:   func(c row) ui.Node { return []ui.Node{c.Sum.Running, " of ", len(c.Tasks)} },
+				},
+				{
+					Title:   "Records",
+					Number:  true,
+					Wide:    true,
+					Compare: ui.By(func(c row) int64 { return c.Sum.Records }),
+					Cell:    func(c row) ui.Node { return records(c.Sum.Records) },
+				},
 				{Title: "Rate", Number: true, Compare: ui.By(row.Rate), Cell: row.rate},
-				{Title: "Lag", Number: true, Wide: true, Cell: func(c row) ui.Node { return ui.Known(c.Sum.Lag, "Only sinks report lag") }},
-				{Title: "Detail", Wide: true, Cell: func(c row) ui.Node { return ui.Muted(ui.A("title", c.Sum.Detail), c.Sum.Detail) }},
+				{
+					Title:  "Lag",
+					Number: true,
+					Wide:   true,
+					Cell:   func(c row) ui.Node { return ui.Known(c.Sum.Lag, "Only sinks report lag") },
+				},
+				{
+					Title: "Detail",
+					Wide:  true,
+					Cell:  func(c row) ui.Node { return ui.Muted(ui.A("title", c.Sum.Detail), c.Sum.Detail) },
+				},
 			},
 		},
 	}, err

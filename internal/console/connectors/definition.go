@@ -34,7 +34,10 @@ type definition []property
 
 func validate(ctx context.Context, worker *web.REST, config map[string]string) (definition, error) {
 	var result struct{ Configs definition }
-	err := worker.Do(ctx, http.MethodPut, "/connector-plugins/"+url.PathEscape(config["connector.class"])+"/config/validate", config, &result)
+	err := worker.Do(
+		ctx, http.MethodPut, "/connector-plugins/"+url.PathEscape(config["connector.class"])+"/config/validate",
+		config, &result,
+	)
 	return result.Configs, err
 }
 
@@ -86,12 +89,22 @@ func plugins(r *web.Request) (*ui.Page, error) {
 	slices.SortFunc(all, ui.By(func(p plugin) string { return title(p.Class) + " " + p.Class }))
 	card := func(heading, kind string) ui.Node {
 		return ui.Card(heading, nil, ui.E(".plugins", ui.Map(all, func(p plugin) ui.Node {
-			return ui.If(p.Type == kind, ui.Link(ui.Path("new", "connector", p.Class), ui.E("strong", title(p.Class)), ui.E("small", strings.TrimSuffix(p.Class[:strings.LastIndexByte(p.Class, '.')+1], "."))))
+			return ui.If(
+				p.Type == kind,
+				ui.Link(
+					ui.Path("new", "connector", p.Class),
+					ui.E("strong", title(p.Class)),
+					ui.E("small", strings.TrimSuffix(p.Class[:strings.LastIndexByte(p.Class, '.')+1], ".")),
+				),
+			)
 		})))
 	}
 	all = slices.Compact(all) // Kafka Connect lists each version of a plugin
 	return &ui.Page{
 		Title: "Create connector", Crumbs: crumbs(), Lead: "Choose a plugin.",
-		Body: []ui.Node{card("Sources, which import records into topics", "source"), card("Sinks, which export records from topics", "sink")},
+		Body: []ui.Node{
+			card("Sources, which import records into topics", "source"),
+			card("Sinks, which export records from topics", "sink"),
+		},
 	}, nil
 }

@@ -59,7 +59,13 @@ func (e *editor) crumbs() []ui.Ref {
 
 func (e *editor) field(p property) ui.Field {
 	d := p.Definition
-	f := ui.Field{Name: fieldPrefix + d.Name, Label: d.Name, Value: e.shown[d.Name], Placeholder: d.Default, Required: d.Required && d.Default == "" && e.name == ""}
+	f := ui.Field{
+		Name:        fieldPrefix + d.Name,
+		Label:       d.Name,
+		Value:       e.shown[d.Name],
+		Placeholder: d.Default,
+		Required:    d.Required && d.Default == "" && e.name == "",
+	}
 	if d.Doc != "" {
 		f.Help = ui.Prose(d.Doc)
 	}
@@ -68,7 +74,8 @@ func (e *editor) field(p property) ui.Field {
 		values = []string{"true", "false"}
 	}
 	switch {
-	case strings.Contains(f.Value, "\n") || d.Name == "query" || d.Name == "schema.string" || strings.HasSuffix(d.Name, ".certificates") ||
+	case strings.Contains(f.Value, "\n") || d.Name == "query" || d.Name == "schema.string" ||
+		strings.HasSuffix(d.Name, ".certificates") ||
 		strings.HasSuffix(d.Name, ".certificate.chain") || strings.HasSuffix(d.Name, "keystore.key"):
 		f.Type = "textarea"
 	case d.Type == "PASSWORD":
@@ -110,7 +117,9 @@ func (e *editor) groupOf(p property) string {
 // others returns the text for the stored properties that have no field.
 func (e *editor) others() string {
 	rest := maps.Clone(e.shown)
-	maps.DeleteFunc(rest, func(name, _ string) bool { return name == "name" || name == "connector.class" || e.defines(name) })
+	maps.DeleteFunc(rest, func(name, _ string) bool {
+		return name == "name" || name == "connector.class" || e.defines(name)
+	})
 	var lines strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(rest)) {
 		lines.WriteString(name + "=" + rest[name] + "\n")
@@ -162,13 +171,23 @@ func configForm(r *web.Request) (*ui.Form, error) {
 	rank := func(p property) int { // the name, the plugin's own properties, the worker's, and the unimportant ones
 		_, source := spec.Common(false).Lookup(p.Definition.Name)
 		_, sink := spec.Common(true).Lookup(p.Definition.Name)
-		return slices.Index([]bool{p.Definition.Name == "name", !source && !sink && p.Definition.Importance != "LOW", p.Definition.Importance != "LOW", true}, true)
+		return slices.Index(
+			[]bool{
+				p.Definition.Name == "name",
+				!source && !sink && p.Definition.Importance != "LOW",
+				p.Definition.Importance != "LOW",
+				true,
+			},
+			true,
+		)
 	}
 	ranks := map[string]int{}
 	for _, p := range e.def {
 		ranks[p.Definition.Name] = rank(p)
 	}
-	for _, p := range slices.SortedStableFunc(slices.Values(e.def), ui.By(func(p property) int { return ranks[p.Definition.Name] })) {
+	for _, p := range slices.SortedStableFunc(slices.Values(e.def), ui.By(func(p property) int {
+		return ranks[p.Definition.Name]
+	})) {
 		group := e.groupOf(p)
 		f := e.field(p)
 		if f.Type == "password" && r.Form.Has(f.Name) { // what the user has just typed must survive an error in another field
@@ -190,8 +209,12 @@ func configForm(r *web.Request) (*ui.Form, error) {
 		form.Fields = append(form.Fields, byGroup[group]...)
 	}
 	form.Fields = append(form.Fields, ui.Field{Type: "heading", Label: "More"}, ui.Field{
-		Name: otherField, Label: "Other properties", Type: "textarea", Value: e.others(), Placeholder: "value.converter.schemas.enable=false",
-		Help: "Those of converters, transforms and predicates: one key=value on each line, or a JSON object.",
+		Name:        otherField,
+		Label:       "Other properties",
+		Type:        "textarea",
+		Value:       e.others(),
+		Placeholder: "value.converter.schemas.enable=false",
+		Help:        "Those of converters, transforms and predicates: one key=value on each line, or a JSON object.",
 	})
 	return form, nil
 }
@@ -217,7 +240,9 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 		if shown, ok := e.shown[name]; ok && (value == shown || value == strings.ReplaceAll(shown, "\r\n", "\n")) {
 			config[name] = e.stored[name]
 		} else if strings.Contains(value, spec.Hidden) {
-			return nil, web.FieldErrors{e.fieldOf(name): "To change " + name + ", also replace " + spec.Hidden + " with the secret."}
+			return nil, web.FieldErrors{
+				e.fieldOf(name): "To change " + name + ", also replace " + spec.Hidden + " with the secret.",
+			}
 		}
 	}
 	config["connector.class"] = e.class
@@ -277,7 +302,12 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	}
 	name := config["name"]
 	shown := def.masked(config)
-	plan := &web.Plan{Title: "Create connector " + name, Button: "Create connector", Done: "Created connector " + name + ".", Command: command(r, "create", "connector.json")}
+	plan := &web.Plan{
+		Title:   "Create connector " + name,
+		Button:  "Create connector",
+		Done:    "Created connector " + name + ".",
+		Command: command(r, "create", "connector.json"),
+	}
 	method := http.MethodPost
 	path := "/connectors"
 	body := any(map[string]any{"name": name, "config": config})
@@ -286,7 +316,12 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		if len(changes) == 0 {
 			return nil, errors.New("the config is unchanged")
 		}
-		plan = &web.Plan{Title: "Change the config of " + name, Button: "Save and restart", Done: "Saved the config.", Command: command(r, "create", "connector.json", "--replace")}
+		plan = &web.Plan{
+			Title:   "Change the config of " + name,
+			Button:  "Save and restart",
+			Done:    "Saved the config.",
+			Command: command(r, "create", "connector.json", "--replace"),
+		}
 		method = http.MethodPut
 		path = restPath(name, "/config")
 		body = config

@@ -46,10 +46,15 @@ func New(t testing.TB, bootstrap []string, cfg web.Config) *Browser {
 	cfg.Options = append(cfg.Options, kgo.SeedBrokers(bootstrap...))
 	handler := console.New(cfg)
 	server := httptest.NewServer(handler)
-	t.Cleanup(func() { handler.Close(); server.Close() })
+	t.Cleanup(func() {
+		handler.Close()
+		server.Close()
+	})
 	b := Open(t, server.URL, server.Client().Transport)
 	var err error
-	b.Kafka, err = kgo.NewClient(append(cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)
+	b.Kafka, err = kgo.NewClient(append(
+		cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond),
+	)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,14 +130,22 @@ func (b *Browser) do(method, path, body string) *Page {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	p := &Page{Status: resp.StatusCode, Path: resp.Request.URL.RequestURI(), Header: resp.Header, HTML: string(data), browser: b}
+	p := &Page{
+		Status:  resp.StatusCode,
+		Path:    resp.Request.URL.RequestURI(),
+		Header:  resp.Header,
+		HTML:    string(data),
+		browser: b,
+	}
 	if resp.Header.Get("Content-Type") == "text/event-stream" {
 		p.HTML = streamHTML(p.HTML)
 	}
 	if strings.Contains(p.HTML, "<img") && resp.Header.Get("Content-Disposition") == "" {
 		b.t.Errorf("%s renders user text as markup", path)
 	}
-	p.Text = strings.Join(strings.Fields(html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(p.HTML, " "))), " ")
+	p.Text = strings.Join(
+		strings.Fields(html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(p.HTML, " "))), " ",
+	)
 	if token := p.Find(`name="csrf" content="([^"]+)"`); len(token) > 0 {
 		b.token = token[0]
 	}

@@ -33,8 +33,13 @@ func draw(s *selection, focus string) ui.Node {
 		boxes = append(boxes, b.draw(focus))
 	}
 	return []ui.Node{
-		ui.E(".diagram.wide", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "Data flow from left to right"),
-			ui.E("svg", ui.A("width", width), ui.A("height", height), ui.E("g", links), ui.E("g", boxes))),
+		ui.E(
+			".diagram.wide",
+			ui.A("tabindex", 0),
+			ui.A("role", "group"),
+			ui.A("aria-label", "Data flow from left to right"),
+			ui.E("svg", ui.A("width", width), ui.A("height", height), ui.E("g", links), ui.E("g", boxes)),
+		),
 		outline(all),
 	}
 }
@@ -45,13 +50,23 @@ func outline(all []*box) ui.Node {
 		if b.kind == more {
 			return ui.Link(b.href, ui.A("class", "muted"), b.name)
 		}
-		return ui.Link(b.href, ui.A("class", "is-"+string(b.kind)), ui.Icon(b.icon()), ui.E("span", ui.E("strong", b.name), ui.E("small", b.figures("span"))))
+		return ui.Link(
+			b.href,
+			ui.A("class", "is-"+string(b.kind)),
+			ui.Icon(b.icon()),
+			ui.E("span", ui.E("strong", b.name), ui.E("small", b.figures("span"))),
+		)
 	}
 	return ui.E(".outline", ui.Map(all, func(b *box) ui.Node {
 		if b.kind != topic && len(b.in)+len(b.out) > 0 {
 			return nil
 		}
-		return ui.E(".card", ui.Map(b.in, func(l *link) ui.Node { return line(l.from) }), line(b), ui.E(".outputs", ui.Map(b.out, func(l *link) ui.Node { return line(l.to) })))
+		return ui.E(
+			".card",
+			ui.Map(b.in, func(l *link) ui.Node { return line(l.from) }),
+			line(b),
+			ui.E(".outputs", ui.Map(b.out, func(l *link) ui.Node { return line(l.to) })),
+		)
 	}))
 }
 
@@ -60,7 +75,13 @@ func (n *node) label() string {
 }
 
 func (n *node) icon() string {
-	return map[kind]string{source: "connectors", topic: "topics", view: "sql", sink: "connectors", group: "groups"}[n.kind]
+	return map[kind]string{
+		source: "connectors",
+		topic:  "topics",
+		view:   "sql",
+		sink:   "connectors",
+		group:  "groups",
+	}[n.kind]
 }
 
 // figures returns the line below a node's name. span is the tag for its emphasized parts.
@@ -84,9 +105,15 @@ func (l *link) draw() ui.Node {
 	y2 := l.to.y() + boxHeight/2
 	flowing := (l.from.rate > 0 || l.from.kind == view && l.to.rate > 0) && l.to.state == "" && l.to.kind != more
 	return ui.E("g.link", ui.If(flowing, ui.A("class", "flowing")),
-		ui.E("path", ui.A("d", fmt.Sprintf("M%d %dC%d %[2]d %[4]d %d %d %[5]d", x1, y1, x1+columnGap/2, x2-columnGap/2, y2, x2))),
+		ui.E(
+			"path",
+			ui.A("d", fmt.Sprintf("M%d %dC%d %[2]d %[4]d %d %d %[5]d", x1, y1, x1+columnGap/2, x2-columnGap/2, y2, x2)),
+		),
 		ui.E("path.tip", ui.A("d", fmt.Sprintf("M%d %dl6 4l-6 4z", x2-1, y2-4))),
-		ui.If(l.lag > 0 && len(l.to.in) > 1, ui.E("text", ui.A("x", (x1+x2)/2), ui.A("y", (y1+y2)/2+4), "lag ", ui.Short(float64(l.lag)))))
+		ui.If(
+			l.lag > 0 && len(l.to.in) > 1,
+			ui.E("text", ui.A("x", (x1+x2)/2), ui.A("y", (y1+y2)/2+4), "lag ", ui.Short(float64(l.lag))),
+		))
 }
 
 // shorten leaves out the middle of a long name, because names often differ only at one end.
@@ -104,15 +131,29 @@ func (b *box) draw(focus string) ui.Node {
 		return ui.Icon(name).(*ui.Element).Add(at(x, y), ui.A("width", 16), ui.A("height", 16))
 	}
 	frame := ui.E("rect.frame", ui.A("width", boxWidth), ui.A("height", boxHeight), ui.A("rx", 9))
-	g := ui.E("g.box", ui.A("class", "is-"+string(b.kind)), ui.A("transform", fmt.Sprintf("translate(%d %d)", b.x(), b.y())),
-		ui.If(b.tone == ui.Bad, ui.A("class", "failed")), ui.If(b.id() == focus, ui.A("class", "focus")))
+	g := ui.E(
+		"g.box",
+		ui.A("class", "is-"+string(b.kind)),
+		ui.A("transform", fmt.Sprintf("translate(%d %d)", b.x(), b.y())),
+		ui.If(b.tone == ui.Bad, ui.A("class", "failed")),
+		ui.If(b.id() == focus, ui.A("class", "focus")),
+	)
 	if b.kind == more {
 		return g.Add(ui.Link(b.href, frame, ui.E("text.note", at(boxWidth/2, boxHeight/2+4), b.name)))
 	}
 	return g.Add(
-		ui.Link(b.href, ui.E("title", b.label(), " ", b.name), frame, ui.E("rect.tile", at(10, 12), ui.A("width", 28), ui.A("height", 28), ui.A("rx", 7)),
+		ui.Link(
+			b.href,
+			ui.E("title", b.label(), " ", b.name),
+			frame,
+			ui.E("rect.tile", at(10, 12), ui.A("width", 28), ui.A("height", 28), ui.A("rx", 7)),
 			icon(b.icon(), 16, 18),
-			ui.E("text.name", at(47, 22), shorten(b.name)), ui.E("text.note", at(47, 39), b.figures("tspan"))),
-		ui.If(b.id() != focus, ui.Link(focusPath(b.node), ui.A("class", "zoom"), ui.E("title", "Show only the flow through ", b.name),
-			ui.E("circle", ui.A("cx", boxWidth-4), ui.A("cy", 4), ui.A("r", 12)), icon("filter", boxWidth-12, -4))))
+			ui.E("text.name", at(47, 22), shorten(b.name)),
+			ui.E("text.note", at(47, 39), b.figures("tspan")),
+		),
+		ui.If(
+			b.id() != focus,
+			ui.Link(focusPath(b.node), ui.A("class", "zoom"), ui.E("title", "Show only the flow through ", b.name),
+				ui.E("circle", ui.A("cx", boxWidth-4), ui.A("cy", 4), ui.A("r", 12)), icon("filter", boxWidth-12, -4)),
+		))
 }

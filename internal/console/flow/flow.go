@@ -28,7 +28,13 @@ var style string
 
 // Section returns the page with the diagram.
 func Section() web.Section {
-	return web.Section{Name: "Data flow", Path: "/flow", Icon: "flow", Style: style, Routes: func(m *web.Mux) { m.Page("GET /flow", page) }}
+	return web.Section{
+		Name:   "Data flow",
+		Path:   "/flow",
+		Icon:   "flow",
+		Style:  style,
+		Routes: func(m *web.Mux) { m.Page("GET /flow", page) },
+	}
 }
 
 // builder collects the nodes of a cluster.
@@ -50,7 +56,9 @@ func (b *builder) note(part string, err error) {
 	if errors.Is(err, web.ErrPending) {
 		b.loading = true
 	} else if err != nil {
-		b.notices = append(b.notices, ui.Notice(ui.Warn, "The diagram lacks "+part+".", ui.E("p.sentence", ui.Prose(err.Error()))))
+		b.notices = append(
+			b.notices, ui.Notice(ui.Warn, "The diagram lacks "+part+".", ui.E("p.sentence", ui.Prose(err.Error()))),
+		)
 	}
 }
 
@@ -60,7 +68,13 @@ func (b *builder) addTopics(r *web.Request, c *inventory.Cluster) {
 		if t.Internal {
 			continue
 		}
-		n := b.add(node{kind: topic, name: t.Name, href: ui.Path("topics", t.Name), rate: usage.Topic(t.Name).Rate(), lag: -1})
+		n := b.add(node{
+			kind: topic,
+			name: t.Name,
+			href: ui.Path("topics", t.Name),
+			rate: usage.Topic(t.Name).Rate(),
+			lag:  -1,
+		})
 		if tone, health := t.Health(); tone != ui.Good {
 			n.tone = tone
 			n.state = health
@@ -73,23 +87,29 @@ func (b *builder) addTopics(r *web.Request, c *inventory.Cluster) {
 func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 	all, err := connectors.List(r)
 	b.note("connectors", err)
-	used, err := web.Soon(r, "flow/topics", 10*time.Second, 50*time.Millisecond, func(ctx context.Context) (map[string][]string, error) {
-		lists := make([][]string, len(all))
-		var g errgroup.Group
-		g.SetLimit(8)
-		for i, c := range all {
-			g.Go(func() (err error) {
-				lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
-				return err
-			})
-		}
-		err := g.Wait()
-		used := map[string][]string{}
-		for i, c := range all {
-			used[c.Name] = lists[i]
-		}
-		return used, err
-	})
+	used, err := web.Soon(
+		r,
+		"flow/topics",
+		10*time.Second,
+		50*time.Millisecond,
+		func(ctx context.Context) (map[string][]string, error) {
+			lists := make([][]string, len(all))
+			var g errgroup.Group
+			g.SetLimit(8)
+			for i, c := range all {
+				g.Go(func() (err error) {
+					lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
+					return err
+				})
+			}
+			err := g.Wait()
+			used := map[string][]string{}
+			for i, c := range all {
+				used[c.Name] = lists[i]
+			}
+			return used, err
+		},
+	)
 	b.note("the topics of connectors", err)
 	topics := map[*node][]string{}
 	for _, c := range all {
@@ -214,7 +234,11 @@ func page(r *web.Request) (*ui.Page, error) {
 	case focus != "" || filter != "":
 		body = ui.Empty("search", "Nothing matches")
 	default:
-		body = ui.Empty("flow", "No data flow yet", ui.E("p", "A topic appears here when a connector or a persistent query uses it, or when a group commits offsets for it."))
+		body = ui.Empty(
+			"flow",
+			"No data flow yet",
+			ui.E("p", "A topic appears here when a connector or a persistent query uses it, or when a group commits offsets for it."),
+		)
 	}
 	_, focused, _ := strings.Cut(focus, ":")
 	summary := "Applications that only produce are not shown."
@@ -223,9 +247,19 @@ func page(r *web.Request) (*ui.Page, error) {
 	}
 	return &ui.Page{Title: "Data flow", Refresh: 3 * time.Second, Body: ui.E(".stack", b.notices,
 		ui.E("form.toolbar", ui.A("action", "/flow"), ui.A("data-auto", ""), ui.A("data-reset", "focus"),
-			ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", filter),
-				ui.A("placeholder", "Find a topic, group or connector"), ui.A("aria-label", "Find a topic, group or connector"), ui.A("autocomplete", "off"))),
-			ui.If(focus != "", ui.Badge(ui.Info, "Through "+shorten(focused)), ui.Button{Label: "Show all", Small: true, Href: "/flow"}),
+			ui.E(
+				"label.filter",
+				ui.Icon("search"),
+				ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", filter),
+					ui.A("placeholder", "Find a topic, group or connector"),
+					ui.A("aria-label", "Find a topic, group or connector"),
+					ui.A("autocomplete", "off")),
+			),
+			ui.If(
+				focus != "",
+				ui.Badge(ui.Info, "Through "+shorten(focused)),
+				ui.Button{Label: "Show all", Small: true, Href: "/flow"},
+			),
 			ui.E("span.muted.push", summary)),
 		body)}, nil
 }

@@ -35,7 +35,8 @@ func TestBoxesNeverOverlapAndLinksPointRight(t *testing.T) {
 		all := choose(b.all, "", rapid.SampledFrom([]string{"", "group", "1"}).Draw(t, "query")).boxes()
 		columns, rows := arrange(all)
 		for i, x := range all {
-			if x.column < 0 || x.column >= columns || x.row < -1e-9 || x.row+1 > rows+1e-9 || slices.ContainsFunc(x.out, func(l *link) bool { return l.to.column <= x.column }) {
+			if x.column < 0 || x.column >= columns || x.row < -1e-9 || x.row+1 > rows+1e-9 ||
+				slices.ContainsFunc(x.out, func(l *link) bool { return l.to.column <= x.column }) {
 				t.Fatalf("%s is misplaced at %d, %v", x.name, x.column, x.row)
 			}
 			for _, y := range all[:i] {
@@ -61,7 +62,8 @@ func TestALargeClusterShowsWhatIsUrgent(t *testing.T) {
 	failed := b.add(node{kind: source, name: "zzz", tone: ui.Bad})
 	s := choose(b.all, "", "")
 	if !s.chosen[late] || !s.chosen[topics[7777]] || !s.chosen[failed] || len(s.nodes) != maxNodes {
-		t.Errorf("%d nodes, with the late group %v and the failed source %v", len(s.nodes), s.chosen[late], s.chosen[failed])
+		t.Errorf("%d nodes, with the late group %v and the failed source %v",
+			len(s.nodes), s.chosen[late], s.chosen[failed])
 	}
 	s = choose(b.all, topics[0].id(), "")
 	if !s.chosen[late] || !slices.ContainsFunc(s.boxes(), func(x *box) bool { return x.name == "9,960 more outputs" }) {

@@ -176,7 +176,9 @@ func choose(all []*node, focus, filter string) *selection {
 		// A reader is drawn with its topics, so that a topic with thousands does not fill the diagram.
 		if filter != "" || n.kind == topic || n.kind == view || len(n.in) == 0 {
 			s.grow(n, maxNeighbours)
-		} else if busiest := slices.MaxFunc(n.in, ui.By(func(e *edge) int { return magnitude(float64(e.lag)) })).from; !s.grown[busiest] {
+		} else if busiest := slices.MaxFunc(n.in, ui.By(func(e *edge) int {
+			return magnitude(float64(e.lag))
+		})).from; !s.grown[busiest] {
 			s.grow(busiest, maxNeighbours)
 		}
 	}

@@ -49,7 +49,9 @@ func (s *selection) boxes() (all []*box) {
 			if count == 0 {
 				return nil
 			}
-			all = append(all, &box{node: &node{kind: more, name: ui.Count(count, singular, plural), href: focusPath(n)}})
+			all = append(all, &box{
+				node: &node{kind: more, name: ui.Count(count, singular, plural), href: focusPath(n)},
+			})
 			return all[len(all)-1]
 		}
 		for _, e := range n.in {

@@ -21,8 +21,21 @@ func selectionFields(r *web.Request) ([]ui.Field, error) {
 		return nil, err
 	}
 	return []ui.Field{
-		{Name: "topic", Label: "Topic", Type: "text", Half: true, Options: ui.Options(s.topics()...), Placeholder: "All topics with committed offsets"},
-		{Name: "partitions", Label: "Partitions", Half: true, Placeholder: "All", Help: "Numbers separated by commas, such as 0,2."},
+		{
+			Name:        "topic",
+			Label:       "Topic",
+			Type:        "text",
+			Half:        true,
+			Options:     ui.Options(s.topics()...),
+			Placeholder: "All topics with committed offsets",
+		},
+		{
+			Name:        "partitions",
+			Label:       "Partitions",
+			Half:        true,
+			Placeholder: "All",
+			Help:        "Numbers separated by commas, such as 0,2.",
+		},
 	}, nil
 }
 
@@ -49,20 +62,43 @@ func parseSelection(r *web.Request, invalid web.FieldErrors) (admin.PartitionSet
 
 func resetForm(r *web.Request) (*ui.Form, error) {
 	fields, err := selectionFields(r)
-	return &ui.Form{Title: "Reset offsets", Crumbs: crumbs(r.Name("group")), Lead: "Consumers continue from the new offsets when they start.", Fields: append(fields,
-		ui.Field{Name: "to", Label: "Reset to", Half: true, Options: []ui.Option{
-			{Value: "earliest", Label: "The earliest record"},
-			{Value: "latest", Label: "The end, skipping all records"},
-			{Value: "duration", Label: "A duration before now"},
-			{Value: "time", Label: "A time"},
-			{Value: "shift", Label: "The committed offsets, shifted"},
-			{Value: "offset", Label: "An offset"},
-		}},
-		ui.Field{Name: "duration", Label: "Duration", Half: true, Placeholder: "90m", Help: "With the unit s, m, h or d."},
-		ui.Field{Name: "time", Label: "Time", Half: true, Placeholder: time.Now().UTC().Format("2006-01-02 15:04"), Help: "In UTC, unless it has a zone as in RFC 3339."},
-		ui.Field{Name: "shift", Label: "Records", Half: true, Placeholder: "-100", Help: "In each partition. A negative number moves back."},
-		ui.Field{Name: "offset", Label: "Offset", Half: true},
-	)}, err
+	return &ui.Form{
+		Title:  "Reset offsets",
+		Crumbs: crumbs(r.Name("group")),
+		Lead:   "Consumers continue from the new offsets when they start.",
+		Fields: append(fields,
+			ui.Field{Name: "to", Label: "Reset to", Half: true, Options: []ui.Option{
+				{Value: "earliest", Label: "The earliest record"},
+				{Value: "latest", Label: "The end, skipping all records"},
+				{Value: "duration", Label: "A duration before now"},
+				{Value: "time", Label: "A time"},
+				{Value: "shift", Label: "The committed offsets, shifted"},
+				{Value: "offset", Label: "An offset"},
+			}},
+			ui.Field{
+				Name:        "duration",
+				Label:       "Duration",
+				Half:        true,
+				Placeholder: "90m",
+				Help:        "With the unit s, m, h or d.",
+			},
+			ui.Field{
+				Name:        "time",
+				Label:       "Time",
+				Half:        true,
+				Placeholder: time.Now().UTC().Format("2006-01-02 15:04"),
+				Help:        "In UTC, unless it has a zone as in RFC 3339.",
+			},
+			ui.Field{
+				Name:        "shift",
+				Label:       "Records",
+				Half:        true,
+				Placeholder: "-100",
+				Help:        "In each partition. A negative number moves back.",
+			},
+			ui.Field{Name: "offset", Label: "Offset", Half: true},
+		),
+	}, err
 }
 
 // parseTarget sets the strategy of a reset, and returns the flag for it.
@@ -153,10 +189,21 @@ func planReset(r *web.Request) (*web.Plan, error) {
 	return &web.Plan{
 		Title: "Reset the offsets of " + spec.Group, Crumbs: crumbs(spec.Group), Button: "Reset offsets", Danger: true,
 		Preview: []ui.Node{
-			ui.If(skipped > 0, ui.Notice(ui.Warn, "The group will skip "+ui.Count(skipped, "record", "records")+" that it has not consumed.")),
-			ui.If(replayed > 0, ui.Notice(ui.Info, "The group will consume "+ui.Count(replayed, "record", "records")+" again.")),
+			ui.If(
+				skipped > 0,
+				ui.Notice(
+					ui.Warn, "The group will skip "+ui.Count(skipped, "record", "records")+" that it has not consumed.",
+				),
+			),
+			ui.If(
+				replayed > 0,
+				ui.Notice(ui.Info, "The group will consume "+ui.Count(replayed, "record", "records")+" again."),
+			),
 			ui.FirstRows("partitions", []string{"Partition", title, "New offset", "Effect"}, rows),
-			ui.If(spec.Strategy == admin.ToLatest, ui.E("p.muted", "Records that arrive before you confirm are skipped too.")),
+			ui.If(
+				spec.Strategy == admin.ToLatest,
+				ui.E("p.muted", "Records that arrive before you confirm are skipped too."),
+			),
 		},
 		Command: r.CommandOn("group reset-offsets", []string{spec.Group}, flags...),
 		Done:    "Reset the offsets of " + ui.Count(len(changes), "partition", "partitions") + ".",
@@ -169,7 +216,9 @@ func committed(g *admin.Group, selection admin.PartitionSet) (rows [][]ui.Node) 
 	for _, p := range g.Partitions {
 		list, selected := selection[p.Topic]
 		if p.Committed != nil && (selection == nil || selected && (list == nil || slices.Contains(list, p.Partition))) {
-			rows = append(rows, []ui.Node{partitionName(p), ui.Int(*p.Committed), ui.Known(p.Lag, "The end offset is unknown")})
+			rows = append(rows, []ui.Node{
+				partitionName(p), ui.Int(*p.Committed), ui.Known(p.Lag, "The end offset is unknown"),
+			})
 		}
 	}
 	return rows
@@ -186,12 +235,20 @@ func deletion(g *admin.Group, what string, rows [][]ui.Node) ui.Node {
 	if g.Type == "share" {
 		after = strings.Replace(after, "their ", "the group's share.", 1)
 	}
-	return []ui.Node{ui.Notice(ui.Warn, what, after), ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", title, "Lag"}, rows))}
+	return []ui.Node{
+		ui.Notice(ui.Warn, what, after),
+		ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", title, "Lag"}, rows)),
+	}
 }
 
 func deleteOffsetsForm(r *web.Request) (*ui.Form, error) {
 	fields, err := selectionFields(r)
-	return &ui.Form{Title: "Delete offsets", Crumbs: crumbs(r.Name("group")), Lead: "No member may be subscribed to the topic.", Fields: fields}, err
+	return &ui.Form{
+		Title:  "Delete offsets",
+		Crumbs: crumbs(r.Name("group")),
+		Lead:   "No member may be subscribed to the topic.",
+		Fields: fields,
+	}, err
 }
 
 func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
@@ -214,8 +271,13 @@ func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
 	}
 	offsets := countOffsets(g, len(rows))
 	return &web.Plan{
-		Title: "Delete offsets of " + name, Crumbs: crumbs(name), Button: "Delete offsets", Danger: true, Preview: deletion(g, "This deletes "+offsets+".", rows),
-		Command: r.CommandOn("group delete-offsets", []string{name}, flags...), Done: "Deleted " + offsets + ".",
+		Title:   "Delete offsets of " + name,
+		Crumbs:  crumbs(name),
+		Button:  "Delete offsets",
+		Danger:  true,
+		Preview: deletion(g, "This deletes "+offsets+".", rows),
+		Command: r.CommandOn("group delete-offsets", []string{name}, flags...),
+		Done:    "Deleted " + offsets + ".",
 		Apply: func() error {
 			_, err := r.Admin.DeleteOffsets(r.Ctx, name, selection)
 			return err

@@ -59,11 +59,18 @@ func describe(r *web.Request) (*snapshot, error) {
 			return nil, admin.GroupError(name, err)
 		}
 		s := &snapshot{Group: g, history: history.add(name, g.Lag)}
-		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{{Group: name, Type: g.Type, Coordinator: g.Coordinator}})[name].Operations
+		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{
+			{Group: name, Type: g.Type, Coordinator: g.Coordinator},
+		})[name].Operations
 		var commits []inventory.Commit
 		for _, p := range g.Partitions {
 			if p.Lag != nil {
-				commits = append(commits, inventory.Commit{Topic: p.Topic, Partition: p.Partition, Offset: *p.Committed, Lag: *p.Lag})
+				commits = append(commits, inventory.Commit{
+					Topic:     p.Topic,
+					Partition: p.Partition,
+					Offset:    *p.Committed,
+					Lag:       *p.Lag,
+				})
 			}
 		}
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -123,12 +130,34 @@ func tab(body func(*web.Request, *snapshot) ui.Node) func(*web.Request) (*ui.Pag
 		}
 		path := ui.Path("groups", s.Group.Group)
 		return &ui.Page{
-			Title: s.Group.Group, Crumbs: crumbs(), Badges: []ui.Node{stateBadge(s.State), ui.If(s.Protocol != "", ui.Badge(ui.Neutral, s.Protocol).Add(ui.A("title", "The assignor")))}, Refresh: 2 * time.Second, Figures: s.figures(),
-			Tabs: []ui.Ref{{Label: "Offsets", Href: path}, {Label: "Members", Href: path + "/members"}},
+			Title:  s.Group.Group,
+			Crumbs: crumbs(),
+			Badges: []ui.Node{
+				stateBadge(s.State),
+				ui.If(s.Protocol != "", ui.Badge(ui.Neutral, s.Protocol).Add(ui.A("title", "The assignor"))),
+			},
+			Refresh: 2 * time.Second,
+			Figures: s.figures(),
+			Tabs:    []ui.Ref{{Label: "Offsets", Href: path}, {Label: "Members", Href: path + "/members"}},
 			Actions: []ui.Node{
-				ui.Button{Label: "Reset offsets", Icon: "refresh", Href: path + "/reset", Disabled: s.denied(r, kmsg.ACLOperationRead, true)},
-				ui.If(len(s.topics()) > 0, ui.Button{Label: "Delete offsets", Href: path + "/delete-offsets", Disabled: s.denied(r, kmsg.ACLOperationDelete, false)}),
-				ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: s.denied(r, kmsg.ACLOperationDelete, true)},
+				ui.Button{
+					Label:    "Reset offsets",
+					Icon:     "refresh",
+					Href:     path + "/reset",
+					Disabled: s.denied(r, kmsg.ACLOperationRead, true),
+				},
+				ui.If(len(s.topics()) > 0, ui.Button{
+					Label:    "Delete offsets",
+					Href:     path + "/delete-offsets",
+					Disabled: s.denied(r, kmsg.ACLOperationDelete, false),
+				}),
+				ui.Button{
+					Label:    "Delete",
+					Icon:     "trash",
+					Danger:   true,
+					Href:     path + "/delete",
+					Disabled: s.denied(r, kmsg.ACLOperationDelete, true),
+				},
 			},
 			Body: body(r, s),
 		}, nil
@@ -152,16 +181,33 @@ func (s *snapshot) figures() []ui.Figure {
 }
 
 func offsetsTab(r *web.Request, s *snapshot) ui.Node {
-	subscribed := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return len(m.Subscribed) > 0 || m.Regex != "" })
+	subscribed := slices.ContainsFunc(s.Members, func(m admin.Member) bool {
+		return len(m.Subscribed) > 0 || m.Regex != ""
+	})
 	if len(s.Partitions) == 0 && !subscribed {
-		return ui.Empty("groups", "No offsets", ui.E("p", "The group has no committed offsets, and no member subscribes to a topic."))
+		return ui.Empty(
+			"groups",
+			"No offsets",
+			ui.E("p", "The group has no committed offsets, and no member subscribes to a topic."),
+		)
 	}
 	explanation := ui.Path("groups", s.Group.Group, "explain")
 	return []ui.Node{
 		ui.Error(s.LagErr()),
 		ui.Grid(
-			ui.Card("Lag", nil, ui.Chart{Label: "Lag in records", Series: []ui.Series{{Name: "Records", Points: s.history}}}),
-			ui.Card("Diagnosis", nil, ui.Lazy(explanation, 0, ui.E("p.loading", "Watching the group's progress for ", ui.Duration(explainInterval), "…")).Add(ui.A("id", "diagnosis"))),
+			ui.Card("Lag", nil, ui.Chart{
+				Label:  "Lag in records",
+				Series: []ui.Series{{Name: "Records", Points: s.history}},
+			}),
+			ui.Card(
+				"Diagnosis",
+				nil,
+				ui.Lazy(
+					explanation,
+					0,
+					ui.E("p.loading", "Watching the group's progress for ", ui.Duration(explainInterval), "…"),
+				).Add(ui.A("id", "diagnosis")),
+			),
 		),
 		ui.Table[admin.GroupPartition]{
 			Label: "partitions", URL: r.URL, Rows: s.Partitions, Columns: s.partitionColumns(), Key: partitionName,
@@ -189,30 +235,63 @@ func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 		return d, ok
 	}
 	return []ui.Column[part]{
-		{Title: "Topic", Compare: ui.By(func(p part) string { return p.Topic }), Cell: func(p part) ui.Node { return ui.TopicLink(p.Topic) }},
+		{
+			Title:   "Topic",
+			Compare: ui.By(func(p part) string { return p.Topic }),
+			Cell:    func(p part) ui.Node { return ui.TopicLink(p.Topic) },
+		},
 		{Title: "Partition", Number: true, Cell: func(p part) ui.Node { return p.Partition }},
 		{Title: title, Number: true, Wide: true, Cell: func(p part) ui.Node {
-			return []ui.Node{ui.If(bool(p.Pending), ui.Badge(ui.Warn, "Commit pending"), " "), ui.Known(p.Committed, uncommitted)}
-		}},
-		{Title: "End", Number: true, Wide: true, Cell: func(p part) ui.Node { return ui.Known(p.End, "The end offset is unknown") }},
-		{Title: "Lag", Number: true, Compare: ui.By(func(p part) int64 { return orNegative(p.Lag) }), Cell: func(p part) ui.Node { return ui.Known(p.Lag, uncommitted) }},
-		{Title: "Time behind", Number: true, Compare: ui.By(func(p part) time.Duration { d, _ := ageOf(p); return d }), Cell: func(p part) ui.Node {
-			switch d, ok := ageOf(p); {
-			case p.Lag == nil:
-				return ui.Missing(uncommitted)
-			case *p.Lag == 0:
-				return "0 s"
-			case ok:
-				return age(d)
+			return []ui.Node{
+				ui.If(bool(p.Pending), ui.Badge(ui.Warn, "Commit pending"), " "), ui.Known(p.Committed, uncommitted),
 			}
-			return ui.Missing(unreadable)
 		}},
-		{Title: "Member", Wide: true, Compare: ui.By(func(p part) string { return p.Member }), Cell: func(p part) ui.Node {
-			if p.Member == "" {
-				return ui.Muted("Not assigned")
-			}
-			return ui.E("span", ui.A("title", p.Member), ui.Join(ui.Map(s.holders(p), func(id string) ui.Node { return clients[id] }), ", "))
-		}},
+		{
+			Title:  "End",
+			Number: true,
+			Wide:   true,
+			Cell:   func(p part) ui.Node { return ui.Known(p.End, "The end offset is unknown") },
+		},
+		{
+			Title:   "Lag",
+			Number:  true,
+			Compare: ui.By(func(p part) int64 { return orNegative(p.Lag) }),
+			Cell:    func(p part) ui.Node { return ui.Known(p.Lag, uncommitted) },
+		},
+		{
+			Title:  "Time behind",
+			Number: true,
+			Compare: ui.By(func(p part) time.Duration {
+				d, _ := ageOf(p)
+				return d
+			}),
+			Cell: func(p part) ui.Node {
+				switch d, ok := ageOf(p); {
+				case p.Lag == nil:
+					return ui.Missing(uncommitted)
+				case *p.Lag == 0:
+					return "0 s"
+				case ok:
+					return age(d)
+				}
+				return ui.Missing(unreadable)
+			},
+		},
+		{
+			Title:   "Member",
+			Wide:    true,
+			Compare: ui.By(func(p part) string { return p.Member }),
+			Cell: func(p part) ui.Node {
+				if p.Member == "" {
+					return ui.Muted("Not assigned")
+				}
+				return ui.E(
+					"span",
+					ui.A("title", p.Member),
+					ui.Join(ui.Map(s.holders(p), func(id string) ui.Node { return clients[id] }), ", "),
+				)
+			},
+		},
 	}
 }
 
@@ -231,16 +310,34 @@ func membersTab(r *web.Request, s *snapshot) ui.Node {
 		},
 		Empty: ui.Empty("groups", "No members", ui.E("p", "No consumer is running with this group ID.")),
 		Columns: []ui.Column[admin.Member]{
-			{Title: "Client", Compare: ui.By(func(m admin.Member) string { return m.Client }), Cell: func(m admin.Member) ui.Node {
-				return []ui.Node{m.Client, ui.If(m.Instance != "", ui.Muted(" instance ", m.Instance))}
-			}},
-			{Title: "Host", Wide: true, Compare: ui.By(func(m admin.Member) string { return m.Host }), Cell: func(m admin.Member) ui.Node { return strings.TrimPrefix(m.Host, "/") }},
-			{Title: "Member ID", Wide: true, Cell: func(m admin.Member) ui.Node { return ui.Mono(ui.A("title", m.ID), m.ID) }},
+			{
+				Title:   "Client",
+				Compare: ui.By(func(m admin.Member) string { return m.Client }),
+				Cell: func(m admin.Member) ui.Node {
+					return []ui.Node{m.Client, ui.If(m.Instance != "", ui.Muted(" instance ", m.Instance))}
+				},
+			},
+			{
+				Title:   "Host",
+				Wide:    true,
+				Compare: ui.By(func(m admin.Member) string { return m.Host }),
+				Cell:    func(m admin.Member) ui.Node { return strings.TrimPrefix(m.Host, "/") },
+			},
+			{
+				Title: "Member ID",
+				Wide:  true,
+				Cell:  func(m admin.Member) ui.Node { return ui.Mono(ui.A("title", m.ID), m.ID) },
+			},
 			{Title: "Assignment", Wrap: true, Cell: func(m admin.Member) ui.Node {
 				moving := (s.Type == "consumer" || s.Type == "streams") && m.Target.String() != m.Assigned.String()
 				return ui.E("p", assignment(m.Assigned), ui.If(moving, ui.Muted(" → "), assignment(m.Target)))
 			}},
-			{Title: "Lag", Number: true, Compare: ui.By(func(m admin.Member) int64 { return lags[m.ID] }), Cell: func(m admin.Member) ui.Node { return ui.Int(lags[m.ID]) }},
+			{
+				Title:   "Lag",
+				Number:  true,
+				Compare: ui.By(func(m admin.Member) int64 { return lags[m.ID] }),
+				Cell:    func(m admin.Member) ui.Node { return ui.Int(lags[m.ID]) },
+			},
 		},
 	}
 }
@@ -250,7 +347,9 @@ func assignment(set admin.PartitionSet) ui.Node {
 		return ui.Muted("No partitions")
 	}
 	return ui.Join(ui.Map(slices.Sorted(maps.Keys(set)), func(topic string) ui.Node {
-		return []ui.Node{ui.TopicLink(topic), " ", ui.Join(ui.Map(set[topic], func(p int32) ui.Node { return p }), ", ")}
+		return []ui.Node{
+			ui.TopicLink(topic), " ", ui.Join(ui.Map(set[topic], func(p int32) ui.Node { return p }), ", "),
+		}
 	}), "; ")
 }
 
@@ -262,5 +361,7 @@ func explain(r *web.Request) (ui.Node, error) {
 	}
 	found, err := r.Admin.ExplainGroup(r.Ctx, name, interval)
 	again := ui.Link(r.URL.EscapedPath(), ui.A("data-target", "diagnosis"), "Check again")
-	return []ui.Node{ui.Error(err), ui.Findings(found, ui.Warn, 1), ui.E("p.notes", "As of ", ui.Time(time.Now()), ". ", again)}, nil
+	return []ui.Node{
+		ui.Error(err), ui.Findings(found, ui.Warn, 1), ui.E("p.notes", "As of ", ui.Time(time.Now()), ". ", again),
+	}, nil
 }

@@ -18,15 +18,22 @@ var style string
 
 // Section returns the group pages.
 func Section() web.Section {
-	return web.Section{Name: "Groups", Path: "/groups", Icon: "groups", Names: names, Style: style, Routes: func(m *web.Mux) {
-		m.Page("GET /groups", list)
-		m.Page("GET /groups/{group}", tab(offsetsTab))
-		m.Page("GET /groups/{group}/members", tab(membersTab))
-		m.Fragment("GET /groups/{group}/explain", explain)
-		m.Change("/groups/{group}/reset", web.Change{Form: resetForm, Plan: planReset})
-		m.Change("/groups/{group}/delete-offsets", web.Change{Form: deleteOffsetsForm, Plan: planDeleteOffsets})
-		m.Change("/groups/{group}/delete", web.Change{Plan: planDelete})
-	}}
+	return web.Section{
+		Name:  "Groups",
+		Path:  "/groups",
+		Icon:  "groups",
+		Names: names,
+		Style: style,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /groups", list)
+			m.Page("GET /groups/{group}", tab(offsetsTab))
+			m.Page("GET /groups/{group}/members", tab(membersTab))
+			m.Fragment("GET /groups/{group}/explain", explain)
+			m.Change("/groups/{group}/reset", web.Change{Form: resetForm, Plan: planReset})
+			m.Change("/groups/{group}/delete-offsets", web.Change{Form: deleteOffsetsForm, Plan: planDeleteOffsets})
+			m.Change("/groups/{group}/delete", web.Change{Plan: planDelete})
+		},
+	}
 }
 
 func names(r *web.Request) (refs []ui.Ref, err error) {

@@ -82,7 +82,12 @@ func (d delay) show(lag int64) ui.Node {
 	case d.sampled == 0:
 		return ui.Missing(unreadable)
 	case d.sampled < d.behind:
-		return ui.E("span", ui.A("title", "From "+ui.Int(d.sampled)+" of "+ui.Int(d.behind)+" partitions with lag"), "≥ ", age(d.longest))
+		return ui.E(
+			"span",
+			ui.A("title", "From "+ui.Int(d.sampled)+" of "+ui.Int(d.behind)+" partitions with lag"),
+			"≥ ",
+			age(d.longest),
+		)
 	}
 	return age(d.longest)
 }

@@ -56,7 +56,8 @@ func list(r *web.Request) (*ui.Page, error) {
 		next := row{&groups[i], lags.Groups[g.Group]}
 		idle := g.State == "Empty" || g.State == "Dead"
 		if filter == "" || filter == "active" && !idle || filter == "empty" && idle ||
-			filter == "rebalancing" && !idle && g.State != "Stable" && g.State != "NotReady" || filter == "behind" && next.records() > 0 {
+			filter == "rebalancing" && !idle && g.State != "Stable" && g.State != "NotReady" ||
+			filter == "behind" && next.records() > 0 {
 			rows = append(rows, next)
 		}
 	}
@@ -65,14 +66,24 @@ func list(r *web.Request) (*ui.Page, error) {
 		Label: "groups", URL: r.URL, Rows: rows, Columns: d.columns(),
 		Key: func(g row) string { return g.Group }, Text: func(g row) string { return g.Group },
 		Tools: []ui.Node{
-			ui.Select("state", "State", filter, ui.Option{Label: "All groups"}, ui.Option{Value: "behind", Label: "With lag"}, ui.Option{Value: "active", Label: "With members"},
-				ui.Option{Value: "rebalancing", Label: "Rebalancing"}, ui.Option{Value: "empty", Label: "Empty"}),
+			ui.Select(
+				"state",
+				"State",
+				filter,
+				ui.Option{Label: "All groups"},
+				ui.Option{Value: "behind", Label: "With lag"},
+				ui.Option{Value: "active", Label: "With members"},
+				ui.Option{Value: "rebalancing", Label: "Rebalancing"},
+				ui.Option{Value: "empty", Label: "Empty"},
+			),
 			ui.E("span.muted.push", ui.Count(len(rows), "group", "groups")),
 		},
 	}
 	if len(groups) == 0 {
 		table.Tools = nil
-		table.Empty = ui.Empty("groups", "No groups yet", ui.E("p", "A group appears when a consumer with a group.id starts."))
+		table.Empty = ui.Empty(
+			"groups", "No groups yet", ui.E("p", "A group appears when a consumer with a group.id starts."),
+		)
 	}
 	d.load(r, table.Visible())
 	return &ui.Page{Title: "Groups", Refresh: 3 * time.Second, Body: []ui.Node{ui.Error(err), table}}, nil
@@ -100,13 +111,25 @@ func (d *details) load(r *web.Request, rows []row) {
 			behind.WriteString(ui.Path(g.Group))
 		}
 	}
-	d.members, _ = web.Soon(r, "groups/members"+all.String(), 2*time.Second, brief, func(ctx context.Context) (map[string]admin.Membership, error) {
-		return r.Admin.DescribeMemberships(ctx, listed), nil
-	})
-	d.delays, _ = web.Soon(r, "groups/delays"+behind.String(), 2*time.Second, brief, func(ctx context.Context) (map[string]delay, error) {
-		delays, _ := readDelays(ctx, r.Admin, commits)
-		return delays, nil
-	})
+	d.members, _ = web.Soon(
+		r,
+		"groups/members"+all.String(),
+		2*time.Second,
+		brief,
+		func(ctx context.Context) (map[string]admin.Membership, error) {
+			return r.Admin.DescribeMemberships(ctx, listed), nil
+		},
+	)
+	d.delays, _ = web.Soon(
+		r,
+		"groups/delays"+behind.String(),
+		2*time.Second,
+		brief,
+		func(ctx context.Context) (map[string]delay, error) {
+			delays, _ := readDelays(ctx, r.Admin, commits)
+			return delays, nil
+		},
+	)
 }
 
 func (d *details) columns() []ui.Column[row] {
@@ -119,8 +142,16 @@ func (d *details) columns() []ui.Column[row] {
 		}
 	}
 	return []ui.Column[row]{
-		{Title: "Group", Compare: ui.By(func(g row) string { return g.Group }), Cell: func(g row) ui.Node { return ui.GroupLink(g.Group) }},
-		{Title: "State", Compare: ui.By(func(g row) string { return g.State }), Cell: func(g row) ui.Node { return stateBadge(g.State) }},
+		{
+			Title:   "Group",
+			Compare: ui.By(func(g row) string { return g.Group }),
+			Cell:    func(g row) ui.Node { return ui.GroupLink(g.Group) },
+		},
+		{
+			Title:   "State",
+			Compare: ui.By(func(g row) string { return g.State }),
+			Cell:    func(g row) ui.Node { return stateBadge(g.State) },
+		},
 		{Title: "Kind", Wide: true, Compare: ui.By(row.kind), Cell: func(g row) ui.Node { return g.kind() }},
 		{Title: "Members", Number: true, Wide: true, Cell: func(g row) ui.Node {
 			if m, ok := d.members[g.Group]; ok || g.State == "Empty" {
@@ -128,14 +159,27 @@ func (d *details) columns() []ui.Column[row] {
 			}
 			return ui.Missing("Not known")
 		}},
-		{Title: "Topics", Number: true, Wide: true, Cell: withLag(func(g row) ui.Node { return ui.Int(len(g.lag.Topics)) })},
+		{
+			Title:  "Topics",
+			Number: true,
+			Wide:   true,
+			Cell:   withLag(func(g row) ui.Node { return ui.Int(len(g.lag.Topics)) }),
+		},
 		{Title: "Lag", Number: true, Compare: ui.By(row.records), Cell: withLag(func(g row) ui.Node {
 			return []ui.Node{ui.If(g.lag.Partial, "≥ "), ui.Int(g.lag.Lag)}
 		})},
-		{Title: "Time behind", Number: true, Wide: true, Cell: withLag(func(g row) ui.Node { return d.delays[g.Group].show(g.lag.Lag) })},
+		{
+			Title:  "Time behind",
+			Number: true,
+			Wide:   true,
+			Cell:   withLag(func(g row) ui.Node { return d.delays[g.Group].show(g.lag.Lag) }),
+		},
 		{Title: "Trend", Number: true, Wide: true, Compare: ui.By(row.growth), Cell: withLag(func(g row) ui.Node {
 			tone, text := trend(g.lag.Trend)
-			return []ui.Node{ui.If(tone != ui.Neutral, ui.Spark("Recent lag", g.lag.Trend)), ui.E("span", ui.A("class", cmp.Or(string(tone), "muted")), text)}
+			return []ui.Node{
+				ui.If(tone != ui.Neutral, ui.Spark("Recent lag", g.lag.Trend)),
+				ui.E("span", ui.A("class", cmp.Or(string(tone), "muted")), text),
+			}
 		})},
 	}
 }

@@ -71,7 +71,9 @@ func Lags(r *web.Request) (*ClusterLags, error) {
 	return cmp.Or(lags, new(ClusterLags)), err
 }
 
-func readLags(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup, previous *ClusterLags) *ClusterLags {
+func readLags(
+	ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup, previous *ClusterLags,
+) *ClusterLags {
 	l := &ClusterLags{Groups: fetchCommits(ctx, cl, c, groups), ByTopic: map[string][]*GroupLag{}}
 	var topics []*Topic
 	for _, g := range l.Groups {
@@ -118,10 +120,14 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	for _, g := range groups {
 		listed[g.Group] = g
 		if g.Type == "share" {
-			shared[g.Coordinator] = append(shared[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group})
+			shared[g.Coordinator] = append(
+				shared[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group},
+			)
 			continue
 		}
-		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1})
+		byCoordinator[g.Coordinator] = append(
+			byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1},
+		)
 	}
 	byID := make(map[[16]byte]*Topic, len(c.Topics))
 	for _, t := range c.Topics {
@@ -147,7 +153,9 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	for coordinator, all := range shared {
 		wg.Go(func() {
 			for chunk := range slices.Chunk(all, groupsPerRequest) {
-				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(ctx, cl.Broker(int(coordinator)))
+				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(
+					ctx, cl.Broker(int(coordinator)),
+				)
 				if err != nil {
 					return
 				}
@@ -165,7 +173,9 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	return found
 }
 
-func fetchOffsets(ctx context.Context, cl *kgo.Client, coordinator int32, groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchResponseGroup {
+func fetchOffsets(
+	ctx context.Context, cl *kgo.Client, coordinator int32, groups []kmsg.OffsetFetchRequestGroup,
+) []kmsg.OffsetFetchResponseGroup {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Groups = groups
 	resp, err := req.RequestWith(ctx, cl.Broker(int(coordinator)))
@@ -178,7 +188,9 @@ func fetchOffsets(ctx context.Context, cl *kgo.Client, coordinator int32, groups
 	return resp.Groups
 }
 
-func newGroupLag(listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGroupTopic, c *Cluster, byID map[[16]byte]*Topic) *GroupLag {
+func newGroupLag(
+	listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGroupTopic, c *Cluster, byID map[[16]byte]*Topic,
+) *GroupLag {
 	g := &GroupLag{ListedGroup: listed, Topics: map[string]int64{}}
 	for _, rt := range topics {
 		t := c.Topic(rt.Topic)
@@ -196,14 +208,21 @@ func newGroupLag(listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGrou
 }
 
 // newShareLag takes the lag from the broker, which leaves out the finished records after the start offset.
-func newShareLag(listed admin.ListedGroup, topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, c *Cluster) *GroupLag {
+func newShareLag(
+	listed admin.ListedGroup, topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, c *Cluster,
+) *GroupLag {
 	g := &GroupLag{ListedGroup: listed, Topics: map[string]int64{}}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
 				g.Partial = true
 			} else if c.Topic(t.Topic) != nil && p.StartOffset >= 0 && p.Partition >= 0 {
-				g.Commits = append(g.Commits, Commit{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset, Lag: p.Lag})
+				g.Commits = append(g.Commits, Commit{
+					Topic:     t.Topic,
+					Partition: p.Partition,
+					Offset:    p.StartOffset,
+					Lag:       p.Lag,
+				})
 				g.Topics[t.Topic] = 0
 			}
 		}

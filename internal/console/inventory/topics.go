@@ -81,8 +81,16 @@ func Topics(r *web.Request) (*Cluster, error) {
 
 // NewTopic summarizes the metadata of a topic that has a name and partitions.
 func NewTopic(m kmsg.MetadataResponseTopic) *Topic {
-	t := &Topic{Name: *m.Topic, ID: m.TopicID, Internal: m.IsInternal, Partitions: slices.Clone(m.Partitions), Replicas: len(m.Partitions[0].Replicas)}
-	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+	t := &Topic{
+		Name:       *m.Topic,
+		ID:         m.TopicID,
+		Internal:   m.IsInternal,
+		Partitions: slices.Clone(m.Partitions),
+		Replicas:   len(m.Partitions[0].Replicas),
+	}
+	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
+		return cmp.Compare(a.Partition, b.Partition)
+	})
 	for _, p := range t.Partitions {
 		t.Replicas = min(t.Replicas, len(p.Replicas)) // a partition has more during a move
 		if p.Leader < 0 {
@@ -96,7 +104,9 @@ func NewTopic(m kmsg.MetadataResponseTopic) *Topic {
 
 // Topic returns the topic with a name, or nil.
 func (c *Cluster) Topic(name string) *Topic {
-	i, ok := slices.BinarySearchFunc(c.Topics, name, func(t *Topic, name string) int { return cmp.Compare(t.Name, name) })
+	i, ok := slices.BinarySearchFunc(c.Topics, name, func(t *Topic, name string) int {
+		return cmp.Compare(t.Name, name)
+	})
 	if ok {
 		return c.Topics[i]
 	}

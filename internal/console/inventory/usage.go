@@ -99,7 +99,9 @@ func Usage(r *web.Request) (*ClusterUsage, error) {
 }
 
 // ReadUsage reads the offsets and sizes of some topics from the given brokers, without rates.
-func ReadUsage(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker) *ClusterUsage {
+func ReadUsage(
+	ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker,
+) *ClusterUsage {
 	u := &ClusterUsage{At: time.Now(), topics: make(map[string]*TopicUsage, len(topics))}
 	var starts, ends map[string][]Offset
 	var wg sync.WaitGroup
@@ -142,7 +144,12 @@ func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp
 				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: t.Name})
 			}
 			rt := &req.Topics[len(req.Topics)-1]
-			rt.Partitions = append(rt.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: timestamp, MaxNumOffsets: 1})
+			rt.Partitions = append(rt.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+				Partition:          p.Partition,
+				CurrentLeaderEpoch: -1,
+				Timestamp:          timestamp,
+				MaxNumOffsets:      1,
+			})
 		}
 	}
 	delete(requests, -1)
@@ -171,7 +178,9 @@ func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp
 }
 
 // readDisks sets Disks and DisksErr, and returns the size of each topic.
-func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker) map[string]int64 {
+func (u *ClusterUsage) readDisks(
+	ctx context.Context, cl *kgo.Client, topics []*Topic, brokers []kmsg.MetadataResponseBroker,
+) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	var only []kmsg.DescribeLogDirsRequestTopic // nil selects all
@@ -205,7 +214,13 @@ func (u *ClusterUsage) readDisks(ctx context.Context, cl *kgo.Client, topics []*
 			continue
 		}
 		for _, d := range resp.Dirs {
-			disk := Disk{Broker: brokers[i].NodeID, Dir: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Err: kerr.ErrorForCode(d.ErrorCode)}
+			disk := Disk{
+				Broker: brokers[i].NodeID,
+				Dir:    d.Dir,
+				Total:  d.TotalBytes,
+				Usable: d.UsableBytes,
+				Err:    kerr.ErrorForCode(d.ErrorCode),
+			}
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
 					sizes[t.Topic] += p.Size

@@ -44,7 +44,9 @@ func newSample(families []*dto.MetricFamily, at time.Time) sample {
 			case "ottla_topic_bytes_out_total":
 				s.out += m.GetCounter().GetValue()
 			case "ottla_request_seconds":
-				if slices.ContainsFunc(m.GetLabel(), func(l *dto.LabelPair) bool { return l.GetName() == "api" && l.GetValue() == "Produce" }) {
+				if slices.ContainsFunc(m.GetLabel(), func(l *dto.LabelPair) bool {
+					return l.GetName() == "api" && l.GetValue() == "Produce"
+				}) {
 					s.produces += float64(m.GetHistogram().GetSampleCount())
 					for _, b := range m.GetHistogram().GetBucket() {
 						s.buckets[b.GetUpperBound()] += float64(b.GetCumulativeCount())
@@ -90,35 +92,57 @@ func (h history) add(s sample) *history {
 }
 
 func charts(r *web.Request, usage *inventory.ClusterUsage) ui.Node {
-	records := ui.Card("Records", ui.Muted("All brokers"), ui.Chart{Label: "Records written per second", Format: ui.Rate, Series: []ui.Series{{Name: "In", Points: usage.Rates}}})
+	records := ui.Card("Records", ui.Muted("All brokers"), ui.Chart{
+		Label:  "Records written per second",
+		Format: ui.Rate,
+		Series: []ui.Series{{Name: "In", Points: usage.Rates}},
+	})
 	gather, err := r.Metrics()
 	var h *history
 	if err == nil {
 		last := web.State[atomic.Pointer[history]](r, "overview/history")
-		h, err = web.Soon(r, "overview/metrics", 1500*time.Millisecond, 20*time.Millisecond, func(context.Context) (*history, error) {
-			families, err := gather()
-			if len(families) == 0 {
-				return nil, err
-			}
-			last.CompareAndSwap(nil, new(history))
-			next := last.Load().add(newSample(families, time.Now()))
-			last.Store(next)
-			return next, nil
-		})
+		h, err = web.Soon(
+			r,
+			"overview/metrics",
+			1500*time.Millisecond,
+			20*time.Millisecond,
+			func(context.Context) (*history, error) {
+				families, err := gather()
+				if len(families) == 0 {
+					return nil, err
+				}
+				last.CompareAndSwap(nil, new(history))
+				next := last.Load().add(newSample(families, time.Now()))
+				last.Store(next)
+				return next, nil
+			},
+		)
 	}
 	if err != nil && !errors.Is(err, web.ErrPending) {
-		return ui.Grid(records, ui.Card("Bytes and latency", nil, ui.E("p.none", "Not available: ", err, ". The chart of records comes from the partitions' offsets.")))
+		return ui.Grid(
+			records,
+			ui.Card(
+				"Bytes and latency",
+				nil,
+				ui.E("p.none", "Not available: ", err, ". The chart of records comes from the partitions' offsets."),
+			),
+		)
 	} else if h == nil {
 		h = new(history)
 	}
 	var latency ui.Node = ui.Chart{
-		Label: "Latency of Produce requests", Series: []ui.Series{{Name: "Median", Points: h.p50}, {Name: "99th percentile", Points: h.p99}},
+		Label:  "Latency of Produce requests",
+		Series: []ui.Series{{Name: "Median", Points: h.p50}, {Name: "99th percentile", Points: h.p99}},
 		Format: func(seconds float64) string { return ui.Duration(time.Duration(seconds * float64(time.Second))) },
 	}
 	if n := len(h.samples); n > 2 && h.samples[n-1].produces == h.samples[0].produces {
 		latency = ui.E(".chart.waiting", ui.E("p.none", "No Produce request was timed recently."))
 	}
 	return ui.Grid(records,
-		ui.Card("Bytes", ui.Muted("This node"), ui.Chart{Label: "Bytes per second", Format: ui.ByteRate, Series: []ui.Series{{Name: "In", Points: h.in}, {Name: "Out", Points: h.out}}}),
+		ui.Card("Bytes", ui.Muted("This node"), ui.Chart{
+			Label:  "Bytes per second",
+			Format: ui.ByteRate,
+			Series: []ui.Series{{Name: "In", Points: h.in}, {Name: "Out", Points: h.out}},
+		}),
 		ui.Card("Produce latency", ui.Muted("This node"), latency))
 }

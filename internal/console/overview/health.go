@@ -29,17 +29,25 @@ type diagnosis struct {
 
 // diagnose runs the checks of `ottla doctor`. With an error, the result has the findings so far.
 func diagnose(r *web.Request) (diagnosis, error) {
-	return web.Soon(r, "overview/doctor", 10*time.Second, 20*time.Millisecond, func(ctx context.Context) (d diagnosis, err error) {
-		c, err := r.Admin.DescribeCluster(ctx)
-		if err != nil {
+	return web.Soon(
+		r,
+		"overview/doctor",
+		10*time.Second,
+		20*time.Millisecond,
+		func(ctx context.Context) (d diagnosis, err error) {
+			c, err := r.Admin.DescribeCluster(ctx)
+			if err != nil {
+				return d, err
+			}
+			d.moves = c.Status().Moves
+			d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
+			d.problems = append(d.problems, failedConnectors(ctx, r.Connect())...)
+			slices.SortStableFunc(d.problems, func(a, b admin.Problem) int {
+				return strings.Compare(string(a.Level), string(b.Level))
+			})
 			return d, err
-		}
-		d.moves = c.Status().Moves
-		d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
-		d.problems = append(d.problems, failedConnectors(ctx, r.Connect())...)
-		slices.SortStableFunc(d.problems, func(a, b admin.Problem) int { return strings.Compare(string(a.Level), string(b.Level)) })
-		return d, err
-	})
+		},
+	)
 }
 
 func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Problem) {
@@ -55,7 +63,11 @@ func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Pro
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if s := all[name].Status; slices.Contains(append(s.Tasks, s.Connector), unit{"FAILED"}) {
-			found = append(found, admin.Problem{Level: admin.Bad, What: "connector " + name + " has failed", Fix: "its page under Connectors shows the error, and restarts it"})
+			found = append(found, admin.Problem{
+				Level: admin.Bad,
+				What:  "connector " + name + " has failed",
+				Fix:   "its page under Connectors shows the error, and restarts it",
+			})
 		}
 	}
 	return found
@@ -69,13 +81,27 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	}
 	switch {
 	case n.offline > 0:
-		return state(ui.Bad, "Partly unavailable:", ui.Count(n.offline, "partition has", "partitions have")+" no leader, and "+live+".")
+		return state(
+			ui.Bad,
+			"Partly unavailable:",
+			ui.Count(n.offline, "partition has", "partitions have")+" no leader, and "+live+".",
+		)
 	case n.underReplicated > 0:
-		return state(ui.Warn, "Degraded:", ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".")
+		return state(
+			ui.Warn,
+			"Degraded:",
+			ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".",
+		)
 	case admin.AnyBad(d.problems):
-		return state(ui.Bad, "Needs attention:", live+" and all replicas are in sync, but the checks have "+ui.Count(len(d.problems), "finding", "findings")+".")
+		return state(
+			ui.Bad,
+			"Needs attention:",
+			live+" and all replicas are in sync, but the checks have "+
+				ui.Count(len(d.problems), "finding", "findings")+".",
+		)
 	case len(d.problems) > 0:
-		return state(ui.Warn, "Working, with "+ui.Count(len(d.problems), "warning", "warnings")+":", live+" and all replicas are in sync.")
+		return state(ui.Warn, "Working, with "+ui.Count(len(d.problems), "warning", "warnings")+":",
+			live+" and all replicas are in sync.")
 	case errors.Is(err, web.ErrPending):
 		return state(ui.Good, "Online:", live+" and all replicas are in sync; further checks are running.")
 	case err != nil:
@@ -89,8 +115,15 @@ func findings(d diagnosis, err error) ui.Node {
 		return ui.Notice(ui.Tone(p.Level), ui.E("div.sentence", ui.Prose(p.What)), ui.E("p.sentence", ui.Prose(p.Fix)))
 	})
 	if len(all) > openFindings+1 {
-		all = append(all[:openFindings:openFindings], ui.E("details", ui.E("summary.muted", ui.Int(len(d.problems)-openFindings), " more findings"),
-			ui.E(".stack", all[openFindings:], ui.If(len(d.problems) > maxFindings, ui.E("p.muted", ui.Prose("`ottla doctor` lists them all."))))))
+		all = append(all[:openFindings:openFindings], ui.E(
+			"details",
+			ui.E("summary.muted", ui.Int(len(d.problems)-openFindings), " more findings"),
+			ui.E(
+				".stack",
+				all[openFindings:],
+				ui.If(len(d.problems) > maxFindings, ui.E("p.muted", ui.Prose("`ottla doctor` lists them all."))),
+			),
+		))
 	}
 	if err != nil && !errors.Is(err, web.ErrPending) {
 		all = append(all, ui.Notice(ui.Info, "Not all checks could run.", ui.E("p.sentence", ui.Prose(err.Error()))))

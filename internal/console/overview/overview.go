@@ -102,10 +102,22 @@ func page(r *web.Request) (*ui.Page, error) {
 }
 
 func firstSteps(r *web.Request) ui.Node {
-	return ui.Empty("send", "Get data flowing", ui.E("p", "There are no topics yet that you may describe. Create one, write to it, and read it back:"),
-		ui.Command(r.Command("topic", "create", "hello")), ui.Command("echo 'Hello, Kafka' | "+r.Command("produce", "hello")), ui.Command(r.Command("consume", "hello")),
-		ui.Button{Label: "Create topic", Icon: "plus", Primary: true, Href: "/new/topic", Disabled: r.DeniedIfReadOnly()},
-		ui.E("p", ui.Prose("Or run `ottla dev demo` for a node with generated data.")))
+	return ui.Empty(
+		"send",
+		"Get data flowing",
+		ui.E("p", "There are no topics yet that you may describe. Create one, write to it, and read it back:"),
+		ui.Command(r.Command("topic", "create", "hello")),
+		ui.Command("echo 'Hello, Kafka' | "+r.Command("produce", "hello")),
+		ui.Command(r.Command("consume", "hello")),
+		ui.Button{
+			Label:    "Create topic",
+			Icon:     "plus",
+			Primary:  true,
+			Href:     "/new/topic",
+			Disabled: r.DeniedIfReadOnly(),
+		},
+		ui.E("p", ui.Prose("Or run `ottla dev demo` for a node with generated data.")),
+	)
 }
 
 // card shows bars, or why there are none.
@@ -131,7 +143,11 @@ func busiest(c *inventory.Cluster, u *inventory.ClusterUsage) ui.Node {
 	slices.SortStableFunc(active, func(a, b *inventory.Topic) int { return cmp.Compare(rate(b), rate(a)) })
 	var bars []ui.Bar
 	for _, t := range active[:min(listed, len(active))] {
-		bars = append(bars, ui.Bar{Label: ui.TopicLink(t.Name), Text: ui.Rate(rate(t)), Fraction: rate(t) / rate(active[0])})
+		bars = append(bars, ui.Bar{
+			Label:    ui.TopicLink(t.Name),
+			Text:     ui.Rate(rate(t)),
+			Fraction: rate(t) / rate(active[0]),
+		})
 	}
 	var err error
 	if len(u.Rates) == 0 {
@@ -141,13 +157,19 @@ func busiest(c *inventory.Cluster, u *inventory.ClusterUsage) ui.Node {
 }
 
 func largestLags(lags *inventory.ClusterLags, err error) ui.Node {
-	behind := slices.DeleteFunc(slices.Collect(maps.Values(lags.Groups)), func(g *inventory.GroupLag) bool { return g.Lag == 0 })
+	behind := slices.DeleteFunc(slices.Collect(maps.Values(lags.Groups)), func(g *inventory.GroupLag) bool {
+		return g.Lag == 0
+	})
 	slices.SortFunc(behind, func(a, b *inventory.GroupLag) int {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Group, b.Group))
 	})
 	var bars []ui.Bar
 	for _, g := range behind[:min(listed, len(behind))] {
-		bars = append(bars, ui.Bar{Label: ui.GroupLink(g.Group), Text: ui.Int(g.Lag), Fraction: float64(g.Lag) / float64(behind[0].Lag)})
+		bars = append(bars, ui.Bar{
+			Label:    ui.GroupLink(g.Group),
+			Text:     ui.Int(g.Lag),
+			Fraction: float64(g.Lag) / float64(behind[0].Lag),
+		})
 	}
 	return card("Largest lags", "/groups?sort=-lag", "No group is behind.", err, bars)
 }
@@ -156,7 +178,16 @@ func largestLags(lags *inventory.ClusterLags, err error) ui.Node {
 func disks(u *inventory.ClusterUsage) ui.Node {
 	var bars []ui.Bar
 	for _, d := range u.Disks {
-		b := ui.Bar{Label: ui.Link(ui.Path("brokers", d.Broker), ui.A("title", d.Dir), "Broker ", d.Broker, ui.Muted(" …/", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:])), Text: ui.Bytes(d.Logs)}
+		b := ui.Bar{
+			Label: ui.Link(
+				ui.Path("brokers", d.Broker),
+				ui.A("title", d.Dir),
+				"Broker ",
+				d.Broker,
+				ui.Muted(" …/", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:]),
+			),
+			Text: ui.Bytes(d.Logs),
+		}
 		if d.Err != nil {
 			b.Text = ui.Badge(ui.Bad, "Offline")
 			b.Fraction = 1
@@ -179,7 +210,16 @@ func moves(all []admin.RunningMove) ui.Node {
 	brokers := func(ids []int32) ui.Node { return ui.Join(ui.Map(ids, ui.BrokerLink), ", ") }
 	rows := make([][]ui.Node, min(20, len(all)))
 	for i := range rows {
-		rows[i] = []ui.Node{ui.TopicLink(all[i].Topic), all[i].Partition, brokers(all[i].Adding), brokers(all[i].Removing)}
+		rows[i] = []ui.Node{
+			ui.TopicLink(all[i].Topic), all[i].Partition, brokers(all[i].Adding), brokers(all[i].Removing),
+		}
 	}
-	return ui.If(len(all) > 0, ui.Card("Moves in progress", ui.Muted(ui.Count(len(all), "partition", "partitions")), ui.Rows("moves", []string{"Topic", "Partition", "To brokers", "From brokers"}, rows)))
+	return ui.If(
+		len(all) > 0,
+		ui.Card(
+			"Moves in progress",
+			ui.Muted(ui.Count(len(all), "partition", "partitions")),
+			ui.Rows("moves", []string{"Topic", "Partition", "To brokers", "From brokers"}, rows),
+		),
+	)
 }

@@ -156,7 +156,8 @@ func (f Filter) Match(m *Message) bool {
 		var ok bool
 		switch {
 		case c.field == "":
-			ok = c.holds(m.Key.Text) || c.holds(m.Value.Text) || slices.ContainsFunc(m.Headers, func(h Header) bool { return c.holds(h.Name) || c.holds(h.Text) })
+			ok = c.holds(m.Key.Text) || c.holds(m.Value.Text) ||
+				slices.ContainsFunc(m.Headers, func(h Header) bool { return c.holds(h.Name) || c.holds(h.Text) })
 		case c.op == "!=":
 			ok = !slices.ContainsFunc(m.Field(c.field), c.holds)
 		default:

@@ -73,7 +73,9 @@ func (d *Decoder) Decode(data []byte, format Format) Payload {
 		text, p.Err = protobufJSON(data)
 		p.Format = Protobuf
 	case format == Registry && !framed:
-		p.Err = errors.New("no schema ID: the data does not start with the five-byte prefix of a schema registry serializer")
+		p.Err = errors.New(
+			"no schema ID: the data does not start with the five-byte prefix of a schema registry serializer",
+		)
 	case format == Registry, format == Auto && framed && d.Registry != nil:
 		p.Format = Registry
 		p.Schema = binary.BigEndian.Uint32(data[1:])
@@ -116,7 +118,10 @@ func (d *Decoder) withSchema(id uint32, data []byte) ([]byte, error) {
 
 // IsText reports whether data is UTF-8 without control characters other than white space.
 func IsText(data []byte) bool {
-	return utf8.Valid(data) && !strings.ContainsFunc(string(data), func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t' })
+	return utf8.Valid(data) &&
+		!strings.ContainsFunc(string(data), func(r rune) bool {
+			return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t'
+		})
 }
 
 // Clip returns at most limit bytes of text, with an ellipsis if there is more. Characters that are

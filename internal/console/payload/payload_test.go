@@ -27,7 +27,13 @@ func TestDecode(t *testing.T) {
 		{"{", JSON, Text, "{", true},
 		{"\x00\x00\x00\x00\x07\x02", Auto, Registry, `{"id":1}`, false},
 		{"\x00\x00\x00\x00\x08\x02", Auto, Hex, "000000000802", true},
-		{"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02hi\x1a\x02\x08\x01", Protobuf, Protobuf, `{"1":18446744073709551615,"2":"hi","3":{"1":1}}`, false},
+		{
+			"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02hi\x1a\x02\x08\x01",
+			Protobuf,
+			Protobuf,
+			`{"1":18446744073709551615,"2":"hi","3":{"1":1}}`,
+			false,
+		},
 		{"\x08", Protobuf, Hex, "08", true},
 	} {
 		if p := d.Decode([]byte(c.data), c.ask); p.Format != c.found || p.Text != c.text || (p.Err != nil) != c.fails {
@@ -42,10 +48,23 @@ func TestFilter(t *testing.T) {
 		Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 	}, Auto)
 	for text, want := range map[string]bool{
-		"berlin WEB": true, "berlin paris": false, `"city":"Berlin"`: true, "key=null": true, "header.source=web": true, "header.source!=web": false,
+		"berlin WEB":                true,
+		"berlin paris":              false,
+		`"city":"Berlin"`:           true,
+		"key=null":                  true,
+		"header.source=web":         true,
+		"header.source!=web":        false,
 		"value.id=9007199254740993": true, "value.id=9007199254740992": false, "value.id > 9007199254740992": true,
-		"value.total=10.5": true, "value.total<9": false, "value.total<=10.5": true, "value.city~ERL": true, "value.city=berlin": false, "value.city>5": false,
-		"value.none=1": false, "value.none!=1": true, Equals("value.a b.c.d.0", `x "y"`): true, "value.id<1e999999999": false,
+		"value.total=10.5":                 true,
+		"value.total<9":                    false,
+		"value.total<=10.5":                true,
+		"value.city~ERL":                   true,
+		"value.city=berlin":                false,
+		"value.city>5":                     false,
+		"value.none=1":                     false,
+		"value.none!=1":                    true,
+		Equals("value.a b.c.d.0", `x "y"`): true,
+		"value.id<1e999999999":             false,
 	} {
 		if f, err := ParseFilter(text); err != nil || f.Match(m) != want {
 			t.Errorf("%s: want %v (error: %v)", text, want, err)

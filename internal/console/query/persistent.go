@@ -30,7 +30,9 @@ func Persistent(r *web.Request, wait time.Duration) ([]session.Query, error) {
 	if c, err := inventory.Topics(r); err != nil || c.Topic(catalog.Topic) == nil {
 		return nil, err
 	}
-	return web.Soon(r, "sql/queries", catalog.ReportInterval, wait, func(ctx context.Context) ([]session.Query, error) { return connection(r).Queries(ctx) })
+	return web.Soon(r, "sql/queries", catalog.ReportInterval, wait, func(ctx context.Context) ([]session.Query, error) {
+		return connection(r).Queries(ctx)
+	})
 }
 
 // State returns the state of a persistent query as a tone and a word.
@@ -64,7 +66,10 @@ func reported(q session.Query, n int64, format func(int64) string) ui.Node {
 }
 
 func noRunner(queries ...session.Query) ui.Node {
-	return ui.If(slices.ContainsFunc(queries, func(q session.Query) bool { return q.State == "no runner" }), ui.Notice(ui.Warn, ui.E("p.sentence", ui.Prose(session.NoRunner))))
+	return ui.If(
+		slices.ContainsFunc(queries, func(q session.Query) bool { return q.State == "no runner" }),
+		ui.Notice(ui.Warn, ui.E("p.sentence", ui.Prose(session.NoRunner))),
+	)
 }
 
 func listPersistent(r *web.Request) (ui.Node, error) {
@@ -79,10 +84,19 @@ func listPersistent(r *web.Request) (ui.Node, error) {
 			{Title: "Name", Cell: func(q query) ui.Node { return ui.Link(ui.Path("sql", "queries", q.Name), q.Name) }},
 			{Title: "State", Cell: func(q query) ui.Node { return ui.Badge(State(q)) }},
 			{Title: "Kind", Wide: true, Cell: func(q query) ui.Node { return kindOf(q) }},
-			{Title: "Reads", Wide: true, Cell: func(q query) ui.Node { return ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", ") }},
+			{
+				Title: "Reads",
+				Wide:  true,
+				Cell:  func(q query) ui.Node { return ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", ") },
+			},
 			{Title: "Writes", Wide: true, Cell: func(q query) ui.Node { return ui.TopicLink(q.Table.Topic) }},
 			{Title: "Lag", Number: true, Cell: func(q query) ui.Node { return reported(q, q.Lag, ui.Int) }},
-			{Title: "State size", Number: true, Wide: true, Cell: func(q query) ui.Node { return reported(q, q.StateBytes, ui.Bytes) }},
+			{
+				Title:  "State size",
+				Number: true,
+				Wide:   true,
+				Cell:   func(q query) ui.Node { return reported(q, q.StateBytes, ui.Bytes) },
+			},
 		},
 	})}, nil
 }
@@ -93,7 +107,9 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 	all, err := Persistent(r, fullWait)
 	i := slices.IndexFunc(all, func(q session.Query) bool { return q.Name == r.Name("name") })
 	if i < 0 {
-		return nil, cmp.Or(err, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", r.Name("name")))
+		return nil, cmp.Or(
+			err, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", r.Name("name")),
+		)
 	}
 	q := all[i]
 	drop := "DROP QUERY "
@@ -101,18 +117,38 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 		drop = "DROP MATERIALIZED VIEW "
 	}
 	facts := []ui.Node{
-		"Reads", ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", "), "Writes", ui.TopicLink(q.Table.Topic), "Group", ui.GroupLink(q.Application()),
+		"Reads",
+		ui.Join(ui.Map(q.Inputs, ui.TopicLink), ", "),
+		"Writes",
+		ui.TopicLink(q.Table.Topic),
+		"Group",
+		ui.GroupLink(q.Application()),
 		"Created",
 		[]ui.Node{ui.Time(time.UnixMilli(q.Created)), ui.If(q.Owner != "", " by ", q.Owner)},
 	}
 	if q.Watermark != nil && value.ValidTime(*q.Watermark) {
-		facts = append(facts, "Watermark", []ui.Node{ui.Time(time.UnixMilli(*q.Watermark)), ui.If(q.Holder != "", ", held by ", q.Holder)})
+		facts = append(facts, "Watermark", []ui.Node{
+			ui.Time(time.UnixMilli(*q.Watermark)), ui.If(q.Holder != "", ", held by ", q.Holder),
+		})
 	}
 	return &ui.Page{
-		Title: q.Name, Crumbs: crumbs(), Badges: []ui.Node{ui.Badge(State(q)), ui.Badge(ui.Neutral, kindOf(q))}, Refresh: 3 * time.Second,
+		Title:   q.Name,
+		Crumbs:  crumbs(),
+		Badges:  []ui.Node{ui.Badge(State(q)), ui.Badge(ui.Neutral, kindOf(q))},
+		Refresh: 3 * time.Second,
 		Actions: []ui.Node{
-			ui.Button{Label: "Query it", Icon: "play", Href: "/sql?q=" + url.QueryEscape("SELECT * FROM "+identifier(q.Table.Topic)+" LIMIT 100")},
-			ui.Button{Label: "Drop", Icon: "trash", Danger: true, Href: executePath(drop+identifier(q.Name), false), Disabled: r.DeniedOnTopic(catalog.Topic, kmsg.ACLOperationWrite)},
+			ui.Button{
+				Label: "Query it",
+				Icon:  "play",
+				Href:  "/sql?q=" + url.QueryEscape("SELECT * FROM "+identifier(q.Table.Topic)+" LIMIT 100"),
+			},
+			ui.Button{
+				Label:    "Drop",
+				Icon:     "trash",
+				Danger:   true,
+				Href:     executePath(drop+identifier(q.Name), false),
+				Disabled: r.DeniedOnTopic(catalog.Topic, kmsg.ACLOperationWrite),
+			},
 		},
 		Figures: []ui.Figure{
 			{Label: "Lag", Value: reported(q, q.Lag, ui.Int)},
@@ -123,7 +159,14 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 		},
 		Body: []ui.Node{
 			noRunner(q),
-			ui.If(q.LastError != "", ui.Notice(map[bool]ui.Tone{true: ui.Bad}[q.State == catalog.Failed], "The last error", ui.E("p.lines.sentence", q.LastError))),
+			ui.If(
+				q.LastError != "",
+				ui.Notice(
+					map[bool]ui.Tone{true: ui.Bad}[q.State == catalog.Failed],
+					"The last error",
+					ui.E("p.lines.sentence", q.LastError),
+				),
+			),
 			ui.If(q.LastBad != "", ui.Notice(ui.Warn, "The last bad value", ui.E("p.lines.sentence", q.LastBad))),
 			ui.Grid(ui.Card("Statement", nil, ui.Code(q.Text)), ui.Card("Details", nil, ui.Facts(facts...))),
 		},
@@ -148,7 +191,11 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 	}
 	name := statement.Name.Text
 	flags := []string(nil)
-	p := &web.Plan{Crumbs: []ui.Ref{{Label: "SQL", Href: "/sql?q=" + url.QueryEscape(e.text)}}, Button: "Run the statement", Next: "/sql"}
+	p := &web.Plan{
+		Crumbs: []ui.Ref{{Label: "SQL", Href: "/sql?q=" + url.QueryEscape(e.text)}},
+		Button: "Run the statement",
+		Next:   "/sql",
+	}
 	effect := ""
 	switch kind := statement.Kind; {
 	case statement.Explain || kind == syntax.SelectStatement || kind == syntax.ShowQueries:

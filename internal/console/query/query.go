@@ -38,15 +38,25 @@ const (
 // Section returns the SQL page.
 func Section() web.Section {
 	running := new(slots)
-	return web.Section{Name: "SQL", Path: "/sql", Icon: "sql", Names: persistentNames, Style: style, Script: script, Routes: func(m *web.Mux) {
-		m.Page("GET /sql", page)
-		m.Fragment("GET /sql/examples", func(r *web.Request) (ui.Node, error) { return examples(r.Value("topic")), nil })
-		m.Stream("POST /sql/run", running.serve)
-		m.Download("POST /sql/export", running.export)
-		m.Change("/sql/execute", web.Change{Plan: running.planStatement})
-		m.Fragment("GET /sql/queries", listPersistent)
-		m.Page("GET /sql/queries/{name}", showPersistent)
-	}}
+	return web.Section{
+		Name:   "SQL",
+		Path:   "/sql",
+		Icon:   "sql",
+		Names:  persistentNames,
+		Style:  style,
+		Script: script,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /sql", page)
+			m.Fragment("GET /sql/examples", func(r *web.Request) (ui.Node, error) {
+				return examples(r.Value("topic")), nil
+			})
+			m.Stream("POST /sql/run", running.serve)
+			m.Download("POST /sql/export", running.export)
+			m.Change("/sql/execute", web.Change{Plan: running.planStatement})
+			m.Fragment("GET /sql/queries", listPersistent)
+			m.Page("GET /sql/queries/{name}", showPersistent)
+		},
+	}
 }
 
 // page shows the editor. A query in the address is not run, so that a link cannot start one.
@@ -57,7 +67,8 @@ func page(r *web.Request) (*ui.Page, error) {
 	}
 	var topics []string
 	for _, t := range c.Topics {
-		if !t.Internal && !strings.HasPrefix(t.Name, "_") && !strings.HasPrefix(t.Name, "connect-") && len(topics) < 500 {
+		if !t.Internal && !strings.HasPrefix(t.Name, "_") && !strings.HasPrefix(t.Name, "connect-") &&
+			len(topics) < 500 {
 			topics = append(topics, t.Name)
 		}
 	}
@@ -68,23 +79,75 @@ func page(r *web.Request) (*ui.Page, error) {
 	} else if topic != "" && !slices.Contains(topics, topic) {
 		topics = append(topics, topic)
 	}
-	editor := ui.E("form.editor", ui.A("id", "sql-editor"), ui.A("method", "post"), ui.A("action", "/sql/run"), ui.A("data-stream-into", outputID),
-		ui.E("textarea", ui.A("name", "q"), ui.A("aria-label", "Query"), ui.A("required", ""), ui.A("spellcheck", "false"), ui.A("autocapitalize", "off"), ui.A("rows", 5),
-			ui.A("placeholder", "SELECT * FROM "+identifier(topic)+" LIMIT 100"), r.Form.Get("q")),
-		ui.E(".toolbar", ui.E("button.button.primary", ui.Icon("play"), "Run"), ui.E("button.button", ui.A("name", "explain"), ui.A("value", "true"), "Explain"),
-			ui.Checkbox("live", "true", "Continue with new records", r.Value("live") != ""), ui.E("span.muted.push.wide", "Ctrl+Enter runs the query")))
+	editor := ui.E(
+		"form.editor",
+		ui.A("id", "sql-editor"),
+		ui.A("method", "post"),
+		ui.A("action", "/sql/run"),
+		ui.A("data-stream-into", outputID),
+		ui.E(
+			"textarea",
+			ui.A("name", "q"),
+			ui.A("aria-label", "Query"),
+			ui.A("required", ""),
+			ui.A("spellcheck", "false"),
+			ui.A("autocapitalize", "off"),
+			ui.A("rows", 5),
+			ui.A("placeholder", "SELECT * FROM "+identifier(topic)+" LIMIT 100"),
+			r.Form.Get("q"),
+		),
+		ui.E(
+			".toolbar",
+			ui.E("button.button.primary", ui.Icon("play"), "Run"),
+			ui.E("button.button", ui.A("name", "explain"), ui.A("value", "true"), "Explain"),
+			ui.Checkbox("live", "true", "Continue with new records", r.Value("live") != ""),
+			ui.E("span.muted.push.wide", "Ctrl+Enter runs the query"),
+		),
+	)
 	view := func(value, label string) ui.Node {
-		return ui.E("label", ui.E("input", ui.A("type", "radio"), ui.A("name", "view"), ui.A("value", value), ui.If((value == "chart") == (r.Value("view") == "chart"), ui.A("checked", ""))), label)
+		return ui.E(
+			"label",
+			ui.E(
+				"input",
+				ui.A("type", "radio"),
+				ui.A("name", "view"),
+				ui.A("value", value),
+				ui.If((value == "chart") == (r.Value("view") == "chart"), ui.A("checked", "")),
+			),
+			label,
+		)
 	}
 	output := ui.E(".stack", ui.A("id", outputID),
-		ui.E(".toolbar", ui.E(".views", ui.A("role", "radiogroup"), ui.A("aria-label", "View"), view("table", "Table"), view("chart", "Chart")),
-			ui.E("span.when-stopped", ui.Badge(ui.Warn, "Stopped")), ui.E("", ui.A("id", statusID)),
-			ui.E("button.button.push.while-running", ui.A("type", "button"), ui.A("data-stop", outputID), ui.Icon("stop"), "Stop")),
+		ui.E(
+			".toolbar",
+			ui.E(
+				".views", ui.A("role", "radiogroup"), ui.A("aria-label", "View"), view("table", "Table"),
+				view("chart", "Chart"),
+			),
+			ui.E("span.when-stopped", ui.Badge(ui.Warn, "Stopped")),
+			ui.E("", ui.A("id", statusID)),
+			ui.E("button.button.push.while-running",
+				ui.A("type", "button"), ui.A("data-stop", outputID), ui.Icon("stop"), "Stop"),
+		),
 		ui.E(".stack", ui.A("id", notesID)), ui.E(".stack", ui.A("id", tableID)), ui.E(".stack", ui.A("id", chartID)))
-	choice := ui.E("form", ui.A("action", "/sql/examples"), ui.A("data-auto", ""), ui.A("data-target", "sql-examples"), ui.Select("topic", "Topic of the examples", topic, ui.Options(topics...)...))
+	choice := ui.E(
+		"form",
+		ui.A("action", "/sql/examples"),
+		ui.A("data-auto", ""),
+		ui.A("data-target", "sql-examples"),
+		ui.Select("topic", "Topic of the examples", topic, ui.Options(topics...)...),
+	)
 	return &ui.Page{
 		Title: "SQL", Lead: "A topic is a table, and the fields of its values are the columns.",
-		Body: []ui.Node{editor, output, ui.If(c.Topic(catalog.Topic) != nil, ui.Lazy("/sql/queries", 3*time.Second, "")), ui.If(topic != "", ui.Card("Examples", choice, ui.E(".examples", ui.A("id", "sql-examples"), examples(topic))))},
+		Body: []ui.Node{
+			editor,
+			output,
+			ui.If(c.Topic(catalog.Topic) != nil, ui.Lazy("/sql/queries", 3*time.Second, "")),
+			ui.If(
+				topic != "",
+				ui.Card("Examples", choice, ui.E(".examples", ui.A("id", "sql-examples"), examples(topic))),
+			),
+		},
 	}, nil
 }
 
@@ -105,7 +168,15 @@ func examples(topic string) ui.Node {
 	}
 	return []ui.Node{
 		example("The first records", "SELECT _timestamp, _key, * FROM $ LIMIT 100", false),
-		example("The most frequent keys", "SELECT _key, count(*) AS records FROM $ GROUP BY _key ORDER BY records DESC LIMIT 10", false),
-		example("Records in every ten seconds, live", "SELECT window_end, count(*) AS records FROM TUMBLE($, _timestamp, INTERVAL '10 seconds') GROUP BY window_end", true),
+		example(
+			"The most frequent keys",
+			"SELECT _key, count(*) AS records FROM $ GROUP BY _key ORDER BY records DESC LIMIT 10",
+			false,
+		),
+		example(
+			"Records in every ten seconds, live",
+			"SELECT window_end, count(*) AS records FROM TUMBLE($, _timestamp, INTERVAL '10 seconds') GROUP BY window_end",
+			true,
+		),
 	}
 }

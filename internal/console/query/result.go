@@ -62,7 +62,13 @@ type result struct {
 
 // newResult returns an empty result. query may be nil.
 func newResult(columns []sql.Column, retracts bool, query *syntax.Query, live bool) *result {
-	r := &result{items: columns, live: live, retracts: retracts, indexes: map[heading]int{}, current: map[[sha256.Size]byte]row{}}
+	r := &result{
+		items:    columns,
+		live:     live,
+		retracts: retracts,
+		indexes:  map[heading]int{},
+		current:  map[[sha256.Size]byte]row{},
+	}
 	if query != nil {
 		r.order = query.OrderBy
 	}
@@ -94,7 +100,8 @@ func (r *result) Write(changes []sql.Change) error {
 			r.rows = append(r.rows, next)
 			r.bytes = r.bytes + next.bytes
 			if r.bytes > maxExportBytes {
-				return fmt.Errorf("result too large: the console exports at most %d MiB; use `ottla sql -o csv`", maxExportBytes>>20)
+				return fmt.Errorf("result too large: the console exports at most %d MiB; use `ottla sql -o csv`",
+					maxExportBytes>>20)
 			}
 			continue
 		case !r.live && (len(r.rows) == maxRows || r.bytes+next.bytes > maxResultBytes):
@@ -136,7 +143,12 @@ func (r *result) apply(c sql.Change, next row) error {
 		r.bytes -= next.bytes
 	}
 	if len(r.current) > maxUpdatedRows || r.bytes > 4*maxResultBytes {
-		return fmt.Errorf("result too large: the console keeps at most %d rows or %d MiB of a live result that changes; add ORDER BY and LIMIT, or use `ottla sql --follow`", maxUpdatedRows, 4*maxResultBytes>>20)
+		return fmt.Errorf(
+			"result too large: the console keeps at most %d rows or %d MiB of a live result that changes; "+
+				"add ORDER BY and LIMIT, or use `ottla sql --follow`",
+			maxUpdatedRows,
+			4*maxResultBytes>>20,
+		)
 	}
 	return nil
 }
@@ -153,7 +165,9 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 		}
 		if len(v.S) > maxCellBytes && !r.export {
 			text := value.AppendText(nil, v)
-			v = value.String(fmt.Sprintf("%s… (%d bytes)", strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text)))
+			v = value.String(fmt.Sprintf(
+				"%s… (%d bytes)", strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text),
+			))
 		}
 		for len(next.cells) <= i {
 			next.cells = append(next.cells, value.Value{})

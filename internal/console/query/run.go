@@ -118,7 +118,12 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		return ok
 	})
 	if release == nil {
-		return "", web.Errorf(http.StatusTooManyRequests, "too many queries are running (the limit is %d for a user and %d in all); stop one and try again", maxUserQueries, maxQueries)
+		return "", web.Errorf(
+			http.StatusTooManyRequests,
+			"too many queries are running (the limit is %d for a user and %d in all); stop one and try again",
+			maxUserQueries,
+			maxQueries,
+		)
 	}
 	defer release()
 	ctx, cancel := context.WithCancel(e.Ctx)
@@ -132,14 +137,17 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		var clients atomic.Int32
 		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
 			if clients.Add(1) > maxClients {
-				return nil, errors.New("query too large: the console's limit is about 10 scans of topics; use `ottla sql`")
+				return nil, errors.New(
+					"query too large: the console's limit is about 10 scans of topics; use `ottla sql`",
+				)
 			}
 			return e.NewClient(opts...)
 		}
 	}
 	done, err := cluster.Execute(ctx, statement, e.options(ctx), open)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w", ui.Duration(time.Since(e.started)), err)
+		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w",
+			ui.Duration(time.Since(e.started)), err)
 	}
 	return done, err
 }
@@ -175,9 +183,18 @@ func (s *slots) show(e *execution) error {
 		e.out.Replace(notesID, plan)
 		return err
 	case statement.Kind != syntax.SelectStatement && statement.Kind != syntax.ShowQueries:
-		review := ui.Button{Label: "Review the statement", Primary: true, Href: executePath(e.text, e.live), Disabled: e.DeniedIfReadOnly()}
+		review := ui.Button{
+			Label:    "Review the statement",
+			Primary:  true,
+			Href:     executePath(e.text, e.live),
+			Disabled: e.DeniedIfReadOnly(),
+		}
 		e.out.Replace(statusID, "Not run yet")
-		e.out.Replace(notesID, ui.Notice(ui.Info, "This statement changes the cluster, so it needs your confirmation."), ui.E(".tools", review))
+		e.out.Replace(
+			notesID,
+			ui.Notice(ui.Info, "This statement changes the cluster, so it needs your confirmation."),
+			ui.E(".tools", review),
+		)
 		return nil
 	}
 	_, err = s.run(e, statement, func(columns []sql.Column, retracts bool) (sql.Output, error) {
@@ -185,8 +202,16 @@ func (s *slots) show(e *execution) error {
 		return e.result, nil
 	})
 	if errors.Is(err, errEnough) {
-		e.warnings = append(e.warnings, ui.Notice(ui.Warn, "The result is incomplete: the console shows only its first "+ui.Count(len(e.result.rows), "row", "rows")+".",
-			ui.E("p", "This command prints all of it:"), ui.Command(e.CommandOn("sql", []string{e.text}))))
+		e.warnings = append(
+			e.warnings,
+			ui.Notice(
+				ui.Warn,
+				"The result is incomplete: the console shows only its first "+
+					ui.Count(len(e.result.rows), "row", "rows")+".",
+				ui.E("p", "This command prints all of it:"),
+				ui.Command(e.CommandOn("sql", []string{e.text})),
+			),
+		)
 		err = nil
 	}
 	e.exportable = statement.Query != nil
@@ -201,7 +226,10 @@ func (e *execution) options(ctx context.Context) sql.Options {
 		Registry: e.decoder(ctx), Now: e.started, Follow: e.live, Grace: time.Second, Idle: 10 * time.Second,
 		Memory: maxMemory, MaxBuilt: maxMemory, Batch: 256,
 		TempFile: func() (engine.File, error) {
-			return nil, fmt.Errorf("memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk", ui.Bytes(maxMemory))
+			return nil, fmt.Errorf(
+				"memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk",
+				ui.Bytes(maxMemory),
+			)
 		},
 		Warn: func(text string) {
 			if len(e.warnings) < maxWarnings {
@@ -245,13 +273,34 @@ func (e *execution) update(ended, succeeded bool) {
 	count := ui.Count(e.result.count, "row", "rows")
 	switch {
 	case ended:
-		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(succeeded && e.exportable && !e.live && !e.NoExport,
-			ui.E("form.inline", ui.A("method", "post"), ui.A("action", "/sql/export"), ui.Hidden("q", e.text), ui.E("button.button.small", ui.Icon("download"), "Export CSV"))))
+		e.out.Replace(
+			statusID,
+			count,
+			" in ",
+			ui.Duration(time.Since(e.started)),
+			ui.If(succeeded && e.exportable && !e.live && !e.NoExport,
+				ui.E(
+					"form.inline",
+					ui.A("method", "post"),
+					ui.A("action", "/sql/export"),
+					ui.Hidden("q", e.text),
+					ui.E("button.button.small", ui.Icon("download"), "Export CSV"),
+				)),
+		)
 	case s.Read < s.Total:
-		e.out.Replace(statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read), " of ", ui.Count(s.Total, "record", "records"))
+		e.out.Replace(
+			statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read),
+			" of ", ui.Count(s.Total, "record", "records"),
+		)
 	case e.live:
-		e.out.Replace(statusID, ui.E("span.while-running", ui.Badge(ui.Good, "Live")), count, " from ", ui.Count(s.Records, "record", "records"),
-			ui.If(e.result.count > maxLiveRows, ", of which ", maxLiveRows, " are shown"))
+		e.out.Replace(
+			statusID,
+			ui.E("span.while-running", ui.Badge(ui.Good, "Live")),
+			count,
+			" from ",
+			ui.Count(s.Records, "record", "records"),
+			ui.If(e.result.count > maxLiveRows, ", of which ", maxLiveRows, " are shown"),
+		)
 	default:
 		e.out.Replace(statusID, "Computing the result of ", ui.Count(s.Records, "record", "records"), "…")
 	}

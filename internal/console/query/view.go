@@ -54,7 +54,11 @@ func table(names []string, rows []value.Row, live, retracts bool) ui.Node {
 		if name == "" {
 			name = `""`
 		}
-		t.Columns = append(t.Columns, ui.Column[value.Row]{Title: name, Number: classOf(rows, i) == value.Bigint, Cell: func(r value.Row) ui.Node { return cell(r[i]) }})
+		t.Columns = append(t.Columns, ui.Column[value.Row]{
+			Title:  name,
+			Number: classOf(rows, i) == value.Bigint,
+			Cell:   func(r value.Row) ui.Node { return cell(r[i]) },
+		})
 	}
 	return t
 }
@@ -73,7 +77,14 @@ func chart(names []string, rows []value.Row) ui.Node {
 		}
 	}
 	if len(numbers) == 0 {
-		return ui.Empty("overview", "Nothing to chart", ui.E("p", "A chart needs a column of numbers. With a timestamp it has lines, and otherwise a bar for each row."))
+		return ui.Empty(
+			"overview",
+			"Nothing to chart",
+			ui.E(
+				"p",
+				"A chart needs a column of numbers. With a timestamp it has lines, and otherwise a bar for each row.",
+			),
+		)
 	}
 	if len(times) > 0 && slices.ContainsFunc(rows, func(r value.Row) bool { return r[times[0]] != rows[0][times[0]] }) {
 		return lines(names, rows, times[0], numbers, labels)
@@ -95,7 +106,11 @@ func chart(names []string, rows []value.Row) ui.Node {
 	for _, r := range shown {
 		bars = append(bars, ui.Bar{Label: cell(r[label]), Text: cell(r[measure]), Fraction: size(r) / largest})
 	}
-	return ui.Card(names[measure]+" by "+names[label], ui.If(len(shown) < len(rows), ui.Muted("The first ", maxBars, " rows")), ui.Bars(names[measure], bars...))
+	return ui.Card(
+		names[measure]+" by "+names[label],
+		ui.If(len(shown) < len(rows), ui.Muted("The first ", maxBars, " rows")),
+		ui.Bars(names[measure], bars...),
+	)
 }
 
 // lines draws a line for each column of numbers or, if there is a column of labels, the last column of
@@ -121,12 +136,17 @@ func lines(names []string, rows []value.Row, at int, numbers, labels []int) ui.N
 			case i >= 0:
 				series[i].Points = append(series[i].Points, ui.Point{At: r[at].Time(), Value: r[column].Float()})
 			case len(series) < maxSeries:
-				series = append(series, ui.Series{Name: name, Points: []ui.Point{{At: r[at].Time(), Value: r[column].Float()}}})
+				series = append(series, ui.Series{
+					Name:   name,
+					Points: []ui.Point{{At: r[at].Time(), Value: r[column].Float()}},
+				})
 			default:
 				omitted = true
 			}
 		}
 	}
 	slices.SortFunc(series, ui.By(func(s ui.Series) string { return s.Name }))
-	return ui.Card(title, ui.If(omitted, ui.Muted("The first ", maxSeries, " lines")), ui.Chart{Label: title, Series: series})
+	return ui.Card(
+		title, ui.If(omitted, ui.Muted("The first ", maxSeries, " lines")), ui.Chart{Label: title, Series: series},
+	)
 }

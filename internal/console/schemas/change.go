@@ -18,7 +18,14 @@ import (
 func registerForm(r *web.Request) (*ui.Form, error) {
 	subject := r.Name("subject")
 	f := &ui.Form{Title: "Register schema", Crumbs: crumbs(), Submit: "Check", Fields: []ui.Field{
-		{Name: "subject", Label: "Subject", Required: true, Half: true, Placeholder: "orders-value", Help: "Serializers use the topic's name, followed by -key or -value."},
+		{
+			Name:        "subject",
+			Label:       "Subject",
+			Required:    true,
+			Half:        true,
+			Placeholder: "orders-value",
+			Help:        "Serializers use the topic's name, followed by -key or -value.",
+		},
 	}}
 	var latest version
 	var references []byte
@@ -37,7 +44,13 @@ func registerForm(r *web.Request) (*ui.Form, error) {
 	f.Fields = append(f.Fields,
 		ui.Field{Name: "type", Label: "Format", Half: true, Value: latest.Type, Options: formats()},
 		ui.Field{Name: "schema", Label: "Schema", Type: "textarea", Required: true, Value: pretty(latest.Schema)},
-		ui.Field{Name: "references", Label: "References", Value: string(references), Placeholder: `[{"name": "Address", "subject": "address", "version": 1}]`, Help: "The registered schemas that this one imports, if any."},
+		ui.Field{
+			Name:        "references",
+			Label:       "References",
+			Value:       string(references),
+			Placeholder: `[{"name": "Address", "subject": "address", "version": 1}]`,
+			Help:        "The registered schemas that this one imports, if any.",
+		},
 	)
 	return f, nil
 }
@@ -49,7 +62,9 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 		return nil, web.FieldErrors{"subject": "A subject is required."}
 	}
 	if text := r.Value("references"); text != "" && json.Unmarshal([]byte(text), &next.References) != nil {
-		return nil, web.FieldErrors{"references": "Expected a JSON array of objects with a name, a subject and a version."}
+		return nil, web.FieldErrors{
+			"references": "Expected a JSON array of objects with a name, a subject and a version.",
+		}
 	}
 	latest, err := getVersion(r.Ctx, r.Registry(), subject, 0)
 	if err != nil && web.Status(err) != http.StatusNotFound {
@@ -57,25 +72,43 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 	}
 	var known version
 	if r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, ""), next, &known) == nil {
-		return nil, web.FieldErrors{"schema": fmt.Sprintf("This schema is already registered as version %d.", known.Version)}
+		return nil, web.FieldErrors{
+			"schema": fmt.Sprintf("This schema is already registered as version %d.", known.Version),
+		}
 	}
 	var check struct {
 		Compatible bool `json:"is_compatible"`
 		Messages   []string
 	}
-	switch err := r.Registry().Do(r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"), next, &check); {
+	switch err := r.Registry().Do(
+		r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"), next, &check,
+	); {
 	case err != nil && web.Status(err) == http.StatusUnprocessableEntity:
 		return nil, web.FieldErrors{"schema": err.Error()}
 	case err != nil && web.Status(err) != http.StatusNotFound: // some registries have no result for a new subject
 		return nil, err
 	case err == nil && !check.Compatible:
-		return nil, web.FieldErrors{"schema": "The schema is incompatible with earlier versions:\n" + reasons(check.Messages)}
+		return nil, web.FieldErrors{
+			"schema": "The schema is incompatible with earlier versions:\n" + reasons(check.Messages),
+		}
 	}
-	plan := &web.Plan{Title: "Register a schema for " + subject, Crumbs: crumbs(), Button: "Register", Next: ui.Path("schemas", subject)}
-	plan.Preview = []ui.Node{ui.Notice(ui.Good, "The schema is valid, and becomes the subject's first version."), ui.Code(pretty(next.Schema))}
+	plan := &web.Plan{
+		Title:  "Register a schema for " + subject,
+		Crumbs: crumbs(),
+		Button: "Register",
+		Next:   ui.Path("schemas", subject),
+	}
+	plan.Preview = []ui.Node{
+		ui.Notice(ui.Good, "The schema is valid, and becomes the subject's first version."),
+		ui.Code(pretty(next.Schema)),
+	}
 	if latest.Version > 0 {
 		plan.Crumbs = crumbs(subject)
-		plan.Preview = []ui.Node{ui.Notice(ui.Good, "The schema meets the subject's compatibility level.", "These are the changes from version ", latest.Version, "."), difference(latest.Schema, next.Schema)}
+		plan.Preview = []ui.Node{
+			ui.Notice(ui.Good, "The schema meets the subject's compatibility level.",
+				"These are the changes from version ", latest.Version, "."),
+			difference(latest.Schema, next.Schema),
+		}
 	}
 	plan.Apply = func() error {
 		var registered version
@@ -139,13 +172,20 @@ func planCompatibility(r *web.Request) (*web.Plan, error) {
 	}
 	after := cmp.Or(level, "the registry's default")
 	return &web.Plan{
-		Title: "Set the compatibility of " + subject + " to " + after, Crumbs: crumbs(subject), Button: "Set compatibility", Done: "Set the compatibility.",
-		Preview: []ui.Node{ui.If(level == "NONE", ui.Notice(ui.Warn, "A new version may then break existing consumers.")), ui.Facts("Before", before, "After", after)},
+		Title:  "Set the compatibility of " + subject + " to " + after,
+		Crumbs: crumbs(subject),
+		Button: "Set compatibility",
+		Done:   "Set the compatibility.",
+		Preview: []ui.Node{
+			ui.If(level == "NONE", ui.Notice(ui.Warn, "A new version may then break existing consumers.")),
+			ui.Facts("Before", before, "After", after),
+		},
 		Apply: func() error {
 			if level == "" {
 				return r.Registry().Do(r.Ctx, http.MethodDelete, "/config/"+url.PathEscape(subject), nil, nil)
 			}
-			return r.Registry().Do(r.Ctx, http.MethodPut, "/config/"+url.PathEscape(subject), map[string]string{"compatibility": level}, nil)
+			return r.Registry().Do(r.Ctx, http.MethodPut, "/config/"+url.PathEscape(subject),
+				map[string]string{"compatibility": level}, nil)
 		},
 	}, nil
 }
@@ -158,7 +198,13 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	}
 	what := "subject " + subject
 	path := restPath(subject, "")
-	plan := &web.Plan{Crumbs: crumbs(subject), Button: "Delete subject", Danger: true, Confirm: subject, Next: "/schemas"}
+	plan := &web.Plan{
+		Crumbs:  crumbs(subject),
+		Button:  "Delete subject",
+		Danger:  true,
+		Confirm: subject,
+		Next:    "/schemas",
+	}
 	if r.Form.Has("version") {
 		n, _ := strconv.Atoi(r.Value("version"))
 		if !slices.Contains(numbers, n) {
@@ -176,7 +222,8 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	plan.Title = "Delete " + what
 	plan.Done = "Deleted " + what + "."
 	plan.Preview = ui.Notice(ui.Warn, "This deletes "+ui.Count(len(numbers), "version", "versions")+".",
-		"Consumers can still fetch a deleted schema by its ID, so existing records stay readable. A producer that looks it up without registering it fails.")
+		"Consumers can still fetch a deleted schema by its ID, so existing records stay readable. "+
+			"A producer that looks it up without registering it fails.")
 	plan.Apply = func() error { return r.Registry().Do(r.Ctx, http.MethodDelete, path, nil, nil) }
 	return plan, nil
 }

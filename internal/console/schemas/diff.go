@@ -123,7 +123,9 @@ func difference(before, after string) ui.Node {
 			continue
 		}
 		gap()
-		lines = append(lines, ui.E(map[byte]string{' ': "span", '-': "del", '+': "ins"}[e.op], string(e.op), " ", e.line))
+		lines = append(lines, ui.E(
+			map[byte]string{' ': "span", '-': "del", '+': "ins"}[e.op], string(e.op), " ", e.line,
+		))
 	}
 	gap()
 	return ui.Code(ui.A("class", "diff"), lines)

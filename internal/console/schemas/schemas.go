@@ -30,14 +30,21 @@ var style string
 
 // Section returns the schema pages.
 func Section() web.Section {
-	return web.Section{Name: "Schemas", Path: "/schemas", Icon: "schemas", Names: names, Style: style, Routes: func(m *web.Mux) {
-		m.Page("GET /schemas", list)
-		m.Page("GET /schemas/{subject}", show)
-		m.Change("/new/schema", web.Change{Form: registerForm, Plan: planRegister})
-		m.Change("/schemas/{subject}/register", web.Change{Form: registerForm, Plan: planRegister})
-		m.Change("/schemas/{subject}/compatibility", web.Change{Form: compatibilityForm, Plan: planCompatibility})
-		m.Change("/schemas/{subject}/delete", web.Change{Plan: planDelete})
-	}}
+	return web.Section{
+		Name:  "Schemas",
+		Path:  "/schemas",
+		Icon:  "schemas",
+		Names: names,
+		Style: style,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /schemas", list)
+			m.Page("GET /schemas/{subject}", show)
+			m.Change("/new/schema", web.Change{Form: registerForm, Plan: planRegister})
+			m.Change("/schemas/{subject}/register", web.Change{Form: registerForm, Plan: planRegister})
+			m.Change("/schemas/{subject}/compatibility", web.Change{Form: compatibilityForm, Plan: planCompatibility})
+			m.Change("/schemas/{subject}/delete", web.Change{Plan: planDelete})
+		},
+	}
 }
 
 func crumbs(subject ...string) []ui.Ref {
@@ -66,7 +73,9 @@ type reference struct {
 }
 
 func formats() []ui.Option {
-	return []ui.Option{{Value: "AVRO", Label: "Avro"}, {Value: "PROTOBUF", Label: "Protobuf"}, {Value: "JSON", Label: "JSON Schema"}}
+	return []ui.Option{
+		{Value: "AVRO", Label: "Avro"}, {Value: "PROTOBUF", Label: "Protobuf"}, {Value: "JSON", Label: "JSON Schema"},
+	}
 }
 
 func (v version) format() string {
@@ -128,7 +137,11 @@ func topicOf(c *inventory.Cluster, subject string) ui.Node {
 func list(r *web.Request) (*ui.Page, error) {
 	if r.Registry() == nil {
 		return &ui.Page{Title: "Schemas", Body: ui.Empty("schemas", "This console has no schema registry",
-			ui.E("p", "A registry stores the schemas of Avro, Protobuf and JSON records. Run one inside the node, or give the console the URL of one."),
+			ui.E(
+				"p",
+				"A registry stores the schemas of Avro, Protobuf and JSON records. "+
+					"Run one inside the node, or give the console the URL of one.",
+			),
 			ui.Command(ui.Shell("serve", "--set", "ottla.registry.enable=true")))}, nil
 	}
 	all, err := subjects(r)
@@ -148,9 +161,17 @@ func list(r *web.Request) (*ui.Page, error) {
 	self := func(subject string) string { return subject }
 	table := ui.Table[string]{
 		Label: "subjects", URL: r.URL, Rows: all, Key: self, Text: self,
-		Empty: ui.Empty("schemas", "No schemas yet", ui.E("p", "Serializers and Connect's converters register theirs when they first write.")),
+		Empty: ui.Empty(
+			"schemas",
+			"No schemas yet",
+			ui.E("p", "Serializers and Connect's converters register theirs when they first write."),
+		),
 		Columns: []ui.Column[string]{
-			{Title: "Subject", Compare: cmp.Compare[string], Cell: func(s string) ui.Node { return ui.Link(ui.Path("schemas", s), s) }},
+			{
+				Title:   "Subject",
+				Compare: cmp.Compare[string],
+				Cell:    func(s string) ui.Node { return ui.Link(ui.Path("schemas", s), s) },
+			},
 			{Title: "Format", Cell: detail(func(v version) ui.Node { return v.format() })},
 			{Title: "Topic", Wide: true, Cell: func(s string) ui.Node { return topicOf(cluster, s) }},
 			{Title: "Version", Number: true, Cell: detail(func(v version) ui.Node { return v.Version })},
@@ -160,29 +181,41 @@ func list(r *web.Request) (*ui.Page, error) {
 	latest = latestVersions(r, table.Visible())
 	return &ui.Page{
 		Title: "Schemas", Refresh: 10 * time.Second, Body: table,
-		Actions: ui.Button{Label: "Register schema", Icon: "plus", Primary: true, Href: "/new/schema", Disabled: r.DeniedIfReadOnly()},
+		Actions: ui.Button{
+			Label:    "Register schema",
+			Icon:     "plus",
+			Primary:  true,
+			Href:     "/new/schema",
+			Disabled: r.DeniedIfReadOnly(),
+		},
 	}, nil
 }
 
 // latestVersions returns what is known so far of the latest versions of subjects, without their texts.
 func latestVersions(r *web.Request, subjects []string) map[string]version {
-	latest, _ := web.Soon(r, "schemas/"+strings.Join(subjects, "\x00"), 5*time.Second, 80*time.Millisecond, func(ctx context.Context) (map[string]version, error) {
-		found := make([]version, len(subjects))
-		var g errgroup.Group
-		g.SetLimit(4)
-		for i, subject := range subjects {
-			g.Go(func() (err error) {
-				found[i], err = getVersion(ctx, r.Registry(), subject, 0)
-				return err
-			})
-		}
-		err := g.Wait()
-		bySubject := map[string]version{}
-		for i, v := range found {
-			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
-		}
-		return bySubject, err
-	})
+	latest, _ := web.Soon(
+		r,
+		"schemas/"+strings.Join(subjects, "\x00"),
+		5*time.Second,
+		80*time.Millisecond,
+		func(ctx context.Context) (map[string]version, error) {
+			found := make([]version, len(subjects))
+			var g errgroup.Group
+			g.SetLimit(4)
+			for i, subject := range subjects {
+				g.Go(func() (err error) {
+					found[i], err = getVersion(ctx, r.Registry(), subject, 0)
+					return err
+				})
+			}
+			err := g.Wait()
+			bySubject := map[string]version{}
+			for i, v := range found {
+				bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
+			}
+			return bySubject, err
+		},
+	)
 	return latest
 }
 
@@ -246,7 +279,12 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 	var changes, references ui.Node
 	if base != 0 {
 		old, err := getVersion(r.Ctx, r.Registry(), subject, base)
-		changes = ui.Card(fmt.Sprintf("Changes from version %d to %d", base, v.Version), nil, ui.Error(err), ui.If(err == nil, difference(old.Schema, v.Schema)))
+		changes = ui.Card(
+			fmt.Sprintf("Changes from version %d to %d", base, v.Version),
+			nil,
+			ui.Error(err),
+			ui.If(err == nil, difference(old.Schema, v.Schema)),
+		)
 	}
 	if len(v.References) > 0 {
 		references = ui.E("p", "References: ", ui.Join(ui.Map(v.References, func(ref reference) ui.Node {
@@ -256,11 +294,22 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 	text := pretty(v.Schema)
 	tools := []ui.Node{
 		ui.E("button.button.small", ui.A("type", "button"), ui.A("data-copy", text), ui.Icon("copy"), "Copy"),
-		ui.If(len(numbers) > 1, ui.Button{Label: "Delete version", Small: true, Danger: true, Href: fmt.Sprintf("%s?version=%d", ui.Path("schemas", subject, "delete"), v.Version), Disabled: deniedAlter(r)}),
+		ui.If(len(numbers) > 1, ui.Button{
+			Label:    "Delete version",
+			Small:    true,
+			Danger:   true,
+			Href:     fmt.Sprintf("%s?version=%d", ui.Path("schemas", subject, "delete"), v.Version),
+			Disabled: deniedAlter(r),
+		}),
 	}
 	return []ui.Node{
 		ui.If(len(numbers) > 1, ui.E("form.toolbar", ui.A("action", r.URL.EscapedPath()), ui.A("data-auto", ""),
-			ui.Select("version", "Version", r.Value("version"), all...), ui.Select("base", "Version to compare with", r.Value("base"), others...))),
-		ui.E(".grid.top-aligned", ui.Card(fmt.Sprintf("Version %d", v.Version), tools, references, ui.Code(text)), changes),
+			ui.Select("version", "Version", r.Value("version"), all...),
+			ui.Select("base", "Version to compare with", r.Value("base"), others...))),
+		ui.E(
+			".grid.top-aligned",
+			ui.Card(fmt.Sprintf("Version %d", v.Version), tools, references, ui.Code(text)),
+			changes,
+		),
 	}
 }

@@ -49,8 +49,11 @@ func typeOf(b acl.Binding) resourceType {
 // key identifies an ACL, and is the query that parseACLs reads.
 func key(b acl.Binding) string {
 	return url.Values{
-		"principal": {b.Principal}, "host": {b.Host}, "permission": {b.Permission.String()}, "operation": {b.Operation.String()},
-		"type": {b.Type.String()}, "pattern": {b.Pattern.String()}, "name": {b.Name},
+		"principal":  {b.Principal},
+		"host":       {b.Host},
+		"permission": {b.Permission.String()},
+		"operation":  {b.Operation.String()},
+		"type":       {b.Type.String()}, "pattern": {b.Pattern.String()}, "name": {b.Name},
 	}.Encode()
 }
 
@@ -74,14 +77,26 @@ func resource(b acl.Binding) ui.Node {
 func aclColumns() []ui.Column[acl.Binding] {
 	type row = acl.Binding
 	return []ui.Column[row]{
-		{Title: "Principal", Compare: ui.By(func(b row) string { return b.Principal }), Cell: func(b row) ui.Node { return b.Principal }},
-		{Title: "Permission", Compare: ui.By(func(b row) acl.Permission { return b.Permission }), Cell: func(b row) ui.Node {
-			if b.Permission == acl.Deny {
-				return ui.Badge(ui.Bad, "Deny")
-			}
-			return ui.Badge(ui.Good, "Allow")
-		}},
-		{Title: "Operation", Compare: ui.By(func(b row) string { return b.Operation.String() }), Cell: func(b row) ui.Node { return ui.Mono(b.Operation) }},
+		{
+			Title:   "Principal",
+			Compare: ui.By(func(b row) string { return b.Principal }),
+			Cell:    func(b row) ui.Node { return b.Principal },
+		},
+		{
+			Title:   "Permission",
+			Compare: ui.By(func(b row) acl.Permission { return b.Permission }),
+			Cell: func(b row) ui.Node {
+				if b.Permission == acl.Deny {
+					return ui.Badge(ui.Bad, "Deny")
+				}
+				return ui.Badge(ui.Good, "Allow")
+			},
+		},
+		{
+			Title:   "Operation",
+			Compare: ui.By(func(b row) string { return b.Operation.String() }),
+			Cell:    func(b row) ui.Node { return ui.Mono(b.Operation) },
+		},
 		{Title: "Resource", Compare: acl.Compare, Cell: resource},
 		{Title: "Host", Cell: func(b row) ui.Node {
 			if b.Host == acl.Wildcard {
@@ -96,10 +111,24 @@ func listACLs(r *web.Request) (*ui.Page, error) {
 	all, err := acls(r)
 	denied := r.Denied(kmsg.ACLOperationAlter)
 	return tab(ui.Button{Label: "Add ACLs", Href: "/new/acl", Disabled: denied}, ui.Table[acl.Binding]{
-		Label: "ACLs", URL: r.URL, Rows: all, Key: key, Text: func(b acl.Binding) string { return b.String() + " " + b.Permission.String() },
-		Empty: ui.Empty("security", "No ACLs", ui.E("p", "Only super users have access, unless allow.everyone.if.no.acl.found is true.")),
+		Label: "ACLs",
+		URL:   r.URL,
+		Rows:  all,
+		Key:   key,
+		Text:  func(b acl.Binding) string { return b.String() + " " + b.Permission.String() },
+		Empty: ui.Empty(
+			"security",
+			"No ACLs",
+			ui.E("p", "Only super users have access, unless allow.everyone.if.no.acl.found is true."),
+		),
 		Columns: append(aclColumns(), ui.Column[acl.Binding]{Cell: func(b acl.Binding) ui.Node {
-			return ui.E(".tools", ui.Button{Label: "Remove", Small: true, Danger: true, Href: aclsPath + "/delete?" + key(b), Disabled: denied})
+			return ui.E(".tools", ui.Button{
+				Label:    "Remove",
+				Small:    true,
+				Danger:   true,
+				Href:     aclsPath + "/delete?" + key(b),
+				Disabled: denied,
+			})
 		}}),
 	}, err, "DESCRIBE")
 }
@@ -117,19 +146,57 @@ func aclForm(*web.Request) (*ui.Form, error) {
 		names = append(names, op.String())
 	}
 	return &ui.Form{Title: "Add ACLs", Crumbs: aclCrumbs(), Fields: []ui.Field{
-		{Name: "principal", Label: "Principal", Required: true, Half: true, Placeholder: "User:alice", Help: "User:* matches all users."},
-		{Name: "permission", Label: "Permission", Half: true, Help: "Deny takes precedence.", Options: []ui.Option{{Value: acl.Allow.String(), Label: "Allow"}, {Value: acl.Deny.String(), Label: "Deny"}}},
+		{
+			Name:        "principal",
+			Label:       "Principal",
+			Required:    true,
+			Half:        true,
+			Placeholder: "User:alice",
+			Help:        "User:* matches all users.",
+		},
+		{
+			Name:  "permission",
+			Label: "Permission",
+			Half:  true,
+			Help:  "Deny takes precedence.",
+			Options: []ui.Option{
+				{Value: acl.Allow.String(), Label: "Allow"}, {Value: acl.Deny.String(), Label: "Deny"},
+			},
+		},
 		{Name: "type", Label: "Resource type", Half: true, Options: types},
-		{Name: "pattern", Label: "Match", Half: true, Options: []ui.Option{{Value: acl.Literal.String(), Label: "The exact name"}, {Value: acl.Prefixed.String(), Label: "Names with this prefix"}}},
-		{Name: "name", Label: "Resource name", Half: true, Help: "The exact name * matches all. The cluster needs no name."},
+		{
+			Name:  "pattern",
+			Label: "Match",
+			Half:  true,
+			Options: []ui.Option{
+				{Value: acl.Literal.String(), Label: "The exact name"},
+				{Value: acl.Prefixed.String(), Label: "Names with this prefix"},
+			},
+		},
+		{
+			Name:  "name",
+			Label: "Resource name",
+			Half:  true,
+			Help:  "The exact name * matches all. The cluster needs no name.",
+		},
 		{Name: "host", Label: "Host", Half: true, Placeholder: "Any", Help: "The client's IP address."},
-		{Name: "operation", Label: "Operations", Type: "checkbox", Options: ui.Options(names...), Help: "A consumer needs READ on its topics and its group, and a producer WRITE on its topics."},
+		{
+			Name:    "operation",
+			Label:   "Operations",
+			Type:    "checkbox",
+			Options: ui.Options(names...),
+			Help:    "A consumer needs READ on its topics and its group, and a producer WRITE on its topics.",
+		},
 	}}, nil
 }
 
 // parseACLs returns an ACL for each operation in the form.
 func parseACLs(r *web.Request) (all []acl.Binding, err error) {
-	b := acl.Binding{Principal: r.Value("principal"), Host: cmp.Or(r.Value("host"), acl.Wildcard), Name: r.Value("name")}
+	b := acl.Binding{
+		Principal: r.Value("principal"),
+		Host:      cmp.Or(r.Value("host"), acl.Wildcard),
+		Name:      r.Value("name"),
+	}
 	invalid := web.FieldErrors{}
 	note := func(field string, err error) {
 		if err != nil {
@@ -192,7 +259,9 @@ func aclCommand(r *web.Request, verb string, all []acl.Binding) string {
 		operations = append(operations, strings.ToLower(strings.ReplaceAll(b.Operation.String(), "_", "-")))
 	}
 	b := all[0]
-	args := []string{"acl", verb, "--principal", field(b.Principal), "--operation", strings.Join(operations, ","), typeOf(b).flag}
+	args := []string{
+		"acl", verb, "--principal", field(b.Principal), "--operation", strings.Join(operations, ","), typeOf(b).flag,
+	}
 	if b.Type != acl.Cluster {
 		args[len(args)-1] += "=" + field(b.Name)
 	}
@@ -223,9 +292,18 @@ func planAddACLs(r *web.Request) (*web.Plan, error) {
 	}
 	count := ui.Count(len(add), "ACL", "ACLs")
 	return &web.Plan{
-		Title: "Add " + count, Crumbs: aclCrumbs(), Button: "Add " + count, Command: aclCommand(r, "add", add), Done: "Added " + count + ".",
+		Title:   "Add " + count,
+		Crumbs:  aclCrumbs(),
+		Button:  "Add " + count,
+		Command: aclCommand(r, "add", add),
+		Done:    "Added " + count + ".",
 		Preview: []ui.Node{
-			ui.If(add[0].Permission == acl.Deny, ui.Notice(ui.Warn, "A denial applies at once, also to running clients, and overrides every ACL that allows.")),
+			ui.If(
+				add[0].Permission == acl.Deny,
+				ui.Notice(
+					ui.Warn, "A denial applies at once, also to running clients, and overrides every ACL that allows.",
+				),
+			),
 			describe(add),
 		},
 		Apply: func() error {
@@ -253,7 +331,12 @@ func planDeleteACL(r *web.Request) (*web.Plan, error) {
 		effect = "Clients that this ACL denies may gain access at once."
 	}
 	return &web.Plan{
-		Title: "Remove an ACL", Crumbs: aclCrumbs(), Button: "Remove ACL", Danger: true, Command: aclCommand(r, "remove", remove), Done: "Removed the ACL.",
+		Title:   "Remove an ACL",
+		Crumbs:  aclCrumbs(),
+		Button:  "Remove ACL",
+		Danger:  true,
+		Command: aclCommand(r, "remove", remove),
+		Done:    "Removed the ACL.",
 		Preview: []ui.Node{ui.Notice(ui.Warn, effect), describe(remove)},
 		Apply: func() error {
 			_, err := r.Admin.DeleteACLs(r.Ctx, remove)

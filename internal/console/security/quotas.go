@@ -40,7 +40,9 @@ func limit(key string, v float64) string {
 
 // eachPart calls yield for the parts of an entity that are set.
 func eachPart(e admin.QuotaEntity, yield func(field, label, name string)) {
-	for _, p := range [][3]string{{"user", "User", e.User}, {"client", "Client ID", e.Client}, {"ip", "IP address", e.IP}} {
+	for _, p := range [][3]string{
+		{"user", "User", e.User}, {"client", "Client ID", e.Client}, {"ip", "IP address", e.IP},
+	} {
 		if p[2] != "" {
 			yield(p[0], p[1], p[2])
 		}
@@ -61,33 +63,75 @@ func quotaQuery(q admin.Quota) string {
 
 func listQuotas(r *web.Request) (*ui.Page, error) {
 	type row = admin.Quota
-	all, err := cached(r, "quotas", func(ctx context.Context) ([]row, error) { return r.Admin.ListQuotas(ctx, admin.QuotaEntity{}) })
+	all, err := cached(r, "quotas", func(ctx context.Context) ([]row, error) {
+		return r.Admin.ListQuotas(ctx, admin.QuotaEntity{})
+	})
 	denied := r.Denied(kmsg.ACLOperationAlterConfigs)
 	return tab(ui.Button{Label: "Set quota", Href: "/new/quota", Disabled: denied}, ui.Table[row]{
-		Label: "quotas", URL: r.URL, Rows: all, Key: quotaQuery, Text: func(q row) string { return q.Entity().String() + " " + q.Key },
-		Empty: ui.Empty("security", "No quotas", ui.E("p", "A quota limits the throughput or the requests of a user, a client ID or an IP address on each broker.")),
+		Label: "quotas",
+		URL:   r.URL,
+		Rows:  all,
+		Key:   quotaQuery,
+		Text:  func(q row) string { return q.Entity().String() + " " + q.Key },
+		Empty: ui.Empty(
+			"security",
+			"No quotas",
+			ui.E(
+				"p",
+				"A quota limits the throughput or the requests of a user, a client ID or an IP address on each broker.",
+			),
+		),
 		Columns: []ui.Column[row]{
 			{Title: "Applies to", Wrap: true, Cell: func(q row) ui.Node { return entityText(q.Entity()) }},
-			{Title: "Quota", Wrap: true, Compare: ui.By(func(q row) string { return q.Key }), Cell: func(q row) ui.Node { return ui.Mono(q.Key) }},
-			{Title: "Limit", Number: true, Compare: ui.By(func(q row) float64 { return q.Value }), Cell: func(q row) ui.Node {
-				return ui.E("span", ui.A("title", exact(q.Value)), limit(q.Key, q.Value))
-			}},
+			{
+				Title:   "Quota",
+				Wrap:    true,
+				Compare: ui.By(func(q row) string { return q.Key }),
+				Cell:    func(q row) ui.Node { return ui.Mono(q.Key) },
+			},
+			{
+				Title:   "Limit",
+				Number:  true,
+				Compare: ui.By(func(q row) float64 { return q.Value }),
+				Cell: func(q row) ui.Node {
+					return ui.E("span", ui.A("title", exact(q.Value)), limit(q.Key, q.Value))
+				},
+			},
 			{Cell: func(q row) ui.Node {
-				return ui.E(".tools", ui.Button{Label: "Edit", Small: true, Href: "/new/quota?" + quotaQuery(q) + "&value=" + exact(q.Value), Disabled: denied},
-					ui.Button{Label: "Remove", Small: true, Danger: true, Href: quotasPath + "/delete?" + quotaQuery(q), Disabled: denied})
+				return ui.E(
+					".tools",
+					ui.Button{
+						Label:    "Edit",
+						Small:    true,
+						Href:     "/new/quota?" + quotaQuery(q) + "&value=" + exact(q.Value),
+						Disabled: denied,
+					},
+					ui.Button{
+						Label:    "Remove",
+						Small:    true,
+						Danger:   true,
+						Href:     quotasPath + "/delete?" + quotaQuery(q),
+						Disabled: denied,
+					},
+				)
 			}},
 		},
 	}, err, "DESCRIBE_CONFIGS")
 }
 
 func quotaForm(r *web.Request) (*ui.Form, error) {
-	f := &ui.Form{Title: "Set quota", Crumbs: quotaCrumbs(), Lead: "The name " + admin.DefaultEntity + " stands for all that have no quota of their own.", Fields: []ui.Field{
-		{Name: "user", Label: "User", Half: true},
-		{Name: "client", Label: "Client ID", Half: true},
-		{Name: "ip", Label: "IP address", Help: "Instead of a user and a client ID."},
-		{Name: "quota", Label: "Quota", Half: true, Options: quotaKinds()},
-		{Name: "value", Label: "Limit per broker", Half: true, Required: true},
-	}}
+	f := &ui.Form{
+		Title:  "Set quota",
+		Crumbs: quotaCrumbs(),
+		Lead:   "The name " + admin.DefaultEntity + " stands for all that have no quota of their own.",
+		Fields: []ui.Field{
+			{Name: "user", Label: "User", Half: true},
+			{Name: "client", Label: "Client ID", Half: true},
+			{Name: "ip", Label: "IP address", Help: "Instead of a user and a client ID."},
+			{Name: "quota", Label: "Quota", Half: true, Options: quotaKinds()},
+			{Name: "value", Label: "Limit per broker", Half: true, Required: true},
+		},
+	}
 	f.Fill(r.Form)
 	return f, nil
 }
@@ -100,7 +144,11 @@ type quotaEdit struct {
 }
 
 func newQuotaEdit(r *web.Request) quotaEdit {
-	return quotaEdit{r, admin.QuotaEntity{User: r.Form.Get("user"), Client: r.Form.Get("client"), IP: r.Value("ip")}, r.Value("quota")}
+	return quotaEdit{
+		r,
+		admin.QuotaEntity{User: r.Form.Get("user"), Client: r.Form.Get("client"), IP: r.Value("ip")},
+		r.Value("quota"),
+	}
 }
 
 // current returns the quota's value, or 0 if it is not set.
@@ -125,11 +173,22 @@ func (e quotaEdit) plan(before, after float64) *web.Plan {
 	var flags []string
 	eachPart(e.entity, func(field, _, name string) { flags = append(flags, "--"+field+"="+name) })
 	p := &web.Plan{
-		Title: "Set quota", Button: "Set quota", Done: "Set the quota.", Crumbs: quotaCrumbs(), Command: e.CommandOn("quota set", []string{e.key + "=" + exact(after)}, flags...),
-		Preview: ui.Facts("Applies to", entityText(e.entity), "Quota", ui.Mono(e.key), "Before", show(before), "After", show(after)),
+		Title:   "Set quota",
+		Button:  "Set quota",
+		Done:    "Set the quota.",
+		Crumbs:  quotaCrumbs(),
+		Command: e.CommandOn("quota set", []string{e.key + "=" + exact(after)}, flags...),
+		Preview: ui.Facts(
+			"Applies to", entityText(e.entity), "Quota", ui.Mono(e.key), "Before", show(before), "After", show(after),
+		),
 		Apply: func() error {
-			err := e.Admin.AlterQuotas(e.Ctx, e.entity, []admin.QuotaChange{{Key: e.key, Value: after, Remove: after == 0}})
-			e.Settle(func() bool { now, unread := e.current(); return err != nil || unread != nil || now == after })
+			err := e.Admin.AlterQuotas(e.Ctx, e.entity, []admin.QuotaChange{
+				{Key: e.key, Value: after, Remove: after == 0},
+			})
+			e.Settle(func() bool {
+				now, unread := e.current()
+				return err != nil || unread != nil || now == after
+			})
 			return err
 		},
 	}

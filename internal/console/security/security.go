@@ -45,8 +45,12 @@ func tab(action ui.Button, body ui.Node, err error, requires string) (*ui.Page, 
 	switch {
 	case errors.Is(err, admin.ErrNoAuthorizer):
 		action.Disabled = "The cluster has no authorizer"
-		body = ui.Empty("lock", "ACLs are not enforced", ui.E("p", "Every client may do everything. To use ACLs, set this property on all nodes:"),
-			ui.Command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
+		body = ui.Empty(
+			"lock",
+			"ACLs are not enforced",
+			ui.E("p", "Every client may do everything. To use ACLs, set this property on all nodes:"),
+			ui.Command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		)
 	case err != nil && web.Status(err) == http.StatusForbidden:
 		body = ui.Empty("lock", "Not authorized", ui.E("p", "This list requires ", requires, " on the cluster."))
 	case err != nil:
@@ -56,6 +60,8 @@ func tab(action ui.Button, body ui.Node, err error, requires string) (*ui.Page, 
 	action.Primary = true
 	return &ui.Page{
 		Title: "Security", Actions: action, Body: body, Refresh: 5 * time.Second,
-		Tabs: []ui.Ref{{Label: "Users", Href: usersPath}, {Label: "ACLs", Href: aclsPath}, {Label: "Quotas", Href: quotasPath}},
+		Tabs: []ui.Ref{
+			{Label: "Users", Href: usersPath}, {Label: "ACLs", Href: aclsPath}, {Label: "Quotas", Href: quotasPath},
+		},
 	}, nil
 }

@@ -58,7 +58,11 @@ func listUsers(r *web.Request) (*ui.Page, error) {
 	name := func(u user) string { return u.name }
 	return tab(ui.Button{Label: "Create user", Href: "/new/user", Disabled: denied}, ui.Table[user]{
 		Label: "users", URL: r.URL, Rows: all, Key: name, Text: name,
-		Empty: ui.Empty("security", "No SCRAM users", ui.E("p", "Users of PLAIN, client certificates and OAuth are defined outside the cluster, so they are not listed here.")),
+		Empty: ui.Empty(
+			"security",
+			"No SCRAM users",
+			ui.E("p", "Users of PLAIN, client certificates and OAuth are defined outside the cluster, so they are not listed here."),
+		),
 		Columns: []ui.Column[user]{
 			{Title: "User", Compare: ui.By(name), Cell: func(u user) ui.Node { return u.name }},
 			{Title: "Mechanisms", Wide: true, Cell: func(u user) ui.Node { return strings.Join(u.mechanisms, ", ") }},
@@ -66,12 +70,17 @@ func listUsers(r *web.Request) (*ui.Page, error) {
 				if noACLs != nil {
 					return ui.Missing(noACLs.Error())
 				}
-				return ui.Link(aclsPath+"?q="+url.QueryEscape("User:"+u.name), ui.Count(rules["User:"+u.name], "ACL", "ACLs"))
+				return ui.Link(
+					aclsPath+"?q="+url.QueryEscape("User:"+u.name), ui.Count(rules["User:"+u.name], "ACL", "ACLs"),
+				)
 			}},
 			{Cell: func(u user) ui.Node {
 				path := ui.Path("security", "users", u.name)
-				return ui.E(".tools", ui.Button{Label: "Set password", Small: true, Href: path + "/password", Disabled: denied},
-					ui.Button{Label: "Delete", Small: true, Danger: true, Href: path + "/delete", Disabled: denied})
+				return ui.E(
+					".tools",
+					ui.Button{Label: "Set password", Small: true, Href: path + "/password", Disabled: denied},
+					ui.Button{Label: "Delete", Small: true, Danger: true, Href: path + "/delete", Disabled: denied},
+				)
 			}},
 		},
 	}, err, "DESCRIBE")
@@ -101,10 +110,21 @@ func userForm(r *web.Request) (*ui.Form, error) {
 			Lead: "The old password stops working for new connections, with every mechanism of this user.",
 		}, nil
 	}
-	return &ui.Form{Title: "Create user", Crumbs: userCrumbs(), Submit: "Create user", Lead: "The cluster stores keys that are derived from the password, not the password.", Fields: append([]ui.Field{
-		{Name: "name", Label: "Name", Required: true, Half: true},
-		{Name: "mechanism", Label: "Mechanism", Half: true, Options: ui.Options(config.ScramSHA512, config.ScramSHA256)},
-	}, passwords...)}, nil
+	return &ui.Form{
+		Title:  "Create user",
+		Crumbs: userCrumbs(),
+		Submit: "Create user",
+		Lead:   "The cluster stores keys that are derived from the password, not the password.",
+		Fields: append([]ui.Field{
+			{Name: "name", Label: "Name", Required: true, Half: true},
+			{
+				Name:    "mechanism",
+				Label:   "Mechanism",
+				Half:    true,
+				Options: ui.Options(config.ScramSHA512, config.ScramSHA256),
+			},
+		}, passwords...),
+	}, nil
 }
 
 func planUser(r *web.Request) (*web.Plan, error) {
@@ -122,7 +142,12 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	case password != r.Form.Get("repeated"):
 		return nil, web.FieldErrors{"repeated": "The passwords differ."}
 	}
-	plan := &web.Plan{Title: "Set the password of " + name, Done: "Changed the password of " + name + ".", Crumbs: userCrumbs(), Immediate: true}
+	plan := &web.Plan{
+		Title:     "Set the password of " + name,
+		Done:      "Changed the password of " + name + ".",
+		Crumbs:    userCrumbs(),
+		Immediate: true,
+	}
 	mechanisms, err := mechanismsOf(r, name)
 	switch {
 	case created && err == nil:
@@ -136,11 +161,16 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	}
 	plan.Apply = func() error {
 		for _, m := range mechanisms {
-			if err := r.Admin.SetPassword(r.Ctx, admin.Credential{User: name, Mechanism: m, Iterations: sasl.MinIterations}, password); err != nil {
+			if err := r.Admin.SetPassword(
+				r.Ctx, admin.Credential{User: name, Mechanism: m, Iterations: sasl.MinIterations}, password,
+			); err != nil {
 				return fmt.Errorf("%s: %w", m, err)
 			}
 		}
-		r.Settle(func() bool { _, err := mechanismsOf(r, name); return err == nil })
+		r.Settle(func() bool {
+			_, err := mechanismsOf(r, name)
+			return err == nil
+		})
 		return nil
 	}
 	return plan, nil
@@ -153,18 +183,32 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 	bindings, _ := acls(r) // only for the warning
-	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b acl.Binding) bool { return b.Principal != "User:"+name })
+	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b acl.Binding) bool {
+		return b.Principal != "User:"+name
+	})
 	return &web.Plan{
 		Title: "Delete user " + name, Crumbs: userCrumbs(), Button: "Delete user", Danger: true, Confirm: name,
 		Preview: []ui.Node{
 			ui.If(name == r.User, ui.Notice(ui.Bad, "You are logged in as this user.")),
-			ui.Notice(ui.Warn, "This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".", "Open connections continue until they must authenticate again.",
-				ui.If(len(bindings) > 0, " The user keeps ", ui.Count(len(bindings), "ACL", "ACLs"), ", which would apply to a new user of the same name.")),
+			ui.Notice(
+				ui.Warn,
+				"This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".",
+				"Open connections continue until they must authenticate again.",
+				ui.If(
+					len(bindings) > 0,
+					" The user keeps ",
+					ui.Count(len(bindings), "ACL", "ACLs"),
+					", which would apply to a new user of the same name.",
+				),
+			),
 		},
 		Command: r.CommandOn("user delete", []string{name}), Done: "Deleted user " + name + ".",
 		Apply: func() error {
 			_, err := r.Admin.DeleteCredentials(r.Ctx, name, "")
-			r.Settle(func() bool { _, missing := mechanismsOf(r, name); return err != nil || missing != nil })
+			r.Settle(func() bool {
+				_, missing := mechanismsOf(r, name)
+				return err != nil || missing != nil
+			})
 			return err
 		},
 	}, nil

@@ -40,11 +40,21 @@ func (t *topic) planAddPartitions() (*web.Plan, error) {
 		return nil, err
 	}
 	return &web.Plan{
-		Title: "Add partitions to " + t.Name, Crumbs: crumbs(t.Name), Button: "Add partitions", Next: t.path("partitions"),
-		Command: command(t.r, []string{"topic", "add-partitions"}, t.Name, itoa(add)), Done: t.Name + " has " + ui.Int(total) + " partitions.",
+		Title:   "Add partitions to " + t.Name,
+		Crumbs:  crumbs(t.Name),
+		Button:  "Add partitions",
+		Next:    t.path("partitions"),
+		Command: command(t.r, []string{"topic", "add-partitions"}, t.Name, itoa(add)),
+		Done:    t.Name + " has " + ui.Int(total) + " partitions.",
 		Preview: []ui.Node{
-			ui.Facts("Before", ui.Count(len(t.Partitions), "partition", "partitions"), "After", ui.Int(total)+" partitions"),
-			ui.Notice(ui.Warn, "Partitions cannot be removed again.", "New records of a key may go to another partition than its earlier ones, so consumers may see them out of order."),
+			ui.Facts(
+				"Before", ui.Count(len(t.Partitions), "partition", "partitions"), "After", ui.Int(total)+" partitions",
+			),
+			ui.Notice(
+				ui.Warn,
+				"Partitions cannot be removed again.",
+				"New records of a key may go to another partition than its earlier ones, so consumers may see them out of order.",
+			),
 		},
 		Apply: func() error {
 			err := result(t.r.Kadm.UpdatePartitions(t.r.Ctx, total, t.Name))
@@ -64,15 +74,31 @@ func (t *topic) readers() ui.Node {
 	if err != nil {
 		return ui.Notice(ui.Warn, "The consumers of this topic are not known.", ui.Prose(err.Error()))
 	}
-	active := slices.DeleteFunc(slices.Clone(lags.ByTopic[t.Name]), func(g *inventory.GroupLag) bool { return g.State == "Empty" || g.State == "Dead" })
+	active := slices.DeleteFunc(slices.Clone(lags.ByTopic[t.Name]), func(g *inventory.GroupLag) bool {
+		return g.State == "Empty" || g.State == "Dead"
+	})
 	list := func(groups []*inventory.GroupLag) ui.Node {
-		return []ui.Node{ui.Join(ui.Map(groups[:min(20, len(groups))], func(g *inventory.GroupLag) ui.Node { return ui.GroupLink(g.Group) }), ", "), ui.If(len(groups) > 20, " and more")}
+		return []ui.Node{
+			ui.Join(
+				ui.Map(groups[:min(20, len(groups))], func(g *inventory.GroupLag) ui.Node {
+					return ui.GroupLink(g.Group)
+				}),
+				", ",
+			),
+			ui.If(len(groups) > 20, " and more"),
+		}
 	}
 	switch all := lags.ByTopic[t.Name]; {
 	case len(active) > 0:
-		return ui.Notice(ui.Warn, ui.Count(len(active), "group is", "groups are")+" consuming this topic.", list(active))
+		return ui.Notice(
+			ui.Warn, ui.Count(len(active), "group is", "groups are")+" consuming this topic.", list(active),
+		)
 	case len(all) > 0:
-		return ui.Notice(ui.Info, ui.Count(len(all), "group has", "groups have")+" offsets in this topic, but no members.", list(all))
+		return ui.Notice(
+			ui.Info,
+			ui.Count(len(all), "group has", "groups have")+" offsets in this topic, but no members.",
+			list(all),
+		)
 	}
 	return ui.E("p.muted", "No group that you may describe has committed offsets for this topic.")
 }
@@ -83,9 +109,13 @@ func (t *topic) queries() (notices []ui.Node) {
 	for _, q := range all {
 		link := ui.Link(ui.Path("sql", "queries", q.Name), q.Name)
 		if q.Table.Topic == t.Name {
-			notices = append(notices, ui.Notice(ui.Warn, "A view or persistent query writes this topic, and will fail. Drop it first.", link))
+			notices = append(notices, ui.Notice(
+				ui.Warn, "A view or persistent query writes this topic, and will fail. Drop it first.", link,
+			))
 		} else if slices.Contains(q.Inputs, t.Name) {
-			notices = append(notices, ui.Notice(ui.Warn, "A view or persistent query reads this topic, and will fail. Drop it first.", link))
+			notices = append(notices, ui.Notice(
+				ui.Warn, "A view or persistent query reads this topic, and will fail. Drop it first.", link,
+			))
 		}
 	}
 	return notices
@@ -93,15 +123,31 @@ func (t *topic) queries() (notices []ui.Node) {
 
 func (t *topic) planDelete() (*web.Plan, error) {
 	if t.Internal {
-		return nil, web.Errorf(http.StatusUnprocessableEntity, "%s is an internal topic, which the console does not delete; `ottla topic delete --internal` does", t.Name)
+		return nil, web.Errorf(
+			http.StatusUnprocessableEntity,
+			"%s is an internal topic, which the console does not delete; `ottla topic delete --internal` does",
+			t.Name,
+		)
 	}
 	u := t.usage().Topic(t.Name)
 	return &web.Plan{
-		Title: "Delete topic " + t.Name, Crumbs: crumbs(t.Name), Command: command(t.r, []string{"topic", "delete"}, t.Name),
-		Button: "Delete topic", Danger: true, Confirm: t.Name, Next: "/topics", Done: "Deleted topic " + t.Name + ".",
+		Title:   "Delete topic " + t.Name,
+		Crumbs:  crumbs(t.Name),
+		Command: command(t.r, []string{"topic", "delete"}, t.Name),
+		Button:  "Delete topic",
+		Danger:  true,
+		Confirm: t.Name,
+		Next:    "/topics",
+		Done:    "Deleted topic " + t.Name + ".",
 		Preview: []ui.Node{
 			ui.Notice(ui.Bad, "The topic and all of its records will be deleted. This cannot be undone."),
-			ui.Facts("Partitions", ui.Int(len(t.Partitions)), "Records", known(u.Records, ui.Int), "Size", known(u.Bytes, ui.Bytes)), t.queries(), t.readers(),
+			ui.Facts(
+				"Partitions", ui.Int(len(t.Partitions)),
+				"Records", known(u.Records, ui.Int),
+				"Size", known(u.Bytes, ui.Bytes),
+			),
+			t.queries(),
+			t.readers(),
 		},
 		Apply: func() error {
 			resp, err := t.r.Kadm.DeleteTopic(t.r.Ctx, t.Name)
@@ -115,10 +161,22 @@ func (t *topic) planDelete() (*web.Plan, error) {
 }
 
 func (t *topic) deleteRecordsForm() (*ui.Form, error) {
-	return &ui.Form{Title: "Delete records", Crumbs: crumbs(t.Name), Lead: "Deletes the oldest records. The topic remains, and its end offsets do not change.", Fields: []ui.Field{
-		{Name: "before", Label: "First record to keep", Required: true, Half: true, Placeholder: "2026-11-01 00:00", Help: "An offset, a time (in UTC unless it has a zone), or latest to delete all records."},
-		{Name: "partitions", Label: "Partitions", Half: true, Placeholder: "All", Help: "For example 0,2 or 4-7."},
-	}}, nil
+	return &ui.Form{
+		Title:  "Delete records",
+		Crumbs: crumbs(t.Name),
+		Lead:   "Deletes the oldest records. The topic remains, and its end offsets do not change.",
+		Fields: []ui.Field{
+			{
+				Name:        "before",
+				Label:       "First record to keep",
+				Required:    true,
+				Half:        true,
+				Placeholder: "2026-11-01 00:00",
+				Help:        "An offset, a time (in UTC unless it has a zone), or latest to delete all records.",
+			},
+			{Name: "partitions", Label: "Partitions", Half: true, Placeholder: "All", Help: "For example 0,2 or 4-7."},
+		},
+	}, nil
 }
 
 func (t *topic) planDeleteRecords() (*web.Plan, error) {
@@ -148,19 +206,33 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 	for _, o := range cut.Sorted() {
 		start := starts[o.Partition].Offset
 		total += max(0, o.At-start)
-		rows = append(rows, []ui.Node{o.Partition, known(start, ui.Int), ui.Int(max(start, o.At)), ui.Int(max(0, o.At-start))})
+		rows = append(rows, []ui.Node{
+			o.Partition, known(start, ui.Int), ui.Int(max(start, o.At)), ui.Int(max(0, o.At-start)),
+		})
 	}
 	return &web.Plan{
-		Title: "Delete records of " + t.Name, Crumbs: crumbs(t.Name), Command: command(t.r, []string{"topic", "delete-records", "--before", before}, operand),
-		Button: "Delete records", Danger: true, Confirm: t.Name, Done: "Deleted " + ui.Count(total, "record", "records") + ".",
+		Title:   "Delete records of " + t.Name,
+		Crumbs:  crumbs(t.Name),
+		Command: command(t.r, []string{"topic", "delete-records", "--before", before}, operand),
+		Button:  "Delete records",
+		Danger:  true,
+		Confirm: t.Name,
+		Done:    "Deleted " + ui.Count(total, "record", "records") + ".",
 		Preview: []ui.Node{
-			ui.Notice(ui.Bad, ui.Count(total, "record", "records")+" will be deleted. This cannot be undone.", ui.If(before == "latest", "So will those that arrive before you confirm.")),
-			ui.Rows("partitions", []string{"Partition", "Start offset", "New start offset", "Records deleted"}, rows), t.readers(),
+			ui.Notice(
+				ui.Bad,
+				ui.Count(total, "record", "records")+" will be deleted. This cannot be undone.",
+				ui.If(before == "latest", "So will those that arrive before you confirm."),
+			),
+			ui.Rows("partitions", []string{"Partition", "Start offset", "New start offset", "Records deleted"}, rows),
+			t.readers(),
 		},
 		Apply: func() error {
 			resp, err := t.r.Kadm.DeleteRecords(t.r.Ctx, cut)
 			if err = cmp.Or(admin.Unshard(err), resp.Error()); errors.Is(err, kerr.PolicyViolation) {
-				return errors.New("cannot delete records from a compacted topic unless its cleanup.policy includes delete")
+				return errors.New(
+					"cannot delete records from a compacted topic unless its cleanup.policy includes delete",
+				)
 			}
 			return err
 		},

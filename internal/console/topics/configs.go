@@ -25,14 +25,17 @@ func (t *topic) readConfigs() (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
 	req.IncludeDocumentation = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name},
+	}
 	resp, err := req.RequestWith(t.r.Ctx, t.r.Kafka)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range resp.Resources {
 		if r.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return nil, web.Errorf(http.StatusForbidden, "reading configs requires DESCRIBE_CONFIGS on topic %s", t.Name)
+			return nil, web.Errorf(http.StatusForbidden, "reading configs requires DESCRIBE_CONFIGS on topic %s",
+				t.Name)
 		} else if err := admin.ResponseError(r.ErrorCode, r.ErrorMessage); err != nil {
 			return nil, err
 		}
@@ -40,7 +43,9 @@ func (t *topic) readConfigs() (configs []config, err error) {
 			configs = append(configs, config(c))
 		}
 	}
-	slices.SortFunc(configs, func(a, b config) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(configs, func(a, b config) int {
+		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name))
+	})
 	return configs, nil
 }
 
@@ -57,8 +62,12 @@ func text(s *string) string { return *cmp.Or(s, new(string)) }
 
 // doc returns the broker's explanation. That of Apache Kafka contains HTML tags, which are left out.
 func (c config) doc() string {
-	return strings.NewReplacer("<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<b>", "", "</b>", "", "<i>", "", "</i>", "", "</a>", "",
-		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ", `<a href="#compaction">`, "").Replace(text(c.Documentation))
+	return strings.NewReplacer(
+		"<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<b>", "", "</b>", "", "<i>", "", "</i>",
+		"", "</a>", "",
+		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ", `<a href="#compaction">`,
+		"",
+	).Replace(text(c.Documentation))
 }
 
 // configValue shows a value, and what a number of milliseconds or bytes means.
@@ -88,7 +97,11 @@ func (t *topic) configs() (*ui.Page, error) {
 	return t.page(0, ui.Table[config]{
 		Label: "configs", URL: t.r.URL, Rows: configs, Text: func(c config) string { return c.Name + " " + c.doc() },
 		Columns: []ui.Column[config]{
-			{Title: "Config", Compare: ui.By(func(c config) string { return c.Name }), Cell: func(c config) ui.Node { return ui.Mono(c.Name) }},
+			{
+				Title:   "Config",
+				Compare: ui.By(func(c config) string { return c.Name }),
+				Cell:    func(c config) ui.Node { return ui.Mono(c.Name) },
+			},
 			{Title: "Value", Cell: func(c config) ui.Node { return configValue(c.Name, text(c.Value)) }},
 			{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
 				if c.own() {
@@ -96,7 +109,12 @@ func (t *topic) configs() (*ui.Page, error) {
 				}
 				return ui.Muted(c.source())
 			}},
-			{Title: "Explanation", Wide: true, Wrap: true, Cell: func(c config) ui.Node { return ui.Muted(ui.Prose(c.doc())) }},
+			{
+				Title: "Explanation",
+				Wide:  true,
+				Wrap:  true,
+				Cell:  func(c config) ui.Node { return ui.Muted(ui.Prose(c.doc())) },
+			},
 			{Cell: func(c config) ui.Node {
 				return ui.Button{Label: "Edit", Small: true, Href: t.path("configs", c.Name), Disabled: denied}
 			}},
@@ -108,16 +126,26 @@ func (t *topic) config() (config, []ui.Ref, error) {
 	configs, err := t.readConfigs()
 	i := slices.IndexFunc(configs, func(c config) bool { return c.Name == t.r.Name("config") })
 	if i < 0 {
-		return config{}, nil, cmp.Or(err, web.Errorf(http.StatusNotFound, "topics have no config %s", t.r.Name("config")))
+		return config{}, nil, cmp.Or(
+			err, web.Errorf(http.StatusNotFound, "topics have no config %s", t.r.Name("config")),
+		)
 	}
 	return configs[i], append(crumbs(t.Name), ui.Ref{Label: "Configs", Href: t.path("configs")}), nil
 }
 
 func (t *topic) configForm() (*ui.Form, error) {
 	c, above, err := t.config()
-	f := &ui.Form{Title: "Edit " + c.Name, Crumbs: above, Fields: []ui.Field{{Name: "value", Label: "Value", Value: text(c.Value), Help: ui.Prose(c.doc())}}}
+	f := &ui.Form{
+		Title:  "Edit " + c.Name,
+		Crumbs: above,
+		Fields: []ui.Field{{Name: "value", Label: "Value", Value: text(c.Value), Help: ui.Prose(c.doc())}},
+	}
 	if c.own() {
-		f.Fields = append(f.Fields, ui.Field{Name: "remove", Type: "checkbox", Label: "Remove the topic's value, and use that of the brokers"})
+		f.Fields = append(f.Fields, ui.Field{
+			Name:  "remove",
+			Type:  "checkbox",
+			Label: "Remove the topic's value, and use that of the brokers",
+		})
 	}
 	return f, err
 }
@@ -152,16 +180,25 @@ func (t *topic) planConfig() (*web.Plan, error) {
 	}
 	deletes := strings.HasPrefix(c.Name, "retention.") || c.Name == "cleanup.policy"
 	return &web.Plan{
-		Title: "Change " + c.Name + " of " + t.Name, Crumbs: above, Command: command(t.r, args, t.Name), Button: "Change config", Done: "Changed " + c.Name + ".",
+		Title:   "Change " + c.Name + " of " + t.Name,
+		Crumbs:  above,
+		Command: command(t.r, args, t.Name),
+		Button:  "Change config",
+		Done:    "Changed " + c.Name + ".",
 		Preview: []ui.Node{
 			ui.Facts("Before", configValue(c.Name, text(c.Value)), "After", after),
-			ui.If(deletes, ui.Notice(ui.Warn, "This config decides which records are kept.", "Records that the new value does not keep are deleted for good.")),
+			ui.If(
+				deletes,
+				ui.Notice(ui.Warn, "This config decides which records are kept.",
+					"Records that the new value does not keep are deleted for good."),
+			),
 		},
 		Apply: func() error {
 			err := send(t.r.Kadm.AlterTopicConfigs)
 			await(t.r, func() bool {
 				now, _, failed := t.config()
-				return err != nil || failed != nil || now.own() == (change.Value != nil) && (change.Value == nil || text(now.Value) == value)
+				return err != nil || failed != nil ||
+					now.own() == (change.Value != nil) && (change.Value == nil || text(now.Value) == value)
 			})
 			return err
 		},

@@ -19,10 +19,27 @@ import (
 func createForm(*web.Request) (*ui.Form, error) {
 	return &ui.Form{Title: "Create topic", Crumbs: crumbs(), Fields: []ui.Field{
 		{Name: "name", Label: "Name", Required: true, Help: "Letters, digits, dots, underscores and hyphens."},
-		{Name: "partitions", Label: "Partitions", Type: "number", Half: true, Placeholder: "Cluster default", Help: "You can add partitions later, but not remove them."},
-		{Name: "replicas", Label: "Replication factor", Type: "number", Half: true, Placeholder: "Cluster default", Help: "The number of brokers that store each partition."},
+		{
+			Name:        "partitions",
+			Label:       "Partitions",
+			Type:        "number",
+			Half:        true,
+			Placeholder: "Cluster default",
+			Help:        "You can add partitions later, but not remove them.",
+		},
+		{
+			Name:        "replicas",
+			Label:       "Replication factor",
+			Type:        "number",
+			Half:        true,
+			Placeholder: "Cluster default",
+			Help:        "The number of brokers that store each partition.",
+		},
 		{Name: "cleanup.policy", Label: "Cleanup policy", Half: true, Options: []ui.Option{
-			{Label: "Cluster default"}, {Value: "delete", Label: "Delete old records"}, {Value: "compact", Label: "Keep the latest record of each key"}, {Value: "compact,delete", Label: "Both"},
+			{Label: "Cluster default"},
+			{Value: "delete", Label: "Delete old records"},
+			{Value: "compact", Label: "Keep the latest record of each key"},
+			{Value: "compact,delete", Label: "Both"},
 		}},
 		{Name: "retention.ms", Label: "Retention", Half: true, Options: []ui.Option{
 			{Label: "Cluster default"},
@@ -32,7 +49,13 @@ func createForm(*web.Request) (*ui.Form, error) {
 			{Value: "2592000000", Label: "30 days"},
 			{Value: "-1", Label: "Unlimited"},
 		}},
-		{Name: "configs", Label: "Other configs", Type: "textarea", Placeholder: "min.insync.replicas=2", Help: "One key=value on each line."},
+		{
+			Name:        "configs",
+			Label:       "Other configs",
+			Type:        "textarea",
+			Placeholder: "min.insync.replicas=2",
+			Help:        "One key=value on each line.",
+		},
 	}}, nil
 }
 
@@ -67,14 +90,22 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	facts := []ui.Node{"Name", name, "Partitions", known(int64(checked.NumPartitions), ui.Int), "Replication factor", known(int64(checked.ReplicationFactor), ui.Int)}
+	facts := []ui.Node{
+		"Name", name, "Partitions", known(int64(checked.NumPartitions), ui.Int), "Replication factor",
+		known(int64(checked.ReplicationFactor), ui.Int),
+	}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
 		args = append(args, "-c", key+"="+*configs[key])
 		facts = append(facts, ui.Mono(key), ui.Mono(*configs[key]))
 	}
 	return &web.Plan{
-		Title: "Create topic " + name, Crumbs: crumbs(), Preview: ui.Facts(facts...), Command: command(r, args, name), Button: "Create topic",
-		Done: "Created topic " + name + ".", Next: ui.Path("topics", name),
+		Title:   "Create topic " + name,
+		Crumbs:  crumbs(),
+		Preview: ui.Facts(facts...),
+		Command: command(r, args, name),
+		Button:  "Create topic",
+		Done:    "Created topic " + name + ".",
+		Next:    ui.Path("topics", name),
 		Apply: func() error {
 			_, err := create(func() (kadm.CreateTopicResponses, error) {
 				return r.Kadm.CreateTopics(r.Ctx, partitions, replicas, configs, name)

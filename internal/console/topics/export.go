@@ -29,7 +29,9 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	}
 	c, _, err := q.cursor(len(q.filter) > 0)
 	if err == nil && c.Partial {
-		err = errors.New("the export would be incomplete: some partitions do not respond, or the search leaves out remote storage")
+		err = errors.New(
+			"the export would be incomplete: some partitions do not respond, or the search leaves out remote storage",
+		)
 	}
 	if err != nil {
 		return err
@@ -98,7 +100,10 @@ func (q *query) csvWriter(out *bufio.Writer) func(*browse.Record, *payload.Messa
 		for _, h := range m.Headers {
 			headers = append(headers, h.Name+"="+h.Text)
 		}
-		cells := []string{itoa(r.Partition), itoa(r.Offset), strings.Trim(timestampJSON(r), `"`), m.Key.Text, m.Value.Text, strings.Join(headers, ",")}
+		cells := []string{
+			itoa(r.Partition), itoa(r.Offset), strings.Trim(timestampJSON(r), `"`), m.Key.Text, m.Value.Text,
+			strings.Join(headers, ","),
+		}
 		for _, name := range q.columns {
 			cells = append(cells, strings.Join(m.Field(name), ","))
 		}

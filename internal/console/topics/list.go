@@ -38,7 +38,13 @@ func list(r *web.Request) (*ui.Page, error) {
 		partitions = partitions + len(t.Partitions)
 	}
 	var newest map[string][]inventory.Offset
-	create := ui.Button{Label: "Create topic", Icon: "plus", Href: "/new/topic", Primary: true, Disabled: r.DeniedIfReadOnly()}
+	create := ui.Button{
+		Label:    "Create topic",
+		Icon:     "plus",
+		Href:     "/new/topic",
+		Primary:  true,
+		Disabled: r.DeniedIfReadOnly(),
+	}
 	return &ui.Page{
 		Title: "Topics", Actions: create, Refresh: 3 * time.Second,
 		Body: ui.Table[row]{
@@ -47,9 +53,19 @@ func list(r *web.Request) (*ui.Page, error) {
 			Key:     func(t row) string { return t.Name }, Text: func(t row) string { return t.Name },
 			Tools: []ui.Node{
 				ui.Checkbox("internal", "true", "Internal topics", internal),
-				ui.E("span.muted.push", ui.Count(len(rows), "topic", "topics"), ", ", ui.Count(partitions, "partition", "partitions")),
+				ui.E(
+					"span.muted.push",
+					ui.Count(len(rows), "topic", "topics"),
+					", ",
+					ui.Count(partitions, "partition", "partitions"),
+				),
 			},
-			Empty: ui.Empty("topics", "No topics yet", ui.E("p", "Create one here, or from the command line:"), ui.Command(r.Command("topic", "create", "hello"))),
+			Empty: ui.Empty(
+				"topics",
+				"No topics yet",
+				ui.E("p", "Create one here, or from the command line:"),
+				ui.Command(r.Command("topic", "create", "hello")),
+			),
 		},
 	}, nil
 }
@@ -63,25 +79,81 @@ func newestRecords(r *web.Request, shown []row) map[string][]inventory.Offset {
 		topics[i] = t.Topic
 		key = append(append(key, '/'), t.Name...)
 	}
-	newest, _ := web.Soon(r, string(key), 2*time.Second, 20*time.Millisecond, func(ctx context.Context) (map[string][]inventory.Offset, error) {
-		return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil
-	})
+	newest, _ := web.Soon(
+		r,
+		string(key),
+		2*time.Second,
+		20*time.Millisecond,
+		func(ctx context.Context) (map[string][]inventory.Offset, error) {
+			return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil
+		},
+	)
 	return newest
 }
 
 func columns(newest *map[string][]inventory.Offset) []ui.Column[row] {
 	return []ui.Column[row]{
-		{Title: "Topic", Compare: ui.By(func(t row) string { return t.Name }), Cell: func(t row) ui.Node { return ui.TopicLink(t.Name) }},
-		{Title: "Partitions", Number: true, Wide: true, Compare: ui.By(func(t row) int { return len(t.Partitions) }), Cell: func(t row) ui.Node { return ui.Int(len(t.Partitions)) }},
-		{Title: "Replicas", Number: true, Wide: true, Compare: ui.By(func(t row) int { return t.Replicas }), Cell: func(t row) ui.Node { return t.Replicas }},
-		{Title: "Records", Number: true, Compare: ui.By(func(t row) int64 { return t.usage.Records }), Cell: func(t row) ui.Node { return known(t.usage.Records, ui.Int) }},
-		{Title: "Size", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.usage.Bytes }), Cell: func(t row) ui.Node { return known(t.usage.Bytes, ui.Bytes) }},
-		{Title: "Rate", Number: true, Wide: true, Compare: ui.By(func(t row) float64 { return t.usage.Rate() }), Cell: func(t row) ui.Node {
-			return []ui.Node{ui.If(t.usage.Rate() > 0, ui.Spark("Recent rate", t.usage.Rates)), known(t.usage.Rate(), ui.Rate)}
-		}},
-		{Title: "Last write", Number: true, Wide: true, Cell: func(t row) ui.Node { return lastWrite((*newest)[t.Name]...) }},
-		{Title: "Largest lag", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.lag }), Cell: func(t row) ui.Node { return known(t.lag, ui.Int) }},
-		{Title: "Health", Compare: ui.By(func(t row) int { return -t.Offline<<20 - t.UnderReplicated }), Cell: func(t row) ui.Node { return ui.Badge(t.Health()) }},
+		{
+			Title:   "Topic",
+			Compare: ui.By(func(t row) string { return t.Name }),
+			Cell:    func(t row) ui.Node { return ui.TopicLink(t.Name) },
+		},
+		{
+			Title:   "Partitions",
+			Number:  true,
+			Wide:    true,
+			Compare: ui.By(func(t row) int { return len(t.Partitions) }),
+			Cell:    func(t row) ui.Node { return ui.Int(len(t.Partitions)) },
+		},
+		{
+			Title:   "Replicas",
+			Number:  true,
+			Wide:    true,
+			Compare: ui.By(func(t row) int { return t.Replicas }),
+			Cell:    func(t row) ui.Node { return t.Replicas },
+		},
+		{
+			Title:   "Records",
+			Number:  true,
+			Compare: ui.By(func(t row) int64 { return t.usage.Records }),
+			Cell:    func(t row) ui.Node { return known(t.usage.Records, ui.Int) },
+		},
+		{
+			Title:   "Size",
+			Number:  true,
+			Wide:    true,
+			Compare: ui.By(func(t row) int64 { return t.usage.Bytes }),
+			Cell:    func(t row) ui.Node { return known(t.usage.Bytes, ui.Bytes) },
+		},
+		{
+			Title:   "Rate",
+			Number:  true,
+			Wide:    true,
+			Compare: ui.By(func(t row) float64 { return t.usage.Rate() }),
+			Cell: func(t row) ui.Node {
+				return []ui.Node{
+					ui.If(t.usage.Rate() > 0, ui.Spark("Recent rate", t.usage.Rates)), known(t.usage.Rate(), ui.Rate),
+				}
+			},
+		},
+		{
+			Title:  "Last write",
+			Number: true,
+			Wide:   true,
+			Cell:   func(t row) ui.Node { return lastWrite((*newest)[t.Name]...) },
+		},
+		{
+			Title:   "Largest lag",
+			Number:  true,
+			Wide:    true,
+			Compare: ui.By(func(t row) int64 { return t.lag }),
+			Cell:    func(t row) ui.Node { return known(t.lag, ui.Int) },
+		},
+		{
+			Title:   "Health",
+			Compare: ui.By(func(t row) int { return -t.Offline<<20 - t.UnderReplicated }),
+			Cell:    func(t row) ui.Node { return ui.Badge(t.Health()) },
+		},
 	}
 }
 

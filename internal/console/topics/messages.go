@@ -31,30 +31,56 @@ func (t *topic) messages() (*ui.Page, error) {
 	}
 	t.r.AuditDenial(err)
 	return t.page(0, ui.E(".list", q.toolbar(), ui.Error(err), body),
-		ui.E("aside.panel", ui.A("id", "record"), ui.A("aria-label", "Record"), ui.A("hidden", ""), ui.A("tabindex", -1), ui.A("data-base", t.path("records")))), nil
+		ui.E(
+			"aside.panel", ui.A("id", "record"), ui.A("aria-label", "Record"), ui.A("hidden", ""),
+			ui.A("tabindex", -1), ui.A("data-base", t.path("records")),
+		)), nil
 }
 
 func (q *query) toolbar() ui.Node {
 	r := q.r
 	live := q.r.Value("live") != ""
 	input := func(name, label, hint string) ui.Node {
-		return ui.E("label.prefixed", ui.E("span", label), ui.E("input", ui.A("name", name), ui.A("value", r.Value(name)), ui.A("placeholder", hint), ui.A("autocomplete", "off")))
+		return ui.E(
+			"label.prefixed",
+			ui.E("span", label),
+			ui.E(
+				"input", ui.A("name", name), ui.A("value", r.Value(name)), ui.A("placeholder", hint),
+				ui.A("autocomplete", "off"),
+			),
+		)
 	}
 	orders := []ui.Option{{Label: "Newest first"}, {Value: "oldest", Label: "Oldest first"}}
 	if r.Value("from") != "" {
 		orders = []ui.Option{{Label: "Oldest first"}, {Value: "newest", Label: "Newest first"}}
 	}
-	toggle := ui.Button{Label: "Live", Icon: "play", Href: q.link(q.path(), "live", "true", "cursor", "", "from", "", "to", "", "order", "")}
+	toggle := ui.Button{
+		Label: "Live",
+		Icon:  "play",
+		Href:  q.link(q.path(), "live", "true", "cursor", "", "from", "", "to", "", "order", ""),
+	}
 	if live {
 		toggle = ui.Button{Label: "Stop", Icon: "stop", Href: q.link(q.path(), "live", "")}
 	}
 	return ui.E("form.toolbar.browser", ui.A("action", q.path()),
-		ui.E("label.filter", ui.Icon("search"), ui.E("input", ui.A("type", "search"), ui.A("name", "filter"), ui.A("value", r.Value("filter")),
-			ui.A("aria-label", "Filter"), ui.A("placeholder", "Text, or value.field=x"), ui.A("autocomplete", "off"),
-			ui.A("title", "Text to find anywhere, or conditions such as key=7, value.total>100, value.city~ber and header.source!=web"))),
-		ui.If(!live, input("from", "From", "offset, time"), input("to", "To", "offset, time")), input("partitions", "Partitions", "all"),
-		ui.If(!live, ui.Select("order", "Order", r.Value("order"), orders...)), ui.Select("format", "Format", string(q.format), formats()...),
-		ui.If(live, ui.Hidden("live", "true")), ui.Map(q.columns, func(name string) ui.Node { return ui.Hidden("column", name) }),
+		ui.E(
+			"label.filter",
+			ui.Icon("search"),
+			ui.E("input", ui.A("type", "search"), ui.A("name", "filter"), ui.A("value", r.Value("filter")),
+				ui.A("aria-label", "Filter"),
+				ui.A("placeholder", "Text, or value.field=x"),
+				ui.A("autocomplete", "off"),
+				ui.A(
+					"title",
+					"Text to find anywhere, or conditions such as key=7, value.total>100, value.city~ber and header.source!=web",
+				)),
+		),
+		ui.If(!live, input("from", "From", "offset, time"), input("to", "To", "offset, time")),
+		input("partitions", "Partitions", "all"),
+		ui.If(!live, ui.Select("order", "Order", r.Value("order"), orders...)),
+		ui.Select("format", "Format", string(q.format), formats()...),
+		ui.If(live, ui.Hidden("live", "true")),
+		ui.Map(q.columns, func(name string) ui.Node { return ui.Hidden("column", name) }),
 		ui.E("button.button", "Apply"), toggle)
 }
 
@@ -96,30 +122,62 @@ func (q *query) pageView() (ui.Node, error) {
 		return []ui.Node{notices, q.empty()}, nil
 	}
 	first := ui.Button{Label: "First page", Small: true, Href: q.link(q.path(), "cursor", "")}
-	next := ui.Button{Label: map[bool]string{true: "Older", false: "Newer"}[q.newest], Small: true, Href: q.link(q.path(), "cursor", reader.Cursor().String())}
+	next := ui.Button{
+		Label: map[bool]string{true: "Older", false: "Newer"}[q.newest],
+		Small: true,
+		Href:  q.link(q.path(), "cursor", reader.Cursor().String()),
+	}
 	if more == nil {
 		next.Disabled = "There are no more records"
 	}
 	return []ui.Node{notices, q.table(rows, ui.E("footer", q.exports(), ui.E(".tools",
-		ui.If(more != nil, ui.Muted("Up to ", ui.Int(reader.Cursor().Remaining()), " more")), ui.If(q.r.Value("cursor") != "", first), next)))}, nil
+		ui.If(more != nil, ui.Muted("Up to ", ui.Int(reader.Cursor().Remaining()), " more")),
+		ui.If(q.r.Value("cursor") != "", first),
+		next)))}, nil
 }
 
 func (q *query) empty() ui.Node {
 	if q.r.Value("from")+q.r.Value("to")+q.r.Value("partitions")+q.r.Value("cursor") != "" {
-		return ui.Empty("search", "No records in this range", ui.Button{Label: "Show the newest records", Href: q.path()})
+		return ui.Empty("search", "No records in this range", ui.Button{
+			Label: "Show the newest records",
+			Href:  q.path(),
+		})
 	}
-	return ui.Empty("send", "No records", ui.E("p", "Produce one here, or from the command line:"), ui.Command("echo 'Hello' | "+command(q.r, []string{"produce"}, q.Name)))
+	return ui.Empty(
+		"send",
+		"No records",
+		ui.E("p", "Produce one here, or from the command line:"),
+		ui.Command("echo 'Hello' | "+command(q.r, []string{"produce"}, q.Name)),
+	)
 }
 
 func (q *query) table(rows []ui.Node, below ...ui.Node) ui.Node {
 	th := func(class, title string) ui.Node { return ui.E("th"+class, ui.A("scope", "col"), title) }
 	extra := ui.Map(q.columns, func(name string) ui.Node {
-		return ui.E("th", ui.A("scope", "col"), name, ui.E("a.remove", ui.A("aria-label", "Remove column "+name), ui.A("title", "Remove this column"),
-			ui.A("href", q.withColumns(slices.DeleteFunc(slices.Clone(q.columns), func(other string) bool { return other == name }))), ui.Icon("close")))
+		return ui.E(
+			"th",
+			ui.A("scope", "col"),
+			name,
+			ui.E("a.remove", ui.A("aria-label", "Remove column "+name), ui.A("title", "Remove this column"),
+				ui.A("href", q.withColumns(slices.DeleteFunc(slices.Clone(q.columns), func(other string) bool {
+					return other == name
+				}))),
+				ui.Icon("close")),
+		)
 	})
-	return ui.E(".table.records", ui.E(".scroll", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "records"), ui.E("table",
-		ui.E("thead", ui.E("tr", th(".time", "Time"), th(".number", "Partition"), th(".number", "Offset"), th(".key", "Key"), extra, th(".value", "Value"), th(".number.wide", "Size"))),
-		ui.E("tbody", ui.A("id", "records"), rows))), below)
+	return ui.E(
+		".table.records",
+		ui.E(".scroll", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "records"), ui.E("table",
+			ui.E(
+				"thead",
+				ui.E(
+					"tr", th(".time", "Time"), th(".number", "Partition"), th(".number", "Offset"), th(".key", "Key"),
+					extra, th(".value", "Value"), th(".number.wide", "Size"),
+				),
+			),
+			ui.E("tbody", ui.A("id", "records"), rows))),
+		below,
+	)
 }
 
 func (q *query) withColumns(columns []string) string {
@@ -138,9 +196,15 @@ func (q *query) row(r *browse.Record, m *payload.Message) ui.Node {
 		return ui.E("td", ui.Missing("The record has no such field"))
 	})
 	return ui.E("tr", ui.A("data-record", itoa(r.Partition)+"/"+itoa(r.Offset)),
-		ui.E("td.time", timestamp(r)), ui.E("td.number.partition", r.Partition), ui.E("td.number.offset", ui.Link(q.path("records", r.Partition, r.Offset), r.Offset)),
+		ui.E("td.time", timestamp(r)),
+		ui.E("td.number.partition", r.Partition),
+		ui.E("td.number.offset", ui.Link(q.path("records", r.Partition, r.Offset), r.Offset)),
 		ui.E("td.mono.key", brief(m.Key)), extra,
-		ui.E("td.mono.value", ui.If(r.State == browse.Aborted || r.State == browse.Undecided, transaction(r.State), " "), brief(m.Value)),
+		ui.E(
+			"td.mono.value",
+			ui.If(r.State == browse.Aborted || r.State == browse.Undecided, transaction(r.State), " "),
+			brief(m.Value),
+		),
 		ui.E("td.number.wide.muted", ui.Bytes(r.Size())))
 }
 
@@ -152,7 +216,10 @@ func timestamp(r *browse.Record) ui.Node {
 }
 
 func transaction(s browse.State) ui.Node {
-	return ui.Badge(map[browse.State]ui.Tone{browse.Committed: ui.Good, browse.Aborted: ui.Bad, browse.Undecided: ui.Warn}[s], string(cmp.Or(s, "none")))
+	return ui.Badge(
+		map[browse.State]ui.Tone{browse.Committed: ui.Good, browse.Aborted: ui.Bad, browse.Undecided: ui.Warn}[s],
+		string(cmp.Or(s, "none")),
+	)
 }
 
 // brief shows a payload on one line. Null, empty, binary and undecodable data each look different.

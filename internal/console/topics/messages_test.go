@@ -33,7 +33,12 @@ func orders(t *testing.T, n int) (*consoletest.Browser, []string) {
 	b.Post("/new/topic", "name", "orders", "partitions", "3").Confirm("")
 	var records []*kgo.Record
 	for i := range n {
-		records = append(records, &kgo.Record{Topic: "orders", Partition: int32(i % 3), Timestamp: time.Date(2026, 1, 1, 0, 0, i, 0, time.UTC), Value: fmt.Appendf(nil, `{"n":%d}`, i)})
+		records = append(records, &kgo.Record{
+			Topic:     "orders",
+			Partition: int32(i % 3),
+			Timestamp: time.Date(2026, 1, 1, 0, 0, i, 0, time.UTC),
+			Value:     fmt.Appendf(nil, `{"n":%d}`, i),
+		})
 	}
 	must(t, b.Kafka.ProduceSync(t.Context(), records...).FirstErr())
 	return b, bootstrap
@@ -61,7 +66,9 @@ func TestPagesAreStableWhileRecordsArrive(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	for query, want := range map[string]string{
-		"from=2026-01-01+00:00:10&to=2026-01-01T01:00:13%2B01:00": "[10 11 12 13]", "from=2&to=3&partitions=1&order=newest": "[10 7]", "to=0&order=oldest": "[0 1 2]",
+		"from=2026-01-01+00:00:10&to=2026-01-01T01:00:13%2B01:00": "[10 11 12 13]",
+		"from=2&to=3&partitions=1&order=newest":                   "[10 7]",
+		"to=0&order=oldest":                                       "[0 1 2]",
 	} {
 		if got := fmt.Sprint(numbers(b.Get("/topics/orders?" + query))); got != want {
 			t.Errorf("%s: got %s, want %s", query, got, want)
@@ -91,7 +98,11 @@ func TestLiveTailShowsNewRecords(t *testing.T) {
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
 		if strings.Contains(lines.Text(), `data-record=\"0/0`) {
-			must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 2, Value: []byte("fresh")}).FirstErr())
+			must(
+				t,
+				b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 2, Value: []byte("fresh")}).
+					FirstErr(),
+			)
 		} else if strings.Contains(lines.Text(), "fresh") {
 			return
 		}
@@ -101,7 +112,9 @@ func TestLiveTailShowsNewRecords(t *testing.T) {
 
 func TestTransactionStates(t *testing.T) {
 	b, bootstrap := orders(t, 0)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap...), kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(bootstrap...), kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	must(t, err)
 	defer cl.Close()
 	for _, value := range []string{"kept", "undone", "open"} {
@@ -120,16 +133,26 @@ func TestTransactionStates(t *testing.T) {
 func TestProduceInspectAndExport(t *testing.T) {
 	b, _ := orders(t, 0)
 	value := `{"id":9007199254740993,"x":1.10,` + fmt.Sprintf("%q:%[1]q}", consoletest.Markup)
-	b.Post("/topics/orders/produce", "value", "{", "value-as", "json", "partition", "3").Has("invalid JSON", "Expected a number from 0 to 2")
-	b.Post("/topics/orders/produce", "key", "=1+1", "value", value, "value-as", "json", "partition", "1", "headers", "a=b\r\nraw:hex=ff00\r\nnone:null=").
+	b.Post("/topics/orders/produce", "value", "{", "value-as", "json", "partition", "3").
+		Has("invalid JSON", "Expected a number from 0 to 2")
+	b.Post(
+		"/topics/orders/produce", "key", "=1+1", "value", value, "value-as", "json", "partition", "1",
+		"headers", "a=b\r\nraw:hex=ff00\r\nnone:null=",
+	).
 		Has("| ottla produce orders --input records --partition 1").Confirm("").Has("partition 1 at offset 0", value)
-	b.Post("/topics/orders/produce", "key-as", "hex", "value-as", "null", "partition", "2").Confirm("").Has("2 0 empty null")
+	b.Post("/topics/orders/produce", "key-as", "hex", "value-as", "null", "partition", "2").
+		Confirm("").
+		Has("2 0 empty null")
 	b.Get("/topics/orders/records/1/0/panel").Has("id 9007199254740993", "x 1.10", "raw hex ff00", "none null")
 	b.Get("/topics/orders/records/1/0?view=hex").Has("7b 22 69 64")
 	b.Get("/topics/orders?column=value.id&column=header.a").Has("=1+1 9007199254740993 b")
 	b.Get("/topics/orders/produce?copy=1/0").Has(value, "a=b raw:hex=ff00 none:null=")
-	b.Get("/topics/orders/export").Has(`"key":"=1+1"`, `{"key":"raw","value":{"hex":"ff00"}},{"key":"none","value":null}`, `"key":"","value":null`)
-	b.Get("/topics/orders/export?as=csv&filter=header.a=b&column=value.id").Has(",'=1+1,", ",9007199254740993").Lacks("\n2,0,")
+	b.Get("/topics/orders/export").Has(
+		`"key":"=1+1"`, `{"key":"raw","value":{"hex":"ff00"}},{"key":"none","value":null}`, `"key":"","value":null`,
+	)
+	b.Get("/topics/orders/export?as=csv&filter=header.a=b&column=value.id").
+		Has(",'=1+1,", ",9007199254740993").
+		Lacks("\n2,0,")
 }
 
 func TestChanges(t *testing.T) {
@@ -141,13 +164,20 @@ func TestChanges(t *testing.T) {
 	b.Await("/", "Largest lags Show all "+consoletest.Markup+" 2", "only the console of an Ottla node")
 
 	b.Post("/topics/orders/configs/retention.bytes", "value", "x").Lacks("Nothing changes")
-	b.Post("/topics/orders/configs/retention.bytes", "value", "5000000").Has("Before -1 (unlimited) After 5000000 (5 MB)").Confirm("").Has("retention.bytes 5000000 (5 MB) Topic")
-	b.Post("/topics/orders/configs/retention.bytes", "remove", "true").Confirm("").Has("retention.bytes -1 (unlimited) Default")
+	b.Post("/topics/orders/configs/retention.bytes", "value", "5000000").
+		Has("Before -1 (unlimited) After 5000000 (5 MB)").
+		Confirm("").
+		Has("retention.bytes 5000000 (5 MB) Topic")
+	b.Post("/topics/orders/configs/retention.bytes", "remove", "true").
+		Confirm("").
+		Has("retention.bytes -1 (unlimited) Default")
 	b.Post("/topics/orders/add-partitions", "add", "2").Confirm("").Has("orders has 5 partitions")
 
 	page := b.Get("/topics/orders/records/0/0")
 	b.Post("/topics/orders/delete-records", "before", "99").Has("beyond the highest end offset")
-	b.Post("/topics/orders/delete-records", "before", "2", "partitions", "0-1").Has("4 records will be deleted", "orders:0,1 --before 2").Confirm("orders")
+	b.Post("/topics/orders/delete-records", "before", "2", "partitions", "0-1").
+		Has("4 records will be deleted", "orders:0,1 --before 2").
+		Confirm("orders")
 	if got := fmt.Sprint(numbers(b.Get("/topics/orders"))); got != "[8 7 6 5 2]" || page.Status != http.StatusOK {
 		t.Errorf("left: %s", got)
 	}
@@ -165,14 +195,21 @@ func TestChanges(t *testing.T) {
 func TestARangeBeyondTheEndIsNotComplete(t *testing.T) {
 	b, _ := orders(t, 3)
 	c := browse.Cursor{Ranges: []browse.Range{{High: 2}}}
-	b.Get("/topics/orders/search?filter=n&order=oldest&cursor="+c.String()).Has("stopped by an error", "the partition ends before this offset")
+	b.Get("/topics/orders/search?filter=n&order=oldest&cursor="+c.String()).
+		Has("stopped by an error", "the partition ends before this offset")
 	b.Get("/topics/orders/records/0/9").Has("has no record at offset 9")
 }
 
 func TestDecompressionIsLimited(t *testing.T) {
 	b, bootstrap := orders(t, 0)
 	for i := range 8 { // one response, which is decompressed in parts
-		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: fmt.Appendf(nil, `{"n":%d}%900000s`, i, "")}).FirstErr())
+		must(
+			t,
+			b.Kafka.ProduceSync(t.Context(), &kgo.Record{
+				Topic: "orders",
+				Value: fmt.Appendf(nil, `{"n":%d}%900000s`, i, ""),
+			}).FirstErr(),
+		)
 	}
 	if got := numbers(b.Get("/topics/orders?format=text")); !slices.Equal(got, countdown(7, 0)) {
 		t.Errorf("got %v", got)

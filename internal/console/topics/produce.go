@@ -28,7 +28,10 @@ func (t *topic) produceForm() (*ui.Form, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &payload.Message{Key: payload.Payload{Raw: []byte{}, Format: payload.Text}, Value: payload.Payload{Raw: []byte{}, Format: payload.Text}}
+	m := &payload.Message{
+		Key:   payload.Payload{Raw: []byte{}, Format: payload.Text},
+		Value: payload.Payload{Raw: []byte{}, Format: payload.Text},
+	}
 	partition, offset, copied := strings.Cut(t.r.URL.Query().Get("copy"), "/")
 	if copied {
 		record, err := q.read(partition, offset)
@@ -38,9 +41,17 @@ func (t *topic) produceForm() (*ui.Form, error) {
 		m = q.decoder.Message(&record.Record, payload.Auto)
 	}
 	kinds := func(part string) []ui.Option {
-		all := []ui.Option{{Value: "text", Label: "Text"}, {Value: "json", Label: "JSON"}, {Value: "hex", Label: "Hex"}, {Value: null, Label: "Null"}}
+		all := []ui.Option{
+			{Value: "text", Label: "Text"},
+			{Value: "json", Label: "JSON"},
+			{Value: "hex", Label: "Hex"},
+			{Value: null, Label: "Null"},
+		}
 		if t.r.Registry() != nil {
-			all = append(all, ui.Option{Value: "registry", Label: "JSON, encoded with the latest schema of " + t.Name + "-" + part})
+			all = append(all, ui.Option{
+				Value: "registry",
+				Label: "JSON, encoded with the latest schema of " + t.Name + "-" + part,
+			})
 		}
 		return all
 	}
@@ -61,9 +72,22 @@ func (t *topic) produceForm() (*ui.Form, error) {
 		{Name: "key", Label: "Key", Value: key, Half: true, Placeholder: "None"},
 		{Name: "key-as", Label: "Key format", Value: keyFormat, Options: kinds("key"), Half: true},
 		{Name: "value", Label: "Value", Value: value, Type: "textarea"},
-		{Name: "value-as", Label: "Value format", Value: valueFormat, Options: kinds("value"), Half: true, Help: "A null value is a tombstone."},
+		{
+			Name:    "value-as",
+			Label:   "Value format",
+			Value:   valueFormat,
+			Options: kinds("value"),
+			Half:    true,
+			Help:    "A null value is a tombstone.",
+		},
 		{Name: "partition", Label: "Partition", Type: "number", Value: partition, Half: true, Placeholder: "By key"},
-		{Name: "headers", Label: "Headers", Type: "textarea", Value: strings.Join(headers, "\n"), Help: "One name=value on each line. Write name:hex=00ff for bytes, and name:null= for no value."},
+		{
+			Name:  "headers",
+			Label: "Headers",
+			Type:  "textarea",
+			Value: strings.Join(headers, "\n"),
+			Help:  "One name=value on each line. Write name:hex=00ff for bytes, and name:null= for no value.",
+		},
 	}}, nil
 }
 
@@ -164,7 +188,12 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	m := q.decoder.Message(record, payload.Auto)
 	args := []string{"produce", "--input", "records"}
 	where := "chosen by the key, as a Java producer would"
-	options := []kgo.Opt{kgo.ProducerBatchMaxBytes(32 << 20), kgo.RecordDeliveryTimeout(20 * time.Second), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	options := []kgo.Opt{
+		kgo.ProducerBatchMaxBytes(32 << 20),
+		kgo.RecordDeliveryTimeout(20 * time.Second),
+		kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}
 	if record.Partition >= 0 {
 		where = itoa(record.Partition)
 		args = append(args, "--partition", where)
@@ -174,7 +203,12 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	}
 	p := &web.Plan{
 		Title: "Produce a record to " + t.Name, Crumbs: crumbs(t.Name), Button: "Produce", Private: true,
-		Preview: ui.Facts("Partition", where, "Key", ui.Mono(brief(m.Key)), "Value", []ui.Node{ui.Mono(brief(m.Value)), ui.Muted(" ", ui.Bytes(len(record.Value)))}, "Headers", len(record.Headers)),
+		Preview: ui.Facts(
+			"Partition", where,
+			"Key", ui.Mono(brief(m.Key)),
+			"Value", []ui.Node{ui.Mono(brief(m.Value)), ui.Muted(" ", ui.Bytes(len(record.Value)))},
+			"Headers", len(record.Headers),
+		),
 	}
 	if line := "{" + recordFields(record) + "}"; len(line) <= maxCommandBytes {
 		p.Command = `printf '%s\n' ` + strings.TrimPrefix(ui.Shell(line), "ottla ") + " | " + command(t.r, args, t.Name)

@@ -92,7 +92,8 @@ func parsePartitions(text string, n int) (chosen []int32, err error) {
 		from, badFrom := strconv.Atoi(strings.TrimSpace(first))
 		to, badTo := strconv.Atoi(strings.TrimSpace(last))
 		if badFrom != nil || badTo != nil || from > to || to >= n {
-			return nil, fmt.Errorf("invalid partitions %q: expected numbers from 0 to %d, such as 0,2 or 4-7", word, n-1)
+			return nil, fmt.Errorf("invalid partitions %q: expected numbers from 0 to %d, such as 0,2 or 4-7",
+				word, n-1)
 		}
 		for p := from; p <= to; p++ {
 			selected[p] = true
@@ -133,9 +134,13 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 		err = nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text)
+		return nil, fmt.Errorf(
+			"invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text,
+		)
 	}
-	listed, err := admin.ListOffsets(q.r.Ctx, admin.OffsetsAt(q.r.Kadm, at.Add(time.Duration(after)*time.Millisecond)), q.Name, q.chosen)
+	listed, err := admin.ListOffsets(
+		q.r.Ctx, admin.OffsetsAt(q.r.Kadm, at.Add(time.Duration(after)*time.Millisecond)), q.Name, q.chosen,
+	)
 	offsets := make([]inventory.Offset, len(q.Partitions))
 	for _, p := range q.chosen {
 		offsets[p].Offset = listed[p]
@@ -151,7 +156,8 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 		return c, nil, err
 	}
 	if len(q.chosen) > browse.MaxPartitions {
-		return c, nil, fmt.Errorf("too many partitions: choose up to %d of the %d, such as 0-%d", browse.MaxPartitions, len(q.Partitions), browse.MaxPartitions-1)
+		return c, nil, fmt.Errorf("too many partitions: choose up to %d of the %d, such as 0-%d",
+			browse.MaxPartitions, len(q.Partitions), browse.MaxPartitions-1)
 	}
 	from, badFrom := q.bound("from", 0)
 	to, badTo := q.bound("to", 1)
@@ -186,8 +192,18 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 	}
 	c.Partial = len(missing) > 0 || remote > 0
 	return c, []ui.Node{
-		ui.If(len(missing) > 0, ui.Notice(ui.Warn, "Partitions without a leader that responds are left out.", ui.Join(missing, ", "))),
-		ui.If(remote > 0, ui.Notice(ui.Info, ui.Count(remote, "record is", "records are")+" only in remote storage, and left out of the search.",
-			"Reading them is slower, and the storage provider may charge for it. ", ui.Link(q.link(q.path(), "remote", "true"), "Search them too"))),
+		ui.If(
+			len(missing) > 0,
+			ui.Notice(ui.Warn, "Partitions without a leader that responds are left out.", ui.Join(missing, ", ")),
+		),
+		ui.If(
+			remote > 0,
+			ui.Notice(
+				ui.Info,
+				ui.Count(remote, "record is", "records are")+" only in remote storage, and left out of the search.",
+				"Reading them is slower, and the storage provider may charge for it. ",
+				ui.Link(q.link(q.path(), "remote", "true"), "Search them too"),
+			),
+		),
 	}, nil
 }

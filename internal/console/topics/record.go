@@ -29,11 +29,20 @@ func (q *query) read(partition, offset string) (*browse.Record, error) {
 	p, badPartition := strconv.ParseUint(partition, 10, 31)
 	o, badOffset := strconv.ParseUint(offset, 10, 62)
 	if badPartition != nil || badOffset != nil {
-		return nil, web.Errorf(http.StatusNotFound, "invalid record %s/%s: expected a partition and an offset", partition, offset)
+		return nil, web.Errorf(http.StatusNotFound, "invalid record %s/%s: expected a partition and an offset",
+			partition, offset)
 	}
-	record, err := browse.NewReader(q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false).Next(q.r.Ctx)
+	record, err := browse.NewReader(
+		q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false,
+	).Next(q.r.Ctx)
 	if record == nil && err == nil || errors.Is(err, browse.ErrBeyondEnd) {
-		err = web.Errorf(http.StatusNotFound, "%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet", q.Name, p, o)
+		err = web.Errorf(
+			http.StatusNotFound,
+			"%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet",
+			q.Name,
+			p,
+			o,
+		)
 	}
 	return record, err
 }
@@ -76,7 +85,12 @@ func (t *topic) recordPage() (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ui.Page{Title: d.title(), Crumbs: crumbs(t.Name), Actions: d.resend(), Body: ui.E(".card.detail", d.content())}, nil
+	return &ui.Page{
+		Title:   d.title(),
+		Crumbs:  crumbs(t.Name),
+		Actions: d.resend(),
+		Body:    ui.E(".card.detail", d.content()),
+	}, nil
 }
 
 func (t *topic) recordPanel() (ui.Node, error) {
@@ -86,18 +100,32 @@ func (t *topic) recordPanel() (ui.Node, error) {
 		return []ui.Node{ui.E("header", ui.E("h2", "Record"), closer), ui.E(".detail", ui.Error(err))}, nil
 	}
 	return []ui.Node{ui.E("header", ui.E("h2", d.title()), closer), ui.E(".detail", ui.E(".tools",
-		ui.Button{Label: "Permanent link", Icon: "link", Small: true, Href: t.path("records", d.record.Partition, d.record.Offset)}, d.resend()), d.content())}, nil
+		ui.Button{
+			Label: "Permanent link",
+			Icon:  "link",
+			Small: true,
+			Href:  t.path("records", d.record.Partition, d.record.Offset),
+		},
+		d.resend()), d.content())}, nil
 }
 
 // view links to this record in another view.
 func (d *detail) view(view, all string, content ...ui.Node) *ui.Element {
-	return ui.Link(d.link(d.r.URL.Path, "view", view, "all", all), ui.If(d.panel, ui.A("data-target", "record")), content)
+	return ui.Link(
+		d.link(d.r.URL.Path, "view", view, "all", all), ui.If(d.panel, ui.A("data-target", "record")), content,
+	)
 }
 
 func (d *detail) content() ui.Node {
 	r := d.record
 	m := d.decoder.Message(&d.record.Record, d.format)
-	facts := []ui.Node{"Time", []ui.Node{timestamp(r), ui.Muted(" ", map[bool]string{true: "log append time", false: "create time"}[r.Attrs.TimestampType() == 1])}}
+	facts := []ui.Node{
+		"Time",
+		[]ui.Node{
+			timestamp(r),
+			ui.Muted(" ", map[bool]string{true: "log append time", false: "create time"}[r.Attrs.TimestampType() == 1]),
+		},
+	}
 	if r.ProducerID >= 0 {
 		facts = append(facts, "Producer", []ui.Node{"ID ", r.ProducerID, ", epoch ", r.ProducerEpoch})
 	}
@@ -107,9 +135,16 @@ func (d *detail) content() ui.Node {
 	if codec := int(r.Attrs.CompressionType()); codec > 0 && codec < 5 {
 		facts = append(facts, "Compression", []string{"gzip", "snappy", "lz4", "zstd"}[codec-1])
 	}
-	views := ui.E("nav.segments", ui.A("aria-label", "View"), ui.Map([]ui.Option{{Label: "Tree"}, {Value: "raw", Label: "Text"}, {Value: "hex", Label: "Hex"}}, func(o ui.Option) ui.Node {
-		return d.view(o.Value, "", o.Label, ui.If(o.Value == d.r.Value("view"), ui.A("aria-current", "true")))
-	}))
+	views := ui.E(
+		"nav.segments",
+		ui.A("aria-label", "View"),
+		ui.Map(
+			[]ui.Option{{Label: "Tree"}, {Value: "raw", Label: "Text"}, {Value: "hex", Label: "Hex"}},
+			func(o ui.Option) ui.Node {
+				return d.view(o.Value, "", o.Label, ui.If(o.Value == d.r.Value("view"), ui.A("aria-current", "true")))
+			},
+		),
+	)
 	headers := ui.Map(m.Headers[:min(len(m.Headers), d.fields)], func(h payload.Header) ui.Node {
 		value := brief(h.Payload)
 		if h.Format != payload.Hex && len(h.Raw) > 0 {
@@ -119,7 +154,14 @@ func (d *detail) content() ui.Node {
 	})
 	return []ui.Node{
 		ui.Facts(facts...), views, d.section("Key", m.Key), d.section("Value", m.Value),
-		ui.If(len(headers) > 0, ui.E("section", ui.E("header", ui.E("h2", "Headers"), ui.Muted(ui.Int(len(m.Headers)))), ui.E(".tree", headers))),
+		ui.If(
+			len(headers) > 0,
+			ui.E(
+				"section",
+				ui.E("header", ui.E("h2", "Headers"), ui.Muted(ui.Int(len(m.Headers)))),
+				ui.E(".tree", headers),
+			),
+		),
 	}
 }
 
@@ -153,14 +195,25 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 		more = d.view("raw", "true", "The tree is limited to ", ui.Int(maxFields), " fields. Show all as text")
 	}
 	return ui.E("section", ui.E("header", ui.E("h2", title), ui.Muted(d.formatOf(p), " · ", ui.Bytes(len(p.Raw))),
-		ui.If(len(p.Text) <= previewBytes, ui.E("button.icon", ui.A("type", "button"), ui.A("data-copy", p.Text), ui.A("aria-label", "Copy the "+root), ui.A("title", "Copy"), ui.Icon("copy")))),
+		ui.If(
+			len(p.Text) <= previewBytes,
+			ui.E(
+				"button.icon", ui.A("type", "button"), ui.A("data-copy", p.Text),
+				ui.A("aria-label", "Copy the "+root), ui.A("title", "Copy"), ui.Icon("copy"),
+			),
+		)),
 		ui.If(p.Err != nil, ui.Notice(ui.Warn, "The "+root+" cannot be decoded.", p.Err)), body, more)
 }
 
 // formatOf names the format, and links to the schema if there is one.
 func (d *detail) formatOf(p payload.Payload) ui.Node {
 	if p.Format != payload.Registry {
-		return map[payload.Format]string{payload.JSON: "JSON", payload.Text: "Text", payload.Hex: "Binary", payload.Protobuf: "Protobuf without a schema"}[p.Format]
+		return map[payload.Format]string{
+			payload.JSON:     "JSON",
+			payload.Text:     "Text",
+			payload.Hex:      "Binary",
+			payload.Protobuf: "Protobuf without a schema",
+		}[p.Format]
 	}
 	var schema struct{ SchemaType string }
 	type version struct {
@@ -169,10 +222,13 @@ func (d *detail) formatOf(p payload.Payload) ui.Node {
 	}
 	var versions []version
 	path := "/schemas/ids/" + itoa(int64(p.Schema))
-	if d.r.Registry().Do(d.r.Ctx, http.MethodGet, path, nil, &schema) != nil || d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+"/versions", nil, &versions) != nil || len(versions) == 0 {
+	if d.r.Registry().Do(d.r.Ctx, http.MethodGet, path, nil, &schema) != nil ||
+		d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+"/versions", nil, &versions) != nil || len(versions) == 0 {
 		return []ui.Node{"Schema ", p.Schema}
 	}
-	v := versions[max(0, slices.IndexFunc(versions, func(v version) bool { return strings.HasPrefix(v.Subject, d.Name+"-") }))]
+	v := versions[max(0, slices.IndexFunc(versions, func(v version) bool {
+		return strings.HasPrefix(v.Subject, d.Name+"-")
+	}))]
 	return []ui.Node{
 		cmp.Or(map[string]string{"PROTOBUF": "Protobuf", "JSON": "JSON Schema"}[schema.SchemaType], "Avro"), ", ",
 		ui.Link(ui.Path("schemas", v.Subject), v.Subject, " v", v.Version), ", ID ", p.Schema,
@@ -192,8 +248,16 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 			field = field[:1000]
 		}
 		if len(child.Children) > 0 {
-			nodes = append(nodes, ui.E("details", ui.A("open", ""), ui.E("summary", ui.E("span.name", name), ui.If(child.Kind == payload.Array, ui.Muted(" ", ui.Count(len(child.Children), "item", "items")))),
-				d.branches(child, field, limit, clipped)))
+			nodes = append(nodes, ui.E(
+				"details",
+				ui.A("open", ""),
+				ui.E(
+					"summary",
+					ui.E("span.name", name),
+					ui.If(child.Kind == payload.Array, ui.Muted(" ", ui.Count(len(child.Children), "item", "items"))),
+				),
+				d.branches(child, field, limit, clipped),
+			))
 			continue
 		}
 		shown := child.String()
@@ -201,7 +265,12 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 			shown = payload.Quote(shown)
 		}
 		*clipped = *clipped || len(shown) > limit
-		nodes = append(nodes, d.leaf(name, field, child.String(), ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit))))
+		nodes = append(nodes, d.leaf(
+			name,
+			field,
+			child.String(),
+			ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit)),
+		))
 	}
 	return nodes
 }
@@ -209,7 +278,9 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 // leaf shows a field with the links that make it a filter or a column.
 func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
 	action := func(icon, label, href string) ui.Node {
-		return ui.E("a.icon", ui.A("href", href), ui.A("title", label), ui.A("aria-label", label+": "+field), ui.Icon(icon))
+		return ui.E(
+			"a.icon", ui.A("href", href), ui.A("title", label), ui.A("aria-label", label+": "+field), ui.Icon(icon),
+		)
 	}
 	line := ui.E(".leaf", ui.E("span.text", ui.If(name != "", ui.E("span.name", name), " "), shown))
 	if len(field) >= 1000 || d.links == previewFields { // each link repeats the query
@@ -217,6 +288,11 @@ func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
 	}
 	d.links++
 	filter := strings.TrimSpace(d.r.Value("filter") + " " + payload.Equals(field, value[:min(len(value), cellBytes)]))
-	return line.Add(ui.If(len(value) <= cellBytes, action("filter", "Filter by this value", d.link(d.path(), "filter", filter, "cursor", ""))),
-		ui.If(name != "", action("column", "Show as a column", d.withColumns(append(slices.Clone(d.columns), field)))))
+	return line.Add(
+		ui.If(
+			len(value) <= cellBytes,
+			action("filter", "Filter by this value", d.link(d.path(), "filter", filter, "cursor", "")),
+		),
+		ui.If(name != "", action("column", "Show as a column", d.withColumns(append(slices.Clone(d.columns), field)))),
+	)
 }

@@ -66,8 +66,18 @@ func (q *query) searchView() (ui.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []ui.Node{notices, ui.Live(q.link(q.path("search"), "cursor", c.String(), "resumed", map[bool]string{true: "true"}[q.r.Value("cursor") != ""]),
-		ui.E(".status", ui.A("id", "progress"), q.progress(q.newScan(c), "")), q.table(nil, ui.E("footer", q.exports())))}, nil
+	return []ui.Node{
+		notices,
+		ui.Live(
+			q.link(
+				q.path("search"),
+				"cursor", c.String(),
+				"resumed", map[bool]string{true: "true"}[q.r.Value("cursor") != ""],
+			),
+			ui.E(".status", ui.A("id", "progress"), q.progress(q.newScan(c), "")),
+			q.table(nil, ui.E("footer", q.exports())),
+		),
+	}, nil
 }
 
 func (q *query) search(out *web.Stream) error {
@@ -101,11 +111,26 @@ func (q *query) search(out *web.Stream) error {
 // progress says how far a search has come, and whether its result is complete.
 func (q *query) progress(s *scan, stopped string) ui.Node {
 	c := s.Cursor()
-	counts := ui.E("span.counts", ui.E("b", ui.Count(s.matches, "match", "matches")), " in ", ui.Count(s.records, "record", "records"), " (", ui.Bytes(s.bytes), ")",
+	counts := ui.E(
+		"span.counts",
+		ui.E("b", ui.Count(s.matches, "match", "matches")),
+		" in ",
+		ui.Count(s.records, "record", "records"),
+		" (",
+		ui.Bytes(s.bytes),
+		")",
 		ui.If(q.r.Value("resumed") != "", " since the search was continued"),
-		ui.If(s.undecodable > 0, "; ", ui.Int(s.undecodable), " could not be decoded, and were searched as text or hex"),
-		ui.If(!s.done, "; up to ", ui.Int(c.Remaining()), " remain"))
-	resume := ui.Button{Label: "Continue", Icon: "play", Small: true, Href: q.link(q.path(), "cursor", c.String(), "resumed", "")}
+		ui.If(
+			s.undecodable > 0, "; ", ui.Int(s.undecodable), " could not be decoded, and were searched as text or hex",
+		),
+		ui.If(!s.done, "; up to ", ui.Int(c.Remaining()), " remain"),
+	)
+	resume := ui.Button{
+		Label: "Continue",
+		Icon:  "play",
+		Small: true,
+		Href:  q.link(q.path(), "cursor", c.String(), "resumed", ""),
+	}
 	switch {
 	case s.done && c.Partial:
 		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: some records were left out"), counts}
@@ -115,9 +140,12 @@ func (q *query) progress(s *scan, stopped string) ui.Node {
 		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: "+stopped), counts, resume}
 	}
 	return []ui.Node{
-		ui.E("span.while-running", ui.Badge(ui.Info, "Searching")), ui.E("span.when-stopped", ui.Badge(ui.Warn, "Incomplete: cancelled")), counts,
+		ui.E("span.while-running", ui.Badge(ui.Info, "Searching")),
+		ui.E("span.when-stopped", ui.Badge(ui.Warn, "Incomplete: cancelled")),
+		counts,
 		ui.Meter("Progress of the search", 1-float64(c.Remaining())/float64(s.total), ui.Neutral),
-		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("data-stop", ""), "Cancel"), ui.E("span.when-stopped", resume),
+		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("data-stop", ""), "Cancel"),
+		ui.E("span.when-stopped", resume),
 	}
 }
 
@@ -155,8 +183,12 @@ func (q *query) live(out *web.Stream) error {
 		if len(rows) > 0 {
 			out.Prepend("records", liveRows, rows...)
 		}
-		out.Replace("received", ui.Count(received, "new record", "new records"), ui.If(dropped > 0, "; ", ui.E("span.warn", "dropped up to ", ui.Int(dropped), " that came too fast")),
-			ui.If(len(c.Ranges) < len(q.chosen), "; ", ui.E("span.warn", "some partitions do not respond")))
+		out.Replace(
+			"received",
+			ui.Count(received, "new record", "new records"),
+			ui.If(dropped > 0, "; ", ui.E("span.warn", "dropped up to ", ui.Int(dropped), " that came too fast")),
+			ui.If(len(c.Ranges) < len(q.chosen), "; ", ui.E("span.warn", "some partitions do not respond")),
+		)
 		for _, r := range c.Ranges {
 			ends[r.Partition] = r.High
 		}

@@ -59,9 +59,25 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 		Title: t.Name, Crumbs: crumbs(), Refresh: refresh, Body: body,
 		Badges: []ui.Node{ui.Badge(t.Health()), ui.If(t.Internal, ui.Badge(ui.Neutral, "Internal"))},
 		Actions: []ui.Node{
-			ui.Button{Label: "Produce", Icon: "send", Href: t.path("produce"), Primary: true, Disabled: t.denied(kmsg.ACLOperationWrite)},
-			ui.Button{Label: "Delete records", Href: t.path("delete-records"), Disabled: t.denied(kmsg.ACLOperationDelete)},
-			ui.Button{Label: "Delete", Icon: "trash", Href: t.path("delete"), Danger: true, Disabled: t.denied(kmsg.ACLOperationDelete)},
+			ui.Button{
+				Label:    "Produce",
+				Icon:     "send",
+				Href:     t.path("produce"),
+				Primary:  true,
+				Disabled: t.denied(kmsg.ACLOperationWrite),
+			},
+			ui.Button{
+				Label:    "Delete records",
+				Href:     t.path("delete-records"),
+				Disabled: t.denied(kmsg.ACLOperationDelete),
+			},
+			ui.Button{
+				Label:    "Delete",
+				Icon:     "trash",
+				Href:     t.path("delete"),
+				Danger:   true,
+				Disabled: t.denied(kmsg.ACLOperationDelete),
+			},
 		},
 		Summary: ui.Lazy(t.path("figures"), 3*time.Second, figures),
 		Tabs: []ui.Ref{
@@ -111,8 +127,10 @@ func (m *meters) rate(id [16]byte, u *inventory.TopicUsage) float64 {
 func (t *topic) figures() (ui.Node, error) {
 	u := t.usage().Topic(t.Name)
 	return ui.Figures(
-		ui.Figure{Label: "Partitions", Value: ui.Int(len(t.Partitions))}, ui.Figure{Label: "Replicas", Value: t.Replicas},
-		ui.Figure{Label: "Records", Value: known(u.Records, ui.Int)}, ui.Figure{Label: "Size", Value: known(u.Bytes, ui.Bytes)},
+		ui.Figure{Label: "Partitions", Value: ui.Int(len(t.Partitions))},
+		ui.Figure{Label: "Replicas", Value: t.Replicas},
+		ui.Figure{Label: "Records", Value: known(u.Records, ui.Int)},
+		ui.Figure{Label: "Size", Value: known(u.Bytes, ui.Bytes)},
 		ui.Figure{Label: "Rate", Value: known(web.State[meters](t.r, "topics/rates").rate(t.ID, u), ui.Rate)},
 		ui.Figure{Label: "Last write", Value: lastWrite(t.offsets(inventory.MaxTimestamp)...)},
 	), nil
@@ -134,29 +152,58 @@ func (t *topic) partitions() (*ui.Page, error) {
 	newest := t.offsets(inventory.MaxTimestamp)
 	figure := func(title string, wide bool, value func(p int32) int64, format func(int64) string) ui.Column[partition] {
 		return ui.Column[partition]{
-			Title: title, Number: true, Wide: wide, Compare: ui.By(func(p partition) int64 { return value(p.Partition) }),
-			Cell: func(p partition) ui.Node { return known(value(p.Partition), format) },
+			Title:   title,
+			Number:  true,
+			Wide:    wide,
+			Compare: ui.By(func(p partition) int64 { return value(p.Partition) }),
+			Cell:    func(p partition) ui.Node { return known(value(p.Partition), format) },
 		}
 	}
 	return t.page(3*time.Second, ui.Table[partition]{
-		Label: "partitions", URL: t.r.URL, Rows: t.Partitions, Key: func(p partition) string { return ui.Int(p.Partition) },
+		Label: "partitions",
+		URL:   t.r.URL,
+		Rows:  t.Partitions,
+		Key:   func(p partition) string { return ui.Int(p.Partition) },
 		Tools: []ui.Node{
 			ui.Muted("A replica that is not in sync is marked as behind."),
-			ui.E(".push", ui.Button{Label: "Add partitions", Icon: "plus", Href: t.path("add-partitions"), Disabled: t.denied(kmsg.ACLOperationAlter)}),
+			ui.E(".push", ui.Button{
+				Label:    "Add partitions",
+				Icon:     "plus",
+				Href:     t.path("add-partitions"),
+				Disabled: t.denied(kmsg.ACLOperationAlter),
+			}),
 		},
 		Columns: []ui.Column[partition]{
-			{Title: "Partition", Compare: ui.By(func(p partition) int32 { return p.Partition }), Cell: func(p partition) ui.Node {
-				return ui.Link(t.path()+"?partitions="+itoa(p.Partition), p.Partition)
-			}},
-			{Title: "Leader", Compare: ui.By(func(p partition) int32 { return p.Leader }), Cell: func(p partition) ui.Node {
-				return known(int64(p.Leader), func(int64) ui.Node { return ui.BrokerLink(p.Leader) })
-			}},
+			{
+				Title:   "Partition",
+				Compare: ui.By(func(p partition) int32 { return p.Partition }),
+				Cell: func(p partition) ui.Node {
+					return ui.Link(t.path()+"?partitions="+itoa(p.Partition), p.Partition)
+				},
+			},
+			{
+				Title:   "Leader",
+				Compare: ui.By(func(p partition) int32 { return p.Leader }),
+				Cell: func(p partition) ui.Node {
+					return known(int64(p.Leader), func(int64) ui.Node { return ui.BrokerLink(p.Leader) })
+				},
+			},
 			{Title: "Replicas", Cell: replicas},
 			figure("Start offset", true, func(p int32) int64 { return u.Starts[p].Offset }, ui.Int),
 			figure("End offset", false, func(p int32) int64 { return u.Ends[p].Offset }, ui.Int),
 			figure("Size", true, u.PartitionBytes, ui.Bytes),
-			{Title: "Last write", Number: true, Wide: true, Cell: func(p partition) ui.Node { return lastWrite(newest[p.Partition]) }},
-			{Title: "State", Wide: true, Compare: ui.By(func(p partition) int { return len(p.ISR) - len(p.Replicas) }), Cell: partitionState},
+			{
+				Title:  "Last write",
+				Number: true,
+				Wide:   true,
+				Cell:   func(p partition) ui.Node { return lastWrite(newest[p.Partition]) },
+			},
+			{
+				Title:   "State",
+				Wide:    true,
+				Compare: ui.By(func(p partition) int { return len(p.ISR) - len(p.Replicas) }),
+				Cell:    partitionState,
+			},
 		},
 	}), nil
 }
@@ -185,17 +232,32 @@ func (t *topic) consumers() (*ui.Page, error) {
 		return p, nil
 	}
 	p.Body = []ui.Node{ui.Error(err), ui.Table[group]{
-		Label: "groups", URL: t.r.URL, Rows: lags.ByTopic[t.Name], Key: func(g group) string { return g.Group }, Text: func(g group) string { return g.Group },
-		Empty: ui.Empty("groups", "No consumers", ui.E("p", "No group that you may describe has committed offsets for this topic.")),
+		Label: "groups",
+		URL:   t.r.URL,
+		Rows:  lags.ByTopic[t.Name],
+		Key:   func(g group) string { return g.Group },
+		Text:  func(g group) string { return g.Group },
+		Empty: ui.Empty(
+			"groups", "No consumers", ui.E("p", "No group that you may describe has committed offsets for this topic."),
+		),
 		Columns: []ui.Column[group]{
-			{Title: "Group", Compare: ui.By(func(g group) string { return g.Group }), Cell: func(g group) ui.Node { return ui.GroupLink(g.Group) }},
+			{
+				Title:   "Group",
+				Compare: ui.By(func(g group) string { return g.Group }),
+				Cell:    func(g group) ui.Node { return ui.GroupLink(g.Group) },
+			},
 			{Title: "Type", Wide: true, Cell: func(g group) ui.Node { return g.Type }},
 			{Title: "State", Compare: ui.By(func(g group) string { return g.State }), Cell: func(g group) ui.Node {
 				return ui.Badge(map[string]ui.Tone{"Stable": ui.Good}[g.State], g.State)
 			}},
-			{Title: "Lag in this topic", Number: true, Compare: ui.By(func(g group) int64 { return g.Topics[t.Name] }), Cell: func(g group) ui.Node {
-				return []ui.Node{ui.If(g.Partial, "at least "), ui.Int(g.Topics[t.Name])}
-			}},
+			{
+				Title:   "Lag in this topic",
+				Number:  true,
+				Compare: ui.By(func(g group) int64 { return g.Topics[t.Name] }),
+				Cell: func(g group) ui.Node {
+					return []ui.Node{ui.If(g.Partial, "at least "), ui.Int(g.Topics[t.Name])}
+				},
+			},
 			{Title: "Lag in all topics", Number: true, Wide: true, Cell: func(g group) ui.Node {
 				return []ui.Node{ui.If(g.Lag > 0, ui.Spark("Recent lag", g.Trend)), ui.Int(g.Lag)}
 			}},

@@ -21,28 +21,45 @@ var (
 
 // Section returns the topic pages.
 func Section() web.Section {
-	return web.Section{Name: "Topics", Path: "/topics", Icon: "topics", Names: names, Style: style, Script: script, Routes: func(m *web.Mux) {
-		m.Page("GET /topics", list)
-		m.Change("/new/topic", web.Change{Form: createForm, Plan: planCreate})
+	return web.Section{
+		Name:   "Topics",
+		Path:   "/topics",
+		Icon:   "topics",
+		Names:  names,
+		Style:  style,
+		Script: script,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /topics", list)
+			m.Change("/new/topic", web.Change{Form: createForm, Plan: planCreate})
 
-		const one = "/topics/{topic}"
-		m.Fragment("GET "+one+"/figures", with((*topic).figures))
-		m.Page("GET "+one+"/partitions", with((*topic).partitions))
-		m.Page("GET "+one+"/consumers", with((*topic).consumers))
-		m.Page("GET "+one+"/configs", with((*topic).configs))
-		m.Change(one+"/configs/{config}", web.Change{Form: with((*topic).configForm), Plan: with((*topic).planConfig)})
-		m.Change(one+"/add-partitions", web.Change{Form: with((*topic).addPartitionsForm), Plan: with((*topic).planAddPartitions)})
-		m.Change(one+"/delete-records", web.Change{Form: with((*topic).deleteRecordsForm), Plan: with((*topic).planDeleteRecords)})
-		m.Change(one+"/delete", web.Change{Plan: with((*topic).planDelete)})
+			const one = "/topics/{topic}"
+			m.Fragment("GET "+one+"/figures", with((*topic).figures))
+			m.Page("GET "+one+"/partitions", with((*topic).partitions))
+			m.Page("GET "+one+"/consumers", with((*topic).consumers))
+			m.Page("GET "+one+"/configs", with((*topic).configs))
+			m.Change(one+"/configs/{config}", web.Change{
+				Form: with((*topic).configForm),
+				Plan: with((*topic).planConfig),
+			})
+			m.Change(one+"/add-partitions", web.Change{
+				Form: with((*topic).addPartitionsForm),
+				Plan: with((*topic).planAddPartitions),
+			})
+			m.Change(one+"/delete-records", web.Change{
+				Form: with((*topic).deleteRecordsForm),
+				Plan: with((*topic).planDeleteRecords),
+			})
+			m.Change(one+"/delete", web.Change{Plan: with((*topic).planDelete)})
 
-		m.Page("GET "+one, with((*topic).messages))
-		m.Page("GET "+one+"/records/{partition}/{offset}", with((*topic).recordPage))
-		m.Fragment("GET "+one+"/records/{partition}/{offset}/panel", with((*topic).recordPanel))
-		m.Stream("GET "+one+"/search", withQuery((*query).search))
-		m.Stream("GET "+one+"/live", withQuery((*query).live))
-		m.Download("GET "+one+"/export", export)
-		m.Change(one+"/produce", web.Change{Form: with((*topic).produceForm), Plan: with((*topic).planProduce)})
-	}}
+			m.Page("GET "+one, with((*topic).messages))
+			m.Page("GET "+one+"/records/{partition}/{offset}", with((*topic).recordPage))
+			m.Fragment("GET "+one+"/records/{partition}/{offset}/panel", with((*topic).recordPanel))
+			m.Stream("GET "+one+"/search", withQuery((*query).search))
+			m.Stream("GET "+one+"/live", withQuery((*query).live))
+			m.Download("GET "+one+"/export", export)
+			m.Change(one+"/produce", web.Change{Form: with((*topic).produceForm), Plan: with((*topic).planProduce)})
+		},
+	}
 }
 
 func names(r *web.Request) (refs []ui.Ref, err error) {

@@ -21,15 +21,25 @@ func planAbort(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 	if t.State != ongoing || t.Started == nil {
-		return nil, web.Errorf(http.StatusConflict, "transactional id %s has no ongoing transaction: its state is %s", t.ID, t.State)
+		return nil, web.Errorf(http.StatusConflict, "transactional id %s has no ongoing transaction: its state is %s",
+			t.ID, t.State)
 	}
 	return &web.Plan{
-		Title: "Abort the transaction of " + t.ID, Subject: fmt.Sprint(t.Started), Crumbs: crumbs(t.ID), Button: "Abort transaction", Danger: true,
+		Title:   "Abort the transaction of " + t.ID,
+		Subject: fmt.Sprint(t.Started),
+		Crumbs:  crumbs(t.ID),
+		Button:  "Abort transaction",
+		Danger:  true,
 		Preview: []ui.Node{
-			ui.Notice(ui.Warn, discards, fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer)),
+			ui.Notice(
+				ui.Warn,
+				discards,
+				fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer),
+			),
 			ui.Facts("Open since", ui.Time(time.UnixMilli(int64(*t.Started)))), partitions(t),
 		},
-		Command: r.CommandOn("txn abort", []string{t.ID}), Done: "Aborted the transaction.",
+		Command: r.CommandOn("txn abort", []string{t.ID}),
+		Done:    "Aborted the transaction.",
 		Apply: func() error {
 			_, err := r.Admin.AbortTransaction(r.Ctx, t.ID)
 			return err
@@ -48,17 +58,29 @@ func planAbortHanging(r *web.Request) (*web.Plan, error) {
 	if i < 0 && err != nil {
 		return nil, err
 	} else if i < 0 {
-		return nil, web.Errorf(http.StatusNotFound, "%s-%d has no hanging transaction that starts at offset %d", topic, p, start)
+		return nil, web.Errorf(http.StatusNotFound, "%s-%d has no hanging transaction that starts at offset %d",
+			topic, p, start)
 	}
 	o := found[i]
 	return &web.Plan{
-		Title: "Abort the hanging transaction in " + partition(o), Crumbs: crumbs(), Button: "Abort transaction", Danger: true,
+		Title:  "Abort the hanging transaction in " + partition(o),
+		Crumbs: crumbs(),
+		Button: "Abort transaction",
+		Danger: true,
 		Preview: []ui.Node{
-			ui.Notice(ui.Warn, discards, "An abort marker is written to this partition only. If the producer is still writing, stop it first."),
+			ui.Notice(
+				ui.Warn,
+				discards,
+				"An abort marker is written to this partition only. If the producer is still writing, stop it first.",
+			),
 			ui.Facts("Start offset", ui.Int(o.Start), "Producer", fmt.Sprintf("%d, epoch %d", o.Producer, o.Epoch),
-				"Last record", ui.Time(time.UnixMilli(int64(o.Last))), "Cause", ui.E("p.sentence", o.HangingReason(human.Terminal))),
+				"Last record",
+				ui.Time(time.UnixMilli(int64(o.Last))),
+				"Cause",
+				ui.E("p.sentence", o.HangingReason(human.Terminal))),
 		},
-		Command: r.CommandOn("txn abort", []string{partition(o)}, "--start-offset", strconv.FormatInt(start, 10)), Done: "Aborted the transaction.",
+		Command: r.CommandOn("txn abort", []string{partition(o)}, "--start-offset", strconv.FormatInt(start, 10)),
+		Done:    "Aborted the transaction.",
 		Apply: func() error {
 			_, err := r.Admin.AbortHanging(r.Ctx, topic, p, start)
 			return err

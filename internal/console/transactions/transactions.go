@@ -25,13 +25,19 @@ const ongoing = "Ongoing"
 
 // Section returns the transaction pages.
 func Section() web.Section {
-	return web.Section{Name: "Transactions", Path: "/transactions", Icon: "transactions", Names: names, Routes: func(m *web.Mux) {
-		m.Page("GET /transactions", list)
-		m.Page("GET /transactions/{id}", show)
-		m.Change("/transactions/{id}/abort", web.Change{Plan: planAbort})
-		m.Fragment("GET /hanging", hanging)
-		m.Change("/hanging/abort", web.Change{Plan: planAbortHanging})
-	}}
+	return web.Section{
+		Name:  "Transactions",
+		Path:  "/transactions",
+		Icon:  "transactions",
+		Names: names,
+		Routes: func(m *web.Mux) {
+			m.Page("GET /transactions", list)
+			m.Page("GET /transactions/{id}", show)
+			m.Change("/transactions/{id}/abort", web.Change{Plan: planAbort})
+			m.Fragment("GET /hanging", hanging)
+			m.Change("/hanging/abort", web.Change{Plan: planAbortHanging})
+		},
+	}
 }
 
 func crumbs(id ...string) []ui.Ref {
@@ -43,9 +49,14 @@ func crumbs(id ...string) []ui.Ref {
 }
 
 func listed(r *web.Request) ([]admin.ListedTransaction, error) {
-	return web.Cached(r, "transactions", 1500*time.Millisecond, func(ctx context.Context) ([]admin.ListedTransaction, error) {
-		return r.Admin.ListTransactions(ctx, nil, nil)
-	})
+	return web.Cached(
+		r,
+		"transactions",
+		1500*time.Millisecond,
+		func(ctx context.Context) ([]admin.ListedTransaction, error) {
+			return r.Admin.ListTransactions(ctx, nil, nil)
+		},
+	)
 }
 
 func names(r *web.Request) (refs []ui.Ref, err error) {
@@ -86,55 +97,112 @@ func list(r *web.Request) (*ui.Page, error) {
 	var details map[string]admin.Transaction
 	table := ui.Table[row]{
 		Label: "transactional IDs", URL: r.URL, Rows: rows, Key: func(t row) string { return t.ID },
-		Text:  func(t row) string { return t.ID + " " + strconv.FormatInt(t.Producer, 10) },
-		Tools: []ui.Node{ui.Checkbox("open", "true", "Only open", onlyOpen), ui.E("span.muted.push", ui.Count(len(rows), "ID", "IDs"))},
+		Text: func(t row) string { return t.ID + " " + strconv.FormatInt(t.Producer, 10) },
+		Tools: []ui.Node{
+			ui.Checkbox("open", "true", "Only open", onlyOpen),
+			ui.E("span.muted.push", ui.Count(len(rows), "ID", "IDs")),
+		},
 		Columns: []ui.Column[row]{
-			{Title: "Transactional ID", Compare: ui.By(func(t row) string { return t.ID }), Cell: func(t row) ui.Node { return ui.Link(ui.Path("transactions", t.ID), t.ID) }},
-			{Title: "State", Compare: ui.By(func(t row) string { return t.State }), Cell: func(t row) ui.Node { return stateBadge(t.State) }},
+			{
+				Title:   "Transactional ID",
+				Compare: ui.By(func(t row) string { return t.ID }),
+				Cell:    func(t row) ui.Node { return ui.Link(ui.Path("transactions", t.ID), t.ID) },
+			},
+			{
+				Title:   "State",
+				Compare: ui.By(func(t row) string { return t.State }),
+				Cell:    func(t row) ui.Node { return stateBadge(t.State) },
+			},
 			{Title: "Open for", Number: true, Cell: func(t row) ui.Node { return openFor(details[t.ID]) }},
 			{Title: "Partitions", Wide: true, Cell: func(t row) ui.Node { return details[t.ID].Partitions.String() }},
-			{Title: "Producer ID", Number: true, Wide: true, Compare: ui.By(func(t row) int64 { return t.Producer }), Cell: func(t row) ui.Node { return t.Producer }},
-			{Title: "Coordinator", Number: true, Wide: true, Cell: func(t row) ui.Node { return ui.BrokerLink(t.Coordinator) }},
+			{
+				Title:   "Producer ID",
+				Number:  true,
+				Wide:    true,
+				Compare: ui.By(func(t row) int64 { return t.Producer }),
+				Cell:    func(t row) ui.Node { return t.Producer },
+			},
+			{
+				Title:  "Coordinator",
+				Number: true,
+				Wide:   true,
+				Cell:   func(t row) ui.Node { return ui.BrokerLink(t.Coordinator) },
+			},
 		},
 	}
 	if len(all) == 0 {
 		table.Tools = nil
-		table.Empty = ui.Empty("transactions", "No transactional IDs", ui.E("p", "They appear when a producer with a transactional.id starts."))
+		table.Empty = ui.Empty(
+			"transactions",
+			"No transactional IDs",
+			ui.E("p", "They appear when a producer with a transactional.id starts."),
+		)
 	}
 	var ids []string
 	for _, t := range table.Visible() {
 		ids = append(ids, t.ID)
 	}
-	details, _ = web.Soon(r, "transactions/"+strings.Join(ids, "\x00"), time.Second, 30*time.Millisecond, func(ctx context.Context) (map[string]admin.Transaction, error) {
-		return r.Admin.DescribeTransactions(ctx, ids), nil
-	})
+	details, _ = web.Soon(
+		r,
+		"transactions/"+strings.Join(ids, "\x00"),
+		time.Second,
+		30*time.Millisecond,
+		func(ctx context.Context) (map[string]admin.Transaction, error) {
+			return r.Admin.DescribeTransactions(ctx, ids), nil
+		},
+	)
 	search := ui.Lazy("/hanging", 30*time.Second, ui.Notice(ui.Neutral, "Searching for hanging transactions…"))
 	return &ui.Page{Title: "Transactions", Refresh: 3 * time.Second, Body: []ui.Node{search, ui.Error(err), table}}, nil
 }
 
 func hanging(r *web.Request) (ui.Node, error) {
 	type row = admin.OpenTransaction
-	found, err := web.Cached(r, "hanging", 10*time.Second, func(ctx context.Context) ([]row, error) { return r.Admin.FindHanging(ctx, nil, 0) })
+	found, err := web.Cached(r, "hanging", 10*time.Second, func(ctx context.Context) ([]row, error) {
+		return r.Admin.FindHanging(ctx, nil, 0)
+	})
 	var incomplete ui.Node
 	if err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n")
-		incomplete = ui.Notice(ui.Neutral, "Not all partitions could be searched for hanging transactions.", ui.E("p.sentence", ui.Prose(first)))
+		incomplete = ui.Notice(ui.Neutral, "Not all partitions could be searched for hanging transactions.",
+			ui.E("p.sentence", ui.Prose(first)))
 	}
 	if len(found) == 0 {
 		return cmp.Or(incomplete, ui.Node(ui.Notice(ui.Good, "No transaction is hanging."))), nil
 	}
 	return []ui.Node{
 		incomplete,
-		ui.Notice(ui.Bad, ui.Count(len(found), "transaction is", "transactions are")+" hanging.", "No coordinator will complete a hanging transaction, so it blocks read_committed consumers until it is aborted."),
+		ui.Notice(
+			ui.Bad,
+			ui.Count(len(found), "transaction is", "transactions are")+" hanging.",
+			"No coordinator will complete a hanging transaction, so it blocks read_committed consumers until it is aborted.",
+		),
 		ui.Table[row]{Label: "hanging transactions", Rows: found[:min(len(found), 100)], Columns: []ui.Column[row]{
-			{Title: "Partition", Cell: func(o row) ui.Node { return ui.Link(ui.Path("topics", o.Topic), partition(o)) }},
+			{
+				Title: "Partition",
+				Cell:  func(o row) ui.Node { return ui.Link(ui.Path("topics", o.Topic), partition(o)) },
+			},
 			{Title: "Blocks at offset", Number: true, Cell: func(o row) ui.Node { return ui.Int(o.Start) }},
 			{Title: "Producer ID", Number: true, Wide: true, Cell: func(o row) ui.Node { return o.Producer }},
-			{Title: "Last record", Wide: true, Cell: func(o row) ui.Node { return ui.Ago(time.UnixMilli(int64(o.Last))) }},
-			{Title: "Cause", Wide: true, Wrap: true, Cell: func(o row) ui.Node { return ui.E("p.sentence", o.HangingReason(human.Terminal)) }},
+			{
+				Title: "Last record",
+				Wide:  true,
+				Cell:  func(o row) ui.Node { return ui.Ago(time.UnixMilli(int64(o.Last))) },
+			},
+			{
+				Title: "Cause",
+				Wide:  true,
+				Wrap:  true,
+				Cell:  func(o row) ui.Node { return ui.E("p.sentence", o.HangingReason(human.Terminal)) },
+			},
 			{Cell: func(o row) ui.Node {
 				query := url.Values{"partition": {partition(o)}, "offset": {strconv.FormatInt(o.Start, 10)}}
-				return ui.E(".tools", ui.Button{Label: "Abort", Small: true, Danger: true, Href: "/hanging/abort?" + query.Encode(), Disabled: deniedMarker(r)})
+				return ui.E(".tools", ui.Button{
+					Label:    "Abort",
+					Small:    true,
+					Danger:   true,
+					Href:     "/hanging/abort?" + query.Encode(),
+					Disabled: deniedMarker(r),
+				})
 			}},
 		}},
 	}, nil
@@ -155,7 +223,13 @@ func show(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	abort := ui.Button{Label: "Abort", Icon: "stop", Danger: true, Href: ui.Path("transactions", t.ID, "abort"), Disabled: r.DeniedIfReadOnly()}
+	abort := ui.Button{
+		Label:    "Abort",
+		Icon:     "stop",
+		Danger:   true,
+		Href:     ui.Path("transactions", t.ID, "abort"),
+		Disabled: r.DeniedIfReadOnly(),
+	}
 	if t.State != ongoing {
 		abort.Disabled = "No transaction is ongoing"
 	}
@@ -169,7 +243,10 @@ func show(r *web.Request) (*ui.Page, error) {
 			{Label: "Producer epoch", Value: t.Epoch},
 			{Label: "Coordinator", Value: ui.Link(ui.Path("brokers", t.Coordinator), "Broker ", t.Coordinator)},
 		},
-		Body: []ui.Node{ui.Card("Diagnosis", nil, ui.Error(err), ui.Findings(found, ui.Info, 4)), ui.If(len(t.Partitions) > 0, ui.Card("Partitions in the transaction", nil, partitions(t)))},
+		Body: []ui.Node{
+			ui.Card("Diagnosis", nil, ui.Error(err), ui.Findings(found, ui.Info, 4)),
+			ui.If(len(t.Partitions) > 0, ui.Card("Partitions in the transaction", nil, partitions(t))),
+		},
 	}, nil
 }
 

@@ -99,7 +99,13 @@ func (e extent) line(points []Point, colour int) Node {
 func colourOf(i int) Attr { return A("class", "series"+strconv.Itoa(i%6)) }
 
 func canvas(selector, label string) *Element {
-	return E(selector, A("viewBox", fmt.Sprintf("0 0 %d %d", chartWidth, chartHeight)), A("preserveAspectRatio", "none"), A("role", "img"), A("aria-label", label))
+	return E(
+		selector,
+		A("viewBox", fmt.Sprintf("0 0 %d %d", chartWidth, chartHeight)),
+		A("preserveAspectRatio", "none"),
+		A("role", "img"),
+		A("aria-label", label),
+	)
 }
 
 // Node renders the chart.
@@ -128,8 +134,13 @@ func (c Chart) Node() Node {
 	clock := func(t time.Time) Node {
 		return E("time", A("datetime", t.UTC().Format(time.RFC3339)), A("data-zone", zone), t.UTC().Format(layout))
 	}
-	return E(".chart", legend, E(".y", E("span", c.Format(e.high)), E("span", c.Format((e.high+e.low)/2)), E("span", c.Format(e.low+0))),
-		plot.Add(c.tooltips(e)), E(".x", clock(e.from), clock(e.from.Add(e.to.Sub(e.from)/2)), clock(e.to)))
+	return E(
+		".chart",
+		legend,
+		E(".y", E("span", c.Format(e.high)), E("span", c.Format((e.high+e.low)/2)), E("span", c.Format(e.low+0))),
+		plot.Add(c.tooltips(e)),
+		E(".x", clock(e.from), clock(e.from.Add(e.to.Sub(e.from)/2)), clock(e.to)),
+	)
 }
 
 // tooltips returns a strip with the values at each point of the first series.
@@ -147,7 +158,10 @@ func (c Chart) tooltips(e extent) (strips []Node) {
 			}
 		}
 		left := max(e.x(p.At)-width/2, 0)
-		strips = append(strips, E("rect", A("x", int(left)), A("width", int(min(e.x(p.At)+width/2, chartWidth)-left)), A("height", chartHeight), E("title", text)))
+		strips = append(strips, E(
+			"rect", A("x", int(left)), A("width", int(min(e.x(p.At)+width/2, chartWidth)-left)),
+			A("height", chartHeight), E("title", text),
+		))
 	}
 	return strips
 }

@@ -17,7 +17,14 @@ func Findings(found []admin.Finding, tone Tone, shown int) Node {
 	if len(all) <= shown {
 		return all
 	}
-	return []Node{all[:shown], E("details", E("summary.muted", Count(len(all)-shown, "more finding", "more findings")), E(".stack", all[shown:]))}
+	return []Node{
+		all[:shown],
+		E(
+			"details",
+			E("summary.muted", Count(len(all)-shown, "more finding", "more findings")),
+			E(".stack", all[shown:]),
+		),
+	}
 }
 
 // Visible returns the rows that the table shows, so that a page can load details of only those.

@@ -69,15 +69,32 @@ func Select(name, label, value string, options ...Option) *Element {
 
 // Checkbox returns a labelled checkbox.
 func Checkbox(name, value, label string, checked bool) Node {
-	return E("label.check", E("input", A("type", "checkbox"), A("name", name), A("value", value), If(checked, A("checked", ""))), label)
+	return E(
+		"label.check",
+		E("input", A("type", "checkbox"), A("name", name), A("value", value), If(checked, A("checked", ""))),
+		label,
+	)
 }
 
 // Node renders the field.
 func (f Field) Node() Node {
 	id := "field-" + url.QueryEscape(f.Name)
-	notes := E(".notes", A("id", id+"-notes"), If(f.Error != "", E("p.bad", f.Error)), If(f.Help != nil, E("p", f.Help)))
-	common := []Node{A("id", id), A("aria-describedby", id+"-notes"), If(f.Required, A("required", "")), If(f.Error != "", A("aria-invalid", "true"))}
-	text := []Node{common, A("name", f.Name), If(f.Placeholder != "", A("placeholder", f.Placeholder)), A("spellcheck", "false"), A("autocapitalize", "off")}
+	notes := E(
+		".notes", A("id", id+"-notes"), If(f.Error != "", E("p.bad", f.Error)), If(f.Help != nil, E("p", f.Help)),
+	)
+	common := []Node{
+		A("id", id),
+		A("aria-describedby", id+"-notes"),
+		If(f.Required, A("required", "")),
+		If(f.Error != "", A("aria-invalid", "true")),
+	}
+	text := []Node{
+		common,
+		A("name", f.Name),
+		If(f.Placeholder != "", A("placeholder", f.Placeholder)),
+		A("spellcheck", "false"),
+		A("autocapitalize", "off"),
+	}
 	var input Node
 	switch {
 	case f.Type == "hidden":
@@ -86,7 +103,9 @@ func (f Field) Node() Node {
 		return E("h2.field", f.Label)
 	case f.Type == "checkbox" && f.Options != nil:
 		return E("fieldset.field", E("legend", f.Label), E(".checks", Map(f.Options, func(o Option) Node {
-			return Checkbox(f.Name, o.Value, cmp.Or(o.Label, o.Value), o.Value == f.Value || slices.Contains(f.values, o.Value))
+			return Checkbox(
+				f.Name, o.Value, cmp.Or(o.Label, o.Value), o.Value == f.Value || slices.Contains(f.values, o.Value),
+			)
 		})), notes)
 	case f.Type == "checkbox":
 		return E(".field", Checkbox(f.Name, "true", f.Label, f.Value != ""), notes)
@@ -97,7 +116,9 @@ func (f Field) Node() Node {
 	case f.Options != nil:
 		input = []Node{
 			E("input", text, A("value", f.Value), A("list", id+"-options"), A("autocomplete", "off")),
-			E("datalist", A("id", id+"-options"), Map(f.Options, func(o Option) Node { return E("option", A("value", o.Value), o.Label) })),
+			E("datalist", A("id", id+"-options"), Map(f.Options, func(o Option) Node {
+				return E("option", A("value", o.Value), o.Label)
+			})),
 		}
 	default:
 		input = E("input", text, A("type", cmp.Or(f.Type, "text")), A("value", f.Value))

@@ -75,7 +75,12 @@ func Duration(d time.Duration) string {
 // Time shows an absolute time with milliseconds and zone. The browser converts it to the user's zone.
 func Time(t time.Time) Node {
 	t = t.UTC()
-	return E("time", A("datetime", t.Format("2006-01-02T15:04:05.000Z")), A("data-zone", ""), t.Format("2006-01-02 15:04:05.000 UTC"))
+	return E(
+		"time",
+		A("datetime", t.Format("2006-01-02T15:04:05.000Z")),
+		A("data-zone", ""),
+		t.Format("2006-01-02 15:04:05.000 UTC"),
+	)
 }
 
 // Ago shows how long ago a time was, with the absolute time as a tooltip.
@@ -103,7 +108,9 @@ func Shell(args ...string) string {
 func SpreadsheetSafe(cell string) string {
 	start := strings.TrimLeft(cell, " \t\r\n")
 	number := strings.HasPrefix(cell, "-") && len(cell) > 1 && strings.Trim(cell[1:], "0123456789.") == ""
-	if start != "" && !number && (strings.ContainsRune("=+-@＝＋－＠", []rune(start[:min(4, len(start))])[0]) || strings.ContainsAny(cell[:1], "\t\r\n")) {
+	if start != "" && !number &&
+		(strings.ContainsRune("=+-@＝＋－＠", []rune(start[:min(4, len(start))])[0]) ||
+			strings.ContainsAny(cell[:1], "\t\r\n")) {
 		return "'" + cell
 	}
 	return cell

@@ -121,7 +121,11 @@ func (t Table[T]) page(order []int) (rows []T, pager Node) {
 		}
 		return b
 	}
-	return rows, E("footer", Muted(Int(first+1), "–", Int(end), " of ", Int(len(order))), E(".tools", step("Previous", page-1), step("Next", page+1)))
+	return rows, E(
+		"footer",
+		Muted(Int(first+1), "–", Int(end), " of ", Int(len(order))),
+		E(".tools", step("Previous", page-1), step("Next", page+1)),
+	)
 }
 
 func (t Table[T]) toolbar() Node {
@@ -129,8 +133,12 @@ func (t Table[T]) toolbar() Node {
 		return If(t.Tools != nil, E(".toolbar", t.Tools))
 	}
 	return E("form.toolbar", A("action", t.URL.EscapedPath()), A("data-auto", ""), A("data-reset", t.Prefix+"page"),
-		E("label.filter", Icon("search"), E("input", A("type", "search"), A("name", t.Prefix+"q"), A("value", t.param("q")),
-			A("placeholder", "Filter "+t.Label), A("aria-label", "Filter "+t.Label), A("autocomplete", "off"))),
+		E(
+			"label.filter",
+			Icon("search"),
+			E("input", A("type", "search"), A("name", t.Prefix+"q"), A("value", t.param("q")),
+				A("placeholder", "Filter "+t.Label), A("aria-label", "Filter "+t.Label), A("autocomplete", "off")),
+		),
 		t.Tools)
 }
 
@@ -169,7 +177,11 @@ func (t Table[T]) row(row T) Node {
 func Rows(label string, titles []string, rows [][]Node) Node {
 	t := Table[[]Node]{Label: label, Rows: rows}
 	for i, title := range titles {
-		t.Columns = append(t.Columns, Column[[]Node]{Title: title, Wrap: true, Cell: func(row []Node) Node { return row[i] }})
+		t.Columns = append(t.Columns, Column[[]Node]{
+			Title: title,
+			Wrap:  true,
+			Cell:  func(row []Node) Node { return row[i] },
+		})
 	}
 	return t
 }

@@ -3,8 +3,12 @@ package ui
 import "testing"
 
 func TestRenderEscapesAndDropsWhatIsActive(t *testing.T) {
-	n := E("a.x", A("href", "javascript:alert(1)"), A("onclick", "f()"), A("style", "top:0"), A("title", `"><`), "<b>\xff", Link("//other.example"), Link("/\\other.example"), Link("/\t/other.example"))
-	want := `<a href="#" title="&#34;&gt;&lt;" class="x">&lt;b&gt;` + "\uFFFD" + `<a href="#"></a><a href="#"></a><a href="#"></a></a>`
+	n := E(
+		"a.x", A("href", "javascript:alert(1)"), A("onclick", "f()"), A("style", "top:0"), A("title", `"><`),
+		"<b>\xff", Link("//other.example"), Link("/\\other.example"), Link("/\t/other.example"),
+	)
+	want := `<a href="#" title="&#34;&gt;&lt;" class="x">&lt;b&gt;` + "\uFFFD" +
+		`<a href="#"></a><a href="#"></a><a href="#"></a></a>`
 	if got := string(Render(n, "")); got != want {
 		t.Errorf("got %s", got)
 	}

@@ -23,7 +23,9 @@ type asset struct{ content, mediaType, etag string }
 func (s *Server) loadAssets() {
 	s.assets = map[string]asset{}
 	add := func(name, mediaType, content string) {
-		s.assets[name] = asset{content, mediaType + "; charset=utf-8", fmt.Sprintf(`"%.12x"`, sha256.Sum256([]byte(content)))}
+		s.assets[name] = asset{
+			content, mediaType + "; charset=utf-8", fmt.Sprintf(`"%.12x"`, sha256.Sum256([]byte(content))),
+		}
 	}
 	styles := []string{style}
 	for _, section := range s.sections {

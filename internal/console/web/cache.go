@@ -36,7 +36,9 @@ func Cached[T any](r *Request, key string, maxAge time.Duration, load func(conte
 
 // Soon is like Cached, but returns ErrPending if there is no result after wait. The load continues,
 // and the page is refreshed sooner than usual.
-func Soon[T any](r *Request, key string, maxAge, wait time.Duration, load func(context.Context) (T, error)) (value T, err error) {
+func Soon[T any](
+	r *Request, key string, maxAge, wait time.Duration, load func(context.Context) (T, error),
+) (value T, err error) {
 	c := r.conn
 	c.mu.Lock()
 	e := c.cache[key]

@@ -137,21 +137,50 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 		}
 	}
 	r.AuditDenial(problem)
-	r.writePage(w, http.StatusOK, &ui.Page{Title: f.Title, Crumbs: f.Crumbs, Lead: f.Lead, Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
-		ui.E(".fields", ui.Error(problem), ui.Map(f.Fields, func(f ui.Field) ui.Node { return f })),
-		ui.E("footer", ui.E("button.button.primary", cmp.Or(f.Submit, "Preview")), ui.Button{Label: "Cancel", Href: back(f.Crumbs)}))})
+	r.writePage(w, http.StatusOK, &ui.Page{
+		Title:  f.Title,
+		Crumbs: f.Crumbs,
+		Lead:   f.Lead,
+		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
+			ui.E(".fields", ui.Error(problem), ui.Map(f.Fields, func(f ui.Field) ui.Node { return f })),
+			ui.E(
+				"footer",
+				ui.E("button.button.primary", cmp.Or(f.Submit, "Preview")),
+				ui.Button{Label: "Cancel", Href: back(f.Crumbs)},
+			)),
+	})
 	return nil
 }
 
 func (c Change) showPreview(w http.ResponseWriter, r *Request, p *Plan, problem error) error {
 	step := func(value string) ui.Node { return []ui.Node{ui.A("name", "_step"), ui.A("value", value)} }
-	r.writePage(w, http.StatusOK, &ui.Page{Title: p.Title, Crumbs: p.Crumbs, Lead: "Nothing changes until you confirm.", Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
-		ui.Hidden("_form", r.Form.Encode()), ui.Hidden("_plan", p.digest()),
-		ui.E(".fields", ui.Error(problem), ui.E(".stack", p.Preview),
-			ui.If(p.Command != "", ui.E(".field", ui.E("span.label", "The same from the command line"), ui.Command(p.Command))),
-			ui.If(p.Confirm != "", ui.Field{Name: "_name", Label: "To confirm, type " + p.Confirm, Required: true})),
-		ui.E("footer", ui.E("button.button.primary", ui.If(p.Danger, ui.A("class", "danger")), step("apply"), cmp.Or(p.Button, "Apply")),
-			ui.If(c.Form != nil, ui.E("button.button", step("edit"), ui.A("formnovalidate", ""), "Back")),
-			ui.Button{Label: "Cancel", Href: back(p.Crumbs)}))})
+	r.writePage(w, http.StatusOK, &ui.Page{
+		Title:  p.Title,
+		Crumbs: p.Crumbs,
+		Lead:   "Nothing changes until you confirm.",
+		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
+			ui.Hidden("_form", r.Form.Encode()), ui.Hidden("_plan", p.digest()),
+			ui.E(".fields", ui.Error(problem), ui.E(".stack", p.Preview),
+				ui.If(
+					p.Command != "",
+					ui.E(".field", ui.E("span.label", "The same from the command line"), ui.Command(p.Command)),
+				),
+				ui.If(p.Confirm != "", ui.Field{
+					Name:     "_name",
+					Label:    "To confirm, type " + p.Confirm,
+					Required: true,
+				})),
+			ui.E(
+				"footer",
+				ui.E(
+					"button.button.primary",
+					ui.If(p.Danger, ui.A("class", "danger")),
+					step("apply"),
+					cmp.Or(p.Button, "Apply"),
+				),
+				ui.If(c.Form != nil, ui.E("button.button", step("edit"), ui.A("formnovalidate", ""), "Back")),
+				ui.Button{Label: "Cancel", Href: back(p.Crumbs)},
+			)),
+	})
 	return nil
 }

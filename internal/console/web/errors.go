@@ -50,8 +50,9 @@ func Status(err error) int {
 	switch {
 	case errors.As(err, &known):
 		return known.Status
-	case errors.As(err, new(*kadm.AuthError)), is(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
-		kerr.TransactionalIDAuthorizationFailed, kerr.DelegationTokenAuthorizationFailed):
+	case errors.As(err, new(*kadm.AuthError)),
+		is(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+			kerr.TransactionalIDAuthorizationFailed, kerr.DelegationTokenAuthorizationFailed):
 		return http.StatusForbidden
 	case is(kerr.UnknownTopicOrPartition, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound):
 		return http.StatusNotFound
@@ -79,7 +80,11 @@ func errorPage(err error) *ui.Page {
 		kerr.GroupAuthorizationFailed.Error(), "your user lacks the right for this group (GROUP_AUTHORIZATION_FAILED)",
 	).Replace(err.Error())
 	return &ui.Page{Title: title, Body: ui.E(".empty", ui.E("span.halo", ui.Icon(icon)),
-		ui.E(".help", ui.E("p.lines.sentence", ui.A("role", "alert"), ui.Prose(text)), ui.Button{Label: "Go to the overview", Href: "/"}))}
+		ui.E(
+			".help",
+			ui.E("p.lines.sentence", ui.A("role", "alert"), ui.Prose(text)),
+			ui.Button{Label: "Go to the overview", Href: "/"},
+		))}
 }
 
 // recovered turns a panic into an error, so that a fault in a page cannot end the node.

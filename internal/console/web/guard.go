@@ -34,15 +34,19 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
 	origin := r.Header.Get("Origin")
 	site := r.Header.Get("Sec-Fetch-Site")
-	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
+		r.Header.Get("Sec-Fetch-Dest") == "document"
 	problem := ""
 	switch {
 	case s.cfg.Direct && (isProxied(r) || notAddress == nil && !address.IsLoopback()):
 		problem = "The web console is off for requests through a proxy. To turn it on, set ottla.console.enable=true"
 	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
-		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts", host)
-	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) && (r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
-		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages", origin)
+		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts",
+			host)
+	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) &&
+		(r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
+		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages",
+			origin)
 	case (site == "cross-site" || site == "same-site") && !link:
 		problem = "Cross-site request is not allowed: the console accepts requests only from its own pages"
 	case s.cfg.Login != nil && r.TLS == nil && r.Method == http.MethodGet:
@@ -61,7 +65,8 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 // header, but most versions use HTTP/1.0, which no browser does.
 func isProxied(r *http.Request) bool {
 	for name := range r.Header {
-		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") || strings.HasPrefix(name, "X-Envoy-") {
+		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") ||
+			strings.HasPrefix(name, "X-Envoy-") {
 			return true
 		}
 	}

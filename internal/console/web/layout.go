@@ -17,7 +17,10 @@ func (r *Request) writePage(w http.ResponseWriter, status int, p *ui.Page) {
 	if r.pending.Load() && refresh > 0 {
 		refresh = 500 * time.Millisecond
 	}
-	main := ui.E("main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()), header(p), ui.Figures(p.Figures...), p.Summary, tabs(p.Tabs, r.URL.EscapedPath()), p.Body)
+	main := ui.E(
+		"main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()), header(p), ui.Figures(p.Figures...),
+		p.Summary, tabs(p.Tabs, r.URL.EscapedPath()), p.Body,
+	)
 	if r.http.Header.Get(partHeader) != "" {
 		writeHTML(w, status, ui.Render(main, r.session.token))
 		return
@@ -29,7 +32,12 @@ func (r *Request) writePage(w http.ResponseWriter, status int, p *ui.Page) {
 	}
 	writeDocument(w, r.http, status, r.session.token, p.Title, script, ui.E("body.shell",
 		ui.E("a.skip", ui.A("href", "#main"), "Skip to the content"), r.navigation(), r.topBar(), main, palette(),
-		ui.E(".toasts", ui.A("id", "toasts"), ui.A("role", "status"), ui.If(flash != "", ui.E(".toast", ui.Icon("check"), flash)))))
+		ui.E(
+			".toasts",
+			ui.A("id", "toasts"),
+			ui.A("role", "status"),
+			ui.If(flash != "", ui.E(".toast", ui.Icon("check"), flash)),
+		)))
 }
 
 func writeDocument(w http.ResponseWriter, r *http.Request, status int, token, title string, head, body ui.Node) {
@@ -37,17 +45,23 @@ func writeDocument(w http.ResponseWriter, r *http.Request, status int, token, ti
 	if c, err := r.Cookie("ottla-theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		theme = ui.A("data-theme", c.Value)
 	}
-	writeHTML(w, status, append([]byte("<!doctype html>"), ui.Render(ui.E("html", ui.A("lang", "en"), theme, ui.E("head",
-		ui.E("meta", ui.A("charset", "utf-8")), ui.E("meta", ui.A("name", "viewport"), ui.A("content", "width=device-width, initial-scale=1")),
-		ui.E("meta", ui.A("name", "csrf"), ui.A("content", token)),
-		ui.E("title", title, " · Ottla"), ui.E("link", ui.A("rel", "icon"), ui.A("href", "/static/icon.svg")),
-		ui.E("link", ui.A("rel", "stylesheet"), ui.A("href", "/static/console.css")),
-		ui.E("script", ui.A("type", "module"), ui.A("src", "/static/console.js")), head), body), token)...))
+	writeHTML(
+		w,
+		status,
+		append([]byte("<!doctype html>"), ui.Render(ui.E("html", ui.A("lang", "en"), theme, ui.E("head",
+			ui.E("meta", ui.A("charset", "utf-8")),
+			ui.E("meta", ui.A("name", "viewport"), ui.A("content", "width=device-width, initial-scale=1")),
+			ui.E("meta", ui.A("name", "csrf"), ui.A("content", token)),
+			ui.E("title", title, " · Ottla"), ui.E("link", ui.A("rel", "icon"), ui.A("href", "/static/icon.svg")),
+			ui.E("link", ui.A("rel", "stylesheet"), ui.A("href", "/static/console.css")),
+			ui.E("script", ui.A("type", "module"), ui.A("src", "/static/console.js")), head), body), token)...),
+	)
 }
 
 func brand() ui.Node {
 	return ui.E("a.brand", ui.A("href", "/"), ui.E("svg", ui.A("viewBox", "0 0 32 32"), ui.A("aria-hidden", "true"),
-		ui.E("rect", ui.A("width", 32), ui.A("height", 32), ui.A("rx", 8)), ui.E("path", ui.A("d", "M19 10a6 6 0 1 0 0 12a6 6 0 0 0 0-12M7 10h5M5 16h3M7 22h5"))), "Ottla")
+		ui.E("rect", ui.A("width", 32), ui.A("height", 32), ui.A("rx", 8)),
+		ui.E("path", ui.A("d", "M19 10a6 6 0 1 0 0 12a6 6 0 0 0 0-12M7 10h5M5 16h3M7 22h5"))), "Ottla")
 }
 
 func (r *Request) navigation() ui.Node {
@@ -63,20 +77,38 @@ func (r *Request) navigation() ui.Node {
 	}
 	return ui.E("nav.side", ui.A("aria-label", "Sections"), brand(), list, ui.E(".foot",
 		action("zone", "clock", "Times in UTC"), action("theme", "theme", "Switch theme"),
-		ui.If(r.User != "" && !r.session.automatic, ui.E("form", ui.A("method", "post"), ui.A("action", "/logout"), ui.E("button", ui.Icon("logout"), "Log out")))))
+		ui.If(
+			r.User != "" && !r.session.automatic,
+			ui.E(
+				"form", ui.A("method", "post"), ui.A("action", "/logout"), ui.E("button", ui.Icon("logout"), "Log out"),
+			),
+		)))
 }
 
 func (r *Request) topBar() ui.Node {
 	return ui.E("header.top",
-		ui.E("button.icon.menu", ui.A("type", "button"), ui.A("data-action", "menu"), ui.A("aria-label", "Menu"), ui.Icon("menu")),
-		ui.E("span.cluster", r.server.cfg.Name), ui.Lazy(HealthPath, 10*time.Second, ""), ui.If(r.ReadOnly, ui.Badge(ui.Info, "Read-only")),
-		ui.E("button.find", ui.A("type", "button"), ui.A("data-action", "search"), ui.A("title", "Search"), ui.Icon("search"), ui.E("span", "Search"), ui.E("kbd", "Ctrl K")),
+		ui.E(
+			"button.icon.menu", ui.A("type", "button"), ui.A("data-action", "menu"), ui.A("aria-label", "Menu"),
+			ui.Icon("menu"),
+		),
+		ui.E("span.cluster", r.server.cfg.Name),
+		ui.Lazy(HealthPath, 10*time.Second, ""),
+		ui.If(r.ReadOnly, ui.Badge(ui.Info, "Read-only")),
+		ui.E(
+			"button.find", ui.A("type", "button"), ui.A("data-action", "search"), ui.A("title", "Search"),
+			ui.Icon("search"), ui.E("span", "Search"), ui.E("kbd", "Ctrl K"),
+		),
 		ui.If(r.User != "", ui.E("span.user", ui.A("title", r.User), ui.Icon("lock"), ui.E("span", r.User))))
 }
 
 func header(p *ui.Page) ui.Node {
 	return ui.E("header.head", ui.E(".titles",
-		ui.If(len(p.Crumbs) > 0, ui.E("nav.crumbs", ui.A("aria-label", "Breadcrumbs"), ui.Map(p.Crumbs, func(c ui.Ref) ui.Node { return ui.Link(c.Href, c.Label) }))),
+		ui.If(
+			len(p.Crumbs) > 0,
+			ui.E("nav.crumbs", ui.A("aria-label", "Breadcrumbs"), ui.Map(p.Crumbs, func(c ui.Ref) ui.Node {
+				return ui.Link(c.Href, c.Label)
+			})),
+		),
 		ui.E(".title", ui.E("h1", p.Title), p.Badges), ui.If(p.Lead != nil, ui.E("p.lead", p.Lead))),
 		ui.If(p.Actions != nil, ui.E(".tools", p.Actions)))
 }
@@ -90,7 +122,13 @@ func tabs(all []ui.Ref, path string) ui.Node {
 func palette() ui.Node {
 	return ui.E("dialog.palette", ui.A("id", "palette"), ui.A("aria-label", "Search"),
 		ui.E("form", ui.A("action", "/search"), ui.A("data-target", "found"), ui.A("data-auto", ""), ui.Icon("search"),
-			ui.E("input", ui.A("name", "q"), ui.A("aria-label", "Name"), ui.A("placeholder", "Search topics, groups, connectors and pages"), ui.A("autocomplete", "off"))),
+			ui.E(
+				"input",
+				ui.A("name", "q"),
+				ui.A("aria-label", "Name"),
+				ui.A("placeholder", "Search topics, groups, connectors and pages"),
+				ui.A("autocomplete", "off"),
+			)),
 		ui.E(".found", ui.A("id", "found")))
 }
 
@@ -141,6 +179,11 @@ func matches(title, icon string, names []ui.Ref, query string, limit int) ui.Nod
 		}
 	}
 	found := slices.Concat(ranks[:]...)
-	return ui.If(len(found) > 0, ui.E("h2", title, ui.If(len(found) > limit, ui.E("span", limit, " of ", ui.Int(len(found))))),
-		ui.Map(found[:min(limit, len(found))], func(n ui.Ref) ui.Node { return ui.Link(n.Href, ui.Icon(icon), ui.E("span", n.Label)) }))
+	return ui.If(
+		len(found) > 0,
+		ui.E("h2", title, ui.If(len(found) > limit, ui.E("span", limit, " of ", ui.Int(len(found))))),
+		ui.Map(found[:min(limit, len(found))], func(n ui.Ref) ui.Node {
+			return ui.Link(n.Href, ui.Icon(icon), ui.E("span", n.Label))
+		}),
+	)
 }

@@ -68,7 +68,15 @@ func (s *Server) loginRoutes() {
 }
 
 func setCookie(w http.ResponseWriter, name, value string, seconds int) {
-	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: seconds, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	http.SetCookie(w, &http.Cookie{
+		Name:     name,
+		Value:    value,
+		Path:     "/",
+		MaxAge:   seconds,
+		Secure:   true,
+		HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+	})
 }
 
 func cookie(r *http.Request, name string) string {
@@ -124,12 +132,20 @@ func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
 	case s.cfg.Key == "":
 		return true
 	case equal(s.cfg.Key, r.URL.Query().Get("key")) && r.URL.Path == "/":
-		http.SetCookie(w, &http.Cookie{Name: name, Value: s.cfg.Key, Path: "/", Secure: r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+		http.SetCookie(w, &http.Cookie{
+			Name:     name,
+			Value:    s.cfg.Key,
+			Path:     "/",
+			Secure:   r.TLS != nil,
+			HttpOnly: true,
+			SameSite: http.SameSiteLaxMode,
+		})
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	case equal(s.cfg.Key, cookie(r, name)):
 		return true
 	default:
-		http.Error(w, "The key is missing: open the address that `ottla console` printed when it started", http.StatusForbidden)
+		http.Error(w, "The key is missing: open the address that `ottla console` printed when it started",
+			http.StatusForbidden)
 	}
 	return false
 }
@@ -167,7 +183,8 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 	user := r.PostFormValue("user")
 	password := r.PostFormValue("password")
 	err := s.attempts.limit(clientAddress(r), user, func() error {
-		if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes || strings.Contains(user+password, "\x00") {
+		if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes ||
+			strings.Contains(user+password, "\x00") {
 			return errCredentials
 		}
 		for _, name := range s.cfg.Login.Mechanisms {
@@ -178,7 +195,10 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 				return s.startSession(w, r, user, options, url.UserPassword(user, password))
 			case !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism):
 				s.cfg.Log.Warn("cannot check a password with the cluster", "error", err)
-				return Errorf(http.StatusServiceUnavailable, "cannot check the password with the cluster; the console's log has the cause")
+				return Errorf(
+					http.StatusServiceUnavailable,
+					"cannot check the password with the cluster; the console's log has the cause",
+				)
 			}
 		}
 		return errCredentials
@@ -203,7 +223,9 @@ func nextPage(next string) string {
 func verify(ctx context.Context, options []kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.WithContext(ctx)})...)
+	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{
+		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.WithContext(ctx),
+	})...)
 	if err != nil {
 		return err
 	}
@@ -219,7 +241,9 @@ func verify(ctx context.Context, options []kgo.Opt) error {
 }
 
 // startSession starts the session of a user whose credentials a broker has accepted.
-func (s *Server) startSession(w http.ResponseWriter, r *http.Request, user string, credentials []kgo.Opt, password *url.Userinfo) error {
+func (s *Server) startSession(
+	w http.ResponseWriter, r *http.Request, user string, credentials []kgo.Opt, password *url.Userinfo,
+) error {
 	id := rand.Text()
 	options := credentials
 	host := netip.Addr{}
@@ -274,14 +298,33 @@ func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error
 	}
 	field := func(name, label, kind, complete string, more ...ui.Node) ui.Node {
 		return ui.E(".field", ui.E("label", ui.A("for", name), label),
-			ui.E("input", ui.A("id", name), ui.A("name", name), ui.A("type", kind), ui.A("autocomplete", complete), ui.A("required", ""), more))
+			ui.E(
+				"input", ui.A("id", name), ui.A("name", name), ui.A("type", kind), ui.A("autocomplete", complete),
+				ui.A("required", ""), more,
+			))
 	}
 	writeDocument(w, r, status, token, "Log in", nil, ui.E("body.login", ui.E("main", brand(),
 		ui.E("form.sheet", ui.A("method", "post"), ui.A("action", "/login"), ui.Hidden("next", next), ui.E(".fields",
-			ui.E("", ui.E("h1", "Log in"), ui.E("p.lead", "You get the rights that your user has in the cluster.")), ui.Error(problem),
+			ui.E("", ui.E("h1", "Log in"), ui.E("p.lead", "You get the rights that your user has in the cluster.")),
+			ui.Error(problem),
 			ui.If(passwords,
-				field("user", "User name", "text", "username", ui.A("autofocus", ""), ui.A("autocapitalize", "off"), ui.A("value", r.PostFormValue("user"))),
+				field(
+					"user", "User name", "text", "username", ui.A("autofocus", ""), ui.A("autocapitalize", "off"),
+					ui.A("value", r.PostFormValue("user")),
+				),
 				field("password", "Password", "password", "current-password"), ui.E("button.button.primary", "Log in")),
-			ui.If(login.OIDC != nil, ui.Button{Label: "Log in with single sign-on", Href: "/login/oidc?next=" + url.QueryEscape(next), Primary: !passwords}),
-			ui.If(login.Certificate != nil, ui.E("p.notes", "To log in with a client certificate, import it into the browser and ", ui.Link(next, "open the console again"), ".")))))))
+			ui.If(login.OIDC != nil, ui.Button{
+				Label:   "Log in with single sign-on",
+				Href:    "/login/oidc?next=" + url.QueryEscape(next),
+				Primary: !passwords,
+			}),
+			ui.If(
+				login.Certificate != nil,
+				ui.E(
+					"p.notes",
+					"To log in with a client certificate, import it into the browser and ",
+					ui.Link(next, "open the console again"),
+					".",
+				),
+			))))))
 }

@@ -34,7 +34,8 @@ func TestSessionsExpire(t *testing.T) {
 		for range 20 {
 			time.Sleep(50 * time.Minute)
 			age := time.Since(began)
-			if (s.sessions.find("busy") != nil) != (age < 12*time.Hour) || (idle.ctx.Err() == nil) != (age < time.Hour) {
+			if (s.sessions.find("busy") != nil) != (age < 12*time.Hour) ||
+				(idle.ctx.Err() == nil) != (age < time.Hour) {
 				t.Errorf("wrong sessions after %s", age)
 			}
 		}
@@ -98,7 +99,10 @@ func TestFailedLoginsAreLimitedByAddressAndUser(t *testing.T) {
 		tried := 0
 		for range 2 {
 			for i := range 60 {
-				_ = a.limit(netip.AddrFrom4([4]byte{192, 0, 2, byte(i / 12)}), "alice", func() error { tried++; return errCredentials })
+				_ = a.limit(netip.AddrFrom4([4]byte{192, 0, 2, byte(i / 12)}), "alice", func() error {
+					tried++
+					return errCredentials
+				})
 				if i == 11 && tried != 10 || i == 59 && tried != 30 {
 					t.Errorf("%d of %d attempts were tried", tried, i+1)
 				}

@@ -134,7 +134,10 @@ func (r *Request) auditRequest() {
 	if r.User == "" || r.conn.repeats(r.http.Method+r.URL.RequestURI()) && r.http.Header.Get(partHeader) == "refresh" {
 		level = slog.LevelDebug
 	}
-	r.server.cfg.Audit.Log(r.Ctx, level, "console request", "user", r.User, "client", r.http.RemoteAddr, "method", r.http.Method, "path", r.URL.EscapedPath())
+	r.server.cfg.Audit.Log(
+		r.Ctx, level, "console request", "user", r.User, "client", r.http.RemoteAddr, "method", r.http.Method,
+		"path", r.URL.EscapedPath(),
+	)
 }
 
 // repeats reports whether the connection has recently served a request.
@@ -156,7 +159,10 @@ func (c *connection) repeats(request string) bool {
 // AuditDenial records an error if it is a denial. The frame does that for the errors that handlers return.
 func (r *Request) AuditDenial(err error) {
 	if Status(err) == http.StatusForbidden {
-		r.server.cfg.Audit.Warn("console request denied", "user", r.User, "client", r.http.RemoteAddr, "path", r.URL.EscapedPath(), "error", err)
+		r.server.cfg.Audit.Warn(
+			"console request denied", "user", r.User, "client", r.http.RemoteAddr, "path", r.URL.EscapedPath(),
+			"error", err,
+		)
 	}
 }
 

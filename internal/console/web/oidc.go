@@ -33,7 +33,8 @@ var errNoToken = errors.New("the identity provider issued no token; the console'
 
 // isRejected reports whether an error means that credentials are invalid, not that a check failed.
 func isRejected(err error) bool {
-	return errors.Is(err, errCredentials) || errors.Is(err, errNoToken) || errors.Is(err, client.ErrTokenRejected) || errors.Is(err, kerr.SaslAuthenticationFailed)
+	return errors.Is(err, errCredentials) || errors.Is(err, errNoToken) || errors.Is(err, client.ErrTokenRejected) ||
+		errors.Is(err, kerr.SaslAuthenticationFailed)
 }
 
 // OIDC configures login with OpenID Connect: the authorization code flow with PKCE. The console passes
@@ -65,7 +66,10 @@ func checkPrivate(address string) error {
 
 // oidcClient keeps no connections, so that nothing stays open after a login.
 func oidcClient() *http.Client {
-	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}, Timeout: loginTimeout}
+	return &http.Client{
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
+		Timeout:   loginTimeout,
+	}
 }
 
 // oidcConfig returns the provider's endpoints, from its discovery document.
@@ -74,7 +78,9 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 	endpoint := s.provider.Load()
 	if endpoint == nil {
 		issuer := strings.TrimRight(o.Issuer, "/")
-		req, err := http.NewRequestWithContext(r.Context(), http.MethodGet, issuer+"/.well-known/openid-configuration", nil)
+		req, err := http.NewRequestWithContext(
+			r.Context(), http.MethodGet, issuer+"/.well-known/openid-configuration", nil,
+		)
 		if err != nil {
 			return nil, err
 		}
@@ -88,8 +94,13 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 			Authorize string `json:"authorization_endpoint"`
 			Token     string `json:"token_endpoint"`
 		}
-		if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&found) != nil || strings.TrimRight(found.Issuer, "/") != issuer {
-			return nil, fmt.Errorf("invalid OIDC discovery document at %s (HTTP %d): its issuer must be the configured one", req.URL, resp.StatusCode)
+		if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&found) != nil ||
+			strings.TrimRight(found.Issuer, "/") != issuer {
+			return nil, fmt.Errorf(
+				"invalid OIDC discovery document at %s (HTTP %d): its issuer must be the configured one",
+				req.URL,
+				resp.StatusCode,
+			)
 		}
 		if err := cmp.Or(checkPrivate(found.Authorize), checkPrivate(found.Token)); err != nil {
 			return nil, err
@@ -97,7 +108,13 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 		endpoint = &oauth2.Endpoint{AuthURL: found.Authorize, TokenURL: found.Token}
 		s.provider.Store(endpoint)
 	}
-	c := &oauth2.Config{ClientID: o.ClientID, ClientSecret: o.ClientSecret, Endpoint: *endpoint, Scopes: o.Scopes, RedirectURL: "https://" + r.Host + oidcCallback}
+	c := &oauth2.Config{
+		ClientID:     o.ClientID,
+		ClientSecret: o.ClientSecret,
+		Endpoint:     *endpoint,
+		Scopes:       o.Scopes,
+		RedirectURL:  "https://" + r.Host + oidcCallback,
+	}
 	if len(c.Scopes) == 0 {
 		c.Scopes = []string{"openid"}
 	}
@@ -112,7 +129,12 @@ func (s *Server) startOIDC(w http.ResponseWriter, r *http.Request) {
 	}
 	state := rand.Text()
 	verifier := oauth2.GenerateVerifier()
-	setCookie(w, oidcCookie, url.Values{"state": {state}, "verifier": {verifier}, "next": {r.FormValue("next")}}.Encode(), int(10*time.Minute/time.Second))
+	setCookie(
+		w,
+		oidcCookie,
+		url.Values{"state": {state}, "verifier": {verifier}, "next": {r.FormValue("next")}}.Encode(),
+		int(10*time.Minute/time.Second),
+	)
 	http.Redirect(w, r, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)), http.StatusSeeOther)
 }
 
@@ -125,7 +147,8 @@ func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 	case !equal(started.Get("state"), r.FormValue("state")):
 		err = errors.New("the login has expired, or was started in another browser; try again")
 	case r.FormValue("error") != "":
-		err = fmt.Errorf("the identity provider rejected the login: %.200s", cmp.Or(r.FormValue("error_description"), r.FormValue("error")))
+		err = fmt.Errorf("the identity provider rejected the login: %.200s",
+			cmp.Or(r.FormValue("error_description"), r.FormValue("error")))
 	default:
 		err = s.attempts.limit(clientAddress(r), started.Get("state"), func() (err error) {
 			user, err = s.redeem(w, r, started.Get("verifier"))
@@ -153,13 +176,16 @@ func (s *Server) redeem(w http.ResponseWriter, r *http.Request, verifier string)
 		return "", errNoToken
 	}
 	tokens := c.TokenSource(ctx, token) // it uses the refresh token, if there is one
-	options := append(slices.Clone(s.cfg.Options), kgo.SASL(client.TokenMechanism(func(context.Context) (oauth.Auth, error) {
-		current, err := tokens.Token()
-		if err != nil {
-			return oauth.Auth{}, errNoToken
-		}
-		return oauth.Auth{Token: current.AccessToken}, nil
-	})))
+	options := append(
+		slices.Clone(s.cfg.Options),
+		kgo.SASL(client.TokenMechanism(func(context.Context) (oauth.Auth, error) {
+			current, err := tokens.Token()
+			if err != nil {
+				return oauth.Auth{}, errNoToken
+			}
+			return oauth.Auth{Token: current.AccessToken}, nil
+		})),
+	)
 	if err := verify(r.Context(), options); err != nil {
 		return "", err
 	}

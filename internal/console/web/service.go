@@ -111,7 +111,8 @@ func (c *REST) authorize(req *http.Request, path string) error {
 		if allowed, err := httpauth.Allowed(req.Context(), c.request.Kafka, need); err != nil {
 			return err
 		} else if !allowed {
-			return Errorf(http.StatusForbidden, "User %s is not authorized: the request requires %s", c.request.User, need)
+			return Errorf(http.StatusForbidden, "User %s is not authorized: the request requires %s",
+				c.request.User, need)
 		}
 		login = c.request.session.password
 	}

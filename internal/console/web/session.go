@@ -69,7 +69,9 @@ type sessions struct {
 func newSession(ctx context.Context, user string, options []kgo.Opt) *session {
 	n := &session{user: user, token: rand.Text(), options: slices.Concat([]kgo.Opt{
 		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.BrokerMaxReadBytes(maxResponseBytes),
-		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryTimeout(5 * time.Second), kgo.MaxDecompressBatchBytes(maxBatchBytes),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.RetryTimeout(5 * time.Second),
+		kgo.MaxDecompressBatchBytes(maxBatchBytes),
 	}, options)}
 	n.ctx, n.end = context.WithCancel(ctx)
 	return n
@@ -107,8 +109,16 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 		}
 		ctx, cancel := context.WithCancel(s.ctx)
 		s.conn = &connection{
-			ctx: ctx, close: func() { cancel(); cl.Close() }, kafka: cl, kadm: kadm.NewClient(cl), admin: admin.New(cl, admin.Options{}),
-			cache: map[string]*entry{}, state: map[string]any{},
+			ctx: ctx,
+			close: func() {
+				cancel()
+				cl.Close()
+			},
+			kafka: cl,
+			kadm:  kadm.NewClient(cl),
+			admin: admin.New(cl, admin.Options{}),
+			cache: map[string]*entry{},
+			state: map[string]any{},
 		}
 	}
 	s.requests++

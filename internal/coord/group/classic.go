@@ -58,7 +58,12 @@ type classic struct {
 }
 
 func newClassic() classic {
-	return classic{members: make(map[string]*member), static: make(map[string]string), supporters: make(map[string]int), pending: make(map[string]bool)}
+	return classic{
+		members:    make(map[string]*member),
+		static:     make(map[string]string),
+		supporters: make(map[string]int),
+		pending:    make(map[string]bool),
+	}
 }
 
 // member is one member of a classic group.
@@ -213,7 +218,8 @@ func (c *classic) supports(protocolType string, protocols []kmsg.JoinGroupReques
 	if c.state == empty {
 		return protocolType != "" && len(protocols) > 0
 	}
-	return protocolType == c.protocolType && slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return c.common(p.Name) })
+	return protocolType == c.protocolType &&
+		slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return c.common(p.Name) })
 }
 
 // accepts reports whether a member may join without exceeding the maximum group size. As in Kafka,

@@ -268,7 +268,8 @@ func TestManyOffsetsInOneRequest(t *testing.T) {
 			}
 		}
 	})
-	if codes["ok"] != topics*(partitions-1) || codes["OFFSET_METADATA_TOO_LARGE"] != topics || codes["UNKNOWN_TOPIC_OR_PARTITION"] != topics {
+	if codes["ok"] != topics*(partitions-1) || codes["OFFSET_METADATA_TOO_LARGE"] != topics ||
+		codes["UNKNOWN_TOPIC_OR_PARTITION"] != topics {
 		t.Errorf("commits are answered with %v", codes)
 	}
 	w.out.Reset()

@@ -96,7 +96,9 @@ func (m *Machine) commit(env coord.Env, req *kmsg.OffsetCommitRequest) coord.Res
 // an unknown topic, if any. As in Kafka, the existing partitions of a request are committed
 // atomically: a partition that the member does not own fails them all, and so does exceeding the
 // batch size.
-func (op *operation) commitOffset(by *committer, group string, topic *image.Topic, missing *kerr.Error, partition int32, metadata *string, o offset) *kerr.Error {
+func (op *operation) commitOffset(
+	by *committer, group string, topic *image.Topic, missing *kerr.Error, partition int32, metadata *string, o offset,
+) *kerr.Error {
 	if metadata != nil {
 		o.metadata = *metadata
 	}
@@ -226,7 +228,9 @@ func (m *Machine) fetchAll(env coord.Env, g *group, req *kmsg.OffsetFetchRequest
 
 // fetched returns the response for one partition. A request by topic ID does not get offsets that
 // were committed for an earlier topic of the same name.
-func fetched(g *group, topic string, id model.UUID, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
+func fetched(
+	g *group, topic string, id model.UUID, partition int32, stable bool,
+) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition = partition
 	p.Offset = -1

@@ -90,10 +90,19 @@ type pattern struct {
 
 func newConsumer() *consumer {
 	return &consumer{
-		epoch: firstEpoch, assignmentEpoch: firstEpoch, stale: true,
-		targets: map[string]assign.Partitions{}, members: map[string]*consumerMember{}, patterns: map[string]pattern{},
-		static: map[string]string{}, owners: map[model.UUID]map[int32]int{}, names: map[string]int{}, regexes: map[string]int{},
-		assignors: map[string]int{}, protocols: map[string]int{}, expecting: map[string]bool{},
+		epoch:           firstEpoch,
+		assignmentEpoch: firstEpoch,
+		stale:           true,
+		targets:         map[string]assign.Partitions{},
+		members:         map[string]*consumerMember{},
+		patterns:        map[string]pattern{},
+		static:          map[string]string{},
+		owners:          map[model.UUID]map[int32]int{},
+		names:           map[string]int{},
+		regexes:         map[string]int{},
+		assignors:       map[string]int{},
+		protocols:       map[string]int{},
+		expecting:       map[string]bool{},
 	}
 }
 
@@ -149,13 +158,17 @@ func (m *consumerMember) revokes() bool {
 
 // sameAssignment reports whether m and o have the same epochs, state and partitions.
 func (m *consumerMember) sameAssignment(o *consumerMember) bool {
-	return m == o || m.epoch == o.epoch && m.previous == o.previous && m.state == o.state && m.assigned.equal(o.assigned) && m.revoking.equal(o.revoking)
+	return m == o ||
+		m.epoch == o.epoch && m.previous == o.previous && m.state == o.state && m.assigned.equal(o.assigned) &&
+			m.revoking.equal(o.revoking)
 }
 
 // same reports whether m and o have the same member metadata and subscription.
 func (m *consumerMember) same(o *consumerMember) bool {
-	return equalText(m.instance, o.instance) && equalText(m.rack, o.rack) && m.clientID == o.clientID && m.clientHost == o.clientHost &&
-		slices.Equal(m.topics, o.topics) && m.regex == o.regex && m.rebalance == o.rebalance && equalText(m.assignor, o.assignor) &&
+	return equalText(m.instance, o.instance) && equalText(m.rack, o.rack) && m.clientID == o.clientID &&
+		m.clientHost == o.clientHost &&
+		slices.Equal(m.topics, o.topics) && m.regex == o.regex && m.rebalance == o.rebalance &&
+		equalText(m.assignor, o.assignor) &&
 		m.classic.equal(o.classic)
 }
 

@@ -20,7 +20,8 @@ func hardConsumer(c *consumer) (out []string) {
 	if c == nil {
 		return nil
 	}
-	out = append(out, fmt.Sprintf("  epoch=%d hash=%d assignment=%d at=%d legacy=%v", c.epoch, c.hash, c.assignmentEpoch, c.assignedAt, c.legacy))
+	out = append(out, fmt.Sprintf("  epoch=%d hash=%d assignment=%d at=%d legacy=%v",
+		c.epoch, c.hash, c.assignmentEpoch, c.assignedAt, c.legacy))
 	for _, id := range c.ids() {
 		m := *c.members[id]
 		instance := text(m.instance)
@@ -30,14 +31,18 @@ func hardConsumer(c *consumer) (out []string) {
 		if m.classic != nil {
 			classic = fmt.Sprint(*m.classic)
 		}
-		out = append(out, fmt.Sprintf("  %s instance=%s rack=%s %s %s topics=%v regex=%q rebalance=%d assignor=%s classic=%s epoch=%d/%d state=%d has=%v gives=%v",
-			id, instance, rack, m.clientID, m.clientHost, m.topics, m.regex, m.rebalance, assignor, classic, m.epoch, m.previous, m.state, m.assigned, m.revoking))
+		out = append(out, fmt.Sprintf(
+			"  %s instance=%s rack=%s %s %s topics=%v regex=%q rebalance=%d assignor=%s classic=%s epoch=%d/%d state=%d has=%v gives=%v",
+			id, instance, rack, m.clientID, m.clientHost, m.topics, m.regex, m.rebalance, assignor, classic, m.epoch,
+			m.previous, m.state, m.assigned, m.revoking,
+		))
 	}
 	for _, id := range sortedKeys(c.targets) {
 		out = append(out, fmt.Sprintf("  target of %s %v", id, c.targets[id]))
 	}
 	return append(out, fmt.Sprintf("  patterns=%v", c.patterns),
-		fmt.Sprintf("  static=%v owners=%v names=%v regexes=%v assignors=%v classics=%d protocols=%v", c.static, c.owners, c.names, c.regexes, c.assignors, c.classics, c.protocols))
+		fmt.Sprintf("  static=%v owners=%v names=%v regexes=%v assignors=%v classics=%d protocols=%v",
+			c.static, c.owners, c.names, c.regexes, c.assignors, c.classics, c.protocols))
 }
 
 // showConsumer formats a consumer group record as text.
@@ -51,13 +56,29 @@ func showConsumer(r coord.Record) string {
 		name       string
 		key, value message
 	}{
-		epochType:   {"epoch", new(record.ConsumerGroupMetadataKey), record.NewConsumerGroupMetadataValue()},
-		topicsType:  {"topics", new(record.ConsumerGroupPartitionMetadataKey), record.NewConsumerGroupMetadataValue()},
-		memberType:  {"member", new(record.ConsumerGroupMemberMetadataKey), record.NewConsumerGroupMemberMetadataValue()},
-		targetsType: {"targets", new(record.ConsumerGroupTargetAssignmentMetadataKey), record.NewConsumerGroupTargetAssignmentMetadataValue()},
-		targetType:  {"target", new(record.ConsumerGroupTargetAssignmentMemberKey), record.NewConsumerGroupTargetAssignmentMemberValue()},
-		currentType: {"current", new(record.ConsumerGroupCurrentMemberAssignmentKey), record.NewConsumerGroupCurrentMemberAssignmentValue()},
-		patternType: {"pattern", new(record.ConsumerGroupRegularExpressionKey), record.NewConsumerGroupRegularExpressionValue()},
+		epochType:  {"epoch", new(record.ConsumerGroupMetadataKey), record.NewConsumerGroupMetadataValue()},
+		topicsType: {"topics", new(record.ConsumerGroupPartitionMetadataKey), record.NewConsumerGroupMetadataValue()},
+		memberType: {
+			"member", new(record.ConsumerGroupMemberMetadataKey), record.NewConsumerGroupMemberMetadataValue(),
+		},
+		targetsType: {
+			"targets",
+			new(record.ConsumerGroupTargetAssignmentMetadataKey),
+			record.NewConsumerGroupTargetAssignmentMetadataValue(),
+		},
+		targetType: {
+			"target",
+			new(record.ConsumerGroupTargetAssignmentMemberKey),
+			record.NewConsumerGroupTargetAssignmentMemberValue(),
+		},
+		currentType: {
+			"current",
+			new(record.ConsumerGroupCurrentMemberAssignmentKey),
+			record.NewConsumerGroupCurrentMemberAssignmentValue(),
+		},
+		patternType: {
+			"pattern", new(record.ConsumerGroupRegularExpressionKey), record.NewConsumerGroupRegularExpressionValue(),
+		},
 	}
 	n, ok := names[typ]
 	if !ok {
@@ -143,7 +164,8 @@ func (w *harness) playLook(a args) {
 	r.Groups = []string{a.str("group", "g")}
 	w.do(r, 1, func(resp kmsg.Response) {
 		g := resp.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
-		fmt.Fprintf(&w.out, "%s %s epoch=%d assignment=%d by %s\n", code(g.ErrorCode), g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
+		fmt.Fprintf(&w.out, "%s %s epoch=%d assignment=%d by %s\n",
+			code(g.ErrorCode), g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
 		parts := func(a kmsg.Assignment) (s string) {
 			for _, t := range a.TopicPartitions {
 				s += fmt.Sprint(t.Topic, t.Partitions)
@@ -151,8 +173,11 @@ func (w *harness) playLook(a args) {
 			return s
 		}
 		for _, m := range g.Members {
-			fmt.Fprintf(&w.out, "- %s instance=%s epoch=%d type=%d topics=%v regex=%q has=%s shall=%s\n", m.MemberID, text(m.InstanceID), m.MemberEpoch, m.MemberType,
-				m.SubscribedTopics, text(m.SubscribedTopicRegex), parts(m.Assignment), parts(m.TargetAssignment))
+			fmt.Fprintf(
+				&w.out, "- %s instance=%s epoch=%d type=%d topics=%v regex=%q has=%s shall=%s\n", m.MemberID,
+				text(m.InstanceID), m.MemberEpoch, m.MemberType,
+				m.SubscribedTopics, text(m.SubscribedTopicRegex), parts(m.Assignment), parts(m.TargetAssignment),
+			)
 		}
 	})
 }

@@ -66,7 +66,8 @@ func TestSimultaneousJoinsShareOneTargetAssignment(t *testing.T) {
 	r.MemberID = "m00001"
 	r.MemberEpoch = 2
 	w.ask(r)
-	t.Logf("%d joins took %v, their target %v", members, joined.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+	t.Logf("%d joins took %v, their target %v",
+		members, joined.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 	c := w.m.groups["g"].consumer
 	shares := map[int]int{}
 	for _, target := range c.targets {
@@ -92,11 +93,20 @@ func TestHostileHeartbeats(t *testing.T) {
 	r.Group = "g"
 	r.MemberID = "A"
 	r.MemberEpoch = 2
-	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: w.topicID("t0"), Partitions: slices.Repeat([]int32{-1, 1 << 30}, 100_000)}}
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{
+		{TopicID: w.topicID("t0"), Partitions: slices.Repeat([]int32{-1, 1 << 30}, 100_000)},
+	}
 	if got := w.ask(r); got.ErrorCode != 0 {
 		t.Errorf("many partitions: %s", code(got.ErrorCode))
 	}
-	for _, regex := range []string{strings.Repeat("(", 3000), strings.Repeat("a{1000}", 500), strings.Repeat("(a|", 1000) + "b" + strings.Repeat(")", 1000), strings.Repeat("x", 20_000), `\pN{1000}`, `\x{110000}`} {
+	for _, regex := range []string{
+		strings.Repeat("(", 3000),
+		strings.Repeat("a{1000}", 500),
+		strings.Repeat("(a|", 1000) + "b" + strings.Repeat(")", 1000),
+		strings.Repeat("x", 20_000),
+		`\pN{1000}`,
+		`\x{110000}`,
+	} {
 		r := joinRequest("B", 0)
 		r.SubscribedTopicRegex = &regex
 		if got := w.ask(r); code(got.ErrorCode) != "INVALID_REGULAR_EXPRESSION" {

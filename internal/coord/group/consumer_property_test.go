@@ -171,7 +171,9 @@ func (p *peer) subscription() []byte {
 		}
 	}
 	for name, list := range by {
-		m.OwnedPartitions = append(m.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: name, Partitions: list})
+		m.OwnedPartitions = append(
+			m.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: name, Partitions: list},
+		)
 	}
 	return m.AppendTo(nil)
 }
@@ -259,7 +261,9 @@ func (p *peer) spread() map[string]*kmsg.ConsumerMemberAssignment {
 				a := kmsg.NewConsumerMemberAssignment()
 				out[id] = &a
 			}
-			out[id].Topics = append(out[id].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{part}})
+			out[id].Topics = append(
+				out[id].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{part}},
+			)
 		}
 	}
 	return out
@@ -412,7 +416,11 @@ func consumerHistory(t *rapid.T, classics bool) {
 	w.cfg.InitialDelay = 0
 	wait := rapid.IntRange(0, 2).Draw(t, "interval")
 	w.cfg.Settings = func(map[string]string) Settings {
-		return Settings{Session: 15 * time.Second, HeartbeatInterval: 5 * time.Second, AssignWait: time.Duration(wait) * time.Second}
+		return Settings{
+			Session:           15 * time.Second,
+			HeartbeatInterval: 5 * time.Second,
+			AssignWait:        time.Duration(wait) * time.Second,
+		}
 	}
 	w.load()
 	w.change(w.create("t", 4)...)
@@ -441,7 +449,8 @@ func consumerHistory(t *rapid.T, classics bool) {
 			changeTopics(t, w)
 		case 6:
 			if !p.asked {
-				p.topics = rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"t", "u"}), 0, 2, rapid.ID[string]).Draw(t, "topics")
+				p.topics = rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"t", "u"}), 0, 2, rapid.ID[string]).
+					Draw(t, "topics")
 				p.full = true
 				p.joined = false
 				p.synced = false

@@ -64,7 +64,12 @@ func (m *Machine) describeConsumer(img *image.Image, c *consumer, out *kmsg.Cons
 		dm.SubscribedTopics = cm.topics
 		dm.SubscribedTopicRegex = &regex
 		for _, topic := range cm.assigned.with(cm.revoking).topics() { // partitions pending revocation still count as assigned
-			describeParts(img, &dm.Assignment, topic, slices.Concat(sortedKeys(cm.assigned[topic]), sortedKeys(cm.revoking[topic])))
+			describeParts(
+				img,
+				&dm.Assignment,
+				topic,
+				slices.Concat(sortedKeys(cm.assigned[topic]), sortedKeys(cm.revoking[topic])),
+			)
 		}
 		for _, topic := range c.targets[id].Topics() {
 			describeParts(img, &dm.TargetAssignment, topic, c.targets[id][topic])
@@ -80,6 +85,10 @@ func (m *Machine) describeConsumer(img *image.Image, c *consumer, out *kmsg.Cons
 // describeParts adds a topic's partitions to a, unless the topic has been deleted.
 func describeParts(img *image.Image, a *kmsg.Assignment, topic model.UUID, partitions []int32) {
 	if t, ok := img.TopicByID(topic); ok {
-		a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: topic, Topic: t.Name, Partitions: partitions})
+		a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{
+			TopicID:    topic,
+			Topic:      t.Name,
+			Partitions: partitions,
+		})
 	}
 }

@@ -44,14 +44,17 @@ func (m *Machine) validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *re
 		return invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(m.cfg.Assignors, *a) {
-		return reject(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", *a, strings.Join(m.cfg.Assignors, ", "))
+		return reject(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.",
+			*a, strings.Join(m.cfg.Assignors, ", "))
 	}
 	return nil
 }
 
 // consumerHeartbeat handles ConsumerGroupHeartbeat. A member uses this one request to join, report
 // its subscription and owned partitions, receive its assignment, and leave.
-func (m *Machine) consumerHeartbeat(env coord.Env, req *kmsg.ConsumerGroupHeartbeatRequest, sender coord.Client) coord.Result {
+func (m *Machine) consumerHeartbeat(
+	env coord.Env, req *kmsg.ConsumerGroupHeartbeatRequest, sender coord.Client,
+) coord.Result {
 	err := m.validateHeartbeat(req)
 	if err == nil {
 		var op *operation
@@ -68,7 +71,9 @@ func (m *Machine) consumerHeartbeat(env coord.Env, req *kmsg.ConsumerGroupHeartb
 }
 
 // consumerAlive handles the heartbeat of a member that joins or stays in the group.
-func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatRequest, sender coord.Client) (*operation, *rejection) {
+func (m *Machine) consumerAlive(
+	env coord.Env, req *kmsg.ConsumerGroupHeartbeatRequest, sender coord.Client,
+) (*operation, *rejection) {
 	op, c, err := m.openConsumer(env, req.Group, req.MemberEpoch == joinEpoch)
 	if err != nil {
 		return nil, err
@@ -81,7 +86,13 @@ func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 	if id == "" {
 		id = op.newID("")
 	}
-	ask := admission{id: id, instance: req.InstanceID, joins: req.MemberEpoch == joinEpoch, epoch: req.MemberEpoch, owned: req.Topics}
+	ask := admission{
+		id:       id,
+		instance: req.InstanceID,
+		joins:    req.MemberEpoch == joinEpoch,
+		epoch:    req.MemberEpoch,
+		owned:    req.Topics,
+	}
 	ch, err := op.admit(c, ask)
 	if err != nil {
 		return nil, err
@@ -105,7 +116,9 @@ func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 	r.MemberID = &id
 	r.MemberEpoch = now.epoch
 	r.HeartbeatIntervalMillis = millis(settings.HeartbeatInterval)
-	full := ask.joins || req.RebalanceTimeoutMillis != -1 && (req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil) && req.Topics != nil
+	full := ask.joins ||
+		req.RebalanceTimeoutMillis != -1 && (req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil) &&
+			req.Topics != nil
 	if full || now != ch.now && !was.assigned.equal(now.assigned) {
 		r.Assignment = responseAssignment(now.assigned)
 	}
@@ -116,7 +129,10 @@ func (m *Machine) consumerAlive(env coord.Env, req *kmsg.ConsumerGroupHeartbeatR
 func responseAssignment(p parts) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	a := kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 	for _, topic := range p.topics() {
-		a.Topics = append(a.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: sortedKeys(p[topic])})
+		a.Topics = append(
+			a.Topics,
+			kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: sortedKeys(p[topic])},
+		)
 	}
 	return &a
 }
@@ -133,7 +149,8 @@ func (op *operation) renewConsumerSession(c *consumer, ch admitted, timeout time
 // updated returns the member with the heartbeat's fields applied, or m itself if the heartbeat sets
 // none. Omitted fields keep their values.
 func (m *consumerMember) updated(req *kmsg.ConsumerGroupHeartbeatRequest, sender coord.Client) *consumerMember {
-	hasFields := req.InstanceID != nil || req.RackID != nil || req.RebalanceTimeoutMillis != -1 || req.ServerAssignor != nil ||
+	hasFields := req.InstanceID != nil || req.RackID != nil || req.RebalanceTimeoutMillis != -1 ||
+		req.ServerAssignor != nil ||
 		req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil
 	if !hasFields && m.clientID == sender.ID && m.clientHost == sender.Host && m.classic == nil {
 		return m // the common case: the heartbeat changes nothing
@@ -209,7 +226,8 @@ func (m *Machine) checkCapacity(c *consumer, id string, instance *string) *rejec
 	if c.staticMember(instance) != nil || len(c.members) < m.cfg.ConsumerSize || c.members[id] != nil {
 		return nil
 	}
-	return reject(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", m.cfg.ConsumerSize)
+	return reject(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.",
+		m.cfg.ConsumerSize)
 }
 
 // admission identifies a client that is joining the group or claims to be a member.
@@ -256,7 +274,12 @@ func (op *operation) admitStatic(c *consumer, ask admission) (admitted, *rejecti
 		return op.admit(c, ask)
 	case ask.joins:
 		if !ask.classic && m.classic == nil && m.epoch != staticLeaveEpoch {
-			return admitted{}, reject(kerr.UnreleasedInstanceID, "Static member %s with instance id %s was not released by another member.", ask.id, *ask.instance)
+			return admitted{}, reject(
+				kerr.UnreleasedInstanceID,
+				"Static member %s with instance id %s was not released by another member.",
+				ask.id,
+				*ask.instance,
+			)
 		}
 		next := *m
 		next.id = ask.id
@@ -281,7 +304,8 @@ func (op *operation) checkStatic(c *consumer, id, instance string) *rejection {
 	case m == nil:
 		return reject(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
 	case m.id != id:
-		return reject(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, instance, m.id)
+		return reject(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+			id, instance, m.id)
 	}
 	return nil
 }
@@ -294,11 +318,23 @@ func (ask admission) checkEpoch(m *consumerMember) *rejection {
 	case ask.classic || ask.epoch == joinEpoch || ask.epoch == m.epoch:
 		return nil
 	case ask.epoch > m.epoch:
-		return reject(kerr.FencedMemberEpoch, "The consumer group member has a greater member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", ask.epoch, m.epoch)
+		return reject(
+			kerr.FencedMemberEpoch,
+			"The consumer group member has a greater member epoch (%d) than the one known by the group coordinator "+
+				"(%d). The member must abandon all its partitions and rejoin.",
+			ask.epoch,
+			m.epoch,
+		)
 	case ask.epoch == m.previous && ask.owned != nil && m.ownsAll(ask.owned):
 		return nil
 	}
-	return reject(kerr.FencedMemberEpoch, "The consumer group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", ask.epoch, m.epoch)
+	return reject(
+		kerr.FencedMemberEpoch,
+		"The consumer group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). "+
+			"The member must abandon all its partitions and rejoin.",
+		ask.epoch,
+		m.epoch,
+	)
 }
 
 func (m *consumerMember) ownsAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
@@ -328,7 +364,12 @@ func (op *operation) subscribe(c *consumer, ch admitted) (changed, bump bool, er
 	if ch.old == nil || ch.old != ch.now && !ch.old.same(ch.now) {
 		op.writeMember(ch.now)
 		if size := op.Records[len(op.Records)-1].Size(); size > op.MaxBatch {
-			return false, false, reject(kerr.UnknownServerError, "The member's metadata is too large: %d bytes, the limit is %d.", size, op.MaxBatch)
+			return false, false, reject(
+				kerr.UnknownServerError,
+				"The member's metadata is too large: %d bytes, the limit is %d.",
+				size,
+				op.MaxBatch,
+			)
 		}
 	}
 	if ch.old != nil {
@@ -338,7 +379,8 @@ func (op *operation) subscribe(c *consumer, ch admitted) (changed, bump bool, er
 	if err != nil {
 		return false, false, err
 	}
-	other := (ch.old == nil || !equalText(ch.old.assignor, ch.now.assignor)) && c.assignorAfter(op.m, ch.change) != c.assignor(op.m)
+	other := (ch.old == nil || !equalText(ch.old.assignor, ch.now.assignor)) &&
+		c.assignorAfter(op.m, ch.change) != c.assignor(op.m)
 	return names || updated, names || resolved || other, nil
 }
 
@@ -475,7 +517,9 @@ func (op *operation) fence(c *consumer, removed ...*consumerMember) {
 
 // cancelMember cancels all timers of a member.
 func (op *operation) cancelMember(id string) {
-	for _, key := range []string{sessionTimer(op.g.id, id), revokeTimer(op.g.id, id), rejoinTimer(op.g.id, id), resyncTimer(op.g.id, id)} {
+	for _, key := range []string{
+		sessionTimer(op.g.id, id), revokeTimer(op.g.id, id), rejoinTimer(op.g.id, id), resyncTimer(op.g.id, id),
+	} {
 		op.cancel(key)
 	}
 }

@@ -67,19 +67,31 @@ func (op *operation) writeEpoch(epoch int32, hash int64) {
 }
 
 func (op *operation) writeTargets(epoch int32, at int64) {
-	op.put(targetsType, op.targetsKey(), &record.ConsumerGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: at})
+	op.put(
+		targetsType,
+		op.targetsKey(),
+		&record.ConsumerGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: at},
+	)
 }
 
 func (op *operation) writeMember(m *consumerMember) {
 	regex := m.regex
 	v := &record.ConsumerGroupMemberMetadataValue{
-		InstanceID: m.instance, RackID: m.rack, ClientID: m.clientID, ClientHost: m.clientHost,
-		SubscribedTopicNames: m.topics, SubscribedTopicRegex: &regex, RebalanceTimeoutMs: m.rebalance, ServerAssignor: m.assignor,
+		InstanceID:           m.instance,
+		RackID:               m.rack,
+		ClientID:             m.clientID,
+		ClientHost:           m.clientHost,
+		SubscribedTopicNames: m.topics,
+		SubscribedTopicRegex: &regex,
+		RebalanceTimeoutMs:   m.rebalance,
+		ServerAssignor:       m.assignor,
 	}
 	if m.classic != nil {
 		c := &record.ClassicMemberMetadata{SessionTimeoutMs: m.classic.session}
 		for _, p := range m.classic.protocols {
-			c.SupportedProtocols = append(c.SupportedProtocols, record.ClassicMemberProtocol{Name: p.name, Metadata: p.metadata})
+			c.SupportedProtocols = append(
+				c.SupportedProtocols, record.ClassicMemberProtocol{Name: p.name, Metadata: p.metadata},
+			)
 		}
 		v.ClassicMemberMetadata = c
 	}
@@ -89,21 +101,31 @@ func (op *operation) writeMember(m *consumerMember) {
 func (op *operation) writeTarget(member string, target assign.Partitions) {
 	v := &record.ConsumerGroupTargetAssignmentMemberValue{}
 	for _, topic := range target.Topics() {
-		v.TopicPartitions = append(v.TopicPartitions, record.TargetTopicPartitions{TopicID: topic, Partitions: target[topic]})
+		v.TopicPartitions = append(
+			v.TopicPartitions, record.TargetTopicPartitions{TopicID: topic, Partitions: target[topic]},
+		)
 	}
 	op.put(targetType, &record.ConsumerGroupTargetAssignmentMemberKey{GroupID: op.g.id, MemberID: member}, v)
 }
 
 func (op *operation) writeCurrent(m *consumerMember) {
-	op.put(currentType, &record.ConsumerGroupCurrentMemberAssignmentKey{GroupID: op.g.id, MemberID: m.id}, &record.ConsumerGroupCurrentMemberAssignmentValue{
-		MemberEpoch: m.epoch, PreviousMemberEpoch: m.previous, State: int8(m.state),
-		AssignedPartitions: currentParts(m.assigned), PartitionsPendingRevocation: currentParts(m.revoking),
-	})
+	op.put(
+		currentType,
+		&record.ConsumerGroupCurrentMemberAssignmentKey{GroupID: op.g.id, MemberID: m.id},
+		&record.ConsumerGroupCurrentMemberAssignmentValue{
+			MemberEpoch: m.epoch, PreviousMemberEpoch: m.previous, State: int8(m.state),
+			AssignedPartitions: currentParts(m.assigned), PartitionsPendingRevocation: currentParts(m.revoking),
+		},
+	)
 }
 
 func currentParts(p parts) (out []record.CurrentTopicPartitions) {
 	for _, topic := range p.topics() {
-		t := record.CurrentTopicPartitions{TopicID: topic, Partitions: slices.Sorted(maps.Keys(p[topic])), AssignmentEpochs: []int32{}}
+		t := record.CurrentTopicPartitions{
+			TopicID:          topic,
+			Partitions:       slices.Sorted(maps.Keys(p[topic])),
+			AssignmentEpochs: []int32{},
+		}
 		for _, n := range t.Partitions {
 			t.AssignmentEpochs = append(t.AssignmentEpochs, p[topic][n])
 		}

@@ -45,7 +45,9 @@ func stableConsumerMember(t *testing.T) stableMember {
 // A member is removed exactly one session timeout after its last heartbeat, regardless of how many
 // heartbeats came before. A heartbeat does not reset the member's timer.
 func TestSessionExpiresWithoutHeartbeats(t *testing.T) {
-	for name, make := range map[string]func(*testing.T) stableMember{"classic": stableClassicMember, "consumer": stableConsumerMember} {
+	for name, make := range map[string]func(*testing.T) stableMember{
+		"classic": stableClassicMember, "consumer": stableConsumerMember,
+	} {
 		t.Run(name, func(t *testing.T) {
 			w := make(t)
 			alive := func(want bool) {
@@ -87,7 +89,9 @@ func (w *harness) sessionKey() string {
 func TestASessionMadeShorterEndsSooner(t *testing.T) {
 	w := largeHarness(t, 1, 1)
 	timeout := 45 * time.Second
-	w.cfg.Settings = func(map[string]string) Settings { return Settings{Session: timeout, HeartbeatInterval: time.Second} }
+	w.cfg.Settings = func(map[string]string) Settings {
+		return Settings{Session: timeout, HeartbeatInterval: time.Second}
+	}
 	w.load()
 	epoch := w.ask(joinRequest("A", 1)).MemberEpoch
 	beat := func() int16 {

@@ -57,13 +57,30 @@ type entry struct {
 
 func newHarness(t tb) *harness {
 	w := &harness{
-		t: t, img: image.Empty(), maxRecord: 100 << 20, now: time.Unix(1000, 0), rand: rand.New(rand.NewPCG(1, 2)), names: map[string]string{},
+		t:         t,
+		img:       image.Empty(),
+		maxRecord: 100 << 20,
+		now:       time.Unix(1000, 0),
+		rand:      rand.New(rand.NewPCG(1, 2)),
+		names:     map[string]string{},
 		cfg: Config{
-			InitialDelay: 3 * time.Second, MinSession: 6 * time.Second, MaxSession: 30 * time.Minute, MaxSize: 3, MaxMetadata: 10,
-			OffsetsRetention: 7 * 24 * time.Hour, OffsetsCheck: 10 * time.Minute,
-			ConsumerSize: 4, Assignors: []string{"uniform", "range"}, Migration: Migration{Upgrade: true, Downgrade: true}, RegexRefresh: 10 * time.Minute,
+			InitialDelay:     3 * time.Second,
+			MinSession:       6 * time.Second,
+			MaxSession:       30 * time.Minute,
+			MaxSize:          3,
+			MaxMetadata:      10,
+			OffsetsRetention: 7 * 24 * time.Hour,
+			OffsetsCheck:     10 * time.Minute,
+			ConsumerSize:     4,
+			Assignors:        []string{"uniform", "range"},
+			Migration:        Migration{Upgrade: true, Downgrade: true},
+			RegexRefresh:     10 * time.Minute,
 			Settings: func(configs map[string]string) Settings {
-				return Settings{Session: 45 * time.Second, HeartbeatInterval: 5 * time.Second, AssignWait: time.Duration(len(configs["wait"])) * time.Second}
+				return Settings{
+					Session:           45 * time.Second,
+					HeartbeatInterval: 5 * time.Second,
+					AssignWait:        time.Duration(len(configs["wait"])) * time.Second,
+				}
 			},
 			CanDescribe: func(_ coord.Client, topic string) bool { return !strings.HasPrefix(topic, "hidden") },
 		},
@@ -253,7 +270,8 @@ func (w *harness) checkCompacted() {
 	}
 	for _, to := range []int{len(w.log), len(w.log) / 2} {
 		if live, log := kept(w.m), kept(w.compacted(to)); !slices.Equal(live, log) {
-			w.t.Errorf("the machine has\n%s\nits log, compacted to %d of %d, gives\n%s", strings.Join(live, "\n"), to, len(w.log), strings.Join(log, "\n"))
+			w.t.Errorf("the machine has\n%s\nits log, compacted to %d of %d, gives\n%s",
+				strings.Join(live, "\n"), to, len(w.log), strings.Join(log, "\n"))
 		}
 	}
 }
@@ -275,7 +293,8 @@ func (w *harness) checkSessions(group string, g *group) {
 	for id, l := range deadlines {
 		at, ok := w.timers[sessionTimer(group, id)]
 		if !ok || !l.fires.IsZero() && !at.Equal(l.fires) || !l.ends.IsZero() && at.After(l.ends) {
-			w.t.Errorf("%s of %s: the session ends at %v, is to ring at %v, its timer is set for %v (%v)", id, group, l.ends, l.fires, at, ok)
+			w.t.Errorf("%s of %s: the session ends at %v, is to ring at %v, its timer is set for %v (%v)",
+				id, group, l.ends, l.fires, at, ok)
 		}
 	}
 }
@@ -294,17 +313,23 @@ func hard(m *Machine) (out []string) {
 // kept is like hard, but omits groups without any state. A simple group disappears once compaction
 // has removed its offsets.
 func kept(m *Machine) []string {
-	return slices.DeleteFunc(hard(m), func(line string) bool { return strings.HasSuffix(line, " offsets=map[] pending=map[]") })
+	return slices.DeleteFunc(hard(m), func(line string) bool {
+		return strings.HasSuffix(line, " offsets=map[] pending=map[]")
+	})
 }
 
 // membership describes the membership of a group that is not in a rebalance.
 func membership(g *group) string {
 	c := &g.classic
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s type=%q gen=%d protocol=%q leader=%q", g.id, c.state, c.protocolType, c.generation, c.protocol, c.leader)
+	fmt.Fprintf(&b, "%s %s type=%q gen=%d protocol=%q leader=%q",
+		g.id, c.state, c.protocolType, c.generation, c.protocol, c.leader)
 	for _, id := range slices.Sorted(maps.Keys(c.members)) {
 		m := c.members[id]
-		fmt.Fprintf(&b, " %s(%v %v %v %s %s %q %q)", id, text(m.instance), m.session, m.rebalance, m.clientID, m.clientHost, m.metadata(c.protocol), m.assignment)
+		fmt.Fprintf(
+			&b, " %s(%v %v %v %s %s %q %q)", id, text(m.instance), m.session, m.rebalance, m.clientID, m.clientHost,
+			m.metadata(c.protocol), m.assignment,
+		)
 	}
 	return b.String()
 }
@@ -337,7 +362,8 @@ func show(r coord.Record) string {
 		}
 		var v kmsg.GroupMetadataValue
 		_ = v.ReadFrom(r.Value)
-		s := fmt.Sprintf("group %s v%d type=%q gen=%d protocol=%s leader=%s", k.Group, v.Version, v.ProtocolType, v.Generation, text(v.Protocol), text(v.Leader))
+		s := fmt.Sprintf("group %s v%d type=%q gen=%d protocol=%s leader=%s",
+			k.Group, v.Version, v.ProtocolType, v.Generation, text(v.Protocol), text(v.Leader))
 		for _, m := range v.Members {
 			s += fmt.Sprintf(" %s=%q", m.MemberID, m.Assignment)
 			if m.InstanceID != nil {

@@ -209,7 +209,9 @@ func joinFailed(m *member, err *kerr.Error) *kmsg.JoinGroupResponse {
 
 // replaceStatic assigns a new member ID to a static member that rejoined without one. In a stable
 // group this needs no rebalance (KIP-345).
-func (op *operation) replaceStatic(old *member, id string, t coord.Token, req *kmsg.JoinGroupRequest, sender coord.Client) {
+func (op *operation) replaceStatic(
+	old *member, id string, t coord.Token, req *kmsg.JoinGroupRequest, sender coord.Client,
+) {
 	c := &op.g.classic
 	if old.join != 0 {
 		op.wake(old.join, joinFailed(old, kerr.FencedInstanceID))

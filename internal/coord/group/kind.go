@@ -60,7 +60,9 @@ type OffsetOwner interface {
 	// version supports member epochs. If owns is not nil, a partition for which it returns false
 	// fails the commit with STALE_MEMBER_EPOCH. Transactional commits that name no member are
 	// accepted without this call.
-	MayCommit(member string, epoch int32, knows bool) (owns func(topic *image.Topic, partition int32) bool, err *kerr.Error)
+	MayCommit(member string, epoch int32, knows bool) (
+		owns func(topic *image.Topic, partition int32) bool, err *kerr.Error,
+	)
 	// MayFetch validates the sender of an OffsetFetch request that names a member.
 	MayFetch(member string, epoch int32) *kerr.Error
 	// Subscribed reports whether the group consumes a topic, which protects its offsets from expiry

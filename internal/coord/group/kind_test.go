@@ -114,12 +114,21 @@ func (w toyHarness) want(what string, code int16, want *kerr.Error) {
 }
 
 func (w toyHarness) commitAs(member string, partition int32) int16 {
-	topics := []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: 7}}}}
-	return w.call(&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: 1, Topics: topics}, 9).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	topics := []kmsg.OffsetCommitRequestTopic{
+		{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: 7}}},
+	}
+	return w.call(
+		&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: 1, Topics: topics}, 9,
+	).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
 func (w toyHarness) joinClassic() int16 {
-	req := &kmsg.JoinGroupRequest{Group: "g", SessionTimeoutMillis: 10_000, ProtocolType: "p", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "n"}}}
+	req := &kmsg.JoinGroupRequest{
+		Group:                "g",
+		SessionTimeoutMillis: 10_000,
+		ProtocolType:         "p",
+		Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "n"}},
+	}
 	return w.call(req, 9).(*kmsg.JoinGroupResponse).ErrorCode
 }
 
@@ -141,14 +150,27 @@ func (w toyHarness) wantTypes(want string) {
 func TestKindWithoutOffsetsKeepsItsIDUntilDeleted(t *testing.T) {
 	w := newToyHarness(t, false)
 	w.want("commit", w.commitAs("m", 0), kerr.GroupIDNotFound)
-	w.want("OffsetDelete", w.call(&kmsg.OffsetDeleteRequest{Group: "g"}, 0).(*kmsg.OffsetDeleteResponse).ErrorCode, kerr.GroupIDNotFound)
+	w.want(
+		"OffsetDelete",
+		w.call(&kmsg.OffsetDeleteRequest{Group: "g"}, 0).(*kmsg.OffsetDeleteResponse).ErrorCode,
+		kerr.GroupIDNotFound,
+	)
 	w.want("deletion with a member", w.deleteGroup(), kerr.NonEmptyGroup)
 	w.load()
 	w.advance(30 * 24 * time.Hour)
 	w.wantTypes("toy")
 	w.want("JoinGroup", w.joinClassic(), kerr.InconsistentGroupProtocol)
-	join := &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: "c", SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
-	w.want("ConsumerGroupHeartbeat", w.call(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode, kerr.GroupIDNotFound)
+	join := &kmsg.ConsumerGroupHeartbeatRequest{
+		Group:                "g",
+		MemberID:             "c",
+		SubscribedTopicNames: []string{"t"},
+		Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+	}
+	w.want(
+		"ConsumerGroupHeartbeat",
+		w.call(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode,
+		kerr.GroupIDNotFound,
+	)
 	w.want("deletion after the session expired", w.deleteGroup(), nil)
 	w.load()
 	w.wantTypes("")

@@ -92,7 +92,12 @@ type Machine struct {
 
 // New returns an empty state machine.
 func New(cfg Config) *Machine {
-	return &Machine{cfg: cfg, groups: make(map[string]*group), pending: make(map[int64][]*group), hashes: make(map[*image.Topic]uint64)}
+	return &Machine{
+		cfg:     cfg,
+		groups:  make(map[string]*group),
+		pending: make(map[int64][]*group),
+		hashes:  make(map[*image.Topic]uint64),
+	}
 }
 
 // group is a group of any type. It exists from its first record until the tombstone of its

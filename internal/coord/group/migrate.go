@@ -28,7 +28,8 @@ type Migration struct {
 func (op *operation) upgrade() (*consumer, *rejection) {
 	old := &op.g.classic
 	no := func(why string) (*consumer, *rejection) {
-		return nil, reject(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", op.g.id, why)
+		return nil, reject(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.",
+			op.g.id, why)
 	}
 	switch {
 	case !op.m.cfg.Migration.Upgrade:
@@ -137,9 +138,17 @@ func upgraded(img *image.Image, m *member, in *classic) (next *consumerMember, o
 		return nil, nil, malformed
 	}
 	next = &consumerMember{
-		id: m.id, instance: m.instance, rack: sub.Rack, clientID: m.clientID, clientHost: m.clientHost, topics: distinct(sub.Topics),
-		rebalance: millis(m.rebalance), epoch: in.generation, previous: in.generation, assigned: parts{},
-		classic: &classicMetadata{session: millis(m.session), protocols: supported(m.protocols)},
+		id:         m.id,
+		instance:   m.instance,
+		rack:       sub.Rack,
+		clientID:   m.clientID,
+		clientHost: m.clientHost,
+		topics:     distinct(sub.Topics),
+		rebalance:  millis(m.rebalance),
+		epoch:      in.generation,
+		previous:   in.generation,
+		assigned:   parts{},
+		classic:    &classicMetadata{session: millis(m.session), protocols: supported(m.protocols)},
 	}
 	owned = parts{}
 	has := func(own parts, name string, partitions []int32) {
@@ -155,7 +164,8 @@ func upgraded(img *image.Image, m *member, in *classic) (next *consumerMember, o
 		case a.ReadFrom(m.assignment) != nil:
 			return nil, nil, malformed
 		case len(a.UserData) > 0:
-			return nil, nil, "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade"
+			return nil, nil, "an unsupported custom assignor is in use. Please refer to the documentation or switch " +
+				"to a default assignor before re-attempting the upgrade"
 		}
 		for _, t := range a.Topics {
 			has(next.assigned, t.Topic, t.Partitions)
@@ -207,7 +217,8 @@ func (op *operation) mayDowngrade(c *consumer, removed []*consumerMember) bool {
 // mayDowngradeWith is like mayDowngrade, for a static member that rejoins with the classic
 // protocol.
 func (op *operation) mayDowngradeWith(c *consumer, old *consumerMember) bool {
-	return old != nil && old.classic == nil && c.classics == len(c.members)-1 && len(c.members) <= op.m.cfg.MaxSize && op.m.cfg.Migration.Downgrade
+	return old != nil && old.classic == nil && c.classics == len(c.members)-1 && len(c.members) <= op.m.cfg.MaxSize &&
+		op.m.cfg.Migration.Downgrade
 }
 
 // downgrade converts a consumer group to a classic group. It omits the removed members, and
@@ -246,9 +257,13 @@ func (op *operation) downgrade(c *consumer, removed []*consumerMember, joining *
 // downgraded converts a consumer group member to a classic group member.
 func (op *operation) downgraded(c *consumer, m *consumerMember, target assign.Partitions) *member {
 	out := &member{
-		id: m.id, instance: m.instance, clientID: m.clientID, clientHost: m.clientHost,
-		synced:  c.members[m.id] == m && m.reached(c.assignmentEpoch), // false if the member has not received its target assignment yet
-		session: time.Duration(m.classic.session) * time.Millisecond, rebalance: time.Duration(m.rebalance) * time.Millisecond,
+		id:         m.id,
+		instance:   m.instance,
+		clientID:   m.clientID,
+		clientHost: m.clientHost,
+		synced:     c.members[m.id] == m && m.reached(c.assignmentEpoch), // false if the member has not received its target assignment yet
+		session:    time.Duration(m.classic.session) * time.Millisecond,
+		rebalance:  time.Duration(m.rebalance) * time.Millisecond,
 	}
 	for _, p := range m.classic.protocols {
 		out.protocols = append(out.protocols, kmsg.JoinGroupRequestProtocol{Name: p.name, Metadata: p.metadata})
@@ -270,6 +285,8 @@ func embedded(img *image.Image, m *consumerMember, have assign.Partitions) []byt
 			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: list})
 		}
 	}
-	slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })
+	slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int {
+		return strings.Compare(x.Topic, y.Topic)
+	})
 	return a.AppendTo(nil)
 }

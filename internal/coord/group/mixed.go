@@ -39,7 +39,13 @@ func (op *operation) joinConsumer(req *kmsg.JoinGroupRequest, sender coord.Clien
 	if sub.ReadFrom(req.Protocols[0].Metadata) != nil {
 		return kerr.InconsistentGroupProtocol
 	}
-	ask := admission{id: id, instance: req.InstanceID, joins: unknown || req.InstanceID == nil, classic: true, owned: ownedBy(op.Image, &sub)}
+	ask := admission{
+		id:       id,
+		instance: req.InstanceID,
+		joins:    unknown || req.InstanceID == nil,
+		classic:  true,
+		owned:    ownedBy(op.Image, &sub),
+	}
 	static := c.staticMember(req.InstanceID)
 	back := op.mayDowngradeWith(c, static)
 	ch, rejected := op.admit(c, ask)
@@ -88,7 +94,9 @@ func (op *operation) mayJoin(c *consumer, id string, req *kmsg.JoinGroupRequest)
 }
 
 // joined returns a copy of the member with the JoinGroup request applied.
-func (m *consumerMember) joined(req *kmsg.JoinGroupRequest, sub *kmsg.ConsumerMemberMetadata, sender coord.Client) *consumerMember {
+func (m *consumerMember) joined(
+	req *kmsg.JoinGroupRequest, sub *kmsg.ConsumerMemberMetadata, sender coord.Client,
+) *consumerMember {
 	next := *m
 	if req.InstanceID != nil {
 		next.instance = req.InstanceID
@@ -132,7 +140,9 @@ func ownedBy(img *image.Image, sub *kmsg.ConsumerMemberMetadata) []kmsg.Consumer
 
 // classicMember returns the classic member that sent a request, or an error if it is not a member
 // of that generation.
-func (op *operation) classicMember(c *consumer, id string, instance *string, generation int32) (*consumerMember, *kerr.Error) {
+func (op *operation) classicMember(
+	c *consumer, id string, instance *string, generation int32,
+) (*consumerMember, *kerr.Error) {
 	if instance != nil {
 		if err := op.checkStatic(c, id, *instance); err != nil {
 			return nil, err.Error
@@ -155,7 +165,8 @@ func (op *operation) syncConsumer(req *kmsg.SyncGroupRequest) *kerr.Error {
 	if err != nil {
 		return err
 	}
-	if req.ProtocolType != nil && *req.ProtocolType != consumerProtocol || req.Protocol != nil && *req.Protocol != m.classic.protocols[0].name {
+	if req.ProtocolType != nil && *req.ProtocolType != consumerProtocol ||
+		req.Protocol != nil && *req.Protocol != m.classic.protocols[0].name {
 		return kerr.InconsistentGroupProtocol
 	}
 	if c.assignmentEpoch > m.epoch && m.state != unrevoked { // a member that must revoke partitions needs its assignment first

@@ -150,7 +150,15 @@ func (m *Machine) replayOffset(at model.Offset, by model.Producer, r coord.Recor
 	if v.ReadFrom(r.Value) != nil {
 		return
 	}
-	o := offset{offset: v.Offset, epoch: -1, metadata: v.Metadata, at: v.CommitTimestamp, expires: -1, topicID: v.TopicID, record: at}
+	o := offset{
+		offset:   v.Offset,
+		epoch:    -1,
+		metadata: v.Metadata,
+		at:       v.CommitTimestamp,
+		expires:  -1,
+		topicID:  v.TopicID,
+		record:   at,
+	}
 	if v.Version >= 3 {
 		o.epoch = v.LeaderEpoch
 	}

@@ -241,7 +241,10 @@ func TestMembersAlwaysConverge(t *testing.T) {
 				c.leave()
 			case 2:
 				if !c.asked {
-					c.protocols = append([]string{"range"}, rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c"}), 0, 3).Draw(t, "protocols")...)
+					c.protocols = append(
+						[]string{"range"},
+						rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c"}), 0, 3).Draw(t, "protocols")...,
+					)
 					c.joined = false
 				}
 			case 3:
@@ -386,10 +389,16 @@ func TestCommitsWithoutMembersSurvive(t *testing.T) {
 func FuzzReplay(f *testing.F) {
 	w := newHarness(f)
 	w.change(w.create("t", 1)...)
-	for _, line := range []string{"join A v=3", "sleep 3s", "sync A gen=1 A", "commit t/0:1 member=A gen=1", "commit t/0:1 group=h v=4 retention=1h", "leave A"} {
+	for _, line := range []string{
+		"join A v=3", "sleep 3s", "sync A gen=1 A", "commit t/0:1 member=A gen=1",
+		"commit t/0:1 group=h v=4 retention=1h", "leave A",
+	} {
 		w.play(line)
 	}
-	for _, line := range []string{"hb M 0 group=c", "hb N 0 group=c regex=t.* assignor=range rack=r", "sleep 1s", "hb M 2 group=c", "join O v=5 group=c", "join O v=5 group=c", "hb N -1 group=c"} {
+	for _, line := range []string{
+		"hb M 0 group=c", "hb N 0 group=c regex=t.* assignor=range rack=r", "sleep 1s", "hb M 2 group=c",
+		"join O v=5 group=c", "join O v=5 group=c", "hb N -1 group=c",
+	} {
 		w.play(line)
 	}
 	for _, e := range w.log {
@@ -404,11 +413,18 @@ func FuzzReplay(f *testing.F) {
 			value = nil
 		}
 		w.external = true
-		w.log = append(w.log, entry{by: by, r: coord.Record{Key: slices.Clone(key), Value: slices.Clone(value)}}, entry{by: by, marker: true, commit: true})
+		w.log = append(
+			w.log,
+			entry{by: by, r: coord.Record{Key: slices.Clone(key), Value: slices.Clone(value)}},
+			entry{by: by, marker: true, commit: true},
+		)
 		w.load()
 		w.check()
 		for id := range w.m.groups {
-			for _, line := range []string{"describe", "look", "fetch", "beat x", "leave x", "hb M 0", "hb M 1 own=", "join J v=3", "hb M 0", "look", "hb M -1", "sleep 1h", "delete"} {
+			for _, line := range []string{
+				"describe", "look", "fetch", "beat x", "leave x", "hb M 0", "hb M 1 own=", "join J v=3", "hb M 0",
+				"look", "hb M -1", "sleep 1h", "delete",
+			} {
 				w.group(id, line)
 			}
 		}

@@ -111,8 +111,12 @@ func (m *Machine) replayGroup(r coord.Record) {
 	}
 	for _, vm := range v.Members {
 		c.add(&member{
-			id: vm.MemberID, instance: vm.InstanceID, clientID: vm.ClientID, clientHost: vm.ClientHost,
-			session: time.Duration(vm.SessionTimeoutMillis) * time.Millisecond, rebalance: time.Duration(vm.RebalanceTimeoutMillis) * time.Millisecond,
+			id:         vm.MemberID,
+			instance:   vm.InstanceID,
+			clientID:   vm.ClientID,
+			clientHost: vm.ClientHost,
+			session:    time.Duration(vm.SessionTimeoutMillis) * time.Millisecond,
+			rebalance:  time.Duration(vm.RebalanceTimeoutMillis) * time.Millisecond,
 			protocols:  []kmsg.JoinGroupRequestProtocol{{Name: c.protocol, Metadata: vm.Subscription}},
 			assignment: vm.Assignment,
 		})

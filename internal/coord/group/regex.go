@@ -80,7 +80,11 @@ func (op *operation) patternsAfter(c *consumer, ch change) (updated, resolved bo
 				return false, false, err
 			}
 			if len(c.regexes) >= maxPatterns {
-				return false, false, reject(kerr.InvalidRegularExpression, "Too many regular expressions: the group already has %d distinct ones.", len(c.regexes))
+				return false, false, reject(
+					kerr.InvalidRegularExpression,
+					"Too many regular expressions: the group already has %d distinct ones.",
+					len(c.regexes),
+				)
 			}
 			needs = true
 		default:
@@ -111,7 +115,8 @@ func (op *operation) mayLookUp(c *consumer, ch change, needs bool) {
 		return
 	}
 	regexes := slices.Sorted(maps.Keys(ch.after(c.regexes, regexOf)))
-	due := needs || len(regexes) != len(c.patterns) || version < int64(op.m.topicsAt) || last <= now-op.m.cfg.RegexRefresh.Milliseconds()
+	due := needs || len(regexes) != len(c.patterns) || version < int64(op.m.topicsAt) ||
+		last <= now-op.m.cfg.RegexRefresh.Milliseconds()
 	if !due || len(regexes) == 0 {
 		return
 	}

@@ -140,11 +140,24 @@ func (w *harness) play(line string) {
 		}
 	}
 	commands := map[string]func(args){
-		"join": w.playJoin, "sync": w.playSync, "beat": w.playClassicHeartbeat, "leave": w.playLeave, "commit": w.playCommit, "fetch": w.playFetch,
-		"describe": w.playDescribe, "list": w.playList, "delete": w.playDelete, "forget": w.playForget, "txn": w.playTxn,
-		"hb": w.playHeartbeat, "look": w.playLook, "grow": w.playGrow, "wait": w.playWait, "migration": w.playMigration,
-		"reload": func(args) { w.load() },
-		"sleep":  func(a args) { w.advance(must(time.ParseDuration(a.words[0]))) },
+		"join":      w.playJoin,
+		"sync":      w.playSync,
+		"beat":      w.playClassicHeartbeat,
+		"leave":     w.playLeave,
+		"commit":    w.playCommit,
+		"fetch":     w.playFetch,
+		"describe":  w.playDescribe,
+		"list":      w.playList,
+		"delete":    w.playDelete,
+		"forget":    w.playForget,
+		"txn":       w.playTxn,
+		"hb":        w.playHeartbeat,
+		"look":      w.playLook,
+		"grow":      w.playGrow,
+		"wait":      w.playWait,
+		"migration": w.playMigration,
+		"reload":    func(args) { w.load() },
+		"sleep":     func(a args) { w.advance(must(time.ParseDuration(a.words[0]))) },
 		"retention": func(a args) {
 			w.cfg.OffsetsRetention = must(time.ParseDuration(a.words[0]))
 			w.m.cfg = w.cfg
@@ -194,7 +207,9 @@ func (w *harness) playJoin(a args) {
 		for _, word := range list(a.str("owned", "")) {
 			topic, n, _ := partition(word)
 			meta.Version = 1
-			meta.OwnedPartitions = append(meta.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: []int32{n}})
+			meta.OwnedPartitions = append(
+				meta.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: []int32{n}},
+			)
 		}
 		jp := kmsg.NewJoinGroupRequestProtocol()
 		jp.Name = p
@@ -377,9 +392,11 @@ func (w *harness) playDescribe(a args) {
 	r.Groups = []string{a.str("group", "g")}
 	w.do(r, int16(a.num("v", 6)), func(resp kmsg.Response) {
 		g := resp.(*kmsg.DescribeGroupsResponse).Groups[0]
-		fmt.Fprintf(&w.out, "described: %s %s type=%q protocol=%q %s\n", code(g.ErrorCode), g.State, g.ProtocolType, g.Protocol, text(g.ErrorMessage))
+		fmt.Fprintf(&w.out, "described: %s %s type=%q protocol=%q %s\n",
+			code(g.ErrorCode), g.State, g.ProtocolType, g.Protocol, text(g.ErrorMessage))
 		for _, m := range g.Members {
-			fmt.Fprintf(&w.out, "- %s instance=%s %s %s metadata=%d assignment=%q\n", m.MemberID, text(m.InstanceID), m.ClientID, m.ClientHost, len(m.ProtocolMetadata), m.MemberAssignment)
+			fmt.Fprintf(&w.out, "- %s instance=%s %s %s metadata=%d assignment=%q\n",
+				m.MemberID, text(m.InstanceID), m.ClientID, m.ClientHost, len(m.ProtocolMetadata), m.MemberAssignment)
 		}
 	})
 }

@@ -96,7 +96,12 @@ func (op *operation) makeTargets(c *consumer, ch change, epoch int32) assign.Par
 			topics = slices.SortedFunc(maps.Keys(op.topicIDs(c, m)), assign.Compare)
 			ids[key] = topics
 		}
-		g.Members = append(g.Members, assign.Member{ID: m.id, Instance: m.instance, Topics: topics, Has: c.targetOf(ch, m.id)})
+		g.Members = append(g.Members, assign.Member{
+			ID:       m.id,
+			Instance: m.instance,
+			Topics:   topics,
+			Has:      c.targetOf(ch, m.id),
+		})
 	}
 	removed := make(map[string]bool)
 	for _, m := range ch.removed {

@@ -44,7 +44,9 @@ func (m *Machine) summarize() coord.Result {
 		}
 		for topic, parts := range g.offsets.topics {
 			for p, o := range parts {
-				s.Committed = append(s.Committed, Committed{model.TopicPartition{Topic: topic, Partition: p}, model.Offset(o.offset)})
+				s.Committed = append(s.Committed, Committed{
+					model.TopicPartition{Topic: topic, Partition: p}, model.Offset(o.offset),
+				})
 			}
 		}
 		all = append(all, s)

@@ -55,7 +55,8 @@ func (m *Machine) sync(env coord.Env, t coord.Token, req *kmsg.SyncGroupRequest)
 		return fail(err)
 	}
 	c := &g.classic
-	if req.ProtocolType != nil && *req.ProtocolType != c.protocolType || req.Protocol != nil && *req.Protocol != c.protocol {
+	if req.ProtocolType != nil && *req.ProtocolType != c.protocolType ||
+		req.Protocol != nil && *req.Protocol != c.protocol {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
 	op := m.begin(env, g)

@@ -85,9 +85,19 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 		if v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
 			return
 		}
-		e := &entry{snapshotEpoch: v.SnapshotEpoch, snapshotAt: offset, created: v.CreateTimestamp, written: v.WriteTimestamp}
+		e := &entry{
+			snapshotEpoch: v.SnapshotEpoch,
+			snapshotAt:    offset,
+			created:       v.CreateTimestamp,
+			written:       v.WriteTimestamp,
+		}
 		e.State = State{StateEpoch: v.StateEpoch, LeaderEpoch: model.NoEpoch, Start: model.NoOffset}.
-			with(model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches))
+			with(
+				model.Epoch(v.LeaderEpoch),
+				model.Offset(v.StartOffset),
+				v.DeliveryCompleteCount,
+				rangesOf(v.StateBatches),
+			)
 		m.states[key] = e
 	case keyType == updateType && r.Value != nil:
 		// If the update's snapshot has been pruned, a later snapshot or a tombstone supersedes both.
@@ -96,7 +106,9 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 		if e == nil || v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
 			return
 		}
-		e.State = e.with(model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches))
+		e.State = e.with(
+			model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches),
+		)
 		e.updates++
 	}
 }
@@ -108,7 +120,9 @@ func (m *Machine) EndTxn(model.Producer, bool) {}
 // deleted while no coordinator was loaded.
 func (m *Machine) Loaded(env coord.Env) coord.Result {
 	r := m.dropDeleted(env.Image)
-	r.Timers = []coord.Timer{{Key: coldTimer, At: env.Now.Add(m.cfg.ColdInterval)}, {Key: pruneTimer, At: env.Now.Add(m.cfg.PruneInterval)}}
+	r.Timers = []coord.Timer{
+		{Key: coldTimer, At: env.Now.Add(m.cfg.ColdInterval)}, {Key: pruneTimer, At: env.Now.Add(m.cfg.PruneInterval)},
+	}
 	return r
 }
 
@@ -134,7 +148,9 @@ func (m *Machine) dropDeleted(img *image.Image) coord.Result {
 
 // keys returns the share-partitions in the order of their snapshots.
 func (m *Machine) keys() []Key {
-	return slices.SortedFunc(maps.Keys(m.states), func(a, b Key) int { return cmp.Compare(m.states[a].snapshotAt, m.states[b].snapshotAt) })
+	return slices.SortedFunc(maps.Keys(m.states), func(a, b Key) int {
+		return cmp.Compare(m.states[a].snapshotAt, m.states[b].snapshotAt)
+	})
 }
 
 // Timeout implements coord.Machine. One timer prunes the log, and the other rewrites old snapshots,
@@ -182,7 +198,9 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 	case Read:
 		resp.State = e.State
 		if ask.LeaderEpoch > e.LeaderEpoch {
-			r.Records = m.change(ask.Of, e, State{LeaderEpoch: ask.LeaderEpoch, Start: e.Start, Complete: e.Complete}, now)
+			r.Records = m.change(
+				ask.Of, e, State{LeaderEpoch: ask.LeaderEpoch, Start: e.Start, Complete: e.Complete}, now,
+			)
 		}
 	case Write:
 		to := ask.State
@@ -255,19 +273,30 @@ const initialLeaderEpoch = 0
 // change returns the record that applies a change to e: an update, or a snapshot if one is due.
 func (m *Machine) change(key Key, e *entry, to State, now int64) []coord.Record {
 	if e.updates >= m.cfg.UpdatesPerSnapshot {
-		return []coord.Record{snapshot(key, e.with(to.LeaderEpoch, to.Start, to.Complete, to.Ranges), e.snapshotEpoch+1, now, now)}
+		return []coord.Record{
+			snapshot(key, e.with(to.LeaderEpoch, to.Start, to.Complete, to.Ranges), e.snapshotEpoch+1, now, now),
+		}
 	}
 	v := record.ShareUpdateValue{
-		SnapshotEpoch: e.snapshotEpoch, LeaderEpoch: int32(to.LeaderEpoch), StartOffset: int64(to.Start), DeliveryCompleteCount: to.Complete,
-		StateBatches: batchesOf(merge(nil, to.Ranges, to.Start)),
+		SnapshotEpoch:         e.snapshotEpoch,
+		LeaderEpoch:           int32(to.LeaderEpoch),
+		StartOffset:           int64(to.Start),
+		DeliveryCompleteCount: to.Complete,
+		StateBatches:          batchesOf(merge(nil, to.Ranges, to.Start)),
 	}
 	return []coord.Record{{Key: key.encode(updateType), Value: v.Append(make([]byte, 2, 64), 0)}}
 }
 
 func snapshot(key Key, s State, epoch int32, created, written int64) coord.Record {
 	v := record.ShareSnapshotValue{
-		SnapshotEpoch: epoch, StateEpoch: s.StateEpoch, LeaderEpoch: int32(s.LeaderEpoch), StartOffset: int64(s.Start),
-		DeliveryCompleteCount: s.Complete, CreateTimestamp: created, WriteTimestamp: written, StateBatches: batchesOf(s.Ranges),
+		SnapshotEpoch:         epoch,
+		StateEpoch:            s.StateEpoch,
+		LeaderEpoch:           int32(s.LeaderEpoch),
+		StartOffset:           int64(s.Start),
+		DeliveryCompleteCount: s.Complete,
+		CreateTimestamp:       created,
+		WriteTimestamp:        written,
+		StateBatches:          batchesOf(s.Ranges),
 	}
 	return coord.Record{Key: key.encode(snapshotType), Value: v.Append([]byte{0, 0}, 0)}
 }

@@ -70,7 +70,11 @@ func newHarness(t *testing.T) *harness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &harness{T: t, m: New(Config{UpdatesPerSnapshot: 2, ColdInterval: time.Minute}), env: coord.Env{Now: time.Unix(1000, 0), Image: img}}
+	return &harness{
+		T:   t,
+		m:   New(Config{UpdatesPerSnapshot: 2, ColdInterval: time.Minute}),
+		env: coord.Env{Now: time.Unix(1000, 0), Image: img},
+	}
 }
 
 // take applies a result, and checks that the pruned log reproduces the state.
@@ -111,7 +115,12 @@ func TestStaleRequestsDoNotUndoProgress(t *testing.T) {
 	h.do(Read, "g", State{}, kerr.InvalidRequest)
 	h.do(Initialize, "g", State{StateEpoch: 2, Start: -1}, nil)
 	h.do(Read, "g", State{LeaderEpoch: 4}, nil)
-	h.do(Write, "g", State{StateEpoch: 2, LeaderEpoch: 4, Start: 20, Complete: 2, Ranges: []Range{{22, 23, Acknowledged, 2}}}, nil)
+	h.do(
+		Write,
+		"g",
+		State{StateEpoch: 2, LeaderEpoch: 4, Start: 20, Complete: 2, Ranges: []Range{{22, 23, Acknowledged, 2}}},
+		nil,
+	)
 
 	h.do(Write, "g", State{StateEpoch: 2, LeaderEpoch: 4, Start: 10, Ranges: []Range{{15, 22, Available, 1}}}, nil)
 	h.do(Initialize, "g", State{StateEpoch: 2, Start: -1}, nil)

@@ -61,7 +61,10 @@ func Split(req kmsg.Request) (out []*Request) {
 	case *kmsg.InitializeShareGroupStateRequest:
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
-				add(req.GroupID, t.TopicID, p.Partition, State{StateEpoch: p.StateEpoch, Start: model.Offset(p.StartOffset)})
+				add(req.GroupID, t.TopicID, p.Partition, State{
+					StateEpoch: p.StateEpoch,
+					Start:      model.Offset(p.StartOffset),
+				})
 			}
 		}
 	case *kmsg.ReadShareGroupStateRequest:
@@ -73,9 +76,17 @@ func Split(req kmsg.Request) (out []*Request) {
 	case *kmsg.WriteShareGroupStateRequest:
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
-				s := State{StateEpoch: p.StateEpoch, LeaderEpoch: model.Epoch(p.LeaderEpoch), Start: model.Offset(p.StartOffset), Complete: p.DeliveryCompleteCount}
+				s := State{
+					StateEpoch:  p.StateEpoch,
+					LeaderEpoch: model.Epoch(p.LeaderEpoch),
+					Start:       model.Offset(p.StartOffset),
+					Complete:    p.DeliveryCompleteCount,
+				}
 				for _, b := range p.StateBatches {
-					s.Ranges = append(s.Ranges, Range{model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState), b.DeliveryCount})
+					s.Ranges = append(s.Ranges, Range{
+						model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState),
+						b.DeliveryCount,
+					})
 				}
 				add(req.GroupID, t.TopicID, p.Partition, s)
 			}
@@ -109,22 +120,40 @@ func Join(req kmsg.Request, ops []*Request, results []*Response) kmsg.Response {
 		switch r := resp.(type) {
 		case *kmsg.InitializeShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.InitializeShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(t.Partitions, kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
+			t.Partitions = append(
+				t.Partitions,
+				kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
+			)
 		case *kmsg.ReadShareGroupStateResponse:
-			p := kmsg.ReadShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why, StateEpoch: got.StateEpoch, StartOffset: int64(got.Start)}
+			p := kmsg.ReadShareGroupStateResponseTopicPartition{
+				Partition:    n,
+				ErrorCode:    code,
+				ErrorMessage: why,
+				StateEpoch:   got.StateEpoch,
+				StartOffset:  int64(got.Start),
+			}
 			for _, b := range got.Ranges {
 				p.StateBatches = append(p.StateBatches, kmsg.ReadShareGroupStateResponseTopicPartitionStateBatch{
-					FirstOffset: int64(b.First), LastOffset: int64(b.Last), DeliveryState: int8(b.Status), DeliveryCount: b.Count,
+					FirstOffset:   int64(b.First),
+					LastOffset:    int64(b.Last),
+					DeliveryState: int8(b.Status),
+					DeliveryCount: b.Count,
 				})
 			}
 			t := lastTopic(&r.Topics, first, kmsg.ReadShareGroupStateResponseTopic{TopicID: topic})
 			t.Partitions = append(t.Partitions, p)
 		case *kmsg.WriteShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.WriteShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(t.Partitions, kmsg.WriteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
+			t.Partitions = append(
+				t.Partitions,
+				kmsg.WriteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
+			)
 		case *kmsg.DeleteShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.DeleteShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(t.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
+			t.Partitions = append(
+				t.Partitions,
+				kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
+			)
 		case *kmsg.ReadShareGroupStateSummaryResponse:
 			p := kmsg.NewReadShareGroupStateSummaryResponseTopicPartition()
 			p.Partition = n
@@ -158,33 +187,57 @@ func (r *Request) Encode() kmsg.Request {
 	n := r.Of.Partition
 	switch r.Op {
 	case Initialize:
-		return &kmsg.InitializeShareGroupStateRequest{GroupID: group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
-			TopicID: topic, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{Partition: n, StateEpoch: r.StateEpoch, StartOffset: int64(r.Start)}},
-		}}}
+		return &kmsg.InitializeShareGroupStateRequest{
+			GroupID: group,
+			Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+				TopicID: topic,
+				Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{
+					{Partition: n, StateEpoch: r.StateEpoch, StartOffset: int64(r.Start)},
+				},
+			}},
+		}
 	case Read:
 		return &kmsg.ReadShareGroupStateRequest{GroupID: group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
-			TopicID: topic, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{Partition: n, LeaderEpoch: int32(r.LeaderEpoch)}},
+			TopicID: topic,
+			Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{
+				{Partition: n, LeaderEpoch: int32(r.LeaderEpoch)},
+			},
 		}}}
 	case Write:
 		p := kmsg.WriteShareGroupStateRequestTopicPartition{
-			Partition: n, StateEpoch: r.StateEpoch, LeaderEpoch: int32(r.LeaderEpoch), StartOffset: int64(r.Start), DeliveryCompleteCount: r.Complete,
+			Partition:             n,
+			StateEpoch:            r.StateEpoch,
+			LeaderEpoch:           int32(r.LeaderEpoch),
+			StartOffset:           int64(r.Start),
+			DeliveryCompleteCount: r.Complete,
 		}
 		for _, b := range r.Ranges {
 			p.StateBatches = append(p.StateBatches, kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch{
-				FirstOffset: int64(b.First), LastOffset: int64(b.Last), DeliveryState: int8(b.Status), DeliveryCount: b.Count,
+				FirstOffset:   int64(b.First),
+				LastOffset:    int64(b.Last),
+				DeliveryState: int8(b.Status),
+				DeliveryCount: b.Count,
 			})
 		}
-		return &kmsg.WriteShareGroupStateRequest{Version: 1, GroupID: group, Topics: []kmsg.WriteShareGroupStateRequestTopic{{
-			TopicID: topic, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{p},
-		}}}
+		return &kmsg.WriteShareGroupStateRequest{
+			Version: 1,
+			GroupID: group,
+			Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+				TopicID: topic, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{p},
+			}},
+		}
 	case Delete:
 		return &kmsg.DeleteShareGroupStateRequest{GroupID: group, Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
 			TopicID: topic, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{Partition: n}},
 		}}}
 	}
-	return &kmsg.ReadShareGroupStateSummaryRequest{Version: 1, GroupID: group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
-		TopicID: topic, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: n}},
-	}}}
+	return &kmsg.ReadShareGroupStateSummaryRequest{
+		Version: 1,
+		GroupID: group,
+		Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+			TopicID: topic, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: n}},
+		}},
+	}
 }
 
 // Decode returns the Response in another node's response to the result of Encode.
@@ -208,7 +261,10 @@ func Decode(resp kmsg.Response) *Response {
 			for _, p := range t.Partitions {
 				s := State{StateEpoch: p.StateEpoch, Start: model.Offset(p.StartOffset)}
 				for _, b := range p.StateBatches {
-					s.Ranges = append(s.Ranges, Range{model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState), b.DeliveryCount})
+					s.Ranges = append(s.Ranges, Range{
+						model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState),
+						b.DeliveryCount,
+					})
 				}
 				s.Ranges = merge(nil, s.Ranges, s.Start)
 				set(p.ErrorCode, p.ErrorMessage, s)
@@ -230,7 +286,10 @@ func Decode(resp kmsg.Response) *Response {
 		for _, t := range r.Topics {
 			for _, p := range t.Partitions {
 				set(p.ErrorCode, p.ErrorMessage, State{
-					StateEpoch: p.StateEpoch, LeaderEpoch: model.Epoch(p.LeaderEpoch), Start: model.Offset(p.StartOffset), Complete: p.DeliveryCompleteCount,
+					StateEpoch:  p.StateEpoch,
+					LeaderEpoch: model.Epoch(p.LeaderEpoch),
+					Start:       model.Offset(p.StartOffset),
+					Complete:    p.DeliveryCompleteCount,
 				})
 			}
 		}

@@ -146,14 +146,21 @@ func Append(list []Range, r Range) []Range {
 
 func rangesOf(batches []record.ShareStateBatch) (out []Range) {
 	for _, b := range batches {
-		out = append(out, Range{model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState), b.DeliveryCount})
+		out = append(out, Range{
+			model.Offset(b.FirstOffset), model.Offset(b.LastOffset), Status(b.DeliveryState), b.DeliveryCount,
+		})
 	}
 	return out
 }
 
 func batchesOf(ranges []Range) (out []record.ShareStateBatch) {
 	for _, r := range ranges {
-		out = append(out, record.ShareStateBatch{FirstOffset: int64(r.First), LastOffset: int64(r.Last), DeliveryState: int8(r.Status), DeliveryCount: r.Count})
+		out = append(out, record.ShareStateBatch{
+			FirstOffset:   int64(r.First),
+			LastOffset:    int64(r.Last),
+			DeliveryState: int8(r.Status),
+			DeliveryCount: r.Count,
+		})
 	}
 	return out
 }

@@ -43,7 +43,10 @@ func (k *Kind) alterOffsets(op *group.Op, req *kmsg.AlterShareGroupOffsetsReques
 	task := &Task{exclusive: true}
 	var outs []*kmsg.AlterShareGroupOffsetsResponseTopicPartition // in the order of task.Requests
 	for _, rt := range req.Topics {
-		t := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rt.Topic, Partitions: make([]kmsg.AlterShareGroupOffsetsResponseTopicPartition, len(rt.Partitions))}
+		t := kmsg.AlterShareGroupOffsetsResponseTopic{
+			Topic:      rt.Topic,
+			Partitions: make([]kmsg.AlterShareGroupOffsetsResponseTopicPartition, len(rt.Partitions)),
+		}
 		count := 0
 		if topic, ok := op.Image.Topic(rt.Topic); ok {
 			t.TopicID = topic.ID
@@ -60,7 +63,9 @@ func (k *Kind) alterOffsets(op *group.Op, req *kmsg.AlterShareGroupOffsetsReques
 				out.ErrorCode = kerr.InvalidRequest.Code
 				out.ErrorMessage = new("The start offset must be at least 0, or -1 to apply share.auto.offset.reset.")
 			default:
-				task.Requests = append(task.Requests, g.initialization(t.TopicID, rp.Partition, g.epoch+1, model.Offset(rp.StartOffset)))
+				task.Requests = append(task.Requests, g.initialization(
+					t.TopicID, rp.Partition, g.epoch+1, model.Offset(rp.StartOffset),
+				))
 				outs = append(outs, out)
 			}
 		}

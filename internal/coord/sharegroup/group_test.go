@@ -58,13 +58,25 @@ func (h *harness) change(recs ...record.Metadata) {
 
 // failOver loads a new coordinator from the compacted log.
 func (h *harness) failOver() {
-	h.m = group.New(group.Config{OffsetsCheck: time.Hour, Kinds: []group.Kind{&Kind{MaxSize: 2, RetryInterval: time.Minute, Settings: func(map[string]string) config.GroupTimings {
-		return config.GroupTimings{SessionTimeout: 45 * time.Second, HeartbeatInterval: 5 * time.Second, AssignmentInterval: time.Second}
-	}}}})
+	h.m = group.New(group.Config{
+		OffsetsCheck: time.Hour,
+		Kinds: []group.Kind{
+			&Kind{MaxSize: 2, RetryInterval: time.Minute, Settings: func(map[string]string) config.GroupTimings {
+				return config.GroupTimings{
+					SessionTimeout:     45 * time.Second,
+					HeartbeatInterval:  5 * time.Second,
+					AssignmentInterval: time.Second,
+				}
+			}},
+		},
+	})
 	h.timers = map[string]time.Time{}
 	h.task = nil
 	for i, r := range h.log {
-		if r.Value != nil && !slices.ContainsFunc(h.log[i+1:], func(later coord.Record) bool { return string(later.Key) == string(r.Key) }) {
+		if r.Value != nil &&
+			!slices.ContainsFunc(h.log[i+1:], func(later coord.Record) bool {
+				return string(later.Key) == string(r.Key)
+			}) {
 			h.m.Replay(0, 0, model.NoProducer, r)
 		}
 	}
@@ -116,7 +128,11 @@ func (h *harness) finish(requests int, err *kerr.Error) {
 // heartbeat checks the error or the partitions that a full heartbeat returns.
 func (h *harness) heartbeat(member, want string) {
 	h.Helper()
-	r := h.do(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: member, SubscribedTopicNames: []string{"t"}}).(*kmsg.ShareGroupHeartbeatResponse)
+	r := h.do(&kmsg.ShareGroupHeartbeatRequest{
+		GroupID:              "g",
+		MemberID:             member,
+		SubscribedTopicNames: []string{"t"},
+	}).(*kmsg.ShareGroupHeartbeatResponse)
 	got := "[]"
 	if r.ErrorCode != 0 {
 		got = kerr.TypedErrorForCode(r.ErrorCode).Message

@@ -63,7 +63,9 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 	m := g.members[id]
 	switch {
 	case m == nil && req.MemberEpoch != leaveEpoch && len(g.members) >= k.MaxSize:
-		return heartbeatError(kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", k.MaxSize)
+		return heartbeatError(
+			kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", k.MaxSize,
+		)
 	case m == nil && !joins:
 		return heartbeatError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, g.id)
 	case req.MemberEpoch == leaveEpoch:
@@ -72,13 +74,20 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 	case g.task != nil && g.task.exclusive:
 		return heartbeatError(kerr.CoordinatorLoadInProgress, "%s", busy)
 	case !joins && req.MemberEpoch != m.epoch && req.MemberEpoch != m.previous: // the last response may have been lost
-		return heartbeatError(kerr.FencedMemberEpoch, "The member epoch is %d, but the coordinator expects %d. The member must rejoin.", req.MemberEpoch, m.epoch)
+		return heartbeatError(
+			kerr.FencedMemberEpoch,
+			"The member epoch is %d, but the coordinator expects %d. The member must rejoin.",
+			req.MemberEpoch,
+			m.epoch,
+		)
 	}
 	return g.stay(op, req, m)
 }
 
 // stay handles a valid heartbeat of a member, or of a client that joins if old is nil.
-func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, old *member) *kmsg.ShareGroupHeartbeatResponse {
+func (g *shareGroup) stay(
+	op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, old *member,
+) *kmsg.ShareGroupHeartbeatResponse {
 	id := req.MemberID
 	settings := g.settings(op)
 	var was member
@@ -89,10 +98,20 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 	}
 	now := was.updated(req, op.Client().ID, op.Client().Host)
 	if old == nil || !now.equal(was.metadata) {
-		g.putMember(op, memberType, id, &record.ShareGroupMemberMetadataValue{RackID: now.rack, ClientID: now.clientID, ClientHost: now.clientHost, SubscribedTopicNames: now.topics})
+		g.putMember(op, memberType, id, &record.ShareGroupMemberMetadataValue{
+			RackID:               now.rack,
+			ClientID:             now.clientID,
+			ClientHost:           now.clientHost,
+			SubscribedTopicNames: now.topics,
+		})
 		if size := op.Size(); size > op.MaxBatch {
 			op.Discard()
-			return heartbeatError(kerr.UnknownServerError, "The member's metadata is too large: %d bytes, the limit is %d.", size, op.MaxBatch)
+			return heartbeatError(
+				kerr.UnknownServerError,
+				"The member's metadata is too large: %d bytes, the limit is %d.",
+				size,
+				op.MaxBatch,
+			)
 		}
 	}
 	next := progress{reached: g.assignmentEpoch, target: g.targets[id]}
@@ -109,7 +128,11 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 		if epoch != was.epoch {
 			previous = was.epoch
 		}
-		g.putMember(op, currentType, id, &record.ShareGroupCurrentMemberAssignmentValue{MemberEpoch: epoch, PreviousMemberEpoch: previous, AssignedPartitions: listOf(assigned)})
+		g.putMember(op, currentType, id, &record.ShareGroupCurrentMemberAssignmentValue{
+			MemberEpoch:         epoch,
+			PreviousMemberEpoch: previous,
+			AssignedPartitions:  listOf(assigned),
+		})
 	}
 	if unsettled {
 		complete := g.initialize(op, next.epoch, next.topics)
@@ -127,11 +150,18 @@ func (g *shareGroup) stay(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest, ol
 	if next.wait > 0 && len(assigned) == 0 {
 		interval = min(interval, max(next.wait, eagerInterval))
 	}
-	r := &kmsg.ShareGroupHeartbeatResponse{MemberID: &id, MemberEpoch: epoch, HeartbeatIntervalMillis: int32(interval.Milliseconds())}
+	r := &kmsg.ShareGroupHeartbeatResponse{
+		MemberID:                &id,
+		MemberEpoch:             epoch,
+		HeartbeatIntervalMillis: int32(interval.Milliseconds()),
+	}
 	if req.SubscribedTopicNames != nil || req.MemberEpoch != was.epoch || !assigned.Equal(was.assigned) {
 		r.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for _, topic := range assigned.Topics() {
-			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions, kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: assigned[topic]})
+			r.Assignment.TopicPartitions = append(
+				r.Assignment.TopicPartitions,
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: assigned[topic]},
+			)
 		}
 	}
 	return r
@@ -190,16 +220,24 @@ func (g *shareGroup) advance(op *group.Op, id string, topics []string, bump bool
 }
 
 // retarget computes and writes the target assignment of an epoch.
-func (g *shareGroup) retarget(op *group.Op, epoch int32, subscriptions map[string][]string, ready assign.Partitions) map[string]assign.Partitions {
+func (g *shareGroup) retarget(
+	op *group.Op, epoch int32, subscriptions map[string][]string, ready assign.Partitions,
+) map[string]assign.Partitions {
 	ids := slices.Sorted(maps.Keys(subscriptions))
 	members := make([]assign.Member, len(ids))
 	for i, id := range ids {
-		members[i] = assign.Member{ID: id, Topics: subscribed(op, ready, subscriptions[id]).Topics(), Has: g.targets[id]}
+		members[i] = assign.Member{
+			ID:     id,
+			Topics: subscribed(op, ready, subscriptions[id]).Topics(),
+			Has:    g.targets[id],
+		}
 	}
 	targets := assign.Simple(members, ready)
 	for _, id := range ids {
 		if old, ok := g.targets[id]; !ok || !old.Equal(targets[id]) {
-			g.putMember(op, targetType, id, &record.ShareGroupTargetAssignmentMemberValue{TopicPartitions: listOf(targets[id])})
+			g.putMember(
+				op, targetType, id, &record.ShareGroupTargetAssignmentMemberValue{TopicPartitions: listOf(targets[id])},
+			)
 		}
 	}
 	g.putTargets(op, epoch, op.Now.UnixMilli())
@@ -246,11 +284,22 @@ func describe(op *group.Op, id string) kmsg.Response {
 		out.Assignor = g.kind.Assignor
 		for _, id := range g.ids() {
 			m := g.members[id]
-			dm := kmsg.ShareGroupDescribeResponseGroupMember{MemberID: id, RackID: m.rack, MemberEpoch: m.epoch, ClientID: m.clientID, ClientHost: m.clientHost, SubscribedTopicNames: m.topics}
+			dm := kmsg.ShareGroupDescribeResponseGroupMember{
+				MemberID:             id,
+				RackID:               m.rack,
+				MemberEpoch:          m.epoch,
+				ClientID:             m.clientID,
+				ClientHost:           m.clientHost,
+				SubscribedTopicNames: m.topics,
+			}
 			for _, topic := range m.assigned.Topics() {
 				if t, ok := op.Image.TopicByID(topic); ok {
 					dm.Assignment.TopicPartitions = append(dm.Assignment.TopicPartitions,
-						kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: topic, Topic: t.Name, Partitions: m.assigned[topic]})
+						kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{
+							TopicID:    topic,
+							Topic:      t.Name,
+							Partitions: m.assigned[topic],
+						})
 				}
 			}
 			out.Members = append(out.Members, dm)

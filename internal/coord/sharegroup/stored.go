@@ -66,7 +66,11 @@ func storedOf(v *record.ShareGroupStatePartitionMetadataValue) stored {
 		}
 		return p
 	}
-	s := stored{initializing: partitions(v.InitializingTopics), initialized: partitions(v.InitializedTopics), deleting: map[model.UUID]bool{}}
+	s := stored{
+		initializing: partitions(v.InitializingTopics),
+		initialized:  partitions(v.InitializedTopics),
+		deleting:     map[model.UUID]bool{},
+	}
 	for _, t := range v.DeletingTopics {
 		s.deleting[t.TopicID] = true
 	}
@@ -103,10 +107,18 @@ func (g *shareGroup) putStored(op *group.Op, s stored) {
 			continue
 		}
 		if p := s.initializing[id]; len(p) > 0 {
-			v.InitializingTopics = append(v.InitializingTopics, record.ShareStateTopic{TopicID: id, TopicName: t.Name, Partitions: p})
+			v.InitializingTopics = append(v.InitializingTopics, record.ShareStateTopic{
+				TopicID:    id,
+				TopicName:  t.Name,
+				Partitions: p,
+			})
 		}
 		if p := s.initialized[id]; len(p) > 0 {
-			v.InitializedTopics = append(v.InitializedTopics, record.ShareStateTopic{TopicID: id, TopicName: t.Name, Partitions: p})
+			v.InitializedTopics = append(v.InitializedTopics, record.ShareStateTopic{
+				TopicID:    id,
+				TopicName:  t.Name,
+				Partitions: p,
+			})
 		}
 		if s.deleting[id] {
 			v.DeletingTopics = append(v.DeletingTopics, record.ShareDeletingTopic{TopicID: id, TopicName: t.Name})
@@ -172,7 +184,11 @@ func (g *shareGroup) initialize(op *group.Op, epoch int32, names []string) (comp
 }
 
 func (g *shareGroup) initialization(topic model.UUID, partition, epoch int32, start model.Offset) *share.Request {
-	return &share.Request{Op: share.Initialize, Of: share.Key{Group: g.id, Topic: topic, Partition: partition}, State: share.State{StateEpoch: epoch, Start: start}}
+	return &share.Request{
+		Op:    share.Initialize,
+		Of:    share.Key{Group: g.id, Topic: topic, Partition: partition},
+		State: share.State{StateEpoch: epoch, Start: start},
+	}
 }
 
 // startInitializing records that a task's partitions are being initialized, starts it, and later
@@ -211,14 +227,19 @@ func (g *shareGroup) startInitializing(op *group.Op, t *Task, then func(*group.O
 
 // startDeleting records that the state of topics is being deleted, and starts to delete it. The
 // callback receives the first failure of each topic that has one.
-func (g *shareGroup) startDeleting(op *group.Op, topics []model.UUID, then func(*group.Op, map[model.UUID]*share.Response)) {
+func (g *shareGroup) startDeleting(
+	op *group.Op, topics []model.UUID, then func(*group.Op, map[model.UUID]*share.Response),
+) {
 	t := &Task{exclusive: true}
 	all := assign.Partitions{}
 	for _, id := range topics {
 		if topic, ok := op.Image.TopicByID(id); ok && all[id] == nil {
 			all[id] = whole(topic)
 			for _, p := range all[id] {
-				t.Requests = append(t.Requests, &share.Request{Op: share.Delete, Of: share.Key{Group: g.id, Topic: id, Partition: p}})
+				t.Requests = append(t.Requests, &share.Request{
+					Op: share.Delete,
+					Of: share.Key{Group: g.id, Topic: id, Partition: p},
+				})
 			}
 		}
 	}

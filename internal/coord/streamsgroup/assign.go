@@ -37,7 +37,10 @@ func (c *candidate) take(role int, t task) {
 
 // lighter orders candidates by their own load, then by the load per member of their processes.
 func lighter(a, b *candidate) int {
-	return cmp.Or(cmp.Compare(a.load(), b.load()), cmp.Compare(a.process.load*b.process.members, b.process.load*a.process.members))
+	return cmp.Or(
+		cmp.Compare(a.load(), b.load()),
+		cmp.Compare(a.process.load*b.process.members, b.process.load*a.process.members),
+	)
 }
 
 // assignSticky is the sticky assignor. It sets gets in the candidates, which are ordered by ID.
@@ -124,7 +127,9 @@ func assignActive(members []*candidate, all []task) map[task]*candidate {
 		}
 	}
 	// In the order of partitions, a member that has too many keeps some tasks of every subtopology.
-	for _, t := range slices.SortedStableFunc(slices.Values(all), func(a, b task) int { return cmp.Compare(a.partition, b.partition) }) {
+	for _, t := range slices.SortedStableFunc(slices.Values(all), func(a, b task) int {
+		return cmp.Compare(a.partition, b.partition)
+	}) {
 		if c := previous[t]; c != nil && hasRoom(c) {
 			give(c, t)
 		}
@@ -136,7 +141,13 @@ func assignActive(members []*candidate, all []task) map[task]*candidate {
 			}
 			var best *candidate
 			for _, c := range members {
-				if hasRoom(c) && (!needsState || c.process.state[t] > 0) && (best == nil || cmp.Or(cmp.Compare(best.process.state[t], c.process.state[t]), preferHolder(c, best, t), lighter(c, best)) < 0) {
+				if hasRoom(c) && (!needsState || c.process.state[t] > 0) &&
+					(best == nil ||
+						cmp.Or(
+							cmp.Compare(best.process.state[t], c.process.state[t]),
+							preferHolder(c, best, t),
+							lighter(c, best),
+						) < 0) {
 					best = c
 				}
 			}

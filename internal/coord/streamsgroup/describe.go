@@ -59,11 +59,17 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 		slices.SortFunc(out, func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
 		return out
 	}
-	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: g.topology.Epoch, Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{}}
+	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{
+		Epoch:         g.topology.Epoch,
+		Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{},
+	}
 	for _, s := range g.topology.Subtopologies {
 		out.Subtopologies = append(out.Subtopologies, kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{
-			SubtopologyID: s.SubtopologyID, SourceTopics: slices.Sorted(slices.Values(s.SourceTopics)), RepartitionSinkTopics: slices.Sorted(slices.Values(s.RepartitionSinkTopics)),
-			StateChangelogTopics: infos(s.StateChangelogTopics), RepartitionSourceTopics: infos(s.RepartitionSourceTopics),
+			SubtopologyID:           s.SubtopologyID,
+			SourceTopics:            slices.Sorted(slices.Values(s.SourceTopics)),
+			RepartitionSinkTopics:   slices.Sorted(slices.Values(s.RepartitionSinkTopics)),
+			StateChangelogTopics:    infos(s.StateChangelogTopics),
+			RepartitionSourceTopics: infos(s.RepartitionSourceTopics),
 		})
 	}
 	slices.SortFunc(out.Subtopologies, func(a, b kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) int {
@@ -75,18 +81,33 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
 	m := g.members[id]
 	lists := func(a assignment) kmsg.StreamsAssignment {
-		return kmsg.StreamsAssignment{ActiveTasks: a[active].list(), StandbyTasks: a[standby].list(), WarmupTasks: a[warmup].list()}
+		return kmsg.StreamsAssignment{
+			ActiveTasks:  a[active].list(),
+			StandbyTasks: a[standby].list(),
+			WarmupTasks:  a[warmup].list(),
+		}
 	}
 	out := kmsg.StreamsGroupDescribeResponseGroupMember{
-		MemberID: id, MemberEpoch: m.epoch, InstanceID: m.meta.InstanceID, RackID: m.meta.RackID, ClientID: m.meta.ClientID, ClientHost: m.meta.ClientHost,
-		TopologyEpoch: m.meta.TopologyEpoch, ProcessID: m.meta.ProcessID, TaskOffsets: m.offsets, TaskEndOffsets: m.endOffsets,
-		Assignment: lists(m.assigned), TargetAssignment: lists(g.targets[id]),
+		MemberID:         id,
+		MemberEpoch:      m.epoch,
+		InstanceID:       m.meta.InstanceID,
+		RackID:           m.meta.RackID,
+		ClientID:         m.meta.ClientID,
+		ClientHost:       m.meta.ClientHost,
+		TopologyEpoch:    m.meta.TopologyEpoch,
+		ProcessID:        m.meta.ProcessID,
+		TaskOffsets:      m.offsets,
+		TaskEndOffsets:   m.endOffsets,
+		Assignment:       lists(m.assigned),
+		TargetAssignment: lists(g.targets[id]),
 	}
 	if e := m.meta.UserEndpoint; e != nil {
 		out.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
 	for _, tag := range m.meta.ClientTags {
-		out.ClientTags = append(out.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: tag.Key, Value: tag.Value})
+		out.ClientTags = append(
+			out.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: tag.Key, Value: tag.Value},
+		)
 	}
 	return out
 }

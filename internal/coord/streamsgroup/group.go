@@ -154,7 +154,8 @@ func (g *streamsGroup) Changed(*group.Op, *image.Delta) { g.layout = nil }
 func (g *streamsGroup) Timeout(op *group.Op, timer, id string) {
 	switch m := g.members[id]; {
 	case m == nil:
-	case timer == rebalanceTimer && m.state == unrevoked, timer == group.SessionTimer && op.SessionExpired(g.id, id, &m.session):
+	case timer == rebalanceTimer && m.state == unrevoked,
+		timer == group.SessionTimer && op.SessionExpired(g.id, id, &m.session):
 		g.remove(op, id)
 	}
 }

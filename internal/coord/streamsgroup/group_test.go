@@ -57,9 +57,16 @@ func (w *world) env() coord.Env {
 // failover loads a new machine from the compacted log.
 func (w *world) failover() {
 	kind := &Kind{MaxSize: 1000, Settings: func(map[string]string) config.StreamsGroup {
-		return config.StreamsGroup{GroupTimings: config.GroupTimings{SessionTimeout: session, AssignmentInterval: time.Second}, Standbys: standbys}
+		return config.StreamsGroup{
+			GroupTimings: config.GroupTimings{SessionTimeout: session, AssignmentInterval: time.Second},
+			Standbys:     standbys,
+		}
 	}}
-	w.m = group.New(group.Config{OffsetsRetention: time.Hour, OffsetsCheck: 1000 * time.Hour, Kinds: []group.Kind{kind}})
+	w.m = group.New(group.Config{
+		OffsetsRetention: time.Hour,
+		OffsetsCheck:     1000 * time.Hour,
+		Kinds:            []group.Kind{kind},
+	})
 	w.timers = map[string]time.Time{}
 	last := map[string]int{}
 	for i, r := range w.log {
@@ -146,23 +153,37 @@ func (w *world) beat(c *client, top *topology, lost bool) *HeartbeatResponse {
 	default:
 		c.epoch = r.MemberEpoch
 		if r.ActiveTasks != nil {
-			c.owns = *ownedOf(&kmsg.StreamsGroupHeartbeatRequest{ActiveTasks: r.ActiveTasks, StandbyTasks: r.StandbyTasks, WarmupTasks: r.WarmupTasks})
+			c.owns = *ownedOf(&kmsg.StreamsGroupHeartbeatRequest{
+				ActiveTasks:  r.ActiveTasks,
+				StandbyTasks: r.StandbyTasks,
+				WarmupTasks:  r.WarmupTasks,
+			})
 		}
 	}
 	return r
 }
 
 func (w *world) describe() kmsg.StreamsGroupDescribeResponseGroup {
-	return w.take(w.m.Handle(w.env(), 1, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"g"}}, coord.Client{})).(*kmsg.StreamsGroupDescribeResponse).Groups[0]
+	return w.take(
+		w.m.Handle(w.env(), 1, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"g"}}, coord.Client{}),
+	).(*kmsg.StreamsGroupDescribeResponse).Groups[0]
 }
 
 // wordCount repartitions a topic, and joins the result with another one in a stateful subtopology.
 func wordCount() *topology {
 	return &topology{Subtopologies: []subtopology{
 		{
-			SubtopologyID: "1", SourceTopics: []string{"users"}, RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "shuffle"}},
-			StateChangelogTopics: []kmsg.TopicInfo{{Topic: "changelog", ReplicationFactor: 3, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
-			CopartitionGroups:    []copartition{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}},
+			SubtopologyID:           "1",
+			SourceTopics:            []string{"users"},
+			RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "shuffle"}},
+			StateChangelogTopics: []kmsg.TopicInfo{
+				{
+					Topic:             "changelog",
+					ReplicationFactor: 3,
+					Configs:           []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}},
+				},
+			},
+			CopartitionGroups: []copartition{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}},
 		},
 		{SubtopologyID: "0", SourceTopics: []string{"words"}, RepartitionSinkTopics: []string{"shuffle"}},
 	}}
@@ -188,7 +209,9 @@ func TestTopologyBecomesReady(t *testing.T) {
 	w.create("users", 5)
 	var missing []string
 	for _, topic := range want("NotReady", "Internal topics are missing: changelog, shuffle").Missing {
-		missing = append(missing, fmt.Sprint(topic.Topic, " ", topic.NumPartitions, topic.ReplicationFactor, len(topic.Configs)))
+		missing = append(missing, fmt.Sprint(
+			topic.Topic, " ", topic.NumPartitions, topic.ReplicationFactor, len(topic.Configs),
+		))
 		w.create(topic.Topic, topic.NumPartitions)
 	}
 	if !slices.Equal(missing, []string{"changelog 5 3 1", "shuffle 5 -1 0"}) {
@@ -210,13 +233,19 @@ func TestFaultyTopologies(t *testing.T) {
 			s[0].SourceTopics = []string{"words", "users"}
 			s[0].CopartitionGroups[0].SourceTopics = []int16{0, 1}
 		},
-		"Number of partitions [7] of repartition topic [shuffle]": func(s []subtopology) { s[0].RepartitionSourceTopics[0].NumPartitions = 7 },
-		"Existing topic words has different number of partitions": func(s []subtopology) { s[0].StateChangelogTopics[0].Topic = "words" },
+		"Number of partitions [7] of repartition topic [shuffle]": func(s []subtopology) {
+			s[0].RepartitionSourceTopics[0].NumPartitions = 7
+		},
+		"Existing topic words has different number of partitions": func(s []subtopology) {
+			s[0].StateChangelogTopics[0].Topic = "words"
+		},
 		"more than 100000 tasks": func(s []subtopology) {
 			s[0].RepartitionSourceTopics[0].NumPartitions = 1<<31 - 1
 			s[0].CopartitionGroups = nil
 		},
-		"more than 10000 references": func(s []subtopology) { s[1].SourceTopics = slices.Repeat([]string{"words"}, maxReferences) },
+		"more than 10000 references": func(s []subtopology) {
+			s[1].SourceTopics = slices.Repeat([]string{"words"}, maxReferences)
+		},
 		"more than 200000 input partitions": func(s []subtopology) {
 			s[0].SourceTopics = slices.Repeat([]string{"users"}, 300)
 			s[0].RepartitionSourceTopics[0].NumPartitions = 1000
@@ -254,12 +283,17 @@ func TestReportsOfAMemberAreBoundedByTheTopology(t *testing.T) {
 		return w.take(w.m.Handle(w.env(), 1, req, coord.Client{})).(*HeartbeatResponse)
 	}
 	for _, id := range []task{{"1", 4}, {"1", 4}, {"1", 5}, {"1", -1}, {"unknown", 0}} {
-		req.TaskOffsets = append(req.TaskOffsets, kmsg.TaskOffset{SubtopologyID: id.subtopology, Partition: id.partition, Offset: 7})
+		req.TaskOffsets = append(req.TaskOffsets, kmsg.TaskOffset{
+			SubtopologyID: id.subtopology,
+			Partition:     id.partition,
+			Offset:        7,
+		})
 	}
 	req.TaskEndOffsets = req.TaskOffsets
 	send()
 	m := w.describe().Members[0]
-	if len(m.TaskOffsets) != 1 || len(m.TaskEndOffsets) != 1 || m.TaskOffsets[0].Partition != 4 || m.TaskOffsets[0].Offset != 7 {
+	if len(m.TaskOffsets) != 1 || len(m.TaskEndOffsets) != 1 || m.TaskOffsets[0].Partition != 4 ||
+		m.TaskOffsets[0].Offset != 7 {
 		t.Errorf("the coordinator keeps %v and %v", m.TaskOffsets, m.TaskEndOffsets)
 	}
 	req.ActiveTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: make([]int32, maxTasks+1)}}
@@ -274,7 +308,10 @@ func TestManyTasksLimitTheMembers(t *testing.T) {
 	w := newWorld(t, map[string]int32{"words": maxTasks / maxSubtopologies})
 	top := &topology{}
 	for i := range maxSubtopologies {
-		top.Subtopologies = append(top.Subtopologies, subtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{"words"}})
+		top.Subtopologies = append(top.Subtopologies, subtopology{
+			SubtopologyID: fmt.Sprint(i),
+			SourceTopics:  []string{"words"},
+		})
 	}
 	for i := range maxPairs/maxTasks + 1 { // the clock stands still, so only the first member causes an assignment
 		r := w.beat(&client{id: fmt.Sprint(i)}, top, true)
@@ -360,8 +397,10 @@ func checkSettled(t *testing.T, seed uint64, w *world, clients []*client) {
 		replicas = replicas + len(c.owns[standby])
 	}
 	g := w.describe()
-	if g.State != "Stable" || len(g.Members) != len(clients) || actives != 8 || replicas != 5*min(standbys, len(processes)-1) || slices.Max(loads)-slices.Min(loads) > 1 {
-		t.Fatalf("seed %d: %s with %d members; active tasks %v and %d standby tasks in %d processes", seed, g.State, len(g.Members), loads, replicas, len(processes))
+	if g.State != "Stable" || len(g.Members) != len(clients) || actives != 8 ||
+		replicas != 5*min(standbys, len(processes)-1) || slices.Max(loads)-slices.Min(loads) > 1 {
+		t.Fatalf("seed %d: %s with %d members; active tasks %v and %d standby tasks in %d processes",
+			seed, g.State, len(g.Members), loads, replicas, len(processes))
 	}
 }
 
@@ -372,7 +411,13 @@ func TestAssignorPrefersStateAndOtherRacks(t *testing.T) {
 			if zone == '-' {
 				continue
 			}
-			c := &candidate{id: fmt.Sprint(i), meta: &record.StreamsGroupMemberMetadataValue{ProcessID: fmt.Sprint(i), ClientTags: []record.StreamsKeyValue{{Key: "zone", Value: string(zone)}}}}
+			c := &candidate{
+				id: fmt.Sprint(i),
+				meta: &record.StreamsGroupMemberMetadataValue{
+					ProcessID:  fmt.Sprint(i),
+					ClientTags: []record.StreamsKeyValue{{Key: "zone", Value: string(zone)}},
+				},
+			}
 			if previous != nil {
 				c.had = previous[i].gets
 			}

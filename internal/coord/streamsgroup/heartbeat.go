@@ -44,7 +44,11 @@ func invalid(req *kmsg.StreamsGroupHeartbeatRequest) string {
 	joins := req.MemberEpoch == joinEpoch
 	lists := [roles][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks}
 	switch {
-	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 }):
+	case req.Topology != nil &&
+		slices.ContainsFunc(
+			req.Topology.Subtopologies,
+			func(s kmsg.StreamsGroupHeartbeatRequestTopologySubtopology) bool { return len(s.SourceTopicRegex) > 0 },
+		):
 		return "Regular expressions for source topics are not supported yet."
 	case blank(&req.MemberID):
 		return "MemberId can't be empty."
@@ -66,7 +70,8 @@ func invalid(req *kmsg.StreamsGroupHeartbeatRequest) string {
 			return [roles]string{"Active", "Standby", "Warmup"}[role] + "Tasks must be empty when (re-)joining."
 		}
 		if tooMany(list) {
-			return fmt.Sprintf("A member can own %d tasks of each type, and a subtopology ID can have %d bytes.", maxTasks, maxIDLength)
+			return fmt.Sprintf("A member can own %d tasks of each type, and a subtopology ID can have %d bytes.",
+				maxTasks, maxIDLength)
 		}
 		if (list == nil) != (req.ActiveTasks == nil) {
 			return "If one task-type is non-null, all must be non-null."
@@ -140,9 +145,18 @@ func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored 
 			return "", Failure(kerr.UnknownMemberID.Code, "Instance id %s is unknown.", *req.InstanceID)
 		case static == "" || static == id:
 		case !joins || stored != "":
-			return "", Failure(kerr.FencedInstanceID.Code, "Static member %s with instance id %s was fenced by member %s.", id, *req.InstanceID, static)
+			return "", Failure(
+				kerr.FencedInstanceID.Code, "Static member %s with instance id %s was fenced by member %s.", id,
+				*req.InstanceID, static,
+			)
 		case g.members[static].epoch != staticLeaveEpoch:
-			return "", Failure(kerr.UnreleasedInstanceID.Code, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", id, *req.InstanceID, static)
+			return "", Failure(
+				kerr.UnreleasedInstanceID.Code,
+				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+				id,
+				*req.InstanceID,
+				static,
+			)
 		default:
 			stored = static
 		}
@@ -151,12 +165,21 @@ func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored 
 	case m == nil && !joins:
 		return "", Failure(kerr.UnknownMemberID.Code, "Member %s is not a member of group %s.", id, g.id)
 	case m == nil && len(g.members) >= g.kind.MaxSize:
-		return "", Failure(kerr.GroupMaxSizeReached.Code, "The streams group has reached its maximum capacity of %d members.", g.kind.MaxSize)
+		return "", Failure(
+			kerr.GroupMaxSizeReached.Code,
+			"The streams group has reached its maximum capacity of %d members.",
+			g.kind.MaxSize,
+		)
 	case req.MemberEpoch <= joinEpoch || req.MemberEpoch == m.epoch:
 	default: // the last response may have been lost
 		owned := ownedOf(req)
 		if req.MemberEpoch > m.epoch || req.MemberEpoch != m.previous || owned == nil || !owned.within(m.assigned) {
-			return "", Failure(kerr.FencedMemberEpoch.Code, "The member epoch is %d, but the coordinator expects %d. The member must abandon all its tasks and rejoin.", req.MemberEpoch, m.epoch)
+			return "", Failure(
+				kerr.FencedMemberEpoch.Code,
+				"The member epoch is %d, but the coordinator expects %d. The member must abandon all its tasks and rejoin.",
+				req.MemberEpoch,
+				m.epoch,
+			)
 		}
 	}
 	return stored, nil

@@ -21,7 +21,9 @@ func (c current) equal(d current) bool {
 
 // reconcile returns the next step of a member towards the target of an epoch. owned is what the member
 // reports, if it does. taken reports whether the member cannot get a task yet.
-func (c current) reconcile(epoch int32, target assignment, owned *assignment, taken func(role int, t task) bool) current {
+func (c current) reconcile(
+	epoch int32, target assignment, owned *assignment, taken func(role int, t task) bool,
+) current {
 	// at is the member's epoch if it has more to revoke.
 	at := c.epoch
 	switch {

@@ -39,10 +39,17 @@ func (g *streamsGroup) putTarget(op *group.Op, id string, a assignment) {
 	var lists [roles][]record.StreamsTargetTasks
 	for role, set := range a {
 		for _, ids := range set.list() {
-			lists[role] = append(lists[role], record.StreamsTargetTasks{SubtopologyID: ids.SubtopologyID, Partitions: ids.Partitions})
+			lists[role] = append(lists[role], record.StreamsTargetTasks{
+				SubtopologyID: ids.SubtopologyID,
+				Partitions:    ids.Partitions,
+			})
 		}
 	}
-	g.putMember(op, targetType, id, &record.StreamsGroupTargetAssignmentMemberValue{ActiveTasks: lists[active], StandbyTasks: lists[standby], WarmupTasks: lists[warmup]})
+	g.putMember(op, targetType, id, &record.StreamsGroupTargetAssignmentMemberValue{
+		ActiveTasks:  lists[active],
+		StandbyTasks: lists[standby],
+		WarmupTasks:  lists[warmup],
+	})
 }
 
 func (g *streamsGroup) putCurrent(op *group.Op, id string, c current) {
@@ -59,9 +66,15 @@ func (g *streamsGroup) putCurrent(op *group.Op, id string, c current) {
 		return out
 	}
 	g.putMember(op, currentType, id, &record.StreamsGroupCurrentMemberAssignmentValue{
-		MemberEpoch: c.epoch, PreviousMemberEpoch: c.previous, State: c.state,
-		ActiveTasks: list(c.assigned, active), StandbyTasks: list(c.assigned, standby), WarmupTasks: list(c.assigned, warmup),
-		ActiveTasksPendingRevocation: list(c.revoking, active), StandbyTasksPendingRevocation: list(c.revoking, standby), WarmupTasksPendingRevocation: list(c.revoking, warmup),
+		MemberEpoch:                   c.epoch,
+		PreviousMemberEpoch:           c.previous,
+		State:                         c.state,
+		ActiveTasks:                   list(c.assigned, active),
+		StandbyTasks:                  list(c.assigned, standby),
+		WarmupTasks:                   list(c.assigned, warmup),
+		ActiveTasksPendingRevocation:  list(c.revoking, active),
+		StandbyTasksPendingRevocation: list(c.revoking, standby),
+		WarmupTasksPendingRevocation:  list(c.revoking, warmup),
 	})
 }
 
@@ -86,7 +99,9 @@ func currentOf(v *record.StreamsGroupCurrentMemberAssignmentValue) current {
 	return current{
 		epoch: v.MemberEpoch, previous: v.PreviousMemberEpoch, state: v.State,
 		assigned: convert(v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
-		revoking: convert(v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation, v.WarmupTasksPendingRevocation),
+		revoking: convert(
+			v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation, v.WarmupTasksPendingRevocation,
+		),
 	}
 }
 
@@ -136,7 +151,9 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 		targets  record.StreamsGroupTargetAssignmentMetadataValue
 		topology record.StreamsGroupTopologyValue
 	)
-	live, ok := group.Decode(r, &key, map[int16]group.Reader{epochType: &meta, targetsType: &targets, topologyType: &topology}[keyType])
+	live, ok := group.Decode(
+		r, &key, map[int16]group.Reader{epochType: &meta, targetsType: &targets, topologyType: &topology}[keyType],
+	)
 	if !ok {
 		return
 	}
@@ -167,7 +184,9 @@ func (k *Kind) replayMember(gs group.Groups, keyType int16, r coord.Record) {
 		target record.StreamsGroupTargetAssignmentMemberValue
 		now    record.StreamsGroupCurrentMemberAssignmentValue
 	)
-	live, ok := group.Decode(r, &key, map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &now}[keyType])
+	live, ok := group.Decode(
+		r, &key, map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &now}[keyType],
+	)
 	if !ok {
 		return
 	}
@@ -190,7 +209,10 @@ func (k *Kind) replayMember(gs group.Groups, keyType int16, r coord.Record) {
 }
 
 func newMember() *member {
-	return &member{meta: record.StreamsGroupMemberMetadataValue{RebalanceTimeoutMs: -1, TopologyEpoch: -1}, current: current{previous: -1, state: stable}}
+	return &member{
+		meta:    record.StreamsGroupMemberMetadataValue{RebalanceTimeoutMs: -1, TopologyEpoch: -1},
+		current: current{previous: -1, state: stable},
+	}
 }
 
 // member returns a member, which it creates if necessary.

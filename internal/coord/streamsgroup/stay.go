@@ -34,7 +34,10 @@ type heartbeat struct {
 }
 
 func (h *heartbeat) status(code int8, format string, args ...any) {
-	h.resp.Status = append(h.resp.Status, kmsg.StreamsGroupHeartbeatResponseStatus{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)})
+	h.resp.Status = append(h.resp.Status, kmsg.StreamsGroupHeartbeatResponseStatus{
+		StatusCode:   code,
+		StatusDetail: fmt.Sprintf(format, args...),
+	})
 }
 
 func (h *heartbeat) stay() *HeartbeatResponse {
@@ -67,7 +70,8 @@ func (h *heartbeat) stay() *HeartbeatResponse {
 		}
 	}
 	if size := op.Size(); size > op.MaxBytes {
-		return Failure(kerr.UnknownServerError.Code, "The group's records are too large: %d bytes, the limit is %d.", size, op.MaxBytes)
+		return Failure(kerr.UnknownServerError.Code, "The group's records are too large: %d bytes, the limit is %d.",
+			size, op.MaxBytes)
 	}
 	h.commit()
 	h.respond()
@@ -101,7 +105,9 @@ func (h *heartbeat) updateMember() (bump bool) {
 		for _, tag := range req.ClientTags {
 			m.ClientTags = append(m.ClientTags, record.StreamsKeyValue{Key: tag.Key, Value: tag.Value})
 		}
-		slices.SortStableFunc(m.ClientTags, func(a, b record.StreamsKeyValue) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortStableFunc(m.ClientTags, func(a, b record.StreamsKeyValue) int {
+			return strings.Compare(a.Key, b.Key)
+		})
 	}
 	if h.was.epoch == staticLeaveEpoch { // it resumes with the tasks that it left
 		h.now.epoch = joinEpoch
@@ -122,7 +128,8 @@ func (h *heartbeat) updateMember() (bump bool) {
 		return changed
 	}
 	old := h.was.meta // a static member restarts without a rebalance, unless the assignor could decide otherwise
-	return m.ProcessID != old.ProcessID || m.TopologyEpoch != old.TopologyEpoch || !slices.Equal(m.ClientTags, old.ClientTags) || *cmp.Or(m.RackID, new("")) != *cmp.Or(old.RackID, new(""))
+	return m.ProcessID != old.ProcessID || m.TopologyEpoch != old.TopologyEpoch ||
+		!slices.Equal(m.ClientTags, old.ClientTags) || *cmp.Or(m.RackID, new("")) != *cmp.Or(old.RackID, new(""))
 }
 
 // updateTopology stores the group's first topology, and computes the layout.
@@ -147,9 +154,15 @@ func (h *heartbeat) updateTopology() (failure *HeartbeatResponse) {
 	case h.topology == nil:
 		return Failure(kerr.FencedMemberEpoch.Code, "The group has no valid topology. The member must rejoin.")
 	case h.op.Size() > h.op.MaxBatch:
-		return Failure(kerr.UnknownServerError.Code, "The member's metadata and topology are too large: %d bytes, the limit is %d.", h.op.Size(), h.op.MaxBatch)
+		return Failure(
+			kerr.UnknownServerError.Code,
+			"The member's metadata and topology are too large: %d bytes, the limit is %d.",
+			h.op.Size(),
+			h.op.MaxBatch,
+		)
 	case h.now.meta.TopologyEpoch < h.topology.Epoch:
-		h.status(staleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.", h.now.meta.TopologyEpoch, h.topology.Epoch)
+		h.status(staleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.",
+			h.now.meta.TopologyEpoch, h.topology.Epoch)
 	}
 	if h.layout == nil {
 		h.layout = newLayout(h.topology, h.op.Image, h.op.TopicsHash(requiredTopics(h.topology)))
@@ -165,7 +178,8 @@ func (h *heartbeat) checkSize() (failure *HeartbeatResponse) {
 		size++
 	}
 	if tasks := h.layout.total; h.layout.status == nil && tasks > 0 && size > maxPairs/tasks {
-		return Failure(kerr.GroupMaxSizeReached.Code, "A streams group with %d tasks can have at most %d members.", tasks, maxPairs/tasks)
+		return Failure(kerr.GroupMaxSizeReached.Code, "A streams group with %d tasks can have at most %d members.",
+			tasks, maxPairs/tasks)
 	}
 	return nil
 }
@@ -210,9 +224,16 @@ func (h *heartbeat) checkOwned(owned *assignment) (failure *HeartbeatResponse) {
 			switch n, ok := h.layout.tasks[t.subtopology]; {
 			case h.was.assigned[role].has(t) || h.was.revoking[role].has(t): // a topic may have been recreated with fewer partitions
 			case !ok:
-				return Failure(kerr.InvalidRequest.Code, "Subtopology %s does not exist in the topology.", t.subtopology)
+				return Failure(kerr.InvalidRequest.Code, "Subtopology %s does not exist in the topology.",
+					t.subtopology)
 			case t.partition < 0 || t.partition >= n:
-				return Failure(kerr.InvalidRequest.Code, "Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d", t.partition, t.subtopology, n)
+				return Failure(
+					kerr.InvalidRequest.Code,
+					"Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d",
+					t.partition,
+					t.subtopology,
+					n,
+				)
 			}
 		}
 	}
@@ -229,11 +250,17 @@ func (h *heartbeat) updateEpoch(bump bool) int32 {
 	if h.layout.status == nil {
 		meta.ValidatedTopologyEpoch = h.topology.Epoch
 	}
-	meta.LastAssignmentConfigs = []record.StreamsKeyValue{{Key: "num.standby.replicas", Value: strconv.Itoa(h.settings.Standbys)}}
-	if tags := h.settings.RackTags; len(tags) > 0 {
-		meta.LastAssignmentConfigs = append(meta.LastAssignmentConfigs, record.StreamsKeyValue{Key: "rack.aware.assignment.tags", Value: strings.Join(tags, ",")})
+	meta.LastAssignmentConfigs = []record.StreamsKeyValue{
+		{Key: "num.standby.replicas", Value: strconv.Itoa(h.settings.Standbys)},
 	}
-	if bump || meta.MetadataHash != old.MetadataHash || meta.ValidatedTopologyEpoch != old.ValidatedTopologyEpoch || !slices.Equal(meta.LastAssignmentConfigs, old.LastAssignmentConfigs) {
+	if tags := h.settings.RackTags; len(tags) > 0 {
+		meta.LastAssignmentConfigs = append(meta.LastAssignmentConfigs, record.StreamsKeyValue{
+			Key:   "rack.aware.assignment.tags",
+			Value: strings.Join(tags, ","),
+		})
+	}
+	if bump || meta.MetadataHash != old.MetadataHash || meta.ValidatedTopologyEpoch != old.ValidatedTopologyEpoch ||
+		!slices.Equal(meta.LastAssignmentConfigs, old.LastAssignmentConfigs) {
 		meta.Epoch++
 		h.g.put(h.op, epochType, &meta)
 	}
@@ -265,7 +292,14 @@ func (h *heartbeat) retarget(epoch int32) (int32, assignment) {
 				own = c.gets
 			}
 		}
-		g.put(op, targetsType, &record.StreamsGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: op.Now.UnixMilli()})
+		g.put(
+			op,
+			targetsType,
+			&record.StreamsGroupTargetAssignmentMetadataValue{
+				AssignmentEpoch:     epoch,
+				AssignmentTimestamp: op.Now.UnixMilli(),
+			},
+		)
 		return epoch, own
 	}
 	return g.assignmentEpoch, g.targets[h.stored]
@@ -337,7 +371,8 @@ func (h *heartbeat) respond() {
 	r.AcceptableRecoveryLag = s.AcceptableLag
 	// A member with the previous epoch, or one that reports all fields, may have missed a response.
 	a := h.now.assigned
-	if h.req.MemberEpoch != h.was.epoch || h.req.MemberEpoch == joinEpoch || !a.same(h.was.assigned) || h.missedResponse() {
+	if h.req.MemberEpoch != h.was.epoch || h.req.MemberEpoch == joinEpoch || !a.same(h.was.assigned) ||
+		h.missedResponse() {
 		r.ActiveTasks = a[active].list()
 		r.StandbyTasks = a[standby].list()
 		r.WarmupTasks = a[warmup].list()
@@ -350,13 +385,21 @@ func (h *heartbeat) respond() {
 		r.Missing = h.layout.missing
 	}
 	if g.shutdownBy != "" {
-		h.status(shutdownApplication, "Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownBy)
+		h.status(
+			shutdownApplication,
+			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.",
+			g.shutdownBy,
+		)
 	}
 	absent := slices.DeleteFunc(slices.Clone(s.RackTags), func(tag string) bool {
 		return slices.ContainsFunc(h.now.meta.ClientTags, func(t record.StreamsKeyValue) bool { return t.Key == tag })
 	})
 	if len(absent) > 0 && h.req.Version >= 1 {
-		h.status(missingClientTags, "The group requires the client tags [%s] for standby tasks; set client.tag.<name> for each.", strings.Join(absent, ", "))
+		h.status(
+			missingClientTags,
+			"The group requires the client tags [%s] for standby tasks; set client.tag.<name> for each.",
+			strings.Join(absent, ", "),
+		)
 	}
 }
 
@@ -377,7 +420,9 @@ func (h *heartbeat) endpoints() []kmsg.StreamsGroupHeartbeatResponsePartitionsBy
 	each := func(set tasks, f func(topic string, partitions []int32)) {
 		for _, ids := range set.list() {
 			for _, topic := range sources[ids.SubtopologyID] {
-				f(topic, slices.DeleteFunc(slices.Clone(ids.Partitions), func(p int32) bool { return p >= h.layout.partitions[topic] }))
+				f(topic, slices.DeleteFunc(slices.Clone(ids.Partitions), func(p int32) bool {
+					return p >= h.layout.partitions[topic]
+				}))
 			}
 		}
 	}
@@ -391,12 +436,26 @@ func (h *heartbeat) endpoints() []kmsg.StreamsGroupHeartbeatResponsePartitionsBy
 		if m.meta.UserEndpoint == nil {
 			continue
 		}
-		e := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{Host: m.meta.UserEndpoint.Host, Port: m.meta.UserEndpoint.Port}}
+		e := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{
+			UserEndpoint: kmsg.Endpoint{Host: m.meta.UserEndpoint.Host, Port: m.meta.UserEndpoint.Port},
+		}
 		each(m.assigned[active], func(topic string, partitions []int32) {
-			e.ActivePartitions = append(e.ActivePartitions, kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{Topic: topic, Partitions: partitions})
+			e.ActivePartitions = append(
+				e.ActivePartitions,
+				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{
+					Topic:      topic,
+					Partitions: partitions,
+				},
+			)
 		})
 		each(m.assigned[standby], func(topic string, partitions []int32) {
-			e.StandbyPartitions = append(e.StandbyPartitions, kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{Topic: topic, Partitions: partitions})
+			e.StandbyPartitions = append(
+				e.StandbyPartitions,
+				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{
+					Topic:      topic,
+					Partitions: partitions,
+				},
+			)
 		})
 		all = append(all, e)
 	}

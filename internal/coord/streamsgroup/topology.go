@@ -62,7 +62,11 @@ type layout struct {
 func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *record.StreamsGroupTopologyValue {
 	topics := func(infos []kmsg.TopicInfo) (out []record.StreamsTopic) {
 		for _, info := range infos {
-			topic := record.StreamsTopic{Name: info.Topic, Partitions: info.NumPartitions, ReplicationFactor: info.ReplicationFactor}
+			topic := record.StreamsTopic{
+				Name:              info.Topic,
+				Partitions:        info.NumPartitions,
+				ReplicationFactor: info.ReplicationFactor,
+			}
 			for _, c := range info.Configs {
 				topic.TopicConfigs = append(topic.TopicConfigs, record.StreamsKeyValue{Key: c.Key, Value: c.Value})
 			}
@@ -73,11 +77,17 @@ func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *record.StreamsGro
 	v := &record.StreamsGroupTopologyValue{Epoch: t.Epoch}
 	for _, s := range t.Subtopologies {
 		sub := record.StreamsSubtopology{
-			SubtopologyID: s.SubtopologyID, SourceTopics: s.SourceTopics, RepartitionSinkTopics: s.RepartitionSinkTopics,
-			StateChangelogTopics: topics(s.StateChangelogTopics), RepartitionSourceTopics: topics(s.RepartitionSourceTopics),
+			SubtopologyID:           s.SubtopologyID,
+			SourceTopics:            s.SourceTopics,
+			RepartitionSinkTopics:   s.RepartitionSinkTopics,
+			StateChangelogTopics:    topics(s.StateChangelogTopics),
+			RepartitionSourceTopics: topics(s.RepartitionSourceTopics),
 		}
 		for _, c := range s.CopartitionGroups {
-			sub.CopartitionGroups = append(sub.CopartitionGroups, record.StreamsCopartitionGroup{SourceTopics: c.SourceTopics, RepartitionSourceTopics: c.RepartitionSourceTopics})
+			sub.CopartitionGroups = append(sub.CopartitionGroups, record.StreamsCopartitionGroup{
+				SourceTopics:            c.SourceTopics,
+				RepartitionSourceTopics: c.RepartitionSourceTopics,
+			})
 		}
 		v.Subtopologies = append(v.Subtopologies, sub)
 	}
@@ -87,7 +97,9 @@ func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *record.StreamsGro
 // sameTopology reports whether two topologies differ at most in the order of their subtopologies.
 func sameTopology(a, b *record.StreamsGroupTopologyValue) bool {
 	encode := func(t record.StreamsGroupTopologyValue) string {
-		t.Subtopologies = slices.SortedFunc(slices.Values(t.Subtopologies), func(a, b record.StreamsSubtopology) int { return strings.Compare(a.SubtopologyID, b.SubtopologyID) })
+		t.Subtopologies = slices.SortedFunc(slices.Values(t.Subtopologies), func(a, b record.StreamsSubtopology) int {
+			return strings.Compare(a.SubtopologyID, b.SubtopologyID)
+		})
 		return string(t.Append(nil, 0))
 	}
 	return encode(*a) == encode(*b)
@@ -96,7 +108,8 @@ func sameTopology(a, b *record.StreamsGroupTopologyValue) bool {
 // checkTopology returns the faults of a topology that no change of the cluster can cure.
 func checkTopology(t *record.StreamsGroupTopologyValue) error {
 	if len(t.Subtopologies) > maxSubtopologies {
-		return fmt.Errorf("the topology has %d subtopologies, and the limit is %d", len(t.Subtopologies), maxSubtopologies)
+		return fmt.Errorf("the topology has %d subtopologies, and the limit is %d",
+			len(t.Subtopologies), maxSubtopologies)
 	}
 	seen := map[string]bool{}
 	total := 0
@@ -114,16 +127,22 @@ func checkTopology(t *record.StreamsGroupTopologyValue) error {
 		seen[s.SubtopologyID] = true
 		for _, topic := range s.StateChangelogTopics {
 			if topic.Partitions != 0 {
-				return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.", topic.Name, topic.Partitions) //nolint:staticcheck // Kafka's text
+				//nolint:staticcheck // Kafka's text
+				return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.",
+					topic.Name, topic.Partitions)
 			}
 		}
-		if slices.ContainsFunc(s.RepartitionSourceTopics, func(t record.StreamsTopic) bool { return t.Partitions < 0 }) {
+		if slices.ContainsFunc(s.RepartitionSourceTopics, func(t record.StreamsTopic) bool {
+			return t.Partitions < 0
+		}) {
 			return fmt.Errorf("subtopology %s has a repartition topic with a negative partition count", s.SubtopologyID)
 		}
 		for _, c := range s.CopartitionGroups {
 			beyond := func(n int) func(int16) bool { return func(i int16) bool { return i < 0 || int(i) >= n } }
-			if slices.ContainsFunc(c.SourceTopics, beyond(len(s.SourceTopics))) || slices.ContainsFunc(c.RepartitionSourceTopics, beyond(len(s.RepartitionSourceTopics))) {
-				return fmt.Errorf("subtopology %s has a copartition group with an index that is out of range", s.SubtopologyID)
+			if slices.ContainsFunc(c.SourceTopics, beyond(len(s.SourceTopics))) ||
+				slices.ContainsFunc(c.RepartitionSourceTopics, beyond(len(s.RepartitionSourceTopics))) {
+				return fmt.Errorf("subtopology %s has a copartition group with an index that is out of range",
+					s.SubtopologyID)
 			}
 		}
 	}
@@ -134,7 +153,8 @@ func checkTopology(t *record.StreamsGroupTopologyValue) error {
 
 // references returns how often a subtopology refers to a topic. An empty copartition group counts as one.
 func references(s *record.StreamsSubtopology) int {
-	n := len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
+	n := len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) +
+		len(s.StateChangelogTopics)
 	for _, c := range s.CopartitionGroups {
 		n += max(1, len(c.SourceTopics)+len(c.RepartitionSourceTopics))
 	}
@@ -201,7 +221,10 @@ func repartitionCounts(t *record.StreamsGroupTopologyValue, existing func(string
 	for _, s := range t.Subtopologies {
 		for _, topic := range s.RepartitionSourceTopics {
 			if counts[topic.Name] == 0 {
-				return nil, fmt.Errorf("cannot compute the number of partitions of repartition topic %s: no subtopology writes it, or the topology has a loop", topic.Name)
+				return nil, fmt.Errorf(
+					"cannot compute the number of partitions of repartition topic %s: no subtopology writes it, or the topology has a loop",
+					topic.Name,
+				)
 			}
 		}
 	}
@@ -226,7 +249,9 @@ func newLayout(t *record.StreamsGroupTopologyValue, img *image.Image, hash int64
 func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(string) int32) (err error) {
 	var absent []string
 	for _, s := range t.Subtopologies {
-		absent = append(absent, slices.DeleteFunc(slices.Clone(s.SourceTopics), func(name string) bool { return existing(name) > 0 })...)
+		absent = append(absent, slices.DeleteFunc(slices.Clone(s.SourceTopics), func(name string) bool {
+			return existing(name) > 0
+		})...)
 	}
 	if len(absent) > 0 {
 		return &statusError{missingSourceTopics, "Source topics " + summarize(absent) + " are missing."}
@@ -254,7 +279,8 @@ func (l *layout) configure(t *record.StreamsGroupTopologyValue, existing func(st
 			return mispartitioned("The topology has more than %d tasks, which is the limit.", maxTasks)
 		}
 		if read += n * len(inputs(s)); read > maxInputs {
-			return mispartitioned("The tasks of the topology have more than %d input partitions, which is the limit.", maxInputs)
+			return mispartitioned("The tasks of the topology have more than %d input partitions, which is the limit.",
+				maxInputs)
 		}
 		for _, topic := range s.RepartitionSourceTopics {
 			internal[topic.Name] = topic
@@ -289,13 +315,19 @@ func (l *layout) copartition(s *record.StreamsSubtopology) error {
 			highest = deciding[name]
 		}
 		if len(slices.Compact(slices.Sorted(maps.Values(deciding)))) > 1 {
-			return mispartitioned("Following topics do not have the same number of partitions: [{%s}]", strings.Join(pairs, ", "))
+			return mispartitioned("Following topics do not have the same number of partitions: [{%s}]",
+				strings.Join(pairs, ", "))
 		}
 		for _, i := range c.RepartitionSourceTopics {
 			topic := s.RepartitionSourceTopics[i]
 			l.partitions[topic.Name] = highest
 			if topic.Partitions > 0 && topic.Partitions != highest {
-				return mispartitioned("Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.", topic.Partitions, topic.Name, highest)
+				return mispartitioned(
+					"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
+					topic.Partitions,
+					topic.Name,
+					highest,
+				)
 			}
 		}
 	}
@@ -310,11 +342,16 @@ func (l *layout) findMissing(internal map[string]record.StreamsTopic, existing f
 		found := existing(name)
 		if found > 0 && found != want {
 			l.missing = nil
-			return mispartitioned("Existing topic %s has different number of partitions: expected %d, found %d", name, want, found)
+			return mispartitioned("Existing topic %s has different number of partitions: expected %d, found %d",
+				name, want, found)
 		} else if found > 0 {
 			continue
 		}
-		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: want, ReplicationFactor: cmp.Or(internal[name].ReplicationFactor, -1)}
+		topic := kmsg.CreateTopicsRequestTopic{
+			Topic:             name,
+			NumPartitions:     want,
+			ReplicationFactor: cmp.Or(internal[name].ReplicationFactor, -1),
+		}
 		for _, c := range internal[name].TopicConfigs {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
 		}

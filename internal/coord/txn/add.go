@@ -31,7 +31,12 @@ func partsOf(req *kmsg.AddPartitionsToTxnRequest) (a addition) {
 		}
 	} else {
 		one := &req.Transactions[0]
-		a = addition{id: one.TransactionalID, by: model.Producer{ID: one.ProducerID, Epoch: one.ProducerEpoch}, verify: one.VerifyOnly, version: bumps}
+		a = addition{
+			id:      one.TransactionalID,
+			by:      model.Producer{ID: one.ProducerID, Epoch: one.ProducerEpoch},
+			verify:  one.VerifyOnly,
+			version: bumps,
+		}
 		for _, t := range one.Topics {
 			a.add(t.Topic, t.Partitions)
 		}
@@ -91,7 +96,8 @@ func (m *Machine) mayAdd(t *transaction, a addition) int16 {
 }
 
 func (op *operation) addTo(t *transaction, a addition) {
-	if t.state == ongoing && !slices.ContainsFunc(a.parts, func(p model.TopicPartition) bool { return !has(t.parts, p) }) {
+	if t.state == ongoing &&
+		!slices.ContainsFunc(a.parts, func(p model.TopicPartition) bool { return !has(t.parts, p) }) {
 		return
 	}
 	to := *t

@@ -166,7 +166,14 @@ func (op *operation) markers(t *transaction) {
 		op.write(t.producer, &to)
 		return
 	}
-	op.Effects = append(op.Effects, Markers{Generation: op.m.cfg.Generation, TransactionalID: t.id, Producer: t.by(), Commit: t.state == prepareCommit, Version: t.version, Partitions: t.left})
+	op.Effects = append(op.Effects, Markers{
+		Generation:      op.m.cfg.Generation,
+		TransactionalID: t.id,
+		Producer:        t.by(),
+		Commit:          t.state == prepareCommit,
+		Version:         t.version,
+		Partitions:      t.left,
+	})
 }
 
 // markersWritten records which markers have been written, and completes the transaction after the

@@ -47,8 +47,18 @@ type harness struct {
 
 func newHarness(t tb) *harness {
 	w := &harness{
-		t: t, img: image.Empty(), now: time.Unix(1000, 0), fresh: 1000, producers: map[string]model.Producer{}, marked: map[string][]model.TopicPartition{},
-		cfg: Config{MaxTimeout: 15 * time.Minute, AbortCheck: 10 * time.Second, Expiration: 7 * 24 * time.Hour, ExpireCheck: time.Hour},
+		t:         t,
+		img:       image.Empty(),
+		now:       time.Unix(1000, 0),
+		fresh:     1000,
+		producers: map[string]model.Producer{},
+		marked:    map[string][]model.TopicPartition{},
+		cfg: Config{
+			MaxTimeout:  15 * time.Minute,
+			AbortCheck:  10 * time.Second,
+			Expiration:  7 * 24 * time.Hour,
+			ExpireCheck: time.Hour,
+		},
 	}
 	w.level(2)
 	w.load()
@@ -103,7 +113,8 @@ func (w *harness) take(r coord.Result) {
 	for _, e := range r.Effects {
 		m := e.(Markers)
 		w.pending = append(w.pending, m)
-		fmt.Fprintf(&w.out, "  markers for %s: %s tv=%d %s %s\n", m.TransactionalID, producer(m.Producer), m.Version, word(m.Commit), parts(m.Partitions))
+		fmt.Fprintf(&w.out, "  markers for %s: %s tv=%d %s %s\n",
+			m.TransactionalID, producer(m.Producer), m.Version, word(m.Commit), parts(m.Partitions))
 	}
 }
 
@@ -234,14 +245,16 @@ func (w *harness) check() {
 		compacted.replay(r)
 	}
 	if live, log := hard(w.m), hard(compacted); !reflect.DeepEqual(live, log) {
-		w.t.Errorf("the machine has\n%s\nits compacted log gives\n%s", strings.Join(live, "\n"), strings.Join(log, "\n"))
+		w.t.Errorf("the machine has\n%s\nits compacted log gives\n%s",
+			strings.Join(live, "\n"), strings.Join(log, "\n"))
 	}
 	for id, t := range w.m.all {
 		if !t.state.prepared() {
 			continue
 		}
 		if !slices.ContainsFunc(w.pending, func(m Markers) bool {
-			return m.TransactionalID == id && m.Producer == t.by() && !slices.ContainsFunc(t.left, func(p model.TopicPartition) bool { return !has(m.Partitions, p) })
+			return m.TransactionalID == id && m.Producer == t.by() &&
+				!slices.ContainsFunc(t.left, func(p model.TopicPartition) bool { return !has(m.Partitions, p) })
 		}) {
 			w.t.Errorf("%s is in %s, lacks markers at %v, and nobody writes them", id, t.state, t.left)
 		}

@@ -27,10 +27,33 @@ func TestRecordsAreKafkas(t *testing.T) {
 		empty         bool
 		want          string
 	}{
-		{name: "version 1", server: 1, ofTxn: 2, want: "0001" + fixed + "02" + "0274" + "03" + "00000000" + "00000002" + "00" + times + "03" + "00080000000000000005" + "01080000000000000009" + "02020002"},
-		{name: "version 0", server: 0, ofTxn: 0, want: "0000" + fixed + "00000001" + "000174" + "00000002" + "00000000" + "00000002" + times},
-		{name: "version 1 in spite of the cluster", server: 0, ofTxn: 2, want: "0001" + fixed + "02" + "0274" + "03" + "00000000" + "00000002" + "00" + times + "03" + "00080000000000000005" + "01080000000000000009" + "02020002"},
-		{name: "no partitions", server: 0, ofTxn: 0, empty: true, want: "0000" + strings.Replace(fixed, "ea6002", "ea6000", 1) + "ffffffff" + times},
+		{
+			name:   "version 1",
+			server: 1,
+			ofTxn:  2,
+			want: "0001" + fixed + "02" + "0274" + "03" + "00000000" + "00000002" + "00" + times + "03" +
+				"00080000000000000005" + "01080000000000000009" + "02020002",
+		},
+		{
+			name:   "version 0",
+			server: 0,
+			ofTxn:  0,
+			want:   "0000" + fixed + "00000001" + "000174" + "00000002" + "00000000" + "00000002" + times,
+		},
+		{
+			name:   "version 1 in spite of the cluster",
+			server: 0,
+			ofTxn:  2,
+			want: "0001" + fixed + "02" + "0274" + "03" + "00000000" + "00000002" + "00" + times + "03" +
+				"00080000000000000005" + "01080000000000000009" + "02020002",
+		},
+		{
+			name:   "no partitions",
+			server: 0,
+			ofTxn:  0,
+			empty:  true,
+			want:   "0000" + strings.Replace(fixed, "ea6002", "ea6000", 1) + "ffffffff" + times,
+		},
 	} {
 		one := *tx
 		one.version = c.ofTxn
@@ -79,7 +102,18 @@ func TestUndecodableRecordsAreSkipped(t *testing.T) {
 // round trip.
 func FuzzRecord(f *testing.F) {
 	for _, server := range []int16{0, 1, 2} {
-		tx := &transaction{id: "a", producer: 7, epoch: 3, previous: 5, next: none, timeout: 60000, state: ongoing, parts: []model.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "u", Partition: 0}}, started: 1, updated: 2}
+		tx := &transaction{
+			id:       "a",
+			producer: 7,
+			epoch:    3,
+			previous: 5,
+			next:     none,
+			timeout:  60000,
+			state:    ongoing,
+			parts:    []model.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "u", Partition: 0}},
+			started:  1,
+			updated:  2,
+		}
 		f.Add(appendKey("a"), appendValue(tx, server))
 		tx.version = 2
 		tx.state = prepareAbort
@@ -102,7 +136,8 @@ func FuzzRecord(f *testing.F) {
 				continue // Kafka never writes this combination
 			}
 			retry, ok := parseValue(id, appendValue(tx, 2))
-			if !ok || producer(retry.by()) != producer(tx.by()) || retry.state != tx.state || !slices.Equal(retry.parts, tx.parts) {
+			if !ok || producer(retry.by()) != producer(tx.by()) || retry.state != tx.state ||
+				!slices.Equal(retry.parts, tx.parts) {
 				t.Errorf("%+v is read as %+v", tx, retry)
 			}
 		}

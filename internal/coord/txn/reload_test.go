@@ -17,10 +17,23 @@ func TestAReportFromBeforeAReloadCompletesNothing(t *testing.T) {
 	w.cfg.Generation = 2
 	m := New(w.cfg)
 	parts := []model.TopicPartition{{Topic: "t"}}
-	m.all["a"] = &transaction{id: "a", producer: 7, next: none, last: none, state: prepareCommit, parts: parts, left: parts}
+	m.all["a"] = &transaction{
+		id:       "a",
+		producer: 7,
+		next:     none,
+		last:     none,
+		state:    prepareCommit,
+		parts:    parts,
+		left:     parts,
+	}
 	effect := m.Loaded(w.env()).Effects[0].(Markers)
 	report := func(generation uint64) kmsg.Request {
-		return &MarkersWritten{Generation: generation, TransactionalID: "a", Producer: effect.Producer, Partitions: parts}
+		return &MarkersWritten{
+			Generation:      generation,
+			TransactionalID: "a",
+			Producer:        effect.Producer,
+			Partitions:      parts,
+		}
 	}
 	if r := m.Handle(w.env(), 0, report(1), coord.Client{}); len(r.Records) > 0 {
 		t.Error("the transaction completed while its markers are being written again")

@@ -171,7 +171,9 @@ func (w *harness) playInit(a args) {
 		req.ProducerID = by.ID
 		req.ProducerEpoch = by.Epoch
 	}
-	r := w.do(int16(a.num("v", 5)), func(fresh int64) kmsg.Request { return &Init{req, fresh} }).(*kmsg.InitProducerIDResponse)
+	r := w.do(int16(a.num("v", 5)), func(fresh int64) kmsg.Request {
+		return &Init{req, fresh}
+	}).(*kmsg.InitProducerIDResponse)
 	by := model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
 	fmt.Fprintf(&w.out, "%s init: %s %s\n", a.id, code(r.ErrorCode), producer(by))
 	if r.ErrorCode == 0 {
@@ -200,14 +202,19 @@ func (w *harness) playAdd(a args, verify bool) {
 	w.out.WriteString("\n")
 }
 
-func addRequest(version int16, id string, by model.Producer, verify bool, list []model.TopicPartition) *kmsg.AddPartitionsToTxnRequest {
+func addRequest(
+	version int16, id string, by model.Producer, verify bool, list []model.TopicPartition,
+) *kmsg.AddPartitionsToTxnRequest {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	if version < addPartitionsByBrokers {
 		req.TransactionalID = id
 		req.ProducerID = by.ID
 		req.ProducerEpoch = by.Epoch
 		for _, p := range list {
-			req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: p.Topic, Partitions: []int32{p.Partition}})
+			req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{
+				Topic:      p.Topic,
+				Partitions: []int32{p.Partition},
+			})
 		}
 		return req
 	}
@@ -217,7 +224,10 @@ func addRequest(version int16, id string, by model.Producer, verify bool, list [
 	one.ProducerEpoch = by.Epoch
 	one.VerifyOnly = verify
 	for _, p := range list {
-		one.Topics = append(one.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Partition}})
+		one.Topics = append(
+			one.Topics,
+			kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Partition}},
+		)
 	}
 	req.Transactions = append(req.Transactions, one)
 	return req
@@ -264,7 +274,10 @@ func (w *harness) playDescribe(a args) {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{a.id}
 	r := w.do(0, func(int64) kmsg.Request { return req }).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
-	fmt.Fprintf(&w.out, "%s described: %s %s %s timeout=%dms started=%d", r.TransactionalID, code(r.ErrorCode), r.State, producer(model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}), r.TimeoutMillis, r.StartTimestamp)
+	fmt.Fprintf(
+		&w.out, "%s described: %s %s %s timeout=%dms started=%d", r.TransactionalID, code(r.ErrorCode), r.State,
+		producer(model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}), r.TimeoutMillis, r.StartTimestamp,
+	)
 	for _, t := range r.Topics {
 		fmt.Fprintf(&w.out, " %s%v", t.Topic, t.Partitions)
 	}

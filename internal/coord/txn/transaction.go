@@ -24,7 +24,9 @@ const (
 	prepareEpochFence state = 7 // Kafka also uses this state in memory only
 )
 
-var names = [...]string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
+var names = [...]string{
+	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
+}
 
 // String returns Kafka's name for the state.
 func (s state) String() string { return names[s] }

@@ -313,7 +313,11 @@ func (d *Driver) commit() (wrote bool, err error) {
 			}
 		}
 		c := t.Committed()
-		d.counts = task.Counts{Processed: d.counts.Processed + c.Processed, Late: d.counts.Late + c.Late, Bad: d.counts.Bad + c.Bad}
+		d.counts = task.Counts{
+			Processed: d.counts.Processed + c.Processed,
+			Late:      d.counts.Late + c.Late,
+			Bad:       d.counts.Bad + c.Bad,
+		}
 	}
 	written := d.pending
 	d.pending = nil
@@ -351,7 +355,8 @@ func (d *Driver) End() error {
 		return err
 	}
 	if i := slices.IndexFunc(d.tasks, func(t *running) bool { return !t.Ended() }); i >= 0 {
-		return fmt.Errorf("sub-topology %d does not end: a task in a cycle must pass End on with Context.Advance", d.tasks[i].sub)
+		return fmt.Errorf("sub-topology %d does not end: a task in a cycle must pass End on with Context.Advance",
+			d.tasks[i].sub)
 	}
 	return nil
 }

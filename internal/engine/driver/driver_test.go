@@ -69,7 +69,10 @@ func shuffled(watermark *int64) *topology.Topology {
 			Open: func(c topology.Context) (topology.Task, error) {
 				return funcs{
 					func(_ int, r *topology.Record) error { return c.Emit(0, r) },
-					func(_ int, w int64) error { c.Advance(0, w); return nil },
+					func(_ int, w int64) error {
+						c.Advance(0, w)
+						return nil
+					},
 				}, nil
 			},
 		}, {
@@ -87,7 +90,10 @@ func shuffled(watermark *int64) *topology.Topology {
 						return err
 					}
 					return c.Emit(0, r)
-				}, func(_ int, w int64) error { *watermark = w; return nil }}, nil
+				}, func(_ int, w int64) error {
+					*watermark = w
+					return nil
+				}}, nil
 			},
 		}},
 	}

@@ -56,7 +56,12 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 	}
 	a := &App{
 		cfg: cfg, layout: layout, log: cfg.Logger.With("application", cfg.ID), codecs: batch.NewCodecs(),
-		timing: timing{check: 3 * time.Second, heartbeat: time.Second, grace: 10 * time.Second, retire: 10 * time.Minute},
+		timing: timing{
+			check:     3 * time.Second,
+			heartbeat: time.Second,
+			grace:     10 * time.Second,
+			retire:    10 * time.Minute,
+		},
 		totals: Status{State: Starting},
 		options: task.Options{
 			Batch: topology.MaxBatch, Bounded: cfg.ToEnd || !cfg.Until.IsZero(), Idle: cfg.Idle.Milliseconds(),
@@ -92,7 +97,8 @@ func (c *Config) complete() error {
 	case min(c.CommitInterval, c.SessionTimeout, c.TransactionTimeout, cmp.Or(c.Idle, time.Second)) < time.Millisecond:
 		return errors.New("the commit interval, the timeouts and the idle time must be at least 1 ms")
 	case !c.AtLeastOnce && c.CommitInterval >= c.TransactionTimeout:
-		return fmt.Errorf("the commit interval (%v) must be shorter than the transaction timeout (%v)", c.CommitInterval, c.TransactionTimeout)
+		return fmt.Errorf("the commit interval (%v) must be shorter than the transaction timeout (%v)",
+			c.CommitInterval, c.TransactionTimeout)
 	case !c.Until.IsZero() && (c.Until.UnixMilli() <= 0 || !c.Until.After(c.From)):
 		return errors.New("the end time must be after the start time, and after 1970")
 	case c.ToEnd && !c.Until.IsZero():

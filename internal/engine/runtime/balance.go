@@ -166,7 +166,9 @@ func (b *balancer) keep() {
 	for i := range order {
 		order[i] = &b.workers[i]
 	}
-	slices.SortStableFunc(order, func(x, y *candidate) int { return cmp.Compare(y.subscription.Generation, x.subscription.Generation) })
+	slices.SortStableFunc(order, func(x, y *candidate) int {
+		return cmp.Compare(y.subscription.Generation, x.subscription.Generation)
+	})
 	for _, logged := range []bool{true, false} {
 		for _, w := range order {
 			for _, t := range w.subscription.Active {
@@ -225,7 +227,12 @@ func (b *balancer) spread() {
 			if !w.canRun(t) {
 				return nil
 			}
-			return []int{unless(b.hasCapacity(w)), int(w.perSub[t.Sub]), len(w.Active), unless(slices.Contains(w.subscription.Active, t))}
+			return []int{
+				unless(b.hasCapacity(w)),
+				int(w.perSub[t.Sub]),
+				len(w.Active),
+				unless(slices.Contains(w.subscription.Active, t)),
+			}
 		}), t)
 	}
 }
@@ -243,7 +250,12 @@ func (b *balancer) addStandbys(n int) {
 				if used[w.Instance] || !w.canRun(t) {
 					return nil
 				}
-				return []int{pairs[pair{owner, w.Instance}], unless(w.local[t] > 0), unless(slices.Contains(w.subscription.Standby, t)), len(w.Standby)}
+				return []int{
+					pairs[pair{owner, w.Instance}],
+					unless(w.local[t] > 0),
+					unless(slices.Contains(w.subscription.Standby, t)),
+					len(w.Standby),
+				}
 			})
 			if w == nil {
 				break

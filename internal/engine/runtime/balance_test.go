@@ -23,7 +23,12 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 			if len(members) > 1 && rng.IntN(3) == 0 {
 				members = slices.Delete(members, 0, 1)
 			} else {
-				members = append(members, subscription{Name: strconv.Itoa(step), Instance: strconv.Itoa(step / 2), Subs: subs, Standbys: 1})
+				members = append(members, subscription{
+					Name:     strconv.Itoa(step),
+					Instance: strconv.Itoa(step / 2),
+					Subs:     subs,
+					Standbys: 1,
+				})
 			}
 			a := balance(&members[0], members)
 			owners := map[taskID]string{}
@@ -41,10 +46,14 @@ func TestBalanceIsCompleteEvenAndSticky(t *testing.T) {
 				t.Fatalf("%d of %d tasks are assigned", len(owners), total)
 			}
 			for i, w := range balance(&members[0], members).Workers {
-				if slices.ContainsFunc(w.Active, func(id taskID) bool { return !slices.Contains(members[i].Active, id) }) {
+				if slices.ContainsFunc(w.Active, func(id taskID) bool {
+					return !slices.Contains(members[i].Active, id)
+				}) {
 					t.Fatalf("tasks move without a cause: %v after %v", w.Active, members[i].Active)
 				}
-				if slices.ContainsFunc(w.Standby, func(id taskID) bool { return owners[id] == w.Instance || id.Sub == "1" }) {
+				if slices.ContainsFunc(w.Standby, func(id taskID) bool {
+					return owners[id] == w.Instance || id.Sub == "1"
+				}) {
 					t.Fatalf("useless standby in %v", w.Standby)
 				}
 			}

@@ -20,7 +20,9 @@ type storeID struct {
 }
 
 func (id storeID) key() []byte {
-	return binary.BigEndian.AppendUint32(fmt.Appendf(nil, "%c%s\x00%s\x00", checkpointKey, id.app, id.name), uint32(id.partition))
+	return binary.BigEndian.AppendUint32(
+		fmt.Appendf(nil, "%c%s\x00%s\x00", checkpointKey, id.app, id.name), uint32(id.partition),
+	)
 }
 
 // A checkpoint records what the entries of a local store correspond to. It is written with them.
@@ -90,7 +92,10 @@ func (s *Storage) load(id storeID) (*localStore, error) {
 // list returns all local stores of an application.
 func (s *Storage) list(app string) (stores []*localStore, err error) {
 	prefix := fmt.Appendf(nil, "%c%s\x00", checkpointKey, app)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: fmt.Appendf(nil, "%c%s\x01", checkpointKey, app)})
+	it, err := s.db.NewIter(&pebble.IterOptions{
+		LowerBound: prefix,
+		UpperBound: fmt.Appendf(nil, "%c%s\x01", checkpointKey, app),
+	})
 	if err != nil {
 		return nil, s.explain(err)
 	}

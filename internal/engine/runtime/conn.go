@@ -208,7 +208,9 @@ const (
 )
 
 // listOffset returns the first offset with a timestamp, or -1 if there is none.
-func (c *conn) listOffset(ctx context.Context, p partitionID, timestamp int64, committed bool) (offset int64, err error) {
+func (c *conn) listOffset(
+	ctx context.Context, p partitionID, timestamp int64, committed bool,
+) (offset int64, err error) {
 	once := func() error {
 		leader := c.leadership(p)
 		if leader.node < 0 {
@@ -222,7 +224,9 @@ func (c *conn) listOffset(ctx context.Context, p partitionID, timestamp int64, c
 		if committed {
 			req.IsolationLevel = 1
 		}
-		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part}}}
+		req.Topics = []kmsg.ListOffsetsRequestTopic{
+			{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part}},
+		}
 		resp, err := send[*kmsg.ListOffsetsResponse](c.ctx, c.cl.Broker(int(leader.node)), req)
 		if err != nil {
 			return err

@@ -96,18 +96,27 @@ type diskFile struct {
 }
 
 func (f diskFile) Write(b []byte) (int, error) {
-	return len(b), f.disk.change(func() error { _, err := f.File.Write(b); return err })
+	return len(b), f.disk.change(func() error {
+		_, err := f.File.Write(b)
+		return err
+	})
 }
 
 func (f diskFile) WriteAt(b []byte, offset int64) (int, error) {
-	return len(b), f.disk.change(func() error { _, err := f.File.WriteAt(b, offset); return err })
+	return len(b), f.disk.change(func() error {
+		_, err := f.File.WriteAt(b, offset)
+		return err
+	})
 }
 
 func (f diskFile) Sync() error     { return f.disk.change(f.File.Sync) }
 func (f diskFile) SyncData() error { return f.disk.change(f.File.SyncData) }
 
 func (f diskFile) SyncTo(length int64) (full bool, err error) {
-	err = f.disk.change(func() (err error) { full, err = f.File.SyncTo(length); return err })
+	err = f.disk.change(func() (err error) {
+		full, err = f.File.SyncTo(length)
+		return err
+	})
 	return full, err
 }
 

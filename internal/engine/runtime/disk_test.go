@@ -111,7 +111,10 @@ func TestApplicationsShareAStorageAndItsFailure(t *testing.T) {
 		return first, second
 	}
 	counts := func(in *instance, want string) {
-		in.await(func(Status) bool { v, _ := in.get("counts", 0, false, "w7"); return v == want })
+		in.await(func(Status) bool {
+			v, _ := in.get("counts", 0, false, "w7")
+			return v == want
+		})
 	}
 	first, second := both()
 	b.start(wordCount(), Config{Storage: s}).fails("already running")

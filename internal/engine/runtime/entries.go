@@ -144,7 +144,8 @@ func (c *cursor) first() bool {
 	e := c.entries
 	c.it.ResetStats()
 	ok := c.it.First()
-	if !e.findGaps || c.it.Error() != nil || c.gap == nil && c.it.Stats().ForwardStepCount[pebble.InternalIterCall] < manySteps {
+	if !e.findGaps || c.it.Error() != nil ||
+		c.gap == nil && c.it.Stats().ForwardStepCount[pebble.InternalIterCall] < manySteps {
 		return ok
 	}
 	if c.gap == nil {

@@ -176,7 +176,8 @@ func (r *fetched) parse(p *kmsg.FetchResponseTopicPartition) error {
 			return fmt.Errorf("batch at offset %d: %w", r.next, err)
 		}
 		b := batch.Batch(data[:size])
-		for data = data[size:]; len(upcoming) > 0 && upcoming[0].FirstOffset <= int64(b.LastOffset()); upcoming = upcoming[1:] {
+		for data = data[size:]; len(upcoming) > 0 &&
+			upcoming[0].FirstOffset <= int64(b.LastOffset()); upcoming = upcoming[1:] {
 			aborting[upcoming[0].ProducerID] = true
 		}
 		switch producer := b.Producer().ID; {

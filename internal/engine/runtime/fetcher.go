@@ -95,7 +95,10 @@ func (f *fetcher) close(fd *feed) {
 func (f *fetcher) poll() {
 	if now := time.Now(); now.After(f.nextRefresh) {
 		f.nextRefresh = now.Add(refreshInterval)
-		f.loop.background(func() func() error { _ = f.loop.conn.refresh(); return nil }) // the fetches report failures
+		f.loop.background(func() func() error {
+			_ = f.loop.conn.refresh()
+			return nil
+		}) // the fetches report failures
 	}
 	limit := min(max(f.budget()/int64(2*max(len(f.feeds), 1)), 16<<10), 1<<20)
 	wants := func(fd *feed) bool { return !fd.fetching && fd.err == nil && fd.bytes < limit }
@@ -126,7 +129,10 @@ func (f *fetcher) poll() {
 		f.busy[leader] = true
 		f.loop.background(func() func() error {
 			f.fetch(leader, results, int32(limit), wait)
-			return func() error { f.finish(leader, results); return nil }
+			return func() error {
+				f.finish(leader, results)
+				return nil
+			}
 		})
 	}
 }
@@ -179,7 +185,8 @@ func distribute(resp *kmsg.FetchResponse, results []fetched) error {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			j := slices.IndexFunc(results, func(r fetched) bool {
-				return r.feed.partition == p.Partition && (t.Topic == r.feed.topic || t.Topic == "" && t.TopicID == r.feed.topicID)
+				return r.feed.partition == p.Partition &&
+					(t.Topic == r.feed.topic || t.Topic == "" && t.TopicID == r.feed.topicID)
 			})
 			if j < 0 {
 				continue

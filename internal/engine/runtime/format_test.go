@@ -23,7 +23,9 @@ func TestStateDirectoryVersion1(t *testing.T) {
 	fs := vfs.NewMem()
 	db, err := pebble.Open("state", &pebble.Options{FS: fs, FormatMajorVersion: 16, Logger: quiet{}})
 	must(t, err)
-	for key, value := range map[string]string{"v": "1", "i": "INSTANCE", "n": "\x00\x00\x00\x07", entryKey: entry, pointKey: point} {
+	for key, value := range map[string]string{
+		"v": "1", "i": "INSTANCE", "n": "\x00\x00\x00\x07", entryKey: entry, pointKey: point,
+	} {
 		must(t, db.Set([]byte(key), []byte(value), pebble.Sync))
 	}
 	must(t, db.Close())
@@ -58,9 +60,13 @@ func TestGroupMetadataVersion1(t *testing.T) {
 	two := []taskID{{"in", 2}}
 	const tasks = `"active":[{"sub":"in","partition":1}],"standby":[{"sub":"in","partition":2}]`
 	for fixture, value := range map[string]any{
-		`{"version":1,"name":"n","instance":"i","nonce":"x","address":"a","standbys":1,"subs":[{"name":"in","inputs":{"in":3},"logged":true}],` +
+		`{"version":1,"name":"n","instance":"i","nonce":"x","address":"a","standbys":1,"subs":[{"name":"in",` +
+			`"inputs":{"in":3},"logged":true}],` +
 			`"generation":4,` + tasks + `,"local":[{"sub":"in","partition":1,"offsets":9}]}`: subscription{
-			protocolVersion, "n", "i", "x", "a", 1, []subInfo{{"in", map[string]int32{"in": 3}, true}}, 4, one, two, []localTask{{one[0], 9}},
+			protocolVersion, "n", "i", "x", "a", 1,
+			[]subInfo{{"in", map[string]int32{"in": 3}, true}},
+			4, one, two,
+			[]localTask{{one[0], 9}},
 		},
 		`{"version":1,"workers":[{"name":"n","instance":"i","nonce":"x","address":"a",` + tasks + `}]}`: assignment{
 			protocolVersion, []share{{"n", "i", "x", "a", one, two}},

@@ -56,8 +56,16 @@ type bed struct {
 
 func newBed(t testing.TB, partitions int32, opts ...ottlatest.Option) *bed {
 	t.Helper()
-	c := ottlatest.NewCluster(t, append(opts, ottlatest.Property("group.min.session.timeout.ms", "100"), ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
-		ottlatest.Property("offsets.topic.num.partitions", "1"), ottlatest.Property("transaction.state.log.num.partitions", "1"))...)
+	c := ottlatest.NewCluster(
+		t,
+		append(
+			opts,
+			ottlatest.Property("group.min.session.timeout.ms", "100"),
+			ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+			ottlatest.Property("offsets.topic.num.partitions", "1"),
+			ottlatest.Property("transaction.state.log.num.partitions", "1"),
+		)...,
+	)
 	b := &bed{TB: t, seeds: kgo.SeedBrokers(c.Bootstrap()...)}
 	b.cl = b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	b.adm = kadm.NewClient(b.cl)
@@ -94,7 +102,10 @@ func (b *bed) send(n, partitions int) {
 	for range n {
 		b.sent++
 		records = append(records, &kgo.Record{
-			Topic: "in", Partition: int32(b.sent % partitions), Value: []byte(word(b.sent)), Timestamp: time.UnixMilli(int64(b.sent)),
+			Topic:     "in",
+			Partition: int32(b.sent % partitions),
+			Value:     []byte(word(b.sent)),
+			Timestamp: time.UnixMilli(int64(b.sent)),
 		})
 	}
 	b.produce(records...)
@@ -103,7 +114,9 @@ func (b *bed) send(n, partitions int) {
 // consume passes the committed records of "out" to f until it returns false.
 func (b *bed) consume(f func(*kgo.Record) bool) {
 	b.Helper()
-	cl := b.client(kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
+	cl := b.client(
+		kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond),
+	)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(b.Context(), timeout)
 	defer cancel()
@@ -176,7 +189,10 @@ func wordCount() *topology.Topology {
 				return nil
 			}
 			return c.Emit(0, &topology.Record{Key: r.Value, Time: r.Time})
-		}, func(_ int, w int64) error { c.Advance(0, w); return nil }}, nil
+		}, func(_ int, w int64) error {
+			c.Advance(0, w)
+			return nil
+		}}, nil
 	}
 	count := func(c topology.Context) (topology.Task, error) {
 		s := c.Store("counts")
@@ -195,7 +211,11 @@ func wordCount() *topology.Topology {
 	return &topology.Topology{
 		Repartitions: []topology.Repartition{{Name: "words"}},
 		Subtopologies: []topology.Subtopology{
-			{Inputs: []topology.Input{{Topic: "in"}}, Outputs: []topology.Output{{Topic: "words", Internal: true}}, Open: split},
+			{
+				Inputs:  []topology.Input{{Topic: "in"}},
+				Outputs: []topology.Output{{Topic: "words", Internal: true}},
+				Open:    split,
+			},
 			{
 				Inputs: []topology.Input{{Topic: "words", Internal: true}}, Outputs: []topology.Output{{Topic: "out"}},
 				Stores: []topology.StoreSpec{{Name: "counts"}}, Open: count,
@@ -227,14 +247,22 @@ func (b *bed) start(t *topology.Topology, cfg Config) *instance {
 	}
 	app, err := New(t, cfg)
 	must(b, err)
-	app.timing = timing{check: 100 * time.Millisecond, heartbeat: 100 * time.Millisecond, grace: timeout / 2, retire: cmp.Or(b.retire, time.Hour)}
+	app.timing = timing{
+		check:     100 * time.Millisecond,
+		heartbeat: 100 * time.Millisecond,
+		grace:     timeout / 2,
+		retire:    cmp.Or(b.retire, time.Hour),
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	in := &instance{App: app, bed: b, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(in.done)
 		in.err = app.Run(ctx)
 	}()
-	b.Cleanup(func() { cancel(); <-in.done })
+	b.Cleanup(func() {
+		cancel()
+		<-in.done
+	})
 	return in
 }
 

@@ -52,7 +52,12 @@ func (w *worker) locateInputs(ctx context.Context, id taskID) (l location, err e
 	if err != nil {
 		return l, w.member.explain(needs("Describe", err))
 	}
-	l = location{positions: make([]task.Position, len(inputs)), stable: make([]int64, len(inputs)), at: time.Now(), committed: len(committed) > 0}
+	l = location{
+		positions: make([]task.Position, len(inputs)),
+		stable:    make([]int64, len(inputs)),
+		at:        time.Now(),
+		committed: len(committed) > 0,
+	}
 	for i, p := range inputs {
 		if p.topic == "" {
 			continue
@@ -86,10 +91,22 @@ func (w *worker) checkOffset(ctx context.Context, p partitionID, offset int64, r
 	const remedy = "to continue, set the offset (ottla group reset-offsets %[3]s), or %[4]s"
 	switch {
 	case offset < r.start:
-		return p.wrap(fmt.Errorf("committed offset %d is below the log start offset %d, so records were deleted before they were processed; "+
-			remedy, offset, r.start, w.cfg.ID, w.layout.ResetAdvice()))
+		return p.wrap(fmt.Errorf(
+			"committed offset %d is below the log start offset %d, so records were deleted before they were processed; "+
+				remedy,
+			offset,
+			r.start,
+			w.cfg.ID,
+			w.layout.ResetAdvice(),
+		))
 	case offset > r.end:
-		return p.wrap(fmt.Errorf("committed offset %d is beyond the log end offset %d, so the log has been truncated; "+remedy, offset, r.end, w.cfg.ID, w.layout.ResetAdvice()))
+		return p.wrap(fmt.Errorf(
+			"committed offset %d is beyond the log end offset %d, so the log has been truncated; "+remedy,
+			offset,
+			r.end,
+			w.cfg.ID,
+			w.layout.ResetAdvice(),
+		))
 	}
 	return nil
 }

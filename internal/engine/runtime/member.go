@@ -39,7 +39,11 @@ func lostMembership(err error) bool {
 func (m *member) explain(err error) error {
 	switch {
 	case errors.Is(err, kerr.FencedInstanceID):
-		return fmt.Errorf("group %q: %w; a copy of this instance's state directory is in use, and each instance needs its own", m.key, err)
+		return fmt.Errorf(
+			"group %q: %w; a copy of this instance's state directory is in use, and each instance needs its own",
+			m.key,
+			err,
+		)
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
 		return fmt.Errorf("group %q: %w; other consumers use this group, so choose another application ID", m.key, err)
 	}
@@ -112,7 +116,9 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 	return a, err
 }
 
-func (m *member) sync(ctx context.Context, node *kgo.Broker, s *subscription, joined *kmsg.JoinGroupResponse) (a assignment, err error) {
+func (m *member) sync(
+	ctx context.Context, node *kgo.Broker, s *subscription, joined *kmsg.JoinGroupResponse,
+) (a assignment, err error) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group = m.key
 	req.Generation = m.generation
@@ -169,9 +175,14 @@ func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.Syn
 		}
 		assigned := kmsg.ConsumerMemberAssignment{UserData: data}
 		for topic, numbers := range byTopic(partitions) {
-			assigned.Topics = append(assigned.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: numbers})
+			assigned.Topics = append(
+				assigned.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: numbers},
+			)
 		}
-		parts = append(parts, kmsg.SyncGroupRequestGroupAssignment{MemberID: members[i].MemberID, MemberAssignment: assigned.AppendTo(nil)})
+		parts = append(parts, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         members[i].MemberID,
+			MemberAssignment: assigned.AppendTo(nil),
+		})
 	}
 	return parts, err
 }

@@ -25,10 +25,21 @@ func (p panicking) Process(input int, batch []topology.Record) error {
 	return p.Task.Process(input, batch)
 }
 
-func (p panicking) Advance(int, int64) error { p.at("Advance"); return nil }
-func (p panicking) Tick(int64) error         { p.at("Tick"); return nil }
-func (p panicking) Flush() error             { p.at("Flush"); return nil }
-func (p panicking) Close()                   { p.at("Close") }
+func (p panicking) Advance(int, int64) error {
+	p.at("Advance")
+	return nil
+}
+
+func (p panicking) Tick(int64) error {
+	p.at("Tick")
+	return nil
+}
+
+func (p panicking) Flush() error {
+	p.at("Flush")
+	return nil
+}
+func (p panicking) Close() { p.at("Close") }
 
 func TestAPanicFailsOnlyItsApplication(t *testing.T) {
 	t.Parallel()
@@ -43,13 +54,23 @@ func TestAPanicFailsOnlyItsApplication(t *testing.T) {
 		p := panicking{Task: funcs{record: func(int, *topology.Record) error { return nil }}, in: method}
 		in := b.start(&topology.Topology{
 			Watermarks: true,
-			Globals: []topology.Global{{Topic: "global", Store: "global", Entry: func(r *topology.Record) (key, value []byte, err error) {
-				p.at("Entry")
-				return r.Key, r.Value, nil
-			}}},
+			Globals: []topology.Global{
+				{Topic: "global", Store: "global", Entry: func(r *topology.Record) (key, value []byte, err error) {
+					p.at("Entry")
+					return r.Key, r.Value, nil
+				}},
+			},
 			Subtopologies: []topology.Subtopology{{
-				Inputs: []topology.Input{{Topic: "in", Time: func(r *topology.Record) int64 { p.at("Time"); return r.Timestamp }}},
-				Open:   func(topology.Context) (topology.Task, error) { p.at("Open"); return p, nil },
+				Inputs: []topology.Input{
+					{Topic: "in", Time: func(r *topology.Record) int64 {
+						p.at("Time")
+						return r.Timestamp
+					}},
+				},
+				Open: func(topology.Context) (topology.Task, error) {
+					p.at("Open")
+					return p, nil
+				},
 			}},
 		}, Config{ID: method, Storage: storage})
 		if method == "Close" {
@@ -58,7 +79,8 @@ func TestAPanicFailsOnlyItsApplication(t *testing.T) {
 		}
 		in.fails("panic: in " + method)
 		if storage.tasks.Load() != 0 || storage.workers.Load() != 0 {
-			t.Errorf("after a panic in %s, %d tasks and %d workers have a share of the memory", method, storage.tasks.Load(), storage.workers.Load())
+			t.Errorf("after a panic in %s, %d tasks and %d workers have a share of the memory",
+				method, storage.tasks.Load(), storage.workers.Load())
 		}
 	}
 	b.start(wordCount(), Config{Storage: storage})

@@ -93,7 +93,10 @@ func (p *producer) partition(topic int, partition int32) *outPartition {
 		p.partitions[topic] = make([]*outPartition, t.Partitions)
 	}
 	if p.partitions[topic][partition] == nil {
-		p.partitions[topic][partition] = &outPartition{partitionID: partitionID{t.Name, partition}, limit: min(p.plan.info[topic].maxBatch, 512<<10)}
+		p.partitions[topic][partition] = &outPartition{
+			partitionID: partitionID{t.Name, partition},
+			limit:       min(p.plan.info[topic].maxBatch, 512<<10),
+		}
 	}
 	return p.partitions[topic][partition]
 }
@@ -126,7 +129,13 @@ func (p *producer) startBatch(out *outPartition) {
 	if len(out.filling) == 0 {
 		p.touched = append(p.touched, out)
 	}
-	opts := batch.BuilderOptions{Codec: p.codec, Epoch: -1, Producer: p.id, Sequence: out.sequence, Transactional: p.txn != nil}
+	opts := batch.BuilderOptions{
+		Codec:         p.codec,
+		Epoch:         -1,
+		Producer:      p.id,
+		Sequence:      out.sequence,
+		Transactional: p.txn != nil,
+	}
 	if n := len(out.spare); n > 0 {
 		out.spare[n-1].Reset(opts)
 		out.filling = append(out.filling, out.spare[n-1])
@@ -149,7 +158,9 @@ func (p *producer) launch() {
 	p.touched = p.touched[:0]
 	p.buffered = 0
 	p.landed = make(chan error, 1)
-	go func(flight []*shipment, landed chan<- error) { landed <- needs("Write", p.deliver(flight)) }(slices.Clone(p.flight), p.landed)
+	go func(flight []*shipment, landed chan<- error) {
+		landed <- needs("Write", p.deliver(flight))
+	}(slices.Clone(p.flight), p.landed)
 }
 
 // land waits for the records in flight.
@@ -248,7 +259,9 @@ func (p *producer) produce(leader int32, shipments []*shipment) error {
 			i = len(req.Topics)
 			req.Topics = append(req.Topics, kmsg.ProduceRequestTopic{Topic: s.to.topic})
 		}
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, kmsg.ProduceRequestTopicPartition{Partition: s.to.partition, Records: s.built})
+		req.Topics[i].Partitions = append(
+			req.Topics[i].Partitions, kmsg.ProduceRequestTopicPartition{Partition: s.to.partition, Records: s.built},
+		)
 		waiting[s.to.partitionID] = s
 	}
 	resp, err := send[*kmsg.ProduceResponse](p.conn.ctx, p.conn.cl.Broker(int(leader)), req)

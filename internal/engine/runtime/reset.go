@@ -30,7 +30,8 @@ type ResetPlan struct {
 var ErrRunning = errors.New("the application is running")
 
 func errRunning(id string) error {
-	return fmt.Errorf("%w: group %q has members; stop all instances, and after a crash wait for the session timeout", ErrRunning, id)
+	return fmt.Errorf("%w: group %q has members; stop all instances, and after a crash wait for the session timeout",
+		ErrRunning, id)
 }
 
 // isInternal reports whether a topic is named like an internal topic of an application.

@@ -29,7 +29,8 @@ func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localSto
 	info := s.plan.info[topic]
 	reason := store.outdated(info, ranges, time.Now().UnixMilli())
 	if store.number != 0 && reason != "" {
-		s.log.Warn("discarding the local state of a store", "store", id.name, "partition", id.partition, "reason", reason)
+		s.log.Warn("discarding the local state of a store",
+			"store", id.name, "partition", id.partition, "reason", reason)
 	}
 	if store.number == 0 || reason != "" {
 		err = store.recreate(info.id)

@@ -12,8 +12,12 @@ import (
 
 func TestDenialsNameTheMissingRight(t *testing.T) {
 	t.Parallel()
-	b := newBed(t, 1, ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-		ottlatest.Property("allow.everyone.if.no.acl.found", "true"))
+	b := newBed(
+		t,
+		1,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
 	topics := (*kadm.ACLBuilder).Topics
 	groups := (*kadm.ACLBuilder).Groups
 	ids := (*kadm.ACLBuilder).TransactionalIDs
@@ -54,8 +58,22 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 		acl(prefixed().Allow("User:*").AllowHosts("*").Operations(kadm.OpAll))
 		acl(prefixed().Deny("User:*").DenyHosts("*").Operations(c.operation))
 		if c.operation == kadm.OpCreate { // the right on the cluster covers all topics
-			acl(kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:*").AllowHosts("*").Operations(kadm.OpAll))
-			acl(kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:*").DenyHosts("*").Operations(kadm.OpCreate))
+			acl(
+				kadm.NewACLs().
+					Clusters().
+					ResourcePatternType(kadm.ACLPatternLiteral).
+					Allow("User:*").
+					AllowHosts("*").
+					Operations(kadm.OpAll),
+			)
+			acl(
+				kadm.NewACLs().
+					Clusters().
+					ResourcePatternType(kadm.ACLPatternLiteral).
+					Deny("User:*").
+					DenyHosts("*").
+					Operations(kadm.OpCreate),
+			)
 		}
 		b.start(top, Config{ID: id}).fails("allow the operation " + c.want)
 	}

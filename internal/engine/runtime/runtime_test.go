@@ -28,10 +28,16 @@ func restored(s Status) (n int64) {
 func TestExactlyOnceWhileInstancesComeAndGo(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 4)
-	first := b.start(wordCount(), Config{Workers: 2, Client: []kgo.Opt{kgo.ProducerBatchCompression(kgo.ZstdCompression())}})
+	first := b.start(wordCount(), Config{
+		Workers: 2,
+		Client:  []kgo.Opt{kgo.ProducerBatchCompression(kgo.ZstdCompression())},
+	})
 	busy := func(in *instance, ok func(Status) bool) {
 		t.Helper()
-		in.await(func(s Status) bool { b.send(20, 4); return ok(s) })
+		in.await(func(s Status) bool {
+			b.send(20, 4)
+			return ok(s)
+		})
 	}
 	busy(first, runs(8, 0))
 	second := b.start(wordCount(), Config{Workers: 2, Memory: 1 << 20})
@@ -50,7 +56,9 @@ func TestExactlyOnceWhileInstancesComeAndGo(t *testing.T) {
 
 func TestExactlyOnceWhenRequestsAndResponsesAreLost(t *testing.T) {
 	t.Parallel()
-	for _, key := range []kmsg.Key{kmsg.EndTxn, kmsg.TxnOffsetCommit, kmsg.Produce, kmsg.AddPartitionsToTxn, kmsg.Fetch} {
+	for _, key := range []kmsg.Key{
+		kmsg.EndTxn, kmsg.TxnOffsetCommit, kmsg.Produce, kmsg.AddPartitionsToTxn, kmsg.Fetch,
+	} {
 		t.Run(key.Name(), func(t *testing.T) {
 			t.Parallel()
 			b := newBed(t, 2)
@@ -61,7 +69,10 @@ func TestExactlyOnceWhenRequestsAndResponsesAreLost(t *testing.T) {
 				}
 				return map[int64]fault{3: loseResponse, 6: loseRequest, 9: loseResponse}[n.Add(1)]
 			})}})
-			in.await(func(Status) bool { b.send(20, 2); return n.Load() > 10 })
+			in.await(func(Status) bool {
+				b.send(20, 2)
+				return n.Load() > 10
+			})
 			b.checkCounts()
 			if aborts := in.Status().Aborts; (key == kmsg.EndTxn || key == kmsg.TxnOffsetCommit) && aborts < 3 {
 				t.Errorf("%d aborts, want at least 3", aborts)
@@ -79,22 +90,29 @@ func TestPausedInstanceIsFenced(t *testing.T) {
 	thawed := make(chan struct{})
 	thaw := sync.OnceFunc(func() { close(thawed) })
 	defer thaw()
-	zombie := b.start(wordCount(), Config{SessionTimeout: time.Second, TransactionTimeout: 10 * time.Minute, Client: []kgo.Opt{
-		faulty(func(k kmsg.Key) fault {
-			if k == kmsg.AddOffsetsToTxn && armed.Load() {
-				frozen.Store(true)
-			}
-			if frozen.Load() {
-				<-thawed
-			}
-			return pass
-		}),
-	}})
+	zombie := b.start(wordCount(), Config{
+		SessionTimeout:     time.Second,
+		TransactionTimeout: 10 * time.Minute,
+		Client: []kgo.Opt{
+			faulty(func(k kmsg.Key) fault {
+				if k == kmsg.AddOffsetsToTxn && armed.Load() {
+					frozen.Store(true)
+				}
+				if frozen.Load() {
+					<-thawed
+				}
+				return pass
+			}),
+		},
+	})
 	other := b.start(wordCount(), Config{})
 	zombie.await(runs(2, 0))
 	other.await(runs(2, 0))
 	armed.Store(true)
-	other.await(func(s Status) bool { b.send(10, 2); return runs(4, 0)(s) })
+	other.await(func(s Status) bool {
+		b.send(10, 2)
+		return runs(4, 0)(s)
+	})
 	b.checkCounts() // long before the transaction timeout
 	thaw()
 	zombie.await(func(s Status) bool { return s.Aborts > 0 && runs(2, 0)(s) })
@@ -173,7 +191,8 @@ func TestStandbysAndReads(t *testing.T) {
 	for in, stale := range map[*instance]bool{active: false, standby: true} {
 		eventually(t, func() error {
 			for i := range words {
-				if v, err := in.get("counts", o.Partition, stale, word(i)); v != "10" && topology.PartitionOf([]byte(word(i)), 2) == o.Partition {
+				if v, err := in.get("counts", o.Partition, stale, word(i)); v != "10" &&
+					topology.PartitionOf([]byte(word(i)), 2) == o.Partition {
 					return fmt.Errorf("read %q, %w", v, err)
 				}
 			}
@@ -259,7 +278,8 @@ func TestStatusNamesThePartitionThatHoldsTimeBack(t *testing.T) {
 	}
 	in.stop()
 	began := time.Now().UnixMilli()
-	s = b.start(top, Config{Idle: 50 * time.Millisecond}).await(func(s Status) bool { return s.Watermark >= began && runs(4, 0)(s) })
+	s = b.start(top, Config{Idle: 50 * time.Millisecond}).
+		await(func(s Status) bool { return s.Watermark >= began && runs(4, 0)(s) })
 	if s.Tasks[1].Bad != 1 || s.Tasks[0].StreamTime != 100 {
 		t.Errorf("status after a restart %+v", s)
 	}
@@ -277,7 +297,14 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 	for i := range 2 * n {
 		at := time.UnixMilli(int64(i/2 + 1))
 		must(t, txn.BeginTransaction())
-		must(t, txn.ProduceSync(t.Context(), &kgo.Record{Topic: "other", Value: make([]byte, 20_000), Timestamp: at}).FirstErr())
+		must(
+			t,
+			txn.ProduceSync(t.Context(), &kgo.Record{
+				Topic:     "other",
+				Value:     make([]byte, 20_000),
+				Timestamp: at,
+			}).FirstErr(),
+		)
 		must(t, txn.EndTransaction(t.Context(), i%2 == 0))
 	}
 	b.send(n, 1)
@@ -288,7 +315,9 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 			Open: func(c topology.Context) (topology.Task, error) {
 				return funcs{record: func(input int, r *topology.Record) error {
 					name, _, _, err := c.Store("names").Get([]byte("k"))
-					return errors.Join(err, c.Emit(0, &topology.Record{Value: fmt.Appendf(nil, "%d %d %s", r.Time, input, name)}))
+					return errors.Join(err, c.Emit(0, &topology.Record{
+						Value: fmt.Appendf(nil, "%d %d %s", r.Time, input, name),
+					}))
 				}}, nil
 			},
 		}},

@@ -66,7 +66,10 @@ func (w *worker) close(s *slot) {
 	s.cancel()
 	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
 	if s.task != nil {
-		w.failure = cmp.Or(w.failure, w.contain(func() error { s.task.Close(); return nil }))
+		w.failure = cmp.Or(w.failure, w.contain(func() error {
+			s.task.Close()
+			return nil
+		}))
 		w.storage.tasks.Add(-1)
 	}
 	w.stopFollowing(s)
@@ -149,7 +152,10 @@ func (w *worker) work(s *slot) (progress bool, err error) {
 		return true, w.start(s)
 	}
 	if time.Since(s.logged) > progressInterval {
-		w.log.Info("restoring a task", "task", s.id.Sub, "partition", s.id.Partition, "offsets_read", done, "offsets_left", left)
+		w.log.Info(
+			"restoring a task", "task", s.id.Sub, "partition", s.id.Partition, "offsets_read", done,
+			"offsets_left", left,
+		)
 		s.logged = time.Now()
 	}
 	return progress, nil
@@ -176,8 +182,14 @@ func (w *worker) checkOrigin(s *slot) error {
 		if empty, err := fo.store.isEmpty(); err != nil {
 			return err
 		} else if !empty {
-			return fmt.Errorf("store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
-				"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)", fo.store.id.name, s.id.Partition, w.cfg.ID, w.layout.ResetAdvice())
+			return fmt.Errorf(
+				"store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
+					"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)",
+				fo.store.id.name,
+				s.id.Partition,
+				w.cfg.ID,
+				w.layout.ResetAdvice(),
+			)
 		}
 	}
 	return nil
@@ -189,7 +201,14 @@ func (w *worker) start(s *slot) (err error) {
 		return w.unlessReplaced(err)
 	}
 	w.stopFollowing(s)
-	cfg := task.Config{Options: w.options, Layout: w.plan.Layout, Sub: s.sub, Partition: s.id.Partition, Positions: s.location.positions, Sink: w.producer}
+	cfg := task.Config{
+		Options:   w.options,
+		Layout:    w.plan.Layout,
+		Sub:       s.sub,
+		Partition: s.id.Partition,
+		Positions: s.location.positions,
+		Sink:      w.producer,
+	}
 	for _, store := range s.stores {
 		store.findGaps = true
 		cfg.Bases = append(cfg.Bases, store)
@@ -273,7 +292,10 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		empty := s.task.Buffered(i) == 0
 		limit := fd.decoded + 256<<10
 		for empty && len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch && fd.decoded < limit {
-			if err := fd.read(w.codecs, func(r *topology.Record) error { s.task.Push(i, r); return nil }); err != nil {
+			if err := fd.read(w.codecs, func(r *topology.Record) error {
+				s.task.Push(i, r)
+				return nil
+			}); err != nil {
 				return false, err
 			}
 			progress = true

@@ -72,7 +72,13 @@ type Owner struct {
 }
 
 func startingStatus(s *slot) TaskStatus {
-	return TaskStatus{Subtopology: s.sub, Partition: s.id.Partition, State: Starting, StreamTime: topology.Start, Watermark: topology.Start}
+	return TaskStatus{
+		Subtopology: s.sub,
+		Partition:   s.id.Partition,
+		State:       Starting,
+		StreamTime:  topology.Start,
+		Watermark:   topology.Start,
+	}
 }
 
 // Status returns a snapshot of the instance. The figures of tasks are up to 100 ms old.
@@ -101,7 +107,9 @@ func (a *App) Status() Status {
 	}
 	slices.SortFunc(status.Tasks, order)
 	if len(active) > 0 {
-		lowest := slices.MinFunc(active, func(x, y TaskStatus) int { return cmp.Or(cmp.Compare(x.Watermark, y.Watermark), order(x, y)) })
+		lowest := slices.MinFunc(active, func(x, y TaskStatus) int {
+			return cmp.Or(cmp.Compare(x.Watermark, y.Watermark), order(x, y))
+		})
 		status.Watermark = lowest.Watermark
 		status.Holder = lowest.Holder
 	}
@@ -119,7 +127,8 @@ func (s *session) state() State {
 	for _, w := range s.shares {
 		for _, id := range w.Active {
 			c := s.claims[id]
-			if w.Instance == s.storage.instance && (c == nil || c.status.State != Running && c.status.State != Finished) {
+			if w.Instance == s.storage.instance &&
+				(c == nil || c.status.State != Running && c.status.State != Finished) {
 				return Restoring
 			}
 		}

@@ -142,7 +142,8 @@ func (s *Storage) explain(err error) error {
 	case err == nil:
 		return nil
 	case pebble.IsCorruptionError(err):
-		return fmt.Errorf("corrupt state directory %s: %w; delete it, and the state is restored from the changelogs", s.dir, err)
+		return fmt.Errorf("corrupt state directory %s: %w; delete it, and the state is restored from the changelogs",
+			s.dir, err)
 	}
 	return fmt.Errorf("state directory %s: %w", s.dir, err)
 }
@@ -170,7 +171,11 @@ func (s *Storage) identify() error {
 	}
 	if found {
 		if string(version) != storageVersion || len(counter) != 4 {
-			return fmt.Errorf("state directory %s has format version %q, which is not supported; upgrade, or delete the directory", s.dir, version)
+			return fmt.Errorf(
+				"state directory %s has format version %q, which is not supported; upgrade, or delete the directory",
+				s.dir,
+				version,
+			)
 		}
 		s.instance = string(instance)
 		s.counter = binary.BigEndian.Uint32(counter)

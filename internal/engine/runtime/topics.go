@@ -64,7 +64,9 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 			}
 			return err
 		}
-		missing := slices.DeleteFunc(slices.Clone(p.Topics), func(t topology.Topic) bool { return len(c.topic(t.Name).leaders) > 0 })
+		missing := slices.DeleteFunc(slices.Clone(p.Topics), func(t topology.Topic) bool {
+			return len(c.topic(t.Name).leaders) > 0
+		})
 		if len(missing) > 0 {
 			if err := createTopics(c, missing, replicas); err != nil {
 				return err
@@ -95,7 +97,10 @@ func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime 
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
 		if _, set := t.Configs[futureLimit]; anyTime && !set {
-			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: futureLimit, Value: kmsg.StringPtr("9223372036854775807")})
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{
+				Name:  futureLimit,
+				Value: kmsg.StringPtr("9223372036854775807"),
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -122,7 +127,9 @@ func (p *plan) describe(c *conn) error {
 		p.info = append(p.info, topicInfo{id: c.topic(t.Name).id, maxBatch: 1 << 20, tombstoneRetention: dayMillis})
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name,
-			ConfigNames: []string{"cleanup.policy", "retention.ms", "delete.retention.ms", "max.message.bytes", "message.timestamp.type"},
+			ConfigNames: []string{
+				"cleanup.policy", "retention.ms", "delete.retention.ms", "max.message.bytes", "message.timestamp.type",
+			},
 		})
 	}
 	resp, err := send[*kmsg.DescribeConfigsResponse](c.ctx, c.cl, req)

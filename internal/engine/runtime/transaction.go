@@ -30,7 +30,8 @@ func newTransaction(c *conn, id string, timeout time.Duration) *transaction {
 // classify marks the errors after which a new producer epoch, or a new group generation, can continue.
 func classify(err error) error {
 	if isAny(err, kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
-		kerr.TransactionAbortable, kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID, kerr.TransactionCoordinatorFenced,
+		kerr.TransactionAbortable, kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID,
+		kerr.TransactionCoordinatorFenced,
 		kerr.UnknownServerError) || lostMembership(err) {
 		return abortError{err}
 	}
@@ -80,7 +81,9 @@ func (t *transaction) addPartitions(flight []*shipment) error {
 		}
 		t.added[s.to.partitionID] = true
 		t.open = true
-		i := slices.IndexFunc(req.Topics, func(rt kmsg.AddPartitionsToTxnRequestTopic) bool { return rt.Topic == s.to.topic })
+		i := slices.IndexFunc(req.Topics, func(rt kmsg.AddPartitionsToTxnRequestTopic) bool {
+			return rt.Topic == s.to.topic
+		})
 		if i < 0 {
 			i = len(req.Topics)
 			req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.to.topic})

@@ -44,10 +44,26 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 	}
 	name := fmt.Sprintf("%s-%s-%d", s.cfg.ID, s.storage.instance, index)
 	w := &worker{
-		session: s, index: index, conn: c, loop: newLoop(c), stopHeartbeats: func() {}, signal: kerr.RebalanceInProgress,
-		member:    &member{coordinator: coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}, name: name, sessionTimeout: s.cfg.SessionTimeout},
-		producer:  &producer{conn: c, plan: s.plan, codecs: s.codecs, codec: codecOf(c.cl), budget: s.storage.sendBytes},
-		nextPurge: time.Now().Add(purgeInterval), fresh: map[taskID]bool{},
+		session:        s,
+		index:          index,
+		conn:           c,
+		loop:           newLoop(c),
+		stopHeartbeats: func() {},
+		signal:         kerr.RebalanceInProgress,
+		member: &member{
+			coordinator:    coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator},
+			name:           name,
+			sessionTimeout: s.cfg.SessionTimeout,
+		},
+		producer: &producer{
+			conn:   c,
+			plan:   s.plan,
+			codecs: s.codecs,
+			codec:  codecOf(c.cl),
+			budget: s.storage.sendBytes,
+		},
+		nextPurge: time.Now().Add(purgeInterval),
+		fresh:     map[taskID]bool{},
 	}
 	w.fetcher = &fetcher{loop: w.loop, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
 	if !s.cfg.AtLeastOnce {
@@ -168,7 +184,10 @@ func (w *worker) tick(now time.Time) error {
 	if now.After(w.nextPurge) {
 		w.nextPurge = now.Add(purgeInterval)
 		purge := w.purge()
-		w.loop.background(func() func() error { purge(); return nil })
+		w.loop.background(func() func() error {
+			purge()
+			return nil
+		})
 	}
 	w.publish()
 	return nil
@@ -230,7 +249,9 @@ func (w *worker) rebalance(ctx context.Context) error {
 	var beating context.Context
 	beating, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.signal = nil
-	w.member.heartbeats(beating, w.loop, min(w.cfg.SessionTimeout/10, w.timing.heartbeat), func(err error) { w.signal = err })
+	w.member.heartbeats(beating, w.loop, min(w.cfg.SessionTimeout/10, w.timing.heartbeat), func(err error) {
+		w.signal = err
+	})
 	previous := w.share
 	if !continuous {
 		w.closeAll()
@@ -239,7 +260,10 @@ func (w *worker) rebalance(ctx context.Context) error {
 	w.adopt(previous, mine)
 	w.fenceDeparted(a.Workers)
 	w.setJoined(w.index, a.Workers)
-	w.log.Info("joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active, "standby", mine.Standby)
+	w.log.Info(
+		"joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active,
+		"standby", mine.Standby,
+	)
 	return nil
 }
 
@@ -271,7 +295,8 @@ func (w *worker) adopt(previous, next share) {
 // would otherwise block restores and all read-committed consumers until they time out.
 func (w *worker) fenceDeparted(peers []share) {
 	for _, old := range w.peers {
-		if !w.member.leads || w.cfg.AtLeastOnce || slices.ContainsFunc(peers, func(p share) bool { return p.Name == old.Name }) {
+		if !w.member.leads || w.cfg.AtLeastOnce ||
+			slices.ContainsFunc(peers, func(p share) bool { return p.Name == old.Name }) {
 			continue
 		}
 		w.loop.background(func() func() error {
@@ -286,11 +311,21 @@ func (w *worker) fenceDeparted(peers []share) {
 
 func (w *worker) subscribe() (subscription, error) {
 	s := subscription{
-		Version: protocolVersion, Name: w.member.name, Instance: w.storage.instance, Address: w.cfg.Address, Standbys: w.cfg.Standbys,
-		Generation: w.member.generation, Active: w.share.Active, Standby: w.share.Standby,
+		Version:    protocolVersion,
+		Name:       w.member.name,
+		Instance:   w.storage.instance,
+		Address:    w.cfg.Address,
+		Standbys:   w.cfg.Standbys,
+		Generation: w.member.generation,
+		Active:     w.share.Active,
+		Standby:    w.share.Standby,
 	}
 	for _, sub := range w.plan.Subs {
-		info := subInfo{Name: sub.Name, Inputs: map[string]int32{}, Logged: slices.ContainsFunc(sub.Changelogs, func(t int) bool { return t >= 0 })}
+		info := subInfo{
+			Name:   sub.Name,
+			Inputs: map[string]int32{},
+			Logged: slices.ContainsFunc(sub.Changelogs, func(t int) bool { return t >= 0 }),
+		}
 		for _, topic := range sub.Inputs {
 			info.Inputs[w.plan.Topics[topic].Name] = w.plan.Topics[topic].Partitions
 		}

@@ -28,7 +28,11 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 		in      input
 		state   *state
 	}{
-		{"ottla:AogO0A9UAARpbgIA", input{watermark: 900, highest: 1000, end: 42, own: mark{holder: Holder{"in", 1}}, marks: [][]mark{}}, nil},
+		{
+			"ottla:AogO0A9UAARpbgIA",
+			input{watermark: 900, highest: 1000, end: 42, own: mark{holder: Holder{"in", 1}}, marks: [][]mark{}},
+			nil,
+		},
 		{"ottla:Ag7///////////8BAQIKAgQKc2F2ZWQCdAYECAgOEAQKDQQODA", input{
 			watermark: 7, highest: topology.Start, end: -1, own: lowest,
 			marks: [][]mark{{{time: 7}, {time: 9}, {time: 9}, {time: 2, idle: true}}, {{time: topology.End}, lowest}},

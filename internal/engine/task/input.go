@@ -116,7 +116,8 @@ func (t *Task) Push(input int, r *topology.Record) {
 	if in.spec.Time != nil {
 		q.Time = in.spec.Time(q)
 	}
-	if !in.spec.Internal && q.Time >= 0 && (q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
+	if !in.spec.Internal && q.Time >= 0 &&
+		(q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
 		*q = topology.Record{}
 		in.queue = in.queue[:len(in.queue)-1]
 	}

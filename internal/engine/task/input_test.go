@@ -33,7 +33,10 @@ func TestMaxTaskIdle(t *testing.T) {
 		{500, 1500, true, true},
 		{500, 9000, false, false},
 	} {
-		task, err := Open(Config{Options: Options{Batch: 1, MaxTaskIdle: c.maxIdle}, Layout: layout, Positions: make([]Position, 2)}, 0)
+		task, err := Open(
+			Config{Options: Options{Batch: 1, MaxTaskIdle: c.maxIdle}, Layout: layout, Positions: make([]Position, 2)},
+			0,
+		)
 		if err != nil {
 			t.Fatal(err)
 		}

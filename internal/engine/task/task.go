@@ -126,7 +126,8 @@ func (t *Task) Step(now int64) (bool, error) {
 	t.changed = true
 	if in.isMark(&batch[0]) {
 		if err := in.receive(batch[0].Value, t.cfg.Layout); err != nil {
-			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w", in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
+			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w",
+				in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
 		}
 	} else if err := t.process(i, batch); err != nil {
 		return false, err
@@ -254,7 +255,13 @@ type Status struct {
 
 // Status returns the task's status.
 func (t *Task) Status() Status {
-	s := Status{StreamTime: t.state.streamTime, Watermark: topology.End, Late: t.state.late, Bad: t.state.bad, LastBad: t.lastBad}
+	s := Status{
+		StreamTime: t.state.streamTime,
+		Watermark:  topology.End,
+		Late:       t.state.late,
+		Bad:        t.state.bad,
+		LastBad:    t.lastBad,
+	}
 	for i := range t.inputs {
 		s.Watermark = min(s.Watermark, t.inputs[i].watermark)
 	}

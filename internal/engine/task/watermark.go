@@ -47,7 +47,8 @@ func (in *input) receive(value []byte, layout *topology.Layout) error {
 		return err
 	}
 	if writer >= len(in.marks) {
-		return fmt.Errorf("watermark of writer %d, but the topology has %d; %s", writer, len(in.marks), layout.ResetAdvice())
+		return fmt.Errorf("watermark of writer %d, but the topology has %d; %s",
+			writer, len(in.marks), layout.ResetAdvice())
 	}
 	in.grow(writer, partition+1)
 	old := &in.marks[writer][partition]
@@ -88,7 +89,10 @@ func (t *Task) userMark(in *input) mark {
 	case t.cfg.Idle > 0 && in.empty() && in.drained && t.now-in.heard >= t.cfg.Idle:
 		return mark{time: minus(max(in.highest, t.now), in.spec.Delay), idle: true}
 	}
-	return mark{time: min(minus(in.highest, in.spec.Delay), topology.End-1), holder: Holder{in.topic.Name, t.cfg.Partition}}
+	return mark{
+		time:   min(minus(in.highest, in.spec.Delay), topology.End-1),
+		holder: Holder{in.topic.Name, t.cfg.Partition},
+	}
 }
 
 // advance passes the inputs' new watermarks to the front end. An idle input follows the inputs that
@@ -112,7 +116,8 @@ func (t *Task) advance() error {
 			floor = min(floor, in.own.time)
 		}
 	}
-	t.idle = idle && floor == topology.End && (external || !slices.ContainsFunc(t.inputs, func(in input) bool { return in.own.counts() }))
+	t.idle = idle && floor == topology.End &&
+		(external || !slices.ContainsFunc(t.inputs, func(in input) bool { return in.own.counts() }))
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		w := in.own.time
@@ -163,7 +168,10 @@ func (t *Task) openOutputs() {
 	for _, i := range t.layout.Outputs {
 		topic := &t.cfg.Layout.Topics[i]
 		t.outputs = append(t.outputs, output{
-			topic: i, partitions: topic.Partitions, writer: slices.Index(topic.Writers, t.cfg.Sub), watermark: topology.Start,
+			topic:      i,
+			partitions: topic.Partitions,
+			writer:     slices.Index(topic.Writers, t.cfg.Sub),
+			watermark:  topology.Start,
 		})
 	}
 }

@@ -6,7 +6,9 @@ import (
 )
 
 func TestPartitionOfIsThatOfKafka(t *testing.T) {
-	for key, want := range map[string]int32{"21": -973932308, "abc": 479470107, "foobar": -790332482, "a-little-bit-long-string": -985981536} {
+	for key, want := range map[string]int32{
+		"21": -973932308, "abc": 479470107, "foobar": -790332482, "a-little-bit-long-string": -985981536,
+	} {
 		if got := int32(murmur2([]byte(key))); got != want {
 			t.Errorf("murmur2(%q) = %d, want %d", key, got, want)
 		}
@@ -40,7 +42,9 @@ func TestResolveCycle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for topic, want := range map[string]int32{"a-request-repartition": 5, "a-response-repartition": 2, "a-free-repartition": 5, "a-s-changelog": 2} {
+	for topic, want := range map[string]int32{
+		"a-request-repartition": 5, "a-response-repartition": 2, "a-free-repartition": 5, "a-s-changelog": 2,
+	} {
 		if got := l.Topics[l.Index(topic)].Partitions; got != want {
 			t.Errorf("%s has %d partitions, want %d", topic, got, want)
 		}
@@ -56,7 +60,9 @@ func TestInvalidTopologies(t *testing.T) {
 		`duplicate store name "s"`:             func(t *Topology) { t.Globals = []Global{{Topic: "g", Store: "s"}} },
 		`invalid store name "a b"`:             func(t *Topology) { t.Subtopologies[0].Stores[0].Name = "a b" },
 		`"free" must be both written and read`: func(t *Topology) { t.Subtopologies = t.Subtopologies[:2] },
-		"both as a user topic and as an":       func(t *Topology) { t.Subtopologies[2].Outputs = []Output{{Topic: "a-s-changelog"}} },
+		"both as a user topic and as an": func(t *Topology) {
+			t.Subtopologies[2].Outputs = []Output{{Topic: "a-s-changelog"}}
+		},
 	} {
 		top := cycle()
 		change(top)

@@ -38,8 +38,14 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	}
 	for _, t := range r.Topics {
 		if n := existing(t.Name); n != 0 && n != t.Partitions {
-			return nil, fmt.Errorf("internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
-				"to other partitions; %s", t.Name, n, t.Partitions, l.ResetAdvice())
+			return nil, fmt.Errorf(
+				"internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
+					"to other partitions; %s",
+				t.Name,
+				n,
+				t.Partitions,
+				l.ResetAdvice(),
+			)
 		}
 	}
 	return &r, nil
@@ -91,7 +97,8 @@ func (l *Layout) upstreamTasks(topic int) (n int32, complete bool) {
 	complete = true
 	for _, w := range l.Topics[topic].Writers {
 		n = max(n, l.tasks(w))
-		complete = complete && !slices.ContainsFunc(l.Subs[w].Inputs, func(in int) bool { return l.Topics[in].Partitions == 0 })
+		complete = complete &&
+			!slices.ContainsFunc(l.Subs[w].Inputs, func(in int) bool { return l.Topics[in].Partitions == 0 })
 	}
 	return n, complete
 }
@@ -122,8 +129,13 @@ func (l *Layout) copartition() error {
 						t.Partitions = known.Partitions
 						changed = true
 					case t.Partitions != known.Partitions:
-						return fmt.Errorf("topics %q and %q are not co-partitioned: they have %d and %d partitions; repartition one of them",
-							known.Name, t.Name, known.Partitions, t.Partitions)
+						return fmt.Errorf(
+							"topics %q and %q are not co-partitioned: they have %d and %d partitions; repartition one of them",
+							known.Name,
+							t.Name,
+							known.Partitions,
+							t.Partitions,
+						)
 					}
 				}
 			}

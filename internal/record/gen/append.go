@@ -20,14 +20,16 @@ func (e *emitter) appendField(f *field) {
 	null := f.versions.cond(f.typ.nullable)
 	switch {
 	case f.typ.array && f.typ.elem == nil && f.typ.base != "string" && f.typ.base != "bytes":
-		e.f("dst = appendArray(dst, %s, %s, %s, append%s)\n", x, e.isNull(x, null), e.flex, upperFirst(baseTypes[f.typ.base].method))
+		e.f("dst = appendArray(dst, %s, %s, %s, append%s)\n",
+			x, e.isNull(x, null), e.flex, upperFirst(baseTypes[f.typ.base].method))
 	case f.typ.array:
 		e.f("dst = appendArrayLen(dst, len(%s), %s, %s)\n", x, e.isNull(x, null), e.flex)
 		e.f("for i := range %s {\n", x)
 		e.appendValue(f.typ, x+"[i]", "false")
 		e.f("}\n")
 	case f.typ.elem != nil && f.typ.canBeNull():
-		e.f("if %s == nil { dst = append(dst, %s) } else {\n dst = append(dst, 1)\n dst = %s.append(dst, version) }\n", x, nullStruct(f), x)
+		e.f("if %s == nil { dst = append(dst, %s) } else {\n dst = append(dst, 1)\n dst = %s.append(dst, version) }\n",
+			x, nullStruct(f), x)
 	default:
 		e.appendValue(f.typ, x, null)
 	}

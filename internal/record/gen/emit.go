@@ -179,10 +179,12 @@ func (e *emitter) methods() {
 	if r.id >= 0 {
 		e.f("// Type returns %d.\nfunc (*%s) Type() int16 { return %d }\n\n", r.id, r.name, r.id)
 	}
-	e.f("// HighestVersion returns %d.\nfunc (*%s) HighestVersion() int16 { return %d }\n\n", r.versions.max, r.name, r.versions.max)
+	e.f("// HighestVersion returns %d.\nfunc (*%s) HighestVersion() int16 { return %d }\n\n",
+		r.versions.max, r.name, r.versions.max)
 	e.f("// Append encodes the record in the given version, omitting fields that the version lacks.\n")
 	e.f("func (r *%s) Append(dst []byte, version int16) []byte {\n", r.name)
-	e.f("\tmustVersion(%q, version, %d, %d)\n\treturn r.append(dst, version)\n}\n\n", r.name, r.versions.min, r.versions.max)
+	e.f("\tmustVersion(%q, version, %d, %d)\n\treturn r.append(dst, version)\n}\n\n",
+		r.name, r.versions.min, r.versions.max)
 	e.f("// Read decodes all of src without retaining it. Fields that the version lacks get their defaults.\n")
 	e.f("func (r *%s) Read(src []byte, version int16) error {\n\tr.setDefaults()\n", r.name)
 	e.f("\treturn readWhole(%q, src, version, %d, %d, r.read)\n}\n\n", r.name, r.versions.min, r.versions.max)

@@ -176,7 +176,9 @@ func (p *parser) line(stack []scope, indent int, body string) ([]scope, error) {
 	if s := f.typ.elem; s != nil && s.fields == nil && s != owner {
 		stack = append(stack, scope{indent: indent, rec: s})
 	}
-	if slices.ContainsFunc(owner.fields, func(o *field) bool { return o.name == f.name || o.tag == f.tag && f.tag >= 0 }) {
+	if slices.ContainsFunc(owner.fields, func(o *field) bool {
+		return o.name == f.name || o.tag == f.tag && f.tag >= 0
+	}) {
 		return nil, fmt.Errorf("%s already has a field with the name or tag of %s", owner.name, f.name)
 	}
 	owner.fields = append(owner.fields, f)
@@ -233,7 +235,8 @@ func (f *field) check(owner *record) error {
 		return fmt.Errorf("field %s defaults to null but is not nullable", f.name)
 	case f.tag >= 0 && f.typ.canBeNull() && f.def != "null" && !f.emptyStruct():
 		return fmt.Errorf("field %s: a nullable tagged field must default to null", f.name)
-	case f.def != "" && f.def != "null" && (f.typ.array || f.typ.elem != nil || f.typ.base == "bytes" || f.typ.base == "uuid"):
+	case f.def != "" && f.def != "null" &&
+		(f.typ.array || f.typ.elem != nil || f.typ.base == "bytes" || f.typ.base == "uuid"):
 		return fmt.Errorf("field %s: type %s does not support a default value", f.name, f.typ.base)
 	case f.tag >= 0 && f.typ.elem != nil && !f.typ.array && !f.typ.canBeNull():
 		return fmt.Errorf("field %s: a tagged struct must be nullable", f.name)
@@ -266,7 +269,14 @@ func (p *parser) parseType(owner *record, s string) (typ, error) {
 		return t, fmt.Errorf("unknown type %q", s)
 	}
 	if t.elem = p.byName[t.base]; t.elem == nil {
-		t.elem = &record{name: t.base, file: owner.file, id: -1, versions: owner.versions, flexible: owner.flexible, nested: true}
+		t.elem = &record{
+			name:     t.base,
+			file:     owner.file,
+			id:       -1,
+			versions: owner.versions,
+			flexible: owner.flexible,
+			nested:   true,
+		}
 		return t, p.add(t.elem)
 	}
 	if t.elem.versions != owner.versions || t.elem.flexible != owner.flexible {

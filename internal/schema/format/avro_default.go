@@ -28,7 +28,8 @@ func (a *Avro) CheckDefaults() error {
 			if check.exhausted {
 				return errors.New("the defaults are recursive or too complex to check")
 			}
-			return fmt.Errorf("invalid default for field %s of %s: %.100s is not a valid %s", f.Name, t.Name, treeText(f.Default), f.Type.Type)
+			return fmt.Errorf("invalid default for field %s of %s: %.100s is not a valid %s",
+				f.Name, t.Name, treeText(f.Default), f.Type.Type)
 		}
 	}
 	return nil
@@ -61,7 +62,8 @@ func (c defaultCheck) fits(a *Avro, value any) bool {
 			_, err := strconv.ParseFloat(v, 64)
 			return err == nil
 		}
-		return a.Type == "string" || a.Type == "bytes" || a.Type == "fixed" || a.Type == "enum" && (!c.symbols || slices.Contains(a.Symbols, v))
+		return a.Type == "string" || a.Type == "bytes" || a.Type == "fixed" ||
+			a.Type == "enum" && (!c.symbols || slices.Contains(a.Symbols, v))
 	case []any:
 		return a.Type == "array" && !slices.ContainsFunc(v, func(e any) bool { return !c.fits(a.Elem, e) })
 	case Object:

@@ -135,7 +135,9 @@ func (a *assumptions[K]) once(f *findings, pair K, run func()) {
 
 func (f *findings) result() []Incompatibility {
 	if f.exhausted {
-		return []Incompatibility{{"TOO_COMPLEX", "/", "the schemas are too complex to compare; use the compatibility level NONE"}}
+		return []Incompatibility{
+			{"TOO_COMPLEX", "/", "the schemas are too complex to compare; use the compatibility level NONE"},
+		}
 	}
 	return slices.Clip(f.list)
 }

@@ -60,7 +60,11 @@ func TestAvroCompatibility(t *testing.T) {
 		{``, field(`["null","int"],"default":"null"`), "READER_FIELD_MISSING_DEFAULT_VALUE"},
 		{``, field(`{"type":"enum","name":"E","symbols":["A"]},"default":"B"`), "READER_FIELD_MISSING_DEFAULT_VALUE"},
 		{``, field(`{"type":"array","items":"long"},"default":[1.5]`), "READER_FIELD_MISSING_DEFAULT_VALUE"},
-		{``, field(`{"type":"record","name":"S","fields":[{"name":"x","type":"int"}]},"default":{}`), "READER_FIELD_MISSING_DEFAULT_VALUE"},
+		{
+			``,
+			field(`{"type":"record","name":"S","fields":[{"name":"x","type":"int"}]},"default":{}`),
+			"READER_FIELD_MISSING_DEFAULT_VALUE",
+		},
 		{``, field(`{"type":"record","name":"S","fields":[{"name":"x","type":"int","default":1}]},"default":{}`), ""},
 		{``, field(`{"type":"map","values":"double"},"default":{"k":1}`), ""},
 		{field(`"int"`), ``, ""},
@@ -71,7 +75,11 @@ func TestAvroCompatibility(t *testing.T) {
 		{field(`"int"`), `{"name":"b","aliases":["a"],"type":"int"}`, ""},
 		{enum(`["A","B"]`), enum(`["A"]`), "MISSING_ENUM_SYMBOLS"},
 		{enum(`["A","B"]`), enum(`["A"],"default":"A"`), ""},
-		{field(`{"type":"fixed","name":"F","size":1}`), field(`{"type":"fixed","name":"F","size":2}`), "FIXED_SIZE_MISMATCH"},
+		{
+			field(`{"type":"fixed","name":"F","size":1}`),
+			field(`{"type":"fixed","name":"F","size":2}`),
+			"FIXED_SIZE_MISMATCH",
+		},
 		{field(`{"type":"fixed","name":"F","size":1}`), field(`{"type":"fixed","name":"G","size":1}`), "NAME_MISMATCH"},
 		{field(`["null","R"]`), field(`["null","R","int"]`), ""},
 		{field(`{"type":"map","values":"long"}`), field(`{"type":"map","values":"int"}`), "TYPE_MISMATCH"},
@@ -98,7 +106,11 @@ func TestProtobufCompatibility(t *testing.T) {
 		{`map<string, int32> a = 1;`, `map<string, string> a = 1;`, "FIELD_SCALAR_KIND_CHANGED"},
 		{`int32 a = 1;`, `oneof o { int32 a = 1; int32 b = 2; }`, ""},
 		{`int32 a = 1; int32 b = 2;`, `oneof o { int32 a = 1; int32 b = 2; }`, "MULTIPLE_FIELDS_MOVED_TO_ONEOF"},
-		{`int32 a = 1; oneof o { int32 b = 2; }`, `oneof o { int32 a = 1; int32 b = 2; }`, "FIELD_MOVED_TO_EXISTING_ONEOF"},
+		{
+			`int32 a = 1; oneof o { int32 b = 2; }`,
+			`oneof o { int32 a = 1; int32 b = 2; }`,
+			"FIELD_MOVED_TO_EXISTING_ONEOF",
+		},
 		{`oneof o { int32 a = 1; int32 b = 2; }`, `oneof o { int32 a = 1; }`, "ONEOF_FIELD_REMOVED"},
 	})
 	checkChanges(t, TypeProtobuf, `syntax = "proto2"; %s`, []change{
@@ -108,7 +120,9 @@ func TestProtobufCompatibility(t *testing.T) {
 	})
 	const root = `syntax = "proto3"; import "d.proto"; message M { D d = 1; }`
 	with := func(typ string) Schema {
-		return mustParse(t, TypeProtobuf, root, Dependency{"d.proto", `syntax = "proto3"; message D { ` + typ + ` a = 1; }`})
+		return mustParse(t, TypeProtobuf, root, Dependency{
+			"d.proto", `syntax = "proto3"; message D { ` + typ + ` a = 1; }`,
+		})
 	}
 	if len(with("string").CanRead(with("int32"))) == 0 {
 		t.Error("a change in an imported message went unnoticed")
@@ -140,7 +154,11 @@ func TestJSONCompatibility(t *testing.T) {
 		{`"pattern":"(?=a)"`, `"pattern":"b"`, "PATTERN_CHANGED"},
 		{`"type":["string","null"]`, `"oneOf":[{"type":"null"},{"type":"string"}]`, ""},
 		{`"oneOf":[{"type":"null"},{"type":"string"}]`, `"type":["string","null"]`, ""},
-		{`"oneOf":[{"type":"null"},{"type":"string"}]`, `"oneOf":[{"type":"null"}]`, "COMBINED_TYPE_SUBSCHEMAS_CHANGED"},
+		{
+			`"oneOf":[{"type":"null"},{"type":"string"}]`,
+			`"oneOf":[{"type":"null"}]`,
+			"COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+		},
 		{`"items":{"type":"number"}`, `"items":{"type":"string"}`, "TYPE_NARROWED"},
 		{`"allOf":[{"type":"string"},{"maxLength":1}]`, `"allOf":[{"maxLength":2},{"type":"string"}]`, ""},
 		{``, `"not":{"type":"null"}`, "NOT_TYPE_EXTENDED"},
@@ -155,7 +173,8 @@ func TestAvroTextIsJavas(t *testing.T) {
 	got := mustParse(t, TypeAvro, `{"z":1, "fields":[{"default":null,"type":["null",{"type":"a.b.R"},"o.D"],"name":"f"},
 		{"name":"g","type":{"type":"string"}}], "name":"a.b.R", "type":"record", "doc":"<é>\n"}`,
 		Dependency{"o.D", `{"type":"fixed","name":"o.D","size":1}`}).Text(false)
-	want := `{"type":"record","name":"R","namespace":"a.b","doc":"<é>\n","fields":[{"name":"f","type":["null","R","o.D"],"default":null},{"name":"g","type":"string"}],"z":1}`
+	want := `{"type":"record","name":"R","namespace":"a.b","doc":"<é>\n` +
+		`","fields":[{"name":"f","type":["null","R","o.D"],"default":null},{"name":"g","type":"string"}],"z":1}`
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -185,7 +204,9 @@ func TestProtobufSurvivesSerialization(t *testing.T) {
 }
 
 func TestInvalidSchemas(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a schema caused a request") }))
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("a schema caused a request")
+	}))
 	defer server.Close()
 	file := filepath.Join(t.TempDir(), "schema")
 	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
@@ -195,7 +216,11 @@ func TestInvalidSchemas(t *testing.T) {
 		{TypeJSON, `{"$ref":"` + server.URL + `/s.json"}`, "not among the schema's references"},
 		{TypeJSON, `{"$schema":"` + server.URL + `/s.json"}`, "not among the schema's references"},
 		{TypeJSON, `{"$ref":"file://` + filepath.ToSlash(file) + `"}`, "not among the schema's references"},
-		{TypeProtobuf, `syntax = "proto3"; import "` + filepath.ToSlash(file) + `";`, "not among the schema's references"},
+		{
+			TypeProtobuf,
+			`syntax = "proto3"; import "` + filepath.ToSlash(file) + `";`,
+			"not among the schema's references",
+		},
 		{TypeJSON, `{"allOf":[` + strings.Repeat("{},", maxJSONObjects) + `{}]}`, "too large"},
 		{TypeJSON, `{"type":"text"}`, "type"},
 		{TypeJSON, `{"maximum":1e999999}`, "out of range"},
@@ -228,7 +253,9 @@ func messageIndexes(s protoScope, prefix string, paths map[string]string) map[st
 // Records refer to their message by index, so printing a schema must not move one.
 func TestPrintedProtobufKeepsMessageIndexes(t *testing.T) {
 	parse := func(body string) *Protobuf {
-		return mustParse(t, TypeProtobuf, `syntax = "proto2"; message M { extensions 100 to 200; `+body+` }`).(*Protobuf)
+		return mustParse(
+			t, TypeProtobuf, `syntax = "proto2"; message M { extensions 100 to 200; `+body+` }`,
+		).(*Protobuf)
 	}
 	for name, body := range map[string]string{
 		"between maps":          `map<string, string> b = 2; message A {} map<string, string> a = 1;`,
@@ -246,7 +273,8 @@ func TestPrintedProtobufKeepsMessageIndexes(t *testing.T) {
 				t.Errorf("%s, normalize=%t: the indexes are %v, want %v", name, normalize, got, want)
 			}
 			if again := printed.Identity(normalize); again != printed.Text(false) {
-				t.Errorf("%s, normalize=%t: printing again gives\n%s\nwant\n%s", name, normalize, again, printed.Text(false))
+				t.Errorf("%s, normalize=%t: printing again gives\n%s\nwant\n%s",
+					name, normalize, again, printed.Text(false))
 			}
 		}
 	}

@@ -101,7 +101,8 @@ func (p opaquePattern) String() string          { return string(p) }
 func compilePattern(expr string) (jsonschema.Regexp, error) {
 	re, err := regexp.Compile(expr)
 	e := new(syntax.Error)
-	if errors.As(err, &e) && e.Code != syntax.ErrMissingParen && e.Code != syntax.ErrMissingBracket && e.Code != syntax.ErrUnexpectedParen {
+	if errors.As(err, &e) && e.Code != syntax.ErrMissingParen && e.Code != syntax.ErrMissingBracket &&
+		e.Code != syntax.ErrUnexpectedParen {
 		return opaquePattern(expr), nil
 	}
 	return re, err

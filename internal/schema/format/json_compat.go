@@ -142,8 +142,10 @@ func (c *jsonComparison) alternatives(readers, writers []*js.Schema, w *js.Schem
 			writers = append(writers, &single)
 		}
 	}
-	if (len(writers) == 0 || slices.ContainsFunc(writers, func(b *js.Schema) bool { return !covered(b) })) && !covered(w) {
-		c.add("COMBINED_TYPE_SUBSCHEMAS_CHANGED", at, "no branch of the reader's oneOf or anyOf accepts what the writer allows")
+	if (len(writers) == 0 || slices.ContainsFunc(writers, func(b *js.Schema) bool { return !covered(b) })) &&
+		!covered(w) {
+		c.add("COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+			at, "no branch of the reader's oneOf or anyOf accepts what the writer allows")
 	}
 }
 
@@ -187,13 +189,15 @@ func (c *jsonComparison) numbers(r, w *js.Schema, at string) {
 	// sign is 1 for upper bounds and -1 for lower bounds.
 	bound := func(kind string, sign int, rIn, rEx, wIn, wEx *big.Rat) {
 		within := func(w, r *big.Rat, margin int) bool { return w != nil && sign*r.Cmp(w) >= margin }
-		if rIn != nil && !within(wIn, rIn, 0) && !within(wEx, rIn, 0) || rEx != nil && !within(wIn, rEx, 1) && !within(wEx, rEx, 0) {
+		if rIn != nil && !within(wIn, rIn, 0) && !within(wEx, rIn, 0) ||
+			rEx != nil && !within(wIn, rEx, 1) && !within(wEx, rEx, 0) {
 			c.add(kind, at, "the reader's range of numbers is narrower than the writer's")
 		}
 	}
 	bound("MAXIMUM_DECREASED", 1, r.Maximum, r.ExclusiveMaximum, w.Maximum, w.ExclusiveMaximum)
 	bound("MINIMUM_INCREASED", -1, r.Minimum, r.ExclusiveMinimum, w.Minimum, w.ExclusiveMinimum)
-	if r.MultipleOf != nil && r.MultipleOf.Sign() != 0 && (w.MultipleOf == nil || !new(big.Rat).Quo(w.MultipleOf, r.MultipleOf).IsInt()) {
+	if r.MultipleOf != nil && r.MultipleOf.Sign() != 0 &&
+		(w.MultipleOf == nil || !new(big.Rat).Quo(w.MultipleOf, r.MultipleOf).IsInt()) {
 		c.add("MULTIPLE_OF_CHANGED", at, "the reader's multipleOf does not divide the writer's")
 	}
 }
@@ -232,7 +236,9 @@ func (c *jsonComparison) arrays(r, w *js.Schema, at string) {
 }
 
 func patternsOf(s *js.Schema) []js.Regexp {
-	return slices.SortedFunc(maps.Keys(s.PatternProperties), func(a, b js.Regexp) int { return cmp.Compare(a.String(), b.String()) })
+	return slices.SortedFunc(maps.Keys(s.PatternProperties), func(a, b js.Regexp) int {
+		return cmp.Compare(a.String(), b.String())
+	})
 }
 
 // propertyOf returns the schema that applies to a property.
@@ -256,7 +262,12 @@ func (c *jsonComparison) objects(r, w *js.Schema, at string) {
 	c.compare(r.PropertyNames, w.PropertyNames, at+"/propertyNames")
 	for _, name := range c.missing(r.Required, w.Required) {
 		if p := r.Properties[name]; p == nil || p.Default == nil {
-			c.add("REQUIRED_ATTRIBUTE_ADDED", at+"/required", "the reader requires the property %s, which has no default, and the writer does not", name)
+			c.add(
+				"REQUIRED_ATTRIBUTE_ADDED",
+				at+"/required",
+				"the reader requires the property %s, which has no default, and the writer does not",
+				name,
+			)
 		}
 	}
 	names := slices.AppendSeq(slices.Collect(maps.Keys(r.Properties)), maps.Keys(w.Properties))
@@ -267,7 +278,8 @@ func (c *jsonComparison) objects(r, w *js.Schema, at string) {
 		here := at + "/properties/" + name
 		switch {
 		case wp == nil && !c.accepts(rp, nil):
-			c.add("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", here, "the writer allows any value for this property, because its additionalProperties is not false")
+			c.add("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+				here, "the writer allows any value for this property, because its additionalProperties is not false")
 		case rejectsAll(rp) && !rejectsAll(wp):
 			c.add("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", here, "the reader does not allow this property")
 		default:
@@ -307,7 +319,8 @@ func (c *jsonComparison) dependencies(r, w *js.Schema, at string) {
 		}
 		required, _ := reader.([]string)
 		if given, _ := writer.([]string); len(c.missing(required, given)) > 0 {
-			c.add("DEPENDENCY_ARRAY_EXTENDED", at+"/dependencies/"+name, "the reader requires more properties with this one than the writer")
+			c.add("DEPENDENCY_ARRAY_EXTENDED",
+				at+"/dependencies/"+name, "the reader requires more properties with this one than the writer")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Dependencies)) {

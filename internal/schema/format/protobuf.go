@@ -34,15 +34,18 @@ func ParseProtobuf(text string, deps []Dependency) (*Protobuf, error) {
 	sources[rootFile] = text
 	compiler := protocompile.Compiler{
 		MaxParallelism: 1,
-		Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(func(name string) (protocompile.SearchResult, error) {
-			source, ok := sources[name]
-			if !ok {
-				if source = builtinProto(name); source == "" {
-					return protocompile.SearchResult{}, fmt.Errorf("import %q is not among the schema's references", name)
+		Resolver: protocompile.WithStandardImports(
+			protocompile.ResolverFunc(func(name string) (protocompile.SearchResult, error) {
+				source, ok := sources[name]
+				if !ok {
+					if source = builtinProto(name); source == "" {
+						return protocompile.SearchResult{}, fmt.Errorf("import %q is not among the schema's references",
+							name)
+					}
 				}
-			}
-			return protoSource(name, source)
-		})),
+				return protoSource(name, source)
+			}),
+		),
 	}
 	files, err := compiler.Compile(context.Background(), rootFile)
 	if panicked := (protocompile.PanicError{}); errors.As(err, &panicked) {
@@ -152,7 +155,8 @@ func builtinProto(name string) string {
 	case "google/type/quaternion.proto":
 		return google + `message Quaternion { double x = 1; double y = 2; double z = 3; double w = 4; }`
 	case "google/type/expr.proto":
-		return google + `message Expr { string expression = 1; string title = 2; string description = 3; string location = 4; }`
+		return google +
+			`message Expr { string expression = 1; string title = 2; string description = 3; string location = 4; }`
 	case "google/type/interval.proto":
 		return google + `import "google/protobuf/timestamp.proto";
 			message Interval { google.protobuf.Timestamp start_time = 1; google.protobuf.Timestamp end_time = 2; }`
@@ -169,11 +173,14 @@ func builtinProto(name string) string {
 			string postal_code = 4; string sorting_code = 5; string administrative_area = 6; string locality = 7; string sublocality = 8;
 			repeated string address_lines = 9; repeated string recipients = 10; string organization = 11; }`
 	case "google/type/dayofweek.proto":
-		return google + builtinEnum("DayOfWeek", "DAY_OF_WEEK_UNSPECIFIED MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY SUNDAY")
+		return google +
+			builtinEnum("DayOfWeek", "DAY_OF_WEEK_UNSPECIFIED MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY SUNDAY")
 	case "google/type/month.proto":
-		return google + builtinEnum("Month", "MONTH_UNSPECIFIED JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER")
+		return google +
+			builtinEnum("Month", "MONTH_UNSPECIFIED JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER")
 	case "google/type/calendar_period.proto":
-		return google + builtinEnum("CalendarPeriod", "CALENDAR_PERIOD_UNSPECIFIED DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR")
+		return google +
+			builtinEnum("CalendarPeriod", "CALENDAR_PERIOD_UNSPECIFIED DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR")
 	}
 	return ""
 }
@@ -216,7 +223,10 @@ func (p *Protobuf) Options(d protoreflect.Descriptor) protoreflect.Message {
 		return options.ProtoReflect()
 	}
 	resolved := options.ProtoReflect().New()
-	if (proto.UnmarshalOptions{Resolver: linker.ResolverFromFile(p.file), RecursionLimit: MaxDepth}).Unmarshal(raw, resolved.Interface()) != nil {
+	if (proto.UnmarshalOptions{
+		Resolver:       linker.ResolverFromFile(p.file),
+		RecursionLimit: MaxDepth,
+	}).Unmarshal(raw, resolved.Interface()) != nil {
 		return options.ProtoReflect()
 	}
 	return resolved

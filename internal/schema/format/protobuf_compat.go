@@ -16,7 +16,10 @@ func (p *Protobuf) CanRead(writer Schema) []Incompatibility {
 	}
 	c := protoComparison{seen: map[pr.FullName]bool{}}
 	if p.file.Package() != w.file.Package() {
-		c.add("PACKAGE_CHANGED", "/", "the reader's package is %q and the writer's is %q", p.file.Package(), w.file.Package())
+		c.add(
+			"PACKAGE_CHANGED", "/", "the reader's package is %q and the writer's is %q", p.file.Package(),
+			w.file.Package(),
+		)
 		return c.result()
 	}
 	c.messages(p.file.Messages(), w.file.Messages())
@@ -83,9 +86,17 @@ func (c *protoComparison) message(r, w pr.MessageDescriptor) {
 	}
 	for _, o := range each(w.Oneofs()) {
 		// A oneof may be renamed, dissolved or removed as a whole.
-		missing := slices.DeleteFunc(each(o.Fields()), func(f pr.FieldDescriptor) bool { return readers[f.Number()] != nil })
-		if len(missing) > 0 && !o.IsSynthetic() && (len(missing) < o.Fields().Len() || r.Oneofs().ByName(o.Name()) != nil) {
-			c.add("ONEOF_FIELD_REMOVED", string(missing[0].FullName()), "the reader's schema lacks a field of the writer's oneof %s", o.Name())
+		missing := slices.DeleteFunc(each(o.Fields()), func(f pr.FieldDescriptor) bool {
+			return readers[f.Number()] != nil
+		})
+		if len(missing) > 0 && !o.IsSynthetic() &&
+			(len(missing) < o.Fields().Len() || r.Oneofs().ByName(o.Name()) != nil) {
+			c.add(
+				"ONEOF_FIELD_REMOVED",
+				string(missing[0].FullName()),
+				"the reader's schema lacks a field of the writer's oneof %s",
+				o.Name(),
+			)
 		}
 	}
 	for _, rf := range each(r.Fields()) {
@@ -105,9 +116,11 @@ func (c *protoComparison) message(r, w pr.MessageDescriptor) {
 			}
 		}
 		if moved > 1 {
-			c.add("MULTIPLE_FIELDS_MOVED_TO_ONEOF", string(o.FullName()), "the writer can set several fields of the reader's oneof")
+			c.add("MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+				string(o.FullName()), "the writer can set several fields of the reader's oneof")
 		} else if moved+len(origins) > 1 {
-			c.add("FIELD_MOVED_TO_EXISTING_ONEOF", string(o.FullName()), "the writer can set several fields of the reader's oneof")
+			c.add("FIELD_MOVED_TO_EXISTING_ONEOF",
+				string(o.FullName()), "the writer can set several fields of the reader's oneof")
 		}
 	}
 }

@@ -19,7 +19,9 @@ func (p *Protobuf) Identity(normalize bool) string {
 	w := protoPrinter{schema: p, normalize: normalize}
 	f := p.file
 	if f.Syntax() == pr.Editions {
-		w.line("edition = %q;", strings.TrimPrefix(protodesc.ToFileDescriptorProto(f).GetEdition().String(), "EDITION_"))
+		w.line(
+			"edition = %q;", strings.TrimPrefix(protodesc.ToFileDescriptorProto(f).GetEdition().String(), "EDITION_"),
+		)
 	} else {
 		w.line("syntax = %q;", f.Syntax())
 	}
@@ -146,7 +148,13 @@ func (d *declarations) extensionsBefore(end int) {
 // members prints the fields, messages and extensions of a scope so that the messages keep their
 // indexes. A map or a group takes an index too. Sorted maps exchange theirs, which no record uses.
 func (w *protoPrinter) members(s protoScope, fields []pr.FieldDescriptor) {
-	d := declarations{w: w, messages: each(s.Messages()), extensions: w.ordered(each(s.Extensions())), byField: map[int]bool{}, byGroup: map[int]int{}}
+	d := declarations{
+		w:          w,
+		messages:   each(s.Messages()),
+		extensions: w.ordered(each(s.Extensions())),
+		byField:    map[int]bool{},
+		byGroup:    map[int]int{},
+	}
 	for i, f := range d.extensions {
 		if isGroup(f) {
 			d.byGroup[f.Message().Index()] = i
@@ -269,7 +277,9 @@ func (w *protoPrinter) field(f pr.FieldDescriptor) {
 	}
 	suffix := bracketed(append(options, w.options(f)...))
 	if isGroup(f) {
-		w.block(fmt.Sprintf("%sgroup %s = %d%s", label, f.Message().Name(), f.Number(), suffix), func() { w.message(f.Message()) })
+		w.block(fmt.Sprintf("%sgroup %s = %d%s", label, f.Message().Name(), f.Number(), suffix), func() {
+			w.message(f.Message())
+		})
 		return
 	}
 	w.line("%s%s %s = %d%s;", label, protoType(f), f.Name(), f.Number(), suffix)
@@ -290,7 +300,9 @@ func (w *protoPrinter) enum(e pr.EnumDescriptor) {
 	w.reservedNames(e, e.ReservedNames())
 	values := each(e.Values())
 	if w.normalize && len(values) > 0 { // the first value is the default
-		slices.SortStableFunc(values[1:], func(a, b pr.EnumValueDescriptor) int { return cmp.Compare(a.Number(), b.Number()) })
+		slices.SortStableFunc(values[1:], func(a, b pr.EnumValueDescriptor) int {
+			return cmp.Compare(a.Number(), b.Number())
+		})
 	}
 	for _, v := range values {
 		w.line("%s = %d%s;", v.Name(), v.Number(), bracketed(w.options(v)))
@@ -301,8 +313,10 @@ func (w *protoPrinter) service(s pr.ServiceDescriptor) {
 	w.optionLines(s)
 	stream := map[bool]string{true: "stream "}
 	for _, m := range each(s.Methods()) {
-		head := fmt.Sprintf("rpc %s(%s.%s) returns (%s.%s)", m.Name(), stream[m.IsStreamingClient()], m.Input().FullName(),
-			stream[m.IsStreamingServer()], m.Output().FullName())
+		head := fmt.Sprintf(
+			"rpc %s(%s.%s) returns (%s.%s)", m.Name(), stream[m.IsStreamingClient()], m.Input().FullName(),
+			stream[m.IsStreamingServer()], m.Output().FullName(),
+		)
 		if len(w.options(m)) == 0 {
 			w.line("%s;", head)
 		} else {
@@ -335,7 +349,9 @@ func protoMembers(m pr.Message, extension, separator string) (out []string) {
 		switch {
 		case f.IsMap():
 			v.Map().Range(func(k pr.MapKey, v pr.Value) bool {
-				values = append(values, fmt.Sprintf("{ key: %s, value: %s }", protoValue(f.MapKey(), k.Value()), protoValue(f.MapValue(), v)))
+				values = append(values, fmt.Sprintf(
+					"{ key: %s, value: %s }", protoValue(f.MapKey(), k.Value()), protoValue(f.MapValue(), v),
+				))
 				return true
 			})
 			slices.Sort(values)

@@ -55,7 +55,11 @@ func (get Registry) fetch(ctx context.Context, path string) (uint32, *schema.Reg
 				return fmt.Errorf("the schema has more than %d references", format.MaxDependencies)
 			}
 			var dep registered
-			err := get(ctx, fmt.Sprintf("/subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version), &dep)
+			err := get(
+				ctx,
+				fmt.Sprintf("/subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version),
+				&dep,
+			)
 			if err == nil {
 				err = follow(dep)
 			}
@@ -75,7 +79,9 @@ func (get Registry) fetch(ctx context.Context, path string) (uint32, *schema.Reg
 
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject, and
 // the types of its fields.
-func (get Registry) Encoder(ctx context.Context, subject string) (func([]byte) ([]byte, error), map[string]textfile.Type, error) {
+func (get Registry) Encoder(ctx context.Context, subject string) (
+	func([]byte) ([]byte, error), map[string]textfile.Type, error,
+) {
 	id, s, err := get.fetch(ctx, "/subjects/"+url.PathEscape(subject)+"/versions/latest")
 	if err != nil {
 		return nil, nil, err
@@ -97,7 +103,9 @@ func (get Registry) Decoder(ctx context.Context, typed bool) func([]byte) ([]byt
 	cache := map[uint32]entry{}
 	return func(data []byte) ([]byte, error) {
 		if len(data) < wireHeader || data[0] != 0 {
-			return nil, errors.New("no schema ID: the data does not start with the five-byte prefix of a schema registry serializer")
+			return nil, errors.New(
+				"no schema ID: the data does not start with the five-byte prefix of a schema registry serializer",
+			)
 		}
 		id := binary.BigEndian.Uint32(data[1:])
 		found, ok := cache[id]

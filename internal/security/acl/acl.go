@@ -110,8 +110,13 @@ type Binding struct {
 // FromRecord converts a metadata record to a Binding.
 func FromRecord(r *record.AccessControlEntryRecord) Binding {
 	return Binding{
-		Type: ResourceType(r.ResourceType), Name: r.ResourceName, Pattern: Pattern(r.PatternType),
-		Principal: r.Principal, Host: r.Host, Operation: Operation(r.Operation), Permission: Permission(r.PermissionType),
+		Type:       ResourceType(r.ResourceType),
+		Name:       r.ResourceName,
+		Pattern:    Pattern(r.PatternType),
+		Principal:  r.Principal,
+		Host:       r.Host,
+		Operation:  Operation(r.Operation),
+		Permission: Permission(r.PermissionType),
 	}
 }
 
@@ -168,11 +173,29 @@ func granted(op Operation, p Permission) set {
 }
 
 var (
-	typeNames      = []string{Topic: "TOPIC", Group: "GROUP", Cluster: "CLUSTER", TransactionalID: "TRANSACTIONAL_ID", DelegationToken: "DELEGATION_TOKEN", User: "USER"}
+	typeNames = []string{
+		Topic:           "TOPIC",
+		Group:           "GROUP",
+		Cluster:         "CLUSTER",
+		TransactionalID: "TRANSACTIONAL_ID",
+		DelegationToken: "DELEGATION_TOKEN",
+		User:            "USER",
+	}
 	operationNames = []string{
-		All: "ALL", Read: "READ", Write: "WRITE", Create: "CREATE", Delete: "DELETE", Alter: "ALTER", Describe: "DESCRIBE",
-		ClusterAction: "CLUSTER_ACTION", DescribeConfigs: "DESCRIBE_CONFIGS", AlterConfigs: "ALTER_CONFIGS", IdempotentWrite: "IDEMPOTENT_WRITE",
-		CreateTokens: "CREATE_TOKENS", DescribeTokens: "DESCRIBE_TOKENS", TwoPhaseCommit: "TWO_PHASE_COMMIT",
+		All:             "ALL",
+		Read:            "READ",
+		Write:           "WRITE",
+		Create:          "CREATE",
+		Delete:          "DELETE",
+		Alter:           "ALTER",
+		Describe:        "DESCRIBE",
+		ClusterAction:   "CLUSTER_ACTION",
+		DescribeConfigs: "DESCRIBE_CONFIGS",
+		AlterConfigs:    "ALTER_CONFIGS",
+		IdempotentWrite: "IDEMPOTENT_WRITE",
+		CreateTokens:    "CREATE_TOKENS",
+		DescribeTokens:  "DESCRIBE_TOKENS",
+		TwoPhaseCommit:  "TWO_PHASE_COMMIT",
 	}
 	patternNames    = []string{Literal: "LITERAL", Prefixed: "PREFIXED"}
 	permissionNames = []string{Deny: "DENY", Allow: "ALLOW"}

@@ -81,7 +81,8 @@ func (m *model) some(principal, host string, op Operation, t ResourceType) bool 
 	var allow, deny []*Binding
 	for i := range m.bindings {
 		b := &m.bindings[i]
-		if b.Type != t || b.Principal != principal && b.Principal != Everyone || !fromHost(b.Host, host) || b.Operation != op && b.Operation != All {
+		if b.Type != t || b.Principal != principal && b.Principal != Everyone || !fromHost(b.Host, host) ||
+			b.Operation != op && b.Operation != All {
 			continue
 		}
 		switch {
@@ -98,7 +99,9 @@ func (m *model) some(principal, host string, op Operation, t ResourceType) bool 
 			return true
 		}
 		return !slices.ContainsFunc(deny, func(d *Binding) bool {
-			return d.Pattern == Prefixed && strings.HasPrefix(a.Name, d.Name) || *d == Binding{d.Type, a.Name, a.Pattern, d.Principal, d.Host, d.Operation, d.Permission} && a.Pattern == Literal
+			return d.Pattern == Prefixed && strings.HasPrefix(a.Name, d.Name) ||
+				*d == Binding{d.Type, a.Name, a.Pattern, d.Principal, d.Host, d.Operation, d.Permission} &&
+					a.Pattern == Literal
 		})
 	})
 }
@@ -107,14 +110,19 @@ var (
 	someNames      = []string{"a", "ab", "abc", "b", "*", "*a", "hard", "kafka-cluster"}
 	somePrincipals = []string{"User:a", "User:b", Everyone, "Group:a"}
 	someHosts      = []string{"10.0.0.1", "10.0.1.1", "0:0:0:0:0:0:0:1"}
-	someRules      = append([]string{Wildcard, "10.0.0.0/24", "10.0.0.1/8", "0:0::/64", "/", "10.0.0.0/99", "::1"}, someHosts...)
+	someRules      = append(
+		[]string{Wildcard, "10.0.0.0/24", "10.0.0.1/8", "0:0::/64", "/", "10.0.0.0/99", "::1"}, someHosts...,
+	)
 )
 
 func drawBinding(t *rapid.T) Binding {
 	return Binding{
-		Type: rapid.SampledFrom([]ResourceType{Topic, Cluster}).Draw(t, "type"), Name: rapid.SampledFrom(someNames).Draw(t, "name"),
-		Pattern: rapid.SampledFrom([]Pattern{Literal, Prefixed}).Draw(t, "pattern"), Principal: rapid.SampledFrom(somePrincipals).Draw(t, "principal"),
-		Host: rapid.SampledFrom(someRules).Draw(t, "host"), Operation: Operation(rapid.IntRange(int(All), int(AlterConfigs)).Draw(t, "operation")),
+		Type:       rapid.SampledFrom([]ResourceType{Topic, Cluster}).Draw(t, "type"),
+		Name:       rapid.SampledFrom(someNames).Draw(t, "name"),
+		Pattern:    rapid.SampledFrom([]Pattern{Literal, Prefixed}).Draw(t, "pattern"),
+		Principal:  rapid.SampledFrom(somePrincipals).Draw(t, "principal"),
+		Host:       rapid.SampledFrom(someRules).Draw(t, "host"),
+		Operation:  Operation(rapid.IntRange(int(All), int(AlterConfigs)).Draw(t, "operation")),
 		Permission: rapid.SampledFrom([]Permission{Allow, Allow, Deny}).Draw(t, "permission"),
 	}
 }
@@ -161,9 +169,13 @@ func same(t *rapid.T, a *Authorizer, m *model) {
 						got := a.Explain(who, op, kind, name)
 						want := m.allows(principal, host, op, kind, name)
 						if got.Allowed != want {
-							t.Fatalf("%s %s %s %s %s: %+v, want %v\n%v", principal, host, op, kind, name, got, want, m.bindings)
-						} else if b := got.Binding; b != nil && !(covers(b, name) && fromHost(b.Host, host) && about(b, op) && (b.Permission == Allow) == want) {
-							t.Fatalf("%s %s %s %s %s: decided by %v, which is not about it", principal, host, op, kind, name, b)
+							t.Fatalf("%s %s %s %s %s: %+v, want %v\n%v",
+								principal, host, op, kind, name, got, want, m.bindings)
+						} else if b := got.Binding; b != nil &&
+							!(covers(b, name) && fromHost(b.Host, host) && about(b, op) &&
+								(b.Permission == Allow) == want) {
+							t.Fatalf("%s %s %s %s %s: decided by %v, which is not about it",
+								principal, host, op, kind, name, b)
 						}
 					}
 					if got, want := a.AllowsSome(who, op, kind), m.some(principal, host, op, kind); got != want {
@@ -186,9 +198,15 @@ func TestDecisionsExplainTheirReason(t *testing.T) {
 		want      string
 	}{
 		{"User:root", "1.2.3.4", Write, "orders-secret", "true super.users: the principal may do everything"},
-		{"User:ann", "10.9.9.9", Describe, "orders-eu", `true User:ann from 10.0.0.0/8 may READ PREFIXED TOPIC "orders"`},
+		{
+			"User:ann", "10.9.9.9", Describe, "orders-eu",
+			`true User:ann from 10.0.0.0/8 may READ PREFIXED TOPIC "orders"`,
+		},
 		{"User:ann", "10.9.9.9", Read, "orders-secret", `false User:* may not ALL LITERAL TOPIC "orders-secret"`},
-		{"User:ann", "11.9.9.9", Read, "orders-eu", "false ACLs cover the resource, but none is for this principal, host and operation"},
+		{
+			"User:ann", "11.9.9.9", Read, "orders-eu",
+			"false ACLs cover the resource, but none is for this principal, host and operation",
+		},
 		{"User:ann", "10.9.9.9", Read, "other", "false no ACL covers the resource"},
 	} {
 		d := a.Explain(NewSubject(c.who, ParseHost(c.host)), c.op, Topic, c.topic)
@@ -200,8 +218,11 @@ func TestDecisionsExplainTheirReason(t *testing.T) {
 
 func TestHostsAreWrittenAsJavaDoes(t *testing.T) {
 	for text, want := range map[string]string{
-		"127.0.0.1": "127.0.0.1", "::ffff:10.0.0.1": "10.0.0.1", "::1": "0:0:0:0:0:0:0:1", "2001:db8::a0b": "2001:db8:0:0:0:0:0:a0b",
-		"fe80::1%eth0": "fe80:0:0:0:0:0:0:1%eth0", "memory": "memory",
+		"127.0.0.1":       "127.0.0.1",
+		"::ffff:10.0.0.1": "10.0.0.1",
+		"::1":             "0:0:0:0:0:0:0:1",
+		"2001:db8::a0b":   "2001:db8:0:0:0:0:0:a0b",
+		"fe80::1%eth0":    "fe80:0:0:0:0:0:0:1%eth0", "memory": "memory",
 	} {
 		if got := ParseHost(text).String(); got != want {
 			t.Errorf("%s becomes %s, want %s", text, got, want)
@@ -211,9 +232,11 @@ func TestHostsAreWrittenAsJavaDoes(t *testing.T) {
 
 func TestRangeParsingMatchesKafka(t *testing.T) {
 	for text, want := range map[string]string{
-		"10.0.0.0/8": "10.0.0.0/8", "10.1.2.3/8": "10.0.0.0/8", "010.001.0.0/08": "10.0.0.0/8", "0.0.0.0/0": "0.0.0.0/0", "1.2.3.4/32": "1.2.3.4/32",
+		"10.0.0.0/8": "10.0.0.0/8", "10.1.2.3/8": "10.0.0.0/8", "010.001.0.0/08": "10.0.0.0/8",
+		"0.0.0.0/0": "0.0.0.0/0", "1.2.3.4/32": "1.2.3.4/32",
 		"::/0": "::/0", "2001:db8::1/32": "2001:db8::/32", "[::1]/128": "::1/128",
-		"10.0.0.0/33": "", "10.0.0/8": "", "10.0.0.256/8": "", "10.0.0.0/": "", "/8": "", "10.0.0.0/8/8": "", "10.0.0.0": "", "::1/129": "", "::1/-1": "",
+		"10.0.0.0/33": "", "10.0.0/8": "", "10.0.0.256/8": "", "10.0.0.0/": "", "/8": "", "10.0.0.0/8/8": "",
+		"10.0.0.0": "", "::1/129": "", "::1/-1": "",
 		"::ffff:10.0.0.0/104": "", "fe80::1%eth0/64": "", "host:x/8": "", "+1.0.0.0/8": "", "": "",
 	} {
 		r, err := ParseRange(text)
@@ -225,7 +248,9 @@ func TestRangeParsingMatchesKafka(t *testing.T) {
 
 func TestNamesAreReadBack(t *testing.T) {
 	for op := All; op <= TwoPhaseCommit; op++ {
-		for _, text := range []string{op.String(), strings.ToLower(op.String()), strings.ReplaceAll(op.String(), "_", "")} {
+		for _, text := range []string{
+			op.String(), strings.ToLower(op.String()), strings.ReplaceAll(op.String(), "_", ""),
+		} {
 			if got, err := ParseOperation(text); err != nil || got != op {
 				t.Errorf("%s is %v, %v", text, got, err)
 			}
@@ -256,7 +281,10 @@ func many(n int) []Binding {
 	out := map[Binding]struct{}{}
 	for len(out) < n {
 		team := r.IntN(n/100 + 1)
-		b := Binding{Topic, fmt.Sprintf("team-%d.topic-%d", team, r.IntN(30)), Literal, fmt.Sprintf("User:team-%d-user-%d", team, r.IntN(10)), Wildcard, Read + Operation(r.IntN(6)), Allow}
+		b := Binding{
+			Topic, fmt.Sprintf("team-%d.topic-%d", team, r.IntN(30)), Literal,
+			fmt.Sprintf("User:team-%d-user-%d", team, r.IntN(10)), Wildcard, Read + Operation(r.IntN(6)), Allow,
+		}
 		switch r.IntN(10) {
 		case 0:
 			b.Type = Group

@@ -239,7 +239,8 @@ func (a *Authorizer) AllowsSome(who Subject, op Operation, t ResourceType) bool 
 			for i := range rules {
 				r := &rules[i]
 				switch {
-				case r.binding.Operation != op && r.binding.Operation != All, k.host == rangeHost && !r.hosts.Contains(who.host.addr):
+				case r.binding.Operation != op && r.binding.Operation != All,
+					k.host == rangeHost && !r.hosts.Contains(who.host.addr):
 				case r.deny:
 					denied[k.pattern] = true
 				default:

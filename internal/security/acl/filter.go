@@ -29,14 +29,17 @@ type Filter struct {
 // protocol.
 func (f *Filter) Known() bool {
 	return f.Type >= AnyType && f.Type <= User && f.Pattern >= AnyPattern && f.Pattern <= Prefixed &&
-		f.Operation >= AnyOperation && f.Operation <= TwoPhaseCommit && f.Permission >= AnyPermission && f.Permission <= Allow
+		f.Operation >= AnyOperation && f.Operation <= TwoPhaseCommit && f.Permission >= AnyPermission &&
+		f.Permission <= Allow
 }
 
 // Finds reports whether the filter matches a binding.
 func (f *Filter) Finds(b *Binding) bool {
 	same := func(want *string, is string) bool { return want == nil || *want == is }
-	return (f.Type == AnyType || f.Type == b.Type) && f.findsPattern(b) && same(f.Principal, b.Principal) && same(f.Host, b.Host) &&
-		(f.Operation == AnyOperation || f.Operation == b.Operation) && (f.Permission == AnyPermission || f.Permission == b.Permission)
+	return (f.Type == AnyType || f.Type == b.Type) && f.findsPattern(b) && same(f.Principal, b.Principal) &&
+		same(f.Host, b.Host) &&
+		(f.Operation == AnyOperation || f.Operation == b.Operation) &&
+		(f.Permission == AnyPermission || f.Permission == b.Permission)
 }
 
 func (f *Filter) findsPattern(b *Binding) bool {
@@ -56,6 +59,9 @@ func (f *Filter) findsPattern(b *Binding) bool {
 // Compare orders bindings so that those with the same pattern are adjacent.
 func Compare(a, b Binding) int {
 	return cmp.Or(
-		cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Pattern, b.Pattern), cmp.Compare(a.Principal, b.Principal),
+		cmp.Compare(a.Type, b.Type),
+		cmp.Compare(a.Name, b.Name),
+		cmp.Compare(a.Pattern, b.Pattern),
+		cmp.Compare(a.Principal, b.Principal),
 		cmp.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
 }

@@ -62,7 +62,12 @@ func TestFiltersFindPatternsByNameOrByWhatTheyCover(t *testing.T) {
 			t.Errorf("%+v is not known", c.f)
 		}
 	}
-	for _, f := range []Filter{{}, with(func(f *Filter) { f.Type = 8 }), with(func(f *Filter) { f.Operation = 0 }), with(func(f *Filter) { f.Permission = 4 })} {
+	for _, f := range []Filter{
+		{},
+		with(func(f *Filter) { f.Type = 8 }),
+		with(func(f *Filter) { f.Operation = 0 }),
+		with(func(f *Filter) { f.Permission = 4 }),
+	} {
 		if f.Known() {
 			t.Errorf("%+v is known", f)
 		}
@@ -76,7 +81,8 @@ func TestCompareGroupsBindingsByPattern(t *testing.T) {
 	for i := range list {
 		k, _, _ := keys(&list[i])
 		p := pattern{list[i].Type.String() + k.name, k.prefixed}
-		before := i > 0 && list[i-1].Type == list[i].Type && list[i-1].Name == list[i].Name && list[i-1].Pattern == list[i].Pattern
+		before := i > 0 && list[i-1].Type == list[i].Type && list[i-1].Name == list[i].Name &&
+			list[i-1].Pattern == list[i].Pattern
 		if seen[p] && !before {
 			t.Fatalf("%v stands apart from its like", list[i])
 		}

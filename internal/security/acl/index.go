@@ -178,7 +178,9 @@ func (b *builder) count(k grant, h hash, ranged bool, more int) {
 	if !k.prefixed {
 		return
 	}
-	at, found := slices.BinarySearchFunc(b.next.lengths, len(k.name), func(l length, n int) int { return cmp.Compare(l.bytes, n) })
+	at, found := slices.BinarySearchFunc(b.next.lengths, len(k.name), func(l length, n int) int {
+		return cmp.Compare(l.bytes, n)
+	})
 	if !found {
 		b.next.lengths = slices.Insert(b.next.lengths, at, length{bytes: len(k.name)})
 	}

@@ -188,7 +188,9 @@ func (s *Store) read(own *config.Config) (in inputs, err error) {
 	switch {
 	case own.String(config.SSLKeystoreKey) != "":
 		in.keyName = string(config.SSLKeystoreKey)
-		in.key = []byte(own.String(config.SSLKeystoreKey) + "\n" + own.String(config.SSLKeystoreCertificateChain) + "\n")
+		in.key = []byte(
+			own.String(config.SSLKeystoreKey) + "\n" + own.String(config.SSLKeystoreCertificateChain) + "\n",
+		)
 	case own.String(config.SSLKeystoreLocation) != "":
 		in.keyName = own.String(config.SSLKeystoreLocation)
 		if in.key, err = vfs.ReadFile(s.fs, in.keyName, maxFile); err != nil {
@@ -218,7 +220,11 @@ func (s *Store) of() string {
 
 // properties lists the string properties that a Store depends on in addition to the files.
 var properties = []config.StringKey{
-	config.SSLKeystoreType, config.SSLKeystorePassword, config.SSLKeyPassword, config.SSLTruststoreType, config.SSLTruststorePassword,
+	config.SSLKeystoreType,
+	config.SSLKeystorePassword,
+	config.SSLKeyPassword,
+	config.SSLTruststoreType,
+	config.SSLTruststorePassword,
 	config.SSLClientAuth, config.SSLPrincipalMappingRules, config.SSLEndpointIdentificationAlgorithm,
 }
 
@@ -252,13 +258,20 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 	}
 	if in.key != nil {
 		password := own.String(config.SSLKeystorePassword)
-		m.chains, err = parseKeystore(in.key, own.String(config.SSLKeystoreType), password, own.String(config.SSLKeyPassword), skip(in.keyName))
+		m.chains, err = parseKeystore(
+			in.key, own.String(config.SSLKeystoreType), password, own.String(config.SSLKeyPassword), skip(in.keyName),
+		)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.keyName, err)
 		}
 	}
 	if in.trust != nil {
-		certs, err := parseTruststore(in.trust, own.String(config.SSLTruststoreType), own.String(config.SSLTruststorePassword), skip(in.trustName))
+		certs, err := parseTruststore(
+			in.trust,
+			own.String(config.SSLTruststoreType),
+			own.String(config.SSLTruststorePassword),
+			skip(in.trustName),
+		)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.trustName, err)
 		}
@@ -297,7 +310,9 @@ func (m *material) clientConfig(base *tls.Config) {
 	m.client = base.Clone()
 	if chains := preferring(m.chains, x509.ExtKeyUsageClientAuth); len(chains) > 0 {
 		m.client.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			i := slices.IndexFunc(chains, func(c tls.Certificate) bool { return request.SupportsCertificate(&c) == nil })
+			i := slices.IndexFunc(chains, func(c tls.Certificate) bool {
+				return request.SupportsCertificate(&c) == nil
+			})
 			return &chains[max(i, 0)], nil // if no chain is acceptable, send the first, so that the server's error explains why
 		}
 	}
@@ -321,7 +336,8 @@ func preferring(chains []tls.Certificate, usage x509.ExtKeyUsage) []tls.Certific
 	now := time.Now()
 	fit := slices.DeleteFunc(slices.Clone(chains), func(c tls.Certificate) bool {
 		allowed := c.Leaf.ExtKeyUsage
-		return now.After(c.Leaf.NotAfter) || len(allowed) > 0 && !slices.Contains(allowed, usage) && !slices.Contains(allowed, x509.ExtKeyUsageAny)
+		return now.After(c.Leaf.NotAfter) ||
+			len(allowed) > 0 && !slices.Contains(allowed, usage) && !slices.Contains(allowed, x509.ExtKeyUsageAny)
 	})
 	if len(fit) == 0 {
 		return chains
@@ -365,9 +381,12 @@ func versions(c *tls.Config, protocols, suites []string) error {
 		for _, s := range tls.CipherSuites() {
 			names = append(names, s.Name)
 		}
-		return fmt.Errorf("ssl.cipher.suites: %d cipher suites are unknown or insecure; valid values: %s", unknown, strings.Join(names, ", "))
+		return fmt.Errorf("ssl.cipher.suites: %d cipher suites are unknown or insecure; valid values: %s",
+			unknown, strings.Join(names, ", "))
 	case named13 > 0 && named13 < all13:
-		return errors.New("ssl.cipher.suites: TLS 1.3 cipher suites cannot be selected individually; list all three or none")
+		return errors.New(
+			"ssl.cipher.suites: TLS 1.3 cipher suites cannot be selected individually; list all three or none",
+		)
 	case named13 == 0:
 		c.MaxVersion = min(c.MaxVersion, tls.VersionTLS12)
 	case len(c.CipherSuites) == 0:
@@ -400,7 +419,11 @@ func sameOwners(own *config.Config, old, next []tls.Certificate) error {
 // the configuration allows that. Such a change usually means that the wrong file was installed.
 func sameOwner(own *config.Config, a, b *x509.Certificate) error {
 	if a.Subject.String() != b.Subject.String() && !own.Bool(config.SSLAllowDNChanges) {
-		return fmt.Errorf("certificate subject changed: the new one is %q, the previous one %q; set ssl.allow.dn.changes=true if that is intended", b.Subject, a.Subject)
+		return fmt.Errorf(
+			"certificate subject changed: the new one is %q, the previous one %q; set ssl.allow.dn.changes=true if that is intended",
+			b.Subject,
+			a.Subject,
+		)
 	}
 	if own.Bool(config.SSLAllowSANChanges) {
 		return nil
@@ -408,7 +431,11 @@ func sameOwner(own *config.Config, a, b *x509.Certificate) error {
 	names := alternatives(b)
 	for _, name := range alternatives(a) {
 		if !slices.Contains(names, name) {
-			return fmt.Errorf("the new certificate lacks the subject alternative name %s of the previous one; set ssl.allow.san.changes=true if that is intended", name)
+			return fmt.Errorf(
+				"the new certificate lacks the subject alternative name %s of the previous one; "+
+					"set ssl.allow.san.changes=true if that is intended",
+				name,
+			)
 		}
 	}
 	return nil

@@ -38,7 +38,10 @@ func write(t testing.TB, fs vfs.FS, name string, b []byte) {
 func settings(t testing.TB, props map[string]string) *config.Config {
 	t.Helper()
 	all := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
+		"process.roles":                  "broker,controller",
+		"node.id":                        "1",
+		"log.dirs":                       "/d",
+		"controller.listener.names":      "CONTROLLER",
 		"listeners":                      "SSL://localhost:9092,CONTROLLER://localhost:9093",
 		"listener.security.protocol.map": "SSL:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "SSL",
 		"ssl.keystore.location": "/node.pem", "ssl.truststore.location": "/ca.pem",
@@ -146,16 +149,28 @@ func TestServersAndClientsKnowEachOther(t *testing.T) {
 	if _, err := handshake(server, open(t, fs, nil), "kafka2"); err == nil {
 		t.Error("a server with another name was taken")
 	}
-	if _, err := handshake(server, open(t, fs, map[string]string{"ssl.endpoint.identification.algorithm": ""}), "kafka2"); err != nil {
+	if _, err := handshake(
+		server, open(t, fs, map[string]string{"ssl.endpoint.identification.algorithm": ""}), "kafka2",
+	); err != nil {
 		t.Errorf("where names do not count: %v", err)
 	}
-	if _, err := handshake(server, open(t, fs, map[string]string{"ssl.endpoint.identification.algorithm": "", "ssl.truststore.location": "/otherca.pem"}), "kafka1"); err == nil {
+	if _, err := handshake(
+		server,
+		open(t, fs, map[string]string{
+			"ssl.endpoint.identification.algorithm": "", "ssl.truststore.location": "/otherca.pem",
+		}),
+		"kafka1",
+	); err == nil {
 		t.Error("where names do not count, the issuer does not either")
 	}
-	if _, err := handshake(server, open(t, fs, map[string]string{"ssl.truststore.location": "/otherca.pem"}), "kafka1"); err == nil {
+	if _, err := handshake(
+		server, open(t, fs, map[string]string{"ssl.truststore.location": "/otherca.pem"}), "kafka1",
+	); err == nil {
 		t.Error("a server that nobody vouches for was taken")
 	}
-	if _, err := handshake(server, open(t, fs, map[string]string{"ssl.keystore.location": "/other.pem"}), "kafka1"); err == nil {
+	if _, err := handshake(
+		server, open(t, fs, map[string]string{"ssl.keystore.location": "/other.pem"}), "kafka1",
+	); err == nil {
 		t.Error("a client that nobody vouches for was let in")
 	}
 	state, err := handshake(open(t, fs, nil), open(t, fs, nil), "kafka1")
@@ -169,7 +184,9 @@ func TestServersAndClientsKnowEachOther(t *testing.T) {
 
 func TestVersionsAndSuitesAreThoseThatAreEnabled(t *testing.T) {
 	ca := newCA(t)
-	fs := disk(t, map[string][]byte{"/node.pem": issue(t, ca, pkix.Name{CommonName: "n"}, "kafka1"), "/ca.pem": ca.CertificatePEM()})
+	fs := disk(t, map[string][]byte{
+		"/node.pem": issue(t, ca, pkix.Name{CommonName: "n"}, "kafka1"), "/ca.pem": ca.CertificatePEM(),
+	})
 	for _, c := range []struct {
 		protocols, suites string
 		version, suite    uint16
@@ -177,8 +194,18 @@ func TestVersionsAndSuitesAreThoseThatAreEnabled(t *testing.T) {
 		{"TLSv1.2,TLSv1.3", "", tls.VersionTLS13, 0},
 		{"TLSv1.2", "", tls.VersionTLS12, 0},
 		{"TLSv1.3", "", tls.VersionTLS13, 0},
-		{"TLSv1.2,TLSv1.3", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384},
-		{"TLSv1.2,TLSv1.3", "TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", tls.VersionTLS13, 0},
+		{
+			"TLSv1.2,TLSv1.3",
+			"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+			tls.VersionTLS12,
+			tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
+		},
+		{
+			"TLSv1.2,TLSv1.3",
+			"TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256",
+			tls.VersionTLS13,
+			0,
+		},
 	} {
 		props := map[string]string{"ssl.enabled.protocols": c.protocols, "ssl.cipher.suites": c.suites}
 		state, err := handshake(open(t, fs, props), open(t, fs, nil), "kafka1")
@@ -186,14 +213,23 @@ func TestVersionsAndSuitesAreThoseThatAreEnabled(t *testing.T) {
 			t.Errorf("%v: version %x, suite %x, %v", props, state.Version, state.CipherSuite, err)
 		}
 	}
-	_, err := handshake(open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.3"}), open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.2"}), "kafka1")
+	_, err := handshake(
+		open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.3"}),
+		open(t, fs, map[string]string{"ssl.enabled.protocols": "TLSv1.2"}),
+		"kafka1",
+	)
 	if err == nil {
 		t.Error("two without a common version agree")
 	}
 	for suites, protocols := range map[string]string{
-		"TLS_AES_128_GCM_SHA256": "TLSv1.3", "TLS_RSA_WITH_RC4_128_SHA": "TLSv1.2", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "TLSv1.3", "NONE": "TLSv1.2",
+		"TLS_AES_128_GCM_SHA256":                  "TLSv1.3",
+		"TLS_RSA_WITH_RC4_128_SHA":                "TLSv1.2",
+		"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "TLSv1.3",
+		"NONE": "TLSv1.2",
 	} {
-		_, err := cert.Open(fs, settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL")
+		_, err := cert.Open(
+			fs, settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL",
+		)
 		if err == nil || !strings.Contains(err.Error(), "ssl.cipher.suites") {
 			t.Errorf("%s with %s: %v", suites, protocols, err)
 		}
@@ -204,7 +240,9 @@ func TestNewFilesAreTakenWithoutARestart(t *testing.T) {
 	ca := newCA(t)
 	next := newCA(t)
 	name := pkix.Name{CommonName: "kafka1"}
-	fs := disk(t, map[string][]byte{"/node.pem": issue(t, ca, name, "kafka1"), "/ca.pem": ca.CertificatePEM(), "/next.pem": next.CertificatePEM()})
+	fs := disk(t, map[string][]byte{
+		"/node.pem": issue(t, ca, name, "kafka1"), "/ca.pem": ca.CertificatePEM(), "/next.pem": next.CertificatePEM(),
+	})
 	s := settings(t, nil)
 	server, err := cert.Open(fs, s, "SSL")
 	if err != nil {
@@ -238,7 +276,9 @@ func TestNewFilesAreTakenWithoutARestart(t *testing.T) {
 	if _, err := handshake(server, old, "kafka1"); err == nil {
 		t.Error("a client that does not know the new CA accepts its certificate")
 	}
-	if _, err := handshake(server, open(t, fs, map[string]string{"ssl.truststore.location": "/next.pem"}), "kafka1"); err != nil {
+	if _, err := handshake(
+		server, open(t, fs, map[string]string{"ssl.truststore.location": "/next.pem"}), "kafka1",
+	); err != nil {
 		t.Errorf("with the new CA: %v", err)
 	}
 	s = settings(t, map[string]string{"ssl.allow.dn.changes": "true", "ssl.allow.san.changes": "true"})
@@ -248,7 +288,9 @@ func TestNewFilesAreTakenWithoutARestart(t *testing.T) {
 
 func TestJavasAndOpenSSLsFilesAreRead(t *testing.T) {
 	files := map[string][]byte{"/ca.pem": newCA(t).CertificatePEM()}
-	for _, name := range []string{"java.p12", "java-trust.p12", "java.jks", "java-trust.jks", "openssl.p12", "java.pem"} {
+	for _, name := range []string{
+		"java.p12", "java-trust.p12", "java.jks", "java-trust.jks", "openssl.p12", "java.pem",
+	} {
 		b, err := os.ReadFile("testdata/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -258,9 +300,15 @@ func TestJavasAndOpenSSLsFilesAreRead(t *testing.T) {
 	files["/java.jceks"] = []byte("\xce\xce\xce\xce\x00\x00\x00\x02\x00\x00\x00\x01\x00\x00\x00\x03") // a JCEKS file with one secret key entry
 	fs := disk(t, files)
 	for _, keys := range []string{"/java.p12", "/openssl.p12", "/java.jks"} {
-		for _, trust := range []string{"/java-trust.p12", "/java.pem", "/java-trust.jks", "/java.jks", "/java.p12", "/openssl.p12"} {
+		for _, trust := range []string{
+			"/java-trust.p12", "/java.pem", "/java-trust.jks", "/java.jks", "/java.p12", "/openssl.p12",
+		} {
 			props := map[string]string{
-				"ssl.keystore.location": keys, "ssl.keystore.password": "changeit", "ssl.truststore.location": trust, "ssl.truststore.password": "changeit", "ssl.client.auth": "required",
+				"ssl.keystore.location":   keys,
+				"ssl.keystore.password":   "changeit",
+				"ssl.truststore.location": trust,
+				"ssl.truststore.password": "changeit",
+				"ssl.client.auth":         "required",
 			}
 			s := open(t, fs, props)
 			state, err := handshake(s, s, "kafka1")
@@ -274,11 +322,20 @@ func TestJavasAndOpenSSLsFilesAreRead(t *testing.T) {
 		}
 	}
 	for want, props := range map[string]map[string]string{
-		"ssl.keystore.password is incorrect":   {"ssl.keystore.location": "/java.p12", "ssl.keystore.password": "hunter2"},
-		"keytool -importkeystore":              {"ssl.keystore.location": "/java.jceks", "ssl.keystore.password": "changeit"},
-		"no private key found":                 {"ssl.keystore.location": "/java.pem"},
-		"ssl.truststore.password is incorrect": {"ssl.keystore.location": "/java.p12", "ssl.keystore.password": "changeit", "ssl.truststore.location": "/java-trust.p12", "ssl.truststore.password": "hunter2"},
-		"no such file or directory":            {"ssl.keystore.location": "/nowhere"},
+		"ssl.keystore.password is incorrect": {
+			"ssl.keystore.location": "/java.p12", "ssl.keystore.password": "hunter2",
+		},
+		"keytool -importkeystore": {
+			"ssl.keystore.location": "/java.jceks", "ssl.keystore.password": "changeit",
+		},
+		"no private key found": {"ssl.keystore.location": "/java.pem"},
+		"ssl.truststore.password is incorrect": {
+			"ssl.keystore.location":   "/java.p12",
+			"ssl.keystore.password":   "changeit",
+			"ssl.truststore.location": "/java-trust.p12",
+			"ssl.truststore.password": "hunter2",
+		},
+		"no such file or directory": {"ssl.keystore.location": "/nowhere"},
 	} {
 		_, err := cert.Open(fs, settings(t, props), "SSL")
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
@@ -306,14 +363,26 @@ func TestPasswordsOfJavasOldKeystores(t *testing.T) {
 		{"java.jks", "", "", "java-trust.jks", "", "ssl.keystore.password does not decrypt the private key"},
 		{"java.jks", "changeit", "hunter2", "java-trust.jks", "", "ssl.key.password does not decrypt the private key"},
 		{"java-key.jks", "changeit", "its own", "java-trust.jks", "", ""},
-		{"java-key.jks", "changeit", "", "java-trust.jks", "", "ssl.keystore.password does not decrypt the private key"},
+		{
+			"java-key.jks", "changeit", "", "java-trust.jks", "",
+			"ssl.keystore.password does not decrypt the private key",
+		},
 		{"java.jks", "changeit", "", "java-trust.jks", "hunter2", "ssl.truststore.password is incorrect"},
 		{"java-trust.jks", "changeit", "", "java-trust.jks", "", "no private key found"},
 		{"cut.jks", "changeit", "", "java-trust.jks", "", "corrupt JKS"},
 	} {
-		props := map[string]string{"ssl.keystore.type": "JKS", "ssl.keystore.location": "/" + c.keys, "ssl.keystore.password": c.password, "ssl.key.password": c.key, "ssl.truststore.type": "JKS", "ssl.truststore.location": "/" + c.trust, "ssl.truststore.password": c.trustPassword}
+		props := map[string]string{
+			"ssl.keystore.type":       "JKS",
+			"ssl.keystore.location":   "/" + c.keys,
+			"ssl.keystore.password":   c.password,
+			"ssl.key.password":        c.key,
+			"ssl.truststore.type":     "JKS",
+			"ssl.truststore.location": "/" + c.trust,
+			"ssl.truststore.password": c.trustPassword,
+		}
 		_, err := cert.Open(fs, settings(t, props), "SSL")
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2")) {
+		if (err == nil) != (c.want == "") ||
+			err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -321,7 +390,12 @@ func TestPasswordsOfJavasOldKeystores(t *testing.T) {
 
 func TestPrincipalsFollowTheRules(t *testing.T) {
 	ca := newCA(t)
-	subject := pkix.Name{CommonName: "Kafka1", OrganizationalUnit: []string{"Brokers"}, Organization: []string{"Example"}, Country: []string{"DE"}}
+	subject := pkix.Name{
+		CommonName:         "Kafka1",
+		OrganizationalUnit: []string{"Brokers"},
+		Organization:       []string{"Example"},
+		Country:            []string{"DE"},
+	}
 	fs := disk(t, map[string][]byte{"/node.pem": issue(t, ca, subject, "kafka1"), "/ca.pem": ca.CertificatePEM()})
 	for rules, want := range map[string]string{
 		"DEFAULT":                                "CN=Kafka1,OU=Brokers,O=Example,C=DE",
@@ -344,7 +418,9 @@ func TestPrincipalsFollowTheRules(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", rules, who.Name, err, want)
 		}
 	}
-	for _, rules := range []string{"RULE:x", "RULE:(/x/", "RULE:x/y/Z", "rule:x/y/", "DEFAULT DEFAULT", "RULE:x/y/L junk"} {
+	for _, rules := range []string{
+		"RULE:x", "RULE:(/x/", "RULE:x/y/Z", "rule:x/y/", "DEFAULT DEFAULT", "RULE:x/y/L junk",
+	} {
 		_, err := cert.Open(fs, settings(t, map[string]string{"ssl.principal.mapping.rules": rules}), "SSL")
 		if err == nil {
 			t.Errorf("%s was taken", rules)
@@ -358,16 +434,26 @@ func TestSubjectsAreWrittenAsJavaWritesThem(t *testing.T) {
 	oid := func(n ...int) asn1.ObjectIdentifier { return n }
 	text := func(tag int, s string) asn1.RawValue { return asn1.RawValue{Tag: tag, Bytes: []byte(s)} }
 	for want, subject := range map[string]pkix.Name{
-		`CN=a\=b\#c`:                       {CommonName: "a=b#c"},
-		`CN=\#x\<y\>\;\+\"q`:               {CommonName: `#x<y>;+"q`},
-		`CN=ü`:                             {CommonName: "ü"},
-		`CN=\ lead\ `:                      {CommonName: " lead "},
-		"2.5.4.5=#130135":                  {SerialNumber: "5"},
-		"STREET=s":                         {StreetAddress: []string{"s"}},
-		"2.5.4.17=#13023132":               {PostalCode: []string{"12"}},
-		"1.2.840.113549.1.9.1=#1603614062": {ExtraNames: []pkix.AttributeTypeAndValue{{Type: oid(1, 2, 840, 113549, 1, 9, 1), Value: text(asn1.TagIA5String, "a@b")}}},
-		"DC=e":                             {ExtraNames: []pkix.AttributeTypeAndValue{{Type: oid(0, 9, 2342, 19200300, 100, 1, 25), Value: text(asn1.TagIA5String, "e")}}},
-		"UID=x":                            {ExtraNames: []pkix.AttributeTypeAndValue{{Type: oid(0, 9, 2342, 19200300, 100, 1, 1), Value: "x"}}},
+		`CN=a\=b\#c`:         {CommonName: "a=b#c"},
+		`CN=\#x\<y\>\;\+\"q`: {CommonName: `#x<y>;+"q`},
+		`CN=ü`:               {CommonName: "ü"},
+		`CN=\ lead\ `:        {CommonName: " lead "},
+		"2.5.4.5=#130135":    {SerialNumber: "5"},
+		"STREET=s":           {StreetAddress: []string{"s"}},
+		"2.5.4.17=#13023132": {PostalCode: []string{"12"}},
+		"1.2.840.113549.1.9.1=#1603614062": {
+			ExtraNames: []pkix.AttributeTypeAndValue{
+				{Type: oid(1, 2, 840, 113549, 1, 9, 1), Value: text(asn1.TagIA5String, "a@b")},
+			},
+		},
+		"DC=e": {
+			ExtraNames: []pkix.AttributeTypeAndValue{
+				{Type: oid(0, 9, 2342, 19200300, 100, 1, 25), Value: text(asn1.TagIA5String, "e")},
+			},
+		},
+		"UID=x": {
+			ExtraNames: []pkix.AttributeTypeAndValue{{Type: oid(0, 9, 2342, 19200300, 100, 1, 1), Value: "x"}},
+		},
 	} {
 		fs := disk(t, map[string][]byte{"/node.pem": issue(t, ca, subject, "kafka1"), "/ca.pem": ca.CertificatePEM()})
 		s := open(t, fs, map[string]string{"ssl.client.auth": "required"})
@@ -391,7 +477,9 @@ func TestACAIsReadAsItWasWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs := disk(t, map[string][]byte{"/node.pem": issue(t, again, pkix.Name{CommonName: "n"}, "kafka1"), "/ca.pem": ca.CertificatePEM()})
+	fs := disk(t, map[string][]byte{
+		"/node.pem": issue(t, again, pkix.Name{CommonName: "n"}, "kafka1"), "/ca.pem": ca.CertificatePEM(),
+	})
 	if _, err := handshake(open(t, fs, nil), open(t, fs, nil), "kafka1"); err != nil {
 		t.Error(err)
 	}

@@ -64,7 +64,9 @@ func TestTheOnlyKeyOfAPKCS12FileGetsAllItsCertificates(t *testing.T) {
 		for _, der := range order {
 			bags = append(bags, typed(oidCertBag, typed("1.2.840.113549.1.9.22.1", tlv(4, der))))
 		}
-		chains, err := parseKeystore(tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", "", "", func(error) {})
+		chains, err := parseKeystore(
+			tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", "", "", func(error) {},
+		)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		} else if got := chains[0].Certificate; !slices.EqualFunc(got, [][]byte{leaf, root, cross}, bytes.Equal) {
@@ -79,7 +81,10 @@ func TestDisabledAndUnrelatedPEMBlocksAreIgnored(t *testing.T) {
 	good := string(ca.CertificatePEM())
 	old := string(retired.CertificatePEM())
 	marked := func(tag byte, use string) string {
-		return string(pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: slices.Concat(der, tlv(tagSequence, tlv(tag, oidOf(t, use))))}))
+		return string(pem.EncodeToMemory(&pem.Block{
+			Type:  "TRUSTED CERTIFICATE",
+			Bytes: slices.Concat(der, tlv(tagSequence, tlv(tag, oidOf(t, use)))),
+		}))
 	}
 	for name, c := range map[string]struct {
 		before  string
@@ -90,12 +95,14 @@ func TestDisabledAndUnrelatedPEMBlocksAreIgnored(t *testing.T) {
 		"after a UTF-8 mark":       {"\ufeff#" + old, 1},
 		"after a UTF-16 mark":      {"\xff\xfe#" + old, 1},
 		"a comment about blocks":   {"# Add each CA from its -----BEGIN line on.\n", 1},
-		"a label with punctuation": {"-----BEGIN X9.42 DH PARAMETERS-----\nAAAA\n-----END X9.42 DH PARAMETERS-----\n", 1},
-		"a block with a checksum":  {"-----BEGIN PGP SIGNATURE-----\n\nAAAA\n=AAAA\n-----END PGP SIGNATURE-----\n", 1},
-		"rejected for servers":     {marked(0xa0, "1.3.6.1.5.5.7.3.1"), 1},
-		"rejected for email":       {marked(0xa0, "1.3.6.1.5.5.7.3.4"), 2},
-		"trusted for servers":      {marked(tagSequence, "1.3.6.1.5.5.7.3.1"), 2},
-		"line breaks lost":         {"# retired" + strings.ReplaceAll(old, "\n", "") + "\n", 2},
+		"a label with punctuation": {
+			"-----BEGIN X9.42 DH PARAMETERS-----\nAAAA\n-----END X9.42 DH PARAMETERS-----\n", 1,
+		},
+		"a block with a checksum": {"-----BEGIN PGP SIGNATURE-----\n\nAAAA\n=AAAA\n-----END PGP SIGNATURE-----\n", 1},
+		"rejected for servers":    {marked(0xa0, "1.3.6.1.5.5.7.3.1"), 1},
+		"rejected for email":      {marked(0xa0, "1.3.6.1.5.5.7.3.4"), 2},
+		"trusted for servers":     {marked(tagSequence, "1.3.6.1.5.5.7.3.1"), 2},
+		"line breaks lost":        {"# retired" + strings.ReplaceAll(old, "\n", "") + "\n", 2},
 	} {
 		if certs, err := pemCertificates([]byte(c.before + good)); err != nil || len(certs) != c.trusted {
 			t.Errorf("%s: %d certificates and error %v, want %d", name, len(certs), err, c.trusted)

@@ -61,7 +61,11 @@ func TestPEMIsReadHoweverItWasSaved(t *testing.T) {
 	} {
 		for _, bundle := range [][2]*cert.CA{{ca, other}, {other, ca}} { // two saved files, concatenated
 			trust := save(string(bundle[0].CertificatePEM())) + save(string(bundle[1].CertificatePEM()))
-			_, err := mutual(t, disk(t, map[string][]byte{"/node.pem": []byte(save(node)), "/ca.pem": []byte(trust)}), map[string]string{})
+			_, err := mutual(
+				t,
+				disk(t, map[string][]byte{"/node.pem": []byte(save(node)), "/ca.pem": []byte(trust)}),
+				map[string]string{},
+			)
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -74,9 +78,15 @@ func TestACorruptTruststoreIsReported(t *testing.T) {
 	good := ca.CertificatePEM()
 	node := issue(t, ca, pkix.Name{CommonName: "kafka1"}, "kafka1")
 	try := func(more []byte) (*cert.Store, error) {
-		return mutual(t, disk(t, map[string][]byte{"/node.pem": node, "/ca.pem": append(bytes.Clone(good), more...)}), map[string]string{})
+		return mutual(
+			t,
+			disk(t, map[string][]byte{"/node.pem": node, "/ca.pem": append(bytes.Clone(good), more...)}),
+			map[string]string{},
+		)
 	}
-	for want, more := range map[string][]byte{"has no END line": good[:200], "not valid base64": bytes.Replace(good, []byte("MII"), []byte("M?I"), 1)} {
+	for want, more := range map[string][]byte{
+		"has no END line": good[:200], "not valid base64": bytes.Replace(good, []byte("MII"), []byte("M?I"), 1),
+	} {
 		if _, err := try(more); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
@@ -121,7 +131,11 @@ func TestFilesOfKeytoolAndOpenSSL(t *testing.T) {
 		{keys: "two.p12", trust: "ca.pem"},
 		{keys: "two.jks", trust: "two.jks"},
 		{keys: "two.jceks", trust: "two.jceks"},
-		{keys: "umlaut.jks", trust: "ca.pem", more: options{"ssl.keystore.password": "Grüße€", "ssl.key.password": "changeit"}},
+		{
+			keys:  "umlaut.jks",
+			trust: "ca.pem",
+			more:  options{"ssl.keystore.password": "Grüße€", "ssl.key.password": "changeit"},
+		},
 		{keys: "modern.p12", trust: "java-nomac.p12", more: options{"ssl.truststore.password": ""}},
 		{keys: "modern.p12", trust: "trusted.pem"},
 		{keys: "negative-node.pem", trust: "negative.pem"},
@@ -138,10 +152,30 @@ func TestFilesOfKeytoolAndOpenSSL(t *testing.T) {
 		{keys: "sha1.pem", trust: "ca.pem", want: "insecure algorithm"},
 		{keys: "client.p12", trust: "modern.p12", want: "x509:"}, // the CA in a key's chain is not trusted
 		{keys: "modern.p12", trust: "nokeys.p12", want: "marked as trusted"},
-		{keys: "modern.p12", trust: "modern.p12", more: options{"ssl.truststore.password": ""}, want: "set ssl.truststore.password"},
-		{keys: "nomac.p12", trust: "ca.pem", more: options{"ssl.keystore.password": "hunter2"}, want: "ssl.keystore.password does not decrypt"},
-		{keys: "aes.pem", trust: "ca.pem", more: options{"ssl.key.password": "hunter2"}, want: "ssl.key.password does not decrypt"},
-		{keys: "traditional.pem", trust: "ca.pem", more: options{"ssl.key.password": "hunter2"}, want: "ssl.key.password does not decrypt"},
+		{
+			keys:  "modern.p12",
+			trust: "modern.p12",
+			more:  options{"ssl.truststore.password": ""},
+			want:  "set ssl.truststore.password",
+		},
+		{
+			keys:  "nomac.p12",
+			trust: "ca.pem",
+			more:  options{"ssl.keystore.password": "hunter2"},
+			want:  "ssl.keystore.password does not decrypt",
+		},
+		{
+			keys:  "aes.pem",
+			trust: "ca.pem",
+			more:  options{"ssl.key.password": "hunter2"},
+			want:  "ssl.key.password does not decrypt",
+		},
+		{
+			keys:  "traditional.pem",
+			trust: "ca.pem",
+			more:  options{"ssl.key.password": "hunter2"},
+			want:  "ssl.key.password does not decrypt",
+		},
 		{keys: "aes.pem", trust: "ca.pem", want: "set ssl.key.password"},
 		{keys: "scrypt.pem", trust: "ca.pem", more: keyPassword, want: "unsupported encryption algorithm"},
 	} {
@@ -150,7 +184,8 @@ func TestFilesOfKeytoolAndOpenSSL(t *testing.T) {
 			"ssl.truststore.location": filepath.Join(dir, c.trust), "ssl.truststore.password": "changeit",
 		}
 		maps.Copy(props, c.more)
-		if _, err := mutual(t, vfs.OS(), props); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if _, err := mutual(t, vfs.OS(), props); (err == nil) != (c.want == "") ||
+			err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s with %s and %v: error %v, want %q", c.keys, c.trust, c.more, err, c.want)
 		}
 	}

@@ -82,14 +82,18 @@ func TestPKCS12InBERIsRead(t *testing.T) {
 		}
 		return append(out, 0, 0)
 	}
-	if chains, err := parseKeystore(encode(pfx), "", "changeit", "", func(error) {}); err != nil || chains[0].Leaf.Subject.CommonName != "kafka1" {
+	if chains, err := parseKeystore(encode(pfx), "", "changeit", "", func(error) {}); err != nil ||
+		chains[0].Leaf.Subject.CommonName != "kafka1" {
 		t.Errorf("%v, %v", chains, err)
 	}
 }
 
 func TestMultipleValuesOfOneNameAreJoined(t *testing.T) {
 	// The subject CN=x+OU=p has one relative distinguished name with two attributes.
-	der := []byte{0x30, 0x16, 0x31, 0x14, 0x30, 0x08, 0x06, 0x03, 0x55, 0x04, 0x03, 0x0c, 0x01, 'x', 0x30, 0x08, 0x06, 0x03, 0x55, 0x04, 0x0b, 0x0c, 0x01, 'p'}
+	der := []byte{
+		0x30, 0x16, 0x31, 0x14, 0x30, 0x08, 0x06, 0x03, 0x55, 0x04, 0x03, 0x0c, 0x01, 'x', 0x30, 0x08, 0x06, 0x03,
+		0x55, 0x04, 0x0b, 0x0c, 0x01, 'p',
+	}
 	if dn, err := distinguishedName(der); err != nil || dn != "CN=x+OU=p" {
 		t.Errorf("%q, %v", dn, err)
 	}

@@ -28,8 +28,13 @@ func NewCA(name string, now time.Time, lifetime time.Duration) (*CA, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-backdated), NotAfter: now.Add(lifetime),
-		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             now.Add(-backdated),
+		NotAfter:              now.Add(lifetime),
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		BasicConstraintsValid: true,
+		IsCA:                  true,
+		MaxPathLenZero:        true,
 	}
 	ca := &CA{key: key}
 	ca.Certificate, err = sign(template, template, key.Public(), key)
@@ -73,8 +78,12 @@ func (ca *CA) Issue(subject pkix.Name, hosts []string, now time.Time, lifetime t
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: subject, NotBefore: now.Add(-backdated), NotAfter: now.Add(lifetime), KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true,
+		Subject:               subject,
+		NotBefore:             now.Add(-backdated),
+		NotAfter:              now.Add(lifetime),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		BasicConstraintsValid: true,
 	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {

@@ -73,7 +73,9 @@ func decodeJKS(b []byte, password string) (ks keystore, err error) {
 		switch tag {
 		case entryKey:
 			sealed := r.take(r.number(4))
-			entry := keyEntry{open: func(password string) (crypto.PrivateKey, error) { return openJKSKey(sealed, password) }}
+			entry := keyEntry{
+				open: func(password string) (crypto.PrivateKey, error) { return openJKSKey(sealed, password) },
+			}
 			for n := r.number(4); n > 0 && !r.short; n-- {
 				entry.chain = append(entry.chain, r.certificate(version))
 			}
@@ -81,7 +83,11 @@ func decodeJKS(b []byte, password string) (ks keystore, err error) {
 		case entryCertificate:
 			ks.trusted = append(ks.trusted, r.certificate(version))
 		case entrySecret:
-			return ks, errors.New("unsupported JCEKS entry: a secret key is a serialized Java object; convert the file: keytool -importkeystore -srckeystore FILE -srcstoretype JCEKS -destkeystore FILE.p12 -deststoretype PKCS12")
+			return ks, errors.New(
+				"unsupported JCEKS entry: a secret key is a serialized Java object; " +
+					"convert the file: keytool -importkeystore -srckeystore FILE -srcstoretype JCEKS -destkeystore " +
+					"FILE.p12 -deststoretype PKCS12",
+			)
 		default:
 			r.short = true
 		}

@@ -65,7 +65,11 @@ func hashOf(oid string) func() hash.Hash {
 }
 
 func unsupported(oid string) error {
-	return fmt.Errorf("unsupported encryption algorithm %s; encrypt it with PBKDF2 and AES-CBC (openssl pkcs8 -topk8 -v2 aes-256-cbc, or openssl pkcs12 -export)", oid)
+	return fmt.Errorf(
+		"unsupported encryption algorithm %s; encrypt it with PBKDF2 and AES-CBC (openssl pkcs8 -topk8 -v2 "+
+			"aes-256-cbc, or openssl pkcs12 -export)",
+		oid,
+	)
 }
 
 func checkIterations(n int) error {
@@ -189,12 +193,23 @@ func decryptJCEKS(salt []byte, iterations int, data []byte, password string) ([]
 		return nil, err
 	}
 	half := len(salt) / 2
-	derived := slices.Concat(rehash(md5.New(), salt[:half], []byte(password), iterations), rehash(md5.New(), salt[half:], []byte(password), iterations)) //nolint:gosec // see import
+	//nolint:gosec // see import
+	derived := slices.Concat(
+		rehash(md5.New(), salt[:half], []byte(password), iterations),
+		rehash(md5.New(), salt[half:], []byte(password), iterations),
+	)
 	return decryptCBC(des.NewTripleDESCipher, derived[:24], derived[24:], data)
 }
 
 func decryptPKCS12(oid string, salt []byte, iterations int, data, password []byte) ([]byte, error) {
-	size := map[string]int{oidRC4128: 16, oidRC440: 5, oidTripleDES: 24, oidTwoKeyDES: 16, oidRC2128: 16, oidRC240: 5}[oid]
+	size := map[string]int{
+		oidRC4128:    16,
+		oidRC440:     5,
+		oidTripleDES: 24,
+		oidTwoKeyDES: 16,
+		oidRC2128:    16,
+		oidRC240:     5,
+	}[oid]
 	if size == 0 {
 		return nil, unsupported(oid)
 	}
@@ -272,7 +287,8 @@ func decryptCBC(newCipher func([]byte) (cipher.Block, error), key, iv, data []by
 	plain := make([]byte, len(data))
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(plain, data)
 	padding := int(plain[len(plain)-1])
-	if padding == 0 || padding > block.BlockSize() || !bytes.HasSuffix(plain, bytes.Repeat([]byte{byte(padding)}, padding)) {
+	if padding == 0 || padding > block.BlockSize() ||
+		!bytes.HasSuffix(plain, bytes.Repeat([]byte{byte(padding)}, padding)) {
 		return nil, errPassword
 	}
 	return plain[:len(plain)-padding], nil

@@ -84,7 +84,9 @@ func decodePEM(b []byte) (ks keystore, err error) {
 		case strings.HasSuffix(block.Type, "CERTIFICATE"):
 			ks.trusted = append(ks.trusted, block.Bytes)
 		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
-			ks.keys = append(ks.keys, keyEntry{open: func(password string) (crypto.PrivateKey, error) { return openPEMKey(block, password) }})
+			ks.keys = append(ks.keys, keyEntry{
+				open: func(password string) (crypto.PrivateKey, error) { return openPEMKey(block, password) },
+			})
 		}
 	}
 	if len(ks.keys) > 1 { // as in Kafka, this is an error only when the keys are used, which a truststore never does
@@ -105,7 +107,8 @@ func rejectsTLS(settings []byte) bool {
 	all, _ := parseBER(settings)
 	for _, list := range all.children {
 		for _, use := range list.children {
-			if list.tag == tagRejected && slices.Contains([]string{"1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2", "2.5.29.37.0"}, use.oid()) {
+			if list.tag == tagRejected &&
+				slices.Contains([]string{"1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2", "2.5.29.37.0"}, use.oid()) {
 				return true
 			}
 		}

@@ -87,7 +87,9 @@ func verifyMAC(mac element, content []byte, password string) error {
 	case newHash == nil:
 		return fmt.Errorf("unsupported PKCS#12 MAC algorithm %s", algorithm.at(0).oid())
 	default:
-		key, err = derivePKCS12(newHash, purposeMAC, bmp(password), mac.at(1).octets(), max(1, mac.at(2).count()), newHash().Size())
+		key, err = derivePKCS12(
+			newHash, purposeMAC, bmp(password), mac.at(1).octets(), max(1, mac.at(2).count()), newHash().Size(),
+		)
 	}
 	if err != nil {
 		return err
@@ -150,7 +152,10 @@ func assemble(bags []element) (ks keystore, err error) {
 		ks.keys[0].chain = withUnclaimed(ks.keys[0].chain, certs)
 	}
 	if len(certs) > 0 && len(ks.keys)+len(ks.trusted) == 0 {
-		return ks, errors.New("the PKCS#12 file has no private key and no certificate that is marked as trusted; import the certificates with keytool -importcert, or use a PEM file")
+		return ks, errors.New(
+			"the PKCS#12 file has no private key and no certificate that is marked as trusted; " +
+				"import the certificates with keytool -importcert, or use a PEM file",
+		)
 	}
 	return ks, nil
 }
@@ -164,7 +169,9 @@ func chainOf(key element, certs []certBag) (chain [][]byte) {
 	at := -1
 	for _, oid := range []string{oidLocalKeyID, oidFriendlyName} {
 		if want := bagAttribute(key, oid).octets(); at < 0 && len(want) > 0 {
-			at = slices.IndexFunc(certs, func(c certBag) bool { return bytes.Equal(bagAttribute(c.bag, oid).octets(), want) })
+			at = slices.IndexFunc(certs, func(c certBag) bool {
+				return bytes.Equal(bagAttribute(c.bag, oid).octets(), want)
+			})
 		}
 	}
 	const maxChain = 16
@@ -200,5 +207,6 @@ func contains(chain [][]byte, der []byte) bool {
 // issued reports whether c names issuer as its issuer, by name and, if both have one, by key ID.
 func issued(issuer, c *x509.Certificate) bool {
 	return bytes.Equal(issuer.RawSubject, c.RawIssuer) &&
-		(len(issuer.SubjectKeyId) == 0 || len(c.AuthorityKeyId) == 0 || bytes.Equal(issuer.SubjectKeyId, c.AuthorityKeyId))
+		(len(issuer.SubjectKeyId) == 0 || len(c.AuthorityKeyId) == 0 ||
+			bytes.Equal(issuer.SubjectKeyId, c.AuthorityKeyId))
 }

@@ -33,7 +33,10 @@ func parseRules(text string) (rules, error) {
 	for left := strings.TrimSpace(text); left != ""; {
 		m := ruleText.FindStringSubmatch(left)
 		if m == nil {
-			return nil, fmt.Errorf("invalid rule %d: expected DEFAULT or RULE:pattern/replacement/, optionally followed by L or U", len(out)+1)
+			return nil, fmt.Errorf(
+				"invalid rule %d: expected DEFAULT or RULE:pattern/replacement/, optionally followed by L or U",
+				len(out)+1,
+			)
 		}
 		left = strings.TrimSpace(left[len(m[0]):])
 		if m[1] != "" {

@@ -84,8 +84,15 @@ func (a *Acceptor) verify(req *messages.APReq, now time.Time) error {
 	}
 	key, err := a.key(&req.Ticket)
 	if err != nil || req.Ticket.Decrypt(key) != nil {
-		return fmt.Errorf("cannot decrypt a ticket for %.256s@%.256s (key version %d, encryption type %d) with the keytab of %s@%s",
-			req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, req.Ticket.EncPart.KVNO, req.Ticket.EncPart.EType, a.name, a.realm)
+		return fmt.Errorf(
+			"cannot decrypt a ticket for %.256s@%.256s (key version %d, encryption type %d) with the keytab of %s@%s",
+			req.Ticket.SName.PrincipalNameString(),
+			req.Ticket.Realm,
+			req.Ticket.EncPart.KVNO,
+			req.Ticket.EncPart.EType,
+			a.name,
+			a.realm,
+		)
 	}
 	ticket := &req.Ticket.DecryptedEncPart
 	auth := &req.Authenticator
@@ -100,7 +107,8 @@ func (a *Acceptor) verify(req *messages.APReq, now time.Time) error {
 	case !auth.CName.Equal(ticket.CName) || auth.CRealm != ticket.CRealm:
 		return errors.New("the authenticator and the ticket name different clients")
 	case now.Sub(auth.CTime).Abs() > a.skew:
-		return fmt.Errorf("clock skew too great: the client's clock differs by %v, the limit is %v", now.Sub(auth.CTime).Abs().Round(time.Second), a.skew)
+		return fmt.Errorf("clock skew too great: the client's clock differs by %v, the limit is %v",
+			now.Sub(auth.CTime).Abs().Round(time.Second), a.skew)
 	case ticket.StartTime.Sub(now) > a.skew || types.IsFlagSet(&ticket.Flags, flags.Invalid):
 		return errors.New("the ticket is not valid yet")
 	case now.Sub(ticket.EndTime) > a.skew:
@@ -201,7 +209,8 @@ func (s *Server) establish(token []byte) ([]byte, error) {
 		return nil, err
 	}
 	s.session = established
-	if binary.LittleEndian.Uint32(auth.Cksum.Checksum[20:])&flagMutual == 0 && req.APOptions.At(flags.APOptionMutualRequired) == 0 {
+	if binary.LittleEndian.Uint32(auth.Cksum.Checksum[20:])&flagMutual == 0 &&
+		req.APOptions.At(flags.APOptionMutualRequired) == 0 {
 		return nil, nil
 	}
 	sequence := newSequence()

@@ -80,7 +80,10 @@ func (c *Config) readProfile(name string, sections map[string][]string, depth in
 	if depth > 8 {
 		return fmt.Errorf("%s: includes are nested more than 8 deep", name)
 	}
-	used := []string{"default_realm", "dns_lookup_kdc", "udp_preference_limit", "clockskew", "default_tkt_enctypes", "default_tgs_enctypes"}
+	used := []string{
+		"default_realm", "dns_lookup_kdc", "udp_preference_limit", "clockskew", "default_tkt_enctypes",
+		"default_tgs_enctypes",
+	}
 	section := ""
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -97,7 +100,8 @@ func (c *Config) readProfile(name string, sections map[string][]string, depth in
 			}
 		case strings.HasPrefix(line, "["):
 			section = line
-		case section == "[realms]", section == "[domain_realm]", section == "[libdefaults]" && slices.Contains(used, strings.TrimSpace(key)):
+		case section == "[realms]", section == "[domain_realm]",
+			section == "[libdefaults]" && slices.Contains(used, strings.TrimSpace(key)):
 			sections[section] = append(sections[section], line)
 		}
 		if err != nil {
@@ -111,7 +115,8 @@ func (c *Config) readProfile(name string, sections map[string][]string, depth in
 func (c *Config) principal(conf *krbconfig.Config) (name, realm string, err error) {
 	name, realm, _ = strings.Cut(c.Options["principal"], "@")
 	if realm = cmp.Or(realm, conf.LibDefaults.DefaultRealm); name == "" || realm == "" {
-		return "", "", fmt.Errorf("invalid Kerberos principal %q: expected name@REALM or name/host@REALM", c.Options["principal"])
+		return "", "", fmt.Errorf("invalid Kerberos principal %q: expected name@REALM or name/host@REALM",
+			c.Options["principal"])
 	}
 	return name, realm, nil
 }
@@ -134,7 +139,8 @@ func (c *Config) keytab(name, realm string) (kt *keytab.Keytab, err error) {
 		}
 	}
 	if !slices.Contains(found, name+"@"+realm) {
-		return nil, fmt.Errorf("keytab %s has no AES key for %s@%s; it has AES keys for %v", path, name, realm, slices.Compact(found))
+		return nil, fmt.Errorf("keytab %s has no AES key for %s@%s; it has AES keys for %v",
+			path, name, realm, slices.Compact(found))
 	}
 	return kt, nil
 }

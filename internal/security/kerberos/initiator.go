@@ -52,7 +52,11 @@ type ticket struct {
 func NewInitiator(cfg Config) (*Initiator, error) {
 	own := cfg.Options["serviceName"]
 	if own != "" && cfg.Service != "" && own != cfg.Service {
-		return nil, fmt.Errorf("conflicting Kerberos service names: serviceName is %s in the JAAS configuration, but sasl.kerberos.service.name is %s", own, cfg.Service)
+		return nil, fmt.Errorf(
+			"conflicting Kerberos service names: serviceName is %s in the JAAS configuration, but sasl.kerberos.service.name is %s",
+			own,
+			cfg.Service,
+		)
 	}
 	i := &Initiator{cfg: cfg, service: cmp.Or(own, cfg.Service, "kafka"), tickets: make(map[string]*ticket)}
 	if _, err := i.login(); err != nil {
@@ -104,7 +108,10 @@ func (i *Initiator) fromCache(conf *krbconfig.Config) (cl *client.Client, err er
 	path := cmp.Or(i.cfg.Options["ticketCache"], os.Getenv("KRB5CCNAME"), fmt.Sprintf("/tmp/krb5cc_%d", os.Getuid()))
 	data, err := vfs.ReadFile(i.cfg.FS, strings.TrimPrefix(path, "FILE:"), maxFile)
 	if err != nil {
-		return nil, fmt.Errorf("no Kerberos credentials: %w; set the options keyTab and principal, or run kinit with a FILE: ticket cache", err)
+		return nil, fmt.Errorf(
+			"no Kerberos credentials: %w; set the options keyTab and principal, or run kinit with a FILE: ticket cache",
+			err,
+		)
 	}
 	defer recoverMalformed(&err)
 	cache := new(credentials.CCache)
@@ -115,7 +122,9 @@ func (i *Initiator) fromCache(conf *krbconfig.Config) (cl *client.Client, err er
 	if want := i.cfg.Options["principal"]; want != "" && want != owner && want != owner+"@"+cache.GetClientRealm() {
 		return nil, fmt.Errorf("ticket cache %s belongs to %s, not to %s", path, owner, want)
 	}
-	if !slices.ContainsFunc(cache.GetEntries(), func(c *credentials.Credential) bool { return time.Now().Before(c.EndTime) }) {
+	if !slices.ContainsFunc(cache.GetEntries(), func(c *credentials.Credential) bool {
+		return time.Now().Before(c.EndTime)
+	}) {
 		return nil, fmt.Errorf("the tickets in %s have expired; run kinit", path)
 	}
 	return client.NewFromCCache(cache, conf, client.DisablePAFXFAST(true))
@@ -152,7 +161,8 @@ func (i *Initiator) request(ctx context.Context, host string) (t *ticket, err er
 	if t.Ticket, t.key, err = cl.GetServiceTicket(name); err == nil {
 		return t, nil
 	}
-	err = fmt.Errorf("requesting a Kerberos ticket for %s as %s@%s: %w", name, t.client.PrincipalNameString(), t.realm, err)
+	err = fmt.Errorf("requesting a Kerberos ticket for %s as %s@%s: %w",
+		name, t.client.PrincipalNameString(), t.realm, err)
 	if other := canonicalName(ctx, host); other != "" {
 		var again error
 		if t.Ticket, t.key, again = cl.GetServiceTicket(i.service + "/" + other); again == nil {
@@ -170,7 +180,8 @@ func canonicalName(ctx context.Context, host string) string {
 		if names, _ := net.DefaultResolver.LookupAddr(ctx, host); len(names) > 0 {
 			name = names[0]
 		}
-	} else if full, _ := net.DefaultResolver.LookupCNAME(ctx, host); strings.HasPrefix(full, host+".") && full != host+"." {
+	} else if full, _ := net.DefaultResolver.LookupCNAME(ctx, host); strings.HasPrefix(full, host+".") &&
+		full != host+"." {
 		name = full
 	}
 	return strings.ToLower(strings.TrimSuffix(name, "."))
@@ -253,7 +264,8 @@ func (c *Client) verifyReply(token []byte) error {
 	}
 	var part messages.EncAPRepPart
 	plain, err := crypto.DecryptEncPart(rep.EncPart, c.ticket.key, keyusage.AP_REP_ENCPART)
-	if err != nil || part.Unmarshal(plain) != nil || part.CTime.Unix() != c.auth.CTime.Unix() || part.Cusec != c.auth.Cusec {
+	if err != nil || part.Unmarshal(plain) != nil || part.CTime.Unix() != c.auth.CTime.Unix() ||
+		part.Cusec != c.auth.Cusec {
 		return errors.New("mutual authentication failed: the server did not prove that it has the service's key")
 	}
 	if len(part.Subkey.KeyValue) > 0 {

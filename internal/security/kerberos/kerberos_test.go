@@ -68,8 +68,10 @@ func (r *realm) acceptor(t *testing.T) *Acceptor {
 func (r *realm) client(t *testing.T, from, service string, left time.Duration) *Client {
 	alice := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, "alice")
 	start := time.Now().UTC().Add(-2 * time.Hour)
-	issued, key, err := messages.NewTicket(alice, from, types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, service), "HOME",
-		types.NewKrbFlags(), r.keys, aes, 1, start, start, time.Now().UTC().Add(left), start)
+	issued, key, err := messages.NewTicket(
+		alice, from, types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, service), "HOME",
+		types.NewKrbFlags(), r.keys, aes, 1, start, start, time.Now().UTC().Add(left), start,
+	)
 	check(t, err)
 	return &Client{ticket: &ticket{Ticket: issued, key: key, client: alice, realm: from}}
 }
@@ -118,15 +120,24 @@ func TestOnlyAValidTicketAuthenticates(t *testing.T) {
 		change func(int, []byte) []byte
 		want   string
 	}{
-		"another realm":            {r.client(t, "ELSEWHERE", "kafka/host", time.Hour), nil, "no rule of sasl.kerberos.principal.to.local.rules applies to alice@ELSEWHERE"},
-		"a claimed realm":          {claimsHome, nil, "name different clients"},
-		"another service":          {r.client(t, "HOME", "http/host", time.Hour), nil, "cannot decrypt a ticket for http/host@HOME"},
-		"an expired ticket":        {r.client(t, "HOME", "kafka/host", -time.Hour), nil, "expired"},
-		"a replay":                 {valid(), instead(0, sent[0]), "replay"},
-		"a replay to another name": {valid(), instead(0, bytes.Replace(sent[0], []byte("kafka"), []byte("other"), 1)), "replay"},
+		"another realm": {
+			r.client(t, "ELSEWHERE", "kafka/host", time.Hour),
+			nil,
+			"no rule of sasl.kerberos.principal.to.local.rules applies to alice@ELSEWHERE",
+		},
+		"a claimed realm": {claimsHome, nil, "name different clients"},
+		"another service": {
+			r.client(t, "HOME", "http/host", time.Hour), nil, "cannot decrypt a ticket for http/host@HOME",
+		},
+		"an expired ticket": {r.client(t, "HOME", "kafka/host", -time.Hour), nil, "expired"},
+		"a replay":          {valid(), instead(0, sent[0]), "replay"},
+		"a replay to another name": {
+			valid(), instead(0, bytes.Replace(sent[0], []byte("kafka"), []byte("other"), 1)), "replay",
+		},
 		"another session's answer": {valid(), instead(2, sent[2]), "invalid wrap token"},
 	} {
-		if user, err := authenticate(c.client, a.Begin(), c.change); user != "" || err == nil || !strings.Contains(err.Error(), c.want) {
+		if user, err := authenticate(c.client, a.Begin(), c.change); user != "" || err == nil ||
+			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %q, %v; want %q", name, user, err, c.want)
 		}
 	}
@@ -152,7 +163,8 @@ func TestKeytabErrorsNameThePrincipalsAndNoKeys(t *testing.T) {
 	r := newRealm(t)
 	r.cfg.Options["principal"] = "kafka/other@HOME"
 	_, err := NewAcceptor(r.cfg, nil, nil)
-	if err == nil || !strings.Contains(err.Error(), "no AES key for kafka/other@HOME; it has AES keys for [kafka/host@HOME") {
+	if err == nil ||
+		!strings.Contains(err.Error(), "no AES key for kafka/other@HOME; it has AES keys for [kafka/host@HOME") {
 		t.Error(err)
 	}
 	write(t, r.cfg.FS, "/keytab", []byte("\x05\x02\x00\x00\x10\x00hunter2"))
@@ -163,7 +175,11 @@ func TestKeytabErrorsNameThePrincipalsAndNoKeys(t *testing.T) {
 
 func TestPrincipalToLocalRules(t *testing.T) {
 	rules, err := parseRules([]string{
-		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1-$2](app-.*)s/\./_/g`, "RULE:[2:$1](a+)s/(a)/$1x//U", "RULE:[1:$1@$0](.*@FULL)", "DEFAULT",
+		"RULE:[1:$1@$0](.*@AD)s/@.*///L",
+		`RULE:[2:$1-$2](app-.*)s/\./_/g`,
+		"RULE:[2:$1](a+)s/(a)/$1x//U",
+		"RULE:[1:$1@$0](.*@FULL)",
+		"DEFAULT",
 	})
 	check(t, err)
 	for principal, want := range map[string]string{
@@ -171,7 +187,9 @@ func TestPrincipalToLocalRules(t *testing.T) {
 		"bob@X": "", "bob@FULL": "", "a/b/c@HOME": "",
 	} {
 		name, from, _ := strings.Cut(principal, "@")
-		if got, err := shortName(rules, "HOME", strings.Split(name, "/"), from); got != want || (err != nil) != (want == "") {
+		if got, err := shortName(
+			rules, "HOME", strings.Split(name, "/"), from,
+		); got != want || (err != nil) != (want == "") {
 			t.Errorf("%s: got %q, %v; want %q", principal, got, err, want)
 		}
 	}

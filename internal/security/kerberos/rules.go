@@ -72,12 +72,14 @@ func shortName(rules []rule, defaultRealm string, components []string, realm str
 		switch {
 		case !ok:
 		case name == "" || strings.ContainsAny(name, "/@"):
-			return "", fmt.Errorf("sasl.kerberos.principal.to.local.rules maps %s to %q, which is not a short name", full, name)
+			return "", fmt.Errorf("sasl.kerberos.principal.to.local.rules maps %s to %q, which is not a short name",
+				full, name)
 		default:
 			return name, nil
 		}
 	}
-	return "", fmt.Errorf("no rule of sasl.kerberos.principal.to.local.rules applies to %s (the default realm is %s)", full, defaultRealm)
+	return "", fmt.Errorf("no rule of sasl.kerberos.principal.to.local.rules applies to %s (the default realm is %s)",
+		full, defaultRealm)
 }
 
 func (r *rule) apply(defaultRealm string, components []string, realm string) (name string, ok bool) {

@@ -35,7 +35,11 @@ const noSecurityLayer = "\x01\x00\x00\x00"
 
 // contextToken frames a Kerberos message as a GSSAPI token.
 func contextToken(id string, message []byte) ([]byte, error) {
-	return asn1.Marshal(asn1.RawValue{Class: asn1.ClassApplication, IsCompound: true, Bytes: append([]byte(mechanismOID+id), message...)})
+	return asn1.Marshal(asn1.RawValue{
+		Class:      asn1.ClassApplication,
+		IsCompound: true,
+		Bytes:      append([]byte(mechanismOID+id), message...),
+	})
 }
 
 // contextMessage returns the Kerberos message in a GSSAPI token.
@@ -67,7 +71,8 @@ type session struct {
 // checkEncryption rejects the deprecated encryption types, whose wrap tokens have another format.
 func checkEncryption(id int32) error {
 	switch id {
-	case etypeID.AES128_CTS_HMAC_SHA1_96, etypeID.AES256_CTS_HMAC_SHA1_96, etypeID.AES128_CTS_HMAC_SHA256_128, etypeID.AES256_CTS_HMAC_SHA384_192:
+	case etypeID.AES128_CTS_HMAC_SHA1_96, etypeID.AES256_CTS_HMAC_SHA1_96, etypeID.AES128_CTS_HMAC_SHA256_128,
+		etypeID.AES256_CTS_HMAC_SHA384_192:
 		return nil
 	}
 	return fmt.Errorf("encryption type %d is not supported; use AES keys instead of DES, 3DES or RC4", id)
@@ -96,7 +101,8 @@ func (s *session) wrap(payload []byte) ([]byte, error) {
 func (s *session) unwrap(token []byte) ([]byte, error) {
 	invalid := errors.New("invalid wrap token")
 	cipher, err := crypto.GetEtype(s.key.KeyType)
-	if err != nil || len(token) <= wrapHeader || token[0] != 5 || token[1] != 4 || token[2]&sentByAcceptor == s.flags&sentByAcceptor {
+	if err != nil || len(token) <= wrapHeader || token[0] != 5 || token[1] != 4 ||
+		token[2]&sentByAcceptor == s.flags&sentByAcceptor {
 		return nil, invalid
 	}
 	header := bytes.Clone(token[:wrapHeader])

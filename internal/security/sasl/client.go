@@ -67,7 +67,9 @@ func (c *Client) Next(challenge []byte) (msg []byte, done bool, err error) {
 	case !c.conv.Done():
 		return []byte(out), false, nil
 	case !c.conv.Valid():
-		return nil, false, errors.New(c.mechanism + ": invalid server signature: the server did not prove that it knows the password")
+		return nil, false, errors.New(
+			c.mechanism + ": invalid server signature: the server did not prove that it knows the password",
+		)
 	}
 	return nil, true, nil
 }

@@ -57,7 +57,8 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 	text := s.String(config.SASLOAuthBearerJWKSEndpointURL)
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" && u.Scheme != "file" {
-		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url=%s: must be an https://, http:// or file:// URL", text)
+		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url=%s: must be an https://, http:// or file:// URL",
+			text)
 	}
 	k := &keySet{
 		url: u, readFile: cfg.ReadFile,
@@ -74,7 +75,12 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 		}
 	}
 	if u.Scheme == "http" {
-		cfg.Log.Warn("sasl.oauthbearer.jwks.endpoint.url uses HTTP: an attacker on the network path can replace the signing keys and authenticate as any user; use HTTPS", "url", u.Redacted())
+		cfg.Log.Warn(
+			"sasl.oauthbearer.jwks.endpoint.url uses HTTP: an attacker on the network path can replace the signing "+
+				"keys and authenticate as any user; use HTTPS",
+			"url",
+			u.Redacted(),
+		)
 	}
 	if u.Scheme == "file" { // load now, so that a configuration error is reported immediately
 		if err := k.load(context.Background()); err != nil {
@@ -173,7 +179,10 @@ func (k *keySet) read(ctx context.Context) ([]byte, error) {
 	}
 	resp, err := client.Do(req)
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		return nil, fmt.Errorf("%w; specify the endpoint's CA with the ssl.truststore.location option in the listener's OAUTHBEARER sasl.jaas.config", err)
+		return nil, fmt.Errorf(
+			"%w; specify the endpoint's CA with the ssl.truststore.location option in the listener's OAUTHBEARER sasl.jaas.config",
+			err,
+		)
 	}
 	if err != nil {
 		return nil, err

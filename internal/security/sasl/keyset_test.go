@@ -44,7 +44,10 @@ func TestRedirectFromHTTPSToHTTPIsRejected(t *testing.T) {
 // FuzzKeys checks that parsing any JWKS response returns keys or an error, and never panics.
 func FuzzKeys(f *testing.F) {
 	f.Add([]byte(set))
-	f.Add([]byte(`{"keys":[{"kty":"RSA","kid":"r","n":"AQAB","e":"AQAB"},{"kty":"EC","crv":"P-256","kid":"e","x":"AA","y":"AA"},{"kty":"oct","k":"AA"}]}`))
+	f.Add([]byte(
+		`{"keys":[{"kty":"RSA","kid":"r","n":"AQAB","e":"AQAB"},{"kty":"EC","crv":"P-256","kid":"e","x":"AA",` +
+			`"y":"AA"},{"kty":"oct","k":"AA"}]}`,
+	))
 	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AA"},{"kty":"RSA","x5c":["AA"]},null,7]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if keys, err := parseKeys(text); err == nil && len(keys) == 0 {

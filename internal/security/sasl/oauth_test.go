@@ -65,7 +65,9 @@ func (i *issuer) set() []byte {
 	keys := []map[string]string{{"kty": "oct", "kid": "shared", "k": "c2VjcmV0"}}
 	for id, k := range i.keys {
 		b := func(n *big.Int) string { return base64.RawURLEncoding.EncodeToString(n.FillBytes(make([]byte, 32))) }
-		keys = append(keys, map[string]string{"kty": "EC", "crv": "P-256", "kid": id, "use": "sig", "x": b(k.X), "y": b(k.Y)})
+		keys = append(keys, map[string]string{
+			"kty": "EC", "crv": "P-256", "kid": id, "use": "sig", "x": b(k.X), "y": b(k.Y),
+		})
 	}
 	text, _ := json.Marshal(map[string]any{"keys": keys})
 	return text
@@ -73,7 +75,10 @@ func (i *issuer) set() []byte {
 
 func (i *issuer) token(t testing.TB, id string, claims jwt.MapClaims) string {
 	t.Helper()
-	all := jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "scope": "read write", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	all := jwt.MapClaims{
+		"iss": "https://issuer", "aud": "kafka", "sub": "alice", "scope": "read write", "iat": time.Now().Unix(),
+		"exp": time.Now().Add(time.Hour).Unix(),
+	}
 	maps.Copy(all, claims)
 	for name, v := range all {
 		if v == nil {
@@ -142,7 +147,12 @@ func TestValidTokensAuthenticate(t *testing.T) {
 	if identity.Principal.String() != "User:alice" || !identity.Expires.Equal(ends) || identity.Token {
 		t.Errorf("%+v", identity)
 	}
-	for _, claims := range []jwt.MapClaims{{"aud": []string{"x", "kafka"}}, {"scope": []string{"a", "b"}}, {"scope": nil}, {"exp": time.Now().Add(-20 * time.Second).Unix()}} {
+	for _, claims := range []jwt.MapClaims{
+		{"aud": []string{"x", "kafka"}},
+		{"scope": []string{"a", "b"}},
+		{"scope": nil},
+		{"exp": time.Now().Add(-20 * time.Second).Unix()},
+	} {
 		if _, err := show(s, i.token(t, "k2", claims)); err != nil {
 			t.Errorf("%v: %v", claims, err)
 		}
@@ -157,9 +167,20 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	eventually(t, s, good)
 	now := time.Now().Unix()
 	for name, claims := range map[string]jwt.MapClaims{
-		"expired": {"exp": now - 60}, "without an end": {"exp": nil}, "from the future": {"iat": now + 600}, "of unknown age": {"iat": nil}, "not yet valid": {"nbf": now + 600},
-		"another audience": {"aud": "mail"}, "no audience": {"aud": nil}, "another issuer": {"iss": "https://evil"}, "no issuer": {"iss": nil},
-		"nobody's": {"sub": nil}, "of a blank name": {"sub": " "}, "of a number": {"sub": 7}, "of a strange scope": {"scope": 7}, "of a mixed scope": {"scope": []any{"a", 7}},
+		"expired":            {"exp": now - 60},
+		"without an end":     {"exp": nil},
+		"from the future":    {"iat": now + 600},
+		"of unknown age":     {"iat": nil},
+		"not yet valid":      {"nbf": now + 600},
+		"another audience":   {"aud": "mail"},
+		"no audience":        {"aud": nil},
+		"another issuer":     {"iss": "https://evil"},
+		"no issuer":          {"iss": nil},
+		"nobody's":           {"sub": nil},
+		"of a blank name":    {"sub": " "},
+		"of a number":        {"sub": 7},
+		"of a strange scope": {"scope": 7},
+		"of a mixed scope":   {"scope": []any{"a", 7}},
 	} {
 		if identity, err := show(s, i.token(t, "k1", claims)); err == nil {
 			t.Errorf("%s: %+v", name, identity)
@@ -168,18 +189,24 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	if identity, err := show(s, other.token(t, "k1", nil)); err == nil {
 		t.Errorf("signed with another key: %+v", identity)
 	}
-	unsigned, err := jwt.NewWithClaims(jwt.SigningMethodNone, jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60}).SignedString(jwt.UnsafeAllowNoneSignatureType)
+	unsigned, err := jwt.NewWithClaims(jwt.SigningMethodNone, jwt.MapClaims{
+		"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60,
+	}).SignedString(jwt.UnsafeAllowNoneSignatureType)
 	if err != nil {
 		t.Fatal(err)
 	}
-	shared := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60})
+	shared := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+		"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60,
+	})
 	shared.Header["kid"] = "shared"
 	hmac, err := shared.SignedString([]byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
-	rs := jwt.NewWithClaims(jwt.SigningMethodRS256, jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60})
+	rs := jwt.NewWithClaims(jwt.SigningMethodRS256, jwt.MapClaims{
+		"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 60,
+	})
 	rs.Header["kid"] = "k1"
 	confused, err := rs.SignedString(key)
 	if err != nil {
@@ -188,7 +215,10 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	cut := strings.Split(good, ".")
 	for name, text := range map[string]string{
 		"unsigned": unsigned, "signed with a shared secret": hmac, "of another algorithm than the key": confused,
-		"without its signature": cut[0] + "." + cut[1] + ".", "with another's claims": cut[0] + "." + strings.Split(unsigned, ".")[1] + "." + cut[2], "no token": "x.y.z", "long": strings.Repeat("x", 1<<18),
+		"without its signature": cut[0] + "." + cut[1] + ".",
+		"with another's claims": cut[0] + "." + strings.Split(unsigned, ".")[1] + "." + cut[2],
+		"no token":              "x.y.z",
+		"long":                  strings.Repeat("x", 1<<18),
 	} {
 		identity, err := show(s, text)
 		if err == nil {
@@ -231,7 +261,10 @@ func TestNewKeysOfTheIssuerAreFound(t *testing.T) {
 	delete(i.keys, "k1")
 	i.mu.Unlock()
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		tok := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()})
+		tok := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{
+			"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": time.Now().Unix(),
+			"exp": time.Now().Add(time.Hour).Unix(),
+		})
 		tok.Header["kid"] = "k1"
 		text, err := tok.SignedString(old)
 		if err != nil {
@@ -251,14 +284,20 @@ func TestMalformedBearerMessages(t *testing.T) {
 	s := tokenServer(t, i.URL)
 	good := i.token(t, "k1", nil)
 	eventually(t, s, good)
-	for _, msg := range []string{"", "\x01", "n,,\x01", "n,,\x01\x01", "n,,\x01auth=Bearer " + good, "n,,\x01auth=Basic " + good + "\x01\x01", "y,,\x01auth=Bearer " + good + "\x01\x01", "n,x,\x01auth=Bearer " + good + "\x01\x01", "n,,\x01bearer\x01\x01", good} {
+	for _, msg := range []string{
+		"", "\x01", "n,,\x01", "n,,\x01\x01", "n,,\x01auth=Bearer " + good, "n,,\x01auth=Basic " + good + "\x01\x01",
+		"y,,\x01auth=Bearer " + good + "\x01\x01", "n,x,\x01auth=Bearer " + good + "\x01\x01",
+		"n,,\x01bearer\x01\x01", good,
+	} {
 		x, _ := s.Begin(config.OAuthBearer)
 		if _, identity, done, err := x.Next([]byte(msg)); !errors.Is(err, sasl.ErrCredentials) || done {
 			t.Errorf("%.20q: %+v %v", msg, identity, err)
 		}
 	}
 	for msg, in := range map[string]bool{
-		"n,a=alice,\x01auth=Bearer " + good + "\x01\x01": true, "n,a=root,\x01auth=Bearer " + good + "\x01\x01": false, "n,,\x01auth=bearer " + good + "\x01logicalCluster=x\x01\x01": true,
+		"n,a=alice,\x01auth=Bearer " + good + "\x01\x01":              true,
+		"n,a=root,\x01auth=Bearer " + good + "\x01\x01":               false,
+		"n,,\x01auth=bearer " + good + "\x01logicalCluster=x\x01\x01": true,
 	} {
 		x, _ := s.Begin(config.OAuthBearer)
 		if _, _, done, err := x.Next([]byte(msg)); done != in {

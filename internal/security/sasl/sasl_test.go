@@ -53,11 +53,15 @@ func someUsers() *users {
 func server(t testing.TB, u *users, props ...string) *sasl.Server {
 	t.Helper()
 	all := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/d", "controller.listener.names": "CONTROLLER",
+		"process.roles":                  "broker,controller",
+		"node.id":                        "1",
+		"log.dirs":                       "/d",
+		"controller.listener.names":      "CONTROLLER",
 		"listeners":                      "L://localhost:9092,CONTROLLER://localhost:9093",
 		"listener.security.protocol.map": "L:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "L",
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol": "PLAIN",
-		"listener.name.l.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="wonder land" user_alice="wonder land" user_bob="";`,
+		"listener.name.l.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required ` +
+			`username="alice" password="wonder land" user_alice="wonder land" user_bob="";`,
 	}
 	for i := 0; i < len(props); i += 2 {
 		all[props[i]] = props[i+1]
@@ -112,7 +116,8 @@ func TestCorrectPasswordAuthenticates(t *testing.T) {
 			{"bob", "x", ""},
 		} {
 			identity, err := converse(s, m, c[0], c[1])
-			if c[2] == "in" && (err != nil || identity.Principal != model.Principal{Type: "User", Name: c[0]} || identity.Token) {
+			if c[2] == "in" &&
+				(err != nil || identity.Principal != model.Principal{Type: "User", Name: c[0]} || identity.Token) {
 				t.Errorf("%s as %s with %q: %+v %v", m, c[0], c[1], identity, err)
 			}
 			if c[2] == "" && err == nil {
@@ -218,7 +223,8 @@ func TestSCRAMPreventsUserEnumeration(t *testing.T) {
 		if one == two {
 			t.Errorf("%s: two who do not exist have the same salt", m)
 		}
-		if real := saltAndRounds(t, first(t, here, m, "n,,n=alice,r=abc")); len(real) < len(one)-4 || len(real) > len(one)+4 {
+		if real := saltAndRounds(t, first(t, here, m, "n,,n=alice,r=abc")); len(real) < len(one)-4 ||
+			len(real) > len(one)+4 {
 			t.Errorf("%s: %s is a user's, %s nobody's", m, real, one)
 		}
 		_, exists := converse(here, m, "alice", "wrong")
@@ -241,7 +247,8 @@ func TestRejectionsTakeTheSameWork(t *testing.T) {
 				return testing.AllocsPerRun(100, func() { failAuthentication(t, s, m, name) })
 			}
 			if known, unknown := work(names[0]), work(names[1]); math.Abs(known-unknown) > noise {
-				t.Errorf("%s: refusing %s takes %v allocations, and %s, who does not exist, %v", m, names[0], known, names[1], unknown)
+				t.Errorf("%s: refusing %s takes %v allocations, and %s, who does not exist, %v",
+					m, names[0], known, names[1], unknown)
 			}
 		}
 	}
@@ -263,7 +270,11 @@ func BenchmarkRejection(b *testing.B) {
 // rejectionUsers returns the user alice and one token.
 func rejectionUsers() *users {
 	u := someUsers()
-	u.tokens["token"] = sasl.Token{Owner: model.Principal{Type: "User", Name: "alice"}, Secret: "aG1hYw==", Expires: time.Now().Add(time.Hour)}
+	u.tokens["token"] = sasl.Token{
+		Owner:   model.Principal{Type: "User", Name: "alice"},
+		Secret:  "aG1hYw==",
+		Expires: time.Now().Add(time.Hour),
+	}
 	return u
 }
 
@@ -287,7 +298,9 @@ func failAuthentication(t testing.TB, s *sasl.Server, mechanism, name string) {
 	}
 	nonce, _, _ := strings.Cut(string(challenge), ",")
 	size := map[string]int{config.ScramSHA256: 32, config.ScramSHA512: 64}[mechanism]
-	if _, _, _, err := x.Next([]byte("c=biws," + nonce + ",p=" + base64.StdEncoding.EncodeToString(make([]byte, size)))); !strings.Contains(fmt.Sprint(err), "invalid SCRAM client proof") {
+	if _, _, _, err := x.Next([]byte(
+		"c=biws," + nonce + ",p=" + base64.StdEncoding.EncodeToString(make([]byte, size)),
+	)); !strings.Contains(fmt.Sprint(err), "invalid SCRAM client proof") {
 		t.Fatal(err)
 	}
 }
@@ -335,7 +348,10 @@ func TestSCRAMProofsCannotBeReplayed(t *testing.T) {
 
 func TestMalformedSCRAMMessages(t *testing.T) {
 	s := server(t, someUsers())
-	for _, msg := range []string{"", "n,,", "n,,n=alice", "n,,r=abc,n=alice", "p=tls-unique,,n=alice,r=abc", "n,,m=x,n=alice,r=abc", "n,,n=al=ice,r=abc", "x,,n=alice,r=abc", "\xff\xfe"} {
+	for _, msg := range []string{
+		"", "n,,", "n,,n=alice", "n,,r=abc,n=alice", "p=tls-unique,,n=alice,r=abc", "n,,m=x,n=alice,r=abc",
+		"n,,n=al=ice,r=abc", "x,,n=alice,r=abc", "\xff\xfe",
+	} {
 		x, _ := s.Begin(config.ScramSHA256)
 		if _, _, done, err := x.Next([]byte(msg)); !errors.Is(err, sasl.ErrCredentials) || done {
 			t.Errorf("%q: %v", msg, err)
@@ -375,7 +391,9 @@ func TestSCRAMTakesOldLibrdkafkasNonce(t *testing.T) {
 	for i := range proof {
 		proof[i] ^= key[i]
 	}
-	if _, identity, done, err := x.Next([]byte(last + ",p=" + base64.StdEncoding.EncodeToString(proof))); err != nil || !done || identity.Principal.Name != "alice" {
+	if _, identity, done, err := x.Next([]byte(
+		last + ",p=" + base64.StdEncoding.EncodeToString(proof),
+	)); err != nil || !done || identity.Principal.Name != "alice" {
 		t.Errorf("%+v, %v", identity, err)
 	}
 }
@@ -386,7 +404,9 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 	ends := time.Now().Add(time.Hour)
 	u.tokens["id-1"] = sasl.Token{Owner: owner, Secret: "aG1hYw==", Expires: ends}
 	u.tokens["id-2"] = sasl.Token{Owner: owner, Secret: "aG1hYw==", Expires: time.Now().Add(-time.Second)}
-	u.credentials["alice SCRAM-SHA-256"] = sasl.NewCredential(config.ScramSHA256, "wonder land", sasl.NewSalt(), 2*sasl.MinIterations)
+	u.credentials["alice SCRAM-SHA-256"] = sasl.NewCredential(
+		config.ScramSHA256, "wonder land", sasl.NewSalt(), 2*sasl.MinIterations,
+	)
 	s := server(t, u, "delegation.token.secret.key", "s3cret")
 	for _, id := range []string{"id-1", "id-2", "id-3"} { // valid, expired and unknown
 		got := saltAndRounds(t, first(t, s, config.ScramSHA256, "n,,n="+id+",r=abc,tokenauth=true"))
@@ -395,7 +415,8 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 		}
 	}
 	login := func(id, secret string) (sasl.Identity, error) {
-		session, msg, err := scram.Auth{User: id, Pass: secret, IsToken: true}.AsSha256Mechanism().Authenticate(t.Context(), "")
+		session, msg, err := scram.Auth{User: id, Pass: secret, IsToken: true}.AsSha256Mechanism().
+			Authenticate(t.Context(), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -414,7 +435,9 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 	if err != nil || identity.Principal != owner || !identity.Token || !identity.Expires.Equal(ends) {
 		t.Errorf("%+v %v", identity, err)
 	}
-	for _, c := range [][2]string{{"id-1", "wrong"}, {"id-2", "aG1hYw=="}, {"id-3", "aG1hYw=="}, {"alice", "wonder land"}} {
+	for _, c := range [][2]string{
+		{"id-1", "wrong"}, {"id-2", "aG1hYw=="}, {"id-3", "aG1hYw=="}, {"alice", "wonder land"},
+	} {
 		if identity, err := login(c[0], c[1]); err == nil {
 			t.Errorf("%s with %s: %+v", c[0], c[1], identity)
 		}
@@ -428,7 +451,9 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 // password.
 func FuzzExchange(f *testing.F) {
 	f.Add(uint8(0), []byte("\x00alice\x00x"), []byte(""))
-	f.Add(uint8(1), []byte("n,,n=alice,r=fyko+d2lbbFgONRv9qkxdawL"), []byte("c=biws,r=x,p=v0X8v3Bz2T0CJGbJQyF0X+HI4Ts="))
+	f.Add(
+		uint8(1), []byte("n,,n=alice,r=fyko+d2lbbFgONRv9qkxdawL"), []byte("c=biws,r=x,p=v0X8v3Bz2T0CJGbJQyF0X+HI4Ts="),
+	)
 	f.Add(uint8(2), []byte("n,,n=alice,r=abc,tokenauth=true"), []byte("c=biws,r=x,p="))
 	s := server(f, someUsers())
 	f.Fuzz(func(t *testing.T, m uint8, one, two []byte) {

@@ -108,7 +108,8 @@ var errMessage = fmt.Errorf("%w: malformed SCRAM message", ErrCredentials)
 // Next implements Exchange. The client and the server send two messages each.
 func (x *scramExchange) Next(msg []byte) (response []byte, identity Identity, done bool, err error) {
 	if len(msg) > maxScram {
-		return nil, identity, false, fmt.Errorf("%w: SCRAM message too large: %d bytes, the limit is %d", ErrCredentials, len(msg), maxScram)
+		return nil, identity, false, fmt.Errorf("%w: SCRAM message too large: %d bytes, the limit is %d",
+			ErrCredentials, len(msg), maxScram)
 	}
 	if x.user == "" {
 		response, err = x.first(string(msg))
@@ -144,11 +145,14 @@ func (x *scramExchange) first(msg string) ([]byte, error) {
 	name, okName := strings.CutPrefix(fields[2], "n=")
 	name, okChars := saslName(name)
 	nonce, okNonce := strings.CutPrefix(fields[3], "r=")
-	if !okAuthzid || fields[1] != "" && !strings.HasPrefix(fields[1], "a=") || !okName || !okChars || name == "" || !okNonce || nonce == "" {
+	if !okAuthzid || fields[1] != "" && !strings.HasPrefix(fields[1], "a=") || !okName || !okChars || name == "" ||
+		!okNonce || nonce == "" {
 		return nil, errMessage
 	}
 	if authzid != "" && authzid != name {
-		return nil, reject("Authentication failed: Client requested an authorization id that is different from username")
+		return nil, reject(
+			"Authentication failed: Client requested an authorization id that is different from username",
+		)
 	}
 	byToken := slices.ContainsFunc(fields[4:], func(f string) bool { return strings.EqualFold(f, "tokenauth=true") })
 	x.user = name
@@ -157,7 +161,9 @@ func (x *scramExchange) first(msg string) ([]byte, error) {
 	_, _ = rand.Read(random[:]) // never fails
 	x.nonce = nonce + base64.StdEncoding.EncodeToString(random[:])
 	x.header = fields[0] + "," + fields[1] + ","
-	response := fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(x.credential.Salt), x.credential.Iterations)
+	response := fmt.Sprintf(
+		"r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(x.credential.Salt), x.credential.Iterations,
+	)
 	x.authMessage = strings.TrimPrefix(msg, x.header) + "," + response
 	return []byte(response), nil
 }
@@ -242,7 +248,12 @@ func (s *scramServer) decoy(name string) Credential {
 		m.Write([]byte(what + "\x00" + name))
 		return m.Sum(nil)
 	}
-	return Credential{Salt: saltText(derive("salt")), StoredKey: derive("stored key"), ServerKey: derive("server key"), Iterations: like.Iterations}
+	return Credential{
+		Salt:       saltText(derive("salt")),
+		StoredKey:  derive("stored key"),
+		ServerKey:  derive("server key"),
+		Iterations: like.Iterations,
+	}
 }
 
 // saltText formats bytes as Kafka's tools format a salt: a 130-bit number in base 36.
@@ -286,5 +297,10 @@ func CredentialOf(mechanism string, salted, salt []byte, iterations int) Credent
 	}
 	stored := hash()
 	stored.Write(mac("Client Key"))
-	return Credential{Salt: slices.Clone(salt), StoredKey: stored.Sum(nil), ServerKey: mac("Server Key"), Iterations: iterations}
+	return Credential{
+		Salt:       slices.Clone(salt),
+		StoredKey:  stored.Sum(nil),
+		ServerKey:  mac("Server Key"),
+		Iterations: iterations,
+	}
 }

@@ -93,7 +93,8 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	}
 	err := json.Unmarshal(r.Value, &e)
 	if e.Key() != key || err != nil && e.Version <= Version {
-		return fmt.Errorf("invalid record at offset %d of %s: %w", r.Offset, Topic, cmp.Or(err, fmt.Errorf("its key is not %q", e.Key())))
+		return fmt.Errorf("invalid record at offset %d of %s: %w",
+			r.Offset, Topic, cmp.Or(err, fmt.Errorf("its key is not %q", e.Key())))
 	}
 	e.Table.Name = e.Name
 	c.byKey[key] = e
@@ -102,7 +103,9 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 
 // Entries returns the earliest entry of each name, in the order of the names.
 func (c *Catalog) Entries() []Entry {
-	all := slices.SortedFunc(maps.Values(c.byKey), func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.first, b.first)) })
+	all := slices.SortedFunc(maps.Values(c.byKey), func(a, b Entry) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.first, b.first))
+	})
 	return slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
 }
 
@@ -118,7 +121,12 @@ func (c *Catalog) Tables() (tables []sql.Table) {
 
 // Request returns the request for all records of a topic of this package.
 func Request(topic string) sql.Request {
-	return sql.Request{Topic: topic, Partition: func(p int32) bool { return p == 0 }, LastOffset: math.MaxInt64, Since: -1}
+	return sql.Request{
+		Topic:      topic,
+		Partition:  func(p int32) bool { return p == 0 },
+		LastOffset: math.MaxInt64,
+		Since:      -1,
+	}
 }
 
 func readAll(ctx context.Context, source sql.Source, req sql.Request, f func(*kgo.Record)) error {

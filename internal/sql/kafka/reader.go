@@ -156,7 +156,11 @@ func (r *reader) checkProgress() {
 	}
 	for _, p := range r.partitions {
 		if p.stalled && p.err == nil {
-			p.err = fmt.Errorf("the leader returns no records at offset %d, but the log ended at %d when the query started", p.next, p.end)
+			p.err = fmt.Errorf(
+				"the leader returns no records at offset %d, but the log ended at %d when the query started",
+				p.next,
+				p.end,
+			)
 		}
 	}
 }
@@ -171,7 +175,10 @@ func (r *reader) skipDeleted(ctx context.Context, p *partition) {
 	defer cancel()
 	starts, err := admin.ListOffsets(ctx, kadm.NewClient(r.client).ListStartOffsets, r.Topic, []int32{p.id})
 	if start := starts[p.id]; err == nil && start > p.next {
-		r.warnings = append(r.warnings, fmt.Sprintf("%s-%d: offsets %d to %d were deleted after the query started, and are not in the result", r.Topic, p.id, p.next, start-1))
+		r.warnings = append(r.warnings, fmt.Sprintf(
+			"%s-%d: offsets %d to %d were deleted after the query started, and are not in the result", r.Topic, p.id,
+			p.next, start-1,
+		))
 		p.next = start
 		p.err = nil
 		p.behind = true
@@ -194,7 +201,9 @@ func (a *allowance) Decompress(src []byte, codec kgo.CompressionCodecType) ([]by
 }
 
 // fetch sets the result of the round in the partitions of one leader.
-func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, bytes int, memory *allowance) {
+func (r *reader) fetch(
+	ctx context.Context, leader int32, partitions []*partition, wait time.Duration, bytes int, memory *allowance,
+) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis = int32(wait.Milliseconds())
 	req.MinBytes = 1
@@ -238,7 +247,12 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []*partitio
 }
 
 func (r *reader) receive(p *partition, resp *kmsg.FetchResponseTopicPartition, memory *allowance) {
-	options := kgo.ProcessFetchPartitionOpts{Offset: p.next, IsolationLevel: kgo.ReadCommitted(), Topic: r.Topic, Partition: p.id}
+	options := kgo.ProcessFetchPartitionOpts{
+		Offset:         p.next,
+		IsolationLevel: kgo.ReadCommitted(),
+		Topic:          r.Topic,
+		Partition:      p.id,
+	}
 	memory.stopped = false
 	got, next := kgo.ProcessFetchPartition(options, resp, memory, func(m kgo.FetchBatchMetrics) {
 		size := m.UncompressedBytes + recordMemory*m.NumRecords
@@ -258,7 +272,8 @@ func (r *reader) receive(p *partition, resp *kmsg.FetchResponseTopicPartition, m
 		return
 	}
 	if !r.Follow && next == p.next && got.HighWatermark <= next { // it is retried, as a new leader may catch up
-		p.err = fmt.Errorf("the log ends at offset %d, but ended at %d when the query started", got.HighWatermark, p.end)
+		p.err = fmt.Errorf("the log ends at offset %d, but ended at %d when the query started",
+			got.HighWatermark, p.end)
 	}
 	p.advanced = next > p.next
 	p.stalled = next == p.next
@@ -288,9 +303,15 @@ func (r *reader) checkPartition(p *partition, now time.Time) error {
 		p.warned = false
 		return nil
 	case errors.Is(p.err, kerr.CorruptMessage):
-		return fmt.Errorf("%s, offset %d: %w\n`ottla doctor` shows the lost offsets and the options", name, p.next, p.err)
+		return fmt.Errorf("%s, offset %d: %w\n`ottla doctor` shows the lost offsets and the options",
+			name, p.next, p.err)
 	case errors.Is(p.err, kerr.OffsetOutOfRange):
-		return fmt.Errorf("%s: offset %d is out of range: the records were deleted by retention or truncated before the query could read them; run the query again", name, p.next)
+		return fmt.Errorf(
+			"%s: offset %d is out of range: the records were deleted by retention or truncated before the query "+
+				"could read them; run the query again",
+			name,
+			p.next,
+		)
 	case errors.Is(p.err, errTruncated), errors.As(p.err, &code) && !code.Retriable:
 		return fmt.Errorf("%s: %w", name, p.err)
 	case p.failingSince.IsZero():

@@ -86,7 +86,9 @@ func (r *reader) assign() (map[int32][]*partition, time.Duration) {
 	return byLeader, wait
 }
 
-func (r *reader) takeOff(ctx context.Context, leader int32, partitions []*partition, wait time.Duration, leaders int) *flight {
+func (r *reader) takeOff(
+	ctx context.Context, leader int32, partitions []*partition, wait time.Duration, leaders int,
+) *flight {
 	f := &flight{originals: partitions, done: make(chan struct{})}
 	bytes := max(r.bytes/leaders, minFetchBytes)
 	for _, p := range partitions {
@@ -98,7 +100,10 @@ func (r *reader) takeOff(ctx context.Context, leader int32, partitions []*partit
 	go func() {
 		defer close(f.done)
 		defer f.cancel()
-		r.fetch(ctx, leader, f.copies, wait, bytes, &allowance{Decompressor: r.decompressor, left: 2 * pollMemory / leaders})
+		r.fetch(ctx, leader, f.copies, wait, bytes, &allowance{
+			Decompressor: r.decompressor,
+			left:         2 * pollMemory / leaders,
+		})
 	}()
 	return f
 }

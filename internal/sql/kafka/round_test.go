@@ -35,8 +35,11 @@ func TestBrokerThatHangsDoesNotDelayOtherPartitions(t *testing.T) {
 		leaders := []leader{{make(chan struct{})}, {make(chan struct{})}}
 		close(leaders[0].ready)
 		r := &reader{
-			Request: sql.Request{Topic: "t"}, timeout: time.Hour, partitions: []*partition{{id: 0, end: 3}, {id: 1, leader: 1, end: 3}},
-			broker: func(id int32) kmsg.Requestor { return leaders[id] }, lookup: new(lookup), // metadata does not arrive either
+			Request:    sql.Request{Topic: "t"},
+			timeout:    time.Hour,
+			partitions: []*partition{{id: 0, end: 3}, {id: 1, leader: 1, end: 3}},
+			broker:     func(id int32) kmsg.Requestor { return leaders[id] },
+			lookup:     new(lookup), // metadata does not arrive either
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -130,8 +130,11 @@ func (s *Source) position(ctx context.Context, r *reader) (err error) {
 		r.total += max(0, p.end-p.next)
 	}
 	if blocked > 0 && !r.Follow {
-		r.warnings = append(r.warnings, fmt.Sprintf("topic %s: %s at the end not read, blocked by an open transaction; `ottla txn list --state ongoing` shows it",
-			r.Topic, human.Count(blocked, "record", "records")))
+		r.warnings = append(r.warnings, fmt.Sprintf(
+			"topic %s: %s at the end not read, blocked by an open transaction; `ottla txn list --state ongoing` shows it",
+			r.Topic,
+			human.Count(blocked, "record", "records"),
+		))
 	}
 	return nil
 }

@@ -27,7 +27,11 @@ func checkTruncation(ctx context.Context, leader kmsg.Requestor, topic string, p
 	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic}}
 	for _, p := range partitions {
 		if p.last.end > 0 && p.last.epoch >= 0 && p.epoch > p.last.confirmed {
-			rp := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: p.id, CurrentLeaderEpoch: p.epoch, LeaderEpoch: p.last.epoch}
+			rp := kmsg.OffsetForLeaderEpochRequestTopicPartition{
+				Partition:          p.id,
+				CurrentLeaderEpoch: p.epoch,
+				LeaderEpoch:        p.last.epoch,
+			}
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, rp)
 			byID[p.id] = p
 		}
@@ -46,7 +50,12 @@ func checkTruncation(ctx context.Context, leader kmsg.Requestor, topic string, p
 			case got.ErrorCode != 0:
 				p.err = kerr.ErrorForCode(got.ErrorCode)
 			case got.EndOffset >= 0 && got.EndOffset < p.last.end:
-				p.err = fmt.Errorf("%w: the new leader does not have offsets %d to %d, which the query has read; run the query again", errTruncated, got.EndOffset, p.last.end-1)
+				p.err = fmt.Errorf(
+					"%w: the new leader does not have offsets %d to %d, which the query has read; run the query again",
+					errTruncated,
+					got.EndOffset,
+					p.last.end-1,
+				)
 			default:
 				p.last.confirmed = p.epoch
 			}

@@ -49,7 +49,10 @@ type query struct {
 type totals struct{ processed, late, bad, commits, aborts, failures int64 }
 
 func (t totals) plus(s runtime.Status) totals {
-	return totals{t.processed + s.Processed, t.late + s.Late, t.bad + s.Bad, t.commits + s.Commits, t.aborts + s.Aborts, t.failures}
+	return totals{
+		t.processed + s.Processed, t.late + s.Late, t.bad + s.Bad, t.commits + s.Commits, t.aborts + s.Aborts,
+		t.failures,
+	}
 }
 
 func newQuery(ctx context.Context, r *Runner, e catalog.Entry) *query {
@@ -179,11 +182,24 @@ func (q *query) checkTopics(ctx context.Context) error {
 		missing := t.ErrorCode == kerr.UnknownTopicOrPartition.Code
 		switch {
 		case own && !q.Owns(t.TopicID):
-			return topicError{fmt.Errorf("topic %s is not the one that was created for the view; drop the view, which keeps the topic", q.Name)}
+			return topicError{
+				fmt.Errorf(
+					"topic %s is not the one that was created for the view; drop the view, which keeps the topic",
+					q.Name,
+				),
+			}
 		case own && missing:
-			err = topicError{missingError{fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name)}}
+			err = topicError{
+				missingError{
+					fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name),
+				},
+			}
 		case missing && err == nil:
-			err = topicError{missingError{fmt.Errorf("topic %s does not exist; drop %s, or create the topic again", *t.Topic, q.Name)}}
+			err = topicError{
+				missingError{
+					fmt.Errorf("topic %s does not exist; drop %s, or create the topic again", *t.Topic, q.Name),
+				},
+			}
 		}
 	}
 	return err
@@ -197,7 +213,8 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 	}()
 	cfg := q.runner.cfg
 	if q.Version > catalog.Version {
-		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it", q.Version, catalog.Version)
+		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it",
+			q.Version, catalog.Version)
 	}
 	plan, err := sql.DecodePlan(q.Plan)
 	if err != nil {
@@ -207,14 +224,24 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	t := plan.Topology(sql.TaskOptions{Grace: q.Settings.Grace, Registry: cfg.Registry, Warn: func(text string) { q.log.Warn(text) }})
+	t := plan.Topology(sql.TaskOptions{
+		Grace:    q.Settings.Grace,
+		Registry: cfg.Registry,
+		Warn:     func(text string) { q.log.Warn(text) },
+	})
 	t.ResetAdvice = fmt.Sprintf("drop the query %s, and create it again", q.Name) // a reset would write its rows a second time
 	if q.Kind == catalog.View {
 		t.ResetAdvice = fmt.Sprintf("drop the view %s, and create it again", q.Name)
 	}
 	config := runtime.Config{
-		ID: q.Application(), Client: cfg.Client, Storage: storage, Workers: cfg.Workers, Logger: q.log,
-		CommitInterval: cfg.CommitInterval, SessionTimeout: cfg.SessionTimeout, ReplicationFactor: q.Settings.ReplicationFactor,
+		ID:                q.Application(),
+		Client:            cfg.Client,
+		Storage:           storage,
+		Workers:           cfg.Workers,
+		Logger:            q.log,
+		CommitInterval:    cfg.CommitInterval,
+		SessionTimeout:    cfg.SessionTimeout,
+		ReplicationFactor: q.Settings.ReplicationFactor,
 	}
 	if t.Watermarks {
 		config.Idle = time.Duration(q.Settings.Idle) * time.Millisecond

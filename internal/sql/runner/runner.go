@@ -63,7 +63,13 @@ type Runner struct {
 
 // Start starts a runner in the background.
 func Start(cfg Config) (*Runner, error) {
-	r := &Runner{cfg: cfg, queries: map[string]*query{}, applied: -1, done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	r := &Runner{
+		cfg:     cfg,
+		queries: map[string]*query{},
+		applied: -1,
+		done:    make(chan struct{}),
+		wake:    make(chan struct{}, 1),
+	}
 	r.state = &stateDir{parent: cfg.StateDir, memory: cfg.Memory}
 	var err error
 	if r.client, err = r.connect(); err != nil {
@@ -78,7 +84,10 @@ func Start(cfg Config) (*Runner, error) {
 
 func (r *Runner) connect() (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(r.cfg.Client, []kgo.Opt{
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MetadataMinAge(pollInterval),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DisableIdempotentWrite(),
+		kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(pollInterval),
 	})...)
 }
 
@@ -230,7 +239,9 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 		for _, q := range queries {
 			report.Queries[q.Key()], _ = q.progress()
 		}
-		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool { return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) })
+		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool {
+			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0)
+		})
 		if applied < 0 || same && applied == last.Applied && time.Since(sent) < catalog.ReportInterval-pollInterval {
 			continue
 		}
@@ -241,7 +252,8 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 			err = r.produce(ctx, id, data)
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			r.cfg.Log.Warn("cannot write the runner's status, so SHOW QUERIES does not show it", "topic", catalog.ReportTopic, "error", err)
+			r.cfg.Log.Warn("cannot write the runner's status, so SHOW QUERIES does not show it",
+				"topic", catalog.ReportTopic, "error", err)
 		}
 		failing = err != nil
 	}
@@ -251,7 +263,11 @@ func (r *Runner) produce(ctx context.Context, key, value []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
 	defer cancel()
 	done := make(chan error, 1)
-	r.client.Produce(ctx, &kgo.Record{Topic: catalog.ReportTopic, Key: key, Value: value}, func(_ *kgo.Record, err error) { done <- err })
+	r.client.Produce(
+		ctx,
+		&kgo.Record{Topic: catalog.ReportTopic, Key: key, Value: value},
+		func(_ *kgo.Record, err error) { done <- err },
+	)
 	select {
 	case err := <-done:
 		return err

@@ -15,8 +15,11 @@ import (
 
 // errNotAdministrator is the error of a user who may not change the catalog. The broker enforces the
 // rule; checking it first only keeps a statement from failing halfway.
-var errNotAdministrator = errors.New("permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic " +
-	catalog.Topic + ". That is an administrator's right, because a runner reads and writes topics with its own permissions")
+var errNotAdministrator = errors.New(
+	"permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic " +
+		catalog.Topic +
+		". That is an administrator's right, because a runner reads and writes topics with its own permissions",
+)
 
 // access is what the user may do with a topic.
 type access struct {

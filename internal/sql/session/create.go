@@ -23,7 +23,8 @@ import (
 )
 
 // NoRunner is the warning that persistent queries make no progress.
-const NoRunner = "no SQL runner is running, so persistent queries make no progress; start `ottla sql serve`, or set ottla.sql.enable=true on a node"
+const NoRunner = "no SQL runner is running, so persistent queries make no progress; " +
+	"start `ottla sql serve`, or set ottla.sql.enable=true on a node"
 
 // maxName leaves room in the names of internal topics.
 const maxName = 160
@@ -40,10 +41,12 @@ func (c *call) newEntry(kind catalog.Kind, s syntax.Statement, t sql.Table) cata
 func checkName(s syntax.Statement, name string) error {
 	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 	if len(name) > maxName || strings.Trim(name, legal) != "" {
-		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: use up to %d letters, digits, '.', '_' and '-'", name, maxName)
+		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: use up to %d letters, digits, '.', '_' and '-'",
+			name, maxName)
 	}
 	if strings.HasPrefix(name, catalog.Topic) {
-		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: names that start with %s are reserved", name, catalog.Topic)
+		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: names that start with %s are reserved",
+			name, catalog.Topic)
 	}
 	return nil
 }
@@ -58,11 +61,13 @@ func exists(s syntax.Statement, e catalog.Entry) (string, error) {
 	drop := "DROP " + strings.ToUpper(noun(e.Kind)) + " " + syntax.Quote(e.Name)
 	switch {
 	case e.Dropping:
-		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q is being dropped; %s finishes that", noun(e.Kind), e.Name, drop)
+		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q is being dropped; %s finishes that",
+			noun(e.Kind), e.Name, drop)
 	case s.Conditional:
 		return fmt.Sprintf("The %s %s already exists.", noun(e.Kind), e.Name), nil
 	}
-	return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q already exists; to change it, first run %s", noun(e.Kind), e.Name, drop)
+	return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q already exists; to change it, first run %s",
+		noun(e.Kind), e.Name, drop)
 }
 
 func find(entries []catalog.Entry, name string) (catalog.Entry, bool) {
@@ -89,10 +94,12 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 		return exists(s, e)
 	}
 	if e, found := find(entries, t.Topic); found && e.Kind == catalog.View {
-		return "", syntax.Errorf(s.Source, s.Name.Span, "topic %q is a materialized view, which already is a table", t.Topic)
+		return "", syntax.Errorf(s.Source, s.Name.Span, "topic %q is a materialized view, which already is a table",
+			t.Topic)
 	}
 	if t.Topic != t.Name && slices.Contains(topics, t.Name) {
-		return "", syntax.Errorf(s.Source, s.Name.Span, "the table would hide the topic %q; choose another name", t.Name)
+		return "", syntax.Errorf(s.Source, s.Name.Span, "the table would hide the topic %q; choose another name",
+			t.Name)
 	}
 	if _, err := c.createCatalog(ctx); err != nil {
 		return "", err
@@ -114,13 +121,17 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 		return "", err
 	}
 	if c.options.Strict {
-		return "", errors.New("--strict is not supported for a persistent query, because one bad record would stop it for good; SHOW QUERIES counts such records")
+		return "", errors.New(
+			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +
+				"SHOW QUERIES counts such records",
+		)
 	}
 	if e.Plan, err = q.Encode(); err != nil {
 		return "", err
 	}
 	if size := len(e.Plan) + 2*len(e.Text); size > sql.MaxRecordBytes*9/10 {
-		return "", fmt.Errorf("query too large to store: its plan has %d bytes; the limit is %d", size, sql.MaxRecordBytes*9/10)
+		return "", fmt.Errorf("query too large to store: its plan has %d bytes; the limit is %d",
+			size, sql.MaxRecordBytes*9/10)
 	}
 	entries, err := c.administer(ctx)
 	if err != nil {
@@ -145,9 +156,14 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 		c.options.Warn("a join has no time bound, so its state grows with every row of its inputs")
 	}
 	for _, topic := range q.TimedInputs() {
-		if slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.Kind != catalog.Table && other.Table.Topic == topic }) {
-			c.options.Warn(fmt.Sprintf("a persistent query writes %s, so its rows can arrive out of order or after a pause, and be late for this query; "+
-				"to avoid that, put both into one query with WITH", topic))
+		if slices.ContainsFunc(entries, func(other catalog.Entry) bool {
+			return other.Kind != catalog.Table && other.Table.Topic == topic
+		}) {
+			c.options.Warn(fmt.Sprintf(
+				"a persistent query writes %s, so its rows can arrive out of order or after a pause, and be late for this query; "+
+					"to avoid that, put both into one query with WITH",
+				topic,
+			))
 		}
 	}
 	c.awaitRunner(ctx, first)
@@ -161,7 +177,12 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) error {
 	target := e.Table.Topic
 	if other, _ := find(entries, target); other.Kind == catalog.View || strings.HasPrefix(target, catalog.Topic) {
-		return syntax.Errorf(s.Source, s.Name.Span, "cannot insert into %q: only the query of a materialized view writes to its topics", target)
+		return syntax.Errorf(
+			s.Source,
+			s.Name.Span,
+			"cannot insert into %q: only the query of a materialized view writes to its topics",
+			target,
+		)
 	}
 	for upstream, i := slices.Clone(e.Inputs), 0; i < len(upstream); i++ {
 		if upstream[i] == target && e.Kind == catalog.Insert {
@@ -180,13 +201,20 @@ func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) e
 
 // createView creates the topic before the entry, so that no runner writes to another user's topic.
 func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Entry) error {
-	configs := map[string]string{"cleanup.policy": "delete", "retention.ms": strconv.FormatInt(cmp.Or(e.Settings.Retention, -1), 10)}
+	configs := map[string]string{
+		"cleanup.policy": "delete", "retention.ms": strconv.FormatInt(cmp.Or(e.Settings.Retention, -1), 10),
+	}
 	if e.Table.Keyed {
 		configs = map[string]string{"cleanup.policy": "compact", "segment.bytes": "67108864"}
 	}
 	id, err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return syntax.Errorf(s.Source, s.Name.Span, "topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one", e.Name)
+		return syntax.Errorf(
+			s.Source,
+			s.Name.Span,
+			"topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one",
+			e.Name,
+		)
 	} else if err != nil {
 		return err
 	}
@@ -203,7 +231,9 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	return errors.Join(err, c.deleteTopic(context.WithoutCancel(ctx), e))
 }
 
-func (c *call) createTopic(ctx context.Context, name string, partitions int32, replicas int16, configs map[string]string) (id [16]byte, _ error) {
+func (c *call) createTopic(
+	ctx context.Context, name string, partitions int32, replicas int16, configs map[string]string,
+) (id [16]byte, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	values := map[string]*string{}
@@ -231,11 +261,17 @@ func (c *call) createCatalog(ctx context.Context) (created bool, _ error) {
 		}
 		configs := map[string]string{"cleanup.policy": "compact", "segment.bytes": "16777216"}
 		if topic == catalog.ReportTopic {
-			configs = map[string]string{"cleanup.policy": "delete", "retention.ms": "600000", "segment.ms": "600000", "message.timestamp.type": "LogAppendTime"}
+			configs = map[string]string{
+				"cleanup.policy":         "delete",
+				"retention.ms":           "600000",
+				"segment.ms":             "600000",
+				"message.timestamp.type": "LogAppendTime",
+			}
 		}
 		switch _, err := c.createTopic(ctx, topic, 1, int16(min(len(brokers), 3)), configs); {
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
-			return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s", errNotAdministrator, catalog.Topic)
+			return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s",
+				errNotAdministrator, catalog.Topic)
 		case err != nil && !errors.Is(err, kerr.TopicAlreadyExists):
 			return false, err
 		}
@@ -278,7 +314,9 @@ func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (_ int64
 			return 0, err
 		}
 	}
-	client, err := c.Connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	client, err := c.Connect(
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
+	)
 	if err != nil {
 		return 0, err
 	}

@@ -22,7 +22,9 @@ const stopTimeout = 90 * time.Second
 
 // drop writes the tombstone last, so that running it again finishes an interrupted one.
 func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
-	kind := map[syntax.StatementKind]catalog.Kind{syntax.DropView: catalog.View, syntax.DropTable: catalog.Table, syntax.DropQuery: catalog.Insert}[s.Kind]
+	kind := map[syntax.StatementKind]catalog.Kind{
+		syntax.DropView: catalog.View, syntax.DropTable: catalog.Table, syntax.DropQuery: catalog.Insert,
+	}[s.Kind]
 	entries, err := c.administer(ctx)
 	if err != nil {
 		return "", err
@@ -32,13 +34,21 @@ func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
 	case !found && s.Conditional:
 		return fmt.Sprintf("The %s %s does not exist.", noun(kind), syntax.Printable(s.Name.Text)), nil
 	case !found:
-		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q does not exist; SHOW QUERIES lists views and queries, and `ottla topic delete` deletes a topic", noun(kind), s.Name.Text)
+		return "", syntax.Errorf(
+			s.Source,
+			s.Name.Span,
+			"%s %q does not exist; SHOW QUERIES lists views and queries, and `ottla topic delete` deletes a topic",
+			noun(kind),
+			s.Name.Text,
+		)
 	case e.Kind != kind:
-		return "", syntax.Errorf(s.Source, s.Name.Span, "%q is not a %s; use DROP %s", e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
+		return "", syntax.Errorf(s.Source, s.Name.Span, "%q is not a %s; use DROP %s",
+			e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
 	}
 	for _, other := range entries {
 		if kind == catalog.View && slices.Contains(other.Inputs, e.Name) {
-			return "", syntax.Errorf(s.Source, s.Name.Span, "cannot drop %q: the %s %s reads it; drop that first", e.Name, noun(other.Kind), other.Name)
+			return "", syntax.Errorf(s.Source, s.Name.Span, "cannot drop %q: the %s %s reads it; drop that first",
+				e.Name, noun(other.Kind), other.Name)
 		}
 	}
 	if kind != catalog.Table {
@@ -57,7 +67,9 @@ func resolve(entries []catalog.Entry, name syntax.Name) (catalog.Entry, bool) {
 	if e, found := find(entries, name.Text); found || name.Quoted {
 		return e, found
 	}
-	similar := slices.DeleteFunc(slices.Clone(entries), func(e catalog.Entry) bool { return !strings.EqualFold(e.Name, name.Text) })
+	similar := slices.DeleteFunc(slices.Clone(entries), func(e catalog.Entry) bool {
+		return !strings.EqualFold(e.Name, name.Text)
+	})
 	if len(similar) == 1 {
 		return similar[0], true
 	}
@@ -77,13 +89,16 @@ func (c *call) stop(ctx context.Context, e catalog.Entry) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(reports, func(r catalog.Report) bool { return r.Applied <= offset || r.Queries[e.Key()].State != "" }) {
+		if slices.ContainsFunc(reports, func(r catalog.Report) bool {
+			return r.Applied <= offset || r.Queries[e.Key()].State != ""
+		}) {
 			err = errors.New("a runner has not stopped the query")
 		} else if plan, err = runtime.PlanReset(ctx, c.client, e.Application()); err == nil {
 			break
 		}
 		var code *kerr.Error
-		if time.Since(start) >= stopTimeout || errors.As(err, &code) && !code.Retriable && !errors.Is(code, kerr.NonEmptyGroup) {
+		if time.Since(start) >= stopTimeout ||
+			errors.As(err, &code) && !code.Retriable && !errors.Is(code, kerr.NonEmptyGroup) {
 			return err
 		}
 		if !warned && time.Since(start) >= 5*time.Second {
@@ -121,7 +136,8 @@ func (c *call) deleteTopic(ctx context.Context, e catalog.Entry) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.UnknownTopicOrPartition):
 		if a, err := c.access(ctx, e.Name); err == nil && a.exists && !e.Owns(a.id) {
-			c.options.Warn(fmt.Sprintf("topic %s was kept, because it is not the one that was created for the view", e.Name))
+			c.options.Warn(fmt.Sprintf("topic %s was kept, because it is not the one that was created for the view",
+				e.Name))
 		}
 	case err != nil:
 		return fmt.Errorf("cannot delete topic %s: %w", e.Name, err)

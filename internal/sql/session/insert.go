@@ -57,14 +57,16 @@ func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (st
 		return "", fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
 	}
 	if err := client.EndTransaction(ending, kgo.TryCommit); err != nil {
-		return "", fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none", err, timeoutHint(err, timeout))
+		return "", fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
+			err, timeoutHint(err, timeout))
 	}
 	return fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target), nil
 }
 
 func timeoutHint(err error, timeout time.Duration) string {
 	if errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.ProducerFenced) {
-		return fmt.Sprintf("; an INSERT must end within %v of its first row, so split it with WHERE, or use --follow", timeout)
+		return fmt.Sprintf("; an INSERT must end within %v of its first row, so split it with WHERE, or use --follow",
+			timeout)
 	}
 	return ""
 }
@@ -86,7 +88,12 @@ func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Dur
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	for timeout := insertTimeout; ; timeout /= 2 {
-		client, err := c.Connect(kgo.TransactionalID(prefix+randomID()), kgo.TransactionTimeout(timeout), kgo.MaxBufferedBytes(8<<20), kgo.MaxBufferedRecords(50_000))
+		client, err := c.Connect(
+			kgo.TransactionalID(prefix+randomID()),
+			kgo.TransactionTimeout(timeout),
+			kgo.MaxBufferedBytes(8<<20),
+			kgo.MaxBufferedRecords(50_000),
+		)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -95,7 +102,9 @@ func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Dur
 		}
 		client.Close()
 		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			return nil, 0, fmt.Errorf("permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix)
+			return nil, 0, fmt.Errorf(
+				"permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix,
+			)
 		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
 			return nil, 0, fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
 		}

@@ -78,14 +78,20 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 
 // source returns a new view of the cluster, whose history ends now.
 func (c *call) source() *kafka.Source {
-	return &kafka.Source{Client: c.client, Connect: func() (*kgo.Client, error) { return c.Connect() }, Timeout: c.Timeout}
+	return &kafka.Source{
+		Client:  c.client,
+		Connect: func() (*kgo.Client, error) { return c.Connect() },
+		Timeout: c.Timeout,
+	}
 }
 
 // Execute runs a statement, or plans it if it has EXPLAIN. It sets Source and Tables in o, and no
 // other option is required; without TempFile, a query fails if its state exceeds Memory. A statement
 // with rows calls open once; any other returns a sentence on what it did. A fault in the statement is
 // a *syntax.Error.
-func (s *Session) Execute(ctx context.Context, statement syntax.Statement, o sql.Options, open Opener) (done string, err error) {
+func (s *Session) Execute(
+	ctx context.Context, statement syntax.Statement, o sql.Options, open Opener,
+) (done string, err error) {
 	c, err := s.begin(o)
 	if err != nil {
 		return "", err

@@ -48,7 +48,11 @@ func TestSessionFromClientOptions(t *testing.T) {
 	}{
 		{statement: `INSERT INTO t SELECT 2 AS x UNION ALL SELECT 1`, want: "Inserted 2 rows into t."},
 		{statement: `SELECT x FROM t ORDER BY x`, want: "1;2;"},
-		{statement: `SELECT x FROM t ORDER BY x`, memory: 1, want: "the state of the query exceeds its memory limit of 1 bytes"},
+		{
+			statement: `SELECT x FROM t ORDER BY x`,
+			memory:    1,
+			want:      "the state of the query exceeds its memory limit of 1 bytes",
+		},
 		{statement: `CREATE TABLE t (x text)`, want: "Created table t."},
 		{statement: `SELECT length(x) FROM t`, want: "1;1;"},
 		{statement: `CREATE MATERIALIZED VIEW v AS SELECT x FROM t`, want: "Created materialized view v."},
@@ -59,7 +63,12 @@ func TestSessionFromClientOptions(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out text
-		done, err := s.Execute(t.Context(), statements[0], sql.Options{Memory: c.memory}, func([]sql.Column, bool) (sql.Output, error) { return &out, nil })
+		done, err := s.Execute(
+			t.Context(),
+			statements[0],
+			sql.Options{Memory: c.memory},
+			func([]sql.Column, bool) (sql.Output, error) { return &out, nil },
+		)
 		if err != nil {
 			done = err.Error()
 		}
@@ -67,7 +76,8 @@ func TestSessionFromClientOptions(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", c.statement, got, c.want)
 		}
 	}
-	if all, err := s.Queries(t.Context()); err != nil || len(all) != 1 || all[0].Name != "v" || all[0].State != "no runner" {
+	if all, err := s.Queries(t.Context()); err != nil || len(all) != 1 || all[0].Name != "v" ||
+		all[0].State != "no runner" {
 		t.Errorf("got %+v, %v", all, err)
 	}
 }
@@ -122,7 +132,12 @@ func TestAViewOwnsOnlyTheTopicThatWasCreatedForIt(t *testing.T) {
 	must(adm.CreateTopic(t.Context(), 1, 1, nil, "v"))
 	await("t v.", topics)
 
-	r, err := runner.Start(runner.Config{Client: options, StateDir: t.TempDir(), Memory: 8 << 20, Log: slog.New(slog.DiscardHandler)})
+	r, err := runner.Start(runner.Config{
+		Client:   options,
+		StateDir: t.TempDir(),
+		Memory:   8 << 20,
+		Log:      slog.New(slog.DiscardHandler),
+	})
 	must(nil, err)
 	defer func() { must(nil, r.Close(context.Background())) }()
 	await("topic v is not the one", func() (any, error) { return s.Queries(t.Context()) })
@@ -149,10 +164,17 @@ func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
 	defer client.Close()
 	adm := kadm.NewClient(client)
 	must(adm.CreateTopics(t.Context(), 1, 1, nil, "a", "b"))
-	r, err := runner.Start(runner.Config{Client: options, StateDir: t.TempDir(), Memory: 8 << 20, Log: slog.New(slog.DiscardHandler)})
+	r, err := runner.Start(runner.Config{
+		Client:   options,
+		StateDir: t.TempDir(),
+		Memory:   8 << 20,
+		Log:      slog.New(slog.DiscardHandler),
+	})
 	must(nil, err)
 	defer func() { must(nil, r.Close(context.Background())) }()
-	statements, err := syntax.Parse(`CREATE MATERIALIZED VIEW v AS SELECT x FROM a; CREATE MATERIALIZED VIEW w AS SELECT x FROM b`)
+	statements, err := syntax.Parse(
+		`CREATE MATERIALIZED VIEW v AS SELECT x FROM a; CREATE MATERIALIZED VIEW w AS SELECT x FROM b`,
+	)
 	must(nil, err)
 	for _, statement := range statements {
 		must(s.Execute(t.Context(), statement, sql.Options{}, nil))
@@ -161,7 +183,8 @@ func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
 		t.Helper()
 		for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 			all, err := s.Queries(t.Context())
-			if len(all) == 2 && all[0].State == state && all[1].State == state && strings.Contains(all[0].LastError, messages[0]) && strings.Contains(all[1].LastError, messages[1]) {
+			if len(all) == 2 && all[0].State == state && all[1].State == state &&
+				strings.Contains(all[0].LastError, messages[0]) && strings.Contains(all[1].LastError, messages[1]) {
 				return
 			} else if time.Since(start) > time.Minute {
 				t.Fatalf("got %+v, %v; want the state %s", all, err, state)

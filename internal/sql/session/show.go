@@ -37,7 +37,10 @@ func (c *call) queries(ctx context.Context) (all []Query, _ error) {
 	case err != nil:
 		return nil, err
 	case !a.read:
-		return nil, errors.New("permission denied: listing persistent queries needs Read on the topics " + catalog.Topic + " and " + catalog.ReportTopic)
+		return nil, errors.New(
+			"permission denied: listing persistent queries needs Read on the topics " + catalog.Topic + " and " +
+				catalog.ReportTopic,
+		)
 	case !a.exists:
 		return nil, nil
 	}
@@ -145,12 +148,19 @@ func (c *call) show(ctx context.Context, open Opener) error {
 			watermark = value.Time(*q.Watermark)
 		}
 		rows = append(rows, value.Row{
-			text(q.Name), text(string(q.Kind)), text(q.State), value.Int(int64(q.Runners)), lag, watermark, text(q.Holder), late, bad, size,
+			text(q.Name), text(string(q.Kind)), text(q.State), value.Int(int64(q.Runners)), lag, watermark,
+			text(q.Holder), late, bad, size,
 			text(q.LastError), text(q.LastBad), text(q.Table.Topic), text(q.Owner), text(q.Text),
 		})
 	}
 	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == "no runner" }) {
 		c.options.Warn(NoRunner)
 	}
-	return writeRows(open, strings.Fields("name kind state runners lag watermark held_by late bad state_bytes last_error last_bad topic owner query"), rows)
+	return writeRows(
+		open,
+		strings.Fields(
+			"name kind state runners lag watermark held_by late bad state_bytes last_error last_bad topic owner query",
+		),
+		rows,
+	)
 }

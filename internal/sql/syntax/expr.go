@@ -160,7 +160,10 @@ func (p *parser) unary() *Expr {
 			name := p.typeName()
 			e = &Expr{Span: p.since(start), Kind: Cast, Name: name, Args: []*Expr{e}}
 		case p.is("at", "time", "zone"):
-			p.fail(p.peek().Span, "AT TIME ZONE is not supported: timestamps are in UTC; add an interval for a fixed offset")
+			p.fail(
+				p.peek().Span,
+				"AT TIME ZONE is not supported: timestamps are in UTC; add an interval for a fixed offset",
+			)
 		default:
 			return e
 		}
@@ -207,7 +210,8 @@ func (p *parser) primary() *Expr {
 	case p.accept("current_date"):
 		return &Expr{Span: t.Span, Kind: Call, Name: Name{Span: t.Span, Text: t.key}}
 	case p.is("interval") && p.ahead(1).kind == numberToken:
-		p.fail(p.ahead(1).Span, "syntax error at %q: an interval needs single quotes, as in INTERVAL '1 hour'", p.ahead(1).text)
+		p.fail(p.ahead(1).Span, "syntax error at %q: an interval needs single quotes, as in INTERVAL '1 hour'",
+			p.ahead(1).text)
 	case p.accept("current_timestamp"), p.accept("localtimestamp"):
 		return &Expr{Span: t.Span, Kind: Call, Name: Name{Span: t.Span, Text: "now"}}
 	case t.kind == wordToken && p.ahead(1).key == "(" && (p.atName() || t.key == "left" || t.key == "right"):
@@ -223,7 +227,8 @@ func (p *parser) primary() *Expr {
 func (p *parser) literal() *Expr {
 	name := p.label()
 	text := p.primary()
-	if strings.EqualFold(name.Text, "interval") && slices.Contains([]string{"second", "minute", "hour", "day", "month", "year"}, p.peek().key) {
+	if strings.EqualFold(name.Text, "interval") &&
+		slices.Contains([]string{"second", "minute", "hour", "day", "month", "year"}, p.peek().key) {
 		text.Text += " " + p.next().key
 	}
 	return &Expr{Span: p.since(name.Start), Kind: Literal, Name: name, Args: []*Expr{text}}

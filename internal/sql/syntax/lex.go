@@ -84,18 +84,30 @@ func lex(source string) (tokens []token, open bool, err error) {
 			continue
 		case rest[0] == '\'' || rest[0] == '"':
 			if t, n = quoted(rest); n < 0 {
-				return nil, true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s", rest)
+				return nil, true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s",
+					rest)
 			}
 			if t.kind == quotedToken && t.text == "" {
-				return nil, false, Errorf(source, Span{at, at + n}, `syntax error at "": a name cannot be empty; text is written in single quotes`)
+				return nil, false, Errorf(
+					source,
+					Span{at, at + n},
+					`syntax error at "": a name cannot be empty; text is written in single quotes`,
+				)
 			}
 		default:
 			if t, n = unquoted(rest); n == 0 {
 				r, size := utf8.DecodeRuneInString(rest)
-				return nil, false, Errorf(source, Span{at, at + size}, "syntax error at %q%s", string(r), characterHint(r))
+				return nil, false, Errorf(
+					source, Span{at, at + size}, "syntax error at %q%s", string(r), characterHint(r),
+				)
 			}
 			if junk := wordLength(rest[n:]); t.kind == numberToken && junk > 0 {
-				return nil, false, Errorf(source, Span{at, at + n + junk}, "syntax error at %q: a name that starts with a digit needs double quotes", rest[:n+junk])
+				return nil, false, Errorf(
+					source,
+					Span{at, at + n + junk},
+					"syntax error at %q: a name that starts with a digit needs double quotes",
+					rest[:n+junk],
+				)
 			}
 		}
 		t.Span = Span{at, at + n}

@@ -101,7 +101,8 @@ func (p *parser) unsupported(what string) { p.fail(p.peek().Span, "%s is not sup
 func (p *parser) unexpected(expected string) {
 	switch t := p.peek(); {
 	case t.kind == endToken:
-		p.fail(t.Span, "syntax error at the end of the query, after %q: expected %s", p.tokens[max(p.at, 1)-1].text, expected)
+		p.fail(t.Span, "syntax error at the end of the query, after %q: expected %s",
+			p.tokens[max(p.at, 1)-1].text, expected)
 	case slices.Contains([]string{"intersect", "except", "natural", "using", "fetch", "into"}, t.key):
 		p.unsupported(t.text)
 	default:
@@ -379,7 +380,12 @@ func (p *parser) topic() Name {
 		if strings.EqualFold(name.Text, "information_schema") || strings.EqualFold(name.Text, "pg_catalog") {
 			p.fail(name.Span, "%s is not supported; %s", name.Text, catalogHint)
 		}
-		p.fail(Span{name.Start, name.End + n}, `syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`, whole, whole)
+		p.fail(
+			Span{name.Start, name.End + n},
+			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`,
+			whole,
+			whole,
+		)
 	}
 	return name
 }

@@ -60,8 +60,10 @@ func TestErrorsMarkTheOffendingWord(t *testing.T) {
 
 func TestNestingIsLimited(t *testing.T) {
 	for start, repeated := range map[string]string{
-		"": "(", "SELECT ": "(", "SELECT 1": "+1", "SELECT  ": "NOT ", "SELECT   ": "- ", "SELECT a": ".a", "SELECT 2": "::int", "SELECT b": " IS NULL",
-		"SELECT 1 FROM ": "(", "SELECT 1 FROM a": ",a", "SELECT 2 FROM a": " JOIN a ON true", "SELECT 2 FROM ": "hop(", " ": "WITH a AS (",
+		"": "(", "SELECT ": "(", "SELECT 1": "+1", "SELECT  ": "NOT ", "SELECT   ": "- ", "SELECT a": ".a",
+		"SELECT 2": "::int", "SELECT b": " IS NULL",
+		"SELECT 1 FROM ": "(", "SELECT 1 FROM a": ",a", "SELECT 2 FROM a": " JOIN a ON true",
+		"SELECT 2 FROM ": "hop(", " ": "WITH a AS (",
 		"SELECT 3": " UNION SELECT 1 UNION ALL SELECT 1",
 	} {
 		_, err := syntax.Parse(start + strings.Repeat(repeated, 20000))
@@ -76,7 +78,10 @@ func TestNestingIsLimited(t *testing.T) {
 }
 
 func TestComplete(t *testing.T) {
-	for text, want := range map[string]bool{"": true, "SELECT 1": false, "SELECT 1; -- done": true, "SELECT ';": false, "SELECT 1 /* ;": false, "SELECT ?": true} {
+	for text, want := range map[string]bool{
+		"": true, "SELECT 1": false, "SELECT 1; -- done": true, "SELECT ';": false, "SELECT 1 /* ;": false,
+		"SELECT ?": true,
+	} {
 		if got := syntax.Complete(text); got != want {
 			t.Errorf("Complete(%q) = %v", text, got)
 		}
@@ -93,7 +98,8 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		syntax.Complete(text)
 		_, err := syntax.Parse(text)
-		if err != nil && strings.ContainsFunc(err.Error(), func(r rune) bool { return r != '\n' && unicode.IsControl(r) }) {
+		if err != nil &&
+			strings.ContainsFunc(err.Error(), func(r rune) bool { return r != '\n' && unicode.IsControl(r) }) {
 			t.Errorf("control character in %q", err)
 		}
 	})

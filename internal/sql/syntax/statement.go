@@ -61,7 +61,10 @@ func (p *parser) statement() Statement {
 			s.Columns = p.columnNames()
 		}
 		if p.is("values") {
-			p.fail(p.peek().Span, "INSERT with VALUES is not supported; write INSERT INTO topic SELECT 1 AS id, or use `ottla produce`")
+			p.fail(
+				p.peek().Span,
+				"INSERT with VALUES is not supported; write INSERT INTO topic SELECT 1 AS id, or use `ottla produce`",
+			)
 		}
 		s.Query = p.query()
 	case s.Explain && slices.Contains([]string{"show", "drop"}, p.peek().key), s.Explain && p.is("create", "table"):
@@ -86,11 +89,16 @@ func (p *parser) statement() Statement {
 
 func (p *parser) rejectOtherStatements() {
 	t := p.peek()
-	if !slices.Contains(strings.Fields("create insert drop show update delete alter set describe analyze values copy truncate refresh"), t.key) {
+	if !slices.Contains(
+		strings.Fields("create insert drop show update delete alter set describe analyze values copy truncate refresh"),
+		t.key,
+	) {
 		return
 	}
 	words := t.text
-	for i := 1; slices.Contains([]string{"or", "replace", "materialized", "view", "table", "stream"}, p.ahead(i).key); i++ {
+	for i := 1; slices.Contains(
+		[]string{"or", "replace", "materialized", "view", "table", "stream"}, p.ahead(i).key,
+	); i++ {
 		words += " " + p.ahead(i).text
 	}
 	if t.key == "show" && words == t.text {

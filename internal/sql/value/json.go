@@ -198,7 +198,8 @@ func skipPlain(s string, i int) int {
 	)
 	for ; i+8 <= len(s); i += 8 {
 		b := s[i : i+8]
-		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 | uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
+		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 | uint64(b[4])<<32 |
+			uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
 		// A borrow can mark only bytes after the first special one.
 		if special := (w | (w - ' '*ones) | ((w ^ '"'*ones) - ones) | ((w ^ '\\'*ones) - ones)) & highs; special != 0 {
 			return i + bits.TrailingZeros64(special)/8

@@ -16,9 +16,12 @@ import (
 // FuzzJSON holds the reader against encoding/json.
 func FuzzJSON(f *testing.F) {
 	for _, text := range []string{
-		``, `{`, `{}`, ` { } `, `{}x`, `{,}`, `{"a"}`, `{"a":}`, `{"a":1,}`, `{"a":1]`, `{"a":[1,]}`, `{"a":[}`, `{"a":01}`, `{"a":-}`, `{"a":1.}`, `{"a":1e}`,
-		`{"a":tru}`, `{"a":@1}`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\u+123"}`, "{\"a\":\"\n\"}", `{"a":"`, `{"a":"\`, `[1]`, `{a:1}`, `{"a":1 "b":2}`,
-		`{"a":-0.5E+2,"b":[[],{},null,true,false],"a\u0062":"\ud83d\ude00\ud83d\/\b\u001b\u009b"}`, "{\"\xff\":\"\xc3\x7f\"}", `{"a":"\udc00\ud800x"}`,
+		``, `{`, `{}`, ` { } `, `{}x`, `{,}`, `{"a"}`, `{"a":}`, `{"a":1,}`, `{"a":1]`, `{"a":[1,]}`, `{"a":[}`,
+		`{"a":01}`, `{"a":-}`, `{"a":1.}`, `{"a":1e}`,
+		`{"a":tru}`, `{"a":@1}`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\u+123"}`, "{\"a\":\"\n\"}", `{"a":"`,
+		`{"a":"\`, `[1]`, `{a:1}`, `{"a":1 "b":2}`,
+		`{"a":-0.5E+2,"b":[[],{},null,true,false],"a\u0062":"\ud83d\ude00\ud83d\/\b\u001b\u009b"}`,
+		"{\"\xff\":\"\xc3\x7f\"}", `{"a":"\udc00\ud800x"}`,
 	} {
 		f.Add(text)
 	}
@@ -65,7 +68,10 @@ func TestDeepJSONIsInvalid(t *testing.T) {
 }
 
 func TestKeysSortAsValuesDo(t *testing.T) {
-	parse := func(text string) value.Value { v, _ := value.ParseJSON(text); return v }
+	parse := func(text string) value.Value {
+		v, _ := value.ParseJSON(text)
+		return v
+	}
 	ascending := [][]value.Value{ // each line has equal values
 		{value.String("")},
 		{value.String("\x00")},

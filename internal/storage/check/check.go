@@ -175,7 +175,8 @@ func New(c Options) (*Checker, error) {
 		k.Path = filepath.Dir(k.Path)
 		k.alone = !k.isLogDir()
 	} else if !k.isLogDir() { // otherwise a repair would turn any directory named like a partition into a log
-		return nil, fmt.Errorf("%s is not a log directory: it has no %s, lock file or offset checkpoint", k.Path, format.MetaName)
+		return nil, fmt.Errorf("%s is not a log directory: it has no %s, lock file or offset checkpoint",
+			k.Path, format.MetaName)
 	}
 	if k.alone {
 		return k, nil
@@ -221,14 +222,18 @@ func (k *Checker) isLog() bool {
 		return false
 	}
 	_, named := format.ParsePartition(filepath.Base(k.Path))
-	return named || has(func(name string) bool { _, _, ok := format.ParseName(name); return ok })
+	return named || has(func(name string) bool {
+		_, _, ok := format.ParseName(name)
+		return ok
+	})
 }
 
 // isLogDir reports whether Path is a log directory.
 func (k *Checker) isLogDir() bool {
 	list, err := k.FS.ReadDir(k.Path)
 	return err == nil && slices.ContainsFunc(list, func(e fs.DirEntry) bool {
-		return e.Name() == format.MetaName || e.Name() == format.LockName || format.KindOf(e.Name()) == format.OffsetFile
+		return e.Name() == format.MetaName || e.Name() == format.LockName ||
+			format.KindOf(e.Name()) == format.OffsetFile
 	})
 }
 
@@ -340,8 +345,16 @@ func (c *Log) noteLoss(x *storage.Loss) {
 		return
 	}
 	for _, h := range x.Holes[:min(len(x.Holes), maxFindings)] {
-		d := format.Corruptf(-1, h.From, "this replica cannot serve them, and does not become leader unless it is the only replica", "offsets %d to %d are lost", h.From, h.To-1)
-		c.Findings = append(c.Findings, Finding{Severity: Corrupt, File: c.Dir, CorruptionError: *d, Repair: "start the node to restore them from another replica; if there is none, run `ottla topic accept-loss`"})
+		d := format.Corruptf(
+			-1, h.From, "this replica cannot serve them, and does not become leader unless it is the only replica",
+			"offsets %d to %d are lost", h.From, h.To-1,
+		)
+		c.Findings = append(c.Findings, Finding{
+			Severity:        Corrupt,
+			File:            c.Dir,
+			CorruptionError: *d,
+			Repair:          "start the node to restore them from another replica; if there is none, run `ottla topic accept-loss`",
+		})
 	}
 }
 

@@ -38,23 +38,31 @@ func TestACutDiscardsWhatTheCheckPredicts(t *testing.T) {
 	for _, logStart := range []int{0, 12, 17} { // the second segment has the offsets 9 to 17
 		for _, corrupt := range []int{0, 1} { // the index of the corrupt batch in that segment
 			for _, checkpoints := range []bool{true, false} {
-				t.Run(fmt.Sprintf("start=%d,batch=%d,checkpoints=%t", logStart, corrupt, checkpoints), func(t *testing.T) {
-					mem := sampleLogDir(t)
-					writeFile(t, mem, filepath.Join(testRoot, format.StartName), fmt.Appendf(nil, "0\n1\norders 3 %d\n", logStart))
-					alter(t, mem, damageAt(t, mem, ".log"), func(b []byte) []byte {
-						first := batch.LengthEnd + int(binary.BigEndian.Uint32(b[batch.LengthEnd-4:]))
-						b[corrupt*first+batch.HeaderSize+5] ^= 0x40
-						return b
-					})
-					if !checkpoints { // recovery then does not know where the log ended
-						for _, name := range []string{format.RecoveryName, format.HighWatermarkName, format.DurableName} {
-							if err := removeFile(mem, filepath.Join(testRoot, name)); err != nil {
-								t.Fatal(err)
+				t.Run(
+					fmt.Sprintf("start=%d,batch=%d,checkpoints=%t", logStart, corrupt, checkpoints),
+					func(t *testing.T) {
+						mem := sampleLogDir(t)
+						writeFile(
+							t, mem, filepath.Join(testRoot, format.StartName),
+							fmt.Appendf(nil, "0\n1\norders 3 %d\n", logStart),
+						)
+						alter(t, mem, damageAt(t, mem, ".log"), func(b []byte) []byte {
+							first := batch.LengthEnd + int(binary.BigEndian.Uint32(b[batch.LengthEnd-4:]))
+							b[corrupt*first+batch.HeaderSize+5] ^= 0x40
+							return b
+						})
+						if !checkpoints { // recovery then does not know where the log ended
+							for _, name := range []string{
+								format.RecoveryName, format.HighWatermarkName, format.DurableName,
+							} {
+								if err := removeFile(mem, filepath.Join(testRoot, name)); err != nil {
+									t.Fatal(err)
+								}
 							}
 						}
-					}
-					checkCut(t, mem)
-				})
+						checkCut(t, mem)
+					},
+				)
 			}
 		}
 	}

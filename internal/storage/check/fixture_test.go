@@ -25,7 +25,13 @@ var testPart = model.TopicPartition{Topic: "orders", Partition: 3}
 // openLogDir opens the test's log directory.
 func openLogDir(t testing.TB, fsys vfs.FS) *storage.LogDir {
 	t.Helper()
-	f, err := storage.OpenLogDir(storage.LogDirConfig{FS: fsys, Path: testRoot, ClusterID: "test", NodeID: 1, NewID: func() model.UUID { return model.UUID{0: 1} }})
+	f, err := storage.OpenLogDir(storage.LogDirConfig{
+		FS:        fsys,
+		Path:      testRoot,
+		ClusterID: "test",
+		NodeID:    1,
+		NewID:     func() model.UUID { return model.UUID{0: 1} },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +44,9 @@ func sampleLogDir(t testing.TB) *vfs.Mem {
 	t.Helper()
 	mem := vfs.NewMem()
 	f := openLogDir(t, mem)
-	l, err := f.Open(testPart, model.UUID{1: 7, 15: 9}, storage.LogOptions{Config: storage.LogConfig{SegmentBytes: 700, IndexInterval: 100, DeleteDelayMs: -1}})
+	l, err := f.Open(testPart, model.UUID{1: 7, 15: 9}, storage.LogOptions{
+		Config: storage.LogConfig{SegmentBytes: 700, IndexInterval: 100, DeleteDelayMs: -1},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +67,9 @@ func sampleLogDir(t testing.TB) *vfs.Mem {
 			seq++
 		}
 	}
-	if err := f.CheckpointHighWatermarks(maps.All(map[model.TopicPartition]model.Offset{testPart: l.EndOffset()})); err != nil {
+	if err := f.CheckpointHighWatermarks(
+		maps.All(map[model.TopicPartition]model.Offset{testPart: l.EndOffset()}),
+	); err != nil {
 		t.Fatal(err)
 	}
 	closeLogDir(t, f)

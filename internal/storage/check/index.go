@@ -21,11 +21,16 @@ type segmentTable interface {
 func (w *logWalk) tables(base model.Offset) (list []segmentTable) {
 	if name := format.SegmentName(base, format.IndexSuffix); w.names[name] {
 		path := w.path(name)
-		list = append(list, &indexTable{entryCursor: openEntries(w, path, repairIndex, format.InspectIndex(w.fs, path, base))})
+		list = append(list, &indexTable{
+			entryCursor: openEntries(w, path, repairIndex, format.InspectIndex(w.fs, path, base)),
+		})
 	}
 	if name := format.SegmentName(base, format.TimeSuffix); w.names[name] {
 		path := w.path(name)
-		list = append(list, &timeTable{entryCursor: openEntries(w, path, repairIndex, format.InspectTimes(w.fs, path, base)), most: batch.NoTimestamp})
+		list = append(list, &timeTable{
+			entryCursor: openEntries(w, path, repairIndex, format.InspectTimes(w.fs, path, base)),
+			most:        batch.NoTimestamp,
+		})
 	}
 	name := format.SegmentName(base, format.TxnSuffix)
 	path := w.path(name)
@@ -87,7 +92,8 @@ func (t *indexTable) batch(w *logWalk, b *format.BatchAt) {
 		return
 	}
 	if last := b.Header.LastOffset(); last != t.e.Offset {
-		t.bad(w, t.e.At, t.e.Offset, format.MeansIndex, "the batch at position %d ends at offset %d, not at %d", t.e.Pos, last, t.e.Offset)
+		t.bad(w, t.e.At, t.e.Offset, format.MeansIndex, "the batch at position %d ends at offset %d, not at %d",
+			t.e.Pos, last, t.e.Offset)
 	}
 	t.advance(w)
 }
@@ -120,7 +126,11 @@ func (t *timeTable) before(w *logWalk, below model.Offset) {
 	for t.ok && t.e.Offset < below {
 		// An empty segment written by Apache Kafka may have an entry with timestamp -1.
 		if t.e.Timestamp != t.most && t.e.Timestamp >= 0 {
-			t.bad(w, t.e.At, t.e.Offset, format.MeansTimes, "the largest timestamp up to offset %d is %d in the segment, but %d in the index", t.e.Offset, t.most, t.e.Timestamp)
+			t.bad(
+				w, t.e.At, t.e.Offset, format.MeansTimes,
+				"the largest timestamp up to offset %d is %d in the segment, but %d in the index", t.e.Offset, t.most,
+				t.e.Timestamp,
+			)
 		}
 		t.advance(w)
 	}
@@ -143,16 +153,34 @@ func (t *txnTable) marker(w *logWalk, pos int64, x format.AbortedTxn, begun mode
 	t.before(w, x.Last)
 	if !t.ok || t.e.Last != x.Last || t.e.Producer != x.Producer {
 		if ended {
-			w.add(Corrupt, t.path, format.Corruptf(-1, x.Last, format.MeansTxns, "the index has no entry for the aborted transaction of producer %d (first offset %d, marker at offset %d, segment position %d)", x.Producer, x.First, x.Last, pos), t.repair)
+			w.add(
+				Corrupt,
+				t.path,
+				format.Corruptf(
+					-1, x.Last, format.MeansTxns,
+					"the index has no entry for the aborted transaction of producer %d (first offset %d, "+
+						"marker at offset %d, segment position %d)",
+					x.Producer, x.First, x.Last, pos,
+				),
+				t.repair,
+			)
 		}
 		return
 	}
 	sure = sure && min(t.e.First, t.e.Stable) >= w.state.from
 	switch {
 	case ended && (sure && (t.e.First != x.First || t.e.Stable != x.Stable) || t.e.First > begun):
-		t.bad(w, t.at, x.Last, format.MeansTxns, "the transaction of producer %d aborted at offset %d has first offset %d and last stable offset %d, but the index has %d and %d", x.Producer, x.Last, x.First, x.Stable, t.e.First, t.e.Stable)
+		t.bad(
+			w, t.at, x.Last, format.MeansTxns,
+			"the transaction of producer %d aborted at offset %d has first offset %d and last stable offset %d, but the index has %d and %d",
+			x.Producer, x.Last, x.First, x.Stable, t.e.First, t.e.Stable,
+		)
 	case !ended && sure:
-		t.bad(w, t.at, x.Last, format.MeansTxns, "the index lists a transaction of producer %d aborted at offset %d, but the log has no records of it", x.Producer, x.Last)
+		t.bad(
+			w, t.at, x.Last, format.MeansTxns,
+			"the index lists a transaction of producer %d aborted at offset %d, but the log has no records of it",
+			x.Producer, x.Last,
+		)
 	}
 	t.step(w)
 }
@@ -170,7 +198,11 @@ func (t *txnTable) before(w *logWalk, below model.Offset) {
 			t.step(w)
 			continue
 		}
-		t.bad(w, t.at, t.e.Last, format.MeansTxns, "the index lists a transaction of producer %d aborted at offset %d, but the log has no such abort marker", t.e.Producer, t.e.Last)
+		t.bad(
+			w, t.at, t.e.Last, format.MeansTxns,
+			"the index lists a transaction of producer %d aborted at offset %d, but the log has no such abort marker",
+			t.e.Producer, t.e.Last,
+		)
 		t.step(w)
 	}
 }

@@ -120,7 +120,8 @@ const (
 	repairIndex    = "a repair rebuilds the segment's indexes"
 	repairEpochs   = "a repair rebuilds it from the log"
 	repairSnapshot = "a repair removes it; the producer state is rebuilt from an older snapshot and the log"
-	repairCut      = "no repair is needed: a running node restores the records from another replica, or keeps the intact batches; truncating with --cut also discards this replica's later records"
+	repairCut      = "no repair is needed: a running node restores the records from another replica, " +
+		"or keeps the intact batches; truncating with --cut also discards this replica's later records"
 )
 
 // path returns the path of a file in the log's directory.
@@ -134,24 +135,40 @@ func (w *logWalk) name(e fs.DirEntry) {
 		return
 	}
 	// The metadata log's directory also contains the Raft quorum's files.
-	if w.task.options.NoProducers && (name == raftDir || strings.Contains(name, "quorum-state") || strings.Contains(name, ".checkpoint")) {
+	if w.task.options.NoProducers &&
+		(name == raftDir || strings.Contains(name, "quorum-state") || strings.Contains(name, ".checkpoint")) {
 		return
 	}
-	w.add(Note, w.path(name), &format.CorruptionError{Pos: -1, Offset: model.NoOffset, What: "unrecognized file; it is ignored"}, "")
+	w.add(
+		Note,
+		w.path(name),
+		&format.CorruptionError{Pos: -1, Offset: model.NoOffset, What: "unrecognized file; it is ignored"},
+		"",
+	)
 }
 
 // topicID checks partition.metadata.
 func (w *logWalk) topicID() {
 	if !w.names[format.TopicIDName] {
 		if !w.task.options.NoProducers {
-			w.add(Note, w.path(format.TopicIDName), format.Corruptf(-1, model.NoOffset, "the next startup creates it", "the file is missing"), "")
+			w.add(
+				Note,
+				w.path(format.TopicIDName),
+				format.Corruptf(-1, model.NoOffset, "the next startup creates it", "the file is missing"),
+				"",
+			)
 		}
 		return
 	}
 	_, err := format.InspectTopicID(w.fs, w.path(format.TopicIDName))
 	if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
 		// A node rewrites the file with the topic ID from the cluster metadata.
-		w.add(Recoverable, w.path(format.TopicIDName), d, "the next startup rewrites it with the topic ID from the cluster metadata")
+		w.add(
+			Recoverable,
+			w.path(format.TopicIDName),
+			d,
+			"the next startup rewrites it with the topic ID from the cluster metadata",
+		)
 		return
 	}
 	w.fault(w.path(format.TopicIDName), "", err)
@@ -175,8 +192,15 @@ func (w *logWalk) walk(base model.Offset, i int) {
 			w.fault(w.segment, repairCut, err)
 		} else {
 			if none && b.Header.BaseOffset() < base {
-				w.add(Corrupt, w.segment, format.Corruptf(b.Pos, b.Header.BaseOffset(), "the file was renamed, or belongs to another log",
-					"the first batch starts at offset %d, but the file name has base offset %d", b.Header.BaseOffset(), base), repairCut)
+				w.add(
+					Corrupt,
+					w.segment,
+					format.Corruptf(b.Pos, b.Header.BaseOffset(), "the file was renamed, or belongs to another log",
+						"the first batch starts at offset %d, but the file name has base offset %d",
+						b.Header.BaseOffset(),
+						base),
+					repairCut,
+				)
 			}
 			none = false
 			w.batch(&b, tables)
@@ -191,9 +215,19 @@ func (w *logWalk) walk(base model.Offset, i int) {
 		}
 		t.stop()
 	}
-	if w.err == nil && w.end < info.Size() && !slices.ContainsFunc(w.findings, func(f Finding) bool { return f.File == w.segment && f.Pos >= w.end }) {
+	if w.err == nil && w.end < info.Size() &&
+		!slices.ContainsFunc(w.findings, func(f Finding) bool { return f.File == w.segment && f.Pos >= w.end }) {
 		// The zeros are preallocated space or a write lost in a crash. Recovery truncates them.
-		w.add(Note, w.segment, &format.CorruptionError{Pos: w.end, Offset: model.NoOffset, What: fmt.Sprintf("%d bytes of zeros follow the last batch", info.Size()-w.end)}, "")
+		w.add(
+			Note,
+			w.segment,
+			&format.CorruptionError{
+				Pos:    w.end,
+				Offset: model.NoOffset,
+				What:   fmt.Sprintf("%d bytes of zeros follow the last batch", info.Size()-w.end),
+			},
+			"",
+		)
 	}
 }
 
@@ -202,11 +236,29 @@ func (w *logWalk) gap(base model.Offset, i int) {
 	switch {
 	case i == 0:
 	case base < w.next:
-		w.add(Corrupt, w.segment, format.Corruptf(-1, base, "the segments overlap; if recovery scans this segment, it deletes it and all later ones",
-			"the segment starts at offset %d, but the previous one ends at %d", base, w.next-1), repairCut)
+		w.add(
+			Corrupt,
+			w.segment,
+			format.Corruptf(
+				-1,
+				base,
+				"the segments overlap; if recovery scans this segment, it deletes it and all later ones",
+				"the segment starts at offset %d, but the previous one ends at %d",
+				base,
+				w.next-1,
+			),
+			repairCut,
+		)
 	case base > w.next && !w.task.options.Config.Compact && !w.task.options.NoProducers:
-		w.add(Note, w.segment, format.Corruptf(-1, w.next, "compaction leaves such gaps; if the topic was never compacted, a segment is lost",
-			"no segment contains offsets %d to %d", w.next, base-1), "")
+		w.add(
+			Note,
+			w.segment,
+			format.Corruptf(
+				-1, w.next, "compaction leaves such gaps; if the topic was never compacted, a segment is lost",
+				"no segment contains offsets %d to %d", w.next, base-1,
+			),
+			"",
+		)
 		w.state.lost()
 	}
 }
@@ -216,7 +268,16 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 	h := b.Header
 	w.end = b.Pos + b.Size
 	if h.LastOffset() >= w.limit && h.BaseOffset() > w.next { // the CRC does not cover the base offset
-		w.add(Corrupt, w.segment, format.Corruptf(b.Pos, h.BaseOffset(), format.MeansOrder, "the batch has offsets %d to %d, but the next segment starts at %d", h.BaseOffset(), h.LastOffset(), w.limit), repairCut)
+		w.add(
+			Corrupt,
+			w.segment,
+			format.Corruptf(
+				b.Pos, h.BaseOffset(), format.MeansOrder,
+				"the batch has offsets %d to %d, but the next segment starts at %d", h.BaseOffset(), h.LastOffset(),
+				w.limit,
+			),
+			repairCut,
+		)
 		w.state.lost()
 		return
 	}
@@ -237,7 +298,16 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 	all, err := b.Load(maxCheckBatch)
 	switch {
 	case errors.Is(err, batch.ErrTooLarge):
-		w.add(Note, w.segment, &format.CorruptionError{Pos: b.Pos, Offset: h.BaseOffset(), What: "the batch is too large to check its records"}, "")
+		w.add(
+			Note,
+			w.segment,
+			&format.CorruptionError{
+				Pos:    b.Pos,
+				Offset: h.BaseOffset(),
+				What:   "the batch is too large to check its records",
+			},
+			"",
+		)
 		w.state.lost()
 	case err != nil:
 		w.err = err
@@ -256,22 +326,38 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 	h := b.Header
 	bad := func(offset model.Offset, means, text string, args ...any) {
-		w.add(Corrupt, w.segment, format.Corruptf(b.Pos, offset, means, text, args...), "no repair is possible: the CRC is valid, so the batch was written this way")
+		w.add(
+			Corrupt,
+			w.segment,
+			format.Corruptf(b.Pos, offset, means, text, args...),
+			"no repair is possible: the CRC is valid, so the batch was written this way",
+		)
 	}
 	next := h.BaseOffset()
 	n := int32(0)
 	newest := batch.NoTimestamp
 	for r, err := range w.k.Codecs.Records(all, maxCheckBody) {
 		if errors.Is(err, batch.ErrTooLarge) {
-			w.add(Note, w.segment, &format.CorruptionError{Pos: b.Pos, Offset: h.BaseOffset(), What: "the decompressed batch is too large to check all its records"}, "")
+			w.add(
+				Note,
+				w.segment,
+				&format.CorruptionError{
+					Pos:    b.Pos,
+					Offset: h.BaseOffset(),
+					What:   "the decompressed batch is too large to check all its records",
+				},
+				"",
+			)
 			return
 		}
 		if err != nil {
-			bad(h.BaseOffset(), "consumers fail to read the batch", "the batch's records cannot be decoded: %s", format.Reason(err))
+			bad(h.BaseOffset(), "consumers fail to read the batch",
+				"the batch's records cannot be decoded: %s", format.Reason(err))
 			return
 		}
 		if r.Offset < next || r.Offset > h.LastOffset() {
-			bad(r.Offset, "consumers may skip records or receive duplicates", "a record has offset %d, expected %d to %d", r.Offset, next, h.LastOffset())
+			bad(r.Offset, "consumers may skip records or receive duplicates",
+				"a record has offset %d, expected %d to %d", r.Offset, next, h.LastOffset())
 			return
 		}
 		next = r.Offset + 1
@@ -279,9 +365,11 @@ func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 		newest = max(newest, r.Timestamp)
 	}
 	if n != h.Count() {
-		bad(h.BaseOffset(), "consumers fail to read the batch", "the batch header has a record count of %d, but the batch contains %d", h.Count(), n)
+		bad(h.BaseOffset(), "consumers fail to read the batch",
+			"the batch header has a record count of %d, but the batch contains %d", h.Count(), n)
 	}
 	if newest > h.MaxTimestamp() {
-		bad(h.BaseOffset(), "a lookup by timestamp may miss records", "the batch header has max timestamp %d, but a record has timestamp %d", h.MaxTimestamp(), newest)
+		bad(h.BaseOffset(), "a lookup by timestamp may miss records",
+			"the batch header has max timestamp %d, but a record has timestamp %d", h.MaxTimestamp(), newest)
 	}
 }

@@ -34,7 +34,12 @@ func (k *Checker) survey(r *LogDir) ([]checkTask, error) {
 	for _, x := range []struct {
 		name string
 		to   *map[model.TopicPartition]model.Offset
-	}{{format.RecoveryName, &k.points.recovery}, {format.StartName, &k.points.start}, {format.CleanerName, &k.points.cleaned}, {format.HighWatermarkName, &k.highs}} {
+	}{
+		{format.RecoveryName, &k.points.recovery},
+		{format.StartName, &k.points.start},
+		{format.CleanerName, &k.points.cleaned},
+		{format.HighWatermarkName, &k.highs},
+	} {
 		if *x.to, err = k.offsets(r, x.name); err != nil {
 			return nil, err
 		}
@@ -83,18 +88,42 @@ func (k *Checker) previewJournal(r *LogDir) error {
 	k.FS = over
 	r.Journal = true
 	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
-		r.add(Corrupt, name, *replay.Corrupt[name], "if an intact copy of the file exists, put it back before anything else; startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica")
+		r.add(
+			Corrupt,
+			name,
+			*replay.Corrupt[name],
+			"if an intact copy of the file exists, put it back before anything else; "+
+				"startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica",
+		)
 	}
 	if replay.Unreplayed > 0 {
-		k.addNote(r, filepath.Join(k.Path, format.JournalName(0)), fmt.Sprintf("another program opened the logs before the journal was replayed; if the machine had lost power, they lack %d bytes of acknowledged batches", replay.Unreplayed))
+		k.addNote(
+			r,
+			filepath.Join(k.Path, format.JournalName(0)),
+			fmt.Sprintf(
+				"another program opened the logs before the journal was replayed; "+
+					"if the machine had lost power, they lack %d bytes of acknowledged batches",
+				replay.Unreplayed,
+			),
+		)
 	}
 	for _, s := range replay.Segments {
 		if k.only == "" || filepath.Dir(s.Path) == k.only {
-			d := format.Corruptf(-1, model.NoOffset, "Apache Kafka and releases of Ottla without a journal would lose these records", "%d bytes of batches are only in the journal", s.Bytes)
+			d := format.Corruptf(
+				-1,
+				model.NoOffset,
+				"Apache Kafka and releases of Ottla without a journal would lose these records",
+				"%d bytes of batches are only in the journal",
+				s.Bytes,
+			)
 			r.add(Recoverable, s.Path, *d, "the next startup or a repair replays the journal")
 		}
 	}
-	k.addNote(r, filepath.Join(k.Path, format.JournalName(0)), fmt.Sprintf("the journal has %d valid entries; the next startup replays and removes it", replay.Entries))
+	k.addNote(
+		r,
+		filepath.Join(k.Path, format.JournalName(0)),
+		fmt.Sprintf("the journal has %d valid entries; the next startup replays and removes it", replay.Entries),
+	)
 	return nil
 }
 
@@ -126,7 +155,12 @@ func (k *Checker) loadExtents(r *LogDir) (err error) {
 	if k.extents, err = storage.ReadExtents(k.FS, k.Path); !errors.Is(err, format.ErrCorrupt) {
 		return err
 	}
-	r.add(Corrupt, filepath.Join(k.Path, format.DurableName), *format.Corruptf(-1, model.NoOffset, "the next startup cannot detect missing segments", "checksum mismatch"), "no repair is needed: a running node rewrites it")
+	r.add(
+		Corrupt,
+		filepath.Join(k.Path, format.DurableName),
+		*format.Corruptf(-1, model.NoOffset, "the next startup cannot detect missing segments", "checksum mismatch"),
+		"no repair is needed: a running node rewrites it",
+	)
 	return nil
 }
 
@@ -136,9 +170,24 @@ func (k *Checker) identity(r *LogDir) error {
 	m, err := format.InspectMeta(k.FS, name)
 	switch d := (*format.CorruptionError)(nil); {
 	case errors.As(err, &d):
-		r.add(Corrupt, name, *d, "no automatic repair: copy it from another log directory of the node and give it a new directory.id")
+		r.add(
+			Corrupt,
+			name,
+			*d,
+			"no automatic repair: copy it from another log directory of the node and give it a new directory.id",
+		)
 	case errors.Is(err, fs.ErrNotExist):
-		r.add(Corrupt, name, *format.Corruptf(-1, model.NoOffset, "a node cannot start with this log directory unless the directory is empty", "the file is missing"), "")
+		r.add(
+			Corrupt,
+			name,
+			*format.Corruptf(
+				-1,
+				model.NoOffset,
+				"a node cannot start with this log directory unless the directory is empty",
+				"the file is missing",
+			),
+			"",
+		)
 	case err != nil:
 		return err
 	}
@@ -167,10 +216,11 @@ func (k *Checker) offsets(r *LogDir, file string) (map[model.TopicPartition]mode
 	list, err := format.InspectOffsets(k.FS, name)
 	if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
 		d.Means = map[string]string{
-			format.RecoveryName:      "startup treats it as empty and, after an unclean shutdown, scans every log in full",
-			format.StartName:         "startup treats it as empty, so deleted records may become readable again",
-			format.CleanerName:       "startup treats it as empty, so compaction restarts from each log start offset",
-			format.HighWatermarkName: "startup treats it as empty, so each high watermark is the log start offset until replication advances it",
+			format.RecoveryName: "startup treats it as empty and, after an unclean shutdown, scans every log in full",
+			format.StartName:    "startup treats it as empty, so deleted records may become readable again",
+			format.CleanerName:  "startup treats it as empty, so compaction restarts from each log start offset",
+			format.HighWatermarkName: "startup treats it as empty, so each high watermark is the log start offset " +
+				"until replication advances it",
 		}[file]
 		r.add(Corrupt, name, *d, "no repair is needed: a running node rewrites it")
 		return found, nil
@@ -181,7 +231,13 @@ func (k *Checker) offsets(r *LogDir, file string) (map[model.TopicPartition]mode
 	seen := make(map[model.TopicPartition]bool)
 	for _, e := range list {
 		if seen[e.TopicPartition] {
-			r.add(Corrupt, name, *format.Corruptf(-1, model.NoOffset, "the last entry takes effect", "duplicate entry for %s", e.TopicPartition), "no repair is needed: a running node rewrites it")
+			r.add(
+				Corrupt,
+				name,
+				*format.Corruptf(-1, model.NoOffset, "the last entry takes effect",
+					"duplicate entry for %s", e.TopicPartition),
+				"no repair is needed: a running node rewrites it",
+			)
 		}
 		seen[e.TopicPartition] = true
 		found[e.TopicPartition] = e.Offset
@@ -193,16 +249,25 @@ func (k *Checker) offsets(r *LogDir, file string) (map[model.TopicPartition]mode
 // finding.
 func (k *Checker) file(r *LogDir, path string) {
 	switch name := filepath.Base(path); {
-	case name == format.MarkerName, name == format.LockName, name == format.IncarnationName, name == format.DurableName, name == format.SummaryName, name == format.BallastFile, name == format.MetadataMarkFile, format.KindOf(path) == format.OffsetFile, format.KindOf(path) == format.MetaFile, format.KindOf(path) == format.CleanFile:
+	case name == format.MarkerName, name == format.LockName, name == format.IncarnationName,
+		name == format.DurableName, name == format.SummaryName, name == format.BallastFile,
+		name == format.MetadataMarkFile, format.KindOf(path) == format.OffsetFile,
+		format.KindOf(path) == format.MetaFile, format.KindOf(path) == format.CleanFile:
 		if s, ok := leftover(name); ok {
 			k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, s)+", left by an interrupted write")
 		}
 	case format.KindOf(path) == format.JournalFile && strings.Contains(name, format.QuarantinedJournal):
 		if _, err := k.disk.Stat(path); err == nil { // otherwise only the preview of the replay has created it
-			k.addNote(r, path, "journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed")
+			k.addNote(
+				r,
+				path,
+				"journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed",
+			)
 		}
 	case strings.HasSuffix(name, format.TmpSuffix):
-		k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write")
+		k.addNote(
+			r, path, "temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write",
+		)
 	default:
 		k.addNote(r, path, "unrecognized file in the log directory")
 	}
@@ -212,9 +277,16 @@ func (k *Checker) file(r *LogDir, path string) {
 func (k *Checker) otherDir(r *LogDir, path string) {
 	switch name := filepath.Base(path); {
 	case strings.HasSuffix(name, format.DeleteSuffix):
-		r.Changes = append(r.Changes, Change{File: path, What: "is removed: its topic was deleted or its partition has moved"})
+		r.Changes = append(r.Changes, Change{
+			File: path,
+			What: "is removed: its topic was deleted or its partition has moved",
+		})
 	case strings.HasSuffix(name, format.StraySuffix):
-		k.addNote(r, path, "stray partition that the cluster metadata did not assign here; startup ignores it. Remove it if its records are not needed")
+		k.addNote(
+			r,
+			path,
+			"stray partition that the cluster metadata did not assign here; startup ignores it. Remove it if its records are not needed",
+		)
 	case strings.HasSuffix(name, format.FutureSuffix):
 		k.addNote(r, path, "future replica: an incomplete copy of a partition that is moving to this log directory")
 	case format.IsClutter(name), name == "remote-log-index-cache":
@@ -242,25 +314,51 @@ func (k *Checker) checkPoints(r *LogDir) {
 		offsets           map[model.TopicPartition]model.Offset
 		grade             func() Severity
 	}{
-		{format.RecoveryName, "the recovery point", "records appended below that offset would not be verified after a crash", k.points.recovery, func() Severity { return Recoverable }},
+		{
+			format.RecoveryName,
+			"the recovery point",
+			"records appended below that offset would not be verified after a crash",
+			k.points.recovery,
+			func() Severity { return Recoverable },
+		},
 		{format.HighWatermarkName, "the high watermark", "", k.highs, func() Severity {
 			if r.Clean {
 				return Corrupt // this cannot happen after a clean shutdown
 			}
 			return Note
 		}},
-		{format.CleanerName, "the cleaner offset", "startup resets it to the log start offset", k.points.cleaned, func() Severity { return Note }},
+		{
+			format.CleanerName,
+			"the cleaner offset",
+			"startup resets it to the log start offset",
+			k.points.cleaned,
+			func() Severity { return Note },
+		},
 	} {
 		name := filepath.Join(k.Path, x.file)
 		for _, tp := range format.SortedPartitions(x.offsets) {
 			c := logs[tp]
 			if c == nil && k.only == "" {
-				r.add(Note, name, format.CorruptionError{Pos: -1, Offset: x.offsets[tp], What: fmt.Sprintf("the checkpoint lists %s, which has no partition directory here", tp)}, "")
+				r.add(
+					Note,
+					name,
+					format.CorruptionError{
+						Pos:    -1,
+						Offset: x.offsets[tp],
+						What:   fmt.Sprintf("the checkpoint lists %s, which has no partition directory here", tp),
+					},
+					"",
+				)
 			}
 			if c == nil || c.Fails != nil || x.offsets[tp] <= c.End {
 				continue
 			}
-			f := Finding{Severity: x.grade(), File: name, CorruptionError: *format.Corruptf(-1, x.offsets[tp], x.means, "%s of %s is %d, but its log ends at %d", x.what, tp, x.offsets[tp], c.End)}
+			f := Finding{
+				Severity: x.grade(),
+				File:     name,
+				CorruptionError: *format.Corruptf(-1, x.offsets[tp], x.means, "%s of %s is %d, but its log ends at %d",
+					x.what, tp, x.offsets[tp], c.End),
+			}
 			switch {
 			case x.file == format.RecoveryName:
 				f.Repair = "it is lowered to the log end offset"
@@ -268,7 +366,8 @@ func (k *Checker) checkPoints(r *LogDir) {
 				f.Means = "records that consumers may have read are lost"
 				f.Repair = "startup or a repair lowers it to the log end offset"
 			case x.file == format.HighWatermarkName:
-				f.Means = "this replica lost unflushed records in a crash, but other replicas may have them; startup lowers the high watermark"
+				f.Means = "this replica lost unflushed records in a crash, but other replicas may have them; " +
+					"startup lowers the high watermark"
 			}
 			c.Findings = append(c.Findings, f)
 		}
@@ -283,7 +382,11 @@ func (k *Checker) lowerPoints(r *LogDir) error {
 	for _, x := range []struct {
 		file    string
 		offsets map[model.TopicPartition]model.Offset
-	}{{format.RecoveryName, k.points.recovery}, {format.CleanerName, k.points.cleaned}, {format.HighWatermarkName, k.highs}} {
+	}{
+		{format.RecoveryName, k.points.recovery},
+		{format.CleanerName, k.points.cleaned},
+		{format.HighWatermarkName, k.highs},
+	} {
 		changed := false
 		for _, c := range r.Logs {
 			at, ok := x.offsets[c.TopicPartition]

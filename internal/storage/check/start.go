@@ -50,7 +50,8 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 				kept = min(kept, max(c.Size, 0))
 			}
 			err = k.discard(&x, c, kept)
-		case kind == format.SegmentFile && !gone && s.Loss != nil && strings.HasSuffix(c.From, format.TmpSuffix), kind == format.SegmentFile && s.Loss != nil && c.Was < 0:
+		case kind == format.SegmentFile && !gone && s.Loss != nil && strings.HasSuffix(c.From, format.TmpSuffix),
+			kind == format.SegmentFile && s.Loss != nil && c.Was < 0:
 			x.What = "is rewritten with its valid batches, and empty batches for the lost offsets"
 		case strings.HasSuffix(name, format.TmpSuffix), gone && strings.HasSuffix(name, format.DeletedSuffix):
 			x.Severity = Note
@@ -268,7 +269,8 @@ func (w *logWalk) firstCut() *Finding {
 	var first *Finding
 	for i := range w.findings {
 		f := &w.findings[i]
-		if f.Severity == Corrupt && f.Repair == repairCut && (first == nil || f.File < first.File || f.File == first.File && f.Pos < first.Pos) {
+		if f.Severity == Corrupt && f.Repair == repairCut &&
+			(first == nil || f.File < first.File || f.File == first.File && f.Pos < first.Pos) {
 			first = f
 		}
 	}

@@ -56,14 +56,31 @@ func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
 	if !ok {
 		says = fmt.Sprintf("no epoch for offset %d", at)
 	}
-	w.add(Corrupt, e.path, format.Corruptf(-1, at, "replicas may compute the wrong divergence point, and keep or truncate the wrong records",
-		"the checkpoint has %s, but the batch has epoch %d", says, h.LeaderEpoch()), repairEpochs)
+	w.add(
+		Corrupt,
+		e.path,
+		format.Corruptf(
+			-1,
+			at,
+			"replicas may compute the wrong divergence point, and keep or truncate the wrong records",
+			"the checkpoint has %s, but the batch has epoch %d",
+			says,
+			h.LeaderEpoch(),
+		),
+		repairEpochs,
+	)
 }
 
 func (e *epochWalk) close(w *logWalk) {
 	for _, x := range e.have {
 		if x.Start > max(w.next, w.task.options.Start) {
-			w.add(Corrupt, e.path, format.Corruptf(-1, x.Start, "startup drops the epoch", "epoch %d starts at offset %d, but the log ends at %d", x.Epoch, x.Start, w.next), repairEpochs)
+			w.add(
+				Corrupt,
+				e.path,
+				format.Corruptf(-1, x.Start, "startup drops the epoch",
+					"epoch %d starts at offset %d, but the log ends at %d", x.Epoch, x.Start, w.next),
+				repairEpochs,
+			)
 		}
 	}
 }
@@ -181,7 +198,15 @@ func (s *stateWalk) compare(w *logWalk, upto model.Offset) {
 		}
 		name := w.path(format.SegmentName(at, format.SnapshotSuffix))
 		if what := s.differs(list); what != "" {
-			w.add(Corrupt, name, format.Corruptf(-1, at, "if startup loads it, valid batches may be rejected or duplicates may be accepted", "%s", what), repairSnapshot)
+			w.add(
+				Corrupt,
+				name,
+				format.Corruptf(
+					-1, at, "if startup loads it, valid batches may be rejected or duplicates may be accepted", "%s",
+					what,
+				),
+				repairSnapshot,
+			)
 		}
 	}
 }
@@ -197,7 +222,11 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 		p, ok := s.ps.Entry(id)
 		if !ok {
 			if max(e.LastOffset, e.TxnStart) >= s.from {
-				return fmt.Sprintf("the snapshot has a batch of producer %d ending at offset %d, which is not in the log", id, e.LastOffset)
+				return fmt.Sprintf(
+					"the snapshot has a batch of producer %d ending at offset %d, which is not in the log",
+					id,
+					e.LastOffset,
+				)
 			}
 			continue
 		}
@@ -205,18 +234,29 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 		seq := p.LastSequence
 		switch {
 		case e.Producer.Epoch != p.Producer.Epoch:
-			return fmt.Sprintf("producer %d has epoch %d in the snapshot, but %d in the log", id, e.Producer.Epoch, p.Producer.Epoch)
+			return fmt.Sprintf("producer %d has epoch %d in the snapshot, but %d in the log",
+				id, e.Producer.Epoch, p.Producer.Epoch)
 		case (e.LastOffset != last || e.LastSequence != seq) && (e.LastOffset >= s.from || last >= s.from):
-			return fmt.Sprintf("producer %d is at offset %d, sequence %d in the snapshot, but at offset %d, sequence %d in the log", id, e.LastOffset, e.LastSequence, last, seq)
+			return fmt.Sprintf(
+				"producer %d is at offset %d, sequence %d in the snapshot, but at offset %d, sequence %d in the log",
+				id, e.LastOffset, e.LastSequence, last, seq,
+			)
 		case e.TxnStart != p.TxnStart && max(e.TxnStart, p.TxnStart) >= s.from:
-			return fmt.Sprintf("the open transaction of producer %d starts at offset %d in the snapshot, but at %d in the log (-1 means none)", id, e.TxnStart, p.TxnStart)
+			return fmt.Sprintf(
+				"the open transaction of producer %d starts at offset %d in the snapshot, but at %d in the log (-1 means none)",
+				id,
+				e.TxnStart,
+				p.TxnStart,
+			)
 		case e.CoordinatorEpoch != p.CoordinatorEpoch && e.CoordinatorEpoch >= 0 && p.CoordinatorEpoch >= 0:
-			return fmt.Sprintf("the snapshot has coordinator epoch %d for producer %d, but the log has %d", e.CoordinatorEpoch, id, p.CoordinatorEpoch)
+			return fmt.Sprintf("the snapshot has coordinator epoch %d for producer %d, but the log has %d",
+				e.CoordinatorEpoch, id, p.CoordinatorEpoch)
 		}
 	}
 	for _, p := range s.ps.Snapshot() {
 		if !seen[p.Producer.ID] && p.TxnStart >= s.from {
-			return fmt.Sprintf("the snapshot lacks the open transaction of producer %d that starts at offset %d", p.Producer.ID, p.TxnStart)
+			return fmt.Sprintf("the snapshot lacks the open transaction of producer %d that starts at offset %d",
+				p.Producer.ID, p.TxnStart)
 		}
 	}
 	return ""

@@ -114,7 +114,8 @@ func ParseEpochs(text []byte) ([]EpochStart, error) {
 		}
 		e := EpochStart{Epoch: model.Epoch(epoch), Start: model.Offset(start)}
 		if n := len(epochs); n > 0 && (epochs[n-1].Epoch >= e.Epoch || epochs[n-1].Start > e.Start) {
-			return fmt.Errorf("epoch %d at offset %d does not follow epoch %d at %d", e.Epoch, e.Start, epochs[n-1].Epoch, epochs[n-1].Start)
+			return fmt.Errorf("epoch %d at offset %d does not follow epoch %d at %d",
+				e.Epoch, e.Start, epochs[n-1].Epoch, epochs[n-1].Start)
 		}
 		epochs = append(epochs, e)
 		return nil

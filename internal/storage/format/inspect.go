@@ -65,7 +65,8 @@ type BatchAt struct {
 // advances to the next batch.
 func (b *BatchAt) Load(max int64) (batch.Batch, error) {
 	if b.Size > max {
-		return nil, fmt.Errorf("%w: the batch at position %d has %d bytes, the read limit is %d", batch.ErrTooLarge, b.Pos, b.Size, max)
+		return nil, fmt.Errorf("%w: the batch at position %d has %d bytes, the read limit is %d",
+			batch.ErrTooLarge, b.Pos, b.Size, max)
 	}
 	whole := make(batch.Batch, b.Size)
 	if n, err := b.f.ReadAt(whole, b.Pos); n < len(whole) {
@@ -78,8 +79,9 @@ func (b *BatchAt) Load(max int64) (batch.Batch, error) {
 const (
 	meansRejected   = "consumers reject the batch, and recovery after an unclean shutdown treats it as invalid"
 	meansUnreadable = "the batches after it cannot be read, and recovery after an unclean shutdown treats it as invalid"
-	meansTail       = "a running node may still be writing it, or a crash or a full disk left it incomplete; recovery truncates the log here"
-	MeansOrder      = "the log was assembled from unrelated files, or written by two nodes"
+	meansTail       = "a running node may still be writing it, or a crash or a full disk left it incomplete; " +
+		"recovery truncates the log here"
+	MeansOrder = "the log was assembled from unrelated files, or written by two nodes"
 )
 
 // InspectBatches iterates over the batches of a file and checks their headers, checksums and order.
@@ -172,7 +174,10 @@ func (w *batchWalk) run() error {
 			if zeros, err := w.zeros(); zeros || err != nil {
 				return err
 			}
-			return Corruptf(w.pos, model.NoOffset, meansTail, "%d bytes are too few for a record batch, the minimum is %d", left, batch.HeaderSize)
+			return Corruptf(
+				w.pos, model.NoOffset, meansTail, "%d bytes are too few for a record batch, the minimum is %d", left,
+				batch.HeaderSize,
+			)
 		}
 		if err != nil {
 			if zeros, err := w.zeros(); zeros || err != nil {
@@ -181,7 +186,10 @@ func (w *batchWalk) run() error {
 			return Corruptf(w.pos, model.NoOffset, meansUnreadable, "no record batch starts here: %s", Reason(err))
 		}
 		if int64(n) > left {
-			return Corruptf(w.pos, batch.Batch(head).BaseOffset(), meansTail, "the file ends after %d of the batch's %d bytes", left, n)
+			return Corruptf(
+				w.pos, batch.Batch(head).BaseOffset(), meansTail, "the file ends after %d of the batch's %d bytes",
+				left, n,
+			)
 		}
 		if err := w.batch(head, int64(n)); err != nil {
 			return err
@@ -209,7 +217,9 @@ func (w *batchWalk) batch(head []byte, size int64) error {
 		return errEnough
 	}
 	if !b.GoodCRC {
-		return w.report(Corruptf(b.Pos, h.BaseOffset(), meansRejected, "batch CRC mismatch: stored %08x, computed %08x", h.CRC(), sum))
+		return w.report(Corruptf(
+			b.Pos, h.BaseOffset(), meansRejected, "batch CRC mismatch: stored %08x, computed %08x", h.CRC(), sum,
+		))
 	}
 	return w.order(&b)
 }
@@ -218,16 +228,25 @@ func (w *batchWalk) batch(head []byte, size int64) error {
 func (w *batchWalk) order(b *BatchAt) error {
 	h := b.Header
 	if h.BaseOffset() < 0 || h.LastOffsetDelta() < 0 || h.LastOffset() < h.BaseOffset() || h.Count() < 0 {
-		return w.report(Corruptf(b.Pos, h.BaseOffset(), meansUnreadable, "invalid batch header: %d records at offsets %d to %d", h.Count(), h.BaseOffset(), h.LastOffset()))
+		return w.report(Corruptf(
+			b.Pos, h.BaseOffset(), meansUnreadable, "invalid batch header: %d records at offsets %d to %d", h.Count(),
+			h.BaseOffset(), h.LastOffset(),
+		))
 	}
 	if h.BaseOffset() < w.next {
-		err := w.report(Corruptf(b.Pos, h.BaseOffset(), MeansOrder, "the batch starts at offset %d, expected at least %d", h.BaseOffset(), w.next))
+		err := w.report(Corruptf(
+			b.Pos, h.BaseOffset(), MeansOrder, "the batch starts at offset %d, expected at least %d", h.BaseOffset(),
+			w.next,
+		))
 		if err != nil {
 			return err
 		}
 	}
 	if h.LeaderEpoch() < w.epoch {
-		err := w.report(Corruptf(b.Pos, h.BaseOffset(), MeansOrder, "leader epoch decreases: a batch of epoch %d follows one of epoch %d", h.LeaderEpoch(), w.epoch))
+		err := w.report(Corruptf(
+			b.Pos, h.BaseOffset(), MeansOrder, "leader epoch decreases: a batch of epoch %d follows one of epoch %d",
+			h.LeaderEpoch(), w.epoch,
+		))
 		if err != nil {
 			return err
 		}

@@ -65,7 +65,8 @@ func entries(fsys vfs.FS, path string, size int, f func(at int64, e []byte) erro
 			}
 		}
 		if odd := total % int64(size); odd != 0 {
-			return Corruptf(total-odd, model.NoOffset, "a write was interrupted", "incomplete index entry: %d of %d bytes", odd, size)
+			return Corruptf(total-odd, model.NoOffset, "a write was interrupted",
+				"incomplete index entry: %d of %d bytes", odd, size)
 		}
 		return nil
 	})
@@ -82,7 +83,9 @@ func blank(e []byte) bool {
 
 // walkEntries is the common implementation of the index Inspect functions. parse decodes an entry,
 // and returns an error if it is inconsistent with the previous one.
-func walkEntries[E any](fsys vfs.FS, path string, size int, means string, parse func(at int64, e []byte) (E, error)) iter.Seq2[E, error] {
+func walkEntries[E any](
+	fsys vfs.FS, path string, size int, means string, parse func(at int64, e []byte) (E, error),
+) iter.Seq2[E, error] {
 	return func(yield func(E, error) bool) {
 		var none E
 		err := entries(fsys, path, size, func(at int64, e []byte) error {
@@ -117,7 +120,10 @@ func InspectIndex(fsys vfs.FS, path string, base model.Offset) iter.Seq2[IndexEn
 			was := last
 			last = e
 			if e.Offset <= was.Offset || e.Pos <= was.Pos {
-				return e, Corruptf(at, e.Offset, MeansIndex, "offset %d at position %d does not follow offset %d at position %d", e.Offset, e.Pos, was.Offset, was.Pos)
+				return e, Corruptf(
+					at, e.Offset, MeansIndex, "offset %d at position %d does not follow offset %d at position %d",
+					e.Offset, e.Pos, was.Offset, was.Pos,
+				)
 			}
 			return e, nil
 		}
@@ -134,7 +140,10 @@ func InspectTimes(fsys vfs.FS, path string, base model.Offset) iter.Seq2[TimeEnt
 			was := last
 			last = e
 			if e.Offset < was.Offset || e.Timestamp <= was.Timestamp {
-				return e, Corruptf(at, e.Offset, MeansTimes, "timestamp %d at offset %d does not follow timestamp %d at offset %d", e.Timestamp, e.Offset, was.Timestamp, was.Offset)
+				return e, Corruptf(
+					at, e.Offset, MeansTimes, "timestamp %d at offset %d does not follow timestamp %d at offset %d",
+					e.Timestamp, e.Offset, was.Timestamp, was.Offset,
+				)
 			}
 			return e, nil
 		}
@@ -154,7 +163,9 @@ func InspectTxns(fsys vfs.FS, path string) iter.Seq2[AbortedTxn, error] {
 			was := last
 			last = t.Last
 			if t.Last <= was {
-				return t, Corruptf(at, t.Last, MeansTxns, "a transaction that ended at %d follows one that ended at %d", t.Last, was)
+				return t, Corruptf(
+					at, t.Last, MeansTxns, "a transaction that ended at %d follows one that ended at %d", t.Last, was,
+				)
 			}
 			return t, nil
 		}
@@ -182,7 +193,8 @@ func VerifyIndex(fsys vfs.FS, path, segment string, base model.Offset) iter.Seq[
 			case !w.ok || w.b.Pos != e.Pos:
 				d = Corruptf(e.At, e.Offset, MeansIndex, "no batch starts at position %d of the segment", e.Pos)
 			case w.b.Header.LastOffset() != e.Offset:
-				d = Corruptf(e.At, e.Offset, MeansIndex, "the batch at position %d ends at offset %d, not at %d", e.Pos, w.b.Header.LastOffset(), e.Offset)
+				d = Corruptf(e.At, e.Offset, MeansIndex, "the batch at position %d ends at offset %d, not at %d",
+					e.Pos, w.b.Header.LastOffset(), e.Offset)
 			}
 			if d != nil && (!yield(d) || w.err != nil) {
 				return
@@ -211,7 +223,10 @@ func VerifyTimes(fsys vfs.FS, path, segment string, base model.Offset) iter.Seq[
 			case w.err != nil:
 				d = w.err
 			case most != e.Timestamp:
-				d = Corruptf(e.At, e.Offset, MeansTimes, "the segment's largest timestamp up to offset %d is %d, not %d", e.Offset, most, e.Timestamp)
+				d = Corruptf(
+					e.At, e.Offset, MeansTimes, "the segment's largest timestamp up to offset %d is %d, not %d",
+					e.Offset, most, e.Timestamp,
+				)
 			}
 			if d != nil && (!yield(d) || w.err != nil) {
 				return
@@ -234,7 +249,10 @@ func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 					continue
 				}
 				h := w.b.Header
-				if !yield(Corruptf(w.b.Pos, h.BaseOffset(), MeansTxns, "the segment has an abort marker of producer %d that is not in the index", h.Producer().ID)) {
+				if !yield(Corruptf(
+					w.b.Pos, h.BaseOffset(), MeansTxns,
+					"the segment has an abort marker of producer %d that is not in the index", h.Producer().ID,
+				)) {
 					return false
 				}
 			}
@@ -249,11 +267,15 @@ func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 			if !passed(t.Last) {
 				return
 			}
-			if w.ok && w.b.Header.LastOffset() == t.Last && w.b.Header.Producer().ID == t.Producer && isAbort(codecs, &w.b) {
+			if w.ok && w.b.Header.LastOffset() == t.Last && w.b.Header.Producer().ID == t.Producer &&
+				isAbort(codecs, &w.b) {
 				w.advance()
 				continue
 			}
-			if !yield(Corruptf(at, t.Last, MeansTxns, "the segment has no abort marker of producer %d at offset %d", t.Producer, t.Last)) {
+			if !yield(Corruptf(
+				at, t.Last, MeansTxns, "the segment has no abort marker of producer %d at offset %d", t.Producer,
+				t.Last,
+			)) {
 				return
 			}
 		}

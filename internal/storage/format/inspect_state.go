@@ -46,7 +46,10 @@ func InspectProducers(fsys vfs.FS, path string) iter.Seq2[ProducerEntry, error] 
 func checkProducers(f vfs.File, size int64) error {
 	var head [snapshotHeader]byte
 	if size < snapshotHeader {
-		return Corruptf(0, model.NoOffset, meansSnapshot, "%d bytes are too few for a producer snapshot, the minimum is %d", size, snapshotHeader)
+		return Corruptf(
+			0, model.NoOffset, meansSnapshot, "%d bytes are too few for a producer snapshot, the minimum is %d", size,
+			snapshotHeader,
+		)
 	}
 	if _, err := f.ReadAt(head[:], 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -59,10 +62,14 @@ func checkProducers(f vfs.File, size int64) error {
 		return err
 	}
 	if want := binary.BigEndian.Uint32(head[2:]); sum.Sum32() != want {
-		return Corruptf(2, model.NoOffset, meansSnapshot, "snapshot CRC mismatch: stored %08x, computed %08x", want, sum.Sum32())
+		return Corruptf(2, model.NoOffset, meansSnapshot, "snapshot CRC mismatch: stored %08x, computed %08x",
+			want, sum.Sum32())
 	}
 	if n := int64(int32(binary.BigEndian.Uint32(head[6:]))); n*snapshotEntry != size-snapshotHeader {
-		return Corruptf(6, model.NoOffset, meansSnapshot, "the snapshot header specifies %d producers, but its %d bytes hold %d", n, size, (size-snapshotHeader)/snapshotEntry)
+		return Corruptf(
+			6, model.NoOffset, meansSnapshot, "the snapshot header specifies %d producers, but its %d bytes hold %d",
+			n, size, (size-snapshotHeader)/snapshotEntry,
+		)
 	}
 	return nil
 }

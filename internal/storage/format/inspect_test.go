@@ -66,26 +66,73 @@ func TestInspectBatchesSeesEveryBatchAndWhatIsWrong(t *testing.T) {
 	one := len(plain(3, 100, "a"))
 	two := len(plain(2, 200, "b"))
 	change := func(at int, bit byte) func([]byte) []byte {
-		return func(b []byte) []byte { b[at] ^= bit; return b }
+		return func(b []byte) []byte {
+			b[at] ^= bit
+			return b
+		}
 	}
 	for name, c := range map[string]struct {
 		change func([]byte) []byte
 		want   []string
 	}{
-		"sound":          {func(b []byte) []byte { return b }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172"}},
-		"empty":          {func([]byte) []byte { return nil }, nil},
-		"reserved":       {func(b []byte) []byte { return append(b, make([]byte, 300_000)...) }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172"}},
-		"reserved a bit": {func(b []byte) []byte { return append(b, 0, 0, 0) }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172"}},
-		"rubbish":        {func(b []byte) []byte { return append(b, 0, 1) }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172", "position 243: 2 bytes are too few for a record batch, the minimum is 61; " + meansTail}},
+		"sound": {func(b []byte) []byte { return b }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172"}},
+		"empty": {func([]byte) []byte { return nil }, nil},
+		"reserved": {
+			func(b []byte) []byte { return append(b, make([]byte, 300_000)...) },
+			[]string{"5-7 at 0", "8-9 at 91", "10-10 at 172"},
+		},
+		"reserved a bit": {
+			func(b []byte) []byte { return append(b, 0, 0, 0) }, []string{"5-7 at 0", "8-9 at 91", "10-10 at 172"},
+		},
+		"rubbish": {
+			func(b []byte) []byte { return append(b, 0, 1) },
+			[]string{
+				"5-7 at 0",
+				"8-9 at 91",
+				"10-10 at 172",
+				"position 243: 2 bytes are too few for a record batch, the minimum is 61; " + meansTail,
+			},
+		},
 		"not zeros": {func(b []byte) []byte { return append(append(b, make([]byte, 300_000)...), 1) }, []string{
 			"5-7 at 0", "8-9 at 91", "10-10 at 172",
-			"position 243: no record batch starts here: record batch has magic 0, only 2 is supported; " + meansUnreadable,
+			"position 243: no record batch starts here: record batch has magic 0, only 2 is supported; " +
+				meansUnreadable,
 		}},
-		"bit of a record": {change(one+70, 1), []string{"5-7 at 0", "8-9 at 91 bad", "position 91, offset 8: batch CRC mismatch: stored ", "10-10 at 172"}},
-		"offset back":     {change(one+7, 8), []string{"5-7 at 0", "0-1 at 91", "position 91, offset 0: the batch starts at offset 0, expected at least 8; " + MeansOrder, "10-10 at 172"}},
-		"epoch back":      {change(one+two+15, 3), []string{"5-7 at 0", "8-9 at 91", "10-10 at 172", "position 172, offset 10: leader epoch decreases: a batch of epoch 1 follows one of epoch 2; " + MeansOrder}},
-		"cut":             {func(b []byte) []byte { return b[:len(b)-1] }, []string{"5-7 at 0", "8-9 at 91", "position 172, offset 10: the file ends after 70 of the batch's 71 bytes; " + meansTail}},
-		"negative length": {change(one+8, 0x80), []string{"5-7 at 0", "position 91: no record batch starts here: record batch length -"}},
+		"bit of a record": {
+			change(one+70, 1),
+			[]string{"5-7 at 0", "8-9 at 91 bad", "position 91, offset 8: batch CRC mismatch: stored ", "10-10 at 172"},
+		},
+		"offset back": {
+			change(one+7, 8),
+			[]string{
+				"5-7 at 0",
+				"0-1 at 91",
+				"position 91, offset 0: the batch starts at offset 0, expected at least 8; " + MeansOrder,
+				"10-10 at 172",
+			},
+		},
+		"epoch back": {
+			change(one+two+15, 3),
+			[]string{
+				"5-7 at 0",
+				"8-9 at 91",
+				"10-10 at 172",
+				"position 172, offset 10: leader epoch decreases: a batch of epoch 1 follows one of epoch 2; " +
+					MeansOrder,
+			},
+		},
+		"cut": {
+			func(b []byte) []byte { return b[:len(b)-1] },
+			[]string{
+				"5-7 at 0",
+				"8-9 at 91",
+				"position 172, offset 10: the file ends after 70 of the batch's 71 bytes; " + meansTail,
+			},
+		},
+		"negative length": {
+			change(one+8, 0x80),
+			[]string{"5-7 at 0", "position 91: no record batch starts here: record batch length -"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := vfs.NewMem()
@@ -150,8 +197,9 @@ func TestKindsOfFiles(t *testing.T) {
 		"00000000000000000000.log": SegmentFile, "a/00000000000000000000.log.deleted": SegmentFile,
 		"00000000000000000000.index.swap": IndexFile, "00000000000000000000.timeindex.cleaned": TimeIndexFile,
 		"00000000000000000000.txnindex": TxnIndexFile, "00000000000000000000.snapshot": ProducerFile,
-		"00000000000000000000-0000000001.checkpoint": SnapshotFile, "00000000000000000000-0000000001.checkpoint.part": SnapshotFile,
-		"bootstrap.checkpoint": SnapshotFile, "leader-epoch-checkpoint": EpochFile,
+		"00000000000000000000-0000000001.checkpoint":      SnapshotFile,
+		"00000000000000000000-0000000001.checkpoint.part": SnapshotFile,
+		"bootstrap.checkpoint":                            SnapshotFile, "leader-epoch-checkpoint": EpochFile,
 		"recovery-point-offset-checkpoint": OffsetFile, "cleaner-offset-checkpoint": OffsetFile,
 		"partition.metadata": TopicIDFile, "meta.properties": MetaFile, ".kafka_cleanshutdown": CleanFile,
 		".lock": OtherFile, ".ottla": OtherFile, "cat.jpg": OtherFile,
@@ -165,12 +213,18 @@ func TestKindsOfFiles(t *testing.T) {
 // FuzzInspect inspects arbitrary bytes as each kind of file. Nothing may panic, every iteration
 // must end, and every result must lie within the file.
 func FuzzInspect(f *testing.F) {
-	whole := laid(0, 0, plain(3, 100, "a"), transacted(8, 0, 0, 2, 200), batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001))
+	whole := laid(
+		0, 0, plain(3, 100, "a"), transacted(8, 0, 0, 2, 200),
+		batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001),
+	)
 	f.Add(whole, []byte{0, 0, 0, 4, 0, 0, 0, 86})
 	f.Add(append(whole, make([]byte, 100)...), AppendTxn(nil, AbortedTxn{8, 3, 5, 6}))
 	f.Add(whole[:100], []byte{0, 0, 0, 0, 0, 0, 0, 102, 0, 0, 0, 2})
 	f.Add([]byte("0\n1\norders 0 5\n"), []byte("0\n1\n7 4711\n"))
-	f.Add(AppendSnapshot(nil, []ProducerEntry{{Producer: model.Producer{ID: 1}}}), []byte("version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"))
+	f.Add(
+		AppendSnapshot(nil, []ProducerEntry{{Producer: model.Producer{ID: 1}}}),
+		[]byte("version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"),
+	)
 	f.Fuzz(func(t *testing.T, log, other []byte) {
 		fsys := vfs.NewMem()
 		sink(t, fsys, "/s", log)

@@ -46,7 +46,10 @@ func ParseMeta(text []byte) (Meta, error) {
 		return m, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if v := p["version"]; v == "0" {
-		return m, fmt.Errorf("%w: version is 0: the directory belongs to a ZooKeeper-based Kafka broker; migrate that cluster to KRaft with Kafka 3.9 first", ErrForeign)
+		return m, fmt.Errorf(
+			"%w: version is 0: the directory belongs to a ZooKeeper-based Kafka broker; migrate that cluster to KRaft with Kafka 3.9 first",
+			ErrForeign,
+		)
 	} else if v != "1" {
 		return m, fmt.Errorf("%w: version is %q, only 1 is supported", ErrCorrupt, v)
 	}
@@ -71,7 +74,10 @@ func ParseMeta(text []byte) (Meta, error) {
 // AppendMeta encodes meta.properties, including the comment lines that Java's Properties writes.
 func AppendMeta(dst []byte, m Meta, now time.Time) []byte {
 	return fmt.Appendf(dst, "#\n#%s\ncluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n",
-		now.UTC().Format("Mon Jan 02 15:04:05 MST 2006"), config.EscapeValue(string(m.ClusterID)), m.DirectoryID, m.NodeID)
+		now.UTC().Format("Mon Jan 02 15:04:05 MST 2006"),
+		config.EscapeValue(string(m.ClusterID)),
+		m.DirectoryID,
+		m.NodeID)
 }
 
 // cleanShutdown is the content of .kafka_cleanshutdown: the broker with this epoch closed the log

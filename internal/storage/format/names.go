@@ -194,8 +194,10 @@ func BaseOf(path string) (model.Offset, bool) {
 // control add, such as lost+found or .gitkeep. Such an entry is not data, and is left alone.
 func IsClutter(name string) bool {
 	switch strings.ToLower(name) {
-	case "lost+found", "thumbs.db", "desktop.ini", "@eadir", "$recycle.bin", "system volume information", "readme", "readme.md", "readme.txt":
+	case "lost+found", "thumbs.db", "desktop.ini", "@eadir", "$recycle.bin", "system volume information", "readme",
+		"readme.md", "readme.txt":
 		return true
 	}
-	return strings.HasPrefix(name, ".") && name != LockName && !strings.HasPrefix(name, MarkerName) && !strings.HasPrefix(name, ".kafka")
+	return strings.HasPrefix(name, ".") && name != LockName && !strings.HasPrefix(name, MarkerName) &&
+		!strings.HasPrefix(name, ".kafka")
 }

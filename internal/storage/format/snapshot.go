@@ -70,13 +70,15 @@ func ParseSnapshot(b []byte) ([]ProducerEntry, error) {
 	}
 	count := int64(binary.BigEndian.Uint32(b[6:]))
 	if count*snapshotEntry != int64(len(b)-snapshotHeader) {
-		return nil, fmt.Errorf("%w: producer snapshot size of %d bytes does not match its count of %d entries", ErrCorrupt, len(b), count)
+		return nil, fmt.Errorf("%w: producer snapshot size of %d bytes does not match its count of %d entries",
+			ErrCorrupt, len(b), count)
 	}
 	producers := make([]ProducerEntry, 0, count)
 	for b = b[snapshotHeader:]; len(b) > 0; b = b[snapshotEntry:] {
 		e := producerEntry(b)
 		if e.LastOffset >= 0 && (e.LastSequence < -1 || e.OffsetDelta < 0) { // a coordinator's records have sequence -1
-			return nil, fmt.Errorf("%w: producer snapshot has invalid sequence %d or offset delta %d", ErrCorrupt, e.LastSequence, e.OffsetDelta)
+			return nil, fmt.Errorf("%w: producer snapshot has invalid sequence %d or offset delta %d",
+				ErrCorrupt, e.LastSequence, e.OffsetDelta)
 		}
 		producers = append(producers, e)
 	}

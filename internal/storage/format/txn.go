@@ -48,7 +48,8 @@ func ParseTxn(e []byte) (AbortedTxn, error) {
 		Stable:   model.Offset(binary.BigEndian.Uint64(e[26:])),
 	}
 	if t.First < 0 || t.Last < t.First || t.Stable < 0 {
-		return t, fmt.Errorf("%w: invalid transaction index entry: offsets %d to %d, last stable offset %d", ErrCorrupt, t.First, t.Last, t.Stable)
+		return t, fmt.Errorf("%w: invalid transaction index entry: offsets %d to %d, last stable offset %d",
+			ErrCorrupt, t.First, t.Last, t.Stable)
 	}
 	return t, nil
 }
@@ -56,7 +57,8 @@ func ParseTxn(e []byte) (AbortedTxn, error) {
 // ParseTxns decodes a whole .txnindex file. Its entries must be in ascending order.
 func ParseTxns(b []byte) ([]AbortedTxn, error) {
 	if len(b)%TxnEntrySize != 0 {
-		return nil, fmt.Errorf("%w: transaction index of %d bytes is not a multiple of %d", ErrCorrupt, len(b), TxnEntrySize)
+		return nil, fmt.Errorf("%w: transaction index of %d bytes is not a multiple of %d",
+			ErrCorrupt, len(b), TxnEntrySize)
 	}
 	var txns []AbortedTxn
 	for ; len(b) > 0; b = b[TxnEntrySize:] {
@@ -65,7 +67,12 @@ func ParseTxns(b []byte) ([]AbortedTxn, error) {
 			return nil, err
 		}
 		if n := len(txns); n > 0 && t.Last <= txns[n-1].Last {
-			return nil, fmt.Errorf("%w: transaction index is out of order: an entry ending at %d follows one ending at %d", ErrCorrupt, t.Last, txns[n-1].Last)
+			return nil, fmt.Errorf(
+				"%w: transaction index is out of order: an entry ending at %d follows one ending at %d",
+				ErrCorrupt,
+				t.Last,
+				txns[n-1].Last,
+			)
 		}
 		txns = append(txns, t)
 	}

@@ -97,10 +97,12 @@ func (ps *State) CheckGuard(b batch.Batch, token *Guard, bumps bool, now int64) 
 		return ErrUnverified
 	}
 	if p := ps.byID[by.ID]; g.bumps && first != 0 && (p == nil || p.count == 0) {
-		return fmt.Errorf("%w: producer %d started its transaction with sequence %d, expected 0", ErrSequence, by.ID, first)
+		return fmt.Errorf("%w: producer %d started its transaction with sequence %d, expected 0",
+			ErrSequence, by.ID, first)
 	}
 	if first > g.lowest {
-		return fmt.Errorf("%w: producer %d must start its transaction with sequence %d, got %d", ErrSequence, by.ID, g.lowest, first)
+		return fmt.Errorf("%w: producer %d must start its transaction with sequence %d, got %d",
+			ErrSequence, by.ID, g.lowest, first)
 	}
 	return nil
 }

@@ -20,8 +20,13 @@ func (ps *State) Entry(id int64) (format.ProducerEntry, bool) {
 		s = *last
 	}
 	return format.ProducerEntry{
-		Producer: model.Producer{ID: id, Epoch: p.epoch}, LastSequence: s.lastSeq, LastOffset: s.last, OffsetDelta: s.delta,
-		Timestamp: p.timestamp, CoordinatorEpoch: p.coordinator, TxnStart: p.txn,
+		Producer:         model.Producer{ID: id, Epoch: p.epoch},
+		LastSequence:     s.lastSeq,
+		LastOffset:       s.last,
+		OffsetDelta:      s.delta,
+		Timestamp:        p.timestamp,
+		CoordinatorEpoch: p.coordinator,
+		TxnStart:         p.txn,
 	}, true
 }
 

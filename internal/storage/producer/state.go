@@ -24,7 +24,12 @@ type span struct {
 }
 
 func spanOf(b batch.Batch) span {
-	return span{last: b.LastOffset(), timestamp: b.MaxTimestamp(), lastSeq: b.LastSequence(), delta: b.LastOffsetDelta()}
+	return span{
+		last:      b.LastOffset(),
+		timestamp: b.MaxTimestamp(),
+		lastSeq:   b.LastSequence(),
+		delta:     b.LastOffsetDelta(),
+	}
 }
 
 func (s span) firstSeq() int32 {
@@ -214,13 +219,16 @@ func (ps *State) Check(b batch.Batch) error {
 	first := b.BaseSequence()
 	switch {
 	case by.Epoch < p.epoch:
-		return fmt.Errorf("%w: producer %d has current epoch %d, but the batch has epoch %d", ErrProducerEpoch, by.ID, p.epoch, by.Epoch)
+		return fmt.Errorf("%w: producer %d has current epoch %d, but the batch has epoch %d",
+			ErrProducerEpoch, by.ID, p.epoch, by.Epoch)
 	case by.Epoch != p.epoch:
 		if first != 0 && p.epoch != -1 {
-			return fmt.Errorf("%w: the first batch of producer %d in epoch %d has sequence %d, not 0", ErrSequence, by.ID, by.Epoch, first)
+			return fmt.Errorf("%w: the first batch of producer %d in epoch %d has sequence %d, not 0",
+				ErrSequence, by.ID, by.Epoch, first)
 		}
 	case !follows(p.lastSeq(), first):
-		return fmt.Errorf("%w: the last sequence of producer %d is %d, but the batch starts at %d", ErrSequence, by.ID, p.lastSeq(), first)
+		return fmt.Errorf("%w: the last sequence of producer %d is %d, but the batch starts at %d",
+			ErrSequence, by.ID, p.lastSeq(), first)
 	}
 	if p.txn != model.NoOffset && !b.Transactional() {
 		return fmt.Errorf("%w: producer %d, first offset %d", ErrTxnState, by.ID, p.txn)
@@ -241,9 +249,11 @@ func (ps *State) CheckMarker(by model.Producer, coordinatorEpoch int32, txnVersi
 	case p == nil:
 		return nil
 	case by.Epoch < p.epoch, txnVersion >= 2 && by.Epoch == p.epoch && p.count > 0:
-		return fmt.Errorf("%w: producer %d has current epoch %d, but the marker has epoch %d", ErrProducerEpoch, by.ID, p.epoch, by.Epoch)
+		return fmt.Errorf("%w: producer %d has current epoch %d, but the marker has epoch %d",
+			ErrProducerEpoch, by.ID, p.epoch, by.Epoch)
 	case coordinatorEpoch < p.coordinator:
-		return fmt.Errorf("%w: the last marker of producer %d had coordinator epoch %d, but this one has %d", ErrCoordinatorEpoch, by.ID, p.coordinator, coordinatorEpoch)
+		return fmt.Errorf("%w: the last marker of producer %d had coordinator epoch %d, but this one has %d",
+			ErrCoordinatorEpoch, by.ID, p.coordinator, coordinatorEpoch)
 	}
 	return nil
 }

@@ -150,17 +150,24 @@ func (m *Member) Join(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, err)
 		case errors.Is(err, kerr.InconsistentGroupProtocol):
-			return fmt.Errorf("group %s has members that are not Ottla workers: stop the Java workers and wait for their session timeout, or choose another group.id (%w)", m.cfg.Group, err)
+			return fmt.Errorf(
+				"group %s has members that are not Ottla workers: stop the Java workers and wait for their session "+
+					"timeout, or choose another group.id (%w)",
+				m.cfg.Group,
+				err,
+			)
 		case errors.Is(err, kerr.InvalidSessionTimeout):
 			return fmt.Errorf("the broker rejects session.timeout.ms=%d: %w", m.cfg.Session.Milliseconds(), err)
-		case errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.InvalidGroupID), errors.Is(err, kerr.GroupMaxSizeReached):
+		case errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.InvalidGroupID),
+			errors.Is(err, kerr.GroupMaxSizeReached):
 			return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, err)
 		case errors.Is(err, kerr.UnknownMemberID):
 			m.mu.Lock()
 			m.lose("the coordinator removed the worker")
 			m.id = ""
 			m.mu.Unlock()
-		case errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
+		case errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress),
+			errors.Is(err, kerr.IllegalGeneration):
 		default:
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			m.waiting(err)
@@ -250,7 +257,9 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-func (m *Member) lead(ctx context.Context, members []kmsg.JoinGroupResponseMember) (assignments []kmsg.SyncGroupRequestGroupAssignment, _ error) {
+func (m *Member) lead(
+	ctx context.Context, members []kmsg.JoinGroupResponseMember,
+) (assignments []kmsg.SyncGroupRequestGroupAssignment, _ error) {
 	claims := map[string]Claim{}
 	for _, member := range members {
 		var claim Claim
@@ -329,7 +338,8 @@ func (m *Member) lose(reason string) {
 	if m.joined {
 		m.joined = false
 		m.lease++
-		m.cfg.Log.Warn("group membership lost; stopping all tasks and joining again", "group", m.cfg.Group, "reason", reason)
+		m.cfg.Log.Warn("group membership lost; stopping all tasks and joining again",
+			"group", m.cfg.Group, "reason", reason)
 		m.cfg.Apply(Plan{})
 		m.wake()
 	}

@@ -20,38 +20,170 @@ func Common(sink bool) connect.ConfigDef {
 	)
 	def := connect.ConfigDef{
 		{Name: "name", Required: true, Check: checkName, Group: common, Doc: "The unique name of the connector."},
-		{Name: "connector.class", Required: true, Group: common, Doc: "The class of the connector, or its simple name."},
-		{Name: "tasks.max", Type: connect.PropertyInt, Default: "1", Check: Between(1, MaxTasks), Group: common, Doc: "The maximum number of tasks."},
-		{Name: "tasks.max.enforce", Type: connect.PropertyBoolean, Default: "true", Ignored: true, Group: common, Doc: "Ignored: tasks.max is always enforced."},
-		{Name: "key.converter", Type: connect.PropertyClass, Group: common, Doc: "The converter of keys. The default is the worker's."},
-		{Name: "value.converter", Type: connect.PropertyClass, Group: common, Doc: "The converter of values. The default is the worker's."},
-		{Name: "header.converter", Type: connect.PropertyClass, Group: common, Doc: "The converter of headers. The default is the worker's."},
-		{Name: "*.plugin.version", Ignored: true, Group: common, Doc: "Ignored: a binary has one version of each plugin."},
-		{Name: "config.action.reload", Default: "restart", Ignored: true, Group: common, Doc: "Ignored: config providers are read whenever a task starts."},
-		{Name: "transforms", Type: connect.PropertyList, Group: "Transforms", Doc: "The aliases of the transforms, in the order in which they apply."},
-		{Name: "predicates", Type: connect.PropertyList, Group: "Predicates", Doc: "The aliases of the predicates that transforms use."},
-		{Name: "errors.retry.timeout", Type: connect.PropertyLong, Default: "0", Check: connect.AtLeast(-1), Group: errs, Doc: "How long, in milliseconds, to retry a converter or transform whose remote system failed before the task restarts; -1 means forever."},
-		{Name: "errors.retry.delay.max.ms", Type: connect.PropertyLong, Default: "60000", Check: connect.AtLeast(0), Group: errs, Doc: "The longest wait between those retries."},
-		{Name: "errors.tolerance", Default: "none", Values: []string{"none", "all"}, Group: errs, Doc: "Whether a bad record fails the task (none) or is skipped (all)."},
-		{Name: "errors.log.enable", Type: connect.PropertyBoolean, Default: "false", Group: errs, Doc: "Whether to log each skipped record. The first is always logged."},
-		{Name: "errors.log.include.messages", Type: connect.PropertyBoolean, Default: "false", Group: errs, Doc: "Whether that log line includes the start of the key and value."},
+		{
+			Name:     "connector.class",
+			Required: true,
+			Group:    common,
+			Doc:      "The class of the connector, or its simple name.",
+		},
+		{
+			Name:    "tasks.max",
+			Type:    connect.PropertyInt,
+			Default: "1",
+			Check:   Between(1, MaxTasks),
+			Group:   common,
+			Doc:     "The maximum number of tasks.",
+		},
+		{
+			Name:    "tasks.max.enforce",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Ignored: true,
+			Group:   common,
+			Doc:     "Ignored: tasks.max is always enforced.",
+		},
+		{
+			Name:  "key.converter",
+			Type:  connect.PropertyClass,
+			Group: common,
+			Doc:   "The converter of keys. The default is the worker's.",
+		},
+		{
+			Name:  "value.converter",
+			Type:  connect.PropertyClass,
+			Group: common,
+			Doc:   "The converter of values. The default is the worker's.",
+		},
+		{
+			Name:  "header.converter",
+			Type:  connect.PropertyClass,
+			Group: common,
+			Doc:   "The converter of headers. The default is the worker's.",
+		},
+		{
+			Name:    "*.plugin.version",
+			Ignored: true,
+			Group:   common,
+			Doc:     "Ignored: a binary has one version of each plugin.",
+		},
+		{
+			Name:    "config.action.reload",
+			Default: "restart",
+			Ignored: true,
+			Group:   common,
+			Doc:     "Ignored: config providers are read whenever a task starts.",
+		},
+		{
+			Name:  "transforms",
+			Type:  connect.PropertyList,
+			Group: "Transforms",
+			Doc:   "The aliases of the transforms, in the order in which they apply.",
+		},
+		{
+			Name:  "predicates",
+			Type:  connect.PropertyList,
+			Group: "Predicates",
+			Doc:   "The aliases of the predicates that transforms use.",
+		},
+		{
+			Name:    "errors.retry.timeout",
+			Type:    connect.PropertyLong,
+			Default: "0",
+			Check:   connect.AtLeast(-1),
+			Group:   errs,
+			Doc: "How long, in milliseconds, to retry a converter or transform whose remote system failed before " +
+				"the task restarts; -1 means forever.",
+		},
+		{
+			Name:    "errors.retry.delay.max.ms",
+			Type:    connect.PropertyLong,
+			Default: "60000",
+			Check:   connect.AtLeast(0),
+			Group:   errs,
+			Doc:     "The longest wait between those retries.",
+		},
+		{
+			Name:    "errors.tolerance",
+			Default: "none",
+			Values:  []string{"none", "all"},
+			Group:   errs,
+			Doc:     "Whether a bad record fails the task (none) or is skipped (all).",
+		},
+		{
+			Name:    "errors.log.enable",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   errs,
+			Doc:     "Whether to log each skipped record. The first is always logged.",
+		},
+		{
+			Name:    "errors.log.include.messages",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   errs,
+			Doc:     "Whether that log line includes the start of the key and value.",
+		},
 	}
 	if sink {
 		return append(def, connect.ConfigDef{
 			{Name: "topics", Type: connect.PropertyList, Group: common, Doc: "The topics to consume."},
-			{Name: "topics.regex", Group: common, Doc: "A regular expression for the topics to consume, instead of topics."},
+			{
+				Name:  "topics.regex",
+				Group: common,
+				Doc:   "A regular expression for the topics to consume, instead of topics.",
+			},
 			{Name: "errors.deadletterqueue.topic.name", Group: errs, Doc: "The topic that receives skipped records."},
-			{Name: "errors.deadletterqueue.topic.replication.factor", Type: connect.PropertyInt, Default: "-1", Check: Replicas, Group: errs, Doc: "The replication factor of that topic, if it is missing; -1 is the broker's default."},
-			{Name: "errors.deadletterqueue.context.headers.enable", Type: connect.PropertyBoolean, Default: "false", Group: errs, Doc: "Whether dead letters get __connect.errors.* headers."},
+			{
+				Name:    "errors.deadletterqueue.topic.replication.factor",
+				Type:    connect.PropertyInt,
+				Default: "-1",
+				Check:   Replicas,
+				Group:   errs,
+				Doc:     "The replication factor of that topic, if it is missing; -1 is the broker's default.",
+			},
+			{
+				Name:    "errors.deadletterqueue.context.headers.enable",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Group:   errs,
+				Doc:     "Whether dead letters get __connect.errors.* headers.",
+			},
 		}...)
 	}
 	const once = "Exactly Once Support"
 	return append(def, connect.ConfigDef{
-		{Name: "topic.creation.groups", Type: connect.PropertyList, Group: "Topic Creation", Doc: "The aliases of groups of settings for the topics that the connector creates."},
-		{Name: "exactly.once.support", Default: "requested", Values: []string{"requested", "required"}, Group: once, Doc: "With required, the config is rejected unless the connector and the worker provide exactly-once delivery."},
-		{Name: "transaction.boundary", Default: "poll", Values: []string{"poll", "interval", "connector"}, Group: once, Doc: "When to commit a transaction: every 100 ms (poll) or at an interval. The value connector is not supported."},
-		{Name: "transaction.boundary.interval.ms", Type: connect.PropertyLong, Check: connect.AtLeast(0), Group: once, Doc: "That interval. The default is the worker's offset.flush.interval.ms."},
-		{Name: "offsets.storage.topic", Group: "offsets.topic", Doc: "A topic for the offsets of this connector, in addition to the worker's."},
+		{
+			Name:  "topic.creation.groups",
+			Type:  connect.PropertyList,
+			Group: "Topic Creation",
+			Doc:   "The aliases of groups of settings for the topics that the connector creates.",
+		},
+		{
+			Name:    "exactly.once.support",
+			Default: "requested",
+			Values:  []string{"requested", "required"},
+			Group:   once,
+			Doc:     "With required, the config is rejected unless the connector and the worker provide exactly-once delivery.",
+		},
+		{
+			Name:    "transaction.boundary",
+			Default: "poll",
+			Values:  []string{"poll", "interval", "connector"},
+			Group:   once,
+			Doc:     "When to commit a transaction: every 100 ms (poll) or at an interval. The value connector is not supported.",
+		},
+		{
+			Name:  "transaction.boundary.interval.ms",
+			Type:  connect.PropertyLong,
+			Check: connect.AtLeast(0),
+			Group: once,
+			Doc:   "That interval. The default is the worker's offset.flush.interval.ms.",
+		},
+		{
+			Name:  "offsets.storage.topic",
+			Group: "offsets.topic",
+			Doc:   "A topic for the offsets of this connector, in addition to the worker's.",
+		},
 	}...)
 }
 
@@ -66,7 +198,9 @@ func checkName(name string) error {
 func Between(lowest, highest int64) func(string) error {
 	return func(value string) error {
 		if n, err := strconv.ParseInt(value, 10, 64); err != nil || n < lowest || n > highest {
-			return errors.New("must be between " + strconv.FormatInt(lowest, 10) + " and " + strconv.FormatInt(highest, 10))
+			return errors.New(
+				"must be between " + strconv.FormatInt(lowest, 10) + " and " + strconv.FormatInt(highest, 10),
+			)
 		}
 		return nil
 	}

@@ -41,7 +41,11 @@ func find[T any](all []T, class string, names func(T) (string, []string)) (found
 			return found, fmt.Errorf("class %.200q could not be found; did you mean %s?", class, near)
 		}
 		slices.Sort(available)
-		return found, fmt.Errorf("class %.200q could not be found; Java plugins cannot be loaded, and the available classes are:\n  %s", class, strings.Join(slices.Compact(available), "\n  "))
+		return found, fmt.Errorf(
+			"class %.200q could not be found; Java plugins cannot be loaded, and the available classes are:\n  %s",
+			class,
+			strings.Join(slices.Compact(available), "\n  "),
+		)
 	case 1:
 		return found, nil
 	}

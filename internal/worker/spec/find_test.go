@@ -8,7 +8,9 @@ import (
 )
 
 func TestUnknownClassSuggestsTheNearest(t *testing.T) {
-	all := []connect.Connector{{Class: "a.PostgresConnector"}, {Class: "b.S3SinkConnector", Aliases: []string{"c.BucketSink"}}}
+	all := []connect.Connector{
+		{Class: "a.PostgresConnector"}, {Class: "b.S3SinkConnector", Aliases: []string{"c.BucketSink"}},
+	}
 	for class, want := range map[string]string{
 		"a.PostgressConnector": "did you mean a.PostgresConnector?",
 		"PostgresConector":     "did you mean a.PostgresConnector?",

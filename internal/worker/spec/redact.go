@@ -21,8 +21,12 @@ const minSecret = 4
 // Secrets returns the secret values in props: those of passwords, of properties named like one,
 // and the passwords within URLs and JAAS configs.
 func Secrets(def connect.ConfigDef, props map[string]string) (secrets []string) {
-	named := regexp.MustCompile(`(?i)(password|passwd|secret|secret\.(access\.)?key|token|jaas\.config|user\.info|keystore\.key|api\.key)$`)
-	within := regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`)
+	named := regexp.MustCompile(
+		`(?i)(password|passwd|secret|secret\.(access\.)?key|token|jaas\.config|user\.info|keystore\.key|api\.key)$`,
+	)
+	within := regexp.MustCompile(
+		`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`,
+	)
 	for name, value := range props {
 		p, _ := def.Lookup(name)
 		if p.Type == connect.PropertyPassword || named.MatchString(name) && p.Type != connect.PropertyBoolean {
@@ -44,7 +48,9 @@ func Redactor(secrets []string) func(string) string {
 		if secret = strings.TrimSpace(secret); len(secret) >= minSecret {
 			quoted := strconv.Quote(secret)
 			truncated := strconv.Quote(string([]rune(secret)[:min(200, len([]rune(secret)))]))
-			forms = append(forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1], url.QueryEscape(secret))
+			forms = append(
+				forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1], url.QueryEscape(secret),
+			)
 		}
 	}
 	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })

@@ -83,7 +83,8 @@ func Parse(plugins connect.Plugins, class connect.Connector, props, worker map[s
 		_, known := s.Def.Lookup(name)
 		kind, rest, _ := strings.Cut(name, ".")
 		switch {
-		case known, slices.Contains([]string{"producer", "consumer", "admin"}, kind) && strings.HasPrefix(rest, "override."):
+		case known,
+			slices.Contains([]string{"producer", "consumer", "admin"}, kind) && strings.HasPrefix(rest, "override."):
 		case strings.HasPrefix(rest, "converter.") && !s.Common.IsSet(kind+".converter"):
 			s.Warn(name, "has no effect unless the connector also sets "+kind+".converter")
 		default:
@@ -111,7 +112,9 @@ func (s *Spec) parse(prefix string, def connect.ConfigDef, props map[string]stri
 	return cfg
 }
 
-func instance[T any](s *Spec, plugins []connect.Plugin[T], property, class, prefix string, props map[string]string) Instance[T] {
+func instance[T any](
+	s *Spec, plugins []connect.Plugin[T], property, class, prefix string, props map[string]string,
+) Instance[T] {
 	plugin, err := Find(plugins, class)
 	if err != nil {
 		if class != "" {
@@ -122,7 +125,9 @@ func instance[T any](s *Spec, plugins []connect.Plugin[T], property, class, pref
 	return Instance[T]{plugin, property, s.parse(prefix, plugin.Config, props)}
 }
 
-func (s *Spec) converter(plugins connect.Plugins, property string, worker map[string]string) Instance[connect.Converter] {
+func (s *Spec) converter(
+	plugins connect.Plugins, property string, worker map[string]string,
+) Instance[connect.Converter] {
 	class := s.Common.String(property)
 	props := s.Common.WithPrefix(property + ".")
 	if class != "" {
@@ -134,7 +139,12 @@ func (s *Spec) converter(plugins connect.Plugins, property string, worker map[st
 }
 
 func (s *Spec) parseSteps(plugins connect.Plugins) {
-	class := connect.Property{Name: "type", Type: connect.PropertyClass, Required: true, Doc: "The class of the plugin."}
+	class := connect.Property{
+		Name:     "type",
+		Type:     connect.PropertyClass,
+		Required: true,
+		Doc:      "The class of the plugin.",
+	}
 	predicates := map[string]Instance[connect.Predicate]{}
 	for _, alias := range s.aliases("predicates") {
 		prefix := "predicates." + alias + "."
@@ -148,7 +158,12 @@ func (s *Spec) parseSteps(plugins connect.Plugins) {
 		own := s.parse(prefix, connect.ConfigDef{
 			class,
 			{Name: "predicate", Doc: "The alias of the predicate that selects the records to transform."},
-			{Name: "negate", Type: connect.PropertyBoolean, Default: "false", Doc: "Whether to transform the records that the predicate does not select."},
+			{
+				Name:    "negate",
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc:     "Whether to transform the records that the predicate does not select.",
+			},
 		}, props)
 		predicate, found := predicates[own.String("predicate")]
 		if !found && own.String("predicate") != "" {
@@ -206,16 +221,34 @@ func (s *Spec) parseCreation() {
 	if len(s.Common.WithPrefix("topic.creation.default.")) == 0 && len(s.Common.List("topic.creation.groups")) == 0 {
 		return
 	}
-	aliases := slices.DeleteFunc(s.aliases("topic.creation.groups"), func(alias string) bool { return alias == "default" })
+	aliases := slices.DeleteFunc(s.aliases("topic.creation.groups"), func(alias string) bool {
+		return alias == "default"
+	})
 	defaults := s.Common.WithPrefix("topic.creation.default.")
 	for _, alias := range append(aliases, "default") {
 		prefix := "topic.creation." + alias + "."
 		props := s.Common.WithPrefix(prefix)
 		cfg := s.parse(prefix, connect.ConfigDef{
-			{Name: "replication.factor", Type: connect.PropertyInt, Default: cmp.Or(defaults["replication.factor"], "-1"), Check: Replicas, Doc: "The replication factor of new topics."},
-			{Name: "partitions", Type: connect.PropertyInt, Default: cmp.Or(defaults["partitions"], "-1"), Check: Replicas, Doc: "The number of partitions of new topics."},
+			{
+				Name:    "replication.factor",
+				Type:    connect.PropertyInt,
+				Default: cmp.Or(defaults["replication.factor"], "-1"),
+				Check:   Replicas,
+				Doc:     "The replication factor of new topics.",
+			},
+			{
+				Name:    "partitions",
+				Type:    connect.PropertyInt,
+				Default: cmp.Or(defaults["partitions"], "-1"),
+				Check:   Replicas,
+				Doc:     "The number of partitions of new topics.",
+			},
 			{Name: "include", Type: connect.PropertyList, Doc: "Regular expressions for the topics of this group."},
-			{Name: "exclude", Type: connect.PropertyList, Doc: "Regular expressions for topics that are not in this group."},
+			{
+				Name: "exclude",
+				Type: connect.PropertyList,
+				Doc:  "Regular expressions for topics that are not in this group.",
+			},
 			{Name: "*", Doc: "A topic config."},
 		}, props)
 		for _, name := range []string{"replication.factor", "partitions", "include", "exclude"} {
@@ -223,7 +256,11 @@ func (s *Spec) parseCreation() {
 		}
 		s.creation = append(s.creation, creationGroup{
 			s.patterns(prefix+"include", cfg.List("include")), s.patterns(prefix+"exclude", cfg.List("exclude")),
-			store.Topic{Partitions: int32(cfg.Int("partitions")), ReplicationFactor: int16(cfg.Int("replication.factor")), Configs: props},
+			store.Topic{
+				Partitions:        int32(cfg.Int("partitions")),
+				ReplicationFactor: int16(cfg.Int("replication.factor")),
+				Configs:           props,
+			},
 		})
 	}
 }
@@ -244,7 +281,8 @@ func (s *Spec) patterns(property string, exprs []string) (all []*regexp.Regexp) 
 func (s *Spec) NewTopic(name string) (store.Topic, bool) {
 	matches := func(re *regexp.Regexp) bool { return re.MatchString(name) }
 	for i, g := range s.creation {
-		if i == len(s.creation)-1 || slices.ContainsFunc(g.include, matches) && !slices.ContainsFunc(g.exclude, matches) {
+		if i == len(s.creation)-1 ||
+			slices.ContainsFunc(g.include, matches) && !slices.ContainsFunc(g.exclude, matches) {
 			g.topic.Name = name
 			return g.topic, true
 		}

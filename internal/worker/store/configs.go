@@ -78,7 +78,9 @@ type Configs struct {
 
 // OpenConfigs reads the config topic of a group. It calls onLevel for each later request to change
 // a log level.
-func OpenConfigs(ctx context.Context, opts []kgo.Opt, t Topic, group string, logger *slog.Logger, onLevel func(logger, level string)) (*Configs, error) {
+func OpenConfigs(
+	ctx context.Context, opts []kgo.Opt, t Topic, group string, logger *slog.Logger, onLevel func(logger, level string),
+) (*Configs, error) {
 	c := &Configs{
 		opts: opts, transactionID: "connect-cluster-" + group, logger: logger, onLevel: onLevel,
 		writer: make(chan struct{}, 1), connectors: map[string]Connector{},
@@ -205,7 +207,9 @@ func withEntry[V any](m map[int]V, key int, value V) map[int]V {
 }
 
 func parseConfigKey(key string) (kind, name string, task int) {
-	for _, kind := range []string{"connector-", "target-state-", "commit-", "tasks-fencing-", "restart-connector-", "logger-cluster-"} {
+	for _, kind := range []string{
+		"connector-", "target-state-", "commit-", "tasks-fencing-", "restart-connector-", "logger-cluster-",
+	} {
 		if name, ok := strings.CutPrefix(key, kind); ok {
 			return kind, name, 0
 		}
@@ -327,10 +331,15 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 	if !c.unfenced {
 		if err := InitProducer(ctx, producer); errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 			c.unfenced = true
-			c.logger.Warn("not authorized to use the transactional ID, so of two concurrent changes to a connector on different workers the last one wins; grant WRITE on it",
-				"transactional_id", c.transactionID)
+			c.logger.Warn(
+				"not authorized to use the transactional ID, so of two concurrent changes to a connector on "+
+					"different workers the last one wins; grant WRITE on it",
+				"transactional_id",
+				c.transactionID,
+			)
 		} else if err != nil {
-			return fmt.Errorf("cannot start a transaction on topic %s: %w", c.topic, Use{TransactionalID: c.transactionID}.Explain(err))
+			return fmt.Errorf("cannot start a transaction on topic %s: %w",
+				c.topic, Use{TransactionalID: c.transactionID}.Explain(err))
 		}
 	}
 	if err := c.Sync(ctx); err != nil {
@@ -361,7 +370,8 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 func InitProducer(ctx context.Context, producer *kgo.Client) error {
 	for {
 		_, _, err := producer.ProducerID(ctx)
-		if err == nil || !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) || !Sleep(ctx, 100*time.Millisecond) {
+		if err == nil || !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) ||
+			!Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}
@@ -369,7 +379,8 @@ func InitProducer(ctx context.Context, producer *kgo.Client) error {
 
 // IsFenced reports whether an error means that another producer took over the transactional ID.
 func IsFenced(err error) bool {
-	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidTxnState) ||
+	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) ||
+		errors.Is(err, kerr.InvalidTxnState) ||
 		errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.ConcurrentTransactions)
 }
 

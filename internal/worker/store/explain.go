@@ -22,7 +22,8 @@ func (u Use) Explain(err error) error {
 	)
 	switch {
 	// An idempotent producer that may write to no topic gets CLUSTER_AUTHORIZATION_FAILED.
-	case u.Topic != "" && (errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed)):
+	case u.Topic != "" &&
+		(errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed)):
 		return fmt.Errorf(needs, err, u.Operation, "topic", u.Topic)
 	case u.Group != "" && errors.Is(err, kerr.GroupAuthorizationFailed):
 		return fmt.Errorf(needs, err, u.Operation, "group", u.Group)

@@ -25,14 +25,20 @@ func (l *log) skipGap(ctx context.Context, partition int32, from int64) {
 	p.PartitionMaxBytes = 64 << 10
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = 1
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: l.topic, TopicID: topics[l.topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{
+		{Topic: l.topic, TopicID: topics[l.topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{p}},
+	}
 	resp, err := req.RequestWith(ctx, l.client.Broker(int(topics[l.topic].Partitions[partition].Leader)))
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return
 	}
 	raw := &resp.Topics[0].Partitions[0]
 	fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
-		KeepControlRecords: true, Offset: from, IsolationLevel: kgo.ReadCommitted(), Topic: l.topic, Partition: partition,
+		KeepControlRecords: true,
+		Offset:             from,
+		IsolationLevel:     kgo.ReadCommitted(),
+		Topic:              l.topic,
+		Partition:          partition,
 	}, raw, kgo.DefaultDecompressor(), nil)
 	switch {
 	case errors.Is(fetched.Err, kerr.OffsetOutOfRange):

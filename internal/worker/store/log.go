@@ -39,7 +39,11 @@ func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
 		if topics, _ := admin.ListTopics(ctx, t.Name); topics.Has(t.Name) && topics[t.Name].Err == nil {
 			return nil
 		}
-		return fmt.Errorf("cannot create topic %s: %w (the principal needs Create on topic %[1]s, or access to it if it exists)", t.Name, err)
+		return fmt.Errorf(
+			"cannot create topic %s: %w (the principal needs Create on topic %[1]s, or access to it if it exists)",
+			t.Name,
+			err,
+		)
 	}
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("cannot create topic %s: %w %s", t.Name, err, resp.ErrMessage)
@@ -122,7 +126,11 @@ func (l *log) prepare(ctx context.Context, t Topic) error {
 		return err
 	}
 	if policy := TopicConfig(ctx, admin, t.Name, "cleanup.policy"); policy != "" && policy != "compact" {
-		return fmt.Errorf("topic %s has cleanup.policy=%s, so retention would delete Connect's state: set cleanup.policy=compact", t.Name, policy)
+		return fmt.Errorf(
+			"topic %s has cleanup.policy=%s, so retention would delete Connect's state: set cleanup.policy=compact",
+			t.Name,
+			policy,
+		)
 	}
 	return nil
 }
@@ -178,7 +186,8 @@ func (l *log) Sync(ctx context.Context) error {
 				break
 			}
 			if errors.Is(err, kerr.TopicAuthorizationFailed) {
-				return fmt.Errorf("cannot read topic %s: %w", l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
+				return fmt.Errorf("cannot read topic %s: %w",
+					l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
 			}
 			select {
 			case <-changed:
@@ -187,7 +196,8 @@ func (l *log) Sync(ctx context.Context) error {
 			case <-l.done:
 				return kgo.ErrClientClosed
 			case <-ctx.Done():
-				return fmt.Errorf("cannot read %s-%d to its end (at offset %d of %d): %w", l.topic, partition, next, end.Offset, errors.Join(ctx.Err(), err))
+				return fmt.Errorf("cannot read %s-%d to its end (at offset %d of %d): %w",
+					l.topic, partition, next, end.Offset, errors.Join(ctx.Err(), err))
 			}
 		}
 	}

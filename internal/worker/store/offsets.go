@@ -135,7 +135,12 @@ func (o *Offsets) Records(connector string, offsets []Offset) (records []*kgo.Re
 			keys = []string{offsetKey(connector, offset.Partition)}
 		}
 		for _, key := range keys {
-			records = append(records, &kgo.Record{Topic: o.topic, Partition: -1, Key: []byte(key), Value: offset.Offset})
+			records = append(records, &kgo.Record{
+				Topic:     o.topic,
+				Partition: -1,
+				Key:       []byte(key),
+				Value:     offset.Offset,
+			})
 		}
 	}
 	return records
@@ -183,7 +188,9 @@ func (o *Offsets) copyToParent(ctx context.Context, connector string, offsets []
 	if o.parent == nil {
 		return nil
 	}
-	return o.parent.Write(ctx, connector, slices.DeleteFunc(slices.Clone(offsets), func(offset Offset) bool { return (offset.Offset == nil) != tombstones }))
+	return o.parent.Write(ctx, connector, slices.DeleteFunc(slices.Clone(offsets), func(offset Offset) bool {
+		return (offset.Offset == nil) != tombstones
+	}))
 }
 
 // EncodeOffset returns the JSON of a source's offset, or nil for nil.

@@ -14,7 +14,12 @@ import (
 // ClientDef defines the Kafka client properties of a "producer", "consumer" or "admin" client.
 func ClientDef(kind string) connect.ConfigDef {
 	number := func(name, value string, lowest, highest int64) connect.Property {
-		return connect.Property{Name: name, Type: connect.PropertyLong, Default: value, Check: spec.Between(lowest, highest)}
+		return connect.Property{
+			Name:    name,
+			Type:    connect.PropertyLong,
+			Default: value,
+			Check:   spec.Between(lowest, highest),
+		}
 	}
 	const java = "Java classes cannot be loaded"
 	def := connect.ConfigDef{
@@ -26,31 +31,57 @@ func ClientDef(kind string) connect.ConfigDef {
 		number("metadata.max.age.ms", "", 100, 3600_000),
 	}
 	ignored := []string{
-		"request.timeout.ms", "retries", "retry.*", "reconnect.*", "connections.max.idle.ms", "*.buffer.bytes", "socket.*", "metric*",
+		"request.timeout.ms", "retries", "retry.*", "reconnect.*", "connections.max.idle.ms", "*.buffer.bytes",
+		"socket.*", "metric*",
 		"client.dns.lookup", "default.api.timeout.ms", "enable.metrics.push", "interceptor.classes",
 	}
 	switch kind {
 	case "producer":
 		def = append(def,
 			connect.Property{Name: "acks", Default: "all", Values: []string{"all", "-1", "1", "0"}},
-			connect.Property{Name: "compression.type", Default: "none", Values: []string{"none", "gzip", "snappy", "lz4", "zstd"}},
+			connect.Property{
+				Name:    "compression.type",
+				Default: "none",
+				Values:  []string{"none", "gzip", "snappy", "lz4", "zstd"},
+			},
 			connect.Property{Name: "enable.idempotence", Type: connect.PropertyBoolean, Default: "true"},
 			connect.Property{Name: "partitioner.ignore.keys", Type: connect.PropertyBoolean, Default: "false"},
 			connect.Property{Name: "partitioner.class", Unsupported: java},
 			number("linger.ms", "5", 0, 60_000), number("max.request.size", "1048576", 1024, 1<<29),
-			number("buffer.memory", "8388608", 1024, math.MaxInt64), number("transaction.timeout.ms", "", 1, math.MaxInt32))
-		ignored = append(ignored, "batch.size", "max.block.ms", "delivery.timeout.ms", "max.in.flight.requests.per.connection", "compression.*.level", "*.serializer")
+			number("buffer.memory", "8388608", 1024, math.MaxInt64),
+			number("transaction.timeout.ms", "", 1, math.MaxInt32))
+		ignored = append(
+			ignored,
+			"batch.size", "max.block.ms",
+			"delivery.timeout.ms", "max.in.flight.requests.per.connection",
+			"compression.*.level", "*.serializer",
+		)
 	case "consumer":
 		def = append(def,
 			connect.Property{Name: "group.id"}, connect.Property{Name: "client.rack"},
-			connect.Property{Name: "auto.offset.reset", Default: "earliest", Values: []string{"earliest", "latest", "none"}},
-			connect.Property{Name: "isolation.level", Default: "read_uncommitted", Values: []string{"read_uncommitted", "read_committed"}},
+			connect.Property{
+				Name:    "auto.offset.reset",
+				Default: "earliest",
+				Values:  []string{"earliest", "latest", "none"},
+			},
+			connect.Property{
+				Name:    "isolation.level",
+				Default: "read_uncommitted",
+				Values:  []string{"read_uncommitted", "read_committed"},
+			},
 			connect.Property{Name: "allow.auto.create.topics", Type: connect.PropertyBoolean, Default: "true"},
-			number("max.poll.records", "2000", 1, math.MaxInt32), number("max.poll.interval.ms", "300000", 100, math.MaxInt32),
-			number("session.timeout.ms", "", 100, math.MaxInt32), number("heartbeat.interval.ms", "1000", 1, math.MaxInt32),
+			number("max.poll.records", "2000", 1, math.MaxInt32),
+			number("max.poll.interval.ms", "300000", 100, math.MaxInt32),
+			number("session.timeout.ms", "", 100, math.MaxInt32),
+			number("heartbeat.interval.ms", "1000", 1, math.MaxInt32),
 			number("fetch.min.bytes", "1", 0, 1<<29), number("fetch.max.wait.ms", "500", 10, 600_000),
 			number("fetch.max.bytes", "4194304", 1, 1<<29), number("max.partition.fetch.bytes", "1048576", 1, 1<<29))
-		ignored = append(ignored, "enable.auto.commit", "auto.commit.interval.ms", "partition.assignment.strategy", "group.protocol", "check.crcs", "*.deserializer")
+		ignored = append(
+			ignored,
+			"enable.auto.commit", "auto.commit.interval.ms",
+			"partition.assignment.strategy", "group.protocol",
+			"check.crcs", "*.deserializer",
+		)
 	}
 	for _, name := range ignored {
 		def = append(def, connect.Property{Name: name, Ignored: true})
@@ -75,7 +106,9 @@ func producerOptions(cfg connect.Config, transactional bool) []kgo.Opt {
 	size := int32(cfg.Int("max.request.size"))
 	opts := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(cfg.Millis("linger.ms")),
-		kgo.ProducerBatchMaxBytes(size), kgo.BrokerMaxWriteBytes(max(100<<20, size+1<<20)), kgo.BrokerMaxReadBytes(1 << 30),
+		kgo.ProducerBatchMaxBytes(size),
+		kgo.BrokerMaxWriteBytes(max(100<<20, size+1<<20)),
+		kgo.BrokerMaxReadBytes(1 << 30),
 		kgo.MaxBufferedRecords(math.MaxInt32), kgo.UnknownTopicRetries(300), // 30 s for a new topic to reach all brokers
 		kgo.RecordPartitioner(partitioner{ignoreKeys: cfg.Bool("partitioner.ignore.keys") && !transactional}),
 	}
@@ -106,13 +139,18 @@ func consumerOptions(c Config) []kgo.Opt {
 		session = cfg.Millis("session.timeout.ms")
 	}
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(ConsumerGroup(c.Env.Connector, cfg)), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(),
+		kgo.ConsumerGroup(ConsumerGroup(c.Env.Connector, cfg)),
+		kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(),
+		kgo.KeepControlRecords(),
 		kgo.SessionTimeout(session), kgo.HeartbeatInterval(min(cfg.Millis("heartbeat.interval.ms"), session/3)),
 		kgo.RebalanceTimeout(cfg.Millis("max.poll.interval.ms")), kgo.Rack(cfg.String("client.rack")),
 		kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))), kgo.FetchMaxWait(cfg.Millis("fetch.max.wait.ms")),
 		kgo.BrokerMaxReadBytes(1 << 30), kgo.MetadataMaxAge(5 * time.Second),
 		kgo.ConsumeResetOffset(map[string]kgo.Offset{
-			"earliest": kgo.NewOffset().AtStart(), "latest": kgo.NewOffset().AtEnd(), "none": kgo.NewOffset().AtCommitted(),
+			"earliest": kgo.NewOffset().AtStart(),
+			"latest":   kgo.NewOffset().AtEnd(),
+			"none":     kgo.NewOffset().AtCommitted(),
 		}[cfg.String("auto.offset.reset")]),
 	}
 	if cfg.String("isolation.level") == "read_committed" {

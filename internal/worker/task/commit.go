@@ -64,13 +64,18 @@ func (s *source) acknowledged(o *outgoing, err error) {
 	e := o.epoch
 	done := o.done
 	if err != nil {
-		err = s.abort(fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))))
+		err = s.abort(
+			fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))),
+		)
 	} else {
 		s.Meter.records.Add(1)
 		s.Meter.bytes.Add(size(r))
 	}
 	if done != nil {
-		at := connect.Origin{TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Offset: r.Offset}
+		at := connect.Origin{
+			TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
+			Offset:         r.Offset,
+		}
 		if err == nil && s.TransactionalID != "" {
 			e.done = append(e.done, outcome{at, done})
 		} else {

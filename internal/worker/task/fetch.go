@@ -34,8 +34,11 @@ type fetchSizer struct {
 
 func newFetchSizer(cfg connect.Config) *fetchSizer {
 	return &fetchSizer{
-		least: max(1, cfg.Int("fetch.min.bytes")), most: cfg.Int("fetch.max.bytes"), partition: cfg.Int("max.partition.fetch.bytes"),
-		ratio: firstRatio, brokers: map[int32]bool{},
+		least:     max(1, cfg.Int("fetch.min.bytes")),
+		most:      cfg.Int("fetch.max.bytes"),
+		partition: cfg.Int("max.partition.fetch.bytes"),
+		ratio:     firstRatio,
+		brokers:   map[int32]bool{},
 	}
 }
 
@@ -44,7 +47,12 @@ func (f *fetchSizer) maxBatch() int { return int(min(64*max(f.partition, 1<<20),
 
 func (f *fetchSizer) options() []kgo.Opt {
 	total, partition := f.sizes()
-	return []kgo.Opt{kgo.FetchMaxBytes(total), kgo.FetchMaxPartitionBytes(partition), kgo.MaxDecompressBatchBytes(f.maxBatch()), kgo.WithHooks(f)}
+	return []kgo.Opt{
+		kgo.FetchMaxBytes(total),
+		kgo.FetchMaxPartitionBytes(partition),
+		kgo.MaxDecompressBatchBytes(f.maxBatch()),
+		kgo.WithHooks(f),
+	}
 }
 
 func (f *fetchSizer) sizes() (total, partition int32) {

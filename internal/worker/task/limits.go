@@ -74,5 +74,10 @@ func explainSize(err error, r *kgo.Record) error {
 	if !errors.Is(err, kerr.MessageTooLarge) && !errors.Is(err, kerr.RecordListTooLarge) {
 		return err
 	}
-	return fmt.Errorf("%w (the record has %d bytes; %s, or, if the record is below the topic's limit, set max.request.size to that limit)", err, size(r), raiseLimits)
+	return fmt.Errorf(
+		"%w (the record has %d bytes; %s, or, if the record is below the topic's limit, set max.request.size to that limit)",
+		err,
+		size(r),
+		raiseLimits,
+	)
 }

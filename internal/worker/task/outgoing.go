@@ -46,7 +46,9 @@ func (s *source) reuse(o *outgoing) {
 }
 
 // encode converts a key, value or header.
-func (o *outgoing) encode(ctx context.Context, c connect.Converter, target connect.Target, schema *connect.Schema, value any) ([]byte, error) {
+func (o *outgoing) encode(
+	ctx context.Context, c connect.Converter, target connect.Target, schema *connect.Schema, value any,
+) ([]byte, error) {
 	appender, ok := c.(connect.AppendingConverter)
 	if !ok || value == nil {
 		return c.Encode(ctx, target, schema, value)

@@ -37,7 +37,11 @@ func Check(s *spec.Spec, env connect.Env) error {
 
 func newPipeline(cfg Config) (_ *pipeline, err error) {
 	s := cfg.Spec
-	p := &pipeline{cfg: cfg, tolerant: s.Common.String("errors.tolerance") == "all", retryTimeout: s.Common.Millis("errors.retry.timeout")}
+	p := &pipeline{
+		cfg:          cfg,
+		tolerant:     s.Common.String("errors.tolerance") == "all",
+		retryTimeout: s.Common.Millis("errors.retry.timeout"),
+	}
 	p.key = open(s.Key, cfg.Env, &err)
 	p.value = open(s.Value, cfg.Env, &err)
 	p.header = open(s.Header, cfg.Env, &err)
@@ -52,7 +56,10 @@ func open[T any](i spec.Instance[T], env connect.Env, first *error) (plugin T) {
 	if i.New == nil || *first != nil {
 		return plugin
 	}
-	if err := Protect(func() (err error) { plugin, err = i.Open(env); return err }); err != nil {
+	if err := Protect(func() (err error) {
+		plugin, err = i.Open(env)
+		return err
+	}); err != nil {
 		*first = connect.Problem{Property: i.Property, Message: err.Error()}
 	}
 	return plugin
@@ -65,7 +72,11 @@ func (p *pipeline) transform(r *connect.Record, from *connect.Origin) (keep bool
 			continue
 		}
 		if keep, err := s.transform.Apply(r, from); err != nil {
-			return false, &RecordError{Stage: "TRANSFORMATION", Class: s.Transform.Class, Err: fmt.Errorf("transform %s: %w", s.Alias, err)}
+			return false, &RecordError{
+				Stage: "TRANSFORMATION",
+				Class: s.Transform.Class,
+				Err:   fmt.Errorf("transform %s: %w", s.Alias, err),
+			}
 		} else if !keep {
 			p.cfg.Meter.filtered.Add(1)
 			return false, nil
@@ -102,7 +113,9 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	out.Headers = out.headers
 	for i, h := range r.Headers {
 		out.Headers[i].Key = h.Name
-		out.Headers[i].Value, err = out.encode(ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic}, h.Schema, h.Value)
+		out.Headers[i].Value, err = out.encode(
+			ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic}, h.Schema, h.Value,
+		)
 		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
@@ -132,7 +145,9 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 		raw[i] = connect.RawHeader{Name: h.Key, Value: h.Value}
 	}
 	var err error
-	r.KeySchema, r.Key, err = p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key)
+	r.KeySchema, r.Key, err = p.key.Decode(
+		ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key,
+	)
 	if err != nil {
 		return false, p.converterError(connect.RoleKey, err)
 	}
@@ -143,7 +158,9 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	for i := range raw {
 		h := &r.Headers[i]
 		h.Name = raw[i].Name
-		h.Schema, h.Value, err = p.header.Decode(ctx, connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value)
+		h.Schema, h.Value, err = p.header.Decode(
+			ctx, connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value,
+		)
 		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
@@ -152,10 +169,13 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 }
 
 // retry repeats an operation that failed with a retriable error, within errors.retry.timeout.
-func (p *pipeline) retry(ctx context.Context, failure *RecordError, again func() (bool, *RecordError)) (keep bool, _ *RecordError) {
+func (p *pipeline) retry(
+	ctx context.Context, failure *RecordError, again func() (bool, *RecordError),
+) (keep bool, _ *RecordError) {
 	start := time.Now()
 	longest := max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
-	for wait := min(300*time.Millisecond, longest); failure != nil && isRetriable(failure.Err); wait = min(2*wait, longest) {
+	for wait := min(300*time.Millisecond, longest); failure != nil &&
+		isRetriable(failure.Err); wait = min(2*wait, longest) {
 		if p.retryTimeout >= 0 {
 			wait = min(wait, p.retryTimeout-time.Since(start))
 		}

@@ -66,7 +66,13 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	// A Put in progress may finish within half of the grace period, so that a stop causes no duplicates.
 	work, endWork := Linger(running, cfg.Grace/2)
 	defer endWork()
-	s := &sink{Config: cfg, pipeline: p, life: life, partitions: map[connect.TopicPartition]*partition{}, lag: lag{meter: cfg.Meter}}
+	s := &sink{
+		Config:     cfg,
+		pipeline:   p,
+		life:       life,
+		partitions: map[connect.TopicPartition]*partition{},
+		lag:        lag{meter: cfg.Meter},
+	}
 	if err := s.openDeadLetters(running); err != nil {
 		return err
 	}
@@ -77,8 +83,14 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return err
 	}
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
-	consumer, err := cfg.Consumer.Open(append(slices.Concat(consumerOptions(cfg), s.fetch.options()), kgo.WithContext(life), kgo.AdjustFetchOffsetsFn(s.pinLatest),
-		kgo.OnPartitionsAssigned(s.assigned), kgo.OnPartitionsRevoked(s.revoked), kgo.OnPartitionsLost(s.lost))...)
+	consumer, err := cfg.Consumer.Open(append(
+		slices.Concat(consumerOptions(cfg), s.fetch.options()),
+		kgo.WithContext(life),
+		kgo.AdjustFetchOffsetsFn(s.pinLatest),
+		kgo.OnPartitionsAssigned(s.assigned),
+		kgo.OnPartitionsRevoked(s.revoked),
+		kgo.OnPartitionsLost(s.lost),
+	)...)
 	if err != nil {
 		return errors.Join(err, s.sink.Close())
 	}
@@ -189,15 +201,22 @@ func (s *sink) fetchError(fetches kgo.Fetches) error {
 		var loss *kgo.ErrDataLoss
 		var session *kgo.ErrGroupSession
 		var broker *kerr.Error
-		transient := errors.As(f.Err, &session) && (!errors.As(f.Err, &broker) || broker.Retriable || broker == kerr.RebalanceInProgress)
+		transient := errors.As(f.Err, &session) &&
+			(!errors.As(f.Err, &broker) || broker.Retriable || broker == kerr.RebalanceInProgress)
 		switch err := s.reading(f.Topic).Explain(f.Err); {
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		case transient, errors.As(err, &loss), errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.IllegalGeneration):
+		case transient, errors.As(err, &loss), errors.Is(err, kerr.UnknownMemberID),
+			errors.Is(err, kerr.IllegalGeneration):
 			s.Meter.SetError(err.Error())
 			s.Env.Log.Warn("the consumer reported an error and continues", "error", err)
 		case errors.Is(err, kgo.ErrMaxDecompress):
-			return fmt.Errorf("record batch too large: the next one of %s-%d has more than %d bytes after decompression; raise consumer.override.max.partition.fetch.bytes, 64 times which is the limit",
-				f.Topic, f.Partition, s.fetch.maxBatch())
+			return fmt.Errorf(
+				"record batch too large: the next one of %s-%d has more than %d bytes after decompression; "+
+					"raise consumer.override.max.partition.fetch.bytes, 64 times which is the limit",
+				f.Topic,
+				f.Partition,
+				s.fetch.maxBatch(),
+			)
 		case session != nil:
 			return fmt.Errorf("consumer group %s: %w", ConsumerGroup(s.Env.Connector, s.Consumer.Config), err)
 		case f.Topic == "":
@@ -216,7 +235,10 @@ func (s *sink) reading(topic string) store.Use {
 }
 
 func origin(r *kgo.Record) connect.Origin {
-	return connect.Origin{TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition}, Offset: r.Offset}
+	return connect.Origin{
+		TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
+		Offset:         r.Offset,
+	}
 }
 
 // convert returns the records for the sink. If one fails, it returns those before it, and how many
@@ -230,7 +252,9 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 		out := &connect.SinkRecord{Origin: origin(in), Size: int(size(in))}
 		keep, failure := s.pipeline.decode(ctx, in, out)
 		if failure != nil {
-			keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) { return s.pipeline.decode(ctx, in, out) })
+			keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
+				return s.pipeline.decode(ctx, in, out)
+			})
 		}
 		if failure != nil {
 			if err := s.skip(ctx, in, failure); err != nil {
@@ -359,19 +383,23 @@ func (s *sink) commit(consumer *kgo.Client) error {
 		return nil
 	}
 	var failed error
-	consumer.CommitOffsetsSync(s.life, offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		failed = err
-		if err != nil {
-			return
-		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode != 0 {
-					failed = s.reading(t.Topic).Explain(kerr.ErrorForCode(p.ErrorCode))
+	consumer.CommitOffsetsSync(
+		s.life,
+		offsets,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			failed = err
+			if err != nil {
+				return
+			}
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if p.ErrorCode != 0 {
+						failed = s.reading(t.Topic).Explain(kerr.ErrorForCode(p.ErrorCode))
+					}
 				}
 			}
-		}
-	})
+		},
+	)
 	if failed != nil {
 		s.Env.Log.Warn("cannot commit offsets", "error", failed)
 		s.Meter.SetError("cannot commit offsets: " + failed.Error())
@@ -386,7 +414,9 @@ func (s *sink) commit(consumer *kgo.Client) error {
 
 // pinLatest resolves auto.offset.reset=latest for newly assigned partitions, so that the next commit
 // stores the result. Otherwise each restart would skip the records that arrived before it.
-func (s *sink) pinLatest(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (s *sink) pinLatest(
+	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
+) (map[string]map[int32]kgo.Offset, error) {
 	if s.Consumer.Config.String("auto.offset.reset") != "latest" {
 		return offsets, nil
 	}
@@ -407,7 +437,12 @@ func (s *sink) pinLatest(ctx context.Context, offsets map[string]map[int32]kgo.O
 			if end, ok := ends.Lookup(topic, p); ok && end.Err == nil && end.Offset >= 0 {
 				partitions[p] = kgo.NewOffset().At(end.Offset)
 				s.mu.Lock()
-				s.partitions[connect.TopicPartition{Topic: topic, Partition: p}] = &partition{next: end.Offset, safe: end.Offset, committed: -1, end: end.Offset}
+				s.partitions[connect.TopicPartition{Topic: topic, Partition: p}] = &partition{
+					next:      end.Offset,
+					safe:      end.Offset,
+					committed: -1,
+					end:       end.Offset,
+				}
 				s.mu.Unlock()
 			}
 		}
@@ -442,7 +477,10 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 		}
 	}
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {
-		if err := Protect(func() error { buffered.Revoke(all); return nil }); err != nil {
+		if err := Protect(func() error {
+			buffered.Revoke(all)
+			return nil
+		}); err != nil {
 			s.Env.Log.Error("the sink failed to release partitions", "error", err)
 		}
 	}
@@ -471,7 +509,12 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 	if err := s.pipeline.tolerate(ctx, failure, in.Key, in.Value); err != nil || s.dead == nil {
 		return err
 	}
-	letter := &kgo.Record{Partition: -1, Key: in.Key, Value: in.Value, Headers: in.Headers[:len(in.Headers):len(in.Headers)]}
+	letter := &kgo.Record{
+		Partition: -1,
+		Key:       in.Key,
+		Value:     in.Value,
+		Headers:   in.Headers[:len(in.Headers):len(in.Headers)],
+	}
 	if in.Timestamp.UnixMilli() >= 0 {
 		letter.Timestamp = in.Timestamp
 	}
@@ -488,7 +531,10 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 			{"exception.message", fmt.Sprintf("%.4000s", s.Redact(failure.Err.Error()))},
 			{"exception.stacktrace", fmt.Sprintf("%.4000s", s.Redact(failure.Error()))},
 		} {
-			letter.Headers = append(letter.Headers, kgo.RecordHeader{Key: "__connect.errors." + h[0], Value: []byte(h[1])})
+			letter.Headers = append(letter.Headers, kgo.RecordHeader{
+				Key:   "__connect.errors." + h[0],
+				Value: []byte(h[1]),
+			})
 		}
 	}
 	s.deadMu.Lock()
@@ -502,8 +548,12 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 		if err == nil {
 			s.Meter.deadLetters.Add(1)
 		} else if s.deadErr == nil {
-			s.deadErr = fmt.Errorf("cannot write to the dead-letter topic %s: %w; the cause of the dead letter: %w", r.Topic,
-				store.Use{Operation: "Write", Topic: r.Topic}.Explain(explainSize(err, r)), failure)
+			s.deadErr = fmt.Errorf(
+				"cannot write to the dead-letter topic %s: %w; the cause of the dead letter: %w",
+				r.Topic,
+				store.Use{Operation: "Write", Topic: r.Topic}.Explain(explainSize(err, r)),
+				failure,
+			)
 		}
 	})
 	return nil
@@ -528,12 +578,20 @@ func (s *sink) openDeadLetters(ctx context.Context) error {
 		return err
 	}
 	defer admin.Close()
-	t := store.Topic{Name: name, Partitions: 1, ReplicationFactor: int16(common.Int("errors.deadletterqueue.topic.replication.factor"))}
+	t := store.Topic{
+		Name:              name,
+		Partitions:        1,
+		ReplicationFactor: int16(common.Int("errors.deadletterqueue.topic.replication.factor")),
+	}
 	if err := t.Create(ctx, kadm.NewClient(admin)); err != nil {
 		return err
 	}
 	s.deadLimits = topicLimits(ctx, kadm.NewClient(admin), s.Producer.Config, t)
-	s.dead, err = s.Producer.Open(append(producerOptions(s.Producer.Config, false), kgo.ProducerBatchMaxBytes(int32(s.deadLimits.record)),
-		kgo.DefaultProduceTopic(name), kgo.WithContext(s.life))...)
+	s.dead, err = s.Producer.Open(append(
+		producerOptions(s.Producer.Config, false),
+		kgo.ProducerBatchMaxBytes(int32(s.deadLimits.record)),
+		kgo.DefaultProduceTopic(name),
+		kgo.WithContext(s.life),
+	)...)
 	return err
 }

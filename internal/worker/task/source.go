@@ -117,7 +117,8 @@ func (s *source) takeOver(ctx context.Context) error {
 	defer s.Meter.await("Kafka, to read the committed offsets")()
 	if s.TransactionalID != "" {
 		if err := store.InitProducer(ctx, s.producer); err != nil {
-			return fmt.Errorf("cannot initialize transactional ID %s: %w", s.TransactionalID, store.Use{TransactionalID: s.TransactionalID}.Explain(err))
+			return fmt.Errorf("cannot initialize transactional ID %s: %w",
+				s.TransactionalID, store.Use{TransactionalID: s.TransactionalID}.Explain(err))
 		}
 		if err := s.Fenced(ctx); err != nil {
 			return err
@@ -148,7 +149,10 @@ func (s *source) producerOptions() []kgo.Opt {
 // abort fails the task because a record or an offset may be lost. Nothing is committed afterwards.
 func (s *source) abort(err error) error {
 	if s.TransactionalID != "" && store.IsFenced(err) {
-		err = fmt.Errorf("the producer was fenced, because another instance of the task started or its transaction timed out: %w", err)
+		err = fmt.Errorf(
+			"the producer was fenced, because another instance of the task started or its transaction timed out: %w",
+			err,
+		)
 	}
 	if s.life.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)) {
 		err = errStopTimeout
@@ -257,7 +261,9 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 	if s.last == nil || s.last.name != r.Topic {
 		if s.last = s.topics[r.Topic]; s.last == nil {
 			if !validTopic(r.Topic) {
-				return reject(fmt.Errorf("invalid topic name %.300q: it must have 1 to 249 letters, digits, '.', '_' or '-'", r.Topic))
+				return reject(fmt.Errorf(
+					"invalid topic name %.300q: it must have 1 to 249 letters, digits, '.', '_' or '-'", r.Topic,
+				))
 			}
 			t, err := s.prepareTopic(ctx, r.Topic)
 			if err != nil {
@@ -350,7 +356,9 @@ func (s *source) OnCommit(f func(connect.Position)) {
 }
 
 func (s *source) Reject(where string, cause error) error {
-	return s.pipeline.tolerate(s.life, &RecordError{Position: where, Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause}, nil, nil)
+	return s.pipeline.tolerate(
+		s.life, &RecordError{Position: where, Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause}, nil, nil,
+	)
 }
 
 // buffer limits the bytes of unacknowledged records. It admits a record of any size while it is

@@ -185,10 +185,20 @@ func (m *Meter) Details() store.Details {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d := store.Details{
-		Records: m.records.Load(), Bytes: m.bytes.Load(), Filtered: m.filtered.Load(), Skipped: m.skipped.Load(),
-		DeadLetters: m.deadLetters.Load(), LastRecordTime: m.lastRecord.Load(), LastCommitTime: m.lastCommit.Load(),
-		Lag: m.lag.Load(), LastError: m.lastError,
-		Activity: m.progress.Activity, Done: m.progress.Done, Total: m.progress.Total, Unit: m.progress.Unit, Warnings: m.progress.Warnings,
+		Records:        m.records.Load(),
+		Bytes:          m.bytes.Load(),
+		Filtered:       m.filtered.Load(),
+		Skipped:        m.skipped.Load(),
+		DeadLetters:    m.deadLetters.Load(),
+		LastRecordTime: m.lastRecord.Load(),
+		LastCommitTime: m.lastCommit.Load(),
+		Lag:            m.lag.Load(),
+		LastError:      m.lastError,
+		Activity:       m.progress.Activity,
+		Done:           m.progress.Done,
+		Total:          m.progress.Total,
+		Unit:           m.progress.Unit,
+		Warnings:       m.progress.Warnings,
 	}
 	if len(m.progress.Gauges) > 0 {
 		d.Gauges = m.progress.Gauges

@@ -75,7 +75,9 @@ func Start(tb testing.TB, props map[string]string, plugins connect.Plugins, opti
 func Config(props map[string]string, plugins connect.Plugins) worker.Config {
 	all := map[string]string{
 		"session.timeout.ms": "60000", "heartbeat.interval.ms": "100", "consumer.heartbeat.interval.ms": "100",
-		"task.shutdown.graceful.timeout.ms": "30000", "ottla.restart.backoff.ms": "100", "ottla.restart.backoff.max.ms": "2000",
+		"task.shutdown.graceful.timeout.ms": "30000",
+		"ottla.restart.backoff.ms":          "100",
+		"ottla.restart.backoff.max.ms":      "2000",
 	}
 	maps.Copy(all, props)
 	return worker.Config{

@@ -205,7 +205,11 @@ func (b *Builder) Err() error {
 	errs := slices.Clone(b.errs)
 	for _, n := range b.nodes {
 		if n.Source != nil && !n.Source.Internal && n.Source.Topic != "" && n.Source.Topic == b.onError.Topic {
-			errs = append(errs, fmt.Errorf("%s: the dead letter topic %q is also an input, so a bad record would fail without end", n.At, b.onError.Topic))
+			errs = append(errs, fmt.Errorf(
+				"%s: the dead letter topic %q is also an input, so a bad record would fail without end",
+				n.At,
+				b.onError.Topic,
+			))
 		}
 	}
 	return errors.Join(errs...)

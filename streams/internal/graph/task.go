@@ -33,7 +33,12 @@ type Hooks struct {
 }
 
 func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
-	t := &Task{plan: p, sources: make([][]func([]topology.Record) error, len(p.Inputs)), hooks: map[*Node]*Hooks{}, memo: map[any]any{}}
+	t := &Task{
+		plan:    p,
+		sources: make([][]func([]topology.Record) error, len(p.Inputs)),
+		hooks:   map[*Node]*Hooks{},
+		memo:    map[any]any{},
+	}
 	defer catch(ctx, nil, &err)
 	t.inputs = slices.Repeat([]int64{topology.Start}, len(p.Inputs))
 	policy := p.policy
@@ -119,7 +124,8 @@ func Once[T any](t *Task, key any, create func() T) T {
 
 func (t *Task) Process(input int, batch []topology.Record) (err error) {
 	defer catch(t.Context, func() string {
-		return fmt.Sprintf("topic %s, partition %d, offsets %d to %d", t.Topic(), t.Context.Partition(), batch[0].Offset, batch[len(batch)-1].Offset)
+		return fmt.Sprintf("topic %s, partition %d, offsets %d to %d",
+			t.Topic(), t.Context.Partition(), batch[0].Offset, batch[len(batch)-1].Offset)
 	}, &err)
 	t.current = input
 	for part := range slices.Chunk(batch, t.Batch) {

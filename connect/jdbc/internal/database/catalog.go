@@ -62,7 +62,8 @@ func mysqlCatalog() catalogQueries {
 	return catalogQueries{
 		`SELECT column_name, data_type, column_type, is_nullable = 'NO', column_default IS NOT NULL OR extra LIKE '%auto_increment%', extra LIKE '%auto_increment%',
 			extra LIKE '%VIRTUAL GENERATED%' OR extra LIKE '%STORED GENERATED%' FROM information_schema.columns` + where + " ORDER BY ordinal_position",
-		"SELECT index_name, column_name FROM information_schema.statistics" + where + " AND non_unique = 0 ORDER BY index_name",
+		"SELECT index_name, column_name FROM information_schema.statistics" + where +
+			" AND non_unique = 0 ORDER BY index_name",
 		`SELECT table_type = 'VIEW',
 			EXISTS (SELECT 1 FROM information_schema.triggers g WHERE g.event_object_schema = t.table_schema AND g.event_object_table = t.table_name) OR
 			EXISTS (SELECT 1 FROM information_schema.referential_constraints r WHERE r.constraint_schema = t.table_schema AND t.table_name IN (r.table_name, r.referenced_table_name))
@@ -76,7 +77,8 @@ func sqliteCatalog() catalogQueries {
 		FROM (SELECT *, pk = 1 AND upper(type) = 'INTEGER' AND max(pk) OVER () = 1 AS rowid_alias FROM pragma_table_xinfo(?1)) WHERE hidden <> 1 ORDER BY cid`,
 		`SELECT '', name FROM pragma_table_xinfo(?1) WHERE pk > 0
 		UNION ALL SELECT l.name, i.name FROM pragma_index_list(?1) l, pragma_index_info(l.name) i WHERE l."unique" AND l.origin <> 'pk' ORDER BY 1`,
-		`SELECT max(type = 'view'), max(type = 'trigger') OR (SELECT foreign_keys FROM pragma_foreign_keys) FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE`,
+		`SELECT max(type = 'view'), max(type = 'trigger') OR (SELECT foreign_keys FROM pragma_foreign_keys) FROM ` +
+			`sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE`,
 	}
 }
 
@@ -99,7 +101,9 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 	t := &Table{ID: id}
 	for _, r := range rows {
 		base, _, _ := strings.Cut(strings.ToLower(r[1]), "(")
-		t.Columns = append(t.Columns, Column{r[0], strings.TrimSpace(base), r[2], r[3] == "1", r[4] == "1", r[5] == "1", r[6] == "1"})
+		t.Columns = append(t.Columns, Column{
+			r[0], strings.TrimSpace(base), r[2], r[3] == "1", r[4] == "1", r[5] == "1", r[6] == "1",
+		})
 	}
 	if rows, err = texts(ctx, c, queries.unique, args...); err != nil {
 		return nil, err

@@ -16,10 +16,17 @@ func URLProperty() connect.Property {
 
 // ZoneProperty defines a property that names a time zone.
 func ZoneProperty(name, group, doc string, aliases ...string) connect.Property {
-	return connect.Property{Name: name, Aliases: aliases, Default: "UTC", Group: group, Doc: doc, Check: func(v string) error {
-		_, err := Zone(v)
-		return err
-	}}
+	return connect.Property{
+		Name:    name,
+		Aliases: aliases,
+		Default: "UTC",
+		Group:   group,
+		Doc:     doc,
+		Check: func(v string) error {
+			_, err := Zone(v)
+			return err
+		},
+	}
 }
 
 // ConfluentProperties defines the properties that Confluent's source and sink have in common.
@@ -32,25 +39,39 @@ func ConfluentProperties() connect.ConfigDef {
 		URLProperty(),
 		{Name: "connection.user", Group: group, Doc: "The database user."},
 		{Name: "connection.password", Type: connect.PropertyPassword, Group: group, Doc: "The user's password."},
-		{Name: "connection.*", Type: connect.PropertyPassword, Group: group, Doc: "A driver parameter, as in the URL: for example, `connection.sslmode`."},
+		{
+			Name:  "connection.*",
+			Type:  connect.PropertyPassword,
+			Group: group,
+			Doc:   "A driver parameter, as in the URL: for example, `connection.sslmode`.",
+		},
 		{Name: "connection.attempts", Ignored: true, Group: group, Doc: restarts},
 		{Name: "connection.backoff.ms", Ignored: true, Group: group, Doc: restarts},
 		{
 			Name: "dialect.name", Group: group, Doc: "The dialect always follows from the URL.",
-			Values: []string{"PostgreSqlDatabaseDialect", "MySqlDatabaseDialect", "SqliteDatabaseDialect", "GenericDatabaseDialect"},
+			Values: []string{
+				"PostgreSqlDatabaseDialect", "MySqlDatabaseDialect", "SqliteDatabaseDialect", "GenericDatabaseDialect",
+			},
 		},
 		{
-			Name: "jdbc.credentials.provider.class", Default: "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider", Group: group,
-			Unsupported: "Java classes cannot be loaded; use a config provider for connection.password", Doc: "A Java class that supplies credentials.",
+			Name:        "jdbc.credentials.provider.class",
+			Default:     "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
+			Group:       group,
+			Unsupported: "Java classes cannot be loaded; use a config provider for connection.password",
+			Doc:         "A Java class that supplies credentials.",
 		},
 		{
 			Name: "quote.sql.identifiers", Default: "always", Values: []string{"always", "never"}, Group: group,
-			Doc: "Names are always quoted. With `never`, they are first converted to lower case for PostgreSQL, as the server does with unquoted names.",
+			Doc: "Names are always quoted. With `never`, they are first converted to lower case for PostgreSQL, " +
+				"as the server does with unquoted names.",
 		},
 		ZoneProperty("db.timezone", group, "The time zone of the values in columns that have none."),
 		{
-			Name: "date.calendar.system", Default: "LEGACY", Values: []string{"LEGACY", "PROLEPTIC_GREGORIAN"}, Group: group,
-			Doc: "The calendar of dates before 15 October 1582. `LEGACY` is the Julian calendar, as in `java.sql.Date`.",
+			Name:    "date.calendar.system",
+			Default: "LEGACY",
+			Values:  []string{"LEGACY", "PROLEPTIC_GREGORIAN"},
+			Group:   group,
+			Doc:     "The calendar of dates before 15 October 1582. `LEGACY` is the Julian calendar, as in `java.sql.Date`.",
 		},
 	}
 }

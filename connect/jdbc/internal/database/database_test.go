@@ -13,18 +13,22 @@ import (
 func TestParseURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"jdbc:postgresql:shop": "[localhost:5432] shop u/p prefer 1m0s []",
-		"jdbc:postgresql://a:1,[::1]/my%20db?user=x&password=a%26b&ssl&socketTimeout=3&typo=1": `[a:1 [::1]:5432] my db x/a&b verify-full 3s [unknown driver parameter "typo" is ignored]`,
-		"jdbc:postgresql://a/d?ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory":    "[a:5432] d u/p require 1m0s []",
-		"jdbc:mysql://a/d?useSSL=false&socketTimeout=0&allowLoadLocalInfile=false":             "[a:3306] d u/p disable 0s []",
-		"jdbc:mysql://a?useSSL=true&verifyServerCertificate=true&socketTimeout=5":              "[a:3306]  u/p verify-ca 5ms []",
-		"jdbc:mariadb://a/d?sslMode=verify-full":                                               "[a:3306] d u/p verify-full 1m0s []",
-		"jdbc:sqlite:file:/a%20b.db?journal_mode=WAL":                                          "[] /a b.db u/p  1m0s []",
+		"jdbc:postgresql://a:1,[::1]/my%20db?user=x&password=a%26b&ssl&socketTimeout=3&typo=1": `[a:1 [::1]:5432] my ` +
+			`db x/a&b verify-full 3s [unknown driver parameter "typo" is ignored]`,
+		"jdbc:postgresql://a/d?ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory": "[a:5432] d u/p require 1m0s []",
+		"jdbc:mysql://a/d?useSSL=false&socketTimeout=0&allowLoadLocalInfile=false":          "[a:3306] d u/p disable 0s []",
+		"jdbc:mysql://a?useSSL=true&verifyServerCertificate=true&socketTimeout=5":           "[a:3306]  u/p verify-ca 5ms []",
+		"jdbc:mariadb://a/d?sslMode=verify-full":                                            "[a:3306] d u/p verify-full 1m0s []",
+		"jdbc:sqlite:file:/a%20b.db?journal_mode=WAL":                                       "[] /a b.db u/p  1m0s []",
 	} {
 		d, err := ParseURL(text, map[string]string{"user": "u", "password": "p"}, time.Minute)
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		got := fmt.Sprintf("%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"], d.tlsMode, d.timeout, d.Warnings)
+		got := fmt.Sprintf(
+			"%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"], d.tlsMode, d.timeout,
+			d.Warnings,
+		)
 		if got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
@@ -79,7 +83,13 @@ func TestParseTime(t *testing.T) {
 }
 
 func TestJulianCalendar(t *testing.T) {
-	for julian, gregorian := range map[string]string{"0001-01-01": "0000-12-30", "1500-02-28": "1500-03-09", "1500-03-01": "1500-03-11", "1582-10-04": "1582-10-14", "1582-10-15": "1582-10-15"} {
+	for julian, gregorian := range map[string]string{
+		"0001-01-01": "0000-12-30",
+		"1500-02-28": "1500-03-09",
+		"1500-03-01": "1500-03-11",
+		"1582-10-04": "1582-10-14",
+		"1582-10-15": "1582-10-15",
+	} {
 		date, _ := time.Parse(DateLayout, julian)
 		if got := FromJulian(date); got.Format(DateLayout) != gregorian || !ToJulian(got).Equal(date) {
 			t.Errorf("%s is %v, and back %v; want %s", julian, got, ToJulian(got), gregorian)

@@ -104,7 +104,10 @@ func (s *driverSession) Query(ctx context.Context, sql string, args []any, row f
 func (s *driverSession) Fields(ctx context.Context, from string) (fields []Field, err error) {
 	err = s.withRows(ctx, "SELECT * FROM "+from+" LIMIT 0", nil, func(rows driver.Rows) error {
 		for i, name := range rows.Columns() {
-			f := Field{Name: name, Type: strings.ToLower(rows.(driver.RowsColumnTypeDatabaseTypeName).ColumnTypeDatabaseTypeName(i))}
+			f := Field{
+				Name: name,
+				Type: strings.ToLower(rows.(driver.RowsColumnTypeDatabaseTypeName).ColumnTypeDatabaseTypeName(i)),
+			}
 			f.Nullable, _ = rows.(driver.RowsColumnTypeNullable).ColumnTypeNullable(i)
 			if base, size, ok := strings.Cut(f.Type, "("); ok { // as declared in SQLite
 				f.Type = strings.TrimSpace(base)
@@ -125,7 +128,9 @@ func (s *driverSession) Fields(ctx context.Context, from string) (fields []Field
 	return fields, s.Query(ctx, "SELECT * FROM "+from+" LIMIT 1", nil, func(values []any) error {
 		for i, v := range values {
 			if fields[i].Type == "" {
-				fields[i].Type = map[string]string{"int64": "integer", "float64": "real", "[]uint8": "blob"}[fmt.Sprintf("%T", v)]
+				fields[i].Type = map[string]string{
+					"int64": "integer", "float64": "real", "[]uint8": "blob",
+				}[fmt.Sprintf("%T", v)]
 			}
 		}
 		return nil

@@ -22,15 +22,19 @@ func IsBadRow(err error) bool {
 		// This code means an oversized row, index entry or value, but also that the server has run out of
 		// transaction IDs. Messages are translated, so only the source file distinguishes the two.
 		if e.Code == "54000" {
-			return hasPrefix(e.File, "indextuple", "nbt", "gin", "gist", "hio.c", "array", "json", "tsvector", "to_tsany")
+			return hasPrefix(
+				e.File, "indextuple", "nbt", "gin", "gist", "hio.c", "array", "json", "tsvector", "to_tsany",
+			)
 		}
 		// Cardinality, data except an exhausted sequence, constraints, a view's check option, a trigger's RAISE.
-		return e.SeverityUnlocalized != "FATAL" && e.Code != "2200H" && hasPrefix(e.Code, "21", "22", "23", "44", "P0001")
+		return e.SeverityUnlocalized != "FATAL" && e.Code != "2200H" &&
+			hasPrefix(e.Code, "21", "22", "23", "44", "P0001")
 	}
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		// An oversized row, truncated data, no default, an incorrect value, a trigger's SIGNAL, a check constraint,
 		// text outside the column's character set, an invalid vector. 167 is an exhausted auto-increment column.
-		return hasPrefix(string(e.SQLState[:]), "22", "23") && e.Number != 167 || slices.Contains([]uint16{1118, 1265, 1364, 1366, 1644, 3819, 3854, 3988, 6138}, e.Number)
+		return hasPrefix(string(e.SQLState[:]), "22", "23") && e.Number != 167 ||
+			slices.Contains([]uint16{1118, 1265, 1364, 1366, 1644, 3819, 3854, 3988, 6138}, e.Number)
 	}
 	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		return slices.Contains([]int{18, 19, 20}, e.Code()&0xff) // TOOBIG, CONSTRAINT, MISMATCH
@@ -47,7 +51,8 @@ func IsTransient(err error) bool {
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		// Too many connections, a lock timeout, read-only modes, an interrupted query, a killed or idle session,
 		// a full disk or table, a conflict under MariaDB's snapshot isolation.
-		return hasPrefix(string(e.SQLState[:]), "08", "40") || slices.Contains([]uint16{1040, 1205, 1290, 1792, 1836, 1317, 1927, 4031, 1021, 1114, 1020}, e.Number)
+		return hasPrefix(string(e.SQLState[:]), "08", "40") ||
+			slices.Contains([]uint16{1040, 1205, 1290, 1792, 1836, 1317, 1927, 4031, 1021, 1114, 1020}, e.Number)
 	}
 	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		return slices.Contains([]int{5, 6, 10, 13}, e.Code()&0xff) // BUSY, LOCKED, IOERR, FULL
@@ -55,7 +60,10 @@ func IsTransient(err error) bool {
 	_, isNetwork := errors.AsType[*net.OpError](err)
 	_, isDNS := errors.AsType[*net.DNSError](err)
 	return isNetwork || isDNS || pgconn.Timeout(err) || slices.ContainsFunc(
-		[]error{io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded, driver.ErrBadConn, mysql.ErrInvalidConn, pgconn.ErrConnClosed},
+		[]error{
+			io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded, driver.ErrBadConn, mysql.ErrInvalidConn,
+			pgconn.ErrConnClosed,
+		},
 		func(target error) bool { return errors.Is(err, target) })
 }
 

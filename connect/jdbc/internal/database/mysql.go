@@ -29,8 +29,9 @@ func (t *Target) mysqlParams() error {
 		mode = "preferred"
 	}
 	t.tlsMode = map[string]string{
-		"disabled": "disable", "preferred": "prefer", "required": "require", "verify_ca": "verify-ca", "verify_identity": "verify-full",
-		"disable": "disable", "trust": "require", "verify-ca": "verify-ca", "verify-full": "verify-full", // of MariaDB's driver
+		"disabled": "disable", "preferred": "prefer", "required": "require", "verify_ca": "verify-ca",
+		"verify_identity": "verify-full",
+		"disable":         "disable", "trust": "require", "verify-ca": "verify-ca", "verify-full": "verify-full", // of MariaDB's driver
 	}[mode]
 	if t.tlsMode == "" {
 		return errors.New("invalid sslMode: it must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
@@ -39,10 +40,14 @@ func (t *Target) mysqlParams() error {
 		t.params["sslrootcert"] = path
 	}
 	return errors.Join(t.parseTimeouts(time.Millisecond), t.checkParams(
-		"sslMode useSSL requireSSL verifyServerCertificate serverSslCert sslrootcert sslcert sslkey socketTimeout connectTimeout sessionVariables "+
-			"zeroDateTimeBehavior serverTimezone connectionTimeZone forceConnectionTimeZoneToSession createDatabaseIfNotExist allowPublicKeyRetrieval "+
-			"useUnicode characterEncoding autoReconnect rewriteBatchedStatements useCursorFetch defaultFetchSize useServerPrepStmts cachePrepStmts "+
-			"prepStmtCacheSize prepStmtCacheSqlLimit nullCatalogMeansCurrent nullDatabaseMeansCurrent tcpKeepAlive useLegacyDatetimeCode tinyInt1isBit "+
+		"sslMode useSSL requireSSL verifyServerCertificate serverSslCert sslrootcert sslcert sslkey socketTimeout "+
+			"connectTimeout sessionVariables "+
+			"zeroDateTimeBehavior serverTimezone connectionTimeZone forceConnectionTimeZoneToSession "+
+			"createDatabaseIfNotExist allowPublicKeyRetrieval "+
+			"useUnicode characterEncoding autoReconnect rewriteBatchedStatements useCursorFetch defaultFetchSize "+
+			"useServerPrepStmts cachePrepStmts "+
+			"prepStmtCacheSize prepStmtCacheSqlLimit nullCatalogMeansCurrent nullDatabaseMeansCurrent tcpKeepAlive "+
+			"useLegacyDatetimeCode tinyInt1isBit "+
 			"useJDBCCompliantTimezoneShift enabledTLSProtocols tlsVersions allowMultiQueries useCompression",
 		"allowLoadLocalInfile allowLoadLocalInfileInPath allowLocalInfile allowUrlInLocalInfile socketFactory localSocket pipe "+
 			"trustCertificateKeyStoreUrl clientCertificateKeyStoreUrl trustStore keyStore",
@@ -67,7 +72,9 @@ func (t *Target) openMySQL(ctx context.Context, env connect.Env, access Access) 
 	return nil, errors.Join(errs...)
 }
 
-func (t *Target) openMySQLHost(ctx context.Context, env connect.Env, address string, access Access) (_ session, err error) {
+func (t *Target) openMySQLHost(
+	ctx context.Context, env connect.Env, address string, access Access,
+) (_ session, err error) {
 	l := &link{timeout: t.timeout}
 	c := mysql.NewConfig()
 	c.User = t.params["user"]
@@ -86,7 +93,10 @@ func (t *Target) openMySQLHost(ctx context.Context, env connect.Env, address str
 	}
 	// The driver's AllowAllFiles stays off and no file is registered, so LOAD DATA LOCAL fails.
 	// Without a strict mode, the server would truncate values silently.
-	setup := []string{"SET NAMES utf8mb4", "SET SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES'), net_write_timeout = 86400"}
+	setup := []string{
+		"SET NAMES utf8mb4",
+		"SET SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES'), net_write_timeout = 86400",
+	}
 	if access == ReadWrite && t.timeout > 0 { // see BeginWrite
 		setup = append(setup, fmt.Sprintf("SET SESSION wait_timeout = %d", max(60, int(t.timeout.Seconds()))))
 	}

@@ -41,9 +41,12 @@ func (t *Target) postgresParams() error {
 		return errors.New("gssEncMode=require is not supported; use sslmode")
 	}
 	return errors.Join(t.parseTimeouts(time.Second), t.checkParams(
-		"ssl sslmode sslfactory sslrootcert sslcert sslkey channelBinding gssEncMode currentSchema ApplicationName options targetServerType "+
-			"socketTimeout connectTimeout loginTimeout tcpKeepAlive stringtype reWriteBatchedInserts prepareThreshold preferQueryMode defaultRowFetchSize "+
-			"binaryTransfer autosave assumeMinServerVersion loggerLevel logServerErrorDetail loadBalanceHosts preparedStatementCacheQueries charSet readOnly",
+		"ssl sslmode sslfactory sslrootcert sslcert sslkey channelBinding gssEncMode currentSchema ApplicationName "+
+			"options targetServerType "+
+			"socketTimeout connectTimeout loginTimeout tcpKeepAlive stringtype reWriteBatchedInserts "+
+			"prepareThreshold preferQueryMode defaultRowFetchSize "+
+			"binaryTransfer autosave assumeMinServerVersion loggerLevel logServerErrorDetail loadBalanceHosts "+
+			"preparedStatementCacheQueries charSet readOnly",
 		"sslpassword sslhostnameverifier sslpasswordcallback socketFactory authenticationPluginClassName service",
 		"use a password, or unencrypted PEM files in sslrootcert, sslcert and sslkey"))
 }
@@ -55,8 +58,12 @@ type postgresSession struct {
 
 func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, error) {
 	// The library takes defaults from the environment and the home directory, so all are replaced.
-	c, err := pgconn.ParseConfig("host=localhost port=5432 user=x password=x dbname=x passfile='' sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow " +
-		"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' min_protocol_version=3.0 max_protocol_version=3.0")
+	c, err := pgconn.ParseConfig(
+		"host=localhost port=5432 user=x password=x dbname=x passfile='' sslmode=disable sslrootcert='' sslcert='' " +
+			"sslkey='' sslcertmode=allow " +
+			"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' " +
+			"min_protocol_version=3.0 max_protocol_version=3.0",
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +75,10 @@ func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, er
 	c.ConnectTimeout = t.connectTimeout
 	c.ChannelBinding = cmp.Or(t.params["channelbinding"], "prefer")
 	c.RuntimeParams = map[string]string{
-		"application_name": cmp.Or(t.params["applicationname"], "Ottla "+env.Connector), "client_encoding": "UTF8", "DateStyle": "ISO", "TimeZone": "UTC",
+		"application_name": cmp.Or(t.params["applicationname"], "Ottla "+env.Connector),
+		"client_encoding":  "UTF8",
+		"DateStyle":        "ISO",
+		"TimeZone":         "UTC",
 	}
 	for param, setting := range map[string]string{"currentschema": "search_path", "options": "options"} {
 		if value := t.params[param]; value != "" {
@@ -76,8 +86,10 @@ func (t *Target) openPostgres(ctx context.Context, env connect.Env) (session, er
 		}
 	}
 	c.ValidateConnect = map[string]pgconn.ValidateConnectFunc{
-		"primary": pgconn.ValidateConnectTargetSessionAttrsReadWrite, "master": pgconn.ValidateConnectTargetSessionAttrsReadWrite,
-		"secondary": pgconn.ValidateConnectTargetSessionAttrsStandby, "slave": pgconn.ValidateConnectTargetSessionAttrsStandby,
+		"primary":         pgconn.ValidateConnectTargetSessionAttrsReadWrite,
+		"master":          pgconn.ValidateConnectTargetSessionAttrsReadWrite,
+		"secondary":       pgconn.ValidateConnectTargetSessionAttrsStandby,
+		"slave":           pgconn.ValidateConnectTargetSessionAttrsStandby,
 		"preferSecondary": pgconn.ValidateConnectTargetSessionAttrsPreferStandby,
 	}[t.params["targetservertype"]]
 	var attempts []*pgconn.FallbackConfig

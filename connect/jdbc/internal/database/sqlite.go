@@ -34,7 +34,8 @@ func (t *Target) parseSQLite(path string) (err error) {
 	} {
 		if value, ok := t.params[name]; ok {
 			if t.params[name] = strings.ToLower(value); !slices.Contains(values, t.params[name]) {
-				return fmt.Errorf("invalid driver parameter %s: it must be one of: %s", name, strings.Join(values, ", "))
+				return fmt.Errorf("invalid driver parameter %s: it must be one of: %s",
+					name, strings.Join(values, ", "))
 			}
 		}
 	}
@@ -72,7 +73,9 @@ func (t *Target) openSQLite(ctx context.Context, env connect.Env, access Access)
 		return nil, err
 	}
 	// The URI is built from scratch, so that neither the path nor a parameter can add an option.
-	options := url.Values{"mode": {"ro"}, "_pragma": {"busy_timeout(" + cmp.Or(t.params["busy_timeout"], "10000") + ")"}}
+	options := url.Values{
+		"mode": {"ro"}, "_pragma": {"busy_timeout(" + cmp.Or(t.params["busy_timeout"], "10000") + ")"},
+	}
 	if access == ReadWrite {
 		options.Set("mode", cmp.Or(t.params["mode"], "rwc"))
 		for _, name := range []string{"journal_mode", "synchronous", "foreign_keys"} {
@@ -102,7 +105,10 @@ func (t *Target) openSQLite(ctx context.Context, env connect.Env, access Access)
 // authorize denies the statements that could reach another file. VACUUM INTO attaches its output.
 func authorize(action sqlite.AuthorizerActionCode, name, _, _, _ string) sqlite.AuthorizerReturnCode {
 	if action == sqlite.AuthAttach || action == sqlite.AuthCreateVTable ||
-		action == sqlite.AuthPragma && !slices.Contains([]string{"table_xinfo", "index_list", "index_info", "foreign_keys", "data_version"}, name) {
+		action == sqlite.AuthPragma &&
+			!slices.Contains(
+				[]string{"table_xinfo", "index_list", "index_info", "foreign_keys", "data_version"}, name,
+			) {
 		return sqlite.AuthorizerDeny
 	}
 	return sqlite.AuthorizerOK

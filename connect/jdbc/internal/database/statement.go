@@ -66,7 +66,8 @@ func (s *Statement) onConflict(d Dialect) string {
 	case s.Keys == n:
 		return " ON CONFLICT (" + s.each(d, 0, s.Keys, "%[1]s", ", ") + ") DO NOTHING"
 	}
-	return " ON CONFLICT (" + s.each(d, 0, s.Keys, "%[1]s", ", ") + ") DO UPDATE SET " + s.each(d, s.Keys, n, "%[1]s = EXCLUDED.%[1]s", ", ")
+	return " ON CONFLICT (" + s.each(d, 0, s.Keys, "%[1]s", ", ") + ") DO UPDATE SET " +
+		s.each(d, s.Keys, n, "%[1]s = EXCLUDED.%[1]s", ", ")
 }
 
 // postgresSQL returns the statement with one array parameter per column.
@@ -85,11 +86,14 @@ func (s *Statement) postgresSQL() string {
 	case Truncate:
 		return "TRUNCATE TABLE " + table
 	case Delete:
-		return "DELETE FROM " + table + " AS t USING " + rows + " WHERE " + s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ")
+		return "DELETE FROM " + table + " AS t USING " + rows + " WHERE " +
+			s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ")
 	case Update:
-		return "UPDATE " + table + " AS t SET " + s.each(d, s.Keys, n, "%[1]s = %[2]s", ", ") + " FROM " + rows + " WHERE " + s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ")
+		return "UPDATE " + table + " AS t SET " + s.each(d, s.Keys, n, "%[1]s = %[2]s", ", ") + " FROM " + rows +
+			" WHERE " + s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ")
 	}
-	return "INSERT INTO " + table + " AS t (" + s.each(d, 0, n, "%[1]s", ", ") + ") OVERRIDING SYSTEM VALUE SELECT " + s.each(d, 0, n, "%[2]s", ", ") + " FROM " + rows + s.onConflict(d)
+	return "INSERT INTO " + table + " AS t (" + s.each(d, 0, n, "%[1]s", ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
+		s.each(d, 0, n, "%[2]s", ", ") + " FROM " + rows + s.onConflict(d)
 }
 
 // valuesSQL returns the statement with one parameter per value. An update has one row.
@@ -102,20 +106,23 @@ func (s *Statement) valuesSQL(d Dialect, rows int) string {
 	case s.Op == Truncate: // MySQL's TRUNCATE would commit the transaction
 		return "DELETE FROM " + table
 	case s.Op == Delete && s.Keys == 1:
-		return "DELETE FROM " + table + " WHERE " + d.Quote(s.Columns[0].Column) + " IN (" + repeat(s.Columns[0].Expr, ", ") + ")"
+		return "DELETE FROM " + table + " WHERE " + d.Quote(s.Columns[0].Column) + " IN (" +
+			repeat(s.Columns[0].Expr, ", ") + ")"
 	case s.Op == Delete:
 		return "DELETE FROM " + table + " WHERE " + repeat("("+where+")", " OR ")
 	case s.Op == Update:
 		return "UPDATE " + table + " SET " + s.each(d, s.Keys, n, "%[1]s = %[2]s", ", ") + " WHERE " + where
 	}
-	return "INSERT INTO " + table + " (" + s.each(d, 0, n, "%[1]s", ", ") + ") VALUES " + repeat("("+s.each(d, 0, n, "%[2]s", ", ")+")", ", ") + s.onConflict(d)
+	return "INSERT INTO " + table + " (" + s.each(d, 0, n, "%[1]s", ", ") + ") VALUES " +
+		repeat("("+s.each(d, 0, n, "%[2]s", ", ")+")", ", ") + s.onConflict(d)
 }
 
 // Literal returns a bound value as a constant, for DDL, which cannot have parameters. The result
 // has the same meaning whether or not the server treats backslashes as escapes.
 func (d Dialect) Literal(v any) string {
 	if d == Postgres {
-		return "E'" + strings.NewReplacer(`\`, `\\`, "'", "''", "\x00", `\000`).Replace(string(AppendPostgres(nil, v))) + "'"
+		return "E'" +
+			strings.NewReplacer(`\`, `\\`, "'", "''", "\x00", `\000`).Replace(string(AppendPostgres(nil, v))) + "'"
 	}
 	switch v := v.(type) {
 	case []byte:

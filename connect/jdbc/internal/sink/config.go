@@ -61,13 +61,28 @@ func commonProperties(batchSize string) connect.ConfigDef {
 	return connect.ConfigDef{
 		{
 			Name: "insert.mode", Default: "insert", Values: []string{"insert", "upsert", "update"}, Group: writes,
-			Doc: "`insert` adds a row for each record. `upsert` updates the row with the record's key, or adds it. `update` changes existing rows only.",
+			Doc: "`insert` adds a row for each record. `upsert` updates the row with the record's key, or adds it. " +
+				"`update` changes existing rows only.",
 		},
-		{Name: "delete.enabled", Type: connect.PropertyBoolean, Default: "false", Group: writes, Doc: "Whether a tombstone or a delete event deletes the row with its key."},
-		{Name: "batch.size", Type: connect.PropertyInt, Default: batchSize, Check: connect.AtLeast(0), Group: writes, Doc: "The maximum number of rows in one statement."},
+		{
+			Name:    "delete.enabled",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   writes,
+			Doc:     "Whether a tombstone or a delete event deletes the row with its key.",
+		},
+		{
+			Name:    "batch.size",
+			Type:    connect.PropertyInt,
+			Default: batchSize,
+			Check:   connect.AtLeast(0),
+			Group:   writes,
+			Doc:     "The maximum number of rows in one statement.",
+		},
 		{
 			Name: "unavailable.value.placeholder", Default: "__debezium_unavailable_value", Group: writes,
-			Doc: "The value with which change capture marks a column that it did not receive. An upsert or update leaves such a column unchanged. Empty turns this off. Specific to Ottla.",
+			Doc: "The value with which change capture marks a column that it did not receive. " +
+				"An upsert or update leaves such a column unchanged. Empty turns this off. Specific to Ottla.",
 		},
 	}
 }
@@ -75,24 +90,100 @@ func commonProperties(batchSize string) connect.ConfigDef {
 // ConfluentProperties defines the properties of Confluent's sink.
 func ConfluentProperties() connect.ConfigDef {
 	return slices.Concat(database.ConfluentProperties(), commonProperties("3000"), connect.ConfigDef{
-		{Name: "replace.null.with.default", Type: connect.PropertyBoolean, Default: "true", Group: writes, Doc: "Whether a null field is written as the default of its schema."},
-		{Name: "table.name.format", Default: "${topic}", Group: mapping, Doc: "The name of the table. `${topic}` stands for the topic, and a dot separates the schema from the table."},
-		{Name: "pk.mode", Default: keyNone, Values: []string{keyNone, keyKafka, keyKey, keyValue}, Group: mapping, Doc: "The source of the primary key: nothing, the record's position, its key or its value."},
+		{
+			Name:    "replace.null.with.default",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Group:   writes,
+			Doc:     "Whether a null field is written as the default of its schema.",
+		},
+		{
+			Name:    "table.name.format",
+			Default: "${topic}",
+			Group:   mapping,
+			Doc:     "The name of the table. `${topic}` stands for the topic, and a dot separates the schema from the table.",
+		},
+		{
+			Name:    "pk.mode",
+			Default: keyNone,
+			Values:  []string{keyNone, keyKafka, keyKey, keyValue},
+			Group:   mapping,
+			Doc:     "The source of the primary key: nothing, the record's position, its key or its value.",
+		},
 		{
 			Name: "pk.fields", Type: connect.PropertyList, Group: mapping,
-			Doc: "The fields of the primary key; by default all. For a primitive key, the name of its column. For `kafka`, three names that replace `__connect_topic,__connect_partition,__connect_offset`.",
+			Doc: "The fields of the primary key; by default all. For a primitive key, the name of its column. " +
+				"For `kafka`, three names that replace `__connect_topic,__connect_partition,__connect_offset`.",
 		},
-		{Name: "fields.whitelist", Type: connect.PropertyList, Group: mapping, Doc: "The fields of the value to write; by default all. It does not affect the primary key."},
-		{Name: "auto.create", Type: connect.PropertyBoolean, Default: "false", Group: mapping, Doc: "Whether to create a missing table."},
-		{Name: "auto.evolve", Type: connect.PropertyBoolean, Default: "false", Group: mapping, Doc: "Whether to add missing columns."},
-		{Name: "date.timezone", Default: "DB_TIMEZONE", Values: []string{"DB_TIMEZONE", "UTC"}, Group: mapping, Doc: "The time zone in which a Date, which is midnight UTC, is converted to a day."},
-		{Name: "timestamp.fields.list", Type: connect.PropertyList, Group: mapping, Doc: "Long or string fields that hold the time since 1970, to be written as timestamps."},
-		{Name: "timestamp.precision.mode", Default: "microseconds", Values: []string{"microseconds", "nanoseconds"}, Group: mapping, Doc: "The unit of the fields in `timestamp.fields.list`."},
-		{Name: "table.types", Ignored: true, Group: mapping, Doc: "The connector writes to any table or view that accepts the statement."},
+		{
+			Name:  "fields.whitelist",
+			Type:  connect.PropertyList,
+			Group: mapping,
+			Doc:   "The fields of the value to write; by default all. It does not affect the primary key.",
+		},
+		{
+			Name:    "auto.create",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   mapping,
+			Doc:     "Whether to create a missing table.",
+		},
+		{
+			Name:    "auto.evolve",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   mapping,
+			Doc:     "Whether to add missing columns.",
+		},
+		{
+			Name:    "date.timezone",
+			Default: "DB_TIMEZONE",
+			Values:  []string{"DB_TIMEZONE", "UTC"},
+			Group:   mapping,
+			Doc:     "The time zone in which a Date, which is midnight UTC, is converted to a day.",
+		},
+		{
+			Name:  "timestamp.fields.list",
+			Type:  connect.PropertyList,
+			Group: mapping,
+			Doc:   "Long or string fields that hold the time since 1970, to be written as timestamps.",
+		},
+		{
+			Name:    "timestamp.precision.mode",
+			Default: "microseconds",
+			Values:  []string{"microseconds", "nanoseconds"},
+			Group:   mapping,
+			Doc:     "The unit of the fields in `timestamp.fields.list`.",
+		},
+		{
+			Name:    "table.types",
+			Ignored: true,
+			Group:   mapping,
+			Doc:     "The connector writes to any table or view that accepts the statement.",
+		},
 		{Name: "mssql.use.merge.holdlock", Ignored: true, Group: writes, Doc: "It applies to SQL Server only."},
-		{Name: "max.retries", Type: connect.PropertyInt, Default: "10", Check: connect.AtLeast(0), Group: retries, Doc: "How often to retry after a transient error before the task fails."},
-		{Name: "retry.backoff.ms", Type: connect.PropertyInt, Default: "3000", Check: connect.AtLeast(0), Group: retries, Doc: "The time between retries."},
-		{Name: "trim.sensitive.log", Ignored: true, Group: retries, Doc: "Errors contain the database's message, but never the statement or its parameters."},
+		{
+			Name:    "max.retries",
+			Type:    connect.PropertyInt,
+			Default: "10",
+			Check:   connect.AtLeast(0),
+			Group:   retries,
+			Doc:     "How often to retry after a transient error before the task fails.",
+		},
+		{
+			Name:    "retry.backoff.ms",
+			Type:    connect.PropertyInt,
+			Default: "3000",
+			Check:   connect.AtLeast(0),
+			Group:   retries,
+			Doc:     "The time between retries.",
+		},
+		{
+			Name:    "trim.sensitive.log",
+			Ignored: true,
+			Group:   retries,
+			Doc:     "Errors contain the database's message, but never the statement or its parameters.",
+		},
 	})
 }
 
@@ -102,56 +193,169 @@ func DebeziumProperties() connect.ConfigDef {
 		database.URLProperty(),
 		{Name: "connection.username", Group: connection, Doc: "The database user."},
 		{Name: "connection.password", Type: connect.PropertyPassword, Group: connection, Doc: "The user's password."},
-		{Name: "hibernate.connection.*", Type: connect.PropertyPassword, Group: connection, Doc: "A driver parameter, as in the URL."},
-		database.ZoneProperty("use.time.zone", connection, "The time zone in which an instant is written to a column that has none.", "database.time_zone"),
+		{
+			Name:  "hibernate.connection.*",
+			Type:  connect.PropertyPassword,
+			Group: connection,
+			Doc:   "A driver parameter, as in the URL.",
+		},
+		database.ZoneProperty(
+			"use.time.zone",
+			connection,
+			"The time zone in which an instant is written to a column that has none.",
+			"database.time_zone",
+		),
 	}, commonProperties("500"), connect.ConfigDef{
-		{Name: "truncate.enabled", Type: connect.PropertyBoolean, Default: "false", Group: writes, Doc: "Whether a truncate event empties the table."},
-		{Name: "use.reduction.buffer", Type: connect.PropertyBoolean, Default: "false", Group: writes, Doc: "Whether to skip a change that a later one in the same transaction replaces."},
+		{
+			Name:    "truncate.enabled",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   writes,
+			Doc:     "Whether a truncate event empties the table.",
+		},
+		{
+			Name:    "use.reduction.buffer",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   writes,
+			Doc:     "Whether to skip a change that a later one in the same transaction replaces.",
+		},
 		{
 			Name: "collection.name.format", Aliases: []string{"table.name.format"}, Default: "${topic}", Group: mapping,
-			Doc: "The name of the table. `${topic}` stands for the topic with underscores instead of dots, and `${source.table}` for a field of the event's source block.",
+			Doc: "The name of the table. `${topic}` stands for the topic with underscores instead of dots, " +
+				"and `${source.table}` for a field of the event's source block.",
 		},
 		{
-			Name: "primary.key.mode", Default: keyNone, Values: []string{keyNone, keyKafka, keyKey, keyValue, keyHeader}, Group: mapping,
-			Doc: "The source of the primary key: nothing, the record's position, its key, its value or its headers.",
+			Name:    "primary.key.mode",
+			Default: keyNone,
+			Values:  []string{keyNone, keyKafka, keyKey, keyValue, keyHeader},
+			Group:   mapping,
+			Doc:     "The source of the primary key: nothing, the record's position, its key, its value or its headers.",
 		},
-		{Name: "primary.key.fields", Type: connect.PropertyList, Group: mapping, Doc: "The fields of the primary key; by default all. For a primitive key, the name of its column."},
-		{Name: "field.include.list", Type: connect.PropertyList, Group: mapping, Doc: "The fields to write, each as `FIELD` or `TOPIC:FIELD`; by default all."},
-		{Name: "field.exclude.list", Type: connect.PropertyList, Group: mapping, Doc: "The fields to omit, each as `FIELD` or `TOPIC:FIELD`."},
 		{
-			Name: "schema.evolution", Default: "none", Values: []string{"none", "validate-only", "basic"}, Group: mapping,
-			Doc: "`basic` creates missing tables and adds missing columns. `validate-only` checks at the start that the tables for `topics` exist.",
+			Name:  "primary.key.fields",
+			Type:  connect.PropertyList,
+			Group: mapping,
+			Doc:   "The fields of the primary key; by default all. For a primitive key, the name of its column.",
 		},
-		{Name: "quote.identifiers", Type: connect.PropertyBoolean, Default: "false", Group: mapping, Doc: "Names are always quoted. With `false`, they are first converted to lower case for PostgreSQL."},
-		{Name: "dialect.postgres.postgis.schema", Default: "public", Group: mapping, Doc: "The schema in which PostGIS is installed."},
-		{Name: "flush.max.retries", Type: connect.PropertyInt, Default: "5", Check: connect.AtLeast(0), Group: retries, Doc: "How often to retry after a transient error before the task fails."},
-		{Name: "flush.retry.delay.ms", Type: connect.PropertyLong, Default: "1000", Check: connect.AtLeast(0), Group: retries, Doc: "The time between retries."},
-		{Name: "connection.restart.on.errors", Ignored: true, Group: retries, Doc: "Connection errors are always retried."},
-		{Name: "collection.naming.strategy", Aliases: []string{"table.naming.strategy"}, Group: mapping, Check: defaultStrategy, Doc: "Only Debezium's default class is supported."},
-		{Name: "column.naming.strategy", Group: mapping, Check: defaultStrategy, Doc: "Only Debezium's default class is supported."},
-		{Name: "cloud.events.schema.name.pattern", Default: `.*CloudEvents\.Envelope$`, Group: mapping, Unsupported: "CloudEvents are not supported", Doc: "The schema name of CloudEvents."},
+		{
+			Name:  "field.include.list",
+			Type:  connect.PropertyList,
+			Group: mapping,
+			Doc:   "The fields to write, each as `FIELD` or `TOPIC:FIELD`; by default all.",
+		},
+		{
+			Name:  "field.exclude.list",
+			Type:  connect.PropertyList,
+			Group: mapping,
+			Doc:   "The fields to omit, each as `FIELD` or `TOPIC:FIELD`.",
+		},
+		{
+			Name:    "schema.evolution",
+			Default: "none",
+			Values:  []string{"none", "validate-only", "basic"},
+			Group:   mapping,
+			Doc: "`basic` creates missing tables and adds missing columns. " +
+				"`validate-only` checks at the start that the tables for `topics` exist.",
+		},
+		{
+			Name:    "quote.identifiers",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   mapping,
+			Doc:     "Names are always quoted. With `false`, they are first converted to lower case for PostgreSQL.",
+		},
+		{
+			Name:    "dialect.postgres.postgis.schema",
+			Default: "public",
+			Group:   mapping,
+			Doc:     "The schema in which PostGIS is installed.",
+		},
+		{
+			Name:    "flush.max.retries",
+			Type:    connect.PropertyInt,
+			Default: "5",
+			Check:   connect.AtLeast(0),
+			Group:   retries,
+			Doc:     "How often to retry after a transient error before the task fails.",
+		},
+		{
+			Name:    "flush.retry.delay.ms",
+			Type:    connect.PropertyLong,
+			Default: "1000",
+			Check:   connect.AtLeast(0),
+			Group:   retries,
+			Doc:     "The time between retries.",
+		},
+		{
+			Name:    "connection.restart.on.errors",
+			Ignored: true,
+			Group:   retries,
+			Doc:     "Connection errors are always retried.",
+		},
+		{
+			Name:    "collection.naming.strategy",
+			Aliases: []string{"table.naming.strategy"},
+			Group:   mapping,
+			Check:   defaultStrategy,
+			Doc:     "Only Debezium's default class is supported.",
+		},
+		{
+			Name:  "column.naming.strategy",
+			Group: mapping,
+			Check: defaultStrategy,
+			Doc:   "Only Debezium's default class is supported.",
+		},
+		{
+			Name:        "cloud.events.schema.name.pattern",
+			Default:     `.*CloudEvents\.Envelope$`,
+			Group:       mapping,
+			Unsupported: "CloudEvents are not supported",
+			Doc:         "The schema name of CloudEvents.",
+		},
 	})
 	for _, name := range []string{
-		"connection.provider", "connection.pool.min_size", "connection.pool.max_size", "connection.pool.acquire_increment", "connection.pool.timeout", "hibernate.*",
-		"dialect.postgres.unnest.insert.enabled", "dialect.sqlserver.identity.insert", "dialect.starrocks.catalog.name", "keyed.message.batch.mode", "internal.enable.sces",
+		"connection.provider",
+		"connection.pool.min_size",
+		"connection.pool.max_size",
+		"connection.pool.acquire_increment",
+		"connection.pool.timeout",
+		"hibernate.*",
+		"dialect.postgres.unnest.insert.enabled",
+		"dialect.sqlserver.identity.insert",
+		"dialect.starrocks.catalog.name",
+		"keyed.message.batch.mode",
+		"internal.enable.sces",
 	} {
-		def = append(def, connect.Property{Name: name, Ignored: true, Group: "Without effect", Doc: "It tunes the Java implementation, or applies to another database."})
+		def = append(def, connect.Property{
+			Name:    name,
+			Ignored: true,
+			Group:   "Without effect",
+			Doc:     "It tunes the Java implementation, or applies to another database.",
+		})
 	}
 	return def
 }
 
 func defaultStrategy(class string) error {
 	if !strings.HasPrefix(class, "io.debezium.") || !strings.Contains(class, ".naming.Default") {
-		return errors.New("custom naming strategies are not supported; use collection.name.format, or the transforms RegexRouter and ReplaceField")
+		return errors.New(
+			"custom naming strategies are not supported; use collection.name.format, or the transforms RegexRouter and ReplaceField",
+		)
 	}
 	return nil
 }
 
 func commonSettings(cfg connect.Config) *settings {
 	return &settings{
-		op:      map[string]database.Op{"insert": database.Insert, "upsert": database.Upsert, "update": database.Update}[cfg.String("insert.mode")],
-		deletes: cfg.Bool("delete.enabled"), batchSize: max(1, int(cfg.Int("batch.size"))), placeholder: cfg.String("unavailable.value.placeholder"),
-		dateZone: time.UTC, postgisHome: "public",
+		op: map[string]database.Op{
+			"insert": database.Insert, "upsert": database.Upsert, "update": database.Update,
+		}[cfg.String("insert.mode")],
+		deletes:     cfg.Bool("delete.enabled"),
+		batchSize:   max(1, int(cfg.Int("batch.size"))),
+		placeholder: cfg.String("unavailable.value.placeholder"),
+		dateZone:    time.UTC,
+		postgisHome: "public",
 	}
 }
 
@@ -184,7 +388,10 @@ func confluentSettings(cfg connect.Config) (*settings, []connect.Problem) {
 func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s := commonSettings(cfg)
 	s.debezium = true
-	s.names = propertyNames{"primary.key.mode", "primary.key.fields", "collection.name.format", "schema.evolution=basic", "schema.evolution=basic"}
+	s.names = propertyNames{
+		"primary.key.mode", "primary.key.fields", "collection.name.format", "schema.evolution=basic",
+		"schema.evolution=basic",
+	}
 	s.foldCase = !cfg.Bool("quote.identifiers")
 	s.truncates = cfg.Bool("truncate.enabled")
 	s.reduce = cfg.Bool("use.reduction.buffer")
@@ -210,7 +417,10 @@ func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s.target, err = database.ParseURL(cfg.String("connection.url"), properties, timeout)
 	problems := s.finish(cfg, err)
 	if len(include) > 0 && len(exclude) > 0 {
-		problems = append(problems, connect.Problem{Property: "field.exclude.list", Message: "it cannot be combined with field.include.list; remove one of them"})
+		problems = append(problems, connect.Problem{
+			Property: "field.exclude.list",
+			Message:  "it cannot be combined with field.include.list; remove one of them",
+		})
 	}
 	return s, problems
 }
@@ -232,7 +442,10 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 		add(s.names.tableFormat, "it must not be empty; use ${topic} or the name of a table")
 	}
 	if s.op != database.Insert && s.keyMode == keyNone {
-		add(s.names.keyMode, "insert.mode="+cfg.String("insert.mode")+" needs a primary key; set it to record_key or record_value")
+		add(
+			s.names.keyMode,
+			"insert.mode="+cfg.String("insert.mode")+" needs a primary key; set it to record_key or record_value",
+		)
 	}
 	if s.deletes && (s.keyMode == keyNone || s.keyMode == keyKafka || !s.debezium && s.keyMode != keyKey) {
 		add(s.names.keyMode, "delete.enabled=true needs the key of the deleted row; set it to record_key")

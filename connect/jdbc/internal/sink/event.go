@@ -26,11 +26,17 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	case r.Value == nil && s.debezium:
 		return event{op: database.Delete}, s.deletes && s.keyMode == keyKey, nil
 	case r.Value == nil && !s.deletes:
-		return e, false, badRecordf("the record is a tombstone; set delete.enabled=true and pk.mode=record_key, or drop tombstones with the Filter transform and the RecordIsTombstone predicate")
+		return e, false, badRecordf(
+			"the record is a tombstone; set delete.enabled=true and pk.mode=record_key, " +
+				"or drop tombstones with the Filter transform and the RecordIsTombstone predicate",
+		)
 	case r.Value == nil:
 		return event{op: database.Delete}, true, nil
 	case !isStruct:
-		return e, false, badRecordf("the value is not a struct with a schema; use a converter that has schemas, such as Avro, or JsonConverter with schemas.enable=true")
+		return e, false, badRecordf(
+			"the value is not a struct with a schema; use a converter that has schemas, such as Avro, " +
+				"or JsonConverter with schemas.enable=true",
+		)
 	}
 	name := value.Schema.Name
 	switch {
@@ -40,7 +46,8 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		return e, false, nil
 	case strings.HasSuffix(name, "CloudEvents.Envelope"):
 		return e, false, badRecordf("CloudEvents are not supported; use a converter that keeps Debezium's envelope")
-	case strings.HasSuffix(name, ".Envelope") || name == "" && value.Schema.Index("op") >= 0 && value.Schema.Index("after") >= 0:
+	case strings.HasSuffix(name, ".Envelope") ||
+		name == "" && value.Schema.Index("op") >= 0 && value.Schema.Index("after") >= 0:
 		return s.envelope(value)
 	}
 	return event{op: s.op, row: value}, true, nil
@@ -77,7 +84,10 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	case s.keyMode == keyHeader:
 		return s.headerKey(r)
 	case s.keyMode == keyValue && e.row == nil:
-		return nil, nil, badRecordf("the delete event has no field before, from which %s=record_value takes the key; use record_key", s.names.keyMode)
+		return nil, nil, badRecordf(
+			"the delete event has no field before, from which %s=record_value takes the key; use record_key",
+			s.names.keyMode,
+		)
 	case s.keyMode == keyValue:
 		return e.row.Schema, e.row.Values, nil
 	case isStruct:
@@ -85,7 +95,10 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	case r.Key == nil:
 		return nil, nil, badRecordf("the record has no key, which %s=record_key needs", s.names.keyMode)
 	case r.KeySchema == nil:
-		return nil, nil, badRecordf("the key has no schema, which %s=record_key needs; use a key converter that has schemas, or StringConverter", s.names.keyMode)
+		return nil, nil, badRecordf(
+			"the key has no schema, which %s=record_key needs; use a key converter that has schemas, or StringConverter",
+			s.names.keyMode,
+		)
 	}
 	return r.KeySchema, []any{r.Key}, nil
 }
@@ -99,7 +112,8 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 			continue
 		}
 		if h.Schema == nil {
-			return nil, nil, badRecordf("the header %q has no schema, which %s=record_header needs", h.Name, s.names.keyMode)
+			return nil, nil, badRecordf("the header %q has no schema, which %s=record_header needs",
+				h.Name, s.names.keyMode)
 		}
 		schema.Fields = append(schema.Fields, connect.Field{Name: h.Name, Schema: h.Schema})
 		values = append(values, h.Value)
@@ -189,7 +203,8 @@ func (sh *shape) identify(key []any) (text string, movable bool) {
 		switch v := v.(type) {
 		case int64:
 		case string:
-			movable = movable && isText(sh.fields[i].column.Type) && !strings.HasSuffix(v, " ") && !strings.ContainsFunc(v, func(r rune) bool { return r < ' ' || r > '~' })
+			movable = movable && isText(sh.fields[i].column.Type) && !strings.HasSuffix(v, " ") &&
+				!strings.ContainsFunc(v, func(r rune) bool { return r < ' ' || r > '~' })
 		default:
 			movable = false
 		}
@@ -211,7 +226,10 @@ func expandSource(format string, source *connect.Struct) (string, error) {
 		name, format, _ = strings.Cut(rest, "}")
 		value, ok := source.Get(name).(string)
 		if !ok {
-			return "", badRecordf("collection.name.format has ${source.%s}, but the record is not a change event with this string in its source block", name)
+			return "", badRecordf(
+				"collection.name.format has ${source.%s}, but the record is not a change event with this string in its source block",
+				name,
+			)
 		}
 		b.WriteString(value)
 	}

@@ -119,12 +119,16 @@ func outline(wkb []byte, columnType string, closed bool) (any, error) {
 	if isPolygon {
 		header += 4 // the number of rings
 	}
-	if len(wkb) < header+16 || order.Uint32(wkb[1:]) != map[bool]uint32{true: polygon, false: lineString}[isPolygon] || int(order.Uint32(wkb[header-4:]))*16 != len(wkb)-header {
+	if len(wkb) < header+16 || order.Uint32(wkb[1:]) != map[bool]uint32{true: polygon, false: lineString}[isPolygon] ||
+		int(order.Uint32(wkb[header-4:]))*16 != len(wkb)-header {
 		return nil, fmt.Errorf("the geometry is not a valid %s", columnType)
 	}
 	var points []string
 	for b := wkb[header:]; len(b) > 0; b = b[16:] {
-		points = append(points, fmt.Sprintf("(%v,%v)", math.Float64frombits(order.Uint64(b)), math.Float64frombits(order.Uint64(b[8:]))))
+		points = append(
+			points,
+			fmt.Sprintf("(%v,%v)", math.Float64frombits(order.Uint64(b)), math.Float64frombits(order.Uint64(b[8:]))),
+		)
 	}
 	switch n := len(points); {
 	case columnType == "box" && n >= 3:

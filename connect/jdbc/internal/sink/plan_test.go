@@ -10,10 +10,18 @@ import (
 
 // parseChanges reads changes such as "u1 d1 u2!": an upsert or delete, a key, and ! if it cannot move.
 func parseChanges(text string) (changes []change) {
-	statements := map[byte]*statement{'u': {Statement: database.Statement{Op: database.Upsert}}, 'd': {Statement: database.Statement{Op: database.Delete}}}
+	statements := map[byte]*statement{
+		'u': {Statement: database.Statement{Op: database.Upsert}},
+		'd': {Statement: database.Statement{Op: database.Delete}},
+	}
 	for word := range strings.FieldsSeq(text) {
 		name, fixed := strings.CutSuffix(word, "!")
-		changes = append(changes, change{statement: statements[name[0]], key: name[1:], values: []any{name}, movable: !fixed})
+		changes = append(changes, change{
+			statement: statements[name[0]],
+			key:       name[1:],
+			values:    []any{name},
+			movable:   !fixed,
+		})
 	}
 	return changes
 }

@@ -23,7 +23,9 @@ type catalog struct {
 }
 
 func newCatalog() catalog {
-	return catalog{time.Now(), map[database.TableID]*database.Table{}, map[shapeID]*shape{}, map[string]*statement{}, false}
+	return catalog{
+		time.Now(), map[database.TableID]*database.Table{}, map[shapeID]*shape{}, map[string]*statement{}, false,
+	}
 }
 
 // shapeID identifies the records that are written in the same way.
@@ -83,7 +85,13 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	for i, f := range sh.fields {
 		f.column = table.Column(s.target.Dialect, s.columnName(f))
 		if j := slices.IndexFunc(fields, func(other field) bool { return other.column == f.column }); j >= 0 {
-			return badRecordf("the fields %q and %q both belong to column %q of table %v; rename one with the ReplaceField transform", fields[j].name, f.name, f.column.Name, tableID)
+			return badRecordf(
+				"the fields %q and %q both belong to column %q of table %v; rename one with the ReplaceField transform",
+				fields[j].name,
+				f.name,
+				f.column.Name,
+				tableID,
+			)
 		}
 		if f.column.Generated && i >= sh.keys {
 			continue
@@ -100,7 +108,9 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	for i := range sh.keys {
 		sh.keyOrder = append(sh.keyOrder, i)
 	}
-	slices.SortFunc(sh.keyOrder, func(a, b int) int { return cmp.Compare(fields[a].column.Name, fields[b].column.Name) })
+	slices.SortFunc(sh.keyOrder, func(a, b int) int {
+		return cmp.Compare(fields[a].column.Name, fields[b].column.Name)
+	})
 	if err := s.checkIndexes(table, sh, id.op); err != nil {
 		return err
 	}
@@ -121,7 +131,8 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 		return nil
 	}
 	for i, f := range id.value.Fields {
-		if s.includes(id.topic, f.Name) && !slices.ContainsFunc(sh.fields[:sh.keys], func(key field) bool { return key.name == f.Name }) {
+		if s.includes(id.topic, f.Name) &&
+			!slices.ContainsFunc(sh.fields[:sh.keys], func(key field) bool { return key.name == f.Name }) {
 			sh.fields = append(sh.fields, field{name: f.Name, index: i, schema: f.Schema})
 		}
 	}
@@ -129,11 +140,19 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 		return badRecordf("the record has no field to write; check the list of included fields")
 	}
 	if id.op == database.Update && len(sh.fields) == sh.keys {
-		return badRecordf("insert.mode=update has nothing to update, because all fields are in the key; set %s", s.names.keyFields)
+		return badRecordf("insert.mode=update has nothing to update, because all fields are in the key; set %s",
+			s.names.keyFields)
 	}
 	for i, f := range sh.fields {
-		if slices.Contains(s.timestampFields, f.name) && (f.schema.Type == connect.TypeInt64 || f.schema.Type == connect.TypeString) && f.schema.Name != connect.TimestampName {
-			sh.fields[i].schema = &connect.Schema{Type: f.schema.Type, Optional: f.schema.Optional, Name: listedTimestamp, Default: f.schema.Default}
+		if slices.Contains(s.timestampFields, f.name) &&
+			(f.schema.Type == connect.TypeInt64 || f.schema.Type == connect.TypeString) &&
+			f.schema.Name != connect.TimestampName {
+			sh.fields[i].schema = &connect.Schema{
+				Type:     f.schema.Type,
+				Optional: f.schema.Optional,
+				Name:     listedTimestamp,
+				Default:  f.schema.Default,
+			}
 		}
 	}
 	return nil
@@ -156,7 +175,8 @@ func (s *sink) selectKey(id shapeID) (fields []field, err error) {
 	for _, name := range s.keyFields {
 		i := id.key.Index(name)
 		if i < 0 {
-			return nil, badRecordf("%s names the field %q, which is not in the record's %s", s.names.keyFields, name, strings.TrimPrefix(s.keyMode, "record_"))
+			return nil, badRecordf("%s names the field %q, which is not in the record's %s",
+				s.names.keyFields, name, strings.TrimPrefix(s.keyMode, "record_"))
 		}
 		fields = append(fields, field{name: name, index: i, schema: id.key.Fields[i].Schema})
 	}
@@ -167,7 +187,8 @@ func (s *sink) selectKey(id shapeID) (fields []field, err error) {
 		}
 	}
 	if len(fields) == 0 {
-		return nil, badRecordf("the record's %s has no field for the primary key", strings.TrimPrefix(s.keyMode, "record_"))
+		return nil, badRecordf("the record's %s has no field for the primary key",
+			strings.TrimPrefix(s.keyMode, "record_"))
 	}
 	return fields, nil
 }
@@ -181,7 +202,8 @@ func (s *sink) checkIndexes(table *database.Table, sh *shape, op database.Op) er
 			})
 		}
 	}
-	sh.independent = !table.View && !table.Related && len(table.Unique) == 1 && len(table.Unique[0]) == sh.keys && within(sh.fields[:sh.keys])(table.Unique[0])
+	sh.independent = !table.View && !table.Related && len(table.Unique) == 1 && len(table.Unique[0]) == sh.keys &&
+		within(sh.fields[:sh.keys])(table.Unique[0])
 	if op != database.Upsert || table.View || slices.ContainsFunc(table.Unique, within(sh.fields)) {
 		return nil
 	}
@@ -222,7 +244,12 @@ func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 			op = database.Update
 		}
 		if created {
-			s.warn(fmt.Sprintf("table %v: a new row lacks the value of column %q, because its key has changed; set REPLICA IDENTITY FULL on the source table", table, f.column.Name))
+			s.warn(fmt.Sprintf(
+				"table %v: a new row lacks the value of column %q, because its key has changed; "+
+					"set REPLICA IDENTITY FULL on the source table",
+				table,
+				f.column.Name,
+			))
 		}
 	}
 	return s.statement(op, table, fields, sh.keys, op != sh.statement.Op)

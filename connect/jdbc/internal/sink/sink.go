@@ -240,8 +240,11 @@ func (s *sink) write(ctx context.Context, changes []change, reorder bool) error 
 	}
 	for i, b := range batches {
 		if statements[i].mustExist && matched[i] < int64(len(b.Rows)) {
-			s.warn(fmt.Sprintf("table %v: an update of a missing row was skipped, because it lacks the value of a NOT NULL column; "+
-				"unless records were delivered again after a restart, take a new snapshot of the source table", b.Table))
+			s.warn(fmt.Sprintf(
+				"table %v: an update of a missing row was skipped, because it lacks the value of a NOT NULL column; "+
+					"unless records were delivered again after a restart, take a new snapshot of the source table",
+				b.Table,
+			))
 		}
 	}
 	return nil
@@ -307,7 +310,13 @@ func (s *sink) validate(ctx context.Context) (problems []connect.Problem) {
 		}
 	}
 	if s.conn, err = s.target.Open(ctx, s.env, database.ReadOnly); err != nil {
-		return []connect.Problem{{Property: "connection.url", Message: err.Error(), Warning: database.IsTransient(err) || s.target.CreatesDatabase()}}
+		return []connect.Problem{
+			{
+				Property: "connection.url",
+				Message:  err.Error(),
+				Warning:  database.IsTransient(err) || s.target.CreatesDatabase(),
+			},
+		}
 	}
 	defer s.Close()
 	if s.create {
@@ -318,7 +327,11 @@ func (s *sink) validate(ctx context.Context) (problems []connect.Problem) {
 		missing = append(missing, err)
 	}
 	for _, err := range missing {
-		problems = append(problems, connect.Problem{Property: s.names.tableFormat, Message: err.Error(), Warning: !s.checkTables})
+		problems = append(problems, connect.Problem{
+			Property: s.names.tableFormat,
+			Message:  err.Error(),
+			Warning:  !s.checkTables,
+		})
 	}
 	return problems
 }

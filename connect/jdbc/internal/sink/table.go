@@ -56,7 +56,8 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 	case d == database.SQLite:
 		return database.TableID{Name: name}, nil
 	case len(parts) == 1 && d == database.MySQL && s.target.Database == "":
-		return database.TableID{}, fmt.Errorf("table %s has no database; add one to connection.url or to %s", name, s.names.tableFormat)
+		return database.TableID{}, fmt.Errorf("table %s has no database; add one to connection.url or to %s",
+			name, s.names.tableFormat)
 	case len(parts) == 1 && d == database.MySQL:
 		return database.TableID{Schema: s.target.Database, Name: name}, nil
 	case len(parts) == 1:
@@ -64,17 +65,23 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 	case len(parts) == 2:
 		return database.TableID{Schema: s.identifier(parts[0]), Name: s.identifier(parts[1])}, nil
 	}
-	return database.TableID{}, fmt.Errorf("invalid table name %q: it must be TABLE or SCHEMA.TABLE; set %s, or rename the topic with the RegexRouter transform", name, s.names.tableFormat)
+	return database.TableID{}, fmt.Errorf(
+		"invalid table name %q: it must be TABLE or SCHEMA.TABLE; set %s, or rename the topic with the RegexRouter transform",
+		name,
+		s.names.tableFormat,
+	)
 }
 
 func (s *sink) noTable(id database.TableID) error {
-	return fmt.Errorf("table %v does not exist; create it, set %s, or correct %s", id, s.names.create, s.names.tableFormat)
+	return fmt.Errorf("table %v does not exist; create it, set %s, or correct %s",
+		id, s.names.create, s.names.tableFormat)
 }
 
 // missingTables returns an error for each topic in the property topics whose table does not exist.
 func (s *sink) missingTables(ctx context.Context) (missing []error, err error) {
 	properties := s.env.Config.Original()
-	if strings.Contains(s.tableFormat, "${source.") || strings.Contains(s.tableFormat, "${topic}") && properties["transforms"] != "" {
+	if strings.Contains(s.tableFormat, "${source.") ||
+		strings.Contains(s.tableFormat, "${topic}") && properties["transforms"] != "" {
 		return nil, nil // the records decide
 	}
 	for topic := range strings.FieldsFuncSeq(properties["topics"], func(r rune) bool { return r == ',' || r == ' ' }) {
@@ -93,7 +100,9 @@ func (s *sink) missingTables(ctx context.Context) (missing []error, err error) {
 
 // ensureTable returns a table that has a column for each field. It returns nil if there is nothing
 // to delete, because the table is yet to be created.
-func (s *sink) ensureTable(ctx context.Context, id database.TableID, sh *shape, writes bool) (table *database.Table, err error) {
+func (s *sink) ensureTable(
+	ctx context.Context, id database.TableID, sh *shape, writes bool,
+) (table *database.Table, err error) {
 	if table = s.tables[id]; table == nil {
 		if table, err = s.conn.Describe(ctx, id); err != nil {
 			return nil, fmt.Errorf("cannot describe table %v: %w", id, err)
@@ -121,9 +130,15 @@ func (s *sink) ensureTable(ctx context.Context, id database.TableID, sh *shape, 
 		case table.Column(s.target.Dialect, name) != nil:
 			continue
 		case !s.evolve:
-			return nil, badRecordf("table %v has no column %q; add it, set %s, or drop the field", id, name, s.names.evolve)
+			return nil, badRecordf("table %v has no column %q; add it, set %s, or drop the field",
+				id, name, s.names.evolve)
 		case i < sh.keys || !f.schema.Optional && f.schema.Default == nil:
-			return nil, badRecordf("cannot add column %q to table %v, because the field is in the key, or is required and has no default; add the column yourself", name, id)
+			return nil, badRecordf(
+				"cannot add column %q to table %v, because the field is in the key, "+
+					"or is required and has no default; add the column yourself",
+				name,
+				id,
+			)
 		}
 		definition, err := s.columnDefinition(f, false)
 		if err != nil {
@@ -166,5 +181,7 @@ func (s *sink) alter(ctx context.Context, id database.TableID, column, ddl strin
 		s.shapes = map[shapeID]*shape{}
 		return table, nil
 	}
-	return nil, fmt.Errorf("cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)))
+	return nil, fmt.Errorf(
+		"cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)),
+	)
 }

@@ -54,7 +54,9 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 		})
 	case "time.MicroDuration", "time.NanoDuration":
 		if column.Type == "interval" {
-			return counted(func(n int64) (any, error) { return fmt.Sprintf("%d microseconds", n/int64(time.Microsecond/unit)), nil })
+			return counted(func(n int64) (any, error) {
+				return fmt.Sprintf("%d microseconds", n/int64(time.Microsecond/unit)), nil
+			})
 		}
 	}
 	return s.isoEncoder(name, column)
@@ -192,5 +194,7 @@ func formatClock(d time.Duration) string {
 		sign = "-"
 		d = -d
 	}
-	return fmt.Sprintf("%s%02d:%02d:%02d.%06d", sign, d/time.Hour, d/time.Minute%60, d/time.Second%60, d/time.Microsecond%1e6)
+	return fmt.Sprintf(
+		"%s%02d:%02d:%02d.%06d", sign, d/time.Hour, d/time.Minute%60, d/time.Second%60, d/time.Microsecond%1e6,
+	)
 }

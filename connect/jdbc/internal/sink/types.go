@@ -52,7 +52,9 @@ func (s *sink) columnDefinition(f field, isKey bool) (string, error) {
 		return "", badRecord{fmt.Errorf("the default of field %q: %w", f.name, err)}
 	}
 	literal := d.Literal(value)
-	if d == database.MySQL && (strings.HasSuffix(base, "text") || strings.HasSuffix(base, "blob") || base == "json" || base == "geometry" || base == "point") {
+	if d == database.MySQL &&
+		(strings.HasSuffix(base, "text") || strings.HasSuffix(base, "blob") || base == "json" || base == "geometry" ||
+			base == "point") {
 		// MariaDB stores the expression as text and parses it again, without escaping a string constant.
 		if text, ok := value.(string); ok {
 			literal = "CONVERT(" + d.Literal([]byte(text)) + " USING utf8mb4)"
@@ -64,9 +66,15 @@ func (s *sink) columnDefinition(f field, isKey bool) (string, error) {
 
 func (s *sink) unsupported(schema *connect.Schema) error {
 	if strings.HasSuffix(schema.Name, ".Value") && !s.debezium {
-		return errors.New("the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, or the connector io.debezium.connector.jdbc.JdbcSinkConnector")
+		return errors.New(
+			"the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, " +
+				"or the connector io.debezium.connector.jdbc.JdbcSinkConnector",
+		)
 	}
-	return fmt.Errorf("the type %s is not supported for this column; use the Flatten transform, drop the field, or create the column with a JSON type", cmp.Or(schema.Name, schema.Type.String()))
+	return fmt.Errorf(
+		"the type %s is not supported for this column; use the Flatten transform, drop the field, or create the column with a JSON type",
+		cmp.Or(schema.Name, schema.Type.String()),
+	)
 }
 
 // pick returns the type for the dialect.
@@ -159,7 +167,10 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 		name, ok := strings.CutPrefix(source, "_")
 		if ok && (name == "jsonb" || items.Name == "" && items.Type == connect.TypeString) {
 			items = items.Clone()
-			items.Parameters = append(items.Parameters, connect.Parameter{Name: "__debezium.source.column.type", Value: name})
+			items.Parameters = append(items.Parameters, connect.Parameter{
+				Name:  "__debezium.source.column.type",
+				Value: name,
+			})
 		}
 		if element := s.debeziumType(items, false); element != "" {
 			return s.pick(element+"[]", "json", "TEXT")
@@ -221,7 +232,11 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 			labels = append(labels, database.MySQL.Literal(strings.ReplaceAll(label, "\x00", ",")))
 		}
 		if schema.Parameter("allowed") != "" {
-			return s.pick("", map[string]string{"data.Enum": "enum(", "data.EnumSet": "set("}[name]+strings.Join(labels, ",")+")", "")
+			return s.pick(
+				"",
+				map[string]string{"data.Enum": "enum(", "data.EnumSet": "set("}[name]+strings.Join(labels, ",")+")",
+				"",
+			)
 		}
 	case "data.Bits":
 		n, _ := strconv.Atoi(schema.Parameter("length"))
@@ -242,7 +257,11 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		if slices.Contains([]string{"box", "lseg", "path", "polygon"}, source) {
 			return s.pick(source, "geometry", "BLOB")
 		}
-		return s.pick(database.Postgres.Quote(s.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]), "geometry", "BLOB")
+		return s.pick(
+			database.Postgres.Quote(s.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]),
+			"geometry",
+			"BLOB",
+		)
 	case "data.DoubleVector", "data.vector.DoubleVector":
 		return s.pick("vector", "vector", "TEXT")
 	case "data.FloatVector", "data.vector.FloatVector":
@@ -267,11 +286,13 @@ func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
 			return s.pick("varchar"+size, "", "")
 		}
 		return "varchar" + size
-	case isString && is("inet,cidr,macaddr,macaddr8,citext,int4range,int8range,numrange,tsrange,tstzrange,daterange"), is("money,oid"):
+	case isString && is("inet,cidr,macaddr,macaddr8,citext,int4range,int8range,numrange,tsrange,tstzrange,daterange"),
+		is("money,oid"):
 		return s.pick(source, "", "")
 	case schema.Type == connect.TypeBoolean && is("bit"):
 		return s.pick("bit", "", "")
-	case schema.Name == "" && !isString && !isKey && is("tinyblob,blob,mediumblob"), schema.Name == "" && is("tinyint,mediumint"), is("bigint unsigned"):
+	case schema.Name == "" && !isString && !isKey && is("tinyblob,blob,mediumblob"),
+		schema.Name == "" && is("tinyint,mediumint"), is("bigint unsigned"):
 		return s.pick("", source, "")
 	}
 	return ""

@@ -24,21 +24,72 @@ func properties() connect.ConfigDef {
 func tableProperties() connect.ConfigDef {
 	const group = "Tables"
 	return connect.ConfigDef{
-		{Name: "table.whitelist", Type: connect.PropertyList, Group: group, Doc: "The tables to read, each as `TABLE` or `SCHEMA.TABLE`; by default all."},
+		{
+			Name:  "table.whitelist",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "The tables to read, each as `TABLE` or `SCHEMA.TABLE`; by default all.",
+		},
 		{Name: "table.blacklist", Type: connect.PropertyList, Group: group, Doc: "The tables to omit."},
-		{Name: "table.include.list", Type: connect.PropertyList, Group: group, Doc: "Regular expressions for the tables to read. Each must match the whole name, with or without the schema."},
-		{Name: "table.exclude.list", Type: connect.PropertyList, Group: group, Doc: "Regular expressions for the tables to omit."},
+		{
+			Name:  "table.include.list",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "Regular expressions for the tables to read. Each must match the whole name, with or without the schema.",
+		},
+		{
+			Name:  "table.exclude.list",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "Regular expressions for the tables to omit.",
+		},
 		{
 			Name: "table.types", Type: connect.PropertyList, Default: "TABLE", Group: group,
 			Doc: "The kinds of tables to read: `TABLE`, `PARTITIONED TABLE`, `VIEW`, `MATERIALIZED VIEW` and `FOREIGN TABLE`.",
 		},
-		{Name: "schema.pattern", Group: group, Doc: "A `LIKE` pattern for the PostgreSQL schemas to read; by default all."},
-		{Name: "catalog.pattern", Group: group, Doc: "A `LIKE` pattern for the MySQL databases to read; by default the one in the URL."},
-		{Name: "table.poll.interval.ms", Type: connect.PropertyLong, Default: "60000", Check: connect.AtLeast(1), Group: group, Doc: "How often to check for new and dropped tables."},
-		{Name: "table.monitoring.startup.polling.limit.ms", Ignored: true, Group: group, Doc: "The tasks start when the tables have been listed."},
-		{Name: "query", Group: group, Doc: "A SELECT statement to read instead of tables. It may have its own WHERE clause, and must return the columns that the mode uses."},
-		{Name: "query.masked", Type: connect.PropertyPassword, Group: group, Doc: "The same as `query`, but treated as a secret. The database's message about an invalid query can still quote a part of it."},
-		{Name: "query.suffix", Group: group, Doc: "SQL to append to each query, such as `LIMIT 10000`. A poll exceeds a limit rather than separate rows that have the same offset."},
+		{
+			Name:  "schema.pattern",
+			Group: group,
+			Doc:   "A `LIKE` pattern for the PostgreSQL schemas to read; by default all.",
+		},
+		{
+			Name:  "catalog.pattern",
+			Group: group,
+			Doc:   "A `LIKE` pattern for the MySQL databases to read; by default the one in the URL.",
+		},
+		{
+			Name:    "table.poll.interval.ms",
+			Type:    connect.PropertyLong,
+			Default: "60000",
+			Check:   connect.AtLeast(1),
+			Group:   group,
+			Doc:     "How often to check for new and dropped tables.",
+		},
+		{
+			Name:    "table.monitoring.startup.polling.limit.ms",
+			Ignored: true,
+			Group:   group,
+			Doc:     "The tasks start when the tables have been listed.",
+		},
+		{
+			Name:  "query",
+			Group: group,
+			Doc: "A SELECT statement to read instead of tables. It may have its own WHERE clause, " +
+				"and must return the columns that the mode uses.",
+		},
+		{
+			Name:  "query.masked",
+			Type:  connect.PropertyPassword,
+			Group: group,
+			Doc: "The same as `query`, but treated as a secret. The database's message about an invalid query can " +
+				"still quote a part of it.",
+		},
+		{
+			Name:  "query.suffix",
+			Group: group,
+			Doc: "SQL to append to each query, such as `LIMIT 10000`. " +
+				"A poll exceeds a limit rather than separate rows that have the same offset.",
+		},
 	}
 }
 
@@ -48,24 +99,79 @@ func modeProperties() connect.ConfigDef {
 		restarts = "The worker restarts a task whose query fails, with back-off."
 	)
 	return connect.ConfigDef{
-		{Name: "mode", Required: true, Values: []string{"bulk", "incrementing", "timestamp", "timestamp+incrementing"}, Group: group, Doc: "How to find the rows that are new or changed."},
-		{Name: "incrementing.column.name", Group: group, Doc: "An integer column that grows with each row; by default the table's auto-increment column."},
-		{Name: "timestamp.column.name", Type: connect.PropertyList, Group: group, Doc: "The timestamp columns that each change updates. The first one that is not null counts."},
-		{Name: "incrementing.column.mapping", Type: connect.PropertyList, Group: group, Doc: "The incrementing column by table, each as `REGEX:COLUMN`."},
-		{Name: "timestamp.columns.mapping", Type: connect.PropertyList, Group: group, Doc: "The timestamp columns by table, each as `REGEX:[COLUMN]`, with a vertical bar between several columns."},
-		{Name: "validate.non.null", Type: connect.PropertyBoolean, Default: "true", Group: group, Doc: "Whether those columns must be NOT NULL. A row in which they are null is never read."},
-		{Name: "timestamp.initial", Type: connect.PropertyLong, Group: group, Doc: "Where to start without an offset, in milliseconds since 1970; -1 is the current time. The default is 0."},
 		{
-			Name: "timestamp.delay.interval.ms", Type: connect.PropertyLong, Default: "0", Check: connect.AtLeast(0), Group: group,
-			Doc: "How old a timestamp must be before its row is read. Set it above the duration of the longest transaction.",
+			Name:     "mode",
+			Required: true,
+			Values:   []string{"bulk", "incrementing", "timestamp", "timestamp+incrementing"},
+			Group:    group,
+			Doc:      "How to find the rows that are new or changed.",
 		},
-		{Name: "poll.interval.ms", Type: connect.PropertyInt, Default: "5000", Check: connect.AtLeast(0), Group: group, Doc: "The pause after all tables of a task have been read."},
 		{
-			Name: "transaction.isolation.mode", Default: "DEFAULT", Values: []string{"DEFAULT", "READ_UNCOMMITTED", "READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"},
-			Group: group, Doc: "The isolation level of the queries.",
+			Name:  "incrementing.column.name",
+			Group: group,
+			Doc:   "An integer column that grows with each row; by default the table's auto-increment column.",
+		},
+		{
+			Name:  "timestamp.column.name",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "The timestamp columns that each change updates. The first one that is not null counts.",
+		},
+		{
+			Name:  "incrementing.column.mapping",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "The incrementing column by table, each as `REGEX:COLUMN`.",
+		},
+		{
+			Name:  "timestamp.columns.mapping",
+			Type:  connect.PropertyList,
+			Group: group,
+			Doc:   "The timestamp columns by table, each as `REGEX:[COLUMN]`, with a vertical bar between several columns.",
+		},
+		{
+			Name:    "validate.non.null",
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Group:   group,
+			Doc:     "Whether those columns must be NOT NULL. A row in which they are null is never read.",
+		},
+		{
+			Name:  "timestamp.initial",
+			Type:  connect.PropertyLong,
+			Group: group,
+			Doc:   "Where to start without an offset, in milliseconds since 1970; -1 is the current time. The default is 0.",
+		},
+		{
+			Name:    "timestamp.delay.interval.ms",
+			Type:    connect.PropertyLong,
+			Default: "0",
+			Check:   connect.AtLeast(0),
+			Group:   group,
+			Doc:     "How old a timestamp must be before its row is read. Set it above the duration of the longest transaction.",
+		},
+		{
+			Name:    "poll.interval.ms",
+			Type:    connect.PropertyInt,
+			Default: "5000",
+			Check:   connect.AtLeast(0),
+			Group:   group,
+			Doc:     "The pause after all tables of a task have been read.",
+		},
+		{
+			Name:    "transaction.isolation.mode",
+			Default: "DEFAULT",
+			Values:  []string{"DEFAULT", "READ_UNCOMMITTED", "READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"},
+			Group:   group,
+			Doc:     "The isolation level of the queries.",
 		},
 		{Name: "query.retry.attempts", Ignored: true, Group: group, Doc: restarts},
-		{Name: "batch.max.rows", Ignored: true, Group: group, Doc: "Rows are streamed, and the worker limits its buffer in bytes."},
+		{
+			Name:    "batch.max.rows",
+			Ignored: true,
+			Group:   group,
+			Doc:     "Rows are streamed, and the worker limits its buffer in bytes.",
+		},
 		{Name: "max.buffer.size", Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
 		{Name: "poll.linger.ms", Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
 	}
@@ -74,16 +180,32 @@ func modeProperties() connect.ConfigDef {
 func recordProperties() connect.ConfigDef {
 	const group = "Records"
 	return connect.ConfigDef{
-		{Name: "topic.prefix", Group: group, Doc: "The text before the table's name in the topic. With `query`, the whole name of the topic."},
 		{
-			Name: "numeric.mapping", Values: []string{"none", "precision_only", "best_fit", "best_fit_eager_double"}, Group: group,
-			Doc: "When a NUMERIC column becomes an integer or a FLOAT64 instead of a Decimal. The default is `none`.",
+			Name:  "topic.prefix",
+			Group: group,
+			Doc:   "The text before the table's name in the topic. With `query`, the whole name of the topic.",
 		},
-		{Name: "numeric.precision.mapping", Type: connect.PropertyBoolean, Default: "false", Group: group, Doc: "The former way to set `numeric.mapping=precision_only`."},
+		{
+			Name:   "numeric.mapping",
+			Values: []string{"none", "precision_only", "best_fit", "best_fit_eager_double"},
+			Group:  group,
+			Doc:    "When a NUMERIC column becomes an integer or a FLOAT64 instead of a Decimal. The default is `none`.",
+		},
+		{
+			Name:    "numeric.precision.mapping",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   group,
+			Doc:     "The former way to set `numeric.mapping=precision_only`.",
+		},
 		{
 			Name: "timestamp.granularity", Default: "connect_logical", Group: group,
-			Values: []string{"connect_logical", "micros_long", "micros_string", "micros_iso_datetime_string", "nanos_long", "nanos_string", "nanos_iso_datetime_string"},
-			Doc:    "The form of timestamps: Connect's Timestamp in milliseconds, a count since 1970 as a long or a string, or the local time in ISO 8601.",
+			Values: []string{
+				"connect_logical", "micros_long", "micros_string", "micros_iso_datetime_string", "nanos_long",
+				"nanos_string", "nanos_iso_datetime_string",
+			},
+			Doc: "The form of timestamps: Connect's Timestamp in milliseconds, " +
+				"a count since 1970 as a long or a string, or the local time in ISO 8601.",
 		},
 	}
 }
@@ -113,7 +235,11 @@ func parse(cfg connect.Config) (*settings, []connect.Problem) {
 		}
 	}
 	mode := cfg.String("mode")
-	s := &settings{Config: cfg, incrementing: strings.HasSuffix(mode, "incrementing"), timestamped: strings.HasPrefix(mode, "timestamp")}
+	s := &settings{
+		Config:       cfg,
+		incrementing: strings.HasSuffix(mode, "incrementing"),
+		timestamped:  strings.HasPrefix(mode, "timestamp"),
+	}
 	s.query = strings.TrimRight(cfg.String("query")+cfg.String("query.masked"), "; \t\r\n")
 	s.zone, _ = database.Zone(cfg.String("db.timezone")) // Parse has checked it
 	var err error

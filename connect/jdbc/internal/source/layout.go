@@ -67,7 +67,11 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 	if err != nil || t.layout != nil && slices.Equal(fields, t.layout.fields) {
 		return err
 	}
-	l := &layout{fields: fields, topic: t.String("topic.prefix") + t.id.Name, schema: &connect.Schema{Type: connect.TypeStruct, Name: t.id.Name}}
+	l := &layout{
+		fields: fields,
+		topic:  t.String("topic.prefix") + t.id.Name,
+		schema: &connect.Schema{Type: connect.TypeStruct, Name: t.id.Name},
+	}
 	described := &database.Table{}
 	if t.query == "" {
 		if described, err = conn.Describe(ctx, t.id); err != nil {
@@ -85,7 +89,12 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 		}
 		schema, decode := t.fieldType(f)
 		if schema == nil {
-			l.warnings = append(l.warnings, fmt.Sprintf("column %q of %s is omitted, because its type %s is not supported; cast it to text in a view or in query", f.Name, t.label(), f.Type))
+			l.warnings = append(l.warnings, fmt.Sprintf(
+				"column %q of %s is omitted, because its type %s is not supported; cast it to text in a view or in query",
+				f.Name,
+				t.label(),
+				f.Type,
+			))
 			continue
 		}
 		if l.schema.Index(f.Name) >= 0 {
@@ -116,14 +125,19 @@ func findField(fields []database.Field, name, property string) (database.Field, 
 		i = slices.IndexFunc(fields, func(f database.Field) bool { return strings.EqualFold(f.Name, name) })
 	}
 	if i < 0 {
-		return database.Field{}, fmt.Errorf("it has no column %q; correct %s, or select only tables that have the column", name, property)
+		return database.Field{}, fmt.Errorf(
+			"it has no column %q; correct %s, or select only tables that have the column", name, property,
+		)
 	}
 	return fields[i], nil
 }
 
 func (t *table) checkNotNull(nullable bool, names ...string) error {
 	if nullable && t.query == "" && t.Bool("validate.non.null") {
-		return fmt.Errorf("the column %s can be null, and such a row would never be read; make it NOT NULL, or set validate.non.null=false", strings.Join(names, " or "))
+		return fmt.Errorf(
+			"the column %s can be null, and such a row would never be read; make it NOT NULL, or set validate.non.null=false",
+			strings.Join(names, " or "),
+		)
 	}
 	return nil
 }
@@ -161,7 +175,8 @@ func (t *table) timestampColumn(fields []database.Field) (string, error) {
 			return "", err
 		}
 		if d != database.SQLite && !strings.HasPrefix(f.Type, "timestamp") && f.Type != "datetime" {
-			return "", fmt.Errorf("the timestamp column %q has the type %s; it must be a timestamp or datetime", f.Name, f.Type)
+			return "", fmt.Errorf("the timestamp column %q has the type %s; it must be a timestamp or datetime",
+				f.Name, f.Type)
 		}
 		quoted[i] = "q." + d.Quote(f.Name)
 		nullable = nullable && f.Nullable
@@ -171,7 +186,10 @@ func (t *table) timestampColumn(fields []database.Field) (string, error) {
 		sql = "COALESCE(" + strings.Join(quoted, ", ") + ")"
 	}
 	if d == database.SQLite { // a column can hold text, Julian days or milliseconds
-		sql = fmt.Sprintf("CASE typeof(%[1]s) WHEN 'integer' THEN %[1]s ELSE CAST(round(unixepoch(%[1]s, 'subsec') * 1000) AS INTEGER) END", sql)
+		sql = fmt.Sprintf(
+			"CASE typeof(%[1]s) WHEN 'integer' THEN %[1]s ELSE CAST(round(unixepoch(%[1]s, 'subsec') * 1000) AS INTEGER) END",
+			sql,
+		)
 	}
 	return sql, t.checkNotNull(nullable, names...)
 }
@@ -181,7 +199,8 @@ func (t *table) decode(values []any) (r row, err error) {
 	l := t.layout
 	extra := values[min(len(values), len(l.fields)):]
 	if want := len(l.fields) + len(l.order()); len(values) != want {
-		return r, fmt.Errorf("the result has %d columns instead of %d, because the table was altered", len(values), want)
+		return r, fmt.Errorf("the result has %d columns instead of %d, because the table was altered",
+			len(values), want)
 	}
 	if r.cursor, err = t.decodeCursor(extra); err != nil {
 		return r, err

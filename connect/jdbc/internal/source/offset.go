@@ -61,7 +61,9 @@ func (s *settings) partitions(id database.TableID) []connect.SourcePartition {
 	}
 	all := []connect.SourcePartition{connect.NewSourcePartition(map[string]any{"protocol": "1", "table": id.String()})}
 	if s.target.Dialect == database.Postgres {
-		all = append(all, connect.NewSourcePartition(map[string]any{"protocol": "1", "table": s.target.Database + "." + id.String()}))
+		all = append(all, connect.NewSourcePartition(map[string]any{
+			"protocol": "1", "table": s.target.Database + "." + id.String(),
+		}))
 	}
 	return append(all, connect.NewSourcePartition(map[string]any{"table": id.Name}))
 }
@@ -93,8 +95,13 @@ func checkOffset(_ connect.Config, partition, offset []byte) error {
 		return nil
 	}
 	err := json.Unmarshal(offset, &o)
-	if err != nil || o != nil && (o.Incrementing == nil && o.Timestamp == nil || o.Nanos != nil && (*o.Nanos < 0 || *o.Nanos >= 1e9)) {
-		return errors.New("invalid offset: it needs the integer incrementing, timestamp (in milliseconds) or both, and may have timestamp_nanos from 0 to 999999999")
+	if err != nil ||
+		o != nil &&
+			(o.Incrementing == nil && o.Timestamp == nil || o.Nanos != nil && (*o.Nanos < 0 || *o.Nanos >= 1e9)) {
+		return errors.New(
+			"invalid offset: it needs the integer incrementing, timestamp (in milliseconds) or both, " +
+				"and may have timestamp_nanos from 0 to 999999999",
+		)
 	}
 	return nil
 }

@@ -33,7 +33,9 @@ func (c *conditions) sql() string { return " WHERE " + strings.Join(c.parts, " A
 
 // nextQuery returns the query for the rows after the cursor, or "" if there are none. Its columns
 // are the table's, then the parts of the cursor.
-func (t *table) nextQuery(ctx context.Context, conn *database.Conn, task connect.SourceTask, now time.Time) (sql string, args []any, err error) {
+func (t *table) nextQuery(
+	ctx context.Context, conn *database.Conn, task connect.SourceTask, now time.Time,
+) (sql string, args []any, err error) {
 	l := t.layout
 	suffix := "\n" + t.String("query.suffix")
 	switch {
@@ -54,10 +56,15 @@ func (t *table) nextQuery(ctx context.Context, conn *database.Conn, task connect
 	t.afterCursor(where)
 	if hasLimit(suffix) { // it could separate rows with equal cursors, so it only chooses the last cursor
 		var last cursor
-		err := conn.Query(ctx, "SELECT "+order+" FROM "+t.from()+where.sql()+" ORDER BY "+order+suffix, where.args, func(values []any) (err error) {
-			last, err = t.decodeCursor(values)
-			return err
-		})
+		err := conn.Query(
+			ctx,
+			"SELECT "+order+" FROM "+t.from()+where.sql()+" ORDER BY "+order+suffix,
+			where.args,
+			func(values []any) (err error) {
+				last, err = t.decodeCursor(values)
+				return err
+			},
+		)
 		if err != nil || last == (cursor{}) {
 			return "", nil, err
 		}
@@ -81,7 +88,10 @@ func (t *table) afterCursor(where *conditions) {
 		where.add(l.idColumn + " IS NOT NULL")
 		where.add(l.timeColumn + " >= " + where.bind(t.bound(c.time)))
 		if c.hasID {
-			where.add("(" + l.timeColumn + " > " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " > " + where.bind(c.id) + ")")
+			where.add(
+				"(" + l.timeColumn + " > " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " > " +
+					where.bind(c.id) + ")",
+			)
 		}
 	}
 }
@@ -100,7 +110,10 @@ func (t *table) upTo(where *conditions, c cursor) {
 	}
 	where.add(l.timeColumn + " <= " + where.bind(t.bound(c.time)))
 	if t.incrementing {
-		where.add("(" + l.timeColumn + " < " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " <= " + where.bind(c.id) + ")")
+		where.add(
+			"(" + l.timeColumn + " < " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " <= " +
+				where.bind(c.id) + ")",
+		)
 	}
 }
 
@@ -120,8 +133,13 @@ func (s *settings) clock(ctx context.Context, conn *database.Conn) (now time.Tim
 		}
 		utc, err := s.instant(values[1], time.UTC)
 		if ahead := now.Sub(utc).Round(time.Minute); ahead != 0 {
-			warnings = []string{fmt.Sprintf("the session's time zone differs from db.timezone by %v, so rows can be late, missed or have wrong timestamps; "+
-				"correct db.timezone, or set time_zone in the URL's sessionVariables", ahead.Abs())}
+			warnings = []string{
+				fmt.Sprintf(
+					"the session's time zone differs from db.timezone by %v, so rows can be late, missed or have wrong timestamps; "+
+						"correct db.timezone, or set time_zone in the URL's sessionVariables",
+					ahead.Abs(),
+				),
+			}
 		}
 		return err
 	})

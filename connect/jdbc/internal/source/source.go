@@ -214,7 +214,10 @@ func (p *poller) emit(ctx context.Context, t *table, r row, advances bool) error
 		}
 		return nil
 	}
-	record := connect.SourceRecord{Record: connect.Record{Topic: t.layout.topic, ValueSchema: r.value.Schema, Value: r.value}, Position: position}
+	record := connect.SourceRecord{
+		Record:   connect.Record{Topic: t.layout.topic, ValueSchema: r.value.Schema, Value: r.value},
+		Position: position,
+	}
 	if err := p.task.Emit(ctx, &record); err != nil {
 		return emitError{err}
 	}
@@ -231,7 +234,11 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	p := &poller{settings: s, env: env}
 	defer p.close()
 	add := func(property string, err error) []connect.Problem {
-		return append(problems, connect.Problem{Property: property, Message: err.Error(), Warning: database.IsTransient(err)})
+		return append(problems, connect.Problem{
+			Property: property,
+			Message:  err.Error(),
+			Warning:  database.IsTransient(err),
+		})
 	}
 	if err := p.begin(ctx); err != nil {
 		return add("connection.url", err)

@@ -81,11 +81,19 @@ func (s *settings) discover(ctx context.Context, conn *database.Conn) (a assignm
 	byName := map[string]database.TableID{}
 	names := []string(nil)
 	for _, t := range listed {
-		if !slices.ContainsFunc(s.List("table.types"), func(kind string) bool { return strings.EqualFold(kind, t.Type) }) || !s.selects(t.TableID) {
+		if !slices.ContainsFunc(s.List("table.types"), func(kind string) bool {
+			return strings.EqualFold(kind, t.Type)
+		}) ||
+			!s.selects(t.TableID) {
 			continue
 		}
 		if other, ok := byName[t.Name]; ok {
-			return a, fmt.Errorf("the tables %v and %v would share a topic; select one of them by its qualified name, or with schema.pattern or catalog.pattern", other, t.TableID)
+			return a, fmt.Errorf(
+				"the tables %v and %v would share a topic; select one of them by its qualified name, "+
+					"or with schema.pattern or catalog.pattern",
+				other,
+				t.TableID,
+			)
 		}
 		byName[t.Name] = t.TableID
 		a.Tables = append(a.Tables, t.TableID)
@@ -103,7 +111,9 @@ func (s *settings) discover(ctx context.Context, conn *database.Conn) (a assignm
 		}
 	}
 	if len(a.Tables) == 0 && len(a.Warnings) == 0 {
-		a.Warnings = []string{"no table is selected; check the URL's database, the user's privileges, schema.pattern, catalog.pattern and table.types"}
+		a.Warnings = []string{
+			"no table is selected; check the URL's database, the user's privileges, schema.pattern, catalog.pattern and table.types",
+		}
 	}
 	return a, nil
 }

@@ -77,7 +77,9 @@ func (s *settings) temporalType(f database.Field) (*connect.Schema, decoder) {
 		return connect.TimeSchema(), s.decodeClock
 	case "timestamp", "timestamptz", "datetime":
 		schema, convert := s.granularity()
-		return schema, s.calendar(s.zone, [2]time.Time{time.UnixMilli(infinityMillis), time.UnixMilli(minusInfinityMillis)}, convert)
+		return schema, s.calendar(
+			s.zone, [2]time.Time{time.UnixMilli(infinityMillis), time.UnixMilli(minusInfinityMillis)}, convert,
+		)
 	}
 	return nil, nil
 }
@@ -89,7 +91,8 @@ func (s *settings) decodeClock(v any) (any, error) {
 		ok = true
 	}
 	if !ok || clock < 0 || clock > day {
-		return nil, fmt.Errorf("%.40q is not a time of day; cast the column to text in a view or in query", database.Text(v))
+		return nil, fmt.Errorf("%.40q is not a time of day; cast the column to text in a view or in query",
+			database.Text(v))
 	}
 	if !zoned {
 		_, seconds := time.Unix(0, 0).Add(clock).In(s.zone).Zone()
@@ -123,7 +126,9 @@ func (s *settings) granularity() (*connect.Schema, func(time.Time) (any, error))
 			return nil, fmt.Errorf("%v does not fit into a long; set timestamp.granularity=%s_string", t, unitName)
 		}
 	case "string":
-		return &connect.Schema{Type: connect.TypeString}, func(t time.Time) (any, error) { return count(t).String(), nil }
+		return &connect.Schema{Type: connect.TypeString}, func(t time.Time) (any, error) {
+			return count(t).String(), nil
+		}
 	case "iso_datetime_string":
 		julian := s.String("date.calendar.system") == "LEGACY" && s.target.Dialect != database.SQLite
 		return &connect.Schema{Type: connect.TypeString}, func(t time.Time) (any, error) {

@@ -47,15 +47,20 @@ func (s *settings) fieldType(f database.Field) (*connect.Schema, decoder) {
 	case f.Type == "float8" || f.Type == "real" || f.Type == "float" || strings.HasPrefix(f.Type, "double"):
 		return plain(connect.TypeFloat64, decodeFloat)
 	case f.Type == "bytea":
-		return plain(connect.TypeBytes, func(v any) (any, error) { return hex.DecodeString(strings.TrimPrefix(database.Text(v), `\x`)) })
-	case d != database.Postgres && (strings.HasSuffix(f.Type, "blob") || strings.HasSuffix(f.Type, "binary") || f.Type == "geometry" || f.Type == "vector"):
+		return plain(connect.TypeBytes, func(v any) (any, error) {
+			return hex.DecodeString(strings.TrimPrefix(database.Text(v), `\x`))
+		})
+	case d != database.Postgres &&
+		(strings.HasSuffix(f.Type, "blob") || strings.HasSuffix(f.Type, "binary") || f.Type == "geometry" ||
+			f.Type == "vector"):
 		return plain(connect.TypeBytes, func(v any) (any, error) {
 			if b, ok := v.([]byte); ok {
 				return append([]byte{}, b...), nil
 			}
 			return []byte(database.Text(v)), nil
 		})
-	case d != database.Postgres || f.Type == "text" || f.Type == "char" || f.Type == "uuid" || f.Type == "xml" || f.Type == "json" || f.Type == "jsonb":
+	case d != database.Postgres || f.Type == "text" || f.Type == "char" || f.Type == "uuid" || f.Type == "xml" ||
+		f.Type == "json" || f.Type == "jsonb":
 		return plain(connect.TypeString, func(v any) (any, error) {
 			if b, ok := v.([]byte); ok {
 				return java.String(b), nil
@@ -170,7 +175,10 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 	}
 	schema := connect.DecimalSchema(scale)
 	if f.Precision > 0 {
-		schema.Parameters = append(schema.Parameters, connect.Parameter{Name: "connect.decimal.precision", Value: strconv.Itoa(f.Precision)})
+		schema.Parameters = append(schema.Parameters, connect.Parameter{
+			Name:  "connect.decimal.precision",
+			Value: strconv.Itoa(f.Precision),
+		})
 	}
 	return schema, func(v any) (any, error) {
 		text := database.Text(v)
@@ -183,7 +191,8 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 		}
 		d, exact := d.Rescale(scale)
 		if !exact {
-			return nil, fmt.Errorf("%.60s has more than %d decimal places; round the column in a view or in query", text, scale)
+			return nil, fmt.Errorf("%.60s has more than %d decimal places; round the column in a view or in query",
+				text, scale)
 		}
 		return d, nil
 	}

@@ -36,11 +36,13 @@ func (s Statement) Class() Class {
 	switch {
 	case p.sees("INSERT", "UPDATE", "DELETE", "REPLACE", "LOAD", "SELECT", "WITH", "DO"):
 		return Data
-	case p.done(), p.sees("GRANT", "REVOKE", "SAVEPOINT", "ANALYZE", "OPTIMIZE", "REPAIR"), p.accept("FLUSH", "RELAY"), p.accept("FLUSH", "PRIVILEGES"),
+	case p.done(), p.sees("GRANT", "REVOKE", "SAVEPOINT", "ANALYZE", "OPTIMIZE", "REPAIR"),
+		p.accept("FLUSH", "RELAY"), p.accept("FLUSH", "PRIVILEGES"),
 		p.accept("SET", "PASSWORD"): // it has the hash
 		return Irrelevant
 	case p.sees("CREATE", "ALTER", "DROP"):
-		for ; !p.done() && !p.sees("TABLE", "TABLES", "DATABASE", "SCHEMA", "INDEX", "EVENT", "TABLESPACE", "SERVER"); p.at++ {
+		for ; !p.done() &&
+			!p.sees("TABLE", "TABLES", "DATABASE", "SCHEMA", "INDEX", "EVENT", "TABLESPACE", "SERVER"); p.at++ {
 			if p.sees("USER", "ROLE", "VIEW", "FUNCTION", "PROCEDURE", "TRIGGER", "TEMPORARY") {
 				return Irrelevant
 			}
@@ -168,7 +170,9 @@ func (p *parser) statement() []Change {
 		p.accept("IF", "EXISTS")
 		name := p.name()
 		delete(p.catalog.databases, p.catalog.fold(name))
-		maps.DeleteFunc(p.catalog.tables, func(id cdc.TableID, _ *Table) bool { return id.Namespace == p.catalog.fold(name) })
+		maps.DeleteFunc(p.catalog.tables, func(id cdc.TableID, _ *Table) bool {
+			return id.Namespace == p.catalog.fold(name)
+		})
 		return []Change{{Kind: Database, ID: cdc.TableID{Namespace: name}}}
 	case p.accept("USE"):
 		return []Change{{Kind: Database, ID: cdc.TableID{Namespace: p.name()}}}

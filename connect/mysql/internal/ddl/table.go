@@ -97,7 +97,12 @@ type Catalog struct {
 // NewCatalog returns an empty catalog for a server with these values of lower_case_table_names and
 // character_set_server.
 func NewCatalog(nameCase int, serverCharset string) *Catalog {
-	return &Catalog{nameCase: nameCase, serverCharset: serverCharset, databases: map[string]string{}, tables: map[cdc.TableID]*Table{}}
+	return &Catalog{
+		nameCase:      nameCase,
+		serverCharset: serverCharset,
+		databases:     map[string]string{},
+		tables:        map[cdc.TableID]*Table{},
+	}
 }
 
 func (c *Catalog) fold(name string) string {

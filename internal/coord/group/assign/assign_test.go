@@ -246,12 +246,16 @@ func BenchmarkAssign(b *testing.B) {
 			g := large(size.members, size.partitions, homogeneous)
 			for _, name := range []string{"uniform", "range"} {
 				f, _ := Find(name)
-				b.Run(fmt.Sprintf("%s/members=%d/partitions=%d/alike=%v", name, size.members, size.partitions, homogeneous), func(b *testing.B) {
-					b.ReportAllocs()
-					for b.Loop() {
-						f(g)
-					}
-				})
+				b.Run(
+					fmt.Sprintf("%s/members=%d/partitions=%d/alike=%v",
+						name, size.members, size.partitions, homogeneous),
+					func(b *testing.B) {
+						b.ReportAllocs()
+						for b.Loop() {
+							f(g)
+						}
+					},
+				)
 			}
 		}
 	}
