@@ -40,13 +40,14 @@ const sudoShim = `sudo() {
 }
 `
 
-// The README's three installation methods are run exactly as written. Each installed binary must
+// The three documented installation methods are run exactly as written. Each installed binary must
 // then run the README's quick start commands outside the clone.
 func TestReadmeInstallCommands(t *testing.T) {
 	slowReleaseTest(t)
-	blocks := append(codeBlocks(t, "README.md", "Install", "sh"), codeBlocks(t, "README.md", "Release files", "sh")...)
+	blocks := codeBlocks(t, "README.md", "Install", "sh")
+	blocks = append(blocks, codeBlocks(t, "docs/users/installing.md", "Release files", "sh")...)
 	if len(blocks) != 3 {
-		t.Fatalf("the README has %d blocks of install commands, want those for source, archive and .deb", len(blocks))
+		t.Fatalf("the pages have %d blocks of install commands, want those for source, archive and .deb", len(blocks))
 	}
 	url, commit := newRepository(t)
 	home := t.TempDir()

@@ -246,7 +246,7 @@ func codeBlocks(t *testing.T, page, heading, language string) (blocks []string) 
 // README.
 func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	t.Helper()
-	blocks := codeBlocks(t, "README.md", "Run", "")
+	commands := strings.Join(codeBlocks(t, "README.md", "Write and read", ""), "")
 	var addrs [3]string
 	for i := range addrs {
 		var err error
@@ -257,12 +257,12 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	env := []string{"PATH=" + path, "HOME=" + dir, "XDG_CONFIG_HOME=" + dir, "OTTLA_BOOTSTRAP_SERVER=" + addrs[0]}
 	serveArgs = append(serveArgs, "--set", "log.dirs=data", "--set", "ottla.http.listener="+addrs[2],
 		"--set", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addrs[0], addrs[1]))
-	cmd := exec.Command("/bin/sh", "-c", "exec "+strings.TrimSpace(blocks[0])+" "+strings.Join(serveArgs, " "))
+	cmd := exec.Command("/bin/sh", "-c", "exec ottla serve "+strings.Join(serveArgs, " "))
 	cmd.Dir = dir
 	cmd.Env = env
 	node := startProcess(t, cmd, cmd.Start)
 	node.await(t, "readiness", func() error { return httpGet(nil, "http://"+addrs[2]+"/readyz") })
-	if out := mustRun(t, dir, env, "/bin/sh", "-ec", blocks[1]); !strings.HasSuffix(out, "\nHello, Kafka") {
+	if out := mustRun(t, dir, env, "/bin/sh", "-ec", commands); !strings.HasSuffix(out, "\nHello, Kafka") {
 		t.Errorf("the record was not consumed:\n%s", out)
 	}
 	node.stop(t, time.Minute)

@@ -88,7 +88,7 @@ func TestReadmeQuery(t *testing.T) {
 			Timestamp: minute.Add(second * time.Second),
 		})
 	}
-	query := exec.Command("sh", "-ec", strings.Join(readmeBlocks(t, "Query"), ""))
+	query := exec.Command("sh", "-ec", strings.Join(readmeBlocks(t, "Process"), ""))
 	query.Env = []string{"PATH=" + filepath.Dir(exe), "HOME=" + t.TempDir(), "OTTLA_BOOTSTRAP_SERVER=" + broker.Addr}
 	query.Stderr = t.Output() // has a warning, because the values are not JSON
 	rows, err := query.Output()

@@ -33,7 +33,10 @@ func TestGettingStartedIsTrue(t *testing.T) {
 // The README runs the installed program. The tests in release/ run its install commands.
 func TestReadmeIsTrue(t *testing.T) {
 	page := regexp.MustCompile(`(?m)(^|\| )ottla `).ReplaceAllString(typed(t, "../../README.md"), "$1./ottla ")
-	pageIsTrue(t, page, map[string]string{"./ottla consume hello --end": "Hello, Kafka\n"})
+	pageIsTrue(t, page, map[string]string{
+		"./ottla consume hello --end":            "Hello, Kafka\n",
+		"./ottla consume hello --from 10m --end": "Hello, Kafka\n",
+	})
 }
 
 // The benchmark examples are run with a short warmup and duration.

@@ -194,7 +194,7 @@ func documentation() []byte {
 		&b,
 		"Client metrics",
 		"These are the configs of a client metrics subscription (`kafka-client-metrics`). "+
-			"Ottla stores and describes subscriptions, but does not collect client metrics yet.",
+			"Brokers [export the metrics that clients push](metrics.md#metrics-of-clients).",
 		"Config",
 		ClientProperties(),
 	)
