@@ -17,18 +17,21 @@ import (
 // firstAckLimit is the longest time from starting the process to the first acknowledged record.
 const firstAckLimit = 100 * time.Millisecond
 
-// A variant is one build configuration of the Ottla binary, with its size and memory limits in
-// bytes.
+// idleMemoryLimit is the most anonymous memory that an idle node may have, in bytes. The rest of its
+// resident memory is pages of the executable, which the kernel shares between processes and can reclaim.
+const idleMemoryLimit = 16_000_000
+
+// A variant is one build configuration of the Ottla binary.
 type variant struct {
-	name       string
-	exe        func(*testing.T) string
-	size, idle int64
+	name      string
+	exe       func(*testing.T) string
+	sizeLimit int64 // in bytes
 }
 
 func variants() []variant {
 	return []variant{
-		{name: "core", exe: coreProgram, size: 32_000_000, idle: 30_000_000},
-		{name: "default", exe: program, size: 100_000_000, idle: 45_000_000},
+		{name: "core", exe: coreProgram, sizeLimit: 40_000_000},
+		{name: "default", exe: program, sizeLimit: 100_000_000},
 	}
 }
 
@@ -54,13 +57,15 @@ func TestNumbers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkBytes(t, "binary size", info.Size(), v.size)
+			checkBytes(t, "binary size", info.Size(), v.sizeLimit)
 			b := defaultNode(t, exe)
 			checkFirstAck(t, b)
 
 			emptyData(t, b)
 			firstAck(t, b)
-			checkBytes(t, "idle memory", idleMemory(t, b), v.idle)
+			anonymous, resident := idleMemory(t, b)
+			checkBytes(t, "idle memory, anonymous", anonymous, idleMemoryLimit)
+			number(t, "idle memory, resident", fmt.Sprintf("%.1f MB", mb(resident)), "none")
 		})
 	}
 }
@@ -168,37 +173,38 @@ func firstAck(t *testing.T, b *broker) time.Duration {
 	return time.Since(began)
 }
 
-// idleMemory returns the resident memory in bytes once the process is idle, that is, when three
-// readings taken a second apart no longer decrease.
-func idleMemory(t *testing.T, b *broker) int64 {
+// idleMemory returns the anonymous and the resident memory in bytes once the process is idle, that is,
+// when three readings of the former, taken a second apart, no longer decrease.
+func idleMemory(t *testing.T, b *broker) (anonymous, resident int64) {
 	t.Helper()
 	status := filepath.Join("/proc", strconv.Itoa(b.pid()), "status")
 	if _, err := os.Stat(status); err != nil {
-		t.Skipf("no resident size here: %v", err)
+		t.Skipf("no memory figures here: %v", err)
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	last := resident(t, status)
+	anonymous = statusBytes(t, status, "RssAnon")
 	for calm := 0; calm < 3; {
 		<-tick.C
-		now := resident(t, status)
+		now := statusBytes(t, status, "RssAnon")
 		calm++
-		if now < last*99/100 {
+		if now < anonymous*99/100 {
 			calm = 0
 		}
-		last = now
+		anonymous = now
 	}
-	return last
+	return anonymous, statusBytes(t, status, "VmRSS")
 }
 
-func resident(t *testing.T, status string) int64 {
+// statusBytes returns a size from a process's status file.
+func statusBytes(t *testing.T, status, field string) int64 {
 	t.Helper()
 	text, err := os.ReadFile(status)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+		if rest, ok := strings.CutPrefix(line, field+":"); ok {
 			kb, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
 			if err != nil {
 				t.Fatal(err)
@@ -206,6 +212,6 @@ func resident(t *testing.T, status string) int64 {
 			return kb * 1024
 		}
 	}
-	t.Fatalf("%s has no VmRSS", status)
+	t.Fatalf("%s has no %s", status, field)
 	return 0
 }

@@ -80,7 +80,6 @@ func newServe(h Host) *cobra.Command {
 				}
 			}
 			limitMemory(log)
-			unmapInitPages()
 			return serve(
 				cmd.Context(),
 				h,

@@ -1,4 +1,0 @@
-package cli
-
-// unmapInitPages does nothing on macOS.
-func unmapInitPages() {}
