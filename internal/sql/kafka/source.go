@@ -1,22 +1,23 @@
 // Package kafka reads topics for package sql from any Kafka cluster. It creates no topic, group or
 // offset.
 //
-// A reader sends Fetch requests itself instead of using a consumer, because a query must know its
-// exact position: a consumer delivers nothing for aborted records, markers and empty batches, so it
-// cannot tell the end of the history from a slow broker.
+// The history of a query is the committed records that exist when it opens a topic. This package
+// finds those offsets, and decides which errors of package fetch end a query.
 package kafka
 
 import (
 	"context"
-	"fmt"
+	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/sql"
@@ -55,23 +56,19 @@ func (s *Source) Topics(ctx context.Context) (names []string, err error) {
 func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	r := &reader{Request: req, timeout: s.Timeout}
-	meta, err := describe(ctx, s.Client, req.Topic)
+	client, err := s.Connect()
 	if err != nil {
-		return nil, explained{admin.TopicError(req.Topic, err), err}
-	}
-	r.topicID = meta.TopicID
-	r.update(meta)
-	r.selected = len(r.partitions)
-	r.counted = r.known
-	if err := s.position(ctx, r); err != nil {
 		return nil, err
 	}
-	if r.client, err = s.Connect(); err != nil {
+	cluster := fetch.Via(client)
+	cluster.Any = s.Client // it is already connected, and a reader without records never needs its own
+	topic := fetch.NewTopic(cluster, req.Topic)
+	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
+	if err := s.findHistory(ctx, r, topic); err != nil {
+		client.Close()
 		return nil, err
 	}
-	r.broker = func(id int32) kmsg.Requestor { return r.client.Broker(int(id)) }
-	r.decompressor, _ = r.client.OptValue(kgo.WithDecompressor).(kgo.Decompressor) // it has the client's limit on a batch
+	r.start(topic)
 	return r, nil
 }
 
@@ -83,73 +80,80 @@ type explained struct {
 
 func (e explained) Unwrap() error { return e.cause }
 
-// position sets the range of the history in each partition of r.
-func (s *Source) position(ctx context.Context, r *reader) (err error) {
-	var wanted []int32
-	for _, p := range r.partitions {
-		wanted = append(wanted, p.id)
+// findHistory selects the partitions of r, and sets the range of the history in each.
+func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic) error {
+	if err := topic.Refresh(ctx); err != nil {
+		if denied, ok := errors.AsType[*fetch.TopicError](err); ok {
+			err = denied.Err // the message names the topic once
+		}
+		return explained{admin.TopicError(r.Topic, err), err}
 	}
-	if len(wanted) == 0 {
+	r.counted = len(topic.Metadata().Leaders)
+	for id := range int32(r.counted) {
+		if r.Partition(id) {
+			r.newPartition(id)
+		}
+	}
+	r.selected = len(r.partitions)
+	if r.selected == 0 {
 		return nil
 	}
-	adm := kadm.NewClient(s.Client)
-	list := func(f admin.ListFunc) (offsets map[int32]int64) {
-		if err == nil {
-			offsets, err = admin.ListOffsets(ctx, f, r.Topic, wanted)
-		}
-		return offsets
-	}
-	// The high watermarks come before the last stable offsets, so that they are higher only if a
-	// transaction is open. The times come last: without a match, the result is the end of the log.
-	starts := list(adm.ListStartOffsets)
-	highWatermarks := list(adm.ListEndOffsets)
-	ends := list(adm.ListCommittedOffsets)
-	var since map[int32]int64
-	if r.Since >= 0 {
-		since = list(admin.OffsetsAt(adm, time.UnixMilli(r.Since)))
-	}
+	offsets, err := s.listOffsets(ctx, r)
 	if err != nil {
 		return err
 	}
-	if s.ends == nil {
-		s.ends = map[model.TopicPartition]int64{}
-	}
 	var blocked int64
-	for _, p := range r.partitions {
-		key := model.TopicPartition{Topic: r.Topic, Partition: p.id}
-		if _, known := s.ends[key]; !known {
-			s.ends[key] = ends[p.id]
-		}
-		p.end = s.ends[key]
-		p.next = max(starts[p.id], min(max(r.FirstOffset, since[p.id]), p.end))
+	for id, p := range r.partitions {
+		p.end = s.pinEnd(model.TopicPartition{Topic: r.Topic, Partition: id}, offsets.lastStable[id])
+		first := max(r.FirstOffset, offsets.since[id])
+		p.start = max(offsets.logStart[id], min(first, p.end))
 		if r.LastOffset < p.end && !r.Follow {
 			p.end = r.LastOffset + 1
 		} else {
-			blocked += max(0, highWatermarks[p.id]-ends[p.id])
+			blocked += max(0, offsets.highWatermark[id]-offsets.lastStable[id])
 		}
-		r.total += max(0, p.end-p.next)
+		r.total += max(0, p.end-p.start)
 	}
 	if blocked > 0 && !r.Follow {
-		r.warnings = append(r.warnings, fmt.Sprintf(
-			"topic %s: %s at the end not read, blocked by an open transaction; `ottla txn list --state ongoing` shows it",
-			r.Topic,
-			human.Count(blocked, "record", "records"),
-		))
+		r.warn("topic %s: %s at the end not read, blocked by an open transaction; "+
+			"`ottla txn list --state ongoing` shows it", r.Topic, human.Count(blocked, "record", "records"))
 	}
 	return nil
 }
 
-// describe returns the current metadata of a topic.
-func describe(ctx context.Context, cl *kgo.Client, topic string) (kmsg.MetadataResponseTopic, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	req.AllowAutoTopicCreation = false
-	resp, err := req.RequestWith(ctx, cl)
-	if err != nil {
-		return kmsg.MetadataResponseTopic{}, err
+// pinEnd returns the end of a partition's history. The first one that a query sees applies to all its
+// readers, so that both sides of a self-join have the same records.
+func (s *Source) pinEnd(tp model.TopicPartition, lastStable int64) int64 {
+	if s.ends == nil {
+		s.ends = map[model.TopicPartition]int64{}
 	}
-	if len(resp.Topics) != 1 {
-		return kmsg.MetadataResponseTopic{}, fmt.Errorf("the Metadata response has %d topics", len(resp.Topics))
+	if _, known := s.ends[tp]; !known {
+		s.ends[tp] = lastStable
 	}
-	return resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	return s.ends[tp]
+}
+
+// listedOffsets are the offsets of a topic, by partition. since is nil if the query has no lower bound in time.
+type listedOffsets struct {
+	logStart, highWatermark, lastStable, since map[int32]int64
+}
+
+func (s *Source) listOffsets(ctx context.Context, r *reader) (offsets listedOffsets, err error) {
+	adm := kadm.NewClient(s.Client)
+	wanted := slices.Sorted(maps.Keys(r.partitions))
+	list := func(f admin.ListFunc) (listed map[int32]int64) {
+		if err == nil {
+			listed, err = admin.ListOffsets(ctx, f, r.Topic, wanted)
+		}
+		return listed
+	}
+	// The high watermarks come before the last stable offsets, so that they are higher only if a
+	// transaction is open. The times come last: without a match, the result is the end of the log.
+	offsets.logStart = list(adm.ListStartOffsets)
+	offsets.highWatermark = list(adm.ListEndOffsets)
+	offsets.lastStable = list(adm.ListCommittedOffsets)
+	if r.Since >= 0 {
+		offsets.since = list(admin.OffsetsAt(adm, time.UnixMilli(r.Since)))
+	}
+	return offsets, err
 }
