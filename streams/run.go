@@ -165,6 +165,11 @@ type Status struct {
 	StateBytes int64
 	// LastError is the last error, even if it was retried.
 	LastError string
+	// Truncations counts the times since Run began that a topic had lost records that the instance had read,
+	// as after an unclean leader election. It continues where the logs diverge, so its results may include
+	// the lost records. LastTruncation names the partition and the offsets of the last one.
+	Truncations    int64
+	LastTruncation string
 }
 
 // TaskStatus is a snapshot of one partition of a sub-topology (see [Builder.Describe]).
@@ -189,6 +194,7 @@ func (a *App) Status() Status {
 	status := Status{
 		Phase: Phase(s.State), Lag: s.Lag, Processed: s.Processed, Late: s.Late, Bad: s.Bad, LastBad: s.LastBad,
 		Commits: s.Commits, Aborts: s.Aborts, StateBytes: s.StateBytes, LastError: s.LastError,
+		Truncations: s.Truncations, LastTruncation: s.LastTruncation,
 	}
 	for _, t := range s.Tasks {
 		status.Tasks = append(status.Tasks, TaskStatus{

@@ -9,6 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// Validate makes one attempt to confirm a cursor with the leader, as Fetch does by itself. It is for a
+// caller that must know of a truncation before it fetches. After a TruncationError the returned
+// cursor is at the divergence, and has yet to be confirmed.
+func (c Cluster) Validate(ctx context.Context, leader Leader, cursor Cursor) (Cursor, error) {
+	if leader.ID < 0 {
+		return cursor, kerr.LeaderNotAvailable
+	}
+	r := newResult(Request{Cursor: cursor, LeaderEpoch: leader.Epoch})
+	if cursor.needsValidation(leader.Epoch) {
+		validate(ctx, c.Broker(leader.ID), []*Result{&r})
+	}
+	return r.Cursor, r.Err
+}
+
 // validate checks that the leader has the records before each cursor (KIP-320), and sets the error
 // of each result for which it does not confirm that.
 func validate(ctx context.Context, broker kmsg.Requestor, results []*Result) {

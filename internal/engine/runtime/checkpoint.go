@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
 // globalPartition is the partition number under which a global store is kept.
@@ -19,9 +21,10 @@ type storeID struct {
 	partition int32
 }
 
-func (id storeID) key() []byte {
+// key returns the key of the store's checkpoint (checkpointKey), or of its leader epochs (epochsKey).
+func (id storeID) key(kind byte) []byte {
 	return binary.BigEndian.AppendUint32(
-		fmt.Appendf(nil, "%c%s\x00%s\x00", checkpointKey, id.app, id.name), uint32(id.partition),
+		fmt.Appendf(nil, "%c%s\x00%s\x00", kind, id.app, id.name), uint32(id.partition),
 	)
 }
 
@@ -32,6 +35,14 @@ type checkpoint struct {
 	highest int64    // the highest time of an entry
 	saved   int64    // the wall time
 	offsets []int64  // the next offset of the changelog, or of each partition of a global topic; -1 if none was read
+	epochs  []int32  // for each offset, the leader epoch before it: fetch.NoEpoch if unknown, or divergedEpoch
+}
+
+// divergedEpoch marks a store with records that its topic has lost.
+const divergedEpoch = -2
+
+func (c *checkpoint) position(i int) fetch.Position {
+	return fetch.Position{Offset: c.offsets[i], Epoch: c.epochs[i]}
 }
 
 const checkpointSize = 4 + 16 + 8 + 8
@@ -52,12 +63,38 @@ func (c *checkpoint) decode(b []byte) error {
 	*c = checkpoint{number: binary.BigEndian.Uint32(b), topicID: [16]byte(b[4:]), highest: at(20), saved: at(28)}
 	for i := checkpointSize; i < len(b); i += 8 {
 		c.offsets = append(c.offsets, at(i))
+		c.epochs = append(c.epochs, fetch.NoEpoch)
 	}
 	return nil
 }
 
+// encodeEpochs returns the value of the epochs' key. It starts with a copy of the checkpoint, because an older
+// version updates the checkpoint alone, and the epochs then no longer apply.
+func (c *checkpoint) encodeEpochs() []byte {
+	b := c.encode()
+	for _, epoch := range c.epochs {
+		b = binary.BigEndian.AppendUint32(b, uint32(epoch))
+	}
+	return b
+}
+
+// decodeEpochs sets the epochs if they were written with this checkpoint.
+func (c *checkpoint) decodeEpochs(value []byte) {
+	const epochSize = 4
+	b, current := bytes.CutPrefix(value, c.encode())
+	if !current || len(b) != epochSize*len(c.epochs) {
+		return
+	}
+	for i := range c.epochs {
+		c.epochs[i] = int32(binary.BigEndian.Uint32(b[epochSize*i:]))
+	}
+}
+
 // A logRange describes one partition of the topic from which a store is restored.
-type logRange struct{ start, end int64 }
+type logRange struct {
+	start, end int64
+	diverged   bool // the leader does not confirm the position in the store's checkpoint
+}
 
 // outdated returns why the local entries cannot be brought up to date from a topic, or "" if they can.
 func (c *checkpoint) outdated(topic topicInfo, ranges []logRange, now int64) string {
@@ -67,6 +104,8 @@ func (c *checkpoint) outdated(topic topicInfo, ranges []logRange, now int64) str
 	for i, offset := range c.offsets {
 		switch r := ranges[i]; {
 		case offset < 0:
+		case r.diverged || c.epochs[i] == divergedEpoch:
+			return "its topic may have been truncated"
 		case offset > r.end:
 			return "it is ahead of its topic"
 		case offset < r.start-1: // one offset is the marker of the last transaction
@@ -81,15 +120,20 @@ func (c *checkpoint) outdated(topic topicInfo, ranges []logRange, now int64) str
 // load returns a store with its checkpoint. Its number is 0 if it does not exist.
 func (s *Storage) load(id storeID) (*localStore, error) {
 	store := &localStore{storage: s, id: id, entries: entries{reader: s.db}}
-	value, found, err := get(s.db, nil, id.key())
-	if found {
-		err = store.decode(value)
-		store.setNumber(store.number)
+	value, found, err := get(s.db, nil, id.key(checkpointKey))
+	if !found {
+		return store, s.explain(err)
 	}
+	if err := store.decode(value); err != nil {
+		return store, s.explain(err)
+	}
+	store.setNumber(store.number)
+	value, _, err = get(s.db, nil, id.key(epochsKey))
+	store.decodeEpochs(value)
 	return store, s.explain(err)
 }
 
-// list returns all local stores of an application.
+// list returns all local stores of an application, without their leader epochs.
 func (s *Storage) list(app string) (stores []*localStore, err error) {
 	prefix := fmt.Appendf(nil, "%c%s\x00", checkpointKey, app)
 	it, err := s.db.NewIter(&pebble.IterOptions{
@@ -112,7 +156,12 @@ func (s *Storage) list(app string) (stores []*localStore, err error) {
 // drop deletes the store.
 func (l *localStore) drop() error {
 	b := l.storage.db.NewBatch()
-	if err := errors.Join(b.DeleteRange(l.lower, l.upper, nil), b.Delete(l.id.key(), nil)); err != nil {
+	err := errors.Join(
+		b.DeleteRange(l.lower, l.upper, nil),
+		b.Delete(l.id.key(checkpointKey), nil),
+		b.Delete(l.id.key(epochsKey), nil),
+	)
+	if err != nil {
 		return err
 	}
 	return l.storage.commit(b)
@@ -142,7 +191,10 @@ func (l *localStore) recreate(topicID [16]byte) error {
 // save adds the checkpoint to a batch.
 func (l *localStore) save(b *pebble.Batch) error {
 	l.saved = time.Now().UnixMilli()
-	return b.Set(l.id.key(), l.encode(), nil)
+	return errors.Join(
+		b.Set(l.id.key(checkpointKey), l.encode(), nil),
+		b.Set(l.id.key(epochsKey), l.encodeEpochs(), nil),
+	)
 }
 
 // size estimates the bytes of the store. A small store may have no files yet, so its entries are added up.

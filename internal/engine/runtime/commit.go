@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 )
 
@@ -42,9 +43,13 @@ func (w *worker) commit() error {
 			continue
 		}
 		prepared[s] = positions
-		for i, p := range w.plan.inputs(s.id) {
-			if p.topic != "" {
-				offsets[p] = positions[i]
+		for i, fd := range s.feeds {
+			if fd != nil {
+				offsets[fd.partitionID] = position{
+					Position:    positions[i],
+					leaderEpoch: fd.cursor.PositionAt(positions[i].Offset).Epoch,
+					topicID:     fd.cursor.TopicID,
+				}
 			}
 		}
 	}
@@ -82,7 +87,10 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 			continue
 		}
 		if topic := w.plan.Subs[s.sub].Changelogs[i]; topic >= 0 {
-			store.offsets[0] = max(store.offsets[0], w.producer.partition(topic, s.id.Partition).end)
+			if written := w.producer.partition(topic, s.id.Partition).end; written.Offset > store.offsets[0] {
+				store.offsets[0] = written.Offset
+				store.epochs[0] = written.Epoch
+			}
 		}
 		if err := store.update(func() error { return s.task.Store(i).Apply(store) }); err != nil {
 			return err
@@ -112,7 +120,7 @@ func (w *worker) purge() func() {
 	for _, s := range w.slots {
 		for i, offset := range s.purge {
 			if offset > 0 {
-				offsets.AddOffset(w.plan.inputs(s.id)[i].topic, s.id.Partition, offset, -1)
+				offsets.AddOffset(s.feeds[i].topic, s.id.Partition, offset, fetch.NoEpoch)
 				s.purge[i] = 0
 			}
 		}

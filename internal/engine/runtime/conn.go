@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,10 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
-// A conn sends requests to the right brokers. kgo provides the connections; the runtime does its own
-// fetching, producing and group membership, which lets it work on whole batches and decide every retry.
+// A conn sends requests to the right brokers. kgo provides the connections; the runtime schedules its own
+// fetches, and does its own producing and group membership, which lets it work on whole batches and decide
+// every retry.
 // It is safe for concurrent use.
 type conn struct {
 	cl *kgo.Client
@@ -24,20 +26,18 @@ type conn struct {
 	// caller's context only ends the retries.
 	ctx    context.Context
 	cancel context.CancelFunc
-	names  []string
 	report func(error) // gets the errors that are retried
 
-	topics     atomic.Pointer[map[string]topicMeta]
-	refreshing sync.Mutex
-	refreshed  time.Time // when the last refresh began
+	cluster  fetch.Cluster
+	metadata *fetch.Metadata // of the application's topics
 }
 
-type topicMeta struct {
-	id      [16]byte
-	leaders []leader
-}
-
-type leader struct{ node, epoch int32 }
+const (
+	minRetryDelay = 2 * time.Millisecond
+	maxRetryDelay = 500 * time.Millisecond
+	// quietRetryDelay is the longest delay that is routine, as in a leader change, and so is not reported.
+	quietRetryDelay = 200 * time.Millisecond
+)
 
 func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(error)) (*conn, error) {
 	// The producer uses the transaction protocol with explicit AddPartitionsToTxn, which all brokers have.
@@ -58,9 +58,9 @@ func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(erro
 		cl.Close()
 		return nil, errors.New("invalid client options: they must not set a consumer group or topics to consume")
 	}
-	c := &conn{cl: cl, names: topics, report: report}
+	c := &conn{cl: cl, report: report, cluster: fetch.Via(cl)}
+	c.metadata = fetch.NewMetadata(c.cluster, topics...)
 	c.ctx, c.cancel = context.WithCancel(ctx)
-	c.topics.Store(&map[string]topicMeta{})
 	return c, nil
 }
 
@@ -86,7 +86,7 @@ func retriable(err error) bool {
 	if code := (*kerr.Error)(nil); errors.As(err, &code) {
 		return code.Retriable || code == kerr.ConcurrentTransactions
 	}
-	return errors.As(err, new(transportError))
+	return errors.As(err, new(transportError)) || fetch.Retriable(err)
 }
 
 func isAny(err error, targets ...error) bool {
@@ -115,12 +115,12 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // retry calls f until it succeeds, its error is not retriable, or ctx ends.
 func (c *conn) retry(ctx context.Context, f func() error) error {
-	for delay := 2 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		err := f()
 		if err == nil || !retriable(err) {
 			return err
 		}
-		if ctx.Err() == nil && delay > 200*time.Millisecond { // shorter delays are routine
+		if ctx.Err() == nil && delay > quietRetryDelay {
 			c.report(err)
 		}
 		if stopped := sleep(ctx, delay); stopped != nil {
@@ -131,51 +131,11 @@ func (c *conn) retry(ctx context.Context, f func() error) error {
 
 // refresh loads the metadata of the application's topics. Concurrent calls share a request.
 func (c *conn) refresh() error {
-	called := time.Now()
-	c.refreshing.Lock()
-	defer c.refreshing.Unlock()
-	if c.refreshed.After(called) {
-		return nil
-	}
-	began := time.Now()
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	for _, name := range c.names {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	resp, err := send[*kmsg.MetadataResponse](c.ctx, c.cl, req)
-	if err != nil {
-		return err
-	}
-	topics := map[string]topicMeta{}
-	for _, t := range resp.Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); t.Topic == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
-			continue
-		} else if err != nil {
-			return fmt.Errorf("topic %q: %w", *t.Topic, needs("Describe", err))
-		}
-		meta := topicMeta{t.TopicID, slices.Repeat([]leader{{-1, -1}}, len(t.Partitions))}
-		for _, p := range t.Partitions {
-			if p.Partition >= 0 && int(p.Partition) < len(meta.leaders) {
-				meta.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
-			}
-		}
-		// A broker with stale metadata must not lead back to a former leader, whose log may end too early.
-		if known := c.topic(*t.Topic); known.id == meta.id && meta.id != [16]byte{} {
-			for p := range min(len(known.leaders), len(meta.leaders)) {
-				if known.leaders[p].epoch > meta.leaders[p].epoch {
-					meta.leaders[p] = known.leaders[p]
-				}
-			}
-		}
-		topics[*t.Topic] = meta
-	}
-	c.topics.Store(&topics)
-	c.refreshed = began
-	return nil
+	return needs("Describe", c.metadata.Refresh(c.ctx))
 }
 
-func (c *conn) topic(name string) topicMeta { return (*c.topics.Load())[name] }
+// topic returns a topic as of the last refresh.
+func (c *conn) topic(name string) fetch.TopicMetadata { return c.metadata.Topic(name) }
 
 // A partitionID names a partition.
 type partitionID struct {
@@ -191,57 +151,21 @@ func (p partitionID) wrap(err error) error {
 	return fmt.Errorf("topic %q, partition %d: %w", p.topic, p.partition, err)
 }
 
-// leader returns the leader of a partition as of the last refresh, or -1.
-func (c *conn) leader(p partitionID) int32 { return c.leadership(p).node }
+// leader returns the leader of a partition as of the last refresh.
+func (c *conn) leader(p partitionID) fetch.Leader { return c.topic(p.topic).Leader(p.partition) }
 
-func (c *conn) leadership(p partitionID) leader {
-	if leaders := c.topic(p.topic).leaders; int(p.partition) < len(leaders) {
-		return leaders[p.partition]
-	}
-	return leader{-1, -1}
-}
-
-// The timestamps with a special meaning in ListOffsets.
-const (
-	latest   = -1
-	earliest = -2
-)
-
-// listOffset returns the first offset with a timestamp, or -1 if there is none.
+// listOffset returns the first offset with a timestamp, or -1 if there is none. The timestamp may be
+// fetch.Earliest or fetch.Latest.
 func (c *conn) listOffset(
-	ctx context.Context, p partitionID, timestamp int64, committed bool,
+	ctx context.Context, p partitionID, timestamp int64, isolation fetch.Isolation,
 ) (offset int64, err error) {
-	once := func() error {
-		leader := c.leadership(p)
-		if leader.node < 0 {
-			return kerr.LeaderNotAvailable
-		}
-		req := kmsg.NewPtrListOffsetsRequest()
-		part := kmsg.NewListOffsetsRequestTopicPartition()
-		part.Partition = p.partition
-		part.Timestamp = timestamp
-		part.CurrentLeaderEpoch = leader.epoch
-		if committed {
-			req.IsolationLevel = 1
-		}
-		req.Topics = []kmsg.ListOffsetsRequestTopic{
-			{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part}},
-		}
-		resp, err := send[*kmsg.ListOffsetsResponse](c.ctx, c.cl.Broker(int(leader.node)), req)
-		if err != nil {
-			return err
-		}
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return errIncomplete
-		}
-		offset = resp.Topics[0].Partitions[0].Offset
-		return needs("Describe", kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
-	}
-	err = c.retry(ctx, func() error { return p.wrap(c.refreshAfter(once())) })
+	query := fetch.OffsetQuery{Topic: p.topic, Partition: p.partition, Timestamp: timestamp, Isolation: isolation}
+	err = c.retry(ctx, func() (err error) {
+		offset, err = c.cluster.ListOffset(c.ctx, c.leader(p), query)
+		return p.wrap(c.refreshAfter(needs("Describe", err)))
+	})
 	return offset, err
 }
-
-var errIncomplete = errors.New("the broker's response lacks a requested partition")
 
 // refreshAfter refreshes the metadata if err may be due to stale leaders, and returns the error to act on.
 func (c *conn) refreshAfter(err error) error {
@@ -253,11 +177,13 @@ func (c *conn) refreshAfter(err error) error {
 	return err
 }
 
-// listRange returns the log start offset and the high watermark, or with committed set the last stable offset.
-func (c *conn) listRange(ctx context.Context, p partitionID, committed bool) (r logRange, err error) {
-	if r.start, err = c.listOffset(ctx, p, earliest, false); err == nil {
-		r.end, err = c.listOffset(ctx, p, latest, committed)
+// listRange returns the log start offset, and the end of the log at an isolation level.
+func (c *conn) listRange(ctx context.Context, p partitionID, isolation fetch.Isolation) (r logRange, err error) {
+	r.start, err = c.listOffset(ctx, p, fetch.Earliest, fetch.ReadUncommitted)
+	if err != nil {
+		return r, err
 	}
+	r.end, err = c.listOffset(ctx, p, fetch.Latest, isolation)
 	return r, err
 }
 

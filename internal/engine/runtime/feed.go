@@ -1,59 +1,96 @@
 package runtime
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// A feed is the committed records of one partition, from some offset on.
+const (
+	unknownOffset = -1
+
+	// maxUnpausedRecords is the size of a compressed batch that is still decoded in one call, because a
+	// paused decompressor takes more memory than a few thousand records.
+	maxUnpausedRecords = 8 * topology.MaxBatch
+	maxSlabBytes       = 64 << 10
+	maxSlabHeaders     = 256
+)
+
+// A feed buffers the committed records of one partition, from some offset on.
 type feed struct {
 	partitionID
-	topicID  [16]byte
-	position int64         // the offset after those that have been read
-	next     int64         // the offset to fetch
-	stable   int64         // the last stable offset; -1 until the first response
-	batches  []batch.Batch // between position and next, without markers and aborted batches
-	bytes    int64
-	fetching bool
-	served   int64 // orders the partitions in a request, so that each gets to be first
-	err      error
+	position int64         // the offset after the records that have been read
+	batches  []fetch.Batch // from position up to cursor
+	bytes    int64         // of batches
+	cursor   fetch.Cursor  // where the next fetch starts
+	// The leader's offsets as of its last response; unknownOffset before the first.
+	lastStable, highWatermark int64
+
+	truncated func(*fetch.TruncationError)
+	fetching  bool
+	closed    bool
+	served    int64 // orders the partitions in a request, so that each gets to be first
+	err       error
 
 	decoded int64 // the bytes of all keys and values that have been read
-	resume  func() (error, bool)
-	stop    func()
+	// resume and stop control the decoding of a large batch; they are nil between batches.
+	resume func() (error, bool)
+	stop   func()
 }
 
 // drained reports whether everything that the broker had at its last response has been read.
-func (f *feed) drained() bool { return f.stable >= 0 && f.position >= f.stable }
+func (f *feed) drained() bool { return f.lastStable != unknownOffset && f.position >= f.lastStable }
+
+func (f *feed) needsFetch(limit int64) bool { return !f.fetching && f.err == nil && f.bytes < limit }
 
 // add appends the result of a fetch.
-func (f *feed) add(r *fetched) {
-	for _, b := range r.batches {
-		f.bytes += int64(len(b))
+func (f *feed) add(r *fetch.Result) {
+	for _, b := range r.Batches {
+		f.bytes += int64(len(b.Data))
 	}
-	f.batches = append(f.batches, r.batches...)
-	f.next = r.next
-	f.stable = r.stable
+	f.batches = append(f.batches, r.Batches...)
+	f.cursor = r.Cursor
+	f.lastStable = r.LastStable
+	f.highWatermark = r.HighWatermark
+	f.skipToCursorIfEmpty()
+}
+
+// skipToCursorIfEmpty passes the markers, aborted records and gaps that follow the last batch.
+func (f *feed) skipToCursorIfEmpty() {
 	if len(f.batches) == 0 {
-		f.position = f.next
+		f.position = f.cursor.Position().Offset
 	}
 }
 
-// read passes the next records to yield, which must do the same in each call: a batch, or a part of a
-// large one, since small records take many times their size once they are decoded. They keep their bytes.
+// truncate drops the batches that the leader no longer has. A log is truncated between two batches.
+func (f *feed) truncate(cursor fetch.Cursor, truncation *fetch.TruncationError) {
+	f.batches = slices.DeleteFunc(f.batches, func(b fetch.Batch) bool {
+		lost := b.Next > truncation.Divergence
+		if lost {
+			f.bytes -= int64(len(b.Data))
+		}
+		return lost
+	})
+	if len(f.batches) == 0 {
+		f.release()
+	}
+	f.cursor = cursor
+	f.skipToCursorIfEmpty()
+	// Until the new leader reports its end, the old one keeps the feed from looking drained.
+	f.lastStable = truncation.Offset
+	f.truncated(truncation)
+}
+
+// read decodes the next batch and calls yield for each record. A large batch is decoded over several calls
+// to bound memory, since small records take many times their size once they are decoded. The first call's
+// yield is then reused, so callers must pass the same function. yield may keep a record's bytes.
 func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) error {
 	if f.resume == nil {
-		// A paused decompressor takes more memory than a few thousand records.
-		b := f.batches[0]
-		if b.Count() <= topology.MaxBatch || b.Codec() != batch.None && b.Count() <= 8*topology.MaxBatch {
+		if !isLarge(f.batches[0]) {
 			return f.decode(codecs, yield, func(error) bool { return true })
 		}
 		f.resume, f.stop = iter.Pull(func(pause func(error) bool) {
@@ -69,6 +106,16 @@ func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) er
 	return err
 }
 
+func isLarge(b fetch.Batch) bool {
+	switch {
+	case b.Legacy():
+		return false // decoding it fails
+	case b.Data.Codec() == batch.None:
+		return b.Data.Count() > topology.MaxBatch
+	}
+	return b.Data.Count() > maxUnpausedRecords
+}
+
 // release ends the decoding of a large batch.
 func (f *feed) release() {
 	if f.stop != nil {
@@ -81,29 +128,32 @@ func (f *feed) release() {
 // decode passes the records of the first batch to yield, and calls pause after each MaxBatch of them.
 func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, pause func(error) bool) error {
 	b := f.batches[0]
-	count := 0
 	var (
 		r       topology.Record
+		count   int
 		copies  slab
-		headers []topology.Header
+		headers []topology.Header // allocated for many records at once
 	)
-	if b.Codec() != batch.None { // the decompressor reuses its buffer
-		copies.size = min(4*len(b), 64<<10)
+	if !b.Legacy() && b.Data.Codec() != batch.None { // the decompressor reuses its buffer
+		copies.size = min(4*len(b.Data), maxSlabBytes)
 	}
-	for record, err := range codecs.Records(b, 0) {
+	for record, err := range b.Records(codecs, 0) {
 		if err != nil {
-			return f.wrap(fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err))
+			return f.wrap(fmt.Errorf("batch at offset %d: %w", b.Data.BaseOffset(), err))
 		}
 		if int64(record.Offset) < f.position {
 			continue
 		}
 		r = topology.Record{
-			Key: copies.keep(record.Key), Value: copies.keep(record.Value),
-			Time: record.Timestamp, Timestamp: record.Timestamp, Offset: int64(record.Offset),
+			Key:       copies.keep(record.Key),
+			Value:     copies.keep(record.Value),
+			Time:      record.Timestamp,
+			Timestamp: record.Timestamp,
+			Offset:    int64(record.Offset),
 		}
 		if n := len(record.Headers); n > 0 {
 			if len(headers) < n {
-				headers = make([]topology.Header, max(n, min(int(b.Count()), 256)))
+				headers = make([]topology.Header, max(n, min(int(b.Data.Count()), maxSlabHeaders)))
 			}
 			r.Headers = headers[:n:n]
 			headers = headers[n:]
@@ -115,18 +165,17 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 			return err
 		}
 		f.position = r.Offset + 1
-		f.decoded = f.decoded + int64(len(r.Key)+len(r.Value))
-		if count++; count%topology.MaxBatch == 0 && !pause(nil) {
+		f.decoded += int64(len(r.Key) + len(r.Value))
+		count++
+		if count%topology.MaxBatch == 0 && !pause(nil) {
 			return nil
 		}
 	}
-	f.batches[0] = nil
+	f.batches[0] = fetch.Batch{} // lets the garbage collector free the response
 	f.batches = f.batches[1:]
-	f.bytes = f.bytes - int64(len(b))
-	f.position = max(f.position, int64(b.NextOffset()))
-	if len(f.batches) == 0 {
-		f.position = f.next
-	}
+	f.bytes -= int64(len(b.Data))
+	f.position = max(f.position, b.Next)
+	f.skipToCursorIfEmpty()
 	return nil
 }
 
@@ -146,60 +195,4 @@ func (s *slab) keep(b []byte) []byte {
 	}
 	s.chunk = append(s.chunk, b...)
 	return slices.Clip(s.chunk[len(s.chunk)-len(b):])
-}
-
-// fetched is the result of a fetch for one feed.
-type fetched struct {
-	feed         *feed
-	batches      []batch.Batch
-	next, stable int64 // next is the requested offset until the response is parsed
-	err          error
-}
-
-// parse takes the complete, committed batches from a response.
-func (r *fetched) parse(p *kmsg.FetchResponseTopicPartition) error {
-	r.stable = p.LastStableOffset
-	upcoming := p.AbortedTransactions
-	aborting := map[int64]bool{}
-	slices.SortFunc(upcoming, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	for data := p.RecordBatches; ; {
-		size, err := batch.Peek(data)
-		if errors.Is(err, batch.ErrShort) || err == nil && size > len(data) {
-			return nil
-		}
-		if err == nil {
-			err = batch.Batch(data[:size]).Check()
-		}
-		if err != nil {
-			return fmt.Errorf("batch at offset %d: %w", r.next, err)
-		}
-		b := batch.Batch(data[:size])
-		for data = data[size:]; len(upcoming) > 0 &&
-			upcoming[0].FirstOffset <= int64(b.LastOffset()); upcoming = upcoming[1:] {
-			aborting[upcoming[0].ProducerID] = true
-		}
-		switch producer := b.Producer().ID; {
-		case b.Control():
-			if aborting[producer] && isAbortMarker(b) {
-				delete(aborting, producer)
-			}
-		case b.Transactional() && aborting[producer]:
-		case int64(b.NextOffset()) > r.next && b.Count() > 0:
-			r.batches = append(r.batches, b)
-		}
-		r.next = max(r.next, int64(b.NextOffset()))
-	}
-}
-
-func isAbortMarker(b batch.Batch) bool {
-	if b.Codec() != batch.None {
-		return false
-	}
-	for r, err := range (*batch.Codecs)(nil).Records(b, 0) {
-		kind, keyErr := batch.ParseControlKey(r.Key)
-		return err == nil && keyErr == nil && kind == batch.Abort
-	}
-	return false
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
 // The fixtures in this file follow docs/formats/streams.md. They are released, and must not change.
@@ -34,7 +36,7 @@ func TestStateDirectoryVersion1(t *testing.T) {
 	must(t, err)
 	store, err := s.load(storeID{"app", "s", 2})
 	must(t, err)
-	want := checkpoint{7, [16]byte([]byte("0123456789abcdef")), 5, 6, []int64{42}}
+	want := checkpoint{7, [16]byte([]byte("0123456789abcdef")), 5, 6, []int64{42}, []int32{fetch.NoEpoch}}
 	if !reflect.DeepEqual(store.checkpoint, want) || string(want.encode()) != point {
 		t.Errorf("checkpoint %+v, encoded as %q", store.checkpoint, want.encode())
 	}
@@ -53,6 +55,36 @@ func TestStateDirectoryVersion1(t *testing.T) {
 	if _, err := openStorage(fs, "state", 0); err == nil || !strings.Contains(err.Error(), `format version "2"`) {
 		t.Errorf("a later version: %v", err)
 	}
+}
+
+func TestLeaderEpochsOfACheckpoint(t *testing.T) {
+	s, err := openStorage(vfs.NewMem(), "state", 0)
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	id := storeID{"app", "s", 2}
+	store, err := s.load(id)
+	must(t, err)
+	must(t, store.recreate([16]byte{1}))
+	store.offsets = []int64{42}
+	store.epochs = []int32{3}
+	must(t, store.saveCheckpoint())
+	got, _, err := get(s.db, nil, []byte("eapp\x00s\x00\x00\x00\x00\x02"))
+	if string(got) != string(store.encode())+"\x00\x00\x00\x03" {
+		t.Errorf("epochs written as %q, %v", got, err)
+	}
+	loads := func(want fetch.Position) {
+		t.Helper()
+		loaded, err := s.load(id)
+		must(t, err)
+		if got := loaded.position(0); got != want {
+			t.Errorf("loaded %+v, want %+v", got, want)
+		}
+	}
+	loads(fetch.Position{Offset: 42, Epoch: 3})
+	// A version without epochs updates only the checkpoint.
+	store.offsets[0] = 50
+	must(t, s.db.Set(id.key(checkpointKey), store.encode(), pebble.Sync))
+	loads(fetch.At(50))
 }
 
 func TestGroupMetadataVersion1(t *testing.T) {

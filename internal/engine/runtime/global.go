@@ -34,7 +34,7 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 		left := int64(0)
 		for _, fo := range followers {
 			progress, err := fo.step(s.codecs)
-			if errors.As(err, new(abortError)) { // retention has overtaken the store
+			if errors.As(err, new(abortError)) { // retention has overtaken the store, or its topic was truncated
 				s.report(err)
 				return errReplan
 			} else if err = errors.Join(err, fo.store.touch(time.Now())); err != nil {
@@ -63,14 +63,12 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 func (s *session) followGlobals(ctx context.Context, f *fetcher) (followers []*follower, err error) {
 	for i, topic := range s.plan.Globals {
 		global := &s.plan.Topology.Globals[i]
-		t := s.plan.Topics[topic]
-		ranges := make([]logRange, t.Partitions)
-		for p := range t.Partitions {
-			if ranges[p], err = f.loop.conn.listRange(ctx, partitionID{t.Name, p}, true); err != nil {
-				return nil, err
-			}
+		id := storeID{s.cfg.ID, global.Store, globalPartition}
+		ranges, err := s.locateStore(ctx, f.loop.conn, id, topic)
+		if err != nil {
+			return nil, err
 		}
-		store, err := s.openStore(storeID{s.cfg.ID, global.Store, globalPartition}, topic, ranges)
+		store, err := s.openStore(id, topic, ranges)
 		if err != nil {
 			return nil, err
 		}

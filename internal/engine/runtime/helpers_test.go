@@ -47,6 +47,7 @@ func eventually(t testing.TB, try func() error) {
 // A bed is a cluster with the topics "in" and "out".
 type bed struct {
 	testing.TB
+	nodes  *ottlatest.Cluster
 	seeds  kgo.Opt
 	cl     *kgo.Client
 	adm    *kadm.Client
@@ -55,6 +56,14 @@ type bed struct {
 }
 
 func newBed(t testing.TB, partitions int32, opts ...ottlatest.Option) *bed {
+	t.Helper()
+	b := newEmptyBed(t, opts...)
+	b.create(partitions, "in", "out")
+	return b
+}
+
+// newEmptyBed returns a bed without topics.
+func newEmptyBed(t testing.TB, opts ...ottlatest.Option) *bed {
 	t.Helper()
 	c := ottlatest.NewCluster(
 		t,
@@ -66,10 +75,9 @@ func newBed(t testing.TB, partitions int32, opts ...ottlatest.Option) *bed {
 			ottlatest.Property("transaction.state.log.num.partitions", "1"),
 		)...,
 	)
-	b := &bed{TB: t, seeds: kgo.SeedBrokers(c.Bootstrap()...)}
+	b := &bed{TB: t, nodes: c, seeds: kgo.SeedBrokers(c.Bootstrap()...)}
 	b.cl = b.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	b.adm = kadm.NewClient(b.cl)
-	b.create(partitions, "in", "out")
 	return b
 }
 

@@ -6,24 +6,33 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
 // A location is where a task stands in its topics.
 type location struct {
-	positions  []task.Position // for each input
-	stable     []int64         // the last stable offset of each input
-	at         time.Time       // before stable was listed
+	inputs     []inputLocation // empty for a standby
+	at         time.Time       // before the last stable offsets were listed
 	committed  bool            // some input has a committed offset
 	changelogs []logRange      // for each store
+}
+
+// An inputLocation is where a task starts in one input. It is zero if the topic lacks the task's partition.
+type inputLocation struct {
+	partitionID
+	position task.Position // the committed offset, or else the first one
+	// cursor is at position, or at the divergence if there is a truncation.
+	cursor     fetch.Cursor
+	truncation *fetch.TruncationError
+	lastStable int64
 }
 
 // locate runs in the background. It first waits until the last owner's offsets are final. All that the
 // owner has committed then lies below the changelogs' high watermarks, even if the open transaction of
 // a crashed owner keeps the last stable offsets lower.
 func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l location, err error) {
-	sub := w.plan.sub(id)
 	if !standby {
 		if l, err = w.locateInputs(ctx, id); err != nil {
 			return l, err
@@ -33,92 +42,109 @@ func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l locatio
 	if err := w.conn.retry(ctx, w.conn.refresh); err != nil {
 		return l, err
 	}
-	for _, topic := range w.plan.Subs[sub].Changelogs {
-		var r logRange
-		if topic >= 0 {
-			if r, err = w.conn.listRange(ctx, partitionID{w.plan.Topics[topic].Name, id.Partition}, false); err != nil {
+	sub := w.plan.sub(id)
+	for i, topic := range w.plan.Subs[sub].Changelogs {
+		var ranges []logRange
+		if topic < 0 {
+			ranges = []logRange{{}}
+		} else {
+			store := storeID{w.cfg.ID, w.plan.Topology.Subtopologies[sub].Stores[i].Name, id.Partition}
+			if ranges, err = w.locateStore(ctx, w.conn, store, topic); err != nil {
 				return l, err
 			}
 		}
-		l.changelogs = append(l.changelogs, r)
+		l.changelogs = append(l.changelogs, ranges...)
 	}
 	return l, nil
 }
 
-func (w *worker) locateInputs(ctx context.Context, id taskID) (l location, err error) {
+func (w *worker) locateInputs(ctx context.Context, id taskID) (location, error) {
 	inputs := w.plan.inputs(id)
 	present := slices.DeleteFunc(slices.Clone(inputs), func(p partitionID) bool { return p.topic == "" })
 	committed, err := fetchOffsets(ctx, &w.member.coordinator, present, true)
 	if err != nil {
-		return l, w.member.explain(needs("Describe", err))
+		return location{}, w.member.explain(needs("Describe", err))
 	}
-	l = location{
-		positions: make([]task.Position, len(inputs)),
-		stable:    make([]int64, len(inputs)),
-		at:        time.Now(),
-		committed: len(committed) > 0,
-	}
+	l := location{inputs: make([]inputLocation, len(inputs)), at: time.Now(), committed: len(committed) > 0}
+	specs := w.plan.Topology.Subtopologies[w.plan.sub(id)].Inputs
 	for i, p := range inputs {
 		if p.topic == "" {
 			continue
 		}
-		r, err := w.conn.listRange(ctx, p, true)
-		if err != nil {
-			return l, err
-		}
-		position, ok := committed[p]
-		if ok {
-			err = w.checkOffset(ctx, p, position.Offset, r)
+		if position, ok := committed[p]; ok {
+			l.inputs[i], err = w.locateCommitted(ctx, p, position)
 		} else {
-			position.Offset, err = w.firstOffset(ctx, p, &w.plan.Topology.Subtopologies[w.plan.sub(id)].Inputs[i], r)
+			l.inputs[i], err = w.locateFirst(ctx, p, &specs[i])
 		}
 		if err != nil {
 			return l, err
 		}
-		l.positions[i] = position
-		l.stable[i] = r.end
 	}
 	return l, nil
 }
 
-// checkOffset rejects a committed offset outside the log, since to skip or repeat records would change the results.
+// locateCommitted validates a committed offset with its leader epoch.
+func (w *worker) locateCommitted(ctx context.Context, p partitionID, committed position) (inputLocation, error) {
+	cursor := w.plan.cursor(p, fetch.Position{Offset: committed.Offset, Epoch: committed.leaderEpoch})
+	cursor, truncation, err := w.conn.validate(ctx, cursor)
+	if err != nil {
+		return inputLocation{}, err
+	}
+	r, err := w.conn.listRange(ctx, p, fetch.ReadCommitted)
+	if err != nil {
+		return inputLocation{}, err
+	}
+	in := inputLocation{
+		partitionID: p,
+		position:    committed.Position,
+		cursor:      cursor,
+		truncation:  truncation,
+		lastStable:  r.end,
+	}
+	return in, w.checkOffset(ctx, p, cursor.Position().Offset, r)
+}
+
+// checkOffset rejects a committed offset outside the log, since to skip or repeat records would change the
+// results. It can be beyond the end only if it has no leader epoch that locates the truncation.
 func (w *worker) checkOffset(ctx context.Context, p partitionID, offset int64, r logRange) (err error) {
-	if offset > r.end {
-		if r.end, err = w.conn.listOffset(ctx, p, latest, false); err != nil {
+	if offset > r.end { // an open transaction may keep the last stable offset below it
+		if r.end, err = w.conn.listOffset(ctx, p, fetch.Latest, fetch.ReadUncommitted); err != nil {
 			return err
 		}
 	}
-	const remedy = "to continue, set the offset (ottla group reset-offsets %[3]s), or %[4]s"
+	remedy := fmt.Sprintf("to continue, set the offset (ottla group reset-offsets %s), or %s",
+		w.cfg.ID, w.layout.ResetAdvice())
 	switch {
 	case offset < r.start:
-		return p.wrap(fmt.Errorf(
-			"committed offset %d is below the log start offset %d, so records were deleted before they were processed; "+
-				remedy,
-			offset,
-			r.start,
-			w.cfg.ID,
-			w.layout.ResetAdvice(),
-		))
+		return p.wrap(fmt.Errorf("committed offset %d is below the log start offset %d, "+
+			"so records were deleted before they were processed; %s", offset, r.start, remedy))
 	case offset > r.end:
-		return p.wrap(fmt.Errorf(
-			"committed offset %d is beyond the log end offset %d, so the log has been truncated; "+remedy,
-			offset,
-			r.end,
-			w.cfg.ID,
-			w.layout.ResetAdvice(),
-		))
+		return p.wrap(fmt.Errorf("committed offset %d is beyond the log end offset %d, "+
+			"so the log has been truncated; %s", offset, r.end, remedy))
 	}
 	return nil
 }
 
-// firstOffset returns where an input without a committed offset starts.
-func (w *worker) firstOffset(ctx context.Context, p partitionID, in *topology.Input, r logRange) (int64, error) {
-	if w.options.From <= 0 || in.Internal || in.Table || in.Time != nil {
-		return r.start, nil
+// locateFirst finds where an input without a committed offset starts.
+func (w *worker) locateFirst(ctx context.Context, p partitionID, spec *topology.Input) (inputLocation, error) {
+	r, err := w.conn.listRange(ctx, p, fetch.ReadCommitted)
+	if err != nil {
+		return inputLocation{}, err
 	}
-	offset, err := w.conn.listOffset(ctx, p, w.options.From, true)
-	if offset < 0 {
-		offset = r.end
+	offset := r.start
+	// A table needs its older records too, and the broker knows nothing of a time that the program extracts.
+	if w.options.From > 0 && !spec.Internal && !spec.Table && spec.Time == nil {
+		if offset, err = w.conn.listOffset(ctx, p, w.options.From, fetch.ReadCommitted); err != nil {
+			return inputLocation{}, err
+		}
+		if offset < 0 {
+			offset = r.end
+		}
 	}
-	return offset, err
+	return inputLocation{
+		partitionID: p,
+		position:    task.Position{Offset: offset},
+		cursor:      w.plan.cursor(p, fetch.At(offset)),
+		lastStable:  r.end,
+	}, nil
 }

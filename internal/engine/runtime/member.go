@@ -17,8 +17,11 @@ import (
 )
 
 const (
+	// protocolType makes tools show the partitions and the lag of the group.
+	protocolType     = "consumer"
 	protocolName     = "ottla-streams"
 	rebalanceTimeout = time.Minute
+	leaveTimeout     = 2 * time.Second
 )
 
 // A member is a worker's static membership in the classic consumer group protocol.
@@ -91,7 +94,7 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 		req.Group = m.key
 		req.MemberID = m.id
 		req.InstanceID = &m.name
-		req.ProtocolType = "consumer"
+		req.ProtocolType = protocolType
 		req.SessionTimeoutMillis = int32(m.sessionTimeout.Milliseconds())
 		req.RebalanceTimeoutMillis = int32(rebalanceTimeout.Milliseconds())
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocolName, Metadata: metadata.AppendTo(nil)}}
@@ -124,8 +127,8 @@ func (m *member) sync(
 	req.Generation = m.generation
 	req.MemberID = m.id
 	req.InstanceID = &m.name
-	req.ProtocolType = kmsg.StringPtr("consumer")
-	req.Protocol = kmsg.StringPtr(protocolName)
+	req.ProtocolType = new(protocolType)
+	req.Protocol = new(protocolName)
 	if m.leads && !joined.SkipAssignment && len(joined.Members) > 0 {
 		if req.GroupAssignment, err = lead(s, joined.Members); err != nil {
 			return a, err
@@ -228,7 +231,7 @@ func (m *member) heartbeat(ctx context.Context, id string, generation int32) err
 
 // leave makes the group reassign the member's tasks at once. If that fails, the session times out.
 func (m *member) leave() {
-	ctx, cancel := context.WithTimeout(m.conn.ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(m.conn.ctx, leaveTimeout)
 	defer cancel()
 	_ = m.call(ctx, func(node *kgo.Broker) error {
 		req := kmsg.NewPtrLeaveGroupRequest()

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,8 +12,16 @@ import (
 	"ottla.dev/ottla/internal/engine/task"
 )
 
-// positions are committed offsets, or offsets to commit.
-type positions map[partitionID]task.Position
+// A position is a committed offset, or one to commit.
+type position struct {
+	task.Position
+	// leaderEpoch is that of the batch before the offset. It is fetch.NoEpoch if the task has read none, and in
+	// the commits of older versions.
+	leaderEpoch int32
+	topicID     [16]byte // only in a position to commit
+}
+
+type positions map[partitionID]position
 
 // byTopic returns the partition numbers of each topic.
 func byTopic(partitions []partitionID) map[string][]int32 {
@@ -44,13 +53,14 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 			for _, p := range t.Partitions {
 				id := partitionID{t.Topic, p.Partition}
 				err = worse(err, id.wrap(kerr.ErrorForCode(p.ErrorCode)))
-				if p.Offset >= 0 {
-					position := task.Position{Offset: p.Offset}
-					if p.Metadata != nil {
-						position.Metadata = *p.Metadata
-					}
-					committed[id] = position
+				if p.Offset < 0 {
+					continue
 				}
+				found := position{Position: task.Position{Offset: p.Offset}, leaderEpoch: p.LeaderEpoch}
+				if p.Metadata != nil {
+					found.Metadata = *p.Metadata
+				}
+				committed[id] = found
 			}
 		}
 		return err
@@ -73,10 +83,11 @@ func (m *member) commitOffsets(offsets positions) error {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition = id.partition
 		p.Offset = position.Offset
+		p.LeaderEpoch = position.leaderEpoch
 		p.Metadata = &position.Metadata
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
-	return classify(m.call(m.conn.ctx, func(node *kgo.Broker) error {
+	return m.sendOffsets(offsets, func(node *kgo.Broker) error {
 		resp, err := send[*kmsg.OffsetCommitResponse](m.conn.ctx, node, req)
 		if err != nil {
 			return err
@@ -87,7 +98,7 @@ func (m *member) commitOffsets(offsets positions) error {
 			}
 		}
 		return err
-	}))
+	})
 }
 
 // commitTransaction commits a transaction with offsets. The coordinator rejects them if the member has
@@ -113,10 +124,11 @@ func (m *member) commitTransaction(t *transaction, offsets positions) error {
 		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 		p.Partition = id.partition
 		p.Offset = position.Offset
+		p.LeaderEpoch = position.leaderEpoch
 		p.Metadata = &position.Metadata
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
-	err := m.call(m.conn.ctx, func(node *kgo.Broker) error {
+	err := m.sendOffsets(offsets, func(node *kgo.Broker) error {
 		resp, err := send[*kmsg.TxnOffsetCommitResponse](m.conn.ctx, node, req)
 		if err != nil {
 			return unrepeatable(err)
@@ -129,7 +141,26 @@ func (m *member) commitTransaction(t *transaction, offsets positions) error {
 		return err
 	})
 	if err != nil {
-		return classify(err)
+		return err
 	}
 	return t.end(true)
+}
+
+// sendOffsets calls commit with the coordinator until it succeeds, but not once a topic has been deleted:
+// a retry would succeed when another topic takes the name.
+func (m *member) sendOffsets(offsets positions, commit func(*kgo.Broker) error) error {
+	unknownTopic := false
+	return classify(m.call(m.conn.ctx, func(node *kgo.Broker) error {
+		if unknownTopic {
+			if err := m.conn.refresh(); err != nil {
+				return err
+			}
+		}
+		if err := m.conn.checkTopicIDs(offsets); err != nil {
+			return err
+		}
+		err := commit(node)
+		unknownTopic = errors.Is(err, kerr.UnknownTopicOrPartition)
+		return err
+	}))
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -13,8 +14,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/model"
+)
+
+const (
+	// acksAll makes the leader wait for all in-sync replicas, which idempotence and transactions require.
+	acksAll              = -1
+	produceTimeoutMillis = 10_000
+
+	maxBatchBytes   = 512 << 10
+	maxRequestBytes = 8 << 20
+	// minSendBytes keeps a small memory budget from making tiny requests.
+	minSendBytes = 64 << 10
 )
 
 // A producer is the task.Sink of a worker. It encodes records straight into batches, and sends one set
@@ -33,9 +46,9 @@ type producer struct {
 	touched    []*outPartition   // with records that have not been sent
 	buffered   int64
 	headers    []batch.Header
-	flight     []*shipment // being sent
-	landed     chan error
-	failed     error // records are dropped until init
+	inFlight   []*partitionBatches
+	result     chan error // of sending inFlight
+	failed     error      // records are dropped until init
 }
 
 type outPartition struct {
@@ -44,16 +57,19 @@ type outPartition struct {
 	filling  []*batch.Builder
 	spare    []*batch.Builder
 	sequence int32
-	end      int64 // the offset after the last acknowledged record; 0 if it is unknown
+	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. A Produce response
+	// has no leader epoch, so that is the one in the metadata. If it was stale, a local store is restored needlessly.
+	end fetch.Position
 }
 
-// A shipment is the batches of one partition in one flight.
-type shipment struct {
+// partitionBatches are the batches that are being sent to one partition.
+type partitionBatches struct {
 	to       *outPartition
 	builders []*batch.Builder
-	sent     int
-	built    batch.Batch // builders[sent]
-	end      int64
+	sent     int          // the number of acknowledged batches
+	built    batch.Batch  // builders[sent]
+	leader   fetch.Leader // to which built is sent
+	end      fetch.Position
 }
 
 // codecOf returns the compression that the client's options select.
@@ -68,7 +84,7 @@ func codecOf(cl *kgo.Client) batch.Codec {
 
 // init gets a new producer epoch, which ends any transaction of the previous one, and drops all records.
 func (p *producer) init() (err error) {
-	p.land()
+	p.awaitInFlight()
 	p.partitions = make([][]*outPartition, len(p.plan.Topics))
 	p.touched = nil
 	p.buffered = 0
@@ -95,7 +111,7 @@ func (p *producer) partition(topic int, partition int32) *outPartition {
 	if p.partitions[topic][partition] == nil {
 		p.partitions[topic][partition] = &outPartition{
 			partitionID: partitionID{t.Name, partition},
-			limit:       min(p.plan.info[topic].maxBatch, 512<<10),
+			limit:       min(p.plan.info[topic].maxBatch, maxBatchBytes),
 		}
 	}
 	return p.partitions[topic][partition]
@@ -118,9 +134,10 @@ func (p *producer) Write(topic int, partition int32, r *topology.Record) error {
 		p.startBatch(out)
 	}
 	out.filling[len(out.filling)-1].Add(r.Time, r.Key, r.Value, p.headers...)
-	out.sequence = (out.sequence + 1) & 0x7fffffff
-	if p.buffered += int64(size); p.buffered > 64<<10 && p.buffered > p.budget() {
-		p.launch()
+	out.sequence = (out.sequence + 1) & math.MaxInt32 // sequence numbers wrap to 0
+	p.buffered += int64(size)
+	if p.buffered > minSendBytes && p.buffered > p.budget() {
+		p.sendAsync()
 	}
 	return nil
 }
@@ -131,7 +148,7 @@ func (p *producer) startBatch(out *outPartition) {
 	}
 	opts := batch.BuilderOptions{
 		Codec:         p.codec,
-		Epoch:         -1,
+		Epoch:         model.NoEpoch,
 		Producer:      p.id,
 		Sequence:      out.sequence,
 		Transactional: p.txn != nil,
@@ -145,55 +162,58 @@ func (p *producer) startBatch(out *outPartition) {
 	}
 }
 
-// launch starts to send the buffered records, once the previous ones have been acknowledged.
-func (p *producer) launch() {
-	p.land()
+// sendAsync starts to send the buffered records, once the previous ones have been acknowledged.
+func (p *producer) sendAsync() {
+	p.awaitInFlight()
 	if p.failed != nil || len(p.touched) == 0 {
 		return
 	}
 	for _, out := range p.touched {
-		p.flight = append(p.flight, &shipment{to: out, builders: out.filling})
+		p.inFlight = append(p.inFlight, &partitionBatches{to: out, builders: out.filling})
 		out.filling = nil
 	}
 	p.touched = p.touched[:0]
 	p.buffered = 0
-	p.landed = make(chan error, 1)
-	go func(flight []*shipment, landed chan<- error) {
-		landed <- needs("Write", p.deliver(flight))
-	}(slices.Clone(p.flight), p.landed)
+	result := make(chan error, 1)
+	p.result = result
+	pending := slices.Clone(p.inFlight) // deliver removes elements
+	go func() { result <- needs("Write", p.deliver(pending)) }()
 }
 
-// land waits for the records in flight.
-func (p *producer) land() {
-	if p.flight == nil {
+// awaitInFlight waits for the records that are being sent.
+func (p *producer) awaitInFlight() {
+	if p.inFlight == nil {
 		return
 	}
-	p.failed = cmp.Or(p.failed, <-p.landed)
-	for _, s := range p.flight {
-		s.to.end = max(s.to.end, s.end)
+	p.failed = cmp.Or(p.failed, <-p.result)
+	for _, s := range p.inFlight {
+		if s.end.Offset > s.to.end.Offset {
+			s.to.end = s.end
+		}
+		// The builders are reused, with at most one that this round did not need.
 		s.to.spare = append(s.builders, s.to.spare[:min(len(s.to.spare), 1)]...)
 	}
-	p.flight = nil
+	p.inFlight = nil
 }
 
 // flush sends all records, and waits for their acknowledgements.
 func (p *producer) flush() error {
-	p.launch()
-	p.land()
+	p.sendAsync()
+	p.awaitInFlight()
 	return p.failed
 }
 
 // deliver runs in the background. In each round it sends the next batch of every partition.
-func (p *producer) deliver(flight []*shipment) error {
+func (p *producer) deliver(pending []*partitionBatches) error {
 	if p.txn != nil {
-		if err := p.txn.addPartitions(flight); err != nil {
+		if err := p.txn.addPartitions(pending); err != nil {
 			return err
 		}
 	}
-	for len(flight) > 0 {
+	for len(pending) > 0 {
 		err := p.conn.retry(p.conn.ctx, func() error {
-			err := p.round(flight)
-			flight = slices.DeleteFunc(flight, func(s *shipment) bool { return s.sent == len(s.builders) })
+			err := p.round(pending)
+			pending = slices.DeleteFunc(pending, func(s *partitionBatches) bool { return s.sent == len(s.builders) })
 			return p.conn.refreshAfter(err)
 		})
 		if err != nil {
@@ -204,28 +224,28 @@ func (p *producer) deliver(flight []*shipment) error {
 }
 
 // round returns an error that is not retriable if there is one.
-func (p *producer) round(flight []*shipment) (err error) {
-	const maxRequest = 8 << 20
-	byLeader := map[int32][]*shipment{}
+func (p *producer) round(pending []*partitionBatches) (err error) {
+	byLeader := map[int32][]*partitionBatches{}
 	sizes := map[int32]int{}
-	for _, s := range flight {
+	for _, s := range pending {
 		if s.built == nil {
 			if s.built, err = s.builders[s.sent].Build(); err != nil {
 				return s.to.wrap(err)
 			}
 		}
-		if leader := p.conn.leader(s.to.partitionID); sizes[leader] < maxRequest {
-			byLeader[leader] = append(byLeader[leader], s)
-			sizes[leader] = sizes[leader] + len(s.built)
+		s.leader = p.conn.leader(s.to.partitionID)
+		if id := s.leader.ID; sizes[id] < maxRequestBytes {
+			byLeader[id] = append(byLeader[id], s)
+			sizes[id] += len(s.built)
 		}
 	}
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex
 	)
-	for leader, shipments := range byLeader {
+	for leader, batches := range byLeader {
 		wg.Go(func() {
-			failed := p.produce(leader, shipments)
+			failed := p.produce(leader, batches)
 			mu.Lock()
 			defer mu.Unlock()
 			err = worse(err, failed)
@@ -235,6 +255,7 @@ func (p *producer) round(flight []*shipment) (err error) {
 	return err
 }
 
+// worse returns the error to act on: one that is not retriable if there is one.
 func worse(a, b error) error {
 	if a == nil || b != nil && retriable(a) {
 		return b
@@ -242,18 +263,18 @@ func worse(a, b error) error {
 	return a
 }
 
-func (p *producer) produce(leader int32, shipments []*shipment) error {
-	if leader < 0 {
-		return shipments[0].to.wrap(kerr.LeaderNotAvailable)
+func (p *producer) produce(leader int32, batches []*partitionBatches) error {
+	if leader == fetch.NoLeader {
+		return batches[0].to.wrap(kerr.LeaderNotAvailable)
 	}
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks = -1
-	req.TimeoutMillis = 10_000
+	req.Acks = acksAll
+	req.TimeoutMillis = produceTimeoutMillis
 	if p.txn != nil {
 		req.TransactionID = &p.txn.key
 	}
-	waiting := map[partitionID]*shipment{}
-	for _, s := range shipments {
+	waiting := map[partitionID]*partitionBatches{}
+	for _, s := range batches {
 		i := slices.IndexFunc(req.Topics, func(t kmsg.ProduceRequestTopic) bool { return t.Topic == s.to.topic })
 		if i < 0 {
 			i = len(req.Topics)
@@ -278,17 +299,17 @@ func (p *producer) produce(leader int32, shipments []*shipment) error {
 		}
 	}
 	if len(waiting) > 0 {
-		err = worse(err, errNotInResponse)
+		err = worse(err, transportError{errors.New("the broker's response lacks a requested partition")})
 	}
 	return err
 }
 
-func (s *shipment) acknowledge(r *kmsg.ProduceResponseTopicPartition) error {
+func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) error {
 	err := kerr.ErrorForCode(r.ErrorCode)
 	switch {
 	case err == nil || errors.Is(err, kerr.DuplicateSequenceNumber):
 		if err == nil && r.BaseOffset >= 0 {
-			s.end = r.BaseOffset + int64(s.built.Count())
+			s.end = fetch.Position{Offset: r.BaseOffset + int64(s.built.Count()), Epoch: s.leader.Epoch}
 		}
 		s.sent = s.sent + 1
 		s.built = nil

@@ -1,14 +1,21 @@
 package runtime
 
 import (
+	"context"
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// touchInterval is how often the checkpoint of an unchanged store is written, to show that it is current.
-const touchInterval = 10 * time.Minute
+const (
+	// touchInterval is how often the checkpoint of an unchanged store is written, to show that it is current.
+	touchInterval = 10 * time.Minute
+	// restoreBatchBytes is how much of a topic is written to Pebble at once.
+	restoreBatchBytes = 512 << 10
+)
 
 // A follower applies a topic to a local store: a changelog partition, or all partitions of a global topic.
 type follower struct {
@@ -18,6 +25,48 @@ type follower struct {
 	apply  func(*topology.Record) error
 	// expired is StoreSpec.Expired.
 	expired func(dst []byte, time int64) []byte
+}
+
+// partitionsOf returns the partitions from which a store is restored.
+func (s *session) partitionsOf(id storeID, topic int) []partitionID {
+	t := &s.plan.Topics[topic]
+	if id.partition != globalPartition {
+		return []partitionID{{t.Name, id.partition}}
+	}
+	partitions := make([]partitionID, t.Partitions)
+	for i := range partitions {
+		partitions[i] = partitionID{t.Name, int32(i)}
+	}
+	return partitions
+}
+
+// locateStore returns the ranges of a store's partitions, and validates its checkpoint with their leaders. It
+// may run in the background, before the store is opened.
+func (s *session) locateStore(ctx context.Context, c *conn, id storeID, topic int) ([]logRange, error) {
+	store, err := s.storage.load(id)
+	if err != nil {
+		return nil, err
+	}
+	isolation := fetch.ReadUncommitted // see worker.locate
+	if id.partition == globalPartition {
+		isolation = fetch.ReadCommitted // an open transaction of another producer must not delay the start
+	}
+	var ranges []logRange
+	for i, p := range s.partitionsOf(id, topic) {
+		var truncation *fetch.TruncationError
+		if i < len(store.offsets) && store.topicID == s.plan.info[topic].id {
+			if _, truncation, err = c.validate(ctx, s.plan.cursor(p, store.position(i))); err != nil {
+				return nil, err
+			}
+		}
+		r, err := c.listRange(ctx, p, isolation)
+		if err != nil {
+			return nil, err
+		}
+		r.diverged = truncation != nil
+		ranges = append(ranges, r)
+	}
+	return ranges, nil
 }
 
 // openStore loads a local store, and makes it empty unless it can continue in the given ranges of its topic.
@@ -36,40 +85,61 @@ func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localSto
 		err = store.recreate(info.id)
 	}
 	for len(store.offsets) < len(ranges) {
-		store.offsets = append(store.offsets, -1)
+		store.offsets = append(store.offsets, unknownOffset)
+		store.epochs = append(store.epochs, fetch.NoEpoch)
 	}
 	return store, err
 }
 
-// follow opens the feeds of a store. Those of a global store are the partitions from 0 on.
+// follow opens the feeds of a store.
 func (s *session) follow(f *fetcher, store *localStore, topic int, ranges []logRange) *follower {
 	fo := &follower{store: store}
-	for i, r := range ranges {
-		r.start = max(r.start, store.offsets[i])
-		id := partitionID{s.plan.Topics[topic].Name, max(store.id.partition, 0) + int32(i)}
-		fo.feeds = append(fo.feeds, f.open(id, s.plan.info[topic].id, r.start))
-		fo.ranges = append(fo.ranges, r)
+	for i, p := range s.partitionsOf(store.id, topic) {
+		from := store.position(i)
+		if from.Offset < ranges[i].start {
+			from = fetch.At(ranges[i].start)
+		}
+		truncated := func(truncation *fetch.TruncationError) {
+			s.reportTruncation(p, truncation, fmt.Sprintf("restoring store %q without the lost records", store.id.name))
+			fo.feeds[i].err = fo.abandon(i, truncation)
+		}
+		fo.feeds = append(fo.feeds, f.open(s.plan.cursor(p, from), truncated))
+		fo.ranges = append(fo.ranges, logRange{start: from.Offset, end: ranges[i].end})
 	}
 	return fo
+}
+
+// abandon ends a follower whose topic was truncated, and returns the error that opens its store again. A record
+// cannot be taken out of a store, so one that has lost records is marked to be discarded then. It cannot be
+// discarded now, since it may have readers.
+func (fo *follower) abandon(i int, truncation *fetch.TruncationError) error {
+	if fo.store.offsets[i] > truncation.Divergence {
+		fo.store.epochs[i] = divergedEpoch
+		if err := fo.store.saveCheckpoint(); err != nil {
+			return err
+		}
+	}
+	return abortError{fo.feeds[i].wrap(truncation)}
 }
 
 // step applies what has been fetched, and reports whether there was anything.
 func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
 	for i, fd := range fo.feeds {
-		if fd.err != nil {
-			return false, fd.err
+		if err := fo.check(i); err != nil {
+			return false, err
 		}
-		progress = progress || len(fd.batches) > 0
 		if len(fd.batches) == 0 && fd.position == fo.store.offsets[i] {
 			continue
 		}
+		progress = progress || len(fd.batches) > 0
 		err := fo.store.update(func() error {
-			for len(fd.batches) > 0 && fo.store.batch.Len() < 512<<10 {
+			for len(fd.batches) > 0 && fo.store.batch.Len() < restoreBatchBytes {
 				if err := fd.read(codecs, fo.apply); err != nil {
 					return err
 				}
 			}
 			fo.store.offsets[i] = fd.position
+			fo.store.epochs[i] = fd.cursor.PositionAt(fd.position).Epoch
 			return nil
 		})
 		if err != nil {
@@ -84,11 +154,23 @@ func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
 	return progress, err
 }
 
+// check returns the error of a feed. That includes a log that has lost records which the restore has yet to
+// reach, because it would wait for them for ever.
+func (fo *follower) check(i int) error {
+	fd := fo.feeds[i]
+	end := fo.ranges[i].end
+	if fd.err == nil && fd.position < end && fd.highWatermark != unknownOffset && fd.highWatermark < end {
+		return abortError{fd.wrap(fmt.Errorf("the log ends at offset %d, but ended at %d when the restore started",
+			fd.highWatermark, end))}
+	}
+	return fd.err
+}
+
 // progress returns the offsets that have been read, and those that remain until the store is restored.
 func (fo *follower) progress() (done, left int64) {
 	for i, fd := range fo.feeds {
-		done = done + fd.position - fo.ranges[i].start
-		left = left + max(fo.ranges[i].end-fd.position, 0)
+		done += fd.position - fo.ranges[i].start
+		left += max(fo.ranges[i].end-fd.position, 0)
 	}
 	return done, left
 }
@@ -96,7 +178,7 @@ func (fo *follower) progress() (done, left int64) {
 // behind returns the number of committed offsets that have not been read.
 func (fo *follower) behind() (n int64) {
 	for _, fd := range fo.feeds {
-		n += max(fd.stable-fd.position, 0)
+		n += max(fd.lastStable-fd.position, 0)
 	}
 	return n
 }
@@ -106,5 +188,9 @@ func (l *localStore) touch(now time.Time) error {
 	if now.Sub(time.UnixMilli(l.saved)) < touchInterval {
 		return nil
 	}
+	return l.saveCheckpoint()
+}
+
+func (l *localStore) saveCheckpoint() error {
 	return l.update(func() error { return nil })
 }

@@ -7,12 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// progressInterval is how often a long restore is logged.
-const progressInterval = 5 * time.Second
+const (
+	// progressInterval is how often a long restore is logged.
+	progressInterval = 5 * time.Second
+	// fillBytes is how many bytes of keys and values an empty input gets at once, or a batch more.
+	fillBytes = 256 << 10
+)
 
 // A slot is a task on a worker. It is Starting while it is located in the background, then Restoring and
 // Running, or else a Standby. Only the worker's goroutine uses it.
@@ -31,7 +36,7 @@ type slot struct {
 	logged    time.Time
 
 	task    *task.Task
-	feeds   []*feed // for each input; nil if it has no such partition, or has ended
+	feeds   []*feed // for each input; nil if it has no such partition, and closed once it has ended
 	globals []*entries
 	ending  bool    // the end offsets of a bounded run have been requested
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
@@ -206,8 +211,10 @@ func (w *worker) start(s *slot) (err error) {
 		Layout:    w.plan.Layout,
 		Sub:       s.sub,
 		Partition: s.id.Partition,
-		Positions: s.location.positions,
 		Sink:      w.producer,
+	}
+	for _, in := range s.location.inputs {
+		cfg.Positions = append(cfg.Positions, in.position)
 	}
 	for _, store := range s.stores {
 		store.findGaps = true
@@ -227,21 +234,32 @@ func (w *worker) start(s *slot) (err error) {
 		w.storage.tasks.Add(-1)
 		return err
 	}
-	inputs := w.plan.inputs(s.id)
-	s.feeds = make([]*feed, len(inputs))
-	s.purge = make([]int64, len(inputs))
 	s.state = Running
-	for i, p := range inputs {
-		if p.topic != "" {
-			s.feeds[i] = w.fetcher.open(p, w.plan.info[w.plan.Subs[s.sub].Inputs[i]].id, s.location.positions[i].Offset)
-		}
-	}
-	if s.ending = w.endsAt(s.location.at); s.ending {
-		w.setEnds(s, s.location.stable)
-	}
+	w.openInputs(s)
 	w.log.Info("task is running", "task", s.id.Sub, "partition", s.id.Partition, "offsets_restored", s.restored)
 	w.publish()
 	return nil
+}
+
+// openInputs opens the feeds of a task, and sets their ends if the run is bounded.
+func (w *worker) openInputs(s *slot) {
+	s.feeds = make([]*feed, len(s.location.inputs))
+	s.purge = make([]int64, len(s.location.inputs))
+	lastStable := make([]int64, len(s.location.inputs))
+	for i, in := range s.location.inputs {
+		if in.topic == "" {
+			continue
+		}
+		lastStable[i] = in.lastStable
+		s.feeds[i] = w.fetcher.open(in.cursor, func(truncation *fetch.TruncationError) { w.rewind(s, i, truncation) })
+		if in.truncation != nil {
+			w.rewind(s, i, in.truncation)
+		}
+	}
+	s.ending = w.endsAt(s.location.at)
+	if s.ending {
+		w.setEnds(s, lastStable)
+	}
 }
 
 // endsAt reports whether the inputs end at the last stable offsets of the given time.
@@ -264,7 +282,7 @@ func (w *worker) requestEnds(s *slot) {
 		var err error
 		for i, p := range inputs {
 			if p.topic != "" && err == nil {
-				stable[i], err = w.conn.listOffset(s.ctx, p, latest, true)
+				stable[i], err = w.conn.listOffset(s.ctx, p, fetch.Latest, fetch.ReadCommitted)
 			}
 		}
 		return func() error {
@@ -282,7 +300,7 @@ func (w *worker) requestEnds(s *slot) {
 // process moves fetched records into the task, and runs it until it needs more or a commit is due.
 func (w *worker) process(s *slot) (progress bool, err error) {
 	for i, fd := range s.feeds {
-		if fd == nil {
+		if fd == nil || fd.closed {
 			continue
 		}
 		if fd.err != nil {
@@ -290,7 +308,7 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		}
 		// Only an empty input is filled, so that records do not pile up while the task waits for another one.
 		empty := s.task.Buffered(i) == 0
-		limit := fd.decoded + 256<<10
+		limit := fd.decoded + fillBytes
 		for empty && len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch && fd.decoded < limit {
 			if err := fd.read(w.codecs, func(r *topology.Record) error {
 				s.task.Push(i, r)
@@ -303,7 +321,6 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		s.task.Fetched(i, fd.position, fd.drained())
 		if end := s.task.End(i); end >= 0 && fd.position >= end {
 			w.fetcher.close(fd)
-			s.feeds[i] = nil
 		}
 	}
 	for now := time.Now(); ; now = time.Now() {
@@ -318,21 +335,28 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 	}
 }
 
+// lag returns the number of offsets of an input that have not been processed.
+func (s *slot) lag(input int) int64 {
+	in := &s.location.inputs[input]
+	position := in.cursor.Position().Offset
+	end := in.lastStable
+	if s.task != nil && s.feeds[input] != nil {
+		position = s.task.Position(input)
+		if s.task.End(input) >= 0 {
+			end = s.task.End(input)
+		} else if s.feeds[input].lastStable != unknownOffset {
+			end = s.feeds[input].lastStable
+		}
+	}
+	return max(end-position, 0)
+}
+
 func (w *worker) statusOf(s *slot) TaskStatus {
 	status := startingStatus(s)
 	status.State = s.state
 	status.Restored, status.ToRestore = s.restoreProgress()
-	for i, position := range s.location.positions {
-		end := s.location.stable[i]
-		if s.task != nil {
-			position.Offset = s.task.Position(i)
-			if s.task.End(i) >= 0 {
-				end = s.task.End(i)
-			} else if s.feeds[i] != nil {
-				end = max(end, s.feeds[i].stable)
-			}
-		}
-		status.Lag += max(end-position.Offset, 0)
+	for i := range s.location.inputs {
+		status.Lag += s.lag(i)
 	}
 	if s.task != nil {
 		t := s.task.Status()

@@ -40,6 +40,10 @@ type Status struct {
 	StateBytes int64
 	// LastBad is the cause of the last bad record. LastError is the last error, even if it was retried.
 	LastBad, LastError string
+	// Truncations counts the times since Run began that a topic was found to have lost records that had been read.
+	// LastTruncation describes the last.
+	Truncations    int64
+	LastTruncation string
 }
 
 // TaskStatus is a snapshot of one task.

@@ -22,6 +22,7 @@ const (
 	instanceKey   = 'i'
 	counterKey    = 'n'
 	checkpointKey = 'c'
+	epochsKey     = 'e'
 	dataKey       = 'd'
 )
 

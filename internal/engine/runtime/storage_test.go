@@ -88,15 +88,16 @@ func TestCheckpointIsOutdated(t *testing.T) {
 		age      int64
 		outdated bool
 	}{
-		{1, logRange{0, 50}, 0, false},
-		{2, logRange{0, 50}, 0, true},
-		{1, logRange{0, 9}, 0, true},
-		{1, logRange{11, 11}, 0, false},
-		{1, logRange{12, 50}, 0, true},
-		{1, logRange{0, 11}, 1000, false},
-		{1, logRange{0, 12}, 1000, true},
+		{1, logRange{start: 0, end: 50}, 0, false},
+		{1, logRange{end: 50, diverged: true}, 0, true},
+		{2, logRange{start: 0, end: 50}, 0, true},
+		{1, logRange{start: 0, end: 9}, 0, true},
+		{1, logRange{start: 11, end: 11}, 0, false},
+		{1, logRange{start: 12, end: 50}, 0, true},
+		{1, logRange{start: 0, end: 11}, 1000, false},
+		{1, logRange{start: 0, end: 12}, 1000, true},
 	} {
-		cp := checkpoint{topicID: [16]byte{c.id}, offsets: []int64{10}}
+		cp := checkpoint{topicID: [16]byte{c.id}, offsets: []int64{10}, epochs: []int32{0}}
 		if reason := cp.outdated(topic, []logRange{c.log}, c.age); (reason != "") != c.outdated {
 			t.Errorf("%+v: %q", c, reason)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -26,7 +28,13 @@ type topicInfo struct {
 	tombstoneRetention int64
 }
 
-const dayMillis = 24 * 60 * 60 * 1000
+const (
+	dayMillis = 24 * 60 * 60 * 1000
+	// defaultMaxBatch is just below Kafka's default for max.message.bytes.
+	defaultMaxBatch = 1 << 20
+	// resolveAttempts covers about a quarter of a second of retries, since a broker's metadata may lag.
+	resolveAttempts = 8
+)
 
 // sub returns the index of a task's sub-topology.
 func (p *plan) sub(t taskID) int {
@@ -37,17 +45,23 @@ func (p *plan) sub(t taskID) int {
 func (p *plan) inputs(t taskID) []partitionID {
 	var inputs []partitionID
 	for _, i := range p.Subs[p.sub(t)].Inputs {
-		inputs = append(inputs, partitionID{})
+		var input partitionID
 		if t.Partition < p.Topics[i].Partitions {
-			inputs[len(inputs)-1] = partitionID{p.Topics[i].Name, t.Partition}
+			input = partitionID{p.Topics[i].Name, t.Partition}
 		}
+		inputs = append(inputs, input)
 	}
 	return inputs
 }
 
+// cursor returns a cursor in a partition of one of the plan's topics.
+func (p *plan) cursor(id partitionID, at fetch.Position) fetch.Cursor {
+	return fetch.NewCursor(id.topic, p.info[p.Index(id.topic)].id, id.partition, at)
+}
+
 // resolve fits a layout to the topics as of the last refresh.
 func resolve(c *conn, l *topology.Layout) (*topology.Layout, error) {
-	return l.Resolve(func(topic string) int32 { return int32(len(c.topic(topic).leaders)) })
+	return l.Resolve(func(topic string) int32 { return int32(len(c.topic(topic).Leaders)) })
 }
 
 // makePlan checks the user topics, and creates and checks the internal ones.
@@ -59,13 +73,14 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 			return err
 		}
 		if p.Layout, err = resolve(c, l); err != nil {
-			if attempts++; attempts < 8 { // for a quarter of a second, since the broker's metadata may lag
+			attempts++
+			if attempts < resolveAttempts {
 				return transportError{err}
 			}
 			return err
 		}
 		missing := slices.DeleteFunc(slices.Clone(p.Topics), func(t topology.Topic) bool {
-			return len(c.topic(t.Name).leaders) > 0
+			return len(c.topic(t.Name).Leaders) > 0
 		})
 		if len(missing) > 0 {
 			if err := createTopics(c, missing, replicas); err != nil {
@@ -99,7 +114,7 @@ func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime 
 		if _, set := t.Configs[futureLimit]; anyTime && !set {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{
 				Name:  futureLimit,
-				Value: kmsg.StringPtr("9223372036854775807"),
+				Value: new(strconv.FormatInt(math.MaxInt64, 10)),
 			})
 		}
 		req.Topics = append(req.Topics, topic)
@@ -124,7 +139,11 @@ func (p *plan) describe(c *conn) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	p.info = nil
 	for _, t := range p.Topics {
-		p.info = append(p.info, topicInfo{id: c.topic(t.Name).id, maxBatch: 1 << 20, tombstoneRetention: dayMillis})
+		p.info = append(p.info, topicInfo{
+			id:                 c.topic(t.Name).ID,
+			maxBatch:           defaultMaxBatch,
+			tombstoneRetention: dayMillis,
+		})
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name,
 			ConfigNames: []string{
@@ -195,7 +214,7 @@ var errReplan = errors.New("the topics have changed")
 // check compares the plan with the topics as of the last refresh.
 func (p *plan) check(c *conn) error {
 	for i, t := range p.Topics {
-		if now := c.topic(t.Name); len(now.leaders) == 0 || now.id != p.info[i].id {
+		if now := c.topic(t.Name); len(now.Leaders) == 0 || now.ID != p.info[i].id {
 			return fmt.Errorf("topic %q was deleted while the application was running", t.Name)
 		}
 	}

@@ -70,12 +70,12 @@ func (t *transaction) initUntil(ctx context.Context) (model.Producer, error) {
 	return t.id, err
 }
 
-func (t *transaction) addPartitions(flight []*shipment) error {
+func (t *transaction) addPartitions(batches []*partitionBatches) error {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.TransactionalID = t.key
 	req.ProducerID = t.id.ID
 	req.ProducerEpoch = t.id.Epoch
-	for _, s := range flight {
+	for _, s := range batches {
 		if t.added[s.to.partitionID] {
 			continue
 		}

@@ -110,7 +110,7 @@ func (w *worker) shutDown() {
 	defer timer.Stop()
 	w.stopHeartbeats()
 	w.closeAll()
-	w.producer.land()
+	w.producer.awaitInFlight()
 	if w.producer.txn != nil {
 		_ = w.producer.txn.end(false) // otherwise it times out
 	}

@@ -41,6 +41,8 @@ type Progress struct {
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
+	// DataLoss describes the last truncation of a topic that the runner has found since it started.
+	DataLoss string `json:"data_loss,omitempty"`
 	// Counts has the shares of Late and Bad by task. The last report of a runner that has crashed lists
 	// the same tasks as that of its successor.
 	Counts map[string]Counts `json:"counts,omitempty"`

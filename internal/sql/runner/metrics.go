@@ -23,10 +23,13 @@ func (r *Runner) registerMetrics() {
 		processed = counter(
 			"records_total", "Number of records processed and committed, including those of repartition topics.",
 		)
-		late     = counter("late_records_total", "Number of rows that arrived after their window had closed.")
-		bad      = counter("bad_records_total", "Number of records and values that the query could not use.")
-		commits  = counter("commits_total", "Number of committed transactions.")
-		aborts   = counter("aborts_total", "Number of aborted transactions.")
+		late        = counter("late_records_total", "Number of rows that arrived after their window had closed.")
+		bad         = counter("bad_records_total", "Number of records and values that the query could not use.")
+		commits     = counter("commits_total", "Number of committed transactions.")
+		aborts      = counter("aborts_total", "Number of aborted transactions.")
+		truncations = counter(
+			"truncations_total", "Number of times that a topic had lost records that the query had read.",
+		)
 		failures = counter("failures_total", "Number of times that the query has failed and was restarted.")
 	)
 	flag := func(b bool) float64 { return map[bool]float64{true: 1}[b] }
@@ -49,6 +52,7 @@ func (r *Runner) registerMetrics() {
 			bad(s, float64(t.bad), q.Name)
 			commits(s, float64(t.commits), q.Name)
 			aborts(s, float64(t.aborts), q.Name)
+			truncations(s, float64(t.truncations), q.Name)
 			failures(s, float64(t.failures), q.Name)
 			if p.Watermark != nil {
 				watermark(s, float64(*p.Watermark)/1000, q.Name)

@@ -46,13 +46,22 @@ type query struct {
 }
 
 // totals are the counts of all attempts.
-type totals struct{ processed, late, bad, commits, aborts, failures int64 }
+type totals struct {
+	processed, late, bad, commits, aborts, failures int64
+
+	truncations    int64
+	lastTruncation string
+}
 
 func (t totals) plus(s runtime.Status) totals {
-	return totals{
-		t.processed + s.Processed, t.late + s.Late, t.bad + s.Bad, t.commits + s.Commits, t.aborts + s.Aborts,
-		t.failures,
-	}
+	t.processed += s.Processed
+	t.late += s.Late
+	t.bad += s.Bad
+	t.commits += s.Commits
+	t.aborts += s.Aborts
+	t.truncations += s.Truncations
+	t.lastTruncation = cmp.Or(s.LastTruncation, t.lastTruncation)
+	return t
 }
 
 func newQuery(ctx context.Context, r *Runner, e catalog.Entry) *query {
@@ -298,7 +307,9 @@ func (q *query) progress() (catalog.Progress, totals) {
 	if q.timed && s.Holder.Topic != "" {
 		p.Holder = fmt.Sprintf("%s-%d", s.Holder.Topic, s.Holder.Partition)
 	}
-	return p, q.totals.plus(s)
+	all := q.totals.plus(s)
+	p.DataLoss = shortened(all.lastTruncation)
+	return p, all
 }
 
 func shortened(text string) string {

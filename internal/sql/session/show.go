@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/sql"
@@ -102,6 +101,7 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 		}
 		q.LastError = cmp.Or(q.LastError, p.LastError)
 		q.LastBad = cmp.Or(q.LastBad, p.LastBad)
+		q.DataLoss = cmp.Or(q.DataLoss, p.DataLoss)
 		switch {
 		case p.Tasks == 0 || !timed:
 		case p.Watermark == nil:
@@ -150,17 +150,16 @@ func (c *call) show(ctx context.Context, open Opener) error {
 		rows = append(rows, value.Row{
 			text(q.Name), text(string(q.Kind)), text(q.State), value.Int(int64(q.Runners)), lag, watermark,
 			text(q.Holder), late, bad, size,
-			text(q.LastError), text(q.LastBad), text(q.Table.Topic), text(q.Owner), text(q.Text),
+			text(q.LastError), text(q.LastBad), text(q.Table.Topic), text(q.Owner), text(q.Text), text(q.DataLoss),
 		})
 	}
 	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == "no runner" }) {
 		c.options.Warn(NoRunner)
 	}
-	return writeRows(
-		open,
-		strings.Fields(
-			"name kind state runners lag watermark held_by late bad state_bytes last_error last_bad topic owner query",
-		),
-		rows,
-	)
+	// Scripts select columns by their position, so a new one goes at the end.
+	columns := []string{
+		"name", "kind", "state", "runners", "lag", "watermark", "held_by", "late", "bad", "state_bytes",
+		"last_error", "last_bad", "topic", "owner", "query", "data_loss",
+	}
+	return writeRows(open, columns, rows)
 }

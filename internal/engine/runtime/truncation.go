@@ -1,0 +1,60 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ottla.dev/ottla/internal/client/fetch"
+)
+
+// validate confirms a cursor with the leader of its partition. If the log was truncated below it, validate
+// returns a cursor at the divergence, and the truncation.
+func (c *conn) validate(ctx context.Context, cursor fetch.Cursor) (fetch.Cursor, *fetch.TruncationError, error) {
+	p := partitionID{cursor.Topic, cursor.Partition}
+	var truncation *fetch.TruncationError
+	err := c.retry(ctx, func() (err error) {
+		cursor, err = c.cluster.Validate(c.ctx, c.leader(p), cursor)
+		if found, ok := errors.AsType[*fetch.TruncationError](err); ok {
+			truncation = found
+			return nil
+		}
+		return p.wrap(c.refreshAfter(needs("Describe", err)))
+	})
+	return cursor, truncation, err
+}
+
+// rewind makes a task read an input again from where its log diverges from what the task has read. The
+// results of the lost records have been written, and cannot be taken back, so all it can do is report them.
+func (w *worker) rewind(s *slot, input int, truncation *fetch.TruncationError) {
+	s.task.Rewind(input, truncation.Divergence)
+	// The offsets from the divergence on belong to other records now, which must not be deleted.
+	s.purge[input] = min(s.purge[input], truncation.Divergence)
+	w.reportTruncation(s.location.inputs[input].partitionID, truncation,
+		fmt.Sprintf("continuing at offset %d, and the results may include the lost records", truncation.Divergence))
+}
+
+// reportTruncation adds a truncation to the status and the log.
+func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError, consequence string) {
+	text := p.wrap(fmt.Errorf("%w; %s", truncation, consequence)).Error()
+	a.count(func(s *Status) {
+		s.Truncations++
+		s.LastTruncation = text
+		s.LastError = text
+	})
+	a.log.Error("log truncation: records that were read have been lost; "+consequence,
+		"topic", p.topic, "partition", p.partition, "offset", truncation.Offset,
+		"divergence", truncation.Divergence, "exact", truncation.Exact)
+}
+
+// checkTopicIDs returns an abortError if the topic of an offset has been deleted or replaced, as of the last
+// refresh. Offsets are committed by topic name, so a new topic would get the old one's offset, and its first
+// records would be skipped. The monitor ends the run if the topic stays away.
+func (c *conn) checkTopicIDs(offsets positions) error {
+	for p, position := range offsets {
+		if now := c.topic(p.topic); len(now.Leaders) == 0 || now.ID != position.topicID {
+			return abortError{p.wrap(fetch.ErrTopicDeleted)}
+		}
+	}
+	return nil
+}
