@@ -76,13 +76,17 @@ func (c call) describeTopicPartitions() {
 		}
 	}
 	for _, name := range rejected {
-		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		t.ErrorCode = denied(acl.Topic).Code
-		t.Topic = &name
-		t.AuthorizedOperations = opsOmitted
-		resp.Topics = append(resp.Topics, t)
+		resp.Topics = append(resp.Topics, deniedTopic(name))
 	}
 	c.reply(resp)
+}
+
+func deniedTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
+	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
+	t.ErrorCode = denied(acl.Topic).Code
+	t.Topic = &name
+	t.AuthorizedOperations = opsOmitted
+	return t
 }
 
 // mentions reports whether a request covers a topic, either by name or because it requests all

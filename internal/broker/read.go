@@ -57,9 +57,7 @@ type Slice struct {
 // Read reads records from the partition, up to the offset that the reader may see. The returned
 // chunk refers to a range of the segment file and is not a copy.
 func (p *Partition) Read(r Read) (s Slice) {
-	s.High = model.NoOffset
-	s.Stable = model.NoOffset
-	s.Start = model.NoOffset
+	s.setOffsets(model.NoOffset, model.NoOffset, model.NoOffset)
 	s.Nearest = model.NoNode
 	r.Epoch = max(r.Epoch, model.NoEpoch)
 	r.LastEpoch = max(r.LastEpoch, model.NoEpoch)
@@ -77,32 +75,17 @@ func (p *Partition) Read(r Read) (s Slice) {
 	end := p.Log().EndOffset()
 	if r.At != nil && s.Role.Leading {
 		if s.Nearest = p.nearest(r); s.Nearest != model.NoNode {
-			s.High = high
-			s.Stable = stable
-			s.Start = start
+			s.setOffsets(start, stable, high)
 			return s
 		}
 	}
 	if r.LastEpoch != model.NoEpoch {
-		latest, _ := p.Log().LatestEpoch()
-		epoch, stop := p.Log().EpochEnd(r.LastEpoch)
-		unknown := r.LastEpoch > latest || epoch == model.NoEpoch
-		diverges := epoch < r.LastEpoch || stop < r.Offset
-		if (unknown || diverges) && r.Broker != restoring && p.HistoryInDoubt() {
-			s.Err = ErrNotLeader
+		p.checkHistory(&r, start, end, &s)
+		if s.Err != nil {
 			return s
 		}
-		if unknown {
-			s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
-			return s
-		}
-		if diverges {
-			s.High = high
-			s.Stable = stable
-			s.Start = start
-			s.Diverges = true
-			s.DivergeEpoch = epoch
-			s.DivergeEnd = stop
+		if s.Diverges {
+			s.setOffsets(start, stable, high)
 			return s
 		}
 	}
@@ -128,14 +111,37 @@ func (p *Partition) Read(r Read) (s Slice) {
 			return s
 		}
 	}
-	s.High = high
-	s.Stable = stable
-	s.Start = start
+	s.setOffsets(start, stable, high)
 	if follows && !r.Again {
 		p.fetched(r, s.Role)
 		s.High = p.High() // this fetch may just have advanced it
 	}
 	return s
+}
+
+func (s *Slice) setOffsets(start, stable, high model.Offset) {
+	s.Start = start
+	s.Stable = stable
+	s.High = high
+}
+
+// checkHistory compares the epoch of the reader's last record with the log, which spans start to end.
+// If they disagree, it sets the error or the divergence of s.
+func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
+	latest, _ := p.Log().LatestEpoch()
+	epoch, stop := p.Log().EpochEnd(r.LastEpoch)
+	unknown := r.LastEpoch > latest || epoch == model.NoEpoch
+	diverges := epoch < r.LastEpoch || stop < r.Offset
+	switch {
+	case (unknown || diverges) && r.Broker != restoring && p.HistoryInDoubt():
+		s.Err = ErrNotLeader
+	case unknown:
+		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
+	case diverges:
+		s.Diverges = true
+		s.DivergeEpoch = epoch
+		s.DivergeEnd = stop
+	}
 }
 
 // readLog fills in the records of a read.

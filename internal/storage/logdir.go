@@ -464,27 +464,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	f.logs[tp] = nil
 	d := f.dirs[tp]
-	o.TopicID = id
-	o.Clean = f.clean
-	o.RecoveryPoint = 0
-	o.Start = 0
-	o.Cleaned = 0
-	o.partition = true
-	o.sameBoot = f.sameBoot
-	if e := f.unopened[tp]; e.id == id {
-		o.recorded = e
-	}
-	if o.Incomplete && o.recorded == (extent{}) {
-		o.recorded.refill = 1
-	}
-	if d != nil {
-		o.found = d.TopicID
-		o.summary = d.summary
-		d.summary = nil
-		o.RecoveryPoint = f.points.recovery[tp]
-		o.Start = f.points.start[tp]
-		o.Cleaned = f.points.cleaned[tp] // regardless of the current cleanup.policy
-	}
+	o = f.completeOptionsLocked(o, tp, id, d)
 	f.mu.Unlock()
 
 	var err error
@@ -522,6 +502,35 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		}
 	}
 	return l, nil
+}
+
+// completeOptionsLocked adds what the log directory knows about a partition to its options. d is the
+// partition's existing directory, or nil; its summary is used only once.
+func (f *LogDir) completeOptionsLocked(
+	o LogOptions, tp model.TopicPartition, id model.UUID, d *PartitionDir,
+) LogOptions {
+	o.TopicID = id
+	o.Clean = f.clean
+	o.RecoveryPoint = 0
+	o.Start = 0
+	o.Cleaned = 0
+	o.partition = true
+	o.sameBoot = f.sameBoot
+	if e := f.unopened[tp]; e.id == id {
+		o.recorded = e
+	}
+	if o.Incomplete && o.recorded == (extent{}) {
+		o.recorded.refill = 1
+	}
+	if d != nil {
+		o.found = d.TopicID
+		o.summary = d.summary
+		d.summary = nil
+		o.RecoveryPoint = f.points.recovery[tp]
+		o.Start = f.points.start[tp]
+		o.Cleaned = f.points.cleaned[tp] // regardless of the current cleanup.policy
+	}
+	return o
 }
 
 // Close closes all logs and writes the checkpoints. If that succeeds, it writes the clean shutdown

@@ -358,12 +358,7 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	l.mu.Lock()
 	v := view{s: s, size: s.size}
 	if v.size == 0 {
-		s.firstTime = noTime
-		s.maxTime = noTime
-		s.lastTime = noTime
-		s.maxOffset = s.base
-		s.since = 0
-		s.known = true
+		s.startAppending(noTime, noTime, noTime, s.base)
 		l.mu.Unlock()
 		return s.base, nil
 	}
@@ -415,13 +410,18 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.firstTime = first
+	s.startAppending(first, maxTime, lastTime, maxOffset)
+	return end, err
+}
+
+// startAppending publishes the writer's state of a segment. The caller holds the log's lock.
+func (s *segment) startAppending(firstTime, maxTime, lastTime int64, maxOffset model.Offset) {
+	s.firstTime = firstTime
 	s.maxTime = maxTime
 	s.lastTime = lastTime
 	s.maxOffset = maxOffset
 	s.since = 0
 	s.known = true
-	return end, err
 }
 
 // rewind updates the start offset, lost offsets, producer state and checkpoints after a truncation
