@@ -1,4 +1,5 @@
-# A short list; every rule has its reason. Layering, purity and file access are in layers_test.go, not here.
+# A short list; every rule has its reason. Layering, purity and file access are in layers_test.go, and the
+# limits on lines, statements and functions in tools/density.
 version: "2"
 run:
   timeout: 10m
@@ -8,7 +9,6 @@ linters:
     - errcheck        # a dropped error loses data
     - errorlint       # errors are wrapped: print with %w, ask with errors.As
     - forbidigo       # no sleeping, no printing in the core
-    - funlen          # a function fits on a screen
     - gochecknoinits  # no registration behind the reader's back
     - gosec           # secrets in the code, calls that are not safe
     - govet
@@ -43,10 +43,6 @@ linters:
           msg: wait for what you wait for; tests are held by layers_test.go
         - pattern: ^fmt\.Print(f|ln)?$
           msg: the core logs through slog; commands write to their own stdout
-    funlen:
-      lines: 70
-      statements: -1
-      ignore-comments: true
     gosec:
       # Not: errors (G104, errcheck's), numbers that change their type (G115) and files' names and modes (G30x), which are a
       # broker's daily work, and what follows values through the program (G6xx, G7xx), which takes minutes.
@@ -101,7 +97,7 @@ linters:
     presets: [std-error-handling]
     rules:
       - path: _test\.go
-        linters: [errcheck, errorlint, forbidigo, funlen, gosec, interfacebloat, misspell, unconvert]
+        linters: [errcheck, errorlint, forbidigo, gosec, interfacebloat, misspell, unconvert]
       - path: _test\.go
         linters: [revive]
         text: exported|file-length-limit

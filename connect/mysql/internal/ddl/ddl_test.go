@@ -55,7 +55,8 @@ func cases() map[string]string {
 			"ALTER TABLE t ADD PRIMARY KEY (c, b(1)), DROP PRIMARY KEY, DROP KEY b, DROP FOREIGN KEY c": "[c b] a " +
 			"INT!, b CHAR(2) utf8mb4!, c DATE!",
 		base +
-			"ALTER TABLE t ADD (x text, y int DEFAULT (1)), DEFAULT CHARSET = latin1, ALTER a SET DEFAULT 4, DROP c": "[a] a INT!=4, b CHAR(2) utf8mb4, x TEXT latin1, y INT",
+			"ALTER TABLE t ADD (x text, y int DEFAULT (1)), DEFAULT CHARSET = latin1, " +
+			"ALTER a SET DEFAULT 4, DROP c": "[a] a INT!=4, b CHAR(2) utf8mb4, x TEXT latin1, y INT",
 		base +
 			"ALTER TABLE t CONVERT TO CHARACTER SET ascii COLLATE ascii_bin, ALTER COLUMN c SET INVISIBLE": "[a] a INT!, b CHAR(2) ascii, c DATE",
 		base +
