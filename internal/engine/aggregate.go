@@ -8,7 +8,7 @@ import (
 
 // Aggregation describes how records are grouped, and folded into an accumulator of type Acc.
 type Aggregation[In, Acc, Out any] struct {
-	Key func(dst []byte, v In) []byte
+	Key func(dst []byte, v In) []byte // appends the key of v's group
 	// Closes returns the watermark at which a record's group is final, which must be the same for all
 	// records of the group. If it is nil, a result is emitted whenever it changes.
 	Closes func(In) int64
@@ -30,6 +30,8 @@ type Aggregation[In, Acc, Out any] struct {
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late, and dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
+	// Merging sorted runs avoids a lookup for each record, but keeps its table only in memory, so it cannot
+	// serve a query that must resume from its stores.
 	if spec.Merge != nil && spec.Closes != nil && !env.Durable {
 		return newMerging(env, spec, out)
 	}
@@ -38,12 +40,14 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 		groups: newSchedule(env), sets: Sets{entries: newSchedule(env)},
 	}
 	a.cache = newCache(env, a.groups.Store, a.encode, a.decode)
-	env.keep(&a.started, &a.latest)
-	a.uncached = a.latest
+	env.persist(&a.started, &a.latest)
+	a.uncached = a.latest // after a restart, the groups up to here may be in the store
 	env.OnFlush(a.cache.flush)
 	return a
 }
 
+// aggregate is the general form of Aggregate. The current state of a group is in the cache if it has an entry
+// there, and otherwise in the store. Groups that never close have the closing time End.
 type aggregate[In, Acc, Out any] struct {
 	Aggregation[In, Acc, Out]
 	env       *Env
@@ -60,7 +64,7 @@ type aggregate[In, Acc, Out any] struct {
 
 type group[Acc any] struct {
 	acc     Acc
-	records uint64
+	records uint64 // additions minus retractions; the group is deleted at 0
 }
 
 func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
@@ -73,6 +77,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			a.env.Late++
 			continue
 		}
+
 		a.groups.expect(closes)
 		a.latest = max(a.latest, closes)
 		a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
@@ -86,9 +91,10 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		default:
 			err = a.add(g, c)
 		}
+
 		a.started = 1
 		if err == nil && a.cache.share.full() {
-			a.uncached = a.latest
+			a.uncached = a.latest // trim moves every group to the store
 			err = a.cache.trim()
 		}
 		if err != nil {
@@ -110,7 +116,8 @@ func (a *aggregate[In, Acc, Out]) decode(data string, g *group[Acc]) (size int, 
 	return a.Size(g.acc), nil
 }
 
-// load returns the group of a.key.
+// load returns the group of a.key, with an empty accumulator if the group is new. Time mostly moves forward,
+// so most new groups close after a.uncached and cost no lookup in the store.
 func (a *aggregate[In, Acc, Out]) load(v In, closes int64) (g *cached[group[Acc]], err error) {
 	if closes > a.uncached {
 		g = a.cache.getNew(a.key)
@@ -139,6 +146,7 @@ func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error
 // update applies a change, and emits the difference between the old and the new result.
 func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) error {
 	var old, updated Out
+	// With Empty (in SQL, an aggregate without GROUP BY) there is a result even when the group has no records.
 	had := g.present || a.Empty != nil && a.started == 1
 	if had {
 		old = a.Result(g.value.acc)
@@ -146,10 +154,12 @@ func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) er
 	if err := a.add(g, c); err != nil {
 		return err
 	}
+
 	has := g.present || a.Empty != nil
 	if has {
 		updated = a.Result(g.value.acc)
 	}
+
 	if had && has && a.Equal(old, updated) {
 		return nil
 	}
@@ -163,6 +173,8 @@ func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) er
 
 func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 	a.watermark = watermark
+	// A result that can be retracted starts as that of an empty input. A final one must wait for End, because
+	// only then is the input known to be empty.
 	if a.Empty != nil && a.started == 0 && (a.Closes == nil || watermark == End) {
 		a.started = 1
 		if err := a.out.add(a.Empty(), false, 0); err != nil {
@@ -177,7 +189,9 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 	return a.out.advance(watermark)
 }
 
-// close emits the final groups, in the order of their closing times and keys.
+// close emits the final groups, in the order of their closing times and keys. It merges the groups in the
+// cache with those in the store instead of flushing first, so a group that opens and closes between two
+// flushes is never written. If both have a group, the cache has the newer state.
 func (a *aggregate[In, Acc, Out]) close() (err error) {
 	if a.watermark == End {
 		a.sets.entries.Clear()
@@ -187,6 +201,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	if err != nil {
 		return err
 	}
+
 	due, next := a.takeDue()
 	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
 	emitUpTo := func(key string) (cached bool, err error) {
@@ -198,18 +213,19 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		}
 		return cached, err
 	}
+
 	err = a.groups.drain(a.watermark, func(key, data string) error {
 		if cached, err := emitUpTo(key); cached || err != nil {
 			return err
 		}
-		_, data = uvarint(data)
+		_, data = uvarint(data) // skip the number of records
 		acc, err := a.Codec.Decode(data)
 		if err != nil {
 			return err
 		}
 		return a.out.add(a.Result(acc), false, len(data))
 	})
-	a.groups.expect(next)
+	a.groups.expect(next) // drain saw only the stored groups
 	if err == nil && len(due) > 0 {
 		_, err = emitUpTo(due[len(due)-1].key)
 	}
@@ -238,7 +254,7 @@ func (a *aggregate[In, Acc, Out]) takeDue() (due []*cached[group[Acc]], next int
 // input, such as the distinct values of a column. Each set has a number.
 type Sets struct {
 	entries schedule // closing time, group, set, member → count, payload
-	group   []byte
+	group   []byte   // the closing time and key of the group that is being updated
 	closes  int64
 	buf     []byte
 }

@@ -4,7 +4,7 @@ package engine
 // shares, and the stores get the rest.
 type Budget struct {
 	limit  int64
-	shares int64
+	shares int64 // the number of caches
 	cached int64 // bytes in all caches
 }
 

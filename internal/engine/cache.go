@@ -9,7 +9,7 @@ type cache[V any] struct {
 	decode func(data string, v *V) (size int, err error) // size is the memory that v takes
 
 	entries map[string]*cached[V]
-	dirty   []*cached[V]
+	dirty   []*cached[V] // the entries that changed since the last flush
 	buf     []byte
 }
 
@@ -17,8 +17,8 @@ type cache[V any] struct {
 type cached[V any] struct {
 	key     string
 	value   V
-	size    int
-	present bool
+	size    int  // the estimated memory of value, as charged to the share
+	present bool // the key exists, counting changes that have not been flushed
 	stored  bool // the store has the key
 	dirty   bool
 }
@@ -92,6 +92,7 @@ func (c *cache[V]) flush() (err error) {
 			if c.buf, err = c.encode(c.buf[:0], &e.value); err == nil {
 				err = c.store.Put(e.key, string(c.buf))
 			}
+			// Callers may not know the size of a value until it is encoded, so correct a low estimate.
 			c.grow(e, max(len(c.buf)-e.size, 0))
 		case e.stored:
 			err = c.store.Delete(e.key)

@@ -27,6 +27,7 @@ func Combine[In, Acc, Out any](env *Env, spec Combining[In, Acc, Out], out Sink[
 		watermark: Start,
 		due:       End,
 	}
+	// Built once, so that emitting allocates no closure.
 	c.emit = func(v Out) error { return c.out.add(v, false, 0) }
 	env.OnFlush(c.flush)
 	return c
@@ -34,11 +35,12 @@ func Combine[In, Acc, Out any](env *Env, spec Combining[In, Acc, Out], out Sink[
 
 type combiner[In, Acc, Out any] struct {
 	Combining[In, Acc, Out]
-	out            emitter[Out]
-	emit           func(Out) error
-	table          table[Acc]
-	watermark, due int64
-	key            []byte
+	out       emitter[Out]
+	emit      func(Out) error
+	table     table[Acc]
+	watermark int64
+	due       int64 // the earliest due time of the records in the table
+	key       []byte
 }
 
 func (c *combiner[In, Acc, Out]) Push(batch []Change[In]) error {
@@ -58,10 +60,11 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 	if c.Due != nil {
 		due := c.Due(v)
 		if due <= c.watermark {
-			return c.pass(v)
+			return c.emitAlone(v)
 		}
 		c.due = min(c.due, due)
 	}
+
 	acc, found := c.table.get(c.key)
 	if !found {
 		acc = c.New(v)
@@ -75,8 +78,9 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 	return c.flush()
 }
 
-// pass emits a record alone.
-func (c *combiner[In, Acc, Out]) pass(v In) error {
+// emitAlone emits a record as a partial result of its own. If the order matters, the table goes first, so that
+// the later step judges the record with all earlier ones in place.
+func (c *combiner[In, Acc, Out]) emitAlone(v In) error {
 	if c.Ordered && !c.Hold {
 		if err := c.flush(); err != nil {
 			return err

@@ -24,9 +24,10 @@ func (e *Env) Err() error { return e.failure }
 // OnFlush adds a step to Flush. It runs before the steps that were added earlier.
 func (e *Env) OnFlush(f func() error) { e.flushes = append(e.flushes, f) }
 
-// keep restores variables from a store of their own, and saves them there at each Flush. It does
-// nothing unless the stores are durable.
-func (e *Env) keep(variables ...*int64) {
+// persist restores variables from a store of their own, and saves them there at each Flush. It does nothing
+// unless the stores are durable. The variables are varints under the empty key, so their order is part of the
+// stored format.
+func (e *Env) persist(variables ...*int64) {
 	if !e.Durable {
 		return
 	}
@@ -37,6 +38,7 @@ func (e *Env) keep(variables ...*int64) {
 		}
 		return string(data)
 	}
+
 	store := e.Open()
 	data, found, err := store.Get("")
 	for i := 0; found && err == nil && i < len(variables); i++ {
@@ -51,6 +53,7 @@ func (e *Env) keep(variables ...*int64) {
 	if err != nil {
 		e.failure = err
 	}
+
 	saved := encode()
 	e.OnFlush(func() error {
 		if current := encode(); current != saved {
@@ -67,7 +70,7 @@ func Prefixed(store Store, prefix string) Store { return &prefixed{store: store,
 type prefixed struct {
 	store  Store
 	prefix string
-	err    error // of Clear
+	err    error // of Clear, which cannot return it; the next Get, Put or Scan does
 }
 
 func (p *prefixed) Get(key string) (string, bool, error) {

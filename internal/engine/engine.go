@@ -15,6 +15,19 @@
 // The files named event*.go have the operators of package streams. They take Events, keep their state
 // in the stores of a task, and differ in when they emit: an update for each input, as Kafka Streams does.
 //
+// Two families of operators therefore share this package:
+//
+//	             by watermark (Sink)                      for each event (Flow)
+//	basics       engine.go, stateless.go, watermark.go    event.go
+//	state        store.go, run.go, durable.go             event_store.go, event_layout.go
+//	aggregation  aggregate.go, merging.go, combine.go     event_table.go, event_suppress.go
+//	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
+//	joins        join.go                                  event_join.go, event_foreign.go
+//	ordering     sort.go, top.go, latest.go
+//
+// Both use budget.go, cache.go and timeline.go. A comment of the form "a, b → c" on a store lists the parts of
+// its keys and of its values.
+//
 // One goroutine drives all operators of a query. The output does not depend on the size of the
 // batches or of the budget, except for the order in which partial aggregates are merged.
 package engine
@@ -89,10 +102,11 @@ func newEmitter[T any](env *Env, sink Sink[T]) emitter[T] {
 	return emitter[T]{sink: sink, limit: env.Batch}
 }
 
-// add emits a record that keeps size bytes of state in memory.
+// add emits a record that keeps size bytes of state in memory. A retraction never ends a batch, so that the
+// consumer gets it together with its replacement.
 func (e *emitter[T]) add(v T, retract bool, size int) error {
 	e.batch = append(e.batch, Change[T]{v, retract})
-	e.bytes = e.bytes + size
+	e.bytes += size
 	if retract || len(e.batch) < e.limit && e.bytes < maxBatchBytes {
 		return nil
 	}
@@ -110,6 +124,7 @@ func (e *emitter[T]) flush() error {
 	return err
 }
 
+// advance passes on a watermark. The collected records go first, because they would be late after it.
 func (e *emitter[T]) advance(watermark int64) error {
 	if err := e.flush(); err != nil {
 		return err
@@ -125,6 +140,7 @@ func Add(t, d int64) int64 {
 	return saturate(t, d)
 }
 
+// saturate returns t+d, or Start or End if the sum overflows. Unlike Add, it treats t as an ordinary number.
 func saturate(t, d int64) int64 {
 	switch sum := t + d; {
 	case d > 0 && sum < t:
@@ -136,18 +152,23 @@ func saturate(t, d int64) int64 {
 	}
 }
 
+// timeSize is the length of a time in a key or a value.
 const timeSize = 8
+
+// signBit is flipped in an encoded time, so that negative times sort before positive ones.
+const signBit = 1 << 63
 
 // appendTime appends t so that the order of the bytes is the order of the times.
 func appendTime(dst []byte, t int64) []byte {
-	return binary.BigEndian.AppendUint64(dst, uint64(t)^1<<63)
+	return binary.BigEndian.AppendUint64(dst, uint64(t)^signBit)
 }
 
+// timeKey returns prefix followed by the encoded time.
 func timeKey(prefix string, t int64) string { return string(appendTime([]byte(prefix), t)) }
 
 // readTime reads the time at the start of key.
 func readTime(key string) int64 {
-	return int64(binary.BigEndian.Uint64([]byte(key[:timeSize])) ^ 1<<63)
+	return int64(binary.BigEndian.Uint64([]byte(key[:timeSize])) ^ signBit)
 }
 
 // after returns the lowest key that is above all keys with a prefix, or "" if there is none.
@@ -160,7 +181,8 @@ func after(prefix string) string {
 	return ""
 }
 
-// uvarint splits data after the number at its start.
+// uvarint splits data after the number at its start. It is binary.Uvarint for a string. Empty data reads as 0,
+// which callers use as the count of a key that is not stored.
 func uvarint(data string) (n uint64, rest string) {
 	for i := 0; i < len(data); i++ {
 		n |= uint64(data[i]&0x7f) << (7 * i)
@@ -174,7 +196,9 @@ func uvarint(data string) (n uint64, rest string) {
 // schedule is a store whose keys start with the time at which the entry is due.
 type schedule struct {
 	Store
-	next int64 // no entry is due before it
+	// next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
+	// pass without a scan, and lets a scan start after the deletions of earlier drains.
+	next int64
 }
 
 func newSchedule(env *Env) schedule {
@@ -199,7 +223,7 @@ func (s *schedule) drain(watermark int64, f func(key, value string) error) error
 			s.expect(due)
 			return false, nil
 		}
-		if watermark != End {
+		if watermark != End { // at End, one Clear replaces the deletions
 			if err := s.Delete(key); err != nil {
 				return false, err
 			}

@@ -32,7 +32,8 @@ type Meta struct {
 	RawKey, RawValue []byte
 	Headers          []topology.Header
 	// Source is the input record that caused the event, or nil if the passing of time did.
-	Source        *topology.Record
+	Source *topology.Record
+	// NullKey and Null mean that the key or the value is null. In a table, a null value is a tombstone.
 	NullKey, Null bool
 	// Stale marks a change of a versioned table that is not the key's latest version.
 	Stale bool
@@ -57,7 +58,7 @@ type Outlet[K, V any] struct {
 	next  Flow[K, V]
 	limit int
 	batch []Event[K, V]
-	olds  []V
+	olds  []V // what the Old fields of batch point to; reused, so that Keep seldom allocates
 }
 
 // NewOutlet returns an Outlet that writes to next, or discards its events if next is nil.
@@ -67,7 +68,8 @@ func NewOutlet[K, V any](s *Scope, next Flow[K, V]) *Outlet[K, V] {
 
 // Add emits an event.
 func (o *Outlet[K, V]) Add(e Event[K, V]) error {
-	if o.batch = append(o.batch, e); len(o.batch) < o.limit {
+	o.batch = append(o.batch, e)
+	if len(o.batch) < o.limit {
 		return nil
 	}
 	return o.Flush()
@@ -120,7 +122,7 @@ func (f *Format[T]) Bytes(buf *[]byte, raw []byte, v T) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot encode %T: %w", v, err)
 	}
-	if data == nil {
+	if data == nil { // nil would mean null
 		data = []byte{}
 	}
 	*buf = data
@@ -169,16 +171,24 @@ type Scope struct {
 	Context topology.Context
 
 	env      Env
-	time     int64 // of the record that last changed a store; the timestamp of tombstones
-	saved    map[uint32]int64
-	counters map[uint32]*int64
-	flushers []func() error
+	time     int64             // of the record that last changed a store; the timestamp of tombstones
+	saved    map[uint32]int64  // the counters of the last commit, by the CRC-32 of their names
+	counters map[uint32]*int64 // those in use; only they are saved again
+	flushers []func() error    // run in this order before each commit
 }
+
+// counterIDSize is the length of a counter's ID in the saved state of a task, which is
+//
+//	formatVersion | for each counter: CRC-32 of its name | value (varint)
+//
+// IDs take the place of the names because the state must fit into topology.MaxSaved.
+const counterIDSize = 4
 
 // NewScope returns the scope of a task, with the counters of its last commit.
 func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
 	s.env = Env{Budget: NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
+
 	data := ctx.Saved()
 	if len(data) == 0 {
 		return s, nil
@@ -187,12 +197,12 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 		return nil, errFormat
 	}
 	for data = data[1:]; len(data) > 0; {
-		v, n := binary.Varint(data[min(4, len(data)):])
+		v, n := binary.Varint(data[min(counterIDSize, len(data)):])
 		if n <= 0 {
 			return nil, errFormat
 		}
 		s.saved[binary.BigEndian.Uint32(data)] = v
-		data = data[4+n:]
+		data = data[counterIDSize+n:]
 	}
 	return s, nil
 }
@@ -236,10 +246,12 @@ func (s *Scope) Flush() error {
 			return err
 		}
 	}
+
 	if len(s.counters) == 0 {
 		return nil
 	}
 	data := []byte{formatVersion}
+	// Sorted, so that unchanged counters give the same bytes and Save sees no change.
 	for _, id := range slices.Sorted(maps.Keys(s.counters)) {
 		data = binary.AppendVarint(binary.BigEndian.AppendUint32(data, id), *s.counters[id])
 	}
@@ -278,16 +290,17 @@ func (c StreamClock) Observe(t int64) {
 // Advance notes a watermark.
 func (c StreamClock) Advance(watermark int64) { *c.now = max(*c.now, watermark) }
 
-// keyer encodes the keys of an operator's events.
-type keyer[K any] struct {
+// keyEncoder encodes the keys of an operator's events.
+type keyEncoder[K any] struct {
 	scope  *Scope
 	format Format[K]
 	buf    []byte
 }
 
-// of returns the bytes of an event's key, which are valid until the next call. If they are nil, the
-// event is skipped, and err is the result.
-func (k *keyer[K]) of(key K, m *Meta) (data []byte, err error) {
+// of returns the bytes of an event's key, which are valid until the next call. If they are nil, the caller
+// skips the event and returns err, which is nil for a null key and for a failure that Policy.Fail tolerates.
+// It also makes the event's time the timestamp of the tombstones that follow.
+func (k *keyEncoder[K]) of(key K, m *Meta) (data []byte, err error) {
 	if m.NullKey {
 		k.scope.Context.Bad(ErrNullKey)
 		return nil, nil

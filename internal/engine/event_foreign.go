@@ -21,15 +21,15 @@ type ForeignJoin[K, L, F, R, V any] struct {
 	Rights      Format[R]
 	// ForeignKey returns the key to which a left row refers, or false if there is none.
 	ForeignKey func(K, L) (F, bool)
-	Left       bool
+	Left       bool // a left join: a left row without a match has a result too
 	Combine    func(L, *R) V
 	// Unhashed is the number of bytes at the end of a foreign key that do not affect its partition.
 	Unhashed int
 }
 
 const (
-	subscriptionHeader = 1 + 4
-	unsubscribe        = -1
+	subscriptionHeader = 1 + 4 // the length of formatVersion and the left partition
+	unsubscribe        = -1    // in place of the left partition
 )
 
 // refersTo returns the encoded foreign key of a row, or nil.
@@ -44,7 +44,8 @@ func (j *ForeignJoin[K, L, F, R, V]) refersTo(buf *[]byte, key K, row L) ([]byte
 // result returns the change for a left row and its match, which may be nil.
 func (j *ForeignJoin[K, L, F, R, V]) result(key K, row L, match *R, m Meta) Event[K, V] {
 	e := Event[K, V]{Key: key, Meta: m.Derived()}
-	if e.Null = m.Null || match == nil && !j.Left; !e.Null {
+	e.Null = m.Null || match == nil && !j.Left
+	if !e.Null {
 		e.Value = j.Combine(row, match)
 	}
 	return e
@@ -54,10 +55,12 @@ func (j *ForeignJoin[K, L, F, R, V]) result(key K, row L, match *R, m Meta) Even
 // output, and the results that need no right row to next.
 func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[K, V]) Flow[K, L] {
 	out := NewOutlet(s, next)
-	keys := keyer[K]{scope: s, format: j.Keys}
+	keys := keyEncoder[K]{scope: s, format: j.Keys}
 	var oldBuf, newBuf, value []byte
 	send := func(foreign, key []byte, partition int32, e *Event[K, L]) error {
-		value = append(binary.BigEndian.AppendUint32(append(value[:0], formatVersion), uint32(partition)), key...)
+		value = append(value[:0], formatVersion)
+		value = binary.BigEndian.AppendUint32(value, uint32(partition))
+		value = append(value, key...)
 		return s.Context.EmitBy(
 			output,
 			&topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time},
@@ -69,6 +72,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 		if key == nil || e.Stale {
 			return err
 		}
+
 		var before, now []byte
 		if e.Old != nil {
 			before, err = j.refersTo(&oldBuf, e.Key, *e.Old)
@@ -79,12 +83,13 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 		if err != nil {
 			return s.Fail(e.Source, err)
 		}
+
 		if before != nil && (now == nil || !bytes.Equal(before, now)) {
 			if err := send(before, key, unsubscribe, e); err != nil {
 				return err
 			}
 		}
-		if now != nil {
+		if now != nil { // the result follows when the response arrives
 			return send(now, key, s.Context.Partition(), e)
 		}
 		return out.Add(j.result(e.Key, e.Value, nil, e.Meta))
@@ -97,8 +102,10 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 	s *Scope, name string, right Lookup[F, R], output int,
 ) (func(*topology.Record) error, Flow[F, R]) {
 	store := s.Context.Store(name)
-	keys := keyer[F]{scope: s, format: j.ForeignKeys}
+	keys := keyEncoder[F]{scope: s, format: j.ForeignKeys}
 	var response, buf []byte
+	// prepare builds the response for a foreign key, and respond sends it to one subscriber. A change of a
+	// right row is thus encoded once for all its subscribers.
 	prepare := func(prefix string, exists bool, raw []byte, row R) error {
 		response = append(append(append(response[:0], formatVersion), prefix...), 0)
 		if !exists {
@@ -118,6 +125,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 			int32(binary.BigEndian.Uint32(header[1:])),
 		)
 	}
+
 	subscribe := func(r *topology.Record) error {
 		if len(r.Value) < subscriptionHeader || r.Value[0] != formatVersion {
 			return errFormat
@@ -129,6 +137,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		if int32(binary.BigEndian.Uint32(header[1:])) == unsubscribe {
 			return store.Delete(stored, r.Time)
 		}
+
 		foreign, err := j.ForeignKeys.Parse(r.Key)
 		if err != nil {
 			return err
@@ -144,10 +153,11 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 			return err
 		}
 		if !found.OK {
-			found.Time = Start
+			found.Time = Start // so that the response has the time of the subscription
 		}
 		return respond(key, header, r.Headers, max(r.Time, found.Time))
 	}
+
 	return subscribe, Each(NewOutlet[F, R](s, nil), func(e *Event[F, R]) error {
 		foreign, err := keys.of(e.Key, &e.Meta)
 		if foreign == nil || e.Stale {
@@ -172,7 +182,8 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 			int64(binary.BigEndian.Uint32(r.Value[1:])) >= int64(len(r.Value)-header) {
 			return errFormat
 		}
-		n := header + int(binary.BigEndian.Uint32(r.Value[1:]))
+		n := header + int(binary.BigEndian.Uint32(r.Value[1:])) // the index of the byte after the foreign key
+
 		key, err := j.Keys.Parse(r.Key)
 		if err != nil {
 			return err
@@ -181,10 +192,12 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 		if err != nil || !row.OK {
 			return err
 		}
+		// Drop the response if the left row has moved to another foreign key since it subscribed.
 		current, err := j.refersTo(&buf, key, row.Value)
 		if err != nil || current == nil || !bytes.Equal(current, r.Value[header:n]) {
 			return err
 		}
+
 		var match *R
 		if r.Value[n] == 1 {
 			value, err := j.Rights.Parse(r.Value[n+1:])

@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -27,8 +28,9 @@ func (w JoinWindow) retention() int64 { return max(w.Before+w.After+w.Grace, w.D
 func (w JoinWindow) names() (left, right, unmatched string) {
 	switch {
 	case w.Outer.Right:
-		return w.Name + "-outer-this-join-store", w.Name + "-outer-other-join-store", w.Name +
-			"-outer-shared-join-store"
+		return w.Name + "-outer-this-join-store",
+			w.Name + "-outer-other-join-store",
+			w.Name + "-outer-shared-join-store"
 	case w.Outer.Left:
 		return w.Name + "-this-join-store", w.Name + "-outer-other-join-store", w.Name + "-left-shared-join-store"
 	default:
@@ -62,27 +64,36 @@ type StreamJoin[K, L, R, V any] struct {
 // windowJoin is what the inputs of a StreamJoin share. An entry of unmatched is
 //
 //	last time that matches | side | key | time | sequence → formatVersion | value
+//
+// An event of an outer side stays there until it matches, or until its window closes and it is emitted alone.
 type windowJoin[K, V any] struct {
 	JoinWindow
 	scope     *Scope
 	clock     StreamClock
-	keys      keyer[K]
+	keys      keyEncoder[K]
 	out       *Outlet[K, V]
 	unmatched *schedule // nil in an inner join
-	alone     [2]func(value []byte) (V, error)
+	// alone returns the result for an unmatched value, and is indexed by side. It hides the two value types.
+	alone [2]func(value []byte) (V, error)
 }
+
+// The sides of a join, as stored in the keys of unmatched events. The right sorts first among equal times.
+const (
+	rightSide = 0
+	leftSide  = 1
+)
 
 // joinBuffer holds the events of one input.
 type joinBuffer[T any] struct {
 	store    *stamped
 	events   timeline
 	format   Format[T]
-	side     byte  // 1 for the left, which follows the right among unmatched events of equal time
-	lower    int64 // of the other side's time − this side's time
+	side     byte  // leftSide or rightSide
+	lower    int64 // an event matches if lower ≤ the other side's time − this side's time ≤ upper
 	upper    int64
 	outer    bool
 	clock    StreamClock // of this side alone, by which its events expire
-	sequence *int64
+	sequence *int64      // distinguishes events with the same key and time
 	buf      []byte
 }
 
@@ -102,22 +113,24 @@ func JoinStreams[K, L, R, V any](
 		JoinWindow: spec.JoinWindow,
 		scope:      s,
 		clock:      s.Clock(spec.Name + "/join"),
-		keys:       keyer[K]{scope: s, format: spec.Keys},
+		keys:       keyEncoder[K]{scope: s, format: spec.Keys},
 		out:        NewOutlet(s, next),
 	}
 	if unmatchedName != "" {
 		j.unmatched = s.schedule(unmatchedName)
 	}
+
 	left := newJoinBuffer(s, j.JoinWindow, leftName, spec.Lefts)
 	right := newJoinBuffer(s, j.JoinWindow, rightName, spec.Rights)
-	left.side = 1
+	left.side = leftSide
 	left.lower = -spec.Before
 	left.upper = spec.After
 	left.outer = spec.Outer.Left
-	right.side = 0
+	right.side = rightSide
 	right.lower = -spec.After
 	right.upper = spec.Before
 	right.outer = spec.Outer.Right
+
 	advance := func(watermark int64) error {
 		j.clock.Advance(watermark)
 		left.clock.Advance(watermark)
@@ -127,12 +140,15 @@ func JoinStreams[K, L, R, V any](
 		}
 		return j.out.Flush()
 	}
+
 	flipped := func(r *R, l *L) V { return spec.Combine(l, r) }
-	return joinSide(j, left, right, spec.Combine), joinSide(j, right, left, flipped), advance, s.Pin(
-		leftName, spec.Before, spec.After,
-	)
+	leftInput := joinSide(j, left, right, spec.Combine)
+	rightInput := joinSide(j, right, left, flipped)
+	return leftInput, rightInput, advance, s.Pin(leftName, spec.Before, spec.After)
 }
 
+// joinSide returns the input of one side. Each event is joined with the buffer of the other side, and stored
+// in its own. If it is an outer event without a match, it is also added to the unmatched ones.
 func joinSide[K, T, O, V any](
 	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V,
 ) Flow[K, T] {
@@ -148,6 +164,7 @@ func joinSide[K, T, O, V any](
 		alone := func() error {
 			return j.out.Add(Event[K, V]{Key: e.Key, Value: combine(new(e.Value), nil), Meta: e.Derived()})
 		}
+		// A null key matches nothing, so the result of an outer side is final at once.
 		if e.NullKey && !e.Null && this.outer {
 			return alone()
 		}
@@ -163,6 +180,9 @@ func joinSide[K, T, O, V any](
 		if err != nil {
 			return j.scope.Fail(e.Source, err)
 		}
+
+		// An event at the front of the stream time may have closed windows, whose results precede its own. A
+		// late event is counted, but still joined with what is stored.
 		if e.Time == j.clock.Now() {
 			err = j.expire()
 		} else if e.Time < Add(j.clock.Now(), -j.Grace) {
@@ -171,6 +191,7 @@ func joinSide[K, T, O, V any](
 		if err != nil {
 			return err
 		}
+
 		this.clock.Observe(e.Time)
 		matched, err := probeBuffer(j, this, other, key, e, combine)
 		if err != nil {
@@ -180,9 +201,12 @@ func joinSide[K, T, O, V any](
 		switch last := saturate(e.Time, this.upper); {
 		case err != nil || matched || !this.outer:
 			return err
+		// The event's window is already over, so do not wait for a match. Only with watermarks does the grace
+		// period extend the wait.
 		case last < j.clock.Now() && !j.scope.Watermarks, saturate(last, j.Grace) < j.clock.Now():
 			return alone()
 		}
+
 		id := this.unmatchedKey(stored)
 		j.unmatched.expect(readTime(id))
 		return j.unmatched.Put(id, timeKey("", e.Time)+string(rune(formatVersion))+string(value))
@@ -191,7 +215,7 @@ func joinSide[K, T, O, V any](
 
 // put stores an event, and returns its key in the store.
 func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
-	*b.sequence = (*b.sequence + 1) & 0x7fffffff
+	*b.sequence = (*b.sequence + 1) & math.MaxInt32 // it is logged as a non-negative 32-bit integer
 	stored := binary.BigEndian.AppendUint32([]byte(b.events.at(delimit(key), t)), uint32(*b.sequence))
 	b.store.expired = min(b.store.expired, string(stored[:timeSize])) // a late event must expire too
 	return string(stored), b.store.store.Put(stored, value, t)
@@ -199,7 +223,8 @@ func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 
 // unmatchedKey returns the key of a stored event among the unmatched ones.
 func (b *joinBuffer[T]) unmatchedKey(stored string) string {
-	id := appendTime(nil, saturate(readTime(stored[len(stored)-windowSuffix:]), b.upper))
+	t := readTime(stored[len(stored)-windowSuffix:])
+	id := appendTime(nil, saturate(t, b.upper))
 	return string(segmentedChangelogKey(append(id, b.side), []byte(stored)))
 }
 
@@ -208,6 +233,7 @@ func probeBuffer[K, T, O, V any](
 	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], key []byte, e *Event[K, T], combine func(*T, *O) V,
 ) (matched bool, err error) {
 	from, to := matchRange(e.Time, this.lower, this.upper)
+	// Expired events may still be stored, because they are removed by segment and only at commits.
 	from = max(from, 0, Add(other.clock.Now(), 1-j.retention()))
 	err = other.events.between(delimit(key), from, to, func(stored, data string) (bool, error) {
 		partner, err := unstamp(&other.format, other.store.name, data)
@@ -240,7 +266,7 @@ func (j *windowJoin[K, V]) expire() error {
 	}
 	return j.unmatched.drain(Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
 		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix ||
-			id[timeSize] > 1 {
+			id[timeSize] > leftSide {
 			return errFormat
 		}
 		raw := []byte(id[timeSize+1 : len(id)-windowSuffix])
@@ -290,6 +316,7 @@ func JoinLookup[K, V, TK, R, Out any](
 	})
 }
 
+// pointer returns a pointer to a copy of the value, or nil if none was found.
 func (f Found[V]) pointer() *V {
 	if !f.OK {
 		return nil
@@ -307,12 +334,14 @@ func JoinChanges[K, T, O, V any](
 		if e.Stale {
 			return nil
 		}
+		// Without a row in the other table, only an outer input has a result, and a tombstone for a row that
+		// did not exist changes nothing.
 		found, err := other(e.Key, e.RawKey, End)
 		if err != nil || !found.OK && (!outer.Left || e.Null && e.Old == nil) {
 			return err
 		}
 		change := Event[K, V]{Key: e.Key, Meta: e.Derived()}
-		alone := found.OK && outer.Right
+		alone := found.OK && outer.Right // the other row has a result even without this one
 		if found.OK {
 			change.Time = max(e.Time, found.Time)
 		}

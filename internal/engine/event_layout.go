@@ -16,12 +16,16 @@ import (
 //
 // Times take eight bytes, lengths and sequence numbers four. Logged times are plain big-endian integers.
 
+// windowSuffix is the length of the time and the sequence number that end a key of a window store.
 const windowSuffix = timeSize + 4
 
+// appendPlainTime converts the time at the start of ordered from the form of appendTime to that of a
+// changelog.
 func appendPlainTime(dst, ordered []byte) []byte {
-	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^1<<63)
+	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^signBit)
 }
 
+// plainTime reads a time of a changelog key.
 func plainTime(data []byte) int64 { return int64(binary.BigEndian.Uint64(data)) }
 
 // expiring completes the spec of a store whose local keys start with a time, and whose entries are
@@ -41,7 +45,9 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 	return expiring(topology.StoreSpec{
 		Name: name,
 		ChangelogKey: func(dst, local []byte) []byte {
-			return append(appendPlainTime(append(dst, local[timeSize:]...), local), 0, 0, 0, 0)
+			dst = append(dst, local[timeSize:]...)
+			dst = appendPlainTime(dst, local)
+			return append(dst, noSequence...)
 		},
 		LocalKey: func(dst, logged []byte) ([]byte, error) {
 			n := len(logged) - windowSuffix
@@ -60,7 +66,9 @@ func segmented(store Store, span int64) timeline {
 
 func segmentedChangelogKey(dst, local []byte) []byte {
 	n := len(local) - windowSuffix
-	return append(appendPlainTime(append(dst, local[timeSize+lengthSize:n]...), local[n:]), local[n+timeSize:]...)
+	dst = append(dst, local[timeSize+lengthSize:n]...) // the key, without the segment and the length
+	dst = appendPlainTime(dst, local[n:])
+	return append(dst, local[n+timeSize:]...) // the sequence number
 }
 
 func segmentedStore(name string, p Policy, span, retention int64) topology.StoreSpec {
@@ -73,16 +81,17 @@ func segmentedStore(name string, p Policy, span, retention int64) topology.Store
 			if n < 0 {
 				return nil, errFormat
 			}
-			return append(
-				append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...), logged[n+timeSize:]...,
-			), nil
+			dst = append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...)
+			return append(dst, logged[n+timeSize:]...), nil
 		},
 	}, p, retention)
 }
 
 func sessionChangelogKey(dst, local []byte) []byte {
 	n := len(local) - 2*timeSize
-	return appendPlainTime(appendPlainTime(append(dst, local[lengthSize:n]...), local[n:]), local[n+timeSize:])
+	dst = append(dst, local[lengthSize:n]...)
+	dst = appendPlainTime(dst, local[n:])           // the end
+	return appendPlainTime(dst, local[n+timeSize:]) // the start
 }
 
 func sessionLocalKey(dst, logged []byte) ([]byte, error) {
@@ -90,15 +99,14 @@ func sessionLocalKey(dst, logged []byte) ([]byte, error) {
 	if n < 0 {
 		return nil, errFormat
 	}
-	return appendTime(
-		appendTime(append(dst, delimit(logged[:n])...), plainTime(logged[n:])), plainTime(logged[n+timeSize:]),
-	), nil
+	dst = append(dst, delimit(logged[:n])...)
+	dst = appendTime(dst, plainTime(logged[n:]))                // the end
+	return appendTime(dst, plainTime(logged[n+timeSize:])), nil // the start
 }
 
 func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
-	spec := expiring(
-		topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}, p, retention,
-	)
+	spec := topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}
+	spec = expiring(spec, p, retention)
 	spec.Expired = nil // timers delete the sessions
 	return spec
 }
@@ -106,7 +114,8 @@ func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
 // TimersOf returns the name of the store with the timers of another store.
 func TimersOf(store string) string { return store + "-timers" }
 
-// committed lets the read-only parts of the operators scan a Reader.
+// committed lets a timeline scan a Reader, with values in the form of a stamped store. The embedded Store is
+// nil and only completes the interface: no method but Scan may be called.
 type committed struct {
 	Store
 	reader topology.Reader
@@ -123,17 +132,14 @@ func (w Windows) Fetch(
 	r topology.Reader, key []byte, from, to int64, f func(start, end, time int64, value []byte) error,
 ) error {
 	if w.Kind == SessionWindows {
-		return timeline{Store: committed{reader: r}}.between(
-			delimit(key),
-			from,
-			End,
-			func(stored, data string) (bool, error) {
-				if start, end := sessionBounds(stored); start >= from && start <= to {
-					return true, f(start, end, end, []byte(data[timeSize:]))
-				}
-				return true, nil
-			},
-		)
+		// Sessions are ordered by their ends. One that starts at from or later also ends there or later.
+		sessions := timeline{Store: committed{reader: r}}
+		return sessions.between(delimit(key), from, End, func(stored, data string) (bool, error) {
+			if start, end := sessionBounds(stored); start >= from && start <= to {
+				return true, f(start, end, end, []byte(data[timeSize:]))
+			}
+			return true, nil
+		})
 	}
 	// Keys start with the window or its segment. Seek from each one that exists to the next.
 	for next, more := from, true; more; {
@@ -149,15 +155,12 @@ func (w Windows) Fetch(
 		}
 		if w.Kind == SlidingWindows {
 			l := segmented(committed{reader: r}, 2*w.Size)
-			err = l.between(
-				delimit(key),
-				max(from, first-l.width+1),
-				min(to, first),
-				func(stored, data string) (bool, error) {
-					start := readTime(stored[len(stored)-windowSuffix:])
-					return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
-				},
-			)
+			segmentStart := first - l.width + 1 // a key has the last time of its segment
+			visit := func(stored, data string) (bool, error) {
+				start := readTime(stored[len(stored)-windowSuffix:])
+				return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
+			}
+			err = l.between(delimit(key), max(from, segmentStart), min(to, first), visit)
 		} else if first <= to {
 			value, t, found, getErr := r.Get(append(appendTime(nil, first), key...))
 			err = getErr

@@ -11,18 +11,20 @@ type slider[K, W, V, A any] struct {
 	windows timeline
 	timers  Timers // of the windows that have not been emitted; unused without Finals
 
-	key   string // delimited, of the current event
-	found []slid
+	key   string         // delimited, of the current event
+	found []storedWindow // the key's windows that the event can affect, by start, as they were before it
 }
 
-// slid is a stored window. The time of its entry is that of its latest event.
-type slid struct {
+// storedWindow is a window as read from the store. The time of its entry is that of its latest event. Empty
+// data means that the window has no events yet.
+type storedWindow struct {
 	start int64
 	data  string
 }
 
-func (w slid) latest() int64 { return readTime(w.data) }
+func (w storedWindow) latest() int64 { return readTime(w.data) }
 
+// noSequence is the sequence number in the key of an aggregated window, which has only one entry.
 const noSequence = "\x00\x00\x00\x00"
 
 func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
@@ -41,16 +43,19 @@ func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
 func (s *slider[K, W, V, A]) closes(start int64) int64 { return saturate(start, s.Size+s.Grace+1) }
 
 func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
+	// The event is late once its left window has closed, but later windows that contain it may still be open.
 	if s.closes(max(e.Time-s.Size, 0)) <= s.clock.Now() {
 		s.scope.Context.Late(1)
 		if s.closes(e.Time) <= s.clock.Now() {
 			return nil
 		}
 	}
+
+	// Read from the earliest window that can overlap the event's left window up to its right window.
 	s.key = delimit(key)
 	s.found = s.found[:0]
 	err := s.windows.between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
-		s.found = append(s.found, slid{readTime(stored[len(stored)-windowSuffix:]), data})
+		s.found = append(s.found, storedWindow{readTime(stored[len(stored)-windowSuffix:]), data})
 		return true, nil
 	})
 	switch {
@@ -63,9 +68,11 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	}
 }
 
+// addRegular adds an event at or after Size. It extends the windows that contain the event, and then creates
+// those that are missing: the right window of the previous event, and the event's own left and right windows.
 func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
-	var right, left slid // the last window that contains the event, and the last one that ends before it
-	previous := Start
+	var right, left storedWindow // the last window that contains the event, and the last one that ends before it
+	previous := Start            // the time of the latest event before e
 	hasLeft := false
 	for _, w := range slices.Backward(s.found) {
 		end := w.start + s.Size
@@ -90,11 +97,14 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 			previous = w.latest()
 		}
 	}
-	if err := s.addAfter(e, previous); err != nil {
+
+	if err := s.addPreviousRight(e, previous); err != nil {
 		return err
 	}
 	if !hasLeft {
-		if left.start = e.Time - s.Size; previous < left.start {
+		// The new window starts with the aggregate of its neighbor, unless the previous event is too old for it.
+		left.start = e.Time - s.Size
+		if previous < left.start {
 			left.data = ""
 		}
 		if err := s.extend(e, left); err != nil {
@@ -104,8 +114,9 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 	return s.addRight(e, right)
 }
 
+// addEarly adds an event before Size, whose own left window would start before time 0.
 func (s *slider[K, W, V, A]) addEarly(e *Event[K, V]) error {
-	var shared, right slid
+	var shared, right storedWindow
 	previous := Start
 	for _, w := range s.found {
 		switch {
@@ -125,26 +136,26 @@ func (s *slider[K, W, V, A]) addEarly(e *Event[K, V]) error {
 	if err := s.addRight(e, right); err != nil {
 		return err
 	}
-	if err := s.addAfter(e, previous); err != nil {
+	if err := s.addPreviousRight(e, previous); err != nil {
 		return err
 	}
 	return s.extend(e, shared)
 }
 
 func (s *slider[K, W, V, A]) exists(start int64) bool {
-	return slices.ContainsFunc(s.found, func(w slid) bool { return w.start == start })
+	return slices.ContainsFunc(s.found, func(w storedWindow) bool { return w.start == start })
 }
 
-// addAfter creates the right window of the previous event, if e is its first event.
-func (s *slider[K, W, V, A]) addAfter(e *Event[K, V], previous int64) error {
+// addPreviousRight creates the right window of the previous event, if e is its first event.
+func (s *slider[K, W, V, A]) addPreviousRight(e *Event[K, V], previous int64) error {
 	if previous == Start || previous+1+s.Size < e.Time || s.exists(previous+1) {
 		return nil
 	}
-	return s.extend(e, slid{start: previous + 1})
+	return s.extend(e, storedWindow{start: previous + 1})
 }
 
 // addRight creates the right window of e, if a window that contains e has later events.
-func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source slid) error {
+func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source storedWindow) error {
 	if source.data == "" || source.latest() <= e.Time || s.exists(e.Time+1) {
 		return nil
 	}
@@ -156,7 +167,7 @@ func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source slid) error {
 }
 
 // extend adds e to a window, which may be empty, unless that has closed.
-func (s *slider[K, W, V, A]) extend(e *Event[K, V], w slid) (err error) {
+func (s *slider[K, W, V, A]) extend(e *Event[K, V], w storedWindow) (err error) {
 	if s.closes(w.start) <= s.clock.Now() {
 		return nil
 	}

@@ -13,7 +13,7 @@ type stamped struct {
 	scope      *Scope
 	name       string
 	store      topology.Store
-	key, value []byte
+	key, value []byte // reused buffers
 	// If sealed is set, Get finds no key above highest. A cache seals its store whenever it is empty:
 	// all keys that are added later stay in the cache, so new keys cost no lookup.
 	sealed  bool
@@ -22,6 +22,7 @@ type stamped struct {
 	err     error  // of Clear
 }
 
+// open returns a store of the task. Clear cannot return an error, so the next Flush reports it.
 func (s *Scope) open(name string) *stamped {
 	store := &stamped{scope: s, name: name, store: s.Context.Store(name)}
 	s.flushers = append(s.flushers, func() error { return store.err })
@@ -71,6 +72,7 @@ func (s *stamped) Clear() {
 	}
 }
 
+// seal notes the highest key in the store. The cache in front of the store must be empty.
 func (s *stamped) seal() error {
 	s.sealed = true
 	s.highest = ""
@@ -120,10 +122,11 @@ func write[V any](s *stamped, f *Format[V], key string, r row[V]) (err error) {
 
 // delimit returns a key with its length in front, so that it is no prefix of another.
 func delimit(key []byte) string {
-	var buf [64]byte
+	var buf [64]byte // on the stack, so that a short key costs one allocation
 	return string(append(binary.BigEndian.AppendUint32(buf[:0], uint32(len(key))), key...))
 }
 
+// lengthSize is the length of the prefix that delimit adds.
 const lengthSize = 4
 
 // row is a value with the time of its last change.
@@ -161,6 +164,7 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 
 // entry returns the entry of a key, which is valid until the next call.
 func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
+	// The cache is emptied before the lookup and not after a change, so that the returned entry stays in it.
 	if !r.store.sealed || r.cache.share.full() {
 		if err := r.cache.empty(); err != nil {
 			return nil, err
@@ -175,7 +179,8 @@ func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
 // set changes an entry. size estimates the memory of the value until it is encoded.
 func (r *Rows[V]) set(e *cached[row[V]], v V, t int64, size int) {
 	e.value = row[V]{v, t}
-	if size += r.size; size > e.size {
+	size += r.size
+	if size > e.size {
 		r.cache.grow(e, size-e.size)
 	}
 	r.cache.touch(e, true)
@@ -241,6 +246,7 @@ func NewTimers(s *Scope, name string) Timers { return Timers{s, s.schedule(name)
 // Set adds a timer.
 func (t Timers) Set(due int64, key string) error {
 	t.schedule.expect(due)
+	// The value is empty, apart from the time that every value of a stamped store starts with.
 	return t.schedule.Put(timeKey("", due)+key, timeKey("", t.scope.time))
 }
 
@@ -256,7 +262,8 @@ func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
 	return t.schedule.drain(now, func(timer, _ string) error { return f(readTime(timer), timer[timeSize:]) })
 }
 
-// Pop removes and returns the first timer, if it is due.
+// Pop removes and returns the first timer, if it is due. Unlike Fire, it lets the caller set timers in
+// between.
 func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	s := t.schedule
 	if now < s.next || now == Start {

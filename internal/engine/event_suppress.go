@@ -21,6 +21,7 @@ func (h *held[V]) merge(first, null bool, value V, old *V) {
 	}
 }
 
+// release emits a pending change.
 func release[K, V any](out *Outlet[K, V], key K, raw string, h held[V], t int64) error {
 	e := Event[K, V]{Key: key, Value: h.value, Meta: Meta{Time: t, RawKey: []byte(raw), Null: !h.hasValue}}
 	if h.hasOld {
@@ -44,10 +45,12 @@ func heldFormat[V any](f Format[V]) Format[held[V]] {
 		if n <= 0 || size > uint64(len(data)-n)+1 {
 			return nil, errFormat
 		}
-		if *exists = size > 0; !*exists {
+		*exists = size > 0
+		if !*exists {
 			return data[n:], nil
 		}
-		return data[n+int(size)-1:], f.Decode(data[n:n+int(size)-1], v)
+		end := n + int(size) - 1
+		return data[end:], f.Decode(data[n:end], v)
 	}
 	return Format[held[V]]{
 		Append: func(dst []byte, h held[V]) ([]byte, error) {
@@ -75,7 +78,7 @@ type Suppressor[K, V any] struct {
 	scope  *Scope
 	rows   *Rows[held[V]]
 	timers Timers // by the time of the first change
-	keys   keyer[K]
+	keys   keyEncoder[K]
 	clock  StreamClock
 	wait   int64
 }
@@ -84,7 +87,7 @@ type Suppressor[K, V any] struct {
 func NewSuppressor[K, V any](s *Scope, name string, keys Format[K], values Format[V], wait int64) *Suppressor[K, V] {
 	return &Suppressor[K, V]{
 		scope: s, rows: NewRows(s, name, heldFormat(values)), timers: NewTimers(s, TimersOf(name)),
-		keys: keyer[K]{scope: s, format: keys}, clock: s.Clock(name), wait: wait,
+		keys: keyEncoder[K]{scope: s, format: keys}, clock: s.Clock(name), wait: wait,
 	}
 }
 
@@ -120,6 +123,7 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 		}
 		pending := entry.value.value
 		pending.merge(!entry.present, e.Null, e.Value, e.Old)
+		// The entry holds a new and an old value, which are assumed to be of similar size.
 		p.rows.set(entry, pending, e.Time, 2*len(e.RawValue))
 		p.clock.Observe(e.Time)
 		return fire()
@@ -149,11 +153,13 @@ func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 // needs no store.
 type Coalescer[K, V any] struct {
 	scope   *Scope
-	keys    keyer[K]
+	keys    keyEncoder[K]
 	share   *share
 	index   map[string]int // into pending
 	pending []coalesced[K, V]
-	emitted int // of pending
+	// emitted counts the entries of pending that a running flush has released. Operators downstream may call
+	// Lookup during the flush, and must then see the new values of those keys.
+	emitted int
 }
 
 type coalesced[K, V any] struct {
@@ -167,7 +173,7 @@ type coalesced[K, V any] struct {
 func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
 	return &Coalescer[K, V]{
 		scope: s,
-		keys:  keyer[K]{scope: s, format: keys},
+		keys:  keyEncoder[K]{scope: s, format: keys},
 		share: s.env.Budget.share(),
 		index: map[string]int{},
 	}

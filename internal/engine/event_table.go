@@ -37,7 +37,7 @@ func LookupRows[K, V any](rows *Rows[V], keys Format[K]) Lookup[K, V] {
 // quiet is set, it drops the tombstones of keys that have no row.
 func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, next Flow[K, V]) Flow[K, V] {
 	out := NewOutlet(s, next)
-	k := keyer[K]{scope: s, format: keys}
+	k := keyEncoder[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
 		key, err := k.of(e.Key, &e.Meta)
 		if key == nil || e.Stale {
@@ -80,7 +80,7 @@ type Fold[V, A any] struct {
 // Subtract, the events are changes of a table, whose Old values it subtracts first.
 func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold Fold[V, A], next Flow[K, A]) Flow[K, V] {
 	out := NewOutlet(s, next)
-	k := keyer[K]{scope: s, format: keys}
+	k := keyEncoder[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
 		key, err := k.of(e.Key, &e.Meta)
 		if key == nil {
@@ -96,6 +96,7 @@ func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold F
 		}
 		change := Event[K, A]{Key: e.Key, Meta: e.Derived()}
 		if entry.present {
+			// The fold may modify its argument, but the stored aggregate has been emitted and becomes Old.
 			if change.Value, err = fold.Format.Private(entry.value.value); err != nil {
 				return err
 			}
@@ -174,10 +175,10 @@ func DecodeChange[K, V any](data []byte, f *Format[V], e *Event[K, V]) (err erro
 type Versions[K, V any] struct {
 	scope     *Scope
 	store     topology.Store
-	keys      keyer[K]
+	keys      keyEncoder[K]
 	values    Format[V]
 	retention int64
-	highest   *int64
+	highest   *int64 // the highest time of a stored event; the retention period ends there
 	timers    Timers
 	buf       []byte
 }
@@ -185,10 +186,16 @@ type Versions[K, V any] struct {
 // versionTimers is above the first byte of every length.
 const versionTimers = "\xff"
 
+// The second byte of a stored version.
+const (
+	tombstoneVersion = 0
+	valueVersion     = 1
+)
+
 // NewVersions opens a store that keeps each value for retention after it was replaced.
 func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[V], retention int64) *Versions[K, V] {
 	return &Versions[K, V]{
-		scope: s, store: s.Context.Store(name), keys: keyer[K]{scope: s, format: keys}, values: values,
+		scope: s, store: s.Context.Store(name), keys: keyEncoder[K]{scope: s, format: keys}, values: values,
 		retention: retention, highest: s.Counter(name+"/time", Start),
 		timers: Timers{s, &schedule{Store: Prefixed(s.open(name), versionTimers), next: Start}},
 	}
@@ -198,27 +205,24 @@ func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[
 func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64) (found Found[V], err error) {
 	prefix := delimit(key)
 	found.Time = Start
-	err = r.ReverseScan(
-		[]byte(prefix),
-		[]byte(after(timeKey(prefix, asOf))),
-		func(_, data []byte, t int64) (_ bool, err error) {
-			if len(data) < 2 || data[0] != formatVersion {
-				return false, errFormat
-			}
-			found.Time = t
-			found.OK = data[1] == 1
-			if found.OK {
-				found.Value, err = f.Parse(data[2:])
-			}
-			return false, err
-		},
-	)
+	to := after(timeKey(prefix, asOf))
+	err = r.ReverseScan([]byte(prefix), []byte(to), func(_, data []byte, t int64) (_ bool, err error) {
+		if len(data) < 2 || data[0] != formatVersion {
+			return false, errFormat
+		}
+		found.Time = t
+		found.OK = data[1] == valueVersion
+		if found.OK {
+			found.Value, err = f.Parse(data[2:])
+		}
+		return false, err
+	})
 	return found, err
 }
 
 // ScanVersions calls f with the latest value of each key that has one, until f returns false.
 func ScanVersions(r topology.Reader, f topology.Visitor) error {
-	var last string
+	var last string // the scan runs backward, so the first entry of each key is its latest version
 	return r.ReverseScan(nil, []byte(versionTimers), func(stored, data []byte, t int64) (bool, error) {
 		if len(stored) < lengthSize+timeSize || len(data) < 2 || data[0] != formatVersion {
 			return false, errFormat
@@ -228,7 +232,7 @@ func ScanVersions(r topology.Reader, f topology.Visitor) error {
 			return true, nil
 		}
 		last = string(key)
-		if data[1] == 0 {
+		if data[1] == tombstoneVersion {
 			return true, nil
 		}
 		return f(key[lengthSize:], data[2:], t)
@@ -263,14 +267,16 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 			v.scope.Context.Late(1)
 			return nil
 		}
-		data = append(data[:0], formatVersion, 0)
+
+		data = append(data[:0], formatVersion, tombstoneVersion)
 		if !e.Null {
 			value, err := v.values.Bytes(&buf, e.RawValue, e.Value)
 			if err != nil {
 				return v.scope.Fail(e.Source, err)
 			}
-			data = append(append(data[:1], 1), value...)
+			data = append(append(data[:1], valueVersion), value...)
 		}
+
 		latest, err := ReadVersion(v.store, &v.values, key, End)
 		if err != nil {
 			return err
@@ -286,6 +292,9 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 		if err := v.store.Put([]byte(timeKey(prefix, e.Time)), data, e.Time); err != nil {
 			return err
 		}
+
+		// Only a tombstone or a second version leaves something to prune. The time is rounded up, so that the
+		// changes of a key within a segment share one timer.
 		if e.Null || latest.Time != Start {
 			err = v.timers.Set(floor(max(e.Time, latest.Time), minSegment)+minSegment, prefix)
 		}
@@ -299,19 +308,17 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 	})
 }
 
-// prune deletes the versions of a key that were replaced before the retention period.
+// prune deletes the versions of a key that were replaced before the retention period. The last version before
+// that period was still current at its start, so it stays unless it is a tombstone.
 func (v *Versions[K, V]) prune(prefix string) error {
 	current := true
-	return v.store.ReverseScan(
-		[]byte(prefix),
-		[]byte(timeKey(prefix, *v.highest-v.retention)),
-		func(stored, data []byte, _ int64) (bool, error) {
-			keep := current && len(data) > 1 && data[1] == 1
-			current = false
-			if keep {
-				return true, nil
-			}
-			return true, v.store.Delete(stored, *v.highest)
-		},
-	)
+	to := timeKey(prefix, *v.highest-v.retention)
+	return v.store.ReverseScan([]byte(prefix), []byte(to), func(stored, data []byte, _ int64) (bool, error) {
+		keep := current && len(data) > 1 && data[1] == valueVersion
+		current = false
+		if keep {
+			return true, nil
+		}
+		return true, v.store.Delete(stored, *v.highest)
+	})
 }

@@ -61,9 +61,10 @@ type Windowing[K, W, V, A any] struct {
 // event is late if one of the windows that contain it has closed.
 func AggregateByWindow[K, W, V, A any](s *Scope, spec Windowing[K, W, V, A]) (Flow[K, V], func(int64) error, error) {
 	w := &windower[K, W, V, A]{
-		Windowing: spec, scope: s, clock: s.Clock(spec.Name), keys: keyer[K]{scope: s, format: spec.Keys},
+		Windowing: spec, scope: s, clock: s.Clock(spec.Name), keys: keyEncoder[K]{scope: s, format: spec.Keys},
 		updates: NewOutlet(s, spec.Updates), finals: NewOutlet(s, spec.Finals),
 	}
+	// add folds an event into its windows, and close finishes the windows that the clock has passed.
 	var op interface {
 		add(key []byte, e *Event[K, V]) error
 		close() error
@@ -109,7 +110,7 @@ type windower[K, W, V, A any] struct {
 	Windowing[K, W, V, A]
 	scope           *Scope
 	clock           StreamClock
-	keys            keyer[K]
+	keys            keyEncoder[K]
 	updates, finals *Outlet[W, A]
 }
 
@@ -157,6 +158,7 @@ func newHopper[K, W, V, A any](w *windower[K, W, V, A]) *hopper[K, W, V, A] {
 }
 
 func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
+	// As in Kafka Streams, no window starts before time 0.
 	first := max(firstWindow(e.Time, h.Size, h.Slide), 0)
 	if first < *h.open {
 		h.scope.Context.Late(1)
@@ -169,6 +171,7 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 		}
 		acc := entry.value.value
 		t := max(e.Time, entry.value.time)
+		// Add may modify the aggregate. Copy it if it has been emitted, or may share memory with an event.
 		if entry.present && (h.Updates != nil || h.Fold.Aliases) {
 			if acc, err = h.Fold.Format.Private(acc); err != nil {
 				return err
@@ -183,6 +186,8 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	return nil
 }
 
+// close moves h.open past the windows that have closed, and emits their final results. They stay in the store
+// until sweep expires them.
 func (h *hopper[K, W, V, A]) close() error {
 	now := h.clock.Now()
 	from := *h.open
@@ -240,10 +245,12 @@ func newSessioner[K, W, V, A any](w *windower[K, W, V, A]) *sessioner[K, W, V, A
 	}
 }
 
+// sessionBounds returns the times in a session's local key, which has the end before the start.
 func sessionBounds(stored string) (start, end int64) {
 	return readTime(stored[len(stored)-timeSize:]), readTime(stored[len(stored)-2*timeSize:])
 }
 
+// closeTimer returns the key of the timer that closes a stored session.
 func closeTimer(stored string) string {
 	return string(sessionChangelogKey(nil, []byte(stored))) + closeSession
 }
@@ -251,6 +258,9 @@ func closeTimer(stored string) string {
 // closes returns the time that closes a session.
 func (s *sessioner[K, W, V, A]) closes(end int64) int64 { return sessionCloses(end, s.Size+s.Grace) }
 
+// add merges an event with the open sessions within the gap of it. Those sessions are retracted with
+// tombstones, and the merged one is emitted. The event is late only if the merged session would already be
+// closed.
 func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	key := delimit(rawKey)
 	start := e.Time
@@ -276,6 +286,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 		s.scope.Context.Late(1)
 		return nil
 	}
+
 	var acc A
 	for i, old := range merged {
 		r, err := unstamp(&s.Fold.Format, s.Name, old.value)
@@ -286,6 +297,8 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 			r.value = s.Fold.Merge(acc, r.value)
 		}
 		acc = r.value
+		// If start equals end, the event falls on a session of one instant, which keeps its key. Kafka Streams
+		// emits no tombstone for it.
 		if start != end {
 			if err := s.retract(e, old.key); err != nil {
 				return err
@@ -293,6 +306,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 		}
 	}
 	acc = s.Fold.Add(acc, len(merged) == 0, e.Value)
+
 	stored := timeKey(s.sessions.at(key, end), start)
 	if err := write(s.store, &s.Fold.Format, stored, row[A]{acc, e.Time}); err != nil {
 		return err
@@ -315,6 +329,8 @@ func (s *sessioner[K, W, V, A]) retract(e *Event[K, V], stored string) error {
 	return s.update(e, start, end, end, nil)
 }
 
+// close handles the timers that are due. A session that closes is emitted, and deleted at once or, with
+// Retain, by a second timer.
 func (s *sessioner[K, W, V, A]) close() error {
 	now := s.clock.Now()
 	for {

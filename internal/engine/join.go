@@ -47,10 +47,11 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
-	env.keep(&left.sequence, &right.sequence)
+	env.persist(&left.sequence, &right.sequence)
 	return left, right
 }
 
+// negate returns -d. Start and End, which mean no bound, turn into each other.
 func negate(d int64) int64 {
 	if d == Start || d == End {
 		return ^d
@@ -58,6 +59,7 @@ func negate(d int64) int64 {
 	return -d
 }
 
+// joinInput is one side of a Join. It stores its own records and probes those of the other side.
 type joinInput[T, Other, Out any] struct {
 	JoinSide[T]
 	env          *Env
@@ -68,7 +70,7 @@ type joinInput[T, Other, Out any] struct {
 	records      timeline // key, time, hash (if it Retracts), sequence → whether it matched, record
 	timers       schedule // expiry, key in records
 	watermark    int64
-	sequence     int64
+	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
 	buf          []byte
 }
 
@@ -78,7 +80,7 @@ const (
 	matched   = "\x01"
 )
 
-// bound returns the time that is d after t.
+// bound returns the time that is d after t, or d itself if that is Start or End and so means no bound.
 func bound(t, d int64) int64 {
 	if d == Start || d == End {
 		return d
@@ -101,6 +103,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	if !ok {
 		return j.emitUnmatched(v, 0)
 	}
+	// In a join without time bounds nothing expires before End, so no record is late.
 	if t < j.watermark && j.upper != End {
 		j.env.Late++
 	}
@@ -109,6 +112,8 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	if err != nil {
 		return err
 	}
+
+	// Store the record only if the other side can still send a match.
 	expires := Add(last, 1)
 	if expires <= j.other.watermark {
 		if state == matched {
@@ -116,17 +121,21 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 		}
 		return j.emitUnmatched(v, 0)
 	}
+
 	j.buf = appendTime(j.buf, t)
 	if j.Retracts {
+		// The hash lets a retraction find its record without a scan of all records of the key.
 		data := j.Codec.Append(nil, *v)
 		j.buf = binary.BigEndian.AppendUint64(j.buf, xxh3.Hash(data))
 		if retract {
 			return j.remove(string(j.buf), string(data))
 		}
 	}
+
 	j.sequence++
 	stored := string(binary.BigEndian.AppendUint64(j.buf, uint64(j.sequence)))
 	j.buf = j.Codec.Append(append(j.buf[:0], state...), *v)
+	// A record that only End can expire needs no timer, because End clears the whole store.
 	if err := j.records.Put(stored, string(j.buf)); err != nil || j.env.Bounded || expires == End {
 		return err
 	}
@@ -144,7 +153,8 @@ func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
 	})
 }
 
-// probe joins v with a range of the other side's records.
+// probe joins v with a range of the other side's records, and returns matched or unmatched for v. It marks the
+// partners of an outer side as matched, so that they are not emitted alone when they expire.
 func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, retract bool) (state string, err error) {
 	state = unmatched
 	err = j.other.records.between(joinKey, from, to, func(key, data string) (bool, error) {
@@ -188,7 +198,7 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 	if watermark == End {
 		j.timers.Clear()
 		if j.Outer {
-			err = j.records.Scan("", "", func(_, data string) (bool, error) { return true, j.retire(data) })
+			err = j.records.Scan("", "", func(_, data string) (bool, error) { return true, j.emitIfUnmatched(data) })
 		}
 		j.records.Clear()
 		return err
@@ -197,7 +207,7 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 		if j.Outer {
 			data, _, err := j.records.Get(timer[timeSize:])
 			if err == nil {
-				err = j.retire(data)
+				err = j.emitIfUnmatched(data)
 			}
 			if err != nil {
 				return err
@@ -207,8 +217,8 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 	})
 }
 
-// retire emits a stored record if it never matched.
-func (j *joinInput[T, Other, Out]) retire(data string) error {
+// emitIfUnmatched emits a stored record if it never matched.
+func (j *joinInput[T, Other, Out]) emitIfUnmatched(data string) error {
 	if data[:1] == matched {
 		return nil
 	}

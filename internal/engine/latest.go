@@ -39,7 +39,7 @@ func (l *latest[T]) add(v T) (err error) {
 	}
 	key := string(l.buf)
 	old := ""
-	if !l.bounded {
+	if !l.bounded { // a bounded input has emitted nothing yet, so there is nothing to retract
 		old, found, err = l.records.Get(key)
 	}
 	if found {
@@ -87,7 +87,7 @@ type occurrences[T any] struct {
 	Sink[T]
 	key    func([]byte, T) []byte
 	number func(T, int64) T
-	counts Store
+	counts Store // key → the number of its records
 	buf    []byte
 }
 

@@ -16,9 +16,9 @@ type merging[In, Acc, Out any] struct {
 	table     table[Acc] // by closing time and key
 	next      int64      // no group in the table closes before it
 	partials  schedule   // closing time, key, number of the run → accumulator
-	runs      uint32
+	runs      uint32     // the number of the last run; it makes the keys of a group's partial results distinct
 	watermark int64
-	started   bool
+	started   bool // a record has arrived, or the result of Empty was emitted
 	key       []byte
 }
 
@@ -69,6 +69,7 @@ func sortEntries[Acc any](entries []tableEntry[Acc]) {
 	slices.SortFunc(entries, func(a, b tableEntry[Acc]) int { return strings.Compare(a.key, b.key) })
 }
 
+// spill stores entries as the next run.
 func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
 	if len(entries) == 0 {
 		return nil
@@ -77,10 +78,10 @@ func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
 	m.runs++
 	m.partials.expect(readTime(entries[0].key))
 	var buf []byte
-	return load(m.partials.Store, len(entries), func(i int) (key, value string) {
+	return bulkLoad(m.partials.Store, len(entries), func(i int) (key, value string) {
 		e := entries[i]
 		buf = m.Codec.Append(binary.BigEndian.AppendUint32(append(buf[:0], e.key...), m.runs), e.acc)
-		both := string(buf)
+		both := string(buf) // one allocation for the key and the value
 		return both[:len(e.key)+runNumberSize], both[len(e.key)+runNumberSize:]
 	})
 }
@@ -92,15 +93,16 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 		m.started = true
 		err = m.out.add(m.Empty(), false, 0)
 	case m.runs > 0 && watermark >= m.partials.next:
+		// A closing group may be partly stored and partly in the table, so the table's part becomes a run too.
 		if err = m.spill(m.takeDue()); err == nil {
 			err = m.mergeRuns()
 		}
-	case watermark >= m.next:
+	case watermark >= m.next: // nothing stored is due
 		due := m.takeDue()
 		sortEntries(due)
 		for i := 0; i < len(due) && err == nil; i++ {
 			err = m.out.add(m.Result(due[i].acc), false, len(due[i].key))
-			due[i] = tableEntry[Acc]{}
+			due[i] = tableEntry[Acc]{} // let the accumulator be collected
 		}
 	}
 	if err != nil {
@@ -112,6 +114,7 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 // takeDue removes the groups that have closed from the table, and returns them.
 func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 	t := &m.table
+	// The groups that stay are charged again below.
 	t.share.release()
 	m.next = End
 	if !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return readTime(e.key) > m.watermark }) {
@@ -138,16 +141,18 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 func (m *merging[In, Acc, Out]) mergeRuns() error {
 	var current tableEntry[Acc]
 	from := timeKey("", m.partials.next)
-	open := ""
+	remaining := false // groups that are still open follow those that were emitted
 	m.partials.next = End
 	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
 		if closes := readTime(key); closes > m.watermark {
 			m.partials.next = closes
-			open = key[:timeSize]
+			remaining = true
 			return false, nil
 		}
+		// The partial results of a group are adjacent and in the order of their runs, as Merge requires.
 		acc, err := m.Codec.Decode(data)
-		switch key = key[:len(key)-runNumberSize]; {
+		key = key[:len(key)-runNumberSize]
+		switch {
 		case err != nil:
 		case key == current.key:
 			m.Merge(current.acc, acc)
@@ -165,9 +170,9 @@ func (m *merging[In, Acc, Out]) mergeRuns() error {
 	if err != nil {
 		return err
 	}
-	if open == "" {
+	if !remaining {
 		m.partials.Clear()
 		return nil
 	}
-	return unload(m.partials.Store, timeKey("", m.watermark+1))
+	return discardBelow(m.partials.Store, timeKey("", m.watermark+1))
 }

@@ -23,7 +23,7 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 			*into = data
 			return len(data), nil
 		})
-	env.keep(&h.done, &h.latest)
+	env.persist(&h.done, &h.latest)
 	h.uncached = h.latest
 	env.OnFlush(h.cache.flush)
 	return h
@@ -50,6 +50,7 @@ func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
 		if !ok {
 			continue
 		}
+		// The record is late if its first window has closed, and is still needed if its last window is open.
 		if firstWindow(t, h.Size, h.Slide)+h.Size <= h.watermark {
 			h.env.Late++
 		}
@@ -89,10 +90,12 @@ func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 
 func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
 	h.watermark = watermark
+	// A durable store may have panes from before a restart. The loop below needs the exact first one.
 	if h.panes.next == Start {
 		err = h.findFirst(Start)
 	}
 	for err == nil && h.panes.next != End {
+		// Go to the earliest open window that has a pane, which skips any number of empty windows.
 		start := firstWindow(max(h.panes.next, h.done), h.Size, h.Slide)
 		if start+h.Size > watermark {
 			break

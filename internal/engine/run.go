@@ -19,14 +19,14 @@ import (
 // The index, the checksums and the Bloom filter are only in memory.
 type run struct {
 	file         File
-	level, count int
-	deletions    int // included in count
-	size, memory int64
+	level, count int   // level is the tier of compaction, 0 for a new run; count is the number of entries
+	deletions    int   // included in count
+	size, memory int64 // the bytes of the file, and those of blocks and filter
 	blocks       []block
 	lastKey      string
 	filter       []uint64 // nil if the store has no lookups
 
-	cachedIndex int // of the block in cached
+	cachedIndex int // of the last block that was read, which is in cached; -1 at first
 	cached      string
 	buf         []byte
 }
@@ -39,16 +39,20 @@ type block struct {
 
 const (
 	blockSize     = 4 << 10
-	blockOverhead = 48
-	maxSeparator  = 128
-	writeSize     = 64 << 10
-	keysPerWord   = 5 // of the filter, with four bits for each key: about 1% false positives
+	blockOverhead = 48       // the estimated memory of an entry of run.blocks
+	maxSeparator  = 128      // keeps the index small when keys have long common prefixes
+	writeSize     = 64 << 10 // finished blocks are buffered up to this size
+	keysPerWord   = 5        // of the filter, with four bits for each key: about 1% false positives
 )
 
-// filterBits returns the word of the filter and the bits in it that stand for a key.
+// filterBits returns the word of the filter and the bits in it that stand for a key. All four bits are in one
+// word, so a lookup touches one cache line. The low 24 bits of the hash select them, and the rest selects the
+// word.
 func (r *run) filterBits(key string) (word *uint64, bits uint64) {
 	h := xxh3.HashString(key)
-	return &r.filter[(h>>24)%uint64(len(r.filter))], 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63) | 1<<(h>>18&63)
+	word = &r.filter[(h>>24)%uint64(len(r.filter))]
+	bits = 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63) | 1<<(h>>18&63)
+	return word, bits
 }
 
 type runWriter struct {
@@ -66,8 +70,11 @@ func newRunWriter(file File, level, count int, filter bool) *runWriter {
 	return w
 }
 
+// add appends an entry, whose key must be above all earlier ones.
 func (w *runWriter) add(e entry) error {
 	if w.start < 0 {
+		// Open a block. Its separator is the shortest prefix of the key that is above the previous key. It is
+		// cloned so that the index does not keep the whole key in memory.
 		n := 0
 		for n < len(w.lastKey) && e.key[n] == w.lastKey[n] {
 			n++
@@ -77,19 +84,21 @@ func (w *runWriter) add(e entry) error {
 		w.blocks = append(w.blocks, block{separator: separator, offset: w.size + int64(w.start)})
 		w.memory += int64(blockOverhead + len(separator))
 	}
+
 	length := uint64(len(e.value)) + 1
 	if e.deleted {
 		length = 0
-		w.deletions = w.deletions + 1
+		w.deletions++
 	}
 	w.pending = binary.AppendUvarint(binary.AppendUvarint(w.pending, uint64(len(e.key))), length)
 	w.pending = append(append(w.pending, e.key...), e.value...)
-	w.count = w.count + 1
+	w.count++
 	w.lastKey = e.key
 	if w.filter != nil {
 		word, bits := w.filterBits(e.key)
 		*word |= bits
 	}
+
 	if len(w.pending)-w.start >= blockSize {
 		w.endBlock()
 		if len(w.pending) >= writeSize {
@@ -106,11 +115,11 @@ func (w *runWriter) endBlock() {
 	}
 }
 
-// finish writes what is pending.
+// finish ends the open block and writes what is pending. More entries may follow.
 func (w *runWriter) finish() error {
 	w.endBlock()
 	n, err := w.file.Write(w.pending)
-	w.size = w.size + int64(n)
+	w.size += int64(n)
 	w.pending = w.pending[:0]
 	if err != nil {
 		return fmt.Errorf("cannot write state to a temporary file: %w", err)
@@ -171,6 +180,7 @@ func (r *run) seek(key string) (cursor, error) {
 		if s := r.blocks[i].separator; len(s) < maxSeparator || !strings.HasPrefix(key, s) {
 			return s > key
 		}
+		// The separator was cut and cannot decide, so read the block's first key.
 		first := cursor{run: r, block: i}
 		failure = cmp.Or(failure, first.next())
 		return first.key > key
@@ -199,7 +209,7 @@ func (c *cursor) next() (err error) {
 	}
 	keyLength, rest := uvarint(c.rest)
 	length, rest := uvarint(rest)
-	end := keyLength + max(length, 1) - 1
+	end := keyLength + max(length, 1) - 1 // length is 0 for a deletion, and otherwise the value's length + 1
 	c.entry = entry{rest[:keyLength], cell{rest[keyLength:end], length == 0}}
 	c.rest = rest[end:]
 	c.valid = true
@@ -222,6 +232,8 @@ func newMerger(runs []*run, from string, newest []entry) (m *merger, err error) 
 	return m, nil
 }
 
+// next returns the entry with the lowest key, which may be a deletion. Newer sources are compared later and
+// win ties. All cursors then move past the key, which drops its older entries.
 func (m *merger) next() (e entry, ok bool, err error) {
 	for i := range m.cursors {
 		if c := &m.cursors[i]; c.valid && (!ok || c.key <= e.key) {

@@ -19,7 +19,7 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 	s.keys = newCache(env, env.Open(), encodeSessionKey, decodeSessionKey)
 	s.earlier = timeline{Store: env.Open()}
 	s.timers = newSchedule(env)
-	env.keep(&s.forgotten)
+	env.persist(&s.forgotten)
 	env.OnFlush(s.keys.flush)
 	return s
 }
@@ -27,6 +27,8 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 // A Merger returns the encoded partial result of two others. It keeps the key of the first.
 type Merger func(first, second string) (string, error)
 
+// foldedSessions keeps the newest session of each key in a cached sessionKey, and any other open sessions in a
+// store. Each key has one timer, which may fire early: fire then finds nothing to emit, and sets it again.
 type foldedSessions[In, Out any] struct {
 	Sessions[In, Out]
 	merge     Merger
@@ -54,6 +56,7 @@ type sessionKey struct {
 	timer   int64 // nothing is due before it. It does not move when a session grows.
 }
 
+// numbers lists the fields in their stored order. They are varints, followed by the newest session's record.
 func (k *sessionKey) numbers() [5]*int64 {
 	return [...]*int64{&k.newest.first, &k.newest.last, &k.earlier, &k.closed, &k.timer}
 }
@@ -72,7 +75,7 @@ func decodeSessionKey(data string, k *sessionKey) (int, error) {
 		}
 		var zigzag uint64
 		zigzag, data = uvarint(data)
-		*n = int64(zigzag>>1) ^ -int64(zigzag&1)
+		*n = int64(zigzag>>1) ^ -int64(zigzag&1) // binary.Varint, for a string
 	}
 	k.newest.data = data
 	return len(data), nil
@@ -105,8 +108,10 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 			return errors.Join(err, s.keys.trim())
 		}
 	}
+
 	s.buf = s.Codec.Append(s.buf[:0], v)
 	added, err := s.place(e, span{t, t, string(s.buf)})
+	// The timer only ever moves to an earlier time here, so a record that extends a session writes no timer.
 	if closes := sessionCloses(added.last, s.Gap); err == nil && closes < k.timer {
 		if k.timer != End {
 			err = s.timers.Delete(timeKey("", k.timer) + e.key)
@@ -137,11 +142,11 @@ func (s *foldedSessions[In, Out]) place(e *cached[sessionKey], added span) (_ sp
 	}
 	switch {
 	case err != nil:
-	case k.newest.last == Start:
+	case k.newest.last == Start: // the key's only open session
 		k.newest = added
-	case t+s.Gap < k.newest.first:
+	case t+s.Gap < k.newest.first: // a separate session before the newest
 		err = s.putEarlier(e, added)
-	case t > k.newest.last+s.Gap:
+	case t > k.newest.last+s.Gap: // a separate session, which becomes the newest
 		err = s.putEarlier(e, k.newest)
 		k.newest = added
 	default:
@@ -176,10 +181,11 @@ func (s *foldedSessions[In, Out]) eachEarlier(
 	})
 }
 
-// late is session.late.
+// late reports whether a record behind the watermark would change a session that may have been emitted. It
+// applies the rules of session.late, which explains them.
 func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, error) {
 	if t+s.Gap < s.watermark {
-		if open, err := s.any(e, t, t+s.Gap); err != nil || !open {
+		if open, err := s.overlaps(e, t, t+s.Gap); err != nil || !open {
 			return true, err
 		}
 	}
@@ -189,12 +195,12 @@ func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, er
 	case t > s.forgotten:
 		return false, nil
 	}
-	inside, err := s.any(e, Start, t)
+	inside, err := s.overlaps(e, Start, t)
 	return !inside, err
 }
 
-// any reports whether an open session of a key overlaps [from, to].
-func (s *foldedSessions[In, Out]) any(e *cached[sessionKey], from, to int64) (found bool, err error) {
+// overlaps reports whether an open session of a key overlaps [from, to].
+func (s *foldedSessions[In, Out]) overlaps(e *cached[sessionKey], from, to int64) (found bool, err error) {
 	if newest := e.value.newest; newest.last != Start && newest.last >= from && newest.first <= to {
 		return true, nil
 	}
@@ -240,6 +246,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 		}
 		return true, s.out.add(s.Assign(v, open.first, open.last), false, len(open.data))
 	}
+
 	err = s.eachEarlier(e, Start, func(stored string, open span) (bool, error) {
 		if emitted, err := emit(open); err != nil || !emitted {
 			return false, err
@@ -253,6 +260,9 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 			k.newest = span{last: Start}
 		}
 	}
+
+	// The end of the last emitted session is remembered for one more gap. With that gone and no session open,
+	// the key is deleted.
 	if expires := sessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
 		s.forgotten = max(s.forgotten, k.closed)
 		k.closed = Start

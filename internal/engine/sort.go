@@ -26,6 +26,7 @@ type Ordering[T any] struct {
 	Number func(v T, rank int64) T
 }
 
+// decode returns a stored record, with its rank if that is needed.
 func (o *Ordering[T]) decode(data string, rank int64) (T, error) {
 	v, err := o.Codec.Decode(data)
 	if err == nil && o.Number != nil {
@@ -36,7 +37,7 @@ func (o *Ordering[T]) decode(data string, rank int64) (T, error) {
 
 // ranker numbers the records of a partition, which it is given in order.
 type ranker struct {
-	order       string
+	order       string // of the previous record
 	count, rank int64
 }
 
@@ -64,7 +65,8 @@ func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) 
 		records:   newSchedule(env),
 		watermark: Start,
 	}
-	env.keep(&s.sequence)
+	env.persist(&s.sequence)
+	// With DenseRank any number of records can be within the limit, so a heap of Limit keys cannot bound them.
 	if spec.Limit != End && spec.Ranking != DenseRank {
 		s.best = map[string]*keyHeap{}
 		s.share = env.Budget.share()
@@ -95,7 +97,7 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 			continue
 		}
 		s.buf = s.Partition(appendTime(s.buf[:0], closes), c.Value)
-		split := len(s.buf)
+		split := len(s.buf) // where the partition ends and the order starts
 		s.sequence++
 		s.buf = binary.BigEndian.AppendUint64(s.Order(s.buf, c.Value), uint64(s.sequence))
 		key, err := s.admit(s.buf, split)
@@ -129,21 +131,26 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	if int64(len(*h)) < max(s.Limit, 1) {
 		key := string(buf)
 		heap.Push(h, key)
-		s.share.grow(len(key) + 32)
+		s.share.grow(len(key) + heapKeyOverhead)
 		return key, nil
 	}
+
 	worst := (*h)[0]
 	order := buf[:len(buf)-sequenceSize]
 	if worstOrder := worst[:len(worst)-sequenceSize]; string(order) >= worstOrder {
+		// A tie shares the rank of the worst record, so it is stored, though the heap has no room for it.
 		if s.Ranking == Rank && string(order) == worstOrder {
 			return string(buf), nil
 		}
 		return "", nil
 	}
+
 	key := string(buf)
 	(*h)[0] = key
 	heap.Fix(h, 0)
 	s.share.grow(len(key) - len(worst))
+	// The displaced record stays stored if it ties with the new worst one. Advance checks all ranks again, so
+	// storing too much is harmless.
 	if next := (*h)[0]; s.Ranking == Rank && next[:len(next)-sequenceSize] == worst[:len(worst)-sequenceSize] {
 		return key, nil
 	}
@@ -183,6 +190,9 @@ func (s *sorter[T]) Advance(watermark int64) error {
 	}
 	return s.out.advance(watermark)
 }
+
+// heapKeyOverhead estimates the bytes of a key's place in a keyHeap.
+const heapKeyOverhead = 32
 
 // keyHeap has its highest key first.
 type keyHeap []string

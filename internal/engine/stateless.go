@@ -85,14 +85,14 @@ func Limit[T any](offset, count int64, out Sink[T]) Sink[T] {
 
 type limit[T any] struct {
 	out        Sink[T]
-	skip, left int64
+	skip, left int64 // the records still to skip, and still to pass
 	ended      bool
 }
 
 func (l *limit[T]) Push(batch []Change[T]) error {
 	skipped := min(l.skip, int64(len(batch)))
 	batch = batch[skipped:]
-	l.skip = l.skip - skipped
+	l.skip -= skipped
 	n := 0
 	for ; n < len(batch) && l.left > 0; n++ {
 		if !batch[n].Retract {
@@ -110,6 +110,7 @@ func (l *limit[T]) Push(batch []Change[T]) error {
 	return nil
 }
 
+// Advance ends the output once the count is reached, and from then on returns ErrSatisfied to stop the input.
 func (l *limit[T]) Advance(watermark int64) error {
 	if l.left > 0 {
 		return l.out.Advance(watermark)

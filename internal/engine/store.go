@@ -37,7 +37,7 @@ type Scratch struct {
 	buffered  int64 // bytes in the memory of all stores
 	indexes   int64 // bytes of the indexes and filters of all runs
 	onDisk    int64
-	steps     int
+	steps     int // entries handled since the last call of interrupt
 }
 
 // NewScratch returns a Scratch that calls create when it needs a file. Long operations call interrupt
@@ -63,17 +63,23 @@ func (s *Scratch) Close() {
 	}
 }
 
-// step counts work, and checks for an interruption after every few thousand entries.
+// interruptInterval is the number of entries between two checks for an interruption.
+const interruptInterval = 4096
+
+// step counts work, and checks for an interruption at intervals.
 func (s *Scratch) step(entries int) error {
-	if s.steps += entries; s.steps < 4096 {
+	s.steps += entries
+	if s.steps < interruptInterval {
 		return nil
 	}
 	s.steps = 0
 	return s.interrupt()
 }
 
-// relieve spills stores until they fit into the budget.
-func (s *Scratch) relieve() error {
+// enforceBudget spills stores until they fit into the budget. The indexes of runs cannot be spilled. They
+// count for at most half of the allowance, since otherwise they could leave no room and every write would
+// become a run.
+func (s *Scratch) enforceBudget() error {
 	allowed := s.budget.ForStores()
 	for s.buffered > allowed-min(s.indexes, allowed/2) {
 		largest := slices.MaxFunc(s.stores, func(a, b *scratchStore) int { return int(a.size - b.size) })
@@ -84,14 +90,15 @@ func (s *Scratch) relieve() error {
 	return nil
 }
 
+// scratchStore is one log-structured merge tree: recent is its memtable, and hides the entries of the runs.
 type scratchStore struct {
 	*Scratch
 	recent  btree.Map[string, cell]
-	size    int64  // of recent, in bytes
-	runs    []*run // oldest first
-	lookups bool   // Get is in use, so runs need filters
-	floor   string // merges drop the keys below it
-	page    []entry
+	size    int64   // of recent, in bytes
+	runs    []*run  // oldest first
+	lookups bool    // Get is in use, so runs need filters
+	floor   string  // merges drop the keys below it
+	page    []entry // the buffer of Scan, kept for reuse
 }
 
 type cell struct {
@@ -107,8 +114,12 @@ type entry struct {
 const (
 	entryOverhead = 96 // bytes for an entry's share of a half-full tree node, and for rounding
 	mergeWidth    = 4  // runs of one level that are merged into a run of the next
-	maxPage       = 512
-	maxPageBytes  = 256 << 10
+
+	// A scan starts with a small page, because many stop after an entry or two, and then reads larger ones.
+	firstPage    = 8
+	pageGrowth   = 4
+	maxPage      = 512
+	maxPageBytes = 256 << 10
 )
 
 func (s *scratchStore) grow(n int) {
@@ -136,11 +147,11 @@ func (s *scratchStore) set(key string, c cell) error {
 	} else {
 		s.grow(entryOverhead + len(key) + len(c.value))
 	}
-	return s.relieve()
+	return s.enforceBudget()
 }
 
 func (s *scratchStore) Delete(key string) error {
-	if len(s.runs) > 0 {
+	if len(s.runs) > 0 { // a run may have the key, so record the deletion
 		return s.set(key, cell{deleted: true})
 	}
 	if old, found := s.recent.Delete(key); found {
@@ -163,8 +174,8 @@ func (s *scratchStore) dropRuns(from int) {
 }
 
 func (s *Scratch) release(r *run) {
-	s.indexes = s.indexes - r.memory
-	s.onDisk = s.onDisk - r.size
+	s.indexes -= r.memory
+	s.onDisk -= r.size
 	_ = r.file.Close() // its contents are no longer needed
 }
 
@@ -176,7 +187,7 @@ func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, er
 		clear(page)
 		s.page = page[:0]
 	}()
-	for n, more := 8, true; more; n = min(4*n, maxPage) {
+	for n, more := firstPage, true; more; n = min(pageGrowth*n, maxPage) {
 		clear(page)
 		if page, more, err = s.readPage(page[:0], from, to, n); err != nil {
 			return err
@@ -193,7 +204,7 @@ func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, er
 			return err
 		}
 		if more {
-			from = page[len(page)-1].key + "\x00"
+			from = page[len(page)-1].key + "\x00" // the lowest key after the page
 		}
 	}
 	return nil
@@ -224,7 +235,7 @@ func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry
 			break
 		}
 		page = append(page, e)
-		bytes = bytes + len(e.key) + len(e.value)
+		bytes += len(e.key) + len(e.value)
 	}
 	return page, false, err
 }
@@ -253,9 +264,9 @@ func (s *scratchStore) spill() error {
 	return s.compact()
 }
 
-// load adds count entries with new keys in ascending order. A temporary store writes them straight to
+// bulkLoad adds count entries with new keys in ascending order. A temporary store writes them straight to
 // a run.
-func load(store Store, count int, at func(i int) (key, value string)) error {
+func bulkLoad(store Store, count int, at func(i int) (key, value string)) error {
 	s, temporary := store.(*scratchStore)
 	for i := 0; !temporary && i < count; i++ {
 		if err := store.Put(at(i)); err != nil {
@@ -267,7 +278,8 @@ func load(store Store, count int, at func(i int) (key, value string)) error {
 	}
 	i := 0
 	err := s.replaceRuns(len(s.runs), 0, count, func() (e entry, ok bool, _ error) {
-		if ok = i < count; ok {
+		ok = i < count
+		if ok {
 			e.key, e.value = at(i)
 			i++
 		}
@@ -279,8 +291,9 @@ func load(store Store, count int, at func(i int) (key, value string)) error {
 	return s.compact()
 }
 
-// unload discards the keys below floor, which the caller must neither read nor write again.
-func unload(store Store, floor string) error {
+// discardBelow discards the keys below floor, which the caller must neither read nor write again. A temporary
+// store writes no deletions: it drops the runs that lie wholly below floor, and later merges skip the rest.
+func discardBelow(store Store, floor string) error {
 	s, temporary := store.(*scratchStore)
 	if !temporary {
 		return store.Scan("", floor, func(key, _ string) (bool, error) { return true, store.Delete(key) })
@@ -324,8 +337,8 @@ func (s *scratchStore) purge(spilled int) error {
 	count := 0
 	deletions := 0
 	for _, r := range s.runs {
-		count = count + r.count
-		deletions = deletions + r.deletions
+		count += r.count
+		deletions += r.deletions
 	}
 	if deletions == 0 || 3*deletions < count {
 		return nil
@@ -375,7 +388,7 @@ func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, 
 		return nil
 	}
 	s.runs = append(s.runs, w.run)
-	s.indexes = s.indexes + w.memory
-	s.onDisk = s.onDisk + w.size
+	s.indexes += w.memory
+	s.onDisk += w.size
 	return nil
 }

@@ -20,7 +20,8 @@ func (l timeline) at(key string, t int64) string {
 	return timeKey(timeKey("", l.segment(t))+key, t)
 }
 
-// segment returns the last time of the segment that contains t.
+// segment returns the last time of the segment that contains t. Keys start with that time, so a segment
+// expires only when all its entries have.
 func (l timeline) segment(t int64) int64 { return saturate(floor(t, l.width), l.width-1) }
 
 // between calls f for the entries of a key with times in [from, to], in order, until f returns false

@@ -12,10 +12,13 @@ import (
 // the input has none, and only the records within the limit are stored.
 func Top[T any](env *Env, spec Ordering[T], retractions bool, out Sink[T]) Sink[T] {
 	t := &top[T]{Ordering: spec, out: newEmitter(env, out), records: env.Open(), retractions: retractions}
-	env.keep(&t.sequence)
+	env.persist(&t.sequence)
 	return t
 }
 
+// top keeps the records of all partitions in a store, and the emitted result of one partition in memory. A
+// change that can affect that result sets pending, and emitChanges then reads the result again and emits the
+// difference.
 type top[T any] struct {
 	Ordering[T]
 	out emitter[T]
@@ -46,28 +49,31 @@ func (t *top[T]) Push(batch []Change[T]) (err error) {
 	for _, c := range batch {
 		t.buf = t.Partition(t.buf[:0], c.Value)
 		if !t.loaded || string(t.buf) != t.partition {
-			if err = t.settle(); err == nil {
+			// Finish the previous partition before its result is replaced.
+			if err = t.emitChanges(); err == nil {
 				t.loaded = true
 				t.partition = string(t.buf)
-				t.emitted, err = t.leaders()
+				t.emitted, err = t.readResult()
 			}
 		}
 		if err == nil {
 			err = t.apply(c)
 		}
 		if err == nil && !c.Retract {
-			err = t.settle()
+			err = t.emitChanges()
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := t.settle(); err != nil {
+	if err := t.emitChanges(); err != nil {
 		return err
 	}
 	return t.out.flush()
 }
 
+// apply adds a record to the store or removes it. A record beyond the cutoff is kept only if a retraction can
+// later move it into the result.
 func (t *top[T]) apply(c Change[T]) error {
 	t.buf = t.Order(append(t.buf[:0], t.partition...), c.Value)
 	split := len(t.buf)
@@ -76,6 +82,7 @@ func (t *top[T]) apply(c Change[T]) error {
 	} else if !t.retractions {
 		return nil
 	}
+
 	t.sequence++
 	if t.retractions {
 		t.buf = t.Codec.Append(t.buf, c.Value)
@@ -87,6 +94,7 @@ func (t *top[T]) apply(c Change[T]) error {
 		t.pending = false
 		return t.insert(key, split, c.Value)
 	}
+
 	data, _, err := t.records.Get(key)
 	if err != nil {
 		return err
@@ -116,25 +124,26 @@ func (t *top[T]) shiftsNoRank(order string) bool {
 	return len(t.emitted) > 0 && strings.HasPrefix(t.emitted[len(t.emitted)-1].key, order)
 }
 
-// insert adds such a record without reading the whole result again.
+// insert stores and emits a record for which shiftsNoRank holds, without reading the whole result again.
 func (t *top[T]) insert(key string, split int, v T) error {
 	at, _ := slices.BinarySearchFunc(t.emitted, key, func(r ranked, key string) int {
 		return strings.Compare(r.key, key)
 	})
 	added := ranked{key: key, data: string(t.Codec.Append(nil, v))}
 	switch n := len(t.emitted); {
-	case t.Ranking != RowNumber:
+	case t.Ranking != RowNumber: // it ties with the last record
 		added.rank = t.emitted[n-1].rank
 	case int64(at) >= t.Limit:
 		return nil
-	case int64(n) >= t.Limit:
+	case int64(n) >= t.Limit: // it displaces the last record
 		err := cmp.Or(t.records.Delete(t.emitted[n-1].key), t.emitDifference(t.emitted[n-1:], nil, true))
 		if err != nil {
 			return err
 		}
 		t.emitted = t.emitted[:n-1]
 	}
-	if t.emitted = slices.Insert(t.emitted, at, added); t.Ranking == RowNumber && int64(len(t.emitted)) == t.Limit {
+	t.emitted = slices.Insert(t.emitted, at, added)
+	if t.Ranking == RowNumber && int64(len(t.emitted)) == t.Limit {
 		last := t.emitted[len(t.emitted)-1].key
 		t.cutoff = last[:len(last)-sequenceSize]
 	}
@@ -145,8 +154,8 @@ func (t *top[T]) insert(key string, split int, v T) error {
 	return t.emitDifference([]ranked{added}, nil, false)
 }
 
-// leaders returns the records of t.partition that are in the result, and sets the cutoff.
-func (t *top[T]) leaders() (all []ranked, err error) {
+// readResult returns the records of t.partition that are in the result, and sets the cutoff.
+func (t *top[T]) readResult() (all []ranked, err error) {
 	var r ranker
 	t.cutoff = ""
 	err = t.records.Scan(t.partition, after(t.partition), func(key, data string) (bool, error) {
@@ -156,7 +165,7 @@ func (t *top[T]) leaders() (all []ranked, err error) {
 			switch rank := r.next(t.Ranking, key[:split]); {
 			case rank > t.Limit && t.retractions:
 				return false, nil
-			case rank > t.Limit:
+			case rank > t.Limit: // without retractions it can never return to the result
 				return true, t.records.Delete(key)
 			case rank <= t.Offset:
 			case t.Number == nil:
@@ -173,14 +182,14 @@ func (t *top[T]) leaders() (all []ranked, err error) {
 	return all, err
 }
 
-// settle emits how the result of t.partition has changed.
-func (t *top[T]) settle() (err error) {
+// emitChanges emits how the result of t.partition has changed.
+func (t *top[T]) emitChanges() (err error) {
 	if !t.pending {
 		return nil
 	}
 	before := t.emitted
 	t.pending = false
-	if t.emitted, err = t.leaders(); err == nil {
+	if t.emitted, err = t.readResult(); err == nil {
 		err = t.emitDifference(before, t.emitted, true)
 	}
 	if err != nil {

@@ -1,5 +1,8 @@
 package engine
 
+// noHolder is the holder of a Clock that follows the wall clock.
+const noHolder = -1
+
 // Clock derives the watermark of a partitioned input: the lowest of the partitions' highest times,
 // minus the grace period. A partition that is read to its end and has been silent for the idle time
 // does not count. If no partition counts, time follows the wall clock. All times are milliseconds.
@@ -7,7 +10,7 @@ type Clock struct {
 	grace, idle int64
 	partitions  map[int32]*partitionTime
 	watermark   int64
-	holder      int32 // the partition with the lowest time; -1 if none counts
+	holder      int32 // the partition with the lowest time; noHolder if none counts
 	stale       bool  // the holder may have changed
 }
 
@@ -19,7 +22,7 @@ type partitionTime struct {
 
 // NewClock returns a clock without partitions. If idle is 0, partitions always count.
 func NewClock(grace, idle int64) *Clock {
-	return &Clock{grace: grace, idle: idle, partitions: map[int32]*partitionTime{}, watermark: Start, holder: -1}
+	return &Clock{grace: grace, idle: idle, partitions: map[int32]*partitionTime{}, watermark: Start, holder: noHolder}
 }
 
 // Report tells the clock the state of a partition at the wall time now: whether it has new records,
@@ -41,6 +44,7 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 func (c *Clock) Observe(partition int32, t int64) {
 	if p := c.partitions[partition]; t > p.highest {
 		p.highest = t
+		// Only progress of the slowest partition can raise the watermark.
 		c.stale = c.stale || partition == c.holder
 	}
 }
@@ -52,16 +56,17 @@ func (c *Clock) Watermark(now int64) int64 {
 	}
 	lowest := End
 	highest := now
-	c.holder = -1
+	c.holder = noHolder
 	c.stale = false
 	for id, p := range c.partitions {
 		highest = max(highest, p.highest)
+		// The lower ID wins a tie, so that the holder does not depend on the order of the map.
 		if !p.idle && (p.highest < lowest || p.highest == lowest && id < c.holder) {
 			lowest = p.highest
 			c.holder = id
 		}
 	}
-	if c.holder < 0 {
+	if c.holder < 0 { // all are idle: follow the wall clock, or a record's time if that is ahead of it
 		lowest = highest
 	}
 	c.watermark = max(c.watermark, Add(lowest, -c.grace))
@@ -72,7 +77,7 @@ func (c *Clock) Watermark(now int64) int64 {
 // whether another partition is ahead of it.
 func (c *Clock) Holder() (partition int32, behind bool) {
 	if c.holder < 0 {
-		return -1, false
+		return noHolder, false
 	}
 	for _, p := range c.partitions {
 		behind = behind || p.highest > c.partitions[c.holder].highest

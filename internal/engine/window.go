@@ -49,7 +49,7 @@ func (h *hop[In]) Advance(watermark int64) error {
 	return h.Sink.Advance(watermark)
 }
 
-// floor rounds t down to a multiple of step.
+// floor rounds t down to a multiple of step, also if t is negative, where Go's % rounds toward zero.
 func floor(t, step int64) int64 { return t - (t%step+step)%step }
 
 // Sessions describes session windows: records of one key that are at most Gap apart share a session.
@@ -71,10 +71,12 @@ func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[
 		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
-	env.keep(&s.sequence, &s.forgotten)
+	env.persist(&s.sequence, &s.forgotten)
 	return s
 }
 
+// session stores records, not sessions. Each record sets a timer; when it fires and no record has followed
+// within the gap, that record was the last of its session. The end of a session is its last time plus the gap.
 type session[In, Out any] struct {
 	Sessions[In, Out]
 	env       *Env
@@ -89,6 +91,8 @@ type session[In, Out any] struct {
 	buf       []byte
 }
 
+// sequenceSize is the length of the sequence number that keeps otherwise equal keys apart, in order of
+// arrival.
 const sequenceSize = 8
 
 func (s *session[In, Out]) Push(batch []Change[In]) error {
@@ -111,6 +115,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 			return err
 		}
 	}
+
 	s.sequence++
 	stored := string(binary.BigEndian.AppendUint64(appendTime(s.buf, t), uint64(s.sequence)))
 	s.buf = s.Codec.Append(s.buf[:0], v)
@@ -124,11 +129,14 @@ func (s *session[In, Out]) add(v In, t int64) error {
 
 // late reports whether a record behind the watermark would change a session that may have been emitted.
 func (s *session[In, Out]) late(key string, t int64) (bool, error) {
+	// A session of this record alone would have closed, so it needs a later record to keep it open.
 	if t+s.Gap < s.watermark {
-		if open, err := s.any(key, t, t+s.Gap); err != nil || !open {
+		if open, err := s.hasRecord(key, t, t+s.Gap); err != nil || !open {
 			return true, err
 		}
 	}
+
+	// It must also not touch the key's last emitted session.
 	end, known, err := s.closed.Get(key)
 	switch {
 	case err != nil:
@@ -138,7 +146,9 @@ func (s *session[In, Out]) late(key string, t int64) (bool, error) {
 	case t > s.forgotten:
 		return false, nil
 	}
-	inside, err := s.any(key, Start, t)
+	// The key may have had a session that ended after t and has been forgotten. The record is safe only if an
+	// open session starts no later than it.
+	inside, err := s.hasRecord(key, Start, t)
 	return !inside, err
 }
 
@@ -163,8 +173,8 @@ func (s *session[In, Out]) forget(timer, _ string) error {
 	return s.closed.Delete(key)
 }
 
-// any reports whether a key has a record in [from, to].
-func (s *session[In, Out]) any(key string, from, to int64) (found bool, err error) {
+// hasRecord reports whether a key has a record in [from, to].
+func (s *session[In, Out]) hasRecord(key string, from, to int64) (found bool, err error) {
 	err = s.records.between(key, from, to, func(string, string) (bool, error) {
 		found = true
 		return false, nil
@@ -184,7 +194,7 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 		err = s.timers.drain(watermark, func(timer, _ string) error {
 			key := timer[timeSize:]
 			last := readTime(timer) - s.Gap - 1
-			if continues, err := s.any(key, last+1, last+s.Gap); err != nil || continues {
+			if continues, err := s.hasRecord(key, last+1, last+s.Gap); err != nil || continues {
 				return err
 			}
 			if err := s.remember(key, last+s.Gap); err != nil {
@@ -211,7 +221,7 @@ func splitTimedKey(stored string) (key string, t int64) {
 func (s *session[In, Out]) closeAll() error {
 	var current string
 	first := End
-	last := End
+	last := End // End until the first record
 	err := s.records.Scan("", "", func(stored, _ string) (_ bool, err error) {
 		key, t := splitTimedKey(stored)
 		if last != End && (key != current || t >= sessionCloses(last, s.Gap)) {

@@ -45,21 +45,23 @@ type Driver struct {
 	globals []*memory
 	pending []pending // written by tasks since the last commit
 	now     int64
-	ending  bool
+	ending  bool // End has been called, so user topics get no more records
 	counts  task.Counts
 	err     error
 }
 
 type topic struct {
-	partitions [][]topology.Record
-	unread     []Output
+	partitions [][]topology.Record // the committed log; a record's index is its offset
+	unread     []Output            // what the next Read returns
 }
 
+// pending is a record that a task has written and not yet committed.
 type pending struct {
 	topic int
 	Output
 }
 
+// running is a task, with the committed positions that outlive it at a Restart.
 type running struct {
 	*task.Task // nil while it is closed
 	sub        int
@@ -72,12 +74,17 @@ type running struct {
 // maxRounds bounds the commits of one call, in case a topology feeds itself without end.
 const maxRounds = 100_000
 
+// defaultCacheBytes is the default of Config.CacheBytes.
+const defaultCacheBytes = 16 << 20
+
 // New opens the tasks of a topology.
 func New(t *topology.Topology, cfg Config) (*Driver, error) {
 	layout, err := topology.NewLayout(cmp.Or(cfg.ID, "app"), t)
 	if err != nil {
 		return nil, err
 	}
+	// User topics exist with the configured counts. Internal topics do not exist yet, so Resolve chooses
+	// theirs.
 	named := layout
 	layout, err = named.Resolve(func(name string) int32 {
 		if named.Topics[named.Index(name)].Role != topology.UserRole {
@@ -88,6 +95,7 @@ func New(t *topology.Topology, cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := &Driver{cfg: cfg, layout: layout, now: cfg.Now}
 	for _, t := range layout.Topics {
 		d.topics = append(d.topics, topic{partitions: make([][]topology.Record, t.Partitions)})
@@ -141,11 +149,18 @@ func (d *Driver) Restart() error {
 func (d *Driver) open(t *running) (err error) {
 	cfg := task.Config{
 		Options: task.Options{
-			Batch: min(cmp.Or(d.cfg.Batch, topology.MaxBatch), topology.MaxBatch), Bounded: true,
-			From: d.cfg.From, Until: d.cfg.Until, Idle: d.cfg.Idle,
-			CacheBytes: func() int64 { return cmp.Or(d.cfg.CacheBytes, 16<<20) },
+			Batch:      min(cmp.Or(d.cfg.Batch, topology.MaxBatch), topology.MaxBatch),
+			Bounded:    true, // so that End works; until then the inputs have no end offsets
+			From:       d.cfg.From,
+			Until:      d.cfg.Until,
+			Idle:       d.cfg.Idle,
+			CacheBytes: func() int64 { return cmp.Or(d.cfg.CacheBytes, defaultCacheBytes) },
 		},
-		Layout: d.layout, Sub: t.sub, Partition: t.partition, Positions: t.positions, Sink: (*sink)(d),
+		Layout:    d.layout,
+		Sub:       t.sub,
+		Partition: t.partition,
+		Positions: t.positions,
+		Sink:      (*sink)(d),
 	}
 	t.stores = nil
 	t.pushed = nil
@@ -170,6 +185,8 @@ func (d *Driver) open(t *running) (err error) {
 	return err
 }
 
+// restore rebuilds a store from its changelog. Expiry is not logged, so it then removes the entries that have
+// expired.
 func restore(spec *topology.StoreSpec, m *memory, log []topology.Record) error {
 	var buf []byte
 	highest := int64(0)
@@ -235,6 +252,7 @@ func (d *Driver) append(topic int, partition int32, r topology.Record) (topology
 	return r, nil
 }
 
+// sink is the Driver as a task.Sink. It is a separate type because Driver.Write has another meaning.
 type sink Driver
 
 func (s *sink) Write(topic int, partition int32, r *topology.Record) error {
@@ -295,6 +313,8 @@ func (d *Driver) CommitOnce() (wrote bool, err error) {
 	return wrote, d.err
 }
 
+// commit is one transaction for all tasks: every task prepares before anything takes effect, so a failure
+// commits nothing.
 func (d *Driver) commit() (wrote bool, err error) {
 	positions := make([][]task.Position, len(d.tasks))
 	for i, t := range d.tasks {
@@ -303,7 +323,7 @@ func (d *Driver) commit() (wrote bool, err error) {
 		}
 	}
 	for i, t := range d.tasks {
-		if positions[i] == nil {
+		if positions[i] == nil { // the task has nothing to commit
 			continue
 		}
 		t.positions = positions[i]
@@ -319,6 +339,7 @@ func (d *Driver) commit() (wrote bool, err error) {
 			Bad:       d.counts.Bad + c.Bad,
 		}
 	}
+
 	written := d.pending
 	d.pending = nil
 	for _, p := range written {

@@ -28,6 +28,7 @@ func (m *memory) Set(key, value []byte, time int64) error {
 	return nil
 }
 
+// DeleteRange seeks again for each key, because a deletion invalidates the tree's iterators.
 func (m *memory) DeleteRange(from, to []byte) error {
 	for {
 		key, _, _, ok := m.Cursor(from, to, false).Next()

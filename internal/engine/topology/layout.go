@@ -59,10 +59,15 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 		return nil, err
 	}
 	l := &Layout{ID: id, Topology: t, Subs: make([]SubLayout, len(t.Subtopologies))}
+
+	// Repartition topics come first, so that Topology.Repartitions[i] is Topics[i]. Resolve relies on that.
 	for _, r := range t.Repartitions {
+		// Records must not expire before they are processed. The runtime deletes them afterwards, and small
+		// segments (50 MiB, as in Kafka Streams) let the broker free their space soon.
 		configs := map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "segment.bytes": "52428800"}
 		l.addInternal(RepartitionTopic(id, r.Name), RepartitionRole, configs, r.Configs)
 	}
+
 	for i, sub := range t.Subtopologies {
 		s := &l.Subs[i]
 		for _, store := range sub.Stores {
@@ -86,6 +91,7 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 	for _, g := range t.Globals {
 		l.Globals = append(l.Globals, l.use(g.Topic, false))
 	}
+
 	for i, topic := range l.Topics {
 		if l.Index(topic.Name) != i {
 			return nil, fmt.Errorf("topic %q is used both as a user topic and as an internal topic", topic.Name)
@@ -95,6 +101,7 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 		}
 		slices.SortFunc(topic.Writers, func(a, b int) int { return cmp.Compare(l.Subs[a].Name, l.Subs[b].Name) })
 	}
+
 	for i := range l.Subs {
 		for _, topic := range l.Subs[i].Inputs {
 			l.Subs[i].Feedback = append(l.Subs[i].Feedback, l.feeds(i, topic, map[int]bool{}))
@@ -129,12 +136,14 @@ func (l *Layout) KeyPartitions(sub, store int) (n int32) {
 }
 
 func (l *Layout) addInternal(name string, role Role, configs, overrides map[string]string) int {
+	// Timestamps carry event times and the times of store entries, so the broker must not replace them.
 	configs["message.timestamp.type"] = "CreateTime"
 	maps.Copy(configs, overrides)
 	l.Topics = append(l.Topics, Topic{Name: name, Role: role, Configs: configs})
 	return len(l.Topics) - 1
 }
 
+// addChangelog adds the changelog topic of a store and returns its index, or -1 if the store is unlogged.
 func (l *Layout) addChangelog(store StoreSpec) int {
 	if store.Unlogged {
 		return -1

@@ -4,7 +4,7 @@ import "encoding/binary"
 
 // PartitionOf returns the partition that Kafka's default partitioner chooses for a key.
 func PartitionOf(key []byte, partitions int32) int32 {
-	return int32(murmur2(key)&0x7fffffff) % partitions
+	return int32(murmur2(key)&0x7fffffff) % partitions // Kafka clears the sign bit, and does not negate
 }
 
 // murmur2 is the 32-bit MurmurHash2 with Kafka's seed.

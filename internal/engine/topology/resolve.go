@@ -24,6 +24,7 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	for i, spec := range r.Topology.Repartitions {
 		r.Topics[i].Partitions = spec.Partitions
 	}
+
 	if err := r.resolveRepartitions(existing); err != nil {
 		return nil, err
 	}
@@ -36,6 +37,7 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 			}
 		}
 	}
+
 	for _, t := range r.Topics {
 		if n := existing(t.Name); n != 0 && n != t.Partitions {
 			return nil, fmt.Errorf(
@@ -51,7 +53,15 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	return &r, nil
 }
 
-// resolveRepartitions sets one open count at a time, and passes it on to co-partitioned topics.
+// The sources of a repartition topic's partition count, from the least to the most reliable.
+const (
+	fromSomeWriters = iota + 1 // the task counts that are known so far; in a cycle there is nothing better
+	fromAllWriters
+	fromExistingTopic // it keeps its count, so that a stateless upstream can grow
+)
+
+// resolveRepartitions sets the counts that are still 0. Each round sets the one with the most reliable source,
+// the highest among equals, and passes it on to co-partitioned topics.
 func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 	for {
 		if err := l.copartition(); err != nil {
@@ -64,15 +74,13 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 			if l.Topics[i].Partitions != 0 {
 				continue
 			}
-			// An existing topic keeps its count, so that a stateless upstream can grow. In a cycle, no topic
-			// has writers whose inputs are all known.
 			n, complete := l.upstreamTasks(i)
-			rank := 1
+			rank := fromSomeWriters
 			if have := existing(l.Topics[i].Name); have > 0 {
 				n = have
-				rank = 3
+				rank = fromExistingTopic
 			} else if complete {
-				rank = 2
+				rank = fromAllWriters
 			}
 			if n > 0 && (rank > bestRank || rank == bestRank && n > count) {
 				best = i
@@ -85,6 +93,7 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 		}
 		l.Topics[best].Partitions = count
 	}
+
 	for i := range l.Topology.Repartitions {
 		if l.Topics[i].Partitions == 0 {
 			return fmt.Errorf("no user topic feeds the repartition topic %q", l.Topics[i].Name)
@@ -93,6 +102,8 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 	return nil
 }
 
+// upstreamTasks returns the highest task count of a topic's writers so far, and whether all their inputs have
+// counts.
 func (l *Layout) upstreamTasks(topic int) (n int32, complete bool) {
 	complete = true
 	for _, w := range l.Topics[topic].Writers {
@@ -103,6 +114,7 @@ func (l *Layout) upstreamTasks(topic int) (n int32, complete bool) {
 	return n, complete
 }
 
+// tasks returns the task count of a sub-topology: the highest partition count of its inputs.
 func (l *Layout) tasks(sub int) (n int32) {
 	for _, in := range l.Subs[sub].Inputs {
 		n = max(n, l.Topics[in].Partitions)

@@ -6,10 +6,13 @@ import (
 	"strings"
 )
 
+// maxTopicName is Kafka's limit on the length of a topic name.
+const maxTopicName = 249
+
 // checkName rejects a name that cannot be part of a topic name.
 func checkName(what, name string) error {
 	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	if name == "" || len(name) > 249 || strings.Trim(name, legal) != "" {
+	if name == "" || len(name) > maxTopicName || strings.Trim(name, legal) != "" {
 		return fmt.Errorf("invalid %s name %q: use 1 to 249 letters, digits, '.', '_' and '-'", what, name)
 	}
 	if name == "." || name == ".." { // an application's name is also that of its state directory
@@ -29,11 +32,13 @@ func (n names) define(what, name string) error {
 	return checkName(what, name)
 }
 
+// validate returns all problems of a topology, joined into one error.
 func validate(id string, t *Topology) error {
 	errs := []error{checkName("application", id)}
 	if len(t.Subtopologies)+len(t.Globals) == 0 {
 		errs = append(errs, errors.New("the topology reads no topic"))
 	}
+
 	repartitions := names{}
 	stores := names{}
 	for _, r := range t.Repartitions {
@@ -45,6 +50,9 @@ func validate(id string, t *Topology) error {
 	for _, g := range t.Globals {
 		errs = append(errs, stores.define("store", g.Store))
 	}
+
+	// An Output serves as the identity of a topic, because a user topic and a repartition may have the same
+	// name.
 	read := map[Output]bool{}
 	written := map[Output]bool{}
 	for i, sub := range t.Subtopologies {
