@@ -48,30 +48,31 @@ func (p *parser) operator(start int, op string, args ...*Expr) *Expr {
 	return &Expr{Span: p.since(start), Kind: Operator, Text: op, Args: args}
 }
 
-// binary reads an expression whose operators have at least the given precedence.
+// binary reads an expression whose operators have at least the given precedence (precedence climbing). A right
+// operand is read with prec+1, which makes operators associate to the left.
 func (p *parser) binary(least int) *Expr {
 	defer p.restore(p.depth)
 	p.descend()
 	start := p.peek().Start
 	e := p.unary()
-	for prec := p.precedence(); prec >= least; prec = p.precedence() {
+	for prec := p.precedence(); prec >= least; prec = p.precedence() { // each operator adds a level to the tree
 		p.descend()
 		op := p.peek().key
 		switch prec {
-		case precOr, precAnd:
+		case precOr, precAnd: // a chain is one node, so that its length does not count as depth
 			args := []*Expr{e}
 			for p.accept(op) {
 				args = append(args, p.binary(prec+1))
 			}
 			e = p.operator(start, op, args...)
 		case precIs:
-			e = p.test(start, e)
+			e = p.isTest(start, e)
 		case precLike:
 			e = p.predicate(start, e)
 		default:
 			p.next()
 			e = p.operator(start, strings.Replace(op, "!=", "<>", 1), e, p.binary(prec+1))
-			if prec == precCompare && p.precedence() == precCompare {
+			if prec == precCompare && p.precedence() == precCompare { // as in PostgreSQL, a < b < c is an error
 				p.unexpected("AND or OR between comparisons")
 			}
 		}
@@ -86,7 +87,8 @@ func (p *parser) negateIf(negated bool, e *Expr) *Expr {
 	return e
 }
 
-func (p *parser) test(start int, e *Expr) *Expr {
+// isTest reads IS [NOT] NULL, TRUE, FALSE or DISTINCT FROM after the operand e.
+func (p *parser) isTest(start int, e *Expr) *Expr {
 	p.next()
 	negated := p.accept("not")
 	key := p.peek().key
@@ -102,6 +104,7 @@ func (p *parser) test(start int, e *Expr) *Expr {
 	return p.negateIf(negated, e)
 }
 
+// predicate reads [NOT] BETWEEN, IN, LIKE or ILIKE after the operand e.
 func (p *parser) predicate(start int, e *Expr) *Expr {
 	negated := p.accept("not")
 	op := p.peek().key
@@ -133,6 +136,8 @@ func (p *parser) rejectSubquery() {
 	}
 }
 
+// unary reads a prefix operator with its operand, or a primary expression with its members, subscripts and
+// casts.
 func (p *parser) unary() *Expr {
 	start := p.peek().Start
 	switch {
@@ -160,10 +165,8 @@ func (p *parser) unary() *Expr {
 			name := p.typeName()
 			e = &Expr{Span: p.since(start), Kind: Cast, Name: name, Args: []*Expr{e}}
 		case p.is("at", "time", "zone"):
-			p.fail(
-				p.peek().Span,
-				"AT TIME ZONE is not supported: timestamps are in UTC; add an interval for a fixed offset",
-			)
+			p.fail(p.peek().Span,
+				"AT TIME ZONE is not supported: timestamps are in UTC; add an interval for a fixed offset")
 		default:
 			return e
 		}
@@ -214,6 +217,7 @@ func (p *parser) primary() *Expr {
 			p.ahead(1).text)
 	case p.accept("current_timestamp"), p.accept("localtimestamp"):
 		return &Expr{Span: t.Span, Kind: Call, Name: Name{Span: t.Span, Text: "now"}}
+	// LEFT and RIGHT are reserved for joins, but are also functions of PostgreSQL.
 	case t.kind == wordToken && p.ahead(1).key == "(" && (p.atName() || t.key == "left" || t.key == "right"):
 		return p.call()
 	case t.kind == wordToken && p.atName() && p.ahead(1).kind == stringToken:
@@ -249,6 +253,7 @@ func (p *parser) caseExpr(start int) *Expr {
 			break
 		}
 	}
+	// A CASE without ELSE is NULL, so the arguments always end with a result.
 	otherwise := &Expr{Span: p.peek().Span, Kind: Constant, Text: "null"}
 	if p.accept("else") {
 		otherwise = p.expr()
@@ -260,7 +265,7 @@ func (p *parser) caseExpr(start int) *Expr {
 func (p *parser) call() *Expr {
 	e := &Expr{Kind: Call, Name: p.label()}
 	p.rejectSubquery()
-	p.next()
+	p.next() // the opening parenthesis
 	switch name := strings.ToLower(e.Name.Text); {
 	case p.is(")"):
 	case p.is("*"):
@@ -275,11 +280,13 @@ func (p *parser) call() *Expr {
 		p.trimArguments(e)
 	default:
 		e.Distinct = !p.accept("all") && p.accept("distinct")
-		if e.Args = list(p, p.expr); name == "substring" && len(e.Args) == 1 {
+		e.Args = list(p, p.expr)
+		if name == "substring" && len(e.Args) == 1 {
 			p.substringArguments(e)
 		}
 	}
 	p.expect(")")
+
 	if p.is("within", "group") {
 		p.fail(e.Name.Span, "%s with WITHIN GROUP is not supported", e.Name.Text)
 	}
@@ -288,6 +295,7 @@ func (p *parser) call() *Expr {
 		e.Filter = p.expr()
 		p.expect(")")
 	}
+
 	if p.accept("over") {
 		p.expect("(")
 		e.Over = new(Over)

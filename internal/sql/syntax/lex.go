@@ -10,10 +10,10 @@ import (
 type tokenKind int
 
 const (
-	endToken tokenKind = iota
-	wordToken
-	quotedToken
-	stringToken
+	endToken    tokenKind = iota // the end of the text
+	wordToken                    // a keyword or an unquoted name
+	quotedToken                  // a name in double quotes
+	stringToken                  // text in single quotes
 	numberToken
 	symbolToken
 )
@@ -29,9 +29,9 @@ type token struct {
 var symbols = strings.Fields(`->> !~* -> :: <= >= <> != || !~ ~* ~ = < > + - * / % ( ) [ ] , . ;`)
 
 // reserved lists the words that need quotes to be a name, except after a dot or AS.
-var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch for from full
-	group having ilike in inner intersect into is join lateral left like limit natural not null offset on or order outer right
-	select then true union using when where window with`)
+var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch
+	for from full group having ilike in inner intersect into is join lateral left like limit natural not null
+	offset on or order outer right select then true union using when where window with`)
 
 // IsPlainName reports whether a name can be written without quotes.
 func IsPlainName(name string) bool {
@@ -46,6 +46,8 @@ func Quote(name string) string {
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
+// wordLength returns the length of the word at the start of s. A word starts with a letter or an underscore,
+// and may continue with digits, combining marks and $ too.
 func wordLength(s string) int {
 	for i, r := range s {
 		if r != '_' && !unicode.IsLetter(r) && (i == 0 || r != '$' && !unicode.IsDigit(r) && !unicode.IsMark(r)) {
@@ -65,6 +67,8 @@ func lex(source string) (tokens []token, open bool, err error) {
 		n := 0
 		switch {
 		case rest == "":
+			// The end token lies directly after the last token, so that an error points there and not at
+			// trailing space.
 			end := 0
 			if len(tokens) > 0 {
 				end = tokens[len(tokens)-1].End
@@ -88,31 +92,23 @@ func lex(source string) (tokens []token, open bool, err error) {
 					rest)
 			}
 			if t.kind == quotedToken && t.text == "" {
-				return nil, false, Errorf(
-					source,
-					Span{at, at + n},
-					`syntax error at "": a name cannot be empty; text is written in single quotes`,
-				)
+				return nil, false, Errorf(source, Span{at, at + n},
+					`syntax error at "": a name cannot be empty; text is written in single quotes`)
 			}
 		default:
 			if t, n = unquoted(rest); n == 0 {
 				r, size := utf8.DecodeRuneInString(rest)
-				return nil, false, Errorf(
-					source, Span{at, at + size}, "syntax error at %q%s", string(r), characterHint(r),
-				)
+				return nil, false, Errorf(source, Span{at, at + size},
+					"syntax error at %q%s", string(r), characterHint(r))
 			}
 			if junk := wordLength(rest[n:]); t.kind == numberToken && junk > 0 {
-				return nil, false, Errorf(
-					source,
-					Span{at, at + n + junk},
-					"syntax error at %q: a name that starts with a digit needs double quotes",
-					rest[:n+junk],
-				)
+				return nil, false, Errorf(source, Span{at, at + n + junk},
+					"syntax error at %q: a name that starts with a digit needs double quotes", rest[:n+junk])
 			}
 		}
 		t.Span = Span{at, at + n}
 		tokens = append(tokens, t)
-		at = at + n
+		at += n
 	}
 }
 
@@ -131,11 +127,11 @@ func commentLength(s string) int {
 	for i, depth := 0, 0; i+1 < len(s); i++ {
 		switch s[i : i+2] {
 		case "/*":
-			depth = depth + 1
-			i = i + 1
+			depth++
+			i++
 		case "*/":
-			depth = depth - 1
-			i = i + 1
+			depth--
+			i++
 			if depth == 0 {
 				return i + 1
 			}
@@ -144,7 +140,8 @@ func commentLength(s string) int {
 	return -1
 }
 
-// quoted reads a string or a quoted name, in which a doubled quote stands for one.
+// quoted reads a string or a quoted name, in which a doubled quote stands for one. The length is -1 if the
+// closing quote is missing.
 func quoted(s string) (t token, length int) {
 	quote := s[:1]
 	t.kind = stringToken
@@ -163,6 +160,7 @@ func quoted(s string) (t token, length int) {
 	return t, -1
 }
 
+// unquoted reads a word, a number or a symbol. The length is 0 if s starts with none of them.
 func unquoted(s string) (t token, length int) {
 	if n := wordLength(s); n > 0 {
 		return token{kind: wordToken, text: s[:n], key: strings.ToLower(s[:n])}, n
@@ -178,13 +176,15 @@ func unquoted(s string) (t token, length int) {
 	return t, 0
 }
 
+// numberLength returns the length of the number at the start of s, such as 1, 1., .5 or 1e-3, or 0.
 func numberLength(s string) int {
+	// digits returns where the digits that start at from end.
 	digits := func(from int) int { return len(s) - len(strings.TrimLeft(s[from:], "0123456789")) }
 	n := digits(0)
 	if n < len(s) && s[n] == '.' && (n > 0 || digits(1) > 1) {
 		n = digits(n + 1)
 	}
-	if n > 0 && n+1 < len(s) && s[n]|0x20 == 'e' {
+	if n > 0 && n+1 < len(s) && (s[n] == 'e' || s[n] == 'E') {
 		exponent := n + 1
 		if s[exponent] == '+' || s[exponent] == '-' {
 			exponent++

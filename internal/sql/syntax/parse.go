@@ -41,8 +41,8 @@ func Parse(source string) ([]Statement, error) {
 type parser struct {
 	source string
 	tokens []token
-	at     int
-	depth  int
+	at     int // the index of the next token
+	depth  int // of the tree so far; limited because later passes recurse over it
 	err    error
 }
 
@@ -76,6 +76,7 @@ func (p *parser) is(keys ...string) bool {
 	return true
 }
 
+// accept reads the next tokens if they are these words or symbols, and otherwise reads nothing.
 func (p *parser) accept(keys ...string) bool {
 	ok := p.is(keys...)
 	if ok {
@@ -98,6 +99,7 @@ func (p *parser) fail(at Span, format string, a ...any) {
 
 func (p *parser) unsupported(what string) { p.fail(p.peek().Span, "%s is not supported", what) }
 
+// unexpected fails at the next token. A keyword of PostgreSQL outside the subset is reported as unsupported.
 func (p *parser) unexpected(expected string) {
 	switch t := p.peek(); {
 	case t.kind == endToken:
@@ -129,6 +131,7 @@ func (p *parser) atName() bool {
 	return t.kind == quotedToken || t.kind == wordToken && !slices.Contains(reserved, t.key)
 }
 
+// name reads a name that is quoted or not reserved. expected describes it in the error.
 func (p *parser) name(expected string) Name {
 	t := p.peek()
 	if !p.atName() {
@@ -189,12 +192,14 @@ func (p *parser) query() *Query {
 		}
 		with = list(p, p.named)
 	}
+
 	q := p.term()
 	for united := false; p.accept("union"); united = true {
 		distinct := !p.accept("all")
 		if distinct {
 			p.accept("distinct")
 		}
+		// Unions of one kind share a node. A change between UNION and UNION ALL nests what came before.
 		if !united || distinct != q.Distinct {
 			p.descend()
 			q = &Query{Parts: []*Query{q}, Distinct: distinct}
@@ -202,9 +207,10 @@ func (p *parser) query() *Query {
 		q.Parts = append(q.Parts, p.term())
 		q.Span = p.since(start)
 	}
+
 	q.With = with
 	q.OrderBy = p.orderBy()
-	for range 2 {
+	for range 2 { // LIMIT and OFFSET may come in either order
 		if q.Limit == nil && p.accept("limit") && !p.accept("all") {
 			q.Limit = p.expr()
 		}
@@ -226,6 +232,8 @@ func (p *parser) named() Named {
 	return n
 }
 
+// term reads an operand of UNION: a SELECT up to its HAVING, or a query in parentheses. The latter gets a
+// Query around it, so that its own WITH, ORDER BY and LIMIT stay apart from those outside.
 func (p *parser) term() *Query {
 	start := p.peek().Start
 	if p.accept("(") {
@@ -276,7 +284,7 @@ func (p *parser) orderBy() []Order {
 	p.expect("by")
 	return list(p, func() Order {
 		o := Order{Expr: p.expr(), Descending: !p.accept("asc") && p.accept("desc")}
-		o.NullsFirst = o.Descending
+		o.NullsFirst = o.Descending // as in PostgreSQL, NULL is the highest value by default
 		if p.accept("nulls") {
 			if o.NullsFirst = p.accept("first"); !o.NullsFirst && !p.accept("last") {
 				p.unexpected("FIRST or LAST")
@@ -286,6 +294,7 @@ func (p *parser) orderBy() []Order {
 	})
 }
 
+// from reads the items of FROM. A comma is a cross join that binds less tightly than JOIN.
 func (p *parser) from() *Table {
 	defer p.restore(p.depth)
 	t := p.joins(nil)
@@ -371,6 +380,8 @@ func (p *parser) atSubquery() bool {
 	return n > 0 && (p.ahead(n).key == "select" || p.ahead(n).key == "with" || p.ahead(n).key == "values")
 }
 
+// topic reads the name of a topic. Dots and hyphens are common in topic names but end a word, so it looks at
+// the text after the name to advise quoting the whole of it.
 func (p *parser) topic() Name {
 	name := p.name("a topic")
 	rest := p.source[name.End:]
@@ -380,12 +391,8 @@ func (p *parser) topic() Name {
 		if strings.EqualFold(name.Text, "information_schema") || strings.EqualFold(name.Text, "pg_catalog") {
 			p.fail(name.Span, "%s is not supported; %s", name.Text, catalogHint)
 		}
-		p.fail(
-			Span{name.Start, name.End + n},
-			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`,
-			whole,
-			whole,
-		)
+		p.fail(Span{name.Start, name.End + n},
+			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`, whole, whole)
 	}
 	return name
 }

@@ -57,7 +57,7 @@ func (p *parser) statement() Statement {
 	case p.accept("insert", "into"):
 		s.Kind = Insert
 		s.Name = p.topic()
-		if !p.atSubquery() {
+		if !p.atSubquery() { // a parenthesis starts either the columns or the query
 			s.Columns = p.columnNames()
 		}
 		if p.is("values") {
@@ -87,23 +87,24 @@ func (p *parser) statement() Statement {
 	return s
 }
 
+// rejectOtherStatements fails at a statement of other SQL dialects, and names it by its first words. Otherwise
+// the error would only say that SELECT was expected.
 func (p *parser) rejectOtherStatements() {
 	t := p.peek()
-	if !slices.Contains(
-		strings.Fields("create insert drop show update delete alter set describe analyze values copy truncate refresh"),
-		t.key,
-	) {
+	const verbs = "create insert drop show update delete alter set describe analyze values copy truncate refresh"
+	if !slices.Contains(strings.Fields(verbs), t.key) {
 		return
 	}
+
 	words := t.text
-	for i := 1; slices.Contains(
-		[]string{"or", "replace", "materialized", "view", "table", "stream"}, p.ahead(i).key,
-	); i++ {
+	modifiers := []string{"or", "replace", "materialized", "view", "table", "stream"}
+	for i := 1; slices.Contains(modifiers, p.ahead(i).key); i++ {
 		words += " " + p.ahead(i).text
 	}
 	if t.key == "show" && words == t.text {
 		words = strings.TrimSpace(words + " " + p.ahead(1).text)
 	}
+
 	hint := ""
 	if t.key == "show" || t.key == "describe" {
 		hint = "; " + catalogHint
@@ -130,6 +131,7 @@ func (p *parser) options() []Option {
 	all := list(p, func() Option {
 		name := p.label()
 		p.expect("=")
+		// INTERVAL '5 seconds' means the same as '5 seconds'.
 		if p.is("interval") && p.ahead(1).kind == stringToken {
 			p.next()
 		}

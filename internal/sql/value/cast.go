@@ -35,25 +35,26 @@ func Cast(v Value, to Kind) (Value, bool) {
 	case v.Kind == to:
 		return v, true
 	case to == Text && v.Kind == Timestamp:
-		return String(v.Time().Format("2006-01-02 15:04:05.999")), true
+		return String(v.Time().Format("2006-01-02 15:04:05.999")), true // PostgreSQL's format, not that of AppendText
 	case to == Text:
 		return String(string(AppendText(nil, v))), true
 	case v.Kind == Text:
 		return parse(strings.Trim(v.S, " \t\n\r\v\f"), to)
 	case to == Bigint && v.Kind == Double:
 		n, ok := toInt(math.RoundToEven(v.Float()))
-		return Int(n), ok && v.S == ""
+		return Int(n), ok && v.S == "" // a double with digits is an integer that does not fit
 	case to == Bigint && v.Kind == Boolean:
 		return Int(v.N), true
 	case to == Boolean && v.Kind == Bigint:
 		return Bool(v.N != 0), true
-	case to == Timestamp && v.IsNumber():
+	case to == Timestamp && v.IsNumber(): // milliseconds since the epoch
 		n, ok := v.Floor()
 		return Time(n), ok && ValidTime(n)
 	}
 	return Value{}, false
 }
 
+// toInt converts f, and reports whether it is in the range of an int64.
 func toInt(f float64) (int64, bool) { return int64(f), f >= -1<<63 && f < 1<<63 }
 
 // Floor returns a number rounded down, or the milliseconds of a timestamp or interval. It reports
@@ -74,6 +75,8 @@ func parse(s string, to Kind) (Value, bool) {
 		f, ok := parseDecimal(s)
 		return Float(f), ok
 	case Boolean:
+		// As in PostgreSQL, any unambiguous prefix counts. The empty string is a prefix of both, and so
+		// invalid.
 		s = strings.ToLower(s)
 		yes := s == "1" || s == "on" || strings.HasPrefix("true", s) || strings.HasPrefix("yes", s)
 		no := s == "0" || s == "of" || s == "off" || strings.HasPrefix("false", s) || strings.HasPrefix("no", s)
@@ -106,7 +109,8 @@ func parseTime(s string) (int64, bool) {
 	if len(s) == date {
 		s += " 00:00"
 	}
-	if s = strings.ToUpper(s); len(s) <= date || s[date] != ' ' && s[date] != 'T' {
+	s = strings.ToUpper(s)
+	if len(s) <= date || s[date] != ' ' && s[date] != 'T' {
 		return 0, false
 	}
 	s = s[:date] + "T" + strings.TrimSuffix(strings.ReplaceAll(s[date+1:], " ", ""), "UTC")
@@ -143,7 +147,7 @@ func parseInterval(s string) (int64, bool) {
 		case unit == "" && strings.Contains(amount, ":"):
 			n, ok = parseClock(amount)
 			size = Second
-		case unit == "" && s == "":
+		case unit == "" && s == "": // a last amount without a unit is seconds, as in PostgreSQL
 			size = Second
 		}
 		if !ok || size == 0 {
@@ -159,11 +163,12 @@ func parseClock(s string) (seconds float64, ok bool) {
 	scale := 3600.0
 	for i, part := range strings.Split(s, ":") {
 		n, ok := parseDecimal(part)
+		// Minutes and seconds are below 60, and only seconds may have a fraction.
 		if !ok || n < 0 || i > 2 || i > 0 && n >= 60 || i < 2 && n != math.Floor(n) {
 			return 0, false
 		}
-		seconds = seconds + n*scale
-		scale = scale / 60
+		seconds += n * scale
+		scale /= 60
 	}
 	if negative {
 		seconds = -seconds

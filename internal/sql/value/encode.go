@@ -10,10 +10,19 @@ import (
 	"strings"
 )
 
+// nullKey is the key of NULL. It is above the first byte of every other key, which is a Kind.
 const nullKey = 0xf0
 
+const signBit = 1 << 63
+
 // AppendKey appends bytes that are equal for equal values and sort as the values do, with NULL last.
-// No key is a prefix of another.
+// No key is a prefix of another. After a byte with the value's class, a key has:
+//
+//	text    each byte plus 1 | 0
+//	number  nearest float64 (8 bytes) | remainder (2 bytes) or, from 2^63 on, length (2 bytes) and digits
+//	array   the keys of the elements | 0
+//	object  for each member: 1 | name, as text | key of the value; then 0
+//	other   N (8 bytes)
 func AppendKey(dst []byte, v Value) []byte {
 	if v.IsNull() {
 		return append(dst, nullKey)
@@ -24,7 +33,8 @@ func AppendKey(dst []byte, v Value) []byte {
 		return appendTextKey(dst, v.S)
 	case Bigint, Double:
 		f, rest := v.split()
-		bits := math.Float64bits(f) | 1<<63 // also turns -0 into 0
+		// The bits of a float sort like its value once positives have the sign bit set and negatives are inverted.
+		bits := math.Float64bits(f) | signBit // also turns -0 into 0
 		if f < 0 {
 			bits = ^bits
 		}
@@ -32,7 +42,7 @@ func AppendKey(dst []byte, v Value) []byte {
 		if math.Abs(f) >= 1<<63 {
 			return appendDigitsKey(dst, v)
 		}
-		return binary.BigEndian.AppendUint16(dst, uint16(rest+1<<15))
+		return binary.BigEndian.AppendUint16(dst, uint16(rest+1<<15)) // biased, because rest may be negative
 	case Array:
 		for it := v.Items(); it.Next(); {
 			dst = AppendKey(dst, it.Value())
@@ -41,7 +51,7 @@ func AppendKey(dst []byte, v Value) []byte {
 	case Object:
 		return appendObjectKey(dst, v)
 	}
-	return binary.BigEndian.AppendUint64(dst, uint64(v.N)^1<<63)
+	return binary.BigEndian.AppendUint64(dst, uint64(v.N)^signBit)
 }
 
 // appendDigitsKey separates large integers that have the same nearest float64.
@@ -54,7 +64,7 @@ func appendDigitsKey(dst []byte, v Value) []byte {
 	}
 	start := len(dst)
 	dst = append(binary.BigEndian.AppendUint16(dst, uint16(len(digits))), digits...)
-	if digits[0] == '-' {
+	if digits[0] == '-' { // of negative numbers, the longer and larger digits sort first
 		for i := start; i < len(dst); i++ {
 			dst[i] = ^dst[i]
 		}
@@ -149,7 +159,7 @@ func Decode(data string) (v Value, rest string, err error) {
 	switch {
 	case size <= 0:
 		return v, "", errCorrupt
-	case v.Kind != Text && v.Kind < Array:
+	case v.Kind != Text && v.Kind < Array: // the varint is the value, and not a length
 		v.N = n
 		return v, data[size:], nil
 	case n < 0 || n > int64(len(data)-size):

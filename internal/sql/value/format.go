@@ -49,13 +49,15 @@ func AppendJSON(dst []byte, v Value) []byte {
 // AppendQuoted appends s as a JSON string.
 func AppendQuoted(dst []byte, s string) []byte {
 	dst = append(dst, '"')
+	// Copy the leading printable ASCII in one step. The subtraction wraps around for control characters, so
+	// one comparison tests both ends of the range.
 	plain := 0
 	for plain < len(s) && s[plain]-' ' < 0x7f-' ' && s[plain] != '"' && s[plain] != '\\' {
 		plain++
 	}
 	dst = append(dst, s[:plain]...)
 	s = s[plain:]
-	done := 0
+	done := 0 // s[:done] has been appended
 	for i, r := range s {
 		if r >= ' ' && r < 0x7f && r != '"' && r != '\\' || r >= 0x7f && !unicode.IsControl(r) {
 			continue

@@ -22,9 +22,10 @@ type Items struct {
 	depth     int
 	closing   byte
 	typed     bool
-	started   bool
-	name, raw string // name is without its quotes
-	plainName bool
+	started   bool   // an item has been read, so the closing bracket may not follow a comma
+	name      string // of the current member, without its quotes and still escaped
+	raw       string // the JSON of the current item
+	plainName bool   // name needs no unescaping
 }
 
 // Items returns an iterator over an array or object.
@@ -56,7 +57,8 @@ func (it *Items) Next() bool {
 	if i < 0 || s[i] == it.closing {
 		return false
 	}
-	it.at = -1
+
+	it.at = -1 // so that every early return marks an error
 	if i = skipSpace(s, i+1); i == len(s) {
 		return false
 	}
@@ -64,6 +66,7 @@ func (it *Items) Next() bool {
 		it.at = i
 		return false
 	}
+
 	it.started = true
 	if it.closing == '}' {
 		end, plain := skipString(s, i)
@@ -77,6 +80,7 @@ func (it *Items) Next() bool {
 		}
 		i = skipSpace(s, i+1)
 	}
+
 	end := skipValue(s, i, it.depth+1, it.typed)
 	if end < 0 {
 		return false
@@ -168,20 +172,20 @@ func skipString(s string, i int) (end int, plain bool) {
 			break
 		}
 		switch c := s[i]; {
-		case c-'#' < 0x80-'#' && c != '\\':
+		case c-'#' < 0x80-'#' && c != '\\': // ASCII from # on, the common case, in one comparison
 		case c == '"':
 			return i + 1, plain
 		case c < ' ':
 			return -1, false
 		case c >= 0x80:
 			plain = false
-		case c != '\\':
+		case c != '\\': // a space or !
 		case i+1 < len(s) && strings.IndexByte(`"\/bfnrt`, s[i+1]) >= 0:
 			plain = false
-			i = i + 1
+			i++
 		case hexEscape(s[i:]) >= 0:
 			plain = false
-			i = i + 5
+			i += len(`uXXXX`)
 		default:
 			return -1, false
 		}
@@ -200,8 +204,11 @@ func skipPlain(s string, i int) int {
 		b := s[i : i+8]
 		w := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 | uint64(b[4])<<32 |
 			uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
-		// A borrow can mark only bytes after the first special one.
-		if special := (w | (w - ' '*ones) | ((w ^ '"'*ones) - ones) | ((w ^ '\\'*ones) - ones)) & highs; special != 0 {
+		// The high bit of a byte ends up set if the byte is not ASCII, is below a space, or equals a quote or a
+		// backslash (the XOR makes it 0, and the subtraction borrows). A borrow can mark other bytes too, but
+		// only after the first special one.
+		special := (w | (w - ' '*ones) | ((w ^ '"'*ones) - ones) | ((w ^ '\\'*ones) - ones)) & highs
+		if special != 0 {
 			return i + bits.TrailingZeros64(special)/8
 		}
 	}
@@ -220,6 +227,7 @@ func hexEscape(s string) rune {
 	return rune(n)
 }
 
+// skipNumber returns the end of the JSON number at s[i], or -1.
 func skipNumber(s string, i int) int {
 	if i < len(s) && s[i] == '-' {
 		i++
@@ -234,7 +242,7 @@ func skipNumber(s string, i int) int {
 			return -1
 		}
 	}
-	if i < len(s) && s[i]|0x20 == 'e' {
+	if i < len(s) && s[i]|0x20 == 'e' { // e or E
 		if i++; i < len(s) && (s[i] == '+' || s[i] == '-') {
 			i++
 		}
@@ -243,7 +251,7 @@ func skipNumber(s string, i int) int {
 	return i
 }
 
-// skipDigits skips at least one digit.
+// skipDigits returns the end of the digits at s[i], or -1 if there are none.
 func skipDigits(s string, i int) int {
 	start := i
 	for i < len(s) && isDigit(s[i]) {
@@ -365,7 +373,7 @@ func (v Value) Member(name string, exact bool) (member Value, found bool) {
 	for it := v.Items(); it.Next(); {
 		if n := it.Name(); n == name {
 			raw = it.raw
-			exact = true
+			exact = true // from here on, only a later exact match replaces it
 		} else if !exact && strings.EqualFold(n, name) {
 			raw = it.raw
 		}

@@ -13,6 +13,7 @@ import (
 
 // Kind is the type of a value. Values of different kinds sort in the order of these constants,
 // except that Bigint and Double are both numbers, and that NULL is last.
+// The numbers are part of stored values and keys, so they must not change.
 type Kind uint8
 
 // The kinds of values.
@@ -110,6 +111,7 @@ func Compare(a, b Value) (order int, comparable bool) {
 	case a.Kind == Double || b.Kind == Double:
 		x, xRest := a.split()
 		y, yRest := b.split()
+		// Beyond the range of a bigint, only the digits in the keys tell integers apart.
 		if x == y && math.Abs(x) >= 1<<63 {
 			return strings.Compare(string(AppendKey(nil, a)), string(AppendKey(nil, b))), true
 		}
@@ -120,12 +122,13 @@ func Compare(a, b Value) (order int, comparable bool) {
 	return cmp.Compare(a.N, b.N), true
 }
 
-// split returns a number as the nearest float64 and the exact remainder, which is at most 512.
+// split returns a number as the nearest float64 and the exact remainder, which is at most 512. The pair orders
+// bigints and doubles together without rounding bigints above 2^53.
 func (v Value) split() (f float64, rest int64) {
 	switch f = v.Float(); {
 	case v.Kind == Double:
 		return f, 0
-	case f >= 1<<63:
+	case f >= 1<<63: // the bigint was rounded up to 2^63, which int64(f) cannot hold
 		return f, v.N - math.MaxInt64 - 1
 	}
 	return f, v.N - int64(f)
