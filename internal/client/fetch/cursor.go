@@ -31,13 +31,15 @@ type Cursor struct {
 	epochs []epochStart
 	// validated is the epoch of the last leader that was found to have everything below offset.
 	validated int32
+	// staleAttempts counts the consecutive fetches from a leader that is older than the position.
+	staleAttempts int
 }
 
 // An epochStart is the lowest offset that is known to belong to a leader epoch.
 type epochStart struct {
 	epoch  int32
 	offset int64
-	read   bool // the epoch comes from a batch, not from a Position
+	read   bool // a batch of the epoch was read; otherwise it comes from a Position
 }
 
 // NewCursor returns a cursor at a position. If that has an epoch, the first fetch validates it.
@@ -73,13 +75,17 @@ func (c *Cursor) seek(to Position) {
 
 // advance moves past a batch.
 func (c *Cursor) advance(next int64, epoch int32) {
-	last := c.Position().Epoch
-	if epoch < last {
-		// Epochs never decrease within a log, so the known ones came from a tool or another cluster.
+	switch last := c.Position().Epoch; {
+	case epoch < 0:
 		c.epochs = nil
-	}
-	if epoch != last && epoch >= 0 {
+	case epoch < last:
+		// Epochs never decrease within a log, so the known ones came from a tool or another cluster.
+		c.epochs = []epochStart{{epoch: epoch, offset: c.offset, read: true}}
+	case epoch > last:
 		c.epochs = append(slices.Clip(c.epochs), epochStart{epoch: epoch, offset: c.offset, read: true})
+	case !c.epochs[len(c.epochs)-1].read:
+		c.epochs = slices.Clone(c.epochs)
+		c.epochs[len(c.epochs)-1].read = true
 	}
 	c.offset = next
 }
@@ -92,9 +98,21 @@ func (c *Cursor) rewind(offset int64) {
 	}
 }
 
+// epochToValidate returns the epoch that must not end before the position, or NoEpoch. If the cursor
+// has read no batch, that is the epoch of the last leader whose log reached the position.
+func (c *Cursor) epochToValidate() int32 {
+	switch {
+	case c.offset <= 0:
+		return NoEpoch
+	case len(c.epochs) == 0:
+		return c.validated
+	}
+	return c.Position().Epoch
+}
+
 // needsValidation reports whether the leader of an epoch has yet to confirm the position.
 func (c *Cursor) needsValidation(leaderEpoch int32) bool {
-	return len(c.epochs) > 0 && leaderEpoch >= 0 && leaderEpoch != c.validated
+	return leaderEpoch >= 0 && leaderEpoch != c.validated && c.epochToValidate() >= 0
 }
 
 // divergence compares the cursor with the leader's response to OffsetForLeaderEpoch: its latest
@@ -110,18 +128,21 @@ func (c *Cursor) divergence(end Position) *TruncationError {
 		if end.Offset >= c.offset {
 			return nil
 		}
-		return &TruncationError{Offset: c.offset, Divergence: end.Offset, Exact: true}
+		return &TruncationError{Offset: c.offset, Divergence: end.Offset, Exact: len(c.epochs) > 0}
 	}
 	// The leader never had the epochs from i on.
 	if end.Offset == c.offset && !c.epochs[len(c.epochs)-1].read {
 		// Tools commit the end of a log with the current epoch, which may never get a record.
 		return nil
 	}
-	return &TruncationError{Offset: c.offset, Divergence: min(end.Offset, c.epochs[i].offset), Exact: i > 0}
+	return &TruncationError{
+		Offset:     c.offset,
+		Divergence: min(end.Offset, c.epochs[i].offset),
+		Exact:      i > 0 && c.epochs[i-1].epoch == end.Epoch,
+	}
 }
 
-// truncate moves back to a divergence. The new position is validated in turn, because the leader
-// may lack its epoch too.
+// truncate moves back to a divergence. The new position has yet to be validated.
 func (c *Cursor) truncate(offset int64, leadersEpoch int32) {
 	c.rewind(offset)
 	c.validated = NoEpoch

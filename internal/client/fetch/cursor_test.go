@@ -27,7 +27,7 @@ func TestDivergence(t *testing.T) {
 		"the epoch ends earlier":             {read, Position{7, 3}, TruncationError{10, 7, true}, Position{7, 3}},
 		"an older epoch ends earlier":        {read, Position{4, 1}, TruncationError{10, 4, true}, Position{4, 1}},
 		"an older epoch took the offsets":    {read, Position{20, 1}, TruncationError{10, 5, true}, Position{5, 1}},
-		"the leader has an epoch in between": {read, Position{8, 2}, TruncationError{10, 5, true}, Position{5, 1}},
+		"the leader has an epoch in between": {read, Position{8, 2}, TruncationError{10, 5, false}, Position{5, 1}},
 		"committed, the epoch ends earlier": {
 			committed, Position{7, 3}, TruncationError{10, 7, true}, Position{7, 3},
 		},

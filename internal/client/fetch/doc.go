@@ -48,6 +48,7 @@
 // a new leader rejects it. Before the first fetch from that leader, OffsetForLeaderEpoch shows where
 // the epoch of the last batch that was read ends in its log. A cursor also remembers where each
 // epoch started, as a replica does, which locates the divergence if the leader never had that epoch.
+// One that has not read a batch yet validates the epoch of the last leader whose log reached it.
 //
 // # Concurrency
 //

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -177,16 +178,27 @@ func fetchValidated(ctx context.Context, broker kmsg.Requestor, results []*Resul
 		return
 	}
 	pending := byPartition(results)
+	var unusable []*Result // those with bytes, but without a batch that they can use
 	for _, t := range resp.Topics {
 		name := t.Topic
 		if name == "" { // from version 13 on, a response has only the ID
 			name = topicName(results, t.TopicID)
 		}
 		for i := range t.Partitions {
-			if r := pending.take(name, t.Partitions[i].Partition); r != nil {
-				r.receive(&t.Partitions[i], opts)
+			r := pending.take(name, t.Partitions[i].Partition)
+			if r == nil {
+				continue
+			}
+			r.receive(&t.Partitions[i], opts)
+			if r.Err == nil && !r.Advanced() && len(t.Partitions[i].RecordBatches) > 0 {
+				unusable = append(unusable, r)
 			}
 		}
+	}
+	if !slices.ContainsFunc(results, (*Result).Advanced) {
+		// A response must start with a whole batch (KIP-74). The broker has not waited, so without an
+		// error the caller would repeat the request at once.
+		fail(unusable, kerr.OffsetNotAvailable)
 	}
 	if resp.ThrottleMillis > 0 {
 		pending.fail(ErrThrottled)
@@ -227,7 +239,10 @@ func (r *Result) receive(p *kmsg.FetchResponseTopicPartition, opts *Options) {
 	r.HighWatermark = p.HighWatermark
 	r.LastStable = p.LastStableOffset
 	r.Cursor.offset = r.From // it may have been Earliest
-	r.Cursor.validated = r.leaderEpoch
+	r.Cursor.staleAttempts = 0
+	if r.From <= p.HighWatermark {
+		r.Cursor.validated = r.leaderEpoch
+	}
 	r.split(p, opts)
 }
 

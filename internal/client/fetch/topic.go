@@ -73,15 +73,18 @@ func (t *Topic) Refresh(ctx context.Context) error {
 // suits a caller for whom a user is waiting. A result without an error has advanced, unless the
 // position is at or after Result.End.
 func (t *Topic) Fetch(ctx context.Context, partition int32, from Position, opts Options) Result {
+	cursor := NewCursor(t.name, [16]byte{}, partition, from)
 	for attempt := 1; ; attempt++ {
-		result := t.attempt(ctx, partition, from, opts, attempt > 1)
+		result := t.attempt(ctx, cursor, opts, attempt > 1)
+		cursor = result.Cursor
 		if !Retriable(result.Err) || attempt == fetchAttempts || !sleep(ctx, time.Duration(attempt)*fetchBackoff) {
 			return result
 		}
 	}
 }
 
-func (t *Topic) attempt(ctx context.Context, partition int32, from Position, opts Options, retry bool) Result {
+func (t *Topic) attempt(ctx context.Context, cursor Cursor, opts Options, retry bool) Result {
+	partition := cursor.Partition
 	var err error
 	if retry || int(partition) >= len(t.Metadata().Leaders) {
 		err = t.Refresh(ctx)
@@ -91,7 +94,8 @@ func (t *Topic) attempt(ctx context.Context, partition int32, from Position, opt
 		err = kerr.UnknownTopicOrPartition
 	}
 	leader := metadata.Leader(partition)
-	request := Request{Cursor: NewCursor(t.name, metadata.ID, partition, from), LeaderEpoch: leader.Epoch}
+	cursor.TopicID = metadata.ID
+	request := Request{Cursor: cursor, LeaderEpoch: leader.Epoch}
 	if err != nil {
 		result := newResult(request)
 		result.Err = err

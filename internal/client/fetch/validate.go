@@ -9,6 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// maxStaleAttempts is how often a position beyond the end of a log is blamed on stale metadata.
+const maxStaleAttempts = fetchAttempts - 1
+
 // Validate makes one attempt to confirm a cursor with the leader, as Fetch does by itself. It is for a
 // caller that must know of a truncation before it fetches. After a TruncationError the returned
 // cursor is at the divergence, and has yet to be confirmed.
@@ -64,7 +67,7 @@ func newEpochRequest(results []*Result) *kmsg.OffsetForLeaderEpochRequest {
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{
 			Partition:          r.Cursor.Partition,
 			CurrentLeaderEpoch: r.leaderEpoch,
-			LeaderEpoch:        r.Cursor.Position().Epoch,
+			LeaderEpoch:        r.Cursor.epochToValidate(),
 		})
 	}
 	return req
@@ -73,30 +76,46 @@ func newEpochRequest(results []*Result) *kmsg.OffsetForLeaderEpochRequest {
 // compareLogs applies the leader's end of the cursor's epoch.
 func (r *Result) compareLogs(ctx context.Context, broker kmsg.Requestor, end Position) error {
 	truncation := r.Cursor.divergence(end)
-	if truncation != nil && end.Offset >= r.Cursor.offset {
-		// The only evidence is that the leader lacks the cursor's epoch. So does a replica that copied the
-		// log after compaction had removed all batches of that epoch.
-		replaced, err := r.hasOtherRecords(ctx, broker, truncation.Divergence)
+	if truncation != nil {
+		confirmed, err := r.confirm(ctx, broker, truncation.Divergence, end)
 		if err != nil {
 			return err
 		}
-		if !replaced {
-			truncation = nil
+		if confirmed {
+			return r.truncate(ctx, broker, truncation, end.Epoch)
 		}
 	}
-	if truncation == nil {
-		r.Cursor.validated = r.leaderEpoch
-		return nil
-	}
-	r.Cursor.truncate(truncation.Divergence, end.Epoch)
-	return truncation
+	r.Cursor.validated = r.leaderEpoch
+	return nil
 }
 
-// hasOtherRecords reports whether the leader has a batch between an offset and the cursor.
-func (r *Result) hasOtherRecords(ctx context.Context, broker kmsg.Requestor, from int64) (bool, error) {
+// truncate moves the cursor to the divergence. If the leader lacks the epoch of that position too,
+// validation is repeated until both logs have the same one.
+func (r *Result) truncate(ctx context.Context, broker kmsg.Requestor, found *TruncationError, epoch int32) error {
+	r.Cursor.truncate(found.Divergence, epoch)
+	if next := r.Cursor.epochToValidate(); next < 0 || next >= epoch {
+		return found
+	}
+	validate(ctx, broker, []*Result{r})
+	if earlier, ok := errors.AsType[*TruncationError](r.Err); ok {
+		earlier.Offset = found.Offset
+		return earlier
+	}
+	found.Exact = r.Err == nil // after another error, the next fetch validates again
+	return found
+}
+
+// confirm fetches one batch at a divergence, and reports whether the log was really truncated. Unlike
+// OffsetForLeaderEpoch, a Fetch request has the topic ID, so it fails if the topic was recreated.
+func (r *Result) confirm(ctx context.Context, broker kmsg.Requestor, from int64, end Position) (bool, error) {
 	probe := Result{Cursor: r.Cursor, From: from, leaderEpoch: r.leaderEpoch}
 	probe.Cursor.seek(At(from))
 	fetchValidated(ctx, broker, []*Result{&probe}, &Options{Isolation: ReadUncommitted, KeepControl: true, MaxBytes: 1})
+	if end.Offset < r.Cursor.offset && !Retriable(probe.Err) {
+		return true, nil
+	}
+	// Otherwise the only evidence is that the leader lacks the cursor's epoch. So does a replica that
+	// copied the log after compaction had removed all batches of that epoch, but it has no others there.
 	switch {
 	case errors.Is(probe.Err, kerr.OffsetOutOfRange):
 		return true, nil // the records were deleted, so nothing explains the missing epoch
@@ -133,7 +152,7 @@ func (r *Result) explainOutOfRange(ctx context.Context, broker kmsg.Requestor, o
 		r.Cursor.seek(At(start))
 		return &DeletedError{Offset: r.From, LogStart: start}
 	}
-	if len(r.Cursor.epochs) > 0 {
+	if r.Cursor.epochToValidate() >= 0 {
 		// A broker that loses the end of its log may keep its leader epoch.
 		validate(ctx, broker, []*Result{r})
 		if r.Err != nil {
@@ -145,8 +164,14 @@ func (r *Result) explainOutOfRange(ctx context.Context, broker kmsg.Requestor, o
 	if err != nil {
 		return err
 	}
-	if r.From > end {
-		return &BeyondEndError{Offset: r.From, HighWatermark: end}
+	if r.From <= end {
+		return kerr.OffsetNotAvailable // the log has grown since the fetch
 	}
-	return kerr.OffsetNotAvailable // the log has grown since the fetch
+	if r.leaderEpoch >= 0 && r.Cursor.Position().Epoch > r.leaderEpoch && r.Cursor.staleAttempts < maxStaleAttempts {
+		// The metadata probably names a former leader. KIP-320 waits for newer metadata, but the epoch may
+		// also come from another cluster, and then that never arrives.
+		r.Cursor.staleAttempts++
+		return kerr.UnknownLeaderEpoch
+	}
+	return &BeyondEndError{Offset: r.From, HighWatermark: end}
 }

@@ -12,6 +12,11 @@ import (
 // returns a cursor at the divergence, and the truncation.
 func (c *conn) validate(ctx context.Context, cursor fetch.Cursor) (fetch.Cursor, *fetch.TruncationError, error) {
 	p := partitionID{cursor.Topic, cursor.Partition}
+	if cursor.Position().Epoch > c.leader(p).Epoch { // the cached leader is a former one
+		if err := c.retry(ctx, c.refresh); err != nil {
+			return cursor, nil, err
+		}
+	}
 	var truncation *fetch.TruncationError
 	err := c.retry(ctx, func() (err error) {
 		cursor, err = c.cluster.Validate(c.ctx, c.leader(p), cursor)
