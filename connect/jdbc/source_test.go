@@ -330,41 +330,34 @@ func sourceValidation(d *db) {
 // A row that commits after a poll has taken its snapshot is not lost, even if the poll is slow and
 // its snapshot has another row with that timestamp.
 func TestSlowPollLosesNoRow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
-	// a function cannot be registered twice
-	d := sqliteServer().open(t, "slow")
-	name := "pause" + rand.Text()
-	d.exec("CREATE TABLE t (id int, at timestamp)")
-	var once sync.Once
+	at := time.Date(2026, 1, 2, 3, 4, 5, 500_000_000, time.UTC)
+	setSQLiteClock(t, at)
+
+	// The first call of this function blocks the first poll, which has its snapshot by then.
+	pause := "pause" + rand.Text() // a function cannot be registered twice
 	paused := make(chan struct{})
 	resume := make(chan struct{})
-	sqlite.MustRegisterScalarFunction(name, 0, func(*sqlite.FunctionContext, []driver.Value) (driver.Value, error) {
-		once.Do(func() {
-			close(paused)
-			<-resume
-		})
-		return int64(0), nil
+	block := sync.OnceFunc(func() {
+		close(paused)
+		<-resume
 	})
-	at := time.Now().Add(time.Second).UnixMilli()
-	d.exec(fmt.Sprintf("INSERT INTO t VALUES (1, %d)", at))
-	s := d.source(nil, props{
-		"mode": "timestamp", "timestamp.column.name": "at", "query": "SELECT id, at, " + name + "() AS n FROM t",
+	sqlite.MustRegisterScalarFunction(pause, 0, func(*sqlite.FunctionContext, []driver.Value) (driver.Value, error) {
+		block()
+		return int64(0), nil
 	})
 	release := sync.OnceFunc(func() { close(resume) })
 	defer release()
-	<-paused
-	if time.Now().UnixMilli() > at {
-		t.Skip("the poll has started after the timestamp")
-	}
-	d.exec(fmt.Sprintf("INSERT INTO t VALUES (2, %d), (3, %d)", at, at+1))
-	testbed.Eventually(t, "the second of the timestamp has passed", func() error {
-		if time.Now().UnixMilli() < at+1000 {
-			return os.ErrNotExist
-		}
-		return nil
+
+	d := sqliteServer().open(t, "slow")
+	d.exec("CREATE TABLE t (id int, at timestamp)", fmt.Sprintf("INSERT INTO t VALUES (1, %d)", at.UnixMilli()))
+	s := d.source(nil, props{
+		"mode":                  "timestamp",
+		"timestamp.column.name": "at",
+		"query":                 "SELECT id, at, " + pause + "() AS n FROM t",
 	})
+	<-paused
+	d.exec(fmt.Sprintf("INSERT INTO t VALUES (2, %d), (3, %d)", at.UnixMilli(), at.UnixMilli()+1))
+	setSQLiteClock(t, at.Add(time.Second))
 	release()
 	d.read(s, 1, 2, 3)
 }
