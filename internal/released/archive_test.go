@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -72,4 +73,27 @@ func glob(t *testing.T, dir, pattern string) []string {
 		t.Fatalf("no file in %s matches %s (%v)", dir, pattern, err)
 	}
 	return found
+}
+
+// pack adds the files below dir to the archive, under a prefix.
+func pack(t *testing.T, archive *tar.Writer, prefix, dir string) {
+	t.Helper()
+	files := os.DirFS(dir)
+	check(t, fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		info, err := d.Info()
+		check(t, err)
+		content, err := fs.ReadFile(files, name)
+		check(t, err)
+		check(t, archive.WriteHeader(&tar.Header{
+			Name:    prefix + "/" + name,
+			Mode:    0o644,
+			Size:    int64(len(content)),
+			ModTime: info.ModTime(),
+		}))
+		_, err = archive.Write(content)
+		return err
+	}))
 }

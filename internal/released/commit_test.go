@@ -1,6 +1,7 @@
 package released_test
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,12 +13,20 @@ import (
 // secondRelease is the first released commit with the journal, change capture, streams and SQL.
 const secondRelease = "eac672c"
 
+var regenerate = flag.Bool("regenerate", false, "rewrite test data with the program of a released commit")
+
 // onlyToRegenerate skips a test that rewrites test data, unless -regenerate is set.
 func onlyToRegenerate(t *testing.T) {
 	t.Helper()
 	if !*regenerate {
 		t.Skip("rewrites testdata: runs only with -regenerate")
 	}
+}
+
+// buildCommit builds the Ottla binary from a commit in the repository's history.
+func buildCommit(t *testing.T, commit string) string {
+	t.Helper()
+	return buildProgram(t, checkOut(t, commit), "./cmd/ottla")
 }
 
 // checkOut returns a directory with the source of a commit in the repository's history.

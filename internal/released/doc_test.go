@@ -7,9 +7,15 @@
 // commands and the HTTP responses of running nodes, workers and registries. No line of the list
 // contains an internal Go name.
 //
-// format_test.go opens data directories that the first released Ottla binary wrote, and
-// format_write_test.go regenerates them. format_services_test.go and format_services_write_test.go
-// do the same for the topics of Connect and the schema registry.
+// The other tests open data that a released program wrote, and continue to work with it. A file named
+// X_write_test.go builds that program from the git history and regenerates the data of X_test.go.
+//
+//	format_test.go           disk format 1
+//	journal_test.go          disk format 2, with a journal to replay
+//	format_services_test.go  the topics of Connect and the schema registry
+//	sources_test.go          the offsets of database sources; sources_live_test.go uses real servers
+//	state_test.go            stream state and materialized views
+//	sql_test.go              queries and their results
 package released_test
 
 import (

@@ -25,9 +25,7 @@ const services1Commit = "079e751"
 //
 //	go test ./internal/released -run TestRegenerateServices1 -regenerate
 func TestRegenerateServices1(t *testing.T) {
-	if !*regenerate {
-		t.Skip("rewrites testdata: runs only with -regenerate")
-	}
+	onlyToRegenerate(t)
 	exe := buildCommit(t, services1Commit)
 	for name, write := range map[string]func(*testing.T, string) fixture{
 		connect1Data:  writeConnect1,
@@ -35,17 +33,20 @@ func TestRegenerateServices1(t *testing.T) {
 	} {
 		path, err := filepath.Abs(name)
 		check(t, err)
-		t.Run(filepath.Base(name), func(t *testing.T) {
-			var text strings.Builder
-			for _, fields := range write(t, exe) {
-				if strings.ContainsAny(strings.Join(fields, ""), "\t\n") {
-					t.Fatalf("a field has a separator: %q", fields)
-				}
-				text.WriteString(strings.Join(fields, "\t") + "\n")
-			}
-			writeFile(t, path, text.String())
-		})
+		t.Run(filepath.Base(name), func(t *testing.T) { writeFixture(t, path, write(t, exe)) })
 	}
+}
+
+func writeFixture(t *testing.T, path string, f fixture) {
+	t.Helper()
+	var text strings.Builder
+	for _, fields := range f {
+		if strings.ContainsAny(strings.Join(fields, ""), "\t\n") {
+			t.Fatalf("a field has a separator: %q", fields)
+		}
+		text.WriteString(strings.Join(fields, "\t") + "\n")
+	}
+	writeFile(t, path, text.String())
 }
 
 // addTopics adds the committed records of topics.

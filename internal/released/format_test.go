@@ -1,11 +1,8 @@
 package released_test
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -39,29 +36,36 @@ const (
 	pendingOffset = 4         // offset that the open transaction commits for the group "simple"
 )
 
-// The node runs on a fake clock that is set to the time when the data was written, so no
-// retention period, session or transaction has expired, whatever the date is.
 func TestFormat1Opens(t *testing.T) {
 	for _, name := range []string{"clean", "killed"} {
 		t.Run(name, func(t *testing.T) {
-			dir, written := unpack(t, name)
+			dir, written := extract(t, format1Archive, name)
 			checkFiles(t, dir, name == "clean")
-			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(time.Until(written) + time.Second)
-				n := openData(t, dir, 1)
-				c := n.client("PLAINTEXT")
-				compareState(t, c.state(), readLines(t, format1State))
-				checkAuthorization(n)
-				continueGroups(c)
-				continueTransactions(c)
-				continueTopics(c)
-
-				before := c.state()
-				n.close()
-				compareState(t, openData(t, dir, 2).client("PLAINTEXT").state(), before)
-			})
+			continueFrom(t, dir, written, readLines(t, format1State))
 		})
 	}
+}
+
+// continueFrom checks that a node shows the wanted state of the data in dir, accepts more writes, and
+// keeps all of it across a restart.
+//
+// The node runs on a fake clock that is set to the time when the data was written, so no
+// retention period, session or transaction has expired, whatever the date is.
+func continueFrom(t *testing.T, dir string, written time.Time, want state) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(written) + time.Second)
+		n := openData(t, dir, 1)
+		c := n.client("PLAINTEXT")
+		compareState(t, c.state(), want)
+		checkAuthorization(n)
+		continueGroups(c)
+		continueTransactions(c)
+		continueTopics(c)
+
+		before := c.state()
+		n.close()
+		compareState(t, openData(t, dir, 2).client("PLAINTEXT").state(), before)
+	})
 }
 
 // checkFiles checks that the archive has the kinds of files that the test is meant to open.
@@ -223,38 +227,6 @@ func (n *openedNode) close() {
 	defer cancel()
 	if err := n.node.Close(ctx); err != nil {
 		n.t.Errorf("stopping the node: %v", err)
-	}
-}
-
-// unpack extracts one directory of the test data archive. It returns the extracted path and the
-// latest modification time of its files.
-func unpack(t *testing.T, prefix string) (dir string, written time.Time) {
-	t.Helper()
-	f, err := os.Open(format1Archive)
-	check(t, err)
-	defer f.Close()
-	unzipped, err := gzip.NewReader(f)
-	check(t, err)
-	dir = t.TempDir()
-	for archive := tar.NewReader(unzipped); ; {
-		h, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return dir, written
-		}
-		check(t, err)
-		name, ok := strings.CutPrefix(h.Name, prefix+"/")
-		if !ok || !filepath.IsLocal(name) {
-			continue
-		}
-		content, err := io.ReadAll(archive)
-		check(t, err)
-		path := filepath.Join(dir, name)
-		check(t, os.MkdirAll(filepath.Dir(path), 0o755))
-		check(t, os.WriteFile(path, content, 0o644))
-		check(t, os.Chtimes(path, h.ModTime, h.ModTime))
-		if h.ModTime.After(written) {
-			written = h.ModTime
-		}
 	}
 }
 

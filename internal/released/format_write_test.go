@@ -2,12 +2,8 @@ package released_test
 
 import (
 	"archive/tar"
-	"bytes"
-	"compress/gzip"
 	"errors"
-	"flag"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,15 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/testbed"
 )
 
 // format1Commit is the first commit of disk format version 1.
 const format1Commit = "879409a"
-
-var regenerate = flag.Bool(
-	"regenerate", false, "rewrite the test data of a format with the program of its first commit",
-)
 
 // format1Properties is the server.properties template for the format 1 test data. Its arguments are
 // the addresses of the three listeners.
@@ -77,49 +69,40 @@ config set topic payments max.message.bytes=500000`
 //
 //	go test ./internal/released -run TestRegenerateFormat1 -regenerate
 func TestRegenerateFormat1(t *testing.T) {
-	if !*regenerate {
-		t.Skip("rewrites testdata: runs only with -regenerate")
-	}
-	n := &oldNode{t: t, exe: buildCommit(t, format1Commit), dir: t.TempDir()}
-	var free loopback.Addrs
-	var addrs []any
-	for range 3 {
-		addr, err := free.Free()
-		check(t, err)
-		addrs = append(addrs, addr)
-	}
-	n.addr = addrs[0].(string)
-	check(
-		t,
-		os.WriteFile(filepath.Join(n.dir, "server.properties"), fmt.Appendf(nil, format1Properties, addrs...), 0o644),
-	)
-
+	onlyToRegenerate(t)
+	n := newOldNode(t, buildCommit(t, format1Commit), "")
 	c := n.start()
+	n.writeTopics(c)
+	writeGroups(c)
+	writeTransactions(c)
+	want := c.state()
+
+	writeArchive(t, format1Archive, func(archive *tar.Writer) {
+		n.stop(syscall.SIGKILL)
+		n.addTo(archive, "killed")
+		compareState(t, n.start().state(), want)
+		n.stop(syscall.SIGTERM)
+		n.addTo(archive, "clean")
+	})
+	writeFile(t, format1State, strings.Join(want, "\n")+"\n")
+}
+
+// writeTopics writes the metadata and the records that are not part of a transaction.
+func (n *oldNode) writeTopics(c *client) {
 	for line := range strings.Lines(format1Commands) {
 		n.run(line)
 	}
 	writeRecords(c)
 	n.run("topic delete-records trimmed:0 --before 2")
+}
+
+// writeGroups leaves a group of each protocol with a member, and a group that has only an offset.
+func writeGroups(c *client) {
 	member, generation := c.joinClassic("classic", "codecs")
 	c.commit("classic", member, generation, "codecs", 1)
 	member, generation = c.joinConsumer("consumer", "codecs")
 	c.commit("consumer", member, generation, "codecs", 2)
 	c.commit("simple", "", -1, "trimmed", 3)
-	writeTransactions(c)
-	want := c.state()
-
-	var packed bytes.Buffer
-	zipped, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
-	check(t, err)
-	archive := tar.NewWriter(zipped)
-	n.stop(syscall.SIGKILL)
-	pack(t, archive, "killed", n.dir)
-	compareState(t, n.start().state(), want)
-	n.stop(syscall.SIGTERM)
-	pack(t, archive, "clean", n.dir)
-	check(t, errors.Join(archive.Close(), zipped.Close()))
-	check(t, os.WriteFile(format1Archive, packed.Bytes(), 0o644))
-	check(t, os.WriteFile(format1State, []byte(strings.Join(want, "\n")+"\n"), 0o644))
 }
 
 func writeRecords(c *client) {
@@ -187,25 +170,19 @@ func writeTransactions(c *client) {
 	c.checkCode("TxnOffsetCommit", resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// buildCommit builds the Ottla binary from a commit in the repository's history.
-func buildCommit(t *testing.T, commit string) string {
-	t.Helper()
-	dir := t.TempDir()
-	_, err := output(root, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit)
-	check(t, err)
-	_, err = output(dir, "tar", "-xf", "source.tar")
-	check(t, err)
-	t.Setenv("CGO_ENABLED", "0")
-	_, err = output(dir, "go", "build", "-trimpath", "-ldflags=-s -w", "-o", "ottla", "./cmd/ottla")
-	check(t, err)
-	return filepath.Join(dir, "ottla")
-}
-
 // oldNode is a running process of the released Ottla binary.
 type oldNode struct {
 	t              *testing.T
 	exe, dir, addr string
 	cmd            *exec.Cmd
+}
+
+// newOldNode prepares a node with format1Properties and additional ones, on free ports.
+func newOldNode(t *testing.T, exe, properties string) *oldNode {
+	n := &oldNode{t: t, exe: exe, dir: t.TempDir(), addr: testbed.FreeAddr(t)}
+	text := fmt.Sprintf(format1Properties, n.addr, testbed.FreeAddr(t), testbed.FreeAddr(t))
+	writeFile(t, filepath.Join(n.dir, "server.properties"), text+properties)
+	return n
 }
 
 func (n *oldNode) start() *client {
@@ -234,25 +211,9 @@ func (n *oldNode) stop(signal syscall.Signal) {
 	}
 }
 
-// pack adds the files below dir to the archive, under a prefix.
-func pack(t *testing.T, archive *tar.Writer, prefix, dir string) {
-	t.Helper()
-	files := os.DirFS(dir)
-	check(t, fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		info, err := d.Info()
-		check(t, err)
-		content, err := fs.ReadFile(files, name)
-		check(t, err)
-		check(t, archive.WriteHeader(&tar.Header{
-			Name:    prefix + "/" + name,
-			Mode:    0o644,
-			Size:    int64(len(content)),
-			ModTime: info.ModTime(),
-		}))
-		_, err = archive.Write(content)
-		return err
-	}))
+// addTo adds the directory of a stopped node to an archive. It leaves out the ballast file: megabytes
+// of random bytes that are never read.
+func (n *oldNode) addTo(archive *tar.Writer, prefix string) {
+	check(n.t, os.RemoveAll(filepath.Join(n.dir, "data", ".ottla_ballast")))
+	pack(n.t, archive, prefix, n.dir)
 }

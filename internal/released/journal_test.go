@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 const (
@@ -32,28 +30,6 @@ func TestFormat2ReplaysJournal(t *testing.T) {
 	dir, written := extract(t, format2Archive, "power-failure")
 	checkReplayIsNeeded(t, filepath.Join(dir, "data"))
 	continueFrom(t, dir, written, readLines(t, format2State))
-}
-
-// continueFrom checks that a node shows the wanted state of the data in dir, accepts more writes, and
-// keeps all of it across a restart.
-//
-// The node runs on a fake clock that is set to the time when the data was written, so no
-// retention period, session or transaction has expired, whatever the date is.
-func continueFrom(t *testing.T, dir string, written time.Time, want state) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(written) + time.Second)
-		n := openData(t, dir, 1)
-		c := n.client("PLAINTEXT")
-		compareState(t, c.state(), want)
-		checkAuthorization(n)
-		continueGroups(c)
-		continueTransactions(c)
-		continueTopics(c)
-
-		before := c.state()
-		n.close()
-		compareState(t, openData(t, dir, 2).client("PLAINTEXT").state(), before)
-	})
 }
 
 // checkReplayIsNeeded checks that a log directory has format version 2, and that its segments alone

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -49,39 +48,6 @@ func TestRegenerateFormat2(t *testing.T) {
 		n.stop(syscall.SIGTERM)
 	})
 	writeFile(t, format2State, strings.Join(want, "\n")+"\n")
-}
-
-// newOldNode prepares a node with format1Properties and additional ones, on free ports.
-func newOldNode(t *testing.T, exe, properties string) *oldNode {
-	n := &oldNode{t: t, exe: exe, dir: t.TempDir(), addr: testbed.FreeAddr(t)}
-	text := fmt.Sprintf(format1Properties, n.addr, testbed.FreeAddr(t), testbed.FreeAddr(t))
-	writeFile(t, filepath.Join(n.dir, "server.properties"), text+properties)
-	return n
-}
-
-// addTo adds the directory of a stopped node to an archive. It leaves out the ballast file: megabytes
-// of random bytes that are never read.
-func (n *oldNode) addTo(archive *tar.Writer, prefix string) {
-	check(n.t, os.RemoveAll(filepath.Join(n.dir, "data", ".ottla_ballast")))
-	pack(n.t, archive, prefix, n.dir)
-}
-
-// writeTopics writes the metadata and the records that are not part of a transaction.
-func (n *oldNode) writeTopics(c *client) {
-	for line := range strings.Lines(format1Commands) {
-		n.run(line)
-	}
-	writeRecords(c)
-	n.run("topic delete-records trimmed:0 --before 2")
-}
-
-// writeGroups leaves a group of each protocol with a member, and a group that has only an offset.
-func writeGroups(c *client) {
-	member, generation := c.joinClassic("classic", "codecs")
-	c.commit("classic", member, generation, "codecs", 1)
-	member, generation = c.joinConsumer("consumer", "codecs")
-	c.commit("consumer", member, generation, "codecs", 2)
-	c.commit("simple", "", -1, "trimmed", 3)
 }
 
 // startJournal appends to the partitions of onlyInJournal until each has a guard file, because the

@@ -59,8 +59,10 @@ func polledTopics() []polledTopic {
 		{
 			connector: "by-query",
 			topic:     "by-query",
-			config:    map[string]string{"mode": "incrementing", "topic.prefix": "by-query", "query": "SELECT * FROM items"},
-			want:      []string{"3 three"},
+			config: map[string]string{
+				"mode": "incrementing", "topic.prefix": "by-query", "query": "SELECT * FROM items",
+			},
+			want: []string{"3 three"},
 		},
 	}
 }
@@ -203,7 +205,10 @@ func (f fixture) storedOffsets(t *testing.T, connector string) (offsets []*store
 		var partition map[string]any
 		check(t, json.Unmarshal([]byte(r[2]), &[]any{&name, &partition}))
 		if name == connector {
-			offsets = append(offsets, &storedOffset{partition: connect.NewSourcePartition(partition), offset: []byte(r[3])})
+			offsets = append(offsets, &storedOffset{
+				partition: connect.NewSourcePartition(partition),
+				offset:    []byte(r[3]),
+			})
 		}
 	}
 	if len(offsets) == 0 {

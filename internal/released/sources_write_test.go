@@ -92,18 +92,6 @@ func (f fixture) withLastOffsetOfEachForm(t *testing.T) (kept fixture) {
 	return kept
 }
 
-func writeFixture(t *testing.T, path string, f fixture) {
-	t.Helper()
-	var text strings.Builder
-	for _, fields := range f {
-		if strings.ContainsAny(strings.Join(fields, ""), "\t\n") {
-			t.Fatalf("a field has a separator: %q", fields)
-		}
-		text.WriteString(strings.Join(fields, "\t") + "\n")
-	}
-	writeFile(t, path, text.String())
-}
-
 // insertBulk returns a statement that inserts bulkRows rows into the table bulk, from the given ID on.
 func insertBulk(first int) string {
 	const digit = "(SELECT 0 AS n UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4 " +

@@ -47,7 +47,10 @@ func shopResults() []resultTopic {
 	return []resultTopic{
 		{name: "app-totals", isTable: true, want: []string{"ann 95", "bob 81", "cy 40", "dee 2"}},
 		{name: "app-residents", isTable: true, want: []string{"Lima 1", "Oslo 3", "Rome 0"}},
-		{name: "app-minutes", want: []string{"ann 00:00 10", "ann 01:00 85", "bob 00:00 20", "bob 01:00 60", "cy 01:00 40"}},
+		{
+			name: "app-minutes",
+			want: []string{"ann 00:00 10", "ann 01:00 85", "bob 00:00 20", "bob 01:00 60", "cy 01:00 40"},
+		},
 		{name: "app-visits", want: []string{"ann 00:05 1", "ann 01:05 3", "bob 00:10 1", "bob 01:30 1", "cy 01:10 1"}},
 		{name: "app-paid", want: []string{
 			"order 1 payment 1", "order 2 unpaid", "order 3 payment 3", "order 4 payment 4", "order 5 payment 3",
@@ -57,7 +60,10 @@ func shopResults() []resultTopic {
 			"order 1 to Oslo", "order 2 to Rome", "order 3 to Oslo", "order 4 to Oslo", "order 5 to Oslo",
 			"order 6 to Oslo", "order 7 to Oslo", "order 8 to Rome", "order 9 to Lima",
 		}},
-		{name: "app-reminders", want: []string{"ann began with order 1", "bob began with order 2", "cy began with order 4"}},
+		{
+			name: "app-reminders",
+			want: []string{"ann began with order 1", "bob began with order 2", "cy began with order 4"},
+		},
 	}
 }
 

@@ -337,7 +337,7 @@ func (p *product) await(line, want string) {
 
 // files runs the commands that read a data directory, on intact and on corrupt data.
 func (p *product) files() {
-	dir, _ := unpack(p.t, "clean")
+	dir, _ := extract(p.t, format1Archive, "clean")
 	data := filepath.Join(dir, "data")
 	p.json("dump --records", data)
 	p.exit("intact data", "dump --verify", data)
@@ -353,7 +353,7 @@ func (p *product) files() {
 	p.exit("a corrupt batch", "log check", data)
 	p.json("log check --all --repair --cut", data)
 
-	dir, _ = unpack(p.t, "killed")
+	dir, _ = extract(p.t, format1Archive, "killed")
 	data = filepath.Join(dir, "data")
 	f, err := os.OpenFile(filepath.Join(data, "codecs-0", "00000000000000000000.log"), os.O_APPEND|os.O_WRONLY, 0)
 	check(p.t, err)

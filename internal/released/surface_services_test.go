@@ -80,6 +80,7 @@ func (p *product) services(m *module) {
 	url, stop = p.serve("sql serve --state-dir", p.t.TempDir())
 	p.metrics(url, append(m.only("internal/sql").literals(metricName), "ottla_sql_query_watermark_seconds"))
 	stop()
+	p.ownProperties("runner", "sql serve", "ottla.sql.")
 }
 
 // serve starts a service, and returns its URL and a function that stops it and records its exit code.
