@@ -17,22 +17,32 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// firstRelease is the oldest commit that a cluster can be upgraded from.
-const firstRelease = "879409a"
+// The released commits, from which a cluster can be upgraded.
+const (
+	firstRelease  = "879409a"
+	secondRelease = "eac672c"
+)
 
-// oldProgram builds and caches the program of firstRelease, or of the commit that
-// OTTLA_COMPAT_OLD names. It skips the test in a checkout that lacks firstRelease.
+func releases() []string { return []string{firstRelease, secondRelease} }
+
+// oldProgram returns the program of firstRelease, which has no journal and no share groups.
 func oldProgram(t *testing.T) string {
+	t.Helper()
+	return programOf(t, firstRelease)
+}
+
+// programOf builds and caches the program of a commit. It skips the test in a checkout that lacks a
+// released commit.
+func programOf(t *testing.T, rev string) string {
 	t.Helper()
 	root := repoFile(t, "..")
 	git := func(args ...string) (string, error) { return try("git", append([]string{"-C", root}, args...)...) }
-	rev := setting("OTTLA_COMPAT_OLD", firstRelease)
 	commit, err := git("rev-parse", "--verify", "--quiet", rev+"^{commit}")
 	switch {
-	case err != nil && rev == firstRelease:
+	case err != nil && slices.Contains(releases(), rev):
 		t.Skipf("needs commit %s in the git history; in a shallow clone, run git fetch --unshallow", rev)
 	case err != nil:
-		t.Fatalf("OTTLA_COMPAT_OLD=%s is not a commit of this repository: %v", rev, err)
+		t.Fatalf("%s is not a commit of this repository: %v", rev, err)
 	}
 	commit = strings.TrimSpace(commit)
 	dir := filepath.Join(run.cache, "ottla-"+commit[:12])
@@ -117,7 +127,7 @@ func newClusterAt(t *testing.T, release, exe string) []*broker {
 	return nodes
 }
 
-// A rolling upgrade from an earlier version to this one, and a rolling downgrade, lose no
+// A rolling upgrade from each release to this version, and a rolling downgrade, lose no
 // acknowledged record under load. During them, Kafka's tool raises and lowers metadata.version
 // according to Kafka's rules.
 func TestTwoVersionsSideBySide(t *testing.T) {
@@ -125,16 +135,25 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	old := oldProgram(t)
+	commits := releases()
+	if commit := os.Getenv("OTTLA_COMPAT_OLD"); commit != "" {
+		commits = []string{commit}
+	}
+	for _, commit := range commits {
+		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, programOf(t, commit)) })
+	}
+}
+
+// upgradeUnderLoad starts a cluster of the program old, and replaces its nodes in both directions.
+func upgradeUnderLoad(t *testing.T, old string) {
 	nodes := newClusterAt(t, "4.0-IV3", old)
 	tool := &peerBroker{broker: nodes[0], cluster: kafkaCluster, listeners: map[string]string{"broker": nodes[0].addr}}
 	features := func(want int16, said string, args ...string) {
 		t.Helper()
 		tool.broker = nodes[2]
 		tool.listeners["broker"] = nodes[2].addr
-		if text := tool.tool(
-			t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " "),
-		); !strings.Contains(text, said) {
+		text := tool.tool(t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " "))
+		if !strings.Contains(text, said) {
 			t.Errorf("%v printed: %s", args, text)
 		}
 		atLevel(t, nodes, want)
