@@ -25,6 +25,23 @@ const (
 	Stopped = "STOPPED"
 )
 
+// The prefixes of the keys in the config topic, which are also the kinds of its records. They are
+// followed by a connector's name, by NAME-I for a task, or by a logger's name.
+const (
+	keyConnector   = "connector-"
+	keyTarget      = "target-state-"
+	keyTask        = "task-"
+	keyCommit      = "commit-"
+	keyFencing     = "tasks-fencing-"
+	keyRestart     = "restart-connector-"
+	keyTaskRestart = "restart-task-"
+	keyLogger      = "logger-cluster-"
+)
+
+// writeTransactionTimeout is how long the open transaction of a crashed writer can block the
+// readers of the config topic.
+const writeTransactionTimeout = 10 * time.Second
+
 // Connector is what the config topic holds about a connector. Its maps and slices are immutable.
 // A revision is the offset of the record that set a value, plus one.
 type Connector struct {
@@ -68,12 +85,14 @@ type Configs struct {
 	transactionID string
 	logger        *slog.Logger
 	onLevel       func(logger, level string)
-	writer        chan struct{} // held during Update
+	writer        chan struct{} // held during Update; a channel, so that the wait can end with a context
 	unfenced      bool          // the principal may not use the transactional ID; guarded by writer
 
+	// These are guarded by mu. An entry without a Config is a connector that does not exist, but has
+	// a target state or a count of fenced tasks.
 	connectors map[string]Connector
 	revision   int64
-	loaded     bool
+	loaded     bool // the records from before the start have been read; their log levels do not apply
 }
 
 // OpenConfigs reads the config topic of a group. It calls onLevel for each later request to change
@@ -85,7 +104,7 @@ func OpenConfigs(
 		opts: opts, transactionID: "connect-cluster-" + group, logger: logger, onLevel: onLevel,
 		writer: make(chan struct{}, 1), connectors: map[string]Connector{},
 	}
-	t.Partitions = 1
+	t.Partitions = 1 // revisions are offsets, so all records need one order
 	if err := c.open(ctx, opts, t, c.apply); err != nil {
 		return nil, err
 	}
@@ -137,6 +156,7 @@ type configValue struct {
 	Restart
 }
 
+// apply runs with c.mu held.
 func (c *Configs) apply(r *kgo.Record) {
 	c.revision = r.Offset + 1
 	kind, name, task := parseConfigKey(string(r.Key))
@@ -148,12 +168,13 @@ func (c *Configs) apply(r *kgo.Record) {
 		c.logger.Warn("skipping a malformed record in the config topic", "key", string(r.Key), "offset", r.Offset)
 		return
 	}
-	if kind == "logger-cluster-" {
+	if kind == keyLogger {
 		if c.loaded {
 			c.onLevel(name, v.Level)
 		}
 		return
 	}
+
 	next := c.connectors[name].with(kind, task, v, r.Value == nil, c.revision)
 	next.Name = name
 	next.Target = cmp.Or(next.Target, Started)
@@ -166,18 +187,20 @@ func (c *Configs) apply(r *kgo.Record) {
 // with returns the connector after a record.
 func (c Connector) with(kind string, task int, v configValue, deleted bool, revision int64) Connector {
 	switch {
-	case kind == "connector-" && deleted:
+	case kind == keyConnector && deleted:
+		// A new connector with this name has the same transactional IDs, and must fence the old tasks.
 		return Connector{FencedTasks: c.FencedTasks}
-	case kind == "target-state-":
+	case kind == keyTarget:
 		c.Target = cmp.Or(v.StateV2, v.State)
 		c.TargetRevision = revision
 	case deleted:
-	case kind == "connector-":
+	case kind == keyConnector:
 		c.Config = v.Properties
 		c.Revision = revision
-	case kind == "task-":
+	case kind == keyTask:
 		c.staged = withEntry(c.staged, task, v.Properties)
-	case kind == "commit-":
+	case kind == keyCommit:
+		// Task configs take effect together, so that no worker runs a mix of old and new ones.
 		c.Tasks = nil
 		c.TasksRevision = revision
 		for i := range v.Tasks {
@@ -188,17 +211,18 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 			}
 			c.Tasks = append(c.Tasks, c.staged[i])
 		}
-	case kind == "tasks-fencing-":
+	case kind == keyFencing:
 		c.FencedTasks = v.TaskCount
 		c.FencedRevision = revision
-	case kind == "restart-connector-":
+	case kind == keyRestart:
 		c.Restart = Restart{v.IncludeTasks, v.OnlyFailed, revision}
-	case kind == "restart-task-":
+	case kind == keyTaskRestart:
 		c.TaskRestarts = withEntry(c.TaskRestarts, task, revision)
 	}
 	return c
 }
 
+// withEntry returns a copy of m with one more entry, because callers of Get share the old map.
 func withEntry[V any](m map[int]V, key int, value V) map[int]V {
 	next := map[int]V{}
 	maps.Copy(next, m)
@@ -206,15 +230,16 @@ func withEntry[V any](m map[int]V, key int, value V) map[int]V {
 	return next
 }
 
+// parseConfigKey returns the kind "" for a key that it does not know.
 func parseConfigKey(key string) (kind, name string, task int) {
 	for _, kind := range []string{
-		"connector-", "target-state-", "commit-", "tasks-fencing-", "restart-connector-", "logger-cluster-",
+		keyConnector, keyTarget, keyCommit, keyFencing, keyRestart, keyLogger,
 	} {
 		if name, ok := strings.CutPrefix(key, kind); ok {
 			return kind, name, 0
 		}
 	}
-	for _, kind := range []string{"task-", "restart-task-"} {
+	for _, kind := range []string{keyTask, keyTaskRestart} {
 		if rest, ok := strings.CutPrefix(key, kind); ok {
 			if name, task, ok := cutTask(rest); ok {
 				return kind, name, task
@@ -224,7 +249,9 @@ func parseConfigKey(key string) (kind, name string, task int) {
 	return "", "", 0
 }
 
-// cutTask splits "NAME-I".
+func taskKey(kind, name string, task int) string { return fmt.Sprintf("%s%s-%d", kind, name, task) }
+
+// cutTask splits "NAME-I" at the last hyphen, because a name may contain others.
 func cutTask(text string) (name string, task int, ok bool) {
 	i := strings.LastIndexByte(text, '-')
 	task, err := strconv.Atoi(text[i+1:])
@@ -244,7 +271,7 @@ func (b *Batch) add(key string, value any) {
 
 // PutConfig sets a connector's config.
 func (b *Batch) PutConfig(name string, config map[string]string) {
-	b.add("connector-"+name, map[string]any{"properties": config})
+	b.add(keyConnector+name, map[string]any{"properties": config})
 }
 
 // PutTarget sets a connector's target state.
@@ -253,45 +280,45 @@ func (b *Batch) PutTarget(name, target string) {
 	if target == Stopped {
 		old = Paused
 	}
-	b.add("target-state-"+name, map[string]string{"state": old, "state.v2": target})
+	b.add(keyTarget+name, map[string]string{"state": old, "state.v2": target})
 }
 
 // PutTasks replaces a connector's task configs.
 func (b *Batch) PutTasks(name string, tasks []map[string]string) {
 	for i, config := range tasks {
-		b.add(fmt.Sprintf("task-%s-%d", name, i), map[string]any{"properties": config})
+		b.add(taskKey(keyTask, name, i), map[string]any{"properties": config})
 	}
-	b.add("commit-"+name, map[string]int{"tasks": len(tasks)})
+	b.add(keyCommit+name, map[string]int{"tasks": len(tasks)})
 }
 
 // PutFenced records that the producers of earlier tasks are fenced, and how many tasks follow.
 func (b *Batch) PutFenced(name string, tasks int) {
-	b.add("tasks-fencing-"+name, map[string]int{"task-count": tasks})
+	b.add(keyFencing+name, map[string]int{"task-count": tasks})
 }
 
 // PutRestart requests the restart of a connector.
-func (b *Batch) PutRestart(name string, r Restart) { b.add("restart-connector-"+name, r) }
+func (b *Batch) PutRestart(name string, r Restart) { b.add(keyRestart+name, r) }
 
 // PutTaskRestart requests the restart of one task.
 func (b *Batch) PutTaskRestart(name string, task int) {
-	b.add(fmt.Sprintf("restart-task-%s-%d", name, task), struct{}{})
+	b.add(taskKey(keyTaskRestart, name, task), struct{}{})
 }
 
 // PutLevel requests a log level on all workers.
 func (b *Batch) PutLevel(logger, level string) {
-	b.add("logger-cluster-"+logger, map[string]string{"level": level})
+	b.add(keyLogger+logger, map[string]string{"level": level})
 }
 
 // Delete removes a connector, and its task configs, which repeat its secrets.
 func (b *Batch) Delete(c Connector) {
-	b.add("connector-"+c.Name, nil)
-	b.add("target-state-"+c.Name, nil)
-	b.add("commit-"+c.Name, nil)
+	b.add(keyConnector+c.Name, nil)
+	b.add(keyTarget+c.Name, nil)
+	b.add(keyCommit+c.Name, nil)
 	for task := range c.staged {
-		b.add(fmt.Sprintf("task-%s-%d", c.Name, task), nil)
+		b.add(taskKey(keyTask, c.Name, task), nil)
 	}
 	for task := range c.TaskRestarts {
-		b.add(fmt.Sprintf("restart-task-%s-%d", c.Name, task), nil)
+		b.add(taskKey(keyTaskRestart, c.Name, task), nil)
 	}
 }
 
@@ -312,6 +339,8 @@ func (c *Configs) Update(ctx context.Context, decide func(*Batch) error) error {
 		if err == nil {
 			return c.Sync(ctx)
 		}
+
+		// Two writers that retried in step would fence each other forever.
 		jitter := time.Duration(time.Now().UnixNano()) % wait
 		if !IsFenced(err) || !Sleep(ctx, wait+jitter) {
 			return err
@@ -319,15 +348,22 @@ func (c *Configs) Update(ctx context.Context, decide func(*Batch) error) error {
 	}
 }
 
+// tryUpdate uses a new producer each time, because only initializing one fences the other writers.
+// That must precede Sync: the commit then succeeds only if nothing was written after what decide
+// saw.
 func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) error {
 	producer, err := kgo.NewClient(slices.Concat(c.opts, []kgo.Opt{
-		kgo.TransactionalID(c.transactionID), kgo.TransactionTimeout(10 * time.Second), kgo.WithContext(ctx),
-		kgo.DefaultProduceTopic(c.topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.TransactionalID(c.transactionID),
+		kgo.TransactionTimeout(writeTransactionTimeout),
+		kgo.WithContext(ctx),
+		kgo.DefaultProduceTopic(c.topic),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	})...)
 	if err != nil {
 		return err
 	}
 	defer producer.Close()
+
 	if !c.unfenced {
 		if err := InitProducer(ctx, producer); errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 			c.unfenced = true
@@ -342,6 +378,7 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 				c.topic, Use{TransactionalID: c.transactionID}.Explain(err))
 		}
 	}
+
 	if err := c.Sync(ctx); err != nil {
 		return err
 	}
@@ -349,6 +386,7 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 	if err := decide(&batch); err != nil || len(batch.records) == 0 {
 		return err
 	}
+
 	if c.unfenced {
 		return c.write(ctx, batch.records...)
 	}

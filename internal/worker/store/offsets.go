@@ -46,12 +46,14 @@ func OpenOffsets(ctx context.Context, opts []kgo.Opt, t Topic, parent *Offsets) 
 	return o, nil
 }
 
+// apply runs with o.mu held. A key is ["CONNECTOR", PARTITION]; other records are skipped.
 func (o *Offsets) apply(r *kgo.Record) {
 	var key []json.RawMessage
 	var name string
 	if json.Unmarshal(r.Key, &key) != nil || len(key) != 2 || json.Unmarshal(key[0], &name) != nil {
 		return
 	}
+
 	partition := canonical(key[1])
 	if r.Value == nil || string(r.Value) == "null" {
 		delete(o.connectors[name], partition)
@@ -60,6 +62,7 @@ func (o *Offsets) apply(r *kgo.Record) {
 		}
 		return
 	}
+
 	if o.connectors[name] == nil {
 		o.connectors[name] = map[string]storedOffset{}
 	}
@@ -74,7 +77,7 @@ func (o *Offsets) apply(r *kgo.Record) {
 // canonical returns JSON with sorted members and without white space.
 func canonical(text []byte) string {
 	dec := json.NewDecoder(bytes.NewReader(text))
-	dec.UseNumber()
+	dec.UseNumber() // a float64 would round large integers
 	var v any
 	if dec.Decode(&v) != nil {
 		return string(text)
@@ -106,6 +109,8 @@ func (o *Offsets) Get(connector string, partition []byte) []byte {
 // All returns the offsets of a connector in the order of their partitions.
 func (o *Offsets) All(connector string) []Offset {
 	found := map[string][]byte{}
+
+	// The parent comes first, so that the connector's own topic overrides it.
 	for _, from := range []*Offsets{o.parent, o} {
 		if from != nil {
 			from.mu.Lock()
@@ -137,7 +142,7 @@ func (o *Offsets) Records(connector string, offsets []Offset) (records []*kgo.Re
 		for _, key := range keys {
 			records = append(records, &kgo.Record{
 				Topic:     o.topic,
-				Partition: -1,
+				Partition: -1, // chosen by the key, also by the partitioner of a task's producer
 				Key:       []byte(key),
 				Value:     offset.Offset,
 			})

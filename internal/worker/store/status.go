@@ -18,8 +18,14 @@ import (
 // work into tasks.
 type Unit struct {
 	Connector string
-	Task      int // -1 for the connector
+	Task      int // NoTask for the connector
 }
+
+// NoTask is the task number of the unit that is the connector itself.
+const NoTask = -1
+
+// IsTask reports whether the unit is a task and not the connector itself.
+func (u Unit) IsTask() bool { return u.Task >= 0 }
 
 // String returns "connector-NAME" or "task-NAME-I".
 func (u Unit) String() string {
@@ -35,9 +41,9 @@ func (u Unit) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (u *Unit) UnmarshalText(text []byte) error {
 	switch kind, name, task := parseConfigKey(string(text)); kind {
-	case "connector-":
-		*u = Unit{name, -1}
-	case "task-":
+	case keyConnector:
+		*u = Unit{name, NoTask}
+	case keyTask:
 		*u = Unit{name, task}
 	default:
 		return fmt.Errorf("%q is neither a connector nor a task", text)
@@ -64,7 +70,9 @@ type (
 type Status struct {
 	State
 	Generation int32 `json:"generation"`
-	// Revision is that of the config that the unit runs. It is 0 in a record of a Java worker.
+
+	// Revision is that of the config topic when the owner last found the unit up to date. It is 0 in
+	// a record of a Java worker.
 	Revision int64 `json:"ottla_revision,omitempty"`
 }
 
@@ -88,6 +96,7 @@ func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, erro
 	return s, nil
 }
 
+// apply runs with s.mu held. It skips records that it does not understand.
 func (s *Statuses) apply(r *kgo.Record) {
 	key := strings.TrimPrefix(string(r.Key), "status-")
 	if rest, ok := strings.CutPrefix(key, "topic-"); ok {
@@ -101,6 +110,7 @@ func (s *Statuses) apply(r *kgo.Record) {
 		}
 		return
 	}
+
 	var unit Unit
 	var status Status
 	switch {
