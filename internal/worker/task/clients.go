@@ -11,6 +11,16 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+const (
+	// maxResponseBytes is the most that kgo allows for a response. Properties that size a request or
+	// a fetch may be half of it, maxPropertyBytes.
+	maxResponseBytes = 1 << 30
+	maxPropertyBytes = maxResponseBytes / 2
+
+	// anyPartition in a record leaves the choice to the partitioner.
+	anyPartition = -1
+)
+
 // ClientDef defines the Kafka client properties of a "producer", "consumer" or "admin" client.
 func ClientDef(kind string) connect.ConfigDef {
 	number := func(name, value string, lowest, highest int64) connect.Property {
@@ -47,7 +57,8 @@ func ClientDef(kind string) connect.ConfigDef {
 			connect.Property{Name: "enable.idempotence", Type: connect.PropertyBoolean, Default: "true"},
 			connect.Property{Name: "partitioner.ignore.keys", Type: connect.PropertyBoolean, Default: "false"},
 			connect.Property{Name: "partitioner.class", Unsupported: java},
-			number("linger.ms", "5", 0, 60_000), number("max.request.size", "1048576", 1024, 1<<29),
+			number("linger.ms", "5", 0, 60_000),
+			number("max.request.size", "1048576", 1024, maxPropertyBytes),
 			number("buffer.memory", "8388608", 1024, math.MaxInt64),
 			number("transaction.timeout.ms", "", 1, math.MaxInt32))
 		ignored = append(
@@ -74,8 +85,10 @@ func ClientDef(kind string) connect.ConfigDef {
 			number("max.poll.interval.ms", "300000", 100, math.MaxInt32),
 			number("session.timeout.ms", "", 100, math.MaxInt32),
 			number("heartbeat.interval.ms", "1000", 1, math.MaxInt32),
-			number("fetch.min.bytes", "1", 0, 1<<29), number("fetch.max.wait.ms", "500", 10, 600_000),
-			number("fetch.max.bytes", "4194304", 1, 1<<29), number("max.partition.fetch.bytes", "1048576", 1, 1<<29))
+			number("fetch.min.bytes", "1", 0, maxPropertyBytes),
+			number("fetch.max.wait.ms", "500", 10, 600_000),
+			number("fetch.max.bytes", "4194304", 1, maxPropertyBytes),
+			number("max.partition.fetch.bytes", "1048576", 1, maxPropertyBytes))
 		ignored = append(
 			ignored,
 			"enable.auto.commit", "auto.commit.interval.ms",
@@ -97,7 +110,10 @@ func (c Client) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(c.Options, opts)...)
 }
 
-// producerOptions leaves back-pressure to the caller.
+// producerOptions translates the producer's properties. The client's own limit on buffered records
+// is lifted, because a source limits their bytes instead (see buffer). A transactional producer
+// ignores acks and enable.idempotence, and always partitions by key, so that the offsets that it
+// writes reach the partition that has their earlier values.
 func producerOptions(cfg connect.Config, transactional bool) []kgo.Opt {
 	codec := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
@@ -105,11 +121,14 @@ func producerOptions(cfg connect.Config, transactional bool) []kgo.Opt {
 	}[cfg.String("compression.type")]
 	size := int32(cfg.Int("max.request.size"))
 	opts := []kgo.Opt{
-		kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(cfg.Millis("linger.ms")),
+		kgo.AllowAutoTopicCreation(),
+		kgo.ProducerBatchCompression(codec),
+		kgo.ProducerLinger(cfg.Millis("linger.ms")),
 		kgo.ProducerBatchMaxBytes(size),
-		kgo.BrokerMaxWriteBytes(max(100<<20, size+1<<20)),
-		kgo.BrokerMaxReadBytes(1 << 30),
-		kgo.MaxBufferedRecords(math.MaxInt32), kgo.UnknownTopicRetries(300), // 30 s for a new topic to reach all brokers
+		kgo.BrokerMaxWriteBytes(max(100<<20, size+1<<20)), // kgo's default, or more if a batch needs it
+		kgo.BrokerMaxReadBytes(maxResponseBytes),
+		kgo.MaxBufferedRecords(math.MaxInt32),
+		kgo.UnknownTopicRetries(300), // 30 s for a new topic to reach all brokers
 		kgo.RecordPartitioner(partitioner{ignoreKeys: cfg.Bool("partitioner.ignore.keys") && !transactional}),
 	}
 	switch {
@@ -140,13 +159,17 @@ func consumerOptions(c Config) []kgo.Opt {
 	}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(ConsumerGroup(c.Env.Connector, cfg)),
-		kgo.DisableAutoCommit(),
-		kgo.BlockRebalanceOnPoll(),
-		kgo.KeepControlRecords(),
-		kgo.SessionTimeout(session), kgo.HeartbeatInterval(min(cfg.Millis("heartbeat.interval.ms"), session/3)),
-		kgo.RebalanceTimeout(cfg.Millis("max.poll.interval.ms")), kgo.Rack(cfg.String("client.rack")),
-		kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))), kgo.FetchMaxWait(cfg.Millis("fetch.max.wait.ms")),
-		kgo.BrokerMaxReadBytes(1 << 30), kgo.MetadataMaxAge(5 * time.Second),
+		kgo.DisableAutoCommit(),    // only what the sink has written may be committed
+		kgo.BlockRebalanceOnPoll(), // no partition is revoked between a poll and its Put
+		kgo.KeepControlRecords(),   // so that offsets and lag advance over transaction markers
+		kgo.SessionTimeout(session),
+		kgo.HeartbeatInterval(min(cfg.Millis("heartbeat.interval.ms"), session/3)),
+		kgo.RebalanceTimeout(cfg.Millis("max.poll.interval.ms")),
+		kgo.Rack(cfg.String("client.rack")),
+		kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))),
+		kgo.FetchMaxWait(cfg.Millis("fetch.max.wait.ms")),
+		kgo.BrokerMaxReadBytes(maxResponseBytes),
+		kgo.MetadataMaxAge(5 * time.Second), // finds new topics and partitions; Client.Open may override it
 		kgo.ConsumeResetOffset(map[string]kgo.Offset{
 			"earliest": kgo.NewOffset().AtStart(),
 			"latest":   kgo.NewOffset().AtEnd(),
@@ -180,7 +203,7 @@ func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
 type topicPartitioner struct {
 	ignoreKeys bool
 	murmur2    kgo.TopicPartitioner
-	bytes      int64
+	bytes      int64 // of the records without a key so far, plus a random start
 }
 
 func (p *topicPartitioner) RequiresConsistency(r *kgo.Record) bool {
@@ -195,7 +218,7 @@ func (p *topicPartitioner) Partition(r *kgo.Record, n int) int {
 		return p.murmur2.Partition(r, n)
 	}
 	partition := p.bytes / stickyBytes % int64(n)
-	p.bytes += size(r) + 8
+	p.bytes += size(r) + 8 // empty records must advance it too
 	return int(partition)
 }
 

@@ -20,17 +20,23 @@ const (
 )
 
 // epoch is the records and positions of a source between two commits.
+//
+// It has nothing to do with Kafka's producer or leader epochs. An epoch is open while it is
+// source.epoch, and source.mu then guards its positions. After seal, it belongs to the commit.
 type epoch struct {
-	pending atomic.Int64 // unacknowledged records, plus one until the epoch is sealed
-	drained chan struct{}
+	pending atomic.Int64  // unacknowledged records, plus one until the epoch is sealed
+	drained chan struct{} // closed when pending reaches 0
 
+	// Consecutive records mostly have one source partition, so the latest position stays out of the
+	// map until the partition changes or the epoch is sealed.
 	latest    connect.Position
-	positions map[connect.SourcePartition]any // of the partitions before the latest
+	positions map[connect.SourcePartition]any // the last offset of each partition
 
 	began time.Time // of the transaction; zero if none is open
 	done  []outcome // calls that wait for the transaction; written by the producer's promises
 }
 
+// outcome is a call of SourceRecord.Done that waits for the end of its transaction.
 type outcome struct {
 	at   connect.Origin
 	done func(connect.Origin, error)
@@ -42,12 +48,13 @@ func (s *source) newEpoch() *epoch {
 	return e
 }
 
-func (e *epoch) stash() {
+func (e *epoch) saveLatest() {
 	if e.latest.Partition != "" {
 		e.positions[e.latest.Partition] = e.latest.Offset
 	}
 }
 
+// release counts one acknowledged or failed record, or the sealing of the epoch.
 func (e *epoch) release() {
 	if e.pending.Add(-1) == 0 {
 		close(e.drained)
@@ -71,6 +78,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 		s.Meter.records.Add(1)
 		s.Meter.bytes.Add(size(r))
 	}
+
 	if done != nil {
 		at := connect.Origin{
 			TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
@@ -82,6 +90,8 @@ func (s *source) acknowledged(o *outgoing, err error) {
 			done(at, err)
 		}
 	}
+
+	// A failure is stored before the epoch drains, so drain sees it and commits nothing.
 	s.buffer.release(o.memory)
 	e.release()
 	if err == nil {
@@ -93,7 +103,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 func (s *source) seal() *epoch {
 	e := s.epoch
 	s.epoch = s.newEpoch()
-	e.stash()
+	e.saveLatest()
 	e.release()
 	return e
 }
@@ -102,7 +112,7 @@ func (s *source) seal() *epoch {
 func (s *source) drain(e *epoch) (offsets []store.Offset, _ error) {
 	select {
 	case <-e.drained:
-	case <-s.life.Done():
+	case <-s.graceCtx.Done():
 		return nil, s.abort(errStopTimeout)
 	}
 	if err := s.failed.Load(); err != nil {
@@ -118,10 +128,12 @@ func (s *source) drain(e *epoch) (offsets []store.Offset, _ error) {
 	return offsets, nil
 }
 
+// committed reports a successful commit to the meter, the runner and the OnCommit functions. The
+// last commit of a task that is stopping or has failed is no sign of recovery.
 func (s *source) committed(e *epoch) {
 	s.Meter.lastCommit.Store(time.Now().UnixMilli())
 	s.commits.Add(1)
-	if s.life.Err() == nil && !s.stopping.Load() {
+	if s.graceCtx.Err() == nil && !s.stopping.Load() {
 		s.Healthy()
 	}
 	if all := s.onCommit.Load(); all != nil {
@@ -133,6 +145,8 @@ func (s *source) committed(e *epoch) {
 	}
 }
 
+// interval returns the time between commits, which for an exactly-once source is the length of a
+// transaction.
 func (s *source) interval() time.Duration {
 	common := s.Spec.Common
 	switch {
@@ -155,6 +169,9 @@ func (s *source) commitPeriodically(ctx context.Context) {
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
+
+			// Committing now would make records visible that the stored position does not cover, and a
+			// restart would repeat them. Let Emit commit at the next record that has a position.
 			if s.dangling && time.Since(s.epoch.began) < interval+maxDangling {
 				s.commitDue = true
 				return nil
@@ -180,25 +197,28 @@ func (s *source) Commit(ctx context.Context) error {
 	}
 }
 
+// commit stores the positions emitted so far. Without transactions, Emit continues while the sealed
+// epoch drains. With them it must wait, because a producer has one transaction at a time.
 func (s *source) commit() error {
 	if s.TransactionalID != "" {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.commitTransaction()
 	}
+
 	s.committing.Lock()
 	defer s.committing.Unlock()
 	s.mu.Lock()
 	e := s.seal()
 	s.mu.Unlock()
-	defer s.Meter.await(acknowledgements)()
+	defer s.Meter.await(waitingForAcks)()
 	offsets, err := s.drain(e)
 	if err != nil || len(offsets) == 0 {
 		return err
 	}
 	// A zombie must not overwrite the offsets of its successor.
-	if err = s.Confirm(s.life); err == nil {
-		err = s.Offsets.Write(s.life, s.Env.Connector, offsets)
+	if err = s.Confirm(s.graceCtx); err == nil {
+		err = s.Offsets.Write(s.graceCtx, s.Env.Connector, offsets)
 	}
 	if err != nil {
 		return s.abort(fmt.Errorf("cannot commit offsets: %w", err))
@@ -225,22 +245,25 @@ func (s *source) commitTransaction() error {
 	if err := s.failed.Load(); err != nil {
 		return *err
 	}
+
+	// A position without records (Advance) also needs a transaction, which begin then opens.
 	if s.epoch.began.IsZero() && s.epoch.latest.Partition == "" {
 		return nil
 	}
 	if err := s.begin(); err != nil {
 		return err
 	}
+
 	e := s.seal()
-	defer s.Meter.await(acknowledgements)()
-	_ = s.producer.Flush(s.life) // ends the linger; drain reports the outcome
+	defer s.Meter.await(waitingForAcks)()
+	_ = s.producer.Flush(s.graceCtx) // ends the linger; drain reports the outcome
 	offsets, err := s.drain(e)
 	if err == nil {
-		if err = s.Offsets.DeleteInParent(s.life, s.Env.Connector, offsets); err == nil {
-			err = s.producer.ProduceSync(s.life, s.Offsets.Records(s.Env.Connector, offsets)...).FirstErr()
+		if err = s.Offsets.DeleteInParent(s.graceCtx, s.Env.Connector, offsets); err == nil {
+			err = s.producer.ProduceSync(s.graceCtx, s.Offsets.Records(s.Env.Connector, offsets)...).FirstErr()
 		}
 		if err == nil {
-			err = s.producer.EndTransaction(s.life, kgo.TryCommit)
+			err = s.producer.EndTransaction(s.graceCtx, kgo.TryCommit)
 		}
 		if err != nil {
 			err = s.abort(fmt.Errorf("cannot commit the transaction: %w", s.writing(s.Offsets.Topic()).Explain(err)))
@@ -250,7 +273,9 @@ func (s *source) commitTransaction() error {
 	if err != nil {
 		return err
 	}
-	if err := s.Offsets.WriteParent(s.life, s.Env.Connector, offsets); err != nil {
+
+	// The offsets are committed. The copy is only a fallback, so its failure does not fail the task.
+	if err := s.Offsets.WriteParent(s.graceCtx, s.Env.Connector, offsets); err != nil {
 		s.Env.Log.Warn("cannot copy offsets to the worker's offsets topic", "error", err)
 	}
 	s.committed(e)
@@ -267,6 +292,9 @@ func (e *epoch) notify(err error) {
 }
 
 // finish commits what the source has emitted, or aborts a transaction that cannot be committed.
+//
+// finished means that the source has reached the end of its data, so that even records after its
+// last position are complete.
 func (s *source) finish(finished bool) error {
 	s.stopping.Store(true)
 	s.mu.Lock()
@@ -284,8 +312,8 @@ func (s *source) finish(finished bool) error {
 	}
 	// An open transaction would block read_committed consumers until its timeout.
 	e := s.seal()
-	if s.producer.Flush(s.life) == nil {
-		_ = s.producer.EndTransaction(s.life, kgo.TryAbort) // otherwise the next producer aborts it
+	if s.producer.Flush(s.graceCtx) == nil {
+		_ = s.producer.EndTransaction(s.graceCtx, kgo.TryAbort) // otherwise the next producer aborts it
 	}
 	e.notify(errStopped)
 	return err

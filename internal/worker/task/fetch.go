@@ -24,12 +24,14 @@ const (
 //
 // Limiting the number of concurrent fetches instead would make a busy broker wait for idle ones.
 type fetchSizer struct {
-	least, most, partition int64
-	client                 *kgo.Client
+	least     int64 // fetch.min.bytes
+	most      int64 // fetch.max.bytes
+	partition int64 // max.partition.fetch.bytes
+	client    *kgo.Client
 
 	mu      sync.Mutex
-	ratio   float64 // the highest recent one; it halves with every fetch.max.bytes of decoded data
-	brokers map[int32]bool
+	ratio   float64        // the highest recent one; it halves with every fetch.max.bytes of decoded data
+	brokers map[int32]bool // those that have sent a batch
 }
 
 func newFetchSizer(cfg connect.Config) *fetchSizer {
@@ -55,6 +57,8 @@ func (f *fetchSizer) options() []kgo.Opt {
 	}
 }
 
+// sizes returns the limits of the next fetch, in compressed bytes. The caller holds f.mu, unless
+// the client does not exist yet.
 func (f *fetchSizer) sizes() (total, partition int32) {
 	shares := max(1, float64(len(f.brokers))/fullBrokers)
 	n := min(f.most, max(f.least, int64(float64(f.most)/f.ratio/shares)))
@@ -69,7 +73,9 @@ func (f *fetchSizer) OnFetchBatchRead(broker kgo.BrokerMetadata, _ string, _ int
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	decoded := float64(m.UncompressedBytes + m.NumRecords*recordOverhead)
-	f.ratio = max(1, decoded/float64(m.CompressedBytes+batchHeader), f.ratio*math.Exp2(-decoded/float64(f.most)))
+	expansion := decoded / float64(m.CompressedBytes+batchHeader)
+	decayed := f.ratio * math.Exp2(-decoded/float64(f.most))
+	f.ratio = max(1, expansion, decayed)
 	f.brokers[broker.NodeID] = true
 	f.client.UpdateFetchMaxBytes(f.sizes())
 }

@@ -26,6 +26,8 @@ type lag struct {
 	updated time.Time
 }
 
+// span is the offsets of a partition that the sink has yet to receive. It is a copy, because the
+// poll loop holds sink.mu while it is blocked in Put.
 type span struct{ next, end int64 }
 
 func (l *lag) update(partitions map[connect.TopicPartition]*partition) {
@@ -40,6 +42,7 @@ func (l *lag) update(partitions map[connect.TopicPartition]*partition) {
 	l.report()
 }
 
+// report publishes the sum. The caller holds l.mu.
 func (l *lag) report() {
 	var sum int64
 	for _, s := range l.spans {
@@ -60,7 +63,8 @@ func (l *lag) watch(ctx context.Context, admin *kadm.Client) {
 		if !blocked || len(topics) == 0 {
 			continue
 		}
-		ends, _ := admin.ListEndOffsets(ctx, slices.Collect(maps.Keys(topics))...) // the lag stays as it is
+
+		ends, _ := admin.ListEndOffsets(ctx, slices.Collect(maps.Keys(topics))...) // on an error, the old ends stay
 		l.mu.Lock()
 		for tp, s := range l.spans {
 			l.spans[tp] = span{s.next, max(s.end, ends[tp.Topic][tp.Partition].Offset)}

@@ -20,16 +20,18 @@ const (
 	batchOverhead = 100
 	// assumedBatchLimit is just below the default of max.message.bytes.
 	assumedBatchLimit = 1 << 20
+	// minBatchLimit is the lowest limit that kgo accepts.
+	minBatchLimit = 512
 
 	raiseLimits = "raise producer.override.max.request.size and the topic's max.message.bytes"
 )
 
 // limits are the sizes that a producer may send to one topic. The producer has one limit for both
 // records and batches, and does not split a batch that the broker rejects. It therefore gets the
-// limit for records, and makeRoom enforces a lower one for batches.
+// limit for records, and flushIfFull enforces a lower one for batches.
 type limits struct {
 	record, batch int64
-	unflushed     int64
+	unflushed     int64 // an upper bound of the bytes produced since flushIfFull last flushed
 }
 
 // topicLimits returns the limits of a topic, which need not exist.
@@ -37,11 +39,11 @@ func topicLimits(ctx context.Context, admin *kadm.Client, producer connect.Confi
 	l := limits{record: producer.Int("max.request.size")}
 	text := cmp.Or(store.TopicConfig(ctx, admin, t.Name, "max.message.bytes"), t.Configs["max.message.bytes"])
 	n, err := strconv.ParseInt(text, 10, 32)
-	if err != nil {
+	if err != nil { // the topic does not exist yet, or the principal may not describe its configs
 		l.batch = min(l.record, assumedBatchLimit)
 		return l
 	}
-	l.batch = max(512, min(l.record, n))
+	l.batch = max(minBatchLimit, min(l.record, n))
 	// The topic's limit applies after compression, which a raised max.request.size may rely on.
 	if producer.String("compression.type") == "none" || !producer.IsSet("max.request.size") {
 		l.record = l.batch
@@ -52,14 +54,14 @@ func topicLimits(ctx context.Context, admin *kadm.Client, producer connect.Confi
 // batchSize returns an upper bound of the size of a batch that has only this record.
 func batchSize(r *kgo.Record) int64 { return size(r) + int64(batchOverhead+8*len(r.Headers)) }
 
-// makeRoom flushes the producer if r could otherwise end up in a batch that exceeds the limit.
-func (l *limits) makeRoom(ctx context.Context, producer *kgo.Client, meter *Meter, r *kgo.Record) error {
-	if l.record == l.batch {
+// flushIfFull flushes the producer if r could otherwise end up in a batch that exceeds the limit.
+func (l *limits) flushIfFull(ctx context.Context, producer *kgo.Client, meter *Meter, r *kgo.Record) error {
+	if l.record == l.batch { // the producer's own limit is enough
 		return nil
 	}
 	n := batchSize(r)
 	if l.unflushed > 0 && l.unflushed+n > l.batch {
-		defer meter.await(acknowledgements)()
+		defer meter.await(waitingForAcks)()
 		if err := producer.Flush(ctx); err != nil {
 			return err
 		}

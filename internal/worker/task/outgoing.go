@@ -15,13 +15,13 @@ const maxReused = 64 << 10
 // because otherwise the garbage collector takes a third of a task's CPU time.
 type outgoing struct {
 	kgo.Record
-	space   []byte // holds the parts that an AppendingConverter has encoded
-	headers []kgo.RecordHeader
+	space   []byte             // holds the parts that an AppendingConverter has encoded
+	headers []kgo.RecordHeader // the reused array of Record.Headers
 
 	epoch   *epoch
 	done    func(connect.Origin, error)
 	memory  int64                    // what the record counts for in the source's buffer
-	promise func(*kgo.Record, error) // calls source.acknowledged
+	promise func(*kgo.Record, error) // calls source.acknowledged; kept to save a closure for each record
 }
 
 // newOutgoing returns an empty record.
@@ -29,6 +29,8 @@ func (s *source) newOutgoing() *outgoing {
 	if o, ok := s.unused.Get().(*outgoing); ok {
 		return o
 	}
+
+	// space is not nil, so that an empty encoding does not become a null key or value.
 	o := &outgoing{space: []byte{}}
 	o.promise = func(_ *kgo.Record, err error) { s.acknowledged(o, err) }
 	return o
@@ -59,6 +61,8 @@ func (o *outgoing) encode(
 		return nil, err
 	}
 	o.space = space
+
+	// The capacity is limited, so that an append to this part cannot overwrite the next.
 	return space[start:len(space):len(space)], nil
 }
 

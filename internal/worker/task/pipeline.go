@@ -13,14 +13,21 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+const (
+	// firstRetryDelay is the first wait of errors.retry.timeout, as in Kafka Connect. It then doubles.
+	firstRetryDelay = 300 * time.Millisecond
+	// maxExcerpt limits a key or value in the log.
+	maxExcerpt = 1000
+)
+
 // pipeline has a task's converters and transforms, and applies the errors.* properties. Only
 // tolerate is safe for concurrent use.
 type pipeline struct {
 	cfg                Config
 	key, value, header connect.Converter
 	steps              []step
-	tolerant           bool
-	retryTimeout       time.Duration
+	tolerant           bool          // errors.tolerance=all
+	retryTimeout       time.Duration // negative to retry forever
 }
 
 type step struct {
@@ -65,6 +72,8 @@ func open[T any](i spec.Instance[T], env connect.Env, first *error) (plugin T) {
 	return plugin
 }
 
+// transform applies the steps to r. keep is false if one drops the record or fails. from is nil for
+// a source.
 func (p *pipeline) transform(r *connect.Record, from *connect.Origin) (keep bool, _ *RecordError) {
 	for i := range p.steps {
 		s := &p.steps[i]
@@ -100,6 +109,7 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	if keep, failure = p.transform(r, nil); !keep {
 		return false, failure
 	}
+
 	var err error
 	out.space = out.space[:0] // this may be a retry
 	out.Key, err = out.encode(ctx, p.key, connect.Target{Role: connect.RoleKey, Topic: r.Topic}, r.KeySchema, r.Key)
@@ -109,6 +119,7 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	if out.Value, err = out.encode(ctx, p.value, connect.Target{Topic: r.Topic}, r.ValueSchema, r.Value); err != nil {
 		return false, p.converterError(connect.RoleValue, err)
 	}
+
 	out.headers = slices.Grow(out.headers[:0], len(r.Headers))[:len(r.Headers)]
 	out.Headers = out.headers
 	for i, h := range r.Headers {
@@ -120,9 +131,10 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 			return false, p.converterError(connect.RoleHeader, err)
 		}
 	}
+
 	out.Topic = r.Topic
 	out.Timestamp = r.Timestamp
-	out.Partition = -1
+	out.Partition = anyPartition
 	if r.HasPartition {
 		out.Partition = r.Partition
 	}
@@ -133,7 +145,7 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.SinkRecord) (keep bool, _ *RecordError) {
 	r := &out.Record
 	*r = connect.Record{Topic: in.Topic, Partition: in.Partition, HasPartition: true}
-	if in.Timestamp.UnixMilli() >= 0 {
+	if in.Timestamp.UnixMilli() >= 0 { // -1 means that the record has none
 		r.Timestamp = in.Timestamp
 	}
 	var raw []connect.RawHeader
@@ -144,6 +156,7 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	for i, h := range in.Headers {
 		raw[i] = connect.RawHeader{Name: h.Key, Value: h.Value}
 	}
+
 	var err error
 	r.KeySchema, r.Key, err = p.key.Decode(
 		ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key,
@@ -174,8 +187,8 @@ func (p *pipeline) retry(
 ) (keep bool, _ *RecordError) {
 	start := time.Now()
 	longest := max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
-	for wait := min(300*time.Millisecond, longest); failure != nil &&
-		isRetriable(failure.Err); wait = min(2*wait, longest) {
+	wait := min(firstRetryDelay, longest)
+	for failure != nil && isRetriable(failure.Err) {
 		if p.retryTimeout >= 0 {
 			wait = min(wait, p.retryTimeout-time.Since(start))
 		}
@@ -188,11 +201,15 @@ func (p *pipeline) retry(
 			break
 		}
 		keep, failure = again()
+		wait = min(2*wait, longest)
 	}
 	return keep, failure
 }
 
 // tolerate returns nil if the record may be skipped, and otherwise the error that fails the task.
+//
+// Even errors.tolerance=all skips only a record that is itself bad. An outage (a retriable error)
+// or a stop would otherwise discard every record that arrives during it.
 func (p *pipeline) tolerate(ctx context.Context, failure *RecordError, key, value any) error {
 	if !p.tolerant || isRetriable(failure.Err) || ctx.Err() != nil {
 		return failure
@@ -212,11 +229,11 @@ func (p *pipeline) tolerate(ctx context.Context, failure *RecordError, key, valu
 func excerpt(v any) string {
 	switch v := v.(type) {
 	case []byte:
-		return string(v[:min(len(v), 1000)])
+		return string(v[:min(len(v), maxExcerpt)])
 	case *connect.Struct:
 		if v != nil {
-			return fmt.Sprintf("%.1000s", fmt.Sprint(v.Values))
+			return fmt.Sprintf("%.*s", maxExcerpt, fmt.Sprint(v.Values))
 		}
 	}
-	return fmt.Sprintf("%.1000s", fmt.Sprint(v))
+	return fmt.Sprintf("%.*s", maxExcerpt, fmt.Sprint(v))
 }

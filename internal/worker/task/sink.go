@@ -22,70 +22,85 @@ import (
 // maxPutBytes limits the records of one Put, whose decoded form is larger than their bytes.
 const maxPutBytes = 4 << 20
 
-const writes = "the connector, to write records"
+// waitingForSink is Details.WaitingFor during Put and Flush.
+const waitingForSink = "the connector, to write records"
+
+const (
+	notCommitted  = -1 // differs from every offset, so that the first commit is always sent
+	noLeaderEpoch = -1
+)
 
 // sink implements connect.SinkTask.
+//
+// One goroutine polls, calls the connector and commits. The consumer's rebalance callbacks run on
+// another, but only between polls, when consume calls AllowRebalance.
 type sink struct {
 	Config
-	pipeline *pipeline
-	life     context.Context // for commits; ends when the grace period is over
-	dead     *kgo.Client     // nil without a dead-letter topic
-	lag      lag
-	fetch    *fetchSizer
+	pipeline     *pipeline
+	graceCtx     context.Context // for commits; ends when the grace period is over
+	deadProducer *kgo.Client     // nil without a dead-letter topic
+	lag          lag
+	fetch        *fetchSizer
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
 	sink       connect.Sink // nil once closed
 	partitions map[connect.TopicPartition]*partition
-	pending    map[connect.TopicPartition]int64 // the result of the last Flush
+	pending    map[connect.TopicPartition]int64 // from the last Flush: the first offset that is still buffered
 	active     time.Time                        // of the last assignment or record; zero before the group is joined
 
-	rejects  sync.Mutex    // a sink may call Reject from several goroutines
-	batch    []*kgo.Record // of the current Put
-	index    map[connect.Origin]*kgo.Record
-	deadErr  error
+	rejects  sync.Mutex                     // a sink may call Reject from several goroutines
+	batch    []*kgo.Record                  // of the current Put
+	index    map[connect.Origin]*kgo.Record // batch by origin; built by the first Reject
+	deadErr  error                          // the first failure; set by promises, and read after deadSent.Wait
 	deadSent sync.WaitGroup
 
 	deadMu     sync.Mutex // held while a dead letter is produced
 	deadLimits limits
 }
 
+// partition is the progress in an assigned partition. safe is behind next while a BufferedSink
+// holds records that it has not written.
 type partition struct {
 	next      int64 // after the last record that was delivered or skipped
 	safe      int64 // the offset to commit
-	committed int64 // -1 until this task has committed, because the group may have no offset
-	end       int64
+	committed int64 // notCommitted until this task has, because the group may have no offset
+	end       int64 // the high watermark of the last fetch
 	use       topicUse
 }
 
+// runSink stops in three stages: running ends the polling, work ends the connector's calls, and
+// graceCtx ends the commit and the Kafka clients.
 func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
-	life, end := Linger(running, cfg.Grace)
+	graceCtx, end := Linger(running, cfg.Grace)
 	defer end()
 	// A Put in progress may finish within half of the grace period, so that a stop causes no duplicates.
 	work, endWork := Linger(running, cfg.Grace/2)
 	defer endWork()
+
 	s := &sink{
 		Config:     cfg,
 		pipeline:   p,
-		life:       life,
+		graceCtx:   graceCtx,
 		partitions: map[connect.TopicPartition]*partition{},
 		lag:        lag{meter: cfg.Meter},
 	}
 	if err := s.openDeadLetters(running); err != nil {
 		return err
 	}
-	if s.dead != nil {
-		defer closeWith(life, s.dead.Close)()
+	if s.deadProducer != nil {
+		defer closeWith(graceCtx, s.deadProducer.Close)()
 	}
 	if s.sink, err = cfg.Spec.Connector.Sink(work, cfg.Env, s); err != nil {
 		return err
 	}
+
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
 	consumer, err := cfg.Consumer.Open(append(
 		slices.Concat(consumerOptions(cfg), s.fetch.options()),
-		kgo.WithContext(life),
+		kgo.WithContext(graceCtx),
 		kgo.AdjustFetchOffsetsFn(s.pinLatest),
 		kgo.OnPartitionsAssigned(s.assigned),
 		kgo.OnPartitionsRevoked(s.revoked),
@@ -98,11 +113,14 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	watcher.Go(func() { s.lag.watch(running, kadm.NewClient(consumer)) })
+
 	err = Protect(func() error { return s.consume(running, work, consumer) })
 	if ctx.Err() != nil {
 		err = nil
 	}
 	stop()
+
+	// Commit after a failure too, so that the next attempt does not repeat what has been written.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if failed := s.commit(consumer); failed != nil && ctx.Err() != nil {
@@ -111,7 +129,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	if closeErr := Protect(s.sink.Close); closeErr != nil {
 		s.Env.Log.Warn("cannot close the sink", "error", closeErr)
 	}
-	s.sink = nil
+	s.sink = nil // closing the consumer still calls revoked
 	return err
 }
 
@@ -121,9 +139,11 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 	limit := most
 	lastCommit := time.Now()
 	for ctx.Err() == nil {
+		// A poll ends even without records, so that flushes and commits continue on idle topics.
 		poll, cancel := context.WithTimeout(ctx, min(time.Second, max(s.CommitInterval, 50*time.Millisecond)))
 		fetches := consumer.PollRecords(poll, limit)
 		cancel()
+
 		started := time.Now()
 		if err := s.process(work, fetches); err != nil {
 			return err
@@ -131,7 +151,7 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 		limit = nextPollLimit(limit, most, fetches.NumRecords(), time.Since(started), budget)
 		if time.Since(lastCommit) >= s.CommitInterval {
 			s.mu.Lock()
-			_ = s.commit(consumer) // the next one repeats it
+			_ = s.commit(consumer) // after a failure, the next commit sends the same offsets
 			s.mu.Unlock()
 			lastCommit = time.Now()
 		}
@@ -151,6 +171,7 @@ func nextPollLimit(limit, most, n int, elapsed, budget time.Duration) int {
 	return max(fit, limit)
 }
 
+// process delivers the records of one poll, which may have none.
 func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,16 +183,20 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		tp := connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}
 		first := f.Records[0].Offset
 		if s.partitions[tp] == nil {
-			s.partitions[tp] = &partition{next: first, safe: first, committed: -1}
+			s.partitions[tp] = &partition{next: first, safe: first, committed: notCommitted}
 		}
 		s.partitions[tp].end = f.HighWatermark
 		s.active = now
 		s.Meter.use(f.Topic, &s.partitions[tp].use, now.UnixMilli())
 	})
+
+	// A task that has joined its group and has had no records for a while counts as healthy, because
+	// no Put will prove it.
 	idle := !s.active.IsZero() && now.Sub(s.active) > settleTime/2
 	if len(s.partitions) > 0 || idle { // otherwise the lag is not known yet
 		s.lag.update(s.partitions)
 	}
+
 	records := fetches.Records()
 	if len(records) == 0 {
 		if err := s.flush(ctx); err != nil {
@@ -201,10 +226,12 @@ func (s *sink) fetchError(fetches kgo.Fetches) error {
 		var loss *kgo.ErrDataLoss
 		var session *kgo.ErrGroupSession
 		var broker *kerr.Error
+
+		// The consumer joins its group again after a network error or a retriable error code.
 		transient := errors.As(f.Err, &session) &&
 			(!errors.As(f.Err, &broker) || broker.Retriable || broker == kerr.RebalanceInProgress)
 		switch err := s.reading(f.Topic).Explain(f.Err); {
-		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // the end of a poll
 		case transient, errors.As(err, &loss), errors.Is(err, kerr.UnknownMemberID),
 			errors.Is(err, kerr.IllegalGeneration):
 			s.Meter.SetError(err.Error())
@@ -270,21 +297,23 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 // deliver writes a batch. The records before a bad one are still written, so that the task
 // restarts at the bad record.
 func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
-	records, n, bad := s.convert(ctx, batch)
+	records, n, bad := s.convert(ctx, batch) // n includes control, filtered and skipped records
 	if len(records) > 0 {
 		s.batch = batch
 		s.index = nil
+
 		count := len(records)
 		bytes := totalSize(records)
 		first := records[0].Origin
 		skipped := s.Meter.skipped.Load()
+
 		err := s.put(ctx, records)
 		s.batch = nil
 		s.index = nil
 		if written := s.keepWritten(records, err); written > 0 {
 			s.countWritten(written, totalSize(records[:written]), skipped)
 			if written < count {
-				count = count - written
+				count -= written
 				first = records[written].Origin
 			}
 		}
@@ -295,6 +324,8 @@ func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
 		}
 		s.countWritten(count, bytes, skipped)
 	}
+
+	// Advance each partition past its last record in the batch, once nothing of it can be lost.
 	if err := s.awaitDeadLetters(); err != nil {
 		return err
 	}
@@ -320,7 +351,8 @@ func totalSize(records []*connect.SinkRecord) (bytes int) {
 	return bytes
 }
 
-// countWritten leaves out the records that were skipped since the meter had the value skipped.
+// countWritten adds the records of a Put to the meter, except those that the sink rejected during
+// it. skipped is the meter's count of skipped records before the Put.
 func (s *sink) countWritten(records, bytes int, skipped int64) {
 	s.Meter.records.Add(max(0, int64(records)-(s.Meter.skipped.Load()-skipped)))
 	s.Meter.bytes.Add(int64(bytes))
@@ -328,6 +360,8 @@ func (s *sink) countWritten(records, bytes int, skipped int64) {
 }
 
 // keepWritten makes the records that a failed Put has written safe to commit, and returns their number.
+//
+// It does not apply to a BufferedSink, where only Flush tells what is stored.
 func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
 	var partial connect.PartialError
 	_, buffered := s.sink.(connect.BufferedSink)
@@ -344,14 +378,14 @@ func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
 }
 
 func (s *sink) put(ctx context.Context, records []*connect.SinkRecord) error {
-	defer s.Meter.await(writes)()
+	defer s.Meter.await(waitingForSink)()
 	return s.sink.Put(ctx, records)
 }
 
 // flush determines the offsets that are safe to commit.
 func (s *sink) flush(ctx context.Context) error {
 	if buffered, ok := s.sink.(connect.BufferedSink); ok {
-		defer s.Meter.await(writes)()
+		defer s.Meter.await(waitingForSink)()
 		pending, err := buffered.Flush(ctx)
 		if err != nil {
 			return err
@@ -376,15 +410,16 @@ func (s *sink) commit(consumer *kgo.Client) error {
 			if offsets[tp.Topic] == nil {
 				offsets[tp.Topic] = map[int32]kgo.EpochOffset{}
 			}
-			offsets[tp.Topic][tp.Partition] = kgo.EpochOffset{Epoch: -1, Offset: p.safe}
+			offsets[tp.Topic][tp.Partition] = kgo.EpochOffset{Epoch: noLeaderEpoch, Offset: p.safe}
 		}
 	}
 	if len(offsets) == 0 {
 		return nil
 	}
+
 	var failed error
 	consumer.CommitOffsetsSync(
-		s.life,
+		s.graceCtx,
 		offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			failed = err
@@ -405,6 +440,7 @@ func (s *sink) commit(consumer *kgo.Client) error {
 		s.Meter.SetError("cannot commit offsets: " + failed.Error())
 		return failed
 	}
+
 	for _, p := range s.partitions {
 		p.committed = p.safe
 	}
@@ -428,6 +464,7 @@ func (s *sink) pinLatest(
 	for topic, partitions := range offsets {
 		var ends kadm.ListedOffsets
 		for p, offset := range partitions {
+			// A partition with a committed offset needs no reset.
 			if offset.EpochOffset().Offset >= 0 {
 				continue
 			}
@@ -440,7 +477,7 @@ func (s *sink) pinLatest(
 				s.partitions[connect.TopicPartition{Topic: topic, Partition: p}] = &partition{
 					next:      end.Offset,
 					safe:      end.Offset,
-					committed: -1,
+					committed: notCommitted,
 					end:       end.Offset,
 				}
 				s.mu.Unlock()
@@ -465,6 +502,7 @@ func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[str
 	s.lost(ctx, consumer, topics)
 }
 
+// lost forgets partitions without a commit, because they may have another owner already.
 func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -506,11 +544,14 @@ func (s *sink) Reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 // skip applies errors.tolerance to a record, and sends it to the dead-letter topic.
 func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) error {
 	failure.Position = origin(in).String()
-	if err := s.pipeline.tolerate(ctx, failure, in.Key, in.Value); err != nil || s.dead == nil {
+	if err := s.pipeline.tolerate(ctx, failure, in.Key, in.Value); err != nil || s.deadProducer == nil {
 		return err
 	}
+
+	// A dead letter has the original bytes. The capacity of its headers is limited, so that appending
+	// copies them.
 	letter := &kgo.Record{
-		Partition: -1,
+		Partition: anyPartition,
 		Key:       in.Key,
 		Value:     in.Value,
 		Headers:   in.Headers[:len(in.Headers):len(in.Headers)],
@@ -518,6 +559,8 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 	if in.Timestamp.UnixMilli() >= 0 {
 		letter.Timestamp = in.Timestamp
 	}
+
+	// The headers are those of KIP-298. There is no Java exception, so its class is a constant.
 	if s.Spec.Common.Bool("errors.deadletterqueue.context.headers.enable") {
 		for _, h := range [][2]string{
 			{"topic", in.Topic},
@@ -537,13 +580,14 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 			})
 		}
 	}
+
 	s.deadMu.Lock()
 	defer s.deadMu.Unlock()
-	if err := s.deadLimits.makeRoom(ctx, s.dead, s.Meter, letter); err != nil {
+	if err := s.deadLimits.flushIfFull(ctx, s.deadProducer, s.Meter, letter); err != nil {
 		return err
 	}
 	s.deadSent.Add(1)
-	s.dead.Produce(s.life, letter, func(r *kgo.Record, err error) {
+	s.deadProducer.Produce(s.graceCtx, letter, func(r *kgo.Record, err error) {
 		defer s.deadSent.Done()
 		if err == nil {
 			s.Meter.deadLetters.Add(1)
@@ -587,11 +631,11 @@ func (s *sink) openDeadLetters(ctx context.Context) error {
 		return err
 	}
 	s.deadLimits = topicLimits(ctx, kadm.NewClient(admin), s.Producer.Config, t)
-	s.dead, err = s.Producer.Open(append(
+	s.deadProducer, err = s.Producer.Open(append(
 		producerOptions(s.Producer.Config, false),
 		kgo.ProducerBatchMaxBytes(int32(s.deadLimits.record)),
 		kgo.DefaultProduceTopic(name),
-		kgo.WithContext(s.life),
+		kgo.WithContext(s.graceCtx),
 	)...)
 	return err
 }

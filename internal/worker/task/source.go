@@ -21,7 +21,8 @@ const (
 	// recordOverhead is the memory that a buffered record takes besides its data.
 	recordOverhead = 320
 
-	acknowledgements = "Kafka, to acknowledge records"
+	// waitingForAcks is Details.WaitingFor while the buffer is full or a commit drains it.
+	waitingForAcks = "Kafka, to acknowledge records"
 )
 
 var (
@@ -34,19 +35,23 @@ var (
 // Records are not tracked one by one. Those between two commits form an epoch, which counts its
 // unacknowledged records and keeps the last position of each source partition. A commit starts a
 // new epoch, waits for the old one to drain, and only then encodes and stores its positions.
+//
+// Three kinds of goroutines use it: the connector's, which call Emit; commitPeriodically; and the
+// producer's, which calls acknowledged. A commit may wait for acknowledgements while it holds mu,
+// so acknowledged must never take mu.
 type source struct {
 	Config
 	pipeline *pipeline
 	producer *kgo.Client
 	admin    *kadm.Client
-	life     context.Context // ends when the grace period is over
-	fail     context.CancelCauseFunc
-	failed   atomic.Pointer[error] // the first error that lost a record
+	graceCtx context.Context         // ends when the grace period is over
+	fail     context.CancelCauseFunc // ends the context of the connector's Source function
+	failed   atomic.Pointer[error]   // the first error that lost a record
 	buffer   *buffer
-	unused   sync.Pool // of *outgoing
-	limits   sync.Map  // the largest record by topic, as int32
-	commits  atomic.Int64
-	synced   atomic.Int64 // how many of the commits Offsets has read
+	unused   sync.Pool    // of *outgoing
+	limits   sync.Map     // the largest record by topic, as int32; the producer reads it without mu
+	commits  atomic.Int64 // how many commits have succeeded
+	synced   atomic.Int64 // the value of commits at the last Sync of Offsets
 	onCommit atomic.Pointer[[]func(connect.Position)]
 	stopping atomic.Bool // the source has returned
 
@@ -55,11 +60,11 @@ type source struct {
 	mu         sync.Mutex
 	epoch      *epoch
 	topics     map[string]*topic
-	last       *topic
-	closed     bool
-	positioned bool // some record has had a position
-	dangling   bool // the latest record has none, so a restart would repeat it
-	commitDue  bool
+	last       *topic // of the latest record; saves a map lookup
+	closed     bool   // finish has started, so Emit fails
+	positioned bool   // some record has had a position
+	dangling   bool   // the latest record has none, so a restart would repeat it
+	commitDue  bool   // a commit was postponed until the source is no longer dangling
 }
 
 type topic struct {
@@ -71,25 +76,27 @@ type topic struct {
 func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	life, end := Linger(running, cfg.Grace)
+	graceCtx, end := Linger(running, cfg.Grace)
 	defer end()
-	s := &source{Config: cfg, pipeline: p, life: life, fail: fail, topics: map[string]*topic{}}
-	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), room: make(chan struct{}, 1)}
+	s := &source{Config: cfg, pipeline: p, graceCtx: graceCtx, fail: fail, topics: map[string]*topic{}}
+	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), freed: make(chan struct{}, 1)}
 	s.epoch = s.newEpoch()
 	cfg.Meter.buffer.Store(s.buffer)
-	admin, err := cfg.Admin.Open(kgo.WithContext(life))
+
+	admin, err := cfg.Admin.Open(kgo.WithContext(graceCtx))
 	if err != nil {
 		return err
 	}
-	defer closeWith(life, admin.Close)()
+	defer closeWith(graceCtx, admin.Close)()
 	s.admin = kadm.NewClient(admin)
 	if s.producer, err = cfg.Producer.Open(s.producerOptions()...); err != nil {
 		return err
 	}
-	defer closeWith(life, s.producer.Close)()
+	defer closeWith(graceCtx, s.producer.Close)()
 	if err := s.takeOver(running); err != nil {
 		return err
 	}
+
 	var committer sync.WaitGroup
 	committer.Go(func() { s.commitPeriodically(running) })
 	err = Protect(func() error { return cfg.Spec.Connector.Source(running, cfg.Env, s) })
@@ -100,19 +107,24 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	if !finished {
 		fail(nil) // starts the grace period
 	}
-	last := s.finish(finished)
+	commitErr := s.finish(finished)
 	fail(nil)
 	committer.Wait()
+
+	// After abort, the source sees only a canceled context; report the cause instead.
 	if lost := s.failed.Load(); lost != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		err = *lost
 	}
-	if err = cmp.Or(err, last); err != nil && ctx.Err() != nil {
+	if err = cmp.Or(err, commitErr); err != nil && ctx.Err() != nil {
 		return &StopError{err}
 	}
 	return err
 }
 
 // takeOver fences the task's predecessor and then reads its offsets.
+//
+// In the other order, the predecessor could still commit after the read, and its open transaction
+// would block Sync.
 func (s *source) takeOver(ctx context.Context) error {
 	defer s.Meter.await("Kafka, to read the committed offsets")()
 	if s.TransactionalID != "" {
@@ -129,7 +141,7 @@ func (s *source) takeOver(ctx context.Context) error {
 
 func (s *source) producerOptions() []kgo.Opt {
 	cfg := s.Producer.Config
-	opts := append(producerOptions(cfg, s.TransactionalID != ""), kgo.WithContext(s.life),
+	opts := append(producerOptions(cfg, s.TransactionalID != ""), kgo.WithContext(s.graceCtx),
 		kgo.ProducerBatchMaxBytesFn(func(topic string) int32 {
 			if limit, ok := s.limits.Load(topic); ok {
 				return limit.(int32)
@@ -147,6 +159,8 @@ func (s *source) producerOptions() []kgo.Opt {
 }
 
 // abort fails the task because a record or an offset may be lost. Nothing is committed afterwards.
+//
+// It returns the first such error, which need not be err.
 func (s *source) abort(err error) error {
 	if s.TransactionalID != "" && store.IsFenced(err) {
 		err = fmt.Errorf(
@@ -154,7 +168,7 @@ func (s *source) abort(err error) error {
 			err,
 		)
 	}
-	if s.life.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)) {
+	if s.graceCtx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)) {
 		err = errStopTimeout
 	}
 	s.failed.CompareAndSwap(nil, &err)
@@ -174,6 +188,7 @@ func (s *source) usable() error {
 }
 
 func (s *source) Offset(ctx context.Context, partition connect.SourcePartition, v any) (bool, error) {
+	// A source must see its own commits, which Offsets knows only once it has read them back.
 	if commits := s.commits.Load(); commits != s.synced.Load() {
 		if err := s.Offsets.Sync(ctx); err != nil {
 			return false, err
@@ -191,22 +206,25 @@ func (s *source) Offset(ctx context.Context, partition connect.SourcePartition, 
 }
 
 func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) {
+	// Back-pressure. The wait is outside s.mu, so that commits continue.
 	if s.buffer.full() {
-		done := s.Meter.await(acknowledgements)
-		s.buffer.wait(ctx, s.life)
+		done := s.Meter.await(waitingForAcks)
+		s.buffer.wait(ctx, s.graceCtx)
 		done()
 	}
-	if err := cmp.Or(ctx.Err(), s.life.Err()); err != nil {
+	if err := cmp.Or(ctx.Err(), s.graceCtx.Err()); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer recoverTo(&err)
 	if err := s.usable(); err != nil {
 		return err
 	}
+
 	out := s.newOutgoing()
-	original := r.Record
+	original := r.Record // transforms change the record, and a retry starts from the original
 	keep, failure := s.pipeline.encode(ctx, &r.Record, out)
 	if failure != nil {
 		keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
@@ -219,6 +237,7 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 			return err
 		}
 	}
+
 	if failure != nil {
 		failure.Position = describe(r.Position, original.Topic)
 		if r.Rejected != nil && !isRetriable(failure.Err) && ctx.Err() == nil {
@@ -231,6 +250,8 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 			return err
 		}
 	}
+
+	// A filtered or skipped record is not produced, but its position counts all the same.
 	if keep && failure == nil {
 		if err := s.produce(out, r.Done); err != nil {
 			return err
@@ -253,7 +274,9 @@ func describe(p connect.Position, topic string) string {
 	return fmt.Sprintf("for topic %s at source partition %s, offset %s", topic, p.Partition, offset)
 }
 
-// admit prepares the record's topic and checks that the record can be produced.
+// admit prepares the record's topic and checks that the record can be produced. A RecordError is
+// subject to errors.tolerance, whereas a failure in the producer always fails the task. That is why
+// the name and the size are checked here. The caller holds s.mu.
 func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error) {
 	reject := func(err error) (*RecordError, error) {
 		return &RecordError{Stage: "KAFKA_PRODUCE", Class: s.Spec.Connector.Class, Err: err}, nil
@@ -273,12 +296,14 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 			s.topics[r.Topic] = t
 		}
 	}
+
 	if n := batchSize(r); n > s.last.record {
 		return reject(fmt.Errorf("record too large: %d bytes, and the limit is %d; %s", n, s.last.record, raiseLimits))
 	}
-	if err := s.last.makeRoom(ctx, s.producer, s.Meter, r); err != nil {
+	if err := s.last.flushIfFull(ctx, s.producer, s.Meter, r); err != nil {
 		return nil, err
 	}
+
 	now := time.Now()
 	if r.Timestamp.IsZero() {
 		r.Timestamp = now
@@ -311,6 +336,7 @@ func (s *source) prepareTopic(ctx context.Context, name string) (*topic, error) 
 	return &topic{name: name, limits: l}, nil
 }
 
+// produce adds a record to the current epoch and sends it. The caller holds s.mu.
 func (s *source) produce(o *outgoing, done func(connect.Origin, error)) error {
 	if err := s.begin(); err != nil {
 		return err
@@ -320,7 +346,7 @@ func (s *source) produce(o *outgoing, done func(connect.Origin, error)) error {
 	o.memory = o.footprint()
 	o.epoch.pending.Add(1)
 	s.buffer.used.Add(o.memory)
-	s.producer.Produce(s.life, &o.Record, o.promise)
+	s.producer.Produce(s.graceCtx, &o.Record, o.promise)
 	return nil
 }
 
@@ -332,6 +358,8 @@ func (s *source) Advance(p connect.Position) {
 	}
 }
 
+// advance notes the position of the latest record. A source that never gives positions is not
+// dangling, or each of its transactions would wait for one. The caller holds s.mu.
 func (s *source) advance(p connect.Position) {
 	if p.Partition == "" {
 		s.dangling = s.positioned
@@ -340,7 +368,7 @@ func (s *source) advance(p connect.Position) {
 	s.positioned = true
 	s.dangling = false
 	if e := s.epoch; e.latest.Partition != p.Partition {
-		e.stash()
+		e.saveLatest()
 	}
 	s.epoch.latest = p
 }
@@ -348,6 +376,8 @@ func (s *source) advance(p connect.Position) {
 func (s *source) OnCommit(f func(connect.Position)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// The list is copied on write, because committed reads it without s.mu.
 	all := []func(connect.Position){f}
 	if earlier := s.onCommit.Load(); earlier != nil {
 		all = append(all, *earlier...)
@@ -357,7 +387,10 @@ func (s *source) OnCommit(f func(connect.Position)) {
 
 func (s *source) Reject(where string, cause error) error {
 	return s.pipeline.tolerate(
-		s.life, &RecordError{Position: where, Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause}, nil, nil,
+		s.graceCtx,
+		&RecordError{Position: where, Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause},
+		nil,
+		nil,
 	)
 }
 
@@ -366,20 +399,20 @@ func (s *source) Reject(where string, cause error) error {
 type buffer struct {
 	limit int64
 	used  atomic.Int64
-	room  chan struct{}
+	freed chan struct{}
 }
 
 func (b *buffer) full() bool { return b.used.Load() >= b.limit }
 
 // wait returns when there is room or one of the contexts has ended.
-func (b *buffer) wait(ctx, life context.Context) {
+func (b *buffer) wait(ctx, graceCtx context.Context) {
 	defer b.signal() // for another waiter
 	for b.full() {
 		select {
-		case <-b.room:
+		case <-b.freed:
 		case <-ctx.Done():
 			return
-		case <-life.Done():
+		case <-graceCtx.Done():
 			return
 		}
 	}
@@ -394,7 +427,7 @@ func (b *buffer) release(n int64) {
 
 func (b *buffer) signal() {
 	select {
-	case b.room <- struct{}{}:
+	case b.freed <- struct{}{}:
 	default:
 	}
 }

@@ -41,8 +41,8 @@ type Config struct {
 	// Grace is how long the task may take to finish its work and commit after its context ends.
 	Grace time.Duration
 
-	Offsets         *store.Offsets
-	TransactionalID string // set for an exactly-once source
+	Offsets         *store.Offsets // nil for a sink
+	TransactionalID string         // set for an exactly-once source
 	CreateTopics    bool
 
 	// Confirm returns nil if the worker still owns the task.
@@ -126,6 +126,7 @@ func (e *RecordError) Error() string {
 
 func (e *RecordError) Unwrap() error { return e.Err }
 
+// isRetriable accepts a connect.Retriable both as a value and as a pointer.
 func isRetriable(err error) bool {
 	var pointer *connect.Retriable
 	return errors.As(err, &connect.Retriable{}) || errors.As(err, &pointer)
@@ -134,15 +135,15 @@ func isRetriable(err error) bool {
 // Meter collects the measurements of a task across its attempts. It is safe for concurrent use.
 type Meter struct {
 	records, bytes, filtered, skipped, deadLetters atomic.Int64
-	lastRecord, lastCommit                         atomic.Int64
-	lag                                            atomic.Pointer[int64]
+	lastRecord, lastCommit                         atomic.Int64          // Unix milliseconds; 0 for never
+	lag                                            atomic.Pointer[int64] // nil for a source, and until a sink knows it
 	buffer                                         atomic.Pointer[buffer]
 	waiting                                        atomic.Pointer[wait]
 
 	mu        sync.Mutex
 	progress  connect.Progress
 	lastError string
-	topics    map[string]bool
+	topics    map[string]bool // used since the last TakeTopics
 }
 
 type wait struct {
@@ -203,6 +204,8 @@ func (m *Meter) Details() store.Details {
 	if len(m.progress.Gauges) > 0 {
 		d.Gauges = m.progress.Gauges
 	}
+
+	// Short waits are normal, and would only make the status flicker.
 	if w := m.waiting.Load(); w != nil && time.Since(w.since) > time.Second {
 		d.WaitingFor = w.what
 		d.WaitingSince = w.since.UnixMilli()
@@ -216,6 +219,9 @@ func (m *Meter) Details() store.Details {
 // topicUse is when a topic was last marked as used, which happens at most once a second.
 type topicUse struct{ at int64 }
 
+// use marks a topic as used at now, in Unix milliseconds. u keeps the lock off the path of most
+// records. A topic is marked again each second, so that it reappears after a reset of the
+// connector's topics.
 func (m *Meter) use(topic string, u *topicUse, now int64) {
 	if now-u.at < 1000 {
 		return
