@@ -15,9 +15,15 @@ import (
 	"ottla.dev/ottla/internal/vfs"
 )
 
+// maxLinks ends a cycle of symbolic links. It is the limit that Linux has.
+const maxLinks = 40
+
 // Access lists the files and environment variables that connector configs may name: in a
 // connector's properties, through config providers, and as keystores in client overrides. The zero
 // value allows none. It does not apply to the worker's own properties.
+//
+// Whoever may create a connector could otherwise read the worker's secrets and the node's data, for
+// example by copying a file to a topic.
 type Access struct {
 	Unrestricted bool     // everything that is not denied is allowed
 	Paths        []string // allowed files, and directories with all that they contain
@@ -34,6 +40,10 @@ func (a Access) Path(name string) (string, error) {
 	if name == "" {
 		return "", errors.New("the path is empty")
 	}
+
+	// Links are resolved first, so that one in an allowed directory cannot lead out of it. Under
+	// restricted access, a path that cannot be resolved is denied with the usual message, which
+	// reveals nothing about the file system.
 	resolved, err := resolvePath(name, 0)
 	contains := func(dir string) bool { return within(resolved, dir) }
 	switch {
@@ -59,6 +69,7 @@ func within(name, dir string) bool {
 	if dir == "" || err != nil {
 		return false
 	}
+
 	info, _ := os.Stat(resolved) // nil if it does not exist yet
 	for ; name != resolved; name = filepath.Dir(name) {
 		// Comparing files also covers bind mounts and file systems that ignore case.
@@ -73,7 +84,7 @@ func within(name, dir string) bool {
 }
 
 // resolvePath is filepath.EvalSymlinks for a path whose end may be missing. It follows a dangling
-// link, because creating the file would.
+// link, because creating the file would. links counts those that have been followed so far.
 func resolvePath(name string, links int) (string, error) {
 	name, err := filepath.Abs(name)
 	if err != nil {
@@ -82,6 +93,8 @@ func resolvePath(name string, links int) (string, error) {
 	if resolved, err := filepath.EvalSymlinks(name); !errors.Is(err, fs.ErrNotExist) || name == filepath.Dir(name) {
 		return resolved, err
 	}
+
+	// The path does not exist: resolve its directory, and check whether its last element is a link.
 	dir, err := resolvePath(filepath.Dir(name), links)
 	if err != nil {
 		return "", err
@@ -91,7 +104,7 @@ func resolvePath(name string, links int) (string, error) {
 	switch {
 	case err != nil:
 		return name, nil
-	case links >= 40:
+	case links >= maxLinks:
 		return "", fmt.Errorf("%s: too many symbolic links", name)
 	case !filepath.IsAbs(target):
 		target = filepath.Join(dir, target)
@@ -119,13 +132,15 @@ type guardedFS struct {
 	trusted []string // values of the worker's properties
 }
 
+// host returns the access rules for one file. A file that the worker's properties name was chosen
+// by the operator, so it is readable even if Access denies it to connectors.
 func (g guardedFS) host(name string) host {
 	if slices.ContainsFunc(g.trusted, func(v string) bool {
 		return filepath.Clean(strings.TrimPrefix(strings.TrimSpace(v), "file:")) == filepath.Clean(name)
 	}) {
 		return host{Access: Access{Unrestricted: true}}
 	}
-	g.access.Truststores = nil
+	g.access.Truststores = nil // g is a copy; see Access.Truststores
 	return host{Access: g.access}
 }
 
@@ -152,7 +167,7 @@ func (g guardedFS) Stat(name string) (fs.FileInfo, error) {
 	return g.FS.Stat(name)
 }
 
-// loadedFile has the methods of vfs.File that read.
+// loadedFile is a file in memory. The embedded File is nil, so the methods that write would panic.
 type loadedFile struct {
 	vfs.File
 	data *bytes.Reader

@@ -10,10 +10,17 @@ import (
 	"time"
 )
 
+// The Log4j levels that slog lacks, in slog's steps of four.
+const (
+	levelTrace = slog.LevelDebug - 4
+	levelFatal = slog.LevelError + 4
+	levelOff   = slog.LevelError + 8
+)
+
 // loggerLevel is the level of a logger in the REST interface.
 type loggerLevel struct {
 	Level        string `json:"level"`
-	LastModified *int64 `json:"last_modified"`
+	LastModified *int64 `json:"last_modified"` // Unix milliseconds; null for a level that was never set
 }
 
 // levels has the log levels that were set through the REST interface. A logger is "root", the name
@@ -23,14 +30,23 @@ type levels struct {
 	set map[string]loggerLevel
 }
 
+// parseLevel translates the name of a Log4j level, which is what Kafka Connect's clients send.
 func parseLevel(name string) (slog.Level, bool) {
 	level, ok := map[string]slog.Level{
-		"ALL": -8, "TRACE": -8, "DEBUG": slog.LevelDebug, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn,
-		"ERROR": slog.LevelError, "FATAL": 12, "OFF": 16,
+		"ALL":   levelTrace,
+		"TRACE": levelTrace,
+		"DEBUG": slog.LevelDebug,
+		"INFO":  slog.LevelInfo,
+		"WARN":  slog.LevelWarn,
+		"ERROR": slog.LevelError,
+		"FATAL": levelFatal,
+		"OFF":   levelOff,
 	}[name]
 	return level, ok
 }
 
+// put ignores an unknown level, because it also receives the records of the config topic, which are
+// not validated.
 func (l *levels) put(logger, level string) {
 	if _, ok := parseLevel(level); !ok {
 		return
@@ -54,6 +70,7 @@ func (l *levels) find(names []string) (loggerLevel, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, name := range names {
+		// As in Log4j, a.b.c inherits from a.b and then from a.
 		for ; name != ""; name = name[:max(0, strings.LastIndexByte(name, '.'))] {
 			if level, ok := l.set[name]; ok {
 				return level, true
@@ -69,6 +86,8 @@ func (rt *runtime) logger(redact func(string) string, names ...string) *slog.Log
 	return slog.New(logHandler{rt.cfg.Log.Handler(), rt.levels, names, redact})
 }
 
+// logHandler redacts each message and attribute, because connectors and their drivers may log a URL
+// or an error that contains a password.
 type logHandler struct {
 	next   slog.Handler
 	levels *levels
@@ -93,6 +112,7 @@ func (h logHandler) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, clean)
 }
 
+// clean redacts attributes. A value without a secret keeps its type.
 func (h logHandler) clean(attrs []slog.Attr) []slog.Attr {
 	clean := make([]slog.Attr, len(attrs))
 	for i, a := range attrs {

@@ -20,7 +20,7 @@ type collector struct {
 type taskMetric struct {
 	desc  *prometheus.Desc
 	kind  prometheus.ValueType
-	value func(Details) (v float64, known bool)
+	value func(Details) (v float64, known bool) // an unknown value is not exported
 }
 
 // register adds the metrics to Config.Metrics, and a function that removes them to closers.
@@ -41,13 +41,13 @@ func newCollector(runners func() []*runner) *collector {
 			help, append([]string{"connector", "task"}, labels...), nil)
 	}
 	counter := func(name, help string, get func(Details) int64) taskMetric {
-		return taskMetric{
-			desc(name, help), prometheus.CounterValue, func(d Details) (float64, bool) { return float64(get(d)), true },
-		}
+		value := func(d Details) (float64, bool) { return float64(get(d)), true }
+		return taskMetric{desc(name, help), prometheus.CounterValue, value}
 	}
 	gauge := func(name, help string, get func(Details) (float64, bool)) taskMetric {
 		return taskMetric{desc(name, help), prometheus.GaugeValue, get}
 	}
+
 	return &collector{
 		runners: runners,
 		connector: prometheus.NewDesc("ottla_connect_connector_state",
@@ -55,62 +55,45 @@ func newCollector(runners func() []*runner) *collector {
 		task:  desc("state", "1 for the current state of a task.", "state"),
 		gauge: desc("gauge", "A connector's own measurement, such as retained_wal_bytes.", "name"),
 		values: []taskMetric{
-			counter(
-				"records_total",
-				"Records that Kafka acknowledged (source) or that the sink accepted.",
-				func(d Details) int64 { return d.Records },
-			),
-			counter("bytes_total", "Bytes of the keys, values and headers of those records.", func(d Details) int64 {
-				return d.Bytes
-			}),
-			counter("filtered_records_total", "Records that a transform dropped.", func(d Details) int64 {
-				return d.Filtered
-			}),
-			counter("skipped_records_total", "Records skipped under errors.tolerance=all.", func(d Details) int64 {
-				return d.Skipped
-			}),
-			counter("dead_letters_total", "Records written to the dead-letter topic.", func(d Details) int64 {
-				return d.DeadLetters
-			}),
-			counter("failures_total", "Failures of the task, each followed by a restart.", func(d Details) int64 {
-				return d.Failures
-			}),
-			gauge("buffered_bytes", "Bytes of a source's unacknowledged records.", func(d Details) (float64, bool) {
-				return float64(d.BufferedBytes), true
-			}),
-			gauge(
-				"last_record_timestamp_seconds",
-				"When the task last processed a record.",
-				func(d Details) (float64, bool) {
-					return float64(d.LastRecordTime) / 1000, d.LastRecordTime > 0
-				},
-			),
-			gauge(
-				"last_commit_timestamp_seconds",
-				"When the task last committed offsets.",
-				func(d Details) (float64, bool) {
-					return float64(d.LastCommitTime) / 1000, d.LastCommitTime > 0
-				},
-			),
-			gauge(
-				"lag_records",
-				"Records in a sink's partitions that it has not received yet.",
-				func(d Details) (float64, bool) {
-					if d.Lag == nil {
-						return 0, false
-					}
-					return float64(*d.Lag), true
-				},
-			),
-			gauge(
-				"progress_ratio",
-				"The completed part of a finite activity, such as a snapshot.",
-				func(d Details) (float64, bool) {
-					return min(1, float64(d.Done)/float64(max(1, d.Total))), d.Total > 0
-				},
-			),
+			counter("records_total", "Records that Kafka acknowledged (source) or that the sink accepted.",
+				func(d Details) int64 { return d.Records }),
+			counter("bytes_total", "Bytes of the keys, values and headers of those records.",
+				func(d Details) int64 { return d.Bytes }),
+			counter("filtered_records_total", "Records that a transform dropped.",
+				func(d Details) int64 { return d.Filtered }),
+			counter("skipped_records_total", "Records skipped under errors.tolerance=all.",
+				func(d Details) int64 { return d.Skipped }),
+			counter("dead_letters_total", "Records written to the dead-letter topic.",
+				func(d Details) int64 { return d.DeadLetters }),
+			counter("failures_total", "Failures of the task, each followed by a restart.",
+				func(d Details) int64 { return d.Failures }),
+			gauge("buffered_bytes", "Bytes of a source's unacknowledged records.",
+				func(d Details) (float64, bool) { return float64(d.BufferedBytes), true }),
+			gauge("last_record_timestamp_seconds", "When the task last processed a record.",
+				func(d Details) (float64, bool) { return unixSeconds(d.LastRecordTime) }),
+			gauge("last_commit_timestamp_seconds", "When the task last committed offsets.",
+				func(d Details) (float64, bool) { return unixSeconds(d.LastCommitTime) }),
+			gauge("lag_records", "Records in a sink's partitions that it has not received yet.", lagRecords),
+			gauge("progress_ratio", "The completed part of a finite activity, such as a snapshot.", progressRatio),
 		},
 	}
+}
+
+// unixSeconds converts a time of Details, where 0 means never.
+func unixSeconds(millis int64) (seconds float64, known bool) {
+	return float64(millis) / 1000, millis > 0
+}
+
+func lagRecords(d Details) (records float64, known bool) {
+	if d.Lag == nil {
+		return 0, false
+	}
+	return float64(*d.Lag), true
+}
+
+// progressRatio is at most 1, even if the connector has underestimated the total.
+func progressRatio(d Details) (ratio float64, known bool) {
+	return min(1, float64(d.Done)/float64(max(1, d.Total))), d.Total > 0
 }
 
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
@@ -128,24 +111,28 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- m
 		}
 	}
+
 	for _, r := range c.runners() {
 		s := r.status()
 		name := r.unit.Connector
 		task := strconv.Itoa(r.unit.Task)
+
+		// Every state has a series, 0 or 1. Tasks have no STOPPED: a stopped connector has no tasks.
 		for _, state := range []string{store.Running, store.Failed, store.Paused, store.Stopped, store.Unassigned} {
 			v := 0.0
 			if s.State == state {
 				v = 1
 			}
-			if r.unit.Task < 0 {
+			if !r.unit.IsTask() {
 				send(c.connector, prometheus.GaugeValue, v, name, strings.ToLower(state))
 			} else if state != store.Stopped {
 				send(c.task, prometheus.GaugeValue, v, name, task, strings.ToLower(state))
 			}
 		}
-		if r.unit.Task < 0 {
+		if !r.unit.IsTask() {
 			continue
 		}
+
 		for _, m := range c.values {
 			if v, known := m.value(s.Details); known {
 				send(m.desc, m.kind, v, name, task)

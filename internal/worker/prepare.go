@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/worker/spec"
+	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
 
@@ -23,7 +24,7 @@ const validateTimeout = time.Minute
 type prepared struct {
 	*spec.Spec
 	name   string
-	redact func(string) string
+	redact func(string) string // removes the secrets of the connector and of the worker
 }
 
 // prepare resolves and parses a config. It returns an error only if the class is unknown; all else
@@ -36,18 +37,24 @@ func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connector.class: %w", err)
 	}
+
 	props, secrets, problems := rt.resolve(raw)
 	p := &prepared{Spec: spec.Parse(rt.cfg.Plugins, class, props, rt.settings.props), name: raw["name"]}
-	p.Problems = slices.DeleteFunc(p.Problems, func(later connect.Problem) bool { // an unresolved reference is the cause
+
+	// A property with an unresolved reference reports only that, and not that "${…}" is an invalid value.
+	p.Problems = slices.DeleteFunc(p.Problems, func(later connect.Problem) bool {
 		return slices.ContainsFunc(problems, func(q connect.Problem) bool { return q.Property == later.Property })
 	})
 	p.Problems = append(problems, p.Problems...)
-	passwords := slices.DeleteFunc(spec.Secrets(p.Def, props), func(value string) bool { // an unresolved reference is no secret
+
+	// An unresolved reference is no secret, and redacting it would hide which one has failed.
+	passwords := slices.DeleteFunc(spec.Secrets(p.Def, props), func(value string) bool {
 		value = strings.TrimSpace(value)
 		return strings.HasPrefix(value, "${") &&
 			slices.ContainsFunc(problems, func(q connect.Problem) bool { return strings.Contains(q.Message, value) })
 	})
 	p.redact = spec.Redactor(slices.Concat(secrets, passwords, rt.settings.secrets))
+
 	rt.checkOverrides(p)
 	if !p.IsSink() && connect.Errors(p.Problems) == nil {
 		rt.checkSource(p)
@@ -66,6 +73,9 @@ func (rt *runtime) resolve(raw map[string]string) (
 			providers[name] = value
 		}
 	}
+
+	// config.Resolve knows nothing of Access, so Env leaves a hint for the error of the current
+	// reference.
 	var hint string
 	from := config.Sources{
 		Env: func(name string) (value string, ok bool) {
@@ -76,6 +86,9 @@ func (rt *runtime) resolve(raw map[string]string) (
 		},
 		ReadFile: func(name string) ([]byte, error) { return connect.ReadFile(host{Access: rt.cfg.Access}, name) },
 	}
+
+	// Each reference is resolved alone, as a property named "reference" next to the providers'
+	// settings. That yields the secret without the text around it, and one problem for each failure.
 	reference := regexp.MustCompile(`\$\{[^{}]*:[^{}]*\}`)
 	props = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
@@ -99,6 +112,8 @@ func (rt *runtime) resolve(raw map[string]string) (
 	return props, secrets, problems
 }
 
+// checkOverrides checks producer.override.*, consumer.override.* and admin.override.* against the
+// worker's override policy (KIP-458) and the definitions of the client properties.
 func (rt *runtime) checkOverrides(p *prepared) {
 	for _, kind := range clientKinds() {
 		prefix := kind + ".override."
@@ -116,12 +131,14 @@ func (rt *runtime) checkOverrides(p *prepared) {
 	}
 }
 
+// checkSource checks the properties of a source that depend on the worker's settings. It calls the
+// connector's code, so the config must be valid otherwise.
 func (rt *runtime) checkSource(p *prepared) {
 	if p.Common.String("transaction.boundary") == "connector" {
-		p.Fail(
-			"transaction.boundary", "connector-defined transaction boundaries are not supported; use poll or interval",
-		)
+		p.Fail("transaction.boundary",
+			"connector-defined transaction boundaries are not supported; use poll or interval")
 	}
+
 	if p.Common.String("exactly.once.support") == "required" {
 		if !rt.settings.exactlyOnce() {
 			p.Fail("exactly.once.support", "the worker does not have exactly.once.source.support=enabled")
@@ -129,19 +146,19 @@ func (rt *runtime) checkSource(p *prepared) {
 			p.Fail("exactly.once.support", "the connector cannot provide exactly-once delivery with this config")
 		}
 	}
+
 	name := p.Common.String("offsets.storage.topic")
 	if name == rt.settings.topic("config").Name || name == rt.settings.topic("status").Name {
 		p.Fail("offsets.storage.topic", "must not be the worker's config or status topic")
 	}
+
 	if _, creates := p.NewTopic(""); creates && !rt.settings.Bool("topic.creation.enable") {
-		p.Warn(
-			"topic.creation.groups",
-			"topic.creation.* has no effect, because the worker has topic.creation.enable=false",
-		)
+		p.Warn("topic.creation.groups",
+			"topic.creation.* has no effect, because the worker has topic.creation.enable=false")
 	}
 }
 
-// env returns the environment of a connector (taskID -1) or task.
+// env returns the environment of a task, or with store.NoTask that of the connector itself.
 func (rt *runtime) env(p *prepared, taskID int, meter *task.Meter) connect.Env {
 	log := rt.logger(p.redact, p.name, p.Connector.Class).With("connector", p.name)
 	if taskID >= 0 {
@@ -162,14 +179,17 @@ func (rt *runtime) validate(ctx context.Context, p *prepared) {
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 	add := func(err error) {
+		if err == nil {
+			return
+		}
+		// The response lists problems by property, so an error that names none goes to connector.class.
 		problem := connect.Problem{Property: "connector.class"}
-		if err != nil && !errors.As(err, &problem) {
+		if !errors.As(err, &problem) {
 			problem.Message = err.Error()
 		}
-		if err != nil {
-			p.Problems = append(p.Problems, problem)
-		}
+		p.Problems = append(p.Problems, problem)
 	}
+
 	for name, value := range p.Common.Original() {
 		if def, _ := p.Def.Lookup(name); def.Path && strings.TrimSpace(value) != "" {
 			if _, err := rt.cfg.Access.Path(strings.TrimSpace(value)); err != nil {
@@ -177,11 +197,13 @@ func (rt *runtime) validate(ctx context.Context, p *prepared) {
 			}
 		}
 	}
-	env := rt.env(p, -1, nil)
+
+	// Each later step runs only if there is no error so far, so plugins never see an invalid config.
+	env := rt.env(p, store.NoTask, nil)
 	if connect.Errors(p.Problems) == nil {
 		add(task.Check(p.Spec, env))
 		for _, kind := range clientKinds() {
-			_, err := rt.client(p, kind, -1)
+			_, err := rt.client(p, kind, store.NoTask)
 			add(err)
 		}
 	}
@@ -191,6 +213,7 @@ func (rt *runtime) validate(ctx context.Context, p *prepared) {
 			return nil
 		}))
 	}
+
 	for i := range p.Problems {
 		p.Problems[i].Message = p.redact(p.Problems[i].Message)
 	}
@@ -206,14 +229,17 @@ func (p *prepared) warnings() (all []string) {
 	return all
 }
 
-// divide returns the configs of a connector's tasks. They keep the references of raw unresolved.
+// divide returns the configs of a connector's tasks: raw plus what the connector adds for each.
+// They keep the references of raw unresolved, because they are stored in the config topic. Without
+// a Tasks function, a source has one task, and a sink has tasks.max, which its consumer group
+// balances.
 func (rt *runtime) divide(
 	ctx context.Context, p *prepared, raw map[string]string, meter *task.Meter,
 ) (_ []map[string]string, err error) {
 	limit := int(p.Common.Int("tasks.max"))
 	extras := make([]map[string]string, 1)
 	if p.Connector.Tasks != nil {
-		if extras, err = p.Connector.Tasks(ctx, rt.env(p, -1, meter), limit); err != nil {
+		if extras, err = p.Connector.Tasks(ctx, rt.env(p, store.NoTask, meter), limit); err != nil {
 			return nil, err
 		}
 	} else if p.IsSink() {
@@ -222,6 +248,7 @@ func (rt *runtime) divide(
 	if len(extras) > limit {
 		return nil, fmt.Errorf("the connector returned %d tasks, but tasks.max is %d", len(extras), limit)
 	}
+
 	tasks := make([]map[string]string, len(extras))
 	for i, extra := range extras {
 		tasks[i] = maps.Clone(raw)

@@ -12,25 +12,29 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// assigned is a unit that runs on this worker, or is stopping.
+// stopCheckInterval is how often a worker checks whether the tasks that it waits for have stopped.
+const stopCheckInterval = 20 * time.Millisecond
+
+// assigned is a unit that runs on this worker, or is stopping. Worker.mu guards its fields.
 type assigned struct {
 	*runner
 	goal     goal
 	revision int64 // of the config topic when the runner was last found to be up to date
-	stopping bool
+	stopping bool  // the runner has been told to stop, and stays in Worker.local until it has
 }
 
-// goal is what a unit should do. A runner is replaced when its goal changes.
+// goal is what a unit should do. A runner is replaced when its goal changes, so each field is a
+// reason for a restart.
 type goal struct {
-	revision int64 // of its config
-	target   int64 // the revision of its target state
-	state    string
-	lease    int64 // of the plan that assigned it
+	revision int64  // of its config
+	target   int64  // the revision of its target state
+	state    string // Running, Paused, Stopped, or Unassigned for a task that may not start yet
+	lease    int64  // of the plan that assigned it
 }
 
 func unitsOf(connectors []store.Connector) (units []store.Unit) {
 	for _, c := range connectors {
-		units = append(units, store.Unit{Connector: c.Name, Task: -1})
+		units = append(units, store.Unit{Connector: c.Name, Task: store.NoTask})
 		for i := range taskCount(c) {
 			units = append(units, store.Unit{Connector: c.Name, Task: i})
 		}
@@ -38,6 +42,8 @@ func unitsOf(connectors []store.Connector) (units []store.Unit) {
 	return units
 }
 
+// taskCount is 0 for a stopped connector at once, before its owner has stored the empty set of
+// tasks.
 func taskCount(c store.Connector) int {
 	if c.Target == store.Stopped {
 		return 0
@@ -56,32 +62,37 @@ func (rt *runtime) kind(config map[string]string) string {
 	return "source"
 }
 
+// needsFencing reports whether an exactly-once source has task configs that are newer than its last
+// round of fencing. Its tasks must not start until fenceEarlierTasks has run.
 func (w *Worker) needsFencing(c store.Connector) bool {
 	return w.settings.exactlyOnce() && c.FencedRevision < c.TasksRevision && w.kind(c.Config) == "source"
 }
 
-// goalOf requires w.mu.
+// goalOf returns what a unit of c should do. The caller holds w.mu.
 func (w *Worker) goalOf(c store.Connector, u store.Unit) goal {
-	g := goal{c.Revision, c.TargetRevision, store.Running, w.plan.Lease}
-	if u.Task >= 0 {
+	g := goal{revision: c.Revision, target: c.TargetRevision, state: store.Running, lease: w.plan.Lease}
+	if u.IsTask() {
 		g.revision = max(c.Revision, c.TasksRevision)
 	}
 	switch {
 	case c.Target == store.Paused, c.Target == store.Stopped:
 		g.state = c.Target
-	case u.Task >= 0 && (!c.TasksCurrent() || w.needsFencing(c)):
+	case u.IsTask() && (!c.TasksCurrent() || w.needsFencing(c)):
 		g.state = store.Unassigned // until the connector's runner has prepared the tasks
 	}
 	return g
 }
 
-// restartRequested reports whether a request after revision applies to a unit.
+// restartRequested reports whether a request after revision applies to a unit. Requests stay in the
+// config topic, so only the revision keeps a runner from obeying the same one again.
 func restartRequested(c store.Connector, u store.Unit, revision int64, failed bool) bool {
 	r := c.Restart
-	return r.Revision > revision && (u.Task < 0 || r.IncludeTasks) && (failed || !r.OnlyFailed) ||
-		c.TaskRestarts[u.Task] > revision
+	selected := (!u.IsTask() || r.IncludeTasks) && (failed || !r.OnlyFailed)
+	return r.Revision > revision && selected || c.TaskRestarts[u.Task] > revision
 }
 
+// claim returns the units that no other worker may start: those that run or are stopping here, and
+// those that the plan has assigned here but reconcile has not started yet.
 func (w *Worker) claim() group.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,6 +108,8 @@ func (w *Worker) claim() group.Claim {
 	return claim
 }
 
+// applyPlan is called with the group member's lock held, so code that holds w.mu must not call the
+// member.
 func (w *Worker) applyPlan(plan group.Plan) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,9 +126,10 @@ func (w *Worker) runners() (all []*runner) {
 	return all
 }
 
+// reconcileLoop is the only goroutine that adds runners to w.local and removes them.
 func (w *Worker) reconcileLoop(ctx context.Context) {
 	for {
-		changed := w.configs.Changed()
+		changed := w.configs.Changed() // taken first, so that a change during reconcile is not missed
 		if generation, rebalance := w.reconcile(); rebalance {
 			w.member.Rejoin(generation)
 		}
@@ -129,8 +143,10 @@ func (w *Worker) reconcileLoop(ctx context.Context) {
 	}
 }
 
-// reconcile starts and stops runners, without waiting for them, and reports whether the plan is
-// outdated.
+// reconcile starts and stops runners, without waiting for them, and reports whether the plan of
+// that generation needs a rebalance. A replacement takes two passes: the first stops the old
+// runner, whose end wakes the loop, and the second starts the new one. A unit thus never has two
+// runners.
 func (w *Worker) reconcile() (generation int32, rebalance bool) {
 	connectors, revision := w.configs.All()
 	units := unitsOf(connectors)
@@ -138,11 +154,14 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 	for _, c := range connectors {
 		byName[c.Name] = c
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closing {
 		return 0, false
 	}
+
+	// Stop the runners that are no longer wanted as they are.
 	for u, a := range w.local {
 		c, exists := byName[u.Connector]
 		switch {
@@ -157,6 +176,8 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 			a.revision = revision
 		}
 	}
+
+	// Start the missing runners, and check that the plan has exactly the units of the config topic.
 	outdated := len(units) != len(w.plan.Owners)
 	for _, u := range units {
 		if _, planned := w.plan.Owners[u]; !planned {
@@ -172,9 +193,14 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 			}
 		}
 	}
+
+	// Units that move away get their new owner only in the next rebalance, so request one as soon as
+	// they have all stopped.
 	draining := w.plan.Draining[w.plan.Member]
 	drained := len(draining) > 0 && !slices.ContainsFunc(draining, func(u store.Unit) bool { return w.local[u] != nil })
-	return w.plan.Generation, w.plan.Member != "" && (drained || outdated && revision >= w.plan.Revision)
+	// If the leader had read more of the config topic, it is this worker's view that is outdated.
+	caughtUp := revision >= w.plan.Revision
+	return w.plan.Generation, w.plan.Member != "" && (drained || outdated && caughtUp)
 }
 
 // attempt returns the work of a runner.
@@ -182,26 +208,34 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 	confirm := func(ctx context.Context) error { return w.member.ConfirmLease(ctx, g.lease) }
 	return func(ctx context.Context, r *runner) error {
 		switch {
-		case u.Task < 0 && g.state == store.Running:
+		case !u.IsTask() && g.state == store.Running:
 			return w.runConnector(ctx, r, c, confirm)
-		case u.Task < 0 && g.state == store.Stopped:
+		case !u.IsTask() && g.state == store.Stopped:
+			// As in Kafka Connect, stopping a connector stores an empty set of tasks (KIP-875).
 			return w.putTasks(ctx, c, nil, confirm)
 		case g.state != store.Running:
-			return nil
+			return nil // the runner stays idle and only reports its state
 		}
+
 		if err := w.awaitEarlierTasks(ctx, r, c); err != nil {
 			return err
 		}
-		return r.runTask(ctx, c.Tasks[u.Task], confirm, func(ctx context.Context) error {
-			if err := w.configs.Sync(ctx); err != nil {
-				return err
-			}
-			if now, _ := w.configs.Get(c.Name); now.TasksRevision != c.TasksRevision || now.Target == store.Stopped {
-				return errors.New("the task's config has been replaced")
-			}
-			return nil
-		})
+		fenced := func(ctx context.Context) error { return w.checkTasksCurrent(ctx, c) }
+		return r.runTask(ctx, c.Tasks[u.Task], confirm, fenced)
 	}
+}
+
+// checkTasksCurrent fails if the task configs of c have been replaced. An exactly-once task calls it
+// after it has initialized its producer: a slow task of an earlier config may do that after the
+// round of fencing, and would then write next to its successors (KIP-618).
+func (w *Worker) checkTasksCurrent(ctx context.Context, c store.Connector) error {
+	if err := w.configs.Sync(ctx); err != nil {
+		return err
+	}
+	if now, _ := w.configs.Get(c.Name); now.TasksRevision != c.TasksRevision || now.Target == store.Stopped {
+		return errors.New("the task's config has been replaced")
+	}
+	return nil
 }
 
 // awaitEarlierTasks delays a source task until the tasks of earlier configs have committed their
@@ -211,9 +245,8 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 	if w.settings.exactlyOnce() || w.kind(c.Config) != "source" {
 		return nil
 	}
-	deadline := time.Now().Add(
-		w.settings.Millis("task.shutdown.graceful.timeout.ms") + w.settings.Millis("session.timeout.ms"),
-	)
+	timeout := w.settings.Millis("task.shutdown.graceful.timeout.ms") + w.settings.Millis("session.timeout.ms")
+	deadline := time.Now().Add(timeout)
 	for w.hasEarlierTask(c) {
 		if time.Now().After(deadline) {
 			r.log().Warn(
@@ -222,7 +255,7 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 			return nil
 		}
 		r.meter.Report(connect.Progress{Activity: "waiting for the tasks of the previous config to stop"})
-		if !store.Sleep(ctx, 20*time.Millisecond) {
+		if !store.Sleep(ctx, stopCheckInterval) {
 			return ctx.Err()
 		}
 	}
@@ -236,12 +269,13 @@ func (w *Worker) hasEarlierTask(c store.Connector) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for u, a := range w.local {
-		if u.Connector == c.Name && u.Task >= 0 && a.goal.revision < c.TasksRevision {
+		if u.Connector == c.Name && u.IsTask() && a.goal.revision < c.TasksRevision {
 			return true
 		}
 	}
+
 	earlier := func(u store.Unit) bool {
-		return u.Connector == c.Name && u.Task >= 0 &&
+		return u.Connector == c.Name && u.IsTask() &&
 			(u.Task >= len(c.Tasks) || w.statuses.Get(u).Revision < c.TasksRevision)
 	}
 	for u, member := range w.plan.Owners {
@@ -268,6 +302,7 @@ func (w *Worker) runConnector(
 	for _, warning := range p.warnings() {
 		r.log().Warn("connector property " + warning)
 	}
+
 	for {
 		tasks, err := w.divide(ctx, p, c.Config, &r.meter)
 		if err == nil {
@@ -295,6 +330,9 @@ func (w *Worker) putTasks(
 		return now.Revision == c.Revision && now.TargetRevision == c.TargetRevision &&
 			(!now.TasksCurrent() || !sameTasks(now.Tasks, tasks))
 	}
+
+	// Check once without a transaction, which would fence other writers for nothing, and again inside
+	// it, where the config topic has been read to its end.
 	if !needed() {
 		return nil
 	}
@@ -303,7 +341,7 @@ func (w *Worker) putTasks(
 			return nil
 		}
 		b.PutTasks(c.Name, tasks)
-		return confirm(ctx)
+		return confirm(ctx) // an error discards the batch, so a zombie stores nothing
 	})
 }
 
@@ -319,6 +357,8 @@ func (w *Worker) fenceEarlierTasks(ctx context.Context, p *prepared) error {
 			return err
 		}
 	}
+
+	// If the task configs were replaced during the fencing, the new ones need a round of their own.
 	return w.update(ctx, func(_ context.Context, b *store.Batch) error {
 		if now, _ := w.configs.Get(c.Name); now.TasksRevision == c.TasksRevision {
 			b.PutFenced(c.Name, len(c.Tasks))

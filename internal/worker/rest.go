@@ -24,6 +24,8 @@ const (
 )
 
 // restError is the body of an error response.
+//
+// An endpoint returns one to choose the status code; any other error becomes a 500.
 type restError struct {
 	Code    int    `json:"error_code"`
 	Message string `json:"message"`
@@ -41,7 +43,8 @@ type request struct {
 	response http.Header
 }
 
-// endpoint returns a status code and a body, which is nil if there is none.
+// endpoint returns a status code and a body, which is nil if there is none. With an error, both are
+// ignored, so an endpoint may return all three from one statement.
 type endpoint func(r request) (int, any, error)
 
 // Handler returns Kafka Connect's REST interface. It does not authenticate: the caller must.
@@ -49,7 +52,7 @@ func (w *Worker) Handler() http.Handler {
 	const connector = "/connectors/{name}"
 	mux := http.NewServeMux()
 	for path, methods := range map[string]map[string]endpoint{
-		"/":           nil,
+		"/":           nil, // any other path: a 404 in JSON
 		"/{$}":        {"GET": w.getRoot},
 		"/health":     {"GET": w.getHealth},
 		"/connectors": {"GET": w.listConnectors, "POST": w.createConnector},
@@ -77,6 +80,8 @@ func (w *Worker) Handler() http.Handler {
 		"/admin/loggers/{logger}":                    {"GET": w.getLogger, "PUT": w.putLogger},
 	} {
 		mux.Handle(path, serve(methods))
+
+		// Kafka Connect also accepts a trailing slash.
 		if path != "/" && path != "/{$}" {
 			mux.Handle(path+"/{$}", serve(methods))
 		}
@@ -84,11 +89,14 @@ func (w *Worker) Handler() http.Handler {
 	return mux
 }
 
+// serve returns the handler of one path. It selects the method itself, because ServeMux would
+// respond to a wrong one in plain text, and clients expect a restError.
 func serve(methods map[string]endpoint) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		r.Body = http.MaxBytesReader(rw, r.Body, maxBody)
+
 		code := 0
 		body := any(nil)
 		err := reject(http.StatusNotFound, "HTTP 404 Not Found")
@@ -98,12 +106,14 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 			rw.Header().Set("Allow", strings.Join(slices.Sorted(maps.Keys(methods)), ", "))
 			err = reject(http.StatusMethodNotAllowed, "HTTP 405 Method Not Allowed")
 		}
+
 		if err != nil {
 			e := restError{http.StatusInternalServerError, err.Error()}
-			errors.As(err, &e)
+			errors.As(err, &e) // keeps the 500 unless err is a restError
 			code = e.Code
 			body = e
 		}
+
 		if body == nil {
 			rw.WriteHeader(code)
 			return
@@ -119,6 +129,7 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 
 // decode reads a JSON body. Its errors do not quote the body, which may hold secrets.
 func (r request) decode(v any) error {
+	// A page of another site can make a browser send a form or plain text, but not the type JSON.
 	if header := r.Header.Get("Content-Type"); header != "" {
 		if kind, _, _ := mime.ParseMediaType(header); kind != "application/json" {
 			return reject(
@@ -126,6 +137,7 @@ func (r request) decode(v any) error {
 			)
 		}
 	}
+
 	text, err := io.ReadAll(r.Body)
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 		return reject(http.StatusRequestEntityTooLarge, "the request body is larger than %d bytes", maxBody)
@@ -133,6 +145,7 @@ func (r request) decode(v any) error {
 	if err == nil {
 		err = json.Unmarshal(text, v)
 	}
+
 	var syntax *json.SyntaxError
 	var mismatch *json.UnmarshalTypeError
 	switch {
@@ -140,6 +153,7 @@ func (r request) decode(v any) error {
 		return reject(http.StatusBadRequest, "the request body is not valid JSON: syntax error at byte %d",
 			syntax.Offset)
 	case errors.As(err, &mismatch):
+		// Value may be "number 123", of which only the first word is safe to show.
 		return reject(http.StatusBadRequest, "the request body has an unexpected JSON %s at byte %d",
 			strings.Fields(mismatch.Value)[0], mismatch.Offset)
 	case err != nil:
@@ -148,6 +162,7 @@ func (r request) decode(v any) error {
 	return nil
 }
 
+// flag returns a boolean query parameter. As in Java, any value other than "true" is false.
 func (r request) flag(name string, otherwise bool) bool {
 	if !r.URL.Query().Has(name) {
 		return otherwise
@@ -161,6 +176,7 @@ func (w *Worker) getRoot(request) (int, any, error) {
 	}, nil
 }
 
+// getHealth sends a heartbeat, so it fails if the worker cannot reach its group's coordinator.
 func (w *Worker) getHealth(r request) (int, any, error) {
 	if err := w.member.Confirm(r.Context()); err != nil {
 		return http.StatusInternalServerError, map[string]string{"status": "unhealthy", "message": err.Error()}, nil
@@ -176,6 +192,7 @@ func (w *Worker) listLoggers(r request) (int, any, error) {
 	return http.StatusOK, all, nil
 }
 
+// defaultLevel finds the level of Config.Log by trying each, because slog does not expose it.
 func (w *Worker) defaultLevel(ctx context.Context) loggerLevel {
 	for _, name := range []string{"DEBUG", "INFO", "WARN", "ERROR"} {
 		if level, _ := parseLevel(name); w.cfg.Log.Enabled(ctx, level) {
@@ -208,6 +225,8 @@ func (w *Worker) putLogger(r request) (int, any, error) {
 			http.StatusNotFound, "invalid log level %.50q: use TRACE, DEBUG, INFO, WARN, ERROR or OFF", body.Level,
 		)
 	}
+
+	// KIP-976: every worker, including this one, applies the level when it reads the record.
 	if strings.EqualFold(r.URL.Query().Get("scope"), "cluster") {
 		return http.StatusNoContent, nil, w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
 			b.PutLevel(logger, level)

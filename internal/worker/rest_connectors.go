@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -30,6 +31,8 @@ type taskID struct {
 	Task      int    `json:"task"`
 }
 
+// info returns the body of GET /connectors/NAME. Its slices are never nil, because clients expect
+// [] and not null.
 func (w *Worker) info(c store.Connector) any {
 	tasks := []taskID{}
 	for i := range taskCount(c) {
@@ -51,6 +54,8 @@ func taskConfigs(c store.Connector) any {
 	return all
 }
 
+// catchUp reads the config topic to its end, so that a client sees what it has just written through
+// another worker.
 func (w *Worker) catchUp(r request) {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
@@ -66,6 +71,7 @@ func (w *Worker) connector(r request) (store.Connector, error) {
 	return c, nil
 }
 
+// view returns an endpoint that responds with a description of the connector that the path names.
 func (w *Worker) view(of func(store.Connector) any) endpoint {
 	return func(r request) (int, any, error) {
 		w.catchUp(r)
@@ -75,6 +81,8 @@ func (w *Worker) view(of func(store.Connector) any) endpoint {
 }
 
 // change updates the connector that the path names.
+//
+// decide may run several times; see store.Configs.Update.
 func (w *Worker) change(r request, decide func(store.Connector, *store.Batch) error) error {
 	return w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
 		c, err := w.connector(r)
@@ -132,7 +140,8 @@ func (w *Worker) getTaskStatus(r request) (int, any, error) {
 // rawConfig is a config in a request. Numbers and booleans stand for their text.
 type rawConfig map[string]json.RawMessage
 
-// over returns base with the properties of c. Unless c is a patch, null is an error.
+// over returns base with the properties of c. In a patch, null removes a property; otherwise it is
+// an error.
 func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, error) {
 	config := map[string]string{}
 	maps.Copy(config, base)
@@ -155,12 +164,16 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 }
 
 // accept adds the name to a config and validates it.
+//
+// It may contact the connector's system, so callers run it before the transaction on the config
+// topic, not inside.
 func (w *Worker) accept(ctx context.Context, name string, config map[string]string) error {
 	if own, set := config["name"]; set && own != name {
 		return reject(http.StatusBadRequest, "the property name (%s) does not match the connector's name (%s)",
 			own, name)
 	}
 	config["name"] = name
+
 	p, err := w.prepare(config)
 	if err != nil {
 		return reject(http.StatusBadRequest, "%v", err)
@@ -192,6 +205,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 	if err := r.decode(&body); err != nil {
 		return 0, nil, err
 	}
+
 	name := strings.TrimSpace(body.Name)
 	target, ok := map[string]string{
 		"RUNNING": store.Started, "PAUSED": store.Paused, "STOPPED": store.Stopped,
@@ -199,12 +213,15 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 	if !ok {
 		return 0, nil, reject(http.StatusBadRequest, "initial_state must be RUNNING, PAUSED or STOPPED")
 	}
+
+	// conflict runs twice: before the slow validation, and in the transaction, where it is decisive.
 	conflict := func() error {
 		if _, exists := w.configs.Get(name); exists {
 			return reject(http.StatusConflict, "Connector %s already exists", name)
 		}
 		return nil
 	}
+
 	w.catchUp(r)
 	config, err := body.Config.over(nil, false)
 	if err = cmp.Or(err, conflict()); err == nil {
@@ -212,6 +229,8 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 	}
 	if err == nil {
 		err = w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
+			// The target comes first, so that no worker sees the config without it and starts the
+			// connector.
 			if target != store.Started {
 				b.PutTarget(name, target)
 			}
@@ -230,16 +249,20 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 	if err := r.decode(&body); err != nil {
 		return 0, nil, err
 	}
+
 	name := r.PathValue("name")
 	config, err := body.over(nil, false)
 	if err == nil {
 		err = w.accept(r.Context(), name, config)
 	}
+
 	var c store.Connector
 	var existed bool
 	if err == nil {
 		err = w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
-			if c, existed = w.configs.Get(name); !maps.Equal(c.Config, config) {
+			// Storing the same config again would give it a new revision and restart the tasks.
+			c, existed = w.configs.Get(name)
+			if !maps.Equal(c.Config, config) {
 				b.PutConfig(name, config)
 			}
 			return nil
@@ -248,6 +271,7 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
+
 	if !existed {
 		return w.created(r, name, config)
 	}
@@ -261,7 +285,9 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 	if err := r.decode(&body); err != nil {
 		return 0, nil, err
 	}
-	for w.catchUp(r); ; {
+
+	w.catchUp(r)
+	for {
 		c, err := w.connector(r)
 		if err == nil {
 			c.Config, err = body.over(c.Config, true)
@@ -272,6 +298,7 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		if err != nil {
 			return 0, nil, err
 		}
+
 		var current bool
 		err = w.change(r, func(now store.Connector, b *store.Batch) error {
 			if current = now.Revision == c.Revision; current && !maps.Equal(now.Config, c.Config) {
@@ -294,6 +321,8 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	}); err != nil {
 		return 0, nil, err
 	}
+
+	// The connector is deleted, so nothing below may fail the request.
 	if err := w.statuses.ResetTopics(r.Context(), deleted.Name); err != nil {
 		w.log.Warn("cannot reset the topics of a deleted connector", "connector", deleted.Name, "error", err)
 	}
@@ -302,10 +331,10 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 		_ = task.Protect(func() error {
 			notice = p.redact(p.Connector.Leftovers(p.Config))
 			return nil
-		}) // the connector is deleted anyway
+		})
 		if notice != "" {
 			w.log.Warn("connector deleted: "+notice, "connector", deleted.Name)
-			r.response.Set(NoticeHeader, strings.Join(strings.Fields(notice), " "))
+			r.response.Set(NoticeHeader, strings.Join(strings.Fields(notice), " ")) // a header has one line
 		}
 	}
 	return http.StatusNoContent, nil, nil
@@ -327,11 +356,15 @@ func (w *Worker) restartConnector(r request) (int, any, error) {
 	var status Status
 	err := w.change(r, func(c store.Connector, b *store.Batch) error {
 		b.PutRestart(c.Name, restart)
+		// The response shows RESTARTING for the units that the request selects. Its record has no
+		// offset yet, so use a revision that is later than any.
 		c.Restart = restart
-		c.Restart.Revision = 1 << 62 // the status as it is once the request is stored
+		c.Restart.Revision = math.MaxInt64
 		status = w.status(c)
 		return nil
 	})
+
+	// KIP-745: a request without options keeps the empty response that it had before they existed.
 	if !restart.IncludeTasks && !restart.OnlyFailed {
 		return http.StatusNoContent, nil, err
 	}
@@ -342,7 +375,7 @@ func (w *Worker) restartTask(r request) (int, any, error) {
 	return http.StatusNoContent, nil, w.change(r, func(c store.Connector, b *store.Batch) error {
 		id, err := taskOf(r, c)
 		b.PutTaskRestart(c.Name, id)
-		return err
+		return err // an error discards the batch
 	})
 }
 
@@ -350,6 +383,8 @@ func (w *Worker) getTopics(r request) (int, any, error) {
 	if !w.settings.Bool("topic.tracking.enable") {
 		return 0, nil, reject(http.StatusForbidden, "Topic tracking is disabled.")
 	}
+
+	// Include the topics that this worker's tasks have used since the last status was published.
 	err := w.publishTopics(r.Context(), w.runners())
 	if err == nil {
 		err = w.statuses.Sync(r.Context())
@@ -362,6 +397,8 @@ func (w *Worker) resetTopics(r request) (int, any, error) {
 	if !w.settings.Bool("topic.tracking.enable") || !w.settings.Bool("topic.tracking.allow.reset") {
 		return 0, nil, reject(http.StatusForbidden, "Topic tracking or its reset is disabled.")
 	}
+
+	// Publish the topics that were used before the reset now, or they would reappear after it.
 	if err := w.publishTopics(r.Context(), w.runners()); err != nil {
 		return 0, nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -19,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// offsetsBody is the body of GET and PATCH /connectors/NAME/offsets (KIP-875).
 type offsetsBody struct {
 	Offsets []store.Offset `json:"offsets"`
 }
@@ -37,9 +37,12 @@ func (w *Worker) withConnector(r request, f func(store.Connector, *prepared) err
 	if err != nil {
 		return reject(http.StatusBadRequest, "%v", err)
 	}
-	if err = connect.Errors(p.Problems); err != nil {
-		err = reject(http.StatusBadRequest, "invalid connector config: %v", err)
-	} else if err = task.Protect(func() error { return f(c, p) }); err == nil {
+	if invalid := connect.Errors(p.Problems); invalid != nil {
+		err = reject(http.StatusBadRequest, "invalid connector config: %v", invalid)
+	} else {
+		err = task.Protect(func() error { return f(c, p) })
+	}
+	if err == nil {
 		return nil
 	}
 	e := restError{http.StatusInternalServerError, err.Error()}
@@ -49,7 +52,7 @@ func (w *Worker) withConnector(r request, f func(store.Connector, *prepared) err
 
 // withGroup calls f with the consumer group of a sink, and a client with its consumer's principal.
 func (rt *runtime) withGroup(p *prepared, f func(admin *kadm.Client, group string) error) error {
-	consumer, err := rt.client(p, "consumer", -1)
+	consumer, err := rt.client(p, "consumer", store.NoTask)
 	if err != nil {
 		return err
 	}
@@ -81,6 +84,7 @@ func (rt *runtime) readOffsets(ctx context.Context, p *prepared) ([]store.Offset
 		err = offsets.Sync(ctx)
 		return offsets.All(p.name), err
 	}
+
 	all := []store.Offset{}
 	err := rt.withGroup(p, func(admin *kadm.Client, group string) error {
 		committed, err := admin.FetchOffsets(ctx, group)
@@ -93,6 +97,7 @@ func (rt *runtime) readOffsets(ctx context.Context, p *prepared) ([]store.Offset
 	return all, err
 }
 
+// ignoreMissingGroup treats the group of a sink that has never run as one without offsets.
 func ignoreMissingGroup(err error) error {
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
@@ -113,11 +118,14 @@ func (w *Worker) alterOffsets(r request) (int, any, error) {
 			return 0, nil, reject(http.StatusBadRequest, "the request has no offsets")
 		}
 	}
+
+	// A null offset deletes the position, for which package store expects nil.
 	for i, o := range body.Offsets {
 		if string(o.Offset) == "null" {
 			body.Offsets[i].Offset = nil
 		}
 	}
+
 	ctx := r.Context()
 	err := w.withConnector(r, func(c store.Connector, p *prepared) error {
 		if err := w.awaitStopped(ctx, c.Name); err != nil {
@@ -138,7 +146,7 @@ func (w *Worker) alterOffsets(r request) (int, any, error) {
 // awaitStopped waits until no worker runs a task of a stopped connector, whose last commit would
 // overwrite the new offsets.
 func (w *Worker) awaitStopped(ctx context.Context, name string) error {
-	isTask := func(u store.Unit) bool { return u.Connector == name && u.Task >= 0 }
+	isTask := func(u store.Unit) bool { return u.Connector == name && u.IsTask() }
 	for {
 		if c, _ := w.configs.Get(name); c.Target != store.Stopped {
 			return reject(
@@ -147,6 +155,9 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 				name,
 			)
 		}
+
+		// A task may still run if this worker holds it or the plan mentions it. Without a plan, this
+		// worker knows nothing about the others.
 		busy := slices.ContainsFunc(w.claim().Units, isTask)
 		w.mu.Lock()
 		busy = busy || w.plan.Member == ""
@@ -157,16 +168,19 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 			busy = busy || slices.ContainsFunc(units, isTask)
 		}
 		w.mu.Unlock()
+
 		if !busy {
 			return nil
 		}
-		if !store.Sleep(ctx, 20*time.Millisecond) {
+		if !store.Sleep(ctx, stopCheckInterval) {
 			return fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
 		}
 	}
 }
 
-// alterSource resets all offsets if changes is empty. It first fences that many exactly-once tasks.
+// alterSource stores changes, or resets all offsets if there are none. With exactly-once support,
+// it first fences the producers of the tasks 0 to tasks-1, so that a zombie cannot commit over the
+// result.
 func (rt *runtime) alterSource(ctx context.Context, p *prepared, tasks int, changes []store.Offset) error {
 	for _, o := range changes {
 		if err := store.CheckFlat(o.Partition); err != nil {
@@ -183,11 +197,13 @@ func (rt *runtime) alterSource(ctx context.Context, p *prepared, tasks int, chan
 			return reject(http.StatusBadRequest, "invalid offset of partition %s: %v", o.Partition, err)
 		}
 	}
+
 	if rt.settings.exactlyOnce() {
 		if err := rt.fence(ctx, p, tasks); err != nil {
 			return err
 		}
 	}
+
 	offsets, release, err := rt.sourceOffsets(ctx, p)
 	if err != nil {
 		return err
@@ -204,13 +220,14 @@ func (rt *runtime) alterSource(ctx context.Context, p *prepared, tasks int, chan
 	return offsets.Write(ctx, p.name, changes)
 }
 
-// alterSink resets all offsets if changes is empty.
+// alterSink commits and deletes the offsets in changes. If there are none, it resets all offsets by
+// deleting the consumer group, as Kafka Connect does.
 func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []store.Offset) (err error) {
 	var set kadm.Offsets
 	var remove kadm.TopicsSet
 	for _, o := range changes {
-		topic := member(o.Partition, "kafka_topic")
-		partition := member(o.Partition, "kafka_partition")
+		topic := jsonMember(o.Partition, "kafka_topic")
+		partition := jsonMember(o.Partition, "kafka_partition")
 		p, err := strconv.ParseUint(partition, 10, 31)
 		if err != nil || topic == "" {
 			return reject(
@@ -221,15 +238,18 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 			remove.Add(topic, int32(p))
 			continue
 		}
-		offset, err := strconv.ParseUint(member(o.Offset, "kafka_offset"), 10, 63)
+		offset, err := strconv.ParseUint(jsonMember(o.Offset, "kafka_offset"), 10, 63)
 		if err != nil {
 			return reject(
 				http.StatusBadRequest,
 				"a sink's offset must be null or have an integer kafka_offset that is not negative",
 			)
 		}
-		set.AddOffset(topic, int32(p), int64(offset), -1)
+		const noLeaderEpoch = -1
+		set.AddOffset(topic, int32(p), int64(offset), noLeaderEpoch)
 	}
+
+	// The error names the missing ACL: deleting needs Delete on the group, and committing needs Read.
 	use := store.Use{Operation: "Delete", Group: group}
 	if len(changes) == 0 {
 		_, err = admin.DeleteGroup(ctx, group)
@@ -245,6 +265,7 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 			err = removed.Error()
 		}
 	}
+
 	switch err = ignoreMissingGroup(err); {
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID),
 		errors.Is(err, kerr.GroupSubscribedToTopic):
@@ -256,8 +277,8 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 	return nil
 }
 
-// member returns a string or number in a JSON object as text, or "".
-func member(object []byte, name string) string {
+// jsonMember returns a string or number in a JSON object as text, or "".
+func jsonMember(object []byte, name string) string {
 	var members map[string]json.RawMessage
 	if json.Unmarshal(object, &members) != nil || string(members[name]) == "null" {
 		return ""

@@ -33,6 +33,8 @@ func (w *Worker) listPlugins(r request) (int, any, error) {
 		for _, p := range plugins.Predicates {
 			add(p.Class, "predicate")
 		}
+
+		// Java has two interfaces; here every converter can also convert headers.
 		for _, kind := range []string{"converter", "header_converter"} {
 			for _, p := range plugins.Converters {
 				add(p.Class, kind)
@@ -42,6 +44,7 @@ func (w *Worker) listPlugins(r request) (int, any, error) {
 	return http.StatusOK, all, nil
 }
 
+// definition describes a property in the JSON of Kafka Connect's ConfigKeyInfo.
 type definition struct {
 	Name         string   `json:"name"`
 	Type         string   `json:"type"`
@@ -63,7 +66,8 @@ func nonEmpty(text string) *string {
 	return &text
 }
 
-// definitions describes the properties of def, except families.
+// definitions describes the properties of def, except families, whose names contain *. Of two
+// properties with one name, the first counts.
 func definitions(def connect.ConfigDef) []definition {
 	all := []definition{}
 	order := map[string]int{}
@@ -80,10 +84,17 @@ func definitions(def connect.ConfigDef) []definition {
 		}
 		order[p.Group]++
 		all = append(all, definition{
-			p.Name, string(cmp.Or(p.Type, connect.PropertyString)), p.Required, nonEmpty(p.Default), importance, p.Doc,
-			nonEmpty(p.Group), "NONE", p.Name,
-			[]string{},
-			order[p.Group],
+			Name:         p.Name,
+			Type:         string(cmp.Or(p.Type, connect.PropertyString)),
+			Required:     p.Required,
+			DefaultValue: nonEmpty(p.Default),
+			Importance:   importance,
+			Doc:          p.Doc,
+			Group:        nonEmpty(p.Group),
+			Width:        "NONE",
+			DisplayName:  p.Name,
+			Dependents:   []string{},
+			Order:        order[p.Group],
 		})
 	}
 	return all
@@ -153,11 +164,15 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 // validation shows values as they were sent, so that it reveals nothing that a provider has read.
 func validation(p *prepared, raw map[string]string) Validation {
 	def := slices.Clone(p.Def)
-	for _, problem := range p.Problems { // members of families, and unknown properties
+	// A problem can be reported only under a definition, so add one for each property that has a
+	// problem. This matters for members of families and unknown properties; definitions drops the
+	// duplicates.
+	for _, problem := range p.Problems {
 		member, _ := def.Lookup(problem.Property)
 		member.Name = problem.Property
 		def = append(def, member)
 	}
+
 	v := Validation{Name: p.Connector.Class, Groups: []string{}}
 	for _, d := range definitions(def) {
 		property, _ := def.Lookup(d.Name)
@@ -172,6 +187,7 @@ func validation(p *prepared, raw map[string]string) Validation {
 		} else if set {
 			c.Value.Value = &value
 		}
+
 		for _, problem := range p.Problems {
 			if problem.Property == d.Name && problem.Warning {
 				c.Value.Warnings = append(c.Value.Warnings, problem.Message)

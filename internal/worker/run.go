@@ -15,6 +15,14 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// How long Run tries to read the stored offsets for Config.Resuming. It is shorter for an
+// exactly-once source, where the open transaction of a crashed run blocks reading until a task
+// fences it.
+const (
+	resumingTimeout            = 10 * time.Second
+	resumingTimeoutExactlyOnce = 2 * time.Second
+)
+
 // Run runs one connector, whose config must have a name, without a group or a REST interface. A
 // source's offsets are in the worker's offsets topic and a sink's in its consumer group, so a later
 // Run or a Worker continues from them. The config is stored nowhere.
@@ -29,6 +37,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		return err
 	}
 	defer rt.offsets.Close()
+
 	p, err := rt.prepare(connectorConfig)
 	if err != nil {
 		return err
@@ -40,6 +49,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	if err := task.Protect(func() error { return rt.startingOffsets(ctx, p) }); err != nil {
 		return fmt.Errorf("cannot reset the offsets: %s", p.redact(err.Error()))
 	}
+
 	f := &foreground{runtime: rt, raw: connectorConfig, changed: make(chan struct{}, 1)}
 	closers, err := rt.register(nil, f.runners)
 	if err != nil {
@@ -51,7 +61,8 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	for _, warning := range p.warnings() {
 		rt.log.Warn("connector property "+warning, "connector", p.name)
 	}
-	connector := rt.start(store.Unit{Connector: p.name, Task: -1}, store.Running, f.notify, f.runConnector)
+
+	connector := rt.start(store.Unit{Connector: p.name, Task: store.NoTask}, store.Running, f.notify, f.runConnector)
 	report := func() (finished bool) {
 		status := Status{
 			Name:      p.name,
@@ -68,6 +79,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		return len(status.Tasks) > 0 &&
 			!slices.ContainsFunc(status.Tasks, func(t TaskStatus) bool { return !t.Details.Finished })
 	}
+
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for ctx.Err() == nil && !report() {
@@ -77,6 +89,8 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		case <-tick.C:
 		}
 	}
+
+	// Stop the connector before its tasks, so that it cannot start new ones.
 	defer report()
 	ctx = context.WithoutCancel(ctx) // a runner limits its own stop
 	if err := stopAll(ctx, []*runner{connector}); err != nil {
@@ -85,11 +99,11 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	if err := stopAll(ctx, f.runners()); err != nil {
 		return err
 	}
-	var unclean []error
+	var stopErrs []error
 	for _, r := range f.runners() {
-		unclean = append(unclean, r.unclean)
+		stopErrs = append(stopErrs, r.stopErr)
 	}
-	return errors.Join(unclean...)
+	return errors.Join(stopErrs...)
 }
 
 // startingOffsets resets or reports the connector's offsets, as Config requests. Only a reset can fail.
@@ -104,9 +118,10 @@ func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 	case rt.cfg.Resuming == nil:
 		return nil
 	}
-	limit := 10 * time.Second
+
+	limit := resumingTimeout
 	if rt.settings.exactlyOnce() && !p.IsSink() {
-		limit = 2 * time.Second // the open transaction of a crashed run blocks reading until a task fences it
+		limit = resumingTimeoutExactlyOnce
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -122,7 +137,8 @@ func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 	return nil
 }
 
-// foreground is the state of Run.
+// foreground is the state of Run. It takes the place of the config topic and the group: the
+// connector's runner starts the task runners itself.
 type foreground struct {
 	*runtime
 	raw     map[string]string
@@ -161,16 +177,22 @@ func (f *foreground) runConnector(ctx context.Context, r *runner) error {
 	}
 }
 
+// replaceTasks stops all tasks before it starts the new ones, because source partitions may move
+// between them.
 func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []map[string]string) error {
 	if err := stopAll(ctx, f.runners()); err != nil {
 		return err
 	}
-	f.configs = nil
+	f.configs = nil // if a step below fails, the next attempt must not find the tasks unchanged
+
+	// Nothing records how many tasks an earlier run had, so fence as many as tasks.max allows. A
+	// single task fences its predecessor itself.
 	if limit := int(p.Common.Int("tasks.max")); f.settings.exactlyOnce() && !p.IsSink() && limit > 1 {
 		if err := f.fence(ctx, p, limit); err != nil {
 			return err
 		}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := ctx.Err(); err != nil {
@@ -178,19 +200,13 @@ func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []ma
 	}
 	f.configs = configs
 	f.tasks = nil
+
+	// Without a group, no other worker can take a task over or replace its config.
 	always := func(context.Context) error { return nil }
 	for i, config := range configs {
-		f.tasks = append(
-			f.tasks,
-			f.start(
-				store.Unit{Connector: p.name, Task: i},
-				store.Running,
-				f.notify,
-				func(ctx context.Context, r *runner) error {
-					return r.runTask(ctx, config, always, always)
-				},
-			),
-		)
+		attempt := func(ctx context.Context, r *runner) error { return r.runTask(ctx, config, always, always) }
+		unit := store.Unit{Connector: p.name, Task: i}
+		f.tasks = append(f.tasks, f.start(unit, store.Running, f.notify, attempt))
 	}
 	f.notify()
 	return nil

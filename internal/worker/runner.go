@@ -14,7 +14,20 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+const (
+	// abandonDelay is how long after a task's grace period its runner still waits. It lets a task
+	// that has given up at the end of that period return its own error.
+	abandonDelay = time.Second
+
+	// The most characters of a text in a status, which must fit into a record of the status topic.
+	maxTrace  = 8000
+	maxDetail = 1000
+)
+
 // runner keeps one unit running with one config: it restarts a failed attempt with back-off.
+//
+// Its goroutine lasts until stop is called, even if there is nothing to do, so that the unit keeps
+// a status. Each attempt has a goroutine of its own; see try.
 type runner struct {
 	rt     *runtime
 	unit   store.Unit
@@ -22,16 +35,16 @@ type runner struct {
 	notify func() // called when the state changes or the runner ends
 	stop   context.CancelFunc
 	done   chan struct{}
-	// unclean is set, before done is closed, if the stop has left work uncommitted.
-	unclean error
+	// stopErr is set, before done is closed, if the stop has left work uncommitted.
+	stopErr error
 
-	mu       sync.Mutex
-	state    string
-	resting  string // the state while it has not failed
-	trace    string
-	details  store.Details // only the members about failures and finishing
-	warnings []string
-	redact   func(string) string
+	mu           sync.Mutex
+	state        string
+	healthyState string // the state while it has not failed
+	trace        string
+	details      store.Details // only the members about failures and finishing
+	warnings     []string
+	redact       func(string) string // of the latest attempt; changes nothing before the first
 }
 
 // start runs attempt until the runner is stopped. After attempt returns nil, the runner stays idle.
@@ -40,11 +53,17 @@ func (rt *runtime) start(
 ) *runner {
 	ctx, stop := context.WithCancel(context.Background())
 	r := &runner{
-		rt: rt, unit: unit, notify: notify, stop: stop, done: make(chan struct{}),
-		state: state, resting: state, redact: func(text string) string { return text },
+		rt:           rt,
+		unit:         unit,
+		notify:       notify,
+		stop:         stop,
+		done:         make(chan struct{}),
+		state:        state,
+		healthyState: state,
+		redact:       func(text string) string { return text },
 	}
 	go func() {
-		defer notify()
+		defer notify() // after done is closed, so that the receiver finds the runner ended
 		defer close(r.done)
 		r.loop(ctx, attempt)
 		<-ctx.Done()
@@ -65,12 +84,13 @@ func (r *runner) log() *slog.Logger {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	log := r.rt.logger(r.redact, r.unit.Connector).With("connector", r.unit.Connector)
-	if r.unit.Task >= 0 {
+	if r.unit.IsTask() {
 		log = log.With("task", r.unit.Task)
 	}
 	return log
 }
 
+// loop repeats attempt until it succeeds or ctx ends. Unlike in Kafka Connect, FAILED is not final.
 func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner) error) {
 	first := r.rt.settings.Millis("ottla.restart.backoff.ms")
 	longest := r.rt.settings.Millis("ottla.restart.backoff.max.ms")
@@ -81,10 +101,10 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 		case ctx.Err() != nil:
 			if errors.As(err, new(*task.StopError)) {
 				r.mu.Lock()
-				r.unclean = fmt.Errorf("%s: %s", r.unit, r.redact(err.Error()))
+				r.stopErr = fmt.Errorf("%s: %s", r.unit, r.redact(err.Error()))
 				r.mu.Unlock()
 			}
-			if r.unclean != nil || err != nil && !errors.Is(err, context.Canceled) {
+			if r.stopErr != nil || err != nil && !errors.Is(err, context.Canceled) {
 				r.log().Warn("error while stopping", "error", err)
 			}
 			return
@@ -92,6 +112,9 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 			r.healthy()
 			return
 		}
+
+		// The back-off starts over only after an attempt that was healthy and outlasted the longest
+		// wait. A task that fails soon after each recovery keeps slowing down.
 		if r.status().State != store.Failed && time.Since(started) > longest {
 			wait = first
 		}
@@ -105,9 +128,9 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 
 // try abandons an attempt that ignores the end of its context. Its Kafka clients have stopped by then.
 func (r *runner) try(ctx context.Context, attempt func(context.Context, *runner) error) error {
-	result := make(chan error, 1)
+	result := make(chan error, 1) // buffered, so that an abandoned attempt can still end
 	go func() { result <- task.Protect(func() error { return attempt(ctx, r) }) }()
-	late, cancel := task.Linger(ctx, r.rt.settings.Millis("task.shutdown.graceful.timeout.ms")+time.Second)
+	late, cancel := task.Linger(ctx, r.rt.settings.Millis("task.shutdown.graceful.timeout.ms")+abandonDelay)
 	defer cancel()
 	select {
 	case err := <-result:
@@ -119,17 +142,18 @@ func (r *runner) try(ctx context.Context, attempt func(context.Context, *runner)
 	}
 }
 
+// fail enters the state FAILED, which lasts through the next attempts until one calls healthy.
 func (r *runner) fail(err error, restart time.Time) {
 	defer r.notify()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = store.Failed
-	r.trace = fmt.Sprintf("%.8000s", r.redact(err.Error()))
+	r.trace = fmt.Sprintf("%.*s", maxTrace, r.redact(err.Error()))
 	r.details.Failures++
 	r.details.RestartTime = restart.UnixMilli()
 	r.details.FailedRecord = ""
 	if record := (*task.RecordError)(nil); errors.As(err, &record) {
-		r.details.FailedRecord = fmt.Sprintf("%.1000s", r.redact(record.Position))
+		r.details.FailedRecord = fmt.Sprintf("%.*s", maxDetail, r.redact(record.Position))
 	}
 	r.meter.SetError(r.trace)
 }
@@ -138,7 +162,7 @@ func (r *runner) fail(err error, restart time.Time) {
 func (r *runner) healthy() {
 	r.mu.Lock()
 	recovered := r.state == store.Failed
-	r.state = r.resting
+	r.state = r.healthyState
 	r.trace = ""
 	r.details.RestartTime = 0
 	r.details.FailedRecord = ""
@@ -149,6 +173,8 @@ func (r *runner) healthy() {
 	}
 }
 
+// status combines the meter's values with the runner's own. The meter holds texts as the connector
+// wrote them, so they are redacted here.
 func (r *runner) status() store.State {
 	d := r.meter.Details()
 	r.mu.Lock()
@@ -157,7 +183,7 @@ func (r *runner) status() store.State {
 	d.RestartTime = r.details.RestartTime
 	d.FailedRecord = r.details.FailedRecord
 	d.Finished = r.details.Finished
-	d.LastError = fmt.Sprintf("%.1000s", r.redact(d.LastError))
+	d.LastError = fmt.Sprintf("%.*s", maxDetail, r.redact(d.LastError))
 	d.Activity = r.redact(d.Activity)
 	d.Warnings = slices.Concat(r.warnings, d.Warnings)
 	for i := range d.Warnings {
@@ -181,7 +207,7 @@ func (r *runner) prepare(raw map[string]string) (*prepared, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.redact = p.redact
-	if r.unit.Task < 0 {
+	if !r.unit.IsTask() {
 		r.warnings = p.warnings()
 	}
 	if err := connect.Errors(p.Problems); err != nil {
@@ -201,14 +227,22 @@ func (r *runner) runTask(
 	if err := confirm(ctx); err != nil {
 		return err
 	}
+
 	rt := r.rt
 	s := r.rt.settings
-	r.meter.Report(connect.Progress{})
+	r.meter.Report(connect.Progress{}) // the meter outlives attempts, so clear the last activity
 	cfg := task.Config{
-		Spec: p.Spec, Env: rt.env(p, r.unit.Task, &r.meter), Meter: &r.meter, Redact: p.redact,
-		CommitInterval: s.Millis("offset.flush.interval.ms"), Session: s.Millis("session.timeout.ms"),
-		Grace: s.Millis("task.shutdown.graceful.timeout.ms"), CreateTopics: s.Bool("topic.creation.enable"),
-		Confirm: confirm, Fenced: fenced, Healthy: r.healthy,
+		Spec:           p.Spec,
+		Env:            rt.env(p, r.unit.Task, &r.meter),
+		Meter:          &r.meter,
+		Redact:         p.redact,
+		CommitInterval: s.Millis("offset.flush.interval.ms"),
+		Session:        s.Millis("session.timeout.ms"),
+		Grace:          s.Millis("task.shutdown.graceful.timeout.ms"),
+		CreateTopics:   s.Bool("topic.creation.enable"),
+		Confirm:        confirm,
+		Fenced:         fenced,
+		Healthy:        r.healthy,
 	}
 	for kind, c := range map[string]*task.Client{
 		"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin,
@@ -227,10 +261,13 @@ func (r *runner) runTask(
 			cfg.TransactionalID = rt.transactionalID(p.name, r.unit.Task)
 		}
 	}
+
 	cfg.Env.Log.Info("task starting")
 	if err := task.Run(ctx, cfg); err != nil || ctx.Err() != nil {
 		return err
 	}
+
+	// Only a source that has reached the end of its data returns nil without being stopped.
 	cfg.Env.Log.Info("task finished")
 	defer r.notify()
 	r.mu.Lock()

@@ -63,6 +63,8 @@ func isSecurity(name string) bool {
 //
 // The worker's credentials go only where the worker's properties send them. A client for another
 // cluster inherits none, and one that overrides a sasl.* property inherits only the mechanism.
+//
+// kind is "producer", "consumer" or "admin", or "" for the worker's own clients.
 func (rt *runtime) connection(kind string, overrides map[string]string, clientID string) ([]kgo.Opt, error) {
 	props := map[string]string{"bootstrap.servers": rt.settings.String("bootstrap.servers")}
 	for _, from := range []map[string]string{rt.settings.props, rt.settings.WithPrefix(kind + ".")} {
@@ -72,33 +74,38 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 			}
 		}
 	}
+
+	// Remove what the client must not inherit. Otherwise a connector could point bootstrap.servers or
+	// a token endpoint at its author's server and receive the worker's password.
 	servers := client.Servers(overrides["bootstrap.servers"])
-	foreign := len(servers) > 0 && !slices.Equal(servers, client.Servers(props["bootstrap.servers"]))
+	otherCluster := len(servers) > 0 && !slices.Equal(servers, client.Servers(props["bootstrap.servers"]))
 	ownSASL := len(spec.WithPrefix(overrides, "sasl.")) > 0
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		_, overridden := overrides[name]
-		return foreign || overridden && name != "bootstrap.servers" ||
-			ownSASL && strings.HasPrefix(name, "sasl.") && name != "sasl.mechanism"
+		replaced := overridden && name != "bootstrap.servers"
+		workerSASL := strings.HasPrefix(name, "sasl.") && name != "sasl.mechanism"
+		return otherCluster || replaced || ownSASL && workerSASL
 	})
 	if len(servers) == 0 {
 		servers = client.Servers(props["bootstrap.servers"])
 	}
+
+	// The trusted paths are collected before the overrides are merged, so that a keystore named by a
+	// connector is subject to Access.
 	files := guardedFS{vfs.OS(), rt.cfg.Access, slices.Collect(maps.Values(props))}
 	maps.Copy(props, overrides)
 	opts, err := client.Options(props, files)
 	if err != nil {
 		return nil, err
 	}
-	opts = append(
-		opts,
+	clientID = cmp.Or(overrides["client.id"], rt.settings.props[kind+".client.id"], clientID)
+	opts = append(opts,
 		kgo.SeedBrokers(servers...),
-		kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.MetadataMinAge(100*time.Millisecond), // finds a new topic or leader quickly
 		kgo.DisableClientMetrics(),
-		kgo.ClientID(fmt.Sprintf(
-			"%.250s", cmp.Or(overrides["client.id"], rt.settings.props[kind+".client.id"], clientID),
-		)),
+		kgo.ClientID(fmt.Sprintf("%.250s", clientID)), // kgo rejects an ID of more than 256 bytes
 	)
-	if foreign {
+	if otherCluster {
 		return opts, nil
 	}
 	return append(opts, rt.cfg.ClientOptions...), nil
@@ -119,6 +126,9 @@ func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, 
 
 // sourceOffsets returns the offsets of a source, and a function that releases them. A source has a
 // topic of its own if it names one, or if its transactions go to another cluster.
+//
+// In the second case the topic must be on that cluster, because offsets are written in the
+// transaction of the records.
 func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Offsets, release func(), _ error) {
 	t := rt.settings.topic("offset")
 	name := cmp.Or(p.Common.String("offsets.storage.topic"), t.Name)
@@ -126,11 +136,12 @@ func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Off
 	if len(servers) == 0 {
 		servers = client.Servers(rt.settings.props["producer.bootstrap.servers"])
 	}
-	moved := len(servers) > 0 && !slices.Equal(servers, client.Servers(rt.settings.String("bootstrap.servers")))
-	if name == t.Name && (!moved || !rt.settings.exactlyOnce()) {
+	otherCluster := len(servers) > 0 && !slices.Equal(servers, client.Servers(rt.settings.String("bootstrap.servers")))
+	if name == t.Name && (!otherCluster || !rt.settings.exactlyOnce()) {
 		return rt.offsets, func() {}, nil
 	}
-	producer, err := rt.client(p, "producer", -1)
+
+	producer, err := rt.client(p, "producer", store.NoTask)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -147,7 +158,8 @@ func (rt *runtime) transactionalID(connector string, taskID int) string {
 	return fmt.Sprintf("%s-%s-%d", rt.settings.String("group.id"), connector, taskID)
 }
 
-// fence ends the transactional producers of a source's first tasks.
+// fence fences the transactional producers of a source's tasks 0 to tasks-1, by initializing a
+// producer with each of their IDs. That also aborts their open transactions.
 func (rt *runtime) fence(ctx context.Context, p *prepared, tasks int) error {
 	for i := range tasks {
 		c, err := rt.client(p, "producer", i)
@@ -176,6 +188,8 @@ type host struct {
 	meter    *task.Meter // nil during validation
 }
 
+// KafkaOptions uses the connector's producer overrides only when both they and properties are meant
+// for the worker's cluster, so that credentials for one cluster never go to another.
 func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 	overrides := map[string]string{}
 	if properties["bootstrap.servers"] == "" &&

@@ -115,12 +115,17 @@ func Properties() connect.ConfigDef {
 			Unsupported: "Java classes cannot be loaded, and the REST interface would be left unprotected; use Ottla's own authentication",
 		},
 	}
+
+	// Families of properties that are checked where they are used.
 	for _, name := range []string{
 		"config.providers.*", "*.converter.*", "*.storage.*", "producer.*", "consumer.*", "admin.*",
 		"security.protocol", "ssl.*", "sasl.*",
 	} {
 		def = append(def, connect.Property{Name: name})
 	}
+
+	// Properties that belong to the caller or that only a Java worker needs. They are defined so that
+	// the file of a Java worker causes no warnings about unknown properties.
 	for _, name := range []string{
 		"listeners", "listeners.*", "rest.*", "ottla.*", "access.control.*", "response.http.headers.config",
 		"plugin.*", "connect.protocol",
@@ -144,6 +149,9 @@ type settings struct {
 
 func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 	def := Properties()
+
+	// config.Resolve and spec.Parse read the map and not the definition, so these defaults must be in
+	// it.
 	props := map[string]string{}
 	for _, name := range []string{"config.providers", "key.converter", "value.converter", "header.converter"} {
 		p, _ := def.Lookup(name)
@@ -154,6 +162,7 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid worker properties: %w", err)
 	}
+
 	s := &settings{props: props, secrets: spec.Secrets(nil, props)}
 	var problems []connect.Problem
 	s.Config, problems = def.Parse(props)
@@ -167,6 +176,7 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 			})
 		}
 	}
+
 	for _, p := range problems {
 		if p.Warning {
 			log.Warn("worker property: "+p.Message, "property", p.Property)
@@ -193,6 +203,9 @@ func (s *settings) check(plugins connect.Plugins) (problems []connect.Problem) {
 	for _, kind := range clientKinds() {
 		problems = append(problems, prefixed(kind+".", checkClient(kind, s.WithPrefix(kind+".")))...)
 	}
+
+	// The policy is a short name such as All, or the name of Java's class, with or without its
+	// package.
 	const policy = "connector.client.config.override.policy"
 	class := s.String(policy)
 	s.policy = strings.ToLower(strings.TrimSuffix(
@@ -201,6 +214,7 @@ func (s *settings) check(plugins connect.Plugins) (problems []connect.Problem) {
 	if !slices.Contains([]string{"all", "none", "principal", "allowlist"}, s.policy) {
 		fail(policy, "must be All, None, Principal or Allowlist")
 	}
+
 	if s.String("group.id") == "" {
 		fail("group.id", "must not be empty")
 	}
@@ -239,7 +253,8 @@ func checkClient(kind string, props map[string]string) []connect.Problem {
 	return problems
 }
 
-// topic describes the internal topic "config", "offset" or "status".
+// topic describes the internal topic "config", "offset" or "status". Its default name starts with
+// the group ID, so that two groups on one cluster do not share their state by accident.
 func (s *settings) topic(kind string) store.Topic {
 	props := s.WithPrefix(kind + ".storage.")
 	prefix := s.String("group.id")
@@ -248,7 +263,9 @@ func (s *settings) topic(kind string) store.Topic {
 	}
 	name := prefix + map[string]string{"config": "-configs", "offset": "-offsets", "status": "-status"}[kind]
 	t := store.Topic{Name: cmp.Or(strings.TrimSpace(props["topic"]), name), Partitions: 1, Configs: props}
-	// checked as a family
+
+	// Properties defines *.storage.replication.factor as a family, which has checked the value
+	// already.
 	replicas, _ := connect.ConfigDef{
 		{Name: "replication.factor", Type: connect.PropertyInt, Default: "-1"},
 	}.Parse(props)
@@ -256,6 +273,8 @@ func (s *settings) topic(kind string) store.Topic {
 	if kind != "config" {
 		t.Partitions = int32(s.Int(kind + ".storage.partitions"))
 	}
+
+	// props is also t.Configs: all other properties with the prefix are topic configs (KIP-605).
 	for _, name := range []string{"topic", "partitions", "replication.factor", "file.filename"} {
 		delete(props, name)
 	}

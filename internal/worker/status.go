@@ -26,14 +26,16 @@ type (
 )
 
 func (w *Worker) status(c store.Connector) Status {
-	s := Status{Name: c.Name, Connector: w.state(c, -1), Tasks: []TaskStatus{}, Type: w.kind(c.Config)}
+	s := Status{Name: c.Name, Connector: w.state(c, store.NoTask), Tasks: []TaskStatus{}, Type: w.kind(c.Config)}
 	for i := range taskCount(c) {
 		s.Tasks = append(s.Tasks, TaskStatus{ID: i, State: w.state(c, i)})
 	}
 	return s
 }
 
-// state returns the status of a unit. It never reports that of a dead worker or a replaced config.
+// state returns the status of a unit: the runner's if it is on this worker, and otherwise the one
+// in the status topic. The topic keeps the last record of a dead worker or a replaced config, so a
+// status counts only if it is from the current owner and not older than the config.
 func (w *Worker) state(c store.Connector, task int) State {
 	u := store.Unit{Connector: c.Name, Task: task}
 	status := w.statuses.Get(u)
@@ -45,6 +47,7 @@ func (w *Worker) state(c store.Connector, task int) State {
 		owned = true
 	}
 	w.mu.Unlock()
+
 	switch {
 	case !owned, status.WorkerID != owner, status.Revision < w.goalOf(c, u).revision:
 		return State{State: store.Unassigned, WorkerID: owner, Version: w.cfg.Version}
@@ -54,6 +57,7 @@ func (w *Worker) state(c store.Connector, task int) State {
 	return status.State
 }
 
+// statusLoop publishes apart from the reconcile loop, so that a slow status topic delays no task.
 func (w *Worker) statusLoop(ctx context.Context) {
 	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
@@ -85,7 +89,11 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 		now := store.Status{State: a.status(), Generation: w.plan.Generation, Revision: a.revision}
 		old := stored[u]
 		c, _ := w.configs.Get(u.Connector)
-		outdated := old.Revision < min(a.revision, max(a.goal.revision, c.Restart.Revision, c.TaskRestarts[u.Task]))
+
+		// Other workers show a unit as UNASSIGNED or RESTARTING until the stored revision has reached
+		// that of its config and of its restart requests, so a new revision alone can require a write.
+		awaited := max(a.goal.revision, c.Restart.Revision, c.TaskRestarts[u.Task])
+		outdated := old.Revision < min(a.revision, awaited)
 		changed := now.State.State != old.State.State || now.Trace != old.Trace || now.WorkerID != old.WorkerID ||
 			now.Details.Finished != old.Details.Finished
 		if !a.stopping && (outdated || changed || periodic && !reflect.DeepEqual(now.State, old.State)) {
@@ -93,6 +101,9 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 		}
 	}
 	w.mu.Unlock()
+
+	// What remains in stored has no unit, or has one that this worker has not read yet. Only after a
+	// Sync of the config topic is it safe to delete.
 	for _, u := range unitsOf(connectors) {
 		delete(stored, u)
 	}
@@ -103,10 +114,13 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 			}
 		}
 	}
+
 	if len(changes) > 0 {
 		if err := w.statuses.Put(ctx, changes); err != nil {
 			return err
 		}
+
+		// Read the writes back, or the next call would find the same differences.
 		if err := w.statuses.Sync(ctx); err != nil {
 			return err
 		}
@@ -114,6 +128,8 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 	return w.publishTopics(ctx, w.runners())
 }
 
+// publishTopics records the topics that the runners have used since the last call (KIP-558). It
+// skips a deleted connector, whose record has just been reset.
 func (w *Worker) publishTopics(ctx context.Context, runners []*runner) error {
 	for _, r := range runners {
 		topics := r.meter.TakeTopics()

@@ -59,18 +59,19 @@ type Worker struct {
 	statuses  *store.Statuses
 	member    *group.Member
 
-	closers    []func()
+	closers    []func() // of what open has opened; release calls them
 	background sync.WaitGroup
-	cancel     context.CancelFunc
+	cancel     context.CancelFunc // ends the goroutines in background
 	closeOnce  sync.Once
 	failed     chan error
 	wake       chan struct{} // of the reconcile loop
 	publish    chan struct{} // of the status loop
 
+	// mu is taken after the group member's lock, and before those of runners and stores.
 	mu      sync.Mutex
-	plan    group.Plan
+	plan    group.Plan // the zero Plan while the worker is not a member
 	local   map[store.Unit]*assigned
-	closing bool
+	closing bool // Close has started, so reconcile must not start runners
 }
 
 // Open creates the internal topics if they are missing, reads them, joins the group and starts the
@@ -81,20 +82,25 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 		return nil, err
 	}
 	w := &Worker{
-		runtime: rt, closers: []func(){rt.offsets.Close}, local: map[store.Unit]*assigned{},
-		failed: make(chan error, 1), wake: make(chan struct{}, 1), publish: make(chan struct{}, 1),
+		runtime: rt,
+		closers: []func(){rt.offsets.Close},
+		local:   map[store.Unit]*assigned{},
+		failed:  make(chan error, 1),
+		wake:    make(chan struct{}, 1),
+		publish: make(chan struct{}, 1),
 	}
 	if err := w.open(ctx); err != nil {
 		w.release()
 		return nil, err
 	}
-	life, cancel := context.WithCancel(context.Background())
+
+	lifetime, cancel := context.WithCancel(context.Background())
 	w.cancel = cancel
-	w.background.Go(func() { w.reconcileLoop(life) })
-	w.background.Go(func() { w.statusLoop(life) })
+	w.background.Go(func() { w.reconcileLoop(lifetime) })
+	w.background.Go(func() { w.statusLoop(lifetime) })
 	w.background.Go(func() {
-		if err := w.member.Run(life); err != nil {
-			w.applyPlan(group.Plan{})
+		if err := w.member.Run(lifetime); err != nil {
+			w.applyPlan(group.Plan{}) // stops all runners
 			w.log.Error("the worker has failed", "error", err)
 			w.failed <- err
 		}
@@ -114,6 +120,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		return fmt.Errorf("cannot read the cluster's metadata: %w", err)
 	}
 	w.clusterID = cluster.Cluster
+
 	w.configs, err = store.OpenConfigs(ctx, w.options, s.topic("config"), s.String("group.id"), w.log, w.levels.put)
 	if err != nil {
 		return err
@@ -126,6 +133,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	if w.closers, err = w.register(w.closers, w.runners); err != nil {
 		return err
 	}
+
 	session := s.Millis("session.timeout.ms")
 	w.member = group.New(group.Config{
 		Client:    w.kafka,
@@ -173,21 +181,28 @@ func (w *Worker) Close(ctx context.Context) (err error) {
 		w.mu.Lock()
 		w.closing = true
 		w.mu.Unlock()
+
+		// Heartbeats continue while the tasks stop, because a source confirms the membership before its
+		// last commit.
 		runners := w.runners()
 		err = stopAll(ctx, runners)
 		w.cancel()
 		w.background.Wait()
-		farewell, cancel := context.WithTimeout(ctx, w.settings.Millis("task.shutdown.graceful.timeout.ms"))
+
+		// If a task may still be running, let the session expire instead of handing the task over at
+		// once. A worker that is no longer a member must not overwrite the statuses of its successors.
+		leaveCtx, cancel := context.WithTimeout(ctx, w.settings.Millis("task.shutdown.graceful.timeout.ms"))
 		defer cancel()
-		if err == nil && w.member.Confirm(farewell) == nil {
-			w.publishUnassigned(farewell, runners)
-			w.member.Leave(farewell)
+		if err == nil && w.member.Confirm(leaveCtx) == nil {
+			w.publishUnassigned(leaveCtx, runners)
+			w.member.Leave(leaveCtx)
 		}
 		w.release()
 	})
 	return err
 }
 
+// stopAll stops the runners in parallel and waits for them.
 func stopAll(ctx context.Context, runners []*runner) error {
 	for _, r := range runners {
 		r.stop()
@@ -202,6 +217,8 @@ func stopAll(ctx context.Context, runners []*runner) error {
 	return nil
 }
 
+// signal wakes the receiver of a channel with a buffer of one. Signals that it has not yet received
+// merge into one.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -43,12 +43,15 @@ func Assign(units []store.Unit, claims map[string]Claim) Plan {
 			claimants[u] = append(claimants[u], m)
 		}
 	}
+
 	for _, tasks := range []bool{false, true} {
-		kind := slices.DeleteFunc(slices.Clone(units), func(u store.Unit) bool { return u.Task >= 0 != tasks })
+		kind := slices.DeleteFunc(slices.Clone(units), func(u store.Unit) bool { return u.IsTask() != tasks })
 		// Keeping low task numbers first moves a part of each connector, not whole connectors.
 		slices.SortStableFunc(kind, func(a, b store.Unit) int { return cmp.Compare(a.Task, b.Task) })
 		spread(kind, members, claimants, plan.Owners)
 	}
+
+	// A claimed unit must be stopped if it moves, no longer exists, or has several claimants.
 	for u, holders := range claimants {
 		if len(holders) == 1 && plan.Owners[u] == holders[0] {
 			continue
@@ -63,6 +66,8 @@ func Assign(units []store.Unit, claims map[string]Claim) Plan {
 	return plan
 }
 
+// spread sets the owner of each unit. Every member gets quota units, and extra of them one more. A
+// member keeps the units that only it claims, up to that share.
 func spread(units []store.Unit, members []string, claimants map[store.Unit][]string, owners map[store.Unit]string) {
 	quota := len(units) / len(members)
 	extra := len(units) % len(members)
@@ -75,10 +80,13 @@ func spread(units []store.Unit, members []string, claimants map[store.Unit][]str
 			continue
 		}
 		owners[u] = holders[0]
-		if load[holders[0]]++; load[holders[0]] > quota {
+		load[holders[0]]++
+		if load[holders[0]] > quota {
 			extra--
 		}
 	}
+
+	// The rest go to the least loaded member, connector by connector, which spreads each one's tasks.
 	slices.SortStableFunc(free, func(a, b store.Unit) int { return cmp.Compare(a.Connector, b.Connector) })
 	for _, u := range free {
 		m := slices.MinFunc(members, func(a, b string) int { return cmp.Compare(load[a], load[b]) })

@@ -43,13 +43,18 @@ type Config struct {
 	Claim func() Claim
 	// Units returns all units and the revision of the config topic. Only the leader calls it.
 	Units func(ctx context.Context) ([]store.Unit, int64, error)
-	// Apply receives each plan, and the zero Plan when the membership is lost. It must not block.
+
+	// Apply receives each plan, and the zero Plan when the membership is lost. It is called with the
+	// member's lock held, which keeps the calls in order, so it must not block or call the Member.
 	Apply func(Plan)
 	// Waiting, unless it is nil, receives each error after which joining is retried.
 	Waiting func(error)
 }
 
 // Member is a worker's membership.
+//
+// Run has two goroutines, one that joins and one that sends heartbeats, so heartbeats continue
+// during a rebalance. Tasks call Confirm from their own.
 type Member struct {
 	cfg    Config
 	rejoin chan struct{}
@@ -122,6 +127,8 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 		if err != nil {
 			return
 		}
+
+		// From version 4, the request and the response have lists in place of the single key and code.
 		if len(resp.Coordinators) > 0 {
 			resp.ErrorCode = resp.Coordinators[0].ErrorCode
 		}
@@ -167,7 +174,7 @@ func (m *Member) Join(ctx context.Context) error {
 			m.id = ""
 			m.mu.Unlock()
 		case errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress),
-			errors.Is(err, kerr.IllegalGeneration):
+			errors.Is(err, kerr.IllegalGeneration): // normal steps of the protocol: join again at once
 		default:
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			m.waiting(err)
@@ -188,6 +195,7 @@ func (m *Member) joinOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group = m.cfg.Group
 	join.ProtocolType = protocolType
@@ -197,10 +205,13 @@ func (m *Member) joinOnce(ctx context.Context) error {
 	m.mu.Lock()
 	join.MemberID = m.id
 	m.mu.Unlock()
+
 	joined, err := join.RequestWith(ctx, m.cfg.Client)
 	if err != nil {
 		return err
 	}
+
+	// MEMBER_ID_REQUIRED carries the ID with which a new member must join again (KIP-394).
 	if err = kerr.ErrorForCode(joined.ErrorCode); err == nil || errors.Is(err, kerr.MemberIDRequired) {
 		m.mu.Lock()
 		m.id = joined.MemberID
@@ -212,6 +223,7 @@ func (m *Member) joinOnce(ctx context.Context) error {
 	return m.sync(ctx, joined)
 }
 
+// sync completes a rebalance with SyncGroup, and applies the plan.
 func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err error) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group = m.cfg.Group
@@ -224,6 +236,7 @@ func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err 
 			return err
 		}
 	}
+
 	sent := time.Now()
 	resp, err := req.RequestWith(ctx, m.cfg.Client)
 	if err != nil {
@@ -236,6 +249,7 @@ func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err 
 	if err := json.Unmarshal(resp.MemberAssignment, &plan); err != nil {
 		return fmt.Errorf("malformed assignment: %w", err)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	select {
@@ -257,6 +271,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+// lead computes the plan, as the leader of this generation.
 func (m *Member) lead(
 	ctx context.Context, members []kmsg.JoinGroupResponseMember,
 ) (assignments []kmsg.SyncGroupRequestGroupAssignment, _ error) {
@@ -295,6 +310,9 @@ func (m *Member) Confirm(ctx context.Context) error {
 	if !joined {
 		return ErrNotMember
 	}
+
+	// The lease counts from when a request was sent, so it ends no later than the session on the
+	// coordinator. The request may take until then, but at least one heartbeat interval.
 	sent := time.Now()
 	limited, cancel := context.WithDeadline(ctx, later(expiry, sent.Add(m.cfg.Heartbeat)))
 	defer cancel()
@@ -302,12 +320,15 @@ func (m *Member) Confirm(ctx context.Context) error {
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
 	case !m.joined || m.id != req.MemberID:
 		return ErrNotMember
 	case err == nil, errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
+		// Both errors prove that the coordinator knows the member, and mean that it must join again,
+		// unless it has done so since the request.
 		m.confirmed = later(m.confirmed, sent)
 		if err != nil && req.Generation == m.generation {
 			m.wake()
@@ -334,6 +355,7 @@ func (m *Member) ConfirmLease(ctx context.Context, lease int64) error {
 	return err
 }
 
+// lose ends the lease, makes the worker stop all units, and joins again. The caller holds m.mu.
 func (m *Member) lose(reason string) {
 	if m.joined {
 		m.joined = false
@@ -350,7 +372,7 @@ func (m *Member) Leave(ctx context.Context) {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	m.mu.Lock()
 	req.Group = m.cfg.Group
-	req.MemberID = m.id
+	req.MemberID = m.id // up to version 2
 	req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
 	m.joined = false
 	m.mu.Unlock()

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"errors"
+	"math"
 	"strconv"
 	"strings"
 	"unicode"
@@ -208,7 +209,7 @@ func Between(lowest, highest int64) func(string) error {
 
 // Replicas is a Property.Check for a replication factor or a number of partitions.
 func Replicas(value string) error {
-	if value != "-1" && Between(1, 1<<15-1)(value) != nil {
+	if value != "-1" && Between(1, math.MaxInt16)(value) != nil {
 		return errors.New("must be between 1 and 32767, or -1 for the broker's default")
 	}
 	return nil

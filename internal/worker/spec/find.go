@@ -19,6 +19,7 @@ func Find[T any](all []connect.Plugin[T], class string) (connect.Plugin[T], erro
 	return find(all, class, func(p connect.Plugin[T]) (string, []string) { return p.Class, p.Aliases })
 }
 
+// find prefers a full name or alias. A simple name must match exactly one plugin.
 func find[T any](all []T, class string, names func(T) (string, []string)) (found T, _ error) {
 	class = strings.TrimSpace(class)
 	var available, spellings, matches []string
@@ -35,6 +36,7 @@ func find[T any](all []T, class string, names func(T) (string, []string)) (found
 			matches = append(matches, name)
 		}
 	}
+
 	switch len(matches) {
 	case 0:
 		if near := nearest(class, spellings); near != "" {
@@ -75,6 +77,8 @@ func nearest(name string, classes []string) string {
 	return ""
 }
 
+// isSimpleName reports whether name is full without its package. As in Kafka Connect, the suffix
+// Connector or Converter may be left out too.
 func isSimpleName(name, full string) bool {
 	simple := full[strings.LastIndexByte(full, '.')+1:]
 	return name != "" && (simple == name || simple == name+"Connector" || simple == name+"Converter")

@@ -24,6 +24,9 @@ func Secrets(def connect.ConfigDef, props map[string]string) (secrets []string) 
 	named := regexp.MustCompile(
 		`(?i)(password|passwd|secret|secret\.(access\.)?key|token|jaas\.config|user\.info|keystore\.key|api\.key)$`,
 	)
+
+	// Matches user:PASSWORD@ in a URL, and password=VALUE with double, single or no quotes. Each
+	// alternative has one group, so the secret is the only group that is not empty.
 	within := regexp.MustCompile(
 		`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`,
 	)
@@ -47,12 +50,16 @@ func Redactor(secrets []string) func(string) string {
 	for _, secret := range secrets {
 		if secret = strings.TrimSpace(secret); len(secret) >= minSecret {
 			quoted := strconv.Quote(secret)
+
+			// Error messages quote a value with %.200q, which shows only the start of a long secret.
 			truncated := strconv.Quote(string([]rune(secret)[:min(200, len([]rune(secret)))]))
 			forms = append(
 				forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1], url.QueryEscape(secret),
 			)
 		}
 	}
+
+	// Longest first, or a secret that starts with another would be only partly replaced.
 	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	var pairs []string
 	for _, form := range forms {

@@ -23,8 +23,8 @@ type Spec struct {
 
 	Key, Value, Header Instance[connect.Converter]
 	Steps              []Step
-	TopicsRegex        *regexp.Regexp // of a sink; nil if it lists its topics
-	creation           []creationGroup
+	TopicsRegex        *regexp.Regexp  // of a sink; nil if it lists its topics
+	creation           []creationGroup // in the order of precedence; the last is the group "default"
 
 	// Def defines every property that applies to this config, with its full name.
 	Def      connect.ConfigDef
@@ -34,7 +34,7 @@ type Spec struct {
 // Instance is a plugin with its config.
 type Instance[T any] struct {
 	connect.Plugin[T]
-	Property string // that names the class
+	Property string // the property that names the class, for error messages
 	Values   connect.Config
 }
 
@@ -79,6 +79,8 @@ func Parse(plugins connect.Plugins, class connect.Connector, props, worker map[s
 	} else {
 		s.parseCreation()
 	}
+
+	// Def is complete only now, because each plugin has added its own properties.
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		_, known := s.Def.Lookup(name)
 		kind, rest, _ := strings.Cut(name, ".")
@@ -112,6 +114,8 @@ func (s *Spec) parse(prefix string, def connect.ConfigDef, props map[string]stri
 	return cfg
 }
 
+// instance finds a plugin and checks its properties. An empty class adds no problem, because the
+// required property that should name it has one already.
 func instance[T any](
 	s *Spec, plugins []connect.Plugin[T], property, class, prefix string, props map[string]string,
 ) Instance[T] {
@@ -125,6 +129,8 @@ func instance[T any](
 	return Instance[T]{plugin, property, s.parse(prefix, plugin.Config, props)}
 }
 
+// converter returns the connector's converter, or else the worker's. As in Kafka Connect, their
+// properties are never merged: the config that names the class supplies all of them.
 func (s *Spec) converter(
 	plugins connect.Plugins, property string, worker map[string]string,
 ) Instance[connect.Converter] {
@@ -190,23 +196,23 @@ func (s *Spec) aliases(property string) (unique []string) {
 func (s *Spec) parseTopics() {
 	topics := s.Common.List("topics")
 	expr := s.Common.String("topics.regex")
-	dead := s.Common.String("errors.deadletterqueue.topic.name")
+	deadLetters := s.Common.String("errors.deadletterqueue.topic.name")
 	var err error
 	switch {
-	case len(topics) == 0 == (expr == ""):
+	case (len(topics) == 0) == (expr == ""): // neither or both
 		for _, property := range []string{"topics", "topics.regex"} {
 			s.Fail(property, "exactly one of topics and topics.regex must be set")
 		}
-	case slices.Contains(topics, dead):
-		s.Fail("topics", "must not contain the dead-letter topic %s", dead)
+	case slices.Contains(topics, deadLetters):
+		s.Fail("topics", "must not contain the dead-letter topic %s", deadLetters)
 	case expr != "":
 		if s.TopicsRegex, err = java.Pattern(expr); err != nil {
 			s.Fail("topics.regex", "%v", err)
-		} else if dead != "" && s.TopicsRegex.MatchString(dead) {
-			s.Fail("topics.regex", "must not match the dead-letter topic %s", dead)
+		} else if deadLetters != "" && s.TopicsRegex.MatchString(deadLetters) {
+			s.Fail("topics.regex", "must not match the dead-letter topic %s", deadLetters)
 		}
 	}
-	if dead != "" && s.Common.String("errors.tolerance") != "all" {
+	if deadLetters != "" && s.Common.String("errors.tolerance") != "all" {
 		s.Warn("errors.deadletterqueue.topic.name", "has no effect unless errors.tolerance=all")
 	}
 }
@@ -217,6 +223,8 @@ type creationGroup struct {
 	topic            store.Topic
 }
 
+// parseCreation reads topic.creation.*. Without any of it, s.creation stays empty, and topics are
+// left to the broker's automatic creation.
 func (s *Spec) parseCreation() {
 	if len(s.Common.WithPrefix("topic.creation.default.")) == 0 && len(s.Common.List("topic.creation.groups")) == 0 {
 		return
@@ -251,12 +259,15 @@ func (s *Spec) parseCreation() {
 			},
 			{Name: "*", Doc: "A topic config."},
 		}, props)
+
+		// What remains in props are topic configs.
 		for _, name := range []string{"replication.factor", "partitions", "include", "exclude"} {
 			delete(props, name)
 		}
 		s.creation = append(s.creation, creationGroup{
-			s.patterns(prefix+"include", cfg.List("include")), s.patterns(prefix+"exclude", cfg.List("exclude")),
-			store.Topic{
+			include: s.patterns(prefix+"include", cfg.List("include")),
+			exclude: s.patterns(prefix+"exclude", cfg.List("exclude")),
+			topic: store.Topic{
 				Partitions:        int32(cfg.Int("partitions")),
 				ReplicationFactor: int16(cfg.Int("replication.factor")),
 				Configs:           props,
@@ -281,8 +292,8 @@ func (s *Spec) patterns(property string, exprs []string) (all []*regexp.Regexp) 
 func (s *Spec) NewTopic(name string) (store.Topic, bool) {
 	matches := func(re *regexp.Regexp) bool { return re.MatchString(name) }
 	for i, g := range s.creation {
-		if i == len(s.creation)-1 ||
-			slices.ContainsFunc(g.include, matches) && !slices.ContainsFunc(g.exclude, matches) {
+		isDefault := i == len(s.creation)-1
+		if isDefault || slices.ContainsFunc(g.include, matches) && !slices.ContainsFunc(g.exclude, matches) {
 			g.topic.Name = name
 			return g.topic, true
 		}
