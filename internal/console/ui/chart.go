@@ -14,6 +14,11 @@ const (
 	chartHeight = 100
 )
 
+const (
+	seriesColours = 6   // the classes series0 to series5 of console.css
+	maxTooltips   = 300 // a chart with more points has none
+)
+
 // Point is a value at a time.
 type Point struct {
 	At    time.Time
@@ -39,6 +44,8 @@ type extent struct {
 	low, high float64
 }
 
+// extentOf returns axes that hold all points. The axis of values includes 0, ends at round numbers,
+// and is never empty.
 func extentOf(series ...Series) (e extent) {
 	for _, s := range series {
 		for _, p := range s.Points {
@@ -54,7 +61,9 @@ func extentOf(series ...Series) (e extent) {
 			}
 		}
 	}
-	if e.low, e.high = -roundUp(-e.low), roundUp(e.high); e.low == e.high {
+	e.low = -roundUp(-e.low)
+	e.high = roundUp(e.high)
+	if e.low == e.high {
 		e.high = 1
 	}
 	return e
@@ -92,11 +101,14 @@ func (e extent) line(points []Point, colour int) Node {
 	if d.Len() == 0 {
 		return nil
 	}
+
+	// d has only L commands. The area starts and ends on the zero line; the line turns the first L
+	// into an M.
 	area := fmt.Sprintf("M%.1f %.1f%sV%.1[2]fZ", e.x(points[0].At), e.y(0), d.String())
 	return E("g", colourOf(colour), E("path.area", A("d", area)), E("path.line", A("d", "M"+d.String()[1:])))
 }
 
-func colourOf(i int) Attr { return A("class", "series"+strconv.Itoa(i%6)) }
+func colourOf(i int) Attr { return A("class", "series"+strconv.Itoa(i%seriesColours)) }
 
 func canvas(selector, label string) *Element {
 	return E(
@@ -117,6 +129,7 @@ func (c Chart) Node() Node {
 	if !e.to.After(e.from) {
 		return E(".chart.waiting", E("p.loading", "Collecting data…"))
 	}
+
 	plot := canvas("svg", c.Label).Add(E("path.rule", A("d", "M0 0H600M0 50H600M0 100H600")))
 	legend := E("ul.legend")
 	for i, s := range c.Series {
@@ -125,6 +138,7 @@ func (c Chart) Node() Node {
 			legend.Add(E("li", colourOf(i), s.Name, E("b", c.Format(s.Points[len(s.Points)-1].Value))))
 		}
 	}
+
 	layout := "15:04:05"
 	zone := "clock"
 	if e.to.Sub(e.from) > 12*time.Hour {
@@ -134,8 +148,9 @@ func (c Chart) Node() Node {
 	clock := func(t time.Time) Node {
 		return E("time", A("datetime", t.UTC().Format(time.RFC3339)), A("data-zone", zone), t.UTC().Format(layout))
 	}
-	return E(
-		".chart",
+
+	// Adding 0 turns the -0 of extentOf into 0, which is shown without a sign.
+	return E(".chart",
 		legend,
 		E(".y", E("span", c.Format(e.high)), E("span", c.Format((e.high+e.low)/2)), E("span", c.Format(e.low+0))),
 		plot.Add(c.tooltips(e)),
@@ -146,7 +161,7 @@ func (c Chart) Node() Node {
 // tooltips returns a strip with the values at each point of the first series.
 func (c Chart) tooltips(e extent) (strips []Node) {
 	points := c.Series[0].Points
-	if len(points) > 300 {
+	if len(points) > maxTooltips {
 		return nil
 	}
 	width := chartWidth / float64(max(len(points)-1, 1))

@@ -61,6 +61,9 @@ func A(name string, value any) Attr {
 }
 
 // IsLocal reports whether a browser resolves an address to the site of the page.
+//
+// Browsers read a backslash as a slash and drop tabs and line breaks, so with those an address
+// could turn into //host.
 func IsLocal(address string) bool {
 	if address == "" || strings.ContainsFunc(address, func(r rune) bool { return r < ' ' || r == '\\' }) {
 		return false
@@ -169,7 +172,9 @@ func (r *renderer) element(e *Element) {
 		r.attr(Attr{"class", class})
 	}
 	r.WriteByte('>')
+
 	switch e.tag {
+	// Void elements have no content and no end tag.
 	case "input", "br", "hr", "meta", "link", "col", "wbr":
 		return
 	case "textarea", "pre":
@@ -188,6 +193,7 @@ func (r *renderer) attr(a Attr) {
 	r.WriteByte('"')
 }
 
+// eachAttr also finds the attributes in nested lists, such as the result of If.
 func eachAttr(nodes []Node, yield func(Attr)) {
 	for _, n := range nodes {
 		switch n := n.(type) {

@@ -19,8 +19,7 @@ func Findings(found []admin.Finding, tone Tone, shown int) Node {
 	}
 	return []Node{
 		all[:shown],
-		E(
-			"details",
+		E("details",
 			E("summary.muted", Count(len(all)-shown, "more finding", "more findings")),
 			E(".stack", all[shown:]),
 		),

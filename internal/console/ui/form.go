@@ -46,6 +46,8 @@ type Form struct {
 
 // Fill sets the fields to submitted values. Passwords are never sent back.
 func (f *Form) Fill(values url.Values) {
+	// A browser does not submit an unchecked box, so a missing checkbox is cleared, while any other
+	// missing field keeps its default.
 	f.Fields = slices.Clone(f.Fields)
 	for i := range f.Fields {
 		if field := &f.Fields[i]; field.Type != "password" && (values.Has(field.Name) || field.Type == "checkbox") {
@@ -69,8 +71,7 @@ func Select(name, label, value string, options ...Option) *Element {
 
 // Checkbox returns a labelled checkbox.
 func Checkbox(name, value, label string, checked bool) Node {
-	return E(
-		"label.check",
+	return E("label.check",
 		E("input", A("type", "checkbox"), A("name", name), A("value", value), If(checked, A("checked", ""))),
 		label,
 	)
@@ -95,6 +96,7 @@ func (f Field) Node() Node {
 		A("spellcheck", "false"),
 		A("autocapitalize", "off"),
 	}
+
 	var input Node
 	switch {
 	case f.Type == "hidden":

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/human"
 )
@@ -41,9 +42,11 @@ func Rate(v float64) string { return Short(v) + "/s" }
 // ByteRate formats bytes per second.
 func ByteRate(v float64) string { return Bytes(v) + "/s" }
 
+// scaled formats v with up to three significant digits, in units that each are 1000 times the one
+// before. It moves to the next unit at 999.5, which would otherwise be rounded to 1000.
 func scaled(v float64, units ...string) string {
 	for math.Abs(v) >= 999.5 && len(units) > 1 {
-		v = v / 1000
+		v /= 1000
 		units = units[1:]
 	}
 	digits := 0
@@ -75,8 +78,7 @@ func Duration(d time.Duration) string {
 // Time shows an absolute time with milliseconds and zone. The browser converts it to the user's zone.
 func Time(t time.Time) Node {
 	t = t.UTC()
-	return E(
-		"time",
+	return E("time",
 		A("datetime", t.Format("2006-01-02T15:04:05.000Z")),
 		A("data-zone", ""),
 		t.Format("2006-01-02 15:04:05.000 UTC"),
@@ -108,9 +110,12 @@ func Shell(args ...string) string {
 func SpreadsheetSafe(cell string) string {
 	start := strings.TrimLeft(cell, " \t\r\n")
 	number := strings.HasPrefix(cell, "-") && len(cell) > 1 && strings.Trim(cell[1:], "0123456789.") == ""
-	if start != "" && !number &&
-		(strings.ContainsRune("=+-@＝＋－＠", []rune(start[:min(4, len(start))])[0]) ||
-			strings.ContainsAny(cell[:1], "\t\r\n")) {
+	if start == "" || number {
+		return cell
+	}
+	// Some spreadsheets also accept the full-width signs, or skip white space before a formula.
+	first, _ := utf8.DecodeRuneInString(start)
+	if strings.ContainsRune("=+-@＝＋－＠", first) || strings.ContainsAny(cell[:1], "\t\r\n") {
 		return "'" + cell
 	}
 	return cell

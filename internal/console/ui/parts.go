@@ -95,8 +95,7 @@ func Command(line string) Node {
 		}
 		return word
 	})
-	return E(
-		".command",
+	return E(".command",
 		E("code", Join(words, " ")),
 		E(
 			"button.icon", A("type", "button"), A("data-copy", line), A("aria-label", "Copy"), A("title", "Copy"),
@@ -108,7 +107,7 @@ func Command(line string) Node {
 // Prose shows a message in which `backticks` enclose code, as in the findings of package admin.
 func Prose(text string) (nodes []Node) {
 	parts := strings.Split(text, "`")
-	if len(parts)%2 == 0 {
+	if len(parts)%2 == 0 { // a backtick has no partner
 		return []Node{text}
 	}
 	for i, part := range parts {
@@ -164,7 +163,7 @@ func Facts(pairs ...Node) Node {
 
 // Meter shows a fraction as a bar: progress, or how full something is.
 func Meter(label string, fraction float64, tone Tone) Node {
-	if !(fraction > 0) {
+	if !(fraction > 0) { // also NaN, from 0/0
 		fraction = 0
 	}
 	return E("progress", tone.attr(), A("aria-label", label), A("max", 1000), A("value", int(min(fraction, 1)*1000)))
@@ -218,39 +217,41 @@ func Icon(name string) Node {
 func iconPath(name string) string {
 	const circle = "M8 1.75a6.25 6.25 0 1 0 0 12.5a6.25 6.25 0 0 0 0-12.5z"
 	return map[string]string{
-		"overview": "M1.5 8.5h3l2-5.5 3 10 2-4.5h3", "topics": "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+		"overview": "M1.5 8.5h3l2-5.5 3 10 2-4.5h3",
+		"topics":   "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
 		"groups": "M6 2.5a2.5 2.5 0 1 0 0 5a2.5 2.5 0 0 0 0-5zM1.5 13.5c0-4.7 9-4.7 9 0M11 3a2.3 2.3 0 0 1 0 " +
 			"4.3M12.5 10.2c1.2.6 2 1.7 2 3.3",
-		"transactions": "M2.5 5h11L11 2.5M13.5 11h-11L5 13.5", "sql": "M2 2.5h12v11H2zM4.8 6l2 2-2 2M8.5 10.5h3",
-		"connectors": "M5.5 1.5v3M10.5 1.5v3M3.5 4.5h9V7a4.5 4.5 0 0 1-9 0zM8 11.5v3",
-		"schemas":    "M6 2C3 2 5.5 8 2 8c3.5 0 1 6 4 6M10 2c3 0 .5 6 4 6c-3.5 0-1 6-4 6",
-		"flow":       "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8M10.5 4H8v8h2.5",
-		"brokers":    "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5",
-		"security":   "M8 1.5l5.5 2v4c0 3.5-2.5 6-5.5 7c-3-1-5.5-3.5-5.5-7v-4z",
-		"search":     "M7 2.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9zM10.5 10.5l3.5 3.5",
-		"plus":       "M8 3v10M3 8h10",
-		"close":      "M4 4l8 8M12 4l-8 8",
-		"copy":       "M5.5 5.5h8v8h-8zM10.5 3.5v-1h-8v8h1",
-		"check":      circle + "M5.3 8.2l1.9 1.9 3.5-4",
-		"info":       circle + "M8 7.5V11M8 5v.2",
-		"alert":      "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.4v.2",
-		"trash":      "M2.5 4h11M6 4V2h4v2M4 4l.7 10h6.6L12 4",
-		"edit":       "M2.5 13.5l.7-3L11 2.7L13.3 5l-7.8 7.8z",
-		"play":       "M4.5 2.5l8.5 5.5-8.5 5.5z",
-		"pause":      "M5.5 3v10M10.5 3v10",
-		"stop":       "M4 4h8v8H4z",
-		"download":   "M8 2v8.5M4.5 7L8 10.5L11.5 7M2.5 13.5h11",
-		"send":       "M14 2L9.5 14L7 9L2 6.5zM14 2L7 9",
-		"refresh":    "M13.5 8a5.5 5.5 0 1 1-1.8-4.1M12.5 1.5v3h-3",
-		"filter":     "M2 3h12L9.5 8.5V13l-3-1.5v-3z",
-		"column":     "M2 2.5h12v11H2zM6 2.5v11M10 2.5v11",
-		"theme":      circle + "M8 1.75v12.5M8 5l4.5-1M8 8.5L14 7M8 12l5.5-1.5",
-		"clock":      circle + "M8 4.5V8l2.5 1.5",
-		"logout":     "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
-		"menu":       "M2.5 4h11M2.5 8h11M2.5 12h11",
-		"link":       "M6.5 9.5l3-3M7 4.5l1-1a3.2 3.2 0 0 1 4.5 4.5l-1 1M9 11.5l-1 1A3.2 3.2 0 0 1 3.5 8l1-1",
-		"left":       "M10 3.5L5.5 8l4.5 4.5",
-		"right":      "M6 3.5L10.5 8L6 12.5",
-		"lock":       "M3.5 7h9v7h-9zM5.5 7V4.5a2.5 2.5 0 0 1 5 0V7",
+		"transactions": "M2.5 5h11L11 2.5M13.5 11h-11L5 13.5",
+		"sql":          "M2 2.5h12v11H2zM4.8 6l2 2-2 2M8.5 10.5h3",
+		"connectors":   "M5.5 1.5v3M10.5 1.5v3M3.5 4.5h9V7a4.5 4.5 0 0 1-9 0zM8 11.5v3",
+		"schemas":      "M6 2C3 2 5.5 8 2 8c3.5 0 1 6 4 6M10 2c3 0 .5 6 4 6c-3.5 0-1 6-4 6",
+		"flow":         "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8M10.5 4H8v8h2.5",
+		"brokers":      "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5",
+		"security":     "M8 1.5l5.5 2v4c0 3.5-2.5 6-5.5 7c-3-1-5.5-3.5-5.5-7v-4z",
+		"search":       "M7 2.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9zM10.5 10.5l3.5 3.5",
+		"plus":         "M8 3v10M3 8h10",
+		"close":        "M4 4l8 8M12 4l-8 8",
+		"copy":         "M5.5 5.5h8v8h-8zM10.5 3.5v-1h-8v8h1",
+		"check":        circle + "M5.3 8.2l1.9 1.9 3.5-4",
+		"info":         circle + "M8 7.5V11M8 5v.2",
+		"alert":        "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.4v.2",
+		"trash":        "M2.5 4h11M6 4V2h4v2M4 4l.7 10h6.6L12 4",
+		"edit":         "M2.5 13.5l.7-3L11 2.7L13.3 5l-7.8 7.8z",
+		"play":         "M4.5 2.5l8.5 5.5-8.5 5.5z",
+		"pause":        "M5.5 3v10M10.5 3v10",
+		"stop":         "M4 4h8v8H4z",
+		"download":     "M8 2v8.5M4.5 7L8 10.5L11.5 7M2.5 13.5h11",
+		"send":         "M14 2L9.5 14L7 9L2 6.5zM14 2L7 9",
+		"refresh":      "M13.5 8a5.5 5.5 0 1 1-1.8-4.1M12.5 1.5v3h-3",
+		"filter":       "M2 3h12L9.5 8.5V13l-3-1.5v-3z",
+		"column":       "M2 2.5h12v11H2zM6 2.5v11M10 2.5v11",
+		"theme":        circle + "M8 1.75v12.5M8 5l4.5-1M8 8.5L14 7M8 12l5.5-1.5",
+		"clock":        circle + "M8 4.5V8l2.5 1.5",
+		"logout":       "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
+		"menu":         "M2.5 4h11M2.5 8h11M2.5 12h11",
+		"link":         "M6.5 9.5l3-3M7 4.5l1-1a3.2 3.2 0 0 1 4.5 4.5l-1 1M9 11.5l-1 1A3.2 3.2 0 0 1 3.5 8l1-1",
+		"left":         "M10 3.5L5.5 8l4.5 4.5",
+		"right":        "M6 3.5L10.5 8L6 12.5",
+		"lock":         "M3.5 7h9v7h-9zM5.5 7V4.5a2.5 2.5 0 0 1 5 0V7",
 	}[name]
 }

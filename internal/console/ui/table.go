@@ -53,6 +53,7 @@ func (t Table[T]) Node() Node {
 	if t.Prepare != nil {
 		t.Prepare(rows)
 	}
+
 	var body Node = E(".scroll", A("tabindex", 0), A("role", "group"), A("aria-label", t.Label), E("table",
 		E("thead", E("tr", Map(t.Columns, t.heading))), E("tbody", Map(rows, t.row))))
 	switch {
@@ -68,6 +69,7 @@ func (t Table[T]) Node() Node {
 
 func (t Table[T]) param(name string) string { return t.URL.Query().Get(t.Prefix + name) }
 
+// id is the column's name in the parameter sort, so changing a title breaks links that sort by it.
 func (c Column[T]) id() string { return strings.ReplaceAll(strings.ToLower(c.Title), " ", "_") }
 
 func (c Column[T]) classes() Node {
@@ -87,6 +89,8 @@ func (t Table[T]) arrange() []int {
 		}
 		order = append(order, i)
 	}
+
+	// Equal rows keep their order in Rows, so that a row does not move between pages.
 	id, descending := strings.CutPrefix(t.param("sort"), "-")
 	for _, c := range t.Columns {
 		if c.Compare == nil || c.id() != id {
@@ -102,6 +106,7 @@ func (t Table[T]) arrange() []int {
 	return order
 }
 
+// page returns the rows of the requested page, or of the nearest one that exists.
 func (t Table[T]) page(order []int) (rows []T, pager Node) {
 	pages := max(1, (len(order)+pageRows-1)/pageRows)
 	page, _ := strconv.Atoi(t.param("page"))
@@ -121,8 +126,7 @@ func (t Table[T]) page(order []int) (rows []T, pager Node) {
 		}
 		return b
 	}
-	return rows, E(
-		"footer",
+	return rows, E("footer",
 		Muted(Int(first+1), "–", Int(end), " of ", Int(len(order))),
 		E(".tools", step("Previous", page-1), step("Next", page+1)),
 	)
@@ -133,8 +137,7 @@ func (t Table[T]) toolbar() Node {
 		return If(t.Tools != nil, E(".toolbar", t.Tools))
 	}
 	return E("form.toolbar", A("action", t.URL.EscapedPath()), A("data-auto", ""), A("data-reset", t.Prefix+"page"),
-		E(
-			"label.filter",
+		E("label.filter",
 			Icon("search"),
 			E("input", A("type", "search"), A("name", t.Prefix+"q"), A("value", t.param("q")),
 				A("placeholder", "Filter "+t.Label), A("aria-label", "Filter "+t.Label), A("autocomplete", "off")),
@@ -150,6 +153,8 @@ func (t Table[T]) heading(c Column[T]) Node {
 	if t.URL == nil || c.Compare == nil {
 		return th.Add(c.Title)
 	}
+
+	// The link reverses the current order, or starts with the column's natural one.
 	next := c.id()
 	switch t.param("sort") {
 	case c.id():

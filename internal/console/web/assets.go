@@ -20,13 +20,18 @@ var (
 
 type asset struct{ content, mediaType, etag string }
 
+// loadAssets joins the styles of all sections into one file. Scripts stay separate, because only
+// the pages of their section load them.
 func (s *Server) loadAssets() {
 	s.assets = map[string]asset{}
 	add := func(name, mediaType, content string) {
 		s.assets[name] = asset{
-			content, mediaType + "; charset=utf-8", fmt.Sprintf(`"%.12x"`, sha256.Sum256([]byte(content))),
+			content:   content,
+			mediaType: mediaType + "; charset=utf-8",
+			etag:      fmt.Sprintf(`"%.12x"`, sha256.Sum256([]byte(content))),
 		}
 	}
+
 	styles := []string{style}
 	for _, section := range s.sections {
 		styles = append(styles, section.Style)
@@ -50,6 +55,9 @@ func (s *Server) serveAsset(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", a.mediaType)
+
+	// This replaces guard's no-store. The names have no version, so the browser must check the ETag
+	// each time, or it would keep the old files after an upgrade.
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("ETag", a.etag)
 	http.ServeContent(w, r, "", time.Time{}, strings.NewReader(a.content))

@@ -7,10 +7,17 @@ import (
 )
 
 const (
-	maxStale    = 30 * time.Second // no older value is shown, so a revoked right ends within this time
-	staleWait   = 25 * time.Millisecond
-	loadTimeout = 20 * time.Second
-	maxEntries  = 256
+	// maxStale is the age of the oldest value that is shown, so a revoked right ends within this time.
+	maxStale = 30 * time.Second
+	// staleWait is how long after the start of a reload callers wait for it, if they could use the
+	// previous value instead.
+	staleWait = 25 * time.Millisecond
+	// slowLoadFactor keeps a value for at least this many times as long as it took to load, so that
+	// refreshing pages do not keep a large cluster busy.
+	slowLoadFactor = 4
+	loadTimeout    = 20 * time.Second
+	// maxEntries bounds a session's cache, whose keys may contain the names of the rows on a page.
+	maxEntries = 256
 )
 
 // ErrPending is the error of Soon while the first value is loading.
@@ -20,7 +27,7 @@ var ErrPending = errors.New("still loading")
 type entry struct {
 	value   any
 	err     error
-	at      time.Time     // when the result arrived
+	at      time.Time     // when the result arrived; zero before the first
 	took    time.Duration // to load it
 	began   time.Time     // of the running load
 	loading chan struct{} // closed when the running load ends; nil if none is running
@@ -49,8 +56,11 @@ func Soon[T any](
 		e = new(entry)
 		c.cache[key] = e
 	}
+
+	// Reload well before maxStale, so that a page that keeps refreshing always has a value.
 	age := time.Since(e.at)
-	if e.loading == nil && age > min(max(maxAge, 4*e.took), maxStale/2) {
+	reloadAfter := min(max(maxAge, slowLoadFactor*e.took), maxStale/2)
+	if e.loading == nil && age > reloadAfter {
 		e.loading = make(chan struct{})
 		e.began = time.Now()
 		go c.fill(e, func(ctx context.Context) (any, error) { return load(ctx) })
@@ -60,6 +70,7 @@ func Soon[T any](
 	}
 	loading := e.loading
 	c.mu.Unlock()
+
 	if loading != nil && wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
@@ -70,6 +81,7 @@ func Soon[T any](
 			return value, r.Ctx.Err()
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(e.at) > maxStale+staleWait {
@@ -80,6 +92,8 @@ func Soon[T any](
 	return value, e.err
 }
 
+// fill runs a load on its own goroutine, and caches its error too. If Forget has dropped the entry
+// meanwhile, later requests do not see the result, which may be from before the change.
 func (c *connection) fill(e *entry, load func(context.Context) (any, error)) {
 	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
 	defer cancel()
@@ -89,6 +103,7 @@ func (c *connection) fill(e *entry, load func(context.Context) (any, error)) {
 		value, err = load(ctx)
 		return err
 	})
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(e.loading)

@@ -51,11 +51,21 @@ func (m *Mux) Change(path string, c Change) {
 	m.handle("POST "+path, requestTimeout, c.serve)
 }
 
+// serve handles all steps of a change. The server keeps nothing between them; the preview's form
+// carries these fields:
+//
+// _step is "apply" or "edit", by the button that was pressed, and empty for the first form. _form
+// holds the values of that form. _plan is the digest of the plan that the user saw, and _name is
+// what they typed to confirm it.
 func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	if r.ReadOnly {
 		return Errorf(http.StatusForbidden, "%s, so it cannot make this change.", readOnlyMessage)
 	}
+
 	post := r.http.Method == http.MethodPost
+
+	// Only a POST body, which has passed the CSRF check, can name a step. A link cannot apply a
+	// change.
 	step := r.http.PostForm.Get("_step")
 	previewed := r.Value("_plan")
 	typed := r.Value("_name")
@@ -65,9 +75,11 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 			return Errorf(http.StatusBadRequest, "Invalid form: %w", err)
 		}
 	}
+
 	if c.Form != nil && (!post || step == "edit") {
 		return c.showForm(w, r, nil)
 	}
+
 	p, err := c.Plan(r)
 	if err != nil {
 		return c.showForm(w, r, err)
@@ -81,8 +93,9 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	case typed != strings.TrimSpace(p.Confirm):
 		return c.showPreview(w, r, p, errors.New("the name that you typed does not match"))
 	}
+
 	err = p.Apply()
-	r.Forget()
+	r.Forget() // also after an error, because a part of the change may have been made
 	action := p.Title
 	if p.Command != "" && !p.Private {
 		action += ": " + p.Command
@@ -93,6 +106,7 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	} else if err != nil {
 		return c.showPreview(w, r, p, err)
 	}
+
 	r.session.swapFlash(cmp.Or(p.Done, "Done."))
 	if !ui.IsLocal(p.Next) {
 		p.Next = back(p.Crumbs)
@@ -101,6 +115,8 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	return nil
 }
 
+// digest identifies what a preview has promised. It leaves out Preview, whose figures, such as a
+// topic's size, change all the time.
 func (p *Plan) digest() string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(p.Title+"\n"+p.Command+"\n"+p.Subject)))
 }
@@ -125,6 +141,8 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 	if r.http.Method == http.MethodPost {
 		f.Fill(r.Form)
 	}
+
+	// Show each error at its field. Those without a field stay in the notice above the form.
 	if fields := (FieldErrors{}); errors.As(problem, &fields) {
 		fields = maps.Clone(fields)
 		for i := range f.Fields {
@@ -136,6 +154,7 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 			problem = errors.New("some values are invalid; see below")
 		}
 	}
+
 	r.AuditDenial(problem)
 	r.writePage(w, http.StatusOK, &ui.Page{
 		Title:  f.Title,
@@ -143,8 +162,7 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 		Lead:   f.Lead,
 		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
 			ui.E(".fields", ui.Error(problem), ui.Map(f.Fields, func(f ui.Field) ui.Node { return f })),
-			ui.E(
-				"footer",
+			ui.E("footer",
 				ui.E("button.button.primary", cmp.Or(f.Submit, "Preview")),
 				ui.Button{Label: "Cancel", Href: back(f.Crumbs)},
 			)),
@@ -154,33 +172,27 @@ func (c Change) showForm(w http.ResponseWriter, r *Request, problem error) error
 
 func (c Change) showPreview(w http.ResponseWriter, r *Request, p *Plan, problem error) error {
 	step := func(value string) ui.Node { return []ui.Node{ui.A("name", "_step"), ui.A("value", value)} }
+	command := ui.E(".field", ui.E("span.label", "The same from the command line"), ui.Command(p.Command))
+	confirm := ui.Field{Name: "_name", Label: "To confirm, type " + p.Confirm, Required: true}
+	fields := ui.E(".fields",
+		ui.Error(problem),
+		ui.E(".stack", p.Preview),
+		ui.If(p.Command != "", command),
+		ui.If(p.Confirm != "", confirm),
+	)
+	danger := ui.If(p.Danger, ui.A("class", "danger"))
+	footer := ui.E("footer",
+		ui.E("button.button.primary", danger, step("apply"), cmp.Or(p.Button, "Apply")),
+		ui.If(c.Form != nil, ui.E("button.button", step("edit"), ui.A("formnovalidate", ""), "Back")),
+		ui.Button{Label: "Cancel", Href: back(p.Crumbs)},
+	)
+
 	r.writePage(w, http.StatusOK, &ui.Page{
 		Title:  p.Title,
 		Crumbs: p.Crumbs,
 		Lead:   "Nothing changes until you confirm.",
 		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
-			ui.Hidden("_form", r.Form.Encode()), ui.Hidden("_plan", p.digest()),
-			ui.E(".fields", ui.Error(problem), ui.E(".stack", p.Preview),
-				ui.If(
-					p.Command != "",
-					ui.E(".field", ui.E("span.label", "The same from the command line"), ui.Command(p.Command)),
-				),
-				ui.If(p.Confirm != "", ui.Field{
-					Name:     "_name",
-					Label:    "To confirm, type " + p.Confirm,
-					Required: true,
-				})),
-			ui.E(
-				"footer",
-				ui.E(
-					"button.button.primary",
-					ui.If(p.Danger, ui.A("class", "danger")),
-					step("apply"),
-					cmp.Or(p.Button, "Apply"),
-				),
-				ui.If(c.Form != nil, ui.E("button.button", step("edit"), ui.A("formnovalidate", ""), "Back")),
-				ui.Button{Label: "Cancel", Href: back(p.Crumbs)},
-			)),
+			ui.Hidden("_form", r.Form.Encode()), ui.Hidden("_plan", p.digest()), fields, footer),
 	})
 	return nil
 }

@@ -41,7 +41,8 @@ func (e FieldErrors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Status returns the HTTP status for an error.
+// Status returns the HTTP status for an error. It is 422 for any that it does not know, and also
+// for nil.
 func Status(err error) int {
 	is := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
@@ -75,19 +76,20 @@ func errorPage(err error) *ui.Page {
 	case http.StatusServiceUnavailable:
 		title = "Not available"
 	}
+
 	text := strings.NewReplacer(
 		kerr.TopicAuthorizationFailed.Error(), "your user lacks the right for this topic (TOPIC_AUTHORIZATION_FAILED)",
 		kerr.GroupAuthorizationFailed.Error(), "your user lacks the right for this group (GROUP_AUTHORIZATION_FAILED)",
 	).Replace(err.Error())
 	return &ui.Page{Title: title, Body: ui.E(".empty", ui.E("span.halo", ui.Icon(icon)),
-		ui.E(
-			".help",
+		ui.E(".help",
 			ui.E("p.lines.sentence", ui.A("role", "alert"), ui.Prose(text)),
 			ui.Button{Label: "Go to the overview", Href: "/"},
 		))}
 }
 
-// recovered turns a panic into an error, so that a fault in a page cannot end the node.
+// recovered turns a panic into an error, so that a fault in a page cannot end the node. It passes
+// http.ErrAbortHandler on, with which a download breaks its connection.
 func recovered(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p == http.ErrAbortHandler {

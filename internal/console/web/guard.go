@@ -34,19 +34,25 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
 	origin := r.Header.Get("Origin")
 	site := r.Header.Get("Sec-Fetch-Site")
+
+	// A link from another site may open a page: a GET changes nothing, and that site cannot read it.
 	link := r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
 		r.Header.Get("Sec-Fetch-Dest") == "document"
+
 	problem := ""
 	switch {
+	// A proxy on the same host would open a console that is meant for local users to the network.
 	case s.cfg.Direct && (isProxied(r) || notAddress == nil && !address.IsLoopback()):
 		problem = "The web console is off for requests through a proxy. To turn it on, set ottla.console.enable=true"
 	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
 		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts",
 			host)
+	// Without TLS here, the page may still be https://, behind a proxy that terminates TLS.
 	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) &&
 		(r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
 		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages",
 			origin)
+	// same-site is another port of this host, or a sibling domain; neither is the console.
 	case (site == "cross-site" || site == "same-site") && !link:
 		problem = "Cross-site request is not allowed: the console accepts requests only from its own pages"
 	case s.cfg.Login != nil && r.TLS == nil && r.Method == http.MethodGet:

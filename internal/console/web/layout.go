@@ -12,50 +12,60 @@ import (
 // HealthPath is the fragment that the top bar shows. A Section provides it.
 const HealthPath = "/health"
 
+const (
+	// pendingRefresh replaces the refresh interval of a page whose figures are still loading.
+	pendingRefresh = 500 * time.Millisecond
+	// maxMatches is how many names of one section the search lists.
+	maxMatches = 8
+)
+
+// writePage responds with a whole document or, to the browser code, with only its main element.
 func (r *Request) writePage(w http.ResponseWriter, status int, p *ui.Page) {
 	refresh := p.Refresh
 	if r.pending.Load() && refresh > 0 {
-		refresh = 500 * time.Millisecond
+		refresh = pendingRefresh
 	}
-	main := ui.E(
-		"main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()), header(p), ui.Figures(p.Figures...),
-		p.Summary, tabs(p.Tabs, r.URL.EscapedPath()), p.Body,
+	main := ui.E("main", ui.A("id", "main"), ui.A("data-refresh", refresh.Milliseconds()),
+		header(p),
+		ui.Figures(p.Figures...),
+		p.Summary,
+		tabs(p.Tabs, r.URL.EscapedPath()),
+		p.Body,
 	)
 	if r.http.Header.Get(partHeader) != "" {
 		writeHTML(w, status, ui.Render(main, r.session.token))
 		return
 	}
+
 	flash := r.session.swapFlash("")
 	var script ui.Node
 	if r.section != nil && r.section.Script != "" {
 		script = ui.E("script", ui.A("type", "module"), ui.A("src", "/static/"+r.section.scriptName()))
 	}
-	writeDocument(w, r.http, status, r.session.token, p.Title, script, ui.E("body.shell",
-		ui.E("a.skip", ui.A("href", "#main"), "Skip to the content"), r.navigation(), r.topBar(), main, palette(),
-		ui.E(
-			".toasts",
-			ui.A("id", "toasts"),
-			ui.A("role", "status"),
-			ui.If(flash != "", ui.E(".toast", ui.Icon("check"), flash)),
-		)))
+	toasts := ui.E(".toasts", ui.A("id", "toasts"), ui.A("role", "status"),
+		ui.If(flash != "", ui.E(".toast", ui.Icon("check"), flash)))
+	skip := ui.E("a.skip", ui.A("href", "#main"), "Skip to the content")
+	body := ui.E("body.shell", skip, r.navigation(), r.topBar(), main, palette(), toasts)
+	writeDocument(w, r.http, status, r.session.token, p.Title, script, body)
 }
 
-func writeDocument(w http.ResponseWriter, r *http.Request, status int, token, title string, head, body ui.Node) {
+func writeDocument(w http.ResponseWriter, r *http.Request, status int, token, title string, script, body ui.Node) {
 	var theme ui.Node
 	if c, err := r.Cookie("ottla-theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		theme = ui.A("data-theme", c.Value)
 	}
-	writeHTML(
-		w,
-		status,
-		append([]byte("<!doctype html>"), ui.Render(ui.E("html", ui.A("lang", "en"), theme, ui.E("head",
-			ui.E("meta", ui.A("charset", "utf-8")),
-			ui.E("meta", ui.A("name", "viewport"), ui.A("content", "width=device-width, initial-scale=1")),
-			ui.E("meta", ui.A("name", "csrf"), ui.A("content", token)),
-			ui.E("title", title, " · Ottla"), ui.E("link", ui.A("rel", "icon"), ui.A("href", "/static/icon.svg")),
-			ui.E("link", ui.A("rel", "stylesheet"), ui.A("href", "/static/console.css")),
-			ui.E("script", ui.A("type", "module"), ui.A("src", "/static/console.js")), head), body), token)...),
+	head := ui.E("head",
+		ui.E("meta", ui.A("charset", "utf-8")),
+		ui.E("meta", ui.A("name", "viewport"), ui.A("content", "width=device-width, initial-scale=1")),
+		ui.E("meta", ui.A("name", "csrf"), ui.A("content", token)),
+		ui.E("title", title, " · Ottla"),
+		ui.E("link", ui.A("rel", "icon"), ui.A("href", "/static/icon.svg")),
+		ui.E("link", ui.A("rel", "stylesheet"), ui.A("href", "/static/console.css")),
+		ui.E("script", ui.A("type", "module"), ui.A("src", "/static/console.js")),
+		script,
 	)
+	document := ui.E("html", ui.A("lang", "en"), theme, head, body)
+	writeHTML(w, status, append([]byte("<!doctype html>"), ui.Render(document, token)...))
 }
 
 func brand() ui.Node {
@@ -75,14 +85,15 @@ func (r *Request) navigation() ui.Node {
 	action := func(name, icon, label string) ui.Node {
 		return ui.E("button", ui.A("type", "button"), ui.A("data-action", name), ui.Icon(icon), ui.E("span", label))
 	}
-	return ui.E("nav.side", ui.A("aria-label", "Sections"), brand(), list, ui.E(".foot",
-		action("zone", "clock", "Times in UTC"), action("theme", "theme", "Switch theme"),
-		ui.If(
-			r.User != "" && !r.session.automatic,
-			ui.E(
-				"form", ui.A("method", "post"), ui.A("action", "/logout"), ui.E("button", ui.Icon("logout"), "Log out"),
-			),
-		)))
+	logout := ui.E("form", ui.A("method", "post"), ui.A("action", "/logout"),
+		ui.E("button", ui.Icon("logout"), "Log out"))
+	foot := ui.E(".foot",
+		action("zone", "clock", "Times in UTC"),
+		action("theme", "theme", "Switch theme"),
+		// A client certificate would log its user in again at once.
+		ui.If(r.User != "" && !r.session.automatic, logout),
+	)
+	return ui.E("nav.side", ui.A("aria-label", "Sections"), brand(), list, foot)
 }
 
 func (r *Request) topBar() ui.Node {
@@ -102,15 +113,14 @@ func (r *Request) topBar() ui.Node {
 }
 
 func header(p *ui.Page) ui.Node {
-	return ui.E("header.head", ui.E(".titles",
-		ui.If(
-			len(p.Crumbs) > 0,
-			ui.E("nav.crumbs", ui.A("aria-label", "Breadcrumbs"), ui.Map(p.Crumbs, func(c ui.Ref) ui.Node {
-				return ui.Link(c.Href, c.Label)
-			})),
-		),
-		ui.E(".title", ui.E("h1", p.Title), p.Badges), ui.If(p.Lead != nil, ui.E("p.lead", p.Lead))),
-		ui.If(p.Actions != nil, ui.E(".tools", p.Actions)))
+	crumbs := ui.E("nav.crumbs", ui.A("aria-label", "Breadcrumbs"),
+		ui.Map(p.Crumbs, func(c ui.Ref) ui.Node { return ui.Link(c.Href, c.Label) }))
+	titles := ui.E(".titles",
+		ui.If(len(p.Crumbs) > 0, crumbs),
+		ui.E(".title", ui.E("h1", p.Title), p.Badges),
+		ui.If(p.Lead != nil, ui.E("p.lead", p.Lead)),
+	)
+	return ui.E("header.head", titles, ui.If(p.Actions != nil, ui.E(".tools", p.Actions)))
 }
 
 func tabs(all []ui.Ref, path string) ui.Node {
@@ -119,6 +129,7 @@ func tabs(all []ui.Ref, path string) ui.Node {
 	})))
 }
 
+// palette is the search dialog that Ctrl+K opens.
 func palette() ui.Node {
 	return ui.E("dialog.palette", ui.A("id", "palette"), ui.A("aria-label", "Search"),
 		ui.E("form", ui.A("action", "/search"), ui.A("data-target", "found"), ui.A("data-auto", ""), ui.Icon("search"),
@@ -132,7 +143,8 @@ func palette() ui.Node {
 		ui.E(".found", ui.A("id", "found")))
 }
 
-// search finds pages and objects by name. A section that fails is left out.
+// search finds pages and objects by name. The sections are searched in parallel and listed in the
+// order of the navigation. One that fails is left out.
 func (s *Server) search(r *Request) (ui.Node, error) {
 	query := strings.ToLower(r.Value("q"))
 	var pages []ui.Ref
@@ -147,13 +159,14 @@ func (s *Server) search(r *Request) (ui.Node, error) {
 			if section.Names != nil && query != "" {
 				_ = recovered(func() error {
 					names, err := section.Names(r)
-					found = matches(section.Name, section.Icon, names, query, 8)
+					found = matches(section.Name, section.Icon, names, query, maxMatches)
 					return err
 				})
 			}
 			groups[i] <- found
 		}()
 	}
+
 	var all []ui.Node
 	for _, g := range groups {
 		all = append(all, <-g)

@@ -25,6 +25,8 @@ import (
 )
 
 const (
+	// A browser accepts a __Host- cookie only over TLS and from this very host, so a sibling domain
+	// cannot plant a session.
 	sessionCookie      = "__Host-ottla-session"
 	loginCookie        = "__Host-ottla-login" // the CSRF token of the login form
 	loginTimeout       = 10 * time.Second
@@ -67,6 +69,9 @@ func (s *Server) loginRoutes() {
 	})
 }
 
+// setCookie sets a cookie that lasts for some seconds, with 0 until the browser closes. -1 deletes
+// it. SameSite is Lax, so that it is sent after a link from another site or the redirect from an
+// identity provider.
 func setCookie(w http.ResponseWriter, name, value string, seconds int) {
 	http.SetCookie(w, &http.Cookie{
 		Name:     name,
@@ -86,10 +91,13 @@ func cookie(r *http.Request, name string) string {
 	return ""
 }
 
+// equal compares in constant time. An empty secret, such as a missing cookie, matches nothing.
 func equal(secret, given string) bool {
 	return secret != "" && subtle.ConstantTimeCompare([]byte(secret), []byte(given)) == 1
 }
 
+// clientAddress is the peer of the connection. X-Forwarded-For is ignored, because any client can
+// send it.
 func clientAddress(r *http.Request) netip.Addr {
 	at, _ := netip.ParseAddrPort(r.RemoteAddr) // the invalid address matches no ACL
 	return at.Addr().Unmap()
@@ -103,6 +111,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *session {
 		}
 		return s.shared()
 	}
+
 	if found := s.sessions.find("cookie " + cookie(r, sessionCookie)); found != nil && s.stillValid(r, found) {
 		return found
 	}
@@ -113,6 +122,8 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *session {
 		}
 		return found
 	}
+
+	// The browser code would follow a redirect and put the login page inside the current one.
 	if r.Header.Get(partHeader) != "" {
 		w.Header().Set("Ottla-Login", "required") // the browser code reloads the page
 		return nil
@@ -127,6 +138,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *session {
 
 // checkKey requires Config.Key, first in the address and from then on in a cookie.
 func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
+	// Cookies are shared between the ports of a host, where several consoles may run.
 	name := "ottla-key-" + (&url.URL{Host: r.Host}).Port()
 	switch {
 	case s.cfg.Key == "":
@@ -140,7 +152,7 @@ func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
 			HttpOnly: true,
 			SameSite: http.SameSiteLaxMode,
 		})
-		http.Redirect(w, r, "/", http.StatusSeeOther)
+		http.Redirect(w, r, "/", http.StatusSeeOther) // removes the key from the address bar
 	case equal(s.cfg.Key, cookie(r, name)):
 		return true
 	default:
@@ -150,18 +162,24 @@ func (s *Server) checkKey(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
+// certificateLogin returns the session of a client certificate, and starts it at the first request.
+// It has no cookie: the principal and the address identify it.
 func (s *Server) certificateLogin(r *http.Request) (*session, error) {
 	who, err := s.cfg.Login.Certificate(r.TLS)
+
+	// The handshake has checked this, but a connection can outlast the certificate.
 	if err == nil && time.Now().After(r.TLS.PeerCertificates[0].NotAfter) {
 		err = errors.New("it has expired")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid client certificate: %w", err)
 	}
+
 	key := fmt.Sprint("certificate ", clientAddress(r), " ", who)
 	if found := s.sessions.find(key); found != nil {
 		return found, nil
 	}
+
 	options := s.cfg.Login.Assume(who, clientAddress(r))
 	if err = verify(r.Context(), options); err == nil {
 		var n *session
@@ -175,21 +193,29 @@ func (s *Server) certificateLogin(r *http.Request) (*session, error) {
 }
 
 func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, 8*maxCredentialBytes)
+	r.Body = http.MaxBytesReader(w, r.Body, 8*maxCredentialBytes) // URL encoding triples a byte, and there are other fields
+
+	// There is no session yet, so the CSRF token is compared with a cookie. Without it, another site
+	// could log the user in to an account of its choice.
 	if !equal(cookie(r, loginCookie), r.PostFormValue(ui.TokenField)) {
 		s.loginPage(w, r, errors.New("the form has expired; try again"))
 		return
 	}
+
 	user := r.PostFormValue("user")
 	password := r.PostFormValue("password")
 	err := s.attempts.limit(clientAddress(r), user, func() error {
+		// NUL separates the fields of SASL/PLAIN.
 		if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes ||
 			strings.Contains(user+password, "\x00") {
 			return errCredentials
 		}
 		for _, name := range s.cfg.Login.Mechanisms {
 			options := append(slices.Clone(s.cfg.Options), kgo.SASL(httpauth.Mechanism(name, user, password)))
-			// Not the request's context: a client could disconnect before each delayed failure, which would then not count.
+
+			// Use the server's context and not the request's. A broker delays its response to a wrong
+			// password; a client could disconnect during that delay, and the attempt would not count as a
+			// failure.
 			switch err := verify(s.ctx, options); {
 			case err == nil:
 				return s.startSession(w, r, user, options, url.UserPassword(user, password))
@@ -212,6 +238,8 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, nextPage(r.FormValue("next")), http.StatusSeeOther)
 }
 
+// nextPage returns the page to show after the login. It must be local, or a link to the login page
+// could redirect to another site.
 func nextPage(next string) string {
 	if strings.HasPrefix(next, "/") && ui.IsLocal(next) {
 		return next
@@ -232,7 +260,9 @@ func verify(ctx context.Context, options []kgo.Opt) error {
 	defer cl.Close()
 	for _, broker := range cl.SeedBrokers() {
 		req := kmsg.NewPtrMetadataRequest()
-		req.Topics = []kmsg.MetadataRequestTopic{}
+		req.Topics = []kmsg.MetadataRequestTopic{} // none; nil would request all
+
+		// Only a broker that cannot be reached is a reason to try the next.
 		if _, err = req.RequestWith(ctx, broker); err == nil || errors.As(err, new(*kerr.Error)) {
 			break
 		}
@@ -269,8 +299,10 @@ func (s *Server) byHost(user string) bool {
 // stillValid ends a session whose password or token the brokers no longer accept, or whose client
 // would have the rights of another address.
 func (s *Server) stillValid(r *http.Request, n *session) bool {
-	valid := n.host == clientAddress(r) || !n.host.IsValid() && !s.byHost(n.user)
-	if valid = valid && n.recheck(s.cfg.Recheck); !valid {
+	// A session that is not bound to an address ends when its user gets an ACL that depends on one.
+	addressOK := n.host == clientAddress(r) || !n.host.IsValid() && !s.byHost(n.user)
+	valid := addressOK && n.recheck(s.cfg.Recheck)
+	if !valid {
 		s.cfg.Audit.Info("console session ended", "user", n.user, "client", r.RemoteAddr)
 		n.close()
 	}
@@ -288,6 +320,8 @@ func (s *Server) auditLogin(r *http.Request, method, user string, err error) {
 func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error) {
 	login := s.cfg.Login
 	next := nextPage(r.FormValue("next"))
+
+	// Keep an existing token, so that a login form in another tab stays valid.
 	token := cmp.Or(cookie(r, loginCookie), rand.Text())
 	setCookie(w, loginCookie, token, 0)
 	passwords := len(login.Mechanisms) > 0
@@ -296,6 +330,7 @@ func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error
 		status = http.StatusTooManyRequests
 		w.Header().Set("Retry-After", "60")
 	}
+
 	field := func(name, label, kind, complete string, more ...ui.Node) ui.Node {
 		return ui.E(".field", ui.E("label", ui.A("for", name), label),
 			ui.E(
@@ -303,28 +338,26 @@ func (s *Server) loginPage(w http.ResponseWriter, r *http.Request, problem error
 				ui.A("required", ""), more,
 			))
 	}
-	writeDocument(w, r, status, token, "Log in", nil, ui.E("body.login", ui.E("main", brand(),
-		ui.E("form.sheet", ui.A("method", "post"), ui.A("action", "/login"), ui.Hidden("next", next), ui.E(".fields",
-			ui.E("", ui.E("h1", "Log in"), ui.E("p.lead", "You get the rights that your user has in the cluster.")),
-			ui.Error(problem),
-			ui.If(passwords,
-				field(
-					"user", "User name", "text", "username", ui.A("autofocus", ""), ui.A("autocapitalize", "off"),
-					ui.A("value", r.PostFormValue("user")),
-				),
-				field("password", "Password", "password", "current-password"), ui.E("button.button.primary", "Log in")),
-			ui.If(login.OIDC != nil, ui.Button{
-				Label:   "Log in with single sign-on",
-				Href:    "/login/oidc?next=" + url.QueryEscape(next),
-				Primary: !passwords,
-			}),
-			ui.If(
-				login.Certificate != nil,
-				ui.E(
-					"p.notes",
-					"To log in with a client certificate, import it into the browser and ",
-					ui.Link(next, "open the console again"),
-					".",
-				),
-			))))))
+	passwordFields := ui.If(passwords,
+		field("user", "User name", "text", "username",
+			ui.A("autofocus", ""), ui.A("autocapitalize", "off"), ui.A("value", r.PostFormValue("user"))),
+		field("password", "Password", "password", "current-password"),
+		ui.E("button.button.primary", "Log in"),
+	)
+	singleSignOn := ui.Button{
+		Label:   "Log in with single sign-on",
+		Href:    "/login/oidc?next=" + url.QueryEscape(next),
+		Primary: !passwords,
+	}
+	certificateHint := ui.E("p.notes", "To log in with a client certificate, import it into the browser and ",
+		ui.Link(next, "open the console again"), ".")
+	fields := ui.E(".fields",
+		ui.E("", ui.E("h1", "Log in"), ui.E("p.lead", "You get the rights that your user has in the cluster.")),
+		ui.Error(problem),
+		passwordFields,
+		ui.If(login.OIDC != nil, singleSignOn),
+		ui.If(login.Certificate != nil, certificateHint),
+	)
+	form := ui.E("form.sheet", ui.A("method", "post"), ui.A("action", "/login"), ui.Hidden("next", next), fields)
+	writeDocument(w, r, status, token, "Log in", nil, ui.E("body.login", ui.E("main", brand(), form)))
 }

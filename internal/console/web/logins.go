@@ -23,7 +23,7 @@ const (
 	maxAddressFailures = 10
 	maxUserFailures    = 30 // from all addresses; higher, so that one address cannot lock a user out
 	maxRunningLogins   = 8
-	maxCounters        = 20000
+	maxCounters        = 20000 // bounds the memory; at this many, logins are rejected until some expire
 )
 
 // find returns the session with a key, or nil, and postpones its idle timeout.
@@ -48,6 +48,7 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 	if n := ss.all[key]; n != nil && n.ctx.Err() == nil {
 		return n, nil
 	}
+
 	var oldest *session
 	own := 0
 	for _, n := range ss.all {
@@ -63,6 +64,7 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 	} else if len(ss.all) >= maxSessions {
 		return nil, Errorf(http.StatusTooManyRequests, "too many sessions: the limit is %d", maxSessions)
 	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, sessionLifetime)
 	n := newSession(ctx, user, options)
 	n.seen = time.Now()
@@ -73,13 +75,16 @@ func (s *Server) addSession(key, user string, options []kgo.Opt, init func(*sess
 		ss.all = map[string]*session{}
 	}
 	ss.all[key] = n
+
+	// Every end of a session comes through its context: logout, timeouts, replacement and
+	// Server.Close.
 	context.AfterFunc(n.ctx, func() {
 		cancel()
 		n.disconnect(true)
 		ss.mu.Lock()
 		defer ss.mu.Unlock()
 		n.timeout.Stop()
-		if ss.all[key] == n {
+		if ss.all[key] == n { // a certificate's next session has the same key
 			delete(ss.all, key)
 		}
 	})
@@ -110,15 +115,19 @@ type attempts struct {
 }
 
 type failures struct {
-	count int // includes running attempts
+	// count includes running attempts, so that parallel guesses cannot exceed the limit.
+	count int
 	until time.Time
 }
 
 // limit calls login unless the address or the user has failed too often.
+//
+// Only rejected credentials count, so an outage of the brokers locks nobody out.
 func (a *attempts) limit(from netip.Addr, user string, login func() error) error {
 	if from.Is6() { // one client usually has a whole /64
 		from = netip.PrefixFrom(from, 64).Masked().Addr()
 	}
+
 	a.mu.Lock()
 	now := time.Now()
 	maps.DeleteFunc(a.failures, func(_ any, f *failures) bool { return now.After(f.until) })
@@ -135,6 +144,7 @@ func (a *attempts) limit(from netip.Addr, user string, login func() error) error
 		a.mu.Unlock()
 		return Errorf(http.StatusTooManyRequests, "too many login attempts; try again in a minute")
 	}
+
 	var counters []*failures
 	for _, key := range keys {
 		if a.failures[key] == nil {

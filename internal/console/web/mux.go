@@ -16,6 +16,8 @@ const (
 	requestTimeout = 45 * time.Second
 	// partHeader marks the requests of the browser code: "refresh" for periodic ones, otherwise "load".
 	partHeader = "Ottla-Part"
+	// maxRemembered is how many different requests of a session are remembered for auditRequest.
+	maxRemembered = 64
 )
 
 // Mux registers the routes of a Section. Patterns are those of http.ServeMux. A GET must change
@@ -75,6 +77,8 @@ func (m *Mux) Download(pattern string, download func(http.ResponseWriter, *Reque
 	})
 }
 
+// handle registers a route behind the steps that all routes of a session share: authentication, the
+// session's Kafka client, the time limit, the CSRF check and the audit log.
 func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.ResponseWriter, *Request) error) {
 	s := m.server
 	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, hr *http.Request) {
@@ -88,16 +92,29 @@ func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.Resp
 			return
 		}
 		defer release()
+
 		ctx, cancel := context.WithTimeout(hr.Context(), timeout)
 		defer cancel()
-		defer context.AfterFunc(session.ctx, cancel)()
+		defer context.AfterFunc(session.ctx, cancel)() // a logout also ends running streams
 		r := &Request{
-			Ctx: ctx, URL: hr.URL, Kafka: conn.kafka, Kadm: conn.kadm, Admin: conn.admin,
-			User: session.user, ReadOnly: s.cfg.ReadOnly, NoExport: s.cfg.NoExport,
-			http: hr, server: s, section: m.section, session: session, conn: conn,
+			Ctx:      ctx,
+			URL:      hr.URL,
+			Kafka:    conn.kafka,
+			Kadm:     conn.kadm,
+			Admin:    conn.admin,
+			User:     session.user,
+			ReadOnly: s.cfg.ReadOnly,
+			NoExport: s.cfg.NoExport,
+			http:     hr,
+			server:   s,
+			section:  m.section,
+			session:  session,
+			conn:     conn,
 		}
+
 		if err = r.parse(); err == nil {
-			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the listener's would cancel a long request
+			// The body has been read, and the listener's read deadline would cancel a long request.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 			r.auditRequest()
 			err = recovered(func() error { return serve(w, r) })
 		}
@@ -114,16 +131,19 @@ func (r *Request) parse() error {
 		return Errorf(http.StatusBadRequest, "Invalid form (the limit is %d MiB): %w", maxBodyBytes>>20, err)
 	}
 	r.Form = r.http.Form
+
+	// Browsers submit every line break as CRLF, whatever the user has typed.
 	for _, values := range r.Form {
 		for i := range values {
 			values[i] = strings.ReplaceAll(values[i], "\r\n", "\n")
 		}
 	}
+
 	safe := r.http.Method == http.MethodGet || r.http.Method == http.MethodHead
 	if !safe && subtle.ConstantTimeCompare([]byte(r.http.PostForm.Get(ui.TokenField)), []byte(r.session.token)) != 1 {
 		return Errorf(http.StatusForbidden, "Invalid CSRF token: the form has expired. Reload the page and try again.")
 	}
-	r.Form.Del(ui.TokenField)
+	r.Form.Del(ui.TokenField) // so that it reaches no preview or link
 	return nil
 }
 
@@ -148,7 +168,7 @@ func (c *connection) repeats(request string) bool {
 	if seen[request] {
 		return true
 	}
-	if seen == nil || len(seen) >= 64 {
+	if seen == nil || len(seen) >= maxRemembered {
 		seen = map[string]bool{}
 		c.state["requests"] = seen
 	}

@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -27,6 +26,9 @@ import (
 const (
 	oidcCallback = "/login/callback"
 	oidcCookie   = "__Host-ottla-oidc" // the state, the PKCE verifier and the next page
+
+	oidcCookieSeconds = 10 * 60 // the time to log in at the identity provider
+	maxDiscoveryBytes = 1 << 20
 )
 
 var errNoToken = errors.New("the identity provider issued no token; the console's log has the cause")
@@ -53,6 +55,8 @@ func (o *OIDC) Check() error {
 	return checkPrivate(o.Issuer)
 }
 
+// checkPrivate requires an address that keeps codes, tokens and the client secret off the network
+// in plain text: HTTPS, or HTTP on loopback.
 func checkPrivate(address string) error {
 	u, err := url.Parse(address)
 	if err == nil && u.Host != "" {
@@ -72,7 +76,8 @@ func oidcClient() *http.Client {
 	}
 }
 
-// oidcConfig returns the provider's endpoints, from its discovery document.
+// oidcConfig returns the provider's endpoints, from its discovery document. That is fetched at the
+// first login and then kept, so the console starts even while the provider is down.
 func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 	o := s.cfg.Login.OIDC
 	endpoint := s.provider.Load()
@@ -89,12 +94,13 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 			return nil, fmt.Errorf("cannot reach the identity provider: %w", err)
 		}
 		defer resp.Body.Close()
+
 		var found struct {
 			Issuer    string `json:"issuer"`
 			Authorize string `json:"authorization_endpoint"`
 			Token     string `json:"token_endpoint"`
 		}
-		if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&found) != nil ||
+		if json.NewDecoder(io.LimitReader(resp.Body, maxDiscoveryBytes)).Decode(&found) != nil ||
 			strings.TrimRight(found.Issuer, "/") != issuer {
 			return nil, fmt.Errorf(
 				"invalid OIDC discovery document at %s (HTTP %d): its issuer must be the configured one",
@@ -108,6 +114,7 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 		endpoint = &oauth2.Endpoint{AuthURL: found.Authorize, TokenURL: found.Token}
 		s.provider.Store(endpoint)
 	}
+
 	c := &oauth2.Config{
 		ClientID:     o.ClientID,
 		ClientSecret: o.ClientSecret,
@@ -129,15 +136,13 @@ func (s *Server) startOIDC(w http.ResponseWriter, r *http.Request) {
 	}
 	state := rand.Text()
 	verifier := oauth2.GenerateVerifier()
-	setCookie(
-		w,
-		oidcCookie,
-		url.Values{"state": {state}, "verifier": {verifier}, "next": {r.FormValue("next")}}.Encode(),
-		int(10*time.Minute/time.Second),
-	)
+	started := url.Values{"state": {state}, "verifier": {verifier}, "next": {r.FormValue("next")}}
+	setCookie(w, oidcCookie, started.Encode(), oidcCookieSeconds)
 	http.Redirect(w, r, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)), http.StatusSeeOther)
 }
 
+// finishOIDC handles the redirect from the provider. The state must match the cookie of this
+// browser, so that nobody can make a user complete a login that somebody else has started.
 func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 	started, _ := url.ParseQuery(cookie(r, oidcCookie)) // an invalid cookie has no state
 	setCookie(w, oidcCookie, "", -1)
@@ -150,6 +155,7 @@ func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("the identity provider rejected the login: %.200s",
 			cmp.Or(r.FormValue("error_description"), r.FormValue("error")))
 	default:
+		// The user is not known yet, so the state takes the place of the name.
 		err = s.attempts.limit(clientAddress(r), started.Get("state"), func() (err error) {
 			user, err = s.redeem(w, r, started.Get("verifier"))
 			return err
@@ -169,6 +175,8 @@ func (s *Server) redeem(w http.ResponseWriter, r *http.Request, verifier string)
 	if err != nil {
 		return "", err
 	}
+
+	// The token source refreshes the token with this context, long after the request has ended.
 	ctx := context.WithValue(s.ctx, oauth2.HTTPClient, oidcClient())
 	token, err := c.Exchange(ctx, r.FormValue("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
@@ -186,6 +194,7 @@ func (s *Server) redeem(w http.ResponseWriter, r *http.Request, verifier string)
 			return oauth.Auth{Token: current.AccessToken}, nil
 		})),
 	)
+
 	if err := verify(r.Context(), options); err != nil {
 		return "", err
 	}

@@ -63,6 +63,7 @@ func (r *Request) ClientOptions() []kgo.Opt { return slices.Clone(r.session.opti
 // Command returns an ottla command for this cluster, quoted for a shell. For a command that takes no
 // bootstrap server, use ui.Shell.
 func (r *Request) Command(args ...string) string {
+	// After --, the console's flags would be operands.
 	if i := slices.Index(args, "--"); i >= 0 {
 		return ui.Shell(slices.Concat(args[:i], r.server.cfg.Flags, args[i:])...)
 	}
@@ -95,6 +96,9 @@ func (r *Request) Metrics() (func() ([]*dto.MetricFamily, error), error) {
 
 const readOnlyMessage = "The console is read-only"
 
+// rightsMaxAge is how long a user's authorized operations (KIP-430) are cached.
+const rightsMaxAge = 5 * time.Second
+
 // Denied returns why the user may not make a change that requires an operation on the cluster, or ""
 // if they may. It is for ui.Button.Disabled; the brokers make the decision that counts.
 func (r *Request) Denied(op kmsg.ACLOperation) string {
@@ -104,7 +108,7 @@ func (r *Request) Denied(op kmsg.ACLOperation) string {
 
 // DeniedOnTopic is like Denied, for an operation on a topic.
 func (r *Request) DeniedOnTopic(topic string, op kmsg.ACLOperation) string {
-	ops, err := Cached(r, "operations/"+topic, 5*time.Second, func(ctx context.Context) ([]kmsg.ACLOperation, error) {
+	ops, err := Cached(r, "operations/"+topic, rightsMaxAge, func(ctx context.Context) ([]kmsg.ACLOperation, error) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 		req.IncludeTopicAuthorizedOperations = true
@@ -130,7 +134,7 @@ func (r *Request) DeniedBy(ops []kmsg.ACLOperation, err error, op kmsg.ACLOperat
 }
 
 func (r *Request) clusterOperations() ([]kmsg.ACLOperation, error) {
-	return Cached(r, "operations", 5*time.Second, func(ctx context.Context) ([]kmsg.ACLOperation, error) {
+	return Cached(r, "operations", rightsMaxAge, func(ctx context.Context) ([]kmsg.ACLOperation, error) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations = true
 		resp, err := req.RequestWith(ctx, r.Kafka)

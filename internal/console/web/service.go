@@ -71,15 +71,19 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 	if err := c.authorize(req, path); err != nil {
 		return err
 	}
+
 	transport := c.service.Transport
 	if transport == nil {
 		transport = &http.Transport{DisableKeepAlives: true}
 	}
+
+	// Unlike an http.Client, a transport follows no redirect, so the password goes only to this URL.
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return Errorf(http.StatusServiceUnavailable, "cannot reach %s: %w", c.name, err)
 	}
 	defer resp.Body.Close()
+
 	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxServiceBytes))
 	decoder.UseNumber()
 	if resp.StatusCode/100 != 2 {
@@ -87,6 +91,9 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 		if decoder.Decode(&e) != nil || e.Message == "" {
 			e.Message = fmt.Sprintf("%s responded with HTTP %d", c.name, resp.StatusCode)
 		}
+
+		// The status becomes that of the console's page, where a 401 or a redirect would mean something
+		// else.
 		if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode < http.StatusBadRequest {
 			resp.StatusCode = http.StatusForbidden
 		}
@@ -100,6 +107,9 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 	return nil
 }
 
+// authorize checks the user's permission with the brokers, and adds the credentials. The console
+// must check it, because the service may not: a worker in the same process is called without its
+// listener.
 func (c *REST) authorize(req *http.Request, path string) error {
 	login := c.service.Login
 	if c.request.server.cfg.Login != nil {

@@ -41,9 +41,9 @@ type session struct {
 
 	mu       sync.Mutex
 	conn     *connection // nil while no page is open
-	requests int
-	idle     *time.Timer
-	flash    string // the result of the last change, for the next page
+	requests int         // how many are using conn
+	idle     *time.Timer // closes conn after the last of them
+	flash    string      // the result of the last change, for the next page
 }
 
 // connection holds all that a session needs only while a page is open.
@@ -59,7 +59,9 @@ type connection struct {
 	state map[string]any
 }
 
-// sessions are the sessions of a Server, by the value of their cookie.
+// sessions are the sessions of a Server. A key is "cookie " and the cookie's value, or "certificate
+// " with an address and a principal, or "" for the shared session. The prefixes keep a forged
+// cookie from naming the session of a certificate.
 type sessions struct {
 	mu      sync.Mutex
 	all     map[string]*session
@@ -68,7 +70,9 @@ type sessions struct {
 
 func newSession(ctx context.Context, user string, options []kgo.Opt) *session {
 	n := &session{user: user, token: rand.Text(), options: slices.Concat([]kgo.Opt{
-		kgo.ClientID("ottla-console"), kgo.DisableClientMetrics(), kgo.BrokerMaxReadBytes(maxResponseBytes),
+		kgo.ClientID("ottla-console"),
+		kgo.DisableClientMetrics(),
+		kgo.BrokerMaxReadBytes(maxResponseBytes),
 		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.RetryTimeout(5 * time.Second),
 		kgo.MaxDecompressBatchBytes(maxBatchBytes),
@@ -102,6 +106,7 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 	if err := s.ctx.Err(); err != nil {
 		return nil, nil, err
 	}
+
 	if s.conn == nil {
 		cl, err := kgo.NewClient(s.options...)
 		if err != nil {
@@ -121,6 +126,7 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 			state: map[string]any{},
 		}
 	}
+
 	s.requests++
 	return s.conn, func() {
 		s.mu.Lock()
@@ -135,6 +141,8 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 	}, nil
 }
 
+// disconnect closes the connection, and drops its cache and state. Without force it spares one that
+// is in use, because a request may have arrived just as the idle timer fired.
 func (s *session) disconnect(force bool) {
 	s.mu.Lock()
 	c := s.conn

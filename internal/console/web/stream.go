@@ -15,6 +15,8 @@ const (
 	streamTimeout  = time.Hour
 	maxUserStreams = 8  // searches, live views and exports of one user, over all sessions
 	maxStreams     = 32 // and of all users
+	// eventTimeout ends a stream whose browser has stopped reading.
+	eventTimeout = 30 * time.Second
 )
 
 // Stream sends updates of a page as server-sent events. Each names an element by its id. If the
@@ -31,7 +33,7 @@ type Stream struct {
 func (m *Mux) Stream(pattern string, stream func(*Request, *Stream) error) {
 	m.handle(pattern, streamTimeout, func(w http.ResponseWriter, r *Request) error {
 		w.Header().Set("Content-Type", "text/event-stream")
-		w.Header().Set("X-Accel-Buffering", "no")
+		w.Header().Set("X-Accel-Buffering", "no") // or nginx would hold the events back
 		s := &Stream{w: w, token: r.session.token}
 		release, err := r.startStream()
 		if err == nil {
@@ -62,15 +64,18 @@ func (s *Stream) Prepend(id string, keep int, children ...ui.Node) {
 }
 
 func (s *Stream) send(op, id string, n ui.Node, keep int) {
-	event, _ := json.Marshal(map[string]any{"op": op, "id": id, "html": string(ui.Render(n, s.token)), "keep": keep}) // strings and numbers cannot fail
+	// Strings and numbers always encode. JSON also keeps line breaks out of the event's one line.
+	event, _ := json.Marshal(map[string]any{"op": op, "id": id, "html": string(ui.Render(n, s.token)), "keep": keep})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	control := http.NewResponseController(s.w)
-	_ = control.SetWriteDeadline(time.Now().Add(30 * time.Second))
+	_ = control.SetWriteDeadline(time.Now().Add(eventTimeout))
 	_, _ = fmt.Fprintf(s.w, "data: %s\n\n", event)
 	_ = control.Flush()
 }
 
+// startStream takes one of the limited places for streams. Without Login, all requests have the
+// same user, so only the total limit applies.
 func (r *Request) startStream() (release func(), err error) {
 	all := &r.server.sessions
 	all.mu.Lock()

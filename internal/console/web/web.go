@@ -71,7 +71,7 @@ type Server struct {
 	once     sync.Once
 	sections []Section
 	mux      *http.ServeMux
-	pages    []string // patterns
+	pages    []string // the patterns of pages and changes; see Pages
 	assets   map[string]asset
 
 	ctx      context.Context // ends with Close
