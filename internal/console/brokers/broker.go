@@ -19,6 +19,12 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 )
 
+// The used fractions of a disk from which it is shown as a warning, and as a problem.
+const (
+	diskWarn = 0.85
+	diskBad  = 0.95
+)
+
 // named returns the broker in the path.
 func named(r *web.Request) (admin.Broker, error) {
 	s, err := read(r)
@@ -49,6 +55,11 @@ func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.
 			action.Danger = false
 			action.Href = path + "/fill"
 		}
+		outOfSync := ui.Figure{Label: "Out of sync", Value: ui.Int(b.Behind)}
+		if b.Behind > 0 {
+			outOfSync.Tone = ui.Warn
+		}
+
 		p := &ui.Page{
 			Title:   "Broker " + r.Name("id"),
 			Crumbs:  crumbs(),
@@ -60,23 +71,19 @@ func tab(body func(*web.Request, admin.Broker) ui.Node) func(*web.Request) (*ui.
 				{Label: "Replicas", Value: ui.Int(b.Replicas)},
 				{Label: "Leaders", Value: ui.Int(b.Leaders)},
 				{Label: "Preferred", Value: ui.Int(b.Preferred)},
-				{
-					Label: "Out of sync",
-					Value: ui.Int(b.Behind),
-					Tone:  []ui.Tone{ui.Neutral, ui.Warn}[count(b.Behind > 0)],
-				},
+				outOfSync,
 			},
 			Tabs: []ui.Ref{{Label: "Storage", Href: path}, {Label: "Configs", Href: path + "/configs"}},
-			Body: ui.Empty(
-				"alert",
+			Body: ui.Empty("alert",
 				"The broker is fenced",
-				ui.E(
-					"p",
+				ui.E("p",
 					"It is registered, but has stopped or cannot reach the controller. "+
 						"Its log directories and configs are shown while it runs.",
 				),
 			),
 		}
+
+		// Both tabs send requests to the broker itself.
 		if b.State == "live" {
 			p.Body = body(r, b)
 		}
@@ -97,9 +104,14 @@ func disk(total, usable int64) ui.Node {
 		return ui.Missing("Not known")
 	}
 	fraction := used(total, usable)
-	tone := []ui.Tone{ui.Neutral, ui.Warn, ui.Bad}[count(fraction >= 0.85)+count(fraction >= 0.95)]
-	return ui.E(
-		".gauge",
+	tone := ui.Neutral
+	switch {
+	case fraction >= diskBad:
+		tone = ui.Bad
+	case fraction >= diskWarn:
+		tone = ui.Warn
+	}
+	return ui.E(".gauge",
 		ui.Meter("Disk usage", fraction, tone),
 		fmt.Sprintf("%.0f%%, %s free", 100*fraction, ui.Bytes(usable)),
 	)
@@ -113,19 +125,18 @@ type storage struct {
 
 func storageTab(r *web.Request, b admin.Broker) ui.Node {
 	type dir = kadm.DescribedLogDir
-	s, err := web.Soon(
-		r,
-		fmt.Sprint("brokers/storage/", b.ID),
-		2*time.Second,
-		40*time.Millisecond,
-		func(ctx context.Context) (s storage, _ error) {
-			dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
-			s.dirs = dirs.Sorted()
-			s.replicas = dirs.SortedPartitions()
-			slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
-			return s, err
-		},
+	const (
+		maxAge = 2 * time.Second
+		wait   = 40 * time.Millisecond
 	)
+	load := func(ctx context.Context) (s storage, _ error) {
+		dirs, err := r.Kadm.DescribeBrokerLogDirs(ctx, b.ID, nil)
+		s.dirs = dirs.Sorted()
+		s.replicas = dirs.SortedPartitions()
+		slices.SortStableFunc(s.replicas, ui.By(func(p kadm.DescribedLogDirPartition) int64 { return -p.Size }))
+		return s, err
+	}
+	s, err := web.Soon(r, fmt.Sprint("brokers/storage/", b.ID), maxAge, wait, load)
 	if errors.Is(err, web.ErrPending) {
 		return ui.E("p.loading", "Loading…")
 	} else if err != nil {
@@ -157,6 +168,8 @@ func storageTab(r *web.Request, b admin.Broker) ui.Node {
 
 func replicas(r *web.Request, all []kadm.DescribedLogDirPartition, c *inventory.Cluster) ui.Node {
 	type row = kadm.DescribedLogDirPartition
+
+	// The directory is part of the key, because a replica that moves between directories is in both.
 	name := func(p row) string { return p.Topic + "-" + strconv.Itoa(int(p.Partition)) + " " + p.Dir }
 	role := func(p row) ui.Node {
 		if p.IsFuture {

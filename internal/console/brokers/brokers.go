@@ -54,24 +54,26 @@ type state struct {
 	partial          error // why there are only the live brokers, without their tasks
 }
 
+// read returns the full state or, while that is loading or denied, what the metadata has. It fails
+// only if it has neither.
 func read(r *web.Request) (state, error) {
-	// A broker responds in order, so what a page waits for is requested before the slow description.
+	// A broker handles the requests of a connection in order. The metadata and the user's rights,
+	// which the page waits for, are therefore requested before the slow description.
 	c, unread := inventory.Topics(r)
-	r.Denied(kmsg.ACLOperationAlterConfigs)
-	s, err := web.Soon(
-		r,
-		"brokers",
-		1500*time.Millisecond,
-		40*time.Millisecond,
-		func(ctx context.Context) (s state, _ error) {
-			c, err := r.Admin.DescribeCluster(ctx)
-			if err == nil {
-				s.Status = c.Status()
-				s.remaining, s.stuck = c.Remaining()
-			}
-			return s, err
-		},
+	r.Denied(kmsg.ACLOperationAlterConfigs) // only to fill the cache
+	const (
+		maxAge = 1500 * time.Millisecond
+		wait   = 40 * time.Millisecond
 	)
+	load := func(ctx context.Context) (s state, _ error) {
+		c, err := r.Admin.DescribeCluster(ctx)
+		if err == nil {
+			s.Status = c.Status()
+			s.remaining, s.stuck = c.Remaining()
+		}
+		return s, err
+	}
+	s, err := web.Soon(r, "brokers", maxAge, wait, load)
 	if err == nil {
 		return s, nil
 	}
@@ -86,23 +88,25 @@ func fromMetadata(c *inventory.Cluster) []admin.Broker {
 	brokers := make([]admin.Broker, len(c.Brokers))
 	byID := map[int32]*admin.Broker{}
 	for i, b := range c.Brokers {
-		brokers[i], byID[b.NodeID] = admin.Broker{
+		brokers[i] = admin.Broker{
 			ID:      b.NodeID,
 			Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))),
 			State:   "live",
-		}, &brokers[i]
+		}
+		byID[b.NodeID] = &brokers[i]
 		if b.Rack != nil {
 			brokers[i].Rack = *b.Rack
 		}
 	}
+
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
 			for i, id := range p.Replicas {
 				if b := byID[id]; b != nil {
-					b.Replicas = b.Replicas + 1
-					b.Leaders = b.Leaders + count(p.Leader == id)
-					b.Preferred = b.Preferred + count(i == 0)
-					b.Behind = b.Behind + count(!slices.Contains(p.ISR, id))
+					b.Replicas++
+					b.Leaders += count(p.Leader == id)
+					b.Preferred += count(i == 0)
+					b.Behind += count(!slices.Contains(p.ISR, id))
 				}
 			}
 		}
@@ -111,6 +115,7 @@ func fromMetadata(c *inventory.Cluster) []admin.Broker {
 	return brokers
 }
 
+// count returns 1 for true and 0 for false.
 func count(b bool) int {
 	if b {
 		return 1
@@ -162,9 +167,11 @@ func list(r *web.Request) (*ui.Page, error) {
 			}
 		}
 	}
+
 	type row = admin.Broker
 	return &ui.Page{
-		Title: "Brokers", Refresh: 2 * time.Second,
+		Title:   "Brokers",
+		Refresh: 2 * time.Second,
 		Actions: ui.Button{
 			Label:    "Rebalance",
 			Icon:     "transactions",
@@ -172,7 +179,10 @@ func list(r *web.Request) (*ui.Page, error) {
 			Disabled: r.Denied(kmsg.ACLOperationAlterConfigs),
 		},
 		Body: []ui.Node{s.notice(), progress(r, s), ui.Table[row]{
-			Label: "brokers", URL: r.URL, Rows: s.Brokers, Key: func(b row) string { return strconv.Itoa(int(b.ID)) },
+			Label: "brokers",
+			URL:   r.URL,
+			Rows:  s.Brokers,
+			Key:   func(b row) string { return strconv.Itoa(int(b.ID)) },
 			Columns: []ui.Column[row]{
 				{
 					Title:   "Broker",

@@ -17,7 +17,8 @@ import (
 
 type config kmsg.DescribeConfigsResponseResourceConfig
 
-// readConfigs returns a broker's configs, by source and name: first those that are set.
+// readConfigs returns a broker's configs, by source and name. Kafka numbers the sources in the
+// order of precedence, so those that are set come first.
 func readConfigs(r *web.Request, id int32) (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
@@ -55,12 +56,12 @@ func (c config) source() string {
 
 // doc returns the broker's explanation. That of Apache Kafka contains HTML tags.
 func (c config) doc() ui.Node {
-	return ui.Prose(
-		strings.NewReplacer(
-			"<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<ul>", " ", "</ul>", " ",
-			"<li>", " ", "</li>", " ",
-		).Replace(orEmpty(c.Documentation)),
+	tags := strings.NewReplacer(
+		"<code>", "`", "</code>", "`",
+		"<p>", " ", "</p>", " ", "<br>", " ",
+		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ",
 	)
+	return ui.Prose(tags.Replace(orEmpty(c.Documentation)))
 }
 
 func (c config) show(value *string) ui.Node {
@@ -159,16 +160,18 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ids := []int32{b.ID}
 	target := []string{"broker", r.Name("id")}
 	scope := "broker " + r.Name("id")
 	source := kmsg.ConfigSourceDynamicBrokerConfig
 	if r.Value("scope") == "Cluster" {
-		ids = nil
+		ids = nil // kadm then changes the default of all brokers
 		target = []string{"cluster"}
 		scope = "all brokers"
 		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
+
 	value := r.Form.Get("value")
 	change := kadm.AlterConfig{Name: c.Name, Value: &value}
 	command := r.CommandOn("config set", append(target, c.Name+"="+value))
@@ -177,9 +180,10 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
 		command = r.CommandOn("config delete", append(target, c.Name))
 		after = "the inherited value"
-	} else if c.IsSensitive { // the command is audited
+	} else if c.IsSensitive { // the command would put the secret in the audit log
 		command = ""
 	}
+
 	send := func(alter func(context.Context, []kadm.AlterConfig, ...int32) (kadm.AlterConfigsResponses, error)) error {
 		all, err := alter(r.Ctx, []kadm.AlterConfig{change}, ids...)
 		if err != nil || len(all) == 0 {
@@ -200,10 +204,10 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 			ui.Facts(
 				"Before", []ui.Node{c.show(c.Value), ui.Muted(" (", strings.ToLower(c.source()), ")")}, "After", after,
 			),
+			// A lower source takes precedence over the one that is being changed.
 			ui.If(c.Source < source, ui.Notice(ui.Info, "This broker keeps its own value.")),
 			ui.If(strings.HasPrefix(c.Name, "log.retention.") || c.Name == "log.cleanup.policy",
-				ui.Notice(
-					ui.Warn,
+				ui.Notice(ui.Warn,
 					"This config decides which records are kept.",
 					"In every topic that has no value of its own, the records that the new value does not keep are deleted.",
 				)),

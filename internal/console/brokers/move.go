@@ -13,7 +13,11 @@ import (
 	"ottla.dev/ottla/internal/human"
 )
 
+const listedMoves = 10
+
 // totalMoves returns the largest number of remaining moves that the session has seen since there were none.
+//
+// The cluster reports only what remains, so this serves as the total of the progress bar.
 func totalMoves(r *web.Request) *atomic.Int64 { return web.State[atomic.Int64](r, "brokers/moves") }
 
 func stuckNotice(replicas int) ui.Node {
@@ -33,8 +37,9 @@ func progress(r *web.Request, s state) ui.Node {
 	total := max(totalMoves(r).Load(), int64(s.remaining))
 	totalMoves(r).Store(total)
 	done := total - int64(s.remaining)
+
 	var rows [][]ui.Node
-	for _, m := range s.Moves[:min(len(s.Moves), 10)] {
+	for _, m := range s.Moves[:min(len(s.Moves), listedMoves)] {
 		rows = append(rows, []ui.Node{
 			partition(m.Topic, m.Partition),
 			human.IDs(m.Replicas),
@@ -91,6 +96,7 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 				Done:    "The broker takes replicas again.",
 			}
 		}
+
 		s, err := r.Admin.DescribeCluster(r.Ctx)
 		if err != nil {
 			return nil, err
@@ -103,6 +109,7 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		p.Preview = preview(r, s, plan)
 		p.Next = "/brokers"
 		p.Apply = func() error {
@@ -112,10 +119,12 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 			totalMoves(r).Store(int64(len(plan.Moves)))
 			r.Settle(func() bool {
 				now, err := r.Admin.DescribeCluster(r.Ctx)
-				return err != nil || len(plan.Moves) == 0 && task == admin.Fill ||
-					slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool {
-						return b.ID == plan.Brokers[0] && b.Task == string(task)
-					})
+				if err != nil || len(plan.Moves) == 0 && task == admin.Fill {
+					return true // there is nothing to wait for
+				}
+				return slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool {
+					return b.ID == plan.Brokers[0] && b.Task == string(task)
+				})
 			})
 			return nil
 		}
@@ -124,7 +133,7 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 }
 
 func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
-	replicas := map[int32]int{}
+	replicas := map[int32]int{} // the change in number, by broker
 	leaders := map[int32]int{}
 	usage, _ := inventory.Usage(r) // only for the estimate
 	cluster, _ := inventory.Topics(r)
@@ -136,15 +145,18 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		}
 		for _, id := range m.To {
 			replicas[id]++
+
+			// Each new replica copies about the topic's size divided by the number of its replicas.
 			size := usage.Topic(m.Topic).Bytes
 			if size > 0 && cluster != nil && cluster.Topic(m.Topic) != nil && !slices.Contains(m.From, id) {
 				bytes += size / int64(len(cluster.Topic(m.Topic).Partitions)*len(m.From))
 			}
 		}
-		leaders[m.From[0]]--
+		leaders[m.From[0]]-- // the first replica is the preferred leader
 		leaders[m.To[0]]++
 		moves = append(moves, []ui.Node{partition(m.Topic, m.Partition), human.IDs(m.From), human.IDs(m.To)})
 	}
+
 	change := func(before, by int) ui.Node {
 		return []ui.Node{ui.Int(before), ui.If(by != 0, " → ", ui.E("b", ui.Int(before+by)))}
 	}
@@ -153,14 +165,14 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 			"Broker " + strconv.Itoa(int(b.ID)), change(b.Replicas, replicas[b.ID]), change(b.Preferred, leaders[b.ID]),
 		})
 	}
+
 	summary := ui.Notice(ui.Good, "No replicas need to move.")
 	if len(moves) > 0 {
 		title := "This moves " + ui.Count(len(moves), "partition", "partitions")
 		if bytes > 0 {
 			title += fmt.Sprintf(" and copies about %s", ui.Bytes(bytes))
 		}
-		summary = ui.Notice(
-			ui.Info,
+		summary = ui.Notice(ui.Info,
 			title+".",
 			"A few partitions move at a time, and an old replica is removed only after the new one is in sync. "+
 				"The moves continue if you leave the console.",

@@ -11,6 +11,8 @@ import (
 )
 
 // command returns an `ottla connect` command for the console's worker.
+//
+// It leaves out --url if the worker has the command's default address.
 func command(r *web.Request, verb, operand string, flags ...string) string {
 	if worker := r.Connect(); worker != nil && worker.Address() != "http://127.0.0.1:8083" {
 		flags = append(flags, "--url", worker.Address())
@@ -34,6 +36,7 @@ func planAction(r *web.Request) (*web.Plan, error) {
 	if !ok {
 		return nil, web.Errorf(http.StatusNotFound, "unknown action %q", verb)
 	}
+
 	unit := "connector " + name
 	flags := []string(nil)
 	if task := r.Value("task"); task != "" && verb == "restart" {
@@ -44,6 +47,7 @@ func planAction(r *web.Request) (*web.Plan, error) {
 		unit = "task " + task + " of " + name
 		flags = []string{"--task", task}
 	}
+
 	return &web.Plan{
 		Title:     a.title + " " + unit,
 		Crumbs:    crumbs(name),
@@ -61,6 +65,8 @@ func planAction(r *web.Request) (*web.Plan, error) {
 	}, nil
 }
 
+// settle waits briefly until the connector is in a state, because a worker responds before it has
+// acted.
 func settle(r *web.Request, name, state string) {
 	r.Settle(func() bool {
 		s, err := status(r, name)

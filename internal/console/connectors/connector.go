@@ -54,7 +54,7 @@ func (c *Connector) figures() []ui.Figure {
 	var last, failures int64
 	for _, t := range c.Tasks {
 		last = max(last, t.Details.LastRecordTime)
-		failures = failures + t.Details.Failures
+		failures += t.Details.Failures
 	}
 	progress := ui.Figure{Label: "Last record", Value: lastRecord(last)}
 	if c.Type == "sink" {
@@ -103,19 +103,14 @@ func (c *Connector) actions(r *web.Request) ui.Node {
 func addProblems(nodes []ui.Node, unit string, s connectstatus.State) []ui.Node {
 	d := s.Details
 	if s.Trace != "" {
-		nodes = slices.Insert[[]ui.Node, ui.Node](
-			nodes,
-			0,
-			ui.Notice(ui.Bad, unit+" has failed.", ui.E("p.lines", s.Detail()),
-				ui.If(
-					d.RestartTime > 0,
-					ui.E("p", "Next automatic restart: ", ui.Ago(time.UnixMilli(d.RestartTime)), "."),
-				),
-				ui.If(
-					s.Trace != connectstatus.Cause(s.Trace),
-					ui.E("details", ui.E("summary", "Full trace"), ui.Code(s.Trace)),
-				)),
+		restart := ui.E("p", "Next automatic restart: ", ui.Ago(time.UnixMilli(d.RestartTime)), ".")
+		trace := ui.E("details", ui.E("summary", "Full trace"), ui.Code(s.Trace))
+		failure := ui.Notice(ui.Bad, unit+" has failed.",
+			ui.E("p.lines", s.Detail()),
+			ui.If(d.RestartTime > 0, restart),
+			ui.If(s.Trace != connectstatus.Cause(s.Trace), trace),
 		)
+		nodes = append([]ui.Node{failure}, nodes...)
 	} else if d.LastError != "" {
 		nodes = append(nodes, ui.Notice(ui.Neutral, unit+" had an error earlier.", ui.E("p.lines", d.LastError)))
 	}
@@ -135,10 +130,14 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 	type row = connectstatus.TaskStatus
 	const maxNotices = 10
 	var notices []ui.Node
+
+	// Each failure goes to the front, so this order shows the connector's first, then those of the
+	// tasks from 0 up.
 	for _, t := range slices.Backward(c.Tasks) {
 		notices = addProblems(notices, fmt.Sprintf("Task %d", t.ID), t.State)
 	}
 	notices = addProblems(notices, "The connector", c.Connector)
+
 	topics, err := web.Cached(r, "connectors/topics/"+c.Name,
 		5*time.Second, func(ctx context.Context) ([]string, error) { return Topics(ctx, r.Connect(), c.Name) })
 	used := ui.Node(ui.Join(ui.Map(topics, ui.TopicLink), ", "))
@@ -147,6 +146,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 	} else if len(topics) == 0 {
 		used = ui.Muted("None so far")
 	}
+
 	why := denied(r)
 	return []ui.Node{
 		notices[:min(len(notices), maxNotices)],
@@ -252,8 +252,7 @@ func offsetsTab(r *web.Request, c *Connector) ui.Node {
 		reset.Disabled = "Stop the connector first"
 	}
 	return []ui.Node{
-		ui.E(
-			".toolbar",
+		ui.E(".toolbar",
 			ui.Muted("The connector continues from these positions when it restarts."),
 			ui.E("span.push", reset),
 		),

@@ -65,8 +65,10 @@ func crumbs(name ...string) []ui.Ref {
 
 func restPath(name, rest string) string { return "/connectors/" + url.PathEscape(name) + rest }
 
+// denied returns why the user cannot change connectors. Without a login, the worker gets other
+// credentials than the brokers, so the rights in the cluster tell nothing.
 func denied(r *web.Request) string {
-	if r.User == "" { // the worker decides
+	if r.User == "" {
 		return r.DeniedIfReadOnly()
 	}
 	return r.Denied(kmsg.ACLOperationAlter)
@@ -108,8 +110,11 @@ func (m *meter) add(all []*Connector, now time.Time) {
 		window  = 6
 		history = 100
 	)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	// New maps replace the old ones, which drops the connectors that no longer exist.
 	counts := map[string][]ui.Point{}
 	rates := map[string][]ui.Point{}
 	for _, c := range all {
@@ -169,6 +174,8 @@ func names(r *web.Request) (refs []ui.Ref, err error) {
 	return refs, err
 }
 
+// uncounted explains a missing figure. Kafka Connect reports no counts, which cannot be told from
+// 0.
 const uncounted = "The worker has not reported any"
 
 func records(n int64) ui.Node {
@@ -189,8 +196,7 @@ func list(r *web.Request) (*ui.Page, error) {
 	type row = *Connector
 	if r.Connect() == nil {
 		return &ui.Page{Title: "Connectors", Body: ui.Empty("connectors", "This console has no Connect worker",
-			ui.E(
-				"p",
+			ui.E("p",
 				"Connectors import records from databases and files, or export them. "+
 					"Run a worker inside the node, or give the console the URL of one.",
 			),
@@ -214,8 +220,7 @@ func list(r *web.Request) (*ui.Page, error) {
 			Rows:  all,
 			Key:   name,
 			Text:  func(c row) string { return c.Name + " " + c.Type + " " + c.Sum.State },
-			Empty: ui.Empty(
-				"connectors",
+			Empty: ui.Empty("connectors",
 				"No connectors yet",
 				ui.E("p", "A source imports records into topics, and a sink exports them."),
 			),

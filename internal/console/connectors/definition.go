@@ -60,8 +60,12 @@ func (d definition) masked(config map[string]string) map[string]string {
 	}
 	shown := make(map[string]string, len(config))
 	for name, value := range config {
-		if !strings.HasPrefix(value, "${") || strings.IndexByte(value, '}') != len(value)-1 { // a reference to a config provider is no secret
+		// A value that is only a reference to a config provider is no secret.
+		reference := strings.HasPrefix(value, "${") && strings.IndexByte(value, '}') == len(value)-1
+		if !reference {
 			for _, secret := range spec.Secrets(types, map[string]string{name: value}) {
+				// A secret such as "hid" is a part of the replacement, so the whole value is hidden
+				// instead.
 				if secret != "" && !strings.Contains(spec.Hidden, secret) {
 					value = strings.ReplaceAll(value, secret, spec.Hidden)
 				} else if secret != "" {
@@ -101,7 +105,9 @@ func plugins(r *web.Request) (*ui.Page, error) {
 	}
 	all = slices.Compact(all) // Kafka Connect lists each version of a plugin
 	return &ui.Page{
-		Title: "Create connector", Crumbs: crumbs(), Lead: "Choose a plugin.",
+		Title:  "Create connector",
+		Crumbs: crumbs(),
+		Lead:   "Choose a plugin.",
 		Body: []ui.Node{
 			card("Sources, which import records into topics", "source"),
 			card("Sinks, which export records from topics", "sink"),

@@ -24,6 +24,9 @@ const (
 )
 
 // editor converts between a connector's config and a form.
+//
+// The form has a field for each property of the plugin's definition, and one text area for all
+// others. It never receives a stored secret: config puts those back when the form is submitted.
 type editor struct {
 	name, class   string // name is empty for a new connector
 	def           definition
@@ -39,6 +42,8 @@ func newEditor(r *web.Request) (e *editor, err error) {
 		e.class = e.stored["connector.class"]
 	}
 	def, err := define(r.Ctx, r.Connect(), e.class)
+
+	// The class has no field, nor has the name of an existing connector: neither can be changed.
 	seen := map[string]bool{"": true, "connector.class": true, "name": e.name != ""}
 	for _, p := range def {
 		if !seen[p.Definition.Name] {
@@ -69,6 +74,7 @@ func (e *editor) field(p property) ui.Field {
 	if d.Doc != "" {
 		f.Help = ui.Prose(d.Doc)
 	}
+
 	values := p.Value.Recommended
 	if d.Type == "BOOLEAN" {
 		values = []string{"true", "false"}
@@ -81,10 +87,12 @@ func (e *editor) field(p property) ui.Field {
 	case d.Type == "PASSWORD":
 		f.Type = "password"
 		f.Placeholder = ""
+	// The values are only suggestions: a list combines them, and a class may be another.
 	case len(values) > 0 && (d.Type == "LIST" || d.Type == "CLASS"):
 		f.Type = "text"
 		f.Options = ui.Options(values...)
 	case len(values) > 0:
+		// A select without the stored value would silently change it.
 		if f.Value != "" && !slices.Contains(values, f.Value) {
 			values = append(slices.Clone(values), f.Value)
 		}
@@ -97,7 +105,8 @@ func (e *editor) field(p property) ui.Field {
 	return f
 }
 
-// groupOf returns the heading of a property. What is required comes first, with its port and password.
+// groupOf returns the heading of a property. What is required comes first, together with the port,
+// user and password of the same prefix, such as database.port for database.hostname.
 func (e *editor) groupOf(p property) string {
 	required := func(p property) bool { return p.Definition.Required && p.Definition.Default == "" }
 	family, member, _ := strings.Cut(p.Definition.Name, ".")
@@ -124,6 +133,8 @@ func (e *editor) others() string {
 	for _, name := range slices.Sorted(maps.Keys(rest)) {
 		lines.WriteString(name + "=" + rest[name] + "\n")
 	}
+
+	// Use JSON if key=value lines would alter a value, such as one with a line break.
 	if parsed, err := parseOthers(lines.String()); err != nil || !maps.Equal(parsed, rest) {
 		return indented(rest)
 	}
@@ -161,36 +172,41 @@ func parseOthers(text string) (map[string]string, error) {
 	return props, nil
 }
 
+// rank orders the fields of the form: the name, the plugin's own properties, those that the worker
+// defines for every connector, and the unimportant ones.
+func rank(p property) int {
+	_, source := spec.Common(false).Lookup(p.Definition.Name)
+	_, sink := spec.Common(true).Lookup(p.Definition.Name)
+	switch {
+	case p.Definition.Name == "name":
+		return 0
+	case p.Definition.Importance == "LOW":
+		return 3
+	case source || sink:
+		return 2
+	}
+	return 1
+}
+
 func configForm(r *web.Request) (*ui.Form, error) {
 	e, err := newEditor(r)
 	if err != nil {
 		return nil, err
 	}
-	groups := []string{mainGroup, pluginGroup}
-	byGroup := map[string][]ui.Field{}
-	rank := func(p property) int { // the name, the plugin's own properties, the worker's, and the unimportant ones
-		_, source := spec.Common(false).Lookup(p.Definition.Name)
-		_, sink := spec.Common(true).Lookup(p.Definition.Name)
-		return slices.Index(
-			[]bool{
-				p.Definition.Name == "name",
-				!source && !sink && p.Definition.Importance != "LOW",
-				p.Definition.Importance != "LOW",
-				true,
-			},
-			true,
-		)
-	}
-	ranks := map[string]int{}
+	ranks := map[string]int{} // computed once, because spec.Common builds its definition at each call
 	for _, p := range e.def {
 		ranks[p.Definition.Name] = rank(p)
 	}
-	for _, p := range slices.SortedStableFunc(slices.Values(e.def), ui.By(func(p property) int {
-		return ranks[p.Definition.Name]
-	})) {
+	byRank := ui.By(func(p property) int { return ranks[p.Definition.Name] })
+
+	groups := []string{mainGroup, pluginGroup}
+	byGroup := map[string][]ui.Field{}
+	for _, p := range slices.SortedStableFunc(slices.Values(e.def), byRank) {
 		group := e.groupOf(p)
 		f := e.field(p)
-		if f.Type == "password" && r.Form.Has(f.Name) { // what the user has just typed must survive an error in another field
+		// Form.Fill skips passwords, but one that the user has just typed must survive an error in
+		// another field.
+		if f.Type == "password" && r.Form.Has(f.Name) {
 			f.Value = r.Form.Get(f.Name)
 		}
 		if !slices.Contains(groups, group) {
@@ -198,6 +214,7 @@ func configForm(r *web.Request) (*ui.Form, error) {
 		}
 		byGroup[group] = append(byGroup[group], f)
 	}
+
 	form := &ui.Form{Title: "Edit " + e.name, Crumbs: e.crumbs(), Lead: ui.Mono(e.class), Submit: "Validate"}
 	if e.name == "" {
 		form.Title = "New " + title(e.class) + " connector"
@@ -226,6 +243,8 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 	if err != nil {
 		return nil, web.FieldErrors{otherField: err.Error()}
 	}
+
+	// An empty field means that the property is not set, unless it was stored as empty.
 	for _, p := range e.def {
 		name := p.Definition.Name
 		value := r.Form.Get(fieldPrefix + name)
@@ -236,6 +255,9 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 			config[name] = value
 		}
 	}
+
+	// Restore what is unchanged. A changed value that still has the placeholder would store it in
+	// place of the secret.
 	for name, value := range config {
 		if shown, ok := e.shown[name]; ok && (value == shown || value == strings.ReplaceAll(shown, "\r\n", "\n")) {
 			config[name] = e.stored[name]
@@ -245,6 +267,7 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 			}
 		}
 	}
+
 	config["connector.class"] = e.class
 	config["name"] = cmp.Or(e.name, strings.TrimSpace(config["name"]))
 	return config, nil
@@ -300,6 +323,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := config["name"]
 	shown := def.masked(config)
 	plan := &web.Plan{
@@ -327,6 +351,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		body = config
 		preview = append(preview, ui.Rows("changes", []string{"Property", "Before", "After"}, changes))
 	}
+
 	plan.Crumbs = e.crumbs()
 	plan.Next = ui.Path("connectors", name)
 	plan.Preview = []ui.Node{

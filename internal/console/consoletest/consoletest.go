@@ -130,6 +130,7 @@ func (b *Browser) do(method, path, body string) *Page {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	p := &Page{
 		Status:  resp.StatusCode,
 		Path:    resp.Request.URL.RequestURI(),
@@ -140,6 +141,8 @@ func (b *Browser) do(method, path, body string) *Page {
 	if resp.Header.Get("Content-Type") == "text/event-stream" {
 		p.HTML = streamHTML(p.HTML)
 	}
+
+	// The console has no img element, so one can only come from Markup. A download may contain it.
 	if strings.Contains(p.HTML, "<img") && resp.Header.Get("Content-Disposition") == "" {
 		b.t.Errorf("%s renders user text as markup", path)
 	}
@@ -200,6 +203,7 @@ func (p *Page) Confirm(name string) *Page {
 	return p.browser.Post(p.Path, "_step", "apply", "_form", form[0], "_plan", plan[0], "_name", name)
 }
 
+// streamHTML joins the HTML of all server-sent events of a web.Stream.
 func streamHTML(events string) string {
 	var all strings.Builder
 	for line := range strings.Lines(events) {

@@ -33,8 +33,7 @@ func draw(s *selection, focus string) ui.Node {
 		boxes = append(boxes, b.draw(focus))
 	}
 	return []ui.Node{
-		ui.E(
-			".diagram.wide",
+		ui.E(".diagram.wide",
 			ui.A("tabindex", 0),
 			ui.A("role", "group"),
 			ui.A("aria-label", "Data flow from left to right"),
@@ -61,8 +60,7 @@ func outline(all []*box) ui.Node {
 		if b.kind != topic && len(b.in)+len(b.out) > 0 {
 			return nil
 		}
-		return ui.E(
-			".card",
+		return ui.E(".card",
 			ui.Map(b.in, func(l *link) ui.Node { return line(l.from) }),
 			line(b),
 			ui.E(".outputs", ui.Map(b.out, func(l *link) ui.Node { return line(l.to) })),
@@ -101,19 +99,21 @@ func (n *node) figures(span string) ui.Node {
 func (l *link) draw() ui.Node {
 	x1 := l.from.x() + boxWidth
 	y1 := l.from.y() + boxHeight/2
+
+	// The curve stops short of the box, to leave room for the arrowhead.
 	x2 := l.to.x() - 6
 	y2 := l.to.y() + boxHeight/2
-	flowing := (l.from.rate > 0 || l.from.kind == view && l.to.rate > 0) && l.to.state == "" && l.to.kind != more
+	// A persistent query has no rate of its own, so its output topic stands for it.
+	active := l.from.rate > 0 || l.from.kind == view && l.to.rate > 0
+	flowing := active && l.to.state == "" && l.to.kind != more
+	// A Bézier curve that leaves and arrives horizontally.
+	curve := fmt.Sprintf("M%d %dC%d %d %d %d %d %d", x1, y1, x1+columnGap/2, y1, x2-columnGap/2, y2, x2, y2)
+	lag := ui.E("text", ui.A("x", (x1+x2)/2), ui.A("y", (y1+y2)/2+4), "lag ", ui.Short(float64(l.lag)))
 	return ui.E("g.link", ui.If(flowing, ui.A("class", "flowing")),
-		ui.E(
-			"path",
-			ui.A("d", fmt.Sprintf("M%d %dC%d %[2]d %[4]d %d %d %[5]d", x1, y1, x1+columnGap/2, x2-columnGap/2, y2, x2)),
-		),
+		ui.E("path", ui.A("d", curve)),
 		ui.E("path.tip", ui.A("d", fmt.Sprintf("M%d %dl6 4l-6 4z", x2-1, y2-4))),
-		ui.If(
-			l.lag > 0 && len(l.to.in) > 1,
-			ui.E("text", ui.A("x", (x1+x2)/2), ui.A("y", (y1+y2)/2+4), "lag ", ui.Short(float64(l.lag))),
-		))
+		ui.If(l.lag > 0 && len(l.to.in) > 1, lag), // with one input, the reader's box shows the lag
+	)
 }
 
 // shorten leaves out the middle of a long name, because names often differ only at one end.
@@ -131,8 +131,7 @@ func (b *box) draw(focus string) ui.Node {
 		return ui.Icon(name).(*ui.Element).Add(at(x, y), ui.A("width", 16), ui.A("height", 16))
 	}
 	frame := ui.E("rect.frame", ui.A("width", boxWidth), ui.A("height", boxHeight), ui.A("rx", 9))
-	g := ui.E(
-		"g.box",
+	g := ui.E("g.box",
 		ui.A("class", "is-"+string(b.kind)),
 		ui.A("transform", fmt.Sprintf("translate(%d %d)", b.x(), b.y())),
 		ui.If(b.tone == ui.Bad, ui.A("class", "failed")),

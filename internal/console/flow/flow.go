@@ -23,6 +23,13 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
+const (
+	// partWait is how long the page waits for a part of the graph before it is drawn without it.
+	partWait = 50 * time.Millisecond
+	// parallelRequests limits the load on the Connect worker, which gets one request per connector.
+	parallelRequests = 8
+)
+
 //go:embed flow.css
 var style string
 
@@ -42,7 +49,7 @@ type builder struct {
 	all     []*node
 	topics  map[string]*node
 	sinks   map[string]*node // by the name of their consumer group
-	loading bool
+	loading bool             // a part of the graph is still being read
 	notices []ui.Node
 }
 
@@ -87,36 +94,32 @@ func (b *builder) addTopics(r *web.Request, c *inventory.Cluster) {
 func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 	all, err := connectors.List(r)
 	b.note("connectors", err)
-	used, err := web.Soon(
-		r,
-		"flow/topics",
-		10*time.Second,
-		50*time.Millisecond,
-		func(ctx context.Context) (map[string][]string, error) {
-			lists := make([][]string, len(all))
-			var g errgroup.Group
-			g.SetLimit(8)
-			for i, c := range all {
-				g.Go(func() (err error) {
-					lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
-					return err
-				})
-			}
-			err := g.Wait()
-			used := map[string][]string{}
-			for i, c := range all {
-				used[c.Name] = lists[i]
-			}
-			return used, err
-		},
-	)
+	load := func(ctx context.Context) (map[string][]string, error) {
+		lists := make([][]string, len(all))
+		var g errgroup.Group
+		g.SetLimit(parallelRequests)
+		for i, c := range all {
+			g.Go(func() (err error) {
+				lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
+				return err
+			})
+		}
+		err := g.Wait()
+		used := map[string][]string{}
+		for i, c := range all {
+			used[c.Name] = lists[i]
+		}
+		return used, err
+	}
+	used, err := web.Soon(r, "flow/topics", 10*time.Second, partWait, load)
 	b.note("the topics of connectors", err)
+
 	topics := map[*node][]string{}
 	for _, c := range all {
 		n := b.add(node{kind: source, name: c.Name, href: ui.Path("connectors", c.Name), rate: c.Rate(), lag: -1})
 		if c.Type == "sink" {
 			n.kind = sink
-			b.sinks["connect-"+c.Name] = n
+			b.sinks["connect-"+c.Name] = n // a sink that overrides group.id also appears as a group
 		}
 		if c.Sum.Lag != nil {
 			n.lag = *c.Sum.Lag
@@ -131,7 +134,7 @@ func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 }
 
 func (b *builder) addQueries(r *web.Request) {
-	all, err := query.Persistent(r, 50*time.Millisecond)
+	all, err := query.Persistent(r, partWait)
 	b.note("persistent queries", err)
 	for _, q := range all {
 		n := b.add(node{kind: view, name: q.Name, href: ui.Path("sql", "queries", q.Name), rate: -1, lag: -1})
@@ -153,13 +156,16 @@ func (b *builder) addQueries(r *web.Request) {
 	}
 }
 
+// addGroups connects each topic to the groups that have offsets in it. A sink's group is drawn as
+// that sink, so the connectors must have been added.
 func (b *builder) addGroups(r *web.Request, c *inventory.Cluster) {
 	lags, err := inventory.Lags(r)
 	b.note("groups", err)
 	readers := make(map[string]*node, len(lags.Groups))
 	for _, t := range c.Topics {
 		for _, g := range lags.ByTopic[t.Name] {
-			if b.topics[t.Name] == nil || strings.HasPrefix(g.Group, catalog.Topic+"-") { // the group of a persistent query
+			ofQuery := strings.HasPrefix(g.Group, catalog.Topic+"-") // addQueries has drawn it
+			if b.topics[t.Name] == nil || ofQuery {
 				continue
 			}
 			n := readers[g.Group]
@@ -195,6 +201,9 @@ func build(r *web.Request) (*builder, error) {
 	used := b.addConnectors(r)
 	b.addQueries(r)
 	b.addGroups(r, c)
+
+	// Connect each connector to the topics that it has used, except those to which a sink's group has
+	// connected it already.
 	for _, n := range b.all {
 		read := map[*node]bool{}
 		for i := 0; n.kind == sink && i < len(n.in); i++ {
@@ -219,12 +228,14 @@ func page(r *web.Request) (*ui.Page, error) {
 	focus := r.Form.Get("focus")
 	filter := r.Value("q")
 	s := choose(b.all, focus, filter)
+
 	connected := 0
 	for _, n := range b.all {
 		if len(n.in)+len(n.out) > 0 || s.chosen[n] {
 			connected++
 		}
 	}
+
 	var body ui.Node
 	switch {
 	case len(s.nodes) > 0:
@@ -234,12 +245,12 @@ func page(r *web.Request) (*ui.Page, error) {
 	case focus != "" || filter != "":
 		body = ui.Empty("search", "Nothing matches")
 	default:
-		body = ui.Empty(
-			"flow",
+		body = ui.Empty("flow",
 			"No data flow yet",
 			ui.E("p", "A topic appears here when a connector or a persistent query uses it, or when a group commits offsets for it."),
 		)
 	}
+
 	_, focused, _ := strings.Cut(focus, ":")
 	summary := "Applications that only produce are not shown."
 	if focus == "" && filter == "" && len(s.nodes) < connected {
@@ -247,8 +258,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	}
 	return &ui.Page{Title: "Data flow", Refresh: 3 * time.Second, Body: ui.E(".stack", b.notices,
 		ui.E("form.toolbar", ui.A("action", "/flow"), ui.A("data-auto", ""), ui.A("data-reset", "focus"),
-			ui.E(
-				"label.filter",
+			ui.E("label.filter",
 				ui.Icon("search"),
 				ui.E("input", ui.A("type", "search"), ui.A("name", "q"), ui.A("value", filter),
 					ui.A("placeholder", "Find a topic, group or connector"),

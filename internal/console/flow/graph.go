@@ -69,6 +69,8 @@ func magnitude(v float64) (digits int) {
 }
 
 // urgency orders nodes for a diagram that cannot show all: failures, then lag, then traffic.
+//
+// The weights exceed any magnitude, so a later criterion only breaks ties.
 func urgency(n *node) int {
 	score := magnitude(float64(n.lag))*32 + magnitude(n.rate)
 	if n.tone == ui.Bad {
@@ -111,7 +113,8 @@ type selection struct {
 }
 
 // grow adds a node, and what is upstream and downstream of it, nearest first. It adds at most limit
-// neighbours on each side of that node.
+// neighbours on each side of that node, and maxNeighbours for the others. The search never turns
+// around, so it leaves out the other readers of an upstream topic.
 func (s *selection) grow(start *node, limit int) {
 	type step struct {
 		*node
@@ -127,29 +130,32 @@ func (s *selection) grow(start *node, limit int) {
 	}
 	add(start)
 	s.grown[start] = true
-	for queue := []step{{start, true, true}}; len(queue) > 0; queue, limit = queue[1:], maxNeighbours {
+	for queue := []step{{start, true, true}}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
 		for side, edges := range [][]*edge{at.in, at.out} {
-			if side == 0 && !at.up || side == 1 && !at.down {
+			upstream := side == 0
+			if upstream && !at.up || !upstream && !at.down {
 				continue
 			}
-			room := limit
+			remaining := limit
 			neighbours := make([]*node, len(edges))
 			for i, e := range edges {
-				if neighbours[i] = e.other(at.node); s.chosen[neighbours[i]] {
-					room--
+				neighbours[i] = e.other(at.node)
+				if s.chosen[neighbours[i]] {
+					remaining--
 				}
 			}
 			for n := range byUrgency(neighbours) {
-				if room <= 0 {
+				if remaining <= 0 {
 					break
 				}
 				if add(n) {
-					room = room - 1
-					queue = append(queue, step{n, side == 0, side == 1})
+					remaining--
+					queue = append(queue, step{n, upstream, !upstream})
 				}
 			}
 		}
+		limit = maxNeighbours
 	}
 }
 
@@ -169,6 +175,7 @@ func choose(all []*node, focus, filter string) *selection {
 			candidates = append(candidates, n)
 		}
 	}
+
 	for n := range byUrgency(candidates) {
 		if len(s.nodes) >= maxNodes {
 			break
@@ -176,9 +183,10 @@ func choose(all []*node, focus, filter string) *selection {
 		// A reader is drawn with its topics, so that a topic with thousands does not fill the diagram.
 		if filter != "" || n.kind == topic || n.kind == view || len(n.in) == 0 {
 			s.grow(n, maxNeighbours)
-		} else if busiest := slices.MaxFunc(n.in, ui.By(func(e *edge) int {
-			return magnitude(float64(e.lag))
-		})).from; !s.grown[busiest] {
+			continue
+		}
+		byLag := ui.By(func(e *edge) int { return magnitude(float64(e.lag)) })
+		if busiest := slices.MaxFunc(n.in, byLag).from; !s.grown[busiest] {
 			s.grow(busiest, maxNeighbours)
 		}
 	}

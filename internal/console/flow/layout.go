@@ -75,7 +75,8 @@ func arrange(all []*box) (columns int, rows float64) {
 	assignColumns(all)
 	seen := map[*box]bool{}
 	for _, first := range all {
-		if seen[first] || first.kind != topic && len(first.in)+len(first.out) > 0 { // a band is sorted by its first topic
+		// A band starts at a topic or an isolated box, so bands are in the order of their first topics.
+		if seen[first] || first.kind != topic && len(first.in)+len(first.out) > 0 {
 			continue
 		}
 		seen[first] = true
@@ -98,7 +99,7 @@ func arrange(all []*box) (columns int, rows float64) {
 	for _, b := range all {
 		if !seen[b] { // a reader of which no topic is shown, or its placeholder
 			b.row = rows
-			rows = rows + 1
+			rows++
 		}
 		columns = max(columns, b.column+1)
 	}
@@ -108,6 +109,8 @@ func arrange(all []*box) (columns int, rows float64) {
 // assignColumns puts each box to the right of its inputs, except along a cycle, and the inputs that
 // have none directly before their readers.
 func assignColumns(all []*box) {
+	// The leftmost column of each kind, so that parts without a source line up with those that have
+	// one.
 	first := map[kind]int{topic: 1, view: 2, sink: 2, group: 2}
 	visited := map[*box]bool{}
 	var visit func(b *box)
@@ -115,7 +118,7 @@ func assignColumns(all []*box) {
 		if visited[b] {
 			return
 		}
-		visited[b] = true
+		visited[b] = true // before the inputs, which ends a cycle
 		b.column = first[b.kind]
 		for _, l := range b.in {
 			visit(l.from)
@@ -125,6 +128,7 @@ func assignColumns(all []*box) {
 	for _, b := range all {
 		visit(b)
 	}
+
 	lowest := len(all) + 2
 	for _, b := range all {
 		if len(b.in) == 0 && len(b.out) > 0 {
@@ -175,17 +179,20 @@ func pull(column []*box, inputs bool) {
 			links = b.in
 		}
 		for _, l := range links {
+			// One end of the link is b, so this adds the row of the other.
 			sum += l.from.row + l.to.row - b.row
 		}
 		wanted[b] = b.row
 		if len(links) > 0 {
-			wanted[b] = float64(int(sum/float64(len(links))*16)) / 16 // equal despite rounding errors
+			wanted[b] = float64(int(sum/float64(len(links))*16)) / 16 // in sixteenths, so that near ties go by name
 		}
 	}
 	last := func(b *box) int { return map[kind]int{more: 1}[b.kind] }
 	slices.SortStableFunc(column, func(a, b *box) int {
 		return cmp.Or(cmp.Compare(wanted[a], wanted[b]), last(a)-last(b), byName(a.node, b.node))
 	})
+
+	// Push overlapping boxes down, then move the column up by the mean of those pushes.
 	displaced := 0.0
 	for i, b := range column {
 		b.row = wanted[b]

@@ -39,7 +39,8 @@ func selectionFields(r *web.Request) ([]ui.Field, error) {
 	}, nil
 }
 
-// parseSelection returns the selected partitions and the flags that select the same.
+// parseSelection returns the selected partitions and the flags that select the same. A nil set
+// selects all topics, and a topic's nil list all of its partitions.
 func parseSelection(r *web.Request, invalid web.FieldErrors) (admin.PartitionSet, []string) {
 	topic := r.Value("topic")
 	list := strings.FieldsFunc(r.Value("partitions"), func(c rune) bool { return c == ',' || c == ' ' })
@@ -104,6 +105,8 @@ func resetForm(r *web.Request) (*ui.Form, error) {
 // parseTarget sets the strategy of a reset, and returns the flag for it.
 func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors) string {
 	to := r.Value("to")
+
+	// A strategy that needs a value has a field of its own name.
 	text := r.Value(to)
 	var err error
 	switch to {
@@ -123,6 +126,8 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		return "--shift-by=" + strconv.FormatInt(spec.Offset, 10)
 	case "duration":
 		back, err := time.ParseDuration(text)
+
+		// ParseDuration has no unit for days.
 		if days, found := strings.CutSuffix(text, "d"); found {
 			var n uint64
 			n, err = strconv.ParseUint(days, 10, 16)
@@ -158,6 +163,7 @@ func planReset(r *web.Request) (*web.Plan, error) {
 	if len(invalid) > 0 {
 		return nil, invalid
 	}
+
 	changes, err := r.Admin.PlanReset(r.Ctx, spec)
 	if err != nil {
 		return nil, err
@@ -166,6 +172,7 @@ func planReset(r *web.Request) (*web.Plan, error) {
 	if s, err := describe(r); err == nil { // the group need not exist
 		title, noun = offsetTerms(s.Type)
 	}
+
 	var rows [][]ui.Node
 	var replayed, skipped int64
 	for _, c := range changes {
@@ -174,10 +181,10 @@ func planReset(r *web.Request) (*web.Plan, error) {
 		case c.From == nil:
 		case c.To < *c.From:
 			effect = "Replays " + ui.Int(*c.From-c.To)
-			replayed = replayed + *c.From - c.To
+			replayed += *c.From - c.To
 		case c.To > *c.From:
 			effect = "Skips " + ui.Int(c.To-*c.From)
-			skipped = skipped + c.To - *c.From
+			skipped += c.To - *c.From
 		default:
 			effect = "No change"
 		}
@@ -186,24 +193,20 @@ func planReset(r *web.Request) (*web.Plan, error) {
 			[]ui.Node{effect, ui.If(c.Clamped != "", ui.E("p.notes.sentence", c.Clamped))},
 		})
 	}
+	skips := "The group will skip " + ui.Count(skipped, "record", "records") + " that it has not consumed."
+	replays := "The group will consume " + ui.Count(replayed, "record", "records") + " again."
+	// The plan is made again after the confirmation, with the end offsets of that moment.
+	later := ui.E("p.muted", "Records that arrive before you confirm are skipped too.")
 	return &web.Plan{
-		Title: "Reset the offsets of " + spec.Group, Crumbs: crumbs(spec.Group), Button: "Reset offsets", Danger: true,
+		Title:  "Reset the offsets of " + spec.Group,
+		Crumbs: crumbs(spec.Group),
+		Button: "Reset offsets",
+		Danger: true,
 		Preview: []ui.Node{
-			ui.If(
-				skipped > 0,
-				ui.Notice(
-					ui.Warn, "The group will skip "+ui.Count(skipped, "record", "records")+" that it has not consumed.",
-				),
-			),
-			ui.If(
-				replayed > 0,
-				ui.Notice(ui.Info, "The group will consume "+ui.Count(replayed, "record", "records")+" again."),
-			),
+			ui.If(skipped > 0, ui.Notice(ui.Warn, skips)),
+			ui.If(replayed > 0, ui.Notice(ui.Info, replays)),
 			ui.FirstRows("partitions", []string{"Partition", title, "New offset", "Effect"}, rows),
-			ui.If(
-				spec.Strategy == admin.ToLatest,
-				ui.E("p.muted", "Records that arrive before you confirm are skipped too."),
-			),
+			ui.If(spec.Strategy == admin.ToLatest, later),
 		},
 		Command: r.CommandOn("group reset-offsets", []string{spec.Group}, flags...),
 		Done:    "Reset the offsets of " + ui.Count(len(changes), "partition", "partitions") + ".",
@@ -229,6 +232,7 @@ func countOffsets(g *admin.Group, n int) string {
 	return ui.Count(n, noun, noun+"s")
 }
 
+// deletion is the preview of deleting offsets, alone or with their group.
 func deletion(g *admin.Group, what string, rows [][]ui.Node) ui.Node {
 	title, _ := offsetTerms(g.Type)
 	after := "Consumers that start afterwards begin where their auto.offset.reset says, so they may skip records or consume them again."
@@ -288,6 +292,8 @@ func planDeleteOffsets(r *web.Request) (*web.Plan, error) {
 func planDelete(r *web.Request) (*web.Plan, error) {
 	name := r.Name("group")
 	g, err := r.Admin.DescribeGroup(r.Ctx, name)
+
+	// The broker would reject it, but only after the confirmation.
 	if err == nil && len(g.Members) > 0 {
 		err = kerr.NonEmptyGroup
 	}
@@ -296,9 +302,14 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	}
 	rows := committed(g, nil)
 	return &web.Plan{
-		Title: "Delete group " + name, Crumbs: crumbs(name), Button: "Delete group", Danger: true,
+		Title:   "Delete group " + name,
+		Crumbs:  crumbs(name),
+		Button:  "Delete group",
+		Danger:  true,
 		Preview: deletion(g, "This deletes the group and "+countOffsets(g, len(rows))+".", rows),
-		Command: r.CommandOn("group delete", []string{name}), Done: "Deleted group " + name + ".", Next: "/groups",
-		Apply: func() error { return r.Admin.DeleteGroup(r.Ctx, name) },
+		Command: r.CommandOn("group delete", []string{name}),
+		Done:    "Deleted group " + name + ".",
+		Next:    "/groups",
+		Apply:   func() error { return r.Admin.DeleteGroup(r.Ctx, name) },
 	}, nil
 }

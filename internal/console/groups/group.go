@@ -43,6 +43,8 @@ type histories struct {
 func (h *histories) add(group string, lag int64) []ui.Point {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
+	// This creates the map at first, and starts over when it is full.
 	if h.points[group] == nil && len(h.points)%maxHistories == 0 {
 		h.points = map[string][]ui.Point{}
 	}
@@ -62,6 +64,7 @@ func describe(r *web.Request) (*snapshot, error) {
 		s.operations = r.Admin.DescribeMemberships(ctx, []admin.ListedGroup{
 			{Group: name, Type: g.Type, Coordinator: g.Coordinator},
 		})[name].Operations
+
 		var commits []inventory.Commit
 		for _, p := range g.Partitions {
 			if p.Lag != nil {
@@ -73,6 +76,8 @@ func describe(r *web.Request) (*snapshot, error) {
 				})
 			}
 		}
+
+		// Reading records may be slow or denied, and the page is useful without their times.
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		delays, ages := readDelays(ctx, r.Admin, map[string][]inventory.Commit{name: commits})
@@ -168,7 +173,9 @@ func (s *snapshot) figures() []ui.Figure {
 	direction := ui.Figure{Label: "Trend"}
 	direction.Tone, direction.Value = trend(s.history)
 	if rate, _ := growth(s.history); rate < 0 && s.Lag > 0 {
-		direction.Note = "done in " + age(time.Duration(min(float64(s.Lag)/-rate, 1e9))*time.Second)
+		const maxSeconds = 1e9 // keeps the Duration from overflowing
+		seconds := min(float64(s.Lag)/-rate, maxSeconds)
+		direction.Note = "done in " + age(time.Duration(seconds)*time.Second)
 	}
 	return []ui.Figure{
 		{Label: "Lag in records", Value: []ui.Node{ui.If(s.LagErr() != nil, "≥ "), ui.Int(s.Lag)}},
@@ -185,8 +192,7 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 		return len(m.Subscribed) > 0 || m.Regex != ""
 	})
 	if len(s.Partitions) == 0 && !subscribed {
-		return ui.Empty(
-			"groups",
+		return ui.Empty("groups",
 			"No offsets",
 			ui.E("p", "The group has no committed offsets, and no member subscribes to a topic."),
 		)
@@ -210,8 +216,12 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 			),
 		),
 		ui.Table[admin.GroupPartition]{
-			Label: "partitions", URL: r.URL, Rows: s.Partitions, Columns: s.partitionColumns(), Key: partitionName,
-			Text: func(p admin.GroupPartition) string { return partitionName(p) + " " + p.Member },
+			Label:   "partitions",
+			URL:     r.URL,
+			Rows:    s.Partitions,
+			Columns: s.partitionColumns(),
+			Key:     partitionName,
+			Text:    func(p admin.GroupPartition) string { return partitionName(p) + " " + p.Member },
 		},
 	}
 }
@@ -285,8 +295,7 @@ func (s *snapshot) partitionColumns() []ui.Column[admin.GroupPartition] {
 				if p.Member == "" {
 					return ui.Muted("Not assigned")
 				}
-				return ui.E(
-					"span",
+				return ui.E("span",
 					ui.A("title", p.Member),
 					ui.Join(ui.Map(s.holders(p), func(id string) ui.Node { return clients[id] }), ", "),
 				)
@@ -304,7 +313,10 @@ func membersTab(r *web.Request, s *snapshot) ui.Node {
 	}
 	members := slices.SortedFunc(slices.Values(s.Members), ui.By(func(m admin.Member) string { return m.ID }))
 	return ui.Table[admin.Member]{
-		Label: "members", URL: r.URL, Rows: members, Key: func(m admin.Member) string { return m.ID },
+		Label: "members",
+		URL:   r.URL,
+		Rows:  members,
+		Key:   func(m admin.Member) string { return m.ID },
 		Text: func(m admin.Member) string {
 			return strings.Join([]string{m.ID, m.Instance, m.Client, m.Host, m.Assigned.String()}, " ")
 		},
@@ -329,6 +341,7 @@ func membersTab(r *web.Request, s *snapshot) ui.Node {
 				Cell:  func(m admin.Member) ui.Node { return ui.Mono(ui.A("title", m.ID), m.ID) },
 			},
 			{Title: "Assignment", Wrap: true, Cell: func(m admin.Member) ui.Node {
+				// Only the protocols in which the coordinator assigns have a target assignment (KIP-848).
 				moving := (s.Type == "consumer" || s.Type == "streams") && m.Target.String() != m.Assigned.String()
 				return ui.E("p", assignment(m.Assigned), ui.If(moving, ui.Muted(" → "), assignment(m.Target)))
 			}},
@@ -353,6 +366,8 @@ func assignment(set admin.PartitionSet) ui.Node {
 	}), "; ")
 }
 
+// explain compares two samples of the group, which takes seconds, so the page loads it as a
+// fragment.
 func explain(r *web.Request) (ui.Node, error) {
 	name := r.Name("group")
 	interval := explainInterval

@@ -17,6 +17,10 @@ const (
 	maxSamples = 200
 	// trendWindow is the time over which a trend is fitted: many commit intervals, which make lag a sawtooth.
 	trendWindow = time.Minute
+	// minGroupSamples is how many partitions of a group are read, however many groups the page has.
+	minGroupSamples = 3
+	// minCorrelation is the Pearson correlation of lag and time below which the lag counts as steady.
+	minCorrelation = 0.8
 )
 
 // ages holds the age of the first unconsumed record at committed offsets.
@@ -28,8 +32,9 @@ func position(c inventory.Commit) admin.Position {
 
 // delay is the lag in time of a group.
 type delay struct {
-	longest         time.Duration
-	sampled, behind int // numbers of partitions
+	longest time.Duration // among the sampled partitions, so it is a lower bound if sampled < behind
+	sampled int           // the partitions whose first unconsumed record was read
+	behind  int           // the partitions whose lag is positive or unknown
 }
 
 // readDelays returns the delay of each group, given as its commits. Where a group has more lagging
@@ -40,21 +45,23 @@ func readDelays(ctx context.Context, a *admin.Client, groups map[string][]invent
 	for _, commits := range groups {
 		commits = slices.Clone(commits)
 		slices.SortStableFunc(commits, func(a, b inventory.Commit) int { return cmp.Compare(b.Lag, a.Lag) })
-		for _, c := range commits[:min(len(commits), max(3, maxSamples/len(groups)))] {
+		for _, c := range commits[:min(len(commits), max(minGroupSamples, maxSamples/len(groups)))] {
 			if p := position(c); c.Lag > 0 && !seen[p] {
 				seen[p] = true
 				positions = append(positions, p)
 			}
 		}
 	}
+
 	found := ages{}
 	now := time.Now()
 	for p, t := range a.RecordTimes(ctx, positions) {
-		found[p] = 0
+		found[p] = 0 // a zero time means that only transaction markers follow
 		if !t.IsZero() {
 			found[p] = max(0, now.Sub(t))
 		}
 	}
+
 	delays := make(map[string]delay, len(groups))
 	for name, commits := range groups {
 		var d delay
@@ -64,7 +71,7 @@ func readDelays(ctx context.Context, a *admin.Client, groups map[string][]invent
 			}
 			if age, ok := found[position(c)]; ok && c.Lag > 0 {
 				d.longest = max(d.longest, age)
-				d.sampled = d.sampled + 1
+				d.sampled++
 			}
 		}
 		delays[name] = d
@@ -82,8 +89,7 @@ func (d delay) show(lag int64) ui.Node {
 	case d.sampled == 0:
 		return ui.Missing(unreadable)
 	case d.sampled < d.behind:
-		return ui.E(
-			"span",
+		return ui.E("span",
 			ui.A("title", "From "+ui.Int(d.sampled)+" of "+ui.Int(d.behind)+" partitions with lag"),
 			"≥ ",
 			age(d.longest),
@@ -109,6 +115,9 @@ func growth(points []ui.Point) (perSecond float64, known bool) {
 	for len(points) > 3 && last.Sub(points[0].At) > trendWindow {
 		points = points[1:]
 	}
+
+	// t is the time and v the lag, both relative to their means; tt, tv and vv are the sums of their
+	// products.
 	var meanT, meanV, tt, tv, vv float64
 	for _, p := range points {
 		meanT += p.At.Sub(last).Seconds() / float64(len(points))
@@ -117,11 +126,11 @@ func growth(points []ui.Point) (perSecond float64, known bool) {
 	for _, p := range points {
 		t := p.At.Sub(last).Seconds() - meanT
 		v := p.Value - points[0].Value - meanV
-		tt = tt + t*t
-		tv = tv + t*v
-		vv = vv + v*v
+		tt += t * t
+		tv += t * v
+		vv += v * v
 	}
-	if tt == 0 || vv == 0 || math.Abs(tv) < 0.8*math.Sqrt(tt*vv) { // the correlation is weak
+	if tt == 0 || vv == 0 || math.Abs(tv) < minCorrelation*math.Sqrt(tt*vv) {
 		return 0, true
 	}
 	return tv / tt, true

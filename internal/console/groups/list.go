@@ -29,6 +29,7 @@ func (g row) records() int64 {
 	return g.lag.Lag
 }
 
+// kind returns the type of a consumer group, and for any other its protocol type, such as connect.
 func (g row) kind() string {
 	if g.Protocol == "" || g.Protocol == "consumer" || g.Protocol == g.Type {
 		return cmp.Or(g.Type, "classic")
@@ -61,10 +62,15 @@ func list(r *web.Request) (*ui.Page, error) {
 			rows = append(rows, next)
 		}
 	}
+
 	d := new(details)
 	table := ui.Table[row]{
-		Label: "groups", URL: r.URL, Rows: rows, Columns: d.columns(),
-		Key: func(g row) string { return g.Group }, Text: func(g row) string { return g.Group },
+		Label:   "groups",
+		URL:     r.URL,
+		Rows:    rows,
+		Columns: d.columns(),
+		Key:     func(g row) string { return g.Group },
+		Text:    func(g row) string { return g.Group },
 		Tools: []ui.Node{
 			ui.Select(
 				"state",
@@ -85,6 +91,8 @@ func list(r *web.Request) (*ui.Page, error) {
 			"groups", "No groups yet", ui.E("p", "A group appears when a consumer with a group.id starts."),
 		)
 	}
+
+	// The columns read d only when the table is rendered.
 	d.load(r, table.Visible())
 	return &ui.Page{Title: "Groups", Refresh: 3 * time.Second, Body: []ui.Node{ui.Error(err), table}}, nil
 }
@@ -96,40 +104,32 @@ type details struct {
 }
 
 func (d *details) load(r *web.Request, rows []row) {
-	var all, behind strings.Builder
+	// The cache keys list the groups, so that another page or filter has its own entries.
+	var membersKey, delaysKey strings.Builder
 	var listed []admin.ListedGroup
 	commits := map[string][]inventory.Commit{}
 	for _, g := range rows {
 		if g.State != "Empty" {
 			listed = append(listed, *g.ListedGroup)
-			all.WriteString(ui.Path(g.Group))
+			membersKey.WriteString(ui.Path(g.Group))
 		}
 		if g.records() > 0 {
 			commits[g.Group] = g.lag.Commits
 		}
 		if g.records() >= 0 { // not only those with lag, or the key would change at most refreshes
-			behind.WriteString(ui.Path(g.Group))
+			delaysKey.WriteString(ui.Path(g.Group))
 		}
 	}
-	d.members, _ = web.Soon(
-		r,
-		"groups/members"+all.String(),
-		2*time.Second,
-		brief,
-		func(ctx context.Context) (map[string]admin.Membership, error) {
-			return r.Admin.DescribeMemberships(ctx, listed), nil
-		},
-	)
-	d.delays, _ = web.Soon(
-		r,
-		"groups/delays"+behind.String(),
-		2*time.Second,
-		brief,
-		func(ctx context.Context) (map[string]delay, error) {
-			delays, _ := readDelays(ctx, r.Admin, commits)
-			return delays, nil
-		},
-	)
+	loadMembers := func(ctx context.Context) (map[string]admin.Membership, error) {
+		return r.Admin.DescribeMemberships(ctx, listed), nil
+	}
+	loadDelays := func(ctx context.Context) (map[string]delay, error) {
+		delays, _ := readDelays(ctx, r.Admin, commits)
+		return delays, nil
+	}
+	const maxAge = 2 * time.Second
+	d.members, _ = web.Soon(r, "groups/members"+membersKey.String(), maxAge, brief, loadMembers)
+	d.delays, _ = web.Soon(r, "groups/delays"+delaysKey.String(), maxAge, brief, loadDelays)
 }
 
 func (d *details) columns() []ui.Column[row] {

@@ -58,6 +58,9 @@ func Lags(r *web.Request) (*ClusterLags, error) {
 	if err != nil {
 		return new(ClusterLags), err
 	}
+
+	// The previous result carries the trends. It is kept outside the cache, which every change
+	// empties.
 	last := web.State[atomic.Pointer[ClusterLags]](r, "inventory/lags")
 	lags, err := web.Soon(r, "inventory/lags", maxAge, brief, func(ctx context.Context) (*ClusterLags, error) {
 		groups, err := r.Admin.ListGroups(ctx)
@@ -78,18 +81,22 @@ func readLags(
 	var topics []*Topic
 	for _, g := range l.Groups {
 		for name := range g.Topics {
-			if l.ByTopic[name] = append(l.ByTopic[name], g); len(l.ByTopic[name]) == 1 {
+			l.ByTopic[name] = append(l.ByTopic[name], g)
+			if len(l.ByTopic[name]) == 1 {
 				topics = append(topics, c.Topic(name))
 			}
 		}
 	}
-	// after the commits, so that none is beyond its end
+
+	// The end offsets are read after the commits, so that no commit is beyond its end.
 	ends := ListOffsets(ctx, cl, topics, Latest)
 	now := time.Now()
 	for name, g := range l.Groups {
 		for i := range g.Commits {
 			commit := &g.Commits[i]
 			end := ends[commit.Topic]
+
+			// A share group already has its lag, if the broker knows it.
 			if commit.Lag < 0 && int(commit.Partition) < len(end) && end[commit.Partition].Offset >= 0 {
 				commit.Lag = max(0, end[commit.Partition].Offset-commit.Offset)
 			}
@@ -102,6 +109,7 @@ func readLags(
 		}
 		g.Trend = Extend(g.Trend, ui.Point{At: now, Value: float64(g.Lag)}, trendPoints)
 	}
+
 	for topic, readers := range l.ByTopic {
 		slices.SortFunc(readers, func(a, b *GroupLag) int {
 			return cmp.Or(cmp.Compare(b.Topics[topic], a.Topics[topic]), cmp.Compare(a.Group, b.Group))
@@ -114,14 +122,15 @@ func readLags(
 func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup) map[string]*GroupLag {
 	ctx, cancel := context.WithTimeout(ctx, 2*brokerTimeout)
 	defer cancel()
+
 	listed := map[string]admin.ListedGroup{}
 	byCoordinator := map[int32][]kmsg.OffsetFetchRequestGroup{}
-	shared := map[int32][]kmsg.DescribeShareGroupOffsetsRequestGroup{}
+	shareGroups := map[int32][]kmsg.DescribeShareGroupOffsetsRequestGroup{}
 	for _, g := range groups {
 		listed[g.Group] = g
 		if g.Type == "share" {
-			shared[g.Coordinator] = append(
-				shared[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group},
+			shareGroups[g.Coordinator] = append(
+				shareGroups[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group},
 			)
 			continue
 		}
@@ -129,10 +138,13 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 			byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1},
 		)
 	}
+
+	// From version 10, an OffsetFetch response names topics only by ID.
 	byID := make(map[[16]byte]*Topic, len(c.Topics))
 	for _, t := range c.Topics {
 		byID[t.ID] = t
 	}
+
 	found := make(map[string]*GroupLag, len(groups))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -150,7 +162,7 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 			}
 		})
 	}
-	for coordinator, all := range shared {
+	for coordinator, all := range shareGroups {
 		wg.Go(func() {
 			for chunk := range slices.Chunk(all, groupsPerRequest) {
 				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(
@@ -188,6 +200,8 @@ func fetchOffsets(
 	return resp.Groups
 }
 
+// newGroupLag keeps the commits in topics that c has, which readLags relies on. It leaves their lag
+// for readLags to fill in.
 func newGroupLag(
 	listed admin.ListedGroup, topics []kmsg.OffsetFetchResponseGroupTopic, c *Cluster, byID map[[16]byte]*Topic,
 ) *GroupLag {

@@ -22,6 +22,7 @@ import (
 )
 
 const (
+	// maxAge is below the shortest refresh interval of the pages, so each refresh starts a new load.
 	maxAge = 1500 * time.Millisecond
 	// brief is how long a list waits for figures before it is shown without them.
 	brief = 15 * time.Millisecond

@@ -28,16 +28,21 @@ const (
 	chartPoints = 150 // of the cluster
 )
 
+const (
+	noLeader      = -1
+	noLeaderEpoch = -1 // the broker does not check the epoch
+)
+
 // Offset is a result of ListOffsets. Both fields are -1 if it is unknown.
 type Offset struct{ Offset, Timestamp int64 }
 
 // TopicUsage is what a topic holds and receives.
 type TopicUsage struct {
-	Starts, Ends []Offset   // by partition
-	Records      int64      // the offsets between the starts and ends; -1 if one is unknown
-	Bytes        int64      // of all replicas; -1 if unknown
-	Rates        []ui.Point // records per second; empty until the second result
-	partitions   map[int32]int64
+	Starts, Ends []Offset        // by partition
+	Records      int64           // the offsets between the starts and ends; -1 if one is unknown
+	Bytes        int64           // of all replicas; -1 if unknown
+	Rates        []ui.Point      // records per second; empty until the second result
+	partitions   map[int32]int64 // see PartitionBytes
 }
 
 // PartitionBytes returns the size of a partition's largest replica, or -1 if it is unknown. Only the
@@ -89,6 +94,9 @@ func Usage(r *web.Request) (*ClusterUsage, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The previous result carries the rates. It is kept outside the cache, which every change
+	// empties.
 	last := web.State[atomic.Pointer[ClusterUsage]](r, "inventory/usage")
 	return web.Soon(r, "inventory/usage", maxAge, brief, func(ctx context.Context) (*ClusterUsage, error) {
 		u := ReadUsage(ctx, r.Kafka, c.Topics, c.Brokers)
@@ -109,6 +117,7 @@ func ReadUsage(
 	wg.Go(func() { starts = ListOffsets(ctx, cl, topics, Earliest) })
 	sizes := u.readDisks(ctx, cl, topics, brokers)
 	wg.Wait()
+
 	for _, t := range topics {
 		tu := &TopicUsage{Starts: starts[t.Name], Ends: ends[t.Name], Bytes: sizes[t.Name], partitions: u.partitions}
 		if u.DisksErr != nil {
@@ -146,13 +155,14 @@ func ListOffsets(ctx context.Context, cl *kgo.Client, topics []*Topic, timestamp
 			rt := &req.Topics[len(req.Topics)-1]
 			rt.Partitions = append(rt.Partitions, kmsg.ListOffsetsRequestTopicPartition{
 				Partition:          p.Partition,
-				CurrentLeaderEpoch: -1,
+				CurrentLeaderEpoch: noLeaderEpoch,
 				Timestamp:          timestamp,
-				MaxNumOffsets:      1,
+				MaxNumOffsets:      1, // only version 0 has it
 			})
 		}
 	}
-	delete(requests, -1)
+	delete(requests, noLeader) // offline partitions stay unknown
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for leader, req := range requests {
@@ -191,6 +201,7 @@ func (u *ClusterUsage) readDisks(
 			only[0].Partitions = append(only[0].Partitions, p.Partition)
 		}
 	}
+
 	responses := make([]*kmsg.DescribeLogDirsResponse, len(brokers))
 	errs := make([]error, len(brokers))
 	var wg sync.WaitGroup
@@ -204,6 +215,7 @@ func (u *ClusterUsage) readDisks(
 		})
 	}
 	wg.Wait()
+
 	sizes := make(map[string]int64, len(topics))
 	for i, resp := range responses {
 		if errors.Is(errs[i], kerr.ClusterAuthorizationFailed) {
@@ -251,6 +263,7 @@ func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
 			continue
 		}
 		for p := range min(len(now.Ends), len(before.Ends)) {
+			// An unknown end is -1. Counting from it would show a whole partition as new records.
 			if before.Ends[p].Offset >= 0 {
 				added += max(0, now.Ends[p].Offset-before.Ends[p].Offset)
 			}
@@ -265,6 +278,8 @@ func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
 }
 
 // Extend returns a copy of the last points with one more, up to a limit.
+//
+// It never appends in place, because earlier snapshots share the slice.
 func Extend(points []ui.Point, p ui.Point, limit int) []ui.Point {
 	return slices.Concat(points[max(0, len(points)-limit+1):], []ui.Point{p})
 }

@@ -25,7 +25,7 @@ type sample struct {
 	at       time.Time
 	in, out  float64
 	produces float64
-	buckets  map[float64]float64 // Produce requests that took at most so many seconds
+	buckets  map[float64]float64 // cumulative: how many Produce requests took at most so many seconds
 }
 
 // history is a snapshot of the charts that come from the node's metrics.
@@ -59,6 +59,9 @@ func newSample(families []*dto.MetricFamily, at time.Time) sample {
 }
 
 // quantile estimates a quantile, in seconds, of the requests between two samples.
+//
+// Like histogram_quantile of Prometheus, it interpolates within the bucket. There must have been a
+// request in between.
 func quantile(q float64, before, now sample) float64 {
 	rank := q * (now.produces - before.produces)
 	var low, below float64
@@ -73,6 +76,8 @@ func quantile(q float64, before, now sample) float64 {
 	return low
 }
 
+// add returns a new history with one more sample; h stays as it is for the pages that show it. Byte
+// rates cover the last interval, and latencies all samples that are kept.
 func (h history) add(s sample) *history {
 	if n := len(h.samples); n > 0 {
 		last := h.samples[n-1]
@@ -97,26 +102,26 @@ func charts(r *web.Request, usage *inventory.ClusterUsage) ui.Node {
 		Format: ui.Rate,
 		Series: []ui.Series{{Name: "In", Points: usage.Rates}},
 	})
+
 	gather, err := r.Metrics()
 	var h *history
 	if err == nil {
 		last := web.State[atomic.Pointer[history]](r, "overview/history")
-		h, err = web.Soon(
-			r,
-			"overview/metrics",
-			1500*time.Millisecond,
-			20*time.Millisecond,
-			func(context.Context) (*history, error) {
-				families, err := gather()
-				if len(families) == 0 {
-					return nil, err
-				}
-				last.CompareAndSwap(nil, new(history))
-				next := last.Load().add(newSample(families, time.Now()))
-				last.Store(next)
-				return next, nil
-			},
+		const (
+			maxAge = 1500 * time.Millisecond
+			wait   = 20 * time.Millisecond
 		)
+		load := func(context.Context) (*history, error) {
+			families, err := gather()
+			if len(families) == 0 {
+				return nil, err
+			}
+			last.CompareAndSwap(nil, new(history))
+			next := last.Load().add(newSample(families, time.Now()))
+			last.Store(next)
+			return next, nil
+		}
+		h, err = web.Soon(r, "overview/metrics", maxAge, wait, load)
 	}
 	if err != nil && !errors.Is(err, web.ErrPending) {
 		return ui.Grid(
@@ -130,6 +135,7 @@ func charts(r *web.Request, usage *inventory.ClusterUsage) ui.Node {
 	} else if h == nil {
 		h = new(history)
 	}
+
 	var latency ui.Node = ui.Chart{
 		Label:  "Latency of Produce requests",
 		Series: []ui.Series{{Name: "Median", Points: h.p50}, {Name: "99th percentile", Points: h.p99}},

@@ -29,25 +29,26 @@ type diagnosis struct {
 
 // diagnose runs the checks of `ottla doctor`. With an error, the result has the findings so far.
 func diagnose(r *web.Request) (diagnosis, error) {
-	return web.Soon(
-		r,
-		"overview/doctor",
-		10*time.Second,
-		20*time.Millisecond,
-		func(ctx context.Context) (d diagnosis, err error) {
-			c, err := r.Admin.DescribeCluster(ctx)
-			if err != nil {
-				return d, err
-			}
-			d.moves = c.Status().Moves
-			d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
-			d.problems = append(d.problems, failedConnectors(ctx, r.Connect())...)
-			slices.SortStableFunc(d.problems, func(a, b admin.Problem) int {
-				return strings.Compare(string(a.Level), string(b.Level))
-			})
-			return d, err
-		},
+	const (
+		maxAge = 10 * time.Second
+		wait   = 20 * time.Millisecond
 	)
+	load := func(ctx context.Context) (d diagnosis, err error) {
+		c, err := r.Admin.DescribeCluster(ctx)
+		if err != nil {
+			return d, err
+		}
+		d.moves = c.Status().Moves
+		d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
+		d.problems = append(d.problems, failedConnectors(ctx, r.Connect())...)
+
+		// "bad" sorts before "warn".
+		slices.SortStableFunc(d.problems, func(a, b admin.Problem) int {
+			return strings.Compare(string(a.Level), string(b.Level))
+		})
+		return d, err
+	}
+	return web.Soon(r, "overview/doctor", maxAge, wait, load)
 }
 
 func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Problem) {
@@ -73,7 +74,8 @@ func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Pro
 	return found
 }
 
-// sentence states the cluster's health.
+// sentence states the cluster's health. It says "Healthy" only if all checks have run; err is that
+// of diagnose.
 func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	live := ui.Count(brokers, "broker is", "brokers are") + " live"
 	state := func(tone ui.Tone, word, rest string) ui.Node {
@@ -114,12 +116,10 @@ func findings(d diagnosis, err error) ui.Node {
 	all := ui.Map(d.problems[:min(maxFindings, len(d.problems))], func(p admin.Problem) ui.Node {
 		return ui.Notice(ui.Tone(p.Level), ui.E("div.sentence", ui.Prose(p.What)), ui.E("p.sentence", ui.Prose(p.Fix)))
 	})
-	if len(all) > openFindings+1 {
-		all = append(all[:openFindings:openFindings], ui.E(
-			"details",
+	if len(all) > openFindings+1 { // folding a single finding would save no space
+		all = append(all[:openFindings:openFindings], ui.E("details",
 			ui.E("summary.muted", ui.Int(len(d.problems)-openFindings), " more findings"),
-			ui.E(
-				".stack",
+			ui.E(".stack",
 				all[openFindings:],
 				ui.If(len(d.problems) > maxFindings, ui.E("p.muted", ui.Prose("`ottla doctor` lists them all."))),
 			),

@@ -18,7 +18,12 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
-const listed = 6 // lines in a card
+const (
+	listed      = 6 // lines in a card
+	listedMoves = 20
+	// fullDisk is the used fraction from which a disk is shown as a warning.
+	fullDisk = 0.9
+)
 
 // Section returns the overview.
 func Section() web.Section {
@@ -33,11 +38,11 @@ type totals struct{ topics, partitions, offline, underReplicated int }
 
 func count(c *inventory.Cluster) (n totals) {
 	for _, t := range c.Topics {
-		n.offline = n.offline + t.Offline
-		n.underReplicated = n.underReplicated + t.UnderReplicated
+		n.offline += t.Offline
+		n.underReplicated += t.UnderReplicated
 		if !t.Internal {
-			n.topics = n.topics + 1
-			n.partitions = n.partitions + len(t.Partitions)
+			n.topics++
+			n.partitions += len(t.Partitions)
 		}
 	}
 	return n
@@ -67,6 +72,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	usage, _ := inventory.Usage(r) // nil until it is known
 	usage = cmp.Or(usage, &inventory.ClusterUsage{DisksErr: web.ErrPending})
 	lags, lagsErr := inventory.Lags(r)
+
 	unknown := ui.Missing("Not known")
 	rate := unknown
 	size := unknown
@@ -84,8 +90,11 @@ func page(r *web.Request) (*ui.Page, error) {
 	if lagsErr == nil {
 		groups = ui.Int(len(lags.Groups))
 	}
+
 	return &ui.Page{
-		Title: "Overview", Lead: sentence(len(c.Brokers), n, checks, checksErr), Refresh: 2 * time.Second,
+		Title:   "Overview",
+		Lead:    sentence(len(c.Brokers), n, checks, checksErr),
+		Refresh: 2 * time.Second,
 		Figures: []ui.Figure{
 			{Label: "Brokers", Value: len(c.Brokers)},
 			{Label: "Topics", Value: ui.Int(n.topics)},
@@ -102,8 +111,7 @@ func page(r *web.Request) (*ui.Page, error) {
 }
 
 func firstSteps(r *web.Request) ui.Node {
-	return ui.Empty(
-		"send",
+	return ui.Empty("send",
 		"Get data flowing",
 		ui.E("p", "There are no topics yet that you may describe. Create one, write to it, and read it back:"),
 		ui.Command(r.Command("topic", "create", "hello")),
@@ -138,7 +146,8 @@ func card(title, href, none string, err error, bars []ui.Bar) ui.Node {
 func busiest(c *inventory.Cluster, u *inventory.ClusterUsage) ui.Node {
 	rate := func(t *inventory.Topic) float64 { return u.Topic(t.Name).Rate() }
 	active := slices.DeleteFunc(slices.Clone(c.Topics), func(t *inventory.Topic) bool {
-		return t.Internal || strings.HasPrefix(t.Name, catalog.Topic) || rate(t) <= 0 // the state of persistent queries
+		queryState := strings.HasPrefix(t.Name, catalog.Topic) // the catalog and state of persistent queries
+		return t.Internal || queryState || rate(t) <= 0
 	})
 	slices.SortStableFunc(active, func(a, b *inventory.Topic) int { return cmp.Compare(rate(b), rate(a)) })
 	var bars []ui.Bar
@@ -196,19 +205,21 @@ func disks(u *inventory.ClusterUsage) ui.Node {
 			b.Text = ui.Bytes(d.Usable) + " free"
 			b.Fraction = 1 - float64(d.Usable)/float64(d.Total)
 		}
-		if d.Err == nil && b.Fraction >= 0.9 {
+		if d.Err == nil && b.Fraction >= fullDisk {
 			b.Tone = ui.Warn
 			b.Text = []ui.Node{"only ", b.Text}
 		}
 		bars = append(bars, b)
 	}
+
+	// Compare whole percents, so that disks that are about equally full do not swap at each refresh.
 	slices.SortStableFunc(bars, func(a, b ui.Bar) int { return int(100*b.Fraction) - int(100*a.Fraction) })
 	return card("Disks", "/brokers", "The brokers report no log directories.", u.DisksErr, bars)
 }
 
 func moves(all []admin.RunningMove) ui.Node {
 	brokers := func(ids []int32) ui.Node { return ui.Join(ui.Map(ids, ui.BrokerLink), ", ") }
-	rows := make([][]ui.Node, min(20, len(all)))
+	rows := make([][]ui.Node, min(listedMoves, len(all)))
 	for i := range rows {
 		rows[i] = []ui.Node{
 			ui.TopicLink(all[i].Topic), all[i].Partition, brokers(all[i].Adding), brokers(all[i].Removing),

@@ -12,6 +12,13 @@ import (
 
 const maxFilterBytes = 2000
 
+// The longest texts of a number and of its exponent. A big.Rat holds all digits, so a record with
+// 1e999999 would otherwise make each comparison slow.
+const (
+	maxNumberBytes   = 400
+	maxExponentBytes = 4
+)
+
 // Message is a decoded record.
 type Message struct {
 	Key, Value Payload
@@ -33,6 +40,7 @@ func (d *Decoder) Message(r *kgo.Record, format Format) *Message {
 		m.Key = d.Decode(r.Key, Hex)
 	}
 	for _, h := range r.Headers {
+		// A new Decoder has no registry, so headers cause no lookups.
 		m.Headers = append(m.Headers, Header{h.Key, new(Decoder).Decode(h.Value, Auto)})
 	}
 	return m
@@ -84,8 +92,8 @@ func (p Payload) text() string {
 type Filter []condition
 
 type condition struct {
-	field, op, operand string // without a field, the operand is text to find anywhere
-	number             *big.Rat
+	field, op, operand string   // without a field, the operand is text to find anywhere
+	number             *big.Rat // the operand, if it is a number; values are then compared as numbers
 }
 
 // ParseFilter parses conditions that are separated by spaces. A condition is text, or a field, one of
@@ -96,6 +104,9 @@ func ParseFilter(text string) (f Filter, err error) {
 	}
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		var c condition
+
+		// Operators of two characters come first. If there is no field and operator, text is unchanged,
+		// and its first word is the text to find.
 		field, rest := word(text, " =!~<>")
 		for _, op := range []string{"!=", "<=", ">=", "=", "~", "<", ">"} {
 			if after, ok := strings.CutPrefix(strings.TrimLeft(rest, " "), op); ok && IsField(field) {
@@ -143,7 +154,7 @@ func Equals(field, value string) string {
 // number parses a decimal number exactly. It returns nil for other text, and for huge exponents.
 func number(text string) *big.Rat {
 	_, exponent, _ := strings.Cut(strings.ToLower(text), "e")
-	if len(text) > 400 || len(exponent) > 4 || strings.Trim(text, "+-.0123456789eE") != "" {
+	if len(text) > maxNumberBytes || len(exponent) > maxExponentBytes || strings.Trim(text, "+-.0123456789eE") != "" {
 		return nil
 	}
 	n, _ := new(big.Rat).SetString(text)
@@ -159,6 +170,7 @@ func (f Filter) Match(m *Message) bool {
 			ok = c.holds(m.Key.Text) || c.holds(m.Value.Text) ||
 				slices.ContainsFunc(m.Headers, func(h Header) bool { return c.holds(h.Name) || c.holds(h.Text) })
 		case c.op == "!=":
+			// No value may be equal, so a record without the field matches.
 			ok = !slices.ContainsFunc(m.Field(c.field), c.holds)
 		default:
 			ok = slices.ContainsFunc(m.Field(c.field), c.holds)

@@ -61,6 +61,8 @@ type Decoder struct {
 // Decode reads data in a format.
 func (d *Decoder) Decode(data []byte, format Format) Payload {
 	p := Payload{Raw: data}
+
+	// The wire format of a schema registry: a zero byte, and a schema ID of four bytes.
 	framed := len(data) >= 5 && data[0] == 0 && binary.BigEndian.Uint32(data[1:]) > 0
 	var text []byte
 	switch {
@@ -86,6 +88,8 @@ func (d *Decoder) Decode(data []byte, format Format) Payload {
 	case format == JSON:
 		p.Err = errors.New("invalid JSON")
 	}
+
+	// What could not be decoded is still shown, as text or hex.
 	switch {
 	case text != nil && p.Err == nil:
 		p.Text = string(text)
@@ -99,6 +103,8 @@ func (d *Decoder) Decode(data []byte, format Format) Payload {
 	return p
 }
 
+// withSchema decodes data with the registry. An ID that has decoded once does not count as failed
+// later, because then the record is at fault.
 func (d *Decoder) withSchema(id uint32, data []byte) ([]byte, error) {
 	known := slices.Contains(d.decoded, id)
 	switch {

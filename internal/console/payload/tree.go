@@ -10,6 +10,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// maxProtobufDepth limits the recursion into bytes that parse as nested messages.
+const maxProtobufDepth = 32
+
 // Kind is the type of a JSON value.
 type Kind string
 
@@ -52,6 +55,7 @@ func parseValue(d *json.Decoder, name string) *Tree {
 	case nil:
 		return &Tree{Name: name, Kind: Literal, Value: "null"}
 	}
+
 	t := &Tree{Name: name, Kind: Array}
 	if token == json.Delim('{') {
 		t.Kind = Object
@@ -145,7 +149,7 @@ func protobufMessage(data []byte, depth int) *Tree {
 	message := &Tree{Kind: Object}
 	for len(data) > 0 {
 		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 || depth > 32 {
+		if size < 0 || depth > maxProtobufDepth {
 			return nil
 		}
 		_, _, tag := protowire.ConsumeTag(data)
@@ -161,7 +165,9 @@ func protobufMessage(data []byte, depth int) *Tree {
 			short, _ := protowire.ConsumeFixed32(value)
 			n = uint64(short)
 		case protowire.BytesType:
-			if value, _ = protowire.ConsumeBytes(value); IsText(value) && (len(value) == 0 || value[0] >= ' ') {
+			// A nested message often starts with 0x0a, the tag of its field 1, which is also a line feed.
+			value, _ = protowire.ConsumeBytes(value)
+			if IsText(value) && (len(value) == 0 || value[0] >= ' ') {
 				field = &Tree{Kind: String, Value: string(value)}
 			} else if field = protobufMessage(value, depth+1); field == nil {
 				field = &Tree{Kind: String, Value: "0x" + hex.EncodeToString(value)}

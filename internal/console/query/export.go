@@ -23,6 +23,7 @@ func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
 	if statement.Kind != syntax.SelectStatement {
 		return errors.New("only a SELECT can be exported")
 	}
+
 	var all *result
 	_, err = s.run(e, statement, func(columns []sql.Column, _ bool) (sql.Output, error) {
 		all = newResult(columns, false, nil, false)
@@ -33,6 +34,7 @@ func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="result.csv"`)
 	names, rows := all.view()

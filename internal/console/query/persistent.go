@@ -26,6 +26,8 @@ const fullWait = 20 * time.Second
 
 // Persistent returns the persistent queries, or web.ErrPending after wait. There are none for a user who
 // cannot see their catalog.
+//
+// Checking the metadata first saves opening the catalog on a cluster that has none.
 func Persistent(r *web.Request, wait time.Duration) ([]session.Query, error) {
 	if c, err := inventory.Topics(r); err != nil || c.Topic(catalog.Topic) == nil {
 		return nil, err
@@ -79,7 +81,9 @@ func listPersistent(r *web.Request) (ui.Node, error) {
 		return nil, err
 	}
 	return []ui.Node{noRunner(all...), ui.Card("Persistent queries", nil, ui.Table[query]{
-		Label: "persistent queries", Rows: all, Key: func(q query) string { return q.Name },
+		Label: "persistent queries",
+		Rows:  all,
+		Key:   func(q query) string { return q.Name },
 		Columns: []ui.Column[query]{
 			{Title: "Name", Cell: func(q query) ui.Node { return ui.Link(ui.Path("sql", "queries", q.Name), q.Name) }},
 			{Title: "State", Cell: func(q query) ui.Node { return ui.Badge(State(q)) }},
@@ -189,6 +193,7 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := statement.Name.Text
 	flags := []string(nil)
 	p := &web.Plan{
@@ -226,6 +231,7 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 		effect = "This deletes the declaration. The topic stays."
 		p.Danger = true
 	}
+
 	var plan ui.Node
 	tone := ui.Info
 	if p.Danger {
@@ -238,6 +244,7 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 		}
 		plan = ui.E(".field", ui.E("span.label", "Plan"), plan)
 	}
+
 	p.Preview = []ui.Node{ui.Notice(tone, effect), plan}
 	p.Command = r.CommandOn("sql", []string{e.text}, flags...)
 	p.Apply = func() (err error) {

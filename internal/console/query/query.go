@@ -35,6 +35,9 @@ const (
 	chartID  = "sql-chart"
 )
 
+// maxExampleTopics limits the list from which the user chooses the topic of the examples.
+const maxExampleTopics = 500
+
 // Section returns the SQL page.
 func Section() web.Section {
 	running := new(slots)
@@ -65,10 +68,12 @@ func page(r *web.Request) (*ui.Page, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var topics []string
 	for _, t := range c.Topics {
-		if !t.Internal && !strings.HasPrefix(t.Name, "_") && !strings.HasPrefix(t.Name, "connect-") &&
-			len(topics) < 500 {
+		// Kafka's, the registry's and Connect's own topics make poor examples.
+		system := t.Internal || strings.HasPrefix(t.Name, "_") || strings.HasPrefix(t.Name, "connect-")
+		if !system && len(topics) < maxExampleTopics {
 			topics = append(topics, t.Name)
 		}
 	}
@@ -79,14 +84,13 @@ func page(r *web.Request) (*ui.Page, error) {
 	} else if topic != "" && !slices.Contains(topics, topic) {
 		topics = append(topics, topic)
 	}
-	editor := ui.E(
-		"form.editor",
+
+	editor := ui.E("form.editor",
 		ui.A("id", "sql-editor"),
 		ui.A("method", "post"),
 		ui.A("action", "/sql/run"),
 		ui.A("data-stream-into", outputID),
-		ui.E(
-			"textarea",
+		ui.E("textarea",
 			ui.A("name", "q"),
 			ui.A("aria-label", "Query"),
 			ui.A("required", ""),
@@ -96,19 +100,17 @@ func page(r *web.Request) (*ui.Page, error) {
 			ui.A("placeholder", "SELECT * FROM "+identifier(topic)+" LIMIT 100"),
 			r.Form.Get("q"),
 		),
-		ui.E(
-			".toolbar",
+		ui.E(".toolbar",
 			ui.E("button.button.primary", ui.Icon("play"), "Run"),
 			ui.E("button.button", ui.A("name", "explain"), ui.A("value", "true"), "Explain"),
 			ui.Checkbox("live", "true", "Continue with new records", r.Value("live") != ""),
 			ui.E("span.muted.push.wide", "Ctrl+Enter runs the query"),
 		),
 	)
+
 	view := func(value, label string) ui.Node {
-		return ui.E(
-			"label",
-			ui.E(
-				"input",
+		return ui.E("label",
+			ui.E("input",
 				ui.A("type", "radio"),
 				ui.A("name", "view"),
 				ui.A("value", value),
@@ -118,8 +120,7 @@ func page(r *web.Request) (*ui.Page, error) {
 		)
 	}
 	output := ui.E(".stack", ui.A("id", outputID),
-		ui.E(
-			".toolbar",
+		ui.E(".toolbar",
 			ui.E(
 				".views", ui.A("role", "radiogroup"), ui.A("aria-label", "View"), view("table", "Table"),
 				view("chart", "Chart"),
@@ -130,15 +131,16 @@ func page(r *web.Request) (*ui.Page, error) {
 				ui.A("type", "button"), ui.A("data-stop", outputID), ui.Icon("stop"), "Stop"),
 		),
 		ui.E(".stack", ui.A("id", notesID)), ui.E(".stack", ui.A("id", tableID)), ui.E(".stack", ui.A("id", chartID)))
-	choice := ui.E(
-		"form",
+
+	choice := ui.E("form",
 		ui.A("action", "/sql/examples"),
 		ui.A("data-auto", ""),
 		ui.A("data-target", "sql-examples"),
 		ui.Select("topic", "Topic of the examples", topic, ui.Options(topics...)...),
 	)
 	return &ui.Page{
-		Title: "SQL", Lead: "A topic is a table, and the fields of its values are the columns.",
+		Title: "SQL",
+		Lead:  "A topic is a table, and the fields of its values are the columns.",
 		Body: []ui.Node{
 			editor,
 			output,
@@ -151,6 +153,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	}, nil
 }
 
+// identifier quotes a name for SQL. Without one, it returns a placeholder.
 func identifier(topic string) string {
 	if topic == "" {
 		return "topic"

@@ -23,9 +23,10 @@ const (
 	maxColumns     = 100
 	maxCellBytes   = 2000
 	maxResultBytes = 4 << 20
-	cellOverhead   = 32
+	cellOverhead   = 32 // what a cell counts for in addition to its bytes
 
-	maxExportBytes = 32 << 20
+	maxUpdatedBytes = 4 * maxResultBytes // of those maxUpdatedRows
+	maxExportBytes  = 32 << 20
 )
 
 // errEnough ends a query whose result has reached a limit.
@@ -40,24 +41,28 @@ type heading struct {
 type row struct {
 	cells  value.Row // by the order in which the columns appeared; it may be shorter than that list
 	bytes  int
-	copies int
+	copies int // in a result that changes: how many equal rows it stands for
 }
 
 // result is the sql.Output that holds the rows to show. Of a live query that only appends, those are
 // the latest ones.
+//
+// It has one of four modes. An ordinary result ends with errEnough at its limit. A live one drops
+// its oldest rows. One with retractions is a multiset, which must be complete to stay correct, so
+// it fails at its limit. An export fails too, because a part would be mistaken for the whole.
 type result struct {
 	items          []sql.Column
 	order          []syntax.Order
 	live, retracts bool
 	export         bool // keep whole values, and more rows
 
-	headings []heading
-	indexes  map[heading]int
+	headings []heading       // in the order of appearance; a * adds one for each new field
+	indexes  map[heading]int // into headings and row.cells
 	rows     []row
 	current  map[[sha256.Size]byte]row // instead of rows, if retracts
 	bytes    int
 	count    int64 // of all rows of the result so far
-	changed  bool
+	changed  bool  // since the last update of the page
 }
 
 // newResult returns an empty result. query may be nil.
@@ -98,7 +103,7 @@ func (r *result) Write(changes []sql.Change) error {
 			continue
 		case r.export:
 			r.rows = append(r.rows, next)
-			r.bytes = r.bytes + next.bytes
+			r.bytes += next.bytes
 			if r.bytes > maxExportBytes {
 				return fmt.Errorf("result too large: the console exports at most %d MiB; use `ottla sql -o csv`",
 					maxExportBytes>>20)
@@ -107,12 +112,13 @@ func (r *result) Write(changes []sql.Change) error {
 		case !r.live && (len(r.rows) == maxRows || r.bytes+next.bytes > maxResultBytes):
 			return errEnough
 		}
+
 		r.rows = append(r.rows, next)
-		r.bytes = r.bytes + next.bytes
-		r.count = r.count + 1
+		r.bytes += next.bytes
+		r.count++
 		for len(r.rows) > maxRows || r.bytes > maxResultBytes {
-			r.bytes = r.bytes - r.rows[0].bytes
-			r.rows[0] = row{}
+			r.bytes -= r.rows[0].bytes
+			r.rows[0] = row{} // or the array would keep its cells alive
 			r.rows = r.rows[1:]
 		}
 	}
@@ -121,11 +127,13 @@ func (r *result) Write(changes []sql.Change) error {
 
 // apply adds a row to a result that changes, or retracts it.
 func (r *result) apply(c sql.Change, next row) error {
+	// The key covers the whole values, because next has long ones shortened.
 	var encoded []byte
 	for _, v := range c.Value {
 		encoded = value.AppendKey(encoded, v)
 	}
 	key := sha256.Sum256(encoded)
+
 	step := 1
 	if c.Retract {
 		step = -1
@@ -135,19 +143,20 @@ func (r *result) apply(c sql.Change, next row) error {
 	} else {
 		r.bytes += next.bytes
 	}
-	next.copies = next.copies + step
-	r.count = r.count + int64(step)
+	next.copies += step
+	r.count += int64(step)
 	r.current[key] = next
 	if next.copies == 0 {
 		delete(r.current, key)
 		r.bytes -= next.bytes
 	}
-	if len(r.current) > maxUpdatedRows || r.bytes > 4*maxResultBytes {
+
+	if len(r.current) > maxUpdatedRows || r.bytes > maxUpdatedBytes {
 		return fmt.Errorf(
 			"result too large: the console keeps at most %d rows or %d MiB of a live result that changes; "+
 				"add ORDER BY and LIMIT, or use `ottla sql --follow`",
 			maxUpdatedRows,
-			4*maxResultBytes>>20,
+			maxUpdatedBytes>>20,
 		)
 	}
 	return nil
@@ -171,11 +180,12 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 		}
 		for len(next.cells) <= i {
 			next.cells = append(next.cells, value.Value{})
-			next.bytes = next.bytes + cellOverhead
+			next.bytes += cellOverhead
 		}
 		next.cells[i] = v.Clone()
-		next.bytes = next.bytes + len(v.S)
+		next.bytes += len(v.S)
 	}
+
 	for i, v := range values {
 		if !r.items[i].Star {
 			set(heading{i, r.items[i].Name}, v)
@@ -233,6 +243,8 @@ func (r *result) comparison(names []string) func(a, b value.Row) int {
 		if n, err := strconv.Atoi(o.Expr.Text); err == nil && o.Expr.Kind == syntax.Number && n <= len(names) {
 			i = n - 1
 		}
+
+		// The later terms matter only within this one, so they are useless without it.
 		if i < 0 {
 			break
 		}

@@ -26,7 +26,7 @@ const (
 	maxQueries     = 4
 	maxUserQueries = 2
 	maxQueryBytes  = 16 << 10
-	maxClients     = 12 // of a query: one for metadata, one for the catalog, and one for each scan, which buffers records
+	maxClients     = 12 // of a query: for metadata, for the catalog, and one for each scan, which buffers records
 	maxMemory      = 64_000_000
 	maxDuration    = 5 * time.Minute // of a query that is not live
 	maxWarnings    = 10
@@ -41,13 +41,14 @@ type slots struct {
 	byUser map[string]int
 }
 
+// take reserves a slot. A console without login has no users, so only the total limit applies.
 func (s *slots) take(user string) (release func(), ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all >= maxQueries || user != "" && s.byUser[user] >= maxUserQueries {
 		return nil, false
 	}
-	if s.all == 0 {
+	if s.all == 0 { // creates the map, and drops the entries of earlier users
 		s.byUser = map[string]int{}
 	}
 	s.all++
@@ -75,6 +76,8 @@ type execution struct {
 	exportable bool
 }
 
+// serve runs the editor's statement. It shows an error itself, next to the rows so far, and so
+// always returns nil.
 func (s *slots) serve(r *web.Request, out *web.Stream) error {
 	e := &execution{Request: r, out: out, text: r.Value("q"), live: r.Value("live") != "", started: time.Now()}
 	for _, id := range []string{notesID, tableID, chartID} {
@@ -85,6 +88,7 @@ func (s *slots) serve(r *web.Request, out *web.Stream) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return nil
 	}
+
 	failure := ui.Error(err)
 	if fault, ok := errors.AsType[*syntax.Error](err); ok {
 		message, place, _ := strings.Cut(fault.Error(), "\n")
@@ -126,6 +130,7 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		)
 	}
 	defer release()
+
 	ctx, cancel := context.WithCancel(e.Ctx)
 	defer cancel()
 	if !e.live {
@@ -133,6 +138,8 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		defer cancel()
 	}
 	cluster := connection(e.Request)
+
+	// Only these statements scan topics in this process; persistent queries run on a runner.
 	if statement.Kind == syntax.SelectStatement || statement.Kind == syntax.Insert && !e.live {
 		var clients atomic.Int32
 		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
@@ -144,6 +151,7 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 			return e.NewClient(opts...)
 		}
 	}
+
 	done, err := cluster.Execute(ctx, statement, e.options(ctx), open)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w",
@@ -197,21 +205,18 @@ func (s *slots) show(e *execution) error {
 		)
 		return nil
 	}
+
 	_, err = s.run(e, statement, func(columns []sql.Column, retracts bool) (sql.Output, error) {
 		e.result = newResult(columns, retracts, statement.Query, e.live)
 		return e.result, nil
 	})
 	if errors.Is(err, errEnough) {
-		e.warnings = append(
-			e.warnings,
-			ui.Notice(
-				ui.Warn,
-				"The result is incomplete: the console shows only its first "+
-					ui.Count(len(e.result.rows), "row", "rows")+".",
-				ui.E("p", "This command prints all of it:"),
-				ui.Command(e.CommandOn("sql", []string{e.text})),
-			),
-		)
+		shown := ui.Count(len(e.result.rows), "row", "rows")
+		e.warnings = append(e.warnings, ui.Notice(ui.Warn,
+			"The result is incomplete: the console shows only its first "+shown+".",
+			ui.E("p", "This command prints all of it:"),
+			ui.Command(e.CommandOn("sql", []string{e.text})),
+		))
 		err = nil
 	}
 	e.exportable = statement.Query != nil
@@ -223,8 +228,15 @@ func (s *slots) show(e *execution) error {
 
 func (e *execution) options(ctx context.Context) sql.Options {
 	return sql.Options{
-		Registry: e.decoder(ctx), Now: e.started, Follow: e.live, Grace: time.Second, Idle: 10 * time.Second,
-		Memory: maxMemory, MaxBuilt: maxMemory, Batch: 256,
+		Registry: e.decoder(ctx),
+		Now:      e.started,
+		Follow:   e.live,
+		Grace:    time.Second,
+		Idle:     10 * time.Second,
+		Memory:   maxMemory,
+		MaxBuilt: maxMemory,
+		Batch:    256,
+		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
 		TempFile: func() (engine.File, error) {
 			return nil, fmt.Errorf(
 				"memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk",
@@ -260,6 +272,8 @@ func (e *execution) decoder(ctx context.Context) func([]byte) ([]byte, error) {
 }
 
 // update sends the status, and the rows if they have changed.
+//
+// A query that has succeeded always sends them, so that an empty result shows its columns.
 func (e *execution) update(ended, succeeded bool) {
 	e.updated = time.Now()
 	if e.result.changed || succeeded {
@@ -273,20 +287,10 @@ func (e *execution) update(ended, succeeded bool) {
 	count := ui.Count(e.result.count, "row", "rows")
 	switch {
 	case ended:
-		e.out.Replace(
-			statusID,
-			count,
-			" in ",
-			ui.Duration(time.Since(e.started)),
-			ui.If(succeeded && e.exportable && !e.live && !e.NoExport,
-				ui.E(
-					"form.inline",
-					ui.A("method", "post"),
-					ui.A("action", "/sql/export"),
-					ui.Hidden("q", e.text),
-					ui.E("button.button.small", ui.Icon("download"), "Export CSV"),
-				)),
-		)
+		export := ui.E("form.inline", ui.A("method", "post"), ui.A("action", "/sql/export"),
+			ui.Hidden("q", e.text), ui.E("button.button.small", ui.Icon("download"), "Export CSV"))
+		offered := succeeded && e.exportable && !e.live && !e.NoExport
+		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(offered, export))
 	case s.Read < s.Total:
 		e.out.Replace(
 			statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read),

@@ -11,6 +11,8 @@ import (
 const (
 	maxSeries = 6
 	maxBars   = 30
+	// longCell is the number of bytes above which a value is folded.
+	longCell = 40
 )
 
 func text(v value.Value) string { return string(value.AppendText(nil, v)) }
@@ -21,7 +23,7 @@ func cell(v value.Value) ui.Node {
 		return ui.E("i.muted", "NULL")
 	case v.Kind == value.Timestamp:
 		return ui.Time(v.Time())
-	case len(v.S) > 40:
+	case len(v.S) > longCell:
 		return ui.E("details.long", ui.E("summary", text(v)))
 	}
 	return text(v)
@@ -77,18 +79,20 @@ func chart(names []string, rows []value.Row) ui.Node {
 		}
 	}
 	if len(numbers) == 0 {
-		return ui.Empty(
-			"overview",
+		return ui.Empty("overview",
 			"Nothing to chart",
-			ui.E(
-				"p",
+			ui.E("p",
 				"A chart needs a column of numbers. With a timestamp it has lines, and otherwise a bar for each row.",
 			),
 		)
 	}
+
+	// Lines need at least two different times.
 	if len(times) > 0 && slices.ContainsFunc(rows, func(r value.Row) bool { return r[times[0]] != rows[0][times[0]] }) {
 		return lines(names, rows, times[0], numbers, labels)
 	}
+
+	// A grouped query usually has its key first and its aggregate last.
 	label := slices.Concat(labels, times, numbers)[0]
 	measure := numbers[len(numbers)-1]
 	shown := rows[:min(len(rows), maxBars)]

@@ -66,23 +66,27 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 			"references": "Expected a JSON array of objects with a name, a subject and a version.",
 		}
 	}
+
 	latest, err := getVersion(r.Ctx, r.Registry(), subject, 0)
 	if err != nil && web.Status(err) != http.StatusNotFound {
 		return nil, err
 	}
+
+	// POST /subjects/NAME only looks the schema up; it registers nothing.
 	var known version
 	if r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, ""), next, &known) == nil {
 		return nil, web.FieldErrors{
 			"schema": fmt.Sprintf("This schema is already registered as version %d.", known.Version),
 		}
 	}
+
 	var check struct {
 		Compatible bool `json:"is_compatible"`
 		Messages   []string
 	}
-	switch err := r.Registry().Do(
-		r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"), next, &check,
-	); {
+	err = r.Registry().Do(r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"),
+		next, &check)
+	switch {
 	case err != nil && web.Status(err) == http.StatusUnprocessableEntity:
 		return nil, web.FieldErrors{"schema": err.Error()}
 	case err != nil && web.Status(err) != http.StatusNotFound: // some registries have no result for a new subject
@@ -92,6 +96,7 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 			"schema": "The schema is incompatible with earlier versions:\n" + reasons(check.Messages),
 		}
 	}
+
 	plan := &web.Plan{
 		Title:  "Register a schema for " + subject,
 		Crumbs: crumbs(),
@@ -190,6 +195,7 @@ func planCompatibility(r *web.Request) (*web.Plan, error) {
 	}, nil
 }
 
+// planDelete plans a soft delete of a subject or, with the parameter version, of one version.
 func planDelete(r *web.Request) (*web.Plan, error) {
 	subject := r.Name("subject")
 	var numbers []int
@@ -213,7 +219,7 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 		plan.Button = "Delete version"
 		plan.Confirm = ""
 		if len(numbers) > 1 {
-			plan.Next = ""
+			plan.Next = "" // the subject remains, so return to its page
 		}
 		what = fmt.Sprintf("version %d of %s", n, subject)
 		path = restPath(subject, "/versions/"+strconv.Itoa(n))

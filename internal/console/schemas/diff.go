@@ -13,12 +13,14 @@ const (
 	// maxCells limits the table of the comparison. Beyond it, the changed part is shown as one replacement.
 	maxCells     = 4 << 20
 	contextLines = 4
+	// maxPrettyBytes limits the indented text of a schema, which deep nesting can make huge.
+	maxPrettyBytes = 4 << 20
 )
 
 // pretty returns a schema with one member on each line, if it is JSON.
 func pretty(schema string) string {
 	var out bytes.Buffer
-	if indentedSize(schema) > 4<<20 || json.Indent(&out, []byte(schema), "", "  ") != nil {
+	if indentedSize(schema) > maxPrettyBytes || json.Indent(&out, []byte(schema), "", "  ") != nil {
 		return strings.TrimSpace(schema)
 	}
 	return strings.TrimSpace(out.String())
@@ -58,6 +60,8 @@ type edit struct {
 // at the end of a line does not count, because it only reflects what follows.
 func compare(a, b []string) (script []edit) {
 	same := func(x, y string) bool { return strings.TrimSuffix(x, ",") == strings.TrimSuffix(y, ",") }
+
+	// Most changes are small, so the common start and end stay out of the quadratic table.
 	for len(a) > 0 && len(b) > 0 && same(a[0], b[0]) {
 		script = append(script, edit{' ', b[0]})
 		a = a[1:]
@@ -70,6 +74,7 @@ func compare(a, b []string) (script []edit) {
 		b = b[:len(b)-1]
 	}
 	slices.Reverse(tail)
+
 	width := len(b) + 1
 	var common []int32 // at i*width+j, the length of the longest common subsequence of a[i:] and b[j:]
 	if (len(a)+1)*width <= maxCells {
@@ -85,18 +90,19 @@ func compare(a, b []string) (script []edit) {
 			}
 		}
 	}
+
 	for i, j := 0, 0; i < len(a) || j < len(b); {
 		switch {
 		case i < len(a) && j < len(b) && same(a[i], b[j]):
 			script = append(script, edit{' ', b[j]})
-			i = i + 1
-			j = j + 1
+			i++
+			j++
 		case j == len(b) || i < len(a) && (common == nil || common[(i+1)*width+j] >= common[i*width+j+1]):
 			script = append(script, edit{'-', a[i]})
-			i = i + 1
+			i++
 		default:
 			script = append(script, edit{'+', b[j]})
-			j = j + 1
+			j++
 		}
 	}
 	return append(script, tail...)
@@ -109,6 +115,7 @@ func difference(before, after string) ui.Node {
 	if !slices.ContainsFunc(script, changed) {
 		return ui.E("p.none", "The texts of the schemas are the same.")
 	}
+
 	var lines []ui.Node
 	skipped := 0
 	gap := func() {

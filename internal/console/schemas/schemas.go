@@ -113,6 +113,7 @@ func subjects(r *web.Request) ([]string, error) {
 		return nil, nil
 	}
 	return web.Cached(r, "schemas", 2*time.Second, func(ctx context.Context) (all []string, _ error) {
+		// The prefix :*: selects the subjects of all contexts.
 		err := r.Registry().Do(ctx, http.MethodGet, "/subjects?subjectPrefix=:*:", nil, &all)
 		slices.Sort(all)
 		return all, err
@@ -137,8 +138,7 @@ func topicOf(c *inventory.Cluster, subject string) ui.Node {
 func list(r *web.Request) (*ui.Page, error) {
 	if r.Registry() == nil {
 		return &ui.Page{Title: "Schemas", Body: ui.Empty("schemas", "This console has no schema registry",
-			ui.E(
-				"p",
+			ui.E("p",
 				"A registry stores the schemas of Avro, Protobuf and JSON records. "+
 					"Run one inside the node, or give the console the URL of one.",
 			),
@@ -149,6 +149,9 @@ func list(r *web.Request) (*ui.Page, error) {
 		return nil, err
 	}
 	cluster, _ := inventory.Topics(r) // only for links
+
+	// The cells read latest when the table is rendered, after it has been loaded for the visible
+	// rows.
 	var latest map[string]version
 	detail := func(cell func(version) ui.Node) func(string) ui.Node {
 		return func(subject string) ui.Node {
@@ -160,9 +163,12 @@ func list(r *web.Request) (*ui.Page, error) {
 	}
 	self := func(subject string) string { return subject }
 	table := ui.Table[string]{
-		Label: "subjects", URL: r.URL, Rows: all, Key: self, Text: self,
-		Empty: ui.Empty(
-			"schemas",
+		Label: "subjects",
+		URL:   r.URL,
+		Rows:  all,
+		Key:   self,
+		Text:  self,
+		Empty: ui.Empty("schemas",
 			"No schemas yet",
 			ui.E("p", "Serializers and Connect's converters register theirs when they first write."),
 		),
@@ -180,7 +186,9 @@ func list(r *web.Request) (*ui.Page, error) {
 	}
 	latest = latestVersions(r, table.Visible())
 	return &ui.Page{
-		Title: "Schemas", Refresh: 10 * time.Second, Body: table,
+		Title:   "Schemas",
+		Refresh: 10 * time.Second,
+		Body:    table,
 		Actions: ui.Button{
 			Label:    "Register schema",
 			Icon:     "plus",
@@ -193,34 +201,35 @@ func list(r *web.Request) (*ui.Page, error) {
 
 // latestVersions returns what is known so far of the latest versions of subjects, without their texts.
 func latestVersions(r *web.Request, subjects []string) map[string]version {
-	latest, _ := web.Soon(
-		r,
-		"schemas/"+strings.Join(subjects, "\x00"),
-		5*time.Second,
-		80*time.Millisecond,
-		func(ctx context.Context) (map[string]version, error) {
-			found := make([]version, len(subjects))
-			var g errgroup.Group
-			g.SetLimit(4)
-			for i, subject := range subjects {
-				g.Go(func() (err error) {
-					found[i], err = getVersion(ctx, r.Registry(), subject, 0)
-					return err
-				})
-			}
-			err := g.Wait()
-			bySubject := map[string]version{}
-			for i, v := range found {
-				bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
-			}
-			return bySubject, err
-		},
+	const (
+		maxAge = 5 * time.Second
+		wait   = 80 * time.Millisecond
 	)
+	load := func(ctx context.Context) (map[string]version, error) {
+		found := make([]version, len(subjects))
+		var g errgroup.Group
+		g.SetLimit(4)
+		for i, subject := range subjects {
+			g.Go(func() (err error) {
+				found[i], err = getVersion(ctx, r.Registry(), subject, 0)
+				return err
+			})
+		}
+		err := g.Wait()
+		bySubject := map[string]version{}
+		for i, v := range found {
+			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
+		}
+		return bySubject, err
+	}
+	latest, _ := web.Soon(r, "schemas/"+strings.Join(subjects, "\x00"), maxAge, wait, load)
 	return latest
 }
 
+// deniedAlter returns why the user cannot delete or configure subjects. Without a login, the
+// registry gets other credentials than the brokers, so the rights in the cluster tell nothing.
 func deniedAlter(r *web.Request) string {
-	if r.User == "" { // the registry decides
+	if r.User == "" {
 		return r.DeniedIfReadOnly()
 	}
 	return r.Denied(kmsg.ACLOperationAlter)
@@ -247,7 +256,9 @@ func show(r *web.Request) (*ui.Page, error) {
 	}
 	cluster, _ := inventory.Topics(r) // only for a link
 	return &ui.Page{
-		Title: subject, Crumbs: crumbs(), Badges: ui.Badge(ui.Neutral, v.format()),
+		Title:  subject,
+		Crumbs: crumbs(),
+		Badges: ui.Badge(ui.Neutral, v.format()),
 		Actions: []ui.Node{
 			ui.Button{Label: "New version", Icon: "plus", Href: path + "/register", Disabled: r.DeniedIfReadOnly()},
 			ui.Button{Label: "Set compatibility", Href: path + "/compatibility", Disabled: deniedAlter(r)},
@@ -276,6 +287,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 			base = n
 		}
 	}
+
 	var changes, references ui.Node
 	if base != 0 {
 		old, err := getVersion(r.Ctx, r.Registry(), subject, base)
@@ -291,6 +303,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 			return ui.Link(fmt.Sprintf("%s?version=%d", ui.Path("schemas", ref.Subject), ref.Version), ref.Name)
 		}), ", "))
 	}
+
 	text := pretty(v.Schema)
 	tools := []ui.Node{
 		ui.E("button.button.small", ui.A("type", "button"), ui.A("data-copy", text), ui.Icon("copy"), "Copy"),
@@ -306,8 +319,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 		ui.If(len(numbers) > 1, ui.E("form.toolbar", ui.A("action", r.URL.EscapedPath()), ui.A("data-auto", ""),
 			ui.Select("version", "Version", r.Value("version"), all...),
 			ui.Select("base", "Version to compare with", r.Value("base"), others...))),
-		ui.E(
-			".grid.top-aligned",
+		ui.E(".grid.top-aligned",
 			ui.Card(fmt.Sprintf("Version %d", v.Version), tools, references, ui.Code(text)),
 			changes,
 		),

@@ -46,14 +46,17 @@ func typeOf(b acl.Binding) resourceType {
 	return resourceType{ResourceType: b.Type, label: b.Type.String()}
 }
 
-// key identifies an ACL, and is the query that parseACLs reads.
+// key identifies an ACL. It is the query of the link that removes it, which planDeleteACL compares
+// with the keys of the existing ACLs.
 func key(b acl.Binding) string {
 	return url.Values{
 		"principal":  {b.Principal},
 		"host":       {b.Host},
 		"permission": {b.Permission.String()},
 		"operation":  {b.Operation.String()},
-		"type":       {b.Type.String()}, "pattern": {b.Pattern.String()}, "name": {b.Name},
+		"type":       {b.Type.String()},
+		"pattern":    {b.Pattern.String()},
+		"name":       {b.Name},
 	}.Encode()
 }
 
@@ -116,8 +119,7 @@ func listACLs(r *web.Request) (*ui.Page, error) {
 		Rows:  all,
 		Key:   key,
 		Text:  func(b acl.Binding) string { return b.String() + " " + b.Permission.String() },
-		Empty: ui.Empty(
-			"security",
+		Empty: ui.Empty("security",
 			"No ACLs",
 			ui.E("p", "Only super users have access, unless allow.everyone.if.no.acl.found is true."),
 		),
@@ -203,6 +205,7 @@ func parseACLs(r *web.Request) (all []acl.Binding, err error) {
 			invalid[field] = err.Error()
 		}
 	}
+
 	_, err = model.ParsePrincipal(b.Principal)
 	note("principal", err)
 	b.Permission, err = acl.ParsePermission(r.Value("permission"))
@@ -217,6 +220,7 @@ func parseACLs(r *web.Request) (all []acl.Binding, err error) {
 	} else if b.Name == "" {
 		invalid["name"] = "A name is required."
 	}
+
 	for _, name := range r.Form["operation"] {
 		if b.Operation, err = acl.ParseOperation(name); err == nil {
 			err = admin.CheckOperation(b.Operation, b.Type)

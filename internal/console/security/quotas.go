@@ -40,11 +40,11 @@ func limit(key string, v float64) string {
 
 // eachPart calls yield for the parts of an entity that are set.
 func eachPart(e admin.QuotaEntity, yield func(field, label, name string)) {
-	for _, p := range [][3]string{
+	for _, p := range []struct{ field, label, name string }{
 		{"user", "User", e.User}, {"client", "Client ID", e.Client}, {"ip", "IP address", e.IP},
 	} {
-		if p[2] != "" {
-			yield(p[0], p[1], p[2])
+		if p.name != "" {
+			yield(p.field, p.label, p.name)
 		}
 	}
 }
@@ -73,11 +73,9 @@ func listQuotas(r *web.Request) (*ui.Page, error) {
 		Rows:  all,
 		Key:   quotaQuery,
 		Text:  func(q row) string { return q.Entity().String() + " " + q.Key },
-		Empty: ui.Empty(
-			"security",
+		Empty: ui.Empty("security",
 			"No quotas",
-			ui.E(
-				"p",
+			ui.E("p",
 				"A quota limits the throughput or the requests of a user, a client ID or an IP address on each broker.",
 			),
 		),
@@ -98,8 +96,7 @@ func listQuotas(r *web.Request) (*ui.Page, error) {
 				},
 			},
 			{Cell: func(q row) ui.Node {
-				return ui.E(
-					".tools",
+				return ui.E(".tools",
 					ui.Button{
 						Label:    "Edit",
 						Small:    true,
@@ -132,7 +129,7 @@ func quotaForm(r *web.Request) (*ui.Form, error) {
 			{Name: "value", Label: "Limit per broker", Half: true, Required: true},
 		},
 	}
-	f.Fill(r.Form)
+	f.Fill(r.Form) // the Edit button passes the current quota in the query
 	return f, nil
 }
 
@@ -143,6 +140,7 @@ type quotaEdit struct {
 	key    string
 }
 
+// newQuotaEdit does not trim the user and the client ID, in which white space is significant.
 func newQuotaEdit(r *web.Request) quotaEdit {
 	return quotaEdit{
 		r,
@@ -210,7 +208,7 @@ func planSetQuota(r *web.Request) (*web.Plan, error) {
 		return nil, web.FieldErrors{"user": "Specify a user, a client ID, both, or an IP address."}
 	case e.entity.IP != "" && e.entity.User+e.entity.Client != "":
 		return nil, web.FieldErrors{"ip": "An IP address cannot be combined with a user or a client ID."}
-	case err != nil || !(value > 0) || math.IsInf(value, 0):
+	case err != nil || !(value > 0) || math.IsInf(value, 0): // !(value > 0) also rejects NaN
 		return nil, web.FieldErrors{"value": "Expected a number greater than 0."}
 	}
 	before, err := e.current()

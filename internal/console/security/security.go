@@ -45,8 +45,7 @@ func tab(action ui.Button, body ui.Node, err error, requires string) (*ui.Page, 
 	switch {
 	case errors.Is(err, admin.ErrNoAuthorizer):
 		action.Disabled = "The cluster has no authorizer"
-		body = ui.Empty(
-			"lock",
+		body = ui.Empty("lock",
 			"ACLs are not enforced",
 			ui.E("p", "Every client may do everything. To use ACLs, set this property on all nodes:"),
 			ui.Command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -59,7 +58,10 @@ func tab(action ui.Button, body ui.Node, err error, requires string) (*ui.Page, 
 	action.Icon = "plus"
 	action.Primary = true
 	return &ui.Page{
-		Title: "Security", Actions: action, Body: body, Refresh: 5 * time.Second,
+		Title:   "Security",
+		Actions: action,
+		Body:    body,
+		Refresh: 5 * time.Second,
 		Tabs: []ui.Ref{
 			{Label: "Users", Href: usersPath}, {Label: "ACLs", Href: aclsPath}, {Label: "Quotas", Href: quotasPath},
 		},

@@ -28,6 +28,8 @@ func userCrumbs() []ui.Ref { return []ui.Ref{{Label: "Users", Href: usersPath}} 
 func users(r *web.Request) ([]user, error) {
 	return cached(r, "users", func(ctx context.Context) (all []user, _ error) {
 		credentials, err := r.Admin.ListCredentials(ctx)
+
+		// The credentials of one user are adjacent.
 		for _, c := range credentials {
 			if len(all) == 0 || all[len(all)-1].name != c.User {
 				all = append(all, user{name: c.User})
@@ -57,9 +59,12 @@ func listUsers(r *web.Request) (*ui.Page, error) {
 	}
 	name := func(u user) string { return u.name }
 	return tab(ui.Button{Label: "Create user", Href: "/new/user", Disabled: denied}, ui.Table[user]{
-		Label: "users", URL: r.URL, Rows: all, Key: name, Text: name,
-		Empty: ui.Empty(
-			"security",
+		Label: "users",
+		URL:   r.URL,
+		Rows:  all,
+		Key:   name,
+		Text:  name,
+		Empty: ui.Empty("security",
 			"No SCRAM users",
 			ui.E("p", "Users of PLAIN, client certificates and OAuth are defined outside the cluster, so they are not listed here."),
 		),
@@ -76,8 +81,7 @@ func listUsers(r *web.Request) (*ui.Page, error) {
 			}},
 			{Cell: func(u user) ui.Node {
 				path := ui.Path("security", "users", u.name)
-				return ui.E(
-					".tools",
+				return ui.E(".tools",
 					ui.Button{Label: "Set password", Small: true, Href: path + "/password", Disabled: denied},
 					ui.Button{Label: "Delete", Small: true, Danger: true, Href: path + "/delete", Disabled: denied},
 				)
@@ -106,8 +110,11 @@ func userForm(r *web.Request) (*ui.Form, error) {
 	}
 	if name := r.Name("user"); name != "" {
 		return &ui.Form{
-			Title: "Set the password of " + name, Crumbs: userCrumbs(), Submit: "Set password", Fields: passwords,
-			Lead: "The old password stops working for new connections, with every mechanism of this user.",
+			Title:  "Set the password of " + name,
+			Crumbs: userCrumbs(),
+			Submit: "Set password",
+			Fields: passwords,
+			Lead:   "The old password stops working for new connections, with every mechanism of this user.",
 		}, nil
 	}
 	return &ui.Form{
@@ -127,6 +134,8 @@ func userForm(r *web.Request) (*ui.Form, error) {
 	}, nil
 }
 
+// planUser creates a user or sets a password. It has no preview, which would send the password back
+// to the browser in a hidden field, and no command, which would go to the audit log.
 func planUser(r *web.Request) (*web.Plan, error) {
 	password := r.Form.Get("password")
 	name := r.Name("user")
@@ -142,6 +151,7 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	case password != r.Form.Get("repeated"):
 		return nil, web.FieldErrors{"repeated": "The passwords differ."}
 	}
+
 	plan := &web.Plan{
 		Title:     "Set the password of " + name,
 		Done:      "Changed the password of " + name + ".",
@@ -159,6 +169,7 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	case err != nil:
 		return nil, err
 	}
+
 	plan.Apply = func() error {
 		for _, m := range mechanisms {
 			if err := r.Admin.SetPassword(
@@ -187,11 +198,14 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 		return b.Principal != "User:"+name
 	})
 	return &web.Plan{
-		Title: "Delete user " + name, Crumbs: userCrumbs(), Button: "Delete user", Danger: true, Confirm: name,
+		Title:   "Delete user " + name,
+		Crumbs:  userCrumbs(),
+		Button:  "Delete user",
+		Danger:  true,
+		Confirm: name,
 		Preview: []ui.Node{
 			ui.If(name == r.User, ui.Notice(ui.Bad, "You are logged in as this user.")),
-			ui.Notice(
-				ui.Warn,
+			ui.Notice(ui.Warn,
 				"This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".",
 				"Open connections continue until they must authenticate again.",
 				ui.If(
@@ -202,7 +216,8 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 				),
 			),
 		},
-		Command: r.CommandOn("user delete", []string{name}), Done: "Deleted user " + name + ".",
+		Command: r.CommandOn("user delete", []string{name}),
+		Done:    "Deleted user " + name + ".",
 		Apply: func() error {
 			_, err := r.Admin.DeleteCredentials(r.Ctx, name, "")
 			r.Settle(func() bool {

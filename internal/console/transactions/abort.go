@@ -26,13 +26,12 @@ func planAbort(r *web.Request) (*web.Plan, error) {
 	}
 	return &web.Plan{
 		Title:   "Abort the transaction of " + t.ID,
-		Subject: fmt.Sprint(t.Started),
+		Subject: fmt.Sprint(t.Started), // the producer may start its next transaction before the confirmation
 		Crumbs:  crumbs(t.ID),
 		Button:  "Abort transaction",
 		Danger:  true,
 		Preview: []ui.Node{
-			ui.Notice(
-				ui.Warn,
+			ui.Notice(ui.Warn,
 				discards,
 				fmt.Sprintf("Producer %d is fenced: if it is still running, its next request fails.", t.Producer),
 			),
@@ -47,6 +46,8 @@ func planAbort(r *web.Request) (*web.Plan, error) {
 	}, nil
 }
 
+// planAbortHanging searches again, so that it never offers to abort a transaction that its
+// coordinator will complete.
 func planAbortHanging(r *web.Request) (*web.Plan, error) {
 	topic, p, ok := admin.ParsePartition(r.Value("partition"))
 	start, err := strconv.ParseInt(r.Value("offset"), 10, 64)
@@ -68,8 +69,7 @@ func planAbortHanging(r *web.Request) (*web.Plan, error) {
 		Button: "Abort transaction",
 		Danger: true,
 		Preview: []ui.Node{
-			ui.Notice(
-				ui.Warn,
+			ui.Notice(ui.Warn,
 				discards,
 				"An abort marker is written to this partition only. If the producer is still writing, stop it first.",
 			),

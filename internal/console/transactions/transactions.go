@@ -21,7 +21,10 @@ import (
 	"ottla.dev/ottla/internal/human"
 )
 
-const ongoing = "Ongoing"
+const (
+	ongoing       = "Ongoing"
+	listedHanging = 100
+)
 
 // Section returns the transaction pages.
 func Section() web.Section {
@@ -67,6 +70,7 @@ func names(r *web.Request) (refs []ui.Ref, err error) {
 	return refs, err
 }
 
+// isOpen includes PrepareCommit and PrepareAbort, in which the markers are not all written yet.
 func isOpen(state string) bool { return state == ongoing || strings.HasPrefix(state, "Prepare") }
 
 func stateBadge(state string) ui.Node {
@@ -94,10 +98,16 @@ func list(r *web.Request) (*ui.Page, error) {
 	if onlyOpen {
 		rows = slices.DeleteFunc(slices.Clone(all), func(t row) bool { return !isOpen(t.State) })
 	}
+
+	// The cells read details when the table is rendered, after it has been loaded for the visible
+	// rows.
 	var details map[string]admin.Transaction
 	table := ui.Table[row]{
-		Label: "transactional IDs", URL: r.URL, Rows: rows, Key: func(t row) string { return t.ID },
-		Text: func(t row) string { return t.ID + " " + strconv.FormatInt(t.Producer, 10) },
+		Label: "transactional IDs",
+		URL:   r.URL,
+		Rows:  rows,
+		Key:   func(t row) string { return t.ID },
+		Text:  func(t row) string { return t.ID + " " + strconv.FormatInt(t.Producer, 10) },
 		Tools: []ui.Node{
 			ui.Checkbox("open", "true", "Only open", onlyOpen),
 			ui.E("span.muted.push", ui.Count(len(rows), "ID", "IDs")),
@@ -132,25 +142,24 @@ func list(r *web.Request) (*ui.Page, error) {
 	}
 	if len(all) == 0 {
 		table.Tools = nil
-		table.Empty = ui.Empty(
-			"transactions",
+		table.Empty = ui.Empty("transactions",
 			"No transactional IDs",
 			ui.E("p", "They appear when a producer with a transactional.id starts."),
 		)
 	}
+
 	var ids []string
 	for _, t := range table.Visible() {
 		ids = append(ids, t.ID)
 	}
-	details, _ = web.Soon(
-		r,
-		"transactions/"+strings.Join(ids, "\x00"),
-		time.Second,
-		30*time.Millisecond,
-		func(ctx context.Context) (map[string]admin.Transaction, error) {
-			return r.Admin.DescribeTransactions(ctx, ids), nil
-		},
+	const (
+		maxAge = time.Second
+		wait   = 30 * time.Millisecond
 	)
+	load := func(ctx context.Context) (map[string]admin.Transaction, error) {
+		return r.Admin.DescribeTransactions(ctx, ids), nil
+	}
+	details, _ = web.Soon(r, "transactions/"+strings.Join(ids, "\x00"), maxAge, wait, load)
 	search := ui.Lazy("/hanging", 30*time.Second, ui.Notice(ui.Neutral, "Searching for hanging transactions…"))
 	return &ui.Page{Title: "Transactions", Refresh: 3 * time.Second, Body: []ui.Node{search, ui.Error(err), table}}, nil
 }
@@ -171,40 +180,43 @@ func hanging(r *web.Request) (ui.Node, error) {
 	}
 	return []ui.Node{
 		incomplete,
-		ui.Notice(
-			ui.Bad,
+		ui.Notice(ui.Bad,
 			ui.Count(len(found), "transaction is", "transactions are")+" hanging.",
 			"No coordinator will complete a hanging transaction, so it blocks read_committed consumers until it is aborted.",
 		),
-		ui.Table[row]{Label: "hanging transactions", Rows: found[:min(len(found), 100)], Columns: []ui.Column[row]{
-			{
-				Title: "Partition",
-				Cell:  func(o row) ui.Node { return ui.Link(ui.Path("topics", o.Topic), partition(o)) },
+		ui.Table[row]{
+			Label: "hanging transactions",
+			Rows:  found[:min(len(found), listedHanging)],
+			Columns: []ui.Column[row]{
+				{
+					Title: "Partition",
+					Cell:  func(o row) ui.Node { return ui.Link(ui.Path("topics", o.Topic), partition(o)) },
+				},
+				{Title: "Blocks at offset", Number: true, Cell: func(o row) ui.Node { return ui.Int(o.Start) }},
+				{Title: "Producer ID", Number: true, Wide: true, Cell: func(o row) ui.Node { return o.Producer }},
+				{
+					Title: "Last record",
+					Wide:  true,
+					Cell:  func(o row) ui.Node { return ui.Ago(time.UnixMilli(int64(o.Last))) },
+				},
+				{
+					Title: "Cause",
+					Wide:  true,
+					Wrap:  true,
+					Cell:  func(o row) ui.Node { return ui.E("p.sentence", o.HangingReason(human.Terminal)) },
+				},
+				{Cell: func(o row) ui.Node {
+					query := url.Values{"partition": {partition(o)}, "offset": {strconv.FormatInt(o.Start, 10)}}
+					return ui.E(".tools", ui.Button{
+						Label:    "Abort",
+						Small:    true,
+						Danger:   true,
+						Href:     "/hanging/abort?" + query.Encode(),
+						Disabled: deniedMarker(r),
+					})
+				}},
 			},
-			{Title: "Blocks at offset", Number: true, Cell: func(o row) ui.Node { return ui.Int(o.Start) }},
-			{Title: "Producer ID", Number: true, Wide: true, Cell: func(o row) ui.Node { return o.Producer }},
-			{
-				Title: "Last record",
-				Wide:  true,
-				Cell:  func(o row) ui.Node { return ui.Ago(time.UnixMilli(int64(o.Last))) },
-			},
-			{
-				Title: "Cause",
-				Wide:  true,
-				Wrap:  true,
-				Cell:  func(o row) ui.Node { return ui.E("p.sentence", o.HangingReason(human.Terminal)) },
-			},
-			{Cell: func(o row) ui.Node {
-				query := url.Values{"partition": {partition(o)}, "offset": {strconv.FormatInt(o.Start, 10)}}
-				return ui.E(".tools", ui.Button{
-					Label:    "Abort",
-					Small:    true,
-					Danger:   true,
-					Href:     "/hanging/abort?" + query.Encode(),
-					Disabled: deniedMarker(r),
-				})
-			}},
-		}},
+		},
 	}, nil
 }
 
@@ -235,7 +247,11 @@ func show(r *web.Request) (*ui.Page, error) {
 	}
 	found, err := r.Admin.ExplainTransaction(r.Ctx, t.ID)
 	return &ui.Page{
-		Title: t.ID, Crumbs: crumbs(), Badges: stateBadge(t.State), Actions: abort, Refresh: 3 * time.Second,
+		Title:   t.ID,
+		Crumbs:  crumbs(),
+		Badges:  stateBadge(t.State),
+		Actions: abort,
+		Refresh: 3 * time.Second,
 		Figures: []ui.Figure{
 			{Label: "Open for", Value: openFor(*t)},
 			{Label: "Timeout", Value: ui.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)},
