@@ -20,18 +20,29 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 )
 
+// listedGroups is how many groups the preview of a deletion names.
+const listedGroups = 20
+
 func (t *topic) addPartitionsForm() (*ui.Form, error) {
 	return &ui.Form{Title: "Add partitions", Crumbs: crumbs(t.Name), Fields: []ui.Field{{
-		Name: "add", Label: "Partitions to add", Type: "number", Value: "1", Required: true, Half: true,
-		Help: "The topic has " + ui.Count(len(t.Partitions), "partition", "partitions") + ".",
+		Name:     "add",
+		Label:    "Partitions to add",
+		Type:     "number",
+		Value:    "1",
+		Required: true,
+		Half:     true,
+		Help:     "The topic has " + ui.Count(len(t.Partitions), "partition", "partitions") + ".",
 	}}}, nil
 }
 
 func (t *topic) planAddPartitions() (*web.Plan, error) {
+	// 24 bits keep the total within an int32.
 	add, err := strconv.ParseInt(t.r.Value("add"), 10, 24)
 	if err != nil || add < 1 {
 		return nil, web.FieldErrors{"add": "Expected a whole number, at least 1."}
 	}
+
+	// The request names the new total, and not how many to add.
 	total := len(t.Partitions) + int(add)
 	result := func(all kadm.CreatePartitionsResponses, err error) error {
 		return cmp.Or(err, admin.WithMessage(all[t.Name].Err, all[t.Name].ErrMessage))
@@ -50,8 +61,7 @@ func (t *topic) planAddPartitions() (*web.Plan, error) {
 			ui.Facts(
 				"Before", ui.Count(len(t.Partitions), "partition", "partitions"), "After", ui.Int(total)+" partitions",
 			),
-			ui.Notice(
-				ui.Warn,
+			ui.Notice(ui.Warn,
 				"Partitions cannot be removed again.",
 				"New records of a key may go to another partition than its earlier ones, so consumers may see them out of order.",
 			),
@@ -66,6 +76,7 @@ func (t *topic) planAddPartitions() (*web.Plan, error) {
 
 // readers names the groups that a deletion affects.
 func (t *topic) readers() ui.Node {
+	// Lags waits only briefly, but a deletion must not be confirmed without this warning.
 	lags, err := inventory.Lags(t.r)
 	await(t.r, func() bool {
 		lags, err = inventory.Lags(t.r)
@@ -78,24 +89,19 @@ func (t *topic) readers() ui.Node {
 		return g.State == "Empty" || g.State == "Dead"
 	})
 	list := func(groups []*inventory.GroupLag) ui.Node {
-		return []ui.Node{
-			ui.Join(
-				ui.Map(groups[:min(20, len(groups))], func(g *inventory.GroupLag) ui.Node {
-					return ui.GroupLink(g.Group)
-				}),
-				", ",
-			),
-			ui.If(len(groups) > 20, " and more"),
-		}
+		links := ui.Map(groups[:min(listedGroups, len(groups))], func(g *inventory.GroupLag) ui.Node {
+			return ui.GroupLink(g.Group)
+		})
+		return []ui.Node{ui.Join(links, ", "), ui.If(len(groups) > listedGroups, " and more")}
 	}
+
 	switch all := lags.ByTopic[t.Name]; {
 	case len(active) > 0:
 		return ui.Notice(
 			ui.Warn, ui.Count(len(active), "group is", "groups are")+" consuming this topic.", list(active),
 		)
 	case len(all) > 0:
-		return ui.Notice(
-			ui.Info,
+		return ui.Notice(ui.Info,
 			ui.Count(len(all), "group has", "groups have")+" offsets in this topic, but no members.",
 			list(all),
 		)
@@ -188,28 +194,32 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 	if at, err := parseTime(before); err == nil {
 		before = at.UTC().Format(time.RFC3339Nano)
 	}
+
 	scope := kadm.TopicsSet{}
 	operand := t.Name
 	scope.Add(t.Name, chosen...)
 	if len(chosen) < len(t.Partitions) {
 		operand += ":" + strings.ReplaceAll(strings.Trim(fmt.Sprint(chosen), "[]"), " ", ",")
 	}
-	cut, err := admin.PlanDeleteRecords(t.r.Ctx, t.r.Kadm, scope, before)
+	newStarts, err := admin.PlanDeleteRecords(t.r.Ctx, t.r.Kadm, scope, before)
 	if errors.As(err, new(admin.ArgumentError)) {
+		// The message is written for the command line.
 		return nil, web.FieldErrors{"before": strings.Replace(err.Error(), "--before", "value", 1)}
 	} else if err != nil {
 		return nil, err
 	}
+
 	starts := t.offsets(inventory.Earliest)
 	total := int64(0)
 	var rows [][]ui.Node
-	for _, o := range cut.Sorted() {
+	for _, o := range newStarts.Sorted() {
 		start := starts[o.Partition].Offset
 		total += max(0, o.At-start)
 		rows = append(rows, []ui.Node{
 			o.Partition, known(start, ui.Int), ui.Int(max(start, o.At)), ui.Int(max(0, o.At-start)),
 		})
 	}
+
 	return &web.Plan{
 		Title:   "Delete records of " + t.Name,
 		Crumbs:  crumbs(t.Name),
@@ -219,8 +229,7 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 		Confirm: t.Name,
 		Done:    "Deleted " + ui.Count(total, "record", "records") + ".",
 		Preview: []ui.Node{
-			ui.Notice(
-				ui.Bad,
+			ui.Notice(ui.Bad,
 				ui.Count(total, "record", "records")+" will be deleted. This cannot be undone.",
 				ui.If(before == "latest", "So will those that arrive before you confirm."),
 			),
@@ -228,7 +237,7 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 			t.readers(),
 		},
 		Apply: func() error {
-			resp, err := t.r.Kadm.DeleteRecords(t.r.Ctx, cut)
+			resp, err := t.r.Kadm.DeleteRecords(t.r.Ctx, newStarts)
 			if err = cmp.Or(admin.Unshard(err), resp.Error()); errors.Is(err, kerr.PolicyViolation) {
 				return errors.New(
 					"cannot delete records from a compacted topic unless its cleanup.policy includes delete",

@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,7 +21,8 @@ import (
 
 type config kmsg.DescribeConfigsResponseResourceConfig
 
-// readConfigs returns the topic's configs, its own first.
+// readConfigs returns the topic's configs, its own first: Kafka numbers the sources in the order of
+// precedence.
 func (t *topic) readConfigs() (configs []config, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
@@ -53,8 +55,10 @@ func (c config) own() bool { return c.Source == kmsg.ConfigSourceDynamicTopicCon
 
 func (c config) source() string {
 	return cmp.Or(map[kmsg.ConfigSource]string{
-		kmsg.ConfigSourceDynamicTopicConfig: "Topic", kmsg.ConfigSourceDynamicBrokerConfig: "Broker",
-		kmsg.ConfigSourceDynamicDefaultBrokerConfig: "Cluster", kmsg.ConfigSourceStaticBrokerConfig: "Broker's file",
+		kmsg.ConfigSourceDynamicTopicConfig:         "Topic",
+		kmsg.ConfigSourceDynamicBrokerConfig:        "Broker",
+		kmsg.ConfigSourceDynamicDefaultBrokerConfig: "Cluster",
+		kmsg.ConfigSourceStaticBrokerConfig:         "Broker's file",
 	}[c.Source], "Default")
 }
 
@@ -63,10 +67,11 @@ func text(s *string) string { return *cmp.Or(s, new(string)) }
 // doc returns the broker's explanation. That of Apache Kafka contains HTML tags, which are left out.
 func (c config) doc() string {
 	return strings.NewReplacer(
-		"<code>", "`", "</code>", "`", "<p>", " ", "</p>", " ", "<br>", " ", "<b>", "", "</b>", "", "<i>", "", "</i>",
-		"", "</a>", "",
-		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ", `<a href="#compaction">`,
-		"",
+		"<code>", "`", "</code>", "`",
+		"<p>", " ", "</p>", " ", "<br>", " ",
+		"<b>", "", "</b>", "", "<i>", "", "</i>", "",
+		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ",
+		`<a href="#compaction">`, "", "</a>", "",
 	).Replace(text(c.Documentation))
 }
 
@@ -78,9 +83,9 @@ func configValue(name, value string) ui.Node {
 	case value == "":
 		return ui.Muted("empty")
 	case err != nil:
-	case n == 1<<63-1, n == -1 && strings.HasPrefix(name, "retention."):
+	case n == math.MaxInt64, n == -1 && strings.HasPrefix(name, "retention."):
 		meaning = "unlimited"
-	case strings.HasSuffix(name, ".ms") && n >= 1000 && n < 1<<43:
+	case strings.HasSuffix(name, ".ms") && n >= 1000 && n < 1<<43: // more would overflow a Duration
 		meaning = ui.Duration(time.Duration(n) * time.Millisecond)
 	case strings.HasSuffix(name, ".bytes") && n >= 1000:
 		meaning = ui.Bytes(n)
@@ -95,7 +100,10 @@ func (t *topic) configs() (*ui.Page, error) {
 	}
 	denied := t.denied(kmsg.ACLOperationAlterConfigs)
 	return t.page(0, ui.Table[config]{
-		Label: "configs", URL: t.r.URL, Rows: configs, Text: func(c config) string { return c.Name + " " + c.doc() },
+		Label: "configs",
+		URL:   t.r.URL,
+		Rows:  configs,
+		Text:  func(c config) string { return c.Name + " " + c.doc() },
 		Columns: []ui.Column[config]{
 			{
 				Title:   "Config",
@@ -163,11 +171,14 @@ func (t *topic) planConfig() (*web.Plan, error) {
 		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
 		args = []string{"topic", "alter", "--delete-config", c.Name}
 		after = "the default"
+
+		// The synonyms are in the order of precedence, and the first is the topic's own value.
 		if len(c.ConfigSynonyms) > 1 {
 			inherited := c.ConfigSynonyms[1]
 			after = []ui.Node{configValue(inherited.Name, text(inherited.Value)), ui.Muted(" from ", inherited.Name)}
 		}
 	}
+
 	send := func(alter func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)) error {
 		all, err := alter(t.r.Ctx, []kadm.AlterConfig{change}, t.Name)
 		if err != nil || len(all) == 0 {
@@ -178,6 +189,7 @@ func (t *topic) planConfig() (*web.Plan, error) {
 	if err := send(t.r.Kadm.ValidateAlterTopicConfigs); err != nil {
 		return nil, err
 	}
+
 	deletes := strings.HasPrefix(c.Name, "retention.") || c.Name == "cleanup.policy"
 	return &web.Plan{
 		Title:   "Change " + c.Name + " of " + t.Name,
@@ -197,8 +209,13 @@ func (t *topic) planConfig() (*web.Plan, error) {
 			err := send(t.r.Kadm.AlterTopicConfigs)
 			await(t.r, func() bool {
 				now, _, failed := t.config()
-				return err != nil || failed != nil ||
-					now.own() == (change.Value != nil) && (change.Value == nil || text(now.Value) == value)
+				if err != nil || failed != nil {
+					return true // there is nothing to wait for
+				}
+				if change.Value == nil {
+					return !now.own()
+				}
+				return now.own() && text(now.Value) == value
 			})
 			return err
 		},

@@ -65,7 +65,7 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 	args := []string{"topic", "create"}
 	number := func(field, flag string, bits int) int64 {
 		if r.Value(field) == "" {
-			return -1
+			return -1 // the broker's default
 		}
 		n, err := strconv.ParseInt(r.Value(field), 10, bits)
 		if err != nil || n < 1 {
@@ -80,6 +80,8 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 	if len(invalid) > 0 {
 		return nil, invalid
 	}
+
+	// create serves both the validation, whose response has the cluster's defaults, and the change.
 	create := func(send func() (kadm.CreateTopicResponses, error)) (kadm.CreateTopicResponse, error) {
 		all, err := send()
 		return all[name], cmp.Or(err, admin.WithMessage(all[name].Err, all[name].ErrMessage))
@@ -90,9 +92,11 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	facts := []ui.Node{
-		"Name", name, "Partitions", known(int64(checked.NumPartitions), ui.Int), "Replication factor",
-		known(int64(checked.ReplicationFactor), ui.Int),
+		"Name", name,
+		"Partitions", known(int64(checked.NumPartitions), ui.Int),
+		"Replication factor", known(int64(checked.ReplicationFactor), ui.Int),
 	}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
 		args = append(args, "-c", key+"="+*configs[key])

@@ -36,10 +36,14 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	if err != nil {
 		return err
 	}
+
+	// Read before writing anything, so that an error such as a missing ACL can still be shown as a
+	// page.
 	reader := browse.NewReader(q.fetch, c, false)
 	if _, err := reader.Peek(r.Ctx); err != nil {
 		return err
 	}
+
 	out := bufio.NewWriter(w)
 	name := q.Name + ".jsonl"
 	kind := "application/jsonl"
@@ -53,6 +57,7 @@ func export(w http.ResponseWriter, r *web.Request) error {
 		kind = "text/csv; charset=utf-8"
 		write = q.csvWriter(out)
 	}
+
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`) // a topic name needs no escapes
 	n, err := q.writeAll(reader, write)
@@ -67,6 +72,7 @@ func export(w http.ResponseWriter, r *web.Request) error {
 }
 
 func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payload.Message) error) (n int, err error) {
+	// Decoding is skipped if nothing needs it; an empty filter matches a nil message.
 	decode := len(q.filter) > 0 || q.r.Value("as") == "csv"
 	for {
 		record, err := reader.Next(q.r.Ctx)
@@ -94,7 +100,8 @@ func (q *query) csvWriter(out *bufio.Writer) func(*browse.Record, *payload.Messa
 		}
 		return table.Write(cells)
 	}
-	_ = line(append([]string{"partition", "offset", "timestamp", "key", "value", "headers"}, q.columns...)...) // an error recurs at the flush
+	titles := append([]string{"partition", "offset", "timestamp", "key", "value", "headers"}, q.columns...)
+	_ = line(titles...) // an error recurs at the flush
 	return func(r *browse.Record, m *payload.Message) error {
 		var headers []string
 		for _, h := range m.Headers {

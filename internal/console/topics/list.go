@@ -35,8 +35,10 @@ func list(r *web.Request) (*ui.Page, error) {
 			next.lag = readers[0].Topics[t.Name]
 		}
 		rows = append(rows, next)
-		partitions = partitions + len(t.Partitions)
+		partitions += len(t.Partitions)
 	}
+
+	// Prepare sets newest for the visible rows, before the cells read it.
 	var newest map[string][]inventory.Offset
 	create := ui.Button{
 		Label:    "Create topic",
@@ -46,22 +48,26 @@ func list(r *web.Request) (*ui.Page, error) {
 		Disabled: r.DeniedIfReadOnly(),
 	}
 	return &ui.Page{
-		Title: "Topics", Actions: create, Refresh: 3 * time.Second,
+		Title:   "Topics",
+		Actions: create,
+		Refresh: 3 * time.Second,
 		Body: ui.Table[row]{
-			Label: "topics", URL: r.URL, Rows: rows, Columns: columns(&newest),
+			Label:   "topics",
+			URL:     r.URL,
+			Rows:    rows,
+			Columns: columns(&newest),
 			Prepare: func(shown []row) { newest = newestRecords(r, shown) },
-			Key:     func(t row) string { return t.Name }, Text: func(t row) string { return t.Name },
+			Key:     func(t row) string { return t.Name },
+			Text:    func(t row) string { return t.Name },
 			Tools: []ui.Node{
 				ui.Checkbox("internal", "true", "Internal topics", internal),
-				ui.E(
-					"span.muted.push",
+				ui.E("span.muted.push",
 					ui.Count(len(rows), "topic", "topics"),
 					", ",
 					ui.Count(partitions, "partition", "partitions"),
 				),
 			},
-			Empty: ui.Empty(
-				"topics",
+			Empty: ui.Empty("topics",
 				"No topics yet",
 				ui.E("p", "Create one here, or from the command line:"),
 				ui.Command(r.Command("topic", "create", "hello")),
@@ -79,15 +85,14 @@ func newestRecords(r *web.Request, shown []row) map[string][]inventory.Offset {
 		topics[i] = t.Topic
 		key = append(append(key, '/'), t.Name...)
 	}
-	newest, _ := web.Soon(
-		r,
-		string(key),
-		2*time.Second,
-		20*time.Millisecond,
-		func(ctx context.Context) (map[string][]inventory.Offset, error) {
-			return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil
-		},
+	const (
+		maxAge = 2 * time.Second
+		wait   = 20 * time.Millisecond
 	)
+	load := func(ctx context.Context) (map[string][]inventory.Offset, error) {
+		return inventory.ListOffsets(ctx, r.Kafka, topics, inventory.MaxTimestamp), nil
+	}
+	newest, _ := web.Soon(r, string(key), maxAge, wait, load)
 	return newest
 }
 
@@ -150,7 +155,8 @@ func columns(newest *map[string][]inventory.Offset) []ui.Column[row] {
 			Cell:    func(t row) ui.Node { return known(t.lag, ui.Int) },
 		},
 		{
-			Title:   "Health",
+			Title: "Health",
+			// The worst first: offline partitions outweigh under-replicated ones.
 			Compare: ui.By(func(t row) int { return -t.Offline<<20 - t.UnderReplicated }),
 			Cell:    func(t row) ui.Node { return ui.Badge(t.Health()) },
 		},

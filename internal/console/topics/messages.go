@@ -41,8 +41,7 @@ func (q *query) toolbar() ui.Node {
 	r := q.r
 	live := q.r.Value("live") != ""
 	input := func(name, label, hint string) ui.Node {
-		return ui.E(
-			"label.prefixed",
+		return ui.E("label.prefixed",
 			ui.E("span", label),
 			ui.E(
 				"input", ui.A("name", name), ui.A("value", r.Value(name)), ui.A("placeholder", hint),
@@ -50,10 +49,13 @@ func (q *query) toolbar() ui.Node {
 			),
 		)
 	}
+
+	// The first option is the default, which depends on whether there is a start; see topic.query.
 	orders := []ui.Option{{Label: "Newest first"}, {Value: "oldest", Label: "Oldest first"}}
 	if r.Value("from") != "" {
 		orders = []ui.Option{{Label: "Oldest first"}, {Value: "newest", Label: "Newest first"}}
 	}
+
 	toggle := ui.Button{
 		Label: "Live",
 		Icon:  "play",
@@ -63,8 +65,7 @@ func (q *query) toolbar() ui.Node {
 		toggle = ui.Button{Label: "Stop", Icon: "stop", Href: q.link(q.path(), "live", "")}
 	}
 	return ui.E("form.toolbar.browser", ui.A("action", q.path()),
-		ui.E(
-			"label.filter",
+		ui.E("label.filter",
 			ui.Icon("search"),
 			ui.E("input", ui.A("type", "search"), ui.A("name", "filter"), ui.A("value", r.Value("filter")),
 				ui.A("aria-label", "Filter"),
@@ -114,6 +115,7 @@ func (q *query) pageView() (ui.Node, error) {
 		}
 		rows = append(rows, q.row(record, q.decoder.Message(&record.Record, q.format)))
 	}
+
 	more, err := reader.Peek(q.r.Ctx)
 	if err != nil {
 		return nil, err
@@ -143,8 +145,7 @@ func (q *query) empty() ui.Node {
 			Href:  q.path(),
 		})
 	}
-	return ui.Empty(
-		"send",
+	return ui.Empty("send",
 		"No records",
 		ui.E("p", "Produce one here, or from the command line:"),
 		ui.Command("echo 'Hello' | "+command(q.r, []string{"produce"}, q.Name)),
@@ -154,8 +155,7 @@ func (q *query) empty() ui.Node {
 func (q *query) table(rows []ui.Node, below ...ui.Node) ui.Node {
 	th := func(class, title string) ui.Node { return ui.E("th"+class, ui.A("scope", "col"), title) }
 	extra := ui.Map(q.columns, func(name string) ui.Node {
-		return ui.E(
-			"th",
+		return ui.E("th",
 			ui.A("scope", "col"),
 			name,
 			ui.E("a.remove", ui.A("aria-label", "Remove column "+name), ui.A("title", "Remove this column"),
@@ -165,21 +165,15 @@ func (q *query) table(rows []ui.Node, below ...ui.Node) ui.Node {
 				ui.Icon("close")),
 		)
 	})
-	return ui.E(
-		".table.records",
-		ui.E(".scroll", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "records"), ui.E("table",
-			ui.E(
-				"thead",
-				ui.E(
-					"tr", th(".time", "Time"), th(".number", "Partition"), th(".number", "Offset"), th(".key", "Key"),
-					extra, th(".value", "Value"), th(".number.wide", "Size"),
-				),
-			),
-			ui.E("tbody", ui.A("id", "records"), rows))),
-		below,
-	)
+	titles := ui.E("tr",
+		th(".time", "Time"), th(".number", "Partition"), th(".number", "Offset"), th(".key", "Key"),
+		extra, th(".value", "Value"), th(".number.wide", "Size"))
+	table := ui.E("table", ui.E("thead", titles), ui.E("tbody", ui.A("id", "records"), rows))
+	scroll := ui.E(".scroll", ui.A("tabindex", 0), ui.A("role", "group"), ui.A("aria-label", "records"), table)
+	return ui.E(".table.records", scroll, below)
 }
 
+// withColumns links to the browser with other extra columns. link cannot set a repeated parameter.
 func (q *query) withColumns(columns []string) string {
 	u, _ := url.Parse(q.link(q.path())) // link returns a valid URL
 	values := u.Query()
@@ -200,8 +194,7 @@ func (q *query) row(r *browse.Record, m *payload.Message) ui.Node {
 		ui.E("td.number.partition", r.Partition),
 		ui.E("td.number.offset", ui.Link(q.path("records", r.Partition, r.Offset), r.Offset)),
 		ui.E("td.mono.key", brief(m.Key)), extra,
-		ui.E(
-			"td.mono.value",
+		ui.E("td.mono.value",
 			ui.If(r.State == browse.Aborted || r.State == browse.Undecided, transaction(r.State), " "),
 			brief(m.Value),
 		),

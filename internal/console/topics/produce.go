@@ -20,9 +20,10 @@ import (
 
 const (
 	null            = "null" // the format of a missing key or value
-	maxCommandBytes = 4000
+	maxCommandBytes = 4000   // the preview of a larger record shows no command
 )
 
+// produceForm is empty or, with the parameter copy=PARTITION/OFFSET, filled from that record.
 func (t *topic) produceForm() (*ui.Form, error) {
 	q, err := t.query()
 	if err != nil {
@@ -40,6 +41,7 @@ func (t *topic) produceForm() (*ui.Form, error) {
 		}
 		m = q.decoder.Message(&record.Record, payload.Auto)
 	}
+
 	kinds := func(part string) []ui.Option {
 		all := []ui.Option{
 			{Value: "text", Label: "Text"},
@@ -55,11 +57,13 @@ func (t *topic) produceForm() (*ui.Form, error) {
 		}
 		return all
 	}
+
 	key, keyFormat := editable(m.Key, "\r\n")
 	value, valueFormat := editable(m.Value, "\r")
 	if copied && len(m.Key.Raw) == 0 && m.Key.Raw != nil {
 		keyFormat = "hex" // empty text would be null
 	}
+
 	var headers []string
 	for _, h := range m.Headers {
 		text, format := editable(h.Payload, "\r\n")
@@ -103,6 +107,8 @@ func editable(p payload.Payload, unsafe string) (text, format string) {
 	return p.Text, string(p.Format)
 }
 
+// encode returns the bytes of a field. Only the format null returns nil, which Kafka tells from
+// empty.
 func (t *topic) encode(text, format, subject string) ([]byte, error) {
 	switch format {
 	case null:
@@ -139,6 +145,8 @@ func (t *topic) submitted() (*kgo.Record, error) {
 	record := &kgo.Record{Topic: t.Name, Partition: -1}
 	invalid := web.FieldErrors{}
 	var err error
+
+	// An empty key in the format text means that the record has none.
 	if format := r.Value("key-as"); r.Form.Get("key") != "" || format != "text" && format != "" {
 		if record.Key, err = t.encode(r.Form.Get("key"), format, t.Name+"-key"); err != nil {
 			invalid["key"] = err.Error()
@@ -154,6 +162,7 @@ func (t *topic) submitted() (*kgo.Record, error) {
 			invalid["partition"] = "Expected a number from 0 to " + itoa(len(t.Partitions)-1) + "."
 		}
 	}
+
 	for line := range strings.SplitSeq(r.Form.Get("headers"), "\n") {
 		name, text, ok := strings.Cut(line, "=")
 		format := "text"
@@ -185,6 +194,7 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := q.decoder.Message(record, payload.Auto)
 	args := []string{"produce", "--input", "records"}
 	where := "chosen by the key, as a Java producer would"
@@ -201,8 +211,12 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	} else if record.Key == nil {
 		where = "any"
 	}
+
 	p := &web.Plan{
-		Title: "Produce a record to " + t.Name, Crumbs: crumbs(t.Name), Button: "Produce", Private: true,
+		Title:   "Produce a record to " + t.Name,
+		Crumbs:  crumbs(t.Name),
+		Button:  "Produce",
+		Private: true,
 		Preview: ui.Facts(
 			"Partition", where,
 			"Key", ui.Mono(brief(m.Key)),

@@ -24,11 +24,11 @@ const (
 // query is the state of the message browser, which is all in the URL.
 type query struct {
 	*topic
-	newest  bool
-	chosen  []int32
+	newest  bool    // read from the newest record to the oldest
+	chosen  []int32 // the partitions to read
 	filter  payload.Filter
 	format  payload.Format
-	columns []string
+	columns []string // fields that have a column of their own
 	decoder payload.Decoder
 	fetch   browse.Fetch
 }
@@ -48,6 +48,8 @@ func formats() []ui.Option {
 func (t *topic) query() (*query, error) {
 	r := t.r
 	q := &query{topic: t, format: payload.Format(r.Value("format")), fetch: browse.Kafka(r.Kafka, t.Topic)}
+
+	// Without an explicit order, a start position means reading forwards from it.
 	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""
 	if registry := r.Registry(); registry != nil {
 		q.decoder.Registry = registry.Schemas().Decoder(r.Ctx, false)
@@ -67,6 +69,8 @@ func (t *topic) query() (*query, error) {
 }
 
 // link returns the address of the browser, or of one of its parts, with some parameters changed.
+//
+// It drops view and all, which apply only to the record that is open.
 func (q *query) link(path string, pairs ...string) string {
 	values := q.r.URL.Query()
 	for name := range values {
@@ -119,7 +123,8 @@ func parseTime(text string) (time.Time, error) {
 }
 
 // bound returns the offset in each partition that the parameter from or to names, or nil if it is
-// empty. Both are inclusive, so after is 1 for the parameter to. -1 stands for the end of a partition.
+// empty. Both are inclusive and a range excludes its end, so after is 1 for the parameter to. A
+// time after the last record yields the end of the partition.
 func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 	text := q.r.Value(name)
 	if text == "" {
@@ -128,6 +133,7 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 	if n, err := strconv.ParseInt(strings.ReplaceAll(text, ",", ""), 10, 63); err == nil && n >= 0 {
 		return slices.Repeat([]inventory.Offset{{Offset: n + after}}, len(q.Partitions)), nil
 	}
+
 	at, err := parseTime(text)
 	if ago, notDuration := time.ParseDuration(strings.TrimSuffix(text, " ago")); notDuration == nil {
 		at = time.Now().Add(-ago.Abs())
@@ -138,6 +144,7 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 			"invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text,
 		)
 	}
+
 	listed, err := admin.ListOffsets(
 		q.r.Ctx, admin.OffsetsAt(q.r.Kadm, at.Add(time.Duration(after)*time.Millisecond)), q.Name, q.chosen,
 	)
@@ -148,9 +155,10 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 	return offsets, err
 }
 
-// cursor returns the offsets to read, and notices about what it leaves out. With local, that includes
-// records that are only in remote storage.
-func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err error) {
+// cursor returns the offsets to read, and notices about what it leaves out: partitions that do not
+// respond and, with localOnly, records that are only in remote storage, unless the user has asked
+// for them. A cursor in the URL continues an earlier page, and replaces all other bounds.
+func (q *query) cursor(localOnly bool) (c browse.Cursor, notices []ui.Node, err error) {
 	if text := q.r.Value("cursor"); text != "" {
 		c, err = browse.ParseCursor(text)
 		return c, nil, err
@@ -164,12 +172,14 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 	if err := errors.Join(badFrom, badTo); err != nil {
 		return c, nil, err
 	}
+
 	starts := q.offsets(inventory.Earliest)
 	ends := q.offsets(inventory.Latest)
 	locals := starts
-	if local && q.r.Value("remote") == "" {
+	if localOnly && q.r.Value("remote") == "" {
 		locals = q.offsets(earliestLocal)
 	}
+
 	var missing []ui.Node
 	var remote int64
 	for _, p := range q.chosen {
@@ -185,8 +195,8 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 			r.High = min(r.High, to[p].Offset)
 		}
 		if skip := min(locals[p].Offset, r.High) - r.Low; skip > 0 {
-			remote = remote + skip
-			r.Low = r.Low + skip
+			remote += skip
+			r.Low += skip
 		}
 		c.Ranges = append(c.Ranges, r)
 	}
@@ -198,8 +208,7 @@ func (q *query) cursor(local bool) (c browse.Cursor, notices []ui.Node, err erro
 		),
 		ui.If(
 			remote > 0,
-			ui.Notice(
-				ui.Info,
+			ui.Notice(ui.Info,
 				ui.Count(remote, "record is", "records are")+" only in remote storage, and left out of the search.",
 				"Reading them is slower, and the storage provider may charge for it. ",
 				ui.Link(q.link(q.path(), "remote", "true"), "Search them too"),

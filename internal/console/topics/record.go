@@ -24,6 +24,9 @@ const (
 	maxFields     = 20_000
 )
 
+// maxPathBytes limits the path of a field, which grows with its depth. One that reaches it has no links.
+const maxPathBytes = 1000
+
 // read returns one record.
 func (q *query) read(partition, offset string) (*browse.Record, error) {
 	p, badPartition := strconv.ParseUint(partition, 10, 31)
@@ -75,8 +78,11 @@ func (d *detail) title() string {
 
 func (d *detail) resend() ui.Node {
 	return ui.Button{
-		Label: "Edit and send again", Icon: "edit", Small: d.panel, Disabled: d.denied(kmsg.ACLOperationWrite),
-		Href: d.path("produce") + "?copy=" + itoa(d.record.Partition) + "/" + itoa(d.record.Offset),
+		Label:    "Edit and send again",
+		Icon:     "edit",
+		Small:    d.panel,
+		Disabled: d.denied(kmsg.ACLOperationWrite),
+		Href:     d.path("produce") + "?copy=" + itoa(d.record.Partition) + "/" + itoa(d.record.Offset),
 	}
 }
 
@@ -119,13 +125,12 @@ func (d *detail) view(view, all string, content ...ui.Node) *ui.Element {
 func (d *detail) content() ui.Node {
 	r := d.record
 	m := d.decoder.Message(&d.record.Record, d.format)
-	facts := []ui.Node{
-		"Time",
-		[]ui.Node{
-			timestamp(r),
-			ui.Muted(" ", map[bool]string{true: "log append time", false: "create time"}[r.Attrs.TimestampType() == 1]),
-		},
+	const logAppendTime = 1
+	timeKind := "create time"
+	if r.Attrs.TimestampType() == logAppendTime {
+		timeKind = "log append time"
 	}
+	facts := []ui.Node{"Time", []ui.Node{timestamp(r), ui.Muted(" ", timeKind)}}
 	if r.ProducerID >= 0 {
 		facts = append(facts, "Producer", []ui.Node{"ID ", r.ProducerID, ", epoch ", r.ProducerEpoch})
 	}
@@ -135,16 +140,10 @@ func (d *detail) content() ui.Node {
 	if codec := int(r.Attrs.CompressionType()); codec > 0 && codec < 5 {
 		facts = append(facts, "Compression", []string{"gzip", "snappy", "lz4", "zstd"}[codec-1])
 	}
-	views := ui.E(
-		"nav.segments",
-		ui.A("aria-label", "View"),
-		ui.Map(
-			[]ui.Option{{Label: "Tree"}, {Value: "raw", Label: "Text"}, {Value: "hex", Label: "Hex"}},
-			func(o ui.Option) ui.Node {
-				return d.view(o.Value, "", o.Label, ui.If(o.Value == d.r.Value("view"), ui.A("aria-current", "true")))
-			},
-		),
-	)
+	options := []ui.Option{{Label: "Tree"}, {Value: "raw", Label: "Text"}, {Value: "hex", Label: "Hex"}}
+	views := ui.E("nav.segments", ui.A("aria-label", "View"), ui.Map(options, func(o ui.Option) ui.Node {
+		return d.view(o.Value, "", o.Label, ui.If(o.Value == d.r.Value("view"), ui.A("aria-current", "true")))
+	}))
 	headers := ui.Map(m.Headers[:min(len(m.Headers), d.fields)], func(h payload.Header) ui.Node {
 		value := brief(h.Payload)
 		if h.Format != payload.Hex && len(h.Raw) > 0 {
@@ -156,8 +155,7 @@ func (d *detail) content() ui.Node {
 		ui.Facts(facts...), views, d.section("Key", m.Key), d.section("Value", m.Value),
 		ui.If(
 			len(headers) > 0,
-			ui.E(
-				"section",
+			ui.E("section",
 				ui.E("header", ui.E("h2", "Headers"), ui.Muted(ui.Int(len(m.Headers)))),
 				ui.E(".tree", headers),
 			),
@@ -165,19 +163,22 @@ func (d *detail) content() ui.Node {
 	}
 }
 
+// section shows the key or the value, in the view that the URL selects.
 func (d *detail) section(title string, p payload.Payload) ui.Node {
 	view := d.r.Value("view")
 	root := strings.ToLower(title)
 	limit := previewBytes
 	if d.r.Value("all") != "" {
-		limit = 1 << 30
+		limit = 1 << 30 // no limit
 	}
+
 	var body ui.Node
 	var clipped bool
 	switch tree := p.Tree(); {
 	case len(p.Raw) == 0:
 		return ui.E("section", ui.E("header", ui.E("h2", title), brief(p)))
 	case view == "hex" || p.Format == payload.Hex:
+		// A dump takes more than four characters for each byte.
 		body = ui.Code(hex.Dump(p.Raw[:min(len(p.Raw), limit/4)])).Add(ui.A("class", "hex"))
 		clipped = len(p.Raw) > limit/4
 	case view == "" && tree != nil && len(tree.Children) > 0:
@@ -188,6 +189,7 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 		body = ui.Code(payload.Clip(p.Text, limit))
 		clipped = len(p.Text) > limit
 	}
+
 	var more ui.Node
 	if clipped && limit == previewBytes {
 		more = d.view(view, "true", "Show all ", ui.Bytes(len(p.Raw)))
@@ -226,6 +228,8 @@ func (d *detail) formatOf(p payload.Payload) ui.Node {
 		d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+"/versions", nil, &versions) != nil || len(versions) == 0 {
 		return []ui.Node{"Schema ", p.Schema}
 	}
+
+	// Several subjects may share the schema: prefer one that is named after this topic.
 	v := versions[max(0, slices.IndexFunc(versions, func(v version) bool {
 		return strings.HasPrefix(v.Subject, d.Name+"-")
 	}))]
@@ -235,6 +239,8 @@ func (d *detail) formatOf(p payload.Payload) ui.Node {
 	}
 }
 
+// branches shows the children of a JSON value. It sets clipped if it leaves out fields or shortens
+// a value to limit bytes.
 func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool) (nodes []ui.Node) {
 	for _, child := range t.Children {
 		if d.fields == 0 {
@@ -244,15 +250,13 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 		d.fields--
 		field := path + "." + child.Name
 		name := payload.Clip(child.Name, cellBytes)
-		if len(field) > 1000 { // too deep for a link
-			field = field[:1000]
+		if len(field) > maxPathBytes {
+			field = field[:maxPathBytes]
 		}
 		if len(child.Children) > 0 {
-			nodes = append(nodes, ui.E(
-				"details",
+			nodes = append(nodes, ui.E("details",
 				ui.A("open", ""),
-				ui.E(
-					"summary",
+				ui.E("summary",
 					ui.E("span.name", name),
 					ui.If(child.Kind == payload.Array, ui.Muted(" ", ui.Count(len(child.Children), "item", "items"))),
 				),
@@ -283,7 +287,7 @@ func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
 		)
 	}
 	line := ui.E(".leaf", ui.E("span.text", ui.If(name != "", ui.E("span.name", name), " "), shown))
-	if len(field) >= 1000 || d.links == previewFields { // each link repeats the query
+	if len(field) >= maxPathBytes || d.links == previewFields { // each link repeats the URL's query, so they are limited
 		return line
 	}
 	d.links++

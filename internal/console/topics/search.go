@@ -22,7 +22,7 @@ const (
 	progressInterval = 200 * time.Millisecond
 	liveInterval     = 500 * time.Millisecond
 	liveBurst        = 100 // the most records shown per interval
-	liveRows         = 500
+	liveRows         = 500 // the most rows that the browser keeps
 )
 
 // scan is the progress of a search.
@@ -38,8 +38,9 @@ func (q *query) newScan(c browse.Cursor) *scan {
 	return &scan{Reader: browse.NewReader(q.fetch, c, q.newest), total: c.Remaining()}
 }
 
-// advance returns the rows of the next matches, until the scan is done, has a number of matches in all,
-// has read searchBytes, or has run for some time.
+// advance returns the rows of the next matches. It stops when the scan is done, has that many
+// matches in all, or has read searchBytes, and after the time slice, so that the caller can report
+// progress.
 func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Duration) (rows []ui.Node, err error) {
 	for began := time.Now(); s.matches < matches && s.bytes < searchBytes && time.Since(began) < slice; {
 		record, err := s.Next(ctx)
@@ -47,20 +48,22 @@ func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Du
 			s.done = err == nil
 			return rows, err
 		}
-		s.records = s.records + 1
-		s.bytes = s.bytes + int64(record.Size())
+		s.records++
+		s.bytes += int64(record.Size())
 		m := q.decoder.Message(&record.Record, q.format)
 		if m.Value.Err != nil {
 			s.undecodable++
 		}
 		if q.filter.Match(m) {
 			rows = append(rows, q.row(record, m))
-			s.matches = s.matches + 1
+			s.matches++
 		}
 	}
 	return rows, nil
 }
 
+// searchView is the page of a search, without results. It fixes the offsets now and passes them to
+// the stream, which search serves.
 func (q *query) searchView() (ui.Node, error) {
 	c, notices, err := q.cursor(true)
 	if err != nil {
@@ -88,6 +91,7 @@ func (q *query) search(out *web.Stream) error {
 	ctx, cancel := context.WithTimeout(q.r.Ctx, searchTime)
 	defer cancel()
 	s := q.newScan(c)
+
 	for stopped := ""; stopped == "" && !s.done; {
 		var rows []ui.Node
 		switch rows, err = q.advance(ctx, s, searchMatches, progressInterval); {
@@ -111,8 +115,7 @@ func (q *query) search(out *web.Stream) error {
 // progress says how far a search has come, and whether its result is complete.
 func (q *query) progress(s *scan, stopped string) ui.Node {
 	c := s.Cursor()
-	counts := ui.E(
-		"span.counts",
+	counts := ui.E("span.counts",
 		ui.E("b", ui.Count(s.matches, "match", "matches")),
 		" in ",
 		ui.Count(s.records, "record", "records"),
@@ -125,6 +128,7 @@ func (q *query) progress(s *scan, stopped string) ui.Node {
 		),
 		ui.If(!s.done, "; up to ", ui.Int(c.Remaining()), " remain"),
 	)
+
 	resume := ui.Button{
 		Label: "Continue",
 		Icon:  "play",
@@ -164,7 +168,7 @@ func (q *query) live(out *web.Stream) error {
 	if err != nil {
 		return err
 	}
-	ends := map[int32]int64{}
+	ends := map[int32]int64{} // where the next round starts in each partition
 	var received, dropped int64
 	tick := time.NewTicker(liveInterval)
 	defer tick.Stop()
@@ -177,8 +181,8 @@ func (q *query) live(out *web.Stream) error {
 			return err
 		}
 		if limit == liveBurst { // the first round is history
-			received = received + s.records
-			dropped = dropped + s.Cursor().Remaining()
+			received += s.records
+			dropped += s.Cursor().Remaining()
 		}
 		if len(rows) > 0 {
 			out.Prepend("records", liveRows, rows...)

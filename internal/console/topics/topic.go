@@ -56,8 +56,11 @@ func (t *topic) usage() *inventory.ClusterUsage {
 func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 	figures, _ := t.figures()
 	return &ui.Page{
-		Title: t.Name, Crumbs: crumbs(), Refresh: refresh, Body: body,
-		Badges: []ui.Node{ui.Badge(t.Health()), ui.If(t.Internal, ui.Badge(ui.Neutral, "Internal"))},
+		Title:   t.Name,
+		Crumbs:  crumbs(),
+		Refresh: refresh,
+		Body:    body,
+		Badges:  []ui.Node{ui.Badge(t.Health()), ui.If(t.Internal, ui.Badge(ui.Neutral, "Internal"))},
 		Actions: []ui.Node{
 			ui.Button{
 				Label:    "Produce",
@@ -92,7 +95,7 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 // meters are the latest samples of the topics that a session has open.
 type meters struct {
 	mu   sync.Mutex
-	last map[[16]byte]sample
+	last map[[16]byte]sample // by topic ID, so that a recreated topic starts over
 }
 
 type sample struct {
@@ -111,13 +114,13 @@ func (m *meters) rate(id [16]byte, u *inventory.TopicUsage) float64 {
 	defer m.mu.Unlock()
 	before, ok := m.last[id]
 	switch age := now.at.Sub(before.at); {
-	case u.Records < 0:
+	case u.Records < 0: // an end offset is unknown, so the sum is wrong
 		return -1
-	case ok && age < time.Second:
+	case ok && age < time.Second: // too short to measure
 		return before.rate
 	case ok && age < time.Minute:
 		now.rate = float64(max(0, now.end-before.end)) / age.Seconds()
-	case m.last == nil || len(m.last) > 100:
+	case m.last == nil || len(m.last) > 100: // bounds the memory
 		m.last = map[[16]byte]sample{}
 	}
 	m.last[id] = now
@@ -226,7 +229,9 @@ func partitionState(p partition) ui.Node {
 
 func (t *topic) consumers() (*ui.Page, error) {
 	type group = *inventory.GroupLag
-	p := t.page(3*time.Second, ui.E("p.loading", "Loading…")) // first, or its requests would wait behind those for all groups
+	// The header comes first, or its requests would wait behind those for all groups on the same
+	// connections.
+	p := t.page(3*time.Second, ui.E("p.loading", "Loading…"))
 	lags, err := inventory.Lags(t.r)
 	if errors.Is(err, web.ErrPending) {
 		return p, nil
