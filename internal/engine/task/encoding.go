@@ -155,8 +155,8 @@ func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
 					break
 				}
 			}
-			b = appendInts(b, int64(n)*markKinds+k)
-			if k <= idleMark {
+			b = appendInts(b, int64(n)*markKinds+k) // the length and the kind of the run in one number
+			if k <= idleMark {                      // the other kinds imply their times
 				b = appendInts(b, time-previous)
 				previous = time
 			}
@@ -166,8 +166,8 @@ func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
 	return b
 }
 
-// decodeMetadata sets the stored fields of in, and those of s if this input has them. Metadata that
-// another tool committed has no fields.
+// decodeMetadata sets the stored fields of in, and those of s if this input has them. Metadata that another
+// tool committed has no fields. Only the holder of the lowest mark is stored, so only that mark gets one back.
 func decodeMetadata(metadata string, in *input, s *state) error {
 	text, ours := strings.CutPrefix(metadata, metadataPrefix)
 	if !ours {
@@ -209,6 +209,7 @@ func (d *decoder) marks() [][]mark {
 	previous := int64(0)
 	for w := range writers {
 		for total := d.count(maxSenders); len(writers[w]) < total && !d.failed; {
+			// The limit rejects a run that is longer than the marks that remain.
 			run := d.count((total-len(writers[w])+1)*markKinds - 1)
 			m := mark{time: topology.Start, idle: run%markKinds == idleMark}
 			switch run % markKinds {

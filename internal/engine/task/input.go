@@ -11,18 +11,18 @@ type input struct {
 	spec     *topology.Input
 	topic    *topology.Topic
 	present  bool // the topic has a partition with the task's number
-	feedback bool
+	feedback bool // the sub-topology's own output can reach this input
 
-	queue      []topology.Record
+	queue      []topology.Record // the records from head on have not been processed
 	head       int
 	next       int64 // the offset after those that were pushed
-	committed  int64
+	committed  int64 // the position of the last commit
 	end        int64 // of a bounded run; -1 until it is known
 	drained    bool  // the broker had nothing beyond next
-	emptySince int64
+	emptySince int64 // the wall time at which the queue last became empty
 	heard      int64 // the wall time of the last record
 
-	highest   int64    // event time
+	highest   int64    // the highest event time so far
 	watermark int64    // as passed to the front end
 	marks     [][]mark // of a repartition topic: by writer and the writer's partition
 	own       mark     // the watermark by this input alone
@@ -32,17 +32,26 @@ func (t *Task) openInput(i int) error {
 	in := &t.inputs[i]
 	pos := t.cfg.Positions[i]
 	*in = input{
-		spec: &t.spec.Inputs[i], topic: &t.cfg.Layout.Topics[t.layout.Inputs[i]], feedback: t.layout.Feedback[i],
-		next: pos.Offset, committed: pos.Offset, end: -1, emptySince: t.now, heard: t.now,
-		highest: topology.Start, watermark: topology.Start,
+		spec:       &t.spec.Inputs[i],
+		topic:      &t.cfg.Layout.Topics[t.layout.Inputs[i]],
+		feedback:   t.layout.Feedback[i],
+		next:       pos.Offset,
+		committed:  pos.Offset,
+		end:        -1,
+		emptySince: t.now,
+		heard:      t.now,
+		highest:    topology.Start,
+		watermark:  topology.Start,
 	}
-	if in.present = t.cfg.Partition < in.topic.Partitions; !in.present {
+	in.present = t.cfg.Partition < in.topic.Partitions
+	if !in.present { // it will never have a record, so it must not hold time back
 		if t.cfg.Bounded || t.cfg.Layout.Topology.Watermarks {
 			in.watermark = topology.End
 		}
 		in.own.time = topology.End
 		return nil
 	}
+
 	in.marks = make([][]mark, len(in.topic.Writers))
 	if err := decodeMetadata(pos.Metadata, in, &t.state); err != nil {
 		return fmt.Errorf("committed offset of topic %q, partition %d: %w", in.topic.Name, t.cfg.Partition, err)
@@ -100,6 +109,7 @@ func (t *Task) Push(input int, r *topology.Record) {
 	}
 	in.next = r.Offset + 1
 	in.drained = false
+	// Reuse the space of the processed records before the queue grows.
 	if in.head > 0 && len(in.queue) == cap(in.queue) {
 		n := copy(in.queue, in.queue[in.head:])
 		clear(in.queue[n:])
@@ -110,12 +120,13 @@ func (t *Task) Push(input int, r *topology.Record) {
 	q := &in.queue[len(in.queue)-1]
 	q.Time = q.Timestamp
 	if in.isMark(q) {
-		q.Time = topology.Start
+		q.Time = topology.Start // so that choose takes it as soon as it is first in its queue
 		return
 	}
 	if in.spec.Time != nil {
 		q.Time = in.spec.Time(q)
 	}
+	// Drop a record outside [From, Until). Its time is known only now that it has been copied.
 	if !in.spec.Internal && q.Time >= 0 &&
 		(q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
 		*q = topology.Record{}
@@ -134,8 +145,8 @@ func (t *Task) Fetched(input int, next int64, drained bool) {
 	in.drained = drained
 }
 
-// choose returns the input with the oldest first record, and how many of its records precede those of
-// the other inputs. A watermark record is a run of its own.
+// choose returns the input with the oldest first record, and how many of its records precede those of the
+// other inputs. A watermark record is a run of its own. n is 0 if the task has to wait.
 func (t *Task) choose() (first, n int) {
 	first = -1
 	second := -1
@@ -164,7 +175,7 @@ func (t *Task) choose() (first, n int) {
 	if second >= 0 {
 		limit = headTime(second)
 		if second < first {
-			limit-- // no overflow: the first record of the run is older
+			limit-- // the lower index wins a tie; no overflow, since the run's first record is older
 		}
 	}
 	for n = 1; n < len(run) && run[n].Time <= limit && !in.isMark(&run[n]); {
@@ -174,6 +185,8 @@ func (t *Task) choose() (first, n int) {
 }
 
 // waitsFor reports whether an empty input keeps the task from processing its other inputs.
+// Unless MaxTaskIdle is negative, it does while the broker may have records for it, and then for MaxTaskIdle
+// more. The second wait does not apply to a feedback input, whose records depend on this task's own progress.
 func (t *Task) waitsFor(in *input) bool {
 	if t.cfg.MaxTaskIdle < 0 || in.exhausted() {
 		return false

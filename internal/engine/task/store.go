@@ -45,7 +45,7 @@ type Store struct {
 	writes  []write                  // in the order of the first write to each key
 	index   btree.Map[string, int32] // into writes; the keys point into the arena
 	expired []keyRange               // hide entries of the base
-	version int                      // changes with the index
+	version int                      // changes with the index, so that a scan notices new keys from its visitor
 	arena   arena
 }
 
@@ -70,6 +70,7 @@ func view(b []byte) string {
 	return unsafe.String(unsafe.SliceData(b), len(b)) //nolint:gosec // the arena is reset only together with the index
 }
 
+// hidden reports whether a committed entry has expired since the last commit.
 func (s *Store) hidden(key []byte) bool {
 	for _, r := range s.expired {
 		if r.contains(key) {
@@ -144,11 +145,13 @@ func (s *Store) Expire(from, to []byte) error {
 		return nil
 	}
 	r := keyRange{s.arena.copy(from), s.arena.copy(to)}
+	// Uncommitted writes in the range are dropped, and so never logged.
 	for i := s.seek(r, nil, false); i >= 0; i = s.seek(r, nil, false) {
 		s.index.Delete(view(s.writes[i].key))
 		s.writes[i] = write{}
 	}
 	s.version++
+
 	for i := range s.expired {
 		// A range usually repeats or continues an earlier one.
 		if old := &s.expired[i]; old.contains(from) || len(old.to) > 0 && bytes.Equal(old.to, from) {
@@ -207,6 +210,7 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err err
 	var bounds [128]byte
 	both := append(append(bounds[:0], from...), to...)
 	r := keyRange{both[:len(from)], both[len(from):]}
+	// Start the cursor after an expired range, instead of reading entries only to hide them.
 	for _, e := range s.expired {
 		if len(e.to) > 0 && e.contains(from) {
 			from = e.to
@@ -225,7 +229,8 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err err
 	return s.merge(c, r, reverse, f)
 }
 
-// merge visits the entries of the cursor and the writes in r. A write hides the entry with its key.
+// merge visits the entries of the cursor and the writes in r. A write hides the entry with its key. The
+// visitor may change the index, so merge holds no iterator on it, and seeks each next write by key.
 func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) error {
 	key, value, time, ok := c.Next()
 	next := s.seek(r, nil, reverse)
@@ -259,8 +264,11 @@ func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) er
 	return nil
 }
 
+// writeOverhead estimates the bytes of a write and of its entry in the index.
+const writeOverhead = 96
+
 // dirtyBytes returns the memory that the uncommitted writes take.
-func (s *Store) dirtyBytes() int64 { return s.arena.used + int64(len(s.writes))*96 }
+func (s *Store) dirtyBytes() int64 { return s.arena.used + int64(len(s.writes))*writeOverhead }
 
 // Dirty reports whether the store has uncommitted writes.
 func (s *Store) Dirty() bool { return len(s.writes)+len(s.expired) > 0 }
@@ -289,6 +297,7 @@ func (s *Store) log(sink Sink, topic int, partition int32) error {
 
 // Apply passes the writes to w once they have been committed, and forgets them. They must be in the
 // base before the store is next read.
+// Expired ranges go first, because a write that is still pending was made after any expiry of its key.
 func (s *Store) Apply(w Writer) (err error) {
 	for _, r := range s.expired {
 		if err := w.DeleteRange(r.from, r.to); err != nil {
@@ -301,7 +310,8 @@ func (s *Store) Apply(w Writer) (err error) {
 	})
 	s.index.Clear()
 	clear(s.writes)
-	if s.writes = s.writes[:0]; s.arena.used < int64(cap(s.writes)) {
+	s.writes = s.writes[:0]
+	if s.arena.used < int64(cap(s.writes)) {
 		s.writes = nil // a burst has passed
 	}
 	s.expired = nil
@@ -311,9 +321,9 @@ func (s *Store) Apply(w Writer) (err error) {
 
 // An arena holds copies of keys and values until the next commit.
 type arena struct {
-	full, free [][]byte
-	chunk      []byte
-	used       int64
+	full, free [][]byte // the chunks taken since the last reset, and those left from before it
+	chunk      []byte   // the one being filled
+	used       int64    // the bytes copied since the last reset
 }
 
 const chunkSize = 16 << 10
@@ -321,7 +331,7 @@ const chunkSize = 16 << 10
 // copy returns a copy of b that is never nil.
 func (a *arena) copy(b []byte) []byte {
 	a.used += int64(len(b))
-	if len(b) > chunkSize/8 {
+	if len(b) > chunkSize/8 { // a large value would waste the rest of a chunk
 		return bytes.Clone(b)
 	}
 	if a.chunk == nil || len(b) > cap(a.chunk)-len(a.chunk) {

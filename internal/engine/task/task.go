@@ -58,7 +58,7 @@ type Task struct {
 	cfg     Config
 	spec    *topology.Subtopology
 	layout  *topology.SubLayout
-	front   topology.Task
+	front   topology.Task // the front end's task
 	inputs  []input
 	outputs []output
 	stores  []*Store
@@ -91,11 +91,13 @@ func Open(cfg Config, now int64) (*Task, error) {
 			return nil, err
 		}
 	}
+
 	front, err := t.spec.Open((*taskContext)(t))
 	if err != nil {
 		return nil, err
 	}
 	t.front = front
+	// Operators do not store their watermarks, so pass them the committed ones again.
 	for i := range t.inputs {
 		if w := t.inputs[i].watermark; w != topology.Start {
 			if err := front.Advance(i, w); err != nil {
@@ -115,7 +117,7 @@ func (t *Task) Step(now int64) (bool, error) {
 	t.now = now
 	i, n := t.choose()
 	if n == 0 {
-		if t.cfg.Bounded {
+		if t.cfg.Bounded { // an input may have reached its end without a record
 			return false, t.advance()
 		}
 		return false, nil
@@ -143,6 +145,7 @@ func (t *Task) Step(now int64) (bool, error) {
 
 func (t *Task) process(i int, batch []topology.Record) error {
 	in := &t.inputs[i]
+	// Read the times first, because the front end may overwrite the batch.
 	highest := topology.Start
 	for j := range batch {
 		highest = max(highest, batch[j].Time)
@@ -196,6 +199,8 @@ func (t *Task) Store(i int) *Store { return t.stores[i] }
 
 // Prepare flushes the front end, and writes the changelog records and watermarks to the sink. It returns
 // the position to commit for each input, or nil if the task has nothing to commit.
+// The order matters: the flush writes to the stores and emits records, and a watermark must follow those
+// records.
 func (t *Task) Prepare(now int64) ([]Position, error) {
 	t.now = now
 	if err := t.front.Flush(); err != nil {
@@ -213,6 +218,7 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 			}
 		}
 	}
+
 	if err := t.sendMarks(); err != nil {
 		return nil, err
 	}
@@ -223,7 +229,7 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 		return nil, nil
 	}
 	positions := make([]Position, len(t.inputs))
-	shared := &t.state
+	shared := &t.state // stored with the first input that is present
 	for i := range t.inputs {
 		if in := &t.inputs[i]; in.present {
 			positions[i] = Position{in.position(), encodeMetadata(in, shared)}

@@ -19,7 +19,7 @@ type Holder struct {
 // A mark is the progress of an input or of an upstream task.
 type mark struct {
 	time   int64
-	idle   bool
+	idle   bool // the source has been silent, so its time does not hold the others back
 	holder Holder
 }
 
@@ -52,7 +52,7 @@ func (in *input) receive(value []byte, layout *topology.Layout) error {
 	}
 	in.grow(writer, partition+1)
 	old := &in.marks[writer][partition]
-	m.time = max(m.time, old.time)
+	m.time = max(m.time, old.time) // a writer's time never moves back
 	*old = m
 	in.own = in.lowestMark()
 	return nil
@@ -74,6 +74,7 @@ func (in *input) lowestMark() mark {
 	return lowest
 }
 
+// minus returns t-d, saturated at Start. d must not be negative.
 func minus(t, d int64) int64 {
 	if t < topology.Start+d {
 		return topology.Start
@@ -90,7 +91,7 @@ func (t *Task) userMark(in *input) mark {
 		return mark{time: minus(max(in.highest, t.now), in.spec.Delay), idle: true}
 	}
 	return mark{
-		time:   min(minus(in.highest, in.spec.Delay), topology.End-1),
+		time:   min(minus(in.highest, in.spec.Delay), topology.End-1), // no record's time may pass for End
 		holder: Holder{in.topic.Name, t.cfg.Partition},
 	}
 }
@@ -102,9 +103,10 @@ func (t *Task) advance() error {
 	if !continuous && !t.cfg.Bounded {
 		return nil
 	}
-	floor := topology.End
-	idle := false
-	external := false
+
+	floor := topology.End // the lowest time of the inputs that count, apart from feedback
+	idle := false         // an input is idle
+	external := false     // an input is not feedback
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		if !in.spec.Internal {
@@ -116,6 +118,7 @@ func (t *Task) advance() error {
 			floor = min(floor, in.own.time)
 		}
 	}
+
 	t.idle = idle && floor == topology.End &&
 		(external || !slices.ContainsFunc(t.inputs, func(in input) bool { return in.own.counts() }))
 	for i := range t.inputs {
@@ -180,6 +183,7 @@ func (t *Task) openOutputs() {
 func (t *Task) sendMarks() error {
 	for i := range t.outputs {
 		out := &t.outputs[i]
+		// Several outputs may share a topic. The first of them sends the mark for all.
 		if out.writer < 0 || slices.Index(t.layout.Outputs, out.topic) != i {
 			continue
 		}
@@ -194,7 +198,8 @@ func (t *Task) sendMarks() error {
 		}
 		r := topology.Record{
 			Value:   encodeMark(out.writer, int(t.cfg.Partition), m),
-			Headers: []topology.Header{{Key: MarkHeader}}, Time: max(t.now, 0),
+			Headers: []topology.Header{{Key: MarkHeader}},
+			Time:    max(t.now, 0),
 		}
 		for p := range out.partitions {
 			if err := t.cfg.Sink.Write(out.topic, p, &r); err != nil {
