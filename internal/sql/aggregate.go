@@ -20,9 +20,10 @@ type aggregate struct {
 	stars       []bool    // of DISTINCT: the keys that are whole records
 	state       *column   // if it is set, the input has the partial states of a combine
 
-	closing            closing
-	updating, retracts bool // results are emitted at once; the input has retractions
-	from               []*column
+	closing  closing // empty unless the query is live and groups by a window
+	updating bool    // results are emitted at once, and retracted when they change
+	retracts bool    // the input has retractions
+	from     []*column
 }
 
 func (a *aggregate) push(conds []*expr) node {
@@ -34,6 +35,7 @@ func (a *aggregate) follow(b *binder) bool {
 	a.retracts = a.input.follow(b)
 	a.closing = findClosing(a.input, a.keys)
 	a.updating = len(a.closing) == 0
+	// DISTINCT over an input without retractions emits each row once, and never takes it back.
 	return a.updating && (a.retracts || len(a.calls) > 0)
 }
 
@@ -72,7 +74,8 @@ func (a *aggregate) describe(q *Query) (string, []node) {
 	return text + q.state(held, held+", until the window closes", !a.updating), []node{a.input}
 }
 
-// needsSet reports whether a call must remember all values.
+// needsSet reports whether a call must remember all values: to recognize duplicates, or to find the next
+// minimum or maximum when the current one is retracted.
 func (a *aggregate) needsSet(call *expr) bool {
 	return call.distinct || a.retracts && (call.op == "min" || call.op == "max")
 }
@@ -80,8 +83,13 @@ func (a *aggregate) needsSet(call *expr) bool {
 func (a *aggregate) start(r *run, out sink) {
 	f := newAggregator(r, a.from, a.keys, a.stars, a.calls, a.needsSet)
 	spec := engine.Aggregation[value.Row, *accumulator, value.Row]{
-		Key: f.appendKey, New: func(value.Row) *accumulator { return new(f.empty()) },
-		Add: f.add, Result: f.result, Equal: slices.Equal[value.Row], Codec: f, Size: (*accumulator).size,
+		Key:    f.appendKey,
+		New:    func(value.Row) *accumulator { return new(f.empty()) },
+		Add:    f.add,
+		Result: f.result,
+		Equal:  slices.Equal[value.Row],
+		Codec:  f,
+		Size:   (*accumulator).size,
 	}
 	if !a.retracts && !slices.ContainsFunc(a.calls, a.needsSet) {
 		spec.Merge = func(into, from *accumulator) { f.merge(into, from.slots) }
@@ -90,7 +98,7 @@ func (a *aggregate) start(r *run, out sink) {
 		at := slices.Index(a.from, a.state)
 		slots := make([]slot, len(a.calls))
 		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
-			if c.Value[at].S == "" {
+			if c.Value[at].S == "" { // the empty state only marks the last row of a pane; see combine
 				return 0, nil
 			}
 			err := f.decodeSlots(c.Value[at].S, slots)
@@ -100,7 +108,7 @@ func (a *aggregate) start(r *run, out sink) {
 	if !a.updating {
 		spec.Closes = a.closing.compile(a.from)
 	}
-	if len(a.keys) == 0 {
+	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
 	}
 	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))
@@ -114,14 +122,20 @@ type accumulator struct {
 
 // slot is the state of one call.
 type slot struct {
-	count, floats, intervals int64 // the values, and those of two kinds
-	high, low                int64 // the exact sum of bigints and intervals, in 128 bits
-	floatSum                 float64
-	extreme                  value.Value
+	count             int64       // the number of values
+	floats, intervals int64       // how many of them are doubles and intervals, which decides the kind of a sum
+	high, low         int64       // the exact sum of bigints and intervals, in 128 bits
+	floatSum          float64     // the sum of the doubles
+	extreme           value.Value // of min and max
 }
 
+// size estimates the memory of the accumulator.
 func (a *accumulator) size() int {
-	n := 48 + len(a.key) + 80*len(a.slots)
+	const (
+		accumulatorBytes = 48
+		slotBytes        = 80
+	)
+	n := accumulatorBytes + len(a.key) + slotBytes*len(a.slots)
 	for i := range a.slots {
 		n += len(a.slots[i].extreme.S)
 	}
@@ -132,7 +146,7 @@ func (a *accumulator) size() int {
 type aggregator struct {
 	keys            []eval
 	stars           []bool
-	calls           []fold
+	calls           []aggregateCall
 	problems        *problems
 	key             value.Row // of the last row, so that each key is computed once
 	member, payload []byte
@@ -146,7 +160,7 @@ func newAggregator(
 	c := r.compiler(layout)
 	f := &aggregator{keys: c.all(keys), stars: stars, key: make(value.Row, len(keys)), problems: r.problems}
 	for _, e := range calls {
-		f.calls = append(f.calls, fold{
+		f.calls = append(f.calls, aggregateCall{
 			expr:   e,
 			arg:    c.compile(e.args[0]),
 			filter: c.condition(conjuncts(e.args[1])...),
@@ -156,13 +170,16 @@ func newAggregator(
 	return f
 }
 
-type fold struct {
+// aggregateCall is a compiled call of an aggregate function.
+type aggregateCall struct {
 	*expr
 	arg    eval
 	filter func(value.Row) bool
-	set    bool
+	set    bool // its values go through engine.Sets; see needsSet
 }
 
+// appendKey appends the key of a row's group. It also leaves the key's values in f.key, where empty finds
+// them: the engine always asks for a row's key before it asks for a new accumulator.
 func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
 	for i, key := range f.keys {
 		f.key[i] = key(row)
@@ -232,7 +249,8 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 	return grown, err
 }
 
-// addToSet applies a value only if it is the first or last of its kind.
+// addToSet adds a value to the set of call i or removes it, and updates the slot only if that was the value's
+// first or last occurrence. The set of max is in descending order, so its first member is the extreme too.
 func (f *aggregator) addToSet(i int, s *slot, v value.Value, retract bool, sets *engine.Sets) error {
 	call := &f.calls[i]
 	f.member = value.AppendSortKey(f.member[:0], v, call.op == "max", false)
@@ -244,13 +262,15 @@ func (f *aggregator) addToSet(i int, s *slot, v value.Value, retract bool, sets 
 	if err != nil || !changed {
 		return err
 	}
+	// This is min or max, and the extreme may be gone. Start again from the first value that remains.
 	if !call.distinct && retract {
 		s.extreme = value.Value{}
 		if stored, changed, err = sets.First(i); err != nil || !changed {
 			return err
 		}
 	}
-	if stored != "" { // 3 may have been added as 3.0
+	// Equal values can differ in kind, as 3 and 3.0 do. Take back the one that was added.
+	if stored != "" {
 		if v, _, err = value.Decode(stored); err != nil {
 			return err
 		}
@@ -259,7 +279,7 @@ func (f *aggregator) addToSet(i int, s *slot, v value.Value, retract bool, sets 
 	return nil
 }
 
-func (f *aggregator) addValue(call *fold, s *slot, v value.Value, retract bool) {
+func (f *aggregator) addValue(call *aggregateCall, s *slot, v value.Value, retract bool) {
 	step := int64(1)
 	if retract {
 		step = -1
@@ -286,6 +306,7 @@ func (f *aggregator) merge(acc *accumulator, from []slot) (grown int) {
 		s := &acc.slots[i]
 		other := &from[i]
 		before := len(s.extreme.S)
+		// Only min and max have an extreme, and they use nothing else of the slot.
 		if !other.extreme.IsNull() {
 			f.addValue(call, s, other.extreme, false)
 			grown += len(s.extreme.S) - before
@@ -293,19 +314,20 @@ func (f *aggregator) merge(acc *accumulator, from []slot) (grown int) {
 		}
 		low, carry := bits.Add64(uint64(s.low), uint64(other.low), 0)
 		s.low = int64(low)
-		s.high = s.high + other.high + int64(carry)
-		s.count = s.count + other.count
-		s.floats = s.floats + other.floats
-		s.intervals = s.intervals + other.intervals
-		s.floatSum = s.floatSum + other.floatSum
+		s.high += other.high + int64(carry)
+		s.count += other.count
+		s.floats += other.floats
+		s.intervals += other.intervals
+		s.floatSum += other.floatSum
 	}
 	return grown
 }
 
+// sum adds a value if step is 1, and subtracts it if step is -1.
 func (s *slot) sum(v value.Value, step int64) {
 	if v.Kind == value.Double {
-		s.floats = s.floats + step
-		s.floatSum = s.floatSum + float64(step)*v.Float()
+		s.floats += step
+		s.floatSum += float64(step) * v.Float()
 		if s.floats == 0 {
 			s.floatSum = 0 // drops the rounding errors of retractions
 		}
@@ -320,11 +342,13 @@ func (s *slot) sum(v value.Value, step int64) {
 	}
 	low, carry := operation(uint64(s.low), uint64(v.N), 0)
 	s.low = int64(low)
-	s.high = s.high + step*(v.N>>63+int64(carry))
+	s.high += step * (v.N>>63 + int64(carry)) // v.N>>63 is the high word of v.N, extended to 128 bits
 }
 
+// total returns the result of sum or avg. It is an interval if all values were, and an error if only some
+// were.
 func (s *slot) total(average bool) (value.Value, error) {
-	fits := s.high == s.low>>63
+	fits := s.high == s.low>>63 // the high word is only the sign of the low one
 	sum := float64(s.low)
 	if !fits {
 		sum = math.Ldexp(float64(s.high), 64) + float64(uint64(s.low))
@@ -337,7 +361,7 @@ func (s *slot) total(average bool) (value.Value, error) {
 	case s.count == 0:
 		return value.Value{}, nil
 	case s.intervals == s.count:
-		return timeArithmetic('*', value.Duration(1), value.Float(sum))
+		return timeArithmetic('*', value.Duration(1), value.Float(sum)) // rounds, and checks the range
 	case s.intervals > 0:
 		return value.Value{}, errKind
 	case average || s.floats > 0:
@@ -381,9 +405,8 @@ func (f *aggregator) appendSlots(dst []byte, slots []slot) []byte {
 		case "min", "max":
 			dst = value.Append(dst, s.extreme)
 		default:
-			for _, n := range [...]int64{
-				s.count, s.floats, s.intervals, s.high, s.low, int64(math.Float64bits(s.floatSum)),
-			} {
+			floatBits := int64(math.Float64bits(s.floatSum))
+			for _, n := range [...]int64{s.count, s.floats, s.intervals, s.high, s.low, floatBits} {
 				dst = value.Append(dst, value.Int(n))
 			}
 		}

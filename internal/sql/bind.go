@@ -19,17 +19,18 @@ const (
 // binder builds the plan of a statement. It keeps the first error, and then builds no more.
 type binder struct {
 	source string
-	now    int64
+	now    int64 // the value of now(), which is constant for the whole query
 	topics func() ([]string, error)
 	tables func() ([]Table, error)
 	whole  syntax.Span // of the query
 	// persistent means that runners will run the query.
 	persistent bool
-	nodes      int
-	terms      int
+	nodes      int // the number of nodes so far, which is also the last ID
+	terms      int // the size of all expressions so far
 	err        error
 }
 
+// fail records the first error. It returns NULL, so that a caller can go on with a valid expression.
 func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
 	if b.err == nil {
 		b.err = syntax.Errorf(b.source, at, format, a...)
@@ -46,9 +47,11 @@ func (b *binder) failLive(at syntax.Span, format string, a ...any) {
 	}
 }
 
-// spend counts the terms of expressions.
-func (b *binder) spend(at syntax.Span, terms int) {
-	if b.terms += terms; b.terms > maxExprSize {
+// countTerms limits the total size of the expressions. An expression that is used twice counts twice, because
+// it is compiled twice.
+func (b *binder) countTerms(at syntax.Span, terms int) {
+	b.terms += terms
+	if b.terms > maxExprSize {
 		b.fail(at, "query too large: the limit is %d terms", maxExprSize)
 	}
 }
@@ -62,7 +65,8 @@ func (b *binder) limitColumns(at syntax.Span, n int) {
 // base returns the common part of a new node. IDs increase, so those of a join's left input are all
 // below those of its right input.
 func (b *binder) base(at syntax.Span) base {
-	if b.nodes++; b.nodes > maxNodes {
+	b.nodes++
+	if b.nodes > maxNodes {
 		b.fail(at, "query too large: the limit is %d steps", maxNodes)
 	}
 	return base{id: b.nodes, span: at}
@@ -88,12 +92,13 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		if slices.ContainsFunc(q.With[:i], func(o syntax.Named) bool { return o.Name.Text == n.Name.Text }) {
 			b.fail(n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
 		}
-		b.query(n.Query, visible)
-		if b.err != nil { // for its errors, even if it is not used
+		b.query(n.Query, visible) // only for its errors, even if it is not used; each use binds it again
+		if b.err != nil {
 			break
 		}
 		visible = &with{n, visible}
 	}
+
 	var p plan
 	var order []*expr
 	if q.Select != nil {
@@ -109,6 +114,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 			order = append(order, e)
 		}
 	}
+
 	offset := b.count(q.Offset, "OFFSET", 0)
 	count := b.count(q.Limit, "LIMIT", engine.End)
 	limited := &p.node
@@ -136,6 +142,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 	return p
 }
 
+// count returns the value of LIMIT or OFFSET, or absent if there is none. As in PostgreSQL, NULL means none.
 func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 	if e == nil {
 		return absent
@@ -236,11 +243,8 @@ func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 		case e.Name.Text == "":
 			all = append(all, itemsOf(s.outputs(), e.Span)...)
 		case len(s.table(e.Name)) == 0:
-			b.fail(
-				e.Name.Span,
-				"unknown table %q: only a table can precede .*; name the members of an object one by one",
-				e.Name.Text,
-			)
+			b.fail(e.Name.Span,
+				"unknown table %q: only a table can precede .*; name the members of an object one by one", e.Name.Text)
 		default:
 			all = append(all, itemsOf(s.table(e.Name).outputs(), e.Span)...)
 		}
@@ -276,14 +280,12 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 	switch e.Kind {
 	case syntax.Number:
 		n, _ := value.ParseNumber(e.Text)
+		// A position at or after * cannot be counted, because * has no fixed number of columns.
 		if n.Kind == value.Bigint && n.N > 0 &&
 			slices.ContainsFunc(list[:min(n.N, int64(len(list)))], func(it item) bool { return it.star }) {
-			return b.fail(
-				e.Span,
+			return b.fail(e.Span,
 				"%s position %s is unknown, because the fields of * differ from record to record; name the column",
-				clause,
-				e.Text,
-			)
+				clause, e.Text)
 		}
 		if n.Kind != value.Bigint || n.N < 1 || n.N > int64(len(list)) {
 			return b.fail(e.Span, "%s position %s is not in the select list", clause, e.Text)
@@ -310,13 +312,17 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 // key binds an entry of GROUP BY or ORDER BY.
 func (b *binder) key(s scope, e *syntax.Expr, list items, clause string) *expr {
 	if found := b.listed(e, list, clause); found != nil {
-		b.spend(e.Span, found.size)
+		b.countTerms(e.Span, found.size)
 		return found
 	}
 	return b.expr(s, e)
 }
 
 // selection binds a SELECT, and returns its ORDER BY in terms of the resulting node.
+//
+// It stacks the nodes in SQL's order of evaluation: FROM, WHERE, GROUP BY, HAVING, rankings, DISTINCT, and the
+// select list. A grouping hides the columns below it, so each one rewrites the expressions in terms of its
+// own.
 func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*expr) {
 	sel := q.Select
 	b.limitColumns(q.Span, max(len(sel.GroupBy), len(q.OrderBy)))
@@ -324,20 +330,21 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	if sel.Where != nil {
 		n = filtered(n, conjuncts(b.scalar(s, sel.Where, "WHERE")))
 	}
+
 	list := b.selectList(s, sel.Items)
 	exprs := list.exprs() // followed by those of ORDER BY
 	for _, o := range q.OrderBy {
 		exprs = append(exprs, b.key(s, o.Expr, list, "ORDER BY"))
 	}
+
 	aggregated := slices.ContainsFunc(exprs, func(e *expr) bool { return e.find((*expr).isAggregate) != nil })
 	if aggregated || len(sel.GroupBy) > 0 || sel.Having != nil {
 		var keys []*expr
 		for _, e := range sel.GroupBy {
-			keys = append(keys, b.without(
-				b.without(b.key(s, e, list, "GROUP BY"), (*expr).isAggregate, "GROUP BY"),
-				(*expr).isRanking,
-				"GROUP BY",
-			))
+			key := b.key(s, e, list, "GROUP BY")
+			key = b.without(key, (*expr).isAggregate, "GROUP BY")
+			key = b.without(key, (*expr).isRanking, "GROUP BY")
+			keys = append(keys, key)
 		}
 		const rule = "must appear in GROUP BY or be used in an aggregate"
 		g := b.grouping(n, q.Span, keys)
@@ -345,11 +352,11 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = b.grouped(g, rule, exprs...)
 		if sel.Having != nil {
 			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
-			n = filtered(
-				n, conjuncts(b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]),
-			)
+			having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
+			n = filtered(n, conjuncts(having))
 		}
 	}
+
 	n, exprs = b.rankings(n, exprs)
 	if sel.Distinct {
 		g := b.grouping(n, q.Span, exprs[:len(list)])
@@ -357,6 +364,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		n = g
 		exprs = b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)
 	}
+
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {
 		if e.col == nil {
@@ -398,9 +406,10 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 				b.limitColumns(e.span, len(g.columns))
 			}
 			return ref(g.columns[len(g.keys)+i], e.span)
-		case e.col == nil:
+		case e.col == nil: // replaceAll goes on with the arguments
 			return nil
 		}
+		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
 			if key.col != nil && key.col.contains(e.col) {
 				result := ref(g.columns[i], e.span)
@@ -434,7 +443,9 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			limit:      engine.End,
 		}
 		s.ranking = map[string]engine.Ranking{
-			"row_number": engine.RowNumber, "rank": engine.Rank, "dense_rank": engine.DenseRank,
+			"row_number": engine.RowNumber,
+			"rank":       engine.Rank,
+			"dense_rank": engine.DenseRank,
 		}[e.op]
 		s.rank = s.newColumn()
 		n = s

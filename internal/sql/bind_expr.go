@@ -13,7 +13,9 @@ import (
 
 // scalar binds an expression of a clause that allows neither aggregates nor rankings.
 func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
-	return b.without(b.without(b.expr(s, e), (*expr).isAggregate, clause), (*expr).isRanking, clause)
+	bound := b.expr(s, e)
+	bound = b.without(bound, (*expr).isAggregate, clause)
+	return b.without(bound, (*expr).isRanking, clause)
 }
 
 // without rejects the parts of e for which f is true.
@@ -39,7 +41,7 @@ func (b *binder) exprs(s scope, all []*syntax.Expr) []*expr {
 }
 
 func (b *binder) expr(s scope, e *syntax.Expr) *expr {
-	b.spend(e.Span, 1)
+	b.countTerms(e.Span, 1)
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
 	}
@@ -60,6 +62,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	case syntax.Column:
 		return b.resolve(s, e.Name, e.Span)
 	case syntax.Member:
+		// In a.b, a is a table if there is one of that name, and otherwise a column with the member b.
 		if first := e.Args[0]; first.Kind == syntax.Column {
 			if table := s.table(first.Name); len(table) > 0 {
 				return b.resolve(table, e.Name, e.Span)
@@ -93,6 +96,8 @@ func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
 	if slices.ContainsFunc(args, func(a *expr) bool { return a.op != opConst }) {
 		return e
 	}
+
+	// Fold the constants.
 	p := &problems{source: b.source, byKey: map[problemKey]*problem{}}
 	v := compiler{problems: p}.compile(e)(nil)
 	if len(p.all) > 0 { // it is reported if a row needs it
@@ -101,14 +106,15 @@ func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
 	return constant(v, at)
 }
 
+// operator binds an operator. BETWEEN and CASE with an operand become comparisons, which repeat the operand.
 func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 	switch e.Text {
 	case "between":
-		b.spend(e.Span, args[0].size)
+		b.countTerms(e.Span, args[0].size)
 		return b.apply("and", e.Span, b.apply(">=", e.Span, args[0], args[1]), b.apply("<=", e.Span, args[0], args[2]))
 	case "case of":
 		for i := 1; i+1 < len(args); i += 2 {
-			b.spend(e.Span, args[0].size)
+			b.countTerms(e.Span, args[0].size)
 			args[i] = b.apply("=", e.Span, args[0], args[i])
 		}
 		return b.apply("case", e.Span, args[1:]...)
@@ -145,16 +151,14 @@ func (b *binder) typeNamed(name syntax.Name) string {
 		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day",
 			name.Text)
 	} else if to == "" {
-		b.fail(
-			name.Span,
-			"unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json",
-			name.Text,
-		)
+		b.fail(name.Span,
+			"unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", name.Text)
 	}
 	return to
 }
 
 func (b *binder) cast(s scope, e *syntax.Expr) *expr {
+	// The parser takes any word before a string for a type. If it is none, an operator is probably missing.
 	if e.Kind == syntax.Literal && canonicalType(e.Name.Text) == "" && !strings.EqualFold(e.Name.Text, "date") {
 		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
 	}
@@ -163,7 +167,7 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		return constant(value.Value{}, e.Span)
 	}
 	result := b.apply("::"+to, e.Span, b.expr(s, e.Args[0]))
-	if e.Kind == syntax.Literal && result.op != opConst {
+	if e.Kind == syntax.Literal && result.op != opConst { // apply could not fold the cast, so it failed
 		hint := map[string]string{
 			"timestamp": ": expected a time such as '2026-11-01 12:00:00'",
 			"interval":  ": expected amounts of milliseconds, seconds, minutes, hours, days or weeks; months and years are not supported",
@@ -189,6 +193,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case !result.isAggregate() && (e.Distinct || e.Filter != nil):
 		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER", e.Name.Text)
 	}
+
 	least, most := arity(result)
 	if n := len(e.Args); n < least || n > most {
 		expected := human.Count(least, "argument", "arguments")
@@ -223,6 +228,7 @@ func alternative(name string) string {
 	return ""
 }
 
+// arity returns the least and the most arguments of a function. Rankings and now take none.
 func arity(e *expr) (least, most int) {
 	switch f, ok := lookup(e.op); {
 	case ok:
@@ -237,6 +243,7 @@ func arity(e *expr) (least, most int) {
 	return 0, 0
 }
 
+// aggregate binds the argument and the filter of an aggregate. count(*) counts a constant that is never NULL.
 func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	arg := constant(value.Bool(true), e.Span)
 	filter := constant(value.Bool(true), e.Span)
@@ -246,7 +253,7 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	if e.Filter != nil {
 		filter = b.scalar(s, e.Filter, "FILTER")
 	}
-	result.distinct = e.Distinct && result.op != "min" && result.op != "max"
+	result.distinct = e.Distinct && result.op != "min" && result.op != "max" // DISTINCT cannot change an extreme
 	return result.with([]*expr{arg, filter})
 }
 
@@ -268,7 +275,7 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 // suggest returns a hint with the candidate that is closest to a misspelled name, or "".
 func suggest(name string, candidates []string) string {
 	best := ""
-	least := min(3, len(name)/2+1)
+	least := min(3, len(name)/2+1) // the distance must be below it
 	for _, c := range candidates {
 		if len(name) >= len(c)+least {
 			continue
@@ -284,6 +291,7 @@ func suggest(name string, candidates []string) string {
 	return fmt.Sprintf("; did you mean %s?", syntax.Quote(best))
 }
 
+// editDistance returns the Levenshtein distance in bytes, and keeps only one row of the table.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -48,6 +48,8 @@ func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 	return outputs
 }
 
+// topic binds a name in FROM: a query in WITH if there is one, or else a view or declared table, or else a
+// topic.
 func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	var queries []*with
 	for w := visible; w != nil; w = w.outer {
@@ -57,6 +59,7 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		p := b.query(found[0].Query, found[0].outer)
 		return p.node, relation{name: name.Text, outputs: b.rename(p.outputs, found[0].Columns)}
 	}
+
 	all, err := b.topics()
 	var tables []Table
 	if err == nil {
@@ -67,7 +70,7 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	}
 	for _, t := range tables {
 		if !slices.Contains(all, t.Name) && slices.Contains(all, t.Topic) {
-			all = append(slices.Clip(all), t.Name)
+			all = append(slices.Clip(all), t.Name) // Clip, because b.topics returns a shared slice
 		}
 	}
 	found := b.topicNamed(name, all)
@@ -106,6 +109,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		}
 		return filtered(u, on), s
 	}
+	// The join takes its ID between its two inputs; join.side depends on that.
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
 	right, more := b.from(t.Right, visible)
 	j.inputs = [2]node{left, right}
@@ -148,6 +152,7 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 		b.fail(t.Name.Span, "wrong arguments of %s: expected %s(table, time, %s)", t.Name.Text, kind, usage)
 		return input, relation{}
 	}
+
 	w := &window{base: b.base(t.Span), input: input, session: kind == "SESSION", time: b.scalar(s, t.Args[0], kind)}
 	w.slide = b.length(t.Args[1])
 	w.size = b.length(t.Args[lengths])
@@ -160,7 +165,9 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	}
 	w.begin = w.newColumn()
 	w.end = w.newColumn()
+
 	r := s[0]
+	// The bounds of this window replace those of a window below it.
 	r.outputs = slices.DeleteFunc(r.outputs, func(o output) bool {
 		return o.name == "window_start" || o.name == "window_end"
 	})
@@ -178,5 +185,5 @@ func (b *binder) length(e *syntax.Expr) int64 {
 	}
 	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute'",
 		excerpt(b.source, e.Span))
-	return 1
+	return 1 // not 0, because the caller divides by it
 }

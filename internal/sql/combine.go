@@ -23,10 +23,10 @@ type combine struct {
 	columns     []*column // of the keys, the state and, with panes, the time
 
 	time      *expr // nil without panes
-	pane, lag int64
+	pane, lag int64 // the length of a pane, and window.lag of the windows above
 	session   bool
 	closing   closing // without panes
-	hold      bool    // a repartition follows
+	hold      bool    // a repartition follows, which sends watermarks only at commits
 	from      []*column
 }
 
@@ -67,11 +67,13 @@ func (b *binder) usePanes(a *aggregate) *combine {
 	if !ok || w.slide > w.size || !a.mergeable() || slices.Contains(a.stars, true) {
 		return nil
 	}
+	// The calls must not use the bounds of the window, and a key must not mix them with other columns.
 	ofWindow := func(e *expr) bool { return e.only(func(c *column) bool { return c.owner == w.id }) }
 	if slices.ContainsFunc(a.calls, func(e *expr) bool { return !w.below(e) }) ||
 		slices.ContainsFunc(a.keys, func(e *expr) bool { return !ofWindow(e) && !w.below(e) }) {
 		return nil
 	}
+
 	c := &combine{
 		base:    b.base(a.span),
 		input:   w.input,
@@ -81,6 +83,8 @@ func (b *binder) usePanes(a *aggregate) *combine {
 		lag:     w.lag,
 		session: w.session,
 	}
+
+	// The steps above the combine now see only its columns.
 	for i, e := range w.keys {
 		w.keys[i] = c.key(e, false)
 	}
@@ -135,17 +139,20 @@ func (c *combine) describe(q *Query) (string, []node) {
 // partial is the state of a key in a pane.
 type partial struct {
 	accumulator
-	first, last int64
+	first, last int64 // the lowest and the highest time of its rows
 }
 
 func (c *combine) start(r *run, out sink) {
 	f := newAggregator(r, c.from, c.keys, c.stars, c.calls, nil)
-	var t, pane int64 // of the last row
+	// The time and the pane of the current row. Key sets them, and the engine calls it before the other
+	// functions.
+	var t, pane int64
 	spec := engine.Combining[value.Row, *partial, value.Row]{
-		Hold: c.hold, Ordered: c.session,
-		Key:  func(dst []byte, row value.Row) ([]byte, bool) { return f.appendKey(dst, row), true },
-		New:  func(row value.Row) *partial { return &partial{f.empty(), t, t} },
-		Size: func(p *partial) int { return 16 + p.size() },
+		Hold:    c.hold,
+		Ordered: c.session,
+		Key:     func(dst []byte, row value.Row) ([]byte, bool) { return f.appendKey(dst, row), true },
+		New:     func(row value.Row) *partial { return &partial{f.empty(), t, t} },
+		Size:    func(p *partial) int { return 16 + p.size() },
 		Add: func(p *partial, row value.Row) (int, error) {
 			p.first = min(p.first, t)
 			p.last = max(p.last, t)
@@ -162,9 +169,11 @@ func (c *combine) start(r *run, out sink) {
 			if t, ok = timeOf(row); !ok {
 				return dst, false
 			}
-			pane = t - (t%c.pane+c.pane)%c.pane
+			pane = t - (t%c.pane+c.pane)%c.pane // rounds down, also before 1970
 			return f.appendKey(binary.BigEndian.AppendUint64(dst, uint64(pane)), row), true
 		}
+		// A row must move on before the watermark can close a window that it belongs to. A hopping window may
+		// end with the pane, and a session may close as soon as the watermark has passed the row.
 		spec.Due = func(value.Row) int64 {
 			if c.session {
 				return t + 1 - c.lag
@@ -175,12 +184,15 @@ func (c *combine) start(r *run, out sink) {
 	c.input.start(r, engine.Combine(r.env, spec, out))
 }
 
+// emitter returns the function that turns a partial state into rows: the keys, the encoded slots as text and,
+// with panes, the time.
 func (c *combine) emitter(f *aggregator) func(*partial, func(value.Row) error) error {
 	var rows arena
 	var buf []byte
 	return func(p *partial, emit func(value.Row) error) error {
 		buf = f.appendSlots(buf[:0], p.slots)
-		row := append(f.appendKeyValues(rows.new(len(c.columns))[:0], &p.accumulator), value.String(string(buf)))
+		row := f.appendKeyValues(rows.new(len(c.columns))[:0], &p.accumulator)
+		row = append(row, value.String(string(buf)))
 		if c.time == nil {
 			return emit(row)
 		}

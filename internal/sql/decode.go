@@ -20,7 +20,7 @@ type decoder struct {
 	others   []int // the indexes of the pseudo-columns and the whole record
 	parses   bool  // false if the query only wants the value as text
 	registry func([]byte) ([]byte, error)
-	upserts  bool
+	upserts  bool // a tombstone deletes a row, and is no fault
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
@@ -29,14 +29,15 @@ type decoder struct {
 	failure error // of the registry
 }
 
+// fieldSlot is a field that the query names, such as a.b.c.
 type fieldSlot struct {
-	index   int // in the layout
-	name    string
-	exact   bool
-	rest    []syntax.Name
-	match   uint8  // in the current record
-	matched string // the name there
-	seen    bool   // in any record
+	index   int           // in the layout
+	name    string        // the first name of the path
+	exact   bool          // it was quoted, so its case must match
+	rest    []syntax.Name // the other names of the path
+	match   uint8         // how well a member of the current record has matched
+	matched string        // the name of that member
+	seen    bool          // a record had the field, so no warning is due
 }
 
 // advice returns a clause for the warning that no record had the field, or "".
@@ -50,6 +51,7 @@ func (f fieldSlot) advice() string {
 	return ""
 }
 
+// The values of fieldSlot.match. An exact match wins over one that differs in case.
 const (
 	noMatch = iota
 	caseMatch
@@ -62,7 +64,7 @@ const (
 	notObject
 	undecodable
 	viewChange // not a fault of the record: it is a change of a view, but is read as a row
-	badKinds
+	badKinds   // the number of reasons
 )
 
 type badRecords struct {
@@ -88,6 +90,8 @@ func newDecoder(s *scan, registry func([]byte) ([]byte, error)) *decoder {
 			d.others = append(d.others, i)
 		}
 	}
+	// A query without fields, such as count(*), still validates the records, to report those that are not
+	// objects. Only one that reads them as _value does not.
 	d.parses = slices.ContainsFunc(layout, (*column).isField) ||
 		!slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
 	return d
@@ -147,6 +151,7 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 			d.note(notObject, r, nil)
 		}
 	}
+
 	for i := range r.Headers {
 		if h := &r.Headers[i]; h.Key == KindsHeader && isObject {
 			d.restoreKinds(view(h.Value), row)
@@ -154,6 +159,7 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 			d.note(viewChange, r, nil)
 		}
 	}
+
 	for _, i := range d.others {
 		switch name := d.layout[i].pseudo; {
 		case name == "" && isObject:
@@ -172,7 +178,8 @@ func IsTemporary(err error) bool {
 	return errors.As(err, &e) && e.Temporary()
 }
 
-// plainJSON converts typed JSON of any kind.
+// plainJSON converts typed JSON of any kind to standard JSON. It wraps the text in an array, because only
+// value.Items reads the typed form.
 func plainJSON(typed string) string {
 	it := value.Value{Kind: value.Array, S: "[" + typed + "]"}.Items()
 	if !it.Next() {

@@ -17,6 +17,16 @@
 // in a runner. Plan.Topology cuts it into sub-topologies, whose tasks build the same operators over
 // durable stores.
 //
+// The files, in the order in which a query passes through them:
+//
+//	entry        query.go, persistent.go
+//	binding      bind*.go, scope.go, expr.go, table.go
+//	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join.go, sort.go, exchange.go
+//	expressions  eval.go, function*.go, problem.go
+//	in a client  run.go, input.go, watermark.go, source.go
+//	in a runner  plan.go, topology.go, task.go, task_output.go
+//	records      decode.go, encode.go
+//
 // A value that an expression cannot use never ends a query, unless it is strict. The expression is
 // NULL, and the problem is counted and reported.
 package sql

@@ -29,10 +29,10 @@ type Encoded struct {
 // An Encoder converts the rows of a result to records with JSON values.
 type Encoder struct {
 	columns    []Column
-	names      []string // quoted, with a colon
-	key, stamp int      // the indexes of _key and _timestamp, or -1
-	taken      map[string]bool
-	keyBuf     []byte
+	names      []string        // quoted, with a colon
+	key, stamp int             // the indexes of _key and _timestamp, or -1
+	taken      map[string]bool // the names of the columns other than *
+	keyBuf     []byte          // never nil, so that an empty key does not become a null one
 	last       Encoded
 }
 
@@ -44,6 +44,7 @@ func NewEncoder(columns []Column) *Encoder {
 	return e
 }
 
+// newEncoder returns an encoder that treats _key and _timestamp like other columns.
 func newEncoder(columns []Column) *Encoder {
 	e := &Encoder{columns: columns, key: -1, stamp: -1, taken: map[string]bool{}, keyBuf: []byte{}}
 	for _, c := range columns {
@@ -92,6 +93,7 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 	return &e.last
 }
 
+// nextMember appends what precedes a member of a JSON object: the opening brace, or a comma.
 func nextMember(object []byte) []byte {
 	if len(object) == 0 {
 		return append(object, '{')

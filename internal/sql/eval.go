@@ -101,6 +101,8 @@ func (c compiler) key(exprs []*expr) func([]byte, value.Row) []byte {
 	}
 }
 
+// logical compiles AND and OR in SQL's three-valued logic: a decisive operand (true for OR, false for AND) is
+// the result even if others are NULL.
 func (c compiler) logical(e *expr) eval {
 	args := make([]eval, len(e.args))
 	for i, a := range e.args {
@@ -120,6 +122,7 @@ func (c compiler) logical(e *expr) eval {
 	}
 }
 
+// truth compiles NOT, IS TRUE and IS FALSE. NOT differs from IS FALSE only in that it passes NULL on.
 func (c compiler) truth(e *expr) eval {
 	arg := c.boolean(e.args[0])
 	want := value.Bool(e.op == "is true")
@@ -160,6 +163,7 @@ func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok 
 func (c compiler) comparison(e *expr) eval {
 	left := c.compile(e.args[0])
 	right := c.compile(e.args[1])
+	// The results for less, equal and greater, indexed by the order plus 1.
 	results := [3]bool{e.op[0] == '<', e.op[len(e.op)-1] == '=', e.op[0] == '>' || e.op == "<>"}
 	literal, literalTime := timeLiteral(e.args)
 	return func(row value.Row) value.Value {
@@ -168,6 +172,8 @@ func (c compiler) comparison(e *expr) eval {
 		if !ok {
 			return value.Value{}
 		}
+		// Text was compared with a literal that is a valid time. Warn if comparing them as times gives another
+		// result, as it can with different formats or offsets.
 		if literal >= 0 && pair[1-literal].Kind == value.Text {
 			times := [2]value.Value{literalTime, literalTime}
 			times[1-literal], ok = value.Cast(pair[1-literal], value.Timestamp)
@@ -210,6 +216,8 @@ func (c compiler) difference(e *expr) eval {
 	}
 }
 
+// in compiles IN. A list of constants of one class becomes a set. Otherwise, and for a value of another class,
+// the entries are compared one by one, and the result is NULL if none is equal but one could not be compared.
 func (c compiler) in(e *expr) eval {
 	args := c.all(e.args)
 	class := e.args[1].val.Class()
@@ -221,6 +229,7 @@ func (c compiler) in(e *expr) eval {
 		}
 		set[string(value.AppendKey(nil, a.val))] = true
 	}
+
 	var key []byte
 	return func(row value.Row) value.Value {
 		v := args[0](row)
@@ -244,6 +253,7 @@ func (c compiler) in(e *expr) eval {
 	}
 }
 
+// choice compiles CASE, whose arguments are pairs of condition and result, and then the result of ELSE.
 func (c compiler) choice(e *expr) eval {
 	var when, then []eval
 	for i := 0; i+1 < len(e.args); i += 2 {
@@ -336,9 +346,10 @@ func finite(f float64) (value.Value, error) {
 	return value.Float(f), nil
 }
 
+// timeArithmetic computes the operations on timestamps and intervals, and returns errKind for all others.
 func timeArithmetic(op byte, a, b value.Value) (v value.Value, err error) {
 	if op == '+' && b.Kind == value.Timestamp || op == '*' && b.Kind == value.Interval {
-		a, b = b, a
+		a, b = b, a // these commute, so the cases below need only one order
 	}
 	additive := op == '+' || op == '-'
 	switch {
@@ -374,8 +385,8 @@ func rounded(ms float64, kind value.Kind) (value.Value, error) {
 func isOperation(op string) bool {
 	_, isFunction := lookup(op)
 	return isFunction || slices.Contains([]string{
-		"and", "or", "not", "is true", "is false", "is null", "=", "<>", "<", "<=", ">", ">=", "is distinct",
-		"nullif", "in",
+		"and", "or", "not", "is true", "is false", "is null",
+		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce",
 	}, op)
 }

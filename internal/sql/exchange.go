@@ -33,9 +33,8 @@ func (x *exchange) describe(q *Query) (string, []node) {
 	if len(x.keys) > 0 {
 		text += " by " + q.text(", ", x.keys)
 	}
-	return fmt.Sprintf(
-		"%s into %s (%s)", text, human.Count(x.partitions, "partition", "partitions"), x.topic,
-	), []node{x.input}
+	partitions := human.Count(x.partitions, "partition", "partitions")
+	return fmt.Sprintf("%s into %s (%s)", text, partitions, x.topic), []node{x.input}
 }
 
 func (x *exchange) start(r *run, out sink) { r.task.readExchange(x, out) }
@@ -67,6 +66,9 @@ func (d distributor) by(n node, keys []*expr) node {
 	return d.exchange(n, keys, nil)
 }
 
+// visit distributes the inputs of n and then n itself, because whether n needs an exchange depends on how its
+// inputs end up partitioned. The names of stores and topics contain the IDs of nodes, and are kept in the
+// stored plan.
 func (d distributor) visit(n node) {
 	if a, ok := n.(*aggregate); ok {
 		d.aggregate(a)
@@ -94,11 +96,13 @@ func (d distributor) visit(n node) {
 			n.input = d.by(n.input, n.keys)
 		}
 	case *join:
+		// Both sides are always repartitioned: a stage reads either one user topic or only exchanges.
 		for side, input := range n.inputs {
 			n.inputs[side] = d.exchange(input, n.keys[side], nil)
 		}
 		n.store = fmt.Sprint("join-", n.id)
 	case *union:
+		// The exchanges only bring the inputs into one stage, so they need no keys.
 		for i, input := range n.inputs {
 			x := d.exchange(input, nil, nil)
 			n.inputs[i] = x
@@ -111,6 +115,8 @@ func (d distributor) visit(n node) {
 	}
 }
 
+// aggregate distributes an aggregation. Where it can, it aggregates partially before the exchange: in panes
+// below a window, and otherwise directly.
 func (d distributor) aggregate(a *aggregate) {
 	a.store = fmt.Sprint("groups-", a.id)
 	w, _ := a.input.(*window)
@@ -119,10 +125,9 @@ func (d distributor) aggregate(a *aggregate) {
 		keys := w.keys
 		if w.session {
 			w.store = fmt.Sprint("sessions-", w.id)
-			if !slices.ContainsFunc(c.columns[:len(c.keys)], func(key *column) bool {
-				return !slices.ContainsFunc(keys, ref(key, w.span).equal)
-			}) {
-				// a session has one group
+			notSessionKey := func(key *column) bool { return !slices.ContainsFunc(keys, ref(key, w.span).equal) }
+			if !slices.ContainsFunc(c.columns[:len(c.keys)], notSessionKey) {
+				// A session has only one group, so it can merge its partial states as they arrive.
 				w.state = a.state
 				w.calls = a.calls
 			}
@@ -132,6 +137,7 @@ func (d distributor) aggregate(a *aggregate) {
 				w.state = a.state
 				w.calls = a.calls
 			}
+			// The exchange is below the window, so it can use only the keys that are not bounds of windows.
 			keys = slices.DeleteFunc(slices.Clone(a.keys), func(e *expr) bool {
 				return e.col == nil || e.col.owner != c.id
 			})
@@ -141,6 +147,7 @@ func (d distributor) aggregate(a *aggregate) {
 	} else {
 		d.visit(a.input)
 	}
+
 	keys := a.keys
 	if slices.Contains(a.stars, true) { // records that differ in NULL fields are one group
 		keys = nil
@@ -177,7 +184,7 @@ func partitioning(n node) (keys []*expr, known bool) {
 		return keys, known
 	case *join:
 		keys, known = partitioning(n.inputs[left])
-		return keys, known && (len(keys) == 0 || !n.outer[right])
+		return keys, known && (len(keys) == 0 || !n.outer[right]) // a right row without a match has NULL for them
 	case *filter, *project, *unnest, *window, *sort, *latest, *union:
 		return partitioning(*inputsOf(n)[0])
 	}
@@ -197,6 +204,7 @@ func readsTopic(n node) bool {
 
 // identity returns expressions that identify a row of a result that changes. They also determine its
 // task, so that the changes of a row stay in order.
+// selected are the columns of the result.
 func identity(n node, selected []*column) (keys []*expr, known bool) {
 	switch n := n.(type) {
 	case *aggregate:
@@ -208,7 +216,7 @@ func identity(n node, selected []*column) (keys []*expr, known bool) {
 		return n.keys, true
 	case *sort:
 		switch {
-		case n.ranking == engine.RowNumber && n.limit-n.offset == 1:
+		case n.ranking == engine.RowNumber && n.limit-n.offset == 1: // one row for each partition
 			return n.partition, true
 		case n.ranking == engine.RowNumber && slices.Contains(selected, n.rank):
 			return append(slices.Clone(n.partition), ref(n.rank, n.span)), true

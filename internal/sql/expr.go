@@ -42,6 +42,8 @@ const (
 	opConst  = "constant"
 	opColumn = "column"
 
+	// maxExprSize limits expr.size. Expressions share their parts, so a short query can describe a tree of
+	// exponential size.
 	maxExprSize = 1 << 20
 )
 
@@ -61,7 +63,7 @@ func (e *expr) with(args []*expr) *expr {
 	c.args = args
 	c.size = 1
 	for _, a := range args {
-		c.size = min(c.size+a.size, maxExprSize+1)
+		c.size = min(c.size+a.size, maxExprSize+1) // saturates above the limit
 	}
 	return &c
 }
@@ -190,6 +192,7 @@ func (e *expr) comparedWith(c *column) (op string, v value.Value, ok bool) {
 func withColumns(columns []*column, exprs ...*expr) []*column {
 	columns = slices.Clone(columns)
 	for _, e := range exprs {
+		// only serves as a walk over the columns here.
 		e.only(func(c *column) bool {
 			if !slices.Contains(columns, c) {
 				columns = append(columns, c)

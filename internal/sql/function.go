@@ -30,9 +30,9 @@ func settingErrorf(format string, a ...any) error { return settingError(fmt.Spri
 
 // Functions returns the names of all functions, for completion.
 func Functions() []string {
-	return strings.Fields(`abs avg btrim cardinality ceil ceiling char_length coalesce count date_part date_trunc dense_rank extract floor
-		length lower ltrim max min now nullif rank regexp_match replace round row_number rtrim split_part string_to_array substr
-		substring sum to_char to_timestamp trim upper`)
+	return strings.Fields(`abs avg btrim cardinality ceil ceiling char_length coalesce count date_part date_trunc
+		dense_rank extract floor length lower ltrim max min now nullif rank regexp_match replace round row_number
+		rtrim split_part string_to_array substr substring sum to_char to_timestamp trim upper`)
 }
 
 // lookup returns a new instance of a function, which may cache its last setting.
@@ -56,28 +56,29 @@ func lookup(name string) (function, bool) {
 		return function{"as", 1, toTimestamp()}, true
 	case "cardinality":
 		return function{"a", 0, cardinality}, true
-	case ".", `."`:
+	case ".", `."`: // a member by an unquoted or a quoted name
 		return function{"at", 0, func(a []value.Value) (value.Value, error) {
 			v, _ := a[0].Member(a[1].S, name != ".")
 			return v, nil
 		}}, true
 	case "->", "->>", "[]":
 		return function{"aa", 0, subscript(name)}, true
-	case "key part":
+	case "key part": // not for queries; see binder.table
 		return function{"tta", 0, keyPart}, true
 	case "::json":
 		return function{"a", 0, castToJSON}, true
 	}
 	for kind := value.Text; kind <= value.Interval; kind++ {
 		if name == "::"+kind.String() {
-			return function{
-				"a", 0, func(a []value.Value) (value.Value, error) { return checked(value.Cast(a[0], kind)) },
-			}, true
+			cast := func(a []value.Value) (value.Value, error) { return checked(value.Cast(a[0], kind)) }
+			return function{"a", 0, cast}, true
 		}
 	}
 	return lookupText(name)
 }
 
+// call compiles a call of a function. All arguments are checked for NULL before any is converted, so a NULL
+// result hides a wrong kind in another argument.
 func (c compiler) call(e *expr) eval {
 	f, _ := lookup(e.op)
 	f.run = c.problems.watch(e, f.run)
@@ -99,7 +100,7 @@ func (c compiler) call(e *expr) eval {
 		if err != nil {
 			return c.problems.report(e, err, becomesNull, values...)
 		}
-		return c.problems.charge(e, v)
+		return c.problems.limitBuilt(e, v)
 	}
 }
 
@@ -120,6 +121,8 @@ func convert(v value.Value, param byte) (value.Value, bool) {
 }
 
 // checkSettings returns the error that a call would have for every row, if its settings are constant.
+// It calls the function once with placeholders for the other arguments, and ignores the errors that those
+// cause.
 func (f function) checkSettings(args []*expr) error {
 	if !strings.Contains(f.params[:len(args)], "s") {
 		return nil
@@ -174,6 +177,7 @@ func castToJSON(a []value.Value) (value.Value, error) {
 	return checked(value.ParseJSON(a[0].S))
 }
 
+// sign implements abs, and unary minus and plus.
 func sign(name string) implementation {
 	return func(a []value.Value) (value.Value, error) {
 		switch v := a[0]; {
@@ -208,14 +212,14 @@ func round(a []value.Value) (value.Value, error) {
 	if len(a) == 1 || a[0].Kind == value.Bigint && a[1].N >= 0 {
 		return integral(math.RoundToEven)(a)
 	}
-	text := strconv.FormatFloat(a[0].Float(), 'e', 14, 64)
+	text := strconv.FormatFloat(a[0].Float(), 'e', 14, 64) // 15 significant digits
 	if a[0].Kind == value.Bigint {
 		text = strconv.FormatInt(a[0].N, 10)
 	}
-	const beyondDouble = 400
+	const beyondDouble = 400 // more digits change no double, and would only cost memory
 	n, _ := new(big.Rat).SetString(text)
 	scale, _ := new(big.Rat).SetString(fmt.Sprintf("1e%d", max(-beyondDouble, min(a[1].N, beyondDouble))))
-	n.SetString(n.Mul(n, scale).FloatString(0))
+	n.SetString(n.Mul(n, scale).FloatString(0)) // FloatString rounds half away from zero
 	n.Quo(n, scale)
 	if a[0].Kind == value.Bigint && n.Num().IsInt64() {
 		return integral(math.Floor)([]value.Value{value.Int(n.Num().Int64())})
@@ -231,7 +235,9 @@ func cardinality(a []value.Value) (value.Value, error) {
 	return value.Int(a[0].Len()), nil
 }
 
-// subscript is NULL, without a warning, if there is no such member or element.
+// subscript implements ->, ->> and []. As in PostgreSQL, [] counts from 1, and the arrows count from 0 or,
+// with a negative index, from the end. The result is NULL, without a warning, if there is no such member or
+// element.
 func subscript(op string) implementation {
 	return func(a []value.Value) (v value.Value, err error) {
 		index, isIndex := convert(a[1], 'i')

@@ -20,13 +20,13 @@ func lookupText(name string) (function, bool) {
 			return value.Int(int64(utf8.RuneCountInString(a[0].S))), nil
 		}}, true
 	case "lower":
-		return function{
-			"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToLower(a[0].S)), nil },
-		}, true
+		return function{"t", 0, func(a []value.Value) (value.Value, error) {
+			return value.String(strings.ToLower(a[0].S)), nil
+		}}, true
 	case "upper":
-		return function{
-			"t", 0, func(a []value.Value) (value.Value, error) { return value.String(strings.ToUpper(a[0].S)), nil },
-		}, true
+		return function{"t", 0, func(a []value.Value) (value.Value, error) {
+			return value.String(strings.ToUpper(a[0].S)), nil
+		}}, true
 	case "trim", "btrim":
 		return function{"tt", 1, trim(strings.Trim)}, true
 	case "ltrim":
@@ -112,6 +112,7 @@ func substring() implementation {
 			}
 			end = engine.Add(start.N, a[2].N)
 		}
+		// As in PostgreSQL, positions before 1 count towards the length but select nothing.
 		first := max(start.N, 1)
 		s := a[0].S[byteOffset(a[0].S, first-1):]
 		return value.String(s[:byteOffset(s, max(end, first)-first)]), nil
@@ -181,12 +182,12 @@ func compileRegexp(pattern string) (*regexp.Regexp, error) {
 // submatches returns the groups of the first match, or the whole match if the pattern has none.
 func submatches(re *regexp.Regexp, s string) (groups []value.Value) {
 	at := re.FindStringSubmatchIndex(s)
-	if len(at) > 2 {
+	if len(at) > 2 { // skip the bounds of the whole match
 		at = at[2:]
 	}
 	for ; len(at) > 0; at = at[2:] {
 		groups = append(groups, value.Value{})
-		if at[0] >= 0 {
+		if at[0] >= 0 { // a group that took no part in the match stays NULL
 			groups[len(groups)-1] = value.String(s[at[0]:at[1]])
 		}
 	}
@@ -259,6 +260,7 @@ func like(ignoreCase bool) implementation {
 	}
 }
 
+// compileLike resolves the escapes of a pattern, and replaces % and _ with anyText and anyCharacter.
 func compileLike(pattern, escape string, lower bool) (string, error) {
 	if utf8.RuneCountInString(escape) > 1 {
 		return "", settingErrorf("invalid escape %.20q: expected one character", escape)
@@ -311,6 +313,7 @@ func matchLike(s, pattern string) bool {
 		case !canRetry:
 			return false
 		default:
+			// Let the last % take one more character. If a literal follows it, skip to where that can match.
 			retryText = retryText[byteOffset(retryText, 1):]
 			if first := retryPattern[0]; first < anyCharacter {
 				skip := strings.IndexByte(retryText, first)

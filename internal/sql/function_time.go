@@ -43,7 +43,7 @@ func extract(a []value.Value) (value.Value, error) {
 			return value.Value{}, errKind
 		}
 	}
-	clock := v.N % value.Day
+	clock := v.N % value.Day // the time of day; it stays negative for a negative interval
 	if v.Kind == value.Timestamp && clock < 0 {
 		clock += value.Day
 	}
@@ -56,7 +56,7 @@ func extract(a []value.Value) (value.Value, error) {
 		return value.Float(float64(clock % value.Hour / value.Minute)), nil
 	case "second":
 		return value.Float(float64(clock%value.Minute) / value.Second), nil
-	case "millisecond":
+	case "millisecond": // includes the seconds, as in PostgreSQL
 		return value.Float(float64(clock % value.Minute)), nil
 	}
 	n, ok := dateField(field, v.Time())
@@ -94,7 +94,7 @@ func dateField(field string, t time.Time) (n int, ok bool) {
 	case "dow":
 		n = int(t.Weekday())
 	case "isodow":
-		n = (int(t.Weekday())+6)%7 + 1
+		n = (int(t.Weekday())+6)%7 + 1 // Monday is 1, and Sunday 7
 	default:
 		return 0, false
 	}
@@ -115,7 +115,8 @@ func parseFormat(format string) (parts []formatPart, err error) {
 	patterns := strings.Fields(formatPatterns)
 	for s := format; s != ""; {
 		var p formatPart
-		if p.compact = len(s) > 2 && strings.EqualFold(s[:2], "FM"); p.compact {
+		p.compact = len(s) > 2 && strings.EqualFold(s[:2], "FM")
+		if p.compact {
 			s = s[2:]
 		}
 		i := slices.IndexFunc(patterns, func(p string) bool {
@@ -130,7 +131,7 @@ func parseFormat(format string) (parts []formatPart, err error) {
 			s = s[len(patterns[i]):]
 		case s[0] == '"':
 			p.text, s, _ = strings.Cut(s[1:], `"`)
-		case (s[0]|0x20)-'a' < 26:
+		case (s[0]|0x20)-'a' < 26: // an ASCII letter
 			return nil, settingErrorf("unsupported pattern at %.20q: expected one of %s, or text in double quotes",
 				s, formatPatterns)
 		default:
@@ -211,8 +212,9 @@ func (p formatPart) format(t time.Time) string {
 	if p.pattern == "MON" || p.pattern == "DY" {
 		word = word[:3]
 	} else if len(p.pattern) > 2 && !p.compact {
-		word = fmt.Sprintf("%-9s", word)
+		word = fmt.Sprintf("%-9s", word) // PostgreSQL pads to the length of the longest name
 	}
+	// The case of the pattern selects that of the word: MON, Mon or mon.
 	switch p.text {
 	case p.pattern:
 		return strings.ToUpper(word)

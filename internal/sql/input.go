@@ -28,7 +28,7 @@ type input struct {
 	records   int64
 	remaining int64 // offsets of the history
 	cancel    context.CancelFunc
-	finished  bool
+	finished  bool // the history has ended, or the operators need no more
 
 	// The following are for live queries.
 	caughtUp   bool          // the history is read; until then the watermark waits, so nothing is late
@@ -97,6 +97,8 @@ func (in *input) process(f Fetch) error {
 			}
 		}
 	}
+
+	// Partitions of the history are read in no common order of time, so the watermark moves only after it.
 	in.remaining = f.Remaining
 	switch {
 	case f.Remaining > 0 && !in.caughtUp:
@@ -118,7 +120,8 @@ func (in *input) process(f Fetch) error {
 	return in.advance(in.clock.Watermark(now), f.Time)
 }
 
-// decode gives a batch to each decoder, and returns those that got one.
+// decode gives a batch to each decoder, and returns those that got one, in the order of the records. The last
+// batch is decoded on this goroutine, so a small fetch starts no other.
 func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Record) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -187,7 +190,7 @@ func (in *input) bad(kind int) (all badRecords) {
 		b := d.bad[kind]
 		if b.count > 0 &&
 			(all.count == 0 || b.partition < all.partition || b.partition == all.partition && b.offset < all.offset) {
-			b, all = all, b
+			b, all = all, b // keep the earlier example; the counts are added either way
 		}
 		all.count += b.count
 	}

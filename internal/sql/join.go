@@ -15,6 +15,9 @@ const (
 	right
 )
 
+// join joins two inputs. push splits its conditions into equalities, which become the key of the operator, and
+// the rest, which are tested for each pair. If two of those bound the difference of the sides' times, a live
+// query can drop rows as the watermarks advance.
 type join struct {
 	base
 	inputs [2]node
@@ -22,13 +25,13 @@ type join struct {
 	conds  []*expr // after push, without the equalities
 
 	equalities   []*expr
-	keys         [2][]*expr
-	times        [2]*expr // nil without a time bound
-	lower, upper int64    // of times[right] − times[left]
-	windowed     bool     // the times are bounds of windows
-	unbounded    bool     // in a persistent query, rows are kept until they are retracted
-	retracts     [2]bool
-	lags         [2]int64
+	keys         [2][]*expr // for each side, its operand of each equality
+	times        [2]*expr   // nil without a time bound
+	lower, upper int64      // of times[right] − times[left]
+	windowed     bool       // the times are bounds of windows
+	unbounded    bool       // in a persistent query, rows are kept until they are retracted
+	retracts     [2]bool    // the side has retractions
+	lags         [2]int64   // the results of bound for the times; added to each side's watermark
 	from         [2][]*column
 }
 
@@ -56,6 +59,7 @@ func (j *join) sideOf(e *expr) (int, bool) {
 }
 
 func (j *join) push(above []*expr) node {
+	// In an inner join, WHERE and ON mean the same.
 	if !j.outer[left] && !j.outer[right] {
 		j.conds = slices.Concat(j.conds, above)
 		above = nil
@@ -65,11 +69,13 @@ func (j *join) push(above []*expr) node {
 		if !j.outer[1-side] { // the side is never padded with NULL
 			fromAbove, above = split(above, j.on(side))
 		}
-		if !j.outer[side] {
+		if !j.outer[side] { // the side's unmatched rows are dropped anyway, so ON may filter it early
 			fromOn, j.conds = split(j.conds, j.on(side))
 		}
 		j.inputs[side] = j.inputs[side].push(slices.Concat(fromOn, fromAbove))
 	}
+
+	// An equality between the two sides becomes a part of the key.
 	j.equalities, j.conds = split(j.conds, func(e *expr) bool {
 		if e.op != "=" {
 			return false
@@ -127,7 +133,9 @@ func (j *join) findInterval() {
 		if !slices.Contains([]string{"<", "<=", ">", ">="}, e.op) {
 			continue
 		}
-		var d difference // d ≤ 0
+		// Rewrite the comparison as d ≤ 0. It is a bound if d is right − left + constant, or left − right +
+		// constant.
+		var d difference
 		sign := map[byte]int64{'<': 1, '>': -1}[e.op[0]]
 		if !d.add(j, e.args[0], sign) || !d.add(j, e.args[1], -sign) || d.signs[left]*d.signs[right] != -1 {
 			continue
@@ -141,6 +149,7 @@ func (j *join) findInterval() {
 			lowers = append(lowers, d)
 		}
 	}
+
 	j.lower = engine.Start
 	j.upper = engine.End
 	for _, l := range lowers {
@@ -171,17 +180,18 @@ func (j *join) follow(b *binder) bool {
 	case b.persistent:
 		b.failLive(j.span, "a join of results that change must be an inner join with an equality")
 	default:
-		b.failLive(
-			j.span,
-			"a join of results that change is not supported; group by a window in each of them, or create a materialized view",
-		)
+		b.failLive(j.span,
+			"a join of results that change is not supported; group by a window in each of them, "+
+				"or create a materialized view")
 	}
+
 	bounded := func(times [2]*expr, claim bool) (ok bool) {
 		if j.lags[left], ok = j.inputs[left].bound(times[left], claim); ok {
 			j.lags[right], ok = j.inputs[right].bound(times[right], claim)
 		}
 		return ok
 	}
+	// A join on the bound of a window is an interval join in which the two times are equal.
 	for i := range j.equalities {
 		if times := [2]*expr{j.keys[left][i], j.keys[right][i]}; bounded(times, false) {
 			j.times = times
@@ -200,6 +210,8 @@ func (j *join) follow(b *binder) bool {
 }
 
 func (j *join) bound(e *expr, claim bool) (int64, bool) {
+	// A later result may contain a stored row, which can be behind the watermark by as much as the interval
+	// reaches.
 	for side, reach := range [2]int64{-j.upper, j.lower} {
 		// A padded row has no time, so its group would never close; a window drops it.
 		if j.times[side] != nil && e.equal(j.times[side]) && (claim || j.windowed && !j.outer[1-side]) {
@@ -213,16 +225,18 @@ func (j *join) prune(needed []*column) []*column {
 	needed = withColumns(withColumns(needed, j.conds...), j.equalities...)
 	for side := range j.inputs {
 		j.inputs[side] = exact(j.inputs[side])
-		j.from[side] = j.inputs[side].prune(slices.DeleteFunc(slices.Clone(needed), func(c *column) bool {
-			return j.side(c) != side
-		}))
+		ofSide := slices.DeleteFunc(slices.Clone(needed), func(c *column) bool { return j.side(c) != side })
+		j.from[side] = j.inputs[side].prune(ofSide)
 	}
 	return slices.Concat(j.from[left], j.from[right])
 }
 
 func (j *join) describe(q *Query) (string, []node) {
 	text := map[[2]bool]string{
-		{}: "Join", {true, false}: "Left join", {false, true}: "Right join", {true, true}: "Full join",
+		{false, false}: "Join",
+		{true, false}:  "Left join",
+		{false, true}:  "Right join",
+		{true, true}:   "Full join",
 	}[j.outer]
 	if len(j.equalities) == 0 && j.times[left] == nil {
 		text += " of every pair of rows"
@@ -246,6 +260,7 @@ func (j *join) start(r *run, out sink) {
 	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
+
 	var row value.Row // reused until a pair matches
 	leftSink, rightSink := engine.Join(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
 		Left:  j.describeSide(r, left, classes[left]),
@@ -253,7 +268,7 @@ func (j *join) start(r *run, out sink) {
 		Lower: j.lower,
 		Upper: j.upper,
 		Combine: func(a, b *value.Row) (result value.Row, ok bool) {
-			if row == nil || a == nil || b == nil {
+			if row == nil || a == nil || b == nil { // the missing side must be NULL, so take a new row
 				row = make(value.Row, width)
 			}
 			if a != nil {
@@ -283,19 +298,22 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 		time = c.compile(j.times[side])
 	}
 	return engine.JoinSide[value.Row]{
-		Codec: value.RowCodec{Width: len(j.from[side])}, Outer: j.outer[side], Retracts: j.retracts[side],
+		Codec:    value.RowCodec{Width: len(j.from[side])},
+		Outer:    j.outer[side],
+		Retracts: j.retracts[side],
 		Key: func(dst []byte, row value.Row) ([]byte, int64, bool) {
 			for i, key := range keys {
 				v := key(row)
-				if v.IsNull() {
+				if v.IsNull() { // NULL equals nothing
 					return dst, 0, false
 				}
 				dst = value.AppendKey(dst, v)
-				classes[i] = classes[i] | 1<<v.Class()
+				classes[i] |= 1 << v.Class()
 			}
 			v := time(row)
 			t, ok := v.Floor()
-			if ok = ok && (v.IsNumber() || v.Kind == value.Timestamp || v.Kind == value.Interval); !ok && !v.IsNull() {
+			ok = ok && (v.IsNumber() || v.Kind == value.Timestamp || v.Kind == value.Interval)
+			if !ok && !v.IsNull() {
 				r.problems.report(j.times[side], errKind, "the row matched nothing", v)
 			}
 			return dst, t, ok
@@ -315,6 +333,7 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 		return strings.Join(names, " or ")
 	}
 	for i, e := range j.equalities {
+		// Both sides had keys, and not all of one and the same class. a&(a-1) is 0 if a has only one bit.
 		if a, b := classes[left][i], classes[right][i]; a != 0 && b != 0 && (a != b || a&(a-1) != 0) {
 			warnings = append(warnings, fmt.Sprintf(
 				"%v in %s (%s with %s): such rows did not join; a cast makes them comparable",

@@ -16,26 +16,34 @@ type (
 	Change = engine.Change[value.Row]
 )
 
-// node is a step of a plan. Its methods are called in the order in which they are listed.
+// node is a step of a plan. Its methods up to start are called in the order in which they are listed.
+//
+// A layout is a list of columns that gives the position of each value in a row. prune leaves the layout of a
+// node's input in a field named from, and start compiles the node's expressions against it.
 type node interface {
 	// push returns a node with the rows for which the conditions are true, tested as early as possible.
 	push(conds []*expr) node
 	// follow prepares a live query, and reports whether the node retracts rows.
 	follow(b *binder) (retracts bool)
-	// bound reports whether later rows will have a value of e that is at least the node's watermark
-	// plus lag. That holds for the bounds of windows. If claim is set, e may also become the time from
-	// which a scan derives its watermark.
+	// bound reports whether later rows will have a value of e that is at least the node's watermark plus lag.
+	// That holds for the bounds of windows, and lets a step above tell when a group is final. The lag may
+	// be negative: a window that is still open may have started up to its size before the watermark.
+	//
+	// If claim is set, e may also become the time from which a scan derives its watermark. Only windows and
+	// interval joins claim, because a scan has one such time, and it makes rows late.
 	bound(e *expr, claim bool) (lag int64, ok bool)
 	// prune returns the layout of the node's rows, which has at least the needed columns.
 	prune(needed []*column) []*column
 	// describe returns the node's line in EXPLAIN, which may be empty, and its inputs.
 	describe(q *Query) (string, []node)
-	// start builds the operators that write the node's rows to out.
+	// start builds the operators that write the node's rows to out, and then starts the inputs with them. So
+	// operators are built from the result towards the scans.
 	start(r *run, out sink)
 	// stored returns the node's kind and what a stored plan keeps of it.
 	stored() (kind string, _ fields)
 }
 
+// base is the common part of the nodes that produce columns, keep state or appear in errors.
 type base struct {
 	id    int
 	span  syntax.Span
@@ -111,7 +119,9 @@ type project struct {
 	from, layout []*column
 }
 
-// exact returns a node with the rows of n whose layout is exactly the needed columns.
+// exact returns a node with the rows of n whose layout is exactly the needed columns. Most nodes pass on extra
+// columns, which a step that stores or repartitions its input should not keep. The added project computes
+// nothing, so it owns no column and needs no ID.
 func exact(n node) node {
 	if _, ok := n.(*project); ok {
 		return n
@@ -119,6 +129,7 @@ func exact(n node) node {
 	return &project{base: base{id: -1}, input: n}
 }
 
+// compute returns the column with the value of e, and adds it unless an equal expression has one.
 func (p *project) compute(e *expr) *column {
 	i := slices.IndexFunc(p.exprs, e.equal)
 	if i < 0 {
@@ -138,12 +149,14 @@ func (p *project) push(conds []*expr) node {
 func (p *project) follow(b *binder) bool { return p.input.follow(b) }
 
 func (p *project) bound(e *expr, claim bool) (int64, bool) {
+	// Substitution through nested subqueries can double the size at each level.
 	if e = e.substitute(p.columns, p.exprs); e.size > maxExprSize {
 		return 0, false
 	}
 	return p.input.bound(e, claim)
 }
 
+// results returns the expression of each column of the layout, in terms of the input.
 func (p *project) results() (exprs []*expr) {
 	for _, c := range p.layout {
 		exprs = append(exprs, ref(c, p.span).substitute(p.columns, p.exprs))
@@ -160,7 +173,7 @@ func (p *project) prune(needed []*column) []*column {
 func (p *project) describe(*Query) (string, []node) { return "", []node{p.input} }
 
 func (p *project) start(r *run, out sink) {
-	if slices.Equal(p.from, p.layout) {
+	if slices.Equal(p.from, p.layout) { // the rows already have the layout
 		p.input.start(r, out)
 		return
 	}
@@ -188,9 +201,10 @@ func (m *mapper) Push(batch []Change) error {
 		for _, f := range m.exprs {
 			v := f(c.Value)
 			m.buf = append(m.buf, v)
-			text = text + len(v.S)
+			text += len(v.S)
 		}
 		batch[i].Value = m.buf[len(m.buf)-width : len(m.buf) : len(m.buf)]
+		// A batch does not end between a retraction and its replacement.
 		if i == len(batch)-1 || text >= maxBatchText && !c.Retract {
 			if err := m.sink.Push(batch[start : i+1]); err != nil {
 				return err
@@ -222,6 +236,7 @@ func (a *arena) extend(row value.Row, more ...value.Value) value.Row {
 	return append(append(a.new(len(row) + len(more))[:0], row...), more...)
 }
 
+// unnest repeats each row of its input for each element of an array.
 type unnest struct {
 	base
 	input   node
@@ -276,6 +291,7 @@ func (u *unnest) start(r *run, out sink) {
 	}, r.interruptible(out)))
 }
 
+// union is UNION ALL. UNION is an aggregate without calls above it.
 type union struct {
 	base
 	inputs  []node
@@ -300,7 +316,7 @@ func (u *union) push(conds []*expr) node {
 
 func (u *union) follow(b *binder) (retracts bool) {
 	for _, input := range u.inputs {
-		retracts = input.follow(b) || retracts
+		retracts = input.follow(b) || retracts // follow comes first, because every input needs the call
 	}
 	return retracts
 }
@@ -345,11 +361,11 @@ type limit struct {
 	base
 	input         node
 	offset, count int64
-	last          bool // of the plan
+	last          bool // it is the last step of the query, apart from a projection
 }
 
 func (l *limit) push(conds []*expr) node {
-	l.input = l.input.push(nil)
+	l.input = l.input.push(nil) // a condition below the limit would change which rows are counted
 	return filtered(l, conds)
 }
 

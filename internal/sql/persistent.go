@@ -57,8 +57,12 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 			*into = d.N
 			if v.Text == "0" && least == 0 {
 				*into = 0
-			} else if _, err := strconv.ParseFloat(v.Text, 64); !ok || d.N < least || err == nil ||
-				d.N > math.MaxInt64/int64(time.Millisecond) {
+				return
+			}
+			_, err := strconv.ParseFloat(v.Text, 64)
+			lacksUnit := err == nil                                  // the cast would read it as seconds
+			overflows := d.N > math.MaxInt64/int64(time.Millisecond) // as a time.Duration
+			if !ok || d.N < least || lacksUnit || overflows {
 				b.fail(v.Span, "invalid interval %q: expected a time such as '5 seconds'", v.Text)
 			}
 		}
@@ -87,22 +91,22 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 		}
 	}
 	if stars > 1 {
-		b.fail(
-			s.Name.Span,
-			"* can be written to a topic from only one table, because fields of several could have the same name; name the columns",
-		)
+		b.fail(s.Name.Span,
+			"* can be written to a topic from only one table, "+
+				"because fields of several could have the same name; name the columns")
 	}
 }
 
 // distribute prepares the plan for runners, and returns the expressions of the records' keys.
 func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (keys []*expr) {
-	if q.Settings.Partitions == 0 {
+	if q.Settings.Partitions == 0 { // the default is the highest count among the inputs
 		q.Settings.Partitions = 1
 		for _, s := range q.scans {
 			_, n, _ := s.reader.Extent()
 			q.Settings.Partitions = max(q.Settings.Partitions, int32(min(n, maxPartitions)))
 		}
 	}
+
 	d := distributor{b, int64(q.Settings.Partitions)}
 	d.visit(q.root)
 	switch {
@@ -113,6 +117,8 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	case q.Settings.Retention > 0:
 		b.fail(s.Name.Span, "the option retention applies only to a view whose rows do not change")
 	}
+
+	// The rows change, so each needs a key under which the compacted topic keeps its latest version.
 	var selected []*column
 	for _, o := range outputs {
 		selected = append(selected, o.col)
@@ -127,7 +133,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		keys = append(slices.Clone(o.keys), ref(o.number, o.span))
 	}
 	for i, key := range keys {
-		name := fmt.Sprint("_", i+1)
+		name := fmt.Sprint("_", i+1) // for a part of the key that the query does not select
 		if at := slices.Index(selected, key.col); at >= 0 && !outputs[at].star {
 			name = outputs[at].name
 		}

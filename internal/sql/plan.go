@@ -15,9 +15,12 @@ import (
 // leads to. docs/formats/sql.md describes them.
 const PlanVersion = 1
 
-// fields maps the names in a stored step to pointers into its node.
+// fields maps the names in a stored step to pointers into its node. The one list serves to encode and to
+// decode the node, and to find its inputs and its store. The names are part of the stored format.
 type fields map[string]any
 
+// A single or a limit cannot be part of a persistent query, so newNode does not know them. They have this method
+// for inputsOf.
 func (*single) stored() (string, fields) { return "single", nil }
 
 func (s *scan) stored() (string, fields) {
@@ -30,7 +33,11 @@ func (f *filter) stored() (string, fields) {
 
 func (p *project) stored() (string, fields) {
 	return "project", fields{
-		"input": &p.input, "columns": &p.columns, "values": &p.exprs, "from": &p.from, "layout": &p.layout,
+		"input":   &p.input,
+		"columns": &p.columns,
+		"values":  &p.exprs,
+		"from":    &p.from,
+		"layout":  &p.layout,
 	}
 }
 
@@ -40,7 +47,11 @@ func (u *unnest) stored() (string, fields) {
 
 func (u *union) stored() (string, fields) {
 	return "union", fields{
-		"inputs": &u.inputs, "columns": &u.columns, "values": &u.exprs, "from": &u.from, "layout": &u.layout,
+		"inputs":  &u.inputs,
+		"columns": &u.columns,
+		"values":  &u.exprs,
+		"from":    &u.from,
+		"layout":  &u.layout,
 	}
 }
 
@@ -48,33 +59,68 @@ func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.i
 
 func (w *window) stored() (string, fields) {
 	return "window", fields{
-		"input": &w.input, "store": &w.store, "time": &w.time, "slide": &w.slide, "size": &w.size,
-		"session": &w.session,
-		"keys":    &w.keys, "lag": &w.lag, "keep_late": &w.keepLate, "state": &w.state, "calls": &w.calls,
-		"from": &w.from,
+		"input":     &w.input,
+		"store":     &w.store,
+		"time":      &w.time,
+		"slide":     &w.slide,
+		"size":      &w.size,
+		"session":   &w.session,
+		"keys":      &w.keys,
+		"lag":       &w.lag,
+		"keep_late": &w.keepLate,
+		"state":     &w.state,
+		"calls":     &w.calls,
+		"from":      &w.from,
 	}
 }
 
 func (c *combine) stored() (string, fields) {
 	return "combine", fields{
-		"input": &c.input, "keys": &c.keys, "stars": &c.stars, "calls": &c.calls, "columns": &c.columns,
-		"time": &c.time,
-		"pane": &c.pane, "lag": &c.lag, "session": &c.session, "closing": &c.closing, "hold": &c.hold, "from": &c.from,
+		"input":   &c.input,
+		"keys":    &c.keys,
+		"stars":   &c.stars,
+		"calls":   &c.calls,
+		"columns": &c.columns,
+		"time":    &c.time,
+		"pane":    &c.pane,
+		"lag":     &c.lag,
+		"session": &c.session,
+		"closing": &c.closing,
+		"hold":    &c.hold,
+		"from":    &c.from,
 	}
 }
 
 func (a *aggregate) stored() (string, fields) {
 	return "aggregate", fields{
-		"input": &a.input, "store": &a.store, "keys": &a.keys, "stars": &a.stars, "calls": &a.calls, "state": &a.state,
-		"closing": &a.closing, "updating": &a.updating, "retracts": &a.retracts, "from": &a.from,
+		"input":    &a.input,
+		"store":    &a.store,
+		"keys":     &a.keys,
+		"stars":    &a.stars,
+		"calls":    &a.calls,
+		"state":    &a.state,
+		"closing":  &a.closing,
+		"updating": &a.updating,
+		"retracts": &a.retracts,
+		"from":     &a.from,
 	}
 }
 
 func (s *sort) stored() (string, fields) {
 	return "sort", fields{
-		"input": &s.input, "store": &s.store, "partition": &s.partition, "order": &s.order, "directions": &s.directions,
-		"ranking": &s.ranking, "offset": &s.offset, "limit": &s.limit, "closing": &s.closing, "updating": &s.updating,
-		"retracts": &s.retracts, "numbered": &s.numbered, "from": &s.from,
+		"input":      &s.input,
+		"store":      &s.store,
+		"partition":  &s.partition,
+		"order":      &s.order,
+		"directions": &s.directions,
+		"ranking":    &s.ranking,
+		"offset":     &s.offset,
+		"limit":      &s.limit,
+		"closing":    &s.closing,
+		"updating":   &s.updating,
+		"retracts":   &s.retracts,
+		"numbered":   &s.numbered,
+		"from":       &s.from,
 	}
 }
 
@@ -98,7 +144,11 @@ func (j *join) stored() (string, fields) {
 
 func (l *latest) stored() (string, fields) {
 	return "latest", fields{
-		"input": &l.input, "store": &l.store, "keys": &l.keys, "deleted": &l.deleted, "from": &l.from,
+		"input":   &l.input,
+		"store":   &l.store,
+		"keys":    &l.keys,
+		"deleted": &l.deleted,
+		"from":    &l.from,
 	}
 }
 
@@ -108,8 +158,12 @@ func (o *occurrence) stored() (string, fields) {
 
 func (x *exchange) stored() (string, fields) {
 	return "repartition", fields{
-		"input": &x.input, "topic": &x.topic, "partitions": &x.partitions, "keys": &x.keys, "stars": &x.stars,
-		"layout": &x.layout,
+		"input":      &x.input,
+		"topic":      &x.topic,
+		"partitions": &x.partitions,
+		"keys":       &x.keys,
+		"stars":      &x.stars,
+		"layout":     &x.layout,
 	}
 }
 
@@ -203,6 +257,7 @@ type planEncoder struct {
 	err       error
 }
 
+// each returns the results of f for all elements, or nil if there are none.
 func each[T, U any](all []T, f func(T) U) (out []U) {
 	for _, v := range all {
 		out = append(out, f(v))
@@ -210,13 +265,15 @@ func each[T, U any](all []T, f func(T) U) (out []U) {
 	return out
 }
 
+// node appends the step of n after those of its inputs, and returns its index. It visits the fields in the
+// order of their names, so that a plan always has the same encoding.
 func (e *planEncoder) node(n node) int {
 	kind, f := n.stored()
 	step := map[string]json.RawMessage{"kind": value.AppendQuoted(nil, kind)}
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		data, err := json.Marshal(e.field(f[name]))
 		e.err = errors.Join(e.err, err)
-		if !slices.Contains([]string{"null", "false", `""`}, string(data)) {
+		if !slices.Contains([]string{"null", "false", `""`}, string(data)) { // leave out zero values
 			step[name] = data
 		}
 	}
@@ -269,6 +326,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 		return nil
 	}
 	s := &storedExpr{Op: x.op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
+	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
 	if x.op == opConst {
 		s.Value = value.Append(nil, x.val)
@@ -286,11 +344,13 @@ type Plan struct {
 
 // DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
 func DecodePlan(data []byte) (*Plan, error) {
+	// Read the version alone first, because the rest of a newer plan may not decode.
 	var version struct{ Version int }
 	if err := json.Unmarshal(data, &version); err == nil && version.Version != PlanVersion {
 		return nil, fmt.Errorf("unsupported plan version %d: this runner supports version %d; upgrade it",
 			version.Version, PlanVersion)
 	}
+
 	d := new(planDecoder)
 	d.err = json.Unmarshal(data, &d.plan)
 	for _, c := range d.plan.Columns {
@@ -345,6 +405,7 @@ func (d *planDecoder) step(step map[string]json.RawMessage) node {
 	if !hasValidSizes(n) {
 		d.fail("the step %s has an invalid size", kind)
 	}
+
 	s, isScan := n.(*scan)
 	inputs := inputsOf(n)
 	if !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
@@ -398,6 +459,7 @@ func (d *planDecoder) field(field any, data json.RawMessage) {
 	}
 }
 
+// node takes a decoded step. Each can be taken only once, which guarantees that the plan is a tree.
 func (d *planDecoder) node(i int) (n node) {
 	if i < 0 || i >= len(d.nodes) || d.nodes[i] == nil {
 		d.fail("invalid reference to step %d", i)

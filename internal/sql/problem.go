@@ -50,26 +50,24 @@ type problems struct {
 	built, maxBuilt int64 // see Options.MaxBuilt
 }
 
-// charge returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.
-func (p *problems) charge(e *expr, v value.Value) value.Value {
+// limitBuilt returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.
+func (p *problems) limitBuilt(e *expr, v value.Value) value.Value {
 	const large = 1 << 10
 	if len(v.S) < large || p == nil || p.maxBuilt == 0 {
 		return v
 	}
-	if p.built += int64(len(v.S)); p.built <= p.maxBuilt {
+	p.built += int64(len(v.S))
+	if p.built <= p.maxBuilt {
 		return v
 	}
 	if p.err == nil {
-		p.err = syntax.Errorf(
-			p.source,
-			e.span,
-			"memory limit exceeded: expressions built more than %d MB of text at once",
-			p.maxBuilt/1e6,
-		)
+		p.err = syntax.Errorf(p.source, e.span,
+			"memory limit exceeded: expressions built more than %d MB of text at once", p.maxBuilt/1e6)
 	}
 	return value.Value{}
 }
 
+// problemKey identifies the occurrences that are counted as one problem.
 type problemKey struct {
 	at      syntax.Span
 	outcome string
@@ -77,11 +75,11 @@ type problemKey struct {
 }
 
 type problem struct {
-	first   string
+	first   string // describes the first occurrence, with its values
 	outcome string
 	advice  string
 	count   int64
-	counted int64 // what a task has passed on
+	counted int64 // the part of count that a task has reported to its runtime
 }
 
 // report notes that e could not use the values, and returns NULL.
@@ -109,10 +107,8 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		}
 		p.byKey[key] = found
 		p.all = append(p.all, found)
-		if p.strict && p.err == nil &&
-			!slices.Contains(
-				[]error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}, reason,
-			) {
+		warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
+		if p.strict && p.err == nil && !slices.Contains(warningsOnly, reason) {
 			p.err = syntax.Errorf(p.source, e.span, "%s", found.first)
 		}
 	}

@@ -83,10 +83,12 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 		return o.Tables(ctx, topics)
 	})
+
 	outputs := q.bind(b, s)
 	if b.err != nil {
 		return nil, b.err
 	}
+
 	walk(q.root, func(n node) {
 		if s, ok := n.(*scan); ok {
 			q.scans = append(q.scans, s)
@@ -96,6 +98,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics",
 			maxScans)
 	}
+	// The readers are opened before finish, which needs the partition counts of the topics.
 	for _, s := range q.scans {
 		if q.Persistent {
 			s.readAll()
@@ -107,6 +110,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 		s.reader = reader
 	}
+
 	q.finish(b, s, outputs)
 	if b.err != nil {
 		q.Close()
@@ -131,6 +135,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if b.err != nil {
 		return nil
 	}
+
 	last := p.node
 	if projection, ok := last.(*project); ok {
 		last = projection.input
@@ -157,6 +162,8 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	} else {
 		walk(q.root, func(n node) {
 			if a, ok := n.(*aggregate); ok && !a.updating {
+				// Without an exchange, panes pay only where rows would be stored (sessions) or copied
+				// (overlapping windows).
 				if w, ok := a.input.(*window); ok && (w.session || w.slide < w.size) {
 					b.usePanes(a)
 				}
@@ -212,7 +219,8 @@ func (q *Query) text(separator string, exprs []*expr) string {
 	return strings.Join(slices.Compact(parts), separator) // BETWEEN is two conditions
 }
 
-// state describes what a node holds: always or, if it expires in a live query, for a time.
+// state returns the clause of EXPLAIN for what a node holds. That is open if the query is live and the node's
+// state expires, and otherwise always.
 func (q *Query) state(always, open string, expires bool) string {
 	switch {
 	case !q.options.Follow:

@@ -42,6 +42,7 @@ var errComplete = errors.New("the result is complete")
 const (
 	progressInterval = 200 * time.Millisecond
 	lateInterval     = 10 * time.Second // between warnings of late rows
+	defaultBatch     = 1024
 )
 
 // run is the state of a running query.
@@ -54,14 +55,15 @@ type run struct {
 	scratch   *engine.Scratch
 	problems  *problems
 	inputs    []*input
-	singles   []sink
+	singles   []sink            // the outputs of the SELECTs without FROM, which get one empty row each
 	task      *task             // nil unless the query is persistent
 	summaries []func() []string // return the warnings of operators
 
-	shown, lateWarned time.Time
-	warned            map[string]bool // the texts and subjects of warnings
-	ended             bool
-	lateReported      int64
+	shown        time.Time       // when Progress was last called
+	lateWarned   time.Time       // when late rows were last reported
+	lateReported int64           // their number at that time
+	warned       map[string]bool // the texts and subjects of the warnings so far
+	ended        bool            // the final report is due
 }
 
 // Run writes the result to out, and then reports the records and values that it could not use. It
@@ -72,13 +74,15 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	budget := engine.NewBudget(r.Memory)
 	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
 	defer r.scratch.Close()
-	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, 1024), Bounded: !r.Follow}
+	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
+
 	q.root.start(r, r)
 	err := r.readAll()
 	if errors.Is(err, errComplete) {
 		err = nil
 	}
-	if err = cmp.Or(err, out.Flush()); err == nil || r.Follow && ctx.Err() != nil {
+	err = cmp.Or(err, out.Flush())
+	if err == nil || r.Follow && ctx.Err() != nil { // cancellation is the normal end of a live query
 		r.ended = true
 		r.report(time.Now())
 	}
@@ -141,9 +145,9 @@ func (r *run) status() Status {
 	s := Status{OnDisk: r.scratch.OnDisk(), Late: r.env.Late}
 	for _, in := range r.inputs {
 		_, _, total := in.reader.Extent()
-		s.Read = s.Read + total - in.remaining
-		s.Total = s.Total + total
-		s.Records = s.Records + in.records
+		s.Read += total - in.remaining
+		s.Total += total
+		s.Records += in.records
 		if in.clock != nil && in.caughtUp && !in.finished && (!s.Timed || in.watermark < s.Watermark) {
 			s.Timed = true
 			s.Watermark = in.watermark
@@ -171,9 +175,8 @@ func (r *run) readAll() error {
 	if r.Follow {
 		return r.read(r.inputs)
 	}
-	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), func(a, b *input) int {
-		return cmp.Compare(a.remaining, b.remaining)
-	}) {
+	shorterFirst := func(a, b *input) int { return cmp.Compare(a.remaining, b.remaining) }
+	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), shorterFirst) {
 		if err := r.read([]*input{in}); err != nil {
 			return err
 		}
@@ -181,9 +184,10 @@ func (r *run) readAll() error {
 	return nil
 }
 
+// read processes the fetches of the inputs until all have finished.
 func (r *run) read(inputs []*input) error {
 	var pollers sync.WaitGroup
-	defer pollers.Wait()
+	defer pollers.Wait() // runs after the deferred cancellations below
 	fetches := make(chan polled)
 	for _, in := range inputs {
 		ctx, cancel := context.WithCancel(r.ctx)
@@ -212,7 +216,7 @@ func (r *run) read(inputs []*input) error {
 }
 
 func (r *run) process(f polled) error {
-	if f.from.finished {
+	if f.from.finished { // its poller was canceled, and may still have sent a fetch or an error
 		return nil
 	}
 	if f.err != nil {
@@ -240,6 +244,7 @@ type warning struct{ subject, text string }
 func (r *run) warnings() (all []warning) {
 	historyRead := true
 	for _, in := range r.inputs {
+		// A field or member that is missing so far may still appear in the rest of the history.
 		if in.caughtUp || !r.Follow || r.ended {
 			all = append(all, in.warnings()...)
 		} else {

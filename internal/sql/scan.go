@@ -15,11 +15,12 @@ import (
 type scan struct {
 	base
 	topic   string
-	columns map[string]*column
+	columns map[string]*column // those named so far, so that a name always gives the same column
 
+	// What push has learned from the conditions, to fetch less.
 	partitionConds          []*expr
 	firstOffset, lastOffset int64
-	since                   int64
+	since                   int64 // the lowest timestamp; -1 for no bound
 	time                    *expr // the watermark follows it; nil if nothing waits for one
 	layout                  []*column
 	upserts                 bool // tombstones delete rows
@@ -72,12 +73,19 @@ func (s *scan) push(conds []*expr) node {
 			s.partitionConds = append(s.partitionConds, e)
 		}
 		if op, v, ok := e.comparedWith(s.columns["_offset"]); ok && v.Kind == value.Bigint && v.N < math.MaxInt64 {
-			n := max(v.N, -1)
+			first := max(v.N, -1)
+			last := first
+			switch op {
+			case ">":
+				first++
+			case "<":
+				last--
+			}
 			if op[0] != '<' {
-				s.firstOffset = max(s.firstOffset, n+map[string]int64{">": 1}[op])
+				s.firstOffset = max(s.firstOffset, first)
 			}
 			if op[0] != '>' {
-				s.lastOffset = min(s.lastOffset, n-map[string]int64{"<": 1}[op])
+				s.lastOffset = min(s.lastOffset, last)
 			}
 		}
 		if op, v, ok := e.comparedWith(s.columns["_timestamp"]); ok && op[0] != '<' && !v.IsNumber() {
@@ -91,6 +99,7 @@ func (s *scan) push(conds []*expr) node {
 
 func (*scan) follow(*binder) bool { return false }
 
+// bound lets the first expression that claims the scan become its time. The watermark follows only that one.
 func (s *scan) bound(e *expr, claim bool) (int64, bool) {
 	if claim && s.time == nil {
 		s.time = e
@@ -124,8 +133,12 @@ func (s *scan) request(source string, follow bool) Request {
 		return matches(value.Row{value.Int(int64(p))}) || len(found.all) > 0
 	}
 	return Request{
-		Topic: s.topic, FirstOffset: s.firstOffset, LastOffset: s.lastOffset, Since: s.since, Follow: follow,
-		Partition: selected,
+		Topic:       s.topic,
+		Partition:   selected,
+		FirstOffset: s.firstOffset,
+		LastOffset:  s.lastOffset,
+		Since:       s.since,
+		Follow:      follow,
 	}
 }
 

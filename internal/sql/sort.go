@@ -19,16 +19,17 @@ type sort struct {
 	rank             *column // nil for ORDER BY
 	offset, limit    int64
 
-	closing            closing
-	updating, retracts bool // the output and the input have retractions
-	byWindow           bool // the ORDER BY of a live query starts with a bound of windows, which close in that order
-	numbered           bool // the rank is needed
-	from               []*column
+	closing  closing
+	updating bool // the output has retractions
+	retracts bool // the input has retractions
+	byWindow bool // the ORDER BY of a live query starts with a bound of windows, which close in that order
+	numbered bool // the rank is needed
+	from     []*column
 }
 
 // push turns an upper bound of the rank into the limit.
 func (s *sort) push(conds []*expr) node {
-	s.input = s.input.push(nil)
+	s.input = s.input.push(nil) // a condition below the sort would change the ranks
 	_, conds = split(conds, func(e *expr) (absorbed bool) {
 		op, v, ok := e.comparedWith(s.rank)
 		if !ok || v.Kind != value.Bigint || op[0] == '>' {
@@ -39,7 +40,7 @@ func (s *sort) push(conds []*expr) node {
 			v.N--
 		}
 		s.limit = min(s.limit, max(v.N, 0))
-		return op != "=" || v.N == 1
+		return op != "=" || v.N == 1 // rank = 3 still needs its filter for the ranks 1 and 2
 	})
 	return filtered(s, conds)
 }
@@ -47,21 +48,20 @@ func (s *sort) push(conds []*expr) node {
 func (s *sort) follow(b *binder) bool {
 	s.retracts = s.input.follow(b)
 	s.closing = findClosing(s.input, s.partition)
-	if s.rank == nil && !s.retracts && s.directions[0] == (direction{}) {
+	if s.rank == nil && !s.retracts && s.directions[0] == (direction{}) { // the zero direction is ascending
 		if lag, ok := s.input.bound(s.order[0], false); ok {
 			s.closing = closing{{s.order[0], lag}}
 			s.byWindow = true
 		}
 	}
-	switch s.updating = len(s.closing) == 0; {
+	s.updating = len(s.closing) == 0
+	switch {
 	case !s.updating || s.limit != engine.End:
 	case s.rank == nil:
 		b.failLive(s.span, "ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
 	default:
-		b.failLive(
-			s.span,
-			"a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10",
-		)
+		b.failLive(s.span,
+			"a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10")
 	}
 	return s.updating
 }
@@ -71,7 +71,8 @@ func (s *sort) bound(e *expr, _ bool) (int64, bool) { return s.closing.bound(e) 
 func (s *sort) prune(needed []*column) []*column {
 	s.input = exact(s.input)
 	s.from = s.input.prune(withColumns(s.inherited(needed), slices.Concat(s.partition, s.order, s.closing.exprs())...))
-	if s.numbered = slices.Contains(needed, s.rank); s.numbered {
+	s.numbered = slices.Contains(needed, s.rank)
+	if s.numbered {
 		return append(slices.Clone(s.from), s.rank)
 	}
 	return s.from
@@ -105,8 +106,11 @@ func (s *sort) start(r *run, out sink) {
 	c := r.compiler(s.from)
 	order := c.all(s.order)
 	spec := engine.Ordering[value.Row]{
-		Partition: c.key(s.partition), Codec: value.RowCodec{Width: len(s.from), Spare: 1},
-		Ranking: s.ranking, Offset: s.offset, Limit: s.limit,
+		Partition: c.key(s.partition),
+		Codec:     value.RowCodec{Width: len(s.from), Spare: 1}, // room for the rank
+		Ranking:   s.ranking,
+		Offset:    s.offset,
+		Limit:     s.limit,
 		Order: func(dst []byte, row value.Row) []byte {
 			for i, f := range order {
 				dst = value.AppendSortKey(dst, f(row), s.directions[i].descending, s.directions[i].nullsFirst)
@@ -121,7 +125,7 @@ func (s *sort) start(r *run, out sink) {
 		s.input.start(r, engine.Top(r.stateOf(&s.base), spec, s.retracts, out))
 		return
 	}
-	if s.byWindow { // Sort counts within each window
+	if s.byWindow { // Sort counts within each window, but OFFSET and LIMIT apply to the whole result
 		spec.Offset = 0
 		out = engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
 	}

@@ -65,7 +65,8 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 // deletedColumn is true for a tombstone. A query cannot name it.
 const deletedColumn = "_deleted"
 
-// table binds a view or a declared table.
+// table binds a view or a declared table: a scan, a projection that casts the declared columns and, if rows
+// have a key, a step that keeps the latest row of each. The columns of a view have no Type.
 func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	s := newScan(b.base(name.Span), t.Topic)
 	p := &project{base: b.base(name.Span), input: s}
@@ -73,12 +74,9 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	var keys []*expr
 	for _, c := range t.Columns {
 		if c.Type != "" && c.Type != "json" && !isOperation("::"+c.Type) {
-			b.fail(
-				name.Span,
+			b.fail(name.Span,
 				"unknown type %q in the stored definition of %q; if a newer release wrote it, upgrade this client",
-				c.Type,
-				t.Name,
-			)
+				c.Type, t.Name)
 			return &single{}, relation{}
 		}
 		col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted || c.Type == ""}})
@@ -93,10 +91,8 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 			isKey := slices.Contains(t.PrimaryKey, c.Name)
 			if isKey { // a tombstone has only the record's key
 				alone := constant(value.Bool(len(t.PrimaryKey) == 1), name.Span)
-				part := apply(
-					"key part", name.Span, ref(s.pseudoColumn("_key"), name.Span),
-					constant(value.String(c.Name), name.Span), alone,
-				)
+				recordKey := ref(s.pseudoColumn("_key"), name.Span)
+				part := apply("key part", name.Span, recordKey, constant(value.String(c.Name), name.Span), alone)
 				e = apply("coalesce", name.Span, e, part)
 				col.optional = true
 			}
@@ -116,7 +112,8 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	if t.Keyed {
 		keys = []*expr{ref(s.pseudoColumn("_key"), name.Span)}
 	}
-	if s.upserts = len(keys) > 0; !s.upserts {
+	s.upserts = len(keys) > 0
+	if !s.upserts {
 		return p, r
 	}
 	return &latest{
@@ -130,6 +127,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 
 // keyPart returns a member of a record's key if that is a JSON object, or else the whole key if the
 // primary key has one column.
+// Its arguments are the record's key, the name of the column, and whether that is the only one.
 func keyPart(a []value.Value) (v value.Value, _ error) {
 	if object, ok := value.ParseJSON(a[0].S); ok && object.Kind == value.Object {
 		v, _ = object.Member(a[1].S, false)
@@ -149,6 +147,8 @@ type latest struct {
 	from    []*column
 }
 
+// push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
+// back an older one.
 func (l *latest) push(conds []*expr) node {
 	keyed := func(c *column) bool { return slices.ContainsFunc(l.keys, func(e *expr) bool { return e.col == c }) }
 	below, above := split(conds, func(e *expr) bool { return e.only(keyed) })
@@ -173,7 +173,8 @@ func (l *latest) start(r *run, out sink) {
 	c := r.compiler(l.from)
 	keys := c.all(l.keys)
 	l.input.start(r, engine.Latest(r.stateOf(&l.base), engine.Upserts[value.Row]{
-		Deleted: c.condition(l.deleted), Codec: value.RowCodec{Width: len(l.from)},
+		Deleted: c.condition(l.deleted),
+		Codec:   value.RowCodec{Width: len(l.from)},
 		Key: func(dst []byte, row value.Row) ([]byte, bool) {
 			for i, key := range keys {
 				v := key(row)

@@ -20,13 +20,13 @@ type task struct {
 	ctx      topology.Context
 	stage    *stage
 	run      *run
-	scans    []*taskScan
+	scans    []*taskScan       // all read the stage's one topic; a task has either scans or readers
 	readers  []*exchangeReader // parallel to stage.inputs
-	records  []kgo.Record
-	pointers []*kgo.Record
-	heard    int64 // the wall time of the last record
-	warned   bool
-	late     bool // a row has been late since the task was opened
+	records  []kgo.Record      // reused by convert
+	pointers []*kgo.Record     // to the elements of records
+	heard    int64             // the wall time of the last record
+	warned   bool              // Tick has reported the likely mistakes
+	late     bool              // a row has been late since the task was opened
 }
 
 // taskScan is a scan in a task.
@@ -34,17 +34,20 @@ type taskScan struct {
 	input   // for its warnings
 	timeOf  eval
 	highest latestRecord
-	counted [badKinds]int64
+	counted [badKinds]int64 // the bad records that have been reported to the runtime
 }
 
 func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topology.Task, err error) {
-	defer contain(&err)
+	defer recoverAsError(&err)
 	t := &task{ctx: ctx, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.run = &run{
-		Options: Options{Follow: true, Registry: o.Registry, Warn: o.Warn}, ctx: context.Background(), task: t,
+		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
+		ctx:      context.Background(),
+		task:     t,
 		query:    &Query{source: p.source},
 		problems: &problems{source: p.source, byKey: map[problemKey]*problem{}},
-		env:      &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
+		// Caches get half of a budget, and durable stores use none of it.
+		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}
 	for i, x := range s.outputs {
 		if x == nil {
@@ -61,8 +64,8 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	return t, t.run.env.Err()
 }
 
-// contain turns a panic into an error. A runner may be inside a broker, and runs stored plans.
-func contain(err *error) {
+// recoverAsError turns a panic into an error. A runner may be inside a broker, and runs stored plans.
+func recoverAsError(err *error) {
 	if cause := recover(); cause != nil {
 		*err = fmt.Errorf("internal error in the query: %v", cause)
 	}
@@ -80,7 +83,7 @@ func (t *task) opener(name string) func() engine.Store {
 
 func (t *task) readTopic(s *scan, out sink) {
 	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
-	in.highest = (latestRecord{time: engine.Start, suspect: engine.Start})
+	in.highest = latestRecord{time: engine.Start, suspect: engine.Start}
 	if s.time != nil {
 		in.timeOf = compiler{layout: s.layout}.compile(s.time)
 	}
@@ -96,7 +99,7 @@ func (t *task) readExchange(x *exchange, out sink) {
 }
 
 func (t *task) Process(input int, batch []topology.Record) (err error) {
-	defer contain(&err)
+	defer recoverAsError(&err)
 	t.heard = t.ctx.Now()
 	if len(t.scans) == 0 {
 		return t.readers[input].read(batch)
@@ -163,7 +166,8 @@ func (t *task) convert(batch []topology.Record) []*kgo.Record {
 }
 
 func (t *task) Advance(input int, watermark int64) (err error) {
-	defer contain(&err)
+	defer recoverAsError(&err)
+	// Other watermarks reach only the inputs that have a time; see timed.
 	always := watermark == engine.Start || watermark == engine.End
 	if len(t.scans) == 0 {
 		if r := t.readers[input]; r.timed || always {
@@ -180,8 +184,8 @@ func (t *task) Advance(input int, watermark int64) (err error) {
 
 // Tick reports likely mistakes in the query once, when the task first pauses.
 func (t *task) Tick(now int64) (err error) {
-	defer contain(&err)
-	const pause = 1000
+	defer recoverAsError(&err)
+	const pause = 1000 // milliseconds without a record
 	if t.warned || t.heard == 0 || now-t.heard < pause {
 		return nil
 	}
@@ -201,11 +205,13 @@ func (t *task) Tick(now int64) (err error) {
 	return nil
 }
 
+// Flush flushes the operators, and reports the late rows and the problems since the last commit.
 func (t *task) Flush() (err error) {
-	defer contain(&err)
+	defer recoverAsError(&err)
 	env := t.run.env
 	err = env.Flush()
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
+
 	if env.Late > 0 {
 		t.ctx.Late(env.Late)
 		env.Late = 0
@@ -217,12 +223,13 @@ func (t *task) Flush() (err error) {
 			)
 		}
 	}
+
 	for kind := range badKinds {
 		var most int64 // a record counts once, even if several scans read it
 		var cause string
 		for _, s := range t.scans {
 			if n := s.decoders[0].bad[kind].count - s.counted[kind]; n > 0 {
-				s.counted[kind] = s.counted[kind] + n
+				s.counted[kind] += n
 				most = max(most, n)
 				cause = cmp.Or(cause, s.badRecordWarning(kind))
 			}

@@ -47,6 +47,7 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 		limit:   min(recordBytes, pendingBytes/int(x.partitions)),
 	}
 	if len(x.keys) > 0 {
+		// Hash the same bytes by which an aggregate groups, so that a group's rows reach one partition.
 		w.key = (&aggregator{
 			keys:  compiler{layout: x.layout}.all(x.keys),
 			stars: x.stars,
@@ -76,6 +77,7 @@ func (w *exchangeWriter) Push(batch []Change) error {
 		}
 		w.pending[p] = value.RowCodec{}.Append(append(w.pending[p], kind), c.Value)
 		if size := len(w.pending[p]) - before; size > maxRowBytes {
+			// Take the row back. The copy frees the buffer that it has enlarged.
 			w.pending[p] = slices.Clone(w.pending[p][:before])
 			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped",
 				size, maxRowBytes))
@@ -106,7 +108,7 @@ func (w *exchangeWriter) Advance(watermark int64) error {
 type exchangeReader struct {
 	out    sink
 	width  int
-	timed  bool
+	timed  bool // a scan upstream has a time, so the watermarks mean something
 	values []value.Value
 	batch  []Change
 }
@@ -131,7 +133,7 @@ func (r *exchangeReader) read(records []topology.Record) error {
 			}
 			n := len(r.values)
 			r.batch = append(r.batch, Change{Value: r.values[n-r.width : n : n], Retract: kind == rowRetracted})
-			if len(r.batch) >= topology.MaxBatch && kind == rowAdded {
+			if len(r.batch) >= topology.MaxBatch && kind == rowAdded { // a retraction stays with its replacement
 				if err := r.push(); err != nil {
 					return err
 				}
@@ -157,14 +159,17 @@ type resultWriter struct {
 	task    *task
 	output  int
 	values  *Encoder
-	keys    *Encoder // nil if rows do not change
-	index   map[string]int
+	keys    *Encoder       // nil if rows do not change
+	index   map[string]int // into pending, by key
 	pending []upsert
-	bytes   int
+	bytes   int // the estimated memory of pending
 	record  topology.Record
 }
 
 type upsert struct{ key, value, kinds string } // the value is "" for a deletion
+
+// upsertOverhead estimates the bytes of an upsert and of its entry in the index.
+const upsertOverhead = 96
 
 func newResultWriter(t *task, output int, p *Plan) sink {
 	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{c.Name, c.Star} })
@@ -208,6 +213,8 @@ func (w *resultWriter) fits(size int) bool {
 	return size <= MaxRecordBytes
 }
 
+// update makes a change the pending version of its key, whose values follow the columns in the row. A row that
+// is too large leaves a deletion, so that the view does not keep an outdated version.
 func (w *resultWriter) update(c Change) {
 	key := w.keys.Encode(canonical(c.Value[len(w.values.columns):])).Value
 	if !w.fits(len(key)) {
@@ -218,17 +225,17 @@ func (w *resultWriter) update(c Change) {
 		i = len(w.pending)
 		w.pending = append(w.pending, upsert{key: string(key)})
 		w.index[w.pending[i].key] = i
-		w.bytes = w.bytes + len(key) + 96
+		w.bytes += len(key) + upsertOverhead
 	}
 	u := &w.pending[i]
-	w.bytes = w.bytes - len(u.value)
+	w.bytes -= len(u.value)
 	u.value = ""
 	u.kinds = ""
 	if c.Retract {
 		return
 	}
 	if r := w.values.Encode(c.Value); w.fits(len(key) + len(r.Value) + len(r.Kinds)) {
-		w.bytes = w.bytes + len(r.Value)
+		w.bytes += len(r.Value)
 		u.value = string(r.Value)
 		u.kinds = string(r.Kinds)
 	}

@@ -29,6 +29,7 @@ type stage struct {
 func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 	t := new(topology.Topology)
 	var stages []*stage
+	// Walk from the result (nil) towards the scans. Each exchange that a stage reads is the output of another.
 	for queue := []*exchange{nil}; len(queue) > 0; queue = queue[1:] {
 		s := &stage{outputs: queue[:1:1]}
 		s.collect(p.top(queue[0]))
@@ -48,6 +49,7 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 			stages = append(stages, s)
 		}
 	}
+
 	for _, s := range stages {
 		sub := topology.Subtopology{
 			Open: func(c topology.Context) (topology.Task, error) { return openTask(p, s, c, o) },

@@ -31,6 +31,8 @@ func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
 		return t, false
 	}
 	l.suspect = t
+	// The first time of a series counts as Start, which moves nothing. After a further jump only the previous
+	// time is confirmed.
 	if previous == engine.Start || t-previous > maxLead {
 		t = previous
 	}

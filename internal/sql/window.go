@@ -30,7 +30,8 @@ type window struct {
 }
 
 func (w *window) push(conds []*expr) node {
-	below, above := split(conds, func(e *expr) bool { return !w.session && w.below(e) }) // removing a row may split a session
+	// No condition moves below sessions, because removing a row may split one.
+	below, above := split(conds, func(e *expr) bool { return !w.session && w.below(e) })
 	w.input = w.input.push(below)
 	return filtered(w, above)
 }
@@ -47,6 +48,9 @@ func (w *window) follow(b *binder) bool {
 	return false
 }
 
+// bound follows from when rows are emitted. A session is emitted once the watermark has passed its end. A row
+// is put only into windows that are open, so their ends are at least the watermark plus 1, and their starts
+// and the row's time at most a size before that.
 func (w *window) bound(e *expr, claim bool) (int64, bool) {
 	switch {
 	case w.session:
@@ -143,6 +147,8 @@ func (w *window) start(r *run, out sink) {
 	w.input.start(r, engine.Shift(w.lag, out))
 }
 
+// hopPanes returns the operator for partial states in overlapping windows. Their key is all columns but the
+// state and the time.
 func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) sink {
 	var keys []*expr
 	for _, c := range w.from {
@@ -163,7 +169,8 @@ func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) 
 	}, out)
 }
 
-// pane returns the length of the intervals whose rows all share their windows.
+// pane returns the length of the intervals whose rows all share their windows: the greatest common divisor of
+// the size and the slide.
 func (w *window) pane() int64 {
 	n := w.size
 	for rest := w.slide; rest != 0; {
@@ -174,10 +181,12 @@ func (w *window) pane() int64 {
 
 // merger returns the function that merges the partial states of two stored rows.
 func (w *window) merger(r *run) engine.Merger {
-	f := &aggregator{problems: r.problems, calls: each(w.calls, func(e *expr) fold { return fold{expr: e} })}
+	calls := each(w.calls, func(e *expr) aggregateCall { return aggregateCall{expr: e} })
+	f := &aggregator{problems: r.problems, calls: calls}
 	at := slices.Index(w.from, w.state)
 	sum := accumulator{slots: make([]slot, len(w.calls))}
 	added := make([]slot, len(w.calls))
+	// cut splits a stored row around its state. An empty state only marks a time; see combine.
 	cut := func(row string) (before, state, after string, err error) {
 		var v value.Value
 		after = row
@@ -271,6 +280,8 @@ func (c closing) compile(layout []*column) func(value.Row) int64 {
 		closes := engine.End
 		for i, key := range keys {
 			if v := key(row); v.Kind == value.Timestamp {
+				// Later rows have a key of at least watermark+lag, so this is the first watermark that
+				// excludes v.
 				closes = min(closes, v.N-c[i].lag+1)
 			}
 		}

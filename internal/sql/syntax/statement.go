@@ -61,10 +61,8 @@ func (p *parser) statement() Statement {
 			s.Columns = p.columnNames()
 		}
 		if p.is("values") {
-			p.fail(
-				p.peek().Span,
-				"INSERT with VALUES is not supported; write INSERT INTO topic SELECT 1 AS id, or use `ottla produce`",
-			)
+			p.fail(p.peek().Span,
+				"INSERT with VALUES is not supported; write INSERT INTO topic SELECT 1 AS id, or use `ottla produce`")
 		}
 		s.Query = p.query()
 	case s.Explain && slices.Contains([]string{"show", "drop"}, p.peek().key), s.Explain && p.is("create", "table"):
