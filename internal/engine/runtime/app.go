@@ -16,8 +16,14 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// setupTimeout is how long Run waits for the cluster at its start.
-const setupTimeout = 30 * time.Second
+const (
+	// setupTimeout is how long Run waits for the cluster at its start.
+	setupTimeout = 30 * time.Second
+	// idleMarkInterval is how often a watermark that follows the wall clock is sent, at most.
+	idleMarkInterval = time.Second
+	// brokerDefault is the replication factor that stands for default.replication.factor in CreateTopics.
+	brokerDefault = -1
+)
 
 // An App is one instance of an application.
 type App struct {
@@ -65,7 +71,7 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 		totals: Status{State: Starting},
 		options: task.Options{
 			Batch: topology.MaxBatch, Bounded: cfg.ToEnd || !cfg.Until.IsZero(), Idle: cfg.Idle.Milliseconds(),
-			MaxTaskIdle: cfg.MaxTaskIdle.Milliseconds(), IdleMarkInterval: 1000,
+			MaxTaskIdle: cfg.MaxTaskIdle.Milliseconds(), IdleMarkInterval: idleMarkInterval.Milliseconds(),
 		},
 	}
 	if cfg.MaxTaskIdle < 0 {
@@ -89,10 +95,10 @@ func (c *Config) complete() error {
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, 10*time.Second)
 	c.TransactionTimeout = cmp.Or(c.TransactionTimeout, 30*time.Second)
 	c.Workers = cmp.Or(c.Workers, 1)
-	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, -1)
+	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, brokerDefault)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	switch {
-	case c.Workers < 0 || c.Standbys < 0 || c.Memory < 0 || c.ReplicationFactor < -1:
+	case c.Workers < 0 || c.Standbys < 0 || c.Memory < 0 || c.ReplicationFactor < brokerDefault:
 		return errors.New("the numbers of workers, standbys, bytes of memory and replicas must not be negative")
 	case min(c.CommitInterval, c.SessionTimeout, c.TransactionTimeout, cmp.Or(c.Idle, time.Second)) < time.Millisecond:
 		return errors.New("the commit interval, the timeouts and the idle time must be at least 1 ms")

@@ -40,11 +40,20 @@ const (
 )
 
 func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(error)) (*conn, error) {
-	// The producer uses the transaction protocol with explicit AddPartitionsToTxn, which all brokers have.
 	versions := kversion.Stable()
 	for key, version := range map[kmsg.Key]int16{
-		kmsg.Produce: 11, kmsg.AddPartitionsToTxn: 3, kmsg.TxnOffsetCommit: 3, kmsg.EndTxn: 3, kmsg.InitProducerID: 4,
-		kmsg.OffsetCommit: 8, kmsg.OffsetFetch: 7, kmsg.ListOffsets: 7, kmsg.Fetch: 13,
+		// The producer uses the transaction protocol with explicit AddPartitionsToTxn, which all brokers have.
+		kmsg.Produce:            11,
+		kmsg.AddPartitionsToTxn: 3,
+		kmsg.TxnOffsetCommit:    3,
+		kmsg.EndTxn:             3,
+		kmsg.InitProducerID:     4,
+		// Later versions take topic IDs instead of names, or several groups.
+		kmsg.OffsetCommit: 8,
+		kmsg.OffsetFetch:  7,
+		// The runtime needs nothing from later versions. Fetch 13 is the first with topic IDs.
+		kmsg.ListOffsets: 7,
+		kmsg.Fetch:       13,
 	} {
 		versions.SetMaxKeyVersion(key.Int16(), version)
 	}

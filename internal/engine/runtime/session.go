@@ -15,6 +15,9 @@ import (
 // errFinished ends the session of a bounded run.
 var errFinished = errors.New("all tasks have ended")
 
+// maxFailedChecks is the number of consecutive failed checks of the topics that ends a session.
+const maxFailedChecks = 3
+
 // A session is the part of a run during which the partition counts stay the same.
 type session struct {
 	*App
@@ -104,7 +107,7 @@ func (a *App) contain(f func() error) (err error) {
 func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) error {
 	group := &coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}
 	unclaimed := map[storeID]time.Time{}
-	strikes := 0
+	failedChecks := 0
 	pause := s.timing.check
 	if s.options.Bounded {
 		pause = min(pause, tickInterval)
@@ -129,8 +132,8 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 		}
 		// One broker's metadata may lag, and an operator alters co-partitioned topics one after the other.
 		if err := s.plan.check(c); err == nil {
-			strikes = 0
-		} else if strikes++; strikes == 3 || errors.Is(err, errReplan) {
+			failedChecks = 0
+		} else if failedChecks++; failedChecks == maxFailedChecks || errors.Is(err, errReplan) {
 			return err
 		}
 	}

@@ -11,7 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-const tickInterval = 100 * time.Millisecond
+const (
+	tickInterval = 100 * time.Millisecond
+	// heartbeatsPerSession is the least number of heartbeats within a session timeout.
+	heartbeatsPerSession = 10
+	// After consecutive aborts a worker pauses for abortBackoff times their number.
+	abortBackoff    = 100 * time.Millisecond
+	maxAbortBackoff = 5 * time.Second
+)
 
 // A worker runs its share of the tasks in one goroutine, with its own connections.
 type worker struct {
@@ -203,7 +210,7 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 		return err
 	}
 	if w.aborts++; w.aborts > 1 {
-		_ = sleep(ctx, min(time.Duration(w.aborts)*100*time.Millisecond, 5*time.Second))
+		_ = sleep(ctx, min(time.Duration(w.aborts)*abortBackoff, maxAbortBackoff))
 	}
 	if lostMembership(cause) {
 		w.signal = kerr.RebalanceInProgress
@@ -246,12 +253,11 @@ func (w *worker) rebalance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var beating context.Context
-	beating, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
+	var heartbeatCtx context.Context
+	heartbeatCtx, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.signal = nil
-	w.member.heartbeats(beating, w.loop, min(w.cfg.SessionTimeout/10, w.timing.heartbeat), func(err error) {
-		w.signal = err
-	})
+	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
+	w.member.heartbeats(heartbeatCtx, w.loop, interval, func(err error) { w.signal = err })
 	previous := w.share
 	if !continuous {
 		w.closeAll()
