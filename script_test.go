@@ -187,6 +187,21 @@ func TestScriptFailsIfAScenarioDoesNotRun(t *testing.T) {
 	}
 }
 
+func TestScriptDoesNotListAScenarioAsSkipped(t *testing.T) {
+	r := newScriptRepo(t)
+	r.tool("gotestsum", `case $* in *-short=false*) exit ;; esac
+		echo === Skipped
+		printf '=== SKIP: connect/mysql %s (0.00s)\n' TestSnapshotAndBinlog TestOperation
+		echo DONE 2`)
+	if out := r.mustRun("./test unit"); !strings.Contains(out, "TestSnapshotAndBinlog") {
+		t.Errorf("without its step, the scenario is not listed:\n%s", out)
+	}
+	out := r.mustRun("./test unit mysql")
+	if strings.Contains(out, "TestSnapshotAndBinlog") || !strings.Contains(out, "connect/mysql TestOperation") {
+		t.Errorf("only TestOperation should be listed:\n%s", out)
+	}
+}
+
 func TestScriptInstallsTheServersOrRecordsNoPass(t *testing.T) {
 	r := newScriptRepo(t)
 	r.mustRun("rm " + filepath.Join(r.bin, "micromamba"))

@@ -33,7 +33,7 @@ func FreeAddr(tb testing.TB) string {
 }
 
 // SkipIfShort skips a test that needs a real system, under -short or if OTTLA_NO_SERVERS is set.
-// ./test full sets that variable in all steps but one, so that each such test runs once.
+// ./test sets that variable in all steps but those that are meant to start servers.
 func SkipIfShort(tb testing.TB) {
 	tb.Helper()
 	if testing.Short() || os.Getenv("OTTLA_NO_SERVERS") != "" {
