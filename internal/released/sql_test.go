@@ -72,7 +72,8 @@ func splitQueries(t *testing.T) (entries []string) {
 // records of shopInput, and the topic odd.
 func answerQueries(t *testing.T, run func(args []string) string) (entries []string) {
 	addr, c := newCluster(t)
-	_, err := c.adm.CreateTopics(c.ctx, 1, 1, nil, "orders", "payments", "customers", "odd", "copies")
+	keep := map[string]*string{"retention.ms": new("-1")} // the records have old timestamps
+	_, err := c.adm.CreateTopics(c.ctx, 1, 1, keep, "orders", "payments", "customers", "odd", "copies")
 	check(t, err)
 	odd := []*kgo.Record{
 		{
