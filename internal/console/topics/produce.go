@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -67,10 +66,7 @@ func (t *topic) produceForm() (*ui.Form, error) {
 	var headers []string
 	for _, h := range m.Headers {
 		text, format := editable(h.Payload, "\r\n")
-		if format == "hex" || format == null {
-			h.Name += ":" + format
-		}
-		headers = append(headers, h.Name+"="+text)
+		headers = append(headers, headerLine(h.Name, format, text))
 	}
 	return &ui.Form{Title: "Produce a record", Crumbs: crumbs(t.Name), Fields: []ui.Field{
 		{Name: "key", Label: "Key", Value: key, Half: true, Placeholder: "None"},
@@ -90,7 +86,8 @@ func (t *topic) produceForm() (*ui.Form, error) {
 			Label: "Headers",
 			Type:  "textarea",
 			Value: strings.Join(headers, "\n"),
-			Help:  "One name=value on each line. Write name:hex=00ff for bytes, and name:null= for no value.",
+			Help: "One name=value on each line. Write name:hex=00ff for bytes, and name:null= for no value. " +
+				"Put a name that contains = in double quotes.",
 		},
 	}}, nil
 }
@@ -164,11 +161,7 @@ func (t *topic) submitted() (*kgo.Record, error) {
 	}
 
 	for line := range strings.SplitSeq(r.Form.Get("headers"), "\n") {
-		name, text, ok := strings.Cut(line, "=")
-		format := "text"
-		if i := strings.LastIndexByte(name, ':'); i >= 0 && slices.Contains([]string{"hex", null}, name[i+1:]) {
-			name, format = name[:i], name[i+1:]
-		}
+		name, format, text, ok := parseHeaderLine(line)
 		switch value, err := t.encode(text, format, ""); {
 		case strings.TrimSpace(line) == "":
 		case !ok:
