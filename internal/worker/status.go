@@ -46,10 +46,11 @@ func (w *Worker) state(c store.Connector, task int) State {
 		owner = w.cfg.WorkerID
 		owned = true
 	}
+	wanted := w.goalOf(c, u)
 	w.mu.Unlock()
 
 	switch {
-	case !owned, status.WorkerID != owner, status.Revision < w.goalOf(c, u).revision:
+	case !owned, status.WorkerID != owner, status.Revision < wanted.revision:
 		return State{State: store.Unassigned, WorkerID: owner, Version: w.cfg.Version}
 	case restartRequested(c, u, status.Revision, status.State.State == store.Failed):
 		return State{State: store.Restarting, WorkerID: owner, Version: w.cfg.Version}
