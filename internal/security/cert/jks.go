@@ -97,8 +97,8 @@ func decodeJKS(b []byte, password string) (ks keystore, err error) {
 	if r.short {
 		return ks, errors.New("corrupt JKS file: it is truncated or has an unknown entry")
 	}
-	got := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), signed))
-	if password != "" && !bytes.Equal(got[:], want) { //nolint:gosec // see import
+	got := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), signed)) //nolint:gosec // see import
+	if password != "" && !bytes.Equal(got[:], want) {
 		return ks, errPassword
 	}
 	return ks, nil
