@@ -63,11 +63,9 @@ func TestBuildErrorsNameTheirLines(t *testing.T) {
 	streams.Join(s, s, "j", streams.Within(0, -ms), pair)
 	want = append(want, nextLine()+"JoinTable: an earlier step has computed the keys")
 	streams.JoinTable(streams.SelectKey(s, letter), tableOf(b, "r"), pair)
-	want = append(
-		want,
-		nextLine()+
-			"the default JSON serde cannot store streams_test.private, because it would lose the unexported field sum",
-	)
+	const lossy = "the default JSON serde cannot store streams_test.private, " +
+		"because it would lose the unexported field sum"
+	want = append(want, nextLine()+lossy)
 	streams.Aggregate(s.GroupByKey(), "private", func(p private, _ string) private { return private{p.sum + 1} })
 	want = append(want, nextLine()+"UseSerde: call it once")
 	streams.UseSerde(b, streams.JSON[private]())
