@@ -49,7 +49,7 @@ internal/tier internal/queue
 internal/api/codec
 internal/api
 internal/client/fetch
-internal/client internal/admin internal/dump internal/cli/output
+internal/client internal/client/follower internal/admin internal/dump internal/cli/output
 internal/engine/topology
 internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
@@ -93,7 +93,7 @@ type fence struct {
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
 	"internal/load internal/cli/... " +
-	"internal/client/fetch internal/engine/runtime " +
+	"internal/client/fetch internal/client/follower internal/engine/runtime " +
 	"internal/sql/catalog internal/sql/session internal/sql/runner " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
 	"connect/... compat bench/..."
