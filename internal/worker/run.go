@@ -27,8 +27,9 @@ const (
 // source's offsets are in the worker's offsets topic and a sink's in its consumer group, so a later
 // Run or a Worker continues from them. The config is stored nowhere.
 //
-// Run returns an error if the config is invalid or the cluster is unreachable at the start. Tasks
-// that fail later restart with back-off. Run returns nil, after committing offsets, when ctx ends
+// Run returns an error if the config is invalid or the cluster is unreachable at the start, and
+// when the offsets topic loses records. Tasks that fail restart with back-off.
+// Run returns nil, after committing offsets, when ctx ends
 // or when all tasks of a source have finished, and an error if that commit fails. It calls
 // onStatus, unless that is nil, after each change of state, every second, and before it returns.
 func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onStatus func(Status)) error {
@@ -82,7 +83,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for ctx.Err() == nil && !report() {
+	for ctx.Err() == nil && rt.offsets.Err() == nil && !report() {
 		select {
 		case <-ctx.Done():
 		case <-f.changed:
@@ -99,7 +100,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	if err := stopAll(ctx, f.runners()); err != nil {
 		return err
 	}
-	var stopErrs []error
+	stopErrs := []error{rt.offsets.Err()}
 	for _, r := range f.runners() {
 		stopErrs = append(stopErrs, r.stopErr)
 	}

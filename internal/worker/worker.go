@@ -9,6 +9,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -98,15 +99,34 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 	w.cancel = cancel
 	w.background.Go(func() { w.reconcileLoop(lifetime) })
 	w.background.Go(func() { w.statusLoop(lifetime) })
-	w.background.Go(func() {
-		if err := w.member.Run(lifetime); err != nil {
-			w.applyPlan(group.Plan{}) // stops all runners
-			w.log.Error("the worker has failed", "error", err)
-			w.failed <- err
-		}
-	})
+	w.background.Go(func() { w.participate(lifetime) })
 	w.log.Info("Connect worker started", "group", w.settings.String("group.id"), "worker_id", w.cfg.WorkerID)
 	return w, nil
+}
+
+// participate keeps the worker in its group until ctx ends or the worker fails.
+//
+// It also fails when an internal topic loses records. The group's plans and the runners refer to
+// offsets of the config topic, and the tasks have started from the stored offsets, so only a new
+// worker can continue from what is left.
+func (w *Worker) participate(ctx context.Context) {
+	membership, end := context.WithCancel(ctx)
+	defer end()
+	w.background.Go(func() {
+		defer end()
+		select {
+		case <-membership.Done():
+		case <-w.configs.Done():
+		case <-w.offsets.Done():
+		case <-w.statuses.Done():
+		}
+	})
+	err := w.member.Run(membership)
+	if err := cmp.Or(w.configs.Err(), w.offsets.Err(), w.statuses.Err(), err); err != nil {
+		w.applyPlan(group.Plan{}) // stops all runners
+		w.log.Error("the worker has failed", "error", err)
+		w.failed <- err
+	}
 }
 
 func (w *Worker) open(ctx context.Context) (err error) {
@@ -170,8 +190,8 @@ func (w *Worker) release() {
 	}
 }
 
-// Failed delivers the error that has made the worker unusable, such as a denied group. The worker
-// has then stopped its tasks, and the caller should close it.
+// Failed delivers the error that has made the worker unusable, such as a denied group or a
+// truncated internal topic. The worker has then stopped its tasks, and the caller should close it.
 func (w *Worker) Failed() <-chan error { return w.failed }
 
 // Close stops the tasks, which commit their offsets, and leaves the group, so that other workers

@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
 // The target states of a connector.
@@ -108,7 +110,7 @@ func OpenConfigs(
 	if err := c.open(ctx, opts, t, c.apply); err != nil {
 		return nil, err
 	}
-	ends, err := c.ends(ctx)
+	ends, err := c.follower.Ends(ctx, fetch.ReadUncommitted)
 	if err == nil && len(ends) != 1 {
 		err = fmt.Errorf("config.storage.topic %s has %d partitions, but must have exactly one", t.Name, len(ends))
 	}

@@ -15,6 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/follower"
 )
 
 // Topic describes a topic to create if it is missing.
@@ -77,13 +80,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 
 // log follows the committed records of a compacted topic.
 type log struct {
-	topic  string
-	client *kgo.Client
-	done   chan struct{}
+	topic    string
+	client   *kgo.Client
+	follower *follower.Follower
 
 	mu      sync.Mutex // also guards the state that apply builds
-	next    map[int32]int64
-	err     error // of the last fetch
 	changed chan struct{}
 }
 
@@ -91,29 +92,31 @@ type log struct {
 // for each record.
 func (l *log) open(ctx context.Context, opts []kgo.Opt, t Topic, apply func(*kgo.Record)) (err error) {
 	l.topic = t.Name
-	l.next = map[int32]int64{}
 	l.changed = make(chan struct{})
-	l.done = make(chan struct{})
 	l.client, err = kgo.NewClient(slices.Concat(opts, []kgo.Opt{
 		kgo.DefaultProduceTopic(t.Name), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.AllowIdempotentProduceCancellation(),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(time.Second),
-		kgo.FetchMaxBytes(4 << 20), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	})...)
 	if err != nil {
 		return err
 	}
-	go l.follow(apply)
 	if err = l.prepare(ctx, t); err == nil {
-		l.client.AddConsumeTopics(t.Name)
-		if _, err = l.ends(ctx); err != nil {
-			err = fmt.Errorf("cannot read topic %s: %w", l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
-		}
+		l.follower, err = follower.Start(follower.Config{
+			Topic:   t.Name,
+			Options: opts,
+			Apply:   func(records []*kgo.Record) { l.applyAll(records, apply) },
+		})
 	}
 	if err != nil {
-		l.Close()
+		l.client.Close()
+		return err
 	}
-	return err
+	// This waits for the leaders of a new topic, and fails if the principal may not describe it.
+	if _, err := l.follower.Ends(ctx, fetch.ReadUncommitted); err != nil {
+		l.Close()
+		return l.readError(err)
+	}
+	return nil
 }
 
 func (l *log) prepare(ctx context.Context, t Topic) error {
@@ -135,25 +138,14 @@ func (l *log) prepare(ctx context.Context, t Topic) error {
 	return nil
 }
 
-func (l *log) follow(apply func(*kgo.Record)) {
-	defer close(l.done)
-	for {
-		fetches := l.client.PollFetches(context.Background())
-		if fetches.IsClientClosed() {
-			return
-		}
-		l.mu.Lock()
-		l.err = fetches.Err()
-		fetches.EachRecord(func(r *kgo.Record) {
-			if !r.Attrs.IsControl() {
-				apply(r)
-			}
-			l.next[r.Partition] = max(l.next[r.Partition], r.Offset+1)
-		})
-		close(l.changed)
-		l.changed = make(chan struct{})
-		l.mu.Unlock()
+func (l *log) applyAll(records []*kgo.Record, apply func(*kgo.Record)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range records {
+		apply(r)
 	}
+	close(l.changed)
+	l.changed = make(chan struct{})
 }
 
 // Topic returns the name of the topic.
@@ -169,55 +161,26 @@ func (l *log) Changed() <-chan struct{} {
 // Sync waits until everything that was written before the call has been read. That includes
 // waiting for the outcome of open transactions.
 func (l *log) Sync(ctx context.Context) error {
-	ends, err := l.ends(ctx)
-	if err != nil {
-		return fmt.Errorf("cannot read topic %s: %w", l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
-	}
-	stalled := time.NewTicker(time.Second)
-	defer stalled.Stop()
-	for partition, end := range ends {
-		for {
-			l.mu.Lock()
-			next := l.next[partition]
-			changed := l.changed
-			err := l.err
-			l.mu.Unlock()
-			if next >= end.Offset {
-				break
-			}
-			if errors.Is(err, kerr.TopicAuthorizationFailed) {
-				return fmt.Errorf("cannot read topic %s: %w",
-					l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
-			}
-			select {
-			case <-changed:
-			case <-stalled.C:
-				l.skipGap(ctx, partition, next)
-			case <-l.done:
-				return kgo.ErrClientClosed
-			case <-ctx.Done():
-				return fmt.Errorf("cannot read %s-%d to its end (at offset %d of %d): %w",
-					l.topic, partition, next, end.Offset, errors.Join(ctx.Err(), err))
-			}
-		}
-	}
-	return nil
+	return l.readError(l.follower.Sync(ctx, fetch.ReadUncommitted))
 }
 
-// ends returns the high watermarks. It retries while a new topic has no leaders.
-func (l *log) ends(ctx context.Context) (map[int32]kadm.ListedOffset, error) {
-	for {
-		ends, err := kadm.NewClient(l.client).ListEndOffsets(ctx, l.topic)
-		if err == nil {
-			err = ends.Error()
-		}
-		if err == nil && len(ends[l.topic]) == 0 {
-			err = kerr.UnknownTopicOrPartition
-		}
-		if err == nil || !kerr.IsRetriable(err) || !Sleep(ctx, 100*time.Millisecond) {
-			return ends[l.topic], err
-		}
+// Done returns a channel that is closed when reading has stopped: after Close, or because the topic
+// was truncated or deleted. The values in memory are then no longer those of the topic, and Sync fails.
+func (l *log) Done() <-chan struct{} { return l.follower.Done() }
+
+// Err returns why reading has stopped, or nil.
+func (l *log) Err() error { return l.readError(l.follower.Err()) }
+
+// readError adds the topic and the remedy to an error of the follower.
+func (l *log) readError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case follower.IsLoss(err):
+		return fmt.Errorf("%w; a restart continues with what the topic has now, "+
+			"so check the connectors' configs and offsets", err)
 	}
+	return fmt.Errorf("cannot read topic %s: %w", l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
 }
 
 // write produces records and waits for their acknowledgements.
@@ -230,6 +193,6 @@ func (l *log) write(ctx context.Context, records ...*kgo.Record) error {
 
 // Close stops reading.
 func (l *log) Close() {
+	l.follower.Close()
 	l.client.Close()
-	<-l.done
 }
