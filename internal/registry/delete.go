@@ -45,9 +45,7 @@ func (s *state) deletable(versions []*version, permanently bool) error {
 // otherwise remove from the topic.
 func (s *state) tombstones(versions []*version) []*kgo.Record {
 	context := contextOf(versions[0].Subject)
-	records := []*kgo.Record{
-		record("CONFIG", context+idsSubject, members{"compatibilityLevel": "NONE", "highestId": s.highestID[context]}),
-	}
+	records := []*kgo.Record{highestIDRecord(context, s.highestID[context])}
 	for _, v := range versions {
 		records = append(records, s.erase("SCHEMA", v.Subject, v.Version)...)
 	}

@@ -20,6 +20,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -93,6 +94,9 @@ type Registry struct {
 	requests   *prometheus.CounterVec
 	metrics    prometheus.Registerer
 	collectors []prometheus.Collector
+
+	failed  chan error
+	watcher sync.WaitGroup
 }
 
 // Open creates the topic if it is missing, and returns when it has read all of it. ctx bounds only
@@ -106,6 +110,8 @@ func Open(ctx context.Context, cfg Config) (*Registry, error) {
 	if r.store, err = openStore(ctx, s, cfg.ClientOptions, r.log); err != nil {
 		return nil, fmt.Errorf("schema registry: topic %s: %w", s.topic, err)
 	}
+	r.failed = make(chan error, 1)
+	r.watcher.Go(func() { r.watch(cfg.ClientOptions) })
 	if err := r.registerMetrics(); err != nil {
 		return nil, errors.Join(err, r.Close(ctx))
 	}
@@ -146,12 +152,13 @@ func (r *Registry) Handler() http.Handler { return r.routes() }
 
 // Failed receives an error if the registry can no longer follow its topic, for example because the
 // topic was truncated. The caller should then close it.
-func (r *Registry) Failed() <-chan error { return r.store.failed }
+func (r *Registry) Failed() <-chan error { return r.failed }
 
 // Close stops the registry. Requests that wait for the cluster fail.
 func (r *Registry) Close(ctx context.Context) error {
 	for _, c := range r.collectors {
 		r.metrics.Unregister(c)
 	}
+	defer r.watcher.Wait()
 	return r.store.close(ctx)
 }

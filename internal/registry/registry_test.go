@@ -232,7 +232,8 @@ func TestDeletedTopicFailsTheRegistry(t *testing.T) {
 	t.Parallel()
 	r := open(t, ottlatest.NewCluster(t).Bootstrap()[0])
 	r.run([][3]string{{"POST /subjects/s/versions", body(`"int"`), `~"id":1,`}})
-	if _, err := kadm.NewClient(r.store.reader).DeleteTopic(t.Context(), "_schemas"); err != nil {
+	if _, err := kadm.NewClient(testbed.Client(t, r.settings.servers[0])).
+		DeleteTopic(t.Context(), "_schemas"); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -290,7 +291,6 @@ func TestExistingTopic(t *testing.T) {
 	})
 	compacted := map[string][]byte{}
 	written := ""
-	// A slow start adds NOOP records, so the number of records is not known.
 	for n := len(existing) + 5; !strings.HasSuffix(written, `"subject":"t","version":1,"magic":1} `+"\n"); n++ {
 		for _, r := range testbed.Consume(t, bootstrap, "_schemas", n) {
 			compacted[string(r.Key)] = r.Value

@@ -13,6 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/follower"
 )
 
 // A store follows the topic and appends to it.
@@ -21,16 +24,12 @@ type store struct {
 	options   []kgo.Opt
 	log       *slog.Logger
 	clusterID string
-	reader    *kgo.Client
-	running   context.Context // ends when the store closes or fails
-	stop      context.CancelCauseFunc
-	done      chan struct{}
-	failed    chan error
+	follower  *follower.Follower
+	running   context.Context // ends when the store closes
+	stop      context.CancelFunc
 
-	mu       sync.RWMutex
-	state    *state
-	next     int64         // the offset after the last record read
-	advanced chan struct{} // closed and replaced when next changes
+	mu    sync.RWMutex
+	state *state
 
 	turn   chan struct{} // a lock on writer
 	writer *kgo.Client   // nil, or the client that last held the transactional ID
@@ -51,27 +50,31 @@ func openStore(ctx context.Context, set settings, options []kgo.Opt, log *slog.L
 				kgo.ProducerBatchMaxBytes(int32(set.maxBytes) + 1024), kgo.MetadataMinAge(100 * time.Millisecond),
 			},
 		),
-		done:     make(chan struct{}),
-		failed:   make(chan error, 1),
-		advanced: make(chan struct{}),
-		turn:     make(chan struct{}, 1),
+		turn: make(chan struct{}, 1),
 	}
-	s.reader, err = s.client(
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond),
-	)
+	admin, err := s.client()
 	if err != nil {
 		return nil, err
 	}
+	defer admin.Close()
 	ctx, cancel := context.WithTimeout(ctx, set.initTimeout)
 	defer cancel()
-	if err := retry(ctx, func() error { return s.prepareTopic(ctx) }); err != nil {
-		s.reader.Close()
+	if err := retry(ctx, func() error { return s.prepareTopic(ctx, kadm.NewClient(admin)) }); err != nil {
 		return nil, err
 	}
-	s.running, s.stop = context.WithCancelCause(context.Background())
-	s.reader.AddConsumePartitions(map[string]map[int32]kgo.Offset{set.topic: {0: kgo.NoResetOffset().AtStart()}})
-	go s.follow()
-	if err := retry(ctx, func() error { return s.catchUp(ctx) }); err != nil {
+	s.follower, err = follower.Start(follower.Config{
+		Topic:   set.topic,
+		Options: s.options,
+		Apply:   s.apply,
+		Retrying: func(err error) {
+			log.Warn("cannot read the schema topic; retrying", "topic", set.topic, "error", err)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.running, s.stop = context.WithCancel(context.Background())
+	if err := s.catchUp(ctx); err != nil {
 		return nil, errors.Join(err, s.close(context.WithoutCancel(ctx)))
 	}
 	return s, nil
@@ -87,6 +90,9 @@ type permanent struct{ error }
 func (p permanent) Unwrap() error { return p.error }
 
 func isPermanent(err error) bool {
+	if errors.As(err, new(*follower.LostError)) || errors.Is(err, follower.ErrClosed) || fetch.IsCorrupt(err) {
+		return true
+	}
 	return errors.As(err, new(permanent)) || errors.As(err, new(*apiError)) || slices.ContainsFunc([]error{
 		kerr.TopicAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed, kerr.ClusterAuthorizationFailed,
 		kerr.SaslAuthenticationFailed, kerr.MessageTooLarge, kerr.InvalidTopicException, kerr.PolicyViolation,
@@ -112,8 +118,7 @@ func retry(ctx context.Context, try func() error) error {
 	}
 }
 
-func (s *store) prepareTopic(ctx context.Context) error {
-	admin := kadm.NewClient(s.reader)
+func (s *store) prepareTopic(ctx context.Context, admin *kadm.Client) error {
 	meta, err := admin.Metadata(ctx, s.topic)
 	if err != nil {
 		return err
@@ -155,92 +160,27 @@ func (s *store) prepareTopic(ctx context.Context) error {
 	return errors.Join(err, configs.Err)
 }
 
-// follow applies the topic's committed records to the state.
-func (s *store) follow() {
-	defer close(s.done)
-	for {
-		fetches := s.reader.PollFetches(s.running)
-		if s.running.Err() != nil {
-			return
+func (s *store) apply(records []*kgo.Record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range records {
+		if err := s.state.apply(r.Key, r.Value); err != nil {
+			s.log.Warn("skipping an invalid record of the schema topic",
+				"topic", s.topic, "offset", r.Offset, "error", err)
 		}
-		for _, e := range fetches.Errors() {
-			if errors.As(e.Err, new(*kgo.ErrDataLoss)) || errors.Is(e.Err, kerr.OffsetOutOfRange) ||
-				errors.Is(e.Err, kerr.UnknownTopicID) {
-				err := fmt.Errorf("schema registry: topic %s was truncated or deleted: %w", s.topic, e.Err)
-				s.stop(err)
-				s.failed <- err
-				return
-			}
-			s.log.Warn("cannot read the schema topic; retrying", "topic", s.topic, "error", e.Err)
-		}
-		s.mu.Lock()
-		fetches.EachRecord(func(r *kgo.Record) {
-			s.next = r.Offset + 1
-			if r.Attrs.IsControl() {
-				return
-			}
-			if err := s.state.apply(r.Key, r.Value); err != nil {
-				s.log.Warn("skipping an invalid record of the schema topic",
-					"topic", s.topic, "offset", r.Offset, "error", err)
-			}
-		})
-		close(s.advanced)
-		s.advanced = make(chan struct{})
-		s.mu.Unlock()
 	}
 }
 
 // catchUp waits until the state has every change that any instance has acknowledged.
 func (s *store) catchUp(ctx context.Context) error {
-	return s.readTo(ctx, kadm.NewClient(s.reader).ListCommittedOffsets)
+	return retry(ctx, func() error { return s.follower.Sync(ctx, fetch.ReadCommitted) })
 }
 
 // refresh is catchUp for a request that can use an outdated state rather than wait for long.
 func (s *store) refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(5*time.Second, s.timeout))
 	defer cancel()
-	return retry(ctx, func() error { return s.catchUp(ctx) })
-}
-
-func (s *store) readTo(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error)) error {
-	if s.running.Err() != nil {
-		return permanent{context.Cause(s.running)}
-	}
-	offsets, err := list(ctx, s.topic)
-	if err == nil {
-		err = offsets.Error()
-	}
-	if err != nil {
-		return err
-	}
-	end, ok := offsets.Lookup(s.topic, 0)
-	if !ok {
-		return kerr.UnknownTopicOrPartition
-	}
-	return s.await(ctx, end.Offset)
-}
-
-func (s *store) await(ctx context.Context, end int64) error {
-	stalled := time.After(2 * time.Second)
-	for {
-		s.mu.RLock()
-		next := s.next
-		advanced := s.advanced
-		s.mu.RUnlock()
-		if next >= end {
-			return nil
-		}
-		select {
-		case <-advanced:
-		case <-stalled:
-			// Compaction may have removed the last records, so that only a new one shows the end.
-			s.reader.TryProduce(s.running, &kgo.Record{Key: []byte(`{"keytype":"NOOP","magic":0}`)}, nil)
-		case <-s.running.Done():
-			return permanent{context.Cause(s.running)}
-		case <-ctx.Done():
-			return fmt.Errorf("read up to offset %d of %d: %w", next, end, ctx.Err())
-		}
-	}
+	return s.catchUp(ctx)
 }
 
 // A decision computes a response, and the records that must be committed before it is sent.
@@ -301,7 +241,7 @@ func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
 	if _, _, err := writer.ProducerID(ctx); err != nil {
 		return nil, fmt.Errorf("initializing the transactional ID ottla-registry-%s: %w", s.topic, err)
 	}
-	if err := s.readTo(ctx, kadm.NewClient(s.reader).ListEndOffsets); err != nil {
+	if err := s.follower.Sync(ctx, fetch.ReadUncommitted); err != nil {
 		return nil, err
 	}
 	response, records, err := s.decide(d)
@@ -327,13 +267,12 @@ func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
 	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return nil, err
 	}
-	return response, s.await(ctx, records[len(records)-1].Offset+1)
+	return response, s.follower.Await(ctx, 0, records[len(records)-1].Offset+1)
 }
 
 func (s *store) close(ctx context.Context) error {
-	s.stop(errors.New("the schema registry is closed"))
-	s.reader.Close()
-	<-s.done
+	s.stop()
+	s.follower.Close()
 	select {
 	case s.turn <- struct{}{}:
 		s.dropWriter()
