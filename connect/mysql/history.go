@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
 const (
@@ -141,6 +142,10 @@ func (h *history) append(ctx context.Context, records []historyRecord) error {
 		}
 		batch[i] = &kgo.Record{Topic: h.topic, Value: value}
 	}
+	return h.produce(ctx, batch...)
+}
+
+func (h *history) produce(ctx context.Context, batch ...*kgo.Record) error {
 	// A request that is in flight does not end with ctx, but when the task closes the client.
 	result := make(chan error, 1)
 	go func() { result <- h.client.ProduceSync(ctx, batch...).FirstErr() }()
@@ -176,48 +181,82 @@ func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 	}
 }
 
-// read passes all records to each, and reports whether earlier ones have been deleted.
-func (h *history) read(ctx context.Context, each func(historyRecord)) (truncated bool, err error) {
+// read passes all records to r. It describes the last hole that no later snapshot has made
+// irrelevant, if there is one: r's catalog may then be outdated.
+func (h *history) read(ctx context.Context, r *restorer) (hole string, err error) {
 	next, end, err := h.bounds(ctx)
-	truncated = next > 0
-	if err != nil || next >= end {
-		return truncated, err
-	}
-	reader, err := kgo.NewClient(append(
-		h.reading,
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{h.topic: {0: kgo.NewOffset().At(next)}}),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.KeepControlRecords(),
-		kgo.FetchMaxBytes(1<<20),
-	)...)
 	if err != nil {
-		return false, err
+		return "", err
+	}
+	if next > 0 {
+		hole = "the first records of the schema history topic " + h.topic + " have been deleted"
+	}
+	reader, err := kgo.NewClient(h.reading...)
+	if err != nil {
+		return "", err
 	}
 	defer reader.Close()
-	for next < end {
-		poll, cancel := context.WithTimeout(ctx, historyTimeout)
-		fetches := reader.PollFetches(poll)
-		cancel()
-		if err := fetches.Err(); err != nil {
-			return false, fmt.Errorf("cannot read the schema history topic %s at offset %d: %w", h.topic, next, err)
-		}
-		for r := range fetches.RecordsAll() {
-			next = r.Offset + 1
-			if r.Attrs.IsControl() || len(r.Value) == 0 {
-				continue
-			}
-			var record historyRecord
-			if err := json.Unmarshal(r.Value, &record); err != nil || record.Source.Server == "" {
-				return false, fmt.Errorf(
-					"invalid record at offset %d of the schema history topic %s: %w; "+
-						"the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
-					r.Offset,
-					h.topic,
-					cmp.Or(err, errors.New("it has no source")),
-				)
-			}
-			each(record)
-		}
+	topic := fetch.NewTopic(fetch.Via(reader), h.topic)
+	noteHole := func(before int64) {
+		hole = fmt.Sprintf("the schema history topic %s has lost records before offset %d", h.topic, before)
+		r.hasSnapshot = false
 	}
-	return truncated, nil
+	skipTo := func(offset int64) error {
+		intact, err := onlyMarkers(ctx, topic, next, offset)
+		if !intact {
+			noteHole(offset)
+		}
+		return err
+	}
+	var invalid error
+	cfg := fetch.Config{Isolation: fetch.ReadUncommitted, Timeout: historyTimeout}
+	err = fetch.ReadRange(
+		ctx,
+		topic,
+		0,
+		fetch.Range{From: fetch.At(next), To: end},
+		cfg,
+		func(record *kgo.Record) error {
+			if err := skipTo(record.Offset); err != nil {
+				return err
+			}
+			next = record.Offset + 1
+			if string(record.Key) == lossKey {
+				noteHole(record.Offset)
+			}
+			invalid = h.decode(record, r.apply)
+			return invalid
+		},
+	)
+	if err == nil {
+		err = skipTo(end)
+	}
+	switch {
+	case invalid != nil:
+		return "", invalid
+	case err != nil:
+		return "", fmt.Errorf("cannot read the schema history topic %s at offset %d: %w", h.topic, next, err)
+	case r.hasSnapshot:
+		return "", nil
+	}
+	return hole, nil
+}
+
+// decode passes a record to each, unless it has no value.
+func (h *history) decode(r *kgo.Record, each func(historyRecord)) error {
+	if len(r.Value) == 0 {
+		return nil
+	}
+	var record historyRecord
+	if err := json.Unmarshal(r.Value, &record); err != nil || record.Source.Server == "" {
+		return fmt.Errorf(
+			"invalid record at offset %d of the schema history topic %s: %w; "+
+				"the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
+			r.Offset,
+			h.topic,
+			cmp.Or(err, errors.New("it has no source")),
+		)
+	}
+	each(record)
+	return nil
 }

@@ -71,11 +71,13 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err := t.prepare(ctx); err != nil {
 		return err
 	}
-	if err := t.start(ctx, found); err != nil || t.mode == "initial_only" {
-		return err
-	}
-	t.endSession()
-	return t.follow(ctx, nil)
+	return t.history.guard(ctx, func(ctx context.Context) error {
+		if err := t.start(ctx, found); err != nil || t.mode == "initial_only" {
+			return err
+		}
+		t.endSession()
+		return t.follow(ctx, nil)
+	})
 }
 
 // prepare checks the server's set-up and the history topic.
@@ -167,13 +169,11 @@ func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 			"and raise binlog_expire_logs_seconds (on Amazon RDS: binlog retention hours) if the log expired", err
 	}
 	r := restorer{catalog: t.catalog, server: t.Prefix, at: t.position, byGTID: t.byGTID()}
-	truncated, err := t.history.read(ctx, r.apply)
+	lost, err = t.history.read(ctx, &r)
 	switch {
 	case err != nil:
 		return "", "", err
-	case truncated && !r.hasSnapshot:
-		lost = "the first records of the schema history topic " + t.history.topic + " have been deleted"
-	case r.applied == 0 && t.mode != "never":
+	case lost == "" && r.applied == 0 && t.mode != "never":
 		lost = "the schema history topic " + t.history.topic + " has no records of " + t.Prefix + " before the offset"
 	}
 	if t.mode == "recovery" {
