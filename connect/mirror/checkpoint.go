@@ -213,6 +213,12 @@ func (t *checkpointTask) readSyncs(ctx context.Context) (problems []string, err 
 		}
 		return err
 	})
+	if errors.Is(err, errReplaced) {
+		// Syncs that the topic has lost may point at records that the remote topics have lost too.
+		clear(t.syncs)
+		t.syncsRead = position{next: -1}
+		return []string{err.Error() + "; reading it again from its start"}, nil
+	}
 	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return nil, err
 	}
