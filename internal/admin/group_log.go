@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
@@ -57,81 +57,37 @@ func (l *groupLog) read(ctx context.Context, client *kgo.Client) error {
 		return err
 	}
 	p := broker.CoordinatorPartition(l.group, len(topic.Partitions))
-	starts, err := ListOffsets(ctx, adm.ListStartOffsets, model.OffsetsTopic, []int32{p})
-	if err != nil {
-		return err
-	}
 	ends, err := ListOffsets(ctx, adm.ListEndOffsets, model.OffsetsTopic, []int32{p})
 	if err != nil {
 		return err
 	}
+	source := fetch.NewTopic(fetch.Via(client), model.OffsetsTopic)
+	// A transactional commit takes effect at its marker, so the markers are needed for the order.
+	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: groupLogFetchBytes}
 	codecs := batch.NewCodecs()
-	for at := starts[p]; at < ends[p]; {
-		data, err := fetchRaw(ctx, client, topic, p, at, 8<<20)
-		if err != nil {
-			return err
+	for at := fetch.At(fetch.Earliest); at.Offset < ends[p]; {
+		result := source.Fetch(ctx, p, at, opts)
+		if result.Err != nil {
+			return result.Err
 		}
-		next := at
-		for len(data) > 0 {
-			size, err := batch.Peek(data)
-			if err != nil || size > len(data) {
-				break // a fetch response may end with a partial batch
-			}
-			b := batch.Batch(data[:size])
+		for _, b := range result.Batches {
 			if err := l.applyBatch(codecs, b); err != nil {
 				return err
 			}
-			next = int64(b.NextOffset())
-			data = data[size:]
 		}
-		if next <= at {
-			return fmt.Errorf("%s-%d: fetch returned no complete batch at offset %d", model.OffsetsTopic, p, at)
+		at = result.Cursor.Position()
+		if !result.Advanced() && at.Offset < ends[p] { // a new leader has a lower high watermark
+			return fmt.Errorf("%s-%d: fetch returned no complete batch at offset %d", model.OffsetsTopic, p, at.Offset)
 		}
-		at = next
 	}
 	return nil
 }
 
-// firstBatch is a size limit with which a broker returns exactly one batch (KIP-74).
-const firstBatch = 1
-
-// fetchRaw fetches a partition's raw batches, starting with the one that contains offset at. A
-// regular consumer is not used because it would wait forever for the end offset if compaction has
-// removed the last records.
-func fetchRaw(
-	ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, p int32, at int64, maxBytes int32,
-) ([]byte, error) {
-	req := kmsg.NewPtrFetchRequest()
-	t := kmsg.NewFetchRequestTopic()
-	fp := kmsg.NewFetchRequestTopicPartition()
-	req.MaxWaitMillis = 0
-	req.MinBytes = 0
-	req.MaxBytes = maxBytes
-	fp.Partition = p
-	fp.FetchOffset = at
-	fp.PartitionMaxBytes = maxBytes
-	t.Topic = topic.Topic
-	t.TopicID = topic.ID
-	t.Partitions = append(t.Partitions, fp)
-	req.Topics = append(req.Topics, t)
-	resp, err := client.Broker(int(topic.Partitions[p].Leader)).Request(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	got := resp.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-		return nil, err
-	}
-	if len(got.Topics) != 1 || len(got.Topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("%s-%d is missing from the fetch response", topic.Topic, p)
-	}
-	return got.Topics[0].Partitions[0].RecordBatches, kerr.ErrorForCode(got.Topics[0].Partitions[0].ErrorCode)
-}
-
 // applyBatch applies the records of a batch that belong to the group. Transactional records are
 // buffered until their commit or abort marker.
-func (l *groupLog) applyBatch(codecs *batch.Codecs, b batch.Batch) error {
-	for r, err := range codecs.Records(b, maxBatchBody) {
+func (l *groupLog) applyBatch(codecs *batch.Codecs, fetched fetch.Batch) error {
+	b := fetched.Data
+	for r, err := range fetched.Records(codecs, maxBatchBody) {
 		if err != nil {
 			return err
 		}
@@ -216,5 +172,9 @@ func (l *groupLog) lastGeneration(members []Member) (before, since []string) {
 	return before, since
 }
 
-// maxBatchBody limits the decompressed size of a batch.
-const maxBatchBody = 1 << 30
+const (
+	// maxBatchBody limits the decompressed size of a batch.
+	maxBatchBody = 1 << 30
+	// groupLogFetchBytes limits a response.
+	groupLogFetchBytes = 8 << 20
+)

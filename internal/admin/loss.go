@@ -36,7 +36,7 @@ type Loss struct {
 func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	meta, _, live, err := PartitionMetadata(ctx, c.cl, tp)
+	meta, live, err := partitionMetadata(ctx, c.cl, tp)
 	if err != nil {
 		return nil, err
 	}
@@ -168,30 +168,30 @@ func readIntegrity(
 	return found, nil
 }
 
-// PartitionMetadata returns a partition's current metadata, its topic's id and the ids of the live brokers.
-func PartitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (
-	p kmsg.MetadataResponseTopicPartition, topic [16]byte, live []int32, err error,
+// partitionMetadata returns a partition's current metadata and the ids of the live brokers.
+func partitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (
+	p kmsg.MetadataResponseTopicPartition, live []int32, err error,
 ) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &tp.Topic}}
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
-		return p, topic, nil, err
+		return p, nil, err
 	}
 	for _, b := range resp.Brokers {
 		live = append(live, b.NodeID)
 	}
 	for _, t := range resp.Topics {
 		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return p, topic, nil, TopicError(tp.Topic, err)
+			return p, nil, TopicError(tp.Topic, err)
 		}
 		for _, p := range t.Partitions {
 			if p.Partition == tp.Partition {
-				return p, t.TopicID, live, nil
+				return p, live, nil
 			}
 		}
 	}
-	return p, topic, nil, fmt.Errorf("topic %s has no partition %d", tp.Topic, tp.Partition)
+	return p, nil, fmt.Errorf("topic %s has no partition %d", tp.Topic, tp.Partition)
 }
 
 // makeLeader requests that a replica accept its data loss, and triggers an unclean election if the
@@ -220,7 +220,7 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 		}
 	}
 	for elected := false; ; {
-		meta, _, _, err := PartitionMetadata(ctx, cl, r.TopicPartition)
+		meta, _, err := partitionMetadata(ctx, cl, r.TopicPartition)
 		if err != nil || meta.Leader >= 0 {
 			return meta.Leader, err
 		}

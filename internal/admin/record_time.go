@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
 )
 
 // Position is an offset in a partition.
@@ -53,25 +54,30 @@ func (c *Client) recordTime(
 	ctx context.Context, codecs *batch.Codecs, topic kadm.TopicDetail, p Position,
 ) (time.Time, bool) {
 	const maxBatches = 16
+	cluster := fetch.Via(c.cl)
+	leader := topic.Partitions[p.Partition].Leader
+	request := fetch.Request{
+		Cursor:      fetch.NewCursor(p.Topic, topic.ID, p.Partition, fetch.At(p.Offset)),
+		LeaderEpoch: fetch.NoEpoch,
+	}
+	oneBatch := fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: 1}
 	for range maxBatches {
-		data, err := fetchRaw(ctx, c.cl, topic, p.Partition, p.Offset, firstBatch)
-		if err != nil || len(data) == 0 {
-			return time.Time{}, err == nil
+		// There are no retries, so that an offline partition does not use up the time of the others.
+		result := cluster.Fetch(ctx, leader, []fetch.Request{request}, oneBatch)[0]
+		if result.Err != nil || !result.Advanced() {
+			return time.Time{}, result.Err == nil && result.From >= result.HighWatermark
 		}
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
-			break
-		}
-		b := batch.Batch(data[:size])
-		for r, err := range codecs.Records(b, maxSampledBody) {
-			if err != nil {
-				return time.Time{}, false
-			}
-			if !b.Control() && int64(r.Offset) >= p.Offset {
-				return time.UnixMilli(r.Timestamp), r.Timestamp >= 0
+		for _, b := range result.Batches {
+			for r, err := range b.Records(codecs, maxSampledBody) {
+				if err != nil {
+					return time.Time{}, false
+				}
+				if int64(r.Offset) >= p.Offset {
+					return time.UnixMilli(r.Timestamp), r.Timestamp >= 0
+				}
 			}
 		}
-		p.Offset = int64(b.NextOffset())
+		request.Cursor = result.Cursor
 	}
 	return time.Time{}, false
 }

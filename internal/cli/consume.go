@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
@@ -187,6 +188,7 @@ func consume(ctx context.Context, h Host, c *cluster, topics []string, f consume
 	defer first.Close()
 	r := &reader{
 		cluster: c,
+		probe:   fetch.Via(first),
 		printer: p,
 		topics:  topics,
 		spans:   make(map[model.TopicPartition]span),

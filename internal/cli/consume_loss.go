@@ -5,17 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
@@ -56,12 +53,8 @@ func (r *reader) checkStalls(ctx context.Context, cl *kgo.Client) error {
 		if !ok || end.Offset <= next || next == unknownOffset {
 			continue
 		}
-		done, err := checkStall(ctx, cl, tp, next, r.end(tp))
-		if err != nil {
+		if err := r.checkStall(ctx, tp, next); err != nil {
 			return err
-		}
-		if done {
-			r.advance(tp, r.end(tp))
 		}
 	}
 	if len(silent) == 0 {
@@ -95,43 +88,42 @@ func (r *reader) reportLost(what string) {
 
 // checkStall detects two causes of a stalled consumer that franz-go does not report. First,
 // franz-go retries CORRUPT_MESSAGE forever; checkStall returns it as an error. Second, franz-go
-// returns nothing for empty batches; done reports whether only empty batches remain between the
-// offsets next and end. Other failures are ignored, because franz-go retries them.
-func checkStall(ctx context.Context, cl *kgo.Client, tp model.TopicPartition, next, end int64) (done bool, err error) {
+// returns nothing for offsets that were compacted away or deleted; checkStall advances the partition
+// past them. Other failures are ignored, because franz-go retries or reports them.
+func (r *reader) checkStall(ctx context.Context, tp model.TopicPartition, next int64) error {
 	ctx, cancel := context.WithTimeout(ctx, stallAfter)
 	defer cancel()
-	meta, topic, _, err := admin.PartitionMetadata(ctx, cl, tp)
-	if err != nil || meta.Leader < 0 {
-		return false, nil //nolint:nilerr // see above
-	}
-	for next < end {
-		req := kmsg.NewPtrFetchRequest()
-		req.MaxBytes = math.MaxInt32
-		req.SessionEpoch = -1
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition = tp.Partition
-		p.FetchOffset = next
-		p.PartitionMaxBytes = 1
-		req.Topics = []kmsg.FetchRequestTopic{
-			{Topic: tp.Topic, TopicID: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}},
-		}
-		resp, err := req.RequestWith(ctx, cl.Broker(int(meta.Leader)))
-		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return false, nil //nolint:nilerr // see above
-		}
-		got := resp.Topics[0].Partitions[0]
-		if got.ErrorCode == kerr.CorruptMessage.Code {
-			return false, fmt.Errorf(
+	topic := fetch.NewTopic(r.probe, tp.Topic)
+	oneBatch := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: 1}
+	for next < r.end(tp) {
+		result := topic.Fetch(ctx, tp.Partition, fetch.At(next), oneBatch)
+		deleted, isDeleted := errors.AsType[*fetch.DeletedError](result.Err)
+		switch {
+		case errors.Is(result.Err, kerr.CorruptMessage):
+			return fmt.Errorf(
 				"%s: CORRUPT_MESSAGE: the record at offset %d is lost; `ottla doctor` shows the lost offsets and the options",
 				tp,
 				next,
 			)
+		case isDeleted:
+			r.reportDeleted(tp, deleted.LogStart)
+		case !result.Advanced() || len(result.Batches) > 0:
+			return nil
 		}
-		b := batch.Batch(got.RecordBatches)
-		if len(b) < batch.HeaderSize || b.Count() > 0 || int64(b.NextOffset()) <= next {
-			return false, nil
-		}
-		next = int64(b.NextOffset())
+		next = result.Next()
+		r.advance(tp, next)
 	}
-	return true, nil
+	return nil
+}
+
+// reportDeleted warns if a partition's log now starts after the next offset to print. franz-go
+// continues at the new start without an error.
+func (r *reader) reportDeleted(tp model.TopicPartition, logStart int64) {
+	r.mu.Lock()
+	next, unfinished := r.left[tp]
+	r.mu.Unlock()
+	if unfinished && next != unknownOffset && next < logStart {
+		warning(r.printer.errs, "%s: offsets %d to %d were deleted before they were read",
+			tp, next, min(logStart, r.end(tp))-1)
+	}
 }

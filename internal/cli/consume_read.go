@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -23,6 +24,7 @@ const unknownOffset = -1
 // reader prints the spans of partitions: of all of them, or of those that a group assigns to it.
 type reader struct {
 	cluster *cluster
+	probe   fetch.Cluster // not the consumer's client, where a request would wait for its long poll
 	printer *recordPrinter
 	topics  []string
 	spans   map[model.TopicPartition]span
@@ -233,6 +235,7 @@ func (r *reader) print(client *kgo.Client, fetches kgo.Fetches) (err error) {
 			return
 		}
 		tp := model.TopicPartition{Topic: f.Topic, Partition: f.Partition}
+		r.reportDeleted(tp, min(f.LogStartOffset, f.Records[0].Offset))
 		var last *kgo.Record
 		if last, err = r.printPartition(f.Records, r.end(tp)); last != nil {
 			done = append(done, last)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"ottla.dev/ottla/internal/client/follower"
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
@@ -201,18 +202,27 @@ func (q *query) live(out *web.Stream) error {
 			return nil
 		case <-tick.C:
 		}
-		c = q.since(ends)
+		if c, err = q.since(ends); err != nil && q.r.Ctx.Err() == nil {
+			return err
+		}
 	}
 }
 
 // since returns the offsets that were added after the given ends. A partition without one starts now.
-func (q *query) since(ends map[int32]int64) (c browse.Cursor) {
+func (q *query) since(ends map[int32]int64) (c browse.Cursor, err error) {
 	latest := q.offsets(inventory.Latest)
 	for _, p := range q.chosen {
 		if end := latest[p].Offset; end >= 0 {
 			low, ok := ends[p]
 			if !ok {
 				low = end
+			}
+			if end < low {
+				// The log was truncated or recreated, unless only the high watermark of a new leader lags.
+				_, _, err := q.fetch(q.r.Ctx, p, low, 1)
+				if follower.IsLoss(err) {
+					return c, err
+				}
 			}
 			c.Ranges = append(c.Ranges, browse.Range{Partition: p, Low: low, High: max(low, end)})
 		}
@@ -222,5 +232,5 @@ func (q *query) since(ends map[int32]int64) (c browse.Cursor) {
 			q.Topic = fresh
 		}
 	}
-	return c
+	return c, nil
 }
