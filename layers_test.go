@@ -376,6 +376,60 @@ func TestRestrictedImports(t *testing.T) {
 	}
 }
 
+// fetchBuilders lists the packages that may name the types of a Fetch request: the partition reader,
+// the broker's side of the protocol, and the load generators, which measure the protocol itself.
+const fetchBuilders = "internal/client/fetch internal/api/... internal/broker internal/link internal/quorum " +
+	"internal/load bench/..."
+
+// forbiddenFetches returns the places where a file of the package in dir builds a Fetch request but may not.
+func forbiddenFetches(dir string, f *ast.File) (found []token.Pos) {
+	if matches(fetchBuilders, dir) {
+		return nil
+	}
+	uses(f, "github.com/twmb/franz-go/pkg/kmsg", func(name string, at token.Pos) {
+		name = strings.TrimPrefix(strings.TrimPrefix(name, "New"), "Ptr")
+		if strings.HasPrefix(name, "FetchRequest") {
+			found = append(found, at)
+		}
+	})
+	return found
+}
+
+func TestOnlyThePartitionReaderBuildsFetchRequests(t *testing.T) {
+	fset, pkgs := sources(t)
+	for _, p := range pkgs {
+		for _, f := range p.files {
+			for _, at := range forbiddenFetches(p.dir, f) {
+				t.Errorf("%s: a Fetch request in client code; use internal/client/fetch, which detects lost records",
+					fset.Position(at))
+			}
+		}
+	}
+}
+
+func TestFetchRuleRejectsFetchRequests(t *testing.T) {
+	for _, c := range []struct {
+		dir, expr string
+		forbidden bool
+	}{
+		{"internal/admin", "k.FetchRequest{}", true},
+		{"internal/client", "k.NewPtrFetchRequest()", true},
+		{"internal/client/follower", "k.NewFetchRequest()", true},
+		{"connect/mirror", "k.NewFetchRequestTopicPartition()", true},
+		{"internal/admin", "k.NewPtrOffsetFetchRequest()", false},
+		{"internal/client/fetch", "k.NewPtrFetchRequest()", false},
+	} {
+		source := `package p; import k "github.com/twmb/franz-go/pkg/kmsg"; var _ = ` + c.expr
+		f, err := parser.ParseFile(token.NewFileSet(), "p.go", source, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(forbiddenFetches(c.dir, f)) > 0; got != c.forbidden {
+			t.Errorf("is %s forbidden in %s? got %v, want %v", c.expr, c.dir, got, c.forbidden)
+		}
+	}
+}
+
 func TestFileAccessGoesThroughVFS(t *testing.T) {
 	fset, pkgs := sources(t)
 	for _, p := range pkgs {
