@@ -45,6 +45,7 @@ func testReader(t *testing.T, kind string) {
 	group.run("RecreatedTopic", c.testRecreatedTopic)
 	group.run("AddedPartitions", c.testAddedPartitions)
 	group.run("SeveralTopics", c.testSeveralTopics)
+	group.run("NoTopicID", c.testNoTopicID)
 	group.run("DeniedAccess", c.testDeniedAccess)
 	group.wait()
 	// These stop brokers, so they run alone. The second leaves one stopped.
@@ -348,6 +349,18 @@ func (c *readerCluster) testSeveralTopics(t *testing.T) {
 	}
 	if want := []string{"1=p0", "beyond-end(9,2)", "truncated(9,2)", "0=a", "1=p3"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// A cluster with an old inter.broker.protocol.version has no topic IDs, but advertises the versions
+// of Fetch that need them (franz-go issue 295).
+func (c *readerCluster) testNoTopicID(t *testing.T) {
+	topic := c.topic(t, "").create(t, []int32{1})
+	topic.write(t, "a")
+	request := reader.Request{Cursor: reader.NewCursor(topic.name, [16]byte{}, 0, reader.At(0))}
+	result := reader.Via(c.client(t)).Fetch(t.Context(), 1, []reader.Request{request}, reader.Options{})[0]
+	if result.Err != nil || result.Next() != 1 {
+		t.Errorf("got offset %d and error %v, want offset 1", result.Next(), result.Err)
 	}
 }
 

@@ -20,6 +20,8 @@ const (
 	noSession         = -1
 	readUncommitted   = 0
 	readCommitted     = 1
+	// lastVersionWithNames is the last version of Fetch that identifies topics by name.
+	lastVersionWithNames = 12
 )
 
 const defaultMaxBytes = 1 << 20
@@ -52,12 +54,23 @@ type clientRequestor struct {
 }
 
 func (c clientRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if fetchReq, ok := req.(*kmsg.FetchRequest); ok && slices.ContainsFunc(fetchReq.Topics, lacksID) {
+		req = fetchByName{fetchReq}
+	}
 	resp, err := c.to.Request(ctx, req)
 	if err != nil && ctx.Err() == nil && c.client.Context().Err() != nil {
 		return nil, kgo.ErrClientClosed
 	}
 	return resp, err
 }
+
+// A fetchByName is for topics without an ID. A broker with an inter.broker.protocol.version below 2.8
+// reports none, although it advertises the versions of Fetch that need one.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+func (fetchByName) MaxVersion() int16 { return lastVersionWithNames }
+
+func lacksID(t kmsg.FetchRequestTopic) bool { return t.TopicID == [16]byte{} }
 
 // An Isolation is a consumer's isolation.level.
 type Isolation int8
