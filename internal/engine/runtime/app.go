@@ -36,6 +36,10 @@ type App struct {
 	storage *Storage // set by Run
 	reads   sync.WaitGroup
 
+	// dialing serializes the creation of clients. They share cfg.Client, and kgo.NewClient writes to
+	// the slice of codecs in a ProducerBatchCompression option.
+	dialing sync.Mutex
+
 	mu       sync.Mutex
 	started  bool
 	current  *session
@@ -217,6 +221,8 @@ func (a *App) dial(ctx context.Context) (*conn, error) {
 	for _, t := range a.layout.Topics {
 		names = append(names, t.Name)
 	}
+	a.dialing.Lock()
+	defer a.dialing.Unlock()
 	return dial(ctx, a.cfg.Client, names, a.report)
 }
 
