@@ -131,7 +131,12 @@ func (b *fakeBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 		topic := kmsg.FetchResponseTopic{TopicID: req.Topics[0].TopicID}
 		topic.Partitions = append(topic.Partitions, b.fetch(req.Topics[0], req.MaxBytes))
 		if p := topic.Partitions[0]; p.ErrorCode == 0 && len(p.RecordBatches) == 0 {
-			time.Sleep(time.Duration(req.MaxWaitMillis) * time.Millisecond)
+			// A long poll ends after its maximum wait, or when the client gives up.
+			select {
+			case <-time.After(time.Duration(req.MaxWaitMillis) * time.Millisecond):
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		}
 		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{topic}}, nil
 	case *kmsg.OffsetForLeaderEpochRequest:
