@@ -453,3 +453,18 @@ func (f *aggregator) decodeSlots(data string, slots []slot) (err error) {
 	}
 	return err
 }
+
+func (a *aggregate) stored() (string, fields) {
+	return "aggregate", fields{
+		"input":    &a.input,
+		"store":    &a.store,
+		"keys":     &a.keys,
+		"stars":    &a.stars,
+		"calls":    &a.calls,
+		"state":    &a.state,
+		"closing":  &a.closing,
+		"updating": &a.updating,
+		"retracts": &a.retracts,
+		"from":     &a.from,
+	}
+}

@@ -158,41 +158,6 @@ func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 	return n.N
 }
 
-func (b *binder) union(q *syntax.Query, visible *with) plan {
-	if len(q.Parts) == 1 {
-		return b.query(q.Parts[0], visible)
-	}
-	u := &union{base: b.base(q.Span)}
-	var outputs []output
-	for i, part := range q.Parts {
-		p := b.query(part, visible)
-		var exprs []*expr
-		for _, o := range p.outputs {
-			exprs = append(exprs, ref(o.col, part.Span))
-			if i == 0 {
-				o.col = u.newColumn()
-				outputs = append(outputs, o)
-				u.columns = append(u.columns, o.col)
-			}
-		}
-		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
-			b.fail(part.Span, "each part of a UNION must have the same number of columns, and * in the same places")
-		}
-		u.inputs = append(u.inputs, p.node)
-		u.exprs = append(u.exprs, exprs)
-	}
-	if !q.Distinct {
-		return plan{u, outputs}
-	}
-	list := itemsOf(outputs, q.Span)
-	g := b.grouping(u, q.Span, list.exprs())
-	g.stars = list.stars()
-	for i := range outputs {
-		outputs[i].col = g.columns[i]
-	}
-	return plan{g, outputs}
-}
-
 // item is an entry of a select list.
 type item struct {
 	name string
@@ -421,37 +386,4 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		}
 		return b.fail(e.span, "%s %s", excerpt(b.source, e.span), rule)
 	})
-}
-
-// rankings adds a node for each ranking in the expressions, and rewrites them to use its column.
-func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
-	var calls, results []*expr
-	exprs = replaceAll(exprs, func(e *expr) *expr {
-		if !e.isRanking() {
-			return nil
-		}
-		if i := slices.IndexFunc(calls, e.equal); i >= 0 {
-			return results[i]
-		}
-		keys := len(e.args) - len(e.directions)
-		s := &sort{
-			base:       b.base(e.span),
-			input:      n,
-			partition:  e.args[:keys],
-			order:      e.args[keys:],
-			directions: e.directions,
-			limit:      engine.End,
-		}
-		s.ranking = map[string]engine.Ranking{
-			"row_number": engine.RowNumber,
-			"rank":       engine.Rank,
-			"dense_rank": engine.DenseRank,
-		}[e.op]
-		s.rank = s.newColumn()
-		n = s
-		calls = append(calls, e)
-		results = append(results, ref(s.rank, e.span))
-		return results[len(results)-1]
-	})
-	return n, exprs
 }

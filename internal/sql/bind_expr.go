@@ -1,12 +1,10 @@
 package sql
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -122,154 +120,6 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		args[0] = asJSON(args[0])
 	}
 	return b.apply(e.Text, e.Span, args...)
-}
-
-// canonicalType returns the name of the cast to a type, or "".
-func canonicalType(name string) string {
-	switch strings.ToLower(name) {
-	case "bigint", "int", "integer", "smallint", "int2", "int4", "int8":
-		return "bigint"
-	case "double", "float", "float4", "float8", "real", "numeric", "decimal":
-		return "double"
-	case "text", "varchar":
-		return "text"
-	case "boolean", "bool":
-		return "boolean"
-	case "timestamp", "timestamptz":
-		return "timestamp"
-	case "json", "jsonb":
-		return "json"
-	case "interval":
-		return "interval"
-	}
-	return ""
-}
-
-func (b *binder) typeNamed(name syntax.Name) string {
-	to := canonicalType(name.Text)
-	if strings.EqualFold(name.Text, "date") {
-		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day",
-			name.Text)
-	} else if to == "" {
-		b.fail(name.Span,
-			"unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", name.Text)
-	}
-	return to
-}
-
-func (b *binder) cast(s scope, e *syntax.Expr) *expr {
-	// The parser takes any word before a string for a type. If it is none, an operator is probably missing.
-	if e.Kind == syntax.Literal && canonicalType(e.Name.Text) == "" && !strings.EqualFold(e.Name.Text, "date") {
-		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
-	}
-	to := b.typeNamed(e.Name)
-	if to == "" {
-		return constant(value.Value{}, e.Span)
-	}
-	result := b.apply("::"+to, e.Span, b.expr(s, e.Args[0]))
-	if e.Kind == syntax.Literal && result.op != opConst { // apply could not fold the cast, so it failed
-		hint := map[string]string{
-			"timestamp": ": expected a time such as '2026-11-01 12:00:00'",
-			"interval":  ": expected amounts of milliseconds, seconds, minutes, hours, days or weeks; months and years are not supported",
-		}[to]
-		return b.fail(e.Args[0].Span, "invalid %s %q%s", to, e.Args[0].Text, hint)
-	}
-	return result
-}
-
-func (b *binder) call(s scope, e *syntax.Expr) *expr {
-	name := strings.ToLower(e.Name.Text)
-	result := &expr{op: name, span: e.Span}
-	switch {
-	case name == "current_date" && len(e.Args) == 0:
-		return b.apply("date_trunc", e.Span, constant(value.String("day"), e.Span), constant(value.Time(b.now), e.Span))
-	case !slices.Contains(Functions(), name):
-		return b.fail(
-			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())),
-		)
-	case e.Over != nil && !result.isRanking():
-		return b.fail(e.Name.Span, "%s with OVER is not supported; only row_number, rank and dense_rank take OVER",
-			e.Name.Text)
-	case !result.isAggregate() && (e.Distinct || e.Filter != nil):
-		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER", e.Name.Text)
-	}
-
-	least, most := arity(result)
-	if n := len(e.Args); n < least || n > most {
-		expected := human.Count(least, "argument", "arguments")
-		if most > least+1 {
-			expected = "at least " + expected
-		} else if most > least {
-			expected = fmt.Sprintf("%d or %d arguments", least, most)
-		}
-		return b.fail(e.Name.Span, "%s takes %s, not %d", e.Name.Text, expected, n)
-	}
-	switch {
-	case result.isAggregate():
-		return b.aggregate(s, e, result)
-	case result.isRanking():
-		return b.ranking(s, e, result)
-	case name == "now":
-		return constant(value.Time(b.now), e.Span)
-	}
-	return b.apply(name, e.Span, b.exprs(s, e.Args)...)
-}
-
-// alternative returns a hint for a function of PostgreSQL that can be written in another way, or "".
-func alternative(name string) string {
-	switch name {
-	case "array_length", "json_array_length", "jsonb_array_length":
-		return "; use cardinality"
-	case "concat", "concat_ws":
-		return "; use ||"
-	case "any", "json_array_elements", "jsonb_array_elements", "unnest":
-		return "; use unnest in FROM, as in FROM t, unnest(t.tags) AS tag"
-	}
-	return ""
-}
-
-// arity returns the least and the most arguments of a function. Rankings and now take none.
-func arity(e *expr) (least, most int) {
-	switch f, ok := lookup(e.op); {
-	case ok:
-		return len(f.params) - f.optional, len(f.params)
-	case e.isAggregate():
-		return 1, 1
-	case e.op == "coalesce":
-		return 1, maxExprSize
-	case e.op == "nullif":
-		return 2, 2
-	}
-	return 0, 0
-}
-
-// aggregate binds the argument and the filter of an aggregate. count(*) counts a constant that is never NULL.
-func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
-	arg := constant(value.Bool(true), e.Span)
-	filter := constant(value.Bool(true), e.Span)
-	if e.Args[0].Kind != syntax.Star || result.op != "count" {
-		arg = b.scalar(s, e.Args[0], "an aggregate")
-	}
-	if e.Filter != nil {
-		filter = b.scalar(s, e.Filter, "FILTER")
-	}
-	result.distinct = e.Distinct && result.op != "min" && result.op != "max" // DISTINCT cannot change an extreme
-	return result.with([]*expr{arg, filter})
-}
-
-func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
-	if e.Over == nil {
-		return b.fail(e.Name.Span, "%s needs OVER (PARTITION BY … ORDER BY …)", e.Name.Text)
-	}
-	args := b.exprs(s, e.Over.PartitionBy)
-	for _, o := range e.Over.OrderBy {
-		args = append(args, b.expr(s, o.Expr))
-		result.directions = append(result.directions, direction{o.Descending, o.NullsFirst})
-	}
-	for i, a := range args {
-		args[i] = b.without(a, (*expr).isRanking, "OVER")
-	}
-	return result.with(args)
 }
 
 // suggest returns a hint with the candidate that is closest to a misspelled name, or "".

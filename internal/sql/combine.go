@@ -202,3 +202,20 @@ func (c *combine) emitter(f *aggregator) func(*partial, func(value.Row) error) e
 		return emit(rows.extend(row[:len(c.keys)], value.String(""), value.Time(p.last)))
 	}
 }
+
+func (c *combine) stored() (string, fields) {
+	return "combine", fields{
+		"input":   &c.input,
+		"keys":    &c.keys,
+		"stars":   &c.stars,
+		"calls":   &c.calls,
+		"columns": &c.columns,
+		"time":    &c.time,
+		"pane":    &c.pane,
+		"lag":     &c.lag,
+		"session": &c.session,
+		"closing": &c.closing,
+		"hold":    &c.hold,
+		"from":    &c.from,
+	}
+}

@@ -254,3 +254,18 @@ func (o *occurrence) start(r *run, out sink) {
 	number := func(row value.Row, n int64) value.Row { return rows.extend(row, value.Int(n)) }
 	o.input.start(r, engine.Occurrences(r.stateOf(&o.base), compiler{layout: o.from}.key(o.keys), number, out))
 }
+
+func (o *occurrence) stored() (string, fields) {
+	return "occurrence", fields{"input": &o.input, "store": &o.store, "keys": &o.keys, "from": &o.from}
+}
+
+func (x *exchange) stored() (string, fields) {
+	return "repartition", fields{
+		"input":      &x.input,
+		"topic":      &x.topic,
+		"partitions": &x.partitions,
+		"keys":       &x.keys,
+		"stars":      &x.stars,
+		"layout":     &x.layout,
+	}
+}

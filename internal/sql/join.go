@@ -2,6 +2,7 @@ package sql
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -345,4 +346,22 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+func (j *join) stored() (string, fields) {
+	f := fields{
+		"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper,
+	}
+	for side, name := range [2]string{"left", "right"} {
+		maps.Copy(f, fields{
+			name:               &j.inputs[side],
+			name + "_outer":    &j.outer[side],
+			name + "_keys":     &j.keys[side],
+			name + "_time":     &j.times[side],
+			name + "_lag":      &j.lags[side],
+			name + "_retracts": &j.retracts[side],
+			name + "_from":     &j.from[side],
+		})
+	}
+	return "join", f
 }

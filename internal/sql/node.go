@@ -391,3 +391,37 @@ func (l *limit) describe(*Query) (string, []node) {
 	}
 	return strings.Join(parts, ", "), []node{l.input}
 }
+
+func (f *filter) stored() (string, fields) {
+	return "filter", fields{"input": &f.input, "conditions": &f.conds, "layout": &f.layout}
+}
+
+func (p *project) stored() (string, fields) {
+	return "project", fields{
+		"input":   &p.input,
+		"columns": &p.columns,
+		"values":  &p.exprs,
+		"from":    &p.from,
+		"layout":  &p.layout,
+	}
+}
+
+func (u *unnest) stored() (string, fields) {
+	return "unnest", fields{"input": &u.input, "array": &u.array, "outer": &u.outer, "from": &u.from}
+}
+
+func (u *union) stored() (string, fields) {
+	return "union", fields{
+		"inputs":  &u.inputs,
+		"columns": &u.columns,
+		"values":  &u.exprs,
+		"from":    &u.from,
+		"layout":  &u.layout,
+	}
+}
+
+func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.input} }
+
+// A single or a limit cannot be part of a persistent query, so newNode does not know them. They have this method
+// for inputsOf.
+func (*single) stored() (string, fields) { return "single", nil }

@@ -182,3 +182,7 @@ func (s *scan) start(r *run, out sink) {
 		r.inputs = append(r.inputs, newInput(r, s, out))
 	}
 }
+
+func (s *scan) stored() (string, fields) {
+	return "scan", fields{"topic": &s.topic, "layout": &s.layout, "time": &s.time, "upserts": &s.upserts}
+}

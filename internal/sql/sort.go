@@ -131,3 +131,21 @@ func (s *sort) start(r *run, out sink) {
 	}
 	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(s.from), out))
 }
+
+func (s *sort) stored() (string, fields) {
+	return "sort", fields{
+		"input":      &s.input,
+		"store":      &s.store,
+		"partition":  &s.partition,
+		"order":      &s.order,
+		"directions": &s.directions,
+		"ranking":    &s.ranking,
+		"offset":     &s.offset,
+		"limit":      &s.limit,
+		"closing":    &s.closing,
+		"updating":   &s.updating,
+		"retracts":   &s.retracts,
+		"numbered":   &s.numbered,
+		"from":       &s.from,
+	}
+}

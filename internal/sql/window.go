@@ -288,3 +288,20 @@ func (c closing) compile(layout []*column) func(value.Row) int64 {
 		return closes
 	}
 }
+
+func (w *window) stored() (string, fields) {
+	return "window", fields{
+		"input":     &w.input,
+		"store":     &w.store,
+		"time":      &w.time,
+		"slide":     &w.slide,
+		"size":      &w.size,
+		"session":   &w.session,
+		"keys":      &w.keys,
+		"lag":       &w.lag,
+		"keep_late": &w.keepLate,
+		"state":     &w.state,
+		"calls":     &w.calls,
+		"from":      &w.from,
+	}
+}

@@ -1,0 +1,53 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
+	left, s := b.from(t.Left, visible)
+	if t.Right.Kind == syntax.Unnest {
+		u, s := b.unnest(left, s, t.Right)
+		var on []*expr
+		if t.On != nil {
+			on = conjuncts(b.scalar(s, t.On, "ON"))
+		}
+		u.outer = t.KeepLeft
+		if t.KeepRight || t.KeepLeft && len(on) > 0 {
+			b.fail(t.Span, "this outer join with unnest is not supported; only LEFT JOIN unnest(…) ON true is")
+		}
+		return filtered(u, on), s
+	}
+	// The join takes its ID between its two inputs; join.side depends on that.
+	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
+	right, more := b.from(t.Right, visible)
+	j.inputs = [2]node{left, right}
+	s = b.extend(s, more, t.Right.Span)
+	if t.On != nil {
+		j.conds = conjuncts(b.scalar(s, t.On, "ON"))
+	}
+	return j, s
+}
+
+func (b *binder) extend(s, more scope, at syntax.Span) scope {
+	for _, r := range more {
+		if r.name != "" && slices.ContainsFunc(s, func(o relation) bool { return o.name == r.name }) {
+			b.fail(at, "table name %q is used twice; give each table its own alias", r.name)
+		}
+	}
+	return slices.Concat(s, more)
+}
+
+// unnest names the element by the alias or, if there is a column name too, by that.
+func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
+	u := &unnest{base: b.base(t.Span), input: input, array: asJSON(b.scalar(s, t.Args[0], "unnest"))}
+	u.element = u.newColumn()
+	r := relation{outputs: b.rename([]output{{name: cmp.Or(t.Alias.Text, "unnest"), col: u.element}}, t.Columns)}
+	if len(t.Columns) > 0 {
+		r.name = t.Alias.Text
+	}
+	return u, b.extend(s, scope{r}, t.Span)
+}

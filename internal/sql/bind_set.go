@@ -1,0 +1,42 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+func (b *binder) union(q *syntax.Query, visible *with) plan {
+	if len(q.Parts) == 1 {
+		return b.query(q.Parts[0], visible)
+	}
+	u := &union{base: b.base(q.Span)}
+	var outputs []output
+	for i, part := range q.Parts {
+		p := b.query(part, visible)
+		var exprs []*expr
+		for _, o := range p.outputs {
+			exprs = append(exprs, ref(o.col, part.Span))
+			if i == 0 {
+				o.col = u.newColumn()
+				outputs = append(outputs, o)
+				u.columns = append(u.columns, o.col)
+			}
+		}
+		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
+			b.fail(part.Span, "each part of a UNION must have the same number of columns, and * in the same places")
+		}
+		u.inputs = append(u.inputs, p.node)
+		u.exprs = append(u.exprs, exprs)
+	}
+	if !q.Distinct {
+		return plan{u, outputs}
+	}
+	list := itemsOf(outputs, q.Span)
+	g := b.grouping(u, q.Span, list.exprs())
+	g.stars = list.stars()
+	for i := range outputs {
+		outputs[i].col = g.columns[i]
+	}
+	return plan{g, outputs}
+}

@@ -1,0 +1,77 @@
+package sql
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// Settings are the options of a persistent query, in the form in which the catalog stores them.
+type Settings struct {
+	Partitions        int32 `json:"partitions"`
+	ReplicationFactor int16 `json:"replication_factor,omitempty"` // 0 for the broker's default
+	Grace             int64 `json:"grace_ms"`
+	Idle              int64 `json:"idle_ms"`
+	Retention         int64 `json:"retention_ms,omitempty"` // of an append-only view; 0 for no limit
+}
+
+// maxPartitions limits the partitions of a persistent query.
+const maxPartitions = 10000
+
+// options calls the function of each option with its value.
+func (b *binder) options(given []syntax.Option, known map[string]func(syntax.Name)) {
+	seen := map[string]bool{}
+	for _, o := range given {
+		switch name := strings.ToLower(o.Name.Text); {
+		case known[name] == nil:
+			b.fail(o.Name.Span, "unknown option %q: expected one of %s",
+				o.Name.Text, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+		case seen[name]:
+			b.fail(o.Name.Span, "duplicate option %q", o.Name.Text)
+		default:
+			seen[name] = true
+			known[name](o.Value)
+		}
+	}
+}
+
+func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Settings {
+	s := Settings{Grace: grace.Milliseconds(), Idle: idle.Milliseconds()}
+	count := func(v syntax.Name, most int) int {
+		n, err := strconv.Atoi(v.Text)
+		if err != nil || n < 1 || n > most {
+			b.fail(v.Span, "invalid number %q: expected an integer from 1 to %d", v.Text, most)
+		}
+		return n
+	}
+	duration := func(into *int64, least int64) func(syntax.Name) {
+		return func(v syntax.Name) {
+			d, ok := value.Cast(value.String(v.Text), value.Interval)
+			*into = d.N
+			if v.Text == "0" && least == 0 {
+				*into = 0
+				return
+			}
+			_, err := strconv.ParseFloat(v.Text, 64)
+			lacksUnit := err == nil                                  // the cast would read it as seconds
+			overflows := d.N > math.MaxInt64/int64(time.Millisecond) // as a time.Duration
+			if !ok || d.N < least || lacksUnit || overflows {
+				b.fail(v.Span, "invalid interval %q: expected a time such as '5 seconds'", v.Text)
+			}
+		}
+	}
+	b.options(given, map[string]func(syntax.Name){
+		"partitions":         func(v syntax.Name) { s.Partitions = int32(count(v, maxPartitions)) },
+		"replication_factor": func(v syntax.Name) { s.ReplicationFactor = int16(count(v, math.MaxInt16)) },
+		"grace":              duration(&s.Grace, 0),
+		"idle":               duration(&s.Idle, 0),
+		"retention":          duration(&s.Retention, 1),
+	})
+	return s
+}
