@@ -13,7 +13,11 @@ import (
 
 // PlanVersion is the version of the stored plan, and of the state and the repartition records that it
 // leads to. docs/formats/sql.md describes them.
-const PlanVersion = 1
+const PlanVersion = 2
+
+// oldestPlanVersion is the lowest version that runners read. Later versions only add steps, fields and
+// operations, so one decoder reads them all.
+const oldestPlanVersion = 1
 
 // fields maps the names in a stored step to pointers into its node. The one list serves to encode and to
 // decode the node, and to find its inputs and its store. The names are part of the stored format.
@@ -198,9 +202,10 @@ type Plan struct {
 func DecodePlan(data []byte) (*Plan, error) {
 	// Read the version alone first, because the rest of a newer plan may not decode.
 	var version struct{ Version int }
-	if err := json.Unmarshal(data, &version); err == nil && version.Version != PlanVersion {
-		return nil, fmt.Errorf("unsupported plan version %d: this runner supports version %d; upgrade it",
-			version.Version, PlanVersion)
+	err := json.Unmarshal(data, &version)
+	if err == nil && (version.Version < oldestPlanVersion || version.Version > PlanVersion) {
+		return nil, fmt.Errorf("unsupported plan version %d: this runner supports versions %d to %d; upgrade it",
+			version.Version, oldestPlanVersion, PlanVersion)
 	}
 
 	d := new(planDecoder)

@@ -49,7 +49,7 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 		if slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name.Text }) {
 			b.fail(name.Span, "duplicate column %q", name.Text)
 		}
-		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: b.typeNamed(s.Types[i]), Quoted: name.Quoted})
+		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: b.typeNamed(s.Types[i].Name), Quoted: name.Quoted})
 	}
 	for _, name := range s.Key {
 		if found := named(t.Columns, name, func(c TableColumn) string { return c.Name }); len(found) > 0 {

@@ -482,7 +482,7 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 			}
 		}
 		for from, to := range map[string]string{
-			`"version":1`:   `"version":2`,
+			`"version":1`:   `"version":3`,
 			`"kind":"scan"`: `"kind":"other"`,
 			`"layout"`:      `"other"`,
 			`"op":"column"`: `"op":"other"`,

@@ -70,16 +70,31 @@ type Name struct {
 	Quoted bool
 }
 
-// Query is a Select, a parenthesized query or a union, with the clauses that apply to its result.
+// Query is a Select, a list of values, a parenthesized query or a set operation, with the clauses that apply to
+// its result.
 type Query struct {
 	Span
 	With          []Named
 	Select        *Select
-	Parts         []*Query // if Select is nil
-	Distinct      bool     // the parts are combined with UNION, not UNION ALL
+	Values        [][]*Expr    // the rows of VALUES, which have equal lengths
+	Parts         []*Query     // if there is neither; INTERSECT and EXCEPT have exactly two
+	Operation     SetOperation // of several parts
+	Distinct      bool         // the operation has no ALL
 	OrderBy       []Order
 	Limit, Offset *Expr
 }
+
+// SetOperation combines the rows of queries.
+type SetOperation int
+
+// The set operations.
+const (
+	Union SetOperation = iota
+	Intersect
+	Except
+)
+
+func (o SetOperation) String() string { return [...]string{"UNION", "INTERSECT", "EXCEPT"}[o] }
 
 // Named is a query in WITH.
 type Named struct {
@@ -90,11 +105,14 @@ type Named struct {
 
 // Select is a SELECT up to its HAVING.
 type Select struct {
-	Distinct      bool
+	Distinct      bool // false with DISTINCT ON
+	DistinctOn    []*Expr
 	Items         []Item
 	From          *Table // nil without FROM
 	Where, Having *Expr
 	GroupBy       []*Expr
+
+	windows []namedWindow
 }
 
 // Item is an entry of a select list.
@@ -118,7 +136,7 @@ const (
 	Subquery                  // Query
 	Window                    // the function Name of Left and Args
 	Unnest                    // Args[0]
-	Join                      // Left and Right, with the condition On unless it is a cross join
+	Join                      // Left and Right, with On, Using or Natural unless it is a cross join
 )
 
 // Table is an item in FROM.
@@ -132,6 +150,11 @@ type Table struct {
 	Left, Right         *Table
 	KeepLeft, KeepRight bool // of an outer join
 	On                  *Expr
+	Using               []Name
+	Natural             bool
+	Lateral             bool  // a Subquery may refer to the tables before it
+	Ordinality          bool  // of Unnest
+	AsOf                *Expr // the time of FOR SYSTEM_TIME AS OF
 }
 
 // ExprKind is the kind of an expression.
@@ -145,31 +168,80 @@ const (
 	Column                   // Name
 	Member                   // Name of Args[0], which may also be a table
 	Star                     // all columns, of the table Name if there is one
-	Cast                     // Args[0] to the type Name
-	Literal                  // the type Name, followed by the string Args[0]
-	Call                     // the function Name
+	Cast                     // Args[0] to Type
+	Literal                  // Type, followed by the string Args[0]
+	// Call is the function Name. ARRAY[…] is a call of array, x AT TIME ZONE z is timezone(z, x), and
+	// position(a IN b) is position(b, a).
+	Call
 	// Operator applies Text, in lower case, to Args. The operators and, or and in take any number.
 	// The arguments of case are pairs of condition and result, then the result of ELSE; "case of" has
 	// the operand before them.
 	Operator
+	ScalarQuery // the one value of Query
+	Exists      // Query has a row
+	// Quantified applies the operator Text to Args[0] and to each row of Query or, without one, to each element of
+	// the array Args[1]. It is ALL if All is set, and otherwise ANY. IN with a query is = ANY.
+	Quantified
+	Row // two or more Args in parentheses
 )
 
 // Expr is an expression.
 type Expr struct {
 	Span
-	Kind ExprKind
-	Text string
-	Name Name
-	Args []*Expr
+	Kind  ExprKind
+	Text  string
+	Name  Name
+	Args  []*Expr
+	Type  Type
+	Query *Query
+	All   bool
 
 	// The clauses of a Call.
-	Distinct bool
-	Filter   *Expr
-	Over     *Over
+	Distinct    bool
+	OrderBy     []Order // inside the parentheses, or of WITHIN GROUP
+	WithinGroup bool
+	Filter      *Expr
+	Over        *Over
 }
 
-// Over is the window of a ranking function.
+// Type is the name of a type. One of several words has its short name: double, varchar, char, varbit, timestamptz
+// or timetz.
+type Type struct {
+	Name
+	Modifiers []int // a length, a precision, or a precision and a scale
+	Array     bool
+}
+
+// Over is the window of a function. A reference to the WINDOW clause has been replaced by the definition.
 type Over struct {
 	PartitionBy []*Expr
 	OrderBy     []Order
+	Frame       *Frame // nil for the default
+
+	base Name // the window that it refers to
+}
+
+// Frame is the ROWS or RANGE clause of a window. The kind of Start is at most that of End.
+type Frame struct {
+	Span
+	Range      bool
+	Start, End Bound
+}
+
+// BoundKind is the kind of the start or end of a frame.
+type BoundKind int
+
+// The kinds of bounds, in the order of the rows.
+const (
+	UnboundedPreceding BoundKind = iota
+	Preceding
+	CurrentRow
+	Following
+	UnboundedFollowing
+)
+
+// Bound is the start or end of a frame.
+type Bound struct {
+	Kind   BoundKind
+	Offset *Expr // of Preceding and Following
 }

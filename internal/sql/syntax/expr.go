@@ -1,9 +1,6 @@
 package syntax
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // The precedence of operators, as in PostgreSQL.
 const (
@@ -16,6 +13,8 @@ const (
 	precOther
 	precAdd
 	precMultiply
+	precPower
+	precTimeZone
 	precSign
 )
 
@@ -32,12 +31,18 @@ func (p *parser) precedence() int {
 		return precCompare
 	case "between", "in", "like", "ilike", "not":
 		return precLike
-	case "||", "->", "->>", "~", "!~", "~*", "!~*":
+	case "||", "->", "->>", "~", "!~", "~*", "!~*", "#>", "#>>", "@>", "<@", "?", "?|", "?&", "&&",
+		"&", "|", "#", "<<", ">>":
 		return precOther
 	case "+", "-":
 		return precAdd
 	case "*", "/", "%":
 		return precMultiply
+	case "^":
+		return precPower
+	}
+	if p.is("at", "time", "zone") {
+		return precTimeZone
 	}
 	return 0
 }
@@ -69,9 +74,19 @@ func (p *parser) binary(least int) *Expr {
 			e = p.isTest(start, e)
 		case precLike:
 			e = p.predicate(start, e)
+		case precTimeZone:
+			name := Name{Span: p.peek().Span, Text: "timezone"}
+			p.accept("at", "time", "zone")
+			zone := p.binary(prec + 1)
+			e = &Expr{Span: p.since(start), Kind: Call, Name: name, Args: []*Expr{zone, e}}
 		default:
 			p.next()
-			e = p.operator(start, strings.Replace(op, "!=", "<>", 1), e, p.binary(prec+1))
+			op = strings.Replace(op, "!=", "<>", 1)
+			if p.atQuantifier() {
+				e = p.quantified(start, op, e)
+			} else {
+				e = p.operator(start, op, e, p.binary(prec+1))
+			}
 			if prec == precCompare && p.precedence() == precCompare { // as in PostgreSQL, a < b < c is an error
 				p.unexpected("AND or OR between comparisons")
 			}
@@ -115,7 +130,16 @@ func (p *parser) predicate(start int, e *Expr) *Expr {
 		p.expect("and")
 		args = append(args, p.binary(precLike+1))
 	case p.accept("in"):
-		p.rejectSubquery()
+		if p.atSubquery() {
+			query := p.subquery()
+			return p.negateIf(negated, &Expr{
+				Span:  p.since(start),
+				Kind:  Quantified,
+				Text:  "=",
+				Args:  args,
+				Query: query,
+			})
+		}
 		p.expect("(")
 		args = append(args, list(p, p.expr)...)
 		p.expect(")")
@@ -130,10 +154,22 @@ func (p *parser) predicate(start int, e *Expr) *Expr {
 	return p.negateIf(negated, p.operator(start, op, args...))
 }
 
-func (p *parser) rejectSubquery() {
+func (p *parser) atQuantifier() bool {
+	return p.is("any", "(") || p.is("some", "(") || p.is("all", "(")
+}
+
+// quantified reads ANY, SOME or ALL, with a query or an array, after an operand and its operator.
+func (p *parser) quantified(start int, op string, operand *Expr) *Expr {
+	e := &Expr{Kind: Quantified, Text: op, Args: []*Expr{operand}, All: p.next().key == "all"}
 	if p.atSubquery() {
-		p.fail(p.ahead(1).Span, "a subquery in an expression is not supported; put the SELECT in FROM and join it")
+		e.Query = p.subquery()
+	} else {
+		p.expect("(")
+		e.Args = append(e.Args, p.expr())
+		p.expect(")")
 	}
+	e.Span = p.since(start)
+	return e
 }
 
 // unary reads a prefix operator with its operand, or a primary expression with its members, subscripts and
@@ -162,34 +198,15 @@ func (p *parser) unary() *Expr {
 			p.expect("]")
 			e = p.operator(start, "[]", e, index)
 		case p.accept("::"):
-			name := p.typeName()
-			e = &Expr{Span: p.since(start), Kind: Cast, Name: name, Args: []*Expr{e}}
-		case p.is("at", "time", "zone"):
-			p.fail(p.peek().Span,
-				"AT TIME ZONE is not supported: timestamps are in UTC; add an interval for a fixed offset")
+			e = p.cast(start, e, p.typeName())
 		default:
 			return e
 		}
 	}
 }
 
-func (p *parser) typeName() Name {
-	name := p.name("a type")
-	switch strings.ToLower(name.Text) {
-	case "double":
-		p.accept("precision")
-	case "timestamp":
-		_ = p.accept("with", "time", "zone") || p.accept("without", "time", "zone")
-	}
-	if p.is("(") {
-		p.unsupported("a length or precision of " + name.Text)
-	}
-	return name
-}
-
 func (p *parser) primary() *Expr {
 	t := p.peek()
-	p.rejectSubquery()
 	switch {
 	case t.kind == numberToken:
 		return &Expr{Span: p.next().Span, Kind: Number, Text: t.text}
@@ -197,45 +214,76 @@ func (p *parser) primary() *Expr {
 		return &Expr{Span: p.next().Span, Kind: String, Text: t.text}
 	case p.accept("null"), p.accept("true"), p.accept("false"):
 		return &Expr{Span: t.Span, Kind: Constant, Text: t.key}
+	case p.atSubquery():
+		query := p.subquery()
+		return &Expr{Span: p.since(t.Start), Kind: ScalarQuery, Query: query}
+	case p.is("exists", "("):
+		p.next()
+		query := p.subquery()
+		return &Expr{Span: p.since(t.Start), Kind: Exists, Query: query}
 	case p.accept("("):
-		e := p.expr()
-		p.expect(")")
-		e.Span = p.since(t.Start)
-		return e
+		return p.parenthesized(t.Start)
+	case p.is("array", "["):
+		p.next()
+		return p.array(t.Start)
 	case p.accept("case"):
 		return p.caseExpr(t.Start)
 	case p.accept("cast", "("):
 		e := p.expr()
 		p.expect("as")
-		name := p.typeName()
+		to := p.typeName()
 		p.expect(")")
-		return &Expr{Span: p.since(t.Start), Kind: Cast, Name: name, Args: []*Expr{e}}
+		return p.cast(t.Start, e, to)
 	case p.accept("current_date"):
 		return &Expr{Span: t.Span, Kind: Call, Name: Name{Span: t.Span, Text: t.key}}
 	case p.is("interval") && p.ahead(1).kind == numberToken:
 		p.fail(p.ahead(1).Span, "syntax error at %q: an interval needs single quotes, as in INTERVAL '1 hour'",
 			p.ahead(1).text)
-	case p.accept("current_timestamp"), p.accept("localtimestamp"):
-		return &Expr{Span: t.Span, Kind: Call, Name: Name{Span: t.Span, Text: "now"}}
+	case p.accept("current_timestamp"):
+		return now(t.Span)
+	case p.accept("localtimestamp"):
+		return p.cast(t.Start, now(t.Span), Type{Name: Name{Span: t.Span, Text: "timestamp"}})
+	case p.atLiteral():
+		return p.literal()
 	// LEFT and RIGHT are reserved for joins, but are also functions of PostgreSQL.
 	case t.kind == wordToken && p.ahead(1).key == "(" && (p.atName() || t.key == "left" || t.key == "right"):
 		return p.call()
-	case t.kind == wordToken && p.atName() && p.ahead(1).kind == stringToken:
-		return p.literal()
 	}
 	name := p.name("an expression")
 	return &Expr{Span: name.Span, Kind: Column, Name: name}
 }
 
-// literal reads a type and a string, such as TIMESTAMP '2026-01-01' or INTERVAL '5' MINUTE.
-func (p *parser) literal() *Expr {
-	name := p.label()
-	text := p.primary()
-	if strings.EqualFold(name.Text, "interval") &&
-		slices.Contains([]string{"second", "minute", "hour", "day", "month", "year"}, p.peek().key) {
-		text.Text += " " + p.next().key
+func now(at Span) *Expr { return &Expr{Span: at, Kind: Call, Name: Name{Span: at, Text: "now"}} }
+
+// parenthesized reads an expression or a row, after the opening parenthesis.
+func (p *parser) parenthesized(start int) *Expr {
+	items := list(p, p.expr)
+	p.expect(")")
+	e := items[0]
+	if len(items) > 1 {
+		e = &Expr{Kind: Row, Args: items}
 	}
-	return &Expr{Span: p.since(name.Start), Kind: Literal, Name: name, Args: []*Expr{text}}
+	e.Span = p.since(start)
+	return e
+}
+
+// array reads the brackets of ARRAY. An inner array may leave out the word.
+func (p *parser) array(start int) *Expr {
+	defer p.restore(p.depth)
+	p.descend()
+	e := &Expr{Kind: Call, Name: Name{Span: p.since(start), Text: "array"}}
+	p.expect("[")
+	if !p.is("]") {
+		e.Args = list(p, func() *Expr {
+			if p.is("[") {
+				return p.array(p.peek().Start)
+			}
+			return p.expr()
+		})
+	}
+	p.expect("]")
+	e.Span = p.since(start)
+	return e
 }
 
 func (p *parser) caseExpr(start int) *Expr {
@@ -260,84 +308,4 @@ func (p *parser) caseExpr(start int) *Expr {
 	}
 	p.expect("end")
 	return p.operator(start, op, append(args, otherwise)...)
-}
-
-func (p *parser) call() *Expr {
-	e := &Expr{Kind: Call, Name: p.label()}
-	p.rejectSubquery()
-	p.next() // the opening parenthesis
-	switch name := strings.ToLower(e.Name.Text); {
-	case p.is(")"):
-	case p.is("*"):
-		e.Args = []*Expr{{Span: p.next().Span, Kind: Star}}
-	case name == "extract":
-		field := p.next()
-		p.expect("from")
-		e.Args = []*Expr{{Span: field.Span, Kind: String, Text: field.text}, p.expr()}
-	case name == "position", name == "overlay": // their arguments have a syntax of their own
-		p.fail(e.Name.Span, "the function %s is not supported", e.Name.Text)
-	case name == "trim":
-		p.trimArguments(e)
-	default:
-		e.Distinct = !p.accept("all") && p.accept("distinct")
-		e.Args = list(p, p.expr)
-		if name == "substring" && len(e.Args) == 1 {
-			p.substringArguments(e)
-		}
-	}
-	p.expect(")")
-
-	if p.is("within", "group") {
-		p.fail(e.Name.Span, "%s with WITHIN GROUP is not supported", e.Name.Text)
-	}
-	if p.accept("filter", "(") {
-		p.expect("where")
-		e.Filter = p.expr()
-		p.expect(")")
-	}
-
-	if p.accept("over") {
-		p.expect("(")
-		e.Over = new(Over)
-		if p.accept("partition", "by") {
-			e.Over.PartitionBy = list(p, p.expr)
-		}
-		e.Over.OrderBy = p.orderBy()
-		if p.is("rows") || p.is("range") {
-			p.unsupported("a window frame")
-		}
-		p.expect(")")
-	}
-	e.Span = p.since(e.Name.Start)
-	return e
-}
-
-// trimArguments reads [LEADING|TRAILING|BOTH] [characters] FROM text, or text [, characters].
-func (p *parser) trimArguments(e *Expr) {
-	switch {
-	case p.accept("leading"):
-		e.Name.Text = "ltrim"
-	case p.accept("trailing"):
-		e.Name.Text = "rtrim"
-	default:
-		p.accept("both")
-	}
-	if !p.is("from") {
-		e.Args = list(p, p.expr)
-	}
-	if p.accept("from") {
-		e.Args = append([]*Expr{p.expr()}, e.Args...)
-	}
-}
-
-// substringArguments reads [FROM start] [FOR count].
-func (p *parser) substringArguments(e *Expr) {
-	if p.accept("from") {
-		e.Args = append(e.Args, p.expr())
-	} else if p.is("for") {
-		e.Args = append(e.Args, &Expr{Span: p.peek().Span, Kind: Number, Text: "1"})
-	}
-	if p.accept("for") {
-		e.Args = append(e.Args, p.expr())
-	}
 }

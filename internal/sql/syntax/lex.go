@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"unicode"
@@ -26,7 +27,8 @@ type token struct {
 }
 
 // symbols has the longer ones first.
-var symbols = strings.Fields(`->> !~* -> :: <= >= <> != || !~ ~* ~ = < > + - * / % ( ) [ ] , . ;`)
+var symbols = strings.Fields(`->> #>> !~* -> #> :: <= >= <> != || !~ ~* @> <@ ?| ?& && << >>
+	~ = < > + - * / % ^ & | # ? ( ) [ ] , . ;`)
 
 // reserved lists the words that need quotes to be a name, except after a dot or AS.
 var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch
@@ -86,6 +88,11 @@ func lex(source string) (tokens []token, open bool, err error) {
 			}
 			at += n
 			continue
+		case strings.HasPrefix(rest, "E'") || strings.HasPrefix(rest, "e'"):
+			t, n, err = escapeString(rest)
+			if err != nil {
+				return nil, errors.Is(err, errUnterminated), Errorf(source, Span{at, at + n}, "syntax error: %v", err)
+			}
 		case rest[0] == '\'' || rest[0] == '"':
 			if t, n = quoted(rest); n < 0 {
 				return nil, true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s",
@@ -116,8 +123,8 @@ func characterHint(r rune) string {
 	if strings.ContainsRune("`‘’“”", r) {
 		return `: names are quoted with ", and text with '`
 	}
-	if strings.ContainsRune("@#?&^", r) {
-		return ": operators with this character are not supported, and a name with it needs double quotes"
+	if r == '@' {
+		return ": a name with this character needs double quotes"
 	}
 	return ""
 }

@@ -23,25 +23,25 @@ var faults = []struct{ text, word, message string }{
 	{"SELECT * FROM page-views.v1", "page-views.v1", `"page-views.v1"`},
 	{"SELECT * FROM slide(t, a)", "slide", "unknown table function"},
 	{"SELECT * FROM t EMIT CHANGES", "EMIT", "--follow"},
-	{"SELECT * FROM a JOIN b USING (id)", "USING", "not supported"},
-	{"SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY a)", "percentile_cont", "not supported"},
-	{"SELECT position('a' IN 'ba')", "position", "not supported"},
-	{"SELECT now() AT TIME ZONE 'UTC'", "AT", "not supported"},
-	{"SELECT a @> b", "@", "not supported"},
 	{"SELECT now() - INTERVAL 1 hour", "1", "single quotes"},
 	{"SHOW TOPICS", "SHOW", "SHOW TOPICS is not supported"},
-	{"SHOW TABLES", "SHOW", "ottla topic list"},
-	{"SELECT * FROM information_schema.tables", "information_schema", "ottla topic list"},
-	{"SELECT DISTINCT ON (_key) * FROM t", "ON", "row_number()"},
-	{"SELECT 1 EXCEPT SELECT 2", "EXCEPT", "not supported"},
-	{"SELECT 1 WHERE a IN (SELECT 1)", "SELECT", "subquery in an expression is not supported"},
-	{"SELECT 1 WHERE EXISTS (SELECT 1)", "SELECT", "subquery in an expression is not supported"},
+	{"SELECT * FROM information_schema.tables", "information_schema", "SHOW TABLES"},
+	{"SELECT sum(a) OVER w FROM t", "w", "unknown window"},
+	{"SELECT (SELECT rank() OVER w) FROM t WINDOW w AS ()", "w", "unknown window"},
+	{"SELECT sum(a) OVER (w ORDER BY b) FROM t WINDOW w AS (ORDER BY a)", "w", "cannot override the ORDER BY"},
+	{"SELECT sum(a) OVER (ROWS 1 FOLLOWING) FROM t", "ROWS 1 FOLLOWING", "ends before it starts"},
+	{"SELECT sum(a) OVER (GROUPS 1 PRECEDING) FROM t", "GROUPS", "not supported"},
+	{"SELECT a FROM t FETCH FIRST 2 ROWS WITH TIES", "WITH", "rank()"},
+	{"SELECT a::numeric(1.5)", "1.5", "expected an integer"},
+	{"SELECT * FROM a NATURAL b", "b", "expected JOIN"},
+	{"VALUES (1), (2, 3)", "(2, 3)", "same number of values"},
+	{`SELECT E'\u12'`, `E'\`, "invalid Unicode escape"},
+	{`SELECT E'\xff'`, `E'\xff'`, "valid UTF-8"},
 	{"WITH RECURSIVE a AS (SELECT 1) SELECT 1", "RECURSIVE", "not supported"},
 	{"CREATE OR REPLACE VIEW v AS SELECT 1", "CREATE", "CREATE OR REPLACE VIEW is not supported"},
 	{"CREATE MATERIALIZED VIEW v WITH (a = ) AS SELECT 1", ")", "expected a string or a number"},
 	{"CREATE TABLE t (a int PRIMARY KEY, PRIMARY KEY (a))", "PRIMARY", "only one PRIMARY KEY"},
 	{"DROP MATERIALIZED VIEW v CASCADE", "CASCADE", "not supported"},
-	{"SELECT 1; INSERT INTO t (a) VALUES (1)", "VALUES", "INSERT with VALUES is not supported"},
 }
 
 func TestErrorsMarkTheOffendingWord(t *testing.T) {
@@ -64,7 +64,9 @@ func TestNestingIsLimited(t *testing.T) {
 		"SELECT 2": "::int", "SELECT b": " IS NULL",
 		"SELECT 1 FROM ": "(", "SELECT 1 FROM a": ",a", "SELECT 2 FROM a": " JOIN a ON true",
 		"SELECT 2 FROM ": "hop(", " ": "WITH a AS (",
-		"SELECT 3": " UNION SELECT 1 UNION ALL SELECT 1",
+		"SELECT 4": " INTERSECT SELECT 1", "SELECT 5": " EXCEPT SELECT 1", "SELECT ARRAY": "[",
+		"SELECT 6, ": "(SELECT ",
+		"SELECT 3":   " UNION SELECT 1 UNION ALL SELECT 1",
 	} {
 		_, err := syntax.Parse(start + strings.Repeat(repeated, 20000))
 		if err == nil || !strings.Contains(err.Error(), "too deeply nested") {
@@ -77,10 +79,66 @@ func TestNestingIsLimited(t *testing.T) {
 	}
 }
 
+func parseQuery(t *testing.T, text string) *syntax.Query {
+	t.Helper()
+	statements, err := syntax.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return statements[0].Query
+}
+
+func TestParenthesesAroundQueries(t *testing.T) {
+	for text, want := range map[string]syntax.ExprKind{
+		"((SELECT 1))":                  syntax.ScalarQuery,
+		"((SELECT 1) UNION (SELECT 2))": syntax.ScalarQuery,
+		"((SELECT 1) + 2)":              syntax.Operator,
+		"(((SELECT 1)) + 2)":            syntax.Operator,
+		"a IN ((SELECT 1), 2)":          syntax.Operator,
+		"(a, b) IN (SELECT 1, 2)":       syntax.Quantified,
+		"(values + 1)":                  syntax.Operator,
+		"time AT TIME ZONE 'UTC'":       syntax.Call,
+		"time with time zone '10:00'":   syntax.Literal,
+	} {
+		if got := parseQuery(t, "SELECT "+text).Select.Items[0].Expr.Kind; got != want {
+			t.Errorf("%s has the kind %d, want %d", text, got, want)
+		}
+	}
+	if from := parseQuery(t, "SELECT 1 FROM ((SELECT 1) a JOIN b USING (x))").Select.From; from.Kind != syntax.Join {
+		t.Errorf("got the kind %d, want a join", from.Kind)
+	}
+}
+
+func TestIntersectBindsMoreTightlyThanUnion(t *testing.T) {
+	q := parseQuery(t, "SELECT 1 UNION SELECT 2 INTERSECT SELECT 3 EXCEPT ALL SELECT 4")
+	union := q.Parts[0]
+	if q.Operation != syntax.Except || q.Distinct || union.Operation != syntax.Union ||
+		union.Parts[1].Operation != syntax.Intersect {
+		t.Errorf("got %+v", q)
+	}
+}
+
+func TestNamedWindows(t *testing.T) {
+	q := parseQuery(t, `SELECT sum(a) OVER (v ROWS 2 PRECEDING) FROM t
+		WINDOW w AS (PARTITION BY b), v AS (w ORDER BY c) ORDER BY rank() OVER v`)
+	for _, over := range []*syntax.Over{q.Select.Items[0].Expr.Over, q.OrderBy[0].Expr.Over} {
+		if len(over.PartitionBy) != 1 || len(over.OrderBy) != 1 {
+			t.Errorf("got %+v", over)
+		}
+	}
+}
+
+func TestEscapeStrings(t *testing.T) {
+	got := parseQuery(t, `SELECT E'a\n\\\'''\101\x42\u00e9\q'`).Select.Items[0].Expr.Text
+	if want := "a\n\\''ABéq"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestComplete(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": true, "SELECT 1": false, "SELECT 1; -- done": true, "SELECT ';": false, "SELECT 1 /* ;": false,
-		"SELECT ?": true,
+		"SELECT @": true, `SELECT E'\';`: false,
 	} {
 		if got := syntax.Complete(text); got != want {
 			t.Errorf("Complete(%q) = %v", text, got)

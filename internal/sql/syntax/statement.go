@@ -11,13 +11,15 @@ type StatementKind int
 // The kinds of statements.
 const (
 	SelectStatement StatementKind = iota // Query
-	CreateView                           // Name, Columns, Options and Query
+	CreateView                           // Name, Columns, Key, Options and Query
 	CreateTable                          // Name, Columns, Types, Key and Options
 	Insert                               // into the topic Name, with Columns and Query
 	ShowQueries
 	DropView // Name
 	DropTable
 	DropQuery
+	ShowTables
+	Describe // Name
 )
 
 // Statement is a statement to run or to explain.
@@ -28,10 +30,11 @@ type Statement struct {
 	Query   *Query
 	Explain bool
 
-	Name                Name
-	Columns, Types, Key []Name
-	Options             []Option
-	Conditional         bool // IF EXISTS or IF NOT EXISTS
+	Name         Name
+	Columns, Key []Name
+	Types        []Type // of the columns
+	Options      []Option
+	Conditional  bool // IF EXISTS or IF NOT EXISTS
 }
 
 // Option is an entry of the WITH clause of CREATE.
@@ -40,7 +43,7 @@ type Option struct {
 	Value Name // a string, a number or a word
 }
 
-const catalogHint = "`ottla topic list` shows the topics, and SELECT * FROM topic LIMIT 5 their fields"
+const catalogHint = "SHOW TABLES lists the topics, tables and views, and DESCRIBE shows the columns of one"
 
 func (p *parser) statement() Statement {
 	start := p.peek().Start
@@ -50,7 +53,7 @@ func (p *parser) statement() Statement {
 		s.Kind = CreateView
 		s.Conditional = p.accept("if", "not", "exists")
 		s.Name = p.topic()
-		s.Columns = p.columnNames()
+		p.viewColumns(&s)
 		s.Options = p.options()
 		p.expect("as")
 		s.Query = p.query()
@@ -60,17 +63,19 @@ func (p *parser) statement() Statement {
 		if !p.atSubquery() { // a parenthesis starts either the columns or the query
 			s.Columns = p.columnNames()
 		}
-		if p.is("values") {
-			p.fail(p.peek().Span,
-				"INSERT with VALUES is not supported; write INSERT INTO topic SELECT 1 AS id, or use `ottla produce`")
-		}
 		s.Query = p.query()
-	case s.Explain && slices.Contains([]string{"show", "drop"}, p.peek().key), s.Explain && p.is("create", "table"):
+	case s.Explain && slices.Contains([]string{"show", "describe", "drop"}, p.peek().key),
+		s.Explain && p.is("create", "table"):
 		p.unsupported("EXPLAIN of this statement")
 	case p.accept("create", "table"):
 		p.createTable(&s)
 	case p.accept("show", "queries"):
 		s.Kind = ShowQueries
+	case p.accept("show", "tables"):
+		s.Kind = ShowTables
+	case p.accept("describe"):
+		s.Kind = Describe
+		s.Name = p.topic()
 	case p.accept("drop", "materialized", "view"):
 		p.drop(&s, DropView)
 	case p.accept("drop", "table"):
@@ -89,7 +94,7 @@ func (p *parser) statement() Statement {
 // the error would only say that SELECT was expected.
 func (p *parser) rejectOtherStatements() {
 	t := p.peek()
-	const verbs = "create insert drop show update delete alter set describe analyze values copy truncate refresh"
+	const verbs = "create insert drop show update delete alter set analyze copy truncate refresh"
 	if !slices.Contains(strings.Fields(verbs), t.key) {
 		return
 	}
@@ -104,11 +109,11 @@ func (p *parser) rejectOtherStatements() {
 	}
 
 	hint := ""
-	if t.key == "show" || t.key == "describe" {
+	if t.key == "show" {
 		hint = "; " + catalogHint
 	}
 	p.fail(t.Span, "%s is not supported: the statements are SELECT, INSERT INTO, CREATE MATERIALIZED VIEW, CREATE TABLE, SHOW QUERIES, "+
-		"DROP MATERIALIZED VIEW, DROP TABLE and DROP QUERY%s", words, hint)
+		"SHOW TABLES, DESCRIBE, DROP MATERIALIZED VIEW, DROP TABLE and DROP QUERY%s", words, hint)
 }
 
 func (p *parser) drop(s *Statement, kind StatementKind) {
@@ -150,31 +155,67 @@ func (p *parser) createTable(s *Statement) {
 	if p.is("as") {
 		p.fail(p.peek().Span, "CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
 	}
-	primaryKey := func() bool {
-		if p.is("primary", "key") && len(s.Key) > 0 {
-			p.fail(p.peek().Span, "a table has only one PRIMARY KEY")
+	// A change table takes its columns from the records' schemas, so it may have only options.
+	if !p.is("with") {
+		p.expect("(")
+		for more := true; more; more = p.accept(",") {
+			p.tableElement(s)
 		}
-		return p.accept("primary", "key")
+		p.expect(")")
 	}
-	p.expect("(")
-	list(p, func() (none struct{}) {
-		if primaryKey() {
-			if s.Key = p.columnNames(); s.Key == nil {
-				p.unexpected("(")
-			}
-			return none
+	s.Options = p.options()
+}
+
+// tableElement reads a column or the key of CREATE TABLE.
+func (p *parser) tableElement(s *Statement) {
+	if p.keyConstraint(s) {
+		return
+	}
+	name := p.label()
+	s.Columns = append(s.Columns, name)
+	s.Types = append(s.Types, p.typeName())
+	if p.is("not", "null") || p.is("default") || p.is("unique") || p.is("references") || p.is("check") {
+		p.unsupported("a constraint other than PRIMARY KEY")
+	}
+	if p.primaryKey(s) {
+		s.Key = []Name{name}
+	}
+}
+
+// viewColumns reads the optional names of a view's columns, and its key.
+func (p *parser) viewColumns(s *Statement) {
+	if !p.accept("(") {
+		return
+	}
+	for more := true; more; more = p.accept(",") {
+		if p.keyConstraint(s) {
+			continue
 		}
 		name := p.label()
 		s.Columns = append(s.Columns, name)
-		s.Types = append(s.Types, p.typeName())
-		if p.is("not", "null") || p.is("default") || p.is("unique") || p.is("references") || p.is("check") {
-			p.unsupported("a constraint other than PRIMARY KEY")
-		}
-		if primaryKey() {
+		if p.primaryKey(s) {
 			s.Key = []Name{name}
 		}
-		return none
-	})
+	}
 	p.expect(")")
-	s.Options = p.options()
+}
+
+// keyConstraint reads PRIMARY KEY and its columns, if they are ahead.
+func (p *parser) keyConstraint(s *Statement) bool {
+	if !p.primaryKey(s) {
+		return false
+	}
+	s.Key = p.columnNames()
+	if s.Key == nil {
+		p.unexpected("(")
+	}
+	return true
+}
+
+// primaryKey reads the words PRIMARY KEY, if they are ahead.
+func (p *parser) primaryKey(s *Statement) bool {
+	if p.is("primary", "key") && len(s.Key) > 0 {
+		p.fail(p.peek().Span, "a table has only one PRIMARY KEY")
+	}
+	return p.accept("primary", "key")
 }

@@ -1,0 +1,145 @@
+package syntax
+
+import "strings"
+
+// from reads the items of FROM. A comma is a cross join that binds less tightly than JOIN.
+func (p *parser) from() *Table {
+	defer p.restore(p.depth)
+	t := p.joins(nil)
+	for p.accept(",") {
+		p.descend()
+		if p.is("unnest", "(") || p.is("lateral") { // it refers to the tables before it
+			t = p.joins(t)
+			continue
+		}
+		right := p.joins(nil)
+		t = &Table{Span: right.Span, Kind: Join, Left: t, Right: right}
+	}
+	return t
+}
+
+// joins reads a table and those that are joined to it. If left is not nil, it is joined first.
+func (p *parser) joins(left *Table) *Table {
+	defer p.restore(p.depth)
+	t := p.table()
+	if left != nil {
+		t = &Table{Span: t.Span, Kind: Join, Left: left, Right: t}
+	}
+	for {
+		j := &Table{Span: p.peek().Span, Kind: Join, Left: t}
+		j.Natural = p.accept("natural")
+		kind := p.peek().key
+		switch kind {
+		case "left", "right", "full":
+			p.next()
+			p.accept("outer")
+			j.KeepLeft = kind != "right"
+			j.KeepRight = kind != "left"
+		case "inner", "cross":
+			p.next()
+		case "join":
+		default:
+			if !j.Natural {
+				return t
+			}
+		}
+		p.expect("join")
+		p.descend()
+		j.Right = p.table()
+		if kind != "cross" && !j.Natural {
+			p.joinCondition(j)
+		}
+		t = j
+	}
+}
+
+func (p *parser) joinCondition(j *Table) {
+	if !p.accept("using") {
+		p.expect("on")
+		j.On = p.expr()
+		return
+	}
+	j.Using = p.columnNames()
+	if j.Using == nil {
+		p.unexpected("(")
+	}
+}
+
+func (p *parser) table() *Table {
+	defer p.restore(p.depth)
+	p.descend()
+	lateral := p.accept("lateral")
+	t := &Table{Span: p.peek().Span}
+	switch {
+	case p.atSubquery():
+		t.Kind = Subquery
+		t.Lateral = lateral
+		t.Query = p.subquery()
+	case lateral && !p.is("unnest", "("):
+		p.unexpected("a subquery or unnest")
+	case p.accept("("):
+		t = p.joins(nil)
+		p.expect(")")
+		return t
+	case p.atName() && p.ahead(1).key == "(":
+		p.tableFunction(t)
+	default:
+		t.Name = p.topic()
+	}
+
+	// The standard puts the time before the alias, but it is clear in either place.
+	t.AsOf = p.systemTime()
+	if t.Alias = p.alias(); t.Alias.Text != "" {
+		t.Columns = p.columnNames()
+	}
+	if t.AsOf == nil {
+		t.AsOf = p.systemTime()
+	}
+	return t
+}
+
+// systemTime reads the optional FOR SYSTEM_TIME AS OF.
+func (p *parser) systemTime() *Expr {
+	if !p.accept("for", "system_time") {
+		return nil
+	}
+	p.expect("as")
+	p.expect("of")
+	return p.expr()
+}
+
+// topic reads the name of a topic. Dots and hyphens are common in topic names but end a word, so it looks at
+// the text after the name to advise quoting the whole of it.
+func (p *parser) topic() Name {
+	name := p.name("a topic")
+	rest := p.source[name.End:]
+	n := len(rest) - len(strings.TrimLeft(rest, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"))
+	if n > 0 && !name.Quoted && !strings.HasPrefix(rest, "--") {
+		whole := name.Text + rest[:n]
+		if strings.EqualFold(name.Text, "information_schema") || strings.EqualFold(name.Text, "pg_catalog") {
+			p.fail(name.Span, "%s is not supported; %s", name.Text, catalogHint)
+		}
+		p.fail(Span{name.Start, name.End + n},
+			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`, whole, whole)
+	}
+	return name
+}
+
+func (p *parser) tableFunction(t *Table) {
+	t.Name = p.label()
+	p.next()
+	switch strings.ToLower(t.Name.Text) {
+	case "unnest":
+		t.Kind = Unnest
+		t.Args = []*Expr{p.expr()}
+	case "tumble", "hop", "session":
+		t.Kind = Window
+		t.Left = p.table()
+		p.expect(",")
+		t.Args = list(p, p.expr)
+	default:
+		p.fail(t.Name.Span, "unknown table function %q: expected TUMBLE, HOP, SESSION or unnest", t.Name.Text)
+	}
+	p.expect(")")
+	t.Ordinality = t.Kind == Unnest && p.accept("with", "ordinality")
+}
