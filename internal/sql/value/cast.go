@@ -1,196 +1,324 @@
 package value
 
 import (
+	"encoding/hex"
+	"errors"
 	"math"
 	"strconv"
 	"strings"
-	"time"
+	"unicode/utf8"
 )
-
-// Units of intervals, in milliseconds.
-const (
-	Second = 1000
-	Minute = 60 * Second
-	Hour   = 60 * Minute
-	Day    = 24 * Hour
-)
-
-// The range of timestamps is the years 1 to 9999, which RFC 3339 can express.
-const (
-	minTime = -62135596800000
-	maxTime = 253402300799999
-)
-
-// ValidTime reports whether ms is in the range of timestamps.
-func ValidTime(ms int64) bool { return minTime <= ms && ms <= maxTime }
-
-// ValidInterval reports whether ms is at most the distance between two timestamps.
-func ValidInterval(ms int64) bool { return minTime-maxTime <= ms && ms <= maxTime-minTime }
 
 // Cast converts a value that is not NULL to a scalar kind, and reports whether that is possible.
 func Cast(v Value, to Kind) (Value, bool) {
-	switch {
-	case to == Double && v.IsNumber():
-		return Float(v.Float()), true
-	case v.Kind == to:
+	if v.Kind == to && to != Double {
 		return v, true
-	case to == Text && v.Kind == Timestamp:
-		return String(v.Time().Format("2006-01-02 15:04:05.999")), true // PostgreSQL's format, not that of AppendText
+	}
+	v, err := castKind(v, to)
+	return v, err == nil
+}
+
+// CastV1 is Cast for plans of version 1, whose times are whole milliseconds and whose intervals have no months.
+func CastV1(v Value, to Kind) (Value, bool) {
+	switch {
+	case to == Timestamp:
+		ms, ok := EventMillis(v)
+		return Time(ms), ok
+	case v.Kind == Double && v.extra == writtenDouble:
+		v = Float(v.Float())
+	}
+	v, ok := Cast(v, to)
+	if !ok || to != Interval {
+		return v, ok
+	}
+	months, _, _ := v.Parts()
+	return IntervalV1(v), months == 0
+}
+
+// IntervalV1 returns an interval as plans of version 1 have it: rounded to milliseconds, with 24 hours as a day.
+func IntervalV1(v Value) Value {
+	const half = microsPerMilli / 2
+	if v.extra > half || v.extra == half && v.N%2 != 0 {
+		return Duration(v.N + 1)
+	}
+	return Duration(v.N)
+}
+
+// CastTo converts a value that is not NULL to a type, with the type's range, precision or length.
+// A value of any kind is valid JSON as it is.
+func CastTo(v Value, to Type) (Value, error) {
+	switch {
+	case to.Kind == Null:
+		return v, nil
+	case to.Kind == Array:
+		return castArray(v, to.Element())
+	case to.Name == realName:
+		return toReal(v)
+	}
+	v, err := castKind(v, to.Kind)
+	switch {
+	case err != nil:
+		return Value{}, err
+	case to.Name == integerName && int64(int32(v.N)) != v.N, to.Name == smallintName && int64(int16(v.N)) != v.N:
+		return Value{}, ErrOverflow
+	case !to.Sized:
+		return v, nil
+	case to.Kind == Numeric:
+		return fitNumeric(v, to.Precision, to.Scale)
+	case to.Kind == Text:
+		return String(firstCharacters(v.S, to.Precision)), nil
+	}
+	return fitTime(v, to.Precision)
+}
+
+func fitNumeric(v Value, precision, scale int) (Value, error) {
+	v, err := Round(v, scale, HalfAwayFromZero)
+	if err != nil {
+		return Value{}, err
+	}
+	allowed := precision + v.Scale() - scale // a negative scale adds zeros
+	fits := allowed <= smallDigits && v.S == "" && magnitude(v.N) < uint64(smallPowers[allowed])
+	if !fits && len(v.digits()) > allowed {
+		return Value{}, ErrOverflow
+	}
+	return v.WithPadding(true), nil
+}
+
+// fitTime rounds a timestamp, time or interval to a number of digits of a second.
+func fitTime(v Value, digits int) (Value, error) {
+	unit := smallPowers[maxSecondDigits-digits]
+	round := func(micros int64) int64 {
+		if micros < 0 {
+			return (micros - unit/2) / unit * unit
+		}
+		return (micros + unit/2) / unit * unit
+	}
+	switch v.Kind {
+	case Timestamp:
+		const year2000 = 946684800 * microsPerSecond // PostgreSQL rounds a half away from its own epoch
+		return validTime(TimeMicros(round(v.Micros()-year2000) + year2000))
+	case TimeOfDay:
+		return Clock(round(v.N)), nil
+	}
+	months, days, micros := v.Parts()
+	return MakeInterval(months, days, round(micros))
+}
+
+func firstCharacters(s string, n int) string {
+	end := 0
+	for ; n > 0 && end < len(s); n-- {
+		_, size := utf8.DecodeRuneInString(s[end:])
+		end += size
+	}
+	return s[:end]
+}
+
+func toReal(v Value) (Value, error) {
+	v, err := castKind(v, Double)
+	if err != nil {
+		return Value{}, err
+	}
+	f := float32(v.Float())
+	if math.IsInf(float64(f), 0) || f == 0 && v.Float() != 0 {
+		return Value{}, ErrOverflow
+	}
+	return Real(f), nil
+}
+
+func castKind(v Value, to Kind) (Value, error) {
+	switch {
+	case v.IsNull():
+		return Value{}, ErrCast
+	case to == Double && v.IsNumber():
+		return Finite(v.Float())
+	case v.Kind == to:
+		return v, nil
 	case to == Text:
-		return String(string(AppendText(nil, v))), true
+		return String(toText(v)), nil
+	case v.Kind == Text && to == Bytea:
+		return parseBytea(v.S)
 	case v.Kind == Text:
-		return parse(strings.Trim(v.S, " \t\n\r\v\f"), to)
+		return parse(trimSpace(v.S), to)
+	case v.IsNumber():
+		return castNumber(v, to)
+	case v.Kind == Boolean && to == Bigint:
+		return Int(v.N), nil
+	case v.Kind == Date && to == Timestamp:
+		return Time(v.N), nil
+	case v.Kind == Timestamp && to == Date:
+		return DateFromDays(v.Days()), nil
+	case (v.Kind == Timestamp || v.Kind == Interval) && to == TimeOfDay:
+		_, clock := floorDivide(v.Micros(), microsPerDay)
+		return Clock(clock), nil
+	case v.Kind == TimeOfDay && to == Interval:
+		return MakeInterval(0, 0, v.N)
+	}
+	return Value{}, ErrCast
+}
+
+// toText returns PostgreSQL's text of a value, which for some kinds is not how a query prints it.
+func toText(v Value) string {
+	switch {
+	case v.Kind == Timestamp:
+		return v.Time().Format("2006-01-02 15:04:05.999999")
+	case v.Kind == Double && v.extra == writtenDouble:
+		return v.S // so that (x->>'amount')::numeric is exact
+	}
+	return string(AppendText(nil, v.WithPadding(true)))
+}
+
+func castNumber(v Value, to Kind) (Value, error) {
+	switch {
+	case to == Numeric:
+		if v = ToNumeric(v); v.IsNull() {
+			return v, ErrOverflow
+		}
+		return v, nil
 	case to == Bigint && v.Kind == Double:
 		n, ok := toInt(math.RoundToEven(v.Float()))
-		return Int(n), ok && v.S == "" // a double with digits is an integer that does not fit
-	case to == Bigint && v.Kind == Boolean:
-		return Int(v.N), true
+		if !ok || v.isWideInteger() {
+			return Value{}, ErrOverflow
+		}
+		return Int(n), nil
+	case to == Bigint:
+		whole, err := Round(v, 0, HalfAwayFromZero)
+		if err != nil || whole.S != "" {
+			return Value{}, ErrOverflow
+		}
+		return Int(whole.N), nil
 	case to == Boolean && v.Kind == Bigint:
-		return Bool(v.N != 0), true
-	case to == Timestamp && v.IsNumber(): // milliseconds since the epoch
-		n, ok := v.Floor()
-		return Time(n), ok && ValidTime(n)
+		return Bool(v.N != 0), nil
+	case to == Timestamp:
+		if ms, ok := EventMillis(v); ok {
+			return Time(ms), nil
+		}
 	}
-	return Value{}, false
+	return Value{}, ErrCast
 }
 
 // toInt converts f, and reports whether it is in the range of an int64.
 func toInt(f float64) (int64, bool) { return int64(f), f >= -1<<63 && f < 1<<63 }
 
-// Floor returns a number rounded down, or the milliseconds of a timestamp or interval. It reports
-// false for a double beyond the range of a bigint.
+// Floor returns a number rounded down, or the milliseconds of a timestamp, date or interval. It reports
+// false for a number beyond the range of a bigint.
 func (v Value) Floor() (int64, bool) {
-	if v.Kind == Double {
+	switch v.Kind {
+	case Double:
 		return toInt(math.Floor(v.Float()))
+	case Numeric:
+		whole, err := Round(v, 0, Down)
+		return whole.N, err == nil && whole.S == ""
 	}
 	return v.N, true
 }
 
-func parse(s string, to Kind) (Value, bool) {
+func trimSpace(s string) string { return strings.Trim(s, " \t\n\r\v\f") }
+
+func parse(s string, to Kind) (Value, error) {
 	switch to {
 	case Bigint:
 		n, err := strconv.ParseInt(s, 10, 64)
-		return Int(n), err == nil
+		return Int(n), numberError(err)
 	case Double:
-		f, ok := parseDecimal(s)
-		return Float(f), ok
+		if strings.Trim(s, "0123456789+-.eE") != "" || strings.ContainsAny(s, "_xX") {
+			return Value{}, ErrCast // only Go reads hexadecimal digits, infinities and NaN as numbers
+		}
+		f, err := strconv.ParseFloat(s, 64)
+		return Float(f), numberError(err)
+	case Numeric:
+		v, err := ParseNumeric(s)
+		return v.WithPadding(false), err
 	case Boolean:
-		// As in PostgreSQL, any unambiguous prefix counts. The empty string is a prefix of both, and so
-		// invalid.
-		s = strings.ToLower(s)
-		yes := s == "1" || s == "on" || strings.HasPrefix("true", s) || strings.HasPrefix("yes", s)
-		no := s == "0" || s == "of" || s == "off" || strings.HasPrefix("false", s) || strings.HasPrefix("no", s)
-		return Bool(yes), yes != no
+		return parseBoolean(strings.ToLower(s))
 	case Timestamp:
-		ms, ok := parseTime(s)
-		return Time(ms), ok && ValidTime(ms)
+		t, err := parseTime(s)
+		if err != nil {
+			return Value{}, err
+		}
+		return validTime(nearestMicro(t))
+	case Date:
+		return parseDate(s)
+	case TimeOfDay:
+		return parseTimeOfDay(s)
 	case Interval:
-		ms, ok := parseInterval(strings.ToLower(s))
-		return Duration(ms), ok
+		return parseInterval(s)
+	case UUID:
+		return parseUUID(s)
 	}
-	return Value{}, false
+	return Value{}, ErrCast
 }
 
-// parseDecimal rejects what only Go reads as a number: hexadecimal digits, infinities and NaN.
-func parseDecimal(s string) (float64, bool) {
-	f, err := strconv.ParseFloat(s, 64)
-	return f, err == nil && strings.Trim(s, "0123456789+-.eE") == "" && !strings.ContainsAny(s, "_xX")
+// numberError converts an error of package strconv.
+func numberError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, strconv.ErrRange):
+		return ErrOverflow
+	}
+	return ErrCast
 }
 
-// parseTime reads a date, optionally followed by a time of day and an offset from UTC.
-func parseTime(s string) (int64, bool) {
-	if t, err := time.Parse(time.RFC3339, s); err == nil {
-		return t.UnixMilli(), true
+// parseBoolean accepts any unambiguous prefix, as PostgreSQL does. The empty string is a prefix of both values.
+func parseBoolean(s string) (Value, error) {
+	yes := s == "1" || s == "on" || strings.HasPrefix("true", s) || strings.HasPrefix("yes", s)
+	no := s == "0" || s == "of" || s == "off" || strings.HasPrefix("false", s) || strings.HasPrefix("no", s)
+	if yes == no {
+		return Value{}, ErrCast
 	}
-	const date = len(time.DateOnly)
-	if len(s) < date || len(s) > 64 || s[4] != '-' {
-		return 0, false
-	}
-	if len(s) == date {
-		s += " 00:00"
-	}
-	s = strings.ToUpper(s)
-	if len(s) <= date || s[date] != ' ' && s[date] != 'T' {
-		return 0, false
-	}
-	s = s[:date] + "T" + strings.TrimSuffix(strings.ReplaceAll(s[date+1:], " ", ""), "UTC")
-	for _, clock := range []string{"T15:04:05", "T15:04"} {
-		for _, zone := range []string{"", "Z07:00", "Z07", "Z0700"} {
-			if t, err := time.Parse(time.DateOnly+clock+zone, s); err == nil {
-				return t.UnixMilli(), true
-			}
-		}
-	}
-	return 0, false
+	return Bool(yes), nil
 }
 
-// parseInterval reads amounts with units and times of day, such as "1.5 hours" or "2 days 01:30:00".
-func parseInterval(s string) (int64, bool) {
-	total := 0.0
-	parts := 0
-	for s, ago := strings.CutSuffix(s, " ago"); ; parts++ {
-		if s = strings.TrimLeft(s, " "); s == "" {
-			if ago {
-				total = -total
-			}
-			ms, ok := toInt(math.RoundToEven(total))
-			return ms, ok && parts > 0 && ValidInterval(ms)
-		}
-		rest := strings.TrimLeft(s, "0123456789+-.:")
-		amount := s[:len(s)-len(rest)]
-		rest = strings.TrimLeft(rest, " ")
-		s = strings.TrimLeft(rest, "abcdefghijklmnopqrstuvwxyz")
-		unit := rest[:len(rest)-len(s)]
-		n, ok := parseDecimal(amount)
-		size := Unit(unit)
-		switch {
-		case unit == "" && strings.Contains(amount, ":"):
-			n, ok = parseClock(amount)
-			size = Second
-		case unit == "" && s == "": // a last amount without a unit is seconds, as in PostgreSQL
-			size = Second
-		}
-		if !ok || size == 0 {
-			return 0, false
-		}
-		total += n * float64(size)
-	}
+// UUIDFromBytes returns a UUID.
+func UUIDFromBytes(b [16]byte) Value {
+	digits := hex.EncodeToString(b[:])
+	text := digits[:8] + "-" + digits[8:12] + "-" + digits[12:16] + "-" + digits[16:20] + "-" + digits[20:]
+	return Value{Kind: UUID, S: text}
 }
 
-// parseClock returns the seconds of hours:minutes or hours:minutes:seconds.
-func parseClock(s string) (seconds float64, ok bool) {
-	s, negative := strings.CutPrefix(strings.TrimPrefix(s, "+"), "-")
-	scale := 3600.0
-	for i, part := range strings.Split(s, ":") {
-		n, ok := parseDecimal(part)
-		// Minutes and seconds are below 60, and only seconds may have a fraction.
-		if !ok || n < 0 || i > 2 || i > 0 && n >= 60 || i < 2 && n != math.Floor(n) {
-			return 0, false
-		}
-		seconds += n * scale
-		scale /= 60
+// parseUUID reads 32 hexadecimal digits, with or without hyphens and braces.
+func parseUUID(s string) (Value, error) {
+	if strings.HasPrefix(s, "{") && strings.HasSuffix(s, "}") {
+		s = s[1 : len(s)-1]
 	}
-	if negative {
-		seconds = -seconds
+	var b [16]byte
+	digits := strings.ReplaceAll(s, "-", "")
+	if len(digits) != hex.EncodedLen(len(b)) {
+		return Value{}, ErrCast
 	}
-	return seconds, true
+	if _, err := hex.Decode(b[:], []byte(digits)); err != nil {
+		return Value{}, ErrCast
+	}
+	return UUIDFromBytes(b), nil
 }
 
-// Unit returns the milliseconds in a unit of fixed length, or 0. The name is in lower case.
-func Unit(name string) int64 {
-	switch name {
-	case "ms", "msec", "msecs", "millisecond", "milliseconds":
-		return 1
-	case "s", "sec", "secs", "second", "seconds":
-		return Second
-	case "m", "min", "mins", "minute", "minutes":
-		return Minute
-	case "h", "hr", "hrs", "hour", "hours":
-		return Hour
-	case "d", "day", "days":
-		return Day
-	case "w", "week", "weeks":
-		return 7 * Day
+// parseBytea reads \x and hexadecimal digits, or else text in which \\ is a backslash and \ooo an octal byte.
+func parseBytea(s string) (Value, error) {
+	if digits, ok := strings.CutPrefix(s, `\x`); ok {
+		decoded, err := hex.DecodeString(strings.Join(strings.Fields(digits), ""))
+		if err != nil {
+			return Value{}, ErrCast
+		}
+		return Binary(string(decoded)), nil
 	}
-	return 0
+	const octalDigits = 3
+	var decoded []byte
+	for {
+		before, after, found := strings.Cut(s, `\`)
+		decoded = append(decoded, before...)
+		if !found {
+			return Binary(string(decoded)), nil
+		}
+		if strings.HasPrefix(after, `\`) {
+			decoded = append(decoded, '\\')
+			s = after[1:]
+			continue
+		}
+		n, err := strconv.ParseUint(after[:min(octalDigits, len(after))], 8, 8)
+		if err != nil || len(after) < octalDigits {
+			return Value{}, ErrCast
+		}
+		decoded = append(decoded, byte(n))
+		s = after[octalDigits:]
+	}
 }

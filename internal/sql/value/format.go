@@ -27,7 +27,9 @@ func AppendJSON(dst []byte, v Value) []byte {
 		return append(dst, "null"...)
 	case Text:
 		return AppendQuoted(dst, v.S)
-	case Timestamp, Interval:
+	case Bytea:
+		return append(AppendText(append(dst, `"\`...), v), '"') // with the backslash escaped
+	case Timestamp, Interval, Date, TimeOfDay, UUID:
 		return append(AppendText(append(dst, '"'), v), '"')
 	case Array, Object:
 		it := v.Items()
@@ -78,55 +80,51 @@ func AppendText(dst []byte, v Value) []byte {
 	switch v.Kind {
 	case Null:
 		return append(dst, "NULL"...)
-	case Text:
+	case Text, UUID:
 		return append(dst, v.S...)
 	case Bigint:
 		return strconv.AppendInt(dst, v.N, 10)
 	case Double:
-		if v.S != "" {
-			return append(dst, v.S...)
-		}
-		format := byte('f')
-		if size := math.Abs(v.Float()); size != 0 && (size < 1e-4 || size >= 1e15) { // as in PostgreSQL
-			format = 'e'
-		}
-		return strconv.AppendFloat(dst, v.Float(), format, -1, 64)
+		return appendDouble(dst, v)
+	case Numeric:
+		return appendNumeric(dst, v)
 	case Boolean:
 		return strconv.AppendBool(dst, v.N != 0)
 	case Timestamp:
+		if v.extra != 0 {
+			return v.Time().AppendFormat(dst, "2006-01-02T15:04:05.000000Z")
+		}
 		return v.Time().AppendFormat(dst, "2006-01-02T15:04:05.000Z")
+	case Date:
+		return v.Time().AppendFormat(dst, time.DateOnly)
+	case TimeOfDay:
+		return appendClock(dst, v.N)
 	case Interval:
-		return appendInterval(dst, v.N)
+		return appendInterval(dst, v)
+	case Bytea:
+		return hex.AppendEncode(append(dst, `\x`...), []byte(v.S))
 	}
 	return AppendJSON(dst, v)
 }
 
-// Time returns a timestamp in UTC.
-func (v Value) Time() time.Time { return time.UnixMilli(v.N).UTC() }
-
-// appendInterval uses PostgreSQL's default style, such as "2 days 01:00:00.5".
-func appendInterval(dst []byte, ms int64) []byte {
-	days := ms / Day
-	rest := ms % Day
-	if days != 0 {
-		dst = append(strconv.AppendInt(dst, days, 10), " day"...)
-		if days != 1 {
-			dst = append(dst, 's')
-		}
-		if rest == 0 {
-			return dst
-		}
-		dst = append(dst, ' ')
+// appendDouble appends the fewest digits that identify a double, with an exponent where PostgreSQL has one.
+func appendDouble(dst []byte, v Value) []byte {
+	if v.isWideInteger() {
+		return append(dst, v.S...)
 	}
-	if rest < 0 {
-		dst = append(dst, '-')
-		rest = -rest
+	bitSize := 64
+	smallest := 1e-4
+	limit := 1e15
+	if v.IsReal() {
+		bitSize = 32
+		smallest = float64(float32(1e-4))
+		limit = 1e6
 	}
-	dst = fmt.Appendf(dst, "%02d:%02d:%02d", rest/Hour, rest/Minute%60, rest/Second%60)
-	if rest%Second != 0 {
-		dst = append(dst, strings.TrimRight(fmt.Sprintf(".%03d", rest%Second), "0")...)
+	format := byte('f')
+	if size := math.Abs(v.Float()); size != 0 && (size < smallest || size >= limit) {
+		format = 'e'
 	}
-	return dst
+	return strconv.AppendFloat(dst, v.Float(), format, -1, bitSize)
 }
 
 // Describe returns the kind and the start of a value, for a message.

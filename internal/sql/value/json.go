@@ -1,6 +1,7 @@
 package value
 
 import (
+	"math"
 	"math/bits"
 	"strconv"
 	"strings"
@@ -14,8 +15,7 @@ const MaxDepth = 200
 // Items iterates over the members of an object or the elements of an array, and validates them on
 // the way. It allocates only to unescape text.
 //
-// Typed JSON, which the decoders of schemas produce, has one more kind of literal: @ and an integer
-// is a timestamp in milliseconds.
+// Typed JSON has more kinds of literals; see AppendTyped.
 type Items struct {
 	text      string
 	at        int // of the opening bracket, a comma or the closing bracket; -1 after an error
@@ -104,6 +104,9 @@ func (it *Items) Name() string {
 // Value returns the current item.
 func (it *Items) Value() Value { return fromJSON(it.raw) }
 
+// Raw returns the typed JSON of the current item.
+func (it *Items) Raw() string { return it.raw }
+
 // AppendJSON appends the current item as JSON. A number keeps all its digits.
 func (it *Items) AppendJSON(dst []byte) []byte {
 	if c := it.raw[0]; c == '-' || isDigit(c) {
@@ -149,6 +152,10 @@ func skipValue(s string, i, depth int, typed bool) int {
 	case 'n':
 		word = "null"
 	case '@':
+		if typed && isTagged(s[i:]) {
+			end, _ := skipString(s, i+len("@n"))
+			return end
+		}
 		if typed {
 			i++
 		}
@@ -277,6 +284,9 @@ func fromJSON(raw string) Value {
 	case 'n':
 		return Value{}
 	case '@':
+		if isTagged(raw) {
+			return fromTagged(raw)
+		}
 		v := fromJSON(raw[1:])
 		if v.Kind == Bigint && ValidTime(v.N) {
 			return Time(v.N)
@@ -290,7 +300,7 @@ func fromJSON(raw string) Value {
 }
 
 // ParseNumber converts a syntactically valid number: to a bigint if it is an integer that fits, and
-// otherwise to a double, which keeps the digits of an integer.
+// otherwise to a double, which keeps the digits that it may lack.
 func ParseNumber(s string) (Value, bool) {
 	digits := strings.TrimPrefix(s, "-")
 	exact := ""
@@ -306,7 +316,17 @@ func ParseNumber(s string) (Value, bool) {
 	f, err := strconv.ParseFloat(s, 64)
 	v := Float(f)
 	v.S = exact
+	if exact == "" && mayLoseDigits(digits, f) {
+		v.extra = writtenDouble
+		v.S = s
+	}
 	return v, err == nil
+}
+
+// mayLoseDigits reports whether the text of a number without its sign may say more than the nearest double.
+func mayLoseDigits(text string, nearest float64) bool {
+	const nearUnderflow = 1e-300
+	return len(text) > doubleDigits+len(".") || math.Abs(nearest) < nearUnderflow && strings.ContainsAny(text, "eE")
 }
 
 // smallInteger parses up to 18 digits, which always fit.
@@ -354,9 +374,14 @@ func unquote(s string) string {
 }
 
 // ParseJSON converts a JSON text of any kind.
-func ParseJSON(text string) (Value, bool) {
+func ParseJSON(text string) (Value, bool) { return parseJSON(text, false) }
+
+// ParseTyped converts a typed JSON text of any kind; see AppendTyped.
+func ParseTyped(text string) (Value, bool) { return parseJSON(text, true) }
+
+func parseJSON(text string, typed bool) (Value, bool) {
 	start := skipSpace(text, 0)
-	end := skipValue(text, start, 0, false)
+	end := skipValue(text, start, 0, typed)
 	if end < 0 || skipSpace(text, end) != len(text) {
 		return Value{}, false
 	}

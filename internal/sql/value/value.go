@@ -1,18 +1,19 @@
-// Package value has the values of Ottla's SQL: their kinds, order, text, casts and stored form, and
-// a JSON reader that validates a record and finds its fields in one pass. The package is pure.
+// Package value has the values of Ottla's SQL: their kinds, types, order, arithmetic, text, casts and stored
+// form, and a JSON reader that validates a record and finds its fields in one pass. The package is pure.
 //
 // A value carries its kind, because the same field may have different kinds in different records.
 // Arrays and objects stay JSON text, and are read again when a query looks into them.
 package value
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 	"strings"
 )
 
-// Kind is the type of a value. Values of different kinds sort in the order of these constants,
-// except that Bigint and Double are both numbers, and that NULL is last.
+// Kind is how a value is represented; see Type for what the planner knows. Values of different classes
+// sort in the order of these constants, except that NULL is last.
 // The numbers are part of stored values and keys, so they must not change.
 type Kind uint8
 
@@ -27,22 +28,55 @@ const (
 	Interval
 	Array
 	Object
+	Numeric
+	Date
+	TimeOfDay
+	Bytea
+	UUID
 )
 
 func (k Kind) String() string {
-	return [...]string{"NULL", "text", "bigint", "double", "boolean", "timestamp", "interval", "array", "object"}[k]
+	return [...]string{
+		"NULL", "text", "bigint", "double", "boolean", "timestamp", "interval", "array", "object",
+		"numeric", "date", "time", "bytea", "uuid",
+	}[k]
 }
 
-// Value is a value of any kind. The zero value is NULL.
+// Value is a value of any kind. The zero value is NULL. Its parts hold:
+//
+//	kind           N                              extra                  S
+//	Boolean        0 or 1
+//	Bigint         the number
+//	Double         the bits of a finite float64   a doubleForm           its digits, in some forms
+//	Numeric        the unscaled number, or sign   scale and paddedFlag   the unscaled number, if N is too small
+//	Timestamp      milliseconds, rounded down     further microseconds
+//	Date           milliseconds of its midnight
+//	TimeOfDay      microseconds
+//	Interval       milliseconds, rounded down     further microseconds   see MakeInterval
+//	Text                                                                 valid UTF-8
+//	Bytea                                                                any bytes
+//	UUID                                                                 its text, in lower case
+//	Array, Object                                                        validated typed JSON
+//
+// The compiler keeps a struct in registers only if it has at most four fields and four words.
 type Value struct {
-	Kind Kind
-	// N is a bigint, the bits of a finite double, 0 or 1 for a boolean, or milliseconds.
-	N int64
-	// S is valid UTF-8 for text, and validated JSON for an array or object. It may be a view of a
-	// large buffer; see Clone. A double that was written as an integer keeps its digits in S, and
-	// is printed and compared by them.
-	S string
+	Kind  Kind
+	extra int32
+	N     int64
+	S     string // may be a view of a large buffer; see Clone
 }
+
+// The forms of a double.
+const (
+	// plainDouble has digits only if it was written as an integer beyond bigint. It is then printed and
+	// compared by them.
+	plainDouble = iota
+	// writtenDouble is a JSON number with more digits than a double is sure to keep. It is printed and
+	// compared as a double, but a cast to numeric reads the digits.
+	writtenDouble
+	// realDouble is a float32.
+	realDouble
+)
 
 // Row is the values of a row's columns.
 type Row = []Value
@@ -56,11 +90,15 @@ func Float(f float64) Value { return Value{Kind: Double, N: int64(math.Float64bi
 // String returns text.
 func String(s string) Value { return Value{Kind: Text, S: s} }
 
-// Time returns the timestamp that is ms milliseconds after the Unix epoch.
-func Time(ms int64) Value { return Value{Kind: Timestamp, N: ms} }
+// Real returns a double that is printed, and computed with other reals, in single precision.
+func Real(f float32) Value {
+	v := Float(float64(f))
+	v.extra = realDouble
+	return v
+}
 
-// Duration returns an interval of ms milliseconds.
-func Duration(ms int64) Value { return Value{Kind: Interval, N: ms} }
+// Binary returns a bytea.
+func Binary(bytes string) Value { return Value{Kind: Bytea, S: bytes} }
 
 // Bool returns a boolean.
 func Bool(b bool) Value {
@@ -76,15 +114,32 @@ func (v Value) IsNull() bool { return v.Kind == Null }
 // IsTrue reports whether v is the boolean true.
 func (v Value) IsTrue() bool { return v.Kind == Boolean && v.N != 0 }
 
-// IsNumber reports whether v is a bigint or a double.
-func (v Value) IsNumber() bool { return v.Kind == Bigint || v.Kind == Double }
+// IsNumber reports whether v is a bigint, a double or a numeric.
+func (v Value) IsNumber() bool { return v.Kind == Bigint || v.Kind == Double || v.Kind == Numeric }
 
-// Float returns a number as a float64.
+// IsReal reports whether v is a double of single precision.
+func (v Value) IsReal() bool { return v.Kind == Double && v.extra == realDouble }
+
+// isWideInteger reports whether v is a double that stands for an integer beyond bigint.
+func (v Value) isWideInteger() bool { return v.Kind == Double && v.extra == plainDouble && v.S != "" }
+
+// Float returns a number as the nearest float64, which is infinite for a numeric beyond its range.
 func (v Value) Float() float64 {
-	if v.Kind == Double {
+	switch v.Kind {
+	case Double:
 		return math.Float64frombits(uint64(v.N))
+	case Numeric:
+		return v.numericFloat()
 	}
 	return float64(v.N)
+}
+
+// Sign returns -1, 0 or 1 for a number.
+func (v Value) Sign() int {
+	if v.Kind == Double {
+		return cmp.Compare(v.Float(), 0)
+	}
+	return cmp.Compare(v.N, 0)
 }
 
 // Clone returns v without a reference to the buffer that it was read from.
@@ -93,36 +148,60 @@ func (v Value) Clone() Value {
 	return v
 }
 
-// Class returns the kind by which v is compared: Bigint for all numbers.
-func (v Value) Class() Kind {
-	if v.Kind == Double {
+// Class returns the kind by which v is compared: Bigint for all numbers, Timestamp for a date, and Text for
+// a UUID, which JSON can only express as text.
+func (v Value) Class() Kind { return v.Kind.Class() }
+
+// Class returns the kind by which values of kind k are compared.
+func (k Kind) Class() Kind {
+	switch k {
+	case Double, Numeric:
 		return Bigint
+	case Date:
+		return Timestamp
+	case UUID:
+		return Text
 	}
-	return v.Kind
+	return k
 }
 
 // Compare orders two values that are not NULL, and reports whether they are of the same class.
 func Compare(a, b Value) (order int, comparable bool) {
-	switch {
-	case a.Class() != b.Class():
-		return cmp.Compare(a.Class(), b.Class()), false
-	case a.Kind == Text:
-		return strings.Compare(a.S, b.S), true
-	case a.Kind == Double || b.Kind == Double:
-		x, xRest := a.split()
-		y, yRest := b.split()
-		// Beyond the range of a bigint, only the digits in the keys tell integers apart.
-		if x == y && math.Abs(x) >= 1<<63 {
-			return strings.Compare(string(AppendKey(nil, a)), string(AppendKey(nil, b))), true
-		}
-		return cmp.Or(cmp.Compare(x, y), cmp.Compare(xRest, yRest)), true
-	case a.Kind >= Array:
-		return strings.Compare(string(AppendKey(nil, a)), string(AppendKey(nil, b))), true
+	class := a.Class()
+	if class != b.Class() {
+		return cmp.Compare(class, b.Class()), false
 	}
-	return cmp.Compare(a.N, b.N), true
+	switch class {
+	case Text, Bytea:
+		return strings.Compare(a.S, b.S), true
+	case Bigint:
+		if a.Kind == Bigint && b.Kind == Bigint {
+			return cmp.Compare(a.N, b.N), true
+		}
+		return compareNumbers(a, b), true
+	case Array, Object:
+		return bytes.Compare(appendKey(nil, a, forOrder), appendKey(nil, b, forOrder)), true
+	}
+	if a.N != b.N {
+		return cmp.Compare(a.N, b.N), true
+	}
+	return cmp.Compare(a.extra, b.extra), true
 }
 
-// split returns a number as the nearest float64 and the exact remainder, which is at most 512. The pair orders
+// compareNumbers orders numbers of any kinds by their exact values; see exactValue.
+func compareNumbers(a, b Value) int {
+	if a.Kind != Double && b.Kind != Double {
+		return compareDecimals(a, b)
+	}
+	x := a.Float()
+	y := b.Float()
+	if x != y || a.Kind != Numeric && b.Kind != Numeric && math.Abs(x) < exactIntegers {
+		return cmp.Compare(x, y)
+	}
+	return compareDecimals(exactValue(a), exactValue(b))
+}
+
+// split returns a bigint or a double as the nearest float64 and the exact remainder, which is at most 512. The pair orders
 // bigints and doubles together without rounding bigints above 2^53.
 func (v Value) split() (f float64, rest int64) {
 	switch f = v.Float(); {

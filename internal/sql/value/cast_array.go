@@ -1,0 +1,82 @@
+package value
+
+import "strings"
+
+// castArray casts the elements of an array, or of its text in JSON or in PostgreSQL's form. The arrays in an array
+// are further dimensions, unless the elements are JSON.
+func castArray(v Value, element Type) (Value, error) {
+	if v.Kind == Text {
+		v = parseArray(trimSpace(v.S))
+	}
+	if v.Kind != Array {
+		return Value{}, ErrCast
+	}
+	if element.Kind == Null {
+		return v, nil
+	}
+	text := []byte{'['}
+	for it := v.Items(); it.Next(); {
+		item := it.Value()
+		var err error
+		if item.Kind == Array {
+			item, err = castArray(item, element)
+		} else if !item.IsNull() {
+			item, err = CastTo(item, element)
+		}
+		if err != nil {
+			return Value{}, err
+		}
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		text = AppendTyped(text, item)
+	}
+	return Value{Kind: Array, S: string(append(text, ']'))}, nil
+}
+
+// parseArray reads JSON, or PostgreSQL's form such as {a,"b c",NULL}, whose elements are text. It returns NULL
+// for anything else.
+func parseArray(s string) Value {
+	if !strings.HasPrefix(s, "{") {
+		v, _ := ParseJSON(s)
+		return v
+	}
+	// Rewrite the text as JSON, and leave it to that parser to check the structure.
+	var text []byte
+	for ; s != ""; s = trimSpace(s) {
+		if i := strings.IndexByte("{},", s[0]); i >= 0 {
+			text = append(text, "[],"[i])
+			s = s[1:]
+			continue
+		}
+		var element Value
+		element, s = cutArrayElement(s)
+		text = AppendJSON(text, element)
+	}
+	v, _ := ParseJSON(string(text))
+	return v
+}
+
+// cutArrayElement splits the first element from the rest of an array in PostgreSQL's form.
+func cutArrayElement(s string) (element Value, rest string) {
+	if s[0] != '"' {
+		end := strings.IndexAny(s, "{},")
+		if end < 0 {
+			end = len(s)
+		}
+		word := trimSpace(s[:end])
+		if strings.EqualFold(word, "null") {
+			return Value{}, s[end:]
+		}
+		return String(word), s[end:]
+	}
+	var text []byte
+	i := 1
+	for ; i < len(s) && s[i] != '"'; i++ {
+		if s[i] == '\\' && i+1 < len(s) {
+			i++
+		}
+		text = append(text, s[i])
+	}
+	return String(string(text)), s[min(i+1, len(s)):]
+}
