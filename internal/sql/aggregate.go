@@ -144,6 +144,7 @@ func (a *accumulator) size() int {
 
 // aggregator applies rows to accumulators, and is their codec.
 type aggregator struct {
+	compiler        compiler
 	keys            []eval
 	stars           []bool
 	calls           []aggregateCall
@@ -159,6 +160,7 @@ func newAggregator(
 ) *aggregator {
 	c := r.compiler(layout)
 	f := &aggregator{keys: c.all(keys), stars: stars, key: make(value.Row, len(keys)), problems: r.problems}
+	f.compiler = c
 	for _, e := range calls {
 		f.calls = append(f.calls, aggregateCall{
 			expr:   e,
@@ -253,7 +255,7 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 // first or last occurrence. The set of max is in descending order, so its first member is the extreme too.
 func (f *aggregator) addToSet(i int, s *slot, v value.Value, retract bool, sets *engine.Sets) error {
 	call := &f.calls[i]
-	f.member = value.AppendSortKey(f.member[:0], v, call.op == "max", false)
+	f.member = f.compiler.sortKey(f.member[:0], v, call.op == "max", false)
 	f.payload = f.payload[:0]
 	if call.op != "count" {
 		f.payload = value.Append(f.payload, v)

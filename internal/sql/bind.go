@@ -293,7 +293,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	b.limitColumns(q.Span, max(len(sel.GroupBy), len(q.OrderBy)))
 	n, s := b.from(sel.From, visible)
 	if sel.Where != nil {
-		n = filtered(n, conjuncts(b.scalar(s, sel.Where, "WHERE")))
+		n = filtered(n, conjuncts(b.predicate(b.scalar(s, sel.Where, "WHERE"))))
 	}
 
 	list := b.selectList(s, sel.Items)
@@ -345,8 +345,8 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 
 func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
 	g := &aggregate{base: b.base(at), input: input, keys: slices.Clone(keys)}
-	for range keys {
-		g.columns = append(g.columns, g.newColumn())
+	for _, key := range keys {
+		g.columns = append(g.columns, g.columnFor(key))
 	}
 	return g
 }
@@ -367,7 +367,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 			if i = slices.IndexFunc(g.calls, e.equal); i < 0 {
 				i = len(g.calls)
 				g.calls = append(g.calls, e)
-				g.columns = append(g.columns, g.newColumn())
+				g.columns = append(g.columns, g.columnFor(e))
 				b.limitColumns(e.span, len(g.columns))
 			}
 			return ref(g.columns[len(g.keys)+i], e.span)

@@ -45,16 +45,12 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	}
 	switch e.Kind {
 	case syntax.Number:
-		v, ok := value.ParseNumber(e.Text)
-		if !ok {
-			return b.fail(e.Span, "number out of range: %.30s", e.Text)
-		}
-		return constant(v, e.Span)
+		return b.number(e)
 	case syntax.String:
-		return constant(value.String(e.Text), e.Span)
+		return literal(value.String(e.Text), e.Span)
 	case syntax.Constant:
 		if e.Text == "null" {
-			return constant(value.Value{}, e.Span)
+			return literal(value.Value{}, e.Span)
 		}
 		return constant(value.Bool(e.Text == "true"), e.Span)
 	case syntax.Column:
@@ -73,6 +69,9 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	case syntax.Cast, syntax.Literal:
 		return b.cast(s, e)
 	case syntax.Call:
+		if strings.EqualFold(e.Name.Text, "timezone") {
+			return b.atTimeZone(s, e)
+		}
 		return b.call(s, e)
 	case syntax.Operator:
 		return b.operator(e, b.exprs(s, e.Args))
@@ -82,7 +81,14 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 
 // apply returns the call of a function or operator, or its value if that is constant.
 func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
+	args, result := b.infer(op, at, args)
+	return b.applyTyped(op, result, at, args...)
+}
+
+// applyTyped is apply for arguments that are ready, and a result whose type is known.
+func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args ...*expr) *expr {
 	e := apply(op, at, args...)
+	e.typ = result
 	if e.size > maxExprSize {
 		return b.fail(at, "expression too large: the limit is %d terms", maxExprSize)
 	}
@@ -101,7 +107,11 @@ func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
 	if len(p.all) > 0 { // it is reported if a row needs it
 		return e
 	}
-	return constant(v, at)
+	folded := constant(v, at)
+	if result.Known() {
+		folded.typ = result
+	}
+	return folded
 }
 
 // operator binds an operator. BETWEEN and CASE with an operand become comparisons, which repeat the operand.

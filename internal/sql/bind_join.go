@@ -45,6 +45,7 @@ func (b *binder) extend(s, more scope, at syntax.Span) scope {
 func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
 	u := &unnest{base: b.base(t.Span), input: input, array: asJSON(b.scalar(s, t.Args[0], "unnest"))}
 	u.element = u.newColumn()
+	u.element.typ = u.array.typ.Element()
 	r := relation{outputs: b.rename([]output{{name: cmp.Or(t.Alias.Text, "unnest"), col: u.element}}, t.Columns)}
 	if len(t.Columns) > 0 {
 		r.name = t.Alias.Text

@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
@@ -47,6 +48,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			"dense_rank": engine.DenseRank,
 		}[e.op]
 		s.rank = s.newColumn()
+		s.rank.typ = value.TypeBigint()
 		n = s
 		calls = append(calls, e)
 		results = append(results, ref(s.rank, e.span))

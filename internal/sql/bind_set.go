@@ -29,6 +29,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 		u.inputs = append(u.inputs, p.node)
 		u.exprs = append(u.exprs, exprs)
 	}
+	b.unifyColumns(u.columns, u.exprs)
 	if !q.Distinct {
 		return plan{u, outputs}
 	}

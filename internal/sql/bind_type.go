@@ -1,61 +1,171 @@
 package sql
 
 import (
+	"errors"
+	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
-// canonicalType returns the name of the cast to a type, or "".
-func canonicalType(name string) string {
-	switch strings.ToLower(name) {
-	case "bigint", "int", "integer", "smallint", "int2", "int4", "int8":
-		return "bigint"
-	case "double", "float", "float4", "float8", "real", "numeric", "decimal":
-		return "double"
-	case "text", "varchar":
-		return "text"
-	case "boolean", "bool":
-		return "boolean"
-	case "timestamp", "timestamptz":
-		return "timestamp"
-	case "json", "jsonb":
-		return "json"
-	case "interval":
-		return "interval"
+func parseType(written syntax.Type) (value.Type, error) {
+	text := written.Text
+	if len(written.Modifiers) > 0 {
+		text += "(" + strings.Join(each(written.Modifiers, strconv.Itoa), ",") + ")"
+	}
+	if written.Array {
+		text += "[]"
+	}
+	return value.ParseType(text)
+}
+
+// declaredType resolves a type that a statement names.
+func (b *binder) declaredType(written syntax.Type) value.Type {
+	t, err := parseType(written)
+	if err != nil {
+		b.failAs(sqlstate.Of(err), written.Span, "%v", err)
+	}
+	return t
+}
+
+// cast binds a cast or a typed literal.
+func (b *binder) cast(s scope, e *syntax.Expr) *expr {
+	// The parser takes any word before a string for a type. If it is none, an operator is probably missing.
+	if _, err := parseType(e.Type); e.Kind == syntax.Literal && sqlstate.Of(err) == sqlstate.UndefinedObject {
+		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
+	}
+	to := b.declaredType(e.Type)
+	arg := b.expr(s, e.Args[0])
+	switch {
+	case b.err != nil:
+		return arg
+	case to.Kind == value.Null:
+		return b.applyTyped("::json", to, e.Span, arg)
+	case e.Kind == syntax.Literal:
+		arg = b.coerce(arg, to)
+	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
+		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
+	case to.Kind == value.Bigint && !arg.hasTypedInputs():
+		to = value.TypeBigint() // a field without a schema has no range that integer could state
+	}
+	return b.castAt(arg, to, e.Span)
+}
+
+// canCast reports whether any value of a kind can be cast to another.
+func canCast(from, to value.Kind) bool {
+	sample := value.Value{Kind: from}
+	_, ok := value.Cast(sample, to)
+	return ok || from == to || from == value.Text || to == value.Text
+}
+
+// castTo returns e cast to a type. Every value is valid JSON as it is, so a cast to json parses no text.
+func (b *binder) castTo(e *expr, to value.Type) *expr { return b.castAt(e, to, e.span) }
+
+func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
+	if !to.Known() {
+		return e
+	}
+	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
+	switch from := e.typ; {
+	case from == value.TypeDouble() && to.Kind == value.Numeric:
+		// A double that a view has written as JSON must not count as a number with exact digits.
+		e = b.castAt(e, from, at)
+	case from.Unsized() == value.TypeTimestamptz() && to.Kind == value.Text:
+		e = b.applyTyped(opZonedText, to.Unsized(), at, e)
+	case from.Kind == value.Text && isLocal && e.hasTypedInputs():
+		// PostgreSQL ignores an offset here. In a record without a schema, it is all that tells the instant.
+		e = b.applyTyped(opLocalTime, to.Unsized(), at, e)
+	}
+	return b.applyTyped(opCast, to, at, e, constant(value.String(to.String()), at))
+}
+
+// hasTypedInputs reports whether all columns in e have a type other than JSON.
+func (e *expr) hasTypedInputs() bool {
+	return e.only(func(c *column) bool { return c.typ.Kind != value.Null })
+}
+
+// isLiteral reports whether e is a string literal or NULL, which takes the type that its place demands.
+func (e *expr) isLiteral() bool { return e.literal }
+
+// coerce gives a literal a type, without the type's modifiers. It returns other expressions as they are.
+func (b *binder) coerce(e *expr, to value.Type) *expr {
+	if !e.isLiteral() || !to.Known() {
+		return e
+	}
+	v, err := readLiteral(e.val, to)
+	if err != nil {
+		return b.failAs(sqlstate.Of(err), e.span, "invalid %s %q%s", to.Name, e.val.S, literalHint(to, err))
+	}
+	typed := constant(v, e.span)
+	typed.typ = to.Unsized()
+	return typed
+}
+
+func readLiteral(v value.Value, to value.Type) (value.Value, error) {
+	switch {
+	case v.IsNull():
+		return v, nil
+	case to.Kind == value.Timestamp && !to.IsZoned():
+		return value.ParseLocalTime(v.S)
+	}
+	return value.CastTo(v, to.Unsized())
+}
+
+func literalHint(t value.Type, err error) string {
+	switch {
+	case t.Kind == value.Timestamp:
+		return ": expected a time such as '2026-11-01 12:00:00'"
+	case t.Kind == value.Date:
+		return ": expected a date such as '2026-11-01'"
+	case t.Kind == value.TimeOfDay:
+		return ": expected a time of day such as '12:00:00'"
+	case errors.Is(err, value.ErrOverflow):
+		return ": out of range"
+	case t.Kind == value.Interval:
+		return ": expected amounts with units, such as '1 month 2 days 01:30'"
 	}
 	return ""
 }
 
-func (b *binder) typeNamed(name syntax.Name) string {
-	to := canonicalType(name.Text)
-	if strings.EqualFold(name.Text, "date") {
-		b.fail(name.Span, "the type %s is not supported; use a timestamp, and date_trunc('day', …) for its day",
-			name.Text)
-	} else if to == "" {
-		b.fail(name.Span,
-			"unknown type %q: expected bigint, double precision, text, boolean, timestamp, interval or json", name.Text)
+// number binds a numeric literal, which is exact.
+func (b *binder) number(e *syntax.Expr) *expr {
+	if n, err := strconv.ParseInt(e.Text, 10, 64); err == nil {
+		return constant(value.Int(n), e.Span)
 	}
-	return to
+	v, err := value.ParseNumeric(e.Text)
+	if err != nil {
+		return b.failAs(sqlstate.NumericValueOutOfRange, e.Span, "number out of range: %.30s", e.Text)
+	}
+	return constant(v.WithPadding(false), e.Span)
 }
 
-func (b *binder) cast(s scope, e *syntax.Expr) *expr {
-	// The parser takes any word before a string for a type. If it is none, an operator is probably missing.
-	if e.Kind == syntax.Literal && canonicalType(e.Name.Text) == "" && !strings.EqualFold(e.Name.Text, "date") {
-		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
+// literal returns a string literal or NULL.
+func literal(v value.Value, at syntax.Span) *expr {
+	e := constant(v, at)
+	e.literal = true
+	return e
+}
+
+// atTimeZone binds timezone(zone, time), which is also written with AT TIME ZONE. It converts between the two types
+// of timestamps, and takes a time of unknown type for an instant.
+func (b *binder) atTimeZone(s scope, e *syntax.Expr) *expr {
+	if len(e.Args) != 2 || e.Over != nil || e.Filter != nil || e.Distinct || len(e.OrderBy) > 0 {
+		return b.failAs(sqlstate.UndefinedFunction, e.Name.Span, "timezone takes a zone and a timestamp")
 	}
-	to := b.typeNamed(e.Name)
-	if to == "" {
-		return constant(value.Value{}, e.Span)
+	zone := b.expr(s, e.Args[0])
+	when := b.coerce(b.expr(s, e.Args[1]), value.TypeTimestamptz())
+	if zone.op == opConst && !zone.val.IsNull() {
+		if _, err := zoneOf(zone.val); err != nil {
+			return b.failAs(sqlstate.Of(err), zone.span, "%v", err)
+		}
 	}
-	result := b.apply("::"+to, e.Span, b.expr(s, e.Args[0]))
-	if e.Kind == syntax.Literal && result.op != opConst { // apply could not fold the cast, so it failed
-		hint := map[string]string{
-			"timestamp": ": expected a time such as '2026-11-01 12:00:00'",
-			"interval":  ": expected amounts of milliseconds, seconds, minutes, hours, days or weeks; months and years are not supported",
-		}[to]
-		return b.fail(e.Args[0].Span, "invalid %s %q%s", to, e.Args[0].Text, hint)
+	switch t := when.typ; {
+	case t.Kind == value.Timestamp && !t.IsZoned():
+		return b.applyTyped(opFromZone, value.TypeTimestamptz(), e.Span, zone, when)
+	case t.Kind != value.Null && t.Kind.Class() != value.Timestamp && when.hasTypedInputs():
+		return b.failAs(sqlstate.UndefinedFunction, when.span, "AT TIME ZONE needs a timestamp, not %s", t)
 	}
-	return result
+	return b.applyTyped(opToZone, value.TypeTimestamp(), e.Span, zone, when)
 }

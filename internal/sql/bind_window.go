@@ -36,6 +36,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	}
 	w.begin = w.newColumn()
 	w.end = w.newColumn()
+	w.begin.typ = windowType(w.time)
+	w.end.typ = w.begin.typ
 
 	r := s[0]
 	// The bounds of this window replace those of a window below it.
@@ -50,11 +52,13 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 func (b *binder) length(e *syntax.Expr) int64 {
 	if e.Kind != syntax.Column {
 		v := b.scalar(nil, e, "a window's length").val
-		if v, ok := value.Cast(v, value.Interval); ok && v.N > 0 {
-			return v.N
+		v, _ = value.Cast(v, value.Interval)
+		if ms, ok := v.FixedMillis(); ok && ms > 0 {
+			return ms
 		}
 	}
-	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute'",
+	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute', "+
+		"in whole milliseconds and without months",
 		excerpt(b.source, e.Span))
 	return 1 // not 0, because the caller divides by it
 }

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"math"
 	"slices"
 
 	"ottla.dev/ottla/internal/sql/value"
@@ -39,8 +38,8 @@ type Encoder struct {
 // NewEncoder returns an encoder for rows that are appended to a topic.
 func NewEncoder(columns []Column) *Encoder {
 	e := newEncoder(columns)
-	e.key = slices.Index(columns, Column{Name: "_key"})
-	e.stamp = slices.Index(columns, Column{Name: "_timestamp"})
+	e.key = slices.IndexFunc(columns, func(c Column) bool { return c.Name == "_key" })
+	e.stamp = slices.IndexFunc(columns, func(c Column) bool { return c.Name == "_timestamp" })
 	return e
 }
 
@@ -70,10 +69,8 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 			}
 		case i == e.key, i == e.stamp:
 		case !c.Star:
-			r.Value = value.AppendJSON(append(nextMember(r.Value), e.names[i]...), v)
-			if losesKind(v) {
-				r.Kinds = value.AppendQuoted(append(nextMember(r.Kinds), e.names[i]...), v.Kind.String())
-			}
+			r.Value = value.AppendRecordJSON(append(nextMember(r.Value), e.names[i]...), v)
+			r.Kinds = appendKind(r.Kinds, e.names[i], v)
 		case v.Kind == value.Object:
 			for it := v.Items(); it.Next(); {
 				if name := it.Name(); !e.taken[name] {
@@ -101,31 +98,22 @@ func nextMember(object []byte) []byte {
 	return append(object, ',')
 }
 
-// losesKind reports whether the JSON of v would be read as another kind.
-func losesKind(v value.Value) bool {
-	return v.Kind == value.Timestamp || v.Kind == value.Interval ||
-		v.Kind == value.Double && v.S == "" && v.Float() == math.Trunc(v.Float())
+// appendKind adds a field to the value of KindsHeader, if its JSON would be read as another kind.
+func appendKind(kinds []byte, quotedName string, v value.Value) []byte {
+	if !value.LosesKind(v) {
+		return kinds
+	}
+	kinds = append(nextMember(kinds), quotedName...)
+	return append(value.AppendKindName(append(kinds, '"'), v), '"')
 }
 
 // restoreKinds applies the value of KindsHeader to the fields of a row.
 func (d *decoder) restoreKinds(kinds string, row value.Row) {
 	for it := value.Fields(kinds, false); it.Next(); {
 		name := it.Name()
-		kind := value.Null
-		switch it.Value().S {
-		case "timestamp":
-			kind = value.Timestamp
-		case "interval":
-			kind = value.Interval
-		case "double":
-			kind = value.Double
-		}
 		for i := range d.fields {
-			f := &d.fields[i]
-			if kind != value.Null && f.matched == name && len(f.rest) == 0 && !row[f.index].IsNull() {
-				if v, ok := value.Cast(row[f.index], kind); ok {
-					row[f.index] = v
-				}
+			if f := &d.fields[i]; f.matched == name && len(f.rest) == 0 {
+				row[f.index] = value.RestoreKind(row[f.index], it.Value().S)
 			}
 		}
 	}

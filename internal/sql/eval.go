@@ -1,9 +1,8 @@
 package sql
 
 import (
-	"cmp"
-	"math"
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -15,6 +14,17 @@ type eval func(value.Row) value.Value
 type compiler struct {
 	layout   []*column
 	problems *problems
+	// version1 means that the plan has version 1. Its state has the older sort keys, and its intervals are whole
+	// milliseconds.
+	version1 bool
+}
+
+// sortKey is value.AppendSortKey in the format of the plan's version.
+func (c compiler) sortKey(dst []byte, v value.Value, descending, nullsFirst bool) []byte {
+	if c.version1 {
+		return value.AppendSortKeyV1(dst, v, descending, nullsFirst)
+	}
+	return value.AppendSortKey(dst, v, descending, nullsFirst)
 }
 
 func (c compiler) all(exprs []*expr) []eval {
@@ -58,6 +68,9 @@ func (c compiler) compile(e *expr) eval {
 			}
 			return v
 		}
+	}
+	if convert := conversionOf(e.op); convert != nil {
+		return c.conversion(e, convert)
 	}
 	return c.call(e)
 }
@@ -136,14 +149,22 @@ func (c compiler) truth(e *expr) eval {
 	}
 }
 
-// coerce reads a string literal as a time if it is compared with one.
-func coerce(e *expr, v, other value.Value) value.Value {
-	if e.op == opConst && v.Kind == value.Text && (other.Kind == value.Timestamp || other.Kind == value.Interval) {
+// coerce prepares the value of e for a comparison with a value whose type the planner did not know. Constant text
+// takes the other kind if it is valid for that, and a numeric meets a double as a double, as in PostgreSQL.
+func (c compiler) coerce(e *expr, v, other value.Value) value.Value {
+	isTime := other.Kind == value.Timestamp || other.Kind == value.Interval
+	takesKind := e.op == opConst && v.Kind == value.Text && (isTime || !c.version1)
+	if takesKind || v.Kind == value.Numeric && isApproximate(other) {
 		if cast, ok := value.Cast(v, other.Kind); ok {
 			return cast
 		}
 	}
 	return v
+}
+
+// isApproximate reports whether v is a double other than an integer that has kept its digits.
+func isApproximate(v value.Value) bool {
+	return v.Kind == value.Double && (v.S == "" || strings.ContainsAny(v.S, ".eE"))
 }
 
 // compare orders the values of the first argument of e and another. It reports false for NULL and
@@ -152,10 +173,14 @@ func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok 
 	if a.IsNull() || b.IsNull() {
 		return 0, false
 	}
-	if order, ok = value.Compare(a, b); !ok {
-		if order, ok = value.Compare(coerce(e.args[0], a, b), coerce(e.args[second], b, a)); !ok {
-			c.problems.report(e, errIncomparable, becomesNull, a, b)
-		}
+	x := a
+	y := b
+	if a.Kind != b.Kind {
+		x = c.coerce(e.args[0], a, b)
+		y = c.coerce(e.args[second], b, a)
+	}
+	if order, ok = value.Compare(x, y); !ok {
+		c.problems.report(e, errIncomparable, becomesNull, a, b)
 	}
 	return order, ok
 }
@@ -177,7 +202,7 @@ func (c compiler) comparison(e *expr) eval {
 		if literal >= 0 && pair[1-literal].Kind == value.Text {
 			times := [2]value.Value{literalTime, literalTime}
 			times[1-literal], ok = value.Cast(pair[1-literal], value.Timestamp)
-			if ok && results[cmp.Compare(times[0].N, times[1].N)+1] != results[order+1] {
+			if asTimes, _ := value.Compare(times[0], times[1]); ok && results[asTimes+1] != results[order+1] {
 				c.problems.report(e, errTextOrder, isMisordered, pair[0], pair[1])
 			}
 		}
@@ -205,7 +230,7 @@ func (c compiler) difference(e *expr) eval {
 	return func(row value.Row) value.Value {
 		a := left(row)
 		b := right(row)
-		order, _ := value.Compare(coerce(e.args[0], a, b), coerce(e.args[1], b, a))
+		order, _ := value.Compare(c.coerce(e.args[0], a, b), c.coerce(e.args[1], b, a))
 		switch {
 		case !nullif:
 			return value.Bool(order != 0)
@@ -233,7 +258,7 @@ func (c compiler) in(e *expr) eval {
 	var key []byte
 	return func(row value.Row) value.Value {
 		v := args[0](row)
-		if set != nil && v.Class() == class {
+		if set != nil && v.Class() == class && v.Kind != value.UUID {
 			key = value.AppendKey(key[:0], v)
 			return value.Bool(set[string(key)])
 		}
@@ -243,7 +268,7 @@ func (c compiler) in(e *expr) eval {
 			switch {
 			case ok && order == 0:
 				return value.Bool(true)
-			case !ok && (v.IsNull() || set != nil && v.Kind != value.Timestamp && v.Kind != value.Interval):
+			case !ok && (v.IsNull() || set != nil && class != value.Text):
 				return value.Value{} // the rest of the list has the same kind
 			case !ok:
 				result = value.Value{}
@@ -283,92 +308,24 @@ func (c compiler) arithmetic(e *expr) eval {
 		case a.IsNull() || b.IsNull():
 			return v
 		case a.Kind == value.Bigint && b.Kind == value.Bigint:
-			v, err = integerArithmetic(op, a.N, b.N)
-		case a.IsNumber() && b.IsNumber():
-			v, err = floatArithmetic(op, a.Float(), b.Float())
+			v, err = value.IntegerArithmetic(op, a.N, b.N)
 		default:
-			v, err = timeArithmetic(op, a, b)
+			v, err = value.Arithmetic(op, a, b)
 		}
 		if err != nil {
 			return c.problems.report(e, err, becomesNull, a, b)
+		}
+		if v.Kind == value.Interval && c.version1 {
+			return value.IntervalV1(v)
 		}
 		return v
 	}
 }
 
-func integerArithmetic(op byte, a, b int64) (value.Value, error) {
-	var n int64
-	overflow := false
-	switch {
-	case op == '+':
-		n = a + b
-		overflow = (n > a) != (b > 0)
-	case op == '-':
-		n = a - b
-		overflow = (n < a) != (b > 0)
-	case op == '*':
-		n = a * b
-		overflow = a != 0 && (n/a != b || a == -1 && b == math.MinInt64)
-	case b == 0:
-		return value.Value{}, errDivisionByZero
-	case op == '/':
-		n = a / b
-		overflow = a == math.MinInt64 && b == -1
-	default:
-		n = a % b
-	}
-	if overflow {
-		return value.Value{}, errOverflow
-	}
-	return value.Int(n), nil
-}
+func finite(f float64) (value.Value, error) { return value.Finite(f) }
 
-func floatArithmetic(op byte, a, b float64) (value.Value, error) {
-	switch {
-	case op == '+':
-		return finite(a + b)
-	case op == '-':
-		return finite(a - b)
-	case op == '*':
-		return finite(a * b)
-	case b == 0:
-		return value.Value{}, errDivisionByZero
-	case op == '/':
-		return finite(a / b)
-	}
-	return finite(math.Mod(a, b))
-}
-
-func finite(f float64) (value.Value, error) {
-	if math.IsInf(f, 0) || math.IsNaN(f) {
-		return value.Value{}, errOverflow
-	}
-	return value.Float(f), nil
-}
-
-// timeArithmetic computes the operations on timestamps and intervals, and returns errKind for all others.
-func timeArithmetic(op byte, a, b value.Value) (v value.Value, err error) {
-	if op == '+' && b.Kind == value.Timestamp || op == '*' && b.Kind == value.Interval {
-		a, b = b, a // these commute, so the cases below need only one order
-	}
-	additive := op == '+' || op == '-'
-	switch {
-	case additive && b.Kind == value.Interval && (a.Kind == value.Timestamp || a.Kind == value.Interval):
-		v, err = integerArithmetic(op, a.N, b.N)
-		v.Kind = a.Kind
-	case op == '-' && a.Kind == value.Timestamp && b.Kind == value.Timestamp:
-		v = value.Duration(a.N - b.N)
-	case (op == '*' || op == '/') && a.Kind == value.Interval && b.IsNumber():
-		if v, err = floatArithmetic(op, float64(a.N), b.Float()); err == nil {
-			v, err = rounded(v.Float(), value.Interval)
-		}
-	default:
-		return v, errKind
-	}
-	if err == nil && (v.Kind == value.Timestamp && !value.ValidTime(v.N) || !value.ValidInterval(v.N)) {
-		err = errOverflow
-	}
-	return v, err
+func timeArithmetic(op byte, a, b value.Value) (value.Value, error) {
+	return value.Arithmetic(op, a, b)
 }
 
 // rounded returns a timestamp or interval of the nearest number of milliseconds.
@@ -384,7 +341,7 @@ func rounded(ms float64, kind value.Kind) (value.Value, error) {
 // isOperation reports whether compile knows an operator or function.
 func isOperation(op string) bool {
 	_, isFunction := lookup(op)
-	return isFunction || slices.Contains([]string{
+	return isFunction || conversionOf(op) != nil || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce",

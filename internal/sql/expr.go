@@ -12,6 +12,10 @@ import (
 type column struct {
 	owner int // the ID of that node
 
+	// These two are for planning, and not part of stored plans.
+	typ     value.Type
+	literal *expr // the literal that the column selects, whose type a UNION may still decide
+
 	// The following are set for the columns of a scan.
 	scan     *scan
 	pseudo   string        // the name of a pseudo-column
@@ -29,6 +33,10 @@ type expr struct {
 	col  *column
 	span syntax.Span
 	size int // the number of nodes, counting a shared one each time
+
+	// These two are for planning, and not part of stored plans.
+	typ     value.Type
+	literal bool // see isLiteral
 
 	// The args of an aggregate are its argument and its filter.
 	distinct bool
@@ -48,10 +56,16 @@ const (
 )
 
 func constant(v value.Value, at syntax.Span) *expr {
-	return &expr{op: opConst, val: v, span: at, size: 1}
+	return &expr{op: opConst, val: v, typ: value.TypeOf(v), span: at, size: 1}
 }
 
-func ref(c *column, at syntax.Span) *expr { return &expr{op: opColumn, col: c, span: at, size: 1} }
+func ref(c *column, at syntax.Span) *expr {
+	e := &expr{op: opColumn, col: c, span: at, size: 1}
+	if c != nil {
+		e.typ = c.typ
+	}
+	return e
+}
 
 func apply(op string, at syntax.Span, args ...*expr) *expr {
 	return (&expr{op: op, span: at}).with(args)
@@ -135,6 +149,7 @@ func (e *expr) similar(other *expr) bool {
 
 func (e *expr) matches(o *expr, same func(a, b *column) bool) bool {
 	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct &&
+		(e.op != opConst || e.typ == o.typ) &&
 		(e.col == nil || same(e.col, o.col)) &&
 		slices.Equal(e.directions, o.directions) &&
 		slices.EqualFunc(e.args, o.args, func(a, b *expr) bool { return a.matches(b, same) })

@@ -111,7 +111,8 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 		d.constant = d.constant + sign*e.val.N
 		d.shifted = true
 		d.numeric = d.numeric || e.val.Kind == value.Bigint
-		return (e.val.Kind == value.Interval || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
+		_, fixed := e.val.FixedMillis()
+		return (fixed || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
 	case (e.op == "+" || e.op == "-") && (!oneSided || e.args[0].op == opConst || e.args[1].op == opConst):
 		second := sign
 		if e.op == "-" {
@@ -139,6 +140,9 @@ func (j *join) findInterval() {
 		var d difference
 		sign := map[byte]int64{'<': 1, '>': -1}[e.op[0]]
 		if !d.add(j, e.args[0], sign) || !d.add(j, e.args[1], -sign) || d.signs[left]*d.signs[right] != -1 {
+			continue
+		}
+		if d.numeric && d.terms[left].typ.Kind == value.Date { // the constant is days, not milliseconds
 			continue
 		}
 		if d.numeric {
@@ -313,7 +317,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 			}
 			v := time(row)
 			t, ok := v.Floor()
-			ok = ok && (v.IsNumber() || v.Kind == value.Timestamp || v.Kind == value.Interval)
+			ok = ok && (v.IsNumber() || v.Class() == value.Timestamp || v.Kind == value.Interval)
 			if !ok && !v.IsNull() {
 				r.problems.report(j.times[side], errKind, "the row matched nothing", v)
 			}
@@ -326,7 +330,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 	kinds := func(set uint16) string {
 		var names []string
-		for k := value.Text; k <= value.Object; k++ {
+		for k := value.Text; k <= value.UUID; k++ {
 			if set&(1<<k) != 0 {
 				names = append(names, strings.Replace(k.String(), "bigint", "number", 1))
 			}

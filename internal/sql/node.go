@@ -52,6 +52,15 @@ type base struct {
 
 func (b *base) newColumn() *column { return &column{owner: b.id} }
 
+// columnFor returns a new column for the values of e.
+func (b *base) columnFor(e *expr) *column {
+	c := &column{owner: b.id, typ: e.typ}
+	if e.isLiteral() {
+		c.literal = e
+	}
+	return c
+}
+
 // below reports whether e uses only columns of the node's input.
 func (b *base) below(e *expr) bool { return e.only(func(c *column) bool { return c.owner != b.id }) }
 
@@ -135,7 +144,7 @@ func (p *project) compute(e *expr) *column {
 	if i < 0 {
 		i = len(p.exprs)
 		p.exprs = append(p.exprs, e)
-		p.columns = append(p.columns, p.newColumn())
+		p.columns = append(p.columns, p.columnFor(e))
 	}
 	return p.columns[i]
 }

@@ -93,7 +93,7 @@ func (q *Query) TimedInputs() []string {
 func (q *Query) Table() Table {
 	t := Table{Name: q.Target, Topic: q.Target, Keyed: q.Retracts}
 	for _, c := range q.Columns {
-		t.Columns = append(t.Columns, TableColumn{Name: c.Name, Star: c.Star})
+		t.Columns = append(t.Columns, TableColumn{Name: c.Name, Star: c.Star, Result: c.Type.String()})
 	}
 	return t
 }

@@ -196,6 +196,7 @@ type Plan struct {
 	root     node
 	output   Table
 	keyNames []string
+	version  int
 }
 
 // DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
@@ -221,7 +222,7 @@ func DecodePlan(data []byte) (*Plan, error) {
 	if d.err != nil {
 		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
 	}
-	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key}, nil
+	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version}, nil
 }
 
 type planDecoder struct {

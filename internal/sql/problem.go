@@ -1,23 +1,24 @@
 package sql
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
 // The reasons why an expression has no value.
 var (
-	errKind           = errors.New("wrong kind of value")
-	errCast           = errors.New("failed cast")
-	errOverflow       = errors.New("overflow")
-	errDivisionByZero = errors.New("division by zero")
-	errNoTime         = errors.New("invalid time")
+	errKind     = value.ErrKind
+	errCast     = value.ErrCast
+	errOverflow = value.ErrOverflow
+	errNoTime   = sqlstate.Errorf(sqlstate.InvalidDatetimeFormat, "invalid time")
 
 	// These are not errors even in a strict query.
 	errIncomparable = errors.New("comparison of different kinds")
@@ -61,7 +62,7 @@ func (p *problems) limitBuilt(e *expr, v value.Value) value.Value {
 		return v
 	}
 	if p.err == nil {
-		p.err = syntax.Errorf(p.source, e.span,
+		p.err = syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
 			"memory limit exceeded: expressions built more than %d MB of text at once", p.maxBuilt/1e6)
 	}
 	return value.Value{}
@@ -109,7 +110,8 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		p.all = append(p.all, found)
 		warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
 		if p.strict && p.err == nil && !slices.Contains(warningsOnly, reason) {
-			p.err = syntax.Errorf(p.source, e.span, "%s", found.first)
+			code := cmp.Or(sqlstate.Of(reason), sqlstate.InvalidParameterValue)
+			p.err = syntax.CodedErrorf(code, p.source, e.span, "%s", found.first)
 		}
 	}
 	found.count++

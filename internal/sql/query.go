@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Options are the settings of a query.
@@ -43,6 +44,8 @@ type Column struct {
 	Name string
 	// Star means that the value is an object or NULL, whose members are the actual columns.
 	Star bool
+	// Type is unknown if it depends on fields without a schema.
+	Type value.Type
 }
 
 // Query is a statement that is ready to run once.
@@ -154,7 +157,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	var exprs []*expr
 	for _, out := range outputs {
-		q.Columns = append(q.Columns, Column{out.name, out.star})
+		q.Columns = append(q.Columns, Column{Name: out.name, Star: out.star, Type: out.col.typ})
 		exprs = append(exprs, ref(out.col, b.whole))
 	}
 	if q.Persistent {

@@ -57,6 +57,7 @@ type run struct {
 	inputs    []*input
 	singles   []sink            // the outputs of the SELECTs without FROM, which get one empty row each
 	task      *task             // nil unless the query is persistent
+	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
 
 	shown        time.Time       // when Progress was last called
@@ -89,7 +90,9 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	return err
 }
 
-func (r *run) compiler(layout []*column) compiler { return compiler{layout, r.problems} }
+func (r *run) compiler(layout []*column) compiler {
+	return compiler{layout: layout, problems: r.problems, version1: r.version1}
+}
 
 // stateOf returns the environment for the operator of a step with state, which must be built next.
 func (r *run) stateOf(step *base) *engine.Env {

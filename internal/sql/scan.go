@@ -40,7 +40,9 @@ func (s *scan) column(key string, c column) *column {
 	return s.columns[key]
 }
 
-func (s *scan) pseudoColumn(name string) *column { return s.column(name, column{pseudo: name}) }
+func (s *scan) pseudoColumn(name string) *column {
+	return s.column(name, column{pseudo: name, typ: pseudoType(name)})
+}
 
 func (s *scan) field(path []syntax.Name) *column {
 	var key []byte
@@ -126,7 +128,8 @@ func (s *scan) readAll() {
 func (s *scan) request(source string, follow bool) Request {
 	// A partition for which a condition has a problem is read, so that the filter reports it.
 	found := &problems{source: source, byKey: map[problemKey]*problem{}}
-	matches := compiler{[]*column{s.columns["_partition"]}, found}.condition(s.partitionConds...)
+	matches := compiler{layout: []*column{s.columns["_partition"]}, problems: found}.
+		condition(s.partitionConds...)
 	selected := func(p int32) bool {
 		clear(found.byKey)
 		found.all = nil

@@ -113,7 +113,7 @@ func (s *sort) start(r *run, out sink) {
 		Limit:     s.limit,
 		Order: func(dst []byte, row value.Row) []byte {
 			for i, f := range order {
-				dst = value.AppendSortKey(dst, f(row), s.directions[i].descending, s.directions[i].nullsFirst)
+				dst = c.sortKey(dst, f(row), s.directions[i].descending, s.directions[i].nullsFirst)
 			}
 			return dst
 		},

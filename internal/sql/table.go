@@ -24,6 +24,7 @@ type TableColumn struct {
 	Name   string `json:"name,omitempty"`
 	Star   bool   `json:"star,omitempty"`
 	Type   string `json:"type,omitempty"`   // of a declared table
+	Result string `json:"result,omitempty"` // the type of a view's column, if it is known
 	Quoted bool   `json:"quoted,omitempty"` // the name of a declared column matches only as written
 }
 
@@ -49,7 +50,8 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 		if slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name.Text }) {
 			b.fail(name.Span, "duplicate column %q", name.Text)
 		}
-		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: b.typeNamed(s.Types[i].Name), Quoted: name.Quoted})
+		declared := b.declaredType(s.Types[i])
+		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: declared.String(), Quoted: name.Quoted})
 	}
 	for _, name := range s.Key {
 		if found := named(t.Columns, name, func(c TableColumn) string { return c.Name }); len(found) > 0 {
@@ -72,7 +74,8 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	r := relation{name: name.Text, scan: s}
 	var keys []*expr
 	for _, c := range t.Columns {
-		if c.Type != "" && c.Type != "json" && !isOperation("::"+c.Type) {
+		declared, err := value.ParseType(c.Type)
+		if c.Type != "" && err != nil {
 			b.fail(name.Span,
 				"unknown type %q in the stored definition of %q; if a newer release wrote it, upgrade this client",
 				c.Type, t.Name)
@@ -85,6 +88,9 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		case pseudo && c.Type != "", !t.Keyed && isRecordColumn(c.Name):
 			col = s.pseudoColumn(c.Name)
 		}
+		if c.Result != "" && col.isField() {
+			col.typ, _ = value.ParseType(c.Result)
+		}
 		if c.Type != "" {
 			e := ref(col, name.Span)
 			isKey := slices.Contains(t.PrimaryKey, c.Name)
@@ -95,10 +101,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 				e = apply("coalesce", name.Span, e, part)
 				col.optional = true
 			}
-			if c.Type != "json" {
-				e = apply("::"+c.Type, name.Span, e)
-			}
-			col = p.compute(e)
+			col = p.compute(b.castTo(e, declared))
 			if isKey {
 				keys = append(keys, ref(col, name.Span))
 			}

@@ -44,6 +44,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
 		ctx:      context.Background(),
 		task:     t,
+		version1: p.version == 1,
 		query:    &Query{source: p.source},
 		problems: &problems{source: p.source, byKey: map[problemKey]*problem{}},
 		// Caches get half of a budget, and durable stores use none of it.

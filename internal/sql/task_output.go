@@ -172,7 +172,7 @@ type upsert struct{ key, value, kinds string } // the value is "" for a deletion
 const upsertOverhead = 96
 
 func newResultWriter(t *task, output int, p *Plan) sink {
-	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{c.Name, c.Star} })
+	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{Name: c.Name, Star: c.Star} })
 	w := &resultWriter{task: t, output: output, values: NewEncoder(columns)}
 	if p.output.Keyed {
 		w.values = newEncoder(columns)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 // Limits of a text.
@@ -27,12 +29,24 @@ type Error struct {
 	Span
 	Source  string
 	Message string
+	Code    sqlstate.Code
 }
 
-// Errorf returns an *Error.
+// Errorf returns an *Error that is a syntax error or, if its format says so, an unsupported feature.
 func Errorf(source string, at Span, format string, a ...any) error {
-	return &Error{at, source, fmt.Sprintf(format, a...)}
+	if strings.Contains(format, "not supported") {
+		return CodedErrorf(sqlstate.FeatureNotSupported, source, at, format, a...)
+	}
+	return CodedErrorf(sqlstate.SyntaxError, source, at, format, a...)
 }
+
+// CodedErrorf returns an *Error with a SQLSTATE.
+func CodedErrorf(code sqlstate.Code, source string, at Span, format string, a ...any) error {
+	return &Error{Span: at, Source: source, Message: fmt.Sprintf(format, a...), Code: code}
+}
+
+// SQLState returns the code, for sqlstate.Of.
+func (e *Error) SQLState() string { return string(e.Code) }
 
 // Error returns the message, and the line with a mark under the offending word.
 func (e *Error) Error() string {

@@ -1,0 +1,238 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// This file finds the types of operators. An operand of unknown type, or of JSON, may have any kind, so nothing
+// is rejected because of it: its values are checked row by row.
+
+// infer returns the arguments of an operator, with the types of its literals and with implicit casts, and the
+// type of its result.
+func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.Type) {
+	switch op {
+	case "and", "or", "not", "is true", "is false":
+		return each(args, b.predicate), value.TypeBoolean()
+	case "is null":
+		return args, value.TypeBoolean()
+	case "=", "<>", "<", "<=", ">", ">=", "in":
+		return b.compared(at, args, true), value.TypeBoolean()
+	case "is distinct":
+		return b.compared(at, args, false), value.TypeBoolean()
+	case "nullif":
+		args = b.compared(at, args, false)
+		return args, args[0].typ
+	case "+", "-", "*", "/", "%":
+		return b.inferArithmetic(op[0], at, args[0], args[1])
+	case "coalesce":
+		return b.unify("coalesce", at, args)
+	case "case":
+		return b.inferCase(at, args)
+	}
+	return args, value.Type{}
+}
+
+// predicate checks an expression that must be a boolean.
+func (b *binder) predicate(e *expr) *expr {
+	e = b.coerce(e, value.TypeBoolean())
+	if e.typ.Kind != value.Null && e.typ.Kind != value.Boolean {
+		return b.failAs(sqlstate.DatatypeMismatch, e.span, "expected a boolean, not %s", e.typ)
+	}
+	return e
+}
+
+// compared prepares operands of which the first is compared with each of the others. If mustMatch is false, operands
+// of different classes are allowed, and are unequal.
+func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
+	args = slices.Clone(args)
+	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
+		args[0] = b.coerce(args[0], args[i].typ)
+	}
+	first := args[0]
+	for i := 1; i < len(args); i++ {
+		if !first.isLiteral() {
+			args[i] = b.coerce(args[i], first.typ)
+		}
+		x := first.typ.Kind
+		y := args[i].typ.Kind
+		switch {
+		case x == value.Null, y == value.Null:
+		case x.Class() != y.Class() && mustMatch:
+			b.failAs(sqlstate.UndefinedFunction, at, "cannot compare %s with %s; cast one of them",
+				first.typ, args[i].typ)
+		case x == value.Double && y == value.Numeric: // so that the keys of a join agree with the comparison
+			args[i] = b.castTo(args[i], value.TypeDouble())
+		case x == value.Numeric && y == value.Double && len(args) == 2:
+			args[0] = b.castTo(first, value.TypeDouble())
+		}
+	}
+	return args
+}
+
+// unify gives expressions their common type, as the results of CASE have it. If they have none, the type is unknown
+// and each value keeps its kind. The first two parameters name the construct.
+func (b *binder) unify(_ string, _ syntax.Span, exprs []*expr) ([]*expr, value.Type) {
+	common := commonType(exprs)
+	return each(exprs, func(e *expr) *expr { return b.widen(e, common) }), common
+}
+
+// commonType returns the type that holds the values of all expressions, or the unknown type.
+func commonType(exprs []*expr) value.Type {
+	typed := slices.DeleteFunc(slices.Clone(exprs), (*expr).isLiteral)
+	if len(typed) == 0 {
+		return value.TypeText()
+	}
+	common := typed[0].typ
+	for _, e := range typed[1:] {
+		common, _ = value.CommonType(common, e.typ)
+	}
+	for _, e := range exprs {
+		if !e.isLiteral() || e.val.IsNull() {
+			continue
+		}
+		common = common.Unsized()
+		// Text beside other kinds, as in coalesce(amount, 'none'), stays text.
+		if _, err := readLiteral(e.val, common); err != nil {
+			return value.Type{}
+		}
+	}
+	return common
+}
+
+// widen converts e to a type that holds all its values.
+func (b *binder) widen(e *expr, to value.Type) *expr {
+	e = b.coerce(e, to)
+	if e.typ.Kind == to.Kind && (to.Kind != value.Double || e.typ == to) {
+		return e
+	}
+	return b.castTo(e, to.Unsized())
+}
+
+func (b *binder) inferCase(at syntax.Span, args []*expr) ([]*expr, value.Type) {
+	isResult := func(i int) bool { return i%2 == 1 || i == len(args)-1 }
+	var results []*expr
+	for i, e := range args {
+		if isResult(i) {
+			results = append(results, e)
+		}
+	}
+	results, common := b.unify("CASE", at, results)
+	typed := make([]*expr, len(args))
+	for i, e := range args {
+		if isResult(i) {
+			typed[i] = results[i/2]
+		} else {
+			typed[i] = b.predicate(e)
+		}
+	}
+	return typed, common
+}
+
+func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, value.Type) {
+	if !y.isLiteral() {
+		x = b.coerce(x, operandType(op, x, y.typ))
+	}
+	if !x.isLiteral() {
+		y = b.coerce(y, operandType(op, y, x.typ))
+	}
+	args := []*expr{x, y}
+	if x.typ.Kind == value.Null || y.typ.Kind == value.Null {
+		return args, value.Type{}
+	}
+
+	// The kind of a result depends only on the kinds of the operands, so one computation shows it.
+	result, err := value.Arithmetic(op, sampleOf(x.typ), sampleOf(y.typ))
+	switch {
+	case err != nil:
+		b.failAs(sqlstate.UndefinedFunction, at, "there is no operator %s %c %s; cast an operand", x.typ, op, y.typ)
+	case x.typ.Kind == value.Date && y.typ.Kind == value.Date:
+		return args, value.TypeInteger()
+	case result.Kind == value.Bigint: // all integers are computed with 64 bits
+		return args, value.TypeBigint()
+	case result.Kind != value.Timestamp:
+	case x.typ.Kind == value.Timestamp:
+		return args, x.typ.Unsized()
+	case y.typ.Kind == value.Timestamp:
+		return args, y.typ.Unsized()
+	default:
+		return args, value.TypeTimestamp()
+	}
+	return args, value.TypeOf(result)
+}
+
+// operandType returns the type of a literal whose other operand has a type.
+func operandType(op byte, e *expr, other value.Type) value.Type {
+	isTime := other.Kind.Class() == value.Timestamp || other.Kind == value.TimeOfDay
+	switch {
+	case !e.isLiteral():
+	case other.Kind == value.Interval && (op == '*' || op == '/'):
+		return value.TypeDouble()
+	case isTime && op == '+':
+		return value.TypeInterval()
+	case isTime:
+		if _, err := readLiteral(e.val, other); err != nil {
+			return value.TypeInterval()
+		}
+	}
+	return other
+}
+
+// sampleOf returns a value of a type that is not 0.
+func sampleOf(t value.Type) value.Value {
+	switch {
+	case t == value.TypeReal():
+		return value.Real(1)
+	case t.Kind == value.Double:
+		return value.Float(1)
+	case t.IsNumber():
+		return value.Value{Kind: t.Kind, N: 1}
+	}
+	return value.Value{Kind: t.Kind}
+}
+
+// pseudoType returns the type of a pseudo-column. That of _key and _value depends on the record's format.
+func pseudoType(name string) value.Type {
+	switch name {
+	case "_partition":
+		return value.TypeInteger()
+	case "_offset":
+		return value.TypeBigint()
+	case "_timestamp":
+		return value.TypeRecordTime()
+	case "_headers":
+		return value.TypeJSONB()
+	}
+	return value.Type{}
+}
+
+// windowType returns the type of the bounds of windows over a time.
+func windowType(time *expr) value.Type {
+	if time.typ.Kind == value.Timestamp {
+		return time.typ.Unsized()
+	}
+	return value.TypeRecordTime()
+}
+
+// unifyColumns gives each column of a set operation the common type of its parts. The expressions are by part, and
+// then by column.
+func (b *binder) unifyColumns(columns []*column, parts [][]*expr) {
+	if b.err != nil {
+		return
+	}
+	for i, c := range columns {
+		exprs := each(parts, func(part []*expr) *expr {
+			if written := part[i].col.literal; written != nil {
+				return written
+			}
+			return part[i]
+		})
+		exprs, c.typ = b.unify("UNION", exprs[0].span, exprs)
+		for j, e := range exprs {
+			parts[j][i] = e
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package sql
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The operations that convert between types. Their names are part of stored plans.
+const (
+	opCast      = "cast"       // of a value to the type that a constant names
+	opZonedText = "zoned text" // of a timestamptz, which has an offset
+	opLocalTime = "local time" // of text, ignoring any offset
+	opToZone    = "to zone"    // of a zone and an instant
+	opFromZone  = "from zone"  // of a zone and what its clocks show
+)
+
+// conversion computes an operation from its first argument and its last, which are not NULL and may be the same.
+type conversion func(first, last value.Value) (value.Value, error)
+
+// conversionOf returns a new instance of an operation that converts between types, or nil.
+func conversionOf(op string) conversion {
+	switch op {
+	case opCast:
+		return newCast()
+	case opZonedText:
+		return func(v, _ value.Value) (value.Value, error) {
+			text, err := value.CastTo(v, value.TypeText())
+			return value.String(text.S + "+00"), err
+		}
+	case opLocalTime:
+		return func(v, _ value.Value) (value.Value, error) { return value.ParseLocalTime(v.S) }
+	case opToZone:
+		return newZoneShift(value.ToZone)
+	case opFromZone:
+		return newZoneShift(value.FromZone)
+	}
+	for kind := value.Text; kind <= value.Interval; kind++ { // the casts in plans of version 1
+		if op == "::"+kind.String() {
+			return func(v, _ value.Value) (value.Value, error) {
+				if cast, ok := value.CastV1(v, kind); ok {
+					return cast, nil
+				}
+				return value.Value{}, errCast
+			}
+		}
+	}
+	return nil
+}
+
+func (c compiler) conversion(e *expr, convert conversion) eval {
+	args := c.all(e.args)
+	return func(row value.Row) value.Value {
+		first := args[0](row)
+		last := first
+		if len(args) > 1 {
+			last = args[1](row)
+		}
+		if first.IsNull() || last.IsNull() {
+			return value.Value{}
+		}
+		v, err := convert(first, last)
+		switch {
+		case err == nil:
+			return c.problems.limitBuilt(e, v)
+		case e.op == opToZone, e.op == opFromZone:
+			return c.problems.report(e, err, becomesNull, first, last)
+		}
+		return c.problems.report(e, err, becomesNull, first)
+	}
+}
+
+// newCast parses the type once, because it is constant.
+func newCast() conversion {
+	var to value.Type
+	return func(v, name value.Value) (_ value.Value, err error) {
+		if !to.Known() {
+			if to, err = value.ParseType(name.S); err != nil {
+				return value.Value{}, errCast
+			}
+		}
+		return value.CastTo(v, to)
+	}
+}
+
+// errZone is the same for all unknown zones, so that they are counted as one problem.
+var errZone = sqlstate.Errorf(sqlstate.InvalidParameterValue, "unknown time zone")
+
+// newZoneShift keeps the zones that it has loaded, because a column may name a different one in each row.
+func newZoneShift(shift func(value.Value, *time.Location) value.Value) conversion {
+	const maxZones = 1024
+	zones := map[value.Value]*time.Location{} // nil for an unknown one
+	return func(name, when value.Value) (value.Value, error) {
+		zone, loaded := zones[name]
+		if !loaded {
+			if len(zones) == maxZones {
+				clear(zones)
+			}
+			name = name.Clone()
+			zone, _ = zoneOf(name)
+			zones[name] = zone
+		}
+		if zone == nil {
+			return value.Value{}, errZone
+		}
+		when, ok := value.Cast(when, value.Timestamp)
+		if !ok {
+			return value.Value{}, errKind
+		}
+		if when = shift(when, zone); !value.ValidTime(when.N) {
+			return value.Value{}, value.ErrTimeOverflow
+		}
+		return when, nil
+	}
+}
+
+// zoneOf returns the zone that text names, or that is an interval east of Greenwich.
+func zoneOf(v value.Value) (*time.Location, error) {
+	if v.Kind == value.Text {
+		return value.LoadZone(v.S)
+	}
+	if ms, ok := v.FixedMillis(); ok && -value.Day < ms && ms < value.Day {
+		return time.FixedZone("", int(ms/value.Second)), nil
+	}
+	return nil, sqlstate.Errorf(sqlstate.InvalidParameterValue,
+		"invalid time zone %s: expected a name, or an interval of less than a day", v.Describe())
+}

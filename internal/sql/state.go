@@ -1,0 +1,63 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// StateOf returns the SQLSTATE of any error of a statement.
+func StateOf(err error) sqlstate.Code {
+	if code := sqlstate.Of(err); code != "" {
+		return code
+	}
+	var kafkaErr *kerr.Error
+	var networkErr *net.OpError
+	switch {
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return sqlstate.QueryCanceled
+	case errors.Is(err, syscall.ENOSPC):
+		return sqlstate.DiskFull
+	case errors.As(err, &kafkaErr):
+		return kafkaState(kafkaErr)
+	case errors.As(err, &networkErr):
+		return sqlstate.ConnectionFailure
+	}
+	return sqlstate.SystemError
+}
+
+func kafkaState(err *kerr.Error) sqlstate.Code {
+	switch err {
+	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed:
+		return sqlstate.InsufficientPrivilege
+	case kerr.SaslAuthenticationFailed:
+		return sqlstate.InvalidAuthorization
+	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID:
+		return sqlstate.UndefinedTable
+	case kerr.TopicAlreadyExists:
+		return sqlstate.DuplicateTable
+	case kerr.InvalidTopicException:
+		return sqlstate.InvalidName
+	case kerr.InvalidPartitions, kerr.InvalidReplicationFactor, kerr.InvalidConfig:
+		return sqlstate.InvalidParameterValue
+	case kerr.MessageTooLarge, kerr.RecordListTooLarge:
+		return sqlstate.ProgramLimitExceeded
+	}
+	return sqlstate.SystemError
+}
+
+// failAs is fail with a SQLSTATE.
+func (b *binder) failAs(code sqlstate.Code, at syntax.Span, format string, a ...any) *expr {
+	if b.err == nil {
+		b.err = syntax.CodedErrorf(code, b.source, at, format, a...)
+	}
+	return constant(value.Value{}, at)
+}
