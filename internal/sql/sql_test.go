@@ -40,7 +40,7 @@ func TestResults(t *testing.T) {
 			`1`,
 			`comparison of different kinds in n > 15 (text "20", bigint 15): the result was NULL 1 time`,
 		},
-		{`SELECT count(*) FROM t WHERE _key = 0`, `0`, "comparison of different kinds in _key = 0"},
+		{`SELECT count(*) FROM t WHERE _value = 0`, `0`, "comparison of different kinds in _value = 0"},
 		{`SELECT current_date = date_trunc('day', now()), localtimestamp = now()`, `true true`, ""},
 		{
 			`SELECT count(*), count(id) FROM t`,
