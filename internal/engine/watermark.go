@@ -3,9 +3,14 @@ package engine
 // noHolder is the holder of a Clock that follows the wall clock.
 const noHolder = -1
 
+// maxUnconfirmed is for how many milliseconds a partition may not be known to be at its end, before it is taken
+// to be unreachable. Its silence then starts again, because producers cannot deliver their records either.
+const maxUnconfirmed = 2000
+
 // Clock derives the watermark of a partitioned input: the lowest of the partitions' highest times,
 // minus the grace period. A partition that is read to its end and has been silent for the idle time
-// does not count. If no partition counts, time follows the wall clock. All times are milliseconds.
+// does not count. If no partition counts, time follows the wall clock, unless there has never been a record.
+// All times are milliseconds.
 type Clock struct {
 	grace, idle int64
 	partitions  map[int32]*partitionTime
@@ -16,7 +21,8 @@ type Clock struct {
 
 type partitionTime struct {
 	highest int64 // Start until a record has a time
-	heard   int64 // the wall time of the last record
+	heard   int64 // the wall time since which it has been silent
+	atEnd   int64 // the wall time at which it was last known to be read to its end
 	idle    bool
 }
 
@@ -30,14 +36,29 @@ func NewClock(grace, idle int64) *Clock {
 func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	p := c.partitions[partition]
 	if p == nil {
-		p = &partitionTime{highest: Start, heard: now}
+		p = &partitionTime{highest: Start, heard: now, atEnd: now}
 		c.partitions[partition] = p
 	}
-	if active {
+	if active && c.holder == noHolder {
+		c.wake(now)
+	}
+	if atEnd {
+		p.atEnd = now
+	}
+	if active || now-p.atEnd > maxUnconfirmed {
 		p.heard = now
 	}
 	p.idle = c.idle > 0 && atEnd && now-p.heard >= c.idle
 	c.stale = true
+}
+
+// wake makes all partitions count again. A load reaches them at slightly different times, and the first must
+// not make the records of the others late.
+func (c *Clock) wake(now int64) {
+	for _, p := range c.partitions {
+		p.heard = now
+		p.idle = false
+	}
 }
 
 // Observe notes the time of a record.
@@ -55,7 +76,7 @@ func (c *Clock) Watermark(now int64) int64 {
 		return c.watermark
 	}
 	lowest := End
-	highest := now
+	highest := Start
 	c.holder = noHolder
 	c.stale = false
 	for id, p := range c.partitions {
@@ -66,8 +87,12 @@ func (c *Clock) Watermark(now int64) int64 {
 			c.holder = id
 		}
 	}
-	if c.holder < 0 { // all are idle: follow the wall clock, or a record's time if that is ahead of it
-		lowest = highest
+	switch {
+	case c.holder != noHolder:
+	case highest == Start: // the wall clock says nothing about a history still to come
+		lowest = Start
+	default:
+		lowest = max(highest, now)
 	}
 	c.watermark = max(c.watermark, Add(lowest, -c.grace))
 	return c.watermark

@@ -84,7 +84,7 @@ func (t *task) opener(name string) func() engine.Store {
 
 func (t *task) readTopic(s *scan, out sink) {
 	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
-	in.highest = latestRecord{time: engine.Start, suspect: engine.Start}
+	in.highest = latestRecord{time: engine.Start}
 	if s.time != nil {
 		in.timeOf = compiler{layout: s.layout}.compile(s.time)
 	}

@@ -8,41 +8,34 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
-// maxLead is how far a single record may move a partition's time beyond the wall clock.
-const maxLead = value.Day
+// maxLead is how far a time may be ahead of the wall clock, in milliseconds, before its clock is taken to be wrong.
+const maxLead = 60_000
 
 // latestRecord is the record with the highest time in a partition.
 type latestRecord struct {
 	partition    int32
 	offset, time int64
-	suspect      int64 // the time of the last record if it was too far ahead; otherwise engine.Start
+	ahead        bool // the last record was too far ahead
 }
 
-// trust returns the time that counts for a record, and whether the record is the first of a series that
-// is too far ahead. One record from the far future would make all others late, so such a time counts
-// only if the next record of the partition confirms it.
+// trust returns the time that counts for a record, and whether the record is the first of a series that is too
+// far ahead. A time in the future would make the records of correct clocks late, so it counts as the present.
+// The first of a series does not count at all, since the other records may be older than the present.
 func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
-	previous := l.suspect
-	l.suspect = engine.Start
-	if t <= max(now, l.time)+maxLead {
-		return t, false
+	wasAhead := l.ahead
+	l.ahead = t > now+maxLead
+	if l.ahead && !wasAhead {
+		return engine.Start, true
 	}
-	l.suspect = t
-	// The first time of a series counts as Start, which moves nothing. After a further jump only the previous
-	// time is confirmed.
-	if previous == engine.Start || t-previous > maxLead {
-		t = previous
-	}
-	return t, previous == engine.Start
+	return min(t, now), false
 }
 
 func futureWarning(topic string, t int64, r *kgo.Record) string {
 	return fmt.Sprintf(
-		"topic %s: the time %s is more than a day in the future (partition %d, offset %d); "+
-			"a single such record does not advance the watermark",
+		"topic %s: the time %s is more than a minute in the future (partition %d, offset %d); "+
+			"the watermark does not pass the wall clock, so its windows stay open until then",
 		topic,
 		human.Time(t),
 		r.Partition,
@@ -54,7 +47,7 @@ func futureWarning(topic string, t int64, r *kgo.Record) string {
 func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 	latest := in.latest[r.Partition]
 	if latest == nil {
-		latest = &latestRecord{partition: r.Partition, time: engine.Start, suspect: engine.Start}
+		latest = &latestRecord{partition: r.Partition, time: engine.Start}
 		in.latest[r.Partition] = latest
 	}
 	given := t

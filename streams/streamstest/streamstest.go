@@ -42,7 +42,13 @@ func Partitions(count int, topics ...string) Option {
 }
 
 // StartAt sets the initial wall time. The default is the start of the year 2000 in UTC.
-func StartAt(now time.Time) Option { return func(s *settings) { s.driver.Now = now.UnixMilli() } }
+// Watermarks then do not pass the wall time, as on a cluster.
+func StartAt(now time.Time) Option {
+	return func(s *settings) {
+		s.driver.Now = now.UnixMilli()
+		s.driver.TrustFuture = false
+	}
+}
 
 // Watermarks sets [streams.Config.Watermarks], and [streams.Config.Idle] to idle.
 func Watermarks(idle time.Duration) Option {
@@ -76,6 +82,7 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 		Partitions:        map[string]int32{},
 		DefaultPartitions: 1,
 		Now:               time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(),
+		TrustFuture:       true, // the default wall time is unrelated to the times of the test's records
 	}}
 	for _, opt := range opts {
 		opt(&s)

@@ -28,6 +28,8 @@ type Config struct {
 	Now               int64 // the initial wall time
 	// Idle, From and Until are as in the runtime's Config. 0 means none.
 	Idle, From, Until int64
+	// TrustFuture lets times ahead of the wall clock advance the watermark. It is implied if Now is 0.
+	TrustFuture bool
 }
 
 // An Output is a record of a topic. Time and Timestamp are both its timestamp.
@@ -45,7 +47,9 @@ type Driver struct {
 	globals []*memory
 	pending []pending // written by tasks since the last commit
 	now     int64
-	ending  bool // End has been called, so user topics get no more records
+	ending  bool  // End has been called, so user topics get no more records
+	offline bool  // see SetReachable
+	online  int64 // the wall time since which the topics have been reachable
 	counts  task.Counts
 	err     error
 }
@@ -149,12 +153,13 @@ func (d *Driver) Restart() error {
 func (d *Driver) open(t *running) (err error) {
 	cfg := task.Config{
 		Options: task.Options{
-			Batch:      min(cmp.Or(d.cfg.Batch, topology.MaxBatch), topology.MaxBatch),
-			Bounded:    true, // so that End works; until then the inputs have no end offsets
-			From:       d.cfg.From,
-			Until:      d.cfg.Until,
-			Idle:       d.cfg.Idle,
-			CacheBytes: func() int64 { return cmp.Or(d.cfg.CacheBytes, defaultCacheBytes) },
+			Batch:       min(cmp.Or(d.cfg.Batch, topology.MaxBatch), topology.MaxBatch),
+			Bounded:     true, // so that End works; until then the inputs have no end offsets
+			From:        d.cfg.From,
+			Until:       d.cfg.Until,
+			Idle:        d.cfg.Idle,
+			TrustFuture: d.cfg.TrustFuture || d.cfg.Now == 0,
+			CacheBytes:  func() int64 { return cmp.Or(d.cfg.CacheBytes, defaultCacheBytes) },
 		},
 		Layout:    d.layout,
 		Sub:       t.sub,
@@ -281,6 +286,7 @@ func (d *Driver) process(t *running) error {
 			t.Push(i, &log[t.pushed[i]])
 		}
 		t.Fetched(i, int64(len(log)), true)
+		t.SetLogEnd(i, int64(len(log)))
 		if d.ending && d.layout.Topics[topic].Role == topology.UserRole && t.End(i) < 0 {
 			t.SetEnd(i, int64(len(log)))
 		}
@@ -358,12 +364,25 @@ func (d *Driver) AdvanceWallClock(millis int64) error {
 		return err
 	}
 	d.now += millis
+	quiet := task.Quiet{Since: d.online, Until: d.now}
+	if d.offline {
+		quiet = task.Quiet{}
+	}
 	for _, t := range d.tasks {
+		for i := range t.positions {
+			t.SetQuiet(i, quiet)
+		}
 		if d.err = t.Tick(d.now); d.err != nil {
 			return d.err
 		}
 	}
 	return d.Commit()
+}
+
+// SetReachable starts or ends a simulated outage, during which silence does not make an input idle.
+func (d *Driver) SetReachable(reachable bool) {
+	d.offline = !reachable
+	d.online = d.now
 }
 
 // End ends the inputs as in a bounded run, so that all watermarks reach End, and commits.

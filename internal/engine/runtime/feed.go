@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -30,6 +31,8 @@ type feed struct {
 	// The leader's offsets as of its last response; unknownOffset before the first.
 	lastStable, highWatermark int64
 
+	quiet task.Quiet // during which the leader has kept confirming that nothing follows the cursor
+
 	truncated func(*fetch.TruncationError)
 	fetching  bool
 	closed    bool
@@ -44,6 +47,22 @@ type feed struct {
 
 // drained reports whether everything that the broker had at its last response has been read.
 func (f *feed) drained() bool { return f.lastStable != unknownOffset && f.position >= f.lastStable }
+
+// maxQuietGap is the longest time between two fetches, in milliseconds, that is not taken for an outage.
+const maxQuietGap = 5000
+
+// noteQuiet updates the quiet span with the result of a fetch that was sent at a wall time. The records of an
+// open transaction are still to come, so the log must be read up to its high watermark.
+func (f *feed) noteQuiet(r *fetch.Result, sent int64) {
+	switch {
+	case r.Err != nil || r.Next() < r.HighWatermark:
+		f.quiet = task.Quiet{}
+	case sent-f.quiet.Until > maxQuietGap:
+		f.quiet = task.Quiet{Since: sent, Until: sent}
+	default:
+		f.quiet.Until = sent
+	}
+}
 
 func (f *feed) needsFetch(limit int64) bool { return !f.fetching && f.err == nil && f.bytes < limit }
 

@@ -107,11 +107,13 @@ func (f *fetcher) start(leader int32, limit int64) {
 		PartitionMaxBytes: int32(limit),
 	}
 	f.busy[leader] = true
+	sent := time.Now().UnixMilli()
 	f.loop.background(func() func() error {
 		results := f.fetch(leader, requests, opts)
 		return func() error {
 			f.busy[leader] = false
 			for i, fd := range feeds {
+				fd.noteQuiet(&results[i], sent)
 				f.deliver(fd, &results[i])
 			}
 			return nil

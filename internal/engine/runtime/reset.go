@@ -36,6 +36,9 @@ func errRunning(id string) error {
 
 // isInternal reports whether a topic is named like an internal topic of an application.
 func isInternal(id, topic string) bool {
+	if topic == topology.LateTopic(id) {
+		return true
+	}
 	name, ok := strings.CutPrefix(topic, id+"-")
 	join, isTopic := strings.CutSuffix(name, "-topic") // those of a foreign-key join
 	return ok && (strings.HasSuffix(name, "-changelog") || strings.HasSuffix(name, "-repartition") ||

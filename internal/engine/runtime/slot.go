@@ -319,6 +319,8 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 			progress = true
 		}
 		s.task.Fetched(i, fd.position, fd.drained())
+		s.task.SetLogEnd(i, fd.lastStable)
+		s.task.SetQuiet(i, fd.quiet)
 		if end := s.task.End(i); end >= 0 && fd.position >= end {
 			w.fetcher.close(fd)
 		}
@@ -365,6 +367,7 @@ func (w *worker) statusOf(s *slot) TaskStatus {
 		status.Holder = Holder(t.Holder)
 		status.Late = t.Late
 		status.Bad = t.Bad
+		status.Corrected = t.Corrected
 		if s.task.Ended() {
 			status.State = Finished
 		}

@@ -58,6 +58,8 @@ type TaskStatus struct {
 	Holder                Holder
 	// Late and Bad count records over the life of the application, on all instances.
 	Late, Bad int64
+	// Corrected counts the late records that were applied to closed windows, likewise.
+	Corrected int64
 }
 
 // A Holder is the partition of a user topic that holds a watermark back, even through repartition

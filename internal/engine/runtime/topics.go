@@ -184,7 +184,7 @@ func (p *plan) describe(c *conn) error {
 
 // checkConfigs rejects the configs of an internal topic with which it would lose records or their times.
 func checkConfigs(t *topology.Topic, actual map[string]string, reset string) error {
-	if t.Role == topology.UserRole {
+	if t.Role == topology.UserRole || t.Role == topology.LateRole {
 		return nil
 	}
 	has := func(configs map[string]string, policy string) bool {

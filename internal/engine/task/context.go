@@ -67,7 +67,7 @@ func (c *taskContext) Advance(output int, watermark int64) {
 }
 
 func (c *taskContext) Observe(input int, time int64) {
-	c.inputs[input].highest = max(c.inputs[input].highest, time)
+	c.inputs[input].highest = max(c.inputs[input].highest, (*Task)(c).present(time))
 }
 
 func (c *taskContext) Save(state []byte) error {
@@ -84,6 +84,11 @@ func (c *taskContext) Save(state []byte) error {
 func (c *taskContext) Late(n int64) {
 	c.state.late += n
 	c.counts.Late += n
+	c.changed = c.changed || n != 0
+}
+
+func (c *taskContext) Corrected(n int64) {
+	c.state.corrected += n
 	c.changed = c.changed || n != 0
 }
 

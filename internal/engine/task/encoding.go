@@ -26,6 +26,7 @@ type state struct {
 	streamTime int64
 	late, bad  int64
 	saved      []byte
+	corrected  int64
 }
 
 // A decoder reads varints and strings. After the first failure it returns zeros.
@@ -127,6 +128,9 @@ func encodeMetadata(in *input, s *state) string {
 	if len(full) > maxMetadata {
 		full = appendMarks(b, in.marks, false)
 	}
+	if s != nil && s.corrected > 0 { // last and optional, because earlier releases do not know it
+		full = appendInts(full, s.corrected)
+	}
 	return metadataPrefix + base64.RawStdEncoding.EncodeToString(full)
 }
 
@@ -182,10 +186,13 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	in.highest = d.int()
 	in.end = d.int()
 	if d.int() != 0 {
-		*s = state{d.int(), d.int(), d.int(), d.bytes()}
+		*s = state{streamTime: d.int(), late: d.int(), bad: d.int(), saved: d.bytes()}
 	}
 	holder := d.holder()
 	writers := d.marks()
+	if len(d.b) > 0 {
+		s.corrected = d.int()
+	}
 	if d.failed {
 		return errors.New("corrupt offset metadata")
 	}

@@ -20,7 +20,7 @@ func TestMetadataRoundTripAndTruncation(t *testing.T) {
 	in.highest = topology.Start
 	in.end = -1
 	in.own = in.lowestMark()
-	want := state{5, 1, 2, []byte("saved")}
+	want := state{streamTime: 5, late: 1, bad: 2, saved: []byte("saved")}
 	metadata := encodeMetadata(in, &want)
 	for n := len(metadataPrefix); n <= len(metadata); n++ {
 		var s state

@@ -36,7 +36,7 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 		{"ottla:Ag7///////////8BAQIKAgQKc2F2ZWQCdAYECAgOEAQKDQQODA", input{
 			watermark: 7, highest: topology.Start, end: -1, own: lowest,
 			marks: [][]mark{{{time: 7}, {time: 9}, {time: 9}, {time: 2, idle: true}}, {{time: topology.End}, lowest}},
-		}, &state{5, 1, 2, []byte("saved")}},
+		}, &state{streamTime: 5, late: 1, bad: 2, saved: []byte("saved")}},
 	} {
 		if got := encodeMetadata(&c.in, c.state); got != c.fixture {
 			t.Errorf("encoded %s, want %s", got, c.fixture)

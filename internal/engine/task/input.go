@@ -21,6 +21,9 @@ type input struct {
 	drained    bool  // the broker had nothing beyond next
 	emptySince int64 // the wall time at which the queue last became empty
 	heard      int64 // the wall time of the last record
+	quiet      Quiet // as last reported by the caller
+	woke       int64 // the wall time at which a writer last ended the silence of all; Start if none has
+	historyEnd int64 // the watermark does not start before the records below this offset are processed
 
 	highest   int64    // the highest event time so far
 	watermark int64    // as passed to the front end
@@ -40,6 +43,7 @@ func (t *Task) openInput(i int) error {
 		end:        -1,
 		emptySince: t.now,
 		heard:      t.now,
+		woke:       topology.Start,
 		highest:    topology.Start,
 		watermark:  topology.Start,
 	}
@@ -143,6 +147,22 @@ func (t *Task) Fetched(input int, next int64, drained bool) {
 	}
 	in.next = max(in.next, next)
 	in.drained = drained
+}
+
+// Quiet is a span of wall time throughout which a partition was reachable and read to its end. The zero
+// value means that it is not.
+type Quiet struct{ Since, Until int64 }
+
+// SetQuiet reports the current span of an input. Only silence within it makes the input idle, because
+// producers cannot deliver their records to an unreachable partition either.
+func (t *Task) SetQuiet(input int, q Quiet) { t.inputs[input].quiet = q }
+
+// SetLogEnd reports where the log of an input ends. What it holds when its first record is processed is its
+// history, which may be in any order.
+func (t *Task) SetLogEnd(input int, offset int64) {
+	if in := &t.inputs[input]; in.watermark == topology.Start && (in.highest == topology.Start || in.historyEnd == 0) {
+		in.historyEnd = max(offset, 0)
+	}
 }
 
 // choose returns the input with the oldest first record, and how many of its records precede those of the

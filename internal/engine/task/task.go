@@ -36,6 +36,8 @@ type Options struct {
 	// IdleMarkInterval limits how often a watermark that follows the wall clock is sent.
 	IdleMarkInterval int64
 	CacheBytes       func() int64
+	// TrustFuture lets times ahead of the wall clock advance the watermark. It is for tests without a clock.
+	TrustFuture bool
 }
 
 // Config describes a task.
@@ -127,7 +129,7 @@ func (t *Task) Step(now int64) (bool, error) {
 	in.head += n
 	t.changed = true
 	if in.isMark(&batch[0]) {
-		if err := in.receive(batch[0].Value, t.cfg.Layout); err != nil {
+		if err := in.receive(batch[0].Value, t.cfg.Layout, now); err != nil {
 			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w",
 				in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
 		}
@@ -156,7 +158,7 @@ func (t *Task) process(i int, batch []topology.Record) error {
 	if highest >= 0 {
 		t.state.streamTime = max(t.state.streamTime, highest)
 		if !in.spec.Observed {
-			in.highest = max(in.highest, highest)
+			in.highest = max(in.highest, t.present(highest))
 		}
 	}
 	in.heard = t.now
@@ -256,6 +258,7 @@ type Status struct {
 	StreamTime, Watermark int64
 	Holder                Holder
 	Late, Bad             int64 // over the life of the application
+	Corrected             int64 // likewise
 	LastBad               error // since the task was opened
 }
 
@@ -266,6 +269,7 @@ func (t *Task) Status() Status {
 		Watermark:  topology.End,
 		Late:       t.state.late,
 		Bad:        t.state.bad,
+		Corrected:  t.state.corrected,
 		LastBad:    t.lastBad,
 	}
 	for i := range t.inputs {

@@ -41,7 +41,7 @@ func (in *input) grow(writer, n int) {
 }
 
 // receive applies a watermark record.
-func (in *input) receive(value []byte, layout *topology.Layout) error {
+func (in *input) receive(value []byte, layout *topology.Layout, now int64) error {
 	writer, partition, m, err := decodeMark(value)
 	if err != nil {
 		return err
@@ -54,11 +54,41 @@ func (in *input) receive(value []byte, layout *topology.Layout) error {
 	old := &in.marks[writer][partition]
 	m.time = max(m.time, old.time) // a writer's time never moves back
 	*old = m
+	wasIdle := in.own.idle
 	in.own = in.lowestMark()
+	if wasIdle && in.own.counts() {
+		in.woke = now
+	}
 	return nil
 }
 
-// lowestMark returns the lowest mark that counts or, if none does, the lowest of all.
+// awaitsWriters reports whether a silence of all writers has just ended for only some of them. A load reaches
+// its partitions at slightly different times, and the first must not make the records of the others late.
+func (t *Task) awaitsWriters(in *input) bool {
+	if in.woke == topology.Start || t.now-in.woke >= t.cfg.Idle || !in.own.counts() {
+		return false
+	}
+	isIdle := func(m mark) bool { return m.idle }
+	return slices.ContainsFunc(in.marks, func(marks []mark) bool { return slices.ContainsFunc(marks, isIdle) })
+}
+
+// precedes reports whether m rather than other determines a watermark.
+func (m mark) precedes(other mark) bool {
+	switch {
+	case m.counts() != other.counts():
+		return m.counts()
+	case m.empty() && other.time != topology.End:
+		return false
+	case other.empty():
+		return m.time != topology.End
+	}
+	return m.time < other.time
+}
+
+// empty reports whether the source is idle and has never had a time, so it has no say in the watermark.
+func (m mark) empty() bool { return m.idle && m.time == topology.Start }
+
+// lowestMark returns the lowest mark that counts or, if none does, the lowest of those with a time.
 func (in *input) lowestMark() mark {
 	if !in.spec.Internal {
 		return mark{time: topology.Start}
@@ -66,7 +96,7 @@ func (in *input) lowestMark() mark {
 	lowest := mark{time: topology.End}
 	for _, marks := range in.marks {
 		for _, m := range marks {
-			if m.counts() && !lowest.counts() || m.counts() == lowest.counts() && m.time < lowest.time {
+			if m.precedes(lowest) {
 				lowest = m
 			}
 		}
@@ -82,16 +112,34 @@ func minus(t, d int64) int64 {
 	return t - d
 }
 
+// present limits an event time to the wall time, so that a producer's clock cannot drag the watermark ahead.
+func (t *Task) present(time int64) int64 {
+	if t.cfg.TrustFuture {
+		return time
+	}
+	return min(time, t.now)
+}
+
+// isIdle reports whether a user topic has been silent for the idle time while it was reachable.
+func (t *Task) isIdle(in *input) bool {
+	silence := in.quiet.Until - max(in.quiet.Since, in.heard)
+	return t.cfg.Idle > 0 && in.empty() && in.drained && silence >= t.cfg.Idle
+}
+
 // userMark returns the progress of a user topic.
 func (t *Task) userMark(in *input) mark {
 	switch {
 	case in.empty() && in.exhausted():
 		return mark{time: topology.End}
-	case t.cfg.Idle > 0 && in.empty() && in.drained && t.now-in.heard >= t.cfg.Idle:
-		return mark{time: minus(max(in.highest, t.now), in.spec.Delay), idle: true}
+	case in.position() < in.historyEnd:
+		return mark{time: topology.Start, holder: Holder{in.topic.Name, t.cfg.Partition}}
+	case t.isIdle(in) && in.highest == topology.Start: // the wall clock says nothing about a history still to come
+		return mark{time: topology.Start, idle: true}
+	case t.isIdle(in):
+		return mark{time: minus(max(t.present(in.highest), in.quiet.Until), in.spec.Delay), idle: true}
 	}
 	return mark{
-		time:   min(minus(in.highest, in.spec.Delay), topology.End-1), // no record's time may pass for End
+		time:   min(minus(t.present(in.highest), in.spec.Delay), topology.End-1), // no time may pass for End
 		holder: Holder{in.topic.Name, t.cfg.Partition},
 	}
 }
@@ -104,9 +152,10 @@ func (t *Task) advance() error {
 		return nil
 	}
 
-	floor := topology.End // the lowest time of the inputs that count, apart from feedback
-	idle := false         // an input is idle
-	external := false     // an input is not feedback
+	floor := topology.End              // the lowest time of the inputs that count, apart from feedback
+	idle := false                      // an input is idle
+	external := false                  // an input is not feedback
+	lowest := mark{time: topology.End} // of all inputs, apart from feedback
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		if !in.spec.Internal {
@@ -115,7 +164,10 @@ func (t *Task) advance() error {
 		external = external || !in.feedback
 		idle = idle || in.own.idle
 		if in.own.counts() && !in.feedback {
-			floor = min(floor, in.own.time)
+			floor = min(floor, t.timeOf(in))
+		}
+		if !in.feedback && in.own.precedes(lowest) {
+			lowest = in.own
 		}
 	}
 
@@ -123,7 +175,10 @@ func (t *Task) advance() error {
 		(external || !slices.ContainsFunc(t.inputs, func(in input) bool { return in.own.counts() }))
 	for i := range t.inputs {
 		in := &t.inputs[i]
-		w := in.own.time
+		w := t.timeOf(in)
+		if in.own.empty() && lowest.time != topology.End {
+			w = lowest.time
+		}
 		if in.own.idle && w != topology.End {
 			w = min(w, floor)
 		}
@@ -137,6 +192,14 @@ func (t *Task) advance() error {
 		}
 	}
 	return nil
+}
+
+// timeOf returns the time that an input has reached by its own progress.
+func (t *Task) timeOf(in *input) int64 {
+	if t.awaitsWriters(in) {
+		return in.watermark
+	}
+	return in.own.time
 }
 
 // holder returns the partition with the lowest watermark among those that count.

@@ -16,6 +16,7 @@ const (
 	UserRole Role = iota
 	RepartitionRole
 	ChangelogRole
+	LateRole
 )
 
 // A Topic is a topic that an application uses.
@@ -81,6 +82,10 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 			}
 		}
 		for _, out := range sub.Outputs {
+			if out.Late {
+				s.Outputs = append(s.Outputs, l.useLate())
+				continue
+			}
 			topic := l.use(out.Topic, out.Internal)
 			s.Outputs = append(s.Outputs, topic)
 			if w := &l.Topics[topic].Writers; out.Internal && !slices.Contains(*w, i) {
@@ -155,6 +160,15 @@ func (l *Layout) addChangelog(store StoreSpec) int {
 		configs["retention.ms"] = strconv.FormatInt(store.Retention+day, 10)
 	}
 	return l.addInternal(ChangelogTopic(l.ID, store.Name), ChangelogRole, configs, store.Configs)
+}
+
+// useLate returns the index of the topic of late records, and adds it if it is new.
+func (l *Layout) useLate() int {
+	if i := slices.IndexFunc(l.Topics, func(t Topic) bool { return t.Role == LateRole }); i >= 0 {
+		return i
+	}
+	const week = "604800000"
+	return l.addInternal(LateTopic(l.ID), LateRole, map[string]string{"cleanup.policy": "delete", "retention.ms": week}, nil)
 }
 
 // use returns the index of an input or output, and adds a user topic that is new.

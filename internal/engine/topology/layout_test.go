@@ -23,11 +23,11 @@ func cycle() *Topology {
 		Subtopologies: []Subtopology{
 			{
 				Inputs: []Input{{Topic: "left"}, {Topic: "response", Internal: true}}, Copartitioned: [][]int{{0, 1}},
-				Outputs: []Output{{"request", true}}, Stores: []StoreSpec{{Name: "s"}}, Open: open,
+				Outputs: []Output{{Topic: "request", Internal: true}}, Stores: []StoreSpec{{Name: "s"}}, Open: open,
 			},
 			{
 				Inputs: []Input{{Topic: "right"}, {Topic: "request", Internal: true}}, Copartitioned: [][]int{{0, 1}},
-				Outputs: []Output{{"response", true}, {"free", true}}, Open: open,
+				Outputs: []Output{{Topic: "response", Internal: true}, {Topic: "free", Internal: true}}, Open: open,
 			},
 			{Inputs: []Input{{Topic: "free", Internal: true}}, Open: open},
 		},

@@ -15,6 +15,9 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		t.Partitions = 0
+		if t.Role == LateRole {
+			t.Partitions = max(existing(t.Name), 1)
+		}
 		if t.Role == UserRole {
 			if t.Partitions = existing(t.Name); t.Partitions == 0 {
 				return nil, fmt.Errorf("topic %q does not exist; create it first", t.Name)

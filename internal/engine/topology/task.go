@@ -89,6 +89,8 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	RequestCommit()
 	// Late counts records that were dropped because they were late.
 	Late(n int64)
+	// Corrected counts late records that were applied to a closed window.
+	Corrected(n int64)
 	// Bad counts a record that could not be processed and was skipped. The last cause is reported.
 	Bad(cause error)
 }

@@ -67,7 +67,13 @@ type Input struct {
 type Output struct {
 	Topic    string // the name of a Repartition if Internal is set
 	Internal bool
+	// Late selects the application's topic of late records instead of Topic. The runtime creates it with one
+	// partition, and a reset deletes it.
+	Late bool
 }
+
+// LateTopic returns the name of the topic of late records in the application id.
+func LateTopic(id string) string { return id + "-ottla-late" }
 
 // A Repartition is an internal topic between sub-topologies, which may form cycles. Records are
 // deleted from it once they have been processed.

@@ -58,7 +58,7 @@ func validate(id string, t *Topology) error {
 	for i, sub := range t.Subtopologies {
 		errs = append(errs, validateSub(i, sub, stores))
 		for _, in := range sub.Inputs {
-			topic := Output{in.Topic, in.Internal}
+			topic := Output{Topic: in.Topic, Internal: in.Internal}
 			if read[topic] {
 				errs = append(errs, fmt.Errorf("topic %q is an input more than once", in.Topic))
 			}
@@ -75,7 +75,7 @@ func validate(id string, t *Topology) error {
 		}
 	}
 	for _, r := range t.Repartitions {
-		if topic := (Output{r.Name, true}); !read[topic] || !written[topic] {
+		if topic := (Output{Topic: r.Name, Internal: true}); !read[topic] || !written[topic] {
 			errs = append(errs, fmt.Errorf("repartition %q must be both written and read", r.Name))
 		}
 	}
