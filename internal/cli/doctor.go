@@ -26,6 +26,8 @@ Machine checks, for a node that runs or will run here: the open file limit, the 
 free space and fsync latency of the disk that holds DIR (default: the current directory).
 Acknowledgements wait for an fsync. The check writes a small file in DIR and removes it.
 
+SQL checks: persistent queries that have dropped late rows.
+
 Connect checks, with --connect-url: failed, unassigned and restarted connectors and tasks, skipped
 records, and the warnings of connectors.
 
@@ -96,6 +98,9 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		if !slices.ContainsFunc(found, func(p admin.Problem) bool { return p.What == what }) {
 			found = append(found, admin.Problem{Level: admin.Bad, What: what})
 		}
+	}
+	if err == nil && h.Services != nil {
+		found = append(found, h.Services.DiagnoseQueries(ctx, c.client, c.timeout)...)
 	}
 	if worker := c.endpoint(f.connect, "OTTLA_CONNECT_URL"); worker.URL != "" && h.Services != nil {
 		found = h.Services.Diagnose(ctx, worker, found)

@@ -38,6 +38,10 @@ type Services interface {
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
 	// corrects the fixes for their consumer groups.
 	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem) []admin.Problem
+	// DiagnoseQueries returns the problems of the persistent SQL queries of a cluster.
+	DiagnoseQueries(
+		ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
+	) []admin.Problem
 	Codecs
 }
 

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 	"strings"
 )
@@ -25,10 +26,12 @@ type Aggregation[In, Acc, Out any] struct {
 	Size func(Acc) int
 	// Empty returns the result for an input without records. It is nil if there is none.
 	Empty func() Out
+	// Correction applies if Closes is set.
+	Correction Correction
 }
 
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
-// a write-back cache. A record whose group has closed is late, and dropped.
+// a write-back cache. A record whose group has closed is late: it corrects the result, or is dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
 	// Merging sorted runs avoids a lookup for each record, but keeps its table only in memory, so it cannot
 	// serve a query that must resume from its stores.
@@ -43,6 +46,10 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 	env.persist(&a.started, &a.latest)
 	a.uncached = a.latest // after a restart, the groups up to here may be in the store
 	env.OnFlush(a.cache.flush)
+	a.late = env.lateOutlet()
+	if spec.Correction.Keep > 0 {
+		a.closed = newClosedGroups(env, a)
+	}
 	return a
 }
 
@@ -55,6 +62,8 @@ type aggregate[In, Acc, Out any] struct {
 	cache     *cache[group[Acc]]
 	groups    schedule // closing time, key → number of records, accumulator
 	sets      Sets
+	late      lateOutlet
+	closed    *closedGroups[In, Acc, Out] // nil if results are final
 	watermark int64
 	started   int64 // 1 once a record has arrived, or the result of Empty was emitted
 	latest    int64 // the highest closing time so far
@@ -74,7 +83,9 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			closes = a.Closes(c.Value)
 		}
 		if closes <= a.watermark {
-			a.env.Late++
+			if err := a.correct(c, closes); err != nil {
+				return err
+			}
 			continue
 		}
 
@@ -100,6 +111,9 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := a.closed.endBatch(); err != nil {
+		return err
 	}
 	return a.out.flush()
 }
@@ -186,6 +200,9 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 			return err
 		}
 	}
+	if err := a.closed.advanceTo(watermark, &a.sets); err != nil {
+		return err
+	}
 	return a.out.advance(watermark)
 }
 
@@ -193,9 +210,11 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 // cache with those in the store instead of flushing first, so a group that opens and closes between two
 // flushes is never written. If both have a group, the cache has the newer state.
 func (a *aggregate[In, Acc, Out]) close() (err error) {
-	if a.watermark == End {
+	switch {
+	case a.closed != nil: // the sets stay for corrections
+	case a.watermark == End:
 		a.sets.entries.Clear()
-	} else {
+	default:
 		err = a.sets.entries.drain(a.watermark, func(string, string) error { return nil })
 	}
 	if err != nil {
@@ -208,7 +227,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		for ; err == nil && len(due) > 0 && due[0].key <= key; due = due[1:] {
 			cached = due[0].key == key
 			if due[0].present {
-				err = a.out.add(a.Result(due[0].value.acc), false, due[0].size)
+				err = errors.Join(a.keep(due[0]), a.out.add(a.Result(due[0].value.acc), false, due[0].size))
 			}
 		}
 		return cached, err
@@ -217,6 +236,11 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	err = a.groups.drain(a.watermark, func(key, data string) error {
 		if cached, err := emitUpTo(key); cached || err != nil {
 			return err
+		}
+		if a.closed != nil {
+			if err := a.closed.archive.append(key, data); err != nil {
+				return err
+			}
 		}
 		_, data = uvarint(data) // skip the number of records
 		acc, err := a.Codec.Decode(data)

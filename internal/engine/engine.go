@@ -24,6 +24,7 @@
 //	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
 //	joins        join.go                                  event_join.go, event_foreign.go
 //	ordering     sort.go, top.go, latest.go
+//	corrections  late*.go
 //
 // Both use budget.go, cache.go and timeline.go. A comment of the form "a, b → c" on a store lists the parts of
 // its keys and of its values.
@@ -82,6 +83,11 @@ type Env struct {
 	Durable bool
 	// Late counts the late records.
 	Late int64
+	// OnLate gets the late records of the operator that is built next. It may be nil.
+	OnLate func(v any, watermark int64) error
+	// Corrected counts the records that changed a closed window, and Now returns the wall time; see Correction.
+	Corrected int64
+	Now       func() int64
 
 	flushes []func() error
 	failure error

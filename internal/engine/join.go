@@ -16,6 +16,8 @@ type JoinSide[T any] struct {
 	Outer bool
 	// Retracts means that the side has retractions. That needs an inner join without time bounds.
 	Retracts bool
+	// Late gets the records behind the watermark of their side. It may be nil.
+	Late func(v any, watermark int64) error
 }
 
 // Joining describes a join of the records with equal keys for which
@@ -106,6 +108,11 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	// In a join without time bounds nothing expires before End, so no record is late.
 	if t < j.watermark && j.upper != End {
 		j.env.Late++
+		if j.Late != nil {
+			if err := j.Late(*v, j.watermark); err != nil {
+				return err
+			}
+		}
 	}
 	first, last := matchRange(t, j.lower, j.upper)
 	state, err := j.probe(v, string(buf), first, last, retract)

@@ -25,6 +25,7 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 		})
 	env.persist(&h.done, &h.latest)
 	h.uncached = h.latest
+	h.late = env.lateOutlet()
 	env.OnFlush(h.cache.flush)
 	return h
 }
@@ -35,6 +36,7 @@ type paneHop[In, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	cache     *cache[string]
+	late      lateOutlet
 	panes     schedule // start of the pane, key → record
 	watermark int64
 	done      int64 // the windows that end up to here have closed
@@ -52,12 +54,33 @@ func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
 		}
 		// The record is late if its first window has closed, and is still needed if its last window is open.
 		if firstWindow(t, h.Size, h.Slide)+h.Size <= h.watermark {
-			h.env.Late++
+			if err := h.pushLate(c.Value, t); err != nil {
+				return err
+			}
 		}
 		if floor(t, h.Slide)+h.Size > h.watermark {
 			if err := h.add(c.Value, floor(t, h.Width)); err != nil {
 				return err
 			}
+		}
+	}
+	return h.out.flush()
+}
+
+// pushLate handles a record whose first window has closed. With KeepLate it emits the record at once for each
+// closed window.
+func (h *paneHop[In, Out]) pushLate(v In, t int64) error {
+	if !h.KeepLate {
+		return h.late(v, h.watermark)
+	}
+	data := string(h.Codec.Append(nil, v))
+	for start := firstWindow(t, h.Size, h.Slide); start <= t && start+h.Size <= h.watermark; start += h.Slide {
+		own, err := h.Codec.Decode(data) // Assign may extend the record in place
+		if err != nil {
+			return err
+		}
+		if err := h.out.add(h.Assign(own, start, start+h.Size), false, len(data)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -21,6 +21,8 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 	s.timers = newSchedule(env)
 	env.persist(&s.forgotten)
 	env.OnFlush(s.keys.flush)
+	s.dropped = env.lateOutlet()
+	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
 	return s
 }
 
@@ -40,6 +42,8 @@ type foldedSessions[In, Out any] struct {
 	forgotten int64    // the highest end that has expired
 	watermark int64
 	key, buf  []byte
+	dropped   lateOutlet
+	kept      *closedSessions // nil if results are final; otherwise it replaces sessionKey.closed
 }
 
 // span is an open session.
@@ -89,7 +93,7 @@ func (s *foldedSessions[In, Out]) Push(batch []Change[In]) error {
 			}
 		}
 	}
-	return nil
+	return s.out.flush()
 }
 
 func (s *foldedSessions[In, Out]) add(v In, t int64) error {
@@ -104,8 +108,13 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	}
 	if t < s.watermark {
 		if late, err := s.late(e, t); err != nil || late {
-			s.env.Late++
-			return errors.Join(err, s.keys.trim())
+			return errors.Join(err, s.dropped(v, s.watermark), s.keys.trim())
+		}
+	}
+	corrects := t < s.watermark && s.kept != nil
+	if corrects {
+		if err := s.reopen(e, t); err != nil {
+			return err
 		}
 	}
 
@@ -123,7 +132,10 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	}
 	s.keys.grow(e, len(k.newest.data)-e.size)
 	s.keys.touch(e, true)
-	return s.keys.trim()
+	if corrects { // the record's session may have closed already
+		err = s.timers.drain(s.watermark, s.fire)
+	}
+	return errors.Join(err, s.keys.trim())
 }
 
 // place merges the span of one record with the sessions within a gap of it, and stores the result.
@@ -184,6 +196,9 @@ func (s *foldedSessions[In, Out]) eachEarlier(
 // late reports whether a record behind the watermark would change a session that may have been emitted. It
 // applies the rules of session.late, which explains them.
 func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, error) {
+	if s.kept != nil {
+		return s.kept.tooLate(t), nil
+	}
 	if t+s.Gap < s.watermark {
 		if open, err := s.overlaps(e, t, t+s.Gap); err != nil || !open {
 			return true, err
@@ -222,6 +237,9 @@ func (s *foldedSessions[In, Out]) Advance(watermark int64) error {
 	if err := s.timers.drain(watermark, s.fire); err != nil {
 		return err
 	}
+	if err := s.kept.advanceTo(watermark, nil); err != nil {
+		return err
+	}
 	return s.out.advance(watermark)
 }
 
@@ -239,7 +257,11 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 			next = min(next, closes)
 			return false, nil
 		}
-		k.closed = open.last + s.Gap
+		if s.kept == nil {
+			k.closed = open.last + s.Gap
+		} else if err := s.kept.put(e.key, open); err != nil {
+			return false, err
+		}
 		v, err := s.Codec.Decode(open.data)
 		if err != nil {
 			return false, err

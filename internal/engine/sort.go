@@ -64,6 +64,7 @@ func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) 
 		out:       newEmitter(env, out),
 		records:   newSchedule(env),
 		watermark: Start,
+		late:      env.lateOutlet(),
 	}
 	env.persist(&s.sequence)
 	// With DenseRank any number of records can be within the limit, so a heap of Limit keys cannot bound them.
@@ -78,6 +79,7 @@ type sorter[T any] struct {
 	Ordering[T]
 	env     *Env
 	closes  func(T) int64
+	late    lateOutlet
 	out     emitter[T]
 	records schedule // closing time, partition, order, sequence → length up to the order, record
 	// best has the lowest Limit keys of each partition, so that other records need not be stored. It
@@ -93,7 +95,9 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 	for _, c := range batch {
 		closes := s.closes(c.Value)
 		if closes <= s.watermark {
-			s.env.Late++
+			if err := s.late(c.Value, s.watermark); err != nil {
+				return err
+			}
 			continue
 		}
 		s.buf = s.Partition(appendTime(s.buf[:0], closes), c.Value)

@@ -1,6 +1,9 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"errors"
+)
 
 // Hopping describes windows [start, start+Size) whose starts are the multiples of Slide. They are
 // tumbling windows if Slide equals Size.
@@ -18,6 +21,7 @@ type Hopping[In, Out any] struct {
 // still open. A record is late if any of its windows has closed.
 func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 	h := &hop[In]{watermark: Start}
+	dropped := env.lateOutlet()
 	h.Sink = FlatMap(env, func(v In, emit func(Out) error) error {
 		t, ok := spec.Time(v)
 		if !ok {
@@ -32,7 +36,7 @@ func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 			}
 		}
 		if late {
-			env.Late++
+			return dropped(v, h.watermark)
 		}
 		return nil
 	}, out)
@@ -59,7 +63,8 @@ type Sessions[In, Out any] struct {
 	Time  func(In) (int64, bool) // false drops the record
 	Codec Codec[In]
 	// Assign returns the record as a member of the session whose records span [first, last].
-	Assign func(v In, first, last int64) Out
+	Assign     func(v In, first, last int64) Out
+	Correction Correction
 }
 
 // Session returns an operator that emits the records of a session when the watermark is more than
@@ -72,6 +77,11 @@ func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
 	env.persist(&s.sequence, &s.forgotten)
+	s.dropped = env.lateOutlet()
+	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
+	if s.kept != nil {
+		s.keptRecords = timeline{Store: env.Open()}
+	}
 	return s
 }
 
@@ -89,6 +99,10 @@ type session[In, Out any] struct {
 	watermark int64
 	sequence  int64
 	buf       []byte
+
+	dropped     lateOutlet
+	kept        *closedSessions // nil if results are final; otherwise it replaces closed
+	keptRecords timeline        // like records, for the sessions in kept
 }
 
 // sequenceSize is the length of the sequence number that keeps otherwise equal keys apart, in order of
@@ -103,16 +117,18 @@ func (s *session[In, Out]) Push(batch []Change[In]) error {
 			}
 		}
 	}
-	return nil
+	return s.out.flush()
 }
 
 func (s *session[In, Out]) add(v In, t int64) error {
 	s.buf = s.Key(s.buf[:0], v)
 	key := string(s.buf)
 	if t < s.watermark {
+		if s.kept != nil {
+			return s.correct(key, v, t)
+		}
 		if late, err := s.late(key, t); err != nil || late {
-			s.env.Late++
-			return err
+			return errors.Join(err, s.dropped(v, s.watermark))
 		}
 	}
 
@@ -122,6 +138,11 @@ func (s *session[In, Out]) add(v In, t int64) error {
 	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
 		return err
 	}
+	return s.setTimer(key, t)
+}
+
+// setTimer sets the timer of a record at t.
+func (s *session[In, Out]) setTimer(key string, t int64) error {
 	closes := sessionCloses(t, s.Gap)
 	s.timers.expect(closes)
 	return s.timers.Put(timeKey("", closes)+key, "")
@@ -191,17 +212,7 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 		s.closed.Clear()
 		s.expiry.Clear()
 	} else {
-		err = s.timers.drain(watermark, func(timer, _ string) error {
-			key := timer[timeSize:]
-			last := readTime(timer) - s.Gap - 1
-			if continues, err := s.hasRecord(key, last+1, last+s.Gap); err != nil || continues {
-				return err
-			}
-			if err := s.remember(key, last+s.Gap); err != nil {
-				return err
-			}
-			return s.emit(key, Start, last) // the key's earlier sessions had earlier timers
-		})
+		err = errors.Join(s.timers.drain(watermark, s.fire), s.kept.advanceTo(watermark, s.forgetRecords))
 		if err == nil {
 			err = s.expiry.drain(watermark, s.forget)
 		}
@@ -210,6 +221,21 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 		return err
 	}
 	return s.out.advance(watermark)
+}
+
+// fire emits the session that ends with the record of a timer, unless a later record continues it.
+func (s *session[In, Out]) fire(timer, _ string) error {
+	key := timer[timeSize:]
+	last := readTime(timer) - s.Gap - 1
+	if continues, err := s.hasRecord(key, last+1, last+s.Gap); err != nil || continues {
+		return err
+	}
+	if s.kept == nil {
+		if err := s.remember(key, last+s.Gap); err != nil {
+			return err
+		}
+	}
+	return s.emit(key, Start, last) // the key's earlier sessions had earlier timers
 }
 
 func splitTimedKey(stored string) (key string, t int64) {
@@ -242,16 +268,24 @@ func (s *session[In, Out]) closeAll() error {
 // emit emits a key's records in [from, last] as one session.
 func (s *session[In, Out]) emit(key string, from, last int64) error {
 	first := End
-	return s.records.between(key, from, last, func(stored, data string) (bool, error) {
+	keep := s.kept != nil && s.watermark != End
+	err := s.records.between(key, from, last, func(stored, data string) (bool, error) {
 		_, t := splitTimedKey(stored)
 		first = min(first, t)
 		v, err := s.Codec.Decode(data)
 		if err == nil && s.watermark != End {
 			err = s.records.Delete(stored)
 		}
+		if err == nil && keep {
+			err = s.keptRecords.Put(stored, data)
+		}
 		if err != nil {
 			return false, err
 		}
 		return true, s.out.add(s.Assign(v, first, last), false, len(data))
 	})
+	if err != nil || !keep || first == End {
+		return err
+	}
+	return s.kept.put(key, span{first: first, last: last})
 }

@@ -71,6 +71,7 @@ func (a *aggregate) describe(q *Query) (string, []node) {
 	if slices.ContainsFunc(a.calls, a.needsSet) {
 		held += ", and each distinct value"
 	}
+	text += describeCorrection(a.correction)
 	return text + q.state(held, held+", until the window closes", !a.updating), []node{a.input}
 }
 
@@ -107,6 +108,8 @@ func (a *aggregate) start(r *run, out sink) {
 	}
 	if !a.updating {
 		spec.Closes = a.closing.compile(a.from)
+		spec.Correction = a.correction
+		r.env.OnLate = r.lateRows("aggregate", a.from, a.state, a.calls)
 	}
 	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
@@ -458,15 +461,16 @@ func (f *aggregator) decodeSlots(data string, slots []slot) (err error) {
 
 func (a *aggregate) stored() (string, fields) {
 	return "aggregate", fields{
-		"input":    &a.input,
-		"store":    &a.store,
-		"keys":     &a.keys,
-		"stars":    &a.stars,
-		"calls":    &a.calls,
-		"state":    &a.state,
-		"closing":  &a.closing,
-		"updating": &a.updating,
-		"retracts": &a.retracts,
-		"from":     &a.from,
+		"input":      &a.input,
+		"store":      &a.store,
+		"keys":       &a.keys,
+		"stars":      &a.stars,
+		"calls":      &a.calls,
+		"state":      &a.state,
+		"closing":    &a.closing,
+		"updating":   &a.updating,
+		"retracts":   &a.retracts,
+		"from":       &a.from,
+		"correction": &a.correction,
 	}
 }

@@ -61,8 +61,8 @@ func (a *aggregate) mergeable() bool {
 
 func (a *aggregate) isStar(key int) bool { return key < len(a.stars) && a.stars[key] }
 
-// usePanes puts a combine below the windows that an aggregate reads. It returns nil if it cannot.
-func (b *binder) usePanes(a *aggregate) *combine {
+// panedWindow returns the windows that an aggregate reads, if their rows can be aggregated in panes.
+func (a *aggregate) panedWindow() *window {
 	w, ok := a.input.(*window)
 	if !ok || w.slide > w.size || !a.mergeable() || slices.Contains(a.stars, true) {
 		return nil
@@ -71,6 +71,15 @@ func (b *binder) usePanes(a *aggregate) *combine {
 	ofWindow := func(e *expr) bool { return e.only(func(c *column) bool { return c.owner == w.id }) }
 	if slices.ContainsFunc(a.calls, func(e *expr) bool { return !w.below(e) }) ||
 		slices.ContainsFunc(a.keys, func(e *expr) bool { return !ofWindow(e) && !w.below(e) }) {
+		return nil
+	}
+	return w
+}
+
+// usePanes puts a combine below the windows that an aggregate reads. It returns nil if it cannot.
+func (b *binder) usePanes(a *aggregate) *combine {
+	w := a.panedWindow()
+	if w == nil {
 		return nil
 	}
 
@@ -89,7 +98,7 @@ func (b *binder) usePanes(a *aggregate) *combine {
 		w.keys[i] = c.key(e, false)
 	}
 	for i, e := range a.keys {
-		if !ofWindow(e) {
+		if !e.only(func(c *column) bool { return c.owner == w.id }) {
 			a.keys[i] = c.key(e, false)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 
 // column is a value that one node produces for each row.
 type column struct {
-	owner int // the ID of that node
+	owner int    // the ID of that node
+	label string // its name in a late row, unless it is the column of a scan
 
 	// These two are for planning, and not part of stored plans.
 	typ     value.Type

@@ -44,7 +44,9 @@ func TestWindowsThatMergeRowsTreatLateRowsAlike(t *testing.T) {
 		columns + `, k FROM HOP(t, ms, INTERVAL '2 s', INTERVAL '5 s') GROUP BY k, window_start, window_end`,
 		columns + ` FROM HOP(t, ms, INTERVAL '1 s', INTERVAL '3 s') GROUP BY window_start, window_end`,
 	} {
-		v, err := planView(t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS "+text)
+		v, err := planView(
+			t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v WITH (partitions = 2, corrections = 0) AS "+text,
+		)
 		must(t, err)
 		for _, s := range seed.Each(6) {
 			got, late := v.runDisordered(t, s)

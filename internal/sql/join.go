@@ -266,6 +266,7 @@ func (j *join) start(r *run, out sink) {
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 
+	out, retain := j.retained(r, out)
 	var row value.Row // reused until a pair matches
 	leftSink, rightSink := engine.Join(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
 		Left:  j.describeSide(r, left, classes[left]),
@@ -290,6 +291,7 @@ func (j *join) start(r *run, out sink) {
 			return result, true
 		},
 	}, out)
+	leftSink, rightSink = retain(leftSink, rightSink)
 	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
 }
@@ -306,6 +308,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 		Codec:    value.RowCodec{Width: len(j.from[side])},
 		Outer:    j.outer[side],
 		Retracts: j.retracts[side],
+		Late:     r.lateRows("join", j.from[side], nil, nil),
 		Key: func(dst []byte, row value.Row) ([]byte, int64, bool) {
 			for i, key := range keys {
 				v := key(row)
@@ -355,6 +358,7 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 func (j *join) stored() (string, fields) {
 	f := fields{
 		"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper,
+		"correction": &j.correction,
 	}
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{

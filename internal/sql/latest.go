@@ -28,7 +28,13 @@ func (l *latest) push(conds []*expr) node {
 
 func (*latest) follow(*binder) bool { return true }
 
-func (*latest) bound(*expr, bool) (int64, bool) { return 0, false }
+// bound lets a window take its time from the records of a view. A change to a row of a closed window is late.
+func (l *latest) bound(e *expr, claim bool) (int64, bool) {
+	if !l.local {
+		return 0, false
+	}
+	return l.input.bound(e, claim)
+}
 
 func (l *latest) prune(needed []*column) []*column {
 	l.input = exact(l.input)

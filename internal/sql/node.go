@@ -48,6 +48,8 @@ type base struct {
 	id    int
 	span  syntax.Span
 	store string // of a step with state in a persistent query
+	// correction is set in the steps of a view that apply late rows to closed windows.
+	correction engine.Correction
 }
 
 func (b *base) newColumn() *column { return &column{owner: b.id} }

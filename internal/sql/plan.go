@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -74,6 +75,7 @@ type storedColumn struct {
 	Pseudo   string        `json:"pseudo,omitempty"`
 	Path     []TableColumn `json:"path,omitempty"`
 	Optional bool          `json:"optional,omitempty"`
+	Label    string        `json:"label,omitempty"`
 }
 
 type storedExpr struct {
@@ -83,6 +85,11 @@ type storedExpr struct {
 	Value    []byte        `json:"value,omitempty"`
 	Distinct bool          `json:"distinct,omitempty"`
 	At       [2]int        `json:"at"`
+}
+
+type storedCorrection struct {
+	Keep    int64 `json:"keep_ms"`
+	Counted bool  `json:"counted,omitempty"`
 }
 
 type storedClosing struct {
@@ -98,6 +105,9 @@ func (q *Query) Encode() (json.RawMessage, error) {
 		Text:    q.source[q.statement.Start:q.statement.End],
 		Output:  q.Table(),
 		Key:     q.keyNames,
+	}
+	if timed(q.root) {
+		q.labelColumns()
 	}
 	e.node(q.root)
 	if e.err != nil {
@@ -155,6 +165,11 @@ func (e *planEncoder) field(field any) any {
 		return each(*p, e.expr)
 	case *[][]*expr:
 		return each(*p, func(all []*expr) []*storedExpr { return each(all, e.expr) })
+	case *engine.Correction:
+		if p.Keep == 0 {
+			return nil
+		}
+		return storedCorrection(*p)
 	case *closing:
 		return each(*p, func(k closingKey) storedClosing { return storedClosing{e.expr(k.expr), k.lag} })
 	case *[]direction:
@@ -172,7 +187,7 @@ func (e *planEncoder) column(c *column) *int {
 		i = len(e.plan.Columns)
 		e.indexes[c] = len(e.plan.Columns)
 		path := each(c.path, func(n syntax.Name) TableColumn { return TableColumn{Name: n.Text, Quoted: n.Quoted} })
-		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional})
+		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional, c.label})
 	}
 	return &i
 }
@@ -213,7 +228,7 @@ func DecodePlan(data []byte) (*Plan, error) {
 	d.err = json.Unmarshal(data, &d.plan)
 	for _, c := range d.plan.Columns {
 		path := each(c.Path, func(c TableColumn) syntax.Name { return syntax.Name{Text: c.Name, Quoted: c.Quoted} })
-		d.columns = append(d.columns, &column{pseudo: c.Pseudo, path: path, optional: c.Optional})
+		d.columns = append(d.columns, &column{pseudo: c.Pseudo, path: path, optional: c.Optional, label: c.Label})
 	}
 	for _, step := range d.plan.Steps {
 		d.nodes = append(d.nodes, d.step(step))
@@ -304,6 +319,8 @@ func (d *planDecoder) field(field any, data json.RawMessage) {
 		*p = each(decoded[[]*storedExpr](d, data), d.expr)
 	case *[][]*expr:
 		*p = each(decoded[[][]*storedExpr](d, data), func(all []*storedExpr) []*expr { return each(all, d.expr) })
+	case *engine.Correction:
+		*p = engine.Correction(decoded[storedCorrection](d, data))
 	case *closing:
 		*p = each(decoded[[]storedClosing](d, data), func(k storedClosing) closingKey {
 			return closingKey{d.expr(k.Key), k.Lag}

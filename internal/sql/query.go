@@ -150,6 +150,9 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if q.options.Follow {
 		q.Retracts = q.root.follow(b)
 	}
+	if q.Persistent && b.err == nil {
+		q.planCorrections(b, s, p.outputs)
+	}
 	return p.outputs
 }
 

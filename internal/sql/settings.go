@@ -19,6 +19,10 @@ type Settings struct {
 	Grace             int64 `json:"grace_ms"`
 	Idle              int64 `json:"idle_ms"`
 	Retention         int64 `json:"retention_ms,omitempty"` // of an append-only view; 0 for no limit
+
+	// corrections is for how long late rows correct closed windows: 0 for final results, and negative if the
+	// option is not set. The steps of the plan store it.
+	corrections int64
 }
 
 // maxPartitions limits the partitions of a persistent query.
@@ -42,7 +46,7 @@ func (b *binder) options(given []syntax.Option, known map[string]func(syntax.Nam
 }
 
 func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Settings {
-	s := Settings{Grace: grace.Milliseconds(), Idle: idle.Milliseconds()}
+	s := Settings{Grace: grace.Milliseconds(), Idle: idle.Milliseconds(), corrections: -1}
 	count := func(v syntax.Name, most int) int {
 		n, err := strconv.Atoi(v.Text)
 		if err != nil || n < 1 || n > most {
@@ -71,6 +75,7 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 		"replication_factor": func(v syntax.Name) { s.ReplicationFactor = int16(count(v, math.MaxInt16)) },
 		"grace":              duration(&s.Grace, 0),
 		"idle":               duration(&s.Idle, 0),
+		"corrections":        duration(&s.corrections, 0),
 		"retention":          duration(&s.Retention, 1),
 	})
 	return s

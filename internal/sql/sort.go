@@ -47,7 +47,9 @@ func (s *sort) push(conds []*expr) node {
 
 func (s *sort) follow(b *binder) bool {
 	s.retracts = s.input.follow(b)
-	s.closing = findClosing(s.input, s.partition)
+	if !s.retracts {
+		s.closing = findClosing(s.input, s.partition)
+	}
 	if s.rank == nil && !s.retracts && s.directions[0] == (direction{}) { // the zero direction is ascending
 		if lag, ok := s.input.bound(s.order[0], false); ok {
 			s.closing = closing{{s.order[0], lag}}
@@ -99,6 +101,7 @@ func (s *sort) describe(q *Query) (string, []node) {
 	if len(s.partition) > 0 {
 		text += " for each " + q.text(", ", s.partition)
 	}
+	text += describeCorrection(s.correction)
 	return text + q.state(held, held+" of open windows", !s.updating), []node{s.input}
 }
 
@@ -125,6 +128,12 @@ func (s *sort) start(r *run, out sink) {
 		s.input.start(r, engine.Top(r.stateOf(&s.base), spec, s.retracts, out))
 		return
 	}
+	r.env.OnLate = r.lateRows("rank", s.from, nil, nil)
+	if s.correction.Keep > 0 {
+		closes := s.closing.compile(s.from)
+		s.input.start(r, engine.CorrectedSort(r.stateOf(&s.base), spec, closes, s.retracts, s.correction, out))
+		return
+	}
 	if s.byWindow { // Sort counts within each window, but OFFSET and LIMIT apply to the whole result
 		spec.Offset = 0
 		out = engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
@@ -147,5 +156,6 @@ func (s *sort) stored() (string, fields) {
 		"retracts":   &s.retracts,
 		"numbered":   &s.numbered,
 		"from":       &s.from,
+		"correction": &s.correction,
 	}
 }

@@ -18,6 +18,7 @@ import (
 // is in its stores.
 type task struct {
 	ctx      topology.Context
+	plan     *Plan
 	stage    *stage
 	run      *run
 	scans    []*taskScan       // all read the stage's one topic; a task has either scans or readers
@@ -39,7 +40,7 @@ type taskScan struct {
 
 func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topology.Task, err error) {
 	defer recoverAsError(&err)
-	t := &task{ctx: ctx, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
+	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.run = &run{
 		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
 		ctx:      context.Background(),
@@ -50,6 +51,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		// Caches get half of a budget, and durable stores use none of it.
 		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}
+	t.run.env.Now = ctx.Now
 	for i, x := range s.outputs {
 		if x == nil {
 			p.root.start(t.run, newResultWriter(t, i, p))
@@ -213,6 +215,8 @@ func (t *task) Flush() (err error) {
 	err = env.Flush()
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
+	t.ctx.Corrected(env.Corrected)
+	env.Corrected = 0
 	if env.Late > 0 {
 		t.ctx.Late(env.Late)
 		env.Late = 0
@@ -220,7 +224,7 @@ func (t *task) Flush() (err error) {
 			t.late = true
 			t.run.Warn(
 				"rows were late, and may be missing from the result; " +
-					"SHOW QUERIES counts them, and the options grace and idle set how long to wait",
+					"SHOW QUERIES counts them and names the topic that has them",
 			)
 		}
 	}

@@ -67,6 +67,9 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 				sub.Outputs = append(sub.Outputs, topology.Output{Topic: x.topic, Internal: true})
 			}
 		}
+		if t.Watermarks {
+			sub.Outputs = append(sub.Outputs, topology.Output{Late: true})
+		}
 		for _, name := range s.stores { // the key of a row can be several times as long as the row
 			sub.Stores = append(sub.Stores, topology.StoreSpec{
 				Name:    name,
@@ -94,7 +97,7 @@ func (s *stage) collect(n node) {
 		return
 	case *scan:
 		s.topic = n.topic
-		s.timed = n.time != nil
+		s.timed = s.timed || n.time != nil
 	}
 	_, f := n.stored()
 	if store, ok := f["store"].(*string); ok && *store != "" {

@@ -262,10 +262,13 @@ func TestViewRecords(t *testing.T) {
 		{
 			query: `SELECT count(*) AS n FROM HOP(t, ms, INTERVAL '5 s', INTERVAL '10 s') GROUP BY window_end`,
 			steps: []string{
-				`{"ms":1} {"ms":2} {"ms":7999}`, ``, `{"ms":8000} {"ms":17980000000000}`, `={"n":2}`,
-				`{"ms":3} {"ms":4} {"ms":13000}`, `={"n":6}`,
+				`{"ms":1} {"ms":2} {"ms":7999}`,
+				``,
+				`{"ms":8000} {"ms":17980000000000}`,
+				`{"_1":"1970-01-01T00:00:05.000Z"}={"n":2}`,
+				`{"ms":3} {"ms":4} {"ms":13000}`,
+				`{"_1":"1970-01-01T00:00:05.000Z"}={"n":4} {"_1":"1970-01-01T00:00:10.000Z"}={"n":6}`,
 			},
-			late: 2,
 		},
 	} {
 		v, err := planView(t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v AS "+c.query)
@@ -371,7 +374,7 @@ func TestLateRowsOfAViewAreLoggedOnce(t *testing.T) {
 		t,
 		topics{"t": nil},
 		nil,
-		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, ms, INTERVAL '1 s') GROUP BY window_end`,
+		`CREATE MATERIALIZED VIEW v WITH (corrections = 0) AS `+countsBySecond,
 	)
 	must(t, err)
 	plan, err := sql.DecodePlan(v.Plan)

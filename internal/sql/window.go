@@ -37,15 +37,17 @@ func (w *window) push(conds []*expr) node {
 }
 
 func (w *window) follow(b *binder) bool {
-	ok := !w.input.follow(b)
+	retracts := w.input.follow(b)
+	ok := !retracts || !w.session && readsView(w.input)
 	if ok {
 		w.lag, ok = w.input.bound(w.time, true)
 	}
 	if !ok {
 		b.failLive(w.time.span, "%s cannot be the time of a window, because it has no watermark: "+
-			"use a time from the topic's records, that of an interval join, or the window_end of another window", excerpt(b.source, w.time.span))
+			"use a time from the topic's records, that of an interval join, or the window_end of another window; "+
+			"SESSION also needs rows that never change, as in a view WITH (corrections = 0)", excerpt(b.source, w.time.span))
 	}
-	return false
+	return retracts
 }
 
 // bound follows from when rows are emitted. A session is emitted once the watermark has passed its end. A row
@@ -78,6 +80,9 @@ func (w *window) describe(q *Query) (string, []node) {
 	text += " on " + q.text("", []*expr{w.time})
 	if len(w.keys) > 0 {
 		text += " for each " + q.text(", ", w.keys)
+	}
+	if w.session {
+		text += describeCorrection(w.correction)
 	}
 	switch {
 	case w.session && w.state != nil:
@@ -121,9 +126,11 @@ func (w *window) start(r *run, out sink) {
 		)
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
+	r.env.OnLate = w.lateRows(r)
 	if w.session {
 		spec := engine.Sessions[value.Row, value.Row]{
 			Gap: w.size, Key: c.key(w.keys), Time: time, Codec: value.RowCodec{Width: len(w.from), Spare: 2},
+			Correction: w.correction,
 			Assign: func(row value.Row, first, last int64) value.Row {
 				return append(row, value.Time(first), value.Time(last+w.size))
 			},
@@ -138,7 +145,7 @@ func (w *window) start(r *run, out sink) {
 	} else {
 		var rows arena
 		out = engine.Hop(r.env, engine.Hopping[value.Row, value.Row]{
-			Size: w.size, Slide: w.slide, Time: time, KeepLate: w.keepLate,
+			Size: w.size, Slide: w.slide, Time: time, KeepLate: w.keepLate || w.correction.Keep > 0,
 			Assign: func(row value.Row, start, end int64) value.Row {
 				return rows.extend(row, value.Time(start), value.Time(end))
 			},
@@ -157,7 +164,7 @@ func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) 
 		}
 	}
 	return engine.HopPanes(r.stateOf(&w.base), engine.Hopping[value.Row, value.Row]{
-		Size: w.size, Slide: w.slide, Time: time,
+		Size: w.size, Slide: w.slide, Time: time, KeepLate: w.correction.Keep > 0,
 		Assign: func(row value.Row, start, end int64) value.Row {
 			return append(row, value.Time(start), value.Time(end))
 		},
@@ -291,17 +298,18 @@ func (c closing) compile(layout []*column) func(value.Row) int64 {
 
 func (w *window) stored() (string, fields) {
 	return "window", fields{
-		"input":     &w.input,
-		"store":     &w.store,
-		"time":      &w.time,
-		"slide":     &w.slide,
-		"size":      &w.size,
-		"session":   &w.session,
-		"keys":      &w.keys,
-		"lag":       &w.lag,
-		"keep_late": &w.keepLate,
-		"state":     &w.state,
-		"calls":     &w.calls,
-		"from":      &w.from,
+		"input":      &w.input,
+		"store":      &w.store,
+		"time":       &w.time,
+		"slide":      &w.slide,
+		"size":       &w.size,
+		"session":    &w.session,
+		"keys":       &w.keys,
+		"lag":        &w.lag,
+		"keep_late":  &w.keepLate,
+		"state":      &w.state,
+		"calls":      &w.calls,
+		"from":       &w.from,
+		"correction": &w.correction,
 	}
 }

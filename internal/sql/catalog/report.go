@@ -38,20 +38,22 @@ type Progress struct {
 	Holder     string `json:"holder,omitempty"`    // a partition, such as orders-2
 	Late       int64  `json:"late"`
 	Bad        int64  `json:"bad"`
+	Corrected  int64  `json:"corrected,omitempty"` // late rows that were applied to closed windows
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
 	// DataLoss describes the last truncation of a topic that the runner has found since it started.
 	DataLoss string `json:"data_loss,omitempty"`
-	// Counts has the shares of Late and Bad by task. The last report of a runner that has crashed lists
+	// Counts has the shares of Late, Bad and Corrected by task. The last report of a runner that has crashed lists
 	// the same tasks as that of its successor.
 	Counts map[string]Counts `json:"counts,omitempty"`
 }
 
 // Counts are the late and bad records of a task, over its life on all runners.
 type Counts struct {
-	Late int64 `json:"late"`
-	Bad  int64 `json:"bad"`
+	Late      int64 `json:"late"`
+	Bad       int64 `json:"bad"`
+	Corrected int64 `json:"corrected,omitempty"`
 }
 
 // The values of Progress.State. Of those of several runners, the one that is listed first describes the query.

@@ -296,8 +296,13 @@ func (q *query) progress() (catalog.Progress, totals) {
 			p.Tasks = p.Tasks + 1
 			p.Late = p.Late + t.Late
 			p.Bad = p.Bad + t.Bad
-			if t.Late+t.Bad > 0 {
-				p.Counts[fmt.Sprintf("%d_%d", t.Subtopology, t.Partition)] = catalog.Counts{Late: t.Late, Bad: t.Bad}
+			p.Corrected += t.Corrected
+			if t.Late+t.Bad+t.Corrected > 0 {
+				p.Counts[fmt.Sprintf("%d_%d", t.Subtopology, t.Partition)] = catalog.Counts{
+					Late:      t.Late,
+					Bad:       t.Bad,
+					Corrected: t.Corrected,
+				}
 			}
 		}
 	}

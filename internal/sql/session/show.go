@@ -21,6 +21,9 @@ type Query struct {
 	Runners int
 }
 
+// LateTopic returns the topic that has the query's late rows. It exists if the query has a watermark.
+func (q Query) LateTopic() string { return sql.LateTopic(q.Application()) }
+
 // Queries returns the materialized views and the other persistent queries, in the order of their names.
 func (s *Session) Queries(ctx context.Context) ([]Query, error) {
 	c, err := s.begin(sql.Options{})
@@ -92,12 +95,18 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 		q.Lag = q.Lag + p.Lag
 		q.Late = q.Late + p.Late
 		q.Bad = q.Bad + p.Bad
+		q.Corrected += p.Corrected
 		q.StateBytes = q.StateBytes + p.StateBytes
 		for task, n := range p.Counts { // a task that several runners report counts once
 			was := counted[task]
 			q.Late = q.Late - min(was.Late, n.Late)
 			q.Bad = q.Bad - min(was.Bad, n.Bad)
-			counted[task] = catalog.Counts{Late: max(was.Late, n.Late), Bad: max(was.Bad, n.Bad)}
+			q.Corrected -= min(was.Corrected, n.Corrected)
+			counted[task] = catalog.Counts{
+				Late:      max(was.Late, n.Late),
+				Bad:       max(was.Bad, n.Bad),
+				Corrected: max(was.Corrected, n.Corrected),
+			}
 		}
 		q.LastError = cmp.Or(q.LastError, p.LastError)
 		q.LastBad = cmp.Or(q.LastBad, p.LastBad)
@@ -137,12 +146,16 @@ func (c *call) show(ctx context.Context, open Opener) error {
 	}
 	var rows []value.Row
 	for _, q := range queries {
-		var lag, watermark, late, bad, size value.Value
+		var lag, watermark, late, bad, size, corrected, lateTopic value.Value
 		if q.Tasks > 0 {
 			lag = value.Int(q.Lag)
 			late = value.Int(q.Late)
 			bad = value.Int(q.Bad)
 			size = value.Int(q.StateBytes)
+			corrected = value.Int(q.Corrected)
+		}
+		if q.Late > 0 {
+			lateTopic = text(q.LateTopic())
 		}
 		if q.Watermark != nil && value.ValidTime(*q.Watermark) {
 			watermark = value.Time(*q.Watermark)
@@ -151,6 +164,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 			text(q.Name), text(string(q.Kind)), text(q.State), value.Int(int64(q.Runners)), lag, watermark,
 			text(q.Holder), late, bad, size,
 			text(q.LastError), text(q.LastBad), text(q.Table.Topic), text(q.Owner), text(q.Text), text(q.DataLoss),
+			corrected, lateTopic,
 		})
 	}
 	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == "no runner" }) {
@@ -159,7 +173,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 	// Scripts select columns by their position, so a new one goes at the end.
 	columns := []string{
 		"name", "kind", "state", "runners", "lag", "watermark", "held_by", "late", "bad", "state_bytes",
-		"last_error", "last_bad", "topic", "owner", "query", "data_loss",
+		"last_error", "last_bad", "topic", "owner", "query", "data_loss", "corrected", "late_topic",
 	}
 	return writeRows(open, columns, rows)
 }

@@ -1,0 +1,140 @@
+package engine
+
+import "errors"
+
+// Correction describes how an operator treats the records of windows that have closed. With the zero value its
+// results are final, and it drops such records. Otherwise the stores must be durable.
+type Correction struct {
+	// Keep is for how many milliseconds of wall time the state of a closed window stays. Until then a late record
+	// retracts the window's result, and emits the new one.
+	Keep int64
+	// Counted means that late records count in Env.Corrected. They do not if an earlier step has counted them.
+	Counted bool
+}
+
+// lateOutlet takes a record that came too late to be used in full, and the watermark at that time.
+type lateOutlet func(v any, watermark int64) error
+
+// lateOutlet returns the outlet of the operator that is being built.
+func (e *Env) lateOutlet() lateOutlet {
+	report := e.OnLate
+	e.OnLate = nil
+	return func(v any, watermark int64) error {
+		e.Late++
+		if report == nil {
+			return nil
+		}
+		return report(v, watermark)
+	}
+}
+
+// retention turns a span of wall time into a point in event time, the horizon: it is the watermark as it was
+// Keep ago. The windows that closed up to the horizon can no longer be corrected, and their state is deleted.
+type retention struct {
+	Correction
+	env     *Env
+	marks   schedule // wall time → the watermark that becomes the horizon then
+	horizon int64
+	noted   int64 // the last watermark in marks
+}
+
+// marksPerKeep is the number of watermarks that are stored over the time to keep.
+const marksPerKeep = 1024
+
+func newRetention(env *Env, c Correction) *retention {
+	r := &retention{Correction: c, env: env, marks: newSchedule(env), horizon: Start, noted: Start}
+	env.persist(&r.horizon)
+	return r
+}
+
+// advance notes a watermark, and moves the horizon.
+func (r *retention) advance(watermark int64) error {
+	now := r.env.Now()
+	err := r.marks.drain(now, func(_, stored string) error {
+		r.horizon = max(r.horizon, readTime(stored))
+		return nil
+	})
+	if err != nil || watermark <= r.noted || watermark == End {
+		return err
+	}
+	r.noted = watermark
+	step := max(r.Keep/marksPerKeep, 1)
+	due := floor(now+r.Keep, step) + step
+	r.marks.expect(due)
+	return r.marks.Put(timeKey("", due), timeKey("", watermark))
+}
+
+// count notes that a late record has been applied.
+func (r *retention) count() {
+	if r.Counted {
+		r.env.Corrected++
+	}
+}
+
+// maxExpired limits the entries that one watermark deletes from a store. The windows of a history all close at
+// once, and so expire at once, but their deletions must fit into a transaction.
+const maxExpired = 8192
+
+var errPause = errors.New("enough entries have expired for now")
+
+// expire deletes entries up to the horizon, and calls f for each unless it is nil.
+func (r *retention) expire(s *schedule, f func(key, value string) error) error {
+	deleted := 0
+	err := s.drain(r.horizon, func(key, value string) error {
+		if f != nil {
+			if err := f(key, value); err != nil {
+				return err
+			}
+		}
+		deleted++
+		if deleted == maxExpired {
+			s.expect(readTime(key))
+			return errPause
+		}
+		return nil
+	})
+	if errors.Is(err, errPause) {
+		return nil
+	}
+	return err
+}
+
+// Retained makes an operator that emits at once, such as an inner join, keep its state beyond the watermark. The
+// operator writes to Output and is fed through Input. It sees only the horizon, and out gets the watermark.
+type Retained[T any] struct {
+	out    Sink[T]
+	merged []Sink[T]
+}
+
+// Retain returns the wrapper for an operator with a number of inputs.
+func Retain[T any](inputs int, out Sink[T]) *Retained[T] {
+	return &Retained[T]{out: out, merged: Merge(inputs, out)}
+}
+
+// Output returns the sink for the operator's results.
+func (r *Retained[T]) Output() Sink[T] { return withoutWatermarks[T]{r.out} }
+
+// Input wraps an input of the operator.
+func (r *Retained[T]) Input(env *Env, index int, c Correction, input Sink[T]) Sink[T] {
+	return &retainedInput[T]{Sink: input, out: r.merged[index], retention: newRetention(env, c)}
+}
+
+type withoutWatermarks[T any] struct{ Sink[T] }
+
+func (withoutWatermarks[T]) Advance(int64) error { return nil }
+
+type retainedInput[T any] struct {
+	Sink[T]
+	out       Sink[T]
+	retention *retention
+}
+
+func (r *retainedInput[T]) Advance(watermark int64) error {
+	if err := r.retention.advance(watermark); err != nil {
+		return err
+	}
+	if err := r.Sink.Advance(r.retention.horizon); err != nil {
+		return err
+	}
+	return r.out.Advance(watermark)
+}

@@ -1,0 +1,208 @@
+package engine
+
+import (
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+)
+
+// CorrectedSort is Sort for results that late records correct, and for an input that may have retractions.
+// The Offset must be 0.
+//
+// Open windows go through Sort. Their records are also packed into a journal, which is cheap. Only when a late
+// record arrives is the journal of its window loaded into Top, which then keeps the result up to date.
+func CorrectedSort[T any](
+	env *Env, spec Ordering[T], closes func(T) int64, retractions bool, c Correction, out Sink[T],
+) Sink[T] {
+	s := &correctedSort[T]{
+		codec:       spec.Codec,
+		closes:      closes,
+		retractions: retractions,
+		late:        env.lateOutlet(),
+		blocks:      map[int64][]byte{},
+		watermark:   Start,
+	}
+	if retractions && spec.Ranking == RowNumber {
+		// Top breaks ties by the records' bytes, and must find the ranks that Sort has emitted.
+		order := spec.Order
+		spec.Order = func(dst []byte, v T) []byte { return s.codec.Append(order(dst, v), v) }
+	}
+	final := spec
+	if !retractions { // a record outside the result can never enter it, so the journal needs only the result
+		final.Number = func(v T, rank int64) T {
+			s.note(v)
+			if spec.Number == nil {
+				return v
+			}
+			return spec.Number(v, rank)
+		}
+	}
+	s.open = Sort(env, final, closes, out)
+
+	s.journal = newSchedule(env)
+	s.deferred = newSchedule(env)
+	s.loaded = newSchedule(env)
+	updating := spec
+	updating.Partition = func(dst []byte, v T) []byte { return spec.Partition(appendTime(dst, closes(v)), v) }
+	s.top = &top[T]{Ordering: updating, out: newEmitter(env, out), records: s.loaded.Store, retractions: retractions}
+	s.retention = newRetention(env, c)
+	env.persist(&s.sequence, &s.top.sequence)
+	env.OnFlush(s.writeJournal)
+	return s
+}
+
+type correctedSort[T any] struct {
+	*retention
+	codec       Codec[T]
+	closes      func(T) int64
+	retractions bool
+	late        lateOutlet
+	open        Sink[T]
+	top         *top[T]
+
+	journal  schedule         // closing time, sequence → records, each after its length
+	deferred schedule         // closing time, sequence → a record that was retracted while its window was open
+	loaded   schedule         // the records of top
+	blocks   map[int64][]byte // what has not been written to the journal, by closing time
+	buffered int              // the bytes in blocks
+	failure  error            // of a write to the journal
+
+	watermark   int64
+	sequence    int64
+	corrections []Change[T]
+	buf         []byte
+}
+
+func (s *correctedSort[T]) Push(batch []Change[T]) error {
+	open := batch[:0]
+	for _, c := range batch {
+		var err error
+		switch closes := s.closes(c.Value); {
+		case closes <= s.horizon:
+			err = s.late(c.Value, s.watermark)
+		case closes <= s.watermark:
+			s.count()
+			s.corrections = append(s.corrections, c)
+		case c.Retract: // Sort cannot take it, so it corrects the result as soon as that is emitted
+			s.deferred.expect(closes)
+			err = s.deferred.Put(s.nextKey(closes), string(s.codec.Append(nil, c.Value)))
+		default:
+			open = append(open, c)
+			if s.retractions {
+				s.note(c.Value)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(s.failure, s.open.Push(open), s.correct())
+}
+
+func (s *correctedSort[T]) nextKey(closes int64) string {
+	s.sequence++
+	return string(binary.BigEndian.AppendUint64(appendTime(nil, closes), uint64(s.sequence)))
+}
+
+// note adds a record to the journal.
+func (s *correctedSort[T]) note(v T) {
+	closes := s.closes(v)
+	s.buf = s.codec.Append(s.buf[:0], v)
+	block := binary.AppendUvarint(s.blocks[closes], uint64(len(s.buf)))
+	s.blocks[closes] = append(block, s.buf...)
+	s.buffered += len(s.buf) + 1
+	if s.buffered >= blockBytes {
+		s.failure = s.writeJournal()
+	}
+}
+
+func (s *correctedSort[T]) writeJournal() error {
+	for _, closes := range slices.Sorted(maps.Keys(s.blocks)) {
+		s.journal.expect(closes)
+		if err := s.journal.Put(s.nextKey(closes), string(s.blocks[closes])); err != nil {
+			return err
+		}
+	}
+	clear(s.blocks)
+	s.buffered = 0
+	return s.failure
+}
+
+// correct applies the collected changes to closed windows.
+func (s *correctedSort[T]) correct() error {
+	if len(s.corrections) == 0 {
+		return nil
+	}
+	if err := s.writeJournal(); err != nil {
+		return err
+	}
+	for _, c := range s.corrections {
+		if err := s.load(s.closes(c.Value)); err != nil {
+			return err
+		}
+	}
+	err := s.top.Push(s.corrections)
+	clear(s.corrections)
+	s.corrections = s.corrections[:0]
+	return err
+}
+
+// load moves what the journal has of a window into top.
+func (s *correctedSort[T]) load(closes int64) error {
+	s.loaded.expect(closes)
+	window := timeKey("", closes)
+	return s.journal.Scan(window, after(window), func(key, block string) (_ bool, err error) {
+		for block != "" {
+			var data string
+			if data, block, err = cutSized(block); err != nil {
+				return false, err
+			}
+			if err := s.top.restore(data); err != nil {
+				return false, err
+			}
+		}
+		return true, s.journal.Delete(key)
+	})
+}
+
+// restore stores an encoded record that the emitted results already reflect.
+func (t *top[T]) restore(record string) error {
+	v, err := t.Codec.Decode(record)
+	if err != nil {
+		return err
+	}
+	t.loaded = false
+	t.buf = t.Order(t.Partition(t.buf[:0], v), v)
+	split := len(t.buf)
+	t.sequence++
+	if t.retractions {
+		t.buf = append(t.buf, record...)
+	} else {
+		t.buf = binary.BigEndian.AppendUint64(t.buf, uint64(t.sequence))
+	}
+	key := string(t.buf)
+	data, _, err := t.records.Get(key)
+	if err != nil {
+		return err
+	}
+	count, _ := uvarint(data)
+	t.buf = binary.AppendUvarint(binary.AppendUvarint(t.buf[:0], count+1), uint64(split))
+	return t.records.Put(key, string(t.buf)+record)
+}
+
+func (s *correctedSort[T]) Advance(watermark int64) error {
+	s.watermark = watermark
+	if err := s.open.Advance(watermark); err != nil {
+		return err
+	}
+	err := s.deferred.drain(watermark, func(_, data string) error {
+		v, err := s.codec.Decode(data)
+		if err != nil {
+			return err
+		}
+		s.corrections = append(s.corrections, Change[T]{Value: v, Retract: true})
+		return s.correct()
+	})
+	return errors.Join(err, s.failure, s.advance(watermark), s.expire(&s.journal, nil), s.expire(&s.loaded, nil))
+}

@@ -1,0 +1,142 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// defaultCorrections is for how many milliseconds of wall time a closed window of a view can be corrected.
+const defaultCorrections = value.Day
+
+// planCorrections lets late rows correct the closed windows of a view, unless its records must be appended. It
+// runs after follow, which has planned final results.
+func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output) {
+	setsRecord := slices.ContainsFunc(outputs, func(o output) bool { return isRecordColumn(o.name) })
+	appends := s.Kind != syntax.CreateView || !q.Retracts && (q.Settings.Retention > 0 || setsRecord)
+	keep := q.Settings.corrections
+	switch {
+	case keep > 0 && appends:
+		b.fail(s.Name.Span, "the option corrections needs a view that is keyed by its rows: "+
+			"remove the option retention, and the columns _key and _timestamp")
+		return
+	case keep == 0 || appends:
+		return
+	case keep < 0:
+		keep = defaultCorrections
+	}
+	if correct(q.root, keep) {
+		q.Retracts = true
+	}
+}
+
+// correct enables corrections in n and below it, and reports whether they make n retract rows. It does not
+// descend below a step that cannot take retractions, so the windows there keep their final results.
+func correct(n node, keep int64) (retracts bool) {
+	switch n := n.(type) {
+	case *filter, *project, *unnest, *union:
+		for _, input := range inputsOf(n) {
+			retracts = correct(*input, keep) || retracts
+		}
+		return retracts
+	case *window:
+		n.correction = engine.Correction{Keep: keep, Counted: true}
+		return n.session || correct(n.input, keep)
+	case *aggregate:
+		return n.correct(keep)
+	case *sort:
+		return n.correct(keep)
+	case *join:
+		return n.correct(keep)
+	}
+	return false
+}
+
+func (a *aggregate) correct(keep int64) bool {
+	changes := correct(a.input, keep)
+	if changes && !a.groupsBySession() {
+		a.retracts = true
+	}
+	if a.updating {
+		return changes
+	}
+	a.correction = engine.Correction{Keep: keep, Counted: !changes}
+	return changes || a.retracts || len(a.calls) > 0 // a late row can only add a row to DISTINCT
+}
+
+// groupsBySession reports whether each group is one folded session. Its only row is then retracted as a whole,
+// which deletes the group, so the aggregates need not support retractions.
+func (a *aggregate) groupsBySession() bool {
+	w := a.panedWindow()
+	if w == nil || !w.session || a.updating {
+		return false
+	}
+	notGrouped := func(e *expr) bool { return !slices.ContainsFunc(a.keys, e.equal) }
+	splitsSession := func(e *expr) bool {
+		ofWindow := e.only(func(c *column) bool { return c.owner == w.id })
+		return !ofWindow && !slices.ContainsFunc(w.keys, e.equal)
+	}
+	return !slices.ContainsFunc(w.keys, notGrouped) && !slices.ContainsFunc(a.keys, splitsSession)
+}
+
+func (s *sort) correct(keep int64) bool {
+	if s.byWindow { // the order of the records is the result
+		return false
+	}
+	changes := correct(s.input, keep)
+	s.retracts = s.retracts || changes
+	if !s.updating {
+		s.correction = engine.Correction{Keep: keep, Counted: !changes}
+	}
+	return true
+}
+
+func (j *join) correct(keep int64) (retracts bool) {
+	if j.outer != [2]bool{} || !j.windowed && !j.unbounded {
+		return false
+	}
+	for side, input := range j.inputs {
+		if correct(input, keep) {
+			j.retracts[side] = true
+			retracts = true
+		}
+	}
+	if j.windowed {
+		j.correction.Keep = keep
+	}
+	return retracts
+}
+
+// retained wraps the output of a join on windows that are corrected, so that it keeps their rows. The returned
+// function wraps the inputs, and must be called right after the operator is built.
+func (j *join) retained(r *run, out sink) (sink, func(leftSink, rightSink sink) (sink, sink)) {
+	if j.correction.Keep == 0 {
+		return out, func(leftSink, rightSink sink) (sink, sink) { return leftSink, rightSink }
+	}
+	retained := engine.Retain(len(j.inputs), out)
+	return retained.Output(), func(leftSink, rightSink sink) (sink, sink) {
+		leftSink = retained.Input(r.env, left, j.correction, leftSink)
+		return leftSink, retained.Input(r.env, right, j.correction, rightSink)
+	}
+}
+
+// describeCorrection returns the clause of EXPLAIN for a step's closed windows.
+func describeCorrection(c engine.Correction) string {
+	if c.Keep == 0 {
+		return ""
+	}
+	return "; late rows correct it for " + interval(c.Keep)
+}
+
+// readsView reports whether the changes of n are those of a view's topic. Its rows have times like any records.
+func readsView(n node) bool {
+	switch n := n.(type) {
+	case *latest:
+		return n.local
+	case *filter, *project, *unnest:
+		return readsView(*inputsOf(n)[0])
+	}
+	return false
+}

@@ -1,0 +1,125 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// LateTopic returns the topic with the dropped late rows of the persistent query that has an application ID.
+func LateTopic(application string) string { return topology.LateTopic(application) }
+
+// lateRows returns the function that writes the late rows of a step to the query's late topic, for
+// engine.Env.OnLate. It is nil outside a runner.
+//
+// If state is not nil, the rows are partial aggregates of the calls. Their results are written instead of that
+// column. A row that is late for its own partition is aggregated alone, so these are its values.
+func (r *run) lateRows(step string, layout []*column, state *column, calls []*expr) func(any, int64) error {
+	if r.task == nil || !r.task.plan.timed() {
+		return nil
+	}
+	var columns []Column
+	for i, c := range layout {
+		if c != state {
+			columns = append(columns, Column{Name: c.lateName(i)})
+		}
+	}
+	at := slices.Index(layout, state)
+	var partials *aggregator
+	if at >= 0 {
+		partials = &aggregator{problems: r.problems}
+		for _, e := range calls {
+			columns = append(columns, Column{Name: excerpt(r.query.source, e.span)})
+			partials.calls = append(partials.calls, aggregateCall{expr: e})
+		}
+	}
+	encoder := newEncoder(columns)
+
+	return func(v any, watermark int64) error {
+		row, _ := v.(value.Row)
+		if partials != nil {
+			acc := accumulator{slots: make([]slot, len(calls))}
+			if data := row[at].S; data != "" { // an empty state only marks a time; see combine
+				if err := partials.decodeSlots(data, acc.slots); err != nil {
+					return err
+				}
+			}
+			row = slices.Concat(row[:at], row[at+1:], partials.result(&acc))
+		}
+		return r.task.writeLate(step, watermark, encoder.Encode(row).Value)
+	}
+}
+
+// lateRows is run.lateRows for the input of a window, which may be partial aggregates.
+func (w *window) lateRows(r *run) func(any, int64) error {
+	for n := w.input; ; n = *inputsOf(n)[0] {
+		switch n := n.(type) {
+		case *exchange, *project:
+		case *combine:
+			return r.lateRows("window", w.from, n.columns[len(n.keys)], n.calls)
+		default:
+			return r.lateRows("window", w.from, nil, nil)
+		}
+	}
+}
+
+// writeLate writes a record to the late topic, which follows the outputs of the stage.
+func (t *task) writeLate(step string, watermark int64, row []byte) error {
+	var at value.Value
+	if value.ValidTime(watermark) {
+		at = value.Time(watermark)
+	}
+	if len(row) > maxRowBytes {
+		row = []byte("null")
+	}
+	record := topology.Record{Time: t.ctx.Now()}
+	record.Value = fmt.Appendf(nil, `{"view":%s,"step":%s,"watermark":%s,"row":%s}`,
+		value.AppendQuoted(nil, t.plan.output.Topic), value.AppendQuoted(nil, step), value.AppendJSON(nil, at), row)
+	return t.ctx.Emit(len(t.stage.outputs), &record)
+}
+
+// timed reports whether rows can be late.
+func (p *Plan) timed() bool { return timed(p.root) }
+
+// lateName returns the name of a column in a late row, given its position.
+func (c *column) lateName(position int) string {
+	switch {
+	case c.label != "":
+		return c.label
+	case c.scan != nil:
+		return c.name()
+	}
+	return fmt.Sprint("_", position+1)
+}
+
+// labelColumns names the computed columns as the query has written them, because a stored plan does not keep
+// what computes each.
+func (q *Query) labelColumns() {
+	label := func(columns []*column, exprs []*expr) {
+		for i, e := range exprs {
+			if columns[i].label == "" {
+				columns[i].label = excerpt(q.source, e.span)
+			}
+		}
+	}
+	for _, input := range inputsOf(q.root) { // the result's own columns are never late
+		walk(*input, func(n node) {
+			switch n := n.(type) {
+			case *window:
+				n.begin.label = "window_start"
+				n.end.label = "window_end"
+			case *project:
+				label(n.columns, n.exprs)
+			case *aggregate:
+				label(n.columns, slices.Concat(n.keys, n.calls))
+			case *combine:
+				label(n.columns, n.keys)
+				if n.time != nil {
+					label(n.columns[len(n.columns)-1:], []*expr{n.time})
+				}
+			}
+		})
+	}
+}
