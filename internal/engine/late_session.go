@@ -90,7 +90,8 @@ func (s *foldedSessions[In, Out]) reopen(e *cached[sessionKey], t int64) error {
 		}
 		earlier := closed
 		if newest.last < closed.last {
-			earlier, *newest = *newest, closed
+			earlier = *newest
+			*newest = closed
 		}
 		if earlier.last != Start {
 			if err := s.putEarlier(e, earlier); err != nil {
