@@ -44,7 +44,14 @@ type SourceRecord struct {
 	// errors.tolerance does not apply, Done is not called, and Emit returns nil. Rejected runs
 	// within Emit, under the same rules as Done.
 	Rejected func(err error)
+	// AllPartitions writes a copy of the record to every partition of its topic. It is for a record that
+	// concerns all keys, such as a truncate event. Done then reports the copy in the last partition.
+	AllPartitions bool
 }
+
+// PartitionsHeader is the header that each copy of a record for all partitions has, if there are several.
+// Its value is their number, in decimal digits.
+const PartitionsHeader = "__ottla.partitions"
 
 // SourceTask is the worker's side of a running source task. Its methods are safe for concurrent
 // use.

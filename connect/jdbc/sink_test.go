@@ -249,6 +249,9 @@ func envelopes(d *db) {
 	d.want("SELECT * FROM shop_public_t ORDER BY id", "1|a 2|b")
 	d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).
 		put(t.event("c", 3, "c"), t.event("t", nil, nil), t.event("c", 4, "d"))
+	copied := t.event("t", nil, nil)
+	copied.Headers = []connect.Header{{Name: connect.PartitionsHeader, Value: "2"}}
+	d.wantError(d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).try(copied), "several partitions")
 	d.want("SELECT * FROM shop_public_t", "4|d")
 	d.sink(debeziumSink, replica(), props{
 		"table.name.format": "x_${source.table}", "field.exclude.list": "shop.public.t:name",

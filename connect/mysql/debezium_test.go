@@ -61,6 +61,9 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 	for _, side := range []side{java, ours} {
 		for mode, extra := range modes {
 			config := s.config(side.bootstrap, mode, extra)
+			if config["skipped.operations"] == "" {
+				config["skipped.operations"] = "t" // Debezium's default
+			}
 			config[divergenceProperty] = "ignore" // the changes replace keys and tables
 			side.Do("PUT", "/connectors/"+mode+"/config", config, nil)
 		}

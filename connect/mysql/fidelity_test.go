@@ -24,6 +24,7 @@ func TestFidelity(t *testing.T) {
 		run("key_values", keepsKeyValues)
 		run("unique_key", followsReplacedUniqueKey)
 		run("divergences", reportsDivergences)
+		run("corrected", correctsDivergences)
 		run("renamed", readsRenamedTable)
 		run("labels", resolvesLabels)
 		run("stored_labels", looksUpLabelsInRows)
@@ -69,6 +70,7 @@ func keepsKeyValues(d *database) {
 func followsReplacedUniqueKey(d *database) {
 	d.exec("CREATE TABLE members (email varchar(40) NOT NULL, tenant int NOT NULL, UNIQUE KEY by_email (email))",
 		"INSERT INTO members VALUES ('a', 1)")
+	d.config["skipped.operations"] = "t"
 	d.expectKeys("email=a")
 	d.exec("ALTER TABLE members DROP INDEX by_email, ADD UNIQUE KEY by_tenant (email, tenant)",
 		"INSERT INTO members VALUES ('a', 2), ('a', 3), ('a', 4), ('a', 5)")
@@ -95,6 +97,7 @@ func followsReplacedUniqueKey(d *database) {
 
 func keepsKeysWhileBehind(d *database) {
 	d.config["table.exclude.list"] = "behind.copy"
+	d.config["skipped.operations"] = "t"
 	d.exec("CREATE TABLE t (a int, b int, PRIMARY KEY (b, a)); INSERT INTO t VALUES (1, 2)")
 	d.expectKeys("b=2,a=1")
 	d.exec(
@@ -107,7 +110,9 @@ func keepsKeysWhileBehind(d *database) {
 	d.expectKeys("b=4,a=3", "c=2,a=1", "c=2,a=1", "c=6,a=5", "s=xy,g=2")
 }
 
+// Without truncate events, the task cannot correct a topic.
 func reportsDivergences(d *database) {
+	d.config["skipped.operations"] = "t"
 	const create = "(id int PRIMARY KEY, g int AS (id + 1)) PARTITION BY RANGE (id) " +
 		"(PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE)"
 	for i, c := range []struct {
@@ -148,13 +153,29 @@ func reportsDivergences(d *database) {
 	}
 }
 
+func correctsDivergences(d *database) {
+	d.config["table.include.list"] = "corrected.t"
+	d.exec("CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) "+
+		"(PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE)", "INSERT INTO t VALUES (1), (6)")
+	d.expect("t r [1] first", "t r [6] last")
+	d.exec("ALTER TABLE t DROP PARTITION p")
+	d.oneByOne("t t", "t r [6]")
+	d.exec("CREATE TABLE copy LIKE t; INSERT INTO copy VALUES (7); RENAME TABLE t TO old, copy TO t")
+	d.oneByOne("t t", "t r [7]")
+	d.exec("ALTER TABLE t REMOVE PARTITIONING; ALTER TABLE t RENAME COLUMN id TO code")
+	d.expectKeys("", "code=7")
+	d.exec("TRUNCATE t")
+	d.expect("t t")
+	d.exec("ALTER TABLE t DROP PRIMARY KEY")
+	d.expectFailure("the task cannot correct that, because the table has no known key")
+}
+
 func readsRenamedTable(d *database) {
 	d.config["table.exclude.list"] = "renamed.staged"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, f float); INSERT INTO t VALUES (1, 1.2345678)")
 	d.expect("t r [1 1.2345678] last")
 	d.exec("CREATE TABLE staged LIKE t; INSERT INTO staged VALUES (2, 1.2345678), (3, 0); RENAME TABLE staged TO u")
 	d.oneByOne("u r [2 1.2345678]", "u r [3 0]")
-	d.config["skipped.operations"] = "none"
 	d.exec("DROP TABLE u; CREATE TABLE u (s char(1) PRIMARY KEY) SELECT 'a' AS s")
 	d.oneByOne("u t", "u c [a]")
 }

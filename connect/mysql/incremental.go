@@ -98,8 +98,7 @@ func (s *stream) continueSnapshot(ctx context.Context) (err error) {
 		case c == nil, c.stale:
 			err = s.nextChunk(ctx)
 		case c.failure != nil:
-			s.warn(s.requests.Tables[0].Abandoned(c.failure))
-			s.finishTable()
+			err = s.abandon(c.failure)
 		default:
 			if err = s.emitChunk(ctx, c); err == nil {
 				err = s.tick(ctx, event{kind: eventHeartbeat})

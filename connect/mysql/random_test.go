@@ -167,7 +167,7 @@ type scenario struct {
 func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 	c.reset()
 	r := rand.New(rand.NewPCG(n, 0))
-	strict := r.IntN(8) == 0
+	strict := r.IntN(16) == 0
 	s := &scenario{
 		workload: &workload{Rand: r, db: c.primary.db, mariaDB: c.mariaDB, gtids: gtids || c.mariaDB, counts: c.counts},
 		cluster:  c,
@@ -178,20 +178,22 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 		"table.include.list":                                `shop.t\d+,shop.zmarker`,
 		"database.ssl.mode":                                 c.spelling("disabled", "disable"),
 		"include.schema.changes":                            "false",
-		"skipped.operations":                                "none",
 		"gtid.ignore.on.recovery":                           fmt.Sprint(!gtids && c.mariaDB), // MariaDB always has them
 		historyPrefix + "store.only.captured.databases.ddl": "true",
 	})
 	if strict {
 		s.database.config[divergenceProperty] = "fail"
-		s.causes = append(s.causes, "was replaced by")
+		s.causes = append(s.causes, divergenceProperty+" is fail")
+	}
+	if !s.gtids {
+		s.causes = append(s.causes, "an incremental snapshot needs gtid_mode=ON")
 	}
 	defer func() {
 		if t.Failed() {
 			t.Log(strings.Join(s.trace, "\n"))
 		}
 	}()
-	err := s.act(strict, gtids)
+	err := s.act(gtids)
 	if err == nil {
 		s.compare()
 		return equalOutcome
@@ -206,16 +208,13 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 }
 
 // act runs the steps of a seed, until the task fails or has caught up with the last.
-func (s *scenario) act(strict, gtids bool) error {
+func (s *scenario) act(gtids bool) error {
 	const steps = 24
 	s.try("create", "CREATE TABLE zmarker (id int PRIMARY KEY)")
 	s.create("t0")
 	s.write()
 	failoverAt := s.IntN(2 * steps)
-	divergeAt := s.IntN(6 * steps)
-	if strict {
-		divergeAt = s.IntN(steps)
-	}
+	divergeAt := s.IntN(steps)
 	lags := s.IntN(2) == 0
 	var ends []string // of the primary's log, before each step
 	for step := range steps {
@@ -227,8 +226,8 @@ func (s *scenario) act(strict, gtids bool) error {
 			s.failOver(ends[max(0, step-1-s.IntN(5))], "lagging failover", "lagging replica", gtids)
 		case step == failoverAt:
 			s.failOver(ends[step], "failover", "", gtids)
-		case step == divergeAt:
-			s.diverge(strict)
+		case step == divergeAt && step > 0:
+			s.diverge()
 		case step == 0 || choice < 2:
 			if err := s.run(pick(s.Rand, 1, 2, 5, 10, 20, math.MaxInt), s.IntN(2) == 0); err != nil {
 				return err
@@ -336,7 +335,7 @@ func (*scenario) OnCommit(func(connect.Position)) {}
 
 func (*scenario) Reject(where string, cause error) error { return fmt.Errorf("%s: %w", where, cause) }
 
-// replay applies a record to its topic's rows. The key is its values in their order.
+// replay applies a record to its topic's rows. The key is its names and values in their order.
 func (s *scenario) replay(r *connect.SourceRecord) {
 	table := r.Topic[strings.LastIndexByte(r.Topic, '.')+1:]
 	value, _ := r.Value.(*connect.Struct)
@@ -351,8 +350,12 @@ func (s *scenario) replay(r *connect.SourceRecord) {
 		s.database.Errorf("%s has the key %v", summary(*r), r.Key)
 		return
 	}
+	keyText := fmt.Sprint(key.Values)
+	for _, f := range key.Schema.Fields {
+		keyText += " " + f.Name
+	}
 	if value == nil || value.Get("op") == "d" {
-		delete(s.topics[table], fmt.Sprint(key.Values))
+		delete(s.topics[table], keyText)
 		return
 	}
 	after := value.Get("after").(*connect.Struct)
@@ -360,7 +363,7 @@ func (s *scenario) replay(r *connect.SourceRecord) {
 	for i, f := range after.Schema.Fields {
 		row[identity(f.Name)] = strings.TrimPrefix(fmt.Sprint(after.Values[i]), "<nil>")
 	}
-	s.topics[table][fmt.Sprint(key.Values)] = row
+	s.topics[table][keyText] = row
 	s.marked = s.marked || table == "zmarker" && after.Get("id") == s.marker
 }
 

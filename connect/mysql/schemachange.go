@@ -38,12 +38,13 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 			return err
 		}
 	}
-	var note annotation
+	var decided verdict
 	if !s.resumesIn(e.end) {
-		if note.Warnings, err = s.judge(changes); err != nil {
+		if decided, err = s.judge(changes); err != nil {
 			return err
 		}
 	}
+	note := annotation{Warnings: decided.warnings}
 	if s.gtid.number != 0 {
 		note.GTID = s.gtid.String()
 	}
@@ -63,6 +64,9 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	s.reviewNulls(changes)
 	for _, change := range changes {
 		s.rewind(change)
+	}
+	for _, id := range decided.truncated {
+		changes = append(changes, ddl.Change{Kind: ddl.Truncate, ID: id})
 	}
 	return s.publish(ctx, e, changes)
 }
@@ -180,7 +184,7 @@ func (t *task) record(ctx context.Context, at offset, changes []ddl.Change, note
 // publish emits the records of a statement, and moves the position past it.
 func (s *stream) publish(ctx context.Context, e event, changes []ddl.Change) error {
 	s.locate(e, s.micros/1000*1000)
-	published := slices.DeleteFunc(s.withTruncations(changes), func(c ddl.Change) bool {
+	published := slices.DeleteFunc(slices.Clone(changes), func(c ddl.Change) bool {
 		if c.Kind == ddl.Truncate {
 			return !s.captures(c.ID) || s.Skips(cdc.Truncate) || s.catalog.Table(c.ID) == nil
 		}

@@ -10,7 +10,6 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
@@ -27,128 +26,73 @@ func divergenceProperties() connect.ConfigDef {
 		Name:    divergenceProperty,
 		Default: "adaptive",
 		Values:  []string{"adaptive", "fail", "warn", "ignore"},
-		Doc: "What a DDL statement does that changes rows or their keys without row events. `adaptive` fails the task " +
-			"if the topic then differs from the table, and warns if that is only possible or follows from the " +
-			"configuration. `ignore` does nothing, as Debezium does, and a start with it dismisses earlier warnings.",
+		Doc: "What a DDL statement does that changes rows or their keys without row events. `adaptive` corrects the " +
+			"topic with a truncate event and an incremental snapshot, and fails the task if it cannot. `ignore` does " +
+			"nothing, as Debezium does, and a start with it dismisses earlier warnings.",
 	}}
 }
 
 // divergence is a way in which a statement makes a table differ from what its topic says.
 type divergence struct {
+	table   cdc.TableID
 	message string
-	// tolerable is set if the two may still be equal, or the configuration leaves out such changes anyway.
+	stale   bool // the topic has records that only a truncate event removes
+	missing bool // it lacks rows, or would after that event
+	// tolerable is set if a warning is enough for a connector that skips truncate events or reads no rows.
 	tolerable bool
 }
 
-// judge returns the warnings about the changes of a statement, or an error if the task must stop before it.
-// It requests an incremental snapshot where that makes a topic complete.
-func (s *stream) judge(changes []ddl.Change) (warnings []string, err error) {
-	mode := s.cfg.String(divergenceProperty)
-	if mode == "ignore" {
-		return nil, nil
-	}
-	for _, change := range changes {
-		for _, d := range s.divergences(change, changes) {
-			if mode == "fail" || mode == "adaptive" && !d.tolerable {
-				return nil, fmt.Errorf("%s; %s, or to continue with a warning, set %s=warn",
-					d.message, reloadingSteps, divergenceProperty)
-			}
-			warnings = append(warnings, fmt.Sprintf("%s; %s, or to dismiss this, start once with %s=ignore",
-				d.message, reloadingSteps, divergenceProperty))
-		}
-	}
-	return warnings, nil
-}
-
 // divergences returns how a change, which the catalog already has, affects the captured tables.
-func (s *stream) divergences(c ddl.Change, statement []ddl.Change) (found []divergence) {
-	add := func(tolerable bool, format string, args ...any) {
-		found = append(found, divergence{fmt.Sprintf(format, args...), tolerable})
-	}
-	removal := s.Skips(cdc.Truncate) // like TRUNCATE, which then has no event either
+func (s *stream) divergences(c ddl.Change) (found []divergence) {
 	for _, u := range c.Unlogged {
-		if t := s.catalog.Table(u.Table); !s.captures(u.Table) || t != nil && t.Unwritten {
-			continue
-		}
-		switch u.Effect {
-		case ddl.RemovesRows:
-			add(removal, "%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
-		case ddl.AddsRows:
-			add(false, "%s changes the rows of %s without events, so its topic has other rows", u.Cause, u.Table)
-		case ddl.ChangesValues:
-			add(false, "%s changes values in %s without events, so its topic has the old ones", u.Cause, u.Table)
+		if t := s.catalog.Table(u.Table); s.captures(u.Table) && (t == nil || !t.Unwritten) {
+			found = append(found, unloggedDivergence(u))
 		}
 	}
 	if c.Kind != ddl.Create && c.Kind != ddl.Alter || !s.captures(c.ID) {
 		return found
 	}
-	if s.truncates(c) {
+	if c.Table != nil && s.catalog.Table(c.ID) == nil { // the statement uses the name only for an exchange
 		return found
 	}
 	hasRecords := c.Old != nil && !c.Old.Unwritten
-	if hasRecords && c.Table != nil {
-		found = append(found, s.keyDivergence(c)...)
-	}
 	renamed := c.Previous.Name != ""
 	bringsRows := renamed && (c.Table == nil || !c.Table.Unwritten)
+	isEmpty := c.Kind == ddl.Create || renamed && !bringsRows
+	if hasRecords && c.Table != nil && (!isEmpty || s.Skips(cdc.Truncate)) {
+		found = append(found, s.keyDivergence(c)...)
+	}
+	d := divergence{table: c.ID, stale: hasRecords, missing: bringsRows, tolerable: true}
 	switch {
-	case !renamed && c.Kind == ddl.Alter, isOnlineChange(c):
+	case !renamed && c.Kind == ddl.Alter, isOnlineChange(c) && !isEmpty:
+		return found
 	case hasRecords && bringsRows:
-		add(true, "%s was replaced by %s without events, so its topic is right only if both had the same rows",
-			c.ID, c.Previous)
+		d.message = fmt.Sprintf("%s was replaced by %s without events, "+
+			"so its topic is right only if both had the same rows", c.ID, c.Previous)
 	case hasRecords:
-		add(true, "%s was replaced by a new table without events, so its topic keeps the old rows", c.ID)
+		d.message = fmt.Sprintf("%s was replaced by a new table without events, so its topic keeps the old rows", c.ID)
 	case !bringsRows, s.position.cursor != nil: // an interrupted snapshot starts again, and reads them
-	case !s.requestRows(c, statement):
-		add(s.captures(c.Previous) || !s.readsRows(),
-			"%s was renamed to %s without events, so the topic of that name lacks its rows", c.Previous, c.ID)
+		return found
+	default:
+		d.message = fmt.Sprintf("%s was renamed to %s without events, so the topic of that name lacks its rows",
+			c.Previous, c.ID)
+		d.tolerable = s.captures(c.Previous) || !s.readsRows()
 	}
-	return found
+	return append(found, d)
 }
 
-// truncates reports whether a change replaces a table with an empty one, and gets the event of a truncation.
-func (s *stream) truncates(c ddl.Change) bool {
-	isEmpty := c.Kind == ddl.Create || c.Previous.Name != "" && c.Table != nil && c.Table.Unwritten
-	return isEmpty && c.Old != nil && !c.Old.Unwritten && !s.Skips(cdc.Truncate) &&
-		s.cfg.String(divergenceProperty) != "ignore"
-}
-
-// withTruncations returns the changes of a statement, followed by the truncations that they amount to.
-func (s *stream) withTruncations(changes []ddl.Change) []ddl.Change {
-	all := slices.Clone(changes)
-	for _, c := range changes {
-		if s.truncates(c) {
-			all = append(all, ddl.Change{Kind: ddl.Truncate, ID: c.ID})
-		}
+func unloggedDivergence(u ddl.Unlogged) divergence {
+	d := divergence{table: u.Table, stale: true, missing: true}
+	switch u.Effect {
+	case ddl.RemovesRows:
+		d.message = fmt.Sprintf("%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
+		d.tolerable = true
+	case ddl.AddsRows:
+		d.message = fmt.Sprintf("%s changes the rows of %s without events, so its topic has other rows", u.Cause, u.Table)
+	case ddl.ChangesValues:
+		d.message = fmt.Sprintf("%s changes values in %s without events, so its topic has the old ones", u.Cause, u.Table)
 	}
-	return all
-}
-
-// requestRows starts an incremental snapshot of a table that has got a new name, and reports whether it
-// could. It does not for a table that the statement replaces, which is usually dropped soon.
-func (s *stream) requestRows(c ddl.Change, statement []ddl.Change) bool {
-	replaced := slices.ContainsFunc(statement, func(other ddl.Change) bool { return other.ID == c.Previous })
-	wanted := s.readsRows() && s.SnapshotTables.Match(c.ID.String()) && s.SelectOverride(c.ID) == ""
-	// Without GTIDs, it would have to write to the database.
-	possible := (s.mariaDB || s.done != nil && s.variables["gtid_mode"] == "ON") && s.hasSortKey(c.Table)
-	if replaced || !wanted || !possible {
-		return false
-	}
-	next, err := s.requests.Add(incremental.Request{Schema: c.ID.Namespace, Table: c.ID.Name})
-	if err != nil { // there are too many
-		return false
-	}
-	s.requests = next
-	return true
-}
-
-// hasSortKey reports whether a table can be read in chunks. definition may be nil.
-func (s *stream) hasSortKey(definition *ddl.Table) bool {
-	if definition == nil {
-		return false
-	}
-	t, err := s.describeTable(definition, s.sourceSchema)
-	return err == nil && (&chunk{table: t}).chooseKey("") == nil
+	return d
 }
 
 // isOnlineChange reports whether a renaming is one with which gh-ost or pt-online-schema-change swaps a
@@ -165,7 +109,7 @@ func isOnlineChange(c ddl.Change) bool {
 }
 
 // keyDivergence reports a change after which the records of a row have another key than its earlier
-// ones. A new name of a key column is not one.
+// ones. The names of its columns are part of a key.
 func (s *stream) keyDivergence(c ddl.Change) []divergence {
 	before := s.keyFields(c.Old)
 	after := s.keyFields(c.Table)
@@ -178,17 +122,21 @@ func (s *stream) keyDivergence(c ddl.Change) []divergence {
 		}
 		return strings.EqualFold(name, b.column.Name) && convertAlike(a, b)
 	})
-	if same {
+	sameNames := slices.EqualFunc(before, after, func(a, b *field) bool { return a.column.Name == b.column.Name })
+	if same && sameNames {
 		return nil
 	}
 	return []divergence{{
+		table:   c.ID,
+		stale:   true,
+		missing: true,
 		message: fmt.Sprintf(
 			"the key of %s changes from %s to %s, so new records do not replace the earlier ones of their rows",
 			c.ID,
 			describeKey(before),
 			describeKey(after),
 		),
-		tolerable: len(before) == 0, // none did before either
+		tolerable: same || len(before) == 0, // the values still identify a row, or none did before either
 	}}
 }
 

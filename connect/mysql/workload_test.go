@@ -3,7 +3,6 @@ package mysql
 import (
 	"database/sql"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -172,14 +171,12 @@ func (w *workload) swap(kind, table, condition string) bool {
 	)
 }
 
-// rename gives a table a name that none has had. Without GTIDs, the task cannot read its rows.
+// rename gives a table a name that none has had.
 func (w *workload) rename(table string) {
-	if w.gtids {
-		w.try("rename table", "RENAME TABLE %s TO t%d", table, w.next())
-	}
+	w.try("rename table", "RENAME TABLE %s TO t%d", table, w.next())
 }
 
-// migrate runs DDL after which the topic must still equal the table.
+// migrate runs everyday DDL.
 func (w *workload) migrate() {
 	t := pick(w.Rand, w.tables()...)
 	a, b := w.keyColumns(t)
@@ -212,37 +209,34 @@ func (w *workload) migrate() {
 	)()
 }
 
-// diverge runs DDL that changes rows or keys without row events. With strict, that includes the
-// statements for which only the mode "fail" stops the task.
-func (w *workload) diverge(strict bool) {
+// diverge runs DDL that changes rows or keys without row events.
+func (w *workload) diverge() {
 	t := pick(w.Rand, w.tables()...)
 	a, b := w.keyColumns(t)
-	choices := map[string]func(){
-		"the key of": func() {
+	pick(w.Rand,
+		func() {
 			w.rekey(t)
 			w.try("write", "INSERT IGNORE %s (%s, %s, v) VALUES (1, 'm', -1), (1, 'n', -2)", t, a, b)
 		},
-		"PARTITION removes rows": func() {
+		func() {
 			w.partition(t)
 			w.try("empty partition", "ALTER TABLE %s %s PARTITION p", t, pick(w.Rand, "DROP", "TRUNCATE"))
 		},
-		"EXCHANGE PARTITION": func() {
+		func() {
 			w.partition(t)
 			w.try("exchange partition", "CREATE TABLE other LIKE %s; ALTER TABLE other REMOVE PARTITIONING; "+
 				"ALTER TABLE %[1]s EXCHANGE PARTITION p WITH TABLE other", t)
 		},
-		"changes values": func() {
+		func() {
 			w.try("redefine generated column", "ALTER TABLE %s ADD h int AS (v + 1) STORED; "+
 				"UPDATE IGNORE %[1]s SET v = 1000 + %s; ALTER TABLE %[1]s MODIFY h int AS (v + 2) STORED", t, a)
 		},
-	}
-	if strict {
-		choices["was replaced by"] = func() { w.swap("swap with other rows", t, a+" > 9") }
-		choices["lacks its rows"] = func() { w.try("rename table", "RENAME TABLE %s TO t%d", t, w.next()) }
-	}
-	cause := pick(w.Rand, slices.Sorted(maps.Keys(choices))...)
-	w.causes = append(w.causes, cause)
-	choices[cause]()
+		func() { w.swap("swap with other rows", t, a+" > 9") },
+		func() {
+			other := pick(w.Rand, w.tables()...)
+			w.try("exchange names", "RENAME TABLE %s TO t999, %s TO %[1]s, t999 TO %[2]s", t, other)
+		},
+	)()
 }
 
 // queryRows returns the rows of a query as text. NULL is empty.

@@ -113,8 +113,13 @@ type tableInfo struct {
 	identified  bool   // its replica identity allows updates and deletes to be published
 	usableKey   bool   // its primary key can be its replica identity
 	readable    bool
+	owned       bool // the role has the rights of its owner
 	rowSecurity bool
 	rows        int64 // an estimate
+
+	file        uint32 // relfilenode
+	alteredXID  uint32 // the transaction that last wrote its row of pg_class
+	attachedXID uint32 // the one that made it a partition
 
 	createdAsPartition bool   // it was never attached, so it never had rows outside its parent
 	generated          string // the values of attgenerated that its columns have
@@ -135,7 +140,9 @@ const tablesQuery = `SELECT c.oid, nspname, relname, relkind = 'p', relkind = 'r
 		EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate AND indisvalid),
 		relispartition AND EXISTS (SELECT FROM pg_attribute a JOIN pg_attribute s USING (attrelid)
 			WHERE attrelid = c.oid AND s.attnum = -1 AND a.attnum > 0 AND a.attinhcount > 0 AND a.xmin = s.xmin AND a.cmin = s.cmin),
-		coalesce(g.kinds, ''), coalesce(g.identity, '')
+		coalesce(g.kinds, ''), coalesce(g.identity, ''),
+		relfilenode, c.xmin::text::int8, coalesce((SELECT max(h.xmin::text::int8) FROM pg_inherits h WHERE inhrelid = c.oid), 0),
+		pg_has_role(relowner, 'USAGE')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indimmediate AND i.indisvalid
 			AND (relreplident = 'd' AND i.indisprimary OR relreplident = 'i' AND i.indisreplident),
@@ -152,6 +159,7 @@ func listTables(ctx context.Context, conn *pgx.Conn, s *settings) (tables []tabl
 		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified,
 		&t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
 		&t.usableKey, &t.createdAsPartition, &t.generated, &t.identityGenerated,
+		&t.file, &t.alteredXID, &t.attachedXID, &t.owned,
 	}, func() error {
 		tables = append(tables, t)
 		t = tableInfo{}

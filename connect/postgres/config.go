@@ -128,7 +128,8 @@ func replicationProperties() connect.ConfigDef {
 			Name:    "publication.autocreate.mode",
 			Default: "all_tables",
 			Values:  []string{"all_tables", "filtered", "no_tables", "disabled"},
-			Doc: "How to create a missing publication. With `filtered`, the task also adds captured tables, " +
+			Doc: "How to create a missing publication. Only an explicit `all_tables` creates it `FOR ALL TABLES`. " +
+				"With `filtered`, the task also adds captured tables, " +
 				"and each start removes the others.",
 		},
 		{

@@ -69,7 +69,10 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 	pg.Exec("postgres", script("setup.sql"))
 	for _, s := range []side{java, ours} {
 		for mode, extra := range modes() {
-			s.Do("PUT", "/connectors/"+mode+"/config", configFor(pg, "postgres", mode, s.name+"_"+mode, extra), nil)
+			// These are Debezium's defaults.
+			settings := map[string]string{"skipped.operations": "t", autocreateProperty: "all_tables"}
+			maps.Copy(settings, extra)
+			s.Do("PUT", "/connectors/"+mode+"/config", configFor(pg, "postgres", mode, s.name+"_"+mode, settings), nil)
 		}
 		for mode := range modes() {
 			awaitStreaming(t, pg, s.name+"_"+mode)

@@ -305,6 +305,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	t := s.incremental.table
 	source := s.newSourceBlock()
 	s.incremental.chunk = nil
+	s.dropChecksum(s.position.requests.Tables[0].ID().String())
 	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}

@@ -47,11 +47,20 @@ type topicState struct {
 	Member uint32   `json:"member,omitempty"` // the OID of the publication's entry that covers the table
 	Parts  oidSet   `json:"parts,omitempty"`  // the partitions whose changes are sent under its name
 	Absent bool     `json:"absent,omitempty"` // the catalog lacked it when the ledger was last settled
+	Summed bool     `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
+
+	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions
+	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the last truncation of all of them
 
 	Origin      origin `json:"origin,omitempty"` // set until the ledger is settled
 	Unread      unread `json:"unread,omitempty"`
 	UnreadParts oidSet `json:"unreadParts,omitempty"`
 	Flaw        flaw   `json:"flaw,omitempty"`
+}
+
+// inDoubt reports whether the topic may differ from its table.
+func (t topicState) inDoubt() bool {
+	return t.Origin != "" || t.Unread != "" || t.Flaw != "" || len(t.UnreadParts) > 0
 }
 
 // origin is what a table was before it began to feed a topic.
@@ -79,6 +88,7 @@ const (
 	flawRekeyed     flaw = "rekeyed"
 	flawRepublished flaw = "republished"
 	flawGap         flaw = "gap"
+	flawPartition   flaw = "partition"
 )
 
 // sighting is a table as the stream or the catalog shows it.
@@ -142,14 +152,13 @@ func (l *ledger) withTopic(name string, change func(*topicState)) *ledger {
 // note changes the ledger according to a sighting.
 func (l *ledger) note(s sighting) {
 	from := originCreated
+	var renamed topicState
 	if l.Others.has(s.oid) {
 		from = originExisting
 	}
 	if name, feeds := l.names[s.oid]; feeds && name != s.name {
 		from = originRenamed
-		if former := l.Topics[name]; former.Unread != "" || former.Origin == originExisting {
-			from = originExisting
-		}
+		renamed = l.Topics[name]
 		l.retire(name)
 	} else if feeds && !s.captured { // the configuration has changed, not the table
 		delete(l.Topics, name)
@@ -163,6 +172,7 @@ func (l *ledger) note(s sighting) {
 	switch {
 	case topic.OID != s.oid:
 		topic = l.assign(s, from)
+		topic.Member = renamed.Member
 	case topic.Key.equal(s.key):
 	case len(topic.Key.Names) == 0:
 		topic.Origin = originExisting
@@ -175,15 +185,17 @@ func (l *ledger) note(s sighting) {
 
 // assign makes a table the one that feeds the topic of its name, and returns the topic's state.
 func (l *ledger) assign(s sighting, from origin) topicState {
-	if former, ok := l.Topics[s.name]; ok {
+	former, occupied := l.Topics[s.name]
+	if occupied {
 		l.Others = l.Others.with(former.OID)
 		l.retire(s.name)
 	}
 	l.names[s.oid] = s.name
-	topic := topicState{OID: s.oid, Origin: from}
+	topic := topicState{OID: s.oid, Origin: from, Summed: true} // a new topic is empty
 	if i := slices.Index(l.Retired, s.name); i >= 0 {
 		l.Retired = slices.Delete(l.Retired, i, i+1)
 		topic.Flaw = flawReplaced
+		topic.Summed = former.Summed
 	}
 	return topic
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/testbed"
@@ -48,6 +50,10 @@ func TestMigrations(t *testing.T) {
 		"recreated_table":    recreatedTable,
 		"attached_partition": attachedPartition,
 		"replaced_table":     replacedTable,
+		"exact_copy":         exactCopy,
+		"later_tables":       laterTables,
+		"removed_partition":  removedPartition,
+		"later_row_filter":   laterRowFilter,
 		"renamed_key":        renamedKey,
 		"changed_key":        changedKey,
 		"unknown_key":        unknownKey,
@@ -93,6 +99,7 @@ func (d *database) rejects(want string) {
 func deferrableKey(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE seats (place int PRIMARY KEY DEFERRABLE); INSERT INTO seats VALUES (1)")
 	d.config["table.include.list"] = "public.t"
+	d.config[autocreateProperty] = "all_tables"
 	d.rejects("not captured (public.seats)")
 	d.config["table.include.list"] = "public.seats"
 	d.config["publication.autocreate.mode"] = "filtered"
@@ -108,6 +115,7 @@ func generatedIdentity(d *database) {
 	d.exec(`CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
 		CREATE TABLE posts (n int, twice int GENERATED ALWAYS AS (2 * n) STORED); ALTER TABLE posts REPLICA IDENTITY FULL`)
 	d.config["table.include.list"] = "public.t"
+	d.config[autocreateProperty] = "all_tables"
 	if d.version >= 18 {
 		d.exec(
 			"CREATE TABLE virtual (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * id)); ALTER TABLE virtual REPLICA IDENTITY FULL",
@@ -216,6 +224,7 @@ func addedUnreadable(d *database) {
 func recreatedTable(d *database) {
 	const create = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES "
 	d.exec(create + "(1)")
+	d.config["skipped.operations"] = "t"
 	d.config["publication.autocreate.mode"] = "filtered"
 	offsets := d.oneByOne(nil, "t r [1] last")
 	d.exec(create + "(2)")
@@ -223,7 +232,7 @@ func recreatedTable(d *database) {
 	s := d.start(offsets) // the warning outlasts a restart
 	d.awaitWarning("the topic may differ from the table for public.t, because the table was replaced")
 	offsets = d.stop(s)
-	d.config["skipped.operations"] = "none"
+	delete(d.config, "skipped.operations")
 	offsets = d.oneByOne(offsets, "t t", "t r [2] last")
 	d.config["skipped.operations"] = "t"
 	d.exec("INSERT INTO t VALUES (3)")
@@ -254,7 +263,82 @@ func replacedTable(d *database) {
 	d.exec("INSERT INTO t VALUES (2, 3); DELETE FROM t WHERE a = 1",
 		"ALTER TABLE t REPLICA IDENTITY DEFAULT; INSERT INTO t VALUES (4, 5)",
 		"CREATE TABLE copy (LIKE t INCLUDING ALL); INSERT INTO copy VALUES (6, 7); DROP TABLE t; ALTER TABLE copy RENAME TO t")
-	d.expectKeys(d.start(offsets), "b=3,a=2", "b=1,a=1", "b=1,a=1", "b=5,a=4", "b=7,a=6")
+	d.expectKeys(d.start(offsets), "b=3,a=2", "b=1,a=1", "b=1,a=1", "b=5,a=4", "null", "b=7,a=6")
+}
+
+// Only a copy with other rows gets a truncate event and a snapshot.
+func exactCopy(d *database) {
+	const swap = `CREATE TABLE copy (LIKE t INCLUDING ALL); INSERT INTO copy %s; DROP TABLE t;
+		ALTER TABLE copy RENAME TO t; ALTER TABLE t REPLICA IDENTITY FULL`
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 'a')")
+	d.config["table.include.list"] = "public.t"
+	offsets := d.oneByOne(nil, "t r [1, a] last")
+	d.exec("INSERT INTO t VALUES (2, 'b'); UPDATE t SET v = 'c' WHERE id = 1", fmt.Sprintf(swap, "TABLE t"))
+	offsets = d.oneByOne(offsets, "t c [2, b]", "t u [1, a] [1, c]")
+	s := d.start(offsets)
+	d.awaitSettled(s, "t")
+	d.exec("INSERT INTO t VALUES (3, 'd')")
+	d.expect(s, "t c [3, d]")
+	offsets = d.stop(s)
+	d.exec(fmt.Sprintf(swap, "SELECT id, replace(v, 'b', 'x') FROM t"))
+	d.oneByOne(offsets, "t t", "t r [1, c] first", "t r [2, x] true", "t r [3, d] last")
+}
+
+// awaitSettled waits until the offset says that a topic equals the table that has its name now.
+func (d *database) awaitSettled(s *connecttest.Source, table string) {
+	d.Helper()
+	conn := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
+	defer closeConn(d.Context(), conn)
+	var oid uint32
+	must(0, conn.QueryRow(d.Context(), "SELECT $1::regclass::oid", table).Scan(&oid))
+	testbed.Eventually(d, "the topic is settled", func() error {
+		for _, text := range s.Offsets() {
+			o := parseOffset(d.T, text)
+			if topic := o.ledger.Topics["public."+table]; topic.OID == oid && !topic.inDoubt() && o.snapshot == nil {
+				return nil
+			}
+		}
+		return fmt.Errorf("the offsets are %v", s.Offsets())
+	})
+}
+
+// With the default publication, tables that are created later accept all writes and lose no row.
+func laterTables(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	offsets := d.oneByOne(nil, "t r [1] last")
+	d.exec("CREATE TABLE keyless (n int); INSERT INTO keyless VALUES (1); UPDATE keyless SET n = 2",
+		"CREATE TABLE inserted (id int PRIMARY KEY); INSERT INTO inserted VALUES (1)",
+		"CREATE TABLE deleted (id int PRIMARY KEY); INSERT INTO deleted VALUES (1), (2); DELETE FROM deleted WHERE id = 1")
+	s := d.start(offsets)
+	d.expect(s, "keyless c [1]", "inserted c [1]", "deleted c [1]", "deleted c [2]", "deleted t", "deleted r [2] last")
+	d.awaitWarning(`updates and deletes are not sent; exclude them, or run: ALTER TABLE "public"."keyless"`)
+	d.exec("DELETE FROM keyless", "DELETE FROM inserted")
+	d.expect(s, "inserted d [1]")
+}
+
+// The insert publication does not override a row filter of the named one.
+func laterRowFilter(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	offsets := d.oneByOne(nil, "t r [1] last")
+	d.exec("ALTER PUBLICATION later_row_filter SET TABLE t WHERE (id < 100)", "INSERT INTO t VALUES (200), (2)")
+	d.expect(d.start(offsets), "t c [2]", "t t", "t r [1] first", "t r [2] last")
+}
+
+// The stream of a root shows nothing when a partition takes rows away.
+func removedPartition(d *database) {
+	d.exec(monthlyTable)
+	d.config["table.include.list"] = "public.t"
+	d.config["publish.via.partition.root"] = "true"
+	offsets := d.oneByOne(nil, "t r [10] last")
+	d.exec(secondMonth, "DROP TABLE t_2")
+	offsets = d.oneByOne(offsets, "t c [20]", "t c [21]", "t c [22]", "t t", "t r [10] last")
+	d.exec("TRUNCATE t_1", "INSERT INTO t VALUES (11)")
+	offsets = d.oneByOne(offsets, "t c [11]", "t t", "t r [11] last")
+
+	// The stream does show the truncation of the root, so only the attached partition is read.
+	d.exec("TRUNCATE t", "INSERT INTO t VALUES (12)", `CREATE TABLE t_3 (id int PRIMARY KEY);
+		INSERT INTO t_3 VALUES (30); ALTER TABLE t ATTACH PARTITION t_3 DEFAULT`)
+	d.oneByOne(offsets, "t t", "t c [12]", "t r [30] last")
 }
 
 func renamedKey(d *database) {
@@ -278,8 +362,7 @@ func changedKey(d *database) {
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("INSERT INTO t VALUES (1, 2)", "DELETE FROM t WHERE b = 1",
 		"ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (a)", "UPDATE t SET b = 3")
-	d.expectKeys(d.start(offsets), "a=1,b=2", "a=1,b=1", "a=1,b=1", "a=1")
-	d.awaitWarning("public.t, because the key's columns or their names changed")
+	d.expectKeys(d.start(offsets), "a=1,b=2", "a=1,b=1", "a=1,b=1", "a=1", "null", "a=1")
 }
 
 func unknownKey(d *database) {

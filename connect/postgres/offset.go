@@ -43,8 +43,9 @@ type offset struct {
 	requests          *requests
 
 	// These are nil in an offset of Debezium or of an earlier release.
-	timeline *timeline
-	ledger   *ledger
+	timeline  *timeline
+	ledger    *ledger
+	checksums checksums // as they were at commit
 	// written is how much of the WAL the records depend on. An idle stream's commit is far beyond it.
 	written lsn
 }
@@ -96,18 +97,19 @@ func (o *offset) resume() mark {
 // boundary returns the offset between transactions at a position.
 func (o *offset) boundary(at lsn) offset {
 	return offset{
-		kind:     kindCommit,
-		lsn:      at,
-		commit:   at,
-		xid:      o.xid,
-		micros:   o.micros,
-		snapshot: o.snapshot,
-		after:    o.after,
-		rows:     o.rows,
-		requests: o.requests,
-		timeline: o.timeline,
-		ledger:   o.ledger,
-		written:  o.written,
+		kind:      kindCommit,
+		lsn:       at,
+		commit:    at,
+		xid:       o.xid,
+		micros:    o.micros,
+		snapshot:  o.snapshot,
+		after:     o.after,
+		rows:      o.rows,
+		requests:  o.requests,
+		timeline:  o.timeline,
+		ledger:    o.ledger,
+		checksums: o.checksums,
+		written:   o.written,
 	}
 }
 
@@ -162,6 +164,13 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 	if o.ledger != nil {
 		m["ottla_tables"] = o.ledger.String()
 	}
+	if len(o.checksums) > 0 {
+		text, err := json.Marshal(o.checksums)
+		if err != nil {
+			return nil, err
+		}
+		m["ottla_checksums"] = string(text)
+	}
 	if o.requests != nil {
 		text, err := json.Marshal(o.requests)
 		if err != nil {
@@ -199,6 +208,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		Start       uint64 `json:"ottla_timeline_start"`
 		Written     uint64 `json:"ottla_written"`
 		Tables      string `json:"ottla_tables"`
+		Checksums   string `json:"ottla_checksums"`
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return err
@@ -241,6 +251,9 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 	if m.Tables != "" {
 		if o.ledger, err = parseLedger(m.Tables); err != nil {
 			return fmt.Errorf("invalid member ottla_tables: %w; remove it to accept the topics as they are", err)
+		}
+		if o.checksums, err = parseChecksums(m.Checksums); err != nil {
+			return err
 		}
 	}
 	if m.Snapshot != true && m.Snapshot != "true" && m.Snapshot != "INITIAL" {

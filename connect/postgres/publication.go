@@ -75,15 +75,19 @@ func (r *review) coverage(p *publication) {
 		return
 	}
 	name := quote(r.publication)
+	unsent := "changes"
+	if r.server.sendsInserts {
+		unsent = "earlier rows, updates and deletes"
+	}
 	r.perTable(
 		true,
 		"publication.name",
-		"publication "+name+" lacks captured tables, so their changes are not sent; exclude them, or run",
+		"publication "+name+" lacks captured tables, so their "+unsent+" are not sent; exclude them, or run",
 		func(t tableInfo) string {
 			return when(r.wanted(t) && !p.covers(t), r.addTableSQL(p, t))
 		},
 	)
-	if slices.ContainsFunc([]cdc.Op{cdc.Create, cdc.Update, cdc.Delete}, func(op cdc.Op) bool {
+	if slices.ContainsFunc([]cdc.Op{cdc.Create, cdc.Update, cdc.Delete, cdc.Truncate}, func(op cdc.Op) bool {
 		return !r.Skips(op) && !slices.Contains([]cdc.Op(r.server.operations), op)
 	}) {
 		r.problems = append(r.problems, connect.Problem{

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// managesTables reports whether the connector keeps the publication's tables equal to the captured ones.
-func (s *settings) managesTables() bool {
-	return s.cfg.String("publication.autocreate.mode") == "filtered"
+// managesTables reports whether the connector adds the captured tables to the publication.
+func (s *settings) managesTables(srv *server) bool {
+	return !srv.allTables && (srv.paired || s.cfg.String(autocreateProperty) == "filtered")
 }
 
 // wanted reports whether a table belongs in the publication.
@@ -41,7 +41,7 @@ func (r *review) publish() *publication {
 	switch {
 	case !srv.publication:
 		return r.createPublication()
-	case !r.managesTables() || srv.allTables || srv.standby || !slices.ContainsFunc(srv.tables, r.wanted):
+	case !r.managesTables(srv) || srv.standby || !slices.ContainsFunc(srv.tables, r.wanted):
 		return srv.published()
 	}
 	return r.alterPublication()
@@ -53,7 +53,8 @@ func (r *review) alterPublication() *publication {
 	srv := &r.server
 	alter := "ALTER PUBLICATION " + quote(r.publication)
 	// A running task removes nothing, or two connectors that share a publication would never agree.
-	removed := func(t tableInfo) bool { return !r.running && !r.wanted(t) && srv.listed[t.oid].oid != 0 }
+	removes := !r.running && !srv.paired
+	removed := func(t tableInfo) bool { return removes && !r.wanted(t) && srv.listed[t.oid].oid != 0 }
 	kept := newPublication(srv.tables, func(t tableInfo) bool { return srv.hasMember(t) && !removed(t) }, srv.viaRoot)
 	added := func(t tableInfo) bool {
 		if _, sent := kept.sentAs(t); sent || !r.wanted(t) {
@@ -83,14 +84,21 @@ func (r *review) alterPublication() *publication {
 func (r *review) createPublication() *publication {
 	srv := &r.server
 	name := quote(r.publication)
-	mode := r.cfg.String("publication.autocreate.mode")
+	mode := r.cfg.String(autocreateProperty)
 	allowed := srv.creates && (mode != "all_tables" || srv.superuser)
 	manual := mode == "disabled" || srv.standby || !allowed
 	filtered := slices.ContainsFunc(
 		[]string{"table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"},
 		func(property string) bool { return r.cfg.String(property) != "" },
 	)
-	all := mode == "all_tables" && (!manual || !filtered)
+	// The superuser of a hosted service may publish all tables, but can list only those that it owns.
+	paired := !manual && !r.cfg.IsSet(autocreateProperty)
+	if foreign := r.tableNames(func(t tableInfo) bool { return r.wanted(t) && !t.owned }); paired && foreign != "" {
+		r.fail(autocreateProperty, "role %s does not own %s, so it cannot list them in publication %s; grant it the "+
+			"owner's role, or set %s=all_tables, with which UPDATE and DELETE fail on new tables that have no key",
+			r.user, foreign, name, autocreateProperty)
+	}
+	all := mode == "all_tables" && !paired && (!manual || !filtered)
 
 	create := "CREATE PUBLICATION " + name
 	member := r.wanted
@@ -125,10 +133,12 @@ func (r *review) createPublication() *publication {
 			"publication.autocreate.mode",
 			"creating publication %s for all tables would make UPDATE and DELETE fail on tables that have no usable "+
 				"replica identity and are not captured (%s); "+
-				"set publication.autocreate.mode=filtered",
+				"remove publication.autocreate.mode, or set it to filtered",
 			name,
 			others,
 		)
+	case paired:
+		r.setup = append(r.setup, create, r.createInsertsSQL())
 	default:
 		r.setup = append(r.setup, create)
 	}
@@ -142,8 +152,7 @@ func (r *review) createPublication() *publication {
 }
 
 // publicationOptions returns the WITH clause of a new publication.
-func (r *review) publicationOptions() string {
-	var options []string
+func (r *review) publicationOptions(options ...string) string {
 	if r.cfg.Bool("publish.via.partition.root") {
 		options = append(options, "publish_via_partition_root = true")
 	}

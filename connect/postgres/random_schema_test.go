@@ -151,7 +151,7 @@ func (x *trial) write() {
 func (x *trial) migrate() {
 	s := &x.schema
 	t := &s.plain[x.random.IntN(len(s.plain))]
-	switch x.random.IntN(10) {
+	switch x.random.IntN(12) {
 	case 0:
 		t = pick(x, t, t, &s.root)
 		role := x.random.IntN(len(t.columns))
@@ -177,8 +177,34 @@ func (x *trial) migrate() {
 		x.changeColumns(t)
 	case 7:
 		x.sql("DROP TABLE s.%s; %s", t.name, x.createSQL(t, t.name)+x.insertSQL(*t, t.name, 0))
+	case 8, 9:
+		x.emptyPartition()
 	default:
 		x.addPartition()
+	}
+}
+
+// emptyPartition takes rows out of the last partition, in ways that the stream of its root does not show.
+func (x *trial) emptyPartition() {
+	s := &x.schema
+	if !s.truncates {
+		return
+	}
+	n := s.partitions - 1
+	name := fmt.Sprint("s.p_", n)
+	detach := "ALTER TABLE s.p DETACH PARTITION " + name
+	switch kind := x.random.IntN(4); {
+	case kind == 0:
+		x.sql("%s; DELETE FROM %s WHERE v %% 2 = 0; ALTER TABLE s.p ATTACH PARTITION %[2]s FOR VALUES FROM (%d) TO (%d)",
+			detach, name, n*partitionSize, (n+1)*partitionSize)
+	case kind == 1 || n == 0:
+		x.sql("TRUNCATE %s", name)
+	case kind == 2:
+		x.sql("DROP TABLE %s", name)
+		s.partitions--
+	default:
+		x.sql("%s; ALTER TABLE %s RENAME TO %s", detach, name, s.newName("old"))
+		s.partitions--
 	}
 }
 
@@ -192,11 +218,11 @@ func (x *trial) changeKey(t *randomTable) {
 	x.sql("%s", drop+x.constraintSQL(t, t.name))
 }
 
-// replaceTable swaps a table for an inexact copy, whose first name may be captured too.
+// replaceTable swaps a table for a copy, exact or not, whose first name may be captured too.
 func (x *trial) replaceTable(t *randomTable) {
 	staging := pick(x, "staging", x.schema.newName("t"))
-	x.sql("%s INSERT INTO s.%s (%s) SELECT %[3]s + 1 FROM s.%s WHERE v %% 5 > 0",
-		x.createSQL(t, staging), staging, t.listSQL(), t.name)
+	rows := pick(x, "FROM s."+t.name, "+ 1 FROM s."+t.name, "FROM s."+t.name+" WHERE v % 5 > 0")
+	x.sql("%s INSERT INTO s.%s (%s) SELECT %[3]s %s", x.createSQL(t, staging), staging, t.listSQL(), rows)
 	retire := pick(x, "DROP TABLE s."+t.name, "ALTER TABLE s."+t.name+" RENAME TO "+x.schema.newName("old"))
 	x.sql("%s; ALTER TABLE s.%s RENAME TO %s", retire, staging, t.name)
 }

@@ -24,7 +24,7 @@ import (
 const (
 	endedEqual   = "equal"
 	endedStopped = "stopped with the cause"
-	endedWarned  = "different with a warning, because truncate events are skipped"
+	endedWarned  = "different with a warning, because the configuration skips truncate events"
 )
 
 // Random writes, schema changes, restarts and a failover leave topics whose replay by key equals
@@ -101,15 +101,19 @@ func pick[T any](x *trial, values ...T) T { return values[x.random.IntN(len(valu
 
 func (x *trial) configure() {
 	x.schema.viaRoot = x.chance(2)
-	x.schema.truncates = !x.chance(6)
+	x.schema.truncates = !x.chance(12)
 	maps.Copy(x.config, map[string]string{
-		"table.include.list":          `s\.t\d+,s\.p` + when(!x.schema.viaRoot, `_\d+`),
-		"publish.via.partition.root":  fmt.Sprint(x.schema.viaRoot),
-		"publication.autocreate.mode": pick(x, "filtered", "all_tables"),
-		"snapshot.mode":               pick(x, "initial", "when_needed"),
-		"skipped.operations":          when(x.schema.truncates, "none") + when(!x.schema.truncates, "t"),
-		"heartbeat.interval.ms":       "10",
+		"table.include.list":         `s\.t\d+,s\.p` + when(!x.schema.viaRoot, `_\d+`),
+		"publish.via.partition.root": fmt.Sprint(x.schema.viaRoot),
+		"snapshot.mode":              pick(x, "initial", "when_needed"),
+		"heartbeat.interval.ms":      "10",
 	})
+	if mode := pick(x, "", "", "filtered", "all_tables"); mode != "" {
+		x.config[autocreateProperty] = mode
+	}
+	if !x.schema.truncates {
+		x.config["skipped.operations"] = "t"
+	}
 }
 
 func (x *trial) cleanUp(n uint64) {
@@ -123,7 +127,7 @@ func (x *trial) cleanUp(n uint64) {
 		)
 		return err
 	})
-	x.sql("DROP PUBLICATION IF EXISTS random; DROP SCHEMA s CASCADE")
+	x.sql("DROP PUBLICATION IF EXISTS random, random_ottla_inserts; DROP SCHEMA s CASCADE")
 	closeConn(x.Context(), x.conn)
 }
 

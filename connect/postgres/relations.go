@@ -20,7 +20,19 @@ func (s *stream) relation(r *reader) error {
 	rel := r.relation()
 	s.described[rel.oid] = rel
 	delete(s.tables, rel.oid)
+	s.lastDescribed = [2]uint32{s.lastDescribed[1], rel.oid}
 	return r.check()
+}
+
+// notePartition records the partition of a row that is sent under its root's name. Before the first
+// such row, the server describes the root and then the partition. t may be nil.
+func (s *stream) notePartition(t *table) {
+	root := s.lastDescribed[0]
+	part := s.lastDescribed[1]
+	clear(s.lastDescribed[:])
+	if t != nil && root == t.relation.oid && part != root {
+		s.position.ledger = s.position.ledger.withPart(t.qualified, part, uint32(s.current.xid))
+	}
 }
 
 // table reads the OID of a changed table. It returns nil if the table is not captured.
@@ -155,6 +167,7 @@ func (s *stream) settle(reached lsn) {
 	next := settlement.settle(old)
 	if !next.equal(old) {
 		s.position.ledger = next
+		s.position.checksums = s.position.checksums.within(next)
 		s.advance(s.position)
 		// A table's next change gets the key that the ledger has now.
 		for oid, t := range s.tables {

@@ -69,7 +69,7 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 // startReplication waits for the slot if another connection has it, such as that of the task's
 // previous run.
 func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
-	args := []string{"proto_version '1'", "publication_names " + literal(quote(t.publication))}
+	args := []string{"proto_version '1'", "publication_names " + literal(t.publicationNames())}
 	if t.version >= 140000 {
 		args = append(args, "messages 'true'")
 	}

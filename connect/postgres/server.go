@@ -26,9 +26,12 @@ type server struct {
 	allTables      bool               // it is FOR ALL TABLES
 	viaRoot        bool               // it has publish_via_partition_root
 	sendsStored    bool               // it has publish_generated_columns
-	operations     string             // those of c, u and d that it sends
+	operations     string             // those of c, u, d and t that it sends
 	listed         map[uint32]listing // by the tables that it names
 	schemas        map[string]uint32  // the OIDs of its entries for whole schemas
+
+	paired       bool // the connector created it with an insert publication, and so adds its tables
+	sendsInserts bool // the stream also subscribes to that one
 }
 
 // listing is a publication's entry for a table.
@@ -66,7 +69,8 @@ const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in
 		(SELECT count(*) FROM pg_replication_slots), current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int,
 		coalesce(p.oid, 0), coalesce(puballtables, false),
 		coalesce(to_json(p)->>'pubviaroot' = 'true', false), coalesce(to_json(p)->>'pubgencols' = 's', false),
-		concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END)
+		concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END,
+			CASE WHEN pubtruncate THEN 't' END)
 	FROM pg_roles LEFT JOIN pg_publication p ON pubname = $1 WHERE rolname = current_user`
 
 // read reads the set-up as the connection's transaction sees it.
@@ -81,6 +85,9 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 	}
 	srv.publication = srv.publicationOID != 0
 	if err := srv.readEntries(ctx, conn); err != nil {
+		return err
+	}
+	if err := srv.readInserts(ctx, conn, s); err != nil {
 		return err
 	}
 	if srv.tables, err = listTables(ctx, conn, s); err != nil {

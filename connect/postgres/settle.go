@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,6 +38,8 @@ func (s settlement) baseline(snapshot bool) *ledger {
 	for name, topic := range l.Topics {
 		topic.Unread = ""
 		topic.UnreadParts = nil
+		topic.Flaw = ""
+		topic.Summed = false
 		l.Topics[name] = topic
 	}
 	return l
@@ -111,7 +114,7 @@ func (s settlement) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) topicState {
 	// The connector is responsible for the changes that its own publication missed.
 	missed := unreadRows
-	if s.managesTables() && !s.server.allTables && !s.isSignalTable(t.id) {
+	if s.managesTables(s.server) && !s.isSignalTable(t.id) {
 		missed = unreadChanges
 	}
 	wasPublished := func(ancestor tableInfo) bool { return roots.has(s.server.listed[ancestor.oid].oid) }
@@ -123,8 +126,13 @@ func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) top
 	case topic.Origin == "":
 	case topic.Origin == originCreated && (s.server.allTables || s.createdUnder(t, wasPublished)):
 		// The stream has had all its rows.
-	case topic.Origin == originRenamed && topic.Flaw == flawReplaced && s.server.allTables:
-		// This is usually a faithful copy, and if it is not, only a truncation corrects the topic.
+	case s.server.sendsInserts && topic.Member == 0:
+		// The stream has had its inserts, but may have missed the deletion of those rows.
+		topic.Unread = unreadRows
+		if topic.Origin == originCreated || topic.Flaw == flawReplaced {
+			topic.Unread = missed
+		}
+		topic.Flaw = cmp.Or(topic.Flaw, flawRepublished)
 	case topic.Origin == originCreated || topic.Flaw == flawReplaced:
 		topic.Unread = missed
 	case topic.Unread == "":
@@ -132,6 +140,10 @@ func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) top
 	}
 	if t.partitioned {
 		topic = s.settleParts(topic, t)
+		// To skip truncate events is also to keep the rows of removed partitions.
+		if lost := s.settleStamps(&topic, t); lost && !s.Skips(cdc.Truncate) {
+			topic.Flaw = cmp.Or(topic.Flaw, flawPartition)
+		}
 	}
 	topic.Origin = ""
 	topic.Member = member
@@ -141,6 +153,9 @@ func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) top
 		if topic.Unread == unreadRows {
 			topic.Unread = ""
 		}
+	}
+	if t.identity != "f" && !topic.inDoubt() { // the next update would end the checksum
+		topic.Summed = false
 	}
 	return topic
 }
@@ -290,12 +305,12 @@ func (s settlement) warnings(l *ledger) (messages []string) {
 		flawRekeyed:     "the key's columns or their names changed",
 		flawRepublished: "the table's entry in the publication was missing or changed",
 		flawGap:         "changes were lost before the last snapshot",
+		flawPartition:   "a partition was dropped, detached, truncated or rewritten",
 	}
 	for _, f := range slices.Sorted(maps.Keys(flawed)) {
 		messages = append(messages, fmt.Sprintf(
 			"the topic may differ from the table for %s, because %s; "+
-				"to replace its rows with a truncate event and a snapshot, remove t from skipped.operations "+
-				"(for example, set it to none)",
+				"to replace its rows with a truncate event and a snapshot, remove t from skipped.operations",
 			enumerate(flawed[f]), causes[f],
 		))
 	}

@@ -70,6 +70,9 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	if err != nil {
 		return err
 	}
+	if readings, err = s.withoutNeedless(ctx, readings); err != nil {
+		return err
+	}
 	// The position is stored before any row, so that a restart streams the deletion of a row that
 	// this run has written.
 	start.snapshot = t.position.snapshot
@@ -78,6 +81,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	start.requests = t.position.requests
 	start.timeline = t.position.timeline
 	start.ledger = t.position.ledger
+	start.checksums = t.position.checksums
 	start.written = start.commit
 	t.advance(start)
 	if err := t.worker.Commit(ctx); err != nil {
@@ -116,6 +120,7 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 	default:
 		s.position.ledger = settlement.baseline(true)
 	}
+	s.position.checksums = s.position.checksums.within(s.position.ledger)
 	s.unsettled = nil // it may be older than the ledger
 	s.setConditions(wholeLedger, settlement.warnings(s.position.ledger))
 	return s.arrange(unfinished, settlement.due(s.position.ledger)), nil
@@ -154,6 +159,7 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 		return err
 	}
 	o := &s.position
+	s.dropChecksum(t.qualified)
 	o.ledger = o.ledger.truncated(r)
 	if o.snapshot.table == r.oid {
 		o.after = nil
@@ -426,11 +432,17 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 	// The server sends rows only as fast as they are read. After an error the result is not closed,
 	// which would read all of it: the connection is.
 	rows := s.conn.PgConn().ExecParams(ctx, query, args, nil, nil, nil)
+	s.dropChecksum(t.qualified)
+	summed := args == nil && s.keepsChecksum(r)
+	var sum uint64
 	var text tuple
 	for n, first := 1, args == nil; rows.NextRow(); n++ {
 		text.values = rows.Values()
 		if custom {
 			text.values = byName(rel, rows)
+		}
+		if summed {
+			sum += t.hash(&text)
 		}
 		row := heldRow{table: t, reading: &r, progress: progress, firstInTable: first, key: make([]string, len(key))}
 		for i := range key {
@@ -451,6 +463,9 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 		}
 	}
 	_, err = rows.Close()
+	if err == nil && summed {
+		s.setChecksum(t.qualified, sum)
+	}
 	return err
 }
 

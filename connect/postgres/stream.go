@@ -37,6 +37,10 @@ type stream struct {
 	kind          string
 	source        sourceBlock
 
+	changedSums checksums // by the current transaction
+	// lastDescribed are the last two tables that were described since the last change, in that order.
+	lastDescribed [2]uint32
+
 	incremental chunkReader
 
 	before, after tuple
@@ -45,13 +49,14 @@ type stream struct {
 
 func newStream(t *task, until lsn) *stream {
 	s := &stream{
-		task:      t,
-		until:     until,
-		tables:    map[uint32]*table{},
-		described: map[uint32]relation{},
-		checked:   map[uint32]bool{},
-		resume:    t.position.resume(),
-		source:    t.newSourceBlock(),
+		task:        t,
+		until:       until,
+		tables:      map[uint32]*table{},
+		described:   map[uint32]relation{},
+		checked:     map[uint32]bool{},
+		changedSums: checksums{},
+		resume:      t.position.resume(),
+		source:      t.newSourceBlock(),
 	}
 	s.resuming = s.resume.xid != 0
 	s.change.Position = s.positionAfter
@@ -142,7 +147,9 @@ func (s *stream) report(ctx context.Context) error {
 	if err := s.followStandby(ctx); err != nil {
 		return err
 	}
-	s.reviewAgain(ctx)
+	if err := s.reviewAgain(ctx); err != nil {
+		return err
+	}
 	s.gauges = slot.gauges()
 	s.gauges["lag_seconds"] = s.lag.Seconds()
 	s.reported = time.Now()
@@ -199,6 +206,8 @@ func (s *stream) commit(ctx context.Context, r *reader) error {
 	s.resuming = false
 	s.lastCommit = end
 	next := s.position.boundary(end)
+	next.checksums = next.checksums.with(s.changedSums)
+	clear(s.changedSums)
 	next.xid = s.current.xid
 	next.micros = s.micros
 	if !s.emitter.Transactions {
@@ -279,7 +288,8 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	}
 	done := s.next(name, at)
 	t, err := s.table(ctx, r)
-	if t == nil || done == cdc.StepLast && !s.emitter.Transactions {
+	s.notePartition(t)
+	if t == nil {
 		return err
 	}
 	part := r.byte() // K for the old key, O for the old row, N for the new row
@@ -298,9 +308,20 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 			after.fill(before)
 		}
 	}
-	if err = r.check(); err == nil && op == cdc.Create && done != cdc.StepLast && s.isSignalTable(t.ID) {
+	if err := r.check(); err != nil {
+		return err
+	}
+	if part == 'O' {
+		s.sumChange(t, op, before, after)
+	} else {
+		s.sumChange(t, op, nil, after)
+	}
+	if done == cdc.StepLast && !s.emitter.Transactions {
+		return nil
+	}
+	if op == cdc.Create && done != cdc.StepLast && s.isSignalTable(t.ID) {
 		err = s.signal(ctx, t.ID, after.values)
-	} else if err == nil && s.incremental.lacks(t, s.current.xid) {
+	} else if s.incremental.lacks(t, s.current.xid) {
 		s.incremental.apply(t.relation, op, before, after)
 	}
 	if err != nil || s.Skips(op) {
@@ -342,9 +363,14 @@ func (t *tuple) fill(old *tuple) {
 func (s *stream) truncate(ctx context.Context, r *reader, at lsn) error {
 	n := r.uint32()
 	r.byte() // CASCADE and RESTART IDENTITY
+	clear(s.lastDescribed[:])
 	for range n {
 		done := s.next("TRUNCATE", at)
 		t, err := s.table(ctx, r)
+		if t != nil {
+			s.sumChange(t, cdc.Truncate, nil, nil)
+			s.position.ledger = s.position.ledger.withRootTruncated(t.qualified, uint32(s.current.xid))
+		}
 		if t != nil && !s.Skips(cdc.Truncate) {
 			s.change.Op = cdc.Truncate
 			s.change.Before = nil

@@ -13,6 +13,7 @@ import (
 type table struct {
 	*cdc.Table
 	relation        relation
+	qualified       string // the name, as in the ledger
 	columns         []column
 	namespace, name any  // for the source block
 	keyInIdentity   bool // an old key in the stream has all columns of the record's key
@@ -45,6 +46,7 @@ func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) 
 func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	result := &table{
 		relation:      rel,
+		qualified:     rel.id.String(),
 		columns:       make([]column, len(rel.columns)),
 		namespace:     rel.id.Namespace,
 		name:          rel.id.Name,

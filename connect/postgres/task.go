@@ -29,6 +29,8 @@ type task struct {
 
 	unsettled   *server // a review's catalog, until the stream has caught up with it
 	fromStandby bool    // the server's timeline can change without a new connection
+	withInserts bool    // the stream also subscribes to the insert publication
+	findsTables bool    // the task must publish new tables, so it reviews the catalog more often
 
 	warnings warnings
 	gauges   map[string]float64
@@ -183,6 +185,8 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 		}
 		r = inspect(ctx, t.settings, &t.catalog, true)
 	}
+	t.withInserts = r.server.sendsInserts
+	t.findsTables = t.managesTables(&r.server)
 	t.noteReview(r, 0)
 	if r.settings == nil {
 		return connect.Errors(r.problems)

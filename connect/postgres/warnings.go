@@ -73,13 +73,16 @@ func (t *task) setConditions(oid uint32, messages []string) {
 
 // reviewAgain brings the conditions up to date and publishes new tables, if that is due. It takes at
 // most a hundredth of the task's time, however large the catalog is.
-func (t *task) reviewAgain(ctx context.Context) {
+func (t *task) reviewAgain(ctx context.Context) error {
 	start := time.Now()
 	if start.Before(t.warnings.nextReview) {
-		return
+		return nil
 	}
 	r := inspect(ctx, t.settings, &t.catalog, true)
 	took := time.Since(start)
+	if r.settings != nil && r.server.sendsInserts != t.withInserts {
+		return errInsertsChanged
+	}
 	// A missing publication is not created again, because the slot could not be read with it.
 	if r.setup != nil && r.server.publication && connect.Errors(r.problems) == nil {
 		if err := t.setUp(ctx, r); err != nil {
@@ -92,6 +95,7 @@ func (t *task) reviewAgain(ctx context.Context) {
 	if ctx.Err() == nil {
 		t.noteReview(r, took)
 	}
+	return nil
 }
 
 // reviewSoon makes the next review due as early as its share of the time allows.
@@ -117,7 +121,7 @@ func (t *task) noteReview(r *review, took time.Duration) {
 		}
 	}
 	interval := reviewInterval
-	if len(t.warnings.conditions) > 0 {
+	if len(t.warnings.conditions) > 0 || t.findsTables {
 		interval = reportInterval / 2 // so with the next report
 	}
 	t.warnings.earliestReview = time.Now().Add(reviewShare * took)

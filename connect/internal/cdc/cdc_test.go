@@ -127,8 +127,8 @@ func TestRecordsOfAChange(t *testing.T) {
 		{Change{Op: Delete, Before: a}, nil, "d1-3"},
 		{Change{Op: Delete, Before: a}, map[string]string{"tombstones.on.delete": "false"}, "d3"},
 		{Change{Op: Delete, Before: a}, map[string]string{"skipped.operations": "d"}, ""},
-		{Change{Op: Truncate}, nil, ""},
-		{Change{Op: Truncate}, map[string]string{"skipped.operations": "none"}, "t3"},
+		{Change{Op: Truncate}, map[string]string{"skipped.operations": "t"}, ""},
+		{Change{Op: Truncate}, nil, "t3"},
 	} {
 		s, table := tableWith(t, c.config, TableID{"s", "t"}, text("id", -1))
 		task := &recorder{}

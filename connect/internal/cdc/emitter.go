@@ -180,7 +180,9 @@ func (e *Emitter) event(
 	if key != nil {
 		r.KeySchema = c.Table.Key
 	}
-	return e.Emit(ctx, r, c.Position(step))
+	// Records are in order only within a partition, so each needs the truncate event.
+	e.record = connect.SourceRecord{Record: r, Position: c.Position(step), AllPartitions: op == Truncate}
+	return e.task.Emit(ctx, &e.record)
 }
 
 // value returns the operation as a constant, which needs no allocation.

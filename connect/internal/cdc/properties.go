@@ -114,9 +114,10 @@ func recordProperties() connect.ConfigDef {
 		{
 			Name:    "skipped.operations",
 			Type:    connect.PropertyList,
-			Default: "t",
+			Default: "none",
 			Values:  []string{"c", "u", "d", "t", "none"},
-			Doc:     "The operations that produce no records: inserts (c), updates (u), deletes (d) and truncations (t).",
+			Doc: "The operations that produce no records: inserts (c), updates (u), deletes (d) and truncations (t). " +
+				"Debezium's default is `t`.",
 		},
 		{
 			Name:    "skip.messages.without.change",

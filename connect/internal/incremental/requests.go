@@ -43,6 +43,8 @@ type Request struct {
 	Table  string `json:"table"`
 	Filter string `json:"filter,omitempty"` // an SQL condition
 	Key    string `json:"key,omitempty"`    // a column that stands in for a missing primary key
+	// Required is set if the source requested it, because the topic lacks the table's rows.
+	Required bool `json:"required,omitempty"`
 }
 
 // ID returns the name of the table.

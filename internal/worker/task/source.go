@@ -252,12 +252,16 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 	}
 
 	// A filtered or skipped record is not produced, but its position counts all the same.
-	if keep && failure == nil {
-		if err := s.produce(out, r.Done); err != nil {
-			return err
-		}
-	} else if r.Done != nil {
+	switch produced := keep && failure == nil; {
+	case produced && r.AllPartitions:
+		err = s.broadcast(ctx, out, r.Done)
+	case produced:
+		err = s.produce(out, r.Done)
+	case r.Done != nil:
 		r.Done(connect.Origin{Offset: -1}, nil)
+	}
+	if err != nil {
+		return err
 	}
 	s.advance(r.Position)
 	if s.commitDue && !s.dangling {

@@ -50,10 +50,18 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		return e, false, badRecordf("CloudEvents are not supported; use a converter that keeps Debezium's envelope")
 	case strings.HasSuffix(name, ".Envelope") ||
 		name == "" && value.Schema.Index("op") >= 0 && value.Schema.Index("after") >= 0:
-		return s.envelope(value)
+		e, ok, err = s.envelope(value)
+		if ok && e.op == database.Truncate && slices.ContainsFunc(r.Headers, marksCopy) {
+			return e, false, badRecordf("the truncate event is in a topic with several partitions, so it could remove " +
+				"later rows of the others; use a topic with one partition, or set truncate.enabled=false")
+		}
+		return e, ok, err
 	}
 	return event{op: s.op, row: value}, true, nil
 }
+
+// marksCopy reports whether a header shows that other partitions have the same record.
+func marksCopy(h connect.Header) bool { return h.Name == connect.PartitionsHeader }
 
 // isString reports whether the value is a string that becomes one column. It has no field for a key.
 func (s *sink) isString(r *connect.SinkRecord) bool {

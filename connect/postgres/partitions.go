@@ -1,0 +1,78 @@
+package postgres
+
+import "maps"
+
+// This file finds the partitions that have taken rows out of a table that is published through its
+// root. The stream shows nothing when one is dropped, detached or truncated.
+
+// partStamp identifies a partition's storage and its attachment to the root.
+type partStamp struct {
+	File  uint32 `json:"file,omitempty"`  // relfilenode, which TRUNCATE replaces; 0 if it is unknown
+	Links uint32 `json:"links,omitempty"` // the sum of the transactions that attached it and its ancestors
+	// FirstXID replaces Links for a partition that only the stream has shown. It is the transaction of
+	// its first change.
+	FirstXID uint32 `json:"firstXid,omitempty"`
+}
+
+// withPart returns the ledger after a change of a partition that was sent under its root's name.
+func (l *ledger) withPart(root string, part, xid uint32) *ledger {
+	if _, known := l.Topics[root].Stamps[part]; known {
+		return l
+	}
+	return l.withTopic(root, func(topic *topicState) {
+		stamps := map[uint32]partStamp{part: {File: part, FirstXID: xid}} // a table's first file has its OID
+		maps.Copy(stamps, topic.Stamps)
+		topic.Stamps = stamps
+	})
+}
+
+// withRootTruncated returns the ledger after the truncate event of a table, which gives each of its
+// partitions a new file.
+func (l *ledger) withRootTruncated(root string, xid uint32) *ledger {
+	if len(l.Topics[root].Stamps) == 0 {
+		return l
+	}
+	return l.withTopic(root, func(topic *topicState) {
+		topic.TruncatedXID = xid
+		topic.Stamps = maps.Clone(topic.Stamps)
+		for part, stamp := range topic.Stamps {
+			stamp.File = 0
+			topic.Stamps[part] = stamp
+		}
+	})
+}
+
+// settleStamps records a table's partitions, and reports whether an earlier one may have lost rows.
+// VACUUM FULL and CLUSTER cannot be told from TRUNCATE.
+func (s settlement) settleStamps(topic *topicState, root tableInfo) (lost bool) {
+	stamps := map[uint32]partStamp{}
+	for _, leaf := range s.published.descendants[root.oid] {
+		earlier, known := topic.Stamps[leaf.oid]
+		stamp := partStamp{File: leaf.file}
+		attachedLater := false
+		for _, t := range append([]tableInfo{leaf}, s.published.ancestors(leaf)...) {
+			if t.oid == root.oid {
+				break
+			}
+			stamp.Links += t.attachedXID
+			attachedLater = attachedLater || follows(t.attachedXID, earlier.FirstXID)
+		}
+		stamps[leaf.oid] = stamp
+		sameFile := earlier.File == leaf.file || earlier.File == 0 && leaf.alteredXID == topic.TruncatedXID
+		sameLinks := earlier.Links == stamp.Links || earlier.FirstXID != 0 && !attachedLater
+		lost = lost || known && (!sameFile || !sameLinks)
+	}
+	for part := range topic.Stamps {
+		_, remains := stamps[part]
+		lost = lost || !remains
+	}
+	topic.TruncatedXID = 0
+	topic.Stamps = nil // as it is after an empty map has been stored
+	if len(stamps) > 0 {
+		topic.Stamps = stamps
+	}
+	return lost
+}
+
+// follows reports whether a transaction ID is later than another. IDs wrap around.
+func follows(xid, other uint32) bool { return xid != other && xid-other < 1<<31 }
