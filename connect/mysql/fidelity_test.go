@@ -157,7 +157,7 @@ func correctsDivergences(d *database) {
 	d.config["table.include.list"] = "corrected.t"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) "+
 		"(PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE)", "INSERT INTO t VALUES (1), (6)")
-	d.expect("t r [1] first", "t r [6] last")
+	d.expect("t r [1]", "t r [6] last")
 	d.exec("ALTER TABLE t DROP PARTITION p")
 	d.oneByOne("t t", "t r [6]")
 	d.exec("CREATE TABLE copy LIKE t; INSERT INTO copy VALUES (7); RENAME TABLE t TO old, copy TO t")

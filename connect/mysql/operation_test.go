@@ -68,6 +68,7 @@ func resumesAfterEveryRecord(d *database) {
 			fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6",
 		)
 	}
+	d.config[divergenceProperty] = "warn" // so that no snapshot follows the swap
 	// Applying the swap twice, or not at all, would give the rows the other table's columns.
 	d.exec(
 		"FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1); " +

@@ -88,9 +88,11 @@ func unloggedDivergence(u ddl.Unlogged) divergence {
 		d.message = fmt.Sprintf("%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
 		d.tolerable = true
 	case ddl.AddsRows:
-		d.message = fmt.Sprintf("%s changes the rows of %s without events, so its topic has other rows", u.Cause, u.Table)
+		d.message = fmt.Sprintf("%s changes the rows of %s without events, so its topic has other rows",
+			u.Cause, u.Table)
 	case ddl.ChangesValues:
-		d.message = fmt.Sprintf("%s changes values in %s without events, so its topic has the old ones", u.Cause, u.Table)
+		d.message = fmt.Sprintf("%s changes values in %s without events, so its topic has the old ones",
+			u.Cause, u.Table)
 	}
 	return d
 }

@@ -22,9 +22,10 @@ func keylessTables(d *database) {
 		"CREATE ROLE weak LOGIN REPLICATION PASSWORD 'weak'; GRANT SELECT ON orders, audit TO weak")
 	d.problem(false, `add a primary key that is not deferrable, or run: ALTER TABLE "public"."audit"`)
 	d.config["table.include.list"] = "public.orders"
+	d.config[autocreateProperty] = "all_tables"
 	p := d.problems()
 	if len(p) == 0 || p[0].Warning ||
-		!strings.Contains(p[0].Message, "not captured (public.audit); set publication.autocreate.mode=filtered") {
+		!strings.Contains(p[0].Message, "not captured (public.audit); remove publication.autocreate.mode") {
 		d.Fatalf("got the problems %+v", p)
 	}
 	d.fails(nil, "public.audit")

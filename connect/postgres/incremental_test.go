@@ -174,6 +174,7 @@ func invisibleTransaction(d *database) {
 	d.exec(signalTable, `CREATE TABLE t (id int PRIMARY KEY, v int, large text); ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
 		INSERT INTO t VALUES (1, 0, repeat('x', 3000)), (2, 0, '')`, "ALTER DATABASE "+d.name+
 		" SET synchronous_commit = local")
+	d.config[autocreateProperty] = "all_tables" // a new table's first transaction has more than inserts
 	offsets := d.stop(d.startWithSignals("10"))
 	d.exec("ALTER SYSTEM SET synchronous_standby_names = 'absent'", "SELECT pg_reload_conf()")
 	defer d.exec("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")

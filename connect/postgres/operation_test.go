@@ -249,7 +249,7 @@ func gaps(d *database) {
 	d.exec(dropSlotSQL("gaps"))
 	d.fails(offsets, "does not exist")
 	d.config["snapshot.mode"] = "when_needed"
-	offsets = d.oneByOne(offsets, "t r [1] first", "t r [2] true", "t r [3] last")
+	offsets = d.oneByOne(offsets, "t t", "t r [1] first", "t r [2] true", "t r [3] last")
 	// The server invalidates a slot that retains too much.
 	d.exec("ALTER SYSTEM SET max_slot_wal_keep_size = 0", "SELECT pg_reload_conf()")
 	testbed.Eventually(d, "the slot is lost", func() error {
@@ -266,7 +266,7 @@ func gaps(d *database) {
 	d.config["snapshot.mode"] = "initial"
 	d.fails(offsets, "was invalidated")
 	d.config["snapshot.mode"] = "when_needed"
-	d.oneByOne(offsets, "t r [1] last")
+	d.oneByOne(offsets, "t t", "t r [1] last")
 }
 
 // The statements in the problems fix them.

@@ -49,7 +49,8 @@ func leftovers(cfg connect.Config) string {
 	}
 	// No statement for the publication: nothing on the server shows who else uses it.
 	return fmt.Sprintf(
-		"Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+", if it exists. "+
+		"Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+
+			", if it exists. "+
 			"Other connectors may share it: "+
 			"dropping it makes them fail until they get a new slot and a new snapshot. "+
 			"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",

@@ -195,8 +195,13 @@ func (x *trial) emptyPartition() {
 	detach := "ALTER TABLE s.p DETACH PARTITION " + name
 	switch kind := x.random.IntN(4); {
 	case kind == 0:
-		x.sql("%s; DELETE FROM %s WHERE v %% 2 = 0; ALTER TABLE s.p ATTACH PARTITION %[2]s FOR VALUES FROM (%d) TO (%d)",
-			detach, name, n*partitionSize, (n+1)*partitionSize)
+		x.sql(
+			"%s; DELETE FROM %s WHERE v %% 2 = 0; ALTER TABLE s.p ATTACH PARTITION %[2]s FOR VALUES FROM (%d) TO (%d)",
+			detach,
+			name,
+			n*partitionSize,
+			(n+1)*partitionSize,
+		)
 	case kind == 1 || n == 0:
 		x.sql("TRUNCATE %s", name)
 	case kind == 2:

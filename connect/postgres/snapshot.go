@@ -397,19 +397,16 @@ func (s *snapshot) partFilter(ctx context.Context, r reading) (filter string, er
 // read emits the rows of a reading. start is the offset at which this run began.
 func (s *snapshot) read(ctx context.Context, r reading, done string, start *offset) error {
 	info := r.tableInfo
-	activity := "snapshot of " + info.id.String()
-	s.progress(activity)
+	s.progress("snapshot of " + info.id.String())
 	t, file, err := s.open(ctx, r)
 	if err != nil {
 		return err
 	}
 	rel := t.relation
 	progress := &snapshotProgress{done: done, table: r.source(), added: start.snapshot.added}
-	query := s.SelectOverride(info.id)
-	var key []string
-	var args [][]byte
-	custom := query != ""
-	if !custom {
+	q := rowQuery{text: s.SelectOverride(info.id)}
+	q.custom = q.text != ""
+	if !q.custom {
 		var rows rowRange
 		if rows.filter, err = s.partFilter(ctx, r); err != nil {
 			return err
@@ -420,36 +417,51 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 				return err
 			}
 		}
-		key, progress.order = sortKey(info, rel, file, movesStreamed)
+		q.key, progress.order = sortKey(info, rel, file, movesStreamed)
 		if r.owed { // rows that were read for another topic, or before a gap, do not count
 			progress.order += fmt.Sprint(r.id, ":", r.member)
 		}
-		if *progress == *start.snapshot && len(start.after) == len(key) {
+		if *progress == *start.snapshot && len(start.after) == len(q.key) {
 			rows.after = start.after
 		}
-		query, args = selectRows(t, key, rows)
+		q.text, q.args = selectRows(t, q.key, rows)
 	}
+	return s.emitRows(ctx, r, t, q, progress)
+}
+
+// rowQuery is the query of a reading.
+type rowQuery struct {
+	text   string
+	args   [][]byte // nil if it starts at the first row
+	key    []string // the sort key, whose columns follow the table's
+	custom bool     // the user wrote it
+}
+
+// emitRows runs the query of a reading, and emits its rows.
+func (s *snapshot) emitRows(
+	ctx context.Context, r reading, t *table, q rowQuery, progress *snapshotProgress,
+) (err error) {
 	// The server sends rows only as fast as they are read. After an error the result is not closed,
 	// which would read all of it: the connection is.
-	rows := s.conn.PgConn().ExecParams(ctx, query, args, nil, nil, nil)
+	rows := s.conn.PgConn().ExecParams(ctx, q.text, q.args, nil, nil, nil)
 	s.dropChecksum(t.qualified)
-	summed := args == nil && s.keepsChecksum(r)
+	summed := q.args == nil && s.keepsChecksum(r)
 	var sum uint64
 	var text tuple
-	for n, first := 1, args == nil; rows.NextRow(); n++ {
+	for n, first := 1, q.args == nil; rows.NextRow(); n++ {
 		text.values = rows.Values()
-		if custom {
-			text.values = byName(rel, rows)
+		if q.custom {
+			text.values = byName(t.relation, rows)
 		}
 		if summed {
 			sum += t.hash(&text)
 		}
-		row := heldRow{table: t, reading: &r, progress: progress, firstInTable: first, key: make([]string, len(key))}
-		for i := range key {
+		row := heldRow{table: t, reading: &r, progress: progress, firstInTable: first, key: make([]string, len(q.key))}
+		for i := range q.key {
 			row.key[i] = string(text.values[len(t.columns)+i])
 		}
 		if row.values, err = t.decode(&text); err != nil {
-			err = s.reject(fmt.Sprintf("row %d of the snapshot of %s", n, info.id), err)
+			err = s.reject(fmt.Sprintf("row %d of the snapshot of %s", n, r.id), err)
 		} else {
 			err = s.release(ctx, s.held.table != t, false)
 			s.held = row
@@ -459,7 +471,7 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 			return err
 		}
 		if n%progressRows == 0 {
-			s.progress(activity)
+			s.progress("snapshot of " + t.qualified)
 		}
 	}
 	_, err = rows.Close()

@@ -327,8 +327,13 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	if err != nil || s.Skips(op) {
 		return err
 	}
+	s.change.Op = op
+	return s.emitRow(ctx, t, part, before, after, done)
+}
+
+// emitRow converts and emits the current change. part is the kind of its first tuple.
+func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after *tuple, done cdc.Step) (err error) {
 	c := &s.change
-	c.Op = op
 	c.Before = nil
 	c.After = nil
 	c.PartialBefore = part == 'K' && !t.keyInIdentity
@@ -347,7 +352,7 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 		c.Before, err = t.decode(&s.before)
 	}
 	if err != nil {
-		return s.reject(fmt.Sprintf("the change of %s at LSN %v", t.ID, at), err)
+		return s.reject(fmt.Sprintf("the change of %s at LSN %v", t.ID, s.current.lsn), err)
 	}
 	return s.emit(ctx, t, done)
 }

@@ -189,9 +189,9 @@ func (t *task) setUp(ctx context.Context, r *review) error {
 
 func (t *task) runSetup(ctx context.Context, tx pgx.Tx, statement string) error {
 	// While a statement waits for a table's lock, the table's other users wait behind it.
-	_, err := tx.Exec(
-		ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", t.cfg.Int("snapshot.lock.timeout.ms"), statement),
-	)
+	// The commit must not wait for a synchronous standby, which may be this task's own stream.
+	const settings = "SET LOCAL lock_timeout = %d; SET LOCAL synchronous_commit = local; "
+	_, err := tx.Exec(ctx, fmt.Sprintf(settings, t.cfg.Int("snapshot.lock.timeout.ms"))+statement)
 	switch {
 	case sqlState(err) == insufficientPrivilege:
 		return fmt.Errorf("%w; run as a superuser or as the owner: %s", err, statement)

@@ -19,7 +19,9 @@ func TestARecordForAllPartitions(t *testing.T) {
 		}).Trace
 	}
 	for topic, policy := range (props{"wide": "delete", "compacted": "compact"}) {
-		if _, err := r.admin.CreateTopic(t.Context(), 3, 1, map[string]*string{"cleanup.policy": &policy}, topic); err != nil {
+		if _, err := r.admin.CreateTopic(
+			t.Context(), 3, 1, map[string]*string{"cleanup.policy": &policy}, topic,
+		); err != nil {
 			t.Fatal(err)
 		}
 	}

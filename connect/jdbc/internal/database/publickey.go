@@ -37,7 +37,7 @@ func (t *Target) lacksServerKey() bool {
 // serverKey returns nil if the key may be requested, or is not needed.
 func (t *Target) serverKey(host connect.Host) (*rsa.PublicKey, error) {
 	if t.lacksServerKey() {
-		// The library requests a key unless it has one. With this one, nobody can decrypt the password,
+		// The library requests a key unless it has one. This one has no private key to decrypt the password,
 		// so exactly those attempts fail that need the server's key.
 		const bits = 2048
 		discarded, err := rsa.GenerateKey(rand.Reader, bits)

@@ -52,8 +52,10 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		name == "" && value.Schema.Index("op") >= 0 && value.Schema.Index("after") >= 0:
 		e, ok, err = s.envelope(value)
 		if ok && e.op == database.Truncate && slices.ContainsFunc(r.Headers, marksCopy) {
-			return e, false, badRecordf("the truncate event is in a topic with several partitions, so it could remove " +
-				"later rows of the others; use a topic with one partition, or set truncate.enabled=false")
+			return e, false, badRecordf(
+				"the truncate event is in a topic with several partitions, so it could remove " +
+					"later rows of the others; use a topic with one partition, or set truncate.enabled=false",
+			)
 		}
 		return e, ok, err
 	}

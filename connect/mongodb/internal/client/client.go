@@ -1,6 +1,6 @@
 // Package client connects the MongoDB connectors to a deployment.
 //
-// A connection string is a secret, and comes from whoever may create a connector. The driver
+// A connection string is a secret, and any user who may create a connector can set it. The driver
 // therefore receives only its known and harmless options: files are read through the worker's
 // allow-list, no mechanism takes credentials from the worker's machine, and no connection goes to a
 // Unix socket or to a link-local address, where clouds serve such credentials.
