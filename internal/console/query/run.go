@@ -95,7 +95,7 @@ func (s *slots) serve(r *web.Request, out *web.Stream) error {
 		failure = ui.Notice(ui.Bad, message, ui.Code(ui.A("class", "place"), place)).Add(ui.A("role", "alert"))
 	}
 	out.Replace(statusID, ui.Badge(ui.Bad, "Failed"))
-	out.Replace(notesID, failure, e.warnings)
+	out.Replace(notesID, failure, ui.E("p.muted", "SQLSTATE ", string(sql.StateOf(err))), e.warnings)
 	return nil
 }
 

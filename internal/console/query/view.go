@@ -21,9 +21,9 @@ func cell(v value.Value) ui.Node {
 	switch {
 	case v.IsNull():
 		return ui.E("i.muted", "NULL")
-	case v.Kind == value.Timestamp:
+	case v.Kind == value.Timestamp && v == value.Time(v.N): // the browser has no microseconds
 		return ui.Time(v.Time())
-	case len(v.S) > longCell:
+	case len(v.S) > longCell && !v.IsNumber():
 		return ui.E("details.long", ui.E("summary", text(v)))
 	}
 	return text(v)
@@ -101,7 +101,7 @@ func chart(names []string, rows []value.Row) ui.Node {
 		if !r[measure].IsNumber() {
 			return 0
 		}
-		return math.Abs(r[measure].Float())
+		return min(math.Abs(r[measure].Float()), math.MaxFloat64) // a numeric can be larger
 	}
 	for _, r := range shown {
 		largest = max(largest, size(r))
