@@ -72,7 +72,11 @@ func (c compiler) compile(e *expr) eval {
 	if convert := conversionOf(e.op); convert != nil {
 		return c.conversion(e, convert)
 	}
-	return c.call(e)
+	call := c.call(e)
+	if c.version1 { // a retraction must have the bytes of the row that an earlier release stored
+		return func(row value.Row) value.Value { return value.DoubleV1(call(row)) }
+	}
+	return call
 }
 
 // boolean compiles an expression whose value is a boolean or NULL.

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -46,7 +47,7 @@ func (c *command) executeAll(ctx context.Context, statements []syntax.Statement)
 		switch {
 		case err == nil:
 		case ctx.Err() == nil:
-			return err
+			return withState(err)
 		case s.Kind != syntax.SelectStatement:
 			return fmt.Errorf("interrupted: %w", err)
 		case c.follow:
@@ -56,6 +57,16 @@ func (c *command) executeAll(ctx context.Context, statements []syntax.Statement)
 		}
 	}
 	return nil
+}
+
+// withState adds a line with the SQLSTATE to the error of a statement, unless the fault lies outside SQL.
+func withState(err error) error {
+	switch code := sql.StateOf(err); code {
+	case sqlstate.SystemError, sqlstate.ConnectionFailure, sqlstate.QueryCanceled:
+		return err
+	default:
+		return fmt.Errorf("%w\nSQLSTATE %s", err, code)
+	}
 }
 
 func (c *command) session() *session.Session {

@@ -93,7 +93,7 @@ func (c *command) listTopics(ctx context.Context) error {
 func (c *command) runTyped(ctx context.Context, text string) error {
 	statements, err := syntax.Parse(text)
 	if err != nil {
-		return err
+		return withState(err)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()

@@ -125,7 +125,7 @@ func (c *command) run(ctx context.Context, args []string) error {
 	}
 	statements, err := syntax.Parse(args[0])
 	if err != nil {
-		return err
+		return withState(err)
 	}
 	if len(statements) == 0 {
 		return cli.UsageErrorf("missing query; usage: %s sql \"SELECT * FROM topic\"", c.host.Name())

@@ -20,19 +20,25 @@ func Cast(v Value, to Kind) (Value, bool) {
 
 // CastV1 is Cast for plans of version 1, whose times are whole milliseconds and whose intervals have no months.
 func CastV1(v Value, to Kind) (Value, bool) {
-	switch {
-	case to == Timestamp:
+	if to == Timestamp {
 		ms, ok := EventMillis(v)
 		return Time(ms), ok
-	case v.Kind == Double && v.extra == writtenDouble:
-		v = Float(v.Float())
 	}
-	v, ok := Cast(v, to)
+	v, ok := Cast(DoubleV1(v), to)
 	if !ok || to != Interval {
 		return v, ok
 	}
 	months, _, _ := v.Parts()
 	return IntervalV1(v), months == 0
+}
+
+// DoubleV1 returns a number from JSON as plans of version 1 store it, without the digits that a double lacks.
+// It returns other values as they are.
+func DoubleV1(v Value) Value {
+	if v.Kind == Double && v.extra == writtenDouble {
+		return Float(v.Float())
+	}
+	return v
 }
 
 // IntervalV1 returns an interval as plans of version 1 have it: rounded to milliseconds, with 24 hours as a day.
