@@ -126,3 +126,12 @@ func zoneOf(v value.Value) (*time.Location, error) {
 	return nil, sqlstate.Errorf(sqlstate.InvalidParameterValue,
 		"invalid time zone %s: expected a name, or an interval of less than a day", v.Describe())
 }
+
+// dropWrittenDigits gives the doubles in decoded rows the form that plans of version 1 store.
+func dropWrittenDigits(batch []Change) {
+	for _, c := range batch {
+		for i, v := range c.Value {
+			c.Value[i] = value.DoubleV1(v)
+		}
+	}
+}

@@ -288,7 +288,11 @@ func (u *unnest) start(r *run, out sink) {
 		empty := true
 		if v := array(row); v.Kind == value.Array {
 			for it := v.Items(); it.Next(); empty = false {
-				if err := emit(rows.extend(row, it.Value())); err != nil {
+				element := it.Value()
+				if r.version1 {
+					element = value.DoubleV1(element)
+				}
+				if err := emit(rows.extend(row, element)); err != nil {
 					return err
 				}
 			}

@@ -115,6 +115,9 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 		if d.failure != nil {
 			return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
 		}
+		if t.run.version1 {
+			dropWrittenDigits(d.batch)
+		}
 		s.records += int64(len(batch))
 		if s.timeOf != nil {
 			s.observeAll(d, t.heard)

@@ -64,14 +64,16 @@ func TestKeysAgreeWithCompare(t *testing.T) {
 			rank[v] = i
 		}
 	}
+	sortKey := func(v value.Value) []byte { return value.AppendSortKey(nil, v, false, false) }
 	canonical := func(v value.Value) string { return string(value.AppendJSON(nil, value.Canonical(v))) }
 	for a, i := range rank {
 		for b, j := range rank {
 			order, _ := value.Compare(a, b)
-			sorted := bytes.Compare(value.AppendSortKey(nil, a, false, false), value.AppendSortKey(nil, b, false, false))
+			sorted := bytes.Compare(sortKey(a), sortKey(b))
 			samePrefix := bytes.HasPrefix(value.AppendKey(nil, a), value.AppendKey(nil, b))
 			if want := cmp.Compare(i, j); order != want || sorted != want || samePrefix != (i == j) {
-				t.Errorf("%s and %s: got %d, %d and %v, want %d", a.Describe(), b.Describe(), order, sorted, samePrefix, want)
+				t.Errorf("%s and %s: got %d, %d and %v, want %d",
+					a.Describe(), b.Describe(), order, sorted, samePrefix, want)
 			}
 			if i == j && a.Class() != value.Timestamp && canonical(a) != canonical(b) {
 				t.Errorf("equal values are written as %s and %s", canonical(a), canonical(b))
