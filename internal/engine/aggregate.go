@@ -20,8 +20,10 @@ type Aggregation[In, Acc, Out any] struct {
 	// Merge adds the accumulator of later records. It is nil if Add needs Sets, or gets retractions.
 	Merge  func(into, from Acc)
 	Result func(Acc) Out
-	Equal  func(a, b Out) bool
-	Codec  Codec[Acc]
+	// ResultWithSets, if it is set, replaces Result for accumulators whose values are in Sets. Merge must be nil.
+	ResultWithSets func(Acc, *Sets) (Out, error)
+	Equal          func(a, b Out) bool
+	Codec          Codec[Acc]
 	// Size returns the number of bytes that an accumulator takes in memory.
 	Size func(Acc) int
 	// Empty returns the result for an input without records. It is nil if there is none.
@@ -158,12 +160,14 @@ func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error
 }
 
 // update applies a change, and emits the difference between the old and the new result.
-func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) error {
+func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) (err error) {
 	var old, updated Out
 	// With Empty (in SQL, an aggregate without GROUP BY) there is a result even when the group has no records.
 	had := g.present || a.Empty != nil && a.started == 1
 	if had {
-		old = a.Result(g.value.acc)
+		if old, err = a.result(g.key, g.value.acc); err != nil {
+			return err
+		}
 	}
 	if err := a.add(g, c); err != nil {
 		return err
@@ -171,7 +175,9 @@ func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) er
 
 	has := g.present || a.Empty != nil
 	if has {
-		updated = a.Result(g.value.acc)
+		if updated, err = a.result(g.key, g.value.acc); err != nil {
+			return err
+		}
 	}
 
 	if had && has && a.Equal(old, updated) {
@@ -210,24 +216,13 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 // cache with those in the store instead of flushing first, so a group that opens and closes between two
 // flushes is never written. If both have a group, the cache has the newer state.
 func (a *aggregate[In, Acc, Out]) close() (err error) {
-	switch {
-	case a.closed != nil: // the sets stay for corrections
-	case a.watermark == End:
-		a.sets.entries.Clear()
-	default:
-		err = a.sets.entries.drain(a.watermark, func(string, string) error { return nil })
-	}
-	if err != nil {
-		return err
-	}
-
 	due, next := a.takeDue()
 	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
 	emitUpTo := func(key string) (cached bool, err error) {
 		for ; err == nil && len(due) > 0 && due[0].key <= key; due = due[1:] {
 			cached = due[0].key == key
 			if due[0].present {
-				err = errors.Join(a.keep(due[0]), a.out.add(a.Result(due[0].value.acc), false, due[0].size))
+				err = errors.Join(a.keep(due[0]), a.emitFinal(due[0].key, due[0].value.acc, due[0].size))
 			}
 		}
 		return cached, err
@@ -247,13 +242,16 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		if err != nil {
 			return err
 		}
-		return a.out.add(a.Result(acc), false, len(data))
+		return a.emitFinal(key, acc, len(data))
 	})
 	a.groups.expect(next) // drain saw only the stored groups
 	if err == nil && len(due) > 0 {
 		_, err = emitUpTo(due[len(due)-1].key)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return a.dropSets()
 }
 
 // takeDue removes the final groups from the cache without storing them, and returns them in order.

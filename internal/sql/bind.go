@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -151,8 +152,8 @@ func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 	if bound.op == opConst && bound.val.IsNull() {
 		return absent
 	}
-	n, ok := convert(bound.val, 'i')
-	if !ok || n.N < 0 {
+	n, ok := function.Integer.Convert(bound.val)
+	if !ok || n.IsNull() || n.N < 0 {
 		b.fail(e.Span, "invalid %s %s: expected an integer of at least 0", clause, excerpt(b.source, e.Span))
 	}
 	return n.N

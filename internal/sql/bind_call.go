@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -14,37 +16,30 @@ import (
 func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	name := strings.ToLower(e.Name.Text)
 	result := &expr{op: name, span: e.Span}
+	now := constant(value.Time(b.now), e.Span)
+	now.typ = value.TypeRecordTime()
 	switch {
 	case name == "current_date" && len(e.Args) == 0:
-		return b.apply("date_trunc", e.Span, constant(value.String("day"), e.Span), constant(value.Time(b.now), e.Span))
-	case !slices.Contains(Functions(), name):
-		return b.fail(
-			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())),
-		)
+		return b.castTo(now, value.TypeDate())
+	case name == "random", name == "gen_random_uuid", name == "clock_timestamp":
+		return b.fail(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
+			"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
+	case !function.IsCallable(name) && !result.isRanking():
+		return b.failAs(sqlstate.UndefinedFunction,
+			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))
 	case e.Over != nil && !result.isRanking():
-		return b.fail(e.Name.Span, "%s with OVER is not supported; only row_number, rank and dense_rank take OVER",
+		return b.fail(e.Name.Span, "%s with OVER is not supported", e.Name.Text)
+	case !result.isAggregate() && (e.Distinct || e.Filter != nil || len(e.OrderBy) > 0):
+		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER nor ORDER BY",
 			e.Name.Text)
-	case !result.isAggregate() && (e.Distinct || e.Filter != nil):
-		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER", e.Name.Text)
-	}
-
-	least, most := arity(result)
-	if n := len(e.Args); n < least || n > most {
-		expected := human.Count(least, "argument", "arguments")
-		if most > least+1 {
-			expected = "at least " + expected
-		} else if most > least {
-			expected = fmt.Sprintf("%d or %d arguments", least, most)
-		}
-		return b.fail(e.Name.Span, "%s takes %s, not %d", e.Name.Text, expected, n)
-	}
-	switch {
+	case !b.hasArity(e, function.Lookup(name)):
+		return constant(value.Value{}, e.Span)
 	case result.isAggregate():
 		return b.aggregate(s, e, result)
 	case result.isRanking():
 		return b.ranking(s, e, result)
 	case name == "now":
-		return constant(value.Time(b.now), e.Span)
+		return now
 	}
 	return b.apply(name, e.Span, b.exprs(s, e.Args)...)
 }
@@ -52,41 +47,138 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 // alternative returns a hint for a function of PostgreSQL that can be written in another way, or "".
 func alternative(name string) string {
 	switch name {
-	case "array_length", "json_array_length", "jsonb_array_length":
-		return "; use cardinality"
-	case "concat", "concat_ws":
-		return "; use ||"
-	case "any", "json_array_elements", "jsonb_array_elements", "unnest":
+	case "json_array_elements", "jsonb_array_elements", "unnest":
 		return "; use unnest in FROM, as in FROM t, unnest(t.tags) AS tag"
+	case "regexp_matches":
+		return "; use regexp_match"
+	case "median":
+		return "; use percentile_cont(0.5) WITHIN GROUP (ORDER BY …)"
 	}
 	return ""
 }
 
-// arity returns the least and the most arguments of a function. Rankings and now take none.
-func arity(e *expr) (least, most int) {
-	switch f, ok := lookup(e.op); {
-	case ok:
-		return len(f.params) - f.optional, len(f.params)
-	case e.isAggregate():
-		return 1, 1
-	case e.op == "coalesce":
-		return 1, maxExprSize
-	case e.op == "nullif":
-		return 2, 2
+// hasArity checks the number of arguments. A ranking has no signature, and takes none.
+func (b *binder) hasArity(e *syntax.Expr, f function.Function) bool {
+	var least, most int
+	if len(f) > 0 {
+		least, most = f.Arity()
 	}
-	return 0, 0
+	if len(f) > 0 && f[0].WithinGroup { // the last argument is in that clause
+		least--
+		most--
+	}
+	n := len(e.Args)
+	if least <= n && n <= most {
+		return true
+	}
+	expected := human.Count(least, "argument", "arguments")
+	switch {
+	case most == function.Unlimited:
+		expected = "at least " + expected
+	case most == least+1:
+		expected = fmt.Sprintf("%d or %d arguments", least, most)
+	case most > least:
+		expected = fmt.Sprintf("%d to %d arguments", least, most)
+	}
+	b.failAs(sqlstate.UndefinedFunction, e.Name.Span, "%s takes %s, not %d", e.Name.Text, expected, n)
+	return false
 }
 
-// aggregate binds the argument and the filter of an aggregate. count(*) counts a constant that is never NULL.
-func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
-	arg := constant(value.Bool(true), e.Span)
-	filter := constant(value.Bool(true), e.Span)
-	if e.Args[0].Kind != syntax.Star || result.op != "count" {
-		arg = b.scalar(s, e.Args[0], "an aggregate")
+// inferCall returns the arguments of a function, operator or aggregate of the table with the types of their
+// literals, and the type of the result.
+func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, value.Type) {
+	f := function.Lookup(op)
+	if len(f) == 0 || b.err != nil {
+		return args, value.Type{}
 	}
-	if e.Filter != nil {
-		filter = b.scalar(s, e.Filter, "FILTER")
+	args = b.relateArguments(op, at, slices.Clone(args))
+	if f[0].Params != nil && f[0].Params[0] == function.JSON && len(args) > 0 {
+		args[0] = asJSON(args[0])
 	}
-	result.distinct = e.Distinct && result.op != "min" && result.op != "max" // DISTINCT cannot change an extreme
-	return result.with([]*expr{arg, filter})
+	known := each(args, func(e *expr) function.Argument {
+		return function.Argument{Type: e.typ, Literal: e.isLiteral(), Constant: e.val}
+	})
+	resolved, ok := f.Resolve(known)
+	if !ok {
+		types := each(args, func(e *expr) string { return cmp.Or(e.typ.String(), "unknown") })
+		b.failAs(sqlstate.UndefinedFunction, at, "%s does not take (%s); cast an argument",
+			cmp.Or(map[string]string{"negate": "-", "plus": "+", function.Quantified: "ANY or ALL"}[op], op),
+			strings.Join(types, ", "))
+		return args, value.Type{}
+	}
+	if f.IsScalar() {
+		if err := f.CheckSettings(known); err != nil {
+			b.failAs(sqlstate.InvalidParameterValue, at, "%v", err)
+		}
+	}
+	for i, t := range resolved.Literals {
+		args[i] = b.coerce(args[i], t)
+	}
+	return args, resolved.Result
+}
+
+// relateArguments handles the functions in which the type of one argument follows from another.
+func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*expr {
+	switch op {
+	case "greatest", "least", "array":
+		args, _ = b.unify(op, at, args)
+	case "array_append", "array_remove", "array_position":
+		args[1] = b.coerce(args[1], args[0].typ.Element())
+	case "array_prepend":
+		args[0] = b.coerce(args[0], args[1].typ.Element())
+	case function.Quantified:
+		args[1] = b.arrayLiteral(args[1], args[0].typ)
+		args[0] = b.coerce(args[0], args[1].typ.Element())
+	case "@>", "<@", "&&", "array_cat":
+		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
+	case "concat", "concat_ws", "format", "||":
+		for i, a := range args {
+			if a.typ.Unsized() == value.TypeTimestamptz() { // only the type tells that its text has an offset
+				args[i] = b.castTo(a, value.TypeText())
+			}
+		}
+		if op == "||" && (args[0].typ.Kind == value.Array || args[0].typ == value.TypeJSONB()) {
+			args[1] = b.containerLiteral(args[1], args[0].typ)
+		}
+	}
+	return args
+}
+
+// arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.
+func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
+	if !e.isLiteral() || e.val.IsNull() {
+		return e
+	}
+	v, ok := function.ArrayLiteral(e.val.S, element)
+	if !ok {
+		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid array %q: expected a form such as '{1,2}'",
+			e.val.S)
+	}
+	array := constant(v, e.span)
+	array.typ = value.ArrayOf(element.Unsized())
+	return array
+}
+
+// containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.
+func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
+	if !e.isLiteral() || e.val.IsNull() {
+		return e
+	}
+	isBraced := strings.HasPrefix(strings.TrimSpace(e.val.S), "{")
+	if _, isJSON := value.ParseJSON(e.val.S); isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
+		return b.arrayLiteral(e, other.Element())
+	}
+	if _, isJSON := value.ParseJSON(e.val.S); isJSON {
+		return b.coerce(e, value.TypeJSONB())
+	}
+	return e
+}
+
+// quantified binds ANY and ALL over an array.
+func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
+	if e.Query != nil || !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text) {
+		return b.fail(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
+	}
+	args := append(b.exprs(s, e.Args), constant(value.String(e.Text), e.Span), constant(value.Bool(e.All), e.Span))
+	return b.apply(function.Quantified, e.Span, args...)
 }

@@ -73,6 +73,8 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 			return b.atTimeZone(s, e)
 		}
 		return b.call(s, e)
+	case syntax.Quantified:
+		return b.quantified(s, e)
 	case syntax.Operator:
 		return b.operator(e, b.exprs(s, e.Args))
 	}
@@ -92,10 +94,8 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 	if e.size > maxExprSize {
 		return b.fail(at, "expression too large: the limit is %d terms", maxExprSize)
 	}
-	if f, ok := lookup(op); ok {
-		if err := f.checkSettings(args); err != nil {
-			return b.fail(at, "%v", err)
-		}
+	if b.err != nil { // the arguments may not suit the operation
+		return constant(value.Value{}, at)
 	}
 	if slices.ContainsFunc(args, func(a *expr) bool { return a.op != opConst }) {
 		return e
@@ -128,6 +128,9 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		return b.apply("case", e.Span, args[1:]...)
 	case "->", "->>", "[]":
 		args[0] = asJSON(args[0])
+	}
+	if !isOperation(e.Text) {
+		return b.fail(e.Span, "the operator %s is not supported", e.Text)
 	}
 	return b.apply(e.Text, e.Span, args...)
 }

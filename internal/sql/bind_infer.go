@@ -33,7 +33,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 	case "case":
 		return b.inferCase(at, args)
 	}
-	return args, value.Type{}
+	return b.inferCall(op, at, args)
 }
 
 // predicate checks an expression that must be a boolean.

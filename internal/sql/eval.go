@@ -326,26 +326,9 @@ func (c compiler) arithmetic(e *expr) eval {
 	}
 }
 
-func finite(f float64) (value.Value, error) { return value.Finite(f) }
-
-func timeArithmetic(op byte, a, b value.Value) (value.Value, error) {
-	return value.Arithmetic(op, a, b)
-}
-
-// rounded returns a timestamp or interval of the nearest number of milliseconds.
-func rounded(ms float64, kind value.Kind) (value.Value, error) {
-	v, ok := value.Cast(value.Float(ms), value.Bigint)
-	v.Kind = kind
-	if !ok || kind == value.Timestamp && !value.ValidTime(v.N) {
-		return value.Value{}, errOverflow
-	}
-	return v, nil
-}
-
 // isOperation reports whether compile knows an operator or function.
 func isOperation(op string) bool {
-	_, isFunction := lookup(op)
-	return isFunction || conversionOf(op) != nil || slices.Contains([]string{
+	return isFunction(op) || conversionOf(op) != nil || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce",

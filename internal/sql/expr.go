@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -39,7 +40,7 @@ type expr struct {
 	typ     value.Type
 	literal bool // see isLiteral
 
-	// The args of an aggregate are its argument and its filter.
+	// The args of an aggregate are described at filterArgument.
 	distinct bool
 	// The args of a ranking are those of PARTITION BY, then one for each direction.
 	directions []direction
@@ -83,9 +84,7 @@ func (e *expr) with(args []*expr) *expr {
 	return &c
 }
 
-func (e *expr) isAggregate() bool {
-	return slices.Contains([]string{"count", "sum", "avg", "min", "max"}, e.op)
-}
+func (e *expr) isAggregate() bool { return function.Lookup(e.op).IsAggregate() }
 
 func (e *expr) isRanking() bool {
 	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank"

@@ -29,10 +29,9 @@ func (r *run) lateRows(step string, layout []*column, state *column, calls []*ex
 	at := slices.Index(layout, state)
 	var partials *aggregator
 	if at >= 0 {
-		partials = &aggregator{problems: r.problems}
+		partials = newMerger(r, calls, nil)
 		for _, e := range calls {
 			columns = append(columns, Column{Name: excerpt(r.query.source, e.span)})
-			partials.calls = append(partials.calls, aggregateCall{expr: e})
 		}
 	}
 	encoder := newEncoder(columns)

@@ -84,6 +84,7 @@ type storedExpr struct {
 	Column   *int          `json:"column,omitempty"`
 	Value    []byte        `json:"value,omitempty"`
 	Distinct bool          `json:"distinct,omitempty"`
+	Order    [][2]bool     `json:"order,omitempty"` // descending, NULL first
 	At       [2]int        `json:"at"`
 }
 
@@ -199,6 +200,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	s := &storedExpr{Op: x.op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
+	s.Order = each(x.directions, func(d direction) [2]bool { return [2]bool{d.descending, d.nullsFirst} })
 	if x.op == opConst {
 		s.Value = value.Append(nil, x.val)
 	}
@@ -361,6 +363,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 	e := apply(s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}, each(s.Args, d.expr)...)
 	var err error
 	e.distinct = s.Distinct
+	e.directions = each(s.Order, func(b [2]bool) direction { return direction{b[0], b[1]} })
 	switch {
 	case s.Op == opConst:
 		if e.val, _, err = value.Decode(string(s.Value)); err != nil {

@@ -188,8 +188,7 @@ func (w *window) pane() int64 {
 
 // merger returns the function that merges the partial states of two stored rows.
 func (w *window) merger(r *run) engine.Merger {
-	calls := each(w.calls, func(e *expr) aggregateCall { return aggregateCall{expr: e} })
-	f := &aggregator{problems: r.problems, calls: calls}
+	f := newMerger(r, w.calls, nil)
 	at := slices.Index(w.from, w.state)
 	sum := accumulator{slots: make([]slot, len(w.calls))}
 	added := make([]slot, len(w.calls))

@@ -1,0 +1,100 @@
+package sql
+
+import (
+	"github.com/tidwall/btree"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// runningAggregate is one aggregate over rows that are added, and removed in the same order. It keeps any values
+// in memory, so it suits a frame of limited size.
+type runningAggregate struct {
+	call     aggregateCall
+	problems *problems
+	state    [1]slot
+	sets     memorySets
+}
+
+func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *runningAggregate {
+	c := r.compiler(layout)
+	call := c.describeCall(e)
+	call.Retracts = retracts
+	call.InSequence = true
+	a := &runningAggregate{problems: r.problems}
+	a.call = aggregateCall{expr: e, fold: function.NewAggregate(call)}
+	a.call.compile(c)
+	return a
+}
+
+func (a *runningAggregate) update(row value.Row, retract bool) {
+	a.call.update(&a.state[0], Change{Value: row, Retract: retract}, &a.sets, a.problems)
+}
+
+func (a *runningAggregate) result() value.Value {
+	return a.call.result(&a.state[0], &a.sets, a.problems)
+}
+
+func (a *runningAggregate) reset() {
+	a.state[0] = slot{}
+	a.sets.members.Clear()
+}
+
+// appendState appends the number of members, the members, and then the state.
+func (a *runningAggregate) appendState(dst []byte) []byte {
+	dst = value.Append(dst, value.Int(int64(a.sets.members.Len())))
+	a.sets.members.Scan(func(key string, m setMember) bool {
+		dst = value.RowCodec{}.Append(dst, value.Row{value.Binary(key), value.Int(m.count), value.Binary(m.payload)})
+		return true
+	})
+	return function.AppendStates(dst, []*function.Aggregate{a.call.fold}, a.state[:])
+}
+
+func (a *runningAggregate) decodeState(data string) (err error) {
+	a.reset()
+	next := func() (v value.Value) {
+		if err == nil {
+			v, data, err = value.Decode(data)
+		}
+		return v.Clone()
+	}
+	for n := next().N; n > 0 && err == nil; n-- {
+		a.sets.members.Set(next().S, setMember{count: next().N, payload: next().S})
+	}
+	if err != nil {
+		return err
+	}
+	return function.DecodeStates(data, []*function.Aggregate{a.call.fold}, a.state[:])
+}
+
+// memorySets implements function.Sets. A key is the number of the set, in one byte, and the member.
+type memorySets struct{ members btree.Map[string, setMember] }
+
+type setMember struct {
+	count   int64
+	payload string
+}
+
+func (s *memorySets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool) {
+	key := string(append([]byte{byte(set)}, member...))
+	m, found := s.members.Get(key)
+	switch {
+	case retract && m.count <= 1:
+		s.members.Delete(key)
+		return m.payload, found
+	case retract:
+		m.count--
+	case found:
+		m.count++
+	default:
+		m = setMember{count: 1, payload: string(payload)}
+	}
+	s.members.Set(key, m)
+	return m.payload, !found
+}
+
+func (s *memorySets) Scan(set int, from []byte, f func(count int64, payload string) bool) {
+	s.members.Ascend(string(append([]byte{byte(set)}, from...)), func(key string, m setMember) bool {
+		return key[0] == byte(set) && f(m.count, m.payload)
+	})
+}

@@ -1,0 +1,257 @@
+package sql
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// accumulator is the state of a group.
+type accumulator struct {
+	key   string // the stored form of its values
+	slots []slot
+}
+
+// slot is the state of one call.
+type slot = function.State
+
+// size estimates the memory of the accumulator.
+func (a *accumulator) size() int {
+	const (
+		accumulatorBytes = 48
+		slotBytes        = 80
+	)
+	n := accumulatorBytes + len(a.key) + slotBytes*len(a.slots)
+	for i := range a.slots {
+		n += a.slots[i].Size()
+	}
+	return n
+}
+
+// aggregateCall is a compiled call of an aggregate function.
+type aggregateCall struct {
+	*expr
+	fold   *function.Aggregate
+	inputs []eval // the arguments, and the keys of ORDER BY
+	values value.Row
+	filter func(value.Row) bool
+}
+
+// describeCall returns what package function must know of a call.
+func (c compiler) describeCall(e *expr) function.Call {
+	return function.Call{
+		Name: e.op,
+		Args: len(e.args) - 1 - len(e.directions), // one is the filter
+		Order: each(e.directions, func(d direction) function.Direction {
+			return function.Direction{Descending: d.descending, NullsFirst: d.nullsFirst}
+		}),
+		Distinct:     e.distinct,
+		Version1:     c.version1,
+		SortKey:      c.sortKey,
+		Incomparable: func(a, b value.Value) { c.problems.report(e, errIncomparable, isOrdered, a, b) },
+	}
+}
+
+// compile prepares the call for rows. Without it, the call can only merge states and return their results.
+func (call *aggregateCall) compile(c compiler) {
+	call.inputs = c.all(slices.Delete(slices.Clone(call.args), filterArgument, filterArgument+1))
+	call.values = make(value.Row, len(call.inputs))
+	call.filter = c.condition(conjuncts(call.args[filterArgument])...)
+}
+
+func (call *aggregateCall) update(s *slot, c Change, sets function.Sets, p *problems) {
+	if !call.filter(c.Value) {
+		return
+	}
+	for i, input := range call.inputs {
+		call.values[i] = input(c.Value)
+	}
+	if !call.fold.Update(s, call.values, c.Retract, sets) {
+		p.report(call.expr, errKind, isSkipped, call.values...)
+	}
+}
+
+func (call *aggregateCall) result(s *slot, sets function.Sets, p *problems) value.Value {
+	v, err := call.fold.Result(s, sets)
+	if err != nil {
+		return p.report(call.expr, err, becomesNull)
+	}
+	return p.limitBuilt(call.expr, v)
+}
+
+// storedSets gives one call its share of a group's sets, and keeps the first error of the store.
+type storedSets struct {
+	sets *engine.Sets
+	call int
+	err  error
+}
+
+// number returns the engine's number of a set. That of the first is the call's index, as in version 1.
+func (s *storedSets) number(set int) int { return set*maxColumns + s.call }
+
+func (s *storedSets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool) {
+	if s.err == nil {
+		stored, changed, s.err = s.sets.Update(s.number(set), member, payload, retract)
+	}
+	return stored, changed
+}
+
+func (s *storedSets) Scan(set int, from []byte, f func(count int64, payload string) bool) {
+	if s.err == nil {
+		s.err = s.sets.Scan(s.number(set), from, f)
+	}
+}
+
+// aggregator applies rows to accumulators, and is their codec.
+type aggregator struct {
+	keys     []eval
+	stars    []bool
+	calls    []aggregateCall
+	folds    []*function.Aggregate // of the calls
+	problems *problems
+	key      value.Row // of the last row, so that each key is computed once
+	buf      []byte
+	sets     storedSets
+	rows     arena
+}
+
+// newMerger returns an aggregator without keys that takes no rows, but only the states of others.
+func newMerger(r *run, calls []*expr, needsSet func(*expr) bool) *aggregator {
+	f := &aggregator{problems: r.problems}
+	for _, e := range calls {
+		call := r.compiler(nil).describeCall(e)
+		call.Retracts = needsSet != nil && needsSet(e) // which matters only to calls that then need a set
+		fold := function.NewAggregate(call)
+		f.calls = append(f.calls, aggregateCall{expr: e, fold: fold})
+		f.folds = append(f.folds, fold)
+	}
+	return f
+}
+
+// newAggregator returns an aggregator of rows with a layout. needsSet may be nil.
+func newAggregator(
+	r *run, layout []*column, keys []*expr, stars []bool, calls []*expr, needsSet func(*expr) bool,
+) *aggregator {
+	c := r.compiler(layout)
+	f := newMerger(r, calls, needsSet)
+	f.keys = c.all(keys)
+	f.stars = stars
+	f.key = make(value.Row, len(keys))
+	for i := range f.calls {
+		f.calls[i].compile(c)
+	}
+	return f
+}
+
+// appendKey appends the key of a row's group. It also leaves the key's values in f.key, where empty finds
+// them: the engine always asks for a row's key before it asks for a new accumulator.
+func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
+	for i, key := range f.keys {
+		f.key[i] = key(row)
+		if i < len(f.stars) && f.stars[i] {
+			dst = appendRecordKey(dst, f.key[i])
+		} else {
+			dst = value.AppendKey(dst, f.key[i])
+		}
+	}
+	return dst
+}
+
+// appendRecordKey is value.AppendKey for *, in which a missing field equals one that is NULL.
+func appendRecordKey(dst []byte, record value.Value) []byte {
+	fields := map[string]value.Value{}
+	if record.Kind == value.Object {
+		for it := record.Items(); it.Next(); {
+			fields[it.Name()] = it.Value()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if v := fields[name]; !v.IsNull() {
+			dst = value.AppendKey(value.AppendKey(dst, value.String(name)), v)
+		}
+	}
+	return append(dst, 0)
+}
+
+// empty returns the accumulator for the key of the last row.
+func (f *aggregator) empty() accumulator {
+	f.buf = value.RowCodec{}.Append(f.buf[:0], f.key)
+	return accumulator{string(f.buf), make([]slot, len(f.calls))}
+}
+
+func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row {
+	for data := acc.key; data != ""; {
+		var v value.Value
+		v, data, _ = value.Decode(data) // it was checked when the accumulator was decoded
+		row = append(row, v)
+	}
+	return row
+}
+
+func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
+	f.sets = storedSets{sets: sets}
+	for i := range f.calls {
+		s := &acc.slots[i]
+		before := s.Size()
+		f.sets.call = i
+		f.calls[i].update(s, c, &f.sets, f.problems)
+		grown += s.Size() - before
+	}
+	return grown, f.sets.err
+}
+
+// merge adds the slots of later rows, and returns by how many bytes the accumulator grew.
+func (f *aggregator) merge(acc *accumulator, from []slot) (grown int) {
+	for i := range from {
+		s := &acc.slots[i]
+		before := s.Size()
+		f.folds[i].Merge(s, &from[i])
+		grown += s.Size() - before
+	}
+	return grown
+}
+
+// result returns the row of a group that is empty, or whose calls do not read their sets.
+func (f *aggregator) result(acc *accumulator) value.Row {
+	row, _ := f.resultWithSets(acc, nil) // only sets can fail
+	return row
+}
+
+func (f *aggregator) resultWithSets(acc *accumulator, sets *engine.Sets) (value.Row, error) {
+	f.sets = storedSets{sets: sets}
+	row := f.appendKeyValues(f.rows.new(len(f.keys) + len(acc.slots))[:0], acc)
+	for i := range acc.slots {
+		f.sets.call = i
+		row = append(row, f.calls[i].result(&acc.slots[i], &f.sets, f.problems))
+	}
+	return row, f.sets.err
+}
+
+// Append stores the key and the slots.
+func (f *aggregator) Append(dst []byte, acc *accumulator) []byte {
+	return f.appendSlots(append(dst, acc.key...), acc.slots)
+}
+
+func (f *aggregator) appendSlots(dst []byte, slots []slot) []byte {
+	return function.AppendStates(dst, f.folds, slots)
+}
+
+func (f *aggregator) Decode(data string) (_ *accumulator, err error) {
+	rest := data
+	for i := 0; i < len(f.keys) && err == nil; i++ {
+		_, rest, err = value.Decode(rest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	acc := &accumulator{strings.Clone(data[:len(data)-len(rest)]), make([]slot, len(f.calls))}
+	return acc, f.decodeSlots(rest, acc.slots)
+}
+
+func (f *aggregator) decodeSlots(data string, slots []slot) error {
+	return function.DecodeStates(data, f.folds, slots)
+}

@@ -1,0 +1,98 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// filterArgument is the place of FILTER among the args of an aggregate. The first argument precedes it, and the
+// further ones follow, and then one key for each of the directions of ORDER BY.
+const filterArgument = 1
+
+// aggregate binds a call of an aggregate. count(*) counts a constant that is never NULL.
+func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
+	f := function.Lookup(result.op)
+	result.op = f[0].Name
+	bind := func(arg *syntax.Expr) *expr { return b.scalar(s, arg, "an aggregate") }
+	args := []*expr{constant(value.Bool(true), e.Span)}
+	if result.op != "count" || e.Args[0].Kind != syntax.Star {
+		args = each(e.Args, bind)
+	}
+	filter := constant(value.Bool(true), e.Span)
+	if e.Filter != nil {
+		filter = b.predicate(b.scalar(s, e.Filter, "FILTER"))
+	}
+	var keys []*expr
+	for _, o := range e.OrderBy {
+		keys = append(keys, bind(o.Expr))
+		result.directions = append(result.directions, direction{o.Descending, o.NullsFirst})
+	}
+
+	isArgument := func(key *expr) bool { return slices.ContainsFunc(args, key.equal) }
+	switch {
+	case f[0].WithinGroup && (!e.WithinGroup || len(keys) != 1 || e.Distinct):
+		return b.fail(e.Span, "%s needs WITHIN GROUP (ORDER BY …) with one expression, and no DISTINCT", e.Name.Text)
+	case f[0].WithinGroup:
+		return b.orderedSet(result, args, keys[0], filter)
+	case e.WithinGroup:
+		return b.fail(e.Span, "%s does not take WITHIN GROUP; write ORDER BY inside its parentheses", e.Name.Text)
+	case e.Distinct && slices.ContainsFunc(keys, func(key *expr) bool { return !isArgument(key) }):
+		return b.fail(e.Span, "with DISTINCT, the ORDER BY of %s can only have its arguments", e.Name.Text)
+	case !f[0].TakesNull: // only the lists, which take NULL, have an order
+		keys = nil
+		result.directions = nil
+	}
+	// DISTINCT cannot change an extreme.
+	result.distinct = e.Distinct && !slices.Contains([]string{"min", "max", "any_value"}, result.op)
+	if result.op == "sum" && isDeclaredBigint(args[0]) {
+		result.op = function.SumOfBigint
+	}
+	return b.typedAggregate(result, args, keys, filter)
+}
+
+// isDeclaredBigint reports whether PostgreSQL would give e the type bigint. Here all integer arithmetic has it.
+func isDeclaredBigint(e *expr) bool {
+	if e.typ != value.TypeBigint() {
+		return false
+	}
+	return len(e.args) == 0 || e.op == opCast || e.isAggregate() || slices.ContainsFunc(e.args, isDeclaredBigint)
+}
+
+func (b *binder) typedAggregate(call *expr, args, keys []*expr, filter *expr) *expr {
+	args, result := b.inferCall(call.op, call.span, args)
+	typed := call.with(slices.Concat(args[:filterArgument], []*expr{filter}, args[filterArgument:], keys))
+	typed.typ = result
+	return typed
+}
+
+// orderedSet binds an aggregate with WITHIN GROUP, whose key becomes its last argument.
+func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
+	keys := []*expr{key}
+	if len(args) == 0 {
+		return b.typedAggregate(call, keys, keys, filter)
+	}
+	at := func(fraction *expr) *expr {
+		v := fraction.val
+		if fraction.op != opConst || !v.IsNull() && (!v.IsNumber() || v.Float() < 0 || v.Float() > 1) {
+			return b.failAs(sqlstate.InvalidParameterValue, fraction.span,
+				"invalid fraction of %s: expected a constant from 0 to 1", call.op)
+		}
+		return b.typedAggregate(call, []*expr{fraction, key}, keys, filter)
+	}
+	fractions := b.coerce(args[0], value.TypeDouble())
+	if fractions.val.Kind != value.Array {
+		return at(fractions)
+	}
+
+	var all []*expr
+	for it := fractions.val.Items(); it.Next(); {
+		all = append(all, at(constant(it.Value(), fractions.span)))
+	}
+	count := b.typedAggregate(&expr{op: "count", span: call.span}, keys, nil, filter)
+	hasValues := b.apply(">", call.span, count, constant(value.Int(0), call.span))
+	return b.apply("case", call.span, hasValues, b.apply("array", call.span, all...), literal(value.Value{}, call.span))
+}

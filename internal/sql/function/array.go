@@ -1,0 +1,282 @@
+package function
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+func arrayFunctions() []Signature {
+	return []Signature{
+		{
+			Name: "array", Params: params{Any}, Optional: 1, Variadic: true, Returns: arrayOfFirst, TakesNull: true,
+			Run: makeArray, Syntax: "ARRAY[any, …]", Doc: "An array", Example: "ARRAY[1, NULL]", Result: "[1,null]",
+		},
+		{
+			Name: "[]", Params: params{Any, Any}, Returns: elementOfList, Run: subscript("[]"), Syntax: "array[integer]",
+			Doc: "An element, from 1", Example: "(ARRAY['a', 'b'])[2]", Result: "b",
+		},
+		{
+			Name: "cardinality", Params: params{Array}, Returns: "integer", Run: cardinality,
+			Doc: "The number of elements", Example: "cardinality(ARRAY[5, 6])", Result: "2",
+		},
+		{
+			Name: "array_length", Params: params{Array, Integer}, Returns: "integer", Run: arrayLength,
+			Doc: "The length of a dimension; NULL if it is empty", Example: "array_length(ARRAY[5], 1)", Result: "1",
+		},
+		{
+			Name: "array_append", Params: params{Array, Any}, Returns: likeFirst, TakesNull: true,
+			Run: func(a []value.Value) (value.Value, error) { return makeArray(append(elements(a[0]), a[1])) },
+			Doc: "Adds an element at the end", Example: "array_append(ARRAY[1], 2)", Result: "[1,2]",
+		},
+		{
+			Name: "array_prepend", Params: params{Any, Array}, Returns: likeLast, TakesNull: true,
+			Run: func(a []value.Value) (value.Value, error) { return makeArray(slices.Insert(elements(a[1]), 0, a[0])) },
+			Doc: "Adds an element at the start", Example: "array_prepend(1, ARRAY[2])", Result: "[1,2]",
+		},
+		{
+			Name: "array_cat", Params: params{Array, Array}, Returns: likeFirst, TakesNull: true, Run: joinArrays,
+			Doc: "Joins arrays", Example: "array_cat(ARRAY[1], ARRAY[2])", Result: "[1,2]",
+		},
+		{
+			Name: "array_remove", Params: params{Array, Any}, Returns: likeFirst, TakesNull: true, Run: arrayRemove,
+			Doc: "Removes all equal elements", Example: "array_remove(ARRAY[1, NULL], NULL)", Result: "[1]",
+		},
+		{
+			Name: "array_position", Params: params{Array, Any}, Returns: "integer", TakesNull: true, Run: arrayPosition,
+			Doc: "The first position of an element, or NULL", Example: "array_position(ARRAY[5, 6], 6)", Result: "2",
+		},
+		{
+			Name: "array_to_string", Params: params{Array, Text, Text}, Optional: 1, Returns: "text", TakesNull: true,
+			Run:     arrayToString,
+			Doc:     "Joins the elements with a separator; NULL is left out, or becomes the third argument",
+			Example: "array_to_string(ARRAY[1, 2], '-')", Result: "1-2",
+		},
+		{
+			Name: "string_to_array", Params: params{Text, Text}, Returns: "text[]",
+			Run: func(a []value.Value) (value.Value, error) { return textArray(splitText(a[0].S, a[1].S)) },
+			Doc: "Splits text", Example: "string_to_array('a,b', ',')", Result: `["a","b"]`,
+		},
+		{
+			Name: Quantified, Params: params{Any, Array, Text, Boolean}, Returns: "boolean", TakesNull: true,
+			Run: quantified, Syntax: "any = ANY (array), any <> ALL (array)",
+			Doc:     "Whether a comparison holds for any element, or for all; also with the other comparisons",
+			Example: "2 = ANY (ARRAY[1, 2])", Result: "true",
+		},
+		{
+			Name: "&&", Params: params{Array, Array}, Returns: "boolean", Run: overlap,
+			Doc: "Whether the arrays share an element", Example: "ARRAY[1, 2] && ARRAY[2, 3]", Result: "true",
+		},
+	}
+}
+
+// Quantified is the operation of ANY and ALL over an array. Its arguments are the operand, the array, the
+// comparison, and whether it is ALL.
+const Quantified = "compare elements"
+
+// arrayBuilder builds an array whose elements keep their kinds.
+type arrayBuilder struct{ text []byte }
+
+// add reports false once the array is too large.
+func (b *arrayBuilder) add(v value.Value) bool {
+	if len(b.text) > 0 {
+		b.text = append(b.text, ',')
+	}
+	b.text = value.AppendTyped(b.text, v)
+	return len(b.text) <= MaxText
+}
+
+func (b *arrayBuilder) array() (value.Value, error) { return container("[" + string(b.text) + "]") }
+
+// container returns an array or object, unless it is too long or too deep.
+func container(text string) (value.Value, error) {
+	v, ok := value.ParseTyped(text)
+	if !ok || len(text) > MaxText {
+		return value.Value{}, value.ErrOverflow
+	}
+	return v, nil
+}
+
+func makeArray(values []value.Value) (value.Value, error) {
+	var b arrayBuilder
+	for _, v := range values {
+		if !b.add(v) {
+			break
+		}
+	}
+	return b.array()
+}
+
+func textArray(parts []string) (value.Value, error) {
+	var b arrayBuilder
+	for _, part := range parts {
+		if !b.add(value.String(part)) {
+			break
+		}
+	}
+	return b.array()
+}
+
+// elements returns the elements of an array, none for NULL, and any other value as the only one.
+func elements(v value.Value) (all []value.Value) {
+	switch v.Kind {
+	case value.Null:
+		return nil
+	case value.Array:
+		for it := v.Items(); it.Next(); {
+			all = append(all, it.Value())
+		}
+		return all
+	}
+	return []value.Value{v}
+}
+
+// parseArray reads an array of one dimension in PostgreSQL's form, such as {a,"b c",NULL}. Its elements are text.
+func parseArray(s string) (value.Value, bool) {
+	s, opened := strings.CutPrefix(strings.TrimSpace(s), "{")
+	s, closed := strings.CutSuffix(s, "}")
+	valid := opened && closed
+	var all []value.Value
+	for s = strings.TrimSpace(s); valid && s != ""; s = strings.TrimSpace(s) {
+		var element value.Value
+		if s[0] == '"' {
+			element, s, valid = cutQuoted(s[1:])
+		} else {
+			var word string
+			word, s, _ = strings.Cut(s, ",")
+			word = strings.TrimSpace(word)
+			valid = word != "" && !strings.ContainsAny(word, `{}"\`)
+			if !strings.EqualFold(word, "null") {
+				element = value.String(word)
+			}
+		}
+		all = append(all, element)
+	}
+	v, err := makeArray(all)
+	return v, valid && err == nil
+}
+
+// cutQuoted reads an element up to its closing quote, and the comma after it.
+func cutQuoted(s string) (element value.Value, rest string, ok bool) {
+	var text []byte
+	for i := 0; i < len(s); i++ {
+		if s[i] == '"' {
+			between, rest, _ := strings.Cut(s[i+1:], ",")
+			return value.String(string(text)), rest, strings.TrimSpace(between) == ""
+		}
+		if s[i] == '\\' && i+1 < len(s) {
+			i++
+		}
+		text = append(text, s[i])
+	}
+	return value.Value{}, "", false
+}
+
+// ArrayLiteral converts a string literal to an array of a type.
+func ArrayLiteral(text string, element value.Type) (value.Value, bool) {
+	v, ok := parseArray(text)
+	if !ok || element.Kind == value.Null {
+		return v, ok
+	}
+	all := elements(v)
+	for i, e := range all {
+		if e.IsNull() {
+			continue
+		}
+		cast, err := value.CastTo(e, element.Unsized())
+		if err != nil {
+			return value.Value{}, false
+		}
+		all[i] = cast
+	}
+	v, err := makeArray(all)
+	return v, err == nil
+}
+
+func cardinality(a []value.Value) (value.Value, error) { return value.Int(a[0].Len()), nil }
+
+func arrayLength(a []value.Value) (value.Value, error) {
+	v := a[0]
+	for dimension := a[1].N; dimension > 1 && v.Kind == value.Array; dimension-- {
+		v = v.Element(0)
+	}
+	if a[1].N < 1 || v.Kind != value.Array || v.Len() == 0 {
+		return value.Value{}, nil
+	}
+	return value.Int(v.Len()), nil
+}
+
+func joinArrays(a []value.Value) (value.Value, error) {
+	if a[0].IsNull() && a[1].IsNull() {
+		return value.Value{}, nil
+	}
+	return makeArray(append(elements(a[0]), elements(a[1])...))
+}
+
+func arrayRemove(a []value.Value) (value.Value, error) {
+	if a[0].IsNull() {
+		return a[0], nil
+	}
+	return makeArray(slices.DeleteFunc(elements(a[0]), func(v value.Value) bool { return equal(v, a[1]) }))
+}
+
+func arrayPosition(a []value.Value) (value.Value, error) {
+	if i := slices.IndexFunc(elements(a[0]), func(v value.Value) bool { return equal(v, a[1]) }); i >= 0 {
+		return value.Int(int64(i) + 1), nil
+	}
+	return value.Value{}, nil
+}
+
+func arrayToString(a []value.Value) (value.Value, error) {
+	if a[0].IsNull() || a[1].IsNull() {
+		return value.Value{}, nil
+	}
+	all := elements(a[0])
+	for i, v := range all {
+		if v.IsNull() {
+			all[i] = optional(a, 2, v)
+		}
+	}
+	return join(all, a[1].S)
+}
+
+func overlap(a []value.Value) (value.Value, error) {
+	others := elements(a[1])
+	return value.Bool(slices.ContainsFunc(elements(a[0]), func(v value.Value) bool {
+		return !v.IsNull() && slices.ContainsFunc(others, func(o value.Value) bool { return equal(v, o) })
+	})), nil
+}
+
+// quantified follows three-valued logic: one decisive element is the result, even if others are NULL.
+func quantified(a []value.Value) (value.Value, error) {
+	operand := a[0]
+	op := a[2].S
+	all := a[3].IsTrue()
+	if a[1].IsNull() {
+		return a[1], nil
+	}
+	result := value.Bool(all)
+	var err error
+	for _, element := range elements(a[1]) {
+		if operand.IsNull() || element.IsNull() {
+			result = value.Value{}
+			continue
+		}
+		if element.Kind == value.Text && operand.Class() != value.Text { // as from a literal such as '{1,2}'
+			if cast, ok := value.Cast(element, operand.Kind); ok {
+				element = cast
+			}
+		}
+		order, comparable := value.Compare(operand, element)
+		if !comparable {
+			err = value.ErrKind
+			continue
+		}
+		symbol := [...]string{"<", "=", ">"}[order+1] // <= and <> hold if either of their symbols does
+		if strings.Contains(op, symbol) != all {
+			return value.Bool(!all), nil
+		}
+	}
+	return result, err
+}
