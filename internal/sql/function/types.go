@@ -147,12 +147,15 @@ func (f Function) Resolve(args []Argument) (Resolution, bool) {
 	}
 
 	best := candidates[0]
-	r := Resolution{Result: best.resultType(args), Literals: make([]value.Type, len(args))}
+	r := Resolution{Literals: make([]value.Type, len(args))}
+	args = slices.Clone(args)
 	for i, a := range args {
-		if a.Literal {
-			r.Literals[i] = best.param(i).literalType()
+		if t := best.param(i).literalType(); a.Literal && t.Known() {
+			r.Literals[i] = t
+			args[i].Type = t
 		}
 	}
+	r.Result = best.resultType(args)
 	differs := func(s Signature) bool { return s.resultType(args) != r.Result }
 	if slices.ContainsFunc(args, Argument.isOpen) && slices.ContainsFunc(candidates, differs) {
 		r.Result = value.Type{}
@@ -190,8 +193,7 @@ func (s *Signature) resultType(args []Argument) value.Type {
 	case likeLast:
 		return last.Unsized()
 	case likeAll:
-		common, _ := value.CommonType(first, last)
-		return common.Unsized()
+		return commonType(args)
 	case likeMoment:
 		if t := args[slices.Index(s.Params, Moment)].Type; t.Kind == value.Timestamp {
 			return t.Unsized()
@@ -201,8 +203,7 @@ func (s *Signature) resultType(args []Argument) value.Type {
 		if first.Kind == value.Text || last.Kind == value.Text {
 			return value.TypeText()
 		}
-		common, _ := value.CommonType(first, last)
-		return common.Unsized()
+		return commonType(args)
 	case likeSum:
 		return value.TypeBigint()
 	case otherZoning:
@@ -211,15 +212,22 @@ func (s *Signature) resultType(args []Argument) value.Type {
 		}
 		return value.TypeTimestamptz()
 	case arrayOfFirst:
-		return value.ArrayOf(first.Unsized())
+		return value.ArrayOf(commonType(args))
 	case elementOfList:
-		if first.Kind != value.Array {
-			return value.Type{}
-		}
 		return first.Element()
 	}
 	t, _ := value.ParseType(s.Returns) // a test parses them all
 	return t
+}
+
+func commonType(args []Argument) (common value.Type) {
+	for i, a := range args {
+		if i == 0 {
+			common = a.Type
+		}
+		common, _ = value.CommonType(common, a.Type)
+	}
+	return common.Unsized()
 }
 
 // CheckSettings returns the error that a call would have for every row, if its settings are constant. It calls the
