@@ -78,7 +78,7 @@ internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/security/acl internal/security/token internal/plot internal/human
-internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus
+internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
 internal/engine/topology internal/engine/task internal/engine/driver
 `
 

@@ -49,6 +49,8 @@ func alternative(name string) string {
 	switch name {
 	case "json_array_elements", "jsonb_array_elements", "unnest":
 		return "; use unnest in FROM, as in FROM t, unnest(t.tags) AS tag"
+	case "any", "all":
+		return "; ANY and ALL are supported only after a comparison"
 	case "regexp_matches":
 		return "; use regexp_match"
 	case "median":
@@ -165,13 +167,16 @@ func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
 		return e
 	}
 	isBraced := strings.HasPrefix(strings.TrimSpace(e.val.S), "{")
-	if _, isJSON := value.ParseJSON(e.val.S); isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
+	parsed, isJSON := value.ParseJSON(e.val.S)
+	if isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
 		return b.arrayLiteral(e, other.Element())
 	}
-	if _, isJSON := value.ParseJSON(e.val.S); isJSON {
-		return b.coerce(e, value.TypeJSONB())
+	if !isJSON {
+		return e
 	}
-	return e
+	json := constant(parsed, e.span)
+	json.typ = value.TypeJSONB()
+	return json
 }
 
 // quantified binds ANY and ALL over an array.

@@ -16,7 +16,9 @@ func edgeValues() map[string][]string {
 		"$i": {"-2", "0", "1", "3", "9"},
 		"$s": {"''", "'a'", "'aZ ë1a'", "NULL::text"},
 		"$t": {
-			"TIMESTAMP '2024-02-29 23:59:58.123456'", "TIMESTAMP '1969-12-31 00:00:00.5'", "TIMESTAMP '2000-12-31 12:00'",
+			"TIMESTAMP '2024-02-29 23:59:58.123456'",
+			"TIMESTAMP '1969-12-31 00:00:00.5'",
+			"TIMESTAMP '2000-12-31 12:00'",
 			"TIMESTAMP '2026-10-25 00:30'",
 		},
 		"$v": {"INTERVAL '14 mon 35 days 27:01:02.5'", "INTERVAL '-1 mon 1 hour'", "INTERVAL '15 minutes'"},

@@ -43,12 +43,13 @@ func TestInvalidCalls(t *testing.T) {
 		`lower(name ORDER BY id)`:           "not an aggregate",
 		`mode()`:                            "needs WITHIN GROUP",
 		`1 = ANY('{a}')`:                    "invalid array",
-		`name LIKE ANY(tags)`:               "not supported",
+		`name LIKE ANY(tags)`:               "only after a comparison",
 		`array_agg(DISTINCT n ORDER BY id)`: "can only have its arguments",
 		`percentile_cont(2) WITHIN GROUP (ORDER BY id)`:  "a constant from 0 to 1",
 		`percentile_cont(id) WITHIN GROUP (ORDER BY id)`: "a constant from 0 to 1",
 	} {
-		if _, err := (setup{}).run(t, small, "SELECT "+call+" FROM t"); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (setup{}).run(t, small, "SELECT "+call+" FROM t"); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", call, err, want)
 		}
 	}
@@ -89,12 +90,15 @@ func TestSumAfterCorrection(t *testing.T) {
 	data := topics{"t": jsonTopic(
 		`{"id":1,"seq":1,"g":"ann","x":0.10}`, `{"id":2,"seq":2,"g":"ann","x":0.20}`,
 		`{"id":3,"seq":3,"g":"bob","x":19.99}`, `{"id":4,"seq":4,"g":"bob","x":4000000000000002.5}`,
-		`{"id":1,"seq":5,"g":"ann","x":0.0}`, `{"id":2,"seq":6,"g":"ann","x":0.0}`, `{"id":4,"seq":7,"g":"bob","x":5.00}`,
+		`{"id":1,"seq":5,"g":"ann","x":0.0}`,
+		`{"id":2,"seq":6,"g":"ann","x":0.0}`,
+		`{"id":4,"seq":7,"g":"bob","x":5.00}`,
 	)}
 	const text = `SELECT g, sum(x) AS a, sum(x::numeric) AS b FROM ` + currentRows + ` GROUP BY g HAVING sum(x) > 0`
 	want := []string{`"bob" 24.99 24.99`}
 	live := setup{follow: true, batch: 1}.must(t, data, text).printed()
-	if view := viewRows(t, data, text, rand.New(rand.NewPCG(1, 1))); !slices.Equal(view, want) || !slices.Equal(live, want) {
+	if view := viewRows(t, data, text, rand.New(rand.NewPCG(1, 1))); !slices.Equal(view, want) ||
+		!slices.Equal(live, want) {
 		t.Errorf("the view has %q and the live query %q, want %q", view, live, want)
 	}
 }
@@ -116,7 +120,9 @@ func TestAggregatesDoNotDependOnTheirHistory(t *testing.T) {
 		r := rand.New(rand.NewPCG(s, 0))
 		var values []string
 		for seq := range 60 {
-			x := []string{"null", "1e17", "1e-9", "7", fmt.Sprintf("%d.%d1", r.IntN(200)-100, r.IntN(100))}[min(r.IntN(12), 4)]
+			x := []string{
+				"null", "1e17", "1e-9", "7", fmt.Sprintf("%d.%d1", r.IntN(200)-100, r.IntN(100)),
+			}[min(r.IntN(12), 4)]
 			text := []string{"null", `"a"`, `"bb"`, `"ccc"`}[r.IntN(4)]
 			values = append(values,
 				fmt.Sprintf(`{"id":%d,"seq":%d,"g":%d,"x":%s,"s":%s}`, r.IntN(15), seq, r.IntN(2), x, text))

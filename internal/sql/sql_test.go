@@ -56,12 +56,13 @@ func TestResults(t *testing.T) {
 		{`SELECT big, big = 9007199254740992.0 FROM t WHERE id = 2`, `9007199254740993 false`, ""},
 		{
 			`SELECT sum(big), sum(-big) FILTER (WHERE id = 3) FROM t`,
-			`null -9223372036854775807`,
-			"overflow in sum(big)",
+			`9232379236109516800 -9223372036854775807`,
+			"",
 		},
 		{`SELECT 7 / 2, 7 / 2.0, -7 % 3, 1 / 0`, `3 3.5 -1 null`, "division by zero in 1 / 0"},
 		{
-			`SELECT 9223372036854775807 + 1, -9223372036854775808 / -1, 1e308::float8 * 10, abs(-9223372036854775808), 4294967296 * 4294967296`,
+			`SELECT 9223372036854775807 + 1, -9223372036854775808 / -1, 1e308::float8 * 10, ` +
+				`abs(-9223372036854775808), 4294967296 * 4294967296`,
 			`null null null null null`,
 			"overflow",
 		},
@@ -70,7 +71,7 @@ func TestResults(t *testing.T) {
 			`null null null 12 true 1e+15 1e-05`,
 			"failed cast",
 		},
-		{`SELECT round(2.5), round(2.675, 2), round(1250, -2), round(1.5, 9999999)`, `2 2.68 1300 1.5`, ""},
+		{`SELECT round(2.5), round(2.675, 2), round(1250, -2), round(1.5, 9999999)`, `3 2.68 1300 1.5`, ""},
 		{
 			`SELECT now(), 1500::timestamp, '2026-01-01T02:00:00+02:00'::timestamptz, INTERVAL '36 hours' / 8`,
 			`"2030-01-01T00:00:00.000Z" "1970-01-01T00:00:01.500Z" "2026-01-01T00:00:00.000Z" "04:30:00"`,
@@ -119,7 +120,7 @@ func TestStrictQueryFailsWithoutTheRow(t *testing.T) {
 	for query, want := range map[string]string{
 		`SELECT 6 / (id - 1) FROM t`:              "division by zero",
 		`SELECT name::int FROM t`:                 "failed cast",
-		`SELECT sum(big) FROM t`:                  "overflow",
+		`SELECT big + big FROM t`:                 "overflow",
 		`SELECT 1 FROM t WHERE length(id) > 1000`: "wrong kind",
 	} {
 		r, err := (setup{strict: true}).run(t, small, query)

@@ -330,7 +330,8 @@ func (f percentile) add(s *State, args value.Row, step int64, sets Sets) {
 	}
 	want := min(max(int64(position), 1), max(s.count, 0))
 	for b.counts[earlier] != want {
-		from, to := earlier, later
+		from := earlier
+		to := later
 		if b.counts[earlier] < want {
 			from, to = to, from
 		}

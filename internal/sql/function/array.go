@@ -14,8 +14,14 @@ func arrayFunctions() []Signature {
 			Run: makeArray, Syntax: "ARRAY[any, …]", Doc: "An array", Example: "ARRAY[1, NULL]", Result: "[1,null]",
 		},
 		{
-			Name: "[]", Params: params{Any, Any}, Returns: elementOfList, Run: subscript("[]"), Syntax: "array[integer]",
-			Doc: "An element, from 1", Example: "(ARRAY['a', 'b'])[2]", Result: "b",
+			Name:    "[]",
+			Params:  params{Any, Any},
+			Returns: elementOfList,
+			Run:     subscript("[]"),
+			Syntax:  "array[integer]",
+			Doc:     "An element, from 1",
+			Example: "(ARRAY['a', 'b'])[2]",
+			Result:  "b",
 		},
 		{
 			Name: "cardinality", Params: params{Array}, Returns: "integer", Run: cardinality,
@@ -32,7 +38,9 @@ func arrayFunctions() []Signature {
 		},
 		{
 			Name: "array_prepend", Params: params{Any, Array}, Returns: likeLast, TakesNull: true,
-			Run: func(a []value.Value) (value.Value, error) { return makeArray(slices.Insert(elements(a[1]), 0, a[0])) },
+			Run: func(a []value.Value) (value.Value, error) {
+				return makeArray(slices.Insert(elements(a[1]), 0, a[0]))
+			},
 			Doc: "Adds an element at the start", Example: "array_prepend(1, ARRAY[2])", Result: "[1,2]",
 		},
 		{

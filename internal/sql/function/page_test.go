@@ -36,7 +36,8 @@ func (s *Signature) form() string {
 		names = append(names, "…")
 	}
 	form := code(s.Name + "(" + strings.Join(names, ", ") + ")")
-	switch last := len(names) - 1; {
+	last := len(names) - 1
+	switch {
 	case !IsCallable(s.Name):
 		form = code(names[0] + " " + s.Name + " " + names[1])
 	case s.WithinGroup:
