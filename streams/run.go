@@ -63,7 +63,7 @@ type Config struct {
 	Watermarks bool
 	// Idle is how long a partition that has been read to its end must be silent until it no longer holds
 	// the stream time back. If all are silent, the stream time follows the wall clock, so the last windows
-	// close. A positive Idle implies Watermarks.
+	// close. Silence counts only while the partition is reachable. A positive Idle implies Watermarks.
 	Idle time.Duration
 	// MaxTaskIdle is how long a join or a merge waits for an input that has no records on the broker,
 	// before it goes on with its other inputs. If it is negative, it does not even wait for the records

@@ -22,6 +22,7 @@
 //	entry        query.go, persistent.go
 //	binding      bind*.go, scope.go, expr.go, table.go
 //	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join.go, sort.go, exchange.go
+//	late rows    correct.go, late.go
 //	expressions  eval.go, function*.go, problem.go
 //	in a client  run.go, input.go, watermark.go, source.go
 //	in a runner  plan.go, topology.go, task.go, task_output.go
