@@ -94,7 +94,8 @@ func (s *sort) correct(keep int64) bool {
 }
 
 func (j *join) correct(keep int64) (retracts bool) {
-	if j.outer != [2]bool{} || !j.windowed && !j.unbounded {
+	outer := j.outer != [2]bool{}
+	if !j.windowed && (outer || !j.unbounded) {
 		return false
 	}
 	for side, input := range j.inputs {
@@ -104,22 +105,16 @@ func (j *join) correct(keep int64) (retracts bool) {
 		}
 	}
 	if j.windowed {
-		j.correction.Keep = keep
+		j.correction = engine.Correction{Keep: keep, Counted: !retracts}
 	}
-	return retracts
+	return retracts || outer // a late partner replaces an unmatched row
 }
 
-// retained wraps the output of a join on windows that are corrected, so that it keeps their rows. The returned
-// function wraps the inputs, and must be called right after the operator is built.
-func (j *join) retained(r *run, out sink) (sink, func(leftSink, rightSink sink) (sink, sink)) {
-	if j.correction.Keep == 0 {
-		return out, func(leftSink, rightSink sink) (sink, sink) { return leftSink, rightSink }
-	}
-	retained := engine.Retain(len(j.inputs), out)
-	return retained.Output(), func(leftSink, rightSink sink) (sink, sink) {
-		leftSink = retained.Input(r.env, left, j.correction, leftSink)
-		return leftSink, retained.Input(r.env, right, j.correction, rightSink)
-	}
+// correctedOperator is engine.Join for a join on windows that are corrected.
+func (j *join) correctedOperator(
+	env *engine.Env, spec engine.Joining[value.Row, value.Row, value.Row], out sink,
+) (leftSink, rightSink sink) {
+	return engine.CorrectedJoin(env, spec, j.correction, out)
 }
 
 // describeCorrection returns the clause of EXPLAIN for a step's closed windows.

@@ -222,6 +222,8 @@ var correctedQueries = []string{
 	`SELECT a.k, a.e FROM ` + sums + ` a JOIN (SELECT e, max(s) AS m FROM ` + sums +
 		` c GROUP BY e) b ON a.e = b.e AND a.s = b.m`,
 	`SELECT a.x, b.x FROM ` + tumbling + ` a JOIN ` + tumbling + ` b ON a.window_end = b.window_end AND a.x = b.x + 1`,
+	`SELECT a.k, a.e, b.k FROM ` + sums + ` a FULL JOIN ` + sums + ` b ON a.e = b.e AND a.s > b.s + 5`,
+	`SELECT a.x, b.x FROM ` + tumbling + ` a LEFT JOIN ` + tumbling + ` b ON a.window_end = b.window_end AND a.x = b.x + 1`,
 	`SELECT window_end, sum(s), min(s) FROM TUMBLE(` + sums + `, e, INTERVAL '6 s') GROUP BY 1`,
 	`SELECT k, max(s), count(*) FROM ` + sums + ` a GROUP BY k`,
 	`SELECT k, e FROM ` + sums + ` a ORDER BY s DESC, k, e LIMIT 3`,
