@@ -256,6 +256,7 @@ func (j *join) describe(q *Query) (string, []node) {
 	if q.options.Follow && !j.windowed {
 		held = fmt.Sprintf("left rows for %s, right rows for %s", interval(max(j.upper, 0)), interval(max(-j.lower, 0)))
 	}
+	text += describeCorrection(j.correction)
 	return text + q.state("the rows of the input that ends first", held, true), j.inputs[:]
 }
 
@@ -266,9 +267,12 @@ func (j *join) start(r *run, out sink) {
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 
-	out, retain := j.retained(r, out)
 	var row value.Row // reused until a pair matches
-	leftSink, rightSink := engine.Join(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
+	operator := engine.Join[value.Row, value.Row, value.Row]
+	if j.correction.Keep > 0 {
+		operator = j.correctedOperator
+	}
+	leftSink, rightSink := operator(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
 		Left:  j.describeSide(r, left, classes[left]),
 		Right: j.describeSide(r, right, classes[right]),
 		Lower: j.lower,
@@ -291,7 +295,6 @@ func (j *join) start(r *run, out sink) {
 			return result, true
 		},
 	}, out)
-	leftSink, rightSink = retain(leftSink, rightSink)
 	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
 }

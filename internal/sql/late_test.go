@@ -66,6 +66,7 @@ const (
 	finalResults = "partitions = 2, corrections = 0"
 )
 
+// The first attempt to fix FLINK-5479 lost records in this way: its timeout ran while a partition was not read.
 func TestOutageIsNotSilence(t *testing.T) {
 	c := newClockedView(t, finalResults, countsBySecond)
 	start := c.Now()
@@ -114,7 +115,7 @@ func TestClockThatIsAheadDoesNotDragTheWatermark(t *testing.T) {
 	}
 }
 
-// One busy partition, and two that never get a record.
+// A partition that never gets a record stopped all windows in Flink (FLINK-5479) and in Beam (pull request 40176).
 func TestEmptyPartitionsDoNotHoldWindows(t *testing.T) {
 	c := newClockedView(t, finalResults, countsBySecond)
 	for i := range int64(30) {
@@ -223,7 +224,7 @@ var correctedQueries = []string{
 		` c GROUP BY e) b ON a.e = b.e AND a.s = b.m`,
 	`SELECT a.x, b.x FROM ` + tumbling + ` a JOIN ` + tumbling + ` b ON a.window_end = b.window_end AND a.x = b.x + 1`,
 	`SELECT a.k, a.e, b.k FROM ` + sums + ` a FULL JOIN ` + sums + ` b ON a.e = b.e AND a.s > b.s + 5`,
-	`SELECT a.x, b.x FROM ` + tumbling + ` a LEFT JOIN ` + tumbling + ` b ON a.window_end = b.window_end AND a.x = b.x + 1`,
+	`SELECT a.x, b.x FROM ` + tumbling + ` a LEFT JOIN ` + tumbling + ` b ON a.window_end = b.window_end AND a.x = b.k`,
 	`SELECT window_end, sum(s), min(s) FROM TUMBLE(` + sums + `, e, INTERVAL '6 s') GROUP BY 1`,
 	`SELECT k, max(s), count(*) FROM ` + sums + ` a GROUP BY k`,
 	`SELECT k, e FROM ` + sums + ` a ORDER BY s DESC, k, e LIMIT 3`,

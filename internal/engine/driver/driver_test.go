@@ -239,3 +239,30 @@ func TestStoreMatchesAMap(t *testing.T) {
 		}
 	}
 }
+
+func TestWatermarkCrossesALongHistoryInSteps(t *testing.T) {
+	const records = 140_000
+	var w int64
+	top := shuffled(&w)
+	top.Subtopologies[0].Open = func(c topology.Context) (topology.Task, error) {
+		return funcs{
+			record: func(int, *topology.Record) error { return nil },
+			advance: func(_ int, w int64) error {
+				c.Advance(0, w)
+				return nil
+			},
+		}, nil
+	}
+	d := open(t, top, Config{})
+	for i := range int64(records) {
+		must(t, d.Write("in", topology.Record{Time: i}))
+	}
+	for _, want := range []int64{1<<16 - 6, 1<<17 - 6, records - 6} {
+		_, err := d.CommitOnce()
+		must(t, err)
+		if got := d.Status(0, 0).Watermark; got != want {
+			t.Errorf("got the watermark %d, want %d", got, want)
+		}
+		must(t, d.Restart())
+	}
+}

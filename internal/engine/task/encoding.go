@@ -128,8 +128,12 @@ func encodeMetadata(in *input, s *state) string {
 	if len(full) > maxMetadata {
 		full = appendMarks(b, in.marks, false)
 	}
-	if s != nil && s.corrected > 0 { // last and optional, because earlier releases do not know it
-		full = appendInts(full, s.corrected)
+	corrected := int64(0)
+	if s != nil {
+		corrected = s.corrected
+	}
+	if corrected > 0 || len(in.history.steps) > 0 { // last and optional, because earlier releases do not know them
+		full = in.history.appendSteps(appendInts(full, corrected))
 	}
 	return metadataPrefix + base64.RawStdEncoding.EncodeToString(full)
 }
@@ -191,7 +195,8 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	holder := d.holder()
 	writers := d.marks()
 	if len(d.b) > 0 {
-		s.corrected = d.int()
+		s.corrected += d.int() // 0 in the inputs without the state
+		in.history.steps = d.steps()
 	}
 	if d.failed {
 		return errors.New("corrupt offset metadata")

@@ -23,7 +23,7 @@ type input struct {
 	heard      int64 // the wall time of the last record
 	quiet      Quiet // as last reported by the caller
 	woke       int64 // the wall time at which a writer last ended the silence of all; Start if none has
-	historyEnd int64 // the watermark does not start before the records below this offset are processed
+	history    history
 
 	highest   int64    // the highest event time so far
 	watermark int64    // as passed to the front end
@@ -156,14 +156,6 @@ type Quiet struct{ Since, Until int64 }
 // SetQuiet reports the current span of an input. Only silence within it makes the input idle, because
 // producers cannot deliver their records to an unreachable partition either.
 func (t *Task) SetQuiet(input int, q Quiet) { t.inputs[input].quiet = q }
-
-// SetLogEnd reports where the log of an input ends. What it holds when its first record is processed is its
-// history, which may be in any order.
-func (t *Task) SetLogEnd(input int, offset int64) {
-	if in := &t.inputs[input]; in.watermark == topology.Start && (in.highest == topology.Start || in.historyEnd == 0) {
-		in.historyEnd = max(offset, 0)
-	}
-}
 
 // choose returns the input with the oldest first record, and how many of its records precede those of the
 // other inputs. A watermark record is a run of its own. n is 0 if the task has to wait.

@@ -162,6 +162,7 @@ func (t *Task) process(i int, batch []topology.Record) error {
 		}
 	}
 	in.heard = t.now
+	in.noteHistory(len(batch))
 	t.counts.Processed += int64(len(batch))
 	return nil
 }
@@ -225,6 +226,7 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 		return nil, err
 	}
 	for i := range t.inputs {
+		t.inputs[i].takeStep()
 		t.changed = t.changed || t.inputs[i].position() != t.inputs[i].committed
 	}
 	if !t.changed {

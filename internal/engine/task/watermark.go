@@ -128,11 +128,14 @@ func (t *Task) isIdle(in *input) bool {
 
 // userMark returns the progress of a user topic.
 func (t *Task) userMark(in *input) mark {
+	holder := Holder{in.topic.Name, t.cfg.Partition}
 	switch {
+	case in.inHistory():
+		return mark{time: topology.Start, holder: holder}
+	case len(in.history.steps) > 0:
+		return mark{time: minus(in.history.steps[0], in.spec.Delay), holder: holder}
 	case in.empty() && in.exhausted():
 		return mark{time: topology.End}
-	case in.position() < in.historyEnd:
-		return mark{time: topology.Start, holder: Holder{in.topic.Name, t.cfg.Partition}}
 	case t.isIdle(in) && in.highest == topology.Start: // the wall clock says nothing about a history still to come
 		return mark{time: topology.Start, idle: true}
 	case t.isIdle(in):
@@ -140,7 +143,7 @@ func (t *Task) userMark(in *input) mark {
 	}
 	return mark{
 		time:   min(minus(t.present(in.highest), in.spec.Delay), topology.End-1), // no time may pass for End
-		holder: Holder{in.topic.Name, t.cfg.Partition},
+		holder: holder,
 	}
 }
 
