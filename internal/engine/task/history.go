@@ -1,6 +1,10 @@
 package task
 
-import "ottla.dev/ottla/internal/engine/topology"
+import (
+	"math"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
 
 // history is what an input holds when its first record is processed. It may be in any order, so the watermark
 // waits until it has been read. The watermark then crosses it in steps, one for each commit, because closing all
@@ -18,14 +22,21 @@ const (
 	maxStoredSteps = 128
 )
 
+// unknownEnd is the end of a history until the caller has reported it. It is not stored, so a task that is
+// opened again before its watermark has started takes the end at that time.
+const unknownEnd = math.MaxInt64
+
+// awaitsHistory reports whether the watermark of an input has yet to start.
+func (t *Task) awaitsHistory(in *input) bool {
+	return t.cfg.Layout.Topology.Watermarks && !in.spec.Internal && in.watermark == topology.Start
+}
+
 // SetLogEnd reports where the log of an input ends, which is the end of its history until a record has a time.
+// A negative offset means that it is not known.
 func (t *Task) SetLogEnd(input int, offset int64) {
 	in := &t.inputs[input]
-	if !t.cfg.Layout.Topology.Watermarks || in.spec.Internal || in.watermark != topology.Start {
-		return
-	}
-	if in.highest == topology.Start || in.history.end == 0 { // the end is not stored, so a restart sets it again
-		in.history.end = max(offset, 0)
+	if offset >= 0 && t.awaitsHistory(in) && (in.highest == topology.Start || in.history.end == unknownEnd) {
+		in.history.end = offset
 	}
 }
 

@@ -64,6 +64,9 @@ func (t *Task) openInput(i int) error {
 		in.grow(w, int(t.cfg.Layout.Subs[sub].Tasks))
 	}
 	in.own = in.lowestMark()
+	if t.awaitsHistory(in) {
+		in.history.end = unknownEnd
+	}
 	if !t.cfg.Bounded {
 		in.end = -1
 		if in.watermark == topology.End {
