@@ -38,7 +38,7 @@ func CorrectedSort[T any](
 			return spec.Number(v, rank)
 		}
 	}
-	s.open = Sort(env, final, closes, out)
+	s.open = newSorter(env, final, closes, out)
 
 	s.journal = newSchedule(env)
 	s.deferred = newSchedule(env)
@@ -58,11 +58,11 @@ type correctedSort[T any] struct {
 	closes      func(T) int64
 	retractions bool
 	late        lateOutlet
-	open        Sink[T]
+	open        *sorter[T]
 	top         *top[T]
 
 	journal  schedule         // closing time, sequence → records, each after its length
-	deferred schedule         // closing time, sequence → a record that was retracted while its window was open
+	deferred schedule         // closing time, record, sequence: it was retracted while its window was open
 	loaded   schedule         // the records of top
 	blocks   map[int64][]byte // what has not been written to the journal, by closing time
 	buffered int              // the bytes in blocks
@@ -84,9 +84,9 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 		case closes <= s.watermark:
 			s.count()
 			s.corrections = append(s.corrections, c)
-		case c.Retract: // Sort cannot take it, so it corrects the result as soon as that is emitted
+		case c.Retract: // Sort cannot take it, so it waits until the window closes
 			s.deferred.expect(closes)
-			err = s.deferred.Put(s.nextKey(closes), string(s.codec.Append(nil, c.Value)))
+			err = s.deferred.Put(s.nextKey(s.codec.Append(appendTime(nil, closes), c.Value)), "")
 		default:
 			open = append(open, c)
 			if s.retractions {
@@ -100,9 +100,10 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 	return errors.Join(s.failure, s.open.Push(open), s.correct())
 }
 
-func (s *correctedSort[T]) nextKey(closes int64) string {
+// nextKey returns a prefix followed by a new sequence number.
+func (s *correctedSort[T]) nextKey(prefix []byte) string {
 	s.sequence++
-	return string(binary.BigEndian.AppendUint64(appendTime(nil, closes), uint64(s.sequence)))
+	return string(binary.BigEndian.AppendUint64(prefix, uint64(s.sequence)))
 }
 
 // note adds a record to the journal.
@@ -120,7 +121,7 @@ func (s *correctedSort[T]) note(v T) {
 func (s *correctedSort[T]) writeJournal() error {
 	for _, closes := range slices.Sorted(maps.Keys(s.blocks)) {
 		s.journal.expect(closes)
-		if err := s.journal.Put(s.nextKey(closes), string(s.blocks[closes])); err != nil {
+		if err := s.journal.Put(s.nextKey(appendTime(nil, closes)), string(s.blocks[closes])); err != nil {
 			return err
 		}
 	}
@@ -193,16 +194,77 @@ func (t *top[T]) restore(record string) error {
 
 func (s *correctedSort[T]) Advance(watermark int64) error {
 	s.watermark = watermark
+	for watermark >= s.deferred.next && s.deferred.next != End {
+		if err := s.applyDeferred(); err != nil {
+			return err
+		}
+	}
 	if err := s.open.Advance(watermark); err != nil {
 		return err
 	}
-	err := s.deferred.drain(watermark, func(_, data string) error {
+	return errors.Join(s.failure, s.advance(watermark), s.expire(&s.journal, nil), s.expire(&s.loaded, nil))
+}
+
+// applyDeferred finds the first window with retractions. If it is about to close, it feeds Sort again from the
+// journal, without the retracted records.
+func (s *correctedSort[T]) applyDeferred() error {
+	closes := End
+	err := s.deferred.Scan(timeKey("", s.deferred.next), "", func(key, _ string) (bool, error) {
+		closes = readTime(key)
+		return false, nil
+	})
+	s.deferred.next = closes
+	if err != nil || closes == End || closes > s.watermark {
+		return err
+	}
+
+	window := timeKey("", closes)
+	if s.open.best != nil {
+		s.open.forget()
+	}
+	if err := errors.Join(s.writeJournal(), deletePrefix(s.open.records, window)); err != nil {
+		return err
+	}
+	err = s.journal.Scan(window, after(window), func(key, block string) (bool, error) {
+		kept, err := s.replay(window, block)
+		if err != nil {
+			return false, err
+		}
+		return true, s.journal.Put(key, string(kept))
+	})
+	return errors.Join(err, deletePrefix(s.deferred, window))
+}
+
+// replay passes the records of a block to Sort unless they have been retracted, and returns a block of them.
+func (s *correctedSort[T]) replay(window, block string) (kept []byte, err error) {
+	for block != "" {
+		var data string
+		if data, block, err = cutSized(block); err != nil {
+			return nil, err
+		}
+		retracted := false
+		err = s.deferred.Scan(window+data, after(window+data), func(key, _ string) (bool, error) {
+			retracted = true
+			return false, s.deferred.Delete(key)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if retracted {
+			continue
+		}
 		v, err := s.codec.Decode(data)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		s.corrections = append(s.corrections, Change[T]{Value: v, Retract: true})
-		return s.correct()
-	})
-	return errors.Join(err, s.failure, s.advance(watermark), s.expire(&s.journal, nil), s.expire(&s.loaded, nil))
+		if err := s.open.Push([]Change[T]{{Value: v}}); err != nil {
+			return nil, err
+		}
+		kept = appendSized(kept, data)
+	}
+	return kept, nil
+}
+
+func deletePrefix(store Store, prefix string) error {
+	return store.Scan(prefix, after(prefix), func(key, _ string) (bool, error) { return true, store.Delete(key) })
 }

@@ -242,7 +242,7 @@ func disordered(r *rand.Rand) (records []*kgo.Record) {
 }
 
 func TestViewsWithLateRowsMatchHistory(t *testing.T) {
-	for _, s := range seed.Each(3) {
+	for _, s := range seed.Each(2, 24) {
 		r := rand.New(rand.NewPCG(s, 0))
 		data := topics{"t": disordered(r)}
 		for _, text := range correctedQueries {
