@@ -28,6 +28,9 @@ const module = "ottla.dev/ottla"
 const layers = `
 internal/model internal/iolock internal/logwriter internal/textfile internal/human internal/java internal/connectstatus
 internal/config internal/feature internal/condition
+internal/sql/sqlstate
+internal/sql/value
+internal/decode
 internal/clock internal/vfs internal/memnet internal/socket internal/loopback internal/leak internal/seed internal/metric internal/schema/...
 internal/batch internal/record/...
 internal/security/... internal/quota
@@ -92,7 +95,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
-	"internal/load internal/cli/... " +
+	"internal/load internal/cli/... internal/decode " +
 	"internal/client/fetch internal/client/follower internal/engine/runtime " +
 	"internal/sql/catalog internal/sql/session internal/sql/runner " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
@@ -133,7 +136,8 @@ var fences = []fence{
 	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
 	{
 		module + "/internal/schema/...",
-		"internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/...",
+		"internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/... " +
+			"streams/formats",
 		"its libraries are too large for the core build",
 	},
 	{"go.mongodb.org/...", "connect/... internal/testbed", "it is too large for the core build"},
@@ -146,8 +150,15 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
+			"internal/decode internal/schema streams/formats",
 		"SQL is not part of the core build",
+	},
+	{
+		module + "/internal/decode",
+		"internal/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
+			"streams/formats",
+		"it imports the values of SQL, which is not part of the core build",
 	},
 	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},

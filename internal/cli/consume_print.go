@@ -184,10 +184,10 @@ func (p *recordPrinter) decode(item *consumed, r *kgo.Record) (err error) {
 			return nil
 		}
 	}
-	if item.Key, err = p.key.read(r.Topic, r.Key); err != nil {
+	if item.Key, err = p.key.read(r, r.Key); err != nil {
 		return fmt.Errorf("invalid key: %w", err)
 	}
-	if item.Value, err = p.value.read(r.Topic, r.Value); err != nil {
+	if item.Value, err = p.value.read(r, r.Value); err != nil {
 		return fmt.Errorf("invalid value: %w", err)
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestShareWorkerRejectsNothingWhileTheRegistryIsDown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.value = coding{kind: "schema", toJSON: func(string, []byte) ([]byte, error) { return nil, c.err }}
+		p.value = coding{kind: "schema", toJSON: func(*kgo.Record, []byte) ([]byte, error) { return nil, c.err }}
 		if err := (&shareWorker{printer: p}).process(
 			t.Context(), []*kgo.Record{{Value: []byte("x")}},
 		); (err != nil) != c.stops {

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/textfile"
@@ -26,8 +27,8 @@ type Schema func(spec string, read func(path string) ([]byte, error)) (
 
 // coding converts keys or values between their bytes in a record and their text form.
 type coding struct {
-	kind     string // "text" (or ""), "json", "hex" or "schema"
-	toJSON   func(topic string, data []byte) ([]byte, error)
+	kind     string                                           // "text" (or ""), "json", "hex" or "schema"
+	toJSON   func(r *kgo.Record, data []byte) ([]byte, error) // see RecordDecoder
 	fromJSON func([]byte) ([]byte, error)
 	fields   map[string]textfile.Type
 }
@@ -44,13 +45,16 @@ const codingHelp = `  text                        unchanged bytes
                               represented as JSON. Reading uses the schema ID in each record, in the
                               context of SUBJECT (default: TOPIC-key or TOPIC-value). Writing uses
                               the latest schema of SUBJECT, and of a Protobuf schema its first message.
+  auto                        (reading only) detects JSON, Connect's schema envelope and schema IDs, and
+                              shows the payload with decimals, dates and times as SQL does
+  int, float                  (reading only) the big-endian numbers of Kafka's serializers
 
 With a FILE, the five-byte prefix that schema registry serializers add to Avro and Protobuf data
 is skipped when reading, and is not added when writing.`
 
-// registryCoding returns the coding for a subject, or for that of the topic's "key" or "value" if the
-// subject is empty.
-type registryCoding func(subject, part string) (coding, error)
+// registryCoding returns the coding of a format that Services provides, for a subject or, if that is empty, for
+// the subject of the topic's "key" or "value".
+type registryCoding func(format, subject, part string) (coding, error)
 
 // registryFlag adds --registry to cmd. The function that it returns binds the flag to a topic.
 func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(topic string) registryCoding {
@@ -58,22 +62,23 @@ func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(to
 		"registry", "", "`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)",
 	)
 	return func(topic string) registryCoding {
-		return func(subject, part string) (found coding, err error) {
+		return func(format, subject, part string) (found coding, err error) {
 			found.kind = "schema"
 			registry := c.endpoint(*url, "OTTLA_REGISTRY_URL")
 			switch {
 			case h.Services == nil:
-				err = errCoreBuild("registry")
+				err = errCoreBuild(format)
+			case writing && format != "registry":
+				err = fmt.Errorf("the format %s is only for reading", format)
 			case writing:
 				found.fromJSON, found.fields, err = h.Services.Encoder(
 					cmd.Context(), registry, cmp.Or(subject, topic+"-"+part),
 				)
 			default:
-				var decode RegistryDecoder
-				decode, err = h.Services.Decoder(cmd.Context(), registry)
-				found.toJSON = func(recordTopic string, data []byte) ([]byte, error) {
-					return decode(cmp.Or(subject, recordTopic+"-"+part), data)
-				}
+				var decode RecordDecoder
+				decoding := Decoding{Format: format, Part: part, Subject: subject, Registry: registry}
+				decode, err = h.Services.Decoder(cmd.Context(), decoding)
+				found.toJSON = func(r *kgo.Record, _ []byte) ([]byte, error) { return decode(r) }
 			}
 			if err != nil { // not wrapped, so that it does not pass for a network error of the cluster
 				return found, fmt.Errorf("--%s-as: %v", part, err) //nolint:errorlint // see above
@@ -88,10 +93,12 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 	switch word {
 	case "", "text", "json", "hex":
 		return coding{kind: word}, nil
+	case "auto", "int", "float":
+		return registry(word, "", strings.TrimSuffix(flag, "-as"))
 	}
 	language, file, _ := strings.Cut(word, ":")
 	if language == "registry" {
-		return registry(file, strings.TrimSuffix(flag, "-as"))
+		return registry(language, file, strings.TrimSuffix(flag, "-as"))
 	}
 	open, ok := h.Schemas[language]
 	if !ok || file == "" {
@@ -101,19 +108,20 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 			)
 		}
 		return coding{}, usageError{
-			fmt.Errorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry", flag, word),
+			fmt.Errorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
+				"for reading also auto, int or float", flag, word),
 		}
 	}
 	to, from, fields, err := open(file, os.ReadFile)
 	if err != nil {
 		return coding{}, fmt.Errorf("--%s: %w", flag, err)
 	}
-	toJSON := func(_ string, data []byte) ([]byte, error) { return to(data) }
+	toJSON := func(_ *kgo.Record, data []byte) ([]byte, error) { return to(data) }
 	return coding{"schema", toJSON, from, fields}, nil
 }
 
-// read converts the bytes of a key or value in a topic to their printable form.
-func (c coding) read(topic string, b []byte) (datum, error) {
+// read converts the bytes of a key or value of a record to their printable form.
+func (c coding) read(r *kgo.Record, b []byte) (datum, error) {
 	switch {
 	case b == nil:
 	case c.kind == "hex":
@@ -124,8 +132,9 @@ func (c coding) read(topic string, b []byte) (datum, error) {
 			return datum{line.Bytes(), true}, nil
 		}
 	case c.kind == "schema":
-		text, err := c.toJSON(topic, b)
-		return datum{text, true}, err
+		if text, err := c.toJSON(r, b); text != nil || err != nil {
+			return datum{text, true}, err
+		}
 	}
 	return datum{text: b}, nil
 }

@@ -45,9 +45,17 @@ type Services interface {
 	Codecs
 }
 
-// RegistryDecoder converts a key or value in the wire format of a schema registry to JSON. The subject selects
-// the context of the schema ID.
-type RegistryDecoder = func(subject string, data []byte) ([]byte, error)
+// RecordDecoder converts the key or the value of a record, which is not null, to JSON. It returns nil for data that
+// it recognizes as neither JSON nor another format.
+type RecordDecoder = func(r *kgo.Record) ([]byte, error)
+
+// Decoding selects a RecordDecoder.
+type Decoding struct {
+	Format   string // "registry", "auto", "int" or "float"
+	Part     string // "key" or "value"
+	Subject  string // selects the context of schema IDs; empty for that of the record's topic
+	Registry Endpoint
+}
 
 // Codecs converts records between JSON and the wire format of a schema registry.
 type Codecs interface {
@@ -56,10 +64,8 @@ type Codecs interface {
 	Encoder(ctx context.Context, registry Endpoint, subject string) (
 		func([]byte) ([]byte, error), map[string]textfile.Type, error,
 	)
-	// Decoder returns a function from a registry's wire format to JSON.
-	Decoder(ctx context.Context, registry Endpoint) (RegistryDecoder, error)
-	// TypedDecoder is like Decoder, but returns the typed JSON that SQL reads.
-	TypedDecoder(ctx context.Context, registry Endpoint) (RegistryDecoder, error)
+	// Decoder returns a function that is not safe for concurrent use.
+	Decoder(ctx context.Context, d Decoding) (RecordDecoder, error)
 }
 
 // Node describes a running node to the services inside it.

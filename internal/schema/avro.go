@@ -180,15 +180,21 @@ func (s *avroSchema) toJSON(b []byte) ([]byte, error) {
 }
 
 func (s *avroSchema) decodeAll(b []byte) ([]byte, error) {
+	v, err := s.read(b)
+	if err != nil {
+		return nil, err
+	}
+	return s.appendValue(nil, s.root, v)
+}
+
+// read decodes all of b to the library's generic values.
+func (s *avroSchema) read(b []byte) (any, error) {
 	var v any
 	rest, err := s.reader.Decode(b, &v, avro.TaggedUnions())
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("%d trailing bytes after the Avro value: it was written with a different schema", len(rest))
 	}
-	if err != nil {
-		return nil, err
-	}
-	return s.appendValue(nil, s.root, v)
+	return v, err
 }
 
 // appendValue appends v to out as JSON. Record fields are written in schema order.

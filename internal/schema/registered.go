@@ -10,17 +10,27 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/sql/value"
 	"ottla.dev/ottla/internal/textfile"
 )
 
 // Registered converts data with a schema from a registry. The data is what follows the schema ID in
 // the wire format.
 type Registered struct {
-	ToJSON, FromJSON func([]byte) ([]byte, error)
-	ToTypedJSON      func([]byte) ([]byte, error) // for SQL; see typed.go
-	Fields           map[string]textfile.Type     // as the package comment describes
+	decode.Codec
+	FromJSON func([]byte) ([]byte, error) // the inverse of Native
+	Fields   map[string]textfile.Type     // as the package comment describes
 }
+
+type decodeFunc = func(data []byte) ([]byte, *decode.Schema, error)
+
+// typedSizeFactor estimates the bytes of typed JSON for each byte of binary data.
+const typedSizeFactor = 4
+
+// validText replaces invalid UTF-8, which Avro's strings and those of proto2 can contain.
+func validText(s string) value.Value { return value.String(strings.ToValidUTF8(s, "\ufffd")) }
 
 // NewRegistered compiles a schema of one of the registry's types; "" is Avro. deps holds its direct
 // and indirect references, each after its own.
@@ -45,21 +55,31 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	if err != nil {
 		return nil, err
 	}
-	if root.Type == "bytes" && s.root.LogicalType == "" { // serializers write these without a length
-		toJSON := func(b []byte) ([]byte, error) { return s.appendValue(nil, s.root, b) }
-		return &Registered{
-			ToJSON: toJSON, ToTypedJSON: toJSON,
-			FromJSON: func(text []byte) ([]byte, error) {
-				b, err := s.fromJSON(text)
-				_, n := binary.Varint(b)
-				return b[n:], err
-			},
-			Fields: s.columns(),
-		}, nil
+	legacy := *s
+	legacy.typed = true
+	r := &Registered{FromJSON: s.fromJSON, Fields: s.columns()}
+	r.Codec = decode.Codec{
+		Format: decode.Avro,
+		Decode: avroDecoder(root, s.read),
+		Native: s.decodeAll,
+		Legacy: legacy.decodeAll,
 	}
-	typed := *s
-	typed.typed = true
-	return &Registered{s.decodeAll, s.fromJSON, typed.decodeAll, s.columns()}, nil
+	if root.Type != "bytes" {
+		return r, nil
+	}
+
+	// Serializers write bytes at the top level without a length, also those of a decimal.
+	r.Decode = avroDecoder(root, func(b []byte) (any, error) { return b, nil })
+	r.Native = func(b []byte) ([]byte, error) { return s.appendValue(nil, s.root, b) }
+	r.FromJSON = func(text []byte) ([]byte, error) {
+		b, err := s.fromJSON(text)
+		_, n := binary.Varint(b)
+		return b[n:], err
+	}
+	if s.root.LogicalType == "" {
+		r.Legacy = r.Native
+	}
+	return r, nil
 }
 
 // selfContained returns the JSON tree of a schema in which each named type, including those of its
@@ -131,8 +151,14 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 			return convert(of, body)
 		}
 	}
+	decoder := &protoDecoder{protoCodec: c, source: p, messages: map[protoreflect.MessageDescriptor]*decode.Schema{}}
 	return &Registered{
-		ToJSON: indexed(c.toJSON), ToTypedJSON: indexed(c.toTypedJSON),
+		Codec: decode.Codec{
+			Format: decode.Protobuf,
+			Decode: decoder.decode,
+			Native: indexed(c.toJSON),
+			Legacy: indexed(c.toTypedJSON),
+		},
 		FromJSON: func(text []byte) ([]byte, error) {
 			body, err := c.fromJSON(first, text)
 			return append([]byte{0}, body...), err
@@ -173,7 +199,8 @@ func registeredJSON(text string, deps []format.Dependency) (*Registered, error) 
 		err := json.Compact(&out, b)
 		return out.Bytes(), err
 	}
-	r := &Registered{ToJSON: compact, ToTypedJSON: compact, FromJSON: func(b []byte) ([]byte, error) {
+	codec := decode.Codec{Format: decode.JSONSchema, Decode: jsonDecoder(s), Native: compact, Legacy: compact}
+	r := &Registered{Codec: codec, FromJSON: func(b []byte) ([]byte, error) {
 		v, err := parse(b)
 		if err != nil {
 			return nil, err

@@ -12,7 +12,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// This file writes typed JSON, which SQL reads. It keeps the kinds that the usual JSON forms lose:
+// This file writes the typed JSON of stored SQL plans of version 1, whose keys and state depend on it, so it must
+// not change. It keeps some of the kinds that the usual JSON forms lose:
 // 64-bit integers and decimals are numbers, a float always has a fraction or an exponent, a union is
 // its value, and a timestamp is @ followed by its milliseconds since the Unix epoch.
 

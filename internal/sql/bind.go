@@ -377,6 +377,9 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		}
 		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
+			if e.col.isTypedKeyOf(key.col) {
+				return ref(g.columns[i], e.span)
+			}
 			if key.col != nil && key.col.contains(e.col) {
 				result := ref(g.columns[i], e.span)
 				for _, name := range e.col.path[len(key.col.path):] {

@@ -1,13 +1,13 @@
 package sql
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -19,9 +19,9 @@ type decoder struct {
 	fields   []fieldSlot
 	others   []int // the indexes of the pseudo-columns and the whole record
 	parses   bool  // false if the query only wants the value as text
-	registry func(subject string, data []byte) ([]byte, error)
-	subject  string // of the values, for the registry
-	upserts  bool   // a tombstone deletes a row, and is no fault
+	payloads *decode.Decoder
+	legacy   bool // see scan.decodes
+	upserts  bool // a tombstone deletes a row, and is no fault
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
@@ -64,6 +64,7 @@ const (
 	tombstone = iota
 	notObject
 	undecodable
+	undecodableKey
 	viewChange // not a fault of the record: it is a change of a view, but is read as a row
 	badKinds   // the number of reasons
 )
@@ -75,9 +76,9 @@ type badRecords struct {
 	cause     error
 }
 
-func newDecoder(s *scan, registry func(subject string, data []byte) ([]byte, error)) *decoder {
+func newDecoder(s *scan, registry decode.Registry) *decoder {
 	layout := s.layout
-	d := &decoder{layout: layout, registry: registry, subject: s.topic + "-value", upserts: s.upserts}
+	d := &decoder{layout: layout, payloads: decode.New(registry, s.topic), legacy: !s.decodes, upserts: s.upserts}
 	for i, c := range layout {
 		if len(c.path) > 0 {
 			d.fields = append(d.fields, fieldSlot{
@@ -123,34 +124,47 @@ func (d *decoder) note(kind int, r *kgo.Record, cause error) {
 	}
 }
 
-// wireHeader is the length of the zero byte and the schema ID of a registry's wire format.
-const wireHeader = 5
+// value decodes the value of a record. If that fails, it notes the bad record or the failure of the registry.
+func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
+	var err error
+	if d.legacy {
+		p, err = d.payloads.LegacyValue(r)
+	} else {
+		p, err = d.payloads.Value(r)
+	}
+	if err == nil {
+		return p, true
+	}
+	if decode.IsTemporary(err) {
+		d.failure = err
+	} else {
+		d.note(undecodable, r, err)
+	}
+	return p, false
+}
+
+// setFields sets the fields in the row, and reports whether the value is an object.
+func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) bool {
+	isObject := d.extract(p.Fields(), row)
+	if !isObject {
+		clear(row)
+	}
+	namesEnvelope := p.Format == decode.Envelope && d.extractEnvelope(p.Wrapped, row)
+	if !isObject && !namesEnvelope {
+		d.note(notObject, r, nil)
+	}
+	return isObject
+}
 
 func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
-	text := view(r.Value)
-	typed := false
+	p, ok := d.value(r)
 	isObject := false
-	var err error
-	if len(text) >= wireHeader && text[0] == 0 && d.registry != nil {
-		var decoded []byte
-		if decoded, err = d.registry(d.subject, r.Value); err == nil {
-			text = view(decoded)
-			typed = true
-		} else if IsTemporary(err) {
-			d.failure = err
-		}
-	}
 	switch {
-	case err != nil:
-		d.note(undecodable, r, err)
-	case !d.parses, r.Value == nil && d.upserts:
+	case !ok, !d.parses, r.Value == nil && d.upserts:
 	case r.Value == nil:
 		d.note(tombstone, r, nil)
 	default:
-		if isObject = d.extract(text, typed, row); !isObject {
-			clear(row)
-			d.note(notObject, r, nil)
-		}
+		isObject = d.setFields(r, &p, row)
 	}
 
 	for i := range r.Headers {
@@ -164,37 +178,22 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	for _, i := range d.others {
 		switch name := d.layout[i].pseudo; {
 		case name == "" && isObject:
-			row[i] = value.Value{Kind: value.Object, S: text[strings.IndexByte(text, '{'):]}
-		case name == "_value" && typed:
-			row[i] = value.String(plainJSON(text))
+			row[i] = value.Value{Kind: value.Object, S: p.Text[strings.IndexByte(p.Text, '{'):]}
+		case name == "_value" && p.Typed() && p.Format != decode.Envelope:
+			row[i] = value.String(view(p.AppendJSON(nil)))
+		case name == typedKeyColumn, name == "_key" && !d.legacy:
+			row[i] = d.keyValue(name, r)
 		default:
 			row[i] = pseudoValue(name, r)
 		}
 	}
 }
 
-// IsTemporary reports whether an error of Options.Registry lies with the registry, and not with the record.
-func IsTemporary(err error) bool {
-	var e interface{ Temporary() bool }
-	return errors.As(err, &e) && e.Temporary()
-}
-
-// plainJSON converts typed JSON of any kind to standard JSON. It wraps the text in an array, because only
-// value.Items reads the typed form.
-func plainJSON(typed string) string {
-	it := value.Value{Kind: value.Array, S: "[" + typed + "]"}.Items()
-	if !it.Next() {
-		return value.Bytes(typed).S
-	}
-	return string(it.AppendJSON(nil))
-}
-
 // extract validates a record and sets its fields in the row, in one pass.
-func (d *decoder) extract(text string, typed bool, row value.Row) bool {
+func (d *decoder) extract(it value.Items, row value.Row) bool {
 	for i := range d.fields {
 		d.fields[i].match = noMatch
 	}
-	it := value.Fields(text, typed)
 	for it.Next() {
 		name := it.Name()
 		for i := range d.fields {

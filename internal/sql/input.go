@@ -88,6 +88,9 @@ func (in *input) process(f Fetch) error {
 		var used []*decoder
 		used, records = in.decode(records)
 		for _, d := range used {
+			if d.failure != nil {
+				return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
+			}
 			in.records += int64(len(d.batch))
 			if err := in.push(d.batch, d.records, f.Time); err != nil {
 				return err
@@ -213,10 +216,15 @@ func (in *input) badRecordWarning(kind int) string {
 	what := [badKinds]string{
 		"a null value (tombstone)",
 		"a value that is not a JSON object",
-		"a value that cannot be decoded with the schema registry",
+		"a value that cannot be decoded with its schema",
+		"a key that cannot be decoded with its schema",
 	}[kind]
-	text := fmt.Sprintf("topic %s: %s %s, so all fields are NULL (for example partition %d, offset %d)",
-		in.topic, human.Count(b.count, "record has", "records have"), what, b.partition, b.offset)
+	lost := "all fields"
+	if kind == undecodableKey {
+		lost = "the members of _key"
+	}
+	text := fmt.Sprintf("topic %s: %s %s, so %s are NULL (for example partition %d, offset %d)",
+		in.topic, human.Count(b.count, "record has", "records have"), what, lost, b.partition, b.offset)
 	if b.cause != nil {
 		text += ": " + syntax.Printable(b.cause.Error())
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
@@ -17,9 +18,8 @@ type Options struct {
 	Source Source
 	// Tables returns the materialized views and declared tables, given the topics. It may be nil.
 	Tables func(ctx context.Context, topics []string) ([]Table, error)
-	// Registry converts a value in the wire format of a schema registry to typed JSON (see
-	// value.Items). The subject is TOPIC-value. It must be safe for concurrent use, and may be nil.
-	Registry func(subject string, data []byte) ([]byte, error)
+	// Registry has the schemas of the keys and values that have a schema ID. It may be nil.
+	Registry decode.Registry
 	Now      time.Time // the value of now()
 	Strict   bool
 

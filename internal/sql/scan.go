@@ -24,11 +24,20 @@ type scan struct {
 	time                    *expr // the watermark follows it; nil if nothing waits for one
 	layout                  []*column
 	upserts                 bool // tombstones delete rows
-	reader                  Reader
+	// decodes means that keys, envelopes and logical types are decoded. Stored plans of version 1 lack it.
+	decodes bool
+	reader  Reader
 }
 
 func newScan(b base, topic string) *scan {
-	return &scan{base: b, topic: topic, columns: map[string]*column{}, lastOffset: math.MaxInt64, since: -1}
+	return &scan{
+		base:       b,
+		topic:      topic,
+		columns:    map[string]*column{},
+		lastOffset: math.MaxInt64,
+		since:      -1,
+		decodes:    true,
+	}
 }
 
 func (s *scan) column(key string, c column) *column {
@@ -55,6 +64,8 @@ func (s *scan) field(path []syntax.Name) *column {
 // name returns the column of a scan as a query would write it.
 func (c *column) name() string {
 	switch {
+	case c.pseudo == typedKeyColumn:
+		return "_key"
 	case c.pseudo != "":
 		return c.pseudo
 	case len(c.path) == 0:
@@ -187,5 +198,11 @@ func (s *scan) start(r *run, out sink) {
 }
 
 func (s *scan) stored() (string, fields) {
-	return "scan", fields{"topic": &s.topic, "layout": &s.layout, "time": &s.time, "upserts": &s.upserts}
+	return "scan", fields{
+		"topic":   &s.topic,
+		"layout":  &s.layout,
+		"time":    &s.time,
+		"upserts": &s.upserts,
+		"decodes": &s.decodes,
+	}
 }

@@ -137,7 +137,10 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 
 // asJSON parses _key and _value, which are text, so that a query can look into them.
 func asJSON(e *expr) *expr {
-	if e.col != nil && (e.col.pseudo == "_key" || e.col.pseudo == "_value") {
+	if e.col != nil && e.col.pseudo == "_key" {
+		return apply("::json", e.span, ref(e.col.scan.pseudoColumn(typedKeyColumn), e.span))
+	}
+	if e.col != nil && e.col.pseudo == "_value" {
 		return apply("::json", e.span, e)
 	}
 	return e

@@ -3,13 +3,14 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
 // TaskOptions are what the tasks of a persistent query get from their runner.
 type TaskOptions struct {
 	Grace    int64 // in milliseconds
-	Registry func(subject string, data []byte) ([]byte, error)
+	Registry decode.Registry
 	// Warn gets problems that are not those of a record. Tasks call it concurrently.
 	Warn func(string)
 }

@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	js "github.com/santhosh-tekuri/jsonschema/v6"
@@ -155,24 +153,6 @@ type jsonReader struct {
 	source *format.JSON
 }
 
-// raw returns the text form of a compiled schema, which has the connect.* keywords and the order
-// of the properties.
-func (r *jsonReader) raw(s *js.Schema) format.Object {
-	document, pointer, _ := strings.Cut(s.Location, "#")
-	v := r.source.Documents[document]
-	for _, token := range strings.Split(pointer, "/")[1:] {
-		token, _ = url.PathUnescape(token)
-		if o, ok := v.(format.Object); ok {
-			v = o.Get(strings.ReplaceAll(strings.ReplaceAll(token, "~1", "/"), "~0", "~"))
-		} else if list, ok := v.([]any); ok {
-			i, _ := strconv.Atoi(token)
-			v = list[i]
-		}
-	}
-	o, _ := v.(format.Object)
-	return o
-}
-
 func (r *jsonReader) read(j *js.Schema) (s *connect.Schema, err error) {
 	defer r.leave()
 	if err := r.enter(); err != nil {
@@ -181,7 +161,7 @@ func (r *jsonReader) read(j *js.Schema) (s *connect.Schema, err error) {
 	if j == nil {
 		return nil, errors.New("an array or map without a schema for its elements has no equivalent in Connect")
 	}
-	raw := r.raw(j)
+	raw := r.source.Source(j)
 	switch branches := slices.Concat(j.OneOf, j.AnyOf); {
 	case j.Ref != nil:
 		s, err = r.read(j.Ref)

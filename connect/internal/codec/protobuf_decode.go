@@ -91,24 +91,6 @@ func (c protoCodec) decoder(source format.Schema) (decoder, error) {
 	}, nil
 }
 
-// params returns the parameters in the option confluent.field_meta.
-func (r *protoReader) params(f pr.FieldDescriptor) map[string]string {
-	params := map[string]string{}
-	r.source.Options(f).Range(func(option pr.FieldDescriptor, v pr.Value) bool {
-		if option.FullName() != "confluent.field_meta" || option.Message() == nil || option.IsList() {
-			return true
-		}
-		if field := option.Message().Fields().ByName("params"); field != nil && field.IsMap() {
-			v.Message().Get(field).Map().Range(func(k pr.MapKey, v pr.Value) bool {
-				params[k.String()] = v.String()
-				return true
-			})
-		}
-		return false
-	})
-	return params
-}
-
 // numbered returns a field of a well-known message, or nil.
 func numbered(v pr.Value, n pr.FieldNumber) any {
 	if f := v.Message().Descriptor().Fields().ByNumber(n); f != nil {
@@ -247,7 +229,7 @@ func (r *protoReader) field(f pr.FieldDescriptor) (*connect.Schema, protoValueRe
 	if f.IsMap() {
 		return r.mapField(f)
 	}
-	s, read, err := r.element(f, r.params(f))
+	s, read, err := r.element(f, r.source.FieldParameters(f))
 	if !f.IsList() {
 		return s, read, err
 	}
@@ -262,7 +244,7 @@ func (r *protoReader) field(f pr.FieldDescriptor) (*connect.Schema, protoValueRe
 
 func (r *protoReader) mapField(f pr.FieldDescriptor) (*connect.Schema, protoValueReader, error) {
 	key, readKey, keyErr := r.element(f.MapKey(), nil)
-	value, readValue, err := r.element(f.MapValue(), r.params(f))
+	value, readValue, err := r.element(f.MapValue(), r.source.FieldParameters(f))
 	return &connect.Schema{Type: connect.TypeMap, Key: key, Value: value}, func(v pr.Value) (_ any, err error) {
 		var keys []pr.MapKey
 		v.Map().Range(func(k pr.MapKey, _ pr.Value) bool {

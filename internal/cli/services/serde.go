@@ -1,11 +1,19 @@
 package services
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"net/http"
-	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/schema/lookup"
 	"ottla.dev/ottla/internal/textfile"
 )
@@ -18,17 +26,10 @@ func registryClient(e cli.Endpoint) *rest {
 	}}
 }
 
-// unavailableError is a failure of the registry, which says nothing about a schema or a record.
-type unavailableError struct{ error }
-
-func (e unavailableError) Unwrap() error { return e.error }
-func (unavailableError) Temporary() bool { return true }
-
 func (c *rest) getSchema(ctx context.Context, path string, into any) error {
 	r, err := c.do(ctx, http.MethodGet, path, nil, into)
-	if err != nil &&
-		!slices.Contains([]int{http.StatusBadRequest, http.StatusNotFound, http.StatusUnprocessableEntity}, r.status) {
-		return unavailableError{err}
+	if err != nil && !lookup.Rejected(r.status) {
+		return decode.Unavailable(err)
 	}
 	return err
 }
@@ -40,21 +41,97 @@ func (services) Encoder(ctx context.Context, e cli.Endpoint, subject string) (
 	return lookup.Registry(registryClient(e).getSchema).Encoder(ctx, subject)
 }
 
-// Decoder returns a function from the wire format to JSON, which fetches each schema once for each
-// subject. It is not safe for concurrent use.
-func (services) Decoder(ctx context.Context, e cli.Endpoint) (cli.RegistryDecoder, error) {
-	return newDecoder(ctx, e, false)
-}
-
-// TypedDecoder is like Decoder, but returns the typed JSON that SQL reads.
-func (services) TypedDecoder(ctx context.Context, e cli.Endpoint) (cli.RegistryDecoder, error) {
-	return newDecoder(ctx, e, true)
-}
-
-func newDecoder(ctx context.Context, e cli.Endpoint, typed bool) (cli.RegistryDecoder, error) {
-	c := registryClient(e)
-	if _, err := c.do(ctx, http.MethodGet, "/schemas/types", nil, new([]string)); err != nil { // fail before the first record
+// Decoder returns the decoder for a format of consume.
+func (s services) Decoder(ctx context.Context, d cli.Decoding) (cli.RecordDecoder, error) {
+	part := decode.ValuePart
+	if d.Part == decode.KeyPart.String() {
+		part = decode.KeyPart
+	}
+	switch d.Format {
+	case "int":
+		return numberDecoder(decode.Integer, part), nil
+	case "float":
+		return numberDecoder(decode.FloatingPoint, part), nil
+	case "auto":
+		decoderFor := topicDecoders(lazyRegistry(ctx, d.Registry), d.Subject)
+		return func(r *kgo.Record) ([]byte, error) { return detectedJSON(decoderFor(r.Topic), r, part) }, nil
+	}
+	registry, err := s.SchemaRegistry(ctx, d.Registry)
+	if err != nil {
 		return nil, err
 	}
-	return lookup.Registry(c.getSchema).Decoder(ctx, typed), nil
+	decoderFor := topicDecoders(registry, d.Subject)
+	return func(r *kgo.Record) ([]byte, error) { return decoderFor(r.Topic).Native(r, part) }, nil
+}
+
+func numberDecoder(read func([]byte) (decode.Payload, error), part decode.Part) cli.RecordDecoder {
+	return func(r *kgo.Record) ([]byte, error) {
+		p, err := read(part.Of(r))
+		if err != nil {
+			return nil, err
+		}
+		return p.AppendJSON(nil), nil
+	}
+}
+
+// topicDecoders returns a function that keeps a decoder for each topic. The subject may be empty.
+func topicDecoders(registry decode.Registry, subject string) func(topic string) *decode.Decoder {
+	decoders := map[string]*decode.Decoder{}
+	return func(topic string) *decode.Decoder {
+		if decoders[topic] == nil {
+			key := cmp.Or(subject, topic+"-key")
+			value := cmp.Or(subject, topic+"-value")
+			decoders[topic] = decode.NewForSubjects(registry, key, value)
+		}
+		return decoders[topic]
+	}
+}
+
+// detectedJSON returns nil for data that is neither JSON nor in another known format.
+func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, error) {
+	p, err := d.Part(r, part)
+	if err != nil {
+		return nil, err
+	}
+	if p.Typed() {
+		return p.AppendJSON(nil), nil
+	}
+	var line bytes.Buffer
+	if json.Compact(&line, part.Of(r)) == nil {
+		return line.Bytes(), nil
+	}
+	return nil, nil
+}
+
+// SchemaRegistry connects to a registry, so that a command fails before its first record.
+func (services) SchemaRegistry(ctx context.Context, e cli.Endpoint) (decode.Registry, error) {
+	c := registryClient(e)
+	if _, err := c.do(ctx, http.MethodGet, "/schemas/types", nil, new([]string)); err != nil {
+		return nil, err
+	}
+	return lookup.Registry(c.getSchema).Codecs(ctx), nil
+}
+
+// lazyRegistry connects to the registry when a record needs it. If a registry that was named is unavailable, the
+// error is temporary. Otherwise such a record may just be binary data.
+func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
+	var mu sync.Mutex
+	var registry decode.Registry
+	var err error
+	var tried time.Time
+	return func(request decode.Lookup) (*decode.Codec, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if registry == nil && time.Since(tried) > registryRetryAfter {
+			registry, err = services{}.SchemaRegistry(ctx, e)
+			tried = time.Now()
+		}
+		switch {
+		case registry != nil:
+			return registry(request)
+		case e.URL != "" || ctx.Err() != nil:
+			return nil, decode.Unavailable(err)
+		}
+		return nil, errors.New(err.Error()) // never temporary
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -129,7 +128,7 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	}
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
-	cfg.Registry = lazyDecoder(requests, l.registry)
+	cfg.Registry = lazyRegistry(requests, l.registry)
 	r, err := runner.Start(cfg)
 	s.backend = (sqlBackend{r, cancel})
 	if err != nil {
@@ -173,30 +172,6 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 		kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")),
 	)
 	return cfg, err
-}
-
-// lazyDecoder connects to the registry when a value needs it. If a registry that was named is
-// unavailable, the query fails and is retried. Otherwise such a value may just be binary data.
-func lazyDecoder(ctx context.Context, e cli.Endpoint) cli.RegistryDecoder {
-	var mu sync.Mutex
-	var decode cli.RegistryDecoder
-	var err error
-	var tried time.Time
-	return func(subject string, data []byte) ([]byte, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if decode == nil && time.Since(tried) > registryRetryAfter {
-			decode, err = newDecoder(ctx, e, true)
-			tried = time.Now()
-		}
-		switch {
-		case decode != nil:
-			return decode(subject, data)
-		case e.URL != "" || ctx.Err() != nil:
-			return nil, unavailableError{err}
-		}
-		return nil, errors.New(err.Error()) // never temporary
-	}
 }
 
 // contains reports whether path is dir or lies below it, judging by their names.

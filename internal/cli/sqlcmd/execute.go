@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -178,31 +179,35 @@ func tempFile() (engine.File, error) {
 	return f, nil
 }
 
+// registryConnector is a method of the full build's services. It is not in cli.Services, because the core build
+// must not import the decoder.
+type registryConnector interface {
+	SchemaRegistry(context.Context, cli.Endpoint) (decode.Registry, error)
+}
+
 // registryDecoder connects to the registry when the first value needs it. If the user has named a
 // registry that is unavailable, the query fails. Otherwise such a value may just be binary data.
 // A registry that fails later is retried until the timeout, and then the query fails.
-func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseFunc) cli.RegistryDecoder {
-	if c.host.Services == nil {
+func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseFunc) decode.Registry {
+	services, ok := c.host.Services.(registryConnector)
+	if !ok {
 		return nil
 	}
-	connect := sync.OnceValues(func() (cli.RegistryDecoder, error) {
+	connect := sync.OnceValues(func() (decode.Registry, error) {
 		endpoint := c.connection.Endpoint(c.registry, registryEnv)
-		decode, err := c.host.Services.TypedDecoder(ctx, endpoint)
+		registry, err := services.SchemaRegistry(ctx, endpoint)
 		if err != nil && endpoint.URL != "" {
 			fail(fmt.Errorf("cannot use the schema registry in --registry or %s: %w", registryEnv, err))
 		}
-		return decode, err
+		return registry, err
 	})
-	var mu sync.Mutex
-	return func(subject string, data []byte) ([]byte, error) {
-		decode, err := connect()
+	return func(lookup decode.Lookup) (*decode.Codec, error) {
+		registry, err := connect()
 		if err != nil {
 			return nil, err
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		decoded, err := decode(subject, data)
-		for start := time.Now(); err != nil && sql.IsTemporary(err) && ctx.Err() == nil; {
+		codec, err := registry(lookup)
+		for start := time.Now(); err != nil && decode.IsTemporary(err) && ctx.Err() == nil; {
 			if time.Since(start) >= c.connection.Timeout() {
 				fail(fmt.Errorf("the schema registry is unavailable: %w", err))
 			}
@@ -210,9 +215,9 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 			case <-time.After(registryBackoff):
 			case <-ctx.Done():
 			}
-			decoded, err = decode(subject, data)
+			codec, err = registry(lookup)
 		}
-		return decoded, err
+		return codec, err
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
 )
 
 const maxFilterBytes = 2000
@@ -33,19 +35,19 @@ type Header struct {
 	Payload
 }
 
-// Message decodes a record. The format applies to its value, and Hex also to its key.
+// Message decodes a record. The format applies to its value, and Hex, Decoded and IntegerKey also to its key.
 func (d *Decoder) Message(r *kgo.Record, format Format) *Message {
 	keyFormat := Auto
-	if format == Hex {
-		keyFormat = Hex
+	if format == Hex || format == Decoded || format == IntegerKey {
+		keyFormat = format
 	}
 	m := &Message{
-		Key:   d.Decode(d.Topic+"-key", r.Key, keyFormat),
-		Value: d.Decode(d.Topic+"-value", r.Value, format),
+		Key:   d.Decode(r, decode.KeyPart, keyFormat),
+		Value: d.Decode(r, decode.ValuePart, format),
 	}
+	var headers Decoder // without a registry, so that headers cause no lookups
 	for _, h := range r.Headers {
-		// A new Decoder has no registry, so headers cause no lookups.
-		m.Headers = append(m.Headers, Header{h.Key, new(Decoder).Decode("", h.Value, Auto)})
+		m.Headers = append(m.Headers, Header{h.Key, headers.Decode(&kgo.Record{Value: h.Value}, decode.ValuePart, Auto)})
 	}
 	return m
 }

@@ -6,7 +6,6 @@
 package payload
 
 import (
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -15,6 +14,11 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Format is how bytes are read.
@@ -28,6 +32,10 @@ const (
 	Hex      Format = "hex"
 	Registry Format = "registry" // Avro, Protobuf or JSON Schema, with the ID of a schema in a registry
 	Protobuf Format = "protobuf" // without a schema: fields have numbers instead of names
+	// Decoded is like Auto, but removes Connect's envelope and shows decimals, dates and times as SQL does.
+	Decoded Format = "decoded"
+	// IntegerKey is Decoded for a topic whose keys were written by one of Kafka's integer serializers.
+	IntegerKey Format = "integer-key"
 )
 
 // maxUnknownSchemas limits the lookups for binary data that only looks as if it had a schema ID.
@@ -35,11 +43,12 @@ const maxUnknownSchemas = 16
 
 // Payload is decoded bytes.
 type Payload struct {
-	Raw    []byte // nil for null
-	Format Format // what Text is; never Auto
-	Text   string // JSON, except for the formats Text and Hex
-	Schema uint32 // with Registry
-	Err    error  // why the format that was asked for does not apply; Format is then Text or Hex
+	Raw      []byte          // nil for null
+	Format   Format          // what Text is; never Auto
+	Text     string          // JSON, except for the formats Text and Hex
+	Schema   decode.SchemaID // with Registry
+	InHeader bool            // the schema ID is in a header, and not in Raw
+	Err      error           // why the format that was asked for does not apply; Format is then Text or Hex
 }
 
 // Tree returns the parsed JSON, or nil for text and hex.
@@ -52,28 +61,33 @@ func (p Payload) Tree() *Tree {
 
 // Decoder decodes payloads.
 type Decoder struct {
-	// Registry converts the wire format of a schema registry to JSON. It is nil without a registry.
-	Registry func(subject string, data []byte) ([]byte, error)
-	Topic    string // of the records, which gives their subjects
+	Registry decode.Registry // nil without a registry
+	Topic    string          // of the records, which gives their subjects
 
-	decoded, failed []schemaKey
+	records *decode.Decoder
+	failed  []decode.Lookup
 }
 
-// A schemaKey identifies a schema. An ID alone does not, because each context of a registry has its own.
-type schemaKey struct {
-	subject string
-	id      uint32
-}
-
-// Decode reads data in a format. The subject is that under which a schema of the data would be registered.
-func (d *Decoder) Decode(subject string, data []byte, format Format) Payload {
+// Decode reads the key or value of a record in a format.
+func (d *Decoder) Decode(r *kgo.Record, part decode.Part, format Format) Payload {
+	if d.records == nil {
+		d.records = decode.New(d.codec, d.Topic)
+	}
+	data := part.Of(r)
 	p := Payload{Raw: data}
+	frame, framed := decode.FrameOf(r, part)
+	framed = framed && frame.ID != decode.SchemaID{}
+	if data != nil && (format == Decoded || format == IntegerKey) {
+		decoded, err := d.typed(r, part, format)
+		if decoded.Typed() {
+			return Payload{Raw: data, Format: Decoded, Text: string(decoded.AppendJSON(nil))}
+		}
+		p.Err = err
+	}
 
-	// The wire format of a schema registry: a zero byte, and a schema ID of four bytes.
-	framed := len(data) >= 5 && data[0] == 0 && binary.BigEndian.Uint32(data[1:]) > 0
 	var text []byte
 	switch {
-	case len(data) == 0, format == Hex:
+	case data == nil, len(data) == 0 && !framed, format == Hex, p.Err != nil:
 	case format == Text && utf8.Valid(data):
 		return Payload{Raw: data, Format: Text, Text: string(data)}
 	case format == Text:
@@ -82,13 +96,12 @@ func (d *Decoder) Decode(subject string, data []byte, format Format) Payload {
 		text, p.Err = protobufJSON(data)
 		p.Format = Protobuf
 	case format == Registry && !framed:
-		p.Err = errors.New(
-			"no schema ID: the data does not start with the five-byte prefix of a schema registry serializer",
-		)
+		p.Err = decode.ErrNoSchemaID
 	case format == Registry, format == Auto && framed && d.Registry != nil:
 		p.Format = Registry
-		p.Schema = binary.BigEndian.Uint32(data[1:])
-		text, p.Err = d.withSchema(schemaKey{subject, p.Schema}, data)
+		p.Schema = frame.ID
+		p.InHeader = frame.InHeader
+		text, p.Err = d.records.Native(r, part)
 	case utf8.Valid(data) && json.Valid(data):
 		text = data
 		p.Format = JSON
@@ -110,24 +123,28 @@ func (d *Decoder) Decode(subject string, data []byte, format Format) Payload {
 	return p
 }
 
-// withSchema decodes data with the registry. An ID that has decoded once does not count as failed
-// later, because then the record is at fault.
-func (d *Decoder) withSchema(key schemaKey, data []byte) ([]byte, error) {
-	known := slices.Contains(d.decoded, key)
+func (d *Decoder) typed(r *kgo.Record, part decode.Part, format Format) (decode.Payload, error) {
+	if part == decode.KeyPart && format == IntegerKey {
+		return d.records.Key(r, value.Bigint)
+	}
+	return d.records.Part(r, part)
+}
+
+// codec limits the failed lookups of one page. The decoder does not repeat one that has succeeded.
+func (d *Decoder) codec(lookup decode.Lookup) (*decode.Codec, error) {
+	failedBefore := slices.Contains(d.failed, lookup)
 	switch {
 	case d.Registry == nil:
 		return nil, errors.New("this console has no schema registry")
-	case !known && len(d.failed) >= maxUnknownSchemas && !slices.Contains(d.failed, key):
-		return nil, fmt.Errorf("schema %d was not looked up, because %d other IDs have failed",
-			key.id, maxUnknownSchemas)
+	case len(d.failed) >= maxUnknownSchemas && !failedBefore:
+		return nil, fmt.Errorf("schema %s was not looked up, because %d other IDs have failed",
+			lookup.ID, maxUnknownSchemas)
 	}
-	text, err := d.Registry(key.subject, data)
-	if err == nil && !known {
-		d.decoded = append(d.decoded, key)
-	} else if err != nil && !known && !slices.Contains(d.failed, key) {
-		d.failed = append(d.failed, key)
+	codec, err := d.Registry(lookup)
+	if err != nil && !failedBefore {
+		d.failed = append(d.failed, lookup)
 	}
-	return text, err
+	return codec, err
 }
 
 // IsText reports whether data is UTF-8 without control characters other than white space.

@@ -5,14 +5,16 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
 )
 
 func TestDecode(t *testing.T) {
-	d := Decoder{Registry: func(_ string, data []byte) ([]byte, error) {
-		if data[4] != 7 {
+	d := Decoder{Registry: func(lookup decode.Lookup) (*decode.Codec, error) {
+		if lookup.ID.Number != 7 {
 			return nil, errors.New("not found")
 		}
-		return []byte(`{"id":1}`), nil
+		return &decode.Codec{Native: func([]byte) ([]byte, error) { return []byte(`{"id":1}`), nil }}, nil
 	}}
 	for _, c := range []struct {
 		data       string
@@ -23,6 +25,9 @@ func TestDecode(t *testing.T) {
 		{`{"a": 1}`, Auto, JSON, `{"a": 1}`, false},
 		{"grüß\n", Auto, Text, "grüß\n", false},
 		{"\xff\x00", Auto, Hex, "ff00", false},
+		{`{"a": 1}`, Decoded, JSON, `{"a": 1}`, false},
+		{`{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}`, Decoded, Decoded, `"1970-01-02"`, false},
+		{"\x00\x00\x00\x00\x08\x02", Decoded, Hex, "000000000802", true},
 		{"{}", Hex, Hex, "7b7d", false},
 		{"{", JSON, Text, "{", true},
 		{"\x00\x00\x00\x00\x07\x02", Auto, Registry, `{"id":1}`, false},
@@ -36,7 +41,7 @@ func TestDecode(t *testing.T) {
 		},
 		{"\x08", Protobuf, Hex, "08", true},
 	} {
-		p := d.Decode("t-value", []byte(c.data), c.ask)
+		p := d.Decode(&kgo.Record{Value: []byte(c.data)}, decode.ValuePart, c.ask)
 		if p.Format != c.found || p.Text != c.text || (p.Err != nil) != c.fails {
 			t.Errorf("%q as %q: got %s %q, %v", c.data, c.ask, p.Format, p.Text, p.Err)
 		}

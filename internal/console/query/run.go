@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -258,17 +259,11 @@ func (e *execution) options(ctx context.Context) sql.Options {
 }
 
 // decoder returns the function for sql.Options.Registry.
-func (e *execution) decoder(ctx context.Context) func(subject string, data []byte) ([]byte, error) {
+func (e *execution) decoder(ctx context.Context) decode.Registry {
 	if e.Registry() == nil {
 		return nil
 	}
-	var mu sync.Mutex
-	decode := e.Registry().Schemas().Decoder(ctx, true)
-	return func(subject string, data []byte) ([]byte, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		return decode(subject, data)
-	}
+	return e.Registry().Schemas().Codecs(ctx)
 }
 
 // update sends the status, and the rows if they have changed.

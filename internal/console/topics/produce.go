@@ -98,6 +98,8 @@ func editable(p payload.Payload, unsafe string) (text, format string) {
 	switch {
 	case p.Raw == nil:
 		return "", null
+	case p.InHeader: // the header is copied too, so the bytes must not get a prefix
+		return hex.EncodeToString(p.Raw), "hex"
 	case p.Format != payload.Registry && strings.ContainsAny(p.Text, unsafe):
 		return hex.EncodeToString(p.Raw), "hex"
 	}

@@ -36,11 +36,13 @@ type query struct {
 func formats() []ui.Option {
 	return []ui.Option{
 		{Label: "Detect format"},
+		{Value: string(payload.Decoded), Label: "Decoded values"},
 		{Value: string(payload.JSON), Label: "JSON"},
 		{Value: string(payload.Text), Label: "Text"},
 		{Value: string(payload.Hex), Label: "Hex"},
 		{Value: string(payload.Registry), Label: "Schema registry"},
 		{Value: string(payload.Protobuf), Label: "Raw Protobuf"},
+		{Value: string(payload.IntegerKey), Label: "Decoded, integer keys"},
 	}
 }
 
@@ -52,7 +54,7 @@ func (t *topic) query() (*query, error) {
 	// Without an explicit order, a start position means reading forwards from it.
 	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""
 	if registry := r.Registry(); registry != nil {
-		q.decoder.Registry = registry.Schemas().Decoder(r.Ctx, false)
+		q.decoder.Registry = registry.Schemas().Codecs(r.Ctx)
 		q.decoder.Topic = t.Name
 	}
 	for _, name := range r.Form["column"] {

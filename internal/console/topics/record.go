@@ -213,10 +213,14 @@ func (d *detail) formatOf(part string, p payload.Payload) ui.Node {
 	if p.Format != payload.Registry {
 		return map[payload.Format]string{
 			payload.JSON:     "JSON",
+			payload.Decoded:  "Decoded values",
 			payload.Text:     "Text",
 			payload.Hex:      "Binary",
 			payload.Protobuf: "Protobuf without a schema",
 		}[p.Format]
+	}
+	if p.Schema.IsGUID() {
+		return []ui.Node{"Schema ", p.Schema.String()}
 	}
 	var schema struct{ SchemaType string }
 	type version struct {
@@ -224,13 +228,13 @@ func (d *detail) formatOf(part string, p payload.Payload) ui.Node {
 		Version int
 	}
 	var versions []version
-	path := "/schemas/ids/" + itoa(int64(p.Schema))
+	path := "/schemas/ids/" + p.Schema.String()
 	subject := "?subject=" + url.QueryEscape(d.Name+"-"+part) // it selects the context of the ID
 	get := func(path string, into any) error {
 		return d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+subject, nil, into)
 	}
 	if get(path, &schema) != nil || get(path+"/versions", &versions) != nil || len(versions) == 0 {
-		return []ui.Node{"Schema ", p.Schema}
+		return []ui.Node{"Schema ", p.Schema.Number}
 	}
 
 	// Several subjects may share the schema: prefer one that is named after this topic.
@@ -239,7 +243,7 @@ func (d *detail) formatOf(part string, p payload.Payload) ui.Node {
 	}))]
 	return []ui.Node{
 		cmp.Or(map[string]string{"PROTOBUF": "Protobuf", "JSON": "JSON Schema"}[schema.SchemaType], "Avro"), ", ",
-		ui.Link(ui.Path("schemas", v.Subject), v.Subject, " v", v.Version), ", ID ", p.Schema,
+		ui.Link(ui.Path("schemas", v.Subject), v.Subject, " v", v.Version), ", ID ", p.Schema.Number,
 	}
 }
 

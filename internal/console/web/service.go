@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/httpauth"
 	"ottla.dev/ottla/internal/schema/lookup"
 )
@@ -136,6 +138,10 @@ func (c *REST) authorize(req *http.Request, path string) error {
 // Schemas returns a reader of the registry's schemas, to decode and encode records.
 func (c *REST) Schemas() lookup.Registry {
 	return func(ctx context.Context, path string, into any) error {
-		return c.Do(ctx, http.MethodGet, path, nil, into)
+		err := c.Do(ctx, http.MethodGet, path, nil, into)
+		if response, ok := errors.AsType[*StatusError](err); err == nil || ok && lookup.Rejected(response.Status) {
+			return err
+		}
+		return decode.Unavailable(err)
 	}
 }

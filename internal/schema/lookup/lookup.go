@@ -1,28 +1,36 @@
-// Package lookup decodes and encodes records in the wire format of a schema registry. It fetches
-// schemas and their references through a Registry, which the command line and the web console each
-// implement with their own HTTP client. The functions that it returns are not safe for concurrent use.
+// Package lookup fetches the schemas of a schema registry, with their references, and compiles them: to the codecs
+// of package decode, and to encoders from JSON to the wire format. It makes its requests through a Registry, which
+// the command line, the web console and stream processors each implement with their own HTTP client.
 package lookup
 
 import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/schema"
 	"ottla.dev/ottla/internal/schema/format"
 	"ottla.dev/ottla/internal/textfile"
 )
 
-// Registry decodes the JSON response to a GET of a path of a schema registry.
+// Registry decodes the JSON response to a GET of a path of a schema registry. Unless the registry has rejected
+// the request, as Rejected tells, its error must be decode.Unavailable.
 type Registry func(ctx context.Context, path string, into any) error
 
+// Rejected reports whether an HTTP status means that the registry works, and does not have what was requested.
+func Rejected(status int) bool {
+	return status == http.StatusBadRequest || status == http.StatusNotFound || status == http.StatusUnprocessableEntity
+}
+
 const (
-	wireHeader = 5 // a zero byte and the schema ID
 	maxSchemas = 1000
 	retryAfter = 5 * time.Second // a schema that could not be fetched
 )
@@ -70,16 +78,40 @@ func (get Registry) compile(ctx context.Context, subject string, root registered
 }
 
 // byID returns the schema with an ID. Each context has its own IDs, and the subject selects the context.
-func (get Registry) byID(ctx context.Context, subject string, id uint32) (*schema.Registered, error) {
+func (get Registry) byID(ctx context.Context, lookup decode.Lookup) (*schema.Registered, error) {
+	path := "/schemas/ids/" + lookup.ID.String()
+	if lookup.ID.IsGUID() {
+		path = "/schemas/guids/" + lookup.ID.String()
+	}
+	query := "?subject=" + url.QueryEscape(lookup.Subject)
+	if lookup.Verify {
+		var subjects []string
+		if err := get(ctx, path+"/subjects"+query+"&deleted=true", &subjects); err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(subjects, func(s string) bool { return couldServe(s, lookup.Subject) }) {
+			return nil, fmt.Errorf("it is not registered for the subject %s", lookup.Subject)
+		}
+	}
 	var root registered
-	if err := get(ctx, fmt.Sprintf("/schemas/ids/%d?subject=%s", id, url.QueryEscape(subject)), &root); err != nil {
+	if err := get(ctx, path+query, &root); err != nil {
 		return nil, err
 	}
 	// Encoding rules change the bytes as a whole. Other rules change only values, which are shown as stored.
 	if err := checkRules(root.RuleSet.EncodingRules, "READ"); err != nil {
 		return nil, err
 	}
-	return get.compile(ctx, subject, root)
+	return get.compile(ctx, lookup.Subject, root)
+}
+
+// couldServe reports whether a serializer could have used a registered subject for the keys or values whose usual
+// subject is wanted: it is that subject, that of the topic from which this one is mirrored, or the name of a record.
+func couldServe(registered, wanted string) bool {
+	if strings.HasPrefix(registered, ":.") { // a context
+		_, registered, _ = strings.Cut(registered[1:], ":")
+	}
+	ofTopic := strings.HasSuffix(registered, "-key") || strings.HasSuffix(registered, "-value")
+	return !ofTopic || registered == wanted || strings.HasSuffix(wanted, "."+registered)
 }
 
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject, and
@@ -104,41 +136,31 @@ func (get Registry) Encoder(ctx context.Context, subject string) (
 	}, s.Fields, nil
 }
 
-// Decoder returns a function from the wire format to JSON, which fetches each schema once for each
-// subject. The subject is usually TOPIC-key or TOPIC-value. With typed, it returns the typed JSON that SQL reads.
-func (get Registry) Decoder(ctx context.Context, typed bool) func(subject string, data []byte) ([]byte, error) {
-	type key struct {
-		subject string
-		id      uint32
-	}
+// Codecs returns the source of codecs for decoders. It fetches each schema once for each subject, and is safe for
+// concurrent use.
+func (get Registry) Codecs(ctx context.Context) decode.Registry {
 	type entry struct {
 		schema *schema.Registered
 		err    error
 		at     time.Time
 	}
-	cache := map[key]entry{}
-	return func(subject string, data []byte) ([]byte, error) {
-		if len(data) < wireHeader || data[0] != 0 {
-			return nil, errors.New(
-				"no schema ID: the data does not start with the five-byte prefix of a schema registry serializer",
-			)
-		}
-		id := binary.BigEndian.Uint32(data[1:])
-		found, ok := cache[key{subject, id}]
+	var mu sync.Mutex
+	cache := map[decode.Lookup]entry{}
+	return func(lookup decode.Lookup) (*decode.Codec, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		found, ok := cache[lookup]
 		if !ok || found.err != nil && time.Since(found.at) > retryAfter {
 			if len(cache) >= maxSchemas {
 				clear(cache)
 			}
-			found.schema, found.err = get.byID(ctx, subject, id)
+			found.schema, found.err = get.byID(ctx, lookup)
 			found.at = time.Now()
-			cache[key{subject, id}] = found
+			cache[lookup] = found
 		}
 		if found.err != nil {
-			return nil, fmt.Errorf("schema %d: %w", id, found.err)
+			return nil, fmt.Errorf("schema %s: %w", lookup.ID, found.err)
 		}
-		if typed {
-			return found.schema.ToTypedJSON(data[wireHeader:])
-		}
-		return found.schema.ToJSON(data[wireHeader:])
+		return &found.schema.Codec, nil
 	}
 }

@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
 )
 
 // serving returns a registry that has only these responses, and serves each once.
@@ -20,20 +24,26 @@ func serving(responses map[string]string) Registry {
 	}
 }
 
+// native decodes a value of one zero byte with schema 1.
+func native(codecs decode.Registry, subject string) ([]byte, error) {
+	r := &kgo.Record{Value: []byte{0, 0, 0, 0, 1, 0}}
+	return decode.NewForSubjects(codecs, "", subject).Native(r, decode.ValuePart)
+}
+
 func TestDecoderKeepsContextsApart(t *testing.T) {
 	const user = `"schema":"\"E\"","references":[{"name":"E","subject":"e","version":1}]`
 	enum := func(symbol string) string {
 		return fmt.Sprintf(`{"schema":%q}`, `{"type":"enum","name":"E","symbols":["`+symbol+`"]}`)
 	}
-	decode := serving(map[string]string{
+	codecs := serving(map[string]string{
 		"/schemas/ids/1?subject=a%26b-value":         `{` + user + `}`,
 		"/schemas/ids/1?subject=c-value":             `{"subject":":.east:c-value",` + user + `}`,
 		"/subjects/e/versions/1?deleted=true":        enum("DEFAULT"),
 		"/subjects/:.east:e/versions/1?deleted=true": enum("EAST"),
-	}).Decoder(t.Context(), false)
+	}).Codecs(t.Context())
 	for range 2 {
 		for subject, want := range map[string]string{"a&b-value": `"DEFAULT"`, "c-value": `"EAST"`} {
-			if got, err := decode(subject, []byte{0, 0, 0, 0, 1, 0}); err != nil || string(got) != want {
+			if got, err := native(codecs, subject); err != nil || string(got) != want {
 				t.Errorf("subject %s: got %s, %v; want %s", subject, got, err, want)
 			}
 		}
@@ -59,7 +69,7 @@ func TestRulesAreNotSkipped(t *testing.T) {
 		}
 		_, _, err := get.Encoder(t.Context(), "s")
 		check("writing", err, c.writes)
-		_, err = get.Decoder(t.Context(), false)("s", []byte{0, 0, 0, 0, 1, 0})
+		_, err = native(get.Codecs(t.Context()), "s")
 		check("reading", err, c.reads)
 	}
 }

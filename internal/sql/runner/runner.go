@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/kafka"
@@ -36,7 +37,7 @@ type Config struct {
 
 	CommitInterval, SessionTimeout time.Duration
 	// Registry is as in sql.Options.
-	Registry func(subject string, data []byte) ([]byte, error)
+	Registry decode.Registry
 	Log      *slog.Logger
 	Metrics  *metric.Registry
 }
