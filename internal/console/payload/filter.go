@@ -47,7 +47,8 @@ func (d *Decoder) Message(r *kgo.Record, format Format) *Message {
 	}
 	var headers Decoder // without a registry, so that headers cause no lookups
 	for _, h := range r.Headers {
-		m.Headers = append(m.Headers, Header{h.Key, headers.Decode(&kgo.Record{Value: h.Value}, decode.ValuePart, Auto)})
+		p := headers.Decode(&kgo.Record{Value: h.Value}, decode.ValuePart, Auto)
+		m.Headers = append(m.Headers, Header{h.Key, p})
 	}
 	return m
 }

@@ -10,6 +10,7 @@ import (
 )
 
 func TestDecode(t *testing.T) {
+	const date = `{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}`
 	d := Decoder{Registry: func(lookup decode.Lookup) (*decode.Codec, error) {
 		if lookup.ID.Number != 7 {
 			return nil, errors.New("not found")
@@ -26,7 +27,7 @@ func TestDecode(t *testing.T) {
 		{"grüß\n", Auto, Text, "grüß\n", false},
 		{"\xff\x00", Auto, Hex, "ff00", false},
 		{`{"a": 1}`, Decoded, JSON, `{"a": 1}`, false},
-		{`{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}`, Decoded, Decoded, `"1970-01-02"`, false},
+		{date, Decoded, Decoded, `"1970-01-02"`, false},
 		{"\x00\x00\x00\x00\x08\x02", Decoded, Hex, "000000000802", true},
 		{"{}", Hex, Hex, "7b7d", false},
 		{"{", JSON, Text, "{", true},
