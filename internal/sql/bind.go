@@ -335,6 +335,8 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	for i, e := range exprs {
 		if e.col == nil {
 			exprs[i] = ref(p.compute(e), e.span)
+		} else {
+			e.col.literal = nil // it comes from a subquery, which has fixed its type and may be padded with NULL
 		}
 	}
 	outputs := make([]output, len(list))

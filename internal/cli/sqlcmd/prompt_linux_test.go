@@ -78,7 +78,7 @@ func TestPrompt(t *testing.T) {
 		"FROM t LIMIT 1;\r",
 		"city   quantity   note\r\n----   --------   ----------\r\n東京          7   \\x1b]0;x\\a\r\n(1 row)\r\nsql> ",
 	)
-	converse("SELECT nope();\r", "^^^^\r\nsql> ")
+	converse("SELECT nope();\r", "^^^^\r\nSQLSTATE 42883\r\nsql> ")
 	converse("SELECT 'unfinished\r", "...> ")
 	converse("\x03", "sql> ")
 	converse("\\d\r", "\nt\r\nsql> ")
