@@ -67,8 +67,10 @@ func TestTypesOfColumns(t *testing.T) {
 func TestViewsKeepTypedValues(t *testing.T) {
 	const typed = `SELECT amount, amount::numeric(30,2) AS n, id / 4.0 AS q, at::timestamptz AS at, day::date AS d,
 		at::time AS t, day::bytea AS b, price::real AS r, id * INTERVAL '1 mon 25 h' AS i,
-		'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'::uuid AS u FROM p`
-	const reading = `SELECT amount::numeric, n, q, q::text, at::text, d + 1, t + '1 us', b, r::float8, i, u FROM `
+		'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'::uuid AS u, '{1.50,NULL,2,3}'::numeric[] AS ns,
+		'{2026-01-01}'::date[] AS ds FROM p`
+	const reading = `SELECT ns[1]::text, ns[4] / 2, ds[1] + 1,
+		amount::numeric, n, q, q::text, at::text, d + 1, t + '1 us', b, r::float8, i, u FROM `
 	data := payments()
 	want := setup{}.must(t, data, reading+"("+typed+") v ORDER BY 1").String()
 	for _, text := range []string{typed, "SELECT * FROM (" + typed + ") v ORDER BY n LIMIT 5"} {

@@ -111,15 +111,26 @@ func AppendRecordJSON(dst []byte, v Value) []byte {
 
 // The names that AppendKindName has beside those of kinds.
 const (
-	realName      = "real"
-	paddedPrefix  = "numeric:"
-	trimmedPrefix = "numeric~"
+	realName       = "real"
+	paddedPrefix   = "numeric:"
+	trimmedPrefix  = "numeric~"
+	elementsPrefix = "array:"
 )
 
 // LosesKind reports whether the plain JSON of v would be read as another kind.
 func LosesKind(v Value) bool {
 	switch v.Kind {
-	case Null, Text, Bigint, Boolean, Array, Object:
+	case Null, Text, Bigint, Boolean, Object:
+		return false
+	case Array:
+		if !strings.Contains(v.S, "@") {
+			return false
+		}
+		for it := v.Items(); it.Next(); {
+			if it.raw[0] == '@' {
+				return true
+			}
+		}
 		return false
 	case Double:
 		return v.IsReal() || v.S == "" && v.Float() == math.Trunc(v.Float())
@@ -131,6 +142,8 @@ func LosesKind(v Value) bool {
 // numeric, its scale. It needs no escapes in JSON.
 func AppendKindName(dst []byte, v Value) []byte {
 	switch {
+	case v.Kind == Array:
+		return appendElementNames(dst, v)
 	case v.IsReal():
 		return append(dst, realName...)
 	case v.IsPadded():
@@ -148,6 +161,8 @@ func RestoreKind(v Value, name string) Value {
 	err := ErrCast
 	switch {
 	case v.IsNull():
+	case v.Kind == Array && strings.HasPrefix(name, elementsPrefix):
+		return restoreElements(v, name[len(elementsPrefix):])
 	case name == realName:
 		restored, err = toReal(v)
 	case strings.HasPrefix(name, paddedPrefix), strings.HasPrefix(name, trimmedPrefix):
@@ -177,4 +192,42 @@ func restoreNumeric(v Value, name string) (Value, error) {
 	}
 	v, err = Round(v, max(scale, 0), HalfAwayFromZero)
 	return v.WithPadding(strings.HasPrefix(name, paddedPrefix)), err
+}
+
+// appendElementNames lists the names for the elements of an array that are not NULL, separated by commas. The last
+// name also stands for all further elements, so an array of one kind has one name.
+func appendElementNames(dst []byte, array Value) []byte {
+	var names []string
+	for it := array.Items(); it.Next(); {
+		switch element := it.Value(); element.Kind {
+		case Null:
+		case Array:
+			names = append(names, Array.String())
+		default:
+			names = append(names, string(AppendKindName(nil, element)))
+		}
+	}
+	for len(names) > 1 && names[len(names)-1] == names[len(names)-2] {
+		names = names[:len(names)-1]
+	}
+	return append(append(dst, elementsPrefix...), strings.Join(names, ",")...)
+}
+
+func restoreElements(array Value, names string) Value {
+	text := []byte{'['}
+	for it := array.Items(); it.Next(); {
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		element := it.Value()
+		name, rest, more := strings.Cut(names, ",")
+		if more && !element.IsNull() {
+			names = rest
+		}
+		if element.Kind != Array {
+			element = RestoreKind(element, name)
+		}
+		text = AppendTyped(text, element)
+	}
+	return Value{Kind: Array, S: string(append(text, ']'))}
 }
