@@ -30,7 +30,8 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case e.Over != nil && !result.isRanking():
 		return b.fail(e.Name.Span, "%s with OVER is not supported", e.Name.Text)
 	case !result.isAggregate() && (e.Distinct || e.Filter != nil || len(e.OrderBy) > 0):
-		return b.fail(e.Name.Span, "%s is not an aggregate, so it takes neither DISTINCT nor FILTER nor ORDER BY",
+		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
+			"%s is not an aggregate, so it takes neither DISTINCT nor FILTER nor ORDER BY",
 			e.Name.Text)
 	case !b.hasArity(e, function.Lookup(name)):
 		return constant(value.Value{}, e.Span)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -20,7 +21,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 		lengths = 2
 	}
 	if len(s) != 1 || len(t.Args) < 1+lengths || len(t.Args) > 1+lengths && kind != "SESSION" {
-		b.fail(t.Name.Span, "wrong arguments of %s: expected %s(table, time, %s)", t.Name.Text, kind, usage)
+		b.failAs(sqlstate.UndefinedFunction, t.Name.Span,
+			"wrong arguments of %s: expected %s(table, time, %s)", t.Name.Text, kind, usage)
 		return input, relation{}
 	}
 
@@ -28,7 +30,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	w.slide = b.length(t.Args[1])
 	w.size = b.length(t.Args[lengths])
 	if w.size/w.slide > maxOverlap {
-		b.fail(t.Args[1].Span, "slide too short: a row would be in %d windows; the limit is %d",
+		b.failAs(sqlstate.ProgramLimitExceeded, t.Args[1].Span,
+			"slide too short: a row would be in %d windows; the limit is %d",
 			w.size/w.slide, maxOverlap)
 	}
 	for _, e := range t.Args[1+lengths:] {
@@ -57,8 +60,9 @@ func (b *binder) length(e *syntax.Expr) int64 {
 			return ms
 		}
 	}
-	b.fail(e.Span, "invalid window length %s: expected a positive interval, such as INTERVAL '1 minute', "+
-		"in whole milliseconds and without months",
+	b.failAs(sqlstate.InvalidParameterValue, e.Span,
+		"invalid window length %s: expected a positive interval, such as INTERVAL '1 minute', "+
+			"in whole milliseconds and without months",
 		excerpt(b.source, e.Span))
 	return 1 // not 0, because the caller divides by it
 }

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 const (
@@ -90,7 +91,7 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	f := sql.Fetch{Time: time.Now()}
 	updates, err := r.fetcher.Poll(ctx)
 	if errors.Is(err, fetch.ErrTopicDeleted) {
-		return f, fmt.Errorf("topic %s was deleted while the query was running", r.Topic)
+		return f, sqlstate.Errorf(sqlstate.UndefinedTable, "topic %s was deleted while the query was running", r.Topic)
 	}
 	if err != nil {
 		return f, err

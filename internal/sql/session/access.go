@@ -2,8 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,13 +9,15 @@ import (
 
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 // errNotAdministrator is the error of a user who may not change the catalog. The broker enforces the
 // rule; checking it first only keeps a statement from failing halfway.
-var errNotAdministrator = errors.New(
-	"permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic " +
-		catalog.Topic +
+var errNotAdministrator = sqlstate.Errorf(
+	sqlstate.InsufficientPrivilege,
+	"permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic "+
+		catalog.Topic+
 		". That is an administrator's right, because a runner reads and writes topics with its own permissions",
 )
 
@@ -76,9 +76,11 @@ func (c *call) checkTopics(ctx context.Context, inputs []string, output string) 
 		case err != nil:
 			return err
 		case i == 0 && !a.write:
-			return fmt.Errorf("permission denied: the query writes the topic %s, so you need Write on it", topic)
+			return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"permission denied: the query writes the topic %s, so you need Write on it", topic)
 		case i > 0 && !a.read:
-			return fmt.Errorf("permission denied: the query reads the topic %s, so you need Read on it", topic)
+			return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"permission denied: the query reads the topic %s, so you need Read on it", topic)
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -42,12 +43,13 @@ func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
 			s.Name.Text,
 		)
 	case e.Kind != kind:
-		return "", syntax.Errorf(s.Source, s.Name.Span, "%q is not a %s; use DROP %s",
+		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span, "%q is not a %s; use DROP %s",
 			e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
 	}
 	for _, other := range entries {
 		if kind == catalog.View && slices.Contains(other.Inputs, e.Name) {
-			return "", syntax.Errorf(s.Source, s.Name.Span, "cannot drop %q: the %s %s reads it; drop that first",
+			return "", syntax.CodedErrorf(sqlstate.DependentObjectsStillExist, s.Source, s.Name.Span,
+				"cannot drop %q: the %s %s reads it; drop that first",
 				e.Name, noun(other.Kind), other.Name)
 		}
 	}

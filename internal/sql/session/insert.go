@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -102,7 +103,8 @@ func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Dur
 		}
 		client.Close()
 		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			return nil, 0, fmt.Errorf(
+			return nil, 0, sqlstate.Errorf(
+				sqlstate.InsufficientPrivilege,
 				"permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix,
 			)
 		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
