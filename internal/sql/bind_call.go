@@ -140,11 +140,31 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 				args[i] = b.castTo(a, value.TypeText())
 			}
 		}
-		if op == "||" && (args[0].typ.Kind == value.Array || args[0].typ == value.TypeJSONB()) {
+		if op == "||" && args[0].typ.Kind == value.Bytea {
+			args[1] = b.coerce(args[1], args[0].typ)
+		}
+		if op == "||" && args[0].typ == value.TypeJSONB() && strings.HasPrefix(args[1].val.S, "{") {
 			args[1] = b.containerLiteral(args[1], args[0].typ)
 		}
 	}
 	return args
+}
+
+// concatenationOf returns the function that || means. With an array, it does not join text, and takes NULL.
+func concatenationOf(x, y *expr) string {
+	isElement := func(e *expr) bool { return !e.isLiteral() && e.typ.Kind != value.Null && e.typ.Kind != value.Array }
+	isArray := func(e *expr) bool {
+		return e.typ.Kind == value.Array || e.isLiteral() && (e.val.IsNull() || strings.HasPrefix(e.val.S, "{"))
+	}
+	switch {
+	case x.typ.Kind == value.Array && isElement(y):
+		return "array_append"
+	case y.typ.Kind == value.Array && isElement(x):
+		return "array_prepend"
+	case x.typ.Kind == value.Array && isArray(y), y.typ.Kind == value.Array && isArray(x):
+		return "array_cat"
+	}
+	return "||"
 }
 
 // arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.

@@ -126,6 +126,8 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 			args[i] = b.apply("=", e.Span, args[0], args[i])
 		}
 		return b.apply("case", e.Span, args[1:]...)
+	case "||":
+		return b.apply(concatenationOf(args[0], args[1]), e.Span, args...)
 	case "->", "->>", "[]":
 		args[0] = asJSON(args[0])
 	}

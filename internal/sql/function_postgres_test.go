@@ -54,6 +54,7 @@ to_timestamp('2026-11-01 12:15:01.5 AM', 'YYYY-MM-DD HH12:MI:SS.US AM')
 $i = ANY($a); $i <> ALL($a); $i >= ALL($a); $i = ANY('{1,3}'); array_length($a, 1); array_position($a, $i)
 array_to_string(array_append($a, $i), ',', '*'); array_to_string(array_cat($a, $a), ','); $a && $a; $a @> '{3}'
 array_to_string(array_remove($a, NULL), ','); $j @> $j; $j ? 'a'; $j ?& ARRAY['a', 'c']; $j #>> '{a,-1,b}'
+array_to_string($a || $a || $i || '{4}', ','); array_to_string($s::text || ARRAY['a'], ',', '*'); 'a'::bytea || 'b'
 jsonb_typeof($j); jsonb_array_length($j); jsonb_extract_path_text($j, 'c'); json_build_object($s, $n)->>'a'
 sum($c); avg($c); sum($c) / 4; stddev($c); var_pop($c); stddev_pop(DISTINCT $c); variance($c) FILTER (WHERE i = 5)
 sum(i * $v); avg(i * $v); bit_and(i); bit_xor(i); bool_and(n > 0); corr(i, n); covar_samp(i, n); regr_intercept(i, n)

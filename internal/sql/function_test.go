@@ -153,3 +153,25 @@ func TestAggregatesDoNotDependOnTheirHistory(t *testing.T) {
 		}
 	}
 }
+
+// A sum of version 1 has only the rounded double, and a reader of that version ignores what follows it.
+func TestStoredSumExtendsThatOfVersion1(t *testing.T) {
+	stored := func(count int64, sum float64) string {
+		row := value.Row{value.Int(count), value.Int(count), value.Int(0), value.Int(0), value.Int(0)}
+		return string(value.RowCodec{}.Append(nil, append(row, value.Int(value.Float(sum).N))))
+	}
+	calls := []*function.Aggregate{function.NewAggregate(function.Call{Name: "sum", Args: 1, Version1: true})}
+	states := make([]function.State, 1)
+	must(t, function.DecodeStates(stored(1, 0.1), calls, states))
+	calls[0].Update(&states[0], value.Row{value.Float(1e17)}, false, nil)
+	data := string(function.AppendStates(nil, calls, states))
+	if !strings.HasPrefix(data, stored(2, 1e17)) {
+		t.Errorf("the state %q does not start with that of version 1", data)
+	}
+
+	must(t, function.DecodeStates(data, calls, states))
+	calls[0].Update(&states[0], value.Row{value.Float(1e17)}, true, nil)
+	if got, err := calls[0].Result(&states[0], nil); err != nil || got != value.Float(0.1) {
+		t.Errorf("got %s, %v; want 0.1", got.Describe(), err)
+	}
+}

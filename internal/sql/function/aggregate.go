@@ -91,6 +91,7 @@ type Aggregate struct {
 	counts          bool // it is count, which needs nothing but State.count
 	distinct        bool // it must pass only the first occurrence of a row to the fold
 	member, payload []byte
+	reader          reader // for DecodeStates, which would otherwise allocate one
 }
 
 // NewAggregate compiles a call of an aggregate that the table has.
@@ -204,7 +205,11 @@ func AppendStates(dst []byte, calls []*Aggregate, states []State) []byte {
 
 // DecodeStates reads all that AppendStates has written. The states do not refer to data.
 func DecodeStates(data string, calls []*Aggregate, states []State) error {
-	r := &reader{data: data}
+	if len(calls) == 0 {
+		return nil
+	}
+	r := &calls[0].reader
+	*r = reader{data: data}
 	for i, a := range calls {
 		states[i] = State{}
 		a.fold.decode(r, &states[i])

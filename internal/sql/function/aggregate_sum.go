@@ -204,6 +204,9 @@ func (f *sum) result(s *State, _ Sets) (total value.Value, err error) {
 	if err != nil || !f.average {
 		return total, err
 	}
+	if f.version1 { // an interval, which had whole milliseconds
+		return value.Duration(int64(math.RoundToEven(float64(total.N) / float64(s.count)))), nil
+	}
 	return value.Arithmetic('/', total, value.Int(s.count))
 }
 
