@@ -25,6 +25,7 @@
 //	joins        join.go                                  event_join.go, event_foreign.go
 //	ordering     sort.go, top.go, latest.go
 //	corrections  late*.go
+//	tables       table*.go
 //
 // Both use budget.go, cache.go and timeline.go. A comment of the form "a, b → c" on a store lists the parts of
 // its keys and of its values.

@@ -1,0 +1,300 @@
+package engine
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// TableSpec describes the changes of a table whose rows are slices of V.
+type TableSpec[V any] struct {
+	Event func(row []V) (TableEvent, error)
+	Key   func(dst []byte, row []V) (key []byte, ok bool) // false drops the row
+	Codec Codec[[]V]
+	// Unavailable reports whether a value only stands for that of the row's previous version.
+	Unavailable func(V) bool
+	// Present replaces the values that are still unavailable in a row that is about to be emitted.
+	Present func(row []V, retract bool)
+	// Ended, if set, makes the result the history of the table, which has no retractions. It has each version
+	// of a row, and what Ended returns for a row and the event that removes it.
+	Ended func(row, event []V) []V
+}
+
+// CurrentRows returns an operator whose result is the newest row of each key. Unlike Latest, it needs only each
+// partition in order: it remembers the version of every key, also of a deleted one. A bounded input is emitted at
+// its end, without retractions.
+func CurrentRows[V any](env *Env, spec TableSpec[V], out Sink[[]V]) Sink[[]V] {
+	t := &currentRows[V]{TableSpec: spec, out: newEmitter(env, out)}
+	t.deferred = env.Bounded && spec.Ended == nil
+	t.rows = env.Open()
+	t.moves = env.Open()
+	t.truncations = env.Open()
+	return t
+}
+
+type currentRows[V any] struct {
+	TableSpec[V]
+	deferred    bool // rows are emitted at the end
+	out         emitter[[]V]
+	rows        Store // key → keyState
+	moves       Store // position of a key change → moveState
+	truncations Store // the empty key → the version of the newest Truncate
+	buf         []byte
+
+	truncatedAt    *Version // nil if there has been no Truncate
+	truncationRead bool     // truncatedAt has been read from its store
+}
+
+// noPartition is the value of keyState.tombstoneIn if no tombstone is expected.
+const noPartition = -1
+
+// keyState is what is known of a key.
+type keyState[V any] struct {
+	version Version
+	live    bool
+	row     []V // nil unless live
+	// tombstoneIn is the partition whose last record of the key was a Delete. The tombstone that follows has no
+	// position, so it is ignored: it could remove a newer row.
+	tombstoneIn int64
+	inherited   []inheritance
+	awaits      string // the key change from which the row's unavailable values will come, or ""
+}
+
+func (t *currentRows[V]) load(key string) (s keyState[V], found bool, err error) {
+	data, found, err := t.rows.Get(key)
+	if !found || err != nil {
+		return keyState[V]{tombstoneIn: noPartition}, false, err
+	}
+	s, err = t.decode(data)
+	return s, true, err
+}
+
+func (t *currentRows[V]) decode(data string) (s keyState[V], err error) {
+	r := tableReader{data: data}
+	s.version = r.version()
+	s.live = r.truth()
+	s.tombstoneIn = r.number()
+	s.awaits = r.sized()
+	for n := r.number(); n > 0 && r.err == nil; n-- {
+		s.inherited = append(s.inherited, inheritance{column: int(r.number()), from: r.version()})
+	}
+	if r.err != nil || !s.live {
+		return s, r.err
+	}
+	s.row, err = t.Codec.Decode(r.data)
+	return s, err
+}
+
+func (t *currentRows[V]) save(key string, s keyState[V]) error {
+	buf := s.version.append(t.buf[:0])
+	buf = appendTruth(buf, s.live)
+	buf = binary.AppendVarint(buf, s.tombstoneIn)
+	buf = appendSized(buf, s.awaits)
+	buf = binary.AppendVarint(buf, int64(len(s.inherited)))
+	for _, in := range s.inherited {
+		buf = binary.AppendVarint(buf, int64(in.column))
+		buf = in.from.append(buf)
+	}
+	if s.live {
+		buf = t.Codec.Append(buf, s.row)
+	}
+	t.buf = buf
+	return t.rows.Put(key, string(buf))
+}
+
+func (t *currentRows[V]) Push(batch []Change[[]V]) error {
+	for _, c := range batch {
+		if err := t.add(c.Value); err != nil {
+			return err
+		}
+	}
+	return t.out.flush()
+}
+
+func (t *currentRows[V]) add(row []V) error {
+	e, err := t.Event(row)
+	if err != nil {
+		return err
+	}
+	if e.Kind == Truncate || e.Kind == TruncatePartition {
+		return t.truncate(e, row)
+	}
+	if truncated, err := t.isTruncated(e.Version); truncated || err != nil {
+		return err
+	}
+	var ok bool
+	if t.buf, ok = t.Key(t.buf[:0], row); !ok {
+		return nil
+	}
+	key := string(t.buf)
+	if e.FormerKey != "" && e.FormerKey != key {
+		if err := t.remove(e.FormerKey, TableEvent{Kind: Delete, Version: e.Version}, row); err != nil {
+			return err
+		}
+	}
+	if e.Kind == Upsert || e.Kind == MoveTo {
+		return t.upsert(key, e, row)
+	}
+	return t.remove(key, e, row)
+}
+
+// succeeding returns v with a timestamp of at least that of the key's previous record in its partition. So a
+// partition that has won against another one does not lose again, whichever is read first.
+func succeeding(v, previous Version) Version {
+	if v.Partition == previous.Partition {
+		v.Timestamp = max(v.Timestamp, previous.Timestamp)
+	}
+	return v
+}
+
+func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
+	old, found, err := t.load(key)
+	if err != nil {
+		return err
+	}
+	if old.tombstoneIn == e.Version.Partition {
+		old.tombstoneIn = noPartition
+	}
+	if found && !e.Version.after(old.version) {
+		return t.complete(key, old, e.Version, row)
+	}
+
+	next := keyState[V]{version: e.Version, live: true, row: row, tombstoneIn: old.tombstoneIn}
+	if found {
+		next.version = succeeding(e.Version, old.version)
+	}
+	if slices.ContainsFunc(row, t.Unavailable) {
+		t.inherit(&next, old)
+	}
+	repeated := old.live && old.version.Source == e.Version.Source
+	if e.Kind == MoveTo && !repeated {
+		if err := t.arrive(key, &next); err != nil {
+			return err
+		}
+	}
+	return t.replace(key, old, next)
+}
+
+// replace stores the next row of a key, and emits the change.
+func (t *currentRows[V]) replace(key string, old, next keyState[V]) error {
+	if err := t.save(key, next); err != nil || t.deferred {
+		return err
+	}
+	size := len(t.buf)
+	if old.live && t.Ended == nil {
+		if err := t.emit(old.row, true, size); err != nil {
+			return err
+		}
+	}
+	return t.emit(next.row, false, size)
+}
+
+func (t *currentRows[V]) remove(key string, e TableEvent, row []V) error {
+	old, found, err := t.load(key)
+	if err != nil {
+		return err
+	}
+	accompanies := e.Kind == Tombstone && old.tombstoneIn == e.Version.Partition
+	applies := !found || !accompanies && e.Version.after(old.version)
+	next := old
+	if applies {
+		next = keyState[V]{version: e.Version, tombstoneIn: old.tombstoneIn}
+	}
+	if applies && found {
+		next.version = succeeding(e.Version, old.version)
+	}
+	if e.Kind != Tombstone {
+		next.tombstoneIn = e.Version.Partition
+	}
+	if err := t.save(key, next); err != nil || !applies || !old.live {
+		return err
+	}
+	if e.Kind == MoveFrom {
+		if err := t.depart(old, e.Version.Source); err != nil {
+			return err
+		}
+	}
+	return t.end(old.row, row, 0)
+}
+
+// end emits the removal of a row by an event.
+func (t *currentRows[V]) end(row, event []V, size int) error {
+	switch {
+	case t.deferred:
+		return nil
+	case t.Ended != nil:
+		t.Present(row, true)
+		return t.out.add(t.Ended(row, event), false, size)
+	}
+	if err := t.emit(row, true, size); err != nil {
+		return err
+	}
+	if len(t.out.batch) >= t.out.limit { // no replacement follows, so the batch may end here
+		return t.out.flush()
+	}
+	return nil
+}
+
+func (t *currentRows[V]) emit(row []V, retract bool, size int) error {
+	t.Present(row, retract)
+	return t.out.add(row, retract, size)
+}
+
+// isTruncated reports whether a change is older than a Truncate that has been applied.
+func (t *currentRows[V]) isTruncated(v Version) (bool, error) {
+	if !t.truncationRead {
+		data, found, err := t.truncations.Get("")
+		if err != nil {
+			return false, err
+		}
+		if found {
+			r := tableReader{data: data}
+			t.truncatedAt = new(r.version())
+			if r.err != nil {
+				return false, r.err
+			}
+		}
+		t.truncationRead = true
+	}
+	return t.truncatedAt != nil && !v.after(*t.truncatedAt), nil
+}
+
+func (t *currentRows[V]) truncate(e TableEvent, event []V) error {
+	if truncated, err := t.isTruncated(e.Version); truncated || err != nil {
+		return err
+	}
+	if e.Kind == Truncate { // other partitions may still have earlier changes
+		if err := t.truncations.Put("", string(e.Version.append(nil))); err != nil {
+			return err
+		}
+		t.truncationRead = false // e refers to its record, so the version is read back from the store
+	}
+	return t.rows.Scan("", "", func(key, data string) (bool, error) {
+		s, err := t.decode(data)
+		otherPartition := e.Kind == TruncatePartition && s.version.Partition != e.Version.Partition
+		if err != nil || otherPartition || s.version.after(e.Version) {
+			return true, err
+		}
+		if err := t.rows.Delete(key); err != nil || !s.live {
+			return true, err
+		}
+		return true, t.end(s.row, event, len(data))
+	})
+}
+
+func (t *currentRows[V]) Advance(watermark int64) error {
+	if t.deferred && watermark == End {
+		err := t.rows.Scan("", "", func(_, data string) (bool, error) {
+			s, err := t.decode(data)
+			if err != nil || !s.live {
+				return true, err
+			}
+			return true, t.emit(s.row, false, len(data))
+		})
+		if err != nil {
+			return err
+		}
+		t.rows.Clear()
+		t.moves.Clear()
+	}
+	return t.out.advance(watermark)
+}

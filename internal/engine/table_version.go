@@ -1,0 +1,196 @@
+package engine
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+)
+
+// Version locates a change of a table in its topic, and in the database that it comes from.
+type Version struct {
+	Partition int64
+	Offset    int64
+	Timestamp int64 // of the record
+	Emitted   int64 // when the connector wrote the change, in nanoseconds; 0 if unknown
+	Source    Position
+}
+
+// Position is a place in the log of a database. The zero value is unknown.
+type Position struct {
+	File        string
+	Offset, Row int64
+	Time        int64 // of the transaction, in nanoseconds
+	Transaction int64
+	// Streamed is false for a snapshot. Its position does not order it among the changes, because a transaction
+	// that commits after the snapshot may have written its changes before it.
+	Streamed bool
+}
+
+func (p Position) compare(other Position) int {
+	return cmp.Or(
+		cmp.Compare(len(p.File), len(other.File)), // the number in the name of a file can gain a digit
+		cmp.Compare(p.File, other.File),
+		cmp.Compare(p.Offset, other.Offset),
+		cmp.Compare(p.Row, other.Row),
+	)
+}
+
+// certainOrder compares two positions, and returns 0 unless their times confirm the order. Positions alone
+// would reject all changes after a failover or a restore, which can make them start again from a lower value.
+func (p Position) certainOrder(other Position) int {
+	if !p.Streamed || !other.Streamed {
+		return 0
+	}
+	order := p.compare(other)
+	sameTransaction := p.Time == other.Time && p.File == other.File && p.Transaction == other.Transaction
+	if sameTransaction || order == cmp.Compare(p.Time, other.Time) {
+		return order
+	}
+	return 0
+}
+
+// after reports whether v is the later of two changes of a row. Where the database's positions do not decide, the
+// order in which the changes were written does: a connector that repeats a change also repeats all later ones.
+func (v Version) after(other Version) bool {
+	if order := v.Source.certainOrder(other.Source); order != 0 {
+		return order > 0
+	}
+	if v.Partition == other.Partition {
+		return v.Offset > other.Offset
+	}
+	written := cmp.Compare(v.Timestamp, other.Timestamp)
+	if v.Emitted != 0 && other.Emitted != 0 {
+		written = cmp.Compare(v.Emitted, other.Emitted)
+	}
+	return cmp.Or(
+		written,
+		v.Source.compare(other.Source),
+		cmp.Compare(v.Timestamp, other.Timestamp),
+		cmp.Compare(v.Partition, other.Partition),
+	) > 0
+}
+
+// EventKind is what an event does to a table. The numbers are stored.
+type EventKind uint8
+
+// The kinds of events.
+const (
+	// Upsert sets the row of a key.
+	Upsert EventKind = iota
+	// Delete removes the row of a key.
+	Delete
+	// Tombstone removes the row too, unless it only accompanies a Delete.
+	Tombstone
+	// MoveFrom is the Delete of a row whose key changes.
+	MoveFrom
+	// MoveTo is the Upsert of that row. It has the same Position as its MoveFrom.
+	MoveTo
+	// Truncate removes all earlier rows.
+	Truncate
+	// TruncatePartition removes the earlier rows that its partition has.
+	TruncatePartition
+)
+
+// TableEvent describes a record of a table's topic.
+type TableEvent struct {
+	Kind    EventKind
+	Version Version
+	// FormerKey is a key whose row an Upsert removes, or "".
+	FormerKey string
+}
+
+// Append appends the stored form of the event.
+func (e TableEvent) Append(dst []byte) []byte {
+	dst = binary.AppendVarint(dst, int64(e.Kind))
+	dst = e.Version.append(dst)
+	return appendSized(dst, e.FormerKey)
+}
+
+// DecodeTableEvent reads what Append has written.
+func DecodeTableEvent(data string) (e TableEvent, err error) {
+	r := tableReader{data: data}
+	e.Kind = EventKind(r.number())
+	e.Version = r.version()
+	e.FormerKey = r.sized()
+	return e, r.err
+}
+
+func (v Version) append(dst []byte) []byte {
+	for _, n := range [...]int64{v.Partition, v.Offset, v.Timestamp, v.Emitted} {
+		dst = binary.AppendVarint(dst, n)
+	}
+	return v.Source.append(dst)
+}
+
+func (p Position) append(dst []byte) []byte {
+	dst = appendSized(dst, p.File)
+	for _, n := range [...]int64{p.Offset, p.Row, p.Time, p.Transaction} {
+		dst = binary.AppendVarint(dst, n)
+	}
+	return appendTruth(dst, p.Streamed)
+}
+
+func appendSized(dst []byte, text string) []byte {
+	dst = binary.AppendVarint(dst, int64(len(text)))
+	return append(dst, text...)
+}
+
+func appendTruth(dst []byte, truth bool) []byte {
+	if truth {
+		return binary.AppendVarint(dst, 1)
+	}
+	return binary.AppendVarint(dst, 0)
+}
+
+var errCorruptTable = errors.New("corrupt entry in the state of a table")
+
+// tableReader reads zigzag varints and strings. After an error it returns zero values.
+type tableReader struct {
+	data string
+	err  error
+}
+
+func (r *tableReader) fail() {
+	r.data = ""
+	r.err = errCorruptTable
+}
+
+func (r *tableReader) number() int64 {
+	n, size := binary.Varint([]byte(r.data[:min(len(r.data), binary.MaxVarintLen64)]))
+	if size <= 0 {
+		r.fail()
+		return 0
+	}
+	r.data = r.data[size:]
+	return n
+}
+
+func (r *tableReader) truth() bool { return r.number() != 0 }
+
+func (r *tableReader) sized() string {
+	size := r.number()
+	if size < 0 || size > int64(len(r.data)) {
+		r.fail()
+		return ""
+	}
+	text := r.data[:size]
+	r.data = r.data[size:]
+	return text
+}
+
+func (r *tableReader) version() Version {
+	return Version{
+		Partition: r.number(),
+		Offset:    r.number(),
+		Timestamp: r.number(),
+		Emitted:   r.number(),
+		Source: Position{
+			File:        r.sized(),
+			Offset:      r.number(),
+			Row:         r.number(),
+			Time:        r.number(),
+			Transaction: r.number(),
+			Streamed:    r.truth(),
+		},
+	}
+}
