@@ -21,11 +21,15 @@ type Lookup struct {
 	ID      SchemaID
 	// Verify demands that the schema is one that a serializer could have used for this subject.
 	Verify bool
+	// Latest requests the latest schema of the subject, instead of that with the ID.
+	Latest bool
 }
 
 // Codec reads the data that follows a schema ID. Its functions are safe for concurrent use.
 type Codec struct {
 	Format Format
+	// Schema describes the data; for Protobuf, the first message of the file.
+	Schema *Schema
 	// Decode returns typed JSON. The schema can differ between calls, because a Protobuf file has several
 	// messages.
 	Decode func(data []byte) ([]byte, *Schema, error)

@@ -37,11 +37,12 @@ type currentRows[V any] struct {
 	out         emitter[[]V]
 	rows        Store // key → keyState
 	moves       Store // position of a key change → moveState
-	truncations Store // the empty key → the version of the newest Truncate
+	truncations Store // Position.Table → the version of its newest Truncate
 	buf         []byte
 
-	truncatedAt    *Version // nil if there has been no Truncate
-	truncationRead bool     // truncatedAt has been read from its store
+	// The entry of truncations that was read last.
+	truncationKey string
+	truncatedAt   *Version // nil if there is none
 }
 
 // noPartition is the value of keyState.tombstoneIn if no tombstone is expected.
@@ -73,7 +74,7 @@ func (t *currentRows[V]) decode(data string) (s keyState[V], err error) {
 	s.version = r.version()
 	s.live = r.truth()
 	s.tombstoneIn = r.number()
-	s.awaits = r.sized()
+	s.awaits = r.text()
 	for n := r.number(); n > 0 && r.err == nil; n-- {
 		s.inherited = append(s.inherited, inheritance{column: int(r.number()), from: r.version()})
 	}
@@ -88,7 +89,7 @@ func (t *currentRows[V]) save(key string, s keyState[V]) error {
 	buf := s.version.append(t.buf[:0])
 	buf = appendTruth(buf, s.live)
 	buf = binary.AppendVarint(buf, s.tombstoneIn)
-	buf = appendSized(buf, s.awaits)
+	buf = appendTableText(buf, s.awaits)
 	buf = binary.AppendVarint(buf, int64(len(s.inherited)))
 	for _, in := range s.inherited {
 		buf = binary.AppendVarint(buf, int64(in.column))
@@ -162,14 +163,15 @@ func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
 	if found {
 		next.version = succeeding(e.Version, old.version)
 	}
-	if slices.ContainsFunc(row, t.Unavailable) {
-		t.inherit(&next, old)
-	}
 	repeated := old.live && old.version.Source == e.Version.Source
 	if e.Kind == MoveTo && !repeated {
+		// A row that the key still has is another one, whose Truncate has not been read.
+		t.inherit(&next, keyState[V]{version: e.Version})
 		if err := t.arrive(key, &next); err != nil {
 			return err
 		}
+	} else if slices.ContainsFunc(row, t.Unavailable) {
+		t.inherit(&next, old)
 	}
 	return t.replace(key, old, next)
 }
@@ -241,11 +243,14 @@ func (t *currentRows[V]) emit(row []V, retract bool, size int) error {
 
 // isTruncated reports whether a change is older than a Truncate that has been applied.
 func (t *currentRows[V]) isTruncated(v Version) (bool, error) {
-	if !t.truncationRead {
-		data, found, err := t.truncations.Get("")
+	t.buf = binary.AppendVarint(t.buf[:0], v.Source.Table)
+	if t.truncationKey != string(t.buf) {
+		key := string(t.buf)
+		data, found, err := t.truncations.Get(key)
 		if err != nil {
 			return false, err
 		}
+		t.truncatedAt = nil
 		if found {
 			r := tableReader{data: data}
 			t.truncatedAt = new(r.version())
@@ -253,7 +258,7 @@ func (t *currentRows[V]) isTruncated(v Version) (bool, error) {
 				return false, r.err
 			}
 		}
-		t.truncationRead = true
+		t.truncationKey = key
 	}
 	return t.truncatedAt != nil && !v.after(*t.truncatedAt), nil
 }
@@ -263,15 +268,16 @@ func (t *currentRows[V]) truncate(e TableEvent, event []V) error {
 		return err
 	}
 	if e.Kind == Truncate { // other partitions may still have earlier changes
-		if err := t.truncations.Put("", string(e.Version.append(nil))); err != nil {
+		if err := t.truncations.Put(t.truncationKey, string(e.Version.append(nil))); err != nil {
 			return err
 		}
-		t.truncationRead = false // e refers to its record, so the version is read back from the store
+		t.truncationKey = "" // e refers to its record, so the version is read back from the store
 	}
 	return t.rows.Scan("", "", func(key, data string) (bool, error) {
 		s, err := t.decode(data)
 		otherPartition := e.Kind == TruncatePartition && s.version.Partition != e.Version.Partition
-		if err != nil || otherPartition || s.version.after(e.Version) {
+		otherTable := s.version.Source.Table != e.Version.Source.Table
+		if err != nil || otherPartition || otherTable || s.version.after(e.Version) {
 			return true, err
 		}
 		if err := t.rows.Delete(key); err != nil || !s.live {

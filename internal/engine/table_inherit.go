@@ -75,7 +75,7 @@ func (t *currentRows[V]) takeMove(id string) (m moveState[V], found bool, err er
 	}
 	r := tableReader{data: data}
 	m.stage = r.number()
-	m.target = r.sized()
+	m.target = r.text()
 	err = r.err
 	if err == nil && m.stage != moveArrived {
 		m.row, err = t.Codec.Decode(r.data)
@@ -88,7 +88,7 @@ func (t *currentRows[V]) takeMove(id string) (m moveState[V], found bool, err er
 
 func (t *currentRows[V]) putMove(id string, m moveState[V]) error {
 	data := binary.AppendVarint(nil, m.stage)
-	data = appendSized(data, m.target)
+	data = appendTableText(data, m.target)
 	return t.moves.Put(id, string(t.Codec.Append(data, m.row)))
 }
 
@@ -106,9 +106,6 @@ func (t *currentRows[V]) fill(row, from []V) (filled bool) {
 // arrive completes a row that has a new key, or makes it wait for the values under its old key.
 func (t *currentRows[V]) arrive(key string, s *keyState[V]) error {
 	id := moveID(s.version.Source)
-	for i := range s.inherited { // earlier rows of this key are other rows
-		s.inherited[i].from = s.version
-	}
 	m, found, err := t.takeMove(id)
 	if err != nil {
 		return err

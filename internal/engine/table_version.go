@@ -21,6 +21,7 @@ type Position struct {
 	Offset, Row int64
 	Time        int64 // of the transaction, in nanoseconds
 	Transaction int64
+	Table       int64 // a hash of its name; a topic can have the rows of several, and a truncation is of one
 	// Streamed is false for a snapshot. Its position does not order it among the changes, because a transaction
 	// that commits after the snapshot may have written its changes before it.
 	Streamed bool
@@ -103,7 +104,7 @@ type TableEvent struct {
 func (e TableEvent) Append(dst []byte) []byte {
 	dst = binary.AppendVarint(dst, int64(e.Kind))
 	dst = e.Version.append(dst)
-	return appendSized(dst, e.FormerKey)
+	return appendTableText(dst, e.FormerKey)
 }
 
 // DecodeTableEvent reads what Append has written.
@@ -111,7 +112,7 @@ func DecodeTableEvent(data string) (e TableEvent, err error) {
 	r := tableReader{data: data}
 	e.Kind = EventKind(r.number())
 	e.Version = r.version()
-	e.FormerKey = r.sized()
+	e.FormerKey = r.text()
 	return e, r.err
 }
 
@@ -123,14 +124,14 @@ func (v Version) append(dst []byte) []byte {
 }
 
 func (p Position) append(dst []byte) []byte {
-	dst = appendSized(dst, p.File)
-	for _, n := range [...]int64{p.Offset, p.Row, p.Time, p.Transaction} {
+	dst = appendTableText(dst, p.File)
+	for _, n := range [...]int64{p.Offset, p.Row, p.Time, p.Transaction, p.Table} {
 		dst = binary.AppendVarint(dst, n)
 	}
 	return appendTruth(dst, p.Streamed)
 }
 
-func appendSized(dst []byte, text string) []byte {
+func appendTableText(dst []byte, text string) []byte {
 	dst = binary.AppendVarint(dst, int64(len(text)))
 	return append(dst, text...)
 }
@@ -167,7 +168,7 @@ func (r *tableReader) number() int64 {
 
 func (r *tableReader) truth() bool { return r.number() != 0 }
 
-func (r *tableReader) sized() string {
+func (r *tableReader) text() string {
 	size := r.number()
 	if size < 0 || size > int64(len(r.data)) {
 		r.fail()
@@ -185,11 +186,12 @@ func (r *tableReader) version() Version {
 		Timestamp: r.number(),
 		Emitted:   r.number(),
 		Source: Position{
-			File:        r.sized(),
+			File:        r.text(),
 			Offset:      r.number(),
 			Row:         r.number(),
 			Time:        r.number(),
 			Transaction: r.number(),
+			Table:       r.number(),
 			Streamed:    r.truth(),
 		},
 	}

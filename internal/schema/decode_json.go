@@ -17,12 +17,12 @@ type jsonSchemas struct {
 	known  map[*jsonschema.Schema]*decode.Schema
 }
 
-func jsonDecoder(source *format.JSON) decodeFunc {
+func jsonDecoder(source *format.JSON) (decodeFunc, *decode.Schema) {
 	s := jsonSchemas{source, map[*jsonschema.Schema]*decode.Schema{}}.schema(source.Compiled)
 	return func(data []byte) ([]byte, *decode.Schema, error) {
 		text, err := s.DecodeJSON(data)
 		return text, s, err
-	}
+	}, s
 }
 
 func (r jsonSchemas) schema(j *jsonschema.Schema) *decode.Schema {

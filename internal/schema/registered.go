@@ -60,6 +60,7 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	r := &Registered{FromJSON: s.fromJSON, Fields: s.columns()}
 	r.Codec = decode.Codec{
 		Format: decode.Avro,
+		Schema: avroNodes{}.node(root).schema,
 		Decode: avroDecoder(root, s.read),
 		Native: s.decodeAll,
 		Legacy: legacy.decodeAll,
@@ -155,6 +156,7 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 	return &Registered{
 		Codec: decode.Codec{
 			Format: decode.Protobuf,
+			Schema: decoder.messageSchema(first),
 			Decode: decoder.decode,
 			Native: indexed(c.toJSON),
 			Legacy: indexed(c.toTypedJSON),
@@ -199,7 +201,8 @@ func registeredJSON(text string, deps []format.Dependency) (*Registered, error) 
 		err := json.Compact(&out, b)
 		return out.Bytes(), err
 	}
-	codec := decode.Codec{Format: decode.JSONSchema, Decode: jsonDecoder(s), Native: compact, Legacy: compact}
+	codec := decode.Codec{Format: decode.JSONSchema, Native: compact, Legacy: compact}
+	codec.Decode, codec.Schema = jsonDecoder(s)
 	r := &Registered{Codec: codec, FromJSON: func(b []byte) ([]byte, error) {
 		v, err := parse(b)
 		if err != nil {

@@ -23,7 +23,9 @@ type binder struct {
 	now    int64 // the value of now(), which is constant for the whole query
 	topics func() ([]string, error)
 	tables func() ([]Table, error)
-	whole  syntax.Span // of the query
+	// current returns a table with the columns that its records have now.
+	current func(Table) (Table, error)
+	whole   syntax.Span // of the query
 	// persistent means that runners will run the query.
 	persistent bool
 	nodes      int // the number of nodes so far, which is also the last ID

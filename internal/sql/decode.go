@@ -20,8 +20,9 @@ type decoder struct {
 	others   []int // the indexes of the pseudo-columns and the whole record
 	parses   bool  // false if the query only wants the value as text
 	payloads *decode.Decoder
-	legacy   bool // see scan.decodes
-	upserts  bool // a tombstone deletes a row, and is no fault
+	legacy   bool          // see scan.decodes
+	upserts  bool          // a tombstone deletes a row, and is no fault
+	table    *tableDecoder // nil unless the scan is that of a declared table with a key
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
@@ -79,6 +80,9 @@ type badRecords struct {
 func newDecoder(s *scan, registry decode.Registry) *decoder {
 	layout := s.layout
 	d := &decoder{layout: layout, payloads: decode.New(registry, s.topic), legacy: !s.decodes, upserts: s.upserts}
+	if s.table != nil {
+		d.table = newTableDecoder(s.table, s.topic, d.payloads)
+	}
 	for i, c := range layout {
 		if len(c.path) > 0 {
 			d.fields = append(d.fields, fieldSlot{
@@ -157,6 +161,10 @@ func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) boo
 }
 
 func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
+	if d.table != nil {
+		d.table.decodeRow(d, r, row)
+		return
+	}
 	p, ok := d.value(r)
 	isObject := false
 	switch {
@@ -176,17 +184,23 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	}
 
 	for _, i := range d.others {
-		switch name := d.layout[i].pseudo; {
-		case name == "" && isObject:
+		if name := d.layout[i].pseudo; name == "" && isObject {
 			row[i] = value.Value{Kind: value.Object, S: p.Text[strings.IndexByte(p.Text, '{'):]}
-		case name == "_value" && p.Typed() && p.Format != decode.Envelope:
-			row[i] = value.String(view(p.AppendJSON(nil)))
-		case name == typedKeyColumn, name == "_key" && !d.legacy:
-			row[i] = d.keyValue(name, r)
-		default:
-			row[i] = pseudoValue(name, r)
+		} else {
+			row[i] = d.pseudoValue(name, r, &p)
 		}
 	}
+}
+
+// pseudoValue returns a pseudo-column of a record whose value is p.
+func (d *decoder) pseudoValue(name string, r *kgo.Record, p *decode.Payload) value.Value {
+	switch {
+	case name == "_value" && p.Typed() && p.Format != decode.Envelope:
+		return value.String(view(p.AppendJSON(nil)))
+	case name == typedKeyColumn, name == "_key" && !d.legacy:
+		return d.keyValue(name, r)
+	}
+	return pseudoValue(name, r)
 }
 
 // extract validates a record and sets its fields in the row, in one pass.
@@ -229,6 +243,8 @@ func pseudoValue(name string, r *kgo.Record) value.Value {
 		return bytesValue(r.Key)
 	case "_value":
 		return bytesValue(r.Value)
+	case eventColumn:
+		return eventValue(plainEvent(r))
 	case deletedColumn:
 		return value.Bool(r.Value == nil)
 	case "_partition":

@@ -20,7 +20,8 @@
 // The files, in the order in which a query passes through them:
 //
 //	entry        query.go, persistent.go
-//	binding      bind*.go, scope.go, expr.go, table.go
+//	binding      bind*.go, scope.go, expr.go
+//	tables       table*.go, latest.go
 //	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join.go, sort.go, exchange.go
 //	late rows    correct.go, late.go
 //	expressions  eval.go, function*.go, problem.go

@@ -92,7 +92,9 @@ func (d distributor) visit(n node) {
 		n.store = fmt.Sprint("ranks-", n.id)
 	case *latest:
 		n.store = fmt.Sprint("latest-", n.id)
-		if !n.local {
+		if n.together {
+			n.input = d.by(n.input, nil)
+		} else if !n.local {
 			n.input = d.by(n.input, n.keys)
 		}
 	case *join:

@@ -81,7 +81,9 @@ func (s *memorySource) Open(_ context.Context, req sql.Request) (sql.Reader, err
 	if req.Follow {
 		r.total = min(r.total, s.history)
 	}
-	s.unfinished.Add(1)
+	if req.Tail == 0 { // otherwise the planner only looks at the last records
+		s.unfinished.Add(1)
+	}
 	return r, nil
 }
 

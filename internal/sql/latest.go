@@ -15,22 +15,36 @@ type latest struct {
 	deleted *expr
 	local   bool // the key is the record's, so its rows are in one partition
 	from    []*column
+
+	// ordered means that event describes each row, and that the versions of a key may lie in several partitions.
+	// Otherwise the row that arrives last counts, as in the plans of version 1.
+	ordered bool
+	event   *expr // see eventColumn
+	// together means that an event can concern other keys than its own, so one task must get all events.
+	together bool
+	// history makes the result all versions of the rows, without retractions. In one that ends a row, deleted is
+	// true, and the pseudo-columns are those of the record that ends it. The node must be ordered.
+	history bool
 }
 
 // push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
 // back an older one.
 func (l *latest) push(conds []*expr) node {
+	if l.together {
+		l.input = l.input.push(nil)
+		return filtered(l, conds)
+	}
 	keyed := func(c *column) bool { return slices.ContainsFunc(l.keys, func(e *expr) bool { return e.col == c }) }
 	below, above := split(conds, func(e *expr) bool { return e.only(keyed) })
 	l.input = l.input.push(below)
 	return filtered(l, above)
 }
 
-func (*latest) follow(*binder) bool { return true }
+func (l *latest) follow(*binder) bool { return !l.history }
 
 // bound lets a window take its time from the records of a view. A change to a row of a closed window is late.
 func (l *latest) bound(e *expr, claim bool) (int64, bool) {
-	if !l.local {
+	if !l.local && !l.history {
 		return 0, false
 	}
 	return l.input.bound(e, claim)
@@ -38,7 +52,11 @@ func (l *latest) bound(e *expr, claim bool) (int64, bool) {
 
 func (l *latest) prune(needed []*column) []*column {
 	l.input = exact(l.input)
-	l.from = l.input.prune(withColumns(withColumns(needed, l.keys...), l.deleted))
+	needed = withColumns(withColumns(needed, l.keys...), l.deleted)
+	if l.ordered {
+		needed = withColumns(needed, l.event)
+	}
+	l.from = l.input.prune(needed)
 	return l.from
 }
 
@@ -47,23 +65,70 @@ func (l *latest) describe(q *Query) (string, []node) {
 }
 
 func (l *latest) start(r *run, out sink) {
-	c := r.compiler(l.from)
-	keys := c.all(l.keys)
+	if l.ordered {
+		l.input.start(r, engine.CurrentRows(r.stateOf(&l.base), l.tableSpec(r), out))
+		return
+	}
 	l.input.start(r, engine.Latest(r.stateOf(&l.base), engine.Upserts[value.Row]{
-		Deleted: c.condition(l.deleted),
+		Deleted: r.compiler(l.from).condition(l.deleted),
 		Codec:   value.RowCodec{Width: len(l.from)},
-		Key: func(dst []byte, row value.Row) ([]byte, bool) {
-			for i, key := range keys {
-				v := key(row)
-				if v.IsNull() {
-					r.problems.report(l.keys[i], errNullKey, rowSkipped)
-					return dst, false
-				}
-				dst = value.AppendKey(dst, v)
-			}
-			return dst, true
-		},
+		Key:     l.keyFunc(r),
 	}, out))
+}
+
+func (l *latest) keyFunc(r *run) func([]byte, value.Row) ([]byte, bool) {
+	keys := r.compiler(l.from).all(l.keys)
+	return func(dst []byte, row value.Row) ([]byte, bool) {
+		for i, key := range keys {
+			v := key(row)
+			if v.IsNull() {
+				r.problems.report(l.keys[i], errNullKey, rowSkipped)
+				return dst, false
+			}
+			dst = value.AppendKey(dst, v)
+		}
+		return dst, true
+	}
+}
+
+func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
+	event := slices.Index(l.from, l.event.col)
+	spec := engine.TableSpec[value.Value]{
+		Key:         l.keyFunc(r),
+		Codec:       value.RowCodec{Width: len(l.from)},
+		Unavailable: isUnavailable,
+		Event: func(row value.Row) (engine.TableEvent, error) {
+			data := row[event].S
+			row[event] = value.Value{} // the operator stores the version itself
+			return engine.DecodeTableEvent(data)
+		},
+		Present: func(row value.Row, retract bool) {
+			for i, v := range row {
+				if !isUnavailable(v) {
+					continue
+				}
+				row[i] = value.Value{}
+				if !retract {
+					r.problems.noteOfTable(l.span, valueMissing, unavailableCause)
+				}
+			}
+		},
+	}
+	if l.history {
+		spec.Ended = l.ended
+	}
+	return spec
+}
+
+// ended turns a row into the last entry of its history.
+func (l *latest) ended(row, event value.Row) value.Row {
+	for i, c := range l.from {
+		if c.pseudo != "" {
+			row[i] = event[i]
+		}
+	}
+	row[slices.Index(l.from, l.deleted.col)] = value.Bool(true)
+	return row
 }
 
 func (l *latest) stored() (string, fields) {
@@ -73,5 +138,8 @@ func (l *latest) stored() (string, fields) {
 		"keys":    &l.keys,
 		"deleted": &l.deleted,
 		"from":    &l.from,
+		"ordered": &l.ordered,
+		"event":   &l.event,
+		"history": &l.history,
 	}
 }

@@ -86,6 +86,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 		return o.Tables(ctx, topics)
 	})
+	b.current = currentTables(ctx, o)
 
 	outputs := q.bind(b, s)
 	if b.err != nil {

@@ -26,6 +26,7 @@ type scan struct {
 	upserts                 bool // tombstones delete rows
 	// decodes means that keys, envelopes and logical types are decoded. Stored plans of version 1 lack it.
 	decodes bool
+	table   *rowFormat // of a declared table with a key; otherwise nil
 	reader  Reader
 }
 
@@ -125,6 +126,9 @@ func (s *scan) prune(needed []*column) []*column {
 	if s.time != nil {
 		s.layout = withColumns(needed, s.time)
 	}
+	if s.table != nil {
+		s.layout = withColumns(s.layout, ref(s.pseudoColumn(faultColumn), s.span))
+	}
 	return s.layout
 }
 
@@ -153,6 +157,7 @@ func (s *scan) request(source string, follow bool) Request {
 		LastOffset:  s.lastOffset,
 		Since:       s.since,
 		Follow:      follow,
+		Whole:       s.table != nil && s.table.Debezium,
 	}
 }
 
@@ -175,7 +180,7 @@ func (s *scan) describe(q *Query) (string, []node) {
 	text := fmt.Sprintf("Scan %s: %s", s.topic, strings.Join(parts, ", "))
 	var names []string
 	for _, c := range s.layout {
-		if c.pseudo != deletedColumn {
+		if !slices.Contains([]string{deletedColumn, eventColumn, faultColumn}, c.pseudo) {
 			names = append(names, c.name())
 		}
 	}
@@ -190,6 +195,9 @@ func (s *scan) describe(q *Query) (string, []node) {
 }
 
 func (s *scan) start(r *run, out sink) {
+	if s.table != nil {
+		out = s.reportFaults(r, out)
+	}
 	if r.task != nil {
 		r.task.readTopic(s, out)
 	} else {
@@ -204,5 +212,6 @@ func (s *scan) stored() (string, fields) {
 		"time":    &s.time,
 		"upserts": &s.upserts,
 		"decodes": &s.decodes,
+		"table":   &s.table,
 	}
 }

@@ -22,6 +22,8 @@ type Request struct {
 	FirstOffset, LastOffset int64
 	Since                   int64 // the lowest timestamp; negative for no bound
 	Follow                  bool  // continue after the history
+	Tail                    int64 // if positive, only so many offsets at the end of each partition's history
+	Whole                   bool  // the result depends on all records that the topic has had
 }
 
 // Reader reads the partitions of a topic. It is not safe for concurrent use.

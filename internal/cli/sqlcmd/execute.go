@@ -120,7 +120,7 @@ func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 		o.Progress = func(s sql.Status) { status.show(s, live) }
 		o.Warn = func(text string) {
 			status.clear()
-			if live || s.Query == nil && s.Kind != syntax.ShowQueries {
+			if live || s.Query == nil && !s.Kind.Lists() {
 				c.host.Warn("%s", text)
 			} else {
 				warnings = append(warnings, text)

@@ -105,7 +105,11 @@ func TestTranscripts(t *testing.T) {
 	vars := append(environment(t, ottlatest.NewCluster(t).Bootstrap()[0], startRegistry(t)), "UNUSED="+unusedAddr(t))
 	testscript.Run(t, testscript.Params{
 		Dir:  "testdata",
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"until": until, "scrape": scrape},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"until":    until,
+			"scrape":   scrape,
+			"register": register,
+		},
 		Setup: func(env *testscript.Env) error {
 			env.Vars = append(
 				append(env.Vars, vars...),

@@ -203,7 +203,7 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 	}
 	effect := ""
 	switch kind := statement.Kind; {
-	case statement.Explain || kind == syntax.SelectStatement || kind == syntax.ShowQueries:
+	case statement.Explain || kind == syntax.SelectStatement || kind.Lists():
 		return nil, errors.New("this statement changes nothing; run it in the editor, and use EXPLAIN only before a statement with a query")
 	case kind == syntax.CreateView:
 		p.Title = "Create the view " + name

@@ -191,7 +191,7 @@ func (s *slots) show(e *execution) error {
 		e.out.Replace(statusID, "The plan, with each step above its inputs")
 		e.out.Replace(notesID, plan)
 		return err
-	case statement.Kind != syntax.SelectStatement && statement.Kind != syntax.ShowQueries:
+	case statement.Kind != syntax.SelectStatement && !statement.Kind.Lists():
 		review := ui.Button{
 			Label:    "Review the statement",
 			Primary:  true,

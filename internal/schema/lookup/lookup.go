@@ -83,6 +83,9 @@ func (get Registry) byID(ctx context.Context, lookup decode.Lookup) (*schema.Reg
 	if lookup.ID.IsGUID() {
 		path = "/schemas/guids/" + lookup.ID.String()
 	}
+	if lookup.Latest {
+		path = "/subjects/" + url.PathEscape(lookup.Subject) + "/versions/latest"
+	}
 	query := "?subject=" + url.QueryEscape(lookup.Subject)
 	if lookup.Verify {
 		var subjects []string

@@ -106,6 +106,9 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 	for id, p := range r.partitions {
 		p.end = s.pinEnd(model.TopicPartition{Topic: r.Topic, Partition: id}, offsets.lastStable[id])
 		first := max(r.FirstOffset, offsets.since[id])
+		if r.Tail > 0 {
+			first = max(first, p.end-r.Tail)
+		}
 		p.start = max(offsets.logStart[id], min(first, p.end))
 		if r.LastOffset < p.end && !r.Follow {
 			p.end = r.LastOffset + 1
@@ -114,11 +117,26 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 		}
 		r.total += max(0, p.end-p.start)
 	}
+	if r.Whole {
+		r.warnOfDeleted(offsets.logStart)
+	}
 	if blocked > 0 && !r.Follow {
 		r.warn("topic %s: %s at the end not read, blocked by an open transaction; "+
 			"`ottla txn list --state ongoing` shows it", r.Topic, human.Count(blocked, "record", "records"))
 	}
 	return nil
+}
+
+// warnOfDeleted warns if retention, or a user, has deleted records from the start of the topic.
+func (r *reader) warnOfDeleted(logStart map[int32]int64) {
+	for _, id := range slices.Sorted(maps.Keys(logStart)) {
+		if logStart[id] > 0 {
+			r.warn("topic %s: partition %d starts at offset %d, so the table may lack rows that have not changed "+
+				"since; unless compaction removed those records, set retention.ms=-1 and take a new snapshot",
+				r.Topic, id, logStart[id])
+			return
+		}
+	}
 }
 
 // pinEnd returns the end of a partition's history. The first one that a query sees applies to all its

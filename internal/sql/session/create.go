@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -101,6 +102,9 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 		return "", syntax.Errorf(s.Source, s.Name.Span, "the table would hide the topic %q; choose another name",
 			t.Name)
 	}
+	if t, err = c.inspectTable(ctx, s, t); err != nil {
+		return "", err
+	}
 	if _, err := c.createCatalog(ctx); err != nil {
 		return "", err
 	}
@@ -108,6 +112,17 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 		return "", err
 	}
 	return fmt.Sprintf("Created table %s.", t.Name), nil
+}
+
+// inspectTable lets an administrator who may not read a topic still declare its columns.
+func (c *call) inspectTable(ctx context.Context, s syntax.Statement, t sql.Table) (sql.Table, error) {
+	inspected, err := sql.InspectTable(ctx, s, t, c.options)
+	complete := !t.InferredColumns && (t.Format == "" || len(t.PrimaryKey) > 0)
+	if complete && (errors.Is(err, kerr.TopicAuthorizationFailed) || decode.IsTemporary(err)) {
+		c.options.Warn(fmt.Sprintf("the columns were not compared with the records: %v", err))
+		return t, nil
+	}
+	return inspected, err
 }
 
 func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (_ string, err error) {

@@ -100,6 +100,10 @@ func (s *Session) Execute(
 	switch statement.Kind {
 	case syntax.ShowQueries:
 		return "", c.show(ctx, open)
+	case syntax.ShowTables:
+		return "", c.showTables(ctx, open)
+	case syntax.Describe:
+		return "", c.describe(ctx, statement, open)
 	case syntax.CreateTable:
 		return c.createTable(ctx, statement)
 	case syntax.DropView, syntax.DropTable, syntax.DropQuery:
@@ -166,18 +170,24 @@ func (s *Session) Names(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), err
 }
 
-// tables returns none to a user who may not read the catalog. A query then warns if it reads a view.
 func (c *call) tables(ctx context.Context, topics []string) ([]sql.Table, error) {
-	if !slices.Contains(topics, catalog.Topic) {
-		return nil, nil
-	}
-	found, err := c.readCatalog(ctx)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return nil, nil
-	} else if err != nil {
+	found, err := c.visibleCatalog(ctx, topics)
+	if err != nil {
 		return nil, err
 	}
 	return found.Tables(), nil
+}
+
+// visibleCatalog returns an empty catalog to a user who may not read it. A query then warns if it reads a view.
+func (c *call) visibleCatalog(ctx context.Context, topics []string) (*catalog.Catalog, error) {
+	if !slices.Contains(topics, catalog.Topic) {
+		return new(catalog.Catalog), nil
+	}
+	found, err := c.readCatalog(ctx)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return new(catalog.Catalog), nil
+	}
+	return found, err
 }
 
 // readCatalog returns the current catalog, which must exist.

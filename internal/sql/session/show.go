@@ -138,12 +138,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 	if err != nil {
 		return err
 	}
-	text := func(s string) value.Value {
-		if s == "" {
-			return value.Value{}
-		}
-		return value.String(s)
-	}
+	text := textOrNull
 	var rows []value.Row
 	for _, q := range queries {
 		var lag, watermark, late, bad, size, corrected, lateTopic value.Value

@@ -22,6 +22,9 @@ const (
 	Describe // Name
 )
 
+// Lists reports whether a statement of this kind has rows without a query, and changes nothing.
+func (k StatementKind) Lists() bool { return k == ShowQueries || k == ShowTables || k == Describe }
+
 // Statement is a statement to run or to explain.
 type Statement struct {
 	Span

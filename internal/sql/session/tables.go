@@ -1,0 +1,114 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// plainTopic is the kind of a relation without an entry in the catalog.
+const plainTopic catalog.Kind = "topic"
+
+// relations returns what a query can name in FROM. A view or a declared table hides the topic with its name.
+func (c *call) relations(ctx context.Context) (map[string]catalog.Entry, error) {
+	topics, err := c.options.Source.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := c.visibleCatalog(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]catalog.Entry{}
+	for _, topic := range topics {
+		all[topic] = catalog.Entry{Kind: plainTopic, Name: topic, Table: sql.Table{Name: topic, Topic: topic}}
+	}
+	for _, e := range found.Entries() {
+		if (e.Kind == catalog.View || e.Kind == catalog.Table) && slices.Contains(topics, e.Table.Topic) {
+			all[e.Name] = e
+		}
+	}
+	return all, nil
+}
+
+func textOrNull(s string) value.Value {
+	if s == "" {
+		return value.Value{}
+	}
+	return value.String(s)
+}
+
+// showTables lists the declared tables, the views, and the topics that are not internal.
+func (c *call) showTables(ctx context.Context, open Opener) error {
+	all, err := c.relations(ctx)
+	if err != nil {
+		return err
+	}
+	var rows []value.Row
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		e := all[name]
+		if e.Kind == plainTopic && (strings.HasPrefix(name, "__") || strings.HasPrefix(name, catalog.Topic)) {
+			continue
+		}
+		rows = append(rows, value.Row{
+			value.String(name),
+			value.String(string(e.Kind)),
+			value.String(e.Table.Topic),
+			textOrNull(e.Table.Format),
+			textOrNull(e.Text),
+		})
+	}
+	// Scripts select columns by their position, so a new one goes at the end.
+	return writeRows(open, []string{"name", "kind", "topic", "format", "definition"}, rows)
+}
+
+// describe lists the columns that a query would find.
+func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) error {
+	all, err := c.relations(ctx)
+	if err != nil {
+		return err
+	}
+	name, err := sql.Named(s, slices.Sorted(maps.Keys(all)))
+	if err != nil {
+		return err
+	}
+	e := all[name]
+	t := e.Table
+	if e.Kind == plainTopic {
+		t.Columns, err = sql.DescribeTopic(ctx, name, c.options)
+	} else {
+		t, err = t.Current(ctx, c.options)
+	}
+	if err != nil {
+		return err
+	}
+	key := t.PrimaryKey
+	if e.Kind == catalog.View {
+		var plan struct{ Key []string }
+		if err := json.Unmarshal(e.Plan, &plan); err != nil {
+			return err
+		}
+		key = plan.Key
+	}
+
+	var rows []value.Row
+	for _, column := range t.Columns {
+		if column.Star {
+			column.Name = "*"
+		}
+		rows = append(rows, value.Row{
+			value.String(column.Name),
+			textOrNull(cmp.Or(column.Type, column.Result)),
+			value.Bool(slices.Contains(key, column.Name)),
+		})
+	}
+	return writeRows(open, []string{"column", "type", "key"}, rows)
+}

@@ -1,0 +1,112 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The pseudo-columns of a table's scan. A query cannot name them.
+const (
+	// deletedColumn is true for a record that removes rows.
+	deletedColumn = "_deleted"
+	// eventColumn is the engine.TableEvent of a record, in its stored form.
+	eventColumn = "_event"
+	// faultColumn is NULL unless something is wrong with the record; see faultValue.
+	faultColumn = "_fault"
+)
+
+// table binds a view or a declared table: a scan, a projection and, if rows have a key, a step that keeps the
+// latest row of each.
+func (b *binder) table(t Table, name syntax.Name) (node, relation) {
+	t, err := b.current(t)
+	if err != nil {
+		b.fail(name.Span, "%v", err)
+		return &single{}, relation{}
+	}
+	s := newScan(b.base(name.Span), t.Topic)
+	p := &project{base: b.base(name.Span), input: s}
+	r := relation{name: name.Text, scan: s}
+	if !t.Keyed && len(t.PrimaryKey) > 0 {
+		s.table = t.rowFormat()
+	}
+
+	var keys []*expr
+	for _, c := range t.Columns {
+		if c.Type == "" {
+			r.outputs = append(r.outputs, output{c.Name, viewColumn(s, t, c), c.Star})
+			continue
+		}
+		col := p.compute(b.declaredColumn(s, t, c))
+		r.outputs = append(r.outputs, output{c.Name, col, false})
+		if slices.Contains(t.PrimaryKey, c.Name) {
+			keys = append(keys, ref(col, name.Span))
+		}
+	}
+	if i := slices.IndexFunc(r.outputs, func(o output) bool { return o.star }); i >= 0 {
+		r.outputs = r.outputs[i : i+1] // the named columns are among its fields
+	}
+	if t.Keyed {
+		keys = []*expr{ref(s.pseudoColumn("_key"), name.Span)}
+	}
+	s.upserts = len(keys) > 0
+	if !s.upserts {
+		return p, r
+	}
+
+	l := &latest{
+		base:     b.base(name.Span),
+		input:    p,
+		keys:     keys,
+		deleted:  ref(s.pseudoColumn(deletedColumn), name.Span),
+		local:    t.Keyed,
+		together: t.Format == FormatDebezium,
+	}
+	// A view that reads a view needs no repartition, and stops if that one gets more partitions.
+	l.ordered = !t.Keyed || !b.persistent
+	if l.ordered {
+		l.event = ref(s.pseudoColumn(eventColumn), name.Span)
+	}
+	return l, r
+}
+
+// viewColumn returns the column of a scan that has a column of a view.
+func viewColumn(s *scan, t Table, c TableColumn) *column {
+	switch {
+	case c.Star:
+		return s.field(nil)
+	case !t.Keyed && isRecordColumn(c.Name):
+		return s.pseudoColumn(c.Name)
+	}
+	col := s.field([]syntax.Name{{Text: c.Name, Quoted: true}})
+	col.typ, _ = value.ParseType(c.Result) // the type stays unknown if there is none
+	return col
+}
+
+// declaredColumn returns the value of a column of a declared table, in terms of its scan.
+func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
+	typ, _ := value.ParseType(c.Type) // checkSupported has accepted it
+	if t.isPseudo(c) {
+		return b.castTo(ref(s.pseudoColumn(c.Name), s.span), typ)
+	}
+	col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted}})
+	if s.table == nil {
+		return b.castTo(ref(col, s.span), typ)
+	}
+	col.typ = typ
+	col.optional = t.InferredColumns || slices.Contains(t.PrimaryKey, c.Name)
+	return ref(col, s.span)
+}
+
+// keyPart returns a member of a record's key if that is a JSON object, or else the whole key if the
+// primary key has one column. Only plans of version 1 have it.
+// Its arguments are the record's key, the name of the column, and whether that is the only one.
+func keyPart(a []value.Value) (v value.Value, _ error) {
+	if object, ok := value.ParseJSON(a[0].S); ok && object.Kind == value.Object {
+		v, _ = object.Member(a[1].S, false)
+	} else if a[2].IsTrue() {
+		v = a[0]
+	}
+	return v, nil
+}

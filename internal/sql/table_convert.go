@@ -1,0 +1,175 @@
+package sql
+
+import (
+	"encoding/base64"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// unavailableValue stands for an unchanged TOAST value between the scan of a table and its latest step.
+func unavailableValue() value.Value { return value.Binary(decode.DefaultPlaceholder) }
+
+func isUnavailable(v value.Value) bool {
+	return v.Kind == value.Bytea && v.S == decode.DefaultPlaceholder
+}
+
+// encoding is how the values of a record were written.
+type encoding struct {
+	debezium  bool   // the defaults of Debezium's connectors apply
+	hasSchema bool   // the decoder has already applied the logical types
+	connector string // such as "mysql"; "" if unknown
+}
+
+// typedColumn is a column of a table, as its decoder needs it.
+type typedColumn struct {
+	TableColumn
+	typ      value.Type
+	inferred bool // see rowFormat.Inferred
+}
+
+// convert returns a value of a record, which is not NULL, as one of the column.
+func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) {
+	written := v
+	var err error
+	if enc.debezium {
+		v, err = c.fromDebezium(v, enc)
+	} else if c.typ.Kind == value.Date && v.Kind == value.Bigint {
+		v, err = decode.Logical("io.debezium.time.Date").Convert(v)
+	}
+	if err != nil && severityOf(err) == ambiguousValue {
+		return value.Value{}, err
+	}
+	if err == nil && !v.IsNull() {
+		v, err = c.cast(v)
+	}
+	if err == nil {
+		return v, nil
+	}
+
+	level := invalidValue
+	if enc.debezium && (enc.hasSchema || isNotFinite(written)) {
+		level = lostValue
+	}
+	return value.Value{}, faultf(level, "column %s is %s, and cannot have the %s%s",
+		c.Name, c.Type, written.Describe(), c.advice(written, enc))
+}
+
+// cast does not round or reject a value that has outgrown an inferred type, as after a column has been widened.
+func (c *typedColumn) cast(v value.Value) (value.Value, error) {
+	converted, err := value.CastTo(v, c.typ)
+	if !c.inferred || v.Class() != c.typ.Kind.Class() {
+		return converted, err
+	}
+	if err != nil {
+		return v, nil
+	}
+	if order, _ := value.Compare(v, converted); order != 0 {
+		return v, nil
+	}
+	return converted, nil
+}
+
+// advice returns a clause on the likely reason why a value does not fit the column, or "".
+func (c *typedColumn) advice(v value.Value, enc encoding) string {
+	switch {
+	case isNotFinite(v):
+		return ""
+	case enc.hasSchema:
+		return " (if its type has changed, create the view or the declared table again)"
+	case !enc.debezium && c.typ.Kind == value.Timestamp && v.IsNumber(),
+		!enc.debezium && c.typ.IsNumber() && isBase64(v):
+		return " (if Debezium wrote it, declare the table with format = 'debezium')"
+	}
+	return ""
+}
+
+// isNotFinite reports whether v is how a connector writes an infinity or NaN.
+func isNotFinite(v value.Value) bool {
+	const infiniteTime = 9e18
+	if v.Kind == value.Bigint {
+		return v.N > infiniteTime || v.N < -infiniteTime
+	}
+	words := []string{"nan", "infinity", "-infinity", "positive_infinity", "negative_infinity"}
+	return v.Kind == value.Text && slices.Contains(words, strings.ToLower(v.S))
+}
+
+// fromDebezium applies the logical type that Debezium gives to a column of this type by default. A value that
+// has been converted by its schema has another kind than the one that is written, and stays as it is.
+func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, error) {
+	logical := ""
+	switch kind := c.typ.Kind; {
+	case c.typ.IsNumber() && v.Kind == value.Object:
+		logical = "data.VariableScaleDecimal"
+	case kind == value.Numeric || kind == value.Double:
+		return v, c.checkDecimal(v)
+	case kind == value.Bytea && v.Kind == value.Text:
+		data, err := base64.StdEncoding.DecodeString(v.S)
+		return value.Binary(view(data)), err
+	case kind == value.Null && v.Kind == value.Text && !enc.hasSchema:
+		if parsed, ok := value.ParseJSON(v.S); ok {
+			return parsed, nil
+		}
+	case v.Kind != value.Bigint:
+	case kind == value.Date:
+		logical = "time.Date"
+	case kind == value.Interval:
+		logical = "time.MicroDuration"
+	case kind == value.TimeOfDay && c.inMilliseconds() && enc.connector != "mysql" && enc.connector != "mariadb":
+		logical = "time.Time"
+	case kind == value.TimeOfDay:
+		logical = "time.MicroTime"
+	case kind == value.Timestamp && c.inMilliseconds():
+		logical = "time.Timestamp"
+	case kind == value.Timestamp:
+		if err := c.checkMicroseconds(v); err != nil {
+			return v, err
+		}
+		logical = "time.MicroTimestamp"
+	}
+	if logical == "" {
+		return v, nil
+	}
+	return decode.Logical("io.debezium." + logical).Convert(v)
+}
+
+func (c *typedColumn) inMilliseconds() bool {
+	const digits = 3
+	return c.typ.Sized && c.typ.Precision <= digits
+}
+
+// checkDecimal rejects the bytes of a decimal, whose scale is only in the schema.
+func (c *typedColumn) checkDecimal(v value.Value) error {
+	if !isBase64(v) || isNotFinite(v) || strings.Trim(v.S, "0123456789") == "" {
+		return nil
+	}
+	return faultf(ambiguousValue,
+		"ambiguous value %q of column %s: it looks like a decimal in base64, whose scale is not in the record; "+
+			"set the connector's decimal.handling.mode to string, or value.converter.decimal.format to NUMERIC, "+
+			"or use a converter with schemas", v.S, c.Name)
+}
+
+func isBase64(v value.Value) bool {
+	if v.Kind != value.Text || v.S == "" {
+		return false
+	}
+	_, err := base64.StdEncoding.Strict().DecodeString(v.S)
+	return err == nil
+}
+
+// checkMicroseconds rejects a number that is more likely milliseconds, unless the column's type says which it is.
+func (c *typedColumn) checkMicroseconds(v value.Value) error {
+	// As milliseconds these are the years 1990 and 2100. As microseconds they are six weeks of 1970.
+	const (
+		firstLikely = 631_152_000_000
+		lastLikely  = 4_102_444_800_000
+	)
+	if c.typ.Sized || v.N < firstLikely || v.N > lastLikely {
+		return nil
+	}
+	return faultf(ambiguousValue,
+		"ambiguous value %d of column %s: whether it is milliseconds or microseconds depends on the source column "+
+			"and the connector's time.precision.mode; declare the column as timestamp(3) or timestamp(6)", v.N, c.Name)
+}

@@ -1,0 +1,203 @@
+package sql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// DeclareTable checks a CREATE TABLE, and returns the table as far as the statement defines it. InspectTable
+// completes it.
+func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
+	b := &binder{source: s.Source}
+	t := Table{Name: s.Name.Text, InferredColumns: len(s.Columns) == 0}
+	topic := s.Name
+	b.options(s.Options, map[string]func(syntax.Name){
+		"topic": func(v syntax.Name) {
+			topic = v
+			topic.Quoted = true
+		},
+		"format": func(v syntax.Name) {
+			switch strings.ToLower(v.Text) {
+			case FormatDebezium:
+				t.Format = FormatDebezium
+			case "json", "avro", "protobuf": // each record shows its format
+			default:
+				b.fail(v.Span, "unknown format %q: expected debezium, json, avro or protobuf", v.Text)
+			}
+		},
+		"unavailable_value_placeholder": func(v syntax.Name) { t.Placeholder = v.Text },
+	})
+	t.Topic = b.topicNamed(topic, topics)
+	b.limitColumns(s.Name.Span, len(s.Columns))
+	for i, name := range s.Columns {
+		if slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name.Text }) {
+			b.fail(name.Span, "duplicate column %q", name.Text)
+		}
+		typ := b.declaredType(s.Types[i])
+		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: typ.String(), Quoted: name.Quoted})
+	}
+	if !t.InferredColumns {
+		t.PrimaryKey = b.keyColumns(t, s.Key)
+	}
+	return t, b.err
+}
+
+// keyColumns returns the names of the columns that a PRIMARY KEY means.
+func (b *binder) keyColumns(t Table, key []syntax.Name) (names []string) {
+	for _, name := range key {
+		found := named(t.Columns, name, func(c TableColumn) string { return c.Name })
+		switch {
+		case len(found) == 0:
+			b.fail(name.Span, "unknown column %q in PRIMARY KEY", name.Text)
+		case slices.Contains(names, found[0].Name):
+			b.fail(name.Span, "duplicate column %q in PRIMARY KEY", name.Text)
+		default:
+			names = append(names, found[0].Name)
+		}
+	}
+	return names
+}
+
+// InspectTable completes the result of DeclareTable from the records of its topic, and warns where it does not
+// fit them. It uses Source, Registry and Warn of the options.
+func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (Table, error) {
+	newest, found, err := newestShape(ctx, t.Topic, o)
+	if err != nil {
+		return t, err
+	}
+	isDebezium := t.Format == FormatDebezium
+	if !found && (t.InferredColumns || isDebezium && len(s.Key) == 0) {
+		newest, found = registeredShape(t.Topic, o.Registry)
+	}
+
+	b := &binder{source: s.Source}
+	t.OnlyEvents = isDebezium && newest.isEvent
+	if t.InferredColumns {
+		t.Columns = b.inferColumns(s, t, newest, found)
+		t.PrimaryKey = b.keyColumns(t, s.Key)
+	}
+	if isDebezium && len(s.Key) == 0 {
+		t.InferredKey = t.InferredColumns
+		t.PrimaryKey = b.inferKey(s, t, newest, found)
+	} else if t.OnlyEvents {
+		b.checkKey(s, t, newest)
+	}
+	if b.err != nil {
+		return t, b.err
+	}
+	return t, checkRecords(ctx, t, newest, o)
+}
+
+func (b *binder) inferColumns(s syntax.Statement, t Table, newest shape, found bool) []TableColumn {
+	const declare = "declare them, as in CREATE TABLE name (id bigint PRIMARY KEY, total numeric(10,2)) WITH (…)"
+	columns := newest.columns()
+	switch {
+	case !found:
+		b.fail(s.Name.Span, "cannot infer the columns: topic %q has no rows, and the schema registry has no schema "+
+			"for it or is unavailable; wait for the first record, or %s", t.Topic, declare)
+	case newest.isEvent && t.Format != FormatDebezium:
+		b.fail(s.Name.Span, "topic %q has change events; add the option format = 'debezium'", t.Topic)
+	case len(columns) == 0:
+		b.fail(s.Name.Span, "cannot infer the columns: the records of topic %q have no schema; %s", t.Topic, declare)
+	}
+	b.limitColumns(s.Name.Span, len(columns))
+	return columns
+}
+
+func (b *binder) inferKey(s syntax.Statement, t Table, newest shape, found bool) (names []string) {
+	switch {
+	case !found:
+		b.fail(s.Name.Span, "cannot infer the key: topic %q has no rows; declare a PRIMARY KEY", t.Topic)
+	case !newest.hasKey:
+		b.fail(s.Name.Span, "cannot infer the key: the records of topic %q have none, as for a source table without "+
+			"a primary key; declare columns that are unique, as in CREATE TABLE name (PRIMARY KEY (id)) WITH (…), "+
+			"and in PostgreSQL give the source table REPLICA IDENTITY FULL", t.Topic)
+	case len(newest.key) == 0:
+		b.fail(s.Name.Span, "cannot infer the key: the keys of topic %q have no fields; declare a PRIMARY KEY", t.Topic)
+	}
+	for _, field := range newest.key {
+		columns := named(t.Columns, syntax.Name{Text: field}, func(c TableColumn) string { return c.Name })
+		if len(columns) == 0 {
+			b.fail(s.Name.Span, "the keys of topic %q have the field %q, which is not a column; "+
+				"declare that column, or a PRIMARY KEY", t.Topic, field)
+			return nil
+		}
+		names = append(names, columns[0].Name)
+	}
+	return names
+}
+
+// checkKey rejects a declared key that is not that of the change events, because a delete may have no other columns.
+func (b *binder) checkKey(s syntax.Statement, t Table, newest shape) {
+	// A topic router adds a field such as __dbz__physicalTableIdentifier.
+	fields := slices.DeleteFunc(slices.Clone(newest.key), func(name string) bool {
+		return strings.HasPrefix(name, "__")
+	})
+	undeclared := func(field string) bool {
+		return !slices.ContainsFunc(t.PrimaryKey, func(name string) bool { return strings.EqualFold(name, field) })
+	}
+	if len(fields) > 0 && (len(fields) != len(t.PrimaryKey) || slices.ContainsFunc(fields, undeclared)) {
+		b.fail(s.Key[0].Span, "the PRIMARY KEY must be that of the records of topic %q, which is (%s), because a "+
+			"delete may have no other columns; the connector's message.key.columns sets another",
+			t.Topic, strings.Join(fields, ", "))
+	}
+}
+
+// checkRecords decodes the last records as a query would. It fails if one has an ambiguous value, and warns of
+// broken records and of columns that none has.
+func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
+	d := newTableDecoder(t.rowFormat(), t.Topic, decode.New(o.Registry, t.Topic))
+	var records, broken int64
+	var example string
+	err := readTail(ctx, o.Source, t.Topic, longTail, func(r *kgo.Record) error {
+		if r.Value == nil && len(t.PrimaryKey) == 0 {
+			return nil
+		}
+		records++
+		_, err := d.read(r)
+		if err == nil || severityOf(err) == harmless {
+			return nil
+		}
+		err = fmt.Errorf("topic %s, partition %d, offset %d: %w", t.Topic, r.Partition, r.Offset, err)
+		if decode.IsTemporary(err) || severityOf(err) == ambiguousValue {
+			return err
+		}
+		if broken == 0 {
+			example = syntax.Printable(err.Error())
+		}
+		broken++
+		return nil
+	})
+	if err != nil || records == 0 {
+		return err
+	}
+
+	sample := "the last " + human.Count(records, "record", "records")
+	if newest.isEvent && t.Format != FormatDebezium {
+		o.Warn(fmt.Sprintf("topic %s has change events; to read their rows, use the option format = 'debezium'", t.Topic))
+	} else if broken > 0 {
+		o.Warn(fmt.Sprintf("the table does not fit %d of %s, for example %s", broken, sample, example))
+	}
+	for i, c := range d.columns {
+		if !d.seen[i] && !t.InferredColumns && newest.row.Field(c.Name) == nil {
+			o.Warn(fmt.Sprintf("topic %s: no record has the column %s, so it is NULL (%s read)",
+				t.Topic, syntax.Printable(syntax.Quote(c.Name)), sample))
+		}
+	}
+	return nil
+}
+
+// Named returns the one of all that a name in a statement means: a topic, a view or a declared table.
+func Named(s syntax.Statement, all []string) (string, error) {
+	b := &binder{source: s.Source}
+	name := b.topicNamed(s.Name, all)
+	return name, b.err
+}

@@ -1,0 +1,334 @@
+package sql
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// rowFormat says how the records of a declared table with a key become its rows. It is stored in plans.
+type rowFormat struct {
+	Columns    []TableColumn `json:"columns"`
+	PrimaryKey []string      `json:"primary_key"`
+	// Debezium means that a record may be a change event, and that the connector's encodings apply.
+	Debezium bool `json:"debezium,omitempty"`
+	// OnlyEvents means that any other record is broken, and not an unwrapped row.
+	OnlyEvents bool `json:"only_events,omitempty"`
+	// Inferred means that the types are those of the records at one time, and not limits that a user has set.
+	Inferred    bool   `json:"inferred,omitempty"`
+	Placeholder string `json:"placeholder,omitempty"`
+}
+
+// UnmarshalJSON rejects what this release does not know.
+func (f *rowFormat) UnmarshalJSON(data []byte) error {
+	type plain rowFormat
+	err := unmarshalKnown(data, (*plain)(f))
+	for _, c := range f.Columns {
+		_, invalid := value.ParseType(c.Type)
+		err = cmp.Or(err, invalid)
+	}
+	return err
+}
+
+func unmarshalKnown(data []byte, into any) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
+}
+
+// deletedField is how ExtractNewRecordState marks a delete in the mode rewrite.
+const deletedField = "__deleted"
+
+// tableDecoder turns the records of a table into events and rows. Each goroutine has its own. It converts all
+// columns, so that whether a record is broken does not depend on the query.
+type tableDecoder struct {
+	*rowFormat
+	topic    string
+	payloads *decode.Decoder
+	columns  []typedColumn
+	byName   map[string]int // indexes of columns
+	keys     []int          // indexes of columns
+	seen     []bool         // for each column, whether a record had it
+
+	// The state of the current record.
+	payload decode.Payload
+	cells   value.Row // for each column
+	exact   []bool    // the member that set the cell has exactly the column's name
+	members int       // the number of members that have set a cell
+	marked  bool      // deletedField is true
+	enc     encoding
+}
+
+func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tableDecoder {
+	t := &tableDecoder{rowFormat: f, topic: topic, payloads: payloads, byName: map[string]int{}}
+	for _, c := range f.Columns {
+		if slices.Contains(f.PrimaryKey, c.Name) {
+			t.keys = append(t.keys, len(t.columns))
+		}
+		t.byName[c.Name] = len(t.columns)
+		typ, _ := value.ParseType(c.Type) // binding, or UnmarshalJSON, has checked it
+		t.columns = append(t.columns, typedColumn{TableColumn: c, typ: typ, inferred: f.Inferred})
+	}
+	t.seen = make([]bool, len(t.columns))
+	t.cells = make(value.Row, len(t.columns))
+	t.exact = make([]bool, len(t.columns))
+	return t
+}
+
+// errNoChange is returned for a record that is no fault, but that does nothing to the table.
+var errNoChange = errors.New("the record changes no row")
+
+// decodeRow fills the row of a scan.
+func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
+	e, err := t.read(r)
+	if decode.IsTemporary(err) {
+		d.failure = err
+	}
+	for i := range d.fields {
+		f := &d.fields[i]
+		column := t.byName[f.name]
+		row[f.index] = t.cells[column]
+		f.seen = f.seen || t.seen[column]
+	}
+	for _, i := range d.others {
+		switch name := d.layout[i].pseudo; name {
+		case eventColumn:
+			row[i] = eventValue(e)
+		case deletedColumn:
+			row[i] = value.Bool(e.Kind != engine.Upsert && e.Kind != engine.MoveTo)
+		case faultColumn:
+			row[i] = faultValue(err, t.topic, r)
+		default:
+			row[i] = d.pseudoValue(name, r, &t.payload)
+		}
+	}
+}
+
+// read leaves the row of a record in t.cells.
+func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
+	e := plainEvent(r)
+	t.reset()
+	p, err := t.payloads.Value(r)
+	t.payload = p
+	if err != nil {
+		return e, err
+	}
+	t.enc = encoding{debezium: t.Debezium, hasSchema: p.Schema != nil}
+	if p.IsNull() {
+		e.Kind = engine.Tombstone
+		if r.Key == nil && t.Debezium { // it follows the delete event of a table without a key
+			return e, errNoChange
+		}
+		return e, t.readKey(r)
+	}
+	if t.Debezium {
+		if change, ok := readChangeEvent(p.Fields()); ok {
+			return t.readEvent(r, change)
+		}
+	}
+
+	switch {
+	case !t.extract(p.Fields()):
+		return e, faultf(malformed, "the value is not an object")
+	case t.OnlyEvents:
+		return e, faultf(malformed, "the value is not a change event")
+	}
+	t.restoreKinds(r)
+	if err := t.readKey(r); err != nil {
+		return e, err
+	}
+	if t.marked {
+		e.Kind = engine.Delete
+		return e, nil
+	}
+	if t.members == 0 && len(t.columns) > len(t.keys) && t.hasKey() {
+		return e, faultf(malformed, "the value has none of the table's columns")
+	}
+	return e, t.convertValues()
+}
+
+func (t *tableDecoder) readEvent(r *kgo.Record, change changeEvent) (e engine.TableEvent, err error) {
+	e = plainEvent(r)
+	e.Version.Emitted = change.emitted
+	t.enc.connector, e.Version.Source = change.origin()
+	if e.Kind, err = change.kind(r); err != nil {
+		return e, err
+	}
+	switch e.Kind {
+	case engine.Truncate, engine.TruncatePartition:
+		return e, nil
+	case engine.Delete, engine.MoveFrom:
+		// The record's key comes first, because before has zero values outside the replica identity.
+		if err := t.readKey(r); err != nil || t.hasKey() || change.before.Kind != value.Object {
+			return e, err
+		}
+		t.extract(change.before.Items())
+		return e, t.readKey(r)
+	}
+
+	// A connector that knows no key writes a change of the declared one as an ordinary update.
+	if r.Key == nil && change.before.Kind == value.Object {
+		t.extract(change.before.Items())
+		if t.readKey(r) == nil && t.hasKey() {
+			e.FormerKey = t.encodedKey()
+		}
+		t.reset()
+	}
+	t.extract(change.after.Items())
+	if err := t.readKey(r); err != nil {
+		return e, err
+	}
+	return e, t.convertValues()
+}
+
+func (t *tableDecoder) reset() {
+	clear(t.cells)
+	clear(t.exact)
+	t.members = 0
+	t.marked = false
+}
+
+// extract sets the cells to the members of an object as they are, and reports whether that was valid.
+func (t *tableDecoder) extract(members value.Items) bool {
+	for members.Next() {
+		name := members.Name()
+		if name == deletedField {
+			v := members.Value()
+			t.marked = v.IsTrue() || v.Kind == value.Text && v.S == "true"
+		}
+		i, exact := t.byName[name]
+		if !exact {
+			i = slices.IndexFunc(t.columns, func(c typedColumn) bool {
+				return !c.Quoted && strings.EqualFold(c.Name, name)
+			})
+		}
+		if i < 0 || !exact && t.exact[i] {
+			continue
+		}
+		t.cells[i] = members.Value()
+		t.exact[i] = exact
+		t.seen[i] = true
+		t.members++
+	}
+	return members.Valid()
+}
+
+// restoreKinds applies the header of a record that a query has written.
+func (t *tableDecoder) restoreKinds(r *kgo.Record) {
+	for _, h := range r.Headers {
+		if h.Key != KindsHeader {
+			continue
+		}
+		for it := value.Fields(view(h.Value), false); it.Next(); {
+			if i, found := t.byName[it.Name()]; found {
+				t.cells[i] = value.RestoreKind(t.cells[i], it.Value().S)
+			}
+		}
+	}
+}
+
+// convertValues converts the cells that are not part of the key. It returns the most severe fault.
+func (t *tableDecoder) convertValues() (fault error) {
+	placeholder := cmp.Or(t.Placeholder, decode.DefaultPlaceholder)
+	for i, v := range t.cells {
+		if v.IsNull() || slices.Contains(t.keys, i) {
+			continue
+		}
+		if decode.IsUnavailable(v, placeholder) {
+			t.cells[i] = unavailableValue()
+			continue
+		}
+		var err error
+		t.cells[i], err = t.columns[i].convert(v, t.enc)
+		if err != nil && (fault == nil || severityOf(err) > severityOf(fault)) {
+			fault = err
+		}
+	}
+	return fault
+}
+
+func (t *tableDecoder) hasKey() bool {
+	return !slices.ContainsFunc(t.keys, func(i int) bool { return t.cells[i].IsNull() })
+}
+
+// encodedKey returns the key under which the latest step stores the row.
+func (t *tableDecoder) encodedKey() string {
+	var key []byte
+	for _, i := range t.keys {
+		key = value.AppendKey(key, t.cells[i])
+	}
+	return view(key)
+}
+
+// readKey converts the cells of the primary key, and takes those that are NULL from the record's key.
+func (t *tableDecoder) readKey(r *kgo.Record) error {
+	if !t.hasKey() && r.Key != nil {
+		if err := t.takeRecordKey(r); err != nil {
+			return err
+		}
+	}
+	for _, i := range t.keys {
+		if t.cells[i].IsNull() {
+			continue
+		}
+		var err error
+		if t.cells[i], err = t.columns[i].convert(t.cells[i], t.enc); err == nil {
+			continue
+		}
+		if severityOf(err) == lostValue { // without its key, the change cannot be applied
+			return faultf(invalidValue, "%v", err)
+		}
+		return err
+	}
+	return nil
+}
+
+func (t *tableDecoder) takeRecordKey(r *kgo.Record) error {
+	alone := len(t.PrimaryKey) == 1
+	declared := value.Null
+	if alone && len(t.keys) == 1 { // the key may also be a pseudo-column
+		declared = t.columns[t.keys[0]].typ.Kind
+	}
+	p, err := t.payloads.Key(r, declared)
+	if err != nil {
+		return err
+	}
+	key := p.Value()
+	for _, i := range t.keys {
+		c := &t.columns[i]
+		if !t.cells[i].IsNull() {
+			continue
+		}
+		if key.Kind == value.Object {
+			t.cells[i], _ = key.Member(c.Name, false)
+		} else if text, found := structMember(key, c.Name, alone); found {
+			t.cells[i] = text
+		} else if alone {
+			t.cells[i] = key
+		}
+		t.seen[i] = t.seen[i] || !t.cells[i].IsNull()
+	}
+	return nil
+}
+
+// structMember returns a member of a struct that StringConverter has written, such as Struct{id=1,region=eu}.
+func structMember(key value.Value, name string, alone bool) (value.Value, bool) {
+	members, isStruct := strings.CutPrefix(key.S, "Struct{")
+	if key.Kind != value.Text || !isStruct {
+		return value.Value{}, false
+	}
+	_, text, found := strings.Cut(","+strings.TrimSuffix(members, "}"), ","+name+"=")
+	if !alone {
+		text, _, _ = strings.Cut(text, ",")
+	}
+	return value.Bytes(text), found
+}

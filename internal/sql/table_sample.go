@@ -1,0 +1,239 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The numbers of offsets that are read at the end of each partition to learn about a topic.
+const (
+	shortTail = 8
+	longTail  = 1000
+	wholeTail = math.MaxInt64
+)
+
+// readTail calls f for the last records of each partition.
+func readTail(ctx context.Context, source Source, topic string, offsets int64, f func(*kgo.Record) error) error {
+	r, err := source.Open(ctx, Request{
+		Topic:      topic,
+		Partition:  func(int32) bool { return true },
+		LastOffset: math.MaxInt64,
+		Since:      -1,
+		Tail:       offsets,
+	})
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	for _, _, remaining := r.Extent(); remaining > 0; {
+		fetch, err := r.Poll(ctx)
+		if err != nil {
+			return err
+		}
+		for _, record := range fetch.Records {
+			if err := f(record); err != nil {
+				return err
+			}
+		}
+		remaining = fetch.Remaining
+	}
+	return nil
+}
+
+// shape is what a record, or a registry, shows of a table.
+type shape struct {
+	isEvent bool
+	row     *decode.Schema // nil if the record has no schema
+	key     []string       // the fields of the record's key
+	hasKey  bool           // the record has a key, with or without fields
+
+	emitted, timestamp int64
+}
+
+// outranks reports whether s says more about the table than another shape. A stray record among change events, or
+// among records with schemas, does not count even if it is newer.
+func (s shape) outranks(other shape) bool {
+	switch {
+	case s.isEvent != other.isEvent:
+		return s.isEvent
+	case (s.row == nil) != (other.row == nil):
+		return s.row != nil
+	}
+	return cmp.Or(cmp.Compare(s.emitted, other.emitted), cmp.Compare(s.timestamp, other.timestamp)) >= 0
+}
+
+// shapeOf returns false for a record without a row. It fails only if the registry does.
+func shapeOf(d *decode.Decoder, r *kgo.Record) (s shape, ok bool, err error) {
+	p, err := d.Value(r)
+	if decode.IsTemporary(err) {
+		return s, false, err
+	}
+	if err != nil || p.Value().Kind != value.Object {
+		return s, false, nil
+	}
+	e, isEvent := readChangeEvent(p.Fields())
+	s = shape{isEvent: isEvent, row: p.Schema, hasKey: r.Key != nil, timestamp: r.Timestamp.UnixMilli()}
+	if isEvent {
+		s.row = p.Schema.Field("after")
+		s.emitted = e.emitted
+	}
+
+	key, err := d.Key(r, value.Null)
+	if decode.IsTemporary(err) {
+		return s, false, err
+	}
+	if err == nil && key.Schema != nil { // Protobuf leaves out the fields that are zero
+		s.key = fieldNames(key.Schema)
+	} else if err == nil {
+		for it := key.Fields(); it.Next(); {
+			s.key = append(s.key, it.Name())
+		}
+	}
+	return s, !isEvent || e.op != "t", nil
+}
+
+func fieldNames(s *decode.Schema) []string {
+	return each(s.Fields, func(f decode.Field) string { return f.Name })
+}
+
+// newestShape returns the shape of a topic's newest row, or false if it has none.
+func newestShape(ctx context.Context, topic string, o Options) (newest shape, found bool, _ error) {
+	d := decode.New(o.Registry, topic)
+	last := map[int32]shape{}
+	add := func(r *kgo.Record) error {
+		s, ok, err := shapeOf(d, r)
+		if previous, known := last[r.Partition]; ok && known { // within a partition, the offsets decide
+			s.emitted = max(s.emitted, previous.emitted)
+			s.timestamp = max(s.timestamp, previous.timestamp)
+			ok = s.outranks(previous)
+		}
+		if ok {
+			last[r.Partition] = s
+		}
+		return err
+	}
+	for _, offsets := range []int64{shortTail, longTail, wholeTail} {
+		if err := readTail(ctx, o.Source, topic, offsets, add); err != nil {
+			return newest, false, fmt.Errorf("cannot read the last records of topic %s: %w", topic, err)
+		}
+		if len(last) > 0 {
+			break
+		}
+	}
+	for _, partition := range slices.Sorted(maps.Keys(last)) {
+		if !found || last[partition].outranks(newest) {
+			newest = last[partition]
+			found = true
+		}
+	}
+	return newest, found, nil
+}
+
+// registeredShape returns the shape that the latest schemas of a topic's subjects have, or false if there are none.
+func registeredShape(topic string, registry decode.Registry) (s shape, found bool) {
+	if registry == nil {
+		return s, false
+	}
+	codec, err := registry(decode.Lookup{Subject: topic + "-value", Latest: true})
+	if err != nil || codec.Schema == nil {
+		return s, false
+	}
+	s.row = codec.Schema
+	if after := s.row.Field("after"); after != nil && s.row.Field("op") != nil {
+		s.isEvent = true
+		s.row = after
+	}
+	codec, err = registry(decode.Lookup{Subject: topic + "-key", Latest: true})
+	if err == nil && codec.Schema != nil {
+		s.hasKey = true
+		s.key = fieldNames(codec.Schema)
+	}
+	return s, true
+}
+
+// columns returns the columns of the row's schema.
+func (s shape) columns() (all []TableColumn) {
+	if s.row == nil {
+		return nil
+	}
+	for _, f := range s.row.Fields {
+		if f.Name != deletedField {
+			all = append(all, TableColumn{Name: f.Name, Type: f.Schema.SQLType(), Quoted: true})
+		}
+	}
+	return all
+}
+
+// Current returns the table as a query that starts now sees it: what is inferred comes from its newest record.
+func (t Table) Current(ctx context.Context, o Options) (Table, error) {
+	if err := t.checkSupported(); err != nil || !t.InferredColumns {
+		return t, err
+	}
+	s, found, err := newestShape(ctx, t.Topic, o)
+	if err != nil || !found || len(s.columns()) == 0 {
+		return t, err
+	}
+	t.Columns = s.columns()
+	if t.InferredKey && len(s.key) > 0 {
+		t.PrimaryKey = s.key
+	}
+	for _, name := range t.PrimaryKey {
+		if !slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name }) {
+			return t, fmt.Errorf("the newest record of table %q lacks the key column %q; create the table again",
+				t.Name, name)
+		}
+	}
+	return t, nil
+}
+
+// DescribeTopic returns the columns that a query finds in the last records of a topic. They have types if the
+// newest record has a schema.
+func DescribeTopic(ctx context.Context, topic string, o Options) (columns []TableColumn, _ error) {
+	d := decode.New(o.Registry, topic)
+	index := map[string]int{}
+	err := readTail(ctx, o.Source, topic, longTail, func(r *kgo.Record) error {
+		p, err := d.Value(r)
+		if decode.IsTemporary(err) {
+			return err
+		}
+		if err != nil || p.Value().Kind != value.Object {
+			return nil
+		}
+		for it := p.Fields(); it.Next() && len(columns) < maxColumns; {
+			name := it.Name()
+			if _, known := index[name]; !known {
+				index[name] = len(columns)
+				columns = append(columns, TableColumn{Name: name})
+			}
+			if field := p.Schema.Field(name); field != nil {
+				columns[index[name]].Type = field.SQLType()
+			}
+		}
+		return nil
+	})
+	return columns, err
+}
+
+// currentTables returns Table.Current for one query, which looks at each table once.
+func currentTables(ctx context.Context, o Options) func(Table) (Table, error) {
+	known := map[string]Table{}
+	return func(t Table) (Table, error) {
+		if current, found := known[t.Name]; found {
+			return current, nil
+		}
+		current, err := t.Current(ctx, o)
+		if err == nil {
+			known[t.Name] = current
+		}
+		return current, err
+	}
+}
