@@ -41,6 +41,29 @@ func longNumericKeys(d *db) {
 	d.want("SELECT n FROM t ORDER BY n", "1 3")
 }
 
+// A key that its column would round must not change or delete the row of another key.
+func roundedKeys(d *db) {
+	for i, c := range []struct {
+		column, exact, rounded string
+	}{
+		{"decimal(5,1)", "1.20", "1.24"},
+		{"bigint", "1", "1.2"},
+		{d.pick("real", "float", ""), "16777216", "16777217"},
+		{"double precision", "9007199254740992", "9007199254740993"},
+		{d.pick("timestamp(0)", "datetime", ""), "2024-01-02 03:04:05.000", "2024-01-02 03:04:05.1"},
+		{"time(2)", "03:04:05.12", "03:04:05.123"},
+		{"date", "2024-01-02 00:00:00", "2024-01-02 00:00:01"},
+	} {
+		t := links(fmt.Sprint("t", i))
+		d.exec("CREATE TABLE " + t.name + " (code " + c.column + " PRIMARY KEY, n bigint)")
+		w := d.sink(confluentSink, upserts())
+		w.put(t.row(c.exact, 1))
+		d.wantError(w.try(t.row(c.rounded, 2)), "would round the key")
+		d.wantError(w.try(t.tombstone(c.rounded)), "would round the key")
+		d.want("SELECT n FROM "+t.name, "1")
+	}
+}
+
 // In an existing table, a key must not change or delete the row of another key.
 func keyCollisions(d *db) {
 	d.exec("CREATE TABLE t (code varchar(9) CHARACTER SET latin1 PRIMARY KEY, n bigint)",

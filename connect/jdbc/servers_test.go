@@ -30,6 +30,7 @@ func TestPostgres(t *testing.T) {
 	s.run(t, map[string]func(*db){
 		"silent": silentServer, "deferred": deferredConstraint, "speed": speed, "limits": postgresLimits,
 		"parameters": postgresParameters, "hidden": hiddenValues, "collisions": caseInsensitiveKeys,
+		"rounded": roundedKeys,
 	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
@@ -50,7 +51,7 @@ func TestMySQL(t *testing.T) {
 		"silent": silentServer, "speed": speed, "tls": verifiesCertificate, "zones": mysqlTimestamps,
 		"other": otherDatabase, "clock": sessionClock, "parameters": mysqlParameters, "hidden": hiddenValues,
 		"collisions": keyCollisions, "numbers": longNumericKeys, "unique": secondUniqueIndex, "key": publicKey,
-		"zero": zeroKey,
+		"zero": zeroKey, "rounded": roundedKeys,
 	})
 	outage(s.open(t, "outage"))
 }
@@ -58,6 +59,7 @@ func TestMySQL(t *testing.T) {
 // MariaDB has other collations than MySQL.
 func TestMariaDB(t *testing.T) {
 	mysqlServer(testbed.StartMariaDB(t)).run(t, map[string]func(*db){
+		"rounded": roundedKeys,
 		"similar": similarKeys, "collisions": keyCollisions, "parameters": mysqlParameters,
 		"unique": secondUniqueIndex, "reading": readingParameters, "quoted": quotedTableNames, "zero": zeroKey,
 	})

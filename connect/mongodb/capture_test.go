@@ -46,6 +46,7 @@ func TestCapture(t *testing.T) {
 		"envelope":       envelope,
 		"resumed":        resumedSnapshot,
 		"filters":        filters,
+		"added":          addedCollectionIsCopied,
 		"fields":         excludedFields,
 		"drop":           dropStopsTheTask,
 		"rename":         renamedCollectionIsCopied,
@@ -126,7 +127,23 @@ func filters(d *database) {
 	if got := d.summary(last.Record); got != `two 2 c {"_id": 2}` {
 		d.Errorf("got the record %s", got)
 	}
-	d.expect(source, `three 3 c {"_id": 3}`)
+	d.expect(source, `three 3 r {"_id": 3} last`, `three 3 c {"_id": 3}`)
+}
+
+// Only the collection that the filters add is read, also after an interruption.
+func addedCollectionIsCopied(d *database) {
+	d.insert("a", "{_id: 1}", "{_id: 2}")
+	d.insert("b", "{_id: 1}")
+	source := d.start(captureClass, d.captureConfig(properties{"collection.include.list": "added.b"}), nil)
+	d.expect(source, `b 1 r {"_id": 1} last`)
+	config := d.captureConfig(properties{"collection.include.list": "added.a,added.b"})
+	source = d.start(captureClass, config, source.Stop())
+	d.expect(source, `a 1 r {"_id": 1}`)
+	source = d.start(captureClass, config, source.Stop())
+	d.expect(source, `a 2 r {"_id": 2} last`)
+	source = d.start(captureClass, config, source.Stop())
+	d.insert("b", "{_id: 2}")
+	d.expect(source, `b 2 c {"_id": 2}`)
 }
 
 func excludedFields(d *database) {

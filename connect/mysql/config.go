@@ -20,6 +20,7 @@ func properties() connect.ConfigDef {
 	own := slices.Concat(
 		cdc.Group("Connection", connectionProperties()),
 		cdc.Group("Snapshot and binary log", captureProperties()),
+		cdc.Group("Limits", cdc.GuardrailProperties()),
 		cdc.Group("Signals", signalProperties()),
 		cdc.Group("Schema history", historyProperties()),
 		cdc.Group("MySQL records", append(recordProperties(), divergenceProperties()...)),

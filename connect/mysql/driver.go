@@ -48,8 +48,12 @@ func driverRemedy(cfg connect.Config, option, value string) string {
 		return atLeast("required")
 	case "verifyservercertificate=true", "verifyservercertificate=yes", "sslmode=verify_ca", "sslmode=verify-ca":
 		return atLeast("verify_ca")
-	case "sslmode=verify_identity", "sslmode=verify-full":
+	case "sslmode=verify_identity", "sslmode=verify-full", "sslmode=verify_full", "sslmode=true", "sslmode=1":
 		return atLeast("verify_identity")
+	case "usessl=true", "usessl=1":
+		if isMariaDB(cfg) { // in MySQL's driver it only prefers TLS
+			return atLeast(legacySSLMode(cfg))
+		}
 	}
 	switch option {
 	case "serverrsapublickeyfile":
@@ -64,7 +68,7 @@ func driverRemedy(cfg connect.Config, option, value string) string {
 		}
 	case "tlsciphersuites", "enabledsslciphersuites":
 		return "limit the cipher suites on the server, and remove the option"
-	case "socketfactory", "socksproxyhost", "localsocket", "pipe":
+	case "socketfactory", "socksproxyhost", "localsocket", "pipe", "tlssockettype":
 		return "the connector connects straight to database.hostname, so run a proxy there, and remove the option"
 	case "authenticationplugins", "disabledauthenticationplugins", "restrictedauth", "credentialtype", "wrapperplugins":
 		return "the account decides how database.password is checked, so remove the option"
@@ -72,6 +76,24 @@ func driverRemedy(cfg connect.Config, option, value string) string {
 		return "use database.initial.statements instead"
 	}
 	return ""
+}
+
+// legacySSLMode returns the mode that useSsl stands for in MariaDB's driver, by MySQL's name for it.
+func legacySSLMode(cfg connect.Config) string {
+	enabled := map[string]bool{}
+	for _, prefix := range []string{"database.", "driver."} {
+		for option, value := range cfg.WithPrefix(prefix) {
+			value = strings.TrimSpace(value)
+			enabled[strings.ToLower(option)] = value == "1" || strings.EqualFold(value, "true")
+		}
+	}
+	switch {
+	case enabled["trustservercertificate"]:
+		return "required"
+	case enabled["disablesslhostnameverification"]:
+		return "verify_ca"
+	}
+	return "verify_identity"
 }
 
 // unsupportedFilters are properties that would select other rows if they had an effect.

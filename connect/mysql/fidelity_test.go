@@ -25,6 +25,8 @@ func TestFidelity(t *testing.T) {
 		run("unique_key", followsReplacedUniqueKey)
 		run("divergences", reportsDivergences)
 		run("corrected", correctsDivergences)
+		run("guardrail", limitsTables)
+		run("reports", followsReportedStatements)
 		run("renamed", readsRenamedTable)
 		run("labels", resolvesLabels)
 		run("stored_labels", looksUpLabelsInRows)
@@ -170,6 +172,15 @@ func correctsDivergences(d *database) {
 	d.expectFailure("the task cannot correct that, because the table has no known key")
 }
 
+func limitsTables(d *database) {
+	d.exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1)")
+	d.config["guardrail.collections.max"] = "1"
+	d.config["guardrail.collections.limit.action"] = "fail"
+	d.expectFailure("2 tables are captured, but the limit is 1")
+	d.config["guardrail.collections.max"] = "2"
+	d.expect("a r [1] last")
+}
+
 func readsRenamedTable(d *database) {
 	d.config["table.exclude.list"] = "renamed.staged"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, f float); INSERT INTO t VALUES (1, 1.2345678)")
@@ -281,6 +292,27 @@ func TestHistoryLeavesOutAStatementThatAFailoverLost(t *testing.T) {
 		r := restorer{server: "p", at: offset{file: "b.1", gtids: gtids}, byGTID: true}
 		if r.includes(record) != want {
 			t.Errorf("the offset %s includes the statement: got %t", gtids, !want)
+		}
+	}
+}
+
+// In MariaDB's driver, these options ask for a verified server.
+func TestOptionsOfMariaDBsDriver(t *testing.T) {
+	for options, want := range map[string]string{
+		"driver.useSsl=true":                                            "verify-full",
+		"driver.sslMode=true":                                           "verify-full",
+		"driver.sslMode=VERIFY_FULL":                                    "verify-full",
+		"database.useSSL=1 driver.trustServerCertificate=true":          "trust",
+		"driver.useSsl=true driver.disableSslHostnameVerification=true": "verify-ca",
+	} {
+		config := testSettings(t, nil).cfg.Original()
+		for option := range strings.FieldsSeq(options) {
+			name, value, _ := strings.Cut(option, "=")
+			config[name] = value
+		}
+		cfg, _ := mariaDBProperties().Parse(config)
+		if problems := checkDriverOptions(cfg); !strings.Contains(fmt.Sprint(problems), "database.ssl.mode="+want) {
+			t.Errorf("%s: got the problems %v, want the mode %s", options, problems, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
@@ -188,6 +189,7 @@ func (in *inspection) checkTables() {
 		in.fail("database.hostname", "%v", err)
 		return
 	}
+	in.problems = append(in.problems, cdc.CheckGuardrail(in.cfg, len(tables))...)
 	invisible := "or the user cannot see it; for that, run: GRANT SELECT ON database.table TO " + in.account + ";"
 	if len(tables) == 0 {
 		in.warn(

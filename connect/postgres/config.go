@@ -21,6 +21,7 @@ func properties() connect.ConfigDef {
 	return withDriverAliases(slices.Concat(
 		cdc.Group("Connection", slices.Concat(connectionProperties(), driverProperties(), driverLimits())),
 		cdc.Group("Replication", replicationProperties()),
+		cdc.Group("Limits", cdc.GuardrailProperties()),
 		cdc.Group("PostgreSQL records", recordProperties()),
 		signals,
 		common,
@@ -206,19 +207,6 @@ func recordProperties() connect.ConfigDef {
 			Aliases: []string{"schema.blacklist"},
 			Check:   cdc.CheckPatterns,
 			Doc:     "Comma-separated regular expressions for the schemas to leave out.",
-		},
-		{
-			Name:    "guardrail.collections.max",
-			Type:    connect.PropertyInt,
-			Default: "0",
-			Check:   connect.AtLeast(0),
-			Doc:     "The most tables that the filters may select. 0 means no limit.",
-		},
-		{
-			Name:    "guardrail.collections.limit.action",
-			Default: "warn",
-			Values:  []string{"warn", "fail"},
-			Doc:     "Whether more tables are a warning, or fail validation and the task's start.",
 		},
 		{
 			Name:  "message.prefix.include.list",

@@ -163,6 +163,11 @@ func (t *task) restrict(ctx context.Context, conn *pgx.Conn, r *relation) error 
 			return err
 		}
 	}
+	// The changes of an inheriting table are sent under its own name, so its rows belong to its own topic.
+	const onlyQuery = "SELECT $2 OR EXISTS (SELECT FROM pg_class WHERE oid = $1 AND relkind = 'r')"
+	if err := conn.QueryRow(ctx, onlyQuery, r.oid, r.only).Scan(&r.only); err != nil {
+		return err
+	}
 	for i := range r.columns {
 		a := &r.columns[i]
 		if hasList {

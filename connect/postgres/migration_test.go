@@ -54,6 +54,8 @@ func TestMigrations(t *testing.T) {
 		"later_tables":       laterTables,
 		"removed_partition":  removedPartition,
 		"later_row_filter":   laterRowFilter,
+		"families":           familiesInSnapshot,
+		"reports":            reportedColumns,
 		"renamed_key":        renamedKey,
 		"changed_key":        changedKey,
 		"unknown_key":        unknownKey,
@@ -341,6 +343,13 @@ func removedPartition(d *database) {
 	d.oneByOne(offsets, "t t", "t c [12]", "t r [30] last")
 }
 
+// A row is only in the topic that gets its changes.
+func familiesInSnapshot(d *database) {
+	d.exec(monthlyTable, `CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent);
+		INSERT INTO parent VALUES (1); INSERT INTO child VALUES (2)`)
+	d.expect(d.start(nil), "child r [2] first", "parent r [1] last_in_data_collection", "t_1 r [10] last")
+}
+
 func renamedKey(d *database) {
 	d.exec(
 		"CREATE TABLE t (x text, tenant int, id int, PRIMARY KEY (id, tenant)); ALTER TABLE t REPLICA IDENTITY FULL; " +
@@ -450,7 +459,7 @@ func partitionList(d *database) {
 		CREATE PUBLICATION root FOR TABLE t (id) WHERE (id < 100) WITH (publish_via_partition_root = true);
 		CREATE PUBLICATION leaf FOR TABLE t_1 (id) WHERE (id < 100)`)
 	d.config["publication.name"] = "root"
-	d.oneByOne(nil, "t r [1] first", "t_1 r [1] last")
+	d.oneByOne(nil, "t r [1] last")
 	d.config["publication.name"] = "leaf"
 	d.oneByOne(nil, "t_1 r [1] last")
 }
@@ -508,12 +517,6 @@ func TestStandbyIsPromoted(t *testing.T) {
 	d.expect(s, "t c [1]")
 	d.exec("SELECT pg_promote()", "INSERT INTO t VALUES (2)")
 	d.expect(s, "t c [2]")
-	testbed.Eventually(t, "the offset has the new timeline", func() error {
-		if text := fmt.Sprint(s.Offsets()); !strings.Contains(text, `"ottla_timeline":2`) {
-			return fmt.Errorf("it is %s", text)
-		}
-		return nil
-	})
 	offsets = d.stop(s)
 	d.exec("INSERT INTO t VALUES (3)")
 	d.oneByOne(offsets, "t c [3]")

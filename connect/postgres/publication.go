@@ -112,8 +112,7 @@ func (r *review) addTableSQL(p *publication, t tableInfo) string {
 }
 
 // families reports the captured tables whose changes the stream has under the name of a partition,
-// a partitioned table or an inheriting table that is not captured. The snapshot would have their
-// rows, and no change would follow.
+// a partitioned table or an inheriting table that is not captured.
 func (r *review) families(p *publication) {
 	reported := 0
 	for _, t := range r.server.tables {

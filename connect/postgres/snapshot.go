@@ -104,7 +104,7 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 	if err := srv.read(ctx, s.conn, s.settings); err != nil {
 		return nil, fmt.Errorf("cannot list the tables of the snapshot: %w", err)
 	}
-	unfinished := s.unfinished(srv.tables)
+	unfinished := s.unfinished(&srv)
 	if err := s.lockShared(ctx, unfinished); err != nil || !s.streams() {
 		return s.arrange(unfinished, nil), err
 	}
@@ -220,14 +220,20 @@ func (s *snapshot) begin(ctx context.Context, createSlot bool) (o offset, err er
 }
 
 // unfinished returns the tables that a snapshot of all tables has not completed.
-func (s *snapshot) unfinished(all []tableInfo) (tables []tableInfo) {
+func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 	progress := s.position.snapshot
 	done := map[string]bool{}
 	for oid := range strings.SplitAfterSeq(progress.done, ",") {
 		done[oid] = true
 	}
-	for _, t := range all {
+	published := srv.published()
+	for _, t := range srv.tables {
 		if progress.added || !s.inSnapshot(t.id) {
+			continue
+		}
+		// No change would update rows whose changes are sent under the name of a partition or a root.
+		name, _ := published.sentAs(t)
+		if s.streams() && (name.oid != t.oid || t.partitioned && !srv.viaRoot) {
 			continue
 		}
 		s.total += t.rows

@@ -24,6 +24,7 @@ type stream struct {
 	checked   map[uint32]bool     // the tables that checkDropped has seen
 	reported  time.Time
 	lag       time.Duration // of the last transaction; 0 when idle
+	replayed  lsn           // the standby had not been promoted before this position
 
 	// resume is the last record that an earlier run wrote of an incomplete transaction. Until that
 	// transaction has been sent again, the position must not be replaced by one between transactions.
@@ -105,6 +106,9 @@ func (s *stream) keepalive(ctx context.Context, at lsn) error {
 		if s.finished = s.until != 0 && at >= s.until; s.finished {
 			return nil
 		}
+		if err := s.noticePromotion(ctx, at); err != nil {
+			return err
+		}
 		if !s.resuming && at > s.position.commit {
 			s.advance(s.position.boundary(at))
 		}
@@ -170,6 +174,9 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 	xid := int64(r.uint32())
 	if s.finished = s.until != 0 && commit >= s.until; s.finished || r.invalid {
 		return r.check()
+	}
+	if err := s.noticePromotion(ctx, commit+1); err != nil {
+		return err
 	}
 	s.settle(commit)
 	if s.finished {

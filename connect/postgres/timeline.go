@@ -132,6 +132,23 @@ func (t *task) checkTimeline(ctx context.Context, conn *pgconn.PgConn) error {
 	return err
 }
 
+// noticePromotion makes sure that the timeline is right for a position that the stream has reached. An
+// offset with the former timeline would look as if it were beyond the end of that.
+func (s *stream) noticePromotion(ctx context.Context, reached lsn) error {
+	if !s.fromStandby || reached <= s.replayed {
+		return nil
+	}
+	var recovering bool
+	err := s.with(ctx, func(conn *pgx.Conn) error {
+		const query = "SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text, pg_is_in_recovery()"
+		return conn.QueryRow(ctx, query).Scan(&s.replayed, &recovering)
+	})
+	if err != nil || recovering {
+		return err
+	}
+	return s.followStandby(ctx)
+}
+
 // followStandby keeps the timeline up to date while the stream is from a standby, which can be
 // promoted or follow a new primary without closing the connection.
 func (s *stream) followStandby(ctx context.Context) error {

@@ -182,7 +182,7 @@ func (r *review) run() {
 			})
 		}
 	}
-	r.guardrail()
+	r.problems = append(r.problems, cdc.CheckGuardrail(r.cfg, len(r.server.definitions))...)
 	r.nulls()
 	if r.streams() {
 		r.replication()
@@ -192,18 +192,6 @@ func (r *review) run() {
 		r.identity(p)
 		r.generatedColumns()
 		r.signals()
-	}
-}
-
-func (r *review) guardrail() {
-	captured := int64(len(r.server.definitions))
-	if limit := r.cfg.Int("guardrail.collections.max"); limit > 0 && captured > limit {
-		r.problems = append(r.problems, connect.Problem{
-			Property: "guardrail.collections.max",
-			Warning:  r.cfg.String("guardrail.collections.limit.action") == "warn",
-			Message: fmt.Sprintf("%d tables are captured, but the limit is %d; narrow the filters, or raise it",
-				captured, limit),
-		})
 	}
 }
 

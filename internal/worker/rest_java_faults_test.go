@@ -28,6 +28,12 @@ func TestFaultsOfTheJavaCluster(t *testing.T) {
 	t.Run("a repeated move needs its new config again", s.repeatedMove)
 	t.Run("a move that was taken over changes nothing", s.overtakenMove)
 	t.Run("a move without its copy keeps the origin", s.lostCopy)
+	t.Run("a move does not drop a replication slot", s.droppedSlot)
+}
+
+func (s *scriptedJava) droppedSlot(t *testing.T) {
+	expectAt(t, s.URL, "POST /connectors", creation("slot", counter("slot.drop.on.stop", "TRUE")), 201)
+	expectAt(t, s.URL, "POST /connectors/slot/move", `{"to":"java","same_converters":true}`, 400, "slot.drop.on.stop")
 }
 
 func (s *scriptedJava) serve(t *testing.T) string {

@@ -238,6 +238,11 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 	if err != nil {
 		return nil, next, err
 	}
+	if !next.Moving() && from.target != store.Stopped && dropsSlotOnStop(from.config) {
+		return nil, next, reject(http.StatusBadRequest, "Connector %s has slot.drop.on.stop=true, so stopping it "+
+			"would drop its replication slot and lose changes. Removing the property stops it too: remove it and "+
+			"set snapshot.mode=when_needed, and move the connector after its new snapshot", m.name)
+	}
 	if !next.Moving() { // an interrupted move has stopped the connector, and knows its earlier state
 		if from.target == "" {
 			return nil, next, reject(http.StatusConflict, "Connector %s is starting or restarting; try again", m.name)
@@ -262,6 +267,11 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 		err = reject(http.StatusBadRequest, "a move cannot turn a source into a sink, or a sink into a source")
 	}
 	return config, next, err
+}
+
+// dropsSlotOnStop reports whether a PostgreSQL connector gives up its position when it stops.
+func dropsSlotOnStop(config map[string]string) bool {
+	return strings.EqualFold(strings.TrimSpace(config["slot.drop.on.stop"]), "true")
 }
 
 // checkConverters prevents a move from changing the format of records: the default converters of a Java

@@ -64,6 +64,5 @@ CREATE TABLE people (id int PRIMARY KEY, name varchar(40), secret text, note tex
 INSERT INTO people VALUES (1, 'Ann', 's', 'a long note', 'a@example.com', 1), (2, NULL, NULL, NULL, NULL, NULL);
 CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id);
 CREATE TABLE parts_low PARTITION OF parts FOR VALUES FROM (0) TO (100);
-INSERT INTO parts VALUES (1);
 CREATE TABLE zdone (id int PRIMARY KEY);
 INSERT INTO zdone VALUES (0);

@@ -21,7 +21,9 @@ type Column struct {
 	// FullType is the type as SQL. In PostgreSQL it has no size, because a cast to a type with a
 	// size truncates silently, whereas an assignment fails.
 	FullType string
-	Inexact  bool // the column, or a unique index on it, may consider different strings equal
+	// SizedType is the type as SQL with its size, or empty in SQLite.
+	SizedType string
+	Inexact   bool // the column, or a unique index on it, may consider different strings equal
 	// ReplacesZero is set for an auto-increment column in which MySQL stores the next number instead of 0.
 	ReplacesZero bool
 
@@ -55,7 +57,8 @@ func postgresCatalog() catalogQueries {
 			(a.attidentity <> '' OR pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%')::int, (a.attgenerated <> '')::int,
 			(t.typname = 'citext' OR a.attcollation <> 0 AND EXISTS (
 				SELECT FROM pg_catalog.pg_collation o WHERE NOT o.collisdeterministic AND (o.oid = a.attcollation OR EXISTS (
-					SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = a.attrelid AND o.oid = ANY (i.indcollation)))))::int
+					SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = a.attrelid AND o.oid = ANY (i.indcollation)))))::int,
+			format_type(t.oid, greatest(a.atttypmod, declared.typtypmod))
 		FROM c JOIN pg_catalog.pg_type t ON t.oid = c.typ AND t.typtype <> 'd'
 		JOIN pg_catalog.pg_attribute a ON a.attrelid = to_regclass($1) AND a.attnum = c.num JOIN pg_catalog.pg_type declared ON declared.oid = a.atttypid
 		LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum ORDER BY c.num`,
@@ -124,7 +127,11 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 			Generated:     isTrue(r[6]),
 			Inexact:       isTrue(r[7]),
 		}
+		if c.Dialect == Postgres {
+			column.SizedType = r[8]
+		}
 		if c.Dialect == MySQL {
+			column.SizedType = column.FullType
 			column.Inexact = isInexactCollation(r[7])
 			column.ReplacesZero = column.AutoIncrement && isTrue(r[8])
 		}

@@ -192,6 +192,11 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 				"to keep it, add NO_AUTO_VALUE_ON_ZERO to sql_mode, or to generate keys, use insert.mode=insert",
 				f.name)
 		}
+		if f.isRounded != nil && v != nil && f.isRounded(v) {
+			return change{}, badRecordf("the column of the key field %q has the type %s, which would round the key, "+
+				"so that other keys could share its row; give the column more precision, or set %s=true",
+				f.name, f.column.SizedType, mergeKeysProperty)
+		}
 		c.values = append(c.values, v)
 	}
 	c.key, c.movable = sh.identify(c.values[:sh.keys])

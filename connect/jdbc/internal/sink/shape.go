@@ -55,6 +55,7 @@ type field struct {
 	column *database.Column
 	codec
 	isPlaceholder func(any) bool // nil if it cannot be one
+	isRounded     func(any) bool // nil unless it is in the key, and its column can round
 	exact         string         // as in database.Binding
 	prefixed      bool           // a unique index has only the start of this key column
 	bypassed      bool           // MySQL's upsert can match a row through a unique index without this key column
@@ -239,6 +240,7 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 		f := &keys[i]
 		lacksColumn := func(index []string) bool { return !slices.Contains(index, f.column.Name) }
 		f.bypassed = anyIndex && (table.View || slices.ContainsFunc(table.Unique, lacksColumn))
+		f.isRounded = s.roundingTest(f)
 		f.losesZero = anyIndex && f.column.ReplacesZero
 		if unindexed && !table.View { // the other checks would scan the table
 			continue

@@ -33,10 +33,13 @@ type settings struct {
 	fields                 []fieldRule
 	pipeline               []bson.D
 	snapshotFilters        map[string]bson.D
+
+	selection string    // the properties that select collections; see selectionOf
+	complete  *settings // if set, a snapshot leaves out the collections that these earlier settings select
 }
 
 func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
-	s := &settings{cfg: cfg, snapshotFilters: map[string]bson.D{}}
+	s := &settings{cfg: cfg, selection: selectionOf(cfg), snapshotFilters: map[string]bson.D{}}
 	shared := map[string]string{}
 	for _, p := range sharedProperties() {
 		shared[p.Name] = cfg.String(p.Name)
@@ -202,7 +205,7 @@ func (s *settings) readerOptions(c *client.Client) reader.Options {
 }
 
 func (s *settings) query(collection reader.Namespace, renamed bool) *reader.Query {
-	if !renamed && !s.SnapshotTables.Match(collection.String()) {
+	if !renamed && (!s.SnapshotTables.Match(collection.String()) || s.isComplete(collection)) {
 		return nil
 	}
 	query := &reader.Query{IDPath: []string{"_id"}}

@@ -115,7 +115,11 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 }
 
 func (e *emitter) position(at reader.Position) connect.Position {
-	return connect.Position{Partition: e.partition, Offset: position(at)}
+	p := position{Position: at, selection: e.settings.selection}
+	if complete := e.settings.complete; complete != nil && at.Copy != nil && !at.Copy.Only {
+		p.complete = complete.selection
+	}
+	return connect.Position{Partition: e.partition, Offset: p}
 }
 
 func (e *emitter) Document(ctx context.Context, name reader.Namespace, doc bson.Raw, at reader.Position) error {

@@ -24,10 +24,15 @@ type offset struct {
 	Token    string `json:"resume_token,omitempty"`
 	Snapshot bool   `json:"initsync,omitempty"`
 	reader.CopyOffset
+	Selection string `json:"ottla_selection,omitempty"` // see selectionOf
+	Complete  string `json:"ottla_complete,omitempty"`  // the selection that the snapshot leaves out
 }
 
 // position encodes a position as an offset, which happens only when it is committed.
-type position reader.Position
+type position struct {
+	reader.Position
+	selection, complete string
+}
 
 func (p position) MarshalJSON() ([]byte, error) {
 	o := offset{
@@ -36,6 +41,8 @@ func (p position) MarshalJSON() ([]byte, error) {
 		Token:      base64.StdEncoding.EncodeToString(p.Token),
 		Snapshot:   p.Copy != nil,
 		CopyOffset: p.Copy.Offset(),
+		Selection:  p.selection,
+		Complete:   p.complete,
 	}
 	if p.Token == nil {
 		o.Seconds = int64(p.Time.T)

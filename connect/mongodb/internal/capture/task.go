@@ -38,6 +38,7 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	if errors.Is(err, reader.ErrPositionLost) && (mode == "when_needed" || mode == "always") {
 		r.Warn("the oplog had lost the connector's position, so a new snapshot was started; it cannot report " +
 			"the documents that were deleted meanwhile, so remove them where the topics are consumed")
+		s.complete = nil
 		err = r.Run(ctx, reader.Position{Copy: &reader.Copy{}})
 	}
 	if errors.Is(err, reader.ErrPositionLost) {
@@ -61,10 +62,13 @@ func startPosition(ctx context.Context, s *settings, task connect.SourceTask, se
 		}
 		from, err := stored.position()
 		switch {
+		case err != nil:
 		case s.cfg.String("snapshot.mode") == "always":
 			from.Copy = &reader.Copy{}
 		case !s.readsData() && from.Copy != nil && !from.Copy.Only:
 			from.Copy = nil
+		default:
+			err = s.planAdded(stored, &from)
 		}
 		return from, err
 	}

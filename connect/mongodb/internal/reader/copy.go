@@ -37,7 +37,7 @@ func (r *Reader) collections(ctx context.Context, scope Namespace) (found []coll
 	// These two options make the command work without the privilege listCollections.
 	authorized := options.ListCollections().SetNameOnly(true).SetAuthorizedCollections(true)
 	for _, database := range databases {
-		if scope.Database == "" && !scope.contains(Namespace{Database: database}) {
+		if scope.Database == "" && !scope.Contains(Namespace{Database: database}) {
 			continue
 		}
 		var entries []struct{ Name, Type string }
@@ -50,7 +50,7 @@ func (r *Reader) collections(ctx context.Context, scope Namespace) (found []coll
 		}
 		for _, entry := range entries {
 			name := Namespace{Database: database, Collection: entry.Name}
-			if entry.Type != "view" && scope.contains(name) && r.captures(name) {
+			if entry.Type != "view" && scope.Contains(name) && r.captures(name) {
 				found = append(found, collection{Namespace: name, timeSeries: entry.Type == "timeseries"})
 			}
 		}
@@ -59,7 +59,7 @@ func (r *Reader) collections(ctx context.Context, scope Namespace) (found []coll
 	return found, nil
 }
 
-func (r *Reader) captures(name Namespace) bool { return r.Scope.contains(name) && r.Captures(name) }
+func (r *Reader) captures(name Namespace) bool { return r.Scope.Contains(name) && r.Captures(name) }
 
 // copier holds back one document, so that the last one of a copy can complete it.
 type copier struct {

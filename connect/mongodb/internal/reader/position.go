@@ -27,8 +27,8 @@ func (n Namespace) String() string {
 	return n.Database + "." + n.Collection
 }
 
-// contains reports whether a collection is a user's collection within n.
-func (n Namespace) contains(collection Namespace) bool {
+// Contains reports whether a collection is a user's collection within n.
+func (n Namespace) Contains(collection Namespace) bool {
 	switch {
 	case strings.HasPrefix(collection.Collection, "system."):
 		return false
