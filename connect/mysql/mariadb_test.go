@@ -58,6 +58,7 @@ func resumesInMariaDBGroups(d *database) {
 			"a c [3 <nil>]", fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6",
 		)
 	}
+	d.config[divergenceProperty] = "warn" // so that no snapshot follows the swap
 	d.exec("FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1)",
 		"CREATE TABLE n AS SELECT id FROM a WHERE id = 1; INSERT INTO b VALUES (5, 6)")
 	d.oneByOne("RENAME TABLE a TO c", "RENAME TABLE b TO a", "RENAME TABLE c TO b", "BEGIN <nil>", "a c [1]", "END 1",

@@ -88,6 +88,16 @@ func (t *task) dropChecksum(name string) {
 	}
 }
 
+// dropChecksumDurably ends a topic's checksum before it gets rows that a restart would not repeat.
+func (s *stream) dropChecksumDurably(ctx context.Context, name string) error {
+	if !s.position.ledger.Topics[name].Summed {
+		return nil
+	}
+	s.dropChecksum(name)
+	s.advance(s.position)
+	return s.worker.Commit(ctx)
+}
+
 // sumChange applies a change to its topic's checksum. before is the whole old row, or nil. The result
 // enters the position only at the commit, because a restart gets the whole transaction again.
 func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
@@ -131,7 +141,8 @@ func (s *snapshot) setChecksum(name string, sum uint64) {
 }
 
 // withoutNeedless removes the truncate events of empty topics, and the readings of tables that equal
-// their topics.
+// their topics. The other readings end their checksums now, before the position is stored: after a
+// crash, a topic can have rows of a snapshot that no offset accounts for.
 func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (needed []reading, err error) {
 	equal := map[uint32]bool{}
 	for _, r := range readings {
@@ -153,6 +164,7 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 			}
 		}
 		if !equal[r.oid] {
+			s.dropChecksum(name)
 			needed = append(needed, r)
 		}
 	}

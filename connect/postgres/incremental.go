@@ -305,7 +305,9 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	t := s.incremental.table
 	source := s.newSourceBlock()
 	s.incremental.chunk = nil
-	s.dropChecksum(s.position.requests.Tables[0].ID().String())
+	if err := s.dropChecksumDurably(ctx, s.position.requests.Tables[0].ID().String()); err != nil {
+		return err
+	}
 	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}

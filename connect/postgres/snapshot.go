@@ -159,7 +159,6 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 		return err
 	}
 	o := &s.position
-	s.dropChecksum(t.qualified)
 	o.ledger = o.ledger.truncated(r)
 	if o.snapshot.table == r.oid {
 		o.after = nil
@@ -450,7 +449,6 @@ func (s *snapshot) emitRows(
 	// The server sends rows only as fast as they are read. After an error the result is not closed,
 	// which would read all of it: the connection is.
 	rows := s.conn.PgConn().ExecParams(ctx, q.text, q.args, nil, nil, nil)
-	s.dropChecksum(t.qualified)
 	summed := q.args == nil && s.keepsChecksum(r)
 	var sum uint64
 	var text tuple
