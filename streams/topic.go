@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -83,7 +84,7 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 		Null:     r.Value == nil,
 	}
 	if !e.NullKey {
-		if err := t.Key.Decode(r.Key, &e.Key); err != nil {
+		if err := decodePart(t.Key, r, true, &e.Key); err != nil {
 			return fmt.Errorf("cannot decode the key: %w", err)
 		}
 	}
@@ -92,7 +93,7 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 		e.RawValue = nil
 		err = engine.DecodeChange(r.Value, changes, e)
 	} else if !e.Null {
-		err = t.Value.Decode(r.Value, &e.Value)
+		err = decodePart(t.Value, r, false, &e.Value)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot decode the value: %w", err)
@@ -101,6 +102,21 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 		e.Time = t.Time(e.Key, e.Value).UnixMilli()
 	}
 	return checkTime(e.Time)
+}
+
+// recordSerde is a serde that also needs the headers of a record.
+type recordSerde[T any] interface {
+	DecodeRecord(r *topology.Record, isKey bool, v *T) error
+}
+
+func decodePart[T any](serde Serde[T], r *topology.Record, isKey bool, v *T) error {
+	if s, ok := serde.(recordSerde[T]); ok {
+		return s.DecodeRecord(r, isKey, v)
+	}
+	if isKey {
+		return serde.Decode(r.Key, v)
+	}
+	return serde.Decode(r.Value, v)
 }
 
 // source adds a node that reads a topic.
@@ -146,6 +162,9 @@ func source[K, V any](
 				batch = batch[:len(batch)-1]
 				if err := emit(); err != nil { // an earlier record may fail first
 					return err
+				}
+				if errors.Is(bad, graph.ErrUnavailable) { // the record is not at fault, so it must not be skipped
+					return bad
 				}
 				if err := t.Fail(&records[i], bad); err != nil {
 					return err

@@ -1,0 +1,35 @@
+package sql_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestEnvelopesAreDecoded(t *testing.T) {
+	const (
+		id    = `{"field":"id","type":"int32"}`
+		day   = `{"field":"day","type":"int32","name":"io.debezium.time.Date"}`
+		price = `{"field":"price","type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}}`
+	)
+	envelope := func(fields, payload string) string {
+		return `{"schema":{"type":"struct","name":"Row","fields":[` + fields + `]},"payload":` + payload + `}`
+	}
+	records := jsonTopic(envelope(id+","+price, `{"id":7,"price":"BOI="}`))
+	records[0].Key = []byte(envelope(id+","+day, `{"id":7,"day":1}`))
+	for query, want := range map[string]string{
+		`SELECT id, price * 2 FROM t`:                        `7 25.00`,
+		`SELECT * FROM t`:                                    `{"id":7,"price":12.50}`,
+		`SELECT payload.price, schema.name FROM t`:           `"BOI=" "Row"`,
+		`SELECT _value->'payload'->'id' FROM t`:              `7`,
+		`SELECT _key.id, _key.day + 1, _key->'id' FROM t`:    `7 "1970-01-03" 7`,
+		`SELECT _key.payload.day FROM t`:                     `1`,
+		`SELECT _key FROM t`:                                 `"{\"id\":7,\"day\":\"1970-01-02\"}"`,
+		`SELECT _key.id, count(*) FROM t GROUP BY _key`:      `7 1`,
+		`SELECT _key.id FROM (SELECT _key FROM t LIMIT 1) s`: `7`,
+	} {
+		r := setup{}.must(t, topics{"t": records}, query)
+		if r.String() != want || len(r.warnings) > 0 {
+			t.Errorf("%s: got %s, want %s; %s", query, r.String(), want, strings.Join(r.warnings, "\n"))
+		}
+	}
+}

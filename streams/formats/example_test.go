@@ -1,0 +1,33 @@
+package formats_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/streams"
+	"ottla.dev/ottla/streams/formats"
+)
+
+func ExampleAuto() {
+	type Order struct {
+		Total json.Number `json:"total"`
+		Day   time.Time   `json:"day"`
+	}
+	// For Avro or Protobuf, pass formats.NewRegistry("http://127.0.0.1:8081", nil) instead of nil.
+	orders := streams.Topic[[]byte, Order]{
+		Name:  "orders",
+		Key:   streams.Bytes,
+		Value: formats.Auto[Order](nil, "orders-value"),
+	}
+
+	// A record as Connect's JsonConverter writes it.
+	record := `{"schema":{"type":"struct","fields":[
+		{"field":"total","type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}},
+		{"field":"day","type":"int32","name":"io.debezium.time.Date"}]},
+		"payload":{"total":"BOI=","day":20484}}`
+	var order Order
+	err := orders.Value.Decode([]byte(record), &order)
+	fmt.Println(order.Total, order.Day.Format(time.DateOnly), err)
+	// Output: 12.50 2026-01-31 <nil>
+}
